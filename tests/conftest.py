@@ -26,6 +26,9 @@ settings.register_profile(
 )
 settings.load_profile("bundlegen")
 
+# pytest reports the operands of a failed assertion only in the modules that it rewrites.
+pytest.register_assert_rewrite("tests.support")
+
 TESTS = Path(__file__).parent
 
 # Tests that may not be skipped where CI=true: without them a green run would prove nothing about what they are for.

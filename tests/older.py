@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from tests.building import ROOT, TIMEOUT, environment
-from tests.needs import lacking, program
+from tests.support.builds import ROOT, TIMEOUT, environment
+from tests.support.prerequisites import lacking, program
 
 COMMITS: Final = {
     "0.1.0": "dab68988be6c3ac1eb7348e8378e9172266b6114",

@@ -19,7 +19,7 @@ from pathlib import Path
 from bundlegen.trust import bundle
 from tests.bench import hosts, images, installer, one_file, sites, stores
 from tests.bench.timing import Cost, cost, peak_memory, run, spread, timed
-from tests.building import BUNDLEGEN, specification, write
+from tests.support.builds import BUNDLEGEN, specification, write
 
 BY_HAND = Path(__file__).parent / "byhand.sh"
 PHASES = (

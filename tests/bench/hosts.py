@@ -11,12 +11,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 from tests.bench.timing import spread, timed
-from tests.e2e.clusters import Cluster, carry, run_bundle
 from tests.e2e.rig import binaries, images, machine
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.kubernetes import UnavailableError
 from tests.e2e.rig.rootfs import rootfs
 from tests.e2e.rig.session import Session
+from tests.support.e2e.clusters import Cluster, carry, run_bundle
 
 RUNS = 3
 MANIFEST = "/etc/kubernetes/manifests/etcd.yaml"

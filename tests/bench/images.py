@@ -9,9 +9,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests import image_archives
 from tests.bench.timing import peak_memory, run, spread, timed
-from tests.building import BUNDLEGEN, specification, write
+from tests.support import image_archives
+from tests.support.builds import BUNDLEGEN, specification, write
 
 IMAGE = "etcd.tar"
 IMAGE_SIZE = 70 << 20

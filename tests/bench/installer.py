@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from tests.bench.processes import everything, seconds, traced
-from tests.shell.sandbox import Sandbox
+from tests.support.shell.sandbox import Sandbox
 
 RUNS = 3
 VERBS = {"preflight": ("preflight",), "install": (), "second run": (), "health": ("health",)}

@@ -9,7 +9,7 @@ import subprocess
 from pathlib import Path
 
 from tests.bench.timing import Cost, cost, spread
-from tests.building import BUNDLEGEN, ROOT
+from tests.support.builds import BUNDLEGEN, ROOT
 
 RUNS = 15
 GOAL = 1.0

@@ -7,8 +7,8 @@ import re
 from collections import Counter
 from dataclasses import dataclass
 
-from tests.shell.payload import Payload
-from tests.shell.sandbox import Sandbox
+from tests.support.shell.payload import Payload
+from tests.support.shell.sandbox import Sandbox
 
 TRACE = "/var/stub/trace"
 # strace follows kubelet and etcd, which outlive the run: it is told when the run has ended.

@@ -6,7 +6,7 @@ import sys
 from pathlib import Path
 
 from tests.bench.timing import peak_memory, run, timed
-from tests.building import BUNDLEGEN, specification, write
+from tests.support.builds import BUNDLEGEN, specification, write
 
 SITES = 40
 KEYS = """

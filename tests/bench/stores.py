@@ -7,7 +7,7 @@ import statistics
 from pathlib import Path
 
 from tests.bench.timing import run, spread, timed
-from tests.building import BUNDLEGEN, specification, write
+from tests.support.builds import BUNDLEGEN, specification, write
 
 CLUSTERS = 40
 RUNS = 5

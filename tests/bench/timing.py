@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.building import environment
+from tests.support.builds import environment
 
 
 class Cost(NamedTuple):

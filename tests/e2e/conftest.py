@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.clusters import GUIDE_ADDRESSES, Cluster
 from tests.e2e.rig import binaries as rig_binaries
 from tests.e2e.rig import images, machine
 from tests.e2e.rig.binaries import Binaries
@@ -16,7 +15,8 @@ from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.kubernetes import UnavailableError
 from tests.e2e.rig.rootfs import rootfs
 from tests.e2e.rig.session import SETS_AT_ONCE, Session
-from tests.e2e.running import Running, start, start_one
+from tests.support.e2e.clusters import GUIDE_ADDRESSES, Cluster
+from tests.support.e2e.running_cluster import Running, start, start_one
 
 BootHosts = Callable[..., list[Host]]
 

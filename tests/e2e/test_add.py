@@ -8,9 +8,9 @@ from subprocess import CompletedProcess
 
 import pytest
 
-from tests.e2e.clusters import STICK, bundlegen, etcdctl
 from tests.e2e.rig.writer import Writer
-from tests.e2e.running import HEALTH, KILL_RUN, Running
+from tests.support.e2e.clusters import STICK, bundlegen, etcdctl
+from tests.support.e2e.running_cluster import HEALTH, KILL_RUN, Running
 
 PREFLIGHT_FAILED = 11
 

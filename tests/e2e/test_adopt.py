@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.e2e.clusters import Cluster, bundlegen, run_bundle
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import difference
 from tests.e2e.rig.writer import keys_of
-from tests.e2e.running import HEALTH, READY, Running
+from tests.support.e2e.clusters import Cluster, bundlegen, run_bundle
+from tests.support.e2e.running_cluster import HEALTH, READY, Running
 
 pytestmark = pytest.mark.long("tests/shell/test_adopt.py")
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from bundlegen.pki import sealing
-from tests.e2e.clusters import GUIDE_ADDRESSES, Cluster, bundlegen, carry, run_bundle
 from tests.e2e.rig.host import Host
+from tests.support.e2e.clusters import GUIDE_ADDRESSES, Cluster, bundlegen, carry, run_bundle
 
 USAGE = 2
 PREFLIGHT_FAILED = 11

@@ -19,13 +19,13 @@ import pytest
 import yaml
 
 from bundlegen import __version__
-from tests import manual
-from tests.building import BUNDLEGEN
-from tests.e2e.clusters import Cluster, Member, carry
 from tests.e2e.conftest import BootHosts
 from tests.e2e.rig import images, machine
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.session import Session
+from tests.support import manual
+from tests.support.builds import BUNDLEGEN
+from tests.support.e2e.clusters import Cluster, Member, carry
 
 pytestmark = pytest.mark.long("test_air_gap.py installs from images that were carried there as well")
 

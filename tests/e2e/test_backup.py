@@ -14,11 +14,11 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.clusters import Cluster, run_bundle
 from tests.e2e.rig import images
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
-from tests.e2e.running import HEALTH
+from tests.support.e2e.clusters import Cluster, run_bundle
+from tests.support.e2e.running_cluster import HEALTH
 
 pytestmark = pytest.mark.long("tests/shell/test_backup.py, test_snapshot.py")
 

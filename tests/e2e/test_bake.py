@@ -10,7 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.baking import (
+from tests.e2e.rig.host import Host
+from tests.support.e2e.clusters import Cluster, bundlegen
+from tests.support.e2e.image_baking import (
     FOLDER,
     HEALTH,
     SETTINGS,
@@ -25,8 +27,6 @@ from tests.e2e.baking import (
     plug_in,
     restart,
 )
-from tests.e2e.clusters import Cluster, bundlegen
-from tests.e2e.rig.host import Host
 
 pytestmark = pytest.mark.long("tests/shell/test_bake.py, test_firstboot.py")
 

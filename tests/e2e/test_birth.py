@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from tests import struck
-from tests.e2e.clusters import STICK, Cluster, carry, etcdctl, run_bundle
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
-from tests.e2e.running import HEALTH
-from tests.e2e.strikes import Strike, kill, power
+from tests.support import fault_injection
+from tests.support.e2e.clusters import STICK, Cluster, carry, etcdctl, run_bundle
+from tests.support.e2e.fault_recovery import Strike, kill, power
+from tests.support.e2e.running_cluster import HEALTH
 
 pytestmark = pytest.mark.long("tests/shell/test_killed.py; test_undo.py loses the power once")
 
@@ -24,7 +24,7 @@ def test_struck_at_each_step(single: Cluster, host: Host, session: Session, stri
         return etcdctl(session, single, *options, *words, keys_of=host, check=False)
 
     carry(host, single.bundle(0))
-    calls = struck.run(host, argv).calls
+    calls = fault_injection.run(host, argv).calls
     (birth,) = (number for number, call in enumerate(calls, 1) if " run --rm " in call)
     written = 0
     steps = range(birth + (strike is power), len(calls) + 1, 2)
@@ -38,7 +38,7 @@ def test_struck_at_each_step(single: Cluster, host: Host, session: Session, stri
             strike(host)
 
         where = f"{at}: {calls[at - 1]}"
-        assert struck.run(host, argv, at, write_and_strike).struck, where
+        assert fault_injection.run(host, argv, at, write_and_strike).struck, where
         done = run_bundle(host, single.bundle(0), expect=None)
         assert done.returncode == 0, f"{where}\n{done.stdout}{done.stderr}"
         host.exec([HEALTH, "--cluster", "--wait", "60"])

@@ -12,13 +12,13 @@ from typing import Any
 
 import pytest
 
-from tests.cases import some_daily
-from tests.e2e.clusters import Cluster, etcdctl, run_bundle
 from tests.e2e.rig import api_server, kubernetes
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import difference
 from tests.e2e.rig.writer import keys_of
+from tests.support.e2e.clusters import Cluster, etcdctl, run_bundle
+from tests.support.parametrization import some_daily
 
 KINDS: dict[str, dict[str, Any]] = {
     "kubeadm": {},

@@ -10,11 +10,11 @@ from functools import partial
 
 import pytest
 
-from tests.e2e.clusters import STICK, etcdctl
-from tests.e2e.printed import PATIENCE
 from tests.e2e.rig.session import at_once
 from tests.e2e.rig.tree import difference
-from tests.e2e.running import HEALTH, Running, until
+from tests.support.e2e.clusters import STICK, etcdctl
+from tests.support.e2e.record_commands import PATIENCE
+from tests.support.e2e.running_cluster import HEALTH, Running, until
 
 PREFLIGHT_FAILED, FAILED = 11, 13
 NOWHERE = "/nonexistent/etcd.log"  # a file for etcd's log that etcd cannot make, which nothing but etcd can tell

@@ -10,13 +10,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e import control_planes
-from tests.e2e.clusters import STICK, Cluster, bundlegen, run_bundle
-from tests.e2e.control_planes import Kubernetes
-from tests.e2e.printed import printed, run_as_printed
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.session import Session
-from tests.e2e.running import HEALTH
+from tests.support.e2e import control_planes
+from tests.support.e2e.clusters import STICK, Cluster, bundlegen, run_bundle
+from tests.support.e2e.control_planes import Kubernetes
+from tests.support.e2e.record_commands import printed, run_as_printed
+from tests.support.e2e.running_cluster import HEALTH
 
 SIGNER = "ops@example.net"
 PAIR = "/etc/kubernetes/pki/apiserver-etcd-client.crt"

@@ -10,10 +10,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.baking import FOLDER, UNIT, bake, is_member, is_nobody, journal, medium, plug_in, restart
-from tests.e2e.clusters import STICK, Cluster, bundlegen, run_bundle
-from tests.e2e.printed import printed, run_as_printed
 from tests.e2e.rig.host import Host
+from tests.support.e2e.clusters import STICK, Cluster, bundlegen, run_bundle
+from tests.support.e2e.image_baking import FOLDER, UNIT, bake, is_member, is_nobody, journal, medium, plug_in, restart
+from tests.support.e2e.record_commands import printed, run_as_printed
 
 pytestmark = pytest.mark.long("tests/shell/test_apply.py")
 

@@ -11,12 +11,12 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from tests.building import environment, run
-from tests.e2e.clusters import GUIDE_ADDRESSES, Cluster, Member, etcdctl
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.writer import keys_of
-from tests.e2e.running import HEALTH, PKI, Running, on_disk, shown, start, until
+from tests.support.builds import environment, run
+from tests.support.e2e.clusters import GUIDE_ADDRESSES, Cluster, Member, etcdctl
+from tests.support.e2e.running_cluster import HEALTH, PKI, Running, on_disk, shown, start, until
 
 pytestmark = pytest.mark.long("takes minutes; tests/shell/test_renew.py: the first hosts wait")
 

@@ -9,11 +9,11 @@ from dataclasses import dataclass
 
 import pytest
 
-from tests.e2e.clusters import Cluster, etcdctl
 from tests.e2e.rig import images
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
-from tests.e2e.running import install_all
+from tests.support.e2e.clusters import Cluster, etcdctl
+from tests.support.e2e.running_cluster import install_all
 
 HEALTH = "/usr/local/sbin/bundlegen-health"
 DATA, AWAY = "/var/lib/etcd", "/var/lib/etcd.away"

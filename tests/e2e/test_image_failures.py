@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests import image_archives
-from tests.e2e.clusters import STICK, Cluster, run_bundle
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.tree import Tree, difference
+from tests.support import image_archives
+from tests.support.e2e.clusters import STICK, Cluster, run_bundle
 
 pytestmark = pytest.mark.long("tests/shell/test_images.py")
 

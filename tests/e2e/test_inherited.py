@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.clusters import STICK, Cluster, bundlegen, etcdctl, run_bundle
-from tests.e2e.printed import printed, run_as_printed
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import Tree, difference
 from tests.e2e.rig.writer import Writer, keys_of
-from tests.e2e.running import install_all
 from tests.older import COMMITS, Older
+from tests.support.e2e.clusters import STICK, Cluster, bundlegen, etcdctl, run_bundle
+from tests.support.e2e.record_commands import printed, run_as_printed
+from tests.support.e2e.running_cluster import install_all
 
 HEALTH = "/usr/local/sbin/bundlegen-health"
 FLAG = "--snapshot-count=20000"

@@ -12,12 +12,12 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.clusters import Cluster, Member, bundlegen, carry, etcdctl, run_bundle
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.writer import Report, Writer, keys_of
-from tests.e2e.running import HEALTH
-from tests.e2e.strikes import STRIKES, Strike, kill, run_struck
+from tests.support.e2e.clusters import Cluster, Member, bundlegen, carry, etcdctl, run_bundle
+from tests.support.e2e.fault_recovery import STRIKES, Strike, kill, run_struck
+from tests.support.e2e.running_cluster import HEALTH
 
 pytestmark = pytest.mark.long("takes the better part of an hour; tests/shell kills at each step")
 

@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 from cryptography import x509
 
-from tests.e2e.clusters import Cluster
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.writer import CREDENTIALS, Writer
-from tests.e2e.running import HEALTH, READY, Running, start
-from tests.e2e.strikes import kill, run_struck
+from tests.support.e2e.clusters import Cluster
+from tests.support.e2e.fault_recovery import kill, run_struck
+from tests.support.e2e.running_cluster import HEALTH, READY, Running, start
 
 pytestmark = pytest.mark.long("takes the better part of an hour; tests/shell kills at each step")
 

@@ -9,14 +9,14 @@ from pathlib import Path
 
 import pytest
 
-from tests.building import environment, run
-from tests.e2e import control_planes
-from tests.e2e.clusters import Cluster
-from tests.e2e.control_planes import Kubernetes
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.host import HostSpec
 from tests.e2e.rig.session import Session
-from tests.e2e.running import HEALTH
+from tests.support.builds import environment, run
+from tests.support.e2e import control_planes
+from tests.support.e2e.clusters import Cluster
+from tests.support.e2e.control_planes import Kubernetes
+from tests.support.e2e.running_cluster import HEALTH
 
 pytestmark = pytest.mark.long("takes a quarter of an hour; test_control_plane.py renews")
 

@@ -9,14 +9,14 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.clusters import run_bundle
 from tests.e2e.rig import images
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
-from tests.e2e.running import HEALTH, Running
-from tests.e2e.strikes import kill, power, run_struck
-from tests.e2e.test_restore import ask, keys, members, revision, snapshot
-from tests.e2e.test_restore import carry as carry_snapshot
+from tests.support.e2e.clusters import run_bundle
+from tests.support.e2e.fault_recovery import kill, power, run_struck
+from tests.support.e2e.restore import ask, keys, members, revision, snapshot
+from tests.support.e2e.restore import carry as carry_snapshot
+from tests.support.e2e.running_cluster import HEALTH, Running
 
 pytestmark = pytest.mark.long("takes the better part of an hour; tests/shell kills at each step")
 

@@ -11,12 +11,12 @@ from pathlib import Path
 
 import pytest
 
-from tests import needs
-from tests.e2e.clusters import Cluster, bundlegen, carry, etcdctl, run_bundle
 from tests.e2e.rig.commands import SYSTEM_PATH
 from tests.e2e.rig.host import RESTLESS, Host, HostSpec
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import Tree, difference, take
+from tests.support import prerequisites
+from tests.support.e2e.clusters import Cluster, bundlegen, carry, etcdctl, run_bundle
 
 pytestmark = pytest.mark.long("takes minutes; tests/shell/test_bake.py bakes the same")
 
@@ -36,7 +36,7 @@ def cluster(
     make_cluster: Callable[..., Cluster], archives: tuple[Path, ...], tmp_path_factory: pytest.TempPathFactory
 ) -> Cluster:
     """A cluster with base.run and the templates; its images are in a file that is baked in, and not in the bundles."""
-    needs.program("packer")
+    prerequisites.program("packer")
     folder = tmp_path_factory.mktemp("images")
     for archive in archives:
         (folder / f"{archive.parent.name}.tar").symlink_to(archive)

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from bundlegen import kubernetes
-from tests.e2e.clusters import STICK, Cluster, carry, run_bundle
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.tree import difference
+from tests.support.e2e.clusters import STICK, Cluster, carry, run_bundle
 
 pytestmark = pytest.mark.long("tests/shell/test_preflight.py")
 

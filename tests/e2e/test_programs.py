@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import shlex
 
-from tests import manual
 from tests.e2e.rig import images, kubernetes
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.commands import run
+from tests.support import manual
 
 ETCD_SUITE = "sid"  # the others' etcdutl is older than the upgrade that the manual has it for
 

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.clusters import STICK, Cluster, bundlegen
-from tests.e2e.printed import printed, run_as_printed
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
+from tests.support.e2e.clusters import STICK, Cluster, bundlegen
+from tests.support.e2e.record_commands import printed, run_as_printed
 
 
 @pytest.mark.long("tests/shell/test_printed.py, with a stand-in for etcd")

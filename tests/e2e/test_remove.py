@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.e2e.clusters import Cluster, etcdctl, run_bundle
 from tests.e2e.rig.writer import Writer
-from tests.e2e.running import HEALTH, KILL_RUN, Running
+from tests.support.e2e.clusters import Cluster, etcdctl, run_bundle
+from tests.support.e2e.running_cluster import HEALTH, KILL_RUN, Running
 
 PREFLIGHT_FAILED = 11
 RECEIPTS = "/var/lib/bundlegen/shrunk/receipts"

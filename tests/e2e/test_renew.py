@@ -7,10 +7,10 @@ from itertools import permutations
 
 import pytest
 
-from tests.e2e.clusters import STICK
-from tests.e2e.printed import printed, run_as_printed
 from tests.e2e.rig.tree import difference
-from tests.e2e.running import Running, on_disk, shown
+from tests.support.e2e.clusters import STICK
+from tests.support.e2e.record_commands import printed, run_as_printed
+from tests.support.e2e.running_cluster import Running, on_disk, shown
 
 
 @pytest.fixture(scope="module")

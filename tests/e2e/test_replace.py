@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.e2e.clusters import etcdctl, run_bundle
 from tests.e2e.rig.writer import TICK, Writer
-from tests.e2e.running import HEALTH, KILL_RUN, Running
+from tests.support.e2e.clusters import etcdctl, run_bundle
+from tests.support.e2e.running_cluster import HEALTH, KILL_RUN, Running
 
 PREFLIGHT_FAILED = 11
 DATA = "/var/lib/etcd"

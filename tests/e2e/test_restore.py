@@ -2,23 +2,21 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from tests import struck
-from tests.e2e.clusters import STICK, Cluster, Member, etcdctl, run_bundle
-from tests.e2e.clusters import carry as carry_bundle
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.writer import keys_of
-from tests.e2e.running import HEALTH, Running, install_all
-from tests.e2e.strikes import power
+from tests.support import fault_injection
+from tests.support.e2e.clusters import Cluster, Member, run_bundle
+from tests.support.e2e.clusters import carry as carry_bundle
+from tests.support.e2e.fault_recovery import power
+from tests.support.e2e.restore import PREFLIGHT_FAILED, SNAPSHOT, ask, carry, keys, members, revision, snapshot
+from tests.support.e2e.running_cluster import HEALTH, Running, install_all
 
-PREFLIGHT_FAILED = 11
-SNAPSHOT = f"{STICK}/snap.db"
 FRESH = 2
 
 
@@ -27,45 +25,8 @@ def running(run_three: Callable[[str], Running]) -> Running:
     return run_three("restored")
 
 
-def ask(running: Running, *words: str, index: int = 0) -> str:
-    host = list(running.hosts.values())[index]
-    return etcdctl(
-        running.session, running.cluster, *("--endpoints", running.cluster.endpoint(index), *words), keys_of=host
-    )
-
-
-def keys(running: Running, index: int = 0) -> dict[str, str]:
-    lines = ask(running, "get", "", "--prefix", index=index).splitlines()
-    return dict(zip(lines[::2], lines[1::2], strict=True))
-
-
-def members(running: Running) -> dict[str, int]:
-    told = json.loads(ask(running, "member", "list", "--write-out=json"))
-    return {each["name"]: each["ID"] for each in told["members"]}
-
-
-def revision(running: Running) -> int:
-    found: int = json.loads(ask(running, "get", "x", "--write-out=json"))["header"]["revision"]
-    return found
-
-
-def snapshot(running: Running, folder: Path, name: str = "infra1") -> Path:
-    """Taken on a host, and carried away."""
-    running.installed(name, "snapshot", "--output", "/root/s.db")
-    taken, file = running.hosts[name].path("/root/s.db"), folder / "snap.db"
-    file.write_bytes(taken.read_bytes())
-    taken.unlink()
-    return file
-
-
-def carry(hosts: dict[str, Host], file: Path) -> None:
-    for host in hosts.values():
-        host.exec(["mkdir", "-p", STICK])
-        host.put(file, SNAPSHOT)
-
-
 def lose_power_while_restoring(host: Host, bundle: Path) -> None:
-    ended = struck.run(host, ["sh", carry_bundle(host, bundle)], " snapshot restore ", power)
+    ended = fault_injection.run(host, ["sh", carry_bundle(host, bundle)], " snapshot restore ", power)
     assert ended.struck, ended.said
 
 

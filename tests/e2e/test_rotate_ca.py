@@ -11,10 +11,10 @@ from subprocess import CompletedProcess
 import pytest
 from cryptography import x509
 
-from tests.e2e.clusters import etcdctl
 from tests.e2e.rig.tree import difference
 from tests.e2e.rig.writer import keys_of
-from tests.e2e.running import HEALTH, READY, Running
+from tests.support.e2e.clusters import etcdctl
+from tests.support.e2e.running_cluster import HEALTH, READY, Running
 
 PKI = "/etc/kubernetes/pki"
 PREFLIGHT_FAILED = 11

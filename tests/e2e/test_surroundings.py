@@ -10,9 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.clusters import Cluster, carry
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.tree import difference
+from tests.support.e2e.clusters import Cluster, carry
 
 pytestmark = pytest.mark.long("tests/integration/test_bundle_file.py")
 

@@ -9,11 +9,11 @@ from subprocess import DEVNULL
 
 import pytest
 
-from tests.cases import some_daily
-from tests.e2e.clusters import STICK, Cluster, carry, run_bundle
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.tree import Tree, difference
-from tests.e2e.running import until
+from tests.support.e2e.clusters import STICK, Cluster, carry, run_bundle
+from tests.support.e2e.running_cluster import until
+from tests.support.parametrization import some_daily
 
 PREFLIGHT_FAILED, ROLLED_BACK = 11, 13
 HEALTH = "/usr/local/sbin/bundlegen-health"

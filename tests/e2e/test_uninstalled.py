@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.clusters import STICK, Cluster
 from tests.e2e.rig.session import at_once
-from tests.e2e.running import HEALTH, Running, install_all
-from tests.e2e.test_restore import PREFLIGHT_FAILED, ask, carry, keys, members, snapshot
+from tests.support.e2e.clusters import STICK, Cluster
+from tests.support.e2e.restore import PREFLIGHT_FAILED, ask, carry, keys, members, snapshot
+from tests.support.e2e.running_cluster import HEALTH, Running, install_all
 
 MOVED = "10.0.0.17"
 

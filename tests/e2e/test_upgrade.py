@@ -9,13 +9,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.clusters import Cluster, etcdctl, run_bundle
 from tests.e2e.rig import images
 from tests.e2e.rig.binaries import Binaries, of_version
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import difference
-from tests.e2e.running import HEALTH, Running, start
+from tests.support.e2e.clusters import Cluster, etcdctl, run_bundle
+from tests.support.e2e.running_cluster import HEALTH, Running, start
 
 pytestmark = pytest.mark.long("tests/shell/test_upgrade.py")
 

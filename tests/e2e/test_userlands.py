@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.clusters import STICK, Cluster, run_bundle
 from tests.e2e.rig import images
 from tests.e2e.rig.binaries import Binaries, of_version
 from tests.e2e.rig.commands import run
@@ -16,7 +15,8 @@ from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.rootfs import rootfs
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import difference
-from tests.e2e.running import HEALTH
+from tests.support.e2e.clusters import STICK, Cluster, run_bundle
+from tests.support.e2e.running_cluster import HEALTH
 
 pytestmark = pytest.mark.long("rarely finds anything: the installer uses few options of its commands")
 

@@ -12,11 +12,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.clusters import STICK, bundlegen, carry
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import at_once
-from tests.e2e.running import HEALTH, Running, until
-from tests.e2e.test_restore import ask, keys
+from tests.support.e2e.clusters import STICK, bundlegen, carry
+from tests.support.e2e.restore import ask, keys
+from tests.support.e2e.running_cluster import HEALTH, Running, until
 
 STEP = re.compile(r"^ *\d\. ([^:]+): (.+)$", re.MULTILINE)
 COUNT = 30

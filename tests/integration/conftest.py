@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from tests import browser as browsers
-from tests.building import build_here, main
-from tests.changing import FLAG, edit, kept, with_name
+from tests.support import browser as browsers
+from tests.support.builds import build_here, main
+from tests.support.spec_changes import FLAG, edit, kept, with_name
 
 
 @pytest.fixture(scope="module")

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.building import build_here, contents, main, read, specification, write
-from tests.building import run_here as run
-from tests.changing import FLAG, entries
+from tests.support.builds import build_here, contents, main, read, specification, write
+from tests.support.builds import run_here as run
+from tests.support.spec_changes import FLAG, entries
 
 
 @pytest.fixture

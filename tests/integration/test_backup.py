@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 from bundlegen import layout
-from tests.building import main, read
-from tests.building import run_here as run
-from tests.changing import FLAG, edit, with_name
+from tests.support.builds import main, read
+from tests.support.builds import run_here as run
+from tests.support.spec_changes import FLAG, edit, with_name
 
 FILES = {layout.SNAPSHOT_COMMAND, layout.SNAPSHOT_SERVICE, layout.SNAPSHOT_TIMER}
 

@@ -13,9 +13,9 @@ import pytest
 
 from bundlegen import layout
 from bundlegen.bundle.conf import KEYS
-from tests.building import build_here as build
-from tests.building import read, specification, write
-from tests.building import run_here as run
+from tests.support.builds import build_here as build
+from tests.support.builds import read, specification, write
+from tests.support.builds import run_here as run
 
 HOSTS = ("infra0", "infra1", "infra2")
 SHARED = {

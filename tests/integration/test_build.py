@@ -14,9 +14,9 @@ from cryptography import x509
 
 from bundlegen import layout
 from bundlegen.kubernetes import NEWEST_MINOR
-from tests.building import build_here as build
-from tests.building import contents, read, specification, write
-from tests.building import run_here as run
+from tests.support.builds import build_here as build
+from tests.support.builds import contents, read, specification, write
+from tests.support.builds import run_here as run
 
 KEYS_AND_CERTIFICATES = (
     "apiserver-etcd-client.crt", "apiserver-etcd-client.key", "etcd/ca.crt", "etcd/healthcheck-client.crt",

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.building import (
+from tests.support.builds import (
     BUNDLEGEN,
     MAKESELF_IS_CARRIED,
     PROGRAM,
@@ -25,8 +25,8 @@ from tests.building import (
     specification,
     write,
 )
-from tests.cases import some_daily
-from tests.needs import WITH_SIGNALS
+from tests.support.parametrization import some_daily
+from tests.support.prerequisites import WITH_SIGNALS
 
 
 @pytest.fixture

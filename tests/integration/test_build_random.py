@@ -16,7 +16,7 @@ from bundlegen import cli
 from bundlegen.bundle import member
 from bundlegen.spec import check
 from bundlegen.trust import bundle
-from tests.strategies import as_yaml, specifications, yaml_like
+from tests.support.strategies import as_yaml, specifications, yaml_like
 
 
 def built(folder: Path, text: str) -> tuple[int, str]:

@@ -15,7 +15,7 @@ from bundlegen.bundle.pieces import Piece
 from bundlegen.bundle.stub import Stub, adapt, make_stub, template_in
 from bundlegen.errors import ToolError
 from bundlegen.trust import bundle
-from tests.bundle_files import INSTALLER, LABEL, SHELLS, make, run, told
+from tests.support.bundle_files import INSTALLER, LABEL, SHELLS, make, run, told
 
 
 @pytest.fixture(scope="module")

@@ -11,7 +11,7 @@ import pytest
 
 from bundlegen.bundle.stub import Stub, make_stub
 from bundlegen.trust import bundle
-from tests.bundle_files import SHELLS, make, run, told
+from tests.support.bundle_files import SHELLS, make, run, told
 
 pytestmark = pytest.mark.long("test_bundle_file.py runs the same stub")
 

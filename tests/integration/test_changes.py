@@ -9,11 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.building import build_here as build
-from tests.building import contents, environment, main, read, specification, write
-from tests.building import run_here as run
-from tests.cases import some_daily
-from tests.changing import FLAG, OTHER, edit, entries, kept, take_in, with_name
+from tests.support.builds import build_here as build
+from tests.support.builds import contents, environment, main, read, specification, write
+from tests.support.builds import run_here as run
+from tests.support.parametrization import some_daily
+from tests.support.spec_changes import FLAG, OTHER, edit, entries, kept, take_in, with_name
 
 
 def test_each_change_has_its_folder_and_its_line(lived: Path) -> None:

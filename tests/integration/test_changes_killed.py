@@ -15,7 +15,7 @@ import pytest
 from bundlegen import cli
 from bundlegen.change import folder as change_folder
 from bundlegen.pki import changes, files, ledger
-from tests.building import PROGRAM, build, contents, main, run, specification, write
+from tests.support.builds import PROGRAM, build, contents, main, run, specification, write
 
 pytestmark = pytest.mark.skipif(bool(PROGRAM), reason="steps are counted in this process")
 

@@ -11,11 +11,11 @@ from typing import Any
 
 import pytest
 
-from tests import records
-from tests.building import build_here as build
-from tests.building import contents, forget, main, read, specification, write
-from tests.building import run_here as run
-from tests.changing import FLAG, OTHER, edit, entries, take_in
+from tests.support import records
+from tests.support.builds import build_here as build
+from tests.support.builds import contents, forget, main, read, specification, write
+from tests.support.builds import run_here as run
+from tests.support.spec_changes import FLAG, OTHER, edit, entries, take_in
 
 LATE = "2099-01-01T00:59:00Z"
 

@@ -11,7 +11,7 @@ import pytest
 from bundlegen.commands import options, pages
 from bundlegen.commands.options import OPERANDS
 from bundlegen.commands.pages import PAGES
-from tests.building import BUNDLEGEN, environment, main, specification, write
+from tests.support.builds import BUNDLEGEN, environment, main, specification, write
 
 HOSTS = ("infra0=10.0.0.6", "infra1=10.0.0.7", "infra2=10.0.0.8")
 OPTIONS = sorted(options.OPTIONS)

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.building import environment, run_here
-from tests.needs import program
+from tests.support.builds import environment, run_here
+from tests.support.prerequisites import program
 
 READY = b"READY>"
 SHELLS = {

@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 
 from bundlegen import layout
-from tests.building import build_here as build
-from tests.building import contents, environment, forget, main, read, specification, write
-from tests.building import run_here as run
-from tests.changing import entries
+from tests.support.builds import build_here as build
+from tests.support.builds import contents, environment, forget, main, read, specification, write
+from tests.support.builds import run_here as run
+from tests.support.spec_changes import entries
 
 HOSTS = [{"name": "cp0", "address": "10.0.0.21"}, {"name": "cp1", "address": "10.0.0.22"}]
 WITH_THEM = {"controlPlane": {"hosts": HOSTS, "endpoint": "k8s.example.com"}}

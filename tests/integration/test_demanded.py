@@ -12,9 +12,9 @@ import pytest
 import yaml
 
 from bundlegen import layout
-from tests.building import contents, main, read, specification, write
-from tests.building import run_here as run
-from tests.trust_cases import put, repack, replace_bundle
+from tests.support.builds import contents, main, read, specification, write
+from tests.support.builds import run_here as run
+from tests.support.bundle_verification import put, repack, replace_bundle
 
 SIGNER = "ops@example.net"
 

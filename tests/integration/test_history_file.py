@@ -12,7 +12,7 @@ import pytest
 from bundlegen.errors import StoreError
 from bundlegen.pki import changes, entries, files, ledger
 from bundlegen.pki.history import History
-from tests.histories import change, receipt, withdrawal
+from tests.support.histories import change, receipt, withdrawal
 
 ENTRIES = (change(1, "create"), change(2, "configure", ["infra1"]), receipt(1, "infra0"), withdrawal(2))
 

@@ -16,8 +16,8 @@ import pytest
 
 from bundlegen.errors import SpecError
 from bundlegen.images.archive import blocks, read_archive, read_archives
-from tests import image_archives as made
-from tests.building import run_here as run
+from tests.support import image_archives as made
+from tests.support.builds import run_here as run
 
 SPEC = """\
 name: demo

@@ -13,7 +13,7 @@ import pytest
 from bundlegen.errors import SpecError
 from bundlegen.images.archive import read_archive, read_archives
 from bundlegen.images.contents import ImageError
-from tests import image_archives as made
+from tests.support import image_archives as made
 
 
 def extended(size: int = 0, **records: str) -> bytes:

@@ -11,9 +11,9 @@ import pytest
 
 from bundlegen.pki import changes
 from bundlegen.pki.entries import Request
-from tests.building import contents, main, read, specification, write
-from tests.cases import some_daily
 from tests.older import Older
+from tests.support.builds import contents, main, read, specification, write
+from tests.support.parametrization import some_daily
 
 FLAG = {"etcd": {"extraArgs": {"heartbeat-interval": "200"}}}
 UNEDITED = "put the specification back to what create was built from, build once, and make the change then"

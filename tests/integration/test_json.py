@@ -11,8 +11,8 @@ import jsonschema
 import pytest
 
 from bundlegen.commands.schema import COMMANDS, FILES, schema_of
-from tests import pki_cases, records
-from tests.building import run_here, specification, write
+from tests.support import pki, records
+from tests.support.builds import run_here, specification, write
 
 # What is said well, and what is said of a mistake, with its exit codes. In this order, in one folder.
 CASES = (
@@ -53,7 +53,7 @@ def test_every_answer_is_by_its_schema(tmp_path: Path) -> None:
     write(tmp_path, specification(2))
     write(tmp_path, specification(2, name="other"), "other.yaml")
     (tmp_path / "broken.yaml").write_text("name: broken\nkubernetesVersion: v1.31.4\nhosts: [{name: infra0}]\n")
-    ca = pki_cases.own_ca(pki_cases.fixture_key("ecdsa"), "ours", None)
+    ca = pki.own_ca(pki.fixture_key("ecdsa"), "ours", None)
     (tmp_path / "ca.crt").write_bytes(ca.certificate_pem)
     (tmp_path / "ca.key").touch(0o600)
     (tmp_path / "ca.key").write_bytes(ca.key_pem)

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.building import contents, main
-from tests.building import run_here as run
-from tests.cases import some_daily
-from tests.changing import FLAG, edit, entries, with_name
-from tests.image_archives import docker, write
+from tests.support.builds import contents, main
+from tests.support.builds import run_here as run
+from tests.support.image_archives import docker, write
+from tests.support.parametrization import some_daily
+from tests.support.spec_changes import FLAG, edit, entries, with_name
 
 SNAPSHOT = f"sha256:{'ab' * 32}"
 ASKED = {

@@ -1,6 +1,6 @@
 """The manual does what it says: each command for the workstation runs as printed, page by page, in a folder of its own.
 
-tests/manual.py says which tests run all others.
+tests/support/manual.py says which tests run all others.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ import pytest
 import yaml
 
 from bundlegen.commands import pages
-from tests import records
-from tests.building import BUNDLEGEN, build_here, environment, run_here, specification, write
-from tests.manual import PAGES, blocks, typed
+from tests.support import records
+from tests.support.builds import BUNDLEGEN, build_here, environment, run_here, specification, write
+from tests.support.manual import PAGES, blocks, typed
 
 # Where readers begin with nothing, or with a cluster that nobody has built yet. All others have one that runs.
 FROM_NOTHING = {"README.md", "getting-started.md", "pipeline.md"}

@@ -10,8 +10,8 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
-from tests.building import BUNDLEGEN, contents, environment, run, specification, write
-from tests.needs import WITH_SIGNALS
+from tests.support.builds import BUNDLEGEN, contents, environment, run, specification, write
+from tests.support.prerequisites import WITH_SIGNALS
 
 NAMES = tuple(f"c{number}" for number in range(4))
 

@@ -10,11 +10,11 @@ import yaml
 
 from bundlegen import layout
 from bundlegen.trust.bundle import Bundle
-from tests.building import contents, main, read
-from tests.building import run_here as run
-from tests.changing import take_in
-from tests.trust_cases import repack, replace_bundle, sentences
-from tests.trust_edits import conf
+from tests.support.builds import contents, main, read
+from tests.support.builds import run_here as run
+from tests.support.bundle_tampering import conf
+from tests.support.bundle_verification import repack, replace_bundle, sentences
+from tests.support.spec_changes import take_in
 
 SPEC = {"name": "prod", "kubernetesVersion": "v1.31.4", "pki": {"encryptionAlgorithm": "ECDSA-P256"}}
 FIRST, SECOND, THIRD, FOURTH = ({"name": f"infra{number}", "address": f"10.0.0.{6 + number}"} for number in range(4))

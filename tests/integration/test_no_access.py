@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.building import TIMEOUT, environment, run_here, specification, write
-from tests.cases import some_daily
-from tests.needs import program
+from tests.support.builds import TIMEOUT, environment, run_here, specification, write
+from tests.support.parametrization import some_daily
+from tests.support.prerequisites import program
 
 SHUT = "shut"
 COMMANDS = (

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from tests import building
-from tests.packer_cases import check, offer, script, sums, written
+from tests.support import builds
+from tests.support.packer_templates import check, offer, script, sums, written
 
 CONFLICT = 4
 
@@ -24,39 +24,39 @@ def guide(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def test_the_printed_commands_find_the_change(tmp_path: Path) -> None:
     """With another folder for the output too: the templates look for the change beside them."""
-    building.write(tmp_path, building.specification(1))
-    done = building.run_here(tmp_path, "packer", "cluster.yaml", "--output", "my media")
+    builds.write(tmp_path, builds.specification(1))
+    done = builds.run_here(tmp_path, "packer", "cluster.yaml", "--output", "my media")
     (build,) = (line for line in done.stdout.splitlines() if "bundlegen build" in line)
     (folder,) = (line for line in done.stdout.splitlines() if line.strip().startswith("cd "))
-    made = building.run_here(tmp_path, *shlex.split(build)[1:])
+    made = builds.run_here(tmp_path, *shlex.split(build)[1:])
     assert made.returncode == 0, made.stderr
     assert list((tmp_path / shlex.split(folder)[1] / "../..").glob("*/base.run"))
 
 
 def test_the_same_again_changes_nothing(tmp_path: Path) -> None:
     templates = written(tmp_path)
-    before = building.contents(templates)
-    done = building.run_here(tmp_path, "packer", "cluster.yaml")
+    before = builds.contents(templates)
+    done = builds.run_here(tmp_path, "packer", "cluster.yaml")
     assert done.returncode == 0
-    assert building.contents(templates) == before
+    assert builds.contents(templates) == before
     other = tmp_path / "other"
     other.mkdir()
-    assert building.contents(written(other)) == before
+    assert builds.contents(written(other)) == before
 
 
 def test_what_was_changed_is_not_overwritten_unasked(tmp_path: Path) -> None:
     templates = written(tmp_path)
-    before = building.contents(templates)
+    before = builds.contents(templates)
     (templates / "qemu/source.pkr.hcl").write_text("mine\n")
     (templates / "qemu/mine.pkrvars.hcl").write_text("mine too\n")
     (templates / "null/scripts/bake.sh").unlink()
-    done = building.run_here(tmp_path, "packer", "cluster.yaml")
+    done = builds.run_here(tmp_path, "packer", "cluster.yaml")
     assert done.returncode == CONFLICT
     assert "qemu/source.pkr.hcl" in done.stderr
     assert (templates / "qemu/source.pkr.hcl").read_text() == "mine\n"
     assert not (templates / "null/scripts/bake.sh").exists()
-    assert building.run_here(tmp_path, "packer", "cluster.yaml", "--replace").returncode == 0
-    assert building.contents(templates) == {**before, "qemu/mine.pkrvars.hcl": b"mine too\n"}
+    assert builds.run_here(tmp_path, "packer", "cluster.yaml", "--replace").returncode == 0
+    assert builds.contents(templates) == {**before, "qemu/mine.pkrvars.hcl": b"mine too\n"}
     assert [path.name for path in templates.parent.iterdir() if path.name.startswith(".")] == []
 
 
@@ -69,21 +69,21 @@ def test_what_is_in_the_way_is_named_and_nothing_is_written(tmp_path: Path, plac
     else:
         (templates / place).mkdir(parents=True)
     (templates / "amazon-ebs/bundlegen.pkr.hcl").unlink()
-    before = building.contents(templates)
+    before = builds.contents(templates)
     for words in ((), ("--replace",)):
-        done = building.run_here(tmp_path, "packer", "cluster.yaml", *words)
+        done = builds.run_here(tmp_path, "packer", "cluster.yaml", *words)
         assert done.returncode == CONFLICT
         if words or kind == "file":
             assert place in done.stderr
-        assert building.contents(templates) == before
+        assert builds.contents(templates) == before
 
 
 def test_the_example_is_what_is_written(tmp_path: Path) -> None:
-    shutil.copy(building.ROOT / "examples/three-hosts.yaml", tmp_path)
-    assert building.run_here(tmp_path, "packer", "three-hosts.yaml").returncode == 0
-    assert building.contents(building.ROOT / "examples/packer") == {
+    shutil.copy(builds.ROOT / "examples/three-hosts.yaml", tmp_path)
+    assert builds.run_here(tmp_path, "packer", "three-hosts.yaml").returncode == 0
+    assert builds.contents(builds.ROOT / "examples/packer") == {
         name: content
-        for name, content in building.contents(tmp_path / "out/prod-etcd/packer").items()
+        for name, content in builds.contents(tmp_path / "out/prod-etcd/packer").items()
         if name.startswith("qemu/")
     }
 

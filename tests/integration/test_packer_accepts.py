@@ -11,14 +11,14 @@ from typing import Any
 import pytest
 
 from bundlegen.packer import BUILDERS
-from tests import building, image_archives, needs
-from tests.packer_cases import check, written
+from tests.support import builds, image_archives, prerequisites
+from tests.support.packer_templates import check, written
 
 pytestmark = pytest.mark.long("tests/unit/test_packer.py reads what Packer gets")
 
 # Here, and so once for all of them.
-needs.program("packer")
-needs.no_network()
+prerequisites.program("packer")
+prerequisites.no_network()
 
 NAMES = [builder.name for builder in BUILDERS]
 
@@ -34,7 +34,7 @@ SPECS: dict[str, dict[str, Any]] = {
 def packer(folder: Path, *words: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
     """Packer, with nothing but its folder and no network to be reached."""
     return subprocess.run(
-        [*needs.no_network(), "packer", *words],
+        [*prerequisites.no_network(), "packer", *words],
         cwd=folder,
         env={
             "PATH": os.environ["PATH"],
@@ -74,9 +74,9 @@ def test_packer_accepts_it(tmp_path: Path, spec: str, name: str) -> None:
 def test_packer_accepts_it_with_what_build_made(tmp_path: Path) -> None:
     """Not a stand-in for the change folder, but the one that goes with it, and from another folder."""
     image_archives.write(tmp_path / "etcd.tar", image_archives.docker())
-    building.write(tmp_path, building.specification(hosts=1, images=["*.tar"]))
-    building.build_here(tmp_path, "--base", "--seal", "--shared-images")
-    assert building.run_here(tmp_path, "packer", "cluster.yaml").returncode == 0
+    builds.write(tmp_path, builds.specification(hosts=1, images=["*.tar"]))
+    builds.build_here(tmp_path, "--base", "--seal", "--shared-images")
+    assert builds.run_here(tmp_path, "packer", "cluster.yaml").returncode == 0
     folder = tmp_path / "out/prod/packer/null"
     done = validate(folder)
     assert (done.returncode, done.stdout.strip() + done.stderr) == (0, "")

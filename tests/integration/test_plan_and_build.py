@@ -14,8 +14,8 @@ import pytest
 
 from bundlegen import layout
 from bundlegen.trust.remade import CA_KEY
-from tests import records
-from tests.building import run_here, specification, write
+from tests.support import records
+from tests.support.builds import run_here, specification, write
 
 SNAPSHOT = f"sha256:{'5c' * 32}"
 

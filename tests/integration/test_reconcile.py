@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from tests import records
-from tests.integration.test_record_build import bundlegen
+from tests.support import records
+from tests.support.cli import bundlegen
 
 
 @pytest.fixture

@@ -17,17 +17,11 @@ from bundlegen.record import document
 from bundlegen.record.blocks import Command
 from bundlegen.record.reading import change as read_change
 from bundlegen.record.steps import sums_check
-from tests.building import run_here as run
+from tests.support.cli import bundlegen
 
 SIZE = 20_000
 HOSTS = ("infra0", "infra1", "infra2")
 DOCUMENTS = {"CHANGE.md", "change.html", "change.json", "change.txt", "renewal.ics"}
-
-
-def bundlegen(folder: Path, *words: str, expect: int = 0) -> subprocess.CompletedProcess[str]:
-    done = run(folder, *words)
-    assert done.returncode == expect, done.stderr
-    return done
 
 
 def specification(folder: Path) -> None:

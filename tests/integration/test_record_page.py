@@ -14,10 +14,10 @@ from typing import Any
 
 import pytest
 
-from tests import records
-from tests.browser import CONTRAST, CUT, NARROW, OVERFLOW, PICTURES, on_paper, printed, screenshot, window
-from tests.building import build_here, run_here, specification, write
-from tests.changing import FLAG
+from tests.support import records
+from tests.support.browser import CONTRAST, CUT, NARROW, OVERFLOW, PICTURES, on_paper, printed, screenshot, window
+from tests.support.builds import build_here, run_here, specification, write
+from tests.support.spec_changes import FLAG
 
 PAPER = {"A4": ((8.27, 11.69), 688), "Letter": ((8.5, 11.0), 710)}
 """Its size in inches, and its width without margins in CSS pixels."""

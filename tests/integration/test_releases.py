@@ -10,10 +10,10 @@ from typing import Any, Final
 
 import pytest
 
-from tests import image_archives, pki_cases
-from tests.building import run_here, specification, write
-from tests.cases import LONG
 from tests.older import COMMITS, Done, Older
+from tests.support import image_archives, pki
+from tests.support.builds import run_here, specification, write
+from tests.support.parametrization import LONG
 
 SIGNER: Final = "ops@example.net"
 OWN_CA: Final = {"certificate": "ca.crt", "key": "ca.key"}
@@ -186,7 +186,7 @@ def furnish(folder: Path, fields: dict[str, Any]) -> None:
         (folder / "images").mkdir()
         image_archives.write(folder / "images/etcd.tar", image_archives.docker())
     if fields.get("pki", {}).get("ca"):
-        ca = pki_cases.own_ca(pki_cases.fixture_key("ecdsa"), "ours", None)
+        ca = pki.own_ca(pki.fixture_key("ecdsa"), "ours", None)
         (folder / "ca.crt").write_bytes(ca.certificate_pem)
         (folder / "ca.key").touch(0o600)
         (folder / "ca.key").write_bytes(ca.key_pem)

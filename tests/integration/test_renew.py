@@ -10,11 +10,11 @@ from pathlib import Path
 import pytest
 
 from bundlegen import layout
-from tests.building import build_here as build
-from tests.building import contents, environment, main, read, specification, write
-from tests.building import run_here as run
-from tests.changing import FLAG, OTHER, edit, entries, kept, renew, take_in, with_name
 from tests.older import Older
+from tests.support.builds import build_here as build
+from tests.support.builds import contents, environment, main, read, specification, write
+from tests.support.builds import run_here as run
+from tests.support.spec_changes import FLAG, OTHER, edit, entries, kept, renew, take_in, with_name
 
 NAMES = ("etcd/server", "etcd/peer", "etcd/healthcheck-client", "apiserver-etcd-client")
 

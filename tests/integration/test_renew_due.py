@@ -6,9 +6,9 @@ import json
 import shutil
 from pathlib import Path
 
-from tests.building import build_here as build
-from tests.building import run_here as run
-from tests.changing import FLAG, edit, kept, renew, take_in, with_name
+from tests.support.builds import build_here as build
+from tests.support.builds import run_here as run
+from tests.support.spec_changes import FLAG, edit, kept, renew, take_in, with_name
 
 
 def test_within(here: Path) -> None:

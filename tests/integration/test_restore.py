@@ -13,9 +13,9 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.building import contents, main, read
-from tests.building import run_here as run
-from tests.changing import OTHER, edit, entries, take_in, with_name
+from tests.support.builds import contents, main, read
+from tests.support.builds import run_here as run
+from tests.support.spec_changes import OTHER, edit, entries, take_in, with_name
 
 DATABASE = b"page" * 1024
 WHOLE = DATABASE + hashlib.sha256(DATABASE).digest()

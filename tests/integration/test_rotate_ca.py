@@ -12,9 +12,10 @@ import yaml
 from cryptography import x509
 
 from bundlegen import layout
-from tests.building import contents, main, read
-from tests.building import run_here as run
-from tests.changing import OTHER, edit, entries, take_in, with_name
+from tests.support.builds import main, read
+from tests.support.builds import run_here as run
+from tests.support.reproducibility import good
+from tests.support.spec_changes import OTHER, edit, entries, take_in, with_name
 
 NAMES = ("etcd/server", "etcd/peer", "etcd/healthcheck-client", "apiserver-etcd-client")
 HOSTS = ("infra0", "infra1", "infra2")
@@ -34,16 +35,6 @@ def certificates(folder: Path, change: str, host: str, name: str) -> list[x509.C
 
 def store_ca(folder: Path, name: str) -> x509.Certificate:
     return x509.load_pem_x509_certificate((folder / "pki/prod" / name / "ca.crt").read_bytes())
-
-
-def good(folder: Path, change: str) -> None:
-    """Verified, and made anew from the store the same, byte for byte."""
-    made = folder / "out/prod" / change
-    assert main(["verify", str(made)]) == 0
-    before = contents(made)
-    shutil.rmtree(made)
-    assert run(folder, "build", "cluster.yaml", "--change", change).returncode == 0
-    assert contents(made) == before
 
 
 def test_the_first_round(here: Path) -> None:

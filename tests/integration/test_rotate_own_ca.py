@@ -10,12 +10,12 @@ from cryptography import x509
 
 from bundlegen import layout
 from bundlegen.pki.issue import Pair, issuer_key_identifier
-from tests.building import contents, main, read, specification, write
-from tests.building import run_here as run
-from tests.cases import some_daily
-from tests.changing import kept, take_in
-from tests.integration.test_rotate_ca import good
-from tests.pki_cases import fixture_key, own_ca
+from tests.support.builds import contents, main, read, specification, write
+from tests.support.builds import run_here as run
+from tests.support.parametrization import some_daily
+from tests.support.pki import fixture_key, own_ca
+from tests.support.reproducibility import good
+from tests.support.spec_changes import kept, take_in
 
 SUBJECT = x509.SubjectKeyIdentifier(b"any twenty bytes, ok")
 OLD = own_ca(fixture_key("ca"), "Old CA", SUBJECT)

@@ -18,11 +18,11 @@ from bundlegen.record.write import render
 from bundlegen.system.clock import now
 from bundlegen.trust.bundle import read
 from bundlegen.trust.verify import verify
-from tests import image_archives
-from tests.building import build_here as build
-from tests.building import forget, specification, write
-from tests.manual import typed
-from tests.trust_cases import Entries, findings, places, put, repack, replace_bundle, sum_up
+from tests.support import image_archives
+from tests.support.builds import build_here as build
+from tests.support.builds import forget, specification, write
+from tests.support.bundle_verification import Entries, findings, places, put, repack, replace_bundle, sum_up
+from tests.support.manual import typed
 
 NAME = layout.SHARED_IMAGES
 PLAIN = {

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.building import contents, main, specification, write
+from tests.support.builds import contents, main, specification, write
 
 DAY = 86400
 

@@ -14,10 +14,10 @@ from typing import Any
 
 import pytest
 
-from tests.building import build_here as build
-from tests.building import contents, environment, main, specification, write
-from tests.building import run_here as run
-from tests.changing import FLAG, edit, take_in, with_name
+from tests.support.builds import build_here as build
+from tests.support.builds import contents, environment, main, specification, write
+from tests.support.builds import run_here as run
+from tests.support.spec_changes import FLAG, edit, take_in, with_name
 
 PEOPLE = ("infra0", "infra1", "infra2")
 

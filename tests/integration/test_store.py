@@ -14,18 +14,14 @@ import pytest
 from bundlegen.errors import StoreError
 from bundlegen.pki.catalog import LEAF_SPECS, CertificateNeeds
 from bundlegen.pki.store import survey_store
-from tests.pki_cases import NOW, YEAR, assert_is_ca, assert_is_leaf, cluster, ensure, with_hosts
+from tests.support.issuance_log import entries
+from tests.support.pki import NOW, YEAR, assert_is_ca, assert_is_leaf, cluster, ensure, with_hosts
 
 
 def tree(folder: Path) -> dict[str, bytes]:
     """Every file below a folder and its content, the lock apart."""
     files = (file for file in sorted(folder.rglob("*")) if file.is_file() and file.name != ".lock")
     return {file.relative_to(folder).as_posix(): file.read_bytes() for file in files}
-
-
-def entries(root: Path) -> list[dict[str, object]]:
-    text = (root / "prod" / "issued.jsonl").read_text(encoding="utf-8")
-    return [json.loads(line) for line in text.splitlines()]
 
 
 def test_a_new_cluster_gets_everything(tmp_path: Path) -> None:

@@ -12,7 +12,7 @@ from bundlegen.cli import main
 from bundlegen.errors import StoreError
 from bundlegen.pki.catalog import CertificateNeeds
 from bundlegen.pki.store import survey_store
-from tests.pki_cases import NOW, cluster, ensure
+from tests.support.pki import NOW, cluster, ensure
 
 HOSTS = [{"name": "infra0", "address": "10.0.0.6"}]
 

@@ -14,7 +14,7 @@ from bundlegen.errors import StoreError
 from bundlegen.pki.catalog import CertificateNeeds
 from bundlegen.pki.files import NewFiles
 from bundlegen.pki.store import survey_store
-from tests.pki_cases import NOW, cluster, ensure
+from tests.support.pki import NOW, cluster, ensure
 
 
 @pytest.fixture

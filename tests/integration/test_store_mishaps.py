@@ -19,13 +19,13 @@ from bundlegen.errors import OutputError
 from bundlegen.pki import files, ledger
 from bundlegen.pki.catalog import CertificateNeeds
 from bundlegen.pki.store import Store
-from tests.pki_cases import NOW, cluster, ensure
+from tests.support.pki import NOW, cluster, ensure
 
 PROJECT = Path(__file__).parents[2]
 WORKER = """
 import sys
 from pathlib import Path
-from tests.pki_cases import cluster, ensure
+from tests.support.pki import cluster, ensure
 print("ready", flush=True)
 for hosts in map(int, sys.argv[2:]):
     ensure(Path(sys.argv[1]), cluster(hosts))

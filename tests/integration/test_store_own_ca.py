@@ -25,8 +25,8 @@ from bundlegen.errors import StoreError
 from bundlegen.pki.catalog import CertificateNeeds
 from bundlegen.pki.issue import Pair, certificate_pem, fingerprint, key_pem
 from bundlegen.pki.store import survey_store
-from tests.building import run_here, specification, write
-from tests.pki_cases import NOW, YEAR, cluster, ensure, fixture_key
+from tests.support.builds import run_here, specification, write
+from tests.support.pki import NOW, YEAR, cluster, ensure, fixture_key
 
 Extensions = list[tuple[x509.ExtensionType, bool]]
 CA: Extensions = [(x509.BasicConstraints(ca=True, path_length=None), True)]

@@ -11,7 +11,7 @@ import pytest
 
 from bundlegen.change import status
 from bundlegen.system import clock
-from tests.building import build_here, run_here, specification, write
+from tests.support.builds import build_here, run_here, specification, write
 
 BUILD = ("build", "cluster.yaml")
 

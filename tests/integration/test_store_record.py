@@ -8,8 +8,8 @@ from pathlib import Path
 from cryptography.hazmat.primitives.hashes import SHA256
 
 from bundlegen.pki.catalog import CATALOG
-from tests.integration.test_store import entries
-from tests.pki_cases import cluster, ensure
+from tests.support.issuance_log import entries
+from tests.support.pki import cluster, ensure
 
 
 def test_the_record_names_every_certificate(tmp_path: Path) -> None:

@@ -19,9 +19,9 @@ from bundlegen.bundle.stub import Stub, template_in
 from bundlegen.cli import main
 from bundlegen.trust.bundle import Bundle, read
 from bundlegen.trust.check_bundle import examine
-from tests import image_archives
-from tests.trust_cases import SPEC, findings, make, places, put, repack, replace_bundle, sum_up
-from tests.trust_edits import How, both, conf, edit, gone, moved, plant, specification
+from tests.support import image_archives
+from tests.support.bundle_tampering import How, both, conf, edit, gone, moved, plant, specification
+from tests.support.bundle_verification import SPEC, findings, make, places, put, repack, replace_bundle, sum_up
 
 CHANGED = 120
 """How many single bytes are changed; every one of them in the long run."""

@@ -15,8 +15,8 @@ from bundlegen.errors import UsageError
 from bundlegen.record.comparison import ComparedHost
 from bundlegen.trust import bundle, check_bundle, compare, diff
 from bundlegen.trust.side import Planned
-from tests.building import main
-from tests.trust_cases import SPEC, make
+from tests.support.builds import main
+from tests.support.bundle_verification import SPEC, make
 
 MOMENT = str(int(time.time()))
 

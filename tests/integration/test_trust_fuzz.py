@@ -27,7 +27,7 @@ from bundlegen.trust.bundle import read
 from bundlegen.trust.check_bundle import examine
 from bundlegen.trust.extract import extract
 from bundlegen.trust.verify import verify
-from tests.trust_cases import make, put, repack
+from tests.support.bundle_verification import make, put, repack
 
 pytestmark = pytest.mark.long("test_trust_verify.py and test_trust_content.py have one of each kind")
 

@@ -13,9 +13,9 @@ from cryptography.hazmat.primitives import hashes
 from bundlegen import layout
 from bundlegen.trust.bundle import read
 from bundlegen.trust.extract import extract
-from tests import image_archives
-from tests.trust_cases import SPEC, findings, make, repack, replace_bundle, sentences
-from tests.trust_edits import edit
+from tests.support import image_archives
+from tests.support.bundle_tampering import edit
+from tests.support.bundle_verification import SPEC, findings, make, repack, replace_bundle, sentences
 
 ONE = SPEC["hosts"][:1]
 KINDS: dict[str, dict[str, Any]] = {

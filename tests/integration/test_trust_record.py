@@ -21,7 +21,8 @@ from bundlegen.system.clock import now
 from bundlegen.trust import check_bundle, check_record
 from bundlegen.trust.bundle import read
 from bundlegen.trust.change_files import change_files
-from tests.trust_cases import SPEC, findings, make, places, sum_up
+from tests.support.bundle_verification import SPEC, findings, make, places, sum_up
+from tests.support.record_files import record, rewrite
 
 LIES = 60
 """How many values of the record are changed, each by itself."""
@@ -41,15 +42,6 @@ def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def change(built: Path, tmp_path: Path) -> Path:
     """A copy to spoil."""
     return Path(shutil.copytree(built, tmp_path / "create"))
-
-
-def record(folder: Path) -> Any:
-    return json.loads((folder / layout.RECORD).read_bytes())
-
-
-def rewrite(folder: Path, found: Any) -> None:
-    (folder / layout.RECORD).write_bytes((json.dumps(found, indent=2, ensure_ascii=False) + "\n").encode())
-    sum_up(folder)
 
 
 def leaves(value: Any, *path: str | int) -> Iterator[tuple[str | int, ...]]:

@@ -14,8 +14,8 @@ from bundlegen.change.build import build
 from bundlegen.change.request import Settings
 from bundlegen.cli import main
 from bundlegen.pki.entries import Request
-from tests.integration.test_trust_record import record, rewrite
-from tests.trust_cases import SPEC, sentences
+from tests.support.bundle_verification import SPEC, sentences
+from tests.support.record_files import record, rewrite
 
 
 def another(folder: Path, spec: dict[str, Any]) -> Path:

@@ -20,9 +20,9 @@ from bundlegen import layout
 from bundlegen.errors import StoreError
 from bundlegen.pki import sealing, unlock
 from bundlegen.trust.bundle import read
-from tests.building import main
-from tests.manual import typed
-from tests.trust_cases import SPEC, findings, make
+from tests.support.builds import main
+from tests.support.bundle_verification import SPEC, findings, make
+from tests.support.manual import typed
 
 FAST = {"hosts": SPEC["hosts"][:2]}
 KEY = "/etc/kubernetes/pki/etcd/server.key"

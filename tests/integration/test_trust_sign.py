@@ -16,10 +16,10 @@ import yaml
 
 from bundlegen import layout
 from bundlegen.errors import ConflictError, UsageError
-from tests.building import BUNDLEGEN, build_here, contents, main, run_here, specification, write
-from tests.cases import some_daily
-from tests.changing import take_in
-from tests.trust_cases import SPEC, findings, make, places, sum_up
+from tests.support.builds import BUNDLEGEN, build_here, contents, main, run_here, specification, write
+from tests.support.bundle_verification import SPEC, findings, make, places, sum_up
+from tests.support.parametrization import some_daily
+from tests.support.spec_changes import take_in
 
 MANUAL = Path(__file__).parents[2] / "docs/security.md"
 SIGNER = "ops@example.net"

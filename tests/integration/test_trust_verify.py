@@ -21,9 +21,9 @@ from bundlegen.errors import VerificationError
 from bundlegen.system.clock import now
 from bundlegen.trust import known
 from bundlegen.trust.bundle import read
-from tests.building import main
-from tests.trust_cases import SPEC, findings, make, places, put, repack, replace_bundle, sum_up
-from tests.trust_edits import How, both, edit, plant
+from tests.support.builds import main
+from tests.support.bundle_tampering import How, both, edit, plant
+from tests.support.bundle_verification import SPEC, findings, make, places, put, repack, replace_bundle, sum_up
 
 PKI = "/etc/kubernetes/pki"
 

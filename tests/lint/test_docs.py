@@ -7,8 +7,8 @@ from pathlib import Path
 
 from bundlegen import errors
 from bundlegen.bundle import install_script
-from tests import manual
 from tests.lint.tree import ROOT, project_files, text_of
+from tests.support import manual
 
 README = Path("README.md")
 PAGES = [file for file in project_files() if file.suffix == ".md" and file.parts[0] == "docs"]
@@ -27,7 +27,7 @@ def test_the_readme_lists_every_page() -> None:
 
 
 def test_every_command_is_typed_by_a_test() -> None:
-    """tests/manual.py says by which."""
+    """tests/support/manual.py says by which."""
     kinds = {name: {block.kind for block in manual.blocks(name)} for name in manual.PAGES}
     assert set().union(*kinds.values()) <= manual.KINDS
     assert {name for name, found in kinds.items() if "sh host" in found} == (

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.building import PROGRAM
 from tests.lint.tree import ROOT, project_files
+from tests.support.builds import PROGRAM
 
 
 def copy_project(destination: Path) -> Path:

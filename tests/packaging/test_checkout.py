@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 import bundlegen
-from tests import manual
 from tests.lint.tree import ROOT
 from tests.packaging.conftest import copy_project, recipe
+from tests.support import manual
 
 TARGETS = ("setup", "demo", "test", "e2e", "bench", "lint", "fmt", "wheel", "dist", "dist-oldest", "clean")
 

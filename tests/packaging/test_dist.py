@@ -18,9 +18,9 @@ from typing import Any
 import pytest
 from PyInstaller.archive.readers import CArchiveReader  # type: ignore[import-untyped]
 
-from tests.building import PROGRAM
 from tests.lint.tree import ROOT
-from tests.needs import WITH_SIGNALS
+from tests.support.builds import PROGRAM
+from tests.support.prerequisites import WITH_SIGNALS
 
 pytestmark = pytest.mark.long("before a release; test_wheel.py has what is packed")
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from tests import image_archives
-from tests.building import BUNDLEGEN, TIMEOUT, build, contents, environment, forget, run, specification, write
+from tests.support import image_archives
+from tests.support.builds import BUNDLEGEN, TIMEOUT, build, contents, environment, forget, run, specification, write
 
 
 @pytest.fixture(scope="module")

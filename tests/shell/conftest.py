@@ -3,11 +3,11 @@
 import pytest
 
 from bundlegen.bundle.stub import make_stub
-from tests.shell.by_hand import make
-from tests.shell.changes import THREE
-from tests.shell.payload import Payload
-from tests.shell.sandbox import Sandbox
-from tests.shell.signing import Keys
+from tests.support.shell.change_payloads import THREE
+from tests.support.shell.manual_install import make
+from tests.support.shell.payload import Payload
+from tests.support.shell.sandbox import Sandbox
+from tests.support.shell.signing import Keys
 
 
 @pytest.fixture

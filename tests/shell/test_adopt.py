@@ -2,12 +2,12 @@
 
 import pytest
 
-from tests.cases import LONG
-from tests.shell.by_hand import make
-from tests.shell.changes import THREE, adopting, configure, removing, renew, upgrade
-from tests.shell.members import OTHERS, OWN, born, end, end_own, founded, listed
-from tests.shell.payload import DROP_IN, HEALTH, PKI, POD, STATE, Payload
-from tests.shell.restores import DATA, outside
+from tests.support.parametrization import LONG
+from tests.support.shell.change_payloads import THREE, adopting, configure, removing, renew, upgrade
+from tests.support.shell.manual_install import make
+from tests.support.shell.members import OTHERS, OWN, born, end, end_own, founded, listed
+from tests.support.shell.payload import DROP_IN, HEALTH, PKI, POD, STATE, Payload
+from tests.support.shell.restore import DATA, outside
 
 BEFORE = f"{DATA}/snap/before"
 

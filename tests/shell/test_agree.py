@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from tests.cases import LONG
-from tests.shell.changes import THREE, configure
-from tests.shell.members import OWN, listed
-from tests.shell.payload import HEALTH, STATE, Payload
+from tests.support.parametrization import LONG
+from tests.support.shell.change_payloads import THREE, configure
+from tests.support.shell.members import OWN, listed
+from tests.support.shell.payload import HEALTH, STATE, Payload
 
 STATUS = '{{"header":{{"cluster_id":"{}","revision":"{}"}},"leader":"{}","raftIndex":"{}"}}'
 

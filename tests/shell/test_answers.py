@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.cases import some_daily
-from tests.shell.payload import Payload
+from tests.support.parametrization import some_daily
+from tests.support.shell.payload import Payload
 
 TWO = {"infra0": "10.0.0.6", "infra1": "10.0.0.7"}
 CASES = 10

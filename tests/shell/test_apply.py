@@ -5,10 +5,19 @@ import os
 import pytest
 
 from bundlegen import layout
-from tests.shell.booting import MEMBERS
-from tests.shell.demands import DAMAGED, RAN, REFUSED, STICK, WRONG_HOST, Demanding, betray, numbered
-from tests.shell.payload import PKI, STATE, Base, Payload
-from tests.shell.signing import sign_folder, sums_of
+from tests.support.shell.first_boot import MEMBERS
+from tests.support.shell.payload import PKI, STATE, Base, Payload
+from tests.support.shell.signature_enforcement import (
+    DAMAGED,
+    RAN,
+    REFUSED,
+    STICK,
+    WRONG_HOST,
+    Demanding,
+    betray,
+    numbered,
+)
+from tests.support.shell.signing import sign_folder, sums_of
 
 
 @pytest.fixture

@@ -6,10 +6,10 @@ import time
 
 import pytest
 
-from tests.shell.changes import configure, renew
-from tests.shell.payload import HEALTH, STATE, Payload
-from tests.shell.restores import run
-from tests.shell.test_snapshot import WHOLE, answer
+from tests.support.shell.change_payloads import configure, renew
+from tests.support.shell.etcd_responses import WHOLE, answer
+from tests.support.shell.payload import HEALTH, STATE, Payload
+from tests.support.shell.restore import run
 
 UNITS = "/etc/systemd/system/bundlegen-snapshot"
 COMMAND = "/usr/local/bin/bundlegen-snapshot"

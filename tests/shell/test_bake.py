@@ -6,8 +6,20 @@ import subprocess
 
 import pytest
 
-from tests.shell.baking import WANTS, bake, image, tree
-from tests.shell.payload import DROP_IN, GOLDEN, GUARD, HEALTH, KUBELET_CONFIG, PKI, POD, STATE, Base, Payload, script
+from tests.support.shell.image_baking import WANTS, bake, image, tree
+from tests.support.shell.payload import (
+    DROP_IN,
+    GOLDEN,
+    GUARD,
+    HEALTH,
+    KUBELET_CONFIG,
+    PKI,
+    POD,
+    STATE,
+    Base,
+    Payload,
+    script,
+)
 
 UNIT = "/etc/systemd/system/bundlegen-firstboot.service"
 SETTINGS = "/etc/bundlegen/firstboot.conf"

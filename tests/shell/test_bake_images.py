@@ -4,8 +4,8 @@ import os
 
 import pytest
 
-from tests.shell.baking import bake, image, tree
-from tests.shell.payload import GOLDEN, STATE, Base, Payload
+from tests.support.shell.image_baking import bake, image, tree
+from tests.support.shell.payload import GOLDEN, STATE, Base, Payload
 
 IMAGES = f"{GOLDEN}/images.tar.gz"
 ETCD = "registry.k8s.io/etcd:3.5.15-0"

@@ -5,8 +5,8 @@ import shutil
 
 import pytest
 
-from tests.shell.baking import WANTS, bake, image, tree
-from tests.shell.payload import Base
+from tests.support.shell.image_baking import WANTS, bake, image, tree
+from tests.support.shell.payload import Base
 
 
 @pytest.fixture

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.cases import LONG, some_daily
-from tests.shell.payload import HEALTH, STATE, Payload
+from tests.support.parametrization import LONG, some_daily
+from tests.support.shell.payload import HEALTH, STATE, Payload
 
 NEVER = {
     "masked": "systemctl unmask kubelet.service",

@@ -10,9 +10,9 @@ import pytest
 
 from bundlegen.bundle import install_script
 from tests.bench.processes import ENDED, TRACE, calls_in
-from tests.needs import program
-from tests.shell import payload
-from tests.shell.runs import RUNS
+from tests.support.prerequisites import program
+from tests.support.shell import payload
+from tests.support.shell.operation_scenarios import RUNS
 
 CHANGES = (
     "rename,renameat,renameat2,unlink,unlinkat,mkdir,mkdirat,rmdir,symlink,symlinkat,link,linkat,chmod,fchmod,fchmodat,"

@@ -5,12 +5,12 @@ import time
 
 import pytest
 
-from tests.cases import LONG
-from tests.shell.booting import FOLDER, MEMBERS, SETTINGS, UNIT_LINK, Image, refused
-from tests.shell.changes import configure
-from tests.shell.demands import DAMAGED, RAN, betray, numbered
-from tests.shell.payload import KUBEADM_CONFIG, PKI, POD, STATE, Base, Payload
-from tests.shell.signing import demanding, sign_folder
+from tests.support.parametrization import LONG
+from tests.support.shell.change_payloads import configure
+from tests.support.shell.first_boot import FOLDER, MEMBERS, SETTINGS, UNIT_LINK, Image, refused
+from tests.support.shell.payload import KUBEADM_CONFIG, PKI, POD, STATE, Base, Payload
+from tests.support.shell.signature_enforcement import DAMAGED, RAN, betray, numbered
+from tests.support.shell.signing import demanding, sign_folder
 
 OTHERS = Payload(host="infra1", members=MEMBERS)
 

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.cases import some_daily
-from tests.shell.payload import DROP_IN, GOLDEN, KUBEADM_CONFIG, PKI, STATE, Base, Payload
+from tests.support.parametrization import some_daily
+from tests.support.shell.payload import DROP_IN, GOLDEN, KUBEADM_CONFIG, PKI, STATE, Base, Payload
 
 IMAGE = "/tmp/img"
 UP = "/../../../../.."

@@ -5,10 +5,10 @@ import shutil
 
 import pytest
 
-from tests.cases import LONG
-from tests.shell.changes import configure
-from tests.shell.members import IDENTITY, founded
-from tests.shell.payload import GUARD, HEALTH, STATE, Payload
+from tests.support.parametrization import LONG
+from tests.support.shell.change_payloads import configure
+from tests.support.shell.members import IDENTITY, founded
+from tests.support.shell.payload import GUARD, HEALTH, STATE, Payload
 
 DATA = "/var/lib/etcd"
 WRITTEN = f"{STATE}/member"

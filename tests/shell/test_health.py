@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from tests.cases import LONG
-from tests.shell.changes import renew
-from tests.shell.payload import HEALTH, KUBELET_CONFIG, PKI, Payload
+from tests.support.parametrization import LONG
+from tests.support.shell.change_payloads import renew
+from tests.support.shell.payload import HEALTH, KUBELET_CONFIG, PKI, Payload
 
 THREE = {"infra0": "10.0.0.6", "infra1": "10.0.0.7", "infra2": "10.0.0.8"}
 LEVELS = ["files", "expiry", "kubelet", "container", "data", "member", "members"]

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.shell.changes import as_version_0_1_left_it, configure, renew, restoring
-from tests.shell.payload import PKI, POD, STATE, Payload
+from tests.support.shell.change_payloads import as_version_0_1_left_it, configure, renew, restoring
+from tests.support.shell.payload import PKI, POD, STATE, Payload
 
 
 def test_a_member_that_version_0_1_made_is_configured_and_goes_back(host):

@@ -10,15 +10,17 @@ import pytest
 
 from bundlegen.bundle import stub
 from bundlegen.pki import sealing
-from tests.cases import some_daily
-from tests.shell.baking import bake, image, tree
-from tests.shell.payload import GOLDEN, KUBEADM_CONFIG, PKI, POD, STATE, Authority, Base, Payload, private
+from tests.support.parametrization import some_daily
+from tests.support.shell.image_baking import bake, image, tree
+from tests.support.shell.image_hygiene import KEY, baked, baked_once, hygiene
+from tests.support.shell.payload import GOLDEN, KUBEADM_CONFIG, PKI, POD, STATE, Base, Payload
+
+__all__ = ["baked", "baked_once"]
 
 CHECKS = [
     "private-keys", "ssh-host-keys", "certificates", "etcd-data", "machine-id", "receipts", "unlock-codes", "bundles",
     "identity", "authorized-keys", "identities", "cloud-init", "signature",
 ]  # fmt: skip
-KEY = private(Authority().key).decode()
 CODE = sealing.code(0x1234567890ABCDEF1234567890ABCDEF1)
 LABEL = f'#!/bin/sh\nlabel="{stub.label("prod", "create", "infra0")}"\n'
 OPENSSH = "-----BEGIN OPENSSH PRIVATE KEY-----\nb3BlbnNzaC1rZXktdjEAAAAA\n-----END OPENSSH PRIVATE KEY-----\n"
@@ -94,25 +96,6 @@ PLANTED = [
     ("cloud-init", "/var/lib/cloud/data/instance-id", "i-1\n"),
 ]
 SHARES = 4
-
-
-@pytest.fixture(scope="module")
-def baked_once(tmp_path_factory):
-    if os.geteuid() != 0:
-        pytest.skip("baking needs root")
-    folder = tmp_path_factory.mktemp("baked")
-    root = image(folder / "image")
-    assert bake(root, Base(), work=folder / "work").returncode == 0
-    return root
-
-
-@pytest.fixture
-def baked(baked_once, tmp_path):
-    return shutil.copytree(baked_once, tmp_path / "image", symlinks=True)
-
-
-def hygiene(root, work, *words):
-    return bake(root, Base(), *(words or ("hygiene",)), work=work)
 
 
 def checks(root, work, *words):

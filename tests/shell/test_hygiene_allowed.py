@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.shell.test_hygiene import KEY, baked, baked_once, hygiene
+from tests.support.shell.image_hygiene import KEY, baked, baked_once, hygiene
 
 __all__ = ["baked", "baked_once"]
 

@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.cases import LONG, some_daily
-from tests.shell.payload import PKI, Payload, image_id
-from tests.shell.restores import outside
-from tests.shell.sandbox import BUNDLE
+from tests.support.parametrization import LONG, some_daily
+from tests.support.shell.payload import PKI, Payload, image_id
+from tests.support.shell.restore import outside
+from tests.support.shell.sandbox import BUNDLE
 
 ETCD = "registry.k8s.io/etcd:3.5.15-0"
 PAUSE = "registry.k8s.io/pause:3.10"

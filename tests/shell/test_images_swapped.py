@@ -8,9 +8,9 @@ import tarfile
 
 import pytest
 
-from tests.cases import some_daily
-from tests.shell.payload import Payload, image_id, script
-from tests.shell.sandbox import BUNDLE
+from tests.support.parametrization import some_daily
+from tests.support.shell.payload import Payload, image_id, script
+from tests.support.shell.sandbox import BUNDLE
 
 ETCD = "registry.k8s.io/etcd:3.5.15-0"
 PAUSE = "registry.k8s.io/pause:3.10"

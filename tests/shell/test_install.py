@@ -4,8 +4,8 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 
-from tests.cases import LONG
-from tests.shell.payload import PKI, POD, STATE, Payload
+from tests.support.parametrization import LONG
+from tests.support.shell.payload import PKI, POD, STATE, Payload
 
 
 @pytest.mark.parametrize("mode", ["kubeadm", pytest.param("rendered", marks=LONG)])

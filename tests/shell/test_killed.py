@@ -1,6 +1,6 @@
 """A run that is stopped at any step, by anything: the next one finishes it or undoes it, and nothing is lost.
 
-What may change a host goes through a command, so each step begins with one: see tests/struck.py.
+What may change a host goes through a command, so each step begins with one: see tests/support/fault_injection.py.
 """
 
 import re
@@ -8,13 +8,13 @@ from itertools import groupby
 
 import pytest
 
-from tests import struck
-from tests.cases import LONG
-from tests.shell.changes import THREE, adopting, configure, rotate
-from tests.shell.members import OTHERS
-from tests.shell.payload import HEALTH, PKI, POD, STATE, Payload
-from tests.shell.runs import BARE, RUNS, create, ran
-from tests.shell.states import Moment
+from tests.support import fault_injection
+from tests.support.parametrization import LONG
+from tests.support.shell.change_payloads import THREE, adopting, configure, rotate
+from tests.support.shell.host_state_cache import Moment
+from tests.support.shell.members import OTHERS
+from tests.support.shell.operation_scenarios import BARE, RUNS, create, ran
+from tests.support.shell.payload import HEALTH, PKI, POD, STATE, Payload
 
 LOG, HEAD = "/var/lib/etcd/member/wal", 128  # bytes, at most, before the members
 FILL = """
@@ -27,25 +27,25 @@ done
 
 
 def fill(host):
-    struck.do(host, FILL)
+    fault_injection.do(host, FILL)
 
 
 def close(host):
     """But for a disk on which a file is open for writing just then: the kernel lets nobody close that."""
-    struck.do(host, "mount -o remount,ro /etc; mount -o remount,ro /var; true")
+    fault_injection.do(host, "mount -o remount,ro /etc; mount -o remount,ro /var; true")
 
 
 def open_again(host):
-    struck.do(host, "mount -o remount,rw,size=512m /etc && mount -o remount,rw,size=512m /var")
+    fault_injection.do(host, "mount -o remount,rw,size=512m /etc && mount -o remount,rw,size=512m /var")
 
 
 # And the exit codes of a run to which this has happened; each call of rm has a run that does not wait for it.
 FAULTS = {
-    "kill": (struck.kill, {-9, 0}),
+    "kill": (fault_injection.kill, {-9, 0}),
     "full": (fill, {0, 11, 13, 15}),
     "read-only": (close, {0, 11, 13, 15}),
-    "interrupt": (struck.interrupt, {0, 13, 130}),
-    "hang-up": (struck.hang_up, {0, 13, 129}),
+    "interrupt": (fault_injection.interrupt, {0, 13, 130}),
+    "hang-up": (fault_injection.hang_up, {0, 13, 129}),
 }
 SIGNALS = ("interrupt", "hang-up")
 # After these, the host is as it was before them.
@@ -196,8 +196,8 @@ def test_killed_when_the_earlier_ca_is_back(three):
 
 
 def place_and_kill(host):
-    struck.do(host, f"/usr/bin/mv -fT {PKI}/etcd/.ca.crt.bundlegen {PKI}/etcd/ca.crt")
-    struck.kill(host)
+    fault_injection.do(host, f"/usr/bin/mv -fT {PKI}/etcd/.ca.crt.bundlegen {PKI}/etcd/ca.crt")
+    fault_injection.kill(host)
 
 
 @pytest.mark.parametrize("how", ["killed", "interrupted"])
@@ -208,7 +208,7 @@ def test_an_undoing_keeps_the_quorum(three, how):
     def lose_another(host):
         host.until(lambda: host.stubbed("etcd-pid") != old and host.listens(host.address, 2379))
         host.stub("infra1/mode", "waiting")
-        struck.kill(host) if how == "killed" else struck.interrupt(host)
+        fault_injection.kill(host) if how == "killed" else fault_injection.interrupt(host)
 
     if how == "killed":
         assert three.run(folder).returncode == 0
@@ -236,7 +236,7 @@ def test_nothing_restarts_when_the_earlier_etcd_is_back(three):
     def lose_another(host):
         host.until(lambda: host.stubbed("etcd-pid") != changed and host.listens(host.address, 2379))
         host.stub("infra1/mode", "waiting")
-        struck.kill(host)
+        fault_injection.kill(host)
 
     assert three.run_struck(folder, "rollback", at="sync -f", strike=lose_another).struck
     done = three.run(folder, "rollback")

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.cases import LONG
-from tests.shell.payload import GOLDEN, PKI, Base, Payload
+from tests.support.parametrization import LONG
+from tests.support.shell.payload import GOLDEN, PKI, Base, Payload
 
 IMAGE = "/tmp/img"
 POLICY = f"{IMAGE}/etc/selinux/targeted"

@@ -5,9 +5,10 @@ import json
 import pytest
 
 from bundlegen.pki import sealing
-from tests.cases import LONG
-from tests.shell.changes import THREE, add, removing, replaced
-from tests.shell.members import (
+from tests.support.parametrization import LONG
+from tests.support.shell.change_payloads import THREE, add, removing, replaced
+from tests.support.shell.etcd_responses import answer
+from tests.support.shell.members import (
     OTHERS,
     OWN,
     STRANGER,
@@ -19,8 +20,7 @@ from tests.shell.members import (
     members,
     requests,
 )  # fmt: skip
-from tests.shell.payload import HEALTH, KUBELET_CONFIG, POD, STATE, Payload
-from tests.shell.test_snapshot import answer
+from tests.support.shell.payload import HEALTH, KUBELET_CONFIG, POD, STATE, Payload
 
 FORMER = "10.0.0.5"
 EARLIER = THREE | {"infra0": FORMER}

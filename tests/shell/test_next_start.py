@@ -6,11 +6,11 @@ import shutil
 
 import pytest
 
-from tests.building import run_here, specification, write
-from tests.shell.changes import THREE, configure, replaced
-from tests.shell.members import OTHERS, OWN, listed, requests
-from tests.shell.payload import HEALTH, KUBELET_CONFIG, PKI, STATE, Payload, leaf
-from tests.shell.test_snapshot import DATABASE, WHOLE, answer
+from tests.support.builds import run_here, specification, write
+from tests.support.shell.change_payloads import THREE, configure, replaced
+from tests.support.shell.etcd_responses import DATABASE, WHOLE, answer
+from tests.support.shell.members import OTHERS, OWN, listed, requests
+from tests.support.shell.payload import HEALTH, KUBELET_CONFIG, PKI, STATE, Payload, leaf
 
 ETCD, PAUSE = "registry.k8s.io/etcd:3.5.15-0", "registry.k8s.io/pause:3.10"
 KERNEL = {"vm/overcommit_memory": 1, "kernel/panic": 10, "kernel/panic_on_oops": 1, "vm/panic_on_oom": 0}

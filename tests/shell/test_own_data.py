@@ -5,12 +5,13 @@ import re
 
 import pytest
 
-from tests.cases import LONG
-from tests.shell.changes import THREE, removing, renew, upgrade
-from tests.shell.members import IDENTITY, OTHERS, OWN, begin, end, end_own, listed
-from tests.shell.payload import STATE, Payload
-from tests.shell.restores import DATA, MINE, restored, run
-from tests.shell.test_snapshot import answer
+from tests.support.parametrization import LONG
+from tests.support.shell.change_payloads import THREE, removing, renew, upgrade
+from tests.support.shell.etcd_responses import answer
+from tests.support.shell.members import IDENTITY, OTHERS, OWN, begin, end, end_own, listed
+from tests.support.shell.payload import STATE, Payload
+from tests.support.shell.preflight_results import verdict
+from tests.support.shell.restore import DATA, MINE, restored, run
 
 FOUNDER = Payload(members=THREE)
 WAL = "/var/lib/etcd/wal"
@@ -22,12 +23,6 @@ echo disabled > /var/stub/enabled
 echo inactive > /var/stub/active
 /usr/local/sbin/systemctl daemon-reload
 """
-
-
-def verdict(host, payload, check="data-dir"):
-    done = host.install(payload, "preflight", "--json")
-    (found,) = [each for each in json.loads(done.stdout)["checks"] if each["name"] == check]
-    return found["verdict"]
 
 
 def install(host, *words, expect=0):

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from tests.cases import LONG, some_daily
-from tests.shell.payload import Payload
-from tests.shell.preflight_cases import CASES, busy_port, small_disk, swap_on
+from tests.support.parametrization import LONG, some_daily
+from tests.support.shell.payload import Payload
+from tests.support.shell.preflight_cases import CASES, busy_port, small_disk, swap_on
 
 
 def _payload(case):

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.cases import LONG
-from tests.shell.payload import Payload
+from tests.support.parametrization import LONG
+from tests.support.shell.payload import Payload
 
 
 def unhappy(host, payload):

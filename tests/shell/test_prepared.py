@@ -2,9 +2,9 @@
 
 import json
 
-from tests.manual import blocks
-from tests.shell.payload import Payload
-from tests.shell.preflight_cases import swap_on
+from tests.support.manual import blocks
+from tests.support.shell.payload import Payload
+from tests.support.shell.preflight_cases import swap_on
 
 # What counts of what `containerd config default` prints in Debian 12 (1.6.20).
 DEFAULT = """version = 2

@@ -5,10 +5,10 @@ import shutil
 
 import pytest
 
-from tests.building import build_here, run_here, specification, write
-from tests.manual import PAGES, STAND_INS, blocks, typed
-from tests.shell.signing import SIGNER
-from tests.shell.test_snapshot import answer
+from tests.support.builds import build_here, run_here, specification, write
+from tests.support.manual import PAGES, STAND_INS, blocks, typed
+from tests.support.shell.etcd_responses import answer
+from tests.support.shell.signing import SIGNER
 
 STICK = "/media/stick"
 LIVE = [page for page in PAGES if page != "golden-images.md"]

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.bench.processes import everything, traced
-from tests.shell.sandbox import Sandbox
+from tests.support.shell.sandbox import Sandbox
 
 LIMITS = {"install": 500, "second": 150, "health": 150}
 

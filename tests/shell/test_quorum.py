@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.shell.changes import THREE, configure
-from tests.shell.payload import KUBELET_CONFIG, STATE, Payload
+from tests.support.shell.change_payloads import THREE, configure
+from tests.support.shell.payload import KUBELET_CONFIG, STATE, Payload
 
 CONFIGURE = configure(members=THREE)
 

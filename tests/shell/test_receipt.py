@@ -5,8 +5,8 @@ from hashlib import sha256
 
 import pytest
 
-from tests.shell.changes import configure
-from tests.shell.payload import PKI, STATE, Payload
+from tests.support.shell.change_payloads import configure
+from tests.support.shell.payload import PKI, STATE, Payload
 
 KEY = f"{PKI}/etcd/server.key"
 OUTCOMES = {"install": "installed", "uninstall": "uninstalled"}

@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 
-from tests.shell.payload import STATE, Payload
+from tests.support.shell.payload import STATE, Payload
 
 
 @pytest.mark.long("test_bake.py: identify tells the same")

@@ -1,14 +1,12 @@
 """A change that could do harm is refused before anything is touched, on the host or in etcd's list of members."""
 
-import json
-
 import pytest
 
-from tests.cases import LONG
-from tests.shell.changes import THREE, configure, removing, replaced, restoring, rotate, upgrade
-from tests.shell.members import CLUSTER, OWN, STRANGER, listed, requests
-from tests.shell.runs import READY, come, member, take_over, trust_alone
-from tests.shell.test_snapshot import WHOLE
+from tests.support.parametrization import LONG
+from tests.support.shell.change_payloads import THREE, configure, removing, replaced, restoring, rotate, upgrade
+from tests.support.shell.etcd_responses import WHOLE, version
+from tests.support.shell.members import CLUSTER, OWN, STRANGER, listed, requests
+from tests.support.shell.operation_scenarios import READY, come, member, take_over, trust_alone
 
 LEARNER = {"ID": "7", "name": "infra3", "peerURLs": ["x"], "isLearner": True}
 UNSTARTED = {"ID": "9", "peerURLs": ["https://10.0.0.9:2380"]}
@@ -21,10 +19,6 @@ ALL_WAIT = dict.fromkeys(("etcd-mode", "infra1/mode", "infra2/mode"), "waiting")
 
 def to(tag):
     return member(upgrade, image=f"registry.k8s.io/etcd:{tag}", members=THREE)
-
-
-def version(server, cluster):
-    return json.dumps({"etcdserver": server, "etcdcluster": cluster}, separators=(",", ":"))
 
 
 def taken(*extra, **changes):

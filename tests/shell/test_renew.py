@@ -5,9 +5,9 @@ import subprocess
 import pytest
 from cryptography import x509
 
-from tests.shell.changes import THREE, as_version_0_1_left_it, configure, renew
-from tests.shell.members import OWN, listed
-from tests.shell.payload import KUBELET_CONFIG, PKI, POD, Payload
+from tests.support.shell.change_payloads import THREE, as_version_0_1_left_it, configure, renew
+from tests.support.shell.members import OWN, listed
+from tests.support.shell.payload import KUBELET_CONFIG, PKI, POD, Payload
 
 
 def serial(pem):

@@ -2,12 +2,12 @@
 
 import pytest
 
-from tests.cases import LONG
-from tests.shell.changes import THREE, restoring
-from tests.shell.members import OTHERS, begin, end, end_own
-from tests.shell.payload import POD, STATE
-from tests.shell.restores import DATA, carry, outside, restored, run
-from tests.shell.test_snapshot import DATABASE, WHOLE
+from tests.support.parametrization import LONG
+from tests.support.shell.change_payloads import THREE, restoring
+from tests.support.shell.etcd_responses import DATABASE, WHOLE
+from tests.support.shell.members import OTHERS, begin, end, end_own
+from tests.support.shell.payload import POD, STATE
+from tests.support.shell.restore import DATA, carry, outside, restored, run
 
 
 @pytest.mark.long("it would refuse, and nothing is changed")

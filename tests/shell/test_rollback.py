@@ -5,9 +5,9 @@ import subprocess
 
 import pytest
 
-from tests.cases import LONG
-from tests.shell.changes import THREE, configure, restoring
-from tests.shell.payload import HEALTH, POD, STATE, Payload
+from tests.support.parametrization import LONG
+from tests.support.shell.change_payloads import THREE, configure, restoring
+from tests.support.shell.payload import HEALTH, POD, STATE, Payload
 
 COPY = f"{STATE}/bundle"
 AN_EARLIER_ONE = ("rollback", "--to", "create")

@@ -3,10 +3,10 @@
 import pytest
 from cryptography import x509
 
-from tests.shell.changes import THREE, renew, rotate
-from tests.shell.members import OTHERS, OWN, listed
-from tests.shell.payload import PKI, Payload, authority
-from tests.shell.runs import BARE, ran
+from tests.support.shell.change_payloads import THREE, renew, rotate
+from tests.support.shell.members import OTHERS, OWN, listed
+from tests.support.shell.operation_scenarios import BARE, ran
+from tests.support.shell.payload import PKI, Payload, authority
 
 BOTH = {"1": (), "2": BARE}
 NOW = ("--accept-downtime", "--no-snapshot")

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.cases import LONG, some_daily
-from tests.shell.payload import KUBELET_CONFIG, PKI, Payload
+from tests.support.parametrization import LONG, some_daily
+from tests.support.shell.payload import KUBELET_CONFIG, PKI, Payload
 
 USUAL = "/etc/containerd/config.toml"
 PLUGIN = '[plugins."io.containerd.grpc.v1.cri"'

@@ -1,33 +1,13 @@
 """A snapshot of this member: whole, or not there."""
 
-import base64
-import hashlib
 import os
-import random
 import struct
 
 import pytest
 
-from tests.cases import some_daily
-from tests.shell.payload import STATE, Payload
-
-DATABASE = random.Random(17).randbytes(200 * 512)
-WHOLE = DATABASE + hashlib.sha256(DATABASE).digest()
-CHUNK = 32 << 10
-
-
-def answer(content=WHOLE, *, newer=False):
-    """As the gateways send it: a line for each chunk, each with padding of its own; that of 3.6 adds the version."""
-    pieces = [DATABASE[start : start + CHUNK] for start in range(0, len(DATABASE), CHUNK)] + [content[len(DATABASE) :]]
-    more = ', "version":"3.6.0"' if newer else ""
-    colon = ": " if newer else ":"
-    left = len(content)
-    lines = []
-    for piece in pieces:
-        left -= len(piece)
-        blob = base64.b64encode(piece).decode()
-        lines.append(f'{{"result":{{"remaining_bytes":"{left}","blob"{colon}"{blob}"{more}}}}}\n')
-    return "".join(lines)
+from tests.support.parametrization import some_daily
+from tests.support.shell.etcd_responses import DATABASE, WHOLE, answer
+from tests.support.shell.payload import STATE, Payload
 
 
 @pytest.fixture

@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from tests.cases import some_daily
-from tests.shell.payload import HEALTH, Payload
+from tests.support.parametrization import some_daily
+from tests.support.shell.payload import HEALTH, Payload
 
 THREE = {"infra0": "10.0.0.6", "infra1": "10.0.0.7", "infra2": "10.0.0.8"}
 NOBODY = 65534

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from tests.shell.payload import HEALTH, PKI, POD, STATE, Payload
+from tests.support.shell.payload import HEALTH, PKI, POD, STATE, Payload
 
 HOSTILE = {
     "CDPATH": "/:/etc",

@@ -7,11 +7,11 @@ import time
 
 import pytest
 
-from tests.cases import LONG
-from tests.shell.changes import renew
-from tests.shell.members import end_own
-from tests.shell.payload import KUBEADM_CONFIG, KUBELET_CONFIG, POD, STATE, Payload, script
-from tests.shell.restores import MINE, outside
+from tests.support.parametrization import LONG
+from tests.support.shell.change_payloads import renew
+from tests.support.shell.members import end_own
+from tests.support.shell.payload import KUBEADM_CONFIG, KUBELET_CONFIG, POD, STATE, Payload, script
+from tests.support.shell.restore import MINE, outside
 
 NEWER = Payload(etcd_argument="--snapshot-count=5000")
 BROKEN = Payload(etcd_argument="--broken=yes")

@@ -4,12 +4,12 @@ import json
 
 import pytest
 
-from tests.cases import LONG
-from tests.shell.changes import THREE, add, removing, replaced, upgrade
-from tests.shell.members import OTHERS, OWN, STRANGER, begin, end, listed, members, requests
-from tests.shell.payload import Payload
-from tests.shell.restores import MINE, restored, run
-from tests.shell.test_own_data import verdict
+from tests.support.parametrization import LONG
+from tests.support.shell.change_payloads import THREE, add, removing, replaced, upgrade
+from tests.support.shell.members import OTHERS, OWN, STRANGER, begin, end, listed, members, requests
+from tests.support.shell.payload import Payload
+from tests.support.shell.preflight_results import verdict
+from tests.support.shell.restore import MINE, restored, run
 
 OLD = Payload(members=THREE)
 

@@ -2,12 +2,11 @@
 
 import pytest
 
-from tests.cases import LONG
-from tests.shell.changes import THREE, upgrade
-from tests.shell.members import end_own
-from tests.shell.payload import POD, STATE
-from tests.shell.test_refused import version
-from tests.shell.test_snapshot import WHOLE, answer
+from tests.support.parametrization import LONG
+from tests.support.shell.change_payloads import THREE, upgrade
+from tests.support.shell.etcd_responses import WHOLE, answer, version
+from tests.support.shell.members import end_own
+from tests.support.shell.payload import POD, STATE
 
 IMAGE = "registry.k8s.io/etcd:{}"
 GONE_UP = version("3.6.4", "3.6.0")

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from bundlegen.pki import catalog
 from bundlegen.pki.catalog import CATALOG, host_files, host_requests, host_sans
-from tests.pki_cases import cluster, with_hosts
+from tests.support.pki import cluster, with_hosts
 
 GUIDE_FILES = [
     "apiserver-etcd-client.crt",

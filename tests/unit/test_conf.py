@@ -10,8 +10,8 @@ from hypothesis import given, settings
 from bundlegen.bundle import conf, member
 from bundlegen.bundle.facts import BundleFacts, CertificateDates, Position
 from bundlegen.spec import check
-from tests.pki_cases import cluster
-from tests.strategies import specifications
+from tests.support.pki import cluster
+from tests.support.strategies import specifications
 
 MOMENT = datetime(2026, 11, 22, tzinfo=UTC)
 DATES = CertificateDates(MOMENT, MOMENT - timedelta(minutes=5), MOMENT + timedelta(days=365))

@@ -14,7 +14,7 @@ from bundlegen.bundle.entry import manifest
 from bundlegen.bundle.plan import BundlePlan
 from bundlegen.spec import canonical, differences
 from bundlegen.spec.model import Cluster
-from tests import plans
+from tests.support import plans
 
 HOSTS = [{"name": "cp0", "address": "10.0.0.21"}, {"name": "cp1", "address": "10.0.0.22", "machineID": "ab" * 16}]
 MEMBERS = [{"name": f"infra{number}", "address": f"10.0.0.{6 + number}"} for number in range(3)]

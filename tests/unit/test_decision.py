@@ -7,46 +7,21 @@ from typing import Any
 import pytest
 
 from bundlegen.change import deciding, planning
-from bundlegen.change.plan import Plan
 from bundlegen.errors import BundlegenError, ConflictError, SpecError, StoreError, UsageError
-from bundlegen.pki.entries import Change, Request
+from bundlegen.pki.entries import Request
 from bundlegen.pki.history import History
-from bundlegen.spec import canonical
-from bundlegen.spec.check import parse
-from bundlegen.spec.finding import FieldPath
 from bundlegen.spec.model import Cluster
-from tests import histories
-from tests.histories import receipt, withdrawal
+from tests.support import histories
+from tests.support.change_planning import CREATE, HOSTS, cluster, decide, made, where
+from tests.support.histories import receipt, withdrawal
 
-HOSTS = [{"name": f"infra{number}", "address": f"10.0.0.{6 + number}"} for number in range(3)]
 FLAG = {"etcd": {"extraArgs": {"heartbeat-interval": "200"}}}
 OTHER = {"etcd": {"extraArgs": {"heartbeat-interval": "300"}}}
-
-
-def cluster(**fields: Any) -> Cluster:
-    return parse({"name": "prod", "kubernetesVersion": "v1.31.4", "hosts": HOSTS, **fields})
 
 
 def settled(**fields: Any) -> Cluster:
     """As the history keeps it: with the host that has the CA's key written out."""
     return cluster(pki={"caKeyHost": "infra0"}, **fields)
-
-
-def made(number: int, operation: str, of: Cluster, **fields: Any) -> Change:
-    """A change as a build would have written it down."""
-    earlier = History() if number == 1 else History((made(1, "create", cluster()),))
-    first = deciding.decide(History(), of, where)
-    change = histories.change(number, operation, [host.name for host in of.hosts])
-    members = first.members if number == 1 else (earlier.changes[0].members)
-    return change.model_copy(update={"spec": canonical.to_data(of), "members": members, **fields})
-
-
-def where(path: FieldPath) -> str:
-    return f"c.yaml:{path[-1]}" if path else "c.yaml"
-
-
-def decide(history: History, wanted: Cluster) -> Plan:
-    return deciding.decide(history, wanted, where)
 
 
 def refused(history: History, wanted: Cluster) -> BundlegenError:
@@ -55,7 +30,6 @@ def refused(history: History, wanted: Cluster) -> BundlegenError:
     return caught.value
 
 
-CREATE = made(1, "create", cluster())
 SECOND = made(2, "configure", cluster(**FLAG))
 
 

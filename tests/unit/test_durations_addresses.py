@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bundlegen import addresses, durations
-from tests.strategies import addresses as spelled_addresses
+from tests.support.strategies import addresses as spelled_addresses
 
 
 @pytest.mark.parametrize(

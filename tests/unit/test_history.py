@@ -11,7 +11,7 @@ from bundlegen import layout
 from bundlegen.operations.table import OPERATIONS
 from bundlegen.pki.entries import Entry, Place, Request, entry_data, parse
 from bundlegen.pki.history import History
-from tests.histories import DIGEST, change, receipt, withdrawal
+from tests.support.histories import DIGEST, change, receipt, withdrawal
 
 CREATE = change(1, "create")
 SECOND = change(2, "configure", ["infra1"])

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from bundlegen.images.contents import JSON_MAX, MACHINES, Image, ImageError, Part, full_name, images_in
-from tests import image_archives as made
+from tests.support import image_archives as made
 
 Files = dict[str, bytes]
 

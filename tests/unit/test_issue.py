@@ -28,7 +28,7 @@ from bundlegen.pki.issue import (
     request_digest,
 )
 from bundlegen.system import clock
-from tests.pki_cases import FIXTURES, NOW, YEAR, assert_is_ca, assert_is_leaf, cluster, extension_of, fixture_key
+from tests.support.pki import FIXTURES, NOW, YEAR, assert_is_ca, assert_is_leaf, cluster, extension_of, fixture_key
 
 REFERENCE = json.loads((FIXTURES / "kubeadm-v1.22-certs.json").read_text(encoding="utf-8"))
 

@@ -9,8 +9,8 @@ import pytest
 from bundlegen import kubernetes
 from bundlegen.bundle import member
 from bundlegen.kubernetes import NEWEST_MINOR, OLDEST_MINOR, SUPPORTED
-from tests.building import ROOT
-from tests.pki_cases import cluster
+from tests.support.builds import ROOT
+from tests.support.pki import cluster
 
 FIXTURES = Path(__file__).parent.parent / "fixtures" / "kubeadm"
 

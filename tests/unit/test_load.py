@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 
 from bundlegen.errors import SpecError
 from bundlegen.spec.load import MAX_BYTES, load
-from tests.strategies import as_yaml, specifications, yaml_like
+from tests.support.strategies import as_yaml, specifications, yaml_like
 
 GOOD = "name: a\nkubernetesVersion: v1.31.4\nhosts:\n  - {name: h0, address: 10.0.0.1}\n"
 FAST = settings(

@@ -18,7 +18,7 @@ from bundlegen import layout
 from bundlegen.bundle import pieces
 from bundlegen.bundle.entry import Entry, manifest
 from bundlegen.bundle.install_script import image_script, install_script
-from tests import plans
+from tests.support import plans
 
 CONTENT = bytes(range(256)) * 50
 

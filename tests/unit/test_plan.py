@@ -8,7 +8,7 @@ from bundlegen import layout
 from bundlegen.bundle.entry import make_entry, manifest, sha256
 from bundlegen.bundle.facts import Position
 from bundlegen.bundle.plan import BundlePlan
-from tests import plans
+from tests.support import plans
 
 
 def keys(plan: BundlePlan) -> set[str]:

@@ -9,7 +9,7 @@ import pytest
 from bundlegen import layout
 from bundlegen.record import document
 from bundlegen.record.schema import Change
-from tests import records
+from tests.support import records
 
 SIGNER = "ops@example.net"
 TRUST = {

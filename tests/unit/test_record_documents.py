@@ -15,9 +15,9 @@ from bundlegen.commands.schema import schema_of
 from bundlegen.pki.entries import Ticket
 from bundlegen.record import blocks, calendar, document, markdown, page, pictures
 from bundlegen.record.schema import Change
-from tests import records
-from tests.document_facts import facts_of_markdown, facts_of_page
-from tests.records import rendered, story_of
+from tests.support import records
+from tests.support.document_facts import facts_of_markdown, facts_of_page
+from tests.support.records import rendered, story_of
 
 SIZES = (1, 3, 5, 7)
 KINDS: dict[str, dict[str, Any]] = {

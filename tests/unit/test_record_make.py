@@ -12,7 +12,7 @@ from bundlegen.record import make, reading
 from bundlegen.record.comparison import Edit
 from bundlegen.record.schema import Change
 from bundlegen.spec.model import MAX_HOSTS
-from tests import records
+from tests.support import records
 
 OLD = Path(__file__).parents[1] / "fixtures" / "change-0.1.json"
 

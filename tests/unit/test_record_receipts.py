@@ -13,8 +13,8 @@ from hypothesis import strategies as st
 from bundlegen.record import metrics
 from bundlegen.record.receipts import Reconciled, reconcile
 from bundlegen.record.schema import Change
-from tests import records
-from tests.records import ISSUED, receipt
+from tests.support import records
+from tests.support.records import ISSUED, receipt
 
 MADE = records.change(records.cluster())
 CHANGE = Change.model_validate(MADE)

@@ -10,8 +10,8 @@ import pytest
 
 from bundlegen.record import blocks, document
 from bundlegen.record.schema import Change
-from tests import records
-from tests.records import rendered, story_of
+from tests.support import records
+from tests.support.records import rendered, story_of
 
 
 def commands(made: dict[str, Any]) -> list[blocks.Command]:

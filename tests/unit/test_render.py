@@ -18,7 +18,7 @@ from bundlegen.kubernetes import MINORS
 from bundlegen.spec import check
 from bundlegen.spec.model import Cluster
 from bundlegen.system import jinja
-from tests.strategies import specifications
+from tests.support.strategies import specifications
 
 FIXTURES = Path(__file__).parent.parent / "fixtures" / "kubeadm"
 TOKEN = "prod-5c1e"

@@ -18,15 +18,10 @@ from bundlegen.spec import rules_kubelet
 from bundlegen.spec.check import check, parse
 from bundlegen.spec.load import load
 from bundlegen.spec.schema import json_schema
-from tests.strategies import specifications
+from tests.support.specs import HOSTS, ROOT, spec
+from tests.support.strategies import specifications
 
-ROOT = Path(__file__).parents[2]
 EXAMPLES = sorted((ROOT / "examples").glob("*.yaml"))
-HOSTS = [{"name": f"infra{i}", "address": f"10.0.0.{6 + i}"} for i in range(3)]
-
-
-def spec(**fields: Any) -> dict[str, Any]:
-    return {"name": "prod-etcd", "kubernetesVersion": "v1.31.4", "hosts": HOSTS} | fields
 
 
 def warnings(**fields: Any) -> list[str]:

@@ -8,7 +8,7 @@ from typing import Any
 
 from bundlegen.spec.check import check
 from bundlegen.spec.schema import json_schema
-from tests.unit.test_spec import ROOT, spec
+from tests.support.specs import ROOT, spec
 
 
 def documented() -> dict[str, str]:

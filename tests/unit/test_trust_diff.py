@@ -12,7 +12,7 @@ from bundlegen.record.comparison import ComparedHost, Difference
 from bundlegen.trust.compare import Comparison, recorded, text
 from bundlegen.trust.diff import between, is_only_carried
 from bundlegen.trust.side import Planned
-from tests import plans
+from tests.support import plans
 
 
 def compared(*, before: dict[str, Any] | None = None, number: int = 0, **after: Any) -> ComparedHost:

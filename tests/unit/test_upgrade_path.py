@@ -10,8 +10,8 @@ from bundlegen.operations import upgrade_path
 from bundlegen.pki.history import History
 from bundlegen.spec.check import parse
 from bundlegen.spec.model import Cluster
-from tests.unit.test_decision import CREATE, decide
-from tests.unit.test_decision import cluster as of_the_first_change
+from tests.support.change_planning import CREATE, decide
+from tests.support.change_planning import cluster as of_the_first_change
 
 HOSTS = [{"name": "infra0", "address": "10.0.0.6"}]
 

@@ -15,7 +15,7 @@ from tests.e2e.rig.commands import SYSTEM_PATH, CommandError, run
 from tests.e2e.rig.keeper import Keeper
 from tests.e2e.rig.network import script
 from tests.e2e.rig.nspawn import Container
-from tests.needs import WITH_SIGNALS
+from tests.support.prerequisites import WITH_SIGNALS
 
 # Changes by itself while a host runs, and holds nothing that an installer writes.
 RESTLESS = ("/var/log", "/var/lib/containerd", "/var/lib/kubelet", "/var/lib/systemd", "/var/tmp", "/etc/mtab")

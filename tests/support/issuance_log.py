@@ -1,0 +1,11 @@
+"""Reader for the PKI store's certificate issuance log."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+
+def entries(root: Path) -> list[dict[str, object]]:
+    text = (root / "prod" / "issued.jsonl").read_text(encoding="utf-8")
+    return [json.loads(line) for line in text.splitlines()]

@@ -1,0 +1,9 @@
+"""Results of individual preflight checks."""
+
+import json
+
+
+def verdict(host, payload, check="data-dir"):
+    done = host.install(payload, "preflight", "--json")
+    (found,) = [each for each in json.loads(done.stdout)["checks"] if each["name"] == check]
+    return found["verdict"]
