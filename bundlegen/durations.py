@@ -6,7 +6,7 @@ import re
 from datetime import timedelta
 from typing import Final
 
-from bundlegen.addresses import rejected
+from bundlegen.addresses import invalid_value_error
 
 PATTERN: Final = r"^(0|([0-9]{1,12}(\.[0-9]{1,9})?(h|m|s|ms|us|ns)){1,7})$"
 """For editors (JSON Schema); :func:`parse_duration` decides."""
@@ -25,22 +25,22 @@ def parse_duration(text: str) -> timedelta:
     if text == "0":
         return timedelta(0)
     if text.startswith("-"):
-        raise rejected(text, "is negative", "write a duration such as 5m")
+        raise invalid_value_error(text, "is negative", "write a duration such as 5m")
     position = total = 0
     while match := _PART.match(text, position):
         total += int(match[1] + (match[2] or "").ljust(9, "0")) * _NANOSECONDS[match[3]]
         position = match.end()
     if position != len(text) or not text:
-        raise rejected(text, "is not a duration", _hint(text))
+        raise invalid_value_error(text, "is not a duration", _hint(text))
     seconds, rest = divmod(total, _PARTS * _NANOSECONDS["s"])
     if rest:
-        raise rejected(text, "is not a whole number of seconds", "certificates count in seconds")
+        raise invalid_value_error(text, "is not a whole number of seconds", "certificates count in seconds")
     if seconds > _LONGEST:
-        raise rejected(text, "is longer than any certificate can be valid", "at most 876000h (100 years)")
+        raise invalid_value_error(text, "is longer than any certificate can be valid", "at most 876000h (100 years)")
     return timedelta(seconds=seconds)
 
 
-def duration_text(duration: timedelta) -> str:
+def format_duration(duration: timedelta) -> str:
     """``duration`` as Go prints it: ``8760h0m0s``, ``5m0s``, ``45s``, ``0s``."""
     seconds = int(duration.total_seconds())
     hours, minutes = seconds // 3600, seconds // 60 % 60

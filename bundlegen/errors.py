@@ -18,21 +18,21 @@ EXIT_INTERRUPTED = 130
 class Problem(NamedTuple):
     """One problem: ``where`` is ``file:line`` of a specification, ``field`` a path such as ``hosts[1].address``."""
 
-    where: str
+    location: str
     field: str
     message: str
     hint: str = ""
 
     def __str__(self) -> str:
-        parts = [part for part in (self.where, self.field) if part]
+        parts = [part for part in (self.location, self.field) if part]
         text = ": ".join([*parts, self.message])
         return f"{text} ({self.hint})" if self.hint else text
 
-    def data(self, code: int) -> dict[str, str | int | None]:
+    def to_dict(self, code: int) -> dict[str, str | int | None]:
         """For programs, as an error with this exit code."""
-        file, _, line = self.where.rpartition(":")
+        file, _, line = self.location.rpartition(":")
         if not line.isdecimal():
-            file, line = self.where, ""
+            file, line = self.location, ""
         return {
             "code": code,
             "file": file or None,

@@ -31,7 +31,7 @@ class Probes(NamedTuple):
     readiness: str = ""
 
 
-class Release(NamedTuple):
+class KubernetesRelease(NamedTuple):
     """One release of Kubernetes. ``etcd_tags``, ``dns_tags``: from which patch release on kubeadm asks for which tag,
     ascending."""
 
@@ -47,7 +47,7 @@ class Release(NamedTuple):
         return "kubeadm.k8s.io/v1beta4" if self.minor >= 31 else "kubeadm.k8s.io/v1beta3"
 
     @property
-    def args_are_a_list(self) -> bool:
+    def has_extra_args_list(self) -> bool:
         """extraArgs: a map in v1beta3, a list of name and value in v1beta4."""
         return self.minor >= 31
 
@@ -57,7 +57,7 @@ class Release(NamedTuple):
         return _NEW_REPOSITORY if self.patch >= _NEW_REPOSITORY_FROM.get(self.minor, 0) else _OLD_REPOSITORY
 
     @property
-    def least_external_etcd(self) -> tuple[int, int, int]:
+    def min_external_etcd_version(self) -> tuple[int, int, int]:
         """The oldest etcd outside Kubernetes that ``kubeadm init`` makes a control plane for (kubernetes#134861)."""
         return _LEAST_ETCD if self.patch >= _LEAST_ETCD_FROM.get(self.minor, 0) else (0, 0, 0)
 
@@ -71,17 +71,17 @@ class Release(NamedTuple):
         return Probes("/health", "/health")
 
     @property
-    def named_probe_port(self) -> bool:
+    def has_named_probe_port(self) -> bool:
         """kubernetes#132776: probes name a declared container port."""
         return self.minor >= 34
 
     @property
-    def explicit_priority(self) -> bool:
+    def has_explicit_priority(self) -> bool:
         """kubernetes#114338: spec.priority beside priorityClassName, for a kubelet without an API server."""
         return self.minor >= 27
 
     @property
-    def runtime_endpoint_is_a_field(self) -> bool:
+    def has_runtime_endpoint_field(self) -> bool:
         """containerRuntimeEndpoint is a field since 1.27 (kubernetes#112136); before, it is a flag only."""
         return self.minor >= 27
 
@@ -95,7 +95,7 @@ class Release(NamedTuple):
         """failCgroupV1 is true by default since 1.35 (KEP-5573)."""
         return self.minor >= 35
 
-    def knows_algorithm(self, name: str) -> bool:
+    def supports_algorithm(self, name: str) -> bool:
         """Whether this kubeadm's ``encryptionAlgorithm`` may be ``name``: ECDSA-P384 since 1.34 (kubernetes#131677)."""
         return name != "ECDSA-P384" or self.minor >= 34
 
@@ -115,7 +115,7 @@ class Release(NamedTuple):
         kubernetes#109074, brought back by #109075 (1.23.7) and #109076 (1.22.10), and #111383 (1.25): ``experimental-``
         forms; #132838: by etcd version, 1.34 and 1.35; #135701: 1.36.
         """
-        version = etcd_version(etcd_tag)
+        version = parse_etcd_version(etcd_tag)
         renamed = self.minor >= 36 or (self.minor >= 34 and (version is None or version >= (3, 6, 0)))
         if renamed:
             return {"feature-gates": "InitialCorruptCheck=true", "watch-progress-notify-interval": "5s"}
@@ -132,16 +132,16 @@ def _tags(text: str) -> tuple[tuple[int, str], ...]:
     return tuple((int(first or 0), tag) for first, _, tag in found)
 
 
-MINORS: Final = {
-    int(number): Release(int(number), pause, _tags(dns), _tags(etcd))
-    for number, pause, dns, etcd in resources.table_rows("versions/kubernetes.txt")
+RELEASES_BY_MINOR: Final = {
+    int(number): KubernetesRelease(int(number), pause, _tags(dns), _tags(etcd))
+    for number, pause, dns, etcd in resources.read_table_rows("versions/kubernetes.txt")
 }
-OLDEST_MINOR: Final = min(MINORS)
-NEWEST_MINOR: Final = max(MINORS)
-SUPPORTED: Final = f"1.{OLDEST_MINOR} to 1.{NEWEST_MINOR}"
+OLDEST_MINOR: Final = min(RELEASES_BY_MINOR)
+NEWEST_MINOR: Final = max(RELEASES_BY_MINOR)
+SUPPORTED_VERSION_RANGE: Final = f"1.{OLDEST_MINOR} to 1.{NEWEST_MINOR}"
 
 
-def etcd_version(tag: str) -> tuple[int, int, int] | None:
+def parse_etcd_version(tag: str) -> tuple[int, int, int] | None:
     """The etcd version in an image tag such as ``3.5.15-0`` or ``v3.6.4``; None if there is none."""
     match = re.match(r"v?(\d+)\.(\d+)\.(\d+)", tag)
     return (int(match[1]), int(match[2]), int(match[3])) if match else None

@@ -10,17 +10,17 @@ import re
 from typing import Final, Literal, TypeAlias
 
 # In a bundle (docs/formats.md).
-FORMAT: Final = "1"
+BUNDLE_FORMAT: Final = "1"
 INSTALLER: Final = "install.sh"
 IMAGE_SCRIPT: Final = "image.sh"
-CONF: Final = "bundle.conf"
-SPECIFICATION: Final = "cluster.json"
+BUNDLE_CONF: Final = "bundle.conf"
+SPEC_FILE: Final = "cluster.json"
 MANIFEST: Final = "MANIFEST"
 FILES: Final = "files"
-IMAGES: Final = "images"
-IMAGE_LIST: Final = f"{IMAGES}/LIST"
-IMAGE_PIECES: Final = f"{IMAGES}/PIECES"
-SEALED: Final = "sealed"
+IMAGES_DIR: Final = "images"
+IMAGE_LIST: Final = f"{IMAGES_DIR}/LIST"
+IMAGE_PIECES: Final = f"{IMAGES_DIR}/PIECES"
+SEALED_DIR: Final = "sealed"
 FIRSTBOOT_SERVICE: Final = "firstboot/bundlegen-firstboot.service"
 FIRSTBOOT_CONF: Final = "firstboot/firstboot.conf"
 KIND_HOST: Final = "host"
@@ -28,8 +28,8 @@ KIND_BASE: Final = "base"
 
 # What a host is in its cluster.
 Role: TypeAlias = Literal["member", "control-plane"]
-MEMBER: Final = "member"
-CONTROL_PLANE: Final = "control-plane"
+ROLE_MEMBER: Final = "member"
+ROLE_CONTROL_PLANE: Final = "control-plane"
 """Also the KIND of its bundle; that of a member's is ``host``."""
 
 # On a host.
@@ -50,7 +50,7 @@ SNAPSHOT_SERVICE: Final = "/etc/systemd/system/bundlegen-snapshot.service"
 SNAPSHOT_TIMER: Final = "/etc/systemd/system/bundlegen-snapshot.timer"
 APPLY_COMMAND: Final = "/usr/local/sbin/bundlegen-apply"
 ALLOWED_SIGNERS: Final = "/etc/bundlegen/allowed_signers"
-OWN_FILES: Final = (KUBELET_DROPIN, HEALTH_COMMAND, GUARD_COMMAND, HEALTH_SERVICE, HEALTH_TIMER)
+VERSION_DEPENDENT_FILES: Final = (KUBELET_DROPIN, HEALTH_COMMAND, GUARD_COMMAND, HEALTH_SERVICE, HEALTH_TIMER)
 """What follows from bundlegen itself more than from a specification: another version makes other bytes."""
 
 STATE_ROOT: Final = "/var/lib/bundlegen"
@@ -61,7 +61,7 @@ MODE_CERTIFICATE: Final = 0o644
 MODE_KEY: Final = 0o600
 MODE_SECRET: Final = 0o600
 MODE_PLAIN: Final = 0o644
-MODE_PROGRAM: Final = 0o755
+MODE_EXECUTABLE: Final = 0o755
 MODE_BUNDLE: Final = 0o700
 MODE_PRIVATE_DIR: Final = 0o700
 
@@ -69,19 +69,19 @@ MODE_PRIVATE_DIR: Final = 0o700
 BUNDLE_SUFFIX: Final = ".run"
 CONTROL_PLANE_DIR: Final = "control-plane"
 """A folder of the change: what API servers without a bundle of their own need of another CA."""
-SHARED_IMAGES: Final = "images.tar.gz"
-SUMS: Final = "SHA256SUMS"
-SIGNATURE: Final = f"{SUMS}.sig"
-RECORD: Final = "change.json"
+SHARED_IMAGES_FILE: Final = "images.tar.gz"
+CHECKSUMS_FILE: Final = "SHA256SUMS"
+SIGNATURE_FILE: Final = f"{CHECKSUMS_FILE}.sig"
+RECORD_JSON: Final = "change.json"
 RECORD_MARKDOWN: Final = "CHANGE.md"
 RECORD_ANNEX: Final = "CHANGE-annex.md"
 RECORD_HTML: Final = "change.html"
 RECORD_TEXT: Final = "change.txt"
 RECORD_CALENDAR: Final = "renewal.ics"
-DOCUMENTS: Final = (RECORD, RECORD_MARKDOWN, RECORD_HTML, RECORD_TEXT, RECORD_CALENDAR)
+RECORD_FILES: Final = (RECORD_JSON, RECORD_MARKDOWN, RECORD_HTML, RECORD_TEXT, RECORD_CALENDAR)
 """Of every change, beside the annex that some need."""
 FIRST_CHANGE: Final = "create"
-BASE: Final = "base"
+BASE_BUNDLE_NAME: Final = "base"
 """What the bundle that no host owns is called where hosts have their names: in ``base.run``, in diffs."""
 
 # In out/<cluster>/, beside the changes.
@@ -102,7 +102,7 @@ def change_name(number: int, operation: str) -> str:
     return FIRST_CHANGE if (number, operation) == (1, FIRST_CHANGE) else f"{number}-{operation}"
 
 
-def change_number(name: str) -> int | None:
+def parse_change_number(name: str) -> int | None:
     """The number of the change called ``name``; None for what no change is called."""
     found = _CHANGE.fullmatch(name)
     return (int(found[1]) if found[1] else 1) if found else None
@@ -113,7 +113,7 @@ def state_dir(cluster: str) -> str:
     return f"{STATE_ROOT}/{cluster}"
 
 
-def installed_copy(cluster: str) -> str:
+def installed_script_path(cluster: str) -> str:
     """The installer as it stays on a host, for when its bundle is not at hand."""
     return f"{state_dir(cluster)}/bundle/{INSTALLER}"
 
@@ -135,14 +135,14 @@ def payload_path(destination: str) -> str:
 
 def sealed_path(destination: str) -> str:
     """Where in the payload the encrypted form of a placed file is."""
-    return f"{SEALED}{destination}"
+    return f"{SEALED_DIR}{destination}"
 
 
-def is_archive(destination: str) -> bool:
+def is_image_archive(destination: str) -> bool:
     """Whether what MANIFEST calls so is an image archive, which is a piece of its own."""
-    return destination.startswith(f"{IMAGES}/") and destination not in (IMAGE_LIST, IMAGE_PIECES)
+    return destination.startswith(f"{IMAGES_DIR}/") and destination not in (IMAGE_LIST, IMAGE_PIECES)
 
 
-def is_destination(text: str) -> bool:
+def is_safe_path(text: str) -> bool:
     """Whether ``text`` may stand in MANIFEST: safe characters, no empty, ``.`` or ``..`` component."""
     return _DESTINATION.fullmatch(text) is not None and not {".", ".."} & set(text.split("/"))

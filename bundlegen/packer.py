@@ -12,8 +12,8 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from bundlegen import layout
-from bundlegen.system.jinja import environment
-from bundlegen.system.resources import template_text
+from bundlegen.system.jinja import get_jinja_environment
+from bundlegen.system.resources import read_template
 
 if TYPE_CHECKING:
     from bundlegen.spec.model import Cluster
@@ -30,7 +30,7 @@ class Builder(NamedTuple):
     name: str
     ssh_username: str
     ssh_timeout: str
-    without_key: str
+    missing_ssh_key_help: str
     plugin: tuple[str, str] = ("", "")
     scripts: tuple[str, ...] = _SCRIPTS
 
@@ -42,7 +42,7 @@ BUILDERS: Final = (
         name="qemu",
         ssh_username="debian",
         ssh_timeout="10m",
-        without_key="Left empty: the one in seed_folder.",
+        missing_ssh_key_help="Left empty: the one in seed_folder.",
         plugin=("github.com/hashicorp/qemu", ">= 1.1.0"),
         scripts=(*_SCRIPTS, "seed.sh"),
     ),
@@ -50,34 +50,34 @@ BUILDERS: Final = (
         name="vsphere-iso",
         ssh_username="",
         ssh_timeout="30m",
-        without_key=_FROM_AGENT,
+        missing_ssh_key_help=_FROM_AGENT,
         plugin=("github.com/vmware/vsphere", ">= 1.4.2"),
     ),
     Builder(
         name="amazon-ebs",
         ssh_username="admin",
         ssh_timeout="10m",
-        without_key="Left empty: a temporary one that Packer makes.",
+        missing_ssh_key_help="Left empty: a temporary one that Packer makes.",
         plugin=("github.com/hashicorp/amazon", ">= 1.3.0"),
     ),
-    Builder(name="null", ssh_username="root", ssh_timeout="5m", without_key=_FROM_AGENT),
+    Builder(name="null", ssh_username="root", ssh_timeout="5m", missing_ssh_key_help=_FROM_AGENT),
 )
 
 
-def quoted(text: str) -> str:
+def quote_hcl(text: str) -> str:
     """``text`` as a string of HCL, in which nothing is left that Packer would evaluate."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
     return '"' + escaped.replace("${", "$${").replace("%{", "%%{") + '"'
 
 
-def templates(cluster: Cluster) -> Mapping[str, str]:
+def render_packer_templates(cluster: Cluster) -> Mapping[str, str]:
     """The text of every file for ``cluster``, by its path below ``out/<cluster>/packer/``, sorted."""
     return dict(sorted(file for builder in BUILDERS for file in _builder(cluster, builder)))
 
 
 def _builder(cluster: Cluster, builder: Builder) -> Iterator[tuple[str, str]]:
-    made = environment()
-    made.filters["hcl"] = quoted
+    made = get_jinja_environment()
+    made.filters["hcl"] = quote_hcl
     values = {
         "cluster": cluster,
         "builder": builder,
@@ -94,4 +94,4 @@ def _builder(cluster: Cluster, builder: Builder) -> Iterator[tuple[str, str]]:
     for path, name in rendered.items():
         yield f"{builder.name}/{path}", made.get_template(f"packer/{name}").render(values)
     for script in builder.scripts:
-        yield f"{builder.name}/scripts/{script}", template_text(f"packer/scripts/{script}")
+        yield f"{builder.name}/scripts/{script}", read_template(f"packer/scripts/{script}")

@@ -12,30 +12,30 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from bundlegen import __version__, layout
 from bundlegen.bundle import member
-from bundlegen.bundle.member import kubelet_configuration
-from bundlegen.spec import calendar
-from bundlegen.system.resources import template_text
+from bundlegen.bundle.member import build_kubelet_configuration
+from bundlegen.spec import systemd_calendar
+from bundlegen.system.resources import read_template
 
 if TYPE_CHECKING:
-    from bundlegen.bundle.facts import BundleFacts
-    from bundlegen.bundle.member import FirstStart
-    from bundlegen.spec.model import Cluster, Machine
+    from bundlegen.bundle.member import BootstrapConfig
+    from bundlegen.bundle.metadata import BundleMetadata
+    from bundlegen.spec.model import AnyHostSpec, Cluster
 
 
-class Key(NamedTuple):
+class ConfKey(NamedTuple):
     """One key, as the head of the table explains it; None where the table says nothing."""
 
     name: str
     example: str
     pattern: str
-    in_images: str | None
-    diff: str | None
-    earlier: str | None
-    of: str
+    base_value: str | None
+    diff_label: str | None
+    legacy_default: str | None
+    bundle_kinds: str
 
 
-def _read() -> Iterator[Key]:
-    tables = (template_text(name).split("\n\n")[1:] for name in ("bundle.conf.txt", "bundle.conf-setup.txt"))
+def _read() -> Iterator[ConfKey]:
+    tables = (read_template(name).split("\n\n")[1:] for name in ("bundle.conf.txt", "bundle.conf-setup.txt"))
     for block in chain.from_iterable(tables):
         name, *lines = block.splitlines()
         said = {field: "" if text == "-" else text for field, text in (line.split(maxsplit=1) for line in lines)}
@@ -43,14 +43,14 @@ def _read() -> Iterator[Key]:
             for shape, pattern in said.items():
                 SHAPES[shape] = _pattern(pattern)
             continue
-        yield Key(
+        yield ConfKey(
             name,
             said["example"],
             _pattern(said["shape"]),
-            in_images=said.get("images"),
-            diff=said.get("diff"),
-            earlier=said.get("earlier"),
-            of=said.get("of", _MEMBERS),
+            base_value=said.get("images"),
+            diff_label=said.get("diff"),
+            legacy_default=said.get("earlier"),
+            bundle_kinds=said.get("of", _MEMBERS),
         )
 
 
@@ -59,31 +59,33 @@ def _pattern(text: str) -> str:
 
 
 _MEMBERS: Final = "members"
-SHAPES: Final = {"calendar": calendar.PATTERN}
+SHAPES: Final = {"calendar": systemd_calendar.PATTERN}
 """What the patterns of several keys have in common."""
 _ALL: Final = tuple(_read())
-KEYS: Final = tuple(key for key in _ALL if _MEMBERS in key.of)
+MEMBER_KEYS: Final = tuple(key for key in _ALL if _MEMBERS in key.bundle_kinds)
 """Every key of a member's bundle, and of the one for images. A bundle has all of them."""
-CONTROL_PLANE_KEYS: Final = tuple(key for key in _ALL if "control planes" in key.of)
+CONTROL_PLANE_KEYS: Final = tuple(key for key in _ALL if "control planes" in key.bundle_kinds)
 """The same of a control plane's bundle."""
 
-DIFF_NAMES: Final = {key.name: key.diff for key in KEYS if key.diff}
+DIFF_LABELS: Final = {key.name: key.diff_label for key in MEMBER_KEYS if key.diff_label}
 """What ``diff`` says of bundle.conf, by what it calls it. The other keys follow from these and from the files."""
 
 
-def keys_of(found: Mapping[str, str]) -> tuple[Key, ...]:
+def keys_of(found: Mapping[str, str]) -> tuple[ConfKey, ...]:
     """The keys that a bundle has which says this of itself."""
-    return CONTROL_PLANE_KEYS if found.get("KIND") == layout.CONTROL_PLANE else KEYS
+    return CONTROL_PLANE_KEYS if found.get("KIND") == layout.ROLE_CONTROL_PLANE else MEMBER_KEYS
 
 
-def values(cluster: Cluster, host: Machine, token: str, first_start: FirstStart, bundle: BundleFacts) -> dict[str, str]:
+def build_host_conf(
+    cluster: Cluster, host: AnyHostSpec, token: str, first_start: BootstrapConfig, bundle: BundleMetadata
+) -> dict[str, str]:
     """bundle.conf of a host's bundle. ``token``: etcd's initial cluster token."""
     position, dates = bundle.position, bundle.dates
-    facts, kubelet = cluster.kubernetes, kubelet_configuration(cluster)
+    facts, kubelet = cluster.kubernetes, build_kubelet_configuration(cluster)
     is_exact = cluster.manifest == "rendered" or cluster.etcd.image_tag is not None
     found = {
-        "FORMAT": layout.FORMAT,
-        "KIND": layout.KIND_HOST if host.role == layout.MEMBER else layout.CONTROL_PLANE,
+        "FORMAT": layout.BUNDLE_FORMAT,
+        "KIND": layout.KIND_HOST if host.role == layout.ROLE_MEMBER else layout.ROLE_CONTROL_PLANE,
         "BUNDLEGEN_VERSION": __version__,
         "CLUSTER": cluster.name,
         "OPERATION": position.operation,
@@ -130,9 +132,9 @@ def values(cluster: Cluster, host: Machine, token: str, first_start: FirstStart,
         "KUBELET_FAIL_SWAP_ON": str(bool(kubelet.get("failSwapOn", True))).lower(),
         "CGROUP_DRIVER": cluster.kubelet.cgroup_driver,
         "RUNTIME_ENDPOINT": cluster.kubelet.container_runtime_endpoint,
-        "ETCD_IMAGE": member.image(cluster),
+        "ETCD_IMAGE": member.etcd_image(cluster),
         "ETCD_IMAGE_EXACT": "yes" if is_exact else "no",
-        "LEAST_ETCD": ".".join(map(str, facts.least_external_etcd)),
+        "LEAST_ETCD": ".".join(map(str, facts.min_external_etcd_version)),
         "PAUSE_IMAGE": member.pause_image(cluster),
         "ISSUED_AT": str(int(dates.issued_at.timestamp())) if dates else "",
         "NOT_BEFORE": str(int(dates.not_before.timestamp())) if dates else "",
@@ -145,45 +147,45 @@ def values(cluster: Cluster, host: Machine, token: str, first_start: FirstStart,
     return {key.name: found[key.name] for key in keys_of(found)}
 
 
-def base_values(cluster: Cluster, bundle: BundleFacts) -> dict[str, str]:
+def build_base_conf(cluster: Cluster, bundle: BundleMetadata) -> dict[str, str]:
     """bundle.conf of the bundle for images: the same keys, empty if they would tell hosts or clusters' data apart."""
-    of_any_host = values(cluster, cluster.hosts[0], "", member.start_of_new_cluster(cluster), bundle)
-    return of_any_host | {key.name: key.in_images for key in KEYS if key.in_images is not None}
+    of_any_host = build_host_conf(cluster, cluster.hosts[0], "", member.build_new_cluster_bootstrap(cluster), bundle)
+    return of_any_host | {key.name: key.base_value for key in MEMBER_KEYS if key.base_value is not None}
 
 
 def _places(members: Iterable[tuple[str, str]]) -> str:
     return " ".join(f"{name}={address}" for name, address in members)
 
 
-def with_defaults(found: Mapping[str, str]) -> dict[str, str]:
+def apply_legacy_defaults(found: Mapping[str, str]) -> dict[str, str]:
     """``found`` with what a bundle means that another version made, which may not have had all keys."""
     if found.get("BUNDLEGEN_VERSION", __version__) == __version__:
         return dict(found)
-    return {**{key.name: key.earlier or "" for key in keys_of(found)}, **found}
+    return {**{key.name: key.legacy_default or "" for key in keys_of(found)}, **found}
 
 
-def missing_keys(found: Mapping[str, str]) -> tuple[str, ...]:
+def find_missing_keys(found: Mapping[str, str]) -> tuple[str, ...]:
     """The keys that are not there, sorted."""
     return tuple(sorted({key.name for key in keys_of(found)} - found.keys()))
 
 
-def faults(found: Mapping[str, str]) -> Iterator[str]:
+def check_conf_values(found: Mapping[str, str]) -> Iterator[str]:
     """Sentences: what is wrong with the values, key by key."""
     keys, is_for_images = keys_of(found), found.get("KIND") == layout.KIND_BASE
     for key in keys:
         value = found.get(key.name)
         if value is None:
-            yield f"{layout.CONF} lacks {key.name}"
-        elif is_for_images and key.in_images is not None:
-            if value != key.in_images:
-                yield f"{layout.CONF} of a bundle for images has {key.name}={value[:60]!r} and not {key.in_images!r}"
+            yield f"{layout.BUNDLE_CONF} lacks {key.name}"
+        elif is_for_images and key.base_value is not None:
+            if value != key.base_value:
+                yield f"{layout.BUNDLE_CONF} of a bundle for images has {key.name}={value[:60]!r} and not {key.base_value!r}"
         elif not re.fullmatch(key.pattern, value):
-            yield f"{layout.CONF} has a value for {key.name} that it cannot have: {value[:60]!r}"
+            yield f"{layout.BUNDLE_CONF} has a value for {key.name} that it cannot have: {value[:60]!r}"
     for name in sorted(found.keys() - {key.name for key in keys}):
-        yield f"{layout.CONF} has a key that there is not: {name}"
+        yield f"{layout.BUNDLE_CONF} has a key that there is not: {name}"
 
 
-def shell_table(keys: Iterable[Key] = KEYS) -> str:
+def render_conf_shell_table(keys: Iterable[ConfKey] = MEMBER_KEYS) -> str:
     """The table as install.sh holds it: the patterns that several keys share, and every key with that of its value."""
     shared, rows = "", "".join(f'  [{key.name}]="{key.pattern}"\n' for key in sorted(keys, key=lambda key: key.name))
     for shape in ("name", "change", "path"):

@@ -12,7 +12,7 @@ from bundlegen import layout
 
 
 @dataclass(frozen=True)
-class Entry:
+class BundleEntry:
     """One file of the payload. ``destination``: absolute, placed there on the host; relative, only carried.
 
     Its bytes are ``content``, or those of the file at ``source`` if they are too many to hold. Without either they
@@ -29,7 +29,7 @@ class Entry:
     source: Path | None = None
 
     @property
-    def placed(self) -> bool:
+    def is_installed(self) -> bool:
         return self.destination.startswith("/")
 
 
@@ -65,13 +65,13 @@ def sha256(content: bytes) -> str:
     return hashlib.sha256(content).hexdigest()
 
 
-def manifest(entries: Iterable[Entry]) -> bytes:
+def render_manifest(entries: Iterable[BundleEntry]) -> bytes:
     """The content of MANIFEST for these files, which are sorted by destination."""
     return "".join(f"{each.mode:04o} {layout.OWNER} {each.sha256} {each.destination}\n" for each in entries).encode()
 
 
-def make_entry(destination: str, content: bytes, mode: int, description: str, *, private: bool = False) -> Entry:
+def make_entry(destination: str, content: bytes, mode: int, description: str, *, private: bool = False) -> BundleEntry:
     """An entry whose bytes are at hand. Raises ValueError for a destination that MANIFEST cannot hold."""
-    if not layout.is_destination(destination):
+    if not layout.is_safe_path(destination):
         raise ValueError(f"not a destination: {destination!r}")
-    return Entry(destination, mode, sha256(content), len(content), description, private, content)
+    return BundleEntry(destination, mode, sha256(content), len(content), description, private, content)

@@ -12,26 +12,35 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import cache
 from typing import Final
 
-from bundlegen.bundle import conf, effects, shell_library
+from bundlegen.bundle import conf, restart_effects, shell_library
 from bundlegen.spec import etcd_flags
-from bundlegen.system.resources import template_names, template_text
+from bundlegen.system.resources import list_templates, read_template
 
-TABLES: Final[Mapping[str, Callable[[], str]]] = {
-    "keys": conf.shell_table,
-    "effects": effects.shell_table,
-    "gates": etcd_flags.shell_table,
+GENERATED_TABLES: Final[Mapping[str, Callable[[], str]]] = {
+    "keys": conf.render_conf_shell_table,
+    "effects": restart_effects.render_effects_shell_table,
+    "gates": etcd_flags.render_feature_gate_table,
 }
 """What is made from tables of the program: the keys of bundle.conf, what a changed file costs, etcd's feature gates."""
 
 _FIRST: Final = ("golden/header.sh", "header.sh", "main.sh")
 """What a reader begins with: the header, and the table of contents."""
-CONTROL_PLANE: Final = ("header.sh", "main.sh", "usage.sh", "checks.sh", "ask.sh", "next.sh", "health.sh", "undo.sh")
+CONTROL_PLANE_PARTS: Final = (
+    "header.sh",
+    "main.sh",
+    "usage.sh",
+    "checks.sh",
+    "ask.sh",
+    "next.sh",
+    "health.sh",
+    "undo.sh",
+)
 """The parts in templates/control-plane, in order."""
 _DIALECT = "# shellcheck shell=bash\n"
 CALL: Final = 'main "$@"\n'
 
 
-def join(names: Iterable[str], parts: Mapping[str, str]) -> str:
+def join_script_parts(names: Iterable[str], parts: Mapping[str, str]) -> str:
     """The text of a script from the texts of its parts, by name. Raises KeyError for a missing part, ValueError for a
     wrong one.
 
@@ -50,31 +59,35 @@ def join(names: Iterable[str], parts: Mapping[str, str]) -> str:
 
 
 @cache
-def texts() -> Mapping[str, str]:
+def load_script_parts() -> Mapping[str, str]:
     """The texts of all parts by name, those of tables included, in the order in which they are joined."""
-    files = [name.removeprefix("install/") for name in template_names() if name.startswith("install/")]
-    scripts = {name: template_text(f"install/{name}") for name in files if name.endswith(".sh")}
+    files = [name.removeprefix("install/") for name in list_templates() if name.startswith("install/")]
+    scripts = {name: read_template(f"install/{name}") for name in files if name.endswith(".sh")}
     first = {name: scripts.pop(name) for name in _FIRST}
-    return first | {name: f"{_DIALECT}{table()}" for name, table in TABLES.items()} | scripts
+    return first | {name: f"{_DIALECT}{table()}" for name, table in GENERATED_TABLES.items()} | scripts
 
 
 @cache
-def install_script() -> bytes:
+def build_install_script() -> bytes:
     """The bytes of install.sh, the same for every host. Its last line calls ``main``, so a script that is cut off does
     nothing."""
-    return f"{join((name for name in texts() if 'golden' not in name), texts())}\n{CALL}".encode()
+    return f"{join_script_parts((name for name in load_script_parts() if 'golden' not in name), load_script_parts())}\n{CALL}".encode()
 
 
 @cache
-def image_script() -> bytes:
+def build_image_script() -> bytes:
     """The bytes of image.sh, which defines functions and constants, and calls nothing."""
-    return join((name for name in texts() if "golden" in name), texts()).encode()
+    return join_script_parts((name for name in load_script_parts() if "golden" in name), load_script_parts()).encode()
 
 
 @cache
-def control_plane_script() -> bytes:
+def build_control_plane_script() -> bytes:
     """The bytes of the install.sh of control planes, the same for every one of them."""
-    own = join(CONTROL_PLANE, {name: template_text(f"control-plane/{name}") for name in CONTROL_PLANE})
-    own += f"\n{conf.shell_table(conf.CONTROL_PLANE_KEYS)}"
-    shared = shell_library.needed(own, (text for name, text in texts().items() if "golden" not in name))
+    own = join_script_parts(
+        CONTROL_PLANE_PARTS, {name: read_template(f"control-plane/{name}") for name in CONTROL_PLANE_PARTS}
+    )
+    own += f"\n{conf.render_conf_shell_table(conf.CONTROL_PLANE_KEYS)}"
+    shared = shell_library.extract_needed_definitions(
+        own, (text for name, text in load_script_parts().items() if "golden" not in name)
+    )
     return f"{own}\n{shared}\n{CALL}".encode()

@@ -6,51 +6,53 @@ from collections.abc import Container, Iterable, Mapping
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypeAlias
 
-from bundlegen.addresses import bracketed, loopback_for
+from bundlegen.addresses import format_url_host, loopback_for
 from bundlegen.layout import PKI_DIR, STATIC_POD_DIR, snapshots_dir
 
 if TYPE_CHECKING:
-    from bundlegen.spec.model import Cluster, Host, Machine
+    from bundlegen.spec.model import AnyHostSpec, Cluster, HostSpec
 
 
 KUBEADM_METRICS_PORT: Final = 2381
 """kubeadm's own default needs no extra argument (``app/constants/constants.go EtcdMetricsPort``)."""
 
 
-def client_url(cluster: Cluster, host: Machine) -> str:
+def client_url(cluster: Cluster, host: AnyHostSpec) -> str:
     """The URL at which clients reach ``host``'s member."""
-    return f"https://{bracketed(host.address)}:{cluster.ports.client}"
+    return f"https://{format_url_host(host.address)}:{cluster.ports.client}"
 
 
-def client_urls(cluster: Cluster, host: Machine) -> str:
+def client_urls(cluster: Cluster, host: AnyHostSpec) -> str:
     """``--listen-client-urls``. kubeadm's own clusters listen on loopback as well, and have that first."""
     where = {
         "address": [host.address],
         "loopback-too": [loopback_for(host.address), host.address],
         "everywhere": ["::" if ":" in host.address else "0.0.0.0"],  # noqa: S104 - asked for, and over TLS
     }
-    return ",".join(f"https://{bracketed(address)}:{cluster.ports.client}" for address in where[cluster.etcd.listen_on])
+    return ",".join(
+        f"https://{format_url_host(address)}:{cluster.ports.client}" for address in where[cluster.etcd.listen_on]
+    )
 
 
-def peer_url(cluster: Cluster, host: Machine) -> str:
+def peer_url(cluster: Cluster, host: AnyHostSpec) -> str:
     """The URL at which other members reach ``host``'s member."""
-    return f"https://{bracketed(host.address)}:{cluster.ports.peer}"
+    return f"https://{format_url_host(host.address)}:{cluster.ports.peer}"
 
 
-def metrics_url(cluster: Cluster, host: Machine) -> str:
+def metrics_url(cluster: Cluster, host: AnyHostSpec) -> str:
     """The plain HTTP URL for health and metrics, on the loopback address of the member's own family, as kubeadm."""
-    return f"http://{bracketed(loopback_for(host.address))}:{cluster.ports.metrics}"
+    return f"http://{format_url_host(loopback_for(host.address))}:{cluster.ports.metrics}"
 
 
-def metrics_urls(cluster: Cluster, host: Machine) -> str:
+def metrics_urls(cluster: Cluster, host: AnyHostSpec) -> str:
     """``--listen-metrics-urls``. The loopback one is first: kubeadm's probes ask the first (GetEtcdProbeEndpoint)."""
     urls = [metrics_url(cluster, host)]
     if cluster.etcd.metrics_on == "address":
-        urls.append(f"http://{bracketed(host.address)}:{cluster.ports.metrics}")
+        urls.append(f"http://{format_url_host(host.address)}:{cluster.ports.metrics}")
     return ",".join(urls)
 
 
-def initial_cluster(cluster: Cluster, hosts: Iterable[Host] | None = None) -> str:
+def initial_cluster(cluster: Cluster, hosts: Iterable[HostSpec] | None = None) -> str:
     """The value of ``--initial-cluster``: each member and its peer URL, in order. ``hosts``: the members by then; None:
     all."""
     return ",".join(f"{host.name}={peer_url(cluster, host)}" for host in (cluster.hosts if hosts is None else hosts))
@@ -86,20 +88,20 @@ def quota_bytes(cluster: Cluster) -> int:
     return min(quota, 10**18 - 1) if quota > 0 else ETCD_QUOTA
 
 
-State: TypeAlias = Literal["new", "existing"]
+InitialClusterState: TypeAlias = Literal["new", "existing"]
 
 
-class FirstStart(NamedTuple):
+class BootstrapConfig(NamedTuple):
     """What a member is started with for the first time: ``--initial-cluster`` and ``--initial-cluster-state``.
 
     etcd never reads them again once it has a log. Other values would only restart it, so later bundles keep them.
     """
 
     initial_cluster: str
-    state: State = "new"
+    state: InitialClusterState = "new"
 
 
-def starts_of_joining_members(cluster: Cluster, present: Container[str]) -> dict[str, FirstStart]:
+def build_join_bootstraps(cluster: Cluster, present: Container[str]) -> dict[str, BootstrapConfig]:
     """By name, how members start that join a running cluster one after the other. ``present``: who is a member already.
 
     etcd compares ``--initial-cluster`` of a joining member with the list as it is then, itself included (etcd
@@ -110,16 +112,16 @@ def starts_of_joining_members(cluster: Cluster, present: Container[str]) -> dict
     for host in cluster.hosts:
         if host.name not in present:
             there.append(host)
-            found[host.name] = FirstStart(initial_cluster(cluster, there), "existing")
+            found[host.name] = BootstrapConfig(initial_cluster(cluster, there), "existing")
     return found
 
 
-def start_of_new_cluster(cluster: Cluster) -> FirstStart:
+def build_new_cluster_bootstrap(cluster: Cluster) -> BootstrapConfig:
     """How the members start that a cluster begins with."""
-    return FirstStart(initial_cluster(cluster))
+    return BootstrapConfig(initial_cluster(cluster))
 
 
-def image(cluster: Cluster) -> str:
+def etcd_image(cluster: Cluster) -> str:
     """The etcd image by its whole name."""
     return f"{cluster.etcd.image_repository or cluster.kubernetes.default_repository}/etcd:{cluster.etcd_tag}"
 
@@ -130,7 +132,9 @@ def pause_image(cluster: Cluster) -> str:
     return f"{facts.default_repository}/pause:{facts.pause_tag}"
 
 
-def bundlegen_args(cluster: Cluster, host: Machine, token: str, first_start: FirstStart) -> dict[str, str]:
+def build_managed_etcd_args(
+    cluster: Cluster, host: AnyHostSpec, token: str, first_start: BootstrapConfig
+) -> dict[str, str]:
     """The flags that bundlegen sets through kubeadm's extraArgs: the guide's seven, the token, other metrics URLs."""
     args = {
         "initial-cluster": first_start.initial_cluster,
@@ -147,12 +151,14 @@ def bundlegen_args(cluster: Cluster, host: Machine, token: str, first_start: Fir
     return args
 
 
-def kubeadm_args(cluster: Cluster, host: Machine, token: str, first_start: FirstStart) -> dict[str, str]:
+def build_kubeadm_extra_args(
+    cluster: Cluster, host: AnyHostSpec, token: str, first_start: BootstrapConfig
+) -> dict[str, str]:
     """extraArgs for kubeadmcfg.yaml: bundlegen's own, then the specification's."""
-    return bundlegen_args(cluster, host, token, first_start) | cluster.etcd.extra_args
+    return build_managed_etcd_args(cluster, host, token, first_start) | cluster.etcd.extra_args
 
 
-def flags(cluster: Cluster, host: Machine, token: str, first_start: FirstStart) -> dict[str, str]:
+def build_etcd_flags(cluster: Cluster, host: AnyHostSpec, token: str, first_start: BootstrapConfig) -> dict[str, str]:
     """Every flag etcd has in kubeadm's static Pod (``app/phases/etcd/local.go``), sorted by name."""
     defaults = {
         "cert-file": f"{PKI_DIR}/etcd/server.crt",
@@ -168,10 +174,10 @@ def flags(cluster: Cluster, host: Machine, token: str, first_start: FirstStart) 
         "trusted-ca-file": f"{PKI_DIR}/etcd/ca.crt",
         **cluster.kubernetes.consistency_flags(cluster.etcd_tag),
     }
-    return dict(sorted((defaults | kubeadm_args(cluster, host, token, first_start)).items()))
+    return dict(sorted((defaults | build_kubeadm_extra_args(cluster, host, token, first_start)).items()))
 
 
-def kubelet_configuration(cluster: Cluster) -> dict[str, Any]:
+def build_kubelet_configuration(cluster: Cluster) -> dict[str, Any]:
     """KubeletConfiguration as a tree: the guide's fields, what this version adds, then extraConfig merged in."""
     config: dict[str, Any] = {
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
@@ -182,7 +188,7 @@ def kubelet_configuration(cluster: Cluster) -> dict[str, Any]:
         "cgroupDriver": cluster.kubelet.cgroup_driver,
         "address": "127.0.0.1",
     }
-    if cluster.kubernetes.runtime_endpoint_is_a_field:
+    if cluster.kubernetes.has_runtime_endpoint_field:
         config["containerRuntimeEndpoint"] = cluster.kubelet.container_runtime_endpoint
     config["staticPodPath"] = STATIC_POD_DIR
     return _merged(config, cluster.kubelet.extra_config)

@@ -21,15 +21,15 @@ from pathlib import Path, PurePosixPath
 from typing import Final, NamedTuple
 
 from bundlegen import layout
-from bundlegen.bundle.entry import Entry, make_entry, manifest
+from bundlegen.bundle.entry import BundleEntry, make_entry, render_manifest
 
 MTIME: Final = 315532800
 """1980-01-01: GNU tar warns of times at or before 1970, and of times ahead of a host's late clock."""
 
-MEMBER_SIZE: Final = 4 << 20
+GZIP_MEMBER_SIZE: Final = 4 << 20
 """Bytes of an image's tar in one gzip member: small enough to hold some, large enough to compress as well as one."""
 
-SHARED: Final = (layout.INSTALLER, layout.IMAGE_SCRIPT)
+SHARED_SCRIPTS: Final = (layout.INSTALLER, layout.IMAGE_SCRIPT)
 """What all bundles of a change begin with, a gzip member each."""
 
 _SHARED_LEVEL: Final = 9  # once per change
@@ -39,12 +39,12 @@ _BLOCK: Final = 1 << 20
 _END: Final = bytes(2 * tarfile.BLOCKSIZE)
 
 
-class Piece(NamedTuple):
+class PayloadPiece(NamedTuple):
     """One compressed tar: its bytes, or the file that holds them. ``unpacked`` is what it grows to, in bytes."""
 
     size: int
     sha256: str
-    unpacked: int
+    unpacked_size: int
     content: bytes | None = None
     path: Path | None = None
 
@@ -58,25 +58,25 @@ class Piece(NamedTuple):
                     yield block
 
 
-def configuration_piece(files: Sequence[Entry]) -> Piece:
+def build_configuration_piece(files: Sequence[BundleEntry]) -> PayloadPiece:
     """The piece with everything of a bundle that is at hand: all but the images. ``files``: sorted by destination."""
-    listed = make_entry(layout.MANIFEST, manifest(files), layout.MODE_PLAIN, "")
+    listed = make_entry(layout.MANIFEST, render_manifest(files), layout.MODE_PLAIN, "")
     entries = [each for each in files if each.content is not None]
-    shared = [each for each in entries if each.destination in SHARED]
-    own = [each for each in entries if each.destination not in SHARED] + [listed]
-    content = b"".join(_shared_member(each.destination, each.content or b"") for each in shared)
+    shared = [each for each in entries if each.destination in SHARED_SCRIPTS]
+    own = [each for each in entries if each.destination not in SHARED_SCRIPTS] + [listed]
+    content = b"".join(_compress_shared_script(each.destination, each.content or b"") for each in shared)
     body = io.BytesIO()
     for name in _folders(own):
-        body.write(header(name, 0, folder=True))
+        body.write(build_tar_header(name, 0, folder=True))
     for each in sorted(own, key=lambda one: layout.payload_path(one.destination)):
         body.write(_member(layout.payload_path(each.destination), each.content or b""))
     body.write(_END)
     content += gzip.compress(body.getvalue(), _LEVEL, mtime=0)
     unpacked = sum(each.size for each in entries) + listed.size
-    return Piece(len(content), hashlib.sha256(content).hexdigest(), unpacked, content=content)
+    return PayloadPiece(len(content), hashlib.sha256(content).hexdigest(), unpacked, content=content)
 
 
-def image_piece(image: Entry, source: Iterable[bytes], target: Path) -> Piece:
+def write_image_piece(image: BundleEntry, source: Iterable[bytes], target: Path) -> PayloadPiece:
     """The piece with one container image, the blocks of ``source``, compressed into ``target`` as they come.
 
     The gzip members of :data:`MEMBER_SIZE` are compressed side by side, and the same on any number of processors.
@@ -85,7 +85,7 @@ def image_piece(image: Entry, source: Iterable[bytes], target: Path) -> Piece:
     before = hashlib.sha256()
 
     def tar() -> Iterator[bytes]:
-        yield header(layout.payload_path(image.destination), image.size)
+        yield build_tar_header(layout.payload_path(image.destination), image.size)
         for block in source:
             before.update(block)
             yield block
@@ -95,14 +95,14 @@ def image_piece(image: Entry, source: Iterable[bytes], target: Path) -> Piece:
 
     digest = hashlib.sha256()
     with target.open("xb") as raw:
-        for packed in _side_by_side(_pack, _cut(tar(), MEMBER_SIZE)):
+        for packed in _side_by_side(_compress_gzip_member, _rechunk(tar(), GZIP_MEMBER_SIZE)):
             digest.update(packed)
             raw.write(packed)
         size = raw.tell()
-    return Piece(size, digest.hexdigest(), image.size, path=target)
+    return PayloadPiece(size, digest.hexdigest(), image.size, path=target)
 
 
-def image_index(pieces: Iterable[tuple[str, Piece]]) -> bytes:
+def render_image_index(pieces: Iterable[tuple[str, PayloadPiece]]) -> bytes:
     """The content of images/PIECES: a line per archive, by name in the order in which the pieces follow one another."""
     lines, offset = [], 0
     for name, piece in pieces:
@@ -111,13 +111,13 @@ def image_index(pieces: Iterable[tuple[str, Piece]]) -> bytes:
     return "".join(lines).encode("ascii")
 
 
-def _pack(content: bytes) -> bytes:
+def _compress_gzip_member(content: bytes) -> bytes:
     """One gzip member; zlib writes its header, without name or time, as gzip's own module does not in every Python."""
     packer = zlib.compressobj(_LEVEL, zlib.DEFLATED, 31)
     return packer.compress(content) + packer.flush()
 
 
-def _cut(blocks: Iterable[bytes], size: int) -> Iterator[bytes]:
+def _rechunk(blocks: Iterable[bytes], size: int) -> Iterator[bytes]:
     """The same bytes in blocks of just ``size``, the last one apart."""
     waiting = bytearray()
     for block in blocks:
@@ -143,16 +143,16 @@ def _side_by_side(work: Callable[[bytes], bytes], items: Iterable[bytes]) -> Ite
 
 
 @lru_cache(maxsize=4)
-def _shared_member(name: str, content: bytes) -> bytes:
+def _compress_shared_script(name: str, content: bytes) -> bytes:
     return gzip.compress(_member(name, content), _SHARED_LEVEL, mtime=0)
 
 
 def _member(name: str, content: bytes) -> bytes:
-    return header(name, len(content)) + content + bytes(-len(content) % tarfile.BLOCKSIZE)
+    return build_tar_header(name, len(content)) + content + bytes(-len(content) % tarfile.BLOCKSIZE)
 
 
 @lru_cache(maxsize=256)
-def header(name: str, size: int, *, folder: bool = False) -> bytes:
+def build_tar_header(name: str, size: int, *, folder: bool = False) -> bytes:
     """The tar header of one file or folder: nothing in it depends on more than its name and size."""
     info = tarfile.TarInfo(f"./{name}")
     info.size, info.mtime = size, MTIME
@@ -162,6 +162,6 @@ def header(name: str, size: int, *, folder: bool = False) -> bytes:
     return info.tobuf(tarfile.GNU_FORMAT, "utf-8", "strict")
 
 
-def _folders(entries: list[Entry]) -> list[str]:
+def _folders(entries: list[BundleEntry]) -> list[str]:
     paths = (PurePosixPath(layout.payload_path(each.destination)) for each in entries)
     return sorted({str(folder) for path in paths for folder in path.parents} - {"."})

@@ -50,7 +50,7 @@ def definitions(text: str) -> Iterator[Definition]:
         comment = ""
 
 
-def needed(own: str, library: Iterable[str]) -> str:
+def extract_needed_definitions(own: str, library: Iterable[str]) -> str:
     """Of the texts of ``library`` what ``own`` needs, directly or not, in their order. What ``own`` defines counts."""
     found = [each for text in library for each in definitions(text)]
     by_name: Mapping[str, Definition] = {name: each for each in found for name in each.names}

@@ -16,12 +16,12 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from bundlegen.bundle.pieces import Piece
+from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.errors import ToolError
 from bundlegen.system import process, resources
 
 PROGRAM: Final = "makeself"
-STUBS: Final = {
+KNOWN_STUBS: Final = {
     "bb5dd02d2e9782986c9d7dc35894f3675b5198ce56ac7a89e134f17dbd4905e1": "2.4.5",
     "fe501526702bf8cde90272ef8de417d9c7863a965142b487968bee993341c255": "2.5.0",
     "2bd8c03adddcbc023b1c02dad570cbe08c4df5b776d7d772c335a62836c3e8a8": "2.4.5",
@@ -66,16 +66,16 @@ _NUMBERS: Final = (
 _NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,253}", re.ASCII)
 
 
-class Stub(NamedTuple):
+class MakeselfStub(NamedTuple):
     """makeself's stub, its variable fields left open as ``@NAME@`` in ``template``. ``version`` is makeself's."""
 
     version: str
     template: str
 
-    def header(self, label: str, pieces: Sequence[Piece]) -> bytes:
+    def render_header(self, label: str, pieces: Sequence[PayloadPiece]) -> bytes:
         """The stub of one bundle: ``label`` is shown by ``--info``; sizes and sums are those of ``pieces``. An
         installer run unpacks the first piece alone; the others are images."""
-        everything, own = (-(-sum(piece.unpacked for piece in some) // 1024) + 64 for some in (pieces, pieces[:1]))
+        everything, own = (-(-sum(piece.unpacked_size for piece in some) // 1024) + 64 for some in (pieces, pieces[:1]))
         values = {
             "LABEL": f'label="{label}"',
             "CRC": f'CRCsum="{" ".join("0" * 10 for _ in pieces)}"',
@@ -100,7 +100,7 @@ def _with_whole_size(text: str, follows: int) -> str:
     return text.replace("@WHOLE@", str(size))
 
 
-def label(cluster: str, change: str, host: str) -> str:
+def format_bundle_label(cluster: str, change: str, host: str) -> str:
     """What ``--info`` and makeself's messages call a bundle; ``host`` empty: the one for images. Raises ValueError for
     a name that could mean something to the shell, as the label is in its text."""
     for name in (cluster, change, host or "-"):
@@ -118,7 +118,7 @@ def arguments() -> tuple[str, ...]:
     )
 
 
-def make_stub() -> Stub:
+def make_stub() -> MakeselfStub:
     """The stub, by running makeself on a folder that holds one empty file. Raises ToolError if makeself is missing,
     fails, or writes a stub that bundlegen does not know."""
     with tempfile.TemporaryDirectory(prefix="bundlegen-stub.") as name:
@@ -126,22 +126,22 @@ def make_stub() -> Stub:
         (work / _FOLDER).mkdir()
         (work / _FOLDER / "install.sh").touch()
         process.run((*_program(work), *arguments()), cwd=work, hint=_HINT)
-        stub = adapt((work / _OUTPUT).read_bytes())
-    if not makeself_version(stub.template):
+        stub = adapt_makeself_stub((work / _OUTPUT).read_bytes())
+    if not detect_makeself_version(stub.template):
         raise _unknown(f"it calls itself {stub.version}")
     return stub
 
 
-def makeself_version(template: str) -> str:
+def detect_makeself_version(template: str) -> str:
     """The version of the makeself that ``template`` is of; empty if it is of none that is known."""
-    return STUBS.get(hashlib.sha256(template.encode()).hexdigest(), "")
+    return KNOWN_STUBS.get(hashlib.sha256(template.encode()).hexdigest(), "")
 
 
 def _program(work: Path) -> tuple[str, ...]:
     """How makeself is started: the installed one, or the one carried in the one-file program, copied to ``work``."""
-    carried = resources.bundled_program(PROGRAM)
+    carried = resources.find_bundled_tool_dir(PROGRAM)
     if carried is None:
-        return (process.find(PROGRAM, hint=_HINT),)
+        return (process.find_executable(PROGRAM, hint=_HINT),)
     # Its own path to its header is where its package puts that.
     text, changed = re.subn(r"^HEADER=.*$", f"HEADER=./{_HEADER}", (carried / PROGRAM).read_text(), flags=re.MULTILINE)
     if changed != 1:
@@ -151,7 +151,7 @@ def _program(work: Path) -> tuple[str, ...]:
     return ("/bin/sh", f"./{PROGRAM}")
 
 
-def adapt(archive: bytes) -> Stub:
+def adapt_makeself_stub(archive: bytes) -> MakeselfStub:
     """The stub of an archive that makeself wrote with :func:`arguments`. Raises ToolError for an unknown kind."""
     lines = archive.split(b"\n", 2000)
     found = re.search(rb'\nskip="(\d+)"\n', archive)
@@ -171,13 +171,13 @@ def adapt(archive: bytes) -> Stub:
         text = _replaced(text, pattern, f"@{variable}@", variable)
     if text.count(_START) != 1:
         raise _unknown("bundlegen's own lines have no place")
-    text = text.replace(_START, resources.template_text(_FIRST).removeprefix(_DIALECT) + _START)
+    text = text.replace(_START, resources.read_template(_FIRST).removeprefix(_DIALECT) + _START)
     # How many lines the stub has is how it finds what follows it.
     text = _replaced(text, r'^skip="\d+"$', f'skip="{text.count(chr(10))}"', "its length")
-    return Stub(version[1], text)
+    return MakeselfStub(version[1], text)
 
 
-def template_in(stub: bytes) -> str:
+def recover_stub_template(stub: bytes) -> str:
     """The template that ``stub`` was filled in from. It proves something only if it is known, and filled in gives
     ``stub``."""
     text = stub.decode("ascii", "replace")
@@ -190,7 +190,7 @@ def template_in(stub: bytes) -> str:
 
 def _edits() -> Iterator[tuple[str, str, str]]:
     """Why a bundle's stub differs from makeself's, what must stand there just once, and what takes its place."""
-    for edit in resources.template_text("stub/edits.txt").split("\n\n")[1:]:
+    for edit in resources.read_template("stub/edits.txt").split("\n\n")[1:]:
         lines = edit.splitlines()
         why, pattern, replacement = (" ".join(each[2:] for each in lines if each[0] == sign) for sign in "#-+")
         yield why, pattern, replacement
@@ -204,6 +204,6 @@ def _replaced(text: str, pattern: str, replacement: str, what: str) -> str:
 
 
 def _unknown(what: str) -> ToolError:
-    known = ", ".join(sorted({*STUBS.values()}))
+    known = ", ".join(sorted({*KNOWN_STUBS.values()}))
     message = f"bundlegen does not know the stub that this makeself writes ({what})"
     return ToolError(message, hint=f"install another version of makeself: {known}")

@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.bundle.pieces import Piece
-from bundlegen.change.folder import Staging
+from bundlegen.bundle.pieces import PayloadPiece
+from bundlegen.change.directory import StagingDirectory
 from bundlegen.errors import UsageError
-from bundlegen.pki.entries import Request
-from bundlegen.record.schema import Part, SharedImages
+from bundlegen.record.schema import RecordPart, SharedImages
+from bundlegen.store.entries import Request
 
 _SIZE: Final = re.compile(r"([0-9]{1,12})(|[kKMG]|[KMG]i)(|B)", re.ASCII)
 _EXTENSION: Final = re.compile(r"[A-Za-z0-9]{1,16}", re.ASCII)
@@ -23,14 +23,14 @@ MOST_PARTS: Final = 999
 _BLOCK: Final = 1 << 20
 
 
-def make(stage: Staging, name: str, request: Request) -> tuple[Part, ...]:
+def write_parts(stage: StagingDirectory, name: str, request: Request) -> tuple[RecordPart, ...]:
     """Write the parts of the staged file ``name`` that are asked for; none where neither a size nor another name is.
 
     Raises OutputError, and UsageError if they are too many.
     """
     if request.split is None and not request.extension:
         return ()
-    path = stage.folder / name
+    path = stage.path / name
     whole = path.stat().st_size
     limit = whole if request.split is None else request.split
     count = -(-whole // limit)
@@ -44,18 +44,18 @@ def make(stage: Staging, name: str, request: Request) -> tuple[Part, ...]:
         pieces = [name, *([f"{number + 1:03d}"] if request.split is not None else []), request.extension]
         part = ".".join(piece for piece in pieces if piece)
         size, digest = stage.write(part, _blocks(path, number * limit, limit), layout.MODE_SECRET)
-        made.append(Part(name=part, size=size, sha256=digest))
+        made.append(RecordPart(name=part, size=size, sha256=digest))
     return tuple(made)
 
 
-def share(stage: Staging, pieces: Sequence[Piece], request: Request) -> SharedImages:
+def write_shared_images(stage: StagingDirectory, pieces: Sequence[PayloadPiece], request: Request) -> SharedImages:
     """Write the file that holds the pieces for all bundles, one after the other, nothing else. Raises OutputError."""
-    name = layout.SHARED_IMAGES
+    name = layout.SHARED_IMAGES_FILE
     size, digest = stage.write(name, (block for piece in pieces for block in piece.blocks()))
-    return SharedImages(file=name, size=size, sha256=digest, parts=make(stage, name, request))
+    return SharedImages(file=name, size=size, sha256=digest, parts=write_parts(stage, name, request))
 
 
-def size_of(text: str) -> int:
+def parse_split_size(text: str) -> int:
     """How many bytes ``--split`` asks for. Raises UsageError."""
     found = _SIZE.fullmatch(text)
     size = int(found[1]) * _UNITS[found[2]] if found else 0
@@ -64,7 +64,7 @@ def size_of(text: str) -> int:
     return size
 
 
-def extension_of(text: str) -> str:
+def parse_extension(text: str) -> str:
     """What ``--extension`` asks names to end in, without a dot. Raises UsageError."""
     bare = text.removeprefix(".")
     if text and not _EXTENSION.fullmatch(bare):

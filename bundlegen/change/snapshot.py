@@ -8,23 +8,23 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen.errors import UsageError
-from bundlegen.system import formats
+from bundlegen.system import file_types
 
 _SUM: Final = 32
 _PAGE: Final = 512
 _BLOCK: Final = 1 << 20
-BY_SUM: Final = "sha256:"
+DIGEST_PREFIX: Final = "sha256:"
 _DIGEST: Final = re.compile("[0-9a-f]{64}")
 
 
-def named(text: str) -> str:
+def resolve_snapshot_digest(text: str) -> str:
     """The SHA-256, in hexadecimal digits, of the snapshot that ``text`` names: a file here, or `sha256:` and its sum.
 
     The latter is for one that lies on the hosts. Raises UsageError for anything else, as :func:`digest` does.
     """
-    if not text.startswith(BY_SUM):
-        return digest(Path(text))
-    found = text.removeprefix(BY_SUM).lower()
+    if not text.startswith(DIGEST_PREFIX):
+        return compute_snapshot_digest(Path(text))
+    found = text.removeprefix(DIGEST_PREFIX).lower()
     if not _DIGEST.fullmatch(found):
         raise UsageError(
             f"--snapshot {text}: a SHA-256 has 64 hexadecimal digits",
@@ -33,7 +33,7 @@ def named(text: str) -> str:
     return found
 
 
-def digest(path: Path) -> str:
+def compute_snapshot_digest(path: Path) -> str:
     """The SHA-256 of the file at ``path``, in hexadecimal digits.
 
     A snapshot is etcd's database, in pages, and the SHA-256 of that (etcd, etcdutl/snapshot/v3_snapshot.go). Raises
@@ -43,7 +43,7 @@ def digest(path: Path) -> str:
         with path.open("rb") as stream:
             size = stream.seek(0, 2)
             stream.seek(0)
-            packed = formats.compression(stream.read(_PAGE))
+            packed = file_types.detect_compression(stream.read(_PAGE))
             stream.seek(0)
             inner, left = sha256(), max(0, size - _SUM)
             while left and (block := stream.read(min(_BLOCK, left))):

@@ -10,13 +10,13 @@ from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from bundlegen.addresses import RejectedError
-from bundlegen.commands.options import FILES, OPTIONS
+from bundlegen.addresses import InvalidValueError
+from bundlegen.commands.options import OPTIONS, PATH_METAVARS
 from bundlegen.durations import parse_duration
 from bundlegen.errors import UsageError
-from bundlegen.system.text import without_hidden
+from bundlegen.system.text import strip_invisible_characters
 
-SPECIFICATIONS: Final = (".yaml", ".yml")
+SPEC_SUFFIXES: Final = (".yaml", ".yml")
 """What their names end in."""
 LONGEST_FOR_RECORD: Final = 500
 
@@ -30,14 +30,14 @@ class Arguments(NamedTuple):
     hosts: tuple[str, ...]
     clusters: tuple[str, ...]
     pki_given: bool
-    pairs: tuple[str, ...] = ()
+    host_addresses: tuple[str, ...] = ()
     paths: tuple[Path, ...] = ()
     receipts: tuple[Path, ...] = ()
     bundle: Path = Path()
-    folder: Path = Path()
+    directory: Path = Path()
     old: Path = Path()
     new: Path = Path()
-    change_folder: Path = Path()
+    change_dir: Path = Path()
     schema: str = ""
     shell: str = ""
 
@@ -82,21 +82,21 @@ class Arguments(NamedTuple):
 
 
 _OPERANDS: Final = {
-    "NAME=ADDRESS": ("pairs", str),
+    "NAME=ADDRESS": ("host_addresses", str),
     "PATH": ("paths", Path),
     "RECEIPT": ("receipts", Path),
     "BUNDLE": ("bundle", Path),
-    "DIR": ("folder", Path),
+    "DIR": ("directory", Path),
     "OLD": ("old", Path),
     "NEW": ("new", Path),
-    "CHANGE": ("change_folder", Path),
+    "CHANGE": ("change_dir", Path),
     "NAME": ("schema", str),
     "SHELL": ("shell", str),
 }
 """The field and the type of each operand, but for those that may be told from others only by how they look."""
 
 
-def typed(found: Mapping[str, Any], command: str) -> Arguments:
+def build_arguments(found: Mapping[str, Any], command: str) -> Arguments:
     """What docopt found, of which ``command`` is the verb, typed. Raises UsageError."""
     given = {name: value for name, value in found.items() if value not in (None, False, [])}
     specs, rest = _specifications(_words(given.get("SPEC")), alone="HOST" not in found)
@@ -130,7 +130,7 @@ def _specifications(words: tuple[str, ...], *, alone: bool) -> tuple[tuple[Path,
 
 def is_specification(text: str) -> bool:
     """Whether it names a specification, and no host, operation or cluster."""
-    return "/" in text or text.endswith(SPECIFICATIONS)
+    return "/" in text or text.endswith(SPEC_SUFFIXES)
 
 
 def _cluster(text: str) -> str:
@@ -144,12 +144,12 @@ def _read(option: str, given: Any) -> Any:
     """The value of an option; of a switch, that it is there."""
     if given is True:
         return True
-    return _READERS.get(option, Path if OPTIONS[option].value in FILES else str)(given)
+    return _READERS.get(option, Path if OPTIONS[option].metavar in PATH_METAVARS else str)(given)
 
 
 def _for_record(option: str, text: str) -> str:
     """What the record is to say in the user's words, in one line. Raises UsageError where it is too long for that."""
-    shown = without_hidden(text)
+    shown = strip_invisible_characters(text)
     if len(shown) > LONGEST_FOR_RECORD:
         raise UsageError(
             f"{option} has {len(shown)} characters, and the record's first page has room for {LONGEST_FOR_RECORD}",
@@ -162,7 +162,7 @@ def _within(text: str) -> timedelta:
     days = re.fullmatch(r"([0-9]{1,5})d", text, re.ASCII)
     try:
         return timedelta(days=int(days[1])) if days else parse_duration(text)
-    except RejectedError as error:
+    except InvalidValueError as error:
         raise UsageError(f"--within: {error.message}", hint="write a number of days such as 60d, or hours") from error
 
 

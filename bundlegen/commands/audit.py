@@ -5,16 +5,16 @@ from __future__ import annotations
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK, VerificationError
 from bundlegen.system.console import Console
-from bundlegen.trust import audit
+from bundlegen.verify import key_audit
 
-Answer = audit.Answer
+Answer = key_audit.AuditOutput
 
 
 def run(arguments: Arguments, console: Console) -> int:
     """Show which private key is in which bundle. Raises VerificationError if a bundle cannot be read."""
-    found = audit.audit(arguments.folder)
+    found = key_audit.audit_keys(arguments.directory)
     if arguments.json:
-        console.data(audit.data(found))
+        console.print_json(key_audit.audit_to_json(found))
     else:
-        console.result(audit.text(found))
+        console.print_result(key_audit.format_audit(found))
     return VerificationError.exit_code if found.faults else EXIT_OK

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.options import FILES, OPTIONS, Option
-from bundlegen.commands.pages import PAGES, options_of
+from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_options
+from bundlegen.commands.options import OPTIONS, PATH_METAVARS, Option
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.system.console import Console
 
@@ -20,25 +20,27 @@ def run(arguments: Arguments, console: Console) -> int:
     """Print the script for a shell. Raises UsageError for one that is not known."""
     if arguments.shell not in SHELLS:
         raise UsageError(f"there is no completion for {arguments.shell!r}", hint=f"there is {', '.join(SHELLS)}")
-    console.result("\n".join(SHELLS[arguments.shell]()))
+    console.print_result("\n".join(SHELLS[arguments.shell]()))
     return EXIT_OK
 
 
 def _options(command: str) -> list[Option]:
-    return [OPTIONS[name] for name in options_of(PAGES[command])]
+    return [OPTIONS[name] for name in list_options(COMMAND_DEFINITIONS[command])]
 
 
 def _bash() -> Iterator[str]:
-    words = "|".join(option.name for option in OPTIONS.values() if option.value and option.value not in FILES)
+    words = "|".join(
+        option.name for option in OPTIONS.values() if option.metavar and option.metavar not in PATH_METAVARS
+    )
     yield "_bundlegen() {"
     yield "  local word=${COMP_WORDS[COMP_CWORD]} words=''"
     yield "  COMPREPLY=()"
     yield f"  case ${{COMP_WORDS[COMP_CWORD - 1]}} in {words}) compopt +o default; return ;; esac"
     yield "  if ((COMP_CWORD == 1)); then"
-    yield f"    words={shlex.quote(' '.join(PAGES))}"
+    yield f"    words={shlex.quote(' '.join(COMMAND_DEFINITIONS))}"
     yield "  elif [[ ${word} == -* ]]; then"
     yield "    case ${COMP_WORDS[1]} in"
-    for command in PAGES:
+    for command in COMMAND_DEFINITIONS:
         yield f"      {command}) words={shlex.quote(' '.join(each.name for each in _options(command)))} ;;"
     yield "    esac"
     yield "  fi"
@@ -51,11 +53,11 @@ def _zsh() -> Iterator[str]:
     yield "#compdef bundlegen"
     yield "_bundlegen() {"
     yield "  local -a commands=("
-    yield from (f"    {shlex.quote(f'{page.command}:{page.summary}')}" for page in PAGES.values())
+    yield from (f"    {shlex.quote(f'{page.command}:{page.summary}')}" for page in COMMAND_DEFINITIONS.values())
     yield "  )"
     yield "  if ((CURRENT == 2)); then _describe command commands; return; fi"
     yield "  case ${words[2]} in"
-    for command in PAGES:
+    for command in COMMAND_DEFINITIONS:
         specs = " ".join(shlex.quote(_zsh_option(option)) for option in _options(command))
         yield f"    {command}) _arguments {specs} '*:file:_files' ;;"
     yield "  esac"
@@ -65,15 +67,15 @@ def _zsh() -> Iterator[str]:
 
 
 def _zsh_option(option: Option) -> str:
-    value = f":{option.value}:{'_files' if option.value in FILES else ''}" if option.value else ""
+    value = f":{option.metavar}:{'_files' if option.metavar in PATH_METAVARS else ''}" if option.metavar else ""
     return f"{option.name}[{_meaning(option)}]{value}"
 
 
 def _fish() -> Iterator[str]:
-    for page in PAGES.values():
+    for page in COMMAND_DEFINITIONS.values():
         yield f"complete -c bundlegen -f -n __fish_use_subcommand -a {page.command} -d {_fish_text(page.summary)}"
         for option in _options(page.command):
-            value = "" if not option.value else " -r -F" if option.value in FILES else " -x"
+            value = "" if not option.metavar else " -r -F" if option.metavar in PATH_METAVARS else " -x"
             where = f"'__fish_seen_subcommand_from {page.command}'"
             name = option.name.removeprefix("--")
             yield f"complete -c bundlegen -n {where} -l {name}{value} -d {_fish_text(_meaning(option))}"
@@ -84,7 +86,7 @@ def _fish_text(text: str) -> str:
 
 
 def _meaning(option: Option) -> str:
-    return option.text.partition(" [default: ")[0]
+    return option.description.partition(" [default: ")[0]
 
 
 SHELLS: Final = {"bash": _bash, "zsh": _zsh, "fish": _fish}

@@ -6,48 +6,52 @@ import textwrap
 from collections.abc import Iterable
 from typing import Final
 
+from bundlegen.commands.definitions import COMMAND_DEFINITIONS, CommandDefinition, list_operands, list_options
 from bundlegen.commands.options import OPERANDS, OPTIONS
-from bundlegen.commands.pages import PAGES, Page, operands, options_of
 
 WIDTH: Final = 80
 _INDENT: Final = 26
-ABOUT: Final = "one self-extracting bundle per host of an etcd cluster that kubelet runs and kubeadm configures"
-EXIT_CODES: Final = (
+PROGRAM_SUMMARY: Final = (
+    "one self-extracting bundle per host of an etcd cluster that kubelet runs and kubeadm configures"
+)
+EXIT_CODES_HELP: Final = (
     "0 done, 1 a bug in bundlegen (diff: something changes), 2 usage, 3 the specification, 4 the PKI "
     "store, its history, or a conflict with what is there, 5 a tool is missing or failed, 6 verification failed, "
     "7 out of space or unwritable output, 8 something would change (plan --exit-code), 130 interrupted."
 )
 
 
-def page_text(command: str) -> str:
+def render_command_help(command: str) -> str:
     """The page of one command: what ``--help`` prints, and what docopt reads."""
-    page = PAGES[command]
+    page = COMMAND_DEFINITIONS[command]
     lines = [*textwrap.wrap(f"bundlegen {command}: {page.summary}.", WIDTH), ""]
-    lines += ["Usage:", f"  bundlegen {usage(page)}", ""]
-    lines += _rows((name, OPERANDS[name]) for name in operands(page))
+    lines += ["Usage:", f"  bundlegen {format_usage(page)}", ""]
+    lines += _rows((name, OPERANDS[name]) for name in list_operands(page))
     lines += ["", "Options:"]
-    lines += _rows((f"{name} {OPTIONS[name].value}".strip(), OPTIONS[name].text) for name in options_of(page))
-    if page.text:
-        lines += ["", *textwrap.wrap(page.text, WIDTH)]
+    lines += _rows(
+        (f"{name} {OPTIONS[name].metavar}".strip(), OPTIONS[name].description) for name in list_options(page)
+    )
+    if page.description:
+        lines += ["", *textwrap.wrap(page.description, WIDTH)]
     return "\n".join(lines)
 
 
-def usage(page: Page) -> str:
+def format_usage(page: CommandDefinition) -> str:
     """How the command is called."""
     return " ".join(filter(None, (page.command, page.operands, "[options]")))
 
 
-def overview(version: str) -> str:
+def render_main_help(version: str) -> str:
     """What ``bundlegen --help`` prints: the commands, and what is common to them."""
-    lines = [*textwrap.wrap(f"bundlegen {version}: {ABOUT}.", WIDTH), "", "Usage:"]
+    lines = [*textwrap.wrap(f"bundlegen {version}: {PROGRAM_SUMMARY}.", WIDTH), "", "Usage:"]
     lines += ["  bundlegen COMMAND ...", "  bundlegen COMMAND --help", "  bundlegen --version", "", "Commands:"]
-    lines += [f"  {page.command:<14}{page.summary}" for page in PAGES.values()]
+    lines += [f"  {page.command:<14}{page.summary}" for page in COMMAND_DEFINITIONS.values()]
     lines += [
         "",
         "Results go to standard output, progress and messages to standard error.",
         "Where SPEC... may be several, one table says how each of them went.",
         "Options end at `--`: what comes after it may begin with a dash.",
-        *textwrap.wrap(f"Exit codes: {EXIT_CODES}", WIDTH),
+        *textwrap.wrap(f"Exit codes: {EXIT_CODES_HELP}", WIDTH),
     ]
     return "\n".join(lines)
 

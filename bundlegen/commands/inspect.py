@@ -6,18 +6,18 @@ from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK, VerificationError
 from bundlegen.system import clock
 from bundlegen.system.console import Console
-from bundlegen.trust import bundle, check_bundle, show
+from bundlegen.verify import check_bundle, inspection, reader
 
-Answer = show.Answer
+Answer = inspection.InspectOutput
 
 
 def run(arguments: Arguments, console: Console) -> int:
     """Show what is in a bundle, and what bundlegen did not make so: then the exit code is verify's. Raises
     VerificationError for one that cannot be read."""
-    found = bundle.read(arguments.bundle, look_into_images=True)
-    now, examined = clock.now(), check_bundle.examine(found)
+    found = reader.read_bundle(arguments.bundle, look_into_images=True)
+    now, examined = clock.now(), check_bundle.check_bundle_contents(found)
     if arguments.json:
-        console.data(show.data(found, now, examined))
+        console.print_json(inspection.inspection_to_json(found, now, examined))
     else:
-        console.result(show.text(found, now, examined))
+        console.print_result(inspection.format_inspection(found, now, examined))
     return VerificationError.exit_code if examined.faults else EXIT_OK

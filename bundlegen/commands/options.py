@@ -9,11 +9,11 @@ class Option(NamedTuple):
     """One option, which means the same wherever it is taken. ``value``: what follows it; empty for a switch."""
 
     name: str
-    value: str
-    text: str
+    metavar: str
+    description: str
 
 
-FILES: Final = ("DIR", "FILE", "KEY")
+PATH_METAVARS: Final = ("DIR", "FILE", "KEY")
 """Values that name files."""
 
 OPERANDS: Final = {

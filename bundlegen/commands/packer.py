@@ -8,10 +8,10 @@ from typing import Literal
 from typing_extensions import TypedDict
 
 from bundlegen import layout, packer
-from bundlegen.change.folder import check_apart, staging
+from bundlegen.change.directory import require_output_outside_store, staging_directory
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK
-from bundlegen.spec.load import load_existing
+from bundlegen.spec.load import load_existing_spec
 from bundlegen.system.console import Console
 
 
@@ -26,25 +26,25 @@ class Answer(TypedDict):
 
 def run(arguments: Arguments, console: Console) -> int:
     """Write the Packer templates of the cluster. Raises SpecError, UsageError and OutputError; other files stay."""
-    loaded = load_existing(arguments.spec)
+    loaded = load_existing_spec(arguments.spec)
     for problem in loaded.warnings:
         console.warn(str(problem))
     folder = arguments.output / loaded.cluster.name / layout.PACKER_DIR
-    check_apart(folder, arguments.pki)
-    files = packer.templates(loaded.cluster)
-    with staging(folder) as stage:
+    require_output_outside_store(folder, arguments.pki)
+    files = packer.render_packer_templates(loaded.cluster)
+    with staging_directory(folder) as stage:
         for name, text in files.items():
             stage.write(name, [text.encode()])
-        written = stage.commit_files(replace=arguments.replace)
+        written = stage.publish_files(replace=arguments.replace)
     if arguments.json:
         answer: Answer = {"format": 1, "folder": str(folder), "written": written, "files": list(files)}
-        console.data(answer)
+        console.print_json(answer)
         return EXIT_OK
     if not written:
-        console.remark(f"{folder} is there already, byte for byte; nothing was changed")
+        console.info(f"{folder} is there already, byte for byte; nothing was changed")
     builders = ", ".join(builder.name for builder in packer.BUILDERS)
     beside = f" --output {shlex.quote(str(arguments.output))}"  # the templates look for the change there
-    console.outcome(
+    console.print_summary(
         f"{folder} has a folder for each of the builders {builders}.\n\n"
         "Then, with what is in example.pkrvars.hcl as an example for your own variables:\n"
         f"  bundlegen build --base {shlex.quote(str(arguments.spec))}{beside}\n"

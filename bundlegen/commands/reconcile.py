@@ -6,15 +6,21 @@ from typing import Literal
 
 from typing_extensions import TypedDict
 
-from bundlegen.change.receipts import take_in
+from bundlegen.change.receipt_import import import_receipts
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK, VerificationError
-from bundlegen.record import metrics, reading
-from bundlegen.record.receipts import LARGEST, Outcome, Reconciled, Refused, reconcile
-from bundlegen.record.schema import Change
+from bundlegen.record import files, metrics
+from bundlegen.record.receipts import (
+    MAX_RECEIPT_BYTES,
+    HostOutcome,
+    ReconcileResult,
+    RejectedReceipt,
+    reconcile_receipts,
+)
+from bundlegen.record.schema import ChangeRecord
 from bundlegen.system import clock
 from bundlegen.system.console import Console
-from bundlegen.system.text import one_line, plural, table
+from bundlegen.system.text import format_table, pluralize, sanitize_line
 
 
 class Answer(TypedDict):
@@ -24,58 +30,65 @@ class Answer(TypedDict):
     cluster: str
     change: str
     complete: bool
-    hosts: list[Outcome]
-    refused: list[Refused]
+    hosts: list[HostOutcome]
+    refused: list[RejectedReceipt]
     passedOver: list[str]
 
 
 def run(arguments: Arguments, console: Console) -> int:
     """Say which host has run the change, by the receipts; 0 if all have. With --pki, the store takes in the receipts
     that count."""
-    change = reading.change(arguments.change_folder)
-    found = reconcile(change, reading.receipts(arguments.receipts, LARGEST), clock.now())
-    if found.others:
-        console.remark(f"passed over {plural(found.others, 'receipt')} of other changes of {change.cluster}")
-    for name in found.strays:
-        console.remark(f"{name} is no receipt, and is passed over")
+    change = files.load_change_record(arguments.change_dir)
+    found = reconcile_receipts(change, files.read_receipt_files(arguments.receipts, MAX_RECEIPT_BYTES), clock.now())
+    if found.other_change_count:
+        console.info(
+            f"passed over {pluralize(found.other_change_count, 'receipt')} of other changes of {change.cluster}"
+        )
+    for name in found.non_receipt_files:
+        console.info(f"{name} is no receipt, and is passed over")
     if arguments.metrics is not None:
-        reading.write_metrics(arguments.metrics, metrics.render(change, found))
+        files.write_metrics(arguments.metrics, metrics.render_reconcile_metrics(change, found))
     if arguments.pki_given:
-        taken = take_in(arguments.pki, change.cluster, change.change, found.counted)
+        taken = import_receipts(arguments.pki, change.cluster, change.change, found.accepted)
         if taken.warning:
             console.warn(taken.warning)
-        console.remark(f"{taken.new} of {len(found.counted)} receipts are new to the store, which has them all now")
+        console.info(
+            f"{taken.imported_count} of {len(found.accepted)} receipts are new to the store, which has them all now"
+        )
     if arguments.json:
-        console.data(_data(change, found))
+        console.print_json(_data(change, found))
     else:
-        console.result(_text(change, found))
-    return EXIT_OK if found.complete else VerificationError.exit_code
+        console.print_result(_text(change, found))
+    return EXIT_OK if found.is_complete else VerificationError.exit_code
 
 
-def _text(change: Change, found: Reconciled) -> str:
+def _text(change: ChangeRecord, found: ReconcileResult) -> str:
     rows = [_row(each) for each in found.hosts]
-    lines = [table(("HOST", "STATE", "ENDED", "DAYS LEFT", "WHAT THE RECEIPT SAYS"), rows)]
-    if found.refused:
+    lines = [format_table(("HOST", "STATE", "ENDED", "DAYS LEFT", "WHAT THE RECEIPT SAYS"), rows)]
+    if found.rejected:
         lines += ["", "Receipts that do not count:"]
-        lines += [one_line(f"  {each.fault}: {each.receipt} {each.why}") for each in found.refused]
+        lines += [sanitize_line(f"  {each.fault}: {each.receipt} {each.why}") for each in found.rejected]
     done = sum(each.state == "installed" for each in found.hosts)
-    lines += ["", one_line(f"{done} of {len(found.hosts)} hosts run the change {change.change} of {change.cluster}.")]
+    lines += [
+        "",
+        sanitize_line(f"{done} of {len(found.hosts)} hosts run the change {change.change} of {change.cluster}."),
+    ]
     return "\n".join(lines)
 
 
-def _row(outcome: Outcome) -> tuple[str, ...]:
+def _row(outcome: HostOutcome) -> tuple[str, ...]:
     ended = outcome.ended_at.strftime("%Y-%m-%d %H:%M") if outcome.ended_at else ""
     days = str(outcome.days_to_first_expiry)
     return (outcome.host, outcome.state, ended, days, outcome.words)
 
 
-def _data(change: Change, found: Reconciled) -> Answer:
+def _data(change: ChangeRecord, found: ReconcileResult) -> Answer:
     return {
         "format": 1,
         "cluster": change.cluster,
         "change": change.change,
-        "complete": found.complete,
-        "hosts": [each.data() for each in found.hosts],
-        "refused": [each.data() for each in found.refused],
-        "passedOver": list(found.strays),
+        "complete": found.is_complete,
+        "hosts": [each.to_json_data() for each in found.hosts],
+        "refused": [each.to_json_data() for each in found.rejected],
+        "passedOver": list(found.non_receipt_files),
     }

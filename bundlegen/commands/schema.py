@@ -9,13 +9,13 @@ from pydantic import TypeAdapter
 from typing_extensions import TypedDict
 
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.many import Sites
-from bundlegen.commands.pages import PAGES, options_of
+from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_options
+from bundlegen.commands.multi_spec import MultiSpecAnswer
 from bundlegen.errors import EXIT_OK, UsageError
-from bundlegen.pki import entries
 from bundlegen.record import receipts, schema
 from bundlegen.spec.finding import did_you_mean
-from bundlegen.spec.schema import json_schema
+from bundlegen.spec.schema import build_json_schema
+from bundlegen.store import entries
 from bundlegen.system.console import Console
 
 DIALECT: Final = "https://json-schema.org/draft/2020-12/schema"
@@ -63,42 +63,42 @@ class Preflight(Checks):
     host: str
 
 
-class Health(Preflight):
+class HealthAnswer(Preflight):
     """What a host says to ``bundlegen-health --json``. A member also says how all are: ``members``, by name."""
 
     level: NotRequired[str]
     members: NotRequired[dict[str, str]]
 
 
-FILES: Final[dict[str, Any]] = {
-    "change": schema.Change,
-    "receipt": receipts.Receipt,
-    "history": entries.Entry | entries.Beginning,
+FILE_SCHEMA_TYPES: Final[dict[str, Any]] = {
+    "change": schema.ChangeRecord,
+    "receipt": receipts.HostReceipt,
+    "history": entries.HistoryLine | entries.HistoryHeader,
     "hygiene": Checks,
     "preflight": Preflight,
-    "health": Health,
+    "health": HealthAnswer,
 }
 """The record of a change, a line of the store's changes.jsonl, and what hosts write."""
-COMMANDS: Final = tuple(name for name, page in PAGES.items() if "--json" in options_of(page))
+JSON_COMMANDS: Final = tuple(name for name, page in COMMAND_DEFINITIONS.items() if "--json" in list_options(page))
 
 
 def run(arguments: Arguments, console: Console) -> int:
     """Print the JSON Schema that is asked for; without a name, that of the specification. Raises UsageError."""
-    console.data(schema_of(arguments.schema) if arguments.schema else json_schema())
+    console.print_json(build_output_schema(arguments.schema) if arguments.schema else build_json_schema())
     return EXIT_OK
 
 
-def schema_of(name: str) -> dict[str, Any]:
+def build_output_schema(name: str) -> dict[str, Any]:
     """The schema of what is called ``name``. Raises UsageError where there is none."""
-    kind = FILES.get(name)
+    kind = FILE_SCHEMA_TYPES.get(name)
     if kind is None:
-        if name not in COMMANDS:
-            known = (*FILES, *COMMANDS)
+        if name not in JSON_COMMANDS:
+            known = (*FILE_SCHEMA_TYPES, *JSON_COMMANDS)
             hint = did_you_mean(name, known, f"there is {', '.join(known)}; and without a name, SPEC")
             raise UsageError(f"there is no schema {name!r}", hint=hint)
-        page = PAGES[name]
+        page = COMMAND_DEFINITIONS[name]
         kind = import_module(f"bundlegen.commands.{page.module or name}").Answer | Failure
         if page.operands.startswith("SPEC..."):
-            sites: Any = Sites
+            sites: Any = MultiSpecAnswer
             kind |= sites[kind]
     return {"$schema": DIALECT, **TypeAdapter(kind).json_schema()}

@@ -10,14 +10,14 @@ from typing import Final, Literal
 
 from typing_extensions import TypedDict
 
-from bundlegen.change import status
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK, StoreError, VerificationError
-from bundlegen.record import metrics, reading
-from bundlegen.record.status import ClusterStatus, HostStatus, days_left, in_order
+from bundlegen.plan import cluster_status
+from bundlegen.record import files, metrics
+from bundlegen.record.status import ClusterStatus, HostStatus, days_left, sort_by_urgency
 from bundlegen.system import clock
 from bundlegen.system.console import Console
-from bundlegen.system.text import first_few, one_line, stamp, table
+from bundlegen.system.text import format_table, format_timestamp, sanitize_line, truncate_list
 
 WITHIN: Final = timedelta(days=30)
 _CLUSTERS: Final = ("CLUSTER", "NEWEST", "HOSTS", "RAN", "LEAF", "CA", "DAYS")
@@ -58,43 +58,43 @@ def run(arguments: Arguments, console: Console) -> int:
     until = now + (arguments.within if arguments.within is not None else WITHIN)
     wanted: Sequence[str] = arguments.clusters
     if not wanted:
-        wanted, others = status.names(arguments.pki)
+        wanted, others = cluster_status.list_stores(arguments.pki)
         for name in others:
-            console.remark(f"{arguments.pki / name} is no store of a cluster, and is passed over")
+            console.info(f"{arguments.pki / name} is no store of a cluster, and is passed over")
         if not wanted:
             hint = "name the folder that the stores are in with --pki"
             raise StoreError(f"there is no store of a cluster in {arguments.pki}", hint=hint)
-    found = in_order(status.read(arguments.pki, name) for name in dict.fromkeys(wanted))
+    found = sort_by_urgency(cluster_status.load_cluster_status(arguments.pki, name) for name in dict.fromkeys(wanted))
     if arguments.metrics is not None:
-        reading.write_metrics(arguments.metrics, metrics.of_clusters(found))
+        files.write_metrics(arguments.metrics, metrics.render_status_metrics(found))
     if arguments.json:
         answer: Answer = {
             "format": 1,
-            "until": stamp(until),
+            "until": format_timestamp(until),
             "clusters": [_data(each, now, until) for each in found],
         }
-        console.data(answer)
+        console.print_json(answer)
     else:
         on_terminal = sys.stdout is not None and sys.stdout.isatty()
         width = shutil.get_terminal_size().columns if on_terminal else 0
-        console.result(text(found, now, until, hosts=bool(arguments.clusters), width=width))
+        console.print_result(format_status(found, now, until, hosts=bool(arguments.clusters), width=width))
     damaged = tuple(each for each in found if each.problem)
     if damaged:
         more = f" (and {len(damaged) - 1} more, see above)" if len(damaged) > 1 else ""
         raise StoreError(f"{damaged[0].name}: {damaged[0].problem}{more}")
-    return VerificationError.exit_code if any(each.due(until) for each in found) else EXIT_OK
+    return VerificationError.exit_code if any(each.is_due(until) for each in found) else EXIT_OK
 
 
-def text(clusters: Sequence[ClusterStatus], now: datetime, until: datetime, *, hosts: bool, width: int) -> str:
+def format_status(clusters: Sequence[ClusterStatus], now: datetime, until: datetime, *, hosts: bool, width: int) -> str:
     """The tables, at most ``width`` wide (0: any), and below them what is to be done. ``hosts``: with the hosts of each
     cluster."""
-    lines = [table(_CLUSTERS, [_row(each, now) for each in clusters], width)]
+    lines = [format_table(_CLUSTERS, [_row(each, now) for each in clusters], width)]
     for each in clusters if hosts else ():
         if not each.problem:
             lines += [
                 "",
-                one_line(f"{each.name}:"),
-                table(_HOSTS, [_host(host, now) for host in each.hosts], width),
+                sanitize_line(f"{each.name}:"),
+                format_table(_HOSTS, [_host(host, now) for host in each.hosts], width),
             ]
     advice = list(_advice(clusters, now, until))
     return "\n".join([*lines, "", *advice] if advice else lines)
@@ -103,37 +103,39 @@ def text(clusters: Sequence[ClusterStatus], now: datetime, until: datetime, *, h
 def _advice(clusters: Iterable[ClusterStatus], now: datetime, until: datetime) -> Iterable[str]:
     for each in clusters:
         if each.problem:
-            yield one_line(f"{each.name} cannot be shown: {each.problem}")
+            yield sanitize_line(f"{each.name} cannot be shown: {each.problem}")
             continue
-        if each.first_command:
-            yield one_line(
-                f"{each.name}: no change is in force; to make the first one: bundlegen {each.first_command} SPEC"
+        if each.first_change_command:
+            yield sanitize_line(
+                f"{each.name}: no change is in force; to make the first one: bundlegen {each.first_change_command} SPEC"
             )
             continue
-        due = [host.host for host in each.hosts if host.first_expiry <= until and not host.needs_run(until)]
+        due = [host.host for host in each.hosts if host.first_expiry <= until and not host.has_pending_renewal(until)]
         # a renewal is possible only if the CA outlives the new certificates
         if each.ca_expiry is not None and each.ca_expiry <= (max(until, now + each.validity) if due else until):
-            said = f"{each.name}: its CA ends {stamp(each.ca_expiry)}, and no certificate outlives it"
-            yield one_line(f"{said}; replace it: bundlegen rotate-ca SPEC{' --now' if each.ca_expiry <= now else ''}")
+            said = f"{each.name}: its CA ends {format_timestamp(each.ca_expiry)}, and no certificate outlives it"
+            yield sanitize_line(
+                f"{said}; replace it: bundlegen rotate-ca SPEC{' --now' if each.ca_expiry <= now else ''}"
+            )
         elif due:
             named = "" if len(due) == len(each.hosts) else f" {' '.join(due)}"
-            yield one_line(f"{each.name}: renew with: bundlegen renew SPEC{named}")
-        if built := [host for host in each.hosts if host.needs_run(until)]:
+            yield sanitize_line(f"{each.name}: renew with: bundlegen renew SPEC{named}")
+        if built := [host for host in each.hosts if host.has_pending_renewal(until)]:
             bundles = ", ".join(dict.fromkeys(str(host.bundle) for host in built))
-            names = ", ".join(first_few([host.host for host in built]))
+            names = ", ".join(truncate_list([host.host for host in built]))
             said = f"{each.name}: new certificates for {names} are in {bundles}: run it there"
-            yield one_line(f"{said}, then take in the receipts (bundlegen reconcile --pki)")
-        if each.hosts and not each.newest:
-            yield one_line(f"{each.name}: made by bundlegen 0.1; the next build writes down what there is")
+            yield sanitize_line(f"{said}, then take in the receipts (bundlegen reconcile --pki)")
+        if each.hosts and not each.latest_change:
+            yield sanitize_line(f"{each.name}: made by bundlegen 0.1; the next build writes down what there is")
 
 
 def _row(cluster: ClusterStatus, now: datetime) -> tuple[str, ...]:
     if cluster.problem:
         return (cluster.name, "damaged", *([_UNKNOWN] * 5))
-    ran = f"{len(cluster.hosts_that_ran)} of {len(cluster.bundles)}" if cluster.newest else _UNKNOWN
+    ran = f"{len(cluster.hosts_that_ran)} of {len(cluster.hosts_with_bundle)}" if cluster.latest_change else _UNKNOWN
     end, members = cluster.first_expiry, str(len(cluster.hosts))
     days = _days(end, now) if end else _UNKNOWN
-    newest = cluster.newest or _UNKNOWN
+    newest = cluster.latest_change or _UNKNOWN
     return (cluster.name, newest, members, ran, _day(cluster.leaf_expiry), _day(cluster.ca_expiry), days)
 
 
@@ -143,7 +145,7 @@ def _host(host: HostStatus, now: datetime) -> tuple[str, ...]:
 
 
 def _day(moment: datetime | None) -> str:
-    return stamp(moment)[:10] if moment else _UNKNOWN
+    return format_timestamp(moment)[:10] if moment else _UNKNOWN
 
 
 def _days(end: datetime, now: datetime) -> str:
@@ -155,17 +157,19 @@ def _data(cluster: ClusterStatus, now: datetime, until: datetime) -> _Cluster:
     return {
         "cluster": cluster.name,
         "problem": cluster.problem or None,
-        "newestChange": cluster.newest or None,
-        "madeAt": _moment(cluster.made_at),
-        "bundles": list(cluster.bundles),
+        "newestChange": cluster.latest_change or None,
+        "madeAt": _moment(cluster.built_at),
+        "bundles": list(cluster.hosts_with_bundle),
         "ran": list(cluster.hosts_that_ran),
         "leafExpiry": _moment(cluster.leaf_expiry),
         "caExpiry": _moment(cluster.ca_expiry),
         "daysLeft": days_left(end, now) if end else None,
-        "due": cluster.due(until),
-        "hosts": [_Host(**dict(each), days_left=days_left(each.first_expiry, now)).data() for each in cluster.hosts],
+        "due": cluster.is_due(until),
+        "hosts": [
+            _Host(**dict(each), days_left=days_left(each.first_expiry, now)).to_json_data() for each in cluster.hosts
+        ],
     }
 
 
 def _moment(moment: datetime | None) -> str | None:
-    return stamp(moment) if moment else None
+    return format_timestamp(moment) if moment else None

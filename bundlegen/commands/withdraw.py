@@ -6,10 +6,10 @@ from typing import Literal
 
 from typing_extensions import TypedDict
 
-from bundlegen.change.withdraw import withdraw
+from bundlegen.change.withdraw import withdraw_change
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK
-from bundlegen.operations import table
+from bundlegen.plan.operations import registry
 from bundlegen.system.console import Console
 
 
@@ -26,28 +26,28 @@ class Answer(TypedDict):
 
 def run(arguments: Arguments, console: Console) -> int:
     """Withdraw, and say what counts now. Raises what :func:`bundlegen.change.withdraw.withdraw` raises."""
-    done = withdraw(arguments.spec, arguments.output, arguments.pki, arguments.change)
-    newest = done.newest.name if done.newest else None
-    if done.left:
-        console.warn(f"{done.folder} is not as it was made, and is left: remove it, so that nobody carries it")
+    done = withdraw_change(arguments.spec, arguments.output, arguments.pki, arguments.change)
+    newest = done.latest.name if done.latest else None
+    if done.directory_kept:
+        console.warn(f"{done.directory} is not as it was made, and is left: remove it, so that nobody carries it")
     if arguments.json:
         answer: Answer = {
             "format": 1,
             "withdrawn": done.change.name,
-            "already": done.already,
+            "already": done.already_withdrawn,
             "newest": newest,
-            "folder": str(done.folder),
-            "folderLeft": done.left,
+            "folder": str(done.directory),
+            "folderLeft": done.directory_kept,
         }
-        console.data(answer)
+        console.print_json(answer)
         return EXIT_OK
-    lines = [f"{done.change.name} {'was withdrawn already' if done.already else 'is withdrawn'}."]
-    adopts = table.named(done.change.operation).adopts_cluster
+    lines = [f"{done.change.name} {'was withdrawn already' if done.already_withdrawn else 'is withdrawn'}."]
+    adopts = registry.get_operation(done.change.operation).adopts_cluster
     begins = "adopt it again: bundlegen adopt SPEC" if adopts else "the next build creates"
     lines.append(f"The newest change is {newest}." if newest else f"There is no change now; {begins}.")
-    if done.already and newest:
+    if done.already_withdrawn and newest:
         lines.append(f"To take that back as well: --change {newest}")
-    elif not done.already:
+    elif not done.already_withdrawn:
         lines.append("Destroy every copy of its bundles: a host that runs one of them does the change.")
-    console.outcome("\n".join(lines))
+    console.print_summary("\n".join(lines))
     return EXIT_OK

@@ -20,7 +20,7 @@ from bundlegen.bundle import pieces
 from bundlegen.bundle.entry import ImageFile
 from bundlegen.errors import Problem, SpecError
 from bundlegen.images import contents
-from bundlegen.images.contents import Image, ImageError, Part, common_machine
+from bundlegen.images.contents import ArchiveEntry, Image, ImageError, find_common_architecture
 
 _BLOCK: Final = 1 << 20
 _PARTS_MAX: Final = 20000
@@ -42,24 +42,24 @@ class Archive(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Archives:
+class ImageArchives:
     """What bundles carry: ``files`` by name, and the images in each."""
 
     files: tuple[ImageFile, ...]
-    found: Mapping[str, tuple[Image, ...]]
+    images_by_archive: Mapping[str, tuple[Image, ...]]
 
     @property
     def images(self) -> tuple[Image, ...]:
         """The images in all of them."""
-        return tuple(image for images in self.found.values() for image in images)
+        return tuple(image for images in self.images_by_archive.values() for image in images)
 
-    def only(self, names: Container[str]) -> Archives:
+    def select(self, names: Container[str]) -> ImageArchives:
         """Those of these names."""
         files = tuple(each for each in self.files if each.name in names)
-        return Archives(files, {name: images for name, images in self.found.items() if name in names})
+        return ImageArchives(files, {name: images for name, images in self.images_by_archive.items() if name in names})
 
 
-def blocks(path: Path) -> Iterator[bytes]:
+def read_tar_blocks(path: Path) -> Iterator[bytes]:
     """The archive as a plain tar: decompressed, or made of an OCI layout's files. Raises OSError, and ImageError if it
     is damaged."""
     try:
@@ -95,12 +95,12 @@ def _blocks(path: Path) -> Iterator[bytes]:
 
 def read_archive(path: Path) -> Archive:
     """The archive at ``path``, every part of it checked. Raises ImageError and OSError."""
-    stream = _Counted(blocks(path))
+    stream = _Counted(read_tar_blocks(path))
     found = _images(stream)
     return Archive(path, stream.size, stream.digest.hexdigest(), found)
 
 
-def images_in_blocks(source: Iterator[bytes]) -> tuple[Image, ...]:
+def read_images_from_blocks(source: Iterator[bytes]) -> tuple[Image, ...]:
     """The images in an uncompressed archive that comes in blocks, all of which are taken. Raises ImageError."""
     return _images(_Counted(source))
 
@@ -113,13 +113,13 @@ def _images(stream: _Counted) -> tuple[Image, ...]:
     except (EOFError, tarfile.TarError, ValueError, RecursionError) as error:
         # numbers that are none, and headers of headers without end, are no errors of its own to tarfile
         raise ImageError(_DAMAGED) from error
-    found = contents.images_in(parts, links)
+    found = contents.parse_images(parts, links)
     while stream.read(_BLOCK):
         pass
     return found
 
 
-def read_archives(paths: Sequence[Path], spec: Path) -> Archives:
+def read_archives(paths: Sequence[Path], spec: Path) -> ImageArchives:
     """What the archives at ``paths`` hold, all checked; ``spec``: for messages. Raises SpecError with all problems."""
     archives: dict[str, Archive] = {}
     problems = []
@@ -135,10 +135,10 @@ def read_archives(paths: Sequence[Path], spec: Path) -> Archives:
     if problems:
         raise SpecError(problems)
     try:
-        common_machine({str(each.path): each.images for each in archives.values()})
+        find_common_architecture({str(each.path): each.images for each in archives.values()})
     except ValueError as error:
         raise SpecError([Problem(str(spec), "images", str(error), "fetch all of them for one architecture")]) from error
-    return Archives(
+    return ImageArchives(
         tuple(ImageFile(name, each.path, each.sha256, each.size) for name, each in sorted(archives.items())),
         {name: each.images for name, each in archives.items()},
     )
@@ -192,8 +192,8 @@ class _Header(tarfile.TarInfo):
     _proc_gnusparse_00 = _proc_gnusparse_01 = _proc_gnusparse_10 = _sparse
 
 
-def _parts(stream: _Counted) -> tuple[dict[str, Part], dict[str, str]]:
-    parts: dict[str, Part] = {}
+def _parts(stream: _Counted) -> tuple[dict[str, ArchiveEntry], dict[str, str]]:
+    parts: dict[str, ArchiveEntry] = {}
     links: dict[str, str] = {}
     held = 0
     with tarfile.open(fileobj=stream, mode="r|", bufsize=_BLOCK, tarinfo=_Header, errorlevel=1) as tar:
@@ -213,10 +213,10 @@ def _parts(stream: _Counted) -> tuple[dict[str, Part], dict[str, str]]:
     return parts, links
 
 
-def _part(tar: tarfile.TarFile, each: tarfile.TarInfo, *, hold: bool) -> Part:
+def _part(tar: tarfile.TarFile, each: tarfile.TarInfo, *, hold: bool) -> ArchiveEntry:
     digest, start, content, left = hashlib.sha256(), b"", b"", each.size
     # What begins otherwise is no JSON, whatever its name: layers are never held.
-    keep = hold and each.size <= contents.JSON_MAX
+    keep = hold and each.size <= contents.MAX_JSON_BYTES
     source = tar.extractfile(each)
     while source is not None and left:
         block = source.read(min(left, _BLOCK))
@@ -228,7 +228,7 @@ def _part(tar: tarfile.TarFile, each: tarfile.TarInfo, *, hold: bool) -> Part:
         left -= len(block)
         if keep:
             content += block
-    return Part(each.size, digest.hexdigest(), start, content if keep else None)
+    return ArchiveEntry(each.size, digest.hexdigest(), start, content if keep else None)
 
 
 def _read(stream: IO[bytes] | gzip.GzipFile | bz2.BZ2File) -> Iterator[bytes]:
@@ -256,10 +256,10 @@ def _folder(path: Path) -> Iterator[bytes]:
     """An OCI layout's files as a tar that depends on their names and bytes alone."""
     for file in sorted(each for each in path.rglob("*") if each.is_file() and not each.is_symlink()):
         name = file.relative_to(path).as_posix()
-        if not layout.is_destination(name):
+        if not layout.is_safe_path(name):
             raise ImageError(f"holds a file whose name no OCI layout has: {ascii(name)[:120]}")
         size = file.stat().st_size
-        yield pieces.header(name, size)
+        yield pieces.build_tar_header(name, size)
         left = size
         with file.open("rb") as stream:
             while left and (block := stream.read(min(left, _BLOCK))):

@@ -12,10 +12,10 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from bundlegen.system.text import plural
+from bundlegen.system.text import pluralize
 
-JSON_MAX: Final = 4 << 20
-MACHINES: Final = {
+MAX_JSON_BYTES: Final = 4 << 20
+UNAME_MACHINE_BY_GOARCH: Final = {
     "amd64": "x86_64",
     "arm64": "aarch64",
     "arm": "armv7l",
@@ -45,12 +45,12 @@ class ImageError(ValueError):
         self.hint = hint
 
 
-class Part(NamedTuple):
+class ArchiveEntry(NamedTuple):
     """One file of an archive: ``content`` where it is small enough to be an index file, ``start`` its first bytes."""
 
     size: int
     sha256: str
-    start: bytes
+    magic_bytes: bytes
     content: bytes | None = None
 
 
@@ -58,11 +58,11 @@ class Image(NamedTuple):
     """One image for one architecture, the one ``uname -m`` names. ``config``: the digest that is its image ID."""
 
     names: tuple[str, ...]
-    config: str
-    machine: str
+    config_digest: str
+    architecture: str
 
 
-def images_in(parts: Mapping[str, Part], links: Mapping[str, str]) -> tuple[Image, ...]:
+def parse_images(parts: Mapping[str, ArchiveEntry], links: Mapping[str, str]) -> tuple[Image, ...]:
     """The images of an archive with these files and links. Raises ImageError if anything of them is not sound."""
     if "oci-layout" in parts and "index.json" in parts:
         found = tuple(_oci(parts, _object(parts, "index.json"), (), _NESTING))
@@ -76,7 +76,7 @@ def images_in(parts: Mapping[str, Part], links: Mapping[str, str]) -> tuple[Imag
     return found
 
 
-def _docker(parts: Mapping[str, Part], links: Mapping[str, str]) -> Iterator[Image]:
+def _docker(parts: Mapping[str, ArchiveEntry], links: Mapping[str, str]) -> Iterator[Image]:
     for each in _list(_json(parts, "manifest.json")):
         if not isinstance(each, dict):
             raise ImageError("has a manifest.json that cannot be understood")
@@ -85,16 +85,18 @@ def _docker(parts: Mapping[str, Part], links: Mapping[str, str]) -> Iterator[Ima
         rootfs = config.get("rootfs")
         sums = _list(rootfs.get("diff_ids")) if isinstance(rootfs, dict) else []
         if len(sums) != len(layers):
-            raise ImageError(f"has {plural(len(layers), 'layer')}, its configuration names {len(sums)}")
+            raise ImageError(f"has {pluralize(len(layers), 'layer')}, its configuration names {len(sums)}")
         for name, wanted in zip(layers, sums, strict=True):
             layer = _part(parts, _target(str(name), links))
-            if f"sha256:{layer.sha256}" != wanted and not layer.start.startswith(_COMPRESSED):
-                raise ImageError(f"is damaged: the layer {shown(name)} does not have its SHA-256")
-        names = tuple(sorted(full_name(str(tag)) for tag in _list(each.get("RepoTags") or [])))
+            if f"sha256:{layer.sha256}" != wanted and not layer.magic_bytes.startswith(_COMPRESSED):
+                raise ImageError(f"is damaged: the layer {escape_name(name)} does not have its SHA-256")
+        names = tuple(sorted(normalize_image_name(str(tag)) for tag in _list(each.get("RepoTags") or [])))
         yield Image(names, f"sha256:{parts[config_name].sha256}", _machine(config))
 
 
-def _oci(parts: Mapping[str, Part], index: Mapping[str, Any], names: tuple[str, ...], depth: int) -> Iterator[Image]:
+def _oci(
+    parts: Mapping[str, ArchiveEntry], index: Mapping[str, Any], names: tuple[str, ...], depth: int
+) -> Iterator[Image]:
     if depth == 0:
         raise ImageError("has indexes within indexes without end")
     found = 0
@@ -120,7 +122,7 @@ def _oci(parts: Mapping[str, Part], index: Mapping[str, Any], names: tuple[str, 
         raise ImageError(f"is incomplete: {missing} is not in it")
 
 
-def _oci_image(parts: Mapping[str, Part], manifest: Mapping[str, Any], names: tuple[str, ...]) -> Image:
+def _oci_image(parts: Mapping[str, ArchiveEntry], manifest: Mapping[str, Any], names: tuple[str, ...]) -> Image:
     descriptor = manifest.get("config")
     if not isinstance(descriptor, dict):
         raise ImageError("has a manifest without a configuration")
@@ -132,7 +134,7 @@ def _oci_image(parts: Mapping[str, Part], manifest: Mapping[str, Any], names: tu
     return Image(names, str(descriptor["digest"]), _machine(config))
 
 
-def _with_repo_tags(found: tuple[Image, ...], parts: Mapping[str, Part]) -> tuple[Image, ...]:
+def _with_repo_tags(found: tuple[Image, ...], parts: Mapping[str, ArchiveEntry]) -> tuple[Image, ...]:
     """docker saves both kinds of index into one archive; full names are in its own alone in some versions."""
     if "manifest.json" not in parts:
         return found
@@ -140,15 +142,17 @@ def _with_repo_tags(found: tuple[Image, ...], parts: Mapping[str, Part]) -> tupl
     for each in _list(_json(parts, "manifest.json")):
         if isinstance(each, dict):
             digest = f"sha256:{str(each.get('Config', '')).rpartition('/')[2].removesuffix('.json')}"
-            tags.setdefault(digest, set()).update(full_name(str(tag)) for tag in _list(each.get("RepoTags") or []))
+            tags.setdefault(digest, set()).update(
+                normalize_image_name(str(tag)) for tag in _list(each.get("RepoTags") or [])
+            )
     return tuple(
-        Image(tuple(sorted({name for name in each.names if "/" in name} | tags.get(each.config, set()))) or each.names,
-              each.config, each.machine)
+        Image(tuple(sorted({name for name in each.names if "/" in name} | tags.get(each.config_digest, set()))) or each.names,
+              each.config_digest, each.architecture)
         for each in found
     )  # fmt: skip
 
 
-def full_name(name: str) -> str:
+def normalize_image_name(name: str) -> str:
     """The name under which runtimes keep a docker image; one without a registry is Docker's (``ParseDockerRef`` of
     ``distribution/reference``, which containerd, skopeo and podman use)."""
     registry, slash, rest = name.partition("/")
@@ -180,7 +184,7 @@ def _blob_name(descriptor: Mapping[str, Any]) -> str:
     return f"blobs/sha256/{match[1]}"
 
 
-def _checked(parts: Mapping[str, Part], descriptor: Mapping[str, Any]) -> str:
+def _checked(parts: Mapping[str, ArchiveEntry], descriptor: Mapping[str, Any]) -> str:
     name = _blob_name(descriptor)
     part = _part(parts, name)
     if part.sha256 != name.rpartition("/")[2] or part.size != descriptor.get("size"):
@@ -188,18 +192,20 @@ def _checked(parts: Mapping[str, Part], descriptor: Mapping[str, Any]) -> str:
     return name
 
 
-def _described(parts: Mapping[str, Part], descriptor: Mapping[str, Any]) -> Mapping[str, Any]:
+def _described(parts: Mapping[str, ArchiveEntry], descriptor: Mapping[str, Any]) -> Mapping[str, Any]:
     return _object(parts, _checked(parts, descriptor))
 
 
 def _machine(config: Mapping[str, Any]) -> str:
     system, architecture = str(config.get("os", "")), str(config.get("architecture", ""))
     if system != "linux":
-        raise ImageError(f"is an image for {shown(system or 'no system')}, not for linux", "fetch the one for linux")
-    if architecture not in MACHINES:
-        known = ", ".join(sorted(MACHINES))
-        raise ImageError(f"is an image for the architecture {shown(architecture)}", f"fetch one for {known}")
-    return MACHINES[architecture]
+        raise ImageError(
+            f"is an image for {escape_name(system or 'no system')}, not for linux", "fetch the one for linux"
+        )
+    if architecture not in UNAME_MACHINE_BY_GOARCH:
+        known = ", ".join(sorted(UNAME_MACHINE_BY_GOARCH))
+        raise ImageError(f"is an image for the architecture {escape_name(architecture)}", f"fetch one for {known}")
+    return UNAME_MACHINE_BY_GOARCH[architecture]
 
 
 def _target(name: str, links: Mapping[str, str]) -> str:
@@ -211,27 +217,27 @@ def _target(name: str, links: Mapping[str, str]) -> str:
     return posixpath.normpath(name)
 
 
-def _part(parts: Mapping[str, Part], name: str) -> Part:
+def _part(parts: Mapping[str, ArchiveEntry], name: str) -> ArchiveEntry:
     if name not in parts:
-        raise ImageError(f"is incomplete: {shown(name)} is not in it")
+        raise ImageError(f"is incomplete: {escape_name(name)} is not in it")
     return parts[name]
 
 
-def _object(parts: Mapping[str, Part], name: str) -> Mapping[str, Any]:
+def _object(parts: Mapping[str, ArchiveEntry], name: str) -> Mapping[str, Any]:
     value = _json(parts, name)
     if not isinstance(value, dict):
-        raise ImageError(f"is damaged: {shown(name)} is not an object")
+        raise ImageError(f"is damaged: {escape_name(name)} is not an object")
     return value
 
 
-def _json(parts: Mapping[str, Part], name: str) -> Any:
+def _json(parts: Mapping[str, ArchiveEntry], name: str) -> Any:
     content = _part(parts, name).content
     if content is None:
-        raise ImageError(f"has an index file of more than {JSON_MAX >> 20} MiB: {shown(name)}")
+        raise ImageError(f"has an index file of more than {MAX_JSON_BYTES >> 20} MiB: {escape_name(name)}")
     try:
         return json.loads(content)
     except (ValueError, RecursionError) as error:
-        raise ImageError(f"is damaged: {shown(name)} is not JSON") from error
+        raise ImageError(f"is damaged: {escape_name(name)} is not JSON") from error
 
 
 def _list(value: Any) -> list[Any]:
@@ -240,14 +246,14 @@ def _list(value: Any) -> list[Any]:
     return value
 
 
-def shown(name: object) -> str:
+def escape_name(name: object) -> str:
     return ascii(str(name)[:120])[1:-1]
 
 
-def image_list(found: Mapping[str, Sequence[Image]]) -> bytes:
+def render_image_list(found: Mapping[str, Sequence[Image]]) -> bytes:
     """The content of images/LIST from images by archive: ID, archive and name, one line per name, sorted."""
     lines = {
-        f"{image.config} {name} {reference}\n"
+        f"{image.config_digest} {name} {reference}\n"
         for name, images in found.items()
         for image in images
         for reference in image.names
@@ -256,13 +262,13 @@ def image_list(found: Mapping[str, Sequence[Image]]) -> bytes:
     return "".join(sorted(lines)).encode("ascii")
 
 
-def common_machine(found: Mapping[str, Sequence[Image]]) -> str:
+def find_common_architecture(found: Mapping[str, Sequence[Image]]) -> str:
     """The architecture that all archives have in common; empty if each has several. Raises ValueError if there is
     none."""
     common: set[str] = set()
     first = ""
     for name, images in found.items():
-        machines = {image.machine for image in images}
+        machines = {image.architecture for image in images}
         if first and not common & machines:
             ours, theirs = ", ".join(sorted(common)), ", ".join(sorted(machines))
             raise ValueError(f"{first} is for {ours}, {name} for {theirs}: no host can run both")

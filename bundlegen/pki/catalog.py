@@ -13,10 +13,10 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from bundlegen.addresses import parse_ip
-from bundlegen.layout import CONTROL_PLANE, MEMBER, MODE_CERTIFICATE, MODE_KEY
+from bundlegen.layout import MODE_CERTIFICATE, MODE_KEY, ROLE_CONTROL_PLANE, ROLE_MEMBER
 
 if TYPE_CHECKING:
-    from bundlegen.spec.model import Cluster, Machine
+    from bundlegen.spec.model import AnyHostSpec, Cluster
 
 SERVER_AUTH: Final = "serverAuth"
 CLIENT_AUTH: Final = "clientAuth"
@@ -49,8 +49,8 @@ class CertSpec(NamedTuple):
     common_name: str | None
     usages: tuple[str, ...] = ()
     host_sans: bool = False
-    organized: bool = False
-    roles: tuple[str, ...] = (MEMBER,)
+    has_legacy_organization: bool = False
+    roles: tuple[str, ...] = (ROLE_MEMBER,)
 
     @property
     def is_ca(self) -> bool:
@@ -64,7 +64,7 @@ CATALOG: Final[tuple[CertSpec, ...]] = (
         base_name="etcd/ca",
         ca_name=None,
         common_name=CA_NAME,
-        roles=(MEMBER, CONTROL_PLANE),
+        roles=(ROLE_MEMBER, ROLE_CONTROL_PLANE),
     ),
     CertSpec(
         name=ETCD_SERVER,
@@ -92,7 +92,7 @@ CATALOG: Final[tuple[CertSpec, ...]] = (
         ca_name=ETCD_CA,
         common_name="kube-etcd-healthcheck-client",
         usages=(CLIENT_AUTH,),
-        organized=True,
+        has_legacy_organization=True,
     ),
     CertSpec(
         name=APISERVER_ETCD_CLIENT,
@@ -101,8 +101,8 @@ CATALOG: Final[tuple[CertSpec, ...]] = (
         ca_name=ETCD_CA,
         common_name="kube-apiserver-etcd-client",
         usages=(CLIENT_AUTH,),
-        organized=True,
-        roles=(MEMBER, CONTROL_PLANE),
+        has_legacy_organization=True,
+        roles=(ROLE_MEMBER, ROLE_CONTROL_PLANE),
     ),
 )
 CA_SPEC: Final = CATALOG[0]
@@ -110,7 +110,7 @@ LEAF_SPECS: Final = CATALOG[1:]
 """Those of a member, which has all."""
 
 
-def leaf_specs(host: Machine) -> tuple[CertSpec, ...]:
+def leaf_specs(host: AnyHostSpec) -> tuple[CertSpec, ...]:
     """The certificates that ``host`` has of its own, in the order of :data:`CATALOG`."""
     return tuple(spec for spec in CATALOG if not spec.is_ca and host.role in spec.roles)
 
@@ -128,8 +128,8 @@ class CertRequest:
     common_name: str
     algorithm: str
     validity: timedelta
-    margin: timedelta
-    issue: int
+    backdate_margin: timedelta
+    generation: int
     host: str | None = None
     organization: str | None = None
     usages: tuple[str, ...] = ()
@@ -177,7 +177,7 @@ NEW_CA: Final = ""
 """In the place of a fingerprint: the CA that the change makes."""
 
 
-class CaChoice(NamedTuple):
+class CaSelection(NamedTuple):
     """Which CAs a change uses, by their fingerprints: the one in ``ca.crt`` first, the one that signs last.
 
     None at all: the one that the store begins with. ``change_number``: of the change that makes :data:`NEW_CA`.
@@ -194,18 +194,18 @@ class CaChoice(NamedTuple):
         return self.change_number if NEW_CA in self.fingerprints else 0
 
 
-FIRST_CA: Final = CaChoice()
+INITIAL_CA: Final = CaSelection()
 
 
-class CertificateNeeds(NamedTuple):
+class RequiredCertificates(NamedTuple):
     """The certificates that a change needs. ``issues``: by host, the number of their issue; absent: the first.
 
     ``hosts``: those that get a bundle; None: all. Others are issued nothing, and their certificates may have expired.
     """
 
     cluster: Cluster
-    issues: Mapping[str, int] = MappingProxyType({})
-    cas: CaChoice = FIRST_CA
+    cert_generations: Mapping[str, int] = MappingProxyType({})
+    cas: CaSelection = INITIAL_CA
     hosts: Container[str] | None = None
 
     def has_bundle(self, request: CertRequest) -> bool:
@@ -215,9 +215,11 @@ class CertificateNeeds(NamedTuple):
     @property
     def requests(self) -> tuple[CertRequest, ...]:
         """Those of every host, in the order of the specification."""
-        machines = self.cluster.machines
+        machines = self.cluster.all_hosts
         return tuple(
-            each for host in machines for each in host_requests(self.cluster, host, self.issues.get(host.name, 0))
+            each
+            for host in machines
+            for each in host_cert_requests(self.cluster, host, self.cert_generations.get(host.name, 0))
         )
 
 
@@ -235,10 +237,10 @@ def cross_request(cluster: Cluster, issue: int, validity: timedelta) -> CertRequ
     return replace(ca_request(cluster, issue), name=CROSS, validity=validity)
 
 
-def host_requests(cluster: Cluster, host: Machine, issue: int = 0) -> tuple[CertRequest, ...]:
+def host_cert_requests(cluster: Cluster, host: AnyHostSpec, issue: int = 0) -> tuple[CertRequest, ...]:
     """The requests for the certificates of one host, in the order of :data:`CATALOG`; ``issue``: their number."""
     # a control plane's certificate is a client's; kubeadm makes the one that it serves with
-    extra_sans = host.extra_sans if host.role == MEMBER else ()
+    extra_sans = host.extra_sans if host.role == ROLE_MEMBER else ()
     dns_names, ip_addresses = host_sans(host.name, host.address, extra_sans)
     organization = MASTERS if cluster.minor <= LAST_MINOR_WITH_MASTERS else None
     return tuple(
@@ -248,10 +250,10 @@ def host_requests(cluster: Cluster, host: Machine, issue: int = 0) -> tuple[Cert
             common_name=spec.common_name or host.name,
             algorithm=cluster.pki.encryption_algorithm,
             validity=cluster.pki.certificate_validity_period,
-            margin=cluster.pki.not_before_margin,
-            issue=issue,
+            backdate_margin=cluster.pki.not_before_margin,
+            generation=issue,
             host=host.name,
-            organization=organization if spec.organized else None,
+            organization=organization if spec.has_legacy_organization else None,
             usages=spec.usages,
             dns_names=dns_names if spec.host_sans else (),
             ip_addresses=ip_addresses if spec.host_sans else (),
@@ -269,7 +271,7 @@ def host_sans(name: str, address: str, extra_sans: Iterable[str]) -> tuple[tuple
     return tuple(sorted(set(dns_names))), tuple(dict.fromkeys(ip_addresses))
 
 
-def host_files(cluster: Cluster, host: Machine) -> tuple[PkiFile, ...]:
+def host_pki_files(cluster: Cluster, host: AnyHostSpec) -> tuple[PkiFile, ...]:
     """The files of a host's PKI folder, sorted: the guide's nine, and the CA's key if it is kept there; on a control
     plane only the three that kubeadm asks for."""
     files = []

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from bundlegen.pki.issue import USAGE_OIDS, algorithm_of, extension_of, fingerprint
+from bundlegen.pki.issuance import USAGE_OIDS, fingerprint, get_extension, key_algorithm
 
 _REMEMBERED: Final = 64
 """Certificates: those of a host are read when its bundle is planned, and again when it is packed."""
@@ -32,7 +32,7 @@ class CertInfo(NamedTuple):
 
 
 @lru_cache(maxsize=_REMEMBERED)
-def describe(pem: bytes) -> CertInfo:
+def describe_pem(pem: bytes) -> CertInfo:
     """What the one certificate in ``pem`` says. Raises ValueError if there is none that can be read."""
     return describe_certificate(x509.load_pem_x509_certificate(pem))
 
@@ -40,16 +40,17 @@ def describe(pem: bytes) -> CertInfo:
 def describe_certificate(certificate: x509.Certificate) -> CertInfo:
     """What a certificate says that was read already. Raises ValueError where something in it cannot be."""
     try:
-        constraints = extension_of(certificate, x509.BasicConstraints)
+        constraints = get_extension(certificate, x509.BasicConstraints)
         return CertInfo(
             subject=_name(certificate.subject),
             issuer=_name(certificate.issuer),
             serial=f"{certificate.serial_number:x}",
             not_before=certificate.not_valid_before_utc,
             not_after=certificate.not_valid_after_utc,
-            sans=tuple(map(_san, extension_of(certificate, x509.SubjectAlternativeName) or ())),
+            sans=tuple(map(_san, get_extension(certificate, x509.SubjectAlternativeName) or ())),
             usages=tuple(
-                _USAGES.get(each, each.dotted_string) for each in extension_of(certificate, x509.ExtendedKeyUsage) or ()
+                _USAGES.get(each, each.dotted_string)
+                for each in get_extension(certificate, x509.ExtendedKeyUsage) or ()
             ),
             is_ca=constraints is not None and constraints.ca,
             algorithm=_algorithm(certificate),
@@ -77,4 +78,4 @@ def _algorithm(certificate: x509.Certificate) -> str:
     if isinstance(key, rsa.RSAPublicKey):
         return f"RSA-{key.key_size}"
     curve = key.curve.name if isinstance(key, ec.EllipticCurvePublicKey) else type(key).__name__
-    return algorithm_of(key) or curve
+    return key_algorithm(key) or curve

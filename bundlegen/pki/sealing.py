@@ -16,22 +16,22 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 from cryptography.hazmat.primitives.padding import PKCS7
 
 ALPHABET: Final = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
-BITS: Final = 130
-_LENGTH: Final = BITS // 5
+UNLOCK_CODE_BITS: Final = 130
+_LENGTH: Final = UNLOCK_CODE_BITS // 5
 _GROUP: Final = 3
 _ITERATIONS: Final = 10000
 """openssl's default; 130 random bits need no stretching, and installing must not wait."""
 _MISREAD: Final = str.maketrans("OIL", "011", " -\t\r\n")
 
 
-def code(number: int) -> str:
+def format_unlock_code(number: int) -> str:
     """The unlock code for ``number`` (130 bits), as people see it: ``7ZK-Q2M-…``, nine groups of three."""
-    text = "".join(ALPHABET[number >> shift & 31] for shift in range(BITS - 5, -1, -5))
+    text = "".join(ALPHABET[number >> shift & 31] for shift in range(UNLOCK_CODE_BITS - 5, -1, -5))
     text += ALPHABET[_check(text)]
     return "-".join(text[start : start + _GROUP] for start in range(0, len(text), _GROUP))
 
 
-def password(text: str) -> str:
+def parse_unlock_code(text: str) -> str:
     """The 26 characters that open, from a code however it was typed. Raises ValueError for what is no code."""
     plain = text.upper().translate(_MISREAD)
     if len(plain) != _LENGTH + 1 or set(plain) - set(ALPHABET):
@@ -44,7 +44,7 @@ def password(text: str) -> str:
 def seal(content: bytes, unlock_code: str, name: str) -> bytes:
     """``content`` encrypted, the same inputs to the same bytes. The salt follows from code, ``name`` and content, so
     that no two files share key and vector."""
-    secret = password(unlock_code).encode()
+    secret = parse_unlock_code(unlock_code).encode()
     salt = hmac.digest(secret, b"bundlegen seal\0" + name.encode() + b"\0" + content, "sha256")[:8]
     derived = hashlib.pbkdf2_hmac("sha256", secret, salt, _ITERATIONS, 48)
     padder = PKCS7(128).padder()

@@ -7,35 +7,35 @@ from dataclasses import replace
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.record.blocks import Block, Document, Paragraph, Section, Table
+from bundlegen.record.blocks import Block, Document, DocumentSection, Paragraph, Table
 
-LONGEST: Final = 32767
+MAX_TICKET_CHARS: Final = 32767
 """Characters that a text in Jira may have at most."""
 
 _ROWS: Final = (24, 12)
 
 
-def fits(text: str) -> bool:
+def is_within_ticket_limit(text: str) -> bool:
     """Whether a ticket system takes ``text``. A form sends each line end as two characters."""
-    return len(text) + text.count("\n") <= LONGEST
+    return len(text) + text.count("\n") <= MAX_TICKET_CHARS
 
 
-def texts(document: Document, render: Callable[[Document], str]) -> tuple[str, str]:
+def render_with_annex(document: Document, render: Callable[[Document], str]) -> tuple[str, str]:
     """``document`` as text, and the annex; the latter is empty if all of it fits into one.
 
     Tables marked as bulky go first, then, if that is not enough, others by their length, then whole sections, the
     longest first: it fits whatever the number of hosts. The first section always stays.
     """
     whole = render(document)
-    if fits(whole):
+    if is_within_ticket_limit(whole):
         return whole, ""
     short, moved = split(document)
     for rows in _ROWS:
-        if fits(render(short)):
+        if is_within_ticket_limit(render(short)):
             break
         short, moved = split(document, rows)
     out: set[str] = set()
-    while not fits(render(short)) and len(out) < len(document.sections) - 1:
+    while not is_within_ticket_limit(render(short)) and len(out) < len(document.sections) - 1:
         staying = [section for section in short.sections[1:] if section.anchor not in out]
         out.add(max(staying, key=lambda section: len(render(Document("", (section,))))).anchor)
         short, moved = split(document, _ROWS[-1], out)
@@ -64,7 +64,7 @@ def _bulky(block: Block, rows: int | None) -> bool:
     return isinstance(block, Table) and (block.bulky or (rows is not None and len(block.rows) > rows))
 
 
-def _pointed(section: Section, rows: int | None) -> list[Block]:
+def _pointed(section: DocumentSection, rows: int | None) -> list[Block]:
     """The blocks of ``section``, with one sentence for all of its bulky tables."""
     blocks: list[Block] = []
     pointer = _pointer("The long tables of this section are")
@@ -79,5 +79,5 @@ def _pointed(section: Section, rows: int | None) -> list[Block]:
 def _pointer(what: str) -> Paragraph:
     return Paragraph(
         f"{what} in `{layout.RECORD_ANNEX}`, beside this file: otherwise this text would be longer than the "
-        f"{LONGEST:,} characters that Jira takes."
+        f"{MAX_TICKET_CHARS:,} characters that Jira takes."
     )

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from typing import Any, NamedTuple, TypeAlias
 
 from bundlegen import layout
-from bundlegen.system.jinja import environment
+from bundlegen.system.jinja import get_jinja_environment
 
 
 class Paragraph(NamedTuple):
@@ -20,7 +20,7 @@ class Paragraph(NamedTuple):
     text: str
 
 
-class Points(NamedTuple):
+class BulletList(NamedTuple):
     """A list without an order."""
 
     items: tuple[str, ...]
@@ -30,32 +30,32 @@ class Table(NamedTuple):
     """Rows below a head; the first column names the row. ``bulky``: where a text may only be so long, it goes first."""
 
     caption: str
-    head: tuple[str, ...]
+    header: tuple[str, ...]
     rows: tuple[tuple[str, ...], ...]
     bulky: bool = False
 
 
-class Command(NamedTuple):
+class CommandBlock(NamedTuple):
     """A command to be run, as printed, and the lines it says, in order; ``…`` stands for anything."""
 
     where: str
     text: str
-    expected: tuple[str, ...]
+    expected_output: tuple[str, ...]
 
 
-class Picture(NamedTuple):
+class Diagram(NamedTuple):
     """An SVG picture, and the same in words."""
 
     title: str
     svg: str
-    words: str
+    alt_text: str
 
 
-Block: TypeAlias = Paragraph | Points | Table | Command | Picture
+Block: TypeAlias = Paragraph | BulletList | Table | CommandBlock | Diagram
 
 
 @dataclass(frozen=True)
-class Section:
+class DocumentSection:
     """A heading and what is below it. ``anchor`` names it in links."""
 
     anchor: str
@@ -68,28 +68,28 @@ class Document:
     """The whole record."""
 
     title: str
-    sections: tuple[Section, ...]
+    sections: tuple[DocumentSection, ...]
 
-    def commands(self) -> Iterator[Command]:
+    def commands(self) -> Iterator[CommandBlock]:
         """Every command in it, in order."""
         for section in self.sections:
-            yield from (block for block in section.blocks if isinstance(block, Command))
+            yield from (block for block in section.blocks if isinstance(block, CommandBlock))
 
 
-def spans(text: str) -> Iterator[tuple[bool, str]]:
+def split_code_spans(text: str) -> Iterator[tuple[bool, str]]:
     """The pieces of ``text``: (is it code, the words)."""
     for index, piece in enumerate(text.split("`")):
         if piece:
             yield index % 2 == 1, piece
 
 
-def blocks_of(name: str, **values: Any) -> tuple[Block, ...]:
+def render_blocks(name: str, **values: Any) -> tuple[Block, ...]:
     """What the template of this name says. ``values``: what it may name, beside ``layout``."""
-    text = environment().get_template(f"change/{name}.j2").render(values, layout=layout)
-    return tuple(read_blocks(text))
+    text = get_jinja_environment().get_template(f"change/{name}.j2").render(values, layout=layout)
+    return tuple(parse_blocks(text))
 
 
-def read_blocks(text: str) -> Iterator[Block]:
+def parse_blocks(text: str) -> Iterator[Block]:
     """An empty line parts paragraphs. Points begin with ``*``.
 
     A command begins with ``$``, after where it is run; below it is what it says, with ``>`` before each line.
@@ -101,13 +101,13 @@ def read_blocks(text: str) -> Iterator[Block]:
             points += tuple(" ".join(each.split()) for each in re.split(r"^\* ", part, flags=re.MULTILINE)[1:])
             continue
         if points:
-            yield Points(points)
+            yield BulletList(points)
             points = ()
         command = next((number for number, line in enumerate(lines) if line.startswith("$ ")), None)
         if command is not None:
             expected = tuple(line.removeprefix("> ") for line in lines[command + 1 :])
-            yield Command(" ".join(lines[:command]), lines[command].removeprefix("$ "), expected)
+            yield CommandBlock(" ".join(lines[:command]), lines[command].removeprefix("$ "), expected)
         elif lines:
             yield Paragraph(" ".join(lines))
     if points:
-        yield Points(points)
+        yield BulletList(points)

@@ -5,19 +5,19 @@ from __future__ import annotations
 from datetime import UTC, timedelta
 
 from bundlegen import __version__
-from bundlegen.record.document import REMINDERS
-from bundlegen.record.schema import Change
+from bundlegen.record.document import REMINDER_DAYS
+from bundlegen.record.schema import ChangeRecord
 
 _FOLD = 75
 
 
-def render(change: Change) -> str:
+def render_calendar(change: ChangeRecord) -> str:
     """``renewal.ics``: the first expiry and the reminders ahead of it, as events of a day each.
 
     Events and not alarms: calendars drop the alarms of a file they import. What identifies an event is the certificate
     that expires, so importing the same file again makes no second one.
     """
-    first = change.first_to_expire
+    first = change.first_expiring_host
     expiry = first.first_expiry
     mark = min(first.certificates, key=lambda each: (each.not_after, each.path)).sha256_fingerprint[:16]
     lines = [
@@ -28,7 +28,7 @@ def render(change: Change) -> str:
     ]
     more = f"Change {change.change}; the first to expire is on {first.name}: {expiry.astimezone(UTC):%Y-%m-%d}. "
     more += "New ones, without restarting anything: bundlegen renew SPEC"
-    for days in (*REMINDERS, 0):
+    for days in (*REMINDER_DAYS, 0):
         when = expiry - timedelta(days=days)
         title = (
             f"etcd cluster {change.cluster}: certificates expire in {days} days, renew them"

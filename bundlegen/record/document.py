@@ -12,106 +12,112 @@ from datetime import timedelta
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.record import differences, pictures, steps, tables
-from bundlegen.record.blocks import Block, Document, Paragraph, Points, Section, Table, blocks_of
-from bundlegen.record.schema import Change
-from bundlegen.record.story import Story
-from bundlegen.record.words import plain
+from bundlegen.record import diagrams, diff_section, runbook, tables
+from bundlegen.record.blocks import Block, BulletList, Document, DocumentSection, Paragraph, Table, render_blocks
+from bundlegen.record.formatting import sanitize_text
+from bundlegen.record.narrative import Narrative
+from bundlegen.record.schema import ChangeRecord
 from bundlegen.system import text
 
-REMINDERS: Final = (60, 14)
+REMINDER_DAYS: Final = (60, 14)
 """Days before the first expiry on which the calendar reminds."""
-TO_FILL_IN: Final = "." * 40
+BLANK_FIELD: Final = "." * 40
 _CHECKED: Final = (
     "Each bundle checks its host and the cluster before it touches anything, and etcd's health at its end. When all "
     f"have run, `{layout.HEALTH_COMMAND} --cluster` says on every host:"
 )
 
 
-def document(change: Change, story: Story) -> Document:
+def build_document(change: ChangeRecord, story: Narrative) -> Document:
     """The whole record of ``change``; ``story`` is that of its operation."""
     sections = [
-        Section("summary", "Summary", _summary(change, story)),
+        DocumentSection("summary", "Summary", _summary(change, story)),
         *_changes(change),
-        Section("before", "Checks beforehand", steps.before(change, story)),
-        Section("execution", "Execution, host by host", steps.execution(change, story)),
-        Section("after", "Verification afterwards", steps.after(change, story)),
-        Section("rollback", "Rollback", steps.way_back(change, story)),
-        Section(
-            "cluster", "The cluster", (pictures.cluster(change), tables.members(change), tables.connections(change))
+        DocumentSection("before", "Checks beforehand", runbook.build_precheck_blocks(change, story)),
+        DocumentSection("execution", "Execution, host by host", runbook.build_execution_blocks(change, story)),
+        DocumentSection("after", "Verification afterwards", runbook.build_verification_blocks(change, story)),
+        DocumentSection("rollback", "Rollback", runbook.build_rollback_blocks(change, story)),
+        DocumentSection(
+            "cluster",
+            "The cluster",
+            (
+                diagrams.draw_cluster_diagram(change),
+                tables.build_members_table(change),
+                tables.build_connections_table(change),
+            ),
         ),
-        Section("certificates", "Certificates", _certificates(change)),
-        Section("files", "Files per host", tables.files(change)),
+        DocumentSection("certificates", "Certificates", _certificates(change)),
+        DocumentSection("files", "Files per host", tables.build_host_file_tables(change)),
         *_base(change),
-        Section("secrets", "Where secrets are, and are not", _secrets(change)),
-        Section("checksums", "Checksums and signature", _checksums(change)),
-        Section("versions", "Versions", _versions(change)),
+        DocumentSection("secrets", "Where secrets are, and are not", _secrets(change)),
+        DocumentSection("checksums", "Checksums and signature", _checksums(change)),
+        DocumentSection("versions", "Versions", _versions(change)),
     ]
     return Document(f"Change {change.change} of etcd cluster {change.cluster}", tuple(sections))
 
 
-def _summary(change: Change, story: Story) -> tuple[Block, ...]:
+def _summary(change: ChangeRecord, story: Narrative) -> tuple[Block, ...]:
     """All that is needed to decide: it fits on the first page, and is a file of its own as well."""
-    edits, ticket = differences.edits_in_short(change), change.ticket
+    edits, ticket = diff_section.summarize_spec_edits(change), change.ticket
     minutes = story.minutes * len(change.hosts)
     undo = "Each bundle has a `rollback`, which takes back what it did on its host." if story.undone_by_bundle else ""
     rows = (
-        ("Why", plain(ticket.reason) or TO_FILL_IN),
-        ("Ticket", plain(ticket.id) or TO_FILL_IN),
-        ("Requested by", plain(ticket.requester) or TO_FILL_IN),
-        ("Approved by, on", TO_FILL_IN),
-        ("Window", plain(ticket.window) or TO_FILL_IN),
+        ("Why", sanitize_text(ticket.reason) or BLANK_FIELD),
+        ("Ticket", sanitize_text(ticket.id) or BLANK_FIELD),
+        ("Requested by", sanitize_text(ticket.requester) or BLANK_FIELD),
+        ("Approved by, on", BLANK_FIELD),
+        ("Window", sanitize_text(ticket.window) or BLANK_FIELD),
         ("Duration", f"{minutes} minutes are enough, {story.minutes} for each host, once the files are there."),
         ("Hosts", ", ".join(host.name for host in change.hosts)),
         ("Risk", story.risk),
         ("Restarts", story.restarts),
         ("Not available", story.downtime),
-        ("Checked by", f"{_CHECKED} “{steps.healthy(change)}”"),
+        ("Checked by", f"{_CHECKED} “{runbook.format_healthy_message(change)}”"),
         ("Way back", " ".join(filter(None, (undo, story.way_back, story.way_back_ends)))),
         ("If a host fails", story.if_it_fails),
     )
     return (
         Paragraph(story.summary),
-        *([Points(edits)] if edits else []),
+        *([BulletList(edits)] if edits else []),
         Table("What a decision needs", ("Question", "Answer"), rows),
     )
 
 
-def _certificates(change: Change) -> tuple[Block, ...]:
-    first = change.first_to_expire.first_expiry
-    idle = {each.name for each in change.addresses} - {host.name for host in change.hosts}
+def _certificates(change: ChangeRecord) -> tuple[Block, ...]:
+    first = change.first_expiring_host.first_expiry
+    idle = {each.name for each in change.member_endpoints} - {host.name for host in change.hosts}
     others = " Hosts that take no part in this change may be due earlier: `bundlegen status`." if idle else ""
-    reminders = " and ".join(tables.day(first - timedelta(days=days)) for days in REMINDERS)
+    reminders = " and ".join(tables.format_date(first - timedelta(days=days)) for days in REMINDER_DAYS)
     return (
-        pictures.timeline(change),
+        diagrams.draw_validity_timeline(change),
         Paragraph(
-            f"Renew before {tables.day(first)}, with `bundlegen renew SPEC`. `{layout.RECORD_CALENDAR}` puts "
-            f"reminders on {reminders} ({REMINDERS[0]} and {REMINDERS[1]} days ahead) and the expiry itself into a "
+            f"Renew before {tables.format_date(first)}, with `bundlegen renew SPEC`. `{layout.RECORD_CALENDAR}` puts "
+            f"reminders on {reminders} ({REMINDER_DAYS[0]} and {REMINDER_DAYS[1]} days ahead) and the expiry itself into a "
             f"calendar.{others}"
         ),
-        *tables.certificates(change),
+        *tables.build_certificate_tables(change),
     )
 
 
-def _changes(change: Change) -> Iterator[Section]:
-    changes = differences.what_changes(change)
+def _changes(change: ChangeRecord) -> Iterator[DocumentSection]:
+    changes = diff_section.build_diff_blocks(change)
     if changes:
-        yield Section("changes", "What changes", changes)
+        yield DocumentSection("changes", "What changes", changes)
 
 
-def _base(change: Change) -> Iterator[Section]:
+def _base(change: ChangeRecord) -> Iterator[DocumentSection]:
     """What an image is made with."""
     if change.base is not None:
-        files = f"Files of {change.base.bundle} ({text.size(change.base.size)})"
-        blocks = blocks_of("base", bundle=change.base, images=change.images, here=steps.HERE)
-        table = tables.bundle_files(files, change.base.files)
-        yield Section("base", "The image that hosts share", (*blocks, table))
+        files = f"Files of {change.base.bundle} ({text.format_size(change.base.size)})"
+        blocks = render_blocks("base", bundle=change.base, images=change.images, here=runbook.IN_BUNDLE_DIRECTORY)
+        table = tables.build_file_table(files, change.base.files)
+        yield DocumentSection("base", "The image that hosts share", (*blocks, table))
 
 
-def _secrets(change: Change) -> tuple[Block, ...]:
+def _secrets(change: ChangeRecord) -> tuple[Block, ...]:
     keys = [(host, [file for file in host.files if file.secret]) for host in change.hosts]
     return (
-        *blocks_of("secrets", change=change),
+        *render_blocks("secrets", change=change),
         Table(
             "Private keys per bundle",
             ("Bundle", "Number", "Files"),
@@ -124,14 +130,14 @@ def _secrets(change: Change) -> tuple[Block, ...]:
     )
 
 
-def _checksums(change: Change) -> tuple[Block, ...]:
+def _checksums(change: ChangeRecord) -> tuple[Block, ...]:
     """How the files are known to be the ones that were approved."""
-    rows = tuple((f"`{each.name}`", str(each.size), f"`{each.sha256}`") for each in change.carried_files)
+    rows = tuple((f"`{each.name}`", str(each.size), f"`{each.sha256}`") for each in change.transfer_files)
     caption = "SHA-256 of what is carried" if change.images else "SHA-256 of the bundles"
-    return (Table(caption, ("File", "Bytes", "SHA-256"), rows), *blocks_of("checksums", change=change))
+    return (Table(caption, ("File", "Bytes", "SHA-256"), rows), *render_blocks("checksums", change=change))
 
 
-def _versions(change: Change) -> tuple[Block, ...]:
+def _versions(change: ChangeRecord) -> tuple[Block, ...]:
     rows = [
         ("Kubernetes", change.kubernetes_version),
         ("etcd image", f"`{change.etcd_image}`"),
@@ -140,12 +146,14 @@ def _versions(change: Change) -> tuple[Block, ...]:
     ]
     sizes = sum(host.size for host in change.hosts)
     images = (
-        f", `{change.images.file}`, which all of them need, {text.size(change.images.size)}" if change.images else ""
+        f", `{change.images.file}`, which all of them need, {text.format_size(change.images.size)}"
+        if change.images
+        else ""
     )
     return (
         Table("What had a part in this change", ("What", "Version"), tuple(rows)),
         Paragraph(
             f"`{change.installer.file}` is the same in every bundle of bundlegen {change.versions['bundlegen']}: "
-            f"reviewed once, known by its hash. The bundles are {text.size(sizes)} together{images}."
+            f"reviewed once, known by its hash. The bundles are {text.format_size(sizes)} together{images}."
         ),
     )

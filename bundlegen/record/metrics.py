@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TypeAlias
 
-from bundlegen.record.receipts import Reconciled
-from bundlegen.record.schema import Change
+from bundlegen.record.receipts import ReconcileResult
+from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.status import ClusterStatus
 
 _FAULTS = ("unreadable", "altered", "foreign", "replayed")
@@ -17,7 +17,7 @@ Metric: TypeAlias = tuple[str, str, list[tuple[dict[str, str], int]]]
 """Its name, what it means, and each value with its labels."""
 
 
-def render(change: Change, found: Reconciled) -> str:
+def render_reconcile_metrics(change: ChangeRecord, found: ReconcileResult) -> str:
     """The text file: times and not days, so that it stays true as it grows old."""
     common = {"cluster": change.cluster, "change": change.change}
     return _text(
@@ -34,21 +34,21 @@ def render(change: Change, found: Reconciled) -> str:
         (
             "bundlegen_receipts_refused",
             "Receipts that do not count, by what is wrong with them.",
-            [({**common, "fault": fault}, sum(each.fault == fault for each in found.refused)) for fault in _FAULTS],
+            [({**common, "fault": fault}, sum(each.fault == fault for each in found.rejected)) for fault in _FAULTS],
         ),
         (
             "bundlegen_change_complete",
             "Whether every host runs this change and no receipt was refused.",
-            [(common, int(found.complete))],
+            [(common, int(found.is_complete))],
         ),
     )
 
 
-def of_clusters(clusters: Iterable[ClusterStatus]) -> str:
+def render_status_metrics(clusters: Iterable[ClusterStatus]) -> str:
     """The text file of ``status``. What is not known of a cluster has no line, but for that it is not known."""
     clusters = tuple(clusters)
     known = tuple(cluster for cluster in clusters if not cluster.problem)
-    changed = tuple(cluster for cluster in known if cluster.number)
+    changed = tuple(cluster for cluster in known if cluster.latest_change_number)
     return _text(
         (
             "bundlegen_store_readable",
@@ -72,12 +72,12 @@ def of_clusters(clusters: Iterable[ClusterStatus]) -> str:
         (
             "bundlegen_store_newest_change",
             "The number of the newest change of the cluster.",
-            [({"cluster": each.name}, each.number) for each in changed],
+            [({"cluster": each.name}, each.latest_change_number) for each in changed],
         ),
         (
             "bundlegen_store_newest_change_bundles",
             "How many hosts have a bundle of the newest change.",
-            [({"cluster": each.name}, len(each.bundles)) for each in changed],
+            [({"cluster": each.name}, len(each.hosts_with_bundle)) for each in changed],
         ),
         (
             "bundlegen_store_newest_change_ran",

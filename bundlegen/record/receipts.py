@@ -18,19 +18,19 @@ from typing import Final, Literal, NamedTuple, TypeAlias
 from pydantic import Field, ValidationError
 
 from bundlegen import layout
-from bundlegen.pki.entries import changed_nothing, order_receipts
-from bundlegen.record.comparison import Model, Sum
-from bundlegen.record.schema import Change, Host, Moment
-from bundlegen.system.data import Data
+from bundlegen.record.comparison import RecordModel, Sha256Hex
+from bundlegen.record.schema import ChangeRecord, RecordHost, Timestamp
+from bundlegen.store.entries import is_no_op_run, order_receipts
+from bundlegen.system.json_model import JsonModel
 
 _SEAL: Final = re.compile(r'  "receiptDigest": "([0-9a-f]{64})"\n}\n\Z')
-LARGEST: Final = 1 << 20
+MAX_RECEIPT_BYTES: Final = 1 << 20
 
 Fault: TypeAlias = Literal["unreadable", "altered", "foreign", "replayed"]
 State: TypeAlias = Literal["installed", "failed", "undone", "missing"]
 
 
-class Changed(Data):
+class Changed(JsonModel):
     """A file that the run changed: hashes before and after, None if there was none."""
 
     path: str
@@ -39,7 +39,7 @@ class Changed(Data):
     mode: str | None
 
 
-class Receipt(Data):
+class HostReceipt(JsonModel):
     """What a host says of one run (templates/install/transaction/receipt.sh)."""
 
     format: Literal[1]
@@ -47,21 +47,21 @@ class Receipt(Data):
     change: str
     host: str
     address: str
-    payload_digest: Sum
+    payload_digest: Sha256Hex
     verb: str
-    started_at: Moment
-    ended_at: Moment
+    started_at: Timestamp
+    ended_at: Timestamp
     exit_code: int
     outcome: str
     error: str
     machine_id: str
     undone: tuple[str, ...] = Field(default=(), description="the changes that this run took back, newest first")
     changed: tuple[Changed, ...]
-    previous_receipt_digest: Sum | None
-    receipt_digest: Sum = Field(description="SHA-256 of everything before the line that names it")
+    previous_receipt_digest: Sha256Hex | None
+    receipt_digest: Sha256Hex = Field(description="SHA-256 of everything before the line that names it")
 
 
-class Refused(Model):
+class RejectedReceipt(RecordModel):
     """A receipt that does not count, and why."""
 
     receipt: str
@@ -69,27 +69,27 @@ class Refused(Model):
     why: str
 
 
-class Outcome(Model):
+class HostOutcome(RecordModel):
     """What is known of one host. ``receipt`` names the file that says it."""
 
     host: str
     state: State
     receipt: str | None = None
-    ended_at: Moment | None = None
+    ended_at: Timestamp | None = None
     words: str
     payload_digest: str | None = None
     days_to_first_expiry: int
 
 
-class Given(NamedTuple):
+class ReceiptFile(NamedTuple):
     """A receipt as it was given. ``name``: of its file; ``file_digest``: the SHA-256 by which the next one names it."""
 
     name: str
-    receipt: Receipt
+    receipt: HostReceipt
     file_digest: str
 
 
-class Reconciled(NamedTuple):
+class ReconcileResult(NamedTuple):
     """The whole answer. ``counted``: the receipts that do, in the order of their runs; also those of later changes
     whose bundles have taken this one back.
 
@@ -97,16 +97,16 @@ class Reconciled(NamedTuple):
     the files that are no receipts at all.
     """
 
-    hosts: tuple[Outcome, ...]
-    refused: tuple[Refused, ...]
-    counted: tuple[Given, ...] = ()
-    others: int = 0
-    strays: tuple[str, ...] = ()
+    hosts: tuple[HostOutcome, ...]
+    rejected: tuple[RejectedReceipt, ...]
+    accepted: tuple[ReceiptFile, ...] = ()
+    other_change_count: int = 0
+    non_receipt_files: tuple[str, ...] = ()
 
     @property
-    def complete(self) -> bool:
+    def is_complete(self) -> bool:
         """Every host has run its bundle with success, and no receipt was refused."""
-        return not self.refused and all(each.state == "installed" for each in self.hosts)
+        return not self.rejected and all(each.state == "installed" for each in self.hosts)
 
 
 @dataclass
@@ -118,23 +118,23 @@ class _Seen:
     followers: dict[tuple[str, str, str | None], str] = field(default_factory=dict)
 
 
-def reconcile(change: Change, given: Iterable[tuple[str, bytes]], now: datetime) -> Reconciled:
+def reconcile_receipts(change: ChangeRecord, given: Iterable[tuple[str, bytes]], now: datetime) -> ReconcileResult:
     """Judge the receipts ``given`` as (name, content) against ``change``."""
-    refused: list[Refused] = []
-    read: list[Given] = []
+    refused: list[RejectedReceipt] = []
+    read: list[ReceiptFile] = []
     strays: list[str] = []
     for name, content in given:
         found = _read(name, content)
         if _is_stray(content):
             strays.append(name)
-        elif isinstance(found, Refused):
+        elif isinstance(found, RejectedReceipt):
             refused.append(found)
         else:
             read.append(found)
     hosts = {host.name: host for host in change.hosts}
     seen = _Seen()
-    counted: list[Given] = []
-    others: list[Given] = []
+    counted: list[ReceiptFile] = []
+    others: list[ReceiptFile] = []
     for each in order_receipts(read, _link):
         later = each.receipt.cluster == change.cluster and each.receipt.change != change.change
         if later and change.change not in each.receipt.undone:
@@ -142,15 +142,15 @@ def reconcile(change: Change, given: Iterable[tuple[str, bytes]], now: datetime)
             continue
         wrong = next(_repeated(each, seen) if later else _faults(change, hosts, each, seen), None)
         if wrong:
-            refused.append(Refused(receipt=each.name, fault=wrong[0], why=wrong[1]))
+            refused.append(RejectedReceipt(receipt=each.name, fault=wrong[0], why=wrong[1]))
         else:
             counted.append(each)
     known = frozenset(each.file_digest for each in (*counted, *others))
     outcomes = tuple(_outcome(host, counted, known, now) for host in change.hosts)
-    return Reconciled(outcomes, tuple(refused), tuple(counted), len(others), tuple(strays))
+    return ReconcileResult(outcomes, tuple(refused), tuple(counted), len(others), tuple(strays))
 
 
-def _link(given: Given) -> tuple[tuple[datetime, datetime], str, str | None]:
+def _link(given: ReceiptFile) -> tuple[tuple[datetime, datetime], str, str | None]:
     receipt = given.receipt
     return (receipt.started_at, receipt.ended_at), given.file_digest, receipt.previous_receipt_digest
 
@@ -161,27 +161,29 @@ def _is_stray(content: bytes) -> bool:
     if not text or (text[0] != "{" and "receiptDigest" not in text):
         return bool(text)
     try:
-        return len(content) <= LARGEST and not json.loads(text).keys() & {"payloadDigest", "receiptDigest"}
+        return len(content) <= MAX_RECEIPT_BYTES and not json.loads(text).keys() & {"payloadDigest", "receiptDigest"}
     except (ValueError, RecursionError):
         return False
 
 
-def _read(name: str, content: bytes) -> Given | Refused:
-    if len(content) > LARGEST:
-        return Refused(receipt=name, fault="unreadable", why=f"is larger than {LARGEST >> 20} MiB")
+def _read(name: str, content: bytes) -> ReceiptFile | RejectedReceipt:
+    if len(content) > MAX_RECEIPT_BYTES:
+        return RejectedReceipt(receipt=name, fault="unreadable", why=f"is larger than {MAX_RECEIPT_BYTES >> 20} MiB")
     try:
         # Ticket systems and editors turn line ends; that alters no word of it.
         text = content.decode("utf-8-sig").replace("\r\n", "\n").rstrip() + "\n"
-        receipt = Receipt.model_validate_json(text)
+        receipt = HostReceipt.model_validate_json(text)
     except (UnicodeDecodeError, ValidationError, ValueError):
-        return Refused(receipt=name, fault="unreadable", why="is not a whole receipt")
+        return RejectedReceipt(receipt=name, fault="unreadable", why="is not a whole receipt")
     seal = _SEAL.search(text)
     if seal is None or hashlib.sha256(text[: seal.start()].encode()).hexdigest() != seal[1]:
-        return Refused(receipt=name, fault="altered", why="its content is not what its own digest says")
-    return Given(name, receipt, hashlib.sha256(text.encode()).hexdigest())
+        return RejectedReceipt(receipt=name, fault="altered", why="its content is not what its own digest says")
+    return ReceiptFile(name, receipt, hashlib.sha256(text.encode()).hexdigest())
 
 
-def _faults(change: Change, hosts: dict[str, Host], given: Given, seen: _Seen) -> Iterator[tuple[Fault, str]]:
+def _faults(
+    change: ChangeRecord, hosts: dict[str, RecordHost], given: ReceiptFile, seen: _Seen
+) -> Iterator[tuple[Fault, str]]:
     """Why a receipt does not count. Who asks takes the first reason: what follows rests on the rest being right."""
     receipt, host = given.receipt, hosts.get(given.receipt.host)
     if receipt.cluster != change.cluster:
@@ -209,7 +211,7 @@ def _faults(change: Change, hosts: dict[str, Host], given: Given, seen: _Seen) -
     seen.followers[place] = given.name
 
 
-def _placed_otherwise(receipt: Receipt, host: Host) -> Iterator[str]:
+def _placed_otherwise(receipt: HostReceipt, host: RecordHost) -> Iterator[str]:
     """The files that an install claims to have put in place as something else than the bundle holds."""
     if receipt.verb != "install" or receipt.exit_code != 0 or receipt.outcome == "removed":
         return
@@ -222,26 +224,26 @@ def _placed_otherwise(receipt: Receipt, host: Host) -> Iterator[str]:
             yield each.path
 
 
-def _repeated(given: Given, seen: _Seen) -> Iterator[tuple[Fault, str]]:
+def _repeated(given: ReceiptFile, seen: _Seen) -> Iterator[tuple[Fault, str]]:
     if given.file_digest in seen.digests:
         yield "replayed", f"is the same receipt as {seen.digests[given.file_digest]}"
     seen.digests[given.file_digest] = given.name
 
 
-def _outcome(host: Host, telling: Sequence[Given], known: Collection[str], now: datetime) -> Outcome:
+def _outcome(host: RecordHost, telling: Sequence[ReceiptFile], known: Collection[str], now: datetime) -> HostOutcome:
     days = (host.first_expiry - now).days
     own = [each for each in telling if each.receipt.host == host.name]
     if not own:
-        return Outcome(host=host.name, state="missing", words="no receipt that counts", days_to_first_expiry=days)
+        return HostOutcome(host=host.name, state="missing", words="no receipt that counts", days_to_first_expiry=days)
     last = own[-1]
     state, words = _state(last.receipt)
-    before = [each for each in own if not changed_nothing(each.receipt.verb, each.receipt.outcome)]
+    before = [each for each in own if not is_no_op_run(each.receipt.verb, each.receipt.outcome)]
     if before and before[-1] != last and _state(before[-1].receipt)[0] == "installed":
         # a later run of the same bundle failed, and put back what this one had installed
         last, state, words = before[-1], "installed", f"ran this change's bundle; then {words}"
     if any(each.receipt.previous_receipt_digest not in (*known, None) for each in own):
         words += "; follows a receipt that was not given"
-    return Outcome(
+    return HostOutcome(
         host=host.name,
         state=state,
         receipt=last.name,
@@ -252,7 +254,7 @@ def _outcome(host: Host, telling: Sequence[Given], known: Collection[str], now: 
     )
 
 
-def _state(receipt: Receipt) -> tuple[State, str]:
+def _state(receipt: HostReceipt) -> tuple[State, str]:
     if receipt.exit_code != 0:
         return "failed", f"{receipt.verb}: {receipt.outcome}: {receipt.error}"
     if receipt.verb == "install" and receipt.outcome in ("installed", "removed"):

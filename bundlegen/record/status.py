@@ -6,12 +6,12 @@ from collections.abc import Iterable
 from datetime import datetime, timedelta
 from typing import NamedTuple
 
-from bundlegen.layout import MEMBER, Role
-from bundlegen.record.comparison import Model
-from bundlegen.record.schema import Moment
+from bundlegen.layout import ROLE_MEMBER, Role
+from bundlegen.record.comparison import RecordModel
+from bundlegen.record.schema import Timestamp
 
 
-class HostStatus(Model):
+class HostStatus(RecordModel):
     """One host. ``bundle``: the newest change with a bundle for it; ``ran``: the newest that its receipts say it has
     run, and ``ran_at`` when; None where that is not known.
 
@@ -21,16 +21,16 @@ class HostStatus(Model):
     """
 
     host: str
-    role: Role = MEMBER
+    role: Role = ROLE_MEMBER
     address: str | None = None
     bundle: str | None = None
     ran: str | None = None
-    ran_at: Moment | None = None
-    first_expiry: Moment
+    ran_at: Timestamp | None = None
+    first_expiry: Timestamp
     certificate: str
-    bundle_expiry: Moment | None = None
+    bundle_expiry: Timestamp | None = None
 
-    def needs_run(self, until: datetime) -> bool:
+    def has_pending_renewal(self, until: datetime) -> bool:
         """Whether what ends by then is renewed by its newest bundle, which it has not run."""
         return self.bundle_expiry is not None and self.first_expiry <= until < self.bundle_expiry
 
@@ -46,15 +46,15 @@ class ClusterStatus(NamedTuple):
     """
 
     name: str
-    newest: str = ""
-    number: int = 0
-    made_at: datetime | None = None
-    bundles: tuple[str, ...] = ()
+    latest_change: str = ""
+    latest_change_number: int = 0
+    built_at: datetime | None = None
+    hosts_with_bundle: tuple[str, ...] = ()
     hosts_that_ran: tuple[str, ...] = ()
     ca_expiry: datetime | None = None
     hosts: tuple[HostStatus, ...] = ()
     problem: str = ""
-    first_command: str = ""
+    first_change_command: str = ""
     validity: timedelta = timedelta()
 
     @property
@@ -67,13 +67,13 @@ class ClusterStatus(NamedTuple):
         """When the first certificate of all ends."""
         return min((end for end in (self.leaf_expiry, self.ca_expiry) if end is not None), default=None)
 
-    def due(self, until: datetime) -> bool:
+    def is_due(self, until: datetime) -> bool:
         """Whether one of them ends by then."""
         end = self.first_expiry
         return end is not None and end <= until
 
 
-def in_order(clusters: Iterable[ClusterStatus]) -> tuple[ClusterStatus, ...]:
+def sort_by_urgency(clusters: Iterable[ClusterStatus]) -> tuple[ClusterStatus, ...]:
     """What is due first comes first, and before it all of which nothing is known."""
 
     def urgency(cluster: ClusterStatus) -> tuple[float, str]:

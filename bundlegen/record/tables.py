@@ -8,11 +8,11 @@ from itertools import groupby, starmap
 
 from bundlegen import layout
 from bundlegen.record.blocks import Table
-from bundlegen.record.schema import Certificate, Change, File
+from bundlegen.record.schema import ChangeRecord, RecordCertificate, RecordFile
 from bundlegen.system import text
 
 
-def day(moment: datetime) -> str:
+def format_date(moment: datetime) -> str:
     """The day of a moment, UTC."""
     return moment.astimezone(UTC).strftime("%Y-%m-%d")
 
@@ -22,18 +22,19 @@ def minute(moment: datetime) -> str:
     return moment.astimezone(UTC).strftime("%Y-%m-%d %H:%M UTC")
 
 
-def members(change: Change) -> Table:
+def build_members_table(change: ChangeRecord) -> Table:
     """Who the members are afterwards and where they answer."""
     return Table(
         "Members",
         ("Member", "Address", "Clients connect to", "Members connect to"),
         tuple(
-            (each.name, f"`{each.address}`", f"`{each.client_url}`", f"`{each.peer_url}`") for each in change.addresses
+            (each.name, f"`{each.address}`", f"`{each.client_url}`", f"`{each.peer_url}`")
+            for each in change.member_endpoints
         ),
     )
 
 
-def connections(change: Change) -> Table:
+def build_connections_table(change: ChangeRecord) -> Table:
     """Who talks to whom, on which port, with which certificate."""
     server, peer = "etcd/server.crt", "etcd/peer.crt"
     rows = [
@@ -54,19 +55,19 @@ def connections(change: Change) -> Table:
     )
 
 
-def files(change: Change) -> tuple[Table, ...]:
+def build_host_file_tables(change: ChangeRecord) -> tuple[Table, ...]:
     """What each bundle places, and what it only carries; what all of them have alike, once."""
     first, *others = change.hosts
     alike = set(first.files).intersection(*(host.files for host in others)) if others else set()
-    tables = [bundle_files("Files of every bundle", sorted(alike, key=lambda file: file.path))] if alike else []
+    tables = [build_file_table("Files of every bundle", sorted(alike, key=lambda file: file.path))] if alike else []
     for host in change.hosts:
         more = "further files" if alike else "files"
-        caption = f"{host.name}: {more} of {host.bundle} ({text.size(host.size)})"
-        tables.append(bundle_files(caption, [file for file in host.files if file not in alike]))
+        caption = f"{host.name}: {more} of {host.bundle} ({text.format_size(host.size)})"
+        tables.append(build_file_table(caption, [file for file in host.files if file not in alike]))
     return tuple(tables)
 
 
-def bundle_files(caption: str, files: Sequence[File]) -> Table:
+def build_file_table(caption: str, files: Sequence[RecordFile]) -> Table:
     """What a bundle places, and what it only carries."""
     return Table(
         caption,
@@ -84,7 +85,7 @@ def bundle_files(caption: str, files: Sequence[File]) -> Table:
     )
 
 
-def certificates(change: Change) -> tuple[Table, ...]:
+def build_certificate_tables(change: ChangeRecord) -> tuple[Table, ...]:
     """Every certificate: the CA's once, then each host's own."""
     head = ("Certificate", "Subject", "Names", "Valid", "SHA-256 fingerprint")
     tables = [Table("Certificate authority", head, tuple(starmap(_row, _authorities(change))))]
@@ -95,7 +96,7 @@ def certificates(change: Change) -> tuple[Table, ...]:
     return tuple(tables)
 
 
-def _authorities(change: Change) -> list[tuple[str, Certificate]]:
+def _authorities(change: ChangeRecord) -> list[tuple[str, RecordCertificate]]:
     """The CAs in force. The one that hosts trust is in the file; the new one signs, and is there in the next round."""
     cas = change.cas or (change.ca,)
     return [("etcd/ca.crt" if each is cas[-1] else "the new CA", each) for each in cas]
@@ -106,7 +107,7 @@ def short(path: str) -> str:
     return path.removeprefix(f"{layout.PKI_DIR}/")
 
 
-def validity(change: Change) -> list[tuple[str, datetime, datetime]]:
+def list_validity_periods(change: ChangeRecord) -> list[tuple[str, datetime, datetime]]:
     """The certificates by when they are valid: (whose, from, to), the CA first, equal ones of a host together."""
     cas = change.cas or (change.ca,)
     called = ["CA"] if len(cas) == 1 else ["new CA", "old CA"]
@@ -120,7 +121,7 @@ def validity(change: Change) -> list[tuple[str, datetime, datetime]]:
     return rows
 
 
-def _row(name: str, certificate: Certificate) -> tuple[str, ...]:
+def _row(name: str, certificate: RecordCertificate) -> tuple[str, ...]:
     names = ", ".join(f"`{name}`" for name in certificate.sans) or "none"
     return (
         f"`{name}`",

@@ -14,11 +14,11 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from bundlegen.errors import Problem
-from bundlegen.spec.check import check
 from bundlegen.spec.types import NO_HOST
+from bundlegen.spec.validate import validate_spec
 
 if TYPE_CHECKING:
-    from bundlegen.spec.model import Cluster, Machine
+    from bundlegen.spec.model import AnyHostSpec, Cluster
 
 _OWN_CA: Final = {"certificate": "ca.crt", "key": "ca.key"}
 """That a CA was brought along is part of the specification, where it lies is not."""
@@ -29,7 +29,7 @@ _STAND_IN: Final = {"name": "host", "address": "192.0.2.1"}
 """A bundle for images names no host, and every specification has one."""
 
 
-def to_data(cluster: Cluster) -> dict[str, Any]:
+def spec_to_dict(cluster: Cluster) -> dict[str, Any]:
     """The whole specification, the generator's own paths apart."""
     pki = cluster.pki.model_copy(update={"ca_key_host": cluster.ca_key_host or NO_HOST})
     settled = cluster.model_copy(update={"pki": pki})
@@ -43,7 +43,7 @@ def to_data(cluster: Cluster) -> dict[str, Any]:
     return found
 
 
-def for_host(whole: Mapping[str, Any], name: str) -> dict[str, Any]:
+def filter_for_host(whole: Mapping[str, Any], name: str) -> dict[str, Any]:
     """What the bundle of the host ``name`` is made from: of other hosts only name and address, and control planes for
     them alone."""
     found = {**whole, "hosts": _as_told_to(name, whole["hosts"])}
@@ -53,36 +53,36 @@ def for_host(whole: Mapping[str, Any], name: str) -> dict[str, Any]:
     return found
 
 
-def for_base(whole: Mapping[str, Any]) -> dict[str, Any]:
+def filter_for_base(whole: Mapping[str, Any]) -> dict[str, Any]:
     """What the bundle for images is made from: nothing that tells a host, or the data of a cluster, from others."""
     etcd = {field: value for field, value in whole["etcd"].items() if field != "initialClusterToken"}
     return {field: value for field, value in whole.items() if field not in _OF_HOSTS} | {"etcd": etcd}
 
 
-def to_json(data: Mapping[str, Any]) -> bytes:
+def serialize_spec(data: Mapping[str, Any]) -> bytes:
     """The bytes of a specification as data: JSON as Python indents it."""
     return f"{json.dumps(data, indent=2, allow_nan=False)}\n".encode("ascii")
 
 
-class SpecificationText:
+class CanonicalSpec:
     """A specification as each bundle of its cluster holds it: the same text, except for what is about its own host.
     ``broken``: which younger rules it breaks, in words."""
 
     def __init__(self, cluster: Cluster, broken: str = "") -> None:
         self.cluster: Final = cluster
-        self.broken: Final = broken
-        self.whole: Final = to_data(cluster)
+        self.rule_violations: Final = broken
+        self.full_spec: Final = spec_to_dict(cluster)
         self._control_planes = {each.name for each in cluster.control_planes}
         # no other line begins with just two spaces and this name
-        told = {**for_host(self.whole, ""), "hosts": []}
-        self._start, _, self._end = to_json(told).partition(b'\n  "hosts": []')
-        self._hosts = {each["name"]: each for each in self.whole["hosts"]}
+        told = {**filter_for_host(self.full_spec, ""), "hosts": []}
+        self._start, _, self._end = serialize_spec(told).partition(b'\n  "hosts": []')
+        self._hosts = {each["name"]: each for each in self.full_spec["hosts"]}
         self._places = {name: _host_text(_place(each)) for name, each in self._hosts.items()}
 
-    def for_host(self, name: str) -> bytes:
+    def serialize_for_host(self, name: str) -> bytes:
         """The same bytes as ``to_json(for_host(whole, name))``."""
         if name in self._control_planes:
-            return to_json(for_host(self.whole, name))
+            return serialize_spec(filter_for_host(self.full_spec, name))
         own = {name: _host_text(self._hosts[name])} if name in self._hosts else {}
         hosts = b",\n".join((self._places | own).values())
         return b'%b\n  "hosts": [\n%b\n  ]%b' % (self._start, hosts, self._end)
@@ -102,7 +102,7 @@ def _host_text(host: Mapping[str, Any]) -> bytes:
     return textwrap.indent(json.dumps(host, indent=2), "    ").encode("ascii")
 
 
-def read_host(content: bytes, name: str, *, existing: bool = False) -> tuple[SpecificationText, Machine]:
+def parse_host_bundle_spec(content: bytes, name: str, *, existing: bool = False) -> tuple[CanonicalSpec, AnyHostSpec]:
     """The specification in the bundle of the host ``name``, checked again, and that host.
 
     ``existing``: the cluster exists, and may break younger rules. Raises ValueError, in words that follow the file's
@@ -111,17 +111,17 @@ def read_host(content: bytes, name: str, *, existing: bool = False) -> tuple[Spe
     found = _object(content)
     known = _of_many(found, content, name)
     written = known or _written(found)
-    if written.broken and not existing:
-        raise ValueError(written.broken)
-    host = next((each for each in written.cluster.machines if each.name == name), None)
+    if written.rule_violations and not existing:
+        raise ValueError(written.rule_violations)
+    host = next((each for each in written.cluster.all_hosts if each.name == name), None)
     if host is None:
         raise ValueError(f"has no host {name}")
-    if known is None and written.for_host(name) != content:
+    if known is None and written.serialize_for_host(name) != content:
         raise ValueError(_OTHERWISE)
     return written, host
 
 
-def _of_many(found: dict[str, Any], content: bytes, name: str) -> SpecificationText | None:
+def _of_many(found: dict[str, Any], content: bytes, name: str) -> CanonicalSpec | None:
     """The specification, if it is the one that was read last, and says no more of ``name`` than of other hosts.
 
     Hundreds of bundles hold the same specification of hundreds of hosts: to check it each time would take most of the
@@ -131,38 +131,38 @@ def _of_many(found: dict[str, Any], content: bytes, name: str) -> SpecificationT
         known = _known(json.dumps({**found, "hosts": [_place(each) for each in found["hosts"]]}, allow_nan=False))
     except (ValueError, RecursionError, LookupError, TypeError):
         return None
-    return known if known.for_host(name) == content else None
+    return known if known.serialize_for_host(name) == content else None
 
 
-def read_base(content: bytes, *, existing: bool = False) -> SpecificationText:
+def parse_base_bundle_spec(content: bytes, *, existing: bool = False) -> CanonicalSpec:
     """The specification that a bundle for images holds, with a stand-in for the hosts. Raises ValueError likewise."""
     found = _object(content)
     if found.keys() & {*_OF_HOSTS}:
         raise ValueError("has what belongs to hosts")
     written = _written({**found, "hosts": [_STAND_IN]})
-    if written.broken and not existing:
-        raise ValueError(written.broken)
-    if to_json(for_base(written.whole)) != content:
+    if written.rule_violations and not existing:
+        raise ValueError(written.rule_violations)
+    if serialize_spec(filter_for_base(written.full_spec)) != content:
         raise ValueError(_OTHERWISE)
     return written
 
 
 @lru_cache(maxsize=2)
-def _known(text: str) -> SpecificationText:
+def _known(text: str) -> CanonicalSpec:
     """The specification in ``text``, with every rule applied. Raises ValueError."""
     return _written(json.loads(text))
 
 
-def _written(data: dict[str, Any]) -> SpecificationText:
+def _written(data: dict[str, Any]) -> CanonicalSpec:
     try:
-        checked = check(data)
+        checked = validate_spec(data)
     except RecursionError as error:
         raise ValueError("is nested too deeply") from error
     shown = "; ".join(str(Problem("", each.field, each.message)) for each in checked.problems[:_SHOWN])
     broken = f"breaks a rule: {shown}" if shown else ""
-    if checked.broken:
+    if checked.invalid_paths:
         raise ValueError(broken)
-    return SpecificationText(checked.cluster, broken)
+    return CanonicalSpec(checked.cluster, broken)
 
 
 def _object(content: bytes) -> dict[str, Any]:

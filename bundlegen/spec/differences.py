@@ -11,16 +11,18 @@ from collections.abc import Iterator
 from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
 from bundlegen import layout
-from bundlegen.spec.finding import FieldPath, field_text
-from bundlegen.spec.model import Cluster, Host, Machine
-from bundlegen.spec.sections import field_names
+from bundlegen.spec.finding import FieldPath, format_field_path
+from bundlegen.spec.model import AnyHostSpec, Cluster, HostSpec
+from bundlegen.spec.sections import field_names_by_alias
 from bundlegen.spec.types import NO_HOST
 
-Kind: TypeAlias = Literal["member added", "member removed", "member moved", "setting", "version", "fixed", "no effect"]
+DifferenceKind: TypeAlias = Literal[
+    "member added", "member removed", "member moved", "setting", "version", "fixed", "no effect"
+]
 """What a difference is about. ``fixed``: no change can do this to a cluster that exists. ``no effect``: on no host does
-it change anything. Which operation each of the others asks for is in ``operations/table.py``."""
+it change anything. Which operation each of the others asks for is in ``plan/operations/registry.py``."""
 
-KINDS: Final[tuple[tuple[FieldPath, Kind], ...]] = (
+KINDS: Final[tuple[tuple[FieldPath, DifferenceKind], ...]] = (
     (("name",), "fixed"),
     (("kubernetesVersion",), "version"),
     (("ports", "client"), "fixed"),
@@ -53,29 +55,29 @@ member is born: another value would start it on an empty folder, or cut it off.
 """
 
 
-class Difference(NamedTuple):
+class SpecDifference(NamedTuple):
     """One field that differs. ``path`` leads to it in the newer specification; ``host``: whose it is, if one's.
     ``old``, ``new``: as people read them, empty if there is none."""
 
     path: FieldPath
     old: str
     new: str
-    kind: Kind
+    kind: DifferenceKind
     host: str = ""
 
     @property
     def field(self) -> str:
         """The field, with its host by name: ``hosts[1].extraSANs (infra1)``."""
-        return f"{field_text(self.path)} ({self.host})" if self.host else field_text(self.path)
+        return f"{format_field_path(self.path)} ({self.host})" if self.host else format_field_path(self.path)
 
     def __str__(self) -> str:
         return f"{self.field}: {self.old or '(none)'} -> {self.new or '(none)'}"
 
 
-def between(before: Cluster, after: Cluster) -> tuple[Difference, ...]:
+def diff_specs(before: Cluster, after: Cluster) -> tuple[SpecDifference, ...]:
     """Every difference, in the order of the specification's fields; none where they mean the same."""
     old, new = _tree(before), _tree(after)
-    found: list[Difference] = []
+    found: list[SpecDifference] = []
     for name in dict.fromkeys((*old, *new)):
         if name == "hosts":
             found += _hosts(before, after)
@@ -88,12 +90,12 @@ def between(before: Cluster, after: Cluster) -> tuple[Difference, ...]:
     return tuple(found)
 
 
-def kind_of(path: FieldPath) -> Kind:
+def classify_difference(path: FieldPath) -> DifferenceKind:
     """What a difference in the field at ``path`` is about. Raises LookupError for one that :data:`KINDS` forgot."""
     for start, kind in KINDS:
         if path[: len(start)] == start:
             return kind
-    raise LookupError(f"no kind for {field_text(path)}")
+    raise LookupError(f"no kind for {format_field_path(path)}")
 
 
 def _tree(cluster: Cluster) -> dict[str, Any]:
@@ -107,7 +109,7 @@ def _tree(cluster: Cluster) -> dict[str, Any]:
     return tree
 
 
-def _fields(path: FieldPath, old: Any, new: Any) -> Iterator[Difference]:
+def _fields(path: FieldPath, old: Any, new: Any) -> Iterator[SpecDifference]:
     """Field by field; mappings, those that users fill included, key by key. The order of keys means nothing."""
     was, is_ = (value if isinstance(value, dict) else {} for value in (old, new))
     if (was or is_) and all(value is None or isinstance(value, dict) for value in (old, new)):
@@ -117,16 +119,18 @@ def _fields(path: FieldPath, old: Any, new: Any) -> Iterator[Difference]:
         texts = (_value_text(old), _value_text(new))
         # a text that reads like the number in its place
         was_text, is_text = texts if texts[0] != texts[1] else (json.dumps(old), json.dumps(new))
-        yield Difference(path, was_text, is_text, kind_of(path))
+        yield SpecDifference(path, was_text, is_text, classify_difference(path))
 
 
-def _ca_key_host(before: Cluster, after: Cluster) -> Iterator[Difference]:
+def _ca_key_host(before: Cluster, after: Cluster) -> Iterator[SpecDifference]:
     """Where it follows from the hosts, as with the first host gone, it is no difference of its own."""
     old, new = before.ca_key_host, after.ca_key_host
     names, stay = _names(before), _staying(before, after)
     follows = after.pki.ca_key_host is None and (new not in names or stay != _staying(after, before))
     if old != new and not follows and (old is None or old in stay):
-        yield Difference(("pki", "caKeyHost"), old or NO_HOST, new or NO_HOST, kind_of(("pki", "caKeyHost")))
+        yield SpecDifference(
+            ("pki", "caKeyHost"), old or NO_HOST, new or NO_HOST, classify_difference(("pki", "caKeyHost"))
+        )
 
 
 def _names(cluster: Cluster) -> tuple[str, ...]:
@@ -139,7 +143,7 @@ def _staying(cluster: Cluster, other: Cluster) -> tuple[str, ...]:
     return tuple(name for name in _names(cluster) if name in known)
 
 
-def _hosts(before: Cluster, after: Cluster) -> Iterator[Difference]:
+def _hosts(before: Cluster, after: Cluster) -> Iterator[SpecDifference]:
     """A host is known by its name; one with another name and the same address has been renamed."""
     old, new = ({host.name: host for host in cluster.hosts} for cluster in (before, after))
     gone = {host.address: host.name for host in before.hosts if host.name not in new}
@@ -150,28 +154,28 @@ def _hosts(before: Cluster, after: Cluster) -> Iterator[Difference]:
             yield from _host(place, old[host.name], host)
         elif host.address in gone:
             renamed.add(gone[host.address])
-            yield Difference((*place, "name"), gone[host.address], host.name, "member moved")
+            yield SpecDifference((*place, "name"), gone[host.address], host.name, "member moved")
         else:
-            yield Difference(place, "", f"{host.name}={host.address}", "member added")
+            yield SpecDifference(place, "", f"{host.name}={host.address}", "member added")
     for name, address in ((name, address) for address, name in gone.items() if name not in renamed):
-        yield Difference(("hosts",), f"{name}={address}", "", "member removed")
+        yield SpecDifference(("hosts",), f"{name}={address}", "", "member removed")
     was, is_ = _staying(before, after), _staying(after, before)
     if was != is_:
-        yield Difference(("hosts",), f"in the order {' '.join(was)}", f"in the order {' '.join(is_)}", "setting")
+        yield SpecDifference(("hosts",), f"in the order {' '.join(was)}", f"in the order {' '.join(is_)}", "setting")
 
 
-def _host(place: FieldPath, old: Machine, new: Machine) -> Iterator[Difference]:
+def _host(place: FieldPath, old: AnyHostSpec, new: AnyHostSpec) -> Iterator[SpecDifference]:
     """Every field that the models of hosts have. A member at another address is another one to the others."""
-    moved = isinstance(new, Host) and old.address != new.address
-    for field, name in field_names(type(new)).items():
+    moved = isinstance(new, HostSpec) and old.address != new.address
+    for field, name in field_names_by_alias(type(new)).items():
         values = (getattr(host, name) for host in (old, new))
         was, is_ = (" ".join(value) if isinstance(value, tuple) else _value_text(value) for value in values)
         if was != is_:
-            kind: Kind = "member moved" if moved and field in ("address", "machineID") else "setting"
-            yield Difference((*place, field), was, is_, kind, new.name)
+            kind: DifferenceKind = "member moved" if moved and field in ("address", "machineID") else "setting"
+            yield SpecDifference((*place, field), was, is_, kind, new.name)
 
 
-def _control_planes(before: Cluster, after: Cluster) -> Iterator[Difference]:
+def _control_planes(before: Cluster, after: Cluster) -> Iterator[SpecDifference]:
     """Their order means nothing, and one that is no longer named gets no bundle: no change takes Kubernetes from a
     host."""
     old, new = ({host.name: host for host in cluster.control_planes} for cluster in (before, after))
@@ -181,10 +185,10 @@ def _control_planes(before: Cluster, after: Cluster) -> Iterator[Difference]:
         if host.name in old:
             yield from _host(place, old[host.name], host)
         else:
-            yield Difference(place, "", f"{host.name}={host.address}", "setting")
+            yield SpecDifference(place, "", f"{host.name}={host.address}", "setting")
     for name, host in old.items():
         if name not in new:
-            yield Difference((*section, "hosts"), f"{name}={host.address}", "", "no effect")
+            yield SpecDifference((*section, "hosts"), f"{name}={host.address}", "", "no effect")
     if new:
         was_tree, is_tree = (_tree(cluster).get("controlPlane", {}) for cluster in (before, after))
         for field in ("endpoint", "clusterConfiguration"):

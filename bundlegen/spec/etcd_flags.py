@@ -10,7 +10,7 @@ from typing import Final, Literal, NamedTuple, TypeAlias, cast
 
 from bundlegen.system import resources
 
-Version: TypeAlias = tuple[int, int, int]
+EtcdVersion: TypeAlias = tuple[int, int, int]
 Kind: TypeAlias = Literal["bool", "int", "uint", "duration", "text", "ignored"]
 """What etcd takes a value for; ``ignored``: it takes the flag and does nothing."""
 
@@ -23,7 +23,7 @@ _GATE_OF: Final = {
     "txn-mode-write-with-shared-buffer": "TxnModeWriteWithSharedBuffer",
 }
 _GATES_OF_36: Final = frozenset({*_GATE_OF.values(), "SetMemberLocalAddr", "AllAlpha", "AllBeta"})
-GATES: Final = {6: _GATES_OF_36, 7: _GATES_OF_36 | {"FastLeaseKeepAlive", "PriorityRequest"}}
+FEATURE_GATES_BY_MINOR: Final = {6: _GATES_OF_36, 7: _GATES_OF_36 | {"FastLeaseKeepAlive", "PriorityRequest"}}
 """The names that ``feature-gates`` may hold, by minor."""
 
 _TLS: Final = "TLS1.2|TLS1.3"
@@ -66,14 +66,14 @@ _FORMS: Final[dict[Kind, tuple[re.Pattern[str], str]]] = {
 }
 
 
-class Flag(NamedTuple):
+class EtcdFlag(NamedTuple):
     """One flag: what it takes, and the patch release of each minor that it is there from, ascending."""
 
     name: str
     kind: Kind
     since: tuple[tuple[int, int], ...]
 
-    def is_in(self, version: Version) -> bool:
+    def is_supported_by(self, version: EtcdVersion) -> bool:
         """Whether etcd of this version starts with it."""
         return any(minor == version[1] and patch <= version[2] for minor, patch in self.since)
 
@@ -82,11 +82,11 @@ class Flag(NamedTuple):
         return self.since[-1][0]
 
 
-def _read() -> dict[str, Flag]:
+def _read() -> dict[str, EtcdFlag]:
     flags = {}
-    for name, kind, *versions in resources.table_rows("versions/etcd-flags.txt"):
+    for name, kind, *versions in resources.read_table_rows("versions/etcd-flags.txt"):
         since = (f"{version}.0".split(".")[1:3] for version in versions)
-        flags[name] = Flag(name, cast(Kind, kind), tuple((int(minor), int(patch)) for minor, patch in since))
+        flags[name] = EtcdFlag(name, cast(Kind, kind), tuple((int(minor), int(patch)) for minor, patch in since))
     return flags
 
 
@@ -95,17 +95,17 @@ FIRST_MINOR: Final = min(flag.since[0][0] for flag in FLAGS.values())
 LAST_MINOR: Final = max(flag.last_minor for flag in FLAGS.values())
 
 
-def known_flags(version: Version) -> frozenset[str]:
+def known_flags(version: EtcdVersion) -> frozenset[str]:
     """The flags that do something in etcd of this version."""
-    return frozenset(name for name, flag in FLAGS.items() if flag.kind != "ignored" and flag.is_in(version))
+    return frozenset(name for name, flag in FLAGS.items() if flag.kind != "ignored" and flag.is_supported_by(version))
 
 
-def gate_of(name: str) -> str:
+def get_replacement_gate(name: str) -> str:
     """The feature gate that stands for an experimental flag since 3.6; empty if there is none."""
     return _GATE_OF.get(name.removeprefix("experimental-"), "")
 
 
-def name_in_version(name: str, version: Version) -> str:
+def find_renamed_flag(name: str, version: EtcdVersion) -> str:
     """What etcd of this version calls the flag ``name`` of another: with or without ``experimental-``; or empty."""
     plain = name.removeprefix("experimental-")
     other = f"experimental-{name}" if plain == name else plain
@@ -113,13 +113,13 @@ def name_in_version(name: str, version: Version) -> str:
     return renamed if renamed in known_flags(version) else ""
 
 
-def expected_form(kind: Kind, value: str) -> str:
+def describe_expected_format(kind: Kind, value: str) -> str:
     """What etcd wants in place of ``value``, for the kinds of which it is strict; empty if that will do."""
     form, wanted = _FORMS.get(kind, (None, ""))
     return "" if form is None or form.fullmatch(value) else wanted
 
 
-def expected_words(name: str, value: str, version: Version) -> str:
+def describe_expected_choices(name: str, value: str, version: EtcdVersion) -> str:
     """What etcd of this version takes in place of ``value``, if that flag takes some words only; else empty."""
     form = _CHOICES.get(name, "")
     if (
@@ -133,12 +133,12 @@ def expected_words(name: str, value: str, version: Version) -> str:
     return _EXAMPLES.get(name) or " or ".join((*known, *filter(None, [_ALSO.get((name, version[1]))])))
 
 
-def version_text(version: Version) -> str:
+def format_etcd_version(version: EtcdVersion) -> str:
     """``3.5.15``."""
     return ".".join(map(str, version))
 
 
-def shell_table() -> str:
+def render_feature_gate_table() -> str:
     """The experimental flags of etcd up to 3.5 that are feature gates since 3.6, as install.sh holds them."""
     lines = "".join(f"  ['{name}']={gate}\n" for name, gate in _GATE_OF.items())
     return f"# Experimental flags that are feature gates since etcd 3.6.\ndeclare -rA GATE_OF=(\n{lines})\n"

@@ -11,12 +11,12 @@ if TYPE_CHECKING:
 
 
 FieldPath = tuple[str | int, ...]
-Place = tuple[int, int]
+LineColumn = tuple[int, int]
 
 _PLAIN_KEY: Final = re.compile(r"[A-Za-z0-9_-]{1,64}", re.ASCII)
 
 
-class Finding(NamedTuple):
+class SpecFinding(NamedTuple):
     """One problem or warning at ``path``. ``depends_on``: fields that it rests on; if one is wrong, it is dropped.
 
     ``place``: line and column, if not those of the field. ``only_new_clusters``: a cluster that runs with this value is
@@ -27,16 +27,16 @@ class Finding(NamedTuple):
     message: str
     hint: str = ""
     depends_on: tuple[FieldPath, ...] = ()
-    warning: bool = False
-    place: Place | None = None
-    only_new_clusters: bool = False
+    is_warning: bool = False
+    position: LineColumn | None = None
+    blocks_only_new_clusters: bool = False
 
     @property
     def field(self) -> str:
-        return field_text(self.path)
+        return format_field_path(self.path)
 
 
-def field_text(path: FieldPath) -> str:
+def format_field_path(path: FieldPath) -> str:
     """``path`` as users read it: ``hosts[1].address``. Empty for the whole document."""
     text = ""
     for part in path:
@@ -50,7 +50,7 @@ def field_text(path: FieldPath) -> str:
     return text
 
 
-def closest(word: str, candidates: Iterable[str]) -> str:
+def find_closest_match(word: str, candidates: Iterable[str]) -> str:
     """The candidate that ``word`` was probably meant to be; empty if none is near."""
     known = {_folded(candidate): candidate for candidate in candidates}
     if _folded(word) in known:
@@ -63,7 +63,7 @@ def closest(word: str, candidates: Iterable[str]) -> str:
 
 def did_you_mean(word: str, known: Iterable[str], otherwise: str) -> str:
     """The hint that names what ``word`` was probably meant to be; ``otherwise`` if nothing known is near."""
-    near = closest(word, known)
+    near = find_closest_match(word, known)
     return f"did you mean {near}?" if near else otherwise
 
 
@@ -71,4 +71,4 @@ def _folded(word: str) -> str:
     return word.lower().replace("_", "").replace("-", "")
 
 
-Rule = Callable[["Cluster"], Iterator[Finding]]
+Rule = Callable[["Cluster"], Iterator[SpecFinding]]

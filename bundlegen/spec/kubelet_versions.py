@@ -20,13 +20,13 @@ _QUANTITY: Final = re.compile(r"\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkM
 _PERCENT: Final = re.compile(r"(100(\.0*)?|[0-9]{1,2}(\.[0-9]*)?)%", re.ASCII)
 
 
-class Field(NamedTuple):
+class KubeletField(NamedTuple):
     """One field: what it takes, and the first and last minor that has it so; ``values``: as the table has them."""
 
     name: str
     kind: str
-    first: int
-    last: int
+    first_minor: int
+    last_minor: int
     values: tuple[str, ...]
 
     @property
@@ -34,7 +34,7 @@ class Field(NamedTuple):
         """The least and the largest number that it takes; None if it has none of its own."""
         return _RANGE.fullmatch("".join(self.values))
 
-    def words(self, minor: int) -> list[str]:
+    def allowed_values(self, minor: int) -> list[str]:
         """The words that it takes, or the keys that the mapping may have; none if any will do."""
         found = []
         for each in self.values if self.limits is None else ():
@@ -47,12 +47,12 @@ class Field(NamedTuple):
 class Gate(NamedTuple):
     """One feature gate: the first and last minor that knows it, and from which one on it is ``locked_to`` a value."""
 
-    first: int
-    last: int
+    first_minor: int
+    last_minor: int
     locked_to: bool | None = None
     locked_from: int = 0
 
-    def lock(self, minor: int) -> bool | None:
+    def locked_value(self, minor: int) -> bool | None:
         """The only value that this minor takes; None if it takes both."""
         return self.locked_to if self.locked_from <= minor else None
 
@@ -61,19 +61,19 @@ def _last(text: str) -> int:
     return NEWEST_MINOR if text == "-" else int(text)
 
 
-def _read_fields() -> dict[str, tuple[Field, ...]]:
-    fields: dict[str, tuple[Field, ...]] = {}
-    for name, kind, first, last, *values in resources.table_rows("versions/kubelet-fields.txt"):
+def _read_fields() -> dict[str, tuple[KubeletField, ...]]:
+    fields: dict[str, tuple[KubeletField, ...]] = {}
+    for name, kind, first, last, *values in resources.read_table_rows("versions/kubelet-fields.txt"):
         same_as = values[0].removeprefix("=") if values else ""
         known = fields[same_as][0].values if same_as in fields else tuple(values)
-        fields[name] = (*fields.get(name, ()), Field(name, kind, int(first), _last(last), known))
+        fields[name] = (*fields.get(name, ()), KubeletField(name, kind, int(first), _last(last), known))
     return fields
 
 
 def _read_gates() -> dict[str, Gate]:
     gates = {}
     rows = chain.from_iterable(
-        map(resources.table_rows, ("versions/kubelet-gates.txt", "versions/kubelet-gates-ended.txt"))
+        map(resources.read_table_rows, ("versions/kubelet-gates.txt", "versions/kubelet-gates-ended.txt"))
     )
     for name, first, last, *lock in rows:
         locked = (lock[0] == "true", int(lock[1])) if lock else ()
@@ -83,36 +83,37 @@ def _read_gates() -> dict[str, Gate]:
 
 FIELDS: Final = _read_fields()
 """A field has several entries where it took something else in earlier versions."""
-GATES: Final = _read_gates()
-NEWEST_LISTED: Final = max(
-    *(each.first for each in chain.from_iterable(FIELDS.values())), *(gate.first for gate in GATES.values())
+FEATURE_GATES: Final = _read_gates()
+NEWEST_LISTED_MINOR: Final = max(
+    *(each.first_minor for each in chain.from_iterable(FIELDS.values())),
+    *(gate.first_minor for gate in FEATURE_GATES.values()),
 )
 """The newest minor that the tables have something new of. It, and those after it, may know more than they say."""
 
 
-def field(name: str, minor: int) -> Field | None:
+def get_field(name: str, minor: int) -> KubeletField | None:
     """The field ``name`` of kubelet 1.``minor``, if it has it."""
-    return next((each for each in FIELDS.get(name, ()) if each.first <= minor <= each.last), None)
+    return next((each for each in FIELDS.get(name, ()) if each.first_minor <= minor <= each.last_minor), None)
 
 
-def gate_names(minor: int) -> list[str]:
+def list_feature_gates(minor: int) -> list[str]:
     """The feature gates that kubelet 1.``minor`` knows."""
-    return [name for name, gate in GATES.items() if gate.first <= minor <= gate.last]
+    return [name for name, gate in FEATURE_GATES.items() if gate.first_minor <= minor <= gate.last_minor]
 
 
-def siblings(name: str, minor: int) -> dict[str, str]:
+def list_sibling_fields(name: str, minor: int) -> dict[str, str]:
     """The fields of this minor in the mapping that holds ``name``: by their own names, their whole ones."""
     start = name.rpartition(".")[0]
     found = {each.rpartition(".")[2]: each for each in FIELDS if each.rpartition(".")[0] == start}
-    return {own: whole for own, whole in found.items() if field(whole, minor)}
+    return {own: whole for own, whole in found.items() if get_field(whole, minor)}
 
 
-def field_elsewhere(own: str, minor: int) -> str:
+def find_field_by_leaf_name(own: str, minor: int) -> str:
     """The whole name of a field that is called ``own`` and stands in another mapping; empty if there is none."""
-    return next((name for name in FIELDS if name.rpartition(".")[2] == own and field(name, minor)), "")
+    return next((name for name in FIELDS if name.rpartition(".")[2] == own and get_field(name, minor)), "")
 
 
-def expected_value(kind: str, value: Any, of: Field | None = None) -> str:
+def describe_expected_value(kind: str, value: Any, of: KubeletField | None = None) -> str:
     """What the kubelet wants in place of the single ``value``; empty if that will do. ``of``: whose limits count."""
     fits, what = _KINDS[kind]
     if of is None or of.limits is None:
@@ -123,7 +124,7 @@ def expected_value(kind: str, value: Any, of: Field | None = None) -> str:
 
 
 def _is_duration(value: Any) -> bool:
-    return isinstance(value, str) and not etcd_flags.expected_form("duration", value)
+    return isinstance(value, str) and not etcd_flags.describe_expected_format("duration", value)
 
 
 def _is_quantity(value: Any) -> bool:

@@ -1,6 +1,6 @@
 """The cluster specification: every field, its default and its meaning. The rules between fields are in ``rules_*``.
 
-:func:`bundlegen.spec.check.parse` is the way in: it applies the models and the rules, and reports every problem at
+:func:`bundlegen.spec.validate.parse` is the way in: it applies the models and the rules, and reports every problem at
 once.
 """
 
@@ -11,15 +11,15 @@ from typing import ClassVar, Final, Literal, TypeAlias
 
 from pydantic import Field
 
-from bundlegen.kubernetes import MINORS, SUPPORTED, Release
-from bundlegen.layout import MEMBER
-from bundlegen.spec.sections import Backup, Ca, CaFiles, ControlPlane, ControlPlaneHost, Health, Section, Trust
+from bundlegen.kubernetes import RELEASES_BY_MINOR, SUPPORTED_VERSION_RANGE, KubernetesRelease
+from bundlegen.layout import ROLE_MEMBER
+from bundlegen.spec.sections import Backup, Ca, CaFiles, ControlPlane, ControlPlaneHost, HealthSpec, SpecSection, Trust
 from bundlegen.spec.types import (
     NO_HOST,
     CaKeyHost,
     ClusterName,
+    ClusterToken,
     Duration,
-    Endpoint,
     FlagName,
     FlagValue,
     HostFile,
@@ -32,18 +32,18 @@ from bundlegen.spec.types import (
     LocalPath,
     MachineID,
     MemberAddress,
+    RuntimeEndpoint,
     SubjectAltName,
-    Token,
 )
 
 MAX_HOSTS: Final = 1000
 EncryptionAlgorithm = Literal["RSA-2048", "RSA-3072", "RSA-4096", "ECDSA-P256", "ECDSA-P384"]
 
 
-class Host(Section):
+class HostSpec(SpecSection):
     """One machine that runs one etcd member."""
 
-    role: ClassVar[Literal["member"]] = MEMBER
+    role: ClassVar[Literal["member"]] = ROLE_MEMBER
 
     name: HostName = Field(description="Name of the host and of its etcd member; a DNS-1123 name in lower case.")
     address: MemberAddress = Field(
@@ -63,11 +63,11 @@ class Host(Section):
     )
 
 
-Machine: TypeAlias = Host | ControlPlaneHost
+AnyHostSpec: TypeAlias = HostSpec | ControlPlaneHost
 """A host that gets a bundle."""
 
 
-class Ports(Section):
+class Ports(SpecSection):
     """TCP ports of etcd, the same on every host."""
 
     client: int = Field(default=2379, ge=1, le=65535, description="Port for clients, such as the API server.")
@@ -77,7 +77,7 @@ class Ports(Section):
     )
 
 
-class Pki(Section):
+class Pki(SpecSection):
     """Certificates and keys."""
 
     ca: Ca | None = Field(
@@ -109,7 +109,7 @@ class Pki(Section):
         return CaFiles.model_construct(certificate=self.ca.certificate, key=self.ca.key)
 
     @property
-    def known_ca_files(self) -> tuple[CaFiles, ...]:
+    def all_ca_files(self) -> tuple[CaFiles, ...]:
         """Every CA of one's own that is named: the one that is brought along, and the one before it."""
         named = (self.ca_files, None if self.ca is None else self.ca.previous)
         return tuple(each for each in named if each is not None)
@@ -120,14 +120,14 @@ class Pki(Section):
         return None if self.ca is None else self.ca.fingerprint
 
 
-class Kubelet(Section):
+class Kubelet(SpecSection):
     """The kubelet that runs etcd as a static Pod."""
 
     binary: HostFile = Field(default="/usr/bin/kubelet", description="Where the kubelet is on the hosts.")
     cgroup_driver: Literal["systemd", "cgroupfs"] = Field(
         default="systemd", description="As the container runtime is set up."
     )
-    container_runtime_endpoint: Endpoint = Field(
+    container_runtime_endpoint: RuntimeEndpoint = Field(
         default="unix:///var/run/containerd/containerd.sock", description="Socket of the container runtime."
     )
     config_file: HostFile = Field(
@@ -139,7 +139,7 @@ class Kubelet(Section):
     )
 
 
-class Etcd(Section):
+class Etcd(SpecSection):
     """etcd itself."""
 
     image_repository: ImageRepository | None = Field(
@@ -149,7 +149,7 @@ class Etcd(Section):
         default=None, description="Tag of the image. Default: kubeadm's for the version."
     )
     data_dir: HostPath = Field(default="/var/lib/etcd", description="Where etcd keeps its data on the hosts.")
-    initial_cluster_token: Token | None = Field(
+    initial_cluster_token: ClusterToken | None = Field(
         default=None,
         description="Keeps members with old data out of a new cluster. Default: unique for each created cluster.",
     )
@@ -166,21 +166,21 @@ class Etcd(Section):
     )
 
 
-class Cluster(Section):
+class Cluster(SpecSection):
     """An etcd cluster outside Kubernetes, from which bundlegen builds one bundle per host."""
 
     name: ClusterName = Field(description="Names the store and the output; lower-case letters, digits and '-'.")
     kubernetes_version: KubernetesVersion = Field(
-        description=f"Version of kubeadm and the kubelet on the hosts, {SUPPORTED}."
+        description=f"Version of kubeadm and the kubelet on the hosts, {SUPPORTED_VERSION_RANGE}."
     )
-    hosts: tuple[Host, ...] = Field(
+    hosts: tuple[HostSpec, ...] = Field(
         strict=False, min_length=1, max_length=MAX_HOSTS, description="The hosts, in order."
     )
     ports: Ports = Field(default_factory=Ports, description=Ports.__doc__)
     pki: Pki = Field(default_factory=Pki, description=Pki.__doc__)
     kubelet: Kubelet = Field(default_factory=Kubelet, description=Kubelet.__doc__)
     etcd: Etcd = Field(default_factory=Etcd, description=Etcd.__doc__)
-    health: Health | None = Field(default=None, description=Health.__doc__)
+    health: HealthSpec | None = Field(default=None, description=HealthSpec.__doc__)
     backup: Backup | None = Field(default=None, description=Backup.__doc__)
     trust: Trust | None = Field(default=None, description=Trust.__doc__)
     control_plane: ControlPlane | None = Field(default=None, description=ControlPlane.__doc__)
@@ -202,7 +202,7 @@ class Cluster(Section):
         return () if self.control_plane is None else self.control_plane.hosts
 
     @property
-    def machines(self) -> tuple[Machine, ...]:
+    def all_hosts(self) -> tuple[AnyHostSpec, ...]:
         """Every host that gets bundles: the members, then the control planes."""
         return (*self.hosts, *self.control_planes)
 
@@ -212,9 +212,9 @@ class Cluster(Section):
         return int(self.kubernetes_version.split(".")[1])
 
     @property
-    def kubernetes(self) -> Release:
+    def kubernetes(self) -> KubernetesRelease:
         """What kubeadm and the kubelet of its version want."""
-        return MINORS[self.minor]._replace(patch=int(self.kubernetes_version.split(".")[2]))
+        return RELEASES_BY_MINOR[self.minor]._replace(patch=int(self.kubernetes_version.split(".")[2]))
 
     @property
     def etcd_tag(self) -> str:

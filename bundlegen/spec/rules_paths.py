@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, Final
 
 from bundlegen import layout
-from bundlegen.spec.finding import FieldPath, Finding, Rule
+from bundlegen.spec.finding import FieldPath, Rule, SpecFinding
 
 if TYPE_CHECKING:
     from bundlegen.spec.model import Cluster
@@ -72,52 +72,52 @@ def _one_of(folders: Sequence[str]) -> str:
     return f"{', '.join(folders[:-1])} or {folders[-1]}"
 
 
-def data_dir_safe(cluster: Cluster) -> Iterator[Finding]:
+def data_dir_safe(cluster: Cluster) -> Iterator[SpecFinding]:
     """etcd's data gets a folder of its own, on a disk."""
     where = cluster.etcd.data_dir
     others = _below(where, _VOLATILE, _VOLATILE_IS) or _below(where, (*_SYSTEM, *_OTHERS_DATA), _SYSTEM_IS)
     message = f"{where} holds more than etcd's data" if where in _TOP else others or _in_own_folder(where)
     if message:
-        yield Finding(("etcd", "dataDir"), message, "give etcd a folder of its own, such as /var/lib/etcd")
+        yield SpecFinding(("etcd", "dataDir"), message, "give etcd a folder of its own, such as /var/lib/etcd")
 
 
-def config_file_apart(cluster: Cluster) -> Iterator[Finding]:
+def config_file_apart(cluster: Cluster) -> Iterator[SpecFinding]:
     """The kubelet's configuration is placed where such files are, and where nothing else is."""
     where, binary, data = cluster.kubelet.config_file, cluster.kubelet.binary, cluster.etcd.data_dir
     path: FieldPath = ("kubelet", "configFile")
     hint = "choose another path, such as /etc/kubernetes/kubelet-etcd.yaml"
     if message := _in_own_folder(where) or _below(where, _VOLATILE, _VOLATILE_IS):
-        yield Finding(path, message, hint)
+        yield SpecFinding(path, message, hint)
     elif where in _OWN_FILES:
-        yield Finding(path, f"{where} is {_OWN_FILES[where]}", hint)
+        yield SpecFinding(path, f"{where} is {_OWN_FILES[where]}", hint)
     elif where in (*_TOP, *_SYSTEM) or any(_under(own, (where,)) for own in (*_OWN_FOLDERS, *_OWN_FILES)):
-        yield Finding(path, f"{where} is a directory", hint)
+        yield SpecFinding(path, f"{where} is a directory", hint)
     elif where == binary:
-        yield Finding(path, f"{where} is the kubelet itself", hint, (("kubelet", "binary"),))
+        yield SpecFinding(path, f"{where} is the kubelet itself", hint, (("kubelet", "binary"),))
     elif data != "/" and _under(where, (data,)):
-        yield Finding(path, f"{where} {_IN_DATA}", hint, _DATA_DIR)
+        yield SpecFinding(path, f"{where} {_IN_DATA}", hint, _DATA_DIR)
     elif where.rpartition("/")[0] not in _CONFIG_FOLDERS:
-        yield Finding(path, f"{where} is not a file in {_one_of(_CONFIG_FOLDERS)}", hint)
+        yield SpecFinding(path, f"{where} is not a file in {_one_of(_CONFIG_FOLDERS)}", hint)
     elif not where.endswith(_CONFIG_ENDINGS):
-        yield Finding(path, f"{where} does not end in {', '.join(_CONFIG_ENDINGS)}", hint)
+        yield SpecFinding(path, f"{where} does not end in {', '.join(_CONFIG_ENDINGS)}", hint)
     elif where in _KUBEADM_FILES:
-        yield Finding(path, f"{where} is where kubeadm keeps credentials", hint)
+        yield SpecFinding(path, f"{where} is where kubeadm keeps credentials", hint)
     elif _under(where, (layout.KUBELET_DROPIN_DIR,)) and where.endswith(".conf") and where != _GUIDE_NAME:
         hint = f"choose another path, such as {_GUIDE_NAME}"
-        yield Finding(path, f"{where} would be a drop-in of kubelet.service", hint)
+        yield SpecFinding(path, f"{where} would be a drop-in of kubelet.service", hint)
 
 
-def binary_is_a_program(cluster: Cluster) -> Iterator[Finding]:
+def binary_is_a_program(cluster: Cluster) -> Iterator[SpecFinding]:
     """The kubelet is where programs are, which root alone puts there."""
     binary = cluster.kubelet.binary
     message = _in_own_folder(binary) or _below(binary, _VOLATILE, _VOLATILE_IS)
     if not message and not _under(binary, _PROGRAM_FOLDERS):
         message = f"{binary} is not below {_one_of(_PROGRAM_FOLDERS)}"
     if message:
-        yield Finding(("kubelet", "binary"), message, "write where the hosts have the kubelet")
+        yield SpecFinding(("kubelet", "binary"), message, "write where the hosts have the kubelet")
 
 
-def metrics_folder_apart(cluster: Cluster) -> Iterator[Finding]:
+def metrics_folder_apart(cluster: Cluster) -> Iterator[SpecFinding]:
     """Root writes a file there time and again: where such files are read, and nothing else is."""
     where = cluster.health and cluster.health.metrics_directory
     if where:
@@ -127,7 +127,7 @@ def metrics_folder_apart(cluster: Cluster) -> Iterator[Finding]:
         yield from _folder_apart(("health", "metricsDirectory"), where, "metrics", others, hint, cluster)
 
 
-def backup_folder_apart(cluster: Cluster) -> Iterator[Finding]:
+def backup_folder_apart(cluster: Cluster) -> Iterator[SpecFinding]:
     """What is lost with etcd's data is no backup of it."""
     where = cluster.backup and cluster.backup.directory
     if where:
@@ -138,14 +138,14 @@ def backup_folder_apart(cluster: Cluster) -> Iterator[Finding]:
 
 def _folder_apart(
     path: FieldPath, where: str, what: str, others: str, hint: str, cluster: Cluster
-) -> Iterator[Finding]:
+) -> Iterator[SpecFinding]:
     """The folder for ``what`` holds nothing else. ``others``: whose it is instead, in words; empty: nobody's."""
     if where in _TOP:
-        yield Finding(path, f"{where} holds more than {what}", hint)
+        yield SpecFinding(path, f"{where} holds more than {what}", hint)
     elif others:
-        yield Finding(path, others, hint)
+        yield SpecFinding(path, others, hint)
     elif _under(where, (cluster.etcd.data_dir,)):
-        yield Finding(path, f"{where} {_IN_DATA}", hint, _DATA_DIR)
+        yield SpecFinding(path, f"{where} {_IN_DATA}", hint, _DATA_DIR)
 
 
 RULES: Final[tuple[Rule, ...]] = (

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from pydantic.json_schema import GenerateJsonSchema
 
-from bundlegen.durations import duration_text
+from bundlegen.durations import format_duration
 from bundlegen.spec.model import Cluster
 
 _DIALECT: Final = GenerateJsonSchema.schema_dialect
@@ -17,10 +17,10 @@ _TITLE: Final = "bundlegen cluster specification"
 class _Schema(GenerateJsonSchema):
     def encode_default(self, dft: Any) -> Any:
         """Durations by the rules of the specification, not by ISO 8601."""
-        return duration_text(dft) if isinstance(dft, timedelta) else super().encode_default(dft)
+        return format_duration(dft) if isinstance(dft, timedelta) else super().encode_default(dft)
 
 
-def json_schema() -> dict[str, Any]:
+def build_json_schema() -> dict[str, Any]:
     """The JSON Schema (draft 2020-12) of a specification, for editors.
 
     pydantic's own titles every field after its Python name, says ``null`` where a field is left out, and lists defaults

@@ -9,10 +9,10 @@ from typing import Any, ClassVar, Final, Literal
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 from pydantic.alias_generators import to_camel
 
-from bundlegen.layout import CONTROL_PLANE
+from bundlegen.layout import ROLE_CONTROL_PLANE
 from bundlegen.spec.types import (
     ApiEndpoint,
-    Calendar,
+    CalendarExpression,
     Fingerprint,
     HostName,
     HostPath,
@@ -20,15 +20,15 @@ from bundlegen.spec.types import (
     LocalPath,
     MachineID,
     MemberAddress,
-    Signer,
     SignerLine,
+    SignerName,
     reject_unnamed_host_fields,
 )
 
 MAX_CONTROL_PLANES: Final = 100
 
 
-class Section(BaseModel):
+class SpecSection(BaseModel):
     """A mapping of the specification. Unknown fields are errors; a field without a value is as good as absent."""
 
     model_config = ConfigDict(
@@ -40,7 +40,7 @@ class Section(BaseModel):
     @classmethod
     def _without_empty_fields(cls, data: Any) -> Any:
         """A section whose every line is commented out reads as null; kubectl takes that as absent, and so do we."""
-        known = field_names(cls)
+        known = field_names_by_alias(cls)
         if "address" in known:
             reject_unnamed_host_fields(data)
         if not isinstance(data, dict):
@@ -49,19 +49,19 @@ class Section(BaseModel):
 
 
 @cache
-def field_names(model: type[BaseModel]) -> Mapping[str, str]:
+def field_names_by_alias(model: type[BaseModel]) -> Mapping[str, str]:
     """The fields of ``model`` as users write them, each with its name in Python."""
     return {info.alias or name: name for name, info in model.model_fields.items()}
 
 
-class CaFiles(Section):
+class CaFiles(SpecSection):
     """The two files of a CA of your own."""
 
     certificate: LocalPath = Field(description="PEM file with that CA's certificate, relative to the specification.")
     key: LocalPath = Field(description="PEM file with its private key, which signs the cross certificate.")
 
 
-class Ca(Section):
+class Ca(SpecSection):
     """The certificate authority: your own, in place of one that bundlegen creates, and which one it has to be."""
 
     certificate: LocalPath | None = Field(
@@ -80,7 +80,7 @@ class Ca(Section):
     )
 
 
-class Health(Section):
+class HealthSpec(SpecSection):
     """The health check that is left on the hosts."""
 
     metrics_directory: HostPath | None = Field(
@@ -89,20 +89,20 @@ class Health(Section):
     )
 
 
-class Backup(Section):
+class Backup(SpecSection):
     """Snapshots that the hosts take by themselves."""
 
-    schedule: Calendar = Field(default="*-*-* 02:00:00", description="When, as in systemd's OnCalendar.")
+    schedule: CalendarExpression = Field(default="*-*-* 02:00:00", description="When, as in systemd's OnCalendar.")
     keep: int = Field(default=7, ge=1, le=1000, description="How many of them stay on each host, the newest ones.")
     directory: HostPath | None = Field(
         default=None, description="The folder on the hosts. Default: `snapshots` in bundlegen's own folder there."
     )
 
 
-class Trust(Section):
+class Trust(SpecSection):
     """Whose signature the hosts demand of a bundle, before any of it is run."""
 
-    signer: Signer = Field(description="The name in the list of allowed signers that signs changes.")
+    signer: SignerName = Field(description="The name in the list of allowed signers that signs changes.")
     allowed_signers: LocalPath | None = Field(
         default=None,
         description="File in OpenSSH's format (ALLOWED SIGNERS in ssh-keygen(1)), relative to the specification.",
@@ -112,10 +112,10 @@ class Trust(Section):
     )
 
 
-class ControlPlaneHost(Section):
+class ControlPlaneHost(SpecSection):
     """One machine that runs an API server."""
 
-    role: ClassVar[Literal["control-plane"]] = CONTROL_PLANE
+    role: ClassVar[Literal["control-plane"]] = ROLE_CONTROL_PLANE
 
     name: HostName = Field(description="Name of the host and of its node; a DNS-1123 name in lower case.")
     address: MemberAddress = Field(description="IPv4 or IPv6 address that its API server advertises.")
@@ -126,7 +126,7 @@ class ControlPlaneHost(Section):
     )
 
 
-class ControlPlane(Section):
+class ControlPlane(SpecSection):
     """The hosts whose API servers store their state in this cluster; each gets a bundle of its own."""
 
     endpoint: ApiEndpoint | None = Field(

@@ -9,11 +9,11 @@ from datetime import datetime
 from fnmatch import fnmatchcase
 from typing import Final
 
-from bundlegen.addresses import rejected
+from bundlegen.addresses import invalid_value_error
 
 SIGNER_PATTERN: Final = "[A-Za-z0-9][A-Za-z0-9._@+-]{0,99}"
 MAX_BYTES: Final = 65536
-NAMESPACE: Final = "bundlegen"
+SIGNATURE_NAMESPACE: Final = "bundlegen"
 """What a signature of a change says that it is for."""
 _OPTIONS: Final = frozenset({"cert-authority", "namespaces", "valid-after", "valid-before"})
 _KINDS: Final = (
@@ -25,25 +25,27 @@ _OPTION: Final = re.compile(r'([a-z-]+)(?:="([^"]*)")?(?:,|$)', re.IGNORECASE)
 _MOMENT: Final = "%Y%m%d%H%M%S"
 
 
-def check_signer(text: str) -> str:
+def validate_signer_name(text: str) -> str:
     """``text`` if it may be the name of a signer. Raises RejectedError."""
     if not re.fullmatch(SIGNER_PATTERN, text, re.ASCII):
-        raise rejected(text, "is no name of a signer", "letters, digits and . _ @ + -, as ops@example.net")
+        raise invalid_value_error(text, "is no name of a signer", "letters, digits and . _ @ + -, as ops@example.net")
     return text
 
 
-def check_line(text: str) -> str:
+def validate_signer_line(text: str) -> str:
     """``text`` with single blanks, if it is a line that allows somebody. Raises RejectedError."""
     line = " ".join(word for word in text.replace("\t", " ").split(" ") if word)
     if len(line) > MAX_BYTES or not line.isascii() or not line.isprintable() or not _LINE.fullmatch(line):
         hint = "write NAME ssh-ed25519 AAAA..., as ALLOWED SIGNERS in ssh-keygen(1) has it"
-        raise rejected(text, "allows nobody to sign", hint)
+        raise invalid_value_error(text, "allows nobody to sign", hint)
     return line
 
 
-def read_lines(text: str) -> tuple[str, ...]:
+def parse_allowed_signers(text: str) -> tuple[str, ...]:
     """The lines of a file that allow somebody; comments and empty lines apart. Raises RejectedError for another one."""
-    return tuple(check_line(line) for line in text.splitlines() if line.strip() and not line.lstrip().startswith("#"))
+    return tuple(
+        validate_signer_line(line) for line in text.splitlines() if line.strip() and not line.lstrip().startswith("#")
+    )
 
 
 def has_signer(lines: Iterable[str], name: str) -> bool:
@@ -51,7 +53,7 @@ def has_signer(lines: Iterable[str], name: str) -> bool:
     return any(_is_about(line.split(" ")[0].split(","), name) for line in lines)
 
 
-def why_never_valid(lines: Iterable[str], name: str, now: datetime) -> str:
+def explain_unusable_signer(lines: Iterable[str], name: str, now: datetime) -> str:
     """Why no signature of ``name`` can ever be good by these lines; empty if one can."""
     reasons = [_why_never_valid(line, now) for line in lines if has_signer([line], name)]
     return "" if "" in reasons else next(iter(reasons), "")
@@ -66,8 +68,8 @@ def _why_never_valid(line: str, now: datetime) -> str:
     options = {name.lower(): value for name, value in _OPTION.findall(found[2] or "")}
     if unknown := options.keys() - _OPTIONS:
         return f"ssh-keygen knows no option {min(unknown)}"
-    if (spaces := options.get("namespaces")) and not _is_about(spaces.split(","), NAMESPACE):
-        return f"it is for the namespace {spaces}, and changes are signed in {NAMESPACE}"
+    if (spaces := options.get("namespaces")) and not _is_about(spaces.split(","), SIGNATURE_NAMESPACE):
+        return f"it is for the namespace {spaces}, and changes are signed in {SIGNATURE_NAMESPACE}"
     until = re.sub("[^0-9]", "", options.get("valid-before", ""))
     if until and until.ljust(14, "0") < now.strftime(_MOMENT):
         return f"it was valid until {until[:4]}-{until[4:6]}-{until[6:8]}"
@@ -88,7 +90,7 @@ def _is_whole(encoded: str, kind: str) -> bool:
     return at == len(blob) and len(parts) > 1 and parts[0] == kind.encode()
 
 
-def accepts_key(lines: Iterable[str], name: str, key: bytes) -> bool:
+def is_key_allowed(lines: Iterable[str], name: str, key: bytes) -> bool:
     """Whether a signature of ``name`` by this public key is good; one by a certificate cannot be judged, and may be."""
     encoded = base64.b64encode(key).decode()
     for line in lines:

@@ -5,39 +5,41 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Final
 
-from bundlegen.addresses import name_and_address, quoted
+from bundlegen.addresses import parse_name_and_address, quote_for_message
 from bundlegen.errors import Problem, UsageError
 from bundlegen.kubernetes import NEWEST_MINOR, OLDEST_MINOR
-from bundlegen.spec.check import check
 from bundlegen.spec.finding import FieldPath
-from bundlegen.system.jinja import environment
+from bundlegen.spec.validate import validate_spec
+from bundlegen.system.jinja import get_jinja_environment
 
-CLUSTER_NAME: Final = "etcd"
+DEFAULT_CLUSTER_NAME: Final = "etcd"
 KUBERNETES_VERSION: Final = "v1.31.4"
 TEMPLATE: Final = "cluster.yaml.j2"
 
 
-def specification(arguments: Sequence[str], name: str | None = None) -> str:
+def render_starter_spec(arguments: Sequence[str], name: str | None = None) -> str:
     """The text of a commented cluster.yaml with hosts given as ``NAME=ADDRESS``, or as rows of a table; its defaults
     come from the models. Raises UsageError with everything that is wrong."""
-    called = CLUSTER_NAME if name is None else name
+    called = DEFAULT_CLUSTER_NAME if name is None else name
     hosts = []
     for argument in arguments:
-        pair = name_and_address(argument)
+        pair = parse_name_and_address(argument)
         if pair is None:
-            raise UsageError(f"{quoted(argument)} is not NAME=ADDRESS", hint="write it like infra0=10.0.0.6")
+            raise UsageError(f"{quote_for_message(argument)} is not NAME=ADDRESS", hint="write it like infra0=10.0.0.6")
         hosts.append({"name": pair[0], "address": pair[1]})
     wanted: dict[str, Any] = {"name": called, "kubernetesVersion": KUBERNETES_VERSION, "hosts": hosts}
-    checked = check(wanted)
+    checked = validate_spec(wanted)
     if checked.problems:
-        places: dict[FieldPath, str] = {("hosts", index): quoted(each) for index, each in enumerate(arguments)}
+        places: dict[FieldPath, str] = {
+            ("hosts", index): quote_for_message(each) for index, each in enumerate(arguments)
+        }
         places["name",] = "--name"
         problems = [
             Problem(places.get(each.path[:2], each.field), "", each.message, each.hint) for each in checked.problems
         ]
         raise UsageError(problems[0].message, problems=problems)
     return (
-        environment()
+        get_jinja_environment()
         .get_template(TEMPLATE)
         .render(
             name=called,

@@ -14,9 +14,15 @@ from typing import Any, Final
 
 import yaml
 
-from bundlegen.addresses import visible
-from bundlegen.spec.characters import Scalar, as_probably_meant, before_line, in_scalars, mistyped
-from bundlegen.spec.finding import FieldPath, Finding, Place
+from bundlegen.addresses import escape_for_message
+from bundlegen.spec.confusables import (
+    ScalarSpan,
+    diagnose_yaml_typo,
+    find_confusables_outside_comments,
+    find_confusables_up_to_line,
+    normalize_confusables,
+)
+from bundlegen.spec.finding import FieldPath, LineColumn, SpecFinding
 
 MAX_NODES: Final = 20_000
 MAX_DEPTH: Final = 50
@@ -43,47 +49,49 @@ _OTHER_NUMBER: Final = re.compile(
 )
 
 
-class UnreadableError(Exception):
+class YamlParseError(Exception):
     """The text is not YAML, or not YAML that is safe to expand; ``findings`` say where and why."""
 
-    def __init__(self, *findings: Finding) -> None:
+    def __init__(self, *findings: SpecFinding) -> None:
         super().__init__()
         self.findings = findings
 
 
 @dataclass
-class Tree:
+class YamlTree:
     """``data`` is what the text says; ``places`` and ``written``: where and how each field was written. ``unseen``:
     misleading characters in and between names of fields; ``unseen_in_values``: in values."""
 
     data: Any = None
-    places: dict[FieldPath, Place] = field(default_factory=dict)
-    written: dict[FieldPath, str] = field(default_factory=dict)
-    findings: list[Finding] = field(default_factory=list)
-    unseen: list[Finding] = field(default_factory=list)
-    unseen_in_values: list[Finding] = field(default_factory=list)
-    scalars: list[Scalar] = field(default_factory=list)
+    places: dict[FieldPath, LineColumn] = field(default_factory=dict)
+    raw_scalars: dict[FieldPath, str] = field(default_factory=dict)
+    findings: list[SpecFinding] = field(default_factory=list)
+    confusables_in_keys: list[SpecFinding] = field(default_factory=list)
+    confusables_in_values: list[SpecFinding] = field(default_factory=list)
+    scalars: list[ScalarSpan] = field(default_factory=list)
 
-    def place(self, path: FieldPath) -> Place:
+    def get_position(self, path: FieldPath) -> LineColumn:
         """Line and column of ``path``, or of the nearest thing around it that is there."""
         while path and path not in self.places:
             path = path[:-1]
         return self.places.get(path, (1, 1))
 
 
-def parse(text: str) -> Tree:
+def parse_yaml(text: str) -> YamlTree:
     """The tree of the one document in ``text``. Raises :class:`UnreadableError`."""
-    tree = Tree()
+    tree = YamlTree()
     try:
         root = _compose(text)
-    except UnreadableError as error:
-        line, _ = error.findings[0].place or (1, 1)
-        raise UnreadableError(*(before_line(text, line) or mistyped(text, line) or error.findings)) from error
+    except YamlParseError as error:
+        line, _ = error.findings[0].position or (1, 1)
+        raise YamlParseError(
+            *(find_confusables_up_to_line(text, line) or diagnose_yaml_typo(text, line) or error.findings)
+        ) from error
     if root is not None:
         _refuse_bombs(root)
         tree.places[()] = _place(root.start_mark)
         tree.data = _convert(root, (), tree)
-        tree.unseen, tree.unseen_in_values = in_scalars(text, tree.scalars)
+        tree.confusables_in_keys, tree.confusables_in_values = find_confusables_outside_comments(text, tree.scalars)
     return tree
 
 
@@ -96,7 +104,7 @@ def _compose(text: str) -> yaml.Node | None:
         raise _syntax(error) from error
     except yaml.YAMLError as error:
         message, end = f"is not YAML: {error}".splitlines()[0], (text.count("\n") + 1, 1)
-        raise UnreadableError(Finding((), message, "correct the text there", place=end)) from error
+        raise YamlParseError(SpecFinding((), message, "correct the text there", position=end)) from error
     finally:
         loader.dispose()
 
@@ -142,15 +150,15 @@ def _children(node: yaml.Node) -> Iterable[yaml.Node]:
     return node.value if isinstance(node, yaml.SequenceNode) else ()
 
 
-def _place(mark: Any) -> Place:
+def _place(mark: Any) -> LineColumn:
     return (mark.line + 1, mark.column + 1)
 
 
-def _unreadable(message: str, hint: str, mark: Any) -> UnreadableError:
-    return UnreadableError(Finding((), message, hint, place=_place(mark) if mark else (1, 1)))
+def _unreadable(message: str, hint: str, mark: Any) -> YamlParseError:
+    return YamlParseError(SpecFinding((), message, hint, position=_place(mark) if mark else (1, 1)))
 
 
-def _syntax(error: yaml.MarkedYAMLError) -> UnreadableError:
+def _syntax(error: yaml.MarkedYAMLError) -> YamlParseError:
     problem = (error.problem or error.context or "it cannot be read").rstrip(".")
     hint = "correct the text or the indentation, there or in the line above"
     if "expected a single document" in (error.context or ""):
@@ -164,7 +172,7 @@ def _syntax(error: yaml.MarkedYAMLError) -> UnreadableError:
     return _unreadable(f"is not YAML: {problem}", hint, error.problem_mark or error.context_mark)
 
 
-def _convert(node: yaml.Node, path: FieldPath, tree: Tree) -> Any:
+def _convert(node: yaml.Node, path: FieldPath, tree: YamlTree) -> Any:
     tree.places.setdefault(path, _place(node.start_mark))
     if isinstance(node, yaml.MappingNode):
         _check_tag(node, "tag:yaml.org,2002:map", path, tree)
@@ -176,14 +184,14 @@ def _convert(node: yaml.Node, path: FieldPath, tree: Tree) -> Any:
     return _scalar(node, path, tree)
 
 
-def _check_tag(node: yaml.Node, usual: str, path: FieldPath, tree: Tree) -> None:
+def _check_tag(node: yaml.Node, usual: str, path: FieldPath, tree: YamlTree) -> None:
     if node.tag != usual:
-        shown = visible(node.tag.replace("tag:yaml.org,2002:", "!!"))
+        shown = escape_for_message(node.tag.replace("tag:yaml.org,2002:", "!!"))
         hint = "remove it: a specification is plain data, without tags"
-        tree.findings.append(Finding(path, f"has the tag {shown}", hint))
+        tree.findings.append(SpecFinding(path, f"has the tag {shown}", hint))
 
 
-def _mapping(node: yaml.MappingNode, path: FieldPath, tree: Tree) -> dict[str, Any]:
+def _mapping(node: yaml.MappingNode, path: FieldPath, tree: YamlTree) -> dict[str, Any]:
     data: dict[str, Any] = {}
     for key_node, value_node in node.value:
         key = _key(key_node, path, tree)
@@ -192,30 +200,30 @@ def _mapping(node: yaml.MappingNode, path: FieldPath, tree: Tree) -> dict[str, A
         where = (*path, key)
         before, tree.places[where] = tree.places.get(where), _place(key_node.start_mark)
         if key in data and before:
-            tree.findings.append(Finding(where, f"is there already, in line {before[0]}", "keep one of the two"))
+            tree.findings.append(SpecFinding(where, f"is there already, in line {before[0]}", "keep one of the two"))
         else:
             data[key] = _convert(value_node, where, tree)
     return data
 
 
-def _key(node: yaml.Node, path: FieldPath, tree: Tree) -> str | None:
+def _key(node: yaml.Node, path: FieldPath, tree: YamlTree) -> str | None:
     """The name of a field; None where it is none."""
     if not isinstance(node, yaml.ScalarNode):
         message = f"a list or mapping is used as the name of a field in line {node.start_mark.line + 1}"
-        _note_at(node, Finding((*path, "?"), message, "write name: value"), tree)
+        _note_at(node, SpecFinding((*path, "?"), message, "write name: value"), tree)
         return None
-    key = as_probably_meant(str(node.value)) or str(node.value)
+    key = normalize_confusables(str(node.value)) or str(node.value)
     where = (*path, key)
     tree.scalars.append((node.start_mark.index, node.end_mark.index, where, True))
     if node.tag == "tag:yaml.org,2002:merge" and not node.style:
-        _note_at(node, Finding(where, "merging with << is not supported", "write the fields out"), tree)
+        _note_at(node, SpecFinding(where, "merging with << is not supported", "write the fields out"), tree)
         return None
     if not _is_plain(node):
         _check_tag(node, _STR, where, tree)
     return key
 
 
-def _note_at(node: yaml.Node, finding: Finding, tree: Tree) -> None:
+def _note_at(node: yaml.Node, finding: SpecFinding, tree: YamlTree) -> None:
     tree.places.setdefault(finding.path, _place(node.start_mark))
     tree.findings.append(finding)
 
@@ -230,13 +238,13 @@ def _is_plain(node: yaml.ScalarNode) -> bool:
     return not node.style and resolve(yaml.ScalarNode, node.value, (True, False)) == node.tag
 
 
-def _scalar(node: yaml.ScalarNode, path: FieldPath, tree: Tree) -> Any:
+def _scalar(node: yaml.ScalarNode, path: FieldPath, tree: YamlTree) -> Any:
     text = str(node.value)
     tree.scalars.append((node.start_mark.index, node.end_mark.index, path, False))
     if not _is_plain(node):
         _check_tag(node, _STR, path, tree)
         return text
-    tree.written[path] = text
+    tree.raw_scalars[path] = text
     if text in _NULLS:
         return None
     if text in _BOOLEANS:
@@ -247,7 +255,7 @@ def _scalar(node: yaml.ScalarNode, path: FieldPath, tree: Tree) -> Any:
     if reading := _second_reading(text):
         other = str(_YES_NO[text]).lower() if text in _YES_NO else "a plain decimal number"
         hint = f'if it is text, quote it: "{text[:60]}"; if not, write {other}'
-        tree.findings.append(Finding(path, f"{visible(text)} is {reading}", hint))
+        tree.findings.append(SpecFinding(path, f"{escape_for_message(text)} is {reading}", hint))
     return text
 
 

@@ -9,9 +9,9 @@ import os
 import time
 from datetime import UTC, datetime
 
-from bundlegen import RELEASED, __version__
+from bundlegen import RELEASE_DATE, __version__
 from bundlegen.errors import UsageError
-from bundlegen.system.text import stamp
+from bundlegen.system.text import format_timestamp
 
 _LATEST = 253402300799  # 9999-12-31T23:59:59Z, the last moment a certificate can name
 _FURTHEST = 86400
@@ -31,9 +31,9 @@ def issuing_time(*, however_far: bool = False) -> datetime:
     """
     text = os.environ.get("SOURCE_DATE_EPOCH", "")
     today = now()
-    if today < datetime.fromisoformat(RELEASED).replace(tzinfo=UTC):
+    if today < datetime.fromisoformat(RELEASE_DATE).replace(tzinfo=UTC):
         raise UsageError(
-            f"this machine's clock says {stamp(today)}, and bundlegen {__version__} is not that old: certificates "
+            f"this machine's clock says {format_timestamp(today)}, and bundlegen {__version__} is not that old: certificates "
             "would have wrong dates, and none is issued",
             hint="set the clock, as root: date --utc --set 'YYYY-MM-DD HH:MM'",
         )
@@ -47,7 +47,7 @@ def issuing_time(*, however_far: bool = False) -> datetime:
     moment = datetime.fromtimestamp(int(text), UTC)
     if not however_far and abs(moment - today).total_seconds() > _FURTHEST:
         raise UsageError(
-            f"SOURCE_DATE_EPOCH says {stamp(moment)}, the clock {stamp(today)}: "
+            f"SOURCE_DATE_EPOCH says {format_timestamp(moment)}, the clock {format_timestamp(today)}: "
             "certificates would be dated more than a day off",
             hint="unset it, or give --source-date if that is meant",
         )

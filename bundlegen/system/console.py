@@ -10,8 +10,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from bundlegen.errors import OutputError, Problem
-from bundlegen.system.signals import stop_if_asked
-from bundlegen.system.text import printable
+from bundlegen.system.signals import raise_if_interrupted
+from bundlegen.system.text import sanitize_text
 
 if TYPE_CHECKING:
     from rich.progress import Progress, TaskID
@@ -19,11 +19,11 @@ if TYPE_CHECKING:
 _FURTHER = "\n    "
 
 
-def say(text: str, label: str = "") -> None:
+def print_stderr(text: str, label: str = "") -> None:
     """A message on standard error, after its label, if anybody still reads that. Text from elsewhere cannot steer the
     terminal, or look like a message of its own."""
     try:
-        print(label + printable(text).replace("\n", _FURTHER), file=sys.stderr, flush=True)
+        print(label + sanitize_text(text).replace("\n", _FURTHER), file=sys.stderr, flush=True)
     except OSError:
         sys.stderr = None  # Python would complain once more at exit
 
@@ -39,11 +39,11 @@ class Console:
         self.quiet = quiet
         self._owes_answer = json
 
-    def result(self, text: str) -> None:
+    def print_result(self, text: str) -> None:
         """What was asked for, but for what could steer a terminal. Raises OutputError if standard output takes no
         more."""
         try:
-            print(printable(text), flush=True)
+            print(sanitize_text(text), flush=True)
         except BrokenPipeError:
             sys.stdout = None  # print then does nothing, and Python does not complain at exit
         except OSError as error:
@@ -52,38 +52,38 @@ class Console:
                 f"cannot write the result to standard output: {error.strerror}", hint="free some space and try again"
             ) from error
 
-    def outcome(self, text: str) -> None:
+    def print_summary(self, text: str) -> None:
         """What was done, where it went well. Raises as result."""
         if not self.quiet:
-            self.result(text)
+            self.print_result(text)
 
-    def data(self, value: Any) -> None:
+    def print_json(self, value: Any) -> None:
         """A result as JSON, in ASCII: no terminal is steered by it, and no encoding is in its way. Raises as result."""
         self._owes_answer = False
-        self.result(json.dumps(value, indent=2))
+        self.print_result(json.dumps(value, indent=2))
 
-    def failed(self, code: int, problems: Sequence[Problem]) -> None:
+    def print_errors(self, code: int, problems: Sequence[Problem]) -> None:
         """What was wrong, where the command ends with ``code``."""
         for each in problems:
-            self.say(str(each), "bundlegen: error: ")
+            self.print_stderr(str(each), "bundlegen: error: ")
         if self._owes_answer:
             with suppress(OutputError):
-                self.data({"format": 1, "errors": [each.data(code) for each in problems]})
+                self.print_json({"format": 1, "errors": [each.to_dict(code) for each in problems]})
 
-    def say(self, text: str, label: str = "") -> None:
+    def print_stderr(self, text: str, label: str = "") -> None:
         """A message, after its label."""
-        say(text, label)
+        print_stderr(text, label)
 
-    def remark(self, text: str) -> None:
+    def info(self, text: str) -> None:
         """Something worth knowing."""
         if not self.quiet:
-            self.say(text, "bundlegen: ")
+            self.print_stderr(text, "bundlegen: ")
 
     def warn(self, text: str) -> None:
         """Something to look at."""
         if not self.quiet:
             label = "\033[33mwarning\033[0m" if _colour() else "warning"
-            self.say(text, f"bundlegen: {label}: ")
+            self.print_stderr(text, f"bundlegen: {label}: ")
 
     def progress_bars(self, *, threads: bool = True) -> ProgressBars:
         """The progress of a long job: a bar per step on a terminal. Without ``threads``, it is drawn only when it is
@@ -107,7 +107,7 @@ class ProgressBars:
             self._progress.stop()
 
     def __call__(self, what: str, done: int, total: int) -> None:
-        stop_if_asked()
+        raise_if_interrupted()
         if self._shown:
             self._progress = self._progress or self._start()
             if what not in self._bars:

@@ -13,12 +13,12 @@ from typing import IO, Final
 
 from bundlegen.errors import ConflictError, OutputError
 
-UNFINISHED: Final = ".unfinished-"
+UNFINISHED_PREFIX: Final = ".unfinished-"
 """What the names of files and folders begin with that are not whole yet."""
 
 
 @contextmanager
-def reporting_write_failure(what: Path, choice: str = "with --output") -> Iterator[None]:
+def translate_write_errors(what: Path, choice: str = "with --output") -> Iterator[None]:
     """Turns what the system refuses about ``what`` into an OutputError, or a ConflictError if something else is in its
     place. ``choice``: how the user chooses where is written."""
     try:
@@ -34,17 +34,17 @@ def reporting_write_failure(what: Path, choice: str = "with --output") -> Iterat
             errno.EEXIST: f"a file is where a folder is wanted: choose another {choice}",
         }.get(error.errno or 0, f"choose another folder {choice}")
         # what is written is not there under its name yet
-        refused = what if UNFINISHED in str(error.filename or UNFINISHED) else error.filename
+        refused = what if UNFINISHED_PREFIX in str(error.filename or UNFINISHED_PREFIX) else error.filename
         kind = ConflictError if error.errno in (errno.ENOTDIR, errno.EEXIST) else OutputError
         raise kind(f"cannot write {refused}: {error.strerror}", hint=hint) from error
 
 
-def write_new(path: Path, text: str, mode: int = 0o666) -> None:
+def write_new_file(path: Path, text: str, mode: int = 0o666) -> None:
     """Write the file that ``--file`` names. Raises ConflictError where it is there already, else as
     :func:`reporting_write_failure`."""
     if os.path.lexists(path):
         raise ConflictError(f"{path} exists and is left as it is", hint="choose another name with --file")
-    with reporting_write_failure(path, "with --file"):
+    with translate_write_errors(path, "with --file"):
         handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
         try:
             with os.fdopen(handle, "w", encoding="utf-8") as stream:
@@ -55,7 +55,7 @@ def write_new(path: Path, text: str, mode: int = 0o666) -> None:
 
 
 @contextmanager
-def opened(path: Path) -> Iterator[IO[bytes]]:
+def open_regular_file(path: Path) -> Iterator[IO[bytes]]:
     """A regular file for reading. Raises OSError for one that cannot be read, and for a pipe, device or folder."""
     # O_NONBLOCK: a pipe in the place of a file must not be waited for.
     handle = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
@@ -65,7 +65,7 @@ def opened(path: Path) -> Iterator[IO[bytes]]:
         yield stream
 
 
-def file_sum(path: Path) -> str:
+def file_sha256(path: Path) -> str:
     """SHA-256 of a regular file, in hexadecimal; empty for anything else."""
     if path.is_symlink() or not path.is_file():
         return ""

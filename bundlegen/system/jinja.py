@@ -23,7 +23,7 @@ _CONF_VALUE: Final = re.compile(r"[^'\\\x00-\x1f\x7f]*")
 
 
 @lru_cache(maxsize=_REMEMBERED)
-def scalar(text: str) -> str:
+def format_yaml_scalar(text: str) -> str:
     """``text`` as a YAML scalar that is read back as the same text: plain where that is safe, quoted otherwise."""
     if (
         _PLAIN.fullmatch(text)
@@ -36,16 +36,16 @@ def scalar(text: str) -> str:
                 return text
         except yaml.YAMLError:
             pass
-    return quoted_scalar(text)
+    return quote_yaml_scalar(text)
 
 
-def quoted_scalar(text: str) -> str:
+def quote_yaml_scalar(text: str) -> str:
     """``text`` as a double-quoted YAML scalar."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"')
     return f'"{escaped}"'
 
 
-def conf_value(text: str) -> str:
+def quote_conf_value(text: str) -> str:
     """``text`` in single quotes, as bundle.conf holds it. Raises ValueError for what that file cannot hold."""
     if not _CONF_VALUE.fullmatch(text):
         raise ValueError(f"bundle.conf cannot hold {text!r}")
@@ -64,7 +64,7 @@ def _text(dumper: yaml.CSafeDumper, text: str) -> yaml.ScalarNode:
 _OneLine.add_representer(str, _text)
 
 
-def yaml_block(tree: Any) -> str:
+def format_yaml_block(tree: Any) -> str:
     """``tree`` as block-style YAML, in its own order; a text is never more than one line."""
     text: str = yaml.dump(
         tree, Dumper=_OneLine, sort_keys=False, default_flow_style=False, allow_unicode=True, width=_WIDEST
@@ -73,10 +73,10 @@ def yaml_block(tree: Any) -> str:
 
 
 @cache
-def environment() -> Environment:
+def get_jinja_environment() -> Environment:
     """The Jinja2 environment all templates share, with its filters; made once, as compiling them takes long."""
     made = Environment(
-        loader=FunctionLoader(resources.template_text),
+        loader=FunctionLoader(resources.read_template),
         undefined=StrictUndefined,
         autoescape=False,  # noqa: S701 - the output is YAML, units and shell data, each with its own quoting filter
         trim_blocks=True,
@@ -85,10 +85,10 @@ def environment() -> Environment:
         optimized=False,  # most are rendered a few times, which gains less than optimizing takes
     )
     made.filters |= {
-        "scalar": scalar,
-        "text": quoted_scalar,
-        "duration": durations.duration_text,
-        "yaml": yaml_block,
-        "quoted": conf_value,
+        "scalar": format_yaml_scalar,
+        "text": quote_yaml_scalar,
+        "duration": durations.format_duration,
+        "yaml": format_yaml_block,
+        "quoted": quote_conf_value,
     }
     return made

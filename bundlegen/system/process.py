@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from bundlegen.errors import ToolError
-from bundlegen.system.text import plural
+from bundlegen.system.text import pluralize
 
 _PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _SHOWN_LINES: Final = 20
@@ -29,7 +29,7 @@ class Completed(NamedTuple):
     stderr: bytes
 
 
-def find(program: str, *, hint: str) -> str:
+def find_executable(program: str, *, hint: str) -> str:
     """The path of ``program``. Raises ToolError with ``hint`` (how to get it) where it is missing."""
     found = shutil.which(program, path=_search_path())
     if found is None:
@@ -104,4 +104,4 @@ def _signal_name(number: int) -> str:
 def _tail(output: bytes) -> str:
     lines = [line for line in output.decode("utf-8", "replace").splitlines() if line.strip()]
     dropped = len(lines) - _SHOWN_LINES
-    return "\n".join([f"[{plural(dropped, 'line')} before this]"] * (dropped > 0) + lines[-_SHOWN_LINES:])
+    return "\n".join([f"[{pluralize(dropped, 'line')} before this]"] * (dropped > 0) + lines[-_SHOWN_LINES:])

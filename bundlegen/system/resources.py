@@ -33,12 +33,12 @@ def templates_dir() -> Traversable:
     raise BundlegenError(f"bundlegen's templates are missing: {packaged}", hint=BROKEN)
 
 
-def template_names() -> tuple[str, ...]:
+def list_templates() -> tuple[str, ...]:
     """The names of all templates, sorted. Raises BundlegenError as :func:`templates_dir`."""
     return tuple(sorted(_names(templates_dir(), "")))
 
 
-def template_text(name: str) -> str:
+def read_template(name: str) -> str:
     """The text of the template ``name``. Raises BundlegenError if this installation lacks it."""
     folder = templates_dir()
     try:
@@ -47,12 +47,12 @@ def template_text(name: str) -> str:
         raise BundlegenError(f"bundlegen's template {name} is missing from {folder}", hint=BROKEN) from error
 
 
-def table_rows(name: str) -> Iterator[list[str]]:
+def read_table_rows(name: str) -> Iterator[list[str]]:
     """The rows of a table, word by word; empty lines and comments are left out. Raises as :func:`template_text`."""
-    yield from (line.split() for line in template_text(name).splitlines() if line and not line.startswith("#"))
+    yield from (line.split() for line in read_template(name).splitlines() if line and not line.startswith("#"))
 
 
-def bundled_program(program: str) -> Path | None:
+def find_bundled_tool_dir(program: str) -> Path | None:
     """The folder with another program that the one-file program carries; None if bundlegen is not one file."""
     if not getattr(sys, "frozen", False):
         return None

@@ -9,7 +9,7 @@ from typing import ClassVar, Final, NoReturn
 from bundlegen.errors import EXIT_INTERRUPTED
 
 
-class Stopped(BaseException):
+class SignalInterrupt(BaseException):
     """A signal asked the run to end; everything on the way out tidies up."""
 
     def __init__(self, code: int) -> None:
@@ -17,7 +17,7 @@ class Stopped(BaseException):
         self.code = code
 
 
-class Signals:
+class SignalGuard:
     """A context in which a signal that ends a run raises Stopped, so that what is half-made is removed.
 
     Any library may catch Stopped where it is raised. So the signal is noted too: every error that leaves the context
@@ -29,7 +29,7 @@ class Signals:
     """The exit code that the signal asked for; 0 before one."""
 
     def __enter__(self) -> None:
-        Signals._code = 0
+        SignalGuard._code = 0
         self._before = {}
         try:
             for number in self._NUMBERS:
@@ -42,18 +42,18 @@ class Signals:
     def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
         for number, handler in self._before.items():
             signal.signal(number, handler)
-        if error is not None and not isinstance(error, Stopped):
-            stop_if_asked()
+        if error is not None and not isinstance(error, SignalInterrupt):
+            raise_if_interrupted()
 
     @staticmethod
     def _stop(number: int, _frame: FrameType | None) -> NoReturn:
-        for other in Signals._NUMBERS:
+        for other in SignalGuard._NUMBERS:
             signal.signal(other, signal.SIG_IGN)
-        Signals._code = EXIT_INTERRUPTED if number == signal.SIGINT else 128 + number
-        raise Stopped(Signals._code)
+        SignalGuard._code = EXIT_INTERRUPTED if number == signal.SIGINT else 128 + number
+        raise SignalInterrupt(SignalGuard._code)
 
 
-def stop_if_asked() -> None:
+def raise_if_interrupted() -> None:
     """Raises Stopped if a signal came before. Long jobs call it between two steps."""
-    if Signals._code:
-        raise Stopped(Signals._code)
+    if SignalGuard._code:
+        raise SignalInterrupt(SignalGuard._code)

@@ -11,10 +11,10 @@ _NARROWEST: Final = 10
 """Columns: a day as ``2026-11-22`` is never cut."""
 
 
-def table(head: tuple[str, ...], rows: Sequence[tuple[str, ...]], width: int = 0) -> str:
+def format_table(head: tuple[str, ...], rows: Sequence[tuple[str, ...]], width: int = 0) -> str:
     """Columns as wide as their longest cell; a cell is one line. ``width``: how wide the table may be (0: any); then
     the widest cells lose their ends, which three dots say."""
-    lines = [tuple(map(one_line, row)) for row in (head, *rows)]
+    lines = [tuple(map(sanitize_line, row)) for row in (head, *rows)]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     while width and sum(widths) + 2 * (len(widths) - 1) > width and max(widths) > _NARROWEST:
         widths[widths.index(max(widths))] -= 1
@@ -25,12 +25,12 @@ def _fitted(cell: str, width: int) -> str:
     return cell.ljust(width) if len(cell) <= width else f"{cell[: width - 3]}..."
 
 
-def plural(count: int, noun: str) -> str:
+def pluralize(count: int, noun: str) -> str:
     """``1 host``, ``3 hosts``."""
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
-def size(count: int) -> str:
+def format_size(count: int) -> str:
     """A number of bytes for people: ``27.1 KiB``."""
     amount, unit = float(count), "B"
     for larger in ("KiB", "MiB", "GiB"):
@@ -40,17 +40,17 @@ def size(count: int) -> str:
     return f"{count} B" if unit == "B" else f"{amount:.1f} {unit}"
 
 
-def stamp(moment: datetime) -> str:
+def format_timestamp(moment: datetime) -> str:
     """How a moment is written for people and in the record: ``2026-11-22T20:06:27Z``."""
     return moment.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-def printable(text: str) -> str:
+def sanitize_text(text: str) -> str:
     """``text`` without what could steer a terminal: control characters, and those that reorder what is read."""
-    return "\n".join(one_line(line) for line in text.split("\n"))
+    return "\n".join(sanitize_line(line) for line in text.split("\n"))
 
 
-def one_line(text: str) -> str:
+def sanitize_line(text: str) -> str:
     """The same in one line, so that nothing that was read can look like a line of ours."""
     if text.isprintable():  # as nearly every text is; this takes no time
         return text
@@ -58,13 +58,13 @@ def one_line(text: str) -> str:
     return "".join("?" if unicodedata.category(each) in steering else each for each in text)
 
 
-def first_few(sentences: Sequence[str], most: int = 4) -> list[str]:
+def truncate_list(sentences: Sequence[str], most: int = 4) -> list[str]:
     """At most so many of them; in the place of the others, how many more there are."""
     if len(sentences) <= most:
         return list(sentences)
     return [*sentences[: most - 1], f"and {len(sentences) - most + 1} more"]
 
 
-def without_hidden(text: str) -> str:
+def strip_invisible_characters(text: str) -> str:
     """``text`` in one line, without what nobody sees: that may hide words, or change their order."""
     return " ".join("".join(each for each in word if unicodedata.category(each)[0] != "C") for word in text.split())

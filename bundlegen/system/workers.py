@@ -13,7 +13,7 @@ _Item = TypeVar("_Item")
 _ENDING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
-def processors() -> int:
+def available_cpu_count() -> int:
     """How many this process may use."""
     return len(os.sched_getaffinity(0))
 

@@ -12,14 +12,14 @@ set -Eeuo pipefail
 set +o posix
 shopt -s inherit_errexit
 
-readonly ROOT=''                         # shared parts can work on a file tree; here it is the running system
-readonly GOLDEN=/usr/local/lib/bundlegen # where an image keeps what its hosts share
+readonly ROOT=''                                   # shared parts can work on a file tree; here it is the running system
+readonly GOLDEN_IMAGE_DIR=/usr/local/lib/bundlegen # where an image keeps what its hosts share
 readonly API_MANIFEST=/etc/kubernetes/manifests/kube-apiserver.yaml
 
-VERB=install    # what to do
-JSON=no         # --json: results for machines on standard output, everything else on standard error
-WAIT=0          # --wait: seconds
-METRICS_FILE='' # health --metrics: where what was found is written for node-exporter
-JOINING=''      # join: the host that is to join
-IGNORED=()      # --ignore: names of checks that only warn
-HERE=''         # the folder of the payload: where this script is
+VERB=install      # what to do
+JSON_OUTPUT=no    # --json: results for machines on standard output, everything else on standard error
+WAIT=0            # --wait: seconds
+METRICS_FILE=''   # health --metrics: where what was found is written for node-exporter
+JOINING_HOST=''   # join: the host that is to join
+IGNORED_CHECKS=() # --ignore: names of checks that only warn
+PAYLOAD_DIR=''    # the folder of the payload: where this script is

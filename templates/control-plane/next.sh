@@ -1,41 +1,41 @@
 # shellcheck shell=bash
 # What comes next, as it is to be typed: found by what is on this host, whatever the change is called.
 
-UPDATES=no # was a bundle of this cluster installed here before?
+IS_UPDATE=no # was a bundle of this cluster installed here before?
 
-# next_step: the files are in place.
-next_step() {
+# print_next_step: the files are in place.
+print_next_step() {
   local running command first=${CONF[CONTROL_PLANES]%%=*} init="kubeadm init --config ${CONF[KUBEADM_CONFIG]} --upload-certs"
-  if ! runs_api_server; then
+  if ! has_api_server_manifest; then
     running=$(running_control_plane)
     if [[ -n ${running} ]]; then
-      say "Next, on ${running}, for the command with which this host joins: ${CONF[JOIN_COMMAND]} ${CONF[HOST]}"
+      log_info "Next, on ${running}, for the command with which this host joins: ${CONF[JOIN_COMMAND]} ${CONF[HOST]}"
     elif holds_kubernetes; then
       warn "etcd holds the state of a Kubernetes cluster, and no other control plane of it answers" \
         "Start one of them, and let this host join. If all are lost, first put back /etc/kubernetes/pki of one: new keys would lock everybody out."
     elif [[ ${CONF[HOST]} == "${first}" ]]; then
-      say "Next, here: ${init}"
+      log_info "Next, here: ${init}"
     else
-      say "Next, on ${first}, after its bundle: ${init}"
-      say "Then, there as well, for the command with which this host joins: ${CONF[JOIN_COMMAND]} ${CONF[HOST]}"
+      log_info "Next, on ${first}, after its bundle: ${init}"
+      log_info "Then, there as well, for the command with which this host joins: ${CONF[JOIN_COMMAND]} ${CONF[HOST]}"
     fi
     return 0
   fi
-  command=$(configure_command)
+  command=$(print_reconfigure_command)
   if [[ -n ${command} ]]; then
-    say "Next, here${command}"
-  elif restart_is_due; then
-    say "Next, here, one control plane after the other: $(restart_command)"
+    log_info "Next, here${command}"
+  elif is_api_server_restart_needed; then
+    log_info "Next, here, one control plane after the other: $(print_api_server_restart_command)"
   fi
 }
 
-# configure_command: prints how kubeadm takes what is new, and when; nothing where it has. All control planes share one configuration, which the
+# print_reconfigure_command: prints how kubeadm takes what is new, and when; nothing where it has. All control planes share one configuration, which the
 # first one of them writes down.
-configure_command() {
+print_reconfigure_command() {
   local version config=${CONF[KUBEADM_CONFIG]} command
   version=$(sed -n 's/^ *image: .*kube-apiserver:\(v[0-9.]*\).*/\1/p' -- "${API_MANIFEST}")
-  if [[ ${version} == "${CONF[KUBERNETES_VERSION]}" && $(api_servers_etcd | sort) == "$(wanted_endpoints | sort)" ]] \
-    && ! { [[ ${UPDATES} == yes ]] && noted "${config}"; }; then
+  if [[ ${version} == "${CONF[KUBERNETES_VERSION]}" && $(get_api_server_etcd_endpoints | sort) == "$(wanted_endpoints | sort)" ]] \
+    && ! { [[ ${IS_UPDATE} == yes ]] && is_journaled "${config}"; }; then
     return 0
   fi
   if [[ ${CONF[HOST]} == "${CONF[CONTROL_PLANES]%%=*}" ]]; then
@@ -55,7 +55,7 @@ configure_command() {
 wanted_endpoints() {
   local member place
   for member in "${MEMBERS[@]}"; do
-    authority "${member#*=}" "${CONF[CLIENT_PORT]}" place
+    format_host_port "${member#*=}" "${CONF[CLIENT_PORT]}" place
     printf 'https://%s\n' "${place}"
   done
 }
@@ -74,13 +74,13 @@ running_control_plane() {
 
 # holds_kubernetes: are there keys below /registry/ in etcd?
 holds_kubernetes() {
-  ask_all "${CONF[CLIENT_PORT]}" POST /v3/kv/range \
+  etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/kv/range \
     '{"key": "L3JlZ2lzdHJ5Lw==", "range_end": "L3JlZ2lzdHJ5MA==", "limit": 1, "keys_only": true}' "${MEMBERS[@]}"
-  [[ ${BODY_FROM[*]} == *'"kvs"'* ]]
+  [[ ${HTTP_BODY_BY_MEMBER[*]} == *'"kvs"'* ]]
 }
 
-# api_server_process: prints its number, if it runs.
-api_server_process() {
+# get_api_server_pid: prints its number, if it runs.
+get_api_server_pid() {
   local path name
   for path in /proc/[0-9]*/comm; do
     if read -r name 2> /dev/null < "${path}" && [[ ${name} == kube-apiserver ]]; then
@@ -90,25 +90,25 @@ api_server_process() {
   done
 }
 
-# restart_is_due: has the CA file changed since the API server here was started? It reads that once, and the pair whenever it connects. While there
+# is_api_server_restart_needed: has the CA file changed since the API server here was started? It reads that once, and the pair whenever it connects. While there
 # are two CAs, the old one will do.
-restart_is_due() {
+is_api_server_restart_needed() {
   local pid text seconds started ca=${CONF[PKI_DIR]}/etcd/ca.crt
   local -a fields
   read_text "${ca}" text
   [[ ${text} != *'-----BEGIN '*'-----BEGIN '* ]] || return 1
-  pid=$(api_server_process)
+  pid=$(get_api_server_pid)
   [[ -n ${pid} ]] && read_text "/proc/${pid}/stat" text 2> /dev/null || return 1
   # of what follows its name: when it was started, in hundredths of a second since this machine was
   read -r -a fields <<< "${text##*) }"
-  uptime seconds
-  now started
+  get_uptime_seconds seconds
+  get_epoch_seconds started
   started=$((started - seconds + fields[19] / 100))
   (($(stat -c %Y -- "${ca}") > started))
 }
 
-# restart_command: kubelet starts it again.
-restart_command() {
+# print_api_server_restart_command: kubelet starts it again.
+print_api_server_restart_command() {
   printf 'pkill -x kube-apiserver; %s --wait 180' "${CONF[HEALTH_COMMAND]}"
 }
 
@@ -117,16 +117,16 @@ restart_command() {
 do_join() {
   local each address='' key command config
   for each in ${CONF[CONTROL_PLANES]}; do
-    [[ ${each%%=*} != "${JOINING}" ]] || address=${each#*=}
+    [[ ${each%%=*} != "${JOINING_HOST}" ]] || address=${each#*=}
   done
-  [[ -n ${address} ]] || die "${EXIT_USAGE}" "${JOINING} is no control plane of ${CONF[CLUSTER]}; there are: ${CONF[CONTROL_PLANES]}" \
+  [[ -n ${address} ]] || die "${EXIT_USAGE}" "${JOINING_HOST} is no control plane of ${CONF[CLUSTER]}; there are: ${CONF[CONTROL_PLANES]}" \
     "Add it to controlPlane.hosts, build, and run this host's new bundle first."
-  runs_api_server || die "${EXIT_PREFLIGHT}" "this host is no control plane yet" "Run this on one whose API server runs."
-  make_private_folder
-  write_private join.yaml sed 's/^\( *\(caFile\|certFile\|keyFile\): \).*/\1\/not\/handed\/on/' "${CONF[KUBEADM_CONFIG]}"
-  key=$(kubeadm init phase upload-certs --upload-certs --config "${PRIVATE}/join.yaml") \
+  has_api_server_manifest || die "${EXIT_PREFLIGHT}" "this host is no control plane yet" "Run this on one whose API server runs."
+  create_private_dir
+  write_private_file join.yaml sed 's/^\( *\(caFile\|certFile\|keyFile\): \).*/\1\/not\/handed\/on/' "${CONF[KUBEADM_CONFIG]}"
+  key=$(kubeadm init phase upload-certs --upload-certs --config "${PRIVATE_TMP_DIR}/join.yaml") \
     || die "${EXIT_FAILED}" "kubeadm could not hand on the certificates of this control plane" "See the messages above."
   command=$(kubeadm token create --print-join-command) || die "${EXIT_FAILED}" "kubeadm made no token" "See the messages above."
-  tell printf '%s --control-plane --certificate-key %s --apiserver-advertise-address %s --node-name %s --cri-socket %s\n' \
-    "${command%"${command##*[![:space:]]}"}" "${key##*$'\n'}" "${address}" "${JOINING}" "${CONF[RUNTIME_ENDPOINT]}"
+  print_output_of printf '%s --control-plane --certificate-key %s --apiserver-advertise-address %s --node-name %s --cri-socket %s\n' \
+    "${command%"${command##*[![:space:]]}"}" "${key##*$'\n'}" "${address}" "${JOINING_HOST}" "${CONF[RUNTIME_ENDPOINT]}"
 }

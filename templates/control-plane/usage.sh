@@ -31,7 +31,7 @@ usage() {
 
 # need_value OPTION REST...
 need_value() {
-  (($# > 1)) || bad_usage "$1 needs a value"
+  (($# > 1)) || die_usage "$1 needs a value"
 }
 
 parse_arguments() {
@@ -39,29 +39,29 @@ parse_arguments() {
   while (($# > 0)); do
     case $1 in
       install | preflight | plan | health | join | rollback | uninstall | identify)
-        [[ -z ${verb} ]] || bad_usage "one verb at a time: ${verb} or $1"
+        [[ -z ${verb} ]] || die_usage "one verb at a time: ${verb} or $1"
         verb=$1
         if [[ ${verb} == join ]]; then
           need_value "$@"
-          JOINING=$2
+          JOINING_HOST=$2
           shift
         fi
         ;;
       --ignore)
         need_value "$@"
-        may_ignore "$2"
-        IGNORED+=("$2")
+        require_ignorable_check "$2"
+        IGNORED_CHECKS+=("$2")
         shift
         ;;
       --wait)
         need_value "$@"
-        [[ $2 =~ ^[0-9]{1,5}$ ]] || bad_usage "--wait needs a number of seconds, not \"$2\""
+        [[ $2 =~ ^[0-9]{1,5}$ ]] || die_usage "--wait needs a number of seconds, not \"$2\""
         WAIT=$((10#$2))
         shift
         ;;
       --metrics)
         need_value "$@"
-        [[ $2 == /?*.prom && $2 != *[!A-Za-z0-9/._@+-]* && $2/ != */../* ]] || bad_usage "--metrics needs an absolute path that ends in .prom, not \"$2\""
+        [[ $2 == /?*.prom && $2 != *[!A-Za-z0-9/._@+-]* && $2/ != */../* ]] || die_usage "--metrics needs an absolute path that ends in .prom, not \"$2\""
         METRICS_FILE=$2
         shift
         ;;
@@ -69,29 +69,29 @@ parse_arguments() {
         need_value "$@"
         UNLOCK_FILE=$2
         [[ $2 == /* ]] || UNLOCK_FILE=${CALLER_PWD}/$2
-        [[ -f ${UNLOCK_FILE} && -r ${UNLOCK_FILE} ]] || bad_usage "--unlock-file needs a file that can be read, not \"$2\""
+        [[ -f ${UNLOCK_FILE} && -r ${UNLOCK_FILE} ]] || die_usage "--unlock-file needs a file that can be read, not \"$2\""
         shift
         ;;
       --to)
         need_value "$@"
-        [[ $2 =~ ^${CHANGE_SHAPE}$ ]] || bad_usage "--to needs the name of a change, such as create or 2-configure, not \"$2\""
-        TO=$2
+        [[ $2 =~ ^${CHANGE_SHAPE}$ ]] || die_usage "--to needs the name of a change, such as create or 2-configure, not \"$2\""
+        ROLLBACK_TARGET=$2
         shift
         ;;
-      --yes) YES=yes ;;
-      --json) JSON=yes ;;
+      --yes) ASSUME_YES=yes ;;
+      --json) JSON_OUTPUT=yes ;;
       --help | -h | help)
-        tell usage
+        print_output_of usage
         exit 0
         ;;
       --) ;;
-      *) bad_usage "unknown word \"$1\"" ;;
+      *) die_usage "unknown word \"$1\"" ;;
     esac
     shift
   done
   VERB=${verb:-install}
-  [[ ${JSON} == no || ${VERB} == @(health|preflight) ]] || bad_usage "--json belongs to health and preflight"
-  [[ ${WAIT} == 0 && -z ${METRICS_FILE} || ${VERB} == health ]] || bad_usage "--wait and --metrics belong to health"
-  [[ -z ${TO} || ${VERB} == rollback ]] || bad_usage "--to belongs to rollback"
-  [[ ${YES} == no || -n ${TO} ]] || bad_usage "--yes belongs to rollback --to"
+  [[ ${JSON_OUTPUT} == no || ${VERB} == @(health|preflight) ]] || die_usage "--json belongs to health and preflight"
+  [[ ${WAIT} == 0 && -z ${METRICS_FILE} || ${VERB} == health ]] || die_usage "--wait and --metrics belong to health"
+  [[ -z ${ROLLBACK_TARGET} || ${VERB} == rollback ]] || die_usage "--to belongs to rollback"
+  [[ ${ASSUME_YES} == no || -n ${ROLLBACK_TARGET} ]] || die_usage "--yes belongs to rollback --to"
 }

@@ -13,20 +13,20 @@ set +o posix
 shopt -s inherit_errexit
 
 # Where an image keeps what its hosts share, and what runs at its first boot.
-readonly GOLDEN=/usr/local/lib/bundlegen
+readonly GOLDEN_IMAGE_DIR=/usr/local/lib/bundlegen
 readonly FIRSTBOOT_UNIT=/etc/systemd/system/bundlegen-firstboot.service
 readonly FIRSTBOOT_SETTINGS=/etc/bundlegen/firstboot.conf
 
-ROOT=''         # --root: the file tree to work on; empty for the running system
-VERB=install    # what to do
-JSON=no         # --json: results for machines on standard output, everything else on standard error
-SNAPSHOT=yes    # --no-snapshot
-ALL_MEMBERS=no  # --cluster: every member must answer
-COMPARE=yes     # --no-hash: do not compare what the members hold
-WAIT=''         # --wait: seconds
-OUTPUT=''       # snapshot --output: the file
-METRICS_FILE='' # health --metrics: where what was found is written for node-exporter
+ROOT=''                # --root: the file tree to work on; empty for the running system
+VERB=install           # what to do
+JSON_OUTPUT=no         # --json: results for machines on standard output, everything else on standard error
+TAKE_SNAPSHOT=yes      # --no-snapshot
+REQUIRE_ALL_MEMBERS=no # --cluster: every member must answer
+COMPARE_HASHES=yes     # --no-hash: do not compare what the members hold
+WAIT=''                # --wait: seconds
+SNAPSHOT_OUTPUT=''     # snapshot --output: the file
+METRICS_FILE=''        # health --metrics: where what was found is written for node-exporter
 SECONDS_TO_WAIT=300
-IGNORED=() # --ignore: names of checks that only warn
-ALLOWED=() # --allow: paths that hygiene lets through
-HERE=''    # the folder of the payload: where this script is
+IGNORED_CHECKS=() # --ignore: names of checks that only warn
+ALLOWED=()        # --allow: paths that hygiene lets through
+PAYLOAD_DIR=''    # the folder of the payload: where this script is

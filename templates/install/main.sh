@@ -4,31 +4,31 @@
 main() {
   local name
   begin_run
-  now STARTED
-  HERE=$(cd -P -- "${BASH_SOURCE[0]%/*}" && pwd)
+  get_epoch_seconds RUN_STARTED_AT
+  PAYLOAD_DIR=$(cd -P -- "${BASH_SOURCE[0]%/*}" && pwd)
   parse_arguments "$@"
-  need_programs
+  require_basic_tools
   load_bundle
-  LOG_DIR=${CONF[WAL_DIR]:-${CONF[DATA_DIR]}/member/wal}
+  LOCAL_WAL_DIR=${CONF[WAL_DIR]:-${CONF[DATA_DIR]}/member/wal}
   if [[ ${CONF[KIND]} == host ]]; then
-    [[ " ${CONF[MEMBERS]} " == *" ${CONF[HOST]}=${CONF[ADDRESS]} "* ]] || damaged "MEMBERS in bundle.conf does not hold this host"
-    find_task
+    [[ " ${CONF[MEMBERS]} " == *" ${CONF[HOST]}=${CONF[ADDRESS]} "* ]] || die_damaged_bundle "MEMBERS in bundle.conf does not hold this host"
+    derive_task_from_bundle
   elif [[ ${VERB} != @(bake|hygiene|firstboot|identify) ]]; then
-    bad_usage "${VERB} is for a host's bundle; this one is for images, with bake and hygiene"
+    die_usage "${VERB} is for a host's bundle; this one is for images, with bake and hygiene"
   fi
   verify_payload
-  [[ ${VERB} != @(bake|hygiene|firstboot) ]] || read_image_script
-  for name in "${IGNORED[@]}"; do
-    may_ignore "${name}"
+  [[ ${VERB} != @(bake|hygiene|firstboot) ]] || source_image_script
+  for name in "${IGNORED_CHECKS[@]}"; do
+    require_ignorable_check "${name}"
   done
-  load_pieces
-  remove_unpacked_folders
+  load_archive_index
+  remove_stale_unpack_dirs
   [[ ${EUID} == 0 || ${VERB} == @(preflight|identify) ]] || refuse "not running as root" "Run it with sudo."
-  stay_inside
-  [[ ${VERB} == @(preflight|identify|hygiene) ]] || trust_state
+  require_paths_inside_root
+  [[ ${VERB} == @(preflight|identify|hygiene) ]] || require_secure_state_dir
   if [[ ${VERB} == @(install|preflight|plan|stop|bake) ]]; then
-    ! installed_copy || bad_usage "this copy has no files to install: run the bundle itself"
-    [[ ${VERB} == bake ]] || must_be_right_host
+    ! is_installed_copy || die_usage "this copy has no files to install: run the bundle itself"
+    [[ ${VERB} == bake ]] || require_target_host
   fi
   "do_${VERB}"
 }
@@ -38,58 +38,58 @@ do_install() {
   local step minimum=waiting
   take_lock
   finish_interrupted_run
-  choose_task
+  select_task
   if [[ ${TASK} == leave ]]; then
-    leave
+    remove_this_member
     return 0
   fi
-  if already_installed; then
-    bring_images_back
+  if is_already_installed; then
+    reimport_missing_images
     confirm_installed
     return 0
   fi
 
-  phase preflight
-  find_pieces
-  must_pass
-  ! is_live_system || ! installed_member_serves || minimum=member
+  begin_phase preflight
+  locate_image_archives
+  require_preflight_pass
+  ! is_live_system || ! probe_installed_member || minimum=member
 
-  phase place
-  say "Installing ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
-  [[ -z ${MADE_UP} ]] || say "  ${MADE_UP} did not run here; this run makes up for it."
-  begin_transaction undo_failed
+  begin_phase place
+  log_info "Installing ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
+  [[ -z ${INCLUDED_SKIPPED_CHANGE} ]] || log_info "  ${INCLUDED_SKIPPED_CHANGE} did not run here; this run makes up for it."
+  begin_transaction roll_back_failed_install
   # it did so before, and who is at that address now came anew
-  [[ ${RETURNS} == no || -z ${CONF[REMOVES]} ]] || journal out
-  for step in ${STEPS[${TASK}]}; do
-    [[ ${step} != import_images ]] || phase images
-    [[ -n ${ROOT} && ${TREE_STEPS} != *" ${step} "* ]] || "${step}"
-    [[ ${step} != import_images ]] || phase start
+  [[ ${IS_RETURNING_MEMBER} == no || -z ${CONF[REMOVES]} ]] || journal_append out
+  for step in ${TASK_STEPS[${TASK}]}; do
+    [[ ${step} != import_images ]] || begin_phase images
+    [[ -n ${ROOT} && ${OFFLINE_ROOT_STEPS} != *" ${step} "* ]] || "${step}"
+    [[ ${step} != import_images ]] || begin_phase start
   done
 
-  phase health
-  await_task "${minimum}"
-  note_member
-  label_tree "${CONF[STATE_DIR]%/*}"
-  commit
+  begin_phase health
+  wait_for_task_health "${minimum}"
+  update_member_record
+  label_selinux_tree "${CONF[STATE_DIR]%/*}"
+  commit_transaction
   record_install
   if is_live_system; then
-    confirm_past
-    say "$(level_text)"
-    say "Installed. Ask for its health at any time: ${CONF[HEALTH_COMMAND]}"
+    require_no_revision_regression
+    log_info "$(print_health_summary)"
+    log_info "Installed. Ask for its health at any time: ${CONF[HEALTH_COMMAND]}"
   else
-    say "Placed under ${ROOT}. Nothing was started."
+    log_info "Placed under ${ROOT}. Nothing was started."
   fi
 }
 
 # An undoing is finished, whatever is run now.
 finish_interrupted_run() {
-  if find_pending; then
+  if find_pending_rollback; then
     # in a process of its own: what it has undone is not for this run's receipt
-    (trap release_restart_lock EXIT && finish_pending) || exit
-  elif journal_has "${STATE}/transaction" commit && made_by_this "${STATE}/transaction"; then
-    JOURNAL=${STATE}/transaction
-    must_be_readable "${JOURNAL}"
-    read_noted
+    (trap release_restart_lock EXIT && finish_pending_rollback) || exit
+  elif has_journal_entry "${HOST_STATE_DIR}/transaction" commit && is_journal_of_this_bundle "${HOST_STATE_DIR}/transaction"; then
+    JOURNAL_DIR=${HOST_STATE_DIR}/transaction
+    require_intact_journals "${JOURNAL_DIR}"
+    load_journaled_items
     record_install
   fi
 }
@@ -103,28 +103,28 @@ record_install() {
 confirm_installed() {
   if is_live_system; then
     clear_verdicts
-    health_expiry
-    print_trouble
-    ((FAILED == 0)) || exit "${EXIT_UNHEALTHY}"
-    note_running_etcd
-    if ! await_install waiting || is_outage; then
-      die "${EXIT_UNHEALTHY}" "already installed, nothing changed, but not healthy: ${REASON}" "${NEXT_STEP:-For more: ${CONF[HEALTH_COMMAND]}}"
+    report_certificate_expiry
+    print_check_problems
+    ((FAILED_CHECK_COUNT == 0)) || exit "${EXIT_UNHEALTHY}"
+    record_running_etcd
+    if ! wait_for_etcd_health waiting || detect_outage; then
+      die "${EXIT_UNHEALTHY}" "already installed, nothing changed, but not healthy: ${HEALTH_REASON}" "${NEXT_STEP_HINT:-For more: ${CONF[HEALTH_COMMAND]}}"
     fi
-    [[ -f ${STATE}/member ]] || note_member
-    confirm_past
-    say "$(level_text)"
+    [[ -f ${HOST_STATE_DIR}/member ]] || update_member_record
+    require_no_revision_regression
+    log_info "$(print_health_summary)"
     clear_verdicts
     check_kept_images
     run_checks boot
-    print_trouble
+    print_check_problems
   fi
-  say "Already installed; ${BROUGHT_BACK:-nothing changed}. Receipt: $(newest_receipt)"
+  log_info "Already installed; ${REPAIR_SUMMARY:-nothing changed}. Receipt: $(newest_receipt)"
 }
 
 # Whose bundle is this, and is this the machine?
 do_identify() {
-  tell printf 'kind %s\nhost %s\naddress %s\ncluster %s\nchange %s\nvalid-from %s\ndigest %s\n' "${CONF[KIND]}" "${CONF[HOST]}" \
+  print_output_of printf 'kind %s\nhost %s\naddress %s\ncluster %s\nchange %s\nvalid-from %s\ndigest %s\n' "${CONF[KIND]}" "${CONF[HOST]}" \
     "${CONF[ADDRESS]}" "${CONF[CLUSTER]}" "${CONF[CHANGE]}" "${CONF[NOT_BEFORE]-}" "${PAYLOAD_DIGEST}"
   [[ ${CONF[KIND]} == host ]] || die "${EXIT_WRONG_HOST}" "this bundle is for images, and for no machine"
-  must_be_right_host
+  require_target_host
 }

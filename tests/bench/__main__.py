@@ -16,10 +16,10 @@ import tempfile
 import time
 from pathlib import Path
 
-from bundlegen.trust import bundle
+from bundlegen.verify import reader
 from tests.bench import hosts, images, installer, one_file, sites, stores
 from tests.bench.timing import Cost, cost, peak_memory, run, spread, timed
-from tests.support.builds import BUNDLEGEN, specification, write
+from tests.support.builds import BUNDLEGEN_ARGV, make_spec_data, write_spec
 
 BY_HAND = Path(__file__).parent / "byhand.sh"
 PHASES = (
@@ -60,7 +60,7 @@ def compare(work: Path, *, hosts: int, algorithm: str, runs: int, goal: float) -
         folder = work / str(number)
         folder.mkdir(parents=True)
         prepare(folder, hosts, algorithm)
-        ours.append(cost([*BUNDLEGEN, "build", "cluster.yaml"], folder))
+        ours.append(cost([*BUNDLEGEN_ARGV, "build", "cluster.yaml"], folder))
         trees = by_hand_trees(folder, hosts)
         pairs = [f"h{host}={address(host)}" for host in range(hosts)]
         theirs.append(cost([str(BY_HAND), str(trees), str(folder / "byhand"), algorithm, *pairs], folder))
@@ -79,7 +79,7 @@ def compare(work: Path, *, hosts: int, algorithm: str, runs: int, goal: float) -
 def prepare(folder: Path, hosts: int, algorithm: str) -> None:
     """A specification of so many hosts."""
     names = [{"name": f"h{host}", "address": address(host)} for host in range(hosts)]
-    write(folder, specification() | {"hosts": names, "pki": {"encryptionAlgorithm": algorithm}})
+    write_spec(folder, make_spec_data() | {"hosts": names, "pki": {"encryptionAlgorithm": algorithm}})
 
 
 def address(host: int) -> str:
@@ -91,7 +91,7 @@ def by_hand_trees(folder: Path, hosts: int) -> Path:
     """What is to be packed by hand: every file of our own bundles but the keys and certificates."""
     trees = folder / "trees"
     for host in range(hosts):
-        found = bundle.read(folder / f"out/prod/create/h{host}.run")
+        found = reader.read_bundle(folder / f"out/prod/create/h{host}.run")
         for name, content in found.files.items():
             if "/pki/" not in name:
                 path = trees / f"h{host}" / name
@@ -104,7 +104,7 @@ def by_hand_trees(folder: Path, hosts: int) -> Path:
 
 def start_up() -> None:
     """How long ``bundlegen --version`` takes."""
-    times = [timed(lambda: run([*BUNDLEGEN, "--version"], Path.cwd())) for _ in range(21)]
+    times = [timed(lambda: run([*BUNDLEGEN_ARGV, "--version"], Path.cwd())) for _ in range(21)]
     bare = [timed(lambda: run([sys.executable, "-c", "pass"], Path.cwd())) for _ in range(21)]
     ours, python = statistics.median(times), statistics.median(bare)
     print(f"bundlegen --version: {ours:.3f} s (goal 0.150); Python alone {python:.3f} s", flush=True)
@@ -115,7 +115,7 @@ def memory(work: Path, *, hosts: int) -> None:
     work.mkdir()
     prepare(work, hosts, "ECDSA-P256")
     before = time.perf_counter()
-    peak = peak_memory([*BUNDLEGEN, "build", "cluster.yaml"], work)
+    peak = peak_memory([*BUNDLEGEN_ARGV, "build", "cluster.yaml"], work)
     took = time.perf_counter() - before
     print(f"{hosts} hosts, ECDSA-P256: peak memory {peak:.0f} MiB (goal 200), {took:.2f} s")
 

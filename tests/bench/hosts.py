@@ -16,7 +16,7 @@ from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.kubernetes import UnavailableError
 from tests.e2e.rig.rootfs import rootfs
 from tests.e2e.rig.session import Session
-from tests.support.e2e.clusters import Cluster, carry, run_bundle
+from tests.support.e2e.clusters import BuiltCluster, copy_bundle_to_host, run_bundle
 
 RUNS = 3
 MANIFEST = "/etc/kubernetes/manifests/etcd.yaml"
@@ -68,7 +68,9 @@ def main(work: Path) -> None:
         return
     folder = work / "hosts"
     folder.mkdir()
-    cluster = Cluster.make(folder, "bench", programs.version, ["10.0.0.6"], pki={"encryptionAlgorithm": "ECDSA-P256"})
+    cluster = BuiltCluster.make(
+        folder, "bench", programs.version, ["10.0.0.6"], pki={"encryptionAlgorithm": "ECDSA-P256"}
+    )
     archives = [images.etcd_archive(programs.etcd_image), images.pause_archive(programs.pause_image)]
     ours: dict[str, list[float]] = {"a first install": [], "without the member, as a flag changes": []}
     theirs: dict[str, list[float]] = {what: [] for what in ours}
@@ -76,8 +78,8 @@ def main(work: Path) -> None:
         (host,) = session.boot([HostSpec("infra0", ("10.0.0.6/24",))], (programs.layer(), rootfs()), archives)
         for number in range(RUNS):
             count = str(20000 + number)
-            change = cluster.change(etcd={"extraArgs": {"snapshot-count": count}})
-            bundle = carry(host, cluster.bundle(0))
+            change = cluster.edit_and_build(etcd={"extraArgs": {"snapshot-count": count}})
+            bundle = copy_bundle_to_host(host, cluster.bundle(0))
             by_hand = (
                 lambda bundle=bundle: host.exec(["bash", "-c", INSTALL, "install", bundle]),
                 lambda count=count: host.exec(["bash", "-c", CHANGE, "change", count]),

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from tests.bench.timing import peak_memory, run, spread, timed
 from tests.support import image_archives
-from tests.support.builds import BUNDLEGEN, specification, write
+from tests.support.builds import BUNDLEGEN_ARGV, make_spec_data, write_spec
 
 IMAGE = "etcd.tar"
 IMAGE_SIZE = 70 << 20
@@ -44,7 +44,9 @@ def main(work: Path) -> None:
     grown, copying = statistics.median(more) - mine, statistics.median(more_copies)
     print(f"  four hosts more: {grown:.2f} s more; four copies more by hand {copying:.2f} s")
     shutil.rmtree(few / "out")
-    print(f"  peak memory {peak_memory([*BUNDLEGEN, 'build', 'cluster.yaml'], few):.0f} MiB (goal 200)", flush=True)
+    print(
+        f"  peak memory {peak_memory([*BUNDLEGEN_ARGV, 'build', 'cluster.yaml'], few):.0f} MiB (goal 200)", flush=True
+    )
 
 
 def program_image(folder: Path) -> None:
@@ -53,14 +55,14 @@ def program_image(folder: Path) -> None:
     for file in sorted(Path("/usr/lib").rglob("*.so*")):
         if len(content) < IMAGE_SIZE and file.is_file() and not file.is_symlink():
             content += file.read_bytes()
-    layer = image_archives.pack({"usr/bin/program": bytes(content[:IMAGE_SIZE])})
-    image_archives.write(folder / IMAGE, image_archives.docker(content=layer))
+    layer = image_archives.make_tar({"usr/bin/program": bytes(content[:IMAGE_SIZE])})
+    image_archives.write_image_archive(folder / IMAGE, image_archives.make_docker_archive_files(content=layer))
 
 
 def prepare(folder: Path, image: Path, hosts: int) -> Path:
     """A folder with a specification of so many hosts that carry the image."""
     folder.mkdir()
-    write(folder, specification(hosts, images=[str(image)]))
+    write_spec(folder, make_spec_data(hosts, images=[str(image)]))
     return folder
 
 
@@ -68,7 +70,7 @@ def fresh_build(folder: Path) -> None:
     """From nothing: keys, certificates, and all."""
     for name in ("out", "pki"):
         shutil.rmtree(folder / name, ignore_errors=True)
-    run([*BUNDLEGEN, "build", "cluster.yaml"], folder)
+    run([*BUNDLEGEN_ARGV, "build", "cluster.yaml"], folder)
 
 
 def compress_and_copy(image: Path, folder: Path, count: int) -> None:
@@ -94,7 +96,7 @@ def trees(built: Path, folder: Path, hosts: int) -> Path:
     for number in range(hosts):
         extracted = folder / f"infra{number}"
         folder.mkdir(exist_ok=True)
-        run([*BUNDLEGEN, "extract", f"out/prod/create/infra{number}.run", str(extracted)], built)
+        run([*BUNDLEGEN_ARGV, "extract", f"out/prod/create/infra{number}.run", str(extracted)], built)
     return folder
 
 

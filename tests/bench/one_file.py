@@ -9,7 +9,7 @@ import subprocess
 from pathlib import Path
 
 from tests.bench.timing import Cost, cost, spread
-from tests.support.builds import BUNDLEGEN, ROOT
+from tests.support.builds import BUNDLEGEN_ARGV, ROOT
 
 RUNS = 15
 GOAL = 1.0
@@ -25,7 +25,7 @@ def main(work: Path) -> None:
         theirs: list[Cost] = []
         for _ in range(RUNS):
             ours.append(cost([str(program), *words], work))
-            theirs.append(cost([*BUNDLEGEN, *words], work))
+            theirs.append(cost([*BUNDLEGEN_ARGV, *words], work))
         wall, processor = ([getattr(each, what) for each in ours] for what in ("wall", "processor"))
         print(
             f"  {' '.join(words)}: {statistics.median(wall):.2f} s ({spread(wall)}), "

@@ -34,17 +34,17 @@ def traced(host: Sandbox, folder: str, *arguments: str) -> Run:
     host.execute(
         "/usr/bin/strace", "-f", "-I", "1", "-qq", "-s", "60", "-o", TRACE, "-e", "signal=none",
         "-e", "trace=clone,clone3,fork,vfork,execve",
-        "/bin/bash", "-c", ENDED, "_", "/bin/bash", "-p", f"{folder}/install.sh", *arguments, env=host.told,
+        "/bin/bash", "-c", ENDED, "_", "/bin/bash", "-p", f"{folder}/install.sh", *arguments, env=host.stub_env,
     )  # fmt: skip
     processes, programs = counted(host.path(TRACE).read_text(errors="replace"))
-    return Run(int(host.stubbed("rc")), host.stubbed("out"), host.stubbed("err"), processes, programs)
+    return Run(int(host.read_stub("rc")), host.read_stub("out"), host.read_stub("err"), processes, programs)
 
 
 def seconds(host: Sandbox, folder: str, *arguments: str) -> float:
     """Run the installer in ``folder``: its processor time and that of what it waits for, so not of kubelet and etcd."""
     words = ("/bin/bash", "-p", f"{folder}/install.sh", *arguments)
     timing = 'TIMEFORMAT="%U %S"; time "$@" > /dev/null 2>&1'
-    done = host.execute("/bin/bash", "-c", timing, "_", *words, env=host.told)
+    done = host.execute("/bin/bash", "-c", timing, "_", *words, env=host.stub_env)
     assert done.returncode == 0, done.stderr
     return sum(map(float, done.stderr.split()))
 
@@ -55,8 +55,8 @@ def everything(host: Sandbox) -> Payload:
     host.path("/var/stub/bin/sleep").unlink()
     payload = Payload(mode="kubeadm", members=THREE)
     payload.add_image("images/pause.tar", "registry.k8s.io/pause:3.10")
-    host.stub("etcd-mode", "waiting")
-    host.stub("images", "registry.k8s.io/etcd:3.5.15-0\n")
+    host.set_stub("etcd-mode", "waiting")
+    host.set_stub("images", "registry.k8s.io/etcd:3.5.15-0\n")
     return payload
 
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.support.builds import environment
+from tests.support.builds import make_environment
 
 
 class Cost(NamedTuple):
@@ -37,7 +37,7 @@ def timed(work: Callable[[], object]) -> float:
 
 def run(argv: Sequence[str], folder: Path) -> str:
     """What the program prints. Raises CalledProcessError where it fails."""
-    return subprocess.run(argv, cwd=folder, env=environment(), check=True, capture_output=True, text=True).stdout
+    return subprocess.run(argv, cwd=folder, env=make_environment(), check=True, capture_output=True, text=True).stdout
 
 
 def spread(times: list[float]) -> str:
@@ -48,7 +48,7 @@ def spread(times: list[float]) -> str:
 def peak_memory(argv: Sequence[str], folder: Path) -> float:
     """The largest resident size of the program and of each program it starts, in MiB. Raises where it fails."""
     quiet = subprocess.DEVNULL
-    started = subprocess.Popen(argv, cwd=folder, env=environment(), stdout=quiet, stderr=quiet)
+    started = subprocess.Popen(argv, cwd=folder, env=make_environment(), stdout=quiet, stderr=quiet)
     _, status, used = os.wait4(started.pid, 0)
     started.returncode = os.waitstatus_to_exitcode(status)
     if started.returncode:

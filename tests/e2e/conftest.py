@@ -15,8 +15,8 @@ from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.kubernetes import UnavailableError
 from tests.e2e.rig.rootfs import rootfs
 from tests.e2e.rig.session import SETS_AT_ONCE, Session
-from tests.support.e2e.clusters import GUIDE_ADDRESSES, Cluster
-from tests.support.e2e.running_cluster import Running, start, start_one
+from tests.support.e2e.clusters import GUIDE_ADDRESSES, BuiltCluster
+from tests.support.e2e.running_cluster import RunningCluster, start_cluster, start_single_member
 
 BootHosts = Callable[..., list[Host]]
 
@@ -82,7 +82,7 @@ def boot(
     """Boot a cluster's hosts; they last until the module's end, or until the next call of this."""
     booted: list[Host] = []
 
-    def boot_hosts(cluster: Cluster, *, with_images: bool = True, over: Sequence[Path] = ()) -> list[Host]:
+    def boot_hosts(cluster: BuiltCluster, *, with_images: bool = True, over: Sequence[Path] = ()) -> list[Host]:
         session.discard(booted)
         booted.clear()
         prefix = 64 if ":" in cluster.hosts[0].address else 24
@@ -95,50 +95,56 @@ def boot(
 
 
 @pytest.fixture(scope="session")
-def make_cluster(tmp_path_factory: pytest.TempPathFactory, kubernetes_version: str) -> Callable[..., Cluster]:
+def make_cluster(tmp_path_factory: pytest.TempPathFactory, kubernetes_version: str) -> Callable[..., BuiltCluster]:
     """Write a specification and build its bundles; keyword arguments as in clusters.make."""
 
-    def make(name: str, **changes: Any) -> Cluster:
-        return Cluster.make(tmp_path_factory.mktemp(name), name, kubernetes_version, **changes)
+    def make(name: str, **changes: Any) -> BuiltCluster:
+        return BuiltCluster.make(tmp_path_factory.mktemp(name), name, kubernetes_version, **changes)
 
     return make
 
 
 @pytest.fixture(scope="session")
-def guide(make_cluster: Callable[..., Cluster]) -> Cluster:
+def guide(make_cluster: Callable[..., BuiltCluster]) -> BuiltCluster:
     """The guide's three hosts with all defaults."""
     return make_cluster("guide")
 
 
 @pytest.fixture(scope="session")
-def single(make_cluster: Callable[..., Cluster]) -> Cluster:
+def single(make_cluster: Callable[..., BuiltCluster]) -> BuiltCluster:
     """One host, with keys that take no time: for tests that depend on neither."""
     return make_cluster("single", addresses=["10.0.0.6"], pki={"encryptionAlgorithm": "ECDSA-P256"})
 
 
 @pytest.fixture(scope="module")
-def module_host(single: Cluster, boot: BootHosts) -> Host:
+def module_host(single: BuiltCluster, boot: BootHosts) -> Host:
     return boot(single)[0]
 
 
 @pytest.fixture(scope="module")
 def run_three(
-    make_cluster: Callable[..., Cluster], boot: BootHosts, session: Session, tmp_path_factory: pytest.TempPathFactory
-) -> Callable[..., Running]:
+    make_cluster: Callable[..., BuiltCluster],
+    boot: BootHosts,
+    session: Session,
+    tmp_path_factory: pytest.TempPathFactory,
+) -> Callable[..., RunningCluster]:
     """Makes a cluster of three of this name, with keys that take no time, and has it run since its first day."""
     keys = {"encryptionAlgorithm": "ECDSA-P256"}
-    return lambda name, **spec: start(
+    return lambda name, **spec: start_cluster(
         make_cluster(name, pki=keys, **spec), boot, session, tmp_path_factory.mktemp("client")
     )
 
 
 @pytest.fixture(scope="module")
 def run_one(
-    make_cluster: Callable[..., Cluster], boot: BootHosts, session: Session, tmp_path_factory: pytest.TempPathFactory
-) -> Callable[[str], Running]:
+    make_cluster: Callable[..., BuiltCluster],
+    boot: BootHosts,
+    session: Session,
+    tmp_path_factory: pytest.TempPathFactory,
+) -> Callable[[str], RunningCluster]:
     """The same with one member, and the bundles that add two; their hosts have booted."""
     keys = {"encryptionAlgorithm": "ECDSA-P256"}
-    return lambda name: start_one(
+    return lambda name: start_single_member(
         make_cluster(name, addresses=GUIDE_ADDRESSES[:1], pki=keys), boot, session, tmp_path_factory.mktemp("client")
     )
 

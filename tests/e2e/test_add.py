@@ -9,13 +9,13 @@ from subprocess import CompletedProcess
 import pytest
 
 from tests.e2e.rig.writer import Writer
-from tests.support.e2e.clusters import STICK, bundlegen, etcdctl
-from tests.support.e2e.running_cluster import HEALTH, KILL_RUN, Running
+from tests.support.e2e.clusters import USB_DIR, etcdctl, run_bundlegen
+from tests.support.e2e.running_cluster import HEALTH, KILL_INSTALLER_SCRIPT, RunningCluster
 
 PREFLIGHT_FAILED = 11
 
 
-class Growing(Running):
+class Growing(RunningCluster):
     """Its cluster is that of three, with the bundles that make it so."""
 
     def add(self, name: str, *words: str, expect: int | None = 0) -> CompletedProcess[str]:
@@ -38,7 +38,7 @@ class Growing(Running):
 
 
 @pytest.fixture(scope="module")
-def growing(run_one: Callable[[str], Running]) -> Growing:
+def growing(run_one: Callable[[str], RunningCluster]) -> Growing:
     begun = run_one("grown")
     return Growing(begun.cluster, begun.hosts, begun.session, begun.credentials)
 
@@ -46,7 +46,7 @@ def growing(run_one: Callable[[str], Running]) -> Growing:
 def test_one_becomes_three(growing: Growing) -> None:
     """Out of order it is refused; killed, the same bundle goes on."""
     assert growing.cluster.change_name == "2-add"
-    bundlegen(["verify", str(growing.cluster.out)], growing.cluster.folder)
+    run_bundlegen(["verify", str(growing.cluster.change_dir)], growing.cluster.folder)
     with growing.writing() as writer:
         early = growing.add("infra2", expect=PREFLIGHT_FAILED)
         assert "run infra1.run on infra1 (10.0.0.7) next" in early.stderr
@@ -82,6 +82,6 @@ def test_taken_back(growing: Growing) -> None:
 def _killed_at(growing: Growing, name: str, words: str) -> None:
     """The run of this host's bundle is killed as soon as it says so."""
     host = growing.hosts[name]
-    inside = host.put(growing.cluster.bundle(name), f"{STICK}/")
-    script = f"sh {inside} > /root/said 2>&1 & until grep -q '{words}' /root/said; do sleep 0.05; done; {KILL_RUN}"
+    inside = host.put(growing.cluster.bundle(name), f"{USB_DIR}/")
+    script = f"sh {inside} > /root/said 2>&1 & until grep -q '{words}' /root/said; do sleep 0.05; done; {KILL_INSTALLER_SCRIPT}"
     host.exec(["bash", "-c", script], check=False, timeout=200)

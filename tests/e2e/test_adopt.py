@@ -14,8 +14,8 @@ from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import difference
 from tests.e2e.rig.writer import keys_of
-from tests.support.e2e.clusters import Cluster, bundlegen, run_bundle
-from tests.support.e2e.running_cluster import HEALTH, READY, Running
+from tests.support.e2e.clusters import BuiltCluster, run_bundle, run_bundlegen
+from tests.support.e2e.running_cluster import CONTROL_PLANES_READY, HEALTH, RunningCluster
 
 pytestmark = pytest.mark.long("tests/shell/test_adopt.py")
 
@@ -57,24 +57,26 @@ def by_hand(host: Host, files: Path) -> None:
 
 @pytest.fixture(scope="module")
 def running(
-    make_cluster: Callable[..., Cluster],
+    make_cluster: Callable[..., BuiltCluster],
     boot: Callable[..., list[Host]],
     session: Session,
     tmp_path_factory: pytest.TempPathFactory,
-) -> Running:
+) -> RunningCluster:
     """Its keys are made by another store, which nobody has any more; the CA's pair is what is left."""
     made = make_cluster("adopted", pki=KEYS)
     hosts = {host.name: host for host in boot(made)}
     for name, host in hosts.items():
         folder = made.folder / f"files-{name}"
-        bundlegen(["extract", str(made.bundle(name)), str(folder)], made.folder)
+        run_bundlegen(["extract", str(made.bundle(name)), str(folder)], made.folder)
         by_hand(host, folder / "files")
     for host in hosts.values():
         host.exec(["bash", "-c", "until pgrep -x etcd; do sleep 0.5; done"])
-    return Running(made, hosts, session, keys_of(hosts["infra0"], tmp_path_factory.mktemp("client")))
+    return RunningCluster(made, hosts, session, keys_of(hosts["infra0"], tmp_path_factory.mktemp("client")))
 
 
-def adopting(running: Running, make_cluster: Callable[..., Cluster], etcd: dict[str, Any] | None = None) -> Cluster:
+def adopting(
+    running: RunningCluster, make_cluster: Callable[..., BuiltCluster], etcd: dict[str, Any] | None = None
+) -> BuiltCluster:
     """Its bundles, from a store that begins with it."""
     ca = {
         end: str(running.cluster.folder / f"pki/adopted/ca/ca.{suffix}")
@@ -85,17 +87,17 @@ def adopting(running: Running, make_cluster: Callable[..., Cluster], etcd: dict[
         for end, path in ca.items():
             shutil.copyfile(path, folder / f"ca-{end}")
             (folder / f"ca-{end}").chmod(0o600)
-        bundlegen(["adopt", "cluster.yaml"], folder)
+        run_bundlegen(["adopt", "cluster.yaml"], folder)
 
     made = make_cluster("adopted", pki={**KEYS, "ca": FILES}, built_by=program, etcd=LISTEN | (etcd or {}))
-    return made.named("1-adopt")
+    return made.with_change("1-adopt")
 
 
-def etcd(running: Running) -> dict[str, str]:
+def etcd(running: RunningCluster) -> dict[str, str]:
     return {name: host.exec(["pgrep", "--exact", "etcd"]).stdout for name, host in running.hosts.items()}
 
 
-def test_what_differs_is_refused(running: Running, make_cluster: Callable[..., Cluster]) -> None:
+def test_what_differs_is_refused(running: RunningCluster, make_cluster: Callable[..., BuiltCluster]) -> None:
     """Each in its own sentence, and nothing is touched."""
     change = adopting(running, make_cluster, etcd={"extraArgs": {"heartbeat-interval": "200"}})
     before, pids = running.snapshot("infra0", times=False), running.pids()
@@ -105,12 +107,12 @@ def test_what_differs_is_refused(running: Running, make_cluster: Callable[..., C
     assert running.pids() == pids
 
 
-def test_taken_over_and_back_and_renewed(running: Running, make_cluster: Callable[..., Cluster]) -> None:
+def test_taken_over_and_back_and_renewed(running: RunningCluster, make_cluster: Callable[..., BuiltCluster]) -> None:
     """No etcd is another process; the way back is what was there; later it is a cluster like any other."""
     change = adopting(running, make_cluster)
     pids = etcd(running)
     before = running.snapshot("infra1", times=False)
-    with running.writing() as writer:
+    with running.background_writer() as writer:
         for name, host in running.hosts.items():
             done = run_bundle(host, change.bundle(name))
             assert "etcd shows the new certificates on ports 2379 and 2380, and accepts them" in done.stdout
@@ -128,31 +130,31 @@ def test_taken_over_and_back_and_renewed(running: Running, make_cluster: Callabl
             run_bundle(host, renewed.bundle(name))
         assert etcd(running) == pids
     assert writer.report.harm() == "", writer.report
-    configured = renewed.change(etcd={**LISTEN, "extraArgs": {"snapshot-count": "9999"}})
-    with running.writing() as writer:
+    configured = renewed.edit_and_build(etcd={**LISTEN, "extraArgs": {"snapshot-count": "9999"}})
+    with running.background_writer() as writer:
         for name in running.hosts:
             done = run_bundle(running.hosts[name], configured.bundle(name))
             assert "healthy: all members answer" in done.stdout
     assert writer.report.harm() == "", writer.report
-    assert "--snapshot-count=9999" in running.flags("infra2")
+    assert "--snapshot-count=9999" in running.etcd_flags("infra2")
     turned(running, configured)
 
 
-def turned(running: Running, change: Cluster) -> None:
+def turned(running: RunningCluster, change: BuiltCluster) -> None:
     """The CA that was brought along gives way to one of bundlegen's; until then the specification names it."""
     change.edit(pki={**KEYS, "ca": {"previous": FILES}})
     first = change.rotate_ca()
-    with running.writing() as writer:
+    with running.background_writer() as writer:
         for name, host in running.hosts.items():
             run_bundle(host, first.bundle(name))
-        running.give(first)
+        running.update_client_credentials(first)
         second = first.rotate_ca()
-        for name in running.led_last():
-            run_bundle(running.hosts[name], second.bundle(name), READY)
+        for name in running.hosts_leader_last():
+            run_bundle(running.hosts[name], second.bundle(name), CONTROL_PLANES_READY)
     assert writer.report.harm() == "", writer.report
     change.edit(pki=KEYS)
     last = change.renew()
-    with running.writing() as writer:
+    with running.background_writer() as writer:
         for name, host in running.hosts.items():
             run_bundle(host, last.bundle(name))
             host.exec([HEALTH, "--cluster", "--wait", "60"])

@@ -9,7 +9,7 @@ import pytest
 
 from bundlegen.pki import sealing
 from tests.e2e.rig.host import Host
-from tests.support.e2e.clusters import GUIDE_ADDRESSES, Cluster, bundlegen, carry, run_bundle
+from tests.support.e2e.clusters import GUIDE_ADDRESSES, BuiltCluster, copy_bundle_to_host, run_bundle, run_bundlegen
 
 USAGE = 2
 PREFLIGHT_FAILED = 11
@@ -26,30 +26,32 @@ def carried(archives: tuple[Path, ...], tmp_path_factory: pytest.TempPathFactory
 
 
 @pytest.fixture(scope="module")
-def cluster(make_cluster: Callable[..., Cluster], carried: str) -> Cluster:
+def cluster(make_cluster: Callable[..., BuiltCluster], carried: str) -> BuiltCluster:
     return make_cluster("airgap", addresses=GUIDE_ADDRESSES[:1], images=[carried], build_options=["--seal"])
 
 
 @pytest.fixture(scope="module")
-def hosts(cluster: Cluster, boot: Callable[..., list[Host]]) -> list[Host]:
+def hosts(cluster: BuiltCluster, boot: Callable[..., list[Host]]) -> list[Host]:
     return boot(cluster, with_images=False)
 
 
 @pytest.fixture(scope="module")
-def codes(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
+def codes(cluster: BuiltCluster, tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     listed = tmp_path_factory.mktemp("codes") / "codes.txt"
-    bundlegen(["unlock-codes", cluster.name, "--file", str(listed)], cluster.folder)
+    run_bundlegen(["unlock-codes", cluster.name, "--file", str(listed)], cluster.folder)
     return dict(line.split() for line in listed.read_text().splitlines()[1:])
 
 
-def test_a_wrong_code_changes_nothing(cluster: Cluster, hosts: list[Host]) -> None:
-    done = run_bundle(hosts[0], cluster.bundle(0), "--unlock-file", _code(hosts[0], sealing.code(1)), expect=USAGE)
+def test_a_wrong_code_changes_nothing(cluster: BuiltCluster, hosts: list[Host]) -> None:
+    done = run_bundle(
+        hosts[0], cluster.bundle(0), "--unlock-file", _code(hosts[0], sealing.format_unlock_code(1)), expect=USAGE
+    )
     assert "that is not the unlock code of infra0" in done.stderr
     assert not hosts[0].path("/etc/kubernetes/pki").exists()
 
 
 def test_images_and_keys_come_from_the_sealed_bundles_alone(
-    cluster: Cluster, hosts: list[Host], codes: dict[str, str]
+    cluster: BuiltCluster, hosts: list[Host], codes: dict[str, str]
 ) -> None:
     for host in hosts:
         assert _images(host) == []
@@ -65,11 +67,11 @@ def test_images_and_keys_come_from_the_sealed_bundles_alone(
         assert left.stdout == ""
 
 
-def test_running_it_again_needs_no_code(cluster: Cluster, hosts: list[Host]) -> None:
+def test_running_it_again_needs_no_code(cluster: BuiltCluster, hosts: list[Host]) -> None:
     assert "Already installed; nothing changed" in run_bundle(hosts[0], cluster.bundle(0)).stdout
 
 
-def test_a_host_that_has_lost_its_images_is_back_after_a_boot(cluster: Cluster, hosts: list[Host]) -> None:
+def test_a_host_that_has_lost_its_images_is_back_after_a_boot(cluster: BuiltCluster, hosts: list[Host]) -> None:
     """Health says so while etcd still runs; the bundle brings them back when it does not any more."""
     host = hosts[0]
     host.exec(["sh", "-c", "ctr -n k8s.io images rm --sync $(ctr -n k8s.io images ls -q)"])
@@ -84,18 +86,18 @@ def test_a_host_that_has_lost_its_images_is_back_after_a_boot(cluster: Cluster, 
 
 @pytest.mark.long("tests/shell/test_shared_images.py")
 def test_images_come_from_one_file_beside_the_bundles(
-    make_cluster: Callable[..., Cluster], carried: str, boot: Callable[..., list[Host]]
+    make_cluster: Callable[..., BuiltCluster], carried: str, boot: Callable[..., list[Host]]
 ) -> None:
     options = ["--shared-images"]
     shared = make_cluster("shared", addresses=GUIDE_ADDRESSES[:1], images=[carried], build_options=options)
-    file = shared.out / "images.tar.gz"
+    file = shared.change_dir / "images.tar.gz"
     assert all(shared.bundle(member.name).stat().st_size < 200_000 for member in shared.hosts)
     hosts = boot(shared, with_images=False)
     done = run_bundle(hosts[0], shared.bundle(0), expect=PREFLIGHT_FAILED)
     assert "images.tar.gz is missing, which holds the images of this bundle" in done.stderr
     assert not hosts[0].path("/etc/kubernetes/pki").exists()
     for host in hosts:
-        carry(host, file)
+        copy_bundle_to_host(host, file)
         run_bundle(host, shared.bundle(host.name))
     for host in hosts:
         assert any("/etcd:" in image for image in _images(host))

@@ -24,8 +24,8 @@ from tests.e2e.rig import images, machine
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.session import Session
 from tests.support import manual
-from tests.support.builds import BUNDLEGEN
-from tests.support.e2e.clusters import Cluster, Member, carry
+from tests.support.builds import BUNDLEGEN_ARGV
+from tests.support.e2e.clusters import BuiltCluster, ClusterHost, copy_bundle_to_host
 
 pytestmark = pytest.mark.long("test_air_gap.py installs from images that were carried there as well")
 
@@ -47,7 +47,7 @@ def blocks(section: str) -> list[str]:
 def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Where the guide's reader works, with the one-file program in it."""
     made = tmp_path_factory.mktemp("guide")
-    given = f'exec {shlex.join(BUNDLEGEN)} "$@"'
+    given = f'exec {shlex.join(BUNDLEGEN_ARGV)} "$@"'
     root = shlex.quote(str(GUIDE.parents[1]))
     for name in (ONE_FILE, "bundlegen"):
         (made / name).write_text(f"#!/bin/sh\nexport PYTHONPATH={root}\n{given}\n")
@@ -119,20 +119,20 @@ def test_every_step_of_the_guide(session: Session, folder: Path, boot: BootHosts
     assert shell(session, folder, building).endswith("out/etcd/create: good\n")
 
     spec = yaml.safe_load((folder / "cluster.yaml").read_text())
-    members = tuple(Member(host["name"], host["address"]) for host in spec["hosts"])
-    cluster = Cluster(spec["name"], folder, members, 2379)
+    members = tuple(ClusterHost(host["name"], host["address"]) for host in spec["hosts"])
+    cluster = BuiltCluster(spec["name"], folder, members, 2379)
     _, installing = blocks("4")
     hosts = boot(cluster, with_images=False)
     for host in hosts:
-        stick = carry(host, cluster.bundle(host.name))
+        stick = copy_bundle_to_host(host, cluster.bundle(host.name))
         for line in installing.replace("infra0", host.name).splitlines():
             host.exec(["sh", "-c", f"cd {shlex.quote(str(Path(stick).parent))} && {line}"], timeout=400)
     for host in hosts:
         host.exec(["bundlegen-health", "--cluster", "--wait", "60"])
     (sharing,) = blocks("One file")
     shell(session, folder, sharing)
-    for page in sorted(manual.REAL_HOSTS - {GUIDE.name}):
-        for kind, text in manual.blocks(page):
+    for page in sorted(manual.E2E_PAGES - {GUIDE.name}):
+        for kind, text in manual.read_code_blocks(page):
             if kind == "sh host":
                 host = hosts["infra1" in text]
                 typed = text.replace("prod-etcd", cluster.name)

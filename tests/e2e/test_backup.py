@@ -17,7 +17,7 @@ import pytest
 from tests.e2e.rig import images
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
-from tests.support.e2e.clusters import Cluster, run_bundle
+from tests.support.e2e.clusters import BuiltCluster, run_bundle
 from tests.support.e2e.running_cluster import HEALTH
 
 pytestmark = pytest.mark.long("tests/shell/test_backup.py, test_snapshot.py")
@@ -28,7 +28,7 @@ TAKEN = "/root/taken"
 TIMER = "bundlegen-snapshot.timer"
 
 
-def test_the_timer_takes_them(make_cluster: Callable[..., Cluster], boot: Callable[..., list[Host]]) -> None:
+def test_the_timer_takes_them(make_cluster: Callable[..., BuiltCluster], boot: Callable[..., list[Host]]) -> None:
     backup = {"schedule": "*-*-* *:*:0/5", "keep": 2, "directory": DIR}
     pki = {"encryptionAlgorithm": "ECDSA-P256"}
     cluster = make_cluster("kept", addresses=("10.0.0.6",), backup=backup, pki=pki)
@@ -46,7 +46,7 @@ def test_the_timer_takes_them(make_cluster: Callable[..., Cluster], boot: Callab
     assert kept == sorted(seen)[-2:]
     told = host.exec([HEALTH]).stdout
     assert "the newest snapshot is 0 min old" in told
-    off = cluster.change(backup=None)
+    off = cluster.edit_and_build(backup=None)
     done = run_bundle(host, off.bundle(0))
     assert f"disable --now {TIMER}" in done.stdout
     assert host.exec(["systemctl", "is-enabled", TIMER], check=False).returncode != 0
@@ -91,7 +91,7 @@ class Large:
 
 
 @pytest.fixture(scope="module")
-def large(make_cluster: Callable[..., Cluster], boot: Callable[..., list[Host]], session: Session) -> Large:
+def large(make_cluster: Callable[..., BuiltCluster], boot: Callable[..., list[Host]], session: Session) -> Large:
     pki = {"encryptionAlgorithm": "ECDSA-P256"}
     cluster = make_cluster("large", addresses=("10.0.0.7",), pki=pki)
     (host,) = boot(cluster)

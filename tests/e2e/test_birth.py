@@ -7,30 +7,30 @@ import pytest
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.support import fault_injection
-from tests.support.e2e.clusters import STICK, Cluster, carry, etcdctl, run_bundle
-from tests.support.e2e.fault_recovery import Strike, kill, power
+from tests.support.e2e.clusters import USB_DIR, BuiltCluster, copy_bundle_to_host, etcdctl, run_bundle
+from tests.support.e2e.fault_recovery import InjectedFault, cut_power, kill_installer
 from tests.support.e2e.running_cluster import HEALTH
 
 pytestmark = pytest.mark.long("tests/shell/test_killed.py; test_undo.py loses the power once")
 
 
-@pytest.mark.parametrize("strike", [kill, power])
-def test_struck_at_each_step(single: Cluster, host: Host, session: Session, strike: Strike) -> None:
+@pytest.mark.parametrize("strike", [kill_installer, cut_power])
+def test_struck_at_each_step(single: BuiltCluster, host: Host, session: Session, strike: InjectedFault) -> None:
     """Each strike at every other step. What etcd has taken by then is there afterwards."""
-    argv = ["sh", f"{STICK}/infra0.run"]
+    argv = ["sh", f"{USB_DIR}/infra0.run"]
 
     def asked(*words: str) -> str:
         options = (f"--endpoints={single.endpoint(0)}", "--dial-timeout=1s", "--command-timeout=2s")
         return etcdctl(session, single, *options, *words, keys_of=host, check=False)
 
-    carry(host, single.bundle(0))
-    calls = fault_injection.run(host, argv).calls
+    copy_bundle_to_host(host, single.bundle(0))
+    calls = fault_injection.run_with_fault(host, argv).calls
     (birth,) = (number for number, call in enumerate(calls, 1) if " run --rm " in call)
     written = 0
-    steps = range(birth + (strike is power), len(calls) + 1, 2)
+    steps = range(birth + (strike is cut_power), len(calls) + 1, 2)
     for at in steps:
         host.reset()
-        carry(host, single.bundle(0))
+        copy_bundle_to_host(host, single.bundle(0))
         taken: list[str] = []
 
         def write_and_strike(host: Host, taken: list[str] = taken) -> None:
@@ -38,7 +38,7 @@ def test_struck_at_each_step(single: Cluster, host: Host, session: Session, stri
             strike(host)
 
         where = f"{at}: {calls[at - 1]}"
-        assert fault_injection.run(host, argv, at, write_and_strike).struck, where
+        assert fault_injection.run_with_fault(host, argv, at, write_and_strike).fault_injected, where
         done = run_bundle(host, single.bundle(0), expect=None)
         assert done.returncode == 0, f"{where}\n{done.stdout}{done.stderr}"
         host.exec([HEALTH, "--cluster", "--wait", "60"])

@@ -17,8 +17,8 @@ from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import difference
 from tests.e2e.rig.writer import keys_of
-from tests.support.e2e.clusters import Cluster, etcdctl, run_bundle
-from tests.support.parametrization import some_daily
+from tests.support.e2e.clusters import BuiltCluster, etcdctl, run_bundle
+from tests.support.parametrization import mark_long_except_sample
 
 KINDS: dict[str, dict[str, Any]] = {
     "kubeadm": {},
@@ -34,15 +34,15 @@ KINDS: dict[str, dict[str, Any]] = {
 class Installed:
     """A cluster whose bundles have each run once, in order."""
 
-    cluster: Cluster
+    cluster: BuiltCluster
     hosts: list[Host]
     runs: list[CompletedProcess[str]]
 
 
 # Every day the last one, where kubeadm writes the manifest as well; test_remove.py has one that is rendered.
-@pytest.fixture(scope="module", params=some_daily(reversed(KINDS), 1))
+@pytest.fixture(scope="module", params=mark_long_except_sample(reversed(KINDS), 1))
 def installed(
-    request: pytest.FixtureRequest, make_cluster: Callable[..., Cluster], boot: Callable[..., list[Host]]
+    request: pytest.FixtureRequest, make_cluster: Callable[..., BuiltCluster], boot: Callable[..., list[Host]]
 ) -> Installed:
     cluster = make_cluster(request.param, **KINDS[request.param])
     hosts = boot(cluster)

@@ -12,33 +12,33 @@ import pytest
 
 from tests.e2e.rig.session import at_once
 from tests.e2e.rig.tree import difference
-from tests.support.e2e.clusters import STICK, etcdctl
-from tests.support.e2e.record_commands import PATIENCE
-from tests.support.e2e.running_cluster import HEALTH, Running, until
+from tests.support.e2e.clusters import USB_DIR, etcdctl
+from tests.support.e2e.record_commands import COMMAND_TIMEOUT
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster, wait_until
 
 PREFLIGHT_FAILED, FAILED = 11, 13
 NOWHERE = "/nonexistent/etcd.log"  # a file for etcd's log that etcd cannot make, which nothing but etcd can tell
 
 
 @pytest.fixture(scope="module")
-def running(run_three: Callable[[str], Running]) -> Running:
+def running(run_three: Callable[[str], RunningCluster]) -> RunningCluster:
     return run_three("configured")
 
 
-def test_a_wrong_flag_is_found_on_the_first_host(running: Running) -> None:
+def test_a_wrong_flag_is_found_on_the_first_host(running: RunningCluster) -> None:
     """It is undone there; while that member is away, the next host's bundle refuses, and nobody notices a thing."""
-    change = running.change(**{"log-outputs": NOWHERE})
+    change = running.build_with_etcd_flags(**{"log-outputs": NOWHERE})
     first, second = running.hosts["infra0"], running.hosts["infra1"]
-    second.put(change.bundle("infra1"), f"{STICK}/")
+    second.put(change.bundle("infra1"), f"{USB_DIR}/")
     before, done = running.snapshot("infra1", times=True), []
-    with running.writing() as writer:
+    with running.background_writer() as writer:
         thread = threading.Thread(target=lambda: done.append(running.run(change, "infra0", expect=None)))
         thread.start()
-        until(lambda: first.exec(["pgrep", "--exact", "etcd"], check=False).returncode != 0)
+        wait_until(lambda: first.exec(["pgrep", "--exact", "etcd"], check=False).returncode != 0)
         # it undoes nothing until the other host has answered, however slow this machine is
         first.exec(["pkill", "--signal=STOP", "--full", "[i]nstall.sh"])
         try:
-            refused = second.exec(["sh", f"{STICK}/infra1.run"], check=False, timeout=PATIENCE)
+            refused = second.exec(["sh", f"{USB_DIR}/infra1.run"], check=False, timeout=COMMAND_TIMEOUT)
         finally:
             first.exec(["pkill", "--signal=CONT", "--full", "[i]nstall.sh"])
         thread.join()
@@ -58,39 +58,39 @@ def test_a_wrong_flag_is_found_on_the_first_host(running: Running) -> None:
 
 
 @pytest.mark.long("test_rotate_ca.py restarts each member under the same writer")
-def test_any_order_of_hosts(running: Running) -> None:
+def test_any_order_of_hosts(running: RunningCluster) -> None:
     """The leader first, which is the worst one; what the hosts skipped is made up for."""
-    change = running.change(**{"snapshot-count": "30000"})
+    change = running.build_with_etcd_flags(**{"snapshot-count": "30000"})
     leader = running.leader()
     order = [leader, *sorted(set(running.hosts) - {leader}, reverse=True)]
-    with running.writing() as writer:
+    with running.background_writer() as writer:
         for name in order:
             done = running.run(change, name)
             assert re.search(r"\d-configure did not run here; this run makes up for it\.", done.stdout)
     assert writer.report.harm() == "", writer.report
     for name, host in running.hosts.items():
-        assert "--snapshot-count=30000" in running.flags(name)
+        assert "--snapshot-count=30000" in running.etcd_flags(name)
         host.exec([HEALTH, "--cluster"])
 
 
 @pytest.mark.long("test_quorum.py has one that waits")
-def test_all_hosts_at_once(running: Running) -> None:
+def test_all_hosts_at_once(running: RunningCluster) -> None:
     """One restarts after the other, or its preflight refuses as long as another one is away."""
-    change = running.change(**{"snapshot-count": "40000"})
-    with running.writing() as writer:
+    change = running.build_with_etcd_flags(**{"snapshot-count": "40000"})
+    with running.background_writer() as writer:
         done = at_once([partial(running.run, change, name, expect=None) for name in running.hosts])
     assert writer.report.harm() == "", writer.report
     assert {each.returncode for each in done} <= {0, PREFLIGHT_FAILED}, [each.stdout + each.stderr for each in done]
     for name in running.hosts:
         running.run(change, name)
-        assert "--snapshot-count=40000" in running.flags(name)
+        assert "--snapshot-count=40000" in running.etcd_flags(name)
 
 
 @pytest.mark.long("about the tests' own writer")
-def test_the_writer_would_have_noticed(running: Running) -> None:
+def test_the_writer_would_have_noticed(running: RunningCluster) -> None:
     """Without two members nobody takes a write; a key that is deleted is one that is lost."""
     hosts = [running.hosts["infra0"], running.hosts["infra1"]]
-    with running.writing() as writer:
+    with running.background_writer() as writer:
         time.sleep(1)
         for host in hosts:
             host.exec(["pkill", "-STOP", "--exact", "etcd"])

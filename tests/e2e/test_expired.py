@@ -14,9 +14,17 @@ from cryptography import x509
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.writer import keys_of
-from tests.support.builds import environment, run
-from tests.support.e2e.clusters import GUIDE_ADDRESSES, Cluster, Member, etcdctl
-from tests.support.e2e.running_cluster import HEALTH, PKI, Running, on_disk, shown, start, until
+from tests.support.builds import make_environment, run_cli
+from tests.support.e2e.clusters import GUIDE_ADDRESSES, BuiltCluster, ClusterHost, etcdctl
+from tests.support.e2e.running_cluster import (
+    HEALTH,
+    PKI,
+    RunningCluster,
+    installed_cert_serials,
+    served_cert_serials,
+    start_cluster,
+    wait_until,
+)
 
 pytestmark = pytest.mark.long("takes minutes; tests/shell/test_renew.py: the first hosts wait")
 
@@ -28,29 +36,29 @@ STARTUP_PROBE, LIVENESS_PROBE = 240, 80
 
 @pytest.fixture(scope="module")
 def running(
-    make_cluster: Callable[..., Cluster],
+    make_cluster: Callable[..., BuiltCluster],
     boot: Callable[..., list[Host]],
     session: Session,
     tmp_path_factory: pytest.TempPathFactory,
-) -> Running:
+) -> RunningCluster:
     """Its certificates end some minutes after they were made: they were made out for an hour that is nearly over.
 
     Its hosts have booted before, which can take as long where many do.
     """
-    members = tuple(Member(f"infra{number}", address) for number, address in enumerate(GUIDE_ADDRESSES))
-    hosts = boot(Cluster("renewed", tmp_path_factory.mktemp("nothing"), members, 2379))
+    members = tuple(ClusterHost(f"infra{number}", address) for number, address in enumerate(GUIDE_ADDRESSES))
+    hosts = boot(BuiltCluster("renewed", tmp_path_factory.mktemp("nothing"), members, 2379))
     moment = int((datetime.now(UTC) - timedelta(hours=24) + LEFT).timestamp())
 
     def at_that_moment(words: Sequence[str], folder: Path) -> None:
-        done = run(folder, *words, "--source-date", env=environment(SOURCE_DATE_EPOCH=str(moment)))
+        done = run_cli(folder, *words, "--source-date", env=make_environment(SOURCE_DATE_EPOCH=str(moment)))
         assert done.returncode == 0, done.stderr
 
     keys = {"encryptionAlgorithm": "ECDSA-P256", "certificateValidityPeriod": "24h"}
     cluster = make_cluster("renewed", pki=keys, built_by=at_that_moment)
-    return start(cluster, lambda _: hosts, session, tmp_path_factory.mktemp("client"))
+    return start_cluster(cluster, lambda _: hosts, session, tmp_path_factory.mktemp("client"))
 
 
-def test_after_all_have_expired(running: Running, kubernetes_version: str) -> None:
+def test_after_all_have_expired(running: RunningCluster, kubernetes_version: str) -> None:
     """Two members restarted since: no quorum. The first host waits, with the second the cluster serves again."""
     etcdctl(running.session, running.cluster, "--endpoints", running.cluster.endpoint(0), "put", "kept", "yes",
             keys_of=running.hosts["infra0"])  # fmt: skip
@@ -66,7 +74,7 @@ def test_after_all_have_expired(running: Running, kubernetes_version: str) -> No
     assert "Renew them: bundlegen renew SPEC" in said
     pids = running.pids()
     change = running.cluster.renew()
-    assert "Certificates have expired already." in (change.out / "CHANGE.md").read_text()
+    assert "Certificates have expired already." in (change.change_dir / "CHANGE.md").read_text()
     first = running.run(change, "infra1")
     assert "1 of 3 members run with valid certificates so far; etcd serves when 2 do." in first.stdout, first.stdout
     again = running.run(change, "infra1")
@@ -85,11 +93,11 @@ def test_after_all_have_expired(running: Running, kubernetes_version: str) -> No
     judged = {name: pid for name, pid in pids.items() if without_quorum < patience[name]}
     assert judged.items() <= running.pids().items()
     for host in running.hosts.values():
-        assert shown(host) == on_disk(host)
+        assert served_cert_serials(host) == installed_cert_serials(host)
         host.exec([HEALTH, "--cluster"])
     assert "yes" in etcdctl(running.session, running.cluster, "--endpoints", running.cluster.endpoints, "get", "kept",
                             keys_of=running.hosts["infra0"])  # fmt: skip
-    change.take_in(running.hosts)
+    change.import_receipts(running.hosts)
     keys_of(running.hosts["infra0"], running.credentials)
 
 
@@ -102,4 +110,4 @@ def _restart_etcd(host: Host) -> None:
         now = host.exec(["pgrep", "--exact", "etcd"], check=False).stdout.split()
         return len(now) == 1 and now != [old]
 
-    until(again)
+    wait_until(again)

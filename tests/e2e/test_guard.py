@@ -12,7 +12,7 @@ import pytest
 from tests.e2e.rig import images
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
-from tests.support.e2e.clusters import Cluster, etcdctl
+from tests.support.e2e.clusters import BuiltCluster, etcdctl
 from tests.support.e2e.running_cluster import install_all
 
 HEALTH = "/usr/local/sbin/bundlegen-health"
@@ -25,7 +25,7 @@ REFUSED = "etcd must not start: a member has lived here, and "
 class Lived:
     """A cluster that has served, and how many keys it holds."""
 
-    cluster: Cluster
+    cluster: BuiltCluster
     hosts: list[Host]
     session: Session
     keys: int = 0
@@ -49,7 +49,7 @@ class Lived:
 
 
 @pytest.fixture(scope="module")
-def lived(make_cluster: Callable[..., Cluster], boot: Callable[..., list[Host]], session: Session) -> Lived:
+def lived(make_cluster: Callable[..., BuiltCluster], boot: Callable[..., list[Host]], session: Session) -> Lived:
     cluster = make_cluster("guarded", pki={"encryptionAlgorithm": "ECDSA-P256"})
     hosts = boot(cluster)
     install_all(cluster, {host.name: host for host in hosts})

@@ -11,7 +11,7 @@ import pytest
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.tree import Tree, difference
 from tests.support import image_archives
-from tests.support.e2e.clusters import STICK, Cluster, run_bundle
+from tests.support.e2e.clusters import USB_DIR, BuiltCluster, run_bundle
 
 pytestmark = pytest.mark.long("tests/shell/test_images.py")
 
@@ -23,8 +23,8 @@ CONTENT = "/var/lib/containerd/io.containerd.content.v1.content"
 
 @pytest.fixture(scope="module")
 def cluster(
-    make_cluster: Callable[..., Cluster], archives: tuple[Path, ...], tmp_path_factory: pytest.TempPathFactory
-) -> Cluster:
+    make_cluster: Callable[..., BuiltCluster], archives: tuple[Path, ...], tmp_path_factory: pytest.TempPathFactory
+) -> BuiltCluster:
     folder = tmp_path_factory.mktemp("images")
     for archive in archives:
         (folder / f"{archive.parent.name.partition('-')[0]}.tar").symlink_to(archive)
@@ -32,7 +32,7 @@ def cluster(
 
 
 @pytest.fixture(scope="module")
-def bare_host(cluster: Cluster, boot: Callable[..., list[Host]]) -> Host:
+def bare_host(cluster: BuiltCluster, boot: Callable[..., list[Host]]) -> Host:
     return boot(cluster, with_images=False)[0]
 
 
@@ -65,7 +65,7 @@ def _remove_stopped_containers(host: Host) -> None:
 
 
 def _tree(host: Host) -> Tree:
-    taken = host.snapshot(without=[STICK, "/var/lib/bundlegen", "/usr/local/sbin/ctr"], times=False)
+    taken = host.snapshot(without=[USB_DIR, "/var/lib/bundlegen", "/usr/local/sbin/ctr"], times=False)
     return {path: entry for path, entry in taken.items() if entry.kind != "folder"}
 
 
@@ -75,7 +75,7 @@ def _instead_of_ctr(host: Host, at_import: str) -> None:
     host.write("/usr/local/sbin/ctr", "#!/bin/bash\n" + text.replace("{}", at_import), 0o755)
 
 
-def _fails(host: Host, cluster: Cluster, code: int, *words: str) -> str:
+def _fails(host: Host, cluster: BuiltCluster, code: int, *words: str) -> str:
     """Runs the bundle, which must fail with this code and leave the host as it was; returns what it said."""
     before = _tree(host)
     said = run_bundle(host, cluster.bundle(0), *words, expect=code).stderr
@@ -84,15 +84,15 @@ def _fails(host: Host, cluster: Cluster, code: int, *words: str) -> str:
     return said
 
 
-def test_a_medium_that_ends_during_the_import(cluster: Cluster, host: Host) -> None:
+def test_a_medium_that_ends_during_the_import(cluster: BuiltCluster, host: Host) -> None:
     store = _store(host)
-    _instead_of_ctr(host, f'truncate --size=3M {STICK}/infra0.run; real "$@"')
+    _instead_of_ctr(host, f'truncate --size=3M {USB_DIR}/infra0.run; real "$@"')
     said = _fails(host, cluster, ROLLED_BACK)
-    assert f"images/pause.tar cannot be read as it was made, from {STICK}/infra0.run" in said
+    assert f"images/pause.tar cannot be read as it was made, from {USB_DIR}/infra0.run" in said
     assert _store(host) == store
 
 
-def test_a_full_disk_during_the_import(cluster: Cluster, host: Host) -> None:
+def test_a_full_disk_during_the_import(cluster: BuiltCluster, host: Host) -> None:
     script = f"systemctl stop containerd && mount -t tmpfs -o size=16m tmpfs {CONTENT} && systemctl start containerd"
     host.exec(["sh", "-c", f"mkdir -p {CONTENT} && {script}"])
     store = _store(host)
@@ -105,7 +105,7 @@ def test_a_full_disk_during_the_import(cluster: Cluster, host: Host) -> None:
 
 @pytest.mark.parametrize("position", ["first", "second"])
 def test_a_runtime_that_dies_during_the_import(
-    make_cluster: Callable[..., Cluster], archives: tuple[Path, ...], host: Host, tmp_path: Path, position: str
+    make_cluster: Callable[..., BuiltCluster], archives: tuple[Path, ...], host: Host, tmp_path: Path, position: str
 ) -> None:
     """systemd starts it again after some seconds, which undoing waits for: the first image may be in it by then.
 
@@ -133,11 +133,11 @@ def test_a_runtime_that_dies_during_the_import(
 
 
 def test_an_image_for_another_processor(
-    make_cluster: Callable[..., Cluster], cluster: Cluster, host: Host, tmp_path: Path
+    make_cluster: Callable[..., BuiltCluster], cluster: BuiltCluster, host: Host, tmp_path: Path
 ) -> None:
     other = "arm64" if platform.machine() == "x86_64" else "amd64"
     name = next(line.split()[2] for line in _list(cluster) if "/etcd:" in line)
-    image_archives.write(tmp_path / "etcd.tar", image_archives.docker(name, other))
+    image_archives.write_image_archive(tmp_path / "etcd.tar", image_archives.make_docker_archive_files(name, other))
     foreign = make_cluster("foreign", images=[str(tmp_path / "etcd.tar")], **QUICK)
     store = _store(host)
     said = _fails(host, foreign, PREFLIGHT_FAILED)
@@ -147,13 +147,13 @@ def test_an_image_for_another_processor(
     assert _store(host) == store
 
 
-def _list(cluster: Cluster) -> list[str]:
-    from bundlegen.trust.bundle import read
+def _list(cluster: BuiltCluster) -> list[str]:
+    from bundlegen.verify.reader import read_bundle
 
-    return (read(cluster.bundle(0)).content("images/LIST") or b"").decode().splitlines()
+    return (read_bundle(cluster.bundle(0)).content("images/LIST") or b"").decode().splitlines()
 
 
-def test_undoing_leaves_nothing_in_the_store(cluster: Cluster, host: Host) -> None:
+def test_undoing_leaves_nothing_in_the_store(cluster: BuiltCluster, host: Host) -> None:
     store = _store(host)
     run_bundle(host, cluster.bundle(0))
     assert _store(host) != store

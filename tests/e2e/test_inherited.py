@@ -13,9 +13,9 @@ from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import Tree, difference
 from tests.e2e.rig.writer import Writer, keys_of
-from tests.older import COMMITS, Older
-from tests.support.e2e.clusters import STICK, Cluster, bundlegen, etcdctl, run_bundle
-from tests.support.e2e.record_commands import printed, run_as_printed
+from tests.older import RELEASE_COMMITS, OldRelease
+from tests.support.e2e.clusters import USB_DIR, BuiltCluster, etcdctl, run_bundle, run_bundlegen
+from tests.support.e2e.record_commands import read_record_commands, run_as_printed
 from tests.support.e2e.running_cluster import install_all
 
 HEALTH = "/usr/local/sbin/bundlegen-health"
@@ -31,8 +31,8 @@ pytestmark = pytest.mark.long(
 class Inherited:
     """A cluster of three as a release left it, with keys in it, and this version's first change of it."""
 
-    first: Cluster
-    change: Cluster
+    first: BuiltCluster
+    change: BuiltCluster
     hosts: dict[str, Host]
     session: Session
     credentials: Path
@@ -52,29 +52,29 @@ class Inherited:
     def snapshot(self, name: str, *, times: bool) -> Tree:
         """All of the host but etcd's data, what is known of the member, receipts and the stick."""
         state = f"/var/lib/bundlegen/{self.first.name}"
-        without = [STICK, "/var/lib/etcd", f"{state}/receipts", f"{state}/member"]
+        without = [USB_DIR, "/var/lib/etcd", f"{state}/receipts", f"{state}/member"]
         return self.hosts[name].snapshot(without=without, times=times)
 
 
-@pytest.fixture(scope="module", params=COMMITS)
+@pytest.fixture(scope="module", params=RELEASE_COMMITS)
 def inherited(
     request: pytest.FixtureRequest,
-    make_cluster: Callable[..., Cluster],
+    make_cluster: Callable[..., BuiltCluster],
     boot: Callable[..., list[Host]],
     session: Session,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Inherited:
-    older = Older(tmp_path_factory.mktemp("older"), request.param)
+    older = OldRelease(tmp_path_factory.mktemp("older"), request.param)
     first = make_cluster("inherited", pki={"encryptionAlgorithm": "ECDSA-P256"}, built_by=older.run)
-    assert json.loads((first.out / "change.json").read_text())["versions"]["bundlegen"] == request.param
+    assert json.loads((first.change_dir / "change.json").read_text())["versions"]["bundlegen"] == request.param
     hosts = {host.name: host for host in boot(first)}
     install_all(first, hosts)
     for number in range(KEYS):
         words = (f"--endpoints={first.endpoints}", "put", f"kept/{number:02}", f"value {number}")
         etcdctl(session, first, *words, keys_of=hosts["infra0"])
     # The first build of this version writes down what the release built from.
-    bundlegen(["build", "cluster.yaml"], first.folder)
-    change = first.change(etcd={"extraArgs": {"snapshot-count": "20000"}})
+    run_bundlegen(["build", "cluster.yaml"], first.folder)
+    change = first.edit_and_build(etcd={"extraArgs": {"snapshot-count": "20000"}})
     assert change.change_name == "2-configure"
     return Inherited(first, change, hosts, session, keys_of(hosts["infra0"], tmp_path_factory.mktemp("client")))
 
@@ -86,13 +86,13 @@ def test_the_way_back_as_printed(inherited: Inherited) -> None:
     for name in ("infra1", "infra0"):
         run_bundle(inherited.hosts[name], change.bundle(name))
         assert FLAG in inherited.flags(name)
-    inherited.hosts["infra2"].put(change.bundle("infra2"), f"{STICK}/")
-    for command in printed(change):
+    inherited.hosts["infra2"].put(change.bundle("infra2"), f"{USB_DIR}/")
+    for command in read_record_commands(change):
         if command.text.endswith("-- rollback"):
             if command.host == "infra2":
                 says = "…\nNothing to roll back: there is nothing on this host that this bundle did."
                 command = replace(command, says=says)
-            run_as_printed(command, change.out, inherited.hosts)
+            run_as_printed(command, change.change_dir, inherited.hosts)
     for name, tree in before.items():
         assert difference(tree, inherited.snapshot(name, times=name == "infra2")) == []
         assert FLAG not in inherited.flags(name)
@@ -130,5 +130,5 @@ def test_its_receipts_are_taken_in(inherited: Inherited, tmp_path: Path) -> None
             (change / f"{name}-{path.name}").write_bytes(path.read_bytes())
     for cluster in (inherited.first, inherited.change):
         receipts = tmp_path / cluster.change_name
-        done = bundlegen(["reconcile", str(cluster.out), str(receipts), "--pki", "pki"], cluster.folder)
+        done = run_bundlegen(["reconcile", str(cluster.change_dir), str(receipts), "--pki", "pki"], cluster.folder)
         assert f"3 of 3 hosts run the change {cluster.change_name} of inherited." in done.stdout

@@ -15,8 +15,15 @@ import pytest
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.writer import Report, Writer, keys_of
-from tests.support.e2e.clusters import Cluster, Member, bundlegen, carry, etcdctl, run_bundle
-from tests.support.e2e.fault_recovery import STRIKES, Strike, kill, run_struck
+from tests.support.e2e.clusters import (
+    BuiltCluster,
+    ClusterHost,
+    copy_bundle_to_host,
+    etcdctl,
+    run_bundle,
+    run_bundlegen,
+)
+from tests.support.e2e.fault_recovery import INJECTED_FAULTS, InjectedFault, kill_installer, run_bundle_with_faults
 from tests.support.e2e.running_cluster import HEALTH
 
 pytestmark = pytest.mark.long("takes the better part of an hour; tests/shell kills at each step")
@@ -33,7 +40,7 @@ ELECTION = 50  # ticks: another leader is elected
 class Life:
     """Five hosts, some of them members of a cluster."""
 
-    cluster: Cluster
+    cluster: BuiltCluster
     hosts: dict[str, Host]
     session: Session
     credentials: Path
@@ -41,10 +48,10 @@ class Life:
     def specify(self, members: dict[str, str]) -> None:
         """The specification has these hosts, with their addresses."""
         self.cluster.edit(hosts=[{"name": name, "address": address} for name, address in members.items()])
-        self.cluster = Cluster(
+        self.cluster = BuiltCluster(
             self.cluster.name,
             self.cluster.folder,
-            tuple(Member(name, address) for name, address in members.items()),
+            tuple(ClusterHost(name, address) for name, address in members.items()),
             self.cluster.client_port,
             self.cluster.change_name,
         )
@@ -91,15 +98,15 @@ class Life:
 
     def end(self) -> None:
         """All bundles of the change are run, those too that have run already; then its receipts are taken in."""
-        bundles = sorted(self.cluster.out.glob("*.run"))
+        bundles = sorted(self.cluster.change_dir.glob("*.run"))
         for bundle in bundles:
             run_bundle(self.hosts[bundle.stem], bundle)
-        self.cluster.take_in({bundle.stem: self.hosts[bundle.stem] for bundle in bundles})
+        self.cluster.import_receipts({bundle.stem: self.hosts[bundle.stem] for bundle in bundles})
         self.well()
 
-    def struck(self, name: str, *strikes: Strike) -> None:
+    def struck(self, name: str, *strikes: InjectedFault) -> None:
         """The run of this host's bundle, struck down again and again until it has got through."""
-        points = run_struck(self.hosts[name], self.cluster.bundle(name), strikes=strikes or STRIKES)
+        points = run_bundle_with_faults(self.hosts[name], self.cluster.bundle(name), strikes=strikes or INJECTED_FAULTS)
         print(f"{self.cluster.change_name} on {name}: struck {len(points)} times\n  " + "\n  ".join(points))
         assert points
 
@@ -107,7 +114,7 @@ class Life:
         """The bundles of these hosts are started in the same second; the exit codes."""
         runs = {}
         for name in names:
-            inside = carry(self.hosts[name], self.cluster.bundle(name))
+            inside = copy_bundle_to_host(self.hosts[name], self.cluster.bundle(name))
             words = ["sh", "-c", f"exec sh {inside} > {SAID} 2>&1 < /dev/null"]
             runs[name] = self.hosts[name].start(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         codes = {name: run.wait(timeout=400) for name, run in runs.items()}
@@ -131,7 +138,7 @@ def life(
     hosts = {host.name: host for host in booted}
     pki = {"encryptionAlgorithm": "ECDSA-P256"}
     folder = tmp_path_factory.mktemp("life")
-    cluster = Cluster.make(folder, "life", kubernetes_version, [ADDRESSES["infra0"]], pki=pki)
+    cluster = BuiltCluster.make(folder, "life", kubernetes_version, [ADDRESSES["infra0"]], pki=pki)
     run_bundle(hosts["infra0"], cluster.bundle(0))
     yield Life(cluster, hosts, session, keys_of(hosts["infra0"], tmp_path_factory.mktemp("client")))
     session.discard(booted)
@@ -141,7 +148,7 @@ def grow(life: Life, *names: str) -> None:
     """These are added; all but the last at the same second, whichever of them must wait."""
     before = list(life.specified())
     life.specify(life.specified() | {name: ADDRESSES[name] for name in names})
-    life.cluster = life.cluster.built()
+    life.cluster = life.cluster.build_next()
     with life.writing(f"{len(before)} become {len(before) + len(names)}", before):
         codes = life.at_once(*names)
         for name, code in codes.items():
@@ -171,10 +178,10 @@ def test_two_dead_of_five(life: Life) -> None:
         refused = run_bundle(life.hosts["infra3"], early.bundle("infra3"), expect=PREFLIGHT_FAILED)
         assert "infra4 (10.0.0.10) is silent" in refused.stderr
         assert "build with --by HOST" in refused.stderr
-        bundlegen(["withdraw", "cluster.yaml"], life.cluster.folder)
+        run_bundlegen(["withdraw", "cluster.yaml"], life.cluster.folder)
         life.specify({name: ADDRESSES[name] for name in stay})
-        life.cluster = life.cluster.built("--by", "infra0")
-        life.struck("infra0", kill)
+        life.cluster = life.cluster.build_next("--by", "infra0")
+        life.struck("infra0", kill_installer)
         assert {name: each["ID"] for name, each in life.members("infra0").items()} == {name: ids[name] for name in stay}
         life.end()
     life.hosts["infra4"].reset()
@@ -192,7 +199,7 @@ def test_five_become_three(life: Life) -> None:
     assert life.leader("infra0") == led
     stay = ["infra0", "infra1", "infra2"]
     life.specify({name: ADDRESSES[name] for name in stay})
-    life.cluster = life.cluster.built()
+    life.cluster = life.cluster.build_next()
     with life.writing("five become three, the leader leaves", stay, ELECTION):
         life.struck("infra3")
         life.struck("infra4")
@@ -202,13 +209,13 @@ def test_five_become_three(life: Life) -> None:
 def test_who_was_removed_is_harmless(life: Life) -> None:
     """After the test above: its old data is started again as it was; then its old bundle is run again."""
     past = life.hosts["infra4"]
-    added = [path.name for path in life.cluster.out.parent.glob("*-add")][-1]
+    added = [path.name for path in life.cluster.change_dir.parent.glob("*-add")][-1]
     # every folder of data that was moved aside, and the first manifest that named it
     aside = past.exec(["sh", "-c", f"ls -d {DATA}.bundlegen-*"]).stdout.split()
     assert aside
     with life.writing("old data started again", list(life.specified())):
         past.exec(["sh", "-c", f"rm -rf {DATA} && cp -a {aside[-1]} {DATA}"])
-        old = life.cluster.named(added).bundle("infra4")
+        old = life.cluster.with_change(added).bundle("infra4")
         refused = run_bundle(past, old, expect=None)
         assert refused.returncode not in (0, 1), refused.stdout + refused.stderr
         print(refused.stderr.splitlines()[-3:])

@@ -13,9 +13,9 @@ from cryptography import x509
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.writer import CREDENTIALS, Writer
-from tests.support.e2e.clusters import Cluster
-from tests.support.e2e.fault_recovery import kill, run_struck
-from tests.support.e2e.running_cluster import HEALTH, READY, Running, start
+from tests.support.e2e.clusters import BuiltCluster
+from tests.support.e2e.fault_recovery import kill_installer, run_bundle_with_faults
+from tests.support.e2e.running_cluster import CONTROL_PLANES_READY, HEALTH, RunningCluster, start_cluster
 
 pytestmark = pytest.mark.long("takes the better part of an hour; tests/shell kills at each step")
 
@@ -28,21 +28,21 @@ ADDRESSES = [f"10.0.0.{number}" for number in range(6, 11)]
 @pytest.fixture(scope="module", params=[3, 5])
 def running(
     request: pytest.FixtureRequest,
-    make_cluster: Callable[..., Cluster],
+    make_cluster: Callable[..., BuiltCluster],
     boot: Callable[..., list[Host]],
     session: Session,
     tmp_path_factory: pytest.TempPathFactory,
-) -> Running:
+) -> RunningCluster:
     size: int = request.param
     pki = {"encryptionAlgorithm": "ECDSA-P256"}
     cluster = make_cluster(f"turned{size}", addresses=ADDRESSES[:size], pki=pki)
-    return start(cluster, boot, session, tmp_path_factory.mktemp("client"))
+    return start_cluster(cluster, boot, session, tmp_path_factory.mktemp("client"))
 
 
 @contextmanager
-def writing(running: Running, what: str) -> Iterator[Writer]:
+def writing(running: RunningCluster, what: str) -> Iterator[Writer]:
     """A writer meanwhile: nothing it was told is lost, and at most an election is without a taker."""
-    with running.writing() as writer:
+    with running.background_writer() as writer:
         yield writer
     report = writer.report
     print(f"{what}: {report.acknowledged} acknowledged, {len(report.lost)} lost, {len(report.idle)} idle ticks, "
@@ -50,12 +50,12 @@ def writing(running: Running, what: str) -> Iterator[Writer]:
     assert report.harm() == "", report
 
 
-def shuffled(running: Running, last: str = "") -> list[str]:
+def shuffled(running: RunningCluster, last: str = "") -> list[str]:
     names = random.sample(sorted(running.hosts), len(running.hosts))
     return [*(name for name in names if name != last), *[last] * bool(last)]
 
 
-def keep(running: Running, index: int) -> str:
+def keep(running: RunningCluster, index: int) -> str:
     """The control planes' credentials as they are now, on a host; returns their folder there."""
     folder = f"{PAST}{index}"
     host = running.hosts["infra0"]
@@ -65,7 +65,7 @@ def keep(running: Running, index: int) -> str:
     return folder
 
 
-def refused(running: Running, past: str) -> None:
+def refused(running: RunningCluster, past: str) -> None:
     """No member answers a client with these credentials."""
     client = [f"--cacert={past}/ca.crt", f"--cert={past}/client.crt", f"--key={past}/client.key"]
     for endpoint in running.cluster.endpoints.split(","):
@@ -73,7 +73,7 @@ def refused(running: Running, past: str) -> None:
         assert running.hosts["infra0"].exec(words, check=False).returncode != 0
 
 
-def gone(running: Running, old: x509.Certificate) -> None:
+def gone(running: RunningCluster, old: x509.Certificate) -> None:
     """No file that etcd or a client of it reads has the CA of before, and every handshake is without it."""
     addresses = {each.name: each.address for each in running.cluster.hosts}
     for name, host in running.hosts.items():
@@ -92,14 +92,14 @@ def gone(running: Running, old: x509.Certificate) -> None:
         assert since >= host.path(f"{PKI}/etcd/ca.crt").stat().st_mtime - 1, "etcd has not read its CA anew"
 
 
-def authority(running: Running) -> x509.Certificate:
+def authority(running: RunningCluster) -> x509.Certificate:
     (found,) = x509.load_pem_x509_certificates(running.hosts["infra0"].path(f"{PKI}/etcd/ca.crt").read_bytes())
     return found
 
 
-def through(running: Running, change: Cluster, name: str, *words: str, struck: bool) -> None:
+def through(running: RunningCluster, change: BuiltCluster, name: str, *words: str, struck: bool) -> None:
     if struck:
-        points = run_struck(running.hosts[name], change.bundle(name), *words, strikes=[kill])
+        points = run_bundle_with_faults(running.hosts[name], change.bundle(name), *words, strikes=[kill_installer])
         print(f"{change.change_name} on {name}: killed {len(points)} times\n  " + "\n  ".join(points))
         assert points
     else:
@@ -107,7 +107,7 @@ def through(running: Running, change: Cluster, name: str, *words: str, struck: b
 
 
 @pytest.mark.parametrize("turn", range(ROUNDS))
-def test_two_rounds_in_any_order(running: Running, turn: int) -> None:
+def test_two_rounds_in_any_order(running: RunningCluster, turn: int) -> None:
     """The last time, every run of both rounds is killed at every step."""
     struck = turn == ROUNDS - 1
     old, past = authority(running), keep(running, turn)
@@ -116,21 +116,21 @@ def test_two_rounds_in_any_order(running: Running, turn: int) -> None:
         for name in shuffled(running):
             through(running, first, name, struck=struck)
         assert running.pids() == pids
-        first.take_in(running.hosts)
+        first.import_receipts(running.hosts)
         second = running.cluster.rotate_ca()
-        running.give(first)
+        running.update_client_credentials(first)
         for name in shuffled(running, last=running.leader()):
             before = running.pids()
-            through(running, second, name, READY, struck=struck)
+            through(running, second, name, CONTROL_PLANES_READY, struck=struck)
             after = running.pids()
             assert [each for each in before if before[each] != after[each]] == [name]
-        second.take_in(running.hosts)
+        second.import_receipts(running.hosts)
     assert authority(running) != old
     gone(running, old)
     refused(running, past)
 
 
-def test_the_cross_certificates_go(running: Running) -> None:
+def test_the_cross_certificates_go(running: RunningCluster) -> None:
     """After the test above."""
     change = running.cluster.renew()
     with writing(running, "renewed"):

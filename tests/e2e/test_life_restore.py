@@ -13,10 +13,10 @@ from tests.e2e.rig import images
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
 from tests.support.e2e.clusters import run_bundle
-from tests.support.e2e.fault_recovery import kill, power, run_struck
-from tests.support.e2e.restore import ask, keys, members, revision, snapshot
-from tests.support.e2e.restore import carry as carry_snapshot
-from tests.support.e2e.running_cluster import HEALTH, Running
+from tests.support.e2e.fault_recovery import cut_power, kill_installer, run_bundle_with_faults
+from tests.support.e2e.restore import copy_snapshot_to_hosts as carry_snapshot
+from tests.support.e2e.restore import read_all_keys, read_member_ids, read_revision, run_etcdctl, take_snapshot
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster
 
 pytestmark = pytest.mark.long("takes the better part of an hour; tests/shell kills at each step")
 
@@ -25,7 +25,7 @@ COUNT = 50
 
 
 @pytest.fixture(scope="module")
-def running(run_three: Callable[[str], Running]) -> Running:
+def running(run_three: Callable[[str], RunningCluster]) -> RunningCluster:
     return run_three("restored")
 
 
@@ -48,21 +48,25 @@ def whole(host: Host, scratch: Path) -> int:
     return int(told["revision"])
 
 
-def test_both_halves(running: Running, tmp_path: Path) -> None:
+def test_both_halves(running: RunningCluster, tmp_path: Path) -> None:
     for number in range(COUNT):
-        ask(running, "put", f"key{number:02}", f"value {number}")
-    before, old = keys(running), members(running)
-    file = snapshot(running, tmp_path)
-    ask(running, "put", "later", "yes")
-    reached = revision(running)
+        run_etcdctl(running, "put", f"key{number:02}", f"value {number}")
+    before, old = read_all_keys(running), read_member_ids(running)
+    file = take_snapshot(running, tmp_path)
+    run_etcdctl(running, "put", "later", "yes")
+    reached = read_revision(running)
     change = running.cluster.restore(file)
     carry_snapshot(running.hosts, file)
     scratch = tmp_path / "scratch"
     for words in (("stop",), ()):
         for name, host in running.hosts.items():
             # nothing is asked of others but whether they are stopped: cut off, a run gets through
-            points = run_struck(
-                host, change.bundle(name), *words, strikes=(kill, power), look=lambda each: whole(each, scratch)
+            points = run_bundle_with_faults(
+                host,
+                change.bundle(name),
+                *words,
+                strikes=(kill_installer, cut_power),
+                look=lambda each: whole(each, scratch),
             )
             print(f"{name} {words}: struck {len(points)} times\n  " + "\n  ".join(points))
             assert points
@@ -77,5 +81,5 @@ def test_both_halves(running: Running, tmp_path: Path) -> None:
         assert max(status(host.path(f"{aside}/snap/db"))["revision"] for aside in asides) >= reached
         print(f"{name}: {asides}")
         assert host.exec(["ls", "-A", DATA]).stdout.count("member") == 1 + len(asides)
-    assert [keys(running, index) for index in range(3)] == [before] * 3
-    assert not set(members(running).values()) & set(old.values())
+    assert [read_all_keys(running, index) for index in range(3)] == [before] * 3
+    assert not set(read_member_ids(running).values()) & set(old.values())

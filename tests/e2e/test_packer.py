@@ -16,7 +16,7 @@ from tests.e2e.rig.host import RESTLESS, Host, HostSpec
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import Tree, difference, take
 from tests.support import prerequisites
-from tests.support.e2e.clusters import Cluster, bundlegen, carry, etcdctl, run_bundle
+from tests.support.e2e.clusters import BuiltCluster, copy_bundle_to_host, etcdctl, run_bundle, run_bundlegen
 
 pytestmark = pytest.mark.long("takes minutes; tests/shell/test_bake.py bakes the same")
 
@@ -33,15 +33,15 @@ OF_THE_RIG = ("/etc/hostname", "/etc/hosts", "/etc/testhost", "/etc/network")
 
 @pytest.fixture(scope="module")
 def cluster(
-    make_cluster: Callable[..., Cluster], archives: tuple[Path, ...], tmp_path_factory: pytest.TempPathFactory
-) -> Cluster:
+    make_cluster: Callable[..., BuiltCluster], archives: tuple[Path, ...], tmp_path_factory: pytest.TempPathFactory
+) -> BuiltCluster:
     """A cluster with base.run and the templates; its images are in a file that is baked in, and not in the bundles."""
-    prerequisites.program("packer")
+    prerequisites.require_command("packer")
     folder = tmp_path_factory.mktemp("images")
     for archive in archives:
         (folder / f"{archive.parent.name}.tar").symlink_to(archive)
     made = make_cluster("golden", images=[f"{folder}/*.tar"], build_options=["--base", "--shared-images"])
-    bundlegen(["packer", "cluster.yaml"], made.folder)
+    run_bundlegen(["packer", "cluster.yaml"], made.folder)
     return made
 
 
@@ -56,7 +56,7 @@ Build = Callable[..., subprocess.CompletedProcess[str]]
 
 
 @pytest.fixture(scope="module")
-def packer_build(session: Session, cluster: Cluster, key: Path) -> Build:
+def packer_build(session: Session, cluster: BuiltCluster, key: Path) -> Build:
     """Run `packer build` of the null template beside the hosts, where nothing but them can be reached."""
 
     def build(*variables: str) -> subprocess.CompletedProcess[str]:
@@ -150,7 +150,7 @@ def test_a_forgotten_key_fails_the_build_by_name(baked: Baked) -> None:
     assert baked.left == []
 
 
-def test_the_build_says_what_it_baked(baked: Baked, cluster: Cluster) -> None:
+def test_the_build_says_what_it_baked(baked: Baked, cluster: BuiltCluster) -> None:
     assert "base.run: OK" in baked.done.stdout
     assert cluster.name in baked.done.stdout
 
@@ -187,7 +187,7 @@ class Clones:
 
 
 @pytest.fixture(scope="module")
-def clones(baked: Baked, cluster: Cluster, session: Session, layers: tuple[Path, ...]) -> Iterator[Clones]:
+def clones(baked: Baked, cluster: BuiltCluster, session: Session, layers: tuple[Path, ...]) -> Iterator[Clones]:
     specs = [HostSpec(member.name, (f"{member.address}/24",)) for member in cluster.hosts]
 
     def clone(index: int) -> Host:
@@ -199,7 +199,7 @@ def clones(baked: Baked, cluster: Cluster, session: Session, layers: tuple[Path,
 
     def plain(index: int) -> Host:
         [host] = session.boot([specs[index]], layers)
-        carry(host, cluster.out / "images.tar.gz")
+        copy_bundle_to_host(host, cluster.change_dir / "images.tar.gz")
         run_bundle(host, cluster.bundle(index))
         return host
 
@@ -215,7 +215,7 @@ def test_clones_are_members_and_the_cluster_is_healthy(clones: Clones) -> None:
         assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_etcd_agrees_that_they_are_three(clones: Clones, cluster: Cluster, session: Session) -> None:
+def test_etcd_agrees_that_they_are_three(clones: Clones, cluster: BuiltCluster, session: Session) -> None:
     first = clones.hosts[0]
     listed = etcdctl(session, cluster, f"--endpoints={cluster.endpoint(0)}", "member", "list", keys_of=first)
     assert sorted(line.split(", ")[2] for line in listed.splitlines()) == ["infra0", "infra1", "infra2"]

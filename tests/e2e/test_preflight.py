@@ -12,7 +12,7 @@ from bundlegen import kubernetes
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.tree import difference
-from tests.support.e2e.clusters import STICK, Cluster, carry, run_bundle
+from tests.support.e2e.clusters import USB_DIR, BuiltCluster, copy_bundle_to_host, run_bundle
 
 pytestmark = pytest.mark.long("tests/shell/test_preflight.py")
 
@@ -131,10 +131,10 @@ FOLLOWS = {
 
 
 @pytest.mark.parametrize("group", GROUPS, ids=" + ".join)
-def test_what_is_wrong_is_named(group: tuple[str, ...], single: Cluster, host: Host) -> None:
+def test_what_is_wrong_is_named(group: tuple[str, ...], single: BuiltCluster, host: Host) -> None:
     for what in group:
         SPOILED[what][1](host)
-    carry(host, single.bundle(0))
+    copy_bundle_to_host(host, single.bundle(0))
     before = _tree(host)
     done = run_bundle(host, single.bundle(0), "preflight", "--json", expect=PREFLIGHT_FAILED)
     failed = {check["name"]: check for check in json.loads(done.stdout)["checks"] if check["verdict"] == "failed"}
@@ -148,8 +148,8 @@ def test_every_way_to_spoil_a_host_is_tried() -> None:
     assert {what for group in (*GROUPS, AT_ONCE) for what in group} == set(SPOILED)
 
 
-def test_a_good_host_passes_every_check(single: Cluster, host: Host) -> None:
-    carry(host, single.bundle(0))
+def test_a_good_host_passes_every_check(single: BuiltCluster, host: Host) -> None:
+    copy_bundle_to_host(host, single.bundle(0))
     before = _tree(host)
     done = run_bundle(host, single.bundle(0), "preflight", "--json")
     assert [check for check in json.loads(done.stdout)["checks"] if check["verdict"] != "ok"] == []
@@ -159,10 +159,10 @@ def test_a_good_host_passes_every_check(single: Cluster, host: Host) -> None:
 AT_ONCE = ("swap", "the client port is taken", "another member's data", "a drop-in that would win")
 
 
-def test_all_that_is_wrong_is_reported_at_once_and_nothing_changes(single: Cluster, host: Host) -> None:
+def test_all_that_is_wrong_is_reported_at_once_and_nothing_changes(single: BuiltCluster, host: Host) -> None:
     for what in AT_ONCE:
         SPOILED[what][1](host)
-    carry(host, single.bundle(0))
+    copy_bundle_to_host(host, single.bundle(0))
     before = _tree(host)
     done = run_bundle(host, single.bundle(0), expect=PREFLIGHT_FAILED)
     for what in AT_ONCE:
@@ -171,7 +171,7 @@ def test_all_that_is_wrong_is_reported_at_once_and_nothing_changes(single: Clust
     assert difference(before, _tree(host)) == []
 
 
-def test_a_host_without_etcdctl_crictl_and_curl_gets_a_full_verdict(single: Cluster, host: Host) -> None:
+def test_a_host_without_etcdctl_crictl_and_curl_gets_a_full_verdict(single: BuiltCluster, host: Host) -> None:
     for tool in ("etcdctl", "crictl", "curl", "wget", "python3"):
         assert host.exec(["sh", "-c", f"command -v {tool}"], check=False).returncode != 0
     run_bundle(host, single.bundle(0))
@@ -182,7 +182,7 @@ def test_a_host_without_etcdctl_crictl_and_curl_gets_a_full_verdict(single: Clus
     assert unsure == []
 
 
-def test_ignoring_a_check_is_recorded(single: Cluster, host: Host) -> None:
+def test_ignoring_a_check_is_recorded(single: BuiltCluster, host: Host) -> None:
     SPOILED["a static Pod of something else"][1](host)
     run_bundle(host, single.bundle(0), "install", "--ignore", "leftovers")
     (receipt,) = host.path(f"/var/lib/bundlegen/{single.name}/receipts").iterdir()
@@ -190,10 +190,10 @@ def test_ignoring_a_check_is_recorded(single: Cluster, host: Host) -> None:
 
 
 def test_a_kubeadm_of_another_minor_version_is_refused(
-    make_cluster: Callable[..., Cluster], host: Host, binaries: Binaries
+    make_cluster: Callable[..., BuiltCluster], host: Host, binaries: Binaries
 ) -> None:
     own = int(binaries.version.split(".")[1])
-    minor = own - 2 if own - 2 in kubernetes.MINORS else own + 2
+    minor = own - 2 if own - 2 in kubernetes.RELEASES_BY_MINOR else own + 2
     keys = {"encryptionAlgorithm": "ECDSA-P256"}
     other = make_cluster("other-minor", addresses=["10.0.0.6"], kubernetesVersion=f"v1.{minor}.0", pki=keys)
     done = run_bundle(host, other.bundle(0), "preflight", "--json", expect=PREFLIGHT_FAILED)
@@ -203,4 +203,4 @@ def test_a_kubeadm_of_another_minor_version_is_refused(
 
 
 def _tree(host: Host) -> dict[str, Any]:
-    return host.snapshot(without=[STICK])
+    return host.snapshot(without=[USB_DIR])

@@ -19,7 +19,7 @@ def test_they_know_what_is_to_be_typed(binaries: Binaries) -> None:
         "kubectl": kubernetes.kubectl(kubernetes.NEWEST) / "kubectl",
         "etcdutl": images.etcd_programs(ETCD_SUITE) / "usr/bin/etcdutl",
     }
-    for command in manual.typed("known"):
+    for command in manual.inline_commands_for("known"):
         program, *words = shlex.split(command)
         said = run([places[program], *words, *([] if words[0].startswith("-") else ["--help"])]).stdout
         # kubectl's words go on with names

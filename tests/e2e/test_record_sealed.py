@@ -10,13 +10,13 @@ import pytest
 
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
-from tests.support.e2e.clusters import STICK, Cluster, bundlegen
-from tests.support.e2e.record_commands import printed, run_as_printed
+from tests.support.e2e.clusters import USB_DIR, BuiltCluster, run_bundlegen
+from tests.support.e2e.record_commands import read_record_commands, run_as_printed
 
 
 @pytest.mark.long("tests/shell/test_printed.py, with a stand-in for etcd")
 def test_every_command_does_what_the_record_says(
-    make_cluster: Callable[..., Cluster], boot: Callable[..., list[Host]], tmp_path: Path
+    make_cluster: Callable[..., BuiltCluster], boot: Callable[..., list[Host]], tmp_path: Path
 ) -> None:
     """The parts are carried, not the bundle; the unlock code is given where the record says that it is asked for."""
     key = tmp_path / "key"
@@ -27,15 +27,15 @@ def test_every_command_does_what_the_record_says(
         pki={"encryptionAlgorithm": "ECDSA-P256"},
         build_options=["--seal", "--sign-key", str(key), "--split", "40k", "--extension", "bin"],
     )
-    bundlegen(["unlock-codes", cluster.name, "--file", "codes"], cluster.folder)
+    run_bundlegen(["unlock-codes", cluster.name, "--file", "codes"], cluster.folder)
     (host,) = boot(cluster)
-    parts = sorted(cluster.out.glob("infra0.run.*.bin"))
-    for path in (*parts, cluster.out / "SHA256SUMS"):
-        host.put(path, f"{STICK}/")
-    change = shutil.copytree(cluster.out, tmp_path / "change")
+    parts = sorted(cluster.change_dir.glob("infra0.run.*.bin"))
+    for path in (*parts, cluster.change_dir / "SHA256SUMS"):
+        host.put(path, f"{USB_DIR}/")
+    change = shutil.copytree(cluster.change_dir, tmp_path / "change")
     (change / "allowed_signers").write_text(f"approver {key.with_suffix('.pub').read_text()}")
     code = (cluster.folder / "codes").read_text().split()[-1]
-    commands = printed(cluster, 9)
+    commands = read_record_commands(cluster, 9)
     install = next(each for each in commands if each.text == "sh infra0.run")
     for command in commands:
         if command.text.startswith("bash "):  # once more, for the installed copy to have something to take back

@@ -12,19 +12,19 @@ import pytest
 import yaml
 
 from tests.e2e.rig.writer import Writer
-from tests.support.e2e.clusters import Cluster, etcdctl, run_bundle
-from tests.support.e2e.running_cluster import HEALTH, KILL_RUN, Running
+from tests.support.e2e.clusters import BuiltCluster, etcdctl, run_bundle
+from tests.support.e2e.running_cluster import HEALTH, KILL_INSTALLER_SCRIPT, RunningCluster
 
 PREFLIGHT_FAILED = 11
 RECEIPTS = "/var/lib/bundlegen/shrunk/receipts"
 
 
 @pytest.fixture(scope="module")
-def running(run_three: Callable[..., Running]) -> Running:
+def running(run_three: Callable[..., RunningCluster]) -> RunningCluster:
     return run_three("shrunk", manifest="rendered")
 
 
-def ask(running: Running, *words: str) -> Any:
+def ask(running: RunningCluster, *words: str) -> Any:
     found = etcdctl(
         running.session,
         running.cluster,
@@ -34,11 +34,11 @@ def ask(running: Running, *words: str) -> Any:
     return json.loads(found)
 
 
-def members(running: Running) -> list[str]:
+def members(running: RunningCluster) -> list[str]:
     return sorted(each["name"] for each in ask(running, "member", "list")["members"])
 
 
-def lead(running: Running, name: str) -> None:
+def lead(running: RunningCluster, name: str) -> None:
     """Its member leads from now on."""
     own = next(each["ID"] for each in ask(running, "member", "list")["members"] if each["name"] == name)
     if ask(running, "endpoint", "status")[0]["Status"]["leader"] != own:
@@ -48,15 +48,15 @@ def lead(running: Running, name: str) -> None:
     assert ask(running, "endpoint", "status")[0]["Status"]["leader"] == own
 
 
-def without(running: Running, host: str, *words: str) -> Cluster:
+def without(running: RunningCluster, host: str, *words: str) -> BuiltCluster:
     file: Path = running.cluster.folder / "cluster.yaml"
     spec = yaml.safe_load(file.read_text())
     spec["hosts"] = [each for each in spec["hosts"] if each["name"] != host]
     file.write_text(yaml.safe_dump(spec, sort_keys=False))
-    return running.cluster.built(*words)
+    return running.cluster.build_next(*words)
 
 
-def test_the_leader_leaves(running: Running) -> None:
+def test_the_leader_leaves(running: RunningCluster) -> None:
     """Killed right after it has left, the same bundle ends what it began; the host is as before bundlegen."""
     made = without(running, "infra1")
     assert made.change_name == "2-remove"
@@ -66,7 +66,7 @@ def test_the_leader_leaves(running: Running) -> None:
     with Writer(running.session, [running.cluster.endpoint(0)], running.credentials) as writer:
         script = (
             f"sh {inside} > /root/said 2>&1 & until grep -q 'is no member any more' /root/said; do sleep 0.02; done; "
-            + KILL_RUN
+            + KILL_INSTALLER_SCRIPT
         )
         leaving.exec(["bash", "-c", script], check=False, timeout=120)
         assert members(running) == ["infra0", "infra2"]
@@ -86,26 +86,26 @@ def test_the_leader_leaves(running: Running) -> None:
 
 
 @pytest.mark.long("test_add.py: a member is added to a cluster that runs")
-def test_who_has_left_can_come_again(running: Running) -> None:
+def test_who_has_left_can_come_again(running: RunningCluster) -> None:
     """After the test above; with new keys, as one that was never here."""
-    replace(running.cluster, change_name="2-remove").take_in(running.hosts)
+    replace(running.cluster, change_name="2-remove").import_receipts(running.hosts)
     file = running.cluster.folder / "cluster.yaml"
     spec = yaml.safe_load(file.read_text())
     spec["hosts"].append({"name": "infra1", "address": "10.0.0.7"})
     file.write_text(yaml.safe_dump(spec, sort_keys=False))
-    made = running.cluster.built()
+    made = running.cluster.build_next()
     assert made.change_name == "3-add"
     run_bundle(running.hosts["infra1"], made.bundle("infra1"))
     assert members(running) == ["infra0", "infra1", "infra2"]
 
 
 @pytest.mark.long("the test above; tests/shell/test_members.py: two leave, and one is gone")
-def test_a_host_that_is_gone(run_three: Callable[..., Running]) -> None:
+def test_a_host_that_is_gone(run_three: Callable[..., RunningCluster]) -> None:
     """Another one takes its member out, and not while it answers; when it comes back it is harmless."""
     running = run_three("gone", manifest="rendered")
     made = without(running, "infra2", "--by", "infra0")
     assert made.change_name == "2-remove"
-    assert sorted(path.name for path in made.out.glob("*.run")) == ["infra0.run", "infra1.run"]
+    assert sorted(path.name for path in made.change_dir.glob("*.run")) == ["infra0.run", "infra1.run"]
     refused = run_bundle(running.hosts["infra0"], made.bundle("infra0"), expect=PREFLIGHT_FAILED)
     assert "gone: these members answer, so they are not gone: infra2 (10.0.0.8)" in refused.stderr
     lead(running, "infra0")

@@ -8,13 +8,13 @@ from itertools import permutations
 import pytest
 
 from tests.e2e.rig.tree import difference
-from tests.support.e2e.clusters import STICK
-from tests.support.e2e.record_commands import printed, run_as_printed
-from tests.support.e2e.running_cluster import Running, on_disk, shown
+from tests.support.e2e.clusters import USB_DIR
+from tests.support.e2e.record_commands import read_record_commands, run_as_printed
+from tests.support.e2e.running_cluster import RunningCluster, installed_cert_serials, served_cert_serials
 
 
 @pytest.fixture(scope="module")
-def running(run_three: Callable[[str], Running]) -> Running:
+def running(run_three: Callable[[str], RunningCluster]) -> RunningCluster:
     return run_three("renewed")
 
 
@@ -23,11 +23,11 @@ ORDERS = list(permutations(range(3)))
 
 @pytest.mark.long("the tests beside it, under the same writer")
 @pytest.mark.parametrize("order", ORDERS, ids=lambda order: "".join(map(str, order)))
-def test_in_any_order_of_hosts(running: Running, order: tuple[int, ...]) -> None:
+def test_in_any_order_of_hosts(running: RunningCluster, order: tuple[int, ...]) -> None:
     """Nobody notices: no write is lost or waits, no process is another; the client goes on with its old pair."""
     change = running.cluster.renew()
-    pids, before = running.pids(), {name: shown(host) for name, host in running.hosts.items()}
-    with running.writing() as writer:
+    pids, before = running.pids(), {name: served_cert_serials(host) for name, host in running.hosts.items()}
+    with running.background_writer() as writer:
         for index in order:
             done = running.run(change, f"infra{index}")
             assert "etcd shows the new certificates on ports 2379 and 2380, and accepts them" in done.stdout
@@ -35,35 +35,35 @@ def test_in_any_order_of_hosts(running: Running, order: tuple[int, ...]) -> None
     assert writer.report.harm() == "", writer.report
     assert running.pids() == pids
     for name, host in running.hosts.items():
-        assert shown(host) == on_disk(host)
-        assert not set(shown(host).values()) & set(before[name].values())
-    change.take_in(running.hosts)
+        assert served_cert_serials(host) == installed_cert_serials(host)
+        assert not set(served_cert_serials(host).values()) & set(before[name].values())
+    change.import_receipts(running.hosts)
 
 
 @pytest.mark.long("the first round of test_rotate_ca.py renews under the same writer")
-def test_as_printed_and_back(running: Running) -> None:
+def test_as_printed_and_back(running: RunningCluster) -> None:
     """Every command of the record; a second run changes nothing; the way back brings back the old pairs."""
     change = running.cluster.renew("infra0", "infra2")
     names = ("infra0", "infra2")
     before, pids = {name: running.snapshot(name, times=False) for name in running.hosts}, running.pids()
-    old = {name: shown(running.hosts[name]) for name in running.hosts}
-    commands = printed(change)
+    old = {name: served_cert_serials(running.hosts[name]) for name in running.hosts}
+    commands = read_record_commands(change)
     back = [each for each in commands if each.text.endswith("-- rollback")]
-    with running.writing() as writer:
+    with running.background_writer() as writer:
         for name in names:
-            running.hosts[name].put(change.bundle(name), f"{STICK}/")
-            running.hosts[name].put(change.out / "SHA256SUMS", f"{STICK}/")
+            running.hosts[name].put(change.bundle(name), f"{USB_DIR}/")
+            running.hosts[name].put(change.change_dir / "SHA256SUMS", f"{USB_DIR}/")
         for command in commands[: commands.index(back[0])]:
-            run_as_printed(command, change.out, running.hosts)
+            run_as_printed(command, change.change_dir, running.hosts)
         for name in names:
             tree = running.snapshot(name, times=True)
             assert "Already installed; nothing changed." in running.run(change, name).stdout
             assert difference(tree, running.snapshot(name, times=True)) == []
-            assert shown(running.hosts[name]) == on_disk(running.hosts[name]) != old[name]
+            assert served_cert_serials(running.hosts[name]) == installed_cert_serials(running.hosts[name]) != old[name]
         for command in back:
-            run_as_printed(command, change.out, running.hosts)
+            run_as_printed(command, change.change_dir, running.hosts)
     assert writer.report.harm() == "", writer.report
     assert running.pids() == pids
     for name, host in running.hosts.items():
         assert difference(before[name], running.snapshot(name, times=False)) == []
-        assert shown(host) == old[name]
+        assert served_cert_serials(host) == old[name]

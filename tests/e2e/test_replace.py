@@ -12,7 +12,7 @@ import yaml
 
 from tests.e2e.rig.writer import TICK, Writer
 from tests.support.e2e.clusters import etcdctl, run_bundle
-from tests.support.e2e.running_cluster import HEALTH, KILL_RUN, Running
+from tests.support.e2e.running_cluster import HEALTH, KILL_INSTALLER_SCRIPT, RunningCluster
 
 PREFLIGHT_FAILED = 11
 DATA = "/var/lib/etcd"
@@ -20,39 +20,39 @@ ELECTION = 10  # seconds within which there is another leader, on a busy machine
 
 
 @pytest.fixture(scope="module")
-def running(run_three: Callable[[str], Running]) -> Running:
+def running(run_three: Callable[[str], RunningCluster]) -> RunningCluster:
     return run_three("replaced")
 
 
-def members(running: Running, through: int = 0) -> dict[str, dict[str, Any]]:
+def members(running: RunningCluster, through: int = 0) -> dict[str, dict[str, Any]]:
     words = ("--endpoints", running.cluster.endpoint(through), "member", "list", "--write-out=json")
     told = etcdctl(running.session, running.cluster, *words, keys_of=running.hosts["infra0"])
     return {each.get("name", "unborn"): each for each in json.loads(told)["members"]}
 
 
-def well(running: Running) -> None:
+def well(running: RunningCluster) -> None:
     for host in running.hosts.values():
         host.exec([HEALTH, "--cluster", "--wait", "90"], timeout=120)
 
 
 @pytest.mark.long("tests/shell/test_members.py replaces one; test_add.py, and test_remove.py")
-def test_a_lost_disk(running: Running) -> None:
+def test_a_lost_disk(running: RunningCluster) -> None:
     """Refused while it answers; killed between the removal and the addition, the same bundle goes on."""
     lost = running.hosts["infra1"]
     made = running.cluster.replace_member("infra1")
     assert made.change_name == "2-replace"
-    assert sorted(path.name for path in made.out.glob("*.run")) == ["infra1.run"]
+    assert sorted(path.name for path in made.change_dir.glob("*.run")) == ["infra1.run"]
     refused = run_bundle(lost, made.bundle("infra1"), expect=PREFLIGHT_FAILED)
     assert "replaceable: infra1 (10.0.0.7) answers, so it is not lost" in refused.stderr
     old, led = members(running)["infra1"]["ID"], running.leader() == "infra1"
-    with running.writing() as writer:
+    with running.background_writer() as writer:
         lost.exec(["sh", "-c", f"rm -rf {DATA}/member; kill -9 $(pgrep -x etcd)"])
         said = lost.exec([HEALTH], check=False)
         assert "bundlegen replace SPEC infra1" in said.stdout
         inside = lost.put(made.bundle("infra1"), "/root/stick/")
         script = (
             f"sh {inside} > /root/said 2>&1 & until grep -q 'is out of the member list' /root/said; do sleep 0.02; "
-            f"done; {KILL_RUN}"
+            f"done; {KILL_INSTALLER_SCRIPT}"
         )
         lost.exec(["bash", "-c", script], check=False, timeout=120)
         done = run_bundle(lost, made.bundle("infra1"))
@@ -70,7 +70,7 @@ def test_a_lost_disk(running: Running) -> None:
 
 
 @pytest.mark.long("tests/shell/test_members.py")
-def test_another_address_with_its_data(running: Running) -> None:
+def test_another_address_with_its_data(running: RunningCluster) -> None:
     """It keeps its identity; the others are told by bundles that restart nothing."""
     moving = running.hosts["infra2"]
     before = members(running)["infra2"]["ID"]
@@ -79,7 +79,7 @@ def test_another_address_with_its_data(running: Running) -> None:
     spec["hosts"][2]["address"] = "10.0.0.18"
     file.write_text(yaml.safe_dump(spec, sort_keys=False))
     made = running.cluster.replace_member("infra2")
-    assert sorted(path.name for path in made.out.glob("*.run")) == ["infra0.run", "infra1.run", "infra2.run"]
+    assert sorted(path.name for path in made.change_dir.glob("*.run")) == ["infra0.run", "infra1.run", "infra2.run"]
     pids = {name: running.pids()[name] for name in ("infra0", "infra1")}
     led = running.leader() == "infra2"
     # what is at the old address cannot be read back from there

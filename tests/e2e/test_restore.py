@@ -11,35 +11,44 @@ import pytest
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.writer import keys_of
 from tests.support import fault_injection
-from tests.support.e2e.clusters import Cluster, Member, run_bundle
-from tests.support.e2e.clusters import carry as carry_bundle
-from tests.support.e2e.fault_recovery import power
-from tests.support.e2e.restore import PREFLIGHT_FAILED, SNAPSHOT, ask, carry, keys, members, revision, snapshot
-from tests.support.e2e.running_cluster import HEALTH, Running, install_all
+from tests.support.e2e.clusters import BuiltCluster, ClusterHost, run_bundle
+from tests.support.e2e.clusters import copy_bundle_to_host as carry_bundle
+from tests.support.e2e.fault_recovery import cut_power
+from tests.support.e2e.restore import (
+    PREFLIGHT_FAILED,
+    SNAPSHOT,
+    copy_snapshot_to_hosts,
+    read_all_keys,
+    read_member_ids,
+    read_revision,
+    run_etcdctl,
+    take_snapshot,
+)
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster, install_all
 
 FRESH = 2
 
 
 @pytest.fixture(scope="module")
-def running(run_three: Callable[[str], Running]) -> Running:
+def running(run_three: Callable[[str], RunningCluster]) -> RunningCluster:
     return run_three("restored")
 
 
 def lose_power_while_restoring(host: Host, bundle: Path) -> None:
-    ended = fault_injection.run(host, ["sh", carry_bundle(host, bundle)], " snapshot restore ", power)
-    assert ended.struck, ended.said
+    ended = fault_injection.run_with_fault(host, ["sh", carry_bundle(host, bundle)], " snapshot restore ", cut_power)
+    assert ended.fault_injected, ended.output
 
 
-def test_after_a_wrong_write(running: Running, tmp_path: Path) -> None:
+def test_after_a_wrong_write(running: RunningCluster, tmp_path: Path) -> None:
     """All of the snapshot is there, and nothing after it; members are others; nobody of before comes in."""
     for number in range(5):
-        ask(running, "put", f"key{number:02}", f"value {number}")
-    before, old, reached = keys(running), members(running), revision(running)
-    file = snapshot(running, tmp_path)
-    ask(running, "del", "key0", "--prefix")
-    ask(running, "put", "wrong", "yes")
+        run_etcdctl(running, "put", f"key{number:02}", f"value {number}")
+    before, old, reached = read_all_keys(running), read_member_ids(running), read_revision(running)
+    file = take_snapshot(running, tmp_path)
+    run_etcdctl(running, "del", "key0", "--prefix")
+    run_etcdctl(running, "put", "wrong", "yes")
     change = running.cluster.restore(file)
-    carry(running.hosts, file)
+    copy_snapshot_to_hosts(running.hosts, file)
     pids = running.pids()
     refused = running.run(change, "infra0", expect=PREFLIGHT_FAILED)
     assert "these members of the old cluster still run: infra0 (" in refused.stderr
@@ -59,28 +68,28 @@ def test_after_a_wrong_write(running: Running, tmp_path: Path) -> None:
         host.exec([HEALTH, "--cluster", "--wait", "60"])
         assert "Already installed; nothing changed." in running.run(change, name).stdout
     for index in range(3):
-        assert keys(running, index) == before
-    assert not set(members(running).values()) & set(old.values())
-    assert revision(running) > reached + 900_000_000
-    change.take_in(running.hosts)
+        assert read_all_keys(running, index) == before
+    assert not set(read_member_ids(running).values()) & set(old.values())
+    assert read_revision(running) > reached + 900_000_000
+    change.import_receipts(running.hosts)
 
 
 @pytest.mark.long("test_renew.py and test_configure.py: a restored cluster is no different")
-def test_it_lives_on(running: Running) -> None:
+def test_it_lives_on(running: RunningCluster) -> None:
     """After the test above: later changes are made for the restored cluster."""
     change = running.cluster.renew("infra2")
     assert "etcd shows the new certificates" in running.run(change, "infra2").stdout
-    change = running.change(**{"snapshot-count": "9999"})
+    change = running.build_with_etcd_flags(**{"snapshot-count": "9999"})
     for name in running.hosts:
         assert "healthy: all members answer" in running.run(change, name).stdout
 
 
 @pytest.mark.long("test_guard.py: data that is not this member's")
-def test_the_data_of_before_harms_nobody(running: Running) -> None:
+def test_the_data_of_before_harms_nobody(running: RunningCluster) -> None:
     """An old member that is started by mistake serves nobody, and the others go on."""
     host = running.hosts["infra2"]
     (aside,) = host.exec(["bash", "-c", "echo /var/lib/etcd/member.bundlegen-*"]).stdout.split()
-    with running.writing() as writer:
+    with running.background_writer() as writer:
         host.exec(["systemctl", "stop", "kubelet"])
         host.exec(["pkill", "-x", "etcd"])
         host.exec(["mv", "/var/lib/etcd/member", "/root/restored"])
@@ -96,18 +105,18 @@ def test_the_data_of_before_harms_nobody(running: Running) -> None:
 
 
 @pytest.mark.long("tests/integration/test_restore.py builds for other hosts")
-def test_onto_one_host_after_all_data_is_lost(running: Running) -> None:
+def test_onto_one_host_after_all_data_is_lost(running: RunningCluster) -> None:
     """After the tests above. A power cut took two hosts for good, so that etcd on the third has had no leader since.
 
     It has lost its disk as well by then, but not its snapshots.
     """
-    before = keys(running)
+    before = read_all_keys(running)
     left, *gone = running.hosts.values()
     for host in (*gone, left):
         host.power_off()
     left.boot()
     left.exec(["bash", "-c", "until (exec 3<> /dev/tcp/127.0.0.1/2381) 2> /dev/null; do sleep 0.2; done"])
-    taken = running.installed("infra0", "snapshot")
+    taken = running.run_installed_script("infra0", "snapshot")
     assert "may lack the newest writes" in taken.stderr
     (total,) = (line.split()[1] for line in taken.stdout.splitlines() if line.startswith("SHA-256:"))
     left.exec(["systemctl", "stop", "kubelet"])
@@ -120,25 +129,25 @@ def test_onto_one_host_after_all_data_is_lost(running: Running) -> None:
     run_bundle(running.hosts["infra0"], change.bundle("infra0"))
     one = replace(running, cluster=cluster, hosts={"infra0": running.hosts["infra0"]})
     keys_of(running.hosts["infra0"], running.credentials)
-    assert keys(one) == before
-    assert set(members(one)) == {"infra0"}
+    assert read_all_keys(one) == before
+    assert set(read_member_ids(one)) == {"infra0"}
     running.hosts["infra0"].exec([HEALTH, "--cluster", "--wait", "60"])
 
 
 @pytest.mark.long("tests/integration/test_restore.py builds for other hosts")
-def test_onto_fresh_hosts(running: Running, boot: Callable[[Cluster], list[Host]], tmp_path: Path) -> None:
+def test_onto_fresh_hosts(running: RunningCluster, boot: Callable[[BuiltCluster], list[Host]], tmp_path: Path) -> None:
     """After the test above: other machines, and more of them. What was left is switched off for good."""
     left = running.hosts["infra0"]
     one = replace(running, cluster=replace(running.cluster, hosts=running.cluster.hosts[:1]), hosts={"infra0": left})
-    before, file = keys(one), snapshot(one, tmp_path, "infra0")
-    cluster = replace(running.cluster, hosts=tuple(Member(f"new{n}", f"10.0.0.{20 + n}") for n in range(FRESH)))
+    before, file = read_all_keys(one), take_snapshot(one, tmp_path, "infra0")
+    cluster = replace(running.cluster, hosts=tuple(ClusterHost(f"new{n}", f"10.0.0.{20 + n}") for n in range(FRESH)))
     cluster.edit(hosts=[{"name": each.name, "address": each.address} for each in cluster.hosts])
     change = cluster.restore(file)
     hosts = {host.name: host for host in boot(cluster)}
-    carry(hosts, file)
-    told = (change.out / "CHANGE.md").read_text()
+    copy_snapshot_to_hosts(hosts, file)
+    told = (change.change_dir / "CHANGE.md").read_text()
     assert f"bash /var/lib/bundlegen/{cluster.name}/bundle/install.sh uninstall" in told
     install_all(change, hosts)
     anew = replace(running, cluster=cluster, hosts=hosts)
-    assert [keys(anew, index) for index in range(FRESH)] == [before] * FRESH
-    assert set(members(anew)) == set(hosts)
+    assert [read_all_keys(anew, index) for index in range(FRESH)] == [before] * FRESH
+    assert set(read_member_ids(anew)) == set(hosts)

@@ -14,18 +14,18 @@ from cryptography import x509
 from tests.e2e.rig.tree import difference
 from tests.e2e.rig.writer import keys_of
 from tests.support.e2e.clusters import etcdctl
-from tests.support.e2e.running_cluster import HEALTH, READY, Running
+from tests.support.e2e.running_cluster import CONTROL_PLANES_READY, HEALTH, RunningCluster
 
 PKI = "/etc/kubernetes/pki"
 PREFLIGHT_FAILED = 11
 
 
 @pytest.fixture(scope="module")
-def running(run_three: Callable[[str], Running]) -> Running:
+def running(run_three: Callable[[str], RunningCluster]) -> RunningCluster:
     return run_three("rotated")
 
 
-def is_refused(running: Running, credentials: Path, index: int) -> bool:
+def is_refused(running: RunningCluster, credentials: Path, index: int) -> bool:
     """Whether a client with these credentials gets no answer."""
     client = [f"--cacert={credentials}/ca.crt", f"--cert={credentials}/client.crt", f"--key={credentials}/client.key"]
     words = ["etcdctl", "--endpoints", running.cluster.endpoint(index), *client, "--command-timeout=5s", "get", "x"]
@@ -38,7 +38,7 @@ def certificates(path: Path) -> list[x509.Certificate]:
     return x509.load_pem_x509_certificates(path.read_bytes())
 
 
-def test_two_rounds(running: Running, tmp_path: Path) -> None:
+def test_two_rounds(running: RunningCluster, tmp_path: Path) -> None:
     """Round 2 waits for a host that was forgotten in round 1, and for the control planes. Nobody notices anything."""
     (old,) = certificates(running.hosts["infra0"].path(f"{PKI}/etcd/ca.crt"))
     past = keys_of(running.hosts["infra0"], running.hosts["infra0"].path("/root/past"))
@@ -46,18 +46,18 @@ def test_two_rounds(running: Running, tmp_path: Path) -> None:
     pids = running.pids()
     order = random.sample(sorted(running.hosts), 3)
     print(f"order of hosts: {order}")
-    with running.writing() as writer:
+    with running.background_writer() as writer:
         for name in order[:2]:
             done = running.run(first, name)
             assert "etcd shows the new certificates on ports 2379 and 2380, and accepts them" in done.stdout
             assert "The cluster rotated is healthy: all members answer." in done.stdout
         second = running.cluster.rotate_ca()
         before = running.snapshot(order[0], times=True)
-        refused = running.run(second, order[0], READY, expect=PREFLIGHT_FAILED)
+        refused = running.run(second, order[0], CONTROL_PLANES_READY, expect=PREFLIGHT_FAILED)
         assert f" {order[2]} (" in refused.stderr
         assert "shows one of another CA on port 2379" in refused.stderr
         assert order[1] not in refused.stderr
-        refused = running.run(second, order[2], READY, expect=PREFLIGHT_FAILED)
+        refused = running.run(second, order[2], CONTROL_PLANES_READY, expect=PREFLIGHT_FAILED)
         assert "2-rotate-ca must run on this host before 3-rotate-ca" in refused.stderr
         assert difference(before, running.snapshot(order[0], times=True)) == []
         running.run(first, order[2])
@@ -65,11 +65,11 @@ def test_two_rounds(running: Running, tmp_path: Path) -> None:
         refused = running.run(second, order[0], expect=PREFLIGHT_FAILED)
         assert "nobody has confirmed that control planes have their new pair" in refused.stderr
         assert "--control-planes-ready" in refused.stderr
-        running.give(first)
+        running.update_client_credentials(first)
         leader = running.leader()
         for name in [*(each for each in order if each != leader), leader]:
             etcd = running.hosts[name].exec(["pgrep", "--exact", "etcd"]).stdout
-            done = running.run(second, name, READY)
+            done = running.run(second, name, CONTROL_PLANES_READY)
             # it reads its CA only when it starts
             assert running.hosts[name].exec(["pgrep", "--exact", "etcd"]).stdout != etcd
             assert "The cluster rotated is healthy: all members answer." in done.stdout
@@ -83,17 +83,17 @@ def test_two_rounds(running: Running, tmp_path: Path) -> None:
         host.exec([HEALTH, "--cluster", "--wait", "60"])
         assert is_refused(running, Path("/root/past"), index)
     assert past.exists()
-    again = running.run(second, order[0], READY)
+    again = running.run(second, order[0], CONTROL_PLANES_READY)
     assert "Already installed; nothing changed." in again.stdout
 
 
 @pytest.mark.long("tests/shell/test_rotate_ca.py: test_two_rounds_and_back, and the three ways back that are refused")
-def test_back_and_on(running: Running) -> None:
+def test_back_and_on(running: RunningCluster) -> None:
     """After the test above. Round 2 is taken back on one host, which is well with the others; then it comes again."""
-    second = running.cluster.named("3-rotate-ca")
-    first = running.cluster.named("2-rotate-ca")
+    second = running.cluster.with_change("3-rotate-ca")
+    first = running.cluster.with_change("2-rotate-ca")
     (new,) = certificates(running.hosts["infra1"].path(f"{PKI}/etcd/ca.crt"))
-    with running.writing() as writer:
+    with running.background_writer() as writer:
         running.run(second, "infra1", "rollback")
         assert certificates(running.hosts["infra1"].path(f"{PKI}/etcd/ca.crt")) != [new]
         running.hosts["infra1"].exec([HEALTH, "--cluster", "--wait", "60"])
@@ -101,34 +101,34 @@ def test_back_and_on(running: Running) -> None:
         refused = running.run(first, "infra1", "rollback", expect=PREFLIGHT_FAILED)
         assert "these members do not accept them any more: infra0 infra2" in refused.stderr
         assert difference(before, running.snapshot("infra1", times=True)) == []
-        running.run(second, "infra1", READY)
+        running.run(second, "infra1", CONTROL_PLANES_READY)
     assert writer.report.harm() == "", writer.report
 
 
 @pytest.mark.long("tests/shell/test_rotate_ca.py: a renewal drops it")
-def test_the_cross_certificate_goes_with_the_next_renewal(running: Running) -> None:
+def test_the_cross_certificate_goes_with_the_next_renewal(running: RunningCluster) -> None:
     """After the tests above, as all receipts say so; and the record's own commands are those that work."""
-    running.cluster.named("3-rotate-ca").take_in(running.hosts)
+    running.cluster.with_change("3-rotate-ca").import_receipts(running.hosts)
     change = running.cluster.renew()
-    with running.writing() as writer:
+    with running.background_writer() as writer:
         for name in running.hosts:
             running.run(change, name)
     assert writer.report.harm() == "", writer.report
     for host in running.hosts.values():
         assert len(certificates(host.path(f"{PKI}/etcd/server.crt"))) == 1
-    change.take_in(running.hosts)
+    change.import_receipts(running.hosts)
     told = etcdctl(running.session, running.cluster, "--endpoints", running.cluster.endpoints, "endpoint", "health",
                    "--write-out=json", keys_of=running.hosts["infra2"])  # fmt: skip
     assert [each["health"] for each in json.loads(told)] == [True] * 3
 
 
 @pytest.mark.long("tests/shell/test_rotate_ca.py: all at once")
-def test_at_once(running: Running) -> None:
+def test_at_once(running: RunningCluster) -> None:
     """After the test above: the cluster is away, says so, and comes back with all that was in it."""
     etcdctl(running.session, running.cluster, "--endpoints", running.cluster.endpoint(0), "put", "kept", "yes",
             keys_of=running.hosts["infra0"])  # fmt: skip
     change = running.cluster.rotate_ca("--now")
-    assert "DOES NOT SERVE WHILE THIS CHANGE IS CARRIED OUT" in (change.out / "CHANGE.md").read_text()
+    assert "DOES NOT SERVE WHILE THIS CHANGE IS CARRIED OUT" in (change.change_dir / "CHANGE.md").read_text()
     refused = running.run(change, "infra0", expect=PREFLIGHT_FAILED)
     assert "nobody has confirmed that" in refused.stderr
     first = running.run(change, "infra2", "--accept-downtime")

@@ -12,7 +12,7 @@ import pytest
 
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.tree import difference
-from tests.support.e2e.clusters import Cluster, carry
+from tests.support.e2e.clusters import BuiltCluster, copy_bundle_to_host
 
 pytestmark = pytest.mark.long("tests/integration/test_bundle_file.py")
 
@@ -52,7 +52,7 @@ MATRIX = ALL
 
 @pytest.mark.parametrize(("number", "medium", "shell"), [(number, *pair) for number, pair in enumerate(MATRIX)])
 def test_from_any_medium_through_any_shell(
-    number: int, medium: str, shell: str, single: Cluster, host: Host, capsys: pytest.CaptureFixture[str]
+    number: int, medium: str, shell: str, single: BuiltCluster, host: Host, capsys: pytest.CaptureFixture[str]
 ) -> None:
     options, mode = MEDIA[medium]
     tmp = TMP[number % len(TMP)]
@@ -67,8 +67,8 @@ def test_from_any_medium_through_any_shell(
         print(f"\n{number + 1} of {len(MATRIX)}: medium {medium}, {shell}, /tmp {tmp}: installed")
 
 
-def test_from_a_folder_with_spaces_and_worse(single: Cluster, host: Host) -> None:
-    inside = carry(host, single.bundle(0), "/root/a  stick; $(touch x) 'n\"")
+def test_from_a_folder_with_spaces_and_worse(single: BuiltCluster, host: Host) -> None:
+    inside = copy_bundle_to_host(host, single.bundle(0), "/root/a  stick; $(touch x) 'n\"")
     _succeeds(host, ["sh", inside, "--", "preflight"])
     _succeeds(host, ["sh", f"./{Path(inside).name}", "--", "preflight"], cwd=str(Path(inside).parent))
 
@@ -89,20 +89,20 @@ HOSTILE = {
 }
 
 
-def test_a_hostile_environment(single: Cluster, host: Host) -> None:
+def test_a_hostile_environment(single: BuiltCluster, host: Host) -> None:
     host.write("/root/evil", "touch /root/evil-was-here\n")
-    inside = carry(host, single.bundle(0))
+    inside = copy_bundle_to_host(host, single.bundle(0))
     _installs(host, ["sh", "-c", 'umask 0; exec sh "$0"', inside], env=HOSTILE)
     assert not host.path("/root/evil-was-here").exists()
     assert oct(host.path("/etc/kubernetes/pki/etcd/server.key").stat().st_mode & 0o777) == "0o600"
 
 
-def test_with_nothing_on_standard_input_and_nobody_to_read(single: Cluster, host: Host) -> None:
-    _installs(host, ["sh", "-c", 'exec sh "$0" <&- >&- 2>&-', carry(host, single.bundle(0))])
+def test_with_nothing_on_standard_input_and_nobody_to_read(single: BuiltCluster, host: Host) -> None:
+    _installs(host, ["sh", "-c", 'exec sh "$0" <&- >&- 2>&-', copy_bundle_to_host(host, single.bundle(0))])
 
 
-def test_keys_are_nowhere_but_in_their_places(single: Cluster, host: Host) -> None:
-    inside = carry(host, single.bundle(0))
+def test_keys_are_nowhere_but_in_their_places(single: BuiltCluster, host: Host) -> None:
+    inside = copy_bundle_to_host(host, single.bundle(0))
     watcher = _Watcher(host)
     try:
         _installs(host, ["sh", inside])

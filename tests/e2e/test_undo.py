@@ -11,9 +11,9 @@ import pytest
 
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.tree import Tree, difference
-from tests.support.e2e.clusters import STICK, Cluster, carry, run_bundle
-from tests.support.e2e.running_cluster import until
-from tests.support.parametrization import some_daily
+from tests.support.e2e.clusters import USB_DIR, BuiltCluster, copy_bundle_to_host, run_bundle
+from tests.support.e2e.running_cluster import wait_until
+from tests.support.parametrization import mark_long_except_sample
 
 PREFLIGHT_FAILED, ROLLED_BACK = 11, 13
 HEALTH = "/usr/local/sbin/bundlegen-health"
@@ -21,7 +21,7 @@ HEALTH = "/usr/local/sbin/bundlegen-health"
 
 def _tree(host: Host, *, times: bool = True) -> Tree:
     """What an install is accountable for; its receipts are there to stay."""
-    return host.snapshot(without=[STICK, "/var/lib/bundlegen", "/var/lib/etcd"], times=times)
+    return host.snapshot(without=[USB_DIR, "/var/lib/bundlegen", "/var/lib/etcd"], times=times)
 
 
 def _contents(tree: Tree) -> Tree:
@@ -47,7 +47,7 @@ def _earlier_files(host: Host) -> None:
 
 
 @pytest.mark.long("test_configure.py: a wrong flag is rolled back")
-def test_an_unhealthy_etcd_is_rolled_back(single: Cluster, host: Host) -> None:
+def test_an_unhealthy_etcd_is_rolled_back(single: BuiltCluster, host: Host) -> None:
     _break_etcd_image(host)
     _earlier_files(host)
     before = _tree(host)
@@ -60,7 +60,7 @@ def test_an_unhealthy_etcd_is_rolled_back(single: Cluster, host: Host) -> None:
 
 
 @pytest.mark.long("test_an_unhealthy_etcd_is_rolled_back; tests/shell/test_killed.py")
-def test_uninstall_leaves_the_data_aside_and_nothing_else(single: Cluster, host: Host) -> None:
+def test_uninstall_leaves_the_data_aside_and_nothing_else(single: BuiltCluster, host: Host) -> None:
     _earlier_files(host)
     before = _tree(host)
     run_bundle(host, single.bundle(0))
@@ -72,10 +72,10 @@ def test_uninstall_leaves_the_data_aside_and_nothing_else(single: Cluster, host:
     assert (aside[0] / "member" / "wal").is_dir()
 
 
-@pytest.mark.parametrize("seconds", some_daily([4.0, 1.0], 1))
-def test_power_loss_and_the_next_run_finishes(seconds: float, single: Cluster, host: Host) -> None:
+@pytest.mark.parametrize("seconds", mark_long_except_sample([4.0, 1.0], 1))
+def test_power_loss_and_the_next_run_finishes(seconds: float, single: BuiltCluster, host: Host) -> None:
     """Or undoes it: etcd that dies while it makes its first log never elects a leader from that, and is moved aside."""
-    bundle = carry(host, single.bundle(0))
+    bundle = copy_bundle_to_host(host, single.bundle(0))
     running = host.start(["sh", bundle], stdin=DEVNULL, stdout=DEVNULL, stderr=DEVNULL)
     time.sleep(seconds)
     host.power_off()
@@ -97,15 +97,15 @@ def _no_etcd_begins_anew_where_its_disk_is_gone(host: Host) -> None:
     host.power_off()
     host.boot()
     said = ["journalctl", "--boot", "--unit", "kubelet", "--no-pager", "--output", "cat"]
-    until(lambda: "etcd must not start: a member has lived here" in host.exec(said).stdout)
+    wait_until(lambda: "etcd must not start: a member has lived here" in host.exec(said).stdout)
     assert not host.path("/var/lib/etcd/member").exists()
 
 
 @pytest.mark.long("above, the next run after a power loss, and what an uninstall leaves")
-def test_power_loss_and_rollback_restores(single: Cluster, host: Host) -> None:
+def test_power_loss_and_rollback_restores(single: BuiltCluster, host: Host) -> None:
     _earlier_files(host)
     before = _tree(host)
-    bundle = carry(host, single.bundle(0))
+    bundle = copy_bundle_to_host(host, single.bundle(0))
     running = host.start(["sh", bundle], stdin=DEVNULL, stdout=DEVNULL, stderr=DEVNULL)
     time.sleep(2.5)
     host.power_off()
@@ -117,10 +117,10 @@ def test_power_loss_and_rollback_restores(single: Cluster, host: Host) -> None:
 
 @pytest.mark.long("tests/shell/test_killed.py: a signal undoes everything at once")
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_a_signal_while_waiting_rolls_back(number: signal.Signals, single: Cluster, host: Host) -> None:
+def test_a_signal_while_waiting_rolls_back(number: signal.Signals, single: BuiltCluster, host: Host) -> None:
     """kubelet needs some seconds to start what the manifest asks for."""
     before = _tree(host)
-    bundle = carry(host, single.bundle(0))
+    bundle = copy_bundle_to_host(host, single.bundle(0))
     running = host.start(["setsid", "sh", bundle], stdin=DEVNULL, stdout=DEVNULL, stderr=DEVNULL)
     manifest = host.path("/etc/kubernetes/manifests/etcd.yaml")
     deadline = time.monotonic() + 60

@@ -14,8 +14,8 @@ from tests.e2e.rig.binaries import Binaries, of_version
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import difference
-from tests.support.e2e.clusters import Cluster, etcdctl, run_bundle
-from tests.support.e2e.running_cluster import HEALTH, Running, start
+from tests.support.e2e.clusters import BuiltCluster, etcdctl, run_bundle
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster, start_cluster
 
 pytestmark = pytest.mark.long("tests/shell/test_upgrade.py")
 
@@ -60,27 +60,27 @@ def programs(binaries: Binaries, step: Step) -> Binaries:
 @pytest.fixture(scope="module")
 def running(
     step: Step, programs: Binaries, session: Session, layers: tuple[Path, ...], tmp_path_factory: pytest.TempPathFactory
-) -> Iterator[Running]:
+) -> Iterator[RunningCluster]:
     archives = (
         images.etcd_archive(_image(programs, step.tags[0]), step.suites[0]),
         images.pause_archive(programs.pause_image),
     )
     booted: list[Host] = []
 
-    def boot_hosts(cluster: Cluster) -> list[Host]:
+    def boot_hosts(cluster: BuiltCluster) -> list[Host]:
         specs = [HostSpec(host.name, (f"{host.address}/24",)) for host in cluster.hosts]
         booted.extend(session.boot(specs, (programs.layer(), layers[-1]), archives))
         return booted
 
     pki = {"encryptionAlgorithm": "ECDSA-P256"}
-    cluster = Cluster.make(
+    cluster = BuiltCluster.make(
         tmp_path_factory.mktemp("upgraded"), "upgraded", programs.version, pki=pki, etcd={"imageTag": step.tags[0]}
     )
-    yield start(cluster, boot_hosts, session, tmp_path_factory.mktemp("client"))
+    yield start_cluster(cluster, boot_hosts, session, tmp_path_factory.mktemp("client"))
     session.discard(booted)
 
 
-def _versions(running: Running) -> list[str]:
+def _versions(running: RunningCluster) -> list[str]:
     """What each member says that it runs, in the order of the hosts."""
     told = etcdctl(
         running.session,
@@ -96,15 +96,15 @@ def _give(host: Host, programs: Binaries, step: Step) -> None:
     host.exec(["ctr", "--namespace", "k8s.io", "images", "import", inside])
 
 
-def test_host_by_host(running: Running, programs: Binaries, step: Step) -> None:
+def test_host_by_host(running: RunningCluster, programs: Binaries, step: Step) -> None:
     """The leader last. A host without the image is found before anything stops; one goes back half-way."""
-    change = running.cluster.change(etcd={"imageTag": step.tags[1]})
+    change = running.cluster.edit_and_build(etcd={"imageTag": step.tags[1]})
     assert change.change_name == "2-upgrade"
     leader = running.leader()
     first, second = sorted(set(running.hosts) - {leader})
     _give(running.hosts[first], programs, step)
     before, pids = running.snapshot(second, times=True), running.pids()[second]
-    with running.writing() as writer:
+    with running.background_writer() as writer:
         done = running.run(change, first)
         assert f"etcd {step.new} serves now" in done.stdout
         refused = running.run(change, second, expect=PREFLIGHT_FAILED)
@@ -128,11 +128,11 @@ def test_host_by_host(running: Running, programs: Binaries, step: Step) -> None:
         host.exec([HEALTH, "--cluster", "--wait", "60"])
 
 
-def test_the_way_back(running: Running, step: Step) -> None:
+def test_the_way_back(running: RunningCluster, step: Step) -> None:
     """After the test above: none from a minor, for the cluster has gone up, and says so; a patch can be taken back."""
     change = replace(running.cluster, change_name="2-upgrade")
     if step is PATCH:
-        with running.writing() as writer:
+        with running.background_writer() as writer:
             running.run(change, "infra1", "rollback")
             assert sorted(_versions(running)) == [step.old, step.new, step.new]
             running.run(change, "infra1")

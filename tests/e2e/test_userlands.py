@@ -15,7 +15,7 @@ from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.rootfs import rootfs
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import difference
-from tests.support.e2e.clusters import STICK, Cluster, run_bundle
+from tests.support.e2e.clusters import USB_DIR, BuiltCluster, run_bundle
 from tests.support.e2e.running_cluster import HEALTH
 
 pytestmark = pytest.mark.long("rarely finds anything: the installer uses few options of its commands")
@@ -59,7 +59,7 @@ OLDER = "v1.22.4"
 @dataclass(frozen=True)
 class Userland:
     host: Host
-    cluster: Cluster
+    cluster: BuiltCluster
 
 
 @pytest.fixture(scope="module", params=[uutils, busybox, bullseye])
@@ -73,7 +73,7 @@ def userland(
     binaries = of_version(OLDER) if make is bullseye else binaries
     archives = (images.etcd_archive(binaries.etcd_image), images.pause_archive(binaries.pause_image))
     pki = {"encryptionAlgorithm": "ECDSA-P256"}
-    cluster = Cluster.make(tmp_path_factory.mktemp("single"), "single", binaries.version, ["10.0.0.6"], pki=pki)
+    cluster = BuiltCluster.make(tmp_path_factory.mktemp("single"), "single", binaries.version, ["10.0.0.6"], pki=pki)
     # in memory, as the host itself is
     layers = make(session.folder / f"userland-{make.__name__}")
     hosts = session.boot([HostSpec("infra0", ("10.0.0.6/24",))], [binaries.layer(), *layers], archives)
@@ -83,7 +83,7 @@ def userland(
 
 def test_install_health_and_the_way_back(userland: Userland) -> None:
     host, bundle = userland.host, userland.cluster.bundle(0)
-    without = [STICK, "/var/lib/bundlegen", DATA]
+    without = [USB_DIR, "/var/lib/bundlegen", DATA]
     before = host.snapshot(without=without, times=False)
     run_bundle(host, bundle, "preflight")
     done = run_bundle(host, bundle)

@@ -14,9 +14,9 @@ import pytest
 
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import at_once
-from tests.support.e2e.clusters import STICK, bundlegen, carry
-from tests.support.e2e.restore import ask, keys
-from tests.support.e2e.running_cluster import HEALTH, Running, until
+from tests.support.e2e.clusters import USB_DIR, copy_bundle_to_host, run_bundlegen
+from tests.support.e2e.restore import read_all_keys, run_etcdctl
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster, wait_until
 
 STEP = re.compile(r"^ *\d\. ([^:]+): (.+)$", re.MULTILINE)
 COUNT = 30
@@ -29,16 +29,16 @@ def lose(host: Host) -> None:
 
 
 @pytest.mark.long("test_restore.py restores; tests/shell/test_next_start.py takes the first step")
-def test_the_way_out_as_it_is_printed(run_three: Callable[[str], Running]) -> None:
+def test_the_way_out_as_it_is_printed(run_three: Callable[[str], RunningCluster]) -> None:
     running = run_three("night")
     for number in range(COUNT):
-        ask(running, "put", f"key{number:02}", f"value {number}")
-    before = keys(running)
+        run_etcdctl(running, "put", f"key{number:02}", f"value {number}")
+    before = read_all_keys(running)
     assert len(before) == COUNT
     survivor, *lost = running.hosts.values()
     at_once([partial(lose, host) for host in lost])
     # in the first seconds etcd still waits for the others, and answers nobody
-    until(lambda: bool(STEP.search(survivor.exec([HEALTH], check=False).stdout)))
+    wait_until(lambda: bool(STEP.search(survivor.exec([HEALTH], check=False).stdout)))
     told = survivor.exec([HEALTH], check=False)
     assert told.returncode == 14, told.stdout
     folder = running.cluster.folder
@@ -47,13 +47,13 @@ def test_the_way_out_as_it_is_printed(run_three: Callable[[str], Running]) -> No
             survivor.exec(["sh", "-c", command])
             snapshot = Path(shutil.copy2(survivor.path(shlex.split(command)[-1]), folder))
         elif where.startswith("where bundles are made"):
-            bundlegen(shlex.split(command)[1:], folder)
+            run_bundlegen(shlex.split(command)[1:], folder)
             for name, host in running.hosts.items():
-                carry(host, running.cluster.named("2-restore").bundle(name))
-                carry(host, snapshot)
+                copy_bundle_to_host(host, running.cluster.with_change("2-restore").bundle(name))
+                copy_bundle_to_host(host, snapshot)
         else:
             host = running.hosts[where.removeprefix("on ").partition(",")[0]]
-            host.exec(["sh", "-c", f"cd {STICK} && {command}"], timeout=400)
+            host.exec(["sh", "-c", f"cd {USB_DIR} && {command}"], timeout=400)
     for host in running.hosts.values():
         host.exec([HEALTH, "--cluster", "--wait", "60"])
-    assert [keys(running, index) for index in range(3)] == [before] * 3
+    assert [read_all_keys(running, index) for index in range(3)] == [before] * 3

@@ -10,20 +10,20 @@ from typing import Any
 import pytest
 
 from tests.support import browser as browsers
-from tests.support.builds import build_here, main
-from tests.support.spec_changes import FLAG, edit, kept, with_name
+from tests.support.builds import build_cluster_in_process, call_main
+from tests.support.spec_changes import HEARTBEAT_200, edit_spec, hosts_with_extra_san, read_stable_files
 
 
 @pytest.fixture(scope="module")
 def lived(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A cluster that was created, configured, and configured on one host."""
     folder = tmp_path_factory.mktemp("lived")
-    edit(folder)
-    build_here(folder)
-    edit(folder, **FLAG)
-    build_here(folder)
-    edit(folder, **FLAG, **with_name(1, "etcd1.example.net"))
-    build_here(folder)
+    edit_spec(folder)
+    build_cluster_in_process(folder)
+    edit_spec(folder, **HEARTBEAT_200)
+    build_cluster_in_process(folder)
+    edit_spec(folder, **HEARTBEAT_200, **hosts_with_extra_san(1, "etcd1.example.net"))
+    build_cluster_in_process(folder)
     return folder
 
 
@@ -44,10 +44,10 @@ def refused(at: Path, capsys: pytest.CaptureFixture[str]) -> Callable[..., str]:
     """What a command says that fails, and leaves everything as it was."""
 
     def call(code: int, *words: str) -> str:
-        before = kept(at)
+        before = read_stable_files(at)
         capsys.readouterr()
-        assert main(words) == code
-        assert kept(at) == before
+        assert call_main(words) == code
+        assert read_stable_files(at) == before
         return capsys.readouterr().err
 
     return call
@@ -55,5 +55,5 @@ def refused(at: Path, capsys: pytest.CaptureFixture[str]) -> Callable[..., str]:
 
 @pytest.fixture(scope="module")
 def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
-    with browsers.started(tmp_path_factory.mktemp("profile")) as driver:
+    with browsers.start_browser(tmp_path_factory.mktemp("profile")) as driver:
         yield driver

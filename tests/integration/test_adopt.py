@@ -8,9 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.builds import build_here, contents, main, read, specification, write
-from tests.support.builds import run_here as run
-from tests.support.spec_changes import FLAG, entries
+from tests.support.builds import (
+    build_cluster_in_process,
+    call_main,
+    make_spec_data,
+    read_host_bundle,
+    read_tree,
+    write_spec,
+)
+from tests.support.builds import run_cli_in_process as run
+from tests.support.spec_changes import HEARTBEAT_200, read_history_entries
 
 
 @pytest.fixture
@@ -18,8 +25,8 @@ def brought(tmp_path: Path) -> Path:
     """A folder with a cluster's CA, and a specification that names it."""
     made = tmp_path / "made"
     made.mkdir()
-    write(made, specification())
-    build_here(made)
+    write_spec(made, make_spec_data())
+    build_cluster_in_process(made)
     here = tmp_path / "here"
     here.mkdir()
     for name in ("ca.crt", "ca.key"):
@@ -30,8 +37,8 @@ def brought(tmp_path: Path) -> Path:
 
 
 def describe(folder: Path, **more: object) -> None:
-    pki = {**specification()["pki"], "ca": {"certificate": "ca.crt", "key": "ca.key"}}
-    write(folder, {**specification(), "pki": pki, **more})
+    pki = {**make_spec_data()["pki"], "ca": {"certificate": "ca.crt", "key": "ca.key"}}
+    write_spec(folder, {**make_spec_data(), "pki": pki, **more})
 
 
 def test_the_store_begins_with_it(brought: Path) -> None:
@@ -41,39 +48,39 @@ def test_the_store_begins_with_it(brought: Path) -> None:
     done = run(brought, "adopt", "cluster.yaml")
     assert done.returncode == 0, done.stderr
     folder = brought / "out/prod/1-adopt"
-    assert main(["verify", str(folder)]) == 0
-    made = entries(brought)[-1]
+    assert call_main(["verify", str(folder)]) == 0
+    made = read_history_entries(brought)[-1]
     assert (made["name"], made["operation"], list(made["hosts"])) == (
         "1-adopt",
         "adopt",
         ["infra0", "infra1", "infra2"],
     )
     assert [each["name"] for each in made["membersBefore"]] == ["infra0", "infra1", "infra2"]
-    conf = read(folder, "infra1").conf
+    conf = read_host_bundle(folder, "infra1").conf
     assert conf["MEMBERS_BEFORE"] == conf["MEMBERS"]
     assert (conf["AFTER_CHANGE"], conf["INITIAL_STATE"]) == ("", "new")
     record = json.loads((folder / "change.json").read_text())
     assert record["membersBefore"] == record["members"]
-    before = contents(folder)
+    before = read_tree(folder)
     shutil.rmtree(folder)
     assert run(brought, "build", "cluster.yaml").returncode == 0
-    assert contents(folder) == before
+    assert read_tree(folder) == before
 
 
 def test_what_comes_later(brought: Path) -> None:
     assert run(brought, "adopt", "cluster.yaml").returncode == 0
     assert run(brought, "renew", "cluster.yaml").returncode == 0
-    assert read(brought / "out/prod/2-renew", "infra0").conf["REQUIRED_CHANGE"] == "1-adopt"
-    describe(brought, **FLAG)
+    assert read_host_bundle(brought / "out/prod/2-renew", "infra0").conf["REQUIRED_CHANGE"] == "1-adopt"
+    describe(brought, **HEARTBEAT_200)
     assert run(brought, "build", "cluster.yaml").returncode == 0
     for change in ("2-renew", "3-configure"):
-        assert main(["verify", str(brought / "out/prod" / change)]) == 0
+        assert call_main(["verify", str(brought / "out/prod" / change)]) == 0
 
 
 def test_another_attempt(brought: Path) -> None:
     """The preflight found a difference: what follows must never be a new cluster in the place of the one that runs."""
     assert run(brought, "adopt", "cluster.yaml").returncode == 0
-    describe(brought, **FLAG)
+    describe(brought, **HEARTBEAT_200)
     assert "bundlegen withdraw first" in run(brought, "adopt", "cluster.yaml").stderr
     run(brought, "withdraw", "cluster.yaml")
     for command in ("build", "plan"):
@@ -86,7 +93,7 @@ def test_another_attempt(brought: Path) -> None:
 def test_what_is_refused(brought: Path, tmp_path: Path) -> None:
     done = run(tmp_path / "made", "adopt", "cluster.yaml")
     assert done.returncode == 4
-    write(brought, specification())
+    write_spec(brought, make_spec_data())
     done = run(brought, "adopt", "cluster.yaml")
     assert done.returncode == 3
     assert "pki.ca" in done.stderr

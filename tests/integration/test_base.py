@@ -12,10 +12,10 @@ from pathlib import Path
 import pytest
 
 from bundlegen import layout
-from bundlegen.bundle.conf import KEYS
-from tests.support.builds import build_here as build
-from tests.support.builds import read, specification, write
-from tests.support.builds import run_here as run
+from bundlegen.bundle.conf import MEMBER_KEYS
+from tests.support.builds import build_cluster_in_process as build
+from tests.support.builds import make_spec_data, read_host_bundle, write_spec
+from tests.support.builds import run_cli_in_process as run
 
 HOSTS = ("infra0", "infra1", "infra2")
 SHARED = {
@@ -47,7 +47,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
         }
         for index, name in enumerate(HOSTS)
     ]
-    write(made, specification(hosts=3) | {"hosts": hosts, "manifest": "rendered"})
+    write_spec(made, make_spec_data(hosts=3) | {"hosts": hosts, "manifest": "rendered"})
     build(made, "--base")
     return made
 
@@ -58,20 +58,20 @@ def change(folder: Path) -> Path:
 
 
 def test_it_holds_just_what_hosts_share(change: Path) -> None:
-    base = read(change, "base")
+    base = read_host_bundle(change, "base")
     assert {line.destination: line.mode for line in base.manifest} == SHARED
     assert {line.owner for line in base.manifest} == {"root:root"}
-    hosts = [read(change, host) for host in HOSTS]
+    hosts = [read_host_bundle(change, host) for host in HOSTS]
     for name in SHARED.keys() - {"bundle.conf", "cluster.json", "firstboot/bundlegen-firstboot.service"}:
         assert {each.content(name) for each in hosts} == {base.content(name)}, name
 
 
 def test_it_holds_nothing_of_a_host(change: Path) -> None:
     """No key, certificate, token, name or address; and nothing else that differs between the hosts."""
-    everything = b"\n".join([*read(change, "base").files.values(), read(change, "base").stub])
+    everything = b"\n".join([*read_host_bundle(change, "base").files.values(), read_host_bundle(change, "base").stub])
     assert b"PRIVATE KEY-----" not in everything
     assert b"BEGIN CERTIFICATE" not in everything
-    confs = [read(change, host).conf for host in HOSTS]
+    confs = [read_host_bundle(change, host).conf for host in HOSTS]
     told = {conf[name] for conf in confs for name in ("HOST", "ADDRESS", "MACHINE_ID", "INITIAL_CLUSTER_TOKEN")}
     assert len(told) == 10
     for value in told:
@@ -79,10 +79,10 @@ def test_it_holds_nothing_of_a_host(change: Path) -> None:
 
 
 def test_its_conf_has_every_key_and_no_identity(change: Path) -> None:
-    base, host = read(change, "base").conf, read(change).conf
+    base, host = read_host_bundle(change, "base").conf, read_host_bundle(change).conf
     assert base.keys() == host.keys()
     of_all = {"ARCHITECTURE", "IMAGES_FILE", "WAL_DIR", "BACKUP_SCHEDULE"}
-    identity = {key.name for key in KEYS if key.in_images == ""}
+    identity = {key.name for key in MEMBER_KEYS if key.base_value == ""}
     assert {name for name, value in base.items() if not value} - of_all == identity
     differing = {name for name in base if base[name] != host[name]} - identity
     assert differing == {"KIND", "STATE_DIR"}
@@ -96,7 +96,7 @@ def test_it_is_in_the_change(folder: Path, change: Path) -> None:
     assert b"base.run: OK" in done.stdout
     assert (change / "base.run").stat().st_mode & 0o777 == 0o700
     record = json.loads((change / "change.json").read_bytes())
-    base = read(change, "base")
+    base = read_host_bundle(change, "base")
     assert record["base"]["bundle"] == "base.run"
     assert (record["base"]["sha256"], record["base"]["size"]) == (base.sha256, base.size)
     assert record["base"]["payloadDigest"] == base.digest
@@ -120,9 +120,9 @@ def test_without_the_option_there_is_none(folder: Path, tmp_path: Path) -> None:
 
 def test_sealing_and_parts(tmp_path: Path) -> None:
     """The hosts' keys are sealed; the bundle without any is not, and is split as the others are."""
-    write(tmp_path, specification())
+    write_spec(tmp_path, make_spec_data())
     made = build(tmp_path, "--base", "--seal", "--split", "10K")
-    assert read(made, "base").conf["SEALED"] == "no"
+    assert read_host_bundle(made, "base").conf["SEALED"] == "no"
     record = json.loads((made / "change.json").read_bytes())["base"]
     assert len(record["parts"]) > 1
     joined = b"".join((made / part["name"]).read_bytes() for part in record["parts"])
@@ -132,14 +132,14 @@ def test_sealing_and_parts(tmp_path: Path) -> None:
 
 def test_a_host_of_that_name(tmp_path: Path) -> None:
     hosts = [{"name": "infra0", "address": "10.0.0.6"}, {"name": "base", "address": "10.0.0.7"}]
-    write(tmp_path, specification() | {"hosts": hosts})
+    write_spec(tmp_path, make_spec_data() | {"hosts": hosts})
     for words in (("build", "cluster.yaml", "--base"), ("plan", "cluster.yaml", "--base")):
         done = run(tmp_path, *words)
         assert done.returncode == 3, done.stderr
         assert "hosts[1].name" in done.stderr
     assert not (tmp_path / "out").exists()
     made = build(tmp_path)
-    assert read(made, "base").conf["HOST"] == "base"
+    assert read_host_bundle(made, "base").conf["HOST"] == "base"
     assert run(tmp_path, "verify", "out/prod/create").returncode == 0
 
 

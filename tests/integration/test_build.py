@@ -14,9 +14,9 @@ from cryptography import x509
 
 from bundlegen import layout
 from bundlegen.kubernetes import NEWEST_MINOR
-from tests.support.builds import build_here as build
-from tests.support.builds import contents, read, specification, write
-from tests.support.builds import run_here as run
+from tests.support.builds import build_cluster_in_process as build
+from tests.support.builds import make_spec_data, read_host_bundle, read_tree, write_spec
+from tests.support.builds import run_cli_in_process as run
 
 KEYS_AND_CERTIFICATES = (
     "apiserver-etcd-client.crt", "apiserver-etcd-client.key", "etcd/ca.crt", "etcd/healthcheck-client.crt",
@@ -27,14 +27,14 @@ KEYS_AND_CERTIFICATES = (
 @pytest.fixture(scope="module")
 def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("built")
-    write(folder, specification())
+    write_spec(folder, make_spec_data())
     return build(folder)
 
 
 @pytest.mark.parametrize("host", ["infra0", "infra1", "infra2"])
 def test_a_host_gets_the_files_of_the_guide_and_no_other(built: Path, host: str) -> None:
     """Ten files on the first host, where the CA was made; nine, without its key, on the others."""
-    lines = {line.destination: line for line in read(built, host).manifest}
+    lines = {line.destination: line for line in read_host_bundle(built, host).manifest}
     prefix = f"{layout.PKI_DIR}/"
     pki = {name.removeprefix(prefix): line for name, line in lines.items() if name.startswith(prefix)}
     assert set(pki) == {*KEYS_AND_CERTIFICATES, *(["etcd/ca.key"] if host == "infra0" else [])}
@@ -61,7 +61,7 @@ def test_no_host_has_anothers_keys(built: Path) -> None:
     """Every private key is in one bundle only; every certificate is for the host that has it."""
     owners: dict[bytes, list[str]] = {}
     for host in ("infra0", "infra1", "infra2"):
-        found = read(built, host)
+        found = read_host_bundle(built, host)
         for line in found.manifest:
             content = found.content(line.destination)
             if line.destination.endswith(".key") and content is not None:
@@ -89,9 +89,9 @@ def test_the_change_folder_is_private_and_complete(built: Path) -> None:
 @pytest.mark.parametrize("manifest", ["kubeadm", "rendered"])
 @pytest.mark.parametrize("minor", [22, 27, 31, NEWEST_MINOR])
 def test_every_kind_of_cluster_builds_and_verifies(tmp_path: Path, minor: int, manifest: str) -> None:
-    write(tmp_path, specification(hosts=1, kubernetesVersion=f"v1.{minor}.3", manifest=manifest))
+    write_spec(tmp_path, make_spec_data(hosts=1, kubernetesVersion=f"v1.{minor}.3", manifest=manifest))
     change = build(tmp_path)
-    assert (layout.STATIC_POD_MANIFEST in read(change).destinations) is (manifest == "rendered")
+    assert (layout.STATIC_POD_MANIFEST in read_host_bundle(change).destinations) is (manifest == "rendered")
     done = run(tmp_path, "verify", "out/prod/create")
     assert done.returncode == 0, done.stdout + done.stderr
 
@@ -101,7 +101,7 @@ def test_building_opens_no_network_socket(tmp_path: Path) -> None:
     strace = shutil.which("strace")
     if strace is None:
         pytest.skip("strace is not installed")
-    write(tmp_path, specification())
+    write_spec(tmp_path, make_spec_data())
     trace = tmp_path / "trace"
     done = run(
         tmp_path, "build", "cluster.yaml", before=[strace, "-f", "-qq", "-o", str(trace), "-e", "trace=%net,execve"]
@@ -117,7 +117,7 @@ def test_no_secret_is_ever_an_argument(tmp_path: Path) -> None:
     strace = shutil.which("strace")
     if strace is None:
         pytest.skip("strace is not installed")
-    write(tmp_path, specification())
+    write_spec(tmp_path, make_spec_data())
     trace = tmp_path / "trace"
     run(
         tmp_path,
@@ -131,7 +131,7 @@ def test_no_secret_is_ever_an_argument(tmp_path: Path) -> None:
 
 
 def test_building_again_changes_nothing(tmp_path: Path) -> None:
-    write(tmp_path, specification())
+    write_spec(tmp_path, make_spec_data())
     change = build(tmp_path)
     before = {path: path.stat().st_mtime_ns for path in [*change.iterdir(), change]}
     done = run(tmp_path, "build", "cluster.yaml")
@@ -141,11 +141,11 @@ def test_building_again_changes_nothing(tmp_path: Path) -> None:
 
 
 def test_what_was_issued_is_told_even_where_the_change_is_refused(tmp_path: Path) -> None:
-    data = specification()
-    write(tmp_path, data)
+    data = make_spec_data()
+    write_spec(tmp_path, data)
     build(tmp_path)
     data["hosts"][1]["extraSANs"] = ["10.0.0.17"]
-    write(tmp_path, data)
+    write_spec(tmp_path, data)
     (tmp_path / "out/prod/2-configure").mkdir()
     done = run(tmp_path, "build", "cluster.yaml")
     assert done.returncode == 4
@@ -156,16 +156,16 @@ def test_what_was_issued_is_told_even_where_the_change_is_refused(tmp_path: Path
 
 
 def test_a_different_change_is_not_replaced_unasked(tmp_path: Path) -> None:
-    write(tmp_path, specification())
+    write_spec(tmp_path, make_spec_data())
     change = build(tmp_path)
-    before = contents(change)
+    before = read_tree(change)
     done = run(tmp_path, "build", "cluster.yaml", "--seal")
     assert done.returncode == 4
     assert done.stderr == (
         "bundlegen: error: create would come out different from what was built before, for infra0, infra1, infra2 "
         "(built then with no options) (build it as it was built then; or give --replace, if no host has run it)\n"
     )
-    assert contents(change) == before
+    assert read_tree(change) == before
     (change / "infra1.run").write_bytes(b"other")
     done = run(tmp_path, "build", "cluster.yaml")
     assert done.returncode == 4
@@ -175,18 +175,18 @@ def test_a_different_change_is_not_replaced_unasked(tmp_path: Path) -> None:
     )
     done = run(tmp_path, "build", "cluster.yaml", "--seal", "--replace")
     assert done.returncode == 0, done.stderr
-    assert contents(change).keys() == before.keys()
-    assert contents(change) != before
+    assert read_tree(change).keys() == before.keys()
+    assert read_tree(change) != before
     assert [path.name for path in change.parent.iterdir()] == ["create"]
 
 
 def test_plan_names_what_build_makes_and_writes_nothing(tmp_path: Path) -> None:
-    write(tmp_path, specification(manifest="rendered"))
+    write_spec(tmp_path, make_spec_data(manifest="rendered"))
     planned = json.loads(run(tmp_path, "plan", "cluster.yaml", "--json").stdout)
     assert sorted(path.name for path in tmp_path.iterdir()) == ["cluster.yaml"]
     change = build(tmp_path)
     for host in planned["hosts"]:
-        found = read(change, host["name"])
+        found = read_host_bundle(change, host["name"])
         placed = [(line.destination, f"{line.mode:04o}") for line in found.manifest]
         assert [(file["path"], file["mode"]) for file in host["files"]] == placed
     assert json.loads(run(tmp_path, "plan", "cluster.yaml", "--json").stdout)["issue"] == []

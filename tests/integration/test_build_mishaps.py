@@ -15,23 +15,23 @@ from pathlib import Path
 import pytest
 
 from tests.support.builds import (
-    BUNDLEGEN,
-    MAKESELF_IS_CARRIED,
-    PROGRAM,
+    BUNDLED_MAKESELF_REASON,
+    BUNDLEGEN_ARGV,
+    STANDALONE_BINARY,
     TIMEOUT,
-    build_here,
-    environment,
-    run,
-    specification,
-    write,
+    build_cluster_in_process,
+    make_environment,
+    make_spec_data,
+    run_cli,
+    write_spec,
 )
-from tests.support.parametrization import some_daily
-from tests.support.prerequisites import WITH_SIGNALS
+from tests.support.parametrization import mark_long_except_sample
+from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
 
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    write(tmp_path, specification())
+    write_spec(tmp_path, make_spec_data())
     return tmp_path
 
 
@@ -63,7 +63,7 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
 
 
 def test_a_full_disk(folder: Path, small_disk: Path) -> None:
-    done = run(folder, "build", "cluster.yaml", "--output", "small")
+    done = run_cli(folder, "build", "cluster.yaml", "--output", "small")
     failed(done, 7, "cannot write small/prod/create/", "No space left on device", "free some space")
     assert list(small_disk.iterdir()) == [] or not any(small_disk.rglob("*.run"))
     nothing_left(small_disk)
@@ -71,26 +71,28 @@ def test_a_full_disk(folder: Path, small_disk: Path) -> None:
 
 def test_an_output_that_is_read_only(folder: Path, small_disk: Path) -> None:
     subprocess.run(["mount", "-o", "remount,ro", small_disk], check=True)
-    done = run(folder, "build", "cluster.yaml", "--output", "small")
+    done = run_cli(folder, "build", "cluster.yaml", "--output", "small")
     failed(done, 7, "small/prod", "Read-only file system", "--output")
 
 
 @pytest.mark.parametrize("output", ["file", "file/below"])
 def test_an_output_that_is_a_file(folder: Path, output: str) -> None:
     (folder / "file").write_text("mine")
-    failed(run(folder, "build", "cluster.yaml", "--output", output), 4, "file", "a file is where a folder is wanted")
+    failed(
+        run_cli(folder, "build", "cluster.yaml", "--output", output), 4, "file", "a file is where a folder is wanted"
+    )
     assert (folder / "file").read_text() == "mine"
 
 
-@pytest.mark.skipif(bool(PROGRAM), reason=MAKESELF_IS_CARRIED)
+@pytest.mark.skipif(bool(STANDALONE_BINARY), reason=BUNDLED_MAKESELF_REASON)
 def test_no_makeself(folder: Path) -> None:
     (folder / "bin").mkdir()
-    done = run(folder, "build", "cluster.yaml", env=environment(PATH=str(folder / "bin")))
+    done = run_cli(folder, "build", "cluster.yaml", env=make_environment(PATH=str(folder / "bin")))
     failed(done, 5, "makeself is missing", "apt-get install makeself")
     assert sorted(path.name for path in folder.iterdir()) == ["bin", "cluster.yaml"]
 
 
-@pytest.mark.skipif(bool(PROGRAM), reason=MAKESELF_IS_CARRIED)
+@pytest.mark.skipif(bool(STANDALONE_BINARY), reason=BUNDLED_MAKESELF_REASON)
 @pytest.mark.parametrize(
     ("program", "words"),
     [
@@ -104,16 +106,16 @@ def test_a_makeself_that_fails(folder: Path, program: str, words: tuple[str, ...
     (folder / "bin/makeself").write_text(f"#!/bin/sh\n{program}\n")
     (folder / "bin/makeself").chmod(0o755)
     path = f"{folder / 'bin'}:{os.environ['PATH']}"
-    failed(run(folder, "build", "cluster.yaml", env=environment(PATH=path)), 5, *words)
+    failed(run_cli(folder, "build", "cluster.yaml", env=make_environment(PATH=path)), 5, *words)
     assert not (folder / "pki").exists()
 
 
 def test_a_build_under_way_is_not_disturbed(folder: Path) -> None:
-    build_here(folder)
+    build_cluster_in_process(folder)
     lock = folder / "pki/prod/.lock"
     with lock.open("r+") as held:
         fcntl.flock(held, fcntl.LOCK_EX)
-        done = run(folder, "build", "cluster.yaml")
+        done = run_cli(folder, "build", "cluster.yaml")
     failed(done, 4, "pki/prod is in use by another bundlegen", "wait until it has ended")
 
 
@@ -121,7 +123,7 @@ def test_a_build_under_way_is_not_disturbed(folder: Path) -> None:
 def test_standard_output_is_full(folder: Path, words: tuple[str, ...]) -> None:
     with Path("/dev/full").open("w") as full:
         done = subprocess.run(
-            [*BUNDLEGEN, *words], cwd=folder, env=environment(), stdout=full, stderr=subprocess.PIPE, text=True,
+            [*BUNDLEGEN_ARGV, *words], cwd=folder, env=make_environment(), stdout=full, stderr=subprocess.PIPE, text=True,
             timeout=TIMEOUT, check=False,
         )  # fmt: skip
     assert done.returncode == 7
@@ -133,7 +135,7 @@ def test_a_reader_that_has_gone(folder: Path, words: tuple[str, ...]) -> None:
     reading, writing = os.pipe()
     os.close(reading)
     done = subprocess.run(
-        [*BUNDLEGEN, *words], cwd=folder, env=environment(), stdout=writing, stderr=subprocess.PIPE, text=True,
+        [*BUNDLEGEN_ARGV, *words], cwd=folder, env=make_environment(), stdout=writing, stderr=subprocess.PIPE, text=True,
         timeout=TIMEOUT, check=False,
     )  # fmt: skip
     os.close(writing)
@@ -142,7 +144,7 @@ def test_a_reader_that_has_gone(folder: Path, words: tuple[str, ...]) -> None:
 
 def start(folder: Path) -> subprocess.Popen[str]:
     return subprocess.Popen(
-        [*WITH_SIGNALS, *BUNDLEGEN, "build", "cluster.yaml"], cwd=folder, env=environment(), stdin=subprocess.DEVNULL,
+        [*DEFAULT_SIGNALS_PREFIX, *BUNDLEGEN_ARGV, "build", "cluster.yaml"], cwd=folder, env=make_environment(), stdin=subprocess.DEVNULL,
         stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, start_new_session=True,
     )  # fmt: skip
 
@@ -153,10 +155,10 @@ def until(what: Callable[[], bool], process: subprocess.Popen[str]) -> None:
 
 
 @pytest.mark.parametrize(
-    ("number", "code"), some_daily([(signal.SIGTERM, 143), (signal.SIGINT, 130), (signal.SIGHUP, 129)], 1)
+    ("number", "code"), mark_long_except_sample([(signal.SIGTERM, 143), (signal.SIGINT, 130), (signal.SIGHUP, 129)], 1)
 )
 def test_a_signal_leaves_nothing_half_made(tmp_path: Path, number: signal.Signals, code: int) -> None:
-    write(tmp_path, specification(hosts=20))
+    write_spec(tmp_path, make_spec_data(hosts=20))
     process = start(tmp_path)
     until(lambda: any((tmp_path / "out").rglob("*.run")), process)
     process.send_signal(number)
@@ -164,14 +166,14 @@ def test_a_signal_leaves_nothing_half_made(tmp_path: Path, number: signal.Signal
     assert process.returncode == code, errors
     assert "Traceback" not in errors
     nothing_left(tmp_path / "out")
-    assert build_here(tmp_path).is_dir()
+    assert build_cluster_in_process(tmp_path).is_dir()
 
 
 def on_a_terminal(folder: Path, **env: str) -> str:
     """What a person sees of a build, on a pseudo-terminal."""
     ours, theirs = pty.openpty()
     process = subprocess.Popen(
-        [*BUNDLEGEN, "build", "cluster.yaml"], cwd=folder, env=environment(TERM="xterm-256color", **env),
+        [*BUNDLEGEN_ARGV, "build", "cluster.yaml"], cwd=folder, env=make_environment(TERM="xterm-256color", **env),
         stdin=theirs, stdout=subprocess.DEVNULL, stderr=theirs,
     )  # fmt: skip
     os.close(theirs)
@@ -190,11 +192,11 @@ def on_a_terminal(folder: Path, **env: str) -> str:
 
 
 def test_progress_is_for_terminals(folder: Path) -> None:
-    write(folder, specification(hosts=2))
+    write_spec(folder, make_spec_data(hosts=2))
     seen = on_a_terminal(folder)
     assert "making keys" in seen
     assert "\033[33mwarning\033[0m" in seen
     shutil.rmtree(folder / "out")
-    done = run(folder, "build", "cluster.yaml")
+    done = run_cli(folder, "build", "cluster.yaml")
     assert "\033" not in done.stderr + done.stdout
     assert "packing" not in done.stderr

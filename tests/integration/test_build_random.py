@@ -14,9 +14,9 @@ from hypothesis import strategies as st
 
 from bundlegen import cli
 from bundlegen.bundle import member
-from bundlegen.spec import check
-from bundlegen.trust import bundle
-from tests.support.strategies import as_yaml, specifications, yaml_like
+from bundlegen.spec import validate
+from bundlegen.verify import reader
+from tests.support.strategies import as_yaml, specifications, yaml_like_text
 
 
 def built(folder: Path, text: str) -> tuple[int, str]:
@@ -36,9 +36,9 @@ def test_a_valid_specification_builds_and_is_read_back(data: dict[str, Any]) -> 
     try:
         code, errors = built(folder, as_yaml(data))
         assert code == 0, errors
-        cluster = check.parse(data)
+        cluster = validate.parse_spec(data)
         for host in cluster.hosts:
-            found = bundle.read(folder / "out" / cluster.name / "create" / f"{host.name}.run")
+            found = reader.read_bundle(folder / "out" / cluster.name / "create" / f"{host.name}.run")
             assert (found.conf["HOST"], found.conf["ADDRESS"]) == (host.name, host.address)
             assert found.conf["INITIAL_CLUSTER"] == member.initial_cluster(cluster)
             assert ("/etc/kubernetes/pki/etcd/ca.key" in found.destinations) is (host.name == cluster.ca_key_host)
@@ -48,7 +48,7 @@ def test_a_valid_specification_builds_and_is_read_back(data: dict[str, Any]) -> 
 
 
 @settings(max_examples=40)
-@given(yaml_like | st.text(max_size=60) | specifications(max_hosts=2).map(lambda data: as_yaml(data)[:-40]))
+@given(yaml_like_text | st.text(max_size=60) | specifications(max_hosts=2).map(lambda data: as_yaml(data)[:-40]))
 def test_anything_else_is_refused_in_words(text: str) -> None:
     folder = Path(tempfile.mkdtemp(prefix="bundlegen-test."))
     try:

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from bundlegen.bundle.stub import Stub, make_stub
-from bundlegen.trust import bundle
-from tests.support.bundle_files import SHELLS, make, run, told
+from bundlegen.bundle.stub import MakeselfStub, make_stub
+from bundlegen.verify import reader
+from tests.support.bundle_files import SHELLS, make_probe_bundle, read_probe_output, run_bundle_file
 
 pytestmark = pytest.mark.long("test_bundle_file.py runs the same stub")
 
@@ -25,7 +25,7 @@ AGAIN = "Copy the bundle again and compare its SHA-256 with SHA256SUMS."
 
 
 @pytest.fixture(scope="module")
-def stub() -> Stub:
+def stub() -> MakeselfStub:
     return make_stub()
 
 
@@ -38,8 +38,8 @@ def shell(request: pytest.FixtureRequest) -> list[str]:
 
 
 @pytest.fixture
-def made(tmp_path: Path, stub: Stub) -> Path:
-    return make(tmp_path, stub, images=2)
+def made(tmp_path: Path, stub: MakeselfStub) -> Path:
+    return make_probe_bundle(tmp_path, stub, images=2)
 
 
 @pytest.fixture(params=["bash", "as sh"])
@@ -55,7 +55,7 @@ def bash(request: pytest.FixtureRequest, tmp_path: Path) -> list[str]:
 def test_functions_from_the_environment_are_not_called(bash: list[str], made: Path, words: list[str]) -> None:
     marker = made.parent / "called"
     functions = {f"BASH_FUNC_{name}%%": f"() {{ : >> '{marker}'; command {name} \"$@\"; }}" for name in NAMES}
-    done = run(bash, made, *words, given=functions)
+    done = run_bundle_file(bash, made, *words, given=functions)
     assert done.returncode == 0, done.stderr
     assert not marker.exists()
     assert (made.parent / "told" / "where").exists() is (words == [])
@@ -86,18 +86,18 @@ def test_variables_of_the_environment_mean_nothing(shell: list[str], made: Path,
         name: value.replace("TOUCH", f"touch {marker}").replace("SCRIPT", str(script))
         for name, value in variables.items()
     }
-    done = run(shell, made, given=given)
+    done = run_bundle_file(shell, made, given=given)
     assert (done.returncode, done.stdout, done.stderr) == (0, "", "")
-    assert "install.sh" in told(made, "unpacked").split()
+    assert "install.sh" in read_probe_output(made, "unpacked").split()
     if "ENV" not in variables:  # a shell reads that itself, before the first line of what it runs
         assert not marker.exists()
 
 
 def test_a_damaged_sum_is_not_passed_over(shell: list[str], made: Path) -> None:
     content = bytearray(made.read_bytes())
-    content[len(bundle.read(made).stub) + 30] ^= 1
+    content[len(reader.read_bundle(made).stub) + 30] ^= 1
     made.write_bytes(content)
-    done = run(shell, made, SETUP_NOCHECK="1")
+    done = run_bundle_file(shell, made, SETUP_NOCHECK="1")
     assert (done.returncode, done.stdout) == (12, "")
     assert AGAIN in done.stderr
     assert [path.name for path in made.parent.glob("bundlegen-unpack*")] == []
@@ -106,10 +106,10 @@ def test_a_damaged_sum_is_not_passed_over(shell: list[str], made: Path) -> None:
 def test_a_copy_that_was_cut_off_is_said_to_be_one(shell: list[str], made: Path) -> None:
     whole = made.read_bytes()
     start = whole.index(b"\nORIG_UMASK=")
-    for length in (start, start + 1, 5000, 9000, 20000, len(bundle.read(made).stub), len(whole) - 1):
+    for length in (start, start + 1, 5000, 9000, 20000, len(reader.read_bundle(made).stub), len(whole) - 1):
         made.write_bytes(whole[:length])
         for words in ([], ["--check"], ["--", "preflight"]):
-            done = run(shell, made, *words)
+            done = run_bundle_file(shell, made, *words)
             assert (done.returncode, done.stdout) == (12, ""), (length, done)
             assert f"{length}" in done.stderr
             assert AGAIN in done.stderr
@@ -121,7 +121,7 @@ def test_a_copy_that_ends_in_the_first_lines_fails(shell: list[str], made: Path)
     whole = made.read_bytes()
     for length in range(whole.index(b"\n{\n") + 3, whole.index(b"\n}\n"), 97):
         made.write_bytes(whole[:length])
-        assert run(shell, made).returncode != 0, length
+        assert run_bundle_file(shell, made).returncode != 0, length
     assert not (made.parent / "told" / "where").exists()
 
 
@@ -141,7 +141,7 @@ def test_a_pipe_is_told_to_make_a_file(shell: list[str], made: Path, how: str) -
 def test_what_is_unpacked_is_private_whatever_the_umask(shell: list[str], made: Path) -> None:
     before = os.umask(0)
     try:
-        assert run(shell, made, "--noexec", "--target", "new").returncode == 0
+        assert run_bundle_file(shell, made, "--noexec", "--target", "new").returncode == 0
     finally:
         os.umask(before)
     modes = {path.stat().st_mode & 0o077 for path in [made.parent / "new", *(made.parent / "new").rglob("*")]}
@@ -170,7 +170,7 @@ def test_what_is_there_is_not_unpacked_into(shell: list[str], made: Path, there:
     if there == "itself" and words == ["--keep"]:
         pytest.skip("it has a name of its own")
     name = "." if there == "itself" else "bundle"
-    done = run(shell, made, *words, *([] if words == ["--keep"] else [name]))
+    done = run_bundle_file(shell, made, *words, *([] if words == ["--keep"] else [name]))
     assert (done.returncode, done.stdout) == (2, "")
     assert list(victim.iterdir()) == []
     assert not (made.parent / "told" / "where").exists()
@@ -192,11 +192,11 @@ def test_nothing_is_unpacked_where_others_could_change_it(shell: list[str], made
             inner.mkdir()
         case _:
             folder.chmod(0o777)
-    done = run(shell, made, "--noexec", "--target", str(inner / "new"))
+    done = run_bundle_file(shell, made, "--noexec", "--target", str(inner / "new"))
     assert done.returncode == 2
     assert str(folder) in done.stderr
     assert list(inner.iterdir()) == []
     # where nobody can take a folder away that is not theirs, as in /tmp, it is as good as elsewhere
     if above == "everybody's":
         folder.chmod(0o1777)
-        assert run(shell, made, "--noexec", "--target", str(folder / "new")).returncode == 0
+        assert run_bundle_file(shell, made, "--noexec", "--target", str(folder / "new")).returncode == 0

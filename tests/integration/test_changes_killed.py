@@ -13,15 +13,23 @@ from typing import Any
 import pytest
 
 from bundlegen import cli
-from bundlegen.change import folder as change_folder
-from bundlegen.pki import changes, files, ledger
-from tests.support.builds import PROGRAM, build, contents, main, run, specification, write
+from bundlegen.change import directory as change_folder
+from bundlegen.store import history_file, ledger, private_files
+from tests.support.builds import (
+    STANDALONE_BINARY,
+    build_cluster,
+    call_main,
+    make_spec_data,
+    read_tree,
+    run_cli,
+    write_spec,
+)
 
-pytestmark = pytest.mark.skipif(bool(PROGRAM), reason="steps are counted in this process")
+pytestmark = pytest.mark.skipif(bool(STANDALONE_BINARY), reason="steps are counted in this process")
 
 FLAG = {"etcd": {"extraArgs": {"heartbeat-interval": "200"}}}
-HOSTS = specification(2)["hosts"]
-CALLS = {os: ("mkdir", "rename", "ftruncate", "fsync", "rmdir"), files: ("sync",), changes: ("sync",)}
+HOSTS = make_spec_data(2)["hosts"]
+CALLS = {os: ("mkdir", "rename", "ftruncate", "fsync", "rmdir"), private_files: ("sync",), history_file: ("sync",)}
 """What makes something appear, or sure to stay. Writing alone changes nothing that anybody sees."""
 
 
@@ -69,9 +77,9 @@ def start(tmp_path: Path) -> Path:
     """A cluster of two hosts that was created, and is to be configured: a flag, and a name for the second."""
     folder = tmp_path / "start"
     folder.mkdir()
-    write(folder, specification(2))
-    build(folder)
-    write(folder, {**specification(2, **FLAG), "hosts": [HOSTS[0], {**HOSTS[1], "extraSANs": ["b.example.net"]}]})
+    write_spec(folder, make_spec_data(2))
+    build_cluster(folder)
+    write_spec(folder, {**make_spec_data(2, **FLAG), "hosts": [HOSTS[0], {**HOSTS[1], "extraSANs": ["b.example.net"]}]})
     return folder
 
 
@@ -95,16 +103,16 @@ def history(folder: Path) -> list[bytes]:
 
 def check_healed(copy: Path, start: Path, words: list[str]) -> None:
     """What is there is whole; the same command then ends well, and leaves one entry and no rest."""
-    approved = contents(start / "out/prod/create")
-    assert contents(copy / "out/prod/create") == approved
+    approved = read_tree(start / "out/prod/create")
+    assert read_tree(copy / "out/prod/create") == approved
     place = copy / "out/prod/2-configure"
-    there = contents(place) if place.exists() else None
+    there = read_tree(place) if place.exists() else None
     if there is not None:
-        assert run(copy, "verify", "out/prod/2-configure").returncode == 0
-    assert main([*words, "--quiet"]) == 0
+        assert run_cli(copy, "verify", "out/prod/2-configure").returncode == 0
+    assert call_main([*words, "--quiet"]) == 0
     if words[0] == "build":
-        assert there in (None, contents(place))
-    assert contents(copy / "out/prod/create") == approved
+        assert there in (None, read_tree(place))
+    assert read_tree(copy / "out/prod/create") == approved
     assert len(history(copy)) == len(history(start)) + 1
     assert [path for path in copy.rglob(".*") if path.name.startswith((".new", ".unfinished"))] == []
 
@@ -120,7 +128,7 @@ def test_a_build_that_is_killed(start: Path, monkeypatch: pytest.MonkeyPatch, st
 @pytest.mark.long("test_a_build_that_is_killed")
 @pytest.mark.parametrize("stride", STRIDES)
 def test_a_withdrawal_that_is_killed(start: Path, monkeypatch: pytest.MonkeyPatch, stride: int) -> None:
-    build(start)
+    build_cluster(start)
     assert each_step(start, ["withdraw", "cluster.yaml"], monkeypatch, stride) > 4
 
 
@@ -132,24 +140,24 @@ def test_between_the_history_and_the_folder(start: Path, monkeypatch: pytest.Mon
     class KilledError(BaseException):
         pass
 
-    def die(_stage: change_folder.Staging) -> None:
+    def die(_stage: change_folder.StagingDirectory) -> None:
         raise KilledError
 
     with monkeypatch.context() as patch:
-        patch.setattr(change_folder.Staging, "move", die)
+        patch.setattr(change_folder.StagingDirectory, "move", die)
         with pytest.raises(KilledError):
             cli.main(["build", "cluster.yaml", "--quiet"])
     assert len(history(start)) == 2
     assert not (start / "out/prod/2-configure").exists()
-    assert main(["build", "cluster.yaml", "--quiet"]) == 0
+    assert call_main(["build", "cluster.yaml", "--quiet"]) == 0
     assert len(history(start)) == 2
-    made = contents(start / "out/prod/2-configure")
+    made = read_tree(start / "out/prod/2-configure")
     # Wherever and whenever it is made from this store.
     shutil.rmtree(whole / "pki")
     shutil.copytree(start / "pki", whole / "pki")
     monkeypatch.chdir(whole)
-    assert main(["build", "cluster.yaml", "--quiet"]) == 0
-    assert contents(whole / "out/prod/2-configure") == made
+    assert call_main(["build", "cluster.yaml", "--quiet"]) == 0
+    assert read_tree(whole / "out/prod/2-configure") == made
 
 
 def test_a_full_disk_at_the_last_moment_leaves_no_entry(start: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -163,4 +171,4 @@ def test_a_full_disk_at_the_last_moment_leaves_no_entry(start: Path, monkeypatch
         assert cli.main(["build", "cluster.yaml", "--quiet"]) == 7
     assert len(history(start)) == 1
     assert sorted(path.name for path in (start / "out/prod").iterdir()) == ["create"]
-    assert main(["build", "cluster.yaml", "--quiet"]) == 0
+    assert call_main(["build", "cluster.yaml", "--quiet"]) == 0

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from bundlegen.commands import options, pages
+from bundlegen.commands import definitions, options
+from bundlegen.commands.definitions import COMMAND_DEFINITIONS
 from bundlegen.commands.options import OPERANDS
-from bundlegen.commands.pages import PAGES
-from tests.support.builds import BUNDLEGEN, environment, main, specification, write
+from tests.support.builds import BUNDLEGEN_ARGV, call_main, make_environment, make_spec_data, write_spec
 
 HOSTS = ("infra0=10.0.0.6", "infra1=10.0.0.7", "infra2=10.0.0.8")
 OPTIONS = sorted(options.OPTIONS)
@@ -23,40 +23,40 @@ def _in_an_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None
 
 
 def test_every_option_is_taken_by_a_command() -> None:
-    taken = {name for page in PAGES.values() for name in pages.options_of(page)}
+    taken = {name for page in COMMAND_DEFINITIONS.values() for name in definitions.list_options(page)}
     assert taken == set(OPTIONS)
-    assert {name for page in PAGES.values() for name in pages.operands(page)} == set(OPERANDS)
+    assert {name for page in COMMAND_DEFINITIONS.values() for name in definitions.list_operands(page)} == set(OPERANDS)
 
 
-@pytest.mark.parametrize("command", PAGES)
+@pytest.mark.parametrize("command", COMMAND_DEFINITIONS)
 @pytest.mark.parametrize("words", [("--help",), ("-h",), ("--json", "--help", "x")])
 def test_each_command_has_a_page_of_its_own(
     command: str, words: tuple[str, ...], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert main([command, *words]) == 0
+    assert call_main([command, *words]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert max(map(len, lines)) <= 80
     assert len(lines) <= 50
     assert lines[0].startswith(f"bundlegen {command}: ")
     shown = [line.split()[0] for line in lines if line.startswith("  --")]
-    assert shown == list(pages.options_of(PAGES[command]))
+    assert shown == list(definitions.list_options(COMMAND_DEFINITIONS[command]))
 
 
 def test_init_still_takes_its_file_as_0_1_called_it(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
-    assert main(["init", *HOSTS, "--output", "cluster.yaml"]) == 0
+    assert call_main(["init", *HOSTS, "--output", "cluster.yaml"]) == 0
     assert [each.name for each in tmp_path.iterdir()] == ["cluster.yaml"]
     assert "wrote cluster.yaml" in capsys.readouterr().err
 
 
 def test_init_writes_to_a_new_file_only(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
-    assert main(["init", *HOSTS, "--file", "cluster.yaml", "--name", "prod-etcd"]) == 0
+    assert call_main(["init", *HOSTS, "--file", "cluster.yaml", "--name", "prod-etcd"]) == 0
     assert capsys.readouterr().err == "bundlegen: wrote cluster.yaml; next: bundlegen build cluster.yaml\n"
     text = (tmp_path / "cluster.yaml").read_text()
     assert "\nname: prod-etcd\n" in text
-    assert main(["init", *HOSTS, "--file", "cluster.yaml"]) == 4
+    assert call_main(["init", *HOSTS, "--file", "cluster.yaml"]) == 4
     assert "cluster.yaml" in capsys.readouterr().err
     assert (tmp_path / "cluster.yaml").read_text() == text
-    assert main(["init", *HOSTS, "--file", "no/cluster.yaml"]) == 7
+    assert call_main(["init", *HOSTS, "--file", "no/cluster.yaml"]) == 7
     assert "no/cluster.yaml" in capsys.readouterr().err
 
 
@@ -64,7 +64,7 @@ def test_init_leaves_no_half_written_file() -> None:
     limit = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (100, limit[1]))
     try:
-        code = main(["init", *HOSTS, "--file", "cluster.yaml"])
+        code = call_main(["init", *HOSTS, "--file", "cluster.yaml"])
     finally:
         resource.setrlimit(resource.RLIMIT_FSIZE, limit)
     assert (code, Path("cluster.yaml").exists()) == (7, False)
@@ -72,7 +72,7 @@ def test_init_leaves_no_half_written_file() -> None:
 
 @pytest.mark.parametrize("name", ["Prod", "a.b", "", "a b", "-a", "x" * 64])
 def test_a_name_that_no_cluster_can_have(name: str, capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["init", *HOSTS, "--name", name]) == 2
+    assert call_main(["init", *HOSTS, "--name", name]) == 2
     assert "bundlegen: error: --name: " in capsys.readouterr().err
 
 
@@ -81,9 +81,11 @@ def test_a_name_that_no_cluster_can_have(name: str, capsys: pytest.CaptureFixtur
 )
 def test_a_verdict_is_not_lost_to_a_closed_pipe(tmp_path: Path, words: str, code: int) -> None:
     (tmp_path / "bad.run").write_bytes(b"#!/bin/sh\n" + b"x" * 1000)
-    write(tmp_path, specification())
-    script = f"{' '.join(BUNDLEGEN)} {words} | true; exit ${{PIPESTATUS[0]}}"
-    done = subprocess.run(["bash", "-c", script], cwd=tmp_path, env=environment(), capture_output=True, check=False)
+    write_spec(tmp_path, make_spec_data())
+    script = f"{' '.join(BUNDLEGEN_ARGV)} {words} | true; exit ${{PIPESTATUS[0]}}"
+    done = subprocess.run(
+        ["bash", "-c", script], cwd=tmp_path, env=make_environment(), capture_output=True, check=False
+    )
     assert done.returncode == code
     assert b"Traceback" not in done.stderr
     assert b"Exception ignored" not in done.stderr
@@ -91,7 +93,7 @@ def test_a_verdict_is_not_lost_to_a_closed_pipe(tmp_path: Path, words: str, code
 
 
 def test_quiet_prints_nothing_but_errors(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    write(tmp_path, specification(2))
+    write_spec(tmp_path, make_spec_data(2))
     capsys.readouterr()
     for words in (
         ["build", "cluster.yaml", "--quiet"],
@@ -100,5 +102,5 @@ def test_quiet_prints_nothing_but_errors(tmp_path: Path, capsys: pytest.CaptureF
         ["extract", "out/prod/create/infra0.run", "unpacked", "--quiet"],
         ["packer", "cluster.yaml", "--quiet"],
     ):
-        assert main(words) == 0
+        assert call_main(words) == 0
         assert capsys.readouterr() == ("", ""), words

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.builds import environment, run_here
-from tests.support.prerequisites import program
+from tests.support.builds import make_environment, run_cli_in_process
+from tests.support.prerequisites import require_command
 
 READY = b"READY>"
 SHELLS = {
@@ -24,14 +24,16 @@ SHELLS = {
 
 @pytest.mark.parametrize("shell", SHELLS)
 def test_a_shell_completes(shell: str, tmp_path: Path) -> None:
-    program(shell)
-    (tmp_path / "script").write_text(run_here(tmp_path, "completion", shell).stdout)
+    require_command(shell)
+    (tmp_path / "script").write_text(run_cli_in_process(tmp_path, "completion", shell).stdout)
     (tmp_path / "cluster.yaml").touch()
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin/bundlegen").write_text('#!/bin/sh\necho "RAN:$*:"\n')
     (tmp_path / "bin/bundlegen").chmod(0o755)
     words, source = SHELLS[shell]
-    env = environment(HOME=str(tmp_path), PATH=f"{tmp_path}/bin:{os.environ['PATH']}", PS1=READY.decode(), TERM="dumb")
+    env = make_environment(
+        HOME=str(tmp_path), PATH=f"{tmp_path}/bin:{os.environ['PATH']}", PS1=READY.decode(), TERM="dumb"
+    )
     terminal, own = pty.openpty()
     words = ["setsid", "--ctty", *words]
     with subprocess.Popen(words, cwd=tmp_path, env=env, stdin=own, stdout=own, stderr=own) as process:
@@ -63,8 +65,8 @@ def heard(terminal: int, until: bytes) -> bytes:
 
 @pytest.mark.parametrize("formatter", ["mandoc -T lint", "groff -man -ww -z -T utf8"])
 def test_the_manual_page_is_sound(formatter: str, tmp_path: Path) -> None:
-    program(formatter.split()[0])
-    (tmp_path / "bundlegen.1").write_text(run_here(tmp_path, "manual").stdout)
+    require_command(formatter.split()[0])
+    (tmp_path / "bundlegen.1").write_text(run_cli_in_process(tmp_path, "manual").stdout)
     done = subprocess.run(
         [*formatter.split(), "bundlegen.1"], cwd=tmp_path, capture_output=True, text=True, check=False
     )
@@ -72,4 +74,4 @@ def test_the_manual_page_is_sound(formatter: str, tmp_path: Path) -> None:
 
 
 def test_an_unknown_shell_is_refused(tmp_path: Path) -> None:
-    assert run_here(tmp_path, "completion", "tcsh").returncode == 2
+    assert run_cli_in_process(tmp_path, "completion", "tcsh").returncode == 2

@@ -12,9 +12,9 @@ import pytest
 import yaml
 
 from bundlegen import layout
-from tests.support.builds import contents, main, read, specification, write
-from tests.support.builds import run_here as run
-from tests.support.bundle_verification import put, repack, replace_bundle
+from tests.support.builds import call_main, make_spec_data, read_host_bundle, read_tree, write_spec
+from tests.support.builds import run_cli_in_process as run
+from tests.support.bundle_verification import put_entry, repack_bundle, replace_bundle
 
 SIGNER = "ops@example.net"
 
@@ -29,17 +29,17 @@ def folder(tmp_path: Path) -> Path:
 
 
 def demand(folder: Path, **trust: object) -> None:
-    write(folder, {**specification(), "trust": {"signer": SIGNER, "allowedSigners": "allowed", **trust}})
+    write_spec(folder, {**make_spec_data(), "trust": {"signer": SIGNER, "allowedSigners": "allowed", **trust}})
 
 
 def good(made: Path, folder: Path) -> None:
     """Verified, and made anew from the store the same, byte for byte."""
-    assert main(["verify", str(made)]) == 0
-    before = contents(made)
+    assert call_main(["verify", str(made)]) == 0
+    before = read_tree(made)
     shutil.rmtree(made)
     done = run(folder, "build", "cluster.yaml", "--change", made.name, "--sign-key", "key")
     assert done.returncode == 0, done.stderr
-    assert contents(made) == before
+    assert read_tree(made) == before
 
 
 def test_hosts_and_images(folder: Path) -> None:
@@ -47,18 +47,18 @@ def test_hosts_and_images(folder: Path) -> None:
     assert run(folder, "build", "cluster.yaml", "--base", "--sign-key", "key").returncode == 0
     made = folder / "out/prod/create"
     for name in ("infra0", "infra2", "base"):
-        bundle = read(made, name)
+        bundle = read_host_bundle(made, name)
         lines = (bundle.content(layout.ALLOWED_SIGNERS) or b"").decode().splitlines()
         assert [line.split(" ")[0] for line in lines] == [f"{SIGNER},*@corp.example"]
         assert f"readonly SIGNER='{SIGNER}' CLUSTER='prod'" in (bundle.content(layout.APPLY_COMMAND) or b"").decode()
     good(made, folder)
     # Where the list lies is nobody's business later, and that it is gone changes nothing but the next build.
-    write(folder, {**specification(), "trust": {"signer": SIGNER, "signers": lines}})
+    write_spec(folder, {**make_spec_data(), "trust": {"signer": SIGNER, "signers": lines}})
     again = run(folder, "build", "cluster.yaml", "--base", "--sign-key", "key")
     assert again.returncode == 0
-    write(folder, specification())
+    write_spec(folder, make_spec_data())
     assert run(folder, "build", "cluster.yaml").returncode == 0
-    assert layout.APPLY_COMMAND not in read(folder / "out/prod/2-configure").destinations
+    assert layout.APPLY_COMMAND not in read_host_bundle(folder / "out/prod/2-configure").destinations
 
 
 def test_what_is_printed_is_what_such_a_host_takes(folder: Path) -> None:
@@ -66,7 +66,7 @@ def test_what_is_printed_is_what_such_a_host_takes(folder: Path) -> None:
     demand(folder)
     done = run(folder, "build", "cluster.yaml", "--sign-key", "key")
     assert "  on infra0:  sh infra0.run    # as root" in done.stdout
-    write(folder, {**yaml.safe_load((folder / "cluster.yaml").read_text()), "ports": {"metrics": 2399}})
+    write_spec(folder, {**yaml.safe_load((folder / "cluster.yaml").read_text()), "ports": {"metrics": 2399}})
     done = run(folder, "build", "cluster.yaml")
     assert SIGNER in done.stderr
     done = run(folder, "build", "cluster.yaml", "--replace", "--sign-key", "key")
@@ -111,7 +111,7 @@ def test_a_machine_that_may_be_another_has_no_program_yet(folder: Path) -> None:
     ],
 )
 def test_options_that_cannot_be(folder: Path, words: tuple[str, ...], said: str) -> None:
-    write(folder, specification())
+    write_spec(folder, make_spec_data())
     done = run(folder, "build", "cluster.yaml", *words)
     assert (done.returncode, said in done.stderr) == (2, True), done.stderr
     assert not (folder / "pki").exists()
@@ -132,16 +132,18 @@ def test_a_program_that_was_changed_is_found(
     demand(folder)
     assert run(folder, "build", "cluster.yaml").returncode == 0
     made = folder / "out/prod/create"
-    text = (read(made).content(layout.APPLY_COMMAND) or b"").decode()
+    text = (read_host_bundle(made).content(layout.APPLY_COMMAND) or b"").decode()
     changed = spoil(text)
     assert changed != text
     replace_bundle(
         made,
         "infra0.run",
-        repack(made / "infra0.run", lambda entries: put(entries, layout.APPLY_COMMAND, changed.encode(), 0o755)),
+        repack_bundle(
+            made / "infra0.run", lambda entries: put_entry(entries, layout.APPLY_COMMAND, changed.encode(), 0o755)
+        ),
     )
     monkeypatch.chdir(folder)
-    assert main(["verify", str(made)]) == 6
+    assert call_main(["verify", str(made)]) == 6
     assert layout.APPLY_COMMAND in capsys.readouterr().out
 
 

@@ -10,44 +10,49 @@ from pathlib import Path
 import pytest
 
 from bundlegen.errors import StoreError
-from bundlegen.pki import changes, entries, files, ledger
-from bundlegen.pki.history import History
-from tests.support.histories import change, receipt, withdrawal
+from bundlegen.store import entries, history_file, ledger, private_files
+from bundlegen.store.history import History
+from tests.support.histories import make_history_entry, make_history_receipt, make_withdrawal
 
-ENTRIES = (change(1, "create"), change(2, "configure", ["infra1"]), receipt(1, "infra0"), withdrawal(2))
+ENTRIES = (
+    make_history_entry(1, "create"),
+    make_history_entry(2, "configure", ["infra1"]),
+    make_history_receipt(1, "infra0"),
+    make_withdrawal(2),
+)
 
 
 @pytest.fixture
 def store(tmp_path: Path) -> Path:
     path = tmp_path / "prod"
-    with files.private_umask():
-        files.make_folder(path)
+    with private_files.private_umask():
+        private_files.make_private_dir(path)
     return path
 
 
 def test_what_is_kept_is_found_again(store: Path) -> None:
-    assert changes.read(store) == History()
+    assert history_file.load_history(store) == History()
     for entry in ENTRIES:
-        changes.append(store, [entry])
-    assert changes.read(store) == History(ENTRIES)
-    assert stat.S_IMODE((store / changes.FILE).stat().st_mode) == 0o600
+        history_file.append_history(store, [entry])
+    assert history_file.load_history(store) == History(ENTRIES)
+    assert stat.S_IMODE((store / history_file.HISTORY_FILE).stat().st_mode) == 0o600
 
 
 def test_a_history_begins_once(store: Path) -> None:
     """Also where a crash has left half of its first line."""
-    (store / changes.FILE).write_bytes(b'{"entry":"beg')
-    (store / changes.FILE).chmod(0o600)
+    (store / history_file.HISTORY_FILE).write_bytes(b'{"entry":"beg')
+    (store / history_file.HISTORY_FILE).chmod(0o600)
     for _ in range(2):
-        changes.begin_history(store)
-        assert (store / changes.FILE).read_bytes() == b'{"entry":"begun","format":1}\n'
-    assert changes.read(store) == History()
+        history_file.begin_history(store)
+        assert (store / history_file.HISTORY_FILE).read_bytes() == b'{"entry":"begun","format":1}\n'
+    assert history_file.load_history(store) == History()
 
 
 def test_nothing_is_rewritten(store: Path) -> None:
-    changes.append(store, ENTRIES[:2])
-    before = (store / changes.FILE).read_bytes()
-    changes.append(store, ENTRIES[2:])
-    assert (store / changes.FILE).read_bytes().startswith(before)
+    history_file.append_history(store, ENTRIES[:2])
+    before = (store / history_file.HISTORY_FILE).read_bytes()
+    history_file.append_history(store, ENTRIES[2:])
+    assert (store / history_file.HISTORY_FILE).read_bytes().startswith(before)
 
 
 def test_a_history_may_grow_for_ever(store: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -55,28 +60,28 @@ def test_a_history_may_grow_for_ever(store: Path, monkeypatch: pytest.MonkeyPatc
     read = os.pread
     monkeypatch.setattr(os, "pread", lambda descriptor, length, offset: read(descriptor, min(length, 100), offset))
     for entry in ENTRIES:
-        changes.append(store, [entry])
-    with (store / changes.FILE).open("ab") as stream:
-        stream.write(json.dumps(entries.entry_data(ENTRIES[1])).encode() + b" " * (64 << 20) + b"\n")
-    assert changes.read(store) == History((*ENTRIES, ENTRIES[1]))
+        history_file.append_history(store, [entry])
+    with (store / history_file.HISTORY_FILE).open("ab") as stream:
+        stream.write(json.dumps(entries.serialize_history_line(ENTRIES[1])).encode() + b" " * (64 << 20) + b"\n")
+    assert history_file.load_history(store) == History((*ENTRIES, ENTRIES[1]))
 
 
 def test_every_length_that_a_crash_can_leave(store: Path) -> None:
-    changes.append(store, ENTRIES[:1])
-    first = (store / changes.FILE).read_bytes()
-    changes.append(store, ENTRIES[1:2])
-    whole = (store / changes.FILE).read_bytes()
+    history_file.append_history(store, ENTRIES[:1])
+    first = (store / history_file.HISTORY_FILE).read_bytes()
+    history_file.append_history(store, ENTRIES[1:2])
+    whole = (store / history_file.HISTORY_FILE).read_bytes()
     for length in range(len(first), len(whole)):
-        (store / changes.FILE).write_bytes(whole[:length])
-        assert changes.read(store) == History(ENTRIES[:1])
+        (store / history_file.HISTORY_FILE).write_bytes(whole[:length])
+        assert history_file.load_history(store) == History(ENTRIES[:1])
     # The unfinished line is cut off before the next one is written.
-    changes.append(store, [ENTRIES[1]])
-    assert (store / changes.FILE).read_bytes() == whole
+    history_file.append_history(store, [ENTRIES[1]])
+    assert (store / history_file.HISTORY_FILE).read_bytes() == whole
 
 
 def test_a_full_disk_leaves_it_as_it_was(store: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    changes.append(store, ENTRIES[:1])
-    before = (store / changes.FILE).read_bytes()
+    history_file.append_history(store, ENTRIES[:1])
+    before = (store / history_file.HISTORY_FILE).read_bytes()
 
     def part_of_it(descriptor: int, content: bytes) -> None:
         os.write(descriptor, content[:100])
@@ -84,9 +89,9 @@ def test_a_full_disk_leaves_it_as_it_was(store: Path, monkeypatch: pytest.Monkey
 
     monkeypatch.setattr(ledger, "write_all", part_of_it)
     with pytest.raises(Exception, match="no space left") as caught:
-        changes.append(store, ENTRIES[1:])
+        history_file.append_history(store, ENTRIES[1:])
     assert caught.value.exit_code == 7  # type: ignore[attr-defined]
-    assert (store / changes.FILE).read_bytes() == before
+    assert (store / history_file.HISTORY_FILE).read_bytes() == before
 
 
 @pytest.mark.parametrize(
@@ -95,22 +100,25 @@ def test_a_full_disk_leaves_it_as_it_was(store: Path, monkeypatch: pytest.Monkey
         (b"garbage", r"changes\.jsonl:2 is damaged"),
         (b"\x00\xff", r":2 is damaged"),
         (b"", r":2 is damaged"),
-        (json.dumps({**entries.entry_data(ENTRIES[1]), "format": 3}).encode(), r":2 was written by a newer bundlegen"),
-        (json.dumps({**entries.entry_data(ENTRIES[1]), "name": "create"}).encode(), r":2 is damaged"),
-        (json.dumps({**entries.entry_data(ENTRIES[1]), "hosts": {}}).encode(), r":2 is damaged"),
-        (json.dumps({**entries.entry_data(ENTRIES[1]), "cas": []}).encode(), r":2 is damaged"),
+        (
+            json.dumps({**entries.serialize_history_line(ENTRIES[1]), "format": 3}).encode(),
+            r":2 was written by a newer bundlegen",
+        ),
+        (json.dumps({**entries.serialize_history_line(ENTRIES[1]), "name": "create"}).encode(), r":2 is damaged"),
+        (json.dumps({**entries.serialize_history_line(ENTRIES[1]), "hosts": {}}).encode(), r":2 is damaged"),
+        (json.dumps({**entries.serialize_history_line(ENTRIES[1]), "cas": []}).encode(), r":2 is damaged"),
     ],
 )
 def test_a_damaged_line_is_no_guess(store: Path, line: bytes, said: str) -> None:
-    changes.append(store, ENTRIES[:1])
-    with (store / changes.FILE).open("ab") as stream:
+    history_file.append_history(store, ENTRIES[:1])
+    with (store / history_file.HISTORY_FILE).open("ab") as stream:
         stream.write(line + b"\n")
     with pytest.raises(StoreError, match=said):
-        changes.read(store)
+        history_file.load_history(store)
 
 
 def test_it_is_private_or_refused(store: Path) -> None:
-    changes.append(store, ENTRIES)
-    (store / changes.FILE).chmod(0o644)
+    history_file.append_history(store, ENTRIES)
+    (store / history_file.HISTORY_FILE).chmod(0o644)
     with pytest.raises(StoreError):
-        changes.read(store)
+        history_file.load_history(store)

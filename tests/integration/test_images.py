@@ -15,9 +15,9 @@ from pathlib import Path
 import pytest
 
 from bundlegen.errors import SpecError
-from bundlegen.images.archive import blocks, read_archive, read_archives
+from bundlegen.images.archive import read_archive, read_archives, read_tar_blocks
 from tests.support import image_archives as made
-from tests.support.builds import run_here as run
+from tests.support.builds import run_cli_in_process as run
 
 SPEC = """\
 name: demo
@@ -39,37 +39,42 @@ def bundlegen(folder: Path, *words: str, expect: int = 0) -> subprocess.Complete
 )
 @pytest.mark.parametrize(
     "files",
-    [made.docker(), made.oci(), made.oci(nested=True), {**made.docker(), **made.oci()}],
+    [
+        made.make_docker_archive_files(),
+        made.make_oci_layout_files(),
+        made.make_oci_layout_files(nested=True),
+        {**made.make_docker_archive_files(), **made.make_oci_layout_files()},
+    ],
     ids=["docker", "oci", "index", "both"],
 )
 def test_every_kind_is_read_and_carried_as_a_plain_tar(
     files: dict[str, bytes], compress: Callable[[bytes], bytes], tmp_path: Path
 ) -> None:
-    plain = made.pack(files)
+    plain = made.make_tar(files)
     path = tmp_path / "etcd.tar"
     path.write_bytes(compress(plain))
     found = read_archive(path)
-    assert [(image.names, image.machine) for image in found.images] == [((made.ETCD,), "x86_64")]
+    assert [(image.names, image.architecture) for image in found.images] == [((made.ETCD,), "x86_64")]
     assert (found.size, found.sha256) == (len(plain), hashlib.sha256(plain).hexdigest())
-    assert b"".join(blocks(path)) == plain
+    assert b"".join(read_tar_blocks(path)) == plain
 
 
 def test_a_layouts_folder_becomes_an_archive_that_depends_on_its_files_alone(tmp_path: Path) -> None:
     for name in ("one", "two"):
-        for file, content in (sorted if name == "one" else reversed)(list(made.oci().items())):
+        for file, content in (sorted if name == "one" else reversed)(list(made.make_oci_layout_files().items())):
             (tmp_path / name / file).parent.mkdir(parents=True, exist_ok=True)
             (tmp_path / name / file).write_bytes(content)
     one, two = read_archive(tmp_path / "one"), read_archive(tmp_path / "two")
     assert one.sha256 == two.sha256
-    (tmp_path / "layout.tar").write_bytes(b"".join(blocks(tmp_path / "one")))
+    (tmp_path / "layout.tar").write_bytes(b"".join(read_tar_blocks(tmp_path / "one")))
     with tarfile.open(tmp_path / "layout.tar") as tar:
-        assert {name.removeprefix("./") for name in tar.getnames()} == set(made.oci())
+        assert {name.removeprefix("./") for name in tar.getnames()} == set(made.make_oci_layout_files())
     assert read_archive(tmp_path / "layout.tar").images == one.images
 
 
 def test_two_architectures_do_not_mix(tmp_path: Path) -> None:
-    one = made.write(tmp_path / "one.tar", made.docker())
-    two = made.write(tmp_path / "two.tar", made.docker(made.PAUSE, "arm64"))
+    one = made.write_image_archive(tmp_path / "one.tar", made.make_docker_archive_files())
+    two = made.write_image_archive(tmp_path / "two.tar", made.make_docker_archive_files(made.PAUSE, "arm64"))
     with pytest.raises(SpecError) as caught:
         read_archives([one, two], Path("cluster.yaml"))
     assert "one.tar" in caught.value.problems[0].message
@@ -80,8 +85,8 @@ def test_two_architectures_do_not_mix(tmp_path: Path) -> None:
 def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("built")
     (folder / "cluster.yaml").write_text(SPEC)
-    made.write(folder / "pause.tar", made.docker(made.PAUSE))
-    (folder / "etcd.tar.gz").write_bytes(gzip.compress(made.pack(made.docker())))
+    made.write_image_archive(folder / "pause.tar", made.make_docker_archive_files(made.PAUSE))
+    (folder / "etcd.tar.gz").write_bytes(gzip.compress(made.make_tar(made.make_docker_archive_files())))
     done = bundlegen(folder, "build", "cluster.yaml")
     assert "images:" not in done.stderr
     return folder
@@ -91,7 +96,10 @@ def test_bundles_carry_plain_archives_and_a_list_of_what_is_in_them(built: Path,
     bundle = built / "out/demo/create/infra1.run"
     unpacked = tmp_path / "unpacked"
     bundlegen(built, "extract", str(bundle), str(unpacked))
-    plain = {"etcd.tar": made.pack(made.docker()), "pause.tar": made.pack(made.docker(made.PAUSE))}
+    plain = {
+        "etcd.tar": made.make_tar(made.make_docker_archive_files()),
+        "pause.tar": made.make_tar(made.make_docker_archive_files(made.PAUSE)),
+    }
     for name, content in plain.items():
         assert (unpacked / "images" / name).read_bytes() == content
     listed = [line.split(" ") for line in (unpacked / "images/LIST").read_text().splitlines()]
@@ -106,14 +114,14 @@ def test_makeselfs_own_switches_work_and_the_same_bytes_come_again(built: Path, 
     bundle = built / "out/demo/create/infra0.run"
     for words in (["--check"], ["--list"], ["--noexec", "--target", str(tmp_path / "target")]):
         subprocess.run(["sh", bundle, *words], check=True, capture_output=True)
-    assert (tmp_path / "target/images/etcd.tar").read_bytes() == made.pack(made.docker())
+    assert (tmp_path / "target/images/etcd.tar").read_bytes() == made.make_tar(made.make_docker_archive_files())
     assert "byte for byte" in bundlegen(built, "build", "cluster.yaml").stderr
     bundlegen(built, "verify", "out/demo/create")
 
 
 def test_a_damaged_image_stops_the_build_and_leaves_nothing(tmp_path: Path) -> None:
     (tmp_path / "cluster.yaml").write_text(SPEC)
-    (tmp_path / "etcd.tar").write_bytes(made.pack(made.docker())[:3000])
+    (tmp_path / "etcd.tar").write_bytes(made.make_tar(made.make_docker_archive_files())[:3000])
     done = bundlegen(tmp_path, "build", "cluster.yaml", expect=3)
     assert "etcd.tar" in done.stderr
     assert sorted(path.name for path in tmp_path.iterdir()) == ["cluster.yaml", "etcd.tar"]

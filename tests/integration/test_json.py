@@ -10,9 +10,9 @@ from typing import Any
 import jsonschema
 import pytest
 
-from bundlegen.commands.schema import COMMANDS, FILES, schema_of
+from bundlegen.commands.schema import FILE_SCHEMA_TYPES, JSON_COMMANDS, build_json_schema
 from tests.support import pki, records
-from tests.support.builds import run_here, specification, write
+from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
 
 # What is said well, and what is said of a mistake, with its exit codes. In this order, in one folder.
 CASES = (
@@ -44,27 +44,27 @@ CASES = (
 
 @cache
 def validator(name: str) -> jsonschema.Draft202012Validator:
-    schema = schema_of(name)
+    schema = build_json_schema(name)
     jsonschema.Draft202012Validator.check_schema(schema)
     return jsonschema.Draft202012Validator(schema)
 
 
 def test_every_answer_is_by_its_schema(tmp_path: Path) -> None:
-    write(tmp_path, specification(2))
-    write(tmp_path, specification(2, name="other"), "other.yaml")
+    write_spec(tmp_path, make_spec_data(2))
+    write_spec(tmp_path, make_spec_data(2, name="other"), "other.yaml")
     (tmp_path / "broken.yaml").write_text("name: broken\nkubernetesVersion: v1.31.4\nhosts: [{name: infra0}]\n")
-    ca = pki.own_ca(pki.fixture_key("ecdsa"), "ours", None)
+    ca = pki.make_external_ca(pki.load_fixture_key("ecdsa"), "ours", None)
     (tmp_path / "ca.crt").write_bytes(ca.certificate_pem)
     (tmp_path / "ca.key").touch(0o600)
     (tmp_path / "ca.key").write_bytes(ca.key_pem)
     own = {"encryptionAlgorithm": "ECDSA-P256", "ca": {"certificate": "ca.crt", "key": "ca.key"}}
-    write(tmp_path, specification(name="by-hand", pki=own), "by-hand.yaml")
-    assert {words.split()[0] for words, *_ in CASES} == {*COMMANDS}
+    write_spec(tmp_path, make_spec_data(name="by-hand", pki=own), "by-hand.yaml")
+    assert {words.split()[0] for words, *_ in CASES} == {*JSON_COMMANDS}
     for good, code, bad, wrong in CASES:
         if good.startswith("reconcile"):
             made = json.loads((tmp_path / "out/prod/create/change.json").read_text())
-            (tmp_path / "receipt.json").write_bytes(records.receipt(made))
-            validator("receipt").validate(json.loads(records.receipt(made)))
+            (tmp_path / "receipt.json").write_bytes(records.make_receipt_json(made))
+            validator("receipt").validate(json.loads(records.make_receipt_json(made)))
             validator("change").validate(made)
         assert said(tmp_path, good, code)["format"] == 1
         answer = said(tmp_path, bad, wrong)
@@ -79,7 +79,7 @@ def test_every_answer_is_by_its_schema(tmp_path: Path) -> None:
 
 
 def said(folder: Path, words: str, code: int) -> Any:
-    done = run_here(folder, *words.split(), "--json")
+    done = run_cli_in_process(folder, *words.split(), "--json")
     assert done.returncode == code, f"{words}: {done.stdout}{done.stderr}"
     answer = json.loads(done.stdout)
     validator(words.split()[0]).validate(answer)
@@ -92,9 +92,9 @@ def test_a_mistake_has_its_place(tmp_path: Path) -> None:
     assert (error["code"], error["file"], error["line"], error["field"]) == (3, "c.yaml", 5, "hosts[0].address")
 
 
-@pytest.mark.parametrize("name", FILES)
+@pytest.mark.parametrize("name", FILE_SCHEMA_TYPES)
 def test_every_file_has_a_schema(name: str, tmp_path: Path) -> None:
-    shown = json.loads(run_here(tmp_path, "schema", name).stdout)
-    assert shown == schema_of(name)
+    shown = json.loads(run_cli_in_process(tmp_path, "schema", name).stdout)
+    assert shown == build_json_schema(name)
     kinds = [shown["$defs"][each["$ref"].rpartition("/")[2]] for each in shown.get("anyOf", ())] or [shown]
     assert all("format" in kind["properties"] for kind in kinds)

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.builds import contents, main
-from tests.support.builds import run_here as run
-from tests.support.image_archives import docker, write
-from tests.support.parametrization import some_daily
-from tests.support.spec_changes import FLAG, edit, entries, with_name
+from tests.support.builds import call_main, read_tree
+from tests.support.builds import run_cli_in_process as run
+from tests.support.image_archives import make_docker_archive_files, write_image_archive
+from tests.support.parametrization import mark_long_except_sample
+from tests.support.spec_changes import HEARTBEAT_200, edit_spec, hosts_with_extra_san, read_history_entries
 
 SNAPSHOT = f"sha256:{'ab' * 32}"
 ASKED = {
@@ -21,29 +21,29 @@ ASKED = {
 }
 
 
-@pytest.mark.parametrize("operation", some_daily(ASKED, 2))
+@pytest.mark.parametrize("operation", mark_long_except_sample(ASKED, 2))
 def test_in_another_shape(operation: str, at: Path, refused: Callable[..., str]) -> None:
     command, *how = ASKED[operation]
     if operation == "remove":
-        edit(at, **FLAG, hosts=with_name(1, "etcd1.example.net")["hosts"][:2])
-    assert main([command, "cluster.yaml", *how]) == 0
+        edit_spec(at, **HEARTBEAT_200, hosts=hosts_with_extra_san(1, "etcd1.example.net")["hosts"][:2])
+    assert call_main([command, "cluster.yaml", *how]) == 0
     name = f"4-{operation}"
     refused(4, "build", "cluster.yaml", "--seal")
-    assert main(["build", "cluster.yaml", "--seal", "--replace"]) == 0
-    then, now = (each["options"] for each in entries(at)[-2:])
+    assert call_main(["build", "cluster.yaml", "--seal", "--replace"]) == 0
+    then, now = (each["options"] for each in read_history_entries(at)[-2:])
     assert now == then | {"seal": True}
-    made = contents(at / "out/prod" / name)
+    made = read_tree(at / "out/prod" / name)
     for words in (("--seal",), ("--change", name)):
         done = run(at, "build", "cluster.yaml", *words)
         assert done.returncode == 0, done.stderr
-        assert contents(at / "out/prod" / name) == made
+        assert read_tree(at / "out/prod" / name) == made
 
 
 def test_without_the_images_that_it_had(at: Path, refused: Callable[..., str]) -> None:
     """They are named for the first day, and taken out of the specification when all hosts have them."""
-    write(at / "etcd.tar", docker())
-    edit(at, images=["etcd.tar"])
-    assert main(["build", "cluster.yaml"]) == 0
-    edit(at)
+    write_image_archive(at / "etcd.tar", make_docker_archive_files())
+    edit_spec(at, images=["etcd.tar"])
+    assert call_main(["build", "cluster.yaml"]) == 0
+    edit_spec(at)
     for words in ((), ("--change", "4-configure")):
         refused(4, "build", "cluster.yaml", *words)

@@ -18,10 +18,17 @@ from typing import Any
 import pytest
 import yaml
 
-from bundlegen.commands import pages
+from bundlegen.commands import definitions
 from tests.support import records
-from tests.support.builds import BUNDLEGEN, build_here, environment, run_here, specification, write
-from tests.support.manual import PAGES, blocks, typed
+from tests.support.builds import (
+    BUNDLEGEN_ARGV,
+    build_cluster_in_process,
+    make_environment,
+    make_spec_data,
+    run_cli_in_process,
+    write_spec,
+)
+from tests.support.manual import PAGES, inline_commands_for, read_code_blocks
 
 # Where readers begin with nothing, or with a cluster that nobody has built yet. All others have one that runs.
 FROM_NOTHING = {"README.md", "getting-started.md", "pipeline.md"}
@@ -33,13 +40,21 @@ RAN: dict[str, Any] = {"startedAt": "2099-01-01T00:00:00Z", "endedAt": "2099-01-
 
 
 def has_commands(name: str) -> bool:
-    return name not in ELSEWHERE and (any(block.kind == "sh" for block in blocks(name)) or bool(in_text(name)))
+    return name not in ELSEWHERE and (
+        any(block.kind == "sh" for block in read_code_blocks(name)) or bool(in_text(name))
+    )
 
 
 def in_text(name: str) -> list[str]:
     """The commands in the page's sentences and tables. One that lacks what it needs is only a name: it gets --help."""
-    needy = {f"bundlegen {page.command}" for page in pages.PAGES.values() if page.operands[:1] not in ("", "[")}
-    return [f"{command} --help" if command in needy else command for command in typed("workstation", name)]
+    needy = {
+        f"bundlegen {page.command}"
+        for page in definitions.COMMAND_DEFINITIONS.values()
+        if page.operands[:1] not in ("", "[")
+    }
+    return [
+        f"{command} --help" if command in needy else command for command in inline_commands_for("workstation", name)
+    ]
 
 
 @pytest.fixture(scope="module")
@@ -47,7 +62,7 @@ def workstation(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A folder with what the pages take for granted, and no cluster yet."""
     folder = tmp_path_factory.mktemp("workstation")
     programs = {
-        "bundlegen": f'exec {shlex.join(BUNDLEGEN)} "$@"',
+        "bundlegen": f'exec {shlex.join(BUNDLEGEN_ARGV)} "$@"',
         "make": "exit 0",  # the packaging tests' business
         "xorriso": "exit 0",  # seldom installed
     }
@@ -70,18 +85,20 @@ def running(workstation: Path, tmp_path_factory: pytest.TempPathFactory) -> Path
     """The same with a cluster that runs on three hosts, whose receipts are there, and one that was made by hand."""
     folder = tmp_path_factory.mktemp("running") / "here"
     shutil.copytree(workstation, folder)
-    write(folder, specification(name="prod-etcd"))
-    build_here(folder)
+    write_spec(folder, make_spec_data(name="prod-etcd"))
+    build_cluster_in_process(folder)
     made = json.loads((folder / "out/prod-etcd/create/change.json").read_text())
     (folder / "receipts").mkdir()
     for host in range(3):
-        (folder / f"receipts/{host}.json").write_bytes(records.receipt(made, host, **RAN))
-    done = run_here(folder, "reconcile", "out/prod-etcd/create", "receipts", "--pki", "pki")
+        (folder / f"receipts/{host}.json").write_bytes(records.make_receipt_json(made, host, **RAN))
+    done = run_cli_in_process(folder, "reconcile", "out/prod-etcd/create", "receipts", "--pki", "pki")
     assert done.returncode == 0, done.stdout
     for name in ("ca.crt", "ca.key"):
         shutil.copy(folder / "pki/prod-etcd/ca" / name, folder)
     own = {"certificate": "ca.crt", "key": "ca.key"}
-    write(folder, specification(name="by-hand", pki={"encryptionAlgorithm": "ECDSA-P256", "ca": own}), "by-hand.yaml")
+    write_spec(
+        folder, make_spec_data(name="by-hand", pki={"encryptionAlgorithm": "ECDSA-P256", "ca": own}), "by-hand.yaml"
+    )
     return folder
 
 
@@ -90,8 +107,8 @@ def test_the_commands_of_a_page(name: str, workstation: Path, running: Path, tmp
     here = tmp_path / "here"
     shutil.copytree(workstation if name in FROM_NOTHING | NOT_BUILT else running, here)
     if name in NOT_BUILT:
-        write(here, specification(name="prod-etcd"))
-    page = list(blocks(name))
+        write_spec(here, make_spec_data(name="prod-etcd"))
+    page = list(read_code_blocks(name))
     lines = {line for kind, text in page if kind == "sh" for line in text.splitlines()}
     for kind, text in page:
         if kind == "yaml":
@@ -108,9 +125,9 @@ def test_the_commands_of_a_page(name: str, workstation: Path, running: Path, tmp
 def test_control_planes_are_told_what_the_record_says(running: Path, tmp_path: Path) -> None:
     """The record's commands are typed on real hosts by tests/e2e/test_control_plane.py."""
     here = shutil.copytree(running, tmp_path / "here")
-    page = list(blocks("control-plane.md"))
+    page = list(read_code_blocks("control-plane.md"))
     merge(here / "cluster.yaml", next(text for kind, text in page if kind == "yaml"))
-    record = (build_here(here) / "CHANGE.md").read_text()
+    record = (build_cluster_in_process(here) / "CHANGE.md").read_text()
     told = [text.strip() for kind, text in page if kind == "sh host" and re.match(r"sh |kubeadm |bundlegen-", text)]
     assert told
     assert [command for command in told if command not in record] == []
@@ -129,12 +146,12 @@ def type_in(here: Path, text: str) -> None:
     """These lines succeed. Plain calls of bundlegen run in this process, which saves much time."""
     if all(re.fullmatch(r"bundlegen [^~|&;<>$*]*", line) for line in text.splitlines()):
         for line in text.splitlines():
-            done = run_here(here, *shlex.split(line, comments=True)[1:])
+            done = run_cli_in_process(here, *shlex.split(line, comments=True)[1:])
             if done.returncode:
                 break
     else:
         own = {"HOME": str(here), "PATH": f"{here}/bin:/usr/bin:/bin", "GITHUB_STEP_SUMMARY": "summary"}
-        env = environment(**own, CHECKPOINT_DISABLE="1")
+        env = make_environment(**own, CHECKPOINT_DISABLE="1")
         done = subprocess.run(["bash", "-euc", text], cwd=here, env=env, capture_output=True, text=True, check=False)
     assert done.returncode == 0, f"{text}\n{done.stdout}{done.stderr}"
 

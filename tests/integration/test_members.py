@@ -9,12 +9,12 @@ import pytest
 import yaml
 
 from bundlegen import layout
-from bundlegen.trust.bundle import Bundle
-from tests.support.builds import contents, main, read
-from tests.support.builds import run_here as run
-from tests.support.bundle_tampering import conf
-from tests.support.bundle_verification import repack, replace_bundle, sentences
-from tests.support.spec_changes import take_in
+from bundlegen.verify.reader import Bundle
+from tests.support.builds import call_main, read_host_bundle, read_tree
+from tests.support.builds import run_cli_in_process as run
+from tests.support.bundle_tampering import set_conf_values
+from tests.support.bundle_verification import fatal_messages, repack_bundle, replace_bundle
+from tests.support.spec_changes import import_fake_receipts
 
 SPEC = {"name": "prod", "kubernetesVersion": "v1.31.4", "pki": {"encryptionAlgorithm": "ECDSA-P256"}}
 FIRST, SECOND, THIRD, FOURTH = ({"name": f"infra{number}", "address": f"10.0.0.{6 + number}"} for number in range(4))
@@ -40,16 +40,16 @@ def build(folder: Path, *words: str) -> str:
 
 def bundles(folder: Path, change: str) -> dict[str, Bundle]:
     made = folder / "out/prod" / change
-    return {path.stem: read(made, path.stem) for path in sorted(made.glob("*.run"))}
+    return {path.stem: read_host_bundle(made, path.stem) for path in sorted(made.glob("*.run"))}
 
 
 def same_again(folder: Path, change: str) -> None:
     """Made anew from the store it is the same, byte for byte."""
-    before = contents(folder / "out/prod" / change)
+    before = read_tree(folder / "out/prod" / change)
     shutil.rmtree(folder / "out/prod" / change)
     build(folder, "build", "--change", change)
-    assert contents(folder / "out/prod" / change) == before
-    assert main(["verify", str(folder / "out/prod" / change)]) == 0
+    assert read_tree(folder / "out/prod" / change) == before
+    assert call_main(["verify", str(folder / "out/prod" / change)]) == 0
 
 
 def test_hosts_that_come(three: Path) -> None:
@@ -82,7 +82,7 @@ def test_hosts_that_go(three: Path) -> None:
         "infra1": "",
         "infra2": "",
     }
-    first = read(three / "out/prod/create", "infra0")
+    first = read_host_bundle(three / "out/prod/create", "infra0")
     server = layout.pki_path("etcd/server.crt")
     assert made["infra0"].content(server) == first.content(server)
     same_again(three, "2-remove")
@@ -115,14 +115,14 @@ def test_whom_no_specification_has_any_more(three: Path) -> None:
     (three / "out/prod/2-remove/CHANGE.md").read_text()
     done = run(three, "build", "cluster.yaml", "--by", "infra0")
     assert done.returncode == 4
-    take_in(three, "2-remove", 0, outcome="removed")
+    import_fake_receipts(three, "2-remove", 0, outcome="removed")
     for _ in range(2):
         build(three, "build", "--by", "infra0")
     made = bundles(three, "3-remove")
     assert {host: bundle.conf["REMOVES"] for host, bundle in made.items()} == {"infra0": "infra2"}
     assert made["infra0"].conf["MEMBERS_BEFORE"] == "infra0=10.0.0.6 infra2=10.0.0.8"
     same_again(three, "3-remove")
-    take_in(three, "3-remove", 0)
+    import_fake_receipts(three, "3-remove", 0)
     assert "3-remove" in build(three, "build", "--by", "infra0")
 
 
@@ -159,7 +159,7 @@ def test_a_host_that_is_replaced(three: Path) -> None:
     assert list(made) == ["infra1"]
     assert (made["infra1"].conf["REPLACED"], made["infra1"].conf["INITIAL_STATE"]) == ("infra1", "existing")
     key = layout.pki_path("etcd/server.key")
-    assert made["infra1"].content(key) != read(three / "out/prod/create", "infra1").content(key)
+    assert made["infra1"].content(key) != read_host_bundle(three / "out/prod/create", "infra1").content(key)
     same_again(three, "2-replace")
     edit(three, FIRST, SECOND, {**THIRD, "address": "10.0.0.18"})
     done = run(three, "build", "cluster.yaml")
@@ -207,8 +207,8 @@ def test_who_was_a_member_before_is_proven(three: Path) -> None:
         ("infra1", "infra0=10.0.0.6 infra1=10.0.0.7"),
     ):
         path, whole = folder / f"{host}.run", (folder / f"{host}.run").read_bytes()
-        replace_bundle(folder, path.name, repack(path, conf(MEMBERS_BEFORE=wrong)))
-        assert sentences(folder)
+        replace_bundle(folder, path.name, repack_bundle(path, set_conf_values(MEMBERS_BEFORE=wrong)))
+        assert fatal_messages(folder)
         if host == "infra3":
-            assert any("names other members before this change" in each for each in sentences(path))
+            assert any("names other members before this change" in each for each in fatal_messages(path))
         replace_bundle(folder, path.name, whole)

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.builds import TIMEOUT, environment, run_here, specification, write
-from tests.support.parametrization import some_daily
-from tests.support.prerequisites import program
+from tests.support.builds import TIMEOUT, make_environment, make_spec_data, run_cli_in_process, write_spec
+from tests.support.parametrization import mark_long_except_sample
+from tests.support.prerequisites import require_command
 
 SHUT = "shut"
 COMMANDS = (
@@ -70,8 +70,8 @@ json.dump(found, sys.stdout)
 @pytest.fixture(scope="module")
 def place(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("place")
-    write(folder, specification(2))
-    assert run_here(folder, "build", "cluster.yaml", "--seal").returncode == 0
+    write_spec(folder, make_spec_data(2))
+    assert run_cli_in_process(folder, "build", "cluster.yaml", "--seal").returncode == 0
     shutil.copytree(folder / "out/prod/create", folder / "create")
     (folder / "receipts").mkdir()
     (folder / "receipts/infra0.json").write_text("{}")
@@ -85,16 +85,16 @@ def outcomes(folder: Path) -> list[tuple[str, int, str]]:
     """What each command ends with and says, by a process that permissions hold for, as they do not for root."""
     before = []
     if os.geteuid() == 0:
-        program("setpriv")
+        require_command("setpriv")
         before = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"]
     done = subprocess.run(
-        [*before, sys.executable, "-c", ALL_IN_ONE], cwd=folder, env=environment(), input=json.dumps(COMMANDS),
+        [*before, sys.executable, "-c", ALL_IN_ONE], cwd=folder, env=make_environment(), input=json.dumps(COMMANDS),
         capture_output=True, text=True, timeout=TIMEOUT, check=False,
     )  # fmt: skip
     return [(words, code, said) for words, code, said in json.loads(done.stdout)]
 
 
-@pytest.mark.parametrize("mode", some_daily([0o500, 0o400, 0o000], 1), ids=["read-only", "listed", "shut"])
+@pytest.mark.parametrize("mode", mark_long_except_sample([0o500, 0o400, 0o000], 1), ids=["read-only", "listed", "shut"])
 def test_a_folder_is_named(place: Path, tmp_path: Path, mode: int) -> None:
     folder = Path(shutil.copytree(place, tmp_path / "here"))
     (folder / SHUT).chmod(mode)

@@ -12,13 +12,13 @@ import pytest
 
 from bundlegen.packer import BUILDERS
 from tests.support import builds, image_archives, prerequisites
-from tests.support.packer_templates import check, written
+from tests.support.packer_templates import generate_packer_templates, run_check_script
 
 pytestmark = pytest.mark.long("tests/unit/test_packer.py reads what Packer gets")
 
 # Here, and so once for all of them.
-prerequisites.program("packer")
-prerequisites.no_network()
+prerequisites.require_command("packer")
+prerequisites.no_network_prefix()
 
 NAMES = [builder.name for builder in BUILDERS]
 
@@ -34,7 +34,7 @@ SPECS: dict[str, dict[str, Any]] = {
 def packer(folder: Path, *words: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
     """Packer, with nothing but its folder and no network to be reached."""
     return subprocess.run(
-        [*prerequisites.no_network(), "packer", *words],
+        [*prerequisites.no_network_prefix(), "packer", *words],
         cwd=folder,
         env={
             "PATH": os.environ["PATH"],
@@ -62,25 +62,25 @@ def validate(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
 
 @pytest.fixture(scope="module")
 def guide(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return written(tmp_path_factory.mktemp("packer"))
+    return generate_packer_templates(tmp_path_factory.mktemp("packer"))
 
 
 @pytest.mark.parametrize(("spec", "name"), list(product(SPECS, NAMES)))
 def test_packer_accepts_it(tmp_path: Path, spec: str, name: str) -> None:
-    done = validate(written(tmp_path, **SPECS[spec]) / name)
+    done = validate(generate_packer_templates(tmp_path, **SPECS[spec]) / name)
     assert (done.returncode, done.stdout.strip() + done.stderr) == (0, "")
 
 
 def test_packer_accepts_it_with_what_build_made(tmp_path: Path) -> None:
     """Not a stand-in for the change folder, but the one that goes with it, and from another folder."""
-    image_archives.write(tmp_path / "etcd.tar", image_archives.docker())
-    builds.write(tmp_path, builds.specification(hosts=1, images=["*.tar"]))
-    builds.build_here(tmp_path, "--base", "--seal", "--shared-images")
-    assert builds.run_here(tmp_path, "packer", "cluster.yaml").returncode == 0
+    image_archives.write_image_archive(tmp_path / "etcd.tar", image_archives.make_docker_archive_files())
+    builds.write_spec(tmp_path, builds.make_spec_data(hosts=1, images=["*.tar"]))
+    builds.build_cluster_in_process(tmp_path, "--base", "--seal", "--shared-images")
+    assert builds.run_cli_in_process(tmp_path, "packer", "cluster.yaml").returncode == 0
     folder = tmp_path / "out/prod/packer/null"
     done = validate(folder)
     assert (done.returncode, done.stdout.strip() + done.stderr) == (0, "")
-    assert check(folder.parent, tmp_path / "out/prod/create").returncode == 0
+    assert run_check_script(folder.parent, tmp_path / "out/prod/create").returncode == 0
     # What the template would upload, as Packer itself evaluates it.
     done = packer(folder, "console", "-var-file=example.pkrvars.hcl", ".", stdin='join(" ", local.files)\n')
     assert done.stdout.split() == ["base.run", "images.tar.gz"]
@@ -119,7 +119,7 @@ def test_the_password_is_not_shown(guide: Path) -> None:
 def test_the_check_runs_in_folders_of_any_name(tmp_path: Path) -> None:
     folder = tmp_path / 'it\'s "here" & $HOME `id`'
     folder.mkdir()
-    null = written(folder) / "null"
+    null = generate_packer_templates(folder) / "null"
     template, source = null / "bundlegen.pkr.hcl", null / "source.pkr.hcl"
     # what needs no machine: the first of the steps
     template.write_text(template.read_text().partition("  # Your scripts may reboot")[0] + "}\n")

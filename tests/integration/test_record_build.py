@@ -12,12 +12,12 @@ from pathlib import Path
 
 import pytest
 
-from bundlegen.operations.table import CREATE
+from bundlegen.plan.operations.registry import CREATE
 from bundlegen.record import document
-from bundlegen.record.blocks import Command
-from bundlegen.record.reading import change as read_change
-from bundlegen.record.steps import sums_check
-from tests.support.cli import bundlegen
+from bundlegen.record.blocks import CommandBlock
+from bundlegen.record.files import load_change_record as read_change
+from bundlegen.record.runbook import format_checksum_command
+from tests.support.cli import run_bundlegen
 
 SIZE = 20_000
 HOSTS = ("infra0", "infra1", "infra2")
@@ -38,7 +38,7 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
     specification(folder)
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", folder / "key"], check=True)
     options = ("--sign-key", "key", "--seal", "--split", "20K", "--extension", "txt")
-    bundlegen(folder, "build", "cluster.yaml", *options)
+    run_bundlegen(folder, "build", "cluster.yaml", *options)
     return folder
 
 
@@ -55,7 +55,7 @@ def secrets(folder: Path) -> list[bytes]:
         whole = base64.b64decode(b"".join(lines))
         # The middle of the key itself; what is before and after says only of what kind it is.
         found += [whole[len(whole) // 3 : len(whole) // 3 + 16], b"".join(lines)[:24], *lines[:-1]]
-    bundlegen(folder, "unlock-codes", "prod", "--file", "codes")
+    run_bundlegen(folder, "unlock-codes", "prod", "--file", "codes")
     codes = re.findall(r"[0-9A-Z]{2,}(?:-[0-9A-Z]{2,}){3,}", (folder / "codes").read_text())
     (folder / "codes").unlink()
     assert len(set(codes)) == len(HOSTS)
@@ -87,7 +87,7 @@ def test_parts_are_small_private_and_make_the_bundle_again(out: Path) -> None:
             assert part.sha256 == sha256((out / part.name).read_bytes()).hexdigest()
 
 
-def run_as_printed(command: Command, folder: Path) -> str:
+def run_as_printed(command: CommandBlock, folder: Path) -> str:
     done = subprocess.run(["sh", "-c", command.text], cwd=folder, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     return done.stdout
@@ -108,7 +108,7 @@ def test_the_commands_of_those_who_carry_do_as_printed(folder: Path, out: Path, 
     shutil.copytree(out, tmp_path / "change")
     (tmp_path / "change/allowed_signers").write_text(f"board@example.net {key}")
     ran = []
-    for command in document.document(change, CREATE.tell(change)).commands():
+    for command in document.build_document(change, CREATE.render_narrative(change)).commands():
         if command.where.startswith("In the change folder"):
             place = tmp_path / "change"
         elif command.text.startswith(("cat ", "sha256sum ")):
@@ -120,12 +120,12 @@ def test_the_commands_of_those_who_carry_do_as_printed(folder: Path, out: Path, 
         else:
             continue
         said = run_as_printed(command, place)
-        assert matches(said, command.expected), (command, said)
+        assert matches(said, command.expected_output), (command, said)
         ran.append(command.text.split()[0])
     assert sorted(set(ran)) == ["cat", "sha256sum", "ssh-keygen"]
     assert ran.count("cat") == 3
     with pytest.raises(AssertionError):
-        run_as_printed(Command("", "false", ()), tmp_path)
+        run_as_printed(CommandBlock("", "false", ()), tmp_path)
 
 
 @pytest.mark.parametrize(
@@ -140,7 +140,7 @@ def test_the_commands_of_those_who_carry_do_as_printed(folder: Path, out: Path, 
 )
 def test_what_cannot_be_attached_so(words: tuple[str, ...], message: str, tmp_path: Path) -> None:
     specification(tmp_path)
-    assert message in bundlegen(tmp_path, "build", "cluster.yaml", *words, expect=2).stderr
+    assert message in run_bundlegen(tmp_path, "build", "cluster.yaml", *words, expect=2).stderr
     assert not (tmp_path / "out").exists()
 
 
@@ -149,7 +149,7 @@ def test_the_check_on_a_host_passes_over_nothing(tmp_path: Path, shell: str) -> 
     """As printed: a bundle that was altered and renamed, one that is not listed, and one that is not there."""
     if shutil.which(shell.split()[0]) is None:
         pytest.skip(f"{shell} is not installed")
-    command = sums_check(["images.tar.gz", "infra0.a-b.run"])
+    command = format_checksum_command(["images.tar.gz", "infra0.a-b.run"])
 
     def check() -> int:
         return subprocess.run(

@@ -15,9 +15,19 @@ from typing import Any
 import pytest
 
 from tests.support import records
-from tests.support.browser import CONTRAST, CUT, NARROW, OVERFLOW, PICTURES, on_paper, printed, screenshot, window
-from tests.support.builds import build_here, run_here, specification, write
-from tests.support.spec_changes import FLAG
+from tests.support.browser import (
+    BROKEN_TABLE_WORDS_JS,
+    CLIPPED_TABLES_JS,
+    PAGE_OVERFLOW_JS,
+    SVG_TEXT_PROBLEMS_JS,
+    TEXT_CONTRAST_JS,
+    emulate_print_media,
+    print_to_pdf,
+    save_screenshot,
+    set_viewport,
+)
+from tests.support.builds import build_cluster_in_process, make_spec_data, run_cli_in_process, write_spec
+from tests.support.spec_changes import HEARTBEAT_200
 
 PAPER = {"A4": ((8.27, 11.69), 688), "Letter": ((8.5, 11.0), 710)}
 """Its size in inches, and its width without margins in CSS pixels."""
@@ -28,27 +38,27 @@ pytestmark = pytest.mark.long("tests/unit looks at the text of the same pages, w
 
 @pytest.fixture(scope="module", params=KINDS)
 def made(request: pytest.FixtureRequest) -> dict[str, Any]:
-    return records.change(records.cluster(**request.param))
+    return records.make_record_data(records.make_record_cluster(**request.param))
 
 
 @pytest.fixture
 def page(browser: Any, made: dict[str, Any], tmp_path: Path) -> str:
     """The page's address; opened, in a window of 1024 pixels, light."""
     path = tmp_path / "change.html"
-    path.write_bytes(records.rendered(made)["change.html"])
+    path.write_bytes(records.render_record_documents(made)["change.html"])
     browser.get_log("browser")
     browser.get_log("performance")
-    window(browser, 1024)
+    set_viewport(browser, 1024)
     browser.get(path.as_uri())
     return path.as_uri()
 
 
 def readable(browser: Any, width: int) -> None:
     """Nothing sticks out, is cut, or lies on something else."""
-    window(browser, width)
-    assert browser.execute_script(OVERFLOW) == [0, []]
-    assert browser.execute_script(CUT) == []
-    assert browser.execute_script(PICTURES) == []
+    set_viewport(browser, width)
+    assert browser.execute_script(PAGE_OVERFLOW_JS) == [0, []]
+    assert browser.execute_script(CLIPPED_TABLES_JS) == []
+    assert browser.execute_script(SVG_TEXT_PROBLEMS_JS) == []
 
 
 def test_on_the_screen(browser: Any, page: str, made: dict[str, Any]) -> None:
@@ -61,10 +71,10 @@ def test_on_the_screen(browser: Any, page: str, made: dict[str, Any]) -> None:
     for width in (360, 1024, 1600):
         readable(browser, width)
         if folder := os.environ.get("BUNDLEGEN_SCREENSHOTS"):
-            screenshot(browser, width, Path(folder) / f"{len(made['hosts'])}-{width}.png")
+            save_screenshot(browser, width, Path(folder) / f"{len(made['hosts'])}-{width}.png")
     for scheme in ("light", "dark"):
-        window(browser, 1024, scheme)
-        found = browser.execute_script(CONTRAST)
+        set_viewport(browser, 1024, scheme)
+        found = browser.execute_script(TEXT_CONTRAST_JS)
         assert len(found) > 100
         assert [each for each in found if each[1] < each[2]] == []
 
@@ -73,15 +83,15 @@ def test_on_the_screen(browser: Any, page: str, made: dict[str, Any]) -> None:
 def test_on_paper(browser: Any, page: str, made: dict[str, Any], paper: str, tmp_path: Path) -> None:
     """Every section, and every sum and path whole: nothing is cut off at the edge of the paper."""
     size, width = PAPER[paper]
-    text = printed(browser, size, tmp_path / "page.pdf")
+    text = print_to_pdf(browser, size, tmp_path / "page.pdf")
     together = "".join(text.split())
     wanted = browser.execute_script("return [...document.querySelectorAll('h1, h2')].map(each => each.textContent)")
     assert len(wanted) == 12
     assert text.count("\f") <= 4 + 4 * len(made["hosts"])
     wanted += [file[key] for host in made["hosts"] for file in host["files"] for key in ("path", "sha256")]
     assert [each for each in wanted if "".join(each.split()) not in together] == []
-    on_paper(browser, width)
-    assert browser.execute_script(NARROW) == []
+    emulate_print_media(browser, width)
+    assert browser.execute_script(BROKEN_TABLE_WORDS_JS) == []
 
 
 CHANGES = ("create", "2-configure", "3-renew", "4-add", "5-remove", "6-replace", "7-rotate-ca", "8-rotate-ca",
@@ -94,31 +104,31 @@ def life(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("life")
     database = b"page" * 1024
     (folder / "snap.db").write_bytes(database + hashlib.sha256(database).digest())
-    hosts = specification(4)["hosts"]
-    for asked in ({}, FLAG):
-        write(folder, {**specification(), **asked})
-        build_here(folder)
+    hosts = make_spec_data(4)["hosts"]
+    for asked in ({}, HEARTBEAT_200):
+        write_spec(folder, {**make_spec_data(), **asked})
+        build_cluster_in_process(folder)
     _run(folder, "renew")
     for members in (hosts, hosts[1:]):
-        write(folder, {**specification(), **FLAG, "hosts": members})
-        build_here(folder)
+        write_spec(folder, {**make_spec_data(), **HEARTBEAT_200, "hosts": members})
+        build_cluster_in_process(folder)
     _run(folder, "replace", "infra1")
     _run(folder, "rotate-ca")
     _run(folder, "rotate-ca")
-    write(folder, {**specification(), **FLAG, "hosts": hosts[1:], "kubernetesVersion": "v1.32.0"})
-    build_here(folder)
+    write_spec(folder, {**make_spec_data(), **HEARTBEAT_200, "hosts": hosts[1:], "kubernetesVersion": "v1.32.0"})
+    build_cluster_in_process(folder)
     _run(folder, "restore", "--snapshot", "snap.db")
     _run(folder, "rotate-ca", "--now")
     for name in ("ca.crt", "ca.key"):
         shutil.copy(folder / "pki/prod/ca" / name, folder / name)
-    pki = {**specification()["pki"], "ca": {"certificate": "ca.crt", "key": "ca.key"}}
-    write(folder, specification(pki=pki))
+    pki = {**make_spec_data()["pki"], "ca": {"certificate": "ca.crt", "key": "ca.key"}}
+    write_spec(folder, make_spec_data(pki=pki))
     _run(folder, "adopt", "--pki", "other")
     return folder / "out/prod"
 
 
 def _run(folder: Path, operation: str, *words: str) -> None:
-    done = run_here(folder, operation, "cluster.yaml", *words)
+    done = run_cli_in_process(folder, operation, "cluster.yaml", *words)
     assert done.returncode == 0, done.stderr
 
 
@@ -132,9 +142,9 @@ def test_a_ticket_takes_the_text_of_every_operation(life: Path) -> None:
 @pytest.mark.parametrize("change", CHANGES)
 def test_the_page_of_every_operation(browser: Any, life: Path, change: str, tmp_path: Path) -> None:
     browser.get((life / change / "change.html").as_uri())
-    first, *others = printed(browser, PAPER["A4"][0], tmp_path / "page.pdf").split("\f")
+    first, *others = print_to_pdf(browser, PAPER["A4"][0], tmp_path / "page.pdf").split("\f")
     assert "If a host fails" in first
     assert len(others) <= 12
-    on_paper(browser, PAPER["A4"][1])
-    assert browser.execute_script(NARROW) == []
+    emulate_print_media(browser, PAPER["A4"][1])
+    assert browser.execute_script(BROKEN_TABLE_WORDS_JS) == []
     readable(browser, 360)

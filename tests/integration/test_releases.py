@@ -10,9 +10,9 @@ from typing import Any, Final
 
 import pytest
 
-from tests.older import COMMITS, Done, Older
+from tests.older import RELEASE_COMMITS, OldRelease, ReleaseRunResult
 from tests.support import image_archives, pki
-from tests.support.builds import run_here, specification, write
+from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
 from tests.support.parametrization import LONG
 
 SIGNER: Final = "ops@example.net"
@@ -121,11 +121,11 @@ LATER: Final = {
 DAILY: Final = {"0.1.0": ("plain", "odd"), "0.2.0": ("plain", "changed")}
 
 
-@pytest.mark.parametrize("version", COMMITS)
+@pytest.mark.parametrize("version", RELEASE_COMMITS)
 @pytest.mark.parametrize("daily", [True, pytest.param(False, marks=LONG)])
 def test_what_it_left_and_documented(version: str, daily: bool, tmp_path: Path) -> None:
     """To build the clusters of a release takes most of the time, so it is done for many commands at once."""
-    older, place = Older(tmp_path / "older", version), tmp_path / "clusters"
+    older, place = OldRelease(tmp_path / "older", version), tmp_path / "clusters"
     place.mkdir()
     known = {**SPECIFICATIONS, "odd": ODD[version]}
     kinds = {kind: known[kind] for kind in DAILY[version]} if daily else known
@@ -134,8 +134,8 @@ def test_what_it_left_and_documented(version: str, daily: bool, tmp_path: Path) 
     builds = [(place / kind, spelt("build cluster.yaml --quiet OPTIONS", kind)) for kind in kinds]
     assert [done for done in older.run_all(builds) if done.returncode != 0] == []
     if "changed" in kinds and version != "0.1.0":  # it made first changes alone
-        edited = specification(2, etcd={"extraArgs": {"snapshot-count": "5000"}})
-        write(place / "changed", edited)
+        edited = make_spec_data(2, etcd={"extraArgs": {"snapshot-count": "5000"}})
+        write_spec(place / "changed", edited)
         older.run(["build", "cluster.yaml"], place / "changed")
         assert (place / "changed/out/prod/2-configure").is_dir()
     there, here = (Path(shutil.copytree(place, tmp_path / name)) for name in ("there", "here"))
@@ -145,14 +145,14 @@ def test_what_it_left_and_documented(version: str, daily: bool, tmp_path: Path) 
     wrong = [
         (kind, " ".join(words), said)
         for (kind, words), was in zip(commands, before, strict=True)
-        if (said := changed(was, run_here(here / kind, *words), as_json="--json" in words))
+        if (said := changed(was, run_cli_in_process(here / kind, *words), as_json="--json" in words))
     ]
     assert wrong == []
     for kind in kinds:
         lives_on(place / kind)
 
 
-def changed(was: Done, now: Done, *, as_json: bool) -> str:
+def changed(was: ReleaseRunResult, now: ReleaseRunResult, *, as_json: bool) -> str:
     """In what a command ends otherwise than it did: its exit code, or fields of its answer that are gone."""
     if was.returncode != now.returncode:
         return f"{was.returncode} -> {now.returncode}: {now.stderr[:400]}"
@@ -162,13 +162,13 @@ def changed(was: Done, now: Done, *, as_json: bool) -> str:
 def lives_on(folder: Path) -> None:
     """The next change differs by what was edited, and by nothing that a newer version makes otherwise."""
     made = json.loads((folder / "cluster.yaml").read_text())
-    assert run_here(folder, "build", "cluster.yaml").returncode == 0
+    assert run_cli_in_process(folder, "build", "cluster.yaml").returncode == 0
     made.setdefault("etcd", {}).setdefault("extraArgs", {})["heartbeat-interval"] = "200"
-    write(folder, made)
-    done = run_here(folder, "build", "cluster.yaml", "--json")
+    write_spec(folder, made)
+    done = run_cli_in_process(folder, "build", "cluster.yaml", "--json")
     assert done.returncode == 0, done.stderr
     assert [each["field"] for each in json.loads(done.stdout)["differences"]] == ["etcd.extraArgs.heartbeat-interval"]
-    done = run_here(folder, "verify", json.loads(done.stdout)["folder"], "out/prod/create")
+    done = run_cli_in_process(folder, "verify", json.loads(done.stdout)["folder"], "out/prod/create")
     assert done.returncode == 0, done.stdout + done.stderr
 
 
@@ -179,14 +179,14 @@ def spelt(words: str, kind: str) -> list[str]:
 
 def furnish(folder: Path, fields: dict[str, Any]) -> None:
     folder.mkdir()
-    write(folder, {**specification(2), **fields})
+    write_spec(folder, {**make_spec_data(2), **fields})
     (folder / "receipts").mkdir()
     (folder / "receipts/note.json").write_text("{}")
     if "images" in fields:
         (folder / "images").mkdir()
-        image_archives.write(folder / "images/etcd.tar", image_archives.docker())
+        image_archives.write_image_archive(folder / "images/etcd.tar", image_archives.make_docker_archive_files())
     if fields.get("pki", {}).get("ca"):
-        ca = pki.own_ca(pki.fixture_key("ecdsa"), "ours", None)
+        ca = pki.make_external_ca(pki.load_fixture_key("ecdsa"), "ours", None)
         (folder / "ca.crt").write_bytes(ca.certificate_pem)
         (folder / "ca.key").touch(0o600)
         (folder / "ca.key").write_bytes(ca.key_pem)

@@ -13,9 +13,15 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.support.builds import contents, main, read
-from tests.support.builds import run_here as run
-from tests.support.spec_changes import OTHER, edit, entries, take_in, with_name
+from tests.support.builds import call_main, read_host_bundle, read_tree
+from tests.support.builds import run_cli_in_process as run
+from tests.support.spec_changes import (
+    HEARTBEAT_300,
+    edit_spec,
+    hosts_with_extra_san,
+    import_fake_receipts,
+    read_history_entries,
+)
 
 DATABASE = b"page" * 1024
 WHOLE = DATABASE + hashlib.sha256(DATABASE).digest()
@@ -42,18 +48,18 @@ def with_hosts(folder: Path, *hosts: tuple[str, str], **more: Any) -> None:
 
 
 def conf(folder: Path, change: str, host: str) -> dict[str, str]:
-    return dict(read(folder / "out/prod" / change, host).conf)
+    return dict(read_host_bundle(folder / "out/prod" / change, host).conf)
 
 
 def good(folder: Path, change: str) -> None:
     """Verified, and made anew from the store the same, byte for byte, without the snapshot."""
     made = folder / "out/prod" / change
-    assert main(["verify", str(made)]) == 0
-    before = contents(made)
+    assert call_main(["verify", str(made)]) == 0
+    before = read_tree(made)
     shutil.rmtree(made)
     done = run(folder, "build", "cluster.yaml", "--change", change)
     assert done.returncode == 0, done.stderr
-    assert contents(made) == before
+    assert read_tree(made) == before
 
 
 def test_onto_the_same_hosts(stick: Path) -> None:
@@ -75,7 +81,7 @@ def test_onto_the_same_hosts(stick: Path) -> None:
     assert conf(stick, "5-renew", "infra0")["INITIAL_CLUSTER_TOKEN"] == token
     assert conf(stick, "5-renew", "infra0")["REQUIRED_CHANGE"] == "4-restore"
     good(stick, "5-renew")
-    edit(stick, **OTHER, **with_name(1, "etcd1.example.net"))
+    edit_spec(stick, **HEARTBEAT_300, **hosts_with_extra_san(1, "etcd1.example.net"))
     assert run(stick, "build", "cluster.yaml").returncode == 0
     assert conf(stick, "6-configure", "infra0")["INITIAL_CLUSTER_TOKEN"] == token
 
@@ -92,7 +98,7 @@ def test_onto_the_same_hosts(stick: Path) -> None:
 def test_onto_other_hosts(stick: Path, hosts: list[tuple[str, str]]) -> None:
     with_hosts(stick, *hosts)
     restore(stick)
-    made = entries(stick)[-1]
+    made = read_history_entries(stick)[-1]
     assert list(made["hosts"]) == [name for name, _ in hosts]
     assert [each["name"] for each in made["membersBefore"]] == ["infra0", "infra1", "infra2"]
     record = (stick / "out/prod/4-restore/CHANGE.md").read_text()
@@ -114,7 +120,7 @@ def test_who_may_not_have_left_yet_is_to_stop(stick: Path) -> None:
     good(stick, "5-restore")
     assert run(stick, "withdraw", "cluster.yaml").returncode == 0
     left = [each["name"] for each in json.loads((stick / "out/prod/4-remove/change.json").read_text())["hosts"]]
-    take_in(stick, "4-remove", left.index("infra1"), verb="install", outcome="removed")
+    import_fake_receipts(stick, "4-remove", left.index("infra1"), verb="install", outcome="removed")
     restore(stick)
     assert conf(stick, "6-restore", "infra0")["MEMBERS_BEFORE"] == "infra0=10.0.0.6 infra2=10.0.0.8"
 
@@ -148,12 +154,12 @@ def test_one_that_is_on_the_hosts(stick: Path, tmp_path: Path) -> None:
 
 def test_a_token_of_ones_own_is_refused(tmp_path: Path) -> None:
     (tmp_path / "snap.db").write_bytes(WHOLE)
-    edit(tmp_path, etcd={"initialClusterToken": "mine"})
+    edit_spec(tmp_path, etcd={"initialClusterToken": "mine"})
     assert run(tmp_path, "build", "cluster.yaml").returncode == 0
     done = run(tmp_path, "restore", "cluster.yaml", "--snapshot", "snap.db")
     assert done.returncode == 3
     assert "etcd.initialClusterToken" in done.stderr
-    edit(tmp_path)
+    edit_spec(tmp_path)
     assert run(tmp_path, "restore", "cluster.yaml", "--snapshot", "snap.db").returncode == 0
     assert "-2-" in conf(tmp_path, "2-restore", "infra0")["INITIAL_CLUSTER_TOKEN"]
     assert run(tmp_path, "renew", "cluster.yaml").returncode == 0

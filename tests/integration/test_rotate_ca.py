@@ -12,10 +12,16 @@ import yaml
 from cryptography import x509
 
 from bundlegen import layout
-from tests.support.builds import main, read
-from tests.support.builds import run_here as run
-from tests.support.reproducibility import good
-from tests.support.spec_changes import OTHER, edit, entries, take_in, with_name
+from tests.support.builds import call_main, read_host_bundle
+from tests.support.builds import run_cli_in_process as run
+from tests.support.reproducibility import assert_valid_and_reproducible
+from tests.support.spec_changes import (
+    HEARTBEAT_300,
+    edit_spec,
+    hosts_with_extra_san,
+    import_fake_receipts,
+    read_history_entries,
+)
 
 NAMES = ("etcd/server", "etcd/peer", "etcd/healthcheck-client", "apiserver-etcd-client")
 HOSTS = ("infra0", "infra1", "infra2")
@@ -29,7 +35,7 @@ def rotate(folder: Path, *words: str) -> str:
 
 
 def certificates(folder: Path, change: str, host: str, name: str) -> list[x509.Certificate]:
-    content = read(folder / "out/prod" / change, host).content(layout.pki_path(f"{name}.crt"))
+    content = read_host_bundle(folder / "out/prod" / change, host).content(layout.pki_path(f"{name}.crt"))
     return x509.load_pem_x509_certificates(content or b"")
 
 
@@ -51,10 +57,10 @@ def test_the_first_round(here: Path) -> None:
             cross.verify_directly_issued_by(old)
             assert cross.public_key() == new.public_key()
             assert cross.not_valid_after_utc <= old.not_valid_after_utc
-        conf = read(here / "out/prod/4-rotate-ca", host).conf
+        conf = read_host_bundle(here / "out/prod/4-rotate-ca", host).conf
         assert (conf["OPERATION"], conf["CA_ROUND"]) == ("rotate-ca", "1")
-    assert len(entries(here)[-1]["cas"]) == 2
-    good(here, "4-rotate-ca")
+    assert len(read_history_entries(here)[-1]["cas"]) == 2
+    assert_valid_and_reproducible(here, "4-rotate-ca")
 
 
 def test_what_control_planes_get(here: Path) -> None:
@@ -65,7 +71,7 @@ def test_what_control_planes_get(here: Path) -> None:
         store_ca(here, "ca"),
         store_ca(here, "ca-4"),
     ]
-    bundle = read(here / "out/prod/4-rotate-ca", "infra0")
+    bundle = read_host_bundle(here / "out/prod/4-rotate-ca", "infra0")
     for name in PLANES[1:]:
         assert (folder / name).read_bytes() == bundle.content(layout.pki_path(name))
     assert (folder / PLANES[2]).stat().st_mode & 0o777 == 0o600
@@ -80,7 +86,7 @@ def test_sealed_it_holds_no_key(here: Path) -> None:
     folder = here / "out/prod/4-rotate-ca"
     assert sorted(path.name for path in (folder / "control-plane").iterdir()) == sorted(PLANES[:2])
     assert b"PRIVATE KEY-----" not in b"".join(path.read_bytes() for path in folder.rglob("*") if path.is_file())
-    assert main(["verify", str(folder)]) == 0
+    assert call_main(["verify", str(folder)]) == 0
 
 
 def test_the_second_round(here: Path) -> None:
@@ -96,29 +102,29 @@ def test_the_second_round(here: Path) -> None:
         assert certificates(here, "5-rotate-ca", host, "etcd/ca") == [new]
         for name in NAMES:
             assert certificates(here, "5-rotate-ca", host, name) == certificates(here, "4-rotate-ca", host, name)
-        conf = read(here / "out/prod/5-rotate-ca", host).conf
+        conf = read_host_bundle(here / "out/prod/5-rotate-ca", host).conf
         assert (conf["CA_ROUND"], conf["REQUIRED_CHANGE"]) == ("2", "4-rotate-ca")
     [host, *_] = json.loads((here / "out/prod/5-rotate-ca/change.json").read_text())["comparedWith"]["hosts"]
     assert host["restarts"] == ["etcd"]
     assert {each["path"] for each in host["files"]} == {layout.pki_path(f"etcd/ca.{end}") for end in ("crt", "key")}
     assert not (here / "out/prod/5-rotate-ca/control-plane").exists()
-    good(here, "5-rotate-ca")
-    good(here, "4-rotate-ca")
+    assert_valid_and_reproducible(here, "5-rotate-ca")
+    assert_valid_and_reproducible(here, "4-rotate-ca")
     # Asked for once more, it is not another rotation.
     assert "5-rotate-ca" in rotate(here)
     # Hosts that have not run the second round trust the old CA alone; a renewal after that drops the cross certificate.
-    take_in(here, "5-rotate-ca", 0, 1)
+    import_fake_receipts(here, "5-rotate-ca", 0, 1)
     assert run(here, "renew", "cluster.yaml", "infra0").returncode == 0
     leaf, cross = certificates(here, "6-renew", "infra0", "etcd/server")
     leaf.verify_directly_issued_by(new)
     cross.verify_directly_issued_by(store_ca(here, "ca"))
-    good(here, "6-renew")
-    take_in(here, "5-rotate-ca", 2)
-    good(here, "6-renew")
+    assert_valid_and_reproducible(here, "6-renew")
+    import_fake_receipts(here, "5-rotate-ca", 2)
+    assert_valid_and_reproducible(here, "6-renew")
     assert run(here, "renew", "cluster.yaml").returncode == 0
     assert [len(certificates(here, "7-renew", host, "etcd/server")) for host in HOSTS] == [1, 1, 1]
     certificates(here, "7-renew", "infra2", "etcd/peer")[0].verify_directly_issued_by(new)
-    good(here, "7-renew")
+    assert_valid_and_reproducible(here, "7-renew")
     # Years later all begins anew.
     rotate(here)
     assert certificates(here, "8-rotate-ca", "infra0", "etcd/ca") == [new]
@@ -129,13 +135,13 @@ def test_another_one_waits_for_all_hosts(here: Path) -> None:
     """One that has not run the second round trusts the first CA alone, which has not signed the third."""
     rotate(here)
     rotate(here)
-    take_in(here, "5-rotate-ca", 0)
+    import_fake_receipts(here, "5-rotate-ca", 0)
     done = run(here, "rotate-ca", "cluster.yaml")
     assert done.returncode == 4
     assert not (here / "out/prod/6-rotate-ca").exists()
     # With --now there is none in any case, and the cluster does not serve.
     assert "all at once" in rotate(here, "--now")
-    good(here, max((here / "out/prod").glob("*-rotate-ca")).name)
+    assert_valid_and_reproducible(here, max((here / "out/prod").glob("*-rotate-ca")).name)
 
 
 def test_between_the_rounds(here: Path) -> None:
@@ -146,11 +152,11 @@ def test_between_the_rounds(here: Path) -> None:
     leaf, cross = certificates(here, "5-renew", "infra1", "etcd/peer")
     leaf.verify_directly_issued_by(new)
     cross.verify_directly_issued_by(old)
-    good(here, "5-renew")
-    edit(here, **OTHER, **with_name(1, "etcd1.example.net"))
+    assert_valid_and_reproducible(here, "5-renew")
+    edit_spec(here, **HEARTBEAT_300, **hosts_with_extra_san(1, "etcd1.example.net"))
     assert run(here, "build", "cluster.yaml").returncode == 0
     assert certificates(here, "6-configure", "infra1", "etcd/peer") == [leaf, cross]
-    good(here, "6-configure")
+    assert_valid_and_reproducible(here, "6-configure")
     assert "7-rotate-ca" in rotate(here)
     assert certificates(here, "7-rotate-ca", "infra1", "etcd/ca") == [new]
 
@@ -162,10 +168,10 @@ def test_at_once(here: Path) -> None:
     assert certificates(here, "4-rotate-ca", "infra1", "etcd/ca") == [new]
     assert len(certificates(here, "4-rotate-ca", "infra1", "etcd/peer")) == 1
     assert not (here / "pki/prod/ca-4/cross.crt").exists()
-    good(here, "4-rotate-ca")
+    assert_valid_and_reproducible(here, "4-rotate-ca")
     done = run(here, "rotate-ca", "cluster.yaml")
     assert done.returncode == 4
-    take_in(here, "4-rotate-ca", 0)
+    import_fake_receipts(here, "4-rotate-ca", 0)
     assert "5-rotate-ca" in rotate(here)
 
 
@@ -186,17 +192,17 @@ def test_a_store_that_lost_some_of_it(at: Path, refused: Callable[..., str], nam
 
 def test_the_pin_goes_with_it(here: Path) -> None:
     """The CA that is demanded is the one that hosts trust."""
-    fingerprint = entries(here)[-1]["cas"][0]
+    fingerprint = read_history_entries(here)[-1]["cas"][0]
     text = (here / "cluster.yaml").read_text()
     (here / "cluster.yaml").write_text(pinned(text, fingerprint))
     rotate(here)
     done = run(here, "rotate-ca", "cluster.yaml")
     assert done.returncode == 4
-    new = entries(here)[-1]["cas"][1]
+    new = read_history_entries(here)[-1]["cas"][1]
     assert new in done.stderr
     (here / "cluster.yaml").write_text(pinned(text, new))
     rotate(here)
-    good(here, "5-rotate-ca")
+    assert_valid_and_reproducible(here, "5-rotate-ca")
 
 
 def pinned(text: str, fingerprint: str) -> str:

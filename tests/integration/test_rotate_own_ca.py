@@ -9,21 +9,21 @@ import pytest
 from cryptography import x509
 
 from bundlegen import layout
-from bundlegen.pki.issue import Pair, issuer_key_identifier
-from tests.support.builds import contents, main, read, specification, write
-from tests.support.builds import run_here as run
-from tests.support.parametrization import some_daily
-from tests.support.pki import fixture_key, own_ca
-from tests.support.reproducibility import good
-from tests.support.spec_changes import kept, take_in
+from bundlegen.pki.issuance import CertKeyPair, issuer_key_identifier
+from tests.support.builds import call_main, make_spec_data, read_host_bundle, read_tree, write_spec
+from tests.support.builds import run_cli_in_process as run
+from tests.support.parametrization import mark_long_except_sample
+from tests.support.pki import load_fixture_key, make_external_ca
+from tests.support.reproducibility import assert_valid_and_reproducible
+from tests.support.spec_changes import import_fake_receipts, read_stable_files
 
 SUBJECT = x509.SubjectKeyIdentifier(b"any twenty bytes, ok")
-OLD = own_ca(fixture_key("ca"), "Old CA", SUBJECT)
-NEW = own_ca(fixture_key("ecdsa"), "New CA", x509.SubjectKeyIdentifier(b"any other bytes"))
+OLD = make_external_ca(load_fixture_key("ca"), "Old CA", SUBJECT)
+NEW = make_external_ca(load_fixture_key("ecdsa"), "New CA", x509.SubjectKeyIdentifier(b"any other bytes"))
 NAMES = ("etcd/server", "etcd/peer", "etcd/healthcheck-client", "apiserver-etcd-client")
 
 
-def put(folder: Path, name: str, pair: Pair) -> dict[str, str]:
+def put(folder: Path, name: str, pair: CertKeyPair) -> dict[str, str]:
     """The files of a CA, and how a specification names them."""
     (folder / f"{name}.crt").write_bytes(pair.certificate_pem)
     (folder / f"{name}.key").write_bytes(pair.key_pem)
@@ -31,19 +31,19 @@ def put(folder: Path, name: str, pair: Pair) -> dict[str, str]:
     return {"certificate": f"{name}.crt", "key": f"{name}.key"}
 
 
-def name_ca(folder: Path, now: Pair | None, before: Pair | None = None) -> None:
+def name_ca(folder: Path, now: CertKeyPair | None, before: CertKeyPair | None = None) -> None:
     """The specification of three hosts, with the CA that is brought along now and the one before it."""
     ca: dict[str, object] = {} if now is None else {**put(folder, "now", now)}
     if before is not None:
         ca["previous"] = put(folder, "before", before)
-    pki = {**specification()["pki"], **({"ca": ca} if ca else {})}
-    write(folder, {**specification(), "pki": pki})
+    pki = {**make_spec_data()["pki"], **({"ca": ca} if ca else {})}
+    write_spec(folder, {**make_spec_data(), "pki": pki})
 
 
-def begin(folder: Path, first: Pair | None) -> None:
+def begin(folder: Path, first: CertKeyPair | None) -> None:
     name_ca(folder, first)
     assert run(folder, "build", "cluster.yaml").returncode == 0
-    take_in(folder, "create", 0, 1, 2)
+    import_fake_receipts(folder, "create", 0, 1, 2)
 
 
 def rotate(folder: Path, *words: str) -> str:
@@ -53,7 +53,7 @@ def rotate(folder: Path, *words: str) -> str:
 
 
 def certificates(folder: Path, change: str, name: str) -> list[x509.Certificate]:
-    content = read(folder / "out/prod" / change, "infra1").content(layout.pki_path(f"{name}.crt"))
+    content = read_host_bundle(folder / "out/prod" / change, "infra1").content(layout.pki_path(f"{name}.crt"))
     return x509.load_pem_x509_certificates(content or b"")
 
 
@@ -64,7 +64,7 @@ def own(folder: Path, name: str) -> x509.Certificate:
 WAYS = {"mine to mine": (OLD, NEW), "mine to bundlegen's": (OLD, None), "bundlegen's to mine": (None, NEW)}
 
 
-@pytest.mark.parametrize("way", some_daily(WAYS, 1))
+@pytest.mark.parametrize("way", mark_long_except_sample(WAYS, 1))
 def test_both_rounds(way: str, tmp_path: Path) -> None:
     first, second = WAYS[way]
     begin(tmp_path, first)
@@ -83,22 +83,22 @@ def test_both_rounds(way: str, tmp_path: Path) -> None:
         assert cross.not_valid_after_utc <= min(old.not_valid_after_utc, new.not_valid_after_utc)
     planes = (tmp_path / "out/prod/2-rotate-ca/control-plane/ca.crt").read_bytes()
     assert x509.load_pem_x509_certificates(planes) == [old, new]
-    good(tmp_path, "2-rotate-ca")
-    take_in(tmp_path, "2-rotate-ca", 0, 1, 2)
+    assert_valid_and_reproducible(tmp_path, "2-rotate-ca")
+    import_fake_receipts(tmp_path, "2-rotate-ca", 0, 1, 2)
     assert "round 2 of 2" in rotate(tmp_path)
     assert certificates(tmp_path, "3-rotate-ca", "etcd/ca") == [new]
-    good(tmp_path, "3-rotate-ca")
-    good(tmp_path, "2-rotate-ca")
-    good(tmp_path, "create")
-    take_in(tmp_path, "3-rotate-ca", 0, 1, 2)
+    assert_valid_and_reproducible(tmp_path, "3-rotate-ca")
+    assert_valid_and_reproducible(tmp_path, "2-rotate-ca")
+    assert_valid_and_reproducible(tmp_path, "create")
+    import_fake_receipts(tmp_path, "3-rotate-ca", 0, 1, 2)
     # From now on the old one need not be named any more.
     name_ca(tmp_path, second)
     assert run(tmp_path, "renew", "cluster.yaml").returncode == 0
     assert len(certificates(tmp_path, "4-renew", "etcd/peer")) == 1
-    good(tmp_path, "4-renew")
+    assert_valid_and_reproducible(tmp_path, "4-renew")
     assert "prod" in run(tmp_path, "status").stdout
     brought = [each.key_pem for each in (first, second) if each is not None]
-    stored = b"".join(contents(tmp_path / "pki").values())
+    stored = b"".join(read_tree(tmp_path / "pki").values())
     assert not any(each in stored for each in brought)
 
 
@@ -106,21 +106,21 @@ def test_killed_or_withdrawn_it_is_done_again(tmp_path: Path) -> None:
     begin(tmp_path, OLD)
     name_ca(tmp_path, NEW, OLD)
     rotate(tmp_path)
-    before = contents(tmp_path / "out/prod/2-rotate-ca")
+    before = read_tree(tmp_path / "out/prod/2-rotate-ca")
     path = tmp_path / "pki/prod/changes.jsonl"
     path.write_text("".join(path.read_text().splitlines(keepends=True)[:-1]))
     shutil.rmtree(tmp_path / "out/prod/2-rotate-ca")
     assert "issued" not in rotate(tmp_path)
-    assert contents(tmp_path / "out/prod/2-rotate-ca") == before
+    assert read_tree(tmp_path / "out/prod/2-rotate-ca") == before
     assert run(tmp_path, "withdraw", "cluster.yaml").returncode == 0
     assert "3-rotate-ca" in rotate(tmp_path)
-    good(tmp_path, "3-rotate-ca")
+    assert_valid_and_reproducible(tmp_path, "3-rotate-ca")
 
 
-NARROW = own_ca(fixture_key("ca"), "Old CA", SUBJECT, 0)
-NAMELESS = own_ca(fixture_key("ecdsa"), "Old CA", None)
-SAME_KEY = own_ca(fixture_key("ca"), "New CA", SUBJECT)
-Case = tuple[Pair | None, Pair | None, Pair | None, str, str]
+NARROW = make_external_ca(load_fixture_key("ca"), "Old CA", SUBJECT, 0)
+NAMELESS = make_external_ca(load_fixture_key("ecdsa"), "Old CA", None)
+SAME_KEY = make_external_ca(load_fixture_key("ca"), "New CA", SUBJECT)
+Case = tuple[CertKeyPair | None, CertKeyPair | None, CertKeyPair | None, str, str]
 REFUSED: dict[str, Case] = {
     "the one in force": (OLD, OLD, None, "now.crt is the CA in force", "name the new CA as pki.ca, and this one as"),
     "the old one not named": (OLD, NEW, None, f"the CA of your own with the fingerprint {OLD.fingerprint}", "previous"),
@@ -140,13 +140,13 @@ def test_refused(
     begin(tmp_path, first)
     name_ca(tmp_path, second, previous)
     monkeypatch.chdir(tmp_path)
-    before = kept(tmp_path)
+    before = read_stable_files(tmp_path)
     capsys.readouterr()
-    assert main(["rotate-ca", "cluster.yaml"]) == 4
+    assert call_main(["rotate-ca", "cluster.yaml"]) == 4
     told = capsys.readouterr().err
     assert said in told
     assert hint in told
-    assert kept(tmp_path) == before
+    assert read_stable_files(tmp_path) == before
 
 
 @pytest.mark.parametrize(
@@ -159,8 +159,8 @@ def test_refused(
 )
 @pytest.mark.parametrize("words", [("build", "cluster.yaml"), ("plan", "cluster.yaml"), ("renew", "cluster.yaml")])
 def test_no_other_command_turns_to_it(
-    first: Pair | None,
-    then: Pair | None,
+    first: CertKeyPair | None,
+    then: CertKeyPair | None,
     said: str,
     words: tuple[str, ...],
     tmp_path: Path,
@@ -170,11 +170,11 @@ def test_no_other_command_turns_to_it(
     begin(tmp_path, first)
     name_ca(tmp_path, then, first)
     monkeypatch.chdir(tmp_path)
-    before = kept(tmp_path)
+    before = read_stable_files(tmp_path)
     capsys.readouterr()
-    assert main(words) == 4
+    assert call_main(words) == 4
     assert said in capsys.readouterr().err
-    assert kept(tmp_path) == before
+    assert read_stable_files(tmp_path) == before
 
 
 @pytest.mark.parametrize("name", ["brought.crt", "cross.crt"])
@@ -186,6 +186,6 @@ def test_a_store_that_lost_some_of_it(
     rotate(tmp_path)
     (tmp_path / "pki/prod/ca-2" / name).unlink()
     monkeypatch.chdir(tmp_path)
-    assert main(["renew", "cluster.yaml"]) == 4
+    assert call_main(["renew", "cluster.yaml"]) == 4
     assert "Traceback" not in (told := capsys.readouterr().err)
     assert "ca-2" in told or "holds no CA" in told

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.support.builds import contents, main, specification, write
+from tests.support.builds import call_main, make_spec_data, read_tree, write_spec
 
 DAY = 86400
 
@@ -26,16 +26,16 @@ def at(monkeypatch: pytest.MonkeyPatch, seconds: int) -> None:
 def test_a_date_that_is_far_off_is_refused_and_harms_no_store(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], seconds: int, verb: str
 ) -> None:
-    write(tmp_path, specification())
+    write_spec(tmp_path, make_spec_data())
     monkeypatch.chdir(tmp_path)
     at(monkeypatch, seconds)
-    before = contents(tmp_path)
-    assert main([verb, "cluster.yaml"]) == 2
+    before = read_tree(tmp_path)
+    assert call_main([verb, "cluster.yaml"]) == 2
     assert "--source-date" in capsys.readouterr().err
-    assert contents(tmp_path) == before
+    assert read_tree(tmp_path) == before
     monkeypatch.delenv("SOURCE_DATE_EPOCH")
-    assert main(["build", "cluster.yaml"]) == 0
-    assert main(["verify", "out/prod/create"]) == 0
+    assert call_main(["build", "cluster.yaml"]) == 0
+    assert call_main(["verify", "out/prod/create"]) == 0
 
 
 @pytest.mark.parametrize(
@@ -56,21 +56,21 @@ def test_nothing_is_issued_that_has_expired(
     fields: dict[str, Any],
     verb: str,
 ) -> None:
-    write(tmp_path, specification(**fields))
+    write_spec(tmp_path, make_spec_data(**fields))
     monkeypatch.chdir(tmp_path)
     at(monkeypatch, seconds)
-    assert main([verb, "cluster.yaml", "--source-date"]) == 2
+    assert call_main([verb, "cluster.yaml", "--source-date"]) == 2
     assert not list(tmp_path.rglob("*.key"))
     monkeypatch.delenv("SOURCE_DATE_EPOCH")
-    assert main(["build", "cluster.yaml"]) == 0
+    assert call_main(["build", "cluster.yaml"]) == 0
 
 
 def test_what_reads_does_not_believe_it(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    write(tmp_path, specification())
+    write_spec(tmp_path, make_spec_data())
     monkeypatch.chdir(tmp_path)
-    assert main(["build", "cluster.yaml"]) == 0
+    assert call_main(["build", "cluster.yaml"]) == 0
     at(monkeypatch, 315532800)
-    assert main(["verify", "out/prod/create"]) == 0
-    assert main(["verify", "out/prod/create", "--at", "1980-01-01"]) == 6
+    assert call_main(["verify", "out/prod/create"]) == 0
+    assert call_main(["verify", "out/prod/create", "--at", "1980-01-01"]) == 6

@@ -14,10 +14,10 @@ from typing import Any
 
 import pytest
 
-from tests.support.builds import build_here as build
-from tests.support.builds import contents, environment, main, specification, write
-from tests.support.builds import run_here as run
-from tests.support.spec_changes import FLAG, edit, take_in, with_name
+from tests.support.builds import build_cluster_in_process as build
+from tests.support.builds import call_main, make_environment, make_spec_data, read_tree, write_spec
+from tests.support.builds import run_cli_in_process as run
+from tests.support.spec_changes import HEARTBEAT_200, edit_spec, hosts_with_extra_san, import_fake_receipts
 
 PEOPLE = ("infra0", "infra1", "infra2")
 
@@ -25,8 +25,8 @@ PEOPLE = ("infra0", "infra1", "infra2")
 @pytest.fixture
 def two(at: Path) -> Path:
     """The cluster that has lived, and another one."""
-    write(at, specification(1, name="other"), "other.yaml")
-    assert main(["build", "other.yaml", "--quiet"]) == 0
+    write_spec(at, make_spec_data(1, name="other"), "other.yaml")
+    assert call_main(["build", "other.yaml", "--quiet"]) == 0
     return at
 
 
@@ -37,7 +37,7 @@ def said(capsys: pytest.CaptureFixture[str]) -> Callable[..., tuple[str, str]]:
     def call(code: int, *words: str) -> tuple[str, str]:
         before = everything()
         capsys.readouterr()
-        assert main(["status", *words]) == code
+        assert call_main(["status", *words]) == code
         assert everything() == before
         out, err = capsys.readouterr()
         return out, err
@@ -46,7 +46,7 @@ def said(capsys: pytest.CaptureFixture[str]) -> Callable[..., tuple[str, str]]:
 
 
 def everything() -> dict[str, bytes]:
-    return {name: text for name, text in contents(Path.cwd()).items() if not name.endswith(".prom")}
+    return {name: text for name, text in read_tree(Path.cwd()).items() if not name.endswith(".prom")}
 
 
 def data(out: str) -> dict[str, Any]:
@@ -66,7 +66,7 @@ def end(folder: Path, host: str, change: int) -> str:
 
 def test_what_hosts_have_run_counts_for_what_expires(at: Path, said: Callable[..., tuple[str, str]]) -> None:
     later = str(int(datetime.now(UTC).timestamp()) + 7200)
-    done = run(at, "renew", "cluster.yaml", "--quiet", env=environment(SOURCE_DATE_EPOCH=later))
+    done = run(at, "renew", "cluster.yaml", "--quiet", env=make_environment(SOURCE_DATE_EPOCH=later))
     assert done.returncode == 0, done.stderr
     new, old = end(at, "infra0", 4), end(at, "infra0", 1)
     assert new > old
@@ -76,8 +76,8 @@ def test_what_hosts_have_run_counts_for_what_expires(at: Path, said: Callable[..
         (h, None, new) for h in PEOPLE
     ]
     assert (found["newestChange"], found["ran"], found["bundles"]) == ("4-renew", [], list(PEOPLE))
-    take_in(at, "create", 0, 1)
-    take_in(at, "4-renew", 1)
+    import_fake_receipts(at, "create", 0, 1)
+    import_fake_receipts(at, "4-renew", 1)
     found = data(said(0, "prod", "--json")[0])["prod"]
     assert [(each["ran"], each["firstExpiry"]) for each in found["hosts"]] == [
         ("create", old),
@@ -98,10 +98,10 @@ def test_what_hosts_have_run_counts_for_what_expires(at: Path, said: Callable[..
 
 
 def test_who_comes_back_under_the_name_of_a_member_that_left_has_run_nothing(at: Path) -> None:
-    take_in(at, "create", 0, 1, 2)
-    hosts = with_name(1, "etcd1.example.net")["hosts"]
+    import_fake_receipts(at, "create", 0, 1, 2)
+    hosts = hosts_with_extra_san(1, "etcd1.example.net")["hosts"]
     for left in (hosts[:2], [*hosts[:2], {"name": "infra2", "address": "10.0.0.99"}]):
-        edit(at, **FLAG, hosts=left)
+        edit_spec(at, **HEARTBEAT_200, hosts=left)
         build(at)
     found = json.loads(run(at, "status", "prod", "--json").stdout)["clusters"][0]["hosts"]
     assert [each["ran"] for each in found] == ["create", "create", None]

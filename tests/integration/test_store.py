@@ -12,10 +12,18 @@ from pathlib import Path
 import pytest
 
 from bundlegen.errors import StoreError
-from bundlegen.pki.catalog import LEAF_SPECS, CertificateNeeds
-from bundlegen.pki.store import survey_store
-from tests.support.issuance_log import entries
-from tests.support.pki import NOW, YEAR, assert_is_ca, assert_is_leaf, cluster, ensure, with_hosts
+from bundlegen.pki.catalog import LEAF_SPECS, RequiredCertificates
+from bundlegen.store.store import preview_issuance
+from tests.support.issuance_log import read_ledger_entries
+from tests.support.pki import (
+    NOW,
+    YEAR,
+    assert_is_ca,
+    assert_is_leaf,
+    issue_missing_certs,
+    make_cluster_with_hosts,
+    make_pki_cluster,
+)
 
 
 def tree(folder: Path) -> dict[str, bytes]:
@@ -26,7 +34,9 @@ def tree(folder: Path) -> dict[str, bytes]:
 
 def test_a_new_cluster_gets_everything(tmp_path: Path) -> None:
     steps: list[tuple[int, int]] = []
-    issued = ensure(tmp_path / "pki", cluster(), progress=lambda done, total: steps.append((done, total)))
+    issued = issue_missing_certs(
+        tmp_path / "pki", make_pki_cluster(), progress=lambda done, total: steps.append((done, total))
+    )
     ca = issued.ca.certificate
     assert_is_ca(ca)
     assert set(issued.leaves) == {(f"infra{n}", spec.name) for n in range(3) for spec in LEAF_SPECS}
@@ -36,8 +46,8 @@ def test_a_new_cluster_gets_everything(tmp_path: Path) -> None:
         assert host in leaf.subject.rfc4514_string() or "client" in name
     assert len({pair.key_pem for pair in issued.leaves.values()}) == 12
     assert len({p.certificate.serial_number for p in issued.leaves.values()}) == 12
-    assert issued.new[:2] == ("etcd-ca: new", "infra0 etcd-server: new")
-    assert len(issued.new) == 1 + 3 * 4
+    assert issued.issuance_messages[:2] == ("etcd-ca: new", "infra0 etcd-server: new")
+    assert len(issued.issuance_messages) == 1 + 3 * 4
     assert issued.warnings == ()
     assert issued.issued_at == {f"infra{n}": NOW for n in range(3)}
     assert issued.token.startswith("prod-")
@@ -48,7 +58,7 @@ def test_a_new_cluster_gets_everything(tmp_path: Path) -> None:
 def test_openssl_agrees(tmp_path: Path) -> None:
     for algorithm in ("ECDSA-P256", "RSA-2048"):
         root = tmp_path / algorithm
-        ensure(root, cluster(1, version="v1.22.3", encryptionAlgorithm=algorithm))
+        issue_missing_certs(root, make_pki_cluster(1, version="v1.22.3", encryptionAlgorithm=algorithm))
         ca = root / "prod" / "ca" / "ca.crt"
         leaves = list((root / "prod" / "hosts").rglob("tls.crt"))
         assert len(leaves) == 4
@@ -84,16 +94,16 @@ def openssl(*arguments: str) -> str:
 
 
 def test_a_second_run_changes_nothing(tmp_path: Path) -> None:
-    first = ensure(tmp_path / "pki", cluster())
+    first = issue_missing_certs(tmp_path / "pki", make_pki_cluster())
     before = tree(tmp_path)
-    second = ensure(tmp_path / "pki", cluster(), NOW + timedelta(days=40))
+    second = issue_missing_certs(tmp_path / "pki", make_pki_cluster(), NOW + timedelta(days=40))
     assert (second.ca, second.leaves, second.token, second.issued_at) == (
         first.ca,
         first.leaves,
         first.token,
         first.issued_at,
     )
-    assert (second.new, second.warnings) == ((), ())
+    assert (second.issuance_messages, second.warnings) == ((), ())
     assert tree(tmp_path) == before
 
 
@@ -101,7 +111,7 @@ def test_a_second_run_changes_nothing(tmp_path: Path) -> None:
 def test_everything_is_private_whatever_the_umask(umask: int, tmp_path: Path) -> None:
     before = os.umask(umask)
     try:
-        ensure(tmp_path / "deep" / "pki", cluster())
+        issue_missing_certs(tmp_path / "deep" / "pki", make_pki_cluster())
         assert os.umask(umask) == umask
     finally:
         os.umask(before)
@@ -113,18 +123,18 @@ def test_everything_is_private_whatever_the_umask(umask: int, tmp_path: Path) ->
 
 def test_a_changed_address_issues_only_what_names_it(tmp_path: Path) -> None:
     hosts = [{"name": "infra0", "address": "10.0.0.6"}, {"name": "infra1", "address": "10.0.0.7"}]
-    first = ensure(tmp_path, with_hosts(*hosts))
+    first = issue_missing_certs(tmp_path, make_cluster_with_hosts(*hosts))
     hosts[1]["address"] = "10.0.0.17"
     later = NOW + timedelta(days=2)
-    second = ensure(tmp_path, with_hosts(*hosts), later)
+    second = issue_missing_certs(tmp_path, make_cluster_with_hosts(*hosts), later)
     reason = "new, SANs differ from the one issued 2026-11-22T20:00:00Z: added 10.0.0.17, removed 10.0.0.7"
-    assert second.new == (f"infra1 etcd-server: {reason}", f"infra1 etcd-peer: {reason}")
+    assert second.issuance_messages == (f"infra1 etcd-server: {reason}", f"infra1 etcd-peer: {reason}")
     changed = {key for key in first.leaves if first.leaves[key] != second.leaves[key]}
     assert changed == {("infra1", "etcd-server"), ("infra1", "etcd-peer")}
     assert second.issued_at == {"infra0": NOW, "infra1": later}
     hosts[1]["address"] = "10.0.0.7"
-    assert ensure(tmp_path, with_hosts(*hosts), later).leaves == first.leaves
-    assert [entry["reason"] for entry in entries(tmp_path)[-2:]] == [reason, reason]
+    assert issue_missing_certs(tmp_path, make_cluster_with_hosts(*hosts), later).leaves == first.leaves
+    assert [entry["reason"] for entry in read_ledger_entries(tmp_path)[-2:]] == [reason, reason]
 
 
 @pytest.mark.parametrize(
@@ -137,16 +147,18 @@ def test_a_changed_address_issues_only_what_names_it(tmp_path: Path) -> None:
     ],
 )
 def test_what_differs_is_said(changes: dict[str, str], version: str, words: str, tmp_path: Path) -> None:
-    ensure(tmp_path, cluster(1))
-    issued = ensure(tmp_path, cluster(1, version, **changes))
-    assert issued.new
-    assert all(words in sentence and "the one issued 2026-11-22T20:00:00Z" in sentence for sentence in issued.new)
+    issue_missing_certs(tmp_path, make_pki_cluster(1))
+    issued = issue_missing_certs(tmp_path, make_pki_cluster(1, version, **changes))
+    assert issued.issuance_messages
+    assert all(
+        words in sentence and "the one issued 2026-11-22T20:00:00Z" in sentence for sentence in issued.issuance_messages
+    )
 
 
 def test_the_ca_is_kept_whatever_is_asked(tmp_path: Path) -> None:
-    first = ensure(tmp_path, cluster(1))
-    asked = cluster(1, "v1.34.0", encryptionAlgorithm="ECDSA-P384", caCertificateValidityPeriod="99999h")
-    second = ensure(tmp_path, asked)
+    first = issue_missing_certs(tmp_path, make_pki_cluster(1))
+    asked = make_pki_cluster(1, "v1.34.0", encryptionAlgorithm="ECDSA-P384", caCertificateValidityPeriod="99999h")
+    second = issue_missing_certs(tmp_path, asked)
     assert second.ca == first.ca
     assert len(second.warnings) == 2
     assert "ECDSA-P256" in second.warnings[0]
@@ -154,71 +166,79 @@ def test_the_ca_is_kept_whatever_is_asked(tmp_path: Path) -> None:
 
 
 def test_a_pair_moved_away_is_issued_again(tmp_path: Path) -> None:
-    first = ensure(tmp_path / "pki", cluster(1))
+    first = issue_missing_certs(tmp_path / "pki", make_pki_cluster(1))
     pair = next((tmp_path / "pki" / "prod" / "hosts" / "infra0").glob("etcd-peer-*"))
     pair.rename(tmp_path / "away")
-    second = ensure(tmp_path / "pki", cluster(1))
-    assert second.new == ("infra0 etcd-peer: new, the one issued 2026-11-22T20:00:00Z is not in the store",)
+    second = issue_missing_certs(tmp_path / "pki", make_pki_cluster(1))
+    assert second.issuance_messages == (
+        "infra0 etcd-peer: new, the one issued 2026-11-22T20:00:00Z is not in the store",
+    )
     assert second.leaves["infra0", "etcd-peer"] != first.leaves["infra0", "etcd-peer"]
 
 
 def test_expiry_is_foretold_and_then_refused(tmp_path: Path) -> None:
-    ensure(tmp_path, cluster(1))
-    soon = ensure(tmp_path, cluster(1), NOW + YEAR - timedelta(days=29))
+    issue_missing_certs(tmp_path, make_pki_cluster(1))
+    soon = issue_missing_certs(tmp_path, make_pki_cluster(1), NOW + YEAR - timedelta(days=29))
     assert soon.warnings == (
         "4 certificates expire within 30 days, first infra0 apiserver-etcd-client on 2027-11-22T20:00:00Z",
     )
-    assert ensure(tmp_path, cluster(1), NOW + YEAR).new == ()
+    assert issue_missing_certs(tmp_path, make_pki_cluster(1), NOW + YEAR).issuance_messages == ()
     with pytest.raises(StoreError, match="2027-11-22T20:00:00Z") as refused:
-        ensure(tmp_path, cluster(1), NOW + YEAR + timedelta(seconds=1))
+        issue_missing_certs(tmp_path, make_pki_cluster(1), NOW + YEAR + timedelta(seconds=1))
     assert "bundlegen renew SPEC" in refused.value.hint
     with pytest.raises(StoreError):
-        ensure(tmp_path, cluster(1), NOW + 11 * YEAR)
+        issue_missing_certs(tmp_path, make_pki_cluster(1), NOW + 11 * YEAR)
 
 
 def test_a_leaf_beyond_the_cas_end_is_refused_and_leaves_nothing(tmp_path: Path) -> None:
-    ensure(tmp_path, cluster(1, caCertificateValidityPeriod="8760h"))
+    issue_missing_certs(tmp_path, make_pki_cluster(1, caCertificateValidityPeriod="8760h"))
     before = tree(tmp_path)
     with pytest.raises(StoreError, match="infra1") as refused:
-        ensure(tmp_path, cluster(2, caCertificateValidityPeriod="8760h"), NOW + timedelta(days=1))
+        issue_missing_certs(tmp_path, make_pki_cluster(2, caCertificateValidityPeriod="8760h"), NOW + timedelta(days=1))
     assert "at most 8736h" in refused.value.hint
     assert tree(tmp_path) == before
 
 
 def test_the_specifications_token_wins(tmp_path: Path) -> None:
-    asked = cluster(1)
-    own = ensure(tmp_path, asked).token
+    asked = make_pki_cluster(1)
+    own = issue_missing_certs(tmp_path, asked).token
     named = asked.model_copy(update={"etcd": asked.etcd.model_copy(update={"initial_cluster_token": "mine"})})
-    assert ensure(tmp_path, named).token == "mine"
-    assert ensure(tmp_path, asked).token == own
+    assert issue_missing_certs(tmp_path, named).token == "mine"
+    assert issue_missing_certs(tmp_path, asked).token == own
 
 
 def test_another_issue_is_another_certificate_and_the_first_one_stays(tmp_path: Path) -> None:
-    asked = cluster(2)
-    first = ensure(tmp_path, asked)
-    second = ensure(tmp_path, asked, issues={"infra1": 1})
-    assert [sentence.split(":")[0] for sentence in second.new] == [f"infra1 {spec.name}" for spec in LEAF_SPECS]
-    assert second.new[0].endswith(": renewed")
+    asked = make_pki_cluster(2)
+    first = issue_missing_certs(tmp_path, asked)
+    second = issue_missing_certs(tmp_path, asked, issues={"infra1": 1})
+    assert [sentence.split(":")[0] for sentence in second.issuance_messages] == [
+        f"infra1 {spec.name}" for spec in LEAF_SPECS
+    ]
+    assert second.issuance_messages[0].endswith(": renewed")
     for spec in LEAF_SPECS:
         assert second.leaves["infra0", spec.name] == first.leaves["infra0", spec.name]
         assert second.leaves["infra1", spec.name].key_pem != first.leaves["infra1", spec.name].key_pem
-    assert ensure(tmp_path, asked).leaves == first.leaves
-    assert survey_store(tmp_path, CertificateNeeds(asked, {"infra1": 1}), NOW).new == ()
-    assert len(survey_store(tmp_path, CertificateNeeds(asked, {"infra1": 2}), NOW).new) == len(LEAF_SPECS)
+    assert issue_missing_certs(tmp_path, asked).leaves == first.leaves
+    assert preview_issuance(tmp_path, RequiredCertificates(asked, {"infra1": 1}), NOW).issuance_messages == ()
+    assert len(preview_issuance(tmp_path, RequiredCertificates(asked, {"infra1": 2}), NOW).issuance_messages) == len(
+        LEAF_SPECS
+    )
     said = [json.loads(line).get("issue") for line in (tmp_path / "prod" / "issued.jsonl").read_text().splitlines()]
     assert said == [None] * 9 + [1] * 4
 
 
 def test_survey_says_the_same_and_writes_nothing(tmp_path: Path) -> None:
     root = tmp_path / "pki"
-    said = survey_store(root, CertificateNeeds(cluster()), NOW)
+    said = preview_issuance(root, RequiredCertificates(make_pki_cluster()), NOW)
     assert list(tmp_path.iterdir()) == []
-    assert said.new == ensure(root, cluster()).new
+    assert said.issuance_messages == issue_missing_certs(root, make_pki_cluster()).issuance_messages
     before = tree(tmp_path)
-    said = survey_store(root, CertificateNeeds(cluster(4)), NOW)
+    said = preview_issuance(root, RequiredCertificates(make_pki_cluster(4)), NOW)
     assert tree(tmp_path) == before
-    assert [sentence.split(":")[0] for sentence in said.new] == [f"infra3 {spec.name}" for spec in LEAF_SPECS]
-    assert said.new == ensure(root, cluster(4)).new
+    assert [sentence.split(":")[0] for sentence in said.issuance_messages] == [
+        f"infra3 {spec.name}" for spec in LEAF_SPECS
+    ]
+    assert said.issuance_messages == issue_missing_certs(root, make_pki_cluster(4)).issuance_messages
 
 
 def test_keys_are_never_made_readable_not_even_for_a_moment(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -234,7 +254,7 @@ def test_keys_are_never_made_readable_not_even_for_a_moment(tmp_path: Path, monk
     before = os.umask(0)
     try:
         monkeypatch.setattr(os, "open", watched)
-        ensure(tmp_path / "pki", cluster())
+        issue_missing_certs(tmp_path / "pki", make_pki_cluster())
     finally:
         monkeypatch.undo()
         os.umask(before)

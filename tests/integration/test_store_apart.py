@@ -10,9 +10,9 @@ import yaml
 
 from bundlegen.cli import main
 from bundlegen.errors import StoreError
-from bundlegen.pki.catalog import CertificateNeeds
-from bundlegen.pki.store import survey_store
-from tests.support.pki import NOW, cluster, ensure
+from bundlegen.pki.catalog import RequiredCertificates
+from bundlegen.store.store import preview_issuance
+from tests.support.pki import NOW, issue_missing_certs, make_pki_cluster
 
 HOSTS = [{"name": "infra0", "address": "10.0.0.6"}]
 
@@ -20,7 +20,7 @@ HOSTS = [{"name": "infra0", "address": "10.0.0.6"}]
 @pytest.fixture
 def work(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A folder with the store of a cluster ``prod``; the specification will be another's."""
-    ensure(tmp_path / "pki", cluster(1))
+    issue_missing_certs(tmp_path / "pki", make_pki_cluster(1))
     monkeypatch.chdir(tmp_path)
     return tmp_path
 
@@ -100,9 +100,9 @@ def test_no_store_is_made_in_what_is_carried_away(work: Path, capsys: pytest.Cap
 def test_a_file_of_a_store_has_one_name(work: Path, file: str) -> None:
     os.link(work / "pki" / "prod" / file, work / "other")
     with pytest.raises(StoreError):
-        ensure(work / "pki", cluster(1))
+        issue_missing_certs(work / "pki", make_pki_cluster(1))
     (work / "other").unlink()
-    ensure(work / "pki", cluster(1))
+    issue_missing_certs(work / "pki", make_pki_cluster(1))
 
 
 def test_a_key_of_ones_own_has_one_name(work: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -123,8 +123,8 @@ def test_a_record_that_was_emptied_is_not_written_anew(work: Path, how: str) -> 
         record.write_bytes(b"" if how == "emptied" else record.read_bytes()[:40])
     before = record.read_bytes() if record.exists() else None
     for read in (
-        lambda: ensure(work / "pki", cluster(1)),
-        lambda: survey_store(work / "pki", CertificateNeeds(cluster(1)), NOW),
+        lambda: issue_missing_certs(work / "pki", make_pki_cluster(1)),
+        lambda: preview_issuance(work / "pki", RequiredCertificates(make_pki_cluster(1)), NOW),
     ):
         with pytest.raises(StoreError):
             read()

@@ -11,16 +11,16 @@ from pathlib import Path
 import pytest
 
 from bundlegen.errors import StoreError
-from bundlegen.pki.catalog import CertificateNeeds
-from bundlegen.pki.files import NewFiles
-from bundlegen.pki.store import survey_store
-from tests.support.pki import NOW, cluster, ensure
+from bundlegen.pki.catalog import RequiredCertificates
+from bundlegen.store.private_files import StagedFiles
+from bundlegen.store.store import preview_issuance
+from tests.support.pki import NOW, issue_missing_certs, make_pki_cluster
 
 
 @pytest.fixture
 def store(tmp_path: Path) -> Path:
     """A store with two hosts."""
-    ensure(tmp_path / "pki", cluster(2))
+    issue_missing_certs(tmp_path / "pki", make_pki_cluster(2))
     return tmp_path / "pki" / "prod"
 
 
@@ -28,9 +28,9 @@ def refused(store: Path) -> StoreError:
     """The error a run over the store ends with; it changes nothing, and a survey says the same."""
     before = content(store)
     with pytest.raises(StoreError) as found:
-        ensure(store.parent, cluster(2))
+        issue_missing_certs(store.parent, make_pki_cluster(2))
     with pytest.raises(StoreError) as surveyed:
-        survey_store(store.parent, CertificateNeeds(cluster(2)), NOW)
+        preview_issuance(store.parent, RequiredCertificates(make_pki_cluster(2)), NOW)
     assert surveyed.value.lines() == found.value.lines()
     assert content(store) == before
     assert "PRIVATE" not in str(found.value)
@@ -118,7 +118,7 @@ def test_every_damage_names_the_file(name: str, damage: Callable[[Path], None], 
     damage(path)
     if path.is_fifo():
         with pytest.raises(StoreError):
-            ensure(store.parent, cluster(2))
+            issue_missing_certs(store.parent, make_pki_cluster(2))
         return
     error = refused(store)
     assert str(path) in error.message
@@ -131,7 +131,7 @@ def test_a_foreign_key_is_named(store: Path) -> None:
 
 
 def test_a_foreign_ca_is_named(store: Path, tmp_path: Path) -> None:
-    ensure(tmp_path / "other", cluster(2))
+    issue_missing_certs(tmp_path / "other", make_pki_cluster(2))
     for name in ("ca.crt", "ca.key"):
         shutil.copy(tmp_path / "other" / "prod" / "ca" / name, store / "ca" / name)
     refused(store)
@@ -143,19 +143,19 @@ def test_a_missing_ca_folder_is_named_and_a_missing_host_is_issued_again(name: s
     if name == "ca":
         assert f"{store / 'ca'} is missing" in refused(store).message
     else:
-        assert len(ensure(store.parent, cluster(2)).new) == 4
+        assert len(issue_missing_certs(store.parent, make_pki_cluster(2)).issuance_messages) == 4
 
 
 def test_a_damaged_rsa_key_is_found_without_proving_its_primes(tmp_path: Path) -> None:
-    asked = cluster(1, encryptionAlgorithm="RSA-2048")
-    ensure(tmp_path, asked)
+    asked = make_pki_cluster(1, encryptionAlgorithm="RSA-2048")
+    issue_missing_certs(tmp_path, asked)
     key = file_of(tmp_path / "prod", "etcd-peer.key")
     lines = key.read_bytes().split(b"\n")
     line = lines[len(lines) // 2]
     lines[len(lines) // 2] = line[:20] + (b"A" if line[20:21] != b"A" else b"B") + line[21:]
     key.write_bytes(b"\n".join(lines))
     with pytest.raises(StoreError, match=r"etcd-peer-[0-9a-f]{16}/tls\.key"):
-        ensure(tmp_path, asked)
+        issue_missing_certs(tmp_path, asked)
 
 
 @pytest.mark.parametrize("mode", [0o750, 0o705, 0o777])
@@ -179,24 +179,24 @@ def test_a_folder_of_stores_that_others_can_write_to_is_refused(store: Path) -> 
     folder = store.parent.rename(store.parent.with_name("my pki"))
     folder.chmod(0o775)
     with pytest.raises(StoreError) as found:
-        ensure(folder, cluster(2))
+        issue_missing_certs(folder, make_pki_cluster(2))
     assert found.value.hint == f"chmod go-w '{folder}'"
     folder.chmod(0o1777)
-    assert ensure(folder, cluster(2)).new == ()
+    assert issue_missing_certs(folder, make_pki_cluster(2)).issuance_messages == ()
 
 
 def test_a_file_in_the_place_of_the_folder_of_stores_is_refused_with_a_hint(tmp_path: Path) -> None:
     (tmp_path / "pki").write_text("")
     with pytest.raises(StoreError) as found:
-        ensure(tmp_path / "pki", cluster(2))
+        issue_missing_certs(tmp_path / "pki", make_pki_cluster(2))
     assert "--pki" in found.value.hint
 
 
 def test_another_clusters_store_is_named(store: Path) -> None:
-    asked = cluster(2)
+    asked = make_pki_cluster(2)
     store.rename(store.with_name("test"))
     with pytest.raises(StoreError, match=r"store\.json"):
-        ensure(store.parent, asked.model_copy(update={"name": "test"}))
+        issue_missing_certs(store.parent, asked.model_copy(update={"name": "test"}))
 
 
 def test_a_newer_store_is_left_alone(store: Path) -> None:
@@ -220,10 +220,10 @@ def test_nothing_is_overwritten(kind: str, tmp_path: Path) -> None:
         place.mkdir()
     if kind == "full folder":
         (place / "tls.key").write_bytes(b"mine")
-    with NewFiles(tmp_path) as intake:
-        intake.add_folder(place, {"tls.key": b"other"})
+    with StagedFiles(tmp_path) as intake:
+        intake.add_directory(place, {"tls.key": b"other"})
         with pytest.raises(StoreError):
-            intake.put_in_place()
+            intake.commit()
     left = {path.relative_to(tmp_path).as_posix() for path in tmp_path.rglob("*")}
     assert left == {"place"} | ({"place/tls.key"} if kind == "full folder" else set())
     assert all(path.read_bytes() == b"mine" for path in tmp_path.rglob("*") if path.is_file())
@@ -239,5 +239,5 @@ def test_an_error_shows_nothing_of_a_key(store: Path) -> None:
 
 def test_a_clock_that_is_far_behind_is_named(store: Path) -> None:
     with pytest.raises(StoreError):
-        ensure(store.parent, cluster(2), NOW - timedelta(days=1))
+        issue_missing_certs(store.parent, make_pki_cluster(2), NOW - timedelta(days=1))
     # The clock may be right by now, and a withdrawal does not help.

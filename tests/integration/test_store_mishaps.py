@@ -16,10 +16,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives.hashes import SHA256
 
 from bundlegen.errors import OutputError
-from bundlegen.pki import files, ledger
-from bundlegen.pki.catalog import CertificateNeeds
-from bundlegen.pki.store import Store
-from tests.support.pki import NOW, cluster, ensure
+from bundlegen.pki.catalog import RequiredCertificates
+from bundlegen.store import ledger, private_files
+from bundlegen.store.store import Store
+from tests.support.pki import NOW, issue_missing_certs, make_pki_cluster
 
 PROJECT = Path(__file__).parents[2]
 WORKER = """
@@ -52,7 +52,7 @@ def assert_sound(root: Path, before: dict[str, bytes]) -> None:
     for path in settled:
         sibling = path[:-4] + (".crt" if path.endswith(".key") else ".key")
         assert sibling in settled, path
-    recorded = ledger.read(root / "prod" / "issued.jsonl").fingerprints
+    recorded = ledger.load_ledger(root / "prod" / "issued.jsonl").fingerprints
     for path, content in settled.items():
         if path.endswith(".crt"):
             assert x509.load_pem_x509_certificate(content).fingerprint(SHA256()).hex() in recorded
@@ -68,9 +68,9 @@ def test_killed_at_every_step_of_making_a_store(tmp_path: Path) -> None:
             break
         assert_sound(root, {})
         before = {path: content for path, content in pairs(root).items() if "/.new/" not in path}
-        assert len(ensure(root, cluster(2)).leaves) == 8
+        assert len(issue_missing_certs(root, make_pki_cluster(2)).leaves) == 8
         assert_sound(root, before)
-        assert ensure(root, cluster(2)).new == ()
+        assert issue_missing_certs(root, make_pki_cluster(2)).issuance_messages == ()
         assert not (root / "prod" / ".new").exists()
     # A folder and two files for each of nine pairs, and a rename: fewer steps would mean that not every one is counted.
     assert step > 4 * 9
@@ -86,7 +86,7 @@ def _killed_at(step: int, root: Path) -> bool:
         code = 1
         try:
             _die_at(step)
-            ensure(root, cluster(2))
+            issue_missing_certs(root, make_pki_cluster(2))
             code = 0
         finally:
             os._exit(code)
@@ -110,17 +110,17 @@ def _die_at(step: int) -> None:
 
     for name in ("mkdir", "write", "rename", "ftruncate", "pwrite"):
         setattr(os, name, counted(getattr(os, name)))
-    files.sync = counted(files.sync)
+    private_files.sync_filesystem = counted(private_files.sync_filesystem)
 
 
 def test_two_runs_at_once_do_not_meet(tmp_path: Path) -> None:
-    with Store.open(tmp_path, cluster(1).name) as store:
+    with Store.open(tmp_path, make_pki_cluster(1).name) as store:
         process = worker(tmp_path, 1)
         _, errors = process.communicate()
         assert process.returncode != 0
         assert str(tmp_path) in errors
-        store.issue_missing(CertificateNeeds(cluster(1)), NOW)
-    assert ensure(tmp_path, cluster(1)).new == ()
+        store.issue_missing(RequiredCertificates(make_pki_cluster(1)), NOW)
+    assert issue_missing_certs(tmp_path, make_pki_cluster(1)).issuance_messages == ()
 
 
 @pytest.fixture
@@ -147,20 +147,20 @@ def test_a_full_disk_is_an_error_and_then_none(leave: int, small_disk: Path) -> 
     root = small_disk / "pki"
     filler = fill(small_disk, leave)
     with pytest.raises(OutputError) as refused:
-        ensure(root, cluster(3))
+        issue_missing_certs(root, make_pki_cluster(3))
     assert "free some space" in refused.value.hint
     filler.unlink()
-    assert len(ensure(root, cluster(3)).new) == 13
+    assert len(issue_missing_certs(root, make_pki_cluster(3)).issuance_messages) == 13
 
 
 def test_a_full_disk_keeps_nobody_from_reading(small_disk: Path) -> None:
     root = small_disk / "pki"
-    issued = ensure(root, cluster(3))
+    issued = issue_missing_certs(root, make_pki_cluster(3))
     fill(small_disk, 0)
-    assert ensure(root, cluster(3)).leaves == issued.leaves
+    assert issue_missing_certs(root, make_pki_cluster(3)).leaves == issued.leaves
     before = pairs(root)
     whole = (root / "prod" / "issued.jsonl").read_bytes()
     with pytest.raises(OutputError):
-        ensure(root, cluster(4))
+        issue_missing_certs(root, make_pki_cluster(4))
     assert pairs(root) == before
     assert (root / "prod" / "issued.jsonl").read_bytes() == whole

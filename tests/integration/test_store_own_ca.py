@@ -22,11 +22,11 @@ from cryptography.hazmat.primitives.serialization import (
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from bundlegen.errors import StoreError
-from bundlegen.pki.catalog import CertificateNeeds
-from bundlegen.pki.issue import Pair, certificate_pem, fingerprint, key_pem
-from bundlegen.pki.store import survey_store
-from tests.support.builds import run_here, specification, write
-from tests.support.pki import NOW, YEAR, cluster, ensure, fixture_key
+from bundlegen.pki.catalog import RequiredCertificates
+from bundlegen.pki.issuance import CertKeyPair, certificate_pem, fingerprint, key_pem
+from bundlegen.store.store import preview_issuance
+from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.pki import NOW, YEAR, issue_missing_certs, load_fixture_key, make_pki_cluster
 
 Extensions = list[tuple[x509.ExtensionType, bool]]
 CA: Extensions = [(x509.BasicConstraints(ca=True, path_length=None), True)]
@@ -47,7 +47,7 @@ def usage(*, sign: bool) -> x509.KeyUsage:
 
 
 def certificate(
-    key: Any, extensions: Extensions, issuer: Pair | None = None, name: str = "Example CA", years: int = 2
+    key: Any, extensions: Extensions, issuer: CertKeyPair | None = None, name: str = "Example CA", years: int = 2
 ) -> bytes:
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name, _validate=False)] if name else [])
     builder = x509.CertificateBuilder(
@@ -72,7 +72,7 @@ def pkcs8(key: Any, password: bytes | None = None) -> bytes:
     return pem
 
 
-KEY = fixture_key("ca")
+KEY = load_fixture_key("ca")
 GOOD = certificate(KEY, [*CA, (usage(sign=True), True)])
 
 
@@ -86,7 +86,7 @@ def bring(tmp_path: Path) -> Callable[..., Any]:
             path.write_bytes(content)
             path.chmod(mode)
         files = {"certificate": f"{paths[0]}", "key": f"{paths[1]}"}
-        return ensure(tmp_path / "pki", cluster(2, ca=files, **changes), when)
+        return issue_missing_certs(tmp_path / "pki", make_pki_cluster(2, ca=files, **changes), when)
 
     return run
 
@@ -103,16 +103,16 @@ def test_a_good_one_signs_and_stays_in_its_place(bring: Callable[..., Any], tmp_
         with pytest.raises(x509.ExtensionNotFound):
             leaf.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier)
     assert not any(KEY_LINE in path.read_bytes() for path in (tmp_path / "pki").rglob("*") if path.is_file())
-    assert issued.new[0] == "infra0 etcd-server: new"
+    assert issued.issuance_messages[0] == "infra0 etcd-server: new"
     again = bring(GOOD, key_pem(KEY))
-    assert (again.new, again.leaves) == ((), issued.leaves)
+    assert (again.issuance_messages, again.leaves) == ((), issued.leaves)
 
 
 KEY_LINE = key_pem(KEY).splitlines()[1]
 
 
 OTHER = ec.generate_private_key(ec.SECP256R1())
-ROOT = Pair(x509.load_pem_x509_certificate(GOOD), KEY)
+ROOT = CertKeyPair(x509.load_pem_x509_certificate(GOOD), KEY)
 SMALL = rsa.generate_private_key(65537, 1024)
 P521 = ec.generate_private_key(ec.SECP521R1())
 ED = ed25519.Ed25519PrivateKey.generate()
@@ -167,8 +167,8 @@ def test_faults_of_both_files_are_said_at_once(bring: Callable[..., Any]) -> Non
 def build_with_ca(folder: Path) -> subprocess.CompletedProcess[str]:
     """The command's own run, with ca.crt and ca.key in ``folder``."""
     files = {"certificate": "ca.crt", "key": "ca.key"}
-    write(folder, specification(1, pki={"encryptionAlgorithm": "ECDSA-P256", "ca": files}))
-    return run_here(folder, "build", "cluster.yaml")
+    write_spec(folder, make_spec_data(1, pki={"encryptionAlgorithm": "ECDSA-P256", "ca": files}))
+    return run_cli_in_process(folder, "build", "cluster.yaml")
 
 
 RSA = ("-newkey", "rsa:2048")
@@ -227,18 +227,18 @@ def test_a_store_keeps_to_the_ca_it_was_made_with(bring: Callable[..., Any], tmp
         bring(certificate(OTHER, CA), key_pem(OTHER))
     assert "pki.ca" in refused.value.hint
     with pytest.raises(StoreError):
-        ensure(tmp_path / "pki", cluster(2))
-    assert bring().new == ()
+        issue_missing_certs(tmp_path / "pki", make_pki_cluster(2))
+    assert bring().issuance_messages == ()
 
 
 def test_a_pinned_ca_has_to_be_there(bring: Callable[..., Any], tmp_path: Path) -> None:
     root = tmp_path / "pki"
     with pytest.raises(StoreError, match=r"pki\.ca\.fingerprint"):
-        ensure(root, cluster(2, ca={"fingerprint": "5c" * 32}))
+        issue_missing_certs(root, make_pki_cluster(2, ca={"fingerprint": "5c" * 32}))
     assert not (root / "prod" / "ca").exists()
-    own = ensure(root, cluster(2)).ca.certificate
-    pinned = cluster(2, ca={"fingerprint": fingerprint(own)})
-    assert ensure(root, pinned).new == ()
-    assert survey_store(root, CertificateNeeds(pinned), NOW).new == ()
+    own = issue_missing_certs(root, make_pki_cluster(2)).ca.certificate
+    pinned = make_pki_cluster(2, ca={"fingerprint": fingerprint(own)})
+    assert issue_missing_certs(root, pinned).issuance_messages == ()
+    assert preview_issuance(root, RequiredCertificates(pinned), NOW).issuance_messages == ()
     with pytest.raises(StoreError):
-        ensure(root, cluster(2, ca={"fingerprint": "5c" * 32}))
+        issue_missing_certs(root, make_pki_cluster(2, ca={"fingerprint": "5c" * 32}))

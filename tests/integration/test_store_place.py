@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
-from bundlegen.change import status
+from bundlegen.plan import cluster_status
 from bundlegen.system import clock
-from tests.support.builds import build_here, run_here, specification, write
+from tests.support.builds import build_cluster_in_process, make_spec_data, run_cli_in_process, write_spec
 
 BUILD = ("build", "cluster.yaml")
 
@@ -19,8 +19,8 @@ BUILD = ("build", "cluster.yaml")
 @pytest.fixture(scope="module")
 def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("built")
-    write(folder, specification(2))
-    build_here(folder)
+    write_spec(folder, make_spec_data(2))
+    build_cluster_in_process(folder)
     return folder
 
 
@@ -55,52 +55,52 @@ def test_the_store_is_named_that_is_there(etcd: Path, where: str, words: str, hi
     before = files(place)
     for command in ("build", "plan"):
         given = words.replace("ETCD", str(etcd)).replace(" --output elsewhere" * (command == "plan"), "")
-        done = run_here(place / where, command, *given.split())
+        done = run_cli_in_process(place / where, command, *given.split())
         assert done.returncode == 4
         assert hint in done.stderr
     assert files(place) == before
-    again = run_here(place / where, "build", words.replace("ETCD", str(etcd)).split()[0], *hint.split())
+    again = run_cli_in_process(place / where, "build", words.replace("ETCD", str(etcd)).split()[0], *hint.split())
     assert again.returncode == 0, again.stderr
     assert files(place / "etcd/pki") == {path for path in before if path.is_relative_to(place / "etcd/pki")}
 
 
 def test_a_store_that_another_run_has_just_made_is_no_other(etcd: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    real, asked = status.is_store, []
+    real, asked = cluster_status.is_store, []
 
     def is_store(path: Path) -> bool:
         asked.append(path)
         return len(asked) > 1 and real(path)
 
     shutil.rmtree(etcd / "out")
-    monkeypatch.setattr(status, "is_store", is_store)
-    assert run_here(etcd, "plan", "cluster.yaml").returncode == 0
+    monkeypatch.setattr(cluster_status, "is_store", is_store)
+    assert run_cli_in_process(etcd, "plan", "cluster.yaml").returncode == 0
 
 
 def test_changes_show_that_there_was_a_store(etcd: Path) -> None:
     (etcd / "pki").rename(etcd.parent / "moved")
     before = files(etcd)
     for words in (BUILD, (*BUILD, "--replace"), (*BUILD, "--output", "new"), ("plan", "cluster.yaml")):
-        done = run_here(etcd, *words)
+        done = run_cli_in_process(etcd, *words)
         assert (done.returncode, files(etcd)) == (4, before)
         assert "out/prod holds create" in done.stderr
-    assert run_here(etcd, *BUILD, "--pki", "../moved").returncode == 0
+    assert run_cli_in_process(etcd, *BUILD, "--pki", "../moved").returncode == 0
     (etcd / "out/prod").rename(etcd / "old")
-    assert run_here(etcd, *BUILD).returncode == 0  # what the hint says for a cluster that never ran
+    assert run_cli_in_process(etcd, *BUILD).returncode == 0  # what the hint says for a cluster that never ran
 
 
 def test_another_cluster_of_the_same_name_is_none_of_its_business(etcd: Path) -> None:
     hosts = [{"name": "infra0", "address": "10.9.0.1"}]
     other = etcd / "other"
     other.mkdir()
-    write(other, {**specification(), "hosts": hosts}, "second.yaml")
-    assert run_here(other, "build", "second.yaml").returncode == 0
+    write_spec(other, {**make_spec_data(), "hosts": hosts}, "second.yaml")
+    assert run_cli_in_process(other, "build", "second.yaml").returncode == 0
 
 
 def test_a_clock_before_the_release(etcd: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(clock, "now", lambda: datetime(2020, 1, 1, tzinfo=UTC))
     before = files(etcd)
     for words in (BUILD, ("renew", "cluster.yaml"), ("plan", "cluster.yaml")):
-        done = run_here(etcd, *words)
+        done = run_cli_in_process(etcd, *words)
         assert (done.returncode, files(etcd)) == (2, before)
         assert "clock says 2020-01-01" in done.stderr
 
@@ -109,25 +109,25 @@ def test_a_clock_before_the_release(etcd: Path, monkeypatch: pytest.MonkeyPatch)
 def test_lost_modes_are_one_command(etcd: Path, folders: int) -> None:
     for path in (etcd / "pki").rglob("*"):
         path.chmod(folders if path.is_dir() else 0o644)
-    done = run_here(etcd, *BUILD)
+    done = run_cli_in_process(etcd, *BUILD)
     assert done.returncode == 4
     command = done.stderr.partition("then: ")[2].rpartition(")")[0]
     subprocess.run(command.split(), cwd=etcd, check=True)
-    assert run_here(etcd, *BUILD).returncode == 0
+    assert run_cli_in_process(etcd, *BUILD).returncode == 0
 
 
 def test_what_was_chosen_once_is_not_forgotten(tmp_path: Path) -> None:
-    write(tmp_path, specification(2))
-    build_here(tmp_path, "--seal", "--extension", "txt")
-    done = run_here(tmp_path, "renew", "cluster.yaml")
+    write_spec(tmp_path, make_spec_data(2))
+    build_cluster_in_process(tmp_path, "--seal", "--extension", "txt")
+    done = run_cli_in_process(tmp_path, "renew", "cluster.yaml")
     options = done.stderr.partition("with --replace ")[2].partition("\n")[0]
     assert options == "--seal --extension txt"
-    done = run_here(tmp_path, "renew", "cluster.yaml", "--replace", *options.split())
+    done = run_cli_in_process(tmp_path, "renew", "cluster.yaml", "--replace", *options.split())
     assert (done.returncode, "--replace" in done.stderr) == (0, False)
 
 
 def test_without_a_change_in_force(etcd: Path) -> None:
-    assert run_here(etcd, "withdraw", "cluster.yaml").returncode == 0
-    done = run_here(etcd, "status")
+    assert run_cli_in_process(etcd, "withdraw", "cluster.yaml").returncode == 0
+    done = run_cli_in_process(etcd, "status")
     assert "bundlegen build SPEC" in done.stdout
     assert "0.1" not in done.stdout

@@ -11,12 +11,13 @@ from typing import Any
 
 import pytest
 
+from bundlegen.diff import bundles, compare
+from bundlegen.diff.inputs import PlannedBundle
 from bundlegen.errors import UsageError
 from bundlegen.record.comparison import ComparedHost
-from bundlegen.trust import bundle, check_bundle, compare, diff
-from bundlegen.trust.side import Planned
-from tests.support.builds import main
-from tests.support.bundle_verification import SPEC, make
+from bundlegen.verify import check_bundle, reader
+from tests.support.builds import call_main
+from tests.support.bundle_verification import SPEC, build_first_change
 
 MOMENT = str(int(time.time()))
 
@@ -24,7 +25,7 @@ MOMENT = str(int(time.time()))
 def built(folder: Path, spec: dict[str, Any], name: str, **options: Any) -> Path:
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("SOURCE_DATE_EPOCH", MOMENT)
-        return make(folder, spec, name, **options).folder
+        return build_first_change(folder, spec, name, **options).directory
 
 
 @pytest.fixture(scope="module")
@@ -60,30 +61,34 @@ def test_a_plan_is_compared_like_the_bundle_it_becomes(work: Path) -> None:
     old = work / "old/prod/create"
     new = built(work, changed("etcd.extraArgs", {"snapshot-count": "5000"}), "new")
     for name in ("infra0.run", "infra2.run"):
-        made = bundle.read(old / name)
-        plan = check_bundle.examine(made).plan
+        made = reader.read_bundle(old / name)
+        plan = check_bundle.check_bundle_contents(made).plan
         assert plan
-        planned = Planned(plan)
-        assert diff.between(planned, bundle.read(new / name)) == diff.between(made, bundle.read(new / name))
-        assert diff.between(planned, planned) == ComparedHost(name=made.owner, changes=(), restarts=(), files=())
+        planned = PlannedBundle(plan)
+        assert bundles.diff_bundles(planned, reader.read_bundle(new / name)) == bundles.diff_bundles(
+            made, reader.read_bundle(new / name)
+        )
+        assert bundles.diff_bundles(planned, planned) == ComparedHost(
+            name=made.owner, changes=(), restarts=(), files=()
+        )
 
 
 def test_nothing_changes(work: Path, capsys: pytest.CaptureFixture[str]) -> None:
     again = built(work, SPEC, "new")
     for old, new in ((work / "old/prod/create", again), (work / "old/prod/create/infra1.run", again / "infra1.run")):
-        assert main(["diff", str(old), str(new), "--json"]) == 0
+        assert call_main(["diff", str(old), str(new), "--json"]) == 0
         assert json.loads(capsys.readouterr().out)["changed"] is False
 
 
 def test_sealing_is_all_that_changes(work: Path) -> None:
-    found = compare.compare(work / "old/prod/create", built(work, SPEC, "new", seal=True))
+    found = compare.compare_paths(work / "old/prod/create", built(work, SPEC, "new", seal=True))
     assert {(each.what, each.new) for host in found.hosts for each in host.changes} == {("keys sealed", "yes")}
     assert {host.restarts for host in found.hosts} == {()}
 
 
 def test_for_machines(work: Path, capsys: pytest.CaptureFixture[str]) -> None:
     new = built(work, changed("hosts.0.machineID", "0" * 31 + "1"), "new")
-    assert main(["diff", str(work / "old/prod/create"), str(new), "--json"]) == 1
+    assert call_main(["diff", str(work / "old/prod/create"), str(new), "--json"]) == 1
     found = json.loads(capsys.readouterr().out)
     assert found["changed"] is True
     assert found["hosts"][0] == {
@@ -97,7 +102,7 @@ def test_for_machines(work: Path, capsys: pytest.CaptureFixture[str]) -> None:
 
 def test_no_secret_is_shown(work: Path) -> None:
     new = built(work, changed("pki.encryptionAlgorithm", "ECDSA-P384"), "new")
-    text = str(compare.data(compare.compare(work / "old/prod/create", new)))
+    text = str(compare.diff_to_json(compare.compare_paths(work / "old/prod/create", new)))
     for key in (work / "pki").rglob("*.key"):
         middle = key.read_text().splitlines()[1]
         assert middle not in text
@@ -105,4 +110,4 @@ def test_no_secret_is_shown(work: Path) -> None:
 
 def test_one_of_each(work: Path) -> None:
     with pytest.raises(UsageError, match="folder"):
-        compare.compare(work / "old/prod/create", work / "old/prod/create/infra0.run")
+        compare.compare_paths(work / "old/prod/create", work / "old/prod/create/infra0.run")

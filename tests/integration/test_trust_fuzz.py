@@ -19,15 +19,15 @@ from hypothesis import strategies as st
 
 from bundlegen import layout
 from bundlegen.bundle import stub
-from bundlegen.bundle.pieces import MTIME, Piece, header
+from bundlegen.bundle.pieces import MTIME, PayloadPiece, build_tar_header
 from bundlegen.errors import BundlegenError, VerificationError
 from bundlegen.system.clock import now
-from bundlegen.trust import show
-from bundlegen.trust.bundle import read
-from bundlegen.trust.check_bundle import examine
-from bundlegen.trust.extract import extract
-from bundlegen.trust.verify import verify
-from tests.support.bundle_verification import make, put, repack
+from bundlegen.verify import inspection
+from bundlegen.verify.check_bundle import check_bundle_contents
+from bundlegen.verify.extract import extract_bundle
+from bundlegen.verify.reader import read_bundle
+from bundlegen.verify.run import verify_path
+from tests.support.bundle_verification import build_first_change, put_entry, repack_bundle
 
 pytestmark = pytest.mark.long("test_trust_verify.py and test_trust_content.py have one of each kind")
 
@@ -42,17 +42,19 @@ class Seed:
     """A small bundle, and its parts to build others from."""
 
     def __init__(self, folder: Path) -> None:
-        path = make(folder).folder / "infra0.run"
-        self.content = repack(path, lambda entries: put(entries, layout.INSTALLER, b"#!/bin/bash\n", 0o755))
+        path = build_first_change(folder).directory / "infra0.run"
+        self.content = repack_bundle(
+            path, lambda entries: put_entry(entries, layout.INSTALLER, b"#!/bin/bash\n", 0o755)
+        )
         (folder / "small.run").write_bytes(self.content)
-        bundle = read(folder / "small.run")
-        self.stub = stub.Stub("", stub.template_in(bundle.stub))
+        bundle = read_bundle(folder / "small.run")
+        self.stub = stub.MakeselfStub("", stub.recover_stub_template(bundle.stub))
         self.files = {**bundle.files, layout.MANIFEST: bundle.manifest_text}
 
     def bundle(self, *pieces: bytes, unpacked: int = 9999) -> bytes:
         """A bundle of these pieces with a stub that fits them."""
-        described = [Piece(len(each), hashlib.sha256(each).hexdigest(), unpacked) for each in pieces]
-        return self.stub.header("etcd prod, create: infra0", described) + b"".join(pieces)
+        described = [PayloadPiece(len(each), hashlib.sha256(each).hexdigest(), unpacked) for each in pieces]
+        return self.stub.render_header("etcd prod, create: infra0", described) + b"".join(pieces)
 
 
 @pytest.fixture(scope="module")
@@ -164,7 +166,7 @@ def _checksum(header: bytearray) -> int:
 def _tar(files) -> bytes:
     parts = []
     for name, content in files.items():
-        parts += [header(name, len(content)), content, bytes(-len(content) % 512)]
+        parts += [build_tar_header(name, len(content)), content, bytes(-len(content) % 512)]
     return b"".join(parts) + bytes(1024)
 
 
@@ -177,8 +179,8 @@ def survive(content: bytes, place: Path) -> str:
     outcome = []
     for action in (
         lambda: _inspect(path),
-        lambda: extract(path, target),
-        lambda: verify(path, now()),
+        lambda: extract_bundle(path, target),
+        lambda: verify_path(path, now()),
     ):
         try:
             action()
@@ -195,10 +197,10 @@ def survive(content: bytes, place: Path) -> str:
 
 
 def _inspect(path: Path) -> None:
-    bundle = read(path, look_into_images=True)
-    examined = examine(bundle)
-    assert "\x1b" not in show.text(bundle, now(), examined)
-    show.data(bundle, now(), examined)
+    bundle = read_bundle(path, look_into_images=True)
+    examined = check_bundle_contents(bundle)
+    assert "\x1b" not in inspection.format_inspection(bundle, now(), examined)
+    inspection.inspection_to_json(bundle, now(), examined)
 
 
 @pytest.mark.parametrize("part", PARTS)
@@ -221,7 +223,7 @@ def _bomb() -> bytes:
     """The first 400 MiB of an image that is all zeros, in less than 2."""
     packer = zlib.compressobj(1, zlib.DEFLATED, 31)
     zeros = (packer.compress(bytes(1 << 20)) for _ in range(400))
-    return packer.compress(header("images/a", 1 << 34)) + b"".join(zeros) + packer.flush()
+    return packer.compress(build_tar_header("images/a", 1 << 34)) + b"".join(zeros) + packer.flush()
 
 
 def _random(**sizes: int) -> bytes:
@@ -241,11 +243,11 @@ LIMITS: dict[str, Callable[[], bytes]] = {
 def test_what_is_too_much_is_refused(seed: Seed, tmp_path: Path, what: str) -> None:
     (tmp_path / "infra0.run").write_bytes(seed.bundle(LIMITS[what]()))
     with pytest.raises(VerificationError):
-        read(tmp_path / "infra0.run")
+        read_bundle(tmp_path / "infra0.run")
 
 
 def test_what_is_no_file(seed: Seed, tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe.run")
     for path in (tmp_path / "pipe.run", tmp_path, Path("/dev/zero"), tmp_path / "missing"):
         with pytest.raises(BundlegenError, match="cannot read"):
-            read(path)
+            read_bundle(path)

@@ -11,11 +11,18 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 
 from bundlegen import layout
-from bundlegen.trust.bundle import read
-from bundlegen.trust.extract import extract
+from bundlegen.verify.extract import extract_bundle
+from bundlegen.verify.reader import read_bundle
 from tests.support import image_archives
-from tests.support.bundle_tampering import edit
-from tests.support.bundle_verification import SPEC, findings, make, repack, replace_bundle, sentences
+from tests.support.bundle_tampering import replace_in_file
+from tests.support.bundle_verification import (
+    SPEC,
+    build_first_change,
+    fatal_findings,
+    fatal_messages,
+    repack_bundle,
+    replace_bundle,
+)
 
 ONE = SPEC["hosts"][:1]
 KINDS: dict[str, dict[str, Any]] = {
@@ -33,17 +40,17 @@ KINDS: dict[str, dict[str, Any]] = {
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("seal", [False, True])
 def test_it_is_good(tmp_path: Path, kind: str, seal: bool) -> None:
-    image = image_archives.write(
-        tmp_path / "etcd.tar", image_archives.docker(content=image_archives.layer(size=700_000))
+    image = image_archives.write_image_archive(
+        tmp_path / "etcd.tar", image_archives.make_docker_archive_files(content=image_archives.make_layer(size=700_000))
     )
-    change = make(tmp_path, SPEC | {"hosts": ONE} | KINDS[kind], seal=seal).folder
+    change = build_first_change(tmp_path, SPEC | {"hosts": ONE} | KINDS[kind], seal=seal).directory
     bundle = next(change.glob("*.run"))
-    assert findings(change) == []
-    assert findings(bundle) == []
-    extract(bundle, tmp_path / "unpacked")
+    assert fatal_findings(change) == []
+    assert fatal_findings(bundle) == []
+    extract_bundle(bundle, tmp_path / "unpacked")
     found = {path.relative_to(tmp_path / "unpacked").as_posix(): path for path in (tmp_path / "unpacked").rglob("*")}
     files = {name: path.read_bytes() for name, path in found.items() if path.is_file()}
-    assert files.keys() - {"MANIFEST"} == read(bundle).sizes.keys()
+    assert files.keys() - {"MANIFEST"} == read_bundle(bundle).sizes.keys()
     if kind == "images":
         assert files["images/etcd.tar"] == image.read_bytes()
 
@@ -57,9 +64,9 @@ def test_a_ca_of_your_own(tmp_path: Path) -> None:
     (tmp_path / "ca.key").chmod(0o600)
     own = x509.load_pem_x509_certificate((tmp_path / "ca.crt").read_bytes()).fingerprint(hashes.SHA256()).hex()
     pki = {"encryptionAlgorithm": "ECDSA-P256", "ca": {"certificate": "ca.crt", "key": "ca.key", "fingerprint": own}}
-    change = make(tmp_path, SPEC | {"pki": pki}).folder
-    assert findings(change) == []
+    change = build_first_change(tmp_path, SPEC | {"pki": pki}).directory
+    assert fatal_findings(change) == []
     # in a bundle that was changed by somebody who knows the format
     path = next(change.glob("*.run"))
-    replace_bundle(change, path.name, repack(path, edit(layout.SPECIFICATION, own.encode(), b"ab" * 32)))
-    assert any(f"is not the CA that {layout.SPECIFICATION} demands" in each for each in sentences(change))
+    replace_bundle(change, path.name, repack_bundle(path, replace_in_file(layout.SPEC_FILE, own.encode(), b"ab" * 32)))
+    assert any(f"is not the CA that {layout.SPEC_FILE} demands" in each for each in fatal_messages(change))

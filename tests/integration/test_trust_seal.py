@@ -18,11 +18,12 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from bundlegen import layout
 from bundlegen.errors import StoreError
-from bundlegen.pki import sealing, unlock
-from bundlegen.trust.bundle import read
-from tests.support.builds import main
-from tests.support.bundle_verification import SPEC, findings, make
-from tests.support.manual import typed
+from bundlegen.pki import sealing
+from bundlegen.store import unlock_codes
+from bundlegen.verify.reader import read_bundle
+from tests.support.builds import call_main
+from tests.support.bundle_verification import SPEC, build_first_change, fatal_findings
+from tests.support.manual import inline_commands_for
 
 FAST = {"hosts": SPEC["hosts"][:2]}
 KEY = "/etc/kubernetes/pki/etcd/server.key"
@@ -33,8 +34,8 @@ def both(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The same cluster, sealed and not; RSA, so that there are primes to look for."""
     folder = tmp_path_factory.mktemp("sealed")
     spec = SPEC | FAST | {"pki": {"encryptionAlgorithm": "RSA-2048"}}
-    make(folder, spec, "open")
-    make(folder, spec, "sealed", seal=True)
+    build_first_change(folder, spec, "open")
+    build_first_change(folder, spec, "sealed", seal=True)
     return folder
 
 
@@ -60,8 +61,8 @@ def secrets(store: Path) -> list[bytes]:
                 f"{number:x}".encode(),
                 str(number).encode(),
             ]
-    forms += [code.encode() for code in unlock.read_codes(store).values()]
-    forms += [code.replace("-", "").encode() for code in unlock.read_codes(store).values()]
+    forms += [code.encode() for code in unlock_codes.load_unlock_codes(store).values()]
+    forms += [code.replace("-", "").encode() for code in unlock_codes.load_unlock_codes(store).values()]
     return forms
 
 
@@ -92,27 +93,27 @@ def test_no_key_is_in_a_sealed_change(both: Path) -> None:
 
 def test_reviewers_need_no_code(both: Path, capsys: pytest.CaptureFixture[str]) -> None:
     change = both / "sealed/prod/create"
-    assert findings(change) == []
-    assert main(["inspect", str(change / "infra0.run"), "--json"]) == 0
+    assert fatal_findings(change) == []
+    assert call_main(["inspect", str(change / "infra0.run"), "--json"]) == 0
     found = json.loads(capsys.readouterr().out)
     assert {each["keyFingerprint"] for each in found["files"] if each["path"].endswith(".key") and each["placed"]} == {
         "sealed"
     }
-    assert main(["audit", str(both / "sealed")]) == 0
-    assert main(["diff", str(both / "open/prod/create"), str(change)]) == 1
+    assert call_main(["audit", str(both / "sealed")]) == 0
+    assert call_main(["diff", str(both / "open/prod/create"), str(change)]) == 1
 
 
 def test_openssl_opens_it(both: Path) -> None:
-    bundle = read(both / "sealed/prod/create/infra1.run")
-    code = unlock.read_codes(both / "pki/prod")["infra1"]
-    (printed,) = typed("seal")
+    bundle = read_bundle(both / "sealed/prod/create/infra1.run")
+    code = unlock_codes.load_unlock_codes(both / "pki/prod")["infra1"]
+    (printed,) = inline_commands_for("seal")
     words = [*shlex.split(printed), "-d", "-pass", "stdin", "-in"]
     box = both / "box"
     box.write_bytes(bundle.content(layout.sealed_path(KEY)) or b"")
     opened = subprocess.run(
-        [*words, box], input=f"{sealing.password(code)}\n".encode(), capture_output=True, check=True
+        [*words, box], input=f"{sealing.parse_unlock_code(code)}\n".encode(), capture_output=True, check=True
     )
-    assert opened.stdout == read(both / "open/prod/create/infra1.run").content(KEY)
+    assert opened.stdout == read_bundle(both / "open/prod/create/infra1.run").content(KEY)
 
 
 def install(
@@ -148,7 +149,7 @@ def left_open() -> set[Path]:
 @needs_root
 def test_installing_gives_the_same_host(both: Path, tmp_path: Path) -> None:
     before = left_open()
-    code = unlock.read_codes(both / "pki/prod")["infra0"]
+    code = unlock_codes.load_unlock_codes(both / "pki/prod")["infra0"]
     (tmp_path / "code").write_text(f"{code}\n")
     sealed = both / "sealed/prod/create/infra0.run"
     assert install(both / "open/prod/create/infra0.run", tmp_path / "open").returncode == 0
@@ -182,7 +183,7 @@ def test_installing_gives_the_same_host(both: Path, tmp_path: Path) -> None:
     ids=["none", "blanks", "another's", "a list without it", "nonsense", "slip", "no such letter", "mixed up", "long"],
 )
 def test_a_wrong_code_changes_nothing(both: Path, tmp_path: Path, given: str, said: str) -> None:
-    codes = unlock.read_codes(both / "pki/prod")
+    codes = unlock_codes.load_unlock_codes(both / "pki/prod")
     right = codes["infra0"]
     slip = ("B" if right[0] != "B" else "C") + right[1:]
     before = left_open()
@@ -198,7 +199,7 @@ def test_a_wrong_code_changes_nothing(both: Path, tmp_path: Path, given: str, sa
 @needs_root
 @LONG
 def test_it_asks_on_the_terminal(both: Path, tmp_path: Path) -> None:
-    code = unlock.read_codes(both / "pki/prod")["infra0"]
+    code = unlock_codes.load_unlock_codes(both / "pki/prod")["infra0"]
     (tmp_path / "root").mkdir()
     pid, terminal = pty.fork()
     if pid == 0:
@@ -218,35 +219,35 @@ def test_codes_go_to_a_private_file_or_a_terminal(
     both: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     words = ["unlock-codes", "prod", "--pki", str(both / "pki")]
-    assert main(words) == 2
-    assert main([*words, "--file", str(tmp_path / "codes")]) == 0
+    assert call_main(words) == 2
+    assert call_main([*words, "--file", str(tmp_path / "codes")]) == 0
     assert (tmp_path / "codes").stat().st_mode & 0o777 == 0o600
-    codes = unlock.read_codes(both / "pki/prod")
+    codes = unlock_codes.load_unlock_codes(both / "pki/prod")
     assert sorted(codes) == ["infra0", "infra1"]
     assert all(f"{host}  {code}" in (tmp_path / "codes").read_text() for host, code in codes.items())
-    assert main([*words, "--file", str(tmp_path / "codes")]) == 4
+    assert call_main([*words, "--file", str(tmp_path / "codes")]) == 4
     captured = capsys.readouterr()
     assert not any(code in captured.out + captured.err for code in codes.values())
-    assert main(["unlock-codes", "../prod", "--pki", str(both / "pki")]) == 2
+    assert call_main(["unlock-codes", "../prod", "--pki", str(both / "pki")]) == 2
 
 
 @pytest.mark.parametrize("option", ["--file", "--output"])
 def test_the_form_of_the_file_of_codes_stays(both: Path, tmp_path: Path, option: str) -> None:
     """People and programs take it apart: a heading, then a line per host, with its name, blanks, and its code."""
-    assert main(["unlock-codes", "prod", "--pki", str(both / "pki"), option, str(tmp_path / "codes")]) == 0
+    assert call_main(["unlock-codes", "prod", "--pki", str(both / "pki"), option, str(tmp_path / "codes")]) == 0
     text = (tmp_path / "codes").read_bytes().decode("ascii")
     assert re.fullmatch(r"HOST +UNLOCK CODE\n([a-z0-9.-]+ +([0-9A-HJKMNP-TV-Z]{3}-){8}[0-9A-HJKMNP-TV-Z]{3}\n)+", text)
-    assert dict(line.split() for line in text.splitlines()[1:]) == unlock.read_codes(both / "pki/prod")
+    assert dict(line.split() for line in text.splitlines()[1:]) == unlock_codes.load_unlock_codes(both / "pki/prod")
 
 
 def test_a_damaged_store_is_said_so(both: Path, tmp_path: Path) -> None:
-    make(tmp_path, SPEC)
+    build_first_change(tmp_path, SPEC)
     with pytest.raises(StoreError):
-        unlock.read_codes(tmp_path / "pki/prod")
-    make(tmp_path, SPEC, "sealed", seal=True)
+        unlock_codes.load_unlock_codes(tmp_path / "pki/prod")
+    build_first_change(tmp_path, SPEC, "sealed", seal=True)
     (tmp_path / "pki/prod/unlock/infra0").write_text("AAA\n")
     with pytest.raises(StoreError, match="is damaged"):
-        make(tmp_path, SPEC, "again", seal=True)
+        build_first_change(tmp_path, SPEC, "again", seal=True)
     (tmp_path / "pki/prod/unlock/infra0").chmod(0o644)
     with pytest.raises(StoreError, match="open to others"):
-        unlock.read_codes(tmp_path / "pki/prod")
+        unlock_codes.load_unlock_codes(tmp_path / "pki/prod")

@@ -16,10 +16,24 @@ import yaml
 
 from bundlegen import layout
 from bundlegen.errors import ConflictError, UsageError
-from tests.support.builds import BUNDLEGEN, build_here, contents, main, run_here, specification, write
-from tests.support.bundle_verification import SPEC, findings, make, places, sum_up
-from tests.support.parametrization import some_daily
-from tests.support.spec_changes import take_in
+from tests.support.builds import (
+    BUNDLEGEN_ARGV,
+    build_cluster_in_process,
+    call_main,
+    make_spec_data,
+    read_tree,
+    run_cli_in_process,
+    write_spec,
+)
+from tests.support.bundle_verification import (
+    SPEC,
+    build_first_change,
+    fatal_findings,
+    fatal_locations,
+    rewrite_checksums,
+)
+from tests.support.parametrization import mark_long_except_sample
+from tests.support.spec_changes import import_fake_receipts
 
 MANUAL = Path(__file__).parents[2] / "docs/security.md"
 SIGNER = "ops@example.net"
@@ -42,7 +56,7 @@ def signed(tmp_path_factory: pytest.TempPathFactory) -> Path:
     folder = tmp_path_factory.mktemp("signed")
     mine = key(folder, "key")
     allow(folder / "allowed_signers", folder / "key.pub")
-    make(folder, sign_key=mine)
+    build_first_change(folder, sign_key=mine)
     return folder
 
 
@@ -56,57 +70,57 @@ def asked(signed: Path, signer: str = SIGNER) -> dict:
 
 
 def test_a_good_signature(signed: Path, change: Path) -> None:
-    assert findings(change, **asked(signed)) == []
-    assert findings(change / "infra0.run", **asked(signed)) == []
-    assert findings(change) == []
+    assert fatal_findings(change, **asked(signed)) == []
+    assert fatal_findings(change / "infra0.run", **asked(signed)) == []
+    assert fatal_findings(change) == []
     words = ["--allowed-signers", str(signed / "allowed_signers"), "--signer"]
-    assert main(["verify", str(change), *words, SIGNER]) == 0
-    assert main(["verify", str(change), *words, "eve@example.net"]) == 6
+    assert call_main(["verify", str(change), *words, SIGNER]) == 0
+    assert call_main(["verify", str(change), *words, "eve@example.net"]) == 6
 
 
 def test_a_missing_signature_is_a_failure_where_one_is_demanded(signed: Path, change: Path) -> None:
-    (change / layout.SIGNATURE).unlink()
-    assert layout.SIGNATURE in places(change, **asked(signed))
-    assert layout.SIGNATURE in places(change / "infra1.run", **asked(signed))
-    assert layout.SIGNATURE in places(change)  # the record says that it was signed
+    (change / layout.SIGNATURE_FILE).unlink()
+    assert layout.SIGNATURE_FILE in fatal_locations(change, **asked(signed))
+    assert layout.SIGNATURE_FILE in fatal_locations(change / "infra1.run", **asked(signed))
+    assert layout.SIGNATURE_FILE in fatal_locations(change)  # the record says that it was signed
 
 
 def test_bad_signatures(signed: Path, change: Path, tmp_path: Path) -> None:
     other = key(tmp_path, "other")
     not_mine = allow(tmp_path / "allowed_signers", other.with_suffix(".pub"))
-    assert places(change, allowed=not_mine, signer=SIGNER) == {layout.SIGNATURE}
+    assert fatal_locations(change, allowed=not_mine, signer=SIGNER) == {layout.SIGNATURE_FILE}
     (change / "change.json").write_text((change / "change.json").read_text() + " ")
-    sum_up(change)
-    assert layout.SIGNATURE in places(change)
-    assert findings(change, **asked(signed))
+    rewrite_checksums(change)
+    assert layout.SIGNATURE_FILE in fatal_locations(change)
+    assert fatal_findings(change, **asked(signed))
 
 
 def test_a_demand_is_whole_or_an_error(signed: Path, change: Path) -> None:
     for half in (["--allowed-signers", str(signed / "allowed_signers")], ["--signer", SIGNER]):
-        assert main(["verify", str(change), *half]) == 2
+        assert call_main(["verify", str(change), *half]) == 2
     with pytest.raises(UsageError, match="no such file"):
-        findings(change, allowed=change / "nowhere", signer=SIGNER)
+        fatal_findings(change, allowed=change / "nowhere", signer=SIGNER)
 
 
-@pytest.mark.parametrize("kind", some_daily(["ed25519", "ecdsa", "rsa"], 1))
+@pytest.mark.parametrize("kind", mark_long_except_sample(["ed25519", "ecdsa", "rsa"], 1))
 def test_building_again_keeps_the_signature(tmp_path: Path, kind: str) -> None:
     mine = key(tmp_path, "key", kind)
-    first = make(tmp_path, sign_key=mine)
-    before = (first.folder / layout.SIGNATURE).read_bytes()
-    again = make(tmp_path, sign_key=mine)
+    first = build_first_change(tmp_path, sign_key=mine)
+    before = (first.directory / layout.SIGNATURE_FILE).read_bytes()
+    again = build_first_change(tmp_path, sign_key=mine)
     assert (first.written, again.written) == (True, False)
-    assert (first.folder / layout.SIGNATURE).read_bytes() == before
+    assert (first.directory / layout.SIGNATURE_FILE).read_bytes() == before
     with pytest.raises(ConflictError, match="would come out different"):
-        make(tmp_path, sign_key=key(tmp_path, "another", kind))
+        build_first_change(tmp_path, sign_key=key(tmp_path, "another", kind))
 
 
 def test_what_hosts_ran_keeps_its_signature(tmp_path: Path) -> None:
-    write(tmp_path, specification(1))
-    before = contents(build_here(tmp_path, "--sign-key", str(key(tmp_path, "key"))))
-    take_in(tmp_path, "create", 0)
-    done = run_here(tmp_path, "build", "cluster.yaml", "--replace")
+    write_spec(tmp_path, make_spec_data(1))
+    before = read_tree(build_cluster_in_process(tmp_path, "--sign-key", str(key(tmp_path, "key"))))
+    import_fake_receipts(tmp_path, "create", 0)
+    done = run_cli_in_process(tmp_path, "build", "cluster.yaml", "--replace")
     assert done.returncode == 4
-    assert contents(tmp_path / "out/prod/create") == before
+    assert read_tree(tmp_path / "out/prod/create") == before
 
 
 def test_a_key_that_an_agent_holds(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -121,11 +135,11 @@ def test_a_key_that_an_agent_holds(tmp_path: Path, monkeypatch: pytest.MonkeyPat
                 time.sleep(0.05)
             subprocess.run(["ssh-add", "-q", mine], check=True, capture_output=True)
             mine.unlink()
-            change = make(tmp_path, sign_key=mine.with_suffix(".pub")).folder
+            change = build_first_change(tmp_path, sign_key=mine.with_suffix(".pub")).directory
         finally:
             agent.terminate()
     allowed = allow(tmp_path / "allowed_signers", mine.with_suffix(".pub"))
-    assert findings(change, allowed=allowed, signer=SIGNER) == []
+    assert fatal_findings(change, allowed=allowed, signer=SIGNER) == []
 
 
 def test_the_passphrase_is_asked_for_on_the_terminal(tmp_path: Path) -> None:
@@ -137,7 +151,7 @@ def test_the_passphrase_is_asked_for_on_the_terminal(tmp_path: Path) -> None:
     if pid == 0:
         os.chdir(tmp_path)
         words = ["build", "cluster.yaml", "--sign-key", str(mine)]
-        os.execv(BUNDLEGEN[0], [*BUNDLEGEN, *words])
+        os.execv(BUNDLEGEN_ARGV[0], [*BUNDLEGEN_ARGV, *words])
     said = b""
     with suppress(OSError):  # the terminal is gone with its last program
         while block := os.read(terminal, 65536):
@@ -147,7 +161,7 @@ def test_the_passphrase_is_asked_for_on_the_terminal(tmp_path: Path) -> None:
     assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0, said
     assert b"open sesame" not in said
     allowed = allow(tmp_path / "allowed_signers", mine.with_suffix(".pub"))
-    assert findings(tmp_path / "out/prod/create", allowed=allowed, signer=SIGNER) == []
+    assert fatal_findings(tmp_path / "out/prod/create", allowed=allowed, signer=SIGNER) == []
 
 
 def commands() -> str:
@@ -177,10 +191,10 @@ def test_the_documented_commands(signed: Path, change: Path, tmp_path: Path) -> 
     bundle = (change / "infra1.run").read_bytes()
     (change / "infra1.run").write_bytes(bundle.replace(b"umask", b"umasc", 1))
     assert on_a_host(change, signed, tmp_path) != 0
-    sum_up(change)
+    rewrite_checksums(change)
     assert on_a_host(change, signed, tmp_path) != 0
     (change / "infra1.run").write_bytes(bundle)
-    sum_up(change)
+    rewrite_checksums(change)
     assert on_a_host(change, signed, tmp_path) == 0
-    (change / layout.SIGNATURE).unlink()
+    (change / layout.SIGNATURE_FILE).unlink()
     assert on_a_host(change, signed, tmp_path) != 0

@@ -14,23 +14,32 @@ from pathlib import Path
 import pytest
 
 from bundlegen import layout
-from bundlegen.bundle import plan
-from bundlegen.bundle.stub import STUBS, make_stub
-from bundlegen.change import bundle_plans as recipe
+from bundlegen.bundle import bundle_plan
+from bundlegen.bundle.stub import KNOWN_STUBS, make_stub
 from bundlegen.errors import VerificationError
+from bundlegen.plan import bundles as recipe
 from bundlegen.system.clock import now
-from bundlegen.trust import known
-from bundlegen.trust.bundle import read
-from tests.support.builds import main
-from tests.support.bundle_tampering import How, both, edit, plant
-from tests.support.bundle_verification import SPEC, findings, make, places, put, repack, replace_bundle, sum_up
+from bundlegen.verify import known_scripts
+from bundlegen.verify.reader import read_bundle
+from tests.support.builds import call_main
+from tests.support.bundle_tampering import BundleEdit, combine_edits, plant_file, replace_in_file
+from tests.support.bundle_verification import (
+    SPEC,
+    build_first_change,
+    fatal_findings,
+    fatal_locations,
+    put_entry,
+    repack_bundle,
+    replace_bundle,
+    rewrite_checksums,
+)
 
 PKI = "/etc/kubernetes/pki"
 
 
 @pytest.fixture(scope="module")
 def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    return make(tmp_path_factory.mktemp("verify")).folder
+    return build_first_change(tmp_path_factory.mktemp("verify")).directory
 
 
 @pytest.fixture
@@ -40,41 +49,41 @@ def change(built: Path, tmp_path: Path) -> Path:
 
 
 def test_a_good_change_is_good(built: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert findings(built) == []
-    assert all(findings(path) == [] for path in built.glob("*.run"))
-    assert main(["verify", str(built)]) == 0
+    assert fatal_findings(built) == []
+    assert all(fatal_findings(path) == [] for path in built.glob("*.run"))
+    assert call_main(["verify", str(built)]) == 0
     assert capsys.readouterr().out == f"{built}: good\n"
 
 
 def test_the_stub_is_known_without_makeself(built: Path) -> None:
-    assert known.stub_fault(read(built / "infra0.run")) == ""
+    assert known_scripts.check_stub(read_bundle(built / "infra0.run")) == ""
 
 
 def test_the_stub_of_this_makeself_is_in_the_table(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("bundlegen.bundle.stub.makeself_version", lambda _template: "any")
     stub = make_stub()
     digest = hashlib.sha256(stub.template.encode()).hexdigest()
-    assert STUBS.get(digest) == stub.version, f"stub.py makes another stub now: add {digest} to STUBS"
+    assert KNOWN_STUBS.get(digest) == stub.version, f"stub.py makes another stub now: add {digest} to STUBS"
 
 
-def another(path: str, of: str, host: str = "infra0") -> Callable[[Path], How]:
+def another(path: str, of: str, host: str = "infra0") -> Callable[[Path], BundleEdit]:
     """The content of a file of a bundle in the place of another one."""
     return lambda change: (
-        lambda entries: put(
+        lambda entries: put_entry(
             entries,
             path,
-            read(change / f"{host}.run").content(of) or b"",
+            read_bundle(change / f"{host}.run").content(of) or b"",
             entries[path].mode if path in entries else 0o600,
         )
     )
 
 
-def fixed(how: How) -> Callable[[Path], How]:
+def fixed(how: BundleEdit) -> Callable[[Path], BundleEdit]:
     return lambda _: how
 
 
 SERVER, PEER, CA = (f"{PKI}/etcd/{name}" for name in ("server", "peer", "ca"))
-FAULTS: dict[str, tuple[Callable[[Path], How], str]] = {
+FAULTS: dict[str, tuple[Callable[[Path], BundleEdit], str]] = {
     "a key more": (another(f"{PKI}/sa.key", f"{SERVER}.key"), f"{PKI}/sa.key"),
     "the CA's key on another host": (another(f"{CA}.key", f"{CA}.key"), f"{CA}.key"),
     "another host's certificate": (another(f"{SERVER}.crt", f"{SERVER}.crt"), f"{SERVER}.crt"),
@@ -82,14 +91,14 @@ FAULTS: dict[str, tuple[Callable[[Path], How], str]] = {
     "another key": (another(f"{SERVER}.key", f"{PEER}.key"), f"{SERVER}.key"),
     "another CA": (another(f"{CA}.crt", f"{PEER}.crt"), f"{PEER}.crt"),
     "a key that all can read": (
-        lambda change: plant(f"{PEER}.key", read(change / "infra1.run").content(f"{PEER}.key") or b"", 0o644),
+        lambda change: plant_file(f"{PEER}.key", read_bundle(change / "infra1.run").content(f"{PEER}.key") or b"", 0o644),
         f"{PEER}.key",
     ),
-    "half a certificate": (fixed(plant(f"{PEER}.crt", b"-----BEGIN CERTIFICATE-----\n")), f"{PEER}.crt"),
+    "half a certificate": (fixed(plant_file(f"{PEER}.crt", b"-----BEGIN CERTIFICATE-----\n")), f"{PEER}.crt"),
     "two CAs": (
-        lambda change: plant(f"{CA}.crt", (read(change / "infra1.run").content(f"{CA}.crt") or b"") * 2), f"{CA}.crt"
+        lambda change: plant_file(f"{CA}.crt", (read_bundle(change / "infra1.run").content(f"{CA}.crt") or b"") * 2), f"{CA}.crt"
     ),
-    "a key in a text": (fixed(plant(layout.KUBELET_DROPIN, b"# -----BEGIN EC PRIVATE KEY-----\n")), "private key"),
+    "a key in a text": (fixed(plant_file(layout.KUBELET_DROPIN, b"# -----BEGIN EC PRIVATE KEY-----\n")), "private key"),
 }  # fmt: skip
 
 
@@ -97,43 +106,43 @@ FAULTS: dict[str, tuple[Callable[[Path], How], str]] = {
 def test_keys_and_certificates_that_are_not_the_hosts_are_found(change: Path, what: str) -> None:
     """Every sum was made to fit; the file is named."""
     how, named = FAULTS[what]
-    replace_bundle(change, "infra1.run", repack(change / "infra1.run", how(change)))
-    assert [each for each in findings(change) if each.where == "infra1.run" and named in each.sentence]
+    replace_bundle(change, "infra1.run", repack_bundle(change / "infra1.run", how(change)))
+    assert [each for each in fatal_findings(change) if each.where == "infra1.run" and named in each.sentence]
 
 
 def test_dates(built: Path) -> None:
-    assert len(findings(built / "infra0.run", at=now() + timedelta(days=366))) == 4
-    assert len(findings(built / "infra0.run", at=now() - timedelta(days=1))) == 5
-    assert main(["verify", str(built), "--at", "2100-01-01"]) == 6
-    assert main(["verify", str(built), "--at", "soon"]) == 2
+    assert len(fatal_findings(built / "infra0.run", at=now() + timedelta(days=366))) == 4
+    assert len(fatal_findings(built / "infra0.run", at=now() - timedelta(days=1))) == 5
+    assert call_main(["verify", str(built), "--at", "2100-01-01"]) == 6
+    assert call_main(["verify", str(built), "--at", "soon"]) == 2
 
 
 def test_what_lies_about(change: Path) -> None:
     (change / "extra.txt").write_text("x")
-    assert places(change) == {"extra.txt"}
+    assert fatal_locations(change) == {"extra.txt"}
     (change / "extra.txt").unlink()
     (change / "infra2.run").unlink()
-    assert places(change) == {"infra2.run"}
+    assert fatal_locations(change) == {"infra2.run"}
     (change / "infra1.run").rename(change.parent / "elsewhere")
     (change / "infra1.run").symlink_to("../elsewhere")
-    assert places(change) == {"infra2.run", "infra1.run"}
-    sum_up(change)
-    assert "infra2.run" in places(change)
-    (change / layout.SUMS).unlink()
-    assert findings(change)
+    assert fatal_locations(change) == {"infra2.run", "infra1.run"}
+    rewrite_checksums(change)
+    assert "infra2.run" in fatal_locations(change)
+    (change / layout.CHECKSUMS_FILE).unlink()
+    assert fatal_findings(change)
 
 
 def test_swapped_bundles(change: Path) -> None:
     first, second = ((change / name).read_bytes() for name in ("infra0.run", "infra1.run"))
     (change / "infra0.run").write_bytes(second)
     (change / "infra1.run").write_bytes(first)
-    assert places(change) == {"infra0.run", "infra1.run"}
-    sum_up(change)
-    assert places(change) >= {"infra0.run", "infra1.run"}
+    assert fatal_locations(change) == {"infra0.run", "infra1.run"}
+    rewrite_checksums(change)
+    assert fatal_locations(change) >= {"infra0.run", "infra1.run"}
 
 
 def test_build_verifies_before_the_folder_appears(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    real = plan.pki_entries
+    real = bundle_plan.build_pki_entries
     first: list = []
 
     def careless(cluster, host, leaves, cas):
@@ -143,15 +152,17 @@ def test_build_verifies_before_the_folder_appears(tmp_path: Path, monkeypatch: p
 
     monkeypatch.setattr(recipe, "pki_entries", careless)
     with pytest.raises(VerificationError, match=r"infra1\.run"):
-        make(tmp_path)
+        build_first_change(tmp_path)
     assert [path for path in (tmp_path / "out").rglob("*") if path.is_file()] == []
 
 
 def test_audit(built: Path, change: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert main(["audit", str(built)]) == 0
+    assert call_main(["audit", str(built)]) == 0
     capsys.readouterr()
-    replace_bundle(change, "infra1.run", repack(change / "infra1.run", another(f"{CA}.key", f"{CA}.key")(change)))
-    assert main(["audit", str(change), "--json"]) == 6
+    replace_bundle(
+        change, "infra1.run", repack_bundle(change / "infra1.run", another(f"{CA}.key", f"{CA}.key")(change))
+    )
+    assert call_main(["audit", str(change), "--json"]) == 6
     found = json.loads(capsys.readouterr().out)
     assert [each["bundles"] for each in found["keys"] if len(each["bundles"]) > 1] == [["infra0.run", "infra1.run"]]
     assert not found["good"]
@@ -159,20 +170,20 @@ def test_audit(built: Path, change: Path, capsys: pytest.CaptureFixture[str]) ->
 
 
 def test_a_change_of_another_version_is_for_that_one_to_prove(change: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("bundlegen.trust.check_bundle.__version__", "7.0")
-    assert findings(change) == []
-    assert main(["inspect", str(change / "infra0.run")]) == 0
+    monkeypatch.setattr("bundlegen.verify.check_bundle.__version__", "7.0")
+    assert fatal_findings(change) == []
+    assert call_main(["inspect", str(change / "infra0.run")]) == 0
     pair = (another(f"{SERVER}.{end}", f"{SERVER}.{end}")(change) for end in ("crt", "key"))
-    replace_bundle(change, "infra1.run", repack(change / "infra1.run", both(*pair)))
-    assert [each.where for each in findings(change)] == ["private keys"]
+    replace_bundle(change, "infra1.run", repack_bundle(change / "infra1.run", combine_edits(*pair)))
+    assert [each.where for each in fatal_findings(change)] == ["private keys"]
     (change / "infra0.run").write_bytes((change / "infra0.run").read_bytes() + b"x")
-    assert findings(change)
+    assert fatal_findings(change)
 
 
 @pytest.mark.skipif(shutil.which("strace") is None, reason="strace is not installed")
 def test_nothing_of_a_bundle_is_executed(change: Path, tmp_path: Path) -> None:
     bundle, log = change / "infra0.run", tmp_path / "strace"
-    bundle.write_bytes(repack(bundle, edit(layout.INSTALLER, b"\n", b"\ntouch /tmp/executed\n")))
+    bundle.write_bytes(repack_bundle(bundle, replace_in_file(layout.INSTALLER, b"\n", b"\ntouch /tmp/executed\n")))
     for words in (["verify", change], ["extract", bundle, tmp_path / "new"], ["diff", bundle, change / "infra1.run"]):
         argv = ["strace", "-f", "-qq", "-e", "trace=execve,execveat", "-o", log, sys.executable, "-m", "bundlegen"]
         subprocess.run([*argv, *words], capture_output=True, check=False)

@@ -108,7 +108,7 @@ def says_a_number(body: str) -> bool:
 
 
 def is_matched(name: str, body: str, before: int) -> bool:
-    """Whether the text asks is_number or is_id about the variable before this place."""
+    """Whether the text asks is_number or is_uint64 about the variable before this place."""
     return bool(re.search(rf'\bis_(?:number|id) "\$\{{?{re.escape(name.lstrip("$"))}\b', body[:before]))
 
 

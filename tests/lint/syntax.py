@@ -70,7 +70,7 @@ def functions(text: str) -> frozenset[str]:
 
 
 def programs(calls: Iterable[Call], text: str) -> set[str]:
-    """What these calls start beside the TOOLS that this script asks for."""
-    (tools,) = re.findall(r"^readonly TOOLS=\(([^)]*)\)", text, re.MULTILINE)
+    """What these calls start beside the REQUIRED_TOOLS that this script asks for."""
+    (tools,) = re.findall(r"^readonly REQUIRED_TOOLS=\(([^)]*)\)", text, re.MULTILINE)
     called = {word for call in calls for word in call.words[:1] if "$" not in word}
     return called - functions(text) - builtins() - {"", ">", *tools.split()}

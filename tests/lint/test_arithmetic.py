@@ -1,6 +1,6 @@
 """What bash takes for a number it evaluates, commands in an index included: every such place on a host is known here.
 
-A name is good where it is only counted in its function, or where the function has asked ``is_number`` or ``is_id``
+A name is good where it is only counted in its function, or where the function has asked ``is_number`` or ``is_uint64``
 before. Each other one stands in SOURCES, with the line that matches it, or makes it a number.
 """
 
@@ -15,117 +15,134 @@ from bundlegen.bundle import install_script
 from tests.lint import arithmetic
 
 SHELLS_OWN = {"SECONDS", "EUID", "BASH_SUBSHELL", "$#", "$?"}
-SETTERS = ("now", "uptime", "number", "read_minor_version", "kubelet_minor", "openssl_time", "containerd_version")
+SETTERS = (
+    "now",
+    "uptime",
+    "number",
+    "read_minor_version",
+    "get_kubelet_minor_version",
+    "parse_openssl_time",
+    "get_containerd_version",
+)
 """Functions that set a variable to a number or leave it alone, whatever they are given."""
 
 CONF_IS_MATCHED = ("load_conf", "[[ ${CONF[${key}]} =~ ^${CONF_SHAPES[${key}]}$ ]] || damaged")
-ENTRIES_ARE_COUNTED = ("load_manifest", "ENTRY_OF[${path}]=${#ENTRY_PATH[@]}")
-OTHERS_ARE_COUNTED = ("count_others", "printf '%d' \"${#marks}\"")
-OWN_EXIT_CODE = ("do_health", 'tell health_json "${code}"')
-SECONDS_ARE_MATCHED = ("take_value", "[[ $2 =~ ^[0-9]{1,5}$ ]] && value=$((10#$2)) || kind=")
+ENTRIES_ARE_COUNTED = ("load_manifest", "ENTRY_INDEX[${path}]=${#ENTRY_PATH[@]}")
+OTHERS_ARE_COUNTED = ("count_other_members_where", "printf '%d' \"${#marks}\"")
+OWN_EXIT_CODE = ("do_health", 'tell print_health_json "${code}"')
+SECONDS_ARE_MATCHED = ("set_option_value", "[[ $2 =~ ^[0-9]{1,5}$ ]] && value=$((10#$2)) || kind=")
 VERSION_IS_MATCHED = (
-    "ask_version",
-    "[[ ${VALUE[etcdserver]-} =~ ^${VERSION_SHAPE}$ && ${VALUE[etcdcluster]-} =~ ^${VERSION_SHAPE}$ ]] || return 1",
+    "query_etcd_version",
+    "[[ ${JSON_FIELDS[etcdserver]-} =~ ^${ETCD_VERSION_PATTERN}$ && ${JSON_FIELDS[etcdcluster]-} =~ ^${ETCD_VERSION_PATTERN}$ ]] || return 1",
 )
-TIME_IS_MATCHED = ("openssl_time", "[[ $1 =~ ${pattern} ]] || return 1")
+TIME_IS_MATCHED = ("parse_openssl_time", "[[ $1 =~ ${pattern} ]] || return 1")
 
 SOURCES: dict[str, tuple[str, str]] = {
     # FUNCTION NAME: the function and the line that make it a number, or that let nothing else through
-    "check_disk PIECE_SIZE": ("load_pieces", "[[ ${line} =~ ${pattern} ]] || damaged"),
-    "archive_sum ENTRY_OF": ENTRIES_ARE_COUNTED,
-    "await_clock $1": ("examine_bundle", "[[ ${moment} =~ ^[1-9][0-9]{0,11}$ ]] || moment=0"),
-    "await_etcd $2": ("end_etcd", "await_etcd -z 30"),
-    "backup_interval first": ("backup_interval", 'number first "${first}" && number second "${second}"'),
-    "backup_interval second": ("backup_interval", 'number first "${first}" && number second "${second}"'),
-    "founder_id sum": ("founder_id", "&& [[ ${sum} =~ ^[0-9a-f]{16}$ ]] || return 1"),
-    "founder_id x": ("founder_id", "&& [[ ${sum} =~ ^[0-9a-f]{16}$ ]] || return 1"),
+    "check_disk ARCHIVE_SIZE": ("load_archive_index", "[[ ${line} =~ ${pattern} ]] || damaged"),
+    "archive_checksum ENTRY_INDEX": ENTRIES_ARE_COUNTED,
+    "wait_for_clock $1": ("examine_bundle", "[[ ${moment} =~ ^[1-9][0-9]{0,11}$ ]] || moment=0"),
+    "wait_for_etcd_process $2": ("stop_kubelet_and_etcd", "wait_for_etcd_process -z 30"),
+    "get_backup_interval first": ("get_backup_interval", 'number first "${first}" && number second "${second}"'),
+    "get_backup_interval second": ("get_backup_interval", 'number first "${first}" && number second "${second}"'),
+    "get_initial_member_id sum": ("get_initial_member_id", "&& [[ ${sum} =~ ^[0-9a-f]{16}$ ]] || return 1"),
+    "get_initial_member_id x": ("get_initial_member_id", "&& [[ ${sum} =~ ^[0-9a-f]{16}$ ]] || return 1"),
     "check_clock CONF.ISSUED_AT": CONF_IS_MATCHED,
     "check_clock CONF.NOT_AFTER": CONF_IS_MATCHED,
     "check_clock CONF.NOT_BEFORE": CONF_IS_MATCHED,
-    "must_have_signature_check index": ENTRIES_ARE_COUNTED,
+    "require_intact_signature_verifier index": ENTRIES_ARE_COUNTED,
     "check_disk CONF.QUOTA_BYTES": CONF_IS_MATCHED,
     "check_disk size": (
         "check_disk",
-        '"${CONF[STATE_DIR]} $((8192 + image))" "$(image_store) $((image * 3))")',
+        '"${CONF[STATE_DIR]} $((8192 + image))" "$(image_store_dir) $((image * 3))")',
     ),
     "check_history CONF.CHANGE_NUMBER": CONF_IS_MATCHED,
     "check_quota CONF.QUOTA_BYTES": CONF_IS_MATCHED,
     "check_quota before": ("check_quota", 'local used before="${CONF[QUOTA_BYTES]}" manifest='),
-    "check_v2_requests asked": ("last_v2_request", 'found=$(decimal "${BASH_REMATCH[2]}")'),
-    "check_v2_requests etcd_minor()": VERSION_IS_MATCHED,
+    "check_v2_requests asked": ("find_last_v2_request", 'found=$(decimal "${BASH_REMATCH[2]}")'),
+    "check_v2_requests get_etcd_minor()": VERSION_IS_MATCHED,
     "check_v2_requests BASH_REMATCH": ("check_v2_requests", "=~ ^[0-9a-f]{16}-([0-9a-f]{16})\\.snap$ ]]"),
-    "check_v2_requests wanted": ("etcd_minor", "printf '%s' \"${rest%%.*}\""),
-    "check_versions LEAST_BEFORE": ("etcd_minor", "printf '%s' \"${rest%%.*}\""),
+    "check_v2_requests wanted": ("get_etcd_minor", "printf '%s' \"${rest%%.*}\""),
+    "check_versions MIN_PATCH_BEFORE_UPGRADE": ("get_etcd_minor", "printf '%s' \"${rest%%.*}\""),
     "check_versions cluster": VERSION_IS_MATCHED,
     "check_versions is": VERSION_IS_MATCHED,
     "check_versions patch": VERSION_IS_MATCHED,
-    "check_versions wanted": ("version_of_image", "[[ ${tag#v} =~ ^(${VERSION_SHAPE}) ]]"),
+    "check_versions wanted": ("get_image_version", "[[ ${tag#v} =~ ^(${ETCD_VERSION_PATTERN}) ]]"),
     "close_transaction newest": ("generations", "[[ ! ${folder##*/} =~ ^[0-9]{4,9}$ ||"),
-    "why_data_is_lost LOG_MEMBER": ("read_log", 'LOG_MEMBER=$(decimal "${BASH_REMATCH[9]}")'),
-    "why_data_is_lost WRITTEN.MEMBER_ID": ("read_written", "=~ ^([A-Z_]+)=\\'(0|[1-9][0-9]{0,19})\\'$ ||"),
-    "decimal byte": ("read_log", "number='(( [89a-f][0-9a-f]){0,9} [0-7][0-9a-f])'"),
-    "why_version_ends etcd_minor()": ("why_version_ends", "[[ ${before} =~ ^${VERSION_SHAPE}$ ]] || continue"),
-    "has_id depth": ("has_id", 'has_id "${part}" "$2" "$((depth - 1))"'),
-    "health_expiry first": ("openssl_time", "printf -v \"$2\" '%d'"),
-    "health_json $1": OWN_EXIT_CODE,
-    "hygiene_json $1": ("do_hygiene", 'tell hygiene_json "${code}"'),
-    "probe count_others()": OTHERS_ARE_COUNTED,
-    "how_to_mend count_others()": OTHERS_ARE_COUNTED,
-    "is_able LOG_CLUSTER": ("read_log", 'LOG_CLUSTER=$(decimal "${BASH_REMATCH[11]}")'),
-    "is_well count_others()": OTHERS_ARE_COUNTED,
-    "retry $1": SECONDS_ARE_MATCHED,
-    "read_image_script ENTRY_OF": ENTRIES_ARE_COUNTED,
-    "read_json counts": ("read_json", "counts[depth]=$((counts[depth] + 1))"),
-    "find_listed_member found": ("take_member_list", 'is_id "${id}" || return 1'),
-    "find_listed_member one": ("take_member_list", 'is_id "${id}" || return 1'),
-    "restored_member_ran_before WRITTEN.CLUSTER_ID": (
-        "read_written",
+    "describe_data_loss WAL_MEMBER_ID": ("read_wal_identity", 'WAL_MEMBER_ID=$(decimal "${BASH_REMATCH[9]}")'),
+    "describe_data_loss MEMBER_RECORD.MEMBER_ID": (
+        "read_member_record",
         "=~ ^([A-Z_]+)=\\'(0|[1-9][0-9]{0,19})\\'$ ||",
     ),
-    "make_first_log SECONDS_TO_WAIT": SECONDS_ARE_MATCHED,
-    "manifest_record ENTRY_OF": ENTRIES_ARE_COUNTED,
-    "number_of_change number": ("installed_value", "(${CONF_SHAPES[$1]})"),
-    "containerd_version BASH_REMATCH": (
-        "containerd_version",
+    "decimal byte": ("read_wal_identity", "number='(( [89a-f][0-9a-f]){0,9} [0-7][0-9a-f])'"),
+    "explain_rollback_version_conflict get_etcd_minor()": (
+        "explain_rollback_version_conflict",
+        "[[ ${before} =~ ^${ETCD_VERSION_PATTERN}$ ]] || continue",
+    ),
+    "has_image_id depth": ("has_image_id", 'has_image_id "${part}" "$2" "$((depth - 1))"'),
+    "report_certificate_expiry first": ("parse_openssl_time", "printf -v \"$2\" '%d'"),
+    "print_health_json $1": OWN_EXIT_CODE,
+    "print_hygiene_json $1": ("do_hygiene", 'tell print_hygiene_json "${code}"'),
+    "probe count_other_members_where()": OTHERS_ARE_COUNTED,
+    "data_loss_remedy count_other_members_where()": OTHERS_ARE_COUNTED,
+    "can_form_quorum_with WAL_CLUSTER_ID": ("read_wal_identity", 'WAL_CLUSTER_ID=$(decimal "${BASH_REMATCH[11]}")'),
+    "has_reached_health_level count_other_members_where()": OTHERS_ARE_COUNTED,
+    "retry $1": SECONDS_ARE_MATCHED,
+    "source_image_script ENTRY_INDEX": ENTRIES_ARE_COUNTED,
+    "parse_json counts": ("parse_json", "counts[depth]=$((counts[depth] + 1))"),
+    "find_former_member_id found": ("parse_member_list", 'is_uint64 "${id}" || return 1'),
+    "find_former_member_id one": ("parse_member_list", 'is_uint64 "${id}" || return 1'),
+    "has_restored_member_started MEMBER_RECORD.CLUSTER_ID": (
+        "read_member_record",
+        "=~ ^([A-Z_]+)=\\'(0|[1-9][0-9]{0,19})\\'$ ||",
+    ),
+    "bootstrap_wal SECONDS_TO_WAIT": SECONDS_ARE_MATCHED,
+    "build_manifest_record ENTRY_INDEX": ENTRIES_ARE_COUNTED,
+    "get_change_number number": ("installed_conf_value", "(${CONF_SHAPES[$1]})"),
+    "get_containerd_version BASH_REMATCH": (
+        "get_containerd_version",
         "[[ ${text} =~ \\ v?([0-9]{1,3})\\.([0-9]{1,3})\\.[0-9] ]] && printf",
     ),
-    "missing_tools small": ("missing_tools", "for small in busybox toybox; do"),
-    "missing_tools tool": ("check_tools", 'missing=$(missing_tools "${needed[@]}")'),
+    "list_missing_tools small": ("list_missing_tools", "for small in busybox toybox; do"),
+    "list_missing_tools tool": ("check_tools", 'missing=$(list_missing_tools "${needed[@]}")'),
     "on_signal $1": ("begin_run", "trap 'on_signal 15' TERM"),
-    "openssl_time BASH_REMATCH": TIME_IS_MATCHED,
-    "openssl_time day": TIME_IS_MATCHED,
-    "openssl_time year": TIME_IS_MATCHED,
+    "parse_openssl_time BASH_REMATCH": TIME_IS_MATCHED,
+    "parse_openssl_time day": TIME_IS_MATCHED,
+    "parse_openssl_time year": TIME_IS_MATCHED,
     "take_restart_lock sum": ("take_restart_lock", 'sum=$(sha1sum <<< "${CONF[HOST]}")'),
     "take_restart_lock x": ("take_restart_lock", 'sum=$(sha1sum <<< "${CONF[HOST]}")'),
-    "take_value $2": SECONDS_ARE_MATCHED,
+    "set_option_value $2": SECONDS_ARE_MATCHED,
     "phase PHASE_START": ("phase", "PHASE_START=${moment}"),
     "piece $2": ("clean_environment", "! ${BUNDLEGEN_IMAGES_AT-} =~ ^(0|[1-9][0-9]{0,14})$ ]]"),
-    "piece PIECE_AT": ("load_pieces", "[[ ${line} =~ ${pattern} ]] || damaged"),
-    "place_image_file ENTRY_OF": ENTRIES_ARE_COUNTED,
-    "placed_by_us ENTRY_OF": ENTRIES_ARE_COUNTED,
-    "plan_file ENTRY_OF": ENTRIES_ARE_COUNTED,
-    "preflight_json $1": ("report_preflight", 'preflight_json "${code}"'),
-    "is_wait_over $1": ("find_bundle", "uptime start"),
-    "is_wait_over SETTING.WAIT": ("set_setting", "[[ -n ${shape} && $2 =~ ^(${shape})$ ]] || return 1"),
-    "take_snapshot room": ("snapshot_room", 'printf -v "$2" \'%d\' "${free}"'),
-    "last_v2_request place": ("last_v2_request", 'number place "${place}" || true'),
-    "take_scheduled CONF.BACKUP_KEEP": CONF_IS_MATCHED,
-    "outage_steps CONF.CLIENT_PORT": CONF_IS_MATCHED,
-    "outage_steps CONF.PEER_PORT": CONF_IS_MATCHED,
-    "verify_payload ENTRY_OF": ENTRIES_ARE_COUNTED,
-    "want_bundle ENTRY_OF": ENTRIES_ARE_COUNTED,
-    "want_entry index": ENTRIES_ARE_COUNTED,
-    "is_own_identity LOG_CLUSTER": ("read_log", 'LOG_CLUSTER=$(decimal "${BASH_REMATCH[11]}")'),
-    "why_data_is_old LOG_CLUSTER": ("read_log", 'LOG_CLUSTER=$(decimal "${BASH_REMATCH[11]}")'),
-    "has_restored_data LOG_CLUSTER": ("read_log", 'LOG_CLUSTER=$(decimal "${BASH_REMATCH[11]}")'),
-    "founded_cluster_id sum": ("founded_cluster_id", "[[ ${sum} =~ ^[0-9a-f]{40} ]] || return 1"),
-    "founded_cluster_id x": ("founded_cluster_id", "[[ ${sum} =~ ^[0-9a-f]{40} ]] || return 1"),
+    "piece ARCHIVE_OFFSET": ("load_archive_index", "[[ ${line} =~ ${pattern} ]] || damaged"),
+    "install_golden_image_file ENTRY_INDEX": ENTRIES_ARE_COUNTED,
+    "is_managed_file ENTRY_INDEX": ENTRIES_ARE_COUNTED,
+    "plan_file ENTRY_INDEX": ENTRIES_ARE_COUNTED,
+    "print_preflight_json $1": ("report_preflight", 'print_preflight_json "${code}"'),
+    "has_firstboot_wait_expired $1": ("wait_for_host_bundle", "uptime start"),
+    "has_firstboot_wait_expired FIRSTBOOT_CONFIG.WAIT": (
+        "set_firstboot_setting",
+        "[[ -n ${shape} && $2 =~ ^(${shape})$ ]] || return 1",
+    ),
+    "take_snapshot room": ("require_snapshot_space", 'printf -v "$2" \'%d\' "${free}"'),
+    "find_last_v2_request place": ("find_last_v2_request", 'number place "${place}" || true'),
+    "take_scheduled_snapshot CONF.BACKUP_KEEP": CONF_IS_MATCHED,
+    "print_outage_steps CONF.CLIENT_PORT": CONF_IS_MATCHED,
+    "print_outage_steps CONF.PEER_PORT": CONF_IS_MATCHED,
+    "verify_payload ENTRY_INDEX": ENTRIES_ARE_COUNTED,
+    "collect_desired_files ENTRY_INDEX": ENTRIES_ARE_COUNTED,
+    "add_desired_file index": ENTRIES_ARE_COUNTED,
+    "is_local_member_wal WAL_CLUSTER_ID": ("read_wal_identity", 'WAL_CLUSTER_ID=$(decimal "${BASH_REMATCH[11]}")'),
+    "describe_stale_data WAL_CLUSTER_ID": ("read_wal_identity", 'WAL_CLUSTER_ID=$(decimal "${BASH_REMATCH[11]}")'),
+    "has_restored_data WAL_CLUSTER_ID": ("read_wal_identity", 'WAL_CLUSTER_ID=$(decimal "${BASH_REMATCH[11]}")'),
+    "initial_cluster_id sum": ("initial_cluster_id", "[[ ${sum} =~ ^[0-9a-f]{40} ]] || return 1"),
+    "initial_cluster_id x": ("initial_cluster_id", "[[ ${sum} =~ ^[0-9a-f]{40} ]] || return 1"),
 }
 
 
 @cache
 def script() -> str:
-    return install_script.join(install_script.texts(), install_script.texts())
+    return install_script.join_script_parts(install_script.load_script_parts(), install_script.load_script_parts())
 
 
 def sources(script: str) -> list[str]:

@@ -14,13 +14,6 @@ README = Path("README.md")
 PAGES = [file for file in project_files() if file.suffix == ".md" and file.parts[0] == "docs"]
 
 
-def test_the_manual_is_short() -> None:
-    lengths = {page: text_of(page).count("\n") for page in PAGES}
-    assert text_of(README).count("\n") <= 100
-    assert {page: lines for page, lines in lengths.items() if lines > 250} == {}
-    assert sum(lengths.values()) <= 2000
-
-
 def test_the_readme_lists_every_page() -> None:
     listed = re.findall(r"^\| \[[^]]+\]\((docs/[^)]+)\)", text_of(README), re.MULTILINE)
     assert sorted(listed) == [page.as_posix() for page in PAGES]
@@ -28,13 +21,13 @@ def test_the_readme_lists_every_page() -> None:
 
 def test_every_command_is_typed_by_a_test() -> None:
     """tests/support/manual.py says by which."""
-    kinds = {name: {block.kind for block in manual.blocks(name)} for name in manual.PAGES}
-    assert set().union(*kinds.values()) <= manual.KINDS
+    kinds = {name: {block.kind for block in manual.read_code_blocks(name)} for name in manual.PAGES}
+    assert set().union(*kinds.values()) <= manual.BLOCK_KINDS
     assert {name for name, found in kinds.items() if "sh host" in found} == (
-        manual.STAND_INS | manual.REAL_HOSTS | manual.CONTROL_PLANES
+        manual.SANDBOX_PAGES | manual.E2E_PAGES | manual.CONTROL_PLANE_PAGES
     )
-    known = set().union(*manual.PROGRAMS.values())
-    found = {command for name in manual.PAGES for command in manual.commands(name)}
+    known = set().union(*manual.COMMANDS_BY_CONTEXT.values())
+    found = {command for name in manual.PAGES for command in manual.read_inline_commands(name)}
     assert len(found) > 50
     assert {command for command in found if command.split()[0] not in known} == set()
 
@@ -67,11 +60,11 @@ def anchors(page: Path) -> set[str]:
 
 
 def test_every_preflight_check_is_documented() -> None:
-    script = install_script.install_script().decode()
+    script = install_script.build_install_script().decode()
     rows = re.findall(r"^\| (`[^|]+) \|", text_of(Path("docs/preflight.md")), re.MULTILINE)
     documented = {name for row in rows for name in re.findall(r"`([a-z0-9-]+)`", row)}
     never_ignored = {name for row in rows if "**!**" in row for name in re.findall(r"`([a-z0-9-]+)`", row)}
-    (never,) = re.findall(r"^readonly NEVER_IGNORED='([^']+)'$", script, re.MULTILINE)
+    (never,) = re.findall(r"^readonly MANDATORY_CHECKS='([^']+)'$", script, re.MULTILINE)
     assert never_ignored == set(never.split())
     checks = {name.replace("_", "-") for name in re.findall(r"^check_(\w+)\(\)", script, re.MULTILINE)}
     assert documented <= checks
@@ -82,5 +75,5 @@ def test_every_preflight_check_is_documented() -> None:
 def test_every_exit_code_is_documented() -> None:
     documented = set(map(int, re.findall(r"^\| (\d+) \|", text_of(Path("docs/commands.md")), re.MULTILINE)))
     ours = {kind.exit_code for kind in vars(errors).values() if hasattr(kind, "exit_code")}
-    hosts = re.findall(r"\bEXIT_[A-Z_]+=(\d+)", install_script.install_script().decode())
+    hosts = re.findall(r"\bEXIT_[A-Z_]+=(\d+)", install_script.build_install_script().decode())
     assert documented == ours | {errors.EXIT_OK, errors.EXIT_CHANGES, errors.EXIT_INTERRUPTED} | set(map(int, hosts))

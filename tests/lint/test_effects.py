@@ -27,7 +27,7 @@ READERS = {
     "sort": r"(-u)?",
     "source": r"\$/image\.sh",
 }
-"""TOOLS, which every host must have, and what bash has itself: the words with which they change nothing. ``$`` stands
+"""REQUIRED_TOOLS, which every host must have, and what bash has itself: the words with which they change nothing. ``$`` stands
 for what is only known when it runs."""
 
 OPTIONAL_PROGRAMS = {
@@ -54,10 +54,10 @@ WRAPPERS = {
     "exec": 1,
     "timeout": 2,
     "xargs": 2,
-    "first_line": 2,
+    "capture_first_line": 2,
     "tell": 1,
     "retry": 3,
-    "write_private": 2,
+    "write_private_file": 2,
     "write_snapshot": 2,
 }
 """What runs the command that is named behind so many words."""
@@ -73,12 +73,12 @@ OPEN_TO_QUESTIONS = {
     "/v3/maintenance/status",
 }
 NAMED_WHILE_IT_RUNS = {
-    "count_others", "do_hygiene", "do_install", "first_line", "main", "on_exit",
-    "retry", "run_checks", "runtime_config", "take_snapshot", "tell",
+    "count_other_members_where", "do_hygiene", "do_install", "capture_first_line", "main", "on_exit",
+    "retry", "run_checks", "dump_runtime_config", "take_snapshot", "tell",
 }  # fmt: skip
 """Functions that call what a variable names: functions of this script, and the runtime's program for its settings."""
 
-SCRIPT = "\n".join(install_script.texts().values())
+SCRIPT = "\n".join(install_script.load_script_parts().values())
 FUNCTIONS = functions(SCRIPT)
 NOT_HARMLESS = {"eval", "exec", "kill", "source", "."}
 MAY_WRITE_TO = re.compile(r"\d|-|/dev/null|/dev/tty")
@@ -114,7 +114,7 @@ def changes(call: Call) -> bool:
 
 
 def started(calls: list[Call], text: str) -> set[str]:
-    """The programs beside TOOLS, also those that another one runs."""
+    """The programs beside REQUIRED_TOOLS, also those that another one runs."""
     return programs([*calls, *map(unwrapped, calls)], text)
 
 
@@ -122,7 +122,7 @@ def started(calls: list[Call], text: str) -> set[str]:
 def calls() -> list[Call]:
     if shutil.which("shfmt") is None:
         pytest.skip("shfmt is not installed")
-    return [call for part, text in install_script.texts().items() for call in parsed(text, part)]
+    return [call for part, text in install_script.load_script_parts().items() for call in parsed(text, part)]
 
 
 def test_nothing_else_changes_anything(calls: list[Call]) -> None:
@@ -132,7 +132,7 @@ def test_nothing_else_changes_anything(calls: list[Call]) -> None:
 
 def test_every_function_that_is_called_is_there(calls: list[Call]) -> None:
     """In a condition, one that is not there is merely a `no`."""
-    script = install_script.control_plane_script().decode()
+    script = install_script.build_control_plane_script().decode()
     assert started(calls, SCRIPT) | started(parsed(script), script) == set(OPTIONAL_PROGRAMS)
 
 
@@ -143,8 +143,10 @@ def test_what_changes_anything_is_short_enough_to_be_read(calls: list[Call]) -> 
         "effects/units.sh",
         "effects/golden.sh",
     }
-    parts = [part for part in install_script.texts() if part.startswith("effects/") and "golden" not in part]
-    assert sum(install_script.texts()[part].count("\n") for part in parts) <= 800
+    parts = [
+        part for part in install_script.load_script_parts() if part.startswith("effects/") and "golden" not in part
+    ]
+    assert sum(install_script.load_script_parts()[part].count("\n") for part in parts) <= 800
 
 
 @pytest.mark.parametrize(

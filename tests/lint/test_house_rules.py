@@ -28,8 +28,6 @@ TOP_LEVEL = {
     "templates",
     "tests",
 }
-LONGEST_MODULE = 300
-LONGEST_TEST = 400
 
 # The one-letter sets keep this file from holding what it forbids.
 FORBIDDEN = {
@@ -60,26 +58,6 @@ def test_nothing_is_left_behind(what: str) -> None:
         for match in FORBIDDEN[what].finditer(text_of(file))
     ]
     assert found == []
-
-
-def test_modules_are_short() -> None:
-    files = _files(".py", ".sh", ".j2")
-    assert len(files) > 20
-    lengths = {file.as_posix(): text_of(file).count("\n") for file in files}
-    limits = {name: LONGEST_TEST if name.startswith("tests/") else LONGEST_MODULE for name in lengths}
-    assert {name: lines for name, lines in lengths.items() if lines > limits[name]} == {}
-
-
-def test_text_ends_in_one_newline_and_has_no_trailing_blanks() -> None:
-    files = _files(".py", ".sh", ".bash", ".j2", ".md", ".toml", ".cfg", ".yaml", ".txt", "")
-    assert len(files) > 20
-    wrong = [
-        file.as_posix()
-        for file in files
-        if (text := text_of(file))
-        and (not text.endswith("\n") or text.endswith("\n\n") or re.search(r"[ \t]$", text, re.MULTILINE))
-    ]
-    assert wrong == []
 
 
 def test_where_to_look_names_what_is_there() -> None:

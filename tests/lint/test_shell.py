@@ -29,17 +29,17 @@ RENDERED = (
 @pytest.fixture(scope="module")
 def rendered() -> dict[str, str]:
     """Every script that a bundle brings, by the name it has in RENDERED."""
-    cluster = load.load(ROOT / "examples/three-hosts.yaml").cluster
-    *parts, call = install_script.install_script().decode().splitlines(keepends=True)
+    cluster = load.load_spec(ROOT / "examples/three-hosts.yaml").cluster
+    *parts, call = install_script.build_install_script().decode().splitlines(keepends=True)
     return {
         # with image.sh as it reads that: within it, before the last line calls anything
-        "install.sh": "".join(parts) + install_script.image_script().decode() + "\n" + call,
-        "health-command.sh": Renderer(cluster, "token").text("health-command.sh.j2"),
-        "guard.sh": Renderer(cluster, "token").text("guard.sh.j2"),
-        "apply.sh": Renderer(cluster, "token").text("apply.sh.j2", signer="ops@example.net"),
-        "snapshot-command.sh": Renderer(cluster, "token").text("snapshot-command.sh.j2"),
-        "control-plane.sh": install_script.control_plane_script().decode(),
-        "join-command.sh": Renderer(cluster, "token").text("control-plane/join-command.sh.j2"),
+        "install.sh": "".join(parts) + install_script.build_image_script().decode() + "\n" + call,
+        "health-command.sh": Renderer(cluster, "token").render_template("health-command.sh.j2"),
+        "guard.sh": Renderer(cluster, "token").render_template("guard.sh.j2"),
+        "apply.sh": Renderer(cluster, "token").render_template("apply.sh.j2", signer="ops@example.net"),
+        "snapshot-command.sh": Renderer(cluster, "token").render_template("snapshot-command.sh.j2"),
+        "control-plane.sh": install_script.build_control_plane_script().decode(),
+        "join-command.sh": Renderer(cluster, "token").render_template("control-plane/join-command.sh.j2"),
     }
 
 
@@ -47,22 +47,24 @@ def test_every_shell_template_is_rendered_here() -> None:
     """A script that no test renders is a script that nobody checks."""
     shell = {
         name
-        for name in resources.template_names()
-        if name.removesuffix(".j2").endswith((".sh", ".bash")) or resources.template_text(name).startswith("#!")
+        for name in resources.list_templates()
+        if name.removesuffix(".j2").endswith((".sh", ".bash")) or resources.read_template(name).startswith("#!")
     }
     packer = {name for name in shell if name.startswith("packer/scripts/")}
-    parts = {f"install/{name}" for name in install_script.texts() if name not in install_script.TABLES}
+    parts = {
+        f"install/{name}" for name in install_script.load_script_parts() if name not in install_script.GENERATED_TABLES
+    }
     programs = {f"{name}.j2" for name in ("apply.sh", "guard.sh", "health-command.sh", "snapshot-command.sh")}
-    parts |= {f"control-plane/{name}" for name in install_script.CONTROL_PLANE}
+    parts |= {f"control-plane/{name}" for name in install_script.CONTROL_PLANE_PARTS}
     programs |= {"control-plane/join-command.sh.j2"}
     assert shell == parts | programs | {"stub/first.sh"} | packer
     assert packer
 
 
-@pytest.mark.parametrize("name", [name for name in resources.template_names() if name.startswith("packer/scripts/")])
+@pytest.mark.parametrize("name", [name for name in resources.list_templates() if name.startswith("packer/scripts/")])
 def test_scripts_for_packer(name: str) -> None:
     """Copied as they stand, to run on the builder or beside Packer."""
-    text = resources.template_text(name)
+    text = resources.read_template(name)
     assert text.startswith("#!/bin/bash\n")
     assert "\nset -Eeuo pipefail\n" in text
     assert text.endswith('\nmain "$@"\n')
@@ -72,7 +74,7 @@ def test_scripts_for_packer(name: str) -> None:
 
 def test_the_first_lines_of_the_stub() -> None:
     """Whatever sh a host has runs them."""
-    text = resources.template_text("stub/first.sh")
+    text = resources.read_template("stub/first.sh")
     check([*SHELLCHECK, "-"], stdin=text)
     check([*SHFMT, "-ln", "posix"], stdin=text)
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests.lint.tree import ROOT, project_files
-from tests.support.builds import PROGRAM
+from tests.support.builds import STANDALONE_BINARY
 
 
 def copy_project(destination: Path) -> Path:
@@ -78,4 +78,4 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def program(dist: Path) -> Path:
     """The one-file program, or the one that BUNDLEGEN_PROGRAM names."""
     (made,) = dist.glob(f"bundlegen-*-linux-{os.uname().machine}")
-    return Path(PROGRAM or made)
+    return Path(STANDALONE_BINARY or made)

@@ -39,9 +39,11 @@ def test_make_alone_lists_every_target_and_does_nothing() -> None:
 @pytest.mark.long("make test runs what pytest finds here, and the targets have tests of their own")
 def test_what_the_manual_tells_developers_to_type() -> None:
     """Nothing of it is done here: make says what it would do, and pytest finds what it would run."""
-    blocks = [block.text for name in manual.PAGES for block in manual.blocks(name) if block.kind == "sh checkout"]
+    blocks = [
+        block.text for name in manual.PAGES for block in manual.read_code_blocks(name) if block.kind == "sh checkout"
+    ]
     lines = [line.partition(" #")[0] for line in "".join(blocks).splitlines()]
-    for line in [*lines, *manual.typed("checkout")]:
+    for line in [*lines, *manual.inline_commands_for("checkout")]:
         only = "--collect-only --quiet -p no:cacheprovider" if "pytest" in line else "--dry-run"
         done = run("bash", "-c", f"{line} {only}")
         assert done.returncode == 0, f"{line}\n{done.stdout}{done.stderr}"

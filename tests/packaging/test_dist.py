@@ -19,8 +19,8 @@ import pytest
 from PyInstaller.archive.readers import CArchiveReader  # type: ignore[import-untyped]
 
 from tests.lint.tree import ROOT
-from tests.support.builds import PROGRAM
-from tests.support.prerequisites import WITH_SIGNALS
+from tests.support.builds import STANDALONE_BINARY
+from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
 
 pytestmark = pytest.mark.long("before a release; test_wheel.py has what is packed")
 
@@ -128,7 +128,7 @@ def test_a_signal_leaves_nothing_behind(program: Path, tmp_path: Path, number: s
     temporary = tmp_path / "temporary"
     temporary.mkdir()
     with subprocess.Popen(
-        [*WITH_SIGNALS, program, "build", "cluster.yaml"], cwd=tmp_path,
+        [*DEFAULT_SIGNALS_PREFIX, program, "build", "cluster.yaml"], cwd=tmp_path,
         env={"PATH": os.environ["PATH"], "TMPDIR": str(temporary)}, stderr=subprocess.PIPE,
     ) as process:  # fmt: skip
         # The keys of so many hosts take a while; the store's folder is made before them.
@@ -164,7 +164,7 @@ def test_it_builds_the_same_bytes_as_the_checkout(program: Path, tmp_path: Path)
         cwd=tmp_path, check=True, capture_output=True,
     )  # fmt: skip
     # A program made elsewhere writes other versions of Python and zlib into the documents, and with them into the sums.
-    documents = ["--exclude=CHANGE.md", "--exclude=change.*", "--exclude=SHA256SUMS"] if PROGRAM else []
+    documents = ["--exclude=CHANGE.md", "--exclude=change.*", "--exclude=SHA256SUMS"] if STANDALONE_BINARY else []
     subprocess.run(["diff", "-r", *documents, tmp_path / "one", tmp_path / "two"], check=True)
 
 

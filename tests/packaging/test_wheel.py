@@ -36,7 +36,7 @@ def test_every_package_is_listed() -> None:
 def test_wheel_holds_exactly_the_package_and_the_templates(wheel: Path) -> None:
     code = {file.as_posix() for file in project_files() if file.parts[0] == "bundlegen"}
     templates = {f"bundlegen/{file.as_posix()}" for file in project_files() if file.parts[0] == "templates"}
-    assert {"bundlegen/cli.py", "bundlegen/pki/store.py", "bundlegen/py.typed"} <= code
+    assert {"bundlegen/cli.py", "bundlegen/store/store.py", "bundlegen/py.typed"} <= code
     assert {"bundlegen/templates/kubeadmcfg.yaml.j2", "bundlegen/templates/install/core/log.sh"} <= templates
     about = {
         f"{DIST_INFO}/{name}"
@@ -112,7 +112,7 @@ def test_templates_are_the_same_wheel_or_checkout(wheel: Path, installed: Path, 
     assert Path(from_wheel[0]).is_relative_to(installed)
     assert Path(from_checkout[0]) == checkout / "templates"
     assert from_wheel[1:] == from_checkout[1:]
-    assert len(from_wheel) == 1 + len(resources.template_names()) > 5
+    assert len(from_wheel) == 1 + len(resources.list_templates()) > 5
 
 
 def test_installed_command_builds_the_example(installed: Path, tmp_path: Path) -> None:

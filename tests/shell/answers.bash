@@ -10,7 +10,7 @@ answer() {
   cat "$folder/$1" 2> /dev/null || true
   [[ ! -e $folder/$1.endless ]] || yes "$(< "$folder/$1.endless")" || true
 }
-send_request() {
+send_tls_request() {
   local folder=$folder
   # a case may be about this member alone, or about the others
   if [[ -e $folder/others && $1 == "${CONF[ADDRESS]}" || -e $folder/own && $1 != "${CONF[ADDRESS]}" ]]; then
@@ -27,7 +27,7 @@ send_request() {
     *) ;;
   esac
 }
-request_plain() {
+send_plain_request() {
   local folder=$folder
   [[ ! -e $folder/others ]] || folder=${folder%/*}/usual
   answer "${3#/}"
@@ -36,10 +36,10 @@ request_plain() {
 find_listeners() {
   LISTENERS=(1)
 }
-find_etcd() {
+find_etcd_processes() {
   ETCD_PIDS=(1) ETCD_CONTAINERS=(/1)
 }
-why_no_answer() {
+describe_connection_failure() {
   printf 'a reason'
 }
 is_port_open() {
@@ -52,35 +52,35 @@ sleep() {
 read_more_answers() {
   CONF[MEMBERS_BEFORE]=${CONF[MEMBERS]} CONF[REMOVES]=infra1
   run_checks versions alarms leader leaving
-  can_add_member || verdict joining failed "$NOT_JOINABLE" "$JOIN_HINT"
-  compare_members
-  change_members "${CONF[ADDRESS]}" promote '{}' || verdict change failed "$WHY"
-  snapshot_bytes 100000 > /dev/null || true
+  can_add_member || record_verdict joining failed "$MEMBERSHIP_ERROR" "$MEMBERSHIP_HINT"
+  compare_adopted_members
+  request_member_change "${CONF[ADDRESS]}" promote '{}' || record_verdict change failed "$MEMBER_CHANGE_ERROR"
+  stream_snapshot 100000 > /dev/null || true
 }
 # what reads answers: the health report, the judging after an install, the quorum, and whether a member is new
 read_answers() {
   SECONDS_TO_WAIT=0
   clear_verdicts
-  probe
-  health_members
-  health_list
-  health_alarms
-  health_leader
-  health_past
-  health_agreement
-  ask_quorum
-  verdict quorum ok "$QUORUM: $QUORUM_TEXT" "$QUORUM_HINT"
+  probe_cluster_health
+  report_member_health
+  report_member_list
+  report_alarms
+  report_leader
+  report_revision_regression
+  report_cluster_consistency
+  assess_quorum
+  record_verdict quorum ok "$QUORUM_STATE: $QUORUM_MESSAGE" "$QUORUM_HINT"
   run_checks other-members newcomer
-  await_install waiting || true
+  wait_for_etcd_health waiting || true
   read_more_answers
-  note_member
+  update_member_record
   print_verdicts
-  say "$(level_text)"
+  log_info "$(print_health_summary)"
   echo
-  health_json "$((FAILED > 0 ? 14 : 0))"
+  print_health_json "$((FAILED_CHECK_COUNT > 0 ? 14 : 0))"
 }
-HERE=${script%/*}
-ALL_MEMBERS=yes RESTARTS=yes
+PAYLOAD_DIR=${script%/*}
+REQUIRE_ALL_MEMBERS=yes ETCD_RESTART_NEEDED=yes
 clean_environment
 load_bundle
 # no case may take more memory

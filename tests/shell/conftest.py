@@ -3,11 +3,11 @@
 import pytest
 
 from bundlegen.bundle.stub import make_stub
-from tests.support.shell.change_payloads import THREE
-from tests.support.shell.manual_install import make
+from tests.support.shell.change_payloads import THREE_MEMBERS
+from tests.support.shell.manual_install import install_member_manually
 from tests.support.shell.payload import Payload
 from tests.support.shell.sandbox import Sandbox
-from tests.support.shell.signing import Keys
+from tests.support.shell.signing import SigningKeys
 
 
 @pytest.fixture
@@ -21,21 +21,21 @@ def host(tmp_path):
 def beside_two(host):
     """A host beside infra1 and infra2, which serve."""
     for name in ("infra1", "infra2"):
-        host.neighbour(name, THREE[name])
+        host.start_peer(name, THREE_MEMBERS[name])
     return host
 
 
 @pytest.fixture
 def three(beside_two):
     """infra0 of a cluster of three, which all serve."""
-    beside_two.has_run(Payload(members=THREE))
+    beside_two.ensure_installed(Payload(members=THREE_MEMBERS))
     return beside_two
 
 
 @pytest.fixture
 def by_hand(beside_two):
     """The same, and made by hand."""
-    make(beside_two)
+    install_member_manually(beside_two)
     return beside_two
 
 
@@ -54,4 +54,4 @@ def stub():
 
 @pytest.fixture(scope="module")
 def keys(tmp_path_factory):
-    return Keys(tmp_path_factory.mktemp("keys") / "of")
+    return SigningKeys(tmp_path_factory.mktemp("keys") / "of")

@@ -5,9 +5,9 @@ import json
 import pytest
 
 from tests.support.parametrization import LONG
-from tests.support.shell.change_payloads import THREE, configure
-from tests.support.shell.members import OWN, listed
-from tests.support.shell.payload import HEALTH, STATE, Payload
+from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload
+from tests.support.shell.members import LOCAL_MEMBER, member_list_json
+from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, Payload
 
 STATUS = '{{"header":{{"cluster_id":"{}","revision":"{}"}},"leader":"{}","raftIndex":"{}"}}'
 
@@ -25,14 +25,19 @@ def report(host, *options):
         ("infra2/hash", '{"header":{},"hash":111,"compact_revision":"-1"}', "hash", "ok"),
         pytest.param("infra1/status", STATUS.format(78, 42, 1234, 70), "cluster-id", "failed", marks=LONG),
         pytest.param("infra1/status", STATUS.format(77, 42, 99, 70), "one-leader", "failed", marks=LONG),
-        ("members", listed(OWN).replace('"name":"infra2"', '"isLearner":true, "name":"infra2"'), "voters", "failed"),
+        (
+            "members",
+            member_list_json(LOCAL_MEMBER).replace('"name":"infra2"', '"isLearner":true, "name":"infra2"'),
+            "voters",
+            "failed",
+        ),
         pytest.param("infra1/hash", "404", "hash", "warning", marks=LONG),
         pytest.param("infra1/hash", '{"header":{},"hash":222,"compact_revision":"9"}', "hash", "warning", marks=LONG),
         pytest.param("infra1/hash", "no JSON; $(touch /var/stub/hit) \x1b[31m", "hash", "warning", marks=LONG),
     ],
 )
 def test_a_member_that_differs_or_cannot_be_compared(three, name, text, check, verdict):
-    three.stub(name, text)
+    three.set_stub(name, text)
     code, _, verdicts = report(three)
     assert (verdicts[check], code) == (verdict, 14 if verdict == "failed" else 0)
     assert not three.path("/var/stub/hit").exists()
@@ -40,26 +45,30 @@ def test_a_member_that_differs_or_cannot_be_compared(three, name, text, check, v
 
 @pytest.mark.parametrize(("revision", "index"), [(42, 9), pytest.param(41, 70, marks=LONG)])
 def test_a_member_that_has_fallen_behind_itself(three, revision, index):
-    written = three.path(f"{STATE}/member").read_text()
-    three.stub("status", STATUS.format(77, revision, 1234, index))
+    written = three.path(f"{CLUSTER_STATE_DIR}/member").read_text()
+    three.set_stub("status", STATUS.format(77, revision, 1234, index))
     code, level, verdicts = report(three)
     assert (code, level, verdicts["past"]) == (14, "diverged", "failed")
-    assert three.path(f"{STATE}/member").read_text() == written
+    assert three.path(f"{CLUSTER_STATE_DIR}/member").read_text() == written
 
 
-@pytest.mark.parametrize("payload", [Payload(members=THREE), pytest.param(configure(members=THREE), marks=LONG)])
+@pytest.mark.parametrize(
+    "payload", [Payload(members=THREE_MEMBERS), pytest.param(configure_payload(members=THREE_MEMBERS), marks=LONG)]
+)
 def test_an_install_does_not_call_it_healthy_either(three, payload):
     """With the bundle that is installed, and with a newer one, which stays: undoing it brings no data back."""
-    three.stub("status", STATUS.format(77, 41, 1234, 70))
-    three.expect(14, payload)
+    three.set_stub("status", STATUS.format(77, 41, 1234, 70))
+    three.expect_exit(14, payload)
     assert json.loads(three.receipts()[-1].read_text())["change"] == payload.conf["CHANGE"]
 
 
 def test_a_lost_host_is_no_new_one(beside_two):
     """The machine was made anew: no data, no state; the others go on."""
-    beside_two.stub("members", listed(OWN))
-    assert "newcomer" in beside_two.refuses(Payload(members=THREE))
-    beside_two.stub("members", listed())
-    assert "newcomer" in beside_two.refuses(Payload(members=THREE))
-    beside_two.stub("members", listed({name: value for name, value in OWN.items() if name != "clientURLs"}))
-    beside_two.expect(0, Payload(members=THREE), "preflight")
+    beside_two.set_stub("members", member_list_json(LOCAL_MEMBER))
+    assert "newcomer" in beside_two.expect_refusal(Payload(members=THREE_MEMBERS))
+    beside_two.set_stub("members", member_list_json())
+    assert "newcomer" in beside_two.expect_refusal(Payload(members=THREE_MEMBERS))
+    beside_two.set_stub(
+        "members", member_list_json({name: value for name, value in LOCAL_MEMBER.items() if name != "clientURLs"})
+    )
+    beside_two.expect_exit(0, Payload(members=THREE_MEMBERS), "preflight")

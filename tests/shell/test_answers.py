@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.parametrization import some_daily
+from tests.support.parametrization import mark_long_except_sample
 from tests.support.shell.payload import Payload
 
 TWO = {"infra0": "10.0.0.6", "infra1": "10.0.0.7"}
@@ -105,7 +105,7 @@ CHANGES = (
 )  # fmt: skip
 
 
-@pytest.mark.parametrize("part", some_daily(range(10), 1))
+@pytest.mark.parametrize("part", mark_long_except_sample(range(10), 1))
 def test_no_answer_does_harm(host, part):
     read = _read(host, random.Random(12 + part))
     _nothing_crashed(read)

@@ -6,10 +6,10 @@ import time
 
 import pytest
 
-from tests.support.shell.change_payloads import configure, renew
-from tests.support.shell.etcd_responses import WHOLE, answer
-from tests.support.shell.payload import HEALTH, STATE, Payload
-from tests.support.shell.restore import run
+from tests.support.shell.change_payloads import configure_payload, renew_payload
+from tests.support.shell.etcd_responses import VALID_SNAPSHOT, snapshot_response
+from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, Payload
+from tests.support.shell.restore import run_restore
 
 UNITS = "/etc/systemd/system/bundlegen-snapshot"
 COMMAND = "/usr/local/bin/bundlegen-snapshot"
@@ -19,7 +19,7 @@ CONF = {"BACKUP_SCHEDULE": "daily", "BACKUP_KEEP": "2", "BACKUP_DIR": DIR}
 
 def with_backup(payload):
     payload.conf |= CONF
-    command = f'#!/bin/bash\nexec /bin/bash -p {STATE}/bundle/install.sh snapshot "$@"\n'
+    command = f'#!/bin/bash\nexec /bin/bash -p {CLUSTER_STATE_DIR}/bundle/install.sh snapshot "$@"\n'
     payload.files[COMMAND] = ("0755", command.encode())
     payload.files[f"{UNITS}.service"] = ("0644", f"[Service]\nExecStart={COMMAND} --scheduled\n".encode())
     payload.files[f"{UNITS}.timer"] = ("0644", b"[Timer]\nOnCalendar=daily\n")
@@ -28,9 +28,9 @@ def with_backup(payload):
 
 @pytest.fixture
 def member(host):
-    host.stub("snapshot", answer())
+    host.set_stub("snapshot", snapshot_response())
     host.path("/srv").mkdir(exist_ok=True)
-    host.has_run(with_backup(Payload()))
+    host.ensure_installed(with_backup(Payload()))
     return host
 
 
@@ -51,7 +51,7 @@ def told(host):
 
 
 def test_the_newest_are_kept(member):
-    assert member.stubbed("backup-timer") == "on\n"
+    assert member.read_stub("backup-timer") == "on\n"
     for day in (1, 2, 3):
         member.path(DIR).mkdir(exist_ok=True)
         member.path(f"{DIR}/{name(day)}").write_bytes(b"old")
@@ -62,7 +62,7 @@ def test_the_newest_are_kept(member):
     assert found[0] == "another.db"
     assert found[1] == name(3)
     assert len(found) == 3
-    assert member.path(f"{DIR}/{found[2]}").read_bytes() == WHOLE
+    assert member.path(f"{DIR}/{found[2]}").read_bytes() == VALID_SNAPSHOT
     assert told(member) == "ok"
     old = time.time() - 3 * 86400
     os.utime(member.path(f"{DIR}/{found[2]}"), (old, old))
@@ -80,7 +80,7 @@ def test_a_clock_that_was_ahead(member):
     assert member.execute(COMMAND, "--scheduled").returncode == 0
     new, kept = taken(member)
     assert kept == ahead[1]
-    assert member.path(f"{DIR}/{new}").read_bytes() == WHOLE
+    assert member.path(f"{DIR}/{new}").read_bytes() == VALID_SNAPSHOT
 
 
 def test_those_of_another_host_stay(member):
@@ -96,12 +96,12 @@ def test_those_of_another_host_stay(member):
 @pytest.mark.long("the same command in another folder")
 def test_those_that_the_timer_has_not_taken_stay(host):
     """By default they are in the same folder: an operator's, and the one that is the way back from an upgrade."""
-    host.stub("snapshot", answer())
+    host.set_stub("snapshot", snapshot_response())
     payload = with_backup(Payload())
-    payload.conf["BACKUP_DIR"] = f"{STATE}/snapshots"
-    host.has_run(payload)
-    assert host.run(f"{STATE}/bundle", "snapshot").returncode == 0
-    (own,) = host.path(f"{STATE}/snapshots").iterdir()
+    payload.conf["BACKUP_DIR"] = f"{CLUSTER_STATE_DIR}/snapshots"
+    host.ensure_installed(payload)
+    assert host.run(f"{CLUSTER_STATE_DIR}/bundle", "snapshot").returncode == 0
+    (own,) = host.path(f"{CLUSTER_STATE_DIR}/snapshots").iterdir()
     for day in (1, 2):
         (own.parent / name(day)).write_bytes(b"old")
     assert host.execute(COMMAND, "--scheduled").returncode == 0
@@ -124,7 +124,7 @@ def test_an_old_one_goes_only_when_the_new_one_is_whole(member):
     for day in (1, 2):
         member.path(f"{DIR}/{name(day)}").write_bytes(b"old")
     before = taken(member)
-    member.stub("snapshot", answer(WHOLE[:-1]))
+    member.set_stub("snapshot", snapshot_response(VALID_SNAPSHOT[:-1]))
     assert member.execute(COMMAND, "--scheduled").returncode == 14
     assert taken(member) == before
 
@@ -132,14 +132,14 @@ def test_an_old_one_goes_only_when_the_new_one_is_whole(member):
 @pytest.mark.long("test_the_newest_are_kept switches it on")
 def test_on_and_off_and_back(host):
     """What turns it off leaves the snapshots; a rollback turns it on again."""
-    host.stub("snapshot", answer())
-    host.has_run(with_backup(Payload()))
+    host.set_stub("snapshot", snapshot_response())
+    host.ensure_installed(with_backup(Payload()))
     host.path("/srv").mkdir(exist_ok=True)
     assert host.execute(COMMAND, "--scheduled").returncode == 0
-    off = host.unpack(configure(), "off")
+    off = host.unpack(configure_payload(), "off")
     done = host.run(off, "install")
     assert done.returncode == 0, done.stdout + done.stderr
-    assert host.stubbed("backup-timer") == ""
+    assert host.read_stub("backup-timer") == ""
     assert not host.path(COMMAND).exists()
     assert not host.path(f"{UNITS}.timer").exists()
     assert len(taken(host)) == 1
@@ -147,7 +147,7 @@ def test_on_and_off_and_back(host):
     done = host.run(off, "rollback")
     assert done.returncode == 0, done.stdout + done.stderr
     assert host.path(f"{UNITS}.timer").exists()
-    assert host.stubbed("backup-timer") == "on\n"
+    assert host.read_stub("backup-timer") == "on\n"
 
 
 def test_what_systemd_does_not_understand(host):
@@ -161,30 +161,30 @@ def test_what_systemd_does_not_understand(host):
 @pytest.mark.long("test_on_and_off_and_back, by another operation")
 def test_renew_makes_up_for_what_began_or_ended_them(host):
     """The bundle of `configure` was skipped here; the way back is as after that one."""
-    host.has_run(Payload())
-    on = renew("3-renew", after="2-configure")
+    host.ensure_installed(Payload())
+    on = renew_payload("3-renew", after="2-configure")
     done = host.install(with_backup(on))
     assert done.returncode == 0, done.stdout + done.stderr
-    assert host.stubbed("backup-timer") == "on\n"
-    off = host.unpack(renew("5-renew", after="4-configure", issue=5), "off")
+    assert host.read_stub("backup-timer") == "on\n"
+    off = host.unpack(renew_payload("5-renew", after="4-configure", issue=5), "off")
     done = host.run(off, "install")
     assert done.returncode == 0, done.stdout + done.stderr
-    assert (host.stubbed("backup-timer"), host.path(f"{UNITS}.timer").exists()) == ("", False)
-    kubelet = host.stubbed("kubelet-pid")
+    assert (host.read_stub("backup-timer"), host.path(f"{UNITS}.timer").exists()) == ("", False)
+    kubelet = host.read_stub("kubelet-pid")
     assert host.run(off, "rollback").returncode == 0
-    assert host.stubbed("backup-timer") == "on\n"
-    assert host.stubbed("kubelet-pid") == kubelet
+    assert host.read_stub("backup-timer") == "on\n"
+    assert host.read_stub("kubelet-pid") == kubelet
     assert host.install(with_backup(on), "rollback").returncode == 0
-    assert (host.stubbed("backup-timer"), host.path(f"{UNITS}.timer").exists()) == ("", False)
+    assert (host.read_stub("backup-timer"), host.path(f"{UNITS}.timer").exists()) == ("", False)
 
 
 @pytest.mark.long("a warning")
 def test_one_that_is_to_be_restored(member):
     """The timer may remove it as long as etcd runs, which is said, and not any more once that is stopped."""
     member.path(DIR).mkdir()
-    member.path(f"{DIR}/{name(1)}").write_bytes(WHOLE)
+    member.path(f"{DIR}/{name(1)}").write_bytes(VALID_SNAPSHOT)
     for day in (2, 3):
         member.path(f"{DIR}/{name(day)}").write_bytes(b"old")
-    run(member, "stop", conf=CONF)
+    run_restore(member, "stop", conf=CONF)
     assert member.execute(COMMAND, "--scheduled").returncode == 14
-    run(member, conf=CONF)
+    run_restore(member, conf=CONF)

@@ -6,19 +6,19 @@ import subprocess
 
 import pytest
 
-from tests.support.shell.image_baking import WANTS, bake, image, tree
+from tests.support.shell.image_baking import MULTI_USER_WANTS, make_root_tree, run_bake, snapshot_tree
 from tests.support.shell.payload import (
+    CLUSTER_STATE_DIR,
     DROP_IN,
-    GOLDEN,
+    GOLDEN_STATE_DIR,
     GUARD,
     HEALTH,
     KUBELET_CONFIG,
     PKI,
-    POD,
-    STATE,
-    Base,
+    POD_MANIFEST,
+    BasePayload,
     Payload,
-    script,
+    fast_install_script,
 )
 
 UNIT = "/etc/systemd/system/bundlegen-firstboot.service"
@@ -39,31 +39,32 @@ chroot "$0" /bin/bash -p /payload/install.sh bake
 def root(tmp_path):
     if os.geteuid() != 0:
         pytest.skip("baking needs root")
-    return image(tmp_path / "image")
+    return make_root_tree(tmp_path / "image")
 
 
 def test_what_all_hosts_share_is_placed(root, tmp_path):
-    before = tree(root)
-    payload = Base()
-    done = bake(root, payload, work=tmp_path / "work")
+    before = snapshot_tree(root)
+    payload = BasePayload()
+    done = run_bake(root, payload, work=tmp_path / "work")
     assert done.returncode == 0, done.stderr
-    after = tree(root)
+    after = snapshot_tree(root)
     new = {path for path in after.keys() - before.keys() if not (root / path[1:]).is_dir()}
-    copies = {f"{GOLDEN}/bundle/{name}" for name in COPY}
-    links = {f"{WANTS}/bundlegen-firstboot.service", f"{WANTS}/kubelet.service"}
+    copies = {f"{GOLDEN_STATE_DIR}/bundle/{name}" for name in COPY}
+    links = {f"{MULTI_USER_WANTS}/bundlegen-firstboot.service", f"{MULTI_USER_WANTS}/kubelet.service"}
     assert new == {KUBELET_CONFIG, DROP_IN, HEALTH, GUARD, UNIT, SETTINGS, *TIMERS, *copies, *links}
     assert {path: facts for path, facts in after.items() if path in before} == before
     for path, (mode, data) in payload.files.items():
         if path.startswith("/"):
             assert (root / path[1:]).read_bytes() == data
             assert f"0{(root / path[1:]).stat().st_mode & 0o7777:o}" == mode
-    targets = {path.name: str(path.readlink()) for path in (root / WANTS[1:]).iterdir()}
+    targets = {path.name: str(path.readlink()) for path in (root / MULTI_USER_WANTS[1:]).iterdir()}
     assert targets == {
         "kubelet.service": "/usr/lib/systemd/system/kubelet.service",
         "bundlegen-firstboot.service": UNIT,
     }
     modes = {
-        path: (root / path[1:]).stat().st_mode & 0o7777 for path in (GOLDEN, f"{GOLDEN}/bundle/bundle.conf", WANTS)
+        path: (root / path[1:]).stat().st_mode & 0o7777
+        for path in (GOLDEN_STATE_DIR, f"{GOLDEN_STATE_DIR}/bundle/bundle.conf", MULTI_USER_WANTS)
     }
     assert list(modes.values()) == [0o700, 0o600, 0o755]
 
@@ -71,17 +72,17 @@ def test_what_all_hosts_share_is_placed(root, tmp_path):
 @pytest.mark.parametrize("mode", ["kubeadm", "rendered"])
 def test_an_image_for_one_host_has_everything_but_the_static_pod(root, tmp_path, mode):
     payload = Payload(mode=mode)
-    done = bake(root, payload, work=tmp_path / "work")
+    done = run_bake(root, payload, work=tmp_path / "work")
     assert done.returncode == 0, done.stderr
-    placed = {path for path in payload.files if path.startswith("/")} - {POD}
+    placed = {path for path in payload.files if path.startswith("/")} - {POD_MANIFEST}
     assert {path for path in placed if not (root / path[1:]).is_file()} == set()
     assert (root / PKI[1:] / "etcd/server.key").stat().st_mode & 0o7777 == 0o600
-    assert not (root / POD[1:]).exists()
+    assert not (root / POD_MANIFEST[1:]).exists()
     assert not (root / "var/lib/etcd").exists()
-    copy = root / STATE[1:] / "bundle"
+    copy = root / CLUSTER_STATE_DIR[1:] / "bundle"
     kept = {str(path.relative_to(copy)) for path in copy.rglob("*") if path.is_file()}
-    assert kept == COPY | ({f"files{POD}"} if mode == "rendered" else set())
-    assert [path.name for path in (root / STATE[1:]).iterdir()] == ["bundle"]
+    assert kept == COPY | ({f"files{POD_MANIFEST}"} if mode == "rendered" else set())
+    assert [path.name for path in (root / CLUSTER_STATE_DIR[1:]).iterdir()] == ["bundle"]
 
 
 def test_two_images_from_the_same_bundle_are_the_same(tmp_path):
@@ -91,12 +92,12 @@ def test_two_images_from_the_same_bundle_are_the_same(tmp_path):
     trees = []
     payload = Payload()
     for name in ("one", "another"):
-        folder = image(tmp_path / name)
+        folder = make_root_tree(tmp_path / name)
         for path in sorted(folder.rglob("*")):
             os.utime(path, (1_000_000_000, 1_000_000_000))
         old = {str(path.relative_to(folder)) for path in folder.rglob("*")}
-        assert bake(folder, payload, work=tmp_path / "work").returncode == 0
-        found = tree(folder)
+        assert run_bake(folder, payload, work=tmp_path / "work").returncode == 0
+        found = snapshot_tree(folder)
         new = [path for path in folder.rglob("*") if path.is_dir() and str(path.relative_to(folder)) not in old]
         trees.append((found, {str(path.relative_to(folder)): path.stat().st_mtime_ns for path in new}))
     assert trees[0] == trees[1]
@@ -104,13 +105,13 @@ def test_two_images_from_the_same_bundle_are_the_same(tmp_path):
 
 
 def test_baking_again_changes_nothing(root, tmp_path):
-    assert bake(root, Base(), work=tmp_path / "work").returncode == 0
+    assert run_bake(root, BasePayload(), work=tmp_path / "work").returncode == 0
     (root / SETTINGS[1:]).write_text("WAIT='7'\n")
-    before = tree(root)
-    done = bake(root, Base(), work=tmp_path / "work")
+    before = snapshot_tree(root)
+    done = run_bake(root, BasePayload(), work=tmp_path / "work")
     assert done.returncode == 0, done.stderr
     assert "placed" not in done.stdout
-    assert tree(root) == before
+    assert snapshot_tree(root) == before
 
 
 def test_it_starts_nothing(root, tmp_path):
@@ -118,7 +119,7 @@ def test_it_starts_nothing(root, tmp_path):
     if shutil.which("strace") is None:
         pytest.skip("strace is not installed")
     work, log = tmp_path / "work", tmp_path / "trace"
-    payload = Base().write(work)
+    payload = BasePayload().write(work)
     words = [
         "strace",
         "-f",
@@ -148,16 +149,16 @@ def test_without_systemd(host):
     for name in STARTERS:
         host.path(f"/var/stub/bin/{name}").unlink(missing_ok=True)
     shutil.rmtree(host.path("/run/systemd"))
-    done = host.run(host.unpack(Base()), "bake")
+    done = host.run(host.unpack(BasePayload()), "bake")
     assert done.returncode == 0, done.stderr
-    assert host.path(f"{WANTS}/bundlegen-firstboot.service").is_symlink()
+    assert host.path(f"{MULTI_USER_WANTS}/bundlegen-firstboot.service").is_symlink()
 
 
 def test_a_chroot_without_proc_says_what_it_needs(tmp_path):
     if os.geteuid() != 0:
         pytest.skip("chroot needs root")
     jail = tmp_path / "jail"
-    work = Base().write(tmp_path / "work")
+    work = BasePayload().write(tmp_path / "work")
     command = ["unshare", "--mount", "/bin/bash", "-c", JAIL, str(jail), str(work)]
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert done.returncode == 11, done.stdout + done.stderr
@@ -167,44 +168,44 @@ def test_a_chroot_without_proc_says_what_it_needs(tmp_path):
     ("planted", "says"),
     [
         ("/var/lib/etcd/member/snap/db", "/var/lib/etcd/member exists"),
-        (POD, f"{POD} exists"),
+        (POD_MANIFEST, f"{POD_MANIFEST} exists"),
         ("/var/lib/bundlegen/other/generations/0001/journal", "/var/lib/bundlegen/other/generations exists"),
     ],
 )
 def test_a_member_is_no_image(root, tmp_path, planted, says):
     (root / planted[1:]).parent.mkdir(parents=True)
     (root / planted[1:]).write_text("x")
-    before = tree(root)
-    done = bake(root, Base(), work=tmp_path / "work")
+    before = snapshot_tree(root)
+    done = run_bake(root, BasePayload(), work=tmp_path / "work")
     assert done.returncode == 11
     assert says in done.stderr
-    assert tree(root) == before
+    assert snapshot_tree(root) == before
 
 
 def test_a_running_member_is_no_image(host):
     host.spawn("etcd", "-c", "import time; time.sleep(1000)", "--data-dir=/var/lib/etcd")
-    host.until(
+    host.wait_until(
         lambda: b"--data-dir" in b"".join(path.read_bytes() for path in host.path("/proc").glob("[0-9]*/cmdline"))
     )
     before = host.tree(times=True)
-    done = host.run(host.unpack(Base()), "bake")
+    done = host.run(host.unpack(BasePayload()), "bake")
     assert done.returncode == 11
     assert host.tree(times=True) == before
 
 
 def test_a_masked_kubelet_is_refused(root, tmp_path):
     (root / "etc/systemd/system/kubelet.service").symlink_to("/dev/null")
-    before = tree(root)
-    done = bake(root, Base(), work=tmp_path / "work")
+    before = snapshot_tree(root)
+    done = run_bake(root, BasePayload(), work=tmp_path / "work")
     assert done.returncode == 11
-    assert tree(root) == before
+    assert snapshot_tree(root) == before
 
 
 @pytest.mark.parametrize("key", ["HOST", "MEMBERS", "INITIAL_CLUSTER_TOKEN"])
 def test_an_identity_in_it_is_damage(root, tmp_path, key):
-    payload = Base()
+    payload = BasePayload()
     payload.conf[key] = Payload().conf[key]
-    done = bake(root, payload, work=tmp_path / "work")
+    done = run_bake(root, payload, work=tmp_path / "work")
     assert done.returncode == 12
 
 
@@ -227,4 +228,4 @@ def test_identify(host):
 
 
 def test_the_installer_holds_nothing_that_hygiene_takes_for_a_key():
-    assert "PRIVATE KEY" not in script()
+    assert "PRIVATE KEY" not in fast_install_script()

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from tests.support.parametrization import LONG, some_daily
-from tests.support.shell.payload import HEALTH, STATE, Payload
+from tests.support.parametrization import LONG, mark_long_except_sample
+from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, Payload
 
 NEVER = {
     "masked": "systemctl unmask kubelet.service",
@@ -22,9 +22,9 @@ NEVER = {
 
 
 @pytest.mark.long("test_an_exit_status_is_no_effect")
-@pytest.mark.parametrize("state", some_daily(NEVER, 1))
+@pytest.mark.parametrize("state", mark_long_except_sample(NEVER, 1))
 def test_a_kubelet_that_would_not_start_at_boot_is_said_before_anything_is_changed(host, state):
-    host.stub("enabled", f"{state}\n")
+    host.set_stub("enabled", f"{state}\n")
     before = host.tree(times=True)
     for _ in range(2):
         done = host.install(Payload())
@@ -36,23 +36,27 @@ def test_a_kubelet_that_would_not_start_at_boot_is_said_before_anything_is_chang
 @pytest.mark.parametrize("state", ["masked", pytest.param("enabled-runtime", marks=LONG)])
 def test_an_exit_status_is_no_effect(host, state):
     """The check is ignored, or it became so since: the run ends where systemd does not do what it said."""
-    host.stub("enabled", f"{state}\n")
-    host.stub("bin/systemctl.real", host.stubbed("bin/systemctl"))
-    host.stub("bin/systemctl", '#!/bin/bash\n[[ $1 != enable ]] || exit 0\nexec /var/stub/bin/systemctl.real "$@"\n')
+    host.set_stub("enabled", f"{state}\n")
+    host.set_stub("bin/systemctl.real", host.read_stub("bin/systemctl"))
+    host.set_stub(
+        "bin/systemctl", '#!/bin/bash\n[[ $1 != enable ]] || exit 0\nexec /var/stub/bin/systemctl.real "$@"\n'
+    )
     host.path("/var/stub/bin/systemctl.real").chmod(0o755)
     before = host.tree()
     done = host.install(Payload(), "--ignore", "kubelet")
     assert done.returncode == 13, done.stdout
     assert "enabled kubelet" not in done.stdout
     # the receipt stays
-    assert {name: facts for name, facts in host.tree().items() if not STATE.startswith(f"/{name}")} == before
+    assert {
+        name: facts for name, facts in host.tree().items() if not CLUSTER_STATE_DIR.startswith(f"/{name}")
+    } == before
 
 
 @pytest.mark.long("few units want kubelet")
 @pytest.mark.parametrize(("state", "wanted"), [("static", "WantedBy"), ("linked", "RequiredBy")])
 def test_a_kubelet_that_another_unit_wants_is_left_as_it_is(host, state, wanted):
-    host.stub("enabled", f"{state}\n")
-    host.stub(wanted, "multi-user.target\n")
+    host.set_stub("enabled", f"{state}\n")
+    host.set_stub(wanted, "multi-user.target\n")
     done = host.install(Payload())
     assert done.returncode == 0, done.stderr
     assert "enabled kubelet" not in done.stdout
@@ -60,13 +64,13 @@ def test_a_kubelet_that_another_unit_wants_is_left_as_it_is(host, state, wanted)
     done = host.install(Payload())
     assert done.returncode == 0
     assert host.tree(times=True) == before
-    assert host.stubbed("enabled") == f"{state}\n"
+    assert host.read_stub("enabled") == f"{state}\n"
 
 
 @pytest.mark.long("a warning")
 def test_health_warns_of_a_kubelet_that_would_not_start_again(host):
-    host.has_run(Payload())
-    host.stub("enabled", "masked\n")
+    host.ensure_installed(Payload())
+    host.set_stub("enabled", "masked\n")
     done = host.execute(HEALTH, "--json")
     assert done.returncode == 0
     (check,) = (one for one in json.loads(done.stdout)["checks"] if one["name"] == "kubelet")

@@ -6,7 +6,7 @@ import subprocess
 from bundlegen.bundle import conf
 
 VALUES = (
-    *(key.example for key in conf.KEYS),
+    *(key.example for key in conf.MEMBER_KEYS),
     *("", "x", "0", "-1", "12345678901234567890", "a[0]", "new", "existing", "no ", "createx", "2-add", "02-add", "2-"),
     *(
         "/a/../b",
@@ -40,12 +40,14 @@ done
 
 def test_bash_and_python_agree():
     done = subprocess.run(
-        ["bash", "-c", conf.shell_table() + SCRIPT, "bash", *VALUES],
-        input="".join(f"{key.name}\n" for key in conf.KEYS),
+        ["bash", "-c", conf.render_conf_shell_table() + SCRIPT, "bash", *VALUES],
+        input="".join(f"{key.name}\n" for key in conf.MEMBER_KEYS),
         capture_output=True,
         text=True,
         check=True,
     )
-    ours = ["".join(str(int(re.fullmatch(key.pattern, value) is not None)) for value in VALUES) for key in conf.KEYS]
+    ours = [
+        "".join(str(int(re.fullmatch(key.pattern, value) is not None)) for value in VALUES) for key in conf.MEMBER_KEYS
+    ]
     assert done.stdout.splitlines() == ours
     assert all({"0", "1"} == set(answers) for answers in ours)

@@ -10,22 +10,22 @@ import pytest
 
 from bundlegen.bundle import install_script
 from tests.bench.processes import ENDED, TRACE, calls_in
-from tests.support.prerequisites import program
+from tests.support.prerequisites import require_command
 from tests.support.shell import payload
-from tests.support.shell.operation_scenarios import RUNS
+from tests.support.shell.operation_scenarios import OPERATION_SCENARIOS
 
 CHANGES = (
     "rename,renameat,renameat2,unlink,unlinkat,mkdir,mkdirat,rmdir,symlink,symlinkat,link,linkat,chmod,fchmod,fchmodat,"
     "chown,fchown,fchownat,lchown,truncate,ftruncate,mount,umount2,kill,utimensat,setxattr,openat,open"
 )
 MARK = "BUNDLEGEN_EFFECT"
-SCRIPTS = payload.script(), install_script.image_script().decode()
+SCRIPTS = payload.fast_install_script(), install_script.build_image_script().decode()
 
 
 @cache
 def marked(text):
     """install.sh or image.sh, whose functions in effects/ say to each program that it was started by one of them."""
-    for part, source in install_script.texts().items():
+    for part, source in install_script.load_script_parts().items():
         if part.startswith("effects/"):
             for name in re.findall(r"^(\w+)\(\) \{$", source, re.MULTILINE):
                 text = text.replace(f"\n{name}() {{\n", f"\n{name}() {{\n  local -x {MARK}={name}\n")
@@ -55,19 +55,19 @@ def strangers(trace):
 
 
 @pytest.mark.long("tests/lint/test_effects.py finds the same in the text")
-@pytest.mark.parametrize("name", RUNS)
+@pytest.mark.parametrize("name", OPERATION_SCENARIOS)
 def test_nothing_else_changes_the_host(host, monkeypatch, name):
-    program("strace")
+    require_command("strace")
     monkeypatch.setattr(payload, "script", lambda: marked(SCRIPTS[0]))
     monkeypatch.setattr(payload, "image_script", lambda: marked(SCRIPTS[1]).encode())
-    begin, words, _ = RUNS[name]
+    begin, words, _ = OPERATION_SCENARIOS[name]
     folder = host.unpack(begin(host))
     host.execute(
         "/usr/bin/strace", "-f", "-I", "1", "-qq", "-v", "-s", "200", "-o", TRACE, "-e", "signal=none",
         "-e", f"trace=clone,clone3,fork,vfork,execve,{CHANGES}",
-        "/bin/bash", "-c", ENDED, "_", "/bin/bash", "-p", f"{folder}/install.sh", *words, env=host.told,
+        "/bin/bash", "-c", ENDED, "_", "/bin/bash", "-p", f"{folder}/install.sh", *words, env=host.stub_env,
     )  # fmt: skip
-    assert host.stubbed("rc") == "0\n", host.stubbed("err")
+    assert host.read_stub("rc") == "0\n", host.read_stub("err")
     trace = host.path(TRACE).read_text(errors="replace")
     assert list(strangers(trace)) == []
     assert len(list(strangers(trace.replace(MARK, "")))) > 20

@@ -6,18 +6,25 @@ import time
 import pytest
 
 from tests.support.parametrization import LONG
-from tests.support.shell.change_payloads import configure
-from tests.support.shell.first_boot import FOLDER, MEMBERS, SETTINGS, UNIT_LINK, Image, refused
-from tests.support.shell.payload import KUBEADM_CONFIG, PKI, POD, STATE, Base, Payload
-from tests.support.shell.signature_enforcement import DAMAGED, RAN, betray, numbered
-from tests.support.shell.signing import demanding, sign_folder
+from tests.support.shell.change_payloads import configure_payload
+from tests.support.shell.first_boot import (
+    FIRSTBOOT_CONF_PATH,
+    FIRSTBOOT_DIR,
+    MEMBERS,
+    UNIT_LINK,
+    BakedHost,
+    assert_firstboot_refused,
+)
+from tests.support.shell.payload import CLUSTER_STATE_DIR, KUBEADM_CONFIG, PKI, POD_MANIFEST, BasePayload, Payload
+from tests.support.shell.signature_enforcement import DAMAGED, EXECUTION_MARKER, add_execution_marker, numbered_payload
+from tests.support.shell.signing import sign_directory, with_required_signer
 
 OTHERS = Payload(host="infra1", members=MEMBERS)
 
 
 @pytest.fixture
 def image(host, stub):
-    return Image(host, stub)
+    return BakedHost(host, stub)
 
 
 def boots(image):
@@ -31,52 +38,52 @@ def boots(image):
 @pytest.mark.parametrize("late", [True, False])
 def test_the_clock_is_behind(image, late):
     """Until the network tells it the time, or for good."""
-    image.bundle("infra0.run", Payload(conf={"NOT_BEFORE": str(int(time.time()) + (5 if late else 5000))}))
-    image.settings(WAIT="60" if late else "0")
+    image.write_bundle("infra0.run", Payload(conf={"NOT_BEFORE": str(int(time.time()) + (5 if late else 5000))}))
+    image.write_settings(WAIT="60" if late else "0")
     if late:
         boots(image)
     else:
-        refused(image, 11)
+        assert_firstboot_refused(image, 11)
 
 
 def _damaged(image):
-    place = image.bundle("infra0.run", Payload())
+    place = image.write_bundle("infra0.run", Payload())
     content = bytearray(place.read_bytes())
     content[-200] ^= 1
     place.write_bytes(content)
 
 
 def _two(image):
-    image.bundle("one.run", Payload())
-    image.bundle("two.run", Payload(etcd_argument="--snapshot-count=5"))
+    image.write_bundle("one.run", Payload())
+    image.write_bundle("two.run", Payload(etcd_argument="--snapshot-count=5"))
 
 
 def _part(image):
-    place = image.bundle("infra0.run", Payload())
+    place = image.write_bundle("infra0.run", Payload())
     place.rename(f"{place}.001")
 
 
 def _program(image):
-    image.host.write(f"{FOLDER}/driver.run", f"#!/bin/sh\ntouch {RAN}\n").chmod(0o755)
+    image.host.write(f"{FIRSTBOOT_DIR}/driver.run", f"#!/bin/sh\ntouch {EXECUTION_MARKER}\n").chmod(0o755)
 
 
 def _odd_files(image):
     """One whose name looks like another line, and one that nobody writes to."""
-    image.host.write(f"{FOLDER}/a\n  b is for this machine\x1b[2J.run")
-    os.mkfifo(image.host.path(f"{FOLDER}/pipe.run"))
+    image.host.write(f"{FIRSTBOOT_DIR}/a\n  b is for this machine\x1b[2J.run")
+    os.mkfifo(image.host.path(f"{FIRSTBOOT_DIR}/pipe.run"))
 
 
 def _others_may_write(image):
-    image.bundle("infra0.run", Payload()).chmod(0o620)
+    image.write_bundle("infra0.run", Payload()).chmod(0o620)
 
 
 def _another_owner(image):
-    image.bundle("infra0.run", Payload())
-    image.host.execute("/usr/bin/chown", "1000:1000", f"{FOLDER}/infra0.run")
+    image.write_bundle("infra0.run", Payload())
+    image.host.execute("/usr/bin/chown", "1000:1000", f"{FIRSTBOOT_DIR}/infra0.run")
 
 
 def _open_folder(image):
-    image.bundle("infra0.run", Payload()).parent.chmod(0o777)
+    image.write_bundle("infra0.run", Payload()).parent.chmod(0o777)
 
 
 def _unmountable(image):
@@ -92,39 +99,41 @@ def _unmountable(image):
         pytest.param(_odd_files, 10, marks=LONG),
         pytest.param(_unmountable, 10, marks=LONG),
         pytest.param(lambda image: None, 10, marks=LONG),
-        pytest.param(lambda image: image.bundle("infra1.run", OTHERS), 10, marks=LONG),
-        pytest.param(lambda image: image.bundle("base.run", Base()), 10, marks=LONG),
+        pytest.param(lambda image: image.write_bundle("infra1.run", OTHERS), 10, marks=LONG),
+        pytest.param(lambda image: image.write_bundle("base.run", BasePayload()), 10, marks=LONG),
         *(
             pytest.param(prepare, 10, marks=LONG)
             for prepare in (_damaged, _part, _program, _others_may_write, _another_owner, _open_folder)
         ),
-        pytest.param(lambda image: image.bundle("a.run", Payload(conf={"NOT_AFTER": "1000000000"})), 11, marks=LONG),
+        pytest.param(
+            lambda image: image.write_bundle("a.run", Payload(conf={"NOT_AFTER": "1000000000"})), 11, marks=LONG
+        ),
     ],
 )
 def test_without_its_bundle_nothing_is_half_installed(image, prepare, code):
     """When it is put right, the first boot is triggered again."""
     prepare(image)
-    refused(image, code)
-    assert not image.host.path(RAN).exists()
-    image.host.execute("/bin/sh", "-c", f"rm -rf {FOLDER}/*; chmod 0700 {FOLDER}")
-    place = image.bundle("infra 0 (1).run.txt", Payload())
+    assert_firstboot_refused(image, code)
+    assert not image.host.path(EXECUTION_MARKER).exists()
+    image.host.execute("/bin/sh", "-c", f"rm -rf {FIRSTBOOT_DIR}/*; chmod 0700 {FIRSTBOOT_DIR}")
+    place = image.write_bundle("infra 0 (1).run.txt", Payload())
     boots(image)
     assert not place.exists()
-    assert "--job-mode=ignore-dependencies restart kubelet.service" in image.host.stubbed("calls").splitlines()
+    assert "--job-mode=ignore-dependencies restart kubelet.service" in image.host.read_stub("calls").splitlines()
     assert len(image.host.receipts()) == 1
 
 
 def test_a_file_without_end(image):
-    os.truncate(image.host.write(f"{FOLDER}/endless.run"), 1 << 40)
+    os.truncate(image.host.write(f"{FIRSTBOOT_DIR}/endless.run"), 1 << 40)
     assert image.boot().returncode == 10
 
 
 @pytest.mark.long("test_without_its_bundle_nothing_is_half_installed")
 def test_the_same_one_twice(image):
     """Both copies go; another's stays."""
-    ours = [image.bundle(name, Payload(members=MEMBERS)) for name in ("infra0.run", "copy.run")]
-    other = image.bundle("infra1.run", OTHERS)
-    image.host.stub("etcd-mode", "waiting")
+    ours = [image.write_bundle(name, Payload(members=MEMBERS)) for name in ("infra0.run", "copy.run")]
+    other = image.write_bundle("infra1.run", OTHERS)
+    image.host.set_stub("etcd-mode", "waiting")
     assert image.boot().returncode == 0
     assert ([place.exists() for place in ours], other.exists()) == ([False, False], True)
 
@@ -133,19 +142,19 @@ def test_the_same_one_twice(image):
 @pytest.mark.parametrize("how", ["mv /root/infra0.run /var/lib/bundlegen-firstboot/", "sh /root/infra0.run"])
 def test_it_waits_for_the_bundle(image, how):
     """Which comes later, or is run by hand meanwhile."""
-    image.settings(WAIT="60")
-    image.bundle("infra0.run", Payload(), folder="/root")
-    image.host.stub("while-it-sleeps-3", f"{how} > /dev/null 2>&1")
+    image.write_settings(WAIT="60")
+    image.write_bundle("infra0.run", Payload(), folder="/root")
+    image.host.set_stub("while-it-sleeps-3", f"{how} > /dev/null 2>&1")
     boots(image)
 
 
 @pytest.mark.long("test_without_its_bundle_nothing_is_half_installed, run again")
 def test_a_member_already(image):
     """As after a power cut between the install and the tidying: the bundle goes, nothing is done again."""
-    image.bundle("infra0.run", Payload())
+    image.write_bundle("infra0.run", Payload())
     boots(image)
-    place = image.bundle("infra0.run", Payload())
-    newer = image.bundle("newer.run", Payload(etcd_argument="--snapshot-count=5"))
+    place = image.write_bundle("infra0.run", Payload())
+    newer = image.write_bundle("newer.run", Payload(etcd_argument="--snapshot-count=5"))
     image.host.path(UNIT_LINK).symlink_to("/x")
     receipts = image.host.receipts()
     boots(image)
@@ -160,30 +169,30 @@ def test_a_member_already(image):
     ],
 )  # fmt: skip
 def test_settings_that_are_none(image, text):
-    image.host.write(SETTINGS, text)
-    refused(image, 2)
+    image.host.write(FIRSTBOOT_CONF_PATH, text)
+    assert_firstboot_refused(image, 2)
 
 
 @pytest.mark.long("test_hygiene.py finds what such an image holds")
 @pytest.mark.parametrize("mode", ["kubeadm", pytest.param("rendered", marks=LONG)])
 def test_an_image_of_one_host(host, stub, mode):
-    image = Image(host, stub, Payload(mode=mode))
-    assert not host.path(POD).exists()
+    image = BakedHost(host, stub, Payload(mode=mode))
+    assert not host.path(POD_MANIFEST).exists()
     boots(image)
-    assert host.path(POD).is_file()
+    assert host.path(POD_MANIFEST).is_file()
     boots(image)
     # beside the copy, what its first boot needed is still that of the image
-    host.expect(0, configure(mode=mode))
+    host.expect_exit(0, configure_payload(mode=mode))
     assert image.is_member()
     # back to what was baked, with the copy that is left
     assert host.run(image.copy, "uninstall").returncode == 0
-    assert not host.path(POD).exists()
+    assert not host.path(POD_MANIFEST).exists()
     assert host.path(KUBEADM_CONFIG).is_file()
 
 
 @pytest.mark.parametrize(("payload", "code"), [(OTHERS, 10), (Payload(), 12)], ids=["of another host", "changed"])
 def test_an_image_of_one_host_that_is_not_right(host, stub, payload, code):
-    image = Image(host, stub, payload)
+    image = BakedHost(host, stub, payload)
     if code == 12:
         host.path(KUBEADM_CONFIG).write_text("other\n")
     before = image.tree()
@@ -192,7 +201,7 @@ def test_an_image_of_one_host_that_is_not_right(host, stub, payload, code):
 
 
 def test_it_belongs_to_the_copy(host):
-    host.expect(2, Base(), "firstboot")
+    host.expect_exit(2, BasePayload(), "firstboot")
 
 
 class TestDemanded:
@@ -200,41 +209,41 @@ class TestDemanded:
 
     @pytest.fixture
     def image(self, host, stub, keys):
-        base = demanding(Base(), keys)
+        base = with_required_signer(BasePayload(), keys)
         base.conf |= {"CHANGE": "3-configure", "CHANGE_NUMBER": "3"}
-        return Image(host, stub, base)
+        return BakedHost(host, stub, base)
 
     @pytest.mark.parametrize("case", ["unsigned", "another's key", "older than the image"])
     def test_none_is_run(self, image, keys, case):
         if case == "older than the image":
-            image.bundle("infra0.run", Payload())
-            sign_folder(image.host.path(FOLDER), keys)
+            image.write_bundle("infra0.run", Payload())
+            sign_directory(image.host.path(FIRSTBOOT_DIR), keys)
         else:
-            betray(image.bundle("infra0.run", numbered(keys, 3)))
+            add_execution_marker(image.write_bundle("infra0.run", numbered_payload(keys, 3)))
         if case == "another's key":
-            sign_folder(image.host.path(FOLDER), keys, keys.other)
+            sign_directory(image.host.path(FIRSTBOOT_DIR), keys, keys.other)
         assert image.boot().returncode != 0
-        assert not (image.host.path(RAN).exists())
+        assert not (image.host.path(EXECUTION_MARKER).exists())
         assert not (image.host.path(PKI).exists())
 
     def test_swapped_once_it_was_known(self, image, keys):
         """Whose it is was asked first; it is read anew for the install, and must be signed then as well."""
-        place = image.bundle("infra0.run", numbered(keys, 3))
-        sign_folder(image.host.path(FOLDER), keys)
+        place = image.write_bundle("infra0.run", numbered_payload(keys, 3))
+        sign_directory(image.host.path(FIRSTBOOT_DIR), keys)
         evil = image.host.path("/var/evil")
         evil.write_bytes(place.read_bytes())
-        betray(evil)
-        swap = f'#!/bin/bash\ncp /var/evil {FOLDER}/infra0.run\nexec /usr/bin/gzip "$@"\n'
+        add_execution_marker(evil)
+        swap = f'#!/bin/bash\ncp /var/evil {FIRSTBOOT_DIR}/infra0.run\nexec /usr/bin/gzip "$@"\n'
         image.host.write("/usr/local/sbin/gzip", swap).chmod(0o755)
         done = image.boot()
         assert "infra0.run" in done.stdout, done.stderr
         assert done.returncode != 0
-        assert not (image.host.path(RAN).exists())
-        assert not (image.host.path(STATE).exists())
+        assert not (image.host.path(EXECUTION_MARKER).exists())
+        assert not (image.host.path(CLUSTER_STATE_DIR).exists())
 
     @pytest.mark.long("an image that was tampered with")
     def test_without_what_demands_it(self, image, keys):
-        betray(image.bundle("infra0.run", numbered(keys, 3)))
+        add_execution_marker(image.write_bundle("infra0.run", numbered_payload(keys, 3)))
         image.host.path("/etc/bundlegen/allowed_signers").write_text("")
         assert image.boot().returncode == DAMAGED
-        assert not image.host.path(RAN).exists()
+        assert not image.host.path(EXECUTION_MARKER).exists()

@@ -2,8 +2,16 @@
 
 import pytest
 
-from tests.support.parametrization import some_daily
-from tests.support.shell.payload import DROP_IN, GOLDEN, KUBEADM_CONFIG, PKI, STATE, Base, Payload
+from tests.support.parametrization import mark_long_except_sample
+from tests.support.shell.payload import (
+    CLUSTER_STATE_DIR,
+    DROP_IN,
+    GOLDEN_STATE_DIR,
+    KUBEADM_CONFIG,
+    PKI,
+    BasePayload,
+    Payload,
+)
 
 IMAGE = "/tmp/img"
 UP = "/../../../../.."
@@ -25,7 +33,7 @@ RUNS = [
 ]
 
 
-def image(host, state=STATE, journal=""):
+def image(host, state=CLUSTER_STATE_DIR, journal=""):
     """A tree with what a run of ours has left; root's and private, as it must be."""
     for folder in ("etc", "run", "usr/local/lib"):
         host.path(f"{IMAGE}/{folder}").mkdir(parents=True, exist_ok=True)
@@ -51,9 +59,9 @@ def test_a_journal_names_no_path_out_of_the_tree(host, word):
     for path, (begin, verb) in zip(PATHS, 3 * RUNS, strict=False):
         line = LINES[word].format(path)
         host.execute("/bin/rm", "-rf", IMAGE)
-        image(host, GOLDEN if verb == "bake" else STATE, f"{begin.replace(BEGIN, mine)}{line}\n")
+        image(host, GOLDEN_STATE_DIR if verb == "bake" else CLUSTER_STATE_DIR, f"{begin.replace(BEGIN, mine)}{line}\n")
         before = outside(host)
-        done = host.install(Base() if verb == "bake" else Payload(), verb, "--root", IMAGE)
+        done = host.install(BasePayload() if verb == "bake" else Payload(), verb, "--root", IMAGE)
         assert done.returncode in {11, 13}, (line, verb, done.stdout, done.stderr)
         assert outside(host) == before
 
@@ -64,11 +72,11 @@ BEYOND = (
 )  # fmt: skip
 
 
-@pytest.mark.parametrize("line", some_daily(BEYOND, 1))
+@pytest.mark.parametrize("line", mark_long_except_sample(BEYOND, 1))
 def test_a_journal_names_no_path_beyond_a_link(host, line):
     """The link is in the tree, where any path may go; what it leads to is the machine's."""
     own = host.install(Payload(), "identify").stdout.split()[-1]
-    image(host, STATE, f"{BEGIN.replace('0' * 64, own)}{line}\n")
+    image(host, CLUSTER_STATE_DIR, f"{BEGIN.replace('0' * 64, own)}{line}\n")
     host.path("/etc/out/member").mkdir(parents=True)
     host.path("/etc/member").mkdir()
     host.path("/etc/.bundlegen-restore").mkdir()
@@ -81,31 +89,31 @@ def test_a_journal_names_no_path_beyond_a_link(host, line):
 
 def test_a_journal_of_a_finished_run_is_read_the_same_way(host):
     own = host.install(Payload(), "identify").stdout.split()[-1]
-    image(host, STATE, f"{BEGIN.replace('0' * 64, own)}absent {PATHS[0]}\ncommit\n")
+    image(host, CLUSTER_STATE_DIR, f"{BEGIN.replace('0' * 64, own)}absent {PATHS[0]}\ncommit\n")
     done = host.install(Payload(), "install", "--root", IMAGE)
     assert done.returncode == 11
     assert "is damaged" in done.stderr
 
 
 LINKS = {
-    "the receipts": (f"{STATE}/receipts", "/etc/out"),
-    "the open transaction": (f"{STATE}/transaction", "/etc/out"),
-    "the generations": (f"{STATE}/generations", "/etc/out"),
-    "a generation": (f"{STATE}/generations/0001", "/etc/out"),
-    "what is being undone": (f"{STATE}/undone", "/etc/out"),
-    "what was edited": (f"{STATE}/edited", "/etc/out"),
-    "the copy of the bundle": (f"{STATE}/bundle", "/etc/out"),
-    "a file of that copy": (f"{STATE}/bundle/bundle.conf", "/etc/victim"),
-    "the state": (STATE, "/etc/out"),
-    "the journal": (f"{STATE}/transaction/journal", "/etc/victim"),
-    "the journal being mended": (f"{STATE}/transaction/journal.mended", "/etc/victim"),
-    "what is kept": (f"{STATE}/transaction/kept", "/etc/out"),
-    "the manifest's record": (f"{STATE}/transaction/manifest.record", "/etc/victim"),
-    "what was written down": (f"{STATE}/member", "/etc/victim"),
-    "what is being written down": (f"{STATE}/.member.1", "/etc/victim"),
-    "a receipt being written": (f"{STATE}/receipts/.new", "/etc/victim"),
-    "a receipt": (f"{STATE}/receipts/20260101T000000Z-infra0-install.json", "/etc/victim"),
-    "the journal of a generation": (f"{STATE}/generations/0001/journal", "/etc/victim"),
+    "the receipts": (f"{CLUSTER_STATE_DIR}/receipts", "/etc/out"),
+    "the open transaction": (f"{CLUSTER_STATE_DIR}/transaction", "/etc/out"),
+    "the generations": (f"{CLUSTER_STATE_DIR}/generations", "/etc/out"),
+    "a generation": (f"{CLUSTER_STATE_DIR}/generations/0001", "/etc/out"),
+    "what is being undone": (f"{CLUSTER_STATE_DIR}/undone", "/etc/out"),
+    "what was edited": (f"{CLUSTER_STATE_DIR}/edited", "/etc/out"),
+    "the copy of the bundle": (f"{CLUSTER_STATE_DIR}/bundle", "/etc/out"),
+    "a file of that copy": (f"{CLUSTER_STATE_DIR}/bundle/bundle.conf", "/etc/victim"),
+    "the state": (CLUSTER_STATE_DIR, "/etc/out"),
+    "the journal": (f"{CLUSTER_STATE_DIR}/transaction/journal", "/etc/victim"),
+    "the journal being mended": (f"{CLUSTER_STATE_DIR}/transaction/journal.mended", "/etc/victim"),
+    "what is kept": (f"{CLUSTER_STATE_DIR}/transaction/kept", "/etc/out"),
+    "the manifest's record": (f"{CLUSTER_STATE_DIR}/transaction/manifest.record", "/etc/victim"),
+    "what was written down": (f"{CLUSTER_STATE_DIR}/member", "/etc/victim"),
+    "what is being written down": (f"{CLUSTER_STATE_DIR}/.member.1", "/etc/victim"),
+    "a receipt being written": (f"{CLUSTER_STATE_DIR}/receipts/.new", "/etc/victim"),
+    "a receipt": (f"{CLUSTER_STATE_DIR}/receipts/20260101T000000Z-infra0-install.json", "/etc/victim"),
+    "the journal of a generation": (f"{CLUSTER_STATE_DIR}/generations/0001/journal", "/etc/victim"),
     "the machine-id": ("/etc/machine-id", "/etc/secret"),
     "the host name": ("/etc/hostname", "/etc/secret"),
     "the lock": ("/run/bundlegen/lock", "/etc/victim"),
@@ -114,14 +122,14 @@ LINKS = {
     "a folder of files": (PKI, "/etc/out"),
     "a drop-in": (f"{DROP_IN.rpartition('/')[0]}/99-other.conf", "/etc/secret"),
     "a static Pod": ("/etc/kubernetes/manifests/other.yaml", "/etc/secret"),
-    "the images": (f"{GOLDEN}/images.tar.gz", "/etc/secret"),
+    "the images": (f"{GOLDEN_STATE_DIR}/images.tar.gz", "/etc/secret"),
     "the data": ("/var/lib/etcd", "/etc/out"),
     "the member in the data": ("/var/lib/etcd/member", "/etc/out"),
 }  # fmt: skip
 
 
 @pytest.mark.long("test_a_journal_names_no_path_beyond_a_link")
-@pytest.mark.parametrize("what", some_daily(LINKS, 8))
+@pytest.mark.parametrize("what", mark_long_except_sample(LINKS, 8))
 def test_a_link_leads_nowhere_out_of_the_tree(host, what):
     at, to = LINKS[what]
     pinned = Payload()
@@ -159,10 +167,14 @@ STRANGE = {
 }
 
 
-@pytest.mark.parametrize("what", some_daily(STRANGE, 1))
+@pytest.mark.parametrize("what", mark_long_except_sample(STRANGE, 1))
 def test_a_state_that_is_not_roots_alone_is_refused(host, what):
     """In one sentence, on the running system as well."""
-    host.execute("/bin/bash", "-c", f"umask 077; mkdir -p {STATE}/transaction; {STRANGE[what].format(STATE)}")
+    host.execute(
+        "/bin/bash",
+        "-c",
+        f"umask 077; mkdir -p {CLUSTER_STATE_DIR}/transaction; {STRANGE[what].format(CLUSTER_STATE_DIR)}",
+    )
     before = host.tree()
     for verb in ("install", "rollback", "uninstall"):
         done = host.install(Payload(), verb)
@@ -181,11 +193,11 @@ NAMES = (
 @pytest.mark.long("hostile, and not likely")
 def test_a_generations_name_is_no_number_because_it_begins_like_one(host):
     for name in NAMES:
-        (host.path(f"{STATE}/generations") / name).mkdir(parents=True, mode=0o700)
+        (host.path(f"{CLUSTER_STATE_DIR}/generations") / name).mkdir(parents=True, mode=0o700)
     host.execute("/bin/chmod", "-R", "0700", "/var/lib/bundlegen")
     done = host.install(Payload())
     assert done.returncode == 0, done.stderr
-    assert host.path(f"{STATE}/generations/0001/journal").is_file()
+    assert host.path(f"{CLUSTER_STATE_DIR}/generations/0001/journal").is_file()
     assert host.execute("/usr/bin/find", "/", "-xdev", "-name", "*PWNED").stdout == ""
     done = host.install(Payload(), "rollback")
     assert done.returncode == 0, done.stderr

@@ -6,18 +6,18 @@ import shutil
 import pytest
 
 from tests.support.parametrization import LONG
-from tests.support.shell.change_payloads import configure
-from tests.support.shell.members import IDENTITY, founded
-from tests.support.shell.payload import GUARD, HEALTH, STATE, Payload
+from tests.support.shell.change_payloads import configure_payload
+from tests.support.shell.members import LOCAL_MEMBER_ID, compute_cluster_id
+from tests.support.shell.payload import CLUSTER_STATE_DIR, GUARD, HEALTH, Payload
 
 DATA = "/var/lib/etcd"
-WRITTEN = f"{STATE}/member"
+WRITTEN = f"{CLUSTER_STATE_DIR}/member"
 
 
 @pytest.fixture
 def lived(host):
     """A host whose member has served."""
-    host.has_run(Payload())
+    host.ensure_installed(Payload())
     return host
 
 
@@ -39,8 +39,8 @@ def written(host):
 @pytest.mark.long("the guard's other tests need it")
 def test_what_it_was_is_written_down(lived):
     assert written(lived) | {"TIME": ""} == {
-        "CLUSTER_ID": founded("10.0.0.6"),
-        "MEMBER_ID": IDENTITY,
+        "CLUSTER_ID": compute_cluster_id("10.0.0.6"),
+        "MEMBER_ID": LOCAL_MEMBER_ID,
         "REVISION": "42",
         "RAFT_INDEX": "70",
         "NAME": "infra0",
@@ -55,7 +55,7 @@ def test_what_it_was_is_written_down(lived):
 def test_data_emptied_while_kubelet_runs(lived):
     shutil.rmtree(lived.path(f"{DATA}/member"))
     lived.execute("/bin/bash", "-c", "kill -9 $(cat /var/stub/etcd-pid)")
-    lived.until(lambda: lived.path(f"{DATA}/member/snap/db").exists())
+    lived.wait_until(lambda: lived.path(f"{DATA}/member/snap/db").exists())
     assert not list(lived.path(DATA).rglob("*.wal"))
     assert lived.execute(HEALTH).returncode == 14
 
@@ -83,23 +83,23 @@ def test_kubelet_does_not_start_without_the_log(lived, state):
         lived.path(DATA).rmdir()
     assert guard(lived)[0] == 1
     lived.execute("/usr/local/sbin/systemctl", "restart", "kubelet.service")
-    assert lived.stubbed("active").strip() == "activating"
+    assert lived.read_stub("active").strip() == "activating"
     assert not list(lived.path("/var/lib").rglob("*.wal"))
-    assert "data-dir" in lived.refuses(Payload())
+    assert "data-dir" in lived.expect_refusal(Payload())
 
 
 def test_the_disk_of_another_member(lived):
     log = next(lived.path(f"{DATA}/member/wal").iterdir())
-    first = int(IDENTITY) % 128 + 128
+    first = int(LOCAL_MEMBER_ID) % 128 + 128
     content = log.read_bytes()
     assert bytes([8, first]) in content
     log.write_bytes(content.replace(bytes([8, first]), bytes([8, first ^ 1]), 1))
     assert guard(lived)[0] == 1
-    assert "data-dir" in lived.refuses(configure())
+    assert "data-dir" in lived.expect_refusal(configure_payload())
 
 
 def test_where_nobody_has_lived_the_guard_lets_kubelet_start(host):
-    host.path(STATE).mkdir(parents=True)
+    host.path(CLUSTER_STATE_DIR).mkdir(parents=True)
     host.write(GUARD, Payload().files[GUARD][1].decode())
     assert guard(host) == (0, "")
     host.write(WRITTEN, "torn")
@@ -110,11 +110,11 @@ def test_where_nobody_has_lived_the_guard_lets_kubelet_start(host):
 def test_wal_dir_is_moved_aside_too(host, verb):
     host.path(DATA).mkdir(mode=0o700)
     payload = Payload(etcd_argument=f"--wal-dir={DATA}/wal", conf={"WAL_DIR": f"{DATA}/wal"})
-    host.has_run(payload)
+    host.ensure_installed(payload)
     assert list(host.path(f"{DATA}/wal").glob("*.wal"))
     assert written(host)["WAL_DIR"] == f"{DATA}/wal"
     assert guard(host) == (0, "")
-    host.has_run(payload, verb)
+    host.ensure_installed(payload, verb)
     left = sorted(path.name.split(".")[0] for path in host.path(DATA).iterdir() if ".bundlegen-" in path.name)
     assert left == ["member", "wal"]
     assert [path for path in host.path(DATA).iterdir() if ".bundlegen-" not in path.name] == []

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from tests.support.parametrization import LONG
-from tests.support.shell.change_payloads import renew
+from tests.support.shell.change_payloads import renew_payload
 from tests.support.shell.payload import HEALTH, KUBELET_CONFIG, PKI, Payload
 
 THREE = {"infra0": "10.0.0.6", "infra1": "10.0.0.7", "infra2": "10.0.0.8"}
@@ -38,32 +38,32 @@ def metrics(host, *arguments):
 @pytest.fixture
 def member(host):
     """A host with a healthy cluster of one."""
-    host.has_run(Payload())
+    host.ensure_installed(Payload())
     return host
 
 
 @pytest.mark.long("the sandbox has few tools anyway")
 def test_all_is_well_without_any_better_tool(member):
     for name in BETTER_TOOLS:
-        member.stub(f"bin/{name}", f"#!/bin/bash\necho {name} >> /var/stub/better\nexit 1\n")
+        member.set_stub(f"bin/{name}", f"#!/bin/bash\necho {name} >> /var/stub/better\nexit 1\n")
         member.path(f"/var/stub/bin/{name}").chmod(0o755)
     code, document, verdicts = report(member, "--cluster")
     assert code == 0
     assert document["level"] == "cluster"
     assert document["members"] == {"infra0": "healthy"}
     assert verdicts == dict.fromkeys([*LEVELS, *DEPTH, "boot"], "ok")
-    assert member.stubbed("better") == ""
+    assert member.read_stub("better") == ""
 
 
 def test_a_member_without_all_the_others(host):
-    host.has_run(Payload(members=THREE))
+    host.ensure_installed(Payload(members=THREE))
     code, document, verdicts = report(host)
     assert (code, document["level"], verdicts["members"]) == (0, "member", "warning")
     assert report(host, "--cluster")[0] == 14
 
 
 def _alarm(host):
-    host.stub("etcd-mode", "alarm")
+    host.set_stub("etcd-mode", "alarm")
 
 
 def _stopped(host):
@@ -84,7 +84,7 @@ def _edited(host):
 
 
 def _other_drop_in(host):
-    host.stub("exec-start", "/usr/local/sbin/kubelet --config=/other")
+    host.set_stub("exec-start", "/usr/local/sbin/kubelet --config=/other")
 
 
 def _other_ca(host):
@@ -132,7 +132,7 @@ def test_expiry(host, days, verdict):
             host.path(path).write_bytes(data)
         done = host.install(payload, "health", "--json")
     else:
-        host.has_run(Payload(days=days))
+        host.ensure_installed(Payload(days=days))
         done = host.execute(HEALTH, "--json")
     check = next(check for check in json.loads(done.stdout)["checks"] if check["name"] == "expiry")
     assert check["verdict"] == verdict
@@ -149,16 +149,16 @@ def test_help_reads_like_a_manual_page(member):
 def test_the_timer_is_off_and_goes_with_an_uninstall(member):
     unit = member.path("/etc/systemd/system/bundlegen-health.timer")
     assert "OnCalendar=daily" in unit.read_text()
-    assert "timer" not in member.stubbed("calls")
+    assert "timer" not in member.read_stub("calls")
     # somebody has switched it on meanwhile, and a change of its file is undone
-    other = renew()
+    other = renew_payload()
     other.files["/etc/systemd/system/bundlegen-health.timer"] = ("0644", b"[Timer]\nOnCalendar=hourly\n")
-    member.has_run(other)
+    member.ensure_installed(other)
     assert member.install(other, "rollback").returncode == 0
     assert "OnCalendar=daily" in unit.read_text()
-    assert "timer" not in member.stubbed("calls")
+    assert "timer" not in member.read_stub("calls")
     assert member.run("/var/lib/bundlegen/test/bundle", "uninstall").returncode == 0
-    assert "disable --now bundlegen-health.timer" in member.stubbed("calls")
+    assert "disable --now bundlegen-health.timer" in member.read_stub("calls")
     assert not unit.exists()
 
 
@@ -188,7 +188,7 @@ def test_metrics_say_what_the_report_says(member):
 def test_metrics_with_an_alarm(member):
     """etcd is unhealthy then, and its database is what one wants to know of."""
     member.path("/srv").mkdir(exist_ok=True)
-    member.stub("etcd-mode", "alarm")
+    member.set_stub("etcd-mode", "alarm")
     found = metrics(member)
     assert (found["alarms"], found["member_serves"], found["has_leader"]) == ("1", "0", "1")
     assert int(found["database_bytes"]) == 20480
@@ -196,9 +196,9 @@ def test_metrics_with_an_alarm(member):
 
 @pytest.mark.long("test_metrics_with_an_alarm")
 def test_metrics_while_it_waits(host):
-    host.stub("etcd-mode", "waiting")
+    host.set_stub("etcd-mode", "waiting")
     host.path("/srv").mkdir(exist_ok=True)
-    host.has_run(Payload(members=THREE))
+    host.ensure_installed(Payload(members=THREE))
     found = metrics(host)
     assert (found["member_serves"], found["has_leader"], found["members"]) == ("0", "0", "3")
 

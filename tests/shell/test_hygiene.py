@@ -10,10 +10,18 @@ import pytest
 
 from bundlegen.bundle import stub
 from bundlegen.pki import sealing
-from tests.support.parametrization import some_daily
-from tests.support.shell.image_baking import bake, image, tree
-from tests.support.shell.image_hygiene import KEY, baked, baked_once, hygiene
-from tests.support.shell.payload import GOLDEN, KUBEADM_CONFIG, PKI, POD, STATE, Base, Payload
+from tests.support.parametrization import mark_long_except_sample
+from tests.support.shell.image_baking import make_root_tree, run_bake, snapshot_tree
+from tests.support.shell.image_hygiene import PRIVATE_KEY_PEM, baked, baked_once, run_hygiene
+from tests.support.shell.payload import (
+    CLUSTER_STATE_DIR,
+    GOLDEN_STATE_DIR,
+    KUBEADM_CONFIG,
+    PKI,
+    POD_MANIFEST,
+    BasePayload,
+    Payload,
+)
 
 __all__ = ["baked", "baked_once"]
 
@@ -21,8 +29,8 @@ CHECKS = [
     "private-keys", "ssh-host-keys", "certificates", "etcd-data", "machine-id", "receipts", "unlock-codes", "bundles",
     "identity", "authorized-keys", "identities", "cloud-init", "signature",
 ]  # fmt: skip
-CODE = sealing.code(0x1234567890ABCDEF1234567890ABCDEF1)
-LABEL = f'#!/bin/sh\nlabel="{stub.label("prod", "create", "infra0")}"\n'
+CODE = sealing.format_unlock_code(0x1234567890ABCDEF1234567890ABCDEF1)
+LABEL = f'#!/bin/sh\nlabel="{stub.format_bundle_label("prod", "create", "infra0")}"\n'
 OPENSSH = "-----BEGIN OPENSSH PRIVATE KEY-----\nb3BlbnNzaC1rZXktdjEAAAAA\n-----END OPENSSH PRIVATE KEY-----\n"
 ID = "0123456789abcdef0123456789abcdef"
 
@@ -34,30 +42,30 @@ def encoded(kind):
 
 
 PLANTED = [
-    ("private-keys", "/root/notes.txt", KEY),
+    ("private-keys", "/root/notes.txt", PRIVATE_KEY_PEM),
     ("private-keys", "/home/user/.ssh/id_ed25519", OPENSSH),
     (
         "private-keys",
         "/opt/app/config.yaml",
-        "tls:\n  key: |\n" + "".join(f"    {line}\n" for line in KEY.splitlines()),
+        "tls:\n  key: |\n" + "".join(f"    {line}\n" for line in PRIVATE_KEY_PEM.splitlines()),
     ),
-    ("private-keys", "/srv/account.json", json.dumps({"private_key": KEY})),
-    ("private-keys", "/var/lib/cloud/a file with spaces", KEY.replace("\n", "\r\n")),
-    ("private-keys", "/usr/local/share/binary", "\0\1\2" + KEY),
-    ("private-keys", f"{PKI}/etcd/server.key", KEY),
+    ("private-keys", "/srv/account.json", json.dumps({"private_key": PRIVATE_KEY_PEM})),
+    ("private-keys", "/var/lib/cloud/a file with spaces", PRIVATE_KEY_PEM.replace("\n", "\r\n")),
+    ("private-keys", "/usr/local/share/binary", "\0\1\2" + PRIVATE_KEY_PEM),
+    ("private-keys", f"{PKI}/etcd/server.key", PRIVATE_KEY_PEM),
     *(
         ("private-keys", f"/root/.kube/{kind.strip() or 'plain'}", encoded(kind))
         for kind in ("", "EC ", "RSA ", "DSA ", "OPENSSH ", "ENCRYPTED ")
     ),
-    ("private-keys", "/etc/default/in-one-line", f'TLS_KEY="{KEY.replace(chr(10), " ")}"\n'),
-    ("private-keys", "/etc/default/joined", f"TLS_KEY={KEY.replace(chr(10), '')}\n"),
-    ("private-keys", "/var/lib/state.json", json.dumps(json.dumps(KEY))),
+    ("private-keys", "/etc/default/in-one-line", f'TLS_KEY="{PRIVATE_KEY_PEM.replace(chr(10), " ")}"\n'),
+    ("private-keys", "/etc/default/joined", f"TLS_KEY={PRIVATE_KEY_PEM.replace(chr(10), '')}\n"),
+    ("private-keys", "/var/lib/state.json", json.dumps(json.dumps(PRIVATE_KEY_PEM))),
     ("private-keys", "/etc/ssh/ssh_host_ed25519_key.old", OPENSSH),
     ("private-keys", "/etc/ssh/ssh_host_keys.d/my_key", OPENSSH),
-    ("private-keys", "/key.pem", KEY),
-    ("private-keys", "/.hidden/key.pem", KEY),
-    ("private-keys", "/data/backup/key.pem", KEY),
-    ("private-keys", "/boot/key.pem", KEY),
+    ("private-keys", "/key.pem", PRIVATE_KEY_PEM),
+    ("private-keys", "/.hidden/key.pem", PRIVATE_KEY_PEM),
+    ("private-keys", "/data/backup/key.pem", PRIVATE_KEY_PEM),
+    ("private-keys", "/boot/key.pem", PRIVATE_KEY_PEM),
     ("ssh-host-keys", "/etc/ssh/ssh_host_ed25519_key", OPENSSH),
     ("certificates", f"{PKI}/etcd/server.crt", "x"),
     ("certificates", f"{PKI}/apiserver-etcd-client.crt", "x"),
@@ -68,9 +76,9 @@ PLANTED = [
     ("etcd-data", "/srv/elsewhere/member/snap/db", "x"),
     ("machine-id", "/etc/machine-id", f"{ID}\n"),
     ("machine-id", "/var/lib/dbus/machine-id", f"{ID}\n"),
-    ("receipts", f"{STATE}/receipts/20260101T000000Z-install.json", "{}"),
-    ("receipts", f"{STATE}/generations/0001/journal", "x"),
-    ("receipts", f"{GOLDEN}/transaction/journal", "x"),
+    ("receipts", f"{CLUSTER_STATE_DIR}/receipts/20260101T000000Z-install.json", "{}"),
+    ("receipts", f"{CLUSTER_STATE_DIR}/generations/0001/journal", "x"),
+    ("receipts", f"{GOLDEN_STATE_DIR}/transaction/journal", "x"),
     ("unlock-codes", "/root/codes", f"HOST    UNLOCK CODE\ninfra0  {CODE}\n"),
     ("bundles", "/root/infra0.run", LABEL),
     ("bundles", "/var/lib/bundlegen-firstboot/infra0.run.txt", LABEL),
@@ -80,8 +88,8 @@ PLANTED = [
     ("bundles", "/tmp/bundlegen-unpack.99.x/MANIFEST", "x"),
     ("bundles", "/root/infra0/bundle.conf", "FORMAT='1'\nHOST='infra0'\n"),
     ("identity", KUBEADM_CONFIG, "x"),
-    ("identity", POD, "x"),
-    ("identity", f"{STATE}/bundle/bundle.conf", "x"),
+    ("identity", POD_MANIFEST, "x"),
+    ("identity", f"{CLUSTER_STATE_DIR}/bundle/bundle.conf", "x"),
     ("authorized-keys", "/root/.ssh/authorized_keys", "ssh-ed25519 AAAA me\n"),
     ("authorized-keys", "/home/user/.ssh/authorized_keys2", "ssh-ed25519 AAAA me\n"),
     ("identities", "/etc/ssh/ssh_host_ed25519_key-cert.pub", "ssh-ed25519-cert-v01@openssh.com AAAA\n"),
@@ -100,7 +108,7 @@ SHARES = 4
 
 def checks(root, work, *words):
     """What each check says, by its name."""
-    done = hygiene(root, work, "hygiene", "--json", *words)
+    done = run_hygiene(root, work, "hygiene", "--json", *words)
     found = json.loads(done.stdout)
     assert done.returncode == found["exitCode"]
     return {check["name"]: check for check in found["checks"]}
@@ -111,13 +119,13 @@ def verdicts(root, work, *words):
 
 
 def test_what_was_baked_passes(baked, tmp_path):
-    before = tree(baked)
+    before = snapshot_tree(baked)
     for words in (("hygiene",), ("bake", "--check")):
-        done = hygiene(baked, tmp_path / "work", *words)
+        done = run_hygiene(baked, tmp_path / "work", *words)
         assert done.returncode == 0, done.stdout
         assert [line.split()[1] for line in done.stdout.splitlines()[:-1]] == CHECKS
     assert verdicts(baked, tmp_path / "work") == dict.fromkeys(CHECKS, "ok")
-    assert tree(baked) == before
+    assert snapshot_tree(baked) == before
 
 
 @pytest.mark.parametrize("content", ["", "uninitialized\n", None])
@@ -126,7 +134,7 @@ def test_machine_ids_that_are_none(baked, tmp_path, content):
         (baked / "etc/machine-id").write_text(content)
     (baked / "var/lib/dbus").mkdir()
     (baked / "var/lib/dbus/machine-id").symlink_to("/etc/machine-id")
-    assert hygiene(baked, tmp_path / "work").returncode == 0
+    assert run_hygiene(baked, tmp_path / "work").returncode == 0
 
 
 def test_what_is_no_secret_passes(baked, tmp_path):
@@ -134,7 +142,7 @@ def test_what_is_no_secret_passes(baked, tmp_path):
     for path, content in {
         "usr/local/lib/tool.py": 'if b"-----BEGIN PRIVATE KEY-----" in text:\n    pass\n',
         "etc/ssh/ssh_host_ed25519_key.pub": "ssh-ed25519 AAAA\n",
-        "root/base.run": f'#!/bin/sh\nlabel="{stub.label("prod", "create", "")}"\n',
+        "root/base.run": f'#!/bin/sh\nlabel="{stub.format_bundle_label("prod", "create", "")}"\n',
         "opt/driver.run": '#!/bin/sh\nlabel="some driver: 1.0"\n',
         "var/lib/etcd/lost+found/.keep": "",
         "usr/local/lib/tables.so": f"\0x{CODE}\0{CODE}0\0",
@@ -146,7 +154,7 @@ def test_what_is_no_secret_passes(baked, tmp_path):
     }.items():
         (baked / path).parent.mkdir(parents=True, exist_ok=True)
         (baked / path).write_text(content)
-    done = hygiene(baked, tmp_path / "work")
+    done = run_hygiene(baked, tmp_path / "work")
     assert done.returncode == 0, done.stdout
 
 
@@ -167,21 +175,21 @@ def test_what_is_planted_fails_by_its_name(baked, tmp_path, share):
 
 @pytest.mark.long("test_hygiene_allowed.py")
 def test_what_is_found_is_said_and_can_be_ignored(baked, tmp_path):
-    (baked / "key.pem").write_text(KEY)
-    done = hygiene(baked, tmp_path / "work")
+    (baked / "key.pem").write_text(PRIVATE_KEY_PEM)
+    done = run_hygiene(baked, tmp_path / "work")
     assert done.returncode == 11
     assert "  failed   private-keys   " in done.stdout
-    ignored = hygiene(baked, tmp_path / "work", "hygiene", "--ignore", "private-keys")
+    ignored = run_hygiene(baked, tmp_path / "work", "hygiene", "--ignore", "private-keys")
     assert ignored.returncode == 0
     assert "(ignored as asked)" in ignored.stdout
 
 
-@pytest.mark.parametrize("target", some_daily(["/data/home", "data/home", "var/home"], 1))
+@pytest.mark.parametrize("target", mark_long_except_sample(["/data/home", "data/home", "var/home"], 1))
 def test_a_place_that_is_a_link_is_searched(baked, tmp_path, target):
     (baked / "home").symlink_to(target)
     place = baked / target.lstrip("/") / "user"
     place.mkdir(parents=True)
-    (place / "key").write_text(KEY)
+    (place / "key").write_text(PRIVATE_KEY_PEM)
     assert verdicts(baked, tmp_path / "work")["private-keys"] == "failed"
 
 
@@ -201,9 +209,9 @@ def test_odd_trees_are_walked_through(baked, tmp_path):
     (baked / "root/loop").symlink_to("loop")
     (baked / "loop").symlink_to("/loop")
     (baked / "root/nowhere").symlink_to("/nowhere")
-    assert hygiene(baked, tmp_path / "work").returncode == 0
-    (baked / "root/a\n  ok       private-keys   none\x1b[2J").write_text(KEY)
-    lines = hygiene(baked, tmp_path / "work").stdout.splitlines()
+    assert run_hygiene(baked, tmp_path / "work").returncode == 0
+    (baked / "root/a\n  ok       private-keys   none\x1b[2J").write_text(PRIVATE_KEY_PEM)
+    lines = run_hygiene(baked, tmp_path / "work").stdout.splitlines()
     assert [line.split()[:2] for line in lines if "private-keys" in line] == [["failed", "private-keys"]]
     assert not any("\x1b" in line for line in lines)
 
@@ -212,8 +220,8 @@ def test_odd_trees_are_walked_through(baked, tmp_path):
 def test_an_image_of_one_host_is_not_to_be_shared(tmp_path):
     if os.geteuid() != 0:
         pytest.skip("baking needs root")
-    root = image(tmp_path / "image")
-    assert bake(root, Payload(), work=tmp_path / "work").returncode == 0
+    root = make_root_tree(tmp_path / "image")
+    assert run_bake(root, Payload(), work=tmp_path / "work").returncode == 0
     found = verdicts(root, tmp_path / "work")
     assert {check for check, verdict in found.items() if verdict != "ok"} == {
         "private-keys",
@@ -224,38 +232,38 @@ def test_an_image_of_one_host_is_not_to_be_shared(tmp_path):
 
 def test_many_files_are_named_in_part(baked, tmp_path):
     for number in range(14):
-        (baked / f"root/key{number:02d}").write_text(KEY)
-    done = hygiene(baked, tmp_path / "work")
+        (baked / f"root/key{number:02d}").write_text(PRIVATE_KEY_PEM)
+    done = run_hygiene(baked, tmp_path / "work")
     assert " and 4 more\n" in done.stdout
     assert done.stdout.count("/root/key") == 10
 
 
 def test_an_unknown_name_is_refused(baked, tmp_path):
-    done = hygiene(baked, tmp_path / "work", "hygiene", "--ignore", "swap")
+    done = run_hygiene(baked, tmp_path / "work", "hygiene", "--ignore", "swap")
     assert done.returncode == 2
 
 
 @pytest.mark.long("test_what_cannot_be_told_is_not_good runs the copy")
 def test_by_the_copy_that_is_left(host):
     """In the builder machine itself, where the bundle has gone; and from outside, on a tree."""
-    assert host.run(host.unpack(Base()), "bake").returncode == 0
+    assert host.run(host.unpack(BasePayload()), "bake").returncode == 0
     shutil.rmtree(host.path("/run/bundlegen-unpack.1.x"))
     host.path("/etc/machine-id").write_text("")
-    host.without_interpreter()
-    done = host.run(f"{GOLDEN}/bundle", "hygiene")
+    host.unmount_interpreter()
+    done = host.run(f"{GOLDEN_STATE_DIR}/bundle", "hygiene")
     assert done.returncode == 0, done.stdout
-    host.write("/root/key", KEY)
-    assert host.run(f"{GOLDEN}/bundle", "hygiene").returncode == 11
-    assert host.stubbed("calls") == ""
+    host.write("/root/key", PRIVATE_KEY_PEM)
+    assert host.run(f"{GOLDEN_STATE_DIR}/bundle", "hygiene").returncode == 11
+    assert host.read_stub("calls") == ""
 
 
 def test_what_cannot_be_told_is_not_good(host):
     """Without find, xargs and grep nobody knows."""
-    assert host.run(host.unpack(Base()), "bake").returncode == 0
+    assert host.run(host.unpack(BasePayload()), "bake").returncode == 0
     host.path("/etc/machine-id").write_text("")
     host.write("/var/stub/nothing")
     host.execute("/usr/bin/mount", "--bind", "/var/stub/nothing", "/usr/bin/find")
-    done = host.run(f"{GOLDEN}/bundle", "hygiene", "--json")
+    done = host.run(f"{GOLDEN_STATE_DIR}/bundle", "hygiene", "--json")
     found = {check["name"]: check["verdict"] for check in json.loads(done.stdout)["checks"]}
     assert {name for name, verdict in found.items() if verdict == "failed"} == {
         "private-keys",
@@ -267,11 +275,11 @@ def test_what_cannot_be_told_is_not_good(host):
 @pytest.mark.long("few images have several disks")
 def test_other_disks_are_searched_and_what_is_no_disk_is_not(host):
     """A disk of its own below /var belongs to the image; a share, another tree's /proc or memory does not."""
-    assert host.run(host.unpack(Base()), "bake").returncode == 0
+    assert host.run(host.unpack(BasePayload()), "bake").returncode == 0
     host.path("/etc/machine-id").write_text("")
-    host.without_interpreter()
+    host.unmount_interpreter()
     host.path("/srv/memory").mkdir(parents=True)
     host.execute("/usr/bin/mount", "-t", "tmpfs", "tmpfs", "/srv/memory")
-    host.write("/srv/memory/key", KEY)
-    done = host.run(f"{GOLDEN}/bundle", "hygiene")
+    host.write("/srv/memory/key", PRIVATE_KEY_PEM)
+    done = host.run(f"{GOLDEN_STATE_DIR}/bundle", "hygiene")
     assert done.returncode == 0, done.stdout

@@ -8,9 +8,9 @@ import tarfile
 
 import pytest
 
-from tests.support.parametrization import some_daily
-from tests.support.shell.payload import Payload, image_id, script
-from tests.support.shell.sandbox import BUNDLE
+from tests.support.parametrization import mark_long_except_sample
+from tests.support.shell.payload import Payload, fast_install_script, image_id
+from tests.support.shell.sandbox import BUNDLE_PATH
 
 ETCD = "registry.k8s.io/etcd:3.5.15-0"
 PAUSE = "registry.k8s.io/pause:3.10"
@@ -46,18 +46,18 @@ def swapped(payload, name):
     return evil.ljust(len(payload.pieces["images/etcd.tar"]), b"\0") + payload.pieces["images/pause.tar"]
 
 
-@pytest.mark.parametrize("name", some_daily([ETCD, API, COREDNS], 1))
+@pytest.mark.parametrize("name", mark_long_except_sample([ETCD, API, COREDNS], 1))
 def test_what_was_swapped_after_it_was_verified_is_not_imported(host, payload, name):
     folder = host.unpack(payload)
-    shared = host.path(BUNDLE).with_name("images.tar.gz")
-    host.stub("images", f"{COREDNS}\nexample.org/same:1 - {COREDNS}\n")
-    before = sorted(host.stubbed("images").split("\n"))
+    shared = host.path(BUNDLE_PATH).with_name("images.tar.gz")
+    host.set_stub("images", f"{COREDNS}\nexample.org/same:1 - {COREDNS}\n")
+    before = sorted(host.read_stub("images").split("\n"))
     host.path("/media/.evil").write_bytes(swapped(payload, name))
-    host.stub("on-list", f"[[ ! -e /media/.evil ]] || mv /media/.evil /media/{shared.name}\n")
+    host.set_stub("on-list", f"[[ ! -e /media/.evil ]] || mv /media/.evil /media/{shared.name}\n")
     done = host.run(folder)
     assert done.returncode == 13, done.stdout
-    assert sorted(host.stubbed("images").split("\n")) == before
-    assert host.stubbed("imported") == ""
+    assert sorted(host.read_stub("images").split("\n")) == before
+    assert host.read_stub("imported") == ""
 
 
 GOOD, EVIL = image_id("good"), image_id("evil")
@@ -106,7 +106,7 @@ def test_a_manifest_names_one_configuration(tmp_path, what):
         f'kube_ctr() {{ case ${{!#}} in TOP) cat;; {PART}) echo \'{{"config": {{"digest": "{GOOD}"}}}}\' ;;'
         f' {OTHER}) echo \'{{"config": {{"digest": "{EVIL}"}}}}\' ;; *) return 1 ;; esac; }}\n'
     )
-    program = script().removesuffix('\nmain "$@"\n') + f"\n{answers}has_id TOP {GOOD}\n"
+    program = fast_install_script().removesuffix('\nmain "$@"\n') + f"\n{answers}has_image_id TOP {GOOD}\n"
     (tmp_path / "program").write_text(program)
     argv = ["/bin/bash", str(tmp_path / "program")]
     done = subprocess.run(argv, input=text, capture_output=True, text=True, check=False)

@@ -10,11 +10,16 @@ import pytest
 
 from tests.support import fault_injection
 from tests.support.parametrization import LONG
-from tests.support.shell.change_payloads import THREE, adopting, configure, rotate
-from tests.support.shell.host_state_cache import Moment
-from tests.support.shell.members import OTHERS
-from tests.support.shell.operation_scenarios import BARE, RUNS, create, ran
-from tests.support.shell.payload import HEALTH, PKI, POD, STATE, Payload
+from tests.support.shell.change_payloads import THREE_MEMBERS, adopt_payload, configure_payload, rotate_ca_payload
+from tests.support.shell.host_state_cache import HostCheckpoint
+from tests.support.shell.members import PEER_NAMES
+from tests.support.shell.operation_scenarios import (
+    OPERATION_SCENARIOS,
+    READY_NO_SNAPSHOT,
+    prepare_create,
+    simulate_peer_rotation,
+)
+from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, PKI, POD_MANIFEST, Payload
 
 LOG, HEAD = "/var/lib/etcd/member/wal", 128  # bytes, at most, before the members
 FILL = """
@@ -27,25 +32,25 @@ done
 
 
 def fill(host):
-    fault_injection.do(host, FILL)
+    fault_injection.run_script(host, FILL)
 
 
 def close(host):
     """But for a disk on which a file is open for writing just then: the kernel lets nobody close that."""
-    fault_injection.do(host, "mount -o remount,ro /etc; mount -o remount,ro /var; true")
+    fault_injection.run_script(host, "mount -o remount,ro /etc; mount -o remount,ro /var; true")
 
 
 def open_again(host):
-    fault_injection.do(host, "mount -o remount,rw,size=512m /etc && mount -o remount,rw,size=512m /var")
+    fault_injection.run_script(host, "mount -o remount,rw,size=512m /etc && mount -o remount,rw,size=512m /var")
 
 
 # And the exit codes of a run to which this has happened; each call of rm has a run that does not wait for it.
 FAULTS = {
-    "kill": (fault_injection.kill, {-9, 0}),
+    "kill": (fault_injection.kill_run, {-9, 0}),
     "full": (fill, {0, 11, 13, 15}),
     "read-only": (close, {0, 11, 13, 15}),
-    "interrupt": (fault_injection.interrupt, {0, 13, 130}),
-    "hang-up": (fault_injection.hang_up, {0, 13, 129}),
+    "interrupt": (fault_injection.interrupt_run, {0, 13, 130}),
+    "hang-up": (fault_injection.hang_up_run, {0, 13, 129}),
 }
 SIGNALS = ("interrupt", "hang-up")
 # After these, the host is as it was before them.
@@ -91,9 +96,9 @@ def facts(host):
         for number, path in re.findall(r"^file (\d+) .* (\S+)$", host.path(journal).read_text(), re.MULTILINE):
             tree[f"{journal} {path}"] = tree[f"{journal.removesuffix('journal')}kept/{number}"]
     tree = {path: each for path, each in tree.items() if not OWN.match(path)}
-    members = sorted(re.findall(r'"name": ?"(\w+)"', host.stubbed("members")))
+    members = sorted(re.findall(r'"name": ?"(\w+)"', host.read_stub("members")))
     left = [path.name for path in host.path("/run/bundlegen").glob("*")]
-    return tree, host.settings(), members, left
+    return tree, host.kubelet_state(), members, left
 
 
 DAILY = [
@@ -102,7 +107,11 @@ DAILY = [
 REST = [
     *(("create", fault, "on or back", 8) for fault in FAULTS),
     *(("bake", fault, "on", 5) for fault in ("full", "read-only", "interrupt")),
-    *((name, "kill", "on or back" if undo else "on", 4) for name, (_, _, undo) in RUNS.items() if name != "create"),
+    *(
+        (name, "kill", "on or back" if undo else "on", 4)
+        for name, (_, _, undo) in OPERATION_SCENARIOS.items()
+        if name != "create"
+    ),
 ]
 
 
@@ -111,17 +120,17 @@ REST = [
 )
 def test_stopped_at_any_step(host, name, fault, then, number):
     """Then the same run goes on, or another one goes back; a signal undoes everything at once."""
-    begin, words, undo = RUNS[name]
+    begin, words, undo = OPERATION_SCENARIOS[name]
     folder = host.unpack(begin(host), "/run/stopped")
-    before, start = facts(host), Moment(host)
-    done = host.run_struck(folder, *words)
-    assert done.returncode == 0, done.said
+    before, start = facts(host), HostCheckpoint(host)
+    done = host.run_with_fault(folder, *words)
+    assert done.returncode == 0, done.output
     calls, after = done.calls, facts(host)
     points, (strike, codes) = steps(calls, number), FAULTS[fault]
     for number, point in enumerate(points):
         goes_on = then == "on" or (then == "on or back" and number % 2 == 0)
-        start.come(host)
-        code = host.run_struck(folder, *words, at=point, strike=strike).returncode
+        start.restore(host)
+        code = host.run_with_fault(folder, *words, at=point, strike=strike).returncode
         open_again(host)
         where = f"{fault} at {calls[point - 1]}: {code}"
         assert code in codes, where
@@ -137,9 +146,9 @@ def test_stopped_at_any_step(host, name, fault, then, number):
 
 def test_a_line_torn_by_power_loss(host):
     """It was not done, and what rollback writes next must not be taken for its end."""
-    folder = host.unpack(create(host))
-    assert host.run_struck(folder, "install", at=40).returncode == -9
-    with host.path(f"{STATE}/transaction/journal").open("a") as journal:
+    folder = host.unpack(prepare_create(host))
+    assert host.run_with_fault(folder, "install", at=40).returncode == -9
+    with host.path(f"{CLUSTER_STATE_DIR}/transaction/journal").open("a") as journal:
         journal.write("absent /etc/kubernetes/pki/etcd/")
     host.write("/etc/kubernetes/pki/etcd/undo", "somebody's\n")
     assert host.run(folder, "rollback").returncode == 0
@@ -148,10 +157,10 @@ def test_a_line_torn_by_power_loss(host):
 
 def test_what_was_kept_outlives_the_next_run(host):
     """That one keeps a file more, which somebody changed in between, and must not put it in the place of another."""
-    host.has_run(Payload())
-    record = host.path(f"{STATE}/manifest.record")
-    before, folder = record.read_text(), host.unpack(configure())
-    assert host.run_struck(folder, at=f".etcd.yaml.bundlegen {POD}").returncode == -9
+    host.ensure_installed(Payload())
+    record = host.path(f"{CLUSTER_STATE_DIR}/manifest.record")
+    before, folder = record.read_text(), host.unpack(configure_payload())
+    assert host.run_with_fault(folder, at=f".etcd.yaml.bundlegen {POD_MANIFEST}").returncode == -9
     host.path(HEALTH).write_text("by hand\n")
     assert host.run(folder).returncode == 0
     assert host.run(folder, "rollback").returncode == 0
@@ -161,7 +170,7 @@ def test_what_was_kept_outlives_the_next_run(host):
 def test_a_first_log_torn_by_power_loss(host):
     """etcd had not written down yet who its members are, and would never start from that."""
     folder = host.unpack(Payload())
-    assert host.run_struck(folder, at=" tasks delete ").returncode == -9
+    assert host.run_with_fault(folder, at=" tasks delete ").returncode == -9
     (log,) = host.path(LOG).iterdir()
     log.write_bytes(log.read_bytes()[:HEAD].ljust(log.stat().st_size, b"\0"))
     assert host.run(folder).returncode == 0
@@ -185,75 +194,85 @@ def test_what_a_killed_run_unpacked_is_removed(host):
 
 def test_killed_when_the_earlier_ca_is_back(three):
     """etcd has read the other one when it started, and must not keep it."""
-    three.has_run(rotate("1"))
-    for name in OTHERS:
-        ran(three, name, "1")
-    three.has_run(rotate("2"), *BARE)
-    pid, folder = three.stubbed("etcd-pid"), three.unpack(rotate("2"))
-    assert three.run_struck(folder, "rollback", at=f"sync -- {PKI}/etcd/.ca.crt", strike=place_and_kill).struck
+    three.ensure_installed(rotate_ca_payload("1"))
+    for name in PEER_NAMES:
+        simulate_peer_rotation(three, name, "1")
+    three.ensure_installed(rotate_ca_payload("2"), *READY_NO_SNAPSHOT)
+    pid, folder = three.read_stub("etcd-pid"), three.unpack(rotate_ca_payload("2"))
+    assert three.run_with_fault(
+        folder, "rollback", at=f"sync -- {PKI}/etcd/.ca.crt", strike=place_and_kill
+    ).fault_injected
     assert three.run(folder, "rollback").returncode == 0
-    assert three.stubbed("etcd-pid") != pid
+    assert three.read_stub("etcd-pid") != pid
 
 
 def place_and_kill(host):
-    fault_injection.do(host, f"/usr/bin/mv -fT {PKI}/etcd/.ca.crt.bundlegen {PKI}/etcd/ca.crt")
-    fault_injection.kill(host)
+    fault_injection.run_script(host, f"/usr/bin/mv -fT {PKI}/etcd/.ca.crt.bundlegen {PKI}/etcd/ca.crt")
+    fault_injection.kill_run(host)
 
 
 @pytest.mark.parametrize("how", ["killed", "interrupted"])
 def test_an_undoing_keeps_the_quorum(three, how):
     """Another member is lost since this one restarted. When that is back, the next run finishes the undoing."""
-    before, old, folder = three.tree(), three.stubbed("etcd-pid"), three.unpack(configure(members=THREE))
+    before, old, folder = (
+        three.tree(),
+        three.read_stub("etcd-pid"),
+        three.unpack(configure_payload(members=THREE_MEMBERS)),
+    )
 
     def lose_another(host):
-        host.until(lambda: host.stubbed("etcd-pid") != old and host.listens(host.address, 2379))
-        host.stub("infra1/mode", "waiting")
-        fault_injection.kill(host) if how == "killed" else fault_injection.interrupt(host)
+        host.wait_until(lambda: host.read_stub("etcd-pid") != old and host.is_listening(host.address, 2379))
+        host.set_stub("infra1/mode", "waiting")
+        fault_injection.kill_run(host) if how == "killed" else fault_injection.interrupt_run(host)
 
     if how == "killed":
         assert three.run(folder).returncode == 0
-        assert three.run_struck(folder, "rollback", at=f"{STATE}/bundle/.MANIFEST", strike=lose_another).struck
+        assert three.run_with_fault(
+            folder, "rollback", at=f"{CLUSTER_STATE_DIR}/bundle/.MANIFEST", strike=lose_another
+        ).fault_injected
         done = three.run(folder)
         assert done.returncode == 13, done.stderr
     else:
-        done = three.run_struck(folder, at="restart kubelet.service", strike=lose_another)
-        assert done.returncode == 13, done.said
-    assert b"--snapshot-count=2000" in three.path(POD).read_bytes()
+        done = three.run_with_fault(folder, at="restart kubelet.service", strike=lose_another)
+        assert done.returncode == 13, done.output
+    assert b"--snapshot-count=2000" in three.path(POD_MANIFEST).read_bytes()
     assert "--snapshot-count=2000" in three.execute("/usr/bin/pgrep", "-af", "name=infra0").stdout
-    three.stub("infra1/mode", "healthy")
+    three.set_stub("infra1/mode", "healthy")
     assert three.run(folder, "rollback").returncode == 0
     assert three.tree() == before
 
 
 def test_nothing_restarts_when_the_earlier_etcd_is_back(three):
     """Older installers have not noted which etcd ran before their change."""
-    change = configure(members=THREE)
-    three.has_run(change)
-    for note in three.path(f"{STATE}/generations").glob("*/etcd"):
+    change = configure_payload(members=THREE_MEMBERS)
+    three.ensure_installed(change)
+    for note in three.path(f"{CLUSTER_STATE_DIR}/generations").glob("*/etcd"):
         note.unlink()
-    changed, folder = three.stubbed("etcd-pid"), three.unpack(change)
+    changed, folder = three.read_stub("etcd-pid"), three.unpack(change)
 
     def lose_another(host):
-        host.until(lambda: host.stubbed("etcd-pid") != changed and host.listens(host.address, 2379))
-        host.stub("infra1/mode", "waiting")
-        fault_injection.kill(host)
+        host.wait_until(lambda: host.read_stub("etcd-pid") != changed and host.is_listening(host.address, 2379))
+        host.set_stub("infra1/mode", "waiting")
+        fault_injection.kill_run(host)
 
-    assert three.run_struck(folder, "rollback", at="sync -f", strike=lose_another).struck
+    assert three.run_with_fault(folder, "rollback", at="sync -f", strike=lose_another).fault_injected
     done = three.run(folder, "rollback")
     assert done.returncode == 0, done.stderr
 
 
 def test_a_plan_after_a_killed_install_names_what_is_left_to_do(host):
     folder = host.unpack(Payload())
-    assert host.run_struck(folder, at="cat -- /").struck
-    assert POD in host.run(folder, "plan").stdout
+    assert host.run_with_fault(folder, at="cat -- /").fault_injected
+    assert POD_MANIFEST in host.run(folder, "plan").stdout
 
 
 def test_an_uninstall_after_a_killed_rollback_is_judged_too(by_hand):
     """The etcd from before `adopt` would come back, and the cluster needs this one."""
-    change = configure(after="1-adopt", required="1-adopt", members=THREE, issue=1)
-    by_hand.has_run(adopting())
-    by_hand.has_run(change)
-    assert by_hand.run_struck(by_hand.unpack(change), "rollback", at="/var/lib/bundlegen/test/bundle/.").struck
-    by_hand.stub("infra1/mode", "waiting")
-    by_hand.refuses(change, "uninstall")
+    change = configure_payload(after="1-adopt", required="1-adopt", members=THREE_MEMBERS, issue=1)
+    by_hand.ensure_installed(adopt_payload())
+    by_hand.ensure_installed(change)
+    assert by_hand.run_with_fault(
+        by_hand.unpack(change), "rollback", at="/var/lib/bundlegen/test/bundle/."
+    ).fault_injected
+    by_hand.set_stub("infra1/mode", "waiting")
+    by_hand.expect_refusal(change, "uninstall")

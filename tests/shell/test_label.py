@@ -3,7 +3,7 @@
 import pytest
 
 from tests.support.parametrization import LONG
-from tests.support.shell.payload import GOLDEN, PKI, Base, Payload
+from tests.support.shell.payload import GOLDEN_STATE_DIR, PKI, BasePayload, Payload
 
 IMAGE = "/tmp/img"
 POLICY = f"{IMAGE}/etc/selinux/targeted"
@@ -31,16 +31,16 @@ def stand_in(host, text=SETFILES):
 @pytest.mark.parametrize(
     ("verb", "placed"),
     [
-        ("bake", {"/etc/systemd/system/bundlegen-firstboot.service", GOLDEN}),
+        ("bake", {"/etc/systemd/system/bundlegen-firstboot.service", GOLDEN_STATE_DIR}),
         ("install", {f"{PKI}/etcd/server.key", "/var/lib/bundlegen"}),
     ],
 )
 def test_what_is_placed_gets_the_labels_of_the_trees_own_policy(tree, verb, placed):
     stand_in(tree)
-    payload = Base() if verb == "bake" else Payload()
+    payload = BasePayload() if verb == "bake" else Payload()
     done = tree.install(payload, verb, "--root", IMAGE)
     assert done.returncode == 0, done.stderr
-    words = tree.stubbed("setfiles").splitlines()
+    words = tree.read_stub("setfiles").splitlines()
     contexts = f"{POLICY}/contexts/files/file_contexts"
     assert words[:5] == ["-c", f"{POLICY}/policy/policy.33", "-r", IMAGE, contexts]
     assert {f"{IMAGE}{path}" for path in placed} <= set(words[5:])
@@ -48,7 +48,7 @@ def test_what_is_placed_gets_the_labels_of_the_trees_own_policy(tree, verb, plac
     assert not set(words[5:]) & {f"{IMAGE}{path}" for path in ("", "/etc", "/etc/systemd/system", "/usr/local/lib")}
     tree.path("/var/stub/setfiles").unlink()
     assert tree.install(payload, verb, "--root", IMAGE).returncode == 0
-    assert tree.stubbed("setfiles") == ""
+    assert tree.read_stub("setfiles") == ""
 
 
 @pytest.mark.parametrize(
@@ -60,7 +60,7 @@ def test_without_labels_the_first_boot_has_to_set_them(tree, text):
     """Where the machine has a setfiles of its own, that fails: the tree has no list of labels."""
     if text is not None:
         stand_in(tree, text)
-    done = tree.install(Base(), "bake", "--root", IMAGE)
+    done = tree.install(BasePayload(), "bake", "--root", IMAGE)
     assert done.returncode == 0
     assert NO_LABELS + ("no such context\n" if text else "") in done.stderr
     assert HINT in done.stderr
@@ -77,6 +77,6 @@ def test_a_tree_that_needs_none_is_left(tree, case):
             tree.path(f"{IMAGE}/etc/selinux/config").unlink()
         case _:
             tree.write(f"{IMAGE}/.autorelabel", "")
-    done = tree.install(Base(), "bake", "--root", IMAGE)
+    done = tree.install(BasePayload(), "bake", "--root", IMAGE)
     assert (done.returncode, "SELinux" in done.stdout + done.stderr) == (0, False), done.stderr
-    assert tree.stubbed("setfiles") == ""
+    assert tree.read_stub("setfiles") == ""

@@ -6,11 +6,11 @@ import shutil
 
 import pytest
 
-from tests.support.builds import run_here, specification, write
-from tests.support.shell.change_payloads import THREE, configure, replaced
-from tests.support.shell.etcd_responses import DATABASE, WHOLE, answer
-from tests.support.shell.members import OTHERS, OWN, listed, requests
-from tests.support.shell.payload import HEALTH, KUBELET_CONFIG, PKI, STATE, Payload, leaf
+from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, replace_payload
+from tests.support.shell.etcd_responses import DATABASE, VALID_SNAPSHOT, snapshot_response
+from tests.support.shell.members import LOCAL_MEMBER, PEER_NAMES, member_list_json, read_membership_requests
+from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, KUBELET_CONFIG, PKI, Payload, get_leaf_pair
 
 ETCD, PAUSE = "registry.k8s.io/etcd:3.5.15-0", "registry.k8s.io/pause:3.10"
 KERNEL = {"vm/overcommit_memory": 1, "kernel/panic": 10, "kernel/panic_on_oops": 1, "vm/panic_on_oom": 0}
@@ -26,15 +26,15 @@ def test_a_kernel_that_a_hardened_kubelet_refuses(host):
     """What the hint says to write is what the next boot needs."""
     for name, value in KERNEL.items():
         stub = name.replace("/", ".")
-        host.stub(stub, f"{value}\n")
+        host.set_stub(stub, f"{value}\n")
         host.execute("/bin/mount", "--bind", f"/var/stub/{stub}", f"/proc/sys/{name}")
     payload = Payload()
     mode, text = payload.files[KUBELET_CONFIG]
     payload.files[KUBELET_CONFIG] = (mode, text + b"protectKernelDefaults: true\n")
-    host.stub("kernel.panic", "0\n")
+    host.set_stub("kernel.panic", "0\n")
     [(verdict, text_, hint)] = said(host, payload, "kubelet-host")
     assert (verdict, "kernel.panic=10" in text_) == ("failed", True)
-    host.stub("kernel.panic", "10\n")
+    host.set_stub("kernel.panic", "10\n")
     [(verdict, _, _)] = said(host, payload, "kubelet-host")
     assert verdict == "warning"
     host.path("/etc/sysctl.d").mkdir()
@@ -52,7 +52,7 @@ def test_another_policy_than_the_kubelet_of_before_had(host):
 
 def test_what_was_set_by_hand_is_gone_after_a_boot(host):
     assert [verdict for verdict, _, _ in said(host, Payload(), "boot")] == ["ok"]
-    host.stub("at-boot", "ActiveState=active\nWantedBy=\nRequiredBy=\nTriggeredBy=\n")
+    host.set_stub("at-boot", "ActiveState=active\nWantedBy=\nRequiredBy=\nTriggeredBy=\n")
     host.write("/etc/network/interfaces", "address 10.0.0.66")
     found = said(host, Payload(), "boot")
     assert [verdict for verdict, _, _ in found] == ["warning", "warning"]
@@ -62,24 +62,26 @@ def test_what_was_set_by_hand_is_gone_after_a_boot(host):
 @pytest.mark.long("it would refuse too much")
 def test_certificates_that_kubeadm_has_renewed(host):
     """Those of another CA are still somebody else's."""
-    host.has_run(Payload())
+    host.ensure_installed(Payload())
     for ca, free in (("two", False), ("one", True)):
-        for end, data in zip(("crt", "key"), leaf(ca, "etcd/server", "infra0", "10.0.0.6", 365, 7), strict=True):
+        for end, data in zip(
+            ("crt", "key"), get_leaf_pair(ca, "etcd/server", "infra0", "10.0.0.6", 365, 7), strict=True
+        ):
             host.path(f"{PKI}/etcd/server.{end}").write_bytes(data)
-        assert [verdict == "ok" for verdict, _, _ in said(host, configure(), "leftovers")] == [free]
+        assert [verdict == "ok" for verdict, _, _ in said(host, configure_payload(), "leftovers")] == [free]
     report = json.loads(host.execute(HEALTH, "--json").stdout)
     [files] = [each for each in report["checks"] if each["name"] == "files"]
     assert (files["verdict"], "server.crt" in files["text"], "again" in files["hint"]) == ("warning", True, False)
-    assert host.install(configure()).returncode == 0
+    assert host.install(configure_payload()).returncode == 0
     assert json.loads(host.execute(HEALTH, "--json").stdout)["checks"][0]["verdict"] == "ok"
 
 
 def test_two_of_three_disks_are_lost(host):
     """From the survivor's health to the snapshot that a restore begins with; every other bundle leads there."""
-    payload = Payload(members=THREE)
-    host.has_run(payload)
-    host.stub("etcd-mode", "waiting")
-    host.stub("members", listed(OWN))
+    payload = Payload(members=THREE_MEMBERS)
+    host.ensure_installed(payload)
+    host.set_stub("etcd-mode", "waiting")
+    host.set_stub("members", member_list_json(LOCAL_MEMBER))
     told = host.execute(HEALTH, "--json")
     report = json.loads(told.stdout)
     assert (told.returncode, report["level"]) == (14, "down")
@@ -87,7 +89,7 @@ def test_two_of_three_disks_are_lost(host):
     again = host.install(payload)
     assert (again.returncode, "snapshot --output" in again.stderr) == (14, True)
     [step] = [line.partition("here: ")[2] for line in hint.splitlines() if "snapshot --output" in line]
-    host.stub("snapshot", answer())
+    host.set_stub("snapshot", snapshot_response())
     host.path("/root").mkdir(exist_ok=True)
     assert host.execute("/bin/bash", "-c", step).returncode == 0
     assert host.path("/root/test.db").exists()
@@ -95,21 +97,22 @@ def test_two_of_three_disks_are_lost(host):
 
 def test_members_without_a_name_are_known_by_their_address(host):
     """After a restore, etcd lists names only of members that have served since."""
-    host.has_run(Payload(members=THREE))
-    host.stub("etcd-mode", "waiting")
+    host.ensure_installed(Payload(members=THREE_MEMBERS))
+    host.set_stub("etcd-mode", "waiting")
     nameless = [
-        {"ID": str(number), "peerURLs": [f"https://{THREE[name]}:2380"]} for number, name in enumerate(THREE, 1)
+        {"ID": str(number), "peerURLs": [f"https://{THREE_MEMBERS[name]}:2380"]}
+        for number, name in enumerate(THREE_MEMBERS, 1)
     ]
-    host.stub("members", json.dumps({"header": {}, "members": nameless}))
+    host.set_stub("members", json.dumps({"header": {}, "members": nameless}))
     assert "run infra1.run on infra1 (10.0.0.7) next" in host.execute(HEALTH, "--json").stdout
 
 
-@pytest.mark.parametrize("payload", [Payload(members=THREE), replaced()], ids=["create", "replace"])
+@pytest.mark.parametrize("payload", [Payload(members=THREE_MEMBERS), replace_payload()], ids=["create", "replace"])
 def test_a_host_without_its_data_names_who_knows_the_way(host, payload):
-    host.neighbour("infra1", THREE["infra1"])
-    host.stub("infra1/mode", "waiting")
-    host.stub("members", listed(OWN))
-    assert not host.path(STATE).exists()
+    host.start_peer("infra1", THREE_MEMBERS["infra1"])
+    host.set_stub("infra1/mode", "waiting")
+    host.set_stub("members", member_list_json(LOCAL_MEMBER))
+    assert not host.path(CLUSTER_STATE_DIR).exists()
     done = host.install(payload)
     assert done.returncode == 11
     assert f"infra1 (10.0.0.7), this says how to go on: {HEALTH}" in done.stderr
@@ -117,17 +120,17 @@ def test_a_host_without_its_data_names_who_knows_the_way(host, payload):
 
 def firewalls(host, verb, *ports):
     """Whether anybody gets through to these ports of the other members."""
-    there = [f"to {THREE[name]} ipproto 6 dport {port}" for name in OTHERS for port in ports]
+    there = [f"to {THREE_MEMBERS[name]} ipproto 6 dport {port}" for name in PEER_NAMES for port in ports]
     rules = "\n".join(f"ip rule {verb} pref 10 {each} prohibit" for each in there)
     done = host.execute("/bin/sh", "-ec", rules)
     assert done.returncode == 0, done.stderr
-    host.stub("etcd-mode", "mute" if verb == "add" else "healthy")
+    host.set_stub("etcd-mode", "mute" if verb == "add" else "healthy")
 
 
 @pytest.mark.long("it is about a hint")
 def test_firewalls_closed_on_all_hosts(beside_two):
     """On the first day, and later: what is said leads to the ports, and then the same command ends well."""
-    host, payload = beside_two, Payload(members=THREE)
+    host, payload = beside_two, Payload(members=THREE_MEMBERS)
     # that of a machine's own addresses comes first otherwise
     host.execute("/bin/sh", "-ec", "ip rule add pref 100 lookup local; ip rule delete pref 0")
     for command, code in ((lambda: host.install(payload), 0), (lambda: host.execute(HEALTH), 14)):
@@ -137,22 +140,22 @@ def test_firewalls_closed_on_all_hosts(beside_two):
         firewalls(host, "delete", *re.search(r"open the TCP ports (\d+) and (\d+)", told.stdout).groups())
         done = command()
         assert (done.returncode, "all members answer" in done.stdout) == (0, True), done.stdout + done.stderr
-        host.stub("members", listed(OWN))
+        host.set_stub("members", member_list_json(LOCAL_MEMBER))
 
 
 @pytest.mark.long("it is about a hint")
 def test_an_address_that_has_changed(three):
     """Health and the bundle name `replace`, whose bundle goes on with the data that is here."""
-    three.stub("members", listed(OWN))
-    now = THREE | {"infra0": "10.0.0.16"}
+    three.set_stub("members", member_list_json(LOCAL_MEMBER))
+    now = THREE_MEMBERS | {"infra0": "10.0.0.16"}
     added = "; ".join(f"ip address add {address}/32 dev lo" for address in now.values())
     assert three.execute("/bin/sh", "-ec", f"ip address flush dev lo scope global; {added}").returncode == 0
-    for done, code in ((three.execute(HEALTH), 14), (three.install(Payload(members=THREE)), 10)):
+    for done, code in ((three.execute(HEALTH), 14), (three.install(Payload(members=THREE_MEMBERS)), 10)):
         said = done.stdout + done.stderr
         assert (done.returncode, "bundlegen replace cluster.yaml infra0" in said) == (code, True), said
-    before = " ".join(f"{name}={address}" for name, address in THREE.items())
-    done = three.install(replaced(members=now, conf={"MEMBERS_BEFORE": before}))
-    assert (done.returncode, requests(three)) == (0, ["update"]), done.stderr
+    before = " ".join(f"{name}={address}" for name, address in THREE_MEMBERS.items())
+    done = three.install(replace_payload(members=now, conf={"MEMBERS_BEFORE": before}))
+    assert (done.returncode, read_membership_requests(three)) == (0, ["update"]), done.stderr
 
 
 @pytest.mark.long("it is about a hint")
@@ -160,14 +163,14 @@ def test_a_snapshot_of_a_cluster_that_was_made_elsewhere(host, tmp_path):
     """The refusal is the next command; after it the same one makes the bundle that begins with the snapshot."""
     runtime = "unix:///run/containerd/containerd.sock"
     kubelet = {"binary": "/usr/local/sbin/kubelet", "containerRuntimeEndpoint": runtime}
-    write(tmp_path, specification(1, manifest="rendered", kubelet=kubelet))
-    (tmp_path / "snap.db").write_bytes(WHOLE)
+    write_spec(tmp_path, make_spec_data(1, manifest="rendered", kubelet=kubelet))
+    (tmp_path / "snap.db").write_bytes(VALID_SNAPSHOT)
     restore = ("restore", "cluster.yaml", "--snapshot", "snap.db")
-    refused = run_here(tmp_path, *restore)
+    refused = run_cli_in_process(tmp_path, *restore)
     assert refused.returncode == 4, refused.stderr
     first = re.search(r"bundlegen (build SPEC)", refused.stderr)[1].replace("SPEC", "cluster.yaml")
     for again in (first.split(), restore):
-        done = run_here(tmp_path, *again)
+        done = run_cli_in_process(tmp_path, *again)
         assert done.returncode == 0, done.stderr
     for path in (tmp_path / "snap.db", tmp_path / "out/prod/2-restore/infra0.run"):
         shutil.copy(path, host.path("/media"))

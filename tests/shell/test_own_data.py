@@ -6,18 +6,26 @@ import re
 import pytest
 
 from tests.support.parametrization import LONG
-from tests.support.shell.change_payloads import THREE, removing, renew, upgrade
-from tests.support.shell.etcd_responses import answer
-from tests.support.shell.members import IDENTITY, OTHERS, OWN, begin, end, end_own, listed
-from tests.support.shell.payload import STATE, Payload
-from tests.support.shell.preflight_results import verdict
-from tests.support.shell.restore import DATA, MINE, restored, run
+from tests.support.shell.change_payloads import THREE_MEMBERS, remove_payload, renew_payload, upgrade_payload
+from tests.support.shell.etcd_responses import snapshot_response
+from tests.support.shell.members import (
+    LOCAL_MEMBER,
+    LOCAL_MEMBER_ID,
+    PEER_NAMES,
+    kill_peers,
+    member_list_json,
+    restart_peer,
+    stop_local_member,
+)
+from tests.support.shell.payload import CLUSTER_STATE_DIR, Payload
+from tests.support.shell.preflight_results import preflight_verdict
+from tests.support.shell.restore import DATA_MARKER, MEMBER_DIR, restore_local_member, run_restore
 
-FOUNDER = Payload(members=THREE)
+FOUNDER = Payload(members=THREE_MEMBERS)
 WAL = "/var/lib/etcd/wal"
 NEW_DISK = f"""
 kill -9 $(cat /var/stub/etcd-pid /var/stub/pid)
-rm -rf /var/stub/pid {STATE} /etc/kubernetes/* /etc/systemd/system/kubelet.service.d /usr/local/bin/bundlegen*
+rm -rf /var/stub/pid {CLUSTER_STATE_DIR} /etc/kubernetes/* /etc/systemd/system/kubelet.service.d /usr/local/bin/bundlegen*
 mkdir /etc/kubernetes/manifests
 echo disabled > /var/stub/enabled
 echo inactive > /var/stub/active
@@ -37,65 +45,65 @@ def aside(host):
 
 def test_a_lost_state_folder(host):
     """The member runs on; the manifest is its own, and takes the form that it has anyway."""
-    host.has_run(Payload())
-    pid = host.stubbed("etcd-pid")
-    host.execute("/bin/rm", "-r", STATE)
+    host.ensure_installed(Payload())
+    pid = host.read_stub("etcd-pid")
+    host.execute("/bin/rm", "-r", CLUSTER_STATE_DIR)
     done = host.install(Payload())
     assert done.returncode == 0, done.stderr
-    assert host.stubbed("etcd-pid") == pid
-    assert host.path(f"{STATE}/member").exists()
+    assert host.read_stub("etcd-pid") == pid
+    assert host.path(f"{CLUSTER_STATE_DIR}/member").exists()
 
 
 @pytest.mark.long("rare: a host's system disk is lost, and that of the data is not")
-@pytest.mark.parametrize("newest", [upgrade, renew], ids=["upgrade", "renew"])
+@pytest.mark.parametrize("newest", [upgrade_payload, renew_payload], ids=["upgrade", "renew"])
 def test_a_new_disk_for_the_system(host, newest):
     """The etcd of the first day may not start on the data any more, so no detour by `create`."""
-    host.stub("snapshot", answer())
-    host.has_run(Payload())
-    host.has_run(newest())
-    host.write(MINE, "x")
+    host.set_stub("snapshot", snapshot_response())
+    host.ensure_installed(Payload())
+    host.ensure_installed(newest())
+    host.write(DATA_MARKER, "x")
     host.execute("/bin/bash", "-c", NEW_DISK)
     for words in ((), ("uninstall",), ()):
         done = host.install(newest(), *words)
-        assert (done.returncode, host.path(MINE).exists()) == (0, True), done.stderr
+        assert (done.returncode, host.path(DATA_MARKER).exists()) == (0, True), done.stderr
 
 
 @pytest.mark.long("rare: a lost system disk and an upgrade")
 def test_an_upgrade_that_never_ran_comes_after_the_first_day(three):
     """Before it there is more to ask than where the cluster has had it."""
-    three.stub("members", listed(OWN))
+    three.set_stub("members", member_list_json(LOCAL_MEMBER))
     three.execute("/bin/bash", "-c", NEW_DISK)
-    newest = upgrade(image="registry.k8s.io/etcd:3.6.11-0", members=THREE)
-    assert verdict(three, newest, "history") == "failed"
+    newest = upgrade_payload(image="registry.k8s.io/etcd:3.6.11-0", members=THREE_MEMBERS)
+    assert preflight_verdict(three, newest, "history") == "failed"
     # nor has anybody left whom a bundle takes out that never ran
-    assert verdict(three, removing("infra2"), "history") == "failed"
-    for name in OTHERS:
-        three.stub(f"{name}/version", '{"etcdserver":"3.6.11","etcdcluster":"3.6.0"}')
-    assert verdict(three, newest, "history") == "ok"
+    assert preflight_verdict(three, remove_payload("infra2"), "history") == "failed"
+    for name in PEER_NAMES:
+        three.set_stub(f"{name}/version", '{"etcdserver":"3.6.11","etcdcluster":"3.6.0"}')
+    assert preflight_verdict(three, newest, "history") == "ok"
 
 
 @pytest.mark.parametrize(
     ("answer", "expected"),
     [
-        (listed(OWN | {"ID": "8"}), "failed"),
-        pytest.param(listed(OWN), "ok", marks=LONG),
-        pytest.param(listed(OWN, cluster="78"), "failed", marks=LONG),
-        pytest.param(listed(OWN | {"peerURLs": ["https://10.0.0.99:2380"]}), "failed", marks=LONG),
+        (member_list_json(LOCAL_MEMBER | {"ID": "8"}), "failed"),
+        pytest.param(member_list_json(LOCAL_MEMBER), "ok", marks=LONG),
+        pytest.param(member_list_json(LOCAL_MEMBER, cluster="78"), "failed", marks=LONG),
+        pytest.param(member_list_json(LOCAL_MEMBER | {"peerURLs": ["https://10.0.0.99:2380"]}), "failed", marks=LONG),
     ],
 )
 def test_the_others_know(three, answer, expected):
     """A member that was removed, or replaced, has data that nobody wants any more."""
     install(three, "rollback")
     three.execute("/bin/mv", "-T", f"/var/lib/{aside(three).name}", "/var/lib/etcd")
-    three.stub("members", answer)
-    assert verdict(three, FOUNDER) == expected
+    three.set_stub("members", answer)
+    assert preflight_verdict(three, FOUNDER) == expected
 
 
 @pytest.mark.long("a warning")
 @pytest.mark.parametrize(("kind", "expected"), [("tmpfs", "warning"), ("ext4\nnfs4", "warning"), ("nfs4\nxfs", "ok")])
 def test_the_file_system_is_looked_at(host, kind, expected):
-    host.stub("fstype", f"{kind}\n")
-    assert verdict(host, Payload()) == expected
+    host.set_stub("fstype", f"{kind}\n")
+    assert preflight_verdict(host, Payload()) == expected
 
 
 def test_a_log_on_a_disk_of_its_own(host):
@@ -109,46 +117,46 @@ def test_a_log_on_a_disk_of_its_own(host):
     assert (done.returncode, "data-dir: " in done.stderr) == (11, True), done.stderr
     (commands,) = re.findall(r"on the disk of /var/lib/etcd: (.*)", done.stderr)
     host.execute("/bin/bash", "-c", commands)
-    host.expect(0, payload)
-    host.expect(0, payload, "rollback")
+    host.expect_exit(0, payload)
+    host.expect_exit(0, payload, "rollback")
 
 
 def test_a_log_elsewhere_leaves_with_the_data(host):
     """Otherwise etcd would start with a log whose data is gone. Both come back as the check says."""
     payload = Payload(etcd_argument="--wal-dir=/srv/wal", conf={"WAL_DIR": "/srv/wal"})
     host.path("/srv").mkdir(exist_ok=True)
-    host.expect(0, payload)
-    host.write(MINE, "x")
-    host.expect(0, payload, "rollback")
-    assert "data-dir" in host.refuses(payload)
+    host.expect_exit(0, payload)
+    host.write(DATA_MARKER, "x")
+    host.expect_exit(0, payload, "rollback")
+    assert "data-dir" in host.expect_refusal(payload)
     host.execute("/bin/sh", "-c", "mv /srv/wal.bundlegen-* /srv/wal; mv /var/lib/etcd.bundlegen-* /var/lib/etcd")
-    host.expect(0, payload)
-    assert host.path(MINE).exists()
+    host.expect_exit(0, payload)
+    assert host.path(DATA_MARKER).exists()
 
 
 @pytest.mark.parametrize("back", ["rollback", pytest.param("uninstall", marks=LONG)])
 def test_it_comes_back(three, back):
     """Nobody answers who could say that this member has lived, and one that is off has what it acknowledged."""
-    three.write(MINE, "x")
+    three.write(DATA_MARKER, "x")
     install(three, back)
-    assert not three.path(MINE).exists()
-    end(three, *OTHERS)
+    assert not three.path(DATA_MARKER).exists()
+    kill_peers(three, *PEER_NAMES)
     install(three)
-    assert three.path(MINE).exists()
+    assert three.path(DATA_MARKER).exists()
     assert list(three.path("/var/lib").glob("etcd.bundlegen-*")) == []
-    assert f"MEMBER_ID='{IDENTITY}'" in three.path(f"{STATE}/member").read_text()
+    assert f"MEMBER_ID='{LOCAL_MEMBER_ID}'" in three.path(f"{CLUSTER_STATE_DIR}/member").read_text()
 
 
 @pytest.mark.long("it holds nothing that anybody has written")
 def test_what_has_never_served_stays_aside(beside_two):
     """It may be what the first install failed by."""
-    beside_two.stub("etcd-mode", "waiting")
-    end(beside_two, *OTHERS)
+    beside_two.set_stub("etcd-mode", "waiting")
+    kill_peers(beside_two, *PEER_NAMES)
     install(beside_two)
-    beside_two.write(MINE, "x")
+    beside_two.write(DATA_MARKER, "x")
     install(beside_two, "rollback")
     install(beside_two)
-    assert not beside_two.path(MINE).exists()
+    assert not beside_two.path(DATA_MARKER).exists()
 
 
 def test_which_data_is_for_a_person_to_say(three):
@@ -163,42 +171,42 @@ def test_which_data_is_for_a_person_to_say(three):
 def test_it_does_not_come_into_a_cluster_that_began_anew(three, mode):
     """All were uninstalled; the others have begun with nothing, and know infra0 as one that has never started."""
     install(three, "uninstall")
-    for name in OTHERS:
-        three.stub(f"{name}/mode", mode)
-    own = {"ID": IDENTITY, "name": "infra0", "peerURLs": ["https://10.0.0.6:2380"]}
-    three.stub("members", json.dumps({"header": {}, "members": [own]}, separators=(", ", ":")))
+    for name in PEER_NAMES:
+        three.set_stub(f"{name}/mode", mode)
+    own = {"ID": LOCAL_MEMBER_ID, "name": "infra0", "peerURLs": ["https://10.0.0.6:2380"]}
+    three.set_stub("members", json.dumps({"header": {}, "members": [own]}, separators=(", ", ":")))
     install(three, expect=11)
 
 
 def others_went_on(host):
     """They are of the restored cluster, and know infra0 as a member that has started."""
-    here = host.path(f"{DATA}/cluster")
+    here = host.path(f"{MEMBER_DIR}/cluster")
     cluster = here.read_text() if here.exists() else "4d"
-    for name in OTHERS:
-        begin(host, name)
-        host.stub(f"{name}/cluster", cluster)
-    found = {"header": {"cluster_id": str(int(cluster, 16))}, "members": [OWN | {"ID": "5"}]}
-    host.stub("members", json.dumps(found, separators=(", ", ":")))
+    for name in PEER_NAMES:
+        restart_peer(host, name)
+        host.set_stub(f"{name}/cluster", cluster)
+    found = {"header": {"cluster_id": str(int(cluster, 16))}, "members": [LOCAL_MEMBER | {"ID": "5"}]}
+    host.set_stub("members", json.dumps(found, separators=(", ", ":")))
 
 
 @pytest.mark.long("a rare order of what other tests do apart")
 @pytest.mark.parametrize("state", ["lost", pytest.param("kept", marks=LONG)])
 def test_a_restored_member_that_is_lost_is_not_restored_again(three, state):
     """The others have gone on, and would take its old log for all that it has acknowledged."""
-    stick = restored(three)
+    stick = restore_local_member(three)
     others_went_on(three)
     three.execute("/bin/sh", "-c", "rm -r /var/lib/etcd/*; kill -9 $(cat /var/stub/etcd-pid)")
     if state == "lost":
-        three.path(f"{STATE}/member").unlink()
-    run(three, "--snapshot", stick, expect=11)
+        three.path(f"{CLUSTER_STATE_DIR}/member").unlink()
+    run_restore(three, "--snapshot", stick, expect=11)
 
 
 def test_nor_is_one_that_is_lost_while_the_others_have_no_leader(three):
     """One of them is up after a power cut: it answers no client, and with this one it would be a quorum."""
-    end(three, *OTHERS)
+    kill_peers(three, *PEER_NAMES)
     others_went_on(three)
-    end(three, "infra2")
-    three.stub("infra1/mode", "mute")
-    end_own(three)
-    three.execute("/bin/sh", "-c", f"rm -rf {STATE} /var/lib/etcd /etc/kubernetes/*")
+    kill_peers(three, "infra2")
+    three.set_stub("infra1/mode", "mute")
+    stop_local_member(three)
+    three.execute("/bin/sh", "-c", f"rm -rf {CLUSTER_STATE_DIR} /var/lib/etcd /etc/kubernetes/*")
     install(three, expect=11)

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from tests.support.parametrization import LONG, some_daily
+from tests.support.parametrization import LONG, mark_long_except_sample
 from tests.support.shell.payload import Payload
-from tests.support.shell.preflight_cases import CASES, busy_port, small_disk, swap_on
+from tests.support.shell.preflight_cases import CASES, enable_swap, occupy_peer_port, shrink_disk
 
 
 def _payload(case):
@@ -28,7 +28,7 @@ def roomy(host):
     host.execute("/bin/mount", "-o", "remount,size=3g", "/var")
 
 
-@pytest.mark.parametrize("case", some_daily(CASES, 11), ids=lambda case: f"{case.check}: {case.says[:40]}")
+@pytest.mark.parametrize("case", mark_long_except_sample(CASES, 11), ids=lambda case: f"{case.check}: {case.says[:40]}")
 def test_only_this_check_objects(host, case):
     payload = _payload(case)
     case.arrange(host, payload)
@@ -70,15 +70,15 @@ def test_not_root(host):
 
 def test_all_failures_are_reported_at_once(host):
     payload = Payload()
-    swap_on(host, payload)
-    small_disk(host, payload)
-    busy_port(host, payload)
-    assert host.refuses(payload) == {"swap", "disk", "ports"}
+    enable_swap(host, payload)
+    shrink_disk(host, payload)
+    occupy_peer_port(host, payload)
+    assert host.expect_refusal(payload) == {"swap", "disk", "ports"}
 
 
 @pytest.mark.parametrize("name", ["data_dir", pytest.param("data-dir", marks=LONG)])
 def test_what_cannot_be_ignored(host, name):
-    host.expect(2, Payload(), "--ignore", name)
+    host.expect_exit(2, Payload(), "--ignore", name)
 
 
 def test_images_that_nobody_can_tell_of(host):
@@ -86,7 +86,7 @@ def test_images_that_nobody_can_tell_of(host):
     listen = f"import socket, time; s = socket.socket(socket.AF_UNIX); s.bind('{place}'); s.listen(); time.sleep(600)"
     host.path(place).unlink()
     host.spawn("containerd", "-c", listen)
-    host.until(lambda: place in host.execute("/bin/cat", "/proc/net/unix").stdout)
+    host.wait_until(lambda: place in host.execute("/bin/cat", "/proc/net/unix").stdout)
     host.write("/var/stub/bin/ctr", '#!/bin/bash\n[[ " $* " != *" images "* ]]\n').chmod(0o755)
     code, unhappy = _unhappy(host, Payload())
     assert code == 0
@@ -108,8 +108,8 @@ def test_images_that_nobody_can_tell_of(host):
 def test_images_without_a_registry_are_known_by_the_name_that_runtimes_keep(host, asked, kept):
     made = Payload()
     made.conf.update(ETCD_IMAGE=asked, ETCD_IMAGE_EXACT="yes")
-    host.stub("images", f"registry.k8s.io/pause:3.10\n{kept}\n")
+    host.set_stub("images", f"registry.k8s.io/pause:3.10\n{kept}\n")
     assert _unhappy(host, made) == (0, [])
-    host.stub("images", "registry.k8s.io/pause:3.10\n")
+    host.set_stub("images", "registry.k8s.io/pause:3.10\n")
     made.add_image("images/etcd.tar", kept)
     assert _unhappy(host, made) == (0, [])

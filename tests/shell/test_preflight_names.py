@@ -51,5 +51,5 @@ def test_a_port_counts_where_etcd_will_listen(host, address, port, where, found)
     host.spawn(
         "python3", "-c", f"import socket, time; s = socket.create_server(({address!r}, {port})); time.sleep(600)"
     )
-    host.until(lambda: host.listens(address, port))
+    host.wait_until(lambda: host.is_listening(address, port))
     assert unhappy(host, Payload(conf=where)) == found

@@ -2,9 +2,9 @@
 
 import json
 
-from tests.support.manual import blocks
+from tests.support.manual import read_code_blocks
 from tests.support.shell.payload import Payload
-from tests.support.shell.preflight_cases import swap_on
+from tests.support.shell.preflight_cases import enable_swap
 
 # What counts of what `containerd config default` prints in Debian 12 (1.6.20).
 DEFAULT = """version = 2
@@ -31,15 +31,15 @@ def objections(host):
 
 
 def test_a_new_host_is_ready_after_the_printed_commands(host):
-    (printed,) = (block.text for block in blocks("README.md") if block.kind == "sh online")
+    (printed,) = (block.text for block in read_code_blocks("README.md") if block.kind == "sh online")
     for name, text in STAND_INS.items():
         host.write(f"/usr/local/sbin/{name}", f"#!/bin/bash\n{text}\n").chmod(0o755)
     for name in ("keyrings", "sources.list.d"):
         host.path(f"/etc/apt/{name}").mkdir(parents=True)
     host.write("/etc/containerd/config.toml", DEFAULT)
-    host.stub("containerd-default", DEFAULT)
-    host.stub("images", "")
-    swap_on(host, None)
+    host.set_stub("containerd-default", DEFAULT)
+    host.set_stub("images", "")
+    enable_swap(host, None)
     assert objections(host) == {"cgroup-driver", "images", "sandbox-image", "swap"}
     done = host.execute("/bin/bash", "-euc", printed, env={"PATH": "/usr/local/sbin:/usr/bin:/bin"})
     assert done.returncode == 0, done.stderr
@@ -59,7 +59,9 @@ def test_packages_are_carried_to_a_host_without_a_network(host):
         done
         """,
     ).chmod(0o755)
-    fetching, installing, _ = (block.text for block in blocks("air-gap.md") if block.kind in ("sh online", "sh host"))
+    fetching, installing, _ = (
+        block.text for block in read_code_blocks("air-gap.md") if block.kind in ("sh online", "sh host")
+    )
     env = {"PATH": "/usr/local/sbin:/usr/bin:/bin"}
     done = host.execute("/bin/bash", "-euc", f"cd /media\n{fetching}\n{installing}", env=env)
     assert done.returncode == 0, done.stderr

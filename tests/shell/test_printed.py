@@ -5,9 +5,9 @@ import shutil
 
 import pytest
 
-from tests.support.builds import build_here, run_here, specification, write
-from tests.support.manual import PAGES, STAND_INS, blocks, typed
-from tests.support.shell.etcd_responses import answer
+from tests.support.builds import build_cluster_in_process, make_spec_data, run_cli_in_process, write_spec
+from tests.support.manual import PAGES, SANDBOX_PAGES, inline_commands_for, read_code_blocks
+from tests.support.shell.etcd_responses import snapshot_response
 from tests.support.shell.signing import SIGNER
 
 STICK = "/media/stick"
@@ -24,9 +24,9 @@ def carry(host, folder, *options, **fields):
     """The change of a cluster of this one host, on a stick."""
     folder.mkdir()
     own = {"kubelet": {"binary": "/usr/local/sbin/kubelet"}, "manifest": "rendered"}
-    write(folder, specification(1, name="prod-etcd", **own, **fields))
+    write_spec(folder, make_spec_data(1, name="prod-etcd", **own, **fields))
     shutil.rmtree(host.path(STICK), ignore_errors=True)
-    shutil.copytree(build_here(folder, *options), host.path(STICK))
+    shutil.copytree(build_cluster_in_process(folder, *options), host.path(STICK))
 
 
 def type_in(host, command):
@@ -36,13 +36,13 @@ def type_in(host, command):
 
 
 def printed(page):
-    assert page in STAND_INS
-    return [block.text for block in blocks(page) if block.kind == "sh host"]
+    assert page in SANDBOX_PAGES
+    return [block.text for block in read_code_blocks(page) if block.kind == "sh host"]
 
 
 def test_a_new_member(host, tmp_path):
     carry(host, tmp_path / "here")
-    host.stub("snapshot", answer())
+    host.set_stub("snapshot", snapshot_response())
     for command in (*printed("getting-started.md"), *printed("health.md"), *printed("change-record.md")):
         type_in(host, command)
 
@@ -50,11 +50,13 @@ def test_a_new_member(host, tmp_path):
 @pytest.mark.long("the tests of each verb run it every day")
 def test_what_stands_in_sentences_and_tables(host, tmp_path):
     carry(host, tmp_path / "here")
-    host.stub("snapshot", answer())
+    host.set_stub("snapshot", snapshot_response())
     # the real ones look for other names, and switch off this machine's swap
     for name, text in (("pkill", "kill $(cat /var/stub/etcd-pid)"), ("swapoff", "")):
         host.write(f"/usr/local/sbin/{name}", f"#!/bin/sh\n{text}\n").chmod(0o755)
-    said = (re.sub("|".join(NAMES), lambda name: NAMES[name[0]], command) for command in typed("host", *LIVE))
+    said = (
+        re.sub("|".join(NAMES), lambda name: NAMES[name[0]], command) for command in inline_commands_for("host", *LIVE)
+    )
     for command in dict.fromkeys(["sh infra0.run", *said]):
         type_in(host, command)
         if re.search("rollback|uninstall", command):
@@ -73,7 +75,7 @@ def test_signed_and_sealed_bundles(host, keys, tmp_path):
     for command in (checking, "sh infra0.run", applying):
         type_in(host, command)
     carry(host, tmp_path / "sealed", "--seal")
-    run_here(tmp_path / "sealed", "unlock-codes", "prod-etcd", "--file", str(host.path(STICK) / "codes.txt"))
+    run_cli_in_process(tmp_path / "sealed", "unlock-codes", "prod-etcd", "--file", str(host.path(STICK) / "codes.txt"))
     type_in(host, unsealing)
 
 
@@ -82,6 +84,6 @@ def test_an_image(host, tmp_path):
     carry(host, tmp_path / "here", "--base")
     (baking,) = printed("golden-images.md")
     host.write("/etc/machine-id")
-    host.without_interpreter()
-    for command in (baking, *typed("host", "golden-images.md")):
+    host.unmount_interpreter()
+    for command in (baking, *inline_commands_for("host", "golden-images.md")):
         type_in(host, command)

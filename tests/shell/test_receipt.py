@@ -5,8 +5,8 @@ from hashlib import sha256
 
 import pytest
 
-from tests.support.shell.change_payloads import configure
-from tests.support.shell.payload import PKI, STATE, Payload
+from tests.support.shell.change_payloads import configure_payload
+from tests.support.shell.payload import CLUSTER_STATE_DIR, PKI, Payload
 
 KEY = f"{PKI}/etcd/server.key"
 OUTCOMES = {"install": "installed", "uninstall": "uninstalled"}
@@ -51,11 +51,11 @@ def test_what_they_hold(host, clock):
 @pytest.mark.long("test_rollback.py: an interrupted run of another bundle")
 def test_a_run_that_was_killed_at_its_very_end_is_no_other_bundles(host):
     """All was done, but for the receipt and for putting the journal away."""
-    host.has_run(Payload())
-    host.has_run(configure())
+    host.ensure_installed(Payload())
+    host.ensure_installed(configure_payload())
     (last,) = (path for path in host.receipts() if json.loads(path.read_text())["change"] == "2-configure")
     last.unlink()
-    host.path(f"{STATE}/generations/0002").rename(host.path(f"{STATE}/transaction"))
-    host.refuses(configure("3-configure"))
-    host.expect(0, configure())
+    host.path(f"{CLUSTER_STATE_DIR}/generations/0002").rename(host.path(f"{CLUSTER_STATE_DIR}/transaction"))
+    host.expect_refusal(configure_payload("3-configure"))
+    host.expect_exit(0, configure_payload())
     assert {json.loads(path.read_text())["change"] for path in host.receipts()} == {"create", "2-configure"}

@@ -4,13 +4,13 @@ import subprocess
 
 import pytest
 
-from tests.support.shell.payload import STATE, Payload
+from tests.support.shell.payload import CLUSTER_STATE_DIR, Payload
 
 
 @pytest.mark.long("test_bake.py: identify tells the same")
 def test_a_pinned_machine_id(host):
-    host.expect(10, Payload(conf={"MACHINE_ID": "f" * 32}))
-    host.expect(0, Payload(conf={"MACHINE_ID": "0123456789abcdef0123456789abcdef"}))
+    host.expect_exit(10, Payload(conf={"MACHINE_ID": "f" * 32}))
+    host.expect_exit(0, Payload(conf={"MACHINE_ID": "0123456789abcdef0123456789abcdef"}))
 
 
 SPOILT = [
@@ -70,23 +70,25 @@ def test_the_other_run_ends_meanwhile(host):
     done = host.run(host.unpack(Payload()), "install")
     assert done.returncode == 0, done.stderr
     assert "No such file" not in done.stderr
-    assert host.stubbed("locked") == ""
+    assert host.read_stub("locked") == ""
     assert host.path("/var/stub/locked").exists()
     assert not host.path("/run/bundlegen").exists()
 
 
 def test_only_one_run_at_a_time(host):
-    host.stub("etcd-mode", "waiting")
+    host.set_stub("etcd-mode", "waiting")
     folder = host.unpack(Payload())
     first = subprocess.Popen(
         host.command(["/bin/bash", "-p", f"{folder}/install.sh", "--wait", "100"]),
         stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
     )  # fmt: skip
-    host.until(lambda: host.path("/run/bundlegen/lock").exists() and host.path("/run/bundlegen/lock").read_text() != "")
+    host.wait_until(
+        lambda: host.path("/run/bundlegen/lock").exists() and host.path("/run/bundlegen/lock").read_text() != ""
+    )
     for verb in ("install", "rollback", "uninstall"):
         done = host.run(folder, verb)
         assert done.returncode == 15
-    host.stub("etcd-mode", "healthy")
+    host.set_stub("etcd-mode", "healthy")
     assert first.wait() == 0
     assert not host.path("/run/bundlegen").exists()
 
@@ -95,7 +97,7 @@ def test_a_host_without_what_comes_first(host):
     for program in ("flock", "ip"):
         place = host.execute("/bin/bash", "-c", f"command -v {program}").stdout.strip()
         host.execute("/bin/mount", "--bind", "/dev/null", place)
-        host.refuses(Payload())
+        host.expect_refusal(Payload())
         host.execute("/bin/umount", place)
 
 
@@ -119,8 +121,8 @@ def test_help(host):
 
 @pytest.mark.long("harmless, and said in words")
 def test_the_installed_copy_installs_nothing(host):
-    host.has_run(Payload())
-    done = host.run(f"{STATE}/bundle", "install")
+    host.ensure_installed(Payload())
+    done = host.run(f"{CLUSTER_STATE_DIR}/bundle", "install")
     assert done.returncode == 2
-    assert host.run(f"{STATE}/bundle", "rollback").returncode == 0
-    assert not host.path(f"{STATE}/bundle").exists()
+    assert host.run(f"{CLUSTER_STATE_DIR}/bundle", "rollback").returncode == 0
+    assert not host.path(f"{CLUSTER_STATE_DIR}/bundle").exists()

@@ -3,93 +3,122 @@
 import pytest
 
 from tests.support.parametrization import LONG
-from tests.support.shell.change_payloads import THREE, configure, removing, replaced, restoring, rotate, upgrade
-from tests.support.shell.etcd_responses import WHOLE, version
-from tests.support.shell.members import CLUSTER, OWN, STRANGER, listed, requests
-from tests.support.shell.operation_scenarios import READY, come, member, take_over, trust_alone
+from tests.support.shell.change_payloads import (
+    THREE_MEMBERS,
+    configure_payload,
+    remove_payload,
+    replace_payload,
+    restore_payload,
+    rotate_ca_payload,
+    upgrade_payload,
+)
+from tests.support.shell.etcd_responses import VALID_SNAPSHOT, version_response
+from tests.support.shell.members import (
+    CLUSTER_ID,
+    LOCAL_MEMBER,
+    UNKNOWN_MEMBER,
+    member_list_json,
+    read_membership_requests,
+)
+from tests.support.shell.operation_scenarios import (
+    CONTROL_PLANES_READY,
+    adopt_scenario,
+    member_scenario,
+    prepare_add,
+    second_ca_round_scenario,
+)
 
 LEARNER = {"ID": "7", "name": "infra3", "peerURLs": ["x"], "isLearner": True}
 UNSTARTED = {"ID": "9", "peerURLs": ["https://10.0.0.9:2380"]}
 DOWNGRADE = '{"header":{},"leader":"1","downgradeInfo":{"enabled":true,"targetVersion":"3.4.0"}}'
-LEAVE, LEAVE_SECOND, TAKE_OUT = (member(removing, removes=names) for names in ("infra0", "infra1 infra0", "infra2"))
-REPLACE = member(replaced)
-CONFIGURE = member(configure, members=THREE)
+LEAVE, LEAVE_SECOND, TAKE_OUT = (
+    member_scenario(remove_payload, removes=names) for names in ("infra0", "infra1 infra0", "infra2")
+)
+REPLACE = member_scenario(replace_payload)
+CONFIGURE = member_scenario(configure_payload, members=THREE_MEMBERS)
 ALL_WAIT = dict.fromkeys(("etcd-mode", "infra1/mode", "infra2/mode"), "waiting")
 
 
 def to(tag):
-    return member(upgrade, image=f"registry.k8s.io/etcd:{tag}", members=THREE)
+    return member_scenario(upgrade_payload, image=f"registry.k8s.io/etcd:{tag}", members=THREE_MEMBERS)
 
 
 def taken(*extra, **changes):
-    return {"members": listed({**OWN, "ID": "3"} | changes, *extra, cluster="77")}
+    return {"members": member_list_json({**LOCAL_MEMBER, "ID": "3"} | changes, *extra, cluster="77")}
 
 
 DAILY = [
-    (come, {"members": listed().replace('"name":"infra2"', '"isLearner":true, "name":"infra2"')}, "joining"),
-    (LEAVE, {"members": listed(OWN | {"ID": "9"})}, "leaving"),
+    (
+        prepare_add,
+        {"members": member_list_json().replace('"name":"infra2"', '"isLearner":true, "name":"infra2"')},
+        "joining",
+    ),
+    (LEAVE, {"members": member_list_json(LOCAL_MEMBER | {"ID": "9"})}, "leaving"),
     (TAKE_OUT, {"infra2/mode": "silent"}, "gone"),
-    (REPLACE, {"etcd-mode": "silent", "members": listed(OWN, without="infra2")}, "replaceable"),
+    (REPLACE, {"etcd-mode": "silent", "members": member_list_json(LOCAL_MEMBER, without="infra2")}, "replaceable"),
     (CONFIGURE, {"infra1/mode": "silent"}, "quorum"),
     (to("3.6.4-0"), {}, "versions"),
-    (trust_alone("infra2"), {}, "chains"),
-    (member(rotate, turn="2"), {}, "history"),
-    (take_over(etcd_argument="--quota-backend-bytes=1"), {}, "adoptable"),
+    (second_ca_round_scenario("infra2"), {}, "chains"),
+    (member_scenario(rotate_ca_payload, turn="2"), {}, "history"),
+    (adopt_scenario(etcd_argument="--quota-backend-bytes=1"), {}, "adoptable"),
 ]
 REST = [
     # e2e/test_restore.py sees this one every day
-    (member(restoring, snapshot=WHOLE), {}, "stopped"),
-    (come, {"members": listed().replace(f'"{CLUSTER}"', '"$(touch /var/stub/hit)"')}, "joining"),
-    (LEAVE, {"members": listed(OWN, STRANGER)}, "leaving"),
-    *((come, {mode: how}, "joining") for mode, how in (("infra1/mode", "silent"), ("infra2/mode", "waiting"))),
-    *((come, {"members": listed(each)}, "joining") for each in (STRANGER, UNSTARTED | {"isLearner": True}, OWN)),
-    (come, {"members": listed(without="infra2")}, "joining"),
-    (come, {"members": "{}"}, "joining"),
-    (come, {"members": listed().replace('"ID":"2"', '"ID":"a[$(touch /var/stub/hit)]"')}, "joining"),
-    (come, {"infra1/alarm": "404"}, "joining"),
-    (come, {"infra1/mode": "alarm"}, "joining"),
+    (member_scenario(restore_payload, snapshot=VALID_SNAPSHOT), {}, "stopped"),
+    (prepare_add, {"members": member_list_json().replace(f'"{CLUSTER_ID}"', '"$(touch /var/stub/hit)"')}, "joining"),
+    (LEAVE, {"members": member_list_json(LOCAL_MEMBER, UNKNOWN_MEMBER)}, "leaving"),
+    *((prepare_add, {mode: how}, "joining") for mode, how in (("infra1/mode", "silent"), ("infra2/mode", "waiting"))),
+    *(
+        (prepare_add, {"members": member_list_json(each)}, "joining")
+        for each in (UNKNOWN_MEMBER, UNSTARTED | {"isLearner": True}, LOCAL_MEMBER)
+    ),
+    (prepare_add, {"members": member_list_json(without="infra2")}, "joining"),
+    (prepare_add, {"members": "{}"}, "joining"),
+    (prepare_add, {"members": member_list_json().replace('"ID":"2"', '"ID":"a[$(touch /var/stub/hit)]"')}, "joining"),
+    (prepare_add, {"infra1/alarm": "404"}, "joining"),
+    (prepare_add, {"infra1/mode": "alarm"}, "joining"),
     (LEAVE, {"infra1/mode": "silent"}, "leaving"),
     (LEAVE, {"members": "{}"}, "leaving"),
     (LEAVE_SECOND, {}, "leaving"),
-    (member(removing, removes="infra0", token="token-2", ca="two"), {}, "leaving"),
+    (member_scenario(remove_payload, removes="infra0", token="token-2", ca="two"), {}, "leaving"),
     (TAKE_OUT, {}, "gone"),
     (TAKE_OUT, {"infra2/mode": "waiting"}, "gone"),
     (REPLACE, {}, "replaceable"),
     (REPLACE, {"etcd-mode": "waiting"}, "replaceable"),
     (REPLACE, {"etcd-mode": "silent", "infra1/mode": "silent"}, "replaceable"),
-    (REPLACE, {"etcd-mode": "silent", "members": listed(OWN, UNSTARTED)}, "replaceable"),
+    (REPLACE, {"etcd-mode": "silent", "members": member_list_json(LOCAL_MEMBER, UNSTARTED)}, "replaceable"),
     (CONFIGURE, {"infra1/mode": "waiting"}, "quorum"),
     # etcd serves, so there is a quorum: with an expired client certificate all others merely look silent
     (CONFIGURE, {"infra1/mode": "silent", "infra2/mode": "silent"}, "quorum"),
     # members that came since have a vote: of four, three must serve
-    (CONFIGURE, {"members": listed(OWN, UNSTARTED)}, "quorum"),
-    (CONFIGURE, {"members": listed(OWN, UNSTARTED | {"name": "infra3"})}, "quorum"),
-    (CONFIGURE, {"members": listed(OWN, LEARNER)}, "other-members"),
+    (CONFIGURE, {"members": member_list_json(LOCAL_MEMBER, UNSTARTED)}, "quorum"),
+    (CONFIGURE, {"members": member_list_json(LOCAL_MEMBER, UNSTARTED | {"name": "infra3"})}, "quorum"),
+    (CONFIGURE, {"members": member_list_json(LOCAL_MEMBER, LEARNER)}, "other-members"),
     (to("3.7.0-0"), {}, "versions"),
     (
         to("3.7.0-0"),
-        {f"{name}version": version("3.6.11", "3.6.0") for name in ("", "infra1/")}
-        | {"infra2/version": version("3.6.8", "3.6.0")},
+        {f"{name}version": version_response("3.6.11", "3.6.0") for name in ("", "infra1/")}
+        | {"infra2/version": version_response("3.6.8", "3.6.0")},
         "versions",
     ),
     (to("3.4.23-0"), {}, "versions"),
     (to("3.5.26-0"), {"infra1/version": "404"}, "versions"),
-    (to("3.5.26-0"), {"infra2/version": version("a[$(touch /var/stub/hit)]", "3.5.0")}, "versions"),
-    (to("3.5.26-0"), {"infra1/version": version("3.5.15", "3.5.008")}, "versions"),
+    (to("3.5.26-0"), {"infra2/version": version_response("a[$(touch /var/stub/hit)]", "3.5.0")}, "versions"),
+    (to("3.5.26-0"), {"infra1/version": version_response("3.5.15", "3.5.008")}, "versions"),
     (to("3.5.26-0"), ALL_WAIT, "versions"),
     (to("3.5.26-0"), {"alarm": "404"}, "alarms"),
     (to("3.5.26-0"), {"etcd-mode": "alarm"}, "alarms"),
     (to("3.5.26-0"), {"status": DOWNGRADE}, "alarms"),
-    (trust_alone(), {}, "chains"),
-    (trust_alone("infra1", "infra2"), {"infra2/server.crt": "nothing"}, "chains"),
-    (member(rotate, turn="now"), {}, "downtime"),
-    (take_over(ca="two"), {}, "adoptable"),
-    (take_over(etcd_argument="--=x"), {}, "adoptable"),
-    (take_over(), taken(STRANGER), "adoptable"),
-    (take_over(), taken(peerURLs=["https://10.0.0.9:2380"]), "adoptable"),
-    (take_over(), taken(name="other"), "adoptable"),
-    (take_over(), taken(LEARNER), "adoptable"),
-    (take_over(), {"infra1/mode": "silent"}, "adoptable"),
+    (second_ca_round_scenario(), {}, "chains"),
+    (second_ca_round_scenario("infra1", "infra2"), {"infra2/server.crt": "nothing"}, "chains"),
+    (member_scenario(rotate_ca_payload, turn="now"), {}, "downtime"),
+    (adopt_scenario(ca="two"), {}, "adoptable"),
+    (adopt_scenario(etcd_argument="--=x"), {}, "adoptable"),
+    (adopt_scenario(), taken(UNKNOWN_MEMBER), "adoptable"),
+    (adopt_scenario(), taken(peerURLs=["https://10.0.0.9:2380"]), "adoptable"),
+    (adopt_scenario(), taken(name="other"), "adoptable"),
+    (adopt_scenario(), taken(LEARNER), "adoptable"),
+    (adopt_scenario(), {"infra1/mode": "silent"}, "adoptable"),
 ]
 PROTECTS = ("joining", "replaceable", "quorum", "chains", "stopped")  # the host from harm, whatever is ignored
 
@@ -98,9 +127,9 @@ PROTECTS = ("joining", "replaceable", "quorum", "chains", "stopped")  # the host
 def test_nothing_is_touched(host, prepare, stubs, check):
     payload = prepare(host)
     for name, text in stubs.items():
-        host.stub(name, text)
-    words = [READY] if check == "chains" else []
-    assert check in host.refuses(payload, *words)
-    assert (requests(host), host.stubbed("hit")) == ([], "")
+        host.set_stub(name, text)
+    words = [CONTROL_PLANES_READY] if check == "chains" else []
+    assert check in host.expect_refusal(payload, *words)
+    assert (read_membership_requests(host), host.read_stub("hit")) == ([], "")
     if check in PROTECTS:
-        host.expect(2, payload, *words, "--ignore", check)
+        host.expect_exit(2, payload, *words, "--ignore", check)

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from tests.support.parametrization import LONG, some_daily
+from tests.support.parametrization import LONG, mark_long_except_sample
 from tests.support.shell.payload import KUBELET_CONFIG, PKI, Payload
 
 USUAL = "/etc/containerd/config.toml"
@@ -42,7 +42,7 @@ def listening(host, *arguments, name="containerd"):
         "s.bind('/run/containerd/containerd.sock'); s.listen(); time.sleep(600)"
     )
     host.spawn(name, "-c", code, *arguments)
-    host.until(lambda: host.path("/run/containerd/containerd.sock").exists())
+    host.wait_until(lambda: host.path("/run/containerd/containerd.sock").exists())
 
 
 @pytest.mark.long("test_the_file_in_force_counts")
@@ -64,7 +64,7 @@ def test_the_default_runtime_is_judged(host, text, verdict):
 
 
 @pytest.mark.parametrize("words", [["--config", "/opt/c.toml"], ["--config=/opt/c.toml", "--log-level=warn"]])
-@pytest.mark.parametrize("good", some_daily([True, False], 1))
+@pytest.mark.parametrize("good", mark_long_except_sample([True, False], 1))
 def test_the_file_in_force_counts(host, words, good):
     """As on Flatcar, where the usual file is another one's or not there."""
     host.write("/opt/c.toml", config("", ("runc", str(good).lower())))

@@ -14,7 +14,7 @@ SHOWN=$1
 source "$2/facts/client.sh"
 source "$2/operations/rotate-ca.sh"
 connect_tls() { printf '%b' "${SHOWN}"; }
-if shows_chain_of /pki/etcd/ca.crt 10.0.0.7; then echo new; else echo "${NO_CHAIN}"; fi
+if has_certificates_from_ca /pki/etcd/ca.crt 10.0.0.7; then echo new; else echo "${CERT_CHAIN_ERROR}"; fi
 """
 
 

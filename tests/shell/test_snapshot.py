@@ -5,42 +5,42 @@ import struct
 
 import pytest
 
-from tests.support.parametrization import some_daily
-from tests.support.shell.etcd_responses import DATABASE, WHOLE, answer
-from tests.support.shell.payload import STATE, Payload
+from tests.support.parametrization import mark_long_except_sample
+from tests.support.shell.etcd_responses import DATABASE, VALID_SNAPSHOT, snapshot_response
+from tests.support.shell.payload import CLUSTER_STATE_DIR, Payload
 
 
 @pytest.fixture
 def member(host):
-    host.has_run(Payload())
+    host.ensure_installed(Payload())
     host.path("/srv").mkdir(exist_ok=True)
     return host
 
 
 def take(host, *words):
-    return host.run(f"{STATE}/bundle", "snapshot", *(words or ("--output", "/srv/x.db")))
+    return host.run(f"{CLUSTER_STATE_DIR}/bundle", "snapshot", *(words or ("--output", "/srv/x.db")))
 
 
 def test_without_a_quorum_and_without_a_name(member):
-    member.stub("snapshot", answer())
-    member.stub("etcd-mode", "waiting")
+    member.set_stub("snapshot", snapshot_response())
+    member.set_stub("etcd-mode", "waiting")
     done = take(member, "--wait", "0")
     assert done.returncode == 0, done.stderr
-    folder = member.path(f"{STATE}/snapshots")
+    folder = member.path(f"{CLUSTER_STATE_DIR}/snapshots")
     [made] = folder.iterdir()
     assert made.name.startswith("test-infra0-20")
     assert made.suffix == ".db"
-    assert made.read_bytes() == WHOLE
+    assert made.read_bytes() == VALID_SNAPSHOT
     assert folder.stat().st_mode & 0o777 == 0o700
 
 
 def test_of_the_one_that_is_left_and_was_restarted(member):
     """etcd answers no client before it has had a leader, and the others are lost: what it holds is in its file."""
     member.path("/var/lib/etcd/member/snap/db").write_bytes(DATABASE)
-    member.stub("etcd-mode", "mute")
+    member.set_stub("etcd-mode", "mute")
     done = take(member)
     assert done.returncode == 0, done.stderr
-    assert member.path("/srv/x.db").read_bytes() == WHOLE
+    assert member.path("/srv/x.db").read_bytes() == VALID_SNAPSHOT
 
 
 def garbled(text):
@@ -63,9 +63,9 @@ SPOILT = {
 }
 
 
-@pytest.mark.parametrize("case", some_daily(SPOILT, 2))
+@pytest.mark.parametrize("case", mark_long_except_sample(SPOILT, 2))
 def test_what_is_not_whole_gets_no_name(member, case):
-    member.stub("snapshot", SPOILT[case](answer()))
+    member.set_stub("snapshot", SPOILT[case](snapshot_response()))
     done = take(member)
     assert done.returncode == 14, done.stdout
     assert list(member.path("/srv").iterdir()) == []
@@ -76,19 +76,19 @@ def test_a_line_without_end_takes_no_memory(host):
     where = host.unpack(Payload())
     endless = "head -c 300M /dev/zero | tr '\\0' x && touch /run/all-of-it"
     script = f"""source <(sed '$d; /^readonly SNAPSHOT_MEMORY_KIB/s/=[0-9]*/=10240/' {where}/install.sh); set +e
-        send_request() {{ printf 'HTTP/1.0 200 OK\\r\\n\\r\\n'; {endless}; }}
-        HERE={where}; clean_environment; load_bundle; snapshot_bytes 1000"""
+        send_tls_request() {{ printf 'HTTP/1.0 200 OK\\r\\n\\r\\n'; {endless}; }}
+        PAYLOAD_DIR={where}; clean_environment; load_bundle; stream_snapshot 1000"""
     done = host.execute("/bin/bash", "-c", script)
     assert (done.returncode != 0, done.stdout) == (True, ""), done.stderr
     assert not host.path("/run/all-of-it").exists()
 
 
 def test_a_disk_is_never_filled(member):
-    member.stub("snapshot", answer())
-    member.stub("status", '{"header":{},"dbSize":"900000000000000","leader":"1234"}')
+    member.set_stub("snapshot", snapshot_response())
+    member.set_stub("status", '{"header":{},"dbSize":"900000000000000","leader":"1234"}')
     done = take(member)
     assert done.returncode == 11
-    member.stub("status", "")
+    member.set_stub("status", "")
     member.execute("/bin/mount", "-t", "tmpfs", "-o", "size=1M", "small", "/srv")
     assert take(member).returncode == 11
 
@@ -98,13 +98,13 @@ def test_no_other_user_reads_it_where_a_folder_gives_rights(member):
     owner, group, others, nobody = 1, 4, 0x20, 0xFFFFFFFF
     acl = struct.pack("<I" + 3 * "HHI", 2, owner, 7, nobody, group, 5, nobody, others, 5, nobody)
     os.setxattr(member.path("/srv"), "system.posix_acl_default", acl)
-    member.stub("snapshot", answer())
+    member.set_stub("snapshot", snapshot_response())
     assert take(member).returncode == 0
     assert member.path("/srv/x.db").stat().st_mode & 0o007 == 0
 
 
 def test_nothing_is_overwritten_and_what_was_killed_is_swept(member):
-    member.stub("snapshot", answer())
+    member.set_stub("snapshot", snapshot_response())
     machine = member.path("/etc/machine-id").read_text().strip()
     # what another host that shares the folder is writing: no process here has that number
     others = [".theirs.db.swp", f".y.db.999999999.{machine[::-1]}"]

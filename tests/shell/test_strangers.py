@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from tests.support.parametrization import some_daily
+from tests.support.parametrization import mark_long_except_sample
 from tests.support.shell.payload import HEALTH, Payload
 
 THREE = {"infra0": "10.0.0.6", "infra1": "10.0.0.7", "infra2": "10.0.0.8"}
@@ -37,7 +37,7 @@ def listen(host, reply, address="127.0.0.1", name="python", *more):
     """A process of nobody's, under this name and with these arguments, that listens on the metrics port."""
     host.path("/tmp/listens").unlink(missing_ok=True)
     host.write("/tmp/listener.py", LISTENER).chmod(0o755)
-    python = host.stubbed("python").strip()
+    python = host.read_stub("python").strip()
     start = ["/bin/bash", "-c", 'exec -a "$0" "$@"', name, python, "/tmp/listener.py", address, "2381", reply, *more]
     user = ["/usr/bin/setpriv", f"--reuid={NOBODY}", f"--regid={NOBODY}", "--clear-groups"]
     quiet = subprocess.DEVNULL
@@ -50,7 +50,7 @@ def listen(host, reply, address="127.0.0.1", name="python", *more):
             stderr=quiet,
         )
     )
-    host.until(lambda: host.path("/tmp/listens").exists())
+    host.wait_until(lambda: host.path("/tmp/listens").exists())
 
 
 STRANGERS = {
@@ -67,7 +67,7 @@ STRANGERS = {
 }  # fmt: skip
 
 
-@pytest.mark.parametrize("who", some_daily(STRANGERS, 1))
+@pytest.mark.parametrize("who", mark_long_except_sample(STRANGERS, 1))
 def test_an_install_does_not_end_well_by_what_a_stranger_says(host, who):
     """He took the port after the preflight looked; for want of that moment, the check is ignored here."""
     listen(host, *STRANGERS[who])
@@ -81,11 +81,11 @@ def test_an_install_does_not_end_well_by_what_a_stranger_says(host, who):
 @pytest.mark.long("an install asks the same")
 @pytest.mark.parametrize("who", ["says that etcd serves", "replies without end"])
 def test_health_names_the_stranger(host, who):
-    host.stub("etcd-mode", "waiting")
-    host.has_run(Payload(members=THREE))
-    host.stub("etcd-mode", "broken")
+    host.set_stub("etcd-mode", "waiting")
+    host.ensure_installed(Payload(members=THREE))
+    host.set_stub("etcd-mode", "broken")
     assert host.execute("/usr/local/sbin/systemctl", "stop", "kubelet.service").returncode == 0
-    host.execute("/bin/kill", "-9", host.stubbed("etcd-pid").strip())
+    host.execute("/bin/kill", "-9", host.read_stub("etcd-pid").strip())
     listen(host, *STRANGERS[who])
     done = host.execute(HEALTH)
     assert done.returncode == 14, done.stdout

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from tests.support.shell.payload import HEALTH, PKI, POD, STATE, Payload
+from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, PKI, POD_MANIFEST, Payload
 
 HOSTILE = {
     "CDPATH": "/:/etc",
@@ -23,13 +23,13 @@ HOSTILE = {
     "http_proxy": "http://192.0.2.1:1",
     "BASH_FUNC_cp%%": "() { touch /etc/pwned; }",
     "ROOT": "/nonexistent",
-    "JSON": "yes",
+    "JSON_OUTPUT": "yes",
     "VERB": "uninstall",
     "CONF": "x",
-    "NOTED": "x",
-    "IGNORED": "x",
-    "JOURNAL": "/nonexistent",
-    "FAILED": "1",
+    "JOURNALED_ITEMS": "x",
+    "IGNORED_CHECKS": "x",
+    "JOURNAL_DIR": "/nonexistent",
+    "FAILED_CHECK_COUNT": "1",
 }
 
 
@@ -48,7 +48,7 @@ def test_a_hostile_environment(host):
 
 def test_from_a_noexec_folder(host):
     host.execute("/bin/mount", "-o", "remount,noexec,nosuid,nodev", "/run")
-    host.has_run(Payload())
+    host.ensure_installed(Payload())
 
 
 @pytest.mark.long("it changes nothing on the host")
@@ -108,13 +108,13 @@ def test_a_file_tree(tmp_path, host):
     """--root: files and records, and nothing of the running system."""
     host.path("/media/tree/etc").mkdir(parents=True)
     host.write("/media/tree/etc/machine-id", "f" * 32 + "\n")
-    before, settings, calls = host.tree(times=True), host.settings(), host.stubbed("calls")
+    before, settings, calls = host.tree(times=True), host.kubelet_state(), host.read_stub("calls")
     payload = Payload(conf={"MACHINE_ID": "f" * 32, "ADDRESS": "10.0.0.99", "MEMBERS": "infra0=10.0.0.99"})
     folder = host.unpack(payload)
     done = host.run(folder, "install", "--root", "/media/tree")
     assert done.returncode == 0, done.stderr
-    assert host.path(f"/media/tree{POD}").is_file()
-    assert host.path(f"/media/tree{STATE}/bundle/install.sh").is_file()
+    assert host.path(f"/media/tree{POD_MANIFEST}").is_file()
+    assert host.path(f"/media/tree{CLUSTER_STATE_DIR}/bundle/install.sh").is_file()
     assert host.run(folder, "install", "--root", "/media/tree").returncode == 0
     assert "Nothing would change" in host.run(folder, "plan", "--root", "/media/tree").stdout
     assert host.run(folder, "uninstall", "--root", "/media/tree/").returncode == 0
@@ -124,6 +124,6 @@ def test_a_file_tree(tmp_path, host):
         if path.is_file()
     }
     assert {path for path in left if not path.startswith("var/lib/bundlegen/test/receipts/")} == {"etc/machine-id"}
-    assert (host.tree(times=True), host.settings(), host.stubbed("calls")) == (before, settings, calls)
+    assert (host.tree(times=True), host.kubelet_state(), host.read_stub("calls")) == (before, settings, calls)
     host.write("/media/tree/etc/machine-id", "e" * 32 + "\n")
     assert host.run(folder, "install", "--root", "/media/tree").returncode == 10

@@ -50,7 +50,7 @@ CASES = {
 
 
 def said(log):
-    words = 'set -Eeuo pipefail; LC_ALL=C; source "$2/json.sh"; source "$2/etcd.sh"; last_words "$1"'
+    words = 'set -Eeuo pipefail; LC_ALL=C; source "$2/json.sh"; source "$2/etcd.sh"; last_etcd_error "$1"'
     done = subprocess.run(["/bin/bash", "-c", words, "_", str(log), str(FACTS)], capture_output=True, check=False)
     return done.stdout.decode()
 

@@ -27,7 +27,7 @@ OPTIONS = (
 )
 
 # In each picture: texts outside the frame, texts that leave the box they start in, and texts that lie on each other.
-PICTURES = """
+SVG_TEXT_PROBLEMS_JS = """
 const wrong = [];
 for (const svg of document.querySelectorAll('svg')) {
   const frame = svg.viewBox.baseVal;
@@ -50,7 +50,7 @@ return wrong;
 """
 
 # What sticks out of the window, but for what scrolls in a frame of its own.
-OVERFLOW = """
+PAGE_OVERFLOW_JS = """
 const root = document.documentElement;
 const wrong = [...document.querySelectorAll('body *')].filter(each =>
   !each.closest('.wide > *') && each.getBoundingClientRect().right > root.clientWidth + 0.5);
@@ -58,7 +58,7 @@ return [root.scrollWidth - root.clientWidth, wrong.map(each => each.tagName + ' 
 """
 
 # On paper, words in tables that are broken (where nothing says that they may be) or that leave their cell or the paper.
-NARROW = """
+BROKEN_TABLE_WORDS_JS = """
 const wrong = [], paper = document.documentElement.clientWidth;
 for (const cell of document.querySelectorAll('th, td')) {
   const it = cell.getBoundingClientRect();
@@ -78,14 +78,14 @@ return wrong;
 """
 
 # Tables of which a part is seen only by moving them sideways.
-CUT = """
+CLIPPED_TABLES_JS = """
 return [...document.querySelectorAll('.wide')].filter(each => each.querySelector('table')
   && each.scrollWidth > each.clientWidth + 1).map(each => each.ariaLabel);
 """
 
 
 # Every text on the page with its colour, what is behind it, and whether it counts as large (WCAG 2.1, 1.4.3).
-CONTRAST = """
+TEXT_CONTRAST_JS = """
 const rgb = text => (text.match(/[\\d.]+/g) || [0, 0, 0, 0]).map(Number);
 const light = ([r, g, b]) => {
   const [x, y, z] = [r, g, b].map(c => (c /= 255) <= 0.03928 ? c / 12.92 : ((c + 0.055) / 1.055) ** 2.4);
@@ -123,7 +123,7 @@ return found;
 
 
 @contextmanager
-def started(profile: Path) -> Iterator[Any]:
+def start_browser(profile: Path) -> Iterator[Any]:
     """A browser with this folder for its own; skips the test where there is none."""
     webdriver = pytest.importorskip("selenium.webdriver", reason="selenium is not installed (make setup)")
     missing = [name for name in PROGRAMS if shutil.which(name) is None]
@@ -145,7 +145,7 @@ def started(profile: Path) -> Iterator[Any]:
         driver.quit()
 
 
-def window(browser: Any, width: int, scheme: str = "light") -> None:
+def set_viewport(browser: Any, width: int, scheme: str = "light") -> None:
     """A window as wide as that, in CSS pixels, with light or dark colours."""
     metrics = {"width": width, "height": 900, "deviceScaleFactor": 1, "mobile": False}
     browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
@@ -153,20 +153,20 @@ def window(browser: Any, width: int, scheme: str = "light") -> None:
     browser.execute_cdp_cmd("Emulation.setEmulatedMedia", {"media": "", "features": features})
 
 
-def on_paper(browser: Any, width: int) -> None:
+def emulate_print_media(browser: Any, width: int) -> None:
     """As it is laid out for paper that is ``width`` CSS pixels wide between its margins."""
-    window(browser, width)
+    set_viewport(browser, width)
     browser.execute_cdp_cmd("Emulation.setEmulatedMedia", {"media": "print"})
 
 
-def printed(browser: Any, size: tuple[float, float], pdf: Path) -> str:
+def print_to_pdf(browser: Any, size: tuple[float, float], pdf: Path) -> str:
     """Print to ``pdf``, on paper of this size in inches; the text, each page ended by a form feed."""
     options = {"paperWidth": size[0], "paperHeight": size[1], "printBackground": False, "preferCSSPageSize": False}
     pdf.write_bytes(base64.b64decode(browser.execute_cdp_cmd("Page.printToPDF", options)["data"]))
     return subprocess.run(["pdftotext", "-raw", pdf, "-"], capture_output=True, text=True, check=True).stdout
 
 
-def screenshot(browser: Any, width: int, path: Path) -> None:
+def save_screenshot(browser: Any, width: int, path: Path) -> None:
     """The whole page as a picture."""
     height = browser.execute_script("return document.documentElement.scrollHeight")
     clip = {"x": 0, "y": 0, "width": width, "height": height, "scale": 1}

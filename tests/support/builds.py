@@ -17,15 +17,15 @@ from unittest.mock import patch
 
 from bundlegen import cli
 from bundlegen.bundle.stub import make_stub
-from bundlegen.pki import changes
-from bundlegen.trust import bundle
-from tests.support.prerequisites import WITH_SIGNALS
+from bundlegen.store import history_file
+from bundlegen.verify import reader
+from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
 
 ROOT = Path(__file__).parents[2]
 # What the command-line tests run: the checkout, or the one-file program that is to pass them too.
-PROGRAM = os.environ.get("BUNDLEGEN_PROGRAM")
-MAKESELF_IS_CARRIED = "the one-file program carries its own makeself"
-BUNDLEGEN = [PROGRAM] if PROGRAM else [sys.executable, "-m", "bundlegen"]
+STANDALONE_BINARY = os.environ.get("BUNDLEGEN_PROGRAM")
+BUNDLED_MAKESELF_REASON = "the one-file program carries its own makeself"
+BUNDLEGEN_ARGV = [STANDALONE_BINARY] if STANDALONE_BINARY else [sys.executable, "-m", "bundlegen"]
 TIMEOUT = 120
 
 
@@ -33,13 +33,13 @@ TIMEOUT = 120
 _stub = patch("bundlegen.change.build.make_stub", functools.cache(make_stub))
 
 
-def environment(**changes: str) -> dict[str, str]:
+def make_environment(**changes: str) -> dict[str, str]:
     """The environment of a plain run, in which ``bundlegen`` is found from every folder."""
     kept = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
     return {**kept, "PYTHONPATH": str(ROOT), "LC_ALL": "C.UTF-8", **changes}
 
 
-def specification(hosts: int = 3, **changes: Any) -> dict[str, Any]:
+def make_spec_data(hosts: int = 3, **changes: Any) -> dict[str, Any]:
     """The guide's cluster, with keys that take no time to make."""
     return {
         "name": "prod",
@@ -50,24 +50,24 @@ def specification(hosts: int = 3, **changes: Any) -> dict[str, Any]:
     }
 
 
-def write(folder: Path, data: Mapping[str, Any], name: str = "cluster.yaml") -> Path:
+def write_spec(folder: Path, data: Mapping[str, Any], name: str = "cluster.yaml") -> Path:
     path = folder / name
     path.write_text(json.dumps(data))
     return path
 
 
-def run(
+def run_cli(
     folder: Path, *words: str, env: Mapping[str, str] | None = None, before: Sequence[str] = ()
 ) -> subprocess.CompletedProcess[str]:
     """bundlegen with ``words`` in ``folder``; ``before``: a program that starts it, as ``unshare -n``."""
     return subprocess.run(
-        [*WITH_SIGNALS, *before, *BUNDLEGEN, *words],
-        cwd=folder, env=dict(env or environment()), stdin=subprocess.DEVNULL,
+        [*DEFAULT_SIGNALS_PREFIX, *before, *BUNDLEGEN_ARGV, *words],
+        cwd=folder, env=dict(env or make_environment()), stdin=subprocess.DEVNULL,
         capture_output=True, text=True, timeout=TIMEOUT, check=False,
     )  # fmt: skip
 
 
-def run_here(
+def run_cli_in_process(
     folder: Path, *words: str, env: Mapping[str, str] | None = None, before: Sequence[str] = ()
 ) -> subprocess.CompletedProcess[str]:
     """The same in this process, which saves most of the time: for tests whose point is not the process.
@@ -75,10 +75,10 @@ def run_here(
     Another program's business stays one: that of an environment (but for a date, which bundlegen reads itself), of a
     program that starts it, of the one-file program.
     """
-    plain = environment()
+    plain = make_environment()
     env = plain if env is None else env
-    if before or PROGRAM or {name for name, _ in env.items() ^ plain.items()} - {"SOURCE_DATE_EPOCH"}:
-        return run(folder, *words, env=env, before=before)
+    if before or STANDALONE_BINARY or {name for name, _ in env.items() ^ plain.items()} - {"SOURCE_DATE_EPOCH"}:
+        return run_cli(folder, *words, env=env, before=before)
     return _run_here(folder, words, env)
 
 
@@ -94,16 +94,21 @@ def _run_here(folder: Path, words: Sequence[str], env: Mapping[str, str]) -> sub
     ):
         code = cli.main(list(words))
     said = [stream.detach().getvalue().decode() for stream in (out, err)]
-    return subprocess.CompletedProcess([*BUNDLEGEN, *words], code, *said)
+    return subprocess.CompletedProcess([*BUNDLEGEN_ARGV, *words], code, *said)
 
 
-def main(words: Sequence[str]) -> int:
+def call_main(words: Sequence[str]) -> int:
     """The exit code of bundlegen with ``words``: in this process, so without a start, or by the one-file program."""
-    if not PROGRAM:
+    if not STANDALONE_BINARY:
         with _stub:
             return cli.main(list(words))
     done = subprocess.run(
-        [PROGRAM, *words], stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT, check=False
+        [STANDALONE_BINARY, *words],
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=TIMEOUT,
+        check=False,
     )
     # Through Python's own streams, where pytest's capsys looks.
     sys.stdout.write(done.stdout)
@@ -111,14 +116,14 @@ def main(words: Sequence[str]) -> int:
     return done.returncode
 
 
-def build(folder: Path, *words: str, env: Mapping[str, str] | None = None) -> Path:
+def build_cluster(folder: Path, *words: str, env: Mapping[str, str] | None = None) -> Path:
     """Build cluster.yaml in ``folder`` and return the change folder."""
-    return _change(folder, run(folder, "build", "cluster.yaml", *words, env=env))
+    return _change(folder, run_cli(folder, "build", "cluster.yaml", *words, env=env))
 
 
-def build_here(folder: Path, *words: str, env: Mapping[str, str] | None = None) -> Path:
+def build_cluster_in_process(folder: Path, *words: str, env: Mapping[str, str] | None = None) -> Path:
     """The same in this process; see run_here."""
-    return _change(folder, run_here(folder, "build", "cluster.yaml", *words, env=env))
+    return _change(folder, run_cli_in_process(folder, "build", "cluster.yaml", *words, env=env))
 
 
 def _change(folder: Path, done: subprocess.CompletedProcess[str]) -> Path:
@@ -133,17 +138,17 @@ def _change(folder: Path, done: subprocess.CompletedProcess[str]) -> Path:
     return folder / made[1]
 
 
-def forget(store: Path) -> None:
+def clear_history(store: Path) -> None:
     """Empty the history of the store, if it has one: the next build makes the first change, with the same keys."""
     if (store / "changes.jsonl").exists():
         (store / "changes.jsonl").write_bytes(b"")
-        changes.begin_history(store)
+        history_file.begin_history(store)
 
 
-def contents(folder: Path) -> dict[str, bytes]:
+def read_tree(folder: Path) -> dict[str, bytes]:
     """Every file below ``folder``, by its path."""
     return {str(path.relative_to(folder)): path.read_bytes() for path in sorted(folder.rglob("*")) if path.is_file()}
 
 
-def read(change: Path, host: str = "infra0") -> bundle.Bundle:
-    return bundle.read(change / f"{host}.run")
+def read_host_bundle(change: Path, host: str = "infra0") -> reader.Bundle:
+    return reader.read_bundle(change / f"{host}.run")

@@ -8,36 +8,36 @@ from collections.abc import Callable
 from typing import Any
 
 from bundlegen import layout
-from tests.support.bundle_verification import Entries, put
+from tests.support.bundle_verification import Entries, put_entry
 
-How = Callable[[Entries], None]
+BundleEdit = Callable[[Entries], None]
 
 
-def edit(destination: str, old: bytes, new: bytes, *, mode: int | None = None) -> How:
+def replace_in_file(destination: str, old: bytes, new: bytes, *, mode: int | None = None) -> BundleEdit:
     def how(entries: Entries) -> None:
         content = entries[destination].content or b""
         assert old in content, (destination, old)
-        put(entries, destination, content.replace(old, new, 1), mode or entries[destination].mode)
+        put_entry(entries, destination, content.replace(old, new, 1), mode or entries[destination].mode)
 
     return how
 
 
-def conf(**values: str) -> How:
+def set_conf_values(**values: str) -> BundleEdit:
     def how(entries: Entries) -> None:
-        text = (entries[layout.CONF].content or b"").decode()
+        text = (entries[layout.BUNDLE_CONF].content or b"").decode()
         for key, value in values.items():
             text, changed = re.subn(rf"^{key}='[^']*'$", f"{key}='{value}'", text, flags=re.MULTILINE)
             assert changed == 1
-        put(entries, layout.CONF, text.encode(), layout.MODE_SECRET)
+        put_entry(entries, layout.BUNDLE_CONF, text.encode(), layout.MODE_SECRET)
 
     return how
 
 
-def specification(**fields: Any) -> How:
+def set_spec_fields(**fields: Any) -> BundleEdit:
     """A field of cluster.json, by its path with ``__`` between the parts."""
 
     def how(entries: Entries) -> None:
-        found = json.loads(entries[layout.SPECIFICATION].content or b"")
+        found = json.loads(entries[layout.SPEC_FILE].content or b"")
         for path, value in fields.items():
             *parents, last = path.split("__")
             place = found
@@ -45,12 +45,12 @@ def specification(**fields: Any) -> How:
                 place = place[int(each)] if isinstance(place, list) else place[each]
             place[last] = value
         text = json.dumps(found, indent=2) + "\n"
-        put(entries, layout.SPECIFICATION, text.encode(), layout.MODE_SECRET)
+        put_entry(entries, layout.SPEC_FILE, text.encode(), layout.MODE_SECRET)
 
     return how
 
 
-def both(*several: How) -> How:
+def combine_edits(*several: BundleEdit) -> BundleEdit:
     def how(entries: Entries) -> None:
         for each in several:
             each(entries)
@@ -58,19 +58,19 @@ def both(*several: How) -> How:
     return how
 
 
-def plant(destination: str, content: bytes = b"x\n", mode: int = 0o644) -> How:
-    return lambda entries: put(entries, destination, content, mode)
+def plant_file(destination: str, content: bytes = b"x\n", mode: int = 0o644) -> BundleEdit:
+    return lambda entries: put_entry(entries, destination, content, mode)
 
 
-def gone(destination: str) -> How:
+def delete_file(destination: str) -> BundleEdit:
     def how(entries: Entries) -> None:
         del entries[destination]
 
     return how
 
 
-def moved(old: str, new: str) -> How:
+def move_file(old: str, new: str) -> BundleEdit:
     def how(entries: Entries) -> None:
-        put(entries, new, entries.pop(old).content or b"", 0o644)
+        put_entry(entries, new, entries.pop(old).content or b"", 0o644)
 
     return how

@@ -12,18 +12,18 @@ from typing import Any
 import yaml
 
 from bundlegen import layout
-from bundlegen.bundle.entry import Entry, make_entry
-from bundlegen.bundle.pieces import configuration_piece
-from bundlegen.bundle.stub import Stub, template_in
-from bundlegen.change.build import Built, build
-from bundlegen.change.request import Settings
-from bundlegen.pki.entries import Request
-from bundlegen.record import make as make_record
+from bundlegen.bundle.entry import BundleEntry, make_entry
+from bundlegen.bundle.pieces import build_configuration_piece
+from bundlegen.bundle.stub import MakeselfStub, recover_stub_template
+from bundlegen.change.build import BuildResult, build_change
+from bundlegen.plan.request import BuildSettings
+from bundlegen.record import builder as make_record
+from bundlegen.store.entries import Request
 from bundlegen.system.clock import now
-from bundlegen.trust.bundle import read
-from bundlegen.trust.change_files import Finding
-from bundlegen.trust.verify import verify
-from tests.support.builds import forget
+from bundlegen.verify.change_files import VerifyFinding
+from bundlegen.verify.reader import read_bundle
+from bundlegen.verify.run import verify_path
+from tests.support.builds import clear_history
 
 SPEC: dict[str, Any] = {
     "name": "prod",
@@ -32,24 +32,24 @@ SPEC: dict[str, Any] = {
     "pki": {"encryptionAlgorithm": "ECDSA-P256"},
 }
 
-Entries = dict[str, Entry]
+Entries = dict[str, BundleEntry]
 
 
-def make(folder: Path, spec: Mapping[str, Any] = SPEC, name: str = "out", **options: Any) -> Built:
+def build_first_change(folder: Path, spec: Mapping[str, Any] = SPEC, name: str = "out", **options: Any) -> BuildResult:
     """Build ``spec`` into ``folder/name`` with the keys in ``folder/pki``, as the first change of its cluster."""
     folder.mkdir(exist_ok=True)
-    forget(folder / "pki" / str(spec["name"]))
+    clear_history(folder / "pki" / str(spec["name"]))
     (folder / "cluster.yaml").write_text(yaml.safe_dump(dict(spec)), encoding="utf-8")
     asked = {name: options.pop(name) for name in Request.model_fields.keys() & options.keys()}
     request = Request(signed=options.get("sign_key") is not None, **asked)
-    return build(folder / "cluster.yaml", request, Settings(folder / name, folder / "pki", **options))
+    return build_change(folder / "cluster.yaml", request, BuildSettings(folder / name, folder / "pki", **options))
 
 
-def repack(path: Path, change: Callable[[Entries], None], stub: Callable[[bytes], bytes] = bytes) -> bytes:
+def repack_bundle(path: Path, change: Callable[[Entries], None], stub: Callable[[bytes], bytes] = bytes) -> bytes:
     """The bundle with its files changed, and every sum in it made to fit again."""
-    bundle = read(path)
+    bundle = read_bundle(path)
     entries = {
-        line.destination: Entry(
+        line.destination: BundleEntry(
             line.destination,
             line.mode,
             line.sha256,
@@ -68,26 +68,26 @@ def repack(path: Path, change: Callable[[Entries], None], stub: Callable[[bytes]
     for piece in bundle.pieces[1:]:
         images.append(piece._replace(content=whole[start : start + piece.size]))
         start += piece.size
-    pieces = [configuration_piece(files), *images]
-    header = Stub("", template_in(bundle.stub)).header(title, pieces)
+    pieces = [build_configuration_piece(files), *images]
+    header = MakeselfStub("", recover_stub_template(bundle.stub)).render_header(title, pieces)
     return stub(header) + b"".join(piece.content or b"" for piece in pieces)
 
 
 def _told(entries: Entries) -> dict[str, str]:
     """What bundle.conf says by now."""
-    lines = (entries[layout.CONF].content or b"").decode("ascii", "replace").splitlines()
+    lines = (entries[layout.BUNDLE_CONF].content or b"").decode("ascii", "replace").splitlines()
     return {key: value.strip("'") for key, _, value in (line.partition("=") for line in lines)}
 
 
-def put(entries: Entries, destination: str, content: bytes, mode: int = 0o644) -> None:
+def put_entry(entries: Entries, destination: str, content: bytes, mode: int = 0o644) -> None:
     entries[destination] = make_entry(destination, content, mode, "")
 
 
 def replace_bundle(folder: Path, name: str, content: bytes) -> None:
     """Put a bundle into a change, and make change.json and SHA256SUMS say what they should."""
     (folder / name).write_bytes(content)
-    bundle = read(folder / name)
-    found = json.loads((folder / layout.RECORD).read_bytes())
+    bundle = read_bundle(folder / name)
+    found = json.loads((folder / layout.RECORD_JSON).read_bytes())
     for host in found["hosts"]:
         if host["bundle"] == name:
             host |= {"size": bundle.size, "sha256": bundle.sha256, "payloadDigest": bundle.digest}
@@ -102,24 +102,26 @@ def replace_bundle(folder: Path, name: str, content: bytes) -> None:
                 }
                 for each in bundle.manifest
             ]
-    (folder / layout.RECORD).write_bytes(json.dumps(found).encode())
-    sum_up(folder)
+    (folder / layout.RECORD_JSON).write_bytes(json.dumps(found).encode())
+    rewrite_checksums(folder)
 
 
-def sum_up(folder: Path) -> None:
-    names = sorted(path.name for path in folder.iterdir() if path.name not in (layout.SUMS, layout.SIGNATURE))
+def rewrite_checksums(folder: Path) -> None:
+    names = sorted(
+        path.name for path in folder.iterdir() if path.name not in (layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE)
+    )
     sums = {name: hashlib.sha256((folder / name).read_bytes()).hexdigest() for name in names}
-    (folder / layout.SUMS).write_bytes(make_record.sums(sums))
+    (folder / layout.CHECKSUMS_FILE).write_bytes(make_record.render_checksums(sums))
 
 
-def findings(path: Path, **asked: Any) -> list[Finding]:
-    return [each for each in verify(path, asked.pop("at", None) or now(), **asked) if each.fatal]
+def fatal_findings(path: Path, **asked: Any) -> list[VerifyFinding]:
+    return [each for each in verify_path(path, asked.pop("at", None) or now(), **asked) if each.fatal]
 
 
-def sentences(path: Path, **asked: Any) -> list[str]:
-    return [str(each) for each in findings(path, **asked)]
+def fatal_messages(path: Path, **asked: Any) -> list[str]:
+    return [str(each) for each in fatal_findings(path, **asked)]
 
 
-def places(path: Path, **asked: Any) -> set[str]:
+def fatal_locations(path: Path, **asked: Any) -> set[str]:
     """Where something is wrong: names of files and bundles."""
-    return {each.where for each in findings(path, **asked)}
+    return {each.where for each in fatal_findings(path, **asked)}

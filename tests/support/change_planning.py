@@ -4,30 +4,30 @@ from __future__ import annotations
 
 from typing import Any
 
-from bundlegen.change import deciding
-from bundlegen.change.plan import Plan
-from bundlegen.pki.entries import Change
-from bundlegen.pki.history import History
+from bundlegen.plan import decision
+from bundlegen.plan.model import Plan
 from bundlegen.spec import canonical
-from bundlegen.spec.check import parse
 from bundlegen.spec.finding import FieldPath
 from bundlegen.spec.model import Cluster
+from bundlegen.spec.validate import parse_spec
+from bundlegen.store.entries import HistoryEntry
+from bundlegen.store.history import History
 from tests.support import histories
 
 HOSTS = [{"name": f"infra{number}", "address": f"10.0.0.{6 + number}"} for number in range(3)]
 
 
-def cluster(**fields: Any) -> Cluster:
-    return parse({"name": "prod", "kubernetesVersion": "v1.31.4", "hosts": HOSTS, **fields})
+def make_decision_cluster(**fields: Any) -> Cluster:
+    return parse_spec({"name": "prod", "kubernetesVersion": "v1.31.4", "hosts": HOSTS, **fields})
 
 
-def made(number: int, operation: str, of: Cluster, **fields: Any) -> Change:
+def made(number: int, operation: str, of: Cluster, **fields: Any) -> HistoryEntry:
     """A change as a build would have written it down."""
-    earlier = History() if number == 1 else History((made(1, "create", cluster()),))
-    first = deciding.decide(History(), of, where)
-    change = histories.change(number, operation, [host.name for host in of.hosts])
+    earlier = History() if number == 1 else History((made(1, "create", make_decision_cluster()),))
+    first = decision.decide_from_spec(History(), of, where)
+    change = histories.make_history_entry(number, operation, [host.name for host in of.hosts])
     members = first.members if number == 1 else (earlier.changes[0].members)
-    return change.model_copy(update={"spec": canonical.to_data(of), "members": members, **fields})
+    return change.model_copy(update={"spec": canonical.spec_to_dict(of), "members": members, **fields})
 
 
 def where(path: FieldPath) -> str:
@@ -35,7 +35,7 @@ def where(path: FieldPath) -> str:
 
 
 def decide(history: History, wanted: Cluster) -> Plan:
-    return deciding.decide(history, wanted, where)
+    return decision.decide_from_spec(history, wanted, where)
 
 
-CREATE = made(1, "create", cluster())
+CREATE_ENTRY = made(1, "create", make_decision_cluster())

@@ -47,7 +47,7 @@ class _Page(HTMLParser):
             self._text.append(data)
 
 
-def facts_of_page(text: str) -> list[tuple[str, ...]]:
+def parse_html_blocks(text: str) -> list[tuple[str, ...]]:
     reader = _Page()
     reader.feed(text)
     return reader.facts
@@ -59,7 +59,7 @@ def _plain(text: str) -> str:
     return "".join(piece if index % 2 else re.sub(r"\\(.)", r"\1", piece) for index, piece in enumerate(pieces))
 
 
-def facts_of_markdown(text: str) -> Iterator[tuple[str, ...]]:
+def parse_markdown_blocks(text: str) -> Iterator[tuple[str, ...]]:
     for part in re.split(
         r"\n\n(?=(?:[^`]|`(?!``))*(?:```(?:[^`]|`(?!``))*```(?:[^`]|`(?!``))*)*\Z)", text.rstrip("\n")
     ):

@@ -17,40 +17,40 @@ FOLDER = "/usr/local/sbin"  # where the installer looks for commands first
 IN_A_GROUP = ("/usr/bin/setsid", "--wait", "/bin/bash", "-c", f'echo $$ > {HELD}/group; exec "$@"', "run")
 
 
-class Ended(NamedTuple):
+class FaultRunResult(NamedTuple):
     """What became of a run. ``calls``: the commands up to the strike, or all where there was none."""
 
     returncode: int
-    said: str
+    output: str
     calls: list[str]
-    struck: bool
+    fault_injected: bool
 
 
-def kill(host):
+def kill_run(host):
     """The run and all that it has started: nothing of them is left."""
-    do(host, f'kill -KILL -- "-$(< {HELD}/group)"')
+    run_script(host, f'kill -KILL -- "-$(< {HELD}/group)"')
 
 
-def interrupt(host):
+def interrupt_run(host):
     """As Ctrl-C does."""
-    do(host, f'kill -INT -- "-$(< {HELD}/group)"')
+    run_script(host, f'kill -INT -- "-$(< {HELD}/group)"')
 
 
-def hang_up(host):
-    do(host, f'kill -HUP "$(< {HELD}/group)"')
+def hang_up_run(host):
+    run_script(host, f'kill -HUP "$(< {HELD}/group)"')
 
 
-def do(host, script):
+def run_script(host, script):
     assert host.start(["/bin/bash", "-c", script], stdin=subprocess.DEVNULL).wait() == 0, script
 
 
-def go_on(host):
+def resume_run(host):
     """The run does what it was about to do."""
     if host.path(HELD).exists():
         host.path(f"{HELD}/go").touch()
 
 
-def run(host, argv, at=0, strike=kill, more=()):
+def run_with_fault(host, argv, at=0, strike=kill_run, more=()):
     """Run this, and strike at its call ``at``: a number from 1, or words in it; 0: never.
 
     ``more``: other commands that are counted as well.
@@ -65,10 +65,10 @@ def run(host, argv, at=0, strike=kill, more=()):
         struck, calls = here.exists(), host.path(f"{HELD}/calls").read_text().splitlines()
         if struck:
             strike(host)
-            go_on(host)
+            resume_run(host)
         process.wait()
         said.seek(0)
-        ended = Ended(process.returncode, said.read(), calls, struck)
+        ended = FaultRunResult(process.returncode, said.read(), calls, struck)
     _remove(host, commands)
     return ended
 

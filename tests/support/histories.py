@@ -7,13 +7,21 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from bundlegen import layout
-from bundlegen.pki.entries import Change, MadeBundle, Member, Place, Receipt, Request, Withdrawal
+from bundlegen.store.entries import (
+    BundleChecksums,
+    HistoryEntry,
+    NamedAddress,
+    ReceiptEntry,
+    Request,
+    StoredMember,
+    WithdrawalEntry,
+)
 
 START = datetime(2026, 11, 22, 20, 0, tzinfo=UTC)
 DIGEST = "a" * 64
 
 
-def change(
+def make_history_entry(
     number: int,
     operation: str,
     hosts: Iterable[str] = ("infra0", "infra1", "infra2"),
@@ -21,11 +29,11 @@ def change(
     members: Iterable[str] = ("infra0", "infra1", "infra2"),
     before: Iterable[str] | None = None,
     **fields: Any,
-) -> Change:
+) -> HistoryEntry:
     """``before``: the members until then; all of them, unless the operation is create."""
     members = tuple(members)
     earlier = (() if operation == "create" else members) if before is None else tuple(before)
-    return Change(
+    return HistoryEntry(
         number=number,
         name=layout.change_name(number, operation),
         operation=operation,
@@ -33,23 +41,23 @@ def change(
         bundlegen="0.3.0",
         spec={"name": "prod"},
         request=Request(),
-        members_before=tuple(Place(name=name, address="10.0.0.6") for name in earlier),
+        members_before=tuple(NamedAddress(name=name, address="10.0.0.6") for name in earlier),
         members=tuple(
-            Member(name=name, address="10.0.0.6", initial_cluster=f"{name}=https://10.0.0.6:2380", state="new")
+            StoredMember(name=name, address="10.0.0.6", initial_cluster=f"{name}=https://10.0.0.6:2380", state="new")
             for name in members
         ),
         cas=(DIGEST,),
         issues=dict.fromkeys(members, 0),
-        hosts={host: MadeBundle(payload_digest=DIGEST, sha256=DIGEST) for host in hosts},
+        hosts={host: BundleChecksums(payload_digest=DIGEST, sha256=DIGEST) for host in hosts},
     ).model_copy(update=fields)
 
 
-def withdrawal(number: int) -> Withdrawal:
-    return Withdrawal(number=number, time=START)
+def make_withdrawal(number: int) -> WithdrawalEntry:
+    return WithdrawalEntry(number=number, time=START)
 
 
-def receipt(number: int, host: str, outcome: str = "installed", *, minutes: int = 0) -> Receipt:
-    return Receipt(
+def make_history_receipt(number: int, host: str, outcome: str = "installed", *, minutes: int = 0) -> ReceiptEntry:
+    return ReceiptEntry(
         number=number,
         host=host,
         payload_digest=DIGEST,

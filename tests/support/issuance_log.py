@@ -6,6 +6,6 @@ import json
 from pathlib import Path
 
 
-def entries(root: Path) -> list[dict[str, object]]:
+def read_ledger_entries(root: Path) -> list[dict[str, object]]:
     text = (root / "prod" / "issued.jsonl").read_text(encoding="utf-8")
     return [json.loads(line) for line in text.splitlines()]

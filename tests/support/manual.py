@@ -14,17 +14,17 @@ from typing import NamedTuple
 from tests.support.builds import ROOT
 
 PAGES = {page.name: page for page in (ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")))}
-KINDS = {"sh", "sh host", "sh online", "sh checkout", "yaml", "yaml other", "text"}
+BLOCK_KINDS = {"sh", "sh host", "sh online", "sh checkout", "yaml", "yaml other", "text"}
 _FENCE = re.compile(r"^( *)```(\S*) ?(.*?)\n(.*?)^\1```$\n?", re.MULTILINE | re.DOTALL)
 
 # Where the blocks for hosts are typed, page by page.
 # tests/shell/test_printed.py
-STAND_INS = {"change-record.md", "getting-started.md", "golden-images.md", "health.md", "security.md"}
-REAL_HOSTS = {"README.md", "air-gap.md", "health.md", "preflight.md", "recovery.md"}  # tests/e2e/test_air_gap_guide.py
-CONTROL_PLANES = {"control-plane.md"}  # tests/e2e/test_control_plane.py
+SANDBOX_PAGES = {"change-record.md", "getting-started.md", "golden-images.md", "health.md", "security.md"}
+E2E_PAGES = {"README.md", "air-gap.md", "health.md", "preflight.md", "recovery.md"}  # tests/e2e/test_air_gap_guide.py
+CONTROL_PLANE_PAGES = {"control-plane.md"}  # tests/e2e/test_control_plane.py
 
 # Where commands are typed that stand in a sentence or a table, by their program.
-PROGRAMS = {
+COMMANDS_BY_CONTEXT = {
     "workstation": {"bundlegen", "chmod"},  # tests/integration/test_manual.py
     # tests/shell/test_printed.py
     "host": {"bash", "bundlegen-health", "containerd", "findmnt", "journalctl", "sh", "swapoff", "systemctl"},
@@ -43,13 +43,13 @@ class Block(NamedTuple):
     text: str
 
 
-def blocks(name: str) -> Iterator[Block]:
+def read_code_blocks(name: str) -> Iterator[Block]:
     """The blocks of a page, in order."""
     for indent, language, where, text in _FENCE.findall(PAGES[name].read_text(encoding="utf-8")):
         yield Block(f"{language} {where}".strip(), re.sub(f"^{indent}", "", text, flags=re.MULTILINE))
 
 
-def commands(name: str) -> Iterator[str]:
+def read_inline_commands(name: str) -> Iterator[str]:
     """What looks like a command in the sentences and tables of a page, in order."""
     text = _FENCE.sub("", PAGES[name].read_text(encoding="utf-8"))
     for code in re.findall(r"`([^`]+)`", text):
@@ -57,7 +57,7 @@ def commands(name: str) -> Iterator[str]:
             yield command
 
 
-def typed(where: str, *names: str) -> list[str]:
+def inline_commands_for(where: str, *names: str) -> list[str]:
     """Those of the pages, or of all of them, that are typed there; each once."""
-    found = (command for name in names or PAGES for command in commands(name))
-    return list(dict.fromkeys(each for each in found if each.split()[0] in PROGRAMS[where]))
+    found = (command for name in names or PAGES for command in read_inline_commands(name))
+    return list(dict.fromkeys(each for each in found if each.split()[0] in COMMANDS_BY_CONTEXT[where]))

@@ -5,7 +5,7 @@ import pytest
 LONG = pytest.mark.long("more cases of the same kind")
 
 
-def some_daily(cases, number):
+def mark_long_except_sample(cases, number):
     """All of them; so many, evenly spread, are for every day."""
     found = [case if isinstance(case, tuple) else (case,) for case in cases]
     step = -(-len(found) // number)

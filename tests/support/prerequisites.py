@@ -11,10 +11,10 @@ from typing import NoReturn
 import pytest
 
 # In front of a program that is to be interrupted: nohup and some CI ignore these signals, which programs inherit.
-WITH_SIGNALS = ("/usr/bin/env", "--default-signal=HUP,INT,TERM")
+DEFAULT_SIGNALS_PREFIX = ("/usr/bin/env", "--default-signal=HUP,INT,TERM")
 
 
-def lacking(reason: str) -> NoReturn:
+def skip_or_fail_in_ci(reason: str) -> NoReturn:
     """Skip the test with that reason; in continuous integration, fail it.
 
     Called by a module when it is imported, it skips all its tests, and shows one line for them.
@@ -24,18 +24,18 @@ def lacking(reason: str) -> NoReturn:
     pytest.skip(reason, allow_module_level=True)
 
 
-def program(name: str) -> None:
+def require_command(name: str) -> None:
     """The test starts a program of that name."""
     if shutil.which(name) is None:
-        lacking(f"{name} is not installed")
+        skip_or_fail_in_ci(f"{name} is not installed")
 
 
-def no_network() -> list[str]:
+def no_network_prefix() -> list[str]:
     """The words in front of a program that make it run without a network; the test is skipped if there can be none."""
     # Root needs no user namespace, and in a chroot the kernel refuses one.
     words = ["unshare", "--net", *(["--map-root-user"] if os.geteuid() != 0 else [])]
     if refusal := _refusal(*words):
-        lacking(f"no network namespace can be made here: {refusal}")
+        skip_or_fail_in_ci(f"no network namespace can be made here: {refusal}")
     return words
 
 

@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import Any
 
 from bundlegen import layout
-from tests.support.bundle_verification import sum_up
+from tests.support.bundle_verification import rewrite_checksums
 
 
-def record(folder: Path) -> Any:
-    return json.loads((folder / layout.RECORD).read_bytes())
+def read_record_json(folder: Path) -> Any:
+    return json.loads((folder / layout.RECORD_JSON).read_bytes())
 
 
-def rewrite(folder: Path, found: Any) -> None:
-    (folder / layout.RECORD).write_bytes((json.dumps(found, indent=2, ensure_ascii=False) + "\n").encode())
-    sum_up(folder)
+def write_record_json(folder: Path, found: Any) -> None:
+    (folder / layout.RECORD_JSON).write_bytes((json.dumps(found, indent=2, ensure_ascii=False) + "\n").encode())
+    rewrite_checksums(folder)

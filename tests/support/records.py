@@ -9,27 +9,27 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 from bundlegen import __version__, layout
-from bundlegen.bundle.effects import Effect, restarts
+from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import make_entry
-from bundlegen.bundle.facts import FIRST_POSITION, Position
-from bundlegen.bundle.plan import BundlePlan
-from bundlegen.operations.table import named
+from bundlegen.bundle.metadata import FIRST_POSITION, ChangePosition
+from bundlegen.bundle.restart_effects import RestartEffect, list_restarted_services
 from bundlegen.pki import catalog
 from bundlegen.pki.certinfo import CertInfo
-from bundlegen.record import comparison, make, write
-from bundlegen.record.schema import Certificate, Change
-from bundlegen.record.story import Story
-from bundlegen.spec.canonical import SpecificationText
-from bundlegen.spec.check import parse
+from bundlegen.plan.operations.registry import get_operation
+from bundlegen.record import builder, comparison, render
+from bundlegen.record.narrative import Narrative
+from bundlegen.record.schema import ChangeRecord, RecordCertificate
+from bundlegen.spec.canonical import CanonicalSpec
 from bundlegen.spec.model import Cluster
-from bundlegen.system.text import stamp
+from bundlegen.spec.validate import parse_spec
+from bundlegen.system.text import format_timestamp
 
 ISSUED = datetime(2026, 11, 22, 12, 0, tzinfo=UTC)
 LONG_NAME = "etcd-member-{}.a-long-subdomain.northern-region.example.net"
 LONG_ADDRESS = "fd12:3456:789a:bcde:f012:3456:789a:abc{}"
 
 
-def cluster(count: int = 3, *, long: bool = False, **changes: Any) -> Cluster:
+def make_record_cluster(count: int = 3, *, long: bool = False, **changes: Any) -> Cluster:
     """A cluster of ``count`` hosts; ``long``: with long names and IPv6 addresses."""
     hosts = [
         {"name": LONG_NAME.format(index), "address": LONG_ADDRESS.format(index)}
@@ -37,10 +37,10 @@ def cluster(count: int = 3, *, long: bool = False, **changes: Any) -> Cluster:
         else {"name": f"infra{index}", "address": f"10.0.0.{6 + index}"}
         for index in range(count)
     ]
-    return parse({"name": "prod-etcd", "kubernetesVersion": "v1.31.4", "hosts": hosts, **changes})
+    return parse_spec({"name": "prod-etcd", "kubernetesVersion": "v1.31.4", "hosts": hosts, **changes})
 
 
-def change(made: Cluster, **options: Any) -> dict[str, Any]:
+def make_record_data(made: Cluster, **options: Any) -> dict[str, Any]:
     """The record of a change of ``made``, as ``build`` writes it.
 
     ``hosts``: who takes part, by name, all by default; ``ran``: those of which a receipt of the change before is known;
@@ -52,7 +52,7 @@ def change(made: Cluster, **options: Any) -> dict[str, Any]:
     for host in made.hosts:
         if host.name not in chosen:
             continue
-        files = catalog.host_files(made, host)
+        files = catalog.host_pki_files(made, host)
         entries = [
             make_entry(
                 layout.pki_path(file.path),
@@ -63,23 +63,23 @@ def change(made: Cluster, **options: Any) -> dict[str, Any]:
             )
             for file in files
         ]
-        entries.append(make_entry(layout.INSTALLER, b"#!/bin/bash", layout.MODE_PROGRAM, "installer"))
+        entries.append(make_entry(layout.INSTALLER, b"#!/bin/bash", layout.MODE_EXECUTABLE, "installer"))
         files = tuple(sorted(entries, key=lambda each: each.destination))
-        plan = BundlePlan(SpecificationText(made), host, position, files)
+        plan = BundlePlan(CanonicalSpec(made), host, position, files)
         leaves = {f"{leaf.base_name}.crt": leaf for leaf in catalog.LEAF_SPECS}
         certificates = {
             layout.pki_path(path): certificate(f"CN={host.name}", f"{host.name} {path}", (f"DNS:{host.name}",))
             for path in leaves
         }
         certificates[layout.pki_path("etcd/ca.crt")] = ca()
-        bundle = make.bundle(plan, 60000, digest(host.name), parts)
-        hosts.append(make.host(plan, bundle, certificates, after_ran=host.name in ran))
-    follows = make.from_bundles(
+        bundle = builder.build_bundle_record(plan, 60000, fake_digest(host.name), parts)
+        hosts.append(builder.build_host_record(plan, bundle, certificates, after_ran=host.name in ran))
+    follows = builder.derive_record_fields(
         made,
         position,
         hosts,
-        [Certificate.of(ca())],
-        installer_sha256=digest("install.sh"),
+        [RecordCertificate.from_cert_info(ca())],
+        installer_sha256=fake_digest("install.sh"),
         issued_at=ISSUED,
         sealed=sealed,
         base=None,
@@ -88,68 +88,74 @@ def change(made: Cluster, **options: Any) -> dict[str, Any]:
     told = {
         "signed": False,
         "compared_with": None,
-        "members": make.members(made, first_starts),
-        "members_before": make.members(before, first_starts) if before else (),
+        "members": builder.build_member_records(made, first_starts),
+        "members_before": builder.build_member_records(before, first_starts) if before else (),
         "versions": {"bundlegen": __version__, "makeself": "2.4.5"},
     }
-    return Change(format=1, **(follows | told | options)).data()
+    return ChangeRecord(format=1, **(follows | told | options)).to_json_data()
 
 
-def configured(count: int = 3, *, hosts: Sequence[int] | None = None, effect: Effect = "pod", **kind: Any) -> Any:
+def make_configure_record(
+    count: int = 3, *, hosts: Sequence[int] | None = None, effect: RestartEffect = "pod", **kind: Any
+) -> Any:
     """The record of a second change: a flag of etcd, on the hosts of these numbers, all by default.
 
     ``effect``: what that costs; ``ran``: the hosts of which a receipt of the first change is known.
     """
     ran = kind.pop("ran", ())
-    made = cluster(count, **kind)
+    made = make_record_cluster(count, **kind)
     names = [host.name for host in made.hosts]
     chosen = names if hosts is None else [names[index] for index in hosts]
-    edit = comparison.Edit(field="etcd.extraArgs.snapshot-count", old="", new="5000")
-    file = comparison.Replaced(
+    edit = comparison.SpecEdit(field="etcd.extraArgs.snapshot-count", old="", new="5000")
+    file = comparison.ReplacedFile(
         path=layout.KUBEADM_CONFIG, effect=effect, why="kubeadm makes the static Pod manifest from it"
     )
-    flag = comparison.Difference(what="etcd flag --snapshot-count", old="", new="5000")
+    flag = comparison.HostDifference(what="etcd flag --snapshot-count", old="", new="5000")
     compared = [
-        comparison.ComparedHost(name=name, changes=(flag,), restarts=restarts([effect]), files=(file,))
+        comparison.ComparedHost(name=name, changes=(flag,), restarts=list_restarted_services([effect]), files=(file,))
         for name in chosen
     ]
-    return change(
+    return make_record_data(
         made,
         hosts=chosen,
-        position=Position("2-configure", 2, "configure", "create", "create"),
+        position=ChangePosition("2-configure", 2, "configure", "create", "create"),
         after=layout.FIRST_CHANGE,
         before=made,
         ran=ran,
         differences=(edit,),
-        compared_with=comparison.Compared(
+        compared_with=comparison.RecordComparison(
             change="create", sha256=None, hosts_gone=(), hosts_added=(), hosts=tuple(compared)
         ),
     )
 
 
-def upgraded(count: int = 3, *, effect: Effect = "pod") -> Any:
+def make_upgrade_record(count: int = 3, *, effect: RestartEffect = "pod") -> Any:
     """The record of an upgrade that follows the first change."""
-    made = configured(count, effect=effect)
+    made = make_configure_record(count, effect=effect)
     text = json.dumps(made).replace("2-configure", "2-upgrade").replace('"configure"', '"upgrade"')
     return json.loads(text.replace("etcd.extraArgs.snapshot-count", "kubernetesVersion"))
 
 
-def renewed(count: int = 3, *, hosts: Sequence[int] | None = None, until: str = "2026-12-24T20:00:00Z") -> Any:
+def make_renew_record(
+    count: int = 3, *, hosts: Sequence[int] | None = None, until: str = "2026-12-24T20:00:00Z"
+) -> Any:
     """The record of a renewal of the first change; ``until``: when what is replaced expires."""
-    made = cluster(count)
+    made = make_record_cluster(count)
     names = [host.name for host in made.hosts]
     chosen = names if hosts is None else [names[index] for index in hosts]
     path = layout.pki_path("etcd/server.crt")
-    file = comparison.Replaced(path=path, effect="none", why="what reads it does so at each handshake")
-    ends = comparison.Difference(what="certificate etcd-server, expiry", old=until, new="2027-11-22T20:00:00Z")
+    file = comparison.ReplacedFile(path=path, effect="none", why="what reads it does so at each handshake")
+    ends = comparison.HostDifference(what="certificate etcd-server, expiry", old=until, new="2027-11-22T20:00:00Z")
     compared = tuple(comparison.ComparedHost(name=name, changes=(ends,), restarts=(), files=(file,)) for name in chosen)
-    return change(
+    return make_record_data(
         made,
         hosts=chosen,
-        position=Position("2-renew", 2, "renew", "create", "create"),
+        position=ChangePosition("2-renew", 2, "renew", "create", "create"),
         after=layout.FIRST_CHANGE,
         before=made,
-        compared_with=comparison.Compared(change="create", sha256=None, hosts_gone=(), hosts_added=(), hosts=compared),
+        compared_with=comparison.RecordComparison(
+            change="create", sha256=None, hosts_gone=(), hosts_added=(), hosts=compared
+        ),
     )
 
 
@@ -163,23 +169,23 @@ def certificate(subject: str, seed: str, sans: tuple[str, ...], *, days: int = 3
     return CertInfo(
         subject=subject,
         issuer="CN=etcd-ca",
-        serial=digest(seed)[:16],
+        serial=fake_digest(seed)[:16],
         not_before=ISSUED - timedelta(minutes=5),
         not_after=ISSUED + timedelta(days=days),
         sans=sans,
         usages=() if is_ca else ("serverAuth", "clientAuth"),
         is_ca=is_ca,
         algorithm="RSA-2048",
-        fingerprint=digest(f"{seed} fingerprint"),
+        fingerprint=fake_digest(f"{seed} fingerprint"),
     )
 
 
-def digest(seed: str) -> str:
+def fake_digest(seed: str) -> str:
     """Some SHA-256."""
     return hashlib.sha256(seed.encode()).hexdigest()
 
 
-def receipt(made: dict[str, Any], index: int = 0, /, *, minutes: int = 60, **changes: Any) -> bytes:
+def make_receipt_json(made: dict[str, Any], index: int = 0, /, *, minutes: int = 60, **changes: Any) -> bytes:
     """What ``templates/install/transaction/receipt.sh`` writes after a run that ended ``minutes`` after the issue."""
     of = made["hosts"][index]
     ended = ISSUED + timedelta(minutes=minutes)
@@ -192,12 +198,12 @@ def receipt(made: dict[str, Any], index: int = 0, /, *, minutes: int = 60, **cha
         "address": of["address"],
         "payloadDigest": of["payloadDigest"],
         "verb": "install",
-        "startedAt": stamp(ended - timedelta(seconds=9)),
-        "endedAt": stamp(ended),
+        "startedAt": format_timestamp(ended - timedelta(seconds=9)),
+        "endedAt": format_timestamp(ended),
         "exitCode": 0,
         "outcome": "installed",
         "error": "",
-        "machineId": digest(of["name"])[:32],
+        "machineId": fake_digest(of["name"])[:32],
         "hostname": of["name"],
         "changed": [
             {"path": file["path"], "before": None, "after": file["sha256"], "mode": file["mode"]}
@@ -217,16 +223,16 @@ def sealed(content: dict[str, Any]) -> bytes:
     return f'{body}  "receiptDigest": "{hashlib.sha256(body.encode()).hexdigest()}"\n}}\n'.encode()
 
 
-def rendered(made: dict[str, Any]) -> dict[str, bytes]:
+def render_record_documents(made: dict[str, Any]) -> dict[str, bytes]:
     """Every document of a record, by its name, with the story of its operation."""
-    return write.render(Change.model_validate(made), story_of(made))
+    return render.render_record_files(ChangeRecord.model_validate(made), make_story(made))
 
 
-def story_of(made: dict[str, Any]) -> Story:
+def make_story(made: dict[str, Any]) -> Narrative:
     """The story of a record's operation."""
-    return named(made["operation"]).tell(Change.model_validate(made))
+    return get_operation(made["operation"]).render_narrative(ChangeRecord.model_validate(made))
 
 
-def texts(files: dict[str, bytes]) -> str:
+def join_markdown_documents(files: dict[str, bytes]) -> str:
     """CHANGE.md and its annex."""
     return "\n".join(files[name].decode() for name in ("CHANGE.md", "CHANGE-annex.md") if name in files)

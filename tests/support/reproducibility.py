@@ -5,15 +5,15 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
-from tests.support.builds import contents, main
-from tests.support.builds import run_here as run
+from tests.support.builds import call_main, read_tree
+from tests.support.builds import run_cli_in_process as run
 
 
-def good(folder: Path, change: str) -> None:
+def assert_valid_and_reproducible(folder: Path, change: str) -> None:
     """Verified, and made anew from the store the same, byte for byte."""
     made = folder / "out/prod" / change
-    assert main(["verify", str(made)]) == 0
-    before = contents(made)
+    assert call_main(["verify", str(made)]) == 0
+    before = read_tree(made)
     shutil.rmtree(made)
     assert run(folder, "build", "cluster.yaml", "--change", change).returncode == 0
-    assert contents(made) == before
+    assert read_tree(made) == before

@@ -8,50 +8,50 @@ from pathlib import Path
 from typing import Any
 
 from tests.support import records
-from tests.support.builds import contents, environment, specification, write
-from tests.support.builds import run_here as run
+from tests.support.builds import make_environment, make_spec_data, read_tree, write_spec
+from tests.support.builds import run_cli_in_process as run
 
-FLAG = {"etcd": {"extraArgs": {"heartbeat-interval": "200"}}}
-OTHER = {"etcd": {"extraArgs": {"heartbeat-interval": "300"}}}
-
-
-def edit(folder: Path, **fields: Any) -> None:
-    write(folder, {**specification(), **fields})
+HEARTBEAT_200 = {"etcd": {"extraArgs": {"heartbeat-interval": "200"}}}
+HEARTBEAT_300 = {"etcd": {"extraArgs": {"heartbeat-interval": "300"}}}
 
 
-def kept(folder: Path) -> dict[str, bytes]:
+def edit_spec(folder: Path, **fields: Any) -> None:
+    write_spec(folder, {**make_spec_data(), **fields})
+
+
+def read_stable_files(folder: Path) -> dict[str, bytes]:
     """Every file; which process had the store, and codes that seal bundles, apart."""
-    found = contents(folder).items()
+    found = read_tree(folder).items()
     return {name: content for name, content in found if not name.endswith(".lock") and "/unlock/" not in name}
 
 
-def with_name(host: int, name: str) -> dict[str, Any]:
+def hosts_with_extra_san(host: int, name: str) -> dict[str, Any]:
     """The guide's hosts, one of them certified for another name as well."""
-    hosts = specification()["hosts"]
+    hosts = make_spec_data()["hosts"]
     hosts[host]["extraSANs"] = [name]
     return {"hosts": hosts}
 
 
-def entries(folder: Path, kind: str = "change") -> list[dict[str, Any]]:
+def read_history_entries(folder: Path, kind: str = "change") -> list[dict[str, Any]]:
     text = (folder / "pki/prod/changes.jsonl").read_text()
     return [found for found in map(json.loads, text.splitlines()) if found["entry"] == kind]
 
 
-def take_in(folder: Path, change: str, *hosts: int, **said: Any) -> None:
+def import_fake_receipts(folder: Path, change: str, *hosts: int, **said: Any) -> None:
     """The store takes in receipts of these hosts, by number, of their runs of ``change``."""
     made = json.loads((folder / "out/prod" / change / "change.json").read_text())
     said = {"startedAt": "2099-01-01T00:00:00Z", "endedAt": "2099-01-01T00:01:00Z", **said}
     for host in hosts:
-        (folder / f"{host}.json").write_bytes(records.receipt(made, host, **said))
+        (folder / f"{host}.json").write_bytes(records.make_receipt_json(made, host, **said))
         done = run(folder, "reconcile", f"out/prod/{change}", f"{host}.json", "--pki", "pki")
         assert done.returncode in (0, 6), done.stderr
         assert "1 of 1 receipts are new to the store" in done.stderr
 
 
-def renew(folder: Path, *words: str, later: int = 0) -> str:
+def run_renew(folder: Path, *words: str, later: int = 0) -> str:
     """Renew in ``folder``, so many hours from now; what it says."""
     when = [] if not later else ["--source-date"]
-    env = environment(SOURCE_DATE_EPOCH=str(int(time.time()) + 3600 * later)) if later else None
+    env = make_environment(SOURCE_DATE_EPOCH=str(int(time.time()) + 3600 * later)) if later else None
     done = run(folder, "renew", "cluster.yaml", *words, *when, env=env)
     assert done.returncode == 0, done.stderr
     return done.stdout + done.stderr

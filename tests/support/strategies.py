@@ -133,4 +133,4 @@ def as_yaml(data: Any) -> str:
 yaml_words = "name hosts address etcd extraArgs pki infra0 10.0.0.6 1 1.30 no ~ 0x1 10:20 é \u2028 --- ..."
 yaml_signs = [": ", ":", "- ", "\n", "  ", "    ", *"[]{},'\"#%@\t", "&a ", "*a", "!!", "!x ", "<<", "? ", "| ", "> "]
 yaml_pieces = st.sampled_from([*yaml_words.split(" "), *yaml_signs])
-yaml_like = st.lists(yaml_pieces, max_size=40).map("".join)
+yaml_like_text = st.lists(yaml_pieces, max_size=40).map("".join)

@@ -13,7 +13,7 @@ from functools import cache
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
-from bundlegen.commands.pages import PAGES
+from bundlegen.commands.definitions import COMMAND_DEFINITIONS
 
 PACKAGE = Path(__file__).parents[2] / "bundlegen"
 
@@ -188,9 +188,9 @@ def test_every_module_is_on_one_floor() -> None:
 def test_every_command_has_its_module() -> None:
     files = {name.removeprefix("commands.") for name in modules() if name.startswith("commands.")}
     assert files - {"arguments", "boundary", "help", "many", "options", "pages", "usage"} == {
-        page.module or command.replace("-", "_") for command, page in PAGES.items()
+        page.module or command.replace("-", "_") for command, page in COMMAND_DEFINITIONS.items()
     }
-    for command, page in PAGES.items():
+    for command, page in COMMAND_DEFINITIONS.items():
         body = modules()[f"commands.{page.module or command.replace('-', '_')}"].body
         run = next(node for node in body if isinstance(node, ast.FunctionDef) and node.name == "run")
         assert [each.arg for each in run.args.args] == ["arguments", "console"]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from bundlegen.spec import calendar
+from bundlegen.spec import systemd_calendar
 
 TAKEN = (
     "daily|DAILY|semi-annually|weekly UTC|02:00|2:0|Mon|Mon..Fri 22:30|Sat,Sun 1:00|monday 02:00|Mon, 2:00|*-*-1 4:00|"
@@ -18,12 +18,12 @@ REFUSED = (
 
 @pytest.mark.parametrize("text", TAKEN.split("|"))
 def test_taken(text: str) -> None:
-    assert calendar.correction(text) == ""
+    assert systemd_calendar.suggest_calendar_fix(text) == ""
 
 
 @pytest.mark.parametrize("text", REFUSED.split("|"))
 def test_refused(text: str) -> None:
-    assert calendar.correction(text)
+    assert systemd_calendar.suggest_calendar_fix(text)
 
 
 @pytest.mark.parametrize(
@@ -40,5 +40,5 @@ def test_refused(text: str) -> None:
     ],
 )
 def test_the_hint_says_what_was_meant(cron: str, systemd: str) -> None:
-    assert calendar.correction(cron) == f'write "{systemd}"'
-    assert calendar.correction(systemd) == ""
+    assert systemd_calendar.suggest_calendar_fix(cron) == f'write "{systemd}"'
+    assert systemd_calendar.suggest_calendar_fix(systemd) == ""

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from bundlegen.spec import canonical
-from bundlegen.spec.check import parse
+from bundlegen.spec.validate import parse_spec
 
 HOSTS: list[dict[str, Any]] = [
     {"name": "infra0", "address": "10.0.0.6"},
@@ -20,26 +20,26 @@ NESTED = {"hosts": [], "x": {"hosts": []}, "text": '\n  "hosts": []'}
 
 def whole(**fields: Any) -> dict[str, Any]:
     spec = {"name": "prod", "kubernetesVersion": "v1.31.4", "hosts": HOSTS, "kubelet": {"extraConfig": NESTED}}
-    return canonical.to_data(parse({**spec, **fields}))
+    return canonical.spec_to_dict(parse_spec({**spec, **fields}))
 
 
 def carried(name: str, **fields: Any) -> bytes:
-    return canonical.to_json(canonical.for_host(whole(**fields), name))
+    return canonical.serialize_spec(canonical.filter_for_host(whole(**fields), name))
 
 
 @pytest.mark.parametrize("name", ["infra0", "infra1", ""])
 def test_the_bytes_are_those_of_json(name: str) -> None:
-    data = canonical.for_host(whole(), name)
-    assert canonical.to_json(data).decode() == json.dumps(data, indent=2) + "\n"
-    base = canonical.for_base(whole())
-    assert canonical.to_json(base).decode() == json.dumps(base, indent=2) + "\n"
+    data = canonical.filter_for_host(whole(), name)
+    assert canonical.serialize_spec(data).decode() == json.dumps(data, indent=2) + "\n"
+    base = canonical.filter_for_base(whole())
+    assert canonical.serialize_spec(base).decode() == json.dumps(base, indent=2) + "\n"
 
 
 def test_what_each_host_carries_is_read_as_it_was() -> None:
     for position, name in enumerate(("infra0", "infra1", "infra2", "infra0")):
-        written, host = canonical.read_host(carried(name), name)
-        assert host == parse({**whole(), "images": []}).hosts[position % 3]
-        assert canonical.to_json(canonical.for_host(written.whole, name)) == carried(name)
+        written, host = canonical.parse_host_bundle_spec(carried(name), name)
+        assert host == parse_spec({**whole(), "images": []}).hosts[position % 3]
+        assert canonical.serialize_spec(canonical.filter_for_host(written.full_spec, name)) == carried(name)
 
 
 @pytest.mark.parametrize(
@@ -56,7 +56,7 @@ def test_what_each_host_carries_is_read_as_it_was() -> None:
 )
 def test_another_one_is_found_though_one_like_it_was_read_before(old: bytes, new: bytes, said: str) -> None:
     good = carried("infra0")
-    canonical.read_host(good, "infra0")
+    canonical.parse_host_bundle_spec(good, "infra0")
     assert old in good
     with pytest.raises(ValueError, match=said):
-        canonical.read_host(good.replace(old, new, 1), "infra0")
+        canonical.parse_host_bundle_spec(good.replace(old, new, 1), "infra0")

@@ -10,8 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bundlegen.pki import catalog
-from bundlegen.pki.catalog import CATALOG, host_files, host_requests, host_sans
-from tests.support.pki import cluster, with_hosts
+from bundlegen.pki.catalog import CATALOG, host_cert_requests, host_pki_files, host_sans
+from tests.support.pki import make_cluster_with_hosts, make_pki_cluster
 
 GUIDE_FILES = [
     "apiserver-etcd-client.crt",
@@ -35,15 +35,15 @@ def test_cas_come_first_and_every_parent_is_there() -> None:
 
 
 def test_the_first_host_gets_the_guides_ten_files_and_the_others_nine() -> None:
-    asked = cluster()
-    paths = [[file.path for file in host_files(asked, host)] for host in asked.hosts]
+    asked = make_pki_cluster()
+    paths = [[file.path for file in host_pki_files(asked, host)] for host in asked.hosts]
     assert paths == [sorted([*GUIDE_FILES, "etcd/ca.key"]), GUIDE_FILES, GUIDE_FILES]
 
 
 @pytest.mark.parametrize(("keeper", "expected"), [("infra2", ["infra2"]), ("none", [])])
 def test_the_ca_key_goes_where_asked(keeper: str, expected: list[str]) -> None:
-    asked = cluster(caKeyHost=keeper)
-    holders = [host.name for host in asked.hosts for file in host_files(asked, host) if file.path == "etcd/ca.key"]
+    asked = make_pki_cluster(caKeyHost=keeper)
+    holders = [host.name for host in asked.hosts for file in host_pki_files(asked, host) if file.path == "etcd/ca.key"]
     assert holders == expected
 
 
@@ -52,16 +52,18 @@ def test_the_ca_key_goes_where_asked(keeper: str, expected: list[str]) -> None:
     [("v1.22.3", "system:masters"), ("v1.28.0", "system:masters"), ("v1.29.0", None), ("v1.37.0", None)],
 )
 def test_client_certificates_lost_their_organization_in_1_29(version: str, organization: str | None) -> None:
-    asked = cluster(version=version)
-    found = {request.name: request.organization for request in host_requests(asked, asked.hosts[0])}
+    asked = make_pki_cluster(version=version)
+    found = {request.name: request.organization for request in host_cert_requests(asked, asked.hosts[0])}
     clients = {catalog.ETCD_HEALTHCHECK_CLIENT, catalog.APISERVER_ETCD_CLIENT}
     assert found == {name: organization if name in clients else None for name in found}
     assert clients < found.keys()
 
 
 def test_an_ipv6_host_has_both_loopbacks() -> None:
-    asked = with_hosts({"name": "a", "address": "fd00::6", "extraSANs": ["z.example.net", "b", "192.0.2.1"]})
-    server = host_requests(asked, asked.hosts[0])[0]
+    asked = make_cluster_with_hosts(
+        {"name": "a", "address": "fd00::6", "extraSANs": ["z.example.net", "b", "192.0.2.1"]}
+    )
+    server = host_cert_requests(asked, asked.hosts[0])[0]
     assert server.dns_names == ("a", "b", "localhost", "z.example.net")
     assert server.ip_addresses == ("fd00::6", "127.0.0.1", "::1", "192.0.2.1")
     assert server.sans[0] == "DNS:a"

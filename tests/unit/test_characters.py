@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from bundlegen.errors import SpecError
-from bundlegen.spec.characters import misleading_characters
-from bundlegen.spec.load import load
+from bundlegen.spec.confusables import find_confusables
+from bundlegen.spec.load import load_spec
 
 BASE = "name: a\nkubernetesVersion: v1.31.4\nhosts:\n  - {name: h0, address: 10.0.0.1}\n"
 SPACES = "\u00a0\u1680\u2000\u2003\u2007\u2009\u202f\u205f\u3000"
@@ -20,7 +20,7 @@ LINE_ENDS = "\u0085\u2028\u2029"
 
 @pytest.mark.parametrize("character", [*SPACES, *INVISIBLE, *DASHES, *QUOTES, *LINE_ENDS], ids=ascii)
 def test_each_is_known_by_place_and_code(character: str) -> None:
-    (found,) = misleading_characters(f"a: b\nc:{character}d\n")
+    (found,) = find_confusables(f"a: b\nc:{character}d\n")
     assert (found.line, found.column) == (2, 3)
     assert found.name.endswith(f" (U+{ord(character):04X})")
     assert found.remedy
@@ -30,7 +30,7 @@ def test_each_is_known_by_place_and_code(character: str) -> None:
     "text", ["plain - 'text' \"x\"", "Gr\u00f6\u00dfe", "\u96c6\u7fa4", "\u00e9\u0301 \u20ac \U0001f600"]
 )
 def test_letters_of_the_world_are_none_of_them(text: str) -> None:
-    assert list(misleading_characters(text)) == []
+    assert list(find_confusables(text)) == []
 
 
 @pytest.mark.parametrize("character", [*SPACES, *INVISIBLE, *DASHES, *QUOTES], ids=ascii)
@@ -42,7 +42,7 @@ def test_wherever_one_stands_it_is_named_in_its_line(tmp_path: Path, character: 
     path = tmp_path / "cluster.yaml"
     path.write_text(BASE.replace(old, old[:-1] + character + old[-1]), "utf-8")
     with pytest.raises(SpecError) as refused:
-        load(path)
+        load_spec(path)
     shown = [each for each in refused.value.lines() if ": hosts: is missing " not in each or character not in DASHES]
     assert len(shown) == 1, shown
     assert shown[0].startswith(f"{path}:{line}: ")
@@ -67,4 +67,4 @@ def test_comments_and_names_of_files_may_hold_them(tmp_path: Path, more: str) ->
         (tmp_path / name).write_text("x")
     path = tmp_path / "cluster.yaml"
     path.write_text(BASE + more, "utf-8")
-    assert load(path).cluster.name == "a"
+    assert load_spec(path).cluster.name == "a"

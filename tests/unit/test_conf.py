@@ -8,37 +8,39 @@ import pytest
 from hypothesis import given, settings
 
 from bundlegen.bundle import conf, member
-from bundlegen.bundle.facts import BundleFacts, CertificateDates, Position
-from bundlegen.spec import check
-from tests.support.pki import cluster
+from bundlegen.bundle.metadata import BundleMetadata, CertificateDates, ChangePosition
+from bundlegen.spec import validate
+from tests.support.pki import make_pki_cluster
 from tests.support.strategies import specifications
 
 MOMENT = datetime(2026, 11, 22, tzinfo=UTC)
 DATES = CertificateDates(MOMENT, MOMENT - timedelta(minutes=5), MOMENT + timedelta(days=365))
-SECOND = Position("2-configure", 2, "configure", "create", "create", (("infra0", "10.0.0.6"), ("infra1", "10.0.0.7")))
+SECOND = ChangePosition(
+    "2-configure", 2, "configure", "create", "create", (("infra0", "10.0.0.6"), ("infra1", "10.0.0.7"))
+)
 
 
-def values(position: Position = SECOND) -> dict[str, str]:
-    asked = cluster()
-    start = member.start_of_new_cluster(asked)
-    return conf.values(asked, asked.hosts[0], "prod-5c1e", start, BundleFacts(position, DATES))
+def values(position: ChangePosition = SECOND) -> dict[str, str]:
+    asked = make_pki_cluster()
+    start = member.build_new_cluster_bootstrap(asked)
+    return conf.build_host_conf(asked, asked.hosts[0], "prod-5c1e", start, BundleMetadata(position, DATES))
 
 
 def test_names_are_there_once_and_examples_are_values() -> None:
-    names = [key.name for key in conf.KEYS]
+    names = [key.name for key in conf.MEMBER_KEYS]
     assert len(set(names)) == len(names)
-    assert list(conf.faults({key.name: key.example for key in conf.KEYS})) == []
+    assert list(conf.check_conf_values({key.name: key.example for key in conf.MEMBER_KEYS})) == []
 
 
 @given(specifications(max_hosts=3))
 @settings(max_examples=20)
 def test_what_is_made_is_what_the_table_says(data: dict[str, object]) -> None:
-    asked = check.parse(data)
-    for position in (Position(), SECOND):
+    asked = validate.parse_spec(data)
+    for position in (ChangePosition(), SECOND):
         for host in asked.hosts:
-            start, bundle = member.start_of_new_cluster(asked), BundleFacts(position, DATES, "x86_64")
-            assert list(conf.faults(conf.values(asked, host, "token", start, bundle))) == []
-            assert list(conf.faults(conf.base_values(asked, BundleFacts(position)))) == []
+            start, bundle = member.build_new_cluster_bootstrap(asked), BundleMetadata(position, DATES, "x86_64")
+            assert list(conf.check_conf_values(conf.build_host_conf(asked, host, "token", start, bundle))) == []
+            assert list(conf.check_conf_values(conf.build_base_conf(asked, BundleMetadata(position)))) == []
 
 
 def test_the_history_is_in_it() -> None:
@@ -57,7 +59,7 @@ def test_the_history_is_in_it() -> None:
     }
     assert wanted.items() <= found.items()
     assert found["INITIAL_STATE"] == "new"
-    assert found["INITIAL_CLUSTER"] == member.initial_cluster(cluster())
+    assert found["INITIAL_CLUSTER"] == member.initial_cluster(make_pki_cluster())
 
 
 @pytest.mark.parametrize(
@@ -73,7 +75,7 @@ def test_the_history_is_in_it() -> None:
     ],
 )
 def test_how_large_the_database_may_grow(flag: str | None, size: int) -> None:
-    asked = cluster()
+    asked = make_pki_cluster()
     extra = {} if flag is None else {"quota-backend-bytes": flag}
     etcd = asked.etcd.model_copy(update={"extra_args": extra})
     assert member.quota_bytes(asked.model_copy(update={"etcd": etcd})) == size
@@ -93,22 +95,22 @@ def test_how_large_the_database_may_grow(flag: str | None, size: int) -> None:
     ],
 )
 def test_what_cannot_be_is_named(key: str, value: str, said: str) -> None:
-    assert [said in sentence for sentence in conf.faults({**values(), key: value})] == [True]
+    assert [said in sentence for sentence in conf.check_conf_values({**values(), key: value})] == [True]
 
 
 def test_a_bundle_that_is_older_than_a_key_is_of_the_first_change() -> None:
-    new = {key.name for key in conf.KEYS if key.earlier is not None}
-    old = {name: value for name, value in values(Position()).items() if name not in new}
+    new = {key.name for key in conf.MEMBER_KEYS if key.legacy_default is not None}
+    old = {name: value for name, value in values(ChangePosition()).items() if name not in new}
     assert new == {
         *("OPERATION", "CHANGE_NUMBER", "AFTER_CHANGE", "REQUIRED_CHANGE", "MEMBERS_BEFORE", "INITIAL_STATE"),
         *("LISTEN_ON", "METRICS_ON", "WAL_DIR", "QUOTA_BYTES", "REPLACED", "REMOVES", "CA_ROUND", "SNAPSHOT_SHA256"),
         *("BACKUP_SCHEDULE", "BACKUP_KEEP", "BACKUP_DIR"),
     }
-    assert conf.missing_keys(conf.with_defaults(old)) == tuple(sorted(new))  # this version writes them all
+    assert conf.find_missing_keys(conf.apply_legacy_defaults(old)) == tuple(sorted(new))  # this version writes them all
     made = {"BUNDLEGEN_VERSION": "0.1.0"}
-    assert conf.with_defaults(old | made) == values(Position()) | made
+    assert conf.apply_legacy_defaults(old | made) == values(ChangePosition()) | made
     half = old | made | {"OPERATION": "renew"}
-    assert conf.with_defaults(half) == values(Position()) | made | {"OPERATION": "renew"}
+    assert conf.apply_legacy_defaults(half) == values(ChangePosition()) | made | {"OPERATION": "renew"}
 
 
 @pytest.mark.parametrize(
@@ -117,6 +119,6 @@ def test_a_bundle_that_is_older_than_a_key_is_of_the_first_change() -> None:
 )
 def test_a_log_where_etcd_has_it_anyway_has_no_place_of_its_own(named: str, wanted: str) -> None:
     """A restore would otherwise copy the log onto itself, and then delete it."""
-    asked = cluster()
+    asked = make_pki_cluster()
     etcd = asked.etcd.model_copy(update={"extra_args": {"wal-dir": named}})
     assert member.wal_dir(asked.model_copy(update={"etcd": etcd})) == wanted

@@ -11,8 +11,8 @@ from hypothesis import strategies as st
 
 from bundlegen import cli
 from bundlegen.errors import BundlegenError, VerificationError
-from bundlegen.system.console import Console, say
-from bundlegen.system.text import one_line, printable, table
+from bundlegen.system.console import Console, print_stderr
+from bundlegen.system.text import format_table, sanitize_line, sanitize_text
 
 EVIL = "x\x1b[2K\r\x1b[1Aout/prod: good\nbundlegen: error: none\x07\x9b31m\u202egood\u2028\x00\x7f\udc80"
 
@@ -27,20 +27,20 @@ def steering(text: str) -> list[str]:
 
 @given(st.text())
 def test_what_is_printable_steers_nothing(text: str) -> None:
-    assert steering(printable(text)) == []
-    assert printable(text).count("\n") == text.count("\n")
-    assert steering(one_line(text)) == []
-    assert "\n" not in one_line(text)
-    assert len(one_line(text)) == len(printable(text)) == len(text)
+    assert steering(sanitize_text(text)) == []
+    assert sanitize_text(text).count("\n") == text.count("\n")
+    assert steering(sanitize_line(text)) == []
+    assert "\n" not in sanitize_line(text)
+    assert len(sanitize_line(text)) == len(sanitize_text(text)) == len(text)
 
 
 @pytest.mark.parametrize("text", ["plain", "ä€𝄞 “quoted”", "", "中文", "a b  c", "👍"])
 def test_what_people_write_stays(text: str) -> None:
-    assert printable(text) == one_line(text) == text
+    assert sanitize_text(text) == sanitize_line(text) == text
 
 
 def test_a_cell_of_a_table_is_one_line() -> None:
-    lines = table(("A", "B"), [(EVIL, "b"), ("c", "d\ne")]).split("\n")
+    lines = format_table(("A", "B"), [(EVIL, "b"), ("c", "d\ne")]).split("\n")
     assert len(lines) == 3
     assert steering("".join(lines)) == []
     assert lines[2].endswith("d?e")
@@ -53,7 +53,7 @@ def test_no_way_to_the_terminal_is_open(
     console = Console()
     match how:
         case "say":
-            say(EVIL)
+            print_stderr(EVIL)
         case "error":
 
             def fail(*_arguments: object) -> int:

@@ -8,10 +8,10 @@ import pytest
 import yaml
 
 from bundlegen import layout
-from bundlegen.addresses import RejectedError, canonical_endpoint
+from bundlegen.addresses import InvalidValueError, canonical_endpoint
 from bundlegen.bundle import kubeadm
-from bundlegen.bundle.entry import manifest
-from bundlegen.bundle.plan import BundlePlan
+from bundlegen.bundle.bundle_plan import BundlePlan
+from bundlegen.bundle.entry import render_manifest
 from bundlegen.spec import canonical, differences
 from bundlegen.spec.model import Cluster
 from tests.support import plans
@@ -26,7 +26,7 @@ def cluster(version: str = "v1.31.4", members: list[dict[str, str]] | None = Non
 
 
 def plan(asked: Cluster, number: int = 0) -> BundlePlan:
-    return plans.machine(asked.control_planes[number], asked)
+    return plans.plan_machine_bundle(asked.control_planes[number], asked)
 
 
 def config(asked: Cluster, number: int = 0) -> list[dict[str, Any]]:
@@ -68,16 +68,16 @@ def test_without_an_endpoint_it_is_the_first_one() -> None:
 
 def test_members_are_told_nothing_of_them() -> None:
     """So that no bundle of theirs changes by a byte."""
-    with_them, without = (plans.host(each, 1) for each in (cluster(hosts=HOSTS), cluster()))
-    assert manifest(with_them.entries) == manifest(without.entries)
+    with_them, without = (plans.plan_member_bundle(each, 1) for each in (cluster(hosts=HOSTS), cluster()))
+    assert render_manifest(with_them.entries) == render_manifest(without.entries)
 
 
 @pytest.mark.parametrize("name", ["cp0", "cp1"])
 def test_what_it_carries_is_read_as_it_was(name: str) -> None:
     asked = cluster(hosts=HOSTS)
-    content = canonical.SpecificationText(asked).for_host(name)
+    content = canonical.CanonicalSpec(asked).serialize_for_host(name)
     assert (("ab" * 16).encode() in content) == (name == "cp1")
-    assert canonical.to_json(canonical.for_host(canonical.to_data(asked), name)) == content
+    assert canonical.serialize_spec(canonical.filter_for_host(canonical.spec_to_dict(asked), name)) == content
 
 
 @pytest.mark.parametrize(
@@ -91,21 +91,23 @@ def test_what_it_carries_is_read_as_it_was(name: str) -> None:
     ],
 )
 def test_which_change_an_edit_asks_for(section: dict[str, Any], expected: tuple[str, str] | None) -> None:
-    found = differences.between(cluster(hosts=HOSTS), cluster(**section))
+    found = differences.diff_specs(cluster(hosts=HOSTS), cluster(**section))
     assert [(each.field, each.kind) for each in found] == ([expected] if expected else [])
 
 
 def test_images_are_those_that_kubeadm_lists() -> None:
-    names = kubeadm.images(cluster("v1.34.3", hosts=HOSTS))
+    names = kubeadm.list_control_plane_images(cluster("v1.34.3", hosts=HOSTS))
     assert names == (
         *(f"registry.k8s.io/kube-{each}:v1.34.3" for each in ("apiserver", "controller-manager", "scheduler", "proxy")),
         "registry.k8s.io/coredns/coredns:v1.12.1",
         "registry.k8s.io/pause:3.10.1",
     )
     mirror = {"imageRepository": "r.example.net/k8s"}
-    assert "r.example.net/k8s/coredns:v1.12.1" in kubeadm.images(cluster("v1.34.3", clusterConfiguration=mirror))
+    assert "r.example.net/k8s/coredns:v1.12.1" in kubeadm.list_control_plane_images(
+        cluster("v1.34.3", clusterConfiguration=mirror)
+    )
     nothing = {"imageRepository": None, "dns": "coredns"}
-    assert kubeadm.images(cluster("v1.34.3", clusterConfiguration=nothing)) == names
+    assert kubeadm.list_control_plane_images(cluster("v1.34.3", clusterConfiguration=nothing)) == names
 
 
 @pytest.mark.parametrize(
@@ -118,5 +120,5 @@ def test_an_endpoint_has_one_spelling(text: str, canonical_text: str) -> None:
 
 @pytest.mark.parametrize("text", ["https://k8s", "K8s", "k8s:0", "k8s:65536", "k8s:x", "127.0.0.1", "", "a b", "k8s:"])
 def test_what_is_no_endpoint(text: str) -> None:
-    with pytest.raises(RejectedError):
+    with pytest.raises(InvalidValueError):
         canonical_endpoint(text)

@@ -6,14 +6,14 @@ from typing import Any
 
 import pytest
 
-from bundlegen.change import deciding, planning
 from bundlegen.errors import BundlegenError, ConflictError, SpecError, StoreError, UsageError
-from bundlegen.pki.entries import Request
-from bundlegen.pki.history import History
+from bundlegen.plan import decision, planner
 from bundlegen.spec.model import Cluster
+from bundlegen.store.entries import Request
+from bundlegen.store.history import History
 from tests.support import histories
-from tests.support.change_planning import CREATE, HOSTS, cluster, decide, made, where
-from tests.support.histories import receipt, withdrawal
+from tests.support.change_planning import CREATE_ENTRY, HOSTS, decide, made, make_decision_cluster, where
+from tests.support.histories import make_history_receipt, make_withdrawal
 
 FLAG = {"etcd": {"extraArgs": {"heartbeat-interval": "200"}}}
 OTHER = {"etcd": {"extraArgs": {"heartbeat-interval": "300"}}}
@@ -21,7 +21,7 @@ OTHER = {"etcd": {"extraArgs": {"heartbeat-interval": "300"}}}
 
 def settled(**fields: Any) -> Cluster:
     """As the history keeps it: with the host that has the CA's key written out."""
-    return cluster(pki={"caKeyHost": "infra0"}, **fields)
+    return make_decision_cluster(pki={"caKeyHost": "infra0"}, **fields)
 
 
 def refused(history: History, wanted: Cluster) -> BundlegenError:
@@ -30,25 +30,25 @@ def refused(history: History, wanted: Cluster) -> BundlegenError:
     return caught.value
 
 
-SECOND = made(2, "configure", cluster(**FLAG))
+SECOND = made(2, "configure", make_decision_cluster(**FLAG))
 
 
 def test_the_first_change_creates() -> None:
-    found = decide(History(), cluster())
-    assert (found.name, found.number, found.operation.name, found.before) == ("create", 1, "create", None)
+    found = decide(History(), make_decision_cluster())
+    assert (found.name, found.number, found.operation.name, found.previous_cluster) == ("create", 1, "create", None)
     peers = ",".join(f"infra{number}=https://10.0.0.{6 + number}:2380" for number in range(3))
     assert {(each.initial_cluster, each.state) for each in found.members} == {(peers, "new")}
 
 
 def test_a_first_change_that_was_withdrawn_does_not_give_back_its_number() -> None:
-    found = decide(History((CREATE, withdrawal(1))), cluster())
-    assert (found.name, found.number, found.earlier.changes) == ("2-create", 2, ())
+    found = decide(History((CREATE_ENTRY, make_withdrawal(1))), make_decision_cluster())
+    assert (found.name, found.number, found.prior_history.changes) == ("2-create", 2, ())
 
 
 def test_nothing_differs() -> None:
-    found = decide(History((CREATE, SECOND)), cluster(**FLAG))
-    assert (found.name, found.made) == ("2-configure", SECOND)
-    assert found.earlier.changes == (CREATE,)
+    found = decide(History((CREATE_ENTRY, SECOND)), make_decision_cluster(**FLAG))
+    assert (found.name, found.existing_entry) == ("2-configure", SECOND)
+    assert found.prior_history.changes == (CREATE_ENTRY,)
     assert [str(each) for each in found.differences] == ["etcd.extraArgs.heartbeat-interval: (none) -> 200"]
 
 
@@ -63,46 +63,46 @@ def test_nothing_differs() -> None:
     ],
 )
 def test_what_no_host_notices_is_no_change(fields: dict[str, Any]) -> None:
-    found = decide(History((CREATE,)), cluster(**fields))
-    assert found.made == CREATE
-    assert found.cluster.images == cluster(**fields).images
+    found = decide(History((CREATE_ENTRY,)), make_decision_cluster(**fields))
+    assert found.existing_entry == CREATE_ENTRY
+    assert found.cluster.images == make_decision_cluster(**fields).images
     # What bundles carry of the specification stays as it was.
-    assert found.cluster.pki == cluster(pki={"caKeyHost": "infra0"}).pki
+    assert found.cluster.pki == make_decision_cluster(pki={"caKeyHost": "infra0"}).pki
 
 
 def test_an_order_that_means_nothing_stays_as_it_was() -> None:
     """The bytes follow from the order of the flags, so it is the recorded one that counts."""
     flags = {"heartbeat-interval": "200", "election-timeout": "2000"}
-    history = History((made(1, "create", cluster(etcd={"extraArgs": flags})),))
-    found = decide(history, cluster(etcd={"extraArgs": dict(reversed(flags.items()))}))
+    history = History((made(1, "create", make_decision_cluster(etcd={"extraArgs": flags})),))
+    found = decide(history, make_decision_cluster(etcd={"extraArgs": dict(reversed(flags.items()))}))
     assert list(found.cluster.etcd.extra_args) == list(flags)
 
 
 def test_a_flag_configures() -> None:
-    found = decide(History((CREATE,)), cluster(**FLAG))
-    assert (found.name, found.operation.name, found.made) == ("2-configure", "configure", None)
-    assert found.before == settled()
+    found = decide(History((CREATE_ENTRY,)), make_decision_cluster(**FLAG))
+    assert (found.name, found.operation.name, found.existing_entry) == ("2-configure", "configure", None)
+    assert found.previous_cluster == settled()
     # Members keep what they were born with.
-    assert found.members == CREATE.members
+    assert found.members == CREATE_ENTRY.members
 
 
 def test_a_member_keeps_its_birth_whatever_the_order_of_the_hosts() -> None:
-    found = decide(History((CREATE,)), cluster(hosts=HOSTS[::-1]))
+    found = decide(History((CREATE_ENTRY,)), make_decision_cluster(hosts=HOSTS[::-1]))
     assert found.operation.name == "configure"
     assert [each.name for each in found.members] == ["infra2", "infra1", "infra0"]
-    assert {each.initial_cluster for each in found.members} == {CREATE.members[0].initial_cluster}
+    assert {each.initial_cluster for each in found.members} == {CREATE_ENTRY.members[0].initial_cluster}
 
 
 @pytest.mark.parametrize("fields", [{"ports": {"peer": 3380}}, {"etcd": {"dataDir": "/srv/etcd"}}])
 def test_what_is_fixed_is_refused(fields: dict[str, Any]) -> None:
-    error = refused(History((CREATE,)), cluster(**fields))
+    error = refused(History((CREATE_ENTRY,)), make_decision_cluster(**fields))
     assert isinstance(error, SpecError)
     assert len(error.problems) == 1
 
 
 def test_a_mixed_edit_is_refused_with_all_of_it_and_an_order() -> None:
     hosts = [*HOSTS, {"name": "infra3", "address": "10.0.0.9"}]
-    error = refused(History((CREATE,)), cluster(hosts=hosts, kubernetesVersion="v1.31.5", **FLAG))
+    error = refused(History((CREATE_ENTRY,)), make_decision_cluster(hosts=hosts, kubernetesVersion="v1.31.5", **FLAG))
     assert isinstance(error, SpecError)
     fields = ["kubernetesVersion", "hosts[3]", "etcd.extraArgs.heartbeat-interval", ""]
     assert [each.field for each in error.problems] == fields
@@ -110,80 +110,98 @@ def test_a_mixed_edit_is_refused_with_all_of_it_and_an_order() -> None:
 
 def test_another_cluster_of_the_same_name_is_refused() -> None:
     hosts = [{"name": f"db{number}", "address": f"10.1.0.{number + 1}"} for number in range(3)]
-    error = refused(History((CREATE,)), cluster(hosts=hosts))
+    error = refused(History((CREATE_ENTRY,)), make_decision_cluster(hosts=hosts))
     assert isinstance(error, ConflictError)
     # The same names at other addresses are other hosts as well.
     moved = [{**host, "address": f"10.1.0.{number + 1}"} for number, host in enumerate(HOSTS)]
-    assert isinstance(refused(History((CREATE,)), cluster(hosts=moved)), ConflictError)
+    assert isinstance(refused(History((CREATE_ENTRY,)), make_decision_cluster(hosts=moved)), ConflictError)
     # One host in common is enough to be asked what is meant.
-    assert isinstance(refused(History((CREATE,)), cluster(hosts=[HOSTS[0], *hosts[1:]])), SpecError)
+    assert isinstance(refused(History((CREATE_ENTRY,)), make_decision_cluster(hosts=[HOSTS[0], *hosts[1:]])), SpecError)
 
 
 def test_an_edit_taken_back_is_withdrawn() -> None:
-    history = History((CREATE, SECOND))
-    error = refused(history, cluster())
+    history = History((CREATE_ENTRY, SECOND))
+    error = refused(history, make_decision_cluster())
     assert isinstance(error, ConflictError)
     assert "bundlegen withdraw" in error.hint
     # Once a host has run it, taking it back is a change like any other.
-    found = decide(History((*history.entries, receipt(2, "infra0"))), cluster())
+    found = decide(History((*history.entries, make_history_receipt(2, "infra0"))), make_decision_cluster())
     assert (found.name, found.operation.name) == ("3-configure", "configure")
     # If it was undone there, it is as if it never ran.
-    undone = receipt(2, "infra0", "rolled-back", minutes=1)
-    assert "bundlegen withdraw" in refused(History((*history.entries, receipt(2, "infra0"), undone)), cluster()).hint
+    undone = make_history_receipt(2, "infra0", "rolled-back", minutes=1)
+    assert (
+        "bundlegen withdraw"
+        in refused(History((*history.entries, make_history_receipt(2, "infra0"), undone)), make_decision_cluster()).hint
+    )
 
 
 def test_an_earlier_change_again() -> None:
-    third = made(3, "configure", cluster(**OTHER))
-    history = History((CREATE, SECOND, receipt(1, "infra0"), third, receipt(2, "infra0")))
-    found = deciding.named(history, "2-configure", cluster(images=["x.tar"]))
-    assert (found.made, found.number, found.cluster.etcd.extra_args) == (SECOND, 2, {"heartbeat-interval": "200"})
+    third = made(3, "configure", make_decision_cluster(**OTHER))
+    history = History(
+        (CREATE_ENTRY, SECOND, make_history_receipt(1, "infra0"), third, make_history_receipt(2, "infra0"))
+    )
+    found = decision.plan_rebuild_by_name(history, "2-configure", make_decision_cluster(images=["x.tar"]))
+    assert (found.existing_entry, found.number, found.cluster.etcd.extra_args) == (
+        SECOND,
+        2,
+        {"heartbeat-interval": "200"},
+    )
     # What was known when it was made is what counts, so that the same bytes come of it.
-    assert found.earlier.entries == (CREATE,)
+    assert found.prior_history.entries == (CREATE_ENTRY,)
     assert found.cluster.images == ("x.tar",)
-    assert deciding.named(history, "create", cluster()).before is None
+    assert decision.plan_rebuild_by_name(history, "create", make_decision_cluster()).previous_cluster is None
 
 
 def test_a_change_that_there_is_not() -> None:
-    history = History((CREATE, SECOND, withdrawal(2)))
+    history = History((CREATE_ENTRY, SECOND, make_withdrawal(2)))
     for name in ("2-configure", "7-renew"):
         with pytest.raises(UsageError, match=f"--change {name}: "):
-            deciding.named(history, name, cluster())
+            decision.plan_rebuild_by_name(history, name, make_decision_cluster())
 
 
 def test_a_history_of_a_later_version() -> None:
     with pytest.raises(StoreError, match="2-teleport"):
-        decide(History((CREATE, made(2, "teleport", cluster()))), cluster())
+        decide(History((CREATE_ENTRY, made(2, "teleport", make_decision_cluster()))), make_decision_cluster())
     with pytest.raises(StoreError, match="create"):
-        decide(History((CREATE.model_copy(update={"spec": {"name": "prod"}}),)), cluster())
+        decide(History((CREATE_ENTRY.model_copy(update={"spec": {"name": "prod"}}),)), make_decision_cluster())
 
 
 def test_what_is_asked_for_by_name() -> None:
-    found = deciding.decide_asked(
-        History((CREATE, SECOND)), cluster(images=["x.tar"], **FLAG), where, Request(operation="renew")
+    found = decision.decide_from_request(
+        History((CREATE_ENTRY, SECOND)),
+        make_decision_cluster(images=["x.tar"], **FLAG),
+        where,
+        Request(operation="renew"),
     )
-    assert (found.name, found.operation.name, found.made, found.differences) == ("3-renew", "renew", None, ())
-    assert found.before == found.cluster == settled(**FLAG).model_copy(update={"images": ("x.tar",)})
-    assert found.members == CREATE.members
+    assert (found.name, found.operation.name, found.existing_entry, found.differences) == ("3-renew", "renew", None, ())
+    assert found.previous_cluster == found.cluster == settled(**FLAG).model_copy(update={"images": ("x.tar",)})
+    assert found.members == CREATE_ENTRY.members
     with pytest.raises(SpecError) as mixed:
-        deciding.decide_asked(History((CREATE, SECOND)), cluster(), where, Request(operation="renew"))
+        decision.decide_from_request(
+            History((CREATE_ENTRY, SECOND)), make_decision_cluster(), where, Request(operation="renew")
+        )
     assert [each.field for each in mixed.value.problems] == ["etcd.extraArgs.heartbeat-interval", ""]
     for name in ("create", "configure", "teleport"):
         with pytest.raises(UsageError, match=name):
-            deciding.decide_asked(History((CREATE,)), cluster(), where, Request(operation=name))
-    for history in (History(missing=True), History()):
+            decision.decide_from_request(
+                History((CREATE_ENTRY,)), make_decision_cluster(), where, Request(operation=name)
+            )
+    for history in (History(is_legacy_store=True), History()):
         with pytest.raises(ConflictError):
-            deciding.decide_asked(history, cluster(), where, Request(operation="renew"))
+            decision.decide_from_request(history, make_decision_cluster(), where, Request(operation="renew"))
 
 
 def test_a_restored_cluster_may_be_on_other_machines() -> None:
-    machines = cluster(hosts=[{**host, "machineID": f"{host['name'][-1]}a" * 16} for host in HOSTS])
-    found = deciding.decide_asked(History((CREATE,)), machines, where, Request(operation="restore"))
+    machines = make_decision_cluster(hosts=[{**host, "machineID": f"{host['name'][-1]}a" * 16} for host in HOSTS])
+    found = decision.decide_from_request(History((CREATE_ENTRY,)), machines, where, Request(operation="restore"))
     assert [each.path[-1] for each in found.differences] == ["machineID"] * 3
 
 
 def test_new_keys_for_those_that_are_asked_for() -> None:
     issues = {"infra0": 1, "infra2": 3}
     request = Request(operation="renew")
-    found = planning.plan_asked(History((CREATE,)), settled(), where, request, lambda _: issues, histories.START)
+    found = planner.plan_from_request(
+        History((CREATE_ENTRY,)), settled(), where, request, lambda _: issues, histories.START
+    )
     assert found.hosts == ("infra0", "infra2")
-    assert found.issues == {"infra0": 1, "infra1": 0, "infra2": 3}
+    assert found.cert_generations == {"infra0": 1, "infra1": 0, "infra2": 3}

@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 from pydantic import BaseModel
 
-from bundlegen.operations.table import operations_for
+from bundlegen.plan.operations.registry import operations_for_differences
 from bundlegen.spec import differences
-from bundlegen.spec.check import parse
 from bundlegen.spec.model import Cluster
+from bundlegen.spec.validate import parse_spec
 
 ADDRESSES = {"infra0": "10.0.0.6", "infra1": "10.0.0.7", "infra2": "10.0.0.8", "infra3": "10.0.0.9"}
 
@@ -22,11 +22,11 @@ def hosts(*names: str, **changed: dict[str, Any]) -> list[dict[str, Any]]:
 
 def cluster(**fields: Any) -> Cluster:
     plain = {"name": "prod", "kubernetesVersion": "v1.31.4", "hosts": hosts("infra0", "infra1", "infra2")}
-    return parse({**plain, **fields})
+    return parse_spec({**plain, **fields})
 
 
 def told(before: Cluster, after: Cluster) -> list[tuple[str, str, str, str]]:
-    return [(each.field, each.old, each.new, each.kind) for each in differences.between(before, after)]
+    return [(each.field, each.old, each.new, each.kind) for each in differences.diff_specs(before, after)]
 
 
 @pytest.mark.parametrize(
@@ -113,7 +113,7 @@ def test_nothing_differs_between_two_ways_of_writing_one_thing() -> None:
         kubelet={"extraConfig": {"logging": {"format": "json", "verbosity": 4}, "maxPods": 7}},
         etcd={"extraArgs": {"election-timeout": "2000", "heartbeat-interval": "200"}},
     )
-    assert differences.between(written, other) == ()
+    assert differences.diff_specs(written, other) == ()
 
 
 @pytest.mark.parametrize(
@@ -130,8 +130,8 @@ def test_what_is_so_anyway_is_no_difference(plain: dict[str, Any], written_out: 
 
 def test_a_moved_host_brings_its_machine_id_along() -> None:
     moved = {"address": "10.0.0.99", "machineID": "b" * 32}
-    found = differences.between(cluster(), cluster(hosts=hosts("infra0", "infra1", "infra2", infra1=moved)))
-    assert [each.name for each in operations_for(found)] == ["replace"]
+    found = differences.diff_specs(cluster(), cluster(hosts=hosts("infra0", "infra1", "infra2", infra1=moved)))
+    assert [each.name for each in operations_for_differences(found)] == ["replace"]
 
 
 def test_kinds_are_told_in_the_order_in_which_to_do_them() -> None:
@@ -140,8 +140,8 @@ def test_kinds_are_told_in_the_order_in_which_to_do_them() -> None:
         hosts=hosts("infra0", "infra2", "infra3", infra0={"extraSANs": ["a.example.net"]}),
         ports={"peer": 2390},
     )
-    found = differences.between(cluster(), after)
-    assert [each.name for each in operations_for(found)] == ["add", "remove", "configure", "upgrade"]
+    found = differences.diff_specs(cluster(), after)
+    assert [each.name for each in operations_for_differences(found)] == ["add", "remove", "configure", "upgrade"]
     assert "fixed" in {each.kind for each in found}
 
 
@@ -149,7 +149,7 @@ def test_a_tree_that_comes_goes_or_becomes_a_value() -> None:
     def told_of(before: object, after: object) -> list[tuple[str, str, str]]:
         clusters = (cluster(kubelet={"extraConfig": tree}) for tree in ({"a": before}, {"a": after}))
         return [(each.field.removeprefix("kubelet.extraConfig."), each.old, each.new) for each in
-                differences.between(*clusters)]  # fmt: skip
+                differences.diff_specs(*clusters)]  # fmt: skip
 
     assert told_of({"b": 1}, {}) == [("a.b", "1", "")]
     assert told_of({"b": 1}, "text") == [("a", '{"b": 1}', "text")]
@@ -185,12 +185,12 @@ def _paths(model: type[BaseModel], start: tuple[str, ...] = ()) -> Iterator[tupl
 def test_every_field_has_its_kind() -> None:
     paths = list(_paths(Cluster))
     assert ("etcd", "extraArgs") in paths
-    assert {differences.kind_of(path) for path in paths} <= {"version", "setting", "fixed", "no effect"}
+    assert {differences.classify_difference(path) for path in paths} <= {"version", "setting", "fixed", "no effect"}
     with pytest.raises(LookupError, match="teleport"):
-        differences.kind_of(("teleport",))
+        differences.classify_difference(("teleport",))
 
 
 def test_every_field_of_a_host_is_compared() -> None:
     changed = {"address": "10.0.0.99", "extraSANs": ["a.example.net"], "machineID": "c" * 32}
-    found = differences.between(cluster(), cluster(hosts=hosts("infra0", "infra1", "infra2", infra1=changed)))
+    found = differences.diff_specs(cluster(), cluster(hosts=hosts("infra0", "infra1", "infra2", infra1=changed)))
     assert [each.path[-1] for each in found] == [*changed]

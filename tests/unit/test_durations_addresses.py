@@ -28,12 +28,12 @@ from tests.support.strategies import addresses as spelled_addresses
 )
 def test_durations_as_go_writes_them(text: str, seconds: int, canonical: str) -> None:
     assert durations.parse_duration(text) == timedelta(seconds=seconds)
-    assert durations.duration_text(timedelta(seconds=seconds)) == canonical
+    assert durations.format_duration(timedelta(seconds=seconds)) == canonical
 
 
 @given(st.integers(0, 10**10).map(lambda seconds: timedelta(seconds=seconds)))
 def test_a_written_duration_is_read_back(duration: timedelta) -> None:
-    assert durations.parse_duration(durations.duration_text(duration)) == duration
+    assert durations.parse_duration(durations.format_duration(duration)) == duration
 
 
 @pytest.mark.parametrize(
@@ -41,7 +41,7 @@ def test_a_written_duration_is_read_back(duration: timedelta) -> None:
     ["", "h", "5", "5 m", "5m ", "+5m", "1e3s", ".5h", "5d", "\N{ARABIC-INDIC DIGIT FIVE}m", "9" * 13 + "h", "1h\n"],
 )
 def test_no_durations(text: str) -> None:
-    with pytest.raises(addresses.RejectedError) as caught:
+    with pytest.raises(addresses.InvalidValueError) as caught:
         durations.parse_duration(text)
     assert caught.value.hint
 
@@ -57,13 +57,13 @@ def test_canonical_addresses_stay_as_they_are(text: str) -> None:
     ("address", "in_url", "loopback"), [("10.0.0.6", "10.0.0.6", "127.0.0.1"), ("fd00::6", "[fd00::6]", "::1")]
 )
 def test_addresses_in_urls(address: str, in_url: str, loopback: str) -> None:
-    assert addresses.bracketed(address) == in_url
+    assert addresses.format_url_host(address) == in_url
     assert addresses.loopback_for(address) == loopback
 
 
 @given(st.text(max_size=80))
 def test_what_is_shown_is_printable(text: str) -> None:
-    shown = addresses.quoted(text)
+    shown = addresses.quote_for_message(text)
     assert shown.isprintable()
     assert shown.startswith('"')
     assert shown.endswith('"')

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from bundlegen.bundle import effects
+from bundlegen.bundle import restart_effects
 
 CONF = {
     "MANIFEST_MODE": "kubeadm",
@@ -32,24 +32,29 @@ CONF = {
     ],
 )
 def test_the_first_line_that_fits_decides(path: str, mode: str, effect: str) -> None:
-    row = effects.effect_of(path, CONF | {"MANIFEST_MODE": mode})
+    row = restart_effects.find_effect_rule(path, CONF | {"MANIFEST_MODE": mode})
     assert row.effect == effect
     assert row.why
 
 
 def test_what_restarts_in_all() -> None:
-    assert effects.restarts(["none", "none"]) == ()
-    assert effects.restarts(["pod", "none", "kubelet", "etcd"]) == ("kubelet", "etcd")
-    assert effects.restarts(["pod"]) == ("etcd",)
+    assert restart_effects.list_restarted_services(["none", "none"]) == ()
+    assert restart_effects.list_restarted_services(["pod", "none", "kubelet", "etcd"]) == ("kubelet", "etcd")
+    assert restart_effects.list_restarted_services(["pod"]) == ("etcd",)
 
 
 def test_every_effect_is_in_the_table_and_in_words() -> None:
-    assert {row.effect for row in effects.table()} == set(effects.WORDS)
-    assert effects.table()[-1].path == "*"
+    assert {row.effect for row in restart_effects.load_effect_rules()} == set(restart_effects.EFFECT_DESCRIPTIONS)
+    assert restart_effects.load_effect_rules()[-1].path == "*"
 
 
 def test_what_the_installer_holds_is_the_same_table() -> None:
-    lines = effects.shell_table().split("readonly EFFECTS=(\n")[1].split("\n)\n")[0].splitlines()
-    assert [line.strip(" '").split(" ")[:2] for line in lines] == [[row.path, row.effect] for row in effects.table()]
+    lines = restart_effects.render_effects_shell_table().split("readonly EFFECTS=(\n")[1].split("\n)\n")[0].splitlines()
+    assert [line.strip(" '").split(" ")[:2] for line in lines] == [
+        [row.path, row.effect] for row in restart_effects.load_effect_rules()
+    ]
     assert "  '@KUBEADM_CONFIG pod MANIFEST_MODE=kubeadm'" in lines
-    assert all(f"[{effect}]='{words}'" in effects.shell_table() for effect, words in effects.WORDS.items())
+    assert all(
+        f"[{effect}]='{words}'" in restart_effects.render_effects_shell_table()
+        for effect, words in restart_effects.EFFECT_DESCRIPTIONS.items()
+    )

@@ -6,10 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from bundlegen.bundle.member import bundlegen_args, start_of_new_cluster
-from bundlegen.kubernetes import MINORS, etcd_version
-from bundlegen.spec.check import parse
-from bundlegen.spec.etcd_flags import FLAGS, GATES, expected_form, gate_of, known_flags
+from bundlegen.bundle.member import build_managed_etcd_args, build_new_cluster_bootstrap
+from bundlegen.kubernetes import RELEASES_BY_MINOR, parse_etcd_version
+from bundlegen.spec.etcd_flags import (
+    FEATURE_GATES_BY_MINOR,
+    FLAGS,
+    describe_expected_format,
+    get_replacement_gate,
+    known_flags,
+)
+from bundlegen.spec.validate import parse_spec
 
 HELP = sorted((Path(__file__).parents[1] / "fixtures" / "etcd-flags").glob("*.txt"))
 UNLISTED = {"config-file", "version"}
@@ -57,29 +63,29 @@ def test_every_minor_has_been_looked_at() -> None:
     ],
 )
 def test_patch_releases_and_minors(name: str, version: tuple[int, int, int], there: bool) -> None:
-    assert FLAGS[name].is_in(version) is there
+    assert FLAGS[name].is_supported_by(version) is there
 
 
-@pytest.mark.parametrize("minor", sorted(MINORS))
+@pytest.mark.parametrize("minor", sorted(RELEASES_BY_MINOR))
 def test_what_kubeadm_and_bundlegen_set_is_known(minor: int) -> None:
     """The etcd of each kubeadm knows the flags that it and bundlegen pass."""
-    for patch, tag in MINORS[minor].etcd_tags:
-        version = etcd_version(tag)
+    for patch, tag in RELEASES_BY_MINOR[minor].etcd_tags:
+        version = parse_etcd_version(tag)
         assert version is not None
         data = {
             "name": "a",
             "kubernetesVersion": f"v1.{minor}.{patch}",
             "hosts": [{"name": "h", "address": "10.0.0.1"}],
         }
-        cluster = parse(data)
-        own = bundlegen_args(cluster, cluster.hosts[0], "token", start_of_new_cluster(cluster))
+        cluster = parse_spec(data)
+        own = build_managed_etcd_args(cluster, cluster.hosts[0], "token", build_new_cluster_bootstrap(cluster))
         assert {*cluster.kubernetes.consistency_flags(tag), *own} <= known_flags(version)
 
 
 def test_gates_of_experimental_flags_are_gates() -> None:
-    gates = {gate_of(name) for name in FLAGS if gate_of(name)}
+    gates = {get_replacement_gate(name) for name in FLAGS if get_replacement_gate(name)}
     assert len(gates) == 6
-    assert all(gates <= known for known in GATES.values())
+    assert all(gates <= known for known in FEATURE_GATES_BY_MINOR.values())
 
 
 @pytest.mark.parametrize(
@@ -93,5 +99,5 @@ def test_gates_of_experimental_flags_are_gates() -> None:
     ],
 )
 def test_values(kind: str, good: tuple[str, ...], bad: tuple[str, ...]) -> None:
-    assert [value for value in good if expected_form(kind, value)] == []  # type: ignore[arg-type]
-    assert [value for value in bad if not expected_form(kind, value)] == []  # type: ignore[arg-type]
+    assert [value for value in good if describe_expected_format(kind, value)] == []  # type: ignore[arg-type]
+    assert [value for value in bad if not describe_expected_format(kind, value)] == []  # type: ignore[arg-type]

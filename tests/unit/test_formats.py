@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
-from bundlegen.change.snapshot import digest
+from bundlegen.change.snapshot import compute_snapshot_digest
 from bundlegen.errors import SpecError, UsageError
-from bundlegen.spec.load import load
+from bundlegen.spec.load import load_spec
 
 GOOD = "name: a\nkubernetesVersion: v1.31.4\nhosts: [{name: h0, address: 10.0.0.1}]\n"
 
@@ -31,7 +31,7 @@ def test_a_packed_snapshot_is_said_to_be_packed(tmp_path: Path, how: str) -> Non
     else:
         packed.write_bytes({"gzip": gzip, "xz": lzma, "bzip2": bz2}[how].compress(plain.read_bytes()))
     with pytest.raises(UsageError, match=how):
-        digest(packed)
+        compute_snapshot_digest(packed)
 
 
 def test_a_swapped_certificate_and_key_are_one_problem(tmp_path: Path) -> None:
@@ -40,7 +40,7 @@ def test_a_swapped_certificate_and_key_are_one_problem(tmp_path: Path) -> None:
     path = tmp_path / "cluster.yaml"
     path.write_text(GOOD + "pki: {ca: {certificate: ca.key, key: ca.crt}}\n")
     with pytest.raises(SpecError) as caught:
-        load(path)
+        load_spec(path)
     assert [(each.field, each.hint) for each in caught.value.problems] == [
         ("pki.ca", "write certificate: ca.crt and key: ca.key")
     ]

@@ -8,21 +8,31 @@ from typing import Any
 
 import pytest
 
-from bundlegen.images.contents import JSON_MAX, MACHINES, Image, ImageError, Part, full_name, images_in
+from bundlegen.images.contents import (
+    MAX_JSON_BYTES,
+    UNAME_MACHINE_BY_GOARCH,
+    ArchiveEntry,
+    Image,
+    ImageError,
+    normalize_image_name,
+    parse_images,
+)
 from tests.support import image_archives as made
 
 Files = dict[str, bytes]
 
 
-def parts(files: Mapping[str, bytes]) -> dict[str, Part]:
+def parts(files: Mapping[str, bytes]) -> dict[str, ArchiveEntry]:
     return {
-        name: Part(len(content), made.digest(content), content[:8], content if len(content) <= JSON_MAX else None)
+        name: ArchiveEntry(
+            len(content), made.sha256_hex(content), content[:8], content if len(content) <= MAX_JSON_BYTES else None
+        )
         for name, content in files.items()
     }
 
 
 def found(files: Mapping[str, bytes], **links: str) -> tuple[Image, ...]:
-    return images_in(parts(files), links)
+    return parse_images(parts(files), links)
 
 
 def refused(files: Mapping[str, bytes]) -> str:
@@ -32,29 +42,40 @@ def refused(files: Mapping[str, bytes]) -> str:
     return caught.value.message
 
 
-@pytest.mark.parametrize("files", [made.docker(), made.oci(), made.oci(nested=True), made.docker() | made.oci()])
+@pytest.mark.parametrize(
+    "files",
+    [
+        made.make_docker_archive_files(),
+        made.make_oci_layout_files(),
+        made.make_oci_layout_files(nested=True),
+        made.make_docker_archive_files() | made.make_oci_layout_files(),
+    ],
+)
 def test_every_kind_names_its_image(files: Files) -> None:
     (image,) = found(files)
-    assert (image.names, image.machine) == ((made.ETCD,), "x86_64")
-    assert image.config.removeprefix("sha256:") in {made.digest(content) for content in files.values()}
+    assert (image.names, image.architecture) == ((made.ETCD,), "x86_64")
+    assert image.config_digest.removeprefix("sha256:") in {made.sha256_hex(content) for content in files.values()}
 
 
-@pytest.mark.parametrize(("architecture", "machine"), MACHINES.items())
+@pytest.mark.parametrize(("architecture", "machine"), UNAME_MACHINE_BY_GOARCH.items())
 def test_architectures_are_named_as_uname_does(architecture: str, machine: str) -> None:
-    for files in (made.docker(architecture=architecture), made.oci(architectures=[architecture])):
-        assert [image.machine for image in found(files)] == [machine]
+    for files in (
+        made.make_docker_archive_files(architecture=architecture),
+        made.make_oci_layout_files(architectures=[architecture]),
+    ):
+        assert [image.architecture for image in found(files)] == [machine]
 
 
 def test_an_index_of_several_platforms_gives_an_image_for_each() -> None:
-    images = found(made.oci(architectures=("amd64", "arm64"), nested=True))
-    assert [(image.names, image.machine) for image in images] == [
+    images = found(made.make_oci_layout_files(architectures=("amd64", "arm64"), nested=True))
+    assert [(image.names, image.architecture) for image in images] == [
         ((made.ETCD,), "x86_64"),
         ((made.ETCD,), "aarch64"),
     ]
 
 
 def test_an_attestation_is_no_image() -> None:
-    files = made.oci()
+    files = made.make_oci_layout_files()
     index = json.loads(files["index.json"])
     index["manifests"].append({**index["manifests"][0], "platform": {"architecture": "unknown", "os": "unknown"}})
     files["index.json"] = json.dumps(index).encode()
@@ -62,7 +83,7 @@ def test_an_attestation_is_no_image() -> None:
 
 
 def test_names_of_docker_are_added_to_those_of_a_layout() -> None:
-    files = made.oci("3.5")
+    files = made.make_oci_layout_files("3.5")
     assert found(files)[0].names == ("3.5",)
     config = next(name for name in files if b"diff_ids" in files[name])
     files["manifest.json"] = json.dumps([{"Config": config, "RepoTags": ["mirror/etcd:1"]}]).encode()
@@ -70,17 +91,17 @@ def test_names_of_docker_are_added_to_those_of_a_layout() -> None:
 
 
 def test_a_layer_may_be_a_link_and_links_have_an_end() -> None:
-    files = made.docker()
+    files = made.make_docker_archive_files()
     entry = json.loads(files["manifest.json"])
     entry[0]["Layers"] = ["1/layer.tar"]
     files["manifest.json"] = json.dumps(entry).encode()
-    assert len(images_in(parts(files), {"1/layer.tar": "0/layer.tar"})) == 1
+    assert len(parse_images(parts(files), {"1/layer.tar": "0/layer.tar"})) == 1
     with pytest.raises(ImageError, match="is incomplete"):
-        images_in(parts(files), {"1/layer.tar": "1/layer.tar"})
+        parse_images(parts(files), {"1/layer.tar": "1/layer.tar"})
 
 
 def test_a_compressed_layer_is_not_compared_with_the_sum_of_what_it_unpacks_to() -> None:
-    files = made.docker()
+    files = made.make_docker_archive_files()
     files["0/layer.tar"] = b"\x1f\x8b" + files["0/layer.tar"]
     assert len(found(files)) == 1
 
@@ -97,7 +118,7 @@ def _blob(files: Files, kind: str) -> str:
 @pytest.mark.parametrize("kind", ["manifest", "config", "layer"])
 @pytest.mark.parametrize("change", [lambda content: content[:-1] + b" ", lambda content: content + b" "])
 def test_a_changed_blob_is_damage(kind: str, change: Callable[[bytes], bytes]) -> None:
-    files = made.oci()
+    files = made.make_oci_layout_files()
     name = _blob(files, kind)
     files[name] = change(files[name])
     assert refused(files) == f"is damaged: {name} does not have its SHA-256 or size"
@@ -108,11 +129,11 @@ def _index(**changes: Any) -> Files:
 
 
 def _endless() -> Files:
-    files = made.oci()
+    files = made.make_oci_layout_files()
     for _ in range(4):
         content = files["index.json"]
-        files[f"blobs/sha256/{made.digest(content)}"] = content
-        descriptor = {"digest": f"sha256:{made.digest(content)}", "size": len(content)}
+        files[f"blobs/sha256/{made.sha256_hex(content)}"] = content
+        descriptor = {"digest": f"sha256:{made.sha256_hex(content)}", "size": len(content)}
         files["index.json"] = json.dumps({"manifests": [descriptor]}).encode()
     return files
 
@@ -127,14 +148,17 @@ def _endless() -> Files:
         ({"manifest.json": b"[3]"}, "has a manifest.json that cannot be understood"),
         ({"manifest.json": b"[{"}, "is damaged: manifest.json is not JSON"),
         ({"manifest.json": b"[" * 100_000}, "is damaged: manifest.json is not JSON"),
-        ({"manifest.json": bytes(JSON_MAX + 1)}, "has an index file of more than 4 MiB: manifest.json"),
+        ({"manifest.json": bytes(MAX_JSON_BYTES + 1)}, "has an index file of more than 4 MiB: manifest.json"),
         (_index(), "has an index that cannot be understood"),
         (_index(manifests=[3]), "has an index that cannot be understood"),
         (_index(manifests=[{"digest": "md5:1"}]), "names a part by something else than its SHA-256"),
         (_endless(), "has indexes within indexes without end"),
-        (made.docker(system="windows"), "is an image for windows, not for linux"),
-        (made.docker(architecture="z80\x1b[31m"), "is an image for the architecture z80\\x1b[31m"),
-        (made.docker() | {"0/layer.tar": b"x"}, "is damaged: the layer 0/layer.tar does not have its SHA-256"),
+        (made.make_docker_archive_files(system="windows"), "is an image for windows, not for linux"),
+        (made.make_docker_archive_files(architecture="z80\x1b[31m"), "is an image for the architecture z80\\x1b[31m"),
+        (
+            made.make_docker_archive_files() | {"0/layer.tar": b"x"},
+            "is damaged: the layer 0/layer.tar does not have its SHA-256",
+        ),
     ],
 )
 def test_what_is_not_sound_is_said(files: Files, said: str) -> None:
@@ -154,5 +178,5 @@ def test_what_is_not_sound_is_said(files: Files, said: str) -> None:
     ],
 )
 def test_a_name_is_the_one_that_runtimes_keep(name: str, kept: str) -> None:
-    assert full_name(name) == kept
-    assert full_name(kept) == kept
+    assert normalize_image_name(name) == kept
+    assert normalize_image_name(kept) == kept

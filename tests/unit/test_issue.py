@@ -16,31 +16,40 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from bundlegen.errors import StoreError, UsageError
 from bundlegen.pki import entropy
-from bundlegen.pki.catalog import ca_request, host_requests
-from bundlegen.pki.compare import certificate_faults, issue_time
-from bundlegen.pki.issue import (
+from bundlegen.pki.catalog import ca_request, host_cert_requests
+from bundlegen.pki.issuance import (
     CURVES,
-    Pair,
+    CertKeyPair,
     PrivateKey,
-    algorithm_of,
-    issue,
+    issue_certificate,
+    key_algorithm,
     key_pem,
     request_digest,
 )
+from bundlegen.pki.validation import find_certificate_mismatches, issue_time
 from bundlegen.system import clock
-from tests.support.pki import FIXTURES, NOW, YEAR, assert_is_ca, assert_is_leaf, cluster, extension_of, fixture_key
+from tests.support.pki import (
+    FIXTURES,
+    NOW,
+    YEAR,
+    assert_is_ca,
+    assert_is_leaf,
+    get_extension,
+    load_fixture_key,
+    make_pki_cluster,
+)
 
 REFERENCE = json.loads((FIXTURES / "kubeadm-v1.22-certs.json").read_text(encoding="utf-8"))
 
 
-def certificate_authority(key: PrivateKey, when: datetime = NOW, **changes: Any) -> Pair:
-    request = replace(ca_request(cluster()), **changes)
-    return Pair(issue(request, key=key, serial=7, issued_at=when), key)
+def certificate_authority(key: PrivateKey, when: datetime = NOW, **changes: Any) -> CertKeyPair:
+    request = replace(ca_request(make_pki_cluster()), **changes)
+    return CertKeyPair(issue_certificate(request, key=key, serial=7, issued_at=when), key)
 
 
 @pytest.fixture(scope="module")
-def ca() -> Pair:
-    return certificate_authority(fixture_key("ca"), algorithm="RSA-2048")
+def ca() -> CertKeyPair:
+    return certificate_authority(load_fixture_key("ca"), algorithm="RSA-2048")
 
 
 def described(certificate: x509.Certificate, ca: x509.Certificate) -> dict[str, Any]:
@@ -51,7 +60,7 @@ def described(certificate: x509.Certificate, ca: x509.Certificate) -> dict[str, 
         "subject": ", ".join(certificate.subject.rfc4514_string().split(",")[::-1]),
         "issuer": certificate.issuer.rfc4514_string(),
         "signature": certificate.signature_hash_algorithm.name,
-        "key": algorithm_of(certificate.public_key()),
+        "key": key_algorithm(certificate.public_key()),
         "days": life // timedelta(days=1),
         "extensions": [[e.oid._name, e.critical, value_of(e.value, ca)] for e in certificate.extensions],
     }
@@ -84,14 +93,14 @@ def value_of(value: x509.ExtensionType, ca: x509.Certificate) -> object:
     raise AssertionError(value)
 
 
-def test_every_certificate_is_what_kubeadm_1_22_made(ca: Pair) -> None:
-    asked = cluster(version="v1.22.3", encryptionAlgorithm="RSA-2048")
-    key = fixture_key("leaf")
+def test_every_certificate_is_what_kubeadm_1_22_made(ca: CertKeyPair) -> None:
+    asked = make_pki_cluster(version="v1.22.3", encryptionAlgorithm="RSA-2048")
+    key = load_fixture_key("leaf")
     found = {}
     for host in asked.hosts:
         made = {"etcd/ca.crt": described(ca.certificate, ca.certificate)}
-        for request in host_requests(asked, host):
-            leaf = issue(request, key=key, serial=1, issued_at=NOW, issuer=ca)
+        for request in host_cert_requests(asked, host):
+            leaf = issue_certificate(request, key=key, serial=1, issued_at=NOW, issuer=ca)
             made[f"{request.base_name}.crt"] = described(leaf, ca.certificate)
         found[host.name] = made
     assert found == REFERENCE
@@ -99,73 +108,77 @@ def test_every_certificate_is_what_kubeadm_1_22_made(ca: Pair) -> None:
 
 @pytest.mark.parametrize("algorithm", [*CURVES, "RSA-2048"])
 def test_invariants_hold_for_every_algorithm(algorithm: str) -> None:
-    asked = cluster(version="v1.34.0", encryptionAlgorithm=algorithm)
-    key = entropy.new_key(algorithm)
-    ca = Pair(issue(ca_request(asked), key=key, serial=entropy.new_serial(), issued_at=NOW), key)
+    asked = make_pki_cluster(version="v1.34.0", encryptionAlgorithm=algorithm)
+    key = entropy.generate_key(algorithm)
+    ca = CertKeyPair(
+        issue_certificate(ca_request(asked), key=key, serial=entropy.generate_serial(), issued_at=NOW), key
+    )
     assert_is_ca(ca.certificate)
-    assert algorithm_of(key) == algorithm
-    for request in host_requests(asked, asked.hosts[0]):
-        leaf = issue(request, key=key, serial=entropy.new_serial(), issued_at=NOW, issuer=ca)
+    assert key_algorithm(key) == algorithm
+    for request in host_cert_requests(asked, asked.hosts[0]):
+        leaf = issue_certificate(request, key=key, serial=entropy.generate_serial(), issued_at=NOW, issuer=ca)
         assert_is_leaf(leaf, ca.certificate, server=len(request.usages) == 2)
-        assert certificate_faults(request, leaf, ca.certificate) == ()
+        assert find_certificate_mismatches(request, leaf, ca.certificate) == ()
         hashed = leaf.signature_hash_algorithm
         assert hashed is not None
         assert hashed.name == ("sha384" if algorithm.endswith("P384") else "sha256")
 
 
 def test_keys_are_in_kubeadms_form() -> None:
-    assert key_pem(fixture_key("leaf")) == (FIXTURES / "keys" / "leaf.key").read_bytes()
-    assert key_pem(fixture_key("ecdsa")) == (FIXTURES / "keys" / "ecdsa.key").read_bytes()
-    assert key_pem(fixture_key("leaf")).startswith(b"-----BEGIN RSA PRIVATE KEY-----\n")
-    assert key_pem(fixture_key("ecdsa")).startswith(b"-----BEGIN EC PRIVATE KEY-----\n")
+    assert key_pem(load_fixture_key("leaf")) == (FIXTURES / "keys" / "leaf.key").read_bytes()
+    assert key_pem(load_fixture_key("ecdsa")) == (FIXTURES / "keys" / "ecdsa.key").read_bytes()
+    assert key_pem(load_fixture_key("leaf")).startswith(b"-----BEGIN RSA PRIVATE KEY-----\n")
+    assert key_pem(load_fixture_key("ecdsa")).startswith(b"-----BEGIN EC PRIVATE KEY-----\n")
 
 
-def test_a_leaf_starts_its_margin_before_it_is_issued_and_not_with_the_ca(ca: Pair) -> None:
-    request = host_requests(cluster(), cluster().hosts[0])[0]
+def test_a_leaf_starts_its_margin_before_it_is_issued_and_not_with_the_ca(ca: CertKeyPair) -> None:
+    request = host_cert_requests(make_pki_cluster(), make_pki_cluster().hosts[0])[0]
     later = NOW + timedelta(days=9, microseconds=999_999)
-    leaf = issue(request, key=fixture_key("leaf"), serial=1, issued_at=later, issuer=ca)
+    leaf = issue_certificate(request, key=load_fixture_key("leaf"), serial=1, issued_at=later, issuer=ca)
     assert leaf.not_valid_before_utc == NOW + timedelta(days=9) - timedelta(minutes=5)
     assert leaf.not_valid_after_utc == NOW + timedelta(days=9) + YEAR
     assert issue_time(request, leaf) == NOW + timedelta(days=9)
 
 
-def test_a_leaf_never_starts_before_its_ca(ca: Pair) -> None:
-    request = replace(host_requests(cluster(), cluster().hosts[0])[0], margin=timedelta(hours=2))
-    leaf = issue(request, key=fixture_key("leaf"), serial=1, issued_at=NOW, issuer=ca)
+def test_a_leaf_never_starts_before_its_ca(ca: CertKeyPair) -> None:
+    request = replace(host_cert_requests(make_pki_cluster(), make_pki_cluster().hosts[0])[0], margin=timedelta(hours=2))
+    leaf = issue_certificate(request, key=load_fixture_key("leaf"), serial=1, issued_at=NOW, issuer=ca)
     assert leaf.not_valid_before_utc == ca.certificate.not_valid_before_utc == NOW - timedelta(minutes=5)
 
 
-def test_a_leaf_that_would_outlive_its_ca_is_refused(ca: Pair) -> None:
-    request = host_requests(cluster(), cluster().hosts[0])[0]
+def test_a_leaf_that_would_outlive_its_ca_is_refused(ca: CertKeyPair) -> None:
+    request = host_cert_requests(make_pki_cluster(), make_pki_cluster().hosts[0])[0]
     when = ca.certificate.not_valid_after_utc - timedelta(hours=100, minutes=30)
     with pytest.raises(StoreError, match=r"infra0 etcd-server would be valid until .* beyond its CA's end") as refused:
-        issue(request, key=fixture_key("leaf"), serial=1, issued_at=when, issuer=ca)
+        issue_certificate(request, key=load_fixture_key("leaf"), serial=1, issued_at=when, issuer=ca)
     assert "at most 100h" in refused.value.hint
     just = replace(request, validity=timedelta(hours=100, minutes=30))
-    leaf = issue(just, key=fixture_key("leaf"), serial=1, issued_at=when, issuer=ca)
+    leaf = issue_certificate(just, key=load_fixture_key("leaf"), serial=1, issued_at=when, issuer=ca)
     assert leaf.not_valid_after_utc == ca.certificate.not_valid_after_utc
 
 
 @pytest.mark.parametrize("when", [datetime(9999, 6, 1, tzinfo=UTC), datetime(1950, 1, 1, tzinfo=UTC)])
 def test_dates_no_certificate_can_hold_are_refused(when: datetime) -> None:
     with pytest.raises(StoreError, match="outside the years 1950 to 9999"):
-        certificate_authority(fixture_key("ca"), when)
+        certificate_authority(load_fixture_key("ca"), when)
 
 
 def test_a_ca_without_identifier_is_not_named_by_one() -> None:
-    key = fixture_key("ca")
+    key = load_fixture_key("ca")
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "bare")])
     builder = x509.CertificateBuilder(name, name, key.public_key(), 3, NOW, NOW + 2 * YEAR)
     bare = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
     signed = bare.sign(key, hashes.SHA256())
-    request = host_requests(cluster(), cluster().hosts[0])[0]
-    leaf = issue(request, key=fixture_key("leaf"), serial=1, issued_at=NOW, issuer=Pair(signed, key))
-    assert extension_of(leaf, x509.AuthorityKeyIdentifier) is None
+    request = host_cert_requests(make_pki_cluster(), make_pki_cluster().hosts[0])[0]
+    leaf = issue_certificate(
+        request, key=load_fixture_key("leaf"), serial=1, issued_at=NOW, issuer=CertKeyPair(signed, key)
+    )
+    assert get_extension(leaf, x509.AuthorityKeyIdentifier) is None
     leaf.verify_directly_issued_by(signed)
 
 
-def test_every_fact_of_a_request_changes_its_digest(ca: Pair) -> None:
-    request = host_requests(cluster(version="v1.22.0"), cluster().hosts[0])[2]
+def test_every_fact_of_a_request_changes_its_digest(ca: CertKeyPair) -> None:
+    request = host_cert_requests(make_pki_cluster(version="v1.22.0"), make_pki_cluster().hosts[0])[2]
     changed = [
         replace(request, host="other"),
         replace(request, name="other"),
@@ -186,16 +199,16 @@ def test_every_fact_of_a_request_changes_its_digest(ca: Pair) -> None:
 
 def test_the_first_issue_has_the_digest_that_version_0_1_gave_it() -> None:
     """Otherwise a store of that version would seem to have no certificate."""
-    first, *_, last = host_requests(cluster(), cluster().hosts[0])
+    first, *_, last = host_cert_requests(make_pki_cluster(), make_pki_cluster().hosts[0])
     assert request_digest(first) == "6cdabe6dfc9813604742c121fa9177e71906f21fe6d26bb392bf689a82c797c7"
     assert request_digest(last) == "2407287222b6e3d87f5ff0113973bd362b59e610d7bb92f2b7e6106ed21a4640"
 
 
-def test_differences_name_what_is_not_as_asked(ca: Pair) -> None:
-    request = host_requests(cluster(version="v1.22.0"), cluster().hosts[0])[0]
-    leaf = issue(request, key=fixture_key("leaf"), serial=1, issued_at=NOW, issuer=ca)
+def test_differences_name_what_is_not_as_asked(ca: CertKeyPair) -> None:
+    request = host_cert_requests(make_pki_cluster(version="v1.22.0"), make_pki_cluster().hosts[0])[0]
+    leaf = issue_certificate(request, key=load_fixture_key("leaf"), serial=1, issued_at=NOW, issuer=ca)
     request = replace(request, algorithm="RSA-2048")
-    assert certificate_faults(request, leaf, ca.certificate) == ()
+    assert find_certificate_mismatches(request, leaf, ca.certificate) == ()
     for changes, word in (
         ({"common_name": "other"}, "subject"),
         ({"dns_names": ("other",)}, "SANs"),
@@ -204,15 +217,15 @@ def test_differences_name_what_is_not_as_asked(ca: Pair) -> None:
         ({"margin": timedelta(minutes=1)}, "period of validity"),
         ({"is_ca": True}, "other extensions"),
     ):
-        found = certificate_faults(replace(request, **changes), leaf, ca.certificate)
+        found = find_certificate_mismatches(replace(request, **changes), leaf, ca.certificate)
         assert any(word in text for text in found), (changes, found)
-    other = certificate_authority(fixture_key("ecdsa"))
-    assert any("not signed by" in text for text in certificate_faults(request, leaf, other.certificate))
+    other = certificate_authority(load_fixture_key("ecdsa"))
+    assert any("not signed by" in text for text in find_certificate_mismatches(request, leaf, other.certificate))
 
 
 def test_other_kinds_of_key_are_not_kubeadms() -> None:
-    assert algorithm_of(ec.generate_private_key(ec.SECP521R1())) is None
-    assert algorithm_of("text") is None
+    assert key_algorithm(ec.generate_private_key(ec.SECP521R1())) is None
+    assert key_algorithm("text") is None
 
 
 @pytest.mark.parametrize("text", ["yesterday", "-1", "1.5", "253402300800", "\uff19", "1" * 5000, " 1"])

@@ -8,9 +8,9 @@ import pytest
 
 from bundlegen import kubernetes
 from bundlegen.bundle import member
-from bundlegen.kubernetes import NEWEST_MINOR, OLDEST_MINOR, SUPPORTED
+from bundlegen.kubernetes import NEWEST_MINOR, OLDEST_MINOR, SUPPORTED_VERSION_RANGE
 from tests.support.builds import ROOT
-from tests.support.pki import cluster
+from tests.support.pki import make_pki_cluster
 
 FIXTURES = Path(__file__).parent.parent / "fixtures" / "kubeadm"
 
@@ -45,25 +45,25 @@ RENAMED = {"feature-gates": "InitialCorruptCheck=true", "watch-progress-notify-i
 
 
 def test_every_supported_minor_is_in_the_table() -> None:
-    assert set(kubernetes.MINORS) == set(FACTS) == set(range(OLDEST_MINOR, NEWEST_MINOR + 1))
+    assert set(kubernetes.RELEASES_BY_MINOR) == set(FACTS) == set(range(OLDEST_MINOR, NEWEST_MINOR + 1))
     for page in ("README.md", "docs/specification.md"):
-        assert SUPPORTED in (ROOT / page).read_text(), page
+        assert SUPPORTED_VERSION_RANGE in (ROOT / page).read_text(), page
 
 
 @pytest.mark.parametrize("minor", FACTS)
 def test_facts(minor: int) -> None:
     api, probes, repository, etcd, pause = FACTS[minor]
-    facts, asked = kubernetes.MINORS[minor], cluster(version=f"v1.{minor}.0")
+    facts, asked = kubernetes.RELEASES_BY_MINOR[minor], make_pki_cluster(version=f"v1.{minor}.0")
     assert facts.api_version == f"kubeadm.k8s.io/{api}"
-    assert facts.args_are_a_list is (api == "v1beta4")
+    assert facts.has_extra_args_list is (api == "v1beta4")
     found = facts.probes
     assert (found.liveness, found.startup, found.readiness) == PROBES[probes]
-    assert facts.named_probe_port is (minor >= 34)
-    assert facts.explicit_priority is (minor >= 27)
-    assert facts.runtime_endpoint_is_a_field is (minor >= 27)
+    assert facts.has_named_probe_port is (minor >= 34)
+    assert facts.has_explicit_priority is (minor >= 27)
+    assert facts.has_runtime_endpoint_field is (minor >= 27)
     assert facts.needs_remote_runtime_flag is (minor <= 23)
     assert facts.fails_on_cgroup_v1 is (minor >= 35)
-    assert member.image(asked) == f"{repository}/etcd:{etcd}"
+    assert member.etcd_image(asked) == f"{repository}/etcd:{etcd}"
     assert member.pause_image(asked) == f"{repository}/pause:{pause}"
 
 
@@ -88,14 +88,14 @@ def test_facts(minor: int) -> None:
     ],
 )
 def test_the_tag_follows_the_patch_release(version: str, tag: str) -> None:
-    assert cluster(version=version).etcd_tag == tag
+    assert make_pki_cluster(version=version).etcd_tag == tag
 
 
 @pytest.mark.parametrize("version", ["v1.22.3", "v1.31.14", "v1.36.2"])
 def test_images_are_those_kubeadm_lists(version: str) -> None:
     images = (FIXTURES / f"{version}-images.txt").read_text().split()
-    asked = cluster(version=version)
-    assert {member.image(asked), member.pause_image(asked)} <= set(images)
+    asked = make_pki_cluster(version=version)
+    assert {member.etcd_image(asked), member.pause_image(asked)} <= set(images)
 
 
 @pytest.mark.parametrize(
@@ -117,19 +117,19 @@ def test_images_are_those_kubeadm_lists(version: str) -> None:
     ],
 )
 def test_consistency_flags(minor: int, patch: int, tag: str, expected: dict[str, str]) -> None:
-    assert cluster(version=f"v1.{minor}.{patch}").kubernetes.consistency_flags(tag) == expected
+    assert make_pki_cluster(version=f"v1.{minor}.{patch}").kubernetes.consistency_flags(tag) == expected
 
 
 @pytest.mark.parametrize(("minor", "patch"), [(22, 17), (23, 15), (24, 9), (25, 0)])
 def test_the_registry_that_late_patches_moved_to(minor: int, patch: int) -> None:
-    assert member.image(cluster(version=f"v1.{minor}.{patch}")).startswith("registry.k8s.io/etcd:")
+    assert member.etcd_image(make_pki_cluster(version=f"v1.{minor}.{patch}")).startswith("registry.k8s.io/etcd:")
     if patch:
-        assert member.pause_image(cluster(version=f"v1.{minor}.{patch - 1}")).startswith("k8s.gcr.io/pause:")
+        assert member.pause_image(make_pki_cluster(version=f"v1.{minor}.{patch - 1}")).startswith("k8s.gcr.io/pause:")
 
 
 @pytest.mark.parametrize(("minor", "patch"), [(31, 14), (32, 10), (33, 6), (34, 2), (35, 0), (NEWEST, 0)])
 def test_the_oldest_etcd_that_kubeadm_makes_a_control_plane_for(minor: int, patch: int) -> None:
-    facts = cluster(version=f"v1.{minor}.{patch}").kubernetes
-    assert facts.least_external_etcd == (3, 5, 24)
-    assert not patch or facts._replace(patch=patch - 1).least_external_etcd == (0, 0, 0)
-    assert (kubernetes.etcd_version(facts.etcd_tag) or ()) >= (3, 5, 24)
+    facts = make_pki_cluster(version=f"v1.{minor}.{patch}").kubernetes
+    assert facts.min_external_etcd_version == (3, 5, 24)
+    assert not patch or facts._replace(patch=patch - 1).min_external_etcd_version == (0, 0, 0)
+    assert (kubernetes.parse_etcd_version(facts.etcd_tag) or ()) >= (3, 5, 24)

@@ -13,8 +13,8 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from bundlegen.errors import SpecError
-from bundlegen.spec.load import MAX_BYTES, load
-from tests.support.strategies import as_yaml, specifications, yaml_like
+from bundlegen.spec.load import MAX_BYTES, load_spec
+from tests.support.strategies import as_yaml, specifications, yaml_like_text
 
 GOOD = "name: a\nkubernetesVersion: v1.31.4\nhosts:\n  - {name: h0, address: 10.0.0.1}\n"
 FAST = settings(
@@ -24,7 +24,7 @@ FAST = settings(
 
 def problems(path: Path) -> list[str]:
     with pytest.raises(SpecError) as caught:
-        load(path)
+        load_spec(path)
     return [line.removeprefix(str(path)) for line in caught.value.lines()]
 
 
@@ -69,7 +69,7 @@ def test_what_is_no_file_is_one_problem_and_is_not_waited_for(tmp_path: Path, na
 def test_usual_bytes(tmp_path: Path, prefix: bytes) -> None:
     path = tmp_path / "cluster.yaml"
     path.write_bytes(prefix + GOOD.replace("\n", "\r\n" if prefix.endswith(b"\r\n") else "\n").encode())
-    assert load(path).cluster.hosts[0].address == "10.0.0.1"
+    assert load_spec(path).cluster.hosts[0].address == "10.0.0.1"
 
 
 @pytest.mark.parametrize("may_be_searched", [True, False])
@@ -100,7 +100,7 @@ def test_own_ca_and_images_are_resolved_against_the_specification(
     text = GOOD + "pki: {ca: {certificate: ca.crt, key: ca.key}}\nimages: ['images/*.tar', images/a.tar]\n"
     (tmp_path / "a\u00a0b" / "cluster.yaml").write_text(text)
     monkeypatch.chdir(tmp_path)
-    loaded = load(Path("a\u00a0b/cluster.yaml"))
+    loaded = load_spec(Path("a\u00a0b/cluster.yaml"))
     assert loaded.path == Path("a\u00a0b/cluster.yaml")
     assert loaded.images == (tmp_path / "a\u00a0b/images/a.tar", tmp_path / "a\u00a0b/images/b.tar")
     assert loaded.cluster.pki.ca_files is not None
@@ -114,7 +114,7 @@ def test_three_hundred_hosts(tmp_path: Path) -> None:
         f"  - {{name: h{i}, address: 10.0.{i // 256}.{i % 256}, extraSANs: [s{i}.example]}}\n" for i in range(1, 301)
     )
     path.write_text(f"name: a\nkubernetesVersion: v1.31.4\nhosts:\n{hosts}")
-    assert len(load(path).cluster.hosts) == 300
+    assert len(load_spec(path).cluster.hosts) == 300
 
 
 @FAST
@@ -122,14 +122,14 @@ def test_three_hundred_hosts(tmp_path: Path) -> None:
 def test_valid_specifications_load(tmp_path: Path, data: dict[str, Any]) -> None:
     path = tmp_path / "cluster.yaml"
     path.write_text(as_yaml(data))
-    cluster = load(path).cluster
+    cluster = load_spec(path).cluster
     assert [host.name for host in cluster.hosts] == [host["name"] for host in data["hosts"]]
     assert cluster.etcd.extra_args == data.get("etcd", {}).get("extraArgs", {})
 
 
 def loads_or_explains(path: Path) -> None:
     try:
-        load(path)
+        load_spec(path)
     except SpecError as error:
         problems = error.problems
     else:
@@ -141,7 +141,7 @@ def loads_or_explains(path: Path) -> None:
 @FAST
 @given(
     raw=st.binary(max_size=200)
-    | yaml_like.map(str.encode)
+    | yaml_like_text.map(str.encode)
     | st.text(max_size=100).map(lambda s: s.encode("utf-8", "replace"))
 )
 def test_anything_is_loaded_or_explained(tmp_path: Path, raw: bytes) -> None:

@@ -8,7 +8,7 @@ import pytest
 
 from bundlegen.errors import SpecError
 from bundlegen.spec import canonical
-from bundlegen.spec.load import load
+from bundlegen.spec.load import load_spec
 
 BASE = """
 name: a
@@ -38,15 +38,15 @@ def written(folder: Path, extra: str, version: str = "v1.31.4") -> Path:
 def test_only_what_runs_already_is_kept(
     tmp_path: Path, runs: str, wanted: str, version: str, refused: list[str]
 ) -> None:
-    there = canonical.to_data(load(written(tmp_path, runs), running=canonical.to_data).cluster)
+    there = canonical.spec_to_dict(load_spec(written(tmp_path, runs), running=canonical.spec_to_dict).cluster)
     path = written(tmp_path, wanted, version)
     with pytest.raises(SpecError):
-        load(written(tmp_path, "{maxPod: 10}"))  # a new cluster
+        load_spec(written(tmp_path, "{maxPod: 10}"))  # a new cluster
     path = written(tmp_path, wanted, version)
     if refused:
         with pytest.raises(SpecError) as caught:
-            load(path, running=lambda _cluster: there)
+            load_spec(path, running=lambda _cluster: there)
         assert [each.field for each in caught.value.problems] == [f"kubelet.extraConfig.{name}" for name in refused]
     else:
-        loaded = load(path, running=lambda _cluster: there)
+        loaded = load_spec(path, running=lambda _cluster: there)
         assert [each.field for each in loaded.warnings if "kubelet" in each.field] == ["kubelet.extraConfig.maxPod"]

@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 
 from bundlegen import packer
-from bundlegen.packer import BUILDERS, quoted, templates
-from bundlegen.spec.load import load
+from bundlegen.packer import BUILDERS, quote_hcl, render_packer_templates
+from bundlegen.spec.load import load_spec
 from bundlegen.system import jinja, resources
-from bundlegen.system.resources import template_names, template_text
+from bundlegen.system.resources import list_templates, read_template
 
 EXAMPLE = Path(__file__).parents[2] / "examples/three-hosts.yaml"
-FILES = templates(load(EXAMPLE).cluster)
+FILES = render_packer_templates(load_spec(EXAMPLE).cluster)
 VARIABLE = re.compile(r'^variable "(\w+)" \{\n(.*?)^\}$', re.MULTILINE | re.DOTALL)
 
 
@@ -29,14 +29,14 @@ def test_every_template_is_used(monkeypatch: pytest.MonkeyPatch) -> None:
 
     def noted(name: str) -> str:
         used.add(name)
-        return template_text(name)
+        return read_template(name)
 
     monkeypatch.setattr(packer, "template_text", noted)
     monkeypatch.setattr(resources, "template_text", noted)
-    jinja.environment.cache_clear()
-    templates(load(EXAMPLE).cluster)
-    jinja.environment.cache_clear()
-    assert used == {name for name in template_names() if name.startswith("packer/")}
+    jinja.get_jinja_environment.cache_clear()
+    render_packer_templates(load_spec(EXAMPLE).cluster)
+    jinja.get_jinja_environment.cache_clear()
+    assert used == {name for name in list_templates() if name.startswith("packer/")}
 
 
 @pytest.mark.parametrize("builder", [builder.name for builder in BUILDERS])
@@ -71,4 +71,4 @@ def test_only_a_folder_apart_has_what_packer_1_6_does_not_understand() -> None:
 
 
 def test_nothing_is_evaluated_in_what_is_quoted() -> None:
-    assert quoted('a "b" \\ ${c} %{d}\n') == r'"a \"b\" \\ $${c} %%{d}\n"'
+    assert quote_hcl('a "b" \\ ${c} %{d}\n') == r'"a \"b\" \\ $${c} %%{d}\n"'

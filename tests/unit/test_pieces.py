@@ -16,16 +16,16 @@ from hypothesis import strategies as st
 
 from bundlegen import layout
 from bundlegen.bundle import pieces
-from bundlegen.bundle.entry import Entry, manifest
-from bundlegen.bundle.install_script import image_script, install_script
+from bundlegen.bundle.entry import BundleEntry, render_manifest
+from bundlegen.bundle.install_script import build_image_script, build_install_script
 from tests.support import plans
 
 CONTENT = bytes(range(256)) * 50
 
 
-def image(content: bytes, name: str = "etcd.tar") -> Entry:
-    return Entry(
-        f"{layout.IMAGES}/{name}", layout.MODE_PLAIN, hashlib.sha256(content).hexdigest(), len(content), "an image"
+def image(content: bytes, name: str = "etcd.tar") -> BundleEntry:
+    return BundleEntry(
+        f"{layout.IMAGES_DIR}/{name}", layout.MODE_PLAIN, hashlib.sha256(content).hexdigest(), len(content), "an image"
     )
 
 
@@ -34,8 +34,8 @@ def opened(packed: bytes) -> tarfile.TarFile:
 
 
 def test_a_piece_holds_the_plan_and_nothing_of_this_machine() -> None:
-    plan = plans.host(plans.cluster())
-    piece = pieces.configuration_piece(plan.entries)
+    plan = plans.plan_member_bundle(plans.make_plan_cluster())
+    piece = pieces.build_configuration_piece(plan.entries)
     packed = b"".join(piece.blocks())
     assert (piece.size, piece.sha256) == (len(packed), hashlib.sha256(packed).hexdigest())
     with opened(packed) as tar:
@@ -43,7 +43,7 @@ def test_a_piece_holds_the_plan_and_nothing_of_this_machine() -> None:
         files = {member.name.removeprefix("./"): tar.extractfile(member) for member in members if member.isfile()}
         wanted = {layout.payload_path(each.destination): each.content for each in plan.entries}
         assert {name: file.read() for name, file in files.items() if file} == wanted | {
-            "MANIFEST": manifest(plan.entries)
+            "MANIFEST": render_manifest(plan.entries)
         }
         for member in members:
             assert (member.uid, member.gid, member.uname, member.gname, member.mtime) == (
@@ -51,11 +51,13 @@ def test_a_piece_holds_the_plan_and_nothing_of_this_machine() -> None:
                 pieces.MTIME,
             )
             assert member.mode == (layout.MODE_PRIVATE_DIR if member.isdir() else layout.MODE_SECRET)
-    assert piece.unpacked == sum(each.size for each in plan.entries) + len(manifest(plan.entries))
+    assert piece.unpacked_size == sum(each.size for each in plan.entries) + len(render_manifest(plan.entries))
 
 
 def test_a_folder_comes_before_what_is_in_it() -> None:
-    with opened(b"".join(pieces.configuration_piece(plans.host(plans.cluster()).entries).blocks())) as tar:
+    with opened(
+        b"".join(pieces.build_configuration_piece(plans.plan_member_bundle(plans.make_plan_cluster()).entries).blocks())
+    ) as tar:
         seen = {"."}
         for member in tar:
             assert member.name.rpartition("/")[0] in seen, member.name
@@ -65,10 +67,13 @@ def test_a_folder_comes_before_what_is_in_it() -> None:
 
 
 def test_scripts_come_first_and_are_the_same_members_in_every_bundle() -> None:
-    cluster = plans.cluster()
-    one, two = (b"".join(pieces.configuration_piece(plans.host(cluster, number).entries).blocks()) for number in (0, 1))
-    scripts = (("image.sh", image_script()), ("install.sh", install_script()))
-    shared = b"".join(pieces._shared_member(*script) for script in scripts)
+    cluster = plans.make_plan_cluster()
+    one, two = (
+        b"".join(pieces.build_configuration_piece(plans.plan_member_bundle(cluster, number).entries).blocks())
+        for number in (0, 1)
+    )
+    scripts = (("image.sh", build_image_script()), ("install.sh", build_install_script()))
+    shared = b"".join(pieces._compress_shared_script(*script) for script in scripts)
     assert one.startswith(shared)
     assert two.startswith(shared)
     assert one != two
@@ -81,7 +86,7 @@ def test_blocks_are_cut_anew_and_nothing_is_lost(content: bytes, cuts: list[int]
     edges = [0, *sorted(cuts), len(content)]
     blocks = [content[begin:end] for begin, end in itertools.pairwise(edges)]
     content = b"".join(blocks)
-    found = list(pieces._cut(blocks, 1000))
+    found = list(pieces._rechunk(blocks, 1000))
     assert b"".join(found) == content
     assert all(len(each) == 1000 for each in found[:-1])
     assert all(found)
@@ -94,11 +99,11 @@ def test_an_image_is_the_same_bytes_however_many_processors_pack_it(
     monkeypatch.setattr(pieces, "MEMBER_SIZE", 2048)
     monkeypatch.setattr(os, "cpu_count", lambda: processors)
     blocks = [CONTENT[:100], CONTENT[100:9000], CONTENT[9000:]]
-    piece = pieces.image_piece(image(CONTENT), blocks, tmp_path / "piece")
+    piece = pieces.write_image_piece(image(CONTENT), blocks, tmp_path / "piece")
     packed = (tmp_path / "piece").read_bytes()
     assert (piece.size, piece.sha256) == (len(packed), hashlib.sha256(packed).hexdigest())
     assert b"".join(piece.blocks()) == packed
-    members = [pieces._pack(each) for each in pieces._cut([gzip.decompress(packed)], 2048)]
+    members = [pieces._compress_gzip_member(each) for each in pieces._rechunk([gzip.decompress(packed)], 2048)]
     assert packed == b"".join(members)
     assert len(members) > 3
     with opened(packed) as tar:
@@ -110,4 +115,4 @@ def test_an_image_is_the_same_bytes_however_many_processors_pack_it(
 
 def test_an_image_that_changed_while_it_was_read_is_refused(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match="it changed while it was read"):
-        pieces.image_piece(image(CONTENT), [CONTENT[:-1] + b"x"], tmp_path / "piece")
+        pieces.write_image_piece(image(CONTENT), [CONTENT[:-1] + b"x"], tmp_path / "piece")

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 
 from bundlegen import layout
-from bundlegen.bundle.entry import make_entry, manifest, sha256
-from bundlegen.bundle.facts import Position
-from bundlegen.bundle.plan import BundlePlan
+from bundlegen.bundle.bundle_plan import BundlePlan
+from bundlegen.bundle.entry import make_entry, render_manifest, sha256
+from bundlegen.bundle.metadata import ChangePosition
 from tests.support import plans
 
 
@@ -16,13 +16,13 @@ def keys(plan: BundlePlan) -> set[str]:
 
 
 def test_what_is_placed_and_what_is_only_carried() -> None:
-    plan = plans.host(plans.cluster())
+    plan = plans.plan_member_bundle(plans.make_plan_cluster())
     assert [each.destination for each in plan.entries] == sorted({each.destination for each in plan.entries})
-    assert {each.destination for each in plan.entries if not each.placed} == {
+    assert {each.destination for each in plan.entries if not each.is_installed} == {
         layout.INSTALLER,
         layout.IMAGE_SCRIPT,
-        layout.CONF,
-        layout.SPECIFICATION,
+        layout.BUNDLE_CONF,
+        layout.SPEC_FILE,
         layout.FIRSTBOOT_SERVICE,
         layout.FIRSTBOOT_CONF,
     }
@@ -32,52 +32,61 @@ def test_what_is_placed_and_what_is_only_carried() -> None:
 
 
 def test_a_key_can_be_read_by_root_alone() -> None:
-    plan = plans.host(plans.cluster())
+    plan = plans.plan_member_bundle(plans.make_plan_cluster())
     assert {each.mode for each in plan.entries if each.private} == {layout.MODE_KEY}
     assert all(each.private == each.destination.endswith(".key") for each in plan.entries)
     secret = {each.destination for each in plan.entries if each.mode & 0o077 == 0}
-    assert {layout.CONF, layout.KUBEADM_CONFIG, *keys(plan)} <= secret
+    assert {layout.BUNDLE_CONF, layout.KUBEADM_CONFIG, *keys(plan)} <= secret
 
 
 def test_the_cas_key_goes_to_one_host() -> None:
-    cluster = plans.cluster(pki={"encryptionAlgorithm": "ECDSA-P256", "caKeyHost": "infra1"})
-    holders = [number for number in range(3) if layout.pki_path("etcd/ca.key") in keys(plans.host(cluster, number))]
+    cluster = plans.make_plan_cluster(pki={"encryptionAlgorithm": "ECDSA-P256", "caKeyHost": "infra1"})
+    holders = [
+        number
+        for number in range(3)
+        if layout.pki_path("etcd/ca.key") in keys(plans.plan_member_bundle(cluster, number))
+    ]
     assert holders == [1]
 
 
 def test_manifest_covers_every_byte_and_the_digest_covers_manifest() -> None:
-    plan = plans.host(plans.cluster())
-    lines = manifest(plan.entries).decode().splitlines()
+    plan = plans.plan_member_bundle(plans.make_plan_cluster())
+    lines = render_manifest(plan.entries).decode().splitlines()
     assert len(lines) == len(plan.entries)
     for line, each in zip(lines, plan.entries, strict=True):
         assert line == f"{each.mode:04o} root:root {sha256(each.content or b'')} {each.destination}"
-    assert plan.digest == sha256(manifest(plan.entries))
-    assert plan.digest == plans.host(plans.cluster()).digest
-    assert plan.digest != plans.host(plans.cluster(), 1).digest
+    assert plan.digest == sha256(render_manifest(plan.entries))
+    assert plan.digest == plans.plan_member_bundle(plans.make_plan_cluster()).digest
+    assert plan.digest != plans.plan_member_bundle(plans.make_plan_cluster(), 1).digest
 
 
 def test_what_the_store_writes_down_leaves_out_what_it_keeps_itself() -> None:
-    plan = plans.host(plans.cluster())
-    placed = {each.destination for each in plan.entries if each.placed}
-    assert set(plan.placed_configuration) == {name for name in placed if not name.startswith(f"{layout.PKI_DIR}/")}
-    assert len(placed) > len(plan.placed_configuration) > 5
+    plan = plans.plan_member_bundle(plans.make_plan_cluster())
+    placed = {each.destination for each in plan.entries if each.is_installed}
+    assert set(plan.installed_config_checksums) == {
+        name for name in placed if not name.startswith(f"{layout.PKI_DIR}/")
+    }
+    assert len(placed) > len(plan.installed_config_checksums) > 5
 
 
 def test_a_member_gets_nothing_that_an_image_is_made_with() -> None:
     members = (("infra0", "10.0.0.6"), ("infra1", "10.0.0.7"))
-    position = Position("2-configure", 2, "configure", "create", "create", members)
-    cluster = plans.cluster()
+    position = ChangePosition("2-configure", 2, "configure", "create", "create", members)
+    cluster = plans.make_plan_cluster()
     has = [
-        any(each.destination == layout.IMAGE_SCRIPT for each in plans.host(cluster, number, position=position).entries)
+        any(
+            each.destination == layout.IMAGE_SCRIPT
+            for each in plans.plan_member_bundle(cluster, number, position=position).entries
+        )
         for number in range(3)
     ]
     assert has == [False, False, True]
 
 
 def test_the_bundle_for_images_tells_no_host_apart() -> None:
-    cluster = plans.cluster()
-    plan = plans.base(cluster)
-    assert (plan.host, plan.kind, keys(plan)) == (layout.BASE, layout.KIND_BASE, set())
+    cluster = plans.make_plan_cluster()
+    plan = plans.plan_base_bundle(cluster)
+    assert (plan.host, plan.kind, keys(plan)) == (layout.BASE_BUNDLE_NAME, layout.KIND_BASE, set())
     content = b"".join(each.content or b"" for each in plan.entries)
     for host in cluster.hosts:
         assert host.name.encode() not in content

@@ -11,13 +11,13 @@ from xml.etree import ElementTree
 import jsonschema
 import pytest
 
-from bundlegen.commands.schema import schema_of
-from bundlegen.pki.entries import Ticket
-from bundlegen.record import blocks, calendar, document, markdown, page, pictures
-from bundlegen.record.schema import Change
+from bundlegen.commands.schema import build_json_schema
+from bundlegen.record import blocks, calendar, diagrams, document, html_page, markdown
+from bundlegen.record.schema import ChangeRecord
+from bundlegen.store.entries import Ticket
 from tests.support import records
-from tests.support.document_facts import facts_of_markdown, facts_of_page
-from tests.support.records import rendered, story_of
+from tests.support.document_facts import parse_html_blocks, parse_markdown_blocks
+from tests.support.records import make_story, render_record_documents
 
 SIZES = (1, 3, 5, 7)
 KINDS: dict[str, dict[str, Any]] = {
@@ -51,32 +51,32 @@ SECTIONS = [
 @pytest.fixture(params=[*KINDS, *LATER])
 def made(request: pytest.FixtureRequest) -> dict[str, Any]:
     if request.param in LATER:
-        return records.configured(**LATER[request.param])
-    return records.change(records.cluster(**KINDS[request.param]))
+        return records.make_configure_record(**LATER[request.param])
+    return records.make_record_data(records.make_record_cluster(**KINDS[request.param]))
 
 
 def test_the_record_is_valid(made: dict[str, Any]) -> None:
-    schema = schema_of("change")
+    schema = build_json_schema("change")
     jsonschema.Draft202012Validator.check_schema(schema)
     jsonschema.Draft202012Validator(schema).validate(made)
-    Change.model_validate(made)
+    ChangeRecord.model_validate(made)
 
 
 @pytest.mark.parametrize("broken", [{"format": 2}, {"hosts": []}, {"surplus": 1}, {"issuedAt": "2026-11-22"}])
 def test_the_schema_refuses(broken: dict[str, Any]) -> None:
     with pytest.raises(ValueError, match=next(iter(broken))):
-        Change.model_validate({**records.change(records.cluster()), **broken})
+        ChangeRecord.model_validate({**records.make_record_data(records.make_record_cluster()), **broken})
 
 
 def test_markdown_and_html_say_the_same(made: dict[str, Any]) -> None:
-    files = rendered(made)
-    facts = list(facts_of_markdown(files["CHANGE.md"].decode()))
-    page_facts = facts_of_page(files["change.html"].decode())
+    files = render_record_documents(made)
+    facts = list(parse_markdown_blocks(files["CHANGE.md"].decode()))
+    page_facts = parse_html_blocks(files["change.html"].decode())
     assert len(facts) > 50
     if "CHANGE-annex.md" not in files:
         assert facts == page_facts
         return
-    moved = list(facts_of_markdown(files["CHANGE-annex.md"].decode()))
+    moved = list(parse_markdown_blocks(files["CHANGE-annex.md"].decode()))
     pointers = [fact for fact in facts if fact[0] == "p" and "CHANGE-annex.md" in fact[1]]
     assert len(pointers) == len([fact for fact in moved if fact[0] == "##"]) > 1
     assert Counter(facts) + Counter(moved) - Counter(pointers) == Counter(page_facts) + Counter(
@@ -88,11 +88,11 @@ def test_markdown_and_html_say_the_same(made: dict[str, Any]) -> None:
 
 
 def test_a_record_that_ticket_systems_do_not_take_has_an_annex(made: dict[str, Any]) -> None:
-    files = rendered(made)
+    files = render_record_documents(made)
     text = files["CHANGE.md"].decode()
     assert len(text) + text.count("\n") <= 32767
-    told = document.document(Change.model_validate(made), story_of(made))
-    whole = markdown.render(told)
+    told = document.build_document(ChangeRecord.model_validate(made), make_story(made))
+    whole = markdown.render_markdown(told)
     assert ("CHANGE-annex.md" in files) == (len(whole) + whole.count("\n") > 32767)
     assert ("The long tables of this section are in `CHANGE-annex.md`" in text) == ("CHANGE-annex.md" in files)
 
@@ -103,7 +103,7 @@ def test_the_text_fits_whatever_the_number_of_hosts(count: int) -> None:
     hosts = [
         {"name": f"infra{number}", "address": f"10.0.{number // 250}.{6 + number % 250}"} for number in range(count)
     ]
-    files = rendered(records.change(records.cluster(hosts=hosts)))
+    files = render_record_documents(records.make_record_data(records.make_record_cluster(hosts=hosts)))
     text, more = files["CHANGE.md"].decode(), files["CHANGE-annex.md"].decode()
     assert len(text) + text.count("\n") <= 32767
     assert re.findall("^## (.*)$", text, re.MULTILINE) == SECTIONS
@@ -117,17 +117,17 @@ HOSTILE = "<script>alert(1)</script> | *b* [x](http://y) _z_ ~s~ # \\ &amp;"
 def test_nothing_in_a_document_is_markup() -> None:
     everything = (
         blocks.Paragraph(HOSTILE),
-        blocks.Points((HOSTILE,)),
+        blocks.BulletList((HOSTILE,)),
         blocks.Table(HOSTILE, (HOSTILE, HOSTILE), ((HOSTILE, f"`{HOSTILE}`"),)),
-        blocks.Command(HOSTILE, HOSTILE, (HOSTILE,)),
-        blocks.Picture(HOSTILE, "<svg></svg>", HOSTILE),
+        blocks.CommandBlock(HOSTILE, HOSTILE, (HOSTILE,)),
+        blocks.Diagram(HOSTILE, "<svg></svg>", HOSTILE),
     )
-    told = blocks.Document(HOSTILE, (blocks.Section("one", HOSTILE, everything),))
-    html = page.render(told)
+    told = blocks.Document(HOSTILE, (blocks.DocumentSection("one", HOSTILE, everything),))
+    html = html_page.render_html(told)
     assert "<script" not in html
-    said = [fact for fact in facts_of_page(html) if HOSTILE not in fact[1]]
+    said = [fact for fact in parse_html_blocks(html) if HOSTILE not in fact[1]]
     assert said == [("p", "It says (… stands for anything):")]
-    text = markdown.render(told)
+    text = markdown.render_markdown(told)
     assert "<script" not in re.sub(r"```.*?```|`[^`]*`", "", text, flags=re.DOTALL).replace("\\<", "")
     table = [line for line in text.split("\n") if line.startswith("|")]
     assert [len(re.split(r"(?<!\\)\|", line)) for line in table] == [4, 4, 4]
@@ -139,44 +139,52 @@ EVIL = "=cmd|' /C calc'!A0 `<script>alert(1)</script>` | x | \n# *b* \u202egood\
 def test_what_the_user_says_stays_text() -> None:
     """Also what a record says that somebody has edited."""
     ticket = Ticket(id="+1", reason=EVIL, requester=EVIL, window="@now")
-    plain, told = (rendered(records.change(records.cluster(), ticket=each)) for each in (Ticket(), ticket))
+    plain, told = (
+        render_record_documents(records.make_record_data(records.make_record_cluster(), ticket=each))
+        for each in (Ticket(), ticket)
+    )
     for name in ("CHANGE.md", "change.html", "change.txt", "renewal.ics"):
         text = told[name].decode()
         assert len(text.splitlines()) == len(plain[name].splitlines()), name
         assert "\u202e" not in text
-    page_facts = facts_of_page(told["change.html"].decode())
-    assert page_facts == list(facts_of_markdown(told["CHANGE.md"].decode()))
+    page_facts = parse_html_blocks(told["change.html"].decode())
+    assert page_facts == list(parse_markdown_blocks(told["CHANGE.md"].decode()))
     said = {fact[1]: fact[2] for fact in page_facts if fact[0] == "|" and len(fact) == 3}
     assert said["Why"] == said["Requested by"] == "'=cmd|' /C calc'!A0 '<script>alert(1)</script>' | x | # *b* good"
     assert (said["Ticket"], said["Window"]) == ("+1", "'@now")
     assert "<script" not in told["change.html"].decode()
-    assert Change.model_validate_json(told["change.json"]).ticket == ticket
+    assert ChangeRecord.model_validate_json(told["change.json"]).ticket == ticket
 
 
 @pytest.mark.parametrize("count", [*SIZES, 40])
 def test_the_first_page_is_a_text_that_a_ticket_takes(count: int) -> None:
     long = count < 10
-    for made in (records.change(records.cluster(count, long=long)), records.configured(count, long=long)):
+    for made in (
+        records.make_record_data(records.make_record_cluster(count, long=long)),
+        records.make_configure_record(count, long=long),
+    ):
         made["ticket"] = dict.fromkeys(("id", "reason", "requester", "window"), "word " * 100)
-        files = rendered(made)
+        files = render_record_documents(made)
         text = files["change.txt"].decode()
         assert len(text) + text.count("\n") <= 4000
-        rows = [fact[1] for fact in facts_of_markdown(files["CHANGE.md"].decode()) if fact[0] == "|" and len(fact) == 3]
+        rows = [
+            fact[1] for fact in parse_markdown_blocks(files["CHANGE.md"].decode()) if fact[0] == "|" and len(fact) == 3
+        ]
         first = rows[1 : rows.index("If a host fails") + 1]
         assert len(first) > 10
         assert [line.partition(": ")[0] for line in text.splitlines()[-len(first) :]] == first
 
 
 def test_the_page_needs_nothing_from_elsewhere(made: dict[str, Any]) -> None:
-    html = rendered(made)["change.html"].decode()
+    html = render_record_documents(made)["change.html"].decode()
     assert re.findall(r"""(?:src|href|url)\s*[=(]\s*["']?(?!#|data:,)([^"')\s>]+)""", html) == []
     assert "<script" not in html
     assert "@import" not in html
 
 
-@pytest.mark.parametrize("draw", [pictures.cluster, pictures.timeline])
+@pytest.mark.parametrize("draw", [diagrams.draw_cluster_diagram, diagrams.draw_validity_timeline])
 def test_pictures_stay_in_their_frame_and_have_words(draw: Any, made: dict[str, Any]) -> None:
-    change = Change.model_validate(made)
+    change = ChangeRecord.model_validate(made)
     svg = ElementTree.fromstring(draw(change).svg)
     assert svg.get("role") == "img"
     space = "{http://www.w3.org/2000/svg}"
@@ -192,12 +200,12 @@ def test_pictures_stay_in_their_frame_and_have_words(draw: Any, made: dict[str, 
         assert float(shape.get("x", "0")) + float(shape.get("width", "0")) <= width
         assert float(shape.get("y", "0")) + float(shape.get("height", "0")) <= height
     words = "".join(text for text in svg.itertext()).replace("\n", "")
-    assert all(host.address in words for host in change.hosts) or draw is pictures.timeline
+    assert all(host.address in words for host in change.hosts) or draw is diagrams.draw_validity_timeline
 
 
 def test_the_calendar_reminds_60_and_14_days_ahead(made: dict[str, Any]) -> None:
-    change = Change.model_validate(made)
-    text = calendar.render(change)
+    change = ChangeRecord.model_validate(made)
+    text = calendar.render_calendar(change)
     assert all(len(line.encode()) <= 75 for line in text.split("\r\n"))
     lines = text.replace("\r\n ", "").split("\r\n")
     expiry = min(host.first_expiry for host in change.hosts).date()
@@ -217,6 +225,6 @@ def _ymd(line: str) -> tuple[int, int, int]:
 
 
 def test_a_record_of_before_metrics_could_be_elsewhere_is_still_read() -> None:
-    made = records.change(records.cluster())
+    made = records.make_record_data(records.make_record_cluster())
     del made["ports"]["metricsOn"]
-    assert Change.model_validate(made).ports.metrics_on == "loopback"
+    assert ChangeRecord.model_validate(made).ports.metrics_on == "loopback"

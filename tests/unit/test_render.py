@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 
 from bundlegen.bundle import conf as table
 from bundlegen.bundle import member, render
-from bundlegen.bundle.facts import BundleFacts, CertificateDates
-from bundlegen.kubernetes import MINORS
-from bundlegen.spec import check
+from bundlegen.bundle.metadata import BundleMetadata, CertificateDates
+from bundlegen.kubernetes import RELEASES_BY_MINOR
+from bundlegen.spec import validate
 from bundlegen.spec.model import Cluster
 from bundlegen.system import jinja
 from tests.support.strategies import specifications
@@ -24,13 +24,13 @@ FIXTURES = Path(__file__).parent.parent / "fixtures" / "kubeadm"
 TOKEN = "prod-5c1e"
 HOSTS = ("infra0", "infra1", "infra2")
 MOMENT = datetime(2026, 11, 22, tzinfo=UTC)
-CONTENT = BundleFacts(dates=CertificateDates(MOMENT, MOMENT, MOMENT))
+CONTENT = BundleMetadata(dates=CertificateDates(MOMENT, MOMENT, MOMENT))
 
 
 def guide(version: str, family: str = "ipv4", **changes: Any) -> Cluster:
     prefix = "10.0.0." if family == "ipv4" else "fd00:db8::"
     hosts = [{"name": name, "address": f"{prefix}{6 + number}"} for number, name in enumerate(HOSTS)]
-    return check.parse({"name": "prod", "kubernetesVersion": version, "hosts": hosts, **changes})
+    return validate.parse_spec({"name": "prod", "kubernetesVersion": version, "hosts": hosts, **changes})
 
 
 def renderer(asked: Cluster) -> render.Renderer:
@@ -39,11 +39,11 @@ def renderer(asked: Cluster) -> render.Renderer:
 
 def values(asked: Cluster) -> dict[str, str]:
     """bundle.conf of the first host."""
-    return table.values(asked, asked.hosts[0], TOKEN, member.start_of_new_cluster(asked), CONTENT)
+    return table.build_host_conf(asked, asked.hosts[0], TOKEN, member.build_new_cluster_bootstrap(asked), CONTENT)
 
 
 def config_of(asked: Cluster, host: int = 0) -> tuple[dict[str, Any], dict[str, Any]]:
-    init, whole = yaml.load_all(renderer(asked).kubeadm_config(asked.hosts[host]), yaml.CSafeLoader)
+    init, whole = yaml.load_all(renderer(asked).render_kubeadm_config(asked.hosts[host]), yaml.CSafeLoader)
     return init, whole
 
 
@@ -62,7 +62,7 @@ def test_the_manifest_is_what_kubeadm_made(made: Path) -> None:
     theirs = yaml.safe_load(made.read_text())
     theirs["metadata"].pop("creationTimestamp", None)
     asked = guide(version, family, manifest="rendered")
-    ours = yaml.safe_load(renderer(asked).static_pod(asked.hosts[HOSTS.index(host)]))
+    ours = yaml.safe_load(renderer(asked).render_static_pod(asked.hosts[HOSTS.index(host)]))
     command = ours["spec"]["containers"][0]["command"]
     command.remove(f"--initial-cluster-token={TOKEN}")
     assert command[0] == theirs["spec"]["containers"][0]["command"][0] == "etcd"
@@ -71,7 +71,7 @@ def test_the_manifest_is_what_kubeadm_made(made: Path) -> None:
     assert ours == theirs
 
 
-@pytest.mark.parametrize("minor", MINORS)
+@pytest.mark.parametrize("minor", RELEASES_BY_MINOR)
 def test_kubeadm_config(minor: int) -> None:
     asked = guide(f"v1.{minor}.1")
     init, whole = config_of(asked, 1)
@@ -115,7 +115,7 @@ def test_kubeadm_config(minor: int) -> None:
 def test_other_ports_are_in_the_manifest_everywhere() -> None:
     """Unlike kubeadm's own, which keeps 2379 in the annotation whatever the port (kubernetes/kubeadm#2602)."""
     asked = guide("v1.36.0", ports={"client": 12379, "peer": 12380, "metrics": 12381}, manifest="rendered")
-    text = renderer(asked).static_pod(asked.hosts[0])
+    text = renderer(asked).render_static_pod(asked.hosts[0])
     assert not {"2379", "2380", "2381"} & set(text.replace("/", ":").replace('"', " ").replace("\n", ":").split(":"))
     pod = yaml.safe_load(text)
     [container] = pod["spec"]["containers"]
@@ -123,7 +123,7 @@ def test_other_ports_are_in_the_manifest_everywhere() -> None:
     [annotation] = pod["metadata"]["annotations"].values()
     assert annotation == "https://10.0.0.6:12379"
     older = guide("v1.30.0", ports={"client": 12379, "peer": 12380, "metrics": 12381}, manifest="rendered")
-    [container] = yaml.safe_load(renderer(older).static_pod(older.hosts[0]))["spec"]["containers"]
+    [container] = yaml.safe_load(renderer(older).render_static_pod(older.hosts[0]))["spec"]["containers"]
     assert container["livenessProbe"]["httpGet"]["port"] == container["startupProbe"]["httpGet"]["port"] == 12381
 
 
@@ -139,7 +139,7 @@ def test_metrics_on_the_address_leave_the_probes_on_loopback(family: str, port: 
     """kubeadm's probes ask the first of the URLs."""
     asked = guide("v1.31.14", family, ports={"metrics": port}, etcd={"metricsOn": "address"}, manifest="rendered")
     assert args_of(asked)["listen-metrics-urls"] == urls
-    [container] = yaml.safe_load(renderer(asked).static_pod(asked.hosts[0]))["spec"]["containers"]
+    [container] = yaml.safe_load(renderer(asked).render_static_pod(asked.hosts[0]))["spec"]["containers"]
     assert f"--listen-metrics-urls={urls}" in container["command"]
     assert container["livenessProbe"]["httpGet"]["host"] == ("127.0.0.1" if family == "ipv4" else "::1")
     found = values(asked)
@@ -167,18 +167,18 @@ def test_the_health_checks_timer_writes_for_monitoring_where_that_is_asked_for()
     plain = renderer(guide("v1.31.14"))
     asked = renderer(guide("v1.31.14", health={"metricsDirectory": "/srv/metrics"}))
     command = "\nExecStart=/usr/local/sbin/bundlegen-health"
-    assert plain.text("bundlegen-health.service.j2").endswith(f"{command}\n")
-    assert asked.text("bundlegen-health.service.j2").endswith(
+    assert plain.render_template("bundlegen-health.service.j2").endswith(f"{command}\n")
+    assert asked.render_template("bundlegen-health.service.j2").endswith(
         f"{command} --metrics /srv/metrics/bundlegen-{guide('v1.31.14').name}.prom\n"
     )
-    assert "\nOnCalendar=daily\nRandomizedDelaySec=1h\n" in plain.text("bundlegen-health.timer.j2")
-    assert "\nOnCalendar=hourly\nRandomizedDelaySec=5min\n" in asked.text("bundlegen-health.timer.j2")
+    assert "\nOnCalendar=daily\nRandomizedDelaySec=1h\n" in plain.render_template("bundlegen-health.timer.j2")
+    assert "\nOnCalendar=hourly\nRandomizedDelaySec=5min\n" in asked.render_template("bundlegen-health.timer.j2")
 
 
-@pytest.mark.parametrize("minor", MINORS)
+@pytest.mark.parametrize("minor", RELEASES_BY_MINOR)
 def test_kubelet(minor: int) -> None:
     asked = guide(f"v1.{minor}.0")
-    config = yaml.safe_load(renderer(asked).text("kubelet/kubelet.conf.j2"))
+    config = yaml.safe_load(renderer(asked).render_template("kubelet/kubelet.conf.j2"))
     endpoint = "unix:///var/run/containerd/containerd.sock"
     assert config.pop("containerRuntimeEndpoint", None) == (endpoint if minor >= 27 else None)
     assert config == {
@@ -193,7 +193,7 @@ def test_kubelet(minor: int) -> None:
     flags = "--config=/etc/systemd/system/kubelet.service.d/kubelet.conf"
     flags += " --container-runtime=remote" if minor <= 23 else ""
     flags += f" --container-runtime-endpoint={endpoint}" if minor <= 26 else ""
-    lines = renderer(asked).text("kubelet/20-etcd-service-manager.conf.j2").splitlines()
+    lines = renderer(asked).render_template("kubelet/20-etcd-service-manager.conf.j2").splitlines()
     assert lines == [
         *(
             "[Unit]",
@@ -209,7 +209,7 @@ def test_kubelet(minor: int) -> None:
 def test_extra_config_is_merged_and_its_effect_is_in_the_conf() -> None:
     extra = {"failSwapOn": False, "failCgroupV1": False, "systemReserved": {"cpu": "200m"}}
     asked = guide("v1.35.0", kubelet={"extraConfig": extra})
-    config = yaml.safe_load(renderer(asked).text("kubelet/kubelet.conf.j2"))
+    config = yaml.safe_load(renderer(asked).render_template("kubelet/kubelet.conf.j2"))
     assert {key: config[key] for key in extra} == extra
     assert config["authorization"] == {"mode": "AlwaysAllow"}
     conf = values(asked)
@@ -236,7 +236,7 @@ def test_p384_is_named_only_to_a_kubeadm_that_knows_it() -> None:
 # What a specification's texts may hold: control characters and line separators are refused there.
 @given(st.text(st.characters(exclude_categories=("Cc", "Cs", "Zl", "Zp", "Cn"), exclude_characters="\ufeff")))
 def test_a_scalar_is_read_back_as_it_was(text: str) -> None:
-    for written in (jinja.scalar(text), jinja.quoted_scalar(text)):
+    for written in (jinja.format_yaml_scalar(text), jinja.quote_yaml_scalar(text)):
         assert yaml.safe_load(f"a: {written}\nb: 1\n") == {"a": text, "b": 1}
 
 
@@ -244,33 +244,33 @@ def test_a_scalar_is_read_back_as_it_was(text: str) -> None:
     "text", ["no", "~", "1", "1.5", "0x1", "10:20", "true", "null", "", " a", "a: b", "- a", "2026-01-01"]
 )
 def test_a_scalar_that_looks_like_something_else_stays_text(text: str) -> None:
-    assert yaml.safe_load(jinja.scalar(text)) == text
+    assert yaml.safe_load(jinja.format_yaml_scalar(text)) == text
 
 
 @pytest.mark.parametrize("text", ["a'b", "a\nb", "a\\b", "\x00", "a\tb", "\x7f"])
 def test_what_the_conf_cannot_hold_is_refused(text: str) -> None:
     with pytest.raises(ValueError, match="cannot hold"):
-        jinja.conf_value(text)
+        jinja.quote_conf_value(text)
 
 
 @given(specifications(max_hosts=2))
 @settings(max_examples=20)
 def test_every_valid_specification_renders_and_reads_back(data: dict[str, Any]) -> None:
-    asked = check.parse(data)
+    asked = validate.parse_spec(data)
     made = renderer(asked)
     for number, host in enumerate(asked.hosts):
         init, whole = config_of(asked, number)
         assert init["nodeRegistration"]["name"] == args_of(asked, number)["name"] == host.name
         assert whole["etcd"]["local"]["dataDir"] == asked.etcd.data_dir
-        own = member.bundlegen_args(asked, host, TOKEN, member.start_of_new_cluster(asked))
+        own = member.build_managed_etcd_args(asked, host, TOKEN, member.build_new_cluster_bootstrap(asked))
         assert args_of(asked, number) == {**own, **asked.etcd.extra_args}
-        [container] = yaml.load(made.static_pod(host), yaml.CSafeLoader)["spec"]["containers"]
-        flags = member.flags(asked, host, TOKEN, member.start_of_new_cluster(asked))
+        [container] = yaml.load(made.render_static_pod(host), yaml.CSafeLoader)["spec"]["containers"]
+        flags = member.build_etcd_flags(asked, host, TOKEN, member.build_new_cluster_bootstrap(asked))
         assert container["command"] == ["etcd", *(f"--{name}={value}" for name, value in flags.items())]
-        assert container["image"] == member.image(asked)
-        for line in made.bundle_conf(host, CONTENT).splitlines():
+        assert container["image"] == member.etcd_image(asked)
+        for line in made.render_bundle_conf(host, CONTENT).splitlines():
             assert line.endswith("'")
             assert line.count("'") == 2
-    config = yaml.load(made.text("kubelet/kubelet.conf.j2"), yaml.CSafeLoader)
+    config = yaml.load(made.render_template("kubelet/kubelet.conf.j2"), yaml.CSafeLoader)
     assert {key: config[key] for key in asked.kubelet.extra_config} == dict(asked.kubelet.extra_config)
     assert asked.kubernetes.minor == asked.minor

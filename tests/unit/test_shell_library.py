@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from bundlegen.bundle.install_script import control_plane_script
-from bundlegen.bundle.shell_library import needed
+from bundlegen.bundle.install_script import build_control_plane_script
+from bundlegen.bundle.shell_library import extract_needed_definitions
 
 LIBRARY = """# shellcheck shell=bash
 # A part.
@@ -32,7 +32,7 @@ never_called() {
 
 
 def test_what_is_called_comes_with_what_that_calls() -> None:
-    taken = needed("main() {\n  count_all x\n}\n", [LIBRARY])
+    taken = extract_needed_definitions("main() {\n  count_all x\n}\n", [LIBRARY])
     assert "MOST=3 # of what is counted\n" in taken
     assert "# say TEXT: prints it.\nsay() {" in taken
     assert "after() {" in taken
@@ -41,15 +41,15 @@ def test_what_is_called_comes_with_what_that_calls() -> None:
 
 
 def test_words_that_are_only_said_bring_nothing() -> None:
-    assert needed("# count_all\nmain() {\n  printf 'look after %s' it\n}\n", [LIBRARY]) == ""
+    assert extract_needed_definitions("# count_all\nmain() {\n  printf 'look after %s' it\n}\n", [LIBRARY]) == ""
 
 
 def test_what_the_script_defines_itself_counts() -> None:
-    taken = needed('after() {\n  :\n}\n\nmain() {\n  count_all "$@"\n}\n', [LIBRARY])
+    taken = extract_needed_definitions('after() {\n  :\n}\n\nmain() {\n  count_all "$@"\n}\n', [LIBRARY])
     assert "count_all() {" in taken
     assert "after() {" not in taken
 
 
 def test_control_planes_get_nothing_that_changes_members() -> None:
     """A word where a command may stand is enough to bring a function, and all that it calls."""
-    assert b"change_members" not in control_plane_script()
+    assert b"change_members" not in build_control_plane_script()

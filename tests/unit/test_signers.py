@@ -29,15 +29,15 @@ NOW = datetime(2026, 12, 24, tzinfo=UTC)
     ],
 )
 def test_lines_that_can_be_good(line: str, can_be_good: bool) -> None:
-    assert signers.check_line(line) == line
-    assert (signers.why_never_valid([line], "ops", NOW) == "") is can_be_good
-    assert signers.why_never_valid([line, f"ops {LINE}"], "ops", NOW) == ""
-    assert signers.why_never_valid([line, f"another {LINE}"], "another", NOW) == ""
+    assert signers.validate_signer_line(line) == line
+    assert (signers.explain_unusable_signer([line], "ops", NOW) == "") is can_be_good
+    assert signers.explain_unusable_signer([line, f"ops {LINE}"], "ops", NOW) == ""
+    assert signers.explain_unusable_signer([line, f"another {LINE}"], "another", NOW) == ""
 
 
 def test_whose_key_is_accepted() -> None:
     key = base64.b64decode(KEY)
-    assert signers.accepts_key([f"ops {LINE}"], "ops", key)
-    assert not signers.accepts_key([f"ops {LINE}"], "another", key)
-    assert not signers.accepts_key([f"ops {LINE}"], "ops", key[:-1] + b"x")
-    assert signers.accepts_key([f"ops cert-authority {LINE}"], "ops", b"a certificate's")
+    assert signers.is_key_allowed([f"ops {LINE}"], "ops", key)
+    assert not signers.is_key_allowed([f"ops {LINE}"], "another", key)
+    assert not signers.is_key_allowed([f"ops {LINE}"], "ops", key[:-1] + b"x")
+    assert signers.is_key_allowed([f"ops cert-authority {LINE}"], "ops", b"a certificate's")

@@ -15,23 +15,23 @@ from hypothesis import HealthCheck, given, settings
 from bundlegen.errors import SpecError
 from bundlegen.kubernetes import NEWEST_MINOR
 from bundlegen.spec import rules_kubelet
-from bundlegen.spec.check import check, parse
-from bundlegen.spec.load import load
-from bundlegen.spec.schema import json_schema
-from tests.support.specs import HOSTS, ROOT, spec
+from bundlegen.spec.load import load_spec
+from bundlegen.spec.schema import build_json_schema
+from bundlegen.spec.validate import parse_spec, validate_spec
+from tests.support.specs import HOSTS, ROOT, minimal_spec_data
 from tests.support.strategies import specifications
 
 EXAMPLES = sorted((ROOT / "examples").glob("*.yaml"))
 
 
 def warnings(**fields: Any) -> list[str]:
-    checked = check(spec(**fields))
+    checked = validate_spec(minimal_spec_data(**fields))
     assert checked.problems == ()
     return [f"{found.field}: {found.message}" for found in checked.warnings]
 
 
 def test_the_smallest_specification_has_the_documented_defaults() -> None:
-    cluster = parse(spec())
+    cluster = parse_spec(minimal_spec_data())
     assert (cluster.minor, cluster.kubernetes.patch, cluster.ca_key_host) == (31, 4, "infra0")
     assert (cluster.ports.client, cluster.ports.peer, cluster.ports.metrics) == (2379, 2380, 2381)
     assert cluster.pki.certificate_validity_period == timedelta(days=365)
@@ -41,7 +41,7 @@ def test_the_smallest_specification_has_the_documented_defaults() -> None:
 
 def test_values_are_normalised() -> None:
     hosts = [{"name": "a", "address": "FD00:0:0::0A", "extraSANs": ["fd00::00B", "*.example.net"]}]
-    cluster = parse(spec(kubernetesVersion="1.22.3", hosts=hosts))
+    cluster = parse_spec(minimal_spec_data(kubernetesVersion="1.22.3", hosts=hosts))
     assert cluster.kubernetes_version == "v1.22.3"
     assert cluster.hosts[0].address == "fd00::a"
     assert cluster.hosts[0].extra_sans == ("fd00::b", "*.example.net")
@@ -49,23 +49,28 @@ def test_values_are_normalised() -> None:
 
 @pytest.mark.parametrize(("raw", "host"), [(None, "infra0"), ("infra2", "infra2"), ("none", None)])
 def test_ca_key_host(raw: str | None, host: str | None) -> None:
-    assert parse(spec(pki={"caKeyHost": raw})).ca_key_host == host
+    assert parse_spec(minimal_spec_data(pki={"caKeyHost": raw})).ca_key_host == host
 
 
 def test_empty_sections_are_as_good_as_absent() -> None:
-    assert parse(spec(ports=None, pki=None, kubelet=None, etcd={"extraArgs": None}, images=None)) == parse(spec())
+    assert parse_spec(
+        minimal_spec_data(ports=None, pki=None, kubelet=None, etcd={"extraArgs": None}, images=None)
+    ) == parse_spec(minimal_spec_data())
 
 
 def test_a_kubelet_may_know_more_than_tables_that_are_older(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rules_kubelet, "NEWEST_LISTED", NEWEST_MINOR - 1)
     unknown = {"extraConfig": {"somethingElse": 1, "featureGates": {"SomethingElse": True}}}
-    found = [check(spec(kubernetesVersion=f"v1.{NEWEST_MINOR - age}.0", kubelet=unknown)) for age in range(3)]
-    assert [(len(each.only_new_clusters), len(each.warnings)) for each in found] == [(0, 2), (0, 2), (2, 0)]
+    found = [
+        validate_spec(minimal_spec_data(kubernetesVersion=f"v1.{NEWEST_MINOR - age}.0", kubelet=unknown))
+        for age in range(3)
+    ]
+    assert [(len(each.new_cluster_problems), len(each.warnings)) for each in found] == [(0, 2), (0, 2), (2, 0)]
 
 
 def test_parse_raises_every_problem() -> None:
     with pytest.raises(SpecError) as caught:
-        parse({"name": "Prod", "kubernetesVersion": "v1.31.4", "hosts": [HOSTS[0], HOSTS[0]]})
+        parse_spec({"name": "Prod", "kubernetesVersion": "v1.31.4", "hosts": [HOSTS[0], HOSTS[0]]})
     assert [problem.field for problem in caught.value.problems] == ["name", "hosts[1].name", "hosts[1].address"]
 
 
@@ -113,25 +118,29 @@ def test_nothing_to_say(fields: dict[str, Any]) -> None:
 
 
 def test_flags_are_not_judged_by_a_version_that_is_wrong_itself() -> None:
-    checked = check(spec(kubernetesVersion="v1.340", etcd={"extraArgs": {"enable-v2": "true", "pre-vote": "maybe"}}))
+    checked = validate_spec(
+        minimal_spec_data(kubernetesVersion="v1.340", etcd={"extraArgs": {"enable-v2": "true", "pre-vote": "maybe"}})
+    )
     assert [found.field for found in checked.problems] == ["kubernetesVersion", "etcd.extraArgs.pre-vote"]
 
 
 def test_what_rests_on_a_broken_field_is_not_reported() -> None:
-    checked = check(
-        spec(hosts=[{"name": "a", "address": "x"}, {"name": "b", "address": "x"}], ports={"client": "x", "peer": 2379})
+    checked = validate_spec(
+        minimal_spec_data(
+            hosts=[{"name": "a", "address": "x"}, {"name": "b", "address": "x"}], ports={"client": "x", "peer": 2379}
+        )
     )
     assert [found.field for found in checked.problems] == ["hosts[0].address", "hosts[1].address", "ports.client"]
 
 
 @pytest.mark.parametrize("path", EXAMPLES, ids=[path.name for path in EXAMPLES])
 def test_examples_are_sound_and_fit_the_schema(path: Path) -> None:
-    assert load(path).warnings == ()
-    jsonschema.validate(yaml.safe_load(path.read_text()), json_schema())
+    assert load_spec(path).warnings == ()
+    jsonschema.validate(yaml.safe_load(path.read_text()), build_json_schema())
 
 
 def test_the_schema_is_one_and_closed() -> None:
-    schema = json_schema()
+    schema = build_json_schema()
     jsonschema.Draft202012Validator.check_schema(schema)
     assert schema["$schema"] == "https://json-schema.org/draft/2020-12/schema"
     for section in (schema, *schema["$defs"].values()):
@@ -144,8 +153,8 @@ def test_the_schema_is_one_and_closed() -> None:
 @settings(max_examples=20, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(data=specifications())
 def test_the_schema_accepts_what_bundlegen_accepts(data: dict[str, Any]) -> None:
-    parse(data)
-    jsonschema.Draft202012Validator(json_schema()).validate(data)
+    parse_spec(data)
+    jsonschema.Draft202012Validator(build_json_schema()).validate(data)
 
 
 @pytest.mark.parametrize(
@@ -165,7 +174,7 @@ def test_the_schema_accepts_what_bundlegen_accepts(data: dict[str, Any]) -> None
 )
 def test_the_schema_refuses(fields: dict[str, Any]) -> None:
     with pytest.raises(jsonschema.ValidationError):
-        jsonschema.validate(spec(**fields), json_schema())
+        jsonschema.validate(minimal_spec_data(**fields), build_json_schema())
 
 
 PRINT = "5c" * 32
@@ -178,7 +187,7 @@ COLONS = ":".join(["5C"] * 32)
     ids=["plain", "AB", "A:B", "a:b", "openssl's line"],
 )
 def test_a_fingerprint_in_any_spelling(written: str) -> None:
-    data = spec(pki={"ca": {"fingerprint": written}})
-    assert parse(data).pki.ca_fingerprint == PRINT
-    assert parse(data).pki.ca_files is None
-    jsonschema.validate(data, json_schema())
+    data = minimal_spec_data(pki={"ca": {"fingerprint": written}})
+    assert parse_spec(data).pki.ca_fingerprint == PRINT
+    assert parse_spec(data).pki.ca_files is None
+    jsonschema.validate(data, build_json_schema())

@@ -14,8 +14,8 @@ from typing import NamedTuple
 import pytest
 
 from bundlegen.errors import SpecError
-from bundlegen.kubernetes import SUPPORTED
-from bundlegen.spec.load import load
+from bundlegen.kubernetes import SUPPORTED_VERSION_RANGE
+from bundlegen.spec.load import load_spec
 
 BROKEN = Path(__file__).parents[1] / "fixtures" / "specs" / "broken.txt"
 HOSTS = [f"{{name: h{number}, address: 10.0.0.{number + 1}}}" for number in range(3)]
@@ -69,12 +69,15 @@ def test_what_is_said(case: Case, folder: Path) -> None:
     problems: tuple[object, ...] = ()
     warnings: tuple[object, ...] = ()
     try:
-        warnings = load(path).warnings
+        warnings = load_spec(path).warnings
     except SpecError as error:
         problems = error.problems
     said = [
         [
-            str(each).replace(f"{path}:", "", 1).replace(str(folder), "@folder").replace(SUPPORTED, "@supported")
+            str(each)
+            .replace(f"{path}:", "", 1)
+            .replace(str(folder), "@folder")
+            .replace(SUPPORTED_VERSION_RANGE, "@supported")
             for each in found
         ]
         for found in (problems, warnings)

@@ -6,9 +6,9 @@ import json
 import re
 from typing import Any
 
-from bundlegen.spec.check import check
-from bundlegen.spec.schema import json_schema
-from tests.support.specs import ROOT, spec
+from bundlegen.spec.schema import build_json_schema
+from bundlegen.spec.validate import validate_spec
+from tests.support.specs import ROOT, minimal_spec_data
 
 
 def documented() -> dict[str, str]:
@@ -17,7 +17,7 @@ def documented() -> dict[str, str]:
 
 
 def modelled() -> dict[str, str]:
-    schema = json_schema()
+    schema = build_json_schema()
     found: dict[str, str] = {}
 
     def walk(section: dict[str, Any], prefix: str) -> None:
@@ -43,6 +43,6 @@ def test_the_documentation_names_every_field_with_its_default() -> None:
 def test_documented_limits_are_those_of_the_code() -> None:
     text = (ROOT / "docs" / "specification.md").read_text("utf-8")
     for name in ("staticPodPath", "staticPodURL", "address", "authentication", "authorization", "apiVersion", "kind"):
-        checked = check(spec(kubelet={"extraConfig": {name: "x"}}))
+        checked = validate_spec(minimal_spec_data(kubelet={"extraConfig": {name: "x"}}))
         assert [found.field for found in checked.problems] == [f"kubelet.extraConfig.{name}"]
         assert f"`{name}`" in text

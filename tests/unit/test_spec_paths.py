@@ -10,12 +10,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bundlegen.bundle.render import Renderer
-from bundlegen.spec.check import check, parse
-from bundlegen.system.jinja import yaml_block
+from bundlegen.spec.validate import parse_spec, validate_spec
+from bundlegen.system.jinja import format_yaml_block
 
 
 def problems(**fields: Any) -> list[str]:
-    checked = check(
+    checked = validate_spec(
         {
             "name": "a",
             "kubernetesVersion": "v1.31.4",
@@ -23,7 +23,7 @@ def problems(**fields: Any) -> list[str]:
             **fields,
         }
     )
-    return [f"{found.field}: {found.message}" for found in (*checked.problems, *checked.only_new_clusters)]
+    return [f"{found.field}: {found.message}" for found in (*checked.problems, *checked.new_cluster_problems)]
 
 
 @pytest.mark.parametrize(
@@ -126,15 +126,15 @@ WORDS = st.sampled_from(
 def test_no_text_of_the_kubelets_configuration_is_a_line_of_its_own(text: str, other: str) -> None:
     """Where it is by default, systemd reads it too, and would run what stands below ``[Service]``."""
     tree = {"a": text, "b": [other, {"c": text}], other.replace("\n", " "): {"d": [text]}}
-    lines = yaml_block(tree).splitlines()
+    lines = format_yaml_block(tree).splitlines()
     assert len(lines) == 7
     assert not [line for line in lines if line.strip().startswith("[")]
-    assert yaml.safe_load(yaml_block(tree)) == tree
+    assert yaml.safe_load(format_yaml_block(tree)) == tree
 
 
 def test_a_unit_in_extra_config_stays_text() -> None:
     evil = "a\n[Service]\nExecStartPre=/bin/touch /evil\n"
     asked = {"name": "a", "kubernetesVersion": "v1.31.4", "hosts": [{"name": "h", "address": "10.0.0.6"}]}
-    cluster = parse(asked | {"kubelet": {"extraConfig": {"clusterDomain": evil}}})
-    rendered = Renderer(cluster, "token").text("kubelet/kubelet.conf.j2")
+    cluster = parse_spec(asked | {"kubelet": {"extraConfig": {"clusterDomain": evil}}})
+    rendered = Renderer(cluster, "token").render_template("kubelet/kubelet.conf.j2")
     assert 'clusterDomain: "a\\n[Service]\\nExecStartPre=/bin/touch /evil\\n"\n' in rendered

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from bundlegen.errors import UsageError
-from bundlegen.spec.load import load
+from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import Cluster
-from bundlegen.spec.starter import specification
+from bundlegen.spec.starter import render_starter_spec
 
 GUIDE = ["infra0=10.0.0.6", "infra1=10.0.0.7", "infra2=10.0.0.8"]
 
@@ -18,11 +18,11 @@ GUIDE = ["infra0=10.0.0.6", "infra1=10.0.0.7", "infra2=10.0.0.8"]
 def loaded(tmp_path: Path, text: str) -> Cluster:
     path = tmp_path / "cluster.yaml"
     path.write_text(text)
-    return load(path).cluster
+    return load_spec(path).cluster
 
 
 def test_it_is_sound_as_it_is(tmp_path: Path) -> None:
-    cluster = loaded(tmp_path, specification(GUIDE))
+    cluster = loaded(tmp_path, render_starter_spec(GUIDE))
     assert [(host.name, host.address) for host in cluster.hosts] == [
         ("infra0", "10.0.0.6"),
         ("infra1", "10.0.0.7"),
@@ -31,7 +31,7 @@ def test_it_is_sound_as_it_is(tmp_path: Path) -> None:
 
 
 def test_the_defaults_shown_are_the_defaults(tmp_path: Path) -> None:
-    text = specification(GUIDE)
+    text = render_starter_spec(GUIDE)
     shown = loaded(tmp_path, re.sub(r"^#(?=[a-z ] ?[a-zA-Z])(?! [A-Za-z])", "", text, flags=re.MULTILINE))
     plain = loaded(tmp_path, text)
     assert shown.pki.ca_key_host == "infra0"
@@ -41,7 +41,7 @@ def test_the_defaults_shown_are_the_defaults(tmp_path: Path) -> None:
 
 
 def test_addresses_are_written_in_canonical_form(tmp_path: Path) -> None:
-    cluster = loaded(tmp_path, specification(["a=FD00::0:1", "no=fd00::2", "0123=fd00::3"]))
+    cluster = loaded(tmp_path, render_starter_spec(["a=FD00::0:1", "no=fd00::2", "0123=fd00::3"]))
     assert [(host.name, host.address) for host in cluster.hosts] == [
         ("a", "fd00::1"),
         ("no", "fd00::2"),
@@ -51,7 +51,7 @@ def test_addresses_are_written_in_canonical_form(tmp_path: Path) -> None:
 
 def test_rows_of_a_table_will_do(tmp_path: Path) -> None:
     rows = ["\ufeffa,10.0.0.1\r", '"b";"10.0.0.2"', "c\t10.0.0.3", "10.0.0.4 d", "fd00::5,e"]
-    cluster = loaded(tmp_path, specification(rows))
+    cluster = loaded(tmp_path, render_starter_spec(rows))
     assert {host.name: host.address for host in cluster.hosts} == {
         "a": "10.0.0.1", "b": "10.0.0.2", "c": "10.0.0.3", "d": "10.0.0.4", "e": "fd00::5",
     }  # fmt: skip
@@ -80,5 +80,5 @@ def test_rows_of_a_table_will_do(tmp_path: Path) -> None:
 )
 def test_arguments_that_are_wrong(arguments: list[str], message: str) -> None:
     with pytest.raises(UsageError) as caught:
-        specification(arguments)
+        render_starter_spec(arguments)
     assert caught.value.lines() == (message,)

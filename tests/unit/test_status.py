@@ -6,10 +6,10 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from bundlegen.commands.status import text
+from bundlegen.commands.status import format_status
 from bundlegen.record import metrics
-from bundlegen.record.status import ClusterStatus, HostStatus, in_order
-from bundlegen.system.text import table
+from bundlegen.record.status import ClusterStatus, HostStatus, sort_by_urgency
+from bundlegen.system.text import format_table
 
 NOW = datetime(2026, 11, 26, 12, 0, tzinfo=UTC)
 SOON = NOW + timedelta(days=30)
@@ -30,11 +30,11 @@ OLDER = ClusterStatus("o", ca_expiry=NOW + timedelta(days=9), hosts=(host("o0", 
 
 
 def shown(*clusters: ClusterStatus, hosts: bool = False, width: int = 0) -> list[str]:
-    return text(clusters, NOW, SOON, hosts=hosts, width=width).splitlines()
+    return format_status(clusters, NOW, SOON, hosts=hosts, width=width).splitlines()
 
 
 def test_what_is_due_first_is_first_and_what_is_not_known_before_it() -> None:
-    found = in_order([cluster("b", 200), cluster("a", 200), OLDER, cluster("c", 300, 20), DAMAGED])
+    found = sort_by_urgency([cluster("b", 200), cluster("a", 200), OLDER, cluster("c", 300, 20), DAMAGED])
     assert [each.name for each in found] == ["d", "o", "c", "a", "b"]
 
 
@@ -72,12 +72,14 @@ def test_a_table_is_no_wider_than_the_terminal(width: int) -> None:
     rows = shown(long, cluster("short", 400), width=width)[:3]
     assert max(map(len, rows)) <= width
     assert max(map(len, shown(long))) > 253
-    row = table(("NAME", "DAY"), [("x" * 70, "2026-11-26")], width).splitlines()[1]
+    row = format_table(("NAME", "DAY"), [("x" * 70, "2026-11-26")], width).splitlines()[1]
     assert row == f"{'x' * (width - 15)}...  2026-11-26"
 
 
 def test_metrics_say_moments_and_what_cannot_be_read() -> None:
-    found = metrics.of_clusters([DAMAGED, OLDER, cluster("c", 20, ca=None), ClusterStatus('q"\\\n\udc80', problem="x")])
+    found = metrics.render_status_metrics(
+        [DAMAGED, OLDER, cluster("c", 20, ca=None), ClusterStatus('q"\\\n\udc80', problem="x")]
+    )
     values = dict(line.rsplit(" ", 1) for line in found.splitlines() if not line.startswith("#"))
     assert values['bundlegen_store_readable{cluster="d"}'] == "0"
     assert values['bundlegen_store_readable{cluster="q\\"\\\\\\n\\\\udc80"}'] == "0"

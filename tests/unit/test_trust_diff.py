@@ -8,16 +8,19 @@ from typing import Any
 import pytest
 
 from bundlegen import layout
-from bundlegen.record.comparison import ComparedHost, Difference
-from bundlegen.trust.compare import Comparison, recorded, text
-from bundlegen.trust.diff import between, is_only_carried
-from bundlegen.trust.side import Planned
+from bundlegen.diff.bundles import diff_bundles, is_payload_only
+from bundlegen.diff.compare import DiffResult, format_diff, to_record_comparison
+from bundlegen.diff.inputs import PlannedBundle
+from bundlegen.record.comparison import ComparedHost, HostDifference
 from tests.support import plans
 
 
 def compared(*, before: dict[str, Any] | None = None, number: int = 0, **after: Any) -> ComparedHost:
-    old, new = (Planned(plans.host(plans.cluster(**changes), number)) for changes in (before or {}, after))
-    return between(old, new)
+    old, new = (
+        PlannedBundle(plans.plan_member_bundle(plans.make_plan_cluster(**changes), number))
+        for changes in (before or {}, after)
+    )
+    return diff_bundles(old, new)
 
 
 def told(found: ComparedHost) -> dict[str, tuple[str, str]]:
@@ -78,16 +81,18 @@ def test_a_text_that_becomes_the_number_it_reads_like() -> None:
 
 
 def test_a_file_of_which_only_the_sum_is_known_is_told_as_a_whole() -> None:
-    plan = plans.host(plans.cluster())
-    files = plan.placed_configuration | {layout.KUBEADM_CONFIG: "0" * 64}
-    found = told(between(Planned(plan, files=files), Planned(plan)))
-    assert found == {f"file {layout.KUBEADM_CONFIG}": ("0" * 64, plan.placed_configuration[layout.KUBEADM_CONFIG])}
+    plan = plans.plan_member_bundle(plans.make_plan_cluster())
+    files = plan.installed_config_checksums | {layout.KUBEADM_CONFIG: "0" * 64}
+    found = told(diff_bundles(PlannedBundle(plan, files=files), PlannedBundle(plan)))
+    assert found == {
+        f"file {layout.KUBEADM_CONFIG}": ("0" * 64, plan.installed_config_checksums[layout.KUBEADM_CONFIG])
+    }
 
 
 def test_where_two_versions_made_them_their_own_files_are_compared_as_a_whole() -> None:
-    plan = plans.host(plans.cluster())
-    files = plan.placed_configuration | {layout.HEALTH_COMMAND: "0" * 64}
-    found = told(between(Planned(plan, "0.1.0", files), Planned(plan)))
+    plan = plans.plan_member_bundle(plans.make_plan_cluster())
+    files = plan.installed_config_checksums | {layout.HEALTH_COMMAND: "0" * 64}
+    found = told(diff_bundles(PlannedBundle(plan, "0.1.0", files), PlannedBundle(plan)))
     assert found[f"file {layout.HEALTH_COMMAND}"][0] == "0" * 64
 
 
@@ -102,25 +107,25 @@ def test_where_two_versions_made_them_their_own_files_are_compared_as_a_whole() 
     ],
 )
 def test_what_a_bundle_only_carries(what: str, only: bool) -> None:
-    difference = Difference(what=what, old="a", new="b")
-    assert is_only_carried(difference) is only
+    difference = HostDifference(what=what, old="a", new="b")
+    assert is_payload_only(difference) is only
     host = ComparedHost(name="infra0", changes=(difference,), restarts=())
-    assert recorded(Comparison((), (), (host,))).hosts[0].changes == (() if only else (difference,))
+    assert to_record_comparison(DiffResult((), (), (host,))).hosts[0].changes == (() if only else (difference,))
 
 
 def test_what_changes_everywhere_is_said_once_and_steers_no_terminal() -> None:
-    same = Difference(what="etcd flag --snapshot-count", old="", new="5000")
-    own = Difference(what="kubelet drop-in", old="", new="X=\x1b[31m")
+    same = HostDifference(what="etcd flag --snapshot-count", old="", new="5000")
+    own = HostDifference(what="kubelet drop-in", old="", new="X=\x1b[31m")
     hosts = [ComparedHost(name=f"infra{n}", changes=(same, own)[: 2 - n], restarts=("etcd",)) for n in range(2)]
-    said = text(Comparison(("old0",), ("new0",), tuple(hosts)))
+    said = format_diff(DiffResult(("old0",), ("new0",), tuple(hosts)))
     assert said.count("snapshot-count") == said.count("drop-in") == said.count("old0") == said.count("new0") == 1
     assert "\x1b" not in said
 
 
 def test_a_planned_side_is_read_like_a_bundle() -> None:
-    side = Planned(plans.host(plans.cluster()), made_by="0.1.0")
+    side = PlannedBundle(plans.plan_member_bundle(plans.make_plan_cluster()), made_by="0.1.0")
     assert (side.path, side.owner, side.is_base) == (Path("infra0.run"), "infra0", False)
     assert side.conf["HOST"] == "infra0"
     assert side.conf["BUNDLEGEN_VERSION"] == "0.1.0"
     assert side.content("/not/there") is None
-    assert Planned(plans.base(plans.cluster())).is_base
+    assert PlannedBundle(plans.plan_base_bundle(plans.make_plan_cluster())).is_base

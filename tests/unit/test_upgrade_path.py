@@ -4,21 +4,21 @@ from __future__ import annotations
 
 import pytest
 
-from bundlegen.change import deciding
 from bundlegen.errors import SpecError
-from bundlegen.operations import upgrade_path
-from bundlegen.pki.history import History
-from bundlegen.spec.check import parse
+from bundlegen.plan import decision
+from bundlegen.plan.operations import upgrade_path
 from bundlegen.spec.model import Cluster
-from tests.support.change_planning import CREATE, decide
-from tests.support.change_planning import cluster as of_the_first_change
+from bundlegen.spec.validate import parse_spec
+from bundlegen.store.history import History
+from tests.support.change_planning import CREATE_ENTRY, decide
+from tests.support.change_planning import make_decision_cluster as of_the_first_change
 
 HOSTS = [{"name": "infra0", "address": "10.0.0.6"}]
 
 
 def cluster(version: str, tag: str | None = None) -> Cluster:
     etcd = {"etcd": {"imageTag": tag}} if tag else {}
-    return parse({"name": "prod", "kubernetesVersion": version, "hosts": HOSTS, **etcd})
+    return parse_spec({"name": "prod", "kubernetesVersion": version, "hosts": HOSTS, **etcd})
 
 
 @pytest.mark.parametrize(
@@ -34,7 +34,7 @@ def cluster(version: str, tag: str | None = None) -> Cluster:
     ],
 )
 def test_these_may(before: Cluster, after: Cluster) -> None:
-    assert list(upgrade_path.refusals(before, after)) == []
+    assert list(upgrade_path.find_upgrade_blockers(before, after)) == []
 
 
 @pytest.mark.parametrize(
@@ -49,20 +49,22 @@ def test_these_may(before: Cluster, after: Cluster) -> None:
     ],
 )
 def test_these_may_not(before: Cluster, after: Cluster, why: str, hint: str) -> None:
-    ((said, todo),) = upgrade_path.refusals(before, after)
+    ((said, todo),) = upgrade_path.find_upgrade_blockers(before, after)
     assert why in said
     assert hint in todo
 
 
 def test_a_version_upgrades() -> None:
-    found = decide(History((CREATE,)), of_the_first_change(kubernetesVersion="v1.32.0"))
+    found = decide(History((CREATE_ENTRY,)), of_the_first_change(kubernetesVersion="v1.32.0"))
     assert (found.name, found.operation.name) == ("2-upgrade", "upgrade")
-    assert found.members == CREATE.members
+    assert found.members == CREATE_ENTRY.members
 
 
 def test_what_etcd_would_not_start_from_is_refused_with_what_differs() -> None:
     with pytest.raises(SpecError) as caught:
-        deciding.decide(History((CREATE,)), of_the_first_change(kubernetesVersion="v1.34.2"), lambda _: "c.yaml")
+        decision.decide_from_spec(
+            History((CREATE_ENTRY,)), of_the_first_change(kubernetesVersion="v1.34.2"), lambda _: "c.yaml"
+        )
     first, last = caught.value.lines()
     assert "v1.31.4" in first
     assert "3.5.15-0" in last

@@ -8,17 +8,17 @@ from pathlib import Path
 import pytest
 
 from bundlegen import __version__
-from bundlegen.cli import parse
+from bundlegen.cli import parse_arguments
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.help import overview, page_text
+from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_operands, list_options
+from bundlegen.commands.help import render_command_help, render_main_help
 from bundlegen.commands.options import OPTIONS
-from bundlegen.commands.pages import PAGES, operands, options_of
 from bundlegen.errors import UsageError
-from bundlegen.system.resources import template_text
+from bundlegen.system.resources import read_template
 
 
 def arguments(*words: str) -> Arguments:
-    found = parse([*words])
+    found = parse_arguments([*words])
     assert isinstance(found, Arguments)
     return found
 
@@ -26,7 +26,7 @@ def arguments(*words: str) -> Arguments:
 def refused(*words: str) -> tuple[str, str]:
     """What is said, and the hint."""
     with pytest.raises(UsageError) as caught:
-        parse([*words])
+        parse_arguments([*words])
     return caught.value.message, caught.value.hint or ""
 
 
@@ -52,7 +52,7 @@ def test_what_is_not_given_has_its_default() -> None:
 def test_several_operands() -> None:
     found = arguments("diff", "old", "new")
     assert (found.old, found.new) == (Path("old"), Path("new"))
-    assert arguments("init", "a=10.0.0.1", "b=10.0.0.2").pairs == ("a=10.0.0.1", "b=10.0.0.2")
+    assert arguments("init", "a=10.0.0.1", "b=10.0.0.2").host_addresses == ("a=10.0.0.1", "b=10.0.0.2")
     assert arguments("verify", "one", "two").paths == (Path("one"), Path("two"))
     assert arguments("reconcile", "change", "r", "s").receipts == (Path("r"), Path("s"))
     found = arguments("renew", "a", "b.yaml", "sites/c", "infra0", "infra1")
@@ -67,17 +67,22 @@ def test_an_older_spelling_is_taken() -> None:
     assert arguments("unlock-codes", "prod", "--output=codes").file == Path("codes")
 
 
-@pytest.mark.parametrize("command", PAGES)
+@pytest.mark.parametrize("command", COMMAND_DEFINITIONS)
 def test_every_option_of_every_command_is_taken(command: str) -> None:
     """And gives other arguments than the command has without it."""
-    page = PAGES[command]
-    words = [] if page.operands.startswith("[") else [f"x{number}" for number, _ in enumerate(operands(page))]
+    page = COMMAND_DEFINITIONS[command]
+    words = [] if page.operands.startswith("[") else [f"x{number}" for number, _ in enumerate(list_operands(page))]
     plain = arguments(command, *words)
-    for name in options_of(page):
-        value = [] if not OPTIONS[name].value else ["7h" if OPTIONS[name].value == "DURATION" else "7"]
-        pair = [word for other in page.pair if name in page.pair and other != name for word in (other, "y")]
+    for name in list_options(page):
+        value = [] if not OPTIONS[name].metavar else ["7h" if OPTIONS[name].metavar == "DURATION" else "7"]
+        pair = [
+            word
+            for other in page.paired_options
+            if name in page.paired_options and other != name
+            for word in (other, "y")
+        ]
         assert arguments(command, *words, name, *value, *pair) != plain, name
-    for before, now in page.older:
+    for before, now in page.option_aliases:
         assert arguments(command, *words, before, "7") == arguments(command, *words, now, "7")
 
 
@@ -111,19 +116,21 @@ def test_a_wrong_one_is_named_and_put_right(words: list[str], said: str, hint: s
 
 
 def test_help_and_version_are_texts() -> None:
-    assert parse(["--version"]) == parse(["-V"]) == f"bundlegen {__version__}"
-    assert parse(["--help"]) == parse(["help"]) == overview(__version__)
-    for command in PAGES:
-        assert parse([command, "--help"]) == parse(["help", command]) == page_text(command)
+    assert parse_arguments(["--version"]) == parse_arguments(["-V"]) == f"bundlegen {__version__}"
+    assert parse_arguments(["--help"]) == parse_arguments(["help"]) == render_main_help(__version__)
+    for command in COMMAND_DEFINITIONS:
+        assert (
+            parse_arguments([command, "--help"]) == parse_arguments(["help", command]) == render_command_help(command)
+        )
     assert refused("help", "biuld") == ("unknown command 'biuld'", "did you mean build?")
 
 
 def test_what_hosts_advise_is_there() -> None:
     """Messages of the installer name commands of bundlegen, and verbs of a bundle, that there are."""
     files = [*Path("templates/install").rglob("*.sh"), *Path("templates/stub").glob("*.sh")]
-    text = "\n".join(template_text(str(path.relative_to("templates"))) for path in files)
+    text = "\n".join(read_template(str(path.relative_to("templates"))) for path in files)
     commands = set(re.findall(r"\bbundlegen ([a-z-]+) (?:--|[A-Z]{3})", text))
-    assert {"renew", "replace"} <= commands <= {*PAGES}
+    assert {"renew", "replace"} <= commands <= {*COMMAND_DEFINITIONS}
     verbs = set(re.findall(r"(?:\.run|\$\{MS_name\}) -- ([a-z]+)", text))
     assert {"preflight", "rollback", "stop"} <= verbs
     assert {verb for verb in verbs if f"\n  {verb} " not in text} == set()

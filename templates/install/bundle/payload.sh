@@ -3,59 +3,59 @@
 
 declare -A CONF=()
 ENTRY_MODE=() ENTRY_OWNER=() ENTRY_SHA=()
-ENTRY_PATH=()          # absolute: goes to the host; relative: stays in the payload
-declare -A ENTRY_OF=() # path: its index in these
+ENTRY_PATH=()             # absolute: goes to the host; relative: stays in the payload
+declare -A ENTRY_INDEX=() # path: its index in these
 PAYLOAD_DIGEST=''
-STATE=''     # STATE_DIR under ROOT
-POD_FILE=''  # etcd's static Pod, for kubelet
-CA_FILE=''   # of the certificates that etcd trusts
-INSTALLED='' # how the installer's copy on the host is run
+HOST_STATE_DIR=''    # STATE_DIR under ROOT
+POD_MANIFEST=''      # etcd's static Pod, for kubelet
+CA_FILE=''           # of the certificates that etcd trusts
+INSTALLED_COMMAND='' # how the installer's copy on the host is run
 
 load_bundle() {
-  load_conf "${HERE}/bundle.conf"
-  load_manifest "${HERE}/MANIFEST"
-  PAYLOAD_DIGEST=$(sha256 "${HERE}/MANIFEST")
-  [[ ${CONF[STATE_DIR]}/ == @(/var/lib|/usr/local/lib)/bundlegen/* ]] || damaged "STATE_DIR in bundle.conf is no folder of bundlegen's"
-  STATE=${ROOT}${CONF[STATE_DIR]}
-  POD_FILE=${CONF[STATIC_POD_MANIFEST]} CA_FILE=${CONF[PKI_DIR]}/etcd/ca.crt
-  INSTALLED="bash ${CONF[STATE_DIR]}/bundle/install.sh"
-  know_members "${CONF[MEMBERS]}"
+  load_conf "${PAYLOAD_DIR}/bundle.conf"
+  load_manifest "${PAYLOAD_DIR}/MANIFEST"
+  PAYLOAD_DIGEST=$(sha256 "${PAYLOAD_DIR}/MANIFEST")
+  [[ ${CONF[STATE_DIR]}/ == @(/var/lib|/usr/local/lib)/bundlegen/* ]] || die_damaged_bundle "STATE_DIR in bundle.conf is no folder of bundlegen's"
+  HOST_STATE_DIR=${ROOT}${CONF[STATE_DIR]}
+  POD_MANIFEST=${CONF[STATIC_POD_MANIFEST]} CA_FILE=${CONF[PKI_DIR]}/etcd/ca.crt
+  INSTALLED_COMMAND="bash ${CONF[STATE_DIR]}/bundle/install.sh"
+  set_members "${CONF[MEMBERS]}"
 }
 
-damaged() {
+die_damaged_bundle() {
   die "${EXIT_DAMAGED}" "this bundle is damaged: $1" \
     "Nothing was changed. Copy the bundle again and compare its SHA-256 with SHA256SUMS." "${@:2}"
 }
 
 load_conf() {
   local line key pattern="^([A-Z][A-Z0-9_]*)='([^']*)'\$"
-  [[ -f $1 && -r $1 ]] || damaged "bundle.conf is missing"
+  [[ -f $1 && -r $1 ]] || die_damaged_bundle "bundle.conf is missing"
   while IFS= read -r line || [[ -n ${line} ]]; do
-    [[ ${line} =~ ${pattern} ]] || damaged "bundle.conf has a line that is not KEY='value'"
-    [[ -z ${CONF[${BASH_REMATCH[1]}]+x} ]] || damaged "bundle.conf names ${BASH_REMATCH[1]} twice"
+    [[ ${line} =~ ${pattern} ]] || die_damaged_bundle "bundle.conf has a line that is not KEY='value'"
+    [[ -z ${CONF[${BASH_REMATCH[1]}]+x} ]] || die_damaged_bundle "bundle.conf names ${BASH_REMATCH[1]} twice"
     CONF[${BASH_REMATCH[1]}]=${BASH_REMATCH[2]}
   done < "$1"
-  [[ ${CONF[FORMAT]-} == 1 ]] || damaged "its format is \"${CONF[FORMAT]-}\" and this installer knows format 1"
+  [[ ${CONF[FORMAT]-} == 1 ]] || die_damaged_bundle "its format is \"${CONF[FORMAT]-}\" and this installer knows format 1"
   for key in "${!CONF_SHAPES[@]}"; do
-    [[ -n ${CONF[${key}]+x} ]] || damaged "bundle.conf lacks ${key}"
+    [[ -n ${CONF[${key}]+x} ]] || die_damaged_bundle "bundle.conf lacks ${key}"
     # what tells hosts apart is empty in a bundle for images
     [[ ${CONF[KIND]-} != base || -n ${CONF[${key}]} ]] || continue
-    [[ ${CONF[${key}]} =~ ^${CONF_SHAPES[${key}]}$ ]] || damaged "${key} in bundle.conf has a value it cannot have"
+    [[ ${CONF[${key}]} =~ ^${CONF_SHAPES[${key}]}$ ]] || die_damaged_bundle "${key} in bundle.conf has a value it cannot have"
   done
 }
 
 load_manifest() {
   local line path pattern='^(0[0-7]{3}) ([a-z0-9_-]+:[a-z0-9_-]+) ([0-9a-f]{64}) ([A-Za-z0-9._@+/-]+)$'
-  [[ -f $1 && -r $1 ]] || damaged "MANIFEST is missing"
+  [[ -f $1 && -r $1 ]] || die_damaged_bundle "MANIFEST is missing"
   while IFS= read -r line || [[ -n ${line} ]]; do
-    [[ ${line} =~ ${pattern} ]] || damaged "MANIFEST has a line that cannot be understood"
+    [[ ${line} =~ ${pattern} ]] || die_damaged_bundle "MANIFEST has a line that cannot be understood"
     path=${BASH_REMATCH[4]}
     ENTRY_MODE+=("${BASH_REMATCH[1]}")
     ENTRY_OWNER+=("${BASH_REMATCH[2]}")
     ENTRY_SHA+=("${BASH_REMATCH[3]}")
-    [[ ! "/${path#/}/" =~ (//|/\.\.?/) ]] || damaged "MANIFEST has ${path}, which is no plain path"
-    [[ -z ${ENTRY_OF[${path}]+x} ]] || damaged "MANIFEST names ${path} twice"
-    ENTRY_OF[${path}]=${#ENTRY_PATH[@]}
+    [[ ! "/${path#/}/" =~ (//|/\.\.?/) ]] || die_damaged_bundle "MANIFEST has ${path}, which is no plain path"
+    [[ -z ${ENTRY_INDEX[${path}]+x} ]] || die_damaged_bundle "MANIFEST names ${path} twice"
+    ENTRY_INDEX[${path}]=${#ENTRY_PATH[@]}
     ENTRY_PATH+=("${path}")
   done < "$1"
 }
@@ -63,22 +63,22 @@ load_manifest() {
 FILES_IN_PLACE=no # are they where they belong, as in an image of one host?
 
 # PATH VARIABLE: where the file of this MANIFEST path lies.
-payload_file() {
-  local folder=${HERE}/
-  if [[ ${FILES_IN_PLACE} == yes && $1 == /* && $1 != "${POD_FILE}" ]]; then
+get_payload_path() {
+  local folder=${PAYLOAD_DIR}/
+  if [[ ${FILES_IN_PLACE} == yes && $1 == /* && $1 != "${POD_MANIFEST}" ]]; then
     folder=${ROOT}
-  elif sealed "$1"; then
+  elif is_sealed "$1"; then
     # never the host's own file, where none has been opened
-    folder=${OPENED:-/dev/null}
+    folder=${UNSEALED_KEYS_DIR:-/dev/null}
   elif [[ $1 == /* ]]; then
-    folder=${HERE}/files
+    folder=${PAYLOAD_DIR}/files
   fi
   printf -v "$2" '%s%s' "${folder}" "$1"
 }
 
 # The copy left on the host has no files to place.
-installed_copy() {
-  [[ ${HERE} -ef ${STATE}/bundle || ${HERE} == *"${CONF[STATE_DIR]}/bundle" ]]
+is_installed_copy() {
+  [[ ${PAYLOAD_DIR} -ef ${HOST_STATE_DIR}/bundle || ${PAYLOAD_DIR} == *"${CONF[STATE_DIR]}/bundle" ]]
 }
 
 # Of an installed copy these two: what an image had there for its first boot is not the next change's.
@@ -86,36 +86,36 @@ verify_payload() {
   local path file sum
   local -a files problems=()
   shopt -s globstar dotglob nullglob
-  files=("${HERE}"/**)
+  files=("${PAYLOAD_DIR}"/**)
   shopt -u globstar dotglob nullglob
-  ! installed_copy || files=("${HERE}"/{install.sh,bundle.conf})
-  look_at "${files[@]}"
+  ! is_installed_copy || files=("${PAYLOAD_DIR}"/{install.sh,bundle.conf})
+  cache_file_attributes "${files[@]}"
   for file in "${files[@]}"; do
-    path=${file#"${HERE}/"}
+    path=${file#"${PAYLOAD_DIR}/"}
     [[ -n ${path} && ! (-d ${file} && ! -L ${file}) && ${path} != MANIFEST ]] || continue
     [[ ${path} != files/* ]] || path=${path#files}
-    looked_up "${file}" sha256 sum
-    if [[ -z ${ENTRY_OF[${path}]+x} ]]; then
+    get_file_attribute "${file}" sha256 sum
+    if [[ -z ${ENTRY_INDEX[${path}]+x} ]]; then
       problems+=("${path} is not in MANIFEST")
-    elif [[ ${sum} != "${ENTRY_SHA[${ENTRY_OF[${path}]}]}" ]]; then
+    elif [[ ${sum} != "${ENTRY_SHA[${ENTRY_INDEX[${path}]}]}" ]]; then
       problems+=("${path} was altered")
     fi
   done
   for path in "${ENTRY_PATH[@]}"; do
-    [[ ${CONF[SEALED]} == no || ${path} != /*.key ]] || sealed "${path}" || problems+=("${path} is not sealed")
-    payload_file "${path}" file
+    [[ ${CONF[SEALED]} == no || ${path} != /*.key ]] || is_sealed "${path}" || problems+=("${path} is not sealed")
+    get_payload_path "${path}" file
     # image archives may be elsewhere
-    [[ -f ${file} || ${path} == images/* && ${path} != images/@(LIST|PIECES) ]] || sealed "${path}" \
-      || { installed_copy && [[ ${path} != @(install.sh|bundle.conf) ]]; } || problems+=("${path} is missing")
+    [[ -f ${file} || ${path} == images/* && ${path} != images/@(LIST|PIECES) ]] || is_sealed "${path}" \
+      || { is_installed_copy && [[ ${path} != @(install.sh|bundle.conf) ]]; } || problems+=("${path} is missing")
   done
-  ((${#problems[@]} == 0)) || damaged "its files are not as MANIFEST says" "${problems[@]}"
+  ((${#problems[@]} == 0)) || die_damaged_bundle "its files are not as MANIFEST says" "${problems[@]}"
 }
 
 # The verbs that only images need.
-read_image_script() {
-  [[ -n ${ENTRY_OF[image.sh]+x} && -f ${HERE}/image.sh ]] \
-    || bad_usage "${VERB} is for bundles that create a member, and for base.run"
-  [[ $(sha256 "${HERE}/image.sh") == "${ENTRY_SHA[${ENTRY_OF[image.sh]}]}" ]] || damaged "image.sh was altered"
+source_image_script() {
+  [[ -n ${ENTRY_INDEX[image.sh]+x} && -f ${PAYLOAD_DIR}/image.sh ]] \
+    || die_usage "${VERB} is for bundles that create a member, and for base.run"
+  [[ $(sha256 "${PAYLOAD_DIR}/image.sh") == "${ENTRY_SHA[${ENTRY_INDEX[image.sh]}]}" ]] || die_damaged_bundle "image.sh was altered"
   # shellcheck source=/dev/null
-  source "${HERE}/image.sh"
+  source "${PAYLOAD_DIR}/image.sh"
 }

@@ -1,25 +1,25 @@
 # shellcheck shell=bash
 # Sealed keys are opened in memory, with a code that never comes from an argument or the environment.
 
-UNLOCK_FILE='' # --unlock-file
-OPENED=''      # the folder of the opened keys, laid out like the host
-CODE=''        # what find_code has found
-WRONG=''       # why a code does not open
+UNLOCK_FILE=''       # --unlock-file
+UNSEALED_KEYS_DIR='' # the folder of the opened keys, laid out like the host
+CODE=''              # what find_code has found
+WRONG=''             # why a code does not open
 
 readonly CODE_CHARACTERS=0123456789ABCDEFGHJKMNPQRSTVWXYZ
 readonly CODE_LENGTH=27
 readonly CODE_LINES=10000 # of a file with more, the rest is not looked at
 
 # PATH: is this file carried only encrypted?
-sealed() {
-  [[ ${CONF[SEALED]} == yes && $1 == /* && -n ${ENTRY_OF[sealed$1]+x} ]]
+is_sealed() {
+  [[ ${CONF[SEALED]} == yes && $1 == /* && -n ${ENTRY_INDEX[sealed$1]+x} ]]
 }
 
-# From here on payload_file has every key.
-open_keys() {
+# From here on get_payload_path has every key.
+unseal_keys() {
   [[ ${CONF[SEALED]} == yes && ${FILES_IN_PLACE} == no ]] || return 0
-  make_private_folder
-  OPENED=${PRIVATE}/keys
+  create_private_dir
+  UNSEALED_KEYS_DIR=${PRIVATE_TMP_DIR}/keys
   if [[ -n ${UNLOCK_FILE} ]]; then
     find_code < "${UNLOCK_FILE}" || no_code "${UNLOCK_FILE} is empty"
   elif [[ -t 0 ]] || ! find_code; then
@@ -71,7 +71,7 @@ wrong_code() {
 }
 
 # TEXT: sets PLAIN, or WRONG if the check character does not fit.
-plain_code() {
+normalize_unlock_code() {
   local text=${1//[^A-Za-z0-9]/} before sum=0 index
   text=${text^^}
   text=${text//O/0}
@@ -91,13 +91,13 @@ plain_code() {
 
 open_with() {
   local PLAIN='' index path
-  plain_code "$1" || return 1
+  normalize_unlock_code "$1" || return 1
   WRONG="it is a code without a slip, but another host's or another cluster's"
   for index in "${!ENTRY_PATH[@]}"; do
     path=${ENTRY_PATH[index]}
-    sealed "${path}" || continue
-    write_private "keys${path}" openssl enc -d -aes-256-cbc -pbkdf2 -iter 10000 -md sha256 -pass fd:3 -in "${HERE}/sealed${path}" \
+    is_sealed "${path}" || continue
+    write_private_file "keys${path}" openssl enc -d -aes-256-cbc -pbkdf2 -iter 10000 -md sha256 -pass fd:3 -in "${PAYLOAD_DIR}/sealed${path}" \
       3< <(printf '%s\n' "${PLAIN}") 2> /dev/null || return 1
-    [[ $(sha256 "${OPENED}${path}") == "${ENTRY_SHA[index]}" ]] || return 1
+    [[ $(sha256 "${UNSEALED_KEYS_DIR}${path}") == "${ENTRY_SHA[index]}" ]] || return 1
   done
 }

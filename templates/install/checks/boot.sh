@@ -6,9 +6,9 @@ readonly KERNEL_SETTINGS=(vm.overcommit_memory=1 kernel.panic=10 kernel.panic_on
   kernel.keys.root_maxbytes=25000000)
 
 # KEY DEFAULT VARIABLE: from the bundle's kubelet configuration.
-kubelet_setting() {
+get_kubelet_setting() {
   local file text='' pattern=$'\n'" *$1: [\"']?([^\"'"$'\n'"]*)"
-  payload_file "${CONF[KUBELET_CONFIG]}" file
+  get_payload_path "${CONF[KUBELET_CONFIG]}" file
   [[ ! -f ${file} ]] || read_text "${file}" text
   printf -v "$3" '%s' "$2"
   [[ ! $'\n'${text} =~ ${pattern} ]] || printf -v "$3" '%s' "${BASH_REMATCH[1]}"
@@ -16,7 +16,7 @@ kubelet_setting() {
 
 check_kubelet_host() {
   local setting file is protects wrong='' lost='' fix manager policy
-  kubelet_setting protectKernelDefaults false protects
+  get_kubelet_setting protectKernelDefaults false protects
   for setting in "${KERNEL_SETTINGS[@]}"; do
     file=${setting%=*}
     file=/proc/sys/${file//.//}
@@ -33,7 +33,7 @@ check_kubelet_host() {
   [[ -e /dev/kmsg ]] || fail_check "kubelet would not start without /dev/kmsg" "Give this container that of its host."
   for manager in cpu memory; do
     file=/var/lib/kubelet/${manager}_manager_state
-    kubelet_setting "${manager}ManagerPolicy" none policy
+    get_kubelet_setting "${manager}ManagerPolicy" none policy
     [[ -s ${file} && -r ${file} && $(< "${file}") =~ policyName[\\\"]*:\ ?[\\\"]*([A-Za-z]+) && ${BASH_REMATCH[1],,} != "${policy,,}" ]] || continue
     fail_check "kubelet would not start: its ${manager}ManagerPolicy was ${BASH_REMATCH[1]}, and would be ${policy}" "Remove its state: rm ${file}"
   done
@@ -49,15 +49,15 @@ comes_at_boot() {
 # What somebody has started, mounted or configured by hand.
 check_boot() {
   local unit=containerd.service place kind line address=${CONF[ADDRESS]}
-  ! runtime_is crio || unit=crio.service
+  ! is_runtime crio || unit=crio.service
   comes_at_boot "${unit}" || warn_check "${unit} would not start when this host boots" "systemctl enable ${unit}"
-  read -r place kind < <(mount_of "${CONF[DATA_DIR]}" TARGET,FSTYPE) || true
+  read -r place kind < <(get_mount_info "${CONF[DATA_DIR]}" TARGET,FSTYPE) || true
   [[ ${place:-/} == / || ${kind} == @(tmpfs|zfs) ]] || comes_at_boot "${place}" \
     || warn_check "${place}, where etcd's data is, would not be mounted when this host boots" \
       "Keep it: echo \"UUID=\$(findmnt -no UUID ${place}) ${place} ${kind} defaults 0 2\" >> /etc/fstab; systemctl daemon-reload"
   line=$(ip -oneline address show to "${address}" 2> /dev/null) || line=none
   if [[ -z ${line} ]]; then
-    fail_check "no interface here has ${address}, the address of this member" "To mend that, $(how_to_move)"
+    fail_check "no interface here has ${address}, the address of this member" "To mend that, $(print_address_change_hint)"
   elif [[ ${address} != *:* ]] && { [[ ${line} == *' dynamic '* ]] \
     || ! grep -rqswF -- "${address}" /etc/{netplan,network,systemd/network,NetworkManager,sysconfig,cloud} /run/{systemd/network,NetworkManager} /proc/cmdline; }; then
     warn_check "${address} may be gone after the next boot: it is a DHCP lease, or was set by hand" "Configure it, unless a program of yours does."
@@ -66,10 +66,10 @@ check_boot() {
 
 check_kept_images() {
   local image found
-  for image in "$(image_in "${POD_FILE}" 2> /dev/null || true)" "$(sandbox_image)"; do
+  for image in "$(manifest_image "${POD_MANIFEST}" 2> /dev/null || true)" "$(sandbox_image)"; do
     found=0
-    [[ -z ${image} ]] || runtime_has_image "${image}" || found=$?
-    ((found != 1)) || verdict boot warning "the runtime has lost the image ${image}: etcd would not start again" \
+    [[ -z ${image} ]] || has_runtime_image "${image}" || found=$?
+    ((found != 1)) || record_verdict boot warning "the runtime has lost the image ${image}: etcd would not start again" \
       "Run ${CONF[HOST]}.run again, or import it: $(import_command)"
   done
 }

@@ -1,39 +1,39 @@
 # shellcheck shell=bash
 # May a member come or go now? Each is asked itself: where one hangs, a change does harm, and etcd's strict-reconfig-check does not see that.
 
-readonly URL_SHAPE='https://[][0-9A-Za-z.:-]{1,260}'
+readonly URL_PATTERN='https://[][0-9A-Za-z.:-]{1,260}'
 
-VOTER=''        # the address of a member that serves and votes
-NOT_JOINABLE='' # why no member may come or go
-JOIN_HINT=''
+HEALTHY_VOTER_ADDRESS='' # the address of a member that serves and votes
+MEMBERSHIP_ERROR=''      # why no member may come or go
+MEMBERSHIP_HINT=''
 
-joins_with_this_change() {
+is_joining_host() {
   [[ " ${CONF[MEMBERS_BEFORE]} " != *" ${CONF[HOST]}=${CONF[ADDRESS]} "* ]]
 }
 
 # "NAME=ADDRESS ..." NAME=ADDRESS...: do all of the latter serve, and does etcd list the former alone?
-members_agree() {
+can_change_membership() {
   local by=' with --by HOST'
   local -a expected
   read -r -a expected <<< "$1"
   shift
-  VOTER=${1-}
-  VOTER=${VOTER#*=}
-  ask_settled_members "$@"
-  NOT_JOINABLE=$(unhealthy_members "$@")
-  if [[ -n ${NOT_JOINABLE} ]]; then
-    NOT_JOINABLE="all other members must serve, and not all do:${NOT_JOINABLE}"
-    JOIN_HINT=$(next_step "$@")
-    [[ ${CONF[OPERATION]} != replace || " ${MEMBER_STATE[*]} " == *' healthy '* ]] || JOIN_HINT=$(steps_without_quorum)
+  HEALTHY_VOTER_ADDRESS=${1-}
+  HEALTHY_VOTER_ADDRESS=${HEALTHY_VOTER_ADDRESS#*=}
+  probe_members_after_election "$@"
+  MEMBERSHIP_ERROR=$(describe_unhealthy_members "$@")
+  if [[ -n ${MEMBERSHIP_ERROR} ]]; then
+    MEMBERSHIP_ERROR="all other members must serve, and not all do:${MEMBERSHIP_ERROR}"
+    MEMBERSHIP_HINT=$(print_next_step "$@")
+    [[ ${CONF[OPERATION]} != replace || " ${MEMBER_STATE[*]} " == *' healthy '* ]] || MEMBERSHIP_HINT=$(print_no_quorum_hint)
     [[ ${TASK} != leave ]] || by=''
-    JOIN_HINT+=" If a host is lost for good: bundlegen withdraw SPEC, take it out of the specification, and build${by}."
-  elif ! read_member_list "${VOTER}" || [[ -z ${LIST_CLUSTER} ]]; then
-    NOT_JOINABLE="${1%%=*} does not tell its member list"
-    JOIN_HINT=${SEE_HEALTH}
+    MEMBERSHIP_HINT+=" If a host is lost for good: bundlegen withdraw SPEC, take it out of the specification, and build${by}."
+  elif ! fetch_member_list "${HEALTHY_VOTER_ADDRESS}" || [[ -z ${MEMBER_LIST_CLUSTER_ID} ]]; then
+    MEMBERSHIP_ERROR="${1%%=*} does not tell its member list"
+    MEMBERSHIP_HINT=${CLUSTER_HEALTH_HINT}
   elif ! compare_member_list "${expected[@]}" || { [[ ${TASK} != leave ]] && ((${#MISSING_MEMBERS[@]} > 0)); }; then
-    NOT_JOINABLE=${DIFFERENCE:-"etcd does not list these members, which this bundle expects: ${MISSING_MEMBERS[*]}"}
-    JOIN_HINT="If somebody is being added, let that end. If the members have changed since, build again; if ${CONF[HOST]} had left: bundlegen replace."
-    JOIN_HINT+=" If a host is gone: bundlegen withdraw SPEC, take this change out of the specification, and build with --by HOST."
+    MEMBERSHIP_ERROR=${MEMBER_LIST_MISMATCH:-"etcd does not list these members, which this bundle expects: ${MISSING_MEMBERS[*]}"}
+    MEMBERSHIP_HINT="If somebody is being added, let that end. If the members have changed since, build again; if ${CONF[HOST]} had left: bundlegen replace."
+    MEMBERSHIP_HINT+=" If a host is gone: bundlegen withdraw SPEC, take this change out of the specification, and build with --by HOST."
   else
     return 0
   fi
@@ -43,57 +43,57 @@ members_agree() {
 can_add_member() {
   local member
   local -a present=()
-  for member in "${OTHERS[@]}"; do
+  for member in "${OTHER_MEMBERS[@]}"; do
     [[ ",${CONF[INITIAL_CLUSTER]}" != *",${member%%=*}=$(peer_url "${member#*=}")"* ]] || present+=("${member}")
   done
-  members_agree "${present[*]}" "${present[@]}" || return 1
-  ask_alarm "${VOTER}" && return 0
-  NOT_JOINABLE="etcd must have no alarm, and ${present[0]%%=*} says: ${ALARM}"
-  JOIN_HINT=${SEE_HEALTH}
+  can_change_membership "${present[*]}" "${present[@]}" || return 1
+  has_no_alarm "${HEALTHY_VOTER_ADDRESS}" && return 0
+  MEMBERSHIP_ERROR="etcd must have no alarm, and ${present[0]%%=*} says: ${ALARM}"
+  MEMBERSHIP_HINT=${CLUSTER_HEALTH_HINT}
   return 1
 }
 
 check_joining() {
-  local own KEYS=bundle
+  local own KEY_SOURCE=bundle
   if ! can_add_member; then
-    fail_check "${NOT_JOINABLE}" "${JOIN_HINT}"
-  elif find_member_id "${OWN_URL}" own && [[ -n ${NAME_OF[${own}]-} ]] && ! interrupted && ! has_log; then
+    fail_check "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
+  elif find_member_id "${LOCAL_PEER_URL}" own && [[ -n ${MEMBER_NAME_BY_ID[${own}]-} ]] && ! has_interrupted_transaction && ! has_wal; then
     fail_lost_member etcd
   fi
 }
 
 # WHO
 fail_lost_member() {
-  fail_check "$1 knows ${CONF[HOST]} as started, and its data is not here" "$(how_to_mend)"
+  fail_check "$1 knows ${CONF[HOST]} as started, and its data is not here" "$(data_loss_remedy)"
 }
 
 # Who has started may never start anew under its old identity, and etcd refuses that only while enough others are up. They are asked as peers,
 # because clients get no answer without a leader.
 check_newcomer() {
-  local member name id KEYS=bundle hint="This bundle creates a cluster, and cannot add ${CONF[HOST]} to one that exists."
+  local member name id KEY_SOURCE=bundle hint="This bundle creates a cluster, and cannot add ${CONF[HOST]} to one that exists."
   if [[ ${CONF[OPERATION]} == restore ]]; then
     ! has_restored_data || return 0
   else
-    ! has_log && ! read_written "${STATE}/member" || return 0
+    ! has_wal && ! read_member_record "${HOST_STATE_DIR}/member" || return 0
   fi
-  [[ ${CONF[INITIAL_STATE]} != existing ]] || hint="If it was removed, move ${BESIDE[*]-} elsewhere, and this bundle adds it again."
-  ask_all "${CONF[PEER_PORT]}" GET /members '' "${OTHERS[@]}"
-  for member in "${OTHERS[@]}"; do
+  [[ ${CONF[INITIAL_STATE]} != existing ]] || hint="If it was removed, move ${SET_ASIDE_DIRS[*]-} elsewhere, and this bundle adds it again."
+  etcd_request_all "${CONF[PEER_PORT]}" GET /members '' "${OTHER_MEMBERS[@]}"
+  for member in "${OTHER_MEMBERS[@]}"; do
     name=${member%%=*}
-    if [[ -z ${STATUS_FROM[${name}]} ]]; then
-      [[ ${CONF[OPERATION]} == restore ]] || ! listens_for_peers "${member#*=}" || fail_check "${name} runs, but refuses this bundle's certificate" \
+    if [[ -z ${HTTP_STATUS_BY_MEMBER[${name}]} ]]; then
+      [[ ${CONF[OPERATION]} == restore ]] || ! is_peer_port_open "${member#*=}" || fail_check "${name} runs, but refuses this bundle's certificate" \
         "If the cluster has another CA by now, or the data of ${CONF[HOST]} is lost: bundlegen replace SPEC ${CONF[HOST]}"
     # a member of before a restore says nothing of the cluster after it
-    elif [[ ${CONF[OPERATION]} == restore && ${CLUSTER_FROM[${name}]} != "$(founded_cluster_id)" ]] || ! take_member_list "${BODY_FROM[${name}]}"; then
+    elif [[ ${CONF[OPERATION]} == restore && ${CLUSTER_ID_BY_MEMBER[${name}]} != "$(initial_cluster_id)" ]] || ! parse_member_list "${HTTP_BODY_BY_MEMBER[${name}]}"; then
       continue
-    elif ! find_member_id "${OWN_URL}" id; then
+    elif ! find_member_id "${LOCAL_PEER_URL}" id; then
       fail_check "${name} belongs to a running cluster, which does not list ${CONF[HOST]}" "${hint}"
-    elif [[ ${HAS_SERVED} == *" ${id} "* ]]; then
-      [[ ${#BESIDE[@]} -gt 0 && ${id} == "${BESIDE_ID}" ]] || fail_lost_member "${name}"
-    elif ((${#BESIDE[@]} > 0)); then
-      fail_check "${name} has started without data, and does not know this member's data in ${BESIDE[*]}" \
+    elif [[ ${PUBLISHED_MEMBER_IDS} == *" ${id} "* ]]; then
+      [[ ${#SET_ASIDE_DIRS[@]} -gt 0 && ${id} == "${SET_ASIDE_MEMBER_ID}" ]] || fail_lost_member "${name}"
+    elif ((${#SET_ASIDE_DIRS[@]} > 0)); then
+      fail_check "${name} has started without data, and does not know this member's data in ${SET_ASIDE_DIRS[*]}" \
         "To begin without it, move it away. To keep it, bring back that of ${name} first."
     fi
-    ! has_fault newcomer || return 0
+    ! has_check_problem newcomer || return 0
   done
 }

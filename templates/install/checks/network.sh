@@ -4,8 +4,8 @@
 check_ports() {
   local item pid kubelet healthz busy='' metrics
   local -a words wanted
-  kubelet_setting port 10250 kubelet
-  kubelet_setting healthzPort 10248 healthz
+  get_kubelet_setting port 10250 kubelet
+  get_kubelet_setting healthzPort 10248 healthz
   metrics=$(address_of_url "${CONF[METRICS_URL]}")
   wanted=("${CONF[ADDRESS]} ${CONF[CLIENT_PORT]}" "${CONF[ADDRESS]} ${CONF[PEER_PORT]}" "${metrics} ${CONF[METRICS_PORT]}"
     "127.0.0.1 ${kubelet}" "127.0.0.1 ${healthz}")
@@ -16,7 +16,7 @@ check_ports() {
   [[ ${CONF[LISTEN_ON]} != everywhere ]] || for item in "${SOCKETS[@]}"; do
     [[ ${item} != *" ${CONF[CLIENT_PORT]} "* ]] || wanted+=("${item% *}")
   done
-  find_etcd
+  find_etcd_processes
   for item in "${wanted[@]}"; do
     find_listeners "${item% *}" "${item#* }"
     for pid in "${LISTENERS[@]}"; do
@@ -24,7 +24,7 @@ check_ports() {
       # one that has ended since listens no more
       [[ ${pid} == - ]] || { mapfile -d '' -t words 2> /dev/null < "/proc/${pid}/cmdline" && ((${#words[@]} > 0)); } || continue
       # a kubelet is the one that we configure; an etcd must be this bundle's own
-      [[ ${words[0]##*/} == kubelet ]] || { [[ " ${ETCD_PIDS[*]} " == *" ${pid} "* ]] && { own_member || is_own_log; }; } \
+      [[ ${words[0]##*/} == kubelet ]] || { [[ " ${ETCD_PIDS[*]} " == *" ${pid} "* ]] && { is_same_member_installed || is_own_wal; }; } \
         || busy+=" ${item#* } by ${words[0]##*/} (process ${pid});"
     done
   done
@@ -34,8 +34,8 @@ check_ports() {
 # etcd refuses a peer that comes from an address which its certificate lacks (etcd client/pkg/transport/listener_tls.go).
 check_source() {
   local member route certificate others=''
-  payload_file "${CONF[PKI_DIR]}/etcd/peer.crt" certificate
-  for member in "${OTHERS[@]}"; do
+  get_payload_path "${CONF[PKI_DIR]}/etcd/peer.crt" certificate
+  for member in "${OTHER_MEMBERS[@]}"; do
     route=$(ip -oneline route get "${member#*=}" 2> /dev/null) || continue
     [[ ${route} =~ \ src\ ([0-9a-f.:]+) && ${BASH_REMATCH[1]} != @("${CONF[ADDRESS]}"|"${member#*=}") ]] || continue
     [[ $(openssl x509 -noout -checkip "${BASH_REMATCH[1]}" -in "${certificate}" 2> /dev/null) != *'NOT match'* ]] \
@@ -47,9 +47,9 @@ check_source() {
 
 check_peers() {
   local member silent='' answer
-  for member in "${OTHERS[@]}"; do
+  for member in "${OTHER_MEMBERS[@]}"; do
     answer=0
-    listens_for_peers "${member#*=}" || answer=$?
+    is_peer_port_open "${member#*=}" || answer=$?
     # where nothing listens, the host is there, its etcd not yet
     ((answer < 2)) || silent+=" ${member%%=*} (${member#*=})"
   done

@@ -3,7 +3,7 @@
 
 check_kubelet() {
   local text is wanted unit
-  unit=$(unit_property LoadState) || unit=unknown
+  unit=$(kubelet_unit_property LoadState) || unit=unknown
   kubelet_version text
   read_minor_version "${CONF[KUBERNETES_VERSION]}" wanted
   if ! read_minor_version "${text}" is; then
@@ -11,19 +11,19 @@ check_kubelet() {
       "Install kubelet ${CONF[KUBERNETES_VERSION]}, or set kubelet.binary to where it is and build again."
   elif [[ ${unit} != @(loaded|masked) ]]; then
     fail_check "systemd has no kubelet.service, or cannot read it" "Install the kubelet package."
-  elif [[ $(kubelet_state enabled) != @(enabled-runtime|disabled) ]] && ! starts_at_boot; then
-    fail_check "kubelet.service is $(kubelet_state enabled): it would not start when this host boots" "${ENABLE_IT}"
+  elif [[ $(kubelet_state enabled) != @(enabled-runtime|disabled) ]] && ! is_kubelet_enabled_at_boot; then
+    fail_check "kubelet.service is $(kubelet_state enabled): it would not start when this host boots" "${ENABLE_KUBELET_HINT}"
   elif ((is != wanted)); then
     warn_check "kubelet is ${text#Kubernetes }, the bundle was made for ${CONF[KUBERNETES_VERSION]}" "Install the same minor version."
   fi
-  fine kubelet "${text}"
+  pass_check_by_default kubelet "${text}"
 }
 
 # Since 1.27 the runtime is named in kubelet's configuration file.
 check_kubelet_flags() {
   local file flags version
-  kubelet_minor version || return 0
-  payload_file "${CONF[KUBELET_DROPIN]}" file
+  get_kubelet_minor_version version || return 0
+  get_payload_path "${CONF[KUBELET_DROPIN]}" file
   read_text "${file}" flags
   if { ((version >= 27)) && [[ ${flags} == *' --container-runtime='* ]]; } || { ((version < 27)) && [[ ${flags} != *' --container-runtime-endpoint='* ]]; }; then
     fail_check "kubelet 1.${version} does not take the flags for ${CONF[KUBERNETES_VERSION]}" "Install that one, or build the bundle for the installed version."
@@ -34,8 +34,8 @@ check_kubelet_flags() {
 check_kubelet_files() {
   local field path missing=''
   for field in resolvConf=/etc/resolv.conf clientCAFile= tlsCertFile= tlsPrivateKeyFile=; do
-    kubelet_setting "${field%=*}" "${field#*=}" path
-    [[ -z ${path} || -n ${ENTRY_OF[${path}]+x} || -f ${path} && -r ${path} ]] || missing+=" ${path} (${field%=*});"
+    get_kubelet_setting "${field%=*}" "${field#*=}" path
+    [[ -z ${path} || -n ${ENTRY_INDEX[${path}]+x} || -f ${path} && -r ${path} ]] || missing+=" ${path} (${field%=*});"
   done
   [[ -z ${missing} ]] || fail_check "kubelet's configuration names files that are missing:${missing%;}" \
     "Make them (an empty resolvConf will do), or name others with kubelet.extraConfig and build again."
@@ -46,7 +46,7 @@ check_kubeadm() {
   [[ ${CONF[MANIFEST_MODE]} == kubeadm ]] || return 0
   kubeadm_version version
   read_minor_version "${CONF[KUBERNETES_VERSION]}" wanted
-  payload_file "${CONF[KUBEADM_CONFIG]}" config
+  get_payload_path "${CONF[KUBEADM_CONFIG]}" config
   # it takes its own minor version and the one before
   if ! read_minor_version "${version}" is || ((is != wanted && is != wanted + 1)); then
     fail_check "kubeadm is ${version:-not installed}, and cannot be used for ${CONF[KUBERNETES_VERSION]}" \
@@ -54,14 +54,14 @@ check_kubeadm() {
   elif ((is >= 28)) && ! output=$(kubeadm config validate --config "${config}" 2>&1); then
     fail_check "kubeadm ${version} does not accept ${CONF[KUBEADM_CONFIG]}: ${output//$'\n'/ }" "Build the bundle for the installed version."
   fi
-  fine kubeadm "kubeadm ${version}"
+  pass_check_by_default kubeadm "kubeadm ${version}"
 }
 
 check_runtime() {
   local socket=${CONF[RUNTIME_ENDPOINT]#unix://} code=0
-  if have crictl; then
+  if has_command crictl; then
     timeout 10 crictl --runtime-endpoint "${CONF[RUNTIME_ENDPOINT]}" version > /dev/null 2>&1 || code=1
-  elif runtime_is containerd && have ctr; then
+  elif is_runtime containerd && has_command ctr; then
     timeout 10 ctr --address "${socket}" version > /dev/null 2>&1 || code=1
   fi
   [[ -S ${socket} && ${code} == 0 ]] || fail_check "the container runtime does not answer on ${socket}" \
@@ -69,37 +69,37 @@ check_runtime() {
 }
 
 # VARIABLE: sets it to 1006 for 1.6; fails if it does not say.
-containerd_version() {
+get_containerd_version() {
   local text
-  first_line text "${RUNTIME_WORDS[0]-containerd}" --version
+  capture_first_line text "${RUNTIME_COMMAND[0]-containerd}" --version
   [[ ${text} =~ \ v?([0-9]{1,3})\.([0-9]{1,3})\.[0-9] ]] && printf -v "$1" '%d' "$((10#${BASH_REMATCH[1]} * 1000 + 10#${BASH_REMATCH[2]}))"
 }
 
 # kubelet 1.26 needs CRI v1, and so containerd 1.6 (kubernetes.io, CHANGELOG-1.26).
 check_cri() {
   local disabled kubelet version
-  runtime_is containerd || return 0
-  runtime_setting disabled_plugins disabled
+  is_runtime containerd || return 0
+  get_runtime_setting disabled_plugins disabled
   if [[ ${disabled} =~ \"cri\"|io\.containerd\.(grpc\.v1\.cri|cri\.v1) ]]; then
-    fail_check "containerd's configuration disables CRI, which kubelet needs" "Remove it from disabled_plugins in ${RUNTIME_FILE} and restart containerd."
-  elif kubelet_minor kubelet && ((kubelet >= 26)) && containerd_version version && ((version < 1006)); then
+    fail_check "containerd's configuration disables CRI, which kubelet needs" "Remove it from disabled_plugins in ${RUNTIME_CONFIG_FILE} and restart containerd."
+  elif get_kubelet_minor_version kubelet && ((kubelet >= 26)) && get_containerd_version version && ((version < 1006)); then
     fail_check "containerd is older than 1.6, which kubelet 1.${kubelet} needs" "Install a newer one."
   fi
 }
 
 check_cgroup_driver() {
   local driver=unknown lines set name hint="It must be ${CONF[CGROUP_DRIVER]}, as kubelet's is."
-  runtime_setting lines lines
+  get_runtime_setting lines lines
   if [[ ${lines:-0} == 0 ]]; then
     warn_check "the runtime does not tell its cgroup driver" "${hint}"
     return 0
-  elif runtime_is containerd; then
-    runtime_setting SystemdCgroup set
-    runtime_setting default_runtime_name name
+  elif is_runtime containerd; then
+    get_runtime_setting SystemdCgroup set
+    get_runtime_setting default_runtime_name name
     [[ ${set} == true ]] && driver=systemd || driver=cgroupfs
-    hint+=" In ${RUNTIME_FILE}, that is SystemdCgroup (true or false) of the runtime ${name:-runc}; then restart containerd."
+    hint+=" In ${RUNTIME_CONFIG_FILE}, that is SystemdCgroup (true or false) of the runtime ${name:-runc}; then restart containerd."
   else
-    runtime_setting cgroup_manager driver
+    get_runtime_setting cgroup_manager driver
     driver=${driver:-systemd} hint+=" In /etc/crio, that is cgroup_manager; then restart crio."
   fi
   [[ ${driver} == "${CONF[CGROUP_DRIVER]}" ]] || runtime_tells_driver \
@@ -109,40 +109,40 @@ check_cgroup_driver() {
 # kubelet asks the runtime since 1.31, and containerd answers since 2.0.
 runtime_tells_driver() {
   local kubelet version
-  kubelet_minor kubelet && ((kubelet >= 31)) && { runtime_is crio || { containerd_version version && ((version >= 2000)); }; }
+  get_kubelet_minor_version kubelet && ((kubelet >= 31)) && { is_runtime crio || { get_containerd_version version && ((version >= 2000)); }; }
 }
 
 check_cgroup_version() {
   local version
-  kubelet_minor version || read_minor_version "${CONF[KUBERNETES_VERSION]}" version
+  get_kubelet_minor_version version || read_minor_version "${CONF[KUBERNETES_VERSION]}" version
   [[ ${CONF[KUBELET_FAIL_CGROUP_V1]} != true || $(stat --file-system --format %T /sys/fs/cgroup) == cgroup2fs ]] || ((version < 35)) \
     || fail_check "this host uses cgroup v1, and kubelet 1.${version} refuses to start there" \
       "Boot with cgroup v2, or set kubelet.extraConfig failCgroupV1: false and build again."
 }
 
-image_program() {
-  if runtime_is crio; then printf podman; else printf ctr; fi
+get_image_tool() {
+  if is_runtime crio; then printf podman; else printf ctr; fi
 }
 
 # IMAGE WHO-NEEDS-IT
 check_image() {
   local found=0
-  runtime_has_image "$1" || found=$?
+  has_runtime_image "$1" || found=$?
   if ((found == 0)); then
-    fine "${CHECK}" "$1 is in the runtime"
-  elif carries_image "$1"; then
-    fine "${CHECK}" "$1 comes with this bundle"
+    pass_check_by_default "${CURRENT_CHECK}" "$1 is in the runtime"
+  elif has_bundled_image "$1"; then
+    pass_check_by_default "${CURRENT_CHECK}" "$1 comes with this bundle"
   elif ((found == 1)); then
     fail_check "the runtime does not have $1, which $2" \
       "Import it ($(import_command)), pull it, or carry it in the bundle (\`images\`)."
-  elif ! has_fault runtime; then
-    warn_check "neither crictl nor $(image_program) tells whether $1 is here, which $2" "Install one of them, or make sure that it has."
+  elif ! has_check_problem runtime; then
+    warn_check "neither crictl nor $(get_image_tool) tells whether $1 is here, which $2" "Install one of them, or make sure that it has."
   fi
 }
 
 check_images() {
   local image
-  etcd_image image
+  get_etcd_image image
   check_image "${image}" "the etcd Pod needs"
 }
 

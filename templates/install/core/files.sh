@@ -1,14 +1,14 @@
 # shellcheck shell=bash
 # What files are like: many at once, with one sha256sum and one stat.
 
-declare -A LOOK=() # file: "MODE OWNER SHA256"; nothing for a link, and for what is none or cannot be read
+declare -A FILE_ATTRIBUTES=() # file: "MODE OWNER SHA256"; nothing for a link, and for what is none or cannot be read
 
-# FILE...: looks_like and looked_up know these, and no others.
-look_at() {
+# FILE...: has_file_attributes and get_file_attribute know these, and no others.
+cache_file_attributes() {
   local record name
   local -a files=() records=()
   local -A sum=()
-  LOOK=()
+  FILE_ATTRIBUTES=()
   for name in "$@"; do
     [[ ! -f ${name} || -L ${name} ]] || files+=("${name}")
   done
@@ -21,18 +21,18 @@ look_at() {
   mapfile -d '' -t records < <(stat --printf '%04a %U:%G %n\0' -- "${files[@]}" 2> /dev/null || true)
   for record in "${records[@]}"; do
     name=${record#* * }
-    [[ -z ${sum[${name}]-} ]] || LOOK[${name}]="${record%"${name}"}${sum[${name}]}"
+    [[ -z ${sum[${name}]-} ]] || FILE_ATTRIBUTES[${name}]="${record%"${name}"}${sum[${name}]}"
   done
 }
 
 # FILE MODE OWNER SHA256
-looks_like() {
-  [[ ${LOOK[$1]-} == "$2 $3 $4" ]]
+has_file_attributes() {
+  [[ ${FILE_ATTRIBUTES[$1]-} == "$2 $3 $4" ]]
 }
 
 # FILE mode|sha256 VARIABLE
-looked_up() {
-  local facts=${LOOK[$1]-}
+get_file_attribute() {
+  local facts=${FILE_ATTRIBUTES[$1]-}
   case $2 in
     mode) printf -v "$3" '%s' "${facts%% *}" ;;
     *) printf -v "$3" '%s' "${facts##* }" ;;
@@ -53,7 +53,7 @@ sha256() {
 }
 
 # PATH VARIABLE: this or the nearest one above it, with a slash at its end.
-existing_folder() {
+find_nearest_existing_dir() {
   local nearest=$1
   while [[ ! -d ${nearest}/ && ${nearest} == */* ]]; do nearest=${nearest%/*}; done
   printf -v "$2" '%s/' "${nearest}"

@@ -1,30 +1,30 @@
 # shellcheck shell=bash
 # Messages. With --json, standard output holds only the JSON document.
 
-FAILURE='' # the first error of this run, for the receipt
-PRINTABLE=''
+FIRST_ERROR='' # the first error of this run, for the receipt
+SANITIZED_LINE=''
 
 # TEXT: sets PRINTABLE, one line without what steers terminals.
-printable() {
-  PRINTABLE=${1//$'\n'/ / }
-  PRINTABLE=${PRINTABLE//[[:cntrl:]]/?}
+sanitize_line() {
+  SANITIZED_LINE=${1//$'\n'/ / }
+  SANITIZED_LINE=${SANITIZED_LINE//[[:cntrl:]]/?}
   # in UTF-8: U+0080 to 009F, 202A to 202E, 2066 to 2069
-  PRINTABLE=${PRINTABLE//$'\xc2'[$'\x80'-$'\x9f']/?}
-  PRINTABLE=${PRINTABLE//$'\xe2\x80'[$'\xaa'-$'\xae']/?}
-  PRINTABLE=${PRINTABLE//$'\xe2\x81'[$'\xa6'-$'\xa9']/?}
+  SANITIZED_LINE=${SANITIZED_LINE//$'\xc2'[$'\x80'-$'\x9f']/?}
+  SANITIZED_LINE=${SANITIZED_LINE//$'\xe2\x80'[$'\xaa'-$'\xae']/?}
+  SANITIZED_LINE=${SANITIZED_LINE//$'\xe2\x81'[$'\xa6'-$'\xa9']/?}
 }
 
 write_line() {
-  printable "$1"
-  printf '%s\n' "${PRINTABLE}" 2> /dev/null || true
+  sanitize_line "$1"
+  printf '%s\n' "${SANITIZED_LINE}" 2> /dev/null || true
 }
 
-say() {
-  if [[ ${JSON} == yes ]]; then write_line "$*" >&2; else write_line "$*"; fi
+log_info() {
+  if [[ ${JSON_OUTPUT} == yes ]]; then write_line "$*" >&2; else write_line "$*"; fi
 }
 
 # COMMAND...: that nobody reads it changes no exit code.
-tell() {
+print_output_of() {
   local text
   text=$("$@")
   [[ -z ${text} ]] || printf '%s\n' "${text}" 2> /dev/null || true
@@ -37,9 +37,9 @@ warn() {
 }
 
 # MESSAGE [WHAT TO DO]...
-complain() {
+log_error() {
   local rest line
-  [[ -n ${FAILURE} ]] || FAILURE=$1
+  [[ -n ${FIRST_ERROR} ]] || FIRST_ERROR=$1
   write_line "error: $1" >&2
   for rest in "${@:2}"; do
     while IFS= read -r line; do
@@ -50,7 +50,7 @@ complain() {
 
 # CODE MESSAGE [WHAT TO DO]...: the EXIT trap undoes what an open journal holds.
 die() {
-  complain "${@:2}"
+  log_error "${@:2}"
   exit "$1"
 }
 
@@ -65,27 +65,27 @@ refuse() {
 }
 
 # COMMAND: is it on this host?
-have() {
+has_command() {
   hash "$1" 2> /dev/null
 }
 
 # VARIABLE COMMAND...: of what this says.
-first_line() {
+capture_first_line() {
   local said
   said=$("${@:2}" 2> /dev/null) || true
   printf -v "$1" '%s' "${said%%$'\n'*}"
 }
 
 # VARIABLE: seconds since 1970.
-now() {
+get_epoch_seconds() {
   printf -v "$1" '%(%s)T' -1
 }
 
 # VARIABLE: for waiting, since the clock may be set meanwhile.
-uptime() {
+get_uptime_seconds() {
   local up
   IFS=. read -r up _ < /proc/uptime
-  number "$1" "${up}"
+  parse_number "$1" "${up}"
 }
 
 # For names of files, in UTC as everywhere.
@@ -98,7 +98,7 @@ iso_time() {
 }
 
 # FORMAT TEXT...: each TEXT becomes a JSON string.
-json() {
+json_printf() {
   local text
   local -a strings=()
   for text in "${@:2}"; do
@@ -117,7 +117,7 @@ json_list() {
   local item comma=''
   printf '['
   for item in "$@"; do
-    json "${comma}%s" "${item}"
+    json_printf "${comma}%s" "${item}"
     comma=', '
   done
   printf ']'

@@ -7,7 +7,7 @@ is_number() {
 }
 
 # VARIABLE TEXT [OTHERWISE]: fails for text that is no number.
-number() {
+parse_number() {
   if is_number "$2"; then
     printf -v "$1" '%s' "$2"
   else
@@ -17,17 +17,17 @@ number() {
 }
 
 # TEXT: of 64 bits, as etcd's ids, revisions and indices; bash cannot count so far.
-is_id() {
-  [[ $1 =~ ^(0|[1-9][0-9]{0,19})$ ]] && ! is_higher "$1" 18446744073709551615
+is_uint64() {
+  [[ $1 =~ ^(0|[1-9][0-9]{0,19})$ ]] && ! is_greater_decimal "$1" 18446744073709551615
 }
 
 # ONE OTHER: of two numbers as text.
-is_higher() {
+is_greater_decimal() {
   ((${#1} > ${#2})) || { ((${#1} == ${#2})) && [[ $1 > $2 ]]; }
 }
 
 # TEXT VARIABLE: seconds since 1970 for `Jan  2 03:04:05 2027 GMT`, which not every `date` reads.
-openssl_time() {
+parse_openssl_time() {
   local pattern='^([A-Z][a-z]{2}) +([1-9][0-9]?) ([0-9]{2}):([0-9]{2}):([0-9]{2}) ([1-9][0-9]{3}) GMT$'
   local year month day seconds before=JanFebMarAprMayJunJulAugSepOctNovDec
   [[ $1 =~ ${pattern} ]] || return 1

@@ -4,10 +4,10 @@
 readonly EXIT_USAGE=2 EXIT_WRONG_HOST=10 EXIT_PREFLIGHT=11 EXIT_DAMAGED=12
 readonly EXIT_FAILED=13 EXIT_UNHEALTHY=14 EXIT_LOCKED=15
 
-CALLER_PWD=''    # where the bundle was started
-CALLER_TMPDIR='' # where its stub may have left folders of dead runs
-BUNDLE_FILE=''   # the bundle's own file, if its stub started this
-IMAGES_AT=0      # where in it the images begin
+CALLER_PWD=''          # where the bundle was started
+CALLER_TMPDIR=''       # where its stub may have left folders of dead runs
+BUNDLE_FILE=''         # the bundle's own file, if its stub started this
+BUNDLE_IMAGES_OFFSET=0 # where in it the images begin
 
 # Nothing of the caller's counts.
 clean_environment() {
@@ -16,7 +16,7 @@ clean_environment() {
   CALLER_TMPDIR=${TMPDIR-}
   # said by the stub, or by anybody: what is read there is checked before it is used
   [[ ${BUNDLEGEN_FILE-} != /* || ! ${BUNDLEGEN_IMAGES_AT-} =~ ^(0|[1-9][0-9]{0,14})$ ]] \
-    || BUNDLE_FILE=${BUNDLEGEN_FILE} IMAGES_AT=${BUNDLEGEN_IMAGES_AT}
+    || BUNDLE_FILE=${BUNDLEGEN_FILE} BUNDLE_IMAGES_OFFSET=${BUNDLEGEN_IMAGES_AT}
   for name in $(compgen -e); do
     [[ ${name} == TERM ]] || export -n "${name?}" 2> /dev/null || true
   done
@@ -44,7 +44,7 @@ open_streams() {
 begin_run() {
   open_streams
   clean_environment
-  [[ ! -x ${APPLY} ]] || RUN=${APPLY##*/}
+  [[ ! -x ${APPLY_COMMAND_PATH} ]] || RUN=${APPLY_COMMAND_PATH##*/}
   trap on_exit EXIT
   trap on_error ERR
   trap 'on_signal 1' HUP
@@ -69,8 +69,8 @@ on_exit() {
   trap '' HUP INT TERM
   trap - ERR
   set +e
-  if [[ ${TRANSACTION} == open ]]; then
-    "${UNDO_WITH}"
+  if [[ ${TRANSACTION_STATE} == open ]]; then
+    "${ROLLBACK_HANDLER}"
     code=${EXIT_FAILED}
   fi
   for ((index = ${#AT_EXIT[@]} - 1; index >= 0; index--)); do
@@ -82,7 +82,7 @@ on_exit() {
 on_error() {
   # a subshell's failure is the caller's as well: say it once
   ((BASH_SUBSHELL == 0)) || return 0
-  complain "unexpected: \`${BASH_COMMAND}\` failed in ${FUNCNAME[1]-main}, line ${BASH_LINENO[0]}"
+  log_error "unexpected: \`${BASH_COMMAND}\` failed in ${FUNCNAME[1]-main}, line ${BASH_LINENO[0]}"
 }
 
 on_signal() {

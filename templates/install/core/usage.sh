@@ -18,24 +18,24 @@ readonly VERBS='
 
 # Name and kind of value | the variable that is set | the verbs that have it | help
 readonly OPTION_TABLE=(
-  '--ignore NAME|IGNORED|all|let the check NAME only warn (may be repeated)'
+  '--ignore NAME|IGNORED_CHECKS|all|let the check NAME only warn (may be repeated)'
   '--allow PATH|ALLOWED|hygiene|this one file or folder may be in the image (may be repeated)'
   '--check|CHECK_ONLY=yes|bake hygiene|bake: place nothing, and check the image as hygiene does'
-  '--to CHANGE|TO|rollback|go back to how the host was after CHANGE; says what it costs, and asks'
-  '--yes|YES=yes|rollback|do not ask (with --to)'
+  '--to CHANGE|ROLLBACK_TARGET|rollback|go back to how the host was after CHANGE; says what it costs, and asks'
+  '--yes|ASSUME_YES=yes|rollback|do not ask (with --to)'
   '--no-etcd|NO_ETCD=yes|uninstall|leave no etcd here, not even the one from before bundlegen'
   '--wait SECONDS|WAIT|all health|how long to wait for etcd (install: 300, health: 0)'
-  '--cluster|ALL_MEMBERS=yes|health|demand that every member answers, and that they agree'
-  '--no-hash|COMPARE=no|health|do not compare what the members hold (with --cluster)'
+  '--cluster|REQUIRE_ALL_MEMBERS=yes|health|demand that every member answers, and that they agree'
+  '--no-hash|COMPARE_HASHES=no|health|do not compare what the members hold (with --cluster)'
   '--metrics PATH.prom|METRICS_FILE|health|write what was found for node-exporter as well'
-  '--output PATH.db|OUTPUT|snapshot|a new file; otherwise one with the time in its name, in /var/lib/bundlegen/CLUSTER/snapshots'
+  '--output PATH.db|SNAPSHOT_OUTPUT|snapshot|a new file; otherwise one with the time in its name, in /var/lib/bundlegen/CLUSTER/snapshots'
   '--scheduled|SCHEDULED=yes|snapshot|into the folder of "backup", where the oldest of these then go'
-  '--no-snapshot|SNAPSHOT=no|install|where a bundle takes a snapshot first, take none'
+  '--no-snapshot|TAKE_SNAPSHOT=no|install|where a bundle takes a snapshot first, take none'
   '--control-planes-ready|PLANES_READY=yes|install preflight plan|second round of another CA: API servers have their new pair'
   '--accept-downtime|DOWNTIME=yes|install preflight plan|another CA at once: the cluster does not serve meanwhile'
   '--snapshot FILE|SNAPSHOT_OPTION|install preflight plan|restore: otherwise a *.db beside the bundle, in the working folder, or kept on this host'
   '--images FILE|IMAGES_OPTION|all|images.tar.gz; otherwise that beside the bundle, in the working folder, or in /usr/local/lib/bundlegen'
-  '--json|JSON=yes|health preflight hygiene|health, preflight, hygiene: one JSON document on standard output'
+  '--json|JSON_OUTPUT=yes|health preflight hygiene|health, preflight, hygiene: one JSON document on standard output'
   '--unlock-file FILE|UNLOCK_FILE|all|the unlock code of sealed keys; otherwise standard input or the terminal'
   '--root DIR|ROOT|all|work on the file tree DIR (an absolute path) instead of the running system'
 )
@@ -67,7 +67,7 @@ DESCRIPTION\n  Asks, level by level, from files on this host to every member, an
 FILES\n  /var/lib/bundlegen/CLUSTER/bundle/\n'
 }
 
-bad_usage() {
+die_usage() {
   die "${EXIT_USAGE}" "$1" "\`--help\` shows the verbs and options."
 }
 
@@ -82,20 +82,20 @@ parse_arguments() {
         for row in "${OPTION_TABLE[@]}" ''; do
           [[ ${row%%[ |]*} != "$1" ]] || break
         done
-        [[ -n ${row} ]] || bad_usage "unknown option \"$1\""
+        [[ -n ${row} ]] || die_usage "unknown option \"$1\""
         rows+=("${row}")
         IFS='|' read -r words variable _ <<< "${row}"
         if [[ ${variable} == *=* ]]; then
           printf -v "${variable%=*}" '%s' "${variable#*=}"
         else
-          (($# > 1)) || bad_usage "$1 needs a value"
-          take_value "$1" "$2" "${words#* }" "${variable}"
+          (($# > 1)) || die_usage "$1 needs a value"
+          set_option_value "$1" "$2" "${words#* }" "${variable}"
           shift
         fi
         ;;
       *)
-        [[ $1 =~ ^[a-z]+$ && ${VERBS} == *$'\n'"  $1 "* ]] || bad_usage "unknown word \"$1\""
-        [[ -z ${verb} ]] || bad_usage "one verb at a time: ${verb} or $1"
+        [[ $1 =~ ^[a-z]+$ && ${VERBS} == *$'\n'"  $1 "* ]] || die_usage "unknown word \"$1\""
+        [[ -z ${verb} ]] || die_usage "one verb at a time: ${verb} or $1"
         verb=$1
         ;;
     esac
@@ -103,25 +103,25 @@ parse_arguments() {
   done
   VERB=${verb:-install}
   if [[ ${help} == yes ]]; then
-    if [[ ${VERB} == health ]]; then tell health_usage; else tell usage; fi
+    if [[ ${VERB} == health ]]; then print_output_of health_usage; else print_output_of usage; fi
     exit 0
   fi
   [[ ${CHECK_ONLY} == no || ${VERB} != bake ]] || VERB=hygiene
   for row in "${rows[@]}"; do
     IFS='|' read -r words _ verbs _ <<< "${row}"
-    [[ ${verbs} == all* || " ${verbs} " == *" ${VERB} "* ]] || bad_usage "${words% *} belongs to ${verbs// /, }"
+    [[ ${verbs} == all* || " ${verbs} " == *" ${VERB} "* ]] || die_usage "${words% *} belongs to ${verbs// /, }"
   done
-  [[ ${SCHEDULED} == no || -z ${OUTPUT} ]] || bad_usage "--scheduled chooses the file itself, without --output"
-  [[ ${YES} == no || -n ${TO} ]] || bad_usage "--yes belongs to rollback --to"
-  [[ ${VERB} != @(health|snapshot|stop|firstboot) || -z ${ROOT} ]] || bad_usage "${VERB} is for the running system, without --root"
-  [[ ${NO_ETCD} == no || -z ${ROOT} ]] || bad_usage "--no-etcd is for the running system, without --root"
+  [[ ${SCHEDULED} == no || -z ${SNAPSHOT_OUTPUT} ]] || die_usage "--scheduled chooses the file itself, without --output"
+  [[ ${ASSUME_YES} == no || -n ${ROLLBACK_TARGET} ]] || die_usage "--yes belongs to rollback --to"
+  [[ ${VERB} != @(health|snapshot|stop|firstboot) || -z ${ROOT} ]] || die_usage "${VERB} is for the running system, without --root"
+  [[ ${NO_ETCD} == no || -z ${ROOT} ]] || die_usage "--no-etcd is for the running system, without --root"
   SECONDS_TO_WAIT=${WAIT:-${SECONDS_TO_WAIT}}
   # a tree like any other
   [[ ${VERB} != @(bake|hygiene) ]] || ROOT=${ROOT:-/.}
 }
 
 # OPTION VALUE KIND VARIABLE
-take_value() {
+set_option_value() {
   local value=$2 kind=''
   case $3 in
     SECONDS) [[ $2 =~ ^[0-9]{1,5}$ ]] && value=$((10#$2)) || kind='a number of seconds' ;;
@@ -138,9 +138,9 @@ take_value() {
       ;;
     *) ;;
   esac
-  [[ -z ${kind} ]] || bad_usage "$1 needs ${kind}, not \"$2\""
+  [[ -z ${kind} ]] || die_usage "$1 needs ${kind}, not \"$2\""
   case $4 in
-    IGNORED) IGNORED+=("${value}") ;;
+    IGNORED_CHECKS) IGNORED_CHECKS+=("${value}") ;;
     ALLOWED) ALLOWED+=("${value}") ;;
     *) printf -v "$4" '%s' "${value}" ;;
   esac

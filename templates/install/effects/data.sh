@@ -4,23 +4,23 @@
 MOVED_ASIDE=() # what this run has moved aside, for its receipt
 
 # 0700, as kubeadm makes it; kubelet would make it 0755.
-make_data_folder() {
+create_data_dir() {
   local path=${CONF[DATA_DIR]}
-  is_data_place "${path}" || refuse_effect "etcd's data in ${path}" || return 1
+  is_allowed_data_path "${path}" || refuse_effect "etcd's data in ${path}" || return 1
   if [[ ! -d ${ROOT}${path} ]]; then
-    make_folder "${path%/*}"
-    noted "${path}" || journal data "${path}"
+    create_directory "${path%/*}"
+    is_journaled "${path}" || journal_append data "${path}"
     mkdir -m 0700 -- "${ROOT}${path}"
-    relabel "${path}"
-  elif ! noted "${path}" && ! has_log; then
-    [[ -e ${ROOT}${path}/member ]] || journal emptydata "${path}"
-    [[ -z ${CONF[WAL_DIR]} || ${CONF[WAL_DIR]} == "${path}" ]] || journal emptylog "${CONF[WAL_DIR]}"
+    restore_selinux_labels "${path}"
+  elif ! is_journaled "${path}" && ! has_wal; then
+    [[ -e ${ROOT}${path}/member ]] || journal_append emptydata "${path}"
+    [[ -z ${CONF[WAL_DIR]} || ${CONF[WAL_DIR]} == "${path}" ]] || journal_append emptylog "${CONF[WAL_DIR]}"
   fi
 }
 
 # FROM TO: never over something else.
 move_data() {
-  { is_data_place "$1" && is_data_place "$2"; } || refuse_effect "to move data from ${1:-nowhere} to ${2:-nowhere}" || return 1
+  { is_allowed_data_path "$1" && is_allowed_data_path "$2"; } || refuse_effect "to move data from ${1:-nowhere} to ${2:-nowhere}" || return 1
   { [[ ! -e ${ROOT}$2 && ! -L ${ROOT}$2 ]] && mv -T -- "${ROOT}$1" "${ROOT}$2"; } || return 1
   [[ $2 == *.bundlegen-[0-9]* ]] || return 0
   MOVED_ASIDE+=("$2")
@@ -28,42 +28,42 @@ move_data() {
 }
 
 # PATH [noted]: what is noted comes back when this run is undone.
-move_aside() {
+move_directory_aside() {
   local target
   [[ -d ${ROOT}$1 ]] || return 0
   target=$1.bundlegen-$(timestamp)
   while [[ -e ${ROOT}${target} ]]; do target+=.1; done
-  [[ -z ${2-} ]] || journal aside "$1" "${target}"
+  [[ -z ${2-} ]] || journal_append aside "$1" "${target}"
   move_data "$1" "${target}"
 }
 
 # Its data was moved aside, and another member may begin here.
-forget_member() {
-  rm -f -- "${STATE}/member" "${STATE}"/.member.*
+remove_member_record() {
+  rm -f -- "${HOST_STATE_DIR}/member" "${HOST_STATE_DIR}"/.member.*
 }
 
 # etcd may run as another user in its Pod than where it has made its log.
-own_first_log() {
+chown_initial_wal() {
   chown -R --reference="${CONF[DATA_DIR]}" -- "${CONF[DATA_DIR]}/member"
   sync -f -- "${CONF[DATA_DIR]}" ${CONF[WAL_DIR]:+"${CONF[WAL_DIR]}"}
 }
 
 # TEXT: a file in a member's data that says which change it came with.
-write_birth() {
-  local file=${ROOT}${CONF[DATA_DIR]}/member/${BIRTH}
+write_origin_marker() {
+  local file=${ROOT}${CONF[DATA_DIR]}/member/${ORIGIN_MARKER}
   printf '%s\n' "$1" > "${file}" && sync -- "${file}" "${file%/*}"
 }
 
-remove_birth() {
-  rm -f -- "${ROOT}${CONF[DATA_DIR]}/member/${BIRTH}"
+remove_origin_marker() {
+  rm -f -- "${ROOT}${CONF[DATA_DIR]}/member/${ORIGIN_MARKER}"
 }
 
-make_work_folder() {
+create_restore_work_dir() {
   mkdir -m 0700 -- "${ROOT}$1"
   cp -- "$2" "${ROOT}$1/snapshot.db"
 }
 
-remove_work_folder() {
+remove_restore_work_dir() {
   [[ $1 != */.bundlegen-restore ]] || rm -rf -- "${ROOT}$1"
 }
 
@@ -74,7 +74,7 @@ place_restored_data() {
   sync -f -- "$1/data"
   move_data "$1/data/member" "${data}/member" || return 1
   if [[ -n ${log} ]]; then
-    make_folder "${log}"
+    create_directory "${log}"
     chmod 0700 -- "${log}"
     for file in "${data}"/member/wal/*.wal; do
       cp -- "${file}" "${log}/.restored"
@@ -83,7 +83,7 @@ place_restored_data() {
     done
     rm -rf -- "${data}/member/wal"
   fi
-  relabel "${data}/member"
-  remove_work_folder "$1"
+  restore_selinux_labels "${data}/member"
+  remove_restore_work_dir "$1"
   sync -f -- "${data}"
 }

@@ -11,24 +11,24 @@ make_state_parents() {
   done
   for ((index = ${#STATE_PARENTS[@]} - 1; index >= 0; index--)); do
     path=${STATE_PARENTS[index]} mode=0755
-    [[ ${path} != "${CONF[STATE_DIR]}" && ${path} != "${MEMBERS_ROOT}" ]] || mode=0700
+    [[ ${path} != "${CONF[STATE_DIR]}" && ${path} != "${HOST_STATE_ROOT}" ]] || mode=0700
     mkdir -m "${mode}" -- "${ROOT}${path}"
   done
 }
 
-stamp_folders() {
-  touch --no-create --date="@${STAMP}" -- "${@/#/"${ROOT}"}" 2> /dev/null || true
+set_directory_mtimes() {
+  touch --no-create --date="@${FILE_MTIME}" -- "${@/#/"${ROOT}"}" 2> /dev/null || true
 }
 
 # PATH TARGET: by such links systemd knows that a unit is enabled.
 write_link() {
   local new=${ROOT}${1%/*}/.${1##*/}.bundlegen
-  is_own_place "$1" || refuse_effect "a link at ${1:-no path}" || return 1
-  make_folder "${1%/*}"
-  keep_files "$1"
+  is_allowed_destination "$1" || refuse_effect "a link at ${1:-no path}" || return 1
+  create_directory "${1%/*}"
+  back_up_files "$1"
   rm -f -- "${new}"
   ln -s -- "$2" "${new}"
-  touch --no-dereference --date="@${STAMP}" -- "${new}"
+  touch --no-dereference --date="@${FILE_MTIME}" -- "${new}"
   mv -fT -- "${new}" "${ROOT}$1"
   sync -- "${ROOT}${1%/*}"
   log_effect "enabled ${1##*/}"
@@ -56,15 +56,15 @@ unmount_medium() {
 
 # FILE WORD...: where the image demands a signature, only with one.
 run_bundle() {
-  if demands_signature; then /bin/bash -p "${APPLY}" "$@"; else sh "$1" -- "${@:2}"; fi < /dev/null
+  if demands_signature; then /bin/bash -p "${APPLY_COMMAND_PATH}" "$@"; else sh "$1" -- "${@:2}"; fi < /dev/null
 }
 
 # FILE: prints whose bundle it is. Where the image demands a signature, nothing of the bundle is run.
 identify_bundle() {
-  if demands_signature; then /bin/bash -p "${APPLY}" --identify "$1" 2>&1; else sh "$1" -- identify 2> /dev/null; fi < /dev/null
+  if demands_signature; then /bin/bash -p "${APPLY_COMMAND_PATH}" --identify "$1" 2>&1; else sh "$1" -- identify 2> /dev/null; fi < /dev/null
 }
 
-remove_from_boot_folder() {
-  [[ -n ${SETTING[FOLDER]} && $1 == "${SETTING[FOLDER]}"/?* ]] || refuse_effect "$1 is not in the folder of the first boot" || return 1
-  rm -f -- "$1" && say "Removed $1, which holds this machine's keys."
+remove_firstboot_bundle() {
+  [[ -n ${FIRSTBOOT_CONFIG[FOLDER]} && $1 == "${FIRSTBOOT_CONFIG[FOLDER]}"/?* ]] || refuse_effect "$1 is not in the folder of the first boot" || return 1
+  rm -f -- "$1" && log_info "Removed $1, which holds this machine's keys."
 }

@@ -7,7 +7,7 @@ MADE_RUN=no # was there no /run in the tree that we work on?
 # The kernel keeps it as long as this run, or a program that it has started, lives.
 take_lock() {
   local folder=${ROOT}/run/bundlegen rival=''
-  have flock || refuse "flock is not installed" "It is part of the package util-linux."
+  has_command flock || refuse "flock is not installed" "It is part of the package util-linux."
   [[ -e ${ROOT}/run || -L ${ROOT}/run ]] || MADE_RUN=yes
   for _ in 1 2 3; do
     # a run that ends takes the file along
@@ -20,7 +20,7 @@ take_lock() {
     LOCK=${folder}/lock
     at_exit release_lock
     printf '%d\n' "$$" > "${LOCK}"
-    remove_undone
+    remove_state_leftovers
     return 0
   done
   die "${EXIT_LOCKED}" "${folder}/lock cannot be written"
@@ -32,36 +32,36 @@ release_lock() {
   [[ ${MADE_RUN} == no ]] || rmdir -- "${ROOT}/run" 2> /dev/null || true
 }
 
-PRIVATE='' # this run's folder in memory, for keys and for what is being made
+PRIVATE_TMP_DIR='' # this run's folder in memory, for keys and for what is being made
 
-make_private_folder() {
+create_private_dir() {
   local folder
-  [[ -z ${PRIVATE} ]] || return 0
+  [[ -z ${PRIVATE_TMP_DIR} ]] || return 0
   at_exit remove_private_folder
   for folder in /dev/shm /run; do
     [[ -w ${folder} && $(stat -f -c %T -- "${folder}" 2> /dev/null) == @(tmpfs|ramfs) ]] || continue
-    PRIVATE=$(mktemp -d "${folder}/bundlegen-unpack.$$.XXXXXXXX") && return 0
+    PRIVATE_TMP_DIR=$(mktemp -d "${folder}/bundlegen-unpack.$$.XXXXXXXX") && return 0
   done
   refuse "keys are written to memory alone, and neither /dev/shm nor /run has room there" "Mount a tmpfs at /dev/shm."
 }
 
 remove_private_folder() {
-  [[ -z ${PRIVATE} ]] || rm -rf -- "${PRIVATE}"
+  [[ -z ${PRIVATE_TMP_DIR} ]] || rm -rf -- "${PRIVATE_TMP_DIR}"
 }
 
-write_private() {
-  local file=${PRIVATE:?}/$1
+write_private_file() {
+  local file=${PRIVATE_TMP_DIR:?}/$1
   [[ -d ${file%/*} ]] || mkdir -p -- "${file%/*}"
   "${@:2}" > "${file}"
 }
 
-remove_unpacked_folders() {
+remove_stale_unpack_dirs() {
   local folder pid
   for folder in {/run,/dev/shm,/tmp,"${CALLER_TMPDIR:-/tmp}"}/bundlegen-unpack.*; do
-    [[ -d ${folder} && ! -L ${folder} && -O ${folder} && ! ${HERE} -ef ${folder} ]] || continue
+    [[ -d ${folder} && ! -L ${folder} && -O ${folder} && ! ${PAYLOAD_DIR} -ef ${folder} ]] || continue
     pid=${folder##*/bundlegen-unpack.}
     pid=${pid%%[!0-9]*}
-    [[ -n ${pid} && ! -d /proc/${pid} && ${HERE} != "${folder}"/* ]] || continue
-    rm -rf -- "${folder}" && say "Removed ${folder}, left behind by a run that was killed."
+    [[ -n ${pid} && ! -d /proc/${pid} && ${PAYLOAD_DIR} != "${folder}"/* ]] || continue
+    rm -rf -- "${folder}" && log_info "Removed ${folder}, left behind by a run that was killed."
   done
 }

@@ -1,24 +1,24 @@
 # shellcheck shell=bash
 # Snapshots: new files, which go again if they do not become whole.
 
-UNFINISHED='' # the one that is being written
+PARTIAL_SNAPSHOT='' # the one that is being written
 
 # FILE COMMAND...: what the command prints. It gets its name when it is whole.
 write_snapshot() {
-  UNFINISHED=${1%/*}/.${1##*/}.$$.$(machine_id)
-  at_exit remove_unfinished
+  PARTIAL_SNAPSHOT=${1%/*}/.${1##*/}.$$.$(machine_id)
+  at_exit remove_partial_snapshot
   # whoever else may write there cannot lead root elsewhere with a link, and umask is nothing to a folder with a default ACL
-  (set -o noclobber && exec > "${UNFINISHED}" && { chmod o= /dev/fd/1 2> /dev/null || true; } && "${@:2}") \
-    && is_whole "${UNFINISHED}" && sync -- "${UNFINISHED}" || return 1
-  mv -nT -- "${UNFINISHED}" "$1" && [[ ! -e ${UNFINISHED} ]] && sync -- "${1%/*}/"
+  (set -o noclobber && exec > "${PARTIAL_SNAPSHOT}" && { chmod o= /dev/fd/1 2> /dev/null || true; } && "${@:2}") \
+    && is_snapshot_intact "${PARTIAL_SNAPSHOT}" && sync -- "${PARTIAL_SNAPSHOT}" || return 1
+  mv -nT -- "${PARTIAL_SNAPSHOT}" "$1" && [[ ! -e ${PARTIAL_SNAPSHOT} ]] && sync -- "${1%/*}/"
 }
 
-remove_unfinished() {
-  [[ -z ${UNFINISHED} ]] || rm -f -- "${UNFINISHED}"
+remove_partial_snapshot() {
+  [[ -z ${PARTIAL_SNAPSHOT} ]] || rm -f -- "${PARTIAL_SNAPSHOT}"
 }
 
 # FOLDER: of this machine; other hosts may share the folder.
-remove_killed_snapshots() {
+remove_stale_partial_snapshots() {
   local left id pid
   id=$(machine_id)
   for left in "$1"/.*.db.*."${id}"; do
@@ -27,7 +27,7 @@ remove_killed_snapshots() {
   done
 }
 
-make_snapshot_folder() {
+create_snapshot_dir() {
   mkdir -p -- "$1"
 }
 

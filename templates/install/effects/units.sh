@@ -13,8 +13,8 @@ reload_systemd() {
 }
 
 # PID: if it is this member's etcd. kubelet starts it again as long as there is its manifest.
-end_etcd_process() {
-  find_etcd
+terminate_etcd_process() {
+  find_etcd_processes
   [[ " ${ETCD_PIDS[*]-} " == *" $1 "* ]] && kill -TERM "$1" 2> /dev/null || return 0
   log_effect "asked etcd (process $1) to end"
 }

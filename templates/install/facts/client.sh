@@ -3,26 +3,26 @@
 
 HTTP_STATUS='' # three digits, or empty: no answer
 HTTP_BODY=''
-HTTP_CLUSTER='' # the cluster of a member that was asked as a peer, in hexadecimal digits
+HTTP_CLUSTER_ID='' # the cluster of a member that was asked as a peer, in hexadecimal digits
 # For a single answer, a `local` of that name changes these.
-ASK_SECONDS=6
-ASK_BYTES=16384 # what is asked may be nothing of ours, and go on for ever
-KEYS=host       # whose keys are used: the host's, the bundle's, or those that undoing brings back (`earlier`)
+REQUEST_TIMEOUT_SECONDS=6
+MAX_RESPONSE_BYTES=16384 # what is asked may be nothing of ours, and go on for ever
+KEY_SOURCE=host          # whose keys are used: the host's, the bundle's, or those that undoing brings back (`earlier`)
 
 # NAME VARIABLE: of this file in etcd's PKI folder
-key_file() {
+get_pki_file() {
   local path=${CONF[PKI_DIR]}/etcd/$1
-  case ${KEYS} in
-    bundle) payload_file "${path}" "$2" ;;
-    earlier) printf -v "$2" '%s' "${EARLIER[${path}]:-${path}}" ;;
+  case ${KEY_SOURCE} in
+    bundle) get_payload_path "${path}" "$2" ;;
+    earlier) printf -v "$2" '%s' "${ORIGINAL_FILES[${path}]:-${path}}" ;;
     *) printf -v "$2" '%s' "${path}" ;;
   esac
 }
 
 # Sealed keys count once they are open.
 has_bundle_keys() {
-  local KEYS=bundle file
-  key_file healthcheck-client.key file
+  local KEY_SOURCE=bundle file
+  get_pki_file healthcheck-client.key file
   [[ -f ${file} && -r ${file} ]]
 }
 
@@ -31,22 +31,22 @@ connect_tls() {
   local pair=healthcheck-client place ca certificate key text=''
   local -a chain=()
   [[ $2 != "${CONF[PEER_PORT]}" ]] || pair=peer
-  authority "$1" "$2" place
-  key_file ca.crt ca
-  key_file "${pair}.crt" certificate
-  key_file "${pair}.key" key
+  format_host_port "$1" "$2" place
+  get_pki_file ca.crt ca
+  get_pki_file "${pair}.crt" certificate
+  get_pki_file "${pair}.key" key
   # of what is named as a certificate, openssl sends the first one alone
   [[ ! -r ${certificate} ]] || read_text "${certificate}" text
   [[ ${text} != *'-----BEGIN '*'-----BEGIN '* ]] || chain=(-cert_chain "${certificate}")
   # what outlives this run must not keep its lock
-  exec timeout "${ASK_SECONDS}" openssl s_client -connect "${place}" -CAfile "${ca}" -cert "${certificate}" -key "${key}" \
+  exec timeout "${REQUEST_TIMEOUT_SECONDS}" openssl s_client -connect "${place}" -CAfile "${ca}" -cert "${certificate}" -key "${key}" \
     "${chain[@]}" "${@:3}" 9>&-
 }
 
 # ADDRESS PORT METHOD PATH [JSON]: for a subshell, as connect_tls.
-send_request() {
+send_tls_request() {
   local body=${5-} place request
-  authority "$1" "$2" place
+  format_host_port "$1" "$2" place
   # the newline that bash adds to what is sent is part of the body
   printf -v request '%s %s HTTP/1.0\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s' \
     "$3" "$4" "${place}" "$((${#body} + 1))" "${body}"
@@ -54,115 +54,115 @@ send_request() {
 }
 
 # etcd keeps a peer's connection open for 5 s after its one line.
-read_reply() {
+read_http_response() {
   local line='' end='' count
-  HTTP_STATUS='' HTTP_BODY='' HTTP_CLUSTER=''
+  HTTP_STATUS='' HTTP_BODY='' HTTP_CLUSTER_ID=''
   IFS= read -r -n 1000 line || true
   [[ ${line} =~ ^HTTP/1\.[01]\ ([0-9]{3}) ]] || return 1
   HTTP_STATUS=${BASH_REMATCH[1]}
   for ((count = 0; count < 100; count++)); do
     { IFS= read -r -n 1000 line && [[ ${line} != $'\r' ]]; } || break
-    [[ ! ${line,,} =~ ^x-etcd-cluster-id:\ ?([0-9a-f]{1,16}) ]] || HTTP_CLUSTER=${BASH_REMATCH[1]} end=$'\n'
+    [[ ! ${line,,} =~ ^x-etcd-cluster-id:\ ?([0-9a-f]{1,16}) ]] || HTTP_CLUSTER_ID=${BASH_REMATCH[1]} end=$'\n'
   done
-  IFS= read -r -d "${end}" -n "${ASK_BYTES}" HTTP_BODY || true
+  IFS= read -r -d "${end}" -n "${MAX_RESPONSE_BYTES}" HTTP_BODY || true
 }
 
 # ADDRESS METHOD PATH [JSON]
-ask() {
-  read_reply < <(send_request "$1" "${CONF[CLIENT_PORT]}" "${@:2}")
+etcd_request() {
+  read_http_response < <(send_tls_request "$1" "${CONF[CLIENT_PORT]}" "${@:2}")
 }
 
 # ADDRESS PATH JSON: fills VALUE; fails unless the status is 200.
-ask_json() {
-  ask "$1" POST "$2" "$3" && [[ ${HTTP_STATUS} == 200 ]] && read_json "${HTTP_BODY}"
+etcd_post_json() {
+  etcd_request "$1" POST "$2" "$3" && [[ ${HTTP_STATUS} == 200 ]] && parse_json "${HTTP_BODY}"
 }
 
 # ADDRESS
-ask_status() {
-  ask_json "$1" /v3/maintenance/status '{}'
+fetch_etcd_status() {
+  etcd_post_json "$1" /v3/maintenance/status '{}'
 }
 
 ALARM='' # `unknown` if the member does not say
 
 # ADDRESS: is there no alarm?
-ask_alarm() {
+has_no_alarm() {
   ALARM=unknown
-  ask_json "$1" /v3/maintenance/alarm '{"action":"GET"}' || return 1
-  [[ ! ${VALUE[alarms.0.alarm]-} =~ ^[A-Z]{0,20}$ ]] || ALARM=${VALUE[alarms.0.alarm]-}
+  etcd_post_json "$1" /v3/maintenance/alarm '{"action":"GET"}' || return 1
+  [[ ! ${JSON_FIELDS[alarms.0.alarm]-} =~ ^[A-Z]{0,20}$ ]] || ALARM=${JSON_FIELDS[alarms.0.alarm]-}
   [[ -z ${ALARM} ]]
 }
 
 # ADDRESS: for the member list, which peers get without a leader.
-ask_peer() {
-  read_reply < <(send_request "$1" "${CONF[PEER_PORT]}" GET /members)
+fetch_peer_member_list() {
+  read_http_response < <(send_tls_request "$1" "${CONF[PEER_PORT]}" GET /members)
 }
 
-declare -A STATUS_FROM=() BODY_FROM=() CLUSTER_FROM=() # by name: what ask_all was answered
+declare -A HTTP_STATUS_BY_MEMBER=() HTTP_BODY_BY_MEMBER=() CLUSTER_ID_BY_MEMBER=() # by name: what etcd_request_all was answered
 
 # PORT METHOD PATH JSON NAME=ADDRESS...: all at once.
-ask_all() {
+etcd_request_all() {
   local member fd
   local -A streams=()
-  STATUS_FROM=() BODY_FROM=() CLUSTER_FROM=()
+  HTTP_STATUS_BY_MEMBER=() HTTP_BODY_BY_MEMBER=() CLUSTER_ID_BY_MEMBER=()
   for member in "${@:5}"; do
-    exec {fd}< <(send_request "${member#*=}" "${@:1:4}")
+    exec {fd}< <(send_tls_request "${member#*=}" "${@:1:4}")
     streams[${member%%=*}]=${fd}
   done
   for member in "${!streams[@]}"; do
     fd=${streams[${member}]}
-    read_reply <&"${fd}" || true
+    read_http_response <&"${fd}" || true
     exec {fd}<&-
-    STATUS_FROM[${member}]=${HTTP_STATUS} BODY_FROM[${member}]=${HTTP_BODY} CLUSTER_FROM[${member}]=${HTTP_CLUSTER}
+    HTTP_STATUS_BY_MEMBER[${member}]=${HTTP_STATUS} HTTP_BODY_BY_MEMBER[${member}]=${HTTP_BODY} CLUSTER_ID_BY_MEMBER[${member}]=${HTTP_CLUSTER_ID}
   done
 }
 
 # ADDRESS: in openssl's words.
-why_no_answer() {
+describe_connection_failure() {
   local said pattern=$'(verify error:[^\n]*|(ee|ca) key too small|[Cc]onnection refused|[Nn]o route to host|alert [^\n]*)'
   said=$(connect_tls "$1" "${CONF[CLIENT_PORT]}" -quiet -verify_return_error -verify_ip "$1" 2>&1 > /dev/null <<< $'GET /health HTTP/1.0\r\n\r') || true
   if [[ ${said} =~ ${pattern} ]]; then
     printf '%s' "${BASH_REMATCH[1]}"
   else
-    printf 'no answer within %s seconds' "${ASK_SECONDS}"
+    printf 'no answer within %s seconds' "${REQUEST_TIMEOUT_SECONDS}"
   fi
 }
 
 # ADDRESS PORT: valid or not.
-shown_certificate() {
+fetch_server_certificate() {
   connect_tls "$1" "$2" 2> /dev/null < /dev/null | openssl x509 2> /dev/null || true
 }
 
 # ADDRESS PORT [OPTION...]: does this host trust the certificate there? Fails with 2 if there is none.
-shows_trusted() {
+has_trusted_certificate() {
   local text answered=$'\n *Verify return code: ([0-9]+)' # the first one: what the member itself says comes after it
-  text=$(connect_tls "$@" 2> /dev/null < /dev/null | head -c "${ASK_BYTES}" | tr -d '\0') || true
+  text=$(connect_tls "$@" 2> /dev/null < /dev/null | head -c "${MAX_RESPONSE_BYTES}" | tr -d '\0') || true
   [[ ${text} == *'Server certificate'* ]] || return 2
   [[ ${text} =~ ${answered} && ${BASH_REMATCH[1]} == 0 ]]
 }
 
 # What is installed here may have had another port.
 metrics_url() {
-  installed_value METRICS_URL || printf '%s' "${CONF[METRICS_URL]}"
+  installed_conf_value METRICS_URL || printf '%s' "${CONF[METRICS_URL]}"
 }
 
 # PATH: while etcd is down, any user could listen there.
-ask_metrics_port() {
+request_metrics_port() {
   local url address pid
   url=$(metrics_url)
   address=$(address_of_url "${url}")
   HTTP_STATUS='' HTTP_BODY=''
   read_sockets
   find_listeners "${address}" "${url##*:}"
-  find_etcd
+  find_etcd_processes
   for pid in "${LISTENERS[@]}"; do
     [[ " ${ETCD_PIDS[*]} " == *" ${pid} "* ]] || return 1
   done
-  ((${#LISTENERS[@]} > 0)) && read_reply < <(request_plain "${address}" "${url##*:}" "$1")
+  ((${#LISTENERS[@]} > 0)) && read_http_response < <(send_plain_request "${address}" "${url##*:}" "$1")
 }
 
 # ADDRESS PORT PATH: for a subshell, as connect_tls.
-request_plain() {
+send_plain_request() {
   # shellcheck disable=SC2016  # the inner shell expands its own arguments
-  exec timeout "${ASK_SECONDS}" /bin/bash -p -c \
+  exec timeout "${REQUEST_TIMEOUT_SECONDS}" /bin/bash -p -c \
     'exec 3<> "/dev/tcp/$1/$2" && printf "GET %s HTTP/1.0\r\nHost: localhost\r\n\r\n" "$3" >&3 && exec cat <&3' _ "$@" 2> /dev/null
 }

@@ -7,7 +7,7 @@ ETCD_PIDS=()
 ETCD_CONTAINERS=() # of each: POD/CONTAINER, by its cgroup. Another manifest is another Pod, another start another container
 
 # etcd is known by its command line.
-find_etcd() {
+find_etcd_processes() {
   local process groups container pod='pod([0-9a-f]{32}|[0-9a-f]{8}([_-][0-9a-f]{4}){3}[_-][0-9a-f]{12})[^/]*/([^/[:space:]]+)'
   local -a words
   ETCD_PIDS=() ETCD_CONTAINERS=()
@@ -24,13 +24,13 @@ find_etcd() {
   done 2> /dev/null
 }
 
-etcd_processes() {
-  find_etcd
+list_etcd_pids() {
+  find_etcd_processes
   ((${#ETCD_PIDS[@]} == 0)) || printf '%s\n' "${ETCD_PIDS[@]}"
 }
 
 # FILE: why etcd ended: the last of the worst lines in this log.
-last_words() {
+last_etcd_error() {
   local text found='' pattern
   # the runtime puts the time and the stream before each line; after a wrong flag come pages of help
   text=$(tail -c 65536 -- "$1" 2> /dev/null | sed -E 's/^[^ ]+ (stdout|stderr) [FP] //; /^Usage:/,$d') || return 1
@@ -38,8 +38,8 @@ last_words() {
     found=$(grep -a -E -e "${pattern}" <<< "${text}" | tail -n 1) && break
   done
   [[ -n ${found} ]] || return 1
-  if read_json "${found}"; then
-    found=${VALUE[msg]-}${VALUE[error]+: ${VALUE[error]}}
+  if parse_json "${found}"; then
+    found=${JSON_FIELDS[msg]-}${JSON_FIELDS[error]+: ${JSON_FIELDS[error]}}
     found=${found//\\\"/\"}
   fi
   found=${found//[^[:print:]]/?}

@@ -7,25 +7,25 @@ kube_ctr() {
   [[ -S ${socket} ]] && ctr --address "${socket}" --namespace k8s.io "$@"
 }
 
-image_store() {
-  if runtime_is crio; then printf /var/lib/containers; else printf /var/lib/containerd; fi
+image_store_dir() {
+  if is_runtime crio; then printf /var/lib/containers; else printf /var/lib/containerd; fi
 }
 
 import_command() {
-  if runtime_is crio; then printf 'podman load --input FILE'; else printf 'ctr -n k8s.io images import FILE'; fi
+  if is_runtime crio; then printf 'podman load --input FILE'; else printf 'ctr -n k8s.io images import FILE'; fi
 }
 
 # [ARCHIVE]: "ID NAME" of each image in it, or in any; images/LIST has "ID ARCHIVE NAME".
-carried_images() {
+list_bundled_images() {
   local id archive name
-  [[ -f ${HERE}/images/LIST ]] || return 0
+  [[ -f ${PAYLOAD_DIR}/images/LIST ]] || return 0
   while read -r id archive name; do
     [[ -n ${1-} && images/${archive} != "$1" ]] || printf '%s %s\n' "${id}" "${name}"
-  done < "${HERE}/images/LIST"
+  done < "${PAYLOAD_DIR}/images/LIST"
 }
 
 # NAME: as runtimes keep it: what names no registry is Docker's.
-full_name() {
+normalize_image_name() {
   local registry=${1%%/*} rest=${1#*/}
   if [[ $1 != */* || ${registry} != localhost && ${registry} != *[.:]* ]]; then
     registry=docker.io rest=$1
@@ -35,14 +35,14 @@ full_name() {
 }
 
 # NAME: is it in an archive of this bundle?
-carries_image() {
-  [[ $(carried_images)$'\n' == *" $(full_name "$1")"$'\n'* ]]
+has_bundled_image() {
+  [[ $(list_bundled_images)$'\n' == *" $(normalize_image_name "$1")"$'\n'* ]]
 }
 
 # NAME: fails if the runtime has nothing under this name.
 image_digest() {
   local digest=''
-  if runtime_is crio; then
+  if is_runtime crio; then
     digest=sha256:$(podman image inspect --format '{{.Id}}' "$1" 2> /dev/null) || return 1
   else
     # below the names of the columns
@@ -52,22 +52,22 @@ image_digest() {
 }
 
 # ID NAME: a tag alone may have moved to another image.
-runtime_holds() {
+has_runtime_image_with_id() {
   local digest
   digest=$(image_digest "$2") || return 1
-  if runtime_is crio; then [[ ${digest} == "$1" ]]; else has_id "${digest}" "$1"; fi
+  if is_runtime crio; then [[ ${digest} == "$1" ]]; else has_image_id "${digest}" "$1"; fi
 }
 
 # NAME: 0 yes, 1 no, 2 nothing here can tell.
-runtime_has_image() {
+has_runtime_image() {
   local found
-  if have crictl; then
+  if has_command crictl; then
     found=$(crictl --runtime-endpoint "${CONF[RUNTIME_ENDPOINT]}" --image-endpoint "${CONF[RUNTIME_ENDPOINT]}" \
       images --quiet "$1" 2> /dev/null) || return 2
-  elif runtime_is crio; then
+  elif is_runtime crio; then
     found=$(podman images --quiet "$1" 2> /dev/null) || return 2
   else
-    found=$(kube_ctr images list --quiet "name==$(full_name "$1")" 2> /dev/null) || return 2
+    found=$(kube_ctr images list --quiet "name==$(normalize_image_name "$1")" 2> /dev/null) || return 2
   fi
   [[ -n ${found} ]]
 }
@@ -75,12 +75,12 @@ runtime_has_image() {
 MANIFEST_IMAGE=''
 
 # VARIABLE: what the manifest will name. kubeadm's patch release decides, unless the bundle says.
-etcd_image() {
+get_etcd_image() {
   local config listed
   if [[ -z ${MANIFEST_IMAGE} ]]; then
     MANIFEST_IMAGE=${CONF[ETCD_IMAGE]}
-    if [[ ${CONF[ETCD_IMAGE_EXACT]} == no ]] && have kubeadm; then
-      payload_file "${CONF[KUBEADM_CONFIG]}" config
+    if [[ ${CONF[ETCD_IMAGE_EXACT]} == no ]] && has_command kubeadm; then
+      get_payload_path "${CONF[KUBEADM_CONFIG]}" config
       listed=$(kubeadm config images list --config "${config}" 2> /dev/null) || true
       [[ ! ${listed} =~ ([^[:space:]]+/etcd:[^[:space:]]+) ]] || MANIFEST_IMAGE=${BASH_REMATCH[1]}
     fi
@@ -92,7 +92,7 @@ etcd_image() {
 sandbox_image() {
   local key image=''
   for key in sandbox_image sandbox pause_image; do
-    [[ -n ${image} ]] || runtime_setting "${key}" image
+    [[ -n ${image} ]] || get_runtime_setting "${key}" image
   done
   printf '%s' "${image:-${CONF[PAUSE_IMAGE]}}"
 }

@@ -7,49 +7,49 @@ is_live_system() {
 }
 
 # KEY [FILE]: as the installed bundle.conf has it, or this one; fails without.
-installed_value() {
-  local text file=${2-${STATE}/bundle/bundle.conf}
+installed_conf_value() {
+  local text file=${2-${HOST_STATE_DIR}/bundle/bundle.conf}
   [[ -f ${file} ]] || return 1
   read_text "${file}" text
   [[ $'\n'${text} =~ $'\n'"$1='"(${CONF_SHAPES[$1]})"'"$'\n' ]] && printf '%s' "${BASH_REMATCH[1]}"
 }
 
 # Is the installed bundle of this cluster and this host?
-own_host() {
-  [[ $(installed_value CLUSTER) == "${CONF[CLUSTER]}" && $(installed_value HOST) == "${CONF[HOST]}" ]]
+is_same_host_installed() {
+  [[ $(installed_conf_value CLUSTER) == "${CONF[CLUSTER]}" && $(installed_conf_value HOST) == "${CONF[HOST]}" ]]
 }
 
 # Does this bundle's member run on this host already? A restored cluster has a token of its own.
-own_member() {
-  own_host && { [[ ${CONF[OPERATION]} == restore ]] || [[ $(installed_value INITIAL_CLUSTER_TOKEN) == "${CONF[INITIAL_CLUSTER_TOKEN]}" ]]; }
+is_same_member_installed() {
+  is_same_host_installed && { [[ ${CONF[OPERATION]} == restore ]] || [[ $(installed_conf_value INITIAL_CLUSTER_TOKEN) == "${CONF[INITIAL_CLUSTER_TOKEN]}" ]]; }
 }
 
 # Is the installed cluster the one that this bundle restores? Its token begins as the old one.
-own_store() {
+is_same_cluster_lineage() {
   local here base=${CONF[INITIAL_CLUSTER_TOKEN]%-"${CONF[CHANGE_NUMBER]}"-*}
   [[ ${CONF[OPERATION]} == restore ]] || return 0
-  here=$(installed_value INITIAL_CLUSTER_TOKEN) && [[ ${here} == "${base}"?(-+([0-9])-+([0-9a-f])) ]]
+  here=$(installed_conf_value INITIAL_CLUSTER_TOKEN) && [[ ${here} == "${base}"?(-+([0-9])-+([0-9a-f])) ]]
 }
 
 # PATH: has the installed bundle, or this one, placed it so?
-placed_by_us() {
+is_managed_file() {
   local sum installed=''
   sum=$(sha256 "${ROOT}$1") || return 1
-  [[ ! -f ${STATE}/bundle/MANIFEST ]] || read_text "${STATE}/bundle/MANIFEST" installed
-  [[ ${installed} == *" ${sum} $1"$'\n'* ]] || [[ -n ${ENTRY_OF[$1]+x} && ${ENTRY_SHA[${ENTRY_OF[$1]}]} == "${sum}" ]]
+  [[ ! -f ${HOST_STATE_DIR}/bundle/MANIFEST ]] || read_text "${HOST_STATE_DIR}/bundle/MANIFEST" installed
+  [[ ${installed} == *" ${sum} $1"$'\n'* ]] || [[ -n ${ENTRY_INDEX[$1]+x} && ${ENTRY_SHA[${ENTRY_INDEX[$1]}]} == "${sum}" ]]
 }
 
 # PATH: a certificate of our CA, or its key, that somebody else has issued, as `kubeadm certs renew` does?
-issued_here() {
+is_issued_by_cluster_ca() {
   local certificate=${ROOT}${1%.*}.crt
-  [[ $1 == "${CONF[PKI_DIR]}"/*.@(crt|key) ]] && placed_by_us "${CA_FILE}" \
+  [[ $1 == "${CONF[PKI_DIR]}"/*.@(crt|key) ]] && is_managed_file "${CA_FILE}" \
     && openssl verify -no_check_time -CAfile "${ROOT}${CA_FILE}" "${certificate}" > /dev/null 2>&1 || return 1
   [[ $1 == *.crt || $(openssl x509 -noout -pubkey -in "${certificate}") == "$(openssl pkey -pubout -in "${ROOT}$1" 2> /dev/null)" ]]
 }
 
-has_own_ca() {
+has_bundle_ca_installed() {
   local file
-  payload_file "${CA_FILE}" file
+  get_payload_path "${CA_FILE}" file
   [[ -f ${ROOT}${CA_FILE} ]] && is_same_ca "${ROOT}${CA_FILE}" "${file}"
 }
 

@@ -1,14 +1,14 @@
 # shellcheck shell=bash
 # JSON from outside.
 
-declare -A VALUE=() # by its place, such as members.0.name: a string without its quotes, a number or a word
+declare -A JSON_FIELDS=() # by its place, such as members.0.name: a string without its quotes, a number or a word
 
 # TEXT: keys become small letters, because Go ignores their case. Fails for anything else than one whole document, and for a key twice.
-read_json() {
+parse_json() {
   local rest=$1 place token depth=0
   local -a places=('') counts=(0) kinds=()
   local item='^[[:space:]]*(,?)[[:space:]]*("([^"\\]*)"[[:space:]]*:[[:space:]]*)?("([^"\\]|\\.)*"|[-+.0-9A-Za-z]+|[][{}])'
-  VALUE=()
+  JSON_FIELDS=()
   [[ ${rest} =~ ^[[:space:]]*([[{]) ]] || return 1
   kinds=("${BASH_REMATCH[1]}") rest=${rest:${#BASH_REMATCH[0]}}
   while [[ ${rest} =~ ${item} ]]; do
@@ -23,13 +23,13 @@ read_json() {
     [[ -n ${BASH_REMATCH[2]} ]] || place=${counts[depth]}
     place=${places[depth]}${place//[^a-z0-9_-]/_}
     counts[depth]=$((counts[depth] + 1))
-    [[ -z ${VALUE[${place}]+x} ]] || return 1
-    VALUE[${place}]=${token}
+    [[ -z ${JSON_FIELDS[${place}]+x} ]] || return 1
+    JSON_FIELDS[${place}]=${token}
     if [[ ${token} == '[' || ${token} == '{' ]]; then
       depth=$((depth + 1)) places[depth]=${place}. counts[depth]=0 kinds[depth]=${token}
       ((depth < 9)) || return 1
     elif [[ ${token} == \"* ]]; then
-      VALUE[${place}]=${token:1:${#token}-2}
+      JSON_FIELDS[${place}]=${token:1:${#token}-2}
     fi
   done
   ((depth < 0)) && [[ ! ${rest} =~ [^[:space:]] ]]

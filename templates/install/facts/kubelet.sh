@@ -2,7 +2,7 @@
 # kubelet.service, as systemd has it in force; kubelet and kubeadm.
 
 # NAME
-unit_property() {
+kubelet_unit_property() {
   local line
   line=$(systemctl show -p "$1" kubelet.service 2> /dev/null) || return 1
   printf '%s' "${line#*=}"
@@ -16,22 +16,22 @@ kubelet_state() {
 }
 
 # A unit without an [Install] section may still be wanted by another unit.
-starts_at_boot() {
+is_kubelet_enabled_at_boot() {
   case $(kubelet_state enabled) in
     enabled) return 0 ;;
     static | linked | indirect | generated | alias)
-      [[ -n $(unit_property WantedBy || true) || -n $(unit_property RequiredBy || true) ]]
+      [[ -n $(kubelet_unit_property WantedBy || true) || -n $(kubelet_unit_property RequiredBy || true) ]]
       ;;
     *) return 1 ;;
   esac
 }
 
-readonly ENABLE_IT='systemctl unmask kubelet.service; systemctl enable kubelet.service
+readonly ENABLE_KUBELET_HINT='systemctl unmask kubelet.service; systemctl enable kubelet.service
 If its unit has no [Install] section, add one first: WantedBy=multi-user.target'
 
-kubelet_uses_our_config() {
+is_kubelet_using_bundle_config() {
   local command
-  command=$(unit_property ExecStart) || return 1
+  command=$(kubelet_unit_property ExecStart) || return 1
   [[ ${command} == *--config[=\ ]"${CONF[KUBELET_CONFIG]}"[\ \;]* ]]
 }
 
@@ -39,13 +39,13 @@ KUBELET_VERSION='' KUBEADM_VERSION='' # each is asked once
 
 # VARIABLE
 kubelet_version() {
-  [[ -n ${KUBELET_VERSION} ]] || first_line KUBELET_VERSION "${CONF[KUBELET_BINARY]}" --version
+  [[ -n ${KUBELET_VERSION} ]] || capture_first_line KUBELET_VERSION "${CONF[KUBELET_BINARY]}" --version
   printf -v "$1" '%s' "${KUBELET_VERSION}"
 }
 
 # VARIABLE
 kubeadm_version() {
-  [[ -n ${KUBEADM_VERSION} ]] || first_line KUBEADM_VERSION kubeadm version -o short
+  [[ -n ${KUBEADM_VERSION} ]] || capture_first_line KUBEADM_VERSION kubeadm version -o short
   printf -v "$1" '%s' "${KUBEADM_VERSION}"
 }
 
@@ -55,7 +55,7 @@ read_minor_version() {
 }
 
 # VARIABLE
-kubelet_minor() {
+get_kubelet_minor_version() {
   local text
   kubelet_version text
   read_minor_version "${text}" "$1"
@@ -63,11 +63,11 @@ kubelet_minor() {
 
 # LINES
 kubelet_log() {
-  ! have journalctl || journalctl --unit kubelet.service --lines "$1" --no-pager --output cat 2> /dev/null || true
+  ! has_command journalctl || journalctl --unit kubelet.service --lines "$1" --no-pager --output cat 2> /dev/null || true
 }
 
-kubelet_gives_up() {
+is_kubelet_crash_looping() {
   local restarts
-  number restarts "$(unit_property NRestarts || true)" || return 1
-  ((restarts >= RESTARTS_BEFORE + 5)) && [[ $(kubelet_state active) != active ]]
+  parse_number restarts "$(kubelet_unit_property NRestarts || true)" || return 1
+  ((restarts >= KUBELET_RESTART_BASELINE + 5)) && [[ $(kubelet_state active) != active ]]
 }

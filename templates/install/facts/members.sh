@@ -1,24 +1,24 @@
 # shellcheck shell=bash
 # The members that the bundle names, and how each of them is.
 
-MEMBERS=() # NAME=ADDRESS of each, in the bundle's order
-OTHERS=()  # the same without this host's
-OWN_URL='' # of this host's member, as etcd lists it
+MEMBERS=()        # NAME=ADDRESS of each, in the bundle's order
+OTHER_MEMBERS=()  # the same without this host's
+LOCAL_PEER_URL='' # of this host's member, as etcd lists it
 
 # "NAME=ADDRESS ..."
-know_members() {
+set_members() {
   local member
   CONF[MEMBERS]=$1
-  OWN_URL=$(peer_url "${CONF[ADDRESS]}")
+  LOCAL_PEER_URL=$(peer_url "${CONF[ADDRESS]}")
   read -r -a MEMBERS <<< "$1"
-  OTHERS=()
+  OTHER_MEMBERS=()
   for member in "${MEMBERS[@]}"; do
-    [[ ${member%%=*} == "${CONF[HOST]}" ]] || OTHERS+=("${member}")
+    [[ ${member%%=*} == "${CONF[HOST]}" ]] || OTHER_MEMBERS+=("${member}")
   done
 }
 
 # NAME "NAME=ADDRESS ..."
-address_of() {
+member_address() {
   local member
   for member in $2; do
     [[ ${member%%=*} != "$1" ]] || printf '%s' "${member#*=}"
@@ -26,7 +26,7 @@ address_of() {
 }
 
 # COMMAND NAME=ADDRESS...: for how many but this host does it succeed with the address? All run at once.
-count_others() {
+count_other_members_where() {
   local member marks
   marks=$(for member in "${@:2}"; do
     [[ ${member%%=*} == "${CONF[HOST]}" ]] || ! "$1" "${member#*=}" > /dev/null || printf x &
@@ -35,24 +35,24 @@ count_others() {
 }
 
 # ADDRESS
-listens_for_peers() {
+is_peer_port_open() {
   is_port_open "$1" "${CONF[PEER_PORT]}"
 }
 
 declare -A MEMBER_STATE=() # by name: healthy, unhealthy, or silent
-HEALTHY=0                  # how many are
+HEALTHY_MEMBER_COUNT=0     # how many are
 
 # NAME=ADDRESS...: each itself, because one that hangs looks well from outside.
-ask_members() {
+probe_members() {
   local name
-  MEMBER_STATE=() HEALTHY=0
-  ask_all "${CONF[CLIENT_PORT]}" GET /health '' "$@"
-  for name in "${!STATUS_FROM[@]}"; do
+  MEMBER_STATE=() HEALTHY_MEMBER_COUNT=0
+  etcd_request_all "${CONF[CLIENT_PORT]}" GET /health '' "$@"
+  for name in "${!HTTP_STATUS_BY_MEMBER[@]}"; do
     MEMBER_STATE[${name}]=unhealthy
-    if [[ -z ${STATUS_FROM[${name}]} ]]; then
+    if [[ -z ${HTTP_STATUS_BY_MEMBER[${name}]} ]]; then
       MEMBER_STATE[${name}]=silent
-    elif is_healthy_reply "${STATUS_FROM[${name}]}" "${BODY_FROM[${name}]}"; then
-      MEMBER_STATE[${name}]=healthy HEALTHY=$((HEALTHY + 1))
+    elif is_healthy_reply "${HTTP_STATUS_BY_MEMBER[${name}]}" "${HTTP_BODY_BY_MEMBER[${name}]}"; then
+      MEMBER_STATE[${name}]=healthy HEALTHY_MEMBER_COUNT=$((HEALTHY_MEMBER_COUNT + 1))
     fi
   done
 }
@@ -63,17 +63,17 @@ is_healthy_reply() {
 }
 
 # NAME=ADDRESS...: waits some seconds for an election to end.
-ask_settled_members() {
+probe_members_after_election() {
   local attempt
   for attempt in 1 2 3 4 5; do
-    ask_members "$@"
+    probe_members "$@"
     [[ " ${MEMBER_STATE[*]} " == *' unhealthy '* && ${attempt} != 5 ]] || return 0
     sleep 1
   done
 }
 
 # NAME=ADDRESS...: prints which are not healthy, and how they are.
-unhealthy_members() {
+describe_unhealthy_members() {
   local member state text=''
   for member in "$@"; do
     state=${MEMBER_STATE[${member%%=*}]-silent}
@@ -83,14 +83,14 @@ unhealthy_members() {
 }
 
 # ADDRESS: does it take part in a quorum?
-knows_leader() {
-  ask_status "$1" && [[ ${VALUE[leader]-0} =~ ^[1-9] ]]
+has_known_leader() {
+  fetch_etcd_status "$1" && [[ ${JSON_FIELDS[leader]-0} =~ ^[1-9] ]]
 }
 
 # ADDRESS
 peer_url() {
   local place
-  authority "$1" "${CONF[PEER_PORT]}" place
+  format_host_port "$1" "${CONF[PEER_PORT]}" place
   printf 'https://%s' "${place}"
 }
 

@@ -2,7 +2,7 @@
 # This machine's names and addresses, and what listens where.
 
 # ADDRESS PORT VARIABLE: both as they stand in a URL.
-authority() {
+format_host_port() {
   local host=$1
   [[ ${host} != *:* ]] || host="[${host}]"
   printf -v "$3" '%s:%s' "${host}" "$2"
@@ -10,7 +10,7 @@ authority() {
 
 # ADDRESS
 has_address() {
-  have ip || refuse "ip is not installed, which tells this host's addresses" "It is part of the package iproute2 (iproute)."
+  has_command ip || refuse "ip is not installed, which tells this host's addresses" "It is part of the package iproute2 (iproute)."
   [[ -n $(ip -oneline address show to "$1" 2> /dev/null || true) ]]
 }
 
@@ -48,16 +48,16 @@ is_port_open() {
 }
 
 # FILE: its first line, if it can be read.
-line_of() {
+read_first_line() {
   local line=''
   [[ ! -r $1 ]] || read -r line < "$1" || true
   printf '%s' "${line}"
 }
 
 host_name() {
-  if is_live_system; then line_of /proc/sys/kernel/hostname; else line_of "${ROOT}/etc/hostname"; fi
+  if is_live_system; then read_first_line /proc/sys/kernel/hostname; else read_first_line "${ROOT}/etc/hostname"; fi
 }
 
 machine_id() {
-  line_of "${ROOT}/etc/machine-id"
+  read_first_line "${ROOT}/etc/machine-id"
 }

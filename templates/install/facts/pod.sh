@@ -2,13 +2,13 @@
 # The static Pod manifest.
 
 # FILE VARIABLE: by this a second run knows that the manifest need not be made again.
-manifest_record() {
+build_manifest_record() {
   local config=${ROOT}${CONF[KUBEADM_CONFIG]} pod=$1 version config_sum pod_sum
-  look_at "${config}" "${pod}"
-  looked_up "${config}" sha256 config_sum
-  looked_up "${pod}" sha256 pod_sum
+  cache_file_attributes "${config}" "${pod}"
+  get_file_attribute "${config}" sha256 config_sum
+  get_file_attribute "${pod}" sha256 pod_sum
   if [[ ${CONF[MANIFEST_MODE]} == rendered ]]; then
-    printf -v "$2" 'rendered %s\nmanifest %s\n' "${ENTRY_SHA[${ENTRY_OF[${POD_FILE}]}]}" "${pod_sum}"
+    printf -v "$2" 'rendered %s\nmanifest %s\n' "${ENTRY_SHA[${ENTRY_INDEX[${POD_MANIFEST}]}]}" "${pod_sum}"
   else
     kubeadm_version version
     printf -v "$2" 'kubeadm %s\nconfig %s\nmanifest %s\n' "${version}" "${config_sum}" "${pod_sum}"
@@ -16,27 +16,27 @@ manifest_record() {
 }
 
 # TEXT
-is_recorded() {
+has_manifest_record() {
   local record=''
-  [[ ! -f ${STATE}/manifest.record ]] || read_text "${STATE}/manifest.record" record
+  [[ ! -f ${HOST_STATE_DIR}/manifest.record ]] || read_text "${HOST_STATE_DIR}/manifest.record" record
   [[ ${record} == *"$1"* ]]
 }
 
 # Has kubeadm made it for this bundle?
-manifest_in_place() {
+manifest_is_current() {
   local record
   [[ ${CONF[MANIFEST_MODE]} == kubeadm ]] || return 0
-  manifest_record "${POD_FILE}" record
-  [[ -f ${POD_FILE} ]] && is_recorded "${record}"
+  build_manifest_record "${POD_MANIFEST}" record
+  [[ -f ${POD_MANIFEST} ]] && has_manifest_record "${record}"
 }
 
-made_here() {
+is_managed_manifest() {
   local sum
-  sum=$(sha256 "${ROOT}${POD_FILE}") && is_recorded "manifest ${sum}"
+  sum=$(sha256 "${ROOT}${POD_MANIFEST}") && has_manifest_record "manifest ${sum}"
 }
 
 # FILE: of a static Pod manifest.
-image_in() {
+manifest_image() {
   sed -nE "s/^ *-? *image: *[\"']?([A-Za-z0-9._:\\/@-]+)[\"']? *\$/\\1/p" -- "$1"
 }
 

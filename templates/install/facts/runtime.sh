@@ -1,25 +1,25 @@
 # shellcheck shell=bash
 # The settings of the container runtime that runs. A file in the usual place may be another one's.
 
-declare -A RUNTIME=()                    # the settings; `lines`: how many it has in all
-RUNTIME_FILE=/etc/containerd/config.toml # the file that it was started with
-RUNTIME_WORDS=()                         # its program; empty if unknown
+declare -A RUNTIME=()                           # the settings; `lines`: how many it has in all
+RUNTIME_CONFIG_FILE=/etc/containerd/config.toml # the file that it was started with
+RUNTIME_COMMAND=()                              # its program; empty if unknown
 
 # containerd|crio
-runtime_is() {
+is_runtime() {
   [[ ${CONF[RUNTIME_ENDPOINT]} == *"$1"* ]]
 }
 
 # FILE FILE: do these bundle.conf name the same one? kubelet does not stop containers in another.
-same_runtime() {
+is_same_runtime() {
   local old new
-  old=$(installed_value RUNTIME_ENDPOINT "$1") || return 0
-  new=$(installed_value RUNTIME_ENDPOINT "$2")
+  old=$(installed_conf_value RUNTIME_ENDPOINT "$1") || return 0
+  new=$(installed_conf_value RUNTIME_ENDPOINT "$2")
   [[ ${old} == "${new}" || ${old#unix://} -ef ${new#unix://} ]]
 }
 
 # KEY VARIABLE
-runtime_setting() {
+get_runtime_setting() {
   [[ -n ${RUNTIME[lines]-} ]] || read_runtime
   printf -v "$2" '%s' "${RUNTIME[$1]-}"
 }
@@ -44,7 +44,7 @@ read_runtime() {
     [[ ${key} != sandbox || ${section} == *pinned_images* ]] || continue
     [[ ${key} != SystemdCgroup || ! ${section} =~ \.runtimes\.[\"\']?([A-Za-z0-9_-]+) ]] || key="driver of ${BASH_REMATCH[1]}"
     [[ -n ${RUNTIME["${key}"]-} ]] || RUNTIME["${key}"]=${value}
-  done < <(runtime_config)
+  done < <(dump_runtime_config)
   RUNTIME[lines]=${count}
   RUNTIME[SystemdCgroup]=${RUNTIME["driver of ${RUNTIME[default_runtime_name]:-runc}"]-}
 }
@@ -53,33 +53,33 @@ read_runtime() {
 find_runtime() {
   local socket=${CONF[RUNTIME_ENDPOINT]#unix://} real line pid=''
   local -a words=()
-  runtime_is containerd || return 0
+  is_runtime containerd || return 0
   real=$(readlink -f -- "${socket}") || real=${socket}
   while IFS= read -r line; do
     # systemd may hold the socket as well
     [[ ${line} != *" ${socket} "* && ${line} != *" ${real} "* || ! ${line} =~ \"containerd\",pid=([1-9][0-9]{0,9}), ]] || pid=${BASH_REMATCH[1]}
   done < <(ss -H -l -x -p 2> /dev/null || true)
   if [[ -n ${pid} ]] && mapfile -d '' -t words 2> /dev/null < "/proc/${pid}/cmdline" && ((${#words[@]} > 0)); then
-    RUNTIME_WORDS=(containerd)
-    [[ ${words[0]} != /* || ! -x ${words[0]} ]] || RUNTIME_WORDS=("${words[0]}")
+    RUNTIME_COMMAND=(containerd)
+    [[ ${words[0]} != /* || ! -x ${words[0]} ]] || RUNTIME_COMMAND=("${words[0]}")
     if [[ " ${words[*]} " =~ \ (--config|-c)[=\ ](/[^\ ]+)\  ]]; then
-      RUNTIME_FILE=${BASH_REMATCH[2]}
-      RUNTIME_WORDS+=(--config "${RUNTIME_FILE}")
+      RUNTIME_CONFIG_FILE=${BASH_REMATCH[2]}
+      RUNTIME_COMMAND+=(--config "${RUNTIME_CONFIG_FILE}")
     fi
-  elif [[ -f ${RUNTIME_FILE} ]]; then
-    RUNTIME_WORDS=(containerd)
+  elif [[ -f ${RUNTIME_CONFIG_FILE} ]]; then
+    RUNTIME_COMMAND=(containerd)
   fi
 }
 
 # containerd 1.4 does not show the runtimes' options, so its file follows.
-runtime_config() {
+dump_runtime_config() {
   local shown
-  if runtime_is crio; then
+  if is_runtime crio; then
     # it prints its defaults as comments
     crio config 2> /dev/null | sed -E 's/^# (cgroup_manager|pause_image) = /\1 = /' || true
-  elif ((${#RUNTIME_WORDS[@]} > 0)); then
-    shown=$("${RUNTIME_WORDS[@]}" config dump 2> /dev/null) || shown=''
+  elif ((${#RUNTIME_COMMAND[@]} > 0)); then
+    shown=$("${RUNTIME_COMMAND[@]}" config dump 2> /dev/null) || shown=''
     [[ -z ${shown} ]] || printf '%s\n' "${shown}"
-    [[ ${shown} == *SystemdCgroup* ]] || cat -- "${RUNTIME_FILE}" 2> /dev/null || true
+    [[ ${shown} == *SystemdCgroup* ]] || cat -- "${RUNTIME_CONFIG_FILE}" 2> /dev/null || true
   fi
 }

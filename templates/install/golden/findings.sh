@@ -2,7 +2,7 @@
 # What hygiene's checks have found, and exceptions (--allow).
 
 # NAME TEXT HINT FILE...: Gives a verdict that names these files, as far as they are not allowed.
-report_files() {
+report_file_findings() {
   local name=$1 text=$2 hint=$3 listed='' count=0 file allowed=''
   local -A seen=()
   shift 3
@@ -19,13 +19,13 @@ report_files() {
     count=$((count + 1))
     # a name could look like another line, or control the terminal
     [[ ${file} != *[[:cntrl:]]* ]] || printf -v file '%q' "${file}"
-    ((count > SHOWN_FILES)) || listed+=" ${file}"
+    ((count > MAX_LISTED_FILES)) || listed+=" ${file}"
   done
-  ((count <= SHOWN_FILES)) || listed+=" and $((count - SHOWN_FILES)) more"
+  ((count <= MAX_LISTED_FILES)) || listed+=" and $((count - MAX_LISTED_FILES)) more"
   if ((count > 0)); then
-    verdict "${name}" failed "${text}:${listed}" "${hint}"
+    record_verdict "${name}" failed "${text}:${listed}" "${hint}"
   else
-    verdict "${name}" ok "none${allowed:+ but what is allowed:}${allowed}"
+    record_verdict "${name}" ok "none${allowed:+ but what is allowed:}${allowed}"
   fi
 }
 
@@ -48,20 +48,20 @@ warn_of_unused_exceptions() {
 }
 
 # NAME: Fails this check if find, xargs or grep is missing.
-cannot_scan() {
-  [[ -n ${SCAN_TROUBLE} ]] || return 1
-  verdict "$1" failed "cannot be told: these programs are missing:${SCAN_TROUBLE}" "Check the image from outside: hygiene --root DIR"
+fail_if_scan_tools_missing() {
+  [[ -n ${MISSING_SCAN_TOOLS} ]] || return 1
+  record_verdict "$1" failed "cannot be told: these programs are missing:${MISSING_SCAN_TOOLS}" "Check the image from outside: hygiene --root DIR"
 }
 
-# find_existing PATTERN...: Sets EXISTING to what there is in the image.
-EXISTING=()
-find_existing() {
+# find_existing_paths PATTERN...: Sets EXISTING to what there is in the image.
+EXISTING_PATHS=()
+find_existing_paths() {
   local pattern path
-  EXISTING=()
+  EXISTING_PATHS=()
   for pattern in "$@"; do
     # shellcheck disable=SC2231  # the pattern is to be expanded
     for path in "${ROOT}"${pattern}; do
-      [[ ! -e ${path} && ! -L ${path} ]] || EXISTING+=("${path}")
+      [[ ! -e ${path} && ! -L ${path} ]] || EXISTING_PATHS+=("${path}")
     done
   done
 }

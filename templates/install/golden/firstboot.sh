@@ -3,36 +3,36 @@
 # its own install.
 
 do_firstboot() {
-  installed_copy || bad_usage "firstboot is for the copy that bake left in an image"
+  is_installed_copy || die_usage "firstboot is for the copy that bake left in an image"
   at_exit unmount_medium
-  load_settings
+  load_firstboot_settings
   if [[ ${CONF[KIND]} == host ]]; then
     first_boot_of_host
   else
     first_boot_of_image
   fi
   unmount_medium
-  say "The first boot is done."
-  if have systemctl; then
+  log_info "The first boot is done."
+  if has_command systemctl; then
     control_unit "${FIRSTBOOT_UNIT##*/}" disable || warn "${FIRSTBOOT_UNIT##*/} could not be disabled; it does nothing at the next boot"
   fi
 }
 
 # Only the static Pod is missing, and `install` does the rest.
 first_boot_of_host() {
-  if [[ -d ${STATE}/generations ]] && ! interrupted; then
-    say "This machine is a member already: ${CONF[HOST]} of ${CONF[CLUSTER]}."
+  if [[ -d ${HOST_STATE_DIR}/generations ]] && ! has_interrupted_transaction; then
+    log_info "This machine is a member already: ${CONF[HOST]} of ${CONF[CLUSTER]}."
     return 0
   fi
   await_address
-  await_clock "${CONF[NOT_BEFORE]}"
-  must_be_right_host
+  wait_for_clock "${CONF[NOT_BEFORE]}"
+  require_target_host
   must_be_as_baked
   # all that was baked is there, so that a failed install undoes only itself
-  [[ $(journal_line "${STATE}/transaction" begin || true) != 'bake '* ]] || discard_journals "${STATE}/transaction"
+  [[ $(read_journal_entry "${HOST_STATE_DIR}/transaction" begin || true) != 'bake '* ]] || discard_journals "${HOST_STATE_DIR}/transaction"
   FILES_IN_PLACE=yes
   # an image keeps them in one file, wherever they were in the bundle
-  ((${#PIECES[@]} == 0)) || CONF[IMAGES_FILE]=${BAKED_IMAGES##*/}
+  ((${#IMAGE_ARCHIVES[@]} == 0)) || CONF[IMAGES_FILE]=${BAKED_IMAGES_ARCHIVE##*/}
   VERB=install
   do_install
   VERB=firstboot
@@ -41,22 +41,22 @@ first_boot_of_host() {
 # An interface may get its address late.
 await_address() {
   local start
-  uptime start
-  until has_address "${CONF[ADDRESS]}" || is_wait_over "${start}"; do
-    sleep "${LOOK_EVERY}"
+  get_uptime_seconds start
+  until has_address "${CONF[ADDRESS]}" || has_firstboot_wait_expired "${start}"; do
+    sleep "${FIRSTBOOT_POLL_SECONDS}"
   done
 }
 
 # MOMENT: Certificates are not valid before this moment, and a new machine may get the time late. If it does not, the install refuses.
-await_clock() {
+wait_for_clock() {
   local start moment asked=no
-  uptime start
-  now moment
-  until ((moment >= $1)) || is_wait_over "${start}"; do
-    [[ ${asked} == yes ]] || say "This machine's clock says $(iso_time "${moment}"), and its certificates are valid only from $(iso_time "$1"). Waiting for the clock to be set ..."
+  get_uptime_seconds start
+  get_epoch_seconds moment
+  until ((moment >= $1)) || has_firstboot_wait_expired "${start}"; do
+    [[ ${asked} == yes ]] || log_info "This machine's clock says $(iso_time "${moment}"), and its certificates are valid only from $(iso_time "$1"). Waiting for the clock to be set ..."
     asked=yes
-    sleep "${LOOK_EVERY}"
-    now moment
+    sleep "${FIRSTBOOT_POLL_SECONDS}"
+    get_epoch_seconds moment
   done
 }
 
@@ -64,14 +64,14 @@ await_clock() {
 must_be_as_baked() {
   local path index sum
   local -a problems=()
-  look_at "${ENTRY_PATH[@]/#/"${ROOT}"}" "${HERE}/images/LIST" "${HERE}/images/PIECES" "${HERE}/files${POD_FILE}"
+  cache_file_attributes "${ENTRY_PATH[@]/#/"${ROOT}"}" "${PAYLOAD_DIR}/images/LIST" "${PAYLOAD_DIR}/images/PIECES" "${PAYLOAD_DIR}/files${POD_MANIFEST}"
   for index in "${!ENTRY_PATH[@]}"; do
     path=${ENTRY_PATH[index]}
-    if [[ ${path} == /* && ${path} != "${POD_FILE}" ]]; then
-      looks_like "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}" || problems+=("${path} is not as it was baked")
+    if [[ ${path} == /* && ${path} != "${POD_MANIFEST}" ]]; then
+      has_file_attributes "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}" || problems+=("${path} is not as it was baked")
     elif [[ ${path} == /* || ${path} == images/@(LIST|PIECES) ]]; then
-      payload_file "${path}" path
-      looked_up "${path}" sha256 sum
+      get_payload_path "${path}" path
+      get_file_attribute "${path}" sha256 sum
       [[ ${sum} == "${ENTRY_SHA[index]}" ]] || problems+=("${path} is not as it was baked")
     fi
   done
@@ -81,40 +81,40 @@ must_be_as_baked() {
 # Finds this machine's bundle, runs it, and removes it.
 first_boot_of_image() {
   local member
-  if ! installed_member > /dev/null; then
-    must_have_signature_check
-    if find_bundle; then
-      await_clock "${CHOSEN_FROM}"
+  if ! get_installed_member > /dev/null; then
+    require_intact_signature_verifier
+    if wait_for_host_bundle; then
+      wait_for_clock "${SELECTED_BUNDLE_VALID_FROM}"
       install_chosen
       remove_bundles ''
       return 0
     fi
   fi
-  member=$(installed_member)
-  say "This machine is a member already: ${member#* }."
-  find_candidates
+  member=$(get_installed_member)
+  log_info "This machine is a member already: ${member#* }."
+  find_candidate_bundles
   remove_bundles "${member%% *}"
 }
 
 # If the image demands signatures, nobody may have changed what checks them.
-must_have_signature_check() {
+require_intact_signature_verifier() {
   local path index
   demands_signature || return 0
-  look_at "${APPLY}" "${ALLOWED_SIGNERS}"
-  for path in "${APPLY}" "${ALLOWED_SIGNERS}"; do
-    index=${ENTRY_OF[${path}]-}
-    if [[ -z ${index} ]] || ! looks_like "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
+  cache_file_attributes "${APPLY_COMMAND_PATH}" "${ALLOWED_SIGNERS}"
+  for path in "${APPLY_COMMAND_PATH}" "${ALLOWED_SIGNERS}"; do
+    index=${ENTRY_INDEX[${path}]-}
+    if [[ -z ${index} ]] || ! has_file_attributes "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
       die "${EXIT_DAMAGED}" "${path}, which demands a signature, is not as it was baked; nothing was run"
     fi
   done
 }
 
 # Prints "DIGEST HOST of CLUSTER" of a finished install; fails without one.
-installed_member() {
+get_installed_member() {
   local folder line host='' cluster=''
-  for folder in "${MEMBERS_ROOT}"/*; do
+  for folder in "${HOST_STATE_ROOT}"/*; do
     [[ -d ${folder}/generations && -f ${folder}/bundle/bundle.conf ]] || continue
-    ! journal_has "${folder}/transaction" begin || continue
+    ! has_journal_entry "${folder}/transaction" begin || continue
     while IFS= read -r line; do
       case ${line} in
         HOST=*) host=${line#*=} ;;
@@ -130,38 +130,38 @@ installed_member() {
 
 # Runs the bundle as somebody would by hand.
 install_chosen() {
-  local code=0 unlock=${SETTING[UNLOCK_FILE]}
+  local code=0 unlock=${FIRSTBOOT_CONFIG[UNLOCK_FILE]}
   local -a words=(install) hints=()
   if [[ -n ${unlock} ]]; then
-    [[ ${unlock} == /* ]] || unlock=${CHOSEN%/*}/${unlock}
+    [[ ${unlock} == /* ]] || unlock=${SELECTED_BUNDLE%/*}/${unlock}
   fi
   if [[ -f ${unlock} ]]; then
     words+=(--unlock-file "${unlock}")
   elif [[ -n ${unlock} ]]; then
     warn "there is no file ${unlock}, which UNLOCK_FILE in ${FIRSTBOOT_SETTINGS} names"
   fi
-  say "Installing from ${CHOSEN} ..."
-  run_bundle "${CHOSEN}" "${words[@]}" || code=$?
+  log_info "Installing from ${SELECTED_BUNDLE} ..."
+  run_bundle "${SELECTED_BUNDLE}" "${words[@]}" || code=$?
   ((code != EXIT_USAGE)) || hints=("Here, the file with the unlock code of sealed keys is named by UNLOCK_FILE in ${FIRSTBOOT_SETTINGS}.")
-  hints+=("$(how_to_try_again)")
-  ((code == 0)) || die "${code}" "${CHOSEN} did not install (exit code ${code}): see its messages above" "${hints[@]}"
+  hints+=("$(print_firstboot_retry_hint)")
+  ((code == 0)) || die "${code}" "${SELECTED_BUNDLE} did not install (exit code ${code}): see its messages above" "${hints[@]}"
 }
 
 # DIGEST: Removes this machine's bundles, which hold its keys, from the folder: those with this digest, or all if it is empty. Nothing is
 # removed from a medium.
 remove_bundles() {
-  local index file unlock=${SETTING[UNLOCK_FILE]}
-  for index in "${!CANDIDATES[@]}"; do
-    file=${CANDIDATES[index]}
-    [[ ${file} == "${SETTING[FOLDER]}"/* ]] || continue
-    if [[ ${VERDICTS[index]} != mine ]]; then
-      warn "${file} stays: it ${VERDICTS[index]}. If it holds keys, delete it."
-    elif [[ -z $1 || ${DIGESTS[index]} == "$1" ]]; then
-      remove_from_boot_folder "${file}"
+  local index file unlock=${FIRSTBOOT_CONFIG[UNLOCK_FILE]}
+  for index in "${!CANDIDATE_BUNDLES[@]}"; do
+    file=${CANDIDATE_BUNDLES[index]}
+    [[ ${file} == "${FIRSTBOOT_CONFIG[FOLDER]}"/* ]] || continue
+    if [[ ${CANDIDATE_STATUSES[index]} != mine ]]; then
+      warn "${file} stays: it ${CANDIDATE_STATUSES[index]}. If it holds keys, delete it."
+    elif [[ -z $1 || ${CANDIDATE_DIGESTS[index]} == "$1" ]]; then
+      remove_firstboot_bundle "${file}"
     fi
   done
-  if [[ -n ${unlock} && -n ${SETTING[FOLDER]} ]]; then
-    [[ ${unlock} == /* ]] || unlock=${SETTING[FOLDER]}/${unlock}
-    [[ ${unlock} != "${SETTING[FOLDER]}"/* || ! -e ${unlock} ]] || remove_from_boot_folder "${unlock}"
+  if [[ -n ${unlock} && -n ${FIRSTBOOT_CONFIG[FOLDER]} ]]; then
+    [[ ${unlock} == /* ]] || unlock=${FIRSTBOOT_CONFIG[FOLDER]}/${unlock}
+    [[ ${unlock} != "${FIRSTBOOT_CONFIG[FOLDER]}"/* || ! -e ${unlock} ]] || remove_firstboot_bundle "${unlock}"
   fi
 }

@@ -7,9 +7,9 @@ readonly HYGIENE_CHECKS=(private-keys ssh-host-keys certificates etcd-data machi
 # Says who can have something run as root.
 hygiene_signature() {
   if demands_signature; then
-    verdict signature ok "the first boot runs no bundle but those that ${ALLOWED_SIGNERS} allows"
+    record_verdict signature ok "the first boot runs no bundle but those that ${ALLOWED_SIGNERS} allows"
   else
-    verdict signature ok "none is demanded: the first boot runs, as root, any bundle for its machine that lies in its folder or on its medium"
+    record_verdict signature ok "none is demanded: the first boot runs, as root, any bundle for its machine that lies in its folder or on its medium"
   fi
 }
 
@@ -19,7 +19,7 @@ readonly NOT_SCANNED_TOP='@(bin|sbin|lib|lib32|lib64|libx32|usr|proc|sys|dev|run
 # Layers of container images are public.
 readonly NOT_SCANNED=(/var/lib/containerd /var/lib/containers /var/lib/docker)
 readonly LARGEST_SCANNED=2048 # KiB; no key and no code is in a larger file
-readonly SHOWN_FILES=10
+readonly MAX_LISTED_FILES=10
 
 # A key goes on after this line, unlike a program that only names it. Keys may be in one line, and in JSON within JSON. The brackets keep this script
 # from finding itself.
@@ -31,9 +31,9 @@ readonly CODE_PATTERN='[0-9A-HJKMNP-TV-Z]{3}(-[0-9A-HJKMNP-TV-Z]{3}){8}'
 readonly LABEL_PATTERN='^label="etcd [^"]*, [^"]*: [^"]*"$'
 
 SUSPECTS=() # files with what looks like a key, an unlock code, or a bundle
-SCAN_TROUBLE=''
+MISSING_SCAN_TOOLS=''
 
-hygiene_json() {
+print_hygiene_json() {
   printf '{"format": 1, "exitCode": %d, "checks": ' "$1" && verdicts_json && printf '}\n'
 }
 
@@ -45,15 +45,15 @@ do_hygiene() {
     "hygiene_${name//-/_}"
   done
   warn_of_unused_exceptions
-  ((FAILED == 0)) || code=${EXIT_PREFLIGHT}
-  if [[ ${JSON} == yes ]]; then
-    tell hygiene_json "${code}"
+  ((FAILED_CHECK_COUNT == 0)) || code=${EXIT_PREFLIGHT}
+  if [[ ${JSON_OUTPUT} == yes ]]; then
+    print_output_of print_hygiene_json "${code}"
   else
     print_verdicts
-    if ((FAILED > 0)); then
-      say "This image must not be shared as it is."
+    if ((FAILED_CHECK_COUNT > 0)); then
+      log_info "This image must not be shared as it is."
     else
-      say "This image may be shared: nothing of one host was found in it."
+      log_info "This image may be shared: nothing of one host was found in it."
     fi
   fi
   exit "${code}"
@@ -69,7 +69,7 @@ disks_below() {
 }
 
 # PLACE: Prints where it is in the image. In some systems /home or /opt is a link, which means a place in the image itself.
-place_in_image() {
+resolve_path_in_image() {
   local top real
   [[ -e ${ROOT}$1 || -L ${ROOT}$1 ]] || return 1
   top=$(readlink -e -- "${ROOT}")
@@ -105,12 +105,12 @@ is_other_top_folder() {
 find_in_image() {
   local place disk
   local -a places=() apart=(-false)
-  [[ ${HERE##*/} != bundlegen-unpack.* ]] || apart+=(-o -path "${ROOT}${HERE}" -o -path "${HERE}")
+  [[ ${PAYLOAD_DIR##*/} != bundlegen-unpack.* ]] || apart+=(-o -path "${ROOT}${PAYLOAD_DIR}" -o -path "${PAYLOAD_DIR}")
   for place in "${SCANNED[@]}" "${ROOT}"/* "${ROOT}"/.[!.]*; do
     if [[ ${place} == "${ROOT}"/* ]]; then
       is_other_top_folder "${place}" || continue
     else
-      place=$(place_in_image "${place}") || continue
+      place=$(resolve_path_in_image "${place}") || continue
       [[ -d ${place} ]] || continue
     fi
     places+=("${place}")
@@ -128,9 +128,9 @@ find_in_image() {
 scan_files() {
   local tool
   for tool in find xargs grep; do
-    have "${tool}" || SCAN_TROUBLE+=" ${tool}"
+    has_command "${tool}" || MISSING_SCAN_TOOLS+=" ${tool}"
   done
-  [[ -z ${SCAN_TROUBLE} ]] || return 0
+  [[ -z ${MISSING_SCAN_TOOLS} ]] || return 0
   # grep and xargs say by their exit code only whether something was found
   mapfile -d '' -t SUSPECTS < <(
     find_in_image -type f -size "-${LARGEST_SCANNED}k" -print0 \
@@ -141,78 +141,78 @@ scan_files() {
 hygiene_private_keys() {
   local file
   local -a found=()
-  ! cannot_scan private-keys || return 0
+  ! fail_if_scan_tools_missing private-keys || return 0
   for file in "${SUSPECTS[@]}"; do
     # those have a check of their own
     [[ ${file} != "${ROOT}"/etc/ssh/ssh_host_*_key || ${file%/*} != "${ROOT}/etc/ssh" ]] || continue
     ! grep -qsE -e "${KEY_PATTERN}" -e "${ENCODED_PATTERN}" -- "${file}" || found+=("${file}")
   done
-  report_files private-keys "private keys are in this image" "Every machine made from it would have them: remove them." "${found[@]}"
+  report_file_findings private-keys "private keys are in this image" "Every machine made from it would have them: remove them." "${found[@]}"
 }
 
 hygiene_ssh_host_keys() {
-  find_existing '/etc/ssh/ssh_host_*_key'
-  report_files ssh-host-keys "every machine would be the same to SSH" \
-    "Remove them last of all, and have them made at the first boot: rm /etc/ssh/ssh_host_*" "${EXISTING[@]}"
+  find_existing_paths '/etc/ssh/ssh_host_*_key'
+  report_file_findings ssh-host-keys "every machine would be the same to SSH" \
+    "Remove them last of all, and have them made at the first boot: rm /etc/ssh/ssh_host_*" "${EXISTING_PATHS[@]}"
 }
 
 hygiene_certificates() {
-  find_existing "${CONF[PKI_DIR]}/*.crt" "${CONF[PKI_DIR]}/*/*.crt" '/var/lib/kubelet/pki/*'
-  report_files certificates "certificates of a host or a cluster" "They come with each host's own bundle: remove them." "${EXISTING[@]}"
+  find_existing_paths "${CONF[PKI_DIR]}/*.crt" "${CONF[PKI_DIR]}/*/*.crt" '/var/lib/kubelet/pki/*'
+  report_file_findings certificates "certificates of a host or a cluster" "They come with each host's own bundle: remove them." "${EXISTING_PATHS[@]}"
 }
 
 # It may be in the data directory, moved aside, or anywhere else.
 hygiene_etcd_data() {
   local path
   local -a found=()
-  find_existing "${CONF[DATA_DIR]}/*" "${CONF[DATA_DIR]}/.[!.]*" "${CONF[DATA_DIR]}.bundlegen-*"
-  for path in "${EXISTING[@]}"; do
+  find_existing_paths "${CONF[DATA_DIR]}/*" "${CONF[DATA_DIR]}/.[!.]*" "${CONF[DATA_DIR]}.bundlegen-*"
+  for path in "${EXISTING_PATHS[@]}"; do
     [[ ${path##*/} == lost+found ]] || found+=("${path}")
   done
-  if [[ -z ${SCAN_TROUBLE} ]]; then
+  if [[ -z ${MISSING_SCAN_TOOLS} ]]; then
     while IFS= read -r -d '' path; do
       [[ ${path} == "${ROOT}${CONF[DATA_DIR]}"* ]] || found+=("${path}")
     done < <(find_in_image -type d -path '*/member/snap' -print0 || true)
   fi
-  report_files etcd-data "data of an etcd member, which says who it is" "A member's data belongs to one machine: remove it." "${found[@]}"
+  report_file_findings etcd-data "data of an etcd member, which says who it is" "A member's data belongs to one machine: remove it." "${found[@]}"
 }
 
 hygiene_machine_id() {
   local path id
   local -a found=()
   for path in /etc/machine-id /var/lib/dbus/machine-id; do
-    path=$(place_in_image "${path}") || continue
+    path=$(resolve_path_in_image "${path}") || continue
     [[ -f ${path} ]] || continue
     id=''
     read -r id < "${path}" || true
     [[ -z ${id} || ${id} == uninitialized ]] || found+=("${path}")
   done
-  report_files machine-id "every machine would have the same machine-id" "Make it empty: truncate -s 0 /etc/machine-id; rm -f /var/lib/dbus/machine-id" "${found[@]}"
+  report_file_findings machine-id "every machine would have the same machine-id" "Make it empty: truncate -s 0 /etc/machine-id; rm -f /var/lib/dbus/machine-id" "${found[@]}"
 }
 
 hygiene_receipts() {
-  find_existing "${MEMBERS_ROOT}"/'*'/{receipts,generations,transaction,edited} "${GOLDEN}/transaction"
-  report_files receipts "what an install has left" "It tells of one machine: remove it." "${EXISTING[@]}"
+  find_existing_paths "${HOST_STATE_ROOT}"/'*'/{receipts,generations,transaction,edited} "${GOLDEN_IMAGE_DIR}/transaction"
+  report_file_findings receipts "what an install has left" "It tells of one machine: remove it." "${EXISTING_PATHS[@]}"
 }
 
 # Their check character tells them from other text.
 hygiene_unlock_codes() {
   local file word
   local -a found=()
-  ! cannot_scan unlock-codes || return 0
+  ! fail_if_scan_tools_missing unlock-codes || return 0
   for file in "${SUSPECTS[@]}"; do
     while read -r word; do
-      if plain_code "${word}" > /dev/null; then
+      if normalize_unlock_code "${word}" > /dev/null; then
         found+=("${file}")
         break
       fi
     done < <(grep -aowhsE -e "${CODE_PATTERN}" -- "${file}" || true)
   done
-  report_files unlock-codes "unlock codes of sealed bundles" "Bring each to its host by another way: remove them." "${found[@]}"
+  report_file_findings unlock-codes "unlock codes of sealed bundles" "Bring each to its host by another way: remove them." "${found[@]}"
 }
 
 # FILE: Prints the bundle's own name, from its first lines; fails if it is no bundle.
-bundle_label() {
+read_bundle_label() {
   local line count=0
   while IFS= read -r line && ((count < 100)); do
     count=$((count + 1))
@@ -228,14 +228,14 @@ bundle_label() {
 hygiene_bundles() {
   local file label
   local -a found=()
-  ! cannot_scan bundles || return 0
+  ! fail_if_scan_tools_missing bundles || return 0
   while IFS= read -r -d '' file; do
     if [[ ${file##*/} == bundle.conf ]]; then
       # the installer's own copy is for the check of identities
-      [[ ${file} == "${ROOT}${MEMBERS_ROOT}"/* ]] || grep -q "^KIND='base'" -- "${file}" || found+=("${file%/*}")
+      [[ ${file} == "${ROOT}${HOST_STATE_ROOT}"/* ]] || grep -q "^KIND='base'" -- "${file}" || found+=("${file%/*}")
     elif [[ -d ${file} || ${file} == *.run.[0-9][0-9][0-9]* ]]; then
       found+=("${file}")
-    elif label=$(bundle_label "${file}") && [[ ${label} != *': every host' ]]; then
+    elif label=$(read_bundle_label "${file}") && [[ ${label} != *': every host' ]]; then
       found+=("${file}")
     fi
   done < <(
@@ -243,10 +243,10 @@ hygiene_bundles() {
     find_in_image '(' -type f '(' -name '*.run.*' -o -name bundle.conf -o -size "+$((LARGEST_SCANNED - 1))k" ')' -o -type d -name 'bundlegen-unpack.*' ')' \
       -print0 || true
   )
-  report_files bundles "bundles of hosts" "They hold keys: remove them; only base.run is for images." "${found[@]}"
+  report_file_findings bundles "bundles of hosts" "They hold keys: remove them; only base.run is for images." "${found[@]}"
 }
 
 hygiene_identity() {
-  find_existing "${CONF[KUBEADM_CONFIG]}" "${POD_FILE}" "${MEMBERS_ROOT}/*/bundle"
-  report_files identity "files that make a machine one certain member" "They come with each host's own bundle: remove them." "${EXISTING[@]}"
+  find_existing_paths "${CONF[KUBEADM_CONFIG]}" "${POD_MANIFEST}" "${HOST_STATE_ROOT}/*/bundle"
+  report_file_findings identity "files that make a machine one certain member" "They come with each host's own bundle: remove them." "${EXISTING_PATHS[@]}"
 }

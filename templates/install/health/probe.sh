@@ -7,57 +7,57 @@
 #   cluster  every member answers
 #   diverged they do not hold the same data
 
-LEVEL=down
-REASON='' # one line about this member
-ABLE=0    # while it waits: how many of VOTERS can make up a quorum
-FULL=no   # was the database full before this run?
+HEALTH_LEVEL=down
+HEALTH_REASON=''        # one line about this member
+AVAILABLE_VOTER_COUNT=0 # while it waits: how many of VOTERS can make up a quorum
+DATABASE_WAS_FULL=no    # was the database full before this run?
 
-readonly IS_FULL='etcd reports: ALARM NOSPACE'
+readonly NOSPACE_REASON='etcd reports: ALARM NOSPACE'
 
 # 0: serves; 1: waits for a leader; 2: has an alarm or another fault; 3: does not answer.
-probe_local() {
-  local ASK_BYTES=1048576
-  if ! ask_metrics_port /health; then
-    REASON="etcd does not answer on $(metrics_url)"
+probe_local_member() {
+  local MAX_RESPONSE_BYTES=1048576
+  if ! request_metrics_port /health; then
+    HEALTH_REASON="etcd does not answer on $(metrics_url)"
     return 3
   elif is_healthy_reply "${HTTP_STATUS}" "${HTTP_BODY}"; then
-    REASON='etcd serves'
+    HEALTH_REASON='etcd serves'
     return 0
   fi
-  REASON="status ${HTTP_STATUS}"
-  ! read_json "${HTTP_BODY}" || REASON=${VALUE[reason]:-${REASON}}
+  HEALTH_REASON="status ${HTTP_STATUS}"
+  ! parse_json "${HTTP_BODY}" || HEALTH_REASON=${JSON_FIELDS[reason]:-${HEALTH_REASON}}
   # etcd 3.4 gives no reason; the metric is there in all versions, among a thousand others
-  if [[ ${REASON} == *'NO LEADER'* ]] || { ask_metrics_port /metrics && [[ ${HTTP_BODY} == *$'\n''etcd_server_has_leader 0'* ]]; }; then
-    REASON='etcd runs and waits for other members to elect a leader'
+  if [[ ${HEALTH_REASON} == *'NO LEADER'* ]] || { request_metrics_port /metrics && [[ ${HTTP_BODY} == *$'\n''etcd_server_has_leader 0'* ]]; }; then
+    HEALTH_REASON='etcd runs and waits for other members to elect a leader'
     return 1
   fi
-  REASON="etcd reports: ${REASON}"
+  HEALTH_REASON="etcd reports: ${HEALTH_REASON}"
   return 2
 }
 
 # The same, before anything is changed.
-installed_member_serves() {
+probe_installed_member() {
   local answer=0
-  probe_local || answer=$?
-  [[ ${REASON} != "${IS_FULL}" ]] || FULL=yes
+  probe_local_member || answer=$?
+  [[ ${HEALTH_REASON} != "${NOSPACE_REASON}" ]] || DATABASE_WAS_FULL=yes
   return "${answer}"
 }
 
 # [served]: asks others only if this member serves, because a host that is off makes it wait.
-probe() {
+probe_cluster_health() {
   local answer=0 place
-  LEVEL=down HEALTHY=0 MEMBER_STATE=() VOTERS=("${MEMBERS[@]}")
-  probe_local || answer=$?
-  [[ ${1-} == served && ${answer} != 0 ]] || ask_members "${MEMBERS[@]}"
+  HEALTH_LEVEL=down HEALTHY_MEMBER_COUNT=0 MEMBER_STATE=() VOTERS=("${MEMBERS[@]}")
+  probe_local_member || answer=$?
+  [[ ${1-} == served && ${answer} != 0 ]] || probe_members "${MEMBERS[@]}"
   if ((answer == 1)); then
-    LEVEL=waiting
+    HEALTH_LEVEL=waiting
     find_voters "${MEMBERS[@]}"
-    ABLE=$(($(count_others is_able "${VOTERS[@]}") + 1))
+    AVAILABLE_VOTER_COUNT=$(($(count_other_members_where can_form_quorum_with "${VOTERS[@]}") + 1))
   elif ((answer == 0)) && [[ ${MEMBER_STATE[${CONF[HOST]}]} != healthy ]]; then
-    authority "${CONF[ADDRESS]}" "${CONF[CLIENT_PORT]}" place
-    REASON="etcd runs, but not over TLS on ${place}: $(why_no_answer "${CONF[ADDRESS]}")"
+    format_host_port "${CONF[ADDRESS]}" "${CONF[CLIENT_PORT]}" place
+    HEALTH_REASON="etcd runs, but not over TLS on ${place}: $(describe_connection_failure "${CONF[ADDRESS]}")"
   elif ((answer == 0)); then
-    LEVEL=member
-    ((HEALTHY < ${#MEMBERS[@]})) || LEVEL=cluster
+    HEALTH_LEVEL=member
+    ((HEALTHY_MEMBER_COUNT < ${#MEMBERS[@]})) || HEALTH_LEVEL=cluster
   fi
 }

@@ -8,7 +8,7 @@ check_backup() {
   is_live_system && [[ -n ${CONF[BACKUP_SCHEDULE]} ]] || return 0
   systemd-analyze calendar "${CONF[BACKUP_SCHEDULE]}" > /dev/null 2>&1 \
     || fail_check "systemd does not understand backup.schedule" "Try it: systemd-analyze calendar '${CONF[BACKUP_SCHEDULE]}'"
-  fine backup "snapshots that stay in ${CONF[BACKUP_DIR]}: ${CONF[BACKUP_KEEP]}"
+  pass_check_by_default backup "snapshots that stay in ${CONF[BACKUP_DIR]}: ${CONF[BACKUP_KEEP]}"
 }
 
 # Those of this host, the oldest first. A name that is later than now is of a wrong clock, and counts as old.
@@ -24,11 +24,11 @@ scheduled_snapshots() {
 }
 
 # Nothing goes before the new one is whole.
-take_scheduled() {
+take_scheduled_snapshot() {
   local -a all
-  [[ -n ${CONF[BACKUP_DIR]} ]] || bad_usage "--scheduled: the specification has no backup"
-  ! is_absent_mount "${CONF[BACKUP_DIR]}" || refuse "${ABSENT_MOUNT} is not mounted" "${MOUNT_IT}"
-  make_snapshot_folder "${CONF[BACKUP_DIR]}" || refuse "${CONF[BACKUP_DIR]} could not be made"
+  [[ -n ${CONF[BACKUP_DIR]} ]] || die_usage "--scheduled: the specification has no backup"
+  ! has_missing_mount "${CONF[BACKUP_DIR]}" || refuse "${MISSING_MOUNT} is not mounted" "${MOUNT_IT}"
+  create_snapshot_dir "${CONF[BACKUP_DIR]}" || refuse "${CONF[BACKUP_DIR]} could not be made"
   take_snapshot "${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-$(timestamp)-scheduled.db"
   mapfile -t all < <(scheduled_snapshots)
   while ((${#all[@]} > CONF[BACKUP_KEEP])); do
@@ -37,7 +37,7 @@ take_scheduled() {
   done
 }
 
-backup_interval() {
+get_backup_interval() {
   local line first='' second='' pattern="^ *\\(in UTC\\): (.+)\$"
   while IFS= read -r line; do
     [[ ${line} =~ ${pattern} ]] || continue
@@ -45,26 +45,26 @@ backup_interval() {
   done < <(LC_ALL=C TZ=Asia/Tokyo systemd-analyze calendar --iterations=2 "${CONF[BACKUP_SCHEDULE]}" 2> /dev/null || true)
   [[ -n ${first} ]] || return 1
   first=$(date -d "${first}" +%s 2> /dev/null) && second=$(date -d "${second}" +%s 2> /dev/null) || return 1
-  number first "${first}" && number second "${second}" && ((second > first)) || return 1
+  parse_number first "${first}" && parse_number second "${second}" && ((second > first)) || return 1
   printf -v "$1" '%d' "$((second - first))"
 }
 
-health_backup() {
+report_backup_age() {
   local newest interval moment age
   [[ -n ${CONF[BACKUP_SCHEDULE]} ]] || return 0
   newest=$(scheduled_snapshots | tail -n 1)
-  now moment
-  number age "$(stat -c %Y -- "${newest}" 2> /dev/null || true)" "${moment}" || true
+  get_epoch_seconds moment
+  parse_number age "$(stat -c %Y -- "${newest}" 2> /dev/null || true)" "${moment}" || true
   age=$((moment - age))
-  backup_interval interval || interval=86400
-  if is_absent_mount "${CONF[BACKUP_DIR]}"; then
-    verdict backup warning "${ABSENT_MOUNT} is not mounted, so no snapshots are taken" "${MOUNT_IT}"
+  get_backup_interval interval || interval=86400
+  if has_missing_mount "${CONF[BACKUP_DIR]}"; then
+    record_verdict backup warning "${MISSING_MOUNT} is not mounted, so no snapshots are taken" "${MOUNT_IT}"
   elif [[ -z ${newest} ]]; then
-    verdict backup warning "there is no snapshot in ${CONF[BACKUP_DIR]} yet" "Take one: bundlegen-snapshot --scheduled"
+    record_verdict backup warning "there is no snapshot in ${CONF[BACKUP_DIR]} yet" "Take one: bundlegen-snapshot --scheduled"
   elif ((age < 0)); then
-    verdict backup warning "the clock was ahead when ${newest} was taken" "Take one now: bundlegen-snapshot --scheduled"
+    record_verdict backup warning "the clock was ahead when ${newest} was taken" "Take one now: bundlegen-snapshot --scheduled"
   elif ((age > 2 * interval)); then
-    verdict backup warning "the newest snapshot is $((age / 3600)) h old" "See why: systemctl status bundlegen-snapshot"
+    record_verdict backup warning "the newest snapshot is $((age / 3600)) h old" "See why: systemctl status bundlegen-snapshot"
   fi
-  fine backup "the newest snapshot is $((age / 60)) min old: ${newest}"
+  pass_check_by_default backup "the newest snapshot is $((age / 60)) min old: ${newest}"
 }

@@ -4,34 +4,34 @@
 readonly BIRTH_FLAGS=' initial-cluster initial-cluster-state initial-cluster-token ' # which etcd reads only once
 
 # The manifest stays, and counts as installed.
-keep_pod() {
-  install_with_record "${POD_FILE}"
+adopt_pod_manifest() {
+  install_with_manifest_record "${POD_MANIFEST}"
 }
 
 # Names every difference but those of kubelet's configuration.
 check_adoptable() {
   local made why pid
   if ((EUID != 0)); then
-    fine adoptable "only root can see what runs here"
+    pass_check_by_default adoptable "only root can see what runs here"
     return 0
   elif ! pid=$(etcd_found); then
     fail_check "no etcd serves clients at ${CONF[ADDRESS]}:${CONF[CLIENT_PORT]}" \
       "Start it first, or correct the address or the port in the specification."
     return 0
   fi
-  make_private_folder
-  made=${PRIVATE}/manifests/${POD_FILE##*/}
-  if ! why=$(make_manifest); then
-    printable "${why}"
-    fail_check "kubeadm does not make the manifest to compare with: ${PRINTABLE}"
+  create_private_dir
+  made=${PRIVATE_TMP_DIR}/manifests/${POD_MANIFEST##*/}
+  if ! why=$(generate_pod_manifest); then
+    sanitize_line "${why}"
+    fail_check "kubeadm does not make the manifest to compare with: ${SANITIZED_LINE}"
     return 0
   fi
   compare_flags "${pid}" "${made}"
   compare_data "${pid}"
   compare_image "${made}"
-  has_own_ca || differs "the CA in ${CA_FILE} is not the one that pki.ca names, or not the only one there"
-  has_fault adoptable || compare_members
-  fine adoptable "what runs here is what the specification says"
+  has_bundle_ca_installed || differs "the CA in ${CA_FILE} is not the one that pki.ca names, or not the only one there"
+  has_check_problem adoptable || compare_adopted_members
+  pass_check_by_default adoptable "what runs here is what the specification says"
 }
 
 # Prints the process id of the etcd that serves at this host's address.
@@ -47,8 +47,8 @@ etcd_found() {
 }
 
 differs() {
-  printable "$1"
-  fail_check "${PRINTABLE}" "Correct the specification, or what runs here."
+  sanitize_line "$1"
+  fail_check "${SANITIZED_LINE}" "Correct the specification, or what runs here."
 }
 
 declare -A FLAGS=() # "found NAME" or "wanted NAME": value
@@ -117,28 +117,28 @@ compare_data() {
 # MANIFEST
 compare_image() {
   local found wanted
-  if [[ ! -f ${POD_FILE} ]]; then
-    differs "there is no ${POD_FILE}, so kubelet does not run this etcd as a static Pod"
+  if [[ ! -f ${POD_MANIFEST} ]]; then
+    differs "there is no ${POD_MANIFEST}, so kubelet does not run this etcd as a static Pod"
     return 0
   fi
-  found=$(image_in "${POD_FILE}") wanted=$(image_in "$1")
+  found=$(manifest_image "${POD_MANIFEST}") wanted=$(manifest_image "$1")
   [[ ${found} == "${wanted}" ]] || differs "the image is ${found:-unknown}, and ${wanted} by the specification"
 }
 
 # All must serve, and etcd must list them and no others.
-compare_members() {
-  local member id KEYS=bundle
-  local -a OTHERS=("${MEMBERS[@]}")
+compare_adopted_members() {
+  local member id KEY_SOURCE=bundle
+  local -a OTHER_MEMBERS=("${MEMBERS[@]}")
   if ! has_bundle_keys; then
-    fine adoptable "the members are asked once the keys are open"
-  elif interrupted && made_by_this "${STATE}/transaction"; then
+    pass_check_by_default adoptable "the members are asked once the keys are open"
+  elif has_interrupted_transaction && is_journal_of_this_bundle "${HOST_STATE_DIR}/transaction"; then
     # this one may have a new certificate without its key at the moment
-    fine adoptable "the members were asked before the interruption"
+    pass_check_by_default adoptable "the members were asked before the interruption"
   elif ! can_add_member; then
-    differs "${NOT_JOINABLE}"
+    differs "${MEMBERSHIP_ERROR}"
   else
     for member in "${MEMBERS[@]}"; do
-      { find_member_id "$(peer_url "${member#*=}")" id && [[ ${NAME_OF[${id}]-} == "${member%%=*}" ]]; } \
+      { find_member_id "$(peer_url "${member#*=}")" id && [[ ${MEMBER_NAME_BY_ID[${id}]-} == "${member%%=*}" ]]; } \
         || differs "etcd does not list ${member%%=*} at ${member#*=}"
     done
   fi

@@ -13,50 +13,50 @@ declare -rA MEMBER_STEPS=(
   [restore_data]="move     etcd's data aside, and begin with the snapshot"
 )
 
-planned() {
+print_planned_change() {
   PLANNED=$((PLANNED + 1))
-  say "$1"
+  log_info "$1"
 }
 
 do_plan() {
   local index step
-  choose_task
+  select_task
   if [[ ${TASK} == leave ]]; then
-    say "${CONF[HOST]} leaves ${CONF[CLUSTER]}: etcd stops, its data is moved aside, and bundlegen's files go."
+    log_info "${CONF[HOST]} leaves ${CONF[CLUSTER]}: etcd stops, its data is moved aside, and bundlegen's files go."
     return 0
   fi
-  if already_installed; then
-    say "Nothing would change: this bundle is installed."
+  if is_already_installed; then
+    log_info "Nothing would change: this bundle is installed."
     return 0
   fi
-  for ((index = 0; index < ${#MISSING[@]}; index += 4)); do
-    [[ ${MISSING[index]} == "${CONF[STATE_DIR]}"/* ]] || plan_file "${MISSING[@]:index:4}"
+  for ((index = 0; index < ${#MISSING_FILES[@]}; index += 4)); do
+    [[ ${MISSING_FILES[index]} == "${CONF[STATE_DIR]}"/* ]] || plan_file "${MISSING_FILES[@]:index:4}"
   done
   if is_live_system; then
-    [[ " ${STEPS[${TASK}]} " != *' start_kubelet '* ]] || plan_system
-    for step in ${STEPS[${TASK}]}; do
-      [[ -z ${MEMBER_STEPS[${step}]-} ]] || planned "${MEMBER_STEPS[${step}]}"
+    [[ " ${TASK_STEPS[${TASK}]} " != *' start_kubelet '* ]] || plan_system
+    for step in ${TASK_STEPS[${TASK}]}; do
+      [[ -z ${MEMBER_STEPS[${step}]-} ]] || print_planned_change "${MEMBER_STEPS[${step}]}"
     done
-    [[ ${TASK} != renew ]] || ! has_members_to_remove || planned "remove   from etcd's member list: ${CONF[REMOVES]}"
+    [[ ${TASK} != renew ]] || ! has_members_to_remove || print_planned_change "remove   from etcd's member list: ${CONF[REMOVES]}"
   fi
-  say "Changes in all: ${PLANNED}. Nothing has been changed now."
+  log_info "Changes in all: ${PLANNED}. Nothing has been changed now."
 }
 
 plan_file() {
   local now=${ROOT}$1
-  effect_of "$1"
+  lookup_restart_effect "$1"
   # the CA stays the same, and so does the static Pod
-  [[ ${TASK} != adopt || ${EFFECT} == kubelet ]] || EFFECT=none
+  [[ ${TASK} != adopt || ${RESTART_EFFECT} == kubelet ]] || RESTART_EFFECT=none
   if [[ ! -e ${now} ]]; then
-    planned "new      $1 ($2 $3)"
-  elif [[ $(sha256 "${now}") == "${ENTRY_SHA[${ENTRY_OF[$1]}]}" ]]; then
-    planned "mode     $1: $(stat -c '%04a %U:%G' -- "${now}") becomes $2 $3"
+    print_planned_change "new      $1 ($2 $3)"
+  elif [[ $(sha256 "${now}") == "${ENTRY_SHA[${ENTRY_INDEX[$1]}]}" ]]; then
+    print_planned_change "mode     $1: $(stat -c '%04a %U:%G' -- "${now}") becomes $2 $3"
     return 0
   else
-    planned "replace  $1 ($2 $3); the old one is kept; ${EFFECT_WORDS[${EFFECT}]}"
+    print_planned_change "replace  $1 ($2 $3); the old one is kept; ${EFFECT_WORDS[${RESTART_EFFECT}]}"
   fi
-  [[ ${EFFECT} != kubelet ]] || PLANNED_KUBELET=yes
-  tell text_diff "$1" "${now}" "$4"
+  [[ ${RESTART_EFFECT} != kubelet ]] || PLANNED_KUBELET=yes
+  print_output_of text_diff "$1" "${now}" "$4"
 }
 
 # PATH FILE: of a certificate, and of a key's public half, the fingerprint.
@@ -83,12 +83,12 @@ text_diff() {
 
 plan_system() {
   local archive
-  for archive in "${PIECES[@]}"; do
-    planned "import   ${archive} into the container runtime"
+  for archive in "${IMAGE_ARCHIVES[@]}"; do
+    print_planned_change "import   ${archive} into the container runtime"
   done
-  [[ ${CONF[MANIFEST_MODE]} != kubeadm ]] || manifest_in_place \
-    || planned "run      kubeadm init phase etcd local --config ${CONF[KUBEADM_CONFIG]} (writes ${POD_FILE})"
-  [[ -d ${CONF[DATA_DIR]} ]] || planned "new      ${CONF[DATA_DIR]} (0700 root:root)"
-  starts_at_boot || planned "enable   kubelet (now: $(kubelet_state enabled))"
-  [[ ${PLANNED_KUBELET} == no && $(kubelet_state active) == active ]] || planned "restart  kubelet (now: $(kubelet_state active))"
+  [[ ${CONF[MANIFEST_MODE]} != kubeadm ]] || manifest_is_current \
+    || print_planned_change "run      kubeadm init phase etcd local --config ${CONF[KUBEADM_CONFIG]} (writes ${POD_MANIFEST})"
+  [[ -d ${CONF[DATA_DIR]} ]] || print_planned_change "new      ${CONF[DATA_DIR]} (0700 root:root)"
+  is_kubelet_enabled_at_boot || print_planned_change "enable   kubelet (now: $(kubelet_state enabled))"
+  [[ ${PLANNED_KUBELET} == no && $(kubelet_state active) == active ]] || print_planned_change "restart  kubelet (now: $(kubelet_state active))"
 }

@@ -15,7 +15,7 @@ from tests.e2e.rig.commands import SYSTEM_PATH, CommandError, run
 from tests.e2e.rig.keeper import Keeper
 from tests.e2e.rig.network import script
 from tests.e2e.rig.nspawn import Container
-from tests.support.prerequisites import WITH_SIGNALS
+from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
 
 # Changes by itself while a host runs, and holds nothing that an installer writes.
 RESTLESS = ("/var/log", "/var/lib/containerd", "/var/lib/kubelet", "/var/lib/systemd", "/var/tmp", "/etc/mtab")
@@ -201,7 +201,7 @@ class Host:
         bare = {"PATH": SYSTEM_PATH, "HOME": "/root", "LANG": "C.UTF-8", "TERM": "dumb", "USER": "root", **env}
         # chdir by env, inside: nsenter's own --wd is looked up before the root changes, and the host cannot name it.
         start = [
-            *WITH_SIGNALS,
+            *DEFAULT_SIGNALS_PREFIX,
             "--ignore-environment",
             f"--chdir={cwd}",
             *(f"{name}={value}" for name, value in bare.items()),

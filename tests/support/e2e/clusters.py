@@ -13,14 +13,14 @@ import yaml
 from tests.e2e.rig import images, machine
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
-from tests.support.builds import run_here
+from tests.support.builds import run_cli_in_process
 
 GUIDE_ADDRESSES = ("10.0.0.6", "10.0.0.7", "10.0.0.8")
-STICK = "/root/stick"
+USB_DIR = "/root/stick"
 
 
 @dataclass(frozen=True)
-class Member:
+class ClusterHost:
     """One host of the specification."""
 
     name: str
@@ -28,12 +28,12 @@ class Member:
 
 
 @dataclass(frozen=True)
-class Cluster:
+class BuiltCluster:
     """A built cluster."""
 
     name: str
     folder: Path
-    hosts: tuple[Member, ...]
+    hosts: tuple[ClusterHost, ...]
     client_port: int
     change_name: str = "create"
 
@@ -47,8 +47,8 @@ class Cluster:
         version's program instead of this one, given words and folder.
         """
         options: Sequence[str] = spec.pop("build_options", ())
-        program: Callable[[Sequence[str], Path], object] = spec.pop("built_by", bundlegen)
-        hosts = tuple(Member(f"infra{index}", address) for index, address in enumerate(addresses))
+        program: Callable[[Sequence[str], Path], object] = spec.pop("built_by", run_bundlegen)
+        hosts = tuple(ClusterHost(f"infra{index}", address) for index, address in enumerate(addresses))
         minor = int(version.split(".")[1])
         kubelet = dict(spec.pop("kubelet", {}))
         if minor >= 35 and not machine.cgroups_are_v2():
@@ -69,7 +69,7 @@ class Cluster:
         file = self.folder / "cluster.yaml"
         file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | spec, sort_keys=False))
 
-    def change(self, **spec: Any) -> Self:
+    def edit_and_build(self, **spec: Any) -> Self:
         """Change these fields of the specification and build: the same cluster, with the bundles of that change."""
         self.edit(**spec)
         return self._next("build", "cluster.yaml")
@@ -82,7 +82,7 @@ class Cluster:
         """The same cluster, with the bundles of a renewal; words: more of the command line."""
         return self._next("renew", "cluster.yaml", *words)
 
-    def built(self, *words: str) -> Self:
+    def build_next(self, *words: str) -> Self:
         """The same cluster, with the bundles of what its specification says now; words: more of the command line."""
         return self._next("build", "cluster.yaml", *words)
 
@@ -94,34 +94,34 @@ class Cluster:
         """The same cluster, with the bundles of the next round of another CA; words: more of the command line."""
         return self._next("rotate-ca", "cluster.yaml", *words)
 
-    def named(self, change: str) -> Self:
+    def with_change(self, change: str) -> Self:
         """The same cluster, with the bundles of this change."""
         return replace(self, change_name=change)
 
-    def take_in(self, hosts: Mapping[str, Host]) -> None:
+    def import_receipts(self, hosts: Mapping[str, Host]) -> None:
         """The store takes in what these hosts' newest receipts say of the change."""
         files = []
         for name, host in hosts.items():
             found = sorted(host.path(f"/var/lib/bundlegen/{self.name}/receipts").glob("*-install.json"))
             files.append(self.folder / f"{self.change_name}-{name}.json")
             files[-1].write_bytes(found[-1].read_bytes())
-        bundlegen(["reconcile", str(self.out), *map(str, files), "--pki", "pki"], self.folder)
+        run_bundlegen(["reconcile", str(self.change_dir), *map(str, files), "--pki", "pki"], self.folder)
 
     def _next(self, *words: str) -> Self:
-        before = set(self.out.parent.iterdir())
-        bundlegen(words, self.folder)
-        (made,) = set(self.out.parent.iterdir()) - before
+        before = set(self.change_dir.parent.iterdir())
+        run_bundlegen(words, self.folder)
+        (made,) = set(self.change_dir.parent.iterdir()) - before
         return replace(self, change_name=made.name)
 
     @property
-    def out(self) -> Path:
+    def change_dir(self) -> Path:
         """The change folder."""
         return self.folder / "out" / self.name / self.change_name
 
     def bundle(self, member: int | str) -> Path:
         """A host's bundle, by name or position."""
         name = self.hosts[member].name if isinstance(member, int) else member
-        return self.out / f"{name}.run"
+        return self.change_dir / f"{name}.run"
 
     def endpoint(self, member: int) -> str:
         address = self.hosts[member].address
@@ -132,14 +132,14 @@ class Cluster:
         return ",".join(self.endpoint(index) for index in range(len(self.hosts)))
 
 
-def bundlegen(arguments: Sequence[str], cwd: Path) -> subprocess.CompletedProcess[str]:
+def run_bundlegen(arguments: Sequence[str], cwd: Path) -> subprocess.CompletedProcess[str]:
     """What bundlegen does with these words: this checkout's, or the one-file program that BUNDLEGEN_PROGRAM names."""
-    done = run_here(cwd, *arguments)
+    done = run_cli_in_process(cwd, *arguments)
     assert done.returncode == 0, f"bundlegen {' '.join(arguments)}: exit {done.returncode}\n{done.stdout}{done.stderr}"
     return done
 
 
-def carry(host: Host, bundle: Path, folder: str = STICK) -> str:
+def copy_bundle_to_host(host: Host, bundle: Path, folder: str = USB_DIR) -> str:
     """Copy a bundle on to a host; returns its path there."""
     return host.put(bundle, f"{folder}/")
 
@@ -148,7 +148,7 @@ def run_bundle(
     host: Host, bundle: Path, *arguments: str, expect: int | None = 0, shell: Sequence[str] = ("sh",), **options: Any
 ) -> subprocess.CompletedProcess[str]:
     """Carry a bundle to the host and run it. expect: the exit code that must come of it; None for any."""
-    inside = carry(host, bundle)
+    inside = copy_bundle_to_host(host, bundle)
     words = [*shell, inside, *(["--", *arguments] if arguments else [])]
     done = host.exec(words, check=False, timeout=options.pop("timeout", 400), **options)
     said = f"{host.name}: {' '.join(words)}: exit {done.returncode}\n{done.stdout}{done.stderr}"
@@ -157,7 +157,7 @@ def run_bundle(
     return done
 
 
-def etcdctl(session: Session, cluster: Cluster, *arguments: str, keys_of: Host, check: bool = True) -> str:
+def etcdctl(session: Session, cluster: BuiltCluster, *arguments: str, keys_of: Host, check: bool = True) -> str:
     """Run Debian's etcdctl in the hosts' network, with the certificates that a bundle put on a host."""
     pki = keys_of.shared_path("/etc/kubernetes/pki/etcd")
     program = images.etcd_programs() / "usr/bin/etcdctl"

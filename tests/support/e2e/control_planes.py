@@ -23,10 +23,10 @@ from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.session import Session, at_once
 from tests.support import manual
 from tests.support.builds import ROOT
-from tests.support.e2e.clusters import Cluster, carry
-from tests.support.e2e.record_commands import Printed, printed
+from tests.support.e2e.clusters import BuiltCluster, copy_bundle_to_host
+from tests.support.e2e.record_commands import PrintedCommand, read_record_commands
 
-PLACES = {"cp0": "10.0.0.21", "cp1": "10.0.0.22"}
+CONTROL_PLANE_ADDRESSES = {"cp0": "10.0.0.21", "cp1": "10.0.0.22"}
 NAME = "k8s.example.com"
 ETCD_SUITE = "sid"  # kubeadm 1.34 makes no control plane for an older etcd than 3.5.24
 # what a network of Pods would need, of which there is none here
@@ -34,30 +34,30 @@ WITHOUT_NETWORK = "--skip-phases=addon"
 # keys of RSA would take longer than all the rest of a join
 SECTION = {
     "endpoint": NAME,
-    "hosts": [{"name": name, "address": address} for name, address in PLACES.items()],
+    "hosts": [{"name": name, "address": address} for name, address in CONTROL_PLANE_ADDRESSES.items()],
     "clusterConfiguration": {"encryptionAlgorithm": "ECDSA-P256"},
 }
 
 
 @dataclass(frozen=True)
-class Kubernetes:
+class KubernetesCluster:
     """A cluster whose members and control planes have run their first bundles."""
 
-    cluster: Cluster
+    cluster: BuiltCluster
     hosts: dict[str, Host]
     session: Session
 
     @property
     def control_planes(self) -> list[Host]:
-        return [self.hosts[name] for name in PLACES]
+        return [self.hosts[name] for name in CONTROL_PLANE_ADDRESSES]
 
-    def nodes(self) -> dict[str, str]:
+    def node_roles(self) -> dict[str, str]:
         """The roles of the nodes, by name."""
         (looking,) = (text for text in told() if text.startswith("kubectl"))
         _, *lines = self.hosts["cp0"].exec(["sh", "-c", looking]).stdout.splitlines()
         return {words[0]: words[2] for words in map(str.split, lines)}
 
-    def api_servers(self) -> list[str]:
+    def api_server_pids(self) -> list[str]:
         """Their processes: another one has been restarted."""
         return [host.exec(["pgrep", "--exact", "kube-apiserver"]).stdout.strip() for host in self.control_planes]
 
@@ -70,7 +70,7 @@ def needed_programs(binaries: Binaries) -> tuple[Path, Path]:
         pytest.skip(str(reason))
 
 
-def specification(binaries: Binaries) -> dict[str, Any]:
+def control_plane_spec_fields(binaries: Binaries) -> dict[str, Any]:
     """Of a cluster with two control planes, whose bundles bring the one image that their hosts lack."""
     needed_programs(binaries)  # for another version the specification would have to be another one
     return {"controlPlane": SECTION, "images": [str(images.pause_archive(binaries.pause_image))]}
@@ -81,7 +81,9 @@ def member_images(binaries: Binaries) -> tuple[Path, ...]:
     return images.etcd_archive(binaries.etcd_image, ETCD_SUITE), images.pause_archive(binaries.pause_image)
 
 
-def boot(session: Session, cluster: Cluster, layers: Sequence[Path], binaries: Binaries, folder: Path) -> Kubernetes:
+def boot_kubernetes_hosts(
+    session: Session, cluster: BuiltCluster, layers: Sequence[Path], binaries: Binaries, folder: Path
+) -> KubernetesCluster:
     """The hosts, each with its bundle in hand. ``folder``: for a layer."""
     kubectl, own = needed_programs(binaries)
     (folder / "usr/bin").mkdir(parents=True)
@@ -90,57 +92,61 @@ def boot(session: Session, cluster: Cluster, layers: Sequence[Path], binaries: B
     started = [name for name in names if name not in (binaries.etcd_image, binaries.pause_image)]
     programs = images.control_plane_archive(started, own)
     members = [HostSpec(host.name, (f"{host.address}/24",)) for host in cluster.hosts]
-    others = [HostSpec(name, (f"{address}/24",)) for name, address in PLACES.items()]
+    others = [HostSpec(name, (f"{address}/24",)) for name, address in CONTROL_PLANE_ADDRESSES.items()]
     hosts = session.boot(members, layers, member_images(binaries))
     hosts += session.boot(others, (folder, *layers), (programs,))
-    found = Kubernetes(cluster, {host.name: host for host in hosts}, session)
+    found = KubernetesCluster(cluster, {host.name: host for host in hosts}, session)
     for host in hosts:
-        carry(host, cluster.bundle(host.name))
+        copy_bundle_to_host(host, cluster.bundle(host.name))
     return found
 
 
 def told() -> list[str]:
     """What docs/control-plane.md has typed on hosts."""
-    return [text for kind, text in manual.blocks("control-plane.md") if kind == "sh host"]
+    return [text for kind, text in manual.read_code_blocks("control-plane.md") if kind == "sh host"]
 
 
-def install(found: Kubernetes) -> None:
+def install_first_bundles(found: KubernetesCluster) -> None:
     """Every host runs its first bundle as printed: all members at once, then all control planes."""
     for host in found.control_planes:
         host.exec(["bash", "-euc", told()[0]])
-        host.write("/etc/hosts", f"{host.read('/etc/hosts')}{PLACES['cp0']} {NAME}\n")
+        host.write("/etc/hosts", f"{host.read('/etc/hosts')}{CONTROL_PLANE_ADDRESSES['cp0']} {NAME}\n")
     commands = bundles(found.cluster)
     assert [each.host for each in commands] == list(found.hosts)
-    at_once([partial(execute, found, each) for each in commands if each.host not in PLACES])
-    at_once([partial(execute, found, each) for each in commands if each.host in PLACES])
+    at_once([partial(execute, found, each) for each in commands if each.host not in CONTROL_PLANE_ADDRESSES])
+    at_once([partial(execute, found, each) for each in commands if each.host in CONTROL_PLANE_ADDRESSES])
 
 
-def bundles(change: Cluster) -> list[Printed]:
+def bundles(change: BuiltCluster) -> list[PrintedCommand]:
     """The commands that run the bundles of a change."""
-    return [each for each in printed(change) if re.fullmatch(rf"sh {each.host}.run( -- --[a-z-]+)?", each.text)]
+    return [
+        each for each in read_record_commands(change) if re.fullmatch(rf"sh {each.host}.run( -- --[a-z-]+)?", each.text)
+    ]
 
 
-def through(found: Kubernetes, change: Cluster) -> None:
+def run_record_commands(found: KubernetesCluster, change: BuiltCluster) -> None:
     """All that the record of a change has typed, in its order, up to its way back."""
     for command in bundles(change):
-        carry(found.hosts[command.host], change.bundle(command.host))
+        copy_bundle_to_host(found.hosts[command.host], change.bundle(command.host))
         execute(found, command)
-    for command in afterwards(change):
+    for command in post_install_commands(change):
         execute(found, command)
 
 
-def begin(found: Kubernetes) -> None:
+def init_and_join_control_planes(found: KubernetesCluster) -> None:
     """The first control plane is made, and the other one joins it."""
-    initial, joining = afterwards(found.cluster)
+    initial, joining = post_install_commands(found.cluster)
     execute(found, initial, WITHOUT_NETWORK)
     found.hosts["cp1"].exec(["sh", "-c", execute(found, joining)], timeout=400)
 
 
 @contextmanager
-def written_to(found: Kubernetes, folder: Path) -> Iterator[None]:
+def assert_no_lost_writes(found: KubernetesCluster, folder: Path) -> Iterator[None]:
     """A client writes through both API servers meanwhile; nothing that was acknowledged is lost."""
     keys = kube_writer.unpack(found.hosts["cp0"].read("/etc/kubernetes/admin.conf"), folder)
-    words = found.session.entering([sys.executable, "-m", kube_writer.__name__, keys, *PLACES.values()])
+    words = found.session.entering(
+        [sys.executable, "-m", kube_writer.__name__, keys, *CONTROL_PLANE_ADDRESSES.values()]
+    )
     with Popen(words, stdin=PIPE, stdout=PIPE, text=True, cwd=ROOT) as writer:
         try:
             yield
@@ -151,13 +157,13 @@ def written_to(found: Kubernetes, folder: Path) -> Iterator[None]:
     assert report["lost"] == []
 
 
-def afterwards(cluster: Cluster) -> list[Printed]:
+def post_install_commands(cluster: BuiltCluster) -> list[PrintedCommand]:
     """What the record has typed on control planes when their bundles have run."""
-    return [each for each in printed(cluster) if each.host in PLACES and ".run" not in each.text
+    return [each for each in read_record_commands(cluster) if each.host in CONTROL_PLANE_ADDRESSES and ".run" not in each.text
             and "install.sh" not in each.text]  # fmt: skip
 
 
-def execute(found: Kubernetes, command: Printed, more: str = "") -> str:
+def execute(found: KubernetesCluster, command: PrintedCommand, more: str = "") -> str:
     """Types a printed command where it says; returns what it says."""
     words = ["sh", "-c", f"cd /root/stick && {command.text} {more}"]
     return found.hosts[command.host].exec(words, timeout=400).stdout

@@ -9,23 +9,23 @@ from pathlib import Path
 
 from tests.e2e.rig.host import Host
 from tests.support import fault_injection
-from tests.support.e2e.clusters import carry
+from tests.support.e2e.clusters import copy_bundle_to_host
 
 REFUSED = 11
 REFUSALS, BETWEEN_REFUSALS = 6, 5.0  # seconds
 CUT = 8.0  # seconds: longer than etcd's own patience with a request
 STRIDE = 20  # calls from one strike to the next, at most
 
-Strike = Callable[[Host], None]
+InjectedFault = Callable[[Host], None]
 
 
-def kill(host: Host) -> None:
+def kill_installer(host: Host) -> None:
     """What was started in containers lives on, and the next run must do without its lock."""
-    fault_injection.kill(host)
+    fault_injection.kill_run(host)
     host.exec(["sh", "-c", "[ ! -e $0 ] || flock $0 true", "/run/bundlegen/lock"])
 
 
-def power(host: Host) -> None:
+def cut_power(host: Host) -> None:
     """The plug is pulled, and the host is switched on again."""
     host.power_off()
     host.boot()
@@ -34,20 +34,20 @@ def power(host: Host) -> None:
 def cut(host: Host) -> None:
     """Nobody is reached for a while; then the run may end as it likes."""
     host.exec(["ip", "link", "set", "host0", "down"])
-    fault_injection.go_on(host)
+    fault_injection.resume_run(host)
     time.sleep(CUT)
     # the default route went with the link
     host.exec(["sh", "/etc/testhost/network"])
 
 
-STRIKES: tuple[Strike, ...] = (kill, power, cut)
+INJECTED_FAULTS: tuple[InjectedFault, ...] = (kill_installer, cut_power, cut)
 
 
-def run_struck(
+def run_bundle_with_faults(
     host: Host,
     bundle: Path,
     *words: str,
-    strikes: Sequence[Strike] = STRIKES,
+    strikes: Sequence[InjectedFault] = INJECTED_FAULTS,
     look: Callable[[Host], object] = lambda _: None,
 ) -> list[str]:
     """Strike runs of this bundle, until one gets through: what each was about to do.
@@ -57,20 +57,20 @@ def run_struck(
     While it waits, it is struck as well. A run that is refused is started again, for a member may have lost its leader
     for a moment; not for ever. Raises AssertionError where a run ends badly without a strike.
     """
-    argv = ["sh", carry(host, bundle), *(["--", *words] if words else [])]
+    argv = ["sh", copy_bundle_to_host(host, bundle), *(["--", *words] if words else [])]
     points, refused, at = list[str](), 0, random.randint(1, STRIDE)
     while True:
         strike = strikes[len(points) % len(strikes)]
-        ended = fault_injection.run(host, argv, at, strike, more=["sleep"])
-        assert "PRIVATE KEY" not in ended.said
-        if ended.struck:
+        ended = fault_injection.run_with_fault(host, argv, at, strike, more=["sleep"])
+        assert "PRIVATE KEY" not in ended.output
+        if ended.fault_injected:
             points.append(f"{strike.__name__}: {ended.calls[-1]}")
             at += random.randint(1, STRIDE)
             look(host)
         elif ended.returncode == REFUSED and refused < REFUSALS:
             refused += 1
-            print(f"{host.name} is refused: {ended.said}")
+            print(f"{host.name} is refused: {ended.output}")
             time.sleep(BETWEEN_REFUSALS)
         else:
-            assert ended.returncode == 0, f"{host.name}, after {points}: exit {ended.returncode}\n{ended.said}"
+            assert ended.returncode == 0, f"{host.name}, after {points}: exit {ended.returncode}\n{ended.output}"
             return points

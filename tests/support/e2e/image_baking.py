@@ -15,13 +15,13 @@ from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
 from tests.support.e2e.clusters import run_bundle
 
-UNIT = "bundlegen-firstboot.service"
+FIRSTBOOT_UNIT = "bundlegen-firstboot.service"
 
 
-FOLDER = "/var/lib/bundlegen-firstboot"
+FIRSTBOOT_DIR = "/var/lib/bundlegen-firstboot"
 
 
-SETTINGS = "/etc/bundlegen/firstboot.conf"
+FIRSTBOOT_CONF_PATH = "/etc/bundlegen/firstboot.conf"
 
 
 HEALTH = "/usr/local/sbin/bundlegen-health"
@@ -30,14 +30,14 @@ HEALTH = "/usr/local/sbin/bundlegen-health"
 MEMBER = ("/etc/kubernetes/pki", "/etc/kubernetes/manifests", "/var/lib/etcd", "/var/lib/bundlegen")
 
 
-def bake(host: Host, bundle: Path, wait: str = "0") -> None:
+def bake_host(host: Host, bundle: Path, wait: str = "0") -> None:
     """Make the running host an image, as in a builder machine, and see that nothing came to run by that."""
     before = _processes(host)
     run_bundle(host, bundle, "bake")
     assert _processes(host) == before
-    assert host.exec(["systemctl", "show", "--value", "-p", "ActiveState", UNIT]).stdout == "inactive\n"
+    assert host.exec(["systemctl", "show", "--value", "-p", "ActiveState", FIRSTBOOT_UNIT]).stdout == "inactive\n"
     host.exec(["rm", "-rf", "/root/stick"])
-    host.write(SETTINGS, f"WAIT='{wait}'\n")
+    host.write(FIRSTBOOT_CONF_PATH, f"WAIT='{wait}'\n")
 
 
 def _processes(host: Host) -> set[str]:
@@ -46,40 +46,40 @@ def _processes(host: Host) -> set[str]:
     return set(names) & {"etcd", "kubeadm", "pause", "containerd-shim"}
 
 
-def give(host: Host, *bundles: Path) -> None:
+def put_firstboot_bundles(host: Host, *bundles: Path) -> None:
     """Put bundles into the folder, as cloud-init or a provisioner would."""
     for number, bundle in enumerate(bundles):
-        inside = host.put(bundle, f"{FOLDER}/{number}-{bundle.name}")
+        inside = host.put(bundle, f"{FIRSTBOOT_DIR}/{number}-{bundle.name}")
         host.exec(["chmod", "0600", inside])
         host.exec(["chown", "root:root", inside])
     if bundles:
-        host.exec(["chmod", "0700", FOLDER])
+        host.exec(["chmod", "0700", FIRSTBOOT_DIR])
 
 
-def restart(host: Host) -> None:
+def power_cycle(host: Host) -> None:
     host.exec(["sync"])
     host.power_off()
     host.boot()
 
 
-def is_member(host: Host) -> None:
+def assert_is_member(host: Host) -> None:
     host.exec([HEALTH, "--cluster", "--wait", "60"])
-    assert host.exec(["systemctl", "is-enabled", UNIT], check=False).stdout == "disabled\n"
-    assert host.exec(["systemctl", "is-failed", UNIT], check=False).stdout == "inactive\n"
-    assert list(host.path(FOLDER).glob("*.run")) == []
+    assert host.exec(["systemctl", "is-enabled", FIRSTBOOT_UNIT], check=False).stdout == "disabled\n"
+    assert host.exec(["systemctl", "is-failed", FIRSTBOOT_UNIT], check=False).stdout == "inactive\n"
+    assert list(host.path(FIRSTBOOT_DIR).glob("*.run")) == []
 
 
-def journal(host: Host) -> str:
-    return host.exec(["journalctl", "--boot", "--unit", UNIT, "--output", "cat", "--no-pager"]).stdout
+def read_firstboot_journal(host: Host) -> str:
+    return host.exec(["journalctl", "--boot", "--unit", FIRSTBOOT_UNIT, "--output", "cat", "--no-pager"]).stdout
 
 
-def is_nobody(host: Host, *said: str) -> None:
+def assert_firstboot_failed(host: Host, *said: str) -> None:
     """The first boot has failed for all to see; nothing of a member is there, and kubelet runs no etcd."""
-    assert host.exec(["systemctl", "is-failed", UNIT], check=False).stdout == "failed\n"
-    assert host.exec(["systemctl", "is-enabled", UNIT]).stdout == "enabled\n"
-    shown = host.exec(["systemctl", "status", UNIT], check=False).stdout
+    assert host.exec(["systemctl", "is-failed", FIRSTBOOT_UNIT], check=False).stdout == "failed\n"
+    assert host.exec(["systemctl", "is-enabled", FIRSTBOOT_UNIT]).stdout == "enabled\n"
+    shown = host.exec(["systemctl", "status", FIRSTBOOT_UNIT], check=False).stdout
     assert "Active: failed" in shown
-    told = journal(host)
+    told = read_firstboot_journal(host)
     for words in said:
         assert words in told, told
         assert words.split()[0] in host.console()
@@ -89,7 +89,7 @@ def is_nobody(host: Host, *said: str) -> None:
 
 
 @contextmanager
-def medium(disk: Path, *files: Path) -> Iterator[str]:
+def make_bundle_disk(disk: Path, *files: Path) -> Iterator[str]:
     """A disk with the label that is looked for, and these files on it, in order: a device of the testing machine."""
     with disk.open("wb") as stream:
         stream.truncate(4 << 20)
@@ -106,7 +106,7 @@ def medium(disk: Path, *files: Path) -> Iterator[str]:
         run(["losetup", "--detach", device], check=False)
 
 
-def plug_in(host: Host, device: str) -> None:
+def attach_disk(host: Host, device: str) -> None:
     """As udev shows it."""
     number = Path(device).name.removeprefix("loop")
     host.exec(["mknod", device, "b", "7", number], check=False)
@@ -116,7 +116,7 @@ def plug_in(host: Host, device: str) -> None:
         pytest.skip("a host in a container may not use that device here")
 
 
-class Booting:
+class BackgroundBoot:
     """Boots the host beside the test, which meanwhile looks at it; leaving it waits until the host is up."""
 
     def __init__(self, host: Host) -> None:
@@ -135,7 +135,7 @@ class Booting:
         self._thread.start()
         return self
 
-    def until(self, true: Callable[[], bool]) -> None:
+    def wait_until(self, true: Callable[[], bool]) -> None:
         deadline = time.monotonic() + 120
         while time.monotonic() < deadline:
             try:
@@ -147,7 +147,7 @@ class Booting:
             time.sleep(0.01)
         raise AssertionError(f"it never came to that:\n{self._host.console()}")
 
-    def stop(self) -> None:
+    def expect_failure(self) -> None:
         """The boot will not end well, as is meant."""
         self._stopped = True
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
-from tests.support.e2e.clusters import STICK, Cluster
+from tests.support.e2e.clusters import USB_DIR, BuiltCluster
 
 CARRIER = "In the change folder"
 COMMAND = re.compile(
@@ -17,30 +17,30 @@ COMMAND = re.compile(
     r"(?:\n\nIt says [^\n]*:\n\n```text\n(?P<says>.*?)\n```$)?",
     re.MULTILINE | re.DOTALL,
 )
-PATIENCE = 400
+COMMAND_TIMEOUT = 400
 
 
 @dataclass(frozen=True)
-class Printed:
+class PrintedCommand:
     """A command as CHANGE.md has it: where it is to be run, and what it says."""
 
     host: str
     text: str
-    says: str
+    expected_output: str
 
     @property
     def pattern(self) -> str:
-        if not self.says:
+        if not self.expected_output:
             return ""
-        lines = self.says.split("\n")
+        lines = self.expected_output.split("\n")
         return "".join(
             r"(?:.*\n)*" if line == "…" else ".*".join(map(re.escape, line.split("…"))) + r"\n" for line in lines
         )
 
 
-def printed(cluster: Cluster, count: int | None = None) -> list[Printed]:
+def read_record_commands(cluster: BuiltCluster, count: int | None = None) -> list[PrintedCommand]:
     """The commands of a cluster's record; ``count``: how many there must be."""
-    text = (cluster.out / "CHANGE.md").read_text()
+    text = (cluster.change_dir / "CHANGE.md").read_text()
     matches = list(COMMAND.finditer(text))
     assert len(matches) == text.count("```sh")
     found = [each for match in matches for each in _printed(match)]
@@ -48,20 +48,20 @@ def printed(cluster: Cluster, count: int | None = None) -> list[Printed]:
     return found
 
 
-def _printed(match: re.Match[str]) -> Iterator[Printed]:
+def _printed(match: re.Match[str]) -> Iterator[PrintedCommand]:
     """One for each host: on several, a command is printed once."""
     where = match["where"].replace("\\", "")
     hosts = re.split(r", (?=as root|in the folder)", where)[0].removeprefix("On ")
     for host in [""] if where.startswith(CARRIER) else re.split(r", | and ", hosts):
-        yield Printed(host, match["text"], match["says"] or "")
+        yield PrintedCommand(host, match["text"], match["says"] or "")
 
 
-def run_as_printed(command: Printed, change: Path, hosts: dict[str, Host], typed: str | None = None) -> None:
+def run_as_printed(command: PrintedCommand, change: Path, hosts: dict[str, Host], typed: str | None = None) -> None:
     if not command.host:
         done = run(["sh", "-c", f"cd '{change}' && {command.text}"])
     else:
-        words = ["sh", "-c", f"cd {STICK} && {command.text}"]
-        done = hosts[command.host].exec(words, check=False, timeout=PATIENCE, stdin=typed)
+        words = ["sh", "-c", f"cd {USB_DIR} && {command.text}"]
+        done = hosts[command.host].exec(words, check=False, timeout=COMMAND_TIMEOUT, stdin=typed)
     said = f"{command.host}: {command.text}: exit {done.returncode}\n{done.stdout}{done.stderr}"
     assert done.returncode == 0, said
-    assert re.fullmatch(command.pattern, done.stdout), f"{said}\nis not\n{command.says}"
+    assert re.fullmatch(command.pattern, done.stdout), f"{said}\nis not\n{command.expected_output}"

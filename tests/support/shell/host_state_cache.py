@@ -28,24 +28,24 @@ echo $! > /var/stub/pid
 """
 
 
-class Moment:
+class HostCheckpoint:
     """All that a host's files are, and whether its kubelet and its etcd run."""
 
     def __init__(self, host):
         self.names = [name for name, _ in _files(host)]
         self.runs = host.path("/var/stub/pid").exists()
-        self.serves = self.runs and host.listens(host.address, 2380)
+        self.serves = self.runs and host.is_listening(host.address, 2380)
         options = ("--format=posix", "--no-recursion", "--null", f"--directory={host.root}", "--files-from=-")
         names = "\0".join(self.names).encode()
         done = subprocess.run(["tar", "--create", *options], input=names, capture_output=True, check=True)
         self.archive = done.stdout
 
-    def come(self, host):
+    def restore(self, host):
         """The host, this or another one, is as it was then, but for the processes, which are new."""
         if host.path("/var/stub/pid").exists():
             host.execute("/bin/bash", "-c", STOP)
             # a kubelet that was restarted may have been about to start one as well
-            while host.listens(host.address, 2380):
+            while host.is_listening(host.address, 2380):
                 host.execute("/bin/bash", "-c", f"pkill -9 -f '^etcd .*--name={host.name} '; sleep 0.02")
         known = set(self.names)
         for name in reversed([name for name, _ in _files(host) if name not in known]):
@@ -56,16 +56,16 @@ class Moment:
         if self.runs:
             host.execute("/bin/bash", "-c", START)
         if self.serves:
-            host.until(lambda: host.listens(host.address, 2380))
+            host.wait_until(lambda: host.is_listening(host.address, 2380))
 
 
 _after = {}
 
 
-def has_run(host, payload, *words):
+def ensure_installed(host, payload, *words):
     """Leaves the host as a successful run of this bundle does."""
     folder = host.unpack(payload)
-    digest = hashlib.sha256(repr((host.name, host.address, host.told, words)).encode())
+    digest = hashlib.sha256(repr((host.name, host.address, host.stub_env, words)).encode())
     for name, entry in _files(host):
         found = entry.stat(follow_symlinks=False)
         digest.update(f"{name}\0{found.st_mode} {found.st_uid}:{found.st_gid}\0".encode())
@@ -75,9 +75,9 @@ def has_run(host, payload, *words):
     if key not in _after:
         done = host.run(folder, *words)
         assert done.returncode == 0, done.stdout + done.stderr
-        _after[key] = Moment(host)
+        _after[key] = HostCheckpoint(host)
     # after the run itself as well: what is tested goes on from the same then
-    _after[key].come(host)
+    _after[key].restore(host)
 
 
 def _files(host):

@@ -3,9 +3,9 @@
 import shutil
 import subprocess
 
-from tests.support.shell.sandbox import _facts
+from tests.support.shell.sandbox import describe_file
 
-WANTS = "/etc/systemd/system/multi-user.target.wants"
+MULTI_USER_WANTS = "/etc/systemd/system/multi-user.target.wants"
 
 
 KUBELET_UNIT = (
@@ -13,7 +13,7 @@ KUBELET_UNIT = (
 )
 
 
-def image(folder, *, kubelet=True):
+def make_root_tree(folder, *, kubelet=True):
     """A file tree like that of a fresh system."""
     for path in ("etc/systemd/system", "usr/lib/systemd/system", "var/lib", "usr/local/lib", "usr/local/sbin", "root"):
         (folder / path).mkdir(parents=True)
@@ -22,17 +22,17 @@ def image(folder, *, kubelet=True):
     return folder
 
 
-def tree(folder, *, times=True):
+def snapshot_tree(folder, *, times=True):
     """Every file, with its time; every folder, without, since what is placed in it sets it."""
     found = {}
     for path in sorted(folder.rglob("*")):
-        found[f"/{path.relative_to(folder)}"] = _facts(
+        found[f"/{path.relative_to(folder)}"] = describe_file(
             path, times=times and not (path.is_dir() and not path.is_symlink())
         )
     return found
 
 
-def bake(folder, payload, *words, work, whole=False):
+def run_bake(folder, payload, *words, work, whole=False):
     """Run the payload's installer on the file tree ``folder``."""
     shutil.rmtree(work, ignore_errors=True)
     command = [

@@ -5,10 +5,10 @@ import shutil
 
 import pytest
 
-from tests.support.shell.image_baking import bake, image
-from tests.support.shell.payload import Authority, Base, private
+from tests.support.shell.image_baking import make_root_tree, run_bake
+from tests.support.shell.payload import BasePayload, FakeCA, encode_key_pem
 
-KEY = private(Authority().key).decode()
+PRIVATE_KEY_PEM = encode_key_pem(FakeCA().key).decode()
 
 
 @pytest.fixture(scope="module")
@@ -16,8 +16,8 @@ def baked_once(tmp_path_factory):
     if os.geteuid() != 0:
         pytest.skip("baking needs root")
     folder = tmp_path_factory.mktemp("baked")
-    root = image(folder / "image")
-    assert bake(root, Base(), work=folder / "work").returncode == 0
+    root = make_root_tree(folder / "image")
+    assert run_bake(root, BasePayload(), work=folder / "work").returncode == 0
     return root
 
 
@@ -26,5 +26,5 @@ def baked(baked_once, tmp_path):
     return shutil.copytree(baked_once, tmp_path / "image", symlinks=True)
 
 
-def hygiene(root, work, *words):
-    return bake(root, Base(), *(words or ("hygiene",)), work=work)
+def run_hygiene(root, work, *words):
+    return run_bake(root, BasePayload(), *(words or ("hygiene",)), work=work)

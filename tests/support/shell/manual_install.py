@@ -1,15 +1,15 @@
 """A member as the guide has it, which no bundle has made."""
 
-from tests.support.shell.change_payloads import THREE
-from tests.support.shell.members import OTHERS, founded
-from tests.support.shell.payload import DROP_IN, KUBELET_CONFIG, PKI, POD, Payload
+from tests.support.shell.change_payloads import THREE_MEMBERS
+from tests.support.shell.members import PEER_NAMES, compute_cluster_id
+from tests.support.shell.payload import DROP_IN, KUBELET_CONFIG, PKI, POD_MANIFEST, Payload
 
 
-def make(host, **changes):
+def install_member_manually(host, **changes):
     """A member of three as the guide has it: kubeadm's manifest without a token, and a drop-in without a guard."""
-    files = Payload(members=THREE, **changes).files
+    files = Payload(members=THREE_MEMBERS, **changes).files
     for path, (mode, content) in files.items():
-        if path.startswith((f"{PKI}/", POD, KUBELET_CONFIG, DROP_IN)):
+        if path.startswith((f"{PKI}/", POD_MANIFEST, KUBELET_CONFIG, DROP_IN)):
             lines = [line for line in content.splitlines(keepends=True) if b"ExecStartPre" not in line]
             place = host.path(path)
             place.parent.mkdir(parents=True, exist_ok=True)
@@ -18,6 +18,6 @@ def make(host, **changes):
     for words in (("daemon-reload",), ("enable", "kubelet.service"), ("restart", "kubelet.service")):
         host.execute("/usr/local/sbin/systemctl", *words)
     # the last that etcd writes when it starts
-    host.until(lambda: any(b"clientURLs" in log.read_bytes() for log in host.path("/var/lib/etcd").rglob("*.wal")))
-    for name in OTHERS:
-        host.stub(f"{name}/cluster", f"{int(founded(*THREE.values(), token='etcd-cluster')):x}")
+    host.wait_until(lambda: any(b"clientURLs" in log.read_bytes() for log in host.path("/var/lib/etcd").rglob("*.wal")))
+    for name in PEER_NAMES:
+        host.set_stub(f"{name}/cluster", f"{int(compute_cluster_id(*THREE_MEMBERS.values(), token='etcd-cluster')):x}")

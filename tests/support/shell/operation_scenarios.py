@@ -1,34 +1,34 @@
 """Hosts on which a bundle is about to run, for each operation: what makes them so returns the bundle."""
 
 from tests.support.shell.change_payloads import (
-    THREE,
-    add,
-    adopting,
-    configure,
-    removing,
-    renew,
-    replaced,
-    restoring,
-    rotate,
-    upgrade,
+    THREE_MEMBERS,
+    add_payload,
+    adopt_payload,
+    configure_payload,
+    remove_payload,
+    renew_payload,
+    replace_payload,
+    restore_payload,
+    rotate_ca_payload,
+    upgrade_payload,
 )
-from tests.support.shell.etcd_responses import WHOLE
+from tests.support.shell.etcd_responses import VALID_SNAPSHOT
 from tests.support.shell.image_baking import KUBELET_UNIT
-from tests.support.shell.manual_install import make
-from tests.support.shell.members import OTHERS, OWN, end, listed, lose_log
-from tests.support.shell.payload import HEALTH, KUBEADM_CONFIG, KUBELET_CONFIG, PKI, Base, Payload
-from tests.support.shell.restore import carry, run
+from tests.support.shell.manual_install import install_member_manually
+from tests.support.shell.members import LOCAL_MEMBER, PEER_NAMES, delete_wal, kill_peers, member_list_json
+from tests.support.shell.payload import HEALTH, KUBEADM_CONFIG, KUBELET_CONFIG, PKI, BasePayload, Payload
+from tests.support.shell.restore import put_snapshot, run_restore
 
-READY = "--control-planes-ready"
-BARE = (READY, "--no-snapshot")
+CONTROL_PLANES_READY = "--control-planes-ready"
+READY_NO_SNAPSHOT = (CONTROL_PLANES_READY, "--no-snapshot")
 
 
 def beside(host):
-    for name in OTHERS:
-        host.neighbour(name, THREE[name])
+    for name in PEER_NAMES:
+        host.start_peer(name, THREE_MEMBERS[name])
 
 
-def create(host):
+def prepare_create(host):
     """Somebody has been on the host before. Fewer certificates than usual: each is placed by the same steps."""
     host.write(KUBEADM_CONFIG, "by hand\n").chmod(0o640)
     host.write(KUBELET_CONFIG, "by hand\n")
@@ -42,92 +42,92 @@ def create(host):
 
 
 def roll_back(host):
-    payload = create(host)
-    host.has_run(payload)
+    payload = prepare_create(host)
+    host.ensure_installed(payload)
     return payload
 
 
 def bake(host):
     host.write("/etc/systemd/system/kubelet.service", KUBELET_UNIT)
     host.write(KUBELET_CONFIG, "by hand\n").chmod(0o640)
-    return Base()
+    return BasePayload()
 
 
-def member(change, **changes):
+def member_scenario(change, **changes):
     """Of three, which all serve, before this change."""
 
     def prepare(host):
         beside(host)
-        host.has_run(Payload(members=THREE))
-        host.stub("members", listed(OWN))
+        host.ensure_installed(Payload(members=THREE_MEMBERS))
+        host.set_stub("members", member_list_json(LOCAL_MEMBER))
         return change(**changes)
 
     return prepare
 
 
-def come(host):
+def prepare_add(host):
     beside(host)
-    host.stub("members", listed())
-    return add()
+    host.set_stub("members", member_list_json())
+    return add_payload()
 
 
 def come_anew(host):
-    payload = member(replaced)(host)
-    lose_log(host)
+    payload = member_scenario(replace_payload)(host)
+    delete_wal(host)
     return payload
 
 
-def take_over(**changes):
+def adopt_scenario(**changes):
     def prepare(host):
         beside(host)
-        make(host)
-        return adopting(**changes)
+        install_member_manually(host)
+        return adopt_payload(**changes)
 
     return prepare
 
 
 def restore(host):
     beside(host)
-    host.has_run(Payload(members=THREE))
-    carry(host)
-    run(host, "stop")
-    end(host, *OTHERS)
-    host.stub("etcd-mode", "waiting")
-    return restoring(WHOLE)
+    host.ensure_installed(Payload(members=THREE_MEMBERS))
+    put_snapshot(host)
+    run_restore(host, "stop")
+    kill_peers(host, *PEER_NAMES)
+    host.set_stub("etcd-mode", "waiting")
+    return restore_payload(VALID_SNAPSHOT)
 
 
-def ran(host, name, turn):
+def simulate_peer_rotation(host, name, turn):
     """Another host has run this round of another CA."""
-    files, folder = rotate(turn, host=name).files, f"/var/stub/{name}"
+    files, folder = rotate_ca_payload(turn, host=name).files, f"/var/stub/{name}"
     for file in ("ca.crt", "server.crt", "server.key"):
         host.path(f"{folder}/{file}").write_bytes(files[f"{PKI}/etcd/{file}"][1])
 
 
-def trust_alone(*have_run):
+def second_ca_round_scenario(*have_run):
     """The second round of another CA, where these others have run the first."""
 
     def prepare(host):
-        member(rotate, turn="1")(host)
-        host.has_run(rotate("1"))
+        member_scenario(rotate_ca_payload, turn="1")(host)
+        host.ensure_installed(rotate_ca_payload("1"))
         for name in have_run:
-            ran(host, name, "1")
-        return rotate("2")
+            simulate_peer_rotation(host, name, "1")
+        return rotate_ca_payload("2")
 
     return prepare
 
 
 # What makes a host ready, the words of the run, and of the one that undoes it, if any does.
-RUNS = {
-    "create": (create, ("install", "--wait", "20"), "rollback"),
+OPERATION_SCENARIOS = {
+    "create": (prepare_create, ("install", "--wait", "20"), "rollback"),
     "rollback": (roll_back, ("rollback",), "install"),
     "bake": (bake, ("bake",), ""),
-    "configure": (member(configure, members=THREE), ("install",), "rollback"),
-    "renew": (member(renew, members=THREE), ("install",), "rollback"),
-    "upgrade": (member(upgrade, members=THREE), ("install", "--no-snapshot"), "rollback"),
-    "add": (come, ("install",), "rollback"),
-    "remove": (member(removing, removes="infra0"), ("install", "--no-snapshot"), ""),
+    "configure": (member_scenario(configure_payload, members=THREE_MEMBERS), ("install",), "rollback"),
+    "renew": (member_scenario(renew_payload, members=THREE_MEMBERS), ("install",), "rollback"),
+    "upgrade": (member_scenario(upgrade_payload, members=THREE_MEMBERS), ("install", "--no-snapshot"), "rollback"),
+    "add": (prepare_add, ("install",), "rollback"),
+    "remove": (member_scenario(remove_payload, removes="infra0"), ("install", "--no-snapshot"), ""),
     "replace": (come_anew, ("install",), ""),
-    "adopt": (take_over(), ("install",), "rollback"),
+    "adopt": (adopt_scenario(), ("install",), "rollback"),
     "restore": (restore, ("install", "--snapshot", "/media/stick/snap.db"), ""),
-    "rotate-ca": (trust_alone(*OTHERS), ("install", *BARE), "rollback"),
+    "rotate-ca": (second_ca_round_scenario(*PEER_NAMES), ("install", *READY_NO_SNAPSHOT), "rollback"),
 }

@@ -21,32 +21,32 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from jinja2 import Template
 
-from bundlegen.bundle.conf import KEYS
-from bundlegen.bundle.install_script import image_script, install_script
+from bundlegen.bundle.conf import MEMBER_KEYS
+from bundlegen.bundle.install_script import build_image_script, build_install_script
 
 REPOSITORY = Path(__file__).parents[3]
 PKI = "/etc/kubernetes/pki"
 DROP_IN = "/etc/systemd/system/kubelet.service.d/20-etcd-service-manager.conf"
 KUBELET_CONFIG = "/etc/systemd/system/kubelet.service.d/kubelet.conf"
 KUBEADM_CONFIG = "/etc/kubernetes/kubeadmcfg.yaml"
-POD = "/etc/kubernetes/manifests/etcd.yaml"
+POD_MANIFEST = "/etc/kubernetes/manifests/etcd.yaml"
 HEALTH = "/usr/local/bin/bundlegen-health"
 GUARD = "/usr/local/bin/bundlegen-guard"
-STATE = "/var/lib/bundlegen/test"
-GOLDEN = "/usr/local/lib/bundlegen"
+CLUSTER_STATE_DIR = "/var/lib/bundlegen/test"
+GOLDEN_STATE_DIR = "/usr/local/lib/bundlegen"
 UNIT_CARRIED = "firstboot/bundlegen-firstboot.service"
 DAY = 86400
 NOW = int(time.time())  # one moment for a whole test run, so that the same bundle is the same bytes
 
 
-PACE = {"ASK_SECONDS": 3, "NOTICE_SECONDS": 5, "PROOF_SECONDS": 5}
+PACE = {"REQUEST_TIMEOUT_SECONDS": 3, "PEER_DISCOVERY_SECONDS": 5, "CERT_RELOAD_SECONDS": 5}
 """How long the installer waits for what is quick here, in seconds; stubs/sleep shortens what it sleeps."""
 
 
 @cache
-def script():
+def fast_install_script():
     """install.sh as it is in every bundle, but for its patience."""
-    text = install_script().decode()
+    text = build_install_script().decode()
     for name, seconds in PACE.items():
         text, found = re.subn(f"^((?:readonly )?{name})=[0-9]+", rf"\1={seconds}", text, flags=re.MULTILINE)
         assert found == 1, name
@@ -56,12 +56,12 @@ def script():
 @cache
 def guard():
     """bundlegen-guard, as the bundle of a cluster called `test` places it."""
-    text = (REPOSITORY / "templates" / "guard.sh.j2").read_text().replace("{{ state_dir }}", STATE)
-    _, _, functions = (REPOSITORY / "templates/install/facts/log.sh").read_text().partition("\n")
+    text = (REPOSITORY / "templates" / "guard.sh.j2").read_text().replace("{{ state_dir }}", CLUSTER_STATE_DIR)
+    _, _, functions = (REPOSITORY / "templates/install/facts/wal.sh").read_text().partition("\n")
     return text.replace("{{ log_functions }}", functions).encode()
 
 
-class Authority:
+class FakeCA:
     """A CA and what it signs; ECDSA, because it is quick."""
 
     def __init__(self, name="one"):
@@ -96,29 +96,29 @@ class Authority:
         ]
         subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
         constraints = x509.BasicConstraints(ca=False, path_length=None)
-        return pem(self._sign(subject, key, constraints, extra, days)), private(key)
+        return encode_cert_pem(self._sign(subject, key, constraints, extra, days)), encode_key_pem(key)
 
 
 def crossed(new, old):
     """The CA ``new``, as the CA ``old`` has signed it."""
-    ca, constraints = authority(new), x509.BasicConstraints(ca=True, path_length=None)
-    return pem(authority(old)._sign(ca.name, ca.key, constraints, []))
+    ca, constraints = get_test_ca(new), x509.BasicConstraints(ca=True, path_length=None)
+    return encode_cert_pem(get_test_ca(old)._sign(ca.name, ca.key, constraints, []))
 
 
-def pem(certificate):
+def encode_cert_pem(certificate):
     return certificate.public_bytes(serialization.Encoding.PEM)
 
 
-def private(key):
+def encode_key_pem(key):
     return key.private_bytes(
         serialization.Encoding.PEM, serialization.PrivateFormat.TraditionalOpenSSL, serialization.NoEncryption()
     )
 
 
 @cache
-def authority(name="one"):
+def get_test_ca(name="one"):
     """The same CA for the same name within a test run."""
-    return Authority(name)
+    return FakeCA(name)
 
 
 @dataclass
@@ -150,11 +150,13 @@ class Payload:
         self._make_texts()
 
     def _make_pki(self):
-        signer = authority(self.ca)
-        self.files[f"{PKI}/etcd/ca.crt"] = ("0644", pem(signer.certificate))
-        self.files[f"{PKI}/etcd/ca.key"] = ("0600", private(signer.key))
+        signer = get_test_ca(self.ca)
+        self.files[f"{PKI}/etcd/ca.crt"] = ("0644", encode_cert_pem(signer.certificate))
+        self.files[f"{PKI}/etcd/ca.key"] = ("0600", encode_key_pem(signer.key))
         for base in ("etcd/server", "etcd/peer", "etcd/healthcheck-client", "apiserver-etcd-client"):
-            certificate, key = leaf(self.signer or self.ca, base, self.host, self.address, self.days, self.issue)
+            certificate, key = get_leaf_pair(
+                self.signer or self.ca, base, self.host, self.address, self.days, self.issue
+            )
             certificate += crossed_once(self.signer, "one") if self.signer else b""
             self.files[f"{PKI}/{base}.crt"] = ("0644", certificate)
             self.files[f"{PKI}/{base}.key"] = ("0600", key)
@@ -177,7 +179,11 @@ class Payload:
         start = f"[Service]\nExecStartPre={GUARD}\nExecStart=\n"
         start += f"ExecStart=/usr/local/sbin/kubelet --config={KUBELET_CONFIG}\nRestart=always\n"
         self.files[DROP_IN] = ("0644", start.encode())
-        health = (REPOSITORY / "templates" / "health-command.sh.j2").read_text().replace("{{ state_dir }}", STATE)
+        health = (
+            (REPOSITORY / "templates" / "health-command.sh.j2")
+            .read_text()
+            .replace("{{ state_dir }}", CLUSTER_STATE_DIR)
+        )
         self.files[HEALTH] = ("0755", health.encode())
         self.files[GUARD] = ("0755", guard())
         for unit in ("service", "timer"):
@@ -187,9 +193,9 @@ class Payload:
             text = template.render(health_command=HEALTH, metrics="", often=False)
             self.files[f"/etc/systemd/system/bundlegen-health.{unit}"] = ("0644", text.encode())
         if self.mode == "rendered":
-            self.files[POD] = ("0600", pod.encode())
-        self.files |= first_boot(STATE)
-        self.conf = {key.name: key.example for key in KEYS} | {
+            self.files[POD_MANIFEST] = ("0600", pod.encode())
+        self.files |= first_boot(CLUSTER_STATE_DIR)
+        self.conf = {key.name: key.example for key in MEMBER_KEYS} | {
             "CLUSTER": "test", "CHANGE": "create", "OPERATION": "create", "CHANGE_NUMBER": "1", "AFTER_CHANGE": "",
             "REQUIRED_CHANGE": "", "MEMBERS_BEFORE": "", "HOST": self.host, "ADDRESS": self.address,
             "MANIFEST_MODE": self.mode,
@@ -197,7 +203,7 @@ class Payload:
             "INITIAL_CLUSTER": initial, "INITIAL_STATE": self.state, "INITIAL_CLUSTER_TOKEN": self.token,
             "KUBELET_BINARY": "/usr/local/sbin/kubelet", "KUBELET_CONFIG": KUBELET_CONFIG,
             "RUNTIME_ENDPOINT": "unix:///run/containerd/containerd.sock", "ISSUED_AT": str(NOW - DAY),
-            "NOT_BEFORE": str(NOW - 2 * DAY), "NOT_AFTER": str(NOW + 360 * DAY), "STATE_DIR": STATE,
+            "NOT_BEFORE": str(NOW - 2 * DAY), "NOT_AFTER": str(NOW + 360 * DAY), "STATE_DIR": CLUSTER_STATE_DIR,
             "HEALTH_COMMAND": HEALTH,
         } | self.conf  # fmt: skip
 
@@ -236,9 +242,9 @@ class Payload:
         """
         shutil.rmtree(folder, ignore_errors=True)
         lines = []
-        own = {"install.sh": script().encode(), "bundle.conf": self._conf_text().encode()}
+        own = {"install.sh": fast_install_script().encode(), "bundle.conf": self._conf_text().encode()}
         if self.with_image_script:
-            own["image.sh"] = image_script()
+            own["image.sh"] = build_image_script()
         for path, (mode, data) in (self.files | {name: ("0644", data) for name, data in own.items()}).items():
             if self.conf["IMAGES_FILE"] and path in self.pieces:
                 continue
@@ -254,14 +260,16 @@ class Payload:
         return "".join(f"{key}='{value}'\n" for key, value in sorted(self.conf.items()))
 
 
-class Base(Payload):
+class BasePayload(Payload):
     """What the bundle for images holds."""
 
     def __post_init__(self):
         super().__post_init__()
-        hosts = {name for name in self.files if name.startswith(PKI) or name in (KUBEADM_CONFIG, POD)}
-        self.files = {name: file for name, file in self.files.items() if name not in hosts} | first_boot(GOLDEN)
-        self.conf |= {key.name: key.in_images for key in KEYS if key.in_images is not None}
+        hosts = {name for name in self.files if name.startswith(PKI) or name in (KUBEADM_CONFIG, POD_MANIFEST)}
+        self.files = {name: file for name, file in self.files.items() if name not in hosts} | first_boot(
+            GOLDEN_STATE_DIR
+        )
+        self.conf |= {key.name: key.base_value for key in MEMBER_KEYS if key.base_value is not None}
 
 
 def first_boot(state):
@@ -285,6 +293,6 @@ crossed_once = cache(crossed)
 
 
 @cache
-def leaf(ca, base, host, address, days, issue=0):
+def get_leaf_pair(ca, base, host, address, days, issue=0):
     """The same certificate for the same request and issue within a test run, as a PKI store would give."""
-    return authority(ca).leaf(base.rsplit("/", 1)[-1] if "client" in base else host, address, days)
+    return get_test_ca(ca).leaf(base.rsplit("/", 1)[-1] if "client" in base else host, address, days)

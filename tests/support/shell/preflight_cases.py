@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from tests.support.shell.payload import DAY, DROP_IN, PKI, POD, STATE, Payload
+from tests.support.shell.payload import CLUSTER_STATE_DIR, DAY, DROP_IN, PKI, POD_MANIFEST, Payload
 from tests.support.shell.sandbox import Sandbox
 
 DROP_INS = DROP_IN.rsplit("/", 1)[0]
@@ -23,7 +23,7 @@ class Case:
 
 
 def _stub(name, text):
-    return lambda host, payload: host.stub(name, text)
+    return lambda host, payload: host.set_stub(name, text)
 
 
 def _without(name):
@@ -62,26 +62,26 @@ def clock_off(seconds):
     return arrange
 
 
-def swap_on(host, payload):
-    host.stub("swaps", "Filename Type Size Used Priority\n/dev/zram0 partition 1 0 100\n")
+def enable_swap(host, payload):
+    host.set_stub("swaps", "Filename Type Size Used Priority\n/dev/zram0 partition 1 0 100\n")
 
 
 def _no_socket(host, payload):
     host.path("/run/containerd/containerd.sock").unlink()
 
 
-def busy_port(host, payload):
+def occupy_peer_port(host, payload):
     listen = "import socket, time; s = socket.create_server(('10.0.0.6', 2380)); time.sleep(600)"
     host.spawn("python3", "-c", listen)
-    host.until(lambda: "0600000A:094C" in host.execute("/bin/cat", "/proc/net/tcp").stdout)
+    host.wait_until(lambda: "0600000A:094C" in host.execute("/bin/cat", "/proc/net/tcp").stdout)
 
 
 def _busy_kubelet_port(host, payload):
     host.spawn("python3", "-c", "import socket, time; s = socket.create_server(('', 10250)); time.sleep(600)")
-    host.until(lambda: host.listens("0.0.0.0", 10250))
+    host.wait_until(lambda: host.is_listening("0.0.0.0", 10250))
 
 
-def small_disk(host, payload):
+def shrink_disk(host, payload):
     host.execute("/bin/mount", "-o", "remount,size=100m", "/var")
 
 
@@ -110,7 +110,7 @@ def _no_sort(host, payload):
 
 
 def _old_kubelet(host, payload):
-    host.stub("kubelet-version", "Kubernetes v1.26.3")
+    host.set_stub("kubelet-version", "Kubernetes v1.26.3")
     payload.conf["KUBERNETES_VERSION"] = "v1.26.3"
 
 
@@ -119,12 +119,12 @@ def _selinux(host, payload):
 
 
 def _cgroup_v1(host, payload):
-    host.stub("kubelet-version", "Kubernetes v1.35.0")
+    host.set_stub("kubelet-version", "Kubernetes v1.35.0")
     payload.conf |= {"KUBERNETES_VERSION": "v1.35.0", "KUBELET_FAIL_CGROUP_V1": "true"}
 
 
 def _interrupted(host, payload):
-    host.write(f"{STATE}/transaction/journal", f"begin install {'0' * 64} 1\n")
+    host.write(f"{CLUSTER_STATE_DIR}/transaction/journal", f"begin install {'0' * 64} 1\n")
 
 
 def _silent_peer(host, payload):
@@ -198,8 +198,8 @@ CASES = [
         "cgroup-driver", "uses the cgroup driver systemd, kubelet would use cgroupfs", _conf(CGROUP_DRIVER="cgroupfs")
     ),
     Case("cgroup-version", "kubelet 1.35 refuses to start there", _cgroup_v1),
-    Case("swap", "swap is on", swap_on),
-    Case("ports", "these ports are in use: 2380 by python", busy_port),
+    Case("swap", "swap is on", enable_swap),
+    Case("ports", "these ports are in use: 2380 by python", occupy_peer_port),
     Case("ports", "these ports are in use: 10250 by python", _busy_kubelet_port),
     Case("source", "so that they refuse it: infra1 (from 10.0.0.99)", _other_source, "warning"),
     Case("clock", "the clock is behind", clock_off(-3 * DAY)),
@@ -211,7 +211,7 @@ CASES = [
         "does not have registry.k8s.io/pause:3.9, which the runtime needs",
         _containerd("pause:3.10", "pause:3.9"),
     ),
-    Case("disk", "too little disk space for /var/lib/etcd", small_disk),
+    Case("disk", "too little disk space for /var/lib/etcd", shrink_disk),
     Case("data-dir", "holds the data of another etcd member", _file("/var/lib/etcd/member/snap/db")),
     Case("data-dir", "/var/lib/etcd is not a folder", _file("/var/lib/etcd")),
     Case("data-dir", "/var/lib/etcd has the mode 0755", _open_data_folder, "warning"),
@@ -219,7 +219,7 @@ CASES = [
     Case("destinations", "nothing can be written to: /usr/local/bin", _read_only),
     Case("disk", "may grow by 8192 MiB", _conf(QUOTA_BYTES=str(8 * 1024**3)), "warning"),
     Case("leftovers", f"{PKI}/etcd/ca.crt is not of this cluster", _file(f"{PKI}/etcd/ca.crt")),
-    Case("leftovers", "is there already", _file(POD)),
+    Case("leftovers", "is there already", _file(POD_MANIFEST)),
     Case(
         "leftovers",
         "/etc/kubernetes/manifests/kube-apiserver.yaml is a static Pod of something else",

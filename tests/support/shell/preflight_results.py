@@ -3,7 +3,7 @@
 import json
 
 
-def verdict(host, payload, check="data-dir"):
+def preflight_verdict(host, payload, check="data-dir"):
     done = host.install(payload, "preflight", "--json")
     (found,) = [each for each in json.loads(done.stdout)["checks"] if each["name"] == check]
     return found["verdict"]

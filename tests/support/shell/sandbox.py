@@ -22,13 +22,13 @@ from typing import Self
 import pytest
 
 from tests.support import fault_injection
-from tests.support.prerequisites import WITH_SIGNALS
+from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
 from tests.support.shell import host_state_cache
-from tests.support.shell.payload import STATE, Payload, authority, leaf, pem
+from tests.support.shell.payload import CLUSTER_STATE_DIR, Payload, encode_cert_pem, get_leaf_pair, get_test_ca
 
 HERE = Path(__file__).parents[2] / "shell"
 TREES = ("etc", "var/lib", "usr/local/bin", "usr/local/lib/bundlegen")
-BUNDLE = "/media/infra0.run"
+BUNDLE_PATH = "/media/infra0.run"
 Tree = dict[str, tuple[str, ...]]
 
 
@@ -47,7 +47,7 @@ class Sandbox:
         self.name = name
         self.address = address
         self.spawned: list[subprocess.Popen[bytes]] = []
-        self.told: dict[str, str] = {}
+        self.stub_env: dict[str, str] = {}
 
     def __enter__(self) -> Self:
         if os.geteuid() != 0:
@@ -100,7 +100,7 @@ class Sandbox:
 
     def command(self, argv: Sequence[str]) -> list[str]:
         enter = ["nsenter", f"--target={self.pid}", "--mount", "--net", "--pid", "--uts", "--root", "--wd"]
-        return [*WITH_SIGNALS, *enter, *argv]
+        return [*DEFAULT_SIGNALS_PREFIX, *enter, *argv]
 
     def execute(
         self, *argv: str, env: Mapping[str, str] | None = None, timeout: float = 400
@@ -112,24 +112,24 @@ class Sandbox:
 
     def start(self, argv: Sequence[str], **options: object) -> subprocess.Popen[str]:
         """Start a command as a bundle's stub would, and do not wait for it; options as subprocess.Popen takes them."""
-        env = {"PATH": "/usr/bin:/bin", **self.told}
+        env = {"PATH": "/usr/bin:/bin", **self.stub_env}
         return subprocess.Popen(self.command(argv), text=True, env=env, **options)  # type: ignore[call-overload]
 
     def spawn(self, name: str, *arguments: str) -> None:
         """A process of the host that lives as long as the host; Python, under the name given."""
-        python = self.stubbed("python").strip()
+        python = self.read_stub("python").strip()
         env = {"PYTHONHOME": sys.base_prefix, "PATH": "/usr/bin:/bin"}
         argv = self.command(["/bin/bash", "-c", 'exec -a "$0" "$@"', name, python, "-BS", *arguments])
         quiet = subprocess.DEVNULL
         self.spawned.append(subprocess.Popen(argv, env=env, stdin=quiet, stdout=quiet, stderr=quiet))
 
-    def neighbour(self, name: str, address: str) -> None:
+    def start_peer(self, name: str, address: str) -> None:
         """Another host's member, on an address of its own; `stub(f"{name}/mode", …)` decides how it is."""
-        certificate, key = leaf("one", "etcd/server", name, address, 365)
+        certificate, key = get_leaf_pair("one", "etcd/server", name, address, 365)
         folder = self.path(f"/var/stub/{name}")
         folder.mkdir()
         for file, data in (
-            ("ca.crt", pem(authority("one").certificate)),
+            ("ca.crt", encode_cert_pem(get_test_ca("one").certificate)),
             ("server.crt", certificate),
             ("server.key", key),
         ):
@@ -137,9 +137,9 @@ class Sandbox:
         self.execute("/bin/ip", "address", "add", f"{address}/24", "dev", "lo")
         flags = (f"--name={name}", f"--listen-client-urls=https://{address}:2379", f"--initial-cluster={name}=x")
         self.spawn("etcd", "/usr/local/sbin/serve_etcd.py", *flags, f"--stub-folder=/var/stub/{name}")
-        self.until(lambda: self.listens(address, 2380))
+        self.wait_until(lambda: self.is_listening(address, 2380))
 
-    def listens(self, address: str, port: int) -> bool:
+    def is_listening(self, address: str, port: int) -> bool:
         """Whether somebody listens there."""
         table = "tcp6" if ":" in address else "tcp"
         packed = socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address)
@@ -148,13 +148,13 @@ class Sandbox:
         line = f" {shown.upper()}:{port:04X} {nobody} {listening} "
         return line in Path(f"/proc/{self.pid}/net/{table}").read_text()
 
-    def without_interpreter(self) -> None:
+    def unmount_interpreter(self) -> None:
         """Take away the stand-ins' interpreter where it is not the system's: it may be below /root, and brings keys of
         its own tests. What of it runs goes on."""
         if sys.base_prefix != "/usr":
             assert self.execute("/usr/bin/umount", "--lazy", sys.base_prefix).returncode == 0
 
-    def until(self, true: Callable[[], bool]) -> None:
+    def wait_until(self, true: Callable[[], bool]) -> None:
         """Waits for something that a spawned process does."""
         for _ in range(3000):
             if true():
@@ -165,7 +165,7 @@ class Sandbox:
     def unpack(self, payload: Payload, where: str = "/run/bundlegen-unpack.1.x") -> str:
         """The payload as makeself's stub leaves it. Process 1 is alive, so that it is not swept away."""
         payload.write(self.folder / "payload")
-        self.told = self._carry(payload)
+        self.stub_env = self._carry(payload)
         shutil.rmtree(self.path(where), ignore_errors=True)
         shutil.copytree(self.folder / "payload", self.path(where))
         self.path(where).chmod(0o700)
@@ -177,10 +177,10 @@ class Sandbox:
             return {}
         pieces = b"".join(payload.pieces.values())
         if name := payload.conf["IMAGES_FILE"]:
-            self.path(BUNDLE).with_name(name).write_bytes(pieces)
+            self.path(BUNDLE_PATH).with_name(name).write_bytes(pieces)
             pieces = b""
-        self.path(BUNDLE).write_bytes(b"stub" + pieces)
-        return {"BUNDLEGEN_FILE": BUNDLE, "BUNDLEGEN_IMAGES_AT": "4"}
+        self.path(BUNDLE_PATH).write_bytes(b"stub" + pieces)
+        return {"BUNDLEGEN_FILE": BUNDLE_PATH, "BUNDLEGEN_IMAGES_AT": "4"}
 
     def install(
         self, payload: Payload, *arguments: str, env: Mapping[str, str] | None = None
@@ -188,36 +188,36 @@ class Sandbox:
         """Runs the bundle with these arguments."""
         return self.run(self.unpack(payload), *arguments, env=env)
 
-    def expect(self, code: int, payload: Payload, *arguments: str) -> str:
+    def expect_exit(self, code: int, payload: Payload, *arguments: str) -> str:
         """Runs the bundle, which ends with this exit code. Returns what it said."""
         done = self.install(payload, *arguments)
         assert done.returncode == code, done.stdout + done.stderr
         return done.stdout + done.stderr
 
-    def refuses(self, payload: Payload, *arguments: str) -> set[str]:
+    def expect_refusal(self, payload: Payload, *arguments: str) -> set[str]:
         """Runs the bundle, which touches nothing. Returns the checks that object."""
         folder = self.unpack(payload)
-        before, pid = self.tree(times=True, receipts=True), self.stubbed("etcd-pid")
+        before, pid = self.tree(times=True, receipts=True), self.read_stub("etcd-pid")
         done = self.run(folder, *arguments)
         assert done.returncode == 11, done.stdout + done.stderr
         assert self.tree(times=True, receipts=True) == before
-        assert self.stubbed("etcd-pid") == pid
+        assert self.read_stub("etcd-pid") == pid
         return set(re.findall(r"^error: ([a-z0-9-]+): ", done.stderr, re.MULTILINE))
 
-    def has_run(self, payload: Payload, *words: str) -> None:
+    def ensure_installed(self, payload: Payload, *words: str) -> None:
         """The host is as a successful run of this bundle leaves it; for what is tested afterwards."""
-        host_state_cache.has_run(self, payload, *words)
+        host_state_cache.ensure_installed(self, payload, *words)
 
     def run(
         self, folder: str, *arguments: str, env: Mapping[str, str] | None = None
     ) -> subprocess.CompletedProcess[str]:
-        return self.execute("/bin/bash", "-p", f"{folder}/install.sh", *arguments, env={**self.told, **(env or {})})
+        return self.execute("/bin/bash", "-p", f"{folder}/install.sh", *arguments, env={**self.stub_env, **(env or {})})
 
-    def run_struck(
-        self, folder: str, *arguments: str, at: int = 0, strike: Callable[[Sandbox], object] = fault_injection.kill
-    ) -> fault_injection.Ended:
+    def run_with_fault(
+        self, folder: str, *arguments: str, at: int = 0, strike: Callable[[Sandbox], object] = fault_injection.kill_run
+    ) -> fault_injection.FaultRunResult:
         """Like run, and struck at the call with this number of a command that changes something."""
-        return fault_injection.run(self, ["/bin/bash", "-p", f"{folder}/install.sh", *arguments], at, strike)
+        return fault_injection.run_with_fault(self, ["/bin/bash", "-p", f"{folder}/install.sh", *arguments], at, strike)
 
     def tree(self, *, times: bool = False, receipts: bool = False) -> Tree:
         """Every file and folder of the host that may change: kind, mode, owner, content, and times if asked."""
@@ -230,33 +230,33 @@ class Sandbox:
                     path = Path(folder, name)
                     shown = str(path.relative_to(self.root))
                     if receipts or not shown.endswith("/receipts"):
-                        found[shown] = _facts(path, times=times)
+                        found[shown] = describe_file(path, times=times)
         return found
 
-    def stub(self, name: str, text: str) -> None:
+    def set_stub(self, name: str, text: str) -> None:
         """Sets how a stand-in behaves; see stubs/."""
         self.write(f"/var/stub/{name}", text)
 
-    def stubbed(self, name: str) -> str:
+    def read_stub(self, name: str) -> str:
         file = self.path(f"/var/stub/{name}")
         return file.read_text() if file.exists() else ""
 
-    def settings(self) -> str:
+    def kubelet_state(self) -> str:
         """Whether kubelet is enabled and runs, and with which command."""
-        return "".join(self.stubbed(name) for name in ("enabled", "active", "exec-start"))
+        return "".join(self.read_stub(name) for name in ("enabled", "active", "exec-start"))
 
     def receipts(self) -> list[Path]:
         """From the oldest to the newest; within a second the names do not tell."""
-        found = self.path(f"{STATE}/receipts").glob("*.json")
+        found = self.path(f"{CLUSTER_STATE_DIR}/receipts").glob("*.json")
         return sorted(found, key=lambda path: (path.name[:16], path.stat().st_mtime_ns))
 
 
-def _facts(path: Path, *, times: bool) -> tuple[str, ...]:
+def describe_file(path: Path, *, times: bool) -> tuple[str, ...]:
     status = path.lstat()
     facts = [oct(status.st_mode), f"{status.st_uid}:{status.st_gid}"]
     if path.is_symlink():
         facts.append(str(path.readlink()))
-    elif str(path).endswith(f"{STATE}/member"):
+    elif str(path).endswith(f"{CLUSTER_STATE_DIR}/member"):
         # the time and the numbers in it are of the moment
         facts.append("a member")
     elif path.is_file():

@@ -5,12 +5,12 @@ import subprocess
 
 from bundlegen import layout
 from bundlegen.bundle.render import Renderer
-from bundlegen.spec import check
+from bundlegen.spec import validate
 
 SIGNER = "ops@example.net"
 
 
-class Keys:
+class SigningKeys:
     """Two people's keys: of one who may sign, and of one who may not."""
 
     def __init__(self, folder):
@@ -24,26 +24,26 @@ class Keys:
         argv = ["ssh-keygen", "-q", "-Y", "sign", "-f", key or self.good, "-n", namespace]
         return subprocess.run(argv, input=content, stdout=subprocess.PIPE, check=True).stdout
 
-    def demand(self):
+    def signer_policy_files(self):
         """What a bundle places on a host of the cluster `test` that demands a signature."""
-        cluster = check.parse(
+        cluster = validate.parse_spec(
             {"name": "test", "kubernetesVersion": "v1.31.4", "hosts": [{"name": "infra0", "address": "10.0.0.6"}]}
         )
-        program = Renderer(cluster, "").text("apply.sh.j2", signer=SIGNER)
+        program = Renderer(cluster, "").render_template("apply.sh.j2", signer=SIGNER)
         return {layout.APPLY_COMMAND: ("0755", program.encode()), layout.ALLOWED_SIGNERS: ("0644", self.allowed)}
 
 
-def demanding(payload, keys):
-    payload.files |= keys.demand()
+def with_required_signer(payload, keys):
+    payload.files |= keys.signer_policy_files()
     return payload
 
 
-def sums_of(files):
+def format_checksums(files):
     return "".join(f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n" for file in files).encode()
 
 
-def sign_folder(folder, keys, key=None, namespace="bundlegen"):
+def sign_directory(folder, keys, key=None, namespace="bundlegen"):
     """SHA256SUMS of all bundles in the folder, and its signature."""
-    content = sums_of(sorted(folder.glob("*.run*")))
-    (folder / layout.SUMS).write_bytes(content)
-    (folder / layout.SIGNATURE).write_bytes(keys.sign(content, key, namespace))
+    content = format_checksums(sorted(folder.glob("*.run*")))
+    (folder / layout.CHECKSUMS_FILE).write_bytes(content)
+    (folder / layout.SIGNATURE_FILE).write_bytes(keys.sign(content, key, namespace))

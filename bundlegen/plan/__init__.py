@@ -1,0 +1,1 @@
+"""The planner, which decides what a change contains."""

@@ -1,1 +1,0 @@
-"""Looking into bundles without executing one byte of them."""

@@ -1,0 +1,1 @@
+"""Reading and verification of bundles and change directories."""
