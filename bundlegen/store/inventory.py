@@ -88,7 +88,7 @@ def load_inventory(store: Path, needs: RequiredCertificates, now: datetime, *, e
     return contents._replace(
         warnings=(*past.warnings, *_ca_warnings(cluster, signer, info), *_expiry_warnings(found, signer, now)),
         cross=cross if cross is not None and now < cross.not_valid_after_utc else None,
-        None=found,
+        existing_pairs=found,
         ca_is_new=bool(cas.new_ca_number) and not os.path.lexists(authorities.rotated_ca_dir(store, cas.new_ca_number)),
     )
 

@@ -10,7 +10,7 @@ from typing import Any
 import jsonschema
 import pytest
 
-from bundlegen.commands.schema import FILE_SCHEMA_TYPES, JSON_COMMANDS, build_json_schema
+from bundlegen.commands.schema import FILE_SCHEMA_TYPES, JSON_COMMANDS, build_output_schema
 from tests.support import pki, records
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
 
@@ -44,7 +44,7 @@ CASES = (
 
 @cache
 def validator(name: str) -> jsonschema.Draft202012Validator:
-    schema = build_json_schema(name)
+    schema = build_output_schema(name)
     jsonschema.Draft202012Validator.check_schema(schema)
     return jsonschema.Draft202012Validator(schema)
 
@@ -95,6 +95,6 @@ def test_a_mistake_has_its_place(tmp_path: Path) -> None:
 @pytest.mark.parametrize("name", FILE_SCHEMA_TYPES)
 def test_every_file_has_a_schema(name: str, tmp_path: Path) -> None:
     shown = json.loads(run_cli_in_process(tmp_path, "schema", name).stdout)
-    assert shown == build_json_schema(name)
+    assert shown == build_output_schema(name)
     kinds = [shown["$defs"][each["$ref"].rpartition("/")[2]] for each in shown.get("anyOf", ())] or [shown]
     assert all("format" in kind["properties"] for kind in kinds)

@@ -46,7 +46,7 @@ def test_a_cell_of_a_table_is_one_line() -> None:
     assert lines[2].endswith("d?e")
 
 
-@pytest.mark.parametrize("how", ["remark", "warn", "say", "error", "result", "outcome"])
+@pytest.mark.parametrize("how", ["info", "warn", "say", "error", "print_result", "print_summary"])
 def test_no_way_to_the_terminal_is_open(
     how: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -31,8 +31,8 @@ def test_every_template_is_used(monkeypatch: pytest.MonkeyPatch) -> None:
         used.add(name)
         return read_template(name)
 
-    monkeypatch.setattr(packer, "template_text", noted)
-    monkeypatch.setattr(resources, "template_text", noted)
+    monkeypatch.setattr(packer, "read_template", noted)
+    monkeypatch.setattr(resources, "read_template", noted)
     jinja.get_jinja_environment.cache_clear()
     render_packer_templates(load_spec(EXAMPLE).cluster)
     jinja.get_jinja_environment.cache_clear()

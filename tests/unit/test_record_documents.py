@@ -11,7 +11,7 @@ from xml.etree import ElementTree
 import jsonschema
 import pytest
 
-from bundlegen.commands.schema import build_json_schema
+from bundlegen.commands.schema import build_output_schema
 from bundlegen.record import blocks, calendar, diagrams, document, html_page, markdown
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.store.entries import Ticket
@@ -56,7 +56,7 @@ def made(request: pytest.FixtureRequest) -> dict[str, Any]:
 
 
 def test_the_record_is_valid(made: dict[str, Any]) -> None:
-    schema = build_json_schema("change")
+    schema = build_output_schema("change")
     jsonschema.Draft202012Validator.check_schema(schema)
     jsonschema.Draft202012Validator(schema).validate(made)
     ChangeRecord.model_validate(made)

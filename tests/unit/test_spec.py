@@ -59,7 +59,7 @@ def test_empty_sections_are_as_good_as_absent() -> None:
 
 
 def test_a_kubelet_may_know_more_than_tables_that_are_older(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(rules_kubelet, "NEWEST_LISTED", NEWEST_MINOR - 1)
+    monkeypatch.setattr(rules_kubelet, "NEWEST_LISTED_MINOR", NEWEST_MINOR - 1)
     unknown = {"extraConfig": {"somethingElse": 1, "featureGates": {"SomethingElse": True}}}
     found = [
         validate_spec(minimal_spec_data(kubernetesVersion=f"v1.{NEWEST_MINOR - age}.0", kubelet=unknown))
