@@ -27,6 +27,9 @@ send_tls_request() {
     *) ;;
   esac
 }
+send_write_request() {
+  send_tls_request "$1" "${CONF[CLIENT_PORT]}" POST "$2" "$3"
+}
 send_plain_request() {
   local folder=$folder
   [[ ! -e $folder/others ]] || folder=${folder%/*}/usual

@@ -43,13 +43,21 @@ connect_tls() {
     "${chain[@]}" "${@:3}" 9>&-
 }
 
+# Builds an HTTP/1.0 request, to be sent as a here-string.
+# Arguments: name of the result variable, address, port, method, path, JSON body.
+format_http_request() {
+  local result_var=$1 address=$2 port=$3 method=$4 path=$5 body=$6 host_port
+  format_host_port "${address}" "${port}" host_port
+  # Content-Length includes the newline that bash appends to a here-string.
+  printf -v "${result_var}" \
+    '%s %s HTTP/1.0\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s' \
+    "${method}" "${path}" "${host_port}" "$((${#body} + 1))" "${body}"
+}
+
 # ADDRESS PORT METHOD PATH [JSON]: for a subshell, as connect_tls.
 send_tls_request() {
-  local body=${5-} place request
-  format_host_port "$1" "$2" place
-  # the newline that bash adds to what is sent is part of the body
-  printf -v request '%s %s HTTP/1.0\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s' \
-    "$3" "$4" "${place}" "$((${#body} + 1))" "${body}"
+  local request
+  format_http_request request "$1" "$2" "$3" "$4" "${5-}"
   connect_tls "$1" "$2" -quiet -verify_return_error -verify_ip "$1" <<< "${request}" 2> /dev/null
 }
 

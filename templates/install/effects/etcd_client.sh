@@ -1,0 +1,22 @@
+# shellcheck shell=bash
+# The etcd client that may change the cluster. Only effects/members.sh uses it; all other requests go through the
+# read-only client in facts/client.sh.
+
+# Sends a POST request to a member's client port. Replaces the shell, so call it in a subshell.
+# Arguments: address, path, JSON body.
+# Outputs: the raw HTTP response.
+send_write_request() {
+  local address=$1 path=$2 body=$3 port=${CONF[CLIENT_PORT]} request
+  format_http_request request "${address}" "${port}" POST "${path}" "${body}"
+  connect_tls "${address}" "${port}" -quiet -verify_return_error -verify_ip "${address}" <<< "${request}" 2> /dev/null
+}
+
+# Sends a request that changes the cluster, and parses the JSON response.
+# Arguments: address, path, JSON body.
+# Globals: sets HTTP_STATUS (empty without a response), HTTP_BODY and JSON_FIELDS.
+# Returns: 0 if the status is 200 and the body is valid JSON.
+etcd_write_json() {
+  local address=$1 path=$2 body=$3
+  read_http_response < <(send_write_request "${address}" "${path}" "${body}") || return 1
+  [[ ${HTTP_STATUS} == 200 ]] && parse_json "${HTTP_BODY}"
+}
