@@ -157,6 +157,11 @@ def _places(members: Iterable[tuple[str, str]]) -> str:
     return " ".join(f"{name}={address}" for name, address in members)
 
 
+def parse_members(value: str) -> tuple[tuple[str, str], ...]:
+    """Parse a space-separated list of ``name=address`` items into (name, address) pairs."""
+    return tuple(item.partition("=")[::2] for item in value.split())
+
+
 def apply_legacy_defaults(found: Mapping[str, str]) -> dict[str, str]:
     """``found`` with what a bundle means that another version made, which may not have had all keys."""
     if found.get("BUNDLEGEN_VERSION", __version__) == __version__:

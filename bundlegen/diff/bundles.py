@@ -1,11 +1,13 @@
-"""``bundlegen diff``: what changes on a host, in words, from one bundle to another. Pure; shows no secret.
+"""Comparison of two bundles for one host: what differs, which files are replaced, and what restarts. No I/O.
 
-Keys appear only as "new key"; the initial cluster token, which guards data rather than keeps a secret, by its name.
+The result contains no secrets. A private key appears only as the fingerprint of its public key. The initial cluster
+token is shown, because it protects against mixing up clusters and is not a credential.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from enum import StrEnum
 from typing import Final
 
 from bundlegen import layout
@@ -15,80 +17,134 @@ from bundlegen.diff.inputs import EXTRA_ARGS_PREFIX, POD_COMMAND_PREFIX, DiffInp
 from bundlegen.errors import VerificationError
 from bundlegen.pki import catalog
 from bundlegen.record.comparison import ComparedHost, HostDifference, ReplacedFile
+from bundlegen.record.difference_subject import PRESENT, CertificateField, DifferenceSubject, SubjectKind, parse_subject
 from bundlegen.system.text import format_timestamp
 from bundlegen.verify import certs
 
-_CARRIED: Final = (conf.DIFF_LABELS["IMAGES_FILE"], conf.DIFF_LABELS["ARCHITECTURE"])
-_KINDS: Final = ("InitConfiguration", "ClusterConfiguration", "KubeletConfiguration", "Pod")
+_PAYLOAD_ONLY_SETTINGS: Final = (conf.DIFF_LABELS["IMAGES_FILE"], conf.DIFF_LABELS["ARCHITECTURE"])
+_DOCUMENT_KINDS: Final = ("InitConfiguration", "ClusterConfiguration", "KubeletConfiguration", "Pod")
+_ALWAYS_COMPARED_BY_CHECKSUM: Final = (
+    layout.INSTALLER,
+    layout.IMAGE_SCRIPT,
+    layout.FIRSTBOOT_SERVICE,
+    layout.FIRSTBOOT_CONF,
+    *(path for path in layout.VERSION_DEPENDENT_FILES if path != layout.KUBELET_DROPIN),
+)
+# These fields of the kubeadm configuration have no influence on the static Pod manifest. Every other field is assumed
+# to have one. That includes kubernetesVersion, which selects the image and the probes.
+_FIELDS_WITHOUT_POD_EFFECT: Final = frozenset(
+    {
+        "InitConfiguration.nodeRegistration.criSocket",
+        "ClusterConfiguration.caCertificateValidityPeriod",
+        "ClusterConfiguration.certificateValidityPeriod",
+        "ClusterConfiguration.encryptionAlgorithm",
+    }
+)
+_LISTS_WITHOUT_POD_EFFECT: Final = frozenset(
+    {"ClusterConfiguration.etcd.local.peerCertSANs", "ClusterConfiguration.etcd.local.serverCertSANs"}
+)
+
+
+class _Document(StrEnum):
+    """A YAML file that is compared field by field. The value is the prefix of its differences."""
+
+    KUBEADM = "kubeadm"
+    KUBELET = "kubelet"
+    STATIC_POD = "static Pod"
+
+    def destination(self, bundle: DiffInput) -> str:
+        """Return the path where ``bundle`` installs this file."""
+        if self is _Document.KUBELET:
+            return bundle.conf.get("KUBELET_CONFIG", "")
+        return layout.KUBEADM_CONFIG if self is _Document.KUBEADM else layout.STATIC_POD_MANIFEST
 
 
 def diff_bundles(old: DiffInput, new: DiffInput) -> ComparedHost:
-    """What changes where ``new`` is installed after ``old``. Raises VerificationError for what cannot be read."""
+    """Return what changes on a host when ``new`` is installed after ``old``.
+
+    Raises:
+        VerificationError: A certificate or YAML file in either bundle cannot be parsed.
+    """
     changes = (
-        *_facts(old.conf, new.conf),
-        *_members(old.conf, new.conf),
-        *_certificates(old, new),
-        *_texts(old, new),
-        *_files(old, new),
-        *_shared_images(old, new),
+        *_diff_conf(old.conf, new.conf),
+        *_diff_members(old.conf["MEMBERS"], new.conf["MEMBERS"]),
+        *_diff_certificates(old, new),
+        *(difference for document in _Document for difference in _diff_document(document, old, new)),
+        *_diff_kubelet_dropin(old, new),
+        *_diff_files(old, new),
+        *_diff_shared_images(old, new),
     )
     files = list_replaced_files(old, new)
-    restarts = restart_effects.list_restarted_services(each.effect for each in files)
+    restarts = restart_effects.list_restarted_services(file.effect for file in files)
     return ComparedHost(name=new.owner, changes=changes, restarts=restarts, files=files)
 
 
-def _difference(what: str, old: str, new: str) -> HostDifference:
-    return HostDifference(what=what, old=old, new=new)
+def _difference(
+    kind: SubjectKind, name: str, old: str, new: str, field: CertificateField | None = None
+) -> HostDifference:
+    return HostDifference(what=DifferenceSubject(kind, name, field).to_identifier(), old=old, new=new)
 
 
-def _facts(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[HostDifference]:
-    for key, what in conf.DIFF_LABELS.items():
+def _diff_mappings(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[tuple[str, str, str]]:
+    """Yield the key, old value and new value of each entry that differs, sorted by key. An absent value is empty."""
+    for key in sorted(old.keys() | new.keys()):
+        if old.get(key) != new.get(key):
+            yield key, old.get(key, ""), new.get(key, "")
+
+
+def _diff_conf(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[HostDifference]:
+    """Compare the keys of bundle.conf that have a diff label."""
+    for key, label in conf.DIFF_LABELS.items():
         if old.get(key, "") != new.get(key, ""):
-            yield _difference(what, old.get(key, ""), new.get(key, ""))
+            yield _difference(SubjectKind.SETTING, label, old.get(key, ""), new.get(key, ""))
 
 
-def _members(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[HostDifference]:
-    before, after = (dict(each.partition("=")[::2] for each in conf["MEMBERS"].split()) for conf in (old, new))
-    for name in sorted(before.keys() | after.keys()):
-        if before.get(name) != after.get(name):
-            yield _difference(f"member {name}", before.get(name, ""), after.get(name, ""))
-    if before == after and old["MEMBERS"] != new["MEMBERS"]:
-        yield _difference("order of members", " ".join(before), " ".join(after))
+def _diff_members(old: str, new: str) -> Iterator[HostDifference]:
+    """Compare two values of MEMBERS and report added, removed and moved members, or a new order."""
+    old_addresses, new_addresses = dict(conf.parse_members(old)), dict(conf.parse_members(new))
+    for name, old_address, new_address in _diff_mappings(old_addresses, new_addresses):
+        yield _difference(SubjectKind.MEMBER, name, old_address, new_address)
+    if old_addresses == new_addresses and old != new:
+        yield _difference(SubjectKind.SETTING, "order of members", " ".join(old_addresses), " ".join(new_addresses))
 
 
-def _certificates(old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:
+def _diff_certificates(old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:
+    """Report added and removed certificates, and the serial number and changed fields of reissued ones."""
+    kind = SubjectKind.CERTIFICATE
     for spec in catalog.CATALOG:
         path = layout.pki_path(f"{spec.base_name}.crt")
-        before, after = _certificate(old, path), _certificate(new, path)
-        if before == after:
+        old_cert, new_cert = _read_certificate(old, path), _read_certificate(new, path)
+        if old_cert == new_cert:
             continue
-        name = f"certificate {spec.name}"
-        if before is None or after is None:
-            yield _difference(name, "there" if before else "", "there" if after else "")
+        if old_cert is None or new_cert is None:
+            yield _difference(kind, spec.name, PRESENT if old_cert else "", PRESENT if new_cert else "")
             continue
-        pairs = {
-            "subject": (before.info.subject, after.info.subject),
-            "names": (" ".join(before.info.sans), " ".join(after.info.sans)),
-            "usages": (" ".join(before.info.usages), " ".join(after.info.usages)),
-            "key algorithm": (before.info.algorithm, after.info.algorithm),
-            "issuer": (before.info.issuer, after.info.issuer),
-            "cross certificate": (_followed(before), _followed(after)),
-            "valid from": (format_timestamp(before.info.not_before), format_timestamp(after.info.not_before)),
-            "expiry": (format_timestamp(before.info.not_after), format_timestamp(after.info.not_after)),
-        }
-        yield _difference(name, f"serial {before.info.serial}", f"serial {after.info.serial}")
-        for what, (was, is_) in pairs.items():
-            if was != is_:
-                yield _difference(f"{name}, {what}", was, is_)
-        if before.key_fingerprint != after.key_fingerprint:
-            yield _difference(f"{name}, key", before.key_fingerprint, after.key_fingerprint)
+        yield _difference(kind, spec.name, f"serial {old_cert.info.serial}", f"serial {new_cert.info.serial}")
+        new_fields = _format_certificate_fields(new_cert)
+        for field, old_value in _format_certificate_fields(old_cert).items():
+            if old_value != new_fields[field]:
+                yield _difference(kind, spec.name, old_value, new_fields[field], field)
 
 
-def _followed(each: certs.ParsedCertificate) -> str:
-    return ", ".join(f"serial {cross.serial_number:x}, by {cross.issuer.rfc4514_string()}" for cross in each.chain)
+def _format_certificate_fields(certificate: certs.ParsedCertificate) -> dict[CertificateField, str]:
+    """Return the text of each certificate field that is compared."""
+    info = certificate.info
+    chain = (f"serial {cross.serial_number:x}, by {cross.issuer.rfc4514_string()}" for cross in certificate.chain)
+    return {
+        CertificateField.SUBJECT: info.subject,
+        CertificateField.NAMES: " ".join(info.sans),
+        CertificateField.USAGES: " ".join(info.usages),
+        CertificateField.KEY_ALGORITHM: info.algorithm,
+        CertificateField.ISSUER: info.issuer,
+        CertificateField.CROSS_CERTIFICATE: ", ".join(chain),
+        CertificateField.VALID_FROM: format_timestamp(info.not_before),
+        CertificateField.EXPIRY: format_timestamp(info.not_after),
+        CertificateField.KEY: certificate.key_fingerprint,
+    }
 
 
-def _certificate(bundle: DiffInput, path: str) -> certs.ParsedCertificate | None:
+def _read_certificate(bundle: DiffInput, path: str) -> certs.ParsedCertificate | None:
+    """Parse the certificate at ``path``, or return None if it is absent. Raise VerificationError if it is invalid."""
     if path not in bundle.destinations:
         return None
     try:
@@ -97,162 +153,172 @@ def _certificate(bundle: DiffInput, path: str) -> certs.ParsedCertificate | None
         raise VerificationError(f"{bundle.path}: {path} is {error}") from error
 
 
-def _texts(old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:
-    """kubeadm's configuration, kubelet's, the static Pod: value by value; the drop-in: line by line.
-
-    Those of which only the sum is known are told as a whole, like what another version of bundlegen made.
-    """
-    documents = (
-        ("kubeadm", layout.KUBEADM_CONFIG, layout.KUBEADM_CONFIG),
-        ("kubelet", old.conf.get("KUBELET_CONFIG", ""), new.conf.get("KUBELET_CONFIG", "")),
-        ("static Pod", layout.STATIC_POD_MANIFEST, layout.STATIC_POD_MANIFEST),
-    )
-    both_have_pod = all(layout.STATIC_POD_MANIFEST in side.destinations for side in (old, new))
-    for what, before, after in documents:
-        if has_only_checksum(old, before) or has_only_checksum(new, after):
-            continue
-        was, is_ = read_yaml_values(old, before), read_yaml_values(new, after)
-        if what == "static Pod" and not (was and is_):
-            # It comes or goes as a whole, and is not what made etcd's flags before.
-            continue
-        for name in sorted(was.keys() | is_.keys()):
-            told = both_have_pod and name.startswith(EXTRA_ARGS_PREFIX)
-            if was.get(name) != is_.get(name) and not told:
-                yield _difference(_named(what, name), was.get(name, ""), is_.get(name, ""))
-        if what == "kubelet" and before == after and was == is_:
-            # a text may have become the number that it reads like, and kubelet restarts for it
-            one, other = (sha256(side.content(before) or b"") for side in (old, new))
-            if one != other:
-                yield _difference(f"file {before}", one, other)
-    if layout.KUBELET_DROPIN in _whole(old, new):
+def _diff_document(document: _Document, old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:
+    """Compare one YAML file field by field. If its content is unknown, ``_diff_files`` reports it instead."""
+    old_path, new_path = document.destination(old), document.destination(new)
+    if has_only_checksum(old, old_path) or has_only_checksum(new, new_path):
         return
-    was_lines, is_lines = (_lines(bundle, layout.KUBELET_DROPIN) for bundle in (old, new))
-    yield from (_difference("kubelet drop-in", line, "") for line in was_lines if line not in is_lines)
-    yield from (_difference("kubelet drop-in", "", line) for line in is_lines if line not in was_lines)
+    old_values, new_values = read_yaml_values(old, old_path), read_yaml_values(new, new_path)
+    if document is _Document.STATIC_POD and not (old_values and new_values):
+        # The manifest is added or removed as a whole, so its fields are not changes to etcd's flags.
+        return
+    # If both bundles contain a manifest, it already shows the flags that extraArgs would repeat.
+    manifests_show_flags = all(layout.STATIC_POD_MANIFEST in bundle.destinations for bundle in (old, new))
+    for field, old_value, new_value in _diff_mappings(old_values, new_values):
+        if not (manifests_show_flags and field.startswith(EXTRA_ARGS_PREFIX)):
+            yield _difference(SubjectKind.SETTING, _format_field_name(document, field), old_value, new_value)
+    if document is _Document.KUBELET and old_path == new_path and old_values == new_values:
+        # A change of type, such as "20" to 20, is invisible in the flattened values but still restarts the kubelet.
+        old_checksum, new_checksum = sha256(old.content(old_path) or b""), sha256(new.content(new_path) or b"")
+        if old_checksum != new_checksum:
+            yield _difference(SubjectKind.FILE, old_path, old_checksum, new_checksum)
 
 
-def _named(what: str, name: str) -> str:
-    if name.startswith(EXTRA_ARGS_PREFIX):
-        return f"etcd flag --{name.removeprefix(EXTRA_ARGS_PREFIX)}"
-    if name.startswith(POD_COMMAND_PREFIX):
-        return f"etcd flag {name.removeprefix(POD_COMMAND_PREFIX)}"
-    kind, _, rest = name.partition(".")
-    return f"{what} {rest if kind in _KINDS and rest else name}"
+def _format_field_name(document: _Document, field: str) -> str:
+    """Return the name under which a YAML field is reported, such as ``etcd flag --name`` or ``kubelet maxPods``."""
+    if field.startswith(EXTRA_ARGS_PREFIX):
+        return f"etcd flag --{field.removeprefix(EXTRA_ARGS_PREFIX)}"
+    if field.startswith(POD_COMMAND_PREFIX):
+        return f"etcd flag {field.removeprefix(POD_COMMAND_PREFIX)}"
+    kind, _, path = field.partition(".")
+    return f"{document} {path if kind in _DOCUMENT_KINDS and path else field}"
 
 
-def _lines(bundle: DiffInput, destination: str) -> list[str]:
-    text = (bundle.content(destination) or b"").decode("utf-8", "replace")
+def _diff_kubelet_dropin(old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:
+    """Report the lines that are removed from or added to the kubelet's systemd drop-in."""
+    if layout.KUBELET_DROPIN in _list_files_compared_by_checksum(old, new):
+        return
+    old_lines, new_lines = _read_dropin_lines(old), _read_dropin_lines(new)
+    for line in old_lines:
+        if line not in new_lines:
+            yield _difference(SubjectKind.SETTING, "kubelet drop-in", line, "")
+    for line in new_lines:
+        if line not in old_lines:
+            yield _difference(SubjectKind.SETTING, "kubelet drop-in", "", line)
+
+
+def _read_dropin_lines(bundle: DiffInput) -> list[str]:
+    """Return the lines of the kubelet drop-in, without comments and empty lines."""
+    text = (bundle.content(layout.KUBELET_DROPIN) or b"").decode("utf-8", "replace")
     return [line for line in text.split("\n") if line and not line.startswith("#")]
 
 
-def _files(old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:
-    """Files that come, go, or change their mode or owner; images, the installer and the health command as well."""
-    before, after = ({line.destination: line for line in bundle.manifest} for bundle in (old, new))
-    whole = _whole(old, new)
-    configurations = {bundle.conf.get("KUBELET_CONFIG") for bundle in (old, new)}
-    for name in sorted((before.keys() | after.keys()) - (configurations if len(configurations) > 1 else set())):
-        was, is_ = before.get(name), after.get(name)
-        if name.startswith(f"{layout.SEALED_DIR}/") or name == layout.IMAGE_PIECES:
+def _diff_files(old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:
+    """Report added and removed files, new modes and owners, and new checksums of files that have no detailed diff."""
+    old_lines = {line.destination: line for line in old.manifest}
+    new_lines = {line.destination: line for line in new.manifest}
+    compared_by_checksum = _list_files_compared_by_checksum(old, new)
+    paths = old_lines.keys() | new_lines.keys()
+    kubelet_configs = {_Document.KUBELET.destination(bundle) for bundle in (old, new)}
+    if len(kubelet_configs) > 1:
+        # The move of the kubelet configuration is already reported as a setting.
+        paths -= kubelet_configs
+    for path in sorted(paths):
+        if path.startswith(f"{layout.SEALED_DIR}/") or path == layout.IMAGE_PIECES:
             continue
-        if was is None or is_ is None:
-            yield _difference(f"file {name}", "there" if was else "", "there" if is_ else "")
-        elif (was.mode, was.owner) != (is_.mode, is_.owner):
-            yield _difference(f"file {name}", f"{was.mode:04o} {was.owner}", f"{is_.mode:04o} {is_.owner}")
-        elif was.sha256 != is_.sha256 and (name in whole or name.startswith(f"{layout.IMAGES_DIR}/")):
-            yield _difference(f"file {name}", was.sha256, is_.sha256)
+        before, after = old_lines.get(path), new_lines.get(path)
+        if before is None or after is None:
+            yield _difference(SubjectKind.FILE, path, PRESENT if before else "", PRESENT if after else "")
+        elif (before.mode, before.owner) != (after.mode, after.owner):
+            old_access, new_access = (f"{line.mode:04o} {line.owner}" for line in (before, after))
+            yield _difference(SubjectKind.FILE, path, old_access, new_access)
+        elif before.sha256 != after.sha256 and (
+            path in compared_by_checksum or path.startswith(f"{layout.IMAGES_DIR}/")
+        ):
+            yield _difference(SubjectKind.FILE, path, before.sha256, after.sha256)
 
 
-def _shared_images(old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:
-    """Of images beside the bundle only their compressed bytes are known."""
-    before, after = (
+def _diff_shared_images(old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:
+    """Compare the archives in the shared image file. A bundle knows only the checksums of their compressed form."""
+    old_checksums, new_checksums = (
         {image.archive: image.sha256 for image in bundle.images if bundle.conf["IMAGES_FILE"]} for bundle in (old, new)
     )
-    for name in sorted(before.keys() | after.keys()):
-        if before.get(name) != after.get(name):
-            yield _difference(f"image {name}, compressed", before.get(name, ""), after.get(name, ""))
+    for archive, old_checksum, new_checksum in _diff_mappings(old_checksums, new_checksums):
+        yield _difference(SubjectKind.IMAGE, archive, old_checksum, new_checksum)
 
 
-_WHOLE: Final = (
-    layout.INSTALLER,
-    layout.IMAGE_SCRIPT,
-    layout.FIRSTBOOT_SERVICE,
-    layout.FIRSTBOOT_CONF,
-    *(name for name in layout.VERSION_DEPENDENT_FILES if name != layout.KUBELET_DROPIN),
-)
-
-
-def _whole(old: DiffInput, new: DiffInput) -> frozenset[str]:
-    """The files of which only the sums are compared."""
-    same = old.conf.get("BUNDLEGEN_VERSION") == new.conf.get("BUNDLEGEN_VERSION")
-    texts = (
-        layout.KUBEADM_CONFIG,
-        layout.STATIC_POD_MANIFEST,
-        layout.KUBELET_DROPIN,
-        *(side.conf.get("KUBELET_CONFIG", "") for side in (old, new)),
-    )
-    unknown = (name for name in texts if has_only_checksum(old, name) or has_only_checksum(new, name))
-    return frozenset((*_WHOLE, *unknown, *(() if same else layout.VERSION_DEPENDENT_FILES)))
+def _list_files_compared_by_checksum(old: DiffInput, new: DiffInput) -> frozenset[str]:
+    """Return the files whose changes are reported as a pair of checksums instead of in detail."""
+    paths = set(_ALWAYS_COMPARED_BY_CHECKSUM)
+    config_files = {document.destination(bundle) for document in _Document for bundle in (old, new)}
+    for path in (*config_files, layout.KUBELET_DROPIN):
+        if has_only_checksum(old, path) or has_only_checksum(new, path):
+            paths.add(path)
+    if old.conf.get("BUNDLEGEN_VERSION") != new.conf.get("BUNDLEGEN_VERSION"):
+        paths.update(layout.VERSION_DEPENDENT_FILES)
+    return frozenset(paths)
 
 
 def is_payload_only(difference: HostDifference) -> bool:
-    """Whether it is about what a bundle only carries: images, scripts, what a first boot needs."""
-    what = difference.what
-    return what in _CARRIED or (what.startswith(("image ", "file ")) and not what.startswith("file /"))
+    """Return whether a difference affects only what the bundle carries (images, scripts, first-boot files)."""
+    subject = parse_subject(difference)
+    if subject.kind is SubjectKind.SETTING:
+        return subject.name in _PAYLOAD_ONLY_SETTINGS
+    if subject.kind is SubjectKind.FILE:
+        # Only files with an absolute destination are installed on the host.
+        return not subject.name.startswith("/")
+    return subject.kind is SubjectKind.IMAGE
 
 
 def list_replaced_files(old: DiffInput, new: DiffInput) -> tuple[ReplacedFile, ...]:
-    """Every file that is placed where ``new`` is installed after ``old``. Raises VerificationError.
+    """Return the files that installing ``new`` after ``old`` writes on the host, each with its restart effect.
 
-    The effects are those of the table that the installer has, but for two things. kubeadm's configuration also holds
-    what its static Pod manifest does not follow from, and the same manifest is the same Pod. And a kubelet that gets
-    another container runtime knows nothing of the etcd in the one before, which the installer therefore ends.
+    The effects are those that the installer uses, with two refinements. A change to the kubeadm configuration restarts
+    nothing if kubeadm generates the same static Pod manifest from it. A change of container runtime re-creates the
+    Pod, because the kubelet no longer sees the etcd container in the old runtime and the installer stops it.
+
+    Raises:
+        VerificationError: The kubeadm configuration in either bundle cannot be parsed.
     """
-    found = () if new.is_base else tuple(_replaced(old, new))
-    restarts = any(file.effect != restart_effects.NO_RESTART for file in found)
-    if restarts and _runtime(old) != _runtime(new) and all(file.path != layout.STATIC_POD_MANIFEST for file in found):
-        found += (
-            ReplacedFile(path=layout.STATIC_POD_MANIFEST, effect="pod", why="another container runtime starts it"),
-        )
-    return found
+    if new.is_base:
+        return ()
+    files = list(_find_replaced_files(old, new))
+    needs_restart = any(file.effect != restart_effects.NO_RESTART for file in files)
+    replaces_manifest = any(file.path == layout.STATIC_POD_MANIFEST for file in files)
+    if needs_restart and not replaces_manifest and _runtime_endpoint(old) != _runtime_endpoint(new):
+        reason = "the Pod moves to a different container runtime"
+        files.append(ReplacedFile(path=layout.STATIC_POD_MANIFEST, effect="pod", why=reason))
+    return tuple(files)
 
 
-def _replaced(old: DiffInput, new: DiffInput) -> Iterator[ReplacedFile]:
-    before = {line.destination: line.sha256 for line in old.manifest}
+def _find_replaced_files(old: DiffInput, new: DiffInput) -> Iterator[ReplacedFile]:
+    """Yield the installed files whose checksum changes, and the manifest if kubeadm takes over generating it."""
+    old_checksums = {line.destination: line.sha256 for line in old.manifest}
+    no_restart = restart_effects.NO_RESTART
     for line in new.manifest:
         path = line.destination
-        if not path.startswith("/") or before.get(path) == line.sha256:
+        if not path.startswith("/") or old_checksums.get(path) == line.sha256:
             continue
-        row = restart_effects.find_effect_rule(path, new.conf)
+        rule = restart_effects.find_effect_rule(path, new.conf)
         if new.conf.get("KIND") == layout.ROLE_CONTROL_PLANE:
-            yield ReplacedFile(path=path, effect=restart_effects.NO_RESTART, why="its bundle restarts nothing")
-        elif path == layout.KUBEADM_CONFIG and row.effect != restart_effects.NO_RESTART and _same_pod(old, new):
-            yield ReplacedFile(
-                path=path, effect=restart_effects.NO_RESTART, why="kubeadm makes the same static Pod manifest from it"
-            )
+            yield ReplacedFile(path=path, effect=no_restart, why="control plane bundles never restart a service")
+        elif path == layout.KUBEADM_CONFIG and rule.effect != no_restart and _generates_same_pod(old, new):
+            yield ReplacedFile(path=path, effect=no_restart, why="kubeadm generates the same static Pod manifest")
         else:
-            yield ReplacedFile(path=path, effect=row.effect, why=row.why)
-    if old.conf.get("MANIFEST_MODE") != new.conf.get("MANIFEST_MODE") == "kubeadm":
-        row = restart_effects.find_effect_rule(layout.STATIC_POD_MANIFEST, new.conf)
-        yield ReplacedFile(path=layout.STATIC_POD_MANIFEST, effect=row.effect, why=row.why)
+            yield ReplacedFile(path=path, effect=rule.effect, why=rule.why)
+    if new.conf.get("MANIFEST_MODE") == "kubeadm" and old.conf.get("MANIFEST_MODE") != "kubeadm":
+        rule = restart_effects.find_effect_rule(layout.STATIC_POD_MANIFEST, new.conf)
+        yield ReplacedFile(path=layout.STATIC_POD_MANIFEST, effect=rule.effect, why=rule.why)
 
 
-def _runtime(side: DiffInput) -> str:
-    return side.conf.get("RUNTIME_ENDPOINT", "").replace("/var/run/", "/run/")
+def _runtime_endpoint(bundle: DiffInput) -> str:
+    """Return the container runtime endpoint, normalized because /var/run is a symbolic link to /run."""
+    return bundle.conf.get("RUNTIME_ENDPOINT", "").replace("/var/run/", "/run/")
 
 
-def _same_pod(old: DiffInput, new: DiffInput) -> bool:
-    if any(has_only_checksum(side, layout.KUBEADM_CONFIG) for side in (old, new)):
+def _generates_same_pod(old: DiffInput, new: DiffInput) -> bool:
+    """Return whether both kubeadm configurations are known to produce the same static Pod manifest."""
+    if any(has_only_checksum(bundle, layout.KUBEADM_CONFIG) for bundle in (old, new)):
         return False
-    return old.conf.get("MANIFEST_MODE") == new.conf.get("MANIFEST_MODE") and _flagged(old) == _flagged(new)
+    if old.conf.get("MANIFEST_MODE") != new.conf.get("MANIFEST_MODE"):
+        return False
+    return _read_pod_inputs(old) == _read_pod_inputs(new)
 
 
-def _flagged(side: DiffInput) -> dict[str, str]:
-    """What etcd's Pod follows from in kubeadm's configuration: not the parts that are about certificates.
-
-    kubernetesVersion is one of them: it decides about the image and the probes.
-    """
+def _read_pod_inputs(bundle: DiffInput) -> dict[str, str]:
+    """Return the fields of the kubeadm configuration that can influence the static Pod manifest."""
     return {
-        name: value
-        for name, value in read_yaml_values(side, layout.KUBEADM_CONFIG).items()
-        if "CertSANs." not in name and "alidityPeriod" not in name and not name.endswith(("Algorithm", ".criSocket"))
+        field: value
+        for field, value in read_yaml_values(bundle, layout.KUBEADM_CONFIG).items()
+        if field not in _FIELDS_WITHOUT_POD_EFFECT and field.rpartition(".")[0] not in _LISTS_WITHOUT_POD_EFFECT
     }

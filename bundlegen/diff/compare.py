@@ -1,4 +1,4 @@
-"""Two bundles or two change folders side by side: what changes on which host."""
+"""Comparison of two bundle files or two change directories, and its text and JSON output."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from bundlegen.diff.bundles import diff_bundles, is_payload_only
 from bundlegen.errors import UsageError, VerificationError
 from bundlegen.record import files
 from bundlegen.record.comparison import ComparedHost, HostDifference, RecordComparison
+from bundlegen.record.difference_subject import describe_difference
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.system.files import file_sha256
 from bundlegen.system.text import sanitize_line
@@ -21,7 +22,13 @@ from bundlegen.verify.reader import Bundle, read_bundle
 
 
 class DiffResult(NamedTuple):
-    """Hosts that only one side has, and what changes on each of the others."""
+    """The result of a comparison.
+
+    Attributes:
+        gone: The hosts that have a bundle on the old side only.
+        added: The hosts that have a bundle on the new side only.
+        hosts: The differences for each host that has a bundle on both sides.
+    """
 
     gone: tuple[str, ...]
     added: tuple[str, ...]
@@ -29,18 +36,20 @@ class DiffResult(NamedTuple):
 
     @property
     def changed(self) -> bool:
+        """Whether the two sides differ at all."""
         return bool(self.gone or self.added or any(host.changes for host in self.hosts))
 
     @property
-    def common(self) -> tuple[HostDifference, ...]:
-        """What changes on every host in the same way."""
+    def common_differences(self) -> tuple[HostDifference, ...]:
+        """The differences that are identical on all hosts. Empty if fewer than two hosts were compared."""
         if len(self.hosts) < 2:
             return ()
-        return tuple(each for each in self.hosts[0].changes if all(each in host.changes for host in self.hosts))
+        candidates = self.hosts[0].changes
+        return tuple(difference for difference in candidates if all(difference in host.changes for host in self.hosts))
 
 
 class DiffOutput(TypedDict):
-    """What changes on which host."""
+    """The differences between two bundles or two change directories, by host."""
 
     format: Literal[1]
     changed: bool
@@ -50,103 +59,155 @@ class DiffOutput(TypedDict):
 
 
 def compare_paths(old: Path, new: Path) -> DiffResult:
-    """Compare two bundles, or two change folders host by host.
+    """Compare two bundles, or compare two change directories host by host.
 
-    Raises UsageError for one of each, VerificationError if something cannot be read.
+    Raises:
+        UsageError: Only one of the paths is a directory.
+        VerificationError: A bundle cannot be read, or a directory has no bundles or two for one host.
     """
     if old.is_dir() != new.is_dir():
-        raise UsageError("one is a bundle and the other a folder", hint="name two bundles or two change folders")
+        raise UsageError(
+            "cannot compare a bundle with a directory", hint="specify two bundles or two change directories"
+        )
     if not old.is_dir():
         return DiffResult((), (), (diff_bundles(read_bundle(old), read_bundle(new)),))
-    before, after = _folder(old), _folder(new)
+    old_bundles, new_bundles = _read_bundles_by_host(old), _read_bundles_by_host(new)
     return DiffResult(
-        gone=tuple(host for host in before if host not in after),
-        added=tuple(host for host in after if host not in before),
-        hosts=tuple(diff_bundles(before[host], after[host]) for host in after if host in before),
+        gone=tuple(host for host in old_bundles if host not in new_bundles),
+        added=tuple(host for host in new_bundles if host not in old_bundles),
+        hosts=tuple(diff_bundles(old_bundles[host], new_bundles[host]) for host in new_bundles if host in old_bundles),
     )
 
 
-def _folder(folder: Path) -> dict[str, Bundle]:
-    paths = sorted(path for path in folder.iterdir() if path.name.endswith(layout.BUNDLE_SUFFIX))
+def _read_bundles_by_host(directory: Path) -> dict[str, Bundle]:
+    """Read all bundles in a change directory. Raise VerificationError if there are none, or two for one host."""
+    paths = sorted(path for path in directory.iterdir() if path.name.endswith(layout.BUNDLE_SUFFIX))
     if not paths:
-        raise VerificationError(f"there is no bundle in {folder}", hint="name the folder of a change")
+        raise VerificationError(f"{directory} contains no bundles", hint="specify a change directory")
     bundles = {}
     for path in paths:
         bundle = read_bundle(path)
         if bundle.owner in bundles:
-            raise VerificationError(f"{folder} has two bundles for {bundle.owner}")
+            raise VerificationError(f"{directory} contains two bundles for {bundle.owner}")
         bundles[bundle.owner] = bundle
     return bundles
 
 
-def compare_with_previous_change(before: Path, after: Path) -> RecordComparison:
-    """The comparison of the change folder ``after`` with ``before``, as a record has it. Raises as :func:`compare`."""
-    name = files.load_change_record(before).change
-    return to_record_comparison(
-        compare_paths(before, after), change=name, sha256=file_sha256(before / layout.CHECKSUMS_FILE) or None
-    )
+def compare_with_previous_change(previous: Path, current: Path) -> RecordComparison:
+    """Compare two change directories and return the comparison section for the change record of ``current``.
+
+    Raises:
+        UsageError: The change record in ``previous`` cannot be read, or ``previous`` is not a directory.
+        VerificationError: That change record or one of the bundles is invalid.
+    """
+    previous_name = files.load_change_record(previous).change
+    result = compare_paths(previous, current)
+    checksum = file_sha256(previous / layout.CHECKSUMS_FILE) or None
+    return to_record_comparison(result, change=previous_name, sha256=checksum)
+
+
+def recompute_record_comparison(
+    record: ChangeRecord, recorded: RecordComparison, previous: Path, current: Path
+) -> RecordComparison:
+    """Recompute the comparison section of a change record from the bundles, so that it can be verified.
+
+    A host without a bundle in the previous change was compared with an even earlier change. Its entry is copied from
+    ``recorded``.
+
+    Args:
+        record: The change record of ``current``.
+        recorded: The comparison section that ``record`` contains.
+        previous: The change directory that ``recorded`` refers to.
+        current: The change directory that is being verified.
+
+    Raises:
+        UsageError: The change record in ``previous`` cannot be read.
+        VerificationError: That change record or one of the bundles is invalid.
+    """
+    previous_record = files.load_change_record(previous)
+    recomputed = {host.name: host for host in compare_paths(previous, current).hosts}
+    hosts = [recomputed.get(host.name, host) for host in recorded.hosts]
+    previous_name = None if recorded.change is None else previous_record.change
+    return build_record_comparison(record, hosts, before=previous_name, sha256=recorded.sha256)
 
 
 def to_record_comparison(
-    found: DiffResult, *, change: str | None = None, sha256: str | None = None
+    result: DiffResult, *, change: str | None = None, sha256: str | None = None
 ) -> RecordComparison:
-    """As a record has it: without what bundles only carry.
+    """Convert a result to the comparison section of a change record, omitting payload-only differences.
 
-    ``change``: the name of the older one; ``sha256``: of its SHA256SUMS.
+    Args:
+        result: The result of the comparison.
+        change: The name of the older change.
+        sha256: The checksum of the older change's SHA256SUMS file.
     """
-    hosts = tuple(
-        host.model_copy(update={"changes": tuple(each for each in host.changes if not is_payload_only(each))})
-        for host in found.hosts
+    hosts = []
+    for host in result.hosts:
+        changes = tuple(difference for difference in host.changes if not is_payload_only(difference))
+        hosts.append(host.model_copy(update={"changes": changes}))
+    return RecordComparison(
+        change=change, sha256=sha256, hosts_gone=result.gone, hosts_added=result.added, hosts=tuple(hosts)
     )
-    return RecordComparison(change=change, sha256=sha256, hosts_gone=found.gone, hosts_added=found.added, hosts=hosts)
 
 
 def build_record_comparison(
     record: ChangeRecord, hosts: Sequence[ComparedHost], *, before: str | None, sha256: str | None
 ) -> RecordComparison:
-    """What ``record`` is to say of the change ``before``: who left, who came, and what differs on the ``hosts``."""
-    new = (host.name for host in record.control_plane_hosts if host.after is None)
-    found = DiffResult(record.removed_members, (*record.added_members, *new), tuple(hosts))
-    return to_record_comparison(found, change=before, sha256=sha256)
+    """Build the comparison section of a change record from per-host differences.
+
+    Args:
+        record: The change record, which determines the added and removed hosts.
+        hosts: The differences on the hosts that are part of both changes.
+        before: The name of the previous change.
+        sha256: The checksum of the previous change's SHA256SUMS file.
+    """
+    new_control_planes = (host.name for host in record.control_plane_hosts if host.after is None)
+    result = DiffResult(record.removed_members, (*record.added_members, *new_control_planes), tuple(hosts))
+    return to_record_comparison(result, change=before, sha256=sha256)
 
 
-def diff_to_json(found: DiffResult) -> DiffOutput:
-    """For machines."""
+def diff_to_json(result: DiffResult) -> DiffOutput:
+    """Return the output of ``bundlegen diff --json``."""
     return {
         "format": 1,
-        "changed": found.changed,
-        "hostsGone": list(found.gone),
-        "hostsAdded": list(found.added),
-        "hosts": [host.to_json_data() for host in found.hosts],
+        "changed": result.changed,
+        "hostsGone": list(result.gone),
+        "hostsAdded": list(result.added),
+        "hosts": [host.to_json_data() for host in result.hosts],
     }
 
 
-def format_diff(found: DiffResult) -> str:
-    """For people."""
-    if not found.changed:
+def format_diff(result: DiffResult) -> str:
+    """Return the text output of ``bundlegen diff``. Whatever is identical on all hosts appears once."""
+    if not result.changed:
         return "Nothing changes."
-    lines = [sanitize_line(f"{host}: no longer has a bundle") for host in found.gone]
-    lines += [sanitize_line(f"{host}: has a bundle now") for host in found.added]
-    common = found.common
-    if common:
-        lines += _block(f"all {len(found.hosts)} hosts", common)
-    for host in found.hosts:
-        own = [each for each in host.changes if each not in common]
-        if own:
-            lines += _block(host.name, own)
-    if len(found.hosts) > 1 and len({(host.restarts, host.files) for host in found.hosts}) == 1:
-        return "\n".join([*lines, *_costs(f"all {len(found.hosts)} hosts", found.hosts[0])])
-    for host in found.hosts:
-        lines += _costs(host.name, host)
+    lines = [sanitize_line(f"{host}: bundle removed") for host in result.gone]
+    lines += [sanitize_line(f"{host}: bundle added") for host in result.added]
+    all_hosts = f"all {len(result.hosts)} hosts"
+    common = result.common_differences
+    lines += _format_differences(all_hosts, common)
+    for host in result.hosts:
+        host_specific = [difference for difference in host.changes if difference not in common]
+        lines += _format_differences(host.name, host_specific)
+    distinct_restarts = {(host.restarts, host.files) for host in result.hosts}
+    if len(result.hosts) > 1 and len(distinct_restarts) == 1:
+        lines += _format_restarts(all_hosts, result.hosts[0])
+    else:
+        for host in result.hosts:
+            lines += _format_restarts(host.name, host)
     return "\n".join(lines)
 
 
-def _block(title: str, changes: Sequence[HostDifference]) -> list[str]:
-    return [f"{title}:", *(f"  {sanitize_line(str(each))}" for each in changes)]
+def _format_differences(title: str, differences: Sequence[HostDifference]) -> Iterator[str]:
+    """Yield a heading and one line per difference, or nothing if there are no differences."""
+    if differences:
+        yield f"{title}:"
+    for label, old, new in map(describe_difference, differences):
+        yield "  " + sanitize_line(f"{label}: {old or '(none)'} -> {new or '(none)'}")
 
 
-def _costs(where: str, host: ComparedHost) -> Iterator[str]:
-    """What has to be restarted there, and what each file costs."""
-    yield f"Restarts on {where}: {' and '.join(host.restarts) or 'none'}"
+def _format_restarts(title: str, host: ComparedHost) -> Iterator[str]:
+    """Yield a line with the services that restart, then one line with the restart effect of each replaced file."""
+    yield f"Restarts on {title}: {' and '.join(host.restarts) or 'none'}"
     for file in host.files:
         yield sanitize_line(f"  {file.path}: {restart_effects.EFFECT_DESCRIPTIONS[file.effect]} ({file.why})")

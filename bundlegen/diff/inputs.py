@@ -1,4 +1,4 @@
-"""What is compared: bundles that were read, and bundles that were only planned. Pure."""
+"""Inputs of a comparison: bundles read from disk, and bundles that exist only as a plan. No I/O."""
 
 from __future__ import annotations
 
@@ -18,16 +18,19 @@ from bundlegen.verify.reader import Bundle, ManifestLine, parse_bundle_conf
 
 EXTRA_ARGS_PREFIX: Final = "ClusterConfiguration.etcd.local.extraArgs."
 POD_COMMAND_PREFIX: Final = "Pod.spec.containers.0.command."
-_DEEPEST: Final = 32
+_MAX_YAML_DEPTH: Final = 32
 
 
 @dataclass(frozen=True)
 class PlannedBundle:
-    """A bundle that is not at hand: what its plan says of it, and what was written down when it was made.
+    """A bundle plan that offers the same interface as a ``Bundle`` read from disk.
 
-    Of images beside it nothing is known. ``made_by``: the version of bundlegen that made it, empty for this one;
-    ``files``: the sums that the files had which it placed, the PKI's apart, empty if they are not known. Of a file that
-    came out otherwise than it would now, the sum is all that is known.
+    Attributes:
+        plan: The bundle as this version of bundlegen would build it.
+        made_by: The version of bundlegen that built the actual bundle. Empty means this version.
+        files: The checksums that the history recorded for the installed files, excluding PKI files. Empty if unknown.
+            If a recorded checksum differs from the plan, only the checksum of that file is known, not its content.
+        images: Empty by default, because a plan has no information about the shared image file.
     """
 
     plan: BundlePlan
@@ -37,103 +40,122 @@ class PlannedBundle:
 
     @property
     def path(self) -> Path:
+        """The file name that the bundle has once it is built."""
         return Path(layout.bundle_name(self.plan.host))
 
     @property
     def owner(self) -> str:
+        """The name of the host that the bundle is for."""
         return self.plan.host
 
     @property
     def is_base(self) -> bool:
+        """Whether this is a base bundle."""
         return self.plan.kind == layout.KIND_BASE
 
     @cached_property
     def conf(self) -> Mapping[str, str]:
-        found = parse_bundle_conf(self.content(layout.BUNDLE_CONF) or b"")
-        return found | ({"BUNDLEGEN_VERSION": self.made_by} if self.made_by else {})
+        """The values of bundle.conf, with the version taken from ``made_by``."""
+        values = parse_bundle_conf(self.content(layout.BUNDLE_CONF) or b"")
+        if self.made_by:
+            values["BUNDLEGEN_VERSION"] = self.made_by
+        return values
 
     @cached_property
     def manifest(self) -> tuple[ManifestLine, ...]:
-        planned = {each.destination: each for each in self.plan.entries}
-        sums = {name: each.sha256 for name, each in planned.items()}
+        """The lines of MANIFEST. Recorded checksums take precedence over planned ones."""
+        checksums = {entry.destination: entry.sha256 for entry in self.plan.entries}
         if self.files:
-            placed = self.plan.installed_config_checksums
-            sums = {name: digest for name, digest in sums.items() if name not in placed} | dict(self.files)
-        modes = {name: planned[name].mode if name in planned else layout.MODE_PLAIN for name in sums}
-        return tuple(ManifestLine(modes[name], layout.OWNER, sums[name], name) for name in sorted(sums))
+            for destination in self.plan.installed_config_checksums:
+                checksums.pop(destination, None)
+            checksums.update(self.files)
+        modes = {entry.destination: entry.mode for entry in self.plan.entries}
+        return tuple(
+            ManifestLine(modes.get(destination, layout.MODE_PLAIN), layout.OWNER, checksum, destination)
+            for destination, checksum in sorted(checksums.items())
+        )
 
     @cached_property
     def destinations(self) -> frozenset[str]:
+        """The destinations that MANIFEST lists."""
         return frozenset(line.destination for line in self.manifest)
 
     def content(self, destination: str) -> bytes | None:
-        found = next((each for each in self.plan.entries if each.destination == destination), None)
-        if found is None or self.files.get(destination, found.sha256) != found.sha256:
+        """Return the content of a file, or None if the file is absent or only its checksum is known."""
+        entry = next((entry for entry in self.plan.entries if entry.destination == destination), None)
+        if entry is None or self.files.get(destination, entry.sha256) != entry.sha256:
             return None
-        return found.content
+        return entry.content
 
 
 DiffInput: TypeAlias = Bundle | PlannedBundle
 
 
-def has_only_checksum(side: DiffInput, destination: str) -> bool:
-    """Whether there is such a file, and nothing but its sum is known."""
-    return destination in side.destinations and side.content(destination) is None
+def has_only_checksum(bundle: DiffInput, destination: str) -> bool:
+    """Return whether the bundle lists the file but its content is unavailable."""
+    return destination in bundle.destinations and bundle.content(destination) is None
 
 
-def read_yaml_values(side: DiffInput, destination: str) -> Mapping[str, str]:
-    """The values of a YAML file by their paths, etcd's flags by their names; empty if there is no such file.
+def read_yaml_values(bundle: DiffInput, destination: str) -> Mapping[str, str]:
+    """Return the flattened values of a YAML file in the bundle, or an empty mapping if the file is absent.
 
-    Raises VerificationError if it cannot be read.
+    Raises:
+        VerificationError: The file cannot be parsed.
     """
-    content = side.content(destination)
+    content = bundle.content(destination)
     try:
-        return {} if content is None else yaml_values(content)
+        return {} if content is None else flatten_yaml(content)
     except ValueError as error:
-        raise VerificationError(f"{side.path}: {destination} is {error}") from error
+        raise VerificationError(f"{bundle.path}: {destination} is {error}") from error
 
 
 @lru_cache(maxsize=64)
-def yaml_values(text: bytes) -> Mapping[str, str]:
-    """Every value by its path, such as ``ClusterConfiguration.etcd.local.extraArgs.name``, as the text that it is.
+def flatten_yaml(content: bytes) -> Mapping[str, str]:
+    """Map the dotted path of every value in a YAML stream to that value, as a string.
 
-    The first part is the document's ``kind``. A list's items are numbered from 0, unless they are a ``name`` and a
-    ``value``, where the name is used, or etcd's flags. Raises ValueError if the text is not plain YAML: with aliases, a
-    small file describes a huge one.
+    A path starts with the ``kind`` of its document, as in ``ClusterConfiguration.etcd.local.extraArgs.name``. List
+    items are numbered from 0. There are two exceptions: name/value pairs are keyed by name, and the flags in the
+    command of a Pod are keyed by flag.
+
+    Raises:
+        ValueError: The YAML is invalid, is nested too deeply, or contains an alias.
     """
-    found: dict[str, str] = {}
+    values: dict[str, str] = {}
     try:
-        _check_plain(text)
-        for document in yaml.load_all(text, Loader=yaml.CBaseLoader):
+        _require_bounded_yaml(content)
+        for document in yaml.load_all(content, Loader=yaml.CBaseLoader):
             kind = document.get("kind") if isinstance(document, dict) else None
-            found |= _leaves(document, (kind,) if isinstance(kind, str) else ())
+            values.update(_walk_leaves(document, (kind,) if isinstance(kind, str) else ()))
     except (yaml.YAMLError, UnicodeDecodeError) as error:
-        raise ValueError("not YAML that can be read") from error
-    return found
+        raise ValueError("not valid YAML") from error
+    return values
 
 
-def _check_plain(text: bytes) -> None:
-    """Raises ValueError if it is nested without end or has an alias."""
+def _require_bounded_yaml(content: bytes) -> None:
+    """Raise ValueError for deep nesting or an alias, either of which lets a small file exhaust memory."""
     depth = 0
-    for event in yaml.parse(text.decode("utf-8"), Loader=yaml.CSafeLoader):
-        depth += isinstance(event, yaml.CollectionStartEvent) - isinstance(event, yaml.CollectionEndEvent)
-        if depth > _DEEPEST or isinstance(event, yaml.AliasEvent):
-            raise ValueError("not YAML that can be read")
+    for event in yaml.parse(content.decode("utf-8"), Loader=yaml.CSafeLoader):
+        if isinstance(event, yaml.CollectionStartEvent):
+            depth += 1
+        elif isinstance(event, yaml.CollectionEndEvent):
+            depth -= 1
+        if depth > _MAX_YAML_DEPTH or isinstance(event, yaml.AliasEvent):
+            raise ValueError("not supported YAML: it contains an alias or is nested too deeply")
 
 
-def _leaves(value: Any, path: tuple[str, ...]) -> Iterator[tuple[str, str]]:
-    if isinstance(value, dict) and value:
-        for key, each in value.items():
-            yield from _leaves(each, (*path, key))
-    elif isinstance(value, list) and value:
-        for number, each in enumerate(value):
-            if isinstance(each, dict) and each.keys() == {"name", "value"} and each["name"]:
-                yield from _leaves(each["value"], (*path, str(each["name"])))
+def _walk_leaves(node: Any, path: tuple[str, ...]) -> Iterator[tuple[str, str]]:
+    """Yield the dotted path and text of every scalar and empty collection in a YAML node."""
+    if isinstance(node, dict) and node:
+        for key, child in node.items():
+            yield from _walk_leaves(child, (*path, key))
+    elif isinstance(node, list) and node:
+        for index, item in enumerate(node):
+            if isinstance(item, dict) and item.keys() == {"name", "value"} and item["name"]:
+                yield from _walk_leaves(item["value"], (*path, str(item["name"])))
             else:
-                yield from _leaves(each, (*path, str(number)))
+                yield from _walk_leaves(item, (*path, str(index)))
     else:
-        name = ".".join(path)
-        text = value if isinstance(value, str) else "[]" if isinstance(value, list) else "{}"
+        name, text = ".".join(path), str(node)
         if name.startswith(POD_COMMAND_PREFIX) and text.startswith("--"):
             flag, _, text = text.partition("=")
             name = f"{POD_COMMAND_PREFIX}{flag}"
