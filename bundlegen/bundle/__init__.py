@@ -1,1 +1,1 @@
-"""What goes onto one host: the plan, its files, and the archive they become."""
+"""Bundle generation: the plan of a bundle, its files, and the self-extracting archive."""

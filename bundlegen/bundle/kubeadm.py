@@ -1,4 +1,4 @@
-"""What kubeadm is told of a control plane, and the images that it starts there. Pure."""
+"""The kubeadm configuration of a control plane, and the container images that it needs. No I/O."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ if TYPE_CHECKING:
     from bundlegen.spec.model import Cluster
     from bundlegen.spec.sections import ControlPlane, ControlPlaneHost
 
-_PROGRAMS: Final = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy")
+_COMPONENTS: Final = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy")
 API_SERVER_CLIENT_BASE_NAME: Final = next(
-    each.base_name for each in catalog.CATALOG if each.name == catalog.APISERVER_ETCD_CLIENT
+    spec.base_name for spec in catalog.CATALOG if spec.name == catalog.APISERVER_ETCD_CLIENT
 )
-"""The client pair of API servers, below the PKI folder."""
+"""The path of the API server's client certificate and key, relative to the PKI directory and without a suffix."""
 
 
 def build_init_configuration(cluster: Cluster, host: ControlPlaneHost) -> dict[str, Any]:
-    """InitConfiguration: what is about this host alone."""
+    """Return kubeadm's InitConfiguration, which holds the settings specific to one control plane."""
     return {
         "apiVersion": cluster.kubernetes.api_version,
         "kind": "InitConfiguration",
@@ -31,7 +31,10 @@ def build_init_configuration(cluster: Cluster, host: ControlPlaneHost) -> dict[s
 
 
 def build_cluster_configuration(cluster: Cluster, section: ControlPlane) -> dict[str, Any]:
-    """ClusterConfiguration, whole: what is left out of it would be gone from the cluster when it is uploaded again."""
+    """Return kubeadm's ClusterConfiguration, with this cluster as its external etcd.
+
+    The result must be complete: uploading it replaces the stored configuration, so any omitted setting would be lost.
+    """
     return {
         "apiVersion": cluster.kubernetes.api_version,
         "kind": "ClusterConfiguration",
@@ -50,17 +53,18 @@ def build_cluster_configuration(cluster: Cluster, section: ControlPlane) -> dict
 
 
 def list_control_plane_images(cluster: Cluster) -> tuple[str, ...]:
-    """The images that kubeadm of this version starts on a control plane, and on nodes, as it lists them itself."""
-    section, facts = cluster.control_plane, cluster.kubernetes
+    """Return the images that ``kubeadm config images list`` prints, or none if there are no control planes."""
+    section, release = cluster.control_plane, cluster.kubernetes
     if section is None:
         return ()
-    default = facts.default_repository
-    # kubeadm takes what has no value for absent
-    own = section.cluster_configuration.get("imageRepository") or default
-    asked = section.cluster_configuration.get("dns")
-    asked = asked if isinstance(asked, dict) else {}
-    # only in kubeadm's own repository CoreDNS has a folder (kubeadm app/images/images.go, GetDNSImage)
-    dns = asked.get("imageRepository") or (f"{own}/coredns" if own == default else own)
-    tag = asked.get("imageTag") or facts.dns_tag
-    programs = (f"{own}/{name}:{cluster.kubernetes_version}" for name in _PROGRAMS)
-    return (*programs, f"{dns}/coredns:{tag}", f"{own}/pause:{facts.pause_tag}")
+    default_repository = release.default_repository
+    # kubeadm treats an empty value as unset.
+    repository = section.cluster_configuration.get("imageRepository") or default_repository
+    dns = section.cluster_configuration.get("dns")
+    dns = dns if isinstance(dns, dict) else {}
+    # CoreDNS has a subdirectory only in the default repository (kubeadm app/images/images.go, GetDNSImage).
+    default_dns_repository = f"{repository}/coredns" if repository == default_repository else repository
+    dns_repository = dns.get("imageRepository") or default_dns_repository
+    dns_tag = dns.get("imageTag") or release.dns_tag
+    components = (f"{repository}/{name}:{cluster.kubernetes_version}" for name in _COMPONENTS)
+    return (*components, f"{dns_repository}/coredns:{dns_tag}", f"{repository}/pause:{release.pause_tag}")

@@ -1,4 +1,4 @@
-"""What one etcd member and its kubelet are told: URLs, flags, images, probes, KubeletConfiguration. Pure."""
+"""The settings of an etcd member and its kubelet: URLs, flags, images and KubeletConfiguration. No I/O."""
 
 from __future__ import annotations
 
@@ -14,38 +14,40 @@ if TYPE_CHECKING:
 
 
 KUBEADM_METRICS_PORT: Final = 2381
-"""kubeadm's own default needs no extra argument (``app/constants/constants.go EtcdMetricsPort``)."""
+"""kubeadm's default metrics port, which needs no extra argument (``app/constants/constants.go EtcdMetricsPort``)."""
 
 
 def client_url(cluster: Cluster, host: AnyHostSpec) -> str:
-    """The URL at which clients reach ``host``'s member."""
+    """Return the URL that clients use to reach the member on ``host``."""
     return f"https://{format_url_host(host.address)}:{cluster.ports.client}"
 
 
 def client_urls(cluster: Cluster, host: AnyHostSpec) -> str:
-    """``--listen-client-urls``. kubeadm's own clusters listen on loopback as well, and have that first."""
-    where = {
+    """Return the value of ``--listen-client-urls``. If loopback is included, it comes first, as in kubeadm."""
+    addresses_by_mode = {
         "address": [host.address],
         "loopback-too": [loopback_for(host.address), host.address],
-        "everywhere": ["::" if ":" in host.address else "0.0.0.0"],  # noqa: S104 - asked for, and over TLS
+        "everywhere": ["::" if ":" in host.address else "0.0.0.0"],  # noqa: S104 - explicitly configured; uses TLS
     }
-    return ",".join(
-        f"https://{format_url_host(address)}:{cluster.ports.client}" for address in where[cluster.etcd.listen_on]
-    )
+    addresses = addresses_by_mode[cluster.etcd.listen_on]
+    return ",".join(f"https://{format_url_host(address)}:{cluster.ports.client}" for address in addresses)
 
 
 def peer_url(cluster: Cluster, host: AnyHostSpec) -> str:
-    """The URL at which other members reach ``host``'s member."""
+    """Return the URL that other members use to reach the member on ``host``."""
     return f"https://{format_url_host(host.address)}:{cluster.ports.peer}"
 
 
 def metrics_url(cluster: Cluster, host: AnyHostSpec) -> str:
-    """The plain HTTP URL for health and metrics, on the loopback address of the member's own family, as kubeadm."""
+    """Return the HTTP URL for health and metrics. As in kubeadm, it uses the loopback of the host's IP family."""
     return f"http://{format_url_host(loopback_for(host.address))}:{cluster.ports.metrics}"
 
 
 def metrics_urls(cluster: Cluster, host: AnyHostSpec) -> str:
-    """``--listen-metrics-urls``. The loopback one is first: kubeadm's probes ask the first (GetEtcdProbeEndpoint)."""
+    """Return the value of ``--listen-metrics-urls``.
+
+    The loopback URL comes first because kubeadm's probes use the first URL (GetEtcdProbeEndpoint).
+    """
     urls = [metrics_url(cluster, host)]
     if cluster.etcd.metrics_on == "address":
         urls.append(f"http://{format_url_host(host.address)}:{cluster.ports.metrics}")
@@ -53,92 +55,100 @@ def metrics_urls(cluster: Cluster, host: AnyHostSpec) -> str:
 
 
 def initial_cluster(cluster: Cluster, hosts: Iterable[HostSpec] | None = None) -> str:
-    """The value of ``--initial-cluster``: each member and its peer URL, in order. ``hosts``: the members by then; None:
-    all."""
+    """Return the value of ``--initial-cluster`` for ``hosts``, or for all members if ``hosts`` is None."""
     return ",".join(f"{host.name}={peer_url(cluster, host)}" for host in (cluster.hosts if hosts is None else hosts))
 
 
 def wal_dir(cluster: Cluster) -> str:
-    """The folder that ``wal-dir`` names; empty if it is the one that etcd would choose."""
-    named = PurePosixPath(cluster.etcd.extra_args.get("wal-dir", ""))
-    return "" if named in (PurePosixPath(), PurePosixPath(cluster.etcd.data_dir, "member/wal")) else str(named)
+    """Return the directory set by the ``wal-dir`` flag, or an empty string if etcd's default location is used."""
+    configured = PurePosixPath(cluster.etcd.extra_args.get("wal-dir", ""))
+    default = PurePosixPath(cluster.etcd.data_dir, "member/wal")
+    return "" if configured in (PurePosixPath(), default) else str(configured)
 
 
 def backup_dir(cluster: Cluster) -> str:
-    """The folder for snapshots that are taken by themselves; empty if there are none."""
+    """Return the directory for automatic snapshots, or an empty string if they are disabled."""
     if cluster.backup is None:
         return ""
     return cluster.backup.directory or snapshots_dir(cluster.name)
 
 
-ETCD_QUOTA: Final = 2 * 1024**3
-"""etcd's own quota-backend-bytes, which 0 stands for too (etcd server/storage/quota.go, DefaultQuotaBytes)."""
+DEFAULT_QUOTA_BYTES: Final = 2 * 1024**3
+"""The default of quota-backend-bytes, also selected by 0 (etcd server/storage/quota.go, DefaultQuotaBytes)."""
 
 
 def quota_bytes(cluster: Cluster) -> int:
-    """How large the database may grow, in bytes; at most 18 digits, which every shell can count with.
+    """Return the size limit of the etcd database in bytes, capped at 18 digits to fit shell arithmetic.
 
-    etcd reads the number as Go's ``flag.Int64`` does, with ``0x`` and the like. Its own default counts where there is
-    no limit (a negative number), and for what is no number, which etcd refuses.
+    Like Go's ``flag.Int64``, which etcd uses, this accepts prefixes such as ``0x``. It returns etcd's default for
+    zero, for a negative number (no limit), and for a value that is not a number (which etcd rejects).
     """
     try:
         quota = int(cluster.etcd.extra_args.get("quota-backend-bytes", "0"), 0)
     except ValueError:
-        return ETCD_QUOTA
-    return min(quota, 10**18 - 1) if quota > 0 else ETCD_QUOTA
+        return DEFAULT_QUOTA_BYTES
+    return min(quota, 10**18 - 1) if quota > 0 else DEFAULT_QUOTA_BYTES
 
 
 InitialClusterState: TypeAlias = Literal["new", "existing"]
 
 
 class BootstrapConfig(NamedTuple):
-    """What a member is started with for the first time: ``--initial-cluster`` and ``--initial-cluster-state``.
+    """The values of ``--initial-cluster`` and ``--initial-cluster-state`` for a member's first start.
 
-    etcd never reads them again once it has a log. Other values would only restart it, so later bundles keep them.
+    etcd ignores both flags once it has a WAL. Changing them would only cause a restart, so later bundles keep them.
     """
 
     initial_cluster: str
     state: InitialClusterState = "new"
 
 
-def build_join_bootstraps(cluster: Cluster, present: Container[str]) -> dict[str, BootstrapConfig]:
-    """By name, how members start that join a running cluster one after the other. ``present``: who is a member already.
+def build_join_bootstraps(cluster: Cluster, current_members: Container[str]) -> dict[str, BootstrapConfig]:
+    """Return the bootstrap settings, by host name, for new members that join a running cluster one at a time.
 
-    etcd compares ``--initial-cluster`` of a joining member with the list as it is then, itself included (etcd
-    server/etcdserver/api/membership, ValidateClusterAndAssignIDs).
+    etcd checks the ``--initial-cluster`` of a joining member against the member list at that moment, which includes
+    the joining member (etcd server/etcdserver/api/membership, ValidateClusterAndAssignIDs).
+
+    Args:
+        cluster: The cluster after all new members have joined.
+        current_members: The names of the hosts that are already members.
     """
-    there = [host for host in cluster.hosts if host.name in present]
-    found = {}
+    members = [host for host in cluster.hosts if host.name in current_members]
+    bootstraps = {}
     for host in cluster.hosts:
-        if host.name not in present:
-            there.append(host)
-            found[host.name] = BootstrapConfig(initial_cluster(cluster, there), "existing")
-    return found
+        if host.name not in current_members:
+            members.append(host)
+            bootstraps[host.name] = BootstrapConfig(initial_cluster(cluster, members), "existing")
+    return bootstraps
 
 
 def build_new_cluster_bootstrap(cluster: Cluster) -> BootstrapConfig:
-    """How the members start that a cluster begins with."""
+    """Return the bootstrap settings that all members of a new cluster share."""
     return BootstrapConfig(initial_cluster(cluster))
 
 
 def etcd_image(cluster: Cluster) -> str:
-    """The etcd image by its whole name."""
+    """Return the full reference of the etcd image, including repository and tag."""
     return f"{cluster.etcd.image_repository or cluster.kubernetes.default_repository}/etcd:{cluster.etcd_tag}"
 
 
 def pause_image(cluster: Cluster) -> str:
-    """The sandbox image that kubeadm of this version names; what is used is the runtime's own setting."""
-    facts = cluster.kubernetes
-    return f"{facts.default_repository}/pause:{facts.pause_tag}"
+    """Return kubeadm's default sandbox image. The container runtime may be configured to use a different one."""
+    release = cluster.kubernetes
+    return f"{release.default_repository}/pause:{release.pause_tag}"
 
 
 def build_managed_etcd_args(
-    cluster: Cluster, host: AnyHostSpec, token: str, first_start: BootstrapConfig
+    cluster: Cluster, host: AnyHostSpec, token: str, bootstrap: BootstrapConfig
 ) -> dict[str, str]:
-    """The flags that bundlegen sets through kubeadm's extraArgs: the guide's seven, the token, other metrics URLs."""
+    """Return the etcd flags that bundlegen itself sets through kubeadm's extraArgs.
+
+    These are the seven flags from the Kubernetes guide to setting up etcd with kubeadm, the initial cluster token,
+    and the metrics URLs if they differ from kubeadm's default.
+    """
     args = {
-        "initial-cluster": first_start.initial_cluster,
-        "initial-cluster-state": first_start.state,
+        "initial-cluster": bootstrap.initial_cluster,
+        "initial-cluster-state": bootstrap.state,
         "name": host.name,
         "listen-peer-urls": peer_url(cluster, host),
         "listen-client-urls": client_urls(cluster, host),
@@ -152,14 +162,14 @@ def build_managed_etcd_args(
 
 
 def build_kubeadm_extra_args(
-    cluster: Cluster, host: AnyHostSpec, token: str, first_start: BootstrapConfig
+    cluster: Cluster, host: AnyHostSpec, token: str, bootstrap: BootstrapConfig
 ) -> dict[str, str]:
-    """extraArgs for kubeadmcfg.yaml: bundlegen's own, then the specification's."""
-    return build_managed_etcd_args(cluster, host, token, first_start) | cluster.etcd.extra_args
+    """Return extraArgs for kubeadmcfg.yaml: the flags that bundlegen sets, then those from the specification."""
+    return build_managed_etcd_args(cluster, host, token, bootstrap) | cluster.etcd.extra_args
 
 
-def build_etcd_flags(cluster: Cluster, host: AnyHostSpec, token: str, first_start: BootstrapConfig) -> dict[str, str]:
-    """Every flag etcd has in kubeadm's static Pod (``app/phases/etcd/local.go``), sorted by name."""
+def build_etcd_flags(cluster: Cluster, host: AnyHostSpec, token: str, bootstrap: BootstrapConfig) -> dict[str, str]:
+    """Return all etcd flags in the static Pod that kubeadm generates (``app/phases/etcd/local.go``), sorted."""
     defaults = {
         "cert-file": f"{PKI_DIR}/etcd/server.crt",
         "client-cert-auth": "true",
@@ -174,15 +184,15 @@ def build_etcd_flags(cluster: Cluster, host: AnyHostSpec, token: str, first_star
         "trusted-ca-file": f"{PKI_DIR}/etcd/ca.crt",
         **cluster.kubernetes.consistency_flags(cluster.etcd_tag),
     }
-    return dict(sorted((defaults | build_kubeadm_extra_args(cluster, host, token, first_start)).items()))
+    return dict(sorted((defaults | build_kubeadm_extra_args(cluster, host, token, bootstrap)).items()))
 
 
 def build_kubelet_configuration(cluster: Cluster) -> dict[str, Any]:
-    """KubeletConfiguration as a tree: the guide's fields, what this version adds, then extraConfig merged in."""
+    """Return the KubeletConfiguration for a kubelet without an API server, with kubelet.extraConfig merged in."""
     config: dict[str, Any] = {
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
         "kind": "KubeletConfiguration",
-        # Without an API server the webhook defaults end the kubelet (kubernetes#68939).
+        # Without an API server, the default webhook settings make the kubelet exit (kubernetes#68939).
         "authentication": {"anonymous": {"enabled": False}, "webhook": {"enabled": False}},
         "authorization": {"mode": "AlwaysAllow"},
         "cgroupDriver": cluster.kubelet.cgroup_driver,
@@ -191,12 +201,13 @@ def build_kubelet_configuration(cluster: Cluster) -> dict[str, Any]:
     if cluster.kubernetes.has_runtime_endpoint_field:
         config["containerRuntimeEndpoint"] = cluster.kubelet.container_runtime_endpoint
     config["staticPodPath"] = STATIC_POD_DIR
-    return _merged(config, cluster.kubelet.extra_config)
+    return _deep_merge(config, cluster.kubelet.extra_config)
 
 
-def _merged(base: dict[str, Any], extra: Mapping[str, Any]) -> dict[str, Any]:
+def _deep_merge(base: dict[str, Any], extra: Mapping[str, Any]) -> dict[str, Any]:
+    """Return ``base`` with ``extra`` merged in recursively. Values in ``extra`` take precedence."""
     result = dict(base)
     for key, value in extra.items():
         old = result.get(key)
-        result[key] = _merged(old, value) if isinstance(old, dict) and isinstance(value, Mapping) else value
+        result[key] = _deep_merge(old, value) if isinstance(old, dict) and isinstance(value, Mapping) else value
     return result

@@ -1,8 +1,11 @@
-"""From a plan to the compressed tar pieces that a bundle carries after its stub.
+"""The compressed tar archives ("pieces") that follow the stub in a bundle.
 
-A gzip stream may consist of members, and a makeself archive of pieces. So what many bundles share is compressed once:
-install.sh and image.sh as the first members of every bundle's first piece, each container image as a piece of its own.
-The bytes depend on the plan and on zlib alone: no times, owners, names or folders of this machine.
+A makeself archive can consist of several pieces, and a gzip stream of several members. bundlegen uses both features to
+compress shared content only once: install.sh and image.sh are the leading gzip members of every bundle's first piece,
+and each container image archive is a piece of its own.
+
+The output is reproducible. It depends only on the bundle plan and on zlib, never on the time, user or paths of the
+build machine.
 """
 
 from __future__ import annotations
@@ -24,23 +27,31 @@ from bundlegen import layout
 from bundlegen.bundle.entry import BundleEntry, make_entry, render_manifest
 
 MTIME: Final = 315532800
-"""1980-01-01: GNU tar warns of times at or before 1970, and of times ahead of a host's late clock."""
+"""1980-01-01. GNU tar warns about timestamps in or before 1970, and about those ahead of a slow host clock."""
 
 GZIP_MEMBER_SIZE: Final = 4 << 20
-"""Bytes of an image's tar in one gzip member: small enough to hold some, large enough to compress as well as one."""
+"""Uncompressed bytes per gzip member of an image: small enough to buffer several, large enough to compress well."""
 
 SHARED_SCRIPTS: Final = (layout.INSTALLER, layout.IMAGE_SCRIPT)
-"""What all bundles of a change begin with, a gzip member each."""
+"""The scripts at the start of the payload. Each is a separate gzip member, so that bundles can share it."""
 
-_SHARED_LEVEL: Final = 9  # once per change
-_LEVEL: Final = 6  # 9 takes four times as long, and gains next to nothing with a host's own files
-_THREADS_MAX: Final = 8
-_BLOCK: Final = 1 << 20
-_END: Final = bytes(2 * tarfile.BLOCKSIZE)
+_SHARED_COMPRESSION_LEVEL: Final = 9  # The shared scripts are compressed only once per change.
+_COMPRESSION_LEVEL: Final = 6  # Level 9 takes four times as long and barely shrinks the per-host files.
+_MAX_THREADS: Final = 8
+_BLOCK_SIZE: Final = 1 << 20
+_TAR_END_MARKER: Final = bytes(2 * tarfile.BLOCKSIZE)
 
 
 class PayloadPiece(NamedTuple):
-    """One compressed tar: its bytes, or the file that holds them. ``unpacked`` is what it grows to, in bytes."""
+    """One gzip-compressed tar archive in a bundle.
+
+    Attributes:
+        size: The compressed size in bytes.
+        sha256: The checksum of the compressed data.
+        unpacked_size: The total size of the files in the archive, in bytes.
+        content: The compressed data, if it is held in memory.
+        path: The file that contains the compressed data, if it is on disk.
+    """
 
     size: int
     sha256: str
@@ -49,61 +60,73 @@ class PayloadPiece(NamedTuple):
     path: Path | None = None
 
     def blocks(self) -> Iterator[bytes]:
-        """The bytes, in blocks of at most 1 MiB."""
+        """Yield the compressed data. A piece on disk is read in blocks of 1 MiB."""
         if self.content is not None:
             yield self.content
         elif self.path is not None:
             with self.path.open("rb") as stream:
-                while block := stream.read(_BLOCK):
+                while block := stream.read(_BLOCK_SIZE):
                     yield block
 
 
 def build_configuration_piece(files: Sequence[BundleEntry]) -> PayloadPiece:
-    """The piece with everything of a bundle that is at hand: all but the images. ``files``: sorted by destination."""
-    listed = make_entry(layout.MANIFEST, render_manifest(files), layout.MODE_PLAIN, "")
-    entries = [each for each in files if each.content is not None]
-    shared = [each for each in entries if each.destination in SHARED_SCRIPTS]
-    own = [each for each in entries if each.destination not in SHARED_SCRIPTS] + [listed]
-    content = b"".join(_compress_shared_script(each.destination, each.content or b"") for each in shared)
+    """Build the first piece of a bundle, which contains MANIFEST and every file except the image archives.
+
+    Args:
+        files: All entries of the bundle, sorted by destination.
+    """
+    manifest = make_entry(layout.MANIFEST, render_manifest(files), layout.MODE_PLAIN, "")
+    entries = [entry for entry in files if entry.content is not None]
+    shared = [entry for entry in entries if entry.destination in SHARED_SCRIPTS]
+    per_host = [entry for entry in entries if entry.destination not in SHARED_SCRIPTS] + [manifest]
+    content = b"".join(_compress_shared_script(entry.destination, entry.content or b"") for entry in shared)
     body = io.BytesIO()
-    for name in _folders(own):
-        body.write(build_tar_header(name, 0, folder=True))
-    for each in sorted(own, key=lambda one: layout.payload_path(one.destination)):
-        body.write(_member(layout.payload_path(each.destination), each.content or b""))
-    body.write(_END)
-    content += gzip.compress(body.getvalue(), _LEVEL, mtime=0)
-    unpacked = sum(each.size for each in entries) + listed.size
-    return PayloadPiece(len(content), hashlib.sha256(content).hexdigest(), unpacked, content=content)
+    for name in _list_directories(per_host):
+        body.write(build_tar_header(name, 0, is_directory=True))
+    for entry in sorted(per_host, key=lambda entry: layout.payload_path(entry.destination)):
+        body.write(_build_tar_member(layout.payload_path(entry.destination), entry.content or b""))
+    body.write(_TAR_END_MARKER)
+    content += gzip.compress(body.getvalue(), _COMPRESSION_LEVEL, mtime=0)
+    unpacked_size = sum(entry.size for entry in entries) + manifest.size
+    return PayloadPiece(len(content), hashlib.sha256(content).hexdigest(), unpacked_size, content=content)
 
 
 def write_image_piece(image: BundleEntry, source: Iterable[bytes], target: Path) -> PayloadPiece:
-    """The piece with one container image, the blocks of ``source``, compressed into ``target`` as they come.
+    """Compress one container image archive into the new file ``target`` and return the resulting piece.
 
-    The gzip members of :data:`MEMBER_SIZE` are compressed side by side, and the same on any number of processors.
-    Raises OSError if the disk refuses, ValueError if the image is no longer the one that was planned.
+    Chunks of ``GZIP_MEMBER_SIZE`` bytes are compressed in parallel. The output does not depend on the number of CPUs.
+
+    Args:
+        image: The planned entry, with the expected size and checksum.
+        source: The content of the image archive, in blocks.
+        target: The file to create.
+
+    Raises:
+        OSError: The file cannot be written.
+        ValueError: ``source`` does not have the planned checksum.
     """
-    before = hashlib.sha256()
+    source_digest = hashlib.sha256()
 
-    def tar() -> Iterator[bytes]:
+    def generate_tar() -> Iterator[bytes]:
         yield build_tar_header(layout.payload_path(image.destination), image.size)
         for block in source:
-            before.update(block)
+            source_digest.update(block)
             yield block
-        if before.hexdigest() != image.sha256:
-            raise ValueError("it changed while it was read")
-        yield bytes(-image.size % tarfile.BLOCKSIZE) + _END
+        if source_digest.hexdigest() != image.sha256:
+            raise ValueError("the file changed while it was being read")
+        yield bytes(-image.size % tarfile.BLOCKSIZE) + _TAR_END_MARKER
 
     digest = hashlib.sha256()
-    with target.open("xb") as raw:
-        for packed in _side_by_side(_compress_gzip_member, _rechunk(tar(), GZIP_MEMBER_SIZE)):
-            digest.update(packed)
-            raw.write(packed)
-        size = raw.tell()
+    with target.open("xb") as stream:
+        for compressed in _parallel_map(_compress_gzip_member, _rechunk(generate_tar(), GZIP_MEMBER_SIZE)):
+            digest.update(compressed)
+            stream.write(compressed)
+        size = stream.tell()
     return PayloadPiece(size, digest.hexdigest(), image.size, path=target)
 
 
 def render_image_index(pieces: Iterable[tuple[str, PayloadPiece]]) -> bytes:
-    """The content of images/PIECES: a line per archive, by name in the order in which the pieces follow one another."""
+    """Return the content of images/PIECES: the name, offset, size and checksum of each piece, in the given order."""
     lines, offset = [], 0
     for name, piece in pieces:
         lines.append(f"{name} {offset} {piece.size} {piece.sha256}\n")
@@ -112,30 +135,33 @@ def render_image_index(pieces: Iterable[tuple[str, PayloadPiece]]) -> bytes:
 
 
 def _compress_gzip_member(content: bytes) -> bytes:
-    """One gzip member; zlib writes its header, without name or time, as gzip's own module does not in every Python."""
-    packer = zlib.compressobj(_LEVEL, zlib.DEFLATED, 31)
-    return packer.compress(content) + packer.flush()
+    """Compress data as one gzip member without a file name or timestamp.
+
+    This calls zlib directly because the header that the gzip module writes varies between Python versions.
+    """
+    compressor = zlib.compressobj(_COMPRESSION_LEVEL, zlib.DEFLATED, 31)
+    return compressor.compress(content) + compressor.flush()
 
 
 def _rechunk(blocks: Iterable[bytes], size: int) -> Iterator[bytes]:
-    """The same bytes in blocks of just ``size``, the last one apart."""
-    waiting = bytearray()
+    """Regroup a stream of blocks into blocks of exactly ``size`` bytes. The last block may be shorter."""
+    buffer = bytearray()
     for block in blocks:
-        waiting += block
-        while len(waiting) >= size:
-            yield bytes(waiting[:size])
-            del waiting[:size]
-    if waiting:
-        yield bytes(waiting)
+        buffer += block
+        while len(buffer) >= size:
+            yield bytes(buffer[:size])
+            del buffer[:size]
+    if buffer:
+        yield bytes(buffer)
 
 
-def _side_by_side(work: Callable[[bytes], bytes], items: Iterable[bytes]) -> Iterator[bytes]:
-    """``work`` of each item, in order, on as many threads as there are processors; only so many are held at once."""
-    threads = min(os.cpu_count() or 1, _THREADS_MAX)
+def _parallel_map(function: Callable[[bytes], bytes], items: Iterable[bytes]) -> Iterator[bytes]:
+    """Apply ``function`` to each item in a thread pool and yield the results in order, with bounded read-ahead."""
+    threads = min(os.cpu_count() or 1, _MAX_THREADS)
     running: deque[Future[bytes]] = deque()
     with ThreadPoolExecutor(threads) as pool:
         for item in items:
-            running.append(pool.submit(work, item))
+            running.append(pool.submit(function, item))
             if len(running) > threads:
                 yield running.popleft().result()
         while running:
@@ -144,24 +170,27 @@ def _side_by_side(work: Callable[[bytes], bytes], items: Iterable[bytes]) -> Ite
 
 @lru_cache(maxsize=4)
 def _compress_shared_script(name: str, content: bytes) -> bytes:
-    return gzip.compress(_member(name, content), _SHARED_LEVEL, mtime=0)
+    """Return a script's tar member as a gzip member. The result is cached because every bundle contains it."""
+    return gzip.compress(_build_tar_member(name, content), _SHARED_COMPRESSION_LEVEL, mtime=0)
 
 
-def _member(name: str, content: bytes) -> bytes:
+def _build_tar_member(name: str, content: bytes) -> bytes:
+    """Return the tar header, content and padding of one file."""
     return build_tar_header(name, len(content)) + content + bytes(-len(content) % tarfile.BLOCKSIZE)
 
 
 @lru_cache(maxsize=256)
-def build_tar_header(name: str, size: int, *, folder: bool = False) -> bytes:
-    """The tar header of one file or folder: nothing in it depends on more than its name and size."""
+def build_tar_header(name: str, size: int, *, is_directory: bool = False) -> bytes:
+    """Return the tar header of a file or directory, with a fixed timestamp, owner and mode."""
     info = tarfile.TarInfo(f"./{name}")
     info.size, info.mtime = size, MTIME
-    info.mode = layout.MODE_PRIVATE_DIR if folder else layout.MODE_SECRET
+    info.mode = layout.MODE_PRIVATE_DIR if is_directory else layout.MODE_SECRET
     info.uname = info.gname = "root"
-    info.type = tarfile.DIRTYPE if folder else tarfile.REGTYPE
+    info.type = tarfile.DIRTYPE if is_directory else tarfile.REGTYPE
     return info.tobuf(tarfile.GNU_FORMAT, "utf-8", "strict")
 
 
-def _folders(entries: list[BundleEntry]) -> list[str]:
-    paths = (PurePosixPath(layout.payload_path(each.destination)) for each in entries)
-    return sorted({str(folder) for path in paths for folder in path.parents} - {"."})
+def _list_directories(entries: list[BundleEntry]) -> list[str]:
+    """Return the sorted payload directories that contain the entries, including intermediate directories."""
+    paths = (PurePosixPath(layout.payload_path(entry.destination)) for entry in entries)
+    return sorted({str(directory) for path in paths for directory in path.parents} - {"."})

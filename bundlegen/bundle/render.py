@@ -1,4 +1,4 @@
-"""Texts from templates: everything a bundle holds besides keys, certificates and the installer. Pure."""
+"""Rendering of the configuration files and helper scripts in a bundle from templates."""
 
 from __future__ import annotations
 
@@ -24,33 +24,46 @@ if TYPE_CHECKING:
 
 
 class Renderer:
-    """Renders the texts of one cluster. ``token``: etcd's initial cluster token. ``first_starts``: by name, those of
-    existing members; all others belong to a new cluster."""
+    """Renders the templates for one cluster.
 
-    def __init__(self, cluster: Cluster, token: str, first_starts: Mapping[str, BootstrapConfig] | None = None) -> None:
+    Args:
+        cluster: The specification.
+        token: etcd's initial cluster token.
+        bootstrap_configs: The bootstrap settings of the members of an existing cluster, by host name. Any other host
+            is treated as a member of a new cluster.
+
+    Attributes:
+        cluster: The specification.
+        specification_text: The specification in canonical form.
+        shared_entries: A cache for bundle entries that are the same for several hosts.
+    """
+
+    def __init__(
+        self, cluster: Cluster, token: str, bootstrap_configs: Mapping[str, BootstrapConfig] | None = None
+    ) -> None:
         self.cluster = cluster
         self._token = token
-        self._first_starts = first_starts or {}
-        self._founding = member.build_new_cluster_bootstrap(cluster)
+        self._bootstrap_configs = bootstrap_configs or {}
+        self._new_cluster_bootstrap = member.build_new_cluster_bootstrap(cluster)
         self.specification_text = canonical.CanonicalSpec(cluster)
-        self._kube = cluster.kubernetes
+        self._release = cluster.kubernetes
         self.shared_entries: Final[dict[str, tuple[BundleEntry, ...]]] = {}
 
-    def with_bootstrap_configs(self, first_starts: Mapping[str, BootstrapConfig]) -> Renderer:
-        """The same where members were born otherwise."""
-        other = copy(self)
-        other._first_starts = first_starts
-        return other
+    def with_bootstrap_configs(self, bootstrap_configs: Mapping[str, BootstrapConfig]) -> Renderer:
+        """Return a copy of this renderer that uses different bootstrap settings and shares its caches."""
+        renderer = copy(self)
+        renderer._bootstrap_configs = bootstrap_configs
+        return renderer
 
     @cached_property
-    def _values(self) -> Mapping[str, Any]:
-        """What templates may name."""
+    def _common_variables(self) -> Mapping[str, Any]:
+        """The variables that are available to every template."""
         cluster, state_dir = self.cluster, layout.state_dir(self.cluster.name)
-        # without the line that tells shellcheck its dialect
+        # Drop the first line, which is a shellcheck directive.
         _, _, log_functions = read_template("install/facts/wal.sh").partition("\n")
         return {
             "cluster": cluster,
-            "kube": self._kube,
+            "kube": self._release,
             "pki_dir": layout.PKI_DIR,
             "state_dir": state_dir,
             "config": build_kubelet_configuration(cluster),
@@ -68,45 +81,47 @@ class Renderer:
         }
 
     def _kubelet_flags(self) -> list[str]:
-        """The flags that this kubelet needs, and no other."""
+        """Return the command-line flags that this version of the kubelet needs."""
         flags = [f"--config={self.cluster.kubelet.config_file}"]
-        if self._kube.needs_remote_runtime_flag:
+        if self._release.needs_remote_runtime_flag:
             flags.append("--container-runtime=remote")
-        if not self._kube.has_runtime_endpoint_field:
+        if not self._release.has_runtime_endpoint_field:
             flags.append(f"--container-runtime-endpoint={self.cluster.kubelet.container_runtime_endpoint}")
         return flags
 
     def render_template(self, template: str, **values: Any) -> str:
-        """The text that the template becomes. ``values``: what it names beside what all may, or in place of that."""
-        return get_jinja_environment().get_template(template).render({**self._values, **values})
+        """Render the named template. ``values`` add to or override the variables available to every template."""
+        return get_jinja_environment().get_template(template).render({**self._common_variables, **values})
 
-    def first_start(self, host: AnyHostSpec) -> BootstrapConfig:
-        """With what the member of ``host`` is started for the first time."""
-        return self._first_starts.get(host.name, self._founding)
+    def _get_bootstrap_config(self, host: AnyHostSpec) -> BootstrapConfig:
+        """Return the settings with which the member on ``host`` is, or was, first started."""
+        return self._bootstrap_configs.get(host.name, self._new_cluster_bootstrap)
 
     def render_specification(self, host: AnyHostSpec | None) -> bytes:
-        """``cluster.json``: the specification that the files of ``host`` are made from; None: those of images."""
+        """Return cluster.json, the specification embedded in the bundle of ``host`` (None for the base bundle)."""
         if host is None:
             return canonical.serialize_spec(canonical.filter_for_base(self.specification_text.full_spec))
         return self.specification_text.serialize_for_host(host.name)
 
     def render_kubeadm_config(self, host: AnyHostSpec) -> str:
-        """``kubeadmcfg.yaml``: kubeadm's two documents, with everything pinned that it would look for elsewhere."""
+        """Render the kubeadm configuration for ``host``, pinning every value that kubeadm would otherwise detect."""
         if isinstance(host, ControlPlaneHost):
-            return self._control_plane_config(host)
+            return self._render_control_plane_config(host)
         return self.render_template(
             "kubeadmcfg.yaml.j2",
             host=host,
             sans=tuple(dict.fromkeys((host.address, *host.extra_sans))),
-            names_algorithm=self._kube.supports_algorithm(self.cluster.pki.encryption_algorithm),
-            extra_args=member.build_kubeadm_extra_args(self.cluster, host, self._token, self.first_start(host)),
+            names_algorithm=self._release.supports_algorithm(self.cluster.pki.encryption_algorithm),
+            extra_args=member.build_kubeadm_extra_args(
+                self.cluster, host, self._token, self._get_bootstrap_config(host)
+            ),
         )
 
-    def _control_plane_config(self, host: ControlPlaneHost) -> str:
-        """The same for a control plane, whose etcd is this cluster."""
+    def _render_control_plane_config(self, host: ControlPlaneHost) -> str:
+        """Render the kubeadm configuration for a control plane that uses this cluster as its external etcd."""
         section = self.cluster.control_plane
         if section is None:
-            raise ValueError("the specification names no control planes")
+            raise ValueError("the specification has no control planes")
         return self.render_template(
             "control-plane/kubeadm.yaml.j2",
             host=host,
@@ -115,23 +130,25 @@ class Renderer:
         )
 
     def render_static_pod(self, host: AnyHostSpec) -> str:
-        """``etcd.yaml`` for ``manifest: rendered``: what kubeadm of this version would write, equal in meaning."""
+        """Render etcd.yaml for ``manifest: rendered``. It is equivalent to the manifest that kubeadm generates."""
         return self.render_template(
             "manifests/etcd.yaml.j2",
             advertise_client_urls=member.client_url(self.cluster, host),
-            flags=member.build_etcd_flags(self.cluster, host, self._token, self.first_start(host)),
+            flags=member.build_etcd_flags(self.cluster, host, self._token, self._get_bootstrap_config(host)),
             image=member.etcd_image(self.cluster),
             metrics_host=loopback_for(host.address),
-            probes=self._kube.probes,
-            probe_port="probe-port" if self._kube.has_named_probe_port else self.cluster.ports.metrics,
+            probes=self._release.probes,
+            probe_port="probe-port" if self._release.has_named_probe_port else self.cluster.ports.metrics,
             priority=kubernetes.PRIORITY_NODE_CRITICAL,
         )
 
-    def build_conf_values(self, host: AnyHostSpec, bundle: BundleMetadata) -> dict[str, str]:
-        """Everything install.sh has to know about ``host``."""
-        return conf.build_host_conf(self.cluster, host, self._token, self.first_start(host), bundle)
+    def build_conf_values(self, host: AnyHostSpec, metadata: BundleMetadata) -> dict[str, str]:
+        """Return the values of bundle.conf for ``host``."""
+        return conf.build_host_conf(self.cluster, host, self._token, self._get_bootstrap_config(host), metadata)
 
-    def render_bundle_conf(self, host: AnyHostSpec | None, bundle: BundleMetadata) -> str:
-        """``bundle.conf`` of ``host``; None: of the bundle for images."""
-        values = conf.build_base_conf(self.cluster, bundle) if host is None else self.build_conf_values(host, bundle)
+    def render_bundle_conf(self, host: AnyHostSpec | None, metadata: BundleMetadata) -> str:
+        """Render bundle.conf for ``host``, or for the base bundle if ``host`` is None."""
+        values = (
+            conf.build_base_conf(self.cluster, metadata) if host is None else self.build_conf_values(host, metadata)
+        )
         return self.render_template("bundle.conf.j2", values=dict(sorted(values.items())))

@@ -1,4 +1,4 @@
-"""Two CAs in force: what the record says of them, and what API servers are given, against the bundles."""
+"""Verification of a CA rotation: the CAs in the change record, and the files provided for API servers."""
 
 from __future__ import annotations
 
@@ -26,68 +26,73 @@ API_SERVER_CERT_FILE: Final = f"{layout.CONTROL_PLANE_DIR}/{_CLIENT}.crt"
 API_SERVER_KEY_FILE: Final = f"{layout.CONTROL_PLANE_DIR}/{_CLIENT}.key"
 
 
-def list_active_cas(bundle: Bundle, given: ChangeRecord) -> list[RecordCertificate]:
-    """The CAs in force, as the record has them: the one that signs first.
+def list_active_cas(bundle: Bundle, record: ChangeRecord) -> list[RecordCertificate]:
+    """Return the active CAs as the change record should list them, with the signing CA first.
 
-    Where two are, a bundle holds the second one's cross certificate alone; then what the record tells of it counts, if
-    that can be. Raises ValueError, in words, where a certificate cannot be read.
+    During a rotation, a bundle contains only the cross certificate of the new CA. The record's description of that CA
+    is therefore accepted if it is consistent with the cross certificate.
+
+    Raises:
+        ValueError: A certificate in the bundle cannot be parsed.
     """
     trusted = certs.parse_certificate(bundle.content(CA_CERTIFICATE_PATH) or b"")
     client = certs.parse_certificate(bundle.content(_CLIENT_CERTIFICATE) or b"")
     if not client.chain or has_same_subject_and_key(client.chain[0], trusted.x509):
         return [RecordCertificate.from_cert_info(trusted.info)]
-    told = given.cas[0] if given.cas else given.ca
+    recorded_ca = record.cas[0] if record.cas else record.ca
     cross = describe_pem(certificate_pem(client.chain[0]))
-    can_be = (told.subject, told.issuer, told.algorithm, told.ca) == (
-        cross.subject,
-        cross.subject,
-        cross.algorithm,
-        True,
+    is_consistent = (
+        recorded_ca.ca
+        and recorded_ca.subject == recorded_ca.issuer == cross.subject
+        and recorded_ca.algorithm == cross.algorithm
     )
-    return [told if can_be else RecordCertificate.from_cert_info(cross), RecordCertificate.from_cert_info(trusted.info)]
+    signing_ca = recorded_ca if is_consistent else RecordCertificate.from_cert_info(cross)
+    return [signing_ca, RecordCertificate.from_cert_info(trusted.info)]
 
 
 def list_api_server_files(bundles: Sequence[Bundle]) -> tuple[str, ...]:
-    """The files for API servers that belong into the folder of these bundles, unless some are of control planes."""
-    another_ca = any(bundle.conf["CA_ROUND"] in ("1", "now") for bundle in bundles)
-    if not another_ca or any(bundle.is_control_plane for bundle in bundles):
+    """Return the names of the files that the change directory must provide for API servers.
+
+    They are needed only if the change introduces a new CA and has no control plane bundles. A sealed change omits the
+    private key.
+    """
+    introduces_ca = any(bundle.conf["CA_ROUND"] in ("1", "now") for bundle in bundles)
+    if not introduces_ca or any(bundle.is_control_plane for bundle in bundles):
         return ()
-    sealed = any(bundle.conf["SEALED"] == "yes" for bundle in bundles)
-    return (
-        (API_SERVER_CA_FILE, API_SERVER_CERT_FILE)
-        if sealed
-        else (API_SERVER_CA_FILE, API_SERVER_CERT_FILE, API_SERVER_KEY_FILE)
-    )
+    if any(bundle.conf["SEALED"] == "yes" for bundle in bundles):
+        return (API_SERVER_CA_FILE, API_SERVER_CERT_FILE)
+    return (API_SERVER_CA_FILE, API_SERVER_CERT_FILE, API_SERVER_KEY_FILE)
 
 
 def check_api_server_files(
-    files: ChangeFiles, bundles: Sequence[Bundle], given: ChangeRecord
+    files: ChangeFiles, bundles: Sequence[Bundle], record: ChangeRecord
 ) -> Iterator[VerifyFinding]:
-    """What is wrong with the files for API servers."""
+    """Yield findings for API server files that are not listed or do not match the bundles and the change record."""
     names = list_api_server_files(bundles)
     for name in names:
         if name not in files.checksums:
-            yield VerifyFinding(name, f"is not in {layout.CHECKSUMS_FILE}")
-    first = next((each for each in bundles if each.owner == given.hosts[0].name), None)
-    # what is missing or altered has been said, and says nothing more
+            yield VerifyFinding(name, f"is not listed in {layout.CHECKSUMS_FILE}")
+    first_bundle = next((bundle for bundle in bundles if bundle.owner == record.hosts[0].name), None)
+    # Missing and modified files have already been reported.
     if (
         not names
-        or first is None
+        or first_bundle is None
         or not all(name in files.checksums and files.has_valid_checksum(name) for name in names)
     ):
         return
     try:
-        pair = {name: files.read(name) for name in names if name != API_SERVER_CA_FILE}
-        found = x509.load_pem_x509_certificates(files.read(API_SERVER_CA_FILE))
+        client_files = {name: files.read(name) for name in names if name != API_SERVER_CA_FILE}
+        cas = x509.load_pem_x509_certificates(files.read(API_SERVER_CA_FILE))
     except (ValueError, VerificationError) as error:
-        yield VerifyFinding(API_SERVER_CA_FILE, f"or what is beside it cannot be read: {error}")
+        yield VerifyFinding(API_SERVER_CA_FILE, f"cannot read the files for API servers: {error}")
         return
     for name, path in (
         (API_SERVER_CERT_FILE, _CLIENT_CERTIFICATE),
         (API_SERVER_KEY_FILE, layout.pki_path(f"{_CLIENT}.key")),
     ):
-        if name in pair and pair[name] != first.content(path):
-            yield VerifyFinding(name, f"is not the one of {first.owner}")
-    told = [each.sha256_fingerprint for each in reversed(given.cas)]
-    if list(map(fingerprint, found)) != told or certificate_pem(found[0]) != first.content(CA_CERTIFICATE_PATH):
-        yield VerifyFinding(API_SERVER_CA_FILE, "does not hold just the CAs in force")
+        if name in client_files and client_files[name] != first_bundle.content(path):
+            yield VerifyFinding(name, f"differs from the file in the bundle for {first_bundle.owner}")
+    expected_fingerprints = [ca.sha256_fingerprint for ca in reversed(record.cas)]
+    starts_with_bundle_ca = certificate_pem(cas[0]) == first_bundle.content(CA_CERTIFICATE_PATH)
+    if list(map(fingerprint, cas)) != expected_fingerprints or not starts_with_bundle_ca:
+        yield VerifyFinding(API_SERVER_CA_FILE, "does not contain exactly the active CAs")

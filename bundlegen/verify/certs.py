@@ -1,4 +1,4 @@
-"""Certificates and keys out of a bundle: whatever is wrong with them is the bundle's fault, never a traceback."""
+"""Parsing of untrusted certificates and keys from a bundle. Every parsing failure is raised as ValueError."""
 
 from __future__ import annotations
 
@@ -13,51 +13,64 @@ from bundlegen.pki.certinfo import CertInfo, describe_certificate
 from bundlegen.pki.validation import has_same_subject_and_key, is_signed_by
 
 X509: TypeAlias = x509.Certificate
-_LONGEST: Final = 64 * 1024
+_MAX_PEM_BYTES: Final = 64 * 1024
 
 
 class ParsedCertificate(NamedTuple):
-    """A certificate, in words, and the fingerprint of its public key. ``chain``: those that follow it in its file."""
+    """The contents of a certificate file.
+
+    Attributes:
+        x509: The first certificate in the file.
+        info: The fields of that certificate.
+        key_fingerprint: The SHA-256 of its public key (DER, SubjectPublicKeyInfo).
+        chain: The remaining certificates in the file.
+        has_only_certificates: Whether the file contains nothing but PEM certificates.
+    """
 
     x509: X509
     info: CertInfo
     key_fingerprint: str
     chain: tuple[X509, ...]
     has_only_certificates: bool
-    """Whether the file holds certificates and nothing else."""
 
     def has_cross_certificate_for(self, ca: X509) -> bool:
-        """Whether the cross certificate of the CA that signed it follows, which ``ca`` has signed or is."""
+        """Return whether the chain is a single certificate that ``ca`` signed or that has its subject and key."""
         return len(self.chain) == 1 and (is_signed_by(self.chain[0], ca) or has_same_subject_and_key(self.chain[0], ca))
 
 
 @lru_cache(maxsize=4096)
 def parse_certificate(pem: bytes) -> ParsedCertificate:
-    """The certificate in ``pem``. Raises ValueError if there is none that can be read."""
-    _limit(pem)
+    """Parse a PEM certificate and its chain. Raise ValueError if the data is invalid or too large."""
+    _reject_oversized_pem(pem)
     try:
-        found, *chain = x509.load_pem_x509_certificates(pem)
-        info = describe_certificate(found)
-        public = found.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
-        pure = b"".join(each.public_bytes(Encoding.PEM) for each in (found, *chain)) == pem
-    # The parsers raise more kinds of errors than they document.
+        certificate, *chain = x509.load_pem_x509_certificates(pem)
+        info = describe_certificate(certificate)
+        public_der = certificate.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+        has_only_certificates = b"".join(item.public_bytes(Encoding.PEM) for item in (certificate, *chain)) == pem
+    # The parsers raise more exception types than they document.
     except Exception as error:
-        raise ValueError("not a certificate that can be read") from error
-    return ParsedCertificate(found, info, hashlib.sha256(public).hexdigest(), tuple(chain), pure)
+        raise ValueError("not a valid certificate") from error
+    return ParsedCertificate(
+        certificate, info, hashlib.sha256(public_der).hexdigest(), tuple(chain), has_only_certificates
+    )
 
 
 @lru_cache(maxsize=4096)
 def fingerprint_private_key(pem: bytes) -> str:
-    """SHA-256 of the public half of a private key (DER, SubjectPublicKeyInfo). Raises ValueError for anything else."""
-    _limit(pem)
+    """Return the SHA-256 of the public key (DER, SubjectPublicKeyInfo) that belongs to a PEM private key.
+
+    Raises:
+        ValueError: The data is not an unencrypted private key, or is too large.
+    """
+    _reject_oversized_pem(pem)
     try:
         key = load_pem_private_key(pem, password=None, unsafe_skip_rsa_key_validation=True)
-        public = key.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+        public_der = key.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     except Exception as error:
-        raise ValueError("not a private key that can be read") from error
-    return hashlib.sha256(public).hexdigest()
+        raise ValueError("not a valid private key") from error
+    return hashlib.sha256(public_der).hexdigest()
 
 
-def _limit(pem: bytes) -> None:
-    if len(pem) > _LONGEST:
-        raise ValueError("too large to be read")
+def _reject_oversized_pem(pem: bytes) -> None:
+    if len(pem) > _MAX_PEM_BYTES:
+        raise ValueError("too large for a certificate or key")

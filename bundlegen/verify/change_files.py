@@ -1,4 +1,4 @@
-"""The files of a change folder, as its SHA256SUMS names them, and what is found wrong with them."""
+"""Access to the files that a change directory lists in SHA256SUMS, and the type that reports problems with them."""
 
 from __future__ import annotations
 
@@ -15,14 +15,20 @@ from bundlegen.record.files import MAX_RECORD_BYTES
 from bundlegen.record.schema import RecordPart
 from bundlegen.system.files import file_sha256, open_regular_file
 
-_SUM_LINE: Final = re.compile(r"([0-9a-f]{64})  ((?:[a-z][a-z-]*/)?[A-Za-z0-9_+@][A-Za-z0-9._+@-]*)", re.ASCII)
-_PART: Final = r"(\.[0-9]{3})?(\.[A-Za-z0-9]{1,16})?"
-_BLOCK: Final = 1 << 20
+_CHECKSUM_LINE: Final = re.compile(r"([0-9a-f]{64})  ((?:[a-z][a-z-]*/)?[A-Za-z0-9_+@][A-Za-z0-9._+@-]*)", re.ASCII)
+_PART_SUFFIX: Final = r"(\.[0-9]{3})?(\.[A-Za-z0-9]{1,16})?"
+_BLOCK_SIZE: Final = 1 << 20
 FILES_WITHOUT_CHECKSUM: Final = (layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE)
 
 
 class VerifyFinding(NamedTuple):
-    """``where`` is the bundle's or file's name. ``fatal``: verification fails; otherwise only worth knowing."""
+    """An error or warning from verification.
+
+    Attributes:
+        where: The name of the affected bundle, file or directory.
+        sentence: The message.
+        fatal: True for an error, which fails verification. False for a warning.
+    """
 
     where: str
     sentence: str
@@ -32,10 +38,29 @@ class VerifyFinding(NamedTuple):
         return f"{self.where}: {self.sentence}"
 
 
-class ChangeFiles(NamedTuple):
-    """``content``: the bytes of SHA256SUMS, and ``sums`` what it says by name: what was signed is what is used.
+class UnreadableFileError(VerificationError):
+    """A file in a change directory cannot be read.
 
-    ``just_written``: by the caller, who knows their sums; large files are not read again, and nothing is signed yet.
+    Attributes:
+        problem: The message without the file name, for use in a finding.
+    """
+
+    def __init__(self, path: Path, problem: str) -> None:
+        super().__init__(f"{path.name} {problem}")
+        self.problem = problem
+
+
+class ChangeFiles(NamedTuple):
+    """A change directory and its SHA256SUMS file.
+
+    SHA256SUMS is read only once, so the checksums in use are exactly those whose signature is verified.
+
+    Attributes:
+        directory: The change directory.
+        content: The raw content of SHA256SUMS.
+        checksums: The parsed content of SHA256SUMS, by file name.
+        just_written: Whether the caller has just written the files and computed their checksums. If so, large files
+            are not read again and no signature is expected yet.
     """
 
     directory: Path
@@ -44,61 +69,79 @@ class ChangeFiles(NamedTuple):
     just_written: bool = False
 
     def has_valid_checksum(self, name: str) -> bool:
-        """Whether the file has the sum that is listed."""
+        """Return whether a file matches its checksum in SHA256SUMS. Always true if ``just_written`` is set."""
         return self.just_written or file_sha256(self.directory / name) == self.checksums.get(name)
 
     def read(self, name: str) -> bytes:
-        """The bytes of a small file. Raises VerificationError if it is missing, no file, or large."""
-        return read_small(self.directory / name)
+        """Return the content of a file in the directory. Raise UnreadableFileError if it cannot be read safely."""
+        return _read_bounded_file(self.directory / name)
 
-    def verify_split_parts(self, whole: str, digest: str) -> tuple[RecordPart, ...]:
-        """The parts of a file that are listed, which are it when they are joined. Raises ValueError, in words."""
-        names = sorted(name for name in self.checksums if name != whole and is_split_part(name, whole))
-        found, joined = [], sha256()
+    def verify_split_parts(self, original_name: str, checksum: str) -> tuple[RecordPart, ...]:
+        """Return the parts of a split file after checking that they concatenate to the expected checksum.
+
+        The result is empty if the file was not split.
+
+        Raises:
+            ValueError: A part cannot be read, or the checksum differs. The message is phrased as a finding about the
+                change record.
+        """
+        names = sorted(name for name in self.checksums if name != original_name and is_split_part(name, original_name))
+        parts, digest = [], sha256()
         for name in names:
             try:
                 with open_regular_file(self.directory / name) as stream:
-                    found.append(
+                    parts.append(
                         RecordPart(name=name, size=os.fstat(stream.fileno()).st_size, sha256=self.checksums[name])
                     )
-                    while not self.just_written and (block := stream.read(_BLOCK)):
-                        joined.update(block)
+                    while not self.just_written and (block := stream.read(_BLOCK_SIZE)):
+                        digest.update(block)
             except OSError as error:
-                raise ValueError(f"speaks of {name}, which cannot be read: {error.strerror}") from error
-        if names and not self.just_written and joined.hexdigest() != digest:
-            raise ValueError(f"speaks of parts of {whole} that are not what it is made of")
-        return tuple(found)
+                raise ValueError(f"refers to {name}, which cannot be read: {error.strerror}") from error
+        if names and not self.just_written and digest.hexdigest() != checksum:
+            raise ValueError(f"refers to parts that do not concatenate to {original_name}")
+        return tuple(parts)
 
 
-def load_change_files(folder: Path, *, just_written: bool = False) -> ChangeFiles:
-    """Raises VerificationError if SHA256SUMS is missing, or holds anything but sums and plain names."""
-    content = read_small(folder / layout.CHECKSUMS_FILE)
-    sums: dict[str, str] = {}
+def load_change_files(directory: Path, *, just_written: bool = False) -> ChangeFiles:
+    """Read and parse the SHA256SUMS file of a change directory.
+
+    Raises:
+        VerificationError: SHA256SUMS is unreadable, or contains an invalid line or an unsafe file name.
+    """
+    content = _read_bounded_file(directory / layout.CHECKSUMS_FILE)
+    checksums: dict[str, str] = {}
     for line in content.decode("utf-8", "replace").removesuffix("\n").split("\n"):
-        match = _SUM_LINE.fullmatch(line)
-        if match is None or match[2] in sums or match[2] in FILES_WITHOUT_CHECKSUM:
-            raise VerificationError(f"{layout.CHECKSUMS_FILE} holds a line that is not a SHA-256 and a file's name")
-        sums[match[2]] = match[1]
-    return ChangeFiles(folder, content, sums, just_written)
+        match = _CHECKSUM_LINE.fullmatch(line)
+        if match is None or match[2] in checksums or match[2] in FILES_WITHOUT_CHECKSUM:
+            raise VerificationError(f"{layout.CHECKSUMS_FILE} contains an invalid line (expected: SHA-256, file name)")
+        checksums[match[2]] = match[1]
+    return ChangeFiles(directory, content, checksums, just_written)
 
 
-def is_split_part(name: str, whole: str) -> bool:
-    """Whether a file called ``name`` may be one of the parts of ``whole``, or that file itself."""
-    return name.startswith(whole) and re.fullmatch(_PART, name.removeprefix(whole), re.ASCII) is not None
+def is_split_part(name: str, original_name: str) -> bool:
+    """Return whether ``name`` is ``original_name`` itself, or that name with a part number or extension appended."""
+    return (
+        name.startswith(original_name)
+        and re.fullmatch(_PART_SUFFIX, name.removeprefix(original_name), re.ASCII) is not None
+    )
 
 
-def read_small(path: Path) -> bytes:
-    """The bytes of a small file. Raises VerificationError if it is missing, no file, or large."""
+def _read_bounded_file(path: Path) -> bytes:
+    """Return the content of a regular file of at most ``MAX_RECORD_BYTES``.
+
+    Raises:
+        UnreadableFileError: The file is missing, unreadable, too large, a symbolic link, or not a regular file.
+    """
     try:
         if path.is_symlink():
-            raise VerificationError(f"{path.name} is a symbolic link")
+            raise UnreadableFileError(path, "is a symbolic link")
         with open_regular_file(path) as stream:
-            # Python makes room for all that is asked for before it reads.
+            # read() allocates the requested size up front, so request no more than the file contains.
             content = stream.read(min(os.fstat(stream.fileno()).st_size, MAX_RECORD_BYTES) + 1)
     except FileNotFoundError as error:
-        raise VerificationError(f"{path.name} is missing") from error
+        raise UnreadableFileError(path, "is missing") from error
     except OSError as error:
-        raise VerificationError(f"{path.name} cannot be read: {error.strerror or error}") from error
+        raise UnreadableFileError(path, f"cannot be read: {error.strerror or error}") from error
     if len(content) > MAX_RECORD_BYTES:
-        raise VerificationError(f"{path.name} is far too large")
+        raise UnreadableFileError(path, "is too large")
     return content

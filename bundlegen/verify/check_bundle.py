@@ -1,4 +1,4 @@
-"""Is one bundle what it should be? Every check says what is wrong in one sentence of its own. Reads no disk."""
+"""Verification of a single bundle that has already been read. Each check yields one message per problem."""
 
 from __future__ import annotations
 
@@ -19,16 +19,20 @@ from bundlegen.verify import certs, known_scripts
 from bundlegen.verify.reader import Bundle, ManifestLine, parse_bundle_conf
 from bundlegen.verify.reconstruct import CA_CERTIFICATE_PATH, CA_KEY_PATH, reconstruct_bundle_plan
 
-_SHOWN: Final = 5
-_SEALED_START: Final = b"Salted__"
-_SEALED_BLOCK: Final = 16
-_SEALED_MAX: Final = 16 << 10
+_MAX_REPORTED_KEYS: Final = 5
+_SEALED_MAGIC: Final = b"Salted__"
+_CIPHER_BLOCK_SIZE: Final = 16
+_MAX_SEALED_BYTES: Final = 16 << 10
 
 
 class BundleCheckResult(NamedTuple):
-    """A bundle, its plan as bundlegen would make it, if it can be told, and in what it is not that: sentences.
+    """The result of checking one bundle.
 
-    ``made_by``: the other version of bundlegen that made it, which alone can prove its files; empty for this one.
+    Attributes:
+        bundle: The bundle.
+        plan: The reconstructed plan, or None if the bundle could not be reconstructed.
+        faults: One message for each problem.
+        made_by: The version of bundlegen that built the bundle. Empty means this version.
     """
 
     bundle: Bundle
@@ -38,43 +42,53 @@ class BundleCheckResult(NamedTuple):
 
     @property
     def unproven(self) -> tuple[str, ...]:
-        """What cannot be told of a bundle that another version made: a sentence, or none."""
-        said = f"was made by bundlegen {self.made_by}: it is whole, and only that version can prove its files"
-        return (said,) if self.made_by else ()
+        """A warning if another version built the bundle, because only that version can reconstruct it."""
+        if not self.made_by:
+            return ()
+        return (
+            f"was built by bundlegen {self.made_by}; it is intact, but only that version can fully verify its files",
+        )
 
 
 def check_bundle_contents(bundle: Bundle) -> BundleCheckResult:
-    """The bundle made again, and compared: whether bundlegen makes it so, whatever day it is."""
+    """Reconstruct a bundle from its embedded specification and report every difference.
+
+    A bundle from another version of bundlegen gets only the version-independent checks. The result does not depend on
+    the current time; see ``check_certificate_dates``.
+    """
     if (version := bundle.conf["BUNDLEGEN_VERSION"]) != __version__:
-        return BundleCheckResult(bundle, None, tuple(_of_another_version(bundle, version)), version)
-    wrong = list(_known_parts(bundle))
-    if unusable := list(conf.check_conf_values(bundle.conf)):
-        return BundleCheckResult(bundle, None, (*wrong, *unusable))
+        return BundleCheckResult(bundle, None, tuple(_check_other_version(bundle, version)), version)
+    faults = list(_check_scripts(bundle))
+    if conf_faults := list(conf.check_conf_values(bundle.conf)):
+        return BundleCheckResult(bundle, None, (*faults, *conf_faults))
     try:
         plan = reconstruct_bundle_plan(bundle)
     except ValueError as error:
-        return BundleCheckResult(bundle, None, (*wrong, str(error)))
-    for found in (_files(bundle, plan), _images(bundle), _pki(bundle, plan), _strays(bundle)):
-        wrong += found
-    return BundleCheckResult(bundle, plan, tuple(wrong))
+        return BundleCheckResult(bundle, None, (*faults, str(error)))
+    faults += _check_files(bundle, plan)
+    faults += _check_images(bundle)
+    faults += _check_pki(bundle, plan)
+    faults += _check_misplaced_keys(bundle)
+    return BundleCheckResult(bundle, plan, tuple(faults))
 
 
-def _known_parts(bundle: Bundle) -> Iterator[str]:
-    """What is known by its sum alone."""
+def _check_scripts(bundle: Bundle) -> Iterator[str]:
+    """Check that the stub and install.sh are the ones that the declared version of bundlegen writes."""
     if fault := known_scripts.check_stub(bundle):
         yield fault
-    says, version = bundle.conf["BUNDLEGEN_VERSION"], known_scripts.detect_installer_version(bundle)
+    declared_version = bundle.conf["BUNDLEGEN_VERSION"]
+    version = known_scripts.detect_installer_version(bundle)
     if not version:
-        yield f"{layout.INSTALLER} is not the one of any bundlegen known here (the bundle says {says})"
-    elif version != says:
-        yield f"{layout.INSTALLER} is that of bundlegen {version}, and the bundle says it was made by {says}"
+        yield f"{layout.INSTALLER} matches no known version of bundlegen (the bundle declares {declared_version})"
+    elif version != declared_version:
+        yield f"{layout.INSTALLER} is from bundlegen {version}, but the bundle declares version {declared_version}"
 
 
-def _of_another_version(bundle: Bundle, version: str) -> Iterator[str]:
-    """What holds for the bundles of every version; of a release, its scripts are known as well."""
+def _check_other_version(bundle: Bundle, version: str) -> Iterator[str]:
+    """Check the private keys of a bundle from another version, and also its scripts if that is a known release."""
     if version in known_scripts.RELEASED_INSTALLERS.values():
-        yield from _known_parts(bundle)
-    yield from _strays(bundle)
+        yield from _check_scripts(bundle)
+    yield from _check_misplaced_keys(bundle)
     for line in bundle.manifest:
         path = f"{line.destination.removesuffix('.key')}.crt"
         if line.destination.endswith(".key") and path in bundle.destinations:
@@ -83,133 +97,147 @@ def _of_another_version(bundle: Bundle, version: str) -> Iterator[str]:
             except ValueError as error:
                 yield f"{path} is {error}"
             else:
-                yield from _key(bundle, line.destination, certificate)
+                yield from _check_private_key(bundle, line.destination, certificate)
 
 
-def _files(bundle: Bundle, plan: BundlePlan) -> Iterator[str]:
-    """Just the files that this host has, with their modes, owners and bytes."""
-    wanted = {entry.destination: entry for entry in plan.entries}
-    for missing in sorted(wanted.keys() - bundle.destinations):
+def _check_files(bundle: Bundle, plan: BundlePlan) -> Iterator[str]:
+    """Check that the bundle contains exactly the planned files, with the planned modes, owners and content."""
+    planned = {entry.destination: entry for entry in plan.entries}
+    for missing in sorted(planned.keys() - bundle.destinations):
         yield f"{missing} is missing"
-    whose = "for images" if bundle.is_base else "of this host"
+    expected_bundle = "a base bundle" if bundle.is_base else "this host's bundle"
     for line in bundle.manifest:
-        entry = wanted.get(line.destination)
+        entry = planned.get(line.destination)
         if entry is None:
             content = bundle.content(line.destination) or b""
             kind = "a private key" if line.destination.endswith(".key") or b"PRIVATE KEY" in content else "a file"
-            yield f"holds {kind} that a bundle {whose} does not have: {line.destination}"
+            yield f"contains {kind} that does not belong in {expected_bundle}: {line.destination}"
         else:
-            yield from _file(bundle, line, entry)
+            yield from _check_file(bundle, line, entry)
 
 
-def _file(bundle: Bundle, line: ManifestLine, entry: BundleEntry) -> Iterator[str]:
+def _check_file(bundle: Bundle, line: ManifestLine, entry: BundleEntry) -> Iterator[str]:
+    """Check the mode, owner, encryption and checksum of one file against its planned entry."""
     name = line.destination
     if line.mode != entry.mode:
         if line.mode & 0o077 and entry.mode & 0o077 == 0 and name.endswith(".key"):
-            yield f"{name} would be readable by others on the host: mode {line.mode:04o}, not {entry.mode:04o}"
+            yield f"{name} would be accessible to other users: mode {line.mode:04o}, expected {entry.mode:04o}"
         else:
-            yield f"{name} has mode {line.mode:04o}, not {entry.mode:04o}"
+            yield f"{name} has mode {line.mode:04o}, expected {entry.mode:04o}"
     if line.owner != layout.OWNER:
-        yield f"{name} would belong to {line.owner}, not {layout.OWNER}"
+        yield f"{name} has owner {line.owner}, expected {layout.OWNER}"
     if entry.private and (bundle.conf["SEALED"] == "yes") != (name in bundle.sealed):
-        yield f"{name} is not sealed, though the bundle says that its keys are"
+        yield f"{name} is not encrypted, although the bundle is marked as sealed"
     if line.sha256 != entry.sha256 and name != layout.INSTALLER:
         if name == layout.BUNDLE_CONF:
-            yield from _conf(bundle, entry)
+            yield from _describe_conf_mismatch(bundle, entry)
         else:
-            yield f"{name} is not what bundlegen {__version__} makes of what this bundle holds"
+            yield f"{name} differs from the file that bundlegen {__version__} generates for this bundle"
 
 
-def _conf(bundle: Bundle, entry: BundleEntry) -> Iterator[str]:
-    """Which keys of bundle.conf are not as they follow, or that it is not written as it is."""
-    again = parse_bundle_conf(entry.content or b"")
-    differing = [key for key, value in again.items() if bundle.conf[key] != value]
-    for key in differing[:_SHOWN]:
-        yield f"{layout.BUNDLE_CONF} has {key}={bundle.conf[key][:80]!r}, and {again[key][:80]!r} follows from what it holds"
-    if len(differing) > _SHOWN:
-        yield f"{layout.BUNDLE_CONF} differs in {pluralize(len(differing) - _SHOWN, 'more key')}"
+def _describe_conf_mismatch(bundle: Bundle, entry: BundleEntry) -> Iterator[str]:
+    """Explain how bundle.conf differs from its reconstruction: in which values, or else only in formatting."""
+    expected = parse_bundle_conf(entry.content or b"")
+    differing = [key for key, value in expected.items() if bundle.conf[key] != value]
+    for key in differing[:_MAX_REPORTED_KEYS]:
+        yield f"{layout.BUNDLE_CONF} has {key}={bundle.conf[key][:80]!r}, expected {expected[key][:80]!r}"
+    if len(differing) > _MAX_REPORTED_KEYS:
+        yield f"{layout.BUNDLE_CONF} differs in {pluralize(len(differing) - _MAX_REPORTED_KEYS, 'more key')}"
     if not differing:
-        yield f"{layout.BUNDLE_CONF} is not written as bundlegen {__version__} writes it"
+        yield f"{layout.BUNDLE_CONF} has the expected values but is not formatted as bundlegen {__version__} writes it"
 
 
-def _strays(bundle: Bundle) -> Iterator[str]:
-    """No private key outside the files for private keys."""
+def _check_misplaced_keys(bundle: Bundle) -> Iterator[str]:
+    """Report private keys outside .key files, and any private key in a base bundle."""
     for name, content in sorted(bundle.files.items()):
         if b"PRIVATE KEY-----" in content and (bundle.is_base or not name.endswith(".key")):
-            yield f"{name} holds a private key, which does not belong there"
+            yield f"{name} contains an unexpected private key"
 
 
-def _images(bundle: Bundle) -> Iterator[str]:
-    for name, found in sorted(bundle.images_by_archive.items()):
-        if isinstance(found, str):
-            yield f"{layout.IMAGES_DIR}/{name} {found}"
+def _check_images(bundle: Bundle) -> Iterator[str]:
+    """Report the embedded image archives that failed the scan."""
+    for name, result in sorted(bundle.images_by_archive.items()):
+        if isinstance(result, str):
+            yield f"{layout.IMAGES_DIR}/{name} {result}"
 
 
-def _pki(bundle: Bundle, plan: BundlePlan) -> Iterator[str]:
-    found: dict[str, certs.ParsedCertificate] = {}
+def _check_pki(bundle: Bundle, plan: BundlePlan) -> Iterator[str]:
+    """Check the CA, every certificate and its chain, and that each private key matches its certificate."""
+    parsed: dict[str, certs.ParsedCertificate] = {}
     for path in sorted(entry.destination for entry in plan.entries if entry.destination.endswith(".crt")):
         if path not in bundle.destinations:
             continue
-        found[path] = certs.parse_certificate(bundle.content(path) or b"")
-        if not found[path].has_only_certificates:
-            yield f"{path} holds something else than certificates"
-    ca = found.get(CA_CERTIFICATE_PATH)
-    yield from (f"{path} {wrong}" for path, each in found.items() for wrong in _following(each, ca, bundle))
+        parsed[path] = certs.parse_certificate(bundle.content(path) or b"")
+        if not parsed[path].has_only_certificates:
+            yield f"{path} contains data other than certificates"
+    ca = parsed.get(CA_CERTIFICATE_PATH)
+    for path, certificate in parsed.items():
+        yield from (f"{path} {problem}" for problem in _check_chain(certificate, ca, bundle))
     if ca is not None:
-        to_another_ca = any(
-            each.chain and not has_same_subject_and_key(each.chain[0], ca.x509) for each in found.values()
+        is_rotating = any(
+            certificate.chain and not has_same_subject_and_key(certificate.chain[0], ca.x509)
+            for certificate in parsed.values()
         )
-        yield from (f"{CA_CERTIFICATE_PATH} {wrong}" for wrong in _ca(ca, plan, to_another_ca=to_another_ca))
+        yield from (f"{CA_CERTIFICATE_PATH} {problem}" for problem in _check_ca(ca, plan, is_rotating=is_rotating))
         if CA_KEY_PATH in bundle.destinations:
-            yield from _key(bundle, CA_KEY_PATH, ca)
-    for request in () if plan.machine is None else catalog.host_cert_requests(plan.specification.cluster, plan.machine):
+            yield from _check_private_key(bundle, CA_KEY_PATH, ca)
+    if plan.machine is None:
+        return
+    for request in catalog.host_cert_requests(plan.specification.cluster, plan.machine):
         path = layout.pki_path(f"{request.base_name}.crt")
-        if path in found:
-            if ca is not None:
-                issuer = found[path].chain[0] if found[path].chain else ca.x509
-                yield from (
-                    f"{path} {wrong}" for wrong in find_certificate_mismatches(request, found[path].x509, issuer)
-                )
-            yield from _key(bundle, layout.pki_path(f"{request.base_name}.key"), found[path])
+        leaf = parsed.get(path)
+        if leaf is None:
+            continue
+        if ca is not None:
+            issuer = leaf.chain[0] if leaf.chain else ca.x509
+            yield from (f"{path} {problem}" for problem in find_certificate_mismatches(request, leaf.x509, issuer))
+        yield from _check_private_key(bundle, layout.pki_path(f"{request.base_name}.key"), leaf)
 
 
-def _following(each: certs.ParsedCertificate, ca: certs.ParsedCertificate | None, bundle: Bundle) -> Iterator[str]:
-    """What follows a certificate in its file: nothing, or the cross certificate of the CA that signed it.
+def _check_chain(
+    certificate: certs.ParsedCertificate, ca: certs.ParsedCertificate | None, bundle: Bundle
+) -> Iterator[str]:
+    """Check the certificates that follow the first one in a file.
 
-    API servers, which read the CA when they start alone, are given the next one beside it.
+    A leaf certificate may be followed only by the cross certificate of its issuer. The CA file may contain a second
+    CA only on a control plane: API servers read that file only at startup, so they receive the next CA in advance.
     """
-    if each is ca:
-        if each.chain and not (bundle.is_control_plane and len(each.chain) == 1):
-            yield "holds more than one certificate"
-    elif ca is not None and each.chain and not each.has_cross_certificate_for(ca.x509):
-        yield "is followed by a certificate that does not lead to this bundle's CA"
-    elif bundle.conf["CA_ROUND"] == "1" and not each.chain:
-        yield "is not followed by the cross certificate, without which members that trust the old CA would refuse it"
+    if certificate is ca:
+        if certificate.chain and not (bundle.is_control_plane and len(certificate.chain) == 1):
+            yield "contains more than one certificate"
+    elif ca is not None and certificate.chain and not certificate.has_cross_certificate_for(ca.x509):
+        yield "is followed by a certificate that does not chain to this bundle's CA"
+    elif bundle.conf["CA_ROUND"] == "1" and not certificate.chain:
+        yield "lacks the cross certificate, so members that trust only the old CA would reject it"
 
 
-def _ca(ca: certs.ParsedCertificate, plan: BundlePlan, *, to_another_ca: bool) -> Iterator[str]:
-    """What is wrong with the CA; of one that was brought along, no more is known than that it is one.
+def _check_ca(ca: certs.ParsedCertificate, plan: BundlePlan, *, is_rotating: bool) -> Iterator[str]:
+    """Check the CA certificate against the specification.
 
-    ``to_another_ca``: hosts are on their way to another CA, and the specification tells of that one.
+    An external CA only has to be a CA and to match the pinned fingerprint, if there is one. The same applies while
+    ``is_rotating`` is true, because the specification then describes the next CA.
     """
     cluster = plan.specification.cluster
-    pin = cluster.pki.ca_fingerprint
-    if pin is not None and ca.info.fingerprint != pin:
-        yield f"is not the CA that {layout.SPEC_FILE} demands"
+    pinned_fingerprint = cluster.pki.ca_fingerprint
+    if pinned_fingerprint is not None and ca.info.fingerprint != pinned_fingerprint:
+        yield f"does not match the CA fingerprint in {layout.SPEC_FILE}"
     if not ca.info.is_ca:
-        yield "is not a certificate of an authority"
-    elif cluster.pki.ca_files is None and not to_another_ca:
-        # The store's CA stays where pki.encryptionAlgorithm changes.
+        yield "is not a CA certificate"
+    elif cluster.pki.ca_files is None and not is_rotating:
+        # Changing pki.encryptionAlgorithm does not replace the CA, so its algorithm may differ.
         algorithm = key_algorithm(ca.x509.public_key()) or "none"
         yield from find_certificate_mismatches(replace(catalog.ca_request(cluster), algorithm=algorithm), ca.x509, None)
 
 
-def _key(bundle: Bundle, path: str, certificate: certs.ParsedCertificate) -> Iterator[str]:
+def _check_private_key(bundle: Bundle, path: str, certificate: certs.ParsedCertificate) -> Iterator[str]:
+    """Check that the private key at ``path`` matches ``certificate``. For a sealed key, check only the format."""
     if path in bundle.sealed:
-        box = bundle.files[layout.sealed_path(path)]
-        whole = len(box) % _SEALED_BLOCK == 0 and 2 * _SEALED_BLOCK <= len(box) <= _SEALED_MAX
-        if not box.startswith(_SEALED_START) or not whole:
-            yield f"{layout.sealed_path(path)} is not a sealed key"
+        ciphertext = bundle.files[layout.sealed_path(path)]
+        has_valid_length = (
+            len(ciphertext) % _CIPHER_BLOCK_SIZE == 0 and 2 * _CIPHER_BLOCK_SIZE <= len(ciphertext) <= _MAX_SEALED_BYTES
+        )
+        if not ciphertext.startswith(_SEALED_MAGIC) or not has_valid_length:
+            yield f"{layout.sealed_path(path)} is not a valid sealed key"
         return
     content = bundle.content(path)
     if content is None:
@@ -220,11 +248,11 @@ def _key(bundle: Bundle, path: str, certificate: certs.ParsedCertificate) -> Ite
         yield f"{path} is {error}"
         return
     if fingerprint != certificate.key_fingerprint:
-        yield f"{path} is not the key of the certificate beside it"
+        yield f"{path} does not match its certificate"
 
 
 def check_certificate_dates(bundle: Bundle, at: datetime) -> Iterator[str]:
-    """Sentences: the certificates that can be read and are not valid at that moment."""
+    """Yield a message for each certificate that is expired or not yet valid at ``at``. Skip unparsable files."""
     for line in bundle.manifest:
         if not (line.destination.startswith("/") and line.destination.endswith(".crt")):
             continue
@@ -232,7 +260,8 @@ def check_certificate_dates(bundle: Bundle, at: datetime) -> Iterator[str]:
             info = certs.parse_certificate(bundle.content(line.destination) or b"").info
         except ValueError:
             continue
+        as_of = f"(checked for {format_timestamp(at)})"
         if at > info.not_after:
-            yield f"{line.destination} expired on {format_timestamp(info.not_after)}, before {format_timestamp(at)}"
+            yield f"{line.destination} expired on {format_timestamp(info.not_after)} {as_of}"
         elif at < info.not_before:
-            yield f"{line.destination} is not valid before {format_timestamp(info.not_before)}, after {format_timestamp(at)}"
+            yield f"{line.destination} is not valid before {format_timestamp(info.not_before)} {as_of}"

@@ -1,4 +1,4 @@
-"""Is a change folder what it should be? Whole files first, then each bundle, then all of them together."""
+"""Verification of a change directory: checksums, each bundle, consistency between bundles, and the record."""
 
 from __future__ import annotations
 
@@ -21,151 +21,170 @@ from bundlegen.verify.check_bundle import BundleCheckResult
 from bundlegen.verify.reader import Bundle, UnsupportedFormatError, read_bundle
 from bundlegen.verify.reconstruct import CA_CERTIFICATE_PATH
 
-_FILES_MAX: Final = 100_000
+_MAX_FILES: Final = 100_000
 
 
-def check_change_directory(files: ChangeFiles, at: datetime) -> Iterator[VerifyFinding]:
-    """What is wrong with a change folder at the moment ``at``, its signature apart."""
-    yield from _covered(files)
-    found: list[BundleCheckResult] = []
-    alike: dict[str, tuple[Any, str]] = {}
+def check_change_directory(
+    files: ChangeFiles, at: datetime, recompute_comparison: check_record.RecomputeComparison | None = None
+) -> Iterator[VerifyFinding]:
+    """Yield the errors and warnings for a change directory. The caller verifies the signature.
+
+    Args:
+        files: The change directory.
+        at: The time at which the certificates must be valid.
+        recompute_comparison: See ``check_record.check_change_record``.
+    """
+    yield from _check_unlisted_files(files)
+    results: list[BundleCheckResult] = []
+    first_seen: dict[str, tuple[Any, str]] = {}
     specifications: dict[object, CanonicalSpec] = {}
     unproven: tuple[str, ...] = ()
     for name, expected in files.checksums.items():
         if not os.path.lexists(files.directory / name):
-            yield VerifyFinding(name, f"is missing, though {layout.CHECKSUMS_FILE} lists it")
+            yield VerifyFinding(name, f"is listed in {layout.CHECKSUMS_FILE} but is missing")
         elif not files.has_valid_checksum(name):
-            yield VerifyFinding(name, f"was altered: it does not have the SHA-256 in {layout.CHECKSUMS_FILE}")
+            yield VerifyFinding(name, f"was modified: it does not match its checksum in {layout.CHECKSUMS_FILE}")
         elif name.endswith(layout.BUNDLE_SUFFIX):
-            hashed = expected if files.just_written else ""
+            known_sha256 = expected if files.just_written else ""
             try:
-                bundle = read_bundle(files.directory / name, hashed=hashed, look_into_images=not files.just_written)
+                bundle = read_bundle(
+                    files.directory / name, known_sha256=known_sha256, look_into_images=not files.just_written
+                )
             except UnsupportedFormatError as error:
                 unproven = (error.message,)
                 continue
             except VerificationError as error:
                 yield VerifyFinding(name, error.message)
                 continue
-            examined = check_bundle.check_bundle_contents(bundle)
-            unproven = unproven or examined.unproven
-            yield from collect_bundle_findings(examined, at)
-            yield from _differences_from_others(examined, alike)
-            found.append(_without_contents(examined, specifications))
+            result = check_bundle.check_bundle_contents(bundle)
+            unproven = unproven or result.unproven
+            yield from collect_bundle_findings(result, at)
+            yield from _check_shared_values(result, first_seen)
+            results.append(_discard_file_contents(result, specifications))
     if not any(name.endswith(layout.BUNDLE_SUFFIX) for name in files.checksums):
-        yield VerifyFinding(str(files.directory), "holds no bundle")
-    bundles = [each.bundle for each in found]
-    yield from _together(bundles)
-    yield from _images(files, bundles, whole=not files.just_written and not unproven)
+        yield VerifyFinding(str(files.directory), "contains no bundles")
+    bundles = [result.bundle for result in results]
+    yield from _check_duplicates(bundles)
+    yield from _check_shared_image_file(files, bundles, check_content=not files.just_written and not unproven)
     if unproven:
-        yield from (VerifyFinding(str(files.directory), sentence, fatal=False) for sentence in unproven)
-        yield from _unsigned(files)
+        yield from (VerifyFinding(str(files.directory), message, fatal=False) for message in unproven)
+        yield from _check_legacy_signature_present(files)
     else:
-        yield from check_record.check_change_record(files, found, documented=files.just_written)
-
-
-def _without_contents(found: BundleCheckResult, specifications: dict[object, CanonicalSpec]) -> BundleCheckResult:
-    """The same for a folder of many bundles, of whose files only keys, certificates and lists of images are read again.
-
-    Of specifications, which name all hosts each, one of a kind is enough: that they are alike has been looked at.
-    """
-    kept = (".crt", ".key", layout.IMAGE_LIST)
-    files = {name: content for name, content in found.bundle.files.items() if name.endswith(kept)}
-    plan = None if found.faults else found.plan
-    if plan is not None:
-        text = specifications.setdefault(
-            (plan.kind, check_record.is_host_removed(found.bundle.conf)), plan.specification
+        yield from check_record.check_change_record(
+            files, results, skip_documents=files.just_written, recompute_comparison=recompute_comparison
         )
-        entries = tuple(replace(each, content=None) for each in plan.entries)
-        plan = replace(plan, specification=text, entries=entries)
-    return found._replace(bundle=replace(found.bundle, files=files), plan=plan)
 
 
-def _unsigned(files: ChangeFiles) -> Iterator[VerifyFinding]:
-    """Whether the signature is gone that the record tells of, which another version of bundlegen may have written."""
+def _discard_file_contents(result: BundleCheckResult, specifications: dict[object, CanonicalSpec]) -> BundleCheckResult:
+    """Return a copy of ``result`` without the data that later checks do not need, to limit memory use.
+
+    Only keys, certificates and the image list keep their content. Every specification lists all hosts, and the
+    specifications have already been compared, so ``specifications`` caches a single one per kind of bundle. The plan of
+    a faulty bundle is dropped.
+    """
+    kept_suffixes = (".crt", ".key", layout.IMAGE_LIST)
+    files = {name: content for name, content in result.bundle.files.items() if name.endswith(kept_suffixes)}
+    plan = None if result.faults else result.plan
+    if plan is not None:
+        spec = specifications.setdefault(
+            (plan.kind, check_record.is_host_removed(result.bundle.conf)), plan.specification
+        )
+        entries = tuple(replace(entry, content=None) for entry in plan.entries)
+        plan = replace(plan, specification=spec, entries=entries)
+    return result._replace(bundle=replace(result.bundle, files=files), plan=plan)
+
+
+def _check_legacy_signature_present(files: ChangeFiles) -> Iterator[VerifyFinding]:
+    """Report a missing signature. The record is read as plain JSON, because another version wrote it."""
     with suppress(VerificationError, ValueError, RecursionError):
-        given = json.loads(files.read(layout.RECORD_JSON))
-        if isinstance(given, dict) and given.get("signed") is True:
+        record = json.loads(files.read(layout.RECORD_JSON))
+        if isinstance(record, dict) and record.get("signed") is True:
             yield from check_record.check_signature_present(files)
 
 
-def collect_bundle_findings(examined: BundleCheckResult, at: datetime) -> Iterator[VerifyFinding]:
-    """What is wrong with a bundle by itself."""
-    bundle, plan = examined.bundle, examined.plan
-    for sentence in (*examined.faults, *check_bundle.check_certificate_dates(bundle, at)):
-        yield VerifyFinding(bundle.path.name, sentence)
+def collect_bundle_findings(result: BundleCheckResult, at: datetime) -> Iterator[VerifyFinding]:
+    """Yield the errors and warnings for one checked bundle, including certificates that are not valid at ``at``."""
+    bundle, plan = result.bundle, result.plan
+    for message in (*result.faults, *check_bundle.check_certificate_dates(bundle, at)):
+        yield VerifyFinding(bundle.path.name, message)
     if plan is not None and plan.specification.rule_violations:
         yield VerifyFinding(
             bundle.path.name, f"its {layout.SPEC_FILE} {plan.specification.rule_violations}", fatal=False
         )
     if bundle.path.name != layout.bundle_name(bundle.owner):
-        whose = "for images" if bundle.is_base else f"of {bundle.owner}"
-        yield VerifyFinding(bundle.path.name, f"is the bundle {whose} under another name", fatal=False)
+        description = "the base bundle" if bundle.is_base else f"the bundle for {bundle.owner}"
+        yield VerifyFinding(bundle.path.name, f"was renamed: it is {description}", fatal=False)
     if bundle.mode & 0o077 and bundle.conf["SEALED"] != "yes" and not bundle.is_base:
         mode = f"{bundle.mode:04o}"
         yield VerifyFinding(
-            bundle.path.name, f"holds private keys and can be read by others here (mode {mode})", fatal=False
+            bundle.path.name, f"contains private keys and is accessible to other users (mode {mode})", fatal=False
         )
 
 
-def _covered(files: ChangeFiles) -> Iterator[VerifyFinding]:
-    with os.scandir(files.directory) as found:
-        for count, each in enumerate(found):
-            if count > _FILES_MAX:
-                yield VerifyFinding(str(files.directory), "holds more files than any change")
+def _check_unlisted_files(files: ChangeFiles) -> Iterator[VerifyFinding]:
+    """Report symbolic links, and files in the change directory that SHA256SUMS does not list."""
+    with os.scandir(files.directory) as entries:
+        for count, entry in enumerate(entries):
+            if count > _MAX_FILES:
+                yield VerifyFinding(str(files.directory), "contains too many files for a change directory")
                 return
-            if each.is_dir(follow_symlinks=False) and any(name.startswith(f"{each.name}/") for name in files.checksums):
-                inside = {f"{each.name}/{path.name}" for path in Path(each.path).iterdir()}
+            if entry.is_dir(follow_symlinks=False) and any(
+                name.startswith(f"{entry.name}/") for name in files.checksums
+            ):
+                nested_names = {f"{entry.name}/{path.name}" for path in Path(entry.path).iterdir()}
                 yield from (
-                    VerifyFinding(name, f"is not in {layout.CHECKSUMS_FILE}")
-                    for name in inside - files.checksums.keys()
+                    VerifyFinding(name, f"is not listed in {layout.CHECKSUMS_FILE}")
+                    for name in nested_names - files.checksums.keys()
                 )
-            elif each.name not in files.checksums and each.name not in FILES_WITHOUT_CHECKSUM:
-                yield VerifyFinding(each.name, f"is not in {layout.CHECKSUMS_FILE}")
-            elif each.is_symlink():
-                yield VerifyFinding(each.name, "is a symbolic link")
+            elif entry.name not in files.checksums and entry.name not in FILES_WITHOUT_CHECKSUM:
+                yield VerifyFinding(entry.name, f"is not listed in {layout.CHECKSUMS_FILE}")
+            elif entry.is_symlink():
+                yield VerifyFinding(entry.name, "is a symbolic link")
 
 
-def _together(bundles: list[Bundle]) -> Iterator[VerifyFinding]:
-    """One bundle a host, and no key in two of them."""
+def _check_duplicates(bundles: list[Bundle]) -> Iterator[VerifyFinding]:
+    """Report hosts with more than one bundle, and private keys that several hosts share."""
     owners = [bundle.owner for bundle in bundles]
     for owner in sorted({owner for owner in owners if owners.count(owner) > 1}):
         yield VerifyFinding(owner, "has more than one bundle in this change")
-    for sentence in key_audit.find_shared_keys(
+    for message in key_audit.find_shared_keys(
         key_audit.index_private_keys([bundle for bundle in bundles if not bundle.is_base])
     ):
-        yield VerifyFinding("private keys", sentence)
+        yield VerifyFinding("private keys", message)
 
 
-def _differences_from_others(found: BundleCheckResult, alike: dict[str, tuple[Any, str]]) -> Iterator[VerifyFinding]:
-    """In what a bundle is of another change or specification than those before it.
+def _check_shared_values(result: BundleCheckResult, first_seen: dict[str, tuple[Any, str]]) -> Iterator[VerifyFinding]:
+    """Report values that must be the same throughout a change but differ from an earlier bundle.
 
-    ``alike``: what these say, and which of them first.
+    Args:
+        result: The bundle to check.
+        first_seen: The first value seen for each name, and the bundle that had it. This function adds to it.
     """
-    own = found.bundle.path.name
-    for name, value in _shared_values(found):
-        expected, where = alike.setdefault(name, (value, own))
+    bundle_name = result.bundle.path.name
+    for name, value in _list_shared_values(result):
+        expected, first_bundle = first_seen.setdefault(name, (value, bundle_name))
         if value != expected:
-            yield VerifyFinding(own, f"has another {name} than {where}")
+            yield VerifyFinding(bundle_name, f"{name} does not match {first_bundle}")
 
 
-def _shared_values(found: BundleCheckResult) -> Iterator[tuple[str, Any]]:
-    """What all bundles of a change say alike: those for images, those of control planes, and those of members."""
-    bundle, conf = found.bundle, found.bundle.conf
+def _list_shared_values(result: BundleCheckResult) -> Iterator[tuple[str, Any]]:
+    """Yield the name and value of everything in this bundle that must match the other bundles of the change."""
+    bundle, conf = result.bundle, result.bundle.conf
     yield from ((name, conf[name]) for name in ("BUNDLEGEN_VERSION", "CLUSTER", "CHANGE", "KUBERNETES_VERSION"))
-    specification = {} if found.plan is None or found.faults else found.plan.specification.full_spec
+    specification = {} if result.plan is None or result.faults else result.plan.specification.full_spec
     if specification:
-        # images may demand a signature that hosts do not (--require-signer)
+        # With --require-signer, the base bundle may require a signature that the host bundles do not.
         shared = canonical.filter_for_base(specification)
         yield "specification", {field: value for field, value in shared.items() if field != "trust"}
     if bundle.is_base:
         return
-    # the bundle of a host that leaves knows the members as of before
-    gone = conf.get("REMOVES", "").split()
-    yield "MEMBERS", [each for each in conf["MEMBERS"].split() if each.partition("=")[0] not in gone]
-    # API servers are given the next CA beside it
+    # The bundle of a host that is being removed still lists the previous members.
+    removed_members = conf.get("REMOVES", "").split()
+    yield "MEMBERS", [item for item in conf["MEMBERS"].split() if item.partition("=")[0] not in removed_members]
+    # Compare only the first certificate, because control planes also receive the next CA in this file.
     yield "CA", (bundle.content(CA_CERTIFICATE_PATH) or b"").partition(b"-----END")[0]
-    names = () if bundle.is_control_plane else ("INITIAL_CLUSTER_TOKEN", "MEMBERS_BEFORE", "SNAPSHOT_SHA256")
-    yield from ((name, conf.get(name)) for name in ("SEALED", "CA_ROUND", *names))
+    member_keys = () if bundle.is_control_plane else ("INITIAL_CLUSTER_TOKEN", "MEMBERS_BEFORE", "SNAPSHOT_SHA256")
+    yield from ((name, conf.get(name)) for name in ("SEALED", "CA_ROUND", *member_keys))
     if not specification:
         return
     yield "trust", specification.get("trust")
@@ -175,17 +194,18 @@ def _shared_values(found: BundleCheckResult) -> Iterator[tuple[str, Any]]:
         yield "etcd.initialClusterToken", specification["etcd"].get("initialClusterToken")
     if bundle.is_control_plane:
         section = specification["controlPlane"]
-        yield "controlPlane", section | {"hosts": [(each["name"], each["address"]) for each in section["hosts"]]}
+        yield "controlPlane", section | {"hosts": [(host["name"], host["address"]) for host in section["hosts"]]}
 
 
-def _images(files: ChangeFiles, bundles: list[Bundle], *, whole: bool) -> Iterator[VerifyFinding]:
-    """The file with the images of all bundles is there if they need it, and is theirs."""
-    name, needed = layout.SHARED_IMAGES_FILE, shared_images.select_bundles_with_shared_images(bundles)
-    if needed and name not in files.checksums:
-        yield VerifyFinding(
-            name, f"is not in {layout.CHECKSUMS_FILE}, and {needed[0].path.name} has no images of its own"
-        )
-    elif needed and os.path.lexists(files.directory / name):
-        yield from shared_images.check_shared_images(files.directory / name, needed, whole=whole)
-    elif name in files.checksums and not needed:
-        yield VerifyFinding(name, "is needed by no bundle")
+def _check_shared_image_file(
+    files: ChangeFiles, bundles: list[Bundle], *, check_content: bool
+) -> Iterator[VerifyFinding]:
+    """Check that the shared image file is listed exactly when a bundle needs it, and that it matches the bundles."""
+    name = layout.SHARED_IMAGES_FILE
+    dependents = shared_images.select_bundles_with_shared_images(bundles)
+    if dependents and name not in files.checksums:
+        yield VerifyFinding(name, f"is not listed in {layout.CHECKSUMS_FILE}, but {dependents[0].path.name} needs it")
+    elif dependents and os.path.lexists(files.directory / name):
+        yield from shared_images.check_shared_images(files.directory / name, dependents, check_content=check_content)
+    elif name in files.checksums and not dependents:
+        yield VerifyFinding(name, "is not used by any bundle")

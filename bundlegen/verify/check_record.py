@@ -1,264 +1,342 @@
-"""Is the record of a change what follows from its bundles? It is made again from them, as ``build`` makes it, and with
-it the documents that people read. What only the generator knows (what was asked for before, which receipts it has) is
-taken from the record as it is."""
+"""Verification of a change record against the bundles of its change.
+
+The record is rebuilt from the bundles with the same code that ``build`` uses, and so are the documents rendered from
+it. Fields that depend on the PKI store, such as the previous specification and the imported receipts, cannot be rebuilt
+and are copied from the record.
+"""
 
 from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
-from typing import Any, Final
+from pathlib import Path
+from typing import Any, Final, TypeAlias
 
 from pydantic import ValidationError
 
 from bundlegen import __version__, layout
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.member import BootstrapConfig
-from bundlegen.diff import compare
 from bundlegen.errors import UsageError, VerificationError
 from bundlegen.plan.operations import registry
 from bundlegen.record import builder, render, schema
-from bundlegen.record import files as reading
 from bundlegen.record.comparison import RecordComparison
 from bundlegen.record.schema import ChangeRecord, RecordHost
 from bundlegen.system.files import file_sha256
 from bundlegen.system.text import truncate_list
 from bundlegen.verify import ca_rotation, certs, known_scripts
-from bundlegen.verify.change_files import ChangeFiles, VerifyFinding, is_split_part
+from bundlegen.verify.change_files import ChangeFiles, UnreadableFileError, VerifyFinding, is_split_part
 from bundlegen.verify.check_bundle import BundleCheckResult
 from bundlegen.verify.reader import Bundle
 from bundlegen.verify.reconstruct import read_bootstrap_config
 
-_SHOWN: Final = 6
-_VERSIONS: Final = ("bundlegen", "makeself", "python", "zlib")
-_VERSION: Final = re.compile(r"[0-9A-Za-z.+~-]{1,40}", re.ASCII)
+_MAX_REPORTED_FIELDS: Final = 6
+_VERSIONED_TOOLS: Final = ("bundlegen", "makeself", "python", "zlib")
+_VERSION_PATTERN: Final = re.compile(r"[0-9A-Za-z.+~-]{1,40}", re.ASCII)
+_CIPHER_BLOCK_SIZE: Final = 16
+_SALT_HEADER_SIZE: Final = 16
+
+RecomputeComparison: TypeAlias = Callable[[ChangeRecord, RecordComparison, Path, Path], RecordComparison]
+"""The signature of ``diff.compare.recompute_record_comparison``. It is passed in because ``diff`` is a higher layer."""
 
 
 def check_change_record(
-    files: ChangeFiles, found: Sequence[BundleCheckResult], *, documented: bool = False
+    files: ChangeFiles,
+    results: Sequence[BundleCheckResult],
+    *,
+    skip_documents: bool = False,
+    recompute_comparison: RecomputeComparison | None = None,
 ) -> Iterator[VerifyFinding]:
-    """What is wrong with the record and the documents of a change, and what else is listed there.
+    """Yield findings for the change record, its documents, and listed files that do not belong in a change.
 
-    ``documented``: the caller has made the documents of the record that is there: if that one follows, so do they.
+    Args:
+        files: The change directory.
+        results: The results of checking its bundles.
+        skip_documents: Whether the caller has just rendered the documents from this record. If the record is correct,
+            they are then not rendered expected_record.
+        recompute_comparison: The function that compares this change with the previous one. Without it, the record's
+            comparison is reported as unverified.
     """
-    bundles = [each.bundle for each in found]
-    yield from _strays(files, bundles)
+    bundles = [result.bundle for result in results]
+    yield from _check_unexpected_files(files, bundles)
     if layout.RECORD_JSON not in files.checksums:
-        yield VerifyFinding(layout.RECORD_JSON, f"is not in {layout.CHECKSUMS_FILE}")
+        yield VerifyFinding(layout.RECORD_JSON, f"is not listed in {layout.CHECKSUMS_FILE}")
         return
     try:
         content = files.read(layout.RECORD_JSON)
-        given = ChangeRecord.model_validate_json(content)
-    except VerificationError as error:
-        yield VerifyFinding(layout.RECORD_JSON, error.message.removeprefix(f"{layout.RECORD_JSON} "))
+        record = ChangeRecord.model_validate_json(content)
+    except UnreadableFileError as error:
+        yield VerifyFinding(layout.RECORD_JSON, error.problem)
         return
     except ValidationError as error:
-        first = error.errors()[0]
-        where = ".".join(map(str, first["loc"]))
-        yield VerifyFinding(layout.RECORD_JSON, f"cannot be understood: {where or 'the file'}: {first['msg']}")
+        first_error = error.errors()[0]
+        location = ".".join(map(str, first_error["loc"])) or "top level"
+        yield VerifyFinding(layout.RECORD_JSON, f"is not a valid change record: {location}: {first_error['msg']}")
         return
-    if not files.just_written and given.signed:
+    if not files.just_written and record.signed:
         yield from check_signature_present(files)
-    listed = [*(host.bundle for host in given.hosts), *([given.base.bundle] if given.base else [])]
-    there = [bundle.path.name for bundle in bundles]
-    for name in sorted(set(listed) - files.checksums.keys()):
-        yield VerifyFinding(name, f"is missing, though {layout.RECORD_JSON} lists it")
-    for name in sorted(set(there) - set(listed)):
-        yield VerifyFinding(name, f"is not in {layout.RECORD_JSON}")
+    recorded_names = [*(host.bundle for host in record.hosts), *([record.base.bundle] if record.base else [])]
+    actual_names = [bundle.path.name for bundle in bundles]
+    for name in sorted(set(recorded_names) - files.checksums.keys()):
+        yield VerifyFinding(name, f"is listed in {layout.RECORD_JSON} but is missing")
+    for name in sorted(set(actual_names) - set(recorded_names)):
+        yield VerifyFinding(name, f"is not listed in {layout.RECORD_JSON}")
     if renamed := [bundle for bundle in bundles if bundle.path.name != layout.bundle_name(bundle.owner)]:
         for bundle in renamed:
             yield VerifyFinding(
-                bundle.path.name, f"is not as {layout.RECORD_JSON} says: it is the bundle of {bundle.owner}"
+                bundle.path.name, f"does not match {layout.RECORD_JSON}: it is the bundle for {bundle.owner}"
             )
         return
-    made = [(each.bundle, each.plan) for each in found if each.plan is not None]
-    if sorted(listed) != sorted(bundle.path.name for bundle, _ in made):
+    planned_bundles = [(result.bundle, result.plan) for result in results if result.plan is not None]
+    if sorted(recorded_names) != sorted(bundle.path.name for bundle, _ in planned_bundles):
         return
     try:
-        again = _again(files, made, given)
+        expected_record = _rebuild_record(files, planned_bundles, record, recompute_comparison)
     except ValueError as error:
         yield VerifyFinding(layout.RECORD_JSON, str(error))
         return
-    same = builder.serialize_record(again) == content
-    wrong = [] if same else list(_differing(given, again))
-    yield from wrong
-    yield from ca_rotation.check_api_server_files(files, bundles, given)
-    if not (documented and same):
-        yield from _documents(files, again, None if wrong else content)
-    tells_of_before = given.compared_with or given.differences
-    if tells_of_before and not files.just_written and again.compared_with is given.compared_with:
-        sentence = "what it says of the change before is not proven: that one is not beside it"
-        yield VerifyFinding(layout.RECORD_JSON, sentence, fatal=False)
+    is_identical = builder.serialize_record(expected_record) == content
+    mismatches = [] if is_identical else list(_compare_records(record, expected_record))
+    yield from mismatches
+    yield from ca_rotation.check_api_server_files(files, bundles, record)
+    if not (skip_documents and is_identical):
+        yield from _check_documents(files, expected_record, None if mismatches else content)
+    refers_to_previous = record.compared_with or record.differences
+    if refers_to_previous and not files.just_written and expected_record.compared_with is record.compared_with:
+        message = "cannot verify the comparison with the previous change: its directory is not next to this one"
+        yield VerifyFinding(layout.RECORD_JSON, message, fatal=False)
 
 
-def _differing(given: ChangeRecord, again: ChangeRecord) -> Iterator[VerifyFinding]:
-    """In what the record is another: of a bundle under the bundle's name, of the change under its own."""
-    says, follows = given.to_json_data(), again.to_json_data()
-    for told, real in zip(says.pop("hosts"), follows.pop("hosts"), strict=True):
-        if wrong := [path for path, _, _ in _paths(told, real)]:
-            yield VerifyFinding(real["bundle"], f"is not as {layout.RECORD_JSON} says: {_listed(wrong)}")
-    wrong = [f"{path} is {_text(new)}, not {_text(old)}" for path, old, new in _paths(says, follows)]
-    if wrong:
-        yield VerifyFinding(layout.RECORD_JSON, f"says otherwise than the bundles: {_listed(wrong)}")
+def _compare_records(record: ChangeRecord, expected_record: ChangeRecord) -> Iterator[VerifyFinding]:
+    """Report the fields in which two records differ. A host's fields are reported under the name of its bundle."""
+    actual, expected = record.to_json_data(), expected_record.to_json_data()
+    for actual_host, expected_host in zip(actual.pop("hosts"), expected.pop("hosts"), strict=True):
+        if mismatches := [path for path, _, _ in _diff_json(actual_host, expected_host)]:
+            yield VerifyFinding(
+                expected_host["bundle"],
+                f"does not match {layout.RECORD_JSON} in these fields: {_join_truncated(mismatches)}",
+            )
+    mismatches = [
+        f"{path} should be {_format_value(new)}, not {_format_value(old)}"
+        for path, old, new in _diff_json(actual, expected)
+    ]
+    if mismatches:
+        yield VerifyFinding(layout.RECORD_JSON, f"does not match the bundles: {_join_truncated(mismatches)}")
 
 
-def _paths(old: Any, new: Any, at: str = "") -> Iterator[tuple[str, Any, Any]]:
-    """Every value that differs, with its path."""
+def _diff_json(old: Any, new: Any, path: str = "") -> Iterator[tuple[str, Any, Any]]:
+    """Yield the path, old value and new value of every difference between two JSON values."""
     if isinstance(old, dict) and isinstance(new, dict):
         for key in dict.fromkeys((*old, *new)):
-            yield from _paths(old.get(key), new.get(key), f"{at}.{key}" if at else key)
+            yield from _diff_json(old.get(key), new.get(key), f"{path}.{key}" if path else key)
     elif isinstance(old, list) and isinstance(new, list) and len(old) == len(new):
-        for number, (one, other) in enumerate(zip(old, new, strict=True)):
-            yield from _paths(one, other, f"{at}[{number}]")
+        for index, (old_item, new_item) in enumerate(zip(old, new, strict=True)):
+            yield from _diff_json(old_item, new_item, f"{path}[{index}]")
     elif old != new:
-        yield at, old, new
+        yield path, old, new
 
 
-def _text(value: Any) -> str:
-    return repr(value)[:80] if isinstance(value, str | int | None) else "another list"
+def _format_value(value: Any) -> str:
+    """Return a short representation of a JSON value for use in a message."""
+    return repr(value)[:80] if isinstance(value, str | int | None) else "a different list or object"
 
 
-def _listed(paths: list[str]) -> str:
-    return ", ".join(truncate_list(paths, _SHOWN))
+def _join_truncated(paths: list[str]) -> str:
+    return ", ".join(truncate_list(paths, _MAX_REPORTED_FIELDS))
 
 
 def check_signature_present(files: ChangeFiles) -> Iterator[VerifyFinding]:
-    """Whether a change that was signed has lost its signature."""
+    """Report a missing signature file. Call this only if the record states that the change is signed."""
     if not os.path.lexists(files.directory / layout.SIGNATURE_FILE):
         yield VerifyFinding(
-            layout.SIGNATURE_FILE, f"is missing, though {layout.RECORD_JSON} says that the change is signed"
+            layout.SIGNATURE_FILE, f"is missing, although {layout.RECORD_JSON} states that the change is signed"
         )
 
 
 def is_host_removed(conf: Mapping[str, str]) -> bool:
-    """Whether the host of this bundle.conf is no member any more when its bundle has run."""
+    """Return whether running the bundle with this bundle.conf removes its own host from the cluster."""
     return conf["HOST"] in conf.get("REMOVES", "").split()
 
 
-def _strays(files: ChangeFiles, bundles: Sequence[Bundle]) -> Iterator[VerifyFinding]:
-    """What is in no change: each file is a bundle, a part of one, the images of all, or one of the documents."""
-    wholes = [layout.SHARED_IMAGES_FILE, *(name for name in files.checksums if name.endswith(layout.BUNDLE_SUFFIX))]
+def _check_unexpected_files(files: ChangeFiles, bundles: Sequence[Bundle]) -> Iterator[VerifyFinding]:
+    """Report files in SHA256SUMS other than bundles, shared images, their parts, documents and API server files."""
+    splittable_names = [
+        layout.SHARED_IMAGES_FILE,
+        *(name for name in files.checksums if name.endswith(layout.BUNDLE_SUFFIX)),
+    ]
     known_names = (*layout.RECORD_FILES, layout.RECORD_ANNEX, *ca_rotation.list_api_server_files(bundles))
     for name in sorted(files.checksums):
-        if name not in known_names and not any(is_split_part(name, whole) for whole in wholes):
-            yield VerifyFinding(name, "is no file of a change")
+        if name not in known_names and not any(is_split_part(name, original) for original in splittable_names):
+            yield VerifyFinding(name, "does not belong in a change directory")
 
 
-def _documents(files: ChangeFiles, again: ChangeRecord, record: bytes | None) -> Iterator[VerifyFinding]:
-    """They are those of the record that follows, byte for byte; ``record``: None if it is another anyway."""
-    wanted = render.render_record_files(again, registry.get_operation(again.operation).render_narrative(again))
-    if layout.RECORD_ANNEX in files.checksums.keys() - wanted.keys():
-        yield VerifyFinding(layout.RECORD_ANNEX, f"is there, though {layout.RECORD_MARKDOWN} needs none")
-    for name, content in wanted.items():
+def _check_documents(
+    files: ChangeFiles, expected_record: ChangeRecord, record_json: bytes | None
+) -> Iterator[VerifyFinding]:
+    """Check that the record files are byte-identical to those rendered from ``expected_record``.
+
+    ``record_json`` is the actual content of change.json, or None to skip it because its differences were reported.
+    """
+    expected_files = render.render_record_files(
+        expected_record, registry.get_operation(expected_record.operation).render_narrative(expected_record)
+    )
+    if layout.RECORD_ANNEX in files.checksums.keys() - expected_files.keys():
+        yield VerifyFinding(layout.RECORD_ANNEX, f"is present, although {layout.RECORD_MARKDOWN} needs no annex")
+    for name, content in expected_files.items():
         if name not in files.checksums:
-            yield VerifyFinding(name, f"is not in {layout.CHECKSUMS_FILE}")
+            yield VerifyFinding(name, f"is not listed in {layout.CHECKSUMS_FILE}")
             continue
         try:
-            found = record if name == layout.RECORD_JSON else files.read(name)
-        except VerificationError as error:
-            yield VerifyFinding(name, error.message.removeprefix(f"{name} "))
+            actual = record_json if name == layout.RECORD_JSON else files.read(name)
+        except UnreadableFileError as error:
+            yield VerifyFinding(name, error.problem)
             continue
-        if found is not None and found != content:
-            yield VerifyFinding(name, "is not what bundlegen writes for these bundles")
+        if actual is not None and actual != content:
+            yield VerifyFinding(name, "differs from the file that bundlegen generates for these bundles")
 
 
-def _again(files: ChangeFiles, made: Sequence[tuple[Bundle, BundlePlan]], given: ChangeRecord) -> ChangeRecord:
-    """The record that follows. Raises ValueError, in words that continue its name, where none does."""
-    hosts = {plan.host: (bundle, plan) for bundle, plan in made if plan.machine is not None}
-    ordered = [hosts[host.name] for host in given.hosts if host.name in hosts]
-    if not ordered or len(ordered) != len(given.hosts):
-        raise ValueError("names other hosts than its bundles do")
-    first, plan = next(each for each in ordered if not is_host_removed(each[0].conf))
-    creates = registry.get_operation(plan.position.operation).creates_cluster
-    # members know nothing of control planes
-    cluster = next((each for bundle, each in ordered if bundle.is_control_plane), plan).specification.cluster
-    if creates and [host.name for host in given.hosts] != [host.name for host in cluster.all_hosts]:
-        raise ValueError("has other hosts than the specification, or has them in another order")
-    if creates:
-        given = given.model_copy(update={"after": None, "differences": ()})
-    told = " ".join(f"{each.name}={each.address}" for each in given.members_before)
-    if told != first.conf.get("MEMBERS_BEFORE", told):
-        raise ValueError("names other members before the change than its bundles do")
-    base = next((_bundle(files, *each, given=None) for each in made if each[1].machine is None), None)
-    follows = builder.derive_record_fields(
+def _rebuild_record(
+    files: ChangeFiles,
+    planned_bundles: Sequence[tuple[Bundle, BundlePlan]],
+    record: ChangeRecord,
+    recompute_comparison: RecomputeComparison | None,
+) -> ChangeRecord:
+    """Return the change record that ``build`` would write for the bundles.
+
+    Raises:
+        ValueError: The record cannot belong to these bundles. The message is phrased as a finding about the record.
+    """
+    hosts = {plan.host: (bundle, plan) for bundle, plan in planned_bundles if plan.machine is not None}
+    ordered = [hosts[host.name] for host in record.hosts if host.name in hosts]
+    if not ordered or len(ordered) != len(record.hosts):
+        raise ValueError("lists hosts that do not match the bundles")
+    reference, plan = next((bundle, plan) for bundle, plan in ordered if not is_host_removed(bundle.conf))
+    creates_cluster = registry.get_operation(plan.position.operation).creates_cluster
+    # Prefer a control plane's specification, because the one in a member's bundle omits the control planes.
+    control_plane_plans = (host_plan for bundle, host_plan in ordered if bundle.is_control_plane)
+    cluster = next(control_plane_plans, plan).specification.cluster
+    if creates_cluster and [host.name for host in record.hosts] != [host.name for host in cluster.all_hosts]:
+        raise ValueError("does not list the same hosts in the same order as the specification")
+    if creates_cluster:
+        record = record.model_copy(update={"after": None, "differences": ()})
+    members_before = " ".join(f"{member.name}={member.address}" for member in record.members_before)
+    if members_before != reference.conf.get("MEMBERS_BEFORE", members_before):
+        raise ValueError("lists previous members that do not match the bundles")
+    base = next(
+        (
+            _rebuild_bundle(files, bundle, base_plan, recorded_host=None)
+            for bundle, base_plan in planned_bundles
+            if base_plan.machine is None
+        ),
+        None,
+    )
+    host_records = [
+        _rebuild_host(files, bundle, host_plan, recorded_host=host, creates_cluster=creates_cluster)
+        for (bundle, host_plan), host in zip(ordered, record.hosts, strict=True)
+    ]
+    fields = builder.derive_record_fields(
         cluster,
         plan.position,
-        [_host(files, *each, given=host, creates=creates) for each, host in zip(ordered, given.hosts, strict=True)],
-        ca_rotation.list_active_cas(first, given),
+        host_records,
+        ca_rotation.list_active_cas(reference, record),
         installer_sha256=known_scripts.current_installer_sha256(),
         issued_at=max(datetime.fromtimestamp(int(bundle.conf["ISSUED_AT"]), UTC) for bundle, _ in ordered),
-        sealed=first.conf["SEALED"] == "yes",
+        sealed=reference.conf["SEALED"] == "yes",
         base=base,
-        images=_shared_images(files, first),
+        images=_rebuild_shared_images(files, reference),
     )
-    first_starts = {each.name: BootstrapConfig(each.initial_cluster, each.state) for each in given.members}
-    first_starts |= {
+    bootstrap_configs = {
+        member.name: BootstrapConfig(member.initial_cluster, member.state) for member in record.members
+    }
+    bootstrap_configs |= {
         plan.host: read_bootstrap_config(bundle.conf) for bundle, plan in ordered if not bundle.is_control_plane
     }
-    follows |= {
-        "control_planes": follows["control_planes"] or given.control_planes,
-        "members": builder.build_member_records(cluster, {} if creates else first_starts),
-        "compared_with": given.compared_with if files.just_written else _compared(files, given),
-        "versions": _versions(first, given),
+    fields |= {
+        "control_planes": fields["control_planes"] or record.control_planes,
+        "members": builder.build_member_records(cluster, {} if creates_cluster else bootstrap_configs),
+        "compared_with": _rebuild_comparison(files, record, recompute_comparison),
+        "versions": _rebuild_versions(reference, record),
     }
-    return given.model_copy(update=follows)
+    return record.model_copy(update=fields)
 
 
-def _versions(first: Bundle, given: ChangeRecord) -> dict[str, str]:
-    """What had a part in the bytes: makeself as the stub shows, the others as they are told."""
-    if tuple(given.versions) != _VERSIONS or not all(_VERSION.fullmatch(each) for each in given.versions.values()):
-        raise ValueError(f"has other versions than those of {', '.join(_VERSIONS)}")
-    own = {"bundlegen": __version__, "makeself": known_scripts.detect_stub_version(first) or given.versions["makeself"]}
-    return {**given.versions, **own}
+def _rebuild_versions(reference: Bundle, record: ChangeRecord) -> dict[str, str]:
+    """Return the expected tool versions. The Python and zlib versions cannot be verified and are copied.
 
-
-def _compared(files: ChangeFiles, given: ChangeRecord) -> RecordComparison | None:
-    """Made again where the change before is beside this one; as it is told otherwise.
-
-    A host that had no bundle in that change is compared with an earlier one, which is not looked for.
+    Raises:
+        ValueError: The record lists different tools or a malformed version.
     """
-    told, beside = given.compared_with, files.directory.absolute().parent
-    if told is None:
-        return None
-    try:
-        folder = next(each for each in beside.iterdir() if file_sha256(each / layout.CHECKSUMS_FILE) == told.sha256)
-        before = reading.load_change_record(folder)
-        found = {host.name: host for host in compare.compare_paths(folder, files.directory).hosts}
-    except (StopIteration, OSError, UsageError, VerificationError):
-        return told
-    hosts = tuple(found.get(host.name, host) for host in told.hosts)
-    name = None if told.change is None else before.change
-    return compare.build_record_comparison(given, hosts, before=name, sha256=told.sha256)
+    if tuple(record.versions) != _VERSIONED_TOOLS or not all(
+        _VERSION_PATTERN.fullmatch(version) for version in record.versions.values()
+    ):
+        raise ValueError(f"must list valid versions of exactly these tools: {', '.join(_VERSIONED_TOOLS)}")
+    makeself_version = known_scripts.detect_stub_version(reference) or record.versions["makeself"]
+    return {**record.versions, "bundlegen": __version__, "makeself": makeself_version}
 
 
-def _host(files: ChangeFiles, bundle: Bundle, plan: BundlePlan, *, given: RecordHost, creates: bool) -> RecordHost:
-    paths = (each.destination for each in plan.entries if each.destination.endswith(".crt"))
+def _rebuild_comparison(
+    files: ChangeFiles, record: ChangeRecord, recompute: RecomputeComparison | None
+) -> RecordComparison | None:
+    """Recompute the comparison with the previous change, which is searched for next to the change directory.
+
+    Return the record's own comparison object if the previous change is unavailable or unreadable.
+    """
+    recorded = record.compared_with
+    if recorded is None or recompute is None or files.just_written:
+        return recorded
+    with suppress(OSError, UsageError, VerificationError):
+        for sibling in files.directory.absolute().parent.iterdir():
+            if file_sha256(sibling / layout.CHECKSUMS_FILE) == recorded.sha256:
+                return recompute(record, recorded, sibling, files.directory)
+    return recorded
+
+
+def _rebuild_host(
+    files: ChangeFiles, bundle: Bundle, plan: BundlePlan, *, recorded_host: RecordHost, creates_cluster: bool
+) -> RecordHost:
+    """Rebuild one host's section of the change record."""
+    paths = (entry.destination for entry in plan.entries if entry.destination.endswith(".crt"))
     certificates = {path: certs.parse_certificate(bundle.content(path) or b"").info for path in paths}
-    packed = _bundle(files, bundle, plan, given=given)
-    return builder.build_host_record(plan, packed, certificates, after_ran=given.after_ran and not creates)
+    bundle_record = _rebuild_bundle(files, bundle, plan, recorded_host=recorded_host)
+    return builder.build_host_record(
+        plan, bundle_record, certificates, after_ran=recorded_host.after_ran and not creates_cluster
+    )
 
 
-def _bundle(files: ChangeFiles, bundle: Bundle, plan: BundlePlan, *, given: RecordHost | None) -> schema.RecordBundle:
-    told = {} if given is None else {file.path: file.size for file in given.files}
+def _rebuild_bundle(
+    files: ChangeFiles, bundle: Bundle, plan: BundlePlan, *, recorded_host: RecordHost | None
+) -> schema.RecordBundle:
+    """Rebuild the record's description of one bundle. ``recorded_host`` is None for the base bundle."""
+    recorded_sizes = {} if recorded_host is None else {file.path: file.size for file in recorded_host.files}
     entries = tuple(
-        # How long a sealed key is, is known to within a block of the cipher.
-        replace(each, size=_sealed_size(bundle, each.destination, told)) if each.destination in bundle.sealed else each
-        for each in plan.entries
+        replace(entry, size=_infer_plaintext_size(bundle, entry.destination, recorded_sizes))
+        if entry.destination in bundle.sealed
+        else entry
+        for entry in plan.entries
     )
     parts = files.verify_split_parts(bundle.path.name, bundle.sha256)
     return builder.build_bundle_record(replace(plan, entries=entries), bundle.size, bundle.sha256, parts)
 
 
-def _sealed_size(bundle: Bundle, destination: str, told: Mapping[str, int]) -> int:
-    longest = len(bundle.files[layout.sealed_path(destination)]) - 17
-    return told.get(destination, 0) if longest - 15 <= told.get(destination, 0) <= longest else longest
+def _infer_plaintext_size(bundle: Bundle, destination: str, recorded_sizes: Mapping[str, int]) -> int:
+    """Return the plaintext size of a sealed key, which the ciphertext determines only to within one cipher block.
+
+    The recorded size is returned if it is in that range. Otherwise, the largest possible size is returned.
+    """
+    # The padding is between one byte and one full block long.
+    largest = len(bundle.files[layout.sealed_path(destination)]) - _SALT_HEADER_SIZE - 1
+    recorded_size = recorded_sizes.get(destination, 0)
+    return recorded_size if largest - _CIPHER_BLOCK_SIZE < recorded_size <= largest else largest
 
 
-def _shared_images(files: ChangeFiles, first: Bundle) -> schema.SharedImages | None:
-    name = first.conf["IMAGES_FILE"]
+def _rebuild_shared_images(files: ChangeFiles, reference: Bundle) -> schema.SharedImages | None:
+    """Rebuild the record's description of the shared image file, or return None if there is none."""
+    name = reference.conf["IMAGES_FILE"]
     if not name or name not in files.checksums:
         return None
-    size, digest = sum(image.size for image in first.images), files.checksums[name]
+    size, digest = sum(image.size for image in reference.images), files.checksums[name]
     return schema.SharedImages(file=name, size=size, sha256=digest, parts=files.verify_split_parts(name, digest))

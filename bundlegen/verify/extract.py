@@ -1,4 +1,4 @@
-"""Unpacks a bundle into a new private folder, without executing anything of it."""
+"""Extraction of a bundle into a new private directory, without executing any of it."""
 
 from __future__ import annotations
 
@@ -13,38 +13,45 @@ from bundlegen.errors import ConflictError
 from bundlegen.system.files import translate_write_errors
 from bundlegen.verify.reader import Bundle, read_bundle
 
-_CHOICE: Final = "as DIR"
-_NEW: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
+_DESTINATION_HINT: Final = "as DIR"
+_CREATE_FLAGS: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
-def extract_bundle(path: Path, folder: Path) -> Bundle:
-    """Unpack the bundle at ``path`` into ``folder``, which must not be there yet, and return what was read.
+def extract_bundle(path: Path, directory: Path) -> Bundle:
+    """Extract the bundle at ``path`` into the new directory ``directory`` and return the parsed bundle.
 
-    Files get 0600 and folders 0700, whatever MANIFEST says. The folder appears complete or not at all. Raises
-    VerificationError for a bundle that cannot be trusted to unpack, ConflictError if the
-    folder is there already, OutputError if nothing can be written.
+    Files get mode 0600 and directories 0700, regardless of MANIFEST. The directory is created atomically.
+
+    Raises:
+        VerificationError: The bundle is unreadable or damaged.
+        ConflictError: The directory already exists.
+        OutputError: The files cannot be written.
     """
-    if os.path.lexists(folder):
-        raise ConflictError(f"{folder} exists and is left as it is", hint="name a folder that is not there yet")
-    with translate_write_errors(folder, _CHOICE):
-        work = Path(tempfile.mkdtemp(prefix=".unfinished-extract-", dir=folder.absolute().parent))
+    if os.path.lexists(directory):
+        raise ConflictError(f"{directory} already exists", hint="specify a directory that does not exist yet")
+    with translate_write_errors(directory, _DESTINATION_HINT):
+        staging = Path(tempfile.mkdtemp(prefix=".unfinished-extract-", dir=directory.absolute().parent))
     try:
-        # Nothing that was read decides where this is written: names are checked by the reader, the folder is new.
-        bundle = read_bundle(path, save=lambda name: _create(work, folder, name))
+        # The bundle cannot write outside the staging directory: it is new, and the reader validates every name.
+        bundle = read_bundle(path, save=lambda name: _create_file(staging, directory, name))
         for name, content in sorted({**bundle.files, layout.MANIFEST: bundle.manifest_text}.items()):
-            with _create(work, folder, name) as stream, translate_write_errors(folder / name, _CHOICE):
+            with (
+                _create_file(staging, directory, name) as stream,
+                translate_write_errors(directory / name, _DESTINATION_HINT),
+            ):
                 stream.write(content)
-        with translate_write_errors(folder, _CHOICE):
-            work.rename(folder)
+        with translate_write_errors(directory, _DESTINATION_HINT):
+            staging.rename(directory)
     finally:
-        shutil.rmtree(work, ignore_errors=True)
+        shutil.rmtree(staging, ignore_errors=True)
     return bundle
 
 
-def _create(work: Path, folder: Path, name: str) -> IO[bytes]:
-    target = work / name
-    with translate_write_errors(folder / name, _CHOICE):
-        missing = [parent for parent in target.relative_to(work).parents if not (work / parent).exists()]
+def _create_file(staging: Path, directory: Path, name: str) -> IO[bytes]:
+    """Create and open the private file ``name`` below ``staging``. Errors refer to its final path in ``directory``."""
+    target = staging / name
+    with translate_write_errors(directory / name, _DESTINATION_HINT):
+        missing = [parent for parent in target.relative_to(staging).parents if not (staging / parent).exists()]
         for parent in reversed(missing):
-            (work / parent).mkdir(mode=layout.MODE_PRIVATE_DIR)
-        return os.fdopen(os.open(target, _NEW, layout.MODE_SECRET), "wb")
+            (staging / parent).mkdir(mode=layout.MODE_PRIVATE_DIR)
+        return os.fdopen(os.open(target, _CREATE_FLAGS, layout.MODE_SECRET), "wb")

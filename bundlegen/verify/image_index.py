@@ -1,4 +1,4 @@
-"""Which image archives a bundle brings, and where: images/PIECES and images/LIST against what is really there. Pure."""
+"""Parsing and validation of a bundle's image indexes, images/PIECES and images/LIST. No I/O."""
 
 from __future__ import annotations
 
@@ -9,12 +9,14 @@ from typing import Final, NamedTuple
 from bundlegen import layout
 from bundlegen.bundle.pieces import PayloadPiece
 
-_LINE: Final = re.compile(r"([A-Za-z0-9._+@-]+) (0|[1-9][0-9]{0,14}) ([1-9][0-9]{0,14}) ([0-9a-f]{64})", re.ASCII)
-_LISTED: Final = re.compile(r"sha256:[0-9a-f]{64} ([A-Za-z0-9._+@-]+) [A-Za-z0-9][A-Za-z0-9._:/@-]*", re.ASCII)
+_PIECES_LINE: Final = re.compile(
+    r"([A-Za-z0-9._+@-]+) (0|[1-9][0-9]{0,14}) ([1-9][0-9]{0,14}) ([0-9a-f]{64})", re.ASCII
+)
+_LIST_LINE: Final = re.compile(r"sha256:[0-9a-f]{64} ([A-Za-z0-9._+@-]+) [A-Za-z0-9][A-Za-z0-9._:/@-]*", re.ASCII)
 
 
 class ImageIndexEntry(NamedTuple):
-    """A line of images/PIECES: an archive's name, and where among the pieces of images its compressed one is."""
+    """One line of images/PIECES: the name of an image archive, and the location and checksum of its piece."""
 
     archive: str
     offset: int
@@ -23,51 +25,63 @@ class ImageIndexEntry(NamedTuple):
 
 
 def parse_image_index(
-    files: Mapping[str, bytes], conf: Mapping[str, str], on_board: Sequence[tuple[str, PayloadPiece]]
+    files: Mapping[str, bytes], conf: Mapping[str, str], embedded_pieces: Sequence[tuple[str, PayloadPiece]]
 ) -> tuple[ImageIndexEntry, ...]:
-    """What images/PIECES says, if all agree: it, images/LIST, bundle.conf, and the pieces ``on_board`` by archive.
+    """Parse images/PIECES and check it against images/LIST, bundle.conf and the embedded pieces.
 
-    Of images that are carried beside the bundle nothing is seen here but their sums.
+    The shared image file is not read here. See ``shared_images.check_shared_images``.
 
-    Raises ValueError, in words, where they do not.
+    Args:
+        files: The content of the bundle's files, by payload path.
+        conf: The values of bundle.conf.
+        embedded_pieces: The archive name and piece of each image archive that is embedded in the bundle.
+
+    Raises:
+        ValueError: An index is malformed, or these sources contradict each other.
     """
-    found = _pieces(files.get(layout.IMAGE_PIECES))
+    entries = _parse_pieces_file(files.get(layout.IMAGE_PIECES))
     if (layout.IMAGE_PIECES in files) != (layout.IMAGE_LIST in files):
-        raise ValueError(f"it has one of {layout.IMAGE_PIECES} and {layout.IMAGE_LIST} alone")
-    listed = _listed(files.get(layout.IMAGE_LIST, b""))
-    if strange := sorted(listed - {each.archive for each in found}):
-        raise ValueError(f"{layout.IMAGE_LIST} names an archive that is not in {layout.IMAGE_PIECES}: {strange[0]}")
+        raise ValueError(f"either {layout.IMAGE_PIECES} or {layout.IMAGE_LIST} is missing")
+    listed_archives = _parse_listed_archives(files.get(layout.IMAGE_LIST, b""))
+    if unknown_archives := sorted(listed_archives - {entry.archive for entry in entries}):
+        raise ValueError(
+            f"{layout.IMAGE_LIST} lists an archive that is not in {layout.IMAGE_PIECES}: {unknown_archives[0]}"
+        )
     if conf["IMAGES_FILE"]:
-        if conf["IMAGES_FILE"] != layout.SHARED_IMAGES_FILE or on_board or not found:
-            raise ValueError(f"{layout.BUNDLE_CONF} names a file of images that it does not need")
-    elif [(each.archive, each.size, each.sha256) for each in found] != [
-        (archive, piece.size, piece.sha256) for archive, piece in on_board
+        if conf["IMAGES_FILE"] != layout.SHARED_IMAGES_FILE or embedded_pieces or not entries:
+            raise ValueError(f"{layout.BUNDLE_CONF} has an unexpected value for IMAGES_FILE")
+    elif [(entry.archive, entry.size, entry.sha256) for entry in entries] != [
+        (archive, piece.size, piece.sha256) for archive, piece in embedded_pieces
     ]:
-        raise ValueError(f"{layout.IMAGE_PIECES} is not about the images that follow")
-    return found
+        raise ValueError(f"{layout.IMAGE_PIECES} does not match the embedded images")
+    return entries
 
 
-def _pieces(content: bytes | None) -> tuple[ImageIndexEntry, ...]:
-    found: list[ImageIndexEntry] = []
+def _parse_pieces_file(content: bytes | None) -> tuple[ImageIndexEntry, ...]:
+    """Parse images/PIECES. Raise ValueError for a malformed line, a wrong offset or a duplicate archive."""
+    entries: list[ImageIndexEntry] = []
     offset = 0
-    for line in _lines(content):
-        match = _LINE.fullmatch(line)
-        if match is None or int(match[2]) != offset or any(match[1] == each.archive for each in found):
-            raise ValueError(f"{layout.IMAGE_PIECES} holds a line that is not archive, offset, size and SHA-256")
-        found.append(ImageIndexEntry(match[1], offset, int(match[3]), match[4]))
-        offset += found[-1].size
-    return tuple(found)
+    for line in _split_lines(content):
+        match = _PIECES_LINE.fullmatch(line)
+        if match is None or int(match[2]) != offset or any(match[1] == entry.archive for entry in entries):
+            raise ValueError(
+                f"{layout.IMAGE_PIECES} contains an invalid line (expected: archive, offset, size, SHA-256)"
+            )
+        entries.append(ImageIndexEntry(match[1], offset, int(match[3]), match[4]))
+        offset += entries[-1].size
+    return tuple(entries)
 
 
-def _listed(content: bytes) -> set[str]:
-    found = set()
-    for line in _lines(content):
-        match = _LISTED.fullmatch(line)
+def _parse_listed_archives(content: bytes) -> set[str]:
+    """Return the archive names in images/LIST. Raise ValueError for a malformed line."""
+    archives = set()
+    for line in _split_lines(content):
+        match = _LIST_LINE.fullmatch(line)
         if match is None:
-            raise ValueError(f"{layout.IMAGE_LIST} holds a line that is not image ID, archive and name")
-        found.add(match[1])
-    return found
+            raise ValueError(f"{layout.IMAGE_LIST} contains an invalid line (expected: image ID, archive, name)")
+        archives.add(match[1])
+    return archives
 
 
-def _lines(content: bytes | None) -> list[str]:
-    return (content or b"").decode("utf-8", "replace").removesuffix("\n").split("\n") if content else []
+def _split_lines(content: bytes | None) -> list[str]:
+    return content.decode("utf-8", "replace").removesuffix("\n").split("\n") if content else []

@@ -1,4 +1,4 @@
-"""A bundle in words and as data. Keys appear as fingerprints of their public halves; nothing secret is shown."""
+"""The output of ``bundlegen inspect``. It contains no secrets: private keys appear only as fingerprints."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ from bundlegen.verify import certs, known_scripts
 from bundlegen.verify.check_bundle import BundleCheckResult
 from bundlegen.verify.reader import Bundle, ManifestLine
 
+# These placeholders appear as keyFingerprint in the JSON output, so they must not change.
 UNREADABLE = "not a private key that can be read"
 SEALED = "sealed"
 
@@ -42,7 +43,7 @@ class _File(TypedDict):
 
 
 class InspectOutput(TypedDict):
-    """What is in a bundle; nothing secret."""
+    """The contents of a bundle, without any secrets."""
 
     format: Literal[1]
     path: str
@@ -56,36 +57,36 @@ class InspectOutput(TypedDict):
     conf: dict[str, str]
     images: list[_Image]
     files: list[_File]
-    certificates: list[Shown]
+    certificates: list[InspectedCertificate]
 
 
-class Shown(PlacedCertificate):
-    """A certificate in the bundle, and how many days it is valid yet."""
+class InspectedCertificate(PlacedCertificate):
+    """A certificate in the bundle, with the number of days until it expires."""
 
     days_left: int
 
 
-def certificates(bundle: Bundle) -> dict[str, CertInfo]:
-    """The certificates in the bundle by destination. Raises VerificationError for one that cannot be read."""
-    found = {}
+def _read_certificates(bundle: Bundle) -> dict[str, CertInfo]:
+    """Return the certificates in the bundle by destination. Raise VerificationError if one cannot be parsed."""
+    certificates = {}
     for line in bundle.manifest:
         if line.destination.endswith(".crt"):
             try:
-                found[line.destination] = certs.parse_certificate(bundle.content(line.destination) or b"").info
+                certificates[line.destination] = certs.parse_certificate(bundle.content(line.destination) or b"").info
             except ValueError as error:
                 raise VerificationError(f"{bundle.path}: {line.destination} is {error}") from error
-    return found
+    return certificates
 
 
-def keys(bundle: Bundle) -> dict[str, str]:
-    """The private keys by destination: their fingerprints, or why there is none."""
+def _describe_keys(bundle: Bundle) -> dict[str, str]:
+    """Return the result of ``_describe_key`` for each private key in the bundle, by destination."""
     paths = (path for path in sorted(bundle.destinations) if path.startswith("/") and path.endswith(".key"))
-    return {path: _key(bundle, path) for path in paths}
+    return {path: _describe_key(bundle, path) for path in paths}
 
 
-def inspection_to_json(bundle: Bundle, now: datetime, examined: BundleCheckResult) -> InspectOutput:
-    """Everything worth knowing, for machines; no secret in it."""
-    fingerprints = keys(bundle)
+def inspection_to_json(bundle: Bundle, now: datetime, result: BundleCheckResult) -> InspectOutput:
+    """Return the output of ``bundlegen inspect --json``."""
+    fingerprints = _describe_keys(bundle)
     return {
         "format": 1,
         "path": str(bundle.path),
@@ -93,8 +94,8 @@ def inspection_to_json(bundle: Bundle, now: datetime, examined: BundleCheckResul
         "sha256": bundle.sha256,
         "payloadDigest": bundle.digest,
         "stubKnown": not known_scripts.check_stub(bundle),
-        "faults": list(examined.faults),
-        "unproven": list(examined.unproven),
+        "faults": list(result.faults),
+        "unproven": list(result.unproven),
         "installer": {
             "sha256": known_scripts.get_manifest_checksum(bundle, layout.INSTALLER),
             "bundlegen": known_scripts.detect_installer_version(bundle) or None,
@@ -109,41 +110,42 @@ def inspection_to_json(bundle: Bundle, now: datetime, examined: BundleCheckResul
             }
             for image in bundle.images
         ],
-        "files": [_file(line, fingerprints.get(line.destination)) for line in bundle.manifest],
+        "files": [_describe_file(line, fingerprints.get(line.destination)) for line in bundle.manifest],
         "certificates": [
-            Shown(
+            InspectedCertificate(
                 path=path, **dict(RecordCertificate.from_cert_info(info)), days_left=(info.not_after - now).days
             ).to_json_data()
-            for path, info in certificates(bundle).items()
+            for path, info in _read_certificates(bundle).items()
         ],
     }
 
 
-def _file(line: ManifestLine, fingerprint: str | None) -> _File:
-    shown: _File = {
+def _describe_file(line: ManifestLine, fingerprint: str | None) -> _File:
+    """Return the JSON description of one file. ``fingerprint`` is None unless the file is a private key."""
+    description: _File = {
         "path": line.destination,
         "placed": line.destination.startswith("/"),
         "mode": f"{line.mode:04o}",
         "owner": line.owner,
         "sha256": line.sha256,
     }
-    return shown if fingerprint is None else {**shown, "keyFingerprint": fingerprint}
+    return description if fingerprint is None else {**description, "keyFingerprint": fingerprint}
 
 
-def format_inspection(bundle: Bundle, now: datetime, examined: BundleCheckResult) -> str:
-    """Everything worth knowing, for people; no secret in it."""
+def format_inspection(bundle: Bundle, now: datetime, result: BundleCheckResult) -> str:
+    """Return the text output of ``bundlegen inspect``."""
     conf = bundle.conf
-    whom = "images of all hosts" if bundle.is_base else f"{conf['HOST']} ({conf['ADDRESS']})"
-    place = f"in {conf['IMAGES_FILE']} beside the bundle" if conf["IMAGES_FILE"] else "on board"
+    target = "golden images" if bundle.is_base else f"{conf['HOST']} ({conf['ADDRESS']})"
+    image_location = f"in {conf['IMAGES_FILE']} next to the bundle" if conf["IMAGES_FILE"] else "embedded"
     lines = [
         f"{bundle.path}: {format_size(bundle.size)}, SHA-256 {bundle.sha256}",
-        f"for {whom} of cluster {conf['CLUSTER']}, change {conf['CHANGE']}",
-        f"Kubernetes {conf['KUBERNETES_VERSION']}, made by bundlegen {conf['BUNDLEGEN_VERSION']}",
+        f"for {target} of cluster {conf['CLUSTER']}, change {conf['CHANGE']}",
+        f"Kubernetes {conf['KUBERNETES_VERSION']}, built by bundlegen {conf['BUNDLEGEN_VERSION']}",
         f"payload digest {bundle.digest}",
-        *_programs(bundle, examined.made_by),
-        *_proven(examined),
+        *_format_script_status(bundle, result.made_by),
+        *_format_verdict(result),
         *(
-            f"image {image.archive}: {format_size(image.size)} compressed, {place}, SHA-256 {image.sha256}"
+            f"image {image.archive}: {format_size(image.size)} compressed, {image_location}, SHA-256 {image.sha256}"
             for image in bundle.images
         ),
         "",
@@ -152,63 +154,73 @@ def format_inspection(bundle: Bundle, now: datetime, examined: BundleCheckResult
             [(f"{line.mode:04o}", line.owner, line.sha256, line.destination) for line in bundle.manifest],
         ),
         "",
-        *_pki(bundle, now),
+        *_format_pki(bundle, now),
     ]
     return "\n".join(lines)
 
 
-def _pki(bundle: Bundle, now: datetime) -> list[str]:
-    found, private = certificates(bundle), keys(bundle)
-    if not found and not private:
-        return ["It holds no certificate and no private key."]
+def _format_pki(bundle: Bundle, now: datetime) -> list[str]:
+    """Return the tables of certificates, certificate fingerprints and private keys."""
+    certificates, fingerprints = _read_certificates(bundle), _describe_keys(bundle)
+    if not certificates and not fingerprints:
+        return ["The bundle contains no certificates or private keys."]
     return [
         format_table(
             ("CERTIFICATE", "SUBJECT", "USAGES", "EXPIRES", "KEY", "NAMES"),
-            [_certificate_row(path, info, now) for path, info in found.items()],
+            [_certificate_row(path, info, now) for path, info in certificates.items()],
         ),
         "",
         format_table(
-            ("CERTIFICATE", "SHA-256 FINGERPRINT"), [(path, info.fingerprint) for path, info in found.items()]
+            ("CERTIFICATE", "SHA-256 FINGERPRINT"), [(path, info.fingerprint) for path, info in certificates.items()]
         ),
         "",
         format_table(
-            ("PRIVATE KEY", "FINGERPRINT OF ITS PUBLIC HALF"),
-            [(path, fingerprint) for path, fingerprint in private.items()],
+            ("PRIVATE KEY", "PUBLIC KEY FINGERPRINT"),
+            list(fingerprints.items()),
         ),
     ]
 
 
-def _programs(bundle: Bundle, made_by: str) -> list[str]:
+def _format_script_status(bundle: Bundle, made_by: str) -> list[str]:
+    """Return lines that report whether install.sh, image.sh and the stub are recognized.
+
+    ``made_by`` is the version of bundlegen that built the bundle, or empty for this version.
+    """
     installer = known_scripts.get_manifest_checksum(bundle, layout.INSTALLER)
     image = known_scripts.get_manifest_checksum(bundle, layout.IMAGE_SCRIPT)
-    unknown = f"one that only bundlegen {made_by} knows" if made_by else "NOT the one of this bundlegen"
-    own = "the one of this bundlegen" if image == known_scripts.current_image_script_sha256() else unknown
+    unknown = f"can be verified only by bundlegen {made_by}" if made_by else "DOES NOT match this version of bundlegen"
+    image_status = (
+        "matches this version of bundlegen" if image == known_scripts.current_image_script_sha256() else unknown
+    )
     version = known_scripts.detect_installer_version(bundle)
-    says = f"the one of bundlegen {version}" if version else unknown
+    installer_status = f"matches bundlegen {version}" if version else unknown
     fault = known_scripts.check_stub(bundle)
     return [
-        f"{layout.INSTALLER} {installer or 'missing'}: {says}",
-        *([f"{layout.IMAGE_SCRIPT} {image}: {own}"] if image else []),
-        f"stub: {fault or 'the one that bundlegen writes'}",
+        f"{layout.INSTALLER} {installer or 'missing'}: {installer_status}",
+        *([f"{layout.IMAGE_SCRIPT} {image}: {image_status}"] if image else []),
+        f"stub: {fault or 'matches the one that bundlegen generates'}",
     ]
 
 
-def _proven(examined: BundleCheckResult) -> list[str]:
-    if examined.faults:
-        return ["NOT WHAT BUNDLEGEN MAKES:", *(sanitize_line(f"  {sentence}") for sentence in examined.faults)]
-    if examined.unproven:
-        return [sanitize_line(f"files: {sentence}") for sentence in examined.unproven]
-    return [f"files: each is what bundlegen makes of {layout.SPEC_FILE}, keys, certificates and images apart"]
+def _format_verdict(result: BundleCheckResult) -> list[str]:
+    """Return lines that report whether the files match their reconstruction."""
+    if result.faults:
+        return ["VERIFICATION FAILED:", *(sanitize_line(f"  {message}") for message in result.faults)]
+    if result.unproven:
+        return [sanitize_line(f"files: {message}") for message in result.unproven]
+    return [f"files: all files except keys, certificates and images were regenerated from {layout.SPEC_FILE} and match"]
 
 
 def _certificate_row(path: str, info: CertInfo, now: datetime) -> tuple[str, ...]:
+    """Return the cells for one row of the certificate table."""
     days = (info.not_after - now).days
-    when = f"in {pluralize(days, 'day')}" if days >= 0 else "expired"
-    expires = f"{format_timestamp(info.not_after)[:10]} ({when})"
+    remaining = f"in {pluralize(days, 'day')}" if days >= 0 else "expired"
+    expires = f"{format_timestamp(info.not_after)[:10]} ({remaining})"
     return (path, info.subject, " ".join(info.usages) or "-", expires, info.algorithm, " ".join(info.sans) or "-")
 
 
-def _key(bundle: Bundle, destination: str) -> str:
+def _describe_key(bundle: Bundle, destination: str) -> str:
+    """Return the fingerprint of a private key, or a placeholder if the key is sealed or cannot be parsed."""
     if destination in bundle.sealed:
         return SEALED
     try:

@@ -1,4 +1,4 @@
-"""Which private key is in which bundle: ``bundlegen audit``, and what ``verify`` asks of the bundles of a change."""
+"""The inventory of private keys across bundles, used by ``bundlegen audit`` and ``bundlegen verify``."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from bundlegen.system.text import format_table, pluralize, sanitize_line
 from bundlegen.verify import certs
 from bundlegen.verify.reader import Bundle, read_bundle
 
-_COLUMNS: Final = 8
+_MAX_BUNDLE_COLUMNS: Final = 8
 
 
 @dataclass
 class AuditedKey:
-    """One private key: where in a bundle it is, and in the bundles of which hosts."""
+    """A private key, its destination, and the bundles that contain it."""
 
     fingerprint: str
     path: str
@@ -29,32 +29,33 @@ class AuditedKey:
 
 
 def index_private_keys(bundles: Sequence[Bundle]) -> dict[str, AuditedKey]:
-    """Every private key in the bundles by the fingerprint of its public half.
+    """Return all private keys in the bundles, indexed by the fingerprint of the public key.
 
-    A key that cannot be read is told apart by the SHA-256 of its file.
+    A key that cannot be parsed is indexed by the checksum of its file.
     """
-    found: dict[str, AuditedKey] = {}
+    keys: dict[str, AuditedKey] = {}
     for bundle in bundles:
         for line in bundle.manifest:
             if not (line.destination.startswith("/") and line.destination.endswith(".key")):
                 continue
-            fingerprint = _fingerprint(bundle, line.destination) or f"file:{line.sha256}"
-            key = found.setdefault(fingerprint, AuditedKey(fingerprint, line.destination))
+            fingerprint = _get_key_fingerprint(bundle, line.destination) or f"file:{line.sha256}"
+            key = keys.setdefault(fingerprint, AuditedKey(fingerprint, line.destination))
             if all(bundle is not other for other in key.bundles):
                 key.bundles.append(bundle)
-    return found
+    return keys
 
 
-def find_shared_keys(found: Mapping[str, AuditedKey]) -> Iterator[str]:
-    """Sentences: the keys that more than one host has."""
-    for key in found.values():
+def find_shared_keys(keys: Mapping[str, AuditedKey]) -> Iterator[str]:
+    """Yield a message for each private key that appears in the bundles of more than one host."""
+    for key in keys.values():
         hosts = {(bundle.conf["CLUSTER"], bundle.conf["HOST"]) for bundle in key.bundles}
         if len(hosts) > 1:
             names = " and ".join(sorted({bundle.path.name for bundle in key.bundles}))
             yield f"the key {key.fingerprint[:32]} ({key.path}) is in more than one bundle: {names}"
 
 
-def _fingerprint(bundle: Bundle, path: str) -> str:
+def _get_key_fingerprint(bundle: Bundle, path: str) -> str:
+    """Return a key's fingerprint, or an empty string if it is invalid. For a sealed key, use its certificate."""
     try:
         if path in bundle.sealed:
             return certs.parse_certificate(bundle.content(f"{path.removesuffix('.key')}.crt") or b"").key_fingerprint
@@ -64,7 +65,7 @@ def _fingerprint(bundle: Bundle, path: str) -> str:
 
 
 class KeyAudit(NamedTuple):
-    """The bundles below a folder, the keys in them, and what is wrong: sentences."""
+    """The result of an audit: bundles by relative path, keys by fingerprint, and a message for each shared key."""
 
     bundles: Mapping[str, Bundle]
     keys: Mapping[str, AuditedKey]
@@ -78,7 +79,7 @@ class _Key(TypedDict):
 
 
 class AuditOutput(TypedDict):
-    """Which private key, by the SHA-256 of its public half, is in which bundle."""
+    """The bundles that contain each private key. A key is identified by the SHA-256 of its public key."""
 
     format: Literal[1]
     good: bool
@@ -87,28 +88,35 @@ class AuditOutput(TypedDict):
     faults: list[str]
 
 
-def audit_keys(folder: Path) -> KeyAudit:
-    """Every bundle below ``folder``. Raises VerificationError if one cannot be read, or there is none."""
-    found = {}
-    for place, folders, names in os.walk(folder):
-        folders.sort()
+def audit_keys(directory: Path) -> KeyAudit:
+    """Audit the private keys of all bundles in a directory tree.
+
+    Raises:
+        VerificationError: A bundle cannot be read, or there are no bundles.
+    """
+    bundles = {}
+    for parent, subdirectories, names in os.walk(directory):
+        subdirectories.sort()
         for name in sorted(names):
-            if name.endswith(layout.BUNDLE_SUFFIX) and not (Path(place) / name).is_symlink():
-                found[(Path(place) / name).relative_to(folder).as_posix()] = read_bundle(Path(place) / name)
-    if not found:
-        raise VerificationError(f"there is no bundle below {folder}", hint="name the folder of a change, or out")
-    keys = index_private_keys(list(found.values()))
-    return KeyAudit(found, keys, tuple(find_shared_keys(keys)))
+            path = Path(parent) / name
+            if name.endswith(layout.BUNDLE_SUFFIX) and not path.is_symlink():
+                bundles[path.relative_to(directory).as_posix()] = read_bundle(path)
+    if not bundles:
+        raise VerificationError(
+            f"{directory} contains no bundles", hint="specify a change directory or the output directory"
+        )
+    keys = index_private_keys(list(bundles.values()))
+    return KeyAudit(bundles, keys, tuple(find_shared_keys(keys)))
 
 
 def audit_to_json(audit: KeyAudit) -> AuditOutput:
-    """For machines."""
+    """Return the output of ``bundlegen audit --json``."""
     return {
         "format": 1,
         "good": not audit.faults,
         "bundles": list(audit.bundles),
         "keys": [
-            {"fingerprint": key.fingerprint, "path": key.path, "bundles": _names(audit, key)}
+            {"fingerprint": key.fingerprint, "path": key.path, "bundles": _list_bundles_with_key(audit, key)}
             for key in audit.keys.values()
         ],
         "faults": list(audit.faults),
@@ -116,19 +124,20 @@ def audit_to_json(audit: KeyAudit) -> AuditOutput:
 
 
 def format_audit(audit: KeyAudit) -> str:
-    """For people: a column for each bundle while they fit, else their names."""
-    wide = len(audit.bundles) <= _COLUMNS
-    head = ("KEY", "PATH", *audit.bundles) if wide else ("KEY", "PATH", "BUNDLES")
+    """Return the text output of ``bundlegen audit``: a table of keys and their bundles, then a summary."""
+    use_columns = len(audit.bundles) <= _MAX_BUNDLE_COLUMNS
+    header = ("KEY", "PATH", *audit.bundles) if use_columns else ("KEY", "PATH", "BUNDLES")
     rows = []
     for key in audit.keys.values():
-        names = _names(audit, key)
-        marks = tuple("x" if name in names else "-" for name in audit.bundles) if wide else (" ".join(names),)
-        rows.append((key.fingerprint, key.path, *marks))
-    lines = [format_table(head, rows), ""]
+        names = _list_bundles_with_key(audit, key)
+        cells = tuple("x" if name in names else "-" for name in audit.bundles) if use_columns else (" ".join(names),)
+        rows.append((key.fingerprint, key.path, *cells))
+    lines = [format_table(header, rows), ""]
     keys, bundles = pluralize(len(audit.keys), "private key"), pluralize(len(audit.bundles), "bundle")
     lines += [sanitize_line(fault) for fault in audit.faults] or [f"{keys} in {bundles}; none is on more than one host"]
     return "\n".join(lines)
 
 
-def _names(audit: KeyAudit, key: AuditedKey) -> list[str]:
-    return [name for name, bundle in audit.bundles.items() if any(bundle is each for each in key.bundles)]
+def _list_bundles_with_key(audit: KeyAudit, key: AuditedKey) -> list[str]:
+    """Return the relative paths of the bundles that contain ``key``."""
+    return [name for name, bundle in audit.bundles.items() if any(bundle is other for other in key.bundles)]

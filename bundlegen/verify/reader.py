@@ -1,6 +1,6 @@
-"""Reads a bundle as data: the stub's numbers, the pieces, the payload. Executes nothing, extracts nothing to disk.
+"""Parsing of a bundle file, without executing it or extracting it to disk.
 
-Everything read from the file is hostile until checked: time and memory are bounded by the size of the file.
+The file is treated as untrusted input. Its size bounds the time and memory that parsing can take.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ from bundlegen.verify.unpack import (
     unpack_piece,
 )
 
-_STUB_MAX: Final = 256 * 1024
+_MAX_STUB_BYTES: Final = 256 * 1024
 _MANIFEST_LINE: Final = re.compile(r"(0[0-7]{3}) ([a-z_][a-z0-9_-]*:[a-z_][a-z0-9_-]*) ([0-9a-f]{64}) (\S+)", re.ASCII)
-_PART: Final = re.compile(r"\.run\.[0-9]{3}(\.[A-Za-z0-9]+)?$", re.ASCII)
+_SPLIT_PART_SUFFIX: Final = re.compile(r"\.run\.[0-9]{3}(\.[A-Za-z0-9]+)?$", re.ASCII)
 _CONF_LINE: Final = re.compile(r"([A-Z][A-Z0-9_]*)='([^'\\\x00-\x1f\x7f]*)'")
 
 
 class UnsupportedFormatError(VerificationError):
-    """A bundle of a format that another version of bundlegen reads."""
+    """The bundle has a format that only another version of bundlegen can read."""
 
 
 class ManifestLine(NamedTuple):
@@ -53,13 +53,23 @@ class ManifestLine(NamedTuple):
 
 @dataclass(frozen=True)
 class Bundle:
-    """A bundle whose parts are whole and fit together.
+    """A bundle that has been read and found to be intact and internally consistent.
 
-    ``files`` holds the small files by their path in the payload, images are hashed only; ``sizes`` has the size of
-    every file. ``sha256`` is of the whole file; ``stub`` the text before the pieces; ``digest`` of MANIFEST.
-    ``images``: where the image archives are, on board or, as bundle.conf says, in a file beside the bundle.
-    ``images_found``: where they were looked at, the images in each archive on board, or why they cannot be told.
-    ``sealed``: the destinations whose files are there only in their encrypted form.
+    Attributes:
+        path: The bundle file.
+        size: The size of the file in bytes.
+        mode: The permission bits of the file.
+        sha256: The checksum of the entire file.
+        stub: The shell script that precedes the pieces.
+        pieces: The sizes and checksums of the compressed pieces.
+        images: The locations of the image archives, either in this bundle or in the shared image file.
+        images_by_archive: The scan result for each embedded image archive. Empty unless a scan was requested.
+        conf: The values of bundle.conf.
+        manifest: The lines of MANIFEST.
+        digest: The checksum of MANIFEST.
+        files: The content of every file except image archives, by payload path.
+        sizes: The size of every file, by payload path.
+        sealed: The destinations of the files that are included only in encrypted form.
     """
 
     path: Path
@@ -79,106 +89,114 @@ class Bundle:
 
     @property
     def is_base(self) -> bool:
-        """Whether it is the one for images, which no host owns."""
+        """Whether this is a base bundle, which prepares golden images and belongs to no host."""
         return self.conf["KIND"] == layout.KIND_BASE
 
     @property
     def is_control_plane(self) -> bool:
-        """Whether it is a control plane's."""
+        """Whether this is the bundle of a control plane."""
         return self.conf["KIND"] == layout.ROLE_CONTROL_PLANE
 
     @property
     def owner(self) -> str:
-        """The host it is for, by name; ``layout.BASE`` for the one for images."""
+        """The name of the host that the bundle is for, or ``layout.BASE_BUNDLE_NAME`` for a base bundle."""
         return layout.BASE_BUNDLE_NAME if self.is_base else self.conf["HOST"]
 
     @property
     def manifest_text(self) -> bytes:
-        """MANIFEST, byte for byte."""
-        lines = (f"{each.mode:04o} {each.owner} {each.sha256} {each.destination}\n" for each in self.manifest)
+        """The exact content of MANIFEST."""
+        lines = (f"{line.mode:04o} {line.owner} {line.sha256} {line.destination}\n" for line in self.manifest)
         return "".join(lines).encode()
 
     @property
     def destinations(self) -> frozenset[str]:
-        """What MANIFEST names."""
+        """The destinations that MANIFEST lists."""
         return frozenset(line.destination for line in self.manifest)
 
     def content(self, destination: str) -> bytes | None:
-        """The bytes of one file; None if they are sealed, an image's, or not there."""
+        """Return the content of a file, or None if the file is absent, sealed, or an image archive."""
         return self.files.get(layout.payload_path(destination))
 
 
 def read_bundle(
-    path: Path, *, hashed: str = "", save: ImageFileOpener | None = None, look_into_images: bool = False
+    path: Path, *, known_sha256: str = "", save: ImageFileOpener | None = None, look_into_images: bool = False
 ) -> Bundle:
-    """The bundle at ``path``, with every sum in it checked.
+    """Read a bundle and verify all checksums inside it.
 
-    ``look_into_images``: what is in image archives is looked at.
-    ``hashed``: the SHA-256 of the whole file, from a caller that has just written it; images are then not read again.
-    ``save``: images are written there, before anything is known of them.
-    Raises VerificationError if it cannot be read, is no bundle, is damaged, or does not agree with itself.
+    Args:
+        path: The bundle file.
+        known_sha256: The checksum of the file, if the caller has just written it. Image archives are then skipped.
+        save: If given, opens the files to which image archives are written. They are written before they are verified.
+        look_into_images: Whether to parse the image archives and fill ``Bundle.images_by_archive``.
+
+    Raises:
+        VerificationError: The file is unreadable, is not a bundle, is damaged, or is inconsistent.
     """
     try:
         with open_regular_file(path) as stream:
-            return _read(path, stream, hashed, save, look_into_images=look_into_images)
+            return _parse_bundle(path, stream, known_sha256, save, look_into_images=look_into_images)
     except OSError as error:
         raise VerificationError(
-            f"cannot read {path}: {error.strerror or error}", hint="name a bundle, such as infra0.run"
+            f"cannot read {path}: {error.strerror or error}", hint="specify a bundle, such as infra0.run"
         ) from error
     except PayloadError as error:
-        raise _damaged(path, f"its payload {error}") from error
+        raise _damaged_error(path, f"its payload {error}") from error
 
 
-def _read(
-    path: Path, stream: IO[bytes], hashed: str, save: ImageFileOpener | None, *, look_into_images: bool
+def _parse_bundle(
+    path: Path, stream: IO[bytes], known_sha256: str, save: ImageFileOpener | None, *, look_into_images: bool
 ) -> Bundle:
+    """Parse an open bundle file. See ``read_bundle`` for the arguments."""
     status = os.fstat(stream.fileno())
-    start = stream.read(_STUB_MAX)
-    length = _stub_length(path, start)
-    stub = start[:length]
-    sizes, sums = _pieces(path, stub)
-    if status.st_size < length + sum(sizes):
-        _check_whole(path)
-    if status.st_size != length + sum(sizes):
-        raise _damaged(path, f"it is {status.st_size} bytes long and should be {length + sum(sizes)}")
-    whole = hashlib.sha256(stub)
+    head = stream.read(_MAX_STUB_BYTES)
+    stub_length = _find_stub_length(path, head)
+    stub = head[:stub_length]
+    sizes, checksums = _parse_piece_list(path, stub)
+    expected_size = stub_length + sum(sizes)
+    if status.st_size < expected_size:
+        _reject_split_part(path)
+    if status.st_size != expected_size:
+        raise _damaged_error(path, f"its size is {status.st_size} bytes, expected {expected_size}")
+    file_digest = hashlib.sha256(stub)
     contents = PayloadContents(status.st_size, look_into_images)
-    pieces, position = [], length
+    pieces, position = [], stub_length
     archives: list[str] = []
-    for number, (size, expected) in enumerate(zip(sizes, sums, strict=True), start=1):
+    for number, (size, expected) in enumerate(zip(sizes, checksums, strict=True), start=1):
         stream.seek(position)
         position += size
-        packed = PieceReader(stream, size, whole, contents)
-        skipping = bool(hashed) and number > 1
-        known = set(contents.sizes)
-        pieces.append(PayloadPiece(size, expected, unpack_piece(packed, contents, headers_only=skipping, save=save)))
-        archives += _archives(path, number, contents.sizes.keys() - known)
-        if skipping:
+        reader = PieceReader(stream, size, file_digest, contents)
+        headers_only = bool(known_sha256) and number > 1
+        paths_before = set(contents.sizes)
+        pieces.append(
+            PayloadPiece(size, expected, unpack_piece(reader, contents, headers_only=headers_only, save=save))
+        )
+        archives += _list_piece_archives(path, number, contents.sizes.keys() - paths_before)
+        if headers_only:
             continue
-        packed.drain()
-        if packed.digest.hexdigest() != expected:
-            raise _damaged(path, f"piece {number} does not have the SHA-256 that its stub says")
+        reader.drain()
+        if reader.digest.hexdigest() != expected:
+            raise _damaged_error(path, f"piece {number} does not match the checksum in the stub")
     manifest_text = contents.files.pop(layout.MANIFEST, b"")
-    digest = contents.sums.pop(layout.MANIFEST, "")
+    digest = contents.checksums.pop(layout.MANIFEST, "")
     contents.sizes.pop(layout.MANIFEST, None)
-    conf = _conf(path, contents.files.get(layout.BUNDLE_CONF, b""))
-    manifest = _manifest(path, manifest_text)
-    sealed = _sealed(conf, manifest)
-    _compare(path, manifest, sealed, contents)
+    conf = _load_conf(path, contents.files.get(layout.BUNDLE_CONF, b""))
+    manifest = _parse_manifest(path, manifest_text)
+    sealed = _find_sealed_files(conf, manifest)
+    _require_manifest_matches(path, manifest, sealed, contents)
     try:
         images = image_index.parse_image_index(contents.files, conf, list(zip(archives, pieces[1:], strict=True)))
     except ValueError as error:
-        raise _damaged(path, str(error)) from error
+        raise _damaged_error(path, str(error)) from error
     return Bundle(
         path=path,
         size=status.st_size,
         mode=stat.S_IMODE(status.st_mode),
-        sha256=hashed or whole.hexdigest(),
+        sha256=known_sha256 or file_digest.hexdigest(),
         stub=stub,
         pieces=tuple(pieces),
         images=images,
         images_by_archive={
-            name.removeprefix(f"{layout.IMAGES_DIR}/"): found for name, found in contents.images.items()
+            name.removeprefix(f"{layout.IMAGES_DIR}/"): result for name, result in contents.images.items()
         },
         conf=conf,
         manifest=manifest,
@@ -189,108 +207,130 @@ def _read(
     )
 
 
-def _check_whole(path: Path) -> None:
-    """Raises VerificationError for a numbered part, which has less than a bundle."""
-    if _PART.search(path.name):
-        raise VerificationError(f"{path} is a part of a bundle", hint="join the parts with cat, in their order")
+def _reject_split_part(path: Path) -> None:
+    """Raise VerificationError if the file name shows that this is one part of a split bundle."""
+    if _SPLIT_PART_SUFFIX.search(path.name):
+        raise VerificationError(f"{path} is one part of a split bundle", hint="concatenate all parts in order with cat")
 
 
-def _stub_length(path: Path, start: bytes) -> int:
-    found = re.search(rb'\nskip="(\d{1,5})"\n', start)
-    if not start.startswith(b"#!/bin/sh\n") or found is None:
+def _find_stub_length(path: Path, head: bytes) -> int:
+    """Return the length of the stub in bytes, given the start of the file. Raise VerificationError if there is none."""
+    match = re.search(rb'\nskip="(\d{1,5})"\n', head)
+    if not head.startswith(b"#!/bin/sh\n") or match is None:
         raise VerificationError(
-            f"{path} is not a bundle", hint="name a file that bundlegen build made, such as infra0.run"
+            f"{path} is not a bundle", hint="specify a file that bundlegen built, such as infra0.run"
         )
-    lines = start.split(b"\n", int(found[1]))
-    if len(lines) <= int(found[1]):
-        _check_whole(path)
-        raise _damaged(path, "its stub is cut off")
-    return len(start) - len(lines[-1])
+    lines = head.split(b"\n", int(match[1]))
+    if len(lines) <= int(match[1]):
+        _reject_split_part(path)
+        raise _damaged_error(path, "its stub is truncated")
+    return len(head) - len(lines[-1])
 
 
-def _pieces(path: Path, stub: bytes) -> tuple[list[int], list[str]]:
+def _parse_piece_list(path: Path, stub: bytes) -> tuple[list[int], list[str]]:
+    """Return the sizes and checksums of the pieces, as declared in the stub."""
     sizes = re.search(rb'\nfilesizes="(\d{1,13}(?: \d{1,13}){0,200})"\n', stub)
-    sums = re.search(rb'\nSHA="([0-9a-f]{64}(?: [0-9a-f]{64}){0,200})"\n', stub)
-    if sizes is None or sums is None or len(sizes[1].split()) != len(sums[1].split()):
-        raise _damaged(path, "its stub does not say what follows it")
-    return [int(size) for size in sizes[1].split()], sums[1].decode().split()
+    checksums = re.search(rb'\nSHA="([0-9a-f]{64}(?: [0-9a-f]{64}){0,200})"\n', stub)
+    if sizes is None or checksums is None or len(sizes[1].split()) != len(checksums[1].split()):
+        raise _damaged_error(path, "its stub lacks a valid list of piece sizes and checksums")
+    return [int(size) for size in sizes[1].split()], checksums[1].decode().split()
 
 
-def _archives(path: Path, number: int, names: AbstractSet[str]) -> list[str]:
-    """The image archives in a piece: one, and nothing else, in each but the first. Raises VerificationError."""
-    found = sorted(name.removeprefix(f"{layout.IMAGES_DIR}/") for name in names if layout.is_image_archive(name))
-    if (len(names), len(found)) != (1, 1) if number > 1 else found:
-        raise _damaged(path, f"piece {number} does not hold what it should")
-    return found
+def _list_piece_archives(path: Path, number: int, names: AbstractSet[str]) -> list[str]:
+    """Return the names of the image archives among the files of a piece.
+
+    Raises:
+        VerificationError: The first piece contains an image archive, or a later piece is not exactly one image archive.
+    """
+    archives = sorted(name.removeprefix(f"{layout.IMAGES_DIR}/") for name in names if layout.is_image_archive(name))
+    if number == 1 and archives:
+        raise _damaged_error(path, "piece 1 must not contain an image archive")
+    if number > 1 and not len(names) == len(archives) == 1:
+        raise _damaged_error(path, f"piece {number} must contain one image archive and nothing else")
+    return archives
 
 
-def _conf(path: Path, content: bytes) -> dict[str, str]:
+def _load_conf(path: Path, content: bytes) -> dict[str, str]:
+    """Parse bundle.conf, require a supported format and all keys, and apply the defaults for older bundles."""
     try:
         values = parse_bundle_conf(content)
     except ValueError as error:
-        raise _damaged(path, str(error)) from error
+        raise _damaged_error(path, str(error)) from error
     if values.get("FORMAT") != layout.BUNDLE_FORMAT:
+        bundle_format = values.get("FORMAT", "unknown")[:20]
         raise UnsupportedFormatError(
-            f"{path} is of format {values.get('FORMAT', 'unknown')[:20]}, and this bundlegen reads {layout.BUNDLE_FORMAT}",
-            hint="use the version that made it",
+            f"{path} has format {bundle_format}, but this version of bundlegen reads format {layout.BUNDLE_FORMAT}",
+            hint="use the version of bundlegen that built it",
         )
     values = apply_legacy_defaults(values)
-    if lacking := find_missing_keys(values):
-        raise _damaged(path, f"{layout.BUNDLE_CONF} lacks {', '.join(lacking)}")
+    if missing_keys := find_missing_keys(values):
+        raise _damaged_error(path, f"{layout.BUNDLE_CONF} is missing {', '.join(missing_keys)}")
     return values
 
 
 def parse_bundle_conf(content: bytes) -> dict[str, str]:
-    """The values in a bundle.conf by key. Raises ValueError, in words, for anything else in it."""
+    """Parse bundle.conf into a dict. Raise ValueError for a malformed line or a duplicate key."""
     values: dict[str, str] = {}
-    for line in _lines(content):
+    for line in _split_lines(content):
         match = _CONF_LINE.fullmatch(line)
         if match is None or match[1] in values:
-            raise ValueError(f"{layout.BUNDLE_CONF} holds a line that is not KEY='value'")
-        # in a large change, most are the same in each bundle
+            raise ValueError(f"{layout.BUNDLE_CONF} contains a duplicate key or a line that is not KEY='value'")
+        # Interning saves memory in a large change, where most values are the same in every bundle.
         values[match[1]] = sys.intern(match[2])
     return values
 
 
-def _manifest(path: Path, content: bytes) -> tuple[ManifestLine, ...]:
+def _parse_manifest(path: Path, content: bytes) -> tuple[ManifestLine, ...]:
+    """Parse MANIFEST. Raise VerificationError if it is malformed, empty or unsorted, or lists a file twice."""
     lines = []
-    for text in _lines(content):
+    for text in _split_lines(content):
         match = _MANIFEST_LINE.fullmatch(text)
         if match is None or not layout.is_safe_path(match[4]):
-            raise _damaged(path, f"{layout.MANIFEST} holds a line that is not mode, owner, SHA-256 and destination")
+            raise _damaged_error(
+                path, f"{layout.MANIFEST} contains an invalid line (expected: mode, owner, SHA-256, path)"
+            )
         lines.append(ManifestLine(int(match[1], 8), match[2], match[3], match[4]))
     names = [line.destination for line in lines]
     if not names or len({layout.payload_path(name) for name in names}) != len(names) or names != sorted(names):
-        raise _damaged(path, f"{layout.MANIFEST} is empty, names a file twice or is not sorted")
+        raise _damaged_error(path, f"{layout.MANIFEST} is empty, is not sorted, or lists a file twice")
     return tuple(lines)
 
 
-def _lines(content: bytes) -> list[str]:
-    """The lines as the shell reads them: ended by LF alone."""
+def _split_lines(content: bytes) -> list[str]:
+    """Split text at LF only, as the shell does.
+
+    The shell would drop an unterminated last line. In that case an invalid line is appended, so that parsing fails.
+    """
     text = content.decode("utf-8", "replace")
-    return text.removesuffix("\n").split("\n") if text.endswith("\n") else [*text.split("\n"), "no end"]
+    return (
+        text.removesuffix("\n").split("\n") if text.endswith("\n") else [*text.split("\n"), "(missing final newline)"]
+    )
 
 
-def _sealed(conf: Mapping[str, str], manifest: tuple[ManifestLine, ...]) -> frozenset[str]:
+def _find_sealed_files(conf: Mapping[str, str], manifest: tuple[ManifestLine, ...]) -> frozenset[str]:
+    """Return the destinations for which the bundle contains an encrypted file instead of the plain one."""
     if conf["SEALED"] != "yes":
         return frozenset()
     names = {line.destination for line in manifest}
     return frozenset(name for name in names if name.startswith("/") and layout.sealed_path(name) in names)
 
 
-def _compare(path: Path, manifest: tuple[ManifestLine, ...], sealed: frozenset[str], contents: PayloadContents) -> None:
-    """MANIFEST and the payload name the same files with the same sums. Raises VerificationError."""
+def _require_manifest_matches(
+    path: Path, manifest: tuple[ManifestLine, ...], sealed: frozenset[str], contents: PayloadContents
+) -> None:
+    """Raise VerificationError unless MANIFEST and the payload have the same files with the same checksums."""
     listed = {layout.payload_path(line.destination): line.sha256 for line in manifest if line.destination not in sealed}
     for name in sorted(listed.keys() | contents.sizes.keys()):
         if name not in contents.sizes:
-            raise _damaged(path, f"{name} is in {layout.MANIFEST} only")
+            raise _damaged_error(path, f"{name} is listed in {layout.MANIFEST} but is missing from the payload")
         if name not in listed:
-            raise _damaged(path, f"{name} is not in {layout.MANIFEST}")
-        if contents.sums.get(name, listed[name]) != listed[name]:
-            raise _damaged(path, f"{name} differs from {layout.MANIFEST}")
+            raise _damaged_error(path, f"{name} is not listed in {layout.MANIFEST}")
+        if contents.checksums.get(name, listed[name]) != listed[name]:
+            raise _damaged_error(path, f"{name} does not match its checksum in {layout.MANIFEST}")
 
 
-def _damaged(path: Path, what: str) -> VerificationError:
+def _damaged_error(path: Path, problem: str) -> VerificationError:
     return VerificationError(
-        f"{path} is damaged: {what}", hint=f"fetch it again from where it was made, and check {layout.CHECKSUMS_FILE}"
+        f"{path} is damaged: {problem}",
+        hint=f"copy it again from the workstation and check it against {layout.CHECKSUMS_FILE}",
     )

@@ -1,4 +1,4 @@
-"""``bundlegen verify``: a bundle or a change folder against everything that is known of it. Executes nothing of it."""
+"""The entry point of ``bundlegen verify``. Nothing in the bundles is executed."""
 
 from __future__ import annotations
 
@@ -9,89 +9,115 @@ from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.errors import VerificationError
-from bundlegen.verify import check_bundle, check_directory, shared_images
-from bundlegen.verify import signature as sign
-from bundlegen.verify.change_files import ChangeFiles, VerifyFinding, load_change_files
+from bundlegen.verify import check_bundle, check_directory, shared_images, signature
+from bundlegen.verify.change_files import ChangeFiles, UnreadableFileError, VerifyFinding, load_change_files
+from bundlegen.verify.check_record import RecomputeComparison
 from bundlegen.verify.reader import Bundle, UnsupportedFormatError, read_bundle
 from bundlegen.verify.reconstruct import CA_KEY_PATH
 
 
-def verify_path(path: Path, at: datetime, *, allowed: Path | None = None, signer: str = "") -> list[VerifyFinding]:
-    """Everything that is wrong or worth knowing, at the moment ``at``. None of it fatal: it is what it should be.
+def verify_path(
+    path: Path,
+    at: datetime,
+    *,
+    allowed: Path | None = None,
+    signer: str = "",
+    recompute_comparison: RecomputeComparison | None = None,
+) -> list[VerifyFinding]:
+    """Verify a bundle or change directory and return the findings. It is valid if none of them is fatal.
 
-    ``allowed`` and ``signer``: an allowed-signers file and the name in it that must have signed; a signature that is
-    missing is then a failure. Raises UsageError, and ToolError if ssh-keygen is needed and missing.
+    Args:
+        path: The bundle or change directory.
+        at: The time at which the certificates must be valid.
+        allowed: An allowed signers file. If given, a missing signature is an error.
+        signer: The identity in ``allowed`` that must have signed the change.
+        recompute_comparison: See ``check_record.check_change_record``.
+
+    Raises:
+        UsageError: The allowed signers file does not exist.
+        ToolError: The change is signed and ssh-keygen is not installed.
     """
-    sign.require_allowed_signers_file(allowed)
+    signature.require_allowed_signers_file(allowed)
     try:
-        return list((_folder if path.is_dir() else _bundle)(path, at, allowed, signer))
+        if path.is_dir():
+            return list(_verify_directory(path, at, allowed, signer, recompute_comparison))
+        return list(_verify_bundle(path, at, allowed, signer))
     except OSError as error:
         return [VerifyFinding(str(path), f"cannot be read: {error.strerror or error}")]
 
 
-def _folder(folder: Path, at: datetime, allowed: Path | None, signer: str) -> Iterator[VerifyFinding]:
+def _verify_directory(
+    directory: Path, at: datetime, allowed: Path | None, signer: str, recompute_comparison: RecomputeComparison | None
+) -> Iterator[VerifyFinding]:
+    """Verify the signature and contents of a change directory."""
     try:
-        files = load_change_files(folder)
+        files = load_change_files(directory)
     except VerificationError as error:
-        yield VerifyFinding(str(folder), error.message)
+        yield VerifyFinding(str(directory), error.message)
         return
-    yield from _signature(files, allowed, signer)
-    yield from check_directory.check_change_directory(files, at)
+    yield from _verify_signature(files, allowed, signer)
+    yield from check_directory.check_change_directory(files, at, recompute_comparison)
 
 
-def _bundle(path: Path, at: datetime, allowed: Path | None, signer: str) -> Iterator[VerifyFinding]:
-    folder = path.absolute().parent
+def _verify_bundle(path: Path, at: datetime, allowed: Path | None, signer: str) -> Iterator[VerifyFinding]:
+    """Verify one bundle, using the SHA256SUMS, signature and shared image file next to it if they exist."""
+    directory = path.absolute().parent
     try:
-        if os.path.lexists(folder / layout.CHECKSUMS_FILE) or allowed is not None:
-            files = load_change_files(folder)
-            yield from _signature(files, allowed, signer)
+        if os.path.lexists(directory / layout.CHECKSUMS_FILE) or allowed is not None:
+            files = load_change_files(directory)
+            yield from _verify_signature(files, allowed, signer)
             if path.name not in files.checksums:
-                yield VerifyFinding(path.name, f"is not in the {layout.CHECKSUMS_FILE} beside it")
+                yield VerifyFinding(path.name, f"is not listed in {layout.CHECKSUMS_FILE}")
             elif not files.has_valid_checksum(path.name):
-                yield VerifyFinding(path.name, f"was altered: it does not have the SHA-256 in {layout.CHECKSUMS_FILE}")
+                yield VerifyFinding(
+                    path.name, f"was modified: it does not match its checksum in {layout.CHECKSUMS_FILE}"
+                )
                 return
         else:
             yield VerifyFinding(
-                path.name, f"there is no {layout.CHECKSUMS_FILE} beside it: who made it is not known", fatal=False
+                path.name,
+                f"cannot verify its origin: {layout.CHECKSUMS_FILE} is not in the same directory",
+                fatal=False,
             )
         bundle = read_bundle(path, look_into_images=True)
     except VerificationError as error:
         yield VerifyFinding(path.name, error.message, fatal=not isinstance(error, UnsupportedFormatError))
         return
-    examined = check_bundle.check_bundle_contents(bundle)
-    yield from check_directory.collect_bundle_findings(examined, at)
-    yield from (VerifyFinding(path.name, sentence, fatal=False) for sentence in examined.unproven)
+    result = check_bundle.check_bundle_contents(bundle)
+    yield from check_directory.collect_bundle_findings(result, at)
+    yield from (VerifyFinding(path.name, message, fatal=False) for message in result.unproven)
     if shared_images.select_bundles_with_shared_images([bundle]):
-        yield from _images(folder / layout.SHARED_IMAGES_FILE, bundle)
+        yield from _verify_shared_images(directory / layout.SHARED_IMAGES_FILE, bundle)
     if CA_KEY_PATH in bundle.destinations:
-        yield VerifyFinding(path.name, "holds the CA's private key", fatal=False)
+        yield VerifyFinding(path.name, "contains the CA private key", fatal=False)
 
 
-def _images(beside: Path, bundle: Bundle) -> Iterator[VerifyFinding]:
-    """Looked at where they are beside the bundle; they may well travel another way."""
-    if os.path.lexists(beside):
-        yield from shared_images.check_shared_images(beside, [bundle])
+def _verify_shared_images(images_file: Path, bundle: Bundle) -> Iterator[VerifyFinding]:
+    """Verify the shared image file of a bundle. Its absence is only a warning, as it may be delivered separately."""
+    if os.path.lexists(images_file):
+        yield from shared_images.check_shared_images(images_file, [bundle])
     else:
-        sentence = f"its images travel in {beside.name}, which is not beside it here"
-        yield VerifyFinding(bundle.path.name, sentence, fatal=False)
+        message = f"its images were not verified: {images_file.name} is not in the same directory"
+        yield VerifyFinding(bundle.path.name, message, fatal=False)
 
 
-def _signature(files: ChangeFiles, allowed: Path | None, signer: str) -> Iterator[VerifyFinding]:
-    signature = files.directory / layout.SIGNATURE_FILE
-    if not os.path.lexists(signature):
+def _verify_signature(files: ChangeFiles, allowed: Path | None, signer: str) -> Iterator[VerifyFinding]:
+    """Verify the signature of SHA256SUMS. A signature is required only if ``allowed`` is given."""
+    signature_file = files.directory / layout.SIGNATURE_FILE
+    if not os.path.lexists(signature_file):
         if allowed is not None:
             yield VerifyFinding(layout.SIGNATURE_FILE, f"is missing: {signer} has not signed this change")
         return
     try:
         files.read(layout.SIGNATURE_FILE)
-    except VerificationError as error:
-        yield VerifyFinding(layout.SIGNATURE_FILE, error.message.removeprefix(f"{layout.SIGNATURE_FILE} "))
+    except UnreadableFileError as error:
+        yield VerifyFinding(layout.SIGNATURE_FILE, error.problem)
         return
-    if wrong := sign.check_signature(files.content, signature, allowed, signer):
-        yield VerifyFinding(layout.SIGNATURE_FILE, wrong)
+    if problem := signature.check_signature(files.content, signature_file, allowed, signer):
+        yield VerifyFinding(layout.SIGNATURE_FILE, problem)
     elif allowed is None:
         yield VerifyFinding(
             layout.SIGNATURE_FILE,
-            "is a good signature, but whose was not asked: give --allowed-signers and --signer",
+            "is valid, but the signer was not checked; add --allowed-signers and --signer to check it",
             fatal=False,
         )

@@ -1,4 +1,4 @@
-"""The file with the images of all bundles: is it what each bundle's images/PIECES says? Nothing is extracted."""
+"""Verification of the shared image file against the image indexes of the bundles, without extracting it."""
 
 from __future__ import annotations
 
@@ -18,61 +18,77 @@ from bundlegen.verify.unpack import PayloadContents, PayloadError, PieceReader, 
 
 
 def select_bundles_with_shared_images(bundles: Sequence[Bundle]) -> list[Bundle]:
-    """Those whose images are not on board."""
+    """Return the bundles that use the shared image file instead of embedded images."""
     return [bundle for bundle in bundles if bundle.conf["IMAGES_FILE"]]
 
 
-def check_shared_images(path: Path, bundles: Sequence[Bundle], *, whole: bool = True) -> Iterator[VerifyFinding]:
-    """What is wrong with the file at ``path``, which these bundles need. ``whole``: every byte of it is looked at."""
-    named = {
+def check_shared_images(
+    path: Path, bundles: Sequence[Bundle], *, check_content: bool = True
+) -> Iterator[VerifyFinding]:
+    """Yield a finding for each way in which the shared image file does not match the bundles.
+
+    Args:
+        path: The shared image file.
+        bundles: The bundles that use it.
+        check_content: Whether to read the entire file. If False, only its size is checked.
+    """
+    # Bundles with identical indexes are checked once, under the name of the first.
+    bundle_by_index = {
         (bundle.images, bundle.files.get(layout.IMAGE_LIST, b""), bundle.conf["ARCHITECTURE"]): bundle.path.name
         for bundle in reversed(bundles)
     }
-    for (images, listed, machine), name in named.items():
+    for (images, image_list, architecture), name in bundle_by_index.items():
         try:
             with open_regular_file(path) as stream:
-                wrong = _fault(stream, images, listed, machine, whole=whole)
+                problem = _find_mismatch(stream, images, image_list, architecture, check_content=check_content)
         except OSError as error:
             yield VerifyFinding(path.name, f"cannot be read: {error.strerror or error}")
             return
-        if wrong:
-            yield VerifyFinding(path.name, f"{wrong}: it does not belong to {name}")
+        if problem:
+            yield VerifyFinding(path.name, f"{problem}, so it cannot be used with {name}")
 
 
-def _fault(stream: IO[bytes], images: Sequence[ImageIndexEntry], listed: bytes, machine: str, *, whole: bool) -> str:
-    size, wanted = os.fstat(stream.fileno()).st_size, sum(image.size for image in images)
-    if size != wanted:
-        return f"is {size} bytes long and should be {wanted}"
-    if not whole:
+def _find_mismatch(
+    stream: IO[bytes], images: Sequence[ImageIndexEntry], image_list: bytes, architecture: str, *, check_content: bool
+) -> str:
+    """Return the first mismatch between the file and one bundle's indexes, or an empty string if there is none."""
+    size, expected_size = os.fstat(stream.fileno()).st_size, sum(image.size for image in images)
+    if size != expected_size:
+        return f"has {size} bytes instead of {expected_size}"
+    if not check_content:
         return ""
     contents = PayloadContents(size, look_into_images=True)
     for image in images:
         stream.seek(image.offset)
-        packed = PieceReader(stream, image.size, hashlib.sha256(), contents)
-        known = set(contents.sizes)
+        reader = PieceReader(stream, image.size, hashlib.sha256(), contents)
+        paths_before = set(contents.sizes)
         try:
-            unpack_piece(packed, contents)
+            unpack_piece(reader, contents)
         except PayloadError as error:
-            return f"holds a piece for {image.archive} that {error}"
-        packed.drain()
-        if packed.digest.hexdigest() != image.sha256:
-            return f"holds other bytes for {image.archive}"
-        if contents.folders or contents.sizes.keys() - known != {f"{layout.IMAGES_DIR}/{image.archive}"}:
-            return f"holds something else than {image.archive}"
-    return _contradiction(contents, listed, machine)
+            return f"contains a piece for {image.archive} that {error}"
+        reader.drain()
+        if reader.digest.hexdigest() != image.sha256:
+            return f"has the problem checksum for {image.archive}"
+        if contents.directories or contents.sizes.keys() - paths_before != {f"{layout.IMAGES_DIR}/{image.archive}"}:
+            return f"contains unexpected files in the piece for {image.archive}"
+    return _check_scanned_images(contents, image_list, architecture)
 
 
-def _contradiction(contents: PayloadContents, listed: bytes, machine: str) -> str:
-    """In what the archives are not what the bundle says of them."""
-    sound = {}
-    for name, found in contents.images.items():
-        bare = name.removeprefix(f"{layout.IMAGES_DIR}/")
-        if isinstance(found, str):
-            return f"holds {bare}, which {found}"
-        sound[bare] = found
+def _check_scanned_images(contents: PayloadContents, image_list: bytes, architecture: str) -> str:
+    """Return how the scanned archives contradict images/LIST or the architecture, or an empty string."""
+    images_by_archive = {}
+    for name, result in contents.images.items():
+        archive = name.removeprefix(f"{layout.IMAGES_DIR}/")
+        if isinstance(result, str):
+            return f"contains {archive}, which {result}"
+        images_by_archive[archive] = result
     try:
-        if find_common_architecture(sound) != machine:
-            return f"holds images for another architecture than {machine or 'any'}"
+        if find_common_architecture(images_by_archive) != architecture:
+            return f"contains images that do not match the expected architecture ({architecture or 'any'})"
     except ValueError as error:
-        return f"holds images of which {error}"
-    return "" if render_image_list(sound) == listed else f"holds other images than {layout.IMAGE_LIST} says"
+        return f"contains incompatible images ({error})"
+    return (
+        ""
+        if render_image_list(images_by_archive) == image_list
+        else f"contains images that do not match {layout.IMAGE_LIST}"
+    )

@@ -1,7 +1,8 @@
-"""Signatures of a change: OpenSSH's, so that a host needs no new tool to check one (``ssh-keygen -Y``).
+"""Signing of changes and verification of their signatures.
 
-The private key may be a file, one that an agent holds (name its ``.pub`` file), or one in a FIDO token: passphrase and
-touch are asked for on the terminal by ssh-keygen itself, and bundlegen sees neither.
+Signatures use the OpenSSH format (``ssh-keygen -Y``), so hosts need no additional tool to verify them. The private key
+can be a file, a key in an SSH agent (specified by its ``.pub`` file), or a key on a FIDO token. ssh-keygen itself
+prompts for the passphrase or touch, so bundlegen never sees a passphrase.
 """
 
 from __future__ import annotations
@@ -17,33 +18,43 @@ from bundlegen.spec.sections import Trust
 from bundlegen.spec.signers import SIGNATURE_NAMESPACE
 from bundlegen.system import process
 
-_PROGRAM: Final = "ssh-keygen"
-_PRIVATE: Final = b"-----BEGIN"
-_MAGIC: Final = b"openssh-key-v1\0"
-_HINT: Final = "as root: apt-get install openssh-client"
-_ENVIRONMENT: Final = ("SSH_AUTH_SOCK", "SSH_ASKPASS", "SSH_ASKPASS_REQUIRE", "SSH_SK_PROVIDER", "DISPLAY")
-_UNSIGNED: Final = "what ssh-keygen said is above; --sign-key names an SSH private key, or the .pub of an agent's"
+_SSH_KEYGEN: Final = "ssh-keygen"
+_PRIVATE_KEY_PREFIX: Final = b"-----BEGIN"
+_PRIVATE_KEY_MAGIC: Final = b"openssh-key-v1\0"
+_INSTALL_HINT: Final = "sudo apt-get install openssh-client"
+_FORWARDED_VARIABLES: Final = ("SSH_AUTH_SOCK", "SSH_ASKPASS", "SSH_ASKPASS_REQUIRE", "SSH_SK_PROVIDER", "DISPLAY")
+_KEY_HINT: Final = "--sign-key takes an SSH private key, or the .pub file of a key in your SSH agent"
+_SIGNING_FAILED_HINT: Final = f"see the output of ssh-keygen above; {_KEY_HINT}"
 
 
 def sign_content(content: bytes, key: Path) -> bytes:
-    """The armoured signature of ``content`` by ``key``. Raises UsageError for no key, ToolError if signing fails."""
+    """Sign ``content`` with an SSH key and return the ASCII-armored signature.
+
+    Raises:
+        UsageError: The key file does not exist.
+        ToolError: ssh-keygen is not installed, or signing failed.
+    """
     if not key.is_file():
-        raise UsageError(f"--sign-key {key}: no such file", hint="name a private key, or the .pub of an agent's")
-    env = {name: os.environ[name] for name in _ENVIRONMENT if name in os.environ}
-    program = process.find_executable(_PROGRAM, hint=_HINT)
-    argv = (program, "-q", "-Y", "sign", "-f", os.fspath(key), "-n", SIGNATURE_NAMESPACE)
-    return process.run(argv, env=env, stdin=content, hint=_UNSIGNED, talks=True).stdout
+        raise UsageError(f"--sign-key {key}: no such file", hint=_KEY_HINT)
+    env = {name: os.environ[name] for name in _FORWARDED_VARIABLES if name in os.environ}
+    ssh_keygen = process.find_executable(_SSH_KEYGEN, hint=_INSTALL_HINT)
+    argv = (ssh_keygen, "-q", "-Y", "sign", "-f", os.fspath(key), "-n", SIGNATURE_NAMESPACE)
+    return process.run(argv, env=env, stdin=content, hint=_SIGNING_FAILED_HINT, talks=True).stdout
 
 
-def public_key(key: Path) -> bytes:
-    """The public half of ``key``, as the file beside it says, or the file itself; empty where neither does."""
+def _read_public_key(key: Path) -> bytes:
+    """Return the public key for an SSH key file in SSH wire format, or empty bytes if it cannot be determined.
+
+    The ``.pub`` file is tried first, then the unencrypted header of the private key file.
+    """
     for file in (key if key.suffix == ".pub" else key.with_name(f"{key.name}.pub"), key):
         try:
             content = file.read_bytes()
-            if not content.startswith(_PRIVATE):
+            if not content.startswith(_PRIVATE_KEY_PREFIX):
                 return base64.b64decode(content.split()[1], validate=True)
-            # "openssh-key-v1", three texts about its encryption, how many keys there are, and the public one as a text
-            rest = base64.b64decode(b"".join(content.splitlines()[1:-1]))[len(_MAGIC) :]
+            # The magic is followed by three length-prefixed strings (cipher, KDF, KDF options), the number of keys,
+            # and the length-prefixed public key.
+            rest = base64.b64decode(b"".join(content.splitlines()[1:-1]))[len(_PRIVATE_KEY_MAGIC) :]
             for _ in range(3):
                 rest = rest[4 + int.from_bytes(rest[:4]) :]
             return rest[8 : 8 + int.from_bytes(rest[4:8])]
@@ -53,50 +64,70 @@ def public_key(key: Path) -> bytes:
 
 
 def check_signing_key(key: Path | None, trust: Trust | None) -> str:
-    """Why hosts that demand a signature by ``trust`` would refuse one by ``key``; empty if they would not."""
-    public = b"" if key is None or trust is None else public_key(key)
-    if trust is None or not public or signers.is_key_allowed(trust.signers, trust.signer, public):
+    """Return an error message if hosts configured with ``trust`` would reject a signature made with ``key``.
+
+    Return an empty string if they would accept it, if either argument is None, or if the public key is unavailable.
+    """
+    public_key = b"" if key is None or trust is None else _read_public_key(key)
+    if trust is None or not public_key or signers.is_key_allowed(trust.signers, trust.signer, public_key):
         return ""
-    return f"--sign-key {key} is not the key by which hosts know {trust.signer}"
+    return f"--sign-key {key} is not a key that the hosts trust for {trust.signer}"
 
 
 def read_valid_signature(content: bytes, signature: Path, key: Path) -> bytes:
-    """The signature that is there, if it is a good one of ``content`` by ``key``; nothing otherwise."""
-    blob = public_key(key)
+    """Return the existing signature if it is a valid signature of ``content`` by ``key``, else empty bytes."""
+    public_key = _read_public_key(key)
     try:
-        there = signature.read_bytes()
-        body = base64.b64decode(b"".join(there.splitlines()[1:-1]))
+        armored = signature.read_bytes()
+        body = base64.b64decode(b"".join(armored.splitlines()[1:-1]))
     except (OSError, ValueError, IndexError):
         return b""
-    # "SSHSIG", a version, then the public key as a string (openssh PROTOCOL.sshsig).
-    if not blob or body[:10] != b"SSHSIG\0\0\0\1" or body[14 : 14 + len(blob)] != blob:
+    # A signature starts with "SSHSIG", a version and the length-prefixed public key (OpenSSH PROTOCOL.sshsig).
+    if not public_key or body[:10] != b"SSHSIG\0\0\0\1" or body[14 : 14 + len(public_key)] != public_key:
         return b""
-    return b"" if check_signature(content, signature, None, "") else there
+    return b"" if check_signature(content, signature, None, "") else armored
 
 
 def check_signature(content: bytes, signature: Path, allowed: Path | None, signer: str) -> str:
-    """Why the signature of ``content`` is not a good one of ``signer``; empty if it is.
+    """Return an error message if the signature of ``content`` is invalid, else an empty string.
 
-    ``allowed`` None: whether it is a good signature of anybody. Raises ToolError without ssh-keygen.
+    Args:
+        content: The signed data.
+        signature: The signature file.
+        allowed: The allowed signers file. If None, a valid signature by any key is accepted.
+        signer: The identity in ``allowed`` that must have made the signature.
+
+    Raises:
+        ToolError: ssh-keygen is not installed.
     """
-    program = process.find_executable(_PROGRAM, hint=_HINT)
+    ssh_keygen = process.find_executable(_SSH_KEYGEN, hint=_INSTALL_HINT)
     sig = os.fspath(signature)
     if allowed is None:
-        argv = [program, "-Y", "check-novalidate", "-n", SIGNATURE_NAMESPACE, "-s", sig]
+        argv = [ssh_keygen, "-Y", "check-novalidate", "-n", SIGNATURE_NAMESPACE, "-s", sig]
     else:
-        argv = [program, "-Y", "verify", "-f", os.fspath(allowed), "-I", signer, "-n", SIGNATURE_NAMESPACE, "-s", sig]
+        argv = [
+            ssh_keygen,
+            "-Y",
+            "verify",
+            "-f",
+            os.fspath(allowed),
+            "-I",
+            signer,
+            "-n",
+            SIGNATURE_NAMESPACE,
+            "-s",
+            sig,
+        ]
     try:
         process.run(argv, stdin=content)
     except ToolError:
         if allowed is None:
-            return "the signature is not a good one of this SHA256SUMS"
-        return f"the signature is not a good one of {signer}, by {allowed}"
+            return "is not a valid signature of SHA256SUMS"
+        return f"is not a valid signature by {signer}, according to {allowed}"
     return ""
 
 
 def require_allowed_signers_file(allowed: Path | None) -> None:
-    """Raises UsageError if there is no list of signers where one is named."""
+    """Raise UsageError if an allowed signers file was specified but does not exist."""
     if allowed is not None and not allowed.is_file():
-        raise UsageError(
-            f"--allowed-signers {allowed}: there is no such file", hint="see ALLOWED SIGNERS in ssh-keygen(1)"
-        )
+        raise UsageError(f"--allowed-signers {allowed}: no such file", hint="see ALLOWED SIGNERS in ssh-keygen(1)")

@@ -1,8 +1,9 @@
-"""Unpacks a bundle's pieces in memory, believing nothing: only what :mod:`bundlegen.bundle.pieces` writes is accepted.
+"""In-memory unpacking of a bundle's pieces, treating the input as untrusted.
 
-A hostile archive works by what a general reader is willing to do: links, devices, sparse files, extended headers,
-endless gzip members, sizes that are not true. Here every tar header has to be, byte for byte, the one bundlegen would
-write for that name and size, and what is unpacked is counted.
+Only what ``bundlegen.bundle.pieces`` writes is accepted. Malicious archives exploit features that a general-purpose
+reader supports: links, devices, sparse files, extended headers, unlimited gzip members and false sizes. Here, every tar
+header must be byte-identical to the one that bundlegen would write for that name and size, and the amount of
+decompressed data is limited.
 """
 
 from __future__ import annotations
@@ -19,34 +20,41 @@ from bundlegen.bundle import pieces
 from bundlegen.images.archive import read_images_from_blocks
 from bundlegen.images.contents import Image, ImageError
 
-_BLOCK: Final = 1 << 20
-_NAME_MAX: Final = 4096
-_MEMBERS_MAX: Final = 4096
-_GZIP_MEMBERS_MAX: Final = 8
-_HELD_MAX: Final = 64 << 20
-_FILE_MAX: Final = 8 << 20
-_GROWTH_BASE: Final = 256 << 20
-_GROWTH_FACTOR: Final = 64
+_BLOCK_SIZE: Final = 1 << 20
+_MAX_NAME_LENGTH: Final = 4096
+_MAX_TAR_MEMBERS: Final = 4096
+_MAX_EXTRA_GZIP_MEMBERS: Final = 8
+_MAX_BUFFERED_BYTES: Final = 64 << 20
+_MAX_FILE_BYTES: Final = 8 << 20
+_UNPACK_ALLOWANCE_BYTES: Final = 256 << 20
+_MAX_COMPRESSION_RATIO: Final = 64
 
 ImageFileOpener: TypeAlias = Callable[[str], IO[bytes]]
-"""Opens the file that an image, by its path in the payload, is to be written to."""
+"""A callback that takes the payload path of an image archive and opens the file to write it to."""
 ImageScanResult: TypeAlias = tuple[Image, ...] | str
-"""The images in an archive, or why they cannot be told, in words that continue the archive's name."""
-_shared: Final[dict[int, tuple[bytes, bytes]]] = {}
-"""The first gzip members, compressed and not, by their number: all bundles of a change begin with the same ones."""
+"""The images in an archive, or an error message to be printed after the archive's name."""
+_gzip_member_cache: Final[dict[int, tuple[bytes, bytes]]] = {}
+"""The compressed and decompressed form of the leading gzip members, by position. The bundles of a change share them."""
 
 
 class PayloadError(ValueError):
-    """Why the payload is none of bundlegen's, in words that continue "its payload"."""
+    """The payload was not written by bundlegen. The message lacks a subject, as in "is truncated". Callers add it."""
 
 
 @dataclass
 class PayloadContents:
-    """What the pieces of a file of ``size`` bytes hold.
+    """The accumulated contents of the pieces in one file.
 
-    ``files`` has the small files by their path in the payload, image archives are only hashed; ``sizes`` and ``sums``
-    have all. A file whose piece was not read to its end has no sum. ``look_into_images``: what is in image archives is
-    then in ``images`` by their path.
+    Attributes:
+        size: The size of the compressed file, which limits how much data may be decompressed.
+        look_into_images: Whether to parse image archives and fill ``images``.
+        images: The scan result for each image archive, by payload path.
+        files: The content of every file except image archives, by payload path.
+        sizes: The size of every file, by payload path.
+        checksums: The SHA-256 of every file that was read completely, by payload path.
+        directories: The directories in the payload.
+        unpacked_bytes: The number of bytes decompressed so far.
+        buffered_bytes: The total size of ``files``.
     """
 
     size: int
@@ -54,82 +62,93 @@ class PayloadContents:
     images: dict[str, ImageScanResult] = field(default_factory=dict)
     files: dict[str, bytes] = field(default_factory=dict, repr=False)
     sizes: dict[str, int] = field(default_factory=dict)
-    sums: dict[str, str] = field(default_factory=dict)
-    folders: set[str] = field(default_factory=set)
-    unpacked: int = 0
-    held: int = 0
+    checksums: dict[str, str] = field(default_factory=dict)
+    directories: set[str] = field(default_factory=set)
+    unpacked_bytes: int = 0
+    buffered_bytes: int = 0
 
-    def counted(self, block: bytes) -> bytes:
-        """``block``, once it is counted. Raises PayloadError if that is more than a file of this size ever holds."""
-        self.unpacked += len(block)
-        if self.unpacked > _GROWTH_BASE + _GROWTH_FACTOR * self.size:
-            raise PayloadError("unpacks to far more than any bundle of its size")
+    def count_unpacked(self, block: bytes) -> bytes:
+        """Add ``block`` to the decompressed total and return it. Raise PayloadError if the limit is exceeded."""
+        self.unpacked_bytes += len(block)
+        if self.unpacked_bytes > _UNPACK_ALLOWANCE_BYTES + _MAX_COMPRESSION_RATIO * self.size:
+            raise PayloadError("exceeds the decompression limit for a file of this size")
         return block
 
 
 class PieceReader:
-    """One compressed piece of a file: hashed as it is read, and unpacked as its bytes are asked for.
+    """A reader that decompresses one piece on demand and hashes the compressed data as it goes.
 
-    ``whole``: the hash of the whole file. ``contents`` counts what is unpacked.
+    Args:
+        stream: The file, positioned at the start of the piece.
+        size: The compressed size of the piece.
+        file_digest: The running hash of the entire file, which this reader also updates.
+        contents: The accumulator that enforces the limit on decompressed data.
+
+    Attributes:
+        digest: The running hash of the compressed piece.
     """
 
-    def __init__(self, stream: IO[bytes], size: int, whole: hashlib._Hash, contents: PayloadContents) -> None:
+    def __init__(self, stream: IO[bytes], size: int, file_digest: hashlib._Hash, contents: PayloadContents) -> None:
         self._stream = stream
-        self._left = size
-        self._whole = whole
-        self._unpacked = self._inflate(contents)
-        self._rest = b""
-        self._taken = 0  # of the rest: to cut it for each small file would copy it each time
+        self._remaining = size
+        self._file_digest = file_digest
+        self._decompressed_blocks = self._inflate(contents)
+        self._buffer = b""
+        self._offset = 0  # Trimming the buffer after every small file would copy it each time.
         self.digest = hashlib.sha256()
 
     def take(self, count: int) -> bytes:
-        """Just so many unpacked bytes, at most a block; fewer at the end."""
-        while len(self._rest) < self._taken + count and (block := next(self._unpacked, b"")):
-            self._rest, self._taken = self._rest[self._taken :] + block, 0
-        result = self._rest[self._taken : self._taken + count]
-        self._taken += len(result)
+        """Return the next ``count`` decompressed bytes, or fewer at the end. ``count`` should not exceed 1 MiB."""
+        while len(self._buffer) < self._offset + count and (block := next(self._decompressed_blocks, b"")):
+            self._buffer, self._offset = self._buffer[self._offset :] + block, 0
+        result = self._buffer[self._offset : self._offset + count]
+        self._offset += len(result)
         return result
 
     def drain(self) -> None:
-        """Reads on to the end of the piece."""
-        while self._read():
+        """Read and hash the rest of the compressed piece without decompressing it."""
+        while self._read_compressed():
             pass
 
-    def _read(self) -> bytes:
-        block = self._stream.read(min(_BLOCK, self._left))
-        self._left -= len(block)
+    def _read_compressed(self) -> bytes:
+        """Read and hash the next block of compressed data. Return empty bytes at the end of the piece."""
+        block = self._stream.read(min(_BLOCK_SIZE, self._remaining))
+        self._remaining -= len(block)
         self.digest.update(block)
-        self._whole.update(block)
+        self._file_digest.update(block)
         return block
 
     def _inflate(self, contents: PayloadContents) -> Iterator[bytes]:
-        """Gzip member after gzip member."""
-        number, before = 0, contents.unpacked
-        data = self._read()
+        """Yield the decompressed blocks of all gzip members in the piece."""
+        number, unpacked_at_start = 0, contents.unpacked_bytes
+        data = self._read_compressed()
         while data or not number:
             number += 1
-            if number > _GZIP_MEMBERS_MAX + (contents.unpacked - before) // pieces.GZIP_MEMBER_SIZE:
-                raise PayloadError("is compressed in more parts than any bundle's")
-            packed, content = _shared.get(number, (b"", b""))
-            if packed and data.startswith(packed):
-                data = data[len(packed) :]
-                yield contents.counted(content)
+            if (
+                number
+                > _MAX_EXTRA_GZIP_MEMBERS + (contents.unpacked_bytes - unpacked_at_start) // pieces.GZIP_MEMBER_SIZE
+            ):
+                raise PayloadError("has too many gzip members")
+            compressed, content = _gzip_member_cache.get(number, (b"", b""))
+            if compressed and data.startswith(compressed):
+                data = data[len(compressed) :]
+                yield contents.count_unpacked(content)
             else:
-                data = yield from self._member(number, data, contents)
-            data = data or self._read()
+                data = yield from self._inflate_member(number, data, contents)
+            data = data or self._read_compressed()
 
-    def _member(self, number: int, start: bytes, contents: PayloadContents) -> Generator[bytes, None, bytes]:
-        """One gzip member, which begins with ``start``. Returns what was read beyond it."""
+    def _inflate_member(self, number: int, start: bytes, contents: PayloadContents) -> Generator[bytes, None, bytes]:
+        """Yield the decompressed blocks of the gzip member that begins in ``start``, and return the unused input."""
         data, inflater = start, zlib.decompressobj(31)
         while not inflater.eof:
-            data = data or self._read()
+            data = data or self._read_compressed()
             if not data:
-                raise PayloadError("ends early")
-            block = inflater.decompress(data, _BLOCK)
+                raise PayloadError("is truncated")
+            block = inflater.decompress(data, _BLOCK_SIZE)
             if number <= len(pieces.SHARED_SCRIPTS) and data is start and inflater.unused_data:
-                _shared[number] = (data[: -len(inflater.unused_data)], block)
+                _gzip_member_cache[number] = (data[: -len(inflater.unused_data)], block)
             if block:
-                yield contents.counted(block)
+                yield contents.count_unpacked(block)
             data = inflater.unconsumed_tail
         return inflater.unused_data
 
@@ -137,80 +156,88 @@ class PieceReader:
 def unpack_piece(
     piece: PieceReader, contents: PayloadContents, *, headers_only: bool = False, save: ImageFileOpener | None = None
 ) -> int:
-    """Adds what is in the piece to ``contents``; returns how many bytes of files there are in it.
+    """Add the files in a piece to ``contents`` and return their total size in bytes.
 
-    ``save``: images are written there. ``headers_only``: stops where the first file's bytes begin. Raises PayloadError
-    for anything bundlegen does not write.
+    Args:
+        piece: The piece to read.
+        contents: The accumulator to update.
+        headers_only: Stop after the header of the first file, without reading its content.
+        save: If given, opens the files to which image archives are written.
+
+    Raises:
+        PayloadError: The piece contains anything that bundlegen does not write.
     """
     total = 0
     try:
-        while header := _header(piece):
-            name, size, folder = header
-            if len(contents.sizes) + len(contents.folders) >= _MEMBERS_MAX:
-                raise PayloadError("holds more files than any bundle")
-            if name in contents.sizes or name in contents.folders:
-                raise PayloadError(f"holds {name[:200]!r} twice")
-            if folder:
-                contents.folders.add(name)
+        while header := _read_tar_header(piece):
+            name, size, is_directory = header
+            if len(contents.sizes) + len(contents.directories) >= _MAX_TAR_MEMBERS:
+                raise PayloadError("contains too many files")
+            if name in contents.sizes or name in contents.directories:
+                raise PayloadError(f"contains {name[:200]!r} twice")
+            if is_directory:
+                contents.directories.add(name)
                 continue
             contents.sizes[name] = size
             total += size
             if headers_only:
                 return total
-            contents.sums[name] = _file(piece, contents, name, size, save)
+            contents.checksums[name] = _read_file(piece, contents, name, size, save)
             if any(piece.take(-size % tarfile.BLOCKSIZE)):
-                raise PayloadError("holds something between its files")
+                raise PayloadError("contains unexpected data between files")
     except zlib.error as error:
         raise PayloadError("cannot be decompressed") from error
     return total
 
 
-def _header(piece: PieceReader) -> tuple[str, int, bool] | None:
-    """Name and size of what comes next, and whether it is a folder; None at the end."""
+def _read_tar_header(piece: PieceReader) -> tuple[str, int, bool] | None:
+    """Read and validate the next tar header. Return (path, size, is_directory), or None at the end of the archive."""
     raw = piece.take(tarfile.BLOCKSIZE)
     if len(raw) < tarfile.BLOCKSIZE:
-        raise PayloadError("ends early")
+        raise PayloadError("is truncated")
     if not any(raw):
         if piece.take(tarfile.BLOCKSIZE) != bytes(tarfile.BLOCKSIZE) or piece.take(1):
-            raise PayloadError("goes on after its end")
+            raise PayloadError("contains data after the end of the archive")
         return None
     try:
-        own, name = raw, raw[:100].partition(b"\0")[0].decode("ascii")
+        file_header, name = raw, raw[:100].partition(b"\0")[0].decode("ascii")
         if raw[156:157] == tarfile.GNUTYPE_LONGNAME:
             size = tarfile.nti(raw[124:136])  # type: ignore[attr-defined]
-            if not 0 < size <= _NAME_MAX:
-                raise PayloadError("names a file in more characters than any bundle")
-            text = piece.take(size + -size % tarfile.BLOCKSIZE)
-            name = text[: size - 1].decode("ascii")
-            own = piece.take(tarfile.BLOCKSIZE)
-            raw += text + own
-        size = tarfile.nti(own[124:136])  # type: ignore[attr-defined]
+            if not 0 < size <= _MAX_NAME_LENGTH:
+                raise PayloadError("contains a file name that is too long")
+            long_name = piece.take(size + -size % tarfile.BLOCKSIZE)
+            name = long_name[: size - 1].decode("ascii")
+            file_header = piece.take(tarfile.BLOCKSIZE)
+            raw += long_name + file_header
+        size = tarfile.nti(file_header[124:136])  # type: ignore[attr-defined]
     except (tarfile.HeaderError, UnicodeError) as error:
-        raise PayloadError("holds a header that cannot be read") from error
-    folder = own[156:157] == tarfile.DIRTYPE
-    plain = name.removeprefix("./").rstrip("/") if folder else name.removeprefix("./")
+        raise PayloadError("contains an invalid tar header") from error
+    is_directory = file_header[156:157] == tarfile.DIRTYPE
+    path = name.removeprefix("./").rstrip("/") if is_directory else name.removeprefix("./")
     if (
-        not layout.is_safe_path(plain)
-        or plain.startswith("/")
-        or raw != pieces.build_tar_header(plain, size, folder=folder)
+        not layout.is_safe_path(path)
+        or path.startswith("/")
+        or raw != pieces.build_tar_header(path, size, is_directory=is_directory)
     ):
-        raise PayloadError(f"holds something that does not belong in a bundle: {name[:200]!r}")
-    return plain, size, folder
+        raise PayloadError(f"contains an entry that is not allowed in a bundle: {name[:200]!r}")
+    return path, size, is_directory
 
 
-def _file(piece: PieceReader, contents: PayloadContents, name: str, size: int, save: ImageFileOpener | None) -> str:
-    """Takes one file, and returns its SHA-256."""
+def _read_file(
+    piece: PieceReader, contents: PayloadContents, name: str, size: int, save: ImageFileOpener | None
+) -> str:
+    """Consume the content of one file and return its SHA-256. An image archive is scanned, saved or only hashed."""
     digest = hashlib.sha256()
-    blocks = _blocks(piece, size, digest)
+    blocks = _read_blocks(piece, size, digest)
     if not layout.is_image_archive(name):
-        if size > _FILE_MAX:
-            raise PayloadError(f"holds a file that is too large: {name[:200]}")
-        contents.held += size
-        if contents.held > _HELD_MAX:
-            raise PayloadError("is larger than any bundle's, images apart")
+        if size > _MAX_FILE_BYTES:
+            raise PayloadError(f"contains a file that is too large: {name[:200]}")
+        contents.buffered_bytes += size
+        if contents.buffered_bytes > _MAX_BUFFERED_BYTES:
+            raise PayloadError("is too large, even without its images")
         contents.files[name] = b"".join(blocks)
     elif contents.look_into_images:
-        contents.images[name] = _images(blocks)
+        contents.images[name] = _scan_image_archive(blocks)
     elif save is not None:
         with save(name) as target:
             target.writelines(blocks)
@@ -219,33 +246,38 @@ def _file(piece: PieceReader, contents: PayloadContents, name: str, size: int, s
     return digest.hexdigest()
 
 
-def _blocks(piece: PieceReader, size: int, digest: hashlib._Hash) -> Iterator[bytes]:
+def _read_blocks(piece: PieceReader, size: int, digest: hashlib._Hash) -> Iterator[bytes]:
+    """Yield the next ``size`` bytes of the piece in blocks, adding each block to ``digest``."""
     while size:
-        block = piece.take(min(size, _BLOCK))
+        block = piece.take(min(size, _BLOCK_SIZE))
         if not block:
-            raise PayloadError("ends early")
+            raise PayloadError("is truncated")
         size -= len(block)
         digest.update(block)
         yield block
 
 
-def _images(blocks: Iterator[bytes]) -> ImageScanResult:
-    """What is in an archive. Whoever reads it takes what fails here for a fault of the archive: it is raised later."""
-    failed: list[Exception] = []
+def _scan_image_archive(blocks: Iterator[bytes]) -> ImageScanResult:
+    """Return the images in an image archive, or a message that explains why the archive is invalid.
 
-    def source() -> Iterator[bytes]:
+    The archive parser would blame the archive for an error in the surrounding payload. Such an error is therefore
+    held back and raised after the parser has finished.
+    """
+    payload_errors: list[Exception] = []
+
+    def defer_errors() -> Iterator[bytes]:
         try:
             yield from blocks
         except (PayloadError, zlib.error) as error:
-            failed.append(error)
+            payload_errors.append(error)
 
-    taken = source()
+    stream = defer_errors()
     try:
-        found: ImageScanResult = read_images_from_blocks(taken)
+        result: ImageScanResult = read_images_from_blocks(stream)
     except ImageError as error:
-        found = error.message
-    for _ in taken:
+        result = error.message
+    for _ in stream:
         pass
-    if failed:
-        raise failed[0]
-    return found
+    if payload_errors:
+        raise payload_errors[0]
+    return result
