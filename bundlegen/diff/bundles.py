@@ -284,16 +284,23 @@ def list_replaced_files(old: DiffInput, new: DiffInput) -> tuple[ReplacedFile, .
 def _find_replaced_files(old: DiffInput, new: DiffInput) -> Iterator[ReplacedFile]:
     """Yield the installed files whose checksum changes, and the manifest if kubeadm takes over generating it."""
     old_checksums = {line.destination: line.sha256 for line in old.manifest}
-    no_restart = restart_effects.NO_RESTART
     for line in new.manifest:
         path = line.destination
         if not path.startswith("/") or old_checksums.get(path) == line.sha256:
             continue
         rule = restart_effects.find_effect_rule(path, new.conf)
         if new.conf.get("KIND") == layout.ROLE_CONTROL_PLANE:
-            yield ReplacedFile(path=path, effect=no_restart, why="control plane bundles never restart a service")
-        elif path == layout.KUBEADM_CONFIG and rule.effect != no_restart and _generates_same_pod(old, new):
-            yield ReplacedFile(path=path, effect=no_restart, why="kubeadm generates the same static Pod manifest")
+            yield ReplacedFile(
+                path=path, effect=restart_effects.NO_RESTART, why="control plane bundles never restart a service"
+            )
+        elif (
+            path == layout.KUBEADM_CONFIG
+            and rule.effect != restart_effects.NO_RESTART
+            and _generates_same_pod(old, new)
+        ):
+            yield ReplacedFile(
+                path=path, effect=restart_effects.NO_RESTART, why="kubeadm generates the same static Pod manifest"
+            )
         else:
             yield ReplacedFile(path=path, effect=rule.effect, why=rule.why)
     if new.conf.get("MANIFEST_MODE") == "kubeadm" and old.conf.get("MANIFEST_MODE") != "kubeadm":

@@ -16,6 +16,7 @@ from bundlegen.bundle.entry import BundleEntry, make_entry
 from bundlegen.bundle.pieces import build_configuration_piece
 from bundlegen.bundle.stub import MakeselfStub, recover_stub_template
 from bundlegen.change.build import BuildResult, build_change
+from bundlegen.diff.compare import recompute_record_comparison
 from bundlegen.plan.request import BuildSettings
 from bundlegen.record import builder as make_record
 from bundlegen.store.entries import Request
@@ -115,7 +116,9 @@ def rewrite_checksums(folder: Path) -> None:
 
 
 def fatal_findings(path: Path, **asked: Any) -> list[VerifyFinding]:
-    return [each for each in verify_path(path, asked.pop("at", None) or now(), **asked) if each.fatal]
+    at = asked.pop("at", None) or now()
+    findings = verify_path(path, at, recompute_comparison=recompute_record_comparison, **asked)
+    return [finding for finding in findings if finding.fatal]
 
 
 def fatal_messages(path: Path, **asked: Any) -> list[str]:
