@@ -1,45 +1,66 @@
 # shellcheck shell=bash
-# effects/ holds all that changes this host or the cluster. Its functions refuse what they must never do, and say what they have done.
+# The paths that the installer may change, and the log of its changes.
+#
+# All code that changes the host or the cluster is in effects/. These functions check their targets against the lists
+# below, whatever the bundle specifies.
 
-EFFECTS_DONE=() # what this run has done, in order; its receipt has it too
+EFFECTS_DONE=() # The changes that this run has made, in order. The receipt lists them.
 
+# Prints a description of a completed change and records it for the receipt.
+# Globals: EFFECTS_DONE
 log_effect() {
-  EFFECTS_DONE+=("$1")
-  log_info "  $1"
+  local description=$1
+  EFFECTS_DONE+=("${description}")
+  log_info "  ${description}"
 }
 
-refuse_effect() {
-  log_error "refused: $1" "The bundle or this script is wrong: report it."
-  return 1
+# Prints an error for a change that the installer must never make.
+# Arguments: the refused action as a verb phrase, such as "remove /etc/passwd".
+log_refused_effect() {
+  local action=$1
+  log_error "refused: ${action}" "The bundle or this script is wrong: report it."
 }
 
-# The only places where files are written or removed, whatever a bundle says.
-readonly OWN_PLACES=(
-  '/etc/kubernetes/pki/.+'               # certificates and keys
-  '/etc/kubernetes/kubeadmcfg\.yaml'     # kubeadm's configuration
-  '/etc/kubernetes/manifests/etcd\.yaml' # the static Pod
+# Regular expressions for the only paths at which files may be written or removed.
+readonly ALLOWED_DESTINATIONS=(
+  # Certificates and keys.
+  '/etc/kubernetes/pki/.+'
+  # The kubeadm configuration and the static Pod manifest.
+  '/etc/kubernetes/kubeadmcfg\.yaml'
+  '/etc/kubernetes/manifests/etcd\.yaml'
+  # The kubelet configuration and drop-in.
   '(/etc/kubernetes|/etc/kubelet|/var/lib/kubelet)/[^/]+\.(conf|ya?ml|json)'
-  '/etc/systemd/system/kubelet\.service\.d/[^/]+'        # kubelet's drop-in
-  '/etc/systemd/system/bundlegen-[^/]+\.(service|timer)' # our own units
+  '/etc/systemd/system/kubelet\.service\.d/[^/]+'
+  # The systemd units of bundlegen, and the links that enable units in a golden image.
+  '/etc/systemd/system/bundlegen-[^/]+\.(service|timer)'
   '/etc/systemd/system/[^/]+\.(wants|requires)/(kubelet|bundlegen-firstboot)\.service'
-  '/etc/bundlegen/[^/]+'             # whose signature this host demands, settings of the first boot
-  '/usr/local/s?bin/bundlegen-[^/]+' # our own commands
-  '/var/lib/bundlegen/.+'            # what this script writes down for itself
-  '/usr/local/lib/bundlegen/.+'      # the same in an image
+  # The allowed signers and the first-boot settings.
+  '/etc/bundlegen/[^/]+'
+  # The commands that bundlegen installs.
+  '/usr/local/s?bin/bundlegen-[^/]+'
+  # Installer state on a host and in a golden image.
+  '/var/lib/bundlegen/.+'
+  '/usr/local/lib/bundlegen/.+'
 )
 
+# Tests whether the installer may write or remove a file at the given absolute path.
 is_allowed_destination() {
-  local place
-  [[ $1 =~ ^${PATH_SHAPE}$ ]] || return 1
-  for place in "${OWN_PLACES[@]}"; do
-    [[ ! $1 =~ ^${place}$ ]] || return 0
+  local path=$1 pattern
+  [[ ${path} =~ ^${PATH_SHAPE}$ ]] || return 1
+  for pattern in "${ALLOWED_DESTINATIONS[@]}"; do
+    if [[ ${path} =~ ^${pattern}$ ]]; then
+      return 0
+    fi
   done
   return 1
 }
 
-# etcd's data is neither moved from these folders nor to them.
-readonly SYSTEM_FOLDERS='/(bin|boot|dev|etc|lib|lib32|lib64|libx32|proc|root|run|sbin|sys|usr)(/.*)?|/(home|media|mnt|opt|srv|tmp|var|var/lib|var/log)'
+# etcd data is never moved from or to these directories. The first pattern also covers their subdirectories.
+readonly SYSTEM_TREE_PATTERN='/(bin|boot|dev|etc|lib|lib32|lib64|libx32|proc|root|run|sbin|sys|usr)(/.*)?'
+readonly SYSTEM_DIR_PATTERN='/(home|media|mnt|opt|srv|tmp|var|var/lib|var/log)'
 
+# Tests whether the given absolute path may hold etcd data, that is, it is well-formed and not a system directory.
 is_allowed_data_path() {
-  [[ $1 =~ ^${PATH_SHAPE}$ && ! $1 =~ ^(${SYSTEM_FOLDERS})$ ]]
+  local path=$1
+  [[ ${path} =~ ^${PATH_SHAPE}$ && ! ${path} =~ ^(${SYSTEM_TREE_PATTERN}|${SYSTEM_DIR_PATTERN})$ ]]
 }

@@ -1,89 +1,127 @@
 # shellcheck shell=bash
-# etcd's data is never deleted: it is moved aside, and back. Paths are as the host has them.
+# Changes to etcd's data directory. Data is never deleted; it is only moved aside and moved back.
+#
+# Path arguments do not include the --root prefix.
 
-MOVED_ASIDE=() # what this run has moved aside, for its receipt
+MOVED_ASIDE=() # The new paths of the data that this run has moved aside. The receipt lists them.
 
-# 0700, as kubeadm makes it; kubelet would make it 0755.
+# Creates the data directory with mode 0700, as kubeadm does (kubelet would use 0755).
+# If the directory exists but has no WAL, journals that instead, so that a rollback moves the new data aside.
 create_data_dir() {
   local path=${CONF[DATA_DIR]}
-  is_allowed_data_path "${path}" || refuse_effect "etcd's data in ${path}" || return 1
+  if ! is_allowed_data_path "${path}"; then
+    log_refused_effect "etcd's data in ${path}"
+    return 1
+  fi
   if [[ ! -d ${ROOT}${path} ]]; then
     create_directory "${path%/*}"
-    is_journaled "${path}" || journal_append data "${path}"
+    if ! is_journaled "${path}"; then
+      journal_append data "${path}"
+    fi
     mkdir -m 0700 -- "${ROOT}${path}"
     restore_selinux_labels "${path}"
   elif ! is_journaled "${path}" && ! has_wal; then
-    [[ -e ${ROOT}${path}/member ]] || journal_append emptydata "${path}"
-    [[ -z ${CONF[WAL_DIR]} || ${CONF[WAL_DIR]} == "${path}" ]] || journal_append emptylog "${CONF[WAL_DIR]}"
+    if [[ ! -e ${ROOT}${path}/member ]]; then
+      journal_append emptydata "${path}"
+    fi
+    if [[ -n ${CONF[WAL_DIR]} && ${CONF[WAL_DIR]} != "${path}" ]]; then
+      journal_append emptylog "${CONF[WAL_DIR]}"
+    fi
   fi
 }
 
-# FROM TO: never over something else.
+# Renames a directory that contains etcd data. An existing target is never overwritten.
+# Arguments: the source path; the target path.
+# Globals: MOVED_ASIDE
+# Returns: 1 if a path is not allowed, the target exists, or the rename fails.
 move_data() {
-  { is_allowed_data_path "$1" && is_allowed_data_path "$2"; } || refuse_effect "to move data from ${1:-nowhere} to ${2:-nowhere}" || return 1
-  { [[ ! -e ${ROOT}$2 && ! -L ${ROOT}$2 ]] && mv -T -- "${ROOT}$1" "${ROOT}$2"; } || return 1
-  [[ $2 == *.bundlegen-[0-9]* ]] || return 0
-  MOVED_ASIDE+=("$2")
-  log_effect "moved etcd's data to ${ROOT}$2; delete it yourself when nobody needs it"
+  local source=$1 target=$2
+  if ! is_allowed_data_path "${source}" || ! is_allowed_data_path "${target}"; then
+    log_refused_effect "to move data from ${source:-nowhere} to ${target:-nowhere}"
+    return 1
+  fi
+  if [[ -e ${ROOT}${target} || -L ${ROOT}${target} ]]; then
+    return 1
+  fi
+  mv -T -- "${ROOT}${source}" "${ROOT}${target}" || return 1
+  if [[ ${target} == *.bundlegen-[0-9]* ]]; then
+    MOVED_ASIDE+=("${target}")
+    log_effect "moved etcd's data to ${ROOT}${target}; delete it yourself when nobody needs it"
+  fi
 }
 
-# PATH [noted]: what is noted comes back when this run is undone.
+# Renames a data directory to PATH.bundlegen-TIMESTAMP, if it exists.
+# Arguments: the path; optionally any non-empty word, to journal the move so that a rollback reverses it.
 move_directory_aside() {
-  local target
-  [[ -d ${ROOT}$1 ]] || return 0
-  target=$1.bundlegen-$(timestamp)
-  while [[ -e ${ROOT}${target} ]]; do target+=.1; done
-  [[ -z ${2-} ]] || journal_append aside "$1" "${target}"
-  move_data "$1" "${target}"
+  local path=$1 journaled=${2-} target
+  [[ -d ${ROOT}${path} ]] || return 0
+  target=${path}.bundlegen-$(timestamp)
+  while [[ -e ${ROOT}${target} ]]; do
+    target+=.1
+  done
+  if [[ -n ${journaled} ]]; then
+    journal_append aside "${path}" "${target}"
+  fi
+  move_data "${path}" "${target}"
 }
 
-# Its data was moved aside, and another member may begin here.
+# Deletes the record of the member that ran here, so that a new member may start after the old data was moved aside.
 remove_member_record() {
   rm -f -- "${HOST_STATE_DIR}/member" "${HOST_STATE_DIR}"/.member.*
 }
 
-# etcd may run as another user in its Pod than where it has made its log.
+# Gives a newly created member directory to the owner of the data directory, and flushes it to disk.
+# In its Pod, etcd may run as a different user than in the helper container that created the WAL.
 chown_initial_wal() {
   chown -R --reference="${CONF[DATA_DIR]}" -- "${CONF[DATA_DIR]}/member"
   sync -f -- "${CONF[DATA_DIR]}" ${CONF[WAL_DIR]:+"${CONF[WAL_DIR]}"}
 }
 
-# TEXT: a file in a member's data that says which change it came with.
+# Writes the given text to the origin marker, a file in the member's data that names the change that created the data.
 write_origin_marker() {
-  local file=${ROOT}${CONF[DATA_DIR]}/member/${ORIGIN_MARKER}
-  printf '%s\n' "$1" > "${file}" && sync -- "${file}" "${file%/*}"
+  local origin=$1 file=${ROOT}${CONF[DATA_DIR]}/member/${ORIGIN_MARKER}
+  printf '%s\n' "${origin}" > "${file}" && sync -- "${file}" "${file%/*}"
 }
 
+# Deletes the origin marker from the member's data.
 remove_origin_marker() {
   rm -f -- "${ROOT}${CONF[DATA_DIR]}/member/${ORIGIN_MARKER}"
 }
 
+# Creates a private working directory for a restore and copies the snapshot into it as snapshot.db.
+# Arguments: the directory; the snapshot file.
 create_restore_work_dir() {
-  mkdir -m 0700 -- "${ROOT}$1"
-  cp -- "$2" "${ROOT}$1/snapshot.db"
+  local work_dir=$1 snapshot=$2
+  mkdir -m 0700 -- "${ROOT}${work_dir}"
+  cp -- "${snapshot}" "${ROOT}${work_dir}/snapshot.db"
 }
 
+# Deletes the given working directory of a restore. A path not named .bundlegen-restore is ignored.
 remove_restore_work_dir() {
-  [[ $1 != */.bundlegen-restore ]] || rm -rf -- "${ROOT}$1"
+  local work_dir=$1
+  if [[ ${work_dir} == */.bundlegen-restore ]]; then
+    rm -rf -- "${ROOT}${work_dir}"
+  fi
 }
 
-# WORK: the log of this member may be on another disk than its data.
+# Moves restored data from the given working directory to the data directory, then deletes the working directory.
 place_restored_data() {
-  local data=${CONF[DATA_DIR]} log=${CONF[WAL_DIR]} file
-  chmod -R go= -- "$1/data"
-  sync -f -- "$1/data"
-  move_data "$1/data/member" "${data}/member" || return 1
-  if [[ -n ${log} ]]; then
-    create_directory "${log}"
-    chmod 0700 -- "${log}"
-    for file in "${data}"/member/wal/*.wal; do
-      cp -- "${file}" "${log}/.restored"
-      sync -- "${log}/.restored"
-      mv -fT -- "${log}/.restored" "${log}/${file##*/}"
+  local work_dir=$1 data_dir=${CONF[DATA_DIR]} wal_dir=${CONF[WAL_DIR]} wal_file
+  chmod -R go= -- "${work_dir}/data"
+  sync -f -- "${work_dir}/data"
+  move_data "${work_dir}/data/member" "${data_dir}/member" || return 1
+  if [[ -n ${wal_dir} ]]; then
+    create_directory "${wal_dir}"
+    chmod 0700 -- "${wal_dir}"
+    # A separate WAL directory may be on another disk, so each file is copied first and then renamed atomically.
+    for wal_file in "${data_dir}"/member/wal/*.wal; do
+      cp -- "${wal_file}" "${wal_dir}/.restored"
+      sync -- "${wal_dir}/.restored"
+      mv -fT -- "${wal_dir}/.restored" "${wal_dir}/${wal_file##*/}"
     done
-    rm -rf -- "${data}/member/wal"
+    rm -rf -- "${data_dir}/member/wal"
   fi
-  restore_selinux_labels "${data}/member"
-  remove_restore_work_dir "$1"
-  sync -f -- "${data}"
+  restore_selinux_labels "${data_dir}/member"
+  remove_restore_work_dir "${work_dir}"
+  sync -f -- "${data_dir}"
 }

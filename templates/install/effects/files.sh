@@ -1,151 +1,243 @@
 # shellcheck shell=bash
-# Files and folders of the host. --root comes in front of each path.
+# Changes to files and directories on the host.
+#
+# Unless a function states otherwise, path arguments do not include the --root prefix.
 
-FILE_MTIME='' # the time that written files get, in seconds since 1970; empty: that of the moment
+FILE_MTIME='' # The modification time for written files, in seconds since 1970. Empty means the current time.
 
+# Creates the given directory and any missing parents, and journals each one. Exits if a file is in the way.
 create_directory() {
   local path=$1 mode=0755
-  [[ -n ${path} && ! -d ${ROOT}${path} ]] || return 0
+  if [[ -z ${path} || -d ${ROOT}${path} ]]; then
+    return 0
+  fi
   create_directory "${path%/*}"
-  [[ ! -e ${ROOT}${path} && ! -L ${ROOT}${path} ]] \
-    || fail "${path} must be a folder, and is a file or a link to nothing" "Move it away."
-  # as kubeadm and the packages make them
-  [[ ${path} != @("${POD_MANIFEST%/*}"|"${CONF[DATA_DIR]-}"|"${CONF[STATE_DIR]}"*) ]] || mode=0700
+  if [[ -e ${ROOT}${path} || -L ${ROOT}${path} ]]; then
+    fail "${path} must be a folder, and is a file or a link to nothing" "Move it away."
+  fi
+  # The modes match those that kubeadm and the distribution packages use.
+  if [[ ${path} == @("${POD_MANIFEST%/*}"|"${CONF[DATA_DIR]-}"|"${CONF[STATE_DIR]}"*) ]]; then
+    mode=0700
+  fi
   journal_append folder "${path}"
   mkdir -m "${mode}" -- "${ROOT}${path}"
   restore_selinux_labels "${path}"
 }
 
-# FILE: only rotate-ca changes whom a member trusts, or what begins it anew.
+# Refuses to replace the CA of an initialized member, except in a CA rotation or an operation that re-creates members.
+# Arguments: the file that contains the new CA certificate.
+# Returns: 1, after printing an error, if the CA would change.
 require_unchanged_ca() {
-  [[ ${CONF[CA_ROUND]} != @(2|now) && ${CONF[OPERATION]} != @(add|replace|restore) ]] && has_wal && is_managed_file "${CA_FILE}" || return 0
-  is_same_ca "${ROOT}${CA_FILE}" "$1" || refuse_effect "another CA in ${CA_FILE}, without rotate-ca"
+  local new_ca_file=$1
+  if [[ ${CONF[CA_ROUND]} == @(2|now) || ${CONF[OPERATION]} == @(add|replace|restore) ]]; then
+    return 0
+  fi
+  if has_wal && is_managed_file "${CA_FILE}" && ! is_same_ca "${ROOT}${CA_FILE}" "${new_ca_file}"; then
+    log_refused_effect "another CA in ${CA_FILE}, without rotate-ca"
+    return 1
+  fi
 }
 
-# [PATH MODE OWNER SOURCE]...: each takes its place in one step, once all are on the disk.
+# Installs files, after backing up their previous versions in the open journal.
+# All files are staged and flushed to disk first; then each one is renamed into place atomically.
+# Arguments: four per file: the destination path; the mode; the owner as USER:GROUP; the source file.
+# Returns: 1, after printing an error, if a destination is not allowed or the CA would change.
 write_files() {
-  local index new
-  local -a paths=() written=() secret=()
+  local index path mode owner source staged_file
+  local -a paths=() staged_files=() private_files=()
   for ((index = 1; index <= $#; index += 4)); do
-    paths+=("${!index}")
-    is_allowed_destination "${paths[-1]}" || refuse_effect "a file at ${paths[-1]:-no path}" || return 1
-    create_directory "${paths[-1]%/*}"
-    # kubelet does not read hidden files
-    written+=("${ROOT}${paths[-1]%/*}/.${paths[-1]##*/}.bundlegen")
+    path=${!index}
+    if ! is_allowed_destination "${path}"; then
+      log_refused_effect "a file at ${path:-no path}"
+      return 1
+    fi
+    paths+=("${path}")
+    create_directory "${path%/*}"
+    # Staged files are hidden, because kubelet ignores hidden files in its manifest directory.
+    staged_files+=("${ROOT}${path%/*}/.${path##*/}.bundlegen")
   done
   back_up_files "${paths[@]}"
-  rm -f -- "${written[@]}"
-  for index in "${!paths[@]}"; do
-    new=${written[index]}
-    [[ ${paths[index]} != "${CA_FILE}" ]] || require_unchanged_ca "$4" || return 1
-    # umask 077: as root:root with 0600, until it has its final owner and mode
-    cat -- "$4" > "${new}"
-    # but for the group, in a folder that gives files its own
-    [[ $3 == root:root && -G ${new} && ${GROUPS[0]} == 0 ]] || chown -- "$3" "${new}"
-    if [[ $2 == 0600 ]]; then secret+=("${new}"); else chmod -- "$2" "${new}"; fi
+  rm -f -- "${staged_files[@]}"
+  for staged_file in "${staged_files[@]}"; do
+    path=$1 mode=$2 owner=$3 source=$4
     shift 4
+    if [[ ${path} == "${CA_FILE}" ]]; then
+      require_unchanged_ca "${source}" || return 1
+    fi
+    # The umask is 077, so only root can read the file until it gets its final owner and mode.
+    cat -- "${source}" > "${staged_file}"
+    # A new file is normally root:root already, but a setgid directory gives it another group.
+    if [[ ${owner} != root:root || ! -G ${staged_file} || ${GROUPS[0]} != 0 ]]; then
+      chown -- "${owner}" "${staged_file}"
+    fi
+    if [[ ${mode} == 0600 ]]; then
+      private_files+=("${staged_file}")
+    else
+      chmod -- "${mode}" "${staged_file}"
+    fi
   done
-  # umask is nothing to a folder with a default ACL
-  ((${#secret[@]} == 0)) || chmod 0600 -- "${secret[@]}"
-  [[ -z ${FILE_MTIME} ]] || touch --date="@${FILE_MTIME}" -- "${written[@]}"
-  sync -- "${written[@]}"
+  # A default ACL on the directory overrides the umask, so 0600 is set explicitly too.
+  if ((${#private_files[@]} > 0)); then
+    chmod 0600 -- "${private_files[@]}"
+  fi
+  if [[ -n ${FILE_MTIME} ]]; then
+    touch --date="@${FILE_MTIME}" -- "${staged_files[@]}"
+  fi
+  sync -- "${staged_files[@]}"
   for index in "${!paths[@]}"; do
-    mv -fT -- "${written[index]}" "${ROOT}${paths[index]}"
-    [[ ${paths[index]} == "${CONF[STATE_DIR]}"/* ]] || log_effect "placed ${paths[index]}"
+    mv -fT -- "${staged_files[index]}" "${ROOT}${paths[index]}"
+    if [[ ${paths[index]} != "${CONF[STATE_DIR]}"/* ]]; then
+      log_effect "placed ${paths[index]}"
+    fi
   done
-  sync -- "${written[@]%/*}"
+  sync -- "${staged_files[@]%/*}"
   restore_selinux_labels "${paths[@]/#/"${ROOT}"}"
 }
 
+# Deletes the given files, after disabling any timers among them and backing them up in the open journal.
+# Returns: 1, after printing an error and deleting nothing, if a path is not allowed.
 remove_files() {
   local path
-  local -a folders=("${@%/*}")
+  local -a parent_dirs=("${@%/*}")
   for path in "$@"; do
-    is_allowed_destination "${path}" || refuse_effect "to remove ${path:-no path}" || return 1
+    if ! is_allowed_destination "${path}"; then
+      log_refused_effect "to remove ${path:-no path}"
+      return 1
+    fi
   done
   disable_timers "$@"
   back_up_files "$@"
   rm -f -- "${@/#/"${ROOT}"}"
-  sync -- "${folders[@]/#/"${ROOT}"}"
+  sync -- "${parent_dirs[@]/#/"${ROOT}"}"
   log_effect "removed $*; for the way back, copies are in ${HOST_STATE_DIR}"
 }
 
-# PATH: as EARLIER has it, wherever older bundles have placed files.
+# Returns a path to the state recorded in ORIGINAL_FILES: restores the backup, or deletes a file that did not exist.
+# The allowed destinations are not checked, because older bundles may have installed files elsewhere.
+# Returns: 1, after printing an error, on failure.
 restore_original_file() {
-  local place=${ROOT}$1 kept=${ORIGINAL_FILES[$1]-} new=${ROOT}${1%/*}/.${1##*/}.bundlegen
-  [[ -n ${kept} && $1 =~ ^${PATH_SHAPE}$ ]] || report_rollback_error "no journal says what was at ${1:-an empty path}" || return 1
-  rm -rf -- "${new}"
-  if [[ ${kept} == absent ]]; then
-    disable_timers "$1"
-    rm -f -- "${place}" || report_rollback_error "cannot remove $1"
-  elif ! is_same_file "${place}" "${kept}"; then
-    { cp --archive --no-target-directory -- "${kept}" "${new}" && sync -- "${new}" && mv -fT -- "${new}" "${place}"; } || {
-      rm -f -- "${new}"
-      report_rollback_error "cannot put back $1" "It is kept as ${kept}. Make room, then run \`rollback\`."
-    }
+  local path=$1
+  local file=${ROOT}${path} backup=${ORIGINAL_FILES[${path}]-} staged_file=${ROOT}${path%/*}/.${path##*/}.bundlegen
+  if [[ -z ${backup} || ! ${path} =~ ^${PATH_SHAPE}$ ]]; then
+    report_rollback_error "no journal says what was at ${path:-an empty path}"
+    return 1
+  fi
+  rm -rf -- "${staged_file}"
+  if [[ ${backup} == absent ]]; then
+    disable_timers "${path}"
+    rm -f -- "${file}" || report_rollback_error "cannot remove ${path}"
+  elif ! is_same_file "${file}" "${backup}"; then
+    if cp --archive --no-target-directory -- "${backup}" "${staged_file}" \
+      && sync -- "${staged_file}" \
+      && mv -fT -- "${staged_file}" "${file}"; then
+      return 0
+    fi
+    rm -f -- "${staged_file}"
+    report_rollback_error "cannot put back ${path}" \
+      "It is kept as ${backup}. Make room, then run \`rollback\`."
   fi
 }
 
+# Removes the given directory if it exists and is empty.
 remove_empty_dir() {
-  [[ -z $1 || ! -d ${ROOT}$1 ]] || rmdir -- "${ROOT}$1" 2> /dev/null || true
+  local path=$1
+  if [[ -n ${path} && -d ${ROOT}${path} ]]; then
+    rmdir -- "${ROOT}${path}" 2> /dev/null || true
+  fi
 }
 
-# FILE PATH: of what somebody else has written there, and undoing takes away.
+# Saves a copy of a file that bundlegen did not write under STATE_DIR/edited, before a rollback replaces or deletes it.
+# Arguments: the file to copy, including any --root prefix; its path on the host.
+# Returns: 1, after printing an error, on failure.
 save_edited_copy() {
-  local copy
-  printf -v copy '%s/edited/%(%Y%m%dT%H%M%SZ)T%s' "${HOST_STATE_DIR}" "${RUN_STARTED_AT}" "$2"
-  while [[ -e ${copy} ]]; do copy+=+; done
-  { mkdir -p -- "${copy%/*}" && cp --archive -- "$1" "${copy}" && sync -- "${copy}"; } \
-    || report_rollback_error "cannot keep a copy of $2" "Make room in ${HOST_STATE_DIR}." || return 1
-  log_effect "kept a copy of $2, which is not as bundlegen made it, as ${copy}"
-}
-
-write_state_file() {
-  local folder=${1%/*} new=${1%/*}/.bundlegen-note.$$ left
-  [[ $1 == "${HOST_STATE_DIR}"/?* || $1 == /?*.prom ]] || refuse_effect "a note at $1" || return 1
-  [[ -d ${folder} || ${folder} != "${HOST_STATE_DIR}"* ]] || mkdir -p -- "${folder}"
-  # of runs that were killed
-  for left in "${folder}"/.bundlegen-note.*; do
-    [[ ! -f ${left} || -d /proc/${left##*.} ]] || rm -f -- "${left}"
+  local file=$1 path=$2 copy
+  printf -v copy '%s/edited/%(%Y%m%dT%H%M%SZ)T%s' "${HOST_STATE_DIR}" "${RUN_STARTED_AT}" "${path}"
+  while [[ -e ${copy} ]]; do
+    copy+=+
   done
-  (
-    # whoever else may write there cannot lead root elsewhere with a link, as chmod would follow one
-    set -o noclobber
-    [[ $1 != *.prom ]] || umask 022
-    printf '%s' "$2" > "${new}" && sync -- "${new}" && mv -fT -- "${new}" "$1" && sync -- "${folder}/"
-  ) 2> /dev/null && return 0
-  rm -f -- "${new}"
-  return 1
+  if mkdir -p -- "${copy%/*}" && cp --archive -- "${file}" "${copy}" && sync -- "${copy}"; then
+    log_effect "kept a copy of ${path}, which is not as bundlegen made it, as ${copy}"
+  else
+    report_rollback_error "cannot keep a copy of ${path}" "Make room in ${HOST_STATE_DIR}."
+  fi
 }
 
-readonly SELINUX=/etc/selinux
+# Atomically writes a file in the state directory, or a .prom metrics file. The write is not journaled.
+# Arguments: the file, including any --root prefix; its content.
+# Returns: 1 if the path is not allowed or the write fails.
+write_state_file() {
+  local file=$1 content=$2 dir=${1%/*} leftover
+  local staged_file=${dir}/.bundlegen-note.$$
+  if [[ ${file} != "${HOST_STATE_DIR}"/?* && ${file} != /?*.prom ]]; then
+    log_refused_effect "a note at ${file}"
+    return 1
+  fi
+  if [[ ! -d ${dir} && ${dir} == "${HOST_STATE_DIR}"* ]]; then
+    mkdir -p -- "${dir}"
+  fi
+  # Runs that were killed may have left their staged files behind.
+  for leftover in "${dir}"/.bundlegen-note.*; do
+    if [[ -f ${leftover} && ! -d /proc/${leftover##*.} ]]; then
+      rm -f -- "${leftover}"
+    fi
+  done
+  if ! (
+    # Another user who can write to the directory could plant a symbolic link. noclobber does not write through one,
+    # and the mode is set with the umask because chmod would follow it.
+    set -o noclobber
+    if [[ ${file} == *.prom ]]; then
+      umask 022
+    fi
+    printf '%s' "${content}" > "${staged_file}" \
+      && sync -- "${staged_file}" \
+      && mv -fT -- "${staged_file}" "${file}" \
+      && sync -- "${dir}/"
+  ) 2> /dev/null; then
+    rm -f -- "${staged_file}"
+    return 1
+  fi
+}
 
+readonly SELINUX_CONFIG_DIR=/etc/selinux
+
+# Resets the SELinux labels of the given files with restorecon, if they are on a running system that uses SELinux.
 restore_selinux_labels() {
   if [[ (-z ${ROOT} || ${ROOT} == /.) && -e /sys/fs/selinux/enforce ]] && has_command restorecon; then
     restorecon -- "$@" || warn "could not set the SELinux label of $*"
   fi
 }
 
-# PATH...: the same in a tree, for these paths and what the open journal names.
+# Sets the SELinux labels of the given paths and of all journaled paths in a --root tree, using that tree's policy.
+# Does nothing if the tree does not use SELinux or will be relabeled at boot. A failure only prints a warning.
 label_selinux_tree() {
-  local top=${ROOT%/.} policy path said='setfiles is not installed here'
+  local tree=${ROOT%/.} policy policy_dir path output='setfiles is not installed here'
   local -a paths=() options=()
-  [[ -n ${ROOT} && ! (${ROOT} == /. && -e /sys/fs/selinux/enforce) ]] || return 0
-  policy=$(selinux_policy_of_root) && [[ ! -e ${top}/.autorelabel ]] || return 0
+  # In these cases restore_selinux_labels has done the work.
+  if [[ -z ${ROOT} || (${ROOT} == /. && -e /sys/fs/selinux/enforce) ]]; then
+    return 0
+  fi
+  if ! policy=$(selinux_policy_of_root) || [[ -e ${tree}/.autorelabel ]]; then
+    return 0
+  fi
   for path in "$@" "${!JOURNALED_ITEMS[@]}"; do
-    [[ ${path} != /* || ! -e ${top}${path} && ! -L ${top}${path} ]] || paths+=("${top}${path}")
+    if [[ ${path} == /* && (-e ${tree}${path} || -L ${tree}${path}) ]]; then
+      paths+=("${tree}${path}")
+    fi
   done
   ((${#paths[@]} > 0)) || return 0
-  # its own policy says which labels there are, not that of the machine that we run on
-  for path in "${top}${SELINUX}/${policy}"/policy/policy.*; do
+  # Labels must be validated against the tree's policy, not against the policy of the machine that runs the installer.
+  policy_dir=${tree}${SELINUX_CONFIG_DIR}/${policy}
+  for path in "${policy_dir}"/policy/policy.*; do
     options=(-c "${path}")
   done
-  [[ -z ${top} ]] || options+=(-r "${top}")
+  if [[ -n ${tree} ]]; then
+    options+=(-r "${tree}")
+  fi
   if has_command setfiles \
-    && said=$(setfiles "${options[@]}" "${top}${SELINUX}/${policy}/contexts/files/file_contexts" "${paths[@]}" 2>&1); then
+    && output=$(setfiles "${options[@]}" "${policy_dir}/contexts/files/file_contexts" "${paths[@]}" 2>&1); then
     log_effect "labelled for SELinux, by the policy ${policy}"
     return 0
   fi
-  warn "this system uses SELinux, and what was placed has no labels: ${said%%$'\n'*}" \
-    "Let its first boot label all files: touch ${top}/.autorelabel"
+  warn "this system uses SELinux, and what was placed has no labels: ${output%%$'\n'*}" \
+    "Let its first boot label all files: touch ${tree}/.autorelabel"
 }

@@ -1,8 +1,10 @@
 # shellcheck shell=bash
-# What only images need: effects of bake and of the first boot.
+# Changes that only golden images need, during bake and at the first boot.
 
-STATE_PARENTS=() # folders made so that there is a journal, innermost first
+STATE_PARENTS=() # The directories that were created to hold the journal, innermost first.
 
+# Creates the state directory and its missing parents. No journal exists yet, so they are recorded in a variable.
+# Globals: STATE_PARENTS
 make_state_parents() {
   local path=${CONF[STATE_DIR]} index mode
   while [[ ! -d ${ROOT}${path} ]]; do
@@ -10,61 +12,100 @@ make_state_parents() {
     path=${path%/*}
   done
   for ((index = ${#STATE_PARENTS[@]} - 1; index >= 0; index--)); do
-    path=${STATE_PARENTS[index]} mode=0755
-    [[ ${path} != "${CONF[STATE_DIR]}" && ${path} != "${HOST_STATE_ROOT}" ]] || mode=0700
+    path=${STATE_PARENTS[index]}
+    mode=0755
+    if [[ ${path} == "${CONF[STATE_DIR]}" || ${path} == "${HOST_STATE_ROOT}" ]]; then
+      mode=0700
+    fi
     mkdir -m "${mode}" -- "${ROOT}${path}"
   done
 }
 
+# Sets the modification time of the given directories to FILE_MTIME, for reproducible images. Errors are ignored.
 set_directory_mtimes() {
   touch --no-create --date="@${FILE_MTIME}" -- "${@/#/"${ROOT}"}" 2> /dev/null || true
 }
 
-# PATH TARGET: by such links systemd knows that a unit is enabled.
+# Enables a systemd unit by creating a symbolic link, and journals the change.
+# Arguments: the path of the link; its target.
+# Returns: 1, after printing an error, if the path is not allowed.
 write_link() {
-  local new=${ROOT}${1%/*}/.${1##*/}.bundlegen
-  is_allowed_destination "$1" || refuse_effect "a link at ${1:-no path}" || return 1
-  create_directory "${1%/*}"
-  back_up_files "$1"
-  rm -f -- "${new}"
-  ln -s -- "$2" "${new}"
-  touch --no-dereference --date="@${FILE_MTIME}" -- "${new}"
-  mv -fT -- "${new}" "${ROOT}$1"
-  sync -- "${ROOT}${1%/*}"
-  log_effect "enabled ${1##*/}"
+  local path=$1 target=$2
+  local staged_link=${ROOT}${path%/*}/.${path##*/}.bundlegen
+  if ! is_allowed_destination "${path}"; then
+    log_refused_effect "a link at ${path:-no path}"
+    return 1
+  fi
+  create_directory "${path%/*}"
+  back_up_files "${path}"
+  rm -f -- "${staged_link}"
+  ln -s -- "${target}" "${staged_link}"
+  touch --no-dereference --date="@${FILE_MTIME}" -- "${staged_link}"
+  mv -fT -- "${staged_link}" "${ROOT}${path}"
+  sync -- "${ROOT}${path%/*}"
+  log_effect "enabled ${path##*/}"
 }
 
+# Mounts the given device read-only on a new temporary directory.
+# Globals: MEDIUM (the mount point), MEDIUM_FAULT (the error message, if mount fails)
+# Returns: 1 on failure.
 mount_read_only() {
-  local words
+  local device=$1 output
   MEDIUM=$(mktemp -d /run/bundlegen-firstboot.XXXXXXXX) || return 1
-  words=$(mount -o ro,noexec,nosuid,nodev -- "$1" "${MEDIUM}" 2>&1) && return 0
-  # without the folder's name, which is another each time
-  words=${words#"mount: ${MEDIUM}: "}
-  words=${words//"${MEDIUM}"/it}
-  MEDIUM_FAULT="$1 cannot be mounted: ${words%%$'\n'*}"
+  if output=$(mount -o ro,noexec,nosuid,nodev -- "${device}" "${MEDIUM}" 2>&1); then
+    return 0
+  fi
+  # The mount point has a random name. Leave it out, so that the same error always produces the same message.
+  output=${output#"mount: ${MEDIUM}: "}
+  output=${output//"${MEDIUM}"/it}
+  MEDIUM_FAULT="${device} cannot be mounted: ${output%%$'\n'*}"
   rmdir -- "${MEDIUM}" || true
   MEDIUM=''
   return 1
 }
 
+# Unmounts the device that mount_read_only mounted, if any, and removes the mount point.
+# Globals: MEDIUM, MEDIUM_OF
 unmount_medium() {
   [[ -n ${MEDIUM} ]] || return 0
-  umount -- "${MEDIUM}" 2> /dev/null || umount --lazy -- "${MEDIUM}" || true
+  if ! umount -- "${MEDIUM}" 2> /dev/null; then
+    umount --lazy -- "${MEDIUM}" || true
+  fi
   rmdir -- "${MEDIUM}" 2> /dev/null || true
-  MEDIUM='' MEDIUM_OF=''
+  MEDIUM=''
+  MEDIUM_OF=''
 }
 
-# FILE WORD...: where the image demands a signature, only with one.
+# Runs a host bundle. If the image requires signatures, bundlegen-apply verifies the bundle first.
+# Arguments: the bundle file; the arguments for its installer.
 run_bundle() {
-  if demands_signature; then /bin/bash -p "${APPLY_COMMAND_PATH}" "$@"; else sh "$1" -- "${@:2}"; fi < /dev/null
+  local bundle=$1
+  shift
+  if demands_signature; then
+    /bin/bash -p "${APPLY_COMMAND_PATH}" "${bundle}" "$@" < /dev/null
+  else
+    sh "${bundle}" -- "$@" < /dev/null
+  fi
 }
 
-# FILE: prints whose bundle it is. Where the image demands a signature, nothing of the bundle is run.
+# Prints the host, cluster and change that the given bundle file was built for.
+# If the image requires signatures, no code from the bundle is executed.
 identify_bundle() {
-  if demands_signature; then /bin/bash -p "${APPLY_COMMAND_PATH}" --identify "$1" 2>&1; else sh "$1" -- identify 2> /dev/null; fi < /dev/null
+  local bundle=$1
+  if demands_signature; then
+    /bin/bash -p "${APPLY_COMMAND_PATH}" --identify "${bundle}" 2>&1 < /dev/null
+  else
+    sh "${bundle}" -- identify 2> /dev/null < /dev/null
+  fi
 }
 
+# Deletes the given bundle file from the first-boot directory, because it contains private keys.
+# Returns: 1 if the file is outside that directory or cannot be deleted.
 remove_firstboot_bundle() {
-  [[ -n ${FIRSTBOOT_CONFIG[FOLDER]} && $1 == "${FIRSTBOOT_CONFIG[FOLDER]}"/?* ]] || refuse_effect "$1 is not in the folder of the first boot" || return 1
-  rm -f -- "$1" && log_info "Removed $1, which holds this machine's keys."
+  local bundle=$1
+  if [[ -z ${FIRSTBOOT_CONFIG[FOLDER]} || ${bundle} != "${FIRSTBOOT_CONFIG[FOLDER]}"/?* ]]; then
+    log_refused_effect "${bundle} is not in the folder of the first boot"
+    return 1
+  fi
+  rm -f -- "${bundle}" && log_info "Removed ${bundle}, which holds this machine's keys."
 }

@@ -1,94 +1,144 @@
 # shellcheck shell=bash
-# Images in the store of kubelet's runtime, and programs that run out of them.
+# Changes to the container runtime's image store, and commands that run in a container or a mount namespace.
 
-readonly CONTAINER=bundlegen-etcd
+readonly HELPER_CONTAINER=bundlegen-etcd
 
-# ARCHIVE: copied first to where only root can change it. Fails with 2 if it is not as it was made.
+# Verifies an image archive of the bundle and imports it into the container runtime.
+# The archive is first copied to a place where only root can write, so that it cannot change after verification.
+# Arguments: the archive's path in the payload.
+# Returns: 1 if the runtime rejects the archive, 2 if it cannot be copied or its checksum is wrong.
 import_archive() {
-  local copy=${HOST_STATE_DIR}/archive code=0
-  if ! read_archive "$1" > "${copy}" 2> /dev/null || [[ $(sha256 "${copy}") != "$(archive_checksum "$1")" ]]; then
-    code=2
+  local archive=$1 copy=${HOST_STATE_DIR}/archive status=0
+  if ! read_archive "${archive}" > "${copy}" 2> /dev/null; then
+    status=2
+  elif [[ $(sha256 "${copy}") != "$(archive_checksum "${archive}")" ]]; then
+    status=2
   elif is_runtime crio; then
-    # podman writes what it reads from a pipe to a file first: not to memory
-    unpacked "$1" < "${copy}" | TMPDIR=/var/tmp podman load --quiet || code=1
+    # podman buffers piped input in a temporary file, which should be on disk rather than in memory.
+    decompress_archive "${archive}" < "${copy}" | TMPDIR=/var/tmp podman load --quiet || status=1
   else
-    unpacked "$1" < "${copy}" | kube_ctr images import - || code=1
+    decompress_archive "${archive}" < "${copy}" | kube_ctr images import - || status=1
   fi
   rm -f -- "${copy}"
-  return "${code}"
+  return "${status}"
 }
 
-# What they say is about a runtime that reads no further, and would hide why.
-unpacked() {
-  if [[ -f ${PAYLOAD_DIR}/$1 ]]; then cat; else gzip -dc | tar -xOf -; fi 2> /dev/null
-}
-
-tag_image() {
-  if is_runtime crio; then podman tag "$1" "$2"; else kube_ctr images tag --force "$1" "$2"; fi > /dev/null 2>&1
-}
-
-untag_image() {
-  if is_runtime crio; then podman image rm "$1"; else kube_ctr images remove --sync "$1"; fi > /dev/null 2>&1 || true
-}
-
-# NAME ["DIGEST KEPT"]: removes the name, or gives it back to the image that containerd calls KEPT meanwhile.
-undo_import() {
-  local digest kept
-  is_live_system || return 0
-  read -r digest kept <<< "${2-}"
-  if ! wait_for_runtime; then
-    warn "the container runtime does not answer: the image name $1 stays as it is"
-  elif [[ -z ${digest} ]]; then
-    untag_image "$1"
-    ! image_digest "$1" > /dev/null || warn "the image $1 could not be removed from the runtime"
+# Converts an image archive on standard input to a plain image tarball on standard output.
+# Errors are discarded: if the runtime stops reading, "broken pipe" messages would hide the runtime's own error.
+# Arguments: the archive's path in the payload. An archive that is stored there as a file is passed through unchanged.
+decompress_archive() {
+  local archive=$1
+  if [[ -f ${PAYLOAD_DIR}/${archive} ]]; then
+    cat
   else
-    ! is_runtime crio || kept=${digest}
-    if [[ $(image_digest "$1") != "${digest}" ]] && ! tag_image "${kept}" "$1"; then
-      warn "the image name $1 could not be given back to ${digest}, which had it before"
+    gzip -dc | tar -xOf -
+  fi 2> /dev/null
+}
+
+# Gives an image an additional name, replacing any image that has that name.
+# Arguments: the existing image; the new name.
+tag_image() {
+  local image=$1 new_name=$2
+  if is_runtime crio; then
+    podman tag "${image}" "${new_name}" > /dev/null 2>&1
+  else
+    kube_ctr images tag --force "${image}" "${new_name}" > /dev/null 2>&1
+  fi
+}
+
+# Removes the given image name from the container runtime. Errors are ignored.
+untag_image() {
+  local name=$1
+  if is_runtime crio; then
+    podman image rm "${name}" > /dev/null 2>&1 || true
+  else
+    kube_ctr images remove --sync "${name}" > /dev/null 2>&1 || true
+  fi
+}
+
+# Reverses an image import by removing the name, or by returning it to the image that had it before.
+# Failures only print a warning.
+# Arguments: the image name; optionally "DIGEST BACKUP_NAME" of the previous image, as journaled in a "tag" entry.
+undo_import() {
+  local name=$1 previous_image=${2-} digest backup_name
+  is_live_system || return 0
+  read -r digest backup_name <<< "${previous_image}"
+  if ! wait_for_runtime; then
+    warn "the container runtime does not answer: the image name ${name} stays as it is"
+  elif [[ -z ${digest} ]]; then
+    untag_image "${name}"
+    if image_digest "${name}" > /dev/null; then
+      warn "the image ${name} could not be removed from the runtime"
+    fi
+  else
+    # podman keeps an image that has lost its name, so only containerd needs a backup name.
+    if is_runtime crio; then
+      backup_name=${digest}
+    fi
+    if [[ $(image_digest "${name}") != "${digest}" ]] && ! tag_image "${backup_name}" "${name}"; then
+      warn "the image name ${name} could not be given back to ${digest}, which had it before"
     elif ! is_runtime crio; then
-      untag_image "${kept}"
+      untag_image "${backup_name}"
     fi
   fi
 }
 
-# NAME: kubelet then leaves it when the disk fills up (containerd 1.6.22).
+# Pins the named image so that kubelet's garbage collection keeps it when the disk fills up.
+# This needs containerd 1.6.22 or later and does nothing with CRI-O. Errors are ignored.
 pin_image() {
-  is_runtime crio || kube_ctr images label "$(normalize_image_name "$1")" io.cri-containerd.pinned=pinned > /dev/null 2>&1 || true
-}
-
-# IMAGE none|host "FOLDER:rw|ro ..." WORD...: with this network and these folders.
-run_in_image() {
-  local folder
-  local -a options=()
-  if is_runtime crio; then
-    for folder in $3; do options+=(--volume "${folder%:*}:${folder}"); done
-    # a label of SELinux's would keep it from the folders
-    podman run --rm --name "${CONTAINER}" --pull never --network "$2" --security-opt label=disable "${options[@]}" --entrypoint "$4" "$1" "${@:5}"
-  else
-    for folder in $3; do options+=(--mount "type=bind,src=${folder%:*},dst=${folder%:*},options=rbind:${folder##*:}"); done
-    [[ $2 == none ]] || options+=(--net-host)
-    kube_ctr run --rm "${options[@]}" "$(normalize_image_name "$1")" "${CONTAINER}" "${@:4}"
+  local name=$1
+  if ! is_runtime crio; then
+    kube_ctr images label "$(normalize_image_name "${name}")" io.cri-containerd.pinned=pinned > /dev/null 2>&1 || true
   fi
 }
 
-# Or what a killed run has left running, which may still write.
+# Runs a command in a temporary helper container.
+# Arguments: the image; the network, none or host; a space-separated list of directories to bind-mount, each as DIR:rw
+#   or DIR:ro; the command and its arguments.
+run_in_image() {
+  local image=$1 network=$2 mounts=$3 command=$4 mount
+  local -a options=()
+  shift 4
+  if is_runtime crio; then
+    for mount in ${mounts}; do
+      options+=(--volume "${mount%:*}:${mount}")
+    done
+    # An SELinux label would deny the container access to the mounted directories.
+    podman run --rm --name "${HELPER_CONTAINER}" --pull never --network "${network}" --security-opt label=disable \
+      "${options[@]}" --entrypoint "${command}" "${image}" "$@"
+  else
+    for mount in ${mounts}; do
+      options+=(--mount "type=bind,src=${mount%:*},dst=${mount%:*},options=rbind:${mount##*:}")
+    done
+    if [[ ${network} != none ]]; then
+      options+=(--net-host)
+    fi
+    kube_ctr run --rm "${options[@]}" "$(normalize_image_name "${image}")" "${HELPER_CONTAINER}" "${command}" "$@"
+  fi
+}
+
+# Stops and deletes the helper container, including one that a killed run left behind and that may still be writing.
 remove_helper_container() {
   is_live_system || return 0
   if is_runtime crio; then
-    podman rm --force --time 0 "${CONTAINER}" > /dev/null 2>&1 || true
+    podman rm --force --time 0 "${HELPER_CONTAINER}" > /dev/null 2>&1 || true
   else
-    kube_ctr tasks delete --force "${CONTAINER}" > /dev/null 2>&1 || true
-    kube_ctr containers delete "${CONTAINER}" > /dev/null 2>&1 || true
-    # of a run that was killed before it had a container
-    kube_ctr snapshots remove "${CONTAINER}" > /dev/null 2>&1 || true
+    kube_ctr tasks delete --force "${HELPER_CONTAINER}" > /dev/null 2>&1 || true
+    kube_ctr containers delete "${HELPER_CONTAINER}" > /dev/null 2>&1 || true
+    # A run that was killed before the container was created leaves only its file system snapshot.
+    kube_ctr snapshots remove "${HELPER_CONTAINER}" > /dev/null 2>&1 || true
   fi
 }
 
-# MANIFESTS CONFIGURATION: kubeadm writes to MANIFESTS, where kubelet looks, so a private folder is mounted there.
+# Runs `kubeadm init phase etcd local` so that it writes the static Pod manifest to PRIVATE_TMP_DIR/manifests.
+# kubeadm writes to the directory that kubelet watches, so the private directory is mounted over it for kubeadm only.
+# Arguments: kubelet's manifest directory; the kubeadm configuration file.
 run_kubeadm() {
-  rm -rf -- "${PRIVATE_TMP_DIR:?}/manifests"
-  mkdir -- "${PRIVATE_TMP_DIR}/manifests"
-  # shellcheck disable=SC2016 # for the bash in there
-  unshare --mount --propagation private -- bash -c 'mount --bind -- "$1" "$2" && exec kubeadm init phase etcd local --config "$3"' \
-    kubeadm "${PRIVATE_TMP_DIR}/manifests" "$@"
+  local manifest_dir=$1 config_file=$2 output_dir=${PRIVATE_TMP_DIR:?}/manifests
+  rm -rf -- "${output_dir}"
+  mkdir -- "${output_dir}"
+  # shellcheck disable=SC2016 # The inner shell expands these arguments.
+  unshare --mount --propagation private -- \
+    bash -c 'mount --bind -- "$1" "$2" && exec kubeadm init phase etcd local --config "$3"' \
+    kubeadm "${output_dir}" "${manifest_dir}" "${config_file}"
 }

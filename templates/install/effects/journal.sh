@@ -1,82 +1,135 @@
 # shellcheck shell=bash
-# Before a step is done, what undoes it is on the disk: transaction/journal.sh has the words.
+# Writing, archiving and discarding journals.
+#
+# Everything needed to reverse a step is flushed to disk before the step is made. transaction/journal.sh describes the
+# format.
 
+# Appends entries to a journal and flushes it to disk.
+# Arguments: the journal's directory; one argument per entry.
+# Returns: 1, after printing an error, if the directory is not a journal directory or the write fails.
 write_journal() {
-  [[ $1 == "${HOST_STATE_DIR}"/@(transaction|generations/+([0-9])) ]] || refuse_effect "a journal in $1" || return 1
-  { printf '%s\n' "${@:2}" >> "$1/journal" && sync -- "$1/journal"; } && return 0
-  log_error "cannot write to $1/journal" "Make room or make it writable."
-  # on a full disk half a line may stay
-  truncate_torn_journal_line "$1"
+  local dir=$1
+  shift
+  if [[ ${dir} != "${HOST_STATE_DIR}"/@(transaction|generations/+([0-9])) ]]; then
+    log_refused_effect "a journal in ${dir}"
+    return 1
+  fi
+  if printf '%s\n' "$@" >> "${dir}/journal" && sync -- "${dir}/journal"; then
+    return 0
+  fi
+  log_error "cannot write to ${dir}/journal" "Make room or make it writable."
+  # A full disk can leave a partial line behind.
+  truncate_torn_journal_line "${dir}"
   return 1
 }
 
+# Appends one entry to the open journal.
+# Arguments: the entry's keyword; its fields, of which the first is the path or image that the entry is about.
+# Globals: JOURNALED_ITEMS
 journal_append() {
+  local keyword=$1 item=${2-}
   write_journal "${JOURNAL_DIR}" "$*" || return 1
-  [[ -z ${2-} ]] || JOURNALED_ITEMS[$2]=$1
+  if [[ -n ${item} ]]; then
+    JOURNALED_ITEMS[${item}]=${keyword}
+  fi
 }
 
-# FOLDER: drops a torn last line.
+# Removes an incomplete last line from the journal in the given directory.
 truncate_torn_journal_line() {
-  local text=''
-  read_text "$1/journal" text
-  text=${text%"${text##*$'\n'}"}
-  truncate --size="${#text}" -- "$1/journal" && sync -- "$1/journal"
+  local journal=$1/journal text='' torn_line
+  read_text "${journal}" text
+  torn_line=${text##*$'\n'}
+  truncate --size="$((${#text} - ${#torn_line}))" -- "${journal}" && sync -- "${journal}"
 }
 
+# Starts a new journal in JOURNAL_DIR with the given "begin" entry.
 create_journal() {
-  # umask 077: these folders are private
+  local first_entry=$1
+  # The umask is 077, so only root can access these directories.
   mkdir -p -- "${JOURNAL_DIR}/kept"
   rm -f -- "${JOURNAL_DIR}/journal"
-  write_journal "${JOURNAL_DIR}" "$1"
+  write_journal "${JOURNAL_DIR}" "${first_entry}"
   sync -- "${JOURNAL_DIR}" "${HOST_STATE_DIR}" "${HOST_STATE_DIR%/*}"
 }
 
+# Saves the current state of the given paths in the open journal: a copy of each file, or the fact that it is absent.
+# Paths that are already journaled are skipped. Exits if a path is a directory.
+# Globals: JOURNALED_ITEMS, CHECKSUM_BEFORE
 back_up_files() {
-  local path place number=0 mode sum
-  local -a lines=() copies=()
+  local path file backup number=0 mode checksum
+  local -a entries=() backups=()
   cache_file_attributes "${@/#/"${ROOT}"}"
   for path in "$@"; do
-    ! is_journaled "${path}" || continue
-    place=${ROOT}${path}
-    if [[ ! -e ${place} && ! -L ${place} ]]; then
-      lines+=("absent ${path}")
-      JOURNALED_ITEMS[${path}]=absent CHECKSUM_BEFORE[${path}]=''
+    if is_journaled "${path}"; then
       continue
     fi
-    [[ ! -d ${place} || -L ${place} ]] \
-      || fail "${path} is a folder on this host, and a file is to go there" "Move it away."
-    # no number is used twice, whichever run goes on with this journal
-    while [[ -e ${JOURNAL_DIR}/kept/${number} || -L ${JOURNAL_DIR}/kept/${number} ]]; do number=$((number + 1)); done
-    get_file_attribute "${place}" mode mode
-    get_file_attribute "${place}" sha256 sum
-    JOURNALED_ITEMS[${path}]=${JOURNAL_DIR}/kept/${number} CHECKSUM_BEFORE[${path}]=${sum:-link}
-    # --archive keeps mode, owner, times and the SELinux label
-    cp --archive --no-target-directory -- "${place}" "${JOURNALED_ITEMS[${path}]}"
-    [[ -L ${place} ]] || copies+=("${JOURNALED_ITEMS[${path}]}")
-    lines+=("file ${number} ${mode:-0777} ${sum:-link} ${path}")
+    file=${ROOT}${path}
+    if [[ ! -e ${file} && ! -L ${file} ]]; then
+      entries+=("absent ${path}")
+      JOURNALED_ITEMS[${path}]=absent
+      CHECKSUM_BEFORE[${path}]=''
+      continue
+    fi
+    if [[ -d ${file} && ! -L ${file} ]]; then
+      fail "${path} is a folder on this host, and a file is to go there" "Move it away."
+    fi
+    # An interrupted run may have used some of the numbers already.
+    while [[ -e ${JOURNAL_DIR}/kept/${number} || -L ${JOURNAL_DIR}/kept/${number} ]]; do
+      number=$((number + 1))
+    done
+    backup=${JOURNAL_DIR}/kept/${number}
+    get_file_attribute "${file}" mode mode
+    get_file_attribute "${file}" sha256 checksum
+    JOURNALED_ITEMS[${path}]=${backup}
+    CHECKSUM_BEFORE[${path}]=${checksum:-link}
+    # --archive preserves the mode, owner, timestamps and SELinux label.
+    cp --archive --no-target-directory -- "${file}" "${backup}"
+    if [[ ! -L ${file} ]]; then
+      backups+=("${backup}")
+    fi
+    entries+=("file ${number} ${mode:-0777} ${checksum:-link} ${path}")
   done
-  ((${#copies[@]} == 0)) || sync -- "${copies[@]}" "${JOURNAL_DIR}/kept"
-  ((${#lines[@]} == 0)) || write_journal "${JOURNAL_DIR}" "${lines[@]}"
+  if ((${#backups[@]} > 0)); then
+    sync -- "${backups[@]}" "${JOURNAL_DIR}/kept"
+  fi
+  if ((${#entries[@]} > 0)); then
+    write_journal "${JOURNAL_DIR}" "${entries[@]}"
+  fi
 }
 
+# Renames the open journal's directory to the given directory under generations/.
 archive_journal() {
-  mkdir -p -- "${HOST_STATE_DIR}/generations" && mv -T -- "${HOST_STATE_DIR}/transaction" "$1" && sync -- "${HOST_STATE_DIR}" "${HOST_STATE_DIR}/generations"
+  local generation_dir=$1
+  mkdir -p -- "${HOST_STATE_DIR}/generations" || return 1
+  mv -T -- "${HOST_STATE_DIR}/transaction" "${generation_dir}" || return 1
+  sync -- "${HOST_STATE_DIR}" "${HOST_STATE_DIR}/generations"
 }
 
+# Deletes the given journal directories after they have been rolled back.
+# Returns: 1, after printing an error, if a directory cannot be deleted.
 discard_journals() {
-  local folder
-  # what was undone there may be on other disks
-  sync -f -- "${ROOT}"{/etc,/usr,/var/lib,"${CONF[DATA_DIR]}","${CONF[DATA_DIR]%/*}/","${LOCAL_WAL_DIR%/*}/"} 2> /dev/null || true
-  for folder in "$@"; do
-    { mv -T -- "${folder}" "${HOST_STATE_DIR}/undone" && sync -- "${HOST_STATE_DIR}" && remove_state_leftovers; } || report_rollback_error "cannot remove ${folder}" || return 1
+  local dir
+  # The restored files may be on other file systems, and must reach the disk before their journal is gone.
+  sync -f -- "${ROOT}"{/etc,/usr,/var/lib,"${CONF[DATA_DIR]}","${CONF[DATA_DIR]%/*}/","${LOCAL_WAL_DIR%/*}/"} \
+    2> /dev/null || true
+  for dir in "$@"; do
+    # The rename is atomic, so an interruption cannot leave a partly deleted journal.
+    if mv -T -- "${dir}" "${HOST_STATE_DIR}/undone" && sync -- "${HOST_STATE_DIR}" && remove_state_leftovers; then
+      continue
+    fi
+    report_rollback_error "cannot remove ${dir}"
+    return 1
   done
 }
 
+# Deletes a discarded journal and the temporary copy of an image archive from the state directory.
 remove_state_leftovers() {
   rm -rf -- "${HOST_STATE_DIR}"/{undone,archive}
 }
 
+# Deletes temporary state files, then removes the state directory and its subdirectories if they are empty.
 remove_empty_state() {
   rm -f -- "${HOST_STATE_DIR}"/.bundlegen-note.*
-  rmdir -- "${HOST_STATE_DIR}"/{transaction/kept,transaction,generations,bundle} "${HOST_STATE_DIR}" "${HOST_STATE_DIR%/*}" 2> /dev/null || true
+  rmdir -- "${HOST_STATE_DIR}"/{transaction/kept,transaction,generations,bundle} "${HOST_STATE_DIR}" \
+    "${HOST_STATE_DIR%/*}" 2> /dev/null || true
 }

@@ -1,45 +1,69 @@
 # shellcheck shell=bash
-# etcd's member list and its leader. Releases use different status numbers, so the message decides (etcd server/etcdserver/errors.go).
+# Requests that change the etcd cluster: membership, leadership, and the restart lock.
+#
+# HTTP status codes differ between etcd releases, so errors are recognized by etcd's message
+# (etcd server/etcdserver/errors.go).
 
-readonly CHANGE_SECONDS=10 # etcd gives up itself after 7
+readonly MEMBER_CHANGE_TIMEOUT_SECONDS=10 # etcd itself times out after 7 seconds.
 
-MEMBER_CHANGE_ERROR='' # in etcd's words
+MEMBER_CHANGE_ERROR='' # Why the last membership change failed, usually as reported by etcd.
 
-# ADDRESS add|promote|update|remove JSON: 0 done; 1 refused, with WHY; 2 nobody knows.
+# Sends one request to change etcd's member list.
+# Arguments: the address of the member to contact; add, promote, update or remove; the JSON request body.
+# Globals: MEMBER_CHANGE_ERROR
+# Returns: 0 if the change was applied, 1 if etcd rejected it, 2 if the outcome is unknown.
 request_member_change() {
-  local REQUEST_TIMEOUT_SECONDS=${CHANGE_SECONDS}
-  if etcd_post_json "$1" "/v3/cluster/member/$2" "$3" && [[ -n ${JSON_FIELDS[members]-} ]]; then
-    log_effect "etcd's member list: $2 ${3//[^[:print:]]/?}"
+  local address=$1 action=$2 body=$3
+  local REQUEST_TIMEOUT_SECONDS=${MEMBER_CHANGE_TIMEOUT_SECONDS}
+  if etcd_write_json "${address}" "/v3/cluster/member/${action}" "${body}" && [[ -n ${JSON_FIELDS[members]-} ]]; then
+    log_effect "etcd's member list: ${action} ${body//[^[:print:]]/?}"
     return 0
   fi
-  MEMBER_CHANGE_ERROR='no answer'
-  [[ -n ${HTTP_STATUS} ]] || return 2
-  MEMBER_CHANGE_ERROR="status ${HTTP_STATUS}"
-  ! parse_json "${HTTP_BODY}" || MEMBER_CHANGE_ERROR=${JSON_FIELDS[message]:-${MEMBER_CHANGE_ERROR}}
-  MEMBER_CHANGE_ERROR=${MEMBER_CHANGE_ERROR//[^A-Za-z0-9 :._-]/?}
-  [[ ${MEMBER_CHANGE_ERROR} != @(*'timed out'*|*'deadline exceeded'*|*'malformed header'*|status*) ]] || return 2
-  return 1
+  if [[ -z ${HTTP_STATUS} ]]; then
+    MEMBER_CHANGE_ERROR='no answer'
+    return 2
+  fi
+  if ! parse_json "${HTTP_BODY}" || [[ -z ${JSON_FIELDS[message]-} ]]; then
+    MEMBER_CHANGE_ERROR="status ${HTTP_STATUS}"
+    return 2
+  fi
+  MEMBER_CHANGE_ERROR=${JSON_FIELDS[message]//[^A-Za-z0-9 :._-]/?}
+  case ${MEMBER_CHANGE_ERROR} in
+    *'timed out'* | *'deadline exceeded'* | *'malformed header'*) return 2 ;;
+    *) return 1 ;;
+  esac
 }
 
-# ADDRESS ID: asks the member at ADDRESS, and waits until the other one is gone.
+# Removes a member from the cluster, retrying up to 30 times until the member list no longer contains it.
+# Arguments: the address of the member to contact; the decimal ID of the member to remove.
+# Globals: MEMBER_CHANGE_ERROR
+# Returns: 1 if the member is still listed.
 remove_member() {
-  local attempt code
+  local address=$1 member_id=$2 attempt status
   for ((attempt = 0; attempt < 30; attempt++)); do
-    code=0
-    request_member_change "$1" remove "{\"ID\":\"$2\"}" || code=$?
-    ! fetch_member_list "$1" || [[ " ${MEMBER_IDS[*]} " == *" $2 "* ]] || return 0
-    ((code != 1)) || [[ ${MEMBER_CHANGE_ERROR} == *'unhealthy cluster'* ]] || return 1
+    status=0
+    request_member_change "${address}" remove "{\"ID\":\"${member_id}\"}" || status=$?
+    if fetch_member_list "${address}" && [[ " ${MEMBER_IDS[*]} " != *" ${member_id} "* ]]; then
+      return 0
+    fi
+    # "unhealthy cluster" is the only rejection that may go away on its own.
+    if ((status == 1)) && [[ ${MEMBER_CHANGE_ERROR} != *'unhealthy cluster'* ]]; then
+      return 1
+    fi
     sleep 1
   done
   return 1
 }
 
-# ADDRESS OWN TARGET: from the member OWN, at this address.
+# Asks the leader to hand over leadership, and waits until another member leads.
+# Arguments: the leader's address; the leader's member ID; the member ID of the preferred successor.
+# Returns: 1 if no other member has become the leader in time.
 transfer_leadership() {
-  local attempt REQUEST_TIMEOUT_SECONDS=${CHANGE_SECONDS}
-  etcd_request "$1" POST /v3/maintenance/transfer-leadership "{\"targetID\":\"$3\"}" || true
-  for ((attempt = 0; attempt < CHANGE_SECONDS; attempt++)); do
-    if has_known_leader "$1" && [[ ${JSON_FIELDS[leader]} != "$2" ]]; then
+  local address=$1 leader_id=$2 successor_id=$3 attempt
+  local REQUEST_TIMEOUT_SECONDS=${MEMBER_CHANGE_TIMEOUT_SECONDS}
+  etcd_write_json "${address}" /v3/maintenance/transfer-leadership "{\"targetID\":\"${successor_id}\"}" || true
+  for ((attempt = 0; attempt < MEMBER_CHANGE_TIMEOUT_SECONDS; attempt++)); do
+    if has_known_leader "${address}" && [[ ${JSON_FIELDS[leader]} != "${leader_id}" ]]; then
       log_effect "another member leads the cluster"
       return 0
     fi
@@ -48,30 +72,46 @@ transfer_leadership() {
   return 1
 }
 
-readonly LOCK_SECONDS=120 # for so long a run waits for other hosts; then its lease lasts as long again
-RESTART_LEASE=''          # with which this host asks for etcd's lock
+readonly RESTART_LOCK_WAIT_SECONDS=120 # How long a run waits for another host to release the lock.
+readonly RESTART_LEASE_TTL_SECONDS=240 # Twice the wait, so that the lock is still valid after the longest wait.
+RESTART_LEASE_ID=''                    # The etcd lease with which this host requests the lock.
 
-# etcd's own lock lets one host after the other restart its etcd. Where it cannot be had, nobody is waited for.
+# Acquires a cluster-wide lock in etcd, so that only one host at a time restarts its member.
+# The lock is best effort: if etcd cannot grant it, or the wait times out, the run continues without it.
+# Globals: RESTART_LEASE_ID
 take_restart_lock() {
-  local sum REQUEST_TIMEOUT_SECONDS=${REQUEST_TIMEOUT_SECONDS}
-  [[ -z ${RESTART_LEASE} ]] || return 0
-  sum=$(sha1sum <<< "${CONF[HOST]}")
-  RESTART_LEASE=$((0x${sum:0:15}))
-  # of a run that was killed
+  local host_hash request
+  local REQUEST_TIMEOUT_SECONDS=${REQUEST_TIMEOUT_SECONDS}
+  if [[ -n ${RESTART_LEASE_ID} ]]; then
+    return 0
+  fi
+  # The lease ID is derived from the host name, so that a run can revoke the lease of an earlier run that was killed.
+  host_hash=$(sha1sum <<< "${CONF[HOST]}")
+  RESTART_LEASE_ID=$((0x${host_hash:0:15}))
   release_restart_lock
-  [[ -n ${HTTP_STATUS} ]] || return 0
-  etcd_post_json "${CONF[ADDRESS]}" /v3/lease/grant "{\"ID\":\"${RESTART_LEASE}\",\"TTL\":\"240\"}" || return 0
+  if [[ -z ${HTTP_STATUS} ]]; then
+    return 0
+  fi
+  request="{\"ID\":\"${RESTART_LEASE_ID}\",\"TTL\":\"${RESTART_LEASE_TTL_SECONDS}\"}"
+  etcd_write_json "${CONF[ADDRESS]}" /v3/lease/grant "${request}" || return 0
   at_exit release_restart_lock
-  ! ask_for_restart_lock && [[ -z ${HTTP_STATUS} ]] || return 0
-  log_info "Another host restarts its etcd: waiting for it (at most ${LOCK_SECONDS} s) ..."
-  REQUEST_TIMEOUT_SECONDS=${LOCK_SECONDS}
-  ask_for_restart_lock || true
+  # While another host holds the lock, the request blocks and times out without a response.
+  if request_restart_lock || [[ -n ${HTTP_STATUS} ]]; then
+    return 0
+  fi
+  log_info "Another host restarts its etcd: waiting for it (at most ${RESTART_LOCK_WAIT_SECONDS} s) ..."
+  REQUEST_TIMEOUT_SECONDS=${RESTART_LOCK_WAIT_SECONDS}
+  request_restart_lock || true
 }
 
-ask_for_restart_lock() {
-  etcd_post_json "${CONF[ADDRESS]}" /v3/lock/lock "{\"name\":\"YnVuZGxlZ2Vu\",\"lease\":\"${RESTART_LEASE}\"}"
+# Sends one blocking request for the restart lock. The lock's name is "bundlegen", encoded in base64.
+request_restart_lock() {
+  etcd_write_json "${CONF[ADDRESS]}" /v3/lock/lock "{\"name\":\"YnVuZGxlZ2Vu\",\"lease\":\"${RESTART_LEASE_ID}\"}"
 }
 
+# Releases the restart lock by revoking this host's lease, if there is one. Errors are ignored.
 release_restart_lock() {
-  [[ -z ${RESTART_LEASE} ]] || etcd_post_json "${CONF[ADDRESS]}" /v3/lease/revoke "{\"ID\":\"${RESTART_LEASE}\"}" || true
+  if [[ -n ${RESTART_LEASE_ID} ]]; then
+    etcd_write_json "${CONF[ADDRESS]}" /v3/lease/revoke "{\"ID\":\"${RESTART_LEASE_ID}\"}" || true
+  fi
 }

@@ -1,67 +1,97 @@
 # shellcheck shell=bash
-# What a run has for itself: the lock, and a folder in memory. Both go when it ends.
+# Resources that last for one run: the host lock and a private directory in memory.
 
-LOCK=''
-MADE_RUN=no # was there no /run in the tree that we work on?
+CREATED_RUN_DIR=no # Whether this run had to create /run under --root.
 
-# The kernel keeps it as long as this run, or a program that it has started, lives.
+# Acquires the lock that allows only one run at a time on this host, or exits with EXIT_LOCKED.
+# The lock is held on file descriptor 9 until this process and all children that inherit it have exited.
+# Globals: CREATED_RUN_DIR
 take_lock() {
-  local folder=${ROOT}/run/bundlegen rival=''
+  local lock_file=${ROOT}/run/bundlegen/lock holder_pid=''
   has_command flock || refuse "flock is not installed" "It is part of the package util-linux."
-  [[ -e ${ROOT}/run || -L ${ROOT}/run ]] || MADE_RUN=yes
+  if [[ ! -e ${ROOT}/run && ! -L ${ROOT}/run ]]; then
+    CREATED_RUN_DIR=yes
+  fi
+  # Another run deletes the lock file and its directory when it exits, possibly between these steps, so retry.
   for _ in 1 2 3; do
-    # a run that ends takes the file along
-    { mkdir -p -- "${folder}" && exec 9>> "${folder}/lock"; } 2> /dev/null || continue
-    if ! flock --nonblock 9; then
-      read -r rival < "${folder}/lock" || true
-      die "${EXIT_LOCKED}" "another run is busy on this host (process ${rival//[!0-9]/}); nothing was changed" "Wait until it ends."
+    if ! { mkdir -p -- "${lock_file%/*}" && exec 9>> "${lock_file}"; } 2> /dev/null; then
+      continue
     fi
-    [[ ${folder}/lock -ef /proc/self/fd/9 ]] || continue
-    LOCK=${folder}/lock
-    at_exit release_lock
-    printf '%d\n' "$$" > "${LOCK}"
-    remove_state_leftovers
-    return 0
+    if ! flock --nonblock 9; then
+      read -r holder_pid < "${lock_file}" || true
+      die "${EXIT_LOCKED}" \
+        "another run is busy on this host (process ${holder_pid//[!0-9]/}); nothing was changed" \
+        "Wait until it ends."
+    fi
+    if [[ ${lock_file} -ef /proc/self/fd/9 ]]; then
+      at_exit release_lock
+      printf '%d\n' "$$" > "${lock_file}"
+      remove_state_leftovers
+      return 0
+    fi
   done
-  die "${EXIT_LOCKED}" "${folder}/lock cannot be written"
+  die "${EXIT_LOCKED}" "${lock_file} cannot be written"
 }
 
+# Deletes the lock file and the directories that take_lock created for it.
 release_lock() {
-  rm -f -- "${LOCK}"
-  rmdir -- "${LOCK%/*}" 2> /dev/null || true
-  [[ ${MADE_RUN} == no ]] || rmdir -- "${ROOT}/run" 2> /dev/null || true
+  rm -f -- "${ROOT}/run/bundlegen/lock"
+  rmdir -- "${ROOT}/run/bundlegen" 2> /dev/null || true
+  if [[ ${CREATED_RUN_DIR} == yes ]]; then
+    rmdir -- "${ROOT}/run" 2> /dev/null || true
+  fi
 }
 
-PRIVATE_TMP_DIR='' # this run's folder in memory, for keys and for what is being made
+PRIVATE_TMP_DIR='' # This run's directory on a tmpfs, for private keys and intermediate files.
 
+# Creates this run's private directory in memory, unless it already exists. Exits if no tmpfs is usable.
+# Globals: PRIVATE_TMP_DIR
 create_private_dir() {
-  local folder
-  [[ -z ${PRIVATE_TMP_DIR} ]] || return 0
-  at_exit remove_private_folder
-  for folder in /dev/shm /run; do
-    [[ -w ${folder} && $(stat -f -c %T -- "${folder}" 2> /dev/null) == @(tmpfs|ramfs) ]] || continue
-    PRIVATE_TMP_DIR=$(mktemp -d "${folder}/bundlegen-unpack.$$.XXXXXXXX") && return 0
+  local parent
+  if [[ -n ${PRIVATE_TMP_DIR} ]]; then
+    return 0
+  fi
+  at_exit remove_private_dir
+  for parent in /dev/shm /run; do
+    [[ -w ${parent} && $(stat -f -c %T -- "${parent}" 2> /dev/null) == @(tmpfs|ramfs) ]] || continue
+    if PRIVATE_TMP_DIR=$(mktemp -d "${parent}/bundlegen-unpack.$$.XXXXXXXX"); then
+      return 0
+    fi
   done
-  refuse "keys are written to memory alone, and neither /dev/shm nor /run has room there" "Mount a tmpfs at /dev/shm."
+  refuse "keys are written to memory alone, and neither /dev/shm nor /run has room there" \
+    "Mount a tmpfs at /dev/shm."
 }
 
-remove_private_folder() {
-  [[ -z ${PRIVATE_TMP_DIR} ]] || rm -rf -- "${PRIVATE_TMP_DIR}"
+# Deletes this run's private directory and its contents, if it was created.
+remove_private_dir() {
+  if [[ -n ${PRIVATE_TMP_DIR} ]]; then
+    rm -rf -- "${PRIVATE_TMP_DIR}"
+  fi
 }
 
+# Runs a command and writes its output to a file in this run's private directory.
+# Arguments: the file's path relative to PRIVATE_TMP_DIR; the command and its arguments.
 write_private_file() {
   local file=${PRIVATE_TMP_DIR:?}/$1
-  [[ -d ${file%/*} ]] || mkdir -p -- "${file%/*}"
-  "${@:2}" > "${file}"
+  shift
+  if [[ ! -d ${file%/*} ]]; then
+    mkdir -p -- "${file%/*}"
+  fi
+  "$@" > "${file}"
 }
 
+# Deletes the temporary directories of earlier runs that were killed, because they may contain private keys.
 remove_stale_unpack_dirs() {
-  local folder pid
-  for folder in {/run,/dev/shm,/tmp,"${CALLER_TMPDIR:-/tmp}"}/bundlegen-unpack.*; do
-    [[ -d ${folder} && ! -L ${folder} && -O ${folder} && ! ${PAYLOAD_DIR} -ef ${folder} ]] || continue
-    pid=${folder##*/bundlegen-unpack.}
+  local dir pid
+  for dir in {/run,/dev/shm,/tmp,"${CALLER_TMPDIR:-/tmp}"}/bundlegen-unpack.*; do
+    [[ -d ${dir} && ! -L ${dir} && -O ${dir} ]] || continue
+    if [[ ${PAYLOAD_DIR} -ef ${dir} || ${PAYLOAD_DIR} == "${dir}"/* ]]; then
+      continue
+    fi
+    pid=${dir##*/bundlegen-unpack.}
     pid=${pid%%[!0-9]*}
-    [[ -n ${pid} && ! -d /proc/${pid} && ${PAYLOAD_DIR} != "${folder}"/* ]] || continue
-    rm -rf -- "${folder}" && log_info "Removed ${folder}, left behind by a run that was killed."
+    if [[ -n ${pid} && ! -d /proc/${pid} ]]; then
+      rm -rf -- "${dir}" && log_info "Removed ${dir}, left behind by a run that was killed."
+    fi
   done
 }

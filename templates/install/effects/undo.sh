@@ -1,60 +1,99 @@
 # shellcheck shell=bash
-# How a line of a journal is undone. All of this may be repeated, as after an interruption.
+# The reversal of each kind of journal entry. Every function is safe to repeat after an interruption.
 
+# Reverses the step that one journal entry describes.
+# Arguments: the entry's keyword; the rest of the entry (see JOURNAL_PATTERNS).
 undo_entry() {
-  case $1 in
-    file | absent) restore_original_file "${2##* }" ;;
-    folder) remove_empty_dir "$2" ;;
-    work) remove_restore_work_dir "$2" ;;
-    data) undo_data "$2" ;;
-    emptydata | member) is_back "$2/member" || move_aside_and_forget_member "$2/member" ;;
-    emptylog) is_back "$2" || move_aside_and_forget_member "$2" ;;
-    aside) undo_aside "${2% *}" "${2#* }" ;;
-    moved) undo_moved "${2% *}" "${2#* }" ;;
-    image) undo_import "$2" ;;
-    tag) undo_import "${2%% *}" "${2#* }" ;;
-    *) ;; # it tells something, and changed nothing
+  local keyword=$1 fields=$2
+  case ${keyword} in
+    file | absent) restore_original_file "${fields##* }" ;;
+    folder) remove_empty_dir "${fields}" ;;
+    work) remove_restore_work_dir "${fields}" ;;
+    data) undo_data_dir_creation "${fields}" ;;
+    emptydata | member) move_new_data_aside "${fields}/member" ;;
+    emptylog) move_new_data_aside "${fields}" ;;
+    aside) undo_move_aside "${fields% *}" "${fields#* }" ;;
+    moved) undo_peer_url_change "${fields% *}" "${fields#* }" ;;
+    image) undo_import "${fields}" ;;
+    tag) undo_import "${fields%% *}" "${fields#* }" ;;
+    *) ;; # The other entries only record information.
   esac
 }
 
-# PATH: has an interrupted undoing moved the data of before back there? What was written down of its member tells. Version 0.1
-# wrote nothing down: then the place that it was moved to is empty.
-is_back() {
-  local file=${CONF[STATE_DIR]}/member
+# Tests whether an interrupted rollback has already moved the original data back to the given path.
+is_original_data_back() {
+  local path=$1 record_path=${CONF[STATE_DIR]}/member
   local -A MEMBER_RECORD=()
-  if read_member_record "${ORIGINAL_FILES[${file}]-}"; then
-    read_local_wal_identity && [[ ${WAL_MEMBER_ID}/${WAL_CLUSTER_ID} == "${MEMBER_RECORD[MEMBER_ID]-}/${MEMBER_RECORD[CLUSTER_ID]-}" ]]
+  if read_member_record "${ORIGINAL_FILES[${record_path}]-}"; then
+    read_local_wal_identity || return 1
+    [[ ${WAL_MEMBER_ID} == "${MEMBER_RECORD[MEMBER_ID]-}" && ${WAL_CLUSTER_ID} == "${MEMBER_RECORD[CLUSTER_ID]-}" ]]
   else
-    [[ ${MEMBER_HAS_LEFT} == no && ${UNDO_LINES[*]} =~ "aside $1 "([^ ]+) && ! -e ${ROOT}${BASH_REMATCH[1]} ]]
+    # Release 0.1 wrote no member record. The data is back if it is no longer at the path that it was moved to.
+    [[ ${MEMBER_HAS_LEFT} == no && ${UNDO_LINES[*]} =~ "aside ${path} "([^ ]+) && ! -e ${ROOT}${BASH_REMATCH[1]} ]]
   fi
 }
 
+# Moves aside the data that etcd wrote to the given path during a change, unless the original data is already back.
+move_new_data_aside() {
+  local path=$1
+  if ! is_original_data_back "${path}"; then
+    move_aside_and_forget_member "${path}"
+  fi
+}
+
+# Moves the given data directory aside and deletes the member record. A failed move counts as a rollback error.
 move_aside_and_forget_member() {
-  move_directory_aside "$1" || report_rollback_error "cannot move $1 aside"
+  local path=$1
+  move_directory_aside "${path}" || report_rollback_error "cannot move ${path} aside"
   remove_member_record
 }
 
-# PATH: a disk that was mounted there since cannot be moved; what is etcd's in it can.
-undo_data() {
+# Reverses the creation of the given data directory: removes it if it is empty, and otherwise moves it aside.
+# A separate WAL directory is moved aside too.
+undo_data_dir_creation() {
   local path=$1
-  ! is_mounted "${ROOT}$1" || path=$1/member
+  # A disk may have been mounted there since. A mount point cannot be moved, but etcd's directory inside it can.
+  if is_mounted "${ROOT}${path}"; then
+    path+=/member
+  fi
   remove_empty_dir "${path}"
   move_aside_and_forget_member "${path}"
-  # the log may be elsewhere
-  [[ -z ${CONF[WAL_DIR]} ]] || move_aside_and_forget_member "${CONF[WAL_DIR]}"
+  if [[ -n ${CONF[WAL_DIR]} ]]; then
+    move_aside_and_forget_member "${CONF[WAL_DIR]}"
+  fi
 }
 
-# FROM TO: an etcd that was just starting may have made FROM anew.
-undo_aside() {
-  [[ -d ${ROOT}$2 ]] && { [[ $2 != "${CONF[DATA_DIR]}/member" ]] || ! is_back "$2"; } || return 0
-  { move_directory_aside "$1" && mkdir -p -- "${ROOT}${1%/*}" && move_data "$2" "$1"; } || report_rollback_error "cannot move $2 back to $1"
+# Moves a data directory that was moved aside back to its original path.
+# Arguments: the original path; the path that it was moved to.
+undo_move_aside() {
+  local original_path=$1 moved_path=$2
+  [[ -d ${ROOT}${moved_path} ]] || return 0
+  if [[ ${moved_path} == "${CONF[DATA_DIR]}/member" ]] && is_original_data_back "${moved_path}"; then
+    return 0
+  fi
+  # An etcd that was just starting may have re-created the original path.
+  if move_directory_aside "${original_path}" \
+    && mkdir -p -- "${ROOT}${original_path%/*}" \
+    && move_data "${moved_path}" "${original_path}"; then
+    return 0
+  fi
+  report_rollback_error "cannot move ${moved_path} back to ${original_path}"
 }
 
-undo_moved() {
-  local member
-  is_live_system && [[ ${MEMBER_HAS_LEFT} == no && ${ORIGINAL_FILES[${POD_MANIFEST}]-} != absent ]] || return 0
+# Restores this member's previous peer URL in etcd's member list, through any other member that accepts the request.
+# Does nothing if no member will run on this host after the rollback.
+# Arguments: the member ID; the previous peer URL.
+undo_peer_url_change() {
+  local member_id=$1 previous_url=$2 member
+  if ! is_live_system || [[ ${MEMBER_HAS_LEFT} != no || ${ORIGINAL_FILES[${POD_MANIFEST}]-} == absent ]]; then
+    return 0
+  fi
   for member in "${OTHER_MEMBERS[@]}"; do
-    ! request_member_change "${member#*=}" update "{\"ID\":\"$1\",\"peerURLs\":[\"$2\"]}" || return 0
+    if request_member_change "${member#*=}" update "{\"ID\":\"${member_id}\",\"peerURLs\":[\"${previous_url}\"]}"; then
+      return 0
+    fi
   done
-  report_rollback_error "etcd does not take the former address of ${CONF[HOST]} ($2): ${MEMBER_CHANGE_ERROR}" "Run this again in a while."
+  report_rollback_error \
+    "etcd does not take the former address of ${CONF[HOST]} (${previous_url}): ${MEMBER_CHANGE_ERROR}" \
+    "Run this again in a while."
 }

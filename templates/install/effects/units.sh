@@ -1,27 +1,41 @@
 # shellcheck shell=bash
-# systemd's units and etcd's processes.
+# Control of systemd units and etcd processes.
 
-# UNIT WORD...: for kubelet and our own units alone.
+# Runs systemctl on kubelet.service or a bundlegen unit. Any other unit is refused.
+# Arguments: the unit; the systemctl command and its options.
+# Returns: 1 if the unit is refused or systemctl fails.
 control_unit() {
-  [[ $1 == @(kubelet.service|bundlegen-+([a-z]).@(service|timer)) ]] || refuse_effect "to change ${1:-no unit}" || return 1
-  systemctl "${@:2}" "$1" > /dev/null 2>&1 || return 1
-  log_effect "${*:2} $1"
+  local unit=$1
+  shift
+  if [[ ${unit} != @(kubelet.service|bundlegen-+([a-z]).@(service|timer)) ]]; then
+    log_refused_effect "to change ${unit:-no unit}"
+    return 1
+  fi
+  systemctl "$@" "${unit}" > /dev/null 2>&1 || return 1
+  log_effect "$* ${unit}"
 }
 
+# Makes systemd reload its unit files.
 reload_systemd() {
   systemctl daemon-reload
 }
 
-# PID: if it is this member's etcd. kubelet starts it again as long as there is its manifest.
+# Sends SIGTERM to the given process ID if it belongs to this member's etcd.
+# kubelet restarts etcd as long as the static Pod manifest exists.
 terminate_etcd_process() {
+  local pid=$1
   find_etcd_processes
-  [[ " ${ETCD_PIDS[*]-} " == *" $1 "* ]] && kill -TERM "$1" 2> /dev/null || return 0
-  log_effect "asked etcd (process $1) to end"
+  if [[ " ${ETCD_PIDS[*]-} " == *" ${pid} "* ]] && kill -TERM "${pid}" 2> /dev/null; then
+    log_effect "asked etcd (process ${pid}) to end"
+  fi
 }
 
+# Stops and disables the systemd timers among the given file paths. Other paths and errors are ignored.
 disable_timers() {
   local path
   for path in "$@"; do
-    ! is_live_system || [[ ${path} != /etc/systemd/system/*.timer ]] || control_unit "${path##*/}" disable --now || true
+    if is_live_system && [[ ${path} == /etc/systemd/system/*.timer ]]; then
+      control_unit "${path##*/}" disable --now || true
+    fi
   done
 }

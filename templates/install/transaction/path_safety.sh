@@ -55,9 +55,9 @@ require_secure_state_dir() {
 
 selinux_policy_of_root() {
   local text=''
-  [[ -f ${ROOT}${SELINUX}/config ]] && is_inside_root "${SELINUX}/config" || return 1
-  read_text "${ROOT}${SELINUX}/config" text
+  [[ -f ${ROOT}${SELINUX_CONFIG_DIR}/config ]] && is_inside_root "${SELINUX_CONFIG_DIR}/config" || return 1
+  read_text "${ROOT}${SELINUX_CONFIG_DIR}/config" text
   text=$'\n'${text}
   [[ ${text} =~ $'\n'"SELINUX="(enforcing|permissive) && ${text} =~ $'\n'"SELINUXTYPE="([A-Za-z0-9_-]+) ]] || return 1
-  is_inside_root "${SELINUX}/${BASH_REMATCH[1]}" && printf '%s' "${BASH_REMATCH[1]}"
+  is_inside_root "${SELINUX_CONFIG_DIR}/${BASH_REMATCH[1]}" && printf '%s' "${BASH_REMATCH[1]}"
 }
