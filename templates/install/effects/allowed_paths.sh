@@ -18,7 +18,7 @@ log_effect() {
 # Arguments: the refused action as a verb phrase, such as "remove /etc/passwd".
 log_refused_effect() {
   local action=$1
-  log_error "refused: ${action}" "The bundle or this script is wrong: report it."
+  log_error "refusing to ${action}" "This is a bug in the bundle or in the installer. Please report it."
 }
 
 # Regular expressions for the only paths at which files may be written or removed.

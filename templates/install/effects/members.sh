@@ -16,15 +16,15 @@ request_member_change() {
   local address=$1 action=$2 body=$3
   local REQUEST_TIMEOUT_SECONDS=${MEMBER_CHANGE_TIMEOUT_SECONDS}
   if etcd_write_json "${address}" "/v3/cluster/member/${action}" "${body}" && [[ -n ${JSON_FIELDS[members]-} ]]; then
-    log_effect "etcd's member list: ${action} ${body//[^[:print:]]/?}"
+    log_effect "changed the etcd member list: ${action} ${body//[^[:print:]]/?}"
     return 0
   fi
   if [[ -z ${HTTP_STATUS} ]]; then
-    MEMBER_CHANGE_ERROR='no answer'
+    MEMBER_CHANGE_ERROR='no response'
     return 2
   fi
   if ! parse_json "${HTTP_BODY}" || [[ -z ${JSON_FIELDS[message]-} ]]; then
-    MEMBER_CHANGE_ERROR="status ${HTTP_STATUS}"
+    MEMBER_CHANGE_ERROR="HTTP status ${HTTP_STATUS}"
     return 2
   fi
   MEMBER_CHANGE_ERROR=${JSON_FIELDS[message]//[^A-Za-z0-9 :._-]/?}
@@ -64,7 +64,7 @@ transfer_leadership() {
   etcd_write_json "${address}" /v3/maintenance/transfer-leadership "{\"targetID\":\"${successor_id}\"}" || true
   for ((attempt = 0; attempt < MEMBER_CHANGE_TIMEOUT_SECONDS; attempt++)); do
     if has_known_leader "${address}" && [[ ${JSON_FIELDS[leader]} != "${leader_id}" ]]; then
-      log_effect "another member leads the cluster"
+      log_effect "transferred leadership to another member"
       return 0
     fi
     sleep 1
@@ -99,7 +99,7 @@ take_restart_lock() {
   if request_restart_lock || [[ -n ${HTTP_STATUS} ]]; then
     return 0
   fi
-  log_info "Another host restarts its etcd: waiting for it (at most ${RESTART_LOCK_WAIT_SECONDS} s) ..."
+  log_info "Another host is restarting etcd. Waiting up to ${RESTART_LOCK_WAIT_SECONDS} s for it to finish ..."
   REQUEST_TIMEOUT_SECONDS=${RESTART_LOCK_WAIT_SECONDS}
   request_restart_lock || true
 }
