@@ -207,7 +207,7 @@ def _format_verdict(result: BundleCheckResult) -> list[str]:
     if result.faults:
         return ["VERIFICATION FAILED:", *(sanitize_line(f"  {message}") for message in result.faults)]
     if result.unproven:
-        return [sanitize_line(f"files: {message}") for message in result.unproven]
+        return [sanitize_line(f"files: the bundle {message}") for message in result.unproven]
     return [f"files: all files except keys, certificates and images were regenerated from {layout.SPEC_FILE} and match"]
 
 

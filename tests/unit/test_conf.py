@@ -84,14 +84,14 @@ def test_how_large_the_database_may_grow(flag: str | None, size: int) -> None:
 @pytest.mark.parametrize(
     ("key", "value", "said"),
     [
-        ("HOST", "a b", "a value for HOST that it cannot have: 'a b'"),
-        ("CHANGE", "../create", "a value for CHANGE that it cannot have"),
-        ("CHANGE", "02-renew", "a value for CHANGE that it cannot have"),
-        ("CHANGE_NUMBER", "a[$(reboot)]", "a value for CHANGE_NUMBER that it cannot have"),
-        ("DATA_DIR", "/var/lib/../etc", "a value for DATA_DIR that it cannot have"),
-        ("DATA_DIR", "/var//etcd", "a value for DATA_DIR that it cannot have"),
-        ("INITIAL_STATE", "old", "a value for INITIAL_STATE that it cannot have"),
-        ("SURPLUS", "1", "a key that there is not: SURPLUS"),
+        ("HOST", "a b", "invalid value for HOST: 'a b'"),
+        ("CHANGE", "../create", "invalid value for CHANGE"),
+        ("CHANGE", "02-renew", "invalid value for CHANGE"),
+        ("CHANGE_NUMBER", "a[$(reboot)]", "invalid value for CHANGE_NUMBER"),
+        ("DATA_DIR", "/var/lib/../etc", "invalid value for DATA_DIR"),
+        ("DATA_DIR", "/var//etcd", "invalid value for DATA_DIR"),
+        ("INITIAL_STATE", "old", "invalid value for INITIAL_STATE"),
+        ("SURPLUS", "1", "unknown key SURPLUS"),
     ],
 )
 def test_what_cannot_be_is_named(key: str, value: str, said: str) -> None:

@@ -96,7 +96,7 @@ def test_blocks_are_cut_anew_and_nothing_is_lost(content: bytes, cuts: list[int]
 def test_an_image_is_the_same_bytes_however_many_processors_pack_it(
     processors: int | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(pieces, "MEMBER_SIZE", 2048)
+    monkeypatch.setattr(pieces, "GZIP_MEMBER_SIZE", 2048)
     monkeypatch.setattr(os, "cpu_count", lambda: processors)
     blocks = [CONTENT[:100], CONTENT[100:9000], CONTENT[9000:]]
     piece = pieces.write_image_piece(image(CONTENT), blocks, tmp_path / "piece")
@@ -114,5 +114,5 @@ def test_an_image_is_the_same_bytes_however_many_processors_pack_it(
 
 
 def test_an_image_that_changed_while_it_was_read_is_refused(tmp_path: Path) -> None:
-    with pytest.raises(ValueError, match="it changed while it was read"):
+    with pytest.raises(ValueError, match="changed while it was being read"):
         pieces.write_image_piece(image(CONTENT), [CONTENT[:-1] + b"x"], tmp_path / "piece")
