@@ -1,7 +1,8 @@
-"""What a change changes, as the record and ``diff`` have it: in the specification, and on each host. Pure."""
+"""Models for the differences between two changes, shared by the change record and ``bundlegen diff``."""
 
 from __future__ import annotations
 
+from enum import StrEnum
 from typing import Annotated, Any, TypeAlias
 
 from pydantic import BaseModel, ConfigDict, Field
@@ -9,23 +10,23 @@ from pydantic.alias_generators import to_camel
 
 from bundlegen.bundle.restart_effects import RestartEffect
 
-Sha256Hex: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$", description="SHA-256, hexadecimal")]
+Sha256Hex: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$", description="SHA-256, in hexadecimal")]
 
 
 class RecordModel(BaseModel):
-    """A part of the record: JSON with names in camelCase, and nothing that the schema does not have."""
+    """Base class for immutable models that use camelCase JSON keys and reject unknown keys."""
 
     model_config = ConfigDict(
         frozen=True, extra="forbid", alias_generator=to_camel, populate_by_name=True, defer_build=True
     )
 
     def to_json_data(self) -> Any:
-        """As JSON has it."""
+        """Return the model as JSON-compatible data with camelCase keys."""
         return self.model_dump(mode="json", by_alias=True)
 
 
 class SpecEdit(RecordModel):
-    """One field of the specification that is not as it was; empty if there was or will be none."""
+    """A specification field that changed. An empty old or new value means that the field is not set."""
 
     field: str
     old: str
@@ -33,40 +34,76 @@ class SpecEdit(RecordModel):
 
 
 class ReplacedFile(RecordModel):
-    """One file that the change puts on a host or replaces there, and what that costs."""
+    """A file that the change adds or replaces on a host, and the restart that this causes."""
 
     path: str
     effect: RestartEffect = Field(
-        description="kubelet: it restarts; etcd: it restarts in its Pod; pod: it restarts in a new Pod"
+        description="none: no restart; kubelet: kubelet restarts; etcd: etcd restarts in its Pod; "
+        "pod: etcd restarts in a new Pod"
     )
-    why: str
+    why: str = Field(description="the reason for the effect")
+
+
+class CertificateField(StrEnum):
+    """A certificate property that can differ between two changes.
+
+    The values are part of the format of change.json, so they must not be reworded. ``verify`` renders the documents
+    again from that file, which stores the property only as the end of ``HostDifference.what``.
+    """
+
+    SUBJECT = "subject"
+    NAMES = "names"
+    USAGES = "usages"
+    KEY_ALGORITHM = "key algorithm"
+    ISSUER = "issuer"
+    CROSS_CERTIFICATE = "cross certificate"
+    NOT_BEFORE = "valid from"
+    NOT_AFTER = "expiry"
+    KEY = "key"
+
+    def format_label(self, certificate: str) -> str:
+        """Return the ``HostDifference.what`` of this property, given a label such as ``certificate etcd-peer``."""
+        return f"{certificate}, {self.value}"
+
+
+_CERTIFICATE_FIELDS = {field.value: field for field in CertificateField}
 
 
 class HostDifference(RecordModel):
-    """One thing that is different on a host; empty if there was or will be none. No key is ever named."""
+    """One difference on a host. An empty old or new value means that the item is absent. Never has a private key."""
 
-    what: str
+    what: str = Field(description="the item that differs")
     old: str
     new: str
+
+    @property
+    def certificate_field(self) -> CertificateField | None:
+        """The certificate property that differs, or None if this is another kind of difference."""
+        _, separator, suffix = self.what.rpartition(", ")
+        return _CERTIFICATE_FIELDS.get(suffix) if separator else None
 
     def __str__(self) -> str:
         return f"{self.what}: {self.old or '(none)'} -> {self.new or '(none)'}"
 
 
 class ComparedHost(RecordModel):
-    """What changes on one host, and what has to be restarted for it."""
+    """The differences on one host and the restarts that they require."""
 
     name: str
     changes: tuple[HostDifference, ...]
-    restarts: tuple[str, ...] = Field(description="of kubelet and etcd")
+    restarts: tuple[str, ...] = Field(description="the services that restart: kubelet, etcd, or both")
     files: tuple[ReplacedFile, ...] = ()
 
 
 class RecordComparison(RecordModel):
-    """What is different from an earlier change (``bundlegen diff``)."""
+    """The differences from an earlier change, as reported by ``bundlegen diff``."""
 
-    change: str | None = Field(default=None, description="its name; null: it was given as a folder")
-    sha256: Sha256Hex | None = Field(description="SHA-256 of its SHA256SUMS; null: it was known from the store")
+    change: str | None = Field(
+        default=None, description="the name of the earlier change; null if it was given as a directory"
+    )
+    sha256: Sha256Hex | None = Field(
+        description="SHA-256 of the earlier change's SHA256SUMS; null if the change was known only from the store"
+    )
     hosts_gone: tuple[str, ...]
     hosts_added: tuple[str, ...]
     hosts: tuple[ComparedHost, ...]
