@@ -1,10 +1,12 @@
-"""The makeself wrapper: its stub, made by the real program once per build, and the few changes a bundle needs.
+"""The makeself stub: the shell script at the start of every bundle.
 
-makeself itself would compress the same installer once per host, on disk, with whatever tar and gzip are installed.
-Here it writes the stub for one small folder that holds no secret; :meth:`Stub.header` then fills in each bundle's own
-sizes and sums. What follows the header is written by :mod:`bundlegen.bundle.pieces`, so ``--check``, ``--list`` and
-``--noexec --target`` work as makeself documents them. Where the installer is run, the stub unpacks the first piece
-alone, and tells it where the images lie in the file.
+Running makeself for each host would compress the same installer repeatedly, write private keys to disk, and depend on
+the installed tar and gzip. Instead, makeself runs once per build, on a directory that contains one empty file. Its stub
+is adapted into a template, and :meth:`MakeselfStub.render_header` fills in each bundle's sizes and checksums.
+
+:mod:`bundlegen.bundle.pieces` writes the payload in makeself's format, so ``--check``, ``--list`` and ``--noexec
+--target`` work as makeself documents them. To run the installer, the stub unpacks only the first piece and passes the
+offset of the container images in the bundle file.
 """
 
 from __future__ import annotations
@@ -12,44 +14,52 @@ from __future__ import annotations
 import hashlib
 import re
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from bundlegen.bundle.pieces import PayloadPiece
+from bundlegen.bundle.stub_edits import STUB_EDITS
 from bundlegen.errors import ToolError
 from bundlegen.system import process, resources
 
-PROGRAM: Final = "makeself"
 KNOWN_STUBS: Final = {
+    # Releases before 0.4. Keep these, so that existing bundles still verify.
     "bb5dd02d2e9782986c9d7dc35894f3675b5198ce56ac7a89e134f17dbd4905e1": "2.4.5",
     "fe501526702bf8cde90272ef8de417d9c7863a965142b487968bee993341c255": "2.5.0",
     "2bd8c03adddcbc023b1c02dad570cbe08c4df5b776d7d772c335a62836c3e8a8": "2.4.5",
     "b652ea75b23f06206378a509898e1e8954523b038f6fc53a5d01a4c9f09a2c03": "2.5.0",
-    "5fe7c368eb35a150dcfc31bbab5e8212ef3e1ee65daeaec23650d08c7c7bceaa": "2.5.0",  # as 2.6.0 calls itself
+    "5fe7c368eb35a150dcfc31bbab5e8212ef3e1ee65daeaec23650d08c7c7bceaa": "2.5.0",  # 2.6.0 reports itself as 2.5.0.
     "b1df2537424a7198c83360963922a5fa4d2a0098c7ebdc14219a3ea129912b9d": "2.7.0",
     "081b2605ed9b98fb915baade62b349a6bc112ee9b1d98555e4ba9b46bc7a8526": "2.7.1",
 }
-"""Makeself's version by the SHA-256 of the template that :func:`adapt` makes of its stub.
+"""The makeself version for the SHA-256 of each template that :func:`adapt_makeself_stub` produces or once produced.
 
-A change to what is changed in the stub adds lines; those of a release stay, for the bundles that are out there.
+After a change to the stub, add a checksum for every supported makeself version.
 """
-STARTUP: Final = ("/bin/bash", "-p", "./install.sh")
-"""-p: bash ignores BASH_ENV and functions in the environment; named as an argument, the script need not be executable,
-so that a noexec file system does not matter."""
 
-_FIRST: Final = "stub/first.sh"
-_DIALECT: Final = "# shellcheck shell=sh\n"
-_START: Final = "\nORIG_UMASK=`umask`\n"
-_HINT: Final = "as root: apt-get install makeself"
-_HEADER: Final = "makeself-header.sh"
-_FOLDER: Final = "bundle"
-_OUTPUT: Final = "bundle.run"
-_LABEL: Final = "bundlegen bundle"
-_DATE: Final = "not recorded, so that the same inputs give the same bytes"
+# With -p, bash ignores BASH_ENV and functions in the environment. The script is an argument, so it does not have to be
+# executable and can run from a noexec file system.
+_STARTUP_COMMAND: Final = ("/bin/bash", "-p", "./install.sh")
 
-_WHOLE: Final = ("WHOLE", r'(?<=^  MS_whole=")\d+(?="$)')
-_VARIABLES: Final = (
+_MAKESELF: Final = "makeself"
+_MAKESELF_HEADER: Final = "makeself-header.sh"
+_INSTALL_HINT: Final = "as root: apt-get install makeself"
+
+# makeself records its command line in the stub, so these values are fixed and the paths are relative.
+_INPUT_DIR: Final = "bundle"
+_OUTPUT_FILE: Final = "bundle.run"
+_PLACEHOLDER_LABEL: Final = "bundlegen bundle"
+_PACKAGING_DATE: Final = "not recorded, so that the same inputs give the same bytes"
+
+_PROLOGUE_TEMPLATE: Final = "stub/first.sh"
+_SHELLCHECK_DIRECTIVE: Final = "# shellcheck shell=sh\n"
+_FIRST_MAKESELF_COMMAND: Final = "\nORIG_UMASK=`umask`\n"
+_MAX_STUB_LINES: Final = 2000
+
+# The placeholders of a template, with the patterns that match their values in a stub.
+_FILE_SIZE_PLACEHOLDER: Final = ("WHOLE", r'(?<=^  MS_whole=")\d+(?="$)')
+_ASSIGNMENT_PLACEHOLDERS: Final = (
     ("LABEL", r'^label="[^"\n]*"$'),
     ("CRC", r'^CRCsum="[0 ]+"$'),
     ("MD5", r'^MD5="[0 ]+"$'),
@@ -57,153 +67,192 @@ _VARIABLES: Final = (
     ("FILESIZES", r'^filesizes="[0-9 ]+"$'),
     ("TOTALSIZE", r'^totalsize="\d+"$'),
 )
-_NUMBERS: Final = (
+_SPACE_PLACEHOLDERS: Final = (
     ("ALL", r"(?<=^\techo Uncompressed size: )\d+(?= KB$)"),
     ("ALL", r"(?<=; MS_kb=)\d+(?=; case )"),
     ("KB", r"(?<=; MS_kb=)\d+(?=; fi$)"),
     ("NEED", r'(?<=`" -gt )\d+(?=; then)'),
 )
-_NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,253}", re.ASCII)
+_SHELL_SAFE_NAME: Final = re.compile(r"[A-Za-z0-9._-]{1,253}", re.ASCII)
 
 
 class MakeselfStub(NamedTuple):
-    """makeself's stub, its variable fields left open as ``@NAME@`` in ``template``. ``version`` is makeself's."""
+    """A template for the stub of every bundle in a build.
+
+    Attributes:
+        version: The version of makeself that generated the stub.
+        template: The stub, with ``@NAME@`` placeholders for the values that differ between bundles.
+    """
 
     version: str
     template: str
 
     def render_header(self, label: str, pieces: Sequence[PayloadPiece]) -> bytes:
-        """The stub of one bundle: ``label`` is shown by ``--info``; sizes and sums are those of ``pieces``. An
-        installer run unpacks the first piece alone; the others are images."""
-        everything, own = (-(-sum(piece.unpacked_size for piece in some) // 1024) + 64 for some in (pieces, pieces[:1]))
+        """Return the stub for one bundle, with its label, sizes and checksums filled in.
+
+        Args:
+            label: The name that ``--info`` shows, from :func:`format_bundle_label`.
+            pieces: The pieces that follow the stub: first the installer and its files, then the container images.
+        """
+        payload_size = sum(piece.size for piece in pieces)
+        installer_kib = _estimate_unpacked_kib(pieces[:1])
         values = {
             "LABEL": f'label="{label}"',
             "CRC": f'CRCsum="{" ".join("0" * 10 for _ in pieces)}"',
             "MD5": f'MD5="{" ".join("0" * 32 for _ in pieces)}"',
             "SHA": f'SHA="{" ".join(piece.sha256 for piece in pieces)}"',
             "FILESIZES": f'filesizes="{" ".join(str(piece.size) for piece in pieces)}"',
-            "TOTALSIZE": f'totalsize="{sum(piece.size for piece in pieces)}"',
-            "ALL": str(everything),
-            "KB": str(own),
-            "NEED": str(own + 4096),
+            "TOTALSIZE": f'totalsize="{payload_size}"',
+            "ALL": str(_estimate_unpacked_kib(pieces)),
+            "KB": str(installer_kib),
+            "NEED": str(installer_kib + 4096),
         }
         text = re.sub("@((?!WHOLE)[A-Z0-9]+)@", lambda match: values[match[1]], self.template)
-        return _with_whole_size(text, sum(piece.size for piece in pieces)).encode("ascii")
+        return _fill_in_file_size(text, payload_size).encode("ascii")
 
 
-def _with_whole_size(text: str, follows: int) -> str:
-    """``text`` with the size of the whole file in it, of which the digits of that size are a part."""
-    bare = len(text) - len("@WHOLE@") + follows
-    size = bare
-    while size != bare + len(str(size)):
-        size = bare + len(str(size))
+def _estimate_unpacked_kib(pieces: Sequence[PayloadPiece]) -> int:
+    """Return the space that the unpacked pieces need, in KiB, including a small margin."""
+    unpacked_size = sum(piece.unpacked_size for piece in pieces)
+    return (unpacked_size + 1023) // 1024 + 64
+
+
+def _fill_in_file_size(text: str, payload_size: int) -> str:
+    """Replace ``@WHOLE@`` with the size of the complete bundle file, which includes the digits of that size."""
+    size_without_digits = len(text) - len("@WHOLE@") + payload_size
+    size = size_without_digits
+    while size != size_without_digits + len(str(size)):
+        size = size_without_digits + len(str(size))
     return text.replace("@WHOLE@", str(size))
 
 
 def format_bundle_label(cluster: str, change: str, host: str) -> str:
-    """What ``--info`` and makeself's messages call a bundle; ``host`` empty: the one for images. Raises ValueError for
-    a name that could mean something to the shell, as the label is in its text."""
+    """Return the name of a bundle as ``--info`` and makeself's messages show it.
+
+    Golden images recognize bundles by this format, so it must not change.
+
+    Args:
+        cluster: The cluster name.
+        change: The change name.
+        host: The host name, or an empty string for the base bundle.
+
+    Raises:
+        ValueError: A name is not safe to embed in a shell script.
+    """
     for name in (cluster, change, host or "-"):
-        if not _NAME.fullmatch(name):
+        if not _SHELL_SAFE_NAME.fullmatch(name):
             raise ValueError(f"a bundle's label cannot hold {name!r}")
     return f"etcd {cluster}, {change}: {host or 'every host'}"
 
 
-def arguments() -> tuple[str, ...]:
-    """What makeself is called with. Relative names only: it records its command line in every archive."""
-    return (
-        *("--quiet", "--nomd5", "--nocrc", "--nox11", "--nowait", "--gzip", "--tar-quietly"),
-        *("--complevel", "9n", "--packaging-date", _DATE),
-        *(_FOLDER, _OUTPUT, _LABEL, *STARTUP),
-    )
-
-
 def make_stub() -> MakeselfStub:
-    """The stub, by running makeself on a folder that holds one empty file. Raises ToolError if makeself is missing,
-    fails, or writes a stub that bundlegen does not know."""
-    with tempfile.TemporaryDirectory(prefix="bundlegen-stub.") as name:
-        work = Path(name)
-        (work / _FOLDER).mkdir()
-        (work / _FOLDER / "install.sh").touch()
-        process.run((*_program(work), *arguments()), cwd=work, hint=_HINT)
-        stub = adapt_makeself_stub((work / _OUTPUT).read_bytes())
+    """Run makeself and return its stub as a template for bundles.
+
+    Raises:
+        ToolError: makeself is missing, fails, or is an unsupported version.
+    """
+    with tempfile.TemporaryDirectory(prefix="bundlegen-stub.") as temp_dir:
+        work_dir = Path(temp_dir)
+        (work_dir / _INPUT_DIR).mkdir()
+        (work_dir / _INPUT_DIR / "install.sh").touch()
+        process.run((*_prepare_makeself_command(work_dir), *_makeself_arguments()), cwd=work_dir, hint=_INSTALL_HINT)
+        stub = adapt_makeself_stub((work_dir / _OUTPUT_FILE).read_bytes())
     if not detect_makeself_version(stub.template):
-        raise _unknown(f"it calls itself {stub.version}")
+        raise _unsupported_makeself(f"it calls itself {stub.version}")
     return stub
 
 
 def detect_makeself_version(template: str) -> str:
-    """The version of the makeself that ``template`` is of; empty if it is of none that is known."""
+    """Return the makeself version of a known stub template, or an empty string if the template is unknown."""
     return KNOWN_STUBS.get(hashlib.sha256(template.encode()).hexdigest(), "")
 
 
-def _program(work: Path) -> tuple[str, ...]:
-    """How makeself is started: the installed one, or the one carried in the one-file program, copied to ``work``."""
-    carried = resources.find_bundled_tool_dir(PROGRAM)
-    if carried is None:
-        return (process.find_executable(PROGRAM, hint=_HINT),)
-    # Its own path to its header is where its package puts that.
-    text, changed = re.subn(r"^HEADER=.*$", f"HEADER=./{_HEADER}", (carried / PROGRAM).read_text(), flags=re.MULTILINE)
-    if changed != 1:
-        raise _unknown(f"it names its header {changed} times")
-    (work / PROGRAM).write_text(text)
-    (work / _HEADER).write_bytes((carried / _HEADER).read_bytes())
-    return ("/bin/sh", f"./{PROGRAM}")
+def _makeself_arguments() -> tuple[str, ...]:
+    return (
+        *("--quiet", "--nomd5", "--nocrc", "--nox11", "--nowait", "--gzip", "--tar-quietly"),
+        *("--complevel", "9n", "--packaging-date", _PACKAGING_DATE),
+        *(_INPUT_DIR, _OUTPUT_FILE, _PLACEHOLDER_LABEL, *_STARTUP_COMMAND),
+    )
+
+
+def _prepare_makeself_command(work_dir: Path) -> tuple[str, ...]:
+    """Return the command that starts makeself in ``work_dir``.
+
+    The single-file executable includes its own makeself, which is copied to ``work_dir``. Otherwise the installed
+    makeself is used.
+    """
+    bundled_dir = resources.find_bundled_tool_dir(_MAKESELF)
+    if bundled_dir is None:
+        return (process.find_executable(_MAKESELF, hint=_INSTALL_HINT),)
+    # The script contains the absolute path at which the distribution's package installs the header.
+    script = (bundled_dir / _MAKESELF).read_text()
+    script, count = re.subn(r"^HEADER=.*$", f"HEADER=./{_MAKESELF_HEADER}", script, flags=re.MULTILINE)
+    if count != 1:
+        raise _unsupported_makeself(f"it names its header {count} times")
+    (work_dir / _MAKESELF).write_text(script)
+    (work_dir / _MAKESELF_HEADER).write_bytes((bundled_dir / _MAKESELF_HEADER).read_bytes())
+    return ("/bin/sh", f"./{_MAKESELF}")
 
 
 def adapt_makeself_stub(archive: bytes) -> MakeselfStub:
-    """The stub of an archive that makeself wrote with :func:`arguments`. Raises ToolError for an unknown kind."""
-    lines = archive.split(b"\n", 2000)
-    found = re.search(rb'\nskip="(\d+)"\n', archive)
-    if found is None or int(found[1]) >= len(lines):
-        raise _unknown("its stub says no length")
-    text = b"\n".join(lines[: int(found[1])]).decode("ascii", "replace") + "\n"
+    """Extract the stub from a makeself archive and turn it into a template for bundles.
+
+    Raises:
+        ToolError: The stub does not have the expected structure.
+    """
+    text = _extract_stub(archive)
     version = re.search(r"generated using Makeself (\S+)", text)
     if version is None:
-        raise _unknown("its stub names no version")
+        raise _unsupported_makeself("its stub names no version")
     if "@" in re.sub(r'\$@|"\$@"', "", text):
-        raise _unknown("its stub holds an @")
-    # The program's own path, which differs between machines, is part of the recorded command line.
+        raise _unsupported_makeself("its stub holds an @")
+    # The recorded command line includes makeself's own path, which differs between machines.
     text = re.sub(r'^(\s*echo Build command was: )"[^"\s]*makeself ', r'\1"makeself ', text, flags=re.MULTILINE)
-    for why, pattern, replacement in _edits():
-        text = _replaced(text, pattern, replacement, why)
-    for variable, pattern in _VARIABLES:
-        text = _replaced(text, pattern, f"@{variable}@", variable)
-    if text.count(_START) != 1:
-        raise _unknown("bundlegen's own lines have no place")
-    text = text.replace(_START, resources.read_template(_FIRST).removeprefix(_DIALECT) + _START)
-    # How many lines the stub has is how it finds what follows it.
-    text = _replaced(text, r'^skip="\d+"$', f'skip="{text.count(chr(10))}"', "its length")
+    for edit in STUB_EDITS:
+        text = _substitute_once(text, edit.pattern, edit.replacement, edit.purpose)
+    for name, pattern in _ASSIGNMENT_PLACEHOLDERS:
+        text = _substitute_once(text, pattern, f"@{name}@", f"insert the {name} placeholder")
+    if text.count(_FIRST_MAKESELF_COMMAND) != 1:
+        raise _unsupported_makeself("bundlegen's own lines have no place")
+    prologue = resources.read_template(_PROLOGUE_TEMPLATE).removeprefix(_SHELLCHECK_DIRECTIVE)
+    text = text.replace(_FIRST_MAKESELF_COMMAND, prologue + _FIRST_MAKESELF_COMMAND)
+    # The stub finds the payload by skipping its own lines.
+    line_count = text.count("\n")
+    text = _substitute_once(text, r'^skip="\d+"$', f'skip="{line_count}"', "update the line count")
     return MakeselfStub(version[1], text)
 
 
+def _extract_stub(archive: bytes) -> str:
+    """Return the shell script at the start of a makeself archive."""
+    lines = archive.split(b"\n", _MAX_STUB_LINES)
+    line_count = re.search(rb'\nskip="(\d+)"\n', archive)
+    if line_count is None or int(line_count[1]) >= len(lines):
+        raise _unsupported_makeself("its stub says no length")
+    return b"\n".join(lines[: int(line_count[1])]).decode("ascii", "replace") + "\n"
+
+
 def recover_stub_template(stub: bytes) -> str:
-    """The template that ``stub`` was filled in from. It proves something only if it is known, and filled in gives
-    ``stub``."""
+    """Return the template of a bundle's stub by replacing the bundle's own values with placeholders.
+
+    This does not authenticate the stub. The caller must check that the template is known, and that rendering it
+    reproduces ``stub``.
+    """
     text = stub.decode("ascii", "replace")
-    for variable, pattern in (_WHOLE, *_VARIABLES):
-        text = re.sub(pattern, f"@{variable}@", text, count=1, flags=re.MULTILINE)
-    for number, pattern in _NUMBERS:
-        text = re.sub(pattern, f"@{number}@", text, count=1, flags=re.MULTILINE)
+    for name, pattern in (_FILE_SIZE_PLACEHOLDER, *_ASSIGNMENT_PLACEHOLDERS, *_SPACE_PLACEHOLDERS):
+        text = re.sub(pattern, f"@{name}@", text, count=1, flags=re.MULTILINE)
     return text
 
 
-def _edits() -> Iterator[tuple[str, str, str]]:
-    """Why a bundle's stub differs from makeself's, what must stand there just once, and what takes its place."""
-    for edit in resources.read_template("stub/edits.txt").split("\n\n")[1:]:
-        lines = edit.splitlines()
-        why, pattern, replacement = (" ".join(each[2:] for each in lines if each[0] == sign) for sign in "#-+")
-        yield why, pattern, replacement
-
-
-def _replaced(text: str, pattern: str, replacement: str, what: str) -> str:
-    result, changed = re.subn(pattern, replacement.replace("\\1", r"\g<1>"), text, flags=re.MULTILINE)
-    if changed != 1:
-        raise _unknown(f"{what}: found {changed} times")
+def _substitute_once(text: str, pattern: str, replacement: str, purpose: str) -> str:
+    """Replace the only match of ``pattern``, or raise ToolError if there is not exactly one."""
+    result, count = re.subn(pattern, replacement, text, flags=re.MULTILINE)
+    if count != 1:
+        raise _unsupported_makeself(f"{purpose}: found {count} times")
     return result
 
 
-def _unknown(what: str) -> ToolError:
-    known = ", ".join(sorted({*KNOWN_STUBS.values()}))
-    message = f"bundlegen does not know the stub that this makeself writes ({what})"
-    return ToolError(message, hint=f"install another version of makeself: {known}")
+def _unsupported_makeself(reason: str) -> ToolError:
+    """Return the error for a makeself whose stub bundlegen cannot use."""
+    supported_versions = ", ".join(sorted({*KNOWN_STUBS.values()}))
+    message = f"bundlegen does not know the stub that this makeself writes ({reason})"
+    return ToolError(message, hint=f"install another version of makeself: {supported_versions}")
