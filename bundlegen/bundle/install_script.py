@@ -29,11 +29,13 @@ CONTROL_PLANE_PARTS: Final = (
     "header.sh",
     "main.sh",
     "usage.sh",
-    "checks.sh",
-    "ask.sh",
-    "next.sh",
+    "preflight.sh",
+    "etcd_client.sh",
+    "api_server.sh",
+    "next_steps.sh",
+    "join.sh",
     "health.sh",
-    "undo.sh",
+    "rollback.sh",
 )
 """The parts in templates/control-plane, in order."""
 _DIALECT = "# shellcheck shell=bash\n"

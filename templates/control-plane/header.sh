@@ -1,25 +1,28 @@
 #!/bin/bash -p
-# bundlegen's installer for a control plane: puts what kubeadm and an API server need to keep their state in the etcd cluster.
+# bundlegen's installer for a Kubernetes control plane.
 #
-# It places files and images, and starts nothing. This file is the same for every control plane; what differs is data beside it:
-# bundle.conf and MANIFEST. Most parts are those of the installer of etcd's members; `main`, which comes next, is the table of contents.
+# It installs the files and container images that kubeadm and the API server need in order to use the external etcd
+# cluster. It starts nothing. The script is identical for every control plane: all host-specific data is in bundle.conf
+# and MANIFEST, in the same directory. Most of the code is shared with the installer for etcd members. Start reading at
+# `main`, which comes next.
 #
-# Functions that answer yes or no are called in conditions throughout, where errexit does not apply;
-# each returns its own answer explicitly, so three optional warnings have nothing to say here; nor has the one about variables that
-# nobody reads, since shared parts note what a member needs later:
+# Predicates are called in conditions, where errexit does not apply, and return their result explicitly (SC2310 to
+# SC2312). The shared code sets some variables that only the installer for etcd members reads (SC2034).
 # shellcheck disable=SC2310,SC2311,SC2312,SC2034
 set -Eeuo pipefail
 set +o posix
 shopt -s inherit_errexit
 
-readonly ROOT=''                                   # shared parts can work on a file tree; here it is the running system
-readonly GOLDEN_IMAGE_DIR=/usr/local/lib/bundlegen # where an image keeps what its hosts share
-readonly API_MANIFEST=/etc/kubernetes/manifests/kube-apiserver.yaml
+# The shared code can operate on a directory tree (--root). This installer always operates on the running system.
+readonly ROOT=''
+# The directory in which a golden image stores the files that all of its hosts share.
+readonly GOLDEN_IMAGE_DIR=/usr/local/lib/bundlegen
+readonly API_SERVER_MANIFEST=/etc/kubernetes/manifests/kube-apiserver.yaml
 
-VERB=install      # what to do
-JSON_OUTPUT=no    # --json: results for machines on standard output, everything else on standard error
-WAIT=0            # --wait: seconds
-METRICS_FILE=''   # health --metrics: where what was found is written for node-exporter
-JOINING_HOST=''   # join: the host that is to join
-IGNORED_CHECKS=() # --ignore: names of checks that only warn
-PAYLOAD_DIR=''    # the folder of the payload: where this script is
+VERB=install      # The verb to run.
+JSON_OUTPUT=no    # --json: print JSON on standard output, and all messages on standard error.
+WAIT=0            # health --wait: how long to wait, in seconds.
+METRICS_FILE=''   # health --metrics: the file to write for node-exporter.
+JOINING_HOST=''   # join: the name of the control plane that is to join.
+IGNORED_CHECKS=() # --ignore: the checks whose failures become warnings.
+PAYLOAD_DIR=''    # The directory that contains this script and the rest of the payload.

@@ -1,76 +1,9 @@
 # shellcheck shell=bash
-# The health report: nobody else says when the pair expires, and whether the API server reaches etcd.
+# The `health` verb, which reports whether the API server can reach etcd and when its client certificate expires.
 
-SETTLED=yes # is the API server here as its files are?
+HAS_PENDING_STEP=no # Whether the API server must still be reconfigured or restarted to use the installed files.
 
-do_health() {
-  local start moment code
-  get_uptime_seconds start
-  FILES_IN_PLACE=yes
-  while true; do
-    clear_verdicts
-    report_installed_files
-    report_certificate_expiry
-    health_etcd
-    health_api_server
-    code=$((FAILED_CHECK_COUNT > 0 ? EXIT_UNHEALTHY : 0))
-    get_uptime_seconds moment
-    if [[ ${code}${SETTLED} == 0yes ]] || ((moment - start >= WAIT)); then break; fi
-    sleep 2
-  done
-  [[ -z ${METRICS_FILE} ]] || write_health_metrics
-  if [[ ${JSON_OUTPUT} == yes ]]; then
-    print_output_of print_health_json "${code}"
-  else
-    print_verdicts
-    if ((code == 0)); then log_info "The API server's way to ${CONF[CLUSTER]} is healthy."; else log_info "This control plane is not healthy."; fi
-  fi
-  exit "${code}"
-}
-
-health_etcd() {
-  local name silent=''
-  query_member_versions
-  METRIC_VALUES[members_healthy]=$((${#MEMBERS[@]} - ${#MEMBER_ERRORS[@]}))
-  for name in "${!MEMBER_ERRORS[@]}"; do
-    silent+=" ${name}: ${MEMBER_ERRORS[${name}]};"
-  done
-  if ((METRIC_VALUES[members_healthy] == 0)); then
-    record_verdict etcd failed "no member of ${CONF[CLUSTER]} takes this host's pair:${silent%;}" "Ask a member's host for its health: ${CONF[HEALTH_COMMAND]}"
-  elif [[ -n ${silent} ]]; then
-    record_verdict etcd warning "no answer from${silent%;}" "Ask the hosts of these members for their health: ${CONF[HEALTH_COMMAND]}"
-  fi
-  pass_check_by_default etcd "every member takes this host's pair"
-}
-
-health_api_server() {
-  local command log="Its log says why: /var/log/pods/kube-system_kube-apiserver-*/"
-  METRIC_VALUES[api_server_ready]=0 SETTLED=yes
-  if ! has_api_server_manifest; then
-    record_verdict api-server warning "no API server is here yet" "This host's bundle says what comes next: run it again."
-    return 0
-  fi
-  api_server_request '/readyz?verbose' || true
-  if [[ ${HTTP_BODY} == *'[-]etcd'* ]]; then
-    record_verdict api-server failed "the API server does not reach etcd" "${log}"
-    return 0
-  elif [[ ${HTTP_STATUS} != 200 ]]; then
-    record_verdict api-server failed "the API server is not ready${HTTP_STATUS:+: it answers with status }${HTTP_STATUS}" "${log}"
-    return 0
-  fi
-  METRIC_VALUES[api_server_ready]=1
-  command=$(print_reconfigure_command)
-  if [[ -n ${command} ]]; then
-    SETTLED=no
-    record_verdict api-server warning "the API server is ready, and does not know yet what this host's bundle has brought" "Next, here${command}"
-  elif is_api_server_restart_needed; then
-    SETTLED=no
-    record_verdict api-server warning "the API server is ready, and does not know the CA that came since it was started" \
-      "Restart it, one control plane after the other: $(print_api_server_restart_command)"
-  fi
-  pass_check_by_default api-server "the API server is ready, and reaches etcd"
-}
-
+# Pairs of metric name and help text.
 readonly -a METRIC_DESCRIPTIONS=(
   certificate_not_after_seconds 'When the first certificate of this host expires.'
   members_healthy 'How many members of the cluster answer this host.'
@@ -78,11 +11,111 @@ readonly -a METRIC_DESCRIPTIONS=(
   checks_failed 'How many checks of the report have failed.'
 )
 
+# Runs the health checks, prints the results, and exits with 0 or EXIT_UNHEALTHY.
+# With --wait, repeats the checks until they pass and no step is pending, or until the time is up.
+# Globals:
+#   Sets FILES_IN_PLACE.
+do_health() {
+  local started_at now exit_code
+  get_uptime_seconds started_at
+  FILES_IN_PLACE=yes
+  while true; do
+    clear_verdicts
+    report_installed_files
+    report_certificate_expiry
+    report_etcd_connectivity
+    report_api_server_readiness
+    exit_code=$((FAILED_CHECK_COUNT > 0 ? EXIT_UNHEALTHY : 0))
+    get_uptime_seconds now
+    if [[ ${exit_code} == 0 && ${HAS_PENDING_STEP} == no ]] || ((now - started_at >= WAIT)); then
+      break
+    fi
+    sleep 2
+  done
+  if [[ -n ${METRICS_FILE} ]]; then
+    write_health_metrics
+  fi
+  if [[ ${JSON_OUTPUT} == yes ]]; then
+    print_output_of print_health_json "${exit_code}"
+  else
+    print_verdicts
+    if ((exit_code == 0)); then
+      log_info "The API server's way to ${CONF[CLUSTER]} is healthy."
+    else
+      log_info "This control plane is not healthy."
+    fi
+  fi
+  exit "${exit_code}"
+}
+
+# Records the `etcd` verdict: ok if all members accept this host's client certificate, failed if none does.
+# Globals:
+#   Sets METRIC_VALUES[members_healthy].
+report_etcd_connectivity() {
+  local name failures=''
+  query_member_versions
+  METRIC_VALUES[members_healthy]=$((${#MEMBERS[@]} - ${#MEMBER_ERRORS[@]}))
+  for name in "${!MEMBER_ERRORS[@]}"; do
+    failures+=" ${name}: ${MEMBER_ERRORS[${name}]};"
+  done
+  if ((METRIC_VALUES[members_healthy] == 0)); then
+    record_verdict etcd failed "no member of ${CONF[CLUSTER]} takes this host's pair:${failures%;}" \
+      "Ask a member's host for its health: ${CONF[HEALTH_COMMAND]}"
+  elif [[ -n ${failures} ]]; then
+    record_verdict etcd warning "no answer from${failures%;}" "Ask the hosts of these members for their health: ${CONF[HEALTH_COMMAND]}"
+  fi
+  pass_check_by_default etcd "every member takes this host's pair"
+}
+
+# Records the `api-server` verdict: whether the API server is ready, reaches etcd, and uses the installed files.
+# Globals:
+#   Sets METRIC_VALUES[api_server_ready] and HAS_PENDING_STEP.
+report_api_server_readiness() {
+  local reconfigure_step log_hint="Its log says why: /var/log/pods/kube-system_kube-apiserver-*/"
+  METRIC_VALUES[api_server_ready]=0
+  HAS_PENDING_STEP=no
+  if ! has_api_server_manifest; then
+    record_verdict api-server warning "no API server is here yet" \
+      "This host's bundle says what comes next: run it again."
+    return 0
+  fi
+  api_server_request '/readyz?verbose' || true
+  if [[ ${HTTP_BODY} == *'[-]etcd'* ]]; then
+    record_verdict api-server failed "the API server does not reach etcd" "${log_hint}"
+    return 0
+  elif [[ ${HTTP_STATUS} != 200 ]]; then
+    record_verdict api-server failed "the API server is not ready${HTTP_STATUS:+: it answers with status }${HTTP_STATUS}" \
+      "${log_hint}"
+    return 0
+  fi
+  METRIC_VALUES[api_server_ready]=1
+  reconfigure_step=$(print_reconfigure_step)
+  if [[ -n ${reconfigure_step} ]]; then
+    HAS_PENDING_STEP=yes
+    record_verdict api-server warning "the API server is ready, and does not know yet what this host's bundle has brought" \
+      "${reconfigure_step}"
+  elif is_api_server_restart_needed; then
+    HAS_PENDING_STEP=yes
+    record_verdict api-server warning "the API server is ready, and does not know the CA that came since it was started" \
+      "Restart it, one control plane after the other: $(print_api_server_restart_command)"
+  fi
+  pass_check_by_default api-server "the API server is ready, and reaches etcd"
+}
+
+# Computes the metrics that summarize all checks. Called by write_health_metrics.
+# Globals:
+#   Sets METRIC_VALUES[checks_failed].
 collect_summary_metrics() {
   METRIC_VALUES[checks_failed]=${FAILED_CHECK_COUNT}
 }
 
+# Prints the health report as a JSON document.
+# Arguments:
+#   The exit code to report.
 print_health_json() {
+  local exit_code=$1
   json_printf '{"format": 1, "cluster": %s, "host": %s, ' "${CONF[CLUSTER]}" "${CONF[HOST]}"
-  printf '"exitCode": %d, "checks": ' "$1" && verdicts_json && printf '}\n'
+  printf '"exitCode": %d, "checks": ' "${exit_code}"
+  verdicts_json
+  printf '}\n'
 }

@@ -1,89 +1,11 @@
 # shellcheck shell=bash
-# The verbs, and the order of things.
+# The entry point, and the verbs install, plan and identify. Each verb is implemented by the function do_VERB.
 
-do_install() {
-  take_lock
-  settle_interrupted
-  collect_desired_files ''
-  if ! has_missing_files; then
-    bring_images
-    log_info "Already installed; nothing changed. Receipt: $(newest_receipt)"
-    print_next_step
-    return 0
-  fi
-  begin_phase preflight
-  locate_image_archives
-  unseal_keys
-  require_preflight_pass
-  log_info "Installing ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
-  [[ ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]] || IS_UPDATE=yes
-  JOURNAL_DIR=${HOST_STATE_DIR}/transaction
-  create_journal "begin ${VERB} ${PAYLOAD_DIGEST} ${RUN_STARTED_AT} ${CONF[CHANGE]}"
-  TRANSACTION_STATE=open ROLLBACK_HANDLER=roll_back_failed_install
-  begin_phase images
-  bring_images
-  begin_phase files
-  place_files
-  reload_systemd || warn "systemctl daemon-reload failed"
-  commit_transaction
-  write_receipt 0 installed
-  close_transaction
-  print_next_step
-  log_info "Installed. Ask for its health at any time: ${CONF[HEALTH_COMMAND]}"
-}
-
-# settle_interrupted: a run that was killed is taken back, or put away if it had done all.
-settle_interrupted() {
-  JOURNAL_DIR=${HOST_STATE_DIR}/transaction
-  if find_pending_rollback; then
-    (finish_pending_rollback) || exit
-  elif has_journal_entry "${JOURNAL_DIR}" commit; then
-    close_transaction
-  elif has_interrupted_transaction; then
-    log_info "An earlier run was interrupted; taking back first what it did."
-    truncate_torn_journal_line "${JOURNAL_DIR}"
-    roll_back_and_discard_journals "${JOURNAL_DIR}" || die "${EXIT_FAILED}" "that could not be undone: see the messages above" "Correct what they say, then run this again."
-  fi
-}
-
-# bring_images: those of this bundle that the runtime does not hold, and all of them stay when the disk fills up.
-bring_images() {
-  local name
-  ((${#IMAGE_ARCHIVES[@]} > 0)) || return 0
-  [[ -n ${ARCHIVE_SOURCE_FILE} ]] || locate_image_archives
-  import_archives
-  while read -r _ name; do
-    pin_image "${name}"
-  done < <(list_bundled_images)
-}
-
-# print_address_change_hint: what to do where this host has lost its address.
-print_address_change_hint() {
-  printf 'bring its network up with that address, or write its new one into controlPlane.hosts and build again'
-}
-
-# do_plan: what install would change. No key is shown.
-do_plan() {
-  local index
-  collect_desired_files ''
-  has_missing_files || log_info "Nothing would change: this bundle is installed."
-  for ((index = 0; index < ${#MISSING_FILES[@]}; index += 4)); do
-    if [[ -e ${MISSING_FILES[index]} ]]; then
-      log_info "replace  ${MISSING_FILES[index]}; the old one is kept"
-    else
-      log_info "new      ${MISSING_FILES[index]} (${MISSING_FILES[index + 1]} ${MISSING_FILES[index + 2]})"
-    fi
-  done
-  log_info "Nothing has been changed now."
-}
-
-# do_identify: whose bundle this is, and whether it is this machine's.
-do_identify() {
-  print_output_of printf 'kind %s\nhost %s\naddress %s\ncluster %s\nchange %s\nvalid-from %s\ndigest %s\n' "${CONF[KIND]}" "${CONF[HOST]}" \
-    "${CONF[ADDRESS]}" "${CONF[CLUSTER]}" "${CONF[CHANGE]}" "${CONF[NOT_BEFORE]}" "${PAYLOAD_DIGEST}"
-  require_target_host
-}
-
+# Parses the command line, loads and verifies the bundle, and runs the verb.
+# Arguments:
+#   The command line.
+# Globals:
+#   Sets RUN_STARTED_AT and PAYLOAD_DIR.
 main() {
   begin_run
   get_epoch_seconds RUN_STARTED_AT
@@ -99,12 +21,116 @@ main() {
     require_secure_state_dir
   fi
   if [[ ${VERB} == @(install|preflight|plan) ]]; then
-    ! is_installed_copy || die_usage "this copy has no files to install: run the bundle itself"
+    if is_installed_copy; then
+      die_usage "this copy has no files to install: run the bundle itself"
+    fi
     require_target_host
   fi
-  case ${VERB} in
-    rollback) do_rollback ;;
-    uninstall) do_uninstall ;;
-    *) "do_${VERB}" ;;
-  esac
+  "do_${VERB}"
+}
+
+# Runs the preflight checks, installs the container images and files in one transaction, and prints the next step.
+# Globals:
+#   Sets IS_UPDATE, JOURNAL_DIR, TRANSACTION_STATE and ROLLBACK_HANDLER.
+do_install() {
+  take_lock
+  recover_interrupted_run
+  collect_desired_files ''
+  if ! has_missing_files; then
+    import_and_pin_images
+    log_info "Already installed; nothing changed. Receipt: $(newest_receipt)"
+    print_next_step
+    return 0
+  fi
+
+  begin_phase preflight
+  locate_image_archives
+  unseal_keys
+  require_preflight_pass
+
+  log_info "Installing ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
+  if [[ -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
+    IS_UPDATE=yes
+  fi
+  JOURNAL_DIR=${HOST_STATE_DIR}/transaction
+  create_journal "begin ${VERB} ${PAYLOAD_DIGEST} ${RUN_STARTED_AT} ${CONF[CHANGE]}"
+  TRANSACTION_STATE=open
+  ROLLBACK_HANDLER=roll_back_failed_install
+
+  begin_phase images
+  import_and_pin_images
+
+  begin_phase files
+  place_files
+  reload_systemd || warn "systemctl daemon-reload failed"
+  commit_transaction
+  write_receipt 0 installed
+  close_transaction
+  print_next_step
+  log_info "Installed. Ask for its health at any time: ${CONF[HEALTH_COMMAND]}"
+}
+
+# Cleans up after a run that was killed.
+# A pending rollback is finished, a committed transaction is closed, and an uncommitted one is rolled back.
+# Globals:
+#   Sets JOURNAL_DIR.
+recover_interrupted_run() {
+  JOURNAL_DIR=${HOST_STATE_DIR}/transaction
+  if find_pending_rollback; then
+    # The subshell keeps the rollback's changes out of this run's receipt.
+    (finish_pending_rollback) || exit
+  elif has_journal_entry "${JOURNAL_DIR}" commit; then
+    close_transaction
+  elif has_interrupted_transaction; then
+    log_info "An earlier run was interrupted; taking back first what it did."
+    truncate_torn_journal_line "${JOURNAL_DIR}"
+    if ! roll_back_and_discard_journals "${JOURNAL_DIR}"; then
+      fail "that could not be undone: see the messages above" "Correct what they say, then run this again."
+    fi
+  fi
+}
+
+# Imports the bundled images that the container runtime lacks, and pins all of them against garbage collection.
+import_and_pin_images() {
+  local image
+  if ((${#IMAGE_ARCHIVES[@]} == 0)); then
+    return 0
+  fi
+  if [[ -z ${ARCHIVE_SOURCE_FILE} ]]; then
+    locate_image_archives
+  fi
+  import_archives
+  while read -r _ image; do
+    pin_image "${image}"
+  done < <(list_bundled_images)
+}
+
+# Prints what to do if this host no longer has the bundle's address, as the end of a sentence.
+print_address_change_hint() {
+  printf 'bring its network up with that address, or write its new one into controlPlane.hosts and build again'
+}
+
+# Prints the files that an install would create or replace. File contents, and therefore keys, are never shown.
+do_plan() {
+  local index
+  collect_desired_files ''
+  if ! has_missing_files; then
+    log_info "Nothing would change: this bundle is installed."
+  fi
+  # MISSING_FILES has four elements per file: path, mode, owner and source.
+  for ((index = 0; index < ${#MISSING_FILES[@]}; index += 4)); do
+    if [[ -e ${MISSING_FILES[index]} ]]; then
+      log_info "replace  ${MISSING_FILES[index]}; the old one is kept"
+    else
+      log_info "new      ${MISSING_FILES[index]} (${MISSING_FILES[index + 1]} ${MISSING_FILES[index + 2]})"
+    fi
+  done
+  log_info "Nothing has been changed now."
+}
+
+# Prints the bundle's identity as "KEY VALUE" lines, and exits with EXIT_WRONG_HOST if it is for another host.
+do_identify() {
+  print_output_of printf '%s %s\n' kind "${CONF[KIND]}" host "${CONF[HOST]}" address "${CONF[ADDRESS]}" \
+    cluster "${CONF[CLUSTER]}" change "${CONF[CHANGE]}" valid-from "${CONF[NOT_BEFORE]}" digest "${PAYLOAD_DIGEST}"
+  require_target_host
 }

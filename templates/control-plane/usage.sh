@@ -1,7 +1,8 @@
 # shellcheck shell=bash
-# Help, and the command line.
+# The help text and command-line parsing.
 
-usage() {
+# Prints the help text.
+print_usage() {
   printf '%s\n' \
     'Usage: sh HOST.run [-- VERB [OPTIONS]]' \
     '' \
@@ -29,11 +30,18 @@ usage() {
     '            13 failed and rolled back; 14 unhealthy; 15 another run is busy'
 }
 
-# need_value OPTION REST...
-need_value() {
+# Exits with a usage error if an option is the last argument and therefore has no value.
+# Arguments:
+#   The option, followed by the remaining command-line arguments.
+require_option_value() {
   (($# > 1)) || die_usage "$1 needs a value"
 }
 
+# Parses the command line, and exits with a usage error if it is invalid.
+# Arguments:
+#   The command line.
+# Globals:
+#   Sets VERB, JOINING_HOST and the variable of each option that is present.
 parse_arguments() {
   local verb=''
   while (($# > 0)); do
@@ -42,46 +50,20 @@ parse_arguments() {
         [[ -z ${verb} ]] || die_usage "one verb at a time: ${verb} or $1"
         verb=$1
         if [[ ${verb} == join ]]; then
-          need_value "$@"
+          require_option_value "$@"
           JOINING_HOST=$2
           shift
         fi
         ;;
-      --ignore)
-        need_value "$@"
-        require_ignorable_check "$2"
-        IGNORED_CHECKS+=("$2")
-        shift
-        ;;
-      --wait)
-        need_value "$@"
-        [[ $2 =~ ^[0-9]{1,5}$ ]] || die_usage "--wait needs a number of seconds, not \"$2\""
-        WAIT=$((10#$2))
-        shift
-        ;;
-      --metrics)
-        need_value "$@"
-        [[ $2 == /?*.prom && $2 != *[!A-Za-z0-9/._@+-]* && $2/ != */../* ]] || die_usage "--metrics needs an absolute path that ends in .prom, not \"$2\""
-        METRICS_FILE=$2
-        shift
-        ;;
-      --unlock-file)
-        need_value "$@"
-        UNLOCK_FILE=$2
-        [[ $2 == /* ]] || UNLOCK_FILE=${CALLER_PWD}/$2
-        [[ -f ${UNLOCK_FILE} && -r ${UNLOCK_FILE} ]] || die_usage "--unlock-file needs a file that can be read, not \"$2\""
-        shift
-        ;;
-      --to)
-        need_value "$@"
-        [[ $2 =~ ^${CHANGE_SHAPE}$ ]] || die_usage "--to needs the name of a change, such as create or 2-configure, not \"$2\""
-        ROLLBACK_TARGET=$2
+      --ignore | --wait | --metrics | --unlock-file | --to)
+        require_option_value "$@"
+        store_option_value "$1" "$2"
         shift
         ;;
       --yes) ASSUME_YES=yes ;;
       --json) JSON_OUTPUT=yes ;;
       --help | -h | help)
-        print_output_of usage
+        print_output_of print_usage
         exit 0
         ;;
       --) ;;
@@ -90,8 +72,62 @@ parse_arguments() {
     shift
   done
   VERB=${verb:-install}
-  [[ ${JSON_OUTPUT} == no || ${VERB} == @(health|preflight) ]] || die_usage "--json belongs to health and preflight"
-  [[ ${WAIT} == 0 && -z ${METRICS_FILE} || ${VERB} == health ]] || die_usage "--wait and --metrics belong to health"
-  [[ -z ${ROLLBACK_TARGET} || ${VERB} == rollback ]] || die_usage "--to belongs to rollback"
-  [[ ${ASSUME_YES} == no || -n ${ROLLBACK_TARGET} ]] || die_usage "--yes belongs to rollback --to"
+  require_options_match_verb
+}
+
+# Validates and stores the value of an option, and exits with a usage error if it is invalid.
+# Arguments:
+#   The option and its value.
+# Globals:
+#   Sets IGNORED_CHECKS, WAIT, METRICS_FILE, UNLOCK_FILE or ROLLBACK_TARGET.
+store_option_value() {
+  local option=$1 value=$2
+  case ${option} in
+    --ignore)
+      require_ignorable_check "${value}"
+      IGNORED_CHECKS+=("${value}")
+      ;;
+    --wait)
+      [[ ${value} =~ ^[0-9]{1,5}$ ]] || die_usage "--wait needs a number of seconds, not \"${value}\""
+      WAIT=$((10#${value}))
+      ;;
+    --metrics)
+      if [[ ${value} != /?*.prom || ${value} == *[!A-Za-z0-9/._@+-]* || ${value}/ == */../* ]]; then
+        die_usage "--metrics needs an absolute path that ends in .prom, not \"${value}\""
+      fi
+      METRICS_FILE=${value}
+      ;;
+    --unlock-file)
+      UNLOCK_FILE=${value}
+      if [[ ${value} != /* ]]; then
+        UNLOCK_FILE=${CALLER_PWD}/${value}
+      fi
+      if [[ ! -f ${UNLOCK_FILE} || ! -r ${UNLOCK_FILE} ]]; then
+        die_usage "--unlock-file needs a file that can be read, not \"${value}\""
+      fi
+      ;;
+    --to)
+      if [[ ! ${value} =~ ^${CHANGE_SHAPE}$ ]]; then
+        die_usage "--to needs the name of a change, such as create or 2-configure, not \"${value}\""
+      fi
+      ROLLBACK_TARGET=${value}
+      ;;
+    *) ;;
+  esac
+}
+
+# Exits with a usage error if an option was given that does not apply to the verb.
+require_options_match_verb() {
+  if [[ ${JSON_OUTPUT} == yes && ${VERB} != @(health|preflight) ]]; then
+    die_usage "--json belongs to health and preflight"
+  fi
+  if [[ ${VERB} != health ]] && [[ ${WAIT} != 0 || -n ${METRICS_FILE} ]]; then
+    die_usage "--wait and --metrics belong to health"
+  fi
+  if [[ -n ${ROLLBACK_TARGET} && ${VERB} != rollback ]]; then
+    die_usage "--to belongs to rollback"
+  fi
+  if [[ ${ASSUME_YES} == yes && -z ${ROLLBACK_TARGET} ]]; then
+    die_usage "--yes belongs to rollback --to"
+  fi
 }

@@ -1,30 +1,41 @@
 # shellcheck shell=bash
-# bake: places files in a system that is being built, and enables units. It starts nothing, so it works in a chroot, in a mounted image (--root) and in a
-# builder machine. The result is the same each time: contents, modes, owners and times of files.
+# The `bake` verb, which installs files and enables units in an image that is being built.
+#
+# Baking starts nothing, so it works in a chroot, in a mounted image (--root) and on a builder machine. The result is
+# reproducible: the contents, modes, owners and modification times of the files are the same on every run.
 
-readonly BAKED_AT=315532800                 # 1980, as in the bundle's own archive: ahead of no clock
-readonly HOST_STATE_ROOT=/var/lib/bundlegen # where hosts' installs keep what they did
-readonly UNIT_FOLDERS=(/etc/systemd/system /usr/local/lib/systemd/system /usr/lib/systemd/system /lib/systemd/system)
+# The modification time of baked files: 1980, as in the bundle's archive, so that it is in the past on every machine.
+readonly BAKED_MTIME=315532800
+# The parent of the state directories of installed hosts.
+readonly HOST_STATE_ROOT=/var/lib/bundlegen
+readonly SYSTEMD_UNIT_DIRS=(/etc/systemd/system /usr/local/lib/systemd/system /usr/lib/systemd/system
+  /lib/systemd/system)
+# The file in which a golden image stores the bundle's container images, still compressed.
+readonly BAKED_IMAGES_ARCHIVE=${GOLDEN_IMAGE_DIR}/images.tar.gz
 
+# Installs the bundle's files in the image and enables kubelet and the first-boot unit.
+# Globals:
+#   Sets FILE_MTIME.
 do_bake() {
   take_lock
-  must_be_bakeable
-  must_have_images
+  require_bakeable_system
+  require_container_images
   unseal_keys
   log_info "Baking ${CONF[HOST]:-what all hosts share} of ${CONF[CLUSTER]} into ${ROOT%/.}/ ..."
-  FILE_MTIME=${BAKED_AT}
-  begin_baking
+  FILE_MTIME=${BAKED_MTIME}
+  begin_bake_transaction
   place_files
-  place_first_boot
-  bake_images
-  enable_unit "${FIRSTBOOT_UNIT##*/}"
-  enable_unit kubelet.service
-  finish_baking
-  log_info "The image is complete: at its first boot bundlegen-firstboot.service $(first_boot_text)."
+  install_firstboot_files
+  bake_container_images
+  enable_unit_offline "${FIRSTBOOT_UNIT##*/}"
+  enable_unit_offline kubelet.service
+  finish_bake_transaction
+  log_info "The image is complete: at its first boot bundlegen-firstboot.service $(describe_firstboot_action)."
   log_info "Baked. Nothing was started."
 }
 
-first_boot_text() {
+# Prints what the first-boot unit will do, as the end of a sentence.
+describe_firstboot_action() {
   if [[ ${CONF[KIND]} == host ]]; then
     printf 'starts the member %s' "${CONF[HOST]}"
   else
@@ -32,148 +43,220 @@ first_boot_text() {
   fi
 }
 
-# An image must hold no member.
-must_be_bakeable() {
-  local path hint="Bake into a fresh system: an image must hold no member."
-  [[ ${CONF[KIND]} == host || -z ${CONF[HOST]}${CONF[ADDRESS]}${CONF[MEMBERS]}${CONF[INITIAL_CLUSTER]}${CONF[INITIAL_CLUSTER_TOKEN]} ]] \
-    || die_damaged_bundle "bundle.conf names a host, a cluster's members or their token, and this bundle is for images"
+# Exits if the target system contains or runs an etcd member, or if its kubelet is masked.
+# Also exits if a base bundle contains settings of a host.
+require_bakeable_system() {
+  local key unit_path hint="Bake into a fresh system: an image must hold no member."
+  if [[ ${CONF[KIND]} != host ]]; then
+    for key in HOST ADDRESS MEMBERS INITIAL_CLUSTER INITIAL_CLUSTER_TOKEN; do
+      if [[ -n ${CONF[${key}]} ]]; then
+        die_damaged_bundle "bundle.conf names a host, a cluster's members or their token, and this bundle is for images"
+      fi
+    done
+  fi
   find_existing_paths "${CONF[DATA_DIR]}/member" "${POD_MANIFEST}" "${HOST_STATE_ROOT}/*/generations"
-  ((${#EXISTING_PATHS[@]} == 0)) \
-    || die "${EXIT_PREFLIGHT}" "there is a member in this system: ${EXISTING_PATHS[0]#"${ROOT}"} exists; nothing was changed" "${hint}"
-  [[ -z $(running_etcd) ]] || die "${EXIT_PREFLIGHT}" "etcd runs on this machine (process $(running_etcd)); nothing was changed" "${hint}"
-  path=$(unit_file kubelet.service) || return 0
-  [[ $(readlink -m -- "${ROOT}${path}") != /dev/null ]] \
-    || die "${EXIT_PREFLIGHT}" "kubelet is masked in this system; nothing was changed" "Unmask it: rm ${path}"
+  if ((${#EXISTING_PATHS[@]} > 0)); then
+    refuse "there is a member in this system: ${EXISTING_PATHS[0]#"${ROOT}"} exists" "${hint}"
+  fi
+  if [[ -n $(list_running_etcd_pids) ]]; then
+    refuse "etcd runs on this machine (process $(list_running_etcd_pids))" "${hint}"
+  fi
+  unit_path=$(find_unit_file kubelet.service) || return 0
+  if [[ $(readlink -m -- "${ROOT}${unit_path}") == /dev/null ]]; then
+    refuse "kubelet is masked in this system" "Unmask it: rm ${unit_path}"
+  fi
 }
 
-# Prints the process id of each etcd with our data directory. In a chroot, it may be the builder's.
-running_etcd() {
-  local process
-  local -a words
-  [[ ${ROOT} == /. ]] || return 0
-  for process in /proc/[0-9]*; do
-    mapfile -d '' -t words 2> /dev/null < "${process}/cmdline" || continue
-    [[ ${#words[@]} -gt 1 && ${words[0]##*/} == etcd && ${process}/root -ef / ]] || continue
-    [[ " ${words[*]} " != *" --data-dir=${CONF[DATA_DIR]} "* ]] || printf '%s ' "${process#/proc/}"
+# Prints the PIDs of the etcd processes that use the bundle's data directory, separated by spaces.
+# Prints nothing when baking into a mounted image. In a chroot, the builder machine's own etcd is not listed.
+list_running_etcd_pids() {
+  local process_dir separator=''
+  local -a argv
+  if [[ ${ROOT} != /. ]]; then
+    return 0
+  fi
+  for process_dir in /proc/[0-9]*; do
+    mapfile -d '' -t argv 2> /dev/null < "${process_dir}/cmdline" || continue
+    if [[ ${#argv[@]} -gt 1 && ${argv[0]##*/} == etcd && ${process_dir}/root -ef / ]] \
+      && [[ " ${argv[*]} " == *" --data-dir=${CONF[DATA_DIR]} "* ]]; then
+      printf '%s%s' "${separator}" "${process_dir#/proc/}"
+      separator=' '
+    fi
   done 2> /dev/null
 }
 
-# Opens a journal, by which a failed or interrupted bake is undone.
-begin_baking() {
+# Opens the journal that is used to roll back a failed or interrupted bake.
+# An interrupted bake of another bundle is rolled back first. Exits if the interrupted run was not a bake.
+begin_bake_transaction() {
   local verb digest
   if has_interrupted_transaction; then
     read -r verb digest _ <<< "$(read_journal_entry "${HOST_STATE_DIR}/transaction" begin)"
-    [[ ${verb} == bake ]] || die "${EXIT_PREFLIGHT}" "an ${verb} was interrupted here; nothing was changed" "Finish it or undo it first: sh ${CONF[HOST]}.run -- rollback"
+    if [[ ${verb} != bake ]]; then
+      refuse "an ${verb} was interrupted here" \
+        "Finish it or undo it first: sh ${CONF[HOST]}.run -- rollback"
+    fi
     if [[ ${digest} != "${PAYLOAD_DIGEST}" ]]; then
       log_info "A bake of another bundle was interrupted here; undoing that first."
-      roll_back_and_discard_journals "${HOST_STATE_DIR}/transaction" || die "${EXIT_FAILED}" "it could not be undone: see the messages above"
+      roll_back_and_discard_journals "${HOST_STATE_DIR}/transaction" \
+        || fail "it could not be undone: see the messages above"
     fi
   fi
   make_state_parents
-  begin_transaction undo_bake
+  begin_transaction roll_back_failed_bake
 }
 
-# Places the unit, its settings unless there are some, and what a host's copy installs from.
-place_first_boot() {
+# Installs the first-boot unit, its default settings (unless the image already has settings) and image.sh.
+# For a host's bundle, also stores the Pod manifest and the container image index for the install at first boot.
+install_firstboot_files() {
+  local entry
   install_golden_image_file firstboot/bundlegen-firstboot.service "${FIRSTBOOT_UNIT}" 0644
-  [[ -e ${ROOT}${FIRSTBOOT_SETTINGS} ]] || install_golden_image_file firstboot/firstboot.conf "${FIRSTBOOT_SETTINGS}" 0644
+  if [[ ! -e ${ROOT}${FIRSTBOOT_SETTINGS} ]]; then
+    install_golden_image_file firstboot/firstboot.conf "${FIRSTBOOT_SETTINGS}" 0644
+  fi
   install_golden_image_file image.sh "${CONF[STATE_DIR]}/bundle/image.sh" 0600
-  [[ ${CONF[KIND]} == host ]] || return 0
-  local path target
-  for path in "${POD_MANIFEST}" images/LIST images/PIECES; do
-    target=${CONF[STATE_DIR]}/bundle/${path/#\//files/}
-    [[ -z ${ENTRY_INDEX[${path}]+x} ]] || install_golden_image_file "${path}" "${target}" 0600
+  if [[ ${CONF[KIND]} != host ]]; then
+    return 0
+  fi
+  for entry in "${POD_MANIFEST}" images/LIST images/PIECES; do
+    if [[ -n ${ENTRY_INDEX[${entry}]+x} ]]; then
+      install_golden_image_file "${entry}" "${CONF[STATE_DIR]}/bundle/${entry/#\//files/}" 0600
+    fi
   done
 }
 
-# ENTRY PATH MODE: Places a file that only images have.
+# Installs one payload file in the image, owned by root.
+# Arguments:
+#   The file's name in MANIFEST, the destination path, and the mode.
+# Globals:
+#   Sets DESIRED_FILES.
 install_golden_image_file() {
-  local source
-  get_payload_path "$1" source
-  DESIRED_FILES=("$2" "$3" root:root "${ENTRY_SHA[${ENTRY_INDEX[$1]}]}" "${source}")
+  local entry=$1 destination=$2 mode=$3 payload_path
+  get_payload_path "${entry}" payload_path
+  DESIRED_FILES=("${destination}" "${mode}" root:root "${ENTRY_SHA[${ENTRY_INDEX[${entry}]}]}" "${payload_path}")
   install_desired_files
 }
 
-readonly BAKED_IMAGES_ARCHIVE=${GOLDEN_IMAGE_DIR}/images.tar.gz
+# Returns 0 if the bundle has container images that the golden image does not contain yet.
+has_unbaked_container_images() {
+  ((${#IMAGE_ARCHIVES[@]} > 0)) && ! is_matching_images_file "${ROOT}${BAKED_IMAGES_ARCHIVE}"
+}
 
-# An image keeps them as compressed pieces.
-must_have_images() {
-  ((${#IMAGE_ARCHIVES[@]} > 0)) || return 0
-  ! is_matching_images_file "${ROOT}${BAKED_IMAGES_ARCHIVE}" || return 0
+# Exits unless the bundle's container images are already baked or are available in compressed form.
+require_container_images() {
+  if ! has_unbaked_container_images; then
+    return 0
+  fi
   locate_image_archives
-  [[ -z ${ARCHIVE_SOURCE_FILE} ]] || return 0
-  ((${#MISMATCHED_IMAGES_FILES[@]} == 0)) \
-    || die "${EXIT_PREFLIGHT}" "${MISMATCHED_IMAGES_FILES[*]} does not hold the images of this bundle: it is damaged, or belongs to other bundles; nothing was changed" \
+  if [[ -n ${ARCHIVE_SOURCE_FILE} ]]; then
+    return 0
+  fi
+  if ((${#MISMATCHED_IMAGES_FILES[@]} > 0)); then
+    refuse "${MISMATCHED_IMAGES_FILES[*]} does not hold the images of this bundle: it is damaged, or belongs to other bundles" \
       "Copy ${CONF[IMAGES_FILE]} of this change again and compare its SHA-256 with SHA256SUMS."
-  [[ -z ${CONF[IMAGES_FILE]} ]] \
-    || die "${EXIT_PREFLIGHT}" "${CONF[IMAGES_FILE]} of this change was not found (looked for: ${ARCHIVE_SEARCH_PATHS[*]}); nothing was changed" \
+  fi
+  if [[ -n ${CONF[IMAGES_FILE]} ]]; then
+    refuse "${CONF[IMAGES_FILE]} of this change was not found (looked for: ${ARCHIVE_SEARCH_PATHS[*]})" \
       "Put it beside the bundle, or give --images FILE."
+  fi
   die "${EXIT_USAGE}" "the images of this payload are unpacked, and an image keeps them as they are in the bundle; nothing was changed" \
     "Run the bundle itself: sh FILE.run -- bake"
 }
 
-# Places the same file that is carried beside bundles, for each bundle that is installed here later.
-bake_images() {
-  ((${#IMAGE_ARCHIVES[@]} > 0)) && ! is_matching_images_file "${ROOT}${BAKED_IMAGES_ARCHIVE}" || return 0
-  write_files "${BAKED_IMAGES_ARCHIVE}" 0644 root:root <(for archive in "${IMAGE_ARCHIVES[@]}"; do read_archive "${archive}"; done)
-  is_matching_images_file "${ROOT}${BAKED_IMAGES_ARCHIVE}" \
-    || die "${EXIT_FAILED}" "the images could not be copied from ${ARCHIVE_SOURCE_FILE}" "The medium fails, or there is no room."
+# Copies the bundle's container images to BAKED_IMAGES_ARCHIVE, unless they are already there.
+# The file has the format of the images file that accompanies bundles, so any bundle installed later can use it.
+bake_container_images() {
+  if ! has_unbaked_container_images; then
+    return 0
+  fi
+  write_files "${BAKED_IMAGES_ARCHIVE}" 0644 root:root <(
+    for archive in "${IMAGE_ARCHIVES[@]}"; do
+      read_archive "${archive}"
+    done
+  )
+  if ! is_matching_images_file "${ROOT}${BAKED_IMAGES_ARCHIVE}"; then
+    fail "the images could not be copied from ${ARCHIVE_SOURCE_FILE}" \
+      "The medium fails, or there is no room."
+  fi
 }
 
-# NAME: Prints where systemd finds this unit.
-unit_file() {
-  local folder
-  for folder in "${UNIT_FOLDERS[@]}"; do
-    if [[ -e ${ROOT}${folder}/$1 || -L ${ROOT}${folder}/$1 ]]; then
-      printf '%s/%s' "${folder}" "$1"
+# Prints the path of a systemd unit file, relative to the image's root.
+# Arguments:
+#   The unit name.
+# Returns:
+#   1 if the image has no such unit.
+find_unit_file() {
+  local unit=$1 directory
+  for directory in "${SYSTEMD_UNIT_DIRS[@]}"; do
+    if [[ -e ${ROOT}${directory}/${unit} || -L ${ROOT}${directory}/${unit} ]]; then
+      printf '%s/%s' "${directory}" "${unit}"
       return 0
     fi
   done
   return 1
 }
 
-# NAME: Makes the links that `systemctl enable` would make. No systemd runs here, and each link can be undone.
-enable_unit() {
-  local file text line section='' kind word link wanted=no
-  if ! file=$(unit_file "$1") || ! text=$(resolve_path_in_image "${file}"); then
-    warn "there is no $1 in this system yet; it will be enabled at the first boot"
+# Enables a unit in the image by creating the symlinks that `systemctl enable` would create.
+# This needs no running systemd, and each symlink can be rolled back. Warns if the unit cannot be enabled.
+# Arguments:
+#   The unit name.
+enable_unit_offline() {
+  local unit=$1 unit_path resolved_path line section='' relation target link has_target=no
+  if ! unit_path=$(find_unit_file "${unit}") || ! resolved_path=$(resolve_path_in_image "${unit_path}"); then
+    warn "there is no ${unit} in this system yet; it will be enabled at the first boot"
     return 0
   fi
   while IFS= read -r line || [[ -n ${line} ]]; do
-    [[ ${line} != '['* ]] || section=${line}
-    [[ ${section} == '[Install]' && ${line} == @(WantedBy|RequiredBy)*=* ]] || continue
-    kind=wants
-    [[ ${line} != Required* ]] || kind=requires
-    for word in ${line#*=}; do
-      wanted=yes link=/etc/systemd/system/${word}.${kind}/$1
-      [[ -L ${ROOT}${link} ]] || write_link "${link}" "${file}"
+    if [[ ${line} == '['* ]]; then
+      section=${line}
+    fi
+    if [[ ${section} != '[Install]' ]]; then
+      continue
+    fi
+    case ${line} in
+      WantedBy*=*) relation=wants ;;
+      RequiredBy*=*) relation=requires ;;
+      *) continue ;;
+    esac
+    for target in ${line#*=}; do
+      has_target=yes
+      link=/etc/systemd/system/${target}.${relation}/${unit}
+      if [[ ! -L ${ROOT}${link} ]]; then
+        write_link "${link}" "${unit_path}"
+      fi
     done
-  done < "${text}"
-  [[ ${wanted} == yes ]] || warn "$1 has no [Install] section in this system, so nothing starts it when a machine boots"
+  done < "${resolved_path}"
+  if [[ ${has_target} == no ]]; then
+    warn "${unit} has no [Install] section in this system, so nothing starts it when a machine boots"
+  fi
 }
 
-# New folders get the time that files have, and the journal goes.
-finish_baking() {
-  local word path
-  local -a made=("${STATE_PARENTS[@]}")
+# Sets the modification time and SELinux label of the directories that the bake created, then discards the journal.
+# Globals:
+#   Sets TRANSACTION_STATE.
+finish_bake_transaction() {
+  local entry_type path
+  local -a created_dirs=("${STATE_PARENTS[@]}")
   trap '' HUP INT TERM
-  while read -r word path; do
-    [[ ${word} != folder ]] || made+=("${path}")
+  while read -r entry_type path; do
+    if [[ ${entry_type} == folder ]]; then
+      created_dirs+=("${path}")
+    fi
   done < "${JOURNAL_DIR}/journal"
-  set_directory_mtimes "${made[@]}"
-  label_selinux_tree "${made[@]}"
+  set_directory_mtimes "${created_dirs[@]}"
+  label_selinux_tree "${created_dirs[@]}"
   discard_journals "${JOURNAL_DIR}"
   TRANSACTION_STATE=none
-  # the journal was in there
+  # Removing the journal changed this directory's modification time again.
   set_directory_mtimes "${CONF[STATE_DIR]}"
 }
 
-# Puts everything back, without a receipt.
-undo_bake() {
+# Rolls back a bake that failed or was interrupted, and reports the result. Writes no receipt.
+roll_back_failed_bake() {
   local path
   log_info "Undoing what this run has changed ..."
   if roll_back_and_discard_journals "${JOURNAL_DIR}"; then
-    log_error "the bake failed and was undone: this system is as it was before" "The first error: ${FIRST_ERROR:-interrupted}"
+    log_error "the bake failed and was undone: this system is as it was before" \
+      "The first error: ${FIRST_ERROR:-interrupted}"
   else
     log_error "THE BAKE FAILED, AND UNDOING IT FAILED PARTLY: see the messages above." \
       "Build the image anew, or correct what they say and bake again; nothing that was kept has been lost: ${HOST_STATE_DIR}"

@@ -1,222 +1,272 @@
 # shellcheck shell=bash
-# The first boot's search for this machine's bundle, in a folder and on a medium.
+# The search for this machine's bundle on first boot, in the drop directory (FOLDER) and on a labeled drive.
 
-declare -gA FIRSTBOOT_CONFIG=([MEDIUM_LABEL]=BUNDLEGEN [FOLDER]=/var/lib/bundlegen-firstboot [WAIT]=300 [UNLOCK_FILE]='')
-declare -grA SETTING_SHAPE=([MEDIUM_LABEL]='[A-Za-z0-9._-]{0,64}' [FOLDER]="(${PATH_SHAPE})?" [WAIT]='[0-9]{1,7}|forever'
-  [UNLOCK_FILE]='[A-Za-z0-9._@+/-]*')
-declare -grA SETTING_HELP=([MEDIUM_LABEL]='MEDIUM_LABEL is made of letters, digits and . _ -; or it is empty.'
-  [FOLDER]='FOLDER begins with / and is made of letters, digits and / . _ @ + -; or it is empty.'
-  [WAIT]='WAIT is a number of seconds, 0 for once, or forever.'
-  [UNLOCK_FILE]='UNLOCK_FILE is made of letters, digits and / . _ @ + -; or it is empty.')
-readonly FIRSTBOOT_POLL_SECONDS=3 # seconds
-readonly MOST_UNNAMED=200         # files in a place that are not called as bundles are, and are looked into all the same
-readonly TRY_AGAIN='Nothing is half-installed. When it is put right: systemctl start bundlegen-firstboot'
+# The maximum number of files per directory that are inspected even though their names do not end in .run.
+readonly MAX_UNNAMED_CANDIDATES=200
 
-MEDIUM=''                    # where the medium is mounted
-MEDIUM_OF=''                 # the device that is
-MEDIUM_ID=''                 # which medium that was: another one may be in its place now, under the same label
-MEDIUM_FAULT=''              # why the one that is there is not mounted
-CANDIDATE_BUNDLES=()         # the files that were found
-CANDIDATE_STATUSES=()        # of each: mine, or what it is, in words
-CANDIDATE_DIGESTS=()         # of each that is mine: its payload digest
-CANDIDATE_VALID_FROM=()      # of each that is mine: from when its certificates are valid, in seconds since 1970
-SELECTED_BUNDLE=''           # the one to be installed
-SELECTED_BUNDLE_VALID_FROM=0 # its moment
+# The labeled drive: a USB drive, CD or second disk.
+MEDIUM=''       # Its mount point, or empty if it is not mounted.
+MEDIUM_OF=''    # Its device path.
+MEDIUM_ID=''    # Its resolved device path and UUID, which reveal a swap for another drive with the same label.
+MEDIUM_FAULT='' # The error message if it is present but could not be mounted.
 
-# Reads KEY='value' lines, and executes nothing.
-load_firstboot_settings() {
-  local line number=0 words pattern="^([A-Z_]+)='([^']*)'\$"
-  [[ -f ${FIRSTBOOT_SETTINGS} ]] || return 0
-  while IFS= read -r line || [[ -n ${line} ]]; do
-    number=$((number + 1))
-    # without blanks around it, and without the line end of Windows
-    line=${line#"${line%%[![:space:]]*}"}
-    line=${line%"${line##*[![:space:]]}"}
-    [[ ${line} != '' && ${line} != '#'* ]] || continue
-    words="They are MEDIUM_LABEL, FOLDER, WAIT and UNLOCK_FILE, each KEY='value'."
-    if [[ ${line} =~ ${pattern} ]]; then
-      ! set_firstboot_setting "${BASH_REMATCH[1]}" "${BASH_REMATCH[2]}" || continue
-      words=${SETTING_HELP[${line%%=*}]-${words}}
-    fi
-    die "${EXIT_USAGE}" "line ${number} of ${FIRSTBOOT_SETTINGS} is not a setting: ${line//[[:cntrl:]]/?}" "${words}" "${TRY_AGAIN}"
-  done < "${FIRSTBOOT_SETTINGS}"
-}
+# Parallel arrays with one element for each file that may be a bundle.
+CANDIDATE_BUNDLES=()    # The path.
+CANDIDATE_MATCHES=()    # "yes" if the file is an intact bundle for this machine, otherwise "no".
+CANDIDATE_STATUSES=()   # A description for the user that follows the path, such as "is damaged".
+CANDIDATE_DIGESTS=()    # The payload digest, if the bundle matches.
+CANDIDATE_VALID_FROM=() # When its certificates become valid, in seconds since the epoch, if the bundle matches.
 
-# KEY VALUE: Fails if there is no such key, or if it cannot have this value.
-set_firstboot_setting() {
-  local shape=${SETTING_SHAPE[$1]-}
-  [[ -n ${shape} && $2 =~ ^(${shape})$ ]] || return 1
-  FIRSTBOOT_CONFIG[$1]=$2
-}
+# The bundle to install, and the time at which its certificates become valid.
+SELECTED_BUNDLE=''
+SELECTED_BUNDLE_VALID_FROM=0
 
-# START: Have WAIT seconds passed since then?
-has_firstboot_wait_expired() {
-  local moment
-  get_uptime_seconds moment
-  [[ ${FIRSTBOOT_CONFIG[WAIT]} != forever ]] && ((moment - $1 >= 10#${FIRSTBOOT_CONFIG[WAIT]}))
-}
-
-# Prints what to do after a failure. If an install was interrupted, kubelet may run what it has left.
+# Prints how to continue after a failed first boot.
+# An interrupted install gets its own hint, because kubelet may be running the files that it left behind.
 print_firstboot_retry_hint() {
-  local folder
-  for folder in "${HOST_STATE_ROOT}"/*; do
-    has_journal_entry "${folder}/transaction" begin || continue
-    printf 'An install was interrupted here. Bring its bundle again, which finishes it, or undo it: bash %s/bundle/install.sh rollback' "${folder}"
-    return 0
+  local state_dir
+  for state_dir in "${HOST_STATE_ROOT}"/*; do
+    if has_journal_entry "${state_dir}/transaction" begin; then
+      printf 'An install was interrupted here. Bring its bundle again, which finishes it, or undo it: bash %s/bundle/install.sh rollback' "${state_dir}"
+      return 0
+    fi
   done
-  printf '%s' "${TRY_AGAIN}"
+  printf '%s' "${FIRSTBOOT_RETRY_HINT}"
 }
 
-# Sets CHOSEN, and waits WAIT seconds for it. Fails if somebody installs a member here meanwhile.
+# Polls for this machine's bundle, and exits if none appears within the WAIT setting.
+# Globals:
+#   Sets SELECTED_BUNDLE, SELECTED_BUNDLE_VALID_FROM and the CANDIDATE_ arrays.
+# Returns:
+#   0 if a bundle was selected, 1 if someone else installed a member on this machine in the meantime.
 wait_for_host_bundle() {
-  local start told='' seen line
-  get_uptime_seconds start
-  log_info "Looking for this machine's bundle $(searched_places) ..."
+  local started_at listing previous_listing='' line
+  get_uptime_seconds started_at
+  log_info "Looking for this machine's bundle $(describe_search_locations) ..."
   while true; do
-    ! get_installed_member > /dev/null || return 1
+    if get_installed_member > /dev/null; then
+      return 1
+    fi
     find_candidate_bundles
-    seen=$(list_candidates)
-    [[ ${seen} == "${told}" ]] || while IFS= read -r line; do
-      log_info "${line}"
-    done <<< "${seen:-  nothing is there any more}"
-    told=${seen}
-    choose_bundle
-    [[ -z ${SELECTED_BUNDLE} ]] || return 0
-    ! has_firstboot_wait_expired "${start}" || fail_without_bundle
+    listing=$(list_candidates)
+    if [[ ${listing} != "${previous_listing}" ]]; then
+      while IFS= read -r line; do
+        log_info "${line}"
+      done <<< "${listing:-  nothing is there any more}"
+    fi
+    previous_listing=${listing}
+    select_matching_bundle
+    if [[ -n ${SELECTED_BUNDLE} ]]; then
+      return 0
+    fi
+    if has_firstboot_wait_expired "${started_at}"; then
+      die_bundle_not_found
+    fi
     sleep "${FIRSTBOOT_POLL_SECONDS}"
   done
 }
 
-# Prints where bundles are looked for.
-searched_places() {
-  local said=''
-  [[ -z ${FIRSTBOOT_CONFIG[FOLDER]} ]] || said="in ${FIRSTBOOT_CONFIG[FOLDER]}"
-  [[ -z ${FIRSTBOOT_CONFIG[MEDIUM_LABEL]} ]] || said+="${said:+, }on a medium labelled ${FIRSTBOOT_CONFIG[MEDIUM_LABEL]}"
-  printf '%s' "${said:-nowhere, as both places are switched off}"
+# Prints where the first boot searches for bundles, as the end of a sentence.
+describe_search_locations() {
+  local locations=''
+  if [[ -n ${FIRSTBOOT_CONFIG[FOLDER]} ]]; then
+    locations="in ${FIRSTBOOT_CONFIG[FOLDER]}"
+  fi
+  if [[ -n ${FIRSTBOOT_CONFIG[MEDIUM_LABEL]} ]]; then
+    locations+="${locations:+, }on a medium labelled ${FIRSTBOOT_CONFIG[MEDIUM_LABEL]}"
+  fi
+  printf '%s' "${locations:-nowhere, as both places are switched off}"
 }
 
-# Sets CANDIDATES, and what each of them is. It begins anew each time, because addresses and files may come late.
+# Finds and classifies the possible bundles in the drop directory and on the labeled drive.
+# Every call starts from scratch, because files and the machine's addresses can appear late.
+# Globals:
+#   Sets the CANDIDATE_ arrays.
 find_candidate_bundles() {
   CANDIDATE_BUNDLES=()
+  CANDIDATE_MATCHES=()
   CANDIDATE_STATUSES=()
   CANDIDATE_DIGESTS=()
   CANDIDATE_VALID_FROM=()
-  [[ -z ${FIRSTBOOT_CONFIG[FOLDER]} ]] || examine_folder "${FIRSTBOOT_CONFIG[FOLDER]}" own
-  ! mount_medium || examine_folder "${MEDIUM}" medium
+  if [[ -n ${FIRSTBOOT_CONFIG[FOLDER]} ]]; then
+    scan_directory_for_bundles "${FIRSTBOOT_CONFIG[FOLDER]}" local
+  fi
+  if mount_labeled_drive; then
+    scan_directory_for_bundles "${MEDIUM}" drive
+  fi
 }
 
-# FOLDER own|medium: Looks at bundles under any name: some systems block *.run, and FAT changes names.
-examine_folder() {
-  local file name unnamed=0
-  for file in "$1"/*; do
-    # it is still being written
-    [[ -f ${file} && ${file} != *.part ]] || continue
+# Records each possible bundle in a directory as a candidate.
+# Bundles are also recognized by their content, because some systems block *.run files and FAT changes file names.
+# Arguments:
+#   The directory, and its type: "local" (the drop directory) or "drive".
+# Globals:
+#   Appends to the CANDIDATE_ arrays.
+scan_directory_for_bundles() {
+  local directory=$1 location=$2 file name unnamed_count=0
+  for file in "${directory}"/*; do
+    # A .part file is still being written.
+    if [[ ! -f ${file} || ${file} == *.part ]]; then
+      continue
+    fi
     name=${file##*/}
     name=${name,,}
     if [[ ${name} == *.run.[0-9][0-9][0-9]* ]]; then
-      note_candidate "${file}" "is a part of a bundle: put the parts together, in order, into one file" '' 0
-    elif [[ ${name} == *.run ]] || { ((unnamed += 1, unnamed <= MOST_UNNAMED)) && read_bundle_label "${file}" > /dev/null; }; then
-      examine_bundle "${file}" "$2"
+      add_candidate "${file}" no "is a part of a bundle: put the parts together, in order, into one file" '' 0
+    elif [[ ${name} == *.run ]]; then
+      classify_bundle "${file}" "${location}"
+    else
+      unnamed_count=$((unnamed_count + 1))
+      if ((unnamed_count <= MAX_UNNAMED_CANDIDATES)) && read_bundle_label "${file}" > /dev/null; then
+        classify_bundle "${file}" "${location}"
+      fi
     fi
   done
 }
 
-# FILE VERDICT DIGEST MOMENT
-note_candidate() {
-  CANDIDATE_BUNDLES+=("$1")
-  CANDIDATE_STATUSES+=("$2")
-  CANDIDATE_DIGESTS+=("$3")
-  CANDIDATE_VALID_FROM+=("$4")
+# Appends one file to the CANDIDATE_ arrays.
+# Arguments:
+#   The path, whether it is this machine's bundle (yes or no), its description, its payload digest, and the time at
+#   which its certificates become valid.
+add_candidate() {
+  local file=$1 matches=$2 description=$3 digest=$4 valid_from=$5
+  CANDIDATE_BUNDLES+=("${file}")
+  CANDIDATE_MATCHES+=("${matches}")
+  CANDIDATE_STATUSES+=("${description}")
+  CANDIDATE_DIGESTS+=("${digest}")
+  CANDIDATE_VALID_FROM+=("${valid_from}")
 }
 
-# FILE own|medium: Only root may have written a file in our own folder, because it is run as root.
-examine_bundle() {
-  local words line code=0 digest='' moment=0 whom='' verdict
-  if [[ $2 == own ]] && ! is_roots_alone "$1"; then
-    verdict="is not root's alone, or its folder is not, and was not looked into"
-  elif ! demands_signature && ! read_bundle_label "$1" > /dev/null; then
-    verdict="is no bundle"
+# Determines whether a file is an intact bundle for this machine, and records it as a candidate either way.
+# Arguments:
+#   The file, and the type of its directory: "local" (the drop directory) or "drive".
+# Globals:
+#   Appends to the CANDIDATE_ arrays.
+classify_bundle() {
+  local file=$1 location=$2 identity line status=0 digest='' valid_from=0 host='' matches=no description
+  # Identifying a bundle can execute it as root, so a local file that another user could have written is skipped.
+  if [[ ${location} == local ]] && ! is_writable_only_by_root "${file}"; then
+    description="is not root's alone, or its folder is not, and was not looked into"
+  elif ! demands_signature && ! read_bundle_label "${file}" > /dev/null; then
+    description="is no bundle"
   else
-    words=$(identify_bundle "$1") || code=$?
-    verdict="is damaged"
+    identity=$(identify_bundle "${file}") || status=$?
+    description="is damaged"
     while read -r line; do
       case ${line} in
-        'host '*) whom=${line#host } ;;
+        'host '*) host=${line#host } ;;
         'digest '*) digest=${line#digest } ;;
-        'valid-from '*) moment=${line#valid-from } ;;
-        'error: '*) verdict="is refused: ${line#error: }" ;;
+        'valid-from '*) valid_from=${line#valid-from } ;;
+        'error: '*) description="is refused: ${line#error: }" ;;
         *) ;;
       esac
-    done <<< "${words}"
-    [[ ! ${digest} =~ ^[0-9a-f]{64}$ ]] || case ${code} in
-      0) verdict=mine ;;
-      "${EXIT_WRONG_HOST}") verdict="is for ${whom:-no machine}" ;;
-      *) ;;
-    esac
+    done <<< "${identity}"
+    if [[ ${digest} =~ ^[0-9a-f]{64}$ ]]; then
+      if ((status == 0)); then
+        matches=yes
+        description="is for this machine"
+      elif ((status == EXIT_WRONG_HOST)); then
+        description="is for ${host:-no machine}"
+      fi
+    fi
   fi
-  # bundles of version 0.1 do not say it
-  [[ ${moment} =~ ^[1-9][0-9]{0,11}$ ]] || moment=0
-  note_candidate "$1" "${verdict}" "${digest}" "${moment}"
+  # Bundles of version 0.1 do not report valid-from.
+  if [[ ! ${valid_from} =~ ^[1-9][0-9]{0,11}$ ]]; then
+    valid_from=0
+  fi
+  add_candidate "${file}" "${matches}" "${description}" "${digest}" "${valid_from}"
 }
 
-# FILE: Can nobody but root write to it or its folder?
-is_roots_alone() {
-  local path facts
-  for path in "$1" "${1%/*}"; do
-    facts=$(stat -c '%u %a' -- "${path}") || return 1
-    [[ ! -L ${path} && ${facts} =~ ^0\ [0-7]*[0145][0145]$ ]] || return 1
-  done
-}
-
-# Sets CHOSEN if there is one for this machine. The same bundle may be in two places.
-choose_bundle() {
-  local index other=''
-  SELECTED_BUNDLE=''
-  for index in "${!CANDIDATE_BUNDLES[@]}"; do
-    [[ ${CANDIDATE_STATUSES[index]} == mine ]] || continue
-    if [[ -z ${SELECTED_BUNDLE} ]]; then
-      SELECTED_BUNDLE=${CANDIDATE_BUNDLES[index]} SELECTED_BUNDLE_VALID_FROM=${CANDIDATE_VALID_FROM[index]} other=${CANDIDATE_DIGESTS[index]}
-    elif [[ ${CANDIDATE_DIGESTS[index]} != "${other}" ]]; then
-      die "${EXIT_PREFLIGHT}" "there are two different bundles for this machine: ${SELECTED_BUNDLE} and ${CANDIDATE_BUNDLES[index]}" \
-        "Take away the one that is not meant." "${TRY_AGAIN}"
+# Returns 0 if a file and its directory are owned by root, are not symlinks, and are writable by no other user.
+# Arguments:
+#   The file.
+is_writable_only_by_root() {
+  local file=$1 path owner_and_mode
+  for path in "${file}" "${file%/*}"; do
+    owner_and_mode=$(stat -c '%u %a' -- "${path}") || return 1
+    if [[ -L ${path} || ! ${owner_and_mode} =~ ^0\ [0-7]*[0145][0145]$ ]]; then
+      return 1
     fi
   done
 }
 
-# Prints a line for each file that was found.
+# Selects the candidate that is this machine's bundle, if there is one.
+# Exits if two different bundles match. Several copies of the same bundle are allowed.
+# Globals:
+#   Sets SELECTED_BUNDLE (empty if no candidate matches) and SELECTED_BUNDLE_VALID_FROM.
+select_matching_bundle() {
+  local index selected_digest=''
+  SELECTED_BUNDLE=''
+  for index in "${!CANDIDATE_BUNDLES[@]}"; do
+    if [[ ${CANDIDATE_MATCHES[index]} == no ]]; then
+      continue
+    fi
+    if [[ -z ${SELECTED_BUNDLE} ]]; then
+      SELECTED_BUNDLE=${CANDIDATE_BUNDLES[index]}
+      SELECTED_BUNDLE_VALID_FROM=${CANDIDATE_VALID_FROM[index]}
+      selected_digest=${CANDIDATE_DIGESTS[index]}
+    elif [[ ${CANDIDATE_DIGESTS[index]} != "${selected_digest}" ]]; then
+      die "${EXIT_PREFLIGHT}" \
+        "there are two different bundles for this machine: ${SELECTED_BUNDLE} and ${CANDIDATE_BUNDLES[index]}" \
+        "Take away the one that is not meant." "${FIRSTBOOT_RETRY_HINT}"
+    fi
+  done
+}
+
+# Prints one line for each candidate, and the mount error if the labeled drive could not be mounted.
 list_candidates() {
   local index
   for index in "${!CANDIDATE_BUNDLES[@]}"; do
-    printf '  %s %s\n' "${CANDIDATE_BUNDLES[index]//[[:cntrl:]]/?}" "${CANDIDATE_STATUSES[index]/#mine/is for this machine}"
+    printf '  %s %s\n' "${CANDIDATE_BUNDLES[index]//[[:cntrl:]]/?}" "${CANDIDATE_STATUSES[index]}"
   done
-  [[ -z ${MEDIUM_FAULT} ]] || printf '  %s\n' "${MEDIUM_FAULT}"
-}
-
-fail_without_bundle() {
-  local -a told=()
-  mapfile -t told < <(list_candidates)
-  ((${#CANDIDATE_BUNDLES[@]} > 0)) || told+=("There is no *.run at all. There is no bundle under another name either.")
-  [[ -z ${FIRSTBOOT_CONFIG[FOLDER]} || -d ${FIRSTBOOT_CONFIG[FOLDER]} ]] || told+=("There is no folder ${FIRSTBOOT_CONFIG[FOLDER]}.")
-  if [[ -z ${MEDIUM_FAULT} && -n ${FIRSTBOOT_CONFIG[MEDIUM_LABEL]} ]]; then
-    told+=("${MEDIUM_OF:-No disk}${MEDIUM_OF:+ was looked at (its top folder), which} has the label ${FIRSTBOOT_CONFIG[MEDIUM_LABEL]}.")
+  if [[ -n ${MEDIUM_FAULT} ]]; then
+    printf '  %s\n' "${MEDIUM_FAULT}"
   fi
-  die "${EXIT_WRONG_HOST}" "no bundle for this machine ($(host_name)) was found $(searched_places)" "${told[@]}" "$(print_firstboot_retry_hint)"
 }
 
-# Sets MEDIUM to where the medium with our label is mounted; fails without one.
-mount_medium() {
-  local device=/dev/disk/by-label/${FIRSTBOOT_CONFIG[MEDIUM_LABEL]} id
-  [[ -n ${FIRSTBOOT_CONFIG[MEDIUM_LABEL]} ]] || return 1
+# Reports what the search found instead of this machine's bundle, and exits with EXIT_WRONG_HOST.
+die_bundle_not_found() {
+  local directory=${FIRSTBOOT_CONFIG[FOLDER]} label=${FIRSTBOOT_CONFIG[MEDIUM_LABEL]}
+  local -a details=()
+  mapfile -t details < <(list_candidates)
+  if ((${#CANDIDATE_BUNDLES[@]} == 0)); then
+    details+=("There is no *.run at all. There is no bundle under another name either.")
+  fi
+  if [[ -n ${directory} && ! -d ${directory} ]]; then
+    details+=("There is no folder ${directory}.")
+  fi
+  if [[ -z ${MEDIUM_FAULT} && -n ${label} ]]; then
+    if [[ -n ${MEDIUM_OF} ]]; then
+      details+=("${MEDIUM_OF} was looked at (its top folder), which has the label ${label}.")
+    else
+      details+=("No disk has the label ${label}.")
+    fi
+  fi
+  die "${EXIT_WRONG_HOST}" "no bundle for this machine ($(host_name)) was found $(describe_search_locations)" \
+    "${details[@]}" "$(print_firstboot_retry_hint)"
+}
+
+# Mounts the drive that has the configured label read-only, unless the same drive is already mounted.
+# Globals:
+#   Sets MEDIUM, MEDIUM_OF, MEDIUM_ID and MEDIUM_FAULT.
+# Returns:
+#   1 if no label is configured, no drive has the label, or the mount fails.
+mount_labeled_drive() {
+  local label=${FIRSTBOOT_CONFIG[MEDIUM_LABEL]} device drive_id
+  [[ -n ${label} ]] || return 1
+  device=/dev/disk/by-label/${label}
   if [[ ! -b ${device} ]] && has_command blkid; then
-    device=$(blkid --label "${FIRSTBOOT_CONFIG[MEDIUM_LABEL]}" 2> /dev/null) || device=''
+    device=$(blkid --label "${label}" 2> /dev/null) || device=''
   fi
-  id=$(readlink -f -- "${device:-/}")$(blkid --probe --match-tag UUID --output value -- "${device}" 2> /dev/null || true)
-  if [[ -n ${MEDIUM} && ${device} == "${MEDIUM_OF}" && ${id} == "${MEDIUM_ID}" ]]; then
+  drive_id=$(readlink -f -- "${device:-/}")
+  drive_id+=$(blkid --probe --match-tag UUID --output value -- "${device}" 2> /dev/null || true)
+  if [[ -n ${MEDIUM} && ${device} == "${MEDIUM_OF}" && ${drive_id} == "${MEDIUM_ID}" ]]; then
     return 0
   fi
   unmount_medium
   MEDIUM_FAULT=''
-  [[ -n ${device} && -b ${device} ]] || return 1
+  [[ -b ${device} ]] || return 1
   mount_read_only "${device}" || return 1
-  MEDIUM_OF=${device} MEDIUM_ID=${id}
+  MEDIUM_OF=${device}
+  MEDIUM_ID=${drive_id}
 }

@@ -1,67 +1,100 @@
 # shellcheck shell=bash
-# What hygiene's checks have found, and exceptions (--allow).
+# Helpers for the hygiene checks: finding files, reporting them, and applying the --allow exceptions.
 
-# NAME TEXT HINT FILE...: Gives a verdict that names these files, as far as they are not allowed.
+readonly MAX_LISTED_FILES=10
+
+declare -gA USED_EXCEPTIONS=() # The keys are the --allow paths that matched a finding.
+EXISTING_PATHS=()              # The result of find_existing_paths.
+
+# Records a hygiene check as failed if it found a file that --allow does not exempt, and as ok otherwise.
+# Arguments:
+#   The check name, the failure message, the hint, and then the files that the check found, if any.
+# Globals:
+#   Adds to USED_EXCEPTIONS.
 report_file_findings() {
-  local name=$1 text=$2 hint=$3 listed='' count=0 file allowed=''
+  local check=$1 message=$2 hint=$3 file count=0 listed_files='' allowed_files=''
   local -A seen=()
   shift 3
   for file in "$@"; do
-    # a folder that is mounted twice is searched twice
-    [[ -z ${seen[${file}]-} ]] || continue
+    # A directory that is mounted twice is scanned twice.
+    if [[ -n ${seen[${file}]-} ]]; then
+      continue
+    fi
     seen[${file}]=yes
     file=${file#"${ROOT}"}
-    if is_allowed "${file}"; then
-      ALLOWED_FOUND[${file}]=yes
-      allowed+=" ${file}"
+    if is_hygiene_exception "${file}"; then
+      USED_EXCEPTIONS[${file}]=yes
+      allowed_files+=" ${file}"
       continue
     fi
     count=$((count + 1))
-    # a name could look like another line, or control the terminal
-    [[ ${file} != *[[:cntrl:]]* ]] || printf -v file '%q' "${file}"
-    ((count > MAX_LISTED_FILES)) || listed+=" ${file}"
+    # Control characters in a file name could forge an output line or control the terminal.
+    if [[ ${file} == *[[:cntrl:]]* ]]; then
+      printf -v file '%q' "${file}"
+    fi
+    if ((count <= MAX_LISTED_FILES)); then
+      listed_files+=" ${file}"
+    fi
   done
-  ((count <= MAX_LISTED_FILES)) || listed+=" and $((count - MAX_LISTED_FILES)) more"
+  if ((count > MAX_LISTED_FILES)); then
+    listed_files+=" and $((count - MAX_LISTED_FILES)) more"
+  fi
   if ((count > 0)); then
-    record_verdict "${name}" failed "${text}:${listed}" "${hint}"
+    record_verdict "${check}" failed "${message}:${listed_files}" "${hint}"
   else
-    record_verdict "${name}" ok "none${allowed:+ but what is allowed:}${allowed}"
+    record_verdict "${check}" ok "none${allowed_files:+ but what is allowed:}${allowed_files}"
   fi
 }
 
-declare -gA ALLOWED_FOUND=()
-
-is_allowed() {
-  local path
-  for path in "${ALLOWED[@]}"; do
-    [[ ${path} != "$1" ]] || return 0
+# Returns 0 if a path was passed to --allow.
+# Arguments:
+#   The path, relative to the image's root.
+is_hygiene_exception() {
+  local path=$1 allowed_path
+  for allowed_path in "${ALLOWED[@]}"; do
+    if [[ ${allowed_path} == "${path}" ]]; then
+      return 0
+    fi
   done
   return 1
 }
 
-# One day they would let something else through.
-warn_of_unused_exceptions() {
+# Warns about each --allow path that matched no finding, because a stale exception could hide a future one.
+warn_about_unused_exceptions() {
   local path
   for path in "${ALLOWED[@]}"; do
-    [[ -n ${ALLOWED_FOUND[${path}]-} ]] || warn "--allow ${path}: nothing was found there, so the exception is not needed"
+    if [[ -z ${USED_EXCEPTIONS[${path}]-} ]]; then
+      warn "--allow ${path}: nothing was found there, so the exception is not needed"
+    fi
   done
 }
 
-# NAME: Fails this check if find, xargs or grep is missing.
+# Records a hygiene check as failed if find, xargs or grep is missing.
+# Arguments:
+#   The check name.
+# Returns:
+#   0 if a tool is missing, so the check cannot run; 1 otherwise.
 fail_if_scan_tools_missing() {
+  local check=$1
   [[ -n ${MISSING_SCAN_TOOLS} ]] || return 1
-  record_verdict "$1" failed "cannot be told: these programs are missing:${MISSING_SCAN_TOOLS}" "Check the image from outside: hygiene --root DIR"
+  record_verdict "${check}" failed "cannot be told: these programs are missing:${MISSING_SCAN_TOOLS}" \
+    "Check the image from outside: hygiene --root DIR"
 }
 
-# find_existing_paths PATTERN...: Sets EXISTING to what there is in the image.
-EXISTING_PATHS=()
+# Finds the paths in the image that match glob patterns, including dangling symlinks.
+# Arguments:
+#   The patterns, relative to the image's root.
+# Globals:
+#   Sets EXISTING_PATHS. Each path starts with ROOT.
 find_existing_paths() {
   local pattern path
   EXISTING_PATHS=()
   for pattern in "$@"; do
-    # shellcheck disable=SC2231  # the pattern is to be expanded
+    # shellcheck disable=SC2231 # The pattern must be expanded.
     for path in "${ROOT}"${pattern}; do
-      [[ ! -e ${path} && ! -L ${path} ]] || EXISTING_PATHS+=("${path}")
+      if [[ -e ${path} || -L ${path} ]]; then
+        EXISTING_PATHS+=("${path}")
+      fi
     done
   done
 }

@@ -1,167 +1,216 @@
 # shellcheck shell=bash
-# The first boot of an image, before kubelet starts. In an image for all hosts it finds this machine's bundle and runs it; an image of one host finishes
-# its own install.
+# The `firstboot` verb, which runs before kubelet on a machine that was started from a golden image.
+#
+# An image baked from the base bundle finds this machine's bundle and runs it. An image baked from a host's bundle
+# finishes its own install.
 
+# Installs this machine's etcd member, then disables the first-boot unit.
 do_firstboot() {
+  local unit=${FIRSTBOOT_UNIT##*/}
   is_installed_copy || die_usage "firstboot is for the copy that bake left in an image"
   at_exit unmount_medium
   load_firstboot_settings
   if [[ ${CONF[KIND]} == host ]]; then
-    first_boot_of_host
+    finish_baked_host_install
   else
-    first_boot_of_image
+    find_and_install_host_bundle
   fi
   unmount_medium
   log_info "The first boot is done."
   if has_command systemctl; then
-    control_unit "${FIRSTBOOT_UNIT##*/}" disable || warn "${FIRSTBOOT_UNIT##*/} could not be disabled; it does nothing at the next boot"
+    control_unit "${unit}" disable || warn "${unit} could not be disabled; it does nothing at the next boot"
   fi
 }
 
-# Only the static Pod is missing, and `install` does the rest.
-first_boot_of_host() {
+# Finishes the install on an image that was baked from a host's bundle, unless that has already happened.
+# Only the static Pod manifest is still missing, and the normal install adds it.
+# Globals:
+#   Sets FILES_IN_PLACE and CONF[IMAGES_FILE]. Changes VERB for the duration of the install.
+finish_baked_host_install() {
   if [[ -d ${HOST_STATE_DIR}/generations ]] && ! has_interrupted_transaction; then
     log_info "This machine is a member already: ${CONF[HOST]} of ${CONF[CLUSTER]}."
     return 0
   fi
-  await_address
+  wait_for_host_address
   wait_for_clock "${CONF[NOT_BEFORE]}"
   require_target_host
-  must_be_as_baked
-  # all that was baked is there, so that a failed install undoes only itself
-  [[ $(read_journal_entry "${HOST_STATE_DIR}/transaction" begin || true) != 'bake '* ]] || discard_journals "${HOST_STATE_DIR}/transaction"
+  require_intact_baked_files
+  # All baked files are intact, so a leftover bake journal is obsolete. A failed install must not roll back the bake.
+  if [[ $(read_journal_entry "${HOST_STATE_DIR}/transaction" begin || true) == 'bake '* ]]; then
+    discard_journals "${HOST_STATE_DIR}/transaction"
+  fi
   FILES_IN_PLACE=yes
-  # an image keeps them in one file, wherever they were in the bundle
-  ((${#IMAGE_ARCHIVES[@]} == 0)) || CONF[IMAGES_FILE]=${BAKED_IMAGES_ARCHIVE##*/}
+  # A golden image stores container images in a separate file, even if they were embedded in the bundle.
+  if ((${#IMAGE_ARCHIVES[@]} > 0)); then
+    CONF[IMAGES_FILE]=${BAKED_IMAGES_ARCHIVE##*/}
+  fi
   VERB=install
   do_install
   VERB=firstboot
 }
 
-# An interface may get its address late.
-await_address() {
-  local start
-  get_uptime_seconds start
-  until has_address "${CONF[ADDRESS]}" || has_firstboot_wait_expired "${start}"; do
+# Waits until a network interface has the host's address, or until the WAIT setting expires.
+wait_for_host_address() {
+  local started_at
+  get_uptime_seconds started_at
+  until has_address "${CONF[ADDRESS]}" || has_firstboot_wait_expired "${started_at}"; do
     sleep "${FIRSTBOOT_POLL_SECONDS}"
   done
 }
 
-# MOMENT: Certificates are not valid before this moment, and a new machine may get the time late. If it does not, the install refuses.
+# Waits until the system clock reaches the start of the certificates' validity, or until the WAIT setting expires.
+# A new machine may synchronize its clock late. If the wait expires, the install's clock check fails.
+# Arguments:
+#   The time at which the certificates become valid, in seconds since the epoch.
 wait_for_clock() {
-  local start moment asked=no
-  get_uptime_seconds start
-  get_epoch_seconds moment
-  until ((moment >= $1)) || has_firstboot_wait_expired "${start}"; do
-    [[ ${asked} == yes ]] || log_info "This machine's clock says $(iso_time "${moment}"), and its certificates are valid only from $(iso_time "$1"). Waiting for the clock to be set ..."
-    asked=yes
+  local valid_from=$1 started_at now announced=no
+  get_uptime_seconds started_at
+  get_epoch_seconds now
+  until ((now >= valid_from)) || has_firstboot_wait_expired "${started_at}"; do
+    if [[ ${announced} == no ]]; then
+      log_info "This machine's clock says $(iso_time "${now}")," \
+        "and its certificates are valid only from $(iso_time "${valid_from}"). Waiting for the clock to be set ..."
+      announced=yes
+    fi
     sleep "${FIRSTBOOT_POLL_SECONDS}"
-    get_epoch_seconds moment
+    get_epoch_seconds now
   done
 }
 
-# Nobody may have changed what was baked.
-must_be_as_baked() {
-  local path index sum
+# Exits with EXIT_DAMAGED if any baked file no longer matches MANIFEST.
+require_intact_baked_files() {
+  local path index checksum
   local -a problems=()
-  cache_file_attributes "${ENTRY_PATH[@]/#/"${ROOT}"}" "${PAYLOAD_DIR}/images/LIST" "${PAYLOAD_DIR}/images/PIECES" "${PAYLOAD_DIR}/files${POD_MANIFEST}"
+  cache_file_attributes "${ENTRY_PATH[@]/#/"${ROOT}"}" "${PAYLOAD_DIR}/images/LIST" "${PAYLOAD_DIR}/images/PIECES" \
+    "${PAYLOAD_DIR}/files${POD_MANIFEST}"
   for index in "${!ENTRY_PATH[@]}"; do
     path=${ENTRY_PATH[index]}
     if [[ ${path} == /* && ${path} != "${POD_MANIFEST}" ]]; then
-      has_file_attributes "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}" || problems+=("${path} is not as it was baked")
+      if ! has_file_attributes "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
+        problems+=("${path} is not as it was baked")
+      fi
     elif [[ ${path} == /* || ${path} == images/@(LIST|PIECES) ]]; then
+      # These files are stored next to the installer rather than at their destinations.
       get_payload_path "${path}" path
-      get_file_attribute "${path}" sha256 sum
-      [[ ${sum} == "${ENTRY_SHA[index]}" ]] || problems+=("${path} is not as it was baked")
+      get_file_attribute "${path}" sha256 checksum
+      if [[ ${checksum} != "${ENTRY_SHA[index]}" ]]; then
+        problems+=("${path} is not as it was baked")
+      fi
     fi
   done
-  ((${#problems[@]} == 0)) || die "${EXIT_DAMAGED}" "this image was changed after it was baked; nothing was started" "${problems[@]}"
+  if ((${#problems[@]} > 0)); then
+    die "${EXIT_DAMAGED}" "this image was changed after it was baked; nothing was started" "${problems[@]}"
+  fi
 }
 
-# Finds this machine's bundle, runs it, and removes it.
-first_boot_of_image() {
+# Finds this machine's bundle, runs it, and deletes it from the drop directory.
+# If a member is already installed, only deletes leftover copies of the installed bundle.
+find_and_install_host_bundle() {
   local member
   if ! get_installed_member > /dev/null; then
     require_intact_signature_verifier
     if wait_for_host_bundle; then
       wait_for_clock "${SELECTED_BUNDLE_VALID_FROM}"
-      install_chosen
-      remove_bundles ''
+      install_host_bundle "${SELECTED_BUNDLE}"
+      remove_host_bundles ''
       return 0
     fi
   fi
   member=$(get_installed_member)
   log_info "This machine is a member already: ${member#* }."
   find_candidate_bundles
-  remove_bundles "${member%% *}"
+  remove_host_bundles "${member%% *}"
 }
 
-# If the image demands signatures, nobody may have changed what checks them.
+# Exits with EXIT_DAMAGED if the image requires signatures and bundlegen-apply or the allowed signers have changed.
 require_intact_signature_verifier() {
   local path index
-  demands_signature || return 0
+  if ! demands_signature; then
+    return 0
+  fi
   cache_file_attributes "${APPLY_COMMAND_PATH}" "${ALLOWED_SIGNERS}"
   for path in "${APPLY_COMMAND_PATH}" "${ALLOWED_SIGNERS}"; do
     index=${ENTRY_INDEX[${path}]-}
-    if [[ -z ${index} ]] || ! has_file_attributes "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
+    if [[ -z ${index} ]] \
+      || ! has_file_attributes "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
       die "${EXIT_DAMAGED}" "${path}, which demands a signature, is not as it was baked; nothing was run"
     fi
   done
 }
 
-# Prints "DIGEST HOST of CLUSTER" of a finished install; fails without one.
+# Identifies the etcd member whose install has completed on this machine.
+# Outputs:
+#   "DIGEST HOST of CLUSTER", where DIGEST is the payload digest of the installed bundle.
+# Returns:
+#   1 if no install has completed.
 get_installed_member() {
-  local folder line host='' cluster=''
-  for folder in "${HOST_STATE_ROOT}"/*; do
-    [[ -d ${folder}/generations && -f ${folder}/bundle/bundle.conf ]] || continue
-    ! has_journal_entry "${folder}/transaction" begin || continue
+  local state_dir line host='' cluster=''
+  for state_dir in "${HOST_STATE_ROOT}"/*; do
+    if [[ ! -d ${state_dir}/generations || ! -f ${state_dir}/bundle/bundle.conf ]] \
+      || has_journal_entry "${state_dir}/transaction" begin; then
+      continue
+    fi
     while IFS= read -r line; do
       case ${line} in
         HOST=*) host=${line#*=} ;;
         CLUSTER=*) cluster=${line#*=} ;;
         *) ;;
       esac
-    done < "${folder}/bundle/bundle.conf"
-    printf '%s %s of %s' "$(sha256 "${folder}/bundle/MANIFEST")" "${host//\'/}" "${cluster//\'/}"
+    done < "${state_dir}/bundle/bundle.conf"
+    printf '%s %s of %s' "$(sha256 "${state_dir}/bundle/MANIFEST")" "${host//\'/}" "${cluster//\'/}"
     return 0
   done
   return 1
 }
 
-# Runs the bundle as somebody would by hand.
-install_chosen() {
-  local code=0 unlock=${FIRSTBOOT_CONFIG[UNLOCK_FILE]}
-  local -a words=(install) hints=()
-  if [[ -n ${unlock} ]]; then
-    [[ ${unlock} == /* ]] || unlock=${SELECTED_BUNDLE%/*}/${unlock}
+# Runs a bundle's install, passing the configured unlock file. If the install fails, exits with its status.
+# Arguments:
+#   The bundle file.
+install_host_bundle() {
+  local bundle=$1 status=0 unlock_file=${FIRSTBOOT_CONFIG[UNLOCK_FILE]}
+  local -a arguments=(install) hints=()
+  if [[ -n ${unlock_file} && ${unlock_file} != /* ]]; then
+    unlock_file=${bundle%/*}/${unlock_file}
   fi
-  if [[ -f ${unlock} ]]; then
-    words+=(--unlock-file "${unlock}")
-  elif [[ -n ${unlock} ]]; then
-    warn "there is no file ${unlock}, which UNLOCK_FILE in ${FIRSTBOOT_SETTINGS} names"
+  if [[ -f ${unlock_file} ]]; then
+    arguments+=(--unlock-file "${unlock_file}")
+  elif [[ -n ${unlock_file} ]]; then
+    warn "there is no file ${unlock_file}, which UNLOCK_FILE in ${FIRSTBOOT_SETTINGS} names"
   fi
-  log_info "Installing from ${SELECTED_BUNDLE} ..."
-  run_bundle "${SELECTED_BUNDLE}" "${words[@]}" || code=$?
-  ((code != EXIT_USAGE)) || hints=("Here, the file with the unlock code of sealed keys is named by UNLOCK_FILE in ${FIRSTBOOT_SETTINGS}.")
+  log_info "Installing from ${bundle} ..."
+  run_bundle "${bundle}" "${arguments[@]}" || status=$?
+  if ((status == EXIT_USAGE)); then
+    hints=("Here, the file with the unlock code of sealed keys is named by UNLOCK_FILE in ${FIRSTBOOT_SETTINGS}.")
+  fi
   hints+=("$(print_firstboot_retry_hint)")
-  ((code == 0)) || die "${code}" "${SELECTED_BUNDLE} did not install (exit code ${code}): see its messages above" "${hints[@]}"
+  if ((status != 0)); then
+    die "${status}" "${bundle} did not install (exit code ${status}): see its messages above" "${hints[@]}"
+  fi
 }
 
-# DIGEST: Removes this machine's bundles, which hold its keys, from the folder: those with this digest, or all if it is empty. Nothing is
-# removed from a medium.
-remove_bundles() {
-  local index file unlock=${FIRSTBOOT_CONFIG[UNLOCK_FILE]}
+# Deletes this machine's bundles and the unlock file from the drop directory, because they contain secrets.
+# Warns about other candidates in that directory. Never deletes anything from the labeled drive.
+# Arguments:
+#   The payload digest of the bundles to delete, or an empty string for all of this machine's bundles.
+remove_host_bundles() {
+  local digest=$1 index file directory=${FIRSTBOOT_CONFIG[FOLDER]} unlock_file=${FIRSTBOOT_CONFIG[UNLOCK_FILE]}
   for index in "${!CANDIDATE_BUNDLES[@]}"; do
     file=${CANDIDATE_BUNDLES[index]}
-    [[ ${file} == "${FIRSTBOOT_CONFIG[FOLDER]}"/* ]] || continue
-    if [[ ${CANDIDATE_STATUSES[index]} != mine ]]; then
+    if [[ ${file} != "${directory}"/* ]]; then
+      continue
+    fi
+    if [[ ${CANDIDATE_MATCHES[index]} == no ]]; then
       warn "${file} stays: it ${CANDIDATE_STATUSES[index]}. If it holds keys, delete it."
-    elif [[ -z $1 || ${CANDIDATE_DIGESTS[index]} == "$1" ]]; then
+    elif [[ -z ${digest} || ${CANDIDATE_DIGESTS[index]} == "${digest}" ]]; then
       remove_firstboot_bundle "${file}"
     fi
   done
-  if [[ -n ${unlock} && -n ${FIRSTBOOT_CONFIG[FOLDER]} ]]; then
-    [[ ${unlock} == /* ]] || unlock=${FIRSTBOOT_CONFIG[FOLDER]}/${unlock}
-    [[ ${unlock} != "${FIRSTBOOT_CONFIG[FOLDER]}"/* || ! -e ${unlock} ]] || remove_firstboot_bundle "${unlock}"
+  if [[ -n ${unlock_file} && -n ${directory} ]]; then
+    if [[ ${unlock_file} != /* ]]; then
+      unlock_file=${directory}/${unlock_file}
+    fi
+    if [[ ${unlock_file} == "${directory}"/* && -e ${unlock_file} ]]; then
+      remove_firstboot_bundle "${unlock_file}"
+    fi
   fi
 }

@@ -1,3 +1,5 @@
 # shellcheck shell=bash
-# The part of bundlegen's installer that only images need: bake, hygiene and firstboot. install.sh reads this file for these verbs, if its SHA-256 is
-# the one in MANIFEST. It is the same in every bundle that has it.
+# The part of bundlegen's installer that only golden images need: the verbs bake, hygiene and firstboot.
+#
+# install.sh sources this script for those verbs after checking its SHA-256 against MANIFEST. The script is identical in
+# every bundle that contains it.

@@ -1,0 +1,68 @@
+# shellcheck shell=bash
+# The state of the Kubernetes API server on this host.
+
+readonly API_SERVER_PORT=6443
+
+# Returns 0 if this host has a static Pod manifest for the API server, and so is already a control plane.
+has_api_server_manifest() {
+  [[ -f ${API_SERVER_MANIFEST} ]]
+}
+
+# Sends an anonymous GET request to the API server on this host.
+# Arguments:
+#   The URL path.
+# Globals:
+#   Sets HTTP_STATUS and HTTP_BODY.
+api_server_request() {
+  local url_path=$1 endpoint
+  format_host_port "${CONF[ADDRESS]}" "${API_SERVER_PORT}" endpoint
+  read_http_response < <(
+    exec timeout "${REQUEST_TIMEOUT_SECONDS}" openssl s_client -quiet -connect "${endpoint}" \
+      -CAfile "${CONF[PKI_DIR]}/ca.crt" -verify_return_error -verify_ip "${CONF[ADDRESS]}" \
+      9>&- 2> /dev/null <<< "GET ${url_path} HTTP/1.0"$'\r\n\r'
+  )
+}
+
+# Prints the PID of the API server, or nothing if it is not running.
+get_api_server_pid() {
+  local comm_file process_name
+  for comm_file in /proc/[0-9]*/comm; do
+    if read -r process_name 2> /dev/null < "${comm_file}" && [[ ${process_name} == kube-apiserver ]]; then
+      printf '%s' "${comm_file//[!0-9]/}"
+      return 0
+    fi
+  done
+}
+
+# Prints the API server's --etcd-servers URLs, one per line.
+# They are read from the running process, or from the static Pod manifest if the API server is not running.
+get_api_server_etcd_endpoints() {
+  local pid urls
+  pid=$(get_api_server_pid)
+  urls=$(
+    { tr '\0' '\n' < "/proc/${pid:-none}/cmdline" || cat -- "${API_SERVER_MANIFEST}"; } 2> /dev/null \
+      | sed -n 's/^ *\(- \)\?--etcd-servers=//p'
+  ) || true
+  printf '%s\n' "${urls//,/$'\n'}"
+}
+
+# Returns 0 if the running API server must be restarted to load a changed etcd CA file.
+# The API server reads the CA file only at startup, but reads its client certificate for every connection. No restart
+# is needed while the file contains two CAs, because the previous CA is still valid.
+is_api_server_restart_needed() {
+  local ca_file=${CONF[PKI_DIR]}/etcd/ca.crt ca_pem pid process_stat uptime now started_at
+  local -a stat_fields
+  read_text "${ca_file}" ca_pem
+  if [[ ${ca_pem} == *'-----BEGIN '*'-----BEGIN '* ]]; then
+    return 1
+  fi
+  pid=$(get_api_server_pid)
+  [[ -n ${pid} ]] || return 1
+  read_text "/proc/${pid}/stat" process_stat 2> /dev/null || return 1
+  # Of the fields after the process name, the one at index 19 is the start time, in hundredths of a second since boot.
+  read -r -a stat_fields <<< "${process_stat##*) }"
+  get_uptime_seconds uptime
+  get_epoch_seconds now
+  started_at=$((now - uptime + stat_fields[19] / 100))
+  (($(stat -c %Y -- "${ca_file}") > started_at))
+}

@@ -1,0 +1,38 @@
+# shellcheck shell=bash
+# The `join` verb, which prepares the join of another control plane.
+
+# Uploads the cluster's shared certificates, creates a token, and prints the `kubeadm join` command for JOINING_HOST.
+do_join() {
+  local control_plane address='' upload_output join_command
+  for control_plane in ${CONF[CONTROL_PLANES]}; do
+    if [[ ${control_plane%%=*} == "${JOINING_HOST}" ]]; then
+      address=${control_plane#*=}
+    fi
+  done
+  if [[ -z ${address} ]]; then
+    die "${EXIT_USAGE}" \
+      "${JOINING_HOST} is no control plane of ${CONF[CLUSTER]}; there are: ${CONF[CONTROL_PLANES]}" \
+      "Add it to controlPlane.hosts, build, and run this host's new bundle first."
+  fi
+  if ! has_api_server_manifest; then
+    die "${EXIT_PREFLIGHT}" "this host is no control plane yet" \
+      "Run this on one whose API server runs."
+  fi
+
+  # kubeadm would upload this host's etcd client certificate and key, which would then overwrite those of the joining
+  # host. It skips files that do not exist, so it is given a configuration with nonexistent paths.
+  create_private_dir
+  write_private_file join.yaml \
+    sed 's/^\( *\(caFile\|certFile\|keyFile\): \).*/\1\/not\/handed\/on/' "${CONF[KUBEADM_CONFIG]}"
+  upload_output=$(kubeadm init phase upload-certs --upload-certs --config "${PRIVATE_TMP_DIR}/join.yaml") \
+    || fail "kubeadm could not hand on the certificates of this control plane" "See the messages above."
+  join_command=$(kubeadm token create --print-join-command) \
+    || fail "kubeadm made no token" "See the messages above."
+
+  # Trim trailing whitespace from the command. The certificate key is the last line of the upload's output.
+  join_command=${join_command%"${join_command##*[![:space:]]}"}
+  join_command+=" --control-plane --certificate-key ${upload_output##*$'\n'}"
+  join_command+=" --apiserver-advertise-address ${address} --node-name ${JOINING_HOST}"
+  join_command+=" --cri-socket ${CONF[RUNTIME_ENDPOINT]}"
+  print_output_of printf '%s\n' "${join_command}"
+}

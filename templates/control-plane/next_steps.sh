@@ -1,0 +1,92 @@
+# shellcheck shell=bash
+# The commands that the operator must run after an install. They depend on the host's state, not on the type of change.
+
+IS_UPDATE=no # Whether a bundle of this cluster was installed on this host before this run.
+
+# Prints the command that makes Kubernetes use the installed files, or nothing if it already uses them.
+print_next_step() {
+  local reconfigure_step
+  if ! has_api_server_manifest; then
+    print_bootstrap_step
+    return 0
+  fi
+  reconfigure_step=$(print_reconfigure_step)
+  if [[ -n ${reconfigure_step} ]]; then
+    log_info "${reconfigure_step}"
+  elif is_api_server_restart_needed; then
+    log_info "Next, here, one control plane after the other: $(print_api_server_restart_command)"
+  fi
+}
+
+# Prints how to make this host a control plane: with `kubeadm init`, or by joining an existing control plane.
+print_bootstrap_step() {
+  local running_host first_host=${CONF[CONTROL_PLANES]%%=*}
+  local init_command="kubeadm init --config ${CONF[KUBEADM_CONFIG]} --upload-certs"
+  local join_command="${CONF[JOIN_COMMAND]} ${CONF[HOST]}"
+  running_host=$(find_running_control_plane)
+  if [[ -n ${running_host} ]]; then
+    log_info "Next, on ${running_host}, for the command with which this host joins: ${join_command}"
+  elif has_kubernetes_data; then
+    warn "etcd holds the state of a Kubernetes cluster, and no other control plane of it answers" \
+      "Start one of them, and let this host join. If all are lost, first put back /etc/kubernetes/pki of one: new keys would lock everybody out."
+  elif [[ ${CONF[HOST]} == "${first_host}" ]]; then
+    log_info "Next, here: ${init_command}"
+  else
+    log_info "Next, on ${first_host}, after its bundle: ${init_command}"
+    log_info "Then, there as well, for the command with which this host joins: ${join_command}"
+  fi
+}
+
+# Prints the instruction for applying a changed kubeadm configuration, or nothing if it is already in effect.
+# All control planes share one configuration. The first control plane uploads it, and the others then download it.
+print_reconfigure_step() {
+  local config=${CONF[KUBEADM_CONFIG]} first_host=${CONF[CONTROL_PLANES]%%=*} current_version command
+  current_version=$(sed -n 's/^ *image: .*kube-apiserver:\(v[0-9.]*\).*/\1/p' -- "${API_SERVER_MANIFEST}")
+  if is_kubeadm_config_applied "${current_version}"; then
+    return 0
+  fi
+  if [[ ${CONF[HOST]} == "${first_host}" ]]; then
+    command="kubeadm init phase upload-config kubeadm --config ${config}"
+    command+=" && kubeadm init phase control-plane all --config ${config}"
+    # The API server restarts, and the other control planes may need it for their own step.
+    command+=" && ${CONF[HEALTH_COMMAND]} --wait 180"
+    if [[ ${current_version} != "${CONF[KUBERNETES_VERSION]}" ]]; then
+      command="kubeadm upgrade apply ${CONF[KUBERNETES_VERSION]} && ${command}"
+    fi
+    printf 'Next, here: %s' "${command}"
+  else
+    command='kubeadm upgrade node'
+    if [[ ${current_version} == "${CONF[KUBERNETES_VERSION]}" ]]; then
+      command+=' phase control-plane'
+    fi
+    printf 'Next, here, when %s has taken the new configuration: %s' "${first_host}" "${command}"
+  fi
+}
+
+# Returns 0 if the API server has the bundle's version and etcd endpoints, and this run left kubeadm.yaml unchanged.
+# Arguments:
+#   The Kubernetes version in the API server's manifest.
+is_kubeadm_config_applied() {
+  local current_version=$1
+  [[ ${current_version} == "${CONF[KUBERNETES_VERSION]}" ]] || return 1
+  [[ $(get_api_server_etcd_endpoints | sort) == "$(list_member_client_urls | sort)" ]] || return 1
+  if [[ ${IS_UPDATE} == yes ]] && is_journaled "${CONF[KUBEADM_CONFIG]}"; then
+    return 1
+  fi
+}
+
+# Prints the name of the first other control plane whose API server port is open, or nothing if there is none.
+find_running_control_plane() {
+  local control_plane
+  for control_plane in ${CONF[CONTROL_PLANES]}; do
+    if [[ ${control_plane%%=*} != "${CONF[HOST]}" ]] && is_port_open "${control_plane#*=}" "${API_SERVER_PORT}"; then
+      printf '%s' "${control_plane%%=*}"
+      return 0
+    fi
+  done
+}
+
+# Prints a command that stops the API server and waits until kubelet has restarted it.
+print_api_server_restart_command() {
+  printf 'pkill -x kube-apiserver; %s --wait 180' "${CONF[HEALTH_COMMAND]}"
+}

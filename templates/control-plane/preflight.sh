@@ -1,0 +1,300 @@
+# shellcheck shell=bash
+# The preflight checks of a control plane.
+#
+# They report within seconds what would make kubeadm fail later, and they refuse installs that would damage the host.
+
+# Each check is implemented by the function check_NAME, with underscores in place of hyphens.
+readonly CHECKS=(root tools architecture systemd clock hostname member history api-server trust kubeadm kubelet runtime
+  swap forwarding endpoint images etcd)
+# These checks protect the host from damage, so --ignore does not accept them.
+readonly MANDATORY_CHECKS=' root member api-server '
+
+# Exits with a usage error unless --ignore accepts a check.
+# Arguments:
+#   The check name.
+require_ignorable_check() {
+  local check=$1
+  if [[ " ${CHECKS[*]} " != *" ${check} "* ]]; then
+    die_usage "--ignore knows no check \"${check}\"; there are: ${CHECKS[*]}"
+  fi
+  if [[ ${MANDATORY_CHECKS} == *" ${check} "* ]]; then
+    die_usage "the check ${check} protects this host from harm and cannot be ignored"
+  fi
+}
+
+# Runs all preflight checks and records their verdicts.
+run_preflight() {
+  clear_verdicts
+  run_checks "${CHECKS[@]}"
+}
+
+# Runs all preflight checks, prints the results, and exits with EXIT_PREFLIGHT if any failed, or else with 0.
+do_preflight() {
+  locate_image_archives
+  run_preflight
+  report_preflight
+}
+
+# Runs all preflight checks, prints the warnings and failures, and exits with EXIT_PREFLIGHT if any check failed.
+require_preflight_pass() {
+  run_preflight
+  print_check_problems
+  if ((FAILED_CHECK_COUNT > 0)); then
+    refuse "the preflight failed" \
+      "Correct what the errors above say, and run this again; \`--ignore NAME\` makes a check only warn."
+  fi
+}
+
+# Warns if the hostname differs from the node name in the bundle. The node gets the bundle's name either way.
+check_hostname() {
+  local hostname
+  hostname=$(host_name)
+  if [[ ${hostname,,} == "${CONF[HOST]}" || ${hostname,,} == "${CONF[HOST]}".* ]]; then
+    record_verdict hostname ok "this host is called ${hostname}"
+  else
+    record_verdict hostname warning "this host is called ${hostname:-nothing}, and its node will be called ${CONF[HOST]}" \
+      "Its address is right, so this is only a reminder."
+  fi
+}
+
+# Checks that this host is not an etcd member. kubeadm refuses such a host, and its kubelet runs only static Pods.
+check_member() {
+  local path member_files=''
+  for path in "${CONF[STATIC_POD_MANIFEST]}" "${CONF[KUBELET_DROPIN]}"; do
+    if [[ -e ${path} ]]; then
+      member_files+=" ${path}"
+    fi
+  done
+  if [[ -n ${member_files} ]]; then
+    record_verdict member failed "this host runs etcd, or has run it:${member_files}" \
+      "A control plane on external etcd is a machine of its own. If no member is to be here any more, uninstall it first, with its own bundle."
+  else
+    record_verdict member ok "no etcd runs here"
+  fi
+}
+
+# Checks that the installed change, if any, belongs to the same cluster and is not newer than this bundle.
+check_history() {
+  local bundle_dir state_dir installed_change installed_number
+  for bundle_dir in "${HOST_STATE_DIR%/*}"/*/bundle; do
+    if [[ -d ${bundle_dir} && ! ${bundle_dir} -ef ${HOST_STATE_DIR}/bundle ]]; then
+      state_dir=${bundle_dir%/bundle}
+      record_verdict history failed "this host belongs to the cluster ${state_dir##*/}" \
+        "Take away first what is installed: bash ${bundle_dir}/install.sh uninstall"
+      return 0
+    fi
+  done
+  if ! installed_change=$(installed_conf_value CHANGE) || ! installed_number=$(installed_conf_value CHANGE_NUMBER); then
+    record_verdict history ok "no change is installed here"
+  elif ((installed_number > CONF[CHANGE_NUMBER])); then
+    record_verdict history failed \
+      "this bundle is of ${CONF[CHANGE]}, and the newer ${installed_change} is installed here" \
+      "Run the bundle of the newest change. To go back on this host: bash ${CONF[STATE_DIR]}/bundle/install.sh rollback"
+  else
+    record_verdict history ok "${installed_change} is installed here"
+  fi
+}
+
+# Checks that an existing API server uses this etcd cluster. The new certificates would cut it off from any other.
+check_api_server() {
+  local member endpoint uses_this_cluster=no
+  if ! has_api_server_manifest; then
+    record_verdict api-server ok "no API server is here yet"
+    return 0
+  fi
+  for member in "${MEMBERS[@]}"; do
+    format_host_port "${member#*=}" "${CONF[CLIENT_PORT]}" endpoint
+    if [[ $'\n'$(get_api_server_etcd_endpoints)$'\n' == *$'\n'"https://${endpoint}"$'\n'* ]]; then
+      uses_this_cluster=yes
+    fi
+  done
+  # If an earlier bundle of this cluster is installed, the API server may still list only former members.
+  if [[ ${uses_this_cluster} == no && ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
+    record_verdict api-server failed \
+      "the API server here keeps its state in another etcd: $(get_api_server_etcd_endpoints | tr '\n' ' ')" \
+      "Take this control plane out of its cluster first (kubeadm reset), or run this bundle on the host that it was made for."
+  else
+    record_verdict api-server ok "the API server here uses this etcd"
+  fi
+}
+
+# Checks that kubeadm is installed, supports the bundle's Kubernetes version, and accepts its configuration.
+check_kubeadm() {
+  local installed_version installed_minor target_minor config_file validation=''
+  local install_hint="Install kubeadm ${CONF[KUBERNETES_VERSION]}."
+  local config_hint="Correct controlPlane.clusterConfiguration and build again."
+  read_minor_version "${CONF[KUBERNETES_VERSION]}" target_minor
+  if ! has_command kubeadm; then
+    record_verdict kubeadm failed "kubeadm is not installed" "${install_hint}"
+    return 0
+  fi
+  kubeadm_version installed_version
+  get_payload_path "${CONF[KUBEADM_CONFIG]}" config_file
+  # kubeadm supports its own minor version and the previous one.
+  if ! read_minor_version "${installed_version}" installed_minor \
+    || ((installed_minor != target_minor && installed_minor != target_minor + 1)); then
+    record_verdict kubeadm failed \
+      "kubeadm is ${installed_version:-broken} and cannot be used for ${CONF[KUBERNETES_VERSION]}" \
+      "${install_hint}"
+  elif ((installed_minor >= 28)) && ! validation=$(kubeadm config validate --config "${config_file}" 2>&1); then
+    record_verdict kubeadm failed \
+      "kubeadm ${installed_version} does not accept ${CONF[KUBEADM_CONFIG]}: ${validation}" "${config_hint}"
+  elif [[ ${validation} == *'unknown field'* ]]; then
+    record_verdict kubeadm warning \
+      "kubeadm ${installed_version} ignores a part of ${CONF[KUBEADM_CONFIG]}: ${validation}" "${config_hint}"
+  else
+    record_verdict kubeadm ok "kubeadm ${installed_version}"
+  fi
+}
+
+# Checks that kubelet is installed and that its minor version is not newer than the API server's.
+check_kubelet() {
+  local version_output installed_minor target_minor hint="Install kubelet ${CONF[KUBERNETES_VERSION]}."
+  read_minor_version "${CONF[KUBERNETES_VERSION]}" target_minor
+  kubelet_version version_output
+  if ! read_minor_version "${version_output}" installed_minor; then
+    record_verdict kubelet failed "there is no working ${CONF[KUBELET_BINARY]}" "${hint}"
+  elif ((installed_minor > target_minor)); then
+    record_verdict kubelet failed \
+      "kubelet is ${version_output#Kubernetes }, newer than ${CONF[KUBERNETES_VERSION]}" "${hint}"
+  else
+    record_verdict kubelet ok "${version_output}"
+  fi
+}
+
+# Checks that the container runtime's socket exists.
+check_runtime() {
+  if [[ -S ${CONF[RUNTIME_ENDPOINT]#unix://} ]]; then
+    record_verdict runtime ok "the container runtime is at ${CONF[RUNTIME_ENDPOINT]}"
+  else
+    record_verdict runtime failed "no container runtime is at ${CONF[RUNTIME_ENDPOINT]}" \
+      "Start it, or correct kubelet.containerRuntimeEndpoint in the specification and build again."
+  fi
+}
+
+# Checks that swap is disabled.
+check_swap() {
+  local -a lines
+  # The first line is a header.
+  mapfile -t lines < /proc/swaps
+  if ((${#lines[@]} > 1)); then
+    record_verdict swap failed "swap is on, and kubelet would refuse to start" \
+      "Switch it off: swapoff -a, and in /etc/fstab."
+  else
+    record_verdict swap ok "swap is off"
+  fi
+}
+
+# Checks that IP forwarding is enabled for the host's address family, which kubeadm requires on every node.
+check_forwarding() {
+  local setting=net.ipv4.ip_forward value=''
+  if [[ ${CONF[ADDRESS]} == *:* ]]; then
+    setting=net.ipv6.conf.default.forwarding
+  fi
+  read -r value < "/proc/sys/${setting//.//}" || true
+  if [[ ${value} != 1 ]]; then
+    record_verdict forwarding failed "this host does not forward packets (${setting}), and kubeadm demands it" \
+      "sysctl -w ${setting}=1, and the same in a file in /etc/sysctl.d."
+  else
+    record_verdict forwarding ok "this host forwards packets"
+  fi
+}
+
+# Checks that the DNS name in controlPlaneEndpoint resolves, unless this host is already a control plane.
+# If it does not resolve, `kubeadm init` waits for minutes and then leaves a partly initialized control plane.
+check_endpoint() {
+  local config_file dns_name first_entry=${CONF[CONTROL_PLANES]%% *}
+  get_payload_path "${CONF[KUBEADM_CONFIG]}" config_file
+  dns_name=$(sed -n 's/^controlPlaneEndpoint: "\{0,1\}\([a-z0-9.-]*[a-z][a-z0-9.-]*\):.*/\1/p' -- "${config_file}")
+  if [[ -z ${dns_name} ]] || has_api_server_manifest \
+    || timeout "${REQUEST_TIMEOUT_SECONDS}" getent hosts "${dns_name}" > /dev/null; then
+    record_verdict endpoint ok "nodes find the API servers at ${dns_name:-the address of ${first_entry%%=*}}"
+  else
+    record_verdict endpoint failed "${dns_name} is not known here, and all nodes reach the API servers by that name" \
+      "Add it to DNS or, on every node, to /etc/hosts: ${first_entry#*=} ${dns_name}"
+  fi
+}
+
+# Warns about the images that kubeadm would have to pull because neither the runtime nor the bundle has them.
+check_images() {
+  local config_file image missing_images='' status
+  get_payload_path "${CONF[KUBEADM_CONFIG]}" config_file
+  if has_check_problem kubeadm || has_check_problem runtime; then
+    return 0
+  fi
+  while read -r image; do
+    status=0
+    has_runtime_image "${image}" || status=$?
+    # Status 1 means that the image is absent. A higher status means that the runtime could not be queried.
+    if ((status == 1)) && ! has_bundled_image "${image}"; then
+      missing_images+=" ${image}"
+    fi
+  done < <(kubeadm config images list --config "${config_file}" 2> /dev/null || true)
+  if [[ -n ${missing_images} ]] && ! has_api_server_manifest; then
+    record_verdict images warning "the runtime does not have:${missing_images}" \
+      "kubeadm pulls them. Without a registry, import them ($(import_command)) or carry them in the bundle (\`images\`)."
+  else
+    record_verdict images ok "the images are there, or come with this bundle"
+  fi
+}
+
+# Checks that every etcd member responds, accepts the bundle's client certificate, and is new enough for kubeadm.
+# `kubeadm init` fails if even one member does not respond.
+check_etcd() {
+  local member name reason key_file unreachable='' rejecting='' outdated='' response_count=0 severity=failed
+  local version_pattern='"etcdserver":"([0-9]{1,3}(\.[0-9]{1,3}){2})'
+  get_pki_file client.key key_file
+  if [[ ! -f ${key_file} ]]; then
+    record_verdict etcd ok "etcd is asked once the keys are open"
+    return 0
+  fi
+  query_member_versions
+  for member in "${MEMBERS[@]}"; do
+    name=${member%%=*}
+    reason=${MEMBER_ERRORS[${name}]-}
+    if [[ -z ${reason} ]]; then
+      response_count=$((response_count + 1))
+      if [[ ${HTTP_BODY_BY_MEMBER[${name}]} =~ ${version_pattern} ]] \
+        && is_older_version "${BASH_REMATCH[1]}" "${CONF[LEAST_ETCD]}"; then
+        outdated+=" ${name} (${BASH_REMATCH[1]})"
+      fi
+    elif [[ ${reason} == @(verify*|alert*|*key*) ]]; then
+      rejecting+=" ${name}: ${reason};"
+    else
+      unreachable+=" ${name}: ${reason};"
+    fi
+  done
+  # An existing API server needs only one reachable member, and it may urgently need the new certificate.
+  if has_api_server_manifest && ((response_count > 0)); then
+    severity=warning
+  fi
+  if [[ -n ${rejecting} ]]; then
+    record_verdict etcd failed \
+      "etcd does not take this host's new pair, or is another one:${rejecting%;}" \
+      "See that the members have run their newest bundles, of the same store as this one."
+  elif [[ -n ${unreachable} ]]; then
+    record_verdict etcd "${severity}" "no answer from${unreachable%;}" \
+      "kubeadm needs every member. Run the bundles of the members first; if they run, look for a firewall."
+  elif [[ -n ${outdated} ]]; then
+    record_verdict etcd failed \
+      "too old for kubeadm ${CONF[KUBERNETES_VERSION]}, which wants etcd ${CONF[LEAST_ETCD]}:${outdated}" \
+      "Upgrade etcd first: set etcd.imageTag, build, and run the members' bundles."
+  fi
+  pass_check_by_default etcd "every member takes this host's new pair"
+}
+
+# Returns 0 if the first version is older than the second.
+# Arguments:
+#   Two versions of the form MAJOR.MINOR.PATCH.
+is_older_version() {
+  local version=$1 other_version=$2 index
+  local -a numbers other_numbers
+  IFS=. read -r -a numbers <<< "${version}"
+  IFS=. read -r -a other_numbers <<< "${other_version}"
+  for index in 0 1 2; do
+    if ((10#${numbers[index]} != 10#${other_numbers[index]})); then
+      break
+    fi
+  done
+  ((10#${numbers[index]} < 10#${other_numbers[index]}))
+}

@@ -1,0 +1,119 @@
+# shellcheck shell=bash
+# Rollback on a control plane. It restores files and container images, and never has to wait for a local etcd.
+
+# The shared rollback and receipt code reads these variables, which never change on a control plane.
+AWAITED=no ROLLBACK_HEALTH_ERROR='' NO_ETCD=no MOVED_ASIDE=()
+
+# Reverts the file and image changes in the given journals, continuing after errors.
+# Arguments:
+#   The journal directories, newest first.
+# Globals:
+#   Sets ROLLBACK_ERROR_COUNT.
+# Returns:
+#   1 if a journal is damaged or any step failed.
+roll_back_journals() {
+  local entry details
+  ROLLBACK_ERROR_COUNT=0
+  load_rollback_state "$@"
+  if [[ -n ${DAMAGED_JOURNAL} ]]; then
+    report_rollback_error "${DAMAGED_JOURNAL} is damaged, and says what there was before" || return 1
+  fi
+  for entry in "${UNDO_LINES[@]}"; do
+    details=${entry#* }
+    case ${entry%% *} in
+      file | absent) restore_original_file "${details##* }" ;;
+      folder) remove_empty_dir "${details}" ;;
+      image) undo_import "${details}" ;;
+      tag) undo_import "${details%% *}" "${details#* }" ;;
+      *) ;; # Other entries are informational.
+    esac
+  done
+  reload_systemd || warn "systemctl daemon-reload failed"
+  ((ROLLBACK_ERROR_COUNT == 0))
+}
+
+# Rolls back an install that failed or was interrupted by a signal, reports the result, and writes a receipt.
+# The run then exits with EXIT_FAILED, whether or not the rollback succeeded.
+# Globals:
+#   Sets TRANSACTION_STATE.
+roll_back_failed_install() {
+  log_info "Undoing what this run has changed ..."
+  if roll_back_and_discard_journals "${JOURNAL_DIR}"; then
+    TRANSACTION_STATE=none
+    write_receipt "${EXIT_FAILED}" rolled-back
+    log_error "the install failed and was rolled back: this host is as it was before" \
+      "The first error: ${FIRST_ERROR:-interrupted}"
+  else
+    log_error "THE INSTALL FAILED, AND UNDOING IT FAILED PARTLY: see the messages above." \
+      "Correct what they say, then run: ${RUN} ${CONF[HOST]}.run -- rollback" \
+      "Nothing that was kept has been lost: ${HOST_STATE_DIR}"
+    write_receipt "${EXIT_FAILED}" rollback-incomplete
+  fi
+  remove_empty_state
+}
+
+# Exits with EXIT_WRONG_HOST if another host's bundle is installed here. Runs before every rollback and uninstall.
+# The address is not checked, because the host may have lost it.
+require_matching_installation() {
+  if [[ -f ${HOST_STATE_DIR}/bundle/bundle.conf ]] && ! is_same_host_installed; then
+    die "${EXIT_WRONG_HOST}" \
+      "this is not this bundle's ${CONF[HOST]}: $(installed_conf_value HOST || printf 'another host') is installed here" \
+      "Nothing was changed. Run this bundle on its own host."
+  fi
+}
+
+# Exits if a rollback would remove the API server's etcd credentials or restore an expired client certificate.
+# Arguments:
+#   The journal directories to roll back, newest first.
+require_safe_rollback() {
+  local path previous_cert
+  if (($# == 0)) || ! has_api_server_manifest; then
+    return 0
+  fi
+  load_rollback_state "$@"
+  for path in "${CONF[PKI_DIR]}/etcd/ca.crt" "${ETCD_CLIENT_CERT_PREFIX}".{crt,key}; do
+    if [[ ${ORIGINAL_FILES[${path}]-} == absent ]]; then
+      refuse "the API server here needs ${path}, which would be taken away" \
+        "Take this control plane out of its cluster first: kubectl delete node ${CONF[HOST]}, and here: kubeadm reset"
+    fi
+  done
+  previous_cert=${ORIGINAL_FILES["${ETCD_CLIENT_CERT_PREFIX}.crt"]-}
+  if [[ -n ${previous_cert} ]] && ! openssl x509 -noout -checkend 0 -in "${previous_cert}" > /dev/null 2>&1; then
+    refuse "the certificate of before has expired, and the API server here would lose etcd with it" \
+      "Renew it instead: bundlegen renew SPEC, where bundles are made."
+  fi
+}
+
+# Exits if an uninstall would remove the API server's etcd credentials.
+# Arguments:
+#   The journal directories to roll back, newest first.
+require_safe_uninstall() {
+  require_safe_rollback "$@"
+}
+
+# Tells the shared rollback code that there is no local etcd to wait for.
+# Globals:
+#   Sets AWAITED.
+prepare_rollback_wait() {
+  AWAITED=no
+}
+
+# Reports success to the shared rollback code immediately, because a control plane runs no etcd.
+# Globals:
+#   Sets ROLLBACK_HEALTH_ERROR.
+wait_for_etcd_after_rollback() {
+  ROLLBACK_HEALTH_ERROR=''
+}
+
+# Reports that changing a file restarts nothing, which is true of every file on a control plane.
+# Globals:
+#   Sets RESTART_EFFECT.
+lookup_restart_effect() {
+  RESTART_EFFECT=none
+}
+
+# Allows the CA file to be replaced, because a control plane may have skipped rounds of a CA rotation.
+# check_etcd has already validated the new CA by connecting to etcd with it.
+require_unchanged_ca() {
+  return 0
+}

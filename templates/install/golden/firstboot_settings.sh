@@ -1,0 +1,74 @@
+# shellcheck shell=bash
+# The settings of the first boot (firstboot.conf).
+
+declare -gA FIRSTBOOT_CONFIG=(
+  [MEDIUM_LABEL]=BUNDLEGEN
+  [FOLDER]=/var/lib/bundlegen-firstboot
+  [WAIT]=300
+  [UNLOCK_FILE]=''
+)
+declare -grA FIRSTBOOT_SETTING_PATTERNS=(
+  [MEDIUM_LABEL]='[A-Za-z0-9._-]{0,64}'
+  [FOLDER]="(${PATH_SHAPE})?"
+  [WAIT]='[0-9]{1,7}|forever'
+  [UNLOCK_FILE]='[A-Za-z0-9._@+/-]*'
+)
+declare -grA FIRSTBOOT_SETTING_HINTS=(
+  [MEDIUM_LABEL]='MEDIUM_LABEL is made of letters, digits and . _ -; or it is empty.'
+  [FOLDER]='FOLDER begins with / and is made of letters, digits and / . _ @ + -; or it is empty.'
+  [WAIT]='WAIT is a number of seconds, 0 for once, or forever.'
+  [UNLOCK_FILE]='UNLOCK_FILE is made of letters, digits and / . _ @ + -; or it is empty.'
+)
+readonly FIRSTBOOT_POLL_SECONDS=3
+readonly FIRSTBOOT_RETRY_HINT='Nothing is half-installed. When it is put right: systemctl start bundlegen-firstboot'
+
+# Parses the KEY='value' lines of firstboot.conf, if the file exists, without executing it. Exits on an invalid line.
+# Globals:
+#   Sets FIRSTBOOT_CONFIG.
+load_firstboot_settings() {
+  local line line_number=0 pattern="^([A-Z_]+)='([^']*)'\$"
+  local hint="They are MEDIUM_LABEL, FOLDER, WAIT and UNLOCK_FILE, each KEY='value'."
+  if [[ ! -f ${FIRSTBOOT_SETTINGS} ]]; then
+    return 0
+  fi
+  while IFS= read -r line || [[ -n ${line} ]]; do
+    line_number=$((line_number + 1))
+    # Trim whitespace, which includes the carriage return of a Windows line ending.
+    line=${line#"${line%%[![:space:]]*}"}
+    line=${line%"${line##*[![:space:]]}"}
+    if [[ -z ${line} || ${line} == '#'* ]]; then
+      continue
+    fi
+    if [[ ${line} =~ ${pattern} ]]; then
+      if set_firstboot_setting "${BASH_REMATCH[1]}" "${BASH_REMATCH[2]}"; then
+        continue
+      fi
+      hint=${FIRSTBOOT_SETTING_HINTS[${line%%=*}]-${hint}}
+    fi
+    die "${EXIT_USAGE}" "line ${line_number} of ${FIRSTBOOT_SETTINGS} is not a setting: ${line//[[:cntrl:]]/?}" \
+      "${hint}" "${FIRSTBOOT_RETRY_HINT}"
+  done < "${FIRSTBOOT_SETTINGS}"
+}
+
+# Validates and stores one first-boot setting.
+# Arguments:
+#   The key and the value.
+# Globals:
+#   Sets FIRSTBOOT_CONFIG.
+# Returns:
+#   1 if the key is unknown or the value is invalid.
+set_firstboot_setting() {
+  local key=$1 value=$2
+  local pattern=${FIRSTBOOT_SETTING_PATTERNS[${key}]-}
+  [[ -n ${pattern} && ${value} =~ ^(${pattern})$ ]] || return 1
+  FIRSTBOOT_CONFIG[${key}]=${value}
+}
+
+# Returns 0 if the number of seconds in the WAIT setting has elapsed.
+# Arguments:
+#   The system uptime at the start of the wait, in seconds.
+has_firstboot_wait_expired() {
+  local started_at=$1 now
+  get_uptime_seconds now
+  [[ ${FIRSTBOOT_CONFIG[WAIT]} != forever ]] && ((now - started_at >= 10#${FIRSTBOOT_CONFIG[WAIT]}))
+}
