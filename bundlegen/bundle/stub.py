@@ -32,6 +32,12 @@ KNOWN_STUBS: Final = {
     "5fe7c368eb35a150dcfc31bbab5e8212ef3e1ee65daeaec23650d08c7c7bceaa": "2.5.0",  # 2.6.0 reports itself as 2.5.0.
     "b1df2537424a7198c83360963922a5fa4d2a0098c7ebdc14219a3ea129912b9d": "2.7.0",
     "081b2605ed9b98fb915baade62b349a6bc112ee9b1d98555e4ba9b46bc7a8526": "2.7.1",
+    # Since 0.4.
+    "c54cffcc251e3c67bb0ff8e13a0b41f90d43316ce91e6624e1e6a37e75ce643a": "2.4.5",
+    "533b361e11ce3b9ec10a8401db47c6f5a27975206cc2a1e91dc8eafdf6ba3b1e": "2.5.0",
+    "002bac0469a4cfe5633a43700f41f6b96afd1113a5b32fa9a4955dd28353d994": "2.5.0",  # 2.6.0 reports itself as 2.5.0.
+    "bb183ead61f20fd601d32b22370e55954dcd007d6a8e75b4973e215d7a60cbb0": "2.7.0",
+    "c8f79909b902dea5c91b3a63936ef2591bc0426d35998de1388e5f996df6b391": "2.7.1",
 }
 """The makeself version for the SHA-256 of each template that :func:`adapt_makeself_stub` produces or once produced.
 
@@ -44,13 +50,13 @@ _STARTUP_COMMAND: Final = ("/bin/bash", "-p", "./install.sh")
 
 _MAKESELF: Final = "makeself"
 _MAKESELF_HEADER: Final = "makeself-header.sh"
-_INSTALL_HINT: Final = "as root: apt-get install makeself"
+_INSTALL_HINT: Final = "on Debian or Ubuntu, run: sudo apt-get install makeself"
 
 # makeself records its command line in the stub, so these values are fixed and the paths are relative.
 _INPUT_DIR: Final = "bundle"
 _OUTPUT_FILE: Final = "bundle.run"
 _PLACEHOLDER_LABEL: Final = "bundlegen bundle"
-_PACKAGING_DATE: Final = "not recorded, so that the same inputs give the same bytes"
+_PACKAGING_DATE: Final = "not recorded, so that builds are reproducible"
 
 _PROLOGUE_TEMPLATE: Final = "stub/first.sh"
 _SHELLCHECK_DIRECTIVE: Final = "# shellcheck shell=sh\n"
@@ -141,7 +147,7 @@ def format_bundle_label(cluster: str, change: str, host: str) -> str:
     """
     for name in (cluster, change, host or "-"):
         if not _SHELL_SAFE_NAME.fullmatch(name):
-            raise ValueError(f"a bundle's label cannot hold {name!r}")
+            raise ValueError(f"a bundle's label cannot contain {name!r}")
     return f"etcd {cluster}, {change}: {host or 'every host'}"
 
 
@@ -158,7 +164,7 @@ def make_stub() -> MakeselfStub:
         process.run((*_prepare_makeself_command(work_dir), *_makeself_arguments()), cwd=work_dir, hint=_INSTALL_HINT)
         stub = adapt_makeself_stub((work_dir / _OUTPUT_FILE).read_bytes())
     if not detect_makeself_version(stub.template):
-        raise _unsupported_makeself(f"it calls itself {stub.version}")
+        raise _unsupported_makeself(f"it reports version {stub.version}")
     return stub
 
 
@@ -188,7 +194,7 @@ def _prepare_makeself_command(work_dir: Path) -> tuple[str, ...]:
     script = (bundled_dir / _MAKESELF).read_text()
     script, count = re.subn(r"^HEADER=.*$", f"HEADER=./{_MAKESELF_HEADER}", script, flags=re.MULTILINE)
     if count != 1:
-        raise _unsupported_makeself(f"it names its header {count} times")
+        raise _unsupported_makeself(f"it sets HEADER {count} times")
     (work_dir / _MAKESELF).write_text(script)
     (work_dir / _MAKESELF_HEADER).write_bytes((bundled_dir / _MAKESELF_HEADER).read_bytes())
     return ("/bin/sh", f"./{_MAKESELF}")
@@ -203,9 +209,9 @@ def adapt_makeself_stub(archive: bytes) -> MakeselfStub:
     text = _extract_stub(archive)
     version = re.search(r"generated using Makeself (\S+)", text)
     if version is None:
-        raise _unsupported_makeself("its stub names no version")
+        raise _unsupported_makeself("its stub has no version number")
     if "@" in re.sub(r'\$@|"\$@"', "", text):
-        raise _unsupported_makeself("its stub holds an @")
+        raise _unsupported_makeself("its stub contains an @, which bundlegen reserves for placeholders")
     # The recorded command line includes makeself's own path, which differs between machines.
     text = re.sub(r'^(\s*echo Build command was: )"[^"\s]*makeself ', r'\1"makeself ', text, flags=re.MULTILINE)
     for edit in STUB_EDITS:
@@ -213,7 +219,7 @@ def adapt_makeself_stub(archive: bytes) -> MakeselfStub:
     for name, pattern in _ASSIGNMENT_PLACEHOLDERS:
         text = _substitute_once(text, pattern, f"@{name}@", f"insert the {name} placeholder")
     if text.count(_FIRST_MAKESELF_COMMAND) != 1:
-        raise _unsupported_makeself("bundlegen's own lines have no place")
+        raise _unsupported_makeself("its stub does not start with the expected command")
     prologue = resources.read_template(_PROLOGUE_TEMPLATE).removeprefix(_SHELLCHECK_DIRECTIVE)
     text = text.replace(_FIRST_MAKESELF_COMMAND, prologue + _FIRST_MAKESELF_COMMAND)
     # The stub finds the payload by skipping its own lines.
@@ -227,7 +233,7 @@ def _extract_stub(archive: bytes) -> str:
     lines = archive.split(b"\n", _MAX_STUB_LINES)
     line_count = re.search(rb'\nskip="(\d+)"\n', archive)
     if line_count is None or int(line_count[1]) >= len(lines):
-        raise _unsupported_makeself("its stub says no length")
+        raise _unsupported_makeself("its stub has no valid line count")
     return b"\n".join(lines[: int(line_count[1])]).decode("ascii", "replace") + "\n"
 
 
@@ -247,12 +253,12 @@ def _substitute_once(text: str, pattern: str, replacement: str, purpose: str) ->
     """Replace the only match of ``pattern``, or raise ToolError if there is not exactly one."""
     result, count = re.subn(pattern, replacement, text, flags=re.MULTILINE)
     if count != 1:
-        raise _unsupported_makeself(f"{purpose}: found {count} times")
+        raise _unsupported_makeself(f"cannot {purpose}: the text to replace was found {count} times")
     return result
 
 
 def _unsupported_makeself(reason: str) -> ToolError:
     """Return the error for a makeself whose stub bundlegen cannot use."""
     supported_versions = ", ".join(sorted({*KNOWN_STUBS.values()}))
-    message = f"bundlegen does not know the stub that this makeself writes ({reason})"
-    return ToolError(message, hint=f"install another version of makeself: {supported_versions}")
+    message = f"this version of makeself is not supported ({reason})"
+    return ToolError(message, hint=f"install one of these versions of makeself: {supported_versions}")

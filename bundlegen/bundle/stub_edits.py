@@ -51,7 +51,7 @@ STUB_EDITS: Final = (
         r'^if test x"\$targetdir" = x\.; then\n\s*tmpdir="\."\nelse\n'
         r'(\s*if test x"\$keep" = xy; then\n)'
         r'\s*if test x"\$nooverwrite" = xy && test -d "\$targetdir"; then\n.*\n.*\n\s*fi\n',
-        r'if :; then\n\1\tMS_new_folder "$targetdir"\n',
+        r'if :; then\n\1\tMS_require_new_directory "$targetdir"\n',
     ),
     StubEdit(
         "create the --target directory without its parents",
@@ -67,7 +67,7 @@ STUB_EDITS: Final = (
     StubEdit(
         "report a checksum mismatch as a damaged bundle",
         r'^(\s*)echo "Error in SHA256 checksums: .*\n\s*exit 2$',
-        r'\1MS_damaged "its part $i is not as it was made"',
+        r'\1MS_damaged "part $i does not match its checksum"',
     ),
     StubEdit(
         "remove makeself's help text, which stub/first.sh replaces",
@@ -77,8 +77,8 @@ STUB_EDITS: Final = (
     StubEdit(
         "report an unknown option as a usage error",
         r'^(\s*)echo Unrecognized flag : "\$1" >&2\n\s*MS_Help\n\s*exit 1$',
-        r'\1MS_refuse "unknown option $1" '
-        '"Verbs and their options follow two dashes: sh $0 -- preflight; see --help."',
+        r'\1MS_usage_error "unknown option $1" '
+        '"Put verbs and their options after two dashes. To list them, run: sh $0 -- --help"',
     ),
     # The stub must not add to the installer's output, which may be JSON.
     StubEdit("be quiet by default", r'^quiet="n"$', 'quiet="y"'),

@@ -5,10 +5,10 @@ HAS_PENDING_STEP=no # Whether the API server must still be reconfigured or resta
 
 # Pairs of metric name and help text.
 readonly -a METRIC_DESCRIPTIONS=(
-  certificate_not_after_seconds 'When the first certificate of this host expires.'
-  members_healthy 'How many members of the cluster answer this host.'
-  api_server_ready 'Whether the API server here is ready, and reaches etcd.'
-  checks_failed 'How many checks of the report have failed.'
+  certificate_not_after_seconds 'Earliest expiry time of the certificates on this host, in seconds since the epoch.'
+  members_healthy 'Number of etcd members that respond to this host.'
+  api_server_ready 'Whether the API server on this host is ready and can reach etcd.'
+  checks_failed 'Number of health checks that failed.'
 )
 
 # Runs the health checks, prints the results, and exits with 0 or EXIT_UNHEALTHY.
@@ -40,7 +40,7 @@ do_health() {
   else
     print_verdicts
     if ((exit_code == 0)); then
-      log_info "The API server's way to ${CONF[CLUSTER]} is healthy."
+      log_info "The API server's connection to ${CONF[CLUSTER]} is healthy."
     else
       log_info "This control plane is not healthy."
     fi
@@ -59,32 +59,32 @@ report_etcd_connectivity() {
     failures+=" ${name}: ${MEMBER_ERRORS[${name}]};"
   done
   if ((METRIC_VALUES[members_healthy] == 0)); then
-    record_verdict etcd failed "no member of ${CONF[CLUSTER]} takes this host's pair:${failures%;}" \
-      "Ask a member's host for its health: ${CONF[HEALTH_COMMAND]}"
+    record_verdict etcd failed "cannot connect to any member of ${CONF[CLUSTER]}:${failures%;}" \
+      "Run on one of the members: ${CONF[HEALTH_COMMAND]}"
   elif [[ -n ${failures} ]]; then
-    record_verdict etcd warning "no answer from${failures%;}" "Ask the hosts of these members for their health: ${CONF[HEALTH_COMMAND]}"
+    record_verdict etcd warning "no response from${failures%;}" "Run on each of these members: ${CONF[HEALTH_COMMAND]}"
   fi
-  pass_check_by_default etcd "every member takes this host's pair"
+  pass_check_by_default etcd "every member accepts this host's client certificate"
 }
 
 # Records the `api-server` verdict: whether the API server is ready, reaches etcd, and uses the installed files.
 # Globals:
 #   Sets METRIC_VALUES[api_server_ready] and HAS_PENDING_STEP.
 report_api_server_readiness() {
-  local reconfigure_step log_hint="Its log says why: /var/log/pods/kube-system_kube-apiserver-*/"
+  local reconfigure_step log_hint="Check its log: tail -n 50 /var/log/pods/kube-system_kube-apiserver-*/*/*.log"
   METRIC_VALUES[api_server_ready]=0
   HAS_PENDING_STEP=no
   if ! has_api_server_manifest; then
-    record_verdict api-server warning "no API server is here yet" \
-      "This host's bundle says what comes next: run it again."
+    record_verdict api-server warning "this host has no API server yet" \
+      "To see the next step, run the bundle again: ${RUN} ${CONF[HOST]}.run"
     return 0
   fi
   api_server_request '/readyz?verbose' || true
   if [[ ${HTTP_BODY} == *'[-]etcd'* ]]; then
-    record_verdict api-server failed "the API server does not reach etcd" "${log_hint}"
+    record_verdict api-server failed "the API server cannot reach etcd" "${log_hint}"
     return 0
   elif [[ ${HTTP_STATUS} != 200 ]]; then
-    record_verdict api-server failed "the API server is not ready${HTTP_STATUS:+: it answers with status }${HTTP_STATUS}" \
+    record_verdict api-server failed "the API server is not ready${HTTP_STATUS:+: HTTP status }${HTTP_STATUS}" \
       "${log_hint}"
     return 0
   fi
@@ -92,14 +92,14 @@ report_api_server_readiness() {
   reconfigure_step=$(print_reconfigure_step)
   if [[ -n ${reconfigure_step} ]]; then
     HAS_PENDING_STEP=yes
-    record_verdict api-server warning "the API server is ready, and does not know yet what this host's bundle has brought" \
+    record_verdict api-server warning "the API server is ready, but does not use the installed configuration yet" \
       "${reconfigure_step}"
   elif is_api_server_restart_needed; then
     HAS_PENDING_STEP=yes
-    record_verdict api-server warning "the API server is ready, and does not know the CA that came since it was started" \
-      "Restart it, one control plane after the other: $(print_api_server_restart_command)"
+    record_verdict api-server warning "the API server is ready, but has not loaded the new etcd CA" \
+      "Restart it, on one control plane at a time: $(print_api_server_restart_command)"
   fi
-  pass_check_by_default api-server "the API server is ready, and reaches etcd"
+  pass_check_by_default api-server "the API server is ready and reaches etcd"
 }
 
 # Computes the metrics that summarize all checks. Called by write_health_metrics.

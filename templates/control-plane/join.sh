@@ -11,12 +11,12 @@ do_join() {
   done
   if [[ -z ${address} ]]; then
     die "${EXIT_USAGE}" \
-      "${JOINING_HOST} is no control plane of ${CONF[CLUSTER]}; there are: ${CONF[CONTROL_PLANES]}" \
-      "Add it to controlPlane.hosts, build, and run this host's new bundle first."
+      "${JOINING_HOST} is not a control plane of ${CONF[CLUSTER]}; the control planes are: ${CONF[CONTROL_PLANES]}" \
+      "Add it to controlPlane.hosts, build again, and run the new bundle on this host first."
   fi
   if ! has_api_server_manifest; then
-    die "${EXIT_PREFLIGHT}" "this host is no control plane yet" \
-      "Run this on one whose API server runs."
+    die "${EXIT_PREFLIGHT}" "this host is not a control plane yet" \
+      "Run this command on a control plane whose API server is running."
   fi
 
   # kubeadm would upload this host's etcd client certificate and key, which would then overwrite those of the joining
@@ -25,9 +25,9 @@ do_join() {
   write_private_file join.yaml \
     sed 's/^\( *\(caFile\|certFile\|keyFile\): \).*/\1\/not\/handed\/on/' "${CONF[KUBEADM_CONFIG]}"
   upload_output=$(kubeadm init phase upload-certs --upload-certs --config "${PRIVATE_TMP_DIR}/join.yaml") \
-    || fail "kubeadm could not hand on the certificates of this control plane" "See the messages above."
+    || fail "kubeadm could not upload the certificates of this control plane" "See its output above."
   join_command=$(kubeadm token create --print-join-command) \
-    || fail "kubeadm made no token" "See the messages above."
+    || fail "kubeadm could not create a bootstrap token" "See its output above."
 
   # Trim trailing whitespace from the command. The certificate key is the last line of the upload's output.
   join_command=${join_command%"${join_command##*[![:space:]]}"}

@@ -17,12 +17,12 @@ main() {
   load_archive_index
   remove_stale_unpack_dirs
   if [[ ${VERB} != @(preflight|plan|identify) ]]; then
-    ((EUID == 0)) || refuse "not running as root" "Run it with sudo."
+    ((EUID == 0)) || refuse "not running as root" "Run the same command with sudo."
     require_secure_state_dir
   fi
   if [[ ${VERB} == @(install|preflight|plan) ]]; then
     if is_installed_copy; then
-      die_usage "this copy has no files to install: run the bundle itself"
+      die_usage "the installed copy of install.sh cannot run ${VERB}; run the bundle file instead"
     fi
     require_target_host
   fi
@@ -82,10 +82,10 @@ recover_interrupted_run() {
   elif has_journal_entry "${JOURNAL_DIR}" commit; then
     close_transaction
   elif has_interrupted_transaction; then
-    log_info "An earlier run was interrupted; taking back first what it did."
+    log_info "An earlier run was interrupted. Rolling it back first."
     truncate_torn_journal_line "${JOURNAL_DIR}"
     if ! roll_back_and_discard_journals "${JOURNAL_DIR}"; then
-      fail "that could not be undone: see the messages above" "Correct what they say, then run this again."
+      fail "the interrupted run could not be rolled back" "Fix the errors above, then run the bundle again."
     fi
   fi
 }
@@ -107,7 +107,7 @@ import_and_pin_images() {
 
 # Prints what to do if this host no longer has the bundle's address, as the end of a sentence.
 print_address_change_hint() {
-  printf 'bring its network up with that address, or write its new one into controlPlane.hosts and build again'
+  printf 'configure that address, or set the new address in controlPlane.hosts and build again.'
 }
 
 # Prints the files that an install would create or replace. File contents, and therefore keys, are never shown.
@@ -115,17 +115,17 @@ do_plan() {
   local index
   collect_desired_files ''
   if ! has_missing_files; then
-    log_info "Nothing would change: this bundle is installed."
+    log_info "Nothing would change: this bundle is already installed."
   fi
   # MISSING_FILES has four elements per file: path, mode, owner and source.
   for ((index = 0; index < ${#MISSING_FILES[@]}; index += 4)); do
     if [[ -e ${MISSING_FILES[index]} ]]; then
-      log_info "replace  ${MISSING_FILES[index]}; the old one is kept"
+      log_info "replace  ${MISSING_FILES[index]} (the current file is backed up)"
     else
       log_info "new      ${MISSING_FILES[index]} (${MISSING_FILES[index + 1]} ${MISSING_FILES[index + 2]})"
     fi
   done
-  log_info "Nothing has been changed now."
+  log_info "This was only a plan. Nothing was changed."
 }
 
 # Prints the bundle's identity as "KEY VALUE" lines, and exits with EXIT_WRONG_HOST if it is for another host.

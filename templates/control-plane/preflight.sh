@@ -15,10 +15,10 @@ readonly MANDATORY_CHECKS=' root member api-server '
 require_ignorable_check() {
   local check=$1
   if [[ " ${CHECKS[*]} " != *" ${check} "* ]]; then
-    die_usage "--ignore knows no check \"${check}\"; there are: ${CHECKS[*]}"
+    die_usage "--ignore: unknown check \"${check}\"; the checks are: ${CHECKS[*]}"
   fi
   if [[ ${MANDATORY_CHECKS} == *" ${check} "* ]]; then
-    die_usage "the check ${check} protects this host from harm and cannot be ignored"
+    die_usage "the ${check} check cannot be ignored because it protects this host from damage"
   fi
 }
 
@@ -40,8 +40,8 @@ require_preflight_pass() {
   run_preflight
   print_check_problems
   if ((FAILED_CHECK_COUNT > 0)); then
-    refuse "the preflight failed" \
-      "Correct what the errors above say, and run this again; \`--ignore NAME\` makes a check only warn."
+    refuse "the preflight checks failed" \
+      "Fix the errors above and run the bundle again. To treat a failed check as a warning, pass --ignore NAME."
   fi
 }
 
@@ -50,10 +50,10 @@ check_hostname() {
   local hostname
   hostname=$(host_name)
   if [[ ${hostname,,} == "${CONF[HOST]}" || ${hostname,,} == "${CONF[HOST]}".* ]]; then
-    record_verdict hostname ok "this host is called ${hostname}"
+    record_verdict hostname ok "the hostname is ${hostname}"
   else
-    record_verdict hostname warning "this host is called ${hostname:-nothing}, and its node will be called ${CONF[HOST]}" \
-      "Its address is right, so this is only a reminder."
+    record_verdict hostname warning "the hostname is ${hostname:-not set}, but the node will be named ${CONF[HOST]}" \
+      "The host has the expected address, so no action is required."
   fi
 }
 
@@ -66,10 +66,10 @@ check_member() {
     fi
   done
   if [[ -n ${member_files} ]]; then
-    record_verdict member failed "this host runs etcd, or has run it:${member_files}" \
-      "A control plane on external etcd is a machine of its own. If no member is to be here any more, uninstall it first, with its own bundle."
+    record_verdict member failed "this host has the files of an etcd member:${member_files}" \
+      "A control plane needs a separate machine. To reuse this one, first uninstall the member with its own bundle."
   else
-    record_verdict member ok "no etcd runs here"
+    record_verdict member ok "this host is not an etcd member"
   fi
 }
 
@@ -80,18 +80,18 @@ check_history() {
     if [[ -d ${bundle_dir} && ! ${bundle_dir} -ef ${HOST_STATE_DIR}/bundle ]]; then
       state_dir=${bundle_dir%/bundle}
       record_verdict history failed "this host belongs to the cluster ${state_dir##*/}" \
-        "Take away first what is installed: bash ${bundle_dir}/install.sh uninstall"
+        "Uninstall that cluster's files first: bash ${bundle_dir}/install.sh uninstall"
       return 0
     fi
   done
   if ! installed_change=$(installed_conf_value CHANGE) || ! installed_number=$(installed_conf_value CHANGE_NUMBER); then
-    record_verdict history ok "no change is installed here"
+    record_verdict history ok "no change is installed yet"
   elif ((installed_number > CONF[CHANGE_NUMBER])); then
     record_verdict history failed \
-      "this bundle is of ${CONF[CHANGE]}, and the newer ${installed_change} is installed here" \
-      "Run the bundle of the newest change. To go back on this host: bash ${CONF[STATE_DIR]}/bundle/install.sh rollback"
+      "this bundle belongs to change ${CONF[CHANGE]}, but the newer change ${installed_change} is installed" \
+      "Run the newest change's bundle. To roll back instead, run: bash ${CONF[STATE_DIR]}/bundle/install.sh rollback"
   else
-    record_verdict history ok "${installed_change} is installed here"
+    record_verdict history ok "change ${installed_change} is installed"
   fi
 }
 
@@ -99,7 +99,7 @@ check_history() {
 check_api_server() {
   local member endpoint uses_this_cluster=no
   if ! has_api_server_manifest; then
-    record_verdict api-server ok "no API server is here yet"
+    record_verdict api-server ok "this host has no API server yet"
     return 0
   fi
   for member in "${MEMBERS[@]}"; do
@@ -111,10 +111,10 @@ check_api_server() {
   # If an earlier bundle of this cluster is installed, the API server may still list only former members.
   if [[ ${uses_this_cluster} == no && ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
     record_verdict api-server failed \
-      "the API server here keeps its state in another etcd: $(get_api_server_etcd_endpoints | tr '\n' ' ')" \
-      "Take this control plane out of its cluster first (kubeadm reset), or run this bundle on the host that it was made for."
+      "the API server on this host uses a different etcd cluster: $(get_api_server_etcd_endpoints | tr '\n' ' ')" \
+      "Check that this is the right host. To remove it from its current Kubernetes cluster, run: kubeadm reset"
   else
-    record_verdict api-server ok "the API server here uses this etcd"
+    record_verdict api-server ok "the API server on this host uses this etcd cluster"
   fi
 }
 
@@ -122,7 +122,7 @@ check_api_server() {
 check_kubeadm() {
   local installed_version installed_minor target_minor config_file validation=''
   local install_hint="Install kubeadm ${CONF[KUBERNETES_VERSION]}."
-  local config_hint="Correct controlPlane.clusterConfiguration and build again."
+  local config_hint="Correct controlPlane.clusterConfiguration in the specification and build again."
   read_minor_version "${CONF[KUBERNETES_VERSION]}" target_minor
   if ! has_command kubeadm; then
     record_verdict kubeadm failed "kubeadm is not installed" "${install_hint}"
@@ -134,14 +134,14 @@ check_kubeadm() {
   if ! read_minor_version "${installed_version}" installed_minor \
     || ((installed_minor != target_minor && installed_minor != target_minor + 1)); then
     record_verdict kubeadm failed \
-      "kubeadm is ${installed_version:-broken} and cannot be used for ${CONF[KUBERNETES_VERSION]}" \
+      "kubeadm ${installed_version:-(unknown version)} does not support Kubernetes ${CONF[KUBERNETES_VERSION]}" \
       "${install_hint}"
   elif ((installed_minor >= 28)) && ! validation=$(kubeadm config validate --config "${config_file}" 2>&1); then
     record_verdict kubeadm failed \
-      "kubeadm ${installed_version} does not accept ${CONF[KUBEADM_CONFIG]}: ${validation}" "${config_hint}"
+      "kubeadm ${installed_version} rejects ${CONF[KUBEADM_CONFIG]}: ${validation}" "${config_hint}"
   elif [[ ${validation} == *'unknown field'* ]]; then
     record_verdict kubeadm warning \
-      "kubeadm ${installed_version} ignores a part of ${CONF[KUBEADM_CONFIG]}: ${validation}" "${config_hint}"
+      "kubeadm ${installed_version} ignores part of ${CONF[KUBEADM_CONFIG]}: ${validation}" "${config_hint}"
   else
     record_verdict kubeadm ok "kubeadm ${installed_version}"
   fi
@@ -153,10 +153,10 @@ check_kubelet() {
   read_minor_version "${CONF[KUBERNETES_VERSION]}" target_minor
   kubelet_version version_output
   if ! read_minor_version "${version_output}" installed_minor; then
-    record_verdict kubelet failed "there is no working ${CONF[KUBELET_BINARY]}" "${hint}"
+    record_verdict kubelet failed "${CONF[KUBELET_BINARY]} is missing or does not run" "${hint}"
   elif ((installed_minor > target_minor)); then
     record_verdict kubelet failed \
-      "kubelet is ${version_output#Kubernetes }, newer than ${CONF[KUBERNETES_VERSION]}" "${hint}"
+      "kubelet ${version_output#Kubernetes } is newer than Kubernetes ${CONF[KUBERNETES_VERSION]}" "${hint}"
   else
     record_verdict kubelet ok "${version_output}"
   fi
@@ -165,10 +165,10 @@ check_kubelet() {
 # Checks that the container runtime's socket exists.
 check_runtime() {
   if [[ -S ${CONF[RUNTIME_ENDPOINT]#unix://} ]]; then
-    record_verdict runtime ok "the container runtime is at ${CONF[RUNTIME_ENDPOINT]}"
+    record_verdict runtime ok "the container runtime socket is at ${CONF[RUNTIME_ENDPOINT]}"
   else
-    record_verdict runtime failed "no container runtime is at ${CONF[RUNTIME_ENDPOINT]}" \
-      "Start it, or correct kubelet.containerRuntimeEndpoint in the specification and build again."
+    record_verdict runtime failed "there is no container runtime socket at ${CONF[RUNTIME_ENDPOINT]}" \
+      "Start the runtime, or correct kubelet.containerRuntimeEndpoint in the specification and build again."
   fi
 }
 
@@ -178,10 +178,10 @@ check_swap() {
   # The first line is a header.
   mapfile -t lines < /proc/swaps
   if ((${#lines[@]} > 1)); then
-    record_verdict swap failed "swap is on, and kubelet would refuse to start" \
-      "Switch it off: swapoff -a, and in /etc/fstab."
+    record_verdict swap failed "swap is enabled, so kubelet would refuse to start" \
+      "Remove the swap entries from /etc/fstab, then run: swapoff -a"
   else
-    record_verdict swap ok "swap is off"
+    record_verdict swap ok "swap is disabled"
   fi
 }
 
@@ -193,10 +193,10 @@ check_forwarding() {
   fi
   read -r value < "/proc/sys/${setting//.//}" || true
   if [[ ${value} != 1 ]]; then
-    record_verdict forwarding failed "this host does not forward packets (${setting}), and kubeadm demands it" \
-      "sysctl -w ${setting}=1, and the same in a file in /etc/sysctl.d."
+    record_verdict forwarding failed "IP forwarding (${setting}) is disabled, but kubeadm requires it" \
+      "Enable it permanently: echo ${setting}=1 >> /etc/sysctl.d/99-kubernetes.conf && sysctl -w ${setting}=1"
   else
-    record_verdict forwarding ok "this host forwards packets"
+    record_verdict forwarding ok "IP forwarding is enabled"
   fi
 }
 
@@ -208,10 +208,10 @@ check_endpoint() {
   dns_name=$(sed -n 's/^controlPlaneEndpoint: "\{0,1\}\([a-z0-9.-]*[a-z][a-z0-9.-]*\):.*/\1/p' -- "${config_file}")
   if [[ -z ${dns_name} ]] || has_api_server_manifest \
     || timeout "${REQUEST_TIMEOUT_SECONDS}" getent hosts "${dns_name}" > /dev/null; then
-    record_verdict endpoint ok "nodes find the API servers at ${dns_name:-the address of ${first_entry%%=*}}"
+    record_verdict endpoint ok "nodes reach the API servers at ${dns_name:-the address of ${first_entry%%=*}}"
   else
-    record_verdict endpoint failed "${dns_name} is not known here, and all nodes reach the API servers by that name" \
-      "Add it to DNS or, on every node, to /etc/hosts: ${first_entry#*=} ${dns_name}"
+    record_verdict endpoint failed "${dns_name} does not resolve, but all nodes need it to reach the API servers" \
+      "Add it to DNS, or run on every node: echo '${first_entry#*=} ${dns_name}' >> /etc/hosts"
   fi
 }
 
@@ -220,6 +220,7 @@ check_images() {
   local config_file image missing_images='' status
   get_payload_path "${CONF[KUBEADM_CONFIG]}" config_file
   if has_check_problem kubeadm || has_check_problem runtime; then
+    record_verdict images ok "skipped because the kubeadm or runtime check reported a problem"
     return 0
   fi
   while read -r image; do
@@ -231,10 +232,11 @@ check_images() {
     fi
   done < <(kubeadm config images list --config "${config_file}" 2> /dev/null || true)
   if [[ -n ${missing_images} ]] && ! has_api_server_manifest; then
-    record_verdict images warning "the runtime does not have:${missing_images}" \
-      "kubeadm pulls them. Without a registry, import them ($(import_command)) or carry them in the bundle (\`images\`)."
+    local hint="kubeadm will pull them. If no registry is reachable, add them to \`images\` in the specification"
+    hint+=" and build again, or import them: $(import_command)"
+    record_verdict images warning "the container runtime does not have these images:${missing_images}" "${hint}"
   else
-    record_verdict images ok "the images are there, or come with this bundle"
+    record_verdict images ok "the images are present or included in this bundle"
   fi
 }
 
@@ -245,7 +247,7 @@ check_etcd() {
   local version_pattern='"etcdserver":"([0-9]{1,3}(\.[0-9]{1,3}){2})'
   get_pki_file client.key key_file
   if [[ ! -f ${key_file} ]]; then
-    record_verdict etcd ok "etcd is asked once the keys are open"
+    record_verdict etcd ok "deferred until the install unlocks the sealed keys"
     return 0
   fi
   query_member_versions
@@ -270,17 +272,17 @@ check_etcd() {
   fi
   if [[ -n ${rejecting} ]]; then
     record_verdict etcd failed \
-      "etcd does not take this host's new pair, or is another one:${rejecting%;}" \
-      "See that the members have run their newest bundles, of the same store as this one."
+      "etcd rejects this host's new client certificate, or belongs to a different cluster:${rejecting%;}" \
+      "Check that the members have run their newest bundles, built from the same PKI store as this bundle."
   elif [[ -n ${unreachable} ]]; then
-    record_verdict etcd "${severity}" "no answer from${unreachable%;}" \
-      "kubeadm needs every member. Run the bundles of the members first; if they run, look for a firewall."
+    record_verdict etcd "${severity}" "no response from${unreachable%;}" \
+      "kubeadm needs every member. Run the members' bundles first. If the members are running, check the firewall."
   elif [[ -n ${outdated} ]]; then
     record_verdict etcd failed \
-      "too old for kubeadm ${CONF[KUBERNETES_VERSION]}, which wants etcd ${CONF[LEAST_ETCD]}:${outdated}" \
-      "Upgrade etcd first: set etcd.imageTag, build, and run the members' bundles."
+      "kubeadm ${CONF[KUBERNETES_VERSION]} requires etcd ${CONF[LEAST_ETCD]}, but these members are older:${outdated}" \
+      "Upgrade etcd first: set etcd.imageTag, build again, and run the members' bundles."
   fi
-  pass_check_by_default etcd "every member takes this host's new pair"
+  pass_check_by_default etcd "every member accepts this host's new client certificate"
 }
 
 # Returns 0 if the first version is older than the second.

@@ -16,7 +16,7 @@ roll_back_journals() {
   ROLLBACK_ERROR_COUNT=0
   load_rollback_state "$@"
   if [[ -n ${DAMAGED_JOURNAL} ]]; then
-    report_rollback_error "${DAMAGED_JOURNAL} is damaged, and says what there was before" || return 1
+    report_rollback_error "${DAMAGED_JOURNAL} is damaged, so the previous state is unknown" || return 1
   fi
   for entry in "${UNDO_LINES[@]}"; do
     details=${entry#* }
@@ -37,16 +37,16 @@ roll_back_journals() {
 # Globals:
 #   Sets TRANSACTION_STATE.
 roll_back_failed_install() {
-  log_info "Undoing what this run has changed ..."
+  log_info "Rolling back the changes made by this run ..."
   if roll_back_and_discard_journals "${JOURNAL_DIR}"; then
     TRANSACTION_STATE=none
     write_receipt "${EXIT_FAILED}" rolled-back
-    log_error "the install failed and was rolled back: this host is as it was before" \
-      "The first error: ${FIRST_ERROR:-interrupted}"
+    log_error "the install failed and was rolled back; this host is unchanged" \
+      "First error: ${FIRST_ERROR:-interrupted}"
   else
-    log_error "THE INSTALL FAILED, AND UNDOING IT FAILED PARTLY: see the messages above." \
-      "Correct what they say, then run: ${RUN} ${CONF[HOST]}.run -- rollback" \
-      "Nothing that was kept has been lost: ${HOST_STATE_DIR}"
+    log_error "THE INSTALL FAILED, AND THE ROLLBACK IS INCOMPLETE: see the errors above." \
+      "Fix the errors, then run: ${RUN} ${CONF[HOST]}.run -- rollback" \
+      "Backups of the original files are still in ${HOST_STATE_DIR}"
     write_receipt "${EXIT_FAILED}" rollback-incomplete
   fi
   remove_empty_state
@@ -57,8 +57,8 @@ roll_back_failed_install() {
 require_matching_installation() {
   if [[ -f ${HOST_STATE_DIR}/bundle/bundle.conf ]] && ! is_same_host_installed; then
     die "${EXIT_WRONG_HOST}" \
-      "this is not this bundle's ${CONF[HOST]}: $(installed_conf_value HOST || printf 'another host') is installed here" \
-      "Nothing was changed. Run this bundle on its own host."
+      "this bundle is for ${CONF[HOST]}, but $(installed_conf_value HOST || printf 'another host') is installed here" \
+      "Nothing was changed. Run this bundle on ${CONF[HOST]}."
   fi
 }
 
@@ -73,14 +73,15 @@ require_safe_rollback() {
   load_rollback_state "$@"
   for path in "${CONF[PKI_DIR]}/etcd/ca.crt" "${ETCD_CLIENT_CERT_PREFIX}".{crt,key}; do
     if [[ ${ORIGINAL_FILES[${path}]-} == absent ]]; then
-      refuse "the API server here needs ${path}, which would be taken away" \
-        "Take this control plane out of its cluster first: kubectl delete node ${CONF[HOST]}, and here: kubeadm reset"
+      refuse "the API server on this host needs ${path}, which would be removed" \
+        "First remove this control plane from its Kubernetes cluster: kubectl delete node ${CONF[HOST]}" \
+        "Then run on this host: kubeadm reset"
     fi
   done
   previous_cert=${ORIGINAL_FILES["${ETCD_CLIENT_CERT_PREFIX}.crt"]-}
   if [[ -n ${previous_cert} ]] && ! openssl x509 -noout -checkend 0 -in "${previous_cert}" > /dev/null 2>&1; then
-    refuse "the certificate of before has expired, and the API server here would lose etcd with it" \
-      "Renew it instead: bundlegen renew SPEC, where bundles are made."
+    refuse "the previous client certificate has expired, so the API server would lose access to etcd" \
+      "Renew the certificate instead. On the workstation, run: bundlegen renew cluster.yaml ${CONF[HOST]}"
   fi
 }
 

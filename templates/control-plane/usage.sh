@@ -7,34 +7,37 @@ print_usage() {
     'Usage: sh HOST.run [-- VERB [OPTIONS]]' \
     '' \
     'Verbs:' \
-    '  install      check this host and etcd, put files and images in place, and say what comes next (default)' \
-    '  preflight    only check; change nothing' \
-    '  plan         show what install would change; change nothing' \
-    '  health       how the API server here reaches etcd, and how long its certificate is valid; also a command of its own' \
-    '  join HOST    on a control plane that runs: print the command with which HOST joins; also a command of its own' \
-    '  rollback     undo what this bundle did, if nothing newer stands on it; for the copy on the host: the newest change' \
-    '  uninstall    undo all changes it made' \
-    '  identify     whose bundle this is; exit code 0 on its machine, 10 on any other' \
+    '  install      check this host and etcd, install files and images, and print the next step (default)' \
+    '  preflight    run the preflight checks without changing anything' \
+    '  plan         show what install would change, without changing anything' \
+    '  health       check that the API server can reach etcd, and when its client certificate expires' \
+    '               (also installed as bundlegen-health)' \
+    '  join HOST    on a running control plane, print the kubeadm join command for HOST' \
+    '               (also installed as bundlegen-join)' \
+    '  rollback     roll back this bundle, unless a newer change is installed' \
+    '               (the installed copy of install.sh rolls back the newest change)' \
+    '  uninstall    roll back every change that bundlegen made on this host' \
+    '  identify     print which host this bundle is for; exit with 0 on that host and 10 on any other' \
     '' \
     'Options:' \
-    '  --ignore NAME    let the check NAME only warn (may be repeated; recorded in the receipt)' \
-    '  --wait SECONDS   health: ask again until all is well, at most this long' \
-    '  --metrics FILE   health: write what was found for node-exporter as well (an absolute path that ends in .prom)' \
-    '  --json           health, preflight: one JSON document on standard output' \
-    '  --to CHANGE      rollback: go back to how the host was after CHANGE; says what it costs, and asks' \
-    '  --yes            rollback --to: do not ask' \
-    '  --unlock-file FILE   where the unlock code of sealed keys is; otherwise standard input or the terminal' \
-    '  --help           this text' \
+    '  --ignore NAME       treat a failure of check NAME as a warning (repeatable; recorded in the receipt)' \
+    '  --wait SECONDS      health: retry until healthy, for at most SECONDS' \
+    '  --metrics FILE      health: also write node-exporter metrics to FILE (an absolute path ending in .prom)' \
+    '  --json              health, preflight: print one JSON document on standard output' \
+    '  --to CHANGE         rollback: return to the state after CHANGE; shows the impact and asks to confirm' \
+    '  --yes               rollback --to: do not ask for confirmation' \
+    '  --unlock-file FILE  read the unlock code from FILE instead of standard input or the terminal' \
+    '  --help              show this help' \
     '' \
-    'Exit codes: 0 done, or already so; 2 usage; 10 wrong host; 11 a preflight check failed; 12 damaged bundle;' \
-    '            13 failed and rolled back; 14 unhealthy; 15 another run is busy'
+    'Exit codes: 0 success or nothing to do; 2 usage error; 10 wrong host; 11 a preflight check failed;' \
+    '            12 damaged bundle; 13 failed and rolled back; 14 unhealthy; 15 another run is in progress'
 }
 
 # Exits with a usage error if an option is the last argument and therefore has no value.
 # Arguments:
 #   The option, followed by the remaining command-line arguments.
 require_option_value() {
-  (($# > 1)) || die_usage "$1 needs a value"
+  (($# > 1)) || die_usage "$1 requires a value"
 }
 
 # Parses the command line, and exits with a usage error if it is invalid.
@@ -47,7 +50,7 @@ parse_arguments() {
   while (($# > 0)); do
     case $1 in
       install | preflight | plan | health | join | rollback | uninstall | identify)
-        [[ -z ${verb} ]] || die_usage "one verb at a time: ${verb} or $1"
+        [[ -z ${verb} ]] || die_usage "only one verb is allowed, but both ${verb} and $1 were given"
         verb=$1
         if [[ ${verb} == join ]]; then
           require_option_value "$@"
@@ -67,7 +70,7 @@ parse_arguments() {
         exit 0
         ;;
       --) ;;
-      *) die_usage "unknown word \"$1\"" ;;
+      *) die_usage "unknown verb or option \"$1\"" ;;
     esac
     shift
   done
@@ -88,12 +91,12 @@ store_option_value() {
       IGNORED_CHECKS+=("${value}")
       ;;
     --wait)
-      [[ ${value} =~ ^[0-9]{1,5}$ ]] || die_usage "--wait needs a number of seconds, not \"${value}\""
+      [[ ${value} =~ ^[0-9]{1,5}$ ]] || die_usage "--wait requires a number of seconds, not \"${value}\""
       WAIT=$((10#${value}))
       ;;
     --metrics)
       if [[ ${value} != /?*.prom || ${value} == *[!A-Za-z0-9/._@+-]* || ${value}/ == */../* ]]; then
-        die_usage "--metrics needs an absolute path that ends in .prom, not \"${value}\""
+        die_usage "--metrics requires an absolute path that ends in .prom, not \"${value}\""
       fi
       METRICS_FILE=${value}
       ;;
@@ -103,12 +106,12 @@ store_option_value() {
         UNLOCK_FILE=${CALLER_PWD}/${value}
       fi
       if [[ ! -f ${UNLOCK_FILE} || ! -r ${UNLOCK_FILE} ]]; then
-        die_usage "--unlock-file needs a file that can be read, not \"${value}\""
+        die_usage "--unlock-file requires a readable file, not \"${value}\""
       fi
       ;;
     --to)
       if [[ ! ${value} =~ ^${CHANGE_SHAPE}$ ]]; then
-        die_usage "--to needs the name of a change, such as create or 2-configure, not \"${value}\""
+        die_usage "--to requires the name of a change, such as create or 2-configure, not \"${value}\""
       fi
       ROLLBACK_TARGET=${value}
       ;;
@@ -119,15 +122,15 @@ store_option_value() {
 # Exits with a usage error if an option was given that does not apply to the verb.
 require_options_match_verb() {
   if [[ ${JSON_OUTPUT} == yes && ${VERB} != @(health|preflight) ]]; then
-    die_usage "--json belongs to health and preflight"
+    die_usage "--json can only be used with health and preflight"
   fi
   if [[ ${VERB} != health ]] && [[ ${WAIT} != 0 || -n ${METRICS_FILE} ]]; then
-    die_usage "--wait and --metrics belong to health"
+    die_usage "--wait and --metrics can only be used with health"
   fi
   if [[ -n ${ROLLBACK_TARGET} && ${VERB} != rollback ]]; then
-    die_usage "--to belongs to rollback"
+    die_usage "--to can only be used with rollback"
   fi
   if [[ ${ASSUME_YES} == yes && -z ${ROLLBACK_TARGET} ]]; then
-    die_usage "--yes belongs to rollback --to"
+    die_usage "--yes can only be used with rollback --to"
   fi
 }

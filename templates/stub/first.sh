@@ -1,13 +1,13 @@
 # shellcheck shell=sh
-# Before the first line of makeself's: bundlegen's own, in the words and with the exit codes of the installer.
-# In braces, which a shell reads to their end before it begins: a copy that ends in here does nothing and fails.
+# bundlegen's prologue to the makeself stub. Golden images expect `label=` in the first 100 lines, so keep it short.
+# The shell parses this entire block before running it, so a file that is truncated here fails without doing anything.
 {
-  # What surrounds a bundle has no say in it. In its POSIX mode bash takes `unset` and `exec` for its own, whatever
-  # functions came in the environment; started again with -p it takes none of these, nor settings.
+  # Ignore the caller's environment. In POSIX mode, imported functions cannot override `unset` and `exec`.
+  # Restarted with -p, bash imports no functions or shell options at all.
   POSIXLY_CORRECT=1
   unset -f echo test
   if ! test -f "$0"; then
-    echo "error: a bundle is run from a file, and this is none" >&2
+    echo "error: a bundle must be run from a file, not from a pipe or standard input" >&2
     echo "       Save it as a file, such as infra0.run, and run: sh infra0.run" >&2
     exit 2
   fi
@@ -19,6 +19,7 @@
   unset BASH_ENV BASH_XTRACEFD CDPATH ENV GUESS_MD5_PATH GZIP POSIXLY_CORRECT SETUP_NOCHECK SHA_ARG TAR_OPTIONS
   finish=:
 
+  # Reports that the bundle is damaged for the reason $1, removes any unpacked files, and exits with status 12.
   MS_damaged() {
     echo "error: this bundle is damaged: $1" >&2
     echo "       Nothing was changed. Copy the bundle again and compare its SHA-256 with SHA256SUMS." >&2
@@ -31,48 +32,48 @@
   test "${MS_size}" -eq "${MS_whole}" || MS_damaged "it is ${MS_size} bytes long and should be ${MS_whole}"
 }
 
-# MS_new_folder FOLDER: ends where it cannot be a new one, in which nobody but root and us can put something else.
-MS_new_folder() {
+# Exits with a usage error if the path $1 exists, or if a user other than root or the caller could replace it.
+MS_require_new_directory() {
   if test -e "$1" || test -h "$1"; then
-    MS_refuse "$1 is there already" "Name a folder that is not there yet."
+    MS_usage_error "$1 already exists" "Choose a directory that does not exist yet."
   fi
-  MS_above=$(cd "$(dirname "$1")" 2> /dev/null && pwd -P) || MS_refuse "there is no folder in which $1 could be made"
-  MS_us=$(id -u)
+  MS_parent=$(cd "$(dirname "$1")" 2> /dev/null && pwd -P) || MS_usage_error "cannot access the parent directory of $1"
+  MS_uid=$(id -u)
   while :; do
-    MS_found=$(find "${MS_above}" -prune \( -user 0 -o -user "${MS_us}" \) \( ! -perm -0002 -o -perm -1000 \))
-    test -n "${MS_found}" || MS_refuse "others can change what is in ${MS_above}, and keys would be in it" \
-      "Name a folder in one of your own."
-    test "${MS_above}" != / || return 0
-    MS_above=$(dirname "${MS_above}")
+    MS_safe=$(find "${MS_parent}" -prune \( -user 0 -o -user "${MS_uid}" \) \( ! -perm -0002 -o -perm -1000 \))
+    test -n "${MS_safe}" || MS_usage_error "refusing to unpack private keys: other users can modify ${MS_parent}" \
+      "Choose a location that only you can write to."
+    if test "${MS_parent}" = /; then return 0; fi
+    MS_parent=$(dirname "${MS_parent}")
   done
 }
 
-# MS_refuse MESSAGE [WHAT TO DO]: as for any wrong use.
-MS_refuse() {
+# Prints the error message $1 and the optional hint $2, and exits with status 2.
+MS_usage_error() {
   echo "error: $1" >&2
-  test -z "${2-}" || echo "       $2" >&2
+  if test -n "${2-}"; then echo "       $2" >&2; fi
   exit 2
 }
 
-# MS_Help: for who runs a bundle; what makeself's own options do besides is in its manual.
+# Prints the help text for operators. makeself's other options are described in its own manual.
 MS_Help() {
   MS_name=$(basename "$0")
   cat << EOH
 Usage: sh ${MS_name} [-- VERB [OPTIONS]]
 
-Run as root on the host that it was made for, it checks the host, puts
-everything in place, and undoes that if etcd does not become healthy.
+Run this bundle as root on the host that it was built for. It checks the host,
+installs its files, and rolls back if etcd does not become healthy.
 
-  sh ${MS_name} -- preflight   check this host; change nothing
-  sh ${MS_name} -- plan        show what would change; change nothing
-  sh ${MS_name}                do it
-  sh ${MS_name} -- rollback    undo what it did
-  sh ${MS_name} -- --help      all verbs, options and exit codes
+  sh ${MS_name} -- preflight   check this host without changing anything
+  sh ${MS_name} -- plan        show what an install would change
+  sh ${MS_name}                install
+  sh ${MS_name} -- rollback    roll back the install
+  sh ${MS_name} -- --help      list all verbs, options and exit codes
 
-Without running anything of it:
+To inspect the bundle without running its installer:
 
-  sh ${MS_name} --check        is the file whole?
-  sh ${MS_name} --list         what is in it
-  sh ${MS_name} --noexec --target DIR    unpack it into the new folder DIR
+  sh ${MS_name} --check        verify that the file is intact
+  sh ${MS_name} --list         list its contents
+  sh ${MS_name} --noexec --target DIR    unpack it into the new directory DIR
 EOH
 }

@@ -21,7 +21,7 @@ do_bake() {
   require_bakeable_system
   require_container_images
   unseal_keys
-  log_info "Baking ${CONF[HOST]:-what all hosts share} of ${CONF[CLUSTER]} into ${ROOT%/.}/ ..."
+  log_info "Baking ${CONF[HOST]:-the shared files} of ${CONF[CLUSTER]} into ${ROOT%/.}/ ..."
   FILE_MTIME=${BAKED_MTIME}
   begin_bake_transaction
   place_files
@@ -30,7 +30,7 @@ do_bake() {
   enable_unit_offline "${FIRSTBOOT_UNIT##*/}"
   enable_unit_offline kubelet.service
   finish_bake_transaction
-  log_info "The image is complete: at its first boot bundlegen-firstboot.service $(describe_firstboot_action)."
+  log_info "The image is complete. On first boot, bundlegen-firstboot.service $(describe_firstboot_action)."
   log_info "Baked. Nothing was started."
 }
 
@@ -39,31 +39,31 @@ describe_firstboot_action() {
   if [[ ${CONF[KIND]} == host ]]; then
     printf 'starts the member %s' "${CONF[HOST]}"
   else
-    printf "looks for that machine's bundle and installs it"
+    printf "finds and installs the machine's bundle"
   fi
 }
 
 # Exits if the target system contains or runs an etcd member, or if its kubelet is masked.
 # Also exits if a base bundle contains settings of a host.
 require_bakeable_system() {
-  local key unit_path hint="Bake into a fresh system: an image must hold no member."
+  local key unit_path hint="An image must not contain an etcd member. Bake into a fresh system."
   if [[ ${CONF[KIND]} != host ]]; then
     for key in HOST ADDRESS MEMBERS INITIAL_CLUSTER INITIAL_CLUSTER_TOKEN; do
       if [[ -n ${CONF[${key}]} ]]; then
-        die_damaged_bundle "bundle.conf names a host, a cluster's members or their token, and this bundle is for images"
+        die_damaged_bundle "bundle.conf sets ${key}, which must be empty in a base bundle"
       fi
     done
   fi
   find_existing_paths "${CONF[DATA_DIR]}/member" "${POD_MANIFEST}" "${HOST_STATE_ROOT}/*/generations"
   if ((${#EXISTING_PATHS[@]} > 0)); then
-    refuse "there is a member in this system: ${EXISTING_PATHS[0]#"${ROOT}"} exists" "${hint}"
+    refuse "this system contains an etcd member: ${EXISTING_PATHS[0]#"${ROOT}"} exists" "${hint}"
   fi
   if [[ -n $(list_running_etcd_pids) ]]; then
-    refuse "etcd runs on this machine (process $(list_running_etcd_pids))" "${hint}"
+    refuse "etcd is running on this machine (PID $(list_running_etcd_pids))" "${hint}"
   fi
   unit_path=$(find_unit_file kubelet.service) || return 0
   if [[ $(readlink -m -- "${ROOT}${unit_path}") == /dev/null ]]; then
-    refuse "kubelet is masked in this system" "Unmask it: rm ${unit_path}"
+    refuse "kubelet is masked in this system" "Unmask it: rm ${ROOT%/.}${unit_path}"
   fi
 }
 
@@ -92,13 +92,13 @@ begin_bake_transaction() {
   if has_interrupted_transaction; then
     read -r verb digest _ <<< "$(read_journal_entry "${HOST_STATE_DIR}/transaction" begin)"
     if [[ ${verb} != bake ]]; then
-      refuse "an ${verb} was interrupted here" \
-        "Finish it or undo it first: sh ${CONF[HOST]}.run -- rollback"
+      refuse "an earlier ${verb} was interrupted on this system" \
+        "Finish it first, or roll it back: sh ${CONF[HOST]}.run -- rollback"
     fi
     if [[ ${digest} != "${PAYLOAD_DIGEST}" ]]; then
-      log_info "A bake of another bundle was interrupted here; undoing that first."
+      log_info "Rolling back the interrupted bake of another bundle first."
       roll_back_and_discard_journals "${HOST_STATE_DIR}/transaction" \
-        || fail "it could not be undone: see the messages above"
+        || fail "the interrupted bake could not be rolled back; see the errors above"
     fi
   fi
   make_state_parents
@@ -151,15 +151,15 @@ require_container_images() {
     return 0
   fi
   if ((${#MISMATCHED_IMAGES_FILES[@]} > 0)); then
-    refuse "${MISMATCHED_IMAGES_FILES[*]} does not hold the images of this bundle: it is damaged, or belongs to other bundles" \
-      "Copy ${CONF[IMAGES_FILE]} of this change again and compare its SHA-256 with SHA256SUMS."
+    refuse "${MISMATCHED_IMAGES_FILES[*]} is damaged, or contains the container images of a different change" \
+      "Copy this change's ${CONF[IMAGES_FILE]} again and compare its SHA-256 with SHA256SUMS."
   fi
   if [[ -n ${CONF[IMAGES_FILE]} ]]; then
-    refuse "${CONF[IMAGES_FILE]} of this change was not found (looked for: ${ARCHIVE_SEARCH_PATHS[*]})" \
-      "Put it beside the bundle, or give --images FILE."
+    refuse "this change's ${CONF[IMAGES_FILE]} was not found (searched: ${ARCHIVE_SEARCH_PATHS[*]})" \
+      "Copy it to the bundle's directory, or pass its path with --images FILE."
   fi
-  die "${EXIT_USAGE}" "the images of this payload are unpacked, and an image keeps them as they are in the bundle; nothing was changed" \
-    "Run the bundle itself: sh FILE.run -- bake"
+  die "${EXIT_USAGE}" "cannot bake container images from an unpacked bundle; nothing was changed" \
+    "Run the bundle file instead: sh ${CONF[HOST]:-base}.run -- bake"
 }
 
 # Copies the bundle's container images to BAKED_IMAGES_ARCHIVE, unless they are already there.
@@ -174,8 +174,8 @@ bake_container_images() {
     done
   )
   if ! is_matching_images_file "${ROOT}${BAKED_IMAGES_ARCHIVE}"; then
-    fail "the images could not be copied from ${ARCHIVE_SOURCE_FILE}" \
-      "The medium fails, or there is no room."
+    fail "the container images could not be copied from ${ARCHIVE_SOURCE_FILE}" \
+      "Check that the source drive is readable and that the image has enough free space."
   fi
 }
 
@@ -202,7 +202,7 @@ find_unit_file() {
 enable_unit_offline() {
   local unit=$1 unit_path resolved_path line section='' relation target link has_target=no
   if ! unit_path=$(find_unit_file "${unit}") || ! resolved_path=$(resolve_path_in_image "${unit_path}"); then
-    warn "there is no ${unit} in this system yet; it will be enabled at the first boot"
+    warn "${unit} is not installed in this system yet; it will be enabled on first boot"
     return 0
   fi
   while IFS= read -r line || [[ -n ${line} ]]; do
@@ -226,7 +226,7 @@ enable_unit_offline() {
     done
   done < "${resolved_path}"
   if [[ ${has_target} == no ]]; then
-    warn "${unit} has no [Install] section in this system, so nothing starts it when a machine boots"
+    warn "${unit} has no [Install] section in this system, so it will not start at boot"
   fi
 }
 
@@ -253,13 +253,14 @@ finish_bake_transaction() {
 # Rolls back a bake that failed or was interrupted, and reports the result. Writes no receipt.
 roll_back_failed_bake() {
   local path
-  log_info "Undoing what this run has changed ..."
+  log_info "Rolling back the changes made by this run ..."
   if roll_back_and_discard_journals "${JOURNAL_DIR}"; then
-    log_error "the bake failed and was undone: this system is as it was before" \
-      "The first error: ${FIRST_ERROR:-interrupted}"
+    log_error "the bake failed and was rolled back; this system is unchanged" \
+      "First error: ${FIRST_ERROR:-interrupted}"
   else
-    log_error "THE BAKE FAILED, AND UNDOING IT FAILED PARTLY: see the messages above." \
-      "Build the image anew, or correct what they say and bake again; nothing that was kept has been lost: ${HOST_STATE_DIR}"
+    log_error "THE BAKE FAILED, AND THE ROLLBACK IS INCOMPLETE: see the errors above." \
+      "Build the image from scratch, or fix the errors and bake again." \
+      "Backups of the original files are still in ${HOST_STATE_DIR}"
   fi
   for path in "${STATE_PARENTS[@]}"; do
     remove_empty_dir "${path}"

@@ -27,7 +27,9 @@ print_firstboot_retry_hint() {
   local state_dir
   for state_dir in "${HOST_STATE_ROOT}"/*; do
     if has_journal_entry "${state_dir}/transaction" begin; then
-      printf 'An install was interrupted here. Bring its bundle again, which finishes it, or undo it: bash %s/bundle/install.sh rollback' "${state_dir}"
+      printf 'An install was interrupted here. To finish it, provide its bundle again and run: %s\n' \
+        'systemctl start bundlegen-firstboot'
+      printf 'To roll it back instead, run: bash %s/bundle/install.sh rollback' "${state_dir}"
       return 0
     fi
   done
@@ -52,7 +54,7 @@ wait_for_host_bundle() {
     if [[ ${listing} != "${previous_listing}" ]]; then
       while IFS= read -r line; do
         log_info "${line}"
-      done <<< "${listing:-  nothing is there any more}"
+      done <<< "${listing:-  the files listed above are no longer present}"
     fi
     previous_listing=${listing}
     select_matching_bundle
@@ -73,9 +75,9 @@ describe_search_locations() {
     locations="in ${FIRSTBOOT_CONFIG[FOLDER]}"
   fi
   if [[ -n ${FIRSTBOOT_CONFIG[MEDIUM_LABEL]} ]]; then
-    locations+="${locations:+, }on a medium labelled ${FIRSTBOOT_CONFIG[MEDIUM_LABEL]}"
+    locations+="${locations:+ or }on a drive labeled ${FIRSTBOOT_CONFIG[MEDIUM_LABEL]}"
   fi
-  printf '%s' "${locations:-nowhere, as both places are switched off}"
+  printf '%s' "${locations:-(the search is disabled: FOLDER and MEDIUM_LABEL are both empty)}"
 }
 
 # Finds and classifies the possible bundles in the drop directory and on the labeled drive.
@@ -112,7 +114,7 @@ scan_directory_for_bundles() {
     name=${file##*/}
     name=${name,,}
     if [[ ${name} == *.run.[0-9][0-9][0-9]* ]]; then
-      add_candidate "${file}" no "is a part of a bundle: put the parts together, in order, into one file" '' 0
+      add_candidate "${file}" no "is part of a split bundle; concatenate the parts, in order, into one file" '' 0
     elif [[ ${name} == *.run ]]; then
       classify_bundle "${file}" "${location}"
     else
@@ -146,9 +148,9 @@ classify_bundle() {
   local file=$1 location=$2 identity line status=0 digest='' valid_from=0 host='' matches=no description
   # Identifying a bundle can execute it as root, so a local file that another user could have written is skipped.
   if [[ ${location} == local ]] && ! is_writable_only_by_root "${file}"; then
-    description="is not root's alone, or its folder is not, and was not looked into"
+    description="was skipped because it or its directory is a symlink or is writable by users other than root"
   elif ! demands_signature && ! read_bundle_label "${file}" > /dev/null; then
-    description="is no bundle"
+    description="is not a bundle"
   else
     identity=$(identify_bundle "${file}") || status=$?
     description="is damaged"
@@ -157,7 +159,7 @@ classify_bundle() {
         'host '*) host=${line#host } ;;
         'digest '*) digest=${line#digest } ;;
         'valid-from '*) valid_from=${line#valid-from } ;;
-        'error: '*) description="is refused: ${line#error: }" ;;
+        'error: '*) description="was rejected: ${line#error: }" ;;
         *) ;;
       esac
     done <<< "${identity}"
@@ -166,7 +168,7 @@ classify_bundle() {
         matches=yes
         description="is for this machine"
       elif ((status == EXIT_WRONG_HOST)); then
-        description="is for ${host:-no machine}"
+        description="is for ${host:-building images}"
       fi
     fi
   fi
@@ -208,7 +210,7 @@ select_matching_bundle() {
     elif [[ ${CANDIDATE_DIGESTS[index]} != "${selected_digest}" ]]; then
       die "${EXIT_PREFLIGHT}" \
         "there are two different bundles for this machine: ${SELECTED_BUNDLE} and ${CANDIDATE_BUNDLES[index]}" \
-        "Take away the one that is not meant." "${FIRSTBOOT_RETRY_HINT}"
+        "Remove the one that you do not want to install." "${FIRSTBOOT_RETRY_HINT}"
     fi
   done
 }
@@ -230,16 +232,16 @@ die_bundle_not_found() {
   local -a details=()
   mapfile -t details < <(list_candidates)
   if ((${#CANDIDATE_BUNDLES[@]} == 0)); then
-    details+=("There is no *.run at all. There is no bundle under another name either.")
+    details+=("No *.run file was found, and no other file is a bundle.")
   fi
   if [[ -n ${directory} && ! -d ${directory} ]]; then
-    details+=("There is no folder ${directory}.")
+    details+=("The directory ${directory} does not exist.")
   fi
   if [[ -z ${MEDIUM_FAULT} && -n ${label} ]]; then
     if [[ -n ${MEDIUM_OF} ]]; then
-      details+=("${MEDIUM_OF} was looked at (its top folder), which has the label ${label}.")
+      details+=("${MEDIUM_OF} has the label ${label}. Only its top-level directory was searched.")
     else
-      details+=("No disk has the label ${label}.")
+      details+=("No drive has the label ${label}.")
     fi
   fi
   die "${EXIT_WRONG_HOST}" "no bundle for this machine ($(host_name)) was found $(describe_search_locations)" \

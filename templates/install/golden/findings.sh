@@ -42,7 +42,7 @@ report_file_findings() {
   if ((count > 0)); then
     record_verdict "${check}" failed "${message}:${listed_files}" "${hint}"
   else
-    record_verdict "${check}" ok "none${allowed_files:+ but what is allowed:}${allowed_files}"
+    record_verdict "${check}" ok "none found${allowed_files:+, except as permitted by --allow:}${allowed_files}"
   fi
 }
 
@@ -64,7 +64,7 @@ warn_about_unused_exceptions() {
   local path
   for path in "${ALLOWED[@]}"; do
     if [[ -z ${USED_EXCEPTIONS[${path}]-} ]]; then
-      warn "--allow ${path}: nothing was found there, so the exception is not needed"
+      warn "--allow ${path} is not needed: no check reported that path"
     fi
   done
 }
@@ -77,8 +77,8 @@ warn_about_unused_exceptions() {
 fail_if_scan_tools_missing() {
   local check=$1
   [[ -n ${MISSING_SCAN_TOOLS} ]] || return 1
-  record_verdict "${check}" failed "cannot be told: these programs are missing:${MISSING_SCAN_TOOLS}" \
-    "Check the image from outside: hygiene --root DIR"
+  record_verdict "${check}" failed "cannot scan the image because these tools are missing:${MISSING_SCAN_TOOLS}" \
+    "Mount the image at /mnt on another machine, and run there: sh base.run -- hygiene --root /mnt"
 }
 
 # Finds the paths in the image that match glob patterns, including dangling symlinks.

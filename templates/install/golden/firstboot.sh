@@ -7,7 +7,7 @@
 # Installs this machine's etcd member, then disables the first-boot unit.
 do_firstboot() {
   local unit=${FIRSTBOOT_UNIT##*/}
-  is_installed_copy || die_usage "firstboot is for the copy that bake left in an image"
+  is_installed_copy || die_usage "firstboot can only be run from the installer that bake placed in an image"
   at_exit unmount_medium
   load_firstboot_settings
   if [[ ${CONF[KIND]} == host ]]; then
@@ -18,7 +18,7 @@ do_firstboot() {
   unmount_medium
   log_info "The first boot is done."
   if has_command systemctl; then
-    control_unit "${unit}" disable || warn "${unit} could not be disabled; it does nothing at the next boot"
+    control_unit "${unit}" disable || warn "${unit} could not be disabled; it will do nothing at the next boot"
   fi
 }
 
@@ -28,7 +28,7 @@ do_firstboot() {
 #   Sets FILES_IN_PLACE and CONF[IMAGES_FILE]. Changes VERB for the duration of the install.
 finish_baked_host_install() {
   if [[ -d ${HOST_STATE_DIR}/generations ]] && ! has_interrupted_transaction; then
-    log_info "This machine is a member already: ${CONF[HOST]} of ${CONF[CLUSTER]}."
+    log_info "This machine is already a member: ${CONF[HOST]} of ${CONF[CLUSTER]}."
     return 0
   fi
   wait_for_host_address
@@ -68,8 +68,8 @@ wait_for_clock() {
   get_epoch_seconds now
   until ((now >= valid_from)) || has_firstboot_wait_expired "${started_at}"; do
     if [[ ${announced} == no ]]; then
-      log_info "This machine's clock says $(iso_time "${now}")," \
-        "and its certificates are valid only from $(iso_time "${valid_from}"). Waiting for the clock to be set ..."
+      log_info "The system time is $(iso_time "${now}")," \
+        "but the certificates are not valid until $(iso_time "${valid_from}"). Waiting for the clock to be set ..."
       announced=yes
     fi
     sleep "${FIRSTBOOT_POLL_SECONDS}"
@@ -87,19 +87,20 @@ require_intact_baked_files() {
     path=${ENTRY_PATH[index]}
     if [[ ${path} == /* && ${path} != "${POD_MANIFEST}" ]]; then
       if ! has_file_attributes "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
-        problems+=("${path} is not as it was baked")
+        problems+=("${path} is missing or was modified")
       fi
     elif [[ ${path} == /* || ${path} == images/@(LIST|PIECES) ]]; then
       # These files are stored next to the installer rather than at their destinations.
       get_payload_path "${path}" path
       get_file_attribute "${path}" sha256 checksum
       if [[ ${checksum} != "${ENTRY_SHA[index]}" ]]; then
-        problems+=("${path} is not as it was baked")
+        problems+=("${path} is missing or was modified")
       fi
     fi
   done
   if ((${#problems[@]} > 0)); then
-    die "${EXIT_DAMAGED}" "this image was changed after it was baked; nothing was started" "${problems[@]}"
+    die "${EXIT_DAMAGED}" "this image was changed after it was baked; nothing was started" "${problems[@]}" \
+      "Build the image again, and leave these files unchanged after the bake."
   fi
 }
 
@@ -117,7 +118,7 @@ find_and_install_host_bundle() {
     fi
   fi
   member=$(get_installed_member)
-  log_info "This machine is a member already: ${member#* }."
+  log_info "This machine is already a member: ${member#* }."
   find_candidate_bundles
   remove_host_bundles "${member%% *}"
 }
@@ -133,7 +134,8 @@ require_intact_signature_verifier() {
     index=${ENTRY_INDEX[${path}]-}
     if [[ -z ${index} ]] \
       || ! has_file_attributes "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
-      die "${EXIT_DAMAGED}" "${path}, which demands a signature, is not as it was baked; nothing was run"
+      die "${EXIT_DAMAGED}" "cannot verify signatures: ${path} was changed after the bake; nothing was run" \
+        "Restore the file from the image, or build the image again." "$(print_firstboot_retry_hint)"
     fi
   done
 }
@@ -175,16 +177,16 @@ install_host_bundle() {
   if [[ -f ${unlock_file} ]]; then
     arguments+=(--unlock-file "${unlock_file}")
   elif [[ -n ${unlock_file} ]]; then
-    warn "there is no file ${unlock_file}, which UNLOCK_FILE in ${FIRSTBOOT_SETTINGS} names"
+    warn "${unlock_file} (UNLOCK_FILE in ${FIRSTBOOT_SETTINGS}) does not exist"
   fi
   log_info "Installing from ${bundle} ..."
   run_bundle "${bundle}" "${arguments[@]}" || status=$?
   if ((status == EXIT_USAGE)); then
-    hints=("Here, the file with the unlock code of sealed keys is named by UNLOCK_FILE in ${FIRSTBOOT_SETTINGS}.")
+    hints=("If the bundle is sealed, set UNLOCK_FILE in ${FIRSTBOOT_SETTINGS} to the file with its unlock code.")
   fi
   hints+=("$(print_firstboot_retry_hint)")
   if ((status != 0)); then
-    die "${status}" "${bundle} did not install (exit code ${status}): see its messages above" "${hints[@]}"
+    die "${status}" "${bundle} failed to install (exit status ${status}); see its output above" "${hints[@]}"
   fi
 }
 
@@ -200,7 +202,7 @@ remove_host_bundles() {
       continue
     fi
     if [[ ${CANDIDATE_MATCHES[index]} == no ]]; then
-      warn "${file} stays: it ${CANDIDATE_STATUSES[index]}. If it holds keys, delete it."
+      warn "${file} was not deleted: it ${CANDIDATE_STATUSES[index]}. If it contains private keys, delete it."
     elif [[ -z ${digest} || ${CANDIDATE_DIGESTS[index]} == "${digest}" ]]; then
       remove_firstboot_bundle "${file}"
     fi

@@ -14,20 +14,20 @@ declare -grA FIRSTBOOT_SETTING_PATTERNS=(
   [UNLOCK_FILE]='[A-Za-z0-9._@+/-]*'
 )
 declare -grA FIRSTBOOT_SETTING_HINTS=(
-  [MEDIUM_LABEL]='MEDIUM_LABEL is made of letters, digits and . _ -; or it is empty.'
-  [FOLDER]='FOLDER begins with / and is made of letters, digits and / . _ @ + -; or it is empty.'
-  [WAIT]='WAIT is a number of seconds, 0 for once, or forever.'
-  [UNLOCK_FILE]='UNLOCK_FILE is made of letters, digits and / . _ @ + -; or it is empty.'
+  [MEDIUM_LABEL]='MEDIUM_LABEL must be empty, or consist of up to 64 letters, digits and the characters . _ -'
+  [FOLDER]='FOLDER must be empty, or an absolute path that consists of letters, digits and the characters / . _ @ + -'
+  [WAIT]='WAIT must be a number of seconds (0 searches only once) or "forever".'
+  [UNLOCK_FILE]='UNLOCK_FILE must be empty, or consist of letters, digits and the characters / . _ @ + -'
 )
 readonly FIRSTBOOT_POLL_SECONDS=3
-readonly FIRSTBOOT_RETRY_HINT='Nothing is half-installed. When it is put right: systemctl start bundlegen-firstboot'
+readonly FIRSTBOOT_RETRY_HINT='Nothing was installed. Fix the problem, then run: systemctl start bundlegen-firstboot'
 
 # Parses the KEY='value' lines of firstboot.conf, if the file exists, without executing it. Exits on an invalid line.
 # Globals:
 #   Sets FIRSTBOOT_CONFIG.
 load_firstboot_settings() {
   local line line_number=0 pattern="^([A-Z_]+)='([^']*)'\$"
-  local hint="They are MEDIUM_LABEL, FOLDER, WAIT and UNLOCK_FILE, each KEY='value'."
+  local hint="Write each setting as KEY='value'. The keys are MEDIUM_LABEL, FOLDER, WAIT and UNLOCK_FILE."
   if [[ ! -f ${FIRSTBOOT_SETTINGS} ]]; then
     return 0
   fi
@@ -45,7 +45,7 @@ load_firstboot_settings() {
       fi
       hint=${FIRSTBOOT_SETTING_HINTS[${line%%=*}]-${hint}}
     fi
-    die "${EXIT_USAGE}" "line ${line_number} of ${FIRSTBOOT_SETTINGS} is not a setting: ${line//[[:cntrl:]]/?}" \
+    die "${EXIT_USAGE}" "line ${line_number} of ${FIRSTBOOT_SETTINGS} is not a valid setting: ${line//[[:cntrl:]]/?}" \
       "${hint}" "${FIRSTBOOT_RETRY_HINT}"
   done < "${FIRSTBOOT_SETTINGS}"
 }

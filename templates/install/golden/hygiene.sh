@@ -22,9 +22,9 @@ do_hygiene() {
   else
     print_verdicts
     if ((FAILED_CHECK_COUNT > 0)); then
-      log_info "This image must not be shared as it is."
+      log_info "This image must not be shared until the failed checks pass."
     else
-      log_info "This image may be shared: nothing of one host was found in it."
+      log_info "This image may be shared: no host-specific data was found."
     fi
   fi
   exit "${exit_code}"
@@ -55,23 +55,23 @@ hygiene_private_keys() {
       key_files+=("${file}")
     fi
   done
-  report_file_findings private-keys "private keys are in this image" \
-    "Every machine made from it would have them: remove them." "${key_files[@]}"
+  report_file_findings private-keys "the image contains private keys" \
+    "Remove them, or every machine created from this image will have a copy." "${key_files[@]}"
 }
 
 # Checks that the image contains no SSH host keys.
 hygiene_ssh_host_keys() {
   find_existing_paths '/etc/ssh/ssh_host_*_key'
-  report_file_findings ssh-host-keys "every machine would be the same to SSH" \
-    "Remove them last of all, and have them made at the first boot: rm /etc/ssh/ssh_host_*" \
+  report_file_findings ssh-host-keys "every machine would have the same SSH host keys" \
+    "Have the keys generated on first boot, and run this as the last build step: rm ${ROOT%/.}/etc/ssh/ssh_host_*" \
     "${EXISTING_PATHS[@]}"
 }
 
 # Checks that the image contains no Kubernetes, etcd or kubelet certificates.
 hygiene_certificates() {
   find_existing_paths "${CONF[PKI_DIR]}/*.crt" "${CONF[PKI_DIR]}/*/*.crt" '/var/lib/kubelet/pki/*'
-  report_file_findings certificates "certificates of a host or a cluster" \
-    "They come with each host's own bundle: remove them." "${EXISTING_PATHS[@]}"
+  report_file_findings certificates "the image contains host or cluster certificates" \
+    "Remove them. Each host gets its certificates from its own bundle." "${EXISTING_PATHS[@]}"
 }
 
 # Checks that the image contains no etcd data, whether in the data directory, moved aside, or anywhere else.
@@ -91,8 +91,8 @@ hygiene_etcd_data() {
       fi
     done < <(find_in_image -type d -path '*/member/snap' -print0 || true)
   fi
-  report_file_findings etcd-data "data of an etcd member, which says who it is" \
-    "A member's data belongs to one machine: remove it." "${data_paths[@]}"
+  report_file_findings etcd-data "the image contains etcd data" \
+    "Remove it. The data includes the member's identity, so it must exist on only one machine." "${data_paths[@]}"
 }
 
 # Checks that the image's machine ID is unset.
@@ -109,15 +109,15 @@ hygiene_machine_id() {
     fi
   done
   report_file_findings machine-id "every machine would have the same machine-id" \
-    "Make it empty: truncate -s 0 /etc/machine-id; rm -f /var/lib/dbus/machine-id" "${id_files[@]}"
+    "Clear it: truncate -s 0 ${ROOT%/.}/etc/machine-id; rm -f ${ROOT%/.}/var/lib/dbus/machine-id" "${id_files[@]}"
 }
 
 # Checks that the image contains no receipts, journals or backups from an earlier install.
 hygiene_receipts() {
   find_existing_paths "${HOST_STATE_ROOT}"/'*'/{receipts,generations,transaction,edited} \
     "${GOLDEN_IMAGE_DIR}/transaction"
-  report_file_findings receipts "what an install has left" \
-    "It tells of one machine: remove it." "${EXISTING_PATHS[@]}"
+  report_file_findings receipts "the image contains state from an earlier install" \
+    "Remove it. It is specific to the machine on which the install ran." "${EXISTING_PATHS[@]}"
 }
 
 # Checks that the image contains no unlock codes. A code's check character distinguishes it from similar text.
@@ -135,8 +135,8 @@ hygiene_unlock_codes() {
       fi
     done < <(grep -aowhsE -e "${UNLOCK_CODE_PATTERN}" -- "${file}" || true)
   done
-  report_file_findings unlock-codes "unlock codes of sealed bundles" \
-    "Bring each to its host by another way: remove them." "${code_files[@]}"
+  report_file_findings unlock-codes "the image contains unlock codes for sealed bundles" \
+    "Remove them, and deliver each code to its host separately from the image." "${code_files[@]}"
 }
 
 # Checks that the image contains no host bundles, whether renamed, split or unpacked. The base bundle is not secret.
@@ -158,8 +158,8 @@ hygiene_bundles() {
       bundles+=("${file}")
     fi
   done < <(list_possible_bundles)
-  report_file_findings bundles "bundles of hosts" \
-    "They hold keys: remove them; only base.run is for images." "${bundles[@]}"
+  report_file_findings bundles "the image contains host bundles" \
+    "Remove them, because they contain private keys. Only base.run belongs in an image." "${bundles[@]}"
 }
 
 # Prints the paths in the image that could be a bundle, a part of a split bundle, or an unpacked bundle.
@@ -178,16 +178,16 @@ list_possible_bundles() {
 # Checks that the image contains no configuration for a specific etcd member.
 hygiene_identity() {
   find_existing_paths "${CONF[KUBEADM_CONFIG]}" "${POD_MANIFEST}" "${HOST_STATE_ROOT}/*/bundle"
-  report_file_findings identity "files that make a machine one certain member" \
-    "They come with each host's own bundle: remove them." "${EXISTING_PATHS[@]}"
+  report_file_findings identity "the image contains files that configure a specific etcd member" \
+    "Remove them. Each host gets these files from its own bundle." "${EXISTING_PATHS[@]}"
 }
 
 # Reports whether the first boot requires bundles to be signed. This check never fails.
 hygiene_signature() {
   if demands_signature; then
-    record_verdict signature ok "the first boot runs no bundle but those that ${ALLOWED_SIGNERS} allows"
+    record_verdict signature ok "the first boot only runs bundles signed by a key in ${ALLOWED_SIGNERS}"
   else
     record_verdict signature ok \
-      "none is demanded: the first boot runs, as root, any bundle for its machine that lies in its folder or on its medium"
+      "not required: the first boot runs any matching bundle from the drop directory or labeled drive as root"
   fi
 }

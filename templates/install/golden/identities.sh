@@ -11,8 +11,8 @@ hygiene_authorized_keys() {
       key_files+=("${path}")
     fi
   done
-  report_file_findings authorized-keys "keys that may log in to every machine" \
-    "Remove them, or allow them if that is meant: --allow PATH" "${key_files[@]}"
+  report_file_findings authorized-keys "these files would grant SSH access to every machine" \
+    "Remove them. If the access is intended, pass --allow PATH for each file." "${key_files[@]}"
 }
 
 # Checks that the image contains no random seeds, DHCP leases, or identifiers that a machine generates once and keeps.
@@ -32,13 +32,14 @@ hygiene_identities() {
     fi
     identity_files+=("${path}")
   done
-  report_file_findings identities "what each machine must have of its own" \
-    "Remove them; each machine makes new ones. For iSCSI on Debian: echo GenerateName=yes > /etc/iscsi/initiatorname.iscsi" "${identity_files[@]}"
+  local hint="Remove them. Each machine generates its own."$'\n'
+  hint+="For iSCSI on Debian, run: echo GenerateName=yes > ${ROOT%/.}/etc/iscsi/initiatorname.iscsi"
+  report_file_findings identities "these files must be unique to each machine" "${hint}" "${identity_files[@]}"
 }
 
 # Checks that the image contains no cloud-init instance state, because cloud-init sets up each instance only once.
 hygiene_cloud_init() {
   find_existing_paths '/var/lib/cloud/instance' '/var/lib/cloud/instances/*' '/var/lib/cloud/data/instance-id'
-  report_file_findings cloud-init "cloud-init takes every machine for the one that it has set up here" \
-    "Run: cloud-init clean --logs" "${EXISTING_PATHS[@]}"
+  report_file_findings cloud-init "cloud-init would treat every machine as already set up" \
+    "Run this in the image: cloud-init clean --logs" "${EXISTING_PATHS[@]}"
 }
