@@ -60,10 +60,10 @@ def test_the_stub_is_known_without_makeself(built: Path) -> None:
 
 
 def test_the_stub_of_this_makeself_is_in_the_table(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("bundlegen.bundle.stub.makeself_version", lambda _template: "any")
+    monkeypatch.setattr("bundlegen.bundle.stub.detect_makeself_version", lambda _template: "any")
     stub = make_stub()
     digest = hashlib.sha256(stub.template.encode()).hexdigest()
-    assert KNOWN_STUBS.get(digest) == stub.version, f"stub.py makes another stub now: add {digest} to STUBS"
+    assert KNOWN_STUBS.get(digest) == stub.version, f"stub.py makes another stub now: add {digest} to KNOWN_STUBS"
 
 
 def another(path: str, of: str, host: str = "infra0") -> Callable[[Path], BundleEdit]:
