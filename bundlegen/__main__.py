@@ -1,4 +1,4 @@
-"""``python -m bundlegen``: the same as the ``bundlegen`` command."""
+"""Entry point for ``python -m bundlegen``."""
 
 from bundlegen.cli import main
 

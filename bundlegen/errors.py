@@ -1,6 +1,7 @@
-"""Every error a user can meet: what happened, what to do, and the exit code.
+"""Exit codes and the exceptions that are reported to the user.
 
-Only :func:`bundlegen.cli.main` prints them and exits. Each code stands for one kind of problem.
+Each exception class has its own exit code. Code that detects a problem raises one of these exceptions, and
+:mod:`bundlegen.commands.dispatch` prints it.
 """
 
 from __future__ import annotations
@@ -11,12 +12,19 @@ from typing import ClassVar, NamedTuple
 EXIT_OK = 0
 EXIT_BUG = 1
 EXIT_CHANGES = 8
-"""Of `plan --exit-code`; 1 and 2, which other programs use for it, mean a bug and a wrong command line here."""
+"""``plan --exit-code`` found changes. Other tools use 1 or 2 for this, but here those mean a bug and a usage error."""
 EXIT_INTERRUPTED = 130
 
 
 class Problem(NamedTuple):
-    """One problem: ``where`` is ``file:line`` of a specification, ``field`` a path such as ``hosts[1].address``."""
+    """One error or warning.
+
+    Attributes:
+        location: The position in a specification, as ``file`` or ``file:line``. May be empty.
+        field: The path of the affected field, such as ``hosts[1].address``. May be empty.
+        message: What is wrong.
+        hint: How to fix it. May be empty.
+    """
 
     location: str
     field: str
@@ -29,7 +37,7 @@ class Problem(NamedTuple):
         return f"{text} ({self.hint})" if self.hint else text
 
     def to_dict(self, code: int) -> dict[str, str | int | None]:
-        """For programs, as an error with this exit code."""
+        """Return the problem as an item of ``errors`` in ``--json`` output, with ``code`` as its exit code."""
         file, _, line = self.location.rpartition(":")
         if not line.isdecimal():
             file, line = self.location, ""
@@ -44,10 +52,13 @@ class Problem(NamedTuple):
 
 
 class BundlegenError(Exception):
-    """A problem with an input or the surroundings, with its exit code.
+    """Base class for errors that are caused by the input or the environment.
 
-    ``message`` says what and where, in lower case without a full stop; ``hint`` says what to do. ``problems``: one line
-    each.
+    Attributes:
+        exit_code: The status that bundlegen exits with.
+        message: What is wrong and where, in lowercase and without a final period.
+        hint: How to fix it. :mod:`bundlegen.commands.hints` describes the placeholders that a hint may contain.
+        problems: The problems to print, one per line. By default, one problem made of ``message`` and ``hint``.
     """
 
     exit_code: ClassVar[int] = EXIT_BUG
@@ -59,49 +70,50 @@ class BundlegenError(Exception):
         self.problems = tuple(problems) or (Problem("", "", message, hint),)
 
     def lines(self) -> tuple[str, ...]:
-        """The lines to show the user, without the ``bundlegen: error:`` prefix."""
+        """Return one line of text per problem, without the ``bundlegen: error:`` prefix."""
         return tuple(map(str, self.problems))
 
 
 class UsageError(BundlegenError):
-    """The command line is wrong."""
+    """The command line is invalid."""
 
     exit_code = 2
 
 
 class SpecError(BundlegenError):
-    """The specification is wrong; carries every problem found, in file order."""
+    """The specification is invalid. ``problems`` lists every problem, in file order."""
 
     exit_code = 3
 
     def __init__(self, problems: Iterable[Problem]) -> None:
-        found = tuple(problems)
-        super().__init__(f"{len(found)} problem{'s' if len(found) != 1 else ''} in the specification", problems=found)
+        problems = tuple(problems)
+        noun = "problem" if len(problems) == 1 else "problems"
+        super().__init__(f"{len(problems)} {noun} in the specification", problems=problems)
 
 
 class ConflictError(BundlegenError):
-    """Something is there already: it would come out different, or is in the way."""
+    """The request conflicts with an existing file, directory or change."""
 
     exit_code = 4
 
 
 class StoreError(ConflictError):
-    """The PKI store or its history: a conflict, damage, permissions, or another run's lock."""
+    """The PKI store or its history is damaged, inaccessible, locked by another run, or conflicts with the request."""
 
 
 class ToolError(BundlegenError):
-    """A program bundlegen needs is missing, failed, or was killed."""
+    """An external tool is missing, failed, or was killed."""
 
     exit_code = 5
 
 
 class VerificationError(BundlegenError):
-    """A bundle or change folder is not what it should be."""
+    """A bundle or a change directory failed verification."""
 
     exit_code = 6
 
 
 class OutputError(BundlegenError):
-    """Something could not be written: no space, or no permission."""
+    """Output could not be written, for example because the disk is full or permission was denied."""
 
     exit_code = 7

@@ -1,1 +1,1 @@
-"""The doors to the outside: programs, clock, terminal, templates, files."""
+"""I/O wrappers: subprocesses, clock, terminal, templates, files."""

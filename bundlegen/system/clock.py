@@ -1,6 +1,6 @@
-"""The only reader of the clock.
+"""Access to the system clock.
 
-Dates are inputs everywhere else, so that the same inputs give the same bytes.
+No other module reads the clock. They take the time as an argument, so that the same inputs produce the same bytes.
 """
 
 from __future__ import annotations
@@ -13,42 +13,47 @@ from bundlegen import RELEASE_DATE, __version__
 from bundlegen.errors import UsageError
 from bundlegen.system.text import format_timestamp
 
-_LATEST = 253402300799  # 9999-12-31T23:59:59Z, the last moment a certificate can name
-_FURTHEST = 86400
+_MAX_EPOCH = 253402300799  # 9999-12-31T23:59:59Z, the latest time that a certificate can express.
+_MAX_SKEW_SECONDS = 86400
 
 
 def now() -> datetime:
-    """What the clock says: UTC, whole seconds. By it expiry is judged."""
+    """Return the current system time in UTC, in whole seconds. Expiry is always checked against this time."""
     return datetime.fromtimestamp(int(time.time()), UTC)
 
 
 def issuing_time(*, however_far: bool = False) -> datetime:
-    """The moment at which something new is dated: UTC, whole seconds; from ``SOURCE_DATE_EPOCH`` if that is set.
+    """Return the timestamp for new certificates and changes: ``SOURCE_DATE_EPOCH`` if set, else the current time.
 
-    Build tools set it for all that they call, so one that is more than a day off counts only with ``however_far``.
-    Raises UsageError, also if it is no number of seconds since 1970, or the clock is before the release of this
-    program.
+    Args:
+        however_far: Accept a ``SOURCE_DATE_EPOCH`` that is more than a day from the current time. This is off by
+            default because build tools set the variable for every command that they run.
+
+    Raises:
+        UsageError: ``SOURCE_DATE_EPOCH`` is invalid or too far from the current time, or the system clock shows a date
+            before the release of this version.
     """
-    text = os.environ.get("SOURCE_DATE_EPOCH", "")
-    today = now()
-    if today < datetime.fromisoformat(RELEASE_DATE).replace(tzinfo=UTC):
+    epoch = os.environ.get("SOURCE_DATE_EPOCH", "")
+    current_time = now()
+    if current_time < datetime.fromisoformat(RELEASE_DATE).replace(tzinfo=UTC):
         raise UsageError(
-            f"this machine's clock says {format_timestamp(today)}, and bundlegen {__version__} is not that old: certificates "
-            "would have wrong dates, and none is issued",
-            hint="set the clock, as root: date --utc --set 'YYYY-MM-DD HH:MM'",
+            f"the system clock shows {format_timestamp(current_time)}, which is before the release of bundlegen "
+            f"{__version__}; no certificates were issued, because their dates would be wrong",
+            hint="set the clock as root: date --utc --set 'YYYY-MM-DD HH:MM'",
         )
-    if not text:
-        return today
-    if not (text.isascii() and text.isdigit() and len(text) <= len(str(_LATEST)) and int(text) <= _LATEST):
+    if not epoch:
+        return current_time
+    is_number = epoch.isascii() and epoch.isdigit() and len(epoch) <= len(str(_MAX_EPOCH))
+    if not is_number or int(epoch) > _MAX_EPOCH:
         raise UsageError(
-            f"SOURCE_DATE_EPOCH is not a number of seconds since 1970: {text[:40]!r}",
-            hint="set it to a whole number such as 1763840000, or unset it",
+            f"SOURCE_DATE_EPOCH is not a number of seconds since 1970: {epoch[:40]!r}",
+            hint="set it to an integer such as 1763840000, or run: unset SOURCE_DATE_EPOCH",
         )
-    moment = datetime.fromtimestamp(int(text), UTC)
-    if not however_far and abs(moment - today).total_seconds() > _FURTHEST:
+    source_date = datetime.fromtimestamp(int(epoch), UTC)
+    if not however_far and abs(source_date - current_time).total_seconds() > _MAX_SKEW_SECONDS:
         raise UsageError(
-            f"SOURCE_DATE_EPOCH says {format_timestamp(moment)}, the clock {format_timestamp(today)}: "
-            "certificates would be dated more than a day off",
-            hint="unset it, or give --source-date if that is meant",
+            f"SOURCE_DATE_EPOCH is {format_timestamp(source_date)}, but the system clock shows "
+            f"{format_timestamp(current_time)}: certificate dates would be off by more than a day",
+            hint="add --source-date if you intend this; otherwise run: unset SOURCE_DATE_EPOCH",
         )
-    return moment
+    return source_date

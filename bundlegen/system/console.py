@@ -1,4 +1,4 @@
-"""What people see: results on standard output, progress and messages on standard error, colours only where wanted."""
+"""Terminal output: results on standard output, messages and progress bars on standard error."""
 
 from __future__ import annotations
 
@@ -16,83 +16,97 @@ from bundlegen.system.text import sanitize_text
 if TYPE_CHECKING:
     from rich.progress import Progress, TaskID
 
-_FURTHER = "\n    "
+_CONTINUATION = "\n    "
 
 
 def print_stderr(text: str, label: str = "") -> None:
-    """A message on standard error, after its label, if anybody still reads that. Text from elsewhere cannot steer the
-    terminal, or look like a message of its own."""
+    """Print ``label`` followed by ``text`` on standard error, ignoring write errors.
+
+    Control characters in ``text`` are replaced and continuation lines are indented, so that untrusted text can neither
+    control the terminal nor pose as a separate message.
+    """
     try:
-        print(label + sanitize_text(text).replace("\n", _FURTHER), file=sys.stderr, flush=True)
+        print(label + sanitize_text(text).replace("\n", _CONTINUATION), file=sys.stderr, flush=True)
     except OSError:
-        sys.stderr = None  # Python would complain once more at exit
+        sys.stderr = None  # Otherwise Python reports the error again when it flushes the stream at exit.
 
 
 class Console:
-    """The two streams. ``quiet`` leaves out all but errors and what was asked for. ``json``: a program reads standard
-    output, and gets one answer there, also on failure.
+    """Writer for a command's results and messages.
 
-    If a reader has gone (``| head``), the command still goes on to its end: its exit code is a verdict.
+    A closed pipe (as in ``bundlegen verify ... | head``) does not stop the command, because the caller may depend on
+    its exit code.
+
+    Args:
+        quiet: Print only errors and requested results.
+        json: Guarantee one JSON document on standard output, even if the command fails.
     """
 
     def __init__(self, *, quiet: bool = False, json: bool = False) -> None:
         self.quiet = quiet
-        self._owes_answer = json
+        self._json_pending = json
 
     def print_result(self, text: str) -> None:
-        """What was asked for, but for what could steer a terminal. Raises OutputError if standard output takes no
-        more."""
+        """Print a result on standard output, even in quiet mode. Control characters are replaced.
+
+        Raises:
+            OutputError: Standard output cannot be written, for a reason other than a closed pipe.
+        """
         try:
             print(sanitize_text(text), flush=True)
         except BrokenPipeError:
-            sys.stdout = None  # print then does nothing, and Python does not complain at exit
+            sys.stdout = None  # This turns print() into a no-op and prevents another error at exit.
         except OSError as error:
-            sys.stdout = None  # Python would complain once more at exit
+            sys.stdout = None  # Otherwise Python reports the error again when it flushes the stream at exit.
             raise OutputError(
                 f"cannot write the result to standard output: {error.strerror}", hint="free some space and try again"
             ) from error
 
     def print_summary(self, text: str) -> None:
-        """What was done, where it went well. Raises as result."""
+        """Print a success report on standard output, except in quiet mode."""
         if not self.quiet:
             self.print_result(text)
 
     def print_json(self, value: Any) -> None:
-        """A result as JSON, in ASCII: no terminal is steered by it, and no encoding is in its way. Raises as result."""
-        self._owes_answer = False
+        """Print ``value`` on standard output as ASCII-only JSON, which is safe for any terminal and encoding."""
+        self._json_pending = False
         self.print_result(json.dumps(value, indent=2))
 
     def print_errors(self, code: int, problems: Sequence[Problem]) -> None:
-        """What was wrong, where the command ends with ``code``."""
-        for each in problems:
-            self.print_stderr(str(each), "bundlegen: error: ")
-        if self._owes_answer:
+        """Print errors on standard error, and also as JSON with exit code ``code`` if JSON output is still due."""
+        for problem in problems:
+            self.print_stderr(str(problem), "bundlegen: error: ")
+        if self._json_pending:
             with suppress(OutputError):
-                self.print_json({"format": 1, "errors": [each.to_dict(code) for each in problems]})
+                self.print_json({"format": 1, "errors": [problem.to_dict(code) for problem in problems]})
 
     def print_stderr(self, text: str, label: str = "") -> None:
-        """A message, after its label."""
+        """Print ``label`` followed by ``text`` on standard error, even in quiet mode."""
         print_stderr(text, label)
 
     def info(self, text: str) -> None:
-        """Something worth knowing."""
+        """Print an informational message on standard error, except in quiet mode."""
         if not self.quiet:
             self.print_stderr(text, "bundlegen: ")
 
     def warn(self, text: str) -> None:
-        """Something to look at."""
+        """Print a warning on standard error, except in quiet mode."""
         if not self.quiet:
-            label = "\033[33mwarning\033[0m" if _colour() else "warning"
+            label = "\033[33mwarning\033[0m" if _is_color_enabled() else "warning"
             self.print_stderr(text, f"bundlegen: {label}: ")
 
     def progress_bars(self, *, threads: bool = True) -> ProgressBars:
-        """The progress of a long job: a bar per step on a terminal. Without ``threads``, it is drawn only when it is
-        told something."""
-        return ProgressBars(shown=not self.quiet and _on_a_terminal(), threads=threads)
+        """Create a progress display, which is visible only on a terminal and not in quiet mode.
+
+        Args:
+            threads: Redraw from a background thread. Pass False in a process that forks; the bars are then redrawn
+                only when they are updated.
+        """
+        return ProgressBars(shown=not self.quiet and _is_stderr_terminal(), threads=threads)
 
 
 class ProgressBars:
-    """Shows how far each step is: called with (what, done, total), until it is closed."""
+    """Progress callback that draws one bar per label on standard error until it is closed."""
 
     def __init__(self, *, shown: bool, threads: bool) -> None:
         self._shown = shown
@@ -101,34 +115,36 @@ class ProgressBars:
         self._progress: Progress | None = None
 
     def close(self) -> None:
-        """No more bars: the command ends, or somebody else is about to use the terminal."""
+        """Remove the bars and ignore further updates, for example before a tool prompts for a passphrase."""
         self._shown = False
         if self._progress is not None:
             self._progress.stop()
 
-    def __call__(self, what: str, done: int, total: int) -> None:
+    def __call__(self, label: str, done: int, total: int) -> None:
+        """Set the bar ``label`` to ``done`` out of ``total``. Raise SignalInterrupt if a signal has arrived."""
         raise_if_interrupted()
         if self._shown:
-            self._progress = self._progress or self._start()
-            if what not in self._bars:
-                self._bars[what] = self._progress.add_task(what, total=total)
-            self._progress.update(self._bars[what], completed=done, total=total, refresh=not self._threads)
+            self._progress = self._progress or self._start_display()
+            if label not in self._bars:
+                self._bars[label] = self._progress.add_task(label, total=total)
+            self._progress.update(self._bars[label], completed=done, total=total, refresh=not self._threads)
 
-    def _start(self) -> Progress:
+    def _start_display(self) -> Progress:
+        """Start rich's progress display. rich is imported here because it is slow to load and often not needed."""
         from rich.console import Console as RichConsole
         from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn
 
         columns = (TextColumn("{task.description:<20}"), BarColumn(), MofNCompleteColumn())
-        terminal = RichConsole(stderr=True, no_color=None if _colour() else True)
+        terminal = RichConsole(stderr=True, no_color=None if _is_color_enabled() else True)
         progress = Progress(*columns, console=terminal, transient=True, auto_refresh=self._threads)
         progress.start()
         return progress
 
 
-def _on_a_terminal() -> bool:
+def _is_stderr_terminal() -> bool:
     return sys.stderr is not None and sys.stderr.isatty()
 
 
-def _colour() -> bool:
-    """Colours by https://no-color.org, and only on a terminal."""
-    return _on_a_terminal() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"
+def _is_color_enabled() -> bool:
+    """Return whether standard error is a color terminal and ``NO_COLOR`` (https://no-color.org) is unset or empty."""
+    return _is_stderr_terminal() and not os.environ.get("NO_COLOR") and os.environ.get("TERM") != "dumb"

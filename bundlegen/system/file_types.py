@@ -1,11 +1,11 @@
-"""What a file is that is no text, or not the data it should be, by how it begins. Pure."""
+"""File type detection by magic number, used to explain why an input file cannot be read."""
 
 from __future__ import annotations
 
 import codecs
 from typing import Final
 
-_PACKED: Final = (
+_COMPRESSED_FORMATS: Final = (
     (b"\x1f\x8b", "compressed with gzip", "gunzip"),
     (b"(\xb5/\xfd", "compressed with zstd", "unzstd"),
     (b"\xfd7zXZ\0", "compressed with xz", "unxz"),
@@ -14,35 +14,62 @@ _PACKED: Final = (
     (b"PK\x03\x04", "a ZIP archive", "unzip"),
     (b"7z\xbc\xaf\x27\x1c", "a 7z archive", "7z x"),
 )
-_TAR: Final = slice(257, 262)
-_DOCUMENTS: Final = (
+_TAR_MAGIC_POSITION: Final = slice(257, 262)
+_DOCUMENT_FORMATS: Final = (
     (b"PK\x03\x04", "a ZIP archive or an office document"),
     (b"{\\rtf", "an RTF document"),
     (b"%PDF", "a PDF"),
 )
-_WIDE: Final = (
+_BYTE_ORDER_MARKS: Final = (
     (codecs.BOM_UTF32_LE, "UTF-32"),
     (codecs.BOM_UTF32_BE, "UTF-32"),
     (codecs.BOM_UTF16_LE, "UTF-16"),
     (codecs.BOM_UTF16_BE, "UTF-16"),
 )
+_SAMPLE_BYTES: Final = 200
 
 
 def detect_compression(head: bytes) -> tuple[str, str] | None:
-    """How a file is packed that begins with ``head``, and the program that unpacks it; None if it is not."""
-    if head[_TAR] == b"ustar":
+    """Identify a compressed file or an archive by its first bytes.
+
+    Returns:
+        A description and the command that unpacks the file, such as ``("a tar archive", "tar xf")``, or None if the
+        format is not recognized.
+    """
+    if head[_TAR_MAGIC_POSITION] == b"ustar":
         return "a tar archive", "tar xf"
-    return next(((how, unpack) for start, how, unpack in _PACKED if head.startswith(start)), None)
+    for magic, description, command in _COMPRESSED_FORMATS:
+        if head.startswith(magic):
+            return description, command
+    return None
 
 
 def diagnose_non_text(content: bytes) -> tuple[str, str] | None:
-    """What ``content`` is in place of text in UTF-8, and what to do; None if it may be that, or nobody knows."""
-    for start, what in _DOCUMENTS:
-        if content.startswith(start):
-            return f"is {what}, not plain text", "save it as plain text, in UTF-8"
-    if found := detect_compression(content):
-        return f"is {found[0]}", f"unpack it first: {found[1]}"
-    wide = next((name for start, name in _WIDE if content.startswith(start)), "")
-    if not wide and content[:200].count(0) * 3 > len(content[:200]):
-        wide = "UTF-16" if content[:200].count(0) * 5 < len(content[:200]) * 3 else "UTF-32"
-    return (f"is {wide}, not UTF-8", f"save it as UTF-8, or convert it: iconv -f {wide} -t UTF-8") if wide else None
+    """Explain why ``content`` is not UTF-8 text, if it is a document, an archive, UTF-16 or UTF-32.
+
+    Returns:
+        A message that continues the file name ("is a PDF, not plain text") and a hint, or None if ``content`` is in
+        none of these formats.
+    """
+    for magic, description in _DOCUMENT_FORMATS:
+        if content.startswith(magic):
+            return f"is {description}, not plain text", "save it as plain text in UTF-8"
+    if compression := detect_compression(content):
+        description, command = compression
+        return f"is {description}", f"unpack it first with {command}"
+    if encoding := _detect_wide_encoding(content):
+        return f"is {encoding}, not UTF-8", f"save it as UTF-8, or convert it with iconv -f {encoding} -t UTF-8"
+    return None
+
+
+def _detect_wide_encoding(content: bytes) -> str | None:
+    """Return "UTF-16" or "UTF-32" if the byte order mark or the share of NUL bytes indicates one of them."""
+    for mark, encoding in _BYTE_ORDER_MARKS:
+        if content.startswith(mark):
+            return encoding
+    # In ASCII text, half of the bytes are NUL in UTF-16, and three quarters in UTF-32.
+    sample = content[:_SAMPLE_BYTES]
+    nul_count = sample.count(0)
+    if nul_count * 3 <= len(sample):
+        return None
+    return "UTF-16" if nul_count * 5 < len(sample) * 3 else "UTF-32"

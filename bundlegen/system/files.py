@@ -1,4 +1,4 @@
-"""Files: how a failure to write one is told, and what is in one."""
+"""Helpers for reading and writing files, and for reporting write errors."""
 
 from __future__ import annotations
 
@@ -14,59 +14,76 @@ from typing import IO, Final
 from bundlegen.errors import ConflictError, OutputError
 
 UNFINISHED_PREFIX: Final = ".unfinished-"
-"""What the names of files and folders begin with that are not whole yet."""
+"""The name prefix of files and directories that are still being written."""
 
 
 @contextmanager
-def translate_write_errors(what: Path, choice: str = "with --output") -> Iterator[None]:
-    """Turns what the system refuses about ``what`` into an OutputError, or a ConflictError if something else is in its
-    place. ``choice``: how the user chooses where is written."""
+def translate_write_errors(destination: Path, option_hint: str = "with --output") -> Iterator[None]:
+    """Convert an OSError raised while writing ``destination`` into an error with a hint.
+
+    Args:
+        destination: The path to report if the OSError names no file or names a temporary one.
+        option_hint: The end of the hint, which tells the user how to choose another location.
+
+    Raises:
+        ConflictError: A file exists where a directory is needed.
+        OutputError: Any other OSError occurred.
+    """
     try:
         yield
     except OSError as error:
         hint = {
-            errno.ENOSPC: f"free some space, or choose another folder {choice}",
-            errno.EDQUOT: f"the quota is used up: choose another folder {choice}",
-            errno.EROFS: f"choose a writable folder {choice}",
-            errno.EACCES: f"choose a writable folder {choice}",
-            errno.EPERM: f"choose a writable folder {choice}",
-            errno.ENOTDIR: f"a file is where a folder is wanted: choose another {choice}",
-            errno.EEXIST: f"a file is where a folder is wanted: choose another {choice}",
-        }.get(error.errno or 0, f"choose another folder {choice}")
-        # what is written is not there under its name yet
-        refused = what if UNFINISHED_PREFIX in str(error.filename or UNFINISHED_PREFIX) else error.filename
-        kind = ConflictError if error.errno in (errno.ENOTDIR, errno.EEXIST) else OutputError
-        raise kind(f"cannot write {refused}: {error.strerror}", hint=hint) from error
+            errno.ENOSPC: "free some space, or choose another directory",
+            errno.EDQUOT: "the disk quota is exhausted; choose another directory",
+            errno.EROFS: "choose a writable directory",
+            errno.EACCES: "choose a writable directory",
+            errno.EPERM: "choose a writable directory",
+            errno.ENOTDIR: "a file exists where a directory is needed; choose another path",
+            errno.EEXIST: "a file exists where a directory is needed; choose another path",
+        }.get(error.errno or 0, "choose another directory")
+        # A temporary name would mean nothing to the user.
+        has_useful_name = error.filename and UNFINISHED_PREFIX not in str(error.filename)
+        path = error.filename if has_useful_name else destination
+        error_class = ConflictError if error.errno in (errno.ENOTDIR, errno.EEXIST) else OutputError
+        raise error_class(f"cannot write {path}: {error.strerror}", hint=f"{hint} {option_hint}") from error
 
 
 def write_new_file(path: Path, text: str, mode: int = 0o666) -> None:
-    """Write the file that ``--file`` names. Raises ConflictError where it is there already, else as
-    :func:`reporting_write_failure`."""
+    """Create the file given with ``--file`` and write ``text`` to it. Remove the file again if writing fails.
+
+    Raises:
+        ConflictError: ``path`` already exists.
+        OutputError: The file cannot be written.
+    """
     if os.path.lexists(path):
-        raise ConflictError(f"{path} exists and is left as it is", hint="choose another name with --file")
+        raise ConflictError(f"{path} already exists and was not overwritten", hint="choose another name with --file")
     with translate_write_errors(path, "with --file"):
-        handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
+        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, mode)
         try:
-            with os.fdopen(handle, "w", encoding="utf-8") as stream:
+            with os.fdopen(descriptor, "w", encoding="utf-8") as stream:
                 stream.write(text)
-        except BaseException:  # also where a signal ends the run
+        except BaseException:  # This includes SignalInterrupt.
             path.unlink()
             raise
 
 
 @contextmanager
 def open_regular_file(path: Path) -> Iterator[IO[bytes]]:
-    """A regular file for reading. Raises OSError for one that cannot be read, and for a pipe, device or folder."""
-    # O_NONBLOCK: a pipe in the place of a file must not be waited for.
-    handle = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
-    with os.fdopen(handle, "rb") as stream:
-        if not stat.S_ISREG(os.fstat(handle).st_mode):
+    """Open a regular file for binary reading.
+
+    Raises:
+        OSError: ``path`` cannot be read, or is a pipe, a device or a directory.
+    """
+    # Without O_NONBLOCK, opening a named pipe would wait for a writer.
+    descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
+    with os.fdopen(descriptor, "rb") as stream:
+        if not stat.S_ISREG(os.fstat(descriptor).st_mode):
             raise OSError(errno.EISDIR, "not a file")
         yield stream
 
 
 def file_sha256(path: Path) -> str:
-    """SHA-256 of a regular file, in hexadecimal; empty for anything else."""
+    """Return the hexadecimal SHA-256 of a file, or "" if ``path`` is missing, a symlink or not a regular file."""
     if path.is_symlink() or not path.is_file():
         return ""
     with path.open("rb") as stream:

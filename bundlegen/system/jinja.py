@@ -1,6 +1,6 @@
-"""The one Jinja2 environment, and how each kind of output quotes a value. Pure.
+"""The shared Jinja2 environment and its quoting filters.
 
-Jinja2 with StrictUndefined; nothing is escaped for HTML, each kind of output has its own quoting filter.
+Undefined variables are errors. Autoescaping is off, because each output format has its own quoting filter.
 """
 
 from __future__ import annotations
@@ -15,18 +15,18 @@ from jinja2 import Environment, FunctionLoader, StrictUndefined
 from bundlegen import durations
 from bundlegen.system import resources
 
-_PLAIN: Final = re.compile(r"[A-Za-z/\-][A-Za-z0-9 _./:@=,?&+-]*", re.ASCII)
-_WIDEST: Final = 1 << 30
-_REMEMBERED: Final = 256
-"""Scalars: most are the same for each host."""
+_PLAIN_SCALAR: Final = re.compile(r"[A-Za-z/\-][A-Za-z0-9 _./:@=,?&+-]*", re.ASCII)
+_UNLIMITED_WIDTH: Final = 1 << 30
+_SCALAR_CACHE_SIZE: Final = 256
+"""Most scalars are the same for every host, so a small cache avoids most of the YAML parsing."""
 _CONF_VALUE: Final = re.compile(r"[^'\\\x00-\x1f\x7f]*")
 
 
-@lru_cache(maxsize=_REMEMBERED)
+@lru_cache(maxsize=_SCALAR_CACHE_SIZE)
 def format_yaml_scalar(text: str) -> str:
-    """``text`` as a YAML scalar that is read back as the same text: plain where that is safe, quoted otherwise."""
+    """Format ``text`` as a YAML string, with quotes unless it is certain to parse back unchanged without them."""
     if (
-        _PLAIN.fullmatch(text)
+        _PLAIN_SCALAR.fullmatch(text)
         and ": " not in text
         and not text.endswith((" ", ":"))
         and not text.startswith(("- ", "---"))
@@ -40,55 +40,68 @@ def format_yaml_scalar(text: str) -> str:
 
 
 def quote_yaml_scalar(text: str) -> str:
-    """``text`` as a double-quoted YAML scalar."""
+    """Format ``text`` as a double-quoted YAML string."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"')
     return f'"{escaped}"'
 
 
 def quote_conf_value(text: str) -> str:
-    """``text`` in single quotes, as bundle.conf holds it. Raises ValueError for what that file cannot hold."""
+    """Enclose ``text`` in single quotes for use as a value in bundle.conf.
+
+    Raises:
+        ValueError: ``text`` contains a single quote, a backslash or a control character.
+    """
     if not _CONF_VALUE.fullmatch(text):
         raise ValueError(f"bundle.conf cannot hold {text!r}")
     return f"'{text}'"
 
 
-class _OneLine(yaml.CSafeDumper):
-    """Writes every text on one line. systemd reads a file that ends in .conf beside a unit as well: a line of its own
-    such as ``[Service]`` would mean something there, however it is quoted in YAML."""
+class _SingleLineDumper(yaml.CSafeDumper):
+    """YAML dumper that writes every string on one line.
+
+    The kubelet configuration is a ``.conf`` file in a unit's drop-in directory, so systemd parses it too. A multi-line
+    string could contain a line such as ``[Service]``, which systemd would act on regardless of YAML quoting.
+    """
 
 
-def _text(dumper: yaml.CSafeDumper, text: str) -> yaml.ScalarNode:
+def _represent_string(dumper: yaml.CSafeDumper, text: str) -> yaml.ScalarNode:
+    """Represent a string in YAML, using double quotes if it contains newlines so that they are escaped."""
     return dumper.represent_scalar("tag:yaml.org,2002:str", text, style='"' if "\n" in text else None)
 
 
-_OneLine.add_representer(str, _text)
+_SingleLineDumper.add_representer(str, _represent_string)
 
 
 def format_yaml_block(tree: Any) -> str:
-    """``tree`` as block-style YAML, in its own order; a text is never more than one line."""
+    """Serialize ``tree`` as block-style YAML, preserving key order and keeping every string on one line."""
     text: str = yaml.dump(
-        tree, Dumper=_OneLine, sort_keys=False, default_flow_style=False, allow_unicode=True, width=_WIDEST
+        tree,
+        Dumper=_SingleLineDumper,
+        sort_keys=False,
+        default_flow_style=False,
+        allow_unicode=True,
+        width=_UNLIMITED_WIDTH,
     )
     return text
 
 
 @cache
 def get_jinja_environment() -> Environment:
-    """The Jinja2 environment all templates share, with its filters; made once, as compiling them takes long."""
-    made = Environment(
+    """Return the Jinja2 environment for all templates. It is created once, so each template is compiled only once."""
+    environment = Environment(
         loader=FunctionLoader(resources.read_template),
         undefined=StrictUndefined,
         autoescape=False,  # noqa: S701 - the output is YAML, units and shell data, each with its own quoting filter
         trim_blocks=True,
         lstrip_blocks=True,
         keep_trailing_newline=True,
-        optimized=False,  # most are rendered a few times, which gains less than optimizing takes
+        optimized=False,  # Most templates are rendered only a few times, so optimizing costs more than it saves.
     )
-    made.filters |= {
+    environment.filters |= {
         "scalar": format_yaml_scalar,
         "text": quote_yaml_scalar,
         "duration": durations.format_duration,
         "yaml": format_yaml_block,
         "quoted": quote_conf_value,
     }
-    return made
+    return environment

@@ -1,4 +1,4 @@
-"""What every model has that is read from a file which bundlegen, or a host, wrote before."""
+"""Base class for the models of JSON files that bundlegen or a host wrote."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from pydantic.alias_generators import to_camel
 
 
 class JsonModel(BaseModel):
-    """JSON with names in camelCase. A later version of the same format may say more, which is passed over."""
+    """Immutable model with camelCase JSON keys. Unknown keys are ignored, because later versions may add some."""
 
     model_config = ConfigDict(
         frozen=True, extra="ignore", alias_generator=to_camel, populate_by_name=True, defer_build=True

@@ -1,7 +1,7 @@
-"""The only door to other programs.
+"""Subprocess execution. No other module starts external tools.
 
-Programs get an argument list (never a shell), a fixed small environment, no standard input unless given, and never a
-secret as an argument. What went wrong is told apart: missing, failed, killed.
+A tool is started without a shell, in a minimal environment, and with standard input closed unless the caller supplies
+some. Callers must never pass a secret as an argument.
 """
 
 from __future__ import annotations
@@ -18,23 +18,27 @@ from typing import Final, NamedTuple
 from bundlegen.errors import ToolError
 from bundlegen.system.text import pluralize
 
-_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-_SHOWN_LINES: Final = 20
+_DEFAULT_PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+_MAX_ERROR_LINES: Final = 20
 
 
-class Completed(NamedTuple):
-    """What a program that ended with 0 wrote."""
+class ProcessOutput(NamedTuple):
+    """The captured output of a tool that exited with status 0."""
 
     stdout: bytes
     stderr: bytes
 
 
 def find_executable(program: str, *, hint: str) -> str:
-    """The path of ``program``. Raises ToolError with ``hint`` (how to get it) where it is missing."""
-    found = shutil.which(program, path=_search_path())
-    if found is None:
-        raise ToolError(f"the program {program} is missing", hint=hint)
-    return found
+    """Return the path of ``program`` in ``PATH``.
+
+    Raises:
+        ToolError: The program was not found. The error carries ``hint``, which should explain how to install it.
+    """
+    path = shutil.which(program, path=_get_search_path())
+    if path is None:
+        raise ToolError(f"the required tool {program} is missing", hint=hint)
+    return path
 
 
 def run(
@@ -45,18 +49,26 @@ def run(
     stdin: bytes | None = None,
     hint: str = "",
     talks: bool = False,
-) -> Completed:
-    """Run ``argv`` to its end and return what it wrote.
+) -> ProcessOutput:
+    """Run a tool, wait for it to exit, and return its output.
 
-    ``env`` is added to a fixed environment (PATH, C locale, UTC). ``talks``: it speaks to the user on bundlegen's
-    standard error. Raises ToolError if it is missing, failed (with the last lines it wrote), or was killed.
+    Args:
+        argv: The tool and its arguments.
+        cwd: The working directory.
+        env: Variables to add to the minimal environment.
+        stdin: The tool's standard input.
+        hint: The hint to show if the tool fails.
+        talks: Let the tool write to bundlegen's standard error, so that the user sees its prompts.
+
+    Raises:
+        ToolError: The tool is missing, was killed, or failed. For a failure, the message includes its last output.
     """
     name = Path(argv[0]).name
     try:
-        done = subprocess.run(
+        result = subprocess.run(
             list(argv),
             cwd=cwd,
-            env=environment() | dict(env or {}),
+            env=_build_environment() | dict(env or {}),
             input=stdin,
             stdin=subprocess.DEVNULL if stdin is None else None,
             stdout=subprocess.PIPE,
@@ -64,25 +76,26 @@ def run(
             check=False,
         )
     except FileNotFoundError as error:
-        raise ToolError(f"the program {name} is missing", hint=hint) from error
+        raise ToolError(f"the required tool {name} is missing", hint=hint) from error
     except OSError as error:
         raise ToolError(f"{name} cannot be started: {error.strerror}", hint=hint) from error
-    if done.returncode < 0:
-        raise ToolError(f"{name} was killed by {_signal_name(-done.returncode)}", hint=hint)
-    if done.returncode > 0:
-        said = _tail(done.stderr or b"") or _tail(done.stdout)
-        raise ToolError(f"{name} failed with exit code {done.returncode}" + (f": {said}" if said else ""), hint=hint)
-    return Completed(done.stdout, done.stderr or b"")
+    if result.returncode < 0:
+        raise ToolError(f"{name} was killed by {_format_signal(-result.returncode)}", hint=hint)
+    if result.returncode > 0:
+        message = f"{name} failed with exit code {result.returncode}"
+        output = _format_last_lines(result.stderr or b"") or _format_last_lines(result.stdout)
+        raise ToolError(f"{message}: {output}" if output else message, hint=hint)
+    return ProcessOutput(result.stdout, result.stderr or b"")
 
 
-def environment() -> dict[str, str]:
-    """The environment every program gets: nothing of the user's but PATH, HOME and where temporary files go."""
-    env = {"PATH": _search_path(), "LC_ALL": "C", "LANG": "C", "TZ": "UTC"}
+def _build_environment() -> dict[str, str]:
+    """Return the environment for tools: C locale, UTC, and the user's PATH, HOME, TMPDIR and LD_LIBRARY_PATH."""
+    env = {"PATH": _get_search_path(), "LC_ALL": "C", "LANG": "C", "TZ": "UTC"}
     for name in ("HOME", "TMPDIR"):
         if value := os.environ.get(name):
             env[name] = value
     if getattr(sys, "frozen", False):
-        # PyInstaller's bootloader points the loader at its own libraries; system programs need the system's.
+        # PyInstaller's bootloader points the loader at its own libraries, but system tools need the system's.
         if original := os.environ.get("LD_LIBRARY_PATH_ORIG"):
             env["LD_LIBRARY_PATH"] = original
     elif value := os.environ.get("LD_LIBRARY_PATH"):
@@ -90,18 +103,22 @@ def environment() -> dict[str, str]:
     return env
 
 
-def _search_path() -> str:
-    return os.environ.get("PATH") or _PATH
+def _get_search_path() -> str:
+    return os.environ.get("PATH") or _DEFAULT_PATH
 
 
-def _signal_name(number: int) -> str:
+def _format_signal(number: int) -> str:
+    """Return the name of a signal, such as ``SIGKILL``, or ``signal N`` if it has none."""
     try:
         return signal.Signals(number).name
     except ValueError:
         return f"signal {number}"
 
 
-def _tail(output: bytes) -> str:
+def _format_last_lines(output: bytes) -> str:
+    """Return the last non-blank lines of a tool's output, preceded by a note if earlier lines were omitted."""
     lines = [line for line in output.decode("utf-8", "replace").splitlines() if line.strip()]
-    dropped = len(lines) - _SHOWN_LINES
-    return "\n".join([f"[{pluralize(dropped, 'line')} before this]"] * (dropped > 0) + lines[-_SHOWN_LINES:])
+    omitted_count = len(lines) - _MAX_ERROR_LINES
+    if omitted_count > 0:
+        lines = [f"[{pluralize(omitted_count, 'earlier line')} omitted]", *lines[-_MAX_ERROR_LINES:]]
+    return "\n".join(lines)

@@ -1,7 +1,7 @@
-"""Where the templates are: inside an installed wheel, inside the one-file program, or in the checkout.
+"""Access to the templates, whether bundlegen runs from a wheel, the standalone binary or a checkout.
 
-Nothing else in bundlegen knows or computes their place. All three ways give the same names, relative to
-``templates/`` with ``/`` between the parts, such as ``kubelet/kubelet.conf.j2``.
+No other module knows where the templates are stored. A template name is a slash-separated path relative to
+``templates/``, such as ``kubelet/kubelet.conf.j2``.
 """
 
 from __future__ import annotations
@@ -15,58 +15,70 @@ from pathlib import Path
 
 from bundlegen.errors import BundlegenError
 
-BROKEN = "this installation is broken: reinstall"
+_REINSTALL_HINT = "this installation is broken; reinstall bundlegen"
 
 
 @lru_cache(maxsize=1)
 def templates_dir() -> Traversable:
-    """The folder that holds the templates. Raises BundlegenError if this installation has none."""
+    """Return the directory that contains the templates.
+
+    Raises:
+        BundlegenError: The directory is missing from this installation.
+    """
     package = files("bundlegen")
-    packaged = package / "templates"
-    if packaged.is_dir():
-        return packaged
-    # In a one-file program the path would be inside its unpacking folder, where a second guess only hides the fault.
+    packaged_dir = package / "templates"
+    if packaged_dir.is_dir():
+        return packaged_dir
+    # The standalone binary is never a checkout, and looking elsewhere would only hide a packaging mistake.
     if not getattr(sys, "frozen", False):
         checkout = Path(str(package)).parent
         if (checkout / "setup.cfg").is_file() and (checkout / "templates").is_dir():
             return checkout / "templates"
-    raise BundlegenError(f"bundlegen's templates are missing: {packaged}", hint=BROKEN)
+    raise BundlegenError(f"bundlegen's templates are missing: {packaged_dir}", hint=_REINSTALL_HINT)
 
 
 def list_templates() -> tuple[str, ...]:
-    """The names of all templates, sorted. Raises BundlegenError as :func:`templates_dir`."""
-    return tuple(sorted(_names(templates_dir(), "")))
+    """Return the sorted names of all templates."""
+    return tuple(sorted(_walk_files(templates_dir(), "")))
 
 
 def read_template(name: str) -> str:
-    """The text of the template ``name``. Raises BundlegenError if this installation lacks it."""
-    folder = templates_dir()
+    """Return the unrendered text of a template.
+
+    Raises:
+        BundlegenError: The template is missing from this installation.
+    """
+    directory = templates_dir()
     try:
-        return folder.joinpath(*name.split("/")).read_bytes().decode("utf-8")
+        return directory.joinpath(*name.split("/")).read_bytes().decode("utf-8")
     except (FileNotFoundError, NotADirectoryError, IsADirectoryError) as error:
-        raise BundlegenError(f"bundlegen's template {name} is missing from {folder}", hint=BROKEN) from error
+        message = f"bundlegen's template {name} is missing from {directory}"
+        raise BundlegenError(message, hint=_REINSTALL_HINT) from error
 
 
 def read_table_rows(name: str) -> Iterator[list[str]]:
-    """The rows of a table, word by word; empty lines and comments are left out. Raises as :func:`template_text`."""
+    """Yield the whitespace-separated fields of each line of a template, skipping empty lines and ``#`` comments."""
     yield from (line.split() for line in read_template(name).splitlines() if line and not line.startswith("#"))
 
 
 def find_bundled_tool_dir(program: str) -> Path | None:
-    """The folder with another program that the one-file program carries; None if bundlegen is not one file."""
+    """Return the directory of a tool that is embedded in the standalone binary, or None for other installations.
+
+    Raises:
+        BundlegenError: This is the standalone binary, but it does not contain the tool.
+    """
     if not getattr(sys, "frozen", False):
         return None
-    folder = Path(str(files("bundlegen"))) / program
-    if not folder.is_dir():
-        raise BundlegenError(f"the carried {program} is missing: {folder}", hint=BROKEN)
-    return folder
+    directory = Path(str(files("bundlegen"))) / program
+    if not directory.is_dir():
+        raise BundlegenError(f"the embedded copy of {program} is missing: {directory}", hint=_REINSTALL_HINT)
+    return directory
 
 
-def _names(folder: Traversable, prefix: str) -> Iterator[str]:
-    for entry in folder.iterdir():
-        if entry.is_dir():
-            # A folder of compiled Python appears where somebody imported from templates/; it is never a template.
-            if entry.name != "__pycache__":
-                yield from _names(entry, f"{prefix}{entry.name}/")
-        else:
+def _walk_files(directory: Traversable, prefix: str) -> Iterator[str]:
+    """Yield the relative path of every file below ``directory``, with ``prefix`` prepended."""
+    for entry in directory.iterdir():
+        if not entry.is_dir():
             yield prefix + entry.name
+        elif entry.name != "__pycache__":  # Python creates this if somebody imports a module from templates/.
+            yield from _walk_files(entry, f"{prefix}{entry.name}/")

@@ -1,4 +1,4 @@
-"""Signals that end a run, as an exception, so that what is half-made is removed on the way out."""
+"""Conversion of termination signals into an exception, so that cleanup code removes partial output."""
 
 from __future__ import annotations
 
@@ -8,9 +8,11 @@ from typing import ClassVar, Final, NoReturn
 
 from bundlegen.errors import EXIT_INTERRUPTED
 
+TERMINATION_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+
 
 class SignalInterrupt(BaseException):
-    """A signal asked the run to end; everything on the way out tidies up."""
+    """A termination signal was received. ``code`` is the status to exit with."""
 
     def __init__(self, code: int) -> None:
         super().__init__()
@@ -18,42 +20,42 @@ class SignalInterrupt(BaseException):
 
 
 class SignalGuard:
-    """A context in which a signal that ends a run raises Stopped, so that what is half-made is removed.
+    """Context manager in which SIGINT, SIGTERM and SIGHUP raise SignalInterrupt.
 
-    Any library may catch Stopped where it is raised. So the signal is noted too: every error that leaves the context
-    after it leaves as Stopped, and :func:`stop_if_asked` raises it again.
+    A library may swallow or wrap that exception, so the signal is also recorded. After a signal, any exception that
+    leaves the context is replaced by SignalInterrupt, and :func:`raise_if_interrupted` raises it again.
     """
 
-    _NUMBERS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
-    _code: ClassVar = 0
-    """The exit code that the signal asked for; 0 before one."""
+    _exit_code: ClassVar = 0
+    """The exit code for the signal that was received, or 0 if there was none."""
 
     def __enter__(self) -> None:
-        SignalGuard._code = 0
-        self._before = {}
+        SignalGuard._exit_code = 0
+        self._previous_handlers = {}
         try:
-            for number in self._NUMBERS:
+            for number in TERMINATION_SIGNALS:
                 if signal.getsignal(number) is not signal.SIG_IGN:
-                    self._before[number] = signal.signal(number, self._stop)
+                    self._previous_handlers[number] = signal.signal(number, self._handle_signal)
         except ValueError:
-            # Not the main thread, as in some tests: there are no signals to care for.
-            self._before = {}
+            # Only the main thread can install handlers. Some tests call bundlegen from another thread.
+            self._previous_handlers = {}
 
-    def __exit__(self, _kind: object, error: BaseException | None, _trace: object) -> None:
-        for number, handler in self._before.items():
+    def __exit__(self, _error_class: object, error: BaseException | None, _traceback: object) -> None:
+        for number, handler in self._previous_handlers.items():
             signal.signal(number, handler)
         if error is not None and not isinstance(error, SignalInterrupt):
             raise_if_interrupted()
 
     @staticmethod
-    def _stop(number: int, _frame: FrameType | None) -> NoReturn:
-        for other in SignalGuard._NUMBERS:
+    def _handle_signal(number: int, _frame: FrameType | None) -> NoReturn:
+        """Record the signal and raise SignalInterrupt. Further signals are ignored, so that cleanup can finish."""
+        for other in TERMINATION_SIGNALS:
             signal.signal(other, signal.SIG_IGN)
-        SignalGuard._code = EXIT_INTERRUPTED if number == signal.SIGINT else 128 + number
-        raise SignalInterrupt(SignalGuard._code)
+        SignalGuard._exit_code = EXIT_INTERRUPTED if number == signal.SIGINT else 128 + number
+        raise SignalInterrupt(SignalGuard._exit_code)
 
 
 def raise_if_interrupted() -> None:
-    """Raises Stopped if a signal came before. Long jobs call it between two steps."""
-    if SignalGuard._code:
-        raise SignalInterrupt(SignalGuard._code)
+    """Raise SignalInterrupt if a termination signal was received. Long-running jobs call this between steps."""
+    if SignalGuard._exit_code:
+        raise SignalInterrupt(SignalGuard._exit_code)

@@ -1,4 +1,4 @@
-"""Work spread over processes, one for each piece: a piece that fails, or needs much memory, harms no other."""
+"""Parallel execution with one process per item, so that a crash or high memory use affects only that item."""
 
 from __future__ import annotations
 
@@ -9,12 +9,13 @@ import signal
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
+from bundlegen.system.signals import TERMINATION_SIGNALS
+
 _Item = TypeVar("_Item")
-_ENDING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 def available_cpu_count() -> int:
-    """How many this process may use."""
+    """Return the number of CPUs that this process may run on."""
     return len(os.sched_getaffinity(0))
 
 
@@ -22,58 +23,67 @@ def run_in_processes(
     work: Callable[[_Item], Any],
     items: Sequence[_Item],
     processes: int,
-    step: Callable[[int, int], None] = lambda _done, _total: None,
+    progress: Callable[[int, int], None] = lambda _done, _total: None,
 ) -> list[Any]:
-    """What ``work`` says of each item, as JSON; None if it raised an error or its process was killed.
+    """Call ``work`` for each item in parallel, and return the results in the order of the items.
 
-    The first item is done here, so that the other processes, copies of this one, have ready what all items need.
-    ``step`` is told of the progress.
+    The first item is handled in the current process, so that the forked workers inherit its imports and caches. An
+    exception from that first call propagates.
+
+    Args:
+        work: The function to call. Its result must be serializable as JSON.
+        items: The arguments, one for each call.
+        processes: The maximum number of workers that run at the same time.
+        progress: A callback that receives the number of finished items and the total.
+
+    Returns:
+        One result per item. The result is None if the worker raised an exception or was killed.
     """
-    answers = [work(item) for item in items[:1]]
-    answers += [None] * (len(items) - 1)
-    running: dict[int, tuple[int, int]] = {}  # by the pipe that it answers through: process and item
-    begun = done = 1
+    results = [work(item) for item in items[:1]]
+    results += [None] * (len(items) - 1)
+    running: dict[int, tuple[int, int]] = {}  # Maps a worker's result pipe to its PID and the index of its item.
+    started_count = finished_count = 1
     try:
-        while done < len(items):
-            step(done, len(items))
-            while begun < len(items) and len(running) < processes:
-                # a signal waits until the new process is known, or nobody would end that
-                before = signal.pthread_sigmask(signal.SIG_BLOCK, _ENDING)
+        while finished_count < len(items):
+            progress(finished_count, len(items))
+            while started_count < len(items) and len(running) < processes:
+                # Signals are blocked until the PID is recorded. Otherwise, the cleanup below could miss this worker.
+                previous_mask = signal.pthread_sigmask(signal.SIG_BLOCK, TERMINATION_SIGNALS)
                 try:
-                    pipe, process = _start(work, items[begun])
-                    running[pipe] = process, begun
+                    pipe, pid = _fork_worker(work, items[started_count])
+                    running[pipe] = pid, started_count
                 finally:
-                    signal.pthread_sigmask(signal.SIG_SETMASK, before)
-                begun += 1
+                    signal.pthread_sigmask(signal.SIG_SETMASK, previous_mask)
+                started_count += 1
             for pipe in select.select([*running], [], [])[0]:
-                process, number = running[pipe]
+                pid, index = running[pipe]
                 with os.fdopen(pipe, "rb", closefd=False) as stream:
                     content = stream.read()
-                _, status = os.waitpid(process, 0)
+                _, status = os.waitpid(pid, 0)
                 os.close(pipe)
                 del running[pipe]
-                answers[number] = json.loads(content) if status == 0 else None
-                done += 1
+                results[index] = json.loads(content) if status == 0 else None
+                finished_count += 1
     finally:
-        for process, _ in running.values():
-            os.kill(process, signal.SIGTERM)
-        for process, _ in running.values():
-            os.waitpid(process, 0)
-    return answers
+        for pid, _ in running.values():
+            os.kill(pid, signal.SIGTERM)
+        for pid, _ in running.values():
+            os.waitpid(pid, 0)
+    return results
 
 
-def _start(work: Callable[[_Item], Any], item: _Item) -> tuple[int, int]:
-    """A process that does the work: the pipe that it answers through, and its number."""
-    reading, writing = os.pipe()
-    process = os.fork()
-    if process:
-        os.close(writing)
-        return reading, process
-    code = 1
+def _fork_worker(work: Callable[[_Item], Any], item: _Item) -> tuple[int, int]:
+    """Fork a process that writes ``work(item)`` to a pipe as JSON, and return the pipe's read end and the PID."""
+    read_end, write_end = os.pipe()
+    pid = os.fork()
+    if pid:
+        os.close(write_end)
+        return read_end, pid
+    exit_code = 1
     try:
-        signal.pthread_sigmask(signal.SIG_UNBLOCK, _ENDING)
-        with os.fdopen(writing, "wb") as stream:
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, TERMINATION_SIGNALS)
+        with os.fdopen(write_end, "wb") as stream:
             stream.write(json.dumps(work(item)).encode())
-        code = 0
+        exit_code = 0
     finally:
-        os._exit(code)  # what this process has inherited is the other's to tidy up
+        os._exit(exit_code)  # Skip the inherited cleanup handlers, which belong to the parent.
