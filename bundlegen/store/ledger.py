@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, Self
 
 from cryptography import x509
 
@@ -29,6 +29,30 @@ REASON_NEW: Final = "new"
 REASON_RENEWED: Final = "renewed"
 REASON_OTHER_CA: Final = "new, under another CA"
 REASON_LOST: Final = "is not in the store"
+
+
+class IssuanceMessage(str):
+    """The text ``LABEL: REASON`` that reports a new certificate, with attributes for code that needs its parts.
+
+    Attributes:
+        label: The host and the name of the certificate.
+        reason: Why it is issued, as recorded in the ledger.
+    """
+
+    __slots__ = ("label", "reason")
+    label: str
+    reason: str
+
+    def __new__(cls, label: str, reason: str) -> Self:
+        """Create the message from its parts."""
+        message = super().__new__(cls, f"{label}: {reason}")
+        message.label, message.reason = label, reason
+        return message
+
+    @property
+    def is_routine(self) -> bool:
+        """Whether this is a first certificate, a renewal or part of a CA rotation, which needs no explanation."""
+        return self.reason in (REASON_NEW, REASON_RENEWED, REASON_OTHER_CA)
 
 
 @dataclass(frozen=True)
@@ -172,7 +196,7 @@ class LedgerUpdate:
     def note_missing(self, request: CertRequest, issuer: x509.Certificate | None) -> str:
         """Notes that a certificate has to be issued; returns why."""
         reason = explain_issuance(request, issuer, self._past.latest_entries.get((request.host, request.name)))
-        self.messages.append(f"{request.label}: {reason}")
+        self.messages.append(IssuanceMessage(request.label, reason))
         return reason
 
     def note_issued(self, request: CertRequest, certificate: x509.Certificate, issuer: x509.Certificate | None) -> None:
