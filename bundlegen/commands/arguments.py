@@ -1,4 +1,4 @@
-"""The command line, typed: what every command is given."""
+"""Conversion of the parsed command line into typed arguments."""
 
 from __future__ import annotations
 
@@ -17,12 +17,17 @@ from bundlegen.errors import UsageError
 from bundlegen.system.text import strip_invisible_characters
 
 SPEC_SUFFIXES: Final = (".yaml", ".yml")
-"""What their names end in."""
-LONGEST_FOR_RECORD: Final = 500
+DEFAULT_OUTPUT: Final = Path("out")
+DEFAULT_PKI: Final = Path("pki")
+_MAX_RECORD_TEXT_LENGTH: Final = 500
 
 
 class Arguments(NamedTuple):
-    """What is given on the command line: first the operands, then the options, each by its own name."""
+    """The typed command line, which every command receives.
+
+    The operands come first. Each field from ``output`` on holds the option of the same name. ``pki_given`` is True if
+    the command line contains ``--pki``.
+    """
 
     command: str
     specs: tuple[Path, ...]
@@ -41,14 +46,15 @@ class Arguments(NamedTuple):
     schema: str = ""
     shell: str = ""
 
-    output: Path = Path("out")
-    pki: Path = Path("pki")
+    output: Path = DEFAULT_OUTPUT
+    pki: Path = DEFAULT_PKI
     file: Path | None = None
     name: str | None = None
     change: str | None = None
     previous: Path | None = None
     existing: bool = False
     exit_code: bool = False
+    files: bool = False
     within: timedelta | None = None
     by: str = ""
     now: bool = False
@@ -77,11 +83,11 @@ class Arguments(NamedTuple):
 
     @property
     def spec(self) -> Path:
-        """The only specification, or the first of several."""
+        """The path of the first specification, which is usually the only one."""
         return self.specs[0]
 
 
-_OPERANDS: Final = {
+_OPERAND_FIELDS: Final = {
     "NAME=ADDRESS": ("host_addresses", str),
     "PATH": ("paths", Path),
     "RECEIPT": ("receipts", Path),
@@ -93,88 +99,104 @@ _OPERANDS: Final = {
     "NAME": ("schema", str),
     "SHELL": ("shell", str),
 }
-"""The field and the type of each operand, but for those that may be told from others only by how they look."""
+"""The field name and type of each operand. SPEC, OPERATION, HOST and CLUSTER are handled separately."""
 
 
-def build_arguments(found: Mapping[str, Any], command: str) -> Arguments:
-    """What docopt found, of which ``command`` is the verb, typed. Raises UsageError."""
-    given = {name: value for name, value in found.items() if value not in (None, False, [])}
-    specs, rest = _specifications(_words(given.get("SPEC")), alone="HOST" not in found)
-    asked = rest[:1] if "OPERATION" in found else ()
-    fields = {name.removeprefix("--").replace("-", "_"): _read(name, given[name]) for name in OPTIONS if name in given}
-    for name, (field, kind) in _OPERANDS.items():
+def build_arguments(values: Mapping[str, Any], command: str) -> Arguments:
+    """Convert docopt's result for ``command`` into typed arguments.
+
+    Raises:
+        UsageError: An option's value or a cluster name is invalid.
+    """
+    given = {name: value for name, value in values.items() if value not in (None, False, [])}
+    # In "SPEC... [OPERATION [HOST...]]", docopt assigns every operand to SPEC.
+    spec_words = _to_tuple(given.get("SPEC"))
+    spec_count = _count_leading_specs(spec_words) if "HOST" in values else len(spec_words)
+    other_words = spec_words[spec_count:]
+    operation = ""
+    if "OPERATION" in values and other_words:
+        operation, other_words = other_words[0], other_words[1:]
+
+    fields = {
+        name.removeprefix("--").replace("-", "_"): _parse_option_value(name, given[name])
+        for name in OPTIONS
+        if name in given
+    }
+    for name, (field, convert) in _OPERAND_FIELDS.items():
         if name in given:
-            fields[field] = tuple(map(kind, given[name])) if isinstance(given[name], list) else kind(given[name])
+            value = given[name]
+            fields[field] = tuple(map(convert, value)) if isinstance(value, list) else convert(value)
     return Arguments(
-        command,
-        specs,
-        "".join(asked),
-        (*rest[len(asked) :], *_words(given.get("HOST"))),
-        tuple(map(_cluster, _words(given.get("CLUSTER")))),
-        "--pki" in given,
+        command=command,
+        specs=tuple(map(Path, spec_words[:spec_count])),
+        operation=operation,
+        hosts=(*other_words, *_to_tuple(given.get("HOST"))),
+        clusters=tuple(map(_validate_cluster_name, _to_tuple(given.get("CLUSTER")))),
+        pki_given="--pki" in given,
         **fields,
     )
 
 
-def _words(found: Any) -> tuple[str, ...]:
-    """What docopt makes a list of where there may be several."""
-    return (found,) if isinstance(found, str) else tuple(found or ())
+def _to_tuple(value: Any) -> tuple[str, ...]:
+    """Convert docopt's value for an operand, which is None, a string or a list, to a tuple."""
+    return (value,) if isinstance(value, str) else tuple(value or ())
 
 
-def _specifications(words: tuple[str, ...], *, alone: bool) -> tuple[tuple[Path, ...], tuple[str, ...]]:
-    """The specifications that ``words`` begin with, always the first word, and the rest. ``alone``: there can be
-    nothing else."""
-    count = len(words) if alone else 1 + len([*takewhile(is_specification, words[1:])])
-    return tuple(map(Path, words[:count])), words[count:]
+def _count_leading_specs(words: tuple[str, ...]) -> int:
+    """Count the specifications at the start of ``words``. The first word always counts, whatever it looks like."""
+    return 1 + len(list(takewhile(_is_spec_path, words[1:])))
 
 
-def is_specification(text: str) -> bool:
-    """Whether it names a specification, and no host, operation or cluster."""
-    return "/" in text or text.endswith(SPEC_SUFFIXES)
+def _is_spec_path(word: str) -> bool:
+    """Return whether ``word`` looks like the path of a specification rather than a host, operation or cluster."""
+    return "/" in word or word.endswith(SPEC_SUFFIXES)
 
 
-def _cluster(text: str) -> str:
-    """Names the folder of its store. Its specification is what other commands take."""
-    if text in ("", ".", "..") or is_specification(text):
-        raise UsageError(f"{text!r} is not a cluster's name", hint="it is the name: of its cluster.yaml")
-    return text
+def _validate_cluster_name(name: str) -> str:
+    """Return ``name``, or raise UsageError if it is a path and therefore cannot name a store's directory."""
+    if name in ("", ".", "..") or _is_spec_path(name):
+        raise UsageError(f"{name!r} is not a cluster name", hint="use the value of the name field in the specification")
+    return name
 
 
-def _read(option: str, given: Any) -> Any:
-    """The value of an option; of a switch, that it is there."""
-    if given is True:
+def _parse_option_value(option: str, value: Any) -> Any:
+    """Convert docopt's value for ``option`` to the type of its field in :class:`Arguments`."""
+    if value is True:
         return True
-    return _READERS.get(option, Path if OPTIONS[option].metavar in PATH_METAVARS else str)(given)
+    default_parser = Path if OPTIONS[option].metavar in PATH_METAVARS else str
+    return _VALUE_PARSERS.get(option, default_parser)(value)
 
 
-def _for_record(option: str, text: str) -> str:
-    """What the record is to say in the user's words, in one line. Raises UsageError where it is too long for that."""
-    shown = strip_invisible_characters(text)
-    if len(shown) > LONGEST_FOR_RECORD:
+def _parse_record_text(option: str, text: str) -> str:
+    """Reduce free text for the change record to one line of visible characters. Raise UsageError if it is too long."""
+    line = strip_invisible_characters(text)
+    if len(line) > _MAX_RECORD_TEXT_LENGTH:
         raise UsageError(
-            f"{option} has {len(shown)} characters, and the record's first page has room for {LONGEST_FOR_RECORD}",
-            hint="say it in short there, and the rest in the ticket",
+            f"{option} has {len(line)} characters, but the change record allows at most {_MAX_RECORD_TEXT_LENGTH}",
+            hint="shorten it, and put the details in the ticket",
         )
-    return shown
+    return line
 
 
-def _within(text: str) -> timedelta:
+def _parse_within(text: str) -> timedelta:
+    """Parse the value of ``--within``: a number of days such as ``60d``, or a duration such as ``12h``."""
     days = re.fullmatch(r"([0-9]{1,5})d", text, re.ASCII)
     try:
         return timedelta(days=int(days[1])) if days else parse_duration(text)
     except InvalidValueError as error:
-        raise UsageError(f"--within: {error.message}", hint="write a number of days such as 60d, or hours") from error
+        raise UsageError(f"--within: {error.message}", hint="give days or hours, such as 60d or 12h") from error
 
 
-def _jobs(text: str) -> int:
+def _parse_jobs(text: str) -> int:
+    """Parse the value of ``--jobs``, an integer from 1 to 1024."""
     if not (text.isascii() and text.isdigit() and 1 <= int(text) <= 1024):
-        raise UsageError(f"--jobs {text}: not a number from 1 to 1024", hint="leave it out to use every processor")
+        raise UsageError(f"--jobs {text}: not a number from 1 to 1024", hint="omit --jobs to use all CPUs")
     return int(text)
 
 
-_READERS: Final[dict[str, Callable[[str], Any]]] = {
-    "--jobs": _jobs,
-    "--within": _within,
-    "--snapshot": str,  # or a sum
-    **{name: partial(_for_record, name) for name in ("--ticket", "--reason", "--requester", "--window")},
+_VALUE_PARSERS: Final[dict[str, Callable[[str], Any]]] = {
+    "--jobs": _parse_jobs,
+    "--within": _parse_within,
+    "--snapshot": str,  # The value can be a checksum instead of a path.
+    **{name: partial(_parse_record_text, name) for name in ("--ticket", "--reason", "--requester", "--window")},
 }

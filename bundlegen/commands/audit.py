@@ -1,4 +1,4 @@
-"""``bundlegen audit``: which private key is in which bundle."""
+"""The ``audit`` command."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from bundlegen.errors import EXIT_OK, VerificationError
 from bundlegen.system.console import Console
 from bundlegen.verify import key_audit
 
-Answer = key_audit.AuditOutput
+JsonOutput = key_audit.AuditOutput
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Show which private key is in which bundle. Raises VerificationError if a bundle cannot be read."""
-    found = key_audit.audit_keys(arguments.directory)
+    """List the private keys in every bundle under a directory. Return 6 if the audit finds a fault, else 0."""
+    audit = key_audit.audit_keys(arguments.directory)
     if arguments.json:
-        console.print_json(key_audit.audit_to_json(found))
+        console.print_json(key_audit.audit_to_json(audit))
     else:
-        console.print_result(key_audit.format_audit(found))
-    return VerificationError.exit_code if found.faults else EXIT_OK
+        console.print_result(key_audit.format_audit(audit))
+    return VerificationError.exit_code if audit.faults else EXIT_OK

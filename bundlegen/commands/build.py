@@ -1,39 +1,45 @@
-"""``bundlegen build``, and the operations that are asked for by name: make the change, and say what comes next."""
+"""The ``build`` command, which also implements ``renew``, ``replace``, ``adopt``, ``restore`` and ``rotate-ca``."""
 
 from __future__ import annotations
 
 import os
-import shlex
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import fields
 from typing import Literal, TypeAlias
 
 from typing_extensions import TypedDict
 
-from bundlegen import __version__, layout
-from bundlegen.addresses import InvalidValueError, format_url_host
-from bundlegen.change import build as recipe
+from bundlegen import __version__
+from bundlegen.addresses import InvalidValueError
+from bundlegen.change import build as change_build
 from bundlegen.change import parts, snapshot
 from bundlegen.change.build import BuildResult
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.hints import (
+    expand_placeholders,
+    format_command,
+    format_receipt_import_hint,
+    format_spec_command,
+)
+from bundlegen.commands.next_steps import format_next_steps
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.plan.host_selection import NothingDueError
 from bundlegen.plan.operations.registry import get_operation
 from bundlegen.plan.request import BuildSettings
-from bundlegen.record import bundle_commands
 from bundlegen.record.comparison import SpecEdit
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.tables import format_date
-from bundlegen.spec import signers as allowed
 from bundlegen.spec.referenced_files import read_allowed_signers
-from bundlegen.store import ledger
-from bundlegen.store.entries import Request, Ticket
+from bundlegen.spec.signers import validate_signer_name
+from bundlegen.store.entries import ReceiptEntry, Request, Ticket
+from bundlegen.store.ledger import IssuanceMessage
 from bundlegen.system.console import Console
-from bundlegen.system.text import format_size, format_table, pluralize
+from bundlegen.system.text import format_size, format_table
 
 
-class Made(TypedDict):
-    """A change that was made, or was there already."""
+class BuildOutput(TypedDict):
+    """A change that was built. ``written`` is false if its directory was already up to date."""
 
     format: Literal[1]
     folder: str
@@ -47,8 +53,8 @@ class Made(TypedDict):
     change: ChangeRecord
 
 
-class NothingDueAnswer(TypedDict):
-    """No host needs what was asked for; ``nothingDue`` says why."""
+class NothingDueOutput(TypedDict):
+    """The result when no host needs the requested operation. ``nothingDue`` gives the reason."""
 
     format: Literal[1]
     operation: str
@@ -57,50 +63,69 @@ class NothingDueAnswer(TypedDict):
     nothingDue: str
 
 
-Answer: TypeAlias = Made | NothingDueAnswer
+JsonOutput: TypeAlias = BuildOutput | NothingDueOutput
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Build, and say what was built and what comes next. Raises what :func:`bundlegen.change.build.build` raises."""
+    """Build a change, then print what it contains and the steps for applying it."""
     operation = "" if arguments.command == "build" else arguments.command
     if get_operation(operation).restores_cluster and arguments.snapshot is None:
         raise UsageError(
-            f"{operation} needs --snapshot FILE",
-            hint=f"its bundles take that snapshot alone; of one that is on the hosts: --snapshot {snapshot.DIGEST_PREFIX}SUM",
+            f"{operation} needs --snapshot FILE, because its bundles accept only that snapshot",
+            hint=f"if the snapshot is already on the hosts, use --snapshot {snapshot.DIGEST_PREFIX}CHECKSUM",
         )
     request = build_request(arguments, operation)
+
+    def report_issuance(messages: tuple[str, ...]) -> None:
+        for line in _summarize_issuance(messages):
+            console.info(line)
+
     try:
-        return _make(arguments, request, console)
+        with closing(console.progress_bars()) as progress:
+            result = change_build.build_change(
+                arguments.spec, request, build_settings(arguments), progress, progress.close, report_issuance
+            )
     except NothingDueError as reason:
         return report_nothing_due(reason, arguments, operation, console)
+    _report_result(result, arguments, console)
+    return EXIT_OK
 
 
 def report_nothing_due(reason: NothingDueError, arguments: Arguments, operation: str, console: Console) -> int:
-    """Say why there is nothing to do."""
+    """Print why no host needs ``operation``, and return the exit code 0."""
+    message = f"Nothing to {operation}: {reason}."
     if arguments.json:
-        answer: NothingDueAnswer = {
+        output: NothingDueOutput = {
             "format": 1,
             "operation": operation,
             "written": False,
             "new": False,
             "nothingDue": str(reason),
         }
-        console.print_json(answer)
+        console.print_json(output)
+    elif arguments.command == "plan":
+        console.print_result(message)
     else:
-        (console.print_result if arguments.command == "plan" else console.print_summary)(
-            f"Nothing to {operation}: {reason}."
-        )
+        console.print_summary(message)
     return EXIT_OK
 
 
 def build_settings(arguments: Arguments) -> BuildSettings:
-    """Where and how the change is made, which options of the same names say."""
-    return BuildSettings(**{each.name: getattr(arguments, each.name) for each in fields(BuildSettings)})
+    """Create the build settings from the options of the same names."""
+    return BuildSettings(**{field.name: getattr(arguments, field.name) for field in fields(BuildSettings)})
 
 
 def build_request(arguments: Arguments, operation: str) -> Request:
-    """What the command line asks for; ``operation``: empty for what the specification leads to. Raises UsageError."""
-    signer, signers = _demanded(arguments)
+    """Create the request for a change from the command line.
+
+    Args:
+        arguments: The command line.
+        operation: The explicitly requested operation, or "" to derive it from the specification.
+
+    Raises:
+        UsageError: An option has an invalid value, or a file that it names is unusable.
+    """
+    signer, signer_keys = _load_required_signer(arguments)
     return Request(
         operation=operation,
         hosts=arguments.hosts,
@@ -115,151 +140,158 @@ def build_request(arguments: Arguments, operation: str) -> Request:
         extension=parts.parse_extension(arguments.extension),
         signed=arguments.sign_key is not None,
         signer=signer,
-        signers=signers,
+        signers=signer_keys,
         ticket=Ticket(
             id=arguments.ticket, reason=arguments.reason, requester=arguments.requester, window=arguments.window
         ),
     )
 
 
-def _make(arguments: Arguments, request: Request, console: Console) -> int:
-    def tell(sentences: tuple[str, ...]) -> None:
-        for sentence in _issued(sentences):
-            console.info(sentence)
+def _load_required_signer(arguments: Arguments) -> tuple[str, tuple[str, ...]]:
+    """Return the identity given with ``--require-signer`` and its lines from the allowed signers file.
 
-    with closing(console.progress_bars()) as steps:
-        built = recipe.build_change(arguments.spec, request, build_settings(arguments), steps, steps.close, tell)
-    for warning in built.warnings:
-        console.warn(warning)
-    if arguments.json:
-        console.print_json(_data(built))
-        return EXIT_OK
-    if built.kept_from_version:
-        console.info(f"{built.directory} was made by bundlegen {built.kept_from_version}, and is left as it is")
-        console.print_summary(f"{built.plan.name} of {built.plan.cluster.name} is in {built.directory}")
-        return EXIT_OK
-    if built.unconfirmed_previous_change:
-        console.info(
-            f"no receipt says that a host has run {built.unconfirmed_previous_change}: its bundles come first, or take it back (withdraw)"
-        )
-    if request.operation and built.plan.existing_entry is not None:
-        console.info(
-            f"{built.plan.name} was made within a day, and no receipt says that a host has run it: this is that "
-            "change again. For another one, take in a receipt (reconcile --pki) or take it back (withdraw)"
-        )
-    if not built.written:
-        console.info(f"{built.directory} is there already, byte for byte; nothing was changed")
-    console.print_summary("\n".join([*_what(built), *_built(built)]))
-    return EXIT_OK
+    Both are empty if neither option is given.
 
-
-def _demanded(arguments: Arguments) -> tuple[str, tuple[str, ...]]:
-    """Whose signature images are to demand, and the lines that say by which key. Raises UsageError."""
+    Raises:
+        UsageError: A related option is missing, or the identity or the file is invalid.
+    """
     name, file = arguments.require_signer, arguments.allowed_signers
     if not name and file is None:
         return "", ()
     if not name or file is None:
-        raise UsageError("--require-signer and --allowed-signers belong together", hint="give the name, and the file")
+        raise UsageError(
+            "--require-signer and --allowed-signers must be used together",
+            hint="give both: --require-signer ID --allowed-signers FILE",
+        )
     if not arguments.base:
-        hint = "give --base; hosts demand a signature by `trust` in the specification"
-        raise UsageError("--require-signer is of images", hint=hint)
+        hint = "add --base for golden images; to require signatures on running hosts, set trust in the specification"
+        raise UsageError("--require-signer requires --base", hint=hint)
     try:
-        return allowed.validate_signer_name(name), read_allowed_signers(file, name)
+        return validate_signer_name(name), read_allowed_signers(file, name)
     except InvalidValueError as error:
         raise UsageError(f"--require-signer: {error.message}", hint=error.hint) from error
 
 
-def _data(built: BuildResult) -> Made:
-    plan = built.plan
-    return {
-        "format": 1,
-        "folder": str(built.directory),
-        "written": built.written,
-        "madeBy": built.kept_from_version or __version__,
-        "operation": plan.operation.name,
-        "caRound": plan.ca_round,
-        "differences": [
-            SpecEdit(field=each.field, old=each.old, new=each.new).to_json_data() for each in plan.differences
-        ],
-        "issued": list(built.issuance_messages),
-        "warnings": list(built.warnings),
-        "change": built.record.to_json_data(),
-    }
+def _summarize_issuance(messages: Sequence[str]) -> list[str]:
+    """Return the lines that report new certificates: one line for all routine ones, and one for each of the others."""
+    routine_labels, other_lines = [], []
+    for message in messages:
+        if isinstance(message, IssuanceMessage) and message.is_routine:
+            routine_labels.append(message.label)
+        else:
+            other_lines.append(f"issued {message}")
+    if len(routine_labels) > 1:
+        return [f"issued {len(routine_labels)} certificates and their keys", *other_lines]
+    return [*(f"issued {label}" for label in routine_labels), *other_lines]
 
 
-def _what(built: BuildResult) -> list[str]:
-    """What the change does, unless it is the first, which makes everything."""
-    plan = built.plan
-    newest = plan.prior_history.latest
-    if newest is None:
+def _report_result(result: BuildResult, arguments: Arguments, console: Console) -> None:
+    """Print the warnings and the result of a build, as JSON or as a summary with the next steps."""
+    warnings = [expand_placeholders(warning, arguments) for warning in result.warnings]
+    for warning in warnings:
+        console.warn(warning)
+    if arguments.json:
+        console.print_json(_build_json_output(result, warnings))
+        return
+    if result.kept_from_version:
+        console.info(f"{result.directory} was built by bundlegen {result.kept_from_version} and was left unchanged")
+        console.print_summary(f"Change {result.plan.name} of {result.plan.cluster.name} is in {result.directory}")
+        return
+    for note in _list_history_notes(result, arguments):
+        console.info(note)
+    if not result.written:
+        console.info(f"{result.directory} is up to date; nothing was written")
+    lines = [
+        *_describe_change(result),
+        _format_bundle_table(result.record),
+        "",
+        f"The change is in {result.directory}{os.sep}",
+        *_describe_key_protection(result.record, arguments),
+        *format_next_steps(result, arguments.snapshot),
+    ]
+    console.print_summary("\n".join(lines))
+
+
+def _list_history_notes(result: BuildResult, arguments: Arguments) -> Iterator[str]:
+    """Yield notes about changes that no imported receipt confirms.
+
+    Importing receipts is optional. If the store has none, the lack of one does not suggest that a change was not run,
+    so the notes never propose to withdraw it.
+    """
+    plan = result.plan
+    uses_receipts = any(isinstance(entry, ReceiptEntry) for entry in plan.prior_history.entries)
+    if previous := result.unconfirmed_previous_change:
+        note = f"if the hosts have not run the previous change, {previous}, run its bundles first"
+        if uses_receipts:
+            note += f"\nIf they have, {format_receipt_import_hint(result.directory.parent / previous, arguments.pki)}"
+        yield note
+    if arguments.command != "build" and plan.existing_entry is not None:
+        note = (
+            f"no new change was created, because {plan.name} is less than a day old and has no imported receipt\n"
+            "If the hosts have run it and you need another change, "
+            + format_receipt_import_hint(result.directory, arguments.pki)
+        )
+        if uses_receipts:
+            command = format_spec_command(arguments, "withdraw")
+            note += f"\nOnly if no host has run it, you can withdraw it instead: {command}"
+        yield note
+
+
+def _describe_change(result: BuildResult) -> list[str]:
+    """Return the lines that say what a change does and which hosts it skips. The first change has none."""
+    plan = result.plan
+    previous = plan.prior_history.latest
+    if previous is None:
         return []
-    lines = [f"Change {plan.name} of {plan.cluster.name}, after {newest.name}:"]
+    lines = [f"Change {plan.name} of {plan.cluster.name}, after {previous.name}:"]
     if plan.operation.is_explicit:
-        lines.append(f"  {plan.operation.name} {', '.join(host.name for host in built.record.hosts)}{_round(built)}")
-    lines += [f"  {each}" for each in plan.differences]
-    spared = [host.name for host in plan.cluster.all_hosts if host.name not in plan.hosts]
-    if spared:
-        why = "nothing is asked for there" if plan.operation.is_explicit else "nothing is different there"
-        lines.append(f"  no bundle for {', '.join(spared)}: {why}")
+        host_names = ", ".join(host.name for host in result.record.hosts)
+        lines.append(f"  {plan.operation.name} {host_names}{format_ca_round(plan.ca_round)}")
+    lines += [f"  {difference}" for difference in plan.differences]
+    if skipped := [host.name for host in plan.cluster.all_hosts if host.name not in plan.hosts]:
+        reason = "not part of this operation" if plan.operation.is_explicit else "nothing changes there"
+        lines.append(f"  no bundle for {', '.join(skipped)}: {reason}")
     return [*lines, ""]
 
 
-def _round(built: BuildResult) -> str:
-    which = built.plan.ca_round
-    return {"": "", "now": ", all at once"}.get(which, f", round {which} of 2")
+def format_ca_round(ca_round: str) -> str:
+    """Return a suffix that names the round of a CA rotation, such as ``, round 1 of 2``, or "" for other changes."""
+    return {"": "", "now": ", in a single round"}.get(ca_round, f", round {ca_round} of 2")
 
 
-def _built(built: BuildResult) -> list[str]:
-    shared, hosts, base = built.record.images, built.record.hosts, built.record.base
-    rows = [(host.name, host.bundle, format_size(host.size), format_date(host.first_expiry)) for host in hosts]
-    if base is not None:
-        rows.append(("(images)", base.bundle, format_size(base.size), "-"))
-    if shared is not None:
-        rows.append(("(all)", shared.file, format_size(shared.size), "-"))
-    folder = str(built.directory)
-    lines = [
-        format_table(("HOST", "BUNDLE", "SIZE", "FIRST EXPIRY"), rows),
-        "",
-        f"All of it is in {folder}{os.sep}; {_secrecy(built)}",
-        "",
-        built.plan.operation.run_instructions,
-        f"  (cd {shlex.quote(folder)} && sha256sum -c {layout.CHECKSUMS_FILE})",
+def _format_bundle_table(record: ChangeRecord) -> str:
+    """Format a table of a change's bundles and its shared images file."""
+    rows = [(host.name, host.bundle, format_size(host.size), format_date(host.first_expiry)) for host in record.hosts]
+    if record.base is not None:
+        rows.append(("(images)", record.base.bundle, format_size(record.base.size), "-"))
+    if record.images is not None:
+        rows.append(("(all)", record.images.file, format_size(record.images.size), "-"))
+    return format_table(("HOST", "BUNDLE", "SIZE", "FIRST EXPIRY"), rows)
+
+
+def _describe_key_protection(record: ChangeRecord, arguments: Arguments) -> list[str]:
+    """Return a warning that the bundles contain keys or, if they are sealed, the command that shows the codes."""
+    if not record.sealed:
+        return ["Each host's bundle contains private keys. Treat it as a secret."]
+    return [
+        "The private keys in the bundles are sealed. To show the unlock codes, run:",
+        f"  {format_command('unlock-codes', record.cluster, pki=arguments.pki)}",
     ]
-    confirmed = built.plan.operation.confirmation_options.get(built.plan.ca_round, "")
-    shown = hosts[:_SHOWN_HOSTS]
-    commands = [
-        bundle_commands.format_run_command(built.record, host, confirmed if host.role == layout.ROLE_MEMBER else "")
-        for host in shown
-    ]
-    for host, command in zip(shown, commands, strict=True):
-        names = [
-            host.bundle,
-            *([shared.file] if shared else []),
-            *bundle_commands.list_signature_files(built.record, host),
-        ]
-        files = " ".join(shlex.quote(str(built.directory / name)) for name in names)
-        by_stick = f"# or carry {({1: 'it', 2: 'both'}).get(len(names), 'all')} on a stick"
-        lines.append(f"  scp {files} root@{format_url_host(host.address)}:    {by_stick}")
-        lines.append(f"  on {host.name}:  {command.ljust(max(map(len, commands)))}    # as root")
-    if len(hosts) > _SHOWN_HOSTS:
-        lines.append(f"  … and so on for {pluralize(len(hosts) - _SHOWN_HOSTS, 'more host')}")
-    return lines
 
 
-def _secrecy(built: BuildResult) -> str:
-    if built.record.sealed:
-        return f"its keys are sealed. For the codes: bundlegen unlock-codes {built.record.cluster}"
-    return "every bundle holds private keys: treat it as a secret."
-
-
-_SHOWN_HOSTS = 7
-_PLAINLY_NEW = tuple(f": {each}" for each in (ledger.REASON_NEW, ledger.REASON_RENEWED, ledger.REASON_OTHER_CA))
-
-
-def _issued(sentences: tuple[str, ...]) -> list[str]:
-    """What was issued: those with a reason each in its own words, those that were simply not there yet as a number."""
-    plain = [sentence for sentence in sentences if sentence.endswith(_PLAINLY_NEW)]
-    told = [f"issued {sentence}" for sentence in sentences if not sentence.endswith(_PLAINLY_NEW)]
-    if len(plain) <= 1:
-        return [f"issued {sentence.partition(': ')[0]}" for sentence in plain] + told
-    return [f"issued {len(plain)} certificates and their keys", *told]
+def _build_json_output(result: BuildResult, warnings: list[str]) -> BuildOutput:
+    plan = result.plan
+    return {
+        "format": 1,
+        "folder": str(result.directory),
+        "written": result.written,
+        "madeBy": result.kept_from_version or __version__,
+        "operation": plan.operation.name,
+        "caRound": plan.ca_round,
+        "differences": [
+            SpecEdit(field=edit.field, old=edit.old, new=edit.new).to_json_data() for edit in plan.differences
+        ],
+        "issued": list(result.issuance_messages),
+        "warnings": warnings,
+        "change": result.record.to_json_data(),
+    }

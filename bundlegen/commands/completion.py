@@ -1,6 +1,6 @@
-"""``bundlegen completion``: what makes a shell complete commands and options, from the tables of the command line.
+"""The ``completion`` command, which generates shell completion scripts from the table of commands.
 
-Operands and the values of most options are files, which shells complete by themselves.
+The scripts complete command and option names. For operands and most option values, the shell completes file names.
 """
 
 from __future__ import annotations
@@ -17,76 +17,86 @@ from bundlegen.system.console import Console
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Print the script for a shell. Raises UsageError for one that is not known."""
-    if arguments.shell not in SHELLS:
-        raise UsageError(f"there is no completion for {arguments.shell!r}", hint=f"there is {', '.join(SHELLS)}")
-    console.print_result("\n".join(SHELLS[arguments.shell]()))
+    """Print the completion script for a shell.
+
+    Raises:
+        UsageError: The shell is not supported.
+    """
+    if arguments.shell not in _RENDERERS:
+        raise UsageError(f"unsupported shell {arguments.shell!r}", hint=f"choose one of {', '.join(_RENDERERS)}")
+    console.print_result("\n".join(_RENDERERS[arguments.shell]()))
     return EXIT_OK
 
 
-def _options(command: str) -> list[Option]:
+def _get_options(command: str) -> list[Option]:
     return [OPTIONS[name] for name in list_options(COMMAND_DEFINITIONS[command])]
 
 
-def _bash() -> Iterator[str]:
-    words = "|".join(
+def _render_bash_script() -> Iterator[str]:
+    """Yield the lines of the completion script for bash."""
+    non_path_options = "|".join(
         option.name for option in OPTIONS.values() if option.metavar and option.metavar not in PATH_METAVARS
     )
     yield "_bundlegen() {"
     yield "  local word=${COMP_WORDS[COMP_CWORD]} words=''"
     yield "  COMPREPLY=()"
-    yield f"  case ${{COMP_WORDS[COMP_CWORD - 1]}} in {words}) compopt +o default; return ;; esac"
+    yield f"  case ${{COMP_WORDS[COMP_CWORD - 1]}} in {non_path_options}) compopt +o default; return ;; esac"
     yield "  if ((COMP_CWORD == 1)); then"
     yield f"    words={shlex.quote(' '.join(COMMAND_DEFINITIONS))}"
     yield "  elif [[ ${word} == -* ]]; then"
     yield "    case ${COMP_WORDS[1]} in"
-    for command in COMMAND_DEFINITIONS:
-        yield f"      {command}) words={shlex.quote(' '.join(each.name for each in _options(command)))} ;;"
+    for command, definition in COMMAND_DEFINITIONS.items():
+        yield f"      {command}) words={shlex.quote(' '.join(list_options(definition)))} ;;"
     yield "    esac"
     yield "  fi"
-    yield '  [[ -z ${words} ]] || mapfile -t COMPREPLY < <(compgen -W "${words}" -- "${word}")'
+    yield "  if [[ -n ${words} ]]; then"
+    yield '    mapfile -t COMPREPLY < <(compgen -W "${words}" -- "${word}")'
+    yield "  fi"
     yield "}"
     yield "complete -o default -F _bundlegen bundlegen"
 
 
-def _zsh() -> Iterator[str]:
+def _render_zsh_script() -> Iterator[str]:
+    """Yield the lines of the completion script for zsh."""
     yield "#compdef bundlegen"
     yield "_bundlegen() {"
     yield "  local -a commands=("
-    yield from (f"    {shlex.quote(f'{page.command}:{page.summary}')}" for page in COMMAND_DEFINITIONS.values())
+    for command, definition in COMMAND_DEFINITIONS.items():
+        yield f"    {shlex.quote(f'{command}:{definition.summary}')}"
     yield "  )"
     yield "  if ((CURRENT == 2)); then _describe command commands; return; fi"
     yield "  case ${words[2]} in"
     for command in COMMAND_DEFINITIONS:
-        specs = " ".join(shlex.quote(_zsh_option(option)) for option in _options(command))
-        yield f"    {command}) _arguments {specs} '*:file:_files' ;;"
+        option_specs = " ".join(shlex.quote(_format_zsh_option(option)) for option in _get_options(command))
+        yield f"    {command}) _arguments {option_specs} '*:file:_files' ;;"
     yield "  esac"
     yield "}"
-    yield "# found in a folder of functions, it is called; otherwise it is read"
+    yield "# Run the function if this file was autoloaded from fpath. Register it if the file was sourced."
     yield 'if [[ ${funcstack[1]} == _bundlegen ]]; then _bundlegen "$@"; else compdef _bundlegen bundlegen; fi'
 
 
-def _zsh_option(option: Option) -> str:
-    value = f":{option.metavar}:{'_files' if option.metavar in PATH_METAVARS else ''}" if option.metavar else ""
-    return f"{option.name}[{_meaning(option)}]{value}"
+def _format_zsh_option(option: Option) -> str:
+    """Format an option in the syntax of zsh's ``_arguments``."""
+    action = "_files" if option.metavar in PATH_METAVARS else ""
+    value = f":{option.metavar}:{action}" if option.metavar else ""
+    return f"{option.name}[{option.description}]{value}"
 
 
-def _fish() -> Iterator[str]:
-    for page in COMMAND_DEFINITIONS.values():
-        yield f"complete -c bundlegen -f -n __fish_use_subcommand -a {page.command} -d {_fish_text(page.summary)}"
-        for option in _options(page.command):
-            value = "" if not option.metavar else " -r -F" if option.metavar in PATH_METAVARS else " -x"
-            where = f"'__fish_seen_subcommand_from {page.command}'"
+def _render_fish_script() -> Iterator[str]:
+    """Yield the lines of the completion script for fish."""
+    for command, definition in COMMAND_DEFINITIONS.items():
+        yield f"complete -c bundlegen -f -n __fish_use_subcommand -a {command} -d {_quote_fish(definition.summary)}"
+        condition = f"'__fish_seen_subcommand_from {command}'"
+        for option in _get_options(command):
+            value_flags = ""
+            if option.metavar:
+                value_flags = " -r -F" if option.metavar in PATH_METAVARS else " -x"
             name = option.name.removeprefix("--")
-            yield f"complete -c bundlegen -n {where} -l {name}{value} -d {_fish_text(_meaning(option))}"
+            yield f"complete -c bundlegen -n {condition} -l {name}{value_flags} -d {_quote_fish(option.description)}"
 
 
-def _fish_text(text: str) -> str:
+def _quote_fish(text: str) -> str:
     return "'" + text.replace("\\", "\\\\").replace("'", "\\'") + "'"
 
 
-def _meaning(option: Option) -> str:
-    return option.description.partition(" [default: ")[0]
-
-
-SHELLS: Final = {"bash": _bash, "zsh": _zsh, "fish": _fish}
+_RENDERERS: Final = {"bash": _render_bash_script, "zsh": _render_zsh_script, "fish": _render_fish_script}

@@ -1,4 +1,4 @@
-"""What each command takes, as one table: from it come the pages of ``--help``, the parsing and the manual. Pure."""
+"""The table of commands, from which the parser, ``--help``, the manual page and shell completion are generated."""
 
 from __future__ import annotations
 
@@ -6,9 +6,17 @@ from typing import Final, NamedTuple
 
 
 class CommandDefinition(NamedTuple):
-    """One command. ``operands``: as in the usage; ``text``: more than the ``summary`` says. ``pair``: options that need
-    each other. ``older``: former options, and what they are called now. ``module``: the command that does this one
-    too.
+    """The syntax and the help text of one command.
+
+    Attributes:
+        command: The name of the command.
+        operands: The operands, in docopt's usage syntax.
+        summary: A one-line description for the list of commands.
+        description: Further text for the command's own help page.
+        options: The options that the command accepts, other than ``paired_options``.
+        paired_options: Two options that must be given together or not at all.
+        option_aliases: Pairs of an option name from an earlier release and the current name.
+        module: The module that implements the command, if it is not named after the command.
     """
 
     command: str
@@ -20,214 +28,230 @@ class CommandDefinition(NamedTuple):
     option_aliases: tuple[tuple[str, str], ...] = ()
     module: str = ""
 
+    @property
+    def module_name(self) -> str:
+        """The full name of the module that implements the command."""
+        return f"bundlegen.commands.{self.module or self.command.replace('-', '_')}"
 
-_MAKING: Final = ("--output", "--pki")
-_TELLING: Final = ("--json", "--quiet", "--verbose")
-_CHANGING: Final = (
-    *_MAKING,
+
+_DIRECTORY_OPTIONS: Final = ("--output", "--pki")
+_REPORTING_OPTIONS: Final = ("--json", "--quiet", "--verbose")
+_BUILD_OPTIONS: Final = (
+    *_DIRECTORY_OPTIONS,
     *("--ticket", "--reason", "--requester", "--window"),
     *("--jobs", "--replace", "--sign-key", "--seal", "--shared-images", "--split", "--extension", "--source-date"),
-    *_TELLING,
+    *_REPORTING_OPTIONS,
 )
-"""Of every command that makes a change."""
+"""The options of every command that builds a change."""
 
 COMMAND_DEFINITIONS: Final = {
-    page.command: page
-    for page in (
+    definition.command: definition
+    for definition in (
         CommandDefinition(
             "init",
             "NAME=ADDRESS...",
-            "write a commented cluster.yaml for these hosts",
-            "It goes to standard output, or into the new file --file, which version 0.1 called --output.",
+            "generate a commented cluster.yaml for the given hosts",
+            "Prints the specification, or writes it to a new file with --file. For compatibility with version 0.1, "
+            "--output is accepted as another name for --file.",
             ("--name", "--file", "--quiet", "--verbose"),
             option_aliases=(("--output", "--file"),),
         ),
         CommandDefinition(
             "build",
             "SPEC...",
-            "make the next change: a bundle per host, and its record",
-            "The change leads from what the store records to what the specification says; if nothing differs, it is "
-            "the newest one again. Keys and certificates that the store lacks are issued and kept there. The folder "
-            "out/<cluster>/<change>/ appears complete or not at all. The same specification and store give the same "
-            "bytes.",
+            "build the next change: one bundle per host, and a change record",
+            "Builds the change that brings the cluster from the state recorded in the PKI store to the state in the "
+            "specification. If they match, rebuilds the latest change. Missing keys and certificates are generated "
+            "and saved in the store. The directory out/<cluster>/<change>/ is created atomically. The same "
+            "specification and store always produce the same bytes.",
             (
                 *("--change", "--existing", "--by", "--previous", "--base", "--require-signer", "--allowed-signers"),
-                *_CHANGING,
+                *_BUILD_OPTIONS,
             ),
         ),
         CommandDefinition(
             "renew",
             "SPEC... [HOST...]",
-            "make new keys and certificates, under the same CA",
-            "The next change: a bundle for each host that is named, or for all. Run them in any order; nothing "
-            "restarts. Nothing is written if --within finds nothing to renew. If the specification was edited as well, "
-            "build comes first.",
-            ("--within", *_CHANGING),
+            "issue new keys and certificates from the current CA",
+            "Builds a bundle for each named host, or for all hosts if you name none. The bundles can run in any "
+            "order and restart nothing. With --within, nothing is written unless a certificate is due. If you have "
+            "also edited the specification, run bundlegen build first.",
+            ("--within", *_BUILD_OPTIONS),
             module="build",
         ),
         CommandDefinition(
             "replace",
             "SPEC HOST",
-            "bring a lost member back, or one with another address",
-            "The next change: new keys for the host, and a bundle that removes the lost member from the cluster and "
-            "adds a new one, as a learner first. If its data is there and only its address has changed, it stays the "
-            "same member. Nothing restarts on the other hosts.",
-            _CHANGING,
+            "replace a failed member, or change a member's address",
+            "Issues new keys for the host and builds a bundle that removes the failed member and adds a new one, "
+            "initially as a learner. If the host still has its data and only its address changed, the existing "
+            "member is kept. Nothing restarts on the other hosts.",
+            _BUILD_OPTIONS,
             module="build",
         ),
         CommandDefinition(
             "adopt",
             "SPEC",
-            "take over a cluster that was made by hand",
-            "The first change of the cluster's store: the specification describes what runs, and pki.ca names its CA. "
-            "Each bundle compares the two, and refuses if they differ. Then it gives the member new certificates, and "
-            "puts bundlegen's files in place; etcd is not restarted.",
-            _CHANGING,
+            "take over a cluster that was set up without bundlegen",
+            "Builds the first change for a running cluster. The specification must describe that cluster, and "
+            "pki.ca must point to its CA. Each bundle compares the host with the specification and refuses to run "
+            "if they differ. Otherwise, it installs new certificates and bundlegen's files without restarting etcd.",
+            _BUILD_OPTIONS,
             module="build",
         ),
         CommandDefinition(
             "restore",
             "SPEC",
             "restore the cluster from a snapshot",
-            "The next change: bundles that stop all members, move their data aside, and start the cluster from the "
-            "snapshot --snapshot, which is carried beside each bundle. The specification may have other hosts than "
-            "before. What was written after the snapshot is lost.",
-            ("--snapshot", *_CHANGING),
+            "Builds bundles that you use to stop all members, move their data aside and start a new cluster from "
+            "the snapshot given with --snapshot. Copy the snapshot to each host along with its bundle. The "
+            "specification may list different hosts than before. All writes made after the snapshot are lost.",
+            ("--snapshot", *_BUILD_OPTIONS),
             module="build",
         ),
         CommandDefinition(
             "rotate-ca",
             "SPEC",
-            "replace the CA: the next of two rounds",
-            "The first call makes a new CA, and bundles with its certificates, which members accept that trust the old "
-            "one; nothing restarts. After the bundles of the second call hosts trust the new CA alone; etcd restarts "
-            "once, host by host. What control planes need between the two is in the change's folder.",
-            ("--now", *_CHANGING),
+            "replace the CA, in two rounds",
+            "Run this command once per round. Round 1 creates a new CA and installs certificates that are valid "
+            "under both the old and the new CA; nothing restarts. Round 2 makes the hosts trust only the new CA; "
+            "etcd restarts on one host at a time. The change record explains how to update the control planes "
+            "between the rounds.",
+            ("--now", *_BUILD_OPTIONS),
             module="build",
         ),
         CommandDefinition(
             "withdraw",
             "SPEC",
-            "take back the newest change, which no host has run",
-            "The history says so from then on, and its folder in --output is removed. Its number is not used again.",
-            ("--change", *_MAKING, *_TELLING),
+            "cancel the latest change, if no host has run it",
+            "Marks the change as withdrawn in the history and deletes its change directory. Its number is not "
+            "reused. Do not withdraw a change that a host has run: bundlegen can detect that only if you have "
+            "imported the host's receipt.",
+            ("--change", *_DIRECTORY_OPTIONS, *_REPORTING_OPTIONS),
         ),
         CommandDefinition(
             "plan",
             "SPEC... [OPERATION [HOST...]]",
-            "print what the next change would do; writes nothing",
-            "Which change it would be, what it would put where on which host, and which certificates it would issue.",
-            (*_MAKING, "--exit-code", "--existing", "--by", "--within", "--base", "--source-date", *_TELLING),
+            "preview the next change without writing anything",
+            "Prints a summary: what changed in the specification, which hosts get a bundle, what restarts on them, "
+            "and how many certificates would be issued. Add --files for the full details.",
+            (
+                *_DIRECTORY_OPTIONS,
+                *("--files", "--exit-code", "--existing", "--by", "--within", "--base", "--source-date"),
+                *_REPORTING_OPTIONS,
+            ),
         ),
         CommandDefinition(
             "images",
             "SPEC...",
-            "list the container images that the hosts need",
-            "With the commands that fetch them on a machine that has a network.",
-            _TELLING,
+            "print commands that download the required container images",
+            "Run the printed commands on a machine with internet access.",
+            _REPORTING_OPTIONS,
         ),
         CommandDefinition(
-            "inspect", "BUNDLE", "show what is in a bundle; runs nothing from it", "", ("--json", "--verbose")
+            "inspect", "BUNDLE", "show the contents of a bundle without running it", "", ("--json", "--verbose")
         ),
         CommandDefinition(
             "extract",
             "BUNDLE DIR",
-            "unpack a bundle into the new folder DIR; runs nothing from it",
+            "unpack a bundle into a new directory without running it",
             "",
             ("--quiet", "--verbose"),
         ),
         CommandDefinition(
             "verify",
             "PATH... [--allowed-signers FILE --signer ID]",
-            "check bundles and change folders, without running them",
-            "Sums, signature, certificates, keys, modes, and whether each file is what bundlegen makes. Exit code 6 if "
-            "anything is wrong. Of a specification, its newest change in --output is checked, and whether that is what "
-            "was built, if the history of its store is in --pki.",
-            ("--at", "--output", "--pki", *_TELLING),
+            "check bundles and change directories without running them",
+            "Checks checksums, the signature, certificates, keys and file modes, and that each file matches what "
+            "bundlegen generates. Exits with status 6 if a check fails. Given a specification, checks that "
+            "cluster's latest change in the output directory, and compares it with the history in the PKI store if "
+            "that is available.",
+            ("--at", *_DIRECTORY_OPTIONS, *_REPORTING_OPTIONS),
             paired_options=("--allowed-signers", "--signer"),
         ),
         CommandDefinition(
-            "audit", "DIR", "show which private key is in which bundle below DIR", "", ("--json", "--verbose")
+            "audit", "DIR", "list the private keys in every bundle under a directory", "", ("--json", "--verbose")
         ),
         CommandDefinition(
             "diff",
             "OLD NEW",
-            "say what changes on the hosts from one change to another",
-            "Exit code 0 if nothing changes, 1 if something does.",
+            "compare two bundles or two changes",
+            "Shows what would change on the hosts. Exits with status 0 if there are no differences, and 1 if there "
+            "are.",
             ("--json", "--verbose"),
         ),
         CommandDefinition(
             "unlock-codes",
             "CLUSTER",
-            "show the unlock codes of sealed bundles",
-            "On the terminal, or in the new private file --file, which version 0.1 called --output: a heading, then a "
-            "line per host with its name, blanks, and its code.",
+            "show the unlock codes for sealed bundles",
+            "Prints the codes on the terminal, or writes them to a new private file with --file. The output is a "
+            "header line, then one line per host with its name and its code, separated by spaces. For "
+            "compatibility with version 0.1, --output is accepted as another name for --file.",
             ("--pki", "--file", "--quiet", "--verbose"),
             option_aliases=(("--output", "--file"),),
         ),
         CommandDefinition(
             "reconcile",
             "CHANGE RECEIPT...",
-            "compare the receipts of the hosts with the change",
-            "Says which host has run what. Exit code 6 unless every host has run its bundle and every receipt counts. "
-            "With --pki, the store takes in the receipts that count: later changes then know what has run.",
+            "check the hosts' receipts against a change",
+            "Reports which hosts have run the change. Exits with status 6 unless every host has run its bundle and "
+            "no receipt is rejected. With --pki, also imports the accepted receipts into the store, so that later "
+            "commands know which hosts have run the change.",
             ("--pki", "--metrics", "--json", "--verbose"),
         ),
         CommandDefinition(
             "status",
             "[CLUSTER...]",
-            "show every cluster of the store, what is due first on top",
-            "The newest change, which hosts have run it by the receipts that reconcile took in, and when the first "
-            "certificate and the CA expire; with names, each host as well. Writes nothing to the store. Exit code 6 if "
-            "anything expires within 30 days (--within: another time), 4 if a store cannot be read.",
-            ("--pki", "--within", "--metrics", *_TELLING),
+            "list clusters and their expiry dates, most urgent first",
+            "For each cluster, shows the latest change, how many hosts have run it according to the imported "
+            "receipts, and when the first certificate and the CA expire. If you name clusters, also lists their "
+            "hosts. Does not modify the store. Exits with status 6 if anything expires within 30 days (or the time "
+            "given with --within), and with status 4 if a store cannot be read.",
+            ("--pki", "--within", "--metrics", *_REPORTING_OPTIONS),
         ),
         CommandDefinition(
             "packer",
             "SPEC",
-            "write templates for Packer that bake base.run into images",
-            "They go to out/<cluster>/packer/.",
-            ("--output", "--pki", "--replace", *_TELLING),
+            "write Packer templates that bake base.run into golden images",
+            "The templates are written to out/<cluster>/packer/.",
+            (*_DIRECTORY_OPTIONS, "--replace", *_REPORTING_OPTIONS),
         ),
         CommandDefinition(
             "schema",
             "[NAME]",
-            "print the JSON Schema of the specification, for editors",
-            "With a name, that of the file change.json (change), of a receipt (receipt), of a line of changes.jsonl "
-            "(history), of what hosts say with --json (preflight, health, hygiene), or of what a command says with "
-            "--json, such as plan.",
+            "print the JSON Schema of the specification or of an output",
+            "Without NAME, prints the schema of the specification, for use in editors. NAME can be change (for "
+            "change.json), receipt, or history (for a line of changes.jsonl). For the --json output on a host, use "
+            "preflight, health or hygiene. For the --json output of a command, use the command's name, such as plan.",
             ("--verbose",),
         ),
         CommandDefinition(
             "completion",
             "SHELL",
-            "print what makes bash, zsh or fish complete commands and options",
-            "The package installs it. For the one-file program: bundlegen completion bash > "
-            "~/.local/share/bash-completion/completions/bundlegen",
+            "print a completion script for bash, zsh or fish",
+            "The bundlegen package installs these scripts. If you use the standalone binary with bash, save the "
+            "script as ~/.local/share/bash-completion/completions/bundlegen",
             ("--verbose",),
         ),
         CommandDefinition(
-            "manual", "", "print the manual page", "To read it: bundlegen manual | man -l -", ("--verbose",)
+            "manual", "", "print the manual page", "To read it, run: bundlegen manual | man -l -", ("--verbose",)
         ),
     )
 }
 
 
-def list_options(page: CommandDefinition) -> tuple[str, ...]:
-    """The options that the command takes."""
-    return (*page.paired_options, *page.options)
+def list_options(definition: CommandDefinition) -> tuple[str, ...]:
+    """Return the names of all options that a command accepts, excluding aliases."""
+    return (*definition.paired_options, *definition.options)
 
 
-def list_operands(page: CommandDefinition) -> tuple[str, ...]:
-    """The operands of the command, in order, as their names; the dots of one that repeats left out."""
-    plain = page.operands.partition(" [--")[0]
-    return tuple(word.strip("[].") for word in plain.split())
+def list_operands(definition: CommandDefinition) -> tuple[str, ...]:
+    """Return the names of a command's operands in order, without brackets or ellipses."""
+    operand_syntax = definition.operands.partition(" [--")[0]
+    return tuple(word.strip("[].") for word in operand_syntax.split())
 
 
-def list_required_operands(page: CommandDefinition) -> tuple[str, ...]:
-    """Those of them that must be given: none in brackets."""
-    return (
-        list_operands(page)[: len(page.operands.partition("[")[0].split())]
-        if "[" in page.operands
-        else list_operands(page)
-    )
+def list_required_operands(definition: CommandDefinition) -> tuple[str, ...]:
+    """Return the names of a command's mandatory operands in order."""
+    required_syntax = definition.operands.partition("[")[0]
+    return tuple(word.strip(".") for word in required_syntax.split())

@@ -1,4 +1,4 @@
-"""``bundlegen diff``: what changes from one bundle or change to another."""
+"""The ``diff`` command."""
 
 from __future__ import annotations
 
@@ -8,17 +8,16 @@ from bundlegen.errors import EXIT_OK
 from bundlegen.system.console import Console
 
 EXIT_DIFFERENT = 1
-"""As diff(1): a bug in bundlegen has this code as well, and a traceback with it."""
+"""The status that diff(1) uses for differences. A bug also exits with 1, but prints a traceback."""
 
-
-Answer = compare.DiffOutput
+JsonOutput = compare.DiffOutput
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Show what changes from one bundle or change to another: 0 nothing, 1 something, as diff(1) has it."""
-    found = compare.compare_paths(arguments.old, arguments.new)
+    """Print the differences between two bundles or two changes. Return 1 if there are any, else 0."""
+    comparison = compare.compare_paths(arguments.old, arguments.new)
     if arguments.json:
-        console.print_json(compare.diff_to_json(found))
+        console.print_json(compare.diff_to_json(comparison))
     else:
-        console.print_result(compare.format_diff(found))
-    return EXIT_DIFFERENT if found.changed else EXIT_OK
+        console.print_result(compare.format_diff(comparison))
+    return EXIT_DIFFERENT if comparison.changed else EXIT_OK

@@ -1,11 +1,10 @@
-"""Runs a command. Whatever goes wrong in it is said, and becomes an exit code."""
+"""Command dispatch, and the conversion of exceptions into error messages and exit codes."""
 
 from __future__ import annotations
 
 import gc
 import os
 import pwd
-import shlex
 import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -16,6 +15,7 @@ from typing import Final
 from bundlegen import __version__
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS
+from bundlegen.commands.hints import expand_placeholders, quote_path
 from bundlegen.errors import (
     EXIT_BUG,
     BundlegenError,
@@ -28,14 +28,21 @@ from bundlegen.errors import (
 from bundlegen.system.console import Console
 from bundlegen.system.signals import raise_if_interrupted
 
-_BUG: Final = f"this is a bug in bundlegen {__version__}"
-_JUDGING: Final = ("audit", "diff", "extract", "inspect", "verify")
-_THRESHOLDS: Final = (200_000, 20, 50)
-"""Of Python's garbage collection. With its own, a build of 300 hosts spends a tenth of its time there for nothing."""
+_VERIFYING_COMMANDS: Final = ("audit", "diff", "extract", "inspect", "verify")
+"""The commands for which an unreadable file counts as a failed verification."""
+_GC_THRESHOLDS: Final = (200_000, 20, 50)
+"""With Python's default thresholds, a build for 300 hosts spends a tenth of its time on garbage collection."""
 
 
 def run_and_report(work: Callable[[], int], console: Console, *, verbose: bool) -> int:
-    """The exit code that ``work`` ends with. Raises Stopped where a signal came, whatever became of that."""
+    """Call ``work`` and return its exit code. If it raises an exception, print the error and return that error's code.
+
+    Any exception other than a BundlegenError is reported as a bug, with a traceback. With ``verbose``, every error
+    gets a traceback.
+
+    Raises:
+        SignalInterrupt: A termination signal was received, even if it surfaced as another exception.
+    """
     try:
         return work()
     except BundlegenError as error:
@@ -44,75 +51,100 @@ def run_and_report(work: Callable[[], int], console: Console, *, verbose: bool) 
             console.print_stderr(traceback.format_exc())
         console.print_errors(error.exit_code, error.problems)
         return error.exit_code
-    except Exception:  # noqa: BLE001 - the boundary: whatever else happens is a bug, and is reported as one
+    except Exception:  # noqa: BLE001 - this is the top-level handler, and every other exception is a bug
         raise_if_interrupted()
         console.print_stderr(traceback.format_exc())
-        hint = "please report it with the lines above, which hold no key, and the command you ran"
-        console.print_errors(EXIT_BUG, [Problem("", "", _BUG, hint)])
+        hint = "please report it with the command that you ran and the traceback above, which contains no keys"
+        console.print_errors(EXIT_BUG, [Problem("", "", f"this is a bug in bundlegen {__version__}", hint)])
         return EXIT_BUG
 
 
 def run_command(arguments: Arguments, console: Console) -> int:
-    """Run the command of ``arguments``. Raises BundlegenError, also for what the system refuses of a file."""
-    name = COMMAND_DEFINITIONS[arguments.command].module or arguments.command.replace("-", "_")
+    """Import the module of the requested command, run it, and return its exit code.
+
+    Raises:
+        BundlegenError: The command failed or could not access a file. The commands that the error suggests contain the
+            user's own paths.
+    """
+    module_name = COMMAND_DEFINITIONS[arguments.command].module_name
     if len(arguments.specs) > 1:
-        name = "multi_spec"
-    with _rare_garbage_collection():
-        command = import_module(f"bundlegen.commands.{name}")
+        module_name = "bundlegen.commands.multi_spec"
+    with _reduce_garbage_collection():
+        module = import_module(module_name)
         try:
-            code: int = command.run(arguments, console)
+            exit_code: int = module.run(arguments, console)
+        except BundlegenError as error:
+            error.problems = tuple(
+                problem._replace(
+                    message=expand_placeholders(problem.message, arguments),
+                    hint=expand_placeholders(problem.hint, arguments),
+                )
+                for problem in error.problems
+            )
+            raise
         except OSError as error:
-            if (shown := _explain(error, arguments)) is None:
+            translated = _translate_os_error(error, arguments)
+            if translated is None:
                 raise
-            raise shown from error
-    return code
+            raise translated from error
+    return exit_code
 
 
 @contextmanager
-def _rare_garbage_collection() -> Iterator[None]:
-    """A command ends soon, and needs what it makes until then. Python would collect once more as it ends."""
-    before = gc.get_threshold()
+def _reduce_garbage_collection() -> Iterator[None]:
+    """Collect garbage less often, since a command is short-lived and keeps most of its objects until it ends."""
+    previous_thresholds = gc.get_threshold()
     gc.freeze()
-    gc.set_threshold(*_THRESHOLDS)
+    gc.set_threshold(*_GC_THRESHOLDS)
     try:
         yield
     finally:
-        gc.set_threshold(*before)
-        gc.freeze()
+        gc.set_threshold(*previous_thresholds)
+        gc.freeze()  # This keeps Python's final collection at exit from scanning these objects.
 
 
-def _explain(error: OSError, arguments: Arguments) -> BundlegenError | None:
-    """What the system refuses of a file, as an error to show; None where no file is to blame."""
+def _translate_os_error(error: OSError, arguments: Arguments) -> BundlegenError | None:
+    """Convert a failed file access into an error for the user, or return None if no file is involved.
+
+    The error names the outermost parent directory that cannot be entered, or else the file itself. Its class, and
+    therefore the exit code, depends on the command and on where the file is.
+    """
     if error.filename is None:
-        return None if _has_folder() else UsageError("the working folder is gone", hint="go to another one")
+        if _has_working_directory():
+            return None
+        return UsageError("the working directory no longer exists", hint="change to another directory")
     path = Path(os.fsdecode(error.filename))
-    around = (each for each in reversed(path.parents) if os.path.lexists(each) and not os.access(each, os.X_OK))
-    closed = next(around, path)
-    kind: type[BundlegenError] = UsageError
-    if arguments.command in _JUDGING:
-        kind = VerificationError
-    elif _is_in(path, arguments.pki):
-        kind = StoreError
-    elif _is_in(path, arguments.output):
-        kind = OutputError
-    return kind(f"cannot use {closed}: {(error.strerror or str(error)).lower()}", hint=_what_to_do(error, closed))
+    inaccessible_parents = (
+        parent for parent in reversed(path.parents) if os.path.lexists(parent) and not os.access(parent, os.X_OK)
+    )
+    blocking_path = next(inaccessible_parents, path)
+    error_class: type[BundlegenError] = UsageError
+    if arguments.command in _VERIFYING_COMMANDS:
+        error_class = VerificationError
+    elif _is_inside(path, arguments.pki):
+        error_class = StoreError
+    elif _is_inside(path, arguments.output):
+        error_class = OutputError
+    reason = (error.strerror or str(error)).lower()
+    return error_class(f"cannot use {blocking_path}: {reason}", hint=_suggest_remedy(error, blocking_path))
 
 
-def _is_in(path: Path, folder: Path) -> bool:
-    return path.absolute().is_relative_to(folder.absolute())
+def _is_inside(path: Path, directory: Path) -> bool:
+    return path.absolute().is_relative_to(directory.absolute())
 
 
-def _has_folder() -> bool:
+def _has_working_directory() -> bool:
     with suppress(OSError):
         return bool(Path.cwd())
     return False
 
 
-def _what_to_do(error: OSError, path: Path) -> str:
+def _suggest_remedy(error: OSError, path: Path) -> str:
+    """Return the hint for a failed access to ``path``. For a permission error, it depends on who owns the path."""
     if isinstance(error, PermissionError):
         with suppress(OSError, KeyError):
             owner = path.stat().st_uid
             if owner == os.geteuid():
-                return f"it is yours: chmod u+rwX {shlex.quote(str(path))}"
-            return f"it is {pwd.getpwuid(owner).pw_name}'s: run this as that user, or ask for a copy"
-    return "name another one"
+                return f"you own it, so you can run: chmod u+rwX {quote_path(path)}"
+            return f"it belongs to {pwd.getpwuid(owner).pw_name}; run the command as that user, or ask for a copy"
+    return "choose another path"

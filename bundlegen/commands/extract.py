@@ -1,4 +1,4 @@
-"""``bundlegen extract``: unpack a bundle without running it."""
+"""The ``extract`` command."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from bundlegen.verify.extract import extract_bundle
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Unpack a bundle. Raises VerificationError and OutputError."""
-    found = extract_bundle(arguments.bundle, arguments.directory)
-    count = len(found.manifest) - len(found.sealed)
-    console.info(f"unpacked {count} files into {arguments.directory}; nothing was executed")
+    """Unpack a bundle into a new directory without running any of its code."""
+    bundle = extract_bundle(arguments.bundle, arguments.directory)
+    file_count = len(bundle.manifest) - len(bundle.sealed)
+    console.info(f"unpacked {file_count} files into {arguments.directory}; nothing was executed")
     return EXIT_OK

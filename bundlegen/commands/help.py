@@ -1,4 +1,4 @@
-"""The pages of ``--help``, from the table of commands. Pure."""
+"""The ``--help`` pages, generated from the table of commands."""
 
 from __future__ import annotations
 
@@ -9,56 +9,70 @@ from typing import Final
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS, CommandDefinition, list_operands, list_options
 from bundlegen.commands.options import OPERANDS, OPTIONS
 
-WIDTH: Final = 80
-_INDENT: Final = 26
-PROGRAM_SUMMARY: Final = (
-    "one self-extracting bundle per host of an etcd cluster that kubelet runs and kubeadm configures"
-)
-EXIT_CODES_HELP: Final = (
-    "0 done, 1 a bug in bundlegen (diff: something changes), 2 usage, 3 the specification, 4 the PKI "
-    "store, its history, or a conflict with what is there, 5 a tool is missing or failed, 6 verification failed, "
-    "7 out of space or unwritable output, 8 something would change (plan --exit-code), 130 interrupted."
-)
+_WIDTH: Final = 80
+_DESCRIPTION_COLUMN: Final = 26
+PROGRAM_SUMMARY: Final = "build self-extracting installers for external etcd clusters"
+EXIT_CODES: Final = {
+    "0": "success",
+    "1": "a bug in bundlegen; for diff, differences were found",
+    "2": "invalid command line",
+    "3": "invalid specification",
+    "4": "a problem with the PKI store or history, or a conflict with existing files",
+    "5": "a required tool is missing or failed",
+    "6": "verification failed",
+    "7": "output cannot be written, for example because the disk is full",
+    "8": "plan --exit-code found changes",
+    "130": "interrupted",
+}
 
 
 def render_command_help(command: str) -> str:
-    """The page of one command: what ``--help`` prints, and what docopt reads."""
-    page = COMMAND_DEFINITIONS[command]
-    lines = [*textwrap.wrap(f"bundlegen {command}: {page.summary}.", WIDTH), ""]
-    lines += ["Usage:", f"  bundlegen {format_usage(page)}", ""]
-    lines += _rows((name, OPERANDS[name]) for name in list_operands(page))
-    lines += ["", "Options:"]
-    lines += _rows(
-        (f"{name} {OPTIONS[name].metavar}".strip(), OPTIONS[name].description) for name in list_options(page)
-    )
-    if page.description:
-        lines += ["", *textwrap.wrap(page.description, WIDTH)]
+    """Render the text that ``bundlegen COMMAND --help`` prints."""
+    definition = COMMAND_DEFINITIONS[command]
+    lines = [*_wrap(f"bundlegen {command}: {definition.summary}."), ""]
+    lines += ["Usage:", f"  bundlegen {format_usage(definition)}", ""]
+    if operands := list_operands(definition):
+        lines += [*_format_rows((name, OPERANDS[name]) for name in operands), ""]
+    lines += [
+        "Options:",
+        *_format_rows((OPTIONS[name].syntax, OPTIONS[name].help_text) for name in list_options(definition)),
+    ]
+    if definition.description:
+        lines += ["", *_wrap(definition.description)]
     return "\n".join(lines)
 
 
-def format_usage(page: CommandDefinition) -> str:
-    """How the command is called."""
-    return " ".join(filter(None, (page.command, page.operands, "[options]")))
+def format_usage(definition: CommandDefinition) -> str:
+    """Return a command's usage pattern without the program name, such as ``build SPEC... [options]``."""
+    return " ".join(filter(None, (definition.command, definition.operands, "[options]")))
 
 
 def render_main_help(version: str) -> str:
-    """What ``bundlegen --help`` prints: the commands, and what is common to them."""
-    lines = [*textwrap.wrap(f"bundlegen {version}: {PROGRAM_SUMMARY}.", WIDTH), "", "Usage:"]
+    """Render the text that ``bundlegen --help`` prints: the commands, general notes and the exit codes."""
+    lines = [*_wrap(f"bundlegen {version}: {PROGRAM_SUMMARY}."), "", "Usage:"]
     lines += ["  bundlegen COMMAND ...", "  bundlegen COMMAND --help", "  bundlegen --version", "", "Commands:"]
-    lines += [f"  {page.command:<14}{page.summary}" for page in COMMAND_DEFINITIONS.values()]
+    lines += [f"  {name:<14}{definition.summary}" for name, definition in COMMAND_DEFINITIONS.items()]
     lines += [
         "",
-        "Results go to standard output, progress and messages to standard error.",
-        "Where SPEC... may be several, one table says how each of them went.",
-        "Options end at `--`: what comes after it may begin with a dash.",
-        *textwrap.wrap(f"Exit codes: {EXIT_CODES_HELP}", WIDTH),
+        "Results go to standard output. Progress and messages go to standard error.",
+        "Given several specifications, a command prints a table with one row for each.",
+        "To pass a file name that starts with a dash, put -- before it.",
+        "",
+        "Exit codes:",
+        *(f"  {code:<4}{meaning}" for code, meaning in EXIT_CODES.items()),
     ]
     return "\n".join(lines)
 
 
-def _rows(rows: Iterable[tuple[str, str]]) -> list[str]:
+def _format_rows(rows: Iterable[tuple[str, str]]) -> list[str]:
+    """Format pairs of a name and a description as two columns, wrapping the description."""
     lines: list[str] = []
-    for name, text in rows:
-        head = f"  {name}".ljust(_INDENT - 2) + "  "
-        lines += textwrap.wrap(text, WIDTH, initial_indent=head, subsequent_indent=" " * _INDENT)
+    for name, description in rows:
+        name_column = f"  {name}  ".ljust(_DESCRIPTION_COLUMN)
+        lines += _wrap(description, name_column, " " * _DESCRIPTION_COLUMN)
     return lines
+
+
+def _wrap(text: str, first_indent: str = "", indent: str = "") -> list[str]:
+    """Wrap ``text`` to the width of the page without splitting option names or paths at their hyphens."""
+    return textwrap.wrap(text, _WIDTH, initial_indent=first_indent, subsequent_indent=indent, break_on_hyphens=False)

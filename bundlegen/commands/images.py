@@ -1,9 +1,10 @@
-"""``bundlegen images``: what to fetch on a machine with a network."""
+"""The ``images`` command."""
 
 from __future__ import annotations
 
 import platform
 import shlex
+from collections.abc import Iterable
 from typing import Literal
 
 from typing_extensions import TypedDict
@@ -15,40 +16,58 @@ from bundlegen.spec.load import load_existing_spec
 from bundlegen.system.console import Console
 
 
-class _Image(TypedDict):
+class ImageDownload(TypedDict):
+    """A container image, the archive file to save it in, and the command that downloads it."""
+
     image: str
     file: str
     command: list[str]
 
 
-class Answer(TypedDict):
-    """The images that the hosts of a cluster need, and the command that fetches each."""
+class ImagesOutput(TypedDict):
+    """The container images that a cluster's hosts need."""
 
     format: Literal[1]
     cluster: str
     architecture: str
-    images: list[_Image]
+    images: list[ImageDownload]
+
+
+JsonOutput = ImagesOutput
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Print what to fetch, for hosts with this machine's architecture. Raises SpecError."""
+    """Print the commands that download a cluster's container images for this machine's architecture."""
     cluster = load_existing_spec(arguments.spec).cluster
-    machine = platform.machine()
-    architecture = next(
-        (ours for ours, theirs in contents.UNAME_MACHINE_BY_GOARCH.items() if theirs == machine), "amd64"
-    )
-    rows = [(name, required.build_fetch_command(name, architecture)) for name in required.list_required_images(cluster)]
+    architecture = _detect_architecture()
+    downloads: list[ImageDownload] = [
+        {
+            "image": image,
+            "file": f"images/{required.archive_file_name(image)}",
+            "command": list(required.build_fetch_command(image, architecture)),
+        }
+        for image in required.list_required_images(cluster)
+    ]
     if arguments.json:
-        found: list[_Image] = [
-            {"image": name, "file": f"images/{required.archive_file_name(name)}", "command": list(words)}
-            for name, words in rows
-        ]
-        answer: Answer = {"format": 1, "cluster": cluster.name, "architecture": architecture, "images": found}
-        console.print_json(answer)
+        output: ImagesOutput = {"format": 1, "cluster": cluster.name, "architecture": architecture, "images": downloads}
+        console.print_json(output)
         return EXIT_OK
-    console.print_result("\n".join(["mkdir -p images", *(shlex.join(words) for _, words in rows)]))
+    console.print_result(format_download_commands(downloads))
     console.info(
-        f"for hosts that are {architecture}; for others, change --override-arch. Run it on a machine with a network, "
-        f"copy images/ next to {arguments.spec}, and add to that: images: [images/*.tar]"
+        f"these commands download images for {architecture} hosts; for other hosts, change --override-arch.\n"
+        f"Run them on a machine with internet access, and copy the images directory next to {arguments.spec}.\n"
+        "Then add this line to the specification: images: [images/*.tar]"
     )
     return EXIT_OK
+
+
+def format_download_commands(downloads: Iterable[ImageDownload]) -> str:
+    """Format the shell commands that download the images, one per line and without duplicates."""
+    commands = dict.fromkeys(shlex.join(download["command"]) for download in downloads)
+    return "\n".join(["mkdir -p images", *commands])
+
+
+def _detect_architecture() -> str:
+    """Return Go's name for this machine's CPU architecture, or ``amd64`` if it is not a supported one."""
+    machine = platform.machine()
+    return next((goarch for goarch, uname in contents.UNAME_MACHINE_BY_GOARCH.items() if uname == machine), "amd64")

@@ -1,10 +1,9 @@
-"""``bundlegen init``: a commented cluster.yaml to start from."""
+"""The ``init`` command."""
 
 from __future__ import annotations
 
-import shlex
-
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.hints import format_command, quote_path
 from bundlegen.errors import EXIT_OK
 from bundlegen.spec.starter import DEFAULT_CLUSTER_NAME, render_starter_spec
 from bundlegen.system.console import Console
@@ -12,13 +11,13 @@ from bundlegen.system.files import write_new_file
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Write a commented cluster.yaml. Raises UsageError, ConflictError and OutputError."""
+    """Print a commented specification for the given hosts, or write it to the new file given with ``--file``."""
     text = render_starter_spec(arguments.host_addresses, arguments.name)
     if arguments.file is None:
         console.print_result(text.rstrip("\n"))
     else:
         write_new_file(arguments.file, text)
-        console.info(f"wrote {arguments.file}; next: bundlegen build {shlex.quote(str(arguments.file))}")
+        console.info(f"wrote {arguments.file}; next: {format_command('build', quote_path(arguments.file))}")
     if arguments.name is None:
-        console.info(f"the cluster is called {DEFAULT_CLUSTER_NAME}; a second cluster needs another name: --name NAME")
+        console.info(f"the cluster is named {DEFAULT_CLUSTER_NAME}; use --name to give each cluster a unique name")
     return EXIT_OK

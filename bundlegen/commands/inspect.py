@@ -1,4 +1,4 @@
-"""``bundlegen inspect``: what is in a bundle."""
+"""The ``inspect`` command."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ from bundlegen.system import clock
 from bundlegen.system.console import Console
 from bundlegen.verify import check_bundle, inspection, reader
 
-Answer = inspection.InspectOutput
+JsonOutput = inspection.InspectOutput
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Show what is in a bundle, and what bundlegen did not make so: then the exit code is verify's. Raises
-    VerificationError for one that cannot be read."""
-    found = reader.read_bundle(arguments.bundle, look_into_images=True)
-    now, examined = clock.now(), check_bundle.check_bundle_contents(found)
+    """Print the contents of a bundle. Return 6 if they differ from what bundlegen generates, else 0."""
+    bundle = reader.read_bundle(arguments.bundle, look_into_images=True)
+    now = clock.now()
+    check = check_bundle.check_bundle_contents(bundle)
     if arguments.json:
-        console.print_json(inspection.inspection_to_json(found, now, examined))
+        console.print_json(inspection.inspection_to_json(bundle, now, check))
     else:
-        console.print_result(inspection.format_inspection(found, now, examined))
-    return VerificationError.exit_code if examined.faults else EXIT_OK
+        console.print_result(inspection.format_inspection(bundle, now, check))
+    return VerificationError.exit_code if check.faults else EXIT_OK

@@ -1,148 +1,180 @@
-"""A command for many specifications: each is tried, all processors work, and one table says how it went."""
+"""Execution of one command for several specifications in parallel, with a table of the results."""
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Sequence
 from contextlib import closing
 from functools import partial
 from pathlib import Path
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Generic, Literal, TypeAlias, TypeVar
 
 from typing_extensions import TypedDict
 
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.dispatch import run_and_report, run_command
+from bundlegen.commands.hints import format_spec_command
 from bundlegen.errors import EXIT_CHANGES, EXIT_OK, ToolError, UsageError
 from bundlegen.spec.load import read_cluster_name
 from bundlegen.system import workers
 from bundlegen.system.console import Console, ProgressBars, print_stderr
 from bundlegen.system.text import format_table, pluralize
 
-_Answer = TypeVar("_Answer")
+_Output = TypeVar("_Output")
+_Messages: TypeAlias = list[tuple[str, str]]
+"""Messages for standard error, as pairs of text and label."""
 
 
-class Site(TypedDict, Generic[_Answer]):
-    """What came of one specification; ``answer`` is what the command says of that one alone."""
+class SpecResult(TypedDict, Generic[_Output]):
+    """The result for one specification. ``answer`` is the command's JSON output for that specification alone."""
 
     specification: str
     exitCode: int
-    answer: _Answer
+    answer: _Output
 
 
-class MultiSpecAnswer(TypedDict, Generic[_Answer]):
-    """What came of each specification, in the order in which they were given."""
+class MultiSpecOutput(TypedDict, Generic[_Output]):
+    """The results for all specifications, in command-line order."""
 
     format: Literal[1]
-    sites: list[Site[_Answer]]
+    sites: list[SpecResult[_Output]]
 
 
-class _Noted(Console):
-    """Keeps what is said, until all sites are done."""
+class _RecordingConsole(Console):
+    """Console that collects the JSON output, errors and warnings of one specification instead of printing them."""
 
     def __init__(self, *, quiet: bool) -> None:
         super().__init__(quiet=quiet, json=True)
-        self.answer: Any = None
-        self.said: list[tuple[str, str]] = []
+        self.output: Any = None
+        self.messages: _Messages = []
 
-    def data(self, value: Any) -> None:
-        self.answer = value
+    def print_json(self, value: Any) -> None:
+        """Store the JSON output."""
+        self.output = value
 
-    def say(self, text: str, label: str = "") -> None:
-        self.said.append((text, label))
+    def print_stderr(self, text: str, label: str = "") -> None:
+        """Store a message."""
+        self.messages.append((text, label))
 
-    def remark(self, text: str) -> None:
-        """The table says enough."""
+    def info(self, text: str) -> None:
+        """Discard an informational message, because the table of results replaces it."""
 
     def progress_bars(self, *, threads: bool = True) -> ProgressBars:
-        """One line tells of all specifications."""
+        """Return hidden progress bars, because the parent process shows one bar for all specifications."""
         return ProgressBars(shown=False, threads=threads)
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Do the command for each specification; the exit code is that of the first that failed. Raises UsageError, before
-    anything is made, if two are of one cluster."""
-    if arguments.hosts:
-        words = " ".join(filter(None, (arguments.command, "SPEC", arguments.operation, "HOST")))
-        raise UsageError("hosts are named for one specification alone", hint=f"bundlegen {words}")
-    _check_apart(arguments.specs)
-    allowed = arguments.jobs or workers.available_cpu_count()
-    # Whoever is asked for the passphrase of a key is asked once at a time.
-    processes = 1 if arguments.sign_key else min(allowed, len(arguments.specs))
-    one = partial(_one, arguments._replace(json=True, jobs=max(1, allowed // processes)))
-    with closing(console.progress_bars(threads=False)) as steps:
-        found = workers.run_in_processes(one, arguments.specs, processes, partial(steps, "specifications"))
-    sites: list[Site[Any]] = []
-    for spec, done in zip(arguments.specs, found, strict=True):
-        site, said = done or _killed(spec)
-        sites.append(site)
-        for text, label in said:
+    """Run the command for every specification, even if some fail.
+
+    Returns:
+        The exit code of the first specification that failed. If none did, 8 if ``plan --exit-code`` found changes for
+        any of them, else 0.
+
+    Raises:
+        UsageError: The arguments apply to a single specification, or two specifications name the same cluster. Nothing
+            has been written in either case.
+    """
+    _reject_single_spec_arguments(arguments)
+    _require_distinct_clusters(arguments.specs)
+    job_count = arguments.jobs or workers.available_cpu_count()
+    # Signing may prompt for a passphrase, and prompts from several processes would interleave.
+    process_count = 1 if arguments.sign_key else min(job_count, len(arguments.specs))
+    run_for_spec = partial(_run_for_spec, arguments._replace(json=True, jobs=max(1, job_count // process_count)))
+    with closing(console.progress_bars(threads=False)) as progress:
+        outcomes = workers.run_in_processes(
+            run_for_spec, arguments.specs, process_count, partial(progress, "specifications")
+        )
+    results: list[SpecResult[Any]] = []
+    for spec, outcome in zip(arguments.specs, outcomes, strict=True):
+        result, messages = outcome or _report_killed_worker(spec)
+        results.append(result)
+        for text, label in messages:
             print_stderr(text if text.startswith(str(spec)) else f"{spec}: {text}", label)
-    if arguments.json:
-        console.print_json({"format": 1, "sites": sites})
-    elif arguments.command == "images":
-        console.print_result("\n".join(_images(sites)))
-    else:
-        shown = format_table(("SPECIFICATION", "CLUSTER", "CHANGE", "RESULT"), [_row(site) for site in sites])
-        (console.print_result if arguments.command == "plan" else console.print_summary)(shown)
-        if arguments.command != "plan":
-            console.info("CHANGE.md in each folder says how its bundles are run; they hold private keys")
-    codes = [site["exitCode"] for site in sites]
-    return next((code for code in codes if code not in (EXIT_OK, EXIT_CHANGES)), max(codes))
+    _print_results(results, arguments, console)
+    exit_codes = [result["exitCode"] for result in results]
+    return next((code for code in exit_codes if code not in (EXIT_OK, EXIT_CHANGES)), max(exit_codes))
 
 
-def _check_apart(specs: Sequence[Path]) -> None:
-    known: dict[str, Path] = {}
+def _reject_single_spec_arguments(arguments: Arguments) -> None:
+    """Raise UsageError if the command line names hosts or has ``--files``, which need a single specification."""
+    words = [arguments.operation] if arguments.operation else []
+    if arguments.hosts:
+        command = format_spec_command(arguments, arguments.command, *words, *arguments.hosts)
+        raise UsageError("hosts can be named only with a single specification", hint=f"for example: {command}")
+    if arguments.files:
+        command = format_spec_command(arguments, arguments.command, *words, "--files")
+        raise UsageError("--files can be used only with a single specification", hint=f"for example: {command}")
+
+
+def _require_distinct_clusters(specs: Sequence[Path]) -> None:
+    """Raise UsageError if two specifications have the same cluster name, and would therefore share a store."""
+    spec_by_cluster: dict[str, Path] = {}
     for spec in specs:
         name = read_cluster_name(spec)
-        if name in known:
+        if name in spec_by_cluster:
             raise UsageError(
-                f"{known[name]} and {spec} are both of the cluster {name}",
-                hint="name each specification once, and give each cluster a name of its own",
+                f"{spec_by_cluster[name]} and {spec} both describe the cluster {name}",
+                hint="list each specification once, and give each cluster a unique name",
             )
         if name is not None:
-            known[name] = spec
+            spec_by_cluster[name] = spec
 
 
-def _one(arguments: Arguments, spec: Path) -> tuple[Site[Any], list[tuple[str, str]]]:
-    """What came of one specification, and what is to be said of it."""
-    console = _Noted(quiet=arguments.quiet)
-    own = arguments._replace(specs=(spec,))
-    code = run_and_report(lambda: run_command(own, console), console, verbose=arguments.verbose)
-    return {"specification": str(spec), "exitCode": code, "answer": console.answer}, console.said
+def _run_for_spec(arguments: Arguments, spec: Path) -> tuple[SpecResult[Any], _Messages]:
+    """Run the command for one specification, and return its result and its messages without printing them."""
+    console = _RecordingConsole(quiet=arguments.quiet)
+    spec_arguments = arguments._replace(specs=(spec,))
+    exit_code = run_and_report(lambda: run_command(spec_arguments, console), console, verbose=arguments.verbose)
+    return {"specification": str(spec), "exitCode": exit_code, "answer": console.output}, console.messages
 
 
-def _killed(spec: Path) -> tuple[Site[Any], list[tuple[str, str]]]:
-    console = _Noted(quiet=False)
-    error = ToolError("the process that worked on it was killed", hint="run the same command again")
+def _report_killed_worker(spec: Path) -> tuple[SpecResult[Any], _Messages]:
+    """Return the result and the error message for a specification whose worker process was killed."""
+    console = _RecordingConsole(quiet=False)
+    error = ToolError("the worker process for this specification was killed", hint="run the same command again")
     console.print_errors(error.exit_code, error.problems)
-    return {"specification": str(spec), "exitCode": error.exit_code, "answer": console.answer}, console.said
+    return {"specification": str(spec), "exitCode": error.exit_code, "answer": console.output}, console.messages
 
 
-def _images(sites: Sequence[Site[Any]]) -> list[str]:
-    """What fetches the images of all clusters, each once."""
-    commands = [image["command"] for site in sites for image in site["answer"].get("images", ())]
-    return ["mkdir -p images", *dict.fromkeys(shlex.join(words) for words in commands)]
+def _print_results(results: Sequence[SpecResult[Any]], arguments: Arguments, console: Console) -> None:
+    """Print the combined results as JSON, as download commands (for ``images``) or as a table."""
+    if arguments.json:
+        console.print_json({"format": 1, "sites": results})
+        return
+    if arguments.command == "images":
+        from bundlegen.commands.images import format_download_commands
+
+        downloads = (download for result in results for download in result["answer"].get("images", ()))
+        console.print_result(format_download_commands(downloads))
+        return
+    table = format_table(("SPECIFICATION", "CLUSTER", "CHANGE", "RESULT"), [_format_row(result) for result in results])
+    if arguments.command == "plan":
+        console.print_result(table)
+    else:
+        console.print_summary(table)
+        console.info("the bundles contain private keys; CHANGE.md in each directory explains how to run them")
 
 
-def _row(site: Site[Any]) -> tuple[str, ...]:
-    answer = site["answer"]
-    if "errors" in answer:
-        return (site["specification"], "-", "-", f"failed, exit code {site['exitCode']}: see above")
-    if "nothingDue" in answer:
-        return (site["specification"], "-", "-", f"nothing to {answer['operation']}: {answer['nothingDue']}")
-    if "folder" in answer:
-        record, result = answer["change"], "made" if answer["written"] else "there already"
-        return (site["specification"], record["cluster"], record["change"], f"{result}: {answer['folder']}")
-    return (site["specification"], answer["cluster"], answer["change"], _planned(answer))
+def _format_row(result: SpecResult[Any]) -> tuple[str, ...]:
+    """Return the table cells for one specification's result."""
+    spec, output = result["specification"], result["answer"]
+    if "errors" in output:
+        return (spec, "-", "-", f"failed, exit code {result['exitCode']}: see above")
+    if "nothingDue" in output:
+        return (spec, "-", "-", f"nothing to {output['operation']}: {output['nothingDue']}")
+    if "folder" in output:
+        record = output["change"]
+        state = "built" if output["written"] else "up to date"
+        return (spec, record["cluster"], record["change"], f"{state}: {output['folder']}")
+    return (spec, output["cluster"], output["change"], _summarize_plan(output))
 
 
-def _planned(answer: Any) -> str:
-    """What would change, in a few words."""
-    if not answer["new"]:
-        return "nothing differs"
-    edits = [
-        f"{each['field']}: {each['old'] or '(none)'} -> {each['new'] or '(none)'}" for each in answer["differences"]
-    ]
-    more = f", and {len(edits) - 1} more" if len(edits) > 1 else ""
-    return f"{edits[0]}{more}" if edits else f"bundles for {pluralize(len(answer['hosts']), 'host')}"
+def _summarize_plan(output: Any) -> str:
+    """Summarize the JSON output of ``plan`` in a few words: the first edited field, or else the number of bundles."""
+    if not output["new"]:
+        return "no changes"
+    if not output["differences"]:
+        return f"bundles for {pluralize(len(output['hosts']), 'host')}"
+    first, *others = output["differences"]
+    more = f", and {len(others)} more" if others else ""
+    return f"{first['field']}: {first['old'] or '(none)'} -> {first['new'] or '(none)'}{more}"

@@ -1,4 +1,4 @@
-"""What stands on the command line, as tables: what each operand and each option means, wherever it is taken. Pure."""
+"""Definitions of all operands and options. An option has the same meaning in every command that accepts it."""
 
 from __future__ import annotations
 
@@ -6,68 +6,90 @@ from typing import Final, NamedTuple
 
 
 class Option(NamedTuple):
-    """One option, which means the same wherever it is taken. ``value``: what follows it; empty for a switch."""
+    """A command-line option.
+
+    Attributes:
+        name: The name, including the leading dashes.
+        metavar: The placeholder for the value, or "" if the option is a flag.
+        description: The help text.
+        default: The default value, as shown in the help. :class:`Arguments` supplies the actual default.
+    """
 
     name: str
     metavar: str
     description: str
+    default: str = ""
+
+    @property
+    def syntax(self) -> str:
+        """The name followed by the placeholder, such as ``--pki DIR``."""
+        return f"{self.name} {self.metavar}".strip()
+
+    @property
+    def help_text(self) -> str:
+        """The description followed by the default, if there is one."""
+        return f"{self.description} (default: {self.default})" if self.default else self.description
 
 
 PATH_METAVARS: Final = ("DIR", "FILE", "KEY")
-"""Values that name files."""
+"""The placeholders of values that are paths."""
+
+OPTIONS_ALLOWING_EMPTY_VALUE: Final = ("--name",)
+"""Options whose value the command validates itself, with a more specific message."""
 
 OPERANDS: Final = {
-    "NAME=ADDRESS": "name and IP address of each host, such as infra0=10.0.0.6",
-    "SPEC": "the specification, such as cluster.yaml",
-    "HOST": "hosts, by name",
-    "OPERATION": "what is asked for by its name, such as renew; without it, what the specification leads to",
+    "NAME=ADDRESS": "a host's name and IP address, such as infra0=10.0.0.6",
+    "SPEC": "the specification file, such as cluster.yaml",
+    "HOST": "the name of a host in the specification",
+    "OPERATION": "the command to preview: renew, replace, adopt, restore or rotate-ca (default: preview build)",
     "BUNDLE": "a bundle, such as infra0.run",
-    "PATH": "bundles, folders of changes, and specifications",
-    "DIR": "a folder",
-    "OLD": "the bundle or the folder of the change before",
-    "NEW": "the bundle or the folder of the change after it",
-    "CLUSTER": "the name of the cluster, as its specification has it",
-    "CHANGE": "the folder of a change, or its change.json",
-    "RECEIPT": "receipts, and folders to look for them in",
-    "NAME": "of what, if not of the specification",
+    "PATH": "a bundle, a change directory or a specification",
+    "DIR": "a directory",
+    "OLD": "the earlier bundle or change directory",
+    "NEW": "the later bundle or change directory",
+    "CLUSTER": "the cluster name from the specification",
+    "CHANGE": "a change directory, or its change.json",
+    "RECEIPT": "a receipt, or a directory to search for receipts",
+    "NAME": "the schema to print (default: the specification's)",
     "SHELL": "bash, zsh or fish",
 }
 
 OPTIONS: Final = {
     option.name: option
     for option in (
-        Option("--name", "NAME", "the name of the cluster (default: etcd)"),
-        Option("--file", "FILE", "a new file for the result, instead of standard output"),
-        Option("--output", "DIR", "folder for what may be carried away [default: out]"),
-        Option("--pki", "DIR", "folder for the keys, which stay here (default: pki)"),
-        Option("--change", "NAME", "the change to make again, or to take back, such as create or 2-configure"),
-        Option("--within", "DURATION", "what is due: a certificate that expires by then, such as 60d"),
-        Option("--existing", "", "only if the cluster's store is there already: no new CA is made"),
-        Option("--exit-code", "", "end with 8 where something would change, and with 0 where nothing would"),
-        Option("--by", "HOST", "the host that takes removed members out of the cluster; their own hosts are gone"),
-        Option("--now", "", "in one round, while the cluster does not serve: for a CA that leaked or has expired"),
-        Option("--snapshot", "FILE", "the snapshot to restore; or sha256:SUM, for one that is on the hosts"),
-        Option("--ticket", "ID", "the ticket of the change, for its record"),
-        Option("--reason", "TEXT", "why the change is made, for its record"),
-        Option("--requester", "WHO", "who asks for the change, for its record"),
-        Option("--window", "TEXT", "when the change is to be carried out, for its record"),
-        Option("--jobs", "N", "keys to make at once (default: one per CPU)"),
-        Option("--seal", "", "encrypt the keys in the bundles, each host's under an unlock code of its own"),
-        Option("--sign-key", "KEY", "sign SHA256SUMS with this SSH key, or the .pub of one that an agent holds"),
-        Option("--require-signer", "ID", "images run only what ID has signed (--base)"),
-        Option("--base", "", "make base.run as well: what all hosts share, and no secret, for golden images"),
-        Option("--shared-images", "", "put the images into one file beside the bundles, not into each of them"),
-        Option("--split", "SIZE", "write each bundle in numbered parts as well, of at most SIZE (such as 10M)"),
-        Option("--extension", "EXT", "end the names of attachments in EXT, such as txt"),
-        Option("--previous", "DIR", "compare the first record with that in this folder"),
-        Option("--source-date", "", "date what is new by SOURCE_DATE_EPOCH, however far it is from the clock"),
-        Option("--replace", "", "overwrite a change that differs, if no host has run it"),
-        Option("--at", "DATE", "the moment for which certificates must be valid (default: now)"),
-        Option("--allowed-signers", "FILE", "who may sign, as in ssh-keygen(1); then a good signature is demanded"),
-        Option("--signer", "ID", "the name in that file of who must have signed"),
-        Option("--metrics", "FILE", "write the answer for node-exporter's textfile collector"),
-        Option("--json", "", "the result as JSON"),
-        Option("--quiet", "", "print nothing but errors, and what was asked for"),
-        Option("--verbose", "", "show tracebacks"),
+        Option("--name", "NAME", "name of the cluster", "etcd"),
+        Option("--file", "FILE", "write to this new file instead of standard output"),
+        Option("--output", "DIR", "output directory for bundles", "out"),
+        Option("--pki", "DIR", "directory of the PKI stores", "pki"),
+        Option("--change", "NAME", "change to rebuild or withdraw, such as 2-configure"),
+        Option("--within", "DURATION", "treat certificates as due if they expire within this time, such as 60d"),
+        Option("--existing", "", "require an existing PKI store; never create a CA"),
+        Option("--exit-code", "", "exit with status 8 if there are changes, else 0"),
+        Option("--files", "", "also list every file and certificate"),
+        Option("--by", "HOST", "run the member removal on HOST; use this if the hosts being removed are down"),
+        Option("--now", "", "rotate in one round, with downtime; use this if the CA is compromised or has expired"),
+        Option("--snapshot", "FILE", "snapshot to restore, or sha256:CHECKSUM for a snapshot that is on the hosts"),
+        Option("--ticket", "ID", "ticket number, for the change record"),
+        Option("--reason", "TEXT", "reason for the change, for the change record"),
+        Option("--requester", "WHO", "who requested the change, for the change record"),
+        Option("--window", "TEXT", "maintenance window, for the change record"),
+        Option("--jobs", "N", "keys to generate in parallel", "one per CPU"),
+        Option("--seal", "", "encrypt the private keys in each bundle with that host's unlock code"),
+        Option("--sign-key", "KEY", "sign SHA256SUMS with this SSH private key; for a key in ssh-agent, give its .pub"),
+        Option("--require-signer", "ID", "make golden images run only bundles signed by ID (requires --base)"),
+        Option("--base", "", "also build base.run, the bundle for golden images, which contains no secrets"),
+        Option("--shared-images", "", "put the container images in one shared file instead of in every bundle"),
+        Option("--split", "SIZE", "also write each bundle as numbered parts of at most SIZE, such as 10M"),
+        Option("--extension", "EXT", "file extension for ticket attachments, such as txt"),
+        Option("--previous", "DIR", "change directory to compare the first change with"),
+        Option("--source-date", "", "date new certificates by SOURCE_DATE_EPOCH, even if it is over a day from now"),
+        Option("--replace", "", "overwrite existing output that differs, unless a host is known to have run it"),
+        Option("--at", "DATE", "check certificate validity at DATE", "now"),
+        Option("--allowed-signers", "FILE", "file of trusted signing keys; see ssh-keygen(1)"),
+        Option("--signer", "ID", "require a valid signature by ID, an identity in the allowed signers file"),
+        Option("--metrics", "FILE", "write metrics for node-exporter's textfile collector"),
+        Option("--json", "", "print the result as JSON"),
+        Option("--quiet", "", "print only errors and requested output"),
+        Option("--verbose", "", "print a traceback for errors"),
     )
 }

@@ -1,4 +1,4 @@
-"""``bundlegen reconcile``: which host has run what, by the receipts."""
+"""The ``reconcile`` command."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing_extensions import TypedDict
 
 from bundlegen.change.receipt_import import import_receipts
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.hints import expand_placeholders
 from bundlegen.errors import EXIT_OK, VerificationError
 from bundlegen.record import files, metrics
 from bundlegen.record.receipts import (
@@ -23,8 +24,8 @@ from bundlegen.system.console import Console
 from bundlegen.system.text import format_table, pluralize, sanitize_line
 
 
-class Answer(TypedDict):
-    """Which host has run the change, by its receipts; ``passedOver``: files that are none."""
+class ReconcileOutput(TypedDict):
+    """The state of each host according to the receipts. ``passedOver`` lists the files that are not receipts."""
 
     format: Literal[1]
     cluster: str
@@ -35,60 +36,62 @@ class Answer(TypedDict):
     passedOver: list[str]
 
 
+JsonOutput = ReconcileOutput
+
+
 def run(arguments: Arguments, console: Console) -> int:
-    """Say which host has run the change, by the receipts; 0 if all have. With --pki, the store takes in the receipts
-    that count."""
+    """Report which hosts have run a change, and import the accepted receipts if ``--pki`` is given.
+
+    Returns:
+        0 if every host has run the change and no receipt was rejected, else 6.
+    """
     change = files.load_change_record(arguments.change_dir)
-    found = reconcile_receipts(change, files.read_receipt_files(arguments.receipts, MAX_RECEIPT_BYTES), clock.now())
-    if found.other_change_count:
-        console.info(
-            f"passed over {pluralize(found.other_change_count, 'receipt')} of other changes of {change.cluster}"
-        )
-    for name in found.non_receipt_files:
-        console.info(f"{name} is no receipt, and is passed over")
+    result = reconcile_receipts(change, files.read_receipt_files(arguments.receipts, MAX_RECEIPT_BYTES), clock.now())
+    if result.other_change_count:
+        console.info(f"skipped {pluralize(result.other_change_count, 'receipt')} for other changes to {change.cluster}")
+    for name in result.non_receipt_files:
+        console.info(f"skipped {name}: not a receipt")
     if arguments.metrics is not None:
-        files.write_metrics(arguments.metrics, metrics.render_reconcile_metrics(change, found))
+        files.write_metrics(arguments.metrics, metrics.render_reconcile_metrics(change, result))
     if arguments.pki_given:
-        taken = import_receipts(arguments.pki, change.cluster, change.change, found.accepted)
-        if taken.warning:
-            console.warn(taken.warning)
-        console.info(
-            f"{taken.imported_count} of {len(found.accepted)} receipts are new to the store, which has them all now"
-        )
+        imported = import_receipts(arguments.pki, change.cluster, change.change, result.accepted)
+        if imported.warning:
+            console.warn(expand_placeholders(imported.warning, arguments))
+        known_count = len(result.accepted) - imported.imported_count
+        known_note = f"; the store already had {known_count}" if known_count else ""
+        console.info(f"imported {pluralize(imported.imported_count, 'new receipt')}{known_note}")
     if arguments.json:
-        console.print_json(_data(change, found))
+        console.print_json(_build_json_output(change, result))
     else:
-        console.print_result(_text(change, found))
-    return EXIT_OK if found.is_complete else VerificationError.exit_code
+        console.print_result(_format_report(change, result))
+    return EXIT_OK if result.is_complete else VerificationError.exit_code
 
 
-def _text(change: ChangeRecord, found: ReconcileResult) -> str:
-    rows = [_row(each) for each in found.hosts]
-    lines = [format_table(("HOST", "STATE", "ENDED", "DAYS LEFT", "WHAT THE RECEIPT SAYS"), rows)]
-    if found.rejected:
-        lines += ["", "Receipts that do not count:"]
-        lines += [sanitize_line(f"  {each.fault}: {each.receipt} {each.why}") for each in found.rejected]
-    done = sum(each.state == "installed" for each in found.hosts)
-    lines += [
-        "",
-        sanitize_line(f"{done} of {len(found.hosts)} hosts run the change {change.change} of {change.cluster}."),
-    ]
-    return "\n".join(lines)
+def _format_report(change: ChangeRecord, result: ReconcileResult) -> str:
+    """Format a table of the hosts, the rejected receipts, and the number of hosts that have run the change."""
+    rows = [_format_host_row(outcome) for outcome in result.hosts]
+    lines = [format_table(("HOST", "STATE", "FINISHED", "EXPIRES IN (DAYS)", "DETAILS"), rows)]
+    if result.rejected:
+        lines += ["", "Rejected receipts:"]
+        for rejected in result.rejected:
+            lines.append(sanitize_line(f"  {rejected.fault}: {rejected.receipt} {rejected.why}"))
+    installed_count = sum(outcome.state == "installed" for outcome in result.hosts)
+    total = f"{installed_count} of {len(result.hosts)} hosts have run change {change.change} of {change.cluster}."
+    return "\n".join([*lines, "", sanitize_line(total)])
 
 
-def _row(outcome: HostOutcome) -> tuple[str, ...]:
-    ended = outcome.ended_at.strftime("%Y-%m-%d %H:%M") if outcome.ended_at else ""
-    days = str(outcome.days_to_first_expiry)
-    return (outcome.host, outcome.state, ended, days, outcome.words)
+def _format_host_row(outcome: HostOutcome) -> tuple[str, ...]:
+    finished = outcome.ended_at.strftime("%Y-%m-%d %H:%M") if outcome.ended_at else ""
+    return (outcome.host, outcome.state, finished, str(outcome.days_to_first_expiry), outcome.words)
 
 
-def _data(change: ChangeRecord, found: ReconcileResult) -> Answer:
+def _build_json_output(change: ChangeRecord, result: ReconcileResult) -> ReconcileOutput:
     return {
         "format": 1,
         "cluster": change.cluster,
         "change": change.change,
-        "complete": found.is_complete,
-        "hosts": [each.to_json_data() for each in found.hosts],
-        "refused": [each.to_json_data() for each in found.rejected],
-        "passedOver": list(found.non_receipt_files),
+        "complete": result.is_complete,
+        "hosts": [outcome.to_json_data() for outcome in result.hosts],
+        "refused": [rejected.to_json_data() for rejected in result.rejected],
+        "passedOver": list(result.non_receipt_files),
     }

@@ -1,4 +1,4 @@
-"""``bundlegen schema``: the JSON Schemas of the specification, of files, and of what commands say with --json."""
+"""The ``schema`` command, and the types of the JSON output that no other module defines."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ from typing_extensions import TypedDict
 
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_options
-from bundlegen.commands.multi_spec import MultiSpecAnswer
+from bundlegen.commands.multi_spec import MultiSpecOutput
+from bundlegen.commands.schema_names import apply_published_names
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.record import receipts, schema
 from bundlegen.spec.finding import did_you_mean
@@ -18,11 +19,11 @@ from bundlegen.spec.schema import build_json_schema
 from bundlegen.store import entries
 from bundlegen.system.console import Console
 
-DIALECT: Final = "https://json-schema.org/draft/2020-12/schema"
+_DIALECT: Final = "https://json-schema.org/draft/2020-12/schema"
 
 
-class Error(TypedDict):
-    """One thing that is wrong. ``code``: the exit code; ``file`` and ``line``: of a specification."""
+class ErrorOutput(TypedDict):
+    """One error. ``code`` is the exit code. ``file``, ``line`` and ``field`` locate the error in a specification."""
 
     code: int
     file: str | None
@@ -32,15 +33,15 @@ class Error(TypedDict):
     hint: str | None
 
 
-class Failure(TypedDict):
-    """What every command says with --json where it fails."""
+class FailureOutput(TypedDict):
+    """The ``--json`` output of any command that fails."""
 
     format: Literal[1]
-    errors: list[Error]
+    errors: list[ErrorOutput]
 
 
-class Check(TypedDict):
-    """One check of a host."""
+class HostCheckOutput(TypedDict):
+    """The result of one check on a host."""
 
     name: str
     verdict: Literal["ok", "warning", "failed"]
@@ -48,23 +49,23 @@ class Check(TypedDict):
     hint: str
 
 
-class Checks(TypedDict):
-    """What a host says to ``hygiene --json``."""
+class HygieneOutput(TypedDict):
+    """The output of ``hygiene --json`` on a host."""
 
     format: Literal[1]
     exitCode: int
-    checks: list[Check]
+    checks: list[HostCheckOutput]
 
 
-class Preflight(Checks):
-    """What a host says to ``preflight --json``."""
+class PreflightOutput(HygieneOutput):
+    """The output of ``preflight --json`` on a host."""
 
     cluster: str
     host: str
 
 
-class HealthAnswer(Preflight):
-    """What a host says to ``bundlegen-health --json``. A member also says how all are: ``members``, by name."""
+class HealthOutput(PreflightOutput):
+    """The output of ``bundlegen-health --json``. On a member, ``members`` maps each member's name to its state."""
 
     level: NotRequired[str]
     members: NotRequired[dict[str, str]]
@@ -74,31 +75,40 @@ FILE_SCHEMA_TYPES: Final[dict[str, Any]] = {
     "change": schema.ChangeRecord,
     "receipt": receipts.HostReceipt,
     "history": entries.HistoryLine | entries.HistoryHeader,
-    "hygiene": Checks,
-    "preflight": Preflight,
-    "health": HealthAnswer,
+    "hygiene": HygieneOutput,
+    "preflight": PreflightOutput,
+    "health": HealthOutput,
 }
-"""The record of a change, a line of the store's changes.jsonl, and what hosts write."""
-JSON_COMMANDS: Final = tuple(name for name, page in COMMAND_DEFINITIONS.items() if "--json" in list_options(page))
+"""The types of the files that bundlegen writes and of the JSON that hosts produce, by schema name."""
+JSON_COMMANDS: Final = tuple(
+    command for command, definition in COMMAND_DEFINITIONS.items() if "--json" in list_options(definition)
+)
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Print the JSON Schema that is asked for; without a name, that of the specification. Raises UsageError."""
-    console.print_json(build_output_schema(arguments.schema) if arguments.schema else build_json_schema())
+    """Print the named JSON Schema, or the schema of the specification if no name is given."""
+    if arguments.schema:
+        console.print_json(build_output_schema(arguments.schema))
+    else:
+        console.print_json(apply_published_names(build_json_schema()))
     return EXIT_OK
 
 
 def build_output_schema(name: str) -> dict[str, Any]:
-    """The schema of what is called ``name``. Raises UsageError where there is none."""
-    kind = FILE_SCHEMA_TYPES.get(name)
-    if kind is None:
+    """Build the JSON Schema of a file format or of a command's ``--json`` output.
+
+    Raises:
+        UsageError: No schema has this name.
+    """
+    output_type = FILE_SCHEMA_TYPES.get(name)
+    if output_type is None:
         if name not in JSON_COMMANDS:
-            known = (*FILE_SCHEMA_TYPES, *JSON_COMMANDS)
-            hint = did_you_mean(name, known, f"there is {', '.join(known)}; and without a name, SPEC")
-            raise UsageError(f"there is no schema {name!r}", hint=hint)
-        page = COMMAND_DEFINITIONS[name]
-        kind = import_module(f"bundlegen.commands.{page.module or name}").Answer | Failure
-        if page.operands.startswith("SPEC..."):
-            sites: Any = MultiSpecAnswer
-            kind |= sites[kind]
-    return {"$schema": DIALECT, **TypeAdapter(kind).json_schema()}
+            names = (*FILE_SCHEMA_TYPES, *JSON_COMMANDS)
+            hint = f"choose one of {', '.join(names)}, or omit the name for the schema of the specification"
+            raise UsageError(f"unknown schema {name!r}", hint=did_you_mean(name, names, hint))
+        definition = COMMAND_DEFINITIONS[name]
+        output_type = import_module(definition.module_name).JsonOutput | FailureOutput
+        if definition.operands.startswith("SPEC..."):
+            generic_type: Any = MultiSpecOutput  # mypy rejects a type argument that is known only at run time.
+            output_type |= generic_type[output_type]
+    return apply_published_names({"$schema": _DIALECT, **TypeAdapter(output_type).json_schema()})

@@ -1,16 +1,18 @@
-"""``bundlegen status``: every cluster of the store, and what is due first."""
+"""The ``status`` command."""
 
 from __future__ import annotations
 
 import shutil
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
+from pathlib import Path
 from typing import Final, Literal
 
 from typing_extensions import TypedDict
 
-from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.arguments import DEFAULT_OUTPUT, DEFAULT_PKI, Arguments
+from bundlegen.commands.hints import expand_placeholders, format_command, format_receipt_import_hint
 from bundlegen.errors import EXIT_OK, StoreError, VerificationError
 from bundlegen.plan import cluster_status
 from bundlegen.record import files, metrics
@@ -19,17 +21,21 @@ from bundlegen.system import clock
 from bundlegen.system.console import Console
 from bundlegen.system.text import format_table, format_timestamp, sanitize_line, truncate_list
 
-WITHIN: Final = timedelta(days=30)
-_CLUSTERS: Final = ("CLUSTER", "NEWEST", "HOSTS", "RAN", "LEAF", "CA", "DAYS")
-_HOSTS: Final = ("HOST", "BUNDLE", "RAN", "ON", "LEAF", "DAYS")
+_DEFAULT_WITHIN: Final = timedelta(days=30)
+_CLUSTER_COLUMNS: Final = ("CLUSTER", "NEWEST", "HOSTS", "RAN", "LEAF", "CA", "DAYS")
+_HOST_COLUMNS: Final = ("HOST", "BUNDLE", "RAN", "ON", "LEAF", "DAYS")
 _UNKNOWN: Final = "-"
 
 
-class _Host(HostStatus):
+class HostStatusOutput(HostStatus):
+    """The status of one host, with the number of days until its first certificate expires."""
+
     days_left: int
 
 
-class _Cluster(TypedDict):
+class ClusterStatusOutput(TypedDict):
+    """The status of one cluster. ``problem`` is set if its store cannot be read."""
+
     cluster: str
     problem: str | None
     newestChange: str | None
@@ -40,136 +46,187 @@ class _Cluster(TypedDict):
     caExpiry: str | None
     daysLeft: int | None
     due: bool
-    hosts: list[_Host]
+    hosts: list[HostStatusOutput]
 
 
-class Answer(TypedDict):
-    """How the clusters are; ``due``: something expires before ``until``."""
+class StatusOutput(TypedDict):
+    """The status of all clusters. A cluster is ``due`` if a certificate or its CA expires by ``until``."""
 
     format: Literal[1]
     until: str
-    clusters: list[_Cluster]
+    clusters: list[ClusterStatusOutput]
+
+
+JsonOutput = StatusOutput
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Say how the clusters are; 0 if nothing is due. Raises StoreError afterwards for each store that cannot be
-    read."""
+    """Print the status of the clusters. Return 6 if a certificate or a CA is about to expire, else 0.
+
+    Raises:
+        StoreError: There are no stores, or a store cannot be read. In the latter case, the status is printed first.
+    """
     now = clock.now()
-    until = now + (arguments.within if arguments.within is not None else WITHIN)
-    wanted: Sequence[str] = arguments.clusters
-    if not wanted:
-        wanted, others = cluster_status.list_stores(arguments.pki)
-        for name in others:
-            console.info(f"{arguments.pki / name} is no store of a cluster, and is passed over")
-        if not wanted:
-            hint = "name the folder that the stores are in with --pki"
-            raise StoreError(f"there is no store of a cluster in {arguments.pki}", hint=hint)
-    found = sort_by_urgency(cluster_status.load_cluster_status(arguments.pki, name) for name in dict.fromkeys(wanted))
+    until = now + (arguments.within if arguments.within is not None else _DEFAULT_WITHIN)
+    names = dict.fromkeys(arguments.clusters or _discover_clusters(arguments.pki, console))
+    statuses = (cluster_status.load_cluster_status(arguments.pki, name) for name in names)
+    clusters = sort_by_urgency(
+        status._replace(problem=expand_placeholders(status.problem, arguments)) for status in statuses
+    )
     if arguments.metrics is not None:
-        files.write_metrics(arguments.metrics, metrics.render_status_metrics(found))
+        files.write_metrics(arguments.metrics, metrics.render_status_metrics(clusters))
     if arguments.json:
-        answer: Answer = {
+        output: StatusOutput = {
             "format": 1,
             "until": format_timestamp(until),
-            "clusters": [_data(each, now, until) for each in found],
+            "clusters": [_build_cluster_json(cluster, now, until) for cluster in clusters],
         }
-        console.print_json(answer)
+        console.print_json(output)
     else:
-        on_terminal = sys.stdout is not None and sys.stdout.isatty()
-        width = shutil.get_terminal_size().columns if on_terminal else 0
-        console.print_result(format_status(found, now, until, hosts=bool(arguments.clusters), width=width))
-    damaged = tuple(each for each in found if each.problem)
-    if damaged:
-        more = f" (and {len(damaged) - 1} more, see above)" if len(damaged) > 1 else ""
-        raise StoreError(f"{damaged[0].name}: {damaged[0].problem}{more}")
-    return VerificationError.exit_code if any(each.is_due(until) for each in found) else EXIT_OK
+        is_terminal = sys.stdout is not None and sys.stdout.isatty()
+        width = shutil.get_terminal_size().columns if is_terminal else 0
+        console.print_result(
+            format_status(clusters, now, until, hosts=bool(arguments.clusters), width=width, pki=arguments.pki)
+        )
+    if unreadable := [cluster for cluster in clusters if cluster.problem]:
+        more = f" (and {len(unreadable) - 1} more, see above)" if len(unreadable) > 1 else ""
+        raise StoreError(f"{unreadable[0].name}: {unreadable[0].problem}{more}")
+    return VerificationError.exit_code if any(cluster.is_due(until) for cluster in clusters) else EXIT_OK
 
 
-def format_status(clusters: Sequence[ClusterStatus], now: datetime, until: datetime, *, hosts: bool, width: int) -> str:
-    """The tables, at most ``width`` wide (0: any), and below them what is to be done. ``hosts``: with the hosts of each
-    cluster."""
-    lines = [format_table(_CLUSTERS, [_row(each, now) for each in clusters], width)]
-    for each in clusters if hosts else ():
-        if not each.problem:
-            lines += [
-                "",
-                sanitize_line(f"{each.name}:"),
-                format_table(_HOSTS, [_host(host, now) for host in each.hosts], width),
-            ]
-    advice = list(_advice(clusters, now, until))
+def _discover_clusters(pki: Path, console: Console) -> Sequence[str]:
+    """Return the names of the clusters that have a store in ``pki``. Raise StoreError if there are none."""
+    names, other_entries = cluster_status.list_stores(pki)
+    for entry in other_entries:
+        console.info(f"skipped {pki / entry}: not a PKI store")
+    if not names:
+        raise StoreError(
+            f"no PKI store found in {pki}", hint="use --pki to give the directory that contains the stores"
+        )
+    return names
+
+
+def format_status(
+    clusters: Sequence[ClusterStatus],
+    now: datetime,
+    until: datetime,
+    *,
+    hosts: bool,
+    width: int,
+    pki: Path = DEFAULT_PKI,
+) -> str:
+    """Format the table of clusters, followed by the recommended actions.
+
+    Args:
+        clusters: The clusters, in the order in which to list them.
+        now: The current time.
+        until: Certificates that expire by this time are due for renewal.
+        hosts: Add a table of hosts for each cluster.
+        width: The maximum width of the tables, or 0 for no limit.
+        pki: The directory of the PKI stores, for use in the recommended commands.
+    """
+    lines = [format_table(_CLUSTER_COLUMNS, [_format_cluster_row(cluster, now) for cluster in clusters], width)]
+    for cluster in clusters:
+        if hosts and not cluster.problem:
+            rows = [_format_host_row(host, now) for host in cluster.hosts]
+            lines += ["", sanitize_line(f"{cluster.name}:"), format_table(_HOST_COLUMNS, rows, width)]
+    advice = [
+        sanitize_line(f"{cluster.name}: {action}")
+        for cluster in clusters
+        for action in _recommend_actions(cluster, now, until, pki)
+    ]
     return "\n".join([*lines, "", *advice] if advice else lines)
 
 
-def _advice(clusters: Iterable[ClusterStatus], now: datetime, until: datetime) -> Iterable[str]:
-    for each in clusters:
-        if each.problem:
-            yield sanitize_line(f"{each.name} cannot be shown: {each.problem}")
-            continue
-        if each.first_change_command:
-            yield sanitize_line(
-                f"{each.name}: no change is in force; to make the first one: bundlegen {each.first_change_command} SPEC"
-            )
-            continue
-        due = [host.host for host in each.hosts if host.first_expiry <= until and not host.has_pending_renewal(until)]
-        # a renewal is possible only if the CA outlives the new certificates
-        if each.ca_expiry is not None and each.ca_expiry <= (max(until, now + each.validity) if due else until):
-            said = f"{each.name}: its CA ends {format_timestamp(each.ca_expiry)}, and no certificate outlives it"
-            yield sanitize_line(
-                f"{said}; replace it: bundlegen rotate-ca SPEC{' --now' if each.ca_expiry <= now else ''}"
-            )
-        elif due:
-            named = "" if len(due) == len(each.hosts) else f" {' '.join(due)}"
-            yield sanitize_line(f"{each.name}: renew with: bundlegen renew SPEC{named}")
-        if built := [host for host in each.hosts if host.has_pending_renewal(until)]:
-            bundles = ", ".join(dict.fromkeys(str(host.bundle) for host in built))
-            names = ", ".join(truncate_list([host.host for host in built]))
-            said = f"{each.name}: new certificates for {names} are in {bundles}: run it there"
-            yield sanitize_line(f"{said}, then take in the receipts (bundlegen reconcile --pki)")
-        if each.hosts and not each.latest_change:
-            yield sanitize_line(f"{each.name}: made by bundlegen 0.1; the next build writes down what there is")
+def _recommend_actions(cluster: ClusterStatus, now: datetime, until: datetime, pki: Path) -> Iterator[str]:
+    """Yield one line for each thing that the operator should do about a cluster."""
+
+    def suggest(command: str, *words: str) -> str:
+        # The store does not record where the specification is, and a guess could name another cluster's.
+        return f"with its specification as SPEC, run: {format_command(command, 'SPEC', *words, pki=pki)}"
+
+    if cluster.problem:
+        yield f"the status is unavailable: {cluster.problem}"
+        return
+    if cluster.first_change_command:
+        yield f"the cluster has no changes yet; {suggest(cluster.first_change_command)}"
+        return
+
+    pending_hosts = [host for host in cluster.hosts if host.has_pending_renewal(until)]
+    due_hosts = [host.host for host in cluster.hosts if host.first_expiry <= until and host not in pending_hosts]
+    # A renewal is possible only if the CA outlives the new certificates.
+    ca_needed_until = max(until, now + cluster.validity) if due_hosts else until
+    if cluster.ca_expiry is not None and cluster.ca_expiry <= now:
+        yield f"the CA expired at {format_timestamp(cluster.ca_expiry)}; {suggest('rotate-ca', '--now')}"
+    elif cluster.ca_expiry is not None and cluster.ca_expiry <= ca_needed_until:
+        expiry = format_timestamp(cluster.ca_expiry)
+        yield f"the CA expires at {expiry}, and certificates cannot outlive it; {suggest('rotate-ca')}"
+    elif due_hosts:
+        named_hosts = () if len(due_hosts) == len(cluster.hosts) else due_hosts
+        yield f"certificates are due for renewal; {suggest('renew', *named_hosts)}"
+
+    for change in dict.fromkeys(str(host.bundle) for host in pending_hosts):
+        names = ", ".join(truncate_list([host.host for host in pending_hosts if host.bundle == change]))
+        import_hint = format_receipt_import_hint(DEFAULT_OUTPUT / cluster.name / change, pki)
+        yield f"change {change} has new certificates for {names}; run its bundles, then {import_hint}"
+    if cluster.hosts and not cluster.latest_change:
+        yield "the store was created by bundlegen 0.1 and has no history; the next build records it"
 
 
-def _row(cluster: ClusterStatus, now: datetime) -> tuple[str, ...]:
+def _format_cluster_row(cluster: ClusterStatus, now: datetime) -> tuple[str, ...]:
+    """Return a cluster's cells for the table of clusters."""
     if cluster.problem:
         return (cluster.name, "damaged", *([_UNKNOWN] * 5))
-    ran = f"{len(cluster.hosts_that_ran)} of {len(cluster.hosts_with_bundle)}" if cluster.latest_change else _UNKNOWN
-    end, members = cluster.first_expiry, str(len(cluster.hosts))
-    days = _days(end, now) if end else _UNKNOWN
-    newest = cluster.latest_change or _UNKNOWN
-    return (cluster.name, newest, members, ran, _day(cluster.leaf_expiry), _day(cluster.ca_expiry), days)
+    return (
+        cluster.name,
+        cluster.latest_change or _UNKNOWN,
+        str(len(cluster.hosts)),
+        f"{len(cluster.hosts_that_ran)} of {len(cluster.hosts_with_bundle)}" if cluster.latest_change else _UNKNOWN,
+        _format_date(cluster.leaf_expiry),
+        _format_date(cluster.ca_expiry),
+        _format_days_left(cluster.first_expiry, now) if cluster.first_expiry else _UNKNOWN,
+    )
 
 
-def _host(host: HostStatus, now: datetime) -> tuple[str, ...]:
-    ran, bundle = host.ran or _UNKNOWN, host.bundle or _UNKNOWN
-    return (host.host, bundle, ran, _day(host.ran_at), _day(host.first_expiry), _days(host.first_expiry, now))
+def _format_host_row(host: HostStatus, now: datetime) -> tuple[str, ...]:
+    """Return a host's cells for the table of hosts."""
+    return (
+        host.host,
+        host.bundle or _UNKNOWN,
+        host.ran or _UNKNOWN,
+        _format_date(host.ran_at),
+        _format_date(host.first_expiry),
+        _format_days_left(host.first_expiry, now),
+    )
 
 
-def _day(moment: datetime | None) -> str:
+def _format_date(moment: datetime | None) -> str:
     return format_timestamp(moment)[:10] if moment else _UNKNOWN
 
 
-def _days(end: datetime, now: datetime) -> str:
-    return "expired" if end <= now else str(days_left(end, now))
+def _format_days_left(expiry: datetime, now: datetime) -> str:
+    return "expired" if expiry <= now else str(days_left(expiry, now))
 
 
-def _data(cluster: ClusterStatus, now: datetime, until: datetime) -> _Cluster:
-    end = cluster.first_expiry
+def _build_cluster_json(cluster: ClusterStatus, now: datetime, until: datetime) -> ClusterStatusOutput:
+    """Convert a cluster's status to its entry in the ``--json`` output."""
     return {
         "cluster": cluster.name,
         "problem": cluster.problem or None,
         "newestChange": cluster.latest_change or None,
-        "madeAt": _moment(cluster.built_at),
+        "madeAt": _format_optional_timestamp(cluster.built_at),
         "bundles": list(cluster.hosts_with_bundle),
         "ran": list(cluster.hosts_that_ran),
-        "leafExpiry": _moment(cluster.leaf_expiry),
-        "caExpiry": _moment(cluster.ca_expiry),
-        "daysLeft": days_left(end, now) if end else None,
+        "leafExpiry": _format_optional_timestamp(cluster.leaf_expiry),
+        "caExpiry": _format_optional_timestamp(cluster.ca_expiry),
+        "daysLeft": days_left(cluster.first_expiry, now) if cluster.first_expiry else None,
         "due": cluster.is_due(until),
         "hosts": [
-            _Host(**dict(each), days_left=days_left(each.first_expiry, now)).to_json_data() for each in cluster.hosts
+            HostStatusOutput(**dict(host), days_left=days_left(host.first_expiry, now)).to_json_data()
+            for host in cluster.hosts
         ],
     }
 
 
-def _moment(moment: datetime | None) -> str | None:
+def _format_optional_timestamp(moment: datetime | None) -> str | None:
     return format_timestamp(moment) if moment else None

@@ -1,10 +1,12 @@
-"""``bundlegen unlock-codes``: the codes of sealed bundles."""
+"""The ``unlock-codes`` command."""
 
 from __future__ import annotations
 
+import shlex
 import sys
 
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.hints import format_command
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.layout import MODE_SECRET
 from bundlegen.store import unlock_codes
@@ -14,18 +16,23 @@ from bundlegen.system.text import format_table
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Show the unlock codes of a cluster's hosts: on a terminal, or in the new private file --file, and nowhere
-    else."""
-    output = arguments.file
-    if output is None and not sys.stdout.isatty():
+    """Print a cluster's unlock codes on the terminal, or write them to the new private file given with ``--file``.
+
+    Raises:
+        UsageError: Standard output is not a terminal and ``--file`` is missing. The codes could end up in a log.
+    """
+    cluster = arguments.clusters[0]
+    if arguments.file is None and not sys.stdout.isatty():
+        command = format_command("unlock-codes", shlex.quote(cluster), "--file", "unlock-codes.txt", pki=arguments.pki)
         raise UsageError(
-            "unlock codes are shown on a terminal only, and this is not one", hint="give --file FILE for a private file"
+            "unlock codes are printed only on a terminal, and standard output is not one",
+            hint=f"to write them to a private file, run: {command}",
         )
-    codes = unlock_codes.load_unlock_codes(arguments.pki / arguments.clusters[0])
-    lines = format_table(("HOST", "UNLOCK CODE"), list(codes.items()))
-    if output is None:
-        console.print_result(lines)
+    codes = unlock_codes.load_unlock_codes(arguments.pki / cluster)
+    table = format_table(("HOST", "UNLOCK CODE"), list(codes.items()))
+    if arguments.file is None:
+        console.print_result(table)
         return EXIT_OK
-    write_new_file(output, f"{lines}\n", MODE_SECRET)
-    console.info(f"wrote {output} (0600): bring each code to its host by another way than the bundle")
+    write_new_file(arguments.file, f"{table}\n", MODE_SECRET)
+    console.info(f"wrote {arguments.file} (mode 0600); deliver each code to its host separately from the bundle")
     return EXIT_OK

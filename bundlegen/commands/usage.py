@@ -1,9 +1,9 @@
-"""What is wrong with a command line, said in the words of the command: what is missing, unknown or misspelt. Pure."""
+"""Diagnosis of a command line that the parser rejected: what is missing, unknown or misspelled."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NoReturn
 
 from bundlegen.commands.definitions import (
     COMMAND_DEFINITIONS,
@@ -12,107 +12,119 @@ from bundlegen.commands.definitions import (
     list_options,
     list_required_operands,
 )
-from bundlegen.commands.options import OPERANDS, OPTIONS
+from bundlegen.commands.options import OPERANDS, OPTIONS, OPTIONS_ALLOWING_EMPTY_VALUE
+from bundlegen.commands.parser import resolve_separator
 from bundlegen.errors import UsageError
 from bundlegen.spec.finding import did_you_mean
 
-_MAY_BE_EMPTY = ("--name",)
-"""What the command itself judges in full."""
-
-ON_HOSTS: Final = ("health", "install", "preflight", "rollback", "snapshot", "stop", "uninstall")
-"""What people look for here, and bundles do."""
+_BUNDLE_VERBS: Final = ("health", "install", "preflight", "rollback", "snapshot", "stop", "uninstall")
+"""Verbs of a bundle that users mistake for commands of bundlegen."""
+_LIST_COMMANDS_HINT: Final = "to list the commands, run: bundlegen --help"
 
 
-def split_command_line(words: Sequence[str]) -> tuple[list[str], list[tuple[str, str | None]]]:
-    """Plain words, and options with their values: after ``=``, or in the next word.
+def raise_usage_error(words: Sequence[str]) -> NoReturn:
+    """Raise a UsageError that explains what is wrong with an invalid command line."""
+    operands, option_names = _split_words(resolve_separator(words))
+    definition = COMMAND_DEFINITIONS[resolve_command(operands)]
+    _check_options(definition, option_names)
+    _check_operands(definition, operands[1:])
+    raise UsageError(f"invalid arguments for {definition.command}", hint=_format_help_hint(definition))
 
-    After ``--`` all words are plain; one with a dash gets ``./`` in front, so that nothing takes it for an option.
-    Raises UsageError for an unknown option, a missing value, and a value too many.
+
+def resolve_command(operands: Sequence[str]) -> str:
+    """Return the first of ``operands`` as a command name.
+
+    Raises:
+        UsageError: ``operands`` is empty, or does not start with a command.
     """
-    plain: list[str] = []
-    options: list[tuple[str, str | None]] = []
-    rest = iter(words)
-    for word in rest:
-        if word == "--":
-            plain += (f"./{each}" if each.startswith("-") else each for each in rest)
-            break
-        if not word.startswith("-") or word == "-":
-            plain.append(word)
-            continue
-        name, equals, value = word.partition("=")
-        if name not in OPTIONS:
-            raise _unknown_option(name)
-        if not OPTIONS[name].metavar:
-            if equals:
-                raise UsageError(f"{name} takes no value, and is given {value!r}", hint=f"write {name} alone")
-            options.append((name, None))
-            continue
-        given = value if equals else next(rest, None)
-        if given is None:
-            raise UsageError(f"{name} needs {OPTIONS[name].metavar} after it", hint=_meaning(name))
-        if not given and name not in _MAY_BE_EMPTY:
-            raise UsageError(f"{name} is given an empty {OPTIONS[name].metavar}", hint=_meaning(name))
-        options.append((name, given))
-    return plain, options
-
-
-def resolve_command(plain: Sequence[str]) -> str:
-    """The command that the plain words begin with. Raises UsageError where there is none."""
-    if not plain:
-        raise UsageError("no command is given", hint="bundlegen --help lists them")
-    if plain[0] in COMMAND_DEFINITIONS:
-        return plain[0]
+    if not operands:
+        raise UsageError("no command given", hint=_LIST_COMMANDS_HINT)
+    name = operands[0]
+    if name in COMMAND_DEFINITIONS:
+        return name
     from bundlegen.plan.operations.registry import get_operation
 
-    if plain[0] in ON_HOSTS:
-        hint = f"that is done on a host: sh HOST.run -- {plain[0]}"
-    elif get_operation(plain[0]).is_known:
-        hint = "edit the specification, then run `bundlegen build SPEC`: it sees what has to be done"
+    if name in _BUNDLE_VERBS:
+        hint = f"run this on the host, with its bundle: sh HOST.run -- {name}"
+    elif get_operation(name).is_known:
+        hint = "edit the specification, and bundlegen chooses the operation when you run: bundlegen build SPEC"
     else:
-        hint = did_you_mean(plain[0], COMMAND_DEFINITIONS, "bundlegen --help lists them")
-    raise UsageError(f"unknown command {plain[0]!r}", hint=hint)
+        hint = did_you_mean(name, COMMAND_DEFINITIONS, _LIST_COMMANDS_HINT)
+    raise UsageError(f"unknown command {name!r}", hint=hint)
 
 
-def validate_usage(page: CommandDefinition, plain: Sequence[str], options: Sequence[tuple[str, str | None]]) -> None:
-    """Raises UsageError where the command does not take these options, or these operands."""
-    known = {*list_options(page), *(old for old, _ in page.option_aliases)}
-    for name, _ in options:
-        if name not in known:
-            others = [other.command for other in COMMAND_DEFINITIONS.values() if name in list_options(other)]
-            raise UsageError(f"{page.command} has no {name}", hint=f"taken by {', '.join(others)}")
-    names = [name for name, _ in options]
+def _split_words(words: Sequence[str]) -> tuple[list[str], list[str]]:
+    """Split a command line into its operands and the names of its options.
+
+    Raises:
+        UsageError: An option is unknown, or its value is missing, empty or unexpected.
+    """
+    operands: list[str] = []
+    option_names: list[str] = []
+    remaining = iter(words)
+    for word in remaining:
+        if not word.startswith("-") or word == "-":
+            operands.append(word)
+            continue
+        name, has_value, inline_value = word.partition("=")
+        if name not in OPTIONS:
+            raise UsageError(f"unknown option {name}", hint=_suggest_option(name))
+        option_names.append(name)
+        option = OPTIONS[name]
+        if not option.metavar:
+            if has_value:
+                raise UsageError(f"{name} takes no value, but got {inline_value!r}", hint=f"write just {name}")
+            continue
+        value = inline_value if has_value else next(remaining, None)
+        if value is None:
+            raise UsageError(f"{name} needs a value", hint=_describe_option(name))
+        if not value and name not in OPTIONS_ALLOWING_EMPTY_VALUE:
+            raise UsageError(f"the value of {name} is empty", hint=_describe_option(name))
+    return operands, option_names
+
+
+def _check_options(definition: CommandDefinition, names: Sequence[str]) -> None:
+    """Raise UsageError if an option belongs to another command, is repeated, or lacks its paired option."""
+    aliases = dict(definition.option_aliases)
+    names = [aliases.get(name, name) for name in names]
+    for name in names:
+        if name not in list_options(definition):
+            commands = [other.command for other in COMMAND_DEFINITIONS.values() if name in list_options(other)]
+            raise UsageError(f"{definition.command} does not accept {name}", hint=f"accepted by {', '.join(commands)}")
     for name in names:
         if names.count(name) > 1:
-            raise UsageError(f"{name} is given {names.count(name)} times", hint="once is enough")
-    given = {*names}
-    if len(given & {*page.paired_options}) == 1:
-        [here], [missing] = given & {*page.paired_options}, {*page.paired_options} - given
-        raise UsageError(f"{here} needs {missing} {OPTIONS[missing].metavar} beside it", hint=_meaning(missing))
-    _check_operands(page, plain)
+            raise UsageError(f"{name} is given {names.count(name)} times", hint="give it only once")
+    missing = [name for name in definition.paired_options if name not in names]
+    if len(missing) == 1:
+        [given] = (name for name in definition.paired_options if name in names)
+        raise UsageError(f"{given} requires {missing[0]}", hint=_describe_option(missing[0]))
 
 
-def _check_operands(page: CommandDefinition, plain: Sequence[str]) -> None:
-    wanted = list_operands(page)
-    repeats = "..." in page.operands
-    needed = list_required_operands(page)
-    if len(plain) < len(needed):
-        missing = needed[len(plain) :]
-        said = " and ".join(f"{name} ({OPERANDS[name]})" for name in missing)
-        raise UsageError(f"{page.command} needs {said}", hint=f"bundlegen {page.command} --help")
-    if not repeats and len(plain) > len(wanted):
-        surplus = " ".join(map(repr, plain[len(wanted) :]))
-        raise UsageError(
-            f"{page.command} takes {' '.join(wanted)} and not also {surplus}", hint=f"bundlegen {page.command} --help"
-        )
+def _check_operands(definition: CommandDefinition, operands: Sequence[str]) -> None:
+    """Raise UsageError if the command got too few or too many operands."""
+    command, hint = definition.command, _format_help_hint(definition)
+    if missing := list_required_operands(definition)[len(operands) :]:
+        described = " and ".join(f"{name} ({OPERANDS[name]})" for name in missing)
+        raise UsageError(f"{command} needs {described}", hint=hint)
+    accepted = list_operands(definition)
+    if "..." not in definition.operands and len(operands) > len(accepted):
+        surplus = " ".join(map(repr, operands[len(accepted) :]))
+        expected = f"only {' '.join(accepted)}" if accepted else "no arguments"
+        raise UsageError(f"unexpected {surplus}: {command} takes {expected}", hint=hint)
 
 
-def _meaning(name: str) -> str:
-    return OPTIONS[name].description.partition(" [default: ")[0].removesuffix(" (default: pki)")
+def _format_help_hint(definition: CommandDefinition) -> str:
+    return f"see: bundlegen {definition.command} --help"
 
 
-def _unknown_option(name: str) -> UsageError:
-    begun = [option for option in OPTIONS if option.startswith(name)] if len(name) > 2 else []
-    if begun:
-        return UsageError(f"unknown option {name}", hint=f"options are written out: {' or '.join(begun)}")
-    hint = did_you_mean(name, OPTIONS, "bundlegen COMMAND --help lists the options")
-    return UsageError(f"unknown option {name}", hint=hint)
+def _describe_option(name: str) -> str:
+    """Return an option's syntax and description, for use as a hint."""
+    return f"{OPTIONS[name].syntax}: {OPTIONS[name].description}"
+
+
+def _suggest_option(name: str) -> str:
+    """Return a hint that names the options that the unknown option ``name`` abbreviates or resembles."""
+    completions = [option for option in OPTIONS if option.startswith(name)] if len(name) > 2 else []
+    if completions:
+        return f"options cannot be abbreviated; write {' or '.join(completions)}"
+    return did_you_mean(name, OPTIONS, "add --help to list the command's options")

@@ -1,4 +1,4 @@
-"""``bundlegen verify``: check bundles and change folders."""
+"""The ``verify`` command."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from typing_extensions import TypedDict
 from bundlegen import layout
 from bundlegen.change.directory import list_changes_since
 from bundlegen.commands.arguments import SPEC_SUFFIXES, Arguments
+from bundlegen.diff.compare import recompute_record_comparison
 from bundlegen.errors import EXIT_OK, Problem, SpecError, StoreError, UsageError, VerificationError
 from bundlegen.spec.load import load_existing_spec
 from bundlegen.store import history_file
@@ -24,104 +25,146 @@ from bundlegen.verify.change_files import VerifyFinding
 from bundlegen.verify.run import verify_path
 
 
-class _Finding(TypedDict):
+class FindingOutput(TypedDict):
+    """A failed check (``fatal``) or a warning."""
+
     where: str
     sentence: str
     fatal: bool
 
 
-class _Result(TypedDict):
+class PathVerification(TypedDict):
+    """The result for one bundle or change directory. ``good`` is true if no finding is fatal."""
+
     path: str
     good: bool
-    findings: list[_Finding]
+    findings: list[FindingOutput]
 
 
-class Answer(TypedDict):
-    """Whether everything is as it should be at the moment ``at``; what is not is a ``fatal`` finding."""
+class VerifyOutput(TypedDict):
+    """The results for all paths. ``at`` is the time at which the certificates had to be valid."""
 
     format: Literal[1]
     good: bool
     at: str
-    results: list[_Result]
+    results: list[PathVerification]
+
+
+JsonOutput = VerifyOutput
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Verify bundles and change folders: one line per finding. Raises UsageError and ToolError."""
-    at = _moment(arguments.at)
+    """Verify bundles and change directories, printing one line per finding. Return 6 if any is fatal, else 0."""
+    at = _parse_time(arguments.at)
     if arguments.pki_given and any(path.suffix not in SPEC_SUFFIXES for path in arguments.paths):
-        message = "--pki: only the newest change of a specification is compared with the history"
-        raise UsageError(message, hint="name the specification instead, such as cluster.yaml")
-    check = partial(_check, arguments, at)
-    found = workers.run_in_processes(check, arguments.paths, workers.available_cpu_count())
-    # what raised an error in another process does it here once more
-    results: list[_Result] = [result or check(path) for path, result in zip(arguments.paths, found, strict=True)]
-    good = all(each["good"] for each in results)
+        raise UsageError(
+            "--pki can be used only if every path is a specification",
+            hint="omit --pki, or give the specification to compare its latest change with the history",
+        )
+    verify = partial(_verify_operand, arguments, at)
+    worker_results = workers.run_in_processes(verify, arguments.paths, workers.available_cpu_count())
+    # If a worker failed, repeat its work in this process, so that the error is raised and reported here.
+    results: list[PathVerification] = [
+        result or verify(path) for path, result in zip(arguments.paths, worker_results, strict=True)
+    ]
+    all_good = all(result["good"] for result in results)
     if arguments.json:
-        answer: Answer = {"format": 1, "good": good, "at": format_timestamp(at), "results": results}
-        console.print_json(answer)
+        output: VerifyOutput = {"format": 1, "good": all_good, "at": format_timestamp(at), "results": results}
+        console.print_json(output)
     else:
         for result in results:
-            for each in result["findings"]:
-                (console.print_result if each["fatal"] else console.warn)(
-                    sanitize_line(f"{each['where']}: {each['sentence']}")
-                )
-            if result["good"]:
-                console.print_summary(f"{result['path']}: good")
-    return EXIT_OK if good else VerificationError.exit_code
+            _print_result(result, console)
+    return EXIT_OK if all_good else VerificationError.exit_code
 
 
-def _check(arguments: Arguments, at: datetime, path: Path) -> _Result:
-    """What is wrong with the bundle or folder at ``path``, or with the newest change of that specification."""
-    known: list[VerifyFinding] = []
+def _print_result(result: PathVerification, console: Console) -> None:
+    """Print the findings for one path: fatal ones on standard output, and the others as warnings."""
+    for finding in result["findings"]:
+        line = sanitize_line(f"{finding['where']}: {finding['sentence']}")
+        if finding["fatal"]:
+            console.print_result(line)
+        else:
+            console.warn(line)
+    if result["good"]:
+        console.print_summary(f"{result['path']}: good")
+
+
+def _verify_operand(arguments: Arguments, at: datetime, path: Path) -> PathVerification:
+    """Verify a bundle, a change directory, or the latest change of the specification at ``path``."""
+    findings: list[VerifyFinding] = []
     try:
         if path.suffix in SPEC_SUFFIXES:
-            path = _newest_change(path, arguments.output)
+            path = _find_latest_change(path, arguments.output)
             store = arguments.pki / path.parent.name
-            known = [*_differences_from_history(store, path, must_be_known=arguments.pki_given)]
+            findings += _compare_with_history(store, path, history_required=arguments.pki_given)
     except SpecError as error:
         findings = [
-            VerifyFinding(each.location or str(path), str(each._replace(location=""))) for each in error.problems
+            VerifyFinding(problem.location or str(path), str(problem._replace(location="")))
+            for problem in error.problems
         ]
     else:
-        findings = [*known, *verify_path(path, at, allowed=arguments.allowed_signers, signer=arguments.signer)]
+        findings += verify_path(
+            path,
+            at,
+            allowed=arguments.allowed_signers,
+            signer=arguments.signer,
+            recompute_comparison=recompute_record_comparison,
+        )
     return {
         "path": str(path),
-        "good": not any(each.fatal for each in findings),
-        "findings": [{"where": each.where, "sentence": each.sentence, "fatal": each.fatal} for each in findings],
+        "good": not any(finding.fatal for finding in findings),
+        "findings": [
+            {"where": finding.where, "sentence": finding.sentence, "fatal": finding.fatal} for finding in findings
+        ],
     }
 
 
-def _newest_change(spec: Path, output: Path) -> Path:
-    """The folder of the newest change of the cluster that ``spec`` describes. Raises SpecError where there is none."""
-    folder = output / load_existing_spec(spec).cluster.name
-    if names := list_changes_since(folder, 1):
-        return folder / names[-1]
-    raise SpecError([Problem(str(spec), "", f"{folder} holds no change", "name the folder above it with --output")])
+def _find_latest_change(spec: Path, output: Path) -> Path:
+    """Return the latest change directory in ``output`` for the cluster that ``spec`` describes.
 
-
-def _differences_from_history(store: Path, change: Path, *, must_be_known: bool) -> Iterator[VerifyFinding]:
-    """Whether the folder is another one than was built last, by the store's history, which is no secret.
-
-    Whoever has the CA's key can make a folder that is right in itself. ``must_be_known``: --pki names the store;
-    otherwise it may be elsewhere, or another user's, who alone can read it.
+    Raises:
+        SpecError: The specification is invalid, or the cluster has no change directory.
     """
-    path, not_compared = store / history_file.HISTORY_FILE, "is not compared with the store's history"
+    cluster_dir = output / load_existing_spec(spec).cluster.name
+    if names := list_changes_since(cluster_dir, 1):
+        return cluster_dir / names[-1]
+    hint = "use --output to give the directory that the change was built into"
+    raise SpecError([Problem(str(spec), "", f"no change found in {cluster_dir}", hint)])
+
+
+def _compare_with_history(store: Path, change_dir: Path, *, history_required: bool) -> Iterator[VerifyFinding]:
+    """Yield a finding unless ``change_dir`` is the latest change that the store's history records.
+
+    Anyone who has the CA key can produce a self-consistent change directory. The history, which contains no secrets,
+    shows whether it is the one that was actually built.
+
+    Args:
+        store: The cluster's PKI store.
+        change_dir: The change directory to compare.
+        history_required: Treat a missing or unreadable history as fatal. Otherwise it is only a warning, because the
+            store may be on another machine or belong to another user.
+    """
+    path = store / history_file.HISTORY_FILE
+    checksums = layout.CHECKSUMS_FILE
+    not_compared = "was not compared with the store's history"
     try:
         history = history_file.load_history(store)
     except (OSError, StoreError) as error:
-        yield VerifyFinding(layout.CHECKSUMS_FILE, f"{not_compared}: {error}", fatal=must_be_known)
+        yield VerifyFinding(checksums, f"{not_compared}: {error}", fatal=history_required)
         return
-    newest = history.latest
+    latest = history.latest
     if not history.entries:
-        yield VerifyFinding(layout.CHECKSUMS_FILE, f"{not_compared}: there is none in {path}", fatal=must_be_known)
-    elif newest is None or newest.name != change.name:
-        known = "none" if newest is None else newest.name
-        yield VerifyFinding(str(change), f"is not the newest change, as {path} has it: that is {known}")
-    elif newest.sums not in ("", file_sha256(change / layout.CHECKSUMS_FILE)):
-        yield VerifyFinding(layout.CHECKSUMS_FILE, f"is not the one that was built, as {path} has it")
+        yield VerifyFinding(checksums, f"{not_compared}: {path} is missing or empty", fatal=history_required)
+    elif latest is None:
+        yield VerifyFinding(str(change_dir), f"is not the latest change: {path} lists no current change")
+    elif latest.name != change_dir.name:
+        yield VerifyFinding(str(change_dir), f"is not the latest change: according to {path}, that is {latest.name}")
+    elif latest.sums not in ("", file_sha256(change_dir / checksums)):
+        yield VerifyFinding(checksums, f"differs from the file that was built, according to {path}")
 
 
-def _moment(text: str) -> datetime:
+def _parse_time(text: str) -> datetime:
+    """Parse the value of ``--at`` as an ISO 8601 date or time, in UTC by default. Return the current time for ""."""
     if not text:
         return clock.now()
     try:

@@ -1,4 +1,4 @@
-"""``bundlegen withdraw``: take back the newest change, which no host has run."""
+"""The ``withdraw`` command."""
 
 from __future__ import annotations
 
@@ -8,13 +8,18 @@ from typing_extensions import TypedDict
 
 from bundlegen.change.withdraw import withdraw_change
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.hints import format_spec_command, quote_path
 from bundlegen.errors import EXIT_OK
 from bundlegen.plan.operations import registry
 from bundlegen.system.console import Console
 
 
-class Answer(TypedDict):
-    """Which change was taken back, which is the newest now, and whether a folder is left that was edited."""
+class WithdrawOutput(TypedDict):
+    """The withdrawn change, and the change that is now the latest (``newest``).
+
+    ``already`` is true if the change had been withdrawn before. ``folderLeft`` is true if its directory was not deleted
+    because it had been modified.
+    """
 
     format: Literal[1]
     withdrawn: str
@@ -24,30 +29,47 @@ class Answer(TypedDict):
     folderLeft: bool
 
 
+JsonOutput = WithdrawOutput
+
+
 def run(arguments: Arguments, console: Console) -> int:
-    """Withdraw, and say what counts now. Raises what :func:`bundlegen.change.withdraw.withdraw` raises."""
-    done = withdraw_change(arguments.spec, arguments.output, arguments.pki, arguments.change)
-    newest = done.latest.name if done.latest else None
-    if done.directory_kept:
-        console.warn(f"{done.directory} is not as it was made, and is left: remove it, so that nobody carries it")
+    """Withdraw the latest change, and print which change is now the latest."""
+    result = withdraw_change(arguments.spec, arguments.output, arguments.pki, arguments.change)
+    latest = result.latest.name if result.latest else None
+    if result.directory_kept:
+        console.warn(
+            f"{result.directory} was modified after the build, so it was not deleted; "
+            f"to make sure that nobody runs its bundles, run: rm -r {quote_path(result.directory)}"
+        )
     if arguments.json:
-        answer: Answer = {
+        output: WithdrawOutput = {
             "format": 1,
-            "withdrawn": done.change.name,
-            "already": done.already_withdrawn,
-            "newest": newest,
-            "folder": str(done.directory),
-            "folderLeft": done.directory_kept,
+            "withdrawn": result.change.name,
+            "already": result.already_withdrawn,
+            "newest": latest,
+            "folder": str(result.directory),
+            "folderLeft": result.directory_kept,
         }
-        console.print_json(answer)
+        console.print_json(output)
         return EXIT_OK
-    lines = [f"{done.change.name} {'was withdrawn already' if done.already_withdrawn else 'is withdrawn'}."]
-    adopts = registry.get_operation(done.change.operation).adopts_cluster
-    begins = "adopt it again: bundlegen adopt SPEC" if adopts else "the next build creates"
-    lines.append(f"The newest change is {newest}." if newest else f"There is no change now; {begins}.")
-    if done.already_withdrawn and newest:
-        lines.append(f"To take that back as well: --change {newest}")
-    elif not done.already_withdrawn:
-        lines.append("Destroy every copy of its bundles: a host that runs one of them does the change.")
+
+    if result.already_withdrawn:
+        lines = [f"{result.change.name} was already withdrawn."]
+    else:
+        lines = [
+            f"{result.change.name} is withdrawn.",
+            "Delete every copy of its bundles: they would still apply the change if they were run.",
+        ]
+    if latest is None:
+        was_adoption = registry.get_operation(result.change.operation).adopts_cluster
+        goal, command = ("adopt the cluster", "adopt") if was_adoption else ("create the cluster", "build")
+        lines += [f"No changes remain. To {goal}, run:", f"  {format_spec_command(arguments, command)}"]
+    else:
+        lines.append(f"The latest change is {latest}.")
+        if result.already_withdrawn:
+            lines += [
+                f"If any host has run {latest}, keep it. Only if none has, you can withdraw it too:",
+                f"  {format_spec_command(arguments, 'withdraw', '--change', latest)}",
+            ]
     console.print_summary("\n".join(lines))
     return EXIT_OK

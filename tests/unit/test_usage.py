@@ -1,4 +1,4 @@
-"""The command line: what is taken for what, and what is said of a wrong one."""
+"""Command-line parsing, and the diagnosis of invalid command lines."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import pytest
 
 from bundlegen import __version__
 from bundlegen.cli import parse_arguments
+from bundlegen.commands import usage
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_operands, list_options
 from bundlegen.commands.help import render_command_help, render_main_help
@@ -17,23 +18,23 @@ from bundlegen.errors import UsageError
 from bundlegen.system.resources import read_template
 
 
-def arguments(*words: str) -> Arguments:
-    found = parse_arguments([*words])
-    assert isinstance(found, Arguments)
-    return found
+def parse(*words: str) -> Arguments:
+    parsed = parse_arguments([*words])
+    assert isinstance(parsed, Arguments)
+    return parsed
 
 
-def refused(*words: str) -> tuple[str, str]:
-    """What is said, and the hint."""
+def get_usage_error(*words: str) -> tuple[str, str]:
+    """Return the message and the hint of the usage error that ``words`` cause."""
     with pytest.raises(UsageError) as caught:
         parse_arguments([*words])
     return caught.value.message, caught.value.hint or ""
 
 
-def test_what_build_is_given() -> None:
-    found = arguments("build", "--seal", "c.yaml", "--jobs", "4", "--output=o", "--change", "create", "--quiet")
-    assert (found.command, found.spec, found.output, found.jobs) == ("build", Path("c.yaml"), Path("o"), 4)
-    assert (found.seal, found.quiet, found.change, found.json, found.replace) == (
+def test_build_options_are_converted_to_their_types() -> None:
+    parsed = parse("build", "--seal", "c.yaml", "--jobs", "4", "--output=o", "--change", "create", "--quiet")
+    assert (parsed.command, parsed.spec, parsed.output, parsed.jobs) == ("build", Path("c.yaml"), Path("o"), 4)
+    assert (parsed.seal, parsed.quiet, parsed.change, parsed.json, parsed.replace) == (
         True,
         True,
         "create",
@@ -42,91 +43,100 @@ def test_what_build_is_given() -> None:
     )
 
 
-def test_what_is_not_given_has_its_default() -> None:
-    found = arguments("build", "c.yaml")
-    assert (found.output, found.pki, found.pki_given, found.jobs) == (Path("out"), Path("pki"), False, None)
-    assert (found.sign_key, found.split, found.change, found.existing) == (None, None, None, False)
-    assert arguments("build", "c.yaml", "--pki", "pki").pki_given
+def test_omitted_options_have_their_defaults() -> None:
+    parsed = parse("build", "c.yaml")
+    assert (parsed.output, parsed.pki, parsed.pki_given, parsed.jobs) == (Path("out"), Path("pki"), False, None)
+    assert (parsed.sign_key, parsed.split, parsed.change, parsed.existing) == (None, None, None, False)
+    assert parse("build", "c.yaml", "--pki", "pki").pki_given
 
 
-def test_several_operands() -> None:
-    found = arguments("diff", "old", "new")
-    assert (found.old, found.new) == (Path("old"), Path("new"))
-    assert arguments("init", "a=10.0.0.1", "b=10.0.0.2").host_addresses == ("a=10.0.0.1", "b=10.0.0.2")
-    assert arguments("verify", "one", "two").paths == (Path("one"), Path("two"))
-    assert arguments("reconcile", "change", "r", "s").receipts == (Path("r"), Path("s"))
-    found = arguments("renew", "a", "b.yaml", "sites/c", "infra0", "infra1")
-    assert (found.specs, found.hosts) == ((Path("a"), Path("b.yaml"), Path("sites/c")), ("infra0", "infra1"))
-    found = arguments("plan", "a", "b.yaml", "replace", "infra0")
-    assert (found.specs, found.operation, found.hosts) == ((Path("a"), Path("b.yaml")), "replace", ("infra0",))
-    assert (arguments("status").clusters, arguments("status", "a", "b").clusters) == ((), ("a", "b"))
+def test_operands_are_assigned_to_their_fields() -> None:
+    parsed = parse("diff", "old", "new")
+    assert (parsed.old, parsed.new) == (Path("old"), Path("new"))
+    assert parse("init", "a=10.0.0.1", "b=10.0.0.2").host_addresses == ("a=10.0.0.1", "b=10.0.0.2")
+    assert parse("verify", "one", "two").paths == (Path("one"), Path("two"))
+    assert parse("reconcile", "change", "r", "s").receipts == (Path("r"), Path("s"))
+    parsed = parse("renew", "a", "b.yaml", "sites/c", "infra0", "infra1")
+    assert (parsed.specs, parsed.hosts) == ((Path("a"), Path("b.yaml"), Path("sites/c")), ("infra0", "infra1"))
+    parsed = parse("plan", "a", "b.yaml", "replace", "infra0")
+    assert (parsed.specs, parsed.operation, parsed.hosts) == ((Path("a"), Path("b.yaml")), "replace", ("infra0",))
+    assert (parse("status").clusters, parse("status", "a", "b").clusters) == ((), ("a", "b"))
 
 
-def test_an_older_spelling_is_taken() -> None:
-    assert arguments("init", "a=10.0.0.1", "--output", "c.yaml").file == Path("c.yaml")
-    assert arguments("unlock-codes", "prod", "--output=codes").file == Path("codes")
+def test_option_names_of_version_0_1_are_accepted() -> None:
+    assert parse("init", "a=10.0.0.1", "--output", "c.yaml").file == Path("c.yaml")
+    assert parse("unlock-codes", "prod", "--output=codes").file == Path("codes")
 
 
 @pytest.mark.parametrize("command", COMMAND_DEFINITIONS)
-def test_every_option_of_every_command_is_taken(command: str) -> None:
-    """And gives other arguments than the command has without it."""
-    page = COMMAND_DEFINITIONS[command]
-    words = [] if page.operands.startswith("[") else [f"x{number}" for number, _ in enumerate(list_operands(page))]
-    plain = arguments(command, *words)
-    for name in list_options(page):
+def test_every_option_changes_the_arguments(command: str) -> None:
+    definition = COMMAND_DEFINITIONS[command]
+    words = (
+        []
+        if definition.operands.startswith("[")
+        else [f"x{number}" for number, _ in enumerate(list_operands(definition))]
+    )
+    defaults = parse(command, *words)
+    for name in list_options(definition):
         value = [] if not OPTIONS[name].metavar else ["7h" if OPTIONS[name].metavar == "DURATION" else "7"]
         pair = [
             word
-            for other in page.paired_options
-            if name in page.paired_options and other != name
+            for other in definition.paired_options
+            if name in definition.paired_options and other != name
             for word in (other, "y")
         ]
-        assert arguments(command, *words, name, *value, *pair) != plain, name
-    for before, now in page.option_aliases:
-        assert arguments(command, *words, before, "7") == arguments(command, *words, now, "7")
+        assert parse(command, *words, name, *value, *pair) != defaults, name
+    for alias, name in definition.option_aliases:
+        assert parse(command, *words, alias, "7") == parse(command, *words, name, "7")
 
 
 @pytest.mark.parametrize(
-    ("words", "said", "hint"),
+    ("words", "message", "hint"),
     [
-        ([], "no command is given", "bundlegen --help lists them"),
+        ([], "no command given", "bundlegen --help"),
         (["biuld", "c.yaml"], "unknown command 'biuld'", "did you mean build?"),
-        (["qqqqqq"], "unknown command 'qqqqqq'", "bundlegen --help lists them"),
-        (["build"], "build needs SPEC (the specification, such as cluster.yaml)", "bundlegen build --help"),
-        (["diff", "one"], "diff needs NEW (the bundle or the folder of the change after it)", "bundlegen diff --help"),
-        (["adopt", "a", "b"], "adopt takes SPEC and not also 'b'", "bundlegen adopt --help"),
+        (["biuld", "plan"], "unknown command 'biuld'", "did you mean build?"),
+        (["qqqqqq"], "unknown command 'qqqqqq'", "bundlegen --help"),
+        (["build"], "build needs SPEC (the specification file, such as cluster.yaml)", "bundlegen build --help"),
+        (["diff", "one"], "diff needs NEW (the later bundle or change directory)", "bundlegen diff --help"),
+        (["adopt", "a", "b"], "unexpected 'b': adopt takes only SPEC", "bundlegen adopt --help"),
+        (["manual", "a"], "unexpected 'a': manual takes no arguments", "bundlegen manual --help"),
         (["build", "a", "--sael"], "unknown option --sael", "did you mean --seal?"),
-        (["build", "a", "--rep"], "unknown option --rep", "options are written out: --replace"),
-        (["build", "a", "-x"], "unknown option -x", "bundlegen COMMAND --help lists the options"),
-        (["build", "a", "--metrics", "x"], "build has no --metrics", "taken by reconcile, status"),
-        (["build", "a", "--seal=yes"], "--seal takes no value, and is given 'yes'", "write --seal alone"),
-        (["build", "a", "--jobs"], "--jobs needs N after it", "keys to make at once"),
-        (["build", "a", "--output="], "--output is given an empty DIR", "folder for what may be carried away"),
-        (["build", "a", "--seal", "--seal"], "--seal is given 2 times", "once is enough"),
-        (["verify", "a", "--signer", "x"], "--signer needs --allowed-signers FILE beside it", "who may sign"),
-        (["build", "a", "--jobs", "0"], "--jobs 0: not a number from 1 to 1024", "leave it out"),
-        (["build", "a", "--jobs", "1025"], "--jobs 1025: not a number from 1 to 1024", "leave it out"),
-        (["build", "a", "--jobs", "\u0664"], "--jobs \u0664: not a number from 1 to 1024", "leave it out"),
+        (["build", "a", "--rep"], "unknown option --rep", "cannot be abbreviated; write --replace"),
+        (["build", "a", "--out=x"], "unknown option --out", "cannot be abbreviated; write --output"),
+        (["build", "a", "--re"], "unknown option --re", "--reason or --requester"),
+        (["build", "a", "-x"], "unknown option -x", "--help"),
+        (["build", "a", "-5"], "unknown option -5", "--help"),
+        (["build", "a", "--metrics", "x"], "build does not accept --metrics", "accepted by reconcile, status"),
+        (["build", "a", "--seal=yes"], "--seal takes no value, but got 'yes'", "write just --seal"),
+        (["build", "a", "--jobs"], "--jobs needs a value", "--jobs N: keys to generate"),
+        (["build", "a", "--output="], "the value of --output is empty", "--output DIR: output directory"),
+        (["build", "a", "--pki", ""], "the value of --pki is empty", "--pki DIR"),
+        (["build", "a", "--seal", "--seal"], "--seal is given 2 times", "only once"),
+        (["init", "a=b", "--file", "x", "--output", "y"], "--file is given 2 times", "only once"),
+        (["verify", "a", "--signer", "x"], "--signer requires --allowed-signers", "--allowed-signers FILE"),
+        (["build", "a", "--jobs", "0"], "--jobs 0: not a number from 1 to 1024", "omit --jobs"),
+        (["build", "a", "--jobs", "1025"], "--jobs 1025: not a number from 1 to 1024", "omit --jobs"),
+        (["build", "a", "--jobs", "\u0664"], "--jobs \u0664: not a number from 1 to 1024", "omit --jobs"),
     ],
 )
-def test_a_wrong_one_is_named_and_put_right(words: list[str], said: str, hint: str) -> None:
-    message, help_ = refused(*words)
-    assert message == said
-    assert hint in help_
+def test_invalid_command_line_gets_a_message_and_a_hint(words: list[str], message: str, hint: str) -> None:
+    actual_message, actual_hint = get_usage_error(*words)
+    assert actual_message == message
+    assert hint in actual_hint
 
 
-def test_help_and_version_are_texts() -> None:
+def test_help_and_version_return_text() -> None:
     assert parse_arguments(["--version"]) == parse_arguments(["-V"]) == f"bundlegen {__version__}"
     assert parse_arguments(["--help"]) == parse_arguments(["help"]) == render_main_help(__version__)
     for command in COMMAND_DEFINITIONS:
         assert (
             parse_arguments([command, "--help"]) == parse_arguments(["help", command]) == render_command_help(command)
         )
-    assert refused("help", "biuld") == ("unknown command 'biuld'", "did you mean build?")
+    assert get_usage_error("help", "biuld") == ("unknown command 'biuld'", "did you mean build?")
 
 
-def test_what_hosts_advise_is_there() -> None:
-    """Messages of the installer name commands of bundlegen, and verbs of a bundle, that there are."""
+def test_installer_messages_name_only_existing_commands_and_verbs() -> None:
     files = [*Path("templates/install").rglob("*.sh"), *Path("templates/stub").glob("*.sh")]
     text = "\n".join(read_template(str(path.relative_to("templates"))) for path in files)
     commands = set(re.findall(r"\bbundlegen ([a-z-]+) (?:--|[A-Z]{3})", text))
@@ -136,8 +146,20 @@ def test_what_hosts_advise_is_there() -> None:
     assert {verb for verb in verbs if f"\n  {verb} " not in text} == set()
 
 
-def test_two_dashes_end_the_options() -> None:
-    found = arguments("build", "--seal", "--", "-c.yaml")
-    assert (found.spec, found.seal) == (Path("./-c.yaml"), True)
-    assert arguments("verify", "--", "--help", "a").paths == (Path("./--help"), Path("a"))
-    assert refused("adopt", "--", "a", "--seal")[0].startswith("adopt takes SPEC and not also")
+def test_double_dash_ends_the_options() -> None:
+    parsed = parse("build", "--seal", "--", "-c.yaml")
+    assert (parsed.spec, parsed.seal) == (Path("./-c.yaml"), True)
+    assert parse("verify", "--", "--help", "a").paths == (Path("./--help"), Path("a"))
+    assert get_usage_error("adopt", "--", "a", "--seal")[0].startswith("unexpected './--seal'")
+
+
+def test_options_may_precede_the_command() -> None:
+    parsed = parse("--quiet", "--pki", "plan", "build", "c.yaml", "--reason", "--seal")
+    assert (parsed.command, parsed.pki, parsed.quiet) == ("build", Path("plan"), True)
+    assert (parsed.reason, parsed.seal) == ("--seal", False)
+
+
+def test_valid_command_line_is_not_diagnosed(monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("raise_usage_error", "resolve_command", "_split_words"):
+        monkeypatch.delattr(usage, name)
+    assert parse("build", "c.yaml", "--seal").seal

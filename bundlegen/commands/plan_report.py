@@ -1,0 +1,125 @@
+"""The text that ``bundlegen plan`` prints: a one-screen summary, and the details that ``--files`` adds."""
+
+from __future__ import annotations
+
+import textwrap
+from collections.abc import Sequence
+from typing import Final
+
+from bundlegen import layout
+from bundlegen.bundle import member
+from bundlegen.bundle.bundle_plan import BundlePlan
+from bundlegen.bundle.entry import BundleEntry
+from bundlegen.change.preview import ChangePreview
+from bundlegen.commands.build import format_ca_round
+from bundlegen.pki.catalog import host_cert_requests
+from bundlegen.plan.model import Plan
+from bundlegen.system.text import format_table, pluralize, truncate_line, truncate_list
+
+_SUMMARY_WIDTH: Final = 100
+_MAX_SUMMARY_DIFFERENCES: Final = 8
+
+
+def format_plan(preview: ChangePreview, *, detailed: bool) -> str:
+    """Format a planned change, or a single sentence if there is no new change.
+
+    Args:
+        preview: The planned change.
+        detailed: Also list every file and certificate. Otherwise, long lines and a long list of differences are
+            truncated, so that the summary for three hosts fits in 24 lines and 100 columns.
+    """
+    plan = preview.plan
+    if plan.existing_entry is not None:
+        if plan.request.operation and plan.operation.is_explicit:
+            return f"No changes: {plan.name} is already built, and the command would only rebuild it."
+        return f"No changes: the specification matches the latest change, {plan.name}."
+    lines = _format_summary(preview, detailed=detailed)
+    if detailed:
+        return "\n".join([*lines, *_format_details(preview)])
+    lines += ["", "Add --files to list every file and certificate."]
+    return "\n".join(truncate_line(line, _SUMMARY_WIDTH) for line in lines)
+
+
+def _format_summary(preview: ChangePreview, *, detailed: bool) -> list[str]:
+    """Return the lines of the summary: the change, the edited fields, the hosts, and the resulting cluster."""
+    plan = preview.plan
+    cluster, ports = plan.cluster, plan.cluster.ports
+    previous = plan.prior_history.latest
+    after = "" if previous is None else f" (after {previous.name})"
+    differences = [str(difference) for difference in plan.differences]
+    if not detailed:
+        differences = truncate_list(differences, _MAX_SUMMARY_DIFFERENCES)
+    issuance = preview.issuance_messages
+    return [
+        f"Next change of {cluster.name}: {plan.name}{format_ca_round(plan.ca_round)}{after}",
+        *(f"  {difference}" for difference in differences),
+        "",
+        *_format_host_table(preview, 0 if detailed else _SUMMARY_WIDTH).splitlines(),
+        "",
+        f"Members:           {', '.join(host.name for host in cluster.hosts)}",
+        f"etcd image:        {member.etcd_image(cluster)}",
+        f"Ports:             {ports.client} (client), {ports.peer} (peer), {ports.metrics} (metrics)",
+        f"New certificates:  {'unknown' if issuance is None else len(issuance)}",
+    ]
+
+
+def _format_host_table(preview: ChangePreview, width: int) -> str:
+    """Format a table with one row per bundle: its host, its number of files, and its effect on that host."""
+    plan = preview.plan
+    previous_hosts = () if plan.previous_cluster is None else plan.previous_cluster.all_hosts
+    addresses = {host.name: host.address for host in (*previous_hosts, *plan.cluster.all_hosts)}
+    rows = [
+        (bundle.host, addresses[bundle.host], str(len(bundle.entries)), _describe_effect(preview, bundle))
+        for bundle in preview.bundles
+    ]
+    if preview.base is not None:
+        rows.append((f"({layout.bundle_name(preview.base.host)})", "-", str(len(preview.base.entries)), "-"))
+    return format_table(("HOST", "ADDRESS", "FILES", "EFFECT"), rows, width)
+
+
+def _describe_effect(preview: ChangePreview, bundle: BundlePlan) -> str:
+    """Describe in a few words what a bundle restarts and removes on its host."""
+    if bundle.host in preview.plan.leaving_hosts and bundle.kind != layout.ROLE_CONTROL_PLANE:
+        effect = "leaves the cluster and stops etcd"
+    else:
+        effect = f"restarts {' and '.join(preview.restarts[bundle.host]) or 'nothing'}"
+    removed_count = len(preview.removed_files[bundle.host])
+    return f"{effect}; removes {pluralize(removed_count, 'file')}" if removed_count else effect
+
+
+def _format_details(preview: ChangePreview) -> list[str]:
+    """Return the lines that ``--files`` adds: the certificate names, each bundle's files and the new certificates."""
+    lines = ["", _format_certificate_names(preview.plan)]
+    for bundle in preview.bundles:
+        lines += _format_file_list(bundle, bundle.host, preview.removed_files[bundle.host])
+    if preview.base is not None:
+        lines += _format_file_list(preview.base, "golden images")
+    if preview.issuance_messages:
+        lines += ["", "Certificates to issue:", *(f"  {message}" for message in preview.issuance_messages)]
+    return lines
+
+
+def _format_certificate_names(plan: Plan) -> str:
+    """Format a table of the members after the change, with the DNS names and IP addresses in their certificates."""
+    rows = []
+    for host in plan.cluster.hosts:
+        requests = host_cert_requests(plan.cluster, host)
+        names = dict.fromkeys(name for request in requests for name in (*request.dns_names, *request.ip_addresses))
+        rows.append((host.name, host.address, " ".join(names)))
+    return format_table(("MEMBER", "ADDRESS", "SUBJECT ALTERNATIVE NAMES"), rows)
+
+
+def _format_file_list(bundle: BundlePlan, target: str, removed: Sequence[BundleEntry] = ()) -> list[str]:
+    """Return a heading and a table of the files that a bundle contains and of those that it removes from ``target``."""
+    removed_paths = {entry.destination for entry in removed}
+    rows = [
+        (f"{entry.mode:04o}", entry.destination, entry.description)
+        for entry in bundle.entries
+        if entry.destination not in removed_paths
+    ]
+    rows += [("-", entry.destination, f"removed: {entry.description}") for entry in removed]
+    return [
+        "",
+        f"{layout.bundle_name(bundle.host)}: {len(bundle.entries)} files for {target}",
+        textwrap.indent(format_table(("MODE", "PATH", "DESCRIPTION"), rows), "  "),
+    ]

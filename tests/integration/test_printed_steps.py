@@ -1,0 +1,201 @@
+"""The text that commands print: the plan summary, and steps and hints that can be pasted into bash and zsh."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+import shlex
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.support import records
+from tests.support.builds import TIMEOUT, make_environment, make_spec_data, write_spec
+from tests.support.cli import run_bundlegen
+from tests.support.prerequisites import require_command
+
+# The spaces, brackets and colon would break a command that is not quoted properly.
+DIRECTORIES = ("--output", "site:1 [out]", "--pki", "my pki")
+INTERACTIVE_SHELLS = {"bash": ["bash", "--norc", "-i"], "zsh": ["zsh", "-f", "-i"]}
+STUBBED_COMMANDS = ("scp", "sh", "bash", "mv", "pkill", "systemctl", "packer", "bundlegen")
+
+
+def paste_steps(shell: str, directory: Path, output: str) -> list[list[str]]:
+    """Paste the indented lines after the first step into an interactive shell, and return the stubs' argument lists."""
+    require_command(shell)
+    commands = [line for line in output[output.index("\n1. ") :].splitlines() if line.startswith("  ")]
+    log = directory / "calls"
+    log.write_text("")
+    record_call = f"printf '%s\\037' \"$@\" >> {shlex.quote(str(log))}; echo >> {shlex.quote(str(log))}"
+    script = [
+        f"record_call() {{ {record_call}; }}",
+        *(f'{name}() {{ record_call {name} "$@"; }}' for name in STUBBED_COMMANDS),
+        *(line for command in commands for line in (command, "record_call status $?")),
+    ]
+    subprocess.run(
+        INTERACTIVE_SHELLS[shell],
+        input="\n".join([*script, "exit", ""]),
+        cwd=directory,
+        env=make_environment(HOME=str(directory)),
+        start_new_session=True,
+        capture_output=True,
+        text=True,
+        timeout=TIMEOUT,
+        check=False,
+    )
+    calls = [line.split("\x1f")[:-1] for line in log.read_text().splitlines()]
+    assert [call[1] for call in calls if call[0] == "status"] == ["0"] * len(commands)
+    assert not [word for call in calls for word in call if word.startswith("#")]
+    return [call for call in calls if call[0] != "status"]
+
+
+def run_suggested_command(directory: Path, text: str, command: str) -> subprocess.CompletedProcess[str]:
+    """Run the ``bundlegen COMMAND`` that ends a line of ``text``, and require it to succeed."""
+    [suggestion] = re.findall(rf"bundlegen ({command} .*?)\)?$", text, re.MULTILINE)
+    return run_bundlegen(directory, *shlex.split(suggestion))
+
+
+def write_receipts(directory: Path, change_dir: Path) -> None:
+    record = json.loads((change_dir / "change.json").read_text())
+    (directory / "receipts").mkdir(exist_ok=True)
+    (directory / "receipts" / f"{change_dir.name}.json").write_bytes(records.make_receipt_json(record))
+
+
+def assert_fits_one_screen(text: str) -> None:
+    lines = text.splitlines()
+    assert len(lines) <= 24
+    assert max(map(len, lines)) <= 100
+
+
+def test_plan_prints_a_summary_and_lists_files_only_on_request(tmp_path: Path) -> None:
+    write_spec(tmp_path, make_spec_data())
+    summary = run_bundlegen(tmp_path, "plan", "cluster.yaml").stdout
+    assert_fits_one_screen(summary)
+    assert re.search(r"^infra2 +10\.0\.0\.8 +\d+ +restarts kubelet and etcd$", summary, re.MULTILINE)
+
+    detailed = run_bundlegen(tmp_path, "plan", "cluster.yaml", "--files").stdout
+    as_json = run_bundlegen(tmp_path, "plan", "cluster.yaml", "--json").stdout
+    assert run_bundlegen(tmp_path, "plan", "cluster.yaml", "--json", "--files").stdout == as_json
+    plan = json.loads(as_json)
+    details = [*(file["path"] for host in plan["hosts"] for file in host["files"]), *plan["issue"]]
+    assert [detail for detail in details if detail not in detailed] == []
+    assert [detail for detail in details if detail in summary] == []
+
+
+def test_plan_summary_fits_with_long_names_and_many_edits(tmp_path: Path) -> None:
+    hosts = [{"name": f"{'h' * 60}{index}", "address": f"fd00:1111:2222:3333:4444::{index}"} for index in (1, 2, 3)]
+    write_spec(tmp_path, make_spec_data(hosts=3) | {"hosts": hosts})
+    run_bundlegen(tmp_path, "build", "cluster.yaml")
+    edits = {
+        "backup": {"keep": 2},
+        "etcd": {"extraArgs": {"snapshot-count": "5000", "max-wals": "7", "max-snapshots": "7", "log-level": "warn"}},
+        "hosts": [host | {"extraSANs": [f"{'a' * 60}.{'b' * 60}.{host['name']}.example"]} for host in hosts],
+    }
+    edits["etcd"]["extraArgs"] |= {"max-txn-ops": "256", "max-request-bytes": "2000000"}
+    write_spec(tmp_path, make_spec_data() | edits)
+    summary = run_bundlegen(tmp_path, "plan", "cluster.yaml", "--base").stdout
+    assert_fits_one_screen(summary)
+    assert re.search(r"^  and \d+ more$", summary, re.MULTILINE)
+    detailed = run_bundlegen(tmp_path, "plan", "cluster.yaml", "--files").stdout
+    differences = json.loads(run_bundlegen(tmp_path, "plan", "cluster.yaml", "--json").stdout)["differences"]
+    assert all(f"  {edit['field']}: " in detailed and edit["new"] in detailed for edit in differences)
+
+
+@pytest.mark.parametrize("options", [(), ("--files",)])
+def test_plan_prints_one_line_if_nothing_changes(tmp_path: Path, options: tuple[str, ...]) -> None:
+    write_spec(tmp_path, make_spec_data(1))
+    run_bundlegen(tmp_path, "build", "cluster.yaml")
+    output = run_bundlegen(tmp_path, "plan", "cluster.yaml", *options).stdout
+    assert output == "No changes: the specification matches the latest change, create.\n"
+
+
+@pytest.mark.parametrize("shell", INTERACTIVE_SHELLS)
+def test_build_steps_copy_the_checksums_and_cover_every_host(tmp_path: Path, shell: str) -> None:
+    hosts = [{"name": f"infra{index}", "address": f"fd00::{index}"} for index in range(1, 10)]
+    write_spec(tmp_path, make_spec_data() | {"hosts": hosts})
+    calls = paste_steps(shell, tmp_path, run_bundlegen(tmp_path, "build", "cluster.yaml", *DIRECTORIES).stdout)
+    change = "./site:1 [out]/prod/create"
+    assert calls == [
+        *(
+            ["scp", f"{change}/{host['name']}.run", f"{change}/SHA256SUMS", f"root@[{host['address']}]:"]
+            for host in hosts
+        ),
+        *(["sh", f"{host['name']}.run"] for host in hosts),
+    ]
+
+
+@pytest.mark.parametrize("shell", INTERACTIVE_SHELLS)
+def test_restore_steps_copy_the_snapshot_and_stop_all_members_first(tmp_path: Path, shell: str) -> None:
+    write_spec(tmp_path, make_spec_data())
+    run_bundlegen(tmp_path, "build", "cluster.yaml")
+    database = bytes(4096)
+    snapshot = database + hashlib.sha256(database).digest()
+    (tmp_path / "last night.bak").write_bytes(snapshot)
+    write_spec(tmp_path, make_spec_data(2))
+    output = run_bundlegen(tmp_path, "restore", "cluster.yaml", "--snapshot", "last night.bak").stdout
+    remote_name = f"restore-{hashlib.sha256(snapshot).hexdigest()[:12]}.db"
+    calls = paste_steps(shell, tmp_path, output)
+    assert calls[2:4] == [["scp", "last night.bak", f"root@10.0.0.{last}:{remote_name}"] for last in (6, 7)]
+    assert [call[0] for call in calls[4:]] == ["mv", "sh", "sh", "bash", "sh", "sh", "mv", "pkill", *["systemctl"] * 2]
+    assert calls[5:7] == [["sh", f"infra{index}.run", "--", "stop"] for index in (0, 1)]
+    assert calls[7][2:] == ["uninstall", "--no-etcd"]
+    assert calls[8:10] == [["sh", f"infra{index}.run"] for index in (0, 1)]
+
+
+def test_restore_steps_name_a_snapshot_that_is_already_on_the_hosts(tmp_path: Path) -> None:
+    write_spec(tmp_path, make_spec_data(1))
+    run_bundlegen(tmp_path, "build", "cluster.yaml")
+    output = run_bundlegen(tmp_path, "restore", "cluster.yaml", "--snapshot", f"sha256:{'5' * 64}").stdout
+    assert output.index("5" * 64) < output.index("  sh infra0.run -- stop\n") < output.index("  sh infra0.run\n")
+
+
+@pytest.mark.parametrize("shell", INTERACTIVE_SHELLS)
+def test_packer_steps_include_the_seed_script(tmp_path: Path, shell: str) -> None:
+    write_spec(tmp_path, make_spec_data(1))
+    calls = paste_steps(shell, tmp_path, run_bundlegen(tmp_path, "packer", "cluster.yaml", *DIRECTORIES).stdout)
+    templates = tmp_path / "site:1 [out]/prod/packer/qemu"
+    assert calls[1] == ["bash", "scripts/seed.sh", "seed"]
+    assert (templates / "scripts/seed.sh").is_file()
+    assert calls[-1] == ["packer", "build", "-var-file=mine.pkrvars.hcl", "."]
+    assert (templates / "mine.pkrvars.hcl").is_file()
+    run_bundlegen(tmp_path, *calls[0][1:])
+    assert (tmp_path / "site:1 [out]/prod/create/base.run").is_file()
+    assert (tmp_path / "my pki/prod").is_dir()
+
+
+def test_hints_run_as_printed_with_custom_directories(tmp_path: Path) -> None:
+    write_spec(tmp_path, make_spec_data(1), "my site.yaml")
+    built = run_bundlegen(tmp_path, "build", "my site.yaml", "--seal", *DIRECTORIES)
+    assert "  bundlegen unlock-codes prod --pki 'my pki'\n" in built.stdout
+    refused = run_bundlegen(tmp_path, "unlock-codes", "prod", "--pki", "my pki", expect=2)
+    run_suggested_command(tmp_path, refused.stderr, "unlock-codes")
+    refused = run_bundlegen(tmp_path, "plan", "my site.yaml", "--within", "400d", *DIRECTORIES, expect=2)
+    assert "2-renew" in run_suggested_command(tmp_path, refused.stderr, "plan").stdout
+    withdrawn = run_bundlegen(tmp_path, "withdraw", "my site.yaml", *DIRECTORIES)
+    run_suggested_command(tmp_path, withdrawn.stdout, "build")
+    assert not (tmp_path / "pki").exists()
+    assert not (tmp_path / "out").exists()
+
+
+def test_placeholders_in_error_hints_are_replaced(tmp_path: Path) -> None:
+    write_spec(tmp_path, make_spec_data(1), "my site.yaml")
+    run_bundlegen(tmp_path, "build", "my site.yaml", *DIRECTORIES)
+    refused = run_bundlegen(tmp_path, "replace", "my site.yaml", "infra0", *DIRECTORIES, expect=2)
+    assert "bundlegen restore 'my site.yaml' --output './site:1 [out]' --pki 'my pki' --snapshot" in refused.stderr
+
+
+def test_users_without_receipts_are_never_advised_to_withdraw(tmp_path: Path) -> None:
+    write_spec(tmp_path, make_spec_data(1))
+    run_bundlegen(tmp_path, "build", "cluster.yaml", *DIRECTORIES)
+    first, repeated = (run_bundlegen(tmp_path, "renew", "cluster.yaml", *DIRECTORIES) for _ in range(2))
+    assert "previous change, create" in first.stderr
+    assert "withdraw" not in first.stdout + first.stderr + repeated.stdout + repeated.stderr
+
+    write_receipts(tmp_path, tmp_path / "site:1 [out]/prod/2-renew")
+    run_suggested_command(tmp_path, repeated.stderr, "reconcile")
+    assert "3-renew" in run_bundlegen(tmp_path, "renew", "cluster.yaml", *DIRECTORIES).stdout
+    # Now that the store has receipts, a missing one is evidence, and withdrawing becomes an option.
+    repeated = run_bundlegen(tmp_path, "renew", "cluster.yaml", *DIRECTORIES)
+    assert "3-renew is withdrawn" in run_suggested_command(tmp_path, repeated.stderr, "withdraw").stdout
