@@ -1,33 +1,43 @@
-"""A document as blocks: what is said, told apart from how it looks in Markdown or HTML. Pure.
+"""The document model of the change record, independent of Markdown and HTML.
 
-Texts may hold `code` between backticks; nothing else in them is markup.
+The only inline markup in a text is `code` between backticks.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from bundlegen import layout
 from bundlegen.system.jinja import get_jinja_environment
 
+WILDCARD: Final = "…"
+"""In expected output, matches any text within a line. On a line of its own, it matches any number of lines."""
+EXPECTED_OUTPUT_LABEL: Final = f"Expected output ({WILDCARD} stands for any text):"
+IN_BUNDLE_DIRECTORY: Final = "in the directory that contains the bundle"
+IN_CHANGE_DIRECTORY: Final = "In the change directory"
+
 
 class Paragraph(NamedTuple):
-    """Running text."""
+    """A paragraph of text."""
 
     text: str
 
 
 class BulletList(NamedTuple):
-    """A list without an order."""
+    """An unordered list."""
 
     items: tuple[str, ...]
 
 
 class Table(NamedTuple):
-    """Rows below a head; the first column names the row. ``bulky``: where a text may only be so long, it goes first."""
+    """A table whose first column identifies the row.
+
+    Attributes:
+        bulky: Whether the table is among the first to move to the annex when the Markdown is too long.
+    """
 
     caption: str
     header: tuple[str, ...]
@@ -36,27 +46,41 @@ class Table(NamedTuple):
 
 
 class CommandBlock(NamedTuple):
-    """A command to be run, as printed, and the lines it says, in order; ``…`` stands for anything."""
+    """A command that the operator can paste into a shell.
+
+    Attributes:
+        where: The user and directory to run it with, such as ``as root``. Without a host, this is the entire heading.
+        text: The command line.
+        expected_output: The lines that the command prints, in order. They may contain ``WILDCARD``.
+        host: The host to run it on. Empty if the command does not run on a host of the cluster.
+    """
 
     where: str
     text: str
     expected_output: tuple[str, ...]
+    host: str = ""
+
+
+class ExpectedOutput(NamedTuple):
+    """The output that is common to a table of per-host commands."""
+
+    lines: tuple[str, ...]
 
 
 class Diagram(NamedTuple):
-    """An SVG picture, and the same in words."""
+    """An SVG diagram with a text alternative."""
 
     title: str
     svg: str
     alt_text: str
 
 
-Block: TypeAlias = Paragraph | BulletList | Table | CommandBlock | Diagram
+Block: TypeAlias = Paragraph | BulletList | Table | CommandBlock | ExpectedOutput | Diagram
 
 
 @dataclass(frozen=True)
 class DocumentSection:
-    """A heading and what is below it. ``anchor`` names it in links."""
+    """A heading and its content. ``anchor`` is the section's ID in links."""
 
     anchor: str
     title: str
@@ -65,49 +89,68 @@ class DocumentSection:
 
 @dataclass(frozen=True)
 class Document:
-    """The whole record."""
+    """A complete change record, or its annex."""
 
     title: str
     sections: tuple[DocumentSection, ...]
 
     def commands(self) -> Iterator[CommandBlock]:
-        """Every command in it, in order."""
+        """Yield every command in document order, once for each host that runs it."""
         for section in self.sections:
             yield from (block for block in section.blocks if isinstance(block, CommandBlock))
 
 
 def split_code_spans(text: str) -> Iterator[tuple[bool, str]]:
-    """The pieces of ``text``: (is it code, the words)."""
-    for index, piece in enumerate(text.split("`")):
-        if piece:
-            yield index % 2 == 1, piece
+    """Split a text at backticks and yield ``(is_code, span)`` for each non-empty span."""
+    for index, span in enumerate(text.split("`")):
+        if span:
+            yield index % 2 == 1, span
 
 
-def render_blocks(name: str, **values: Any) -> tuple[Block, ...]:
-    """What the template of this name says. ``values``: what it may name, beside ``layout``."""
-    text = get_jinja_environment().get_template(f"change/{name}.j2").render(values, layout=layout)
+def render_blocks(name: str, **variables: Any) -> tuple[Block, ...]:
+    """Render ``templates/change/<name>.j2`` and parse the result into blocks.
+
+    Besides ``variables``, the template can use ``layout``, ``in_bundle_directory`` and ``in_change_directory``.
+    """
+    template = get_jinja_environment().get_template(f"change/{name}.j2")
+    text = template.render(
+        variables, layout=layout, in_bundle_directory=IN_BUNDLE_DIRECTORY, in_change_directory=IN_CHANGE_DIRECTORY
+    )
     return tuple(parse_blocks(text))
 
 
 def parse_blocks(text: str) -> Iterator[Block]:
-    """An empty line parts paragraphs. Points begin with ``*``.
+    """Parse the output of a record template into paragraphs, lists and commands.
 
-    A command begins with ``$``, after where it is run; below it is what it says, with ``>`` before each line.
+    Blank lines separate blocks, and list items start with ``*``. A command looks like this, where ``@infra0`` is
+    omitted if it does not run on a host of the cluster::
+
+        @infra0 as root
+        $ the command line
+        > a line of expected output
     """
-    points: tuple[str, ...] = ()
-    for part in re.split(r"\n\s*\n", text.strip()):
-        lines = [line for line in part.split("\n") if line]
+    items: tuple[str, ...] = ()
+    for chunk in re.split(r"\n\s*\n", text.strip()):
+        lines = [line for line in chunk.split("\n") if line]
         if lines and lines[0].startswith("* "):
-            points += tuple(" ".join(each.split()) for each in re.split(r"^\* ", part, flags=re.MULTILINE)[1:])
+            items += tuple(" ".join(item.split()) for item in re.split(r"^\* ", chunk, flags=re.MULTILINE)[1:])
             continue
-        if points:
-            yield BulletList(points)
-            points = ()
-        command = next((number for number, line in enumerate(lines) if line.startswith("$ ")), None)
-        if command is not None:
-            expected = tuple(line.removeprefix("> ") for line in lines[command + 1 :])
-            yield CommandBlock(" ".join(lines[:command]), lines[command].removeprefix("$ "), expected)
+        if items:
+            yield BulletList(items)
+            items = ()
+        command_index = next((index for index, line in enumerate(lines) if line.startswith("$ ")), None)
+        if command_index is not None:
+            yield _parse_command(lines, command_index)
         elif lines:
             yield Paragraph(" ".join(lines))
-    if points:
-        yield BulletList(points)
+    if items:
+        yield BulletList(items)
+
+
+def _parse_command(lines: Sequence[str], command_index: int) -> CommandBlock:
+    """Build a command from its heading lines, the command line at ``command_index``, and the output below it."""
+    host, where = "", " ".join(lines[:command_index])
+    if where.startswith("@"):
+        host, _, where = where.removeprefix("@").partition(" ")
+    expected_output = tuple(line.removeprefix("> ") for line in lines[command_index + 1 :])
+    return CommandBlock(where, lines[command_index].removeprefix("$ "), expected_output, host)

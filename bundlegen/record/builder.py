@@ -1,6 +1,6 @@
-"""The record of a change as data: which bundles, what is in them, which certificates, made by what. Pure.
+"""Construction and serialization of the change record.
 
-It holds no secret, and nothing of when or where it was made that would differ if it were made again.
+The record contains no secrets, and nothing about the time or place of the build that would differ in a rebuild.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 def build_bundle_record(
     plan: BundlePlan, size: int, sha256: str, parts: tuple[schema.RecordPart, ...] = ()
 ) -> schema.RecordBundle:
-    """A finished bundle. ``size`` and ``sha256``: of its file; ``parts``: what that was split into."""
+    """Describe a built bundle, given the size and checksum of its file and the parts that it was split into."""
     return schema.RecordBundle(
         bundle=layout.bundle_name(plan.host),
         size=size,
@@ -54,18 +54,29 @@ def build_bundle_record(
 def build_host_record(
     plan: BundlePlan, bundle: schema.RecordBundle, certificates: Mapping[str, CertInfo], *, after_ran: bool
 ) -> schema.RecordHost:
-    """A host with its bundle. ``certificates``: by their places on the host; ``after_ran``: see the schema.
+    """Describe a host and its bundle.
 
-    Raises ValueError, in words, for the bundle for images.
+    Args:
+        plan: The plan of the host's bundle.
+        bundle: The description of the built bundle.
+        certificates: The bundle's certificates, by destination path.
+        after_ran: Whether the store has a receipt for the host's previous change.
+
+    Raises:
+        ValueError: The plan is that of the base bundle. The message is written to follow the record's file name.
     """
-    machine, position, cluster = plan.machine, plan.position, plan.specification.cluster
-    if machine is None:
-        raise ValueError("has the bundle for images among those of hosts")
+    host, position, cluster = plan.machine, plan.position, plan.specification.cluster
+    if host is None:
+        raise ValueError("lists the base bundle as a host bundle")
+    if isinstance(host, ControlPlaneHost):
+        endpoint = _build_api_server_endpoint(host)
+    else:
+        endpoint = _build_member_endpoint(cluster, host)
     return schema.RecordHost(
-        **dict(_api_server(machine) if isinstance(machine, ControlPlaneHost) else _address(cluster, machine)),
-        role=machine.role,
+        **dict(endpoint),
+        role=host.role,
         **dict(bundle),
-        first_expiry=min(each.not_after for each in certificates.values()),
+        first_expiry=min(info.not_after for info in certificates.values()),
         certificates=tuple(
             schema.PlacedCertificate(path=destination, **dict(schema.RecordCertificate.from_cert_info(info)))
             for destination, info in sorted(certificates.items())
@@ -77,16 +88,23 @@ def build_host_record(
 
 
 def build_member_records(
-    cluster: Cluster, first_starts: Mapping[str, BootstrapConfig]
+    cluster: Cluster, bootstraps: Mapping[str, BootstrapConfig]
 ) -> tuple[schema.RecordMember, ...]:
-    """The members of ``cluster``. ``first_starts``: of those with which it did not begin, by name."""
-    founding = member.build_new_cluster_bootstrap(cluster)
-    found = []
-    for each in cluster.hosts:
-        first_start = first_starts.get(each.name, founding)
-        place = dict(_address(cluster, each))
-        found.append(schema.RecordMember(**place, initial_cluster=first_start.initial_cluster, state=first_start.state))
-    return tuple(found)
+    """Describe the members of a cluster with their bootstrap settings.
+
+    Args:
+        cluster: The cluster specification.
+        bootstraps: The bootstrap settings of members that joined later, by name. All others are founding members.
+    """
+    founding_bootstrap = member.build_new_cluster_bootstrap(cluster)
+    records = []
+    for host in cluster.hosts:
+        bootstrap = bootstraps.get(host.name, founding_bootstrap)
+        endpoint = dict(_build_member_endpoint(cluster, host))
+        records.append(
+            schema.RecordMember(**endpoint, initial_cluster=bootstrap.initial_cluster, state=bootstrap.state)
+        )
+    return tuple(records)
 
 
 def derive_record_fields(
@@ -101,11 +119,20 @@ def derive_record_fields(
     base: schema.RecordBundle | None,
     images: schema.SharedImages | None,
 ) -> dict[str, Any]:
-    """Every field of the record that follows from the bundles: ``verify`` makes them again, and takes the others as
-    they are told.
+    """Return the record fields that can be derived from the bundles.
 
-    ``hosts``: those that take part, in the order of execution; ``position``: of any of their bundles. ``cas``: those in
-    force, the one that signs first. ``issued_at``: when the newest certificate was issued.
+    ``verify`` derives these fields again and compares them. It has to accept the other fields as recorded.
+
+    Args:
+        cluster: The cluster specification.
+        position: The position in the history, taken from any bundle of the change.
+        hosts: The hosts that have a bundle, in order of execution.
+        cas: The active CAs, starting with the signing CA.
+        installer_sha256: The checksum of install.sh.
+        issued_at: When the newest certificate was issued.
+        sealed: Whether the private keys in the bundles are encrypted.
+        base: The base bundle, if the change has one.
+        images: The shared image archive, if the change has one.
     """
     return {
         "cluster": cluster.name,
@@ -130,7 +157,7 @@ def derive_record_fields(
         "ca_round": position.ca_round,
         "snapshot": position.snapshot,
         "control_planes": tuple(
-            schema.RecordHostAddress(name=each.name, address=each.address) for each in cluster.control_planes
+            schema.RecordHostAddress(name=host.name, address=host.address) for host in cluster.control_planes
         ),
         "signer": "" if cluster.trust is None else cluster.trust.signer,
         "installer": schema.RecordInstaller(file=layout.INSTALLER, sha256=installer_sha256),
@@ -141,24 +168,24 @@ def derive_record_fields(
 
 
 def serialize_record(record: schema.ChangeRecord) -> bytes:
-    """The bytes of ``change.json``."""
+    """Return the content of ``change.json``."""
     return to_json(record, indent=2, by_alias=True) + b"\n"
 
 
-def render_checksums(files: Mapping[str, str]) -> bytes:
-    """The bytes of ``SHA256SUMS`` (as ``sha256sum -c`` reads it) from sums by file name."""
-    return "".join(f"{digest}  {name}\n" for name, digest in sorted(files.items())).encode()
+def render_checksums(checksums: Mapping[str, str]) -> bytes:
+    """Render ``SHA256SUMS`` in the format of ``sha256sum``, given the checksums by file name."""
+    return "".join(f"{digest}  {name}\n" for name, digest in sorted(checksums.items())).encode()
 
 
-def _api_server(machine: ControlPlaneHost) -> schema.RecordEndpoint:
-    url = f"https://{format_url_host(machine.address)}:{API_SERVER_PORT}"
-    return schema.RecordEndpoint(name=machine.name, address=machine.address, client_url=url, peer_url="")
+def _build_api_server_endpoint(host: ControlPlaneHost) -> schema.RecordEndpoint:
+    url = f"https://{format_url_host(host.address)}:{API_SERVER_PORT}"
+    return schema.RecordEndpoint(name=host.name, address=host.address, client_url=url, peer_url="")
 
 
-def _address(cluster: Cluster, machine: HostSpec) -> schema.RecordEndpoint:
+def _build_member_endpoint(cluster: Cluster, host: HostSpec) -> schema.RecordEndpoint:
     return schema.RecordEndpoint(
-        name=machine.name,
-        address=machine.address,
-        client_url=member.client_url(cluster, machine),
-        peer_url=member.peer_url(cluster, machine),
+        name=host.name,
+        address=host.address,
+        client_url=member.client_url(cluster, host),
+        peer_url=member.peer_url(cluster, host),
     )

@@ -1,6 +1,6 @@
-"""The command that runs a bundle on its host, for everybody who prints one. Pure.
+"""The command lines that run a bundle on its host.
 
-A host that demands a signature has a program of its own for that; ``sh`` would run the bundle unchecked.
+A host that requires signatures runs bundles with its installed apply command, because ``sh`` does not verify them.
 """
 
 from __future__ import annotations
@@ -9,48 +9,55 @@ from bundlegen import layout
 from bundlegen.record.schema import ChangeRecord, RecordHost
 
 
-def format_run_command(change: ChangeRecord, host: RecordHost, words: str = "") -> str:
-    """Runs the bundle of ``host``. ``words``: what it is to do, or options."""
-    return _command(host, words, checked=is_signature_required(change, host))
+def format_run_command(change: ChangeRecord, host: RecordHost, arguments: str = "") -> str:
+    """Return the command that runs the host's bundle, passing ``arguments`` (a verb or options) to the installer."""
+    return _format_command(host, arguments, verify_signature=is_signature_required(change, host))
 
 
 def format_rollback_command(change: ChangeRecord, host: RecordHost) -> str:
-    """Takes back what the bundle did. By then the host demands what the change has told it to."""
-    return _command(host, "rollback", checked=bool(change.signer))
+    """Return the command that rolls back the host's bundle.
+
+    A rollback runs after the install, so the signer that this change configures applies.
+    """
+    return _format_command(host, "rollback", verify_signature=bool(change.signer))
 
 
 def is_signature_required(change: ChangeRecord, host: RecordHost) -> bool:
-    """Whether ``host`` demands a signature before it runs its bundle: only one that has run an earlier change does.
+    """Return whether the host verifies a signature before it runs its bundle of this change.
 
-    A change that some host must have run before was run there. A restore asks for none, since it may come to other
-    machines; there, those at the address of a member are taken for the same ones. A control plane may have skipped
-    any change: what a receipt says counts.
+    Only a host that has run an earlier change can do so. A member is assumed to have run the change that its bundle
+    requires. A restore requires none because it may target new machines, so a host counts as the same machine if its
+    name and address are those of a previous member. A control plane may have skipped any change, so only a receipt
+    counts.
     """
+    if not get_previous_signer(change):
+        return False
     if host.role == layout.ROLE_CONTROL_PLANE:
-        return host.after_ran and bool(get_previous_signer(change))
-    members = {(each.name, each.address) for each in change.members_before}
-    ran = host.required is not None or (bool(change.snapshot) and (host.name, host.address) in members)
-    return ran and bool(get_previous_signer(change))
+        return host.after_ran
+    if host.required is not None:
+        return True
+    previous_members = {(member.name, member.address) for member in change.members_before}
+    return bool(change.snapshot) and (host.name, host.address) in previous_members
 
 
 def list_signature_files(change: ChangeRecord, host: RecordHost) -> tuple[str, ...]:
-    """The files that go beside the bundle, since ``host`` looks at them before it runs it."""
+    """Return the files that the host needs next to its bundle to verify the signature, if it requires one."""
     return (layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE) if is_signature_required(change, host) else ()
 
 
 def list_unsigned_warnings(change: ChangeRecord) -> tuple[str, ...]:
-    """A warning where hosts will refuse the change as it is."""
+    """Return a warning if the change is unsigned although a host requires a signature."""
     if change.signed or not any(is_signature_required(change, host) for host in change.hosts):
         return ()
-    sentence = f"hosts demand the signature of {get_previous_signer(change)}, and refuse this change without it"
-    return (f"{sentence}: build it again with --sign-key KEY --replace",)
+    problem = f"this change is not signed, but the hosts require a signature from {get_previous_signer(change)}"
+    return (f"{problem}; run the same command again with --sign-key KEY --replace",)
 
 
 def get_previous_signer(change: ChangeRecord) -> str:
-    """Whose signature hosts demand until the change has run; empty: nobody's."""
-    return next((each.old for each in change.differences if each.field == "trust.signer"), change.signer)
+    """Return the signer that hosts require before this change runs, or an empty string if they require none."""
+    return next((edit.old for edit in change.differences if edit.field == "trust.signer"), change.signer)
 
 
-def _command(host: RecordHost, words: str, *, checked: bool) -> str:
-    program = layout.APPLY_COMMAND if checked else "sh"
-    return f"{program} {host.bundle}{f' -- {words}' if words else ''}"
+def _format_command(host: RecordHost, arguments: str, *, verify_signature: bool) -> str:
+    runner = layout.APPLY_COMMAND if verify_signature else "sh"
+    return f"{runner} {host.bundle} -- {arguments}" if arguments else f"{runner} {host.bundle}"

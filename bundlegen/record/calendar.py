@@ -1,4 +1,4 @@
-"""The renewal dates as an iCalendar file (RFC 5545), for the calendar of those who must renew. Pure."""
+"""Certificate renewal reminders as an iCalendar file (RFC 5545)."""
 
 from __future__ import annotations
 
@@ -8,52 +8,54 @@ from bundlegen import __version__
 from bundlegen.record.document import REMINDER_DAYS
 from bundlegen.record.schema import ChangeRecord
 
-_FOLD = 75
+_MAX_LINE_OCTETS = 75
 
 
 def render_calendar(change: ChangeRecord) -> str:
-    """``renewal.ics``: the first expiry and the reminders ahead of it, as events of a day each.
+    """Render ``renewal.ics``, with all-day events for the earliest certificate expiry and the reminders before it.
 
-    Events and not alarms: calendars drop the alarms of a file they import. What identifies an event is the certificate
-    that expires, so importing the same file again makes no second one.
+    The reminders are events because calendars drop the alarms of an imported file. Event IDs derive from the
+    certificate's fingerprint, so importing the file twice creates no duplicates.
     """
-    first = change.first_expiring_host
-    expiry = first.first_expiry
-    mark = min(first.certificates, key=lambda each: (each.not_after, each.path)).sha256_fingerprint[:16]
+    host = change.first_expiring_host
+    expiry = host.first_expiry.astimezone(UTC)
+    certificate = min(host.certificates, key=lambda candidate: (candidate.not_after, candidate.path))
+    description = (
+        f"The first certificate of change {change.change} expires on {expiry:%Y-%m-%d} on host {host.name}. "
+        "To renew the certificates without a restart, run: bundlegen renew cluster.yaml"
+    )
     lines = [
         "BEGIN:VCALENDAR",
         "VERSION:2.0",
         f"PRODID:-//bundlegen//bundlegen {__version__}//EN",
         "CALSCALE:GREGORIAN",
     ]
-    more = f"Change {change.change}; the first to expire is on {first.name}: {expiry.astimezone(UTC):%Y-%m-%d}. "
-    more += "New ones, without restarting anything: bundlegen renew SPEC"
-    for days in (*REMINDER_DAYS, 0):
-        when = expiry - timedelta(days=days)
-        title = (
-            f"etcd cluster {change.cluster}: certificates expire in {days} days, renew them"
-            if days
-            else f"etcd cluster {change.cluster}: the first certificate expires"
-        )
+    for days_ahead in (*REMINDER_DAYS, 0):
+        start = expiry - timedelta(days=days_ahead)
+        if days_ahead:
+            title = f"Renew the certificates of etcd cluster {change.cluster}: they expire in {days_ahead} days"
+        else:
+            title = f"The first certificate of etcd cluster {change.cluster} expires"
         lines += [
             "BEGIN:VEVENT",
-            f"UID:{mark}-{days}@{change.cluster}.bundlegen",
+            f"UID:{certificate.sha256_fingerprint[:16]}-{days_ahead}@{change.cluster}.bundlegen",
             f"DTSTAMP:{change.issued_at.astimezone(UTC):%Y%m%dT%H%M%SZ}",
-            f"DTSTART;VALUE=DATE:{when.astimezone(UTC):%Y%m%d}",
-            f"DTEND;VALUE=DATE:{when.astimezone(UTC) + timedelta(days=1):%Y%m%d}",
-            f"SUMMARY:{_text(title)}",
-            f"DESCRIPTION:{_text(more)}",
+            f"DTSTART;VALUE=DATE:{start:%Y%m%d}",
+            f"DTEND;VALUE=DATE:{start + timedelta(days=1):%Y%m%d}",
+            f"SUMMARY:{_escape_text(title)}",
+            f"DESCRIPTION:{_escape_text(description)}",
             "TRANSP:TRANSPARENT",
             "END:VEVENT",
         ]
-    return "".join(f"{_folded(line)}\r\n" for line in [*lines, "END:VCALENDAR"])
+    return "".join(f"{_fold_line(line)}\r\n" for line in [*lines, "END:VCALENDAR"])
 
 
-def _text(text: str) -> str:
+def _escape_text(text: str) -> str:
     return text.replace("\\", "\\\\").replace(";", "\\;").replace(",", "\\,")
 
 
-def _folded(line: str) -> str:
-    """At most 75 octets a line (RFC 5545, 3.1); our lines are ASCII."""
-    pieces = [line[:_FOLD]] + [line[start : start + _FOLD - 1] for start in range(_FOLD, len(line), _FOLD - 1)]
-    return "\r\n ".join(pieces)
+def _fold_line(line: str) -> str:
+    """Fold an ASCII line into lines of at most 75 octets (RFC 5545, section 3.1)."""
+    continuation_length = _MAX_LINE_OCTETS - 1
+    starts = range(_MAX_LINE_OCTETS, len(line), continuation_length)
+    return "\r\n ".join([line[:_MAX_LINE_OCTETS], *(line[start : start + continuation_length] for start in starts)])

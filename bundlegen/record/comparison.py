@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from enum import StrEnum
 from typing import Annotated, Any, TypeAlias
 
 from pydantic import BaseModel, ConfigDict, Field
@@ -44,46 +43,12 @@ class ReplacedFile(RecordModel):
     why: str = Field(description="the reason for the effect")
 
 
-class CertificateField(StrEnum):
-    """A certificate property that can differ between two changes.
-
-    The values are part of the format of change.json, so they must not be reworded. ``verify`` renders the documents
-    again from that file, which stores the property only as the end of ``HostDifference.what``.
-    """
-
-    SUBJECT = "subject"
-    NAMES = "names"
-    USAGES = "usages"
-    KEY_ALGORITHM = "key algorithm"
-    ISSUER = "issuer"
-    CROSS_CERTIFICATE = "cross certificate"
-    NOT_BEFORE = "valid from"
-    NOT_AFTER = "expiry"
-    KEY = "key"
-
-    def format_label(self, certificate: str) -> str:
-        """Return the ``HostDifference.what`` of this property, given a label such as ``certificate etcd-peer``."""
-        return f"{certificate}, {self.value}"
-
-
-_CERTIFICATE_FIELDS = {field.value: field for field in CertificateField}
-
-
 class HostDifference(RecordModel):
     """One difference on a host. An empty old or new value means that the item is absent. Never has a private key."""
 
     what: str = Field(description="the item that differs")
     old: str
     new: str
-
-    @property
-    def certificate_field(self) -> CertificateField | None:
-        """The certificate property that differs, or None if this is another kind of difference."""
-        _, separator, suffix = self.what.rpartition(", ")
-        return _CERTIFICATE_FIELDS.get(suffix) if separator else None
-
-    def __str__(self) -> str:
-        return f"{self.what}: {self.old or '(none)'} -> {self.new or '(none)'}"
 
 
 class ComparedHost(RecordModel):

@@ -1,4 +1,4 @@
-"""What a change changes: in the specification, on the hosts, and what that costs. Pure."""
+"""The "What changes" section of the record: differences in the specification and on hosts, and their restarts."""
 
 from __future__ import annotations
 
@@ -10,99 +10,115 @@ from bundlegen import layout
 from bundlegen.bundle.restart_effects import EFFECT_DESCRIPTIONS
 from bundlegen.record.blocks import Block, BulletList, Paragraph, Table
 from bundlegen.record.comparison import HostDifference, RecordComparison
+from bundlegen.record.difference_subject import CertificateField, describe_difference, parse_subject
 from bundlegen.record.formatting import join_with_and, sanitize_text
 from bundlegen.record.schema import ChangeRecord
 
-NOTHING = "(none)"
-_SUM = re.compile("[0-9a-f]{64}")
+_NO_VALUE = "(none)"
+_SHA256 = re.compile("[0-9a-f]{64}")
 _Item = TypeVar("_Item")
 
 
 def build_diff_blocks(change: ChangeRecord) -> tuple[Block, ...]:
-    """Everything that is different from the change before, or from the one that was given to compare with."""
-    return (*_edits(change), *(_compared(change.compared_with) if change.compared_with else ()))
-
-
-def summarize_spec_edits(change: ChangeRecord, most: int = 6) -> tuple[str, ...]:
-    """The differences of the specification, one a line; at most so many."""
-    lines = [
-        f"{sanitize_text(each.field)}: {sanitize_text(each.old) or NOTHING} → {sanitize_text(each.new) or NOTHING}"
-        for each in change.differences
-    ]
-    more = len(lines) - most
-    return (*lines[:most], *([f"and {more} more, see below"] if more > 0 else []))
-
-
-def _edits(change: ChangeRecord) -> Iterator[Block]:
+    """Describe the differences from the previous change, or from the change that the user chose to compare with."""
+    blocks: list[Block] = []
     if change.differences:
-        rows = tuple(
-            (sanitize_text(each.field), sanitize_text(each.old) or NOTHING, sanitize_text(each.new) or NOTHING)
-            for each in change.differences
-        )
-        yield Table("What is different in the specification", ("Field", "Before", "After"), rows)
+        blocks.append(Table("Changes to the specification", ("Field", "Before", "After"), _list_spec_edits(change)))
+    if change.compared_with:
+        blocks += _describe_host_changes(change.compared_with)
+    return tuple(blocks)
 
 
-def _compared(found: RecordComparison) -> Iterator[Block]:
-    """What is different on the hosts; what is the same on all of them, once."""
-    if found.change is not None:
-        yield Paragraph(f"Compared with the change {found.change}, as the store knows it.")
-    elif found.sha256 is not None:
-        yield Paragraph(f"Compared with the change whose `{layout.CHECKSUMS_FILE}` has the SHA-256 `{found.sha256}`.")
-    hosts = [f"{name} is no member any more." for name in found.hosts_gone]
-    hosts += [f"{name} is new." for name in found.hosts_added]
-    if hosts:
-        yield BulletList(tuple(hosts))
-    changes = _everywhere((host.name, _in_short(host.changes)) for host in found.hosts)
-    if changes:
-        rows = tuple(
-            (sanitize_text(each.what), _where(names, found), _shown(each.old), _shown(each.new))
-            for each, names in changes
-        )
-        yield Table("What is different on the hosts", ("What", "On", "Before", "After"), rows)
-        yield from _costs(found)
-    elif not hosts:
-        yield Paragraph("Nothing changes on any host.")
+def summarize_spec_edits(change: ChangeRecord, limit: int = 6) -> tuple[str, ...]:
+    """Return one line for each of the first ``limit`` specification edits, and a count of the remaining ones."""
+    lines = [f"{field}: {old} → {new}" for field, old, new in _list_spec_edits(change)]
+    if len(lines) > limit:
+        return (*lines[:limit], f"and {len(lines) - limit} more (see “What changes”)")
+    return tuple(lines)
 
 
-def _costs(found: RecordComparison) -> Iterator[Block]:
-    files = _everywhere((host.name, host.files) for host in found.hosts)
-    if files:
-        rows = tuple(
-            (f"`{each.path}`", _where(names, found), f"{EFFECT_DESCRIPTIONS[each.effect]}: {sanitize_text(each.why)}")
-            for each, names in files
-        )
-        yield Table("Files that are replaced, and what that costs", ("File", "On", "Cost"), rows)
-    yield Paragraph("Restarts that this needs:")
-    restarts = _everywhere((host.name, (host.restarts,)) for host in found.hosts)
-    yield BulletList(
-        tuple(f"{join_with_and(names)}: {join_with_and(what) if what else 'none'}" for what, names in restarts)
+def _list_spec_edits(change: ChangeRecord) -> tuple[tuple[str, str, str], ...]:
+    """Return the field, old value and new value of each specification edit, sanitized for display."""
+    return tuple(
+        (sanitize_text(edit.field), sanitize_text(edit.old) or _NO_VALUE, sanitize_text(edit.new) or _NO_VALUE)
+        for edit in change.differences
     )
 
 
-def _everywhere(found: Iterable[tuple[str, Iterable[_Item]]]) -> list[tuple[_Item, list[str]]]:
-    """Each thing once, in the order in which it is met first, with the hosts that have it."""
-    where: dict[_Item, list[str]] = {}
-    for name, items in found:
+def _describe_host_changes(comparison: RecordComparison) -> Iterator[Block]:
+    """Describe the differences on the hosts. A difference that several hosts share is listed once."""
+    if comparison.change is not None:
+        yield Paragraph(f"The baseline for this comparison is change `{comparison.change}`, as recorded in the store.")
+    elif comparison.sha256 is not None:
+        row = (f"`{layout.CHECKSUMS_FILE}`", f"`{comparison.sha256}`")
+        yield Table("The earlier change that is the baseline for this comparison", ("File", "SHA-256"), (row,))
+    membership_changes = [f"{name} is no longer a member." for name in comparison.hosts_gone]
+    membership_changes += [f"{name} is new." for name in comparison.hosts_added]
+    if membership_changes:
+        yield BulletList(tuple(membership_changes))
+    differences = _group_hosts_by_item((host.name, _simplify_differences(host.changes)) for host in comparison.hosts)
+    if differences:
+        rows = tuple(
+            (sanitize_text(label), _format_hosts(names, comparison), _format_value(old), _format_value(new))
+            for (label, old, new), names in differences.items()
+        )
+        yield Table("Changes on the hosts", ("Item", "Hosts", "Before", "After"), rows)
+        yield from _describe_restarts(comparison)
+    elif not membership_changes:
+        yield Paragraph("Nothing changes on any host.")
+
+
+def _describe_restarts(comparison: RecordComparison) -> Iterator[Block]:
+    """Describe the effect of each replaced file, and list the restarts per host."""
+    files = _group_hosts_by_item((host.name, host.files) for host in comparison.hosts)
+    if files:
+        rows = tuple(
+            (
+                f"`{file.path}`",
+                _format_hosts(names, comparison),
+                f"{EFFECT_DESCRIPTIONS[file.effect]}: {sanitize_text(file.why)}",
+            )
+            for file, names in files.items()
+        )
+        yield Table("Replaced files", ("File", "Hosts", "Effect"), rows)
+    yield Paragraph("Required restarts:")
+    restarts = _group_hosts_by_item((host.name, (host.restarts,)) for host in comparison.hosts)
+    yield BulletList(
+        tuple(f"{join_with_and(names)}: {join_with_and(services) or 'none'}" for services, names in restarts.items())
+    )
+
+
+def _group_hosts_by_item(items_by_host: Iterable[tuple[str, Iterable[_Item]]]) -> dict[_Item, list[str]]:
+    """Map each distinct item to the names of the hosts that have it, in order of first appearance."""
+    hosts_by_item: dict[_Item, list[str]] = {}
+    for name, items in items_by_host:
         for item in items:
-            where.setdefault(item, []).append(name)
-    return list(where.items())
+            hosts_by_item.setdefault(item, []).append(name)
+    return hosts_by_item
 
 
-def _in_short(changes: Iterable[HostDifference]) -> Iterator[HostDifference]:
-    """Without what nobody compares by eye: sums of keys, and when certificates begin, which their table says."""
-    for each in changes:
-        if each.what.endswith(", key"):
-            yield each.model_copy(update={"old": "one key", "new": "another"})
-        elif not each.what.endswith(", valid from"):
-            yield each
+def _simplify_differences(differences: Iterable[HostDifference]) -> Iterator[tuple[str, str, str]]:
+    """Yield the label, old value and new value of each difference to show.
+
+    Key fingerprints are hidden because nobody compares them by eye. Start dates are omitted because the certificate
+    tables show them.
+    """
+    for difference in differences:
+        label, old, new = describe_difference(difference)
+        field = parse_subject(difference).certificate_field
+        if field is CertificateField.KEY:
+            yield label, "previous key", "new key"
+        elif field is not CertificateField.VALID_FROM:
+            yield label, old, new
 
 
-def _shown(value: str) -> str:
-    """A sum as everywhere in the record: whole, and as code."""
-    return f"`{value}`" if _SUM.fullmatch(value) else sanitize_text(value) or NOTHING
+def _format_value(value: str) -> str:
+    """Format a table cell. Checksums appear in full and as code, as they do everywhere in the record."""
+    return f"`{value}`" if _SHA256.fullmatch(value) else sanitize_text(value) or _NO_VALUE
 
 
-def _where(names: list[str], found: RecordComparison) -> str:
-    if len(found.hosts) < 2 or len(names) < len(found.hosts):
+def _format_hosts(names: list[str], comparison: RecordComparison) -> str:
+    """List the host names, or abbreviate them if they are all of the compared hosts."""
+    if len(comparison.hosts) < 2 or len(names) < len(comparison.hosts):
         return ", ".join(names)
-    return "all that are in both" if found.hosts_gone or found.hosts_added else f"all {len(names)}"
+    return "all hosts in both changes" if comparison.hosts_gone or comparison.hosts_added else f"all {len(names)}"

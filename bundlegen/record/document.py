@@ -1,8 +1,8 @@
-"""The record as a document: what a change board asks, in the order it asks. Pure.
+"""The structure of the change record: its sections, in the order in which a change board reads them.
 
-Everything here follows from ``change.json``, so that Markdown and HTML, which are both made from this, cannot differ in
-a fact, and so that making them again gives the same bytes. The record's "today" is the moment its newest certificate
-was issued: it comes from the store, not from a clock.
+The document depends only on ``change.json``. Markdown and HTML are both rendered from it, so they state the same facts,
+and rendering them again gives the same bytes. For that reason the record never reads the clock: its current date is the
+time at which its newest certificate was issued.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from datetime import timedelta
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.record import diagrams, diff_section, runbook, tables
+from bundlegen.record import diagrams, diff_section, private_keys, runbook, tables
 from bundlegen.record.blocks import Block, BulletList, Document, DocumentSection, Paragraph, Table, render_blocks
 from bundlegen.record.formatting import sanitize_text
 from bundlegen.record.narrative import Narrative
@@ -20,140 +20,138 @@ from bundlegen.record.schema import ChangeRecord
 from bundlegen.system import text
 
 REMINDER_DAYS: Final = (60, 14)
-"""Days before the first expiry on which the calendar reminds."""
+"""How many days before the earliest certificate expiry the calendar shows a reminder."""
 BLANK_FIELD: Final = "." * 40
-_CHECKED: Final = (
-    "Each bundle checks its host and the cluster before it touches anything, and etcd's health at its end. When all "
-    f"have run, `{layout.HEALTH_COMMAND} --cluster` says on every host:"
-)
+"""A line to fill in by hand."""
 
 
-def build_document(change: ChangeRecord, story: Narrative) -> Document:
-    """The whole record of ``change``; ``story`` is that of its operation."""
+def build_document(change: ChangeRecord, narrative: Narrative) -> Document:
+    """Assemble all sections of the change record."""
     sections = [
-        DocumentSection("summary", "Summary", _summary(change, story)),
-        *_changes(change),
-        DocumentSection("before", "Checks beforehand", runbook.build_precheck_blocks(change, story)),
-        DocumentSection("execution", "Execution, host by host", runbook.build_execution_blocks(change, story)),
-        DocumentSection("after", "Verification afterwards", runbook.build_verification_blocks(change, story)),
-        DocumentSection("rollback", "Rollback", runbook.build_rollback_blocks(change, story)),
-        DocumentSection(
-            "cluster",
-            "The cluster",
-            (
-                diagrams.draw_cluster_diagram(change),
-                tables.build_members_table(change),
-                tables.build_connections_table(change),
-            ),
-        ),
-        DocumentSection("certificates", "Certificates", _certificates(change)),
+        DocumentSection("summary", "Approval summary", _build_summary(change, narrative)),
+        *_build_diff_section(change),
+        DocumentSection("before", "Pre-change checks", runbook.build_precheck_blocks(change, narrative)),
+        DocumentSection("execution", "Implementation plan", runbook.build_execution_blocks(change, narrative)),
+        DocumentSection("after", "Post-change verification", runbook.build_verification_blocks(change, narrative)),
+        DocumentSection("rollback", "Rollback plan", runbook.build_rollback_blocks(change, narrative)),
+        DocumentSection("cluster", "Cluster topology", _build_topology(change)),
+        DocumentSection("certificates", "Certificates", _build_certificates(change)),
         DocumentSection("files", "Files per host", tables.build_host_file_tables(change)),
-        *_base(change),
-        DocumentSection("secrets", "Where secrets are, and are not", _secrets(change)),
-        DocumentSection("checksums", "Checksums and signature", _checksums(change)),
-        DocumentSection("versions", "Versions", _versions(change)),
+        *_build_base_section(change),
+        DocumentSection("secrets", "Secrets", private_keys.build_secrets_blocks(change)),
+        DocumentSection("checksums", "Checksums and signature", _build_checksums(change)),
+        DocumentSection("versions", "Versions", _build_versions(change)),
     ]
-    return Document(f"Change {change.change} of etcd cluster {change.cluster}", tuple(sections))
+    return Document(f"Change {change.change} for etcd cluster {change.cluster}", tuple(sections))
 
 
-def _summary(change: ChangeRecord, story: Narrative) -> tuple[Block, ...]:
-    """All that is needed to decide: it fits on the first page, and is a file of its own as well."""
-    edits, ticket = diff_section.summarize_spec_edits(change), change.ticket
-    minutes = story.minutes * len(change.hosts)
-    undo = "Each bundle has a `rollback`, which takes back what it did on its host." if story.undone_by_bundle else ""
+def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, ...]:
+    """Build the approval summary, which fits on the first printed page and is also written as ``change.txt``."""
+    ticket = change.ticket
+    duration = (
+        f"Allow {narrative.minutes_per_host * len(change.hosts)} minutes ({narrative.minutes_per_host} per host), "
+        "not counting file transfer."
+    )
+    verification = (
+        "Each bundle checks its host and the cluster before it changes anything, and checks etcd's health afterward. "
+        f"At the end, `{layout.HEALTH_COMMAND} --cluster` must report “{runbook.format_healthy_message(change)}”"
+    )
+    bundle_rollback = "Each bundle can roll back its own host." if narrative.can_roll_back_with_bundle else ""
+    rollback_plan = " ".join(filter(None, (bundle_rollback, narrative.rollback_plan, narrative.rollback_limit)))
     rows = (
-        ("Why", sanitize_text(ticket.reason) or BLANK_FIELD),
+        ("Reason", sanitize_text(ticket.reason) or BLANK_FIELD),
         ("Ticket", sanitize_text(ticket.id) or BLANK_FIELD),
         ("Requested by", sanitize_text(ticket.requester) or BLANK_FIELD),
-        ("Approved by, on", BLANK_FIELD),
-        ("Window", sanitize_text(ticket.window) or BLANK_FIELD),
-        ("Duration", f"{minutes} minutes are enough, {story.minutes} for each host, once the files are there."),
+        ("Approver and date", BLANK_FIELD),
+        ("Change window", sanitize_text(ticket.window) or BLANK_FIELD),
+        ("Duration", duration),
         ("Hosts", ", ".join(host.name for host in change.hosts)),
-        ("Risk", story.risk),
-        ("Restarts", story.restarts),
-        ("Not available", story.downtime),
-        ("Checked by", f"{_CHECKED} “{runbook.format_healthy_message(change)}”"),
-        ("Way back", " ".join(filter(None, (undo, story.way_back, story.way_back_ends)))),
-        ("If a host fails", story.if_it_fails),
+        ("Risk", narrative.risk),
+        ("Downtime", narrative.downtime),
+        ("Restarts", narrative.restarts),
+        ("Control planes", narrative.control_plane_requirements),
+        ("Private keys", private_keys.summarize_private_keys(change)),
+        ("CA key", private_keys.summarize_ca_key(change)),
+        *_list_fingerprint_rows(change),
+        ("Verification", verification),
+        ("Rollback plan", rollback_plan),
+        ("If a host fails", narrative.failure_handling),
     )
+    spec_edits = diff_section.summarize_spec_edits(change)
     return (
-        Paragraph(story.summary),
-        *([BulletList(edits)] if edits else []),
-        Table("What a decision needs", ("Question", "Answer"), rows),
+        Paragraph(narrative.summary),
+        *([BulletList(spec_edits)] if spec_edits else []),
+        Table("Change details", ("Item", "Details"), tuple((label, value) for label, value in rows if value)),
     )
 
 
-def _certificates(change: ChangeRecord) -> tuple[Block, ...]:
-    first = change.first_expiring_host.first_expiry
-    idle = {each.name for each in change.member_endpoints} - {host.name for host in change.hosts}
-    others = " Hosts that take no part in this change may be due earlier: `bundlegen status`." if idle else ""
-    reminders = " and ".join(tables.format_date(first - timedelta(days=days)) for days in REMINDER_DAYS)
+def _list_fingerprint_rows(change: ChangeRecord) -> Iterator[tuple[str, str]]:
+    """Yield the summary rows that identify the snapshot of a restore and the CAs of a CA rotation."""
+    if change.snapshot:
+        yield "Snapshot SHA-256", f"`{change.snapshot}`"
+    if change.ca_round:
+        yield "New CA SHA-256", f"`{change.ca.sha256_fingerprint}`"
+        if len(change.cas) > 1:
+            yield "Old CA SHA-256", f"`{change.cas[-1].sha256_fingerprint}`"
+
+
+def _build_diff_section(change: ChangeRecord) -> Iterator[DocumentSection]:
+    """Yield the "What changes" section, unless there is no earlier change to compare with."""
+    blocks = diff_section.build_diff_blocks(change)
+    if blocks:
+        yield DocumentSection("changes", "What changes", blocks)
+
+
+def _build_topology(change: ChangeRecord) -> tuple[Block, ...]:
     return (
-        diagrams.draw_validity_timeline(change),
-        Paragraph(
-            f"Renew before {tables.format_date(first)}, with `bundlegen renew SPEC`. `{layout.RECORD_CALENDAR}` puts "
-            f"reminders on {reminders} ({REMINDER_DAYS[0]} and {REMINDER_DAYS[1]} days ahead) and the expiry itself into a "
-            f"calendar.{others}"
-        ),
-        *tables.build_certificate_tables(change),
+        diagrams.draw_cluster_diagram(change),
+        tables.build_members_table(change),
+        tables.build_connections_table(change),
     )
 
 
-def _changes(change: ChangeRecord) -> Iterator[DocumentSection]:
-    changes = diff_section.build_diff_blocks(change)
-    if changes:
-        yield DocumentSection("changes", "What changes", changes)
+def _build_certificates(change: ChangeRecord) -> tuple[Block, ...]:
+    """Build the validity timeline, the renewal advice and the certificate tables."""
+    expiry = change.first_expiring_host.first_expiry
+    reminder_dates = " and ".join(tables.format_date(expiry - timedelta(days=days)) for days in REMINDER_DAYS)
+    advice = (
+        f"Renew the certificates before {tables.format_date(expiry)} with `bundlegen renew cluster.yaml`. Import "
+        f"`{layout.RECORD_CALENDAR}` into your calendar to add the expiry date and reminders on {reminder_dates} "
+        f"({REMINDER_DAYS[0]} and {REMINDER_DAYS[1]} days before)."
+    )
+    if {member.name for member in change.member_endpoints} - {host.name for host in change.hosts}:
+        advice += " Certificates on hosts outside this change may expire earlier. Check them with `bundlegen status`."
+    return (diagrams.draw_validity_timeline(change), Paragraph(advice), *tables.build_certificate_tables(change))
 
 
-def _base(change: ChangeRecord) -> Iterator[DocumentSection]:
-    """What an image is made with."""
+def _build_base_section(change: ChangeRecord) -> Iterator[DocumentSection]:
+    """Yield the section on golden images if the change has a base bundle."""
     if change.base is not None:
-        files = f"Files of {change.base.bundle} ({text.format_size(change.base.size)})"
-        blocks = render_blocks("base", bundle=change.base, images=change.images, here=runbook.IN_BUNDLE_DIRECTORY)
-        table = tables.build_file_table(files, change.base.files)
-        yield DocumentSection("base", "The image that hosts share", (*blocks, table))
+        blocks = render_blocks("base", bundle=change.base, images=change.images)
+        caption = f"Files in {change.base.bundle} ({text.format_size(change.base.size)})"
+        table = tables.build_file_table(caption, change.base.files)
+        yield DocumentSection("base", "Base bundle for golden images", (*blocks, table))
 
 
-def _secrets(change: ChangeRecord) -> tuple[Block, ...]:
-    keys = [(host, [file for file in host.files if file.secret]) for host in change.hosts]
-    return (
-        *render_blocks("secrets", change=change),
-        Table(
-            "Private keys per bundle",
-            ("Bundle", "Number", "Files"),
-            tuple(
-                (f"`{host.bundle}`", str(len(files)), ", ".join(f"`{file.path}`" for file in files))
-                for host, files in keys
-            ),
-            bulky=True,
-        ),
-    )
+def _build_checksums(change: ChangeRecord) -> tuple[Block, ...]:
+    """Build the checksum table and the commands that prove that the files are the approved ones."""
+    rows = tuple((f"`{file.name}`", str(file.size), f"`{file.sha256}`") for file in change.transfer_files)
+    return (Table("Files to transfer", ("File", "Bytes", "SHA-256"), rows), *render_blocks("checksums", change=change))
 
 
-def _checksums(change: ChangeRecord) -> tuple[Block, ...]:
-    """How the files are known to be the ones that were approved."""
-    rows = tuple((f"`{each.name}`", str(each.size), f"`{each.sha256}`") for each in change.transfer_files)
-    caption = "SHA-256 of what is carried" if change.images else "SHA-256 of the bundles"
-    return (Table(caption, ("File", "Bytes", "SHA-256"), rows), *render_blocks("checksums", change=change))
-
-
-def _versions(change: ChangeRecord) -> tuple[Block, ...]:
-    rows = [
+def _build_versions(change: ChangeRecord) -> tuple[Block, ...]:
+    """Build the table of software versions and the note on the installer and the total size."""
+    rows = (
         ("Kubernetes", change.kubernetes_version),
         ("etcd image", f"`{change.etcd_image}`"),
-        *((name, version) for name, version in change.versions.items()),
-        (f"`{change.installer.file}`, SHA-256", f"`{change.installer.sha256}`"),
-    ]
-    sizes = sum(host.size for host in change.hosts)
-    images = (
-        f", `{change.images.file}`, which all of them need, {text.format_size(change.images.size)}"
-        if change.images
-        else ""
+        *change.versions.items(),
+        (f"`{change.installer.file}` (SHA-256)", f"`{change.installer.sha256}`"),
     )
-    return (
-        Table("What had a part in this change", ("What", "Version"), tuple(rows)),
-        Paragraph(
-            f"`{change.installer.file}` is the same in every bundle of bundlegen {change.versions['bundlegen']}: "
-            f"reviewed once, known by its hash. The bundles are {text.format_size(sizes)} together{images}."
-        ),
+    note = (
+        f"`{change.installer.file}` is identical in every bundle built by bundlegen {change.versions['bundlegen']}, so "
+        "you can review it once and recognize it by its checksum. The total size of the bundles is "
+        f"{text.format_size(sum(host.size for host in change.hosts))}."
     )
+    if change.images:
+        note += f" Every bundle also needs `{change.images.file}` ({text.format_size(change.images.size)})."
+    return (Table("Software used in this change", ("Component", "Version"), rows), Paragraph(note))

@@ -1,4 +1,4 @@
-"""Records and receipts from disk, and the text file for node-exporter to disk."""
+"""File I/O for the record package: reading change records and receipts, and writing metrics."""
 
 from __future__ import annotations
 
@@ -17,79 +17,99 @@ from bundlegen.record.schema import ChangeRecord
 from bundlegen.system.files import open_regular_file
 
 MAX_RECORD_BYTES: Final = 512 << 20
-"""Above that of a cluster with as many hosts as are possible: each member is listed with the names of all."""
-_READABLE: Final = 0o644
+"""Enough for the max_bytes allowed cluster. The size grows quadratically, as each member lists all the others."""
+_METRICS_MODE: Final = 0o644
 
 
 def load_change_record(path: Path) -> ChangeRecord:
-    """The record at ``path``: ``change.json``, or the folder it is in. Raises UsageError and VerificationError."""
+    """Load a change record from ``change.json`` or from the change directory that contains it.
+
+    Raises:
+        UsageError: The file cannot be read.
+        VerificationError: The file is not a valid change record.
+    """
     file = path / layout.RECORD_JSON if path.is_dir() else path
     try:
         with open_regular_file(file) as stream:
             content = stream.read(min(os.fstat(stream.fileno()).st_size, MAX_RECORD_BYTES) + 1)
     except OSError as error:
-        raise UsageError(f"cannot read {file}: {error.strerror}", hint="name a change folder, or its record") from error
+        hint = f"specify a change directory or its {layout.RECORD_JSON}"
+        raise UsageError(f"cannot read {file}: {error.strerror}", hint=hint) from error
     try:
         if len(content) <= MAX_RECORD_BYTES:
             return ChangeRecord.model_validate_json(content)
     except ValidationError as error:
-        first = error.errors()[0]
-        where = ".".join(map(str, first["loc"]))
-        raise VerificationError(f"{file} is not the record of a change: {where}: {first['msg']}") from error
-    raise VerificationError(f"{file} is too large for the record of a change")
+        first_error = error.errors()[0]
+        location = ".".join(map(str, first_error["loc"]))
+        raise VerificationError(f"{file} is not a valid change record: {location}: {first_error['msg']}") from error
+    raise VerificationError(f"{file} is too large to be a change record")
 
 
-def read_receipt_files(paths: Iterable[Path], largest: int) -> Iterator[tuple[str, bytes]]:
-    """The receipts at ``paths`` as (name, content): files, and folders with what is below them. Raises UsageError.
+def read_receipt_files(paths: Iterable[Path], max_bytes: int) -> Iterator[tuple[str, bytes]]:
+    """Yield ``(file name, content)`` for each receipt file, searching directories recursively.
 
-    Of one that is larger than ``largest`` there is one byte more than that.
+    Args:
+        paths: Receipt files, or directories that contain them.
+        max_bytes: The size limit. At most one byte more is read, so that the caller can detect an oversized file.
 
-    Of a folder every ``.json`` counts, but for hidden ones, which some systems put beside each file.
+    Raises:
+        UsageError: A path cannot be read, or a directory contains no receipts.
     """
     for path in paths:
-        files = list(_below(path)) if path.is_dir() else [path]
+        files = list(_find_receipt_files(path)) if path.is_dir() else [path]
         if not files:
-            raise UsageError(f"no receipt in {path}, nor below it", hint="receipts end in .json")
+            raise UsageError(
+                f"no receipts found in {path} or its subdirectories", hint="receipt file names end in .json"
+            )
         for file in files:
-            yield str(file), _content(file, largest)
+            yield str(file), _read_limited(file, max_bytes)
 
 
-def _below(folder: Path) -> Iterator[Path]:
-    """The receipts in the folder and all folders below it, in order; links to folders are not followed."""
+def _find_receipt_files(directory: Path) -> Iterator[Path]:
+    """Yield the ``.json`` files below a directory in sorted order, without following links to directories.
 
-    def refuse(error: OSError) -> None:
-        raise _unreadable(Path(error.filename), error) from error
+    Hidden files are skipped, because some operating systems create one next to every file.
+    """
 
-    for place, folders, files in os.walk(folder, onerror=refuse):
-        folders.sort()
-        yield from (Path(place) / name for name in sorted(files) if name.endswith(".json") and name[0] != ".")
+    def raise_read_error(error: OSError) -> None:
+        raise _make_read_error(Path(error.filename), error) from error
+
+    for parent, subdirectories, names in os.walk(directory, onerror=raise_read_error):
+        subdirectories.sort()
+        yield from (Path(parent) / name for name in sorted(names) if name.endswith(".json") and name[0] != ".")
 
 
-def _content(file: Path, largest: int) -> bytes:
+def _read_limited(file: Path, max_bytes: int) -> bytes:
     try:
         with open_regular_file(file) as stream:
-            return stream.read(largest + 1)
+            return stream.read(max_bytes + 1)
     except OSError as error:
-        raise _unreadable(file, error) from error
+        raise _make_read_error(file, error) from error
 
 
-def _unreadable(file: Path, error: OSError) -> UsageError:
-    return UsageError(f"cannot read {file}: {error.strerror}", hint="name receipts, or their folder")
+def _make_read_error(file: Path, error: OSError) -> UsageError:
+    return UsageError(
+        f"cannot read {file}: {error.strerror}", hint="specify receipt files or a directory that contains them"
+    )
 
 
 def write_metrics(path: Path, text: str) -> None:
-    """Put ``text`` at ``path`` in one step, readable by node-exporter. Raises OutputError."""
-    name = ""
+    """Write a metrics file atomically and make it readable by node-exporter.
+
+    Raises:
+        OutputError: The file cannot be written.
+    """
+    temporary_path = ""
     try:
-        handle, name = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
-        with os.fdopen(handle, "w", encoding="utf-8") as stream:
+        descriptor, temporary_path = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
+        with os.fdopen(descriptor, "w", encoding="utf-8") as stream:
             stream.write(text)
-            os.fchmod(stream.fileno(), _READABLE)
-        Path(name).replace(path)
+            os.fchmod(stream.fileno(), _METRICS_MODE)
+        Path(temporary_path).replace(path)
     except OSError as error:
-        if name:
+        if temporary_path:
             with suppress(OSError):
-                Path(name).unlink()
+                Path(temporary_path).unlink()
         raise OutputError(
-            f"cannot write {path}: {error.strerror}", hint="choose another file with --metrics"
+            f"cannot write {path}: {error.strerror}", hint="specify a writable path with --metrics"
         ) from error

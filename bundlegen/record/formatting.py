@@ -1,4 +1,4 @@
-"""Words that the record is made of. Pure."""
+"""Text helpers for the change record."""
 
 from __future__ import annotations
 
@@ -8,23 +8,24 @@ from typing import Final
 
 from bundlegen.system.text import strip_invisible_characters
 
-_FORMULA: Final = re.compile(r"[=+@-](?![0-9.]*$)")
+_SPREADSHEET_FORMULA: Final = re.compile(r"[=+@-](?![0-9.]*$)")
 
 
 def join_with_and(names: Sequence[str]) -> str:
-    """``infra0``, ``infra0 and infra1``, ``infra0, infra1 and infra2``."""
+    """Join names into an English list, such as ``infra0, infra1 and infra2``."""
     return " and ".join([", ".join(names[:-1]), names[-1]] if len(names) > 1 else names)
 
 
 def quorum_size(members: int) -> int:
-    """How many of ``members`` must serve for the cluster to work."""
+    """Return the number of members that form a majority in a cluster of the given size."""
     return members // 2 + 1
 
 
 def sanitize_text(text: str) -> str:
-    """Text that was made elsewhere, in one line, and without what would be taken for code, or hides from the reader.
+    """Make untrusted text safe to show in the record.
 
-    Spreadsheets calculate what begins with these marks, unless it is quoted.
+    The result is one line without backticks or invisible characters. Text that a spreadsheet would evaluate as a
+    formula gets a leading quote.
     """
-    shown = strip_invisible_characters(text.replace("`", "'"))
-    return f"'{shown}" if _FORMULA.match(shown) else shown
+    sanitized = strip_invisible_characters(text.replace("`", "'"))
+    return f"'{sanitized}" if _SPREADSHEET_FORMULA.match(sanitized) else sanitized

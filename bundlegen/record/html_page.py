@@ -1,76 +1,70 @@
-"""The record as one self-contained HTML page (``templates/change/page.html.j2``), and where long words break. Pure."""
+"""HTML rendering of the change record as one self-contained page (``templates/change/page.html.j2``)."""
 
 from __future__ import annotations
 
 import re
 from functools import lru_cache
-from itertools import groupby
 from typing import Final
 
 from markupsafe import escape
 
-from bundlegen.record.blocks import Block, CommandBlock, Document, DocumentSection, Table, split_code_spans
+from bundlegen.record.blocks import EXPECTED_OUTPUT_LABEL, Document, Table, split_code_spans
+from bundlegen.record.steps import merge_host_commands
 from bundlegen.system.jinja import get_jinja_environment
 
-_WHOLE: Final = 16
-_PIECE: Final = 32
-_SPACE: Final = re.compile(r"(\s+)")
-_PARTS: Final = re.compile(r"[./:=,@_-]*[^./:=,@_-]+[./:=,@_-]*|.+")
-_REMEMBERED: Final = 1024
-"""Texts: what a table says of one host it says of the next, sums apart."""
+_MAX_UNBROKEN_WORD: Final = 16
+_MAX_SEGMENT: Final = 32
+_WHITESPACE: Final = re.compile(r"(\s+)")
+_WORD_SEGMENT: Final = re.compile(r"[./:=,@_-]*[^./:=,@_-]+[./:=,@_-]*|.+")
+_CACHE_SIZE: Final = 1024
+"""Apart from checksums, most table cells repeat for every host."""
 
 
 def render_html(document: Document) -> str:
-    """``change.html``."""
-    values = {
+    """Render a document as the text of ``change.html``."""
+    variables = {
         "document": document,
-        "groups": _groups,
-        "kind": lambda block: type(block).__name__,
-        "inline": inline,
+        "merge_host_commands": merge_host_commands,
+        "block_type": lambda block: type(block).__name__,
+        "inline": _render_inline,
         "is_wide": _is_wide,
+        "expected_output_label": EXPECTED_OUTPUT_LABEL,
     }
-    return get_jinja_environment().get_template("change/page.html.j2").render(values)
+    return get_jinja_environment().get_template("change/page.html.j2").render(variables)
 
 
-def _groups(section: DocumentSection) -> list[tuple[bool, list[Block]]]:
-    """The blocks in their order, commands that follow one another together: (are they commands, the blocks)."""
-    found = groupby(section.blocks, lambda block: isinstance(block, CommandBlock))
-    return [(are_commands, list(blocks)) for are_commands, blocks in found]
-
-
-@lru_cache(maxsize=_REMEMBERED)
-def inline(text: str) -> str:
-    """``text`` escaped, with its code marked as such, and long words told where they may be broken."""
+@lru_cache(maxsize=_CACHE_SIZE)
+def _render_inline(text: str) -> str:
+    """Escape a text, wrap its code spans in ``<code>``, and mark where long words may break."""
     return "".join(
-        f"<code>{breakable(words)}</code>" if code else breakable(words) for code, words in split_code_spans(text)
+        f"<code>{_escape_with_breaks(span)}</code>" if is_code else _escape_with_breaks(span)
+        for is_code, span in split_code_spans(text)
     )
 
 
 def _is_wide(table: Table) -> bool:
-    """Whether its rows need a wide window to be read side by side."""
+    """Return whether a table is too wide for a narrow window, where each row is then shown as a card."""
     return len(table.header) > 2 or any(
-        len(word) > _PIECE for row in table.rows for cell in row for word in cell.split()
+        len(word) > _MAX_SEGMENT for row in table.rows for cell in row for word in cell.split()
     )
 
 
-def breakable(text: str) -> str:
-    """``text`` escaped; a word that a narrow column cannot hold may be broken after a mark, or in equal pieces.
-
-    A break is offered and not made: what is copied from the page is the word as it is.
-    """
-    return "".join(_broken(word) for word in _SPACE.split(text))
+def _escape_with_breaks(text: str) -> str:
+    """Escape a text and insert ``<wbr>`` into long words, which does not alter text that is copied from the page."""
+    return "".join(_escape_word(word) for word in _WHITESPACE.split(text))
 
 
-def _broken(word: str) -> str:
-    if len(word) <= _WHOLE:
-        return _unbroken(word)
+def _escape_word(word: str) -> str:
+    """Escape a word. If it is long, let it break after punctuation, or at fixed intervals where it has none."""
+    if len(word) <= _MAX_UNBROKEN_WORD:
+        return _escape_without_breaks(word)
     return "<wbr>".join(
-        _unbroken(part[start : start + _PIECE])
-        for part in _PARTS.findall(word)
-        for start in range(0, len(part), _PIECE)
+        _escape_without_breaks(segment[start : start + _MAX_SEGMENT])
+        for segment in _WORD_SEGMENT.findall(word)
+        for start in range(0, len(segment), _MAX_SEGMENT)
     )
 
 
-def _unbroken(word: str) -> str:
-    """A browser breaks words after their hyphens, at the end too where something follows: ``--`` before its name."""
-    return f'<span class="whole">{escape(word)}</span>' if "-" in word[:-1] else str(escape(word))
+def _escape_without_breaks(word: str) -> str:
+    """Escape a word and keep the browser from breaking it at a hyphen, such as between ``--`` and an option name."""
+    return f'<span class="nowrap">{escape(word)}</span>' if "-" in word[:-1] else str(escape(word))

@@ -1,58 +1,83 @@
-"""The record as Markdown that pastes into ServiceNow, Jira and GitLab: plain tables, fenced commands, no HTML. Pure."""
+"""Markdown rendering of the change record.
+
+The output uses plain tables and fenced code blocks but no HTML, so it can be pasted into ServiceNow, Jira and GitLab.
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
-from bundlegen.record.blocks import Block, BulletList, CommandBlock, Document, Paragraph, Table, split_code_spans
+from bundlegen.record.blocks import (
+    EXPECTED_OUTPUT_LABEL,
+    Block,
+    BulletList,
+    CommandBlock,
+    Document,
+    ExpectedOutput,
+    Paragraph,
+    Table,
+    split_code_spans,
+)
+from bundlegen.record.steps import merge_host_commands
 
-_SPECIAL = re.compile(r"([\\`*_{}\[\]<>#|~])")
+_SPECIAL_CHARACTER = re.compile(r"([\\`*_{}\[\]<>#|~])")
 
 
 def render_markdown(document: Document) -> str:
-    """``CHANGE.md``."""
-    parts = [f"# {inline(document.title)}"]
+    """Render a document as the text of ``CHANGE.md`` or its annex."""
+    chunks = [f"# {_render_inline(document.title)}"]
     for section in document.sections:
-        parts.append(f"## {inline(section.title)}")
-        parts += [part for block in section.blocks for part in _block(block)]
-    return "\n\n".join(parts) + "\n"
+        chunks.append(f"## {_render_inline(section.title)}")
+        for block in merge_host_commands(section.blocks):
+            chunks += _render_block(block)
+    return "\n\n".join(chunks) + "\n"
 
 
-def inline(text: str) -> str:
-    """``text`` with everything escaped that Markdown would read as its own; code in backticks."""
-    return "".join(f"`{words}`" if code else _SPECIAL.sub(r"\\\1", words) for code, words in split_code_spans(text))
+def _render_inline(text: str) -> str:
+    """Escape Markdown syntax in a text, but keep its code spans."""
+    return "".join(f"`{span}`" if is_code else _escape(span) for is_code, span in split_code_spans(text))
 
 
-def _block(block: Block) -> Iterator[str]:
+def _escape(text: str) -> str:
+    return _SPECIAL_CHARACTER.sub(r"\\\1", text)
+
+
+def _render_block(block: Block) -> Iterator[str]:
+    """Yield the Markdown of a block as chunks that the caller separates with blank lines."""
     if isinstance(block, Paragraph):
-        yield inline(block.text)
+        yield _render_inline(block.text)
     elif isinstance(block, BulletList):
-        yield "\n".join(f"* {inline(item)}" for item in block.items)
+        yield "\n".join(f"* {_render_inline(item)}" for item in block.items)
     elif isinstance(block, Table):
-        yield f"**{inline(block.caption)}**" if "`" not in block.caption else inline(block.caption)
-        yield _table(block)
+        caption = _render_inline(block.caption)
+        yield caption if "`" in block.caption else f"**{caption}**"
+        yield _render_table(block)
     elif isinstance(block, CommandBlock):
-        yield f"{inline(block.where)}:"
+        yield f"{_render_inline(block.where)}:"
         yield f"```sh\n{block.text}\n```"
-        if block.expected_output:
-            lines = "\n".join(block.expected_output)
-            yield "It says (… stands for anything):"
-            yield f"```text\n{lines}\n```"
+        yield from _render_expected_output(block.expected_output)
+    elif isinstance(block, ExpectedOutput):
+        yield from _render_expected_output(block.lines)
     else:
-        yield f"**{inline(block.title)}** (drawn in change.html)"
-        yield inline(block.alt_text)
+        yield f"**{_render_inline(block.title)}** (drawn in change.html)"
+        yield _render_inline(block.alt_text)
 
 
-def _table(table: Table) -> str:
-    rows = [table.header, ("---",) * len(table.header), *table.rows]
-    cells = [row if index == 1 else tuple(_cell(cell) for cell in row) for index, row in enumerate(rows)]
-    return "\n".join(f"| {' | '.join(row)} |" for row in cells)
+def _render_expected_output(lines: Sequence[str]) -> Iterator[str]:
+    if lines:
+        yield EXPECTED_OUTPUT_LABEL
+        yield "\n".join(("```text", *lines, "```"))
 
 
-def _cell(text: str) -> str:
-    # Inside a table a bar ends the cell even in code.
+def _render_table(table: Table) -> str:
+    header, *rows = ([_render_cell(cell) for cell in row] for row in (table.header, *table.rows))
+    separator = ["---"] * len(header)
+    return "\n".join(f"| {' | '.join(cells)} |" for cells in (header, separator, *rows))
+
+
+def _render_cell(text: str) -> str:
+    # In a table, a pipe ends the cell even inside a code span.
     return "".join(
-        f"`{words.replace('|', '&#124;')}`" if code else _SPECIAL.sub(r"\\\1", words)
-        for code, words in split_code_spans(text)
+        f"`{span.replace('|', '&#124;')}`" if is_code else _escape(span) for is_code, span in split_code_spans(text)
     )

@@ -1,6 +1,6 @@
-"""The answers of ``reconcile`` and ``status`` as node-exporter's textfile collector reads them. Pure.
+"""Prometheus metrics of ``reconcile`` and ``status``, for node-exporter's textfile collector.
 
-The names of the two differ: the collector takes no metric from two files with the same labels.
+The two commands use different metric names, because the collector rejects a series that appears in two files.
 """
 
 from __future__ import annotations
@@ -14,96 +14,104 @@ from bundlegen.record.status import ClusterStatus
 
 _FAULTS = ("unreadable", "altered", "foreign", "replayed")
 Metric: TypeAlias = tuple[str, str, list[tuple[dict[str, str], int]]]
-"""Its name, what it means, and each value with its labels."""
+"""The name of a gauge, its help text, and its samples as (labels, value)."""
 
 
-def render_reconcile_metrics(change: ChangeRecord, found: ReconcileResult) -> str:
-    """The text file: times and not days, so that it stays true as it grows old."""
-    common = {"cluster": change.cluster, "change": change.change}
-    return _text(
+def render_reconcile_metrics(change: ChangeRecord, result: ReconcileResult) -> str:
+    """Render the metrics file of ``reconcile``.
+
+    Expiries are timestamps instead of remaining days, so that the file stays correct as it ages.
+    """
+    faults = [rejection.fault for rejection in result.rejected]
+    labels = {"cluster": change.cluster, "change": change.change}
+    return _render_metrics(
         (
             "bundlegen_host_installed",
-            "Whether the newest receipt says that the host runs this change.",
-            [({**common, "host": each.host}, int(each.state == "installed")) for each in found.hosts],
+            "Whether the host's latest receipt shows that this change is installed.",
+            [({**labels, "host": outcome.host}, int(outcome.state == "installed")) for outcome in result.hosts],
         ),
         (
             "bundlegen_certificate_not_after_seconds",
-            "When the first certificate of the host expires.",
-            [({**common, "host": host.name}, int(host.first_expiry.timestamp())) for host in change.hosts],
+            "Earliest expiry of the host's certificates, in Unix time.",
+            [({**labels, "host": host.name}, int(host.first_expiry.timestamp())) for host in change.hosts],
         ),
         (
             "bundlegen_receipts_refused",
-            "Receipts that do not count, by what is wrong with them.",
-            [({**common, "fault": fault}, sum(each.fault == fault for each in found.rejected)) for fault in _FAULTS],
+            "Number of rejected receipts, by fault.",
+            [({**labels, "fault": fault}, faults.count(fault)) for fault in _FAULTS],
         ),
         (
             "bundlegen_change_complete",
-            "Whether every host runs this change and no receipt was refused.",
-            [(common, int(found.is_complete))],
+            "Whether this change is installed on every host and no receipt was rejected.",
+            [(labels, int(result.is_complete))],
         ),
     )
 
 
 def render_status_metrics(clusters: Iterable[ClusterStatus]) -> str:
-    """The text file of ``status``. What is not known of a cluster has no line, but for that it is not known."""
+    """Render the metrics file of ``status``. An unreadable cluster appears only in ``bundlegen_store_readable``."""
     clusters = tuple(clusters)
-    known = tuple(cluster for cluster in clusters if not cluster.problem)
-    changed = tuple(cluster for cluster in known if cluster.latest_change_number)
-    return _text(
+    readable = tuple(cluster for cluster in clusters if not cluster.problem)
+    with_changes = tuple(cluster for cluster in readable if cluster.latest_change_number)
+    return _render_metrics(
         (
             "bundlegen_store_readable",
-            "Whether the store of the cluster could be read.",
-            [({"cluster": each.name}, int(not each.problem)) for each in clusters],
+            "Whether the cluster's store could be read.",
+            [({"cluster": cluster.name}, int(not cluster.problem)) for cluster in clusters],
         ),
         (
             "bundlegen_store_certificate_not_after_seconds",
-            "When the first certificate of the host expires, of those that it is known to have, or was made last.",
+            "Earliest expiry of the host's installed certificates (without receipts: the latest issued), in Unix time.",
             [
-                ({"cluster": each.name, "host": host.host}, int(host.first_expiry.timestamp()))
-                for each in known
-                for host in each.hosts
+                ({"cluster": cluster.name, "host": host.host}, int(host.first_expiry.timestamp()))
+                for cluster in readable
+                for host in cluster.hosts
             ],
         ),
         (
             "bundlegen_store_ca_not_after_seconds",
-            "When the CA of the cluster expires.",
-            [({"cluster": each.name}, int(each.ca_expiry.timestamp())) for each in known if each.ca_expiry],
+            "Expiry of the cluster's CA certificate, in Unix time.",
+            [
+                ({"cluster": cluster.name}, int(cluster.ca_expiry.timestamp()))
+                for cluster in readable
+                if cluster.ca_expiry
+            ],
         ),
         (
             "bundlegen_store_newest_change",
-            "The number of the newest change of the cluster.",
-            [({"cluster": each.name}, each.latest_change_number) for each in changed],
+            "Sequence number of the cluster's latest change.",
+            [({"cluster": cluster.name}, cluster.latest_change_number) for cluster in with_changes],
         ),
         (
             "bundlegen_store_newest_change_bundles",
-            "How many hosts have a bundle of the newest change.",
-            [({"cluster": each.name}, len(each.hosts_with_bundle)) for each in changed],
+            "Number of hosts that have a bundle in the latest change.",
+            [({"cluster": cluster.name}, len(cluster.hosts_with_bundle)) for cluster in with_changes],
         ),
         (
             "bundlegen_store_newest_change_ran",
-            "How many of them have run it, by the receipts that the store has taken in.",
-            [({"cluster": each.name}, len(each.hosts_that_ran)) for each in changed],
+            "Number of hosts that have run the latest change, according to the imported receipts.",
+            [({"cluster": cluster.name}, len(cluster.hosts_that_ran)) for cluster in with_changes],
         ),
     )
 
 
-def _text(*metrics: Metric) -> str:
-    """Each metric, unless it has no value."""
+def _render_metrics(*metrics: Metric) -> str:
+    """Render gauges in the Prometheus text format, omitting those without samples."""
     lines: list[str] = []
-    for name, words, values in metrics:
-        if values:
-            lines += [f"# HELP {name} {words}", f"# TYPE {name} gauge"]
-            lines += (_line(name, labels, value) for labels, value in values)
+    for name, help_text, samples in metrics:
+        if samples:
+            lines += [f"# HELP {name} {help_text}", f"# TYPE {name} gauge"]
+            lines += (_format_sample(name, labels, value) for labels, value in samples)
     return "\n".join(lines) + "\n"
 
 
-def _line(name: str, labels: dict[str, str], value: int) -> str:
-    inside = ",".join(f'{label}="{_escaped(text)}"' for label, text in labels.items())
-    return f"{name}{{{inside}}} {value}"
+def _format_sample(name: str, labels: dict[str, str], value: int) -> str:
+    label_list = ",".join(f'{label}="{_escape_label_value(text)}"' for label, text in labels.items())
+    return f"{name}{{{label_list}}} {value}"
 
 
-def _escaped(text: str) -> str:
-    # A folder's name is bytes, of which some need not be text.
+def _escape_label_value(text: str) -> str:
+    # A cluster name comes from a directory name, which may not be valid UTF-8.
     return (
         text.encode("utf-8", "backslashreplace").decode().replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
     )

@@ -1,4 +1,4 @@
-"""What a change board is told that depends on the operation: short texts, which the document arranges. Pure."""
+"""The parts of the change record that depend on the operation."""
 
 from __future__ import annotations
 
@@ -11,38 +11,53 @@ from bundlegen.record.schema import RecordHost
 
 
 class Narrative(NamedTuple):
-    """The texts of one change.
+    """The operation-specific texts and steps of one change record.
 
-    ``summary``: what it does, and how. ``risk``: low, medium or high, and why. ``order``: in which order the bundles
-    are run. ``on_host``: what happens on a host, in a few words. ``way_back``: who takes the change back after success,
-    and how; ``way_back_ends``: until when; ``cannot_undo``: what stays nevertheless.
-
-    ``preparation``: what is done before the checks. ``preflight``: whether that can pass before the first bundle runs;
-    ``late_checks``: a sentence on hosts where it passes only later. ``first``: commands before the bundles run.
-    ``option``: what the operator confirms with each bundle. ``says``: by host, what its run says at the end, where
-    that is not that all members are healthy. ``afterwards``: what is done when the last bundle has run.
-    ``minutes``: how long a host takes at most, as a rule. ``undone_by_bundle``, ``undone_by_copy``: whether the bundle,
-    and the copy that it leaves on its host, take the change back.
+    Attributes:
+        summary: What the change does, and how.
+        risk: "Low", "Medium" or "High", followed by the reason.
+        downtime: When the cluster is unavailable, if at all.
+        restarts: Which services restart on which hosts.
+        quorum_impact: How the change affects quorum, and how the bundles protect it.
+        failure_handling: What a failed bundle does, and what the operator does next.
+        run_order: The order in which to run the bundles.
+        describe_host_action: Returns a short phrase that says what happens on the given host.
+        rollback_plan: How to roll back after the change has succeeded.
+        irreversible_effects: What a rollback does not undo.
+        control_plane_requirements: What the control planes need for this change, for the approval summary.
+        preparation_steps: What to do before the pre-change checks.
+        can_preflight_in_advance: Whether the preflight checks can pass before the first bundle runs.
+        deferred_preflight_note: Which hosts pass their preflight checks only later, and when.
+        pre_install_steps: What to do immediately before the bundles run.
+        confirmation_option: The installer option that the operator must pass to each member's bundle.
+        health_summaries: By host name, the health summary that the install prints, if it is not "the cluster is
+            healthy". The wildcard alone means that the summary cannot be predicted.
+        post_install_steps: What to do after the last bundle has run.
+        minutes_per_host: The time to allow for each host.
+        can_roll_back_with_bundle: Whether the bundle's ``rollback`` reverts the change.
+        can_roll_back_with_installed_copy: Whether the copy of the installer on the host can also revert it.
+        rollback_limit: The point after which a rollback is no longer possible.
     """
 
     summary: str
     risk: str
     downtime: str
     restarts: str
-    quorum_kept: str
-    if_it_fails: str
-    order: str
-    on_host: Callable[[RecordHost], str]
-    way_back: str
-    cannot_undo: tuple[str, ...]
-    preparation: tuple[Block, ...] = ()
-    preflight: bool = True
-    late_checks: str = ""
-    first: tuple[Block, ...] = ()
-    option: str = ""
-    says: Mapping[str, str] = MappingProxyType({})
-    afterwards: tuple[Block, ...] = ()
-    minutes: int = 2
-    undone_by_bundle: bool = True
-    undone_by_copy: bool = True
-    way_back_ends: str = ""
+    quorum_impact: str
+    failure_handling: str
+    run_order: str
+    describe_host_action: Callable[[RecordHost], str]
+    rollback_plan: str
+    irreversible_effects: tuple[str, ...]
+    control_plane_requirements: str = ""
+    preparation_steps: tuple[Block, ...] = ()
+    can_preflight_in_advance: bool = True
+    deferred_preflight_note: str = ""
+    pre_install_steps: tuple[Block, ...] = ()
+    confirmation_option: str = ""
+    health_summaries: Mapping[str, str] = MappingProxyType({})
+    post_install_steps: tuple[Block, ...] = ()
+    minutes_per_host: int = 2
+    can_roll_back_with_bundle: bool = True
+    can_roll_back_with_installed_copy: bool = True
+    rollback_limit: str = ""

@@ -1,8 +1,8 @@
-"""Receipts, judged against the change they claim to be of. Pure.
+"""Reconciliation of host receipts with a change record.
 
-A receipt is JSON that a host wrote and people carried: nothing in it is believed that the record contradicts. Its own
-digest shows damage and careless editing; the digest of the receipt before, which each names, shows what was put in
-between. Neither is a signature: who can write on the host can write a receipt.
+A receipt is untrusted input and is rejected if it contradicts the record. Its own digest reveals damage and careless
+editing. It also contains the digest of the host's previous receipt, which reveals gaps and insertions. Neither digest
+is a signature: anyone who can write to the host can forge a receipt.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ from bundlegen.record.schema import ChangeRecord, RecordHost, Timestamp
 from bundlegen.store.entries import is_no_op_run, order_receipts
 from bundlegen.system.json_model import JsonModel
 
-_SEAL: Final = re.compile(r'  "receiptDigest": "([0-9a-f]{64})"\n}\n\Z')
+_DIGEST_TRAILER: Final = re.compile(r'  "receiptDigest": "([0-9a-f]{64})"\n}\n\Z')
 MAX_RECEIPT_BYTES: Final = 1 << 20
 
 Fault: TypeAlias = Literal["unreadable", "altered", "foreign", "replayed"]
 State: TypeAlias = Literal["installed", "failed", "undone", "missing"]
 
 
-class Changed(JsonModel):
-    """A file that the run changed: hashes before and after, None if there was none."""
+class ChangedFile(JsonModel):
+    """A file that a run changed, with its checksums before and after. Null means that the file did not exist."""
 
     path: str
     before: str | None
@@ -40,7 +40,7 @@ class Changed(JsonModel):
 
 
 class HostReceipt(JsonModel):
-    """What a host says of one run (templates/install/transaction/receipt.sh)."""
+    """A host's report of one installer run (written by templates/install/transaction/receipt.sh)."""
 
     format: Literal[1]
     cluster: str
@@ -55,14 +55,14 @@ class HostReceipt(JsonModel):
     outcome: str
     error: str
     machine_id: str
-    undone: tuple[str, ...] = Field(default=(), description="the changes that this run took back, newest first")
-    changed: tuple[Changed, ...]
+    undone: tuple[str, ...] = Field(default=(), description="the changes that this run rolled back, newest first")
+    changed: tuple[ChangedFile, ...]
     previous_receipt_digest: Sha256Hex | None
-    receipt_digest: Sha256Hex = Field(description="SHA-256 of everything before the line that names it")
+    receipt_digest: Sha256Hex = Field(description="SHA-256 of all lines before this field")
 
 
 class RejectedReceipt(RecordModel):
-    """A receipt that does not count, and why."""
+    """A rejected receipt and the reason for the rejection."""
 
     receipt: str
     fault: Fault
@@ -70,7 +70,7 @@ class RejectedReceipt(RecordModel):
 
 
 class HostOutcome(RecordModel):
-    """What is known of one host. ``receipt`` names the file that says it."""
+    """The state of one host. ``receipt`` is the file that shows it, and ``words`` is a description for people."""
 
     host: str
     state: State
@@ -82,7 +82,12 @@ class HostOutcome(RecordModel):
 
 
 class ReceiptFile(NamedTuple):
-    """A receipt as it was given. ``name``: of its file; ``file_digest``: the SHA-256 by which the next one names it."""
+    """A parsed receipt file.
+
+    Attributes:
+        name: The file name.
+        file_digest: The SHA-256 of the file, by which the host's next receipt refers to it.
+    """
 
     name: str
     receipt: HostReceipt
@@ -90,11 +95,15 @@ class ReceiptFile(NamedTuple):
 
 
 class ReconcileResult(NamedTuple):
-    """The whole answer. ``counted``: the receipts that do, in the order of their runs; also those of later changes
-    whose bundles have taken this one back.
+    """The result of reconciling receipts with a change.
 
-    ``others``: how many are of other changes of the cluster; a host keeps all its receipts in one folder. ``strays``:
-    the files that are no receipts at all.
+    Attributes:
+        hosts: The state of each host of the change.
+        rejected: The receipts that were rejected.
+        accepted: The valid receipts in run order, including those of later changes that rolled this one back.
+        other_change_count: The number of receipts for other changes of the cluster. These are expected, because a host
+            keeps all its receipts in one directory.
+        non_receipt_files: The input files that are not receipts.
     """
 
     hosts: tuple[HostOutcome, ...]
@@ -105,58 +114,69 @@ class ReconcileResult(NamedTuple):
 
     @property
     def is_complete(self) -> bool:
-        """Every host has run its bundle with success, and no receipt was refused."""
-        return not self.rejected and all(each.state == "installed" for each in self.hosts)
+        """Whether every host has run its bundle successfully and no receipt was rejected."""
+        return not self.rejected and all(host.state == "installed" for host in self.hosts)
 
 
 @dataclass
-class _Seen:
-    """What earlier receipts were, so that a second of the same is noticed."""
+class _SeenReceipts:
+    """Indexes of the receipts processed so far, used to detect replays."""
 
-    digests: dict[str, str] = field(default_factory=dict)
-    machines: dict[str, str] = field(default_factory=dict)
-    followers: dict[tuple[str, str, str | None], str] = field(default_factory=dict)
+    names_by_digest: dict[str, str] = field(default_factory=dict)
+    hosts_by_machine_id: dict[str, str] = field(default_factory=dict)
+    names_by_predecessor: dict[tuple[str, str, str | None], str] = field(default_factory=dict)
 
 
-def reconcile_receipts(change: ChangeRecord, given: Iterable[tuple[str, bytes]], now: datetime) -> ReconcileResult:
-    """Judge the receipts ``given`` as (name, content) against ``change``."""
-    refused: list[RejectedReceipt] = []
-    read: list[ReceiptFile] = []
-    strays: list[str] = []
-    for name, content in given:
-        found = _read(name, content)
-        if _is_stray(content):
-            strays.append(name)
-        elif isinstance(found, RejectedReceipt):
-            refused.append(found)
+def reconcile_receipts(change: ChangeRecord, files: Iterable[tuple[str, bytes]], now: datetime) -> ReconcileResult:
+    """Check receipts against a change and determine the state of each host.
+
+    Args:
+        change: The change that the receipts should confirm.
+        files: The input files as ``(name, content)``.
+        now: The current time, used to count the days until certificates expire.
+    """
+    rejected: list[RejectedReceipt] = []
+    parsed: list[ReceiptFile] = []
+    unrelated: list[str] = []
+    for name, content in files:
+        result = _parse_receipt(name, content)
+        if _is_unrelated_file(content):
+            unrelated.append(name)
+        elif isinstance(result, RejectedReceipt):
+            rejected.append(result)
         else:
-            read.append(found)
+            parsed.append(result)
     hosts = {host.name: host for host in change.hosts}
-    seen = _Seen()
-    counted: list[ReceiptFile] = []
-    others: list[ReceiptFile] = []
-    for each in order_receipts(read, _link):
-        later = each.receipt.cluster == change.cluster and each.receipt.change != change.change
-        if later and change.change not in each.receipt.undone:
-            others.append(each)
+    seen = _SeenReceipts()
+    accepted: list[ReceiptFile] = []
+    other_changes: list[ReceiptFile] = []
+    for file in order_receipts(parsed, _get_chain_link):
+        is_other_change = file.receipt.cluster == change.cluster and file.receipt.change != change.change
+        if is_other_change and change.change not in file.receipt.undone:
+            other_changes.append(file)
             continue
-        wrong = next(_repeated(each, seen) if later else _faults(change, hosts, each, seen), None)
-        if wrong:
-            refused.append(RejectedReceipt(receipt=each.name, fault=wrong[0], why=wrong[1]))
+        faults = _find_duplicate(file, seen) if is_other_change else _find_faults(change, hosts, file, seen)
+        fault = next(faults, None)
+        if fault:
+            rejected.append(RejectedReceipt(receipt=file.name, fault=fault[0], why=fault[1]))
         else:
-            counted.append(each)
-    known = frozenset(each.file_digest for each in (*counted, *others))
-    outcomes = tuple(_outcome(host, counted, known, now) for host in change.hosts)
-    return ReconcileResult(outcomes, tuple(refused), tuple(counted), len(others), tuple(strays))
+            accepted.append(file)
+    known_digests = frozenset(file.file_digest for file in (*accepted, *other_changes))
+    outcomes = tuple(_determine_outcome(host, accepted, known_digests, now) for host in change.hosts)
+    return ReconcileResult(outcomes, tuple(rejected), tuple(accepted), len(other_changes), tuple(unrelated))
 
 
-def _link(given: ReceiptFile) -> tuple[tuple[datetime, datetime], str, str | None]:
-    receipt = given.receipt
-    return (receipt.started_at, receipt.ended_at), given.file_digest, receipt.previous_receipt_digest
+def _get_chain_link(file: ReceiptFile) -> tuple[tuple[datetime, datetime], str, str | None]:
+    """Return what ``order_receipts`` sorts by: the run's times, its digest, and the digest of its predecessor."""
+    receipt = file.receipt
+    return (receipt.started_at, receipt.ended_at), file.file_digest, receipt.previous_receipt_digest
 
 
-def _is_stray(content: bytes) -> bool:
-    """Whether it is something else than a receipt, and not what is left of one: that begins as one, or with nothing."""
+def _is_unrelated_file(content: bytes) -> bool:
+    """Return whether a file is clearly not a receipt.
+
+    An empty file or malformed JSON object may be a damaged receipt, so it does not count as unrelated.
+    """
     text = content.decode("utf-8-sig", "replace").strip("\0 \t\r\n")
     if not text or (text[0] != "{" and "receiptDigest" not in text):
         return bool(text)
@@ -166,99 +186,121 @@ def _is_stray(content: bytes) -> bool:
         return False
 
 
-def _read(name: str, content: bytes) -> ReceiptFile | RejectedReceipt:
+def _parse_receipt(name: str, content: bytes) -> ReceiptFile | RejectedReceipt:
+    """Parse a receipt and verify its own digest. Return a rejection if either step fails."""
     if len(content) > MAX_RECEIPT_BYTES:
         return RejectedReceipt(receipt=name, fault="unreadable", why=f"is larger than {MAX_RECEIPT_BYTES >> 20} MiB")
     try:
-        # Ticket systems and editors turn line ends; that alters no word of it.
+        # Ticket systems and editors convert line endings, which does not count as an alteration.
         text = content.decode("utf-8-sig").replace("\r\n", "\n").rstrip() + "\n"
         receipt = HostReceipt.model_validate_json(text)
     except (UnicodeDecodeError, ValidationError, ValueError):
-        return RejectedReceipt(receipt=name, fault="unreadable", why="is not a whole receipt")
-    seal = _SEAL.search(text)
-    if seal is None or hashlib.sha256(text[: seal.start()].encode()).hexdigest() != seal[1]:
-        return RejectedReceipt(receipt=name, fault="altered", why="its content is not what its own digest says")
+        return RejectedReceipt(receipt=name, fault="unreadable", why="is incomplete or not a valid receipt")
+    trailer = _DIGEST_TRAILER.search(text)
+    if trailer is None or hashlib.sha256(text[: trailer.start()].encode()).hexdigest() != trailer[1]:
+        return RejectedReceipt(receipt=name, fault="altered", why="does not match its own digest")
     return ReceiptFile(name, receipt, hashlib.sha256(text.encode()).hexdigest())
 
 
-def _faults(
-    change: ChangeRecord, hosts: dict[str, RecordHost], given: ReceiptFile, seen: _Seen
+def _find_faults(
+    change: ChangeRecord, hosts: dict[str, RecordHost], file: ReceiptFile, seen: _SeenReceipts
 ) -> Iterator[tuple[Fault, str]]:
-    """Why a receipt does not count. Who asks takes the first reason: what follows rests on the rest being right."""
-    receipt, host = given.receipt, hosts.get(given.receipt.host)
+    """Yield the reasons to reject a receipt, and add it to ``seen``.
+
+    The caller must take only the first reason, because each check assumes that the earlier ones passed.
+    """
+    receipt, host = file.receipt, hosts.get(file.receipt.host)
     if receipt.cluster != change.cluster:
-        yield "foreign", f"is of the change {receipt.change} of cluster {receipt.cluster}"
+        yield "foreign", f"belongs to change {receipt.change} of cluster {receipt.cluster}"
     if host is None:
-        yield "foreign", f"is of {receipt.host}, which is no host of this change"
+        yield "foreign", f"is from {receipt.host}, which is not a host in this change"
         return
     if receipt.address != host.address:
-        yield "foreign", f"is of an address {receipt.address}; {host.name} has {host.address}"
+        yield "foreign", f"is from address {receipt.address}, but the address of {host.name} is {host.address}"
     if receipt.payload_digest != host.payload_digest:
-        yield "foreign", f"{host.name} ran another bundle (payload {receipt.payload_digest}) than this change's"
+        yield "foreign", f"shows that {host.name} ran a different bundle; payload digest: {receipt.payload_digest}"
     if receipt.ended_at < receipt.started_at:
-        yield "altered", "ends before it starts"
-    for path in _placed_otherwise(receipt, host):
-        yield "altered", f"says {path} was placed as something else than the bundle holds"
-    yield from _repeated(given, seen)
+        yield "altered", "has an end time before its start time"
+    for path in _find_mismatched_files(receipt, host):
+        yield "altered", f"reports a checksum or mode for {path} that does not match the bundle"
+    yield from _find_duplicate(file, seen)
     if receipt.ended_at < min(each.not_before for each in host.certificates):
-        yield "replayed", "is dated before this change's certificates begin"
-    owner = seen.machines.setdefault(receipt.machine_id, receipt.host) if receipt.machine_id else receipt.host
+        yield "replayed", "is dated before this change's certificates became valid"
+    owner = (
+        seen.hosts_by_machine_id.setdefault(receipt.machine_id, receipt.host) if receipt.machine_id else receipt.host
+    )
     if owner != receipt.host:
-        yield "replayed", f"comes from the machine that is {owner}"
-    place = (receipt.host, receipt.machine_id, receipt.previous_receipt_digest)
-    if other := seen.followers.get(place):
-        yield "replayed", f"follows the same receipt as {other}: both cannot be of this host"
-    seen.followers[place] = given.name
+        yield "replayed", f"has the same machine ID as the receipt from {owner}"
+    chain_position = (receipt.host, receipt.machine_id, receipt.previous_receipt_digest)
+    if other := seen.names_by_predecessor.get(chain_position):
+        yield "replayed", f"has the same predecessor as {other}, so they cannot both be from this host"
+    seen.names_by_predecessor[chain_position] = file.name
 
 
-def _placed_otherwise(receipt: HostReceipt, host: RecordHost) -> Iterator[str]:
-    """The files that an install claims to have put in place as something else than the bundle holds."""
+def _find_mismatched_files(receipt: HostReceipt, host: RecordHost) -> Iterator[str]:
+    """Yield the paths that a successful install reports with a different checksum or mode than the bundle has."""
     if receipt.verb != "install" or receipt.exit_code != 0 or receipt.outcome == "removed":
         return
-    files = {file.path: file for file in host.files if file.placed}
-    for each in receipt.changed:
-        file = files.get(each.path)
-        # the host changes the static Pod manifest for later starts
-        same = each.path == layout.STATIC_POD_MANIFEST or (file and each.after == file.sha256)
-        if file and (not same or each.mode != file.mode):
-            yield each.path
+    installed_files = {file.path: file for file in host.files if file.placed}
+    for changed in receipt.changed:
+        file = installed_files.get(changed.path)
+        # The installer edits the static Pod manifest for later starts, so its checksum may differ.
+        has_expected_content = changed.path == layout.STATIC_POD_MANIFEST or (file and changed.after == file.sha256)
+        if file and (not has_expected_content or changed.mode != file.mode):
+            yield changed.path
 
 
-def _repeated(given: ReceiptFile, seen: _Seen) -> Iterator[tuple[Fault, str]]:
-    if given.file_digest in seen.digests:
-        yield "replayed", f"is the same receipt as {seen.digests[given.file_digest]}"
-    seen.digests[given.file_digest] = given.name
+def _find_duplicate(file: ReceiptFile, seen: _SeenReceipts) -> Iterator[tuple[Fault, str]]:
+    """Yield a fault if the same receipt was seen before, and add it to ``seen``."""
+    if file.file_digest in seen.names_by_digest:
+        yield "replayed", f"is a duplicate of {seen.names_by_digest[file.file_digest]}"
+    seen.names_by_digest[file.file_digest] = file.name
 
 
-def _outcome(host: RecordHost, telling: Sequence[ReceiptFile], known: Collection[str], now: datetime) -> HostOutcome:
+def _determine_outcome(
+    host: RecordHost, accepted: Sequence[ReceiptFile], known_digests: Collection[str], now: datetime
+) -> HostOutcome:
+    """Determine the state of a host from its latest accepted receipt.
+
+    Args:
+        host: The host to evaluate.
+        accepted: The accepted receipts of all hosts, in run order.
+        known_digests: The digests of all usable receipts, to detect that a predecessor is missing.
+        now: The current time.
+    """
     days = (host.first_expiry - now).days
-    own = [each for each in telling if each.receipt.host == host.name]
-    if not own:
-        return HostOutcome(host=host.name, state="missing", words="no receipt that counts", days_to_first_expiry=days)
-    last = own[-1]
-    state, words = _state(last.receipt)
-    before = [each for each in own if not is_no_op_run(each.receipt.verb, each.receipt.outcome)]
-    if before and before[-1] != last and _state(before[-1].receipt)[0] == "installed":
-        # a later run of the same bundle failed, and put back what this one had installed
-        last, state, words = before[-1], "installed", f"ran this change's bundle; then {words}"
-    if any(each.receipt.previous_receipt_digest not in (*known, None) for each in own):
-        words += "; follows a receipt that was not given"
+    host_files = [file for file in accepted if file.receipt.host == host.name]
+    if not host_files:
+        return HostOutcome(host=host.name, state="missing", words="no valid receipt", days_to_first_expiry=days)
+    latest = host_files[-1]
+    state, description = _classify_run(latest.receipt)
+    effective_runs = [file for file in host_files if not is_no_op_run(file.receipt.verb, file.receipt.outcome)]
+    if effective_runs and effective_runs[-1] != latest and _classify_run(effective_runs[-1].receipt)[0] == "installed":
+        # A later run of the same bundle failed and rolled back to this successful install.
+        latest, state, description = (
+            effective_runs[-1],
+            "installed",
+            f"ran this change's bundle; a later run reported {description}",
+        )
+    if any(file.receipt.previous_receipt_digest not in (*known_digests, None) for file in host_files):
+        description += "; an earlier receipt was not provided"
     return HostOutcome(
         host=host.name,
         state=state,
-        receipt=last.name,
-        ended_at=last.receipt.ended_at,
-        words=words,
+        receipt=latest.name,
+        ended_at=latest.receipt.ended_at,
+        words=description,
         payload_digest=host.payload_digest,
         days_to_first_expiry=days,
     )
 
 
-def _state(receipt: HostReceipt) -> tuple[State, str]:
+def _classify_run(receipt: HostReceipt) -> tuple[State, str]:
+    """Return the state that a run left its host in, and a description of it."""
     if receipt.exit_code != 0:
         return "failed", f"{receipt.verb}: {receipt.outcome}: {receipt.error}"
     if receipt.verb == "install" and receipt.outcome in ("installed", "removed"):
         return "installed", "ran this change's bundle"
     if receipt.outcome in ("rolled-back", "uninstalled"):
-        return "undone", f"was taken back by {receipt.verb}"
+        return "undone", f"was reverted by {receipt.verb}"
     return "failed", f"{receipt.verb}: {receipt.outcome}"

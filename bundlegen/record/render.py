@@ -1,4 +1,4 @@
-"""Everything a change folder holds beside the bundles, from its record. Pure."""
+"""Rendering of all record files of a change directory."""
 
 from __future__ import annotations
 
@@ -12,35 +12,36 @@ from bundlegen.record.blocks import Block, BulletList, Document, Paragraph, Tabl
 from bundlegen.record.narrative import Narrative
 from bundlegen.record.schema import ChangeRecord
 
-_LONGEST: Final = 4000
-"""Characters that such fields hold; a form sends each line end as two."""
-_MORE: Final = f" … (more in {layout.RECORD_MARKDOWN})"
+_MAX_SUMMARY_CHARS: Final = 4000
+"""The size of a ticket's plain-text field. Web forms submit each line break as two characters."""
+_TRUNCATION_MARK: Final = f" … (see {layout.RECORD_MARKDOWN})"
 
 
-def render_record_files(change: ChangeRecord, story: Narrative) -> dict[str, bytes]:
-    """The documents by file name, ``change.json`` first. ``story``: that of the change's operation."""
-    told = document.build_document(change, story)
-    text, more = annex.render_with_annex(told, markdown.render_markdown)
+def render_record_files(change: ChangeRecord, narrative: Narrative) -> dict[str, bytes]:
+    """Return the content of each record file by file name, starting with ``change.json``."""
+    record_document = document.build_document(change, narrative)
+    main_text, annex_text = annex.render_with_annex(record_document, markdown.render_markdown)
     return {
         layout.RECORD_JSON: builder.serialize_record(change),
-        layout.RECORD_MARKDOWN: text.encode(),
-        **({layout.RECORD_ANNEX: more.encode()} if more else {}),
-        layout.RECORD_HTML: html_page.render_html(told).encode(),
-        layout.RECORD_TEXT: plain_text(told).encode(),
+        layout.RECORD_MARKDOWN: main_text.encode(),
+        **({layout.RECORD_ANNEX: annex_text.encode()} if annex_text else {}),
+        layout.RECORD_HTML: html_page.render_html(record_document).encode(),
+        layout.RECORD_TEXT: _render_summary_text(record_document).encode(),
         layout.RECORD_CALENDAR: calendar.render_calendar(change).encode(),
     }
 
 
-def plain_text(document: Document) -> str:
-    """``change.txt``: a line for each answer. Where it would be too long, the longest lines lose their ends."""
-    lines = [document.title, *(line for block in document.sections[0].blocks for line in _lines(block))]
-    while sum(len(line) + 2 for line in lines) > _LONGEST:
-        longest = max(range(len(lines)), key=lambda number: len(lines[number]))
-        lines[longest] = textwrap.shorten(lines[longest], len(lines[longest]) * 4 // 5, placeholder=_MORE)
+def _render_summary_text(record_document: Document) -> str:
+    """Render the approval summary as ``change.txt``, shortening the longest lines until it fits a ticket field."""
+    summary = record_document.sections[0]
+    lines = [record_document.title, *(line for block in summary.blocks for line in _render_plain_lines(block))]
+    while sum(len(line) + 2 for line in lines) > _MAX_SUMMARY_CHARS:
+        longest = max(range(len(lines)), key=lambda index: len(lines[index]))
+        lines[longest] = textwrap.shorten(lines[longest], len(lines[longest]) * 4 // 5, placeholder=_TRUNCATION_MARK)
     return "\n".join(lines).replace("`", "") + "\n"
 
 
-def _lines(block: Block) -> Iterator[str]:
+def _render_plain_lines(block: Block) -> Iterator[str]:
     if isinstance(block, Paragraph):
         yield block.text
     elif isinstance(block, BulletList):

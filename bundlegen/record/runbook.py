@@ -1,7 +1,7 @@
-"""The commands of the record, each just as it works, with what it says. Pure.
+"""The procedures of the change record: checks, implementation, verification and rollback.
 
-The lines expected are the installer's own words (``templates/install``); an end-to-end test runs every command as
-printed on hosts and compares. ``…`` stands for what differs from run to run.
+The expected output quotes lines that the installer prints (``templates/install``). End-to-end tests run every command
+as printed on real hosts and compare the output.
 """
 
 from __future__ import annotations
@@ -10,166 +10,198 @@ from collections.abc import Iterator, Sequence
 
 from bundlegen import layout
 from bundlegen.record import bundle_commands
-from bundlegen.record.blocks import Block, BulletList, CommandBlock, Paragraph, Table, render_blocks
+from bundlegen.record.blocks import (
+    IN_BUNDLE_DIRECTORY,
+    WILDCARD,
+    Block,
+    BulletList,
+    CommandBlock,
+    Paragraph,
+    Table,
+    render_blocks,
+)
 from bundlegen.record.formatting import join_with_and
 from bundlegen.record.narrative import Narrative
 from bundlegen.record.schema import ChangeRecord, RecordHost, RecordPart
 from bundlegen.system import text
 
-IN_BUNDLE_DIRECTORY = "in the folder that holds the bundle"
-_LISTED = 4
-
-
-def on(hosts: Sequence[RecordHost]) -> str:
-    """``On infra0``, ``On infra0, infra1 and infra2``: where a command is run, on one host after the other."""
-    return f"On {join_with_and([host.name for host in hosts])}"
+PREFLIGHT_PASSED_LINE = "This host is ready for this bundle. Nothing was changed."
+INSTALLED_LINE = f"Installed. {WILDCARD}"
+ROLLED_BACK_LINE = "Done: this host is as it was before."
+_MAX_NAMED_PARTS = 4
+"""Above this number, the command that joins parts uses a glob instead of naming them."""
 
 
 def format_checksum_command(names: Sequence[str]) -> str:
-    """The command that compares just these files with SHA256SUMS.
+    """Return a command that verifies exactly the named files against SHA256SUMS.
 
-    It fails for one that is not listed, or not there under its name: with ``--ignore-missing`` sha256sum passes over
-    both.
+    The command fails if a file is missing or not listed. ``sha256sum --ignore-missing`` would skip both cases.
     """
-    dotted = [name.replace(".", r"\.") for name in names]
-    return " && ".join(f"grep '  {name}$' {layout.CHECKSUMS_FILE} | sha256sum -c" for name in dotted)
+    patterns = [name.replace(".", r"\.") for name in names]
+    return " && ".join(f"grep '  {pattern}$' {layout.CHECKSUMS_FILE} | sha256sum -c" for pattern in patterns)
 
 
-def format_deferred_preflight_note(hosts: Sequence[str]) -> str:
-    """What is to be said of hosts that are ready only when others have run their bundles."""
-    if not hosts:
-        return ""
-    return f"But the preflight of {join_with_and(hosts)} passes only when the bundles before it have run: do it right then."
+def format_healthy_message(change: ChangeRecord) -> str:
+    """Return the summary line that the health command prints for a healthy cluster."""
+    return f"The cluster {change.cluster} is healthy: all members answer."
 
 
-def format_next_host_message(host: RecordHost) -> str:
-    """What a run says of the host that follows, while members are still missing."""
-    return f"If it is not installed yet, run {host.bundle} on {host.name} ({host.address}) next. …"
+def build_precheck_blocks(change: ChangeRecord, narrative: Narrative) -> tuple[Block, ...]:
+    """Build the steps before the first bundle runs: prepare, transfer the files, verify them, and run the preflight."""
+    blocks = list(narrative.preparation_steps)
+    if narrative.can_preflight_in_advance:
+        blocks += _describe_prerequisites(change)
+    blocks += render_blocks(
+        "transfer",
+        change=change,
+        images_size=text.format_size(change.images.size) if change.images else "",
+        signer=bundle_commands.get_previous_signer(change) or change.signer,
+    )
+    blocks += _build_join_steps(change)
+    blocks += _build_checksum_step(change)
+    if narrative.can_preflight_in_advance:
+        blocks += _build_preflight_step(change, narrative)
+    return tuple(blocks)
 
 
-def build_precheck_blocks(change: ChangeRecord, story: Narrative) -> tuple[Block, ...]:
-    """On every host that takes part, before the first bundle is run: is it ours, and would it install?"""
-    size = text.format_size(change.images.size) if change.images else ""
-    signer = bundle_commands.get_previous_signer(change) or change.signer
+def build_execution_blocks(change: ChangeRecord, narrative: Narrative) -> tuple[Block, ...]:
+    """Build the implementation plan: the order of the hosts, and the commands that run their bundles."""
+    rows = tuple(
+        (str(number), host.name, f"`{host.address}`", f"`{host.bundle}`", narrative.describe_host_action(host))
+        for number, host in enumerate(change.hosts, start=1)
+    )
+    safeguards = (
+        f"Quorum: {narrative.quorum_impact}",
+        "Running a bundle a second time changes nothing and restarts nothing.",
+        "On the wrong host, a bundle changes nothing and exits with status 10.",
+    )
     return (
-        *story.preparation,
-        *(_earlier(change) if story.preflight else ()),
-        *render_blocks("carry", change=change, late_checks=story.late_checks, images_size=size, signer=signer),
-        *(block for host in change.hosts for block in _checks(change, host, story)),
+        Paragraph(narrative.run_order),
+        BulletList(safeguards),
+        Table("Hosts in order of execution", ("Order", "Host", "Address", "Bundle", "Action"), rows),
+        *narrative.pre_install_steps,
+        *render_blocks(
+            "execution",
+            change=change,
+            run_command=lambda host: bundle_commands.format_run_command(change, host, _get_option(host, narrative)),
+            expected_output=lambda host: _list_install_output(change, host, narrative),
+        ),
     )
 
 
-def _checks(change: ChangeRecord, host: RecordHost, story: Narrative) -> Iterator[Block]:
-    names = sorted([*([change.images.file] if change.images else []), host.bundle])
-    if host.parts:
-        yield _join(host.name, "bundle", host.bundle, host.parts)
-    if change.images and change.images.parts:
-        yield _join(host.name, "images", change.images.file, change.images.parts)
-    yield CommandBlock(
-        f"On {host.name}, {IN_BUNDLE_DIRECTORY}",
-        format_checksum_command(names),
-        ("…", *(line for name in names for line in (f"{name}: OK", "…"))),
+def build_verification_blocks(change: ChangeRecord, narrative: Narrative) -> tuple[Block, ...]:
+    """Build the steps after the last bundle: the cluster health check, then the operation's follow-up steps."""
+    leaving_hosts = change.leaving_hosts
+    remaining_hosts = [host for host in change.member_hosts if host not in leaving_hosts]
+    if not remaining_hosts:
+        return narrative.post_install_steps
+    command = f"{layout.HEALTH_COMMAND} --cluster --wait 60"
+    expected_output = (WILDCARD, format_healthy_message(change))
+    return (
+        Paragraph(
+            "After the last bundle has run, check the health of the cluster. The command exits with status 0 if the "
+            "cluster is healthy, and with status 14 if it is not."
+        ),
+        *(CommandBlock("as root", command, expected_output, host.name) for host in remaining_hosts),
+        *narrative.post_install_steps,
     )
-    if story.preflight:
-        yield CommandBlock(
-            f"On {host.name}, as root, {IN_BUNDLE_DIRECTORY}",
-            bundle_commands.format_run_command(change, host, f"preflight {_option(host, story)}".rstrip()),
-            ("…", "This host is ready for this bundle. Nothing was changed."),
-        )
 
 
-def _earlier(change: ChangeRecord) -> Iterator[Block]:
-    """What must have run on the hosts; a receipt that is not at hand proves nothing either way."""
+def build_rollback_blocks(change: ChangeRecord, narrative: Narrative) -> tuple[Block, ...]:
+    """Build the rollback plan for a change that has succeeded, with the hosts in reverse order."""
+    hosts = change.hosts[::-1]
+    hosts_by_previous_change: dict[str | None, list[RecordHost]] = {}
+    for host in hosts:
+        hosts_by_previous_change.setdefault(host.after, []).append(host)
+    # If this change installs the apply command, the rollback command does not exist on a host that has not run it.
+    works_before_install = not change.signer or all(
+        bundle_commands.is_signature_required(change, host) for host in hosts
+    )
+    blocks = render_blocks(
+        "rollback",
+        change=change,
+        narrative=narrative,
+        rollback_command=lambda host: bundle_commands.format_rollback_command(change, host),
+        rolled_back_line=ROLLED_BACK_LINE,
+        works_before_install=works_before_install,
+        hosts_by_previous_change=hosts_by_previous_change,
+    )
+    return (*blocks, BulletList(narrative.irreversible_effects))
+
+
+def _describe_prerequisites(change: ChangeRecord) -> Iterator[Block]:
+    """List the earlier changes that each bundle expects on its host, and the hosts without a receipt for them."""
     hosts = [host for host in change.hosts if host.after]
     if not hosts:
         return
     yield Paragraph(
-        "Each bundle looks on its host which changes ran there. It includes one that was skipped if it can, and "
-        "refuses, untouched, if another bundle must be run first (exit code 11). Made for hosts on which this ran:"
+        "Each bundle checks which earlier changes have run on its host. If the host skipped a change, the bundle "
+        "includes that change where possible. If another bundle must run first, it changes nothing and exits with "
+        "status 11."
     )
     rows = tuple((host.name, host.after or "none", host.required or "none") for host in hosts)
-    yield Table("Changes before this one", ("Host", "Newest", "Must have run"), rows)
-    unknown = [host.name for host in hosts if not host.after_ran]
-    if unknown:
+    yield Table("Earlier changes", ("Host", "Previous change", "Required change"), rows)
+    unconfirmed = [host.name for host in hosts if not host.after_ran]
+    if unconfirmed:
         yield Paragraph(
-            f"No receipt says that it ran on {join_with_and(unknown)}. `bundlegen reconcile` with `--pki` takes receipts into "
-            "the store."
+            f"No receipt confirms that the previous change ran on {join_with_and(unconfirmed)}. It may have run even "
+            "so: the store only has the receipts that you import with the `--pki` option of `bundlegen reconcile`."
         )
 
 
-def build_execution_blocks(change: ChangeRecord, story: Narrative) -> tuple[Block, ...]:
-    """The bundles, one host after the other, with what each run says."""
-    rows = tuple(
-        (str(number), host.name, f"`{host.address}`", f"`{host.bundle}`", story.on_host(host))
-        for number, host in enumerate(change.hosts, start=1)
-    )
-    kept = (
-        f"Quorum: {story.quorum_kept}",
-        "Running a bundle a second time changes nothing and restarts nothing.",
-        "A bundle refuses every machine but its own (exit code 10), and touches nothing there.",
-    )
-    return (
-        Paragraph(story.order),
-        BulletList(kept),
-        Table("Order of execution", ("Step", "Host", "Address", "Bundle", "What happens there"), rows),
-        *story.first,
-        *render_blocks(
-            "execution",
-            change=change,
-            here=IN_BUNDLE_DIRECTORY,
-            run=lambda host: bundle_commands.format_run_command(change, host, _option(host, story)),
-            says=story.says,
-            healthy=format_healthy_message(change),
-        ),
-    )
+def _build_join_steps(change: ChangeRecord) -> Iterator[Block]:
+    """Yield the steps that reassemble split or renamed files on the hosts."""
+    where = "in the directory that contains the parts"
+    split_hosts = [host for host in change.hosts if host.parts]
+    if split_hosts:
+        yield Paragraph("Reassemble the bundle from its parts.")
+        for host in split_hosts:
+            yield CommandBlock(where, _format_join_command(host.bundle, host.parts), (), host.name)
+    if change.images and change.images.parts:
+        yield Paragraph("Reassemble the image archive from its parts.")
+        command = _format_join_command(change.images.file, change.images.parts)
+        yield from (CommandBlock(where, command, (), host.name) for host in change.hosts)
 
 
-def _option(host: RecordHost, story: Narrative) -> str:
-    """What the operator confirms with the bundles of members."""
-    return story.option if host.role == layout.ROLE_MEMBER else ""
+def _format_join_command(name: str, parts: Sequence[RecordPart]) -> str:
+    """Return the command that concatenates the parts into the file ``name``."""
+    if len(parts) > _MAX_NAMED_PARTS:
+        # The shell sorts the matches of a glob, which puts the parts in numerical order.
+        sources = parts[0].name.replace(f"{name}.001", f"{name}.[0-9][0-9][0-9]")
+    else:
+        sources = " ".join(part.name for part in parts)
+    return f"cat {sources} > {name}"
 
 
-def build_verification_blocks(change: ChangeRecord, story: Narrative) -> tuple[Block, ...]:
-    """Is it done?"""
-    staying = [host for host in change.member_hosts if host not in change.leaving_hosts]
-    if not staying:
-        return story.afterwards
-    return (
-        Paragraph("When the last bundle has run, every host must say this; the exit code is 0, or 14 if it is not so."),
-        CommandBlock(
-            f"{on(staying)}, as root",
-            f"{layout.HEALTH_COMMAND} --cluster --wait 60",
-            ("…", format_healthy_message(change)),
-        ),
-        *story.afterwards,
-    )
+def _build_checksum_step(change: ChangeRecord) -> Iterator[Block]:
+    """Yield the step that verifies the transferred files on each host."""
+    shared_files = [change.images.file] if change.images else []
+    expected_output = (f"{WILDCARD}{layout.BUNDLE_SUFFIX}: OK", *(f"{name}: OK" for name in shared_files))
+    yield Paragraph("Verify the checksums.")
+    for host in change.hosts:
+        command = format_checksum_command([host.bundle, *shared_files])
+        yield CommandBlock(IN_BUNDLE_DIRECTORY, command, expected_output, host.name)
 
 
-def build_rollback_blocks(change: ChangeRecord, story: Narrative) -> tuple[Block, ...]:
-    """How the change is taken back after success, in the reverse order."""
-    hosts = change.hosts[::-1]
-    before = {host.after: [each.name for each in hosts if each.after == host.after] for host in hosts}
-    blocks = render_blocks(
-        "way-back",
-        change=change,
-        story=story,
-        here=IN_BUNDLE_DIRECTORY,
-        undo=lambda host: bundle_commands.format_rollback_command(change, host),
-        same_everywhere=not change.signer or all(bundle_commands.is_signature_required(change, host) for host in hosts),
-        changes_before=before.items(),
-        listed=join_with_and,
-    )
-    return (*blocks, BulletList(story.cannot_undo))
+def _build_preflight_step(change: ChangeRecord, narrative: Narrative) -> Iterator[Block]:
+    """Yield the step that runs each bundle's preflight checks."""
+    yield Paragraph(f"Run the preflight checks. {narrative.deferred_preflight_note}".rstrip())
+    for host in change.hosts:
+        arguments = f"preflight {_get_option(host, narrative)}".rstrip()
+        command = bundle_commands.format_run_command(change, host, arguments)
+        yield CommandBlock(f"as root, {IN_BUNDLE_DIRECTORY}", command, (WILDCARD, PREFLIGHT_PASSED_LINE), host.name)
 
 
-def format_healthy_message(change: ChangeRecord) -> str:
-    """What the health command says of a cluster that is well."""
-    return f"The cluster {change.cluster} is healthy: all members answer."
+def _get_option(host: RecordHost, narrative: Narrative) -> str:
+    """Return the confirmation option for the host's bundle. Control plane bundles take none."""
+    return narrative.confirmation_option if host.role == layout.ROLE_MEMBER else ""
 
 
-def _join(host: str, what: str, name: str, parts: tuple[RecordPart, ...]) -> CommandBlock:
-    names = " ".join(part.name for part in parts)
-    if len(parts) > _LISTED:
-        # the shell puts what fits into the order of the numbers
-        names = parts[0].name.replace(f"{name}.001", f"{name}.[0-9][0-9][0-9]")
-    return CommandBlock(f"On {host}, in the folder that holds the parts of the {what}", f"cat {names} > {name}", ())
+def _list_install_output(change: ChangeRecord, host: RecordHost, narrative: Narrative) -> tuple[str, ...]:
+    """Return the output to expect when the host runs its bundle."""
+    if host in change.leaving_hosts:
+        return (WILDCARD, ROLLED_BACK_LINE)
+    health_summary = narrative.health_summaries.get(host.name, format_healthy_message(change))
+    if health_summary == WILDCARD:
+        return (WILDCARD, INSTALLED_LINE)
+    return (WILDCARD, health_summary, INSTALLED_LINE)

@@ -1,6 +1,6 @@
-"""What ``change.json`` holds, as types: what a record is made as, the published schema, the check of one that is read.
+"""The models of ``change.json``, used to write it, to validate it, and to publish its JSON schema.
 
-Pure. A field with a default is younger than version 0.1, whose records lack it.
+Fields with a default were added after version 0.1 and are absent from that version's records.
 """
 
 from __future__ import annotations
@@ -20,54 +20,56 @@ CaRound: TypeAlias = Literal["", "1", "2", "now"]
 Timestamp: TypeAlias = Annotated[
     AwareDatetime,
     PlainSerializer(format_timestamp, return_type=str, when_used="json"),
-    Field(description="UTC, such as 2026-11-22T19:45:00Z"),
+    Field(description="a UTC time, such as 2026-11-22T19:45:00Z"),
 ]
 
 
 class RecordCertificate(RecordModel):
-    """One certificate."""
+    """An X.509 certificate."""
 
     subject: str
     issuer: str
-    serial: str = Field(description="hexadecimal")
+    serial: str = Field(description="the serial number, in hexadecimal")
     sans: tuple[str, ...] = Field(description="subject alternative names, as openssl prints them")
     usages: tuple[str, ...]
     ca: bool
     algorithm: str
     not_before: Timestamp
     not_after: Timestamp
-    sha256_fingerprint: Sha256Hex = Field(alias="sha256Fingerprint", description="SHA-256 of the DER form, hexadecimal")
+    sha256_fingerprint: Sha256Hex = Field(
+        alias="sha256Fingerprint", description="SHA-256 of the DER encoding, in hexadecimal"
+    )
 
     @classmethod
     def from_cert_info(cls, info: CertInfo) -> RecordCertificate:
-        """What is known of a certificate, as the record has it."""
-        known = info._asdict()
-        return RecordCertificate(ca=known.pop("is_ca"), sha256_fingerprint=known.pop("fingerprint"), **known)
+        """Convert parsed certificate details to the form used in the record."""
+        fields = info._asdict()
+        return RecordCertificate(ca=fields.pop("is_ca"), sha256_fingerprint=fields.pop("fingerprint"), **fields)
 
 
-class _AtPath(RecordModel):
-    path: str = Field(description="where it is placed on the host")
+class _WithPath(RecordModel):
+    path: str = Field(description="the path on the host")
 
 
-class PlacedCertificate(RecordCertificate, _AtPath):
-    """A certificate in a bundle."""
+class PlacedCertificate(RecordCertificate, _WithPath):
+    """A certificate in a bundle, with its path on the host."""
 
 
 class RecordFile(RecordModel):
-    """One file of a bundle."""
+    """A file in a bundle."""
 
-    path: str = Field(description="where it is placed on the host; relative: only carried")
-    placed: bool
+    path: str = Field(description="the path on the host; a relative path is a file that is only in the bundle")
+    placed: bool = Field(description="whether the file is installed on the host")
     mode: str = Field(pattern="^0[0-7]{3}$")
     owner: str
     size: int
     sha256: Sha256Hex
-    secret: bool = Field(description="it holds a private key")
-    what: str
+    secret: bool = Field(description="whether the file contains a private key")
+    what: str = Field(description="a description of the file")
 
 
 class RecordPart(RecordModel):
-    """One numbered part of a bundle, or the bundle under another name, for systems that limit attachments."""
+    """A numbered part or a renamed copy of a file, for ticket systems that restrict attachments."""
 
     name: str
     size: int
@@ -75,75 +77,77 @@ class RecordPart(RecordModel):
 
 
 class SharedImages(RecordModel):
-    """The file with the container images of all bundles, which is carried beside each of them."""
+    """The archive of container images that all bundles share. It is copied to each host with the bundle."""
 
     file: str
     size: int
     sha256: Sha256Hex
-    parts: tuple[RecordPart, ...] = Field(description="in the order in which they are joined; empty: not split")
+    parts: tuple[RecordPart, ...] = Field(description="the parts in order; empty if the file is not split")
 
 
 class RecordBundle(RecordModel):
-    """One bundle: the file, and what is in it."""
+    """A bundle file and its contents."""
 
-    bundle: str = Field(description="file name")
+    bundle: str = Field(description="the file name")
     size: int
     sha256: Sha256Hex
-    payload_digest: Sha256Hex = Field(description="SHA-256 of the bundle's MANIFEST; receipts name the bundle by it")
-    parts: tuple[RecordPart, ...] = Field(description="in the order in which they are joined; empty: not split")
+    payload_digest: Sha256Hex = Field(description="SHA-256 of the bundle's MANIFEST, which identifies it in receipts")
+    parts: tuple[RecordPart, ...] = Field(description="the parts in order; empty if the file is not split")
     files: tuple[RecordFile, ...]
 
 
 class RecordHostAddress(RecordModel):
-    """A host by name and address."""
+    """The name and address of a host."""
 
     name: str
     address: str
 
 
 class RecordEndpoint(RecordHostAddress):
-    """Who a member is and where it answers; a control plane answers as the API server, and no member connects to it."""
+    """A host and its URLs. For a control plane, the client URL is the API server's and the peer URL is empty."""
 
     client_url: str = Field(alias="clientURL")
     peer_url: str = Field(alias="peerURL")
 
 
 class RecordMember(RecordEndpoint):
-    """A member of the cluster, with what it was born with: etcd reads that when it starts for the first time only."""
+    """A cluster member and its bootstrap settings, which etcd reads only at its first start."""
 
-    initial_cluster: str = Field(description="--initial-cluster")
-    state: InitialClusterState = Field(description="--initial-cluster-state")
+    initial_cluster: str = Field(description="the value of etcd's --initial-cluster")
+    state: InitialClusterState = Field(description="the value of etcd's --initial-cluster-state")
 
 
-class _Dated(RecordModel):
+class _WithExpiry(RecordModel):
     first_expiry: Timestamp
 
 
-class RecordHost(RecordBundle, _Dated, RecordEndpoint):
-    """One host that takes part, and its bundle."""
+class RecordHost(RecordBundle, _WithExpiry, RecordEndpoint):
+    """A host that takes part in the change, and its bundle."""
 
     certificates: tuple[PlacedCertificate, ...]
     role: layout.Role = layout.ROLE_MEMBER
     after: str | None = Field(
-        default=None, description="the newest earlier change that had a bundle for this host; null: none"
+        default=None, description="the latest earlier change that had a bundle for this host, or null"
     )
     required: str | None = Field(
-        default=None, description="the newest earlier change that must have run here first; null: none"
+        default=None, description="the latest earlier change that this host must run first, or null"
     )
-    after_ran: bool = Field(default=False, description="the store had a receipt of the run of that change")
+    after_ran: bool = Field(
+        default=False, description="whether the store had this host's receipt for the change named in after"
+    )
 
 
 class RecordPorts(RecordModel):
-    """The ports of every member."""
+    """The ports that every member listens on."""
 
     client: int
     peer: int
     metrics: int
-    metrics_on: Literal["loopback", "address"] = Field("loopback", description="where the metrics port answers")
+    metrics_on: Literal["loopback", "address"] = Field("loopback", description="where the metrics port listens")
 
 
 class RecordInstaller(RecordModel):
-    """install.sh, the same in every bundle of a bundlegen version."""
+    """The installer script, which is identical in all bundles built by one version of bundlegen."""
 
     file: str
     sha256: Sha256Hex
@@ -157,93 +161,102 @@ class ChangeRecord(RecordModel):
     change: str
     operation: str = layout.FIRST_CHANGE
     number: int = 1
-    after: str | None = Field(default=None, description="the change before this one; null: this is the first")
+    after: str | None = Field(default=None, description="the previous change; null for the first change")
     kubernetes_version: str
     manifest: Literal["kubeadm", "rendered"]
     etcd_image: str
-    ca_key_host: str | None = Field(description="the host whose bundle carries the CA's key; null: none")
+    ca_key_host: str | None = Field(description="the host whose bundle contains the CA key, or null")
     ports: RecordPorts
     data_dir: str
-    issued_at: Timestamp = Field(description="when the newest of the certificates was issued")
-    signed: bool = Field(description="SHA256SUMS.sig signs SHA256SUMS")
-    sealed: bool = Field(description="the keys in the bundles are encrypted")
-    ca: RecordCertificate = Field(description="the CA that the certificates in these bundles are signed by")
+    issued_at: Timestamp = Field(description="when the newest certificate was issued")
+    signed: bool = Field(description="whether SHA256SUMS has a signature in SHA256SUMS.sig")
+    sealed: bool = Field(description="whether the private keys in the bundles are encrypted")
+    ca: RecordCertificate = Field(description="the CA that signed the certificates in these bundles")
     cas: tuple[RecordCertificate, ...] = Field(
-        default=(), description="those in force, the one that signs first, the one that hosts trust last; empty: ca"
+        default=(), description="the active CAs: the signing CA first, the CA that hosts trust last; if empty, see ca"
     )
-    ca_round: CaRound = Field(default="", description="of another CA; now: all at once; empty: it stays")
+    ca_round: CaRound = Field(
+        default="",
+        description="the round of a CA rotation; now for a single-round rotation; empty if the CA is unchanged",
+    )
     snapshot: str = Field(
-        default="", pattern=r"^([0-9a-f]{64})?$", description="SHA-256 of the one that the cluster begins with"
+        default="", pattern=r"^([0-9a-f]{64})?$", description="SHA-256 of the snapshot to restore, or empty"
     )
-    ticket: Ticket = Field(default_factory=Ticket, description="what the user says of the change")
-    signer: str = Field(default="", description="whose signature hosts demand of bundles; empty: nobody's")
-    members_before: tuple[RecordMember, ...] = Field(default=(), description="empty: there was no cluster")
+    ticket: Ticket = Field(default_factory=Ticket, description="the ticket details that the user provided")
+    signer: str = Field(default="", description="the signer that hosts require, or empty if they require none")
+    members_before: tuple[RecordMember, ...] = Field(
+        default=(), description="the members before the change; empty for a new cluster"
+    )
     members: tuple[RecordMember, ...] = Field(
-        default=(), description="of the cluster afterwards; empty: the hosts, all new"
+        default=(), description="the members after the change; if empty, the hosts are the founding members"
     )
     control_planes: tuple[RecordHostAddress, ...] = Field(
-        default=(), description="the hosts whose API servers use the cluster, where the specification names them"
+        default=(), description="the control planes that use the cluster, if the specification lists them"
     )
-    differences: tuple[SpecEdit, ...] = Field(default=(), description="in the specification, from the change before")
+    differences: tuple[SpecEdit, ...] = Field(
+        default=(), description="the specification edits since the previous change"
+    )
     installer: RecordInstaller
-    hosts: tuple[RecordHost, ...] = Field(min_length=1, description="that take part, in the order of execution")
+    hosts: tuple[RecordHost, ...] = Field(
+        min_length=1, description="the hosts that have a bundle, in order of execution"
+    )
     base: RecordBundle | None = Field(
-        default=None, description="the bundle for images that hosts share, with no key and no identity; null: none made"
+        default=None, description="the base bundle for golden images, which has no keys or host identity, or null"
     )
     images: SharedImages | None = Field(
-        default=None, description="null: the bundles hold their images themselves, or bring none"
+        default=None, description="the shared image archive; null if the bundles contain their images or have none"
     )
-    compared_with: RecordComparison | None = Field(description="null: no previous change was given")
+    compared_with: RecordComparison | None = Field(description="the differences from an earlier change, or null")
     versions: dict[str, str]
 
     @property
     def transfer_files(self) -> tuple[RecordPart, ...]:
-        """Every file that is carried: the bundles, the images of all, then the parts of each."""
+        """All files to transfer: the bundles, the shared image archive, and then the parts of both."""
         bundles = [*self.hosts, *([self.base] if self.base else [])]
         images = [self.images] if self.images else []
         return (
-            *(RecordPart(name=each.bundle, size=each.size, sha256=each.sha256) for each in bundles),
-            *(RecordPart(name=each.file, size=each.size, sha256=each.sha256) for each in images),
-            *(part for each in bundles for part in each.parts),
-            *(part for each in images for part in each.parts),
+            *(RecordPart(name=bundle.bundle, size=bundle.size, sha256=bundle.sha256) for bundle in bundles),
+            *(RecordPart(name=archive.file, size=archive.size, sha256=archive.sha256) for archive in images),
+            *(part for bundle in bundles for part in bundle.parts),
+            *(part for archive in images for part in archive.parts),
         )
 
     @property
     def member_endpoints(self) -> tuple[RecordEndpoint, ...]:
-        """Every member afterwards."""
+        """All members of the cluster after the change."""
         return self.members or self.hosts
 
     @property
     def member_hosts(self) -> tuple[RecordHost, ...]:
-        """The hosts that take part and are members, or leave."""
+        """The etcd hosts that have a bundle in this change, including those that leave the cluster."""
         return tuple(host for host in self.hosts if host.role == layout.ROLE_MEMBER)
 
     @property
     def control_plane_hosts(self) -> tuple[RecordHost, ...]:
-        """The control planes that take part."""
+        """The control planes that have a bundle in this change."""
         return tuple(host for host in self.hosts if host.role == layout.ROLE_CONTROL_PLANE)
 
     @property
     def added_members(self) -> tuple[str, ...]:
-        """The hosts that become members, in the order in which they do."""
-        known = {each.name for each in self.members_before}
-        return tuple(host.name for host in self.member_hosts if host.name not in known)
+        """The names of the new members, in the order in which they join."""
+        previous_names = {member.name for member in self.members_before}
+        return tuple(host.name for host in self.member_hosts if host.name not in previous_names)
 
     @property
     def removed_members(self) -> tuple[str, ...]:
-        """The members of before that are none afterwards, in order."""
-        stay = {each.name for each in self.member_endpoints}
-        return tuple(each.name for each in self.members_before if each.name not in stay)
+        """The names of the previous members that are no longer members after the change."""
+        remaining_names = {member.name for member in self.member_endpoints}
+        return tuple(member.name for member in self.members_before if member.name not in remaining_names)
 
     @property
     def leaving_hosts(self) -> tuple[RecordHost, ...]:
-        """Those of them that have a bundle of their own."""
+        """The removed members that have a bundle in this change."""
         removed = self.removed_members
         return tuple(host for host in self.hosts if host.name in removed)
 
     @property
     def first_expiring_host(self) -> RecordHost:
-        """Of the hosts that take part, the one with the first certificate to expire. One that leaves does not count."""
+        """The host in this change whose certificate expires first, ignoring hosts that leave the cluster."""
         removed = self.removed_members
-        stay = [host for host in self.hosts if host.name not in removed]
-        return min(stay or self.hosts, key=lambda host: host.first_expiry)
+        remaining = [host for host in self.hosts if host.name not in removed]
+        return min(remaining or self.hosts, key=lambda host: host.first_expiry)

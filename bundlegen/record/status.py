@@ -1,4 +1,4 @@
-"""How the clusters of a store are: what ``status`` found, as values. Pure."""
+"""The results of ``bundlegen status``: the state of each cluster and host in a store."""
 
 from __future__ import annotations
 
@@ -12,12 +12,16 @@ from bundlegen.record.schema import Timestamp
 
 
 class HostStatus(RecordModel):
-    """One host. ``bundle``: the newest change with a bundle for it; ``ran``: the newest that its receipts say it has
-    run, and ``ran_at`` when; None where that is not known.
+    """The state of one host. A value is null if it is not known.
 
-    ``first_expiry``: when the first of its certificates ends, and ``certificate`` which one that is. Where receipts say
-    what it has run, they are those that it then has; otherwise those of the newest change. ``bundle_expiry``: the same
-    of its newest bundle, where it has run an older one.
+    Attributes:
+        bundle: The latest change that has a bundle for the host.
+        ran: The latest change that the host has run, according to its receipts.
+        ran_at: When the host ran that change.
+        first_expiry: The earliest expiry of the host's certificates. These are the certificates of the change that it
+            has run or, without receipts, those of the latest change.
+        certificate: The certificate that expires first.
+        bundle_expiry: The earliest certificate expiry in the host's latest bundle, if the host still runs an older one.
     """
 
     host: str
@@ -31,18 +35,22 @@ class HostStatus(RecordModel):
     bundle_expiry: Timestamp | None = None
 
     def has_pending_renewal(self, until: datetime) -> bool:
-        """Whether what ends by then is renewed by its newest bundle, which it has not run."""
+        """Return whether a certificate expires by ``until`` and a bundle that has not run yet would renew it."""
         return self.bundle_expiry is not None and self.first_expiry <= until < self.bundle_expiry
 
 
 class ClusterStatus(NamedTuple):
-    """One cluster. ``newest``: its newest change, empty for a store of bundlegen 0.1 that no build has taken over.
+    """The state of one cluster.
 
-    ``bundles``: the hosts with a bundle of that change, and ``hosts_that_ran`` those of them that have run it, by the
-    receipts that the store has. ``ca_expiry``: None for a CA that was brought along, which the store does not have.
-    ``validity``: how long new certificates are to be valid.
-    ``problem``: why nothing is known of it, in a sentence; everything else is then empty. ``first_command``: what makes
-    the first change, where none is in force: they were withdrawn, or the first build was killed.
+    Attributes:
+        latest_change: The name of the latest change. Empty for a store from bundlegen 0.1 that no build has migrated.
+        hosts_with_bundle: The hosts that have a bundle in the latest change.
+        hosts_that_ran: Those of them that have run it, according to the imported receipts.
+        ca_expiry: When the CA expires. None for an external CA, which is not in the store.
+        problem: Why the cluster's store could not be read. If set, all other fields except the name are empty.
+        first_change_command: The command that builds the first change, if the cluster has no active change because
+            all were withdrawn or the first build was interrupted.
+        validity: The validity period of newly issued certificates.
     """
 
     name: str
@@ -59,30 +67,30 @@ class ClusterStatus(NamedTuple):
 
     @property
     def leaf_expiry(self) -> datetime | None:
-        """When the first certificate of a host ends."""
+        """The earliest expiry of any host certificate, or None if there are no hosts."""
         return min((host.first_expiry for host in self.hosts), default=None)
 
     @property
     def first_expiry(self) -> datetime | None:
-        """When the first certificate of all ends."""
-        return min((end for end in (self.leaf_expiry, self.ca_expiry) if end is not None), default=None)
+        """The earliest expiry of any host or CA certificate, or None if none is known."""
+        return min((expiry for expiry in (self.leaf_expiry, self.ca_expiry) if expiry is not None), default=None)
 
     def is_due(self, until: datetime) -> bool:
-        """Whether one of them ends by then."""
-        end = self.first_expiry
-        return end is not None and end <= until
+        """Return whether any host or CA certificate expires by ``until``."""
+        expiry = self.first_expiry
+        return expiry is not None and expiry <= until
 
 
 def sort_by_urgency(clusters: Iterable[ClusterStatus]) -> tuple[ClusterStatus, ...]:
-    """What is due first comes first, and before it all of which nothing is known."""
+    """Sort clusters by earliest certificate expiry. Clusters with an unknown expiry come first."""
 
-    def urgency(cluster: ClusterStatus) -> tuple[float, str]:
-        end = cluster.first_expiry
-        return (end.timestamp() if end else float("-inf"), cluster.name)
+    def sort_key(cluster: ClusterStatus) -> tuple[float, str]:
+        expiry = cluster.first_expiry
+        return (expiry.timestamp() if expiry else float("-inf"), cluster.name)
 
-    return tuple(sorted(clusters, key=urgency))
+    return tuple(sorted(clusters, key=sort_key))
 
 
-def days_left(end: datetime, now: datetime) -> int:
-    """Whole days; negative where it has ended."""
-    return (end - now) // timedelta(days=1)
+def days_left(expiry: datetime, now: datetime) -> int:
+    """Return the number of full days from ``now`` until ``expiry``, which is negative after the expiry."""
+    return (expiry - now) // timedelta(days=1)

@@ -1,10 +1,10 @@
-"""The tables of the record. Pure."""
+"""The member, connection, file and certificate tables of the change record."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from itertools import groupby, starmap
+from itertools import groupby
 
 from bundlegen import layout
 from bundlegen.record.blocks import Table
@@ -13,120 +13,113 @@ from bundlegen.system import text
 
 
 def format_date(moment: datetime) -> str:
-    """The day of a moment, UTC."""
+    """Format a time as its UTC date, such as ``2026-11-22``."""
     return moment.astimezone(UTC).strftime("%Y-%m-%d")
 
 
-def minute(moment: datetime) -> str:
-    """A moment for people, UTC."""
-    return moment.astimezone(UTC).strftime("%Y-%m-%d %H:%M UTC")
-
-
 def build_members_table(change: ChangeRecord) -> Table:
-    """Who the members are afterwards and where they answer."""
-    return Table(
-        "Members",
-        ("Member", "Address", "Clients connect to", "Members connect to"),
-        tuple(
-            (each.name, f"`{each.address}`", f"`{each.client_url}`", f"`{each.peer_url}`")
-            for each in change.member_endpoints
-        ),
+    """Build the table of the members after the change, with their addresses and URLs."""
+    rows = tuple(
+        (member.name, f"`{member.address}`", f"`{member.client_url}`", f"`{member.peer_url}`")
+        for member in change.member_endpoints
     )
+    return Table("Members", ("Member", "Address", "Client URL", "Peer URL"), rows)
 
 
 def build_connections_table(change: ChangeRecord) -> Table:
-    """Who talks to whom, on which port, with which certificate."""
-    server, peer = "etcd/server.crt", "etcd/peer.crt"
+    """Build the table of network connections, with their ports and certificates."""
+    ports = change.ports
+    server = "server: `etcd/server.crt`"
     rows = [
-        ("Each member", "each other member", change.ports.peer, f"`{peer}`, both sides"),
-        ("API servers", "each member", change.ports.client, f"`apiserver-etcd-client.crt`; etcd shows `{server}`"),
-        ("Health checks", "each member", change.ports.client, f"`etcd/healthcheck-client.crt`; etcd shows `{server}`"),
+        ("Each member", "every other member", ports.peer, "`etcd/peer.crt` on both sides"),
+        ("API servers", "every member", ports.client, f"client: `apiserver-etcd-client.crt`; {server}"),
+        ("Health checks", "every member", ports.client, f"client: `etcd/healthcheck-client.crt`; {server}"),
     ]
-    same, metrics = "the member on the same host", change.ports.metrics
-    if change.ports.metrics_on == "address":
-        rows.append(("kubelet's probes", same, metrics, "none: plain HTTP"))
-        rows.append(("Monitoring", "each member", metrics, "none: plain HTTP, for whoever reaches the port"))
+    if ports.metrics_on == "address":
+        rows.append(("kubelet probes", "the local member", ports.metrics, "none (plain HTTP)"))
+        rows.append(("Monitoring", "every member", ports.metrics, "none (plain HTTP, no authentication)"))
     else:
-        rows.append(("kubelet's probes, metrics", same, metrics, "none: loopback only, plain HTTP"))
+        rows.append(("kubelet probes, metrics", "the local member", ports.metrics, "none (plain HTTP, loopback only)"))
     return Table(
-        f"Who talks to whom (TCP; certificates below {layout.PKI_DIR}, all checked against `etcd/ca.crt`)",
+        f"TCP connections (certificates are in {layout.PKI_DIR} and are verified against `etcd/ca.crt`)",
         ("From", "To", "Port", "Certificate"),
         tuple((source, target, str(port), certificate) for source, target, port, certificate in rows),
     )
 
 
 def build_host_file_tables(change: ChangeRecord) -> tuple[Table, ...]:
-    """What each bundle places, and what it only carries; what all of them have alike, once."""
+    """Build one table of the files that all bundles share, and one table of the remaining files for each host."""
     first, *others = change.hosts
-    alike = set(first.files).intersection(*(host.files for host in others)) if others else set()
-    tables = [build_file_table("Files of every bundle", sorted(alike, key=lambda file: file.path))] if alike else []
+    shared = set(first.files).intersection(*(host.files for host in others)) if others else set()
+    tables = [build_file_table("Files in every bundle", sorted(shared, key=lambda file: file.path))] if shared else []
+    label = "additional files" if shared else "files"
     for host in change.hosts:
-        more = "further files" if alike else "files"
-        caption = f"{host.name}: {more} of {host.bundle} ({text.format_size(host.size)})"
-        tables.append(build_file_table(caption, [file for file in host.files if file not in alike]))
+        caption = f"{host.name}: {label} in {host.bundle} ({text.format_size(host.size)})"
+        tables.append(build_file_table(caption, [file for file in host.files if file not in shared]))
     return tuple(tables)
 
 
 def build_file_table(caption: str, files: Sequence[RecordFile]) -> Table:
-    """What a bundle places, and what it only carries."""
-    return Table(
-        caption,
-        ("Path", "Mode", "What it is", "SHA-256"),
-        tuple(
-            (
-                f"`{file.path}`",
-                file.mode,
-                f"{file.what}{'' if file.placed else ' (carried, not placed)'}",
-                f"`{file.sha256}`",
-            )
-            for file in files
-        ),
-        bulky=True,
+    """Build a table of bundle files with their modes, descriptions and checksums."""
+    rows = tuple(
+        (f"`{file.path}`", file.mode, file.what if file.placed else f"{file.what} (bundle only)", f"`{file.sha256}`")
+        for file in files
     )
+    return Table(caption, ("Path", "Mode", "Description", "SHA-256"), rows, bulky=True)
 
 
 def build_certificate_tables(change: ChangeRecord) -> tuple[Table, ...]:
-    """Every certificate: the CA's once, then each host's own."""
-    head = ("Certificate", "Subject", "Names", "Valid", "SHA-256 fingerprint")
-    tables = [Table("Certificate authority", head, tuple(starmap(_row, _authorities(change))))]
+    """Build one table of the CA certificates, and one table of leaf certificates for each host."""
+    header = ("Certificate", "Subject", "Alternative names", "Validity", "SHA-256 fingerprint")
+    # During a CA rotation, etcd/ca.crt holds the old CA until the second round, although the new CA already signs.
+    *new_cas, trusted_ca = change.cas or (change.ca,)
+    ca_rows = [_build_certificate_row("new CA", ca) for ca in new_cas]
+    ca_rows.append(_build_certificate_row("etcd/ca.crt", trusted_ca))
+    tables = [Table("Certificate authority", header, tuple(ca_rows))]
     for host in change.hosts:
-        own = [each for each in host.certificates if not each.ca]
-        rows = tuple(_row(short(each.path), each) for each in own)
-        tables.append(Table(f"{host.name}: certificates", head, rows, bulky=True))
+        rows = tuple(
+            _build_certificate_row(_strip_pki_dir(certificate.path), certificate)
+            for certificate in host.certificates
+            if not certificate.ca
+        )
+        tables.append(Table(f"{host.name}: certificates", header, rows, bulky=True))
     return tuple(tables)
 
 
-def _authorities(change: ChangeRecord) -> list[tuple[str, RecordCertificate]]:
-    """The CAs in force. The one that hosts trust is in the file; the new one signs, and is there in the next round."""
+def list_validity_periods(change: ChangeRecord) -> list[tuple[str, datetime, datetime]]:
+    """Return ``(label, not_before, not_after)`` for each CA, then for each host's certificates.
+
+    Certificates of one host that have the same validity period share an entry.
+    """
     cas = change.cas or (change.ca,)
-    return [("etcd/ca.crt" if each is cas[-1] else "the new CA", each) for each in cas]
+    ca_labels = ["CA"] if len(cas) == 1 else ["new CA", "old CA"]
+    periods = [(label, ca.not_before, ca.not_after) for label, ca in zip(ca_labels, cas, strict=True)]
+    for host in change.hosts:
+        leaves = sorted(
+            (certificate.not_after, certificate.not_before, _strip_pki_dir(certificate.path))
+            for certificate in host.certificates
+            if not certificate.ca
+        )
+        for (not_after, not_before), group in groupby(leaves, key=lambda leaf: leaf[:2]):
+            paths = [path for _, _, path in group]
+            label = host.name if len(paths) == len(leaves) else f"{host.name}: {', '.join(paths)}"
+            periods.append((label, not_before, not_after))
+    return periods
 
 
-def short(path: str) -> str:
-    """A certificate's path without the folder they are all in."""
+def _strip_pki_dir(path: str) -> str:
     return path.removeprefix(f"{layout.PKI_DIR}/")
 
 
-def list_validity_periods(change: ChangeRecord) -> list[tuple[str, datetime, datetime]]:
-    """The certificates by when they are valid: (whose, from, to), the CA first, equal ones of a host together."""
-    cas = change.cas or (change.ca,)
-    called = ["CA"] if len(cas) == 1 else ["new CA", "old CA"]
-    rows = [(name, each.not_before, each.not_after) for name, each in zip(called, cas, strict=True)]
-    for host in change.hosts:
-        own = sorted((each.not_after, each.not_before, short(each.path)) for each in host.certificates if not each.ca)
-        for (end, start), group in groupby(own, key=lambda each: each[:2]):
-            names = [path for _, _, path in group]
-            whose = host.name if len(names) == len(own) else f"{host.name}: {', '.join(names)}"
-            rows.append((whose, start, end))
-    return rows
+def _format_date_and_time(moment: datetime) -> str:
+    return moment.astimezone(UTC).strftime("%Y-%m-%d %H:%M UTC")
 
 
-def _row(name: str, certificate: RecordCertificate) -> tuple[str, ...]:
-    names = ", ".join(f"`{name}`" for name in certificate.sans) or "none"
+def _build_certificate_row(label: str, certificate: RecordCertificate) -> tuple[str, ...]:
     return (
-        f"`{name}`",
+        f"`{label}`",
         f"`{certificate.subject}`",
-        names,
-        f"{minute(certificate.not_before)} to {minute(certificate.not_after)}",
+        ", ".join(f"`{name}`" for name in certificate.sans) or "none",
+        f"{_format_date_and_time(certificate.not_before)} to {_format_date_and_time(certificate.not_after)}",
         f"`{certificate.sha256_fingerprint}`",
     )

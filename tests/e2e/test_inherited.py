@@ -91,7 +91,7 @@ def test_the_way_back_as_printed(inherited: Inherited) -> None:
         if command.text.endswith("-- rollback"):
             if command.host == "infra2":
                 says = "…\nNothing to roll back: there is nothing on this host that this bundle did."
-                command = replace(command, says=says)
+                command = replace(command, expected_output=says)
             run_as_printed(command, change.change_dir, inherited.hosts)
     for name, tree in before.items():
         assert difference(tree, inherited.snapshot(name, times=name == "infra2")) == []

@@ -128,7 +128,7 @@ def test_at_once(running: RunningCluster) -> None:
     etcdctl(running.session, running.cluster, "--endpoints", running.cluster.endpoint(0), "put", "kept", "yes",
             keys_of=running.hosts["infra0"])  # fmt: skip
     change = running.cluster.rotate_ca("--now")
-    assert "DOES NOT SERVE WHILE THIS CHANGE IS CARRIED OUT" in (change.change_dir / "CHANGE.md").read_text()
+    assert "THE CLUSTER IS UNAVAILABLE DURING THIS CHANGE" in (change.change_dir / "CHANGE.md").read_text()
     refused = running.run(change, "infra0", expect=PREFLIGHT_FAILED)
     assert "nobody has confirmed that" in refused.stderr
     first = running.run(change, "infra2", "--accept-downtime")

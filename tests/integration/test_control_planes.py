@@ -21,6 +21,7 @@ from tests.support.builds import (
     write_spec,
 )
 from tests.support.builds import run_cli_in_process as run
+from tests.support.e2e.record_commands import parse_record_commands
 from tests.support.spec_changes import read_history_entries
 
 HOSTS = [{"name": "cp0", "address": "10.0.0.21"}, {"name": "cp1", "address": "10.0.0.22"}]
@@ -150,7 +151,8 @@ def test_a_restore_stops_their_api_servers_and_starts_them_again(folder: Path) -
     change = folder / "out/prod/2-restore"
     assert bundles(change) == ["infra0", "infra1", "infra2"]
     assert call_main(["verify", str(change)]) == 0
-    assert (change / "CHANGE.md").read_text().count("kube-apiserver.yaml") == 2 * len(HOSTS)
+    commands = parse_record_commands((change / "CHANGE.md").read_text())
+    assert [command.host for command in commands if "kube-apiserver.yaml" in command.text] == ["cp0", "cp1"] * 2
 
 
 def test_a_member_is_replaced_and_a_control_plane_is_not(folder: Path) -> None:

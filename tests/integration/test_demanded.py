@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import re
 import shutil
 import subprocess
 from collections.abc import Callable
@@ -76,7 +77,7 @@ def test_what_is_printed_is_what_such_a_host_takes(folder: Path) -> None:
     assert f"  scp {beside} root@10.0.0.6:    # or carry all on a stick" in done.stdout
     assert f"  on infra0:  {layout.APPLY_COMMAND} infra0.run    # as root" in done.stdout
     for name in ("CHANGE.md", "change.html"):
-        text = (made / name).read_text()
+        text = re.sub(r"</?(wbr|span)[^>]*>", "", (made / name).read_text())
         assert f"{layout.APPLY_COMMAND} infra0.run" in text
         assert "sh infra0.run" not in text
     good(made, folder)
@@ -95,7 +96,7 @@ def test_a_machine_that_may_be_another_has_no_program_yet(folder: Path) -> None:
     assert "  on infra0:  sh infra0.run" in done.stdout, done.stderr
     assert f"  on infra1:  {layout.APPLY_COMMAND} infra1.run" in done.stdout
     text = (folder / "out/prod/3-restore/CHANGE.md").read_text()
-    assert f"\n{layout.APPLY_COMMAND} infra1.run -- stop\n" in text
+    assert f"| infra1 | `{layout.APPLY_COMMAND} infra1.run -- stop` |" in text
 
 
 @pytest.mark.parametrize(

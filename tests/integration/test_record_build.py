@@ -109,10 +109,10 @@ def test_the_commands_of_those_who_carry_do_as_printed(folder: Path, out: Path, 
     (tmp_path / "change/allowed_signers").write_text(f"board@example.net {key}")
     ran = []
     for command in document.build_document(change, CREATE.render_narrative(change)).commands():
-        if command.where.startswith("In the change folder"):
+        if command.where.startswith("In the change directory"):
             place = tmp_path / "change"
         elif command.text.startswith(("cat ", "sha256sum ")):
-            place = tmp_path / command.where.split(",")[0].removeprefix("On ")
+            place = tmp_path / command.host
             if command.text.startswith("cat "):
                 place.mkdir()
                 for carried in [*out.glob(f"{place.name}.run.*"), out / "SHA256SUMS"]:

@@ -1,7 +1,9 @@
-"""What the record says of a change that depends on its operation: texts in ``templates/change/operations``. Pure.
+"""Rendering of the operation-specific parts of the change record from ``templates/change/operations``.
 
-A template sets the fields of :class:`Story`, running text where nothing else is said, and some blocks, as
-:func:`bundlegen.record.blocks.read_blocks` reads them.
+A template defines one top-level variable or macro for each field of :class:`~bundlegen.record.narrative.Narrative`
+that it sets. Its own helper variables start with an underscore, which keeps Jinja from exporting them. The ``*_steps``
+fields use the syntax of :func:`bundlegen.record.blocks.parse_blocks`. ``health_summaries`` is a macro that takes a host
+and its position in the order of execution, starting at 1.
 """
 
 from __future__ import annotations
@@ -14,102 +16,137 @@ from bundlegen import layout
 from bundlegen.bundle.kubeadm import API_SERVER_CLIENT_BASE_NAME
 from bundlegen.bundle.restart_effects import EFFECT_DESCRIPTIONS, RestartEffect
 from bundlegen.record import bundle_commands, runbook
-from bundlegen.record.blocks import parse_blocks
+from bundlegen.record.blocks import IN_BUNDLE_DIRECTORY, WILDCARD, parse_blocks
+from bundlegen.record.difference_subject import CertificateField, parse_subject
 from bundlegen.record.formatting import join_with_and, quorum_size
 from bundlegen.record.narrative import Narrative
 from bundlegen.record.schema import ChangeRecord, RecordHost
 from bundlegen.system.jinja import get_jinja_environment
 from bundlegen.system.text import format_timestamp, pluralize
 
-_BLOCKS: Final = ("preparation", "first", "afterwards")
-_HELPERS: Final = {
-    "client_pair": API_SERVER_CLIENT_BASE_NAME,
-    "effect_words": EFFECT_DESCRIPTIONS,
-    "here": runbook.IN_BUNDLE_DIRECTORY,
-    "in_turn": runbook.format_deferred_preflight_note,
+_BLOCK_FIELDS: Final = ("preparation_steps", "pre_install_steps", "post_install_steps")
+_TEMPLATE_GLOBALS: Final = {
+    "client_base_name": API_SERVER_CLIENT_BASE_NAME,
+    "effect_descriptions": EFFECT_DESCRIPTIONS,
+    "format_timestamp": format_timestamp,
+    "in_bundle_directory": IN_BUNDLE_DIRECTORY,
+    "join_with_and": join_with_and,
     "layout": layout,
-    "listed": join_with_and,
-    "next_host": runbook.format_next_host_message,
-    "plural": pluralize,
-    "quorum": quorum_size,
-    "stamp": format_timestamp,
+    "pluralize": pluralize,
+    "quorum_size": quorum_size,
+    "rolled_back_line": runbook.ROLLED_BACK_LINE,
 }
 
 
-def render_operation_narrative(change: ChangeRecord, option: str) -> Narrative:
-    """The texts of ``change``. ``option``: what the operator confirms with each bundle of a member."""
-    name = "-".join(filter(None, (change.operation, change.ca_round)))
+def render_operation_narrative(change: ChangeRecord, confirmation_option: str) -> Narrative:
+    """Render the narrative of a change, covering both its members and its control planes.
+
+    Args:
+        change: The change to describe.
+        confirmation_option: The installer option that the operator must pass to each member's bundle, or empty.
+    """
+    template_name = "-".join(filter(None, (change.operation, change.ca_round)))
     if not change.control_plane_hosts:
-        return Narrative(**_fields(name, change, option))
+        return Narrative(**_render_fields(template_name, change, confirmation_option))
     if not change.member_hosts:
-        return Narrative(**_fields("control-planes", change, ""))
-    told = Narrative(**_fields(name, change.model_copy(update={"hosts": change.member_hosts}), option))
-    more = _fields("with-control-planes", change, "")
-    return told._replace(
-        summary=f"{told.summary} {more['summary']}",
-        order=f"{told.order} {more['order']}",
-        late_checks=f"{told.late_checks} {more['late_checks']}".strip(),
-        on_host=lambda host: (told.on_host if host.role == layout.ROLE_MEMBER else more["on_host"])(host),
-        says={**told.says, **{host.name: "…" for host in change.control_plane_hosts}},
-        afterwards=(*told.afterwards, *more["afterwards"]),
+        return Narrative(**_render_fields("control-planes-only", change, ""))
+
+    members_only = change.model_copy(update={"hosts": change.member_hosts})
+    members = Narrative(**_render_fields(template_name, members_only, confirmation_option))
+    control_planes = _render_fields("with-control-planes", change, "")
+
+    def describe_host_action(host: RecordHost) -> str:
+        if host.role == layout.ROLE_MEMBER:
+            return members.describe_host_action(host)
+        return str(control_planes["describe_host_action"](host))
+
+    preflight_note = f"{members.deferred_preflight_note} {control_planes['deferred_preflight_note']}"
+    return members._replace(
+        summary=f"{members.summary} {control_planes['summary']}",
+        run_order=f"{members.run_order} {control_planes['run_order']}",
+        deferred_preflight_note=preflight_note.strip(),
+        describe_host_action=describe_host_action,
+        health_summaries={**members.health_summaries, **{host.name: WILDCARD for host in change.control_plane_hosts}},
+        post_install_steps=(*members.post_install_steps, *control_planes["post_install_steps"]),
     )
 
 
-def _fields(name: str, change: ChangeRecord, option: str) -> dict[str, Any]:
-    """The fields that the template sets."""
-    template = get_jinja_environment().get_template(f"change/operations/{name}.j2")
-    told = vars(template.make_module({**_HELPERS, **_facts(change), "change": change, "option": option}))
-    found: dict[str, Any] = {"option": option}
-    for field in Narrative._fields:
-        value = told.get(field)
-        if field == "says" and value is not None:
-            lines = {host.name: _line(value(host, number)) for number, host in enumerate(change.hosts, start=1)}
-            found[field] = {host: line for host, line in lines.items() if line}
-        elif callable(value):
-            found[field] = partial(_called, value)
-        elif field in _BLOCKS and value is not None:
-            found[field] = tuple(parse_blocks(value))
-        elif isinstance(value, str):
-            found[field] = _line(value)
-        elif value is not None:
-            found[field] = tuple(value) if isinstance(value, list) else value
-    return found
+def _render_fields(template_name: str, change: ChangeRecord, confirmation_option: str) -> dict[str, Any]:
+    """Evaluate an operation's template and return the ``Narrative`` fields that it sets.
+
+    Raises:
+        TypeError: The template exports a name that is not a field. A misspelled optional field would otherwise be
+            ignored silently.
+    """
+    template = get_jinja_environment().get_template(f"change/operations/{template_name}.j2")
+    variables = {"change": change, "confirmation_option": confirmation_option}
+    module = template.make_module({**_TEMPLATE_GLOBALS, **_build_comparison_variables(change), **variables})
+    fields: dict[str, Any] = {"confirmation_option": confirmation_option}
+    for name, value in vars(module).items():
+        if name.startswith("_"):
+            continue
+        if name not in Narrative._fields:
+            raise TypeError(f"{template.name} sets {name}, which is not a field of Narrative")
+        fields[name] = _convert_field(name, value, change)
+    return fields
 
 
-def _facts(change: ChangeRecord) -> dict[str, Any]:
-    """What a template is told of the comparison with the change before."""
-    compared = {} if change.compared_with is None else {host.name: host for host in change.compared_with.hosts}
-    files = {name: host.files for name, host in compared.items()}
+def _convert_field(name: str, value: Any, change: ChangeRecord) -> Any:
+    """Convert a value that a template exports to the type of the ``Narrative`` field of that name."""
+    if name == "health_summaries":
+        summaries = {
+            host.name: _collapse_whitespace(value(host, position))
+            for position, host in enumerate(change.hosts, start=1)
+        }
+        return {host_name: summary for host_name, summary in summaries.items() if summary}
+    if name in _BLOCK_FIELDS:
+        return tuple(parse_blocks(value))
+    if callable(value):
+        return partial(_call_host_macro, value)
+    if isinstance(value, str):
+        return _collapse_whitespace(value)
+    return tuple(value) if isinstance(value, list) else value
 
-    def effects_on(host: RecordHost) -> tuple[RestartEffect, ...]:
-        """What has to be restarted there, each once. A host of which that is not known counts with the most."""
-        if host.name not in files:
+
+def _build_comparison_variables(change: ChangeRecord) -> dict[str, Any]:
+    """Return the template variables and functions that derive from the comparison with the previous change."""
+    compared_hosts = () if change.compared_with is None else change.compared_with.hosts
+    replaced_files = {host.name: host.files for host in compared_hosts}
+
+    def list_restart_effects(host: RecordHost) -> tuple[RestartEffect, ...]:
+        """Return the distinct restarts on a host, assuming the worst case if the host was not compared."""
+        if host.name not in replaced_files:
             return ("kubelet", "pod")
-        found = {file.effect for file in files[host.name]}
-        return tuple(effect for effect in EFFECT_DESCRIPTIONS if effect in found and effect != "none")
+        effects = {file.effect for file in replaced_files[host.name]}
+        return tuple(effect for effect in EFFECT_DESCRIPTIONS if effect in effects and effect != "none")
 
-    def hosts_with(*effects: RestartEffect) -> list[str]:
-        return [host.name for host in change.hosts if {*effects} & {*effects_on(host)}]
+    def list_hosts_with_effect(*effects: RestartEffect) -> list[str]:
+        return [host.name for host in change.hosts if {*effects} & {*list_restart_effects(host)}]
 
-    def control_planes_with_new(path: str) -> list[str]:
-        hosts = (host.name for host in change.control_plane_hosts)
-        return [host for host in hosts if path in {file.path for file in files.get(host, ())}]
+    def list_control_planes_replacing(path: str) -> list[str]:
+        names = (host.name for host in change.control_plane_hosts)
+        return [name for name in names if any(file.path == path for file in replaced_files.get(name, ()))]
 
-    changes = [each for host in compared.values() for each in host.changes]
+    previous_expiries = [
+        difference.old
+        for host in compared_hosts
+        for difference in host.changes
+        if parse_subject(difference).certificate_field is CertificateField.EXPIRY and difference.old
+    ]
     return {
-        "effects_on": effects_on,
-        "hosts_with": hosts_with,
-        "control_planes_with_new": control_planes_with_new,
-        "untouched_hosts": [host.name for host in change.hosts if not effects_on(host)],
-        "replaces_keys": any(file.path.endswith(".key") for some in files.values() for file in some),
-        "old_expiries": sorted(each.old for each in changes if each.what.endswith(", expiry") and each.old),
-        "run": partial(bundle_commands.format_run_command, change),
+        "list_restart_effects": list_restart_effects,
+        "list_hosts_with_effect": list_hosts_with_effect,
+        "list_control_planes_replacing": list_control_planes_replacing,
+        "hosts_without_restart": [host.name for host in change.hosts if not list_restart_effects(host)],
+        "replaces_keys": any(file.path.endswith(".key") for files in replaced_files.values() for file in files),
+        "earliest_previous_expiry": min(previous_expiries, default=""),
+        "run_command": partial(bundle_commands.format_run_command, change),
     }
 
 
-def _called(macro: Callable[[RecordHost], str], host: RecordHost) -> str:
-    return _line(macro(host))
+def _call_host_macro(macro: Callable[[RecordHost], str], host: RecordHost) -> str:
+    return _collapse_whitespace(macro(host))
 
 
-def _line(text: str) -> str:
+def _collapse_whitespace(text: str) -> str:
     return " ".join(text.split())

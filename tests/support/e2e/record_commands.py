@@ -1,4 +1,4 @@
-"""The commands that a change record prints, and running them as printed."""
+"""Reading the commands from a change record, and running them exactly as printed."""
 
 from __future__ import annotations
 
@@ -7,22 +7,28 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+from bundlegen.record.blocks import EXPECTED_OUTPUT_LABEL, IN_CHANGE_DIRECTORY
+from bundlegen.record.steps import HOST_LINE_PLACEHOLDER
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
 from tests.support.e2e.clusters import USB_DIR, BuiltCluster
 
-CARRIER = "In the change folder"
-COMMAND = re.compile(
-    r"^(?P<where>(?:On|In) [^\n]*):\n\n```sh\n(?P<text>[^\n]*)\n```$"
-    r"(?:\n\nIt says [^\n]*:\n\n```text\n(?P<says>.*?)\n```$)?",
+# A step is one command in a code block, or a table or list with one command per host. Its output may follow.
+STEP = re.compile(
+    r"^(?:(?P<where>(?:On|In) [^\n]*):\n\n```sh\n(?P<command>[^\n]*)\n```$"
+    r"|\*\*On each listed host, [^\n]*\n\n\| Host \| Command \|[^\n]*\n\| --- [^\n]*(?P<rows>(?:\n\|[^\n]*)+)"
+    r"|On each listed host, [^\n]*\n(?P<items>(?:\n\* [^\n]*)+))"
+    rf"(?:\n\n{re.escape(EXPECTED_OUTPUT_LABEL)}\n\n```text\n(?P<output>.*?)\n```$)?",
     re.MULTILINE | re.DOTALL,
 )
+ROW = re.compile(r"\| (?P<host>\S+) \| `(?P<command>[^`]*)` \|(?: `(?P<line>[^`]*)` \|)?")
+ITEM = re.compile(r"\* (?P<host>\S+): `(?P<command>[^`]*)`")
 COMMAND_TIMEOUT = 400
 
 
 @dataclass(frozen=True)
 class PrintedCommand:
-    """A command as CHANGE.md has it: where it is to be run, and what it says."""
+    """A command from CHANGE.md. ``host`` is empty if it runs in the change directory."""
 
     host: str
     text: str
@@ -30,6 +36,7 @@ class PrintedCommand:
 
     @property
     def pattern(self) -> str:
+        """A regular expression that matches the entire expected output."""
         if not self.expected_output:
             return ""
         lines = self.expected_output.split("\n")
@@ -39,29 +46,44 @@ class PrintedCommand:
 
 
 def read_record_commands(cluster: BuiltCluster, count: int | None = None) -> list[PrintedCommand]:
-    """The commands of a cluster's record; ``count``: how many there must be."""
-    text = (cluster.change_dir / "CHANGE.md").read_text()
-    matches = list(COMMAND.finditer(text))
-    assert len(matches) == text.count("```sh")
-    found = [each for match in matches for each in _printed(match)]
-    assert count in (None, len(found))
-    return found
+    """Return the commands in a cluster's change record, and assert their number if ``count`` is given."""
+    commands = parse_record_commands((cluster.change_dir / "CHANGE.md").read_text())
+    assert count in (None, len(commands))
+    return commands
 
 
-def _printed(match: re.Match[str]) -> Iterator[PrintedCommand]:
-    """One for each host: on several, a command is printed once."""
-    where = match["where"].replace("\\", "")
-    hosts = re.split(r", (?=as root|in the folder)", where)[0].removeprefix("On ")
-    for host in [""] if where.startswith(CARRIER) else re.split(r", | and ", hosts):
-        yield PrintedCommand(host, match["text"], match["says"] or "")
+def parse_record_commands(markdown: str) -> list[PrintedCommand]:
+    """Return the commands in the text of a CHANGE.md, in order and once for each host that runs them."""
+    steps = list(STEP.finditer(markdown))
+    assert len(steps) == markdown.count("```sh") + markdown.count("On each listed host, one at a time")
+    return [command for step in steps for command in _expand_step(step)]
+
+
+def _expand_step(step: re.Match[str]) -> Iterator[PrintedCommand]:
+    """Yield one command for each host of a step."""
+    output = step["output"] or ""
+    if step["where"] is None:
+        for line in (step["rows"] or step["items"]).strip().split("\n"):
+            entry = (ROW if step["rows"] else ITEM).fullmatch(line)
+            assert entry, line
+            host_line = entry.groupdict().get("line") or ""
+            yield PrintedCommand(entry["host"], entry["command"], output.replace(HOST_LINE_PLACEHOLDER, host_line))
+    elif step["where"].startswith(IN_CHANGE_DIRECTORY):
+        yield PrintedCommand("", step["command"], output)
+    else:
+        where = step["where"].replace("\\", "").removeprefix("On ")
+        hosts = re.split(r", (?=one host at a time|as root|in the directory)", where)[0]
+        for host in re.split(r", | and ", hosts):
+            yield PrintedCommand(host, step["command"], output)
 
 
 def run_as_printed(command: PrintedCommand, change: Path, hosts: dict[str, Host], typed: str | None = None) -> None:
+    """Run a command where the record says, with ``typed`` as its input, and assert success and the expected output."""
     if not command.host:
-        done = run(["sh", "-c", f"cd '{change}' && {command.text}"])
+        result = run(["sh", "-c", f"cd '{change}' && {command.text}"])
     else:
-        words = ["sh", "-c", f"cd {USB_DIR} && {command.text}"]
-        done = hosts[command.host].exec(words, check=False, timeout=COMMAND_TIMEOUT, stdin=typed)
-    said = f"{command.host}: {command.text}: exit {done.returncode}\n{done.stdout}{done.stderr}"
-    assert done.returncode == 0, said
-    assert re.fullmatch(command.pattern, done.stdout), f"{said}\nis not\n{command.expected_output}"
+        argv = ["sh", "-c", f"cd {USB_DIR} && {command.text}"]
+        result = hosts[command.host].exec(argv, check=False, timeout=COMMAND_TIMEOUT, stdin=typed)
+    report = f"{command.host}: {command.text}: exit {result.returncode}\n{result.stdout}{result.stderr}"
+    assert result.returncode == 0, report
+    assert re.fullmatch(command.pattern, result.stdout), f"{report}\ndoes not match\n{command.expected_output}"

@@ -1,0 +1,60 @@
+"""The parts of the change record that say which files contain private keys."""
+
+from __future__ import annotations
+
+from bundlegen import layout
+from bundlegen.bundle.kubeadm import API_SERVER_CLIENT_BASE_NAME
+from bundlegen.record.blocks import Block, Table, render_blocks
+from bundlegen.record.formatting import join_with_and
+from bundlegen.record.schema import ChangeRecord
+
+_MAX_NAMED_BUNDLES = 7
+"""Above this number, the approval summary counts the bundles instead of naming them."""
+
+
+def summarize_private_keys(change: ChangeRecord) -> str:
+    """Describe which files of the change directory contain private keys, and whether the keys are encrypted."""
+    bundles = [f"`{host.bundle}`" for host in change.hosts]
+    if len(bundles) == 1:
+        subject = f"{bundles[0]} contains"
+    elif len(bundles) <= _MAX_NAMED_BUNDLES:
+        subject = f"{join_with_and(bundles)} contain"
+    else:
+        subject = f"All {len(bundles)} host bundles contain"
+    if change.sealed:
+        return f"{subject} private keys, encrypted with a separate unlock code for each host."
+    summary = f"{subject} unencrypted private keys."
+    if _has_api_server_key_file(change):
+        summary += f" `{layout.CONTROL_PLANE_DIR}/{API_SERVER_CLIENT_BASE_NAME}.key` is also a private key."
+    return f"{summary} Handle these files as secrets."
+
+
+def summarize_ca_key(change: ChangeRecord) -> str:
+    """Describe which bundle contains the private key of the etcd CA, if any."""
+    for host in change.hosts:
+        if host.name == change.ca_key_host:
+            return (
+                f"Only `{host.bundle}` contains the private key of the etcd CA. Anyone who has that key can issue "
+                "certificates for the entire cluster."
+            )
+    return "No bundle in this change contains the private key of the etcd CA."
+
+
+def build_secrets_blocks(change: ChangeRecord) -> tuple[Block, ...]:
+    """Build the "Secrets" section: handling rules, and the private keys in each bundle."""
+    rows = []
+    for host in change.hosts:
+        paths = [f"`{file.path}`" for file in host.files if file.secret]
+        rows.append((f"`{host.bundle}`", str(len(paths)), ", ".join(paths)))
+    rules = render_blocks(
+        "secrets", change=change, private_keys=summarize_private_keys(change), ca_key=summarize_ca_key(change)
+    )
+    return (*rules, Table("Private keys per bundle", ("Bundle", "Keys", "Files"), tuple(rows), bulky=True))
+
+
+def _has_api_server_key_file(change: ChangeRecord) -> bool:
+    """Return whether an unsealed change has the API servers' client key as a separate file.
+
+    This mirrors ``bundlegen.verify.ca_rotation.list_api_server_files``, which decides it from the bundles.
+    """
+    return change.ca_round in ("1", "now") and not change.control_plane_hosts
