@@ -1,32 +1,37 @@
 #!/bin/bash -p
-# bundlegen's installer puts one member of an etcd cluster on this host. It is the same in every bundle; what differs is data beside it,
-# which is never executed: bundle.conf, and MANIFEST with mode, owner, SHA-256 and destination of each file.
+# The bundlegen installer. It installs and manages one member of an etcd cluster on this host.
 #
-# Parts in effects/ change this host or the cluster; all others look, ask and decide. `main`, which comes next, is the table of contents.
+# This script is identical in every bundle of a bundlegen version. Everything specific to a host is in data files next
+# to it, which are parsed but never executed: bundle.conf holds the settings, and MANIFEST lists the mode, owner,
+# SHA-256 checksum and destination of each file.
 #
-# Above a function stand its arguments, and what the name does not say. It sets what is called VARIABLE there.
+# The script is assembled from parts, and each part starts with a comment that names it. Only the parts in effects/
+# change the host or the cluster. The other parts collect facts and make decisions. Start reading at `main`, below.
 #
-# What answers yes or no is called in conditions, where errexit does not apply:
+# To avoid starting a subshell, many functions return a value by assigning it to a "result variable" whose name the
+# caller passes. Their own local variables start with an underscore so that they cannot hide the caller's variable.
+#
+# Predicates are called in conditions, where errexit is deliberately inactive, so these warnings do not apply:
 # shellcheck disable=SC2310,SC2311,SC2312
 set -Eeuo pipefail
 set +o posix
 shopt -s inherit_errexit
 
-# Where an image keeps what its hosts share, and what runs at its first boot.
+# The files that all clones of a golden image share, and the service that runs at a clone's first boot.
 readonly GOLDEN_IMAGE_DIR=/usr/local/lib/bundlegen
 readonly FIRSTBOOT_UNIT=/etc/systemd/system/bundlegen-firstboot.service
 readonly FIRSTBOOT_SETTINGS=/etc/bundlegen/firstboot.conf
 
-ROOT=''                # --root: the file tree to work on; empty for the running system
-VERB=install           # what to do
-JSON_OUTPUT=no         # --json: results for machines on standard output, everything else on standard error
-TAKE_SNAPSHOT=yes      # --no-snapshot
-REQUIRE_ALL_MEMBERS=no # --cluster: every member must answer
-COMPARE_HASHES=yes     # --no-hash: do not compare what the members hold
-WAIT=''                # --wait: seconds
-SNAPSHOT_OUTPUT=''     # snapshot --output: the file
-METRICS_FILE=''        # health --metrics: where what was found is written for node-exporter
-SECONDS_TO_WAIT=300
-IGNORED_CHECKS=() # --ignore: names of checks that only warn
-ALLOWED=()        # --allow: paths that hygiene lets through
-PAYLOAD_DIR=''    # the folder of the payload: where this script is
+ROOT=''                # --root: the directory tree to operate on; empty for the running system
+VERB=install           # the verb given on the command line
+JSON_OUTPUT=no         # --json: print JSON on standard output and all messages on standard error
+TAKE_SNAPSHOT=yes      # no with --no-snapshot
+REQUIRE_ALL_MEMBERS=no # --cluster: every member must respond
+COMPARE_HASHES=yes     # no with --no-hash: skip the comparison of the members' data
+WAIT=''                # --wait: the value as given; empty without the option
+SNAPSHOT_OUTPUT=''     # snapshot --output: the file to write
+METRICS_FILE=''        # health --metrics: the file to write for node-exporter
+SECONDS_TO_WAIT=300    # how long to wait for etcd: the value of --wait, or this default
+IGNORED_CHECKS=()      # --ignore: the checks whose failures become warnings
+ALLOWED=()             # --allow: the paths that the hygiene check accepts
+PAYLOAD_DIR=''         # the directory that contains this script and the rest of the payload

@@ -1,41 +1,54 @@
 # shellcheck shell=bash
-# `main` is for every run, `do_install` for the usual one. Each verb has a function do_VERB.
+# The entry point, and the verbs `install` and `identify`. Each verb is implemented by a function named do_VERB, and
+# the table in core/verbs.sh lists what it requires.
 
+# Runs the installer: reads and verifies the bundle, enforces the verb's requirements, and runs the verb.
+# Arguments: the command line.
+# Globals: sets RUN_STARTED_AT and PAYLOAD_DIR.
 main() {
-  local name
   begin_run
   get_epoch_seconds RUN_STARTED_AT
   PAYLOAD_DIR=$(cd -P -- "${BASH_SOURCE[0]%/*}" && pwd)
   parse_arguments "$@"
   require_basic_tools
+
   load_bundle
-  LOCAL_WAL_DIR=${CONF[WAL_DIR]:-${CONF[DATA_DIR]}/member/wal}
-  if [[ ${CONF[KIND]} == host ]]; then
-    [[ " ${CONF[MEMBERS]} " == *" ${CONF[HOST]}=${CONF[ADDRESS]} "* ]] || die_damaged_bundle "MEMBERS in bundle.conf does not hold this host"
-    derive_task_from_bundle
-  elif [[ ${VERB} != @(bake|hygiene|firstboot|identify) ]]; then
-    die_usage "${VERB} is for a host's bundle; this one is for images, with bake and hygiene"
-  fi
+  load_member_settings
+  require_suitable_bundle_kind
   verify_payload
-  [[ ${VERB} != @(bake|hygiene|firstboot) ]] || source_image_script
-  for name in "${IGNORED_CHECKS[@]}"; do
-    require_ignorable_check "${name}"
-  done
+  load_verb_code
+  require_valid_ignore_options
   load_archive_index
+
   remove_stale_unpack_dirs
-  [[ ${EUID} == 0 || ${VERB} == @(preflight|identify) ]] || refuse "not running as root" "Run it with sudo."
-  require_paths_inside_root
-  [[ ${VERB} == @(preflight|identify|hygiene) ]] || require_secure_state_dir
-  if [[ ${VERB} == @(install|preflight|plan|stop|bake) ]]; then
-    ! is_installed_copy || die_usage "this copy has no files to install: run the bundle itself"
-    [[ ${VERB} == bake ]] || require_target_host
-  fi
+  enforce_verb_requirements
   "do_${VERB}"
 }
 
-# The tables in operations/tasks.sh say what is checked and done on this host.
+# Derives the local member's settings from bundle.conf, including the task that the bundle has for this host.
+# Globals: sets LOCAL_WAL_DIR and, for a host's bundle, the variables that derive_task_from_bundle sets.
+load_member_settings() {
+  LOCAL_WAL_DIR=${CONF[WAL_DIR]:-${CONF[DATA_DIR]}/member/wal}
+  [[ ${CONF[KIND]} == host ]] || return 0
+  if [[ " ${CONF[MEMBERS]} " != *" ${CONF[HOST]}=${CONF[ADDRESS]} "* ]]; then
+    die_damaged_bundle "MEMBERS in bundle.conf does not hold this host"
+  fi
+  derive_task_from_bundle
+}
+
+# Exits unless every --ignore option names a check that may be ignored.
+require_valid_ignore_options() {
+  local name
+  for name in "${IGNORED_CHECKS[@]}"; do
+    require_ignorable_check "${name}"
+  done
+}
+
+# Implements `install`: applies the bundle to this host in a transaction, which is rolled back on failure. The tables in
+# operations/tasks.sh list the checks and the steps of each task.
 do_install() {
-  local step minimum=waiting
+  local required_health=waiting
+  # `firstboot` also calls this function, and does not hold the lock yet.
   take_lock
   finish_interrupted_run
   select_task
@@ -45,33 +58,84 @@ do_install() {
   fi
   if is_already_installed; then
     reimport_missing_images
-    confirm_installed
+    report_existing_install
     return 0
   fi
 
   begin_phase preflight
   locate_image_archives
   require_preflight_pass
-  ! is_live_system || ! probe_installed_member || minimum=member
+  # A member that is serving now must be serving again afterward. Any other may still be waiting for its peers.
+  if is_live_system && probe_installed_member; then
+    required_health=member
+  fi
 
   begin_phase place
-  log_info "Installing ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
-  [[ -z ${INCLUDED_SKIPPED_CHANGE} ]] || log_info "  ${INCLUDED_SKIPPED_CHANGE} did not run here; this run makes up for it."
-  begin_transaction roll_back_failed_install
-  # it did so before, and who is at that address now came anew
-  [[ ${IS_RETURNING_MEMBER} == no || -z ${CONF[REMOVES]} ]] || journal_append out
-  for step in ${TASK_STEPS[${TASK}]}; do
-    [[ ${step} != import_images ]] || begin_phase images
-    [[ -n ${ROOT} && ${OFFLINE_ROOT_STEPS} != *" ${step} "* ]] || "${step}"
-    [[ ${step} != import_images ]] || begin_phase start
-  done
+  begin_install_transaction
+  run_task_steps
 
   begin_phase health
-  wait_for_task_health "${minimum}"
+  wait_for_task_health "${required_health}"
   update_member_record
   label_selinux_tree "${CONF[STATE_DIR]%/*}"
   commit_transaction
   record_install
+  report_new_install
+}
+
+# Announces the install and opens its transaction.
+begin_install_transaction() {
+  log_info "Installing ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
+  if [[ -n ${INCLUDED_SKIPPED_CHANGE} ]]; then
+    log_info "  ${INCLUDED_SKIPPED_CHANGE} did not run here; this run makes up for it."
+  fi
+  begin_transaction roll_back_failed_install
+  # An earlier run removed the old member. Record that as done, so that the new member at that address is not removed.
+  if [[ ${IS_RETURNING_MEMBER} != no && -n ${CONF[REMOVES]} ]]; then
+    journal_append out
+  fi
+}
+
+# Runs the steps of the selected task in order. With --root, steps that need a running system are skipped.
+run_task_steps() {
+  local step
+  for step in ${TASK_STEPS[${TASK}]}; do
+    if [[ ${step} == import_images ]]; then
+      begin_phase images
+    fi
+    if is_live_system || [[ ${OFFLINE_ROOT_STEPS} == *" ${step} "* ]]; then
+      "${step}"
+    fi
+    if [[ ${step} == import_images ]]; then
+      begin_phase start
+    fi
+  done
+}
+
+# Completes what a killed run left unfinished: a rollback of any bundle, or the receipt of this bundle's committed
+# install.
+# Globals: sets JOURNAL_DIR in the second case.
+finish_interrupted_run() {
+  local journal_dir=${HOST_STATE_DIR}/transaction
+  if find_pending_rollback; then
+    # The subshell keeps the effects of that rollback out of this run's receipt.
+    (trap release_restart_lock EXIT && finish_pending_rollback) || exit
+  elif has_journal_entry "${journal_dir}" commit && is_journal_of_this_bundle "${journal_dir}"; then
+    JOURNAL_DIR=${journal_dir}
+    require_intact_journals "${JOURNAL_DIR}"
+    load_journaled_items
+    record_install
+  fi
+}
+
+# Writes the receipt of a committed install and closes its transaction.
+record_install() {
+  write_receipt 0 installed
+  close_transaction
+}
+
+# Prints the result of a completed install. Exits if the member's revision is lower than it was before.
+report_new_install() {
   if is_live_system; then
     require_no_revision_regression
     log_info "$(print_health_summary)"
@@ -81,36 +145,14 @@ do_install() {
   fi
 }
 
-# An undoing is finished, whatever is run now.
-finish_interrupted_run() {
-  if find_pending_rollback; then
-    # in a process of its own: what it has undone is not for this run's receipt
-    (trap release_restart_lock EXIT && finish_pending_rollback) || exit
-  elif has_journal_entry "${HOST_STATE_DIR}/transaction" commit && is_journal_of_this_bundle "${HOST_STATE_DIR}/transaction"; then
-    JOURNAL_DIR=${HOST_STATE_DIR}/transaction
-    require_intact_journals "${JOURNAL_DIR}"
-    load_journaled_items
-    record_install
-  fi
-}
-
-record_install() {
-  write_receipt 0 installed
-  close_transaction
-}
-
-# A second run touches no file, restarts nothing, and writes no receipt.
-confirm_installed() {
+# Reports that the bundle is already installed, after checking that the member is healthy. Restarts nothing and writes
+# no receipt.
+report_existing_install() {
   if is_live_system; then
-    clear_verdicts
-    report_certificate_expiry
-    print_check_problems
-    ((FAILED_CHECK_COUNT == 0)) || exit "${EXIT_UNHEALTHY}"
-    record_running_etcd
-    if ! wait_for_etcd_health waiting || detect_outage; then
-      die "${EXIT_UNHEALTHY}" "already installed, nothing changed, but not healthy: ${HEALTH_REASON}" "${NEXT_STEP_HINT:-For more: ${CONF[HEALTH_COMMAND]}}"
+    require_healthy_installed_member
+    if [[ ! -f ${HOST_STATE_DIR}/member ]]; then
+      update_member_record
     fi
-    [[ -f ${HOST_STATE_DIR}/member ]] || update_member_record
     require_no_revision_regression
     log_info "$(print_health_summary)"
     clear_verdicts
@@ -121,10 +163,30 @@ confirm_installed() {
   log_info "Already installed; ${REPAIR_SUMMARY:-nothing changed}. Receipt: $(newest_receipt)"
 }
 
-# Whose bundle is this, and is this the machine?
+# Exits with EXIT_UNHEALTHY if the certificate expiry check fails or the installed member is not healthy.
+require_healthy_installed_member() {
+  clear_verdicts
+  report_certificate_expiry
+  print_check_problems
+  ((FAILED_CHECK_COUNT == 0)) || exit "${EXIT_UNHEALTHY}"
+  record_running_etcd
+  if ! wait_for_etcd_health waiting || detect_outage; then
+    die "${EXIT_UNHEALTHY}" "already installed, nothing changed, but not healthy: ${HEALTH_REASON}" \
+      "${NEXT_STEP_HINT:-For more: ${CONF[HEALTH_COMMAND]}}"
+  fi
+}
+
+# Implements `identify`: prints which host the bundle is for, and exits with EXIT_WRONG_HOST on any other machine.
+# Outputs: one "KEY VALUE" line per field.
 do_identify() {
-  print_output_of printf 'kind %s\nhost %s\naddress %s\ncluster %s\nchange %s\nvalid-from %s\ndigest %s\n' "${CONF[KIND]}" "${CONF[HOST]}" \
-    "${CONF[ADDRESS]}" "${CONF[CLUSTER]}" "${CONF[CHANGE]}" "${CONF[NOT_BEFORE]-}" "${PAYLOAD_DIGEST}"
+  print_output_of printf '%s %s\n' \
+    kind "${CONF[KIND]}" \
+    host "${CONF[HOST]}" \
+    address "${CONF[ADDRESS]}" \
+    cluster "${CONF[CLUSTER]}" \
+    change "${CONF[CHANGE]}" \
+    valid-from "${CONF[NOT_BEFORE]-}" \
+    digest "${PAYLOAD_DIGEST}"
   [[ ${CONF[KIND]} == host ]] || die "${EXIT_WRONG_HOST}" "this bundle is for images, and for no machine"
   require_target_host
 }

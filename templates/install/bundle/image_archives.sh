@@ -1,84 +1,143 @@
 # shellcheck shell=bash
-# The image archives: compressed pieces in the bundle's file or one beside it, or unpacked with the payload.
+# Access to the bundle's image archives. They are stored compressed, one after another, in the bundle file or in a
+# separate images file. They may also have been unpacked with the payload.
 
 IMAGES_OPTION=''  # --images
-IMAGE_ARCHIVES=() # the archives, relative to the payload
-declare -A ARCHIVE_OFFSET=() ARCHIVE_SIZE=() ARCHIVE_SHA=()
-ARCHIVE_SOURCE_FILE=''     # the file that holds the pieces; empty: none was found
-ARCHIVE_SOURCE_OFFSET=0    # where in it the first one begins
-ARCHIVE_SEARCH_PATHS=()    # where a file beside the bundle was looked for
-MISMATCHED_IMAGES_FILES=() # those that are not this bundle's
+IMAGE_ARCHIVES=() # the paths of the archives, relative to the payload
 
-# images/PIECES, which MANIFEST vouches for. The copy left on the host has none.
+# The position, size and checksum of each compressed archive, by path.
+declare -A ARCHIVE_OFFSET=() ARCHIVE_SIZE=() ARCHIVE_SHA=()
+
+ARCHIVE_SOURCE_FILE=''     # the file that contains the compressed archives; empty if none was found
+ARCHIVE_SOURCE_OFFSET=0    # the byte offset of the first archive in that file
+ARCHIVE_SEARCH_PATHS=()    # the locations that were searched for a separate images file
+MISMATCHED_IMAGES_FILES=() # the files in those locations that do not match this bundle
+
+# Loads the index of image archives, images/PIECES, whose checksum is in MANIFEST. Does nothing if there is no index, as
+# in the installer's copy on the host.
+# Globals: fills IMAGE_ARCHIVES, ARCHIVE_OFFSET, ARCHIVE_SIZE and ARCHIVE_SHA.
 load_archive_index() {
-  local line path pattern='^([A-Za-z0-9._@+-]+) (0|[1-9][0-9]{0,14}) ([1-9][0-9]{0,14}) ([0-9a-f]{64})$'
+  local line archive pattern='^([A-Za-z0-9._@+-]+) (0|[1-9][0-9]{0,14}) ([1-9][0-9]{0,14}) ([0-9a-f]{64})$'
   [[ -f ${PAYLOAD_DIR}/images/PIECES ]] || return 0
   while IFS= read -r line || [[ -n ${line} ]]; do
     [[ ${line} =~ ${pattern} ]] || die_damaged_bundle "images/PIECES has a line that cannot be understood"
-    path=images/${BASH_REMATCH[1]}
-    IMAGE_ARCHIVES+=("${path}")
-    ARCHIVE_OFFSET[${path}]=${BASH_REMATCH[2]} ARCHIVE_SIZE[${path}]=${BASH_REMATCH[3]} ARCHIVE_SHA[${path}]=${BASH_REMATCH[4]}
+    archive=images/${BASH_REMATCH[1]}
+    IMAGE_ARCHIVES+=("${archive}")
+    ARCHIVE_OFFSET[${archive}]=${BASH_REMATCH[2]}
+    ARCHIVE_SIZE[${archive}]=${BASH_REMATCH[3]}
+    ARCHIVE_SHA[${archive}]=${BASH_REMATCH[4]}
   done < "${PAYLOAD_DIR}/images/PIECES"
 }
 
-# FILE START ARCHIVE: its compressed bytes, where the first piece begins at START of FILE.
+# Writes the compressed bytes of one archive to standard output.
+# Arguments: the file that contains the archives, the byte offset of the first archive in it, archive path.
 read_compressed_archive() {
-  dd if="$1" bs=1M iflag=skip_bytes,count_bytes,fullblock skip="$(($2 + ${ARCHIVE_OFFSET[$3]}))" \
-    count="${ARCHIVE_SIZE[$3]}" status=none
+  local file=$1 base_offset=$2 archive=$3
+  dd if="${file}" bs=1M iflag=skip_bytes,count_bytes,fullblock \
+    skip="$((base_offset + ${ARCHIVE_OFFSET[${archive}]}))" count="${ARCHIVE_SIZE[${archive}]}" status=none
 }
 
-# ARCHIVE: as the bundle has it, compressed or not.
+# Writes an archive to standard output: the unpacked file if the payload has one, and otherwise the compressed bytes.
+# Call locate_image_archives first.
+# Arguments: archive path.
 read_archive() {
-  if [[ -f ${PAYLOAD_DIR}/$1 ]]; then cat -- "${PAYLOAD_DIR}/$1"; else read_compressed_archive "${ARCHIVE_SOURCE_FILE}" "${ARCHIVE_SOURCE_OFFSET}" "$1"; fi
+  local archive=$1
+  if [[ -f ${PAYLOAD_DIR}/${archive} ]]; then
+    cat -- "${PAYLOAD_DIR}/${archive}"
+  else
+    read_compressed_archive "${ARCHIVE_SOURCE_FILE}" "${ARCHIVE_SOURCE_OFFSET}" "${archive}"
+  fi
 }
 
+# Prints the expected SHA-256 checksum of the bytes that read_archive produces.
+# Arguments: archive path.
 archive_checksum() {
-  if [[ -f ${PAYLOAD_DIR}/$1 ]]; then printf '%s' "${ENTRY_SHA[${ENTRY_INDEX[$1]}]}"; else printf '%s' "${ARCHIVE_SHA[$1]}"; fi
+  local archive=$1
+  if [[ -f ${PAYLOAD_DIR}/${archive} ]]; then
+    printf '%s' "${ENTRY_SHA[${ENTRY_INDEX[${archive}]}]}"
+  else
+    printf '%s' "${ARCHIVE_SHA[${archive}]}"
+  fi
 }
 
-# FILE [START]: does it hold the pieces of this bundle?
+# Tests whether a file contains all of this bundle's archives, with the correct checksums.
+# Arguments: file, optional byte offset of the first archive (0).
 is_matching_images_file() {
-  local archive sum
+  local file=$1 base_offset=${2-0} archive checksum
   for archive in "${IMAGE_ARCHIVES[@]}"; do
-    sum=$(read_compressed_archive "$1" "${2-0}" "${archive}" 2> /dev/null | sha256sum) || return 1
-    [[ ${sum%% *} == "${ARCHIVE_SHA[${archive}]}" ]] || return 1
+    checksum=$(read_compressed_archive "${file}" "${base_offset}" "${archive}" 2> /dev/null | sha256sum) || return 1
+    [[ ${checksum%% *} == "${ARCHIVE_SHA[${archive}]}" ]] || return 1
   done
 }
 
-# Damaged images on board end the run.
+# Finds and verifies the file that contains the image archives. Exits if embedded archives are damaged. A missing
+# separate file is not an error here, because the runtime may already have the images; check_image_file decides that.
+# Globals: sets ARCHIVE_SOURCE_FILE, ARCHIVE_SOURCE_OFFSET, ARCHIVE_SEARCH_PATHS and MISMATCHED_IMAGES_FILES.
 locate_image_archives() {
-  local folder place
   ARCHIVE_SOURCE_FILE='' ARCHIVE_SOURCE_OFFSET=0 ARCHIVE_SEARCH_PATHS=() MISMATCHED_IMAGES_FILES=()
   if [[ -z ${CONF[IMAGES_FILE]} ]]; then
-    [[ -z ${IMAGES_OPTION} ]] || die_usage "--images: this bundle brings its images itself"
-    ARCHIVE_SOURCE_FILE=${BUNDLE_FILE} ARCHIVE_SOURCE_OFFSET=${BUNDLE_IMAGES_OFFSET}
-    # what was unpacked is compared with MANIFEST
-    [[ -f ${PAYLOAD_DIR}/${IMAGE_ARCHIVES[0]-} ]] || is_matching_images_file "${ARCHIVE_SOURCE_FILE}" "${ARCHIVE_SOURCE_OFFSET}" \
-      || die_damaged_bundle "its images are missing, or not as images/PIECES says"
+    use_embedded_archives
+  else
+    search_for_images_file
+  fi
+}
+
+# Selects the archives that are embedded in the bundle, and exits if they are missing or damaged.
+# Globals: sets ARCHIVE_SOURCE_FILE and ARCHIVE_SOURCE_OFFSET.
+use_embedded_archives() {
+  [[ -z ${IMAGES_OPTION} ]] || die_usage "--images: this bundle brings its images itself"
+  ARCHIVE_SOURCE_FILE=${BUNDLE_FILE}
+  ARCHIVE_SOURCE_OFFSET=${BUNDLE_IMAGES_OFFSET}
+  # verify_payload has already checked unpacked archives against MANIFEST.
+  if [[ -f ${PAYLOAD_DIR}/${IMAGE_ARCHIVES[0]-} ]]; then
     return 0
   fi
-  [[ -z ${IMAGES_OPTION} ]] || ARCHIVE_SEARCH_PATHS=("${IMAGES_OPTION}")
-  [[ -n ${IMAGES_OPTION} ]] || for folder in "${BUNDLE_FILE%/*}" "${CALLER_PWD%/}" "${ROOT}${GOLDEN_IMAGE_DIR}"; do
-    place=${folder}/${CONF[IMAGES_FILE]}
-    [[ " ${ARCHIVE_SEARCH_PATHS[*]} " == *" ${place} "* ]] || ARCHIVE_SEARCH_PATHS+=("${place}")
-  done
-  for place in "${ARCHIVE_SEARCH_PATHS[@]}"; do
-    [[ -e ${place} ]] || continue
-    if is_matching_images_file "${place}"; then
-      ARCHIVE_SOURCE_FILE=${place}
+  if ! is_matching_images_file "${ARCHIVE_SOURCE_FILE}" "${ARCHIVE_SOURCE_OFFSET}"; then
+    die_damaged_bundle "its images are missing, or not as images/PIECES says"
+  fi
+}
+
+# Selects the first separate images file that matches this bundle. Only --images is tried if it was given.
+# Globals: sets ARCHIVE_SOURCE_FILE if a file matches; appends to ARCHIVE_SEARCH_PATHS and MISMATCHED_IMAGES_FILES.
+search_for_images_file() {
+  local dir candidate
+  if [[ -n ${IMAGES_OPTION} ]]; then
+    ARCHIVE_SEARCH_PATHS=("${IMAGES_OPTION}")
+  else
+    for dir in "${BUNDLE_FILE%/*}" "${CALLER_PWD%/}" "${ROOT}${GOLDEN_IMAGE_DIR}"; do
+      candidate=${dir}/${CONF[IMAGES_FILE]}
+      if [[ " ${ARCHIVE_SEARCH_PATHS[*]} " != *" ${candidate} "* ]]; then
+        ARCHIVE_SEARCH_PATHS+=("${candidate}")
+      fi
+    done
+  fi
+  for candidate in "${ARCHIVE_SEARCH_PATHS[@]}"; do
+    [[ -e ${candidate} ]] || continue
+    if is_matching_images_file "${candidate}"; then
+      ARCHIVE_SOURCE_FILE=${candidate}
       return 0
     fi
-    MISMATCHED_IMAGES_FILES+=("${place}")
+    MISMATCHED_IMAGES_FILES+=("${candidate}")
   done
 }
 
+# Implements the preflight check `image-file`: fails if the separate images file was not found and the runtime lacks
+# any of its images.
 check_image_file() {
-  local archive missing=no
+  local archive is_needed=no message
   [[ -n ${CONF[IMAGES_FILE]} && -z ${ARCHIVE_SOURCE_FILE} ]] || return 0
   for archive in "${IMAGE_ARCHIVES[@]}"; do
-    has_archive_images "${archive}" || missing=yes
+    if ! has_archive_images "${archive}"; then
+      is_needed=yes
+    fi
   done
-  [[ ${missing} == no ]] || fail_check \
-    "${CONF[IMAGES_FILE]} is missing, which holds the images of this bundle; looked for: ${ARCHIVE_SEARCH_PATHS[*]}${MISMATCHED_IMAGES_FILES[0]+; damaged, or of other bundles: ${MISMATCHED_IMAGES_FILES[*]}}" \
-    "Put that of this change beside the bundle, or name it: --images FILE."
+  if [[ ${is_needed} == no ]]; then
+    return 0
+  fi
+  message="${CONF[IMAGES_FILE]} is missing, which holds the images of this bundle"
+  message+="; looked for: ${ARCHIVE_SEARCH_PATHS[*]}"
+  if ((${#MISMATCHED_IMAGES_FILES[@]} > 0)); then
+    message+="; damaged, or of other bundles: ${MISMATCHED_IMAGES_FILES[*]}"
+  fi
+  fail_check "${message}" "Put that of this change beside the bundle, or name it: --images FILE."
 }

@@ -1,121 +1,174 @@
 # shellcheck shell=bash
-# bundle.conf and MANIFEST are read and verified, and never executed.
+# Loading and verification of the payload. bundle.conf and MANIFEST are parsed as data and never executed.
 
-declare -A CONF=()
-ENTRY_MODE=() ENTRY_OWNER=() ENTRY_SHA=()
-ENTRY_PATH=()             # absolute: goes to the host; relative: stays in the payload
-declare -A ENTRY_INDEX=() # path: its index in these
-PAYLOAD_DIGEST=''
-HOST_STATE_DIR=''    # STATE_DIR under ROOT
-POD_MANIFEST=''      # etcd's static Pod, for kubelet
-CA_FILE=''           # of the certificates that etcd trusts
-INSTALLED_COMMAND='' # how the installer's copy on the host is run
+declare -A CONF=() # the settings from bundle.conf
 
+# These parallel arrays have one element per line of MANIFEST. An absolute path is a destination on the host. A relative
+# path is a file that stays in the payload.
+ENTRY_MODE=() ENTRY_OWNER=() ENTRY_SHA=() ENTRY_PATH=()
+declare -A ENTRY_INDEX=() # maps a path to its index in those arrays
+
+PAYLOAD_DIGEST=''    # the checksum of MANIFEST, which identifies the bundle
+HOST_STATE_DIR=''    # the state directory, including the --root prefix
+POD_MANIFEST=''      # the path of etcd's static Pod manifest
+CA_FILE=''           # the path of the CA certificates that etcd trusts
+INSTALLED_COMMAND='' # the command that runs the installer's copy on the host
+
+# Loads bundle.conf and MANIFEST, and exits if either is malformed.
+# Globals: sets all the variables above, and those that set_members sets.
 load_bundle() {
   load_conf "${PAYLOAD_DIR}/bundle.conf"
   load_manifest "${PAYLOAD_DIR}/MANIFEST"
   PAYLOAD_DIGEST=$(sha256 "${PAYLOAD_DIR}/MANIFEST")
-  [[ ${CONF[STATE_DIR]}/ == @(/var/lib|/usr/local/lib)/bundlegen/* ]] || die_damaged_bundle "STATE_DIR in bundle.conf is no folder of bundlegen's"
+  if [[ ${CONF[STATE_DIR]}/ != @(/var/lib|/usr/local/lib)/bundlegen/* ]]; then
+    die_damaged_bundle "STATE_DIR in bundle.conf is no folder of bundlegen's"
+  fi
   HOST_STATE_DIR=${ROOT}${CONF[STATE_DIR]}
-  POD_MANIFEST=${CONF[STATIC_POD_MANIFEST]} CA_FILE=${CONF[PKI_DIR]}/etcd/ca.crt
+  POD_MANIFEST=${CONF[STATIC_POD_MANIFEST]}
+  CA_FILE=${CONF[PKI_DIR]}/etcd/ca.crt
   INSTALLED_COMMAND="bash ${CONF[STATE_DIR]}/bundle/install.sh"
   set_members "${CONF[MEMBERS]}"
 }
 
+# Reports that the bundle is damaged and exits with EXIT_DAMAGED.
+# Arguments: the problem, then any number of detail lines.
 die_damaged_bundle() {
-  die "${EXIT_DAMAGED}" "this bundle is damaged: $1" \
+  local problem=$1
+  die "${EXIT_DAMAGED}" "this bundle is damaged: ${problem}" \
     "Nothing was changed. Copy the bundle again and compare its SHA-256 with SHA256SUMS." "${@:2}"
 }
 
+# Parses bundle.conf and validates each value against its pattern in CONF_SHAPES. Exits if the file is malformed.
+# Arguments: file.
+# Globals: fills CONF.
 load_conf() {
-  local line key pattern="^([A-Z][A-Z0-9_]*)='([^']*)'\$"
-  [[ -f $1 && -r $1 ]] || die_damaged_bundle "bundle.conf is missing"
+  local file=$1 line key pattern="^([A-Z][A-Z0-9_]*)='([^']*)'\$"
+  [[ -f ${file} && -r ${file} ]] || die_damaged_bundle "bundle.conf is missing"
   while IFS= read -r line || [[ -n ${line} ]]; do
     [[ ${line} =~ ${pattern} ]] || die_damaged_bundle "bundle.conf has a line that is not KEY='value'"
-    [[ -z ${CONF[${BASH_REMATCH[1]}]+x} ]] || die_damaged_bundle "bundle.conf names ${BASH_REMATCH[1]} twice"
-    CONF[${BASH_REMATCH[1]}]=${BASH_REMATCH[2]}
-  done < "$1"
-  [[ ${CONF[FORMAT]-} == 1 ]] || die_damaged_bundle "its format is \"${CONF[FORMAT]-}\" and this installer knows format 1"
+    key=${BASH_REMATCH[1]}
+    [[ -z ${CONF[${key}]+x} ]] || die_damaged_bundle "bundle.conf names ${key} twice"
+    CONF[${key}]=${BASH_REMATCH[2]}
+  done < "${file}"
+  if [[ ${CONF[FORMAT]-} != 1 ]]; then
+    die_damaged_bundle "its format is \"${CONF[FORMAT]-}\" and this installer knows format 1"
+  fi
   for key in "${!CONF_SHAPES[@]}"; do
     [[ -n ${CONF[${key}]+x} ]] || die_damaged_bundle "bundle.conf lacks ${key}"
-    # what tells hosts apart is empty in a bundle for images
-    [[ ${CONF[KIND]-} != base || -n ${CONF[${key}]} ]] || continue
-    [[ ${CONF[${key}]} =~ ^${CONF_SHAPES[${key}]}$ ]] || die_damaged_bundle "${key} in bundle.conf has a value it cannot have"
+    # The base bundle leaves host-specific values empty.
+    if [[ ${CONF[KIND]-} == base && -z ${CONF[${key}]} ]]; then
+      continue
+    fi
+    if [[ ! ${CONF[${key}]} =~ ^${CONF_SHAPES[${key}]}$ ]]; then
+      die_damaged_bundle "${key} in bundle.conf has a value it cannot have"
+    fi
   done
 }
 
+# Parses MANIFEST. Exits if a line is malformed, or if a path is duplicated or not normalized.
+# Arguments: file.
+# Globals: fills the ENTRY_* arrays.
 load_manifest() {
-  local line path pattern='^(0[0-7]{3}) ([a-z0-9_-]+:[a-z0-9_-]+) ([0-9a-f]{64}) ([A-Za-z0-9._@+/-]+)$'
-  [[ -f $1 && -r $1 ]] || die_damaged_bundle "MANIFEST is missing"
+  local file=$1 line path pattern='^(0[0-7]{3}) ([a-z0-9_-]+:[a-z0-9_-]+) ([0-9a-f]{64}) ([A-Za-z0-9._@+/-]+)$'
+  [[ -f ${file} && -r ${file} ]] || die_damaged_bundle "MANIFEST is missing"
   while IFS= read -r line || [[ -n ${line} ]]; do
     [[ ${line} =~ ${pattern} ]] || die_damaged_bundle "MANIFEST has a line that cannot be understood"
     path=${BASH_REMATCH[4]}
     ENTRY_MODE+=("${BASH_REMATCH[1]}")
     ENTRY_OWNER+=("${BASH_REMATCH[2]}")
     ENTRY_SHA+=("${BASH_REMATCH[3]}")
-    [[ ! "/${path#/}/" =~ (//|/\.\.?/) ]] || die_damaged_bundle "MANIFEST has ${path}, which is no plain path"
+    if [[ "/${path#/}/" =~ (//|/\.\.?/) ]]; then
+      die_damaged_bundle "MANIFEST has ${path}, which is no plain path"
+    fi
     [[ -z ${ENTRY_INDEX[${path}]+x} ]] || die_damaged_bundle "MANIFEST names ${path} twice"
     ENTRY_INDEX[${path}]=${#ENTRY_PATH[@]}
     ENTRY_PATH+=("${path}")
-  done < "$1"
+  done < "${file}"
 }
 
-FILES_IN_PLACE=no # are they where they belong, as in an image of one host?
+FILES_IN_PLACE=no # yes if the files are already at their destinations, as in an image baked for one host
 
-# PATH VARIABLE: where the file of this MANIFEST path lies.
+# Gets the location from which the content of a MANIFEST entry can be read.
+# Arguments: the path in MANIFEST, result variable.
 get_payload_path() {
-  local folder=${PAYLOAD_DIR}/
-  if [[ ${FILES_IN_PLACE} == yes && $1 == /* && $1 != "${POD_MANIFEST}" ]]; then
-    folder=${ROOT}
-  elif is_sealed "$1"; then
-    # never the host's own file, where none has been opened
-    folder=${UNSEALED_KEYS_DIR:-/dev/null}
-  elif [[ $1 == /* ]]; then
-    folder=${PAYLOAD_DIR}/files
+  local _path=$1 _result=$2 _prefix=${PAYLOAD_DIR}/
+  if [[ ${FILES_IN_PLACE} == yes && ${_path} == /* && ${_path} != "${POD_MANIFEST}" ]]; then
+    _prefix=${ROOT}
+  elif is_sealed "${_path}"; then
+    # Before unsealing, use a path that cannot exist. An empty prefix would select the host's own key.
+    _prefix=${UNSEALED_KEYS_DIR:-/dev/null}
+  elif [[ ${_path} == /* ]]; then
+    _prefix=${PAYLOAD_DIR}/files
   fi
-  printf -v "$2" '%s%s' "${folder}" "$1"
+  printf -v "${_result}" '%s%s' "${_prefix}" "${_path}"
 }
 
-# The copy left on the host has no files to place.
+# Tests whether this script is the installer's copy on the host, which has no files to install.
 is_installed_copy() {
   [[ ${PAYLOAD_DIR} -ef ${HOST_STATE_DIR}/bundle || ${PAYLOAD_DIR} == *"${CONF[STATE_DIR]}/bundle" ]]
 }
 
-# Of an installed copy these two: what an image had there for its first boot is not the next change's.
+# Verifies the payload against MANIFEST. Exits with a list of all files that are unlisted, altered, missing or
+# wrongly unsealed.
+# Globals: replaces the contents of FILE_ATTRIBUTES.
 verify_payload() {
-  local path file sum
+  local path file checksum
   local -a files problems=()
-  shopt -s globstar dotglob nullglob
-  files=("${PAYLOAD_DIR}"/**)
-  shopt -u globstar dotglob nullglob
-  ! is_installed_copy || files=("${PAYLOAD_DIR}"/{install.sh,bundle.conf})
+  if is_installed_copy; then
+    # The directory may still hold files from an image's first boot, which a later change's MANIFEST does not list.
+    files=("${PAYLOAD_DIR}"/{install.sh,bundle.conf})
+  else
+    shopt -s globstar dotglob nullglob
+    files=("${PAYLOAD_DIR}"/**)
+    shopt -u globstar dotglob nullglob
+  fi
   cache_file_attributes "${files[@]}"
   for file in "${files[@]}"; do
     path=${file#"${PAYLOAD_DIR}/"}
-    [[ -n ${path} && ! (-d ${file} && ! -L ${file}) && ${path} != MANIFEST ]] || continue
-    [[ ${path} != files/* ]] || path=${path#files}
-    get_file_attribute "${file}" sha256 sum
+    if [[ -z ${path} || ${path} == MANIFEST || (-d ${file} && ! -L ${file}) ]]; then
+      continue
+    fi
+    if [[ ${path} == files/* ]]; then
+      path=${path#files}
+    fi
+    get_file_attribute "${file}" sha256 checksum
     if [[ -z ${ENTRY_INDEX[${path}]+x} ]]; then
       problems+=("${path} is not in MANIFEST")
-    elif [[ ${sum} != "${ENTRY_SHA[${ENTRY_INDEX[${path}]}]}" ]]; then
+    elif [[ ${checksum} != "${ENTRY_SHA[${ENTRY_INDEX[${path}]}]}" ]]; then
       problems+=("${path} was altered")
     fi
   done
   for path in "${ENTRY_PATH[@]}"; do
-    [[ ${CONF[SEALED]} == no || ${path} != /*.key ]] || is_sealed "${path}" || problems+=("${path} is not sealed")
+    if [[ ${CONF[SEALED]} != no && ${path} == /*.key ]] && ! is_sealed "${path}"; then
+      problems+=("${path} is not sealed")
+    fi
     get_payload_path "${path}" file
-    # image archives may be elsewhere
-    [[ -f ${file} || ${path} == images/* && ${path} != images/@(LIST|PIECES) ]] || is_sealed "${path}" \
-      || { is_installed_copy && [[ ${path} != @(install.sh|bundle.conf) ]]; } || problems+=("${path} is missing")
+    if [[ ! -f ${file} ]] && ! can_be_absent_from_payload "${path}"; then
+      problems+=("${path} is missing")
+    fi
   done
   ((${#problems[@]} == 0)) || die_damaged_bundle "its files are not as MANIFEST says" "${problems[@]}"
 }
 
-# The verbs that only images need.
+# Tests whether a MANIFEST entry may legitimately have no file in the payload directory.
+# Arguments: the path in MANIFEST.
+can_be_absent_from_payload() {
+  local path=$1
+  # Image archives may be stored outside the payload, and a sealed key is present only in encrypted form.
+  if [[ ${path} == images/* && ${path} != images/@(LIST|PIECES) ]] || is_sealed "${path}"; then
+    return 0
+  fi
+  is_installed_copy && [[ ${path} != @(install.sh|bundle.conf) ]]
+}
+
+# Verifies and loads image.sh, which implements the verbs for golden images. Exits if the bundle does not contain it.
 source_image_script() {
-  [[ -n ${ENTRY_INDEX[image.sh]+x} && -f ${PAYLOAD_DIR}/image.sh ]] \
-    || die_usage "${VERB} is for bundles that create a member, and for base.run"
-  [[ $(sha256 "${PAYLOAD_DIR}/image.sh") == "${ENTRY_SHA[${ENTRY_INDEX[image.sh]}]}" ]] || die_damaged_bundle "image.sh was altered"
+  if [[ -z ${ENTRY_INDEX[image.sh]+x} || ! -f ${PAYLOAD_DIR}/image.sh ]]; then
+    die_usage "${VERB} is for bundles that create a member, and for base.run"
+  fi
+  if [[ $(sha256 "${PAYLOAD_DIR}/image.sh") != "${ENTRY_SHA[${ENTRY_INDEX[image.sh]}]}" ]]; then
+    die_damaged_bundle "image.sh was altered"
+  fi
   # shellcheck source=/dev/null
   source "${PAYLOAD_DIR}/image.sh"
 }

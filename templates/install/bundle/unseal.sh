@@ -1,103 +1,133 @@
 # shellcheck shell=bash
-# Sealed keys are opened in memory, with a code that never comes from an argument or the environment.
+# Decryption of sealed private keys into an in-memory directory. The unlock code is never passed in an argument of an
+# external command or in the environment.
 
 UNLOCK_FILE=''       # --unlock-file
-UNSEALED_KEYS_DIR='' # the folder of the opened keys, laid out like the host
-CODE=''              # what find_code has found
-WRONG=''             # why a code does not open
+UNSEALED_KEYS_DIR='' # the directory of decrypted keys, with the same layout as the host
+UNLOCK_ERROR=''      # why the last unlock code was rejected
 
-readonly CODE_CHARACTERS=0123456789ABCDEFGHJKMNPQRSTVWXYZ
-readonly CODE_LENGTH=27
-readonly CODE_LINES=10000 # of a file with more, the rest is not looked at
+readonly UNLOCK_CODE_ALPHABET=0123456789ABCDEFGHJKMNPQRSTVWXYZ
+readonly UNLOCK_CODE_LENGTH=27
+readonly MAX_UNLOCK_INPUT_LINES=10000
 
-# PATH: is this file carried only encrypted?
+# Tests whether the bundle contains a file only in encrypted form.
+# Arguments: the path in MANIFEST.
 is_sealed() {
-  [[ ${CONF[SEALED]} == yes && $1 == /* && -n ${ENTRY_INDEX[sealed$1]+x} ]]
+  local path=$1
+  [[ ${CONF[SEALED]} == yes && ${path} == /* && -n ${ENTRY_INDEX[sealed${path}]+x} ]]
 }
 
-# From here on get_payload_path has every key.
+# Decrypts the bundle's sealed keys, if it has any, so that get_payload_path can find them. The unlock code comes from
+# --unlock-file, standard input or the terminal, in that order. Exits if the code is missing or wrong.
+# Globals: sets UNSEALED_KEYS_DIR.
 unseal_keys() {
+  local code
   [[ ${CONF[SEALED]} == yes && ${FILES_IN_PLACE} == no ]] || return 0
   create_private_dir
   UNSEALED_KEYS_DIR=${PRIVATE_TMP_DIR}/keys
   if [[ -n ${UNLOCK_FILE} ]]; then
-    find_code < "${UNLOCK_FILE}" || no_code "${UNLOCK_FILE} is empty"
-  elif [[ -t 0 ]] || ! find_code; then
-    ask_code
+    read_unlock_code code < "${UNLOCK_FILE}" || die_missing_unlock_code "${UNLOCK_FILE} is empty"
+  elif [[ -t 0 ]] || ! read_unlock_code code; then
+    unseal_keys_interactively
     return 0
   fi
-  open_with "${CODE}" || wrong_code
+  decrypt_sealed_keys "${code}" || die_wrong_unlock_code
 }
 
-# In standard input, what follows this host's name; else the first line as long as a code; else the first line.
-find_code() {
-  local line letters count named="^[^A-Za-z0-9]*${CONF[HOST]//./[.]}[^A-Za-z0-9.-]+(.*)\$"
-  CODE=''
-  for ((count = 0; count < CODE_LINES; count++)); do
-    IFS= read -r -n 4096 line || [[ -n ${line} ]] || break
-    letters=${line//[^A-Za-z0-9]/}
-    if [[ ${line} =~ ${named} ]]; then
-      CODE=${BASH_REMATCH[1]}
-      return 0
-    elif ((${#letters} == CODE_LENGTH)); then
-      CODE=${line}
-      return 0
+# Finds the unlock code in standard input, which may be a table of the codes of all hosts. It uses the first line that
+# starts with this host's name or has the length of a code. Failing that, it uses the first line with a letter or digit.
+# Arguments: result variable.
+# Returns: 1 if there is no such line.
+read_unlock_code() {
+  local _result=$1 _line _characters _line_count _fallback=''
+  local _host_pattern="^[^A-Za-z0-9]*${CONF[HOST]//./[.]}[^A-Za-z0-9.-]+(.*)\$"
+  for ((_line_count = 0; _line_count < MAX_UNLOCK_INPUT_LINES; _line_count++)); do
+    if ! IFS= read -r -n 4096 _line && [[ -z ${_line} ]]; then
+      break
     fi
-    [[ -n ${CODE} || -z ${letters} ]] || CODE=${line}
+    _characters=${_line//[^A-Za-z0-9]/}
+    if [[ ${_line} =~ ${_host_pattern} ]]; then
+      printf -v "${_result}" '%s' "${BASH_REMATCH[1]}"
+      return 0
+    elif ((${#_characters} == UNLOCK_CODE_LENGTH)); then
+      printf -v "${_result}" '%s' "${_line}"
+      return 0
+    elif [[ -z ${_fallback} && -n ${_characters} ]]; then
+      _fallback=${_line}
+    fi
   done
-  [[ -n ${CODE} ]]
+  [[ -n ${_fallback} ]] && printf -v "${_result}" '%s' "${_fallback}"
 }
 
-ask_code() {
+# Prompts for the unlock code on the terminal and decrypts the keys. Exits after three wrong codes.
+unseal_keys_interactively() {
   local code attempt
-  { : < /dev/tty; } 2> /dev/null || no_code "there is no terminal to ask for it"
+  { : < /dev/tty; } 2> /dev/null || die_missing_unlock_code "there is no terminal to ask for it"
   for attempt in 1 2 3; do
     printf 'Unlock code of %s: ' "${CONF[HOST]}" > /dev/tty
-    IFS= read -r code < /dev/tty || no_code "none was given"
-    ! open_with "${code}" || return 0
-    ((attempt == 3)) || warn "that is not the unlock code of ${CONF[HOST]}: ${WRONG}; once more"
+    IFS= read -r code < /dev/tty || die_missing_unlock_code "none was given"
+    if decrypt_sealed_keys "${code}"; then
+      return 0
+    fi
+    if ((attempt < 3)); then
+      warn "that is not the unlock code of ${CONF[HOST]}: ${UNLOCK_ERROR}; once more"
+    fi
   done
-  wrong_code
+  die_wrong_unlock_code
 }
 
-no_code() {
-  die "${EXIT_USAGE}" "the keys in this bundle are sealed and need the unlock code of ${CONF[HOST]}: $1" \
+# Reports that no unlock code was provided, and exits with EXIT_USAGE.
+# Arguments: the reason.
+die_missing_unlock_code() {
+  local reason=$1
+  die "${EXIT_USAGE}" "the keys in this bundle are sealed and need the unlock code of ${CONF[HOST]}: ${reason}" \
     "Give it on the terminal, on standard input, or with --unlock-file FILE. Nothing was changed."
 }
 
-wrong_code() {
-  die "${EXIT_USAGE}" "that is not the unlock code of ${CONF[HOST]}: ${WRONG}" \
+# Reports that the unlock code is wrong, with the reason in UNLOCK_ERROR, and exits with EXIT_USAGE.
+die_wrong_unlock_code() {
+  die "${EXIT_USAGE}" "that is not the unlock code of ${CONF[HOST]}: ${UNLOCK_ERROR}" \
     "Nothing was changed. Where the bundle was made, this shows it: bundlegen unlock-codes ${CONF[CLUSTER]}"
 }
 
-# TEXT: sets PLAIN, or WRONG if the check character does not fit.
+# Validates a typed unlock code and converts it to the passphrase. Separators and case are ignored, O is read as 0, I
+# and L are read as 1, and the check character is removed.
+# Arguments: the code as typed, optional result variable.
+# Globals: sets UNLOCK_ERROR.
+# Returns: 1 if the length or the check character is wrong.
 normalize_unlock_code() {
-  local text=${1//[^A-Za-z0-9]/} before sum=0 index
-  text=${text^^}
-  text=${text//O/0}
-  text=${text//[IL]/1}
-  WRONG="it has ${#text} letters and digits, and a code has ${CODE_LENGTH}"
-  ((${#text} == CODE_LENGTH)) || return 1
-  WRONG='it has a slip (its check character does not fit), so compare each group'
-  [[ ${text} != *[!"${CODE_CHARACTERS}"]* ]] || return 1
-  # a polynomial over GF(32), x^5 + x^2 + 1: zero if every character is right and in its place
-  for ((index = 0; index < CODE_LENGTH; index++)); do
-    before=${CODE_CHARACTERS%%"${text:index:1}"*}
-    sum=$(((sum << 1) ^ ((sum & 16) > 0 ? 37 : 0) ^ ${#before}))
+  local _code=${1//[^A-Za-z0-9]/} _result=${2:-_} _preceding _remainder=0 _index
+  _code=${_code^^}
+  _code=${_code//O/0}
+  _code=${_code//[IL]/1}
+  UNLOCK_ERROR="it has ${#_code} letters and digits, and a code has ${UNLOCK_CODE_LENGTH}"
+  ((${#_code} == UNLOCK_CODE_LENGTH)) || return 1
+  UNLOCK_ERROR='it has a slip (its check character does not fit), so compare each group'
+  [[ ${_code} != *[!"${UNLOCK_CODE_ALPHABET}"]* ]] || return 1
+  # Evaluate the code as a polynomial over GF(32), modulo x^5 + x^2 + 1. The result is zero if every character is
+  # correct and in the right position. A character's value is the number of characters before it in the alphabet.
+  for ((_index = 0; _index < UNLOCK_CODE_LENGTH; _index++)); do
+    _preceding=${UNLOCK_CODE_ALPHABET%%"${_code:_index:1}"*}
+    _remainder=$(((_remainder << 1) ^ ((_remainder & 16) > 0 ? 37 : 0) ^ ${#_preceding}))
   done
-  ((sum == 0)) || return 1
-  PLAIN=${text:0:CODE_LENGTH-1}
+  ((_remainder == 0)) || return 1
+  printf -v "${_result}" '%s' "${_code:0:UNLOCK_CODE_LENGTH-1}"
 }
 
-open_with() {
-  local PLAIN='' index path
-  normalize_unlock_code "$1" || return 1
-  WRONG="it is a code without a slip, but another host's or another cluster's"
+# Decrypts every sealed key into UNSEALED_KEYS_DIR and verifies it against MANIFEST.
+# Arguments: the unlock code as typed.
+# Globals: sets UNLOCK_ERROR.
+# Returns: 1 if the code is wrong.
+decrypt_sealed_keys() {
+  local code=$1 passphrase='' index path
+  normalize_unlock_code "${code}" passphrase || return 1
+  UNLOCK_ERROR="it is a code without a slip, but another host's or another cluster's"
   for index in "${!ENTRY_PATH[@]}"; do
     path=${ENTRY_PATH[index]}
     is_sealed "${path}" || continue
-    write_private_file "keys${path}" openssl enc -d -aes-256-cbc -pbkdf2 -iter 10000 -md sha256 -pass fd:3 -in "${PAYLOAD_DIR}/sealed${path}" \
-      3< <(printf '%s\n' "${PLAIN}") 2> /dev/null || return 1
+    write_private_file "keys${path}" \
+      openssl enc -d -aes-256-cbc -pbkdf2 -iter 10000 -md sha256 -pass fd:3 -in "${PAYLOAD_DIR}/sealed${path}" \
+      3< <(printf '%s\n' "${passphrase}") 2> /dev/null || return 1
     [[ $(sha256 "${UNSEALED_KEYS_DIR}${path}") == "${ENTRY_SHA[index]}" ]] || return 1
   done
 }

@@ -1,60 +1,78 @@
 # shellcheck shell=bash
-# What files are like: many at once, with one sha256sum and one stat.
+# File attributes, contents and checksums.
 
-declare -A FILE_ATTRIBUTES=() # file: "MODE OWNER SHA256"; nothing for a link, and for what is none or cannot be read
+# Maps a path to "MODE OWNER SHA256". Symbolic links, missing files and unreadable files have no entry.
+declare -A FILE_ATTRIBUTES=()
 
-# FILE...: has_file_attributes and get_file_attribute know these, and no others.
+# Reads the mode, owner and checksum of many files with a single run of sha256sum and of stat.
+# Arguments: the files.
+# Globals: replaces the contents of FILE_ATTRIBUTES.
 cache_file_attributes() {
-  local record name
+  local record path
   local -a files=() records=()
-  local -A sum=()
+  local -A checksums=()
   FILE_ATTRIBUTES=()
-  for name in "$@"; do
-    [[ ! -f ${name} || -L ${name} ]] || files+=("${name}")
+  for path in "$@"; do
+    if [[ -f ${path} && ! -L ${path} ]]; then
+      files+=("${path}")
+    fi
   done
   ((${#files[@]} > 0)) || return 0
-  # a record for each file, whatever it is called
+  # The records end with NUL because a file name may contain any other character.
   mapfile -d '' -t records < <(sha256sum --zero -- "${files[@]}" 2> /dev/null || true)
   for record in "${records[@]}"; do
-    sum[${record:66}]=${record:0:64}
+    checksums[${record:66}]=${record:0:64}
   done
   mapfile -d '' -t records < <(stat --printf '%04a %U:%G %n\0' -- "${files[@]}" 2> /dev/null || true)
   for record in "${records[@]}"; do
-    name=${record#* * }
-    [[ -z ${sum[${name}]-} ]] || FILE_ATTRIBUTES[${name}]="${record%"${name}"}${sum[${name}]}"
+    path=${record#* * }
+    if [[ -n ${checksums[${path}]-} ]]; then
+      FILE_ATTRIBUTES[${path}]="${record%"${path}"}${checksums[${path}]}"
+    fi
   done
 }
 
-# FILE MODE OWNER SHA256
+# Tests whether a file has the given attributes. Call cache_file_attributes first.
+# Arguments: file, mode, owner, SHA-256 checksum.
 has_file_attributes() {
-  [[ ${FILE_ATTRIBUTES[$1]-} == "$2 $3 $4" ]]
+  local file=$1 mode=$2 owner=$3 checksum=$4
+  [[ ${FILE_ATTRIBUTES[${file}]-} == "${mode} ${owner} ${checksum}" ]]
 }
 
-# FILE mode|sha256 VARIABLE
+# Looks up a file's mode or checksum. The result is empty unless cache_file_attributes has read the file.
+# Arguments: file, `mode` or `sha256`, result variable.
 get_file_attribute() {
-  local facts=${FILE_ATTRIBUTES[$1]-}
-  case $2 in
-    mode) printf -v "$3" '%s' "${facts%% *}" ;;
-    *) printf -v "$3" '%s' "${facts##* }" ;;
+  local _attributes=${FILE_ATTRIBUTES[$1]-} _field=$2 _result=$3
+  case ${_field} in
+    mode) printf -v "${_result}" '%s' "${_attributes%% *}" ;;
+    *) printf -v "${_result}" '%s' "${_attributes##* }" ;;
   esac
 }
 
-# FILE VARIABLE
+# Reads a whole text file into a variable, including its trailing newline. Never fails.
+# Arguments: file, result variable.
 read_text() {
-  IFS= read -r -d '' "$2" < "$1" || true
+  local _file=$1 _result=$2
+  IFS= read -r -d '' "${_result}" < "${_file}" || true
 }
 
-# FILE: its digest in hexadecimal; fails if it cannot be read.
+# Prints the SHA-256 checksum of a file in hexadecimal.
+# Arguments: file.
+# Returns: 1 if the file cannot be read.
 sha256() {
-  local line
-  line=$(sha256sum -- "$1" 2> /dev/null) || return 1
-  line=${line#\\} # coreutils marks a file name it had to escape
+  local file=$1 line
+  line=$(sha256sum -- "${file}" 2> /dev/null) || return 1
+  # coreutils starts the line with a backslash if it had to escape the file name.
+  line=${line#\\}
   printf '%s' "${line:0:64}"
 }
 
-# PATH VARIABLE: this or the nearest one above it, with a slash at its end.
+# Finds the nearest existing directory at or above a path. The result ends with a slash.
+# Arguments: path, result variable.
 find_nearest_existing_dir() {
-  local nearest=$1
-  while [[ ! -d ${nearest}/ && ${nearest} == */* ]]; do nearest=${nearest%/*}; done
-  printf -v "$2" '%s/' "${nearest}"
+  local _dir=$1 _result=$2
+  while [[ ! -d ${_dir}/ && ${_dir} == */* ]]; do
+    _dir=${_dir%/*}
+  done
+  printf -v "${_result}" '%s/' "${_dir}"
 }

@@ -1,124 +1,163 @@
 # shellcheck shell=bash
-# Messages. With --json, standard output holds only the JSON document.
+# Messages, fatal errors, time and JSON output. With --json, standard output contains only the JSON document.
 
-FIRST_ERROR='' # the first error of this run, for the receipt
-SANITIZED_LINE=''
+FIRST_ERROR=''    # the first error of this run, which goes into the receipt
+SANITIZED_LINE='' # the result of sanitize_line
 
-# TEXT: sets PRINTABLE, one line without what steers terminals.
+# Turns untrusted text into a single line without characters that could control a terminal.
+# Arguments: text.
+# Globals: sets SANITIZED_LINE.
 sanitize_line() {
-  SANITIZED_LINE=${1//$'\n'/ / }
+  local text=$1
+  SANITIZED_LINE=${text//$'\n'/ / }
   SANITIZED_LINE=${SANITIZED_LINE//[[:cntrl:]]/?}
-  # in UTF-8: U+0080 to 009F, 202A to 202E, 2066 to 2069
+  # These are the UTF-8 encodings of the C1 controls (U+0080 to U+009F) and of the bidirectional controls (U+202A to
+  # U+202E and U+2066 to U+2069).
   SANITIZED_LINE=${SANITIZED_LINE//$'\xc2'[$'\x80'-$'\x9f']/?}
   SANITIZED_LINE=${SANITIZED_LINE//$'\xe2\x80'[$'\xaa'-$'\xae']/?}
   SANITIZED_LINE=${SANITIZED_LINE//$'\xe2\x81'[$'\xa6'-$'\xa9']/?}
 }
 
+# Prints text as one sanitized line, ignoring write errors.
+# Arguments: text.
 write_line() {
-  sanitize_line "$1"
+  local text=$1
+  sanitize_line "${text}"
   printf '%s\n' "${SANITIZED_LINE}" 2> /dev/null || true
 }
 
+# Prints a progress message on standard output, or on standard error with --json.
+# Arguments: the words of the message.
 log_info() {
-  if [[ ${JSON_OUTPUT} == yes ]]; then write_line "$*" >&2; else write_line "$*"; fi
+  if [[ ${JSON_OUTPUT} == yes ]]; then
+    write_line "$*" >&2
+  else
+    write_line "$*"
+  fi
 }
 
-# COMMAND...: that nobody reads it changes no exit code.
+# Runs a command and prints its output. Write errors are ignored, so a closed pipe does not change the exit status.
+# Arguments: the command and its arguments.
 print_output_of() {
-  local text
-  text=$("$@")
-  [[ -z ${text} ]] || printf '%s\n' "${text}" 2> /dev/null || true
+  local output
+  output=$("$@")
+  if [[ -n ${output} ]]; then
+    printf '%s\n' "${output}" 2> /dev/null || true
+  fi
 }
 
-# MESSAGE [WHAT TO DO]
+# Prints a warning on standard error.
+# Arguments: message, optional hint.
 warn() {
-  write_line "warning: $1" >&2
-  [[ -z ${2-} ]] || write_line "         $2" >&2
+  local message=$1 hint=${2-}
+  write_line "warning: ${message}" >&2
+  if [[ -n ${hint} ]]; then
+    write_line "         ${hint}" >&2
+  fi
 }
 
-# MESSAGE [WHAT TO DO]...
+# Prints an error on standard error, with the hints indented below it.
+# Arguments: message, then any number of hints, each of which may have several lines.
+# Globals: sets FIRST_ERROR unless it is already set.
 log_error() {
-  local rest line
-  [[ -n ${FIRST_ERROR} ]] || FIRST_ERROR=$1
-  write_line "error: $1" >&2
-  for rest in "${@:2}"; do
+  local message=$1 hint line
+  FIRST_ERROR=${FIRST_ERROR:-${message}}
+  write_line "error: ${message}" >&2
+  for hint in "${@:2}"; do
     while IFS= read -r line; do
-      [[ -z ${line} ]] || write_line "       ${line}" >&2
-    done <<< "${rest}"
+      if [[ -n ${line} ]]; then
+        write_line "       ${line}" >&2
+      fi
+    done <<< "${hint}"
   done
 }
 
-# CODE MESSAGE [WHAT TO DO]...: the EXIT trap undoes what an open journal holds.
+# Prints an error and exits. If a transaction is open, the EXIT trap rolls it back.
+# Arguments: exit status, message, any number of hints.
 die() {
+  local status=$1
   log_error "${@:2}"
-  exit "$1"
+  exit "${status}"
 }
 
-# MESSAGE [WHAT TO DO]...: in the middle of a change.
+# Exits with EXIT_FAILED. Use it for an error that occurs after the run has started to change the host.
+# Arguments: message, any number of hints.
 fail() {
   die "${EXIT_FAILED}" "$@"
 }
 
-# MESSAGE [WHAT TO DO]...: before anything is changed.
+# Exits with EXIT_PREFLIGHT and reports that nothing was changed. Use it only before the first change.
+# Arguments: message, any number of hints.
 refuse() {
-  die "${EXIT_PREFLIGHT}" "$1; nothing was changed" "${@:2}"
+  local message=$1
+  die "${EXIT_PREFLIGHT}" "${message}; nothing was changed" "${@:2}"
 }
 
-# COMMAND: is it on this host?
+# Tests whether a command is available on this host.
+# Arguments: command name.
 has_command() {
-  hash "$1" 2> /dev/null
+  local name=$1
+  hash "${name}" 2> /dev/null
 }
 
-# VARIABLE COMMAND...: of what this says.
+# Runs a command and stores the first line of its output. A failure of the command is ignored.
+# Arguments: result variable, the command and its arguments.
 capture_first_line() {
-  local said
-  said=$("${@:2}" 2> /dev/null) || true
-  printf -v "$1" '%s' "${said%%$'\n'*}"
+  local _result=$1 _output
+  _output=$("${@:2}" 2> /dev/null) || true
+  printf -v "${_result}" '%s' "${_output%%$'\n'*}"
 }
 
-# VARIABLE: seconds since 1970.
+# Gets the current time in seconds since the Unix epoch.
+# Arguments: result variable.
 get_epoch_seconds() {
-  printf -v "$1" '%(%s)T' -1
+  local _result=$1
+  printf -v "${_result}" '%(%s)T' -1
 }
 
-# VARIABLE: for waiting, since the clock may be set meanwhile.
+# Gets the seconds since boot. Timeouts use this value because the system clock may be set during a wait.
+# Arguments: result variable.
 get_uptime_seconds() {
-  local up
-  IFS=. read -r up _ < /proc/uptime
-  parse_number "$1" "${up}"
+  local _result=$1 _uptime
+  IFS=. read -r _uptime _ < /proc/uptime
+  parse_number "${_result}" "${_uptime}"
 }
 
-# For names of files, in UTC as everywhere.
+# Prints the current UTC time in a form that suits file names, such as 20270102T030405Z.
 timestamp() {
   printf '%(%Y%m%dT%H%M%SZ)T' -1
 }
 
+# Prints a time in ISO 8601 format, in UTC.
+# Arguments: seconds since the Unix epoch.
 iso_time() {
-  printf '%(%Y-%m-%dT%H:%M:%SZ)T' "$1"
+  local seconds=$1
+  printf '%(%Y-%m-%dT%H:%M:%SZ)T' "${seconds}"
 }
 
-# FORMAT TEXT...: each TEXT becomes a JSON string.
+# Works like printf, but first converts each value to a quoted JSON string.
+# Arguments: format, values.
 json_printf() {
-  local text
+  local format=$1 value
   local -a strings=()
-  for text in "${@:2}"; do
-    text=${text//\\/\\\\}
-    text=${text//\"/\\\"}
-    text=${text//$'\n'/\\n}
-    text=${text//$'\t'/\\t}
-    strings+=("\"${text//[^[:print:]]/?}\"")
+  for value in "${@:2}"; do
+    value=${value//\\/\\\\}
+    value=${value//\"/\\\"}
+    value=${value//$'\n'/\\n}
+    value=${value//$'\t'/\\t}
+    strings+=("\"${value//[^[:print:]]/?}\"")
   done
-  # shellcheck disable=SC2059 # every format is written in this script
-  printf "$1" "${strings[@]}"
+  # shellcheck disable=SC2059 # Every format is a literal in this script.
+  printf "${format}" "${strings[@]}"
 }
 
-# TEXT...
+# Prints the arguments as a JSON array of strings.
 json_list() {
-  local item comma=''
+  local item separator=''
   printf '['
   for item in "$@"; do
-    json_printf "${comma}%s" "${item}"
-    comma=', '
+    json_printf "${separator}%s" "${item}"
+    separator=', '
   done
   printf ']'
 }

@@ -1,41 +1,65 @@
 # shellcheck shell=bash
-# Numbers from outside. bash evaluates what it is given as a number, commands included, so text is matched before it is used as one.
+# Parsing of untrusted numbers. Bash evaluates any text in an arithmetic context, including command substitutions, so
+# text must match a pattern before it is used as a number.
 
-# TEXT: a decimal number that bash can count.
+# Tests whether text is a non-negative decimal integer that is small enough for bash arithmetic.
+# Arguments: text.
 is_number() {
-  [[ $1 =~ ^(0|[1-9][0-9]{0,17})$ ]]
+  local text=$1
+  [[ ${text} =~ ^(0|[1-9][0-9]{0,17})$ ]]
 }
 
-# VARIABLE TEXT [OTHERWISE]: fails for text that is no number.
+# Stores text in a variable if it is a number, and a default value otherwise.
+# Arguments: result variable, text, optional default (0).
+# Returns: 1 if the text is not a number.
 parse_number() {
-  if is_number "$2"; then
-    printf -v "$1" '%s' "$2"
+  local _result=$1 _text=$2 _default=${3:-0}
+  if is_number "${_text}"; then
+    printf -v "${_result}" '%s' "${_text}"
   else
-    printf -v "$1" '%s' "${3:-0}"
+    printf -v "${_result}" '%s' "${_default}"
     return 1
   fi
 }
 
-# TEXT: of 64 bits, as etcd's ids, revisions and indices; bash cannot count so far.
+# Tests whether text is an unsigned 64-bit integer, as etcd's IDs, revisions and Raft indexes are. Such a value can be
+# too large for bash arithmetic.
+# Arguments: text.
 is_uint64() {
-  [[ $1 =~ ^(0|[1-9][0-9]{0,19})$ ]] && ! is_greater_decimal "$1" 18446744073709551615
+  local text=$1
+  [[ ${text} =~ ^(0|[1-9][0-9]{0,19})$ ]] && ! is_greater_decimal "${text}" 18446744073709551615
 }
 
-# ONE OTHER: of two numbers as text.
+# Tests whether the first number is greater than the second. It compares them as text, so they may have any size.
+# Arguments: two decimal numbers without leading zeros.
 is_greater_decimal() {
-  ((${#1} > ${#2})) || { ((${#1} == ${#2})) && [[ $1 > $2 ]]; }
+  local left=$1 right=$2
+  if ((${#left} == ${#right})); then
+    [[ ${left} > ${right} ]]
+  else
+    ((${#left} > ${#right}))
+  fi
 }
 
-# TEXT VARIABLE: seconds since 1970 for `Jan  2 03:04:05 2027 GMT`, which not every `date` reads.
+# Converts a time as openssl prints it (`Jan  2 03:04:05 2027 GMT`) to seconds since the Unix epoch. Not every
+# implementation of `date` can parse this format.
+# Arguments: text, result variable.
+# Returns: 1 if the text has another format.
 parse_openssl_time() {
-  local pattern='^([A-Z][a-z]{2}) +([1-9][0-9]?) ([0-9]{2}):([0-9]{2}):([0-9]{2}) ([1-9][0-9]{3}) GMT$'
-  local year month day seconds before=JanFebMarAprMayJunJulAugSepOctNovDec
-  [[ $1 =~ ${pattern} ]] || return 1
-  before=${before%%"${BASH_REMATCH[1]}"*} month=$((${#before} / 3 + 1))
-  day=${BASH_REMATCH[2]} year=${BASH_REMATCH[6]}
-  seconds=$((10#${BASH_REMATCH[3]} * 3600 + 10#${BASH_REMATCH[4]} * 60 + 10#${BASH_REMATCH[5]}))
-  # days of the Gregorian calendar, with years that begin in March, so that a leap day ends its year
-  ((month > 2)) || ((year -= 1, month += 12))
-  day=$((365 * year + year / 4 - year / 100 + year / 400 + (153 * (month - 3) + 2) / 5 + day - 719469))
-  printf -v "$2" '%d' "$((day * 86400 + seconds))"
+  local _text=$1 _result=$2 _year _month _day _days _seconds
+  local _pattern='^([A-Z][a-z]{2}) +([1-9][0-9]?) ([0-9]{2}):([0-9]{2}):([0-9]{2}) ([1-9][0-9]{3}) GMT$'
+  local _months=JanFebMarAprMayJunJulAugSepOctNovDec _earlier_months
+  [[ ${_text} =~ ${_pattern} ]] || return 1
+  _earlier_months=${_months%%"${BASH_REMATCH[1]}"*}
+  _month=$((${#_earlier_months} / 3 + 1))
+  _day=${BASH_REMATCH[2]}
+  _year=${BASH_REMATCH[6]}
+  _seconds=$((10#${BASH_REMATCH[3]} * 3600 + 10#${BASH_REMATCH[4]} * 60 + 10#${BASH_REMATCH[5]}))
+  # Count Gregorian days in years that begin in March, so that a leap day is the last day of its year.
+  if ((_month <= 2)); then
+    _year=$((_year - 1))
+    _month=$((_month + 12))
+  fi
+  _days=$((365 * _year + _year / 4 - _year / 100 + _year / 400 + (153 * (_month - 3) + 2) / 5 + _day - 719469))
+  printf -v "${_result}" '%d' "$((_days * 86400 + _seconds))"
 }

@@ -1,50 +1,73 @@
 # shellcheck shell=bash
-# How a run begins and ends.
+# Process setup and teardown: exit statuses, the environment, standard streams and traps.
 
 readonly EXIT_USAGE=2 EXIT_WRONG_HOST=10 EXIT_PREFLIGHT=11 EXIT_DAMAGED=12
 readonly EXIT_FAILED=13 EXIT_UNHEALTHY=14 EXIT_LOCKED=15
 
-CALLER_PWD=''          # where the bundle was started
-CALLER_TMPDIR=''       # where its stub may have left folders of dead runs
-BUNDLE_FILE=''         # the bundle's own file, if its stub started this
-BUNDLE_IMAGES_OFFSET=0 # where in it the images begin
+CALLER_PWD=''          # the directory from which the bundle was started
+CALLER_TMPDIR=''       # the caller's TMPDIR, where killed runs may have left unpacked bundles
+BUNDLE_FILE=''         # the path of the bundle, if its self-extracting stub started this script
+BUNDLE_IMAGES_OFFSET=0 # the byte offset of the image archives in that file
 
-# Nothing of the caller's counts.
+# Replaces the caller's environment with a fixed one, after saving the few values that the installer needs.
+# Globals: sets CALLER_PWD, CALLER_TMPDIR, BUNDLE_FILE and BUNDLE_IMAGES_OFFSET.
 clean_environment() {
   local name
   CALLER_PWD=${USER_PWD:-${PWD}}
   CALLER_TMPDIR=${TMPDIR-}
-  # said by the stub, or by anybody: what is read there is checked before it is used
-  [[ ${BUNDLEGEN_FILE-} != /* || ! ${BUNDLEGEN_IMAGES_AT-} =~ ^(0|[1-9][0-9]{0,14})$ ]] \
-    || BUNDLE_FILE=${BUNDLEGEN_FILE} BUNDLE_IMAGES_OFFSET=${BUNDLEGEN_IMAGES_AT}
+  # The stub sets these two variables, but so could anyone else. Data read from the file is verified before use.
+  if [[ ${BUNDLEGEN_FILE-} == /* && ${BUNDLEGEN_IMAGES_AT-} =~ ^(0|[1-9][0-9]{0,14})$ ]]; then
+    BUNDLE_FILE=${BUNDLEGEN_FILE}
+    BUNDLE_IMAGES_OFFSET=${BUNDLEGEN_IMAGES_AT}
+  fi
   for name in $(compgen -e); do
-    [[ ${name} == TERM ]] || export -n "${name?}" 2> /dev/null || true
+    if [[ ${name} != TERM ]]; then
+      export -n "${name?}" 2> /dev/null || true
+    fi
   done
-  unset BASH_COMPAT BASH_ENV BASH_XTRACEFD BUNDLEGEN_FILE BUNDLEGEN_IMAGES_AT CDPATH ENV EXECIGNORE FIGNORE GLOBIGNORE IFS LANG LANGUAGE \
-    "${!LC_@}" POSIXLY_CORRECT PS4 TIMEFORMAT TMPDIR
-  # the system's own programs before those of /usr/local/bin, which may do less
+  unset BASH_COMPAT BASH_ENV BASH_XTRACEFD BUNDLEGEN_FILE BUNDLEGEN_IMAGES_AT CDPATH ENV EXECIGNORE FIGNORE \
+    GLOBIGNORE IFS LANG LANGUAGE "${!LC_@}" POSIXLY_CORRECT PS4 TIMEFORMAT TMPDIR
+  # The distribution's tools come before /usr/local/bin, which may hold replacements with fewer features.
   export PATH=/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/bin:/opt/bin
   export LC_ALL=C TZ=UTC0 HOME=/root
-  # where bash puts what it cannot hold in a pipe: /tmp may be full, read-only or shared
-  if [[ -w /run ]]; then export TMPDIR=/run; fi
+  # Bash writes here-strings that do not fit in a pipe to TMPDIR, and /tmp may be full, read-only or shared.
+  if [[ -w /run ]]; then
+    export TMPDIR=/run
+  fi
   umask 077
 }
 
-# A closed terminal does not kill this run.
-open_streams() {
+# Ignores SIGPIPE and connects any closed standard stream to /dev/null, so that a lost terminal cannot end the run.
+prepare_standard_streams() {
   trap '' PIPE
-  # a chroot without /proc: nothing can be told of them
+  # The streams cannot be inspected in a chroot without /proc.
   [[ -e /proc/self/stat ]] || return 0
-  # bash itself puts this script where a stream is missing
-  [[ -e /proc/$$/fd/0 && ! /proc/$$/fd/0 -ef ${BASH_SOURCE[0]} ]] || exec 0< /dev/null
-  [[ -e /proc/$$/fd/1 && ! /proc/$$/fd/1 -ef ${BASH_SOURCE[0]} ]] || exec 1> /dev/null
-  [[ -e /proc/$$/fd/2 && ! /proc/$$/fd/2 -ef ${BASH_SOURCE[0]} ]] || exec 2> /dev/null
+  if is_stream_closed 0; then
+    exec 0< /dev/null
+  fi
+  if is_stream_closed 1; then
+    exec 1> /dev/null
+  fi
+  if is_stream_closed 2; then
+    exec 2> /dev/null
+  fi
 }
 
+# Tests whether the caller left a standard stream closed. Bash may then have opened this script on that descriptor.
+# Arguments: file descriptor.
+is_stream_closed() {
+  local link=/proc/$$/fd/$1
+  [[ ! -e ${link} || ${link} -ef ${BASH_SOURCE[0]} ]]
+}
+
+# Prepares the streams and the environment, and installs the traps. Call it before anything else.
+# Globals: sets RUN if this host has the command that verifies a bundle's signature before running it.
 begin_run() {
-  open_streams
+  prepare_standard_streams
   clean_environment
-  [[ ! -x ${APPLY_COMMAND_PATH} ]] || RUN=${APPLY_COMMAND_PATH##*/}
+  if [[ -x ${APPLY_COMMAND_PATH} ]]; then
+    RUN=${APPLY_COMMAND_PATH##*/}
+  fi
   trap on_exit EXIT
   trap on_error ERR
   trap 'on_signal 1' HUP
@@ -52,39 +75,46 @@ begin_run() {
   trap 'on_signal 15' TERM
 }
 
-AT_EXIT=()
+EXIT_HANDLERS=() # the functions registered with at_exit
 
-# FUNCTION: called when this run ends, the last one first.
+# Registers a function to call when the run ends. Handlers run in reverse order of registration.
+# Arguments: function name.
+# Globals: appends to EXIT_HANDLERS.
 at_exit() {
-  AT_EXIT+=("$1")
+  local handler=$1
+  EXIT_HANDLERS+=("${handler}")
 }
 
-# An open journal is undone.
+# Handles the EXIT trap: rolls back an open transaction, runs the exit handlers, and exits.
 on_exit() {
-  local code=$? index
-  # a signal may hit a process forked a moment ago as well, which must not undo too
-  [[ ${BASHPID} == "$$" ]] || exit "${code}"
-  # a signal that interrupts `IFS= read` leaves that IFS in force here
+  local status=$? index
+  # A signal can also reach a child that was just forked. Only the main process may roll back.
+  [[ ${BASHPID} == "$$" ]] || exit "${status}"
+  # If a signal interrupted `IFS= read`, that IFS is still in effect here.
   IFS=$' \t\n'
   trap '' HUP INT TERM
   trap - ERR
   set +e
   if [[ ${TRANSACTION_STATE} == open ]]; then
     "${ROLLBACK_HANDLER}"
-    code=${EXIT_FAILED}
+    status=${EXIT_FAILED}
   fi
-  for ((index = ${#AT_EXIT[@]} - 1; index >= 0; index--)); do
-    "${AT_EXIT[index]}"
+  for ((index = ${#EXIT_HANDLERS[@]} - 1; index >= 0; index--)); do
+    "${EXIT_HANDLERS[index]}"
   done
-  exit "${code}"
+  exit "${status}"
 }
 
+# Handles the ERR trap: reports the command that failed unexpectedly, and its location.
 on_error() {
-  # a subshell's failure is the caller's as well: say it once
+  # A failure in a subshell also fails its parent, so only the main shell reports it.
   ((BASH_SUBSHELL == 0)) || return 0
   log_error "unexpected: \`${BASH_COMMAND}\` failed in ${FUNCNAME[1]-main}, line ${BASH_LINENO[0]}"
 }
 
+# Handles a signal: exits with status 128 plus the signal number.
+# Arguments: signal number.
 on_signal() {
-  die "$((128 + $1))" "interrupted by signal $1"
+  local signal=$1
+  die "$((128 + signal))" "interrupted by signal ${signal}"
 }

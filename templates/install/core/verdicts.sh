@@ -1,32 +1,45 @@
 # shellcheck shell=bash
-# Checks and their verdicts, of the preflight and of health.
+# Recording and printing of check results (verdicts), for both preflight checks and health checks.
 
 CURRENT_CHECK='' # the name of the check that is running
 
+# These parallel arrays have one element per verdict. A check may record several verdicts.
 CHECK_NAME=() CHECK_VERDICT=() CHECK_TEXT=() CHECK_HINT=()
-FAILED_CHECK_COUNT=0     # how many verdicts are `failed`
-CHECKS_WITH_PROBLEMS=' ' # the names of checks with any that is not `ok`
+FAILED_CHECK_COUNT=0     # the number of `failed` verdicts
+CHECKS_WITH_PROBLEMS=' ' # the checks that have a verdict other than `ok`, each name surrounded by spaces
 
+# Discards all recorded verdicts.
+# Globals: resets the CHECK_* arrays, FAILED_CHECK_COUNT and CHECKS_WITH_PROBLEMS.
 clear_verdicts() {
-  CHECK_NAME=() CHECK_VERDICT=() CHECK_TEXT=() CHECK_HINT=() FAILED_CHECK_COUNT=0 CHECKS_WITH_PROBLEMS=' '
+  CHECK_NAME=() CHECK_VERDICT=() CHECK_TEXT=() CHECK_HINT=()
+  FAILED_CHECK_COUNT=0
+  CHECKS_WITH_PROBLEMS=' '
 }
 
-# NAME VERDICT TEXT [WHAT TO DO]: --ignore makes a failure a warning.
+# Records one verdict. A failure is downgraded to a warning if the check was named with --ignore.
+# Arguments: check name, verdict (ok, warning or failed), message, optional hint.
+# Globals: updates the CHECK_* arrays, FAILED_CHECK_COUNT and CHECKS_WITH_PROBLEMS.
 record_verdict() {
-  local result=$2 text=$3
-  if [[ ${result} == failed && " ${IGNORED_CHECKS[*]-} " == *" $1 "* ]]; then
-    result=warning
-    text+=" (ignored as asked)"
+  local name=$1 verdict=$2 message=$3 hint=${4-}
+  if [[ ${verdict} == failed && " ${IGNORED_CHECKS[*]-} " == *" ${name} "* ]]; then
+    verdict=warning
+    message+=" (ignored as asked)"
   fi
-  [[ ${result} != failed ]] || FAILED_CHECK_COUNT=$((FAILED_CHECK_COUNT + 1))
-  [[ ${result} == ok ]] || CHECKS_WITH_PROBLEMS+="$1 "
-  CHECK_NAME+=("$1")
-  CHECK_VERDICT+=("${result}")
-  CHECK_TEXT+=("${text}")
-  CHECK_HINT+=("${4-}")
+  if [[ ${verdict} == failed ]]; then
+    FAILED_CHECK_COUNT=$((FAILED_CHECK_COUNT + 1))
+  fi
+  if [[ ${verdict} != ok ]]; then
+    CHECKS_WITH_PROBLEMS+="${name} "
+  fi
+  CHECK_NAME+=("${name}")
+  CHECK_VERDICT+=("${verdict}")
+  CHECK_TEXT+=("${message}")
+  CHECK_HINT+=("${hint}")
 }
 
-# NAME...: one that says nothing has found nothing wrong.
+# Runs checks by calling check_NAME for each name. A check that records no verdict passes.
+# Arguments: check names.
+# Globals: sets CURRENT_CHECK.
 run_checks() {
   for CURRENT_CHECK in "$@"; do
     "check_${CURRENT_CHECK//-/_}"
@@ -34,39 +47,50 @@ run_checks() {
   done
 }
 
-# fail_check, warn_check TEXT WHAT-TO-DO: what the running check has found.
+# Records a failure for the running check.
+# Arguments: message, optional hint.
 fail_check() {
   record_verdict "${CURRENT_CHECK}" failed "$@"
 }
 
+# Records a warning for the running check.
+# Arguments: message, optional hint.
 warn_check() {
   record_verdict "${CURRENT_CHECK}" warning "$@"
 }
 
-# NAME
+# Tests whether a check has recorded a warning or a failure.
+# Arguments: check name.
 has_check_problem() {
-  [[ ${CHECKS_WITH_PROBLEMS} == *" $1 "* ]]
+  local name=$1
+  [[ ${CHECKS_WITH_PROBLEMS} == *" ${name} "* ]]
 }
 
-# NAME TEXT: that is so if this check has said nothing else.
+# Records `ok` for a check unless it already has a verdict.
+# Arguments: check name, message.
 pass_check_by_default() {
-  [[ " ${CHECK_NAME[*]} " == *" $1 "* ]] || record_verdict "$1" ok "$2"
+  local name=$1 message=$2
+  if [[ " ${CHECK_NAME[*]} " != *" ${name} "* ]]; then
+    record_verdict "${name}" ok "${message}"
+  fi
 }
 
+# Prints all verdicts as a table, with the hint below each warning and failure.
 print_verdicts() {
   local index line
   for index in "${!CHECK_NAME[@]}"; do
     printf -v line '  %-7s  %-14s %s' "${CHECK_VERDICT[index]}" "${CHECK_NAME[index]}" "${CHECK_TEXT[index]}"
     log_info "${line}"
-    [[ ${CHECK_VERDICT[index]} != ok && -n ${CHECK_HINT[index]} ]] || continue
-    while IFS= read -r line; do
-      printf -v line '  %24s %s' '' "${line}"
-      log_info "${line}"
-    done <<< "${CHECK_HINT[index]}"
+    if [[ ${CHECK_VERDICT[index]} != ok && -n ${CHECK_HINT[index]} ]]; then
+      while IFS= read -r line; do
+        printf -v line '  %24s %s' '' "${line}"
+        log_info "${line}"
+      done <<< "${CHECK_HINT[index]}"
+    fi
   done
 }
 
-# Only what is not ok.
+# Prints only the warnings and failures, on standard error.
 print_check_problems() {
   local index
   for index in "${!CHECK_NAME[@]}"; do
@@ -78,13 +102,14 @@ print_check_problems() {
   done
 }
 
+# Prints all verdicts as a JSON array of objects.
 verdicts_json() {
-  local index comma=''
+  local index separator=''
   printf '['
   for index in "${!CHECK_NAME[@]}"; do
-    json_printf "${comma}"'{"name": %s, "verdict": %s, "text": %s, "hint": %s}' \
+    json_printf "${separator}"'{"name": %s, "verdict": %s, "text": %s, "hint": %s}' \
       "${CHECK_NAME[index]}" "${CHECK_VERDICT[index]}" "${CHECK_TEXT[index]}" "${CHECK_HINT[index]}"
-    comma=', '
+    separator=', '
   done
   printf ']'
 }

@@ -1,176 +1,243 @@
 # shellcheck shell=bash
-# etcd is asked over HTTP/1.0, whose answers are never chunked: with openssl, and at its metrics port with bash alone.
+# The read-only etcd client. It uses openssl for the TLS ports and bash's /dev/tcp for the metrics port. Requests use
+# HTTP/1.0, so responses are never chunked.
 
-HTTP_STATUS='' # three digits, or empty: no answer
-HTTP_BODY=''
-HTTP_CLUSTER_ID='' # the cluster of a member that was asked as a peer, in hexadecimal digits
-# For a single answer, a `local` of that name changes these.
+HTTP_STATUS=''     # the three-digit status of the last response; empty if there was no response
+HTTP_BODY=''       # the body of the last response
+HTTP_CLUSTER_ID='' # the cluster ID in a response from a peer port, in hexadecimal
+
+# A caller can override each of the next three settings by declaring a local variable of the same name.
 REQUEST_TIMEOUT_SECONDS=6
-MAX_RESPONSE_BYTES=16384 # what is asked may be nothing of ours, and go on for ever
-KEY_SOURCE=host          # whose keys are used: the host's, the bundle's, or those that undoing brings back (`earlier`)
+MAX_RESPONSE_BYTES=16384 # The server might not be etcd, and might never stop sending.
+KEY_SOURCE=host          # which keys to use: `host`, `bundle`, or `earlier` (those that a rollback would restore)
 
-# NAME VARIABLE: of this file in etcd's PKI folder
+# Gets the path of a file from etcd's PKI directory, in the location that KEY_SOURCE selects.
+# Arguments: file name, result variable.
 get_pki_file() {
-  local path=${CONF[PKI_DIR]}/etcd/$1
+  local _path=${CONF[PKI_DIR]}/etcd/$1 _result=$2
   case ${KEY_SOURCE} in
-    bundle) get_payload_path "${path}" "$2" ;;
-    earlier) printf -v "$2" '%s' "${ORIGINAL_FILES[${path}]:-${path}}" ;;
-    *) printf -v "$2" '%s' "${path}" ;;
+    bundle) get_payload_path "${_path}" "${_result}" ;;
+    earlier) printf -v "${_result}" '%s' "${ORIGINAL_FILES[${_path}]:-${_path}}" ;;
+    *) printf -v "${_result}" '%s' "${_path}" ;;
   esac
 }
 
-# Sealed keys count once they are open.
+# Tests whether the bundle provides a readable client key. A sealed key counts only after it has been unsealed.
 has_bundle_keys() {
-  local KEY_SOURCE=bundle file
-  get_pki_file healthcheck-client.key file
-  [[ -f ${file} && -r ${file} ]]
+  local KEY_SOURCE=bundle key_file
+  get_pki_file healthcheck-client.key key_file
+  [[ -f ${key_file} && -r ${key_file} ]]
 }
 
-# ADDRESS PORT [OPTION...]: replaces the shell, so call it in a subshell.
+# Connects standard input and output to a TLS port, with the peer certificate for the peer port and the client
+# certificate for any other. Replaces the shell, so call it in a subshell.
+# Arguments: address, port, further options for `openssl s_client`.
 connect_tls() {
-  local pair=healthcheck-client place ca certificate key text=''
-  local -a chain=()
-  [[ $2 != "${CONF[PEER_PORT]}" ]] || pair=peer
-  format_host_port "$1" "$2" place
-  get_pki_file ca.crt ca
-  get_pki_file "${pair}.crt" certificate
-  get_pki_file "${pair}.key" key
-  # of what is named as a certificate, openssl sends the first one alone
-  [[ ! -r ${certificate} ]] || read_text "${certificate}" text
-  [[ ${text} != *'-----BEGIN '*'-----BEGIN '* ]] || chain=(-cert_chain "${certificate}")
-  # what outlives this run must not keep its lock
-  exec timeout "${REQUEST_TIMEOUT_SECONDS}" openssl s_client -connect "${place}" -CAfile "${ca}" -cert "${certificate}" -key "${key}" \
-    "${chain[@]}" "${@:3}" 9>&-
+  local address=$1 port=$2 key_pair=healthcheck-client host_port ca_file cert_file key_file cert_pem=''
+  local -a chain_option=()
+  if [[ ${port} == "${CONF[PEER_PORT]}" ]]; then
+    key_pair=peer
+  fi
+  format_host_port "${address}" "${port}" host_port
+  get_pki_file ca.crt ca_file
+  get_pki_file "${key_pair}.crt" cert_file
+  get_pki_file "${key_pair}.key" key_file
+  if [[ -r ${cert_file} ]]; then
+    read_text "${cert_file}" cert_pem
+  fi
+  # With -cert alone, openssl sends only the first certificate in the file.
+  if [[ ${cert_pem} == *'-----BEGIN '*'-----BEGIN '* ]]; then
+    chain_option=(-cert_chain "${cert_file}")
+  fi
+  # Descriptor 9 holds the installer's lock. Close it, because openssl may outlive this run.
+  exec timeout "${REQUEST_TIMEOUT_SECONDS}" openssl s_client -connect "${host_port}" -CAfile "${ca_file}" \
+    -cert "${cert_file}" -key "${key_file}" "${chain_option[@]}" "${@:3}" 9>&-
 }
 
 # Builds an HTTP/1.0 request, to be sent as a here-string.
-# Arguments: name of the result variable, address, port, method, path, JSON body.
+# Arguments: result variable, address, port, method, path, JSON body.
 format_http_request() {
-  local result_var=$1 address=$2 port=$3 method=$4 path=$5 body=$6 host_port
-  format_host_port "${address}" "${port}" host_port
+  local _result=$1 _address=$2 _port=$3 _method=$4 _path=$5 _body=$6 _authority
+  format_host_port "${_address}" "${_port}" _authority
   # Content-Length includes the newline that bash appends to a here-string.
-  printf -v "${result_var}" \
+  printf -v "${_result}" \
     '%s %s HTTP/1.0\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s' \
-    "${method}" "${path}" "${host_port}" "$((${#body} + 1))" "${body}"
+    "${_method}" "${_path}" "${_authority}" "$((${#_body} + 1))" "${_body}"
 }
 
-# ADDRESS PORT METHOD PATH [JSON]: for a subshell, as connect_tls.
+# Sends a read-only request over TLS. Replaces the shell, so call it in a subshell.
+# Arguments: address, port, method, path, optional JSON body.
+# Outputs: the raw HTTP response.
 send_tls_request() {
-  local request
-  format_http_request request "$1" "$2" "$3" "$4" "${5-}"
-  connect_tls "$1" "$2" -quiet -verify_return_error -verify_ip "$1" <<< "${request}" 2> /dev/null
+  local address=$1 port=$2 method=$3 path=$4 body=${5-} request
+  format_http_request request "${address}" "${port}" "${method}" "${path}" "${body}"
+  connect_tls "${address}" "${port}" -quiet -verify_return_error -verify_ip "${address}" <<< "${request}" 2> /dev/null
 }
 
-# etcd keeps a peer's connection open for 5 s after its one line.
+# Parses an HTTP response from standard input, with limits on the size of the headers and the body.
+# Globals: sets HTTP_STATUS, HTTP_BODY and HTTP_CLUSTER_ID.
+# Returns: 1 if the input does not start with an HTTP status line.
 read_http_response() {
-  local line='' end='' count
+  local line='' body_delimiter='' header_count
   HTTP_STATUS='' HTTP_BODY='' HTTP_CLUSTER_ID=''
   IFS= read -r -n 1000 line || true
   [[ ${line} =~ ^HTTP/1\.[01]\ ([0-9]{3}) ]] || return 1
   HTTP_STATUS=${BASH_REMATCH[1]}
-  for ((count = 0; count < 100; count++)); do
-    { IFS= read -r -n 1000 line && [[ ${line} != $'\r' ]]; } || break
-    [[ ! ${line,,} =~ ^x-etcd-cluster-id:\ ?([0-9a-f]{1,16}) ]] || HTTP_CLUSTER_ID=${BASH_REMATCH[1]} end=$'\n'
+  for ((header_count = 0; header_count < 100; header_count++)); do
+    if ! IFS= read -r -n 1000 line || [[ ${line} == $'\r' ]]; then
+      break
+    fi
+    if [[ ${line,,} =~ ^x-etcd-cluster-id:\ ?([0-9a-f]{1,16}) ]]; then
+      HTTP_CLUSTER_ID=${BASH_REMATCH[1]}
+      # A peer port sends a one-line body and then keeps the connection open for 5 seconds. Do not wait for that.
+      body_delimiter=$'\n'
+    fi
   done
-  IFS= read -r -d "${end}" -n "${MAX_RESPONSE_BYTES}" HTTP_BODY || true
+  IFS= read -r -d "${body_delimiter}" -n "${MAX_RESPONSE_BYTES}" HTTP_BODY || true
 }
 
-# ADDRESS METHOD PATH [JSON]
+# Sends a read-only request to a member's client port.
+# Arguments: address, method, path, optional JSON body.
+# Globals: sets HTTP_STATUS and HTTP_BODY.
+# Returns: 0 if the member responded, with any status.
 etcd_request() {
-  read_http_response < <(send_tls_request "$1" "${CONF[CLIENT_PORT]}" "${@:2}")
+  local address=$1 method=$2 path=$3 body=${4-}
+  read_http_response < <(send_tls_request "${address}" "${CONF[CLIENT_PORT]}" "${method}" "${path}" "${body}")
 }
 
-# ADDRESS PATH JSON: fills VALUE; fails unless the status is 200.
+# Sends a read-only POST request to a member's client port and parses the JSON response.
+# Arguments: address, path, JSON body.
+# Globals: sets HTTP_STATUS, HTTP_BODY and JSON_FIELDS.
+# Returns: 0 if the status is 200 and the body is valid JSON.
 etcd_post_json() {
-  etcd_request "$1" POST "$2" "$3" && [[ ${HTTP_STATUS} == 200 ]] && parse_json "${HTTP_BODY}"
+  local address=$1 path=$2 body=$3
+  etcd_request "${address}" POST "${path}" "${body}" || return 1
+  [[ ${HTTP_STATUS} == 200 ]] && parse_json "${HTTP_BODY}"
 }
 
-# ADDRESS
+# Fetches a member's status, which includes its leader, revision and database size.
+# Arguments: address.
+# Globals: sets JSON_FIELDS.
+# Returns: 1 without a valid response.
 fetch_etcd_status() {
-  etcd_post_json "$1" /v3/maintenance/status '{}'
+  local address=$1
+  etcd_post_json "${address}" /v3/maintenance/status '{}'
 }
 
-ALARM='' # `unknown` if the member does not say
+ALARM='' # the first active alarm; empty if there is none, `unknown` without a valid response
 
-# ADDRESS: is there no alarm?
+# Tests whether a member confirms that no alarm is active.
+# Arguments: address.
+# Globals: sets ALARM.
 has_no_alarm() {
+  local address=$1
   ALARM=unknown
-  etcd_post_json "$1" /v3/maintenance/alarm '{"action":"GET"}' || return 1
-  [[ ! ${JSON_FIELDS[alarms.0.alarm]-} =~ ^[A-Z]{0,20}$ ]] || ALARM=${JSON_FIELDS[alarms.0.alarm]-}
+  etcd_post_json "${address}" /v3/maintenance/alarm '{"action":"GET"}' || return 1
+  if [[ ${JSON_FIELDS[alarms.0.alarm]-} =~ ^[A-Z]{0,20}$ ]]; then
+    ALARM=${JSON_FIELDS[alarms.0.alarm]-}
+  fi
   [[ -z ${ALARM} ]]
 }
 
-# ADDRESS: for the member list, which peers get without a leader.
+# Fetches the member list from a member's peer port, which serves it even when the cluster has no leader.
+# Arguments: address.
+# Globals: sets HTTP_STATUS, HTTP_BODY and HTTP_CLUSTER_ID.
+# Returns: 0 if the member responded.
 fetch_peer_member_list() {
-  read_http_response < <(send_tls_request "$1" "${CONF[PEER_PORT]}" GET /members)
+  local address=$1
+  read_http_response < <(send_tls_request "${address}" "${CONF[PEER_PORT]}" GET /members)
 }
 
-declare -A HTTP_STATUS_BY_MEMBER=() HTTP_BODY_BY_MEMBER=() CLUSTER_ID_BY_MEMBER=() # by name: what etcd_request_all was answered
+# The responses to the last etcd_request_all, by member name.
+declare -A HTTP_STATUS_BY_MEMBER=() HTTP_BODY_BY_MEMBER=() CLUSTER_ID_BY_MEMBER=()
 
-# PORT METHOD PATH JSON NAME=ADDRESS...: all at once.
+# Sends the same read-only request to several members in parallel.
+# Arguments: port, method, path, JSON body (may be empty), then NAME=ADDRESS for each member.
+# Globals: sets HTTP_STATUS_BY_MEMBER, HTTP_BODY_BY_MEMBER and CLUSTER_ID_BY_MEMBER.
 etcd_request_all() {
-  local member fd
-  local -A streams=()
+  local port=$1 method=$2 path=$3 body=$4 member name fd
+  local -A fd_by_name=()
   HTTP_STATUS_BY_MEMBER=() HTTP_BODY_BY_MEMBER=() CLUSTER_ID_BY_MEMBER=()
   for member in "${@:5}"; do
-    exec {fd}< <(send_tls_request "${member#*=}" "${@:1:4}")
-    streams[${member%%=*}]=${fd}
+    exec {fd}< <(send_tls_request "${member#*=}" "${port}" "${method}" "${path}" "${body}")
+    fd_by_name[${member%%=*}]=${fd}
   done
-  for member in "${!streams[@]}"; do
-    fd=${streams[${member}]}
+  for name in "${!fd_by_name[@]}"; do
+    fd=${fd_by_name[${name}]}
     read_http_response <&"${fd}" || true
     exec {fd}<&-
-    HTTP_STATUS_BY_MEMBER[${member}]=${HTTP_STATUS} HTTP_BODY_BY_MEMBER[${member}]=${HTTP_BODY} CLUSTER_ID_BY_MEMBER[${member}]=${HTTP_CLUSTER_ID}
+    HTTP_STATUS_BY_MEMBER[${name}]=${HTTP_STATUS}
+    HTTP_BODY_BY_MEMBER[${name}]=${HTTP_BODY}
+    CLUSTER_ID_BY_MEMBER[${name}]=${HTTP_CLUSTER_ID}
   done
 }
 
-# ADDRESS: in openssl's words.
+# Connects to a member's client port and prints the reason that openssl gives for the failure.
+# Arguments: address.
 describe_connection_failure() {
-  local said pattern=$'(verify error:[^\n]*|(ee|ca) key too small|[Cc]onnection refused|[Nn]o route to host|alert [^\n]*)'
-  said=$(connect_tls "$1" "${CONF[CLIENT_PORT]}" -quiet -verify_return_error -verify_ip "$1" 2>&1 > /dev/null <<< $'GET /health HTTP/1.0\r\n\r') || true
-  if [[ ${said} =~ ${pattern} ]]; then
+  local address=$1 errors
+  local pattern=$'(verify error:[^\n]*|(ee|ca) key too small|[Cc]onnection refused|[Nn]o route to host|alert [^\n]*)'
+  errors=$(connect_tls "${address}" "${CONF[CLIENT_PORT]}" -quiet -verify_return_error -verify_ip "${address}" \
+    2>&1 > /dev/null <<< $'GET /health HTTP/1.0\r\n\r') || true
+  if [[ ${errors} =~ ${pattern} ]]; then
     printf '%s' "${BASH_REMATCH[1]}"
   else
     printf 'no answer within %s seconds' "${REQUEST_TIMEOUT_SECONDS}"
   fi
 }
 
-# ADDRESS PORT: valid or not.
+# Prints the certificate that a server presents, in PEM format, whether or not it is valid.
+# Arguments: address, port.
+# Outputs: nothing if the server presents no certificate.
 fetch_server_certificate() {
-  connect_tls "$1" "$2" 2> /dev/null < /dev/null | openssl x509 2> /dev/null || true
+  local address=$1 port=$2
+  connect_tls "${address}" "${port}" 2> /dev/null < /dev/null | openssl x509 2> /dev/null || true
 }
 
-# ADDRESS PORT [OPTION...]: does this host trust the certificate there? Fails with 2 if there is none.
+# Tests whether a server presents a certificate that this host trusts.
+# Arguments: address, port, further options for `openssl s_client`.
+# Returns: 0 if the certificate is trusted, 1 if it is not, 2 if the server presents none.
 has_trusted_certificate() {
-  local text answered=$'\n *Verify return code: ([0-9]+)' # the first one: what the member itself says comes after it
-  text=$(connect_tls "$@" 2> /dev/null < /dev/null | head -c "${MAX_RESPONSE_BYTES}" | tr -d '\0') || true
-  [[ ${text} == *'Server certificate'* ]] || return 2
-  [[ ${text} =~ ${answered} && ${BASH_REMATCH[1]} == 0 ]]
+  local output pattern=$'\n *Verify return code: ([0-9]+)'
+  output=$(connect_tls "$@" 2> /dev/null < /dev/null | head -c "${MAX_RESPONSE_BYTES}" | tr -d '\0') || true
+  [[ ${output} == *'Server certificate'* ]] || return 2
+  # Only the first match is openssl's own. Any later one is data that the server sent.
+  [[ ${output} =~ ${pattern} && ${BASH_REMATCH[1]} == 0 ]]
 }
 
-# What is installed here may have had another port.
+# Prints the URL of the local metrics port. The installed bundle's value wins, because this bundle may change the port.
 metrics_url() {
   installed_conf_value METRICS_URL || printf '%s' "${CONF[METRICS_URL]}"
 }
 
-# PATH: while etcd is down, any user could listen there.
+# Sends a GET request to the local metrics port, but only if etcd is the process that listens there. The port has no
+# TLS, and any user could bind it while etcd is down.
+# Arguments: path.
+# Globals: sets HTTP_STATUS and HTTP_BODY; refreshes SOCKETS, LISTENERS, ETCD_PIDS and ETCD_CONTAINERS.
+# Returns: 0 if etcd responded.
 request_metrics_port() {
-  local url address pid
+  local path=$1 url address port pid
   url=$(metrics_url)
   address=$(address_of_url "${url}")
+  port=${url##*:}
   HTTP_STATUS='' HTTP_BODY=''
   read_sockets
-  find_listeners "${address}" "${url##*:}"
+  find_listeners "${address}" "${port}"
   find_etcd_processes
+  ((${#LISTENERS[@]} > 0)) || return 1
   for pid in "${LISTENERS[@]}"; do
     [[ " ${ETCD_PIDS[*]} " == *" ${pid} "* ]] || return 1
   done
-  ((${#LISTENERS[@]} > 0)) && read_http_response < <(send_plain_request "${address}" "${url##*:}" "$1")
+  read_http_response < <(send_plain_request "${address}" "${port}" "${path}")
 }
 
-# ADDRESS PORT PATH: for a subshell, as connect_tls.
+# Sends a GET request without TLS. Replaces the shell, so call it in a subshell.
+# Arguments: address, port, path.
+# Outputs: the raw HTTP response.
 send_plain_request() {
-  # shellcheck disable=SC2016  # the inner shell expands its own arguments
+  local address=$1 port=$2 path=$3
+  # shellcheck disable=SC2016 # The inner shell expands its own arguments.
   exec timeout "${REQUEST_TIMEOUT_SECONDS}" /bin/bash -p -c \
-    'exec 3<> "/dev/tcp/$1/$2" && printf "GET %s HTTP/1.0\r\nHost: localhost\r\n\r\n" "$3" >&3 && exec cat <&3' _ "$@" 2> /dev/null
+    'exec 3<> "/dev/tcp/$1/$2" && printf "GET %s HTTP/1.0\r\nHost: localhost\r\n\r\n" "$3" >&3 && exec cat <&3' \
+    _ "${address}" "${port}" "${path}" 2> /dev/null
 }

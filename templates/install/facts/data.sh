@@ -1,29 +1,34 @@
 # shellcheck shell=bash
-# etcd's data on this host.
+# The local member's data directory, and the IDs that etcd assigns at bootstrap.
 
-LOCAL_WAL_DIR='' # where this member's log is
+LOCAL_WAL_DIR='' # the WAL directory of this host's member
 
-# Prints the first file in it; fails without one.
+# Prints the path of the local member's first WAL file.
+# Returns: 1 if there is no WAL.
 local_wal_file() {
   first_wal_file '' "${ROOT}${LOCAL_WAL_DIR}"
 }
 
+# Tests whether the local member has a WAL.
 has_wal() {
   local_wal_file > /dev/null
 }
 
-# Sets WAL_MEMBER_ID and WAL_CLUSTER_ID; fails without a log.
+# Reads the member ID and the cluster ID from the local WAL.
+# Globals: sets WAL_MEMBER_ID and WAL_CLUSTER_ID.
+# Returns: 1 if there is no WAL or its header cannot be parsed.
 read_local_wal_identity() {
-  local file
-  file=$(local_wal_file) && read_wal_identity "${file}"
+  local wal_file
+  wal_file=$(local_wal_file) && read_wal_identity "${wal_file}"
 }
 
-# Prints why etcd must not start here; fails if it may.
+# Prints why etcd must not start: a member has run on this host, and its WAL is missing or belongs to another member.
+# Returns: 0 if it printed a reason, 1 if etcd may start.
 describe_data_loss() {
   read_member_record "${HOST_STATE_DIR}/member" || return 1
   if ! has_wal; then
     printf "a member has lived here, and its log is not in %s" "${LOCAL_WAL_DIR}"
-  elif read_local_wal_identity && [[ -n ${MEMBER_RECORD[MEMBER_ID]-} && ${WAL_MEMBER_ID}/${WAL_CLUSTER_ID} != "${MEMBER_RECORD[MEMBER_ID]}/${MEMBER_RECORD[CLUSTER_ID]-}" ]]; then
+  elif read_local_wal_identity && is_wal_of_other_member; then
     printf '%s holds the data of another member (%x) than the one that has lived here (%x)' "${CONF[DATA_DIR]}" \
       "${WAL_MEMBER_ID}" "${MEMBER_RECORD[MEMBER_ID]}"
   else
@@ -31,31 +36,44 @@ describe_data_loss() {
   fi
 }
 
+# Prints the size of etcd's database file in KiB, or 0 if the file does not exist.
 database_kib() {
   local size
   parse_number size "$(stat -c %s -- "${CONF[DATA_DIR]}/member/snap/db" 2> /dev/null || true)" || true
   printf '%d' "$((size / 1024))"
 }
 
-# URL: the id of a founder with this peer URL, in hexadecimal (etcd api/membership/member.go, computeMemberID)
-identity_of() {
-  local sum
-  sum=$(printf '%s%s' "$1" "${CONF[INITIAL_CLUSTER_TOKEN]}" | sha1sum)
-  printf '%s' "${sum:0:16}"
+# Prints, in hexadecimal, the ID that etcd gives to a member of the initial cluster (etcd api/membership/member.go,
+# computeMemberID).
+# Arguments: the member's peer URL.
+compute_member_id() {
+  local url=$1 digest
+  digest=$(printf '%s%s' "${url}" "${CONF[INITIAL_CLUSTER_TOKEN]}" | sha1sum)
+  printf '%s' "${digest:0:16}"
 }
 
-# VARIABLE: the id of this host's member, which etcd chooses unless it is a founder.
+# Gets the decimal ID of this host's member, if it is a member of the initial cluster.
+# Arguments: result variable.
+# Returns: 1 for a member that joins later, because its ID cannot be predicted.
 get_initial_member_id() {
-  local sum
-  [[ ${CONF[INITIAL_STATE]} == new ]] && sum=$(identity_of "${LOCAL_PEER_URL}") && [[ ${sum} =~ ^[0-9a-f]{16}$ ]] || return 1
-  printf -v "$1" '%u' "0x${sum}"
+  local _result=$1 _hex_id
+  [[ ${CONF[INITIAL_STATE]} == new ]] || return 1
+  _hex_id=$(compute_member_id "${LOCAL_PEER_URL}") || return 1
+  [[ ${_hex_id} =~ ^[0-9a-f]{16}$ ]] || return 1
+  printf -v "${_result}" '%u' "0x${_hex_id}"
 }
 
-# In hexadecimal: the hash of the founders' sorted ids (the same folder, genID).
+# Prints, in hexadecimal, the ID that etcd gives to the cluster: a hash of the initial members' sorted IDs (etcd
+# api/membership, genID).
+# Returns: 1 if the hash could not be computed.
 initial_cluster_id() {
-  local member sum
-  sum=$(for member in ${CONF[INITIAL_CLUSTER]//,/ }; do identity_of "${member#*=}" && printf '\n'; done | LC_ALL=C sort)
-  sum=$(printf '%b' "$(sed -E 's/../\\x&/g' <<< "${sum//$'\n'/}")" | sha1sum)
-  [[ ${sum} =~ ^[0-9a-f]{40} ]] || return 1
-  printf '%x' "0x${sum:0:16}"
+  local member sorted_ids digest
+  sorted_ids=$(
+    for member in ${CONF[INITIAL_CLUSTER]//,/ }; do
+      compute_member_id "${member#*=}" && printf '\n'
+    done | LC_ALL=C sort
+  )
+  digest=$(printf '%b' "$(sed -E 's/../\\x&/g' <<< "${sorted_ids//$'\n'/}")" | sha1sum)
+  [[ ${digest} =~ ^[0-9a-f]{40} ]] || return 1
+  printf '%x' "0x${digest:0:16}"
 }

@@ -1,47 +1,74 @@
 # shellcheck shell=bash
-# The etcd of this host's member, which kubelet starts.
+# The local etcd process, which kubelet starts, and its log.
 
 readonly POD_LOGS=/var/log/pods
 
-ETCD_PIDS=()
-ETCD_CONTAINERS=() # of each: POD/CONTAINER, by its cgroup. Another manifest is another Pod, another start another container
+ETCD_PIDS=() # the process IDs of this member's etcd
 
-# etcd is known by its command line.
+# "POD/CONTAINER" for each of those processes, taken from its cgroup, or "/PID" for a process outside a Pod. A changed
+# manifest results in a new Pod ID, and every restart results in a new container ID.
+ETCD_CONTAINERS=()
+
+# Finds this member's etcd processes by the --name and --data-dir flags on their command lines.
+# Globals: sets ETCD_PIDS and ETCD_CONTAINERS.
 find_etcd_processes() {
-  local process groups container pod='pod([0-9a-f]{32}|[0-9a-f]{8}([_-][0-9a-f]{4}){3}[_-][0-9a-f]{12})[^/]*/([^/[:space:]]+)'
-  local -a words
+  local proc_dir command_line cgroups container
+  local pod_pattern='pod([0-9a-f]{32}|[0-9a-f]{8}([_-][0-9a-f]{4}){3}[_-][0-9a-f]{12})[^/]*/([^/[:space:]]+)'
+  local -a argv
   ETCD_PIDS=() ETCD_CONTAINERS=()
-  for process in /proc/[0-9]*; do
-    mapfile -d '' -t words 2> /dev/null < "${process}/cmdline" || continue
-    [[ ${#words[@]} -gt 1 && ${words[0]##*/} == etcd ]] || continue
-    [[ " ${words[*]} " == *" --data-dir=${CONF[DATA_DIR]} "* && " ${words[*]} " == *" --name=${CONF[HOST]} "* ]] || continue
-    groups='' container=/${process#/proc/}
-    read_text "${process}/cgroup" groups 2> /dev/null
-    [[ ! ${groups} =~ ${pod} ]] || container=${BASH_REMATCH[1]}/${BASH_REMATCH[3]}
-    # any user may call a process as etcd is called
-    [[ -O ${process} || ${container} != /* ]] || continue
-    ETCD_PIDS+=("${process#/proc/}") ETCD_CONTAINERS+=("${container}")
+  for proc_dir in /proc/[0-9]*; do
+    mapfile -d '' -t argv 2> /dev/null < "${proc_dir}/cmdline" || continue
+    [[ ${#argv[@]} -gt 1 && ${argv[0]##*/} == etcd ]] || continue
+    command_line=" ${argv[*]} "
+    [[ ${command_line} == *" --data-dir=${CONF[DATA_DIR]} "* ]] || continue
+    [[ ${command_line} == *" --name=${CONF[HOST]} "* ]] || continue
+    cgroups=''
+    container=/${proc_dir#/proc/}
+    read_text "${proc_dir}/cgroup" cgroups 2> /dev/null
+    if [[ ${cgroups} =~ ${pod_pattern} ]]; then
+      container=${BASH_REMATCH[1]}/${BASH_REMATCH[3]}
+    fi
+    # Any user can imitate etcd's command line, so the process must belong to the current user or run in a Pod.
+    if [[ -O ${proc_dir} || ${container} != /* ]]; then
+      ETCD_PIDS+=("${proc_dir#/proc/}")
+      ETCD_CONTAINERS+=("${container}")
+    fi
   done 2> /dev/null
 }
 
+# Prints the IDs of this member's etcd processes, one per line.
+# Globals: sets ETCD_PIDS and ETCD_CONTAINERS.
 list_etcd_pids() {
   find_etcd_processes
-  ((${#ETCD_PIDS[@]} == 0)) || printf '%s\n' "${ETCD_PIDS[@]}"
+  if ((${#ETCD_PIDS[@]} > 0)); then
+    printf '%s\n' "${ETCD_PIDS[@]}"
+  fi
 }
 
-# FILE: why etcd ended: the last of the worst lines in this log.
+# Prints the most likely reason why etcd exited: the last message of the highest severity in its log.
+# Arguments: log file.
+# Returns: 1 if the log is unreadable or empty.
 last_etcd_error() {
-  local text found='' pattern
-  # the runtime puts the time and the stream before each line; after a wrong flag come pages of help
-  text=$(tail -c 65536 -- "$1" 2> /dev/null | sed -E 's/^[^ ]+ (stdout|stderr) [FP] //; /^Usage:/,$d') || return 1
-  for pattern in '"level":"(fatal|panic)"|^panic:|^flag provided but not defined|^invalid value| C \| ' '"level":"error"| E \| ' '"error":"' .; do
-    found=$(grep -a -E -e "${pattern}" <<< "${text}" | tail -n 1) && break
+  local log_file=$1 log_tail message='' pattern
+  local -a patterns_by_severity=(
+    '"level":"(fatal|panic)"|^panic:|^flag provided but not defined|^invalid value| C \| '
+    '"level":"error"| E \| '
+    '"error":"'
+    .
+  )
+  # Strip the time and stream that the runtime puts before each line, and the usage text that follows an invalid flag.
+  log_tail=$(tail -c 65536 -- "${log_file}" 2> /dev/null \
+    | sed -E 's/^[^ ]+ (stdout|stderr) [FP] //; /^Usage:/,$d') || return 1
+  for pattern in "${patterns_by_severity[@]}"; do
+    if message=$(grep -a -E -e "${pattern}" <<< "${log_tail}" | tail -n 1); then
+      break
+    fi
   done
-  [[ -n ${found} ]] || return 1
-  if parse_json "${found}"; then
-    found=${JSON_FIELDS[msg]-}${JSON_FIELDS[error]+: ${JSON_FIELDS[error]}}
-    found=${found//\\\"/\"}
+  [[ -n ${message} ]] || return 1
+  if parse_json "${message}"; then
+    message=${JSON_FIELDS[msg]-}${JSON_FIELDS[error]+: ${JSON_FIELDS[error]}}
+    message=${message//\\\"/\"}
   fi
-  found=${found//[^[:print:]]/?}
-  printf '%s' "${found:0:400}"
+  message=${message//[^[:print:]]/?}
+  printf '%s' "${message:0:400}"
 }

@@ -1,98 +1,137 @@
 # shellcheck shell=bash
-# Container images, in the runtime and in the bundle.
+# Container images in the runtime and in the bundle.
 
-# WORD...: ctr, for what kubelet uses. Without the socket it would wait ten seconds.
+# Runs ctr in the containerd namespace that kubelet uses.
+# Arguments: passed to ctr.
+# Returns: ctr's status, or 1 at once if the socket is missing (ctr would wait ten seconds for it).
 kube_ctr() {
   local socket=${CONF[RUNTIME_ENDPOINT]#unix://}
   [[ -S ${socket} ]] && ctr --address "${socket}" --namespace k8s.io "$@"
 }
 
+# Prints the directory in which the container runtime stores images by default.
 image_store_dir() {
-  if is_runtime crio; then printf /var/lib/containers; else printf /var/lib/containerd; fi
+  if is_runtime crio; then
+    printf /var/lib/containers
+  else
+    printf /var/lib/containerd
+  fi
 }
 
+# Prints the command that imports an image archive into the container runtime, for use in hints.
 import_command() {
-  if is_runtime crio; then printf 'podman load --input FILE'; else printf 'ctr -n k8s.io images import FILE'; fi
+  if is_runtime crio; then
+    printf 'podman load --input FILE'
+  else
+    printf 'ctr -n k8s.io images import FILE'
+  fi
 }
 
-# [ARCHIVE]: "ID NAME" of each image in it, or in any; images/LIST has "ID ARCHIVE NAME".
+# Lists the images in the bundle, according to images/LIST.
+# Arguments: optional archive path, such as images/etcd.tar, to list only the images in that archive.
+# Outputs: one line "ID NAME" per image.
 list_bundled_images() {
-  local id archive name
+  local selected_archive=${1-} image_id archive name
   [[ -f ${PAYLOAD_DIR}/images/LIST ]] || return 0
-  while read -r id archive name; do
-    [[ -n ${1-} && images/${archive} != "$1" ]] || printf '%s %s\n' "${id}" "${name}"
+  while read -r image_id archive name; do
+    if [[ -z ${selected_archive} || images/${archive} == "${selected_archive}" ]]; then
+      printf '%s %s\n' "${image_id}" "${name}"
+    fi
   done < "${PAYLOAD_DIR}/images/LIST"
 }
 
-# NAME: as runtimes keep it: what names no registry is Docker's.
+# Prints an image name in the fully qualified form that runtimes store. The default registry is Docker Hub.
+# Arguments: image name.
 normalize_image_name() {
-  local registry=${1%%/*} rest=${1#*/}
-  if [[ $1 != */* || ${registry} != localhost && ${registry} != *[.:]* ]]; then
-    registry=docker.io rest=$1
+  local name=$1 registry=${1%%/*} repository=${1#*/}
+  if [[ ${name} != */* || (${registry} != localhost && ${registry} != *[.:]*) ]]; then
+    registry=docker.io
+    repository=${name}
   fi
-  [[ ${registry} != docker.io || ${rest} == */* ]] || rest=library/${rest}
-  printf '%s/%s' "${registry}" "${rest}"
+  if [[ ${registry} == docker.io && ${repository} != */* ]]; then
+    repository=library/${repository}
+  fi
+  printf '%s/%s' "${registry}" "${repository}"
 }
 
-# NAME: is it in an archive of this bundle?
+# Tests whether one of the bundle's archives contains an image.
+# Arguments: image name.
 has_bundled_image() {
-  [[ $(list_bundled_images)$'\n' == *" $(normalize_image_name "$1")"$'\n'* ]]
+  local name=$1
+  [[ $(list_bundled_images)$'\n' == *" $(normalize_image_name "${name}")"$'\n'* ]]
 }
 
-# NAME: fails if the runtime has nothing under this name.
+# Prints the digest that the runtime has for an image: the image ID with CRI-O, the manifest digest with containerd.
+# Arguments: image name.
+# Returns: 1 if the runtime has no image with that name.
 image_digest() {
-  local digest=''
+  local name=$1 digest=''
   if is_runtime crio; then
-    digest=sha256:$(podman image inspect --format '{{.Id}}' "$1" 2> /dev/null) || return 1
+    digest=sha256:$(podman image inspect --format '{{.Id}}' "${name}" 2> /dev/null) || return 1
   else
-    # below the names of the columns
-    { read -r _ && read -r _ _ digest _; } < <(kube_ctr images list "name==$1" 2> /dev/null) || return 1
+    # The first line holds the column headings.
+    { read -r _ && read -r _ _ digest _; } < <(kube_ctr images list "name==${name}" 2> /dev/null) || return 1
   fi
   [[ -n ${digest} ]] && printf '%s' "${digest}"
 }
 
-# ID NAME: a tag alone may have moved to another image.
+# Tests whether the runtime has an image with both this ID and this name. The name alone is not enough, because a tag
+# can be moved to another image.
+# Arguments: image ID, image name.
 has_runtime_image_with_id() {
-  local digest
-  digest=$(image_digest "$2") || return 1
-  if is_runtime crio; then [[ ${digest} == "$1" ]]; else has_image_id "${digest}" "$1"; fi
-}
-
-# NAME: 0 yes, 1 no, 2 nothing here can tell.
-has_runtime_image() {
-  local found
-  if has_command crictl; then
-    found=$(crictl --runtime-endpoint "${CONF[RUNTIME_ENDPOINT]}" --image-endpoint "${CONF[RUNTIME_ENDPOINT]}" \
-      images --quiet "$1" 2> /dev/null) || return 2
-  elif is_runtime crio; then
-    found=$(podman images --quiet "$1" 2> /dev/null) || return 2
+  local image_id=$1 name=$2 digest
+  digest=$(image_digest "${name}") || return 1
+  if is_runtime crio; then
+    [[ ${digest} == "${image_id}" ]]
   else
-    found=$(kube_ctr images list --quiet "name==$(normalize_image_name "$1")" 2> /dev/null) || return 2
+    has_image_id "${digest}" "${image_id}"
   fi
-  [[ -n ${found} ]]
 }
 
-MANIFEST_IMAGE=''
+# Tests whether the runtime has an image with the given name.
+# Arguments: image name.
+# Returns: 0 if it has, 1 if it has not, 2 if the runtime could not be queried.
+has_runtime_image() {
+  local name=$1 matches
+  if has_command crictl; then
+    matches=$(crictl --runtime-endpoint "${CONF[RUNTIME_ENDPOINT]}" --image-endpoint "${CONF[RUNTIME_ENDPOINT]}" \
+      images --quiet "${name}" 2> /dev/null) || return 2
+  elif is_runtime crio; then
+    matches=$(podman images --quiet "${name}" 2> /dev/null) || return 2
+  else
+    matches=$(kube_ctr images list --quiet "name==$(normalize_image_name "${name}")" 2> /dev/null) || return 2
+  fi
+  [[ -n ${matches} ]]
+}
 
-# VARIABLE: what the manifest will name. kubeadm's patch release decides, unless the bundle says.
+CACHED_ETCD_IMAGE='' # the result of get_etcd_image
+
+# Gets the name of the etcd image that the Pod manifest will use. Unless the bundle pins the image, it depends on the
+# patch release of the host's kubeadm.
+# Arguments: result variable.
+# Globals: sets CACHED_ETCD_IMAGE.
 get_etcd_image() {
-  local config listed
-  if [[ -z ${MANIFEST_IMAGE} ]]; then
-    MANIFEST_IMAGE=${CONF[ETCD_IMAGE]}
+  local _result=$1 _config_file _kubeadm_images
+  if [[ -z ${CACHED_ETCD_IMAGE} ]]; then
+    CACHED_ETCD_IMAGE=${CONF[ETCD_IMAGE]}
     if [[ ${CONF[ETCD_IMAGE_EXACT]} == no ]] && has_command kubeadm; then
-      get_payload_path "${CONF[KUBEADM_CONFIG]}" config
-      listed=$(kubeadm config images list --config "${config}" 2> /dev/null) || true
-      [[ ! ${listed} =~ ([^[:space:]]+/etcd:[^[:space:]]+) ]] || MANIFEST_IMAGE=${BASH_REMATCH[1]}
+      get_payload_path "${CONF[KUBEADM_CONFIG]}" _config_file
+      _kubeadm_images=$(kubeadm config images list --config "${_config_file}" 2> /dev/null) || true
+      if [[ ${_kubeadm_images} =~ ([^[:space:]]+/etcd:[^[:space:]]+) ]]; then
+        CACHED_ETCD_IMAGE=${BASH_REMATCH[1]}
+      fi
     fi
   fi
-  printf -v "$1" '%s' "${MANIFEST_IMAGE}"
+  printf -v "${_result}" '%s' "${CACHED_ETCD_IMAGE}"
 }
 
-# What the runtime starts every Pod with.
+# Prints the name of the sandbox (pause) image that the runtime is configured with, or else the bundle's default.
 sandbox_image() {
   local key image=''
   for key in sandbox_image sandbox pause_image; do
-    [[ -n ${image} ]] || get_runtime_setting "${key}" image
+    if [[ -z ${image} ]]; then
+      get_runtime_setting "${key}" image
+    fi
   done
   printf '%s' "${image:-${CONF[PAUSE_IMAGE]}}"
 }

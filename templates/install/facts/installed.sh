@@ -1,63 +1,91 @@
 # shellcheck shell=bash
-# What bundlegen has installed on this host, and whose it is.
+# The bundle that is already installed on this host, and how it relates to this bundle.
 
-# With --root there is a file tree alone.
+# Tests whether the installer operates on the running system, as opposed to a directory tree given with --root.
 is_live_system() {
   [[ -z ${ROOT} ]]
 }
 
-# KEY [FILE]: as the installed bundle.conf has it, or this one; fails without.
+# Prints a value from the installed bundle.conf, after validating it.
+# Arguments: key, optional path of another bundle.conf to read instead.
+# Returns: 1 if the file or the key is missing, or the value is invalid.
 installed_conf_value() {
-  local text file=${2-${HOST_STATE_DIR}/bundle/bundle.conf}
-  [[ -f ${file} ]] || return 1
-  read_text "${file}" text
-  [[ $'\n'${text} =~ $'\n'"$1='"(${CONF_SHAPES[$1]})"'"$'\n' ]] && printf '%s' "${BASH_REMATCH[1]}"
+  local key=$1 conf_file=${2-${HOST_STATE_DIR}/bundle/bundle.conf} content
+  [[ -f ${conf_file} ]] || return 1
+  read_text "${conf_file}" content
+  [[ $'\n'${content} =~ $'\n'"${key}='"(${CONF_SHAPES[${key}]})"'"$'\n' ]] || return 1
+  printf '%s' "${BASH_REMATCH[1]}"
 }
 
-# Is the installed bundle of this cluster and this host?
+# Tests whether the installed bundle has the same cluster name and host name as this bundle.
 is_same_host_installed() {
   [[ $(installed_conf_value CLUSTER) == "${CONF[CLUSTER]}" && $(installed_conf_value HOST) == "${CONF[HOST]}" ]]
 }
 
-# Does this bundle's member run on this host already? A restored cluster has a token of its own.
+# Tests whether this bundle's member is already installed: the cluster, the host and the cluster token all match.
 is_same_member_installed() {
-  is_same_host_installed && { [[ ${CONF[OPERATION]} == restore ]] || [[ $(installed_conf_value INITIAL_CLUSTER_TOKEN) == "${CONF[INITIAL_CLUSTER_TOKEN]}" ]]; }
+  is_same_host_installed || return 1
+  # A restore gives the cluster a new token, so the tokens are not compared.
+  if [[ ${CONF[OPERATION]} == restore ]]; then
+    return 0
+  fi
+  [[ $(installed_conf_value INITIAL_CLUSTER_TOKEN) == "${CONF[INITIAL_CLUSTER_TOKEN]}" ]]
 }
 
-# Is the installed cluster the one that this bundle restores? Its token begins as the old one.
+# Tests whether the installed cluster is the one that this bundle restores. Each restore derives its token by adding a
+# suffix to the original token. Always succeeds for other operations.
 is_same_cluster_lineage() {
-  local here base=${CONF[INITIAL_CLUSTER_TOKEN]%-"${CONF[CHANGE_NUMBER]}"-*}
+  local installed_token original_token=${CONF[INITIAL_CLUSTER_TOKEN]%-"${CONF[CHANGE_NUMBER]}"-*}
   [[ ${CONF[OPERATION]} == restore ]] || return 0
-  here=$(installed_conf_value INITIAL_CLUSTER_TOKEN) && [[ ${here} == "${base}"?(-+([0-9])-+([0-9a-f])) ]]
+  installed_token=$(installed_conf_value INITIAL_CLUSTER_TOKEN) || return 1
+  [[ ${installed_token} == "${original_token}"?(-+([0-9])-+([0-9a-f])) ]]
 }
 
-# PATH: has the installed bundle, or this one, placed it so?
+# Tests whether a file on the host has the content that the installed bundle or this bundle specifies for it.
+# Arguments: absolute path, without the --root prefix.
 is_managed_file() {
-  local sum installed=''
-  sum=$(sha256 "${ROOT}$1") || return 1
-  [[ ! -f ${HOST_STATE_DIR}/bundle/MANIFEST ]] || read_text "${HOST_STATE_DIR}/bundle/MANIFEST" installed
-  [[ ${installed} == *" ${sum} $1"$'\n'* ]] || [[ -n ${ENTRY_INDEX[$1]+x} && ${ENTRY_SHA[${ENTRY_INDEX[$1]}]} == "${sum}" ]]
+  local path=$1 checksum installed_manifest=''
+  checksum=$(sha256 "${ROOT}${path}") || return 1
+  if [[ -f ${HOST_STATE_DIR}/bundle/MANIFEST ]]; then
+    read_text "${HOST_STATE_DIR}/bundle/MANIFEST" installed_manifest
+  fi
+  if [[ ${installed_manifest} == *" ${checksum} ${path}"$'\n'* ]]; then
+    return 0
+  fi
+  [[ -n ${ENTRY_INDEX[${path}]+x} && ${ENTRY_SHA[${ENTRY_INDEX[${path}]}]} == "${checksum}" ]]
 }
 
-# PATH: a certificate of our CA, or its key, that somebody else has issued, as `kubeadm certs renew` does?
+# Tests whether a file is a certificate signed by the cluster's CA, or the private key of such a certificate. This
+# recognizes key pairs that another tool issued, such as `kubeadm certs renew`.
+# Arguments: absolute path, without the --root prefix.
 is_issued_by_cluster_ca() {
-  local certificate=${ROOT}${1%.*}.crt
-  [[ $1 == "${CONF[PKI_DIR]}"/*.@(crt|key) ]] && is_managed_file "${CA_FILE}" \
-    && openssl verify -no_check_time -CAfile "${ROOT}${CA_FILE}" "${certificate}" > /dev/null 2>&1 || return 1
-  [[ $1 == *.crt || $(openssl x509 -noout -pubkey -in "${certificate}") == "$(openssl pkey -pubout -in "${ROOT}$1" 2> /dev/null)" ]]
+  local path=$1 cert_file=${ROOT}${1%.*}.crt
+  [[ ${path} == "${CONF[PKI_DIR]}"/*.@(crt|key) ]] || return 1
+  is_managed_file "${CA_FILE}" || return 1
+  openssl verify -no_check_time -CAfile "${ROOT}${CA_FILE}" "${cert_file}" > /dev/null 2>&1 || return 1
+  if [[ ${path} == *.crt ]]; then
+    return 0
+  fi
+  [[ $(openssl x509 -noout -pubkey -in "${cert_file}") == "$(openssl pkey -pubout -in "${ROOT}${path}" 2> /dev/null)" ]]
 }
 
+# Tests whether the host's CA file contains the same certificates as the bundle's.
 has_bundle_ca_installed() {
-  local file
-  get_payload_path "${CA_FILE}" file
-  [[ -f ${ROOT}${CA_FILE} ]] && is_same_ca "${ROOT}${CA_FILE}" "${file}"
+  local bundle_ca_file
+  get_payload_path "${CA_FILE}" bundle_ca_file
+  [[ -f ${ROOT}${CA_FILE} ]] && is_same_ca "${ROOT}${CA_FILE}" "${bundle_ca_file}"
 }
 
-# FILE FILE: however the certificates are written.
+# Tests whether two PEM files contain the same certificates in the same order, ignoring whitespace and comments.
+# Arguments: two files.
 is_same_ca() {
-  [[ $(certificates_in "$1") == "$(certificates_in "$2")" ]]
+  local first=$1 second=$2
+  [[ $(normalize_pem "${first}") == "$(normalize_pem "${second}")" ]]
 }
 
-certificates_in() {
-  awk '/^-----BEGIN /, /^-----END / { gsub(/[[:space:]]/, ""); printf "%s", $0 }' "$1" 2> /dev/null || true
+# Prints the PEM blocks of a file without any whitespace, or nothing if the file cannot be read.
+# Arguments: file.
+normalize_pem() {
+  local file=$1
+  awk '/^-----BEGIN /, /^-----END / { gsub(/[[:space:]]/, ""); printf "%s", $0 }' "${file}" 2> /dev/null || true
 }

@@ -1,35 +1,53 @@
 # shellcheck shell=bash
-# JSON from outside.
+# A parser for untrusted JSON.
 
-declare -A JSON_FIELDS=() # by its place, such as members.0.name: a string without its quotes, a number or a word
+# The last parsed document, flattened. A key is a dotted path such as members.0.name. A value is a string without its
+# quotes (escapes are not decoded), a number, a literal such as `true`, or the opening bracket of an array or object.
+declare -A JSON_FIELDS=()
 
-# TEXT: keys become small letters, because Go ignores their case. Fails for anything else than one whole document, and for a key twice.
+# Parses a JSON object or array. Keys are converted to lowercase, because Go's decoder ignores their case.
+# Arguments: JSON text.
+# Globals: replaces the contents of JSON_FIELDS.
+# Returns: 1 unless the text is exactly one complete document without duplicate keys or excessive nesting.
 parse_json() {
-  local rest=$1 place token depth=0
-  local -a places=('') counts=(0) kinds=()
-  local item='^[[:space:]]*(,?)[[:space:]]*("([^"\\]*)"[[:space:]]*:[[:space:]]*)?("([^"\\]|\\.)*"|[-+.0-9A-Za-z]+|[][{}])'
+  local rest=$1 key token depth=0
+  # These stacks hold, for each open array or object, its path prefix, its number of items and its opening bracket.
+  local -a prefixes=('') counts=(0) brackets=()
+  # An item is an optional comma (group 1), an optional key with its colon (2; the bare key is 3) and a token (4).
+  local item_pattern='^[[:space:]]*(,?)[[:space:]]*("([^"\\]*)"[[:space:]]*:[[:space:]]*)?'
+  item_pattern+='("([^"\\]|\\.)*"|[-+.0-9A-Za-z]+|[][{}])'
   JSON_FIELDS=()
   [[ ${rest} =~ ^[[:space:]]*([[{]) ]] || return 1
-  kinds=("${BASH_REMATCH[1]}") rest=${rest:${#BASH_REMATCH[0]}}
-  while [[ ${rest} =~ ${item} ]]; do
-    rest=${rest:${#BASH_REMATCH[0]}} place=${BASH_REMATCH[3],,} token=${BASH_REMATCH[4]}
+  brackets=("${BASH_REMATCH[1]}")
+  rest=${rest:${#BASH_REMATCH[0]}}
+  while [[ ${rest} =~ ${item_pattern} ]]; do
+    rest=${rest:${#BASH_REMATCH[0]}}
+    key=${BASH_REMATCH[3],,}
+    token=${BASH_REMATCH[4]}
     if [[ ${token} == ']' || ${token} == '}' ]]; then
-      ((depth-- > 0)) || break
+      depth=$((depth - 1))
+      ((depth >= 0)) || break
       continue
     fi
-    # a comma but for the first one, and a key in each object
-    [[ ${BASH_REMATCH[1]} == , ]] || ((counts[depth] == 0)) || return 1
-    [[ ${kinds[depth]} == '[' || -n ${BASH_REMATCH[2]} ]] || return 1
-    [[ -n ${BASH_REMATCH[2]} ]] || place=${counts[depth]}
-    place=${places[depth]}${place//[^a-z0-9_-]/_}
+    # Every item except the first needs a comma.
+    if [[ ${BASH_REMATCH[1]} != , ]] && ((counts[depth] > 0)); then
+      return 1
+    fi
+    # Only an array may have items without a key. They are stored under their index.
+    if [[ -z ${BASH_REMATCH[2]} ]]; then
+      [[ ${brackets[depth]} == '[' ]] || return 1
+      key=${counts[depth]}
+    fi
+    key=${prefixes[depth]}${key//[^a-z0-9_-]/_}
     counts[depth]=$((counts[depth] + 1))
-    [[ -z ${JSON_FIELDS[${place}]+x} ]] || return 1
-    JSON_FIELDS[${place}]=${token}
+    [[ -z ${JSON_FIELDS[${key}]+x} ]] || return 1
+    JSON_FIELDS[${key}]=${token}
     if [[ ${token} == '[' || ${token} == '{' ]]; then
-      depth=$((depth + 1)) places[depth]=${place}. counts[depth]=0 kinds[depth]=${token}
+      depth=$((depth + 1))
+      prefixes[depth]=${key}. counts[depth]=0 brackets[depth]=${token}
       ((depth < 9)) || return 1
     elif [[ ${token} == \"* ]]; then
-      JSON_FIELDS[${place}]=${token:1:${#token}-2}
+      JSON_FIELDS[${key}]=${token:1:${#token}-2}
     fi
   done
   ((depth < 0)) && [[ ! ${rest} =~ [^[:space:]] ]]

@@ -1,25 +1,32 @@
 # shellcheck shell=bash
-# kubelet.service, as systemd has it in force; kubelet and kubeadm.
+# The state of kubelet.service in systemd, and the versions of kubelet and kubeadm.
 
-# NAME
+# Prints a systemd property of kubelet.service.
+# Arguments: property name.
+# Returns: 1 if systemctl fails.
 kubelet_unit_property() {
-  local line
-  line=$(systemctl show -p "$1" kubelet.service 2> /dev/null) || return 1
+  local property=$1 line
+  line=$(systemctl show -p "${property}" kubelet.service 2> /dev/null) || return 1
   printf '%s' "${line#*=}"
 }
 
-# enabled|active: The package restarts a kubelet without configuration for ever, so `activating` is normal then.
+# Prints the output of `systemctl is-enabled` or `systemctl is-active` for kubelet, or `none` if there is no output or
+# --root is in use. `activating` is normal before an install: a packaged kubelet restarts until it is configured.
+# Arguments: `enabled` or `active`.
 kubelet_state() {
-  local state=''
-  [[ -n ${ROOT} ]] || state=$(systemctl "is-$1" kubelet.service 2> /dev/null) || true
+  local aspect=$1 state=''
+  if [[ -z ${ROOT} ]]; then
+    state=$(systemctl "is-${aspect}" kubelet.service 2> /dev/null) || true
+  fi
   printf '%s' "${state:-none}"
 }
 
-# A unit without an [Install] section may still be wanted by another unit.
+# Tests whether systemd starts kubelet at boot.
 is_kubelet_enabled_at_boot() {
   case $(kubelet_state enabled) in
     enabled) return 0 ;;
     static | linked | indirect | generated | alias)
+      # A unit without an [Install] section still starts if another unit wants or requires it.
       [[ -n $(kubelet_unit_property WantedBy || true) || -n $(kubelet_unit_property RequiredBy || true) ]]
       ;;
     *) return 1 ;;
@@ -29,43 +36,65 @@ is_kubelet_enabled_at_boot() {
 readonly ENABLE_KUBELET_HINT='systemctl unmask kubelet.service; systemctl enable kubelet.service
 If its unit has no [Install] section, add one first: WantedBy=multi-user.target'
 
+# Tests whether systemd starts kubelet with the bundle's configuration file.
 is_kubelet_using_bundle_config() {
-  local command
-  command=$(kubelet_unit_property ExecStart) || return 1
-  [[ ${command} == *--config[=\ ]"${CONF[KUBELET_CONFIG]}"[\ \;]* ]]
+  local exec_start
+  exec_start=$(kubelet_unit_property ExecStart) || return 1
+  [[ ${exec_start} == *--config[=\ ]"${CONF[KUBELET_CONFIG]}"[\ \;]* ]]
 }
 
-KUBELET_VERSION='' KUBEADM_VERSION='' # each is asked once
+KUBELET_VERSION='' # the cached result of kubelet_version
+KUBEADM_VERSION='' # the cached result of kubeadm_version
 
-# VARIABLE
+# Gets the output of `kubelet --version`, which is empty if kubelet cannot be run.
+# Arguments: result variable.
+# Globals: sets KUBELET_VERSION.
 kubelet_version() {
-  [[ -n ${KUBELET_VERSION} ]] || capture_first_line KUBELET_VERSION "${CONF[KUBELET_BINARY]}" --version
-  printf -v "$1" '%s' "${KUBELET_VERSION}"
+  local _result=$1
+  if [[ -z ${KUBELET_VERSION} ]]; then
+    capture_first_line KUBELET_VERSION "${CONF[KUBELET_BINARY]}" --version
+  fi
+  printf -v "${_result}" '%s' "${KUBELET_VERSION}"
 }
 
-# VARIABLE
+# Gets the output of `kubeadm version -o short`, which is empty if kubeadm cannot be run.
+# Arguments: result variable.
+# Globals: sets KUBEADM_VERSION.
 kubeadm_version() {
-  [[ -n ${KUBEADM_VERSION} ]] || capture_first_line KUBEADM_VERSION kubeadm version -o short
-  printf -v "$1" '%s' "${KUBEADM_VERSION}"
+  local _result=$1
+  if [[ -z ${KUBEADM_VERSION} ]]; then
+    capture_first_line KUBEADM_VERSION kubeadm version -o short
+  fi
+  printf -v "${_result}" '%s' "${KUBEADM_VERSION}"
 }
 
-# TEXT VARIABLE: the N of the first v1.N; fails without one.
+# Extracts the Kubernetes minor version from text: the N of the first `v1.N`.
+# Arguments: text, result variable.
+# Returns: 1 if the text contains no such version.
 read_minor_version() {
-  [[ $1 =~ v1\.(0|[1-9][0-9]{0,3}) ]] && printf -v "$2" '%s' "${BASH_REMATCH[1]}"
+  local _text=$1 _result=$2
+  [[ ${_text} =~ v1\.(0|[1-9][0-9]{0,3}) ]] && printf -v "${_result}" '%s' "${BASH_REMATCH[1]}"
 }
 
-# VARIABLE
+# Gets the minor version of the installed kubelet.
+# Arguments: result variable.
+# Returns: 1 if the version cannot be determined.
 get_kubelet_minor_version() {
-  local text
-  kubelet_version text
-  read_minor_version "${text}" "$1"
+  local _result=$1 _version
+  kubelet_version _version
+  read_minor_version "${_version}" "${_result}"
 }
 
-# LINES
+# Prints the last lines of kubelet's log, or nothing if journalctl is not available.
+# Arguments: number of lines.
 kubelet_log() {
-  ! has_command journalctl || journalctl --unit kubelet.service --lines "$1" --no-pager --output cat 2> /dev/null || true
+  local line_count=$1
+  if has_command journalctl; then
+    journalctl --unit kubelet.service --lines "${line_count}" --no-pager --output cat 2> /dev/null || true
+  fi
 }
 
+# Tests whether kubelet is down after systemd has restarted it at least five times since KUBELET_RESTART_BASELINE.
 is_kubelet_crash_looping() {
   local restarts
   parse_number restarts "$(kubelet_unit_property NRestarts || true)" || return 1

@@ -1,107 +1,173 @@
 # shellcheck shell=bash
-# etcd's own list of its members.
+# The member list as etcd reports it. It can differ from the members that the bundle names.
 
-MEMBER_IDS=()                                                          # in the order of the list
-declare -A MEMBER_NAME_BY_ID=() PEER_URL_BY_ID=() MEMBER_ROLE_BY_ID=() # by ID; no name: it has never started; voter or learner
-declare -A ID_AT=()                                                    # by peer URL
+MEMBER_IDS=()                   # decimal IDs, in the order of the list
+declare -A MEMBER_NAME_BY_ID=() # has no entry for a member that has never started
+declare -A PEER_URL_BY_ID=()    # `nowhere` for a member without a valid peer URL
+declare -A MEMBER_ROLE_BY_ID=() # `voter` or `learner`
+declare -A MEMBER_ID_BY_PEER_URL=()
 VOTER_COUNT=0
-PUBLISHED_MEMBER_IDS=' '  # the IDs of those that have had a leader
-MEMBER_LIST_CLUSTER_ID='' # the id of the cluster that the list is of
+PUBLISHED_MEMBER_IDS=' '  # the members that have published client URLs, which a member does once it has seen a leader
+MEMBER_LIST_CLUSTER_ID='' # the ID of the cluster that returned the list
 
-# ADDRESS [local|peers]: as the quorum has it; with `local` or `peers`, as this member has it.
+# Fetches and parses the member list. By default the read is linearizable, so it needs a quorum. With `local` (client
+# port) or `peers` (peer port), the member returns its own copy of the list.
+# Arguments: address, optionally `local` or `peers`.
+# Globals: sets the same variables as parse_member_list.
+# Returns: 1 without a valid list.
 fetch_member_list() {
-  case ${2-} in
-    peers) fetch_peer_member_list "$1" ;;
-    local) etcd_request "$1" POST /v3/cluster/member/list '{}' ;;
-    *) etcd_request "$1" POST /v3/cluster/member/list '{"linearizable":true}' ;;
+  local address=$1 mode=${2-}
+  case ${mode} in
+    peers) fetch_peer_member_list "${address}" ;;
+    local) etcd_request "${address}" POST /v3/cluster/member/list '{}' ;;
+    *) etcd_request "${address}" POST /v3/cluster/member/list '{"linearizable":true}' ;;
   esac || true
   parse_member_list "${HTTP_BODY}"
 }
 
-# JSON: peers get the list without anything around it.
+# Parses a member list from either the client port or the peer port.
+# Arguments: JSON text.
+# Globals: sets MEMBER_IDS, the *_BY_ID maps, MEMBER_ID_BY_PEER_URL, VOTER_COUNT, PUBLISHED_MEMBER_IDS and
+#   MEMBER_LIST_CLUSTER_ID.
+# Returns: 1 if the list is invalid or empty.
 parse_member_list() {
-  local index id place before=members.
-  MEMBER_IDS=() MEMBER_NAME_BY_ID=() PEER_URL_BY_ID=() MEMBER_ROLE_BY_ID=() ID_AT=() VOTER_COUNT=0 PUBLISHED_MEMBER_IDS=' ' MEMBER_LIST_CLUSTER_ID=''
-  parse_json "$1" || return 1
-  [[ -z ${JSON_FIELDS[0]-} ]] || before=''
-  ! is_uint64 "${JSON_FIELDS[header.cluster_id]-}" || MEMBER_LIST_CLUSTER_ID=${JSON_FIELDS[header.cluster_id]}
+  local json=$1 index id entry prefix=members.
+  MEMBER_IDS=() MEMBER_NAME_BY_ID=() PEER_URL_BY_ID=() MEMBER_ROLE_BY_ID=() MEMBER_ID_BY_PEER_URL=()
+  VOTER_COUNT=0 PUBLISHED_MEMBER_IDS=' ' MEMBER_LIST_CLUSTER_ID=''
+  parse_json "${json}" || return 1
+  # The peer port returns a bare array.
+  if [[ -n ${JSON_FIELDS[0]-} ]]; then
+    prefix=''
+  fi
+  if is_uint64 "${JSON_FIELDS[header.cluster_id]-}"; then
+    MEMBER_LIST_CLUSTER_ID=${JSON_FIELDS[header.cluster_id]}
+  fi
   for ((index = 0; ; index++)); do
-    place=${before}${index}
-    [[ -n ${JSON_FIELDS[${place}]-} ]] || break
-    id=${JSON_FIELDS[${place}.id]-}
+    entry=${prefix}${index}
+    [[ -n ${JSON_FIELDS[${entry}]-} ]] || break
+    id=${JSON_FIELDS[${entry}.id]-}
     is_uint64 "${id}" || return 1
     MEMBER_IDS+=("${id}")
-    MEMBER_ROLE_BY_ID[${id}]=voter PEER_URL_BY_ID[${id}]=nowhere
-    [[ ${JSON_FIELDS[${place}.islearner]-} != true ]] || MEMBER_ROLE_BY_ID[${id}]=learner
-    [[ ${MEMBER_ROLE_BY_ID[${id}]} != voter ]] || VOTER_COUNT=$((VOTER_COUNT + 1))
-    [[ ! ${JSON_FIELDS[${place}.name]-} =~ ^[A-Za-z0-9._-]{1,253}$ ]] || MEMBER_NAME_BY_ID[${id}]=${JSON_FIELDS[${place}.name]}
-    [[ ! ${JSON_FIELDS[${place}.peerurls.0]-} =~ ^${URL_PATTERN}$ ]] || PEER_URL_BY_ID[${id}]=${JSON_FIELDS[${place}.peerurls.0]}
-    ID_AT[${PEER_URL_BY_ID[${id}]}]=${id}
-    [[ -z ${JSON_FIELDS[${place}.clienturls.0]-} ]] || PUBLISHED_MEMBER_IDS+="${id} "
+    if [[ ${JSON_FIELDS[${entry}.islearner]-} == true ]]; then
+      MEMBER_ROLE_BY_ID[${id}]=learner
+    else
+      MEMBER_ROLE_BY_ID[${id}]=voter
+      VOTER_COUNT=$((VOTER_COUNT + 1))
+    fi
+    if [[ ${JSON_FIELDS[${entry}.name]-} =~ ^[A-Za-z0-9._-]{1,253}$ ]]; then
+      MEMBER_NAME_BY_ID[${id}]=${JSON_FIELDS[${entry}.name]}
+    fi
+    PEER_URL_BY_ID[${id}]=nowhere
+    if [[ ${JSON_FIELDS[${entry}.peerurls.0]-} =~ ^${URL_PATTERN}$ ]]; then
+      PEER_URL_BY_ID[${id}]=${JSON_FIELDS[${entry}.peerurls.0]}
+    fi
+    MEMBER_ID_BY_PEER_URL[${PEER_URL_BY_ID[${id}]}]=${id}
+    if [[ -n ${JSON_FIELDS[${entry}.clienturls.0]-} ]]; then
+      PUBLISHED_MEMBER_IDS+="${id} "
+    fi
   done
   ((${#MEMBER_IDS[@]} > 0))
 }
 
-# URL VARIABLE: fails if no member has this peer URL.
+# Looks up a member's ID by its peer URL in the last fetched member list.
+# Arguments: peer URL, result variable.
+# Returns: 1 if no member has that URL.
 find_member_id() {
-  [[ -n ${ID_AT[$1]-} ]] && printf -v "$2" '%s' "${ID_AT[$1]}"
+  local _id=${MEMBER_ID_BY_PEER_URL[$1]-} _result=$2
+  [[ -n ${_id} ]] && printf -v "${_result}" '%s' "${_id}"
 }
 
-# ID
+# Prints a member's name and peer URL, for use in messages.
+# Arguments: member ID.
 describe_member() {
-  printf '%s (%s)' "${MEMBER_NAME_BY_ID[$1]-one that has never started}" "${PEER_URL_BY_ID[$1]}"
+  local id=$1
+  printf '%s (%s)' "${MEMBER_NAME_BY_ID[${id}]-one that has never started}" "${PEER_URL_BY_ID[${id}]}"
 }
 
-EXTRA_MEMBERS=() MISSING_MEMBERS=() # IDs in the list; names
-LEARNERS=''                         # the other members that have no vote yet
-MEMBER_LIST_MISMATCH=''             # a member that should not be in the list, or has no vote yet
+EXTRA_MEMBERS=()        # the IDs of members that etcd lists but the bundle does not expect
+MISSING_MEMBERS=()      # the names of expected members that etcd does not list
+LEARNERS=''             # descriptions of the learners on other hosts, each preceded by a space
+MEMBER_LIST_MISMATCH='' # a message about the first unexpected member, or else about the learners
 
-# NAME=ADDRESS...: with this host and these members. Fails if there is a DIFFERENCE.
+# Compares the last fetched member list with the expected members. This host's member is always allowed in the list.
+# Arguments: NAME=ADDRESS for each expected member.
+# Globals: sets EXTRA_MEMBERS, MISSING_MEMBERS, LEARNERS and MEMBER_LIST_MISMATCH.
+# Returns: 1 if the list has an unexpected member or a learner on another host. Missing members do not cause a failure.
 compare_member_list() {
-  local member id url own known
-  own=" ${LOCAL_PEER_URL} "
-  # until it has its new address, a replaced member is known by its name, or by its old address if it has never started
-  [[ ${CONF[OPERATION]} != replace ]] || own+="${CONF[HOST]} $(get_previous_peer_url) "
-  known=${own} EXTRA_MEMBERS=() MISSING_MEMBERS=() LEARNERS=''
+  local member id url expected_aliases local_aliases=" ${LOCAL_PEER_URL} "
+  # Until its peer URL is updated, a replaced member is identified by its name, or by its previous peer URL if it has
+  # never started.
+  if [[ ${CONF[OPERATION]} == replace ]]; then
+    local_aliases+="${CONF[HOST]} $(get_previous_peer_url) "
+  fi
+  expected_aliases=${local_aliases}
+  EXTRA_MEMBERS=() MISSING_MEMBERS=() LEARNERS='' MEMBER_LIST_MISMATCH=''
   for member in "$@"; do
     url=$(peer_url "${member#*=}")
-    known+="${url} ${member%%=*} "
-    find_member_id "${url}" id || MISSING_MEMBERS+=("${member%%=*}")
+    expected_aliases+="${url} ${member%%=*} "
+    if ! find_member_id "${url}" id; then
+      MISSING_MEMBERS+=("${member%%=*}")
+    fi
   done
   for id in "${MEMBER_IDS[@]}"; do
-    [[ ${known} == *" ${PEER_URL_BY_ID[${id}]} "* || ${known} == *" ${MEMBER_NAME_BY_ID[${id}]-:} "* ]] || EXTRA_MEMBERS+=("${id}")
-    [[ ${MEMBER_ROLE_BY_ID[${id}]} != learner || ${own} == *" ${PEER_URL_BY_ID[${id}]} "* ]] || LEARNERS+=" $(describe_member "${id}")"
+    url=${PEER_URL_BY_ID[${id}]}
+    # For a member without a name, the colon is a placeholder that matches nothing.
+    if [[ ${expected_aliases} != *" ${url} "* && ${expected_aliases} != *" ${MEMBER_NAME_BY_ID[${id}]-:} "* ]]; then
+      EXTRA_MEMBERS+=("${id}")
+    fi
+    if [[ ${MEMBER_ROLE_BY_ID[${id}]} == learner && ${local_aliases} != *" ${url} "* ]]; then
+      LEARNERS+=" $(describe_member "${id}")"
+    fi
   done
-  MEMBER_LIST_MISMATCH=${LEARNERS:+"being added, and not a voting member yet:${LEARNERS}"}
-  ((${#EXTRA_MEMBERS[@]} == 0)) || MEMBER_LIST_MISMATCH="etcd lists a member that this bundle does not know: $(describe_member "${EXTRA_MEMBERS[0]}")"
+  if ((${#EXTRA_MEMBERS[@]} > 0)); then
+    MEMBER_LIST_MISMATCH="etcd lists a member that this bundle does not know: $(describe_member "${EXTRA_MEMBERS[0]}")"
+  elif [[ -n ${LEARNERS} ]]; then
+    MEMBER_LIST_MISMATCH="being added, and not a voting member yet:${LEARNERS}"
+  fi
   [[ -z ${MEMBER_LIST_MISMATCH} ]]
 }
 
-VOTERS=() # NAME=ADDRESS of each member with a vote
+VOTERS=() # NAME=ADDRESS for each voting member
 
-# NAME=ADDRESS...: by etcd's list, because members may have changed since this bundle was built; in the order in which bundles are run.
+# Determines the current voting members from etcd, because membership may have changed since the bundle was built.
+# The given members come first, in the order in which their bundles are run. If no member returns a list, all the
+# given members count as voters.
+# Arguments: NAME=ADDRESS for each member that the bundle names.
+# Globals: sets VOTERS and the same variables as parse_member_list.
 find_voters() {
   local member id address
   VOTERS=()
   for member in "${CONF[HOST]}=${CONF[ADDRESS]}" "$@"; do
-    ! fetch_member_list "${member#*=}" peers || break
+    if fetch_member_list "${member#*=}" peers; then
+      break
+    fi
   done
   for member in "$@"; do
-    ! find_member_id "$(peer_url "${member#*=}")" id || [[ ${MEMBER_ROLE_BY_ID[${id}]} != voter ]] || VOTERS+=("${member}")
+    if find_member_id "$(peer_url "${member#*=}")" id && [[ ${MEMBER_ROLE_BY_ID[${id}]} == voter ]]; then
+      VOTERS+=("${member}")
+    fi
   done
   for id in "${MEMBER_IDS[@]}"; do
     address=$(address_of_url "${PEER_URL_BY_ID[${id}]}")
-    [[ ${MEMBER_ROLE_BY_ID[${id}]} != voter || " ${VOTERS[*]} " == *"=${address} "* ]] || VOTERS+=("${MEMBER_NAME_BY_ID[${id}]-${address}}=${address}")
+    if [[ ${MEMBER_ROLE_BY_ID[${id}]} == voter && " ${VOTERS[*]} " != *"=${address} "* ]]; then
+      VOTERS+=("${MEMBER_NAME_BY_ID[${id}]-${address}}=${address}")
+    fi
   done
-  ((${#VOTERS[@]} > 0)) || VOTERS=("$@")
+  if ((${#VOTERS[@]} == 0)); then
+    VOTERS=("$@")
+  fi
 }
 
-# [NAME]: without this one. Needs probe_members and fetch_member_list.
+# Prints the number of healthy voting members. Call probe_members and fetch_member_list first.
+# Arguments: optional name of a member to leave out.
 count_serving_voters() {
-  local id name count=0
+  local excluded=${1-} id name count=0
   for id in "${MEMBER_IDS[@]}"; do
     name=${MEMBER_NAME_BY_ID[${id}]-none}
-    [[ ${MEMBER_ROLE_BY_ID[${id}]} != voter || ${name} == "${1-}" || ${MEMBER_STATE[${name}]-} != healthy ]] || count=$((count + 1))
+    if [[ ${MEMBER_ROLE_BY_ID[${id}]} == voter && ${name} != "${excluded}" &&
+      ${MEMBER_STATE[${name}]-} == healthy ]]; then
+      count=$((count + 1))
+    fi
   done
   printf '%d' "${count}"
 }

@@ -1,102 +1,140 @@
 # shellcheck shell=bash
-# The members that the bundle names, and how each of them is.
+# The members that the bundle names, and their health.
 
-MEMBERS=()        # NAME=ADDRESS of each, in the bundle's order
-OTHER_MEMBERS=()  # the same without this host's
-LOCAL_PEER_URL='' # of this host's member, as etcd lists it
+MEMBERS=()        # NAME=ADDRESS for each member, in the bundle's order
+OTHER_MEMBERS=()  # the same list without this host
+LOCAL_PEER_URL='' # the peer URL of this host's member, in the form that etcd lists
 
-# "NAME=ADDRESS ..."
+# Sets the members that this run works with.
+# Arguments: one string of space-separated NAME=ADDRESS pairs.
+# Globals: sets CONF[MEMBERS], MEMBERS, OTHER_MEMBERS and LOCAL_PEER_URL.
 set_members() {
-  local member
-  CONF[MEMBERS]=$1
+  local member_list=$1 member
+  CONF[MEMBERS]=${member_list}
   LOCAL_PEER_URL=$(peer_url "${CONF[ADDRESS]}")
-  read -r -a MEMBERS <<< "$1"
+  read -r -a MEMBERS <<< "${member_list}"
   OTHER_MEMBERS=()
   for member in "${MEMBERS[@]}"; do
-    [[ ${member%%=*} == "${CONF[HOST]}" ]] || OTHER_MEMBERS+=("${member}")
+    if [[ ${member%%=*} != "${CONF[HOST]}" ]]; then
+      OTHER_MEMBERS+=("${member}")
+    fi
   done
 }
 
-# NAME "NAME=ADDRESS ..."
+# Prints the address of the named member, or nothing if it is not in the list.
+# Arguments: member name, one string of space-separated NAME=ADDRESS pairs.
 member_address() {
-  local member
-  for member in $2; do
-    [[ ${member%%=*} != "$1" ]] || printf '%s' "${member#*=}"
+  local name=$1 member_list=$2 member
+  for member in ${member_list}; do
+    if [[ ${member%%=*} == "${name}" ]]; then
+      printf '%s' "${member#*=}"
+    fi
   done
 }
 
-# COMMAND NAME=ADDRESS...: for how many but this host does it succeed with the address? All run at once.
+# Prints the number of members, other than this host, for which a predicate succeeds. The calls run in parallel.
+# Arguments: a function that takes an address, then NAME=ADDRESS for each member.
 count_other_members_where() {
-  local member marks
-  marks=$(for member in "${@:2}"; do
-    [[ ${member%%=*} == "${CONF[HOST]}" ]] || ! "$1" "${member#*=}" > /dev/null || printf x &
-  done)
+  local predicate=$1 member marks
+  marks=$(
+    for member in "${@:2}"; do
+      if [[ ${member%%=*} != "${CONF[HOST]}" ]] && "${predicate}" "${member#*=}" > /dev/null; then
+        printf x
+      fi &
+    done
+  )
   printf '%d' "${#marks}"
 }
 
-# ADDRESS
+# Tests whether a host accepts TCP connections on the peer port.
+# Arguments: address.
+# Returns: the same statuses as is_port_open.
 is_peer_port_open() {
-  is_port_open "$1" "${CONF[PEER_PORT]}"
+  local address=$1
+  is_port_open "${address}" "${CONF[PEER_PORT]}"
 }
 
-declare -A MEMBER_STATE=() # by name: healthy, unhealthy, or silent
-HEALTHY_MEMBER_COUNT=0     # how many are
+declare -A MEMBER_STATE=() # by member name: `healthy`, `unhealthy`, or `silent` (no response)
+HEALTHY_MEMBER_COUNT=0
 
-# NAME=ADDRESS...: each itself, because one that hangs looks well from outside.
+# Queries the /health endpoint of every given member in parallel. Each one is queried directly, because a hung member
+# can still look healthy to the others.
+# Arguments: NAME=ADDRESS for each member.
+# Globals: sets MEMBER_STATE and HEALTHY_MEMBER_COUNT.
 probe_members() {
   local name
   MEMBER_STATE=() HEALTHY_MEMBER_COUNT=0
   etcd_request_all "${CONF[CLIENT_PORT]}" GET /health '' "$@"
   for name in "${!HTTP_STATUS_BY_MEMBER[@]}"; do
-    MEMBER_STATE[${name}]=unhealthy
     if [[ -z ${HTTP_STATUS_BY_MEMBER[${name}]} ]]; then
       MEMBER_STATE[${name}]=silent
     elif is_healthy_reply "${HTTP_STATUS_BY_MEMBER[${name}]}" "${HTTP_BODY_BY_MEMBER[${name}]}"; then
-      MEMBER_STATE[${name}]=healthy HEALTHY_MEMBER_COUNT=$((HEALTHY_MEMBER_COUNT + 1))
+      MEMBER_STATE[${name}]=healthy
+      HEALTHY_MEMBER_COUNT=$((HEALTHY_MEMBER_COUNT + 1))
+    else
+      MEMBER_STATE[${name}]=unhealthy
     fi
   done
 }
 
-# STATUS BODY
+# Tests whether a response from /health reports a healthy member.
+# Arguments: HTTP status, response body.
 is_healthy_reply() {
-  [[ $1 == 200 && $2 =~ \"health\":\ ?\"?true ]]
+  local status=$1 body=$2
+  [[ ${status} == 200 && ${body} =~ \"health\":\ ?\"?true ]]
 }
 
-# NAME=ADDRESS...: waits some seconds for an election to end.
+# Probes the members up to five times, a second apart, while any reports itself unhealthy. This gives a leader
+# election time to finish.
+# Arguments: NAME=ADDRESS for each member.
+# Globals: sets MEMBER_STATE and HEALTHY_MEMBER_COUNT.
 probe_members_after_election() {
   local attempt
   for attempt in 1 2 3 4 5; do
     probe_members "$@"
-    [[ " ${MEMBER_STATE[*]} " == *' unhealthy '* && ${attempt} != 5 ]] || return 0
+    if [[ " ${MEMBER_STATE[*]} " != *' unhealthy '* || ${attempt} == 5 ]]; then
+      return 0
+    fi
     sleep 1
   done
 }
 
-# NAME=ADDRESS...: prints which are not healthy, and how they are.
+# Prints the name, address and state of each member that was not healthy in the last probe.
+# Arguments: NAME=ADDRESS for each member.
+# Outputs: a semicolon-separated list that starts with a space, or nothing if all members are healthy.
 describe_unhealthy_members() {
-  local member state text=''
+  local member state description=''
   for member in "$@"; do
     state=${MEMBER_STATE[${member%%=*}]-silent}
-    [[ ${state} == healthy ]] || text+=" ${member%%=*} (${member#*=}) is ${state};"
+    if [[ ${state} != healthy ]]; then
+      description+=" ${member%%=*} (${member#*=}) is ${state};"
+    fi
   done
-  printf '%s' "${text%;}"
+  printf '%s' "${description%;}"
 }
 
-# ADDRESS: does it take part in a quorum?
+# Tests whether a member reports a leader, which means that it is part of a quorum.
+# Arguments: address.
+# Globals: sets JSON_FIELDS to the member's status.
 has_known_leader() {
-  fetch_etcd_status "$1" && [[ ${JSON_FIELDS[leader]-0} =~ ^[1-9] ]]
+  local address=$1
+  fetch_etcd_status "${address}" && [[ ${JSON_FIELDS[leader]-0} =~ ^[1-9] ]]
 }
 
-# ADDRESS
+# Prints the peer URL for an address.
+# Arguments: address.
 peer_url() {
-  local place
-  format_host_port "$1" "${CONF[PEER_PORT]}" place
-  printf 'https://%s' "${place}"
+  local address=$1 host_port
+  format_host_port "${address}" "${CONF[PEER_PORT]}" host_port
+  printf 'https://%s' "${host_port}"
 }
 
-# URL
+# Prints the address in a URL, without the brackets around an IPv6 address.
+# Arguments: a URL of the form SCHEME://ADDRESS:PORT.
 address_of_url() {
-  local address=${1#*://}
-  address=${address%:*} address=${address#[}
+  local url=$1 address
+  address=${url#*://}
+  address=${address%:*}
+  address=${address#[}
   printf '%s' "${address%]}"
 }

@@ -1,63 +1,94 @@
 # shellcheck shell=bash
-# This machine's names and addresses, and what listens where.
+# This machine's name, ID, addresses and listening sockets.
 
-# ADDRESS PORT VARIABLE: both as they stand in a URL.
+# Joins an address and a port as in a URL, with brackets around an IPv6 address.
+# Arguments: address, port, result variable.
 format_host_port() {
-  local host=$1
-  [[ ${host} != *:* ]] || host="[${host}]"
-  printf -v "$3" '%s:%s' "${host}" "$2"
+  local _host=$1 _port=$2 _result=$3
+  if [[ ${_host} == *:* ]]; then
+    _host="[${_host}]"
+  fi
+  printf -v "${_result}" '%s:%s' "${_host}" "${_port}"
 }
 
-# ADDRESS
+# Tests whether an interface of this machine has the given IP address. Exits if `ip` is not installed.
+# Arguments: address.
 has_address() {
-  has_command ip || refuse "ip is not installed, which tells this host's addresses" "It is part of the package iproute2 (iproute)."
-  [[ -n $(ip -oneline address show to "$1" 2> /dev/null || true) ]]
+  local address=$1
+  if ! has_command ip; then
+    refuse "ip is not installed, which tells this host's addresses" "It is part of the package iproute2 (iproute)."
+  fi
+  [[ -n $(ip -oneline address show to "${address}" 2> /dev/null || true) ]]
 }
 
-SOCKETS=()   # "ADDRESS PORT PID" of each that listens here; without the process, PID is `-`
-LISTENERS=() # what find_listeners has found
+SOCKETS=()   # "ADDRESS PORT PID" for each listening TCP socket; PID is `-` if the process is unknown
+LISTENERS=() # the process IDs that find_listeners found
 
-# A process can have any name, so only what follows the last name counts.
+# Reads the listening TCP sockets of this machine.
+# Globals: sets SOCKETS.
 read_sockets() {
-  local place address users pid
+  local host_port address processes pid
   SOCKETS=()
-  while read -r _ _ _ place _ users; do
+  while read -r _ _ _ host_port _ processes; do
     pid=-
-    [[ ! ${users} =~ ,pid=([1-9][0-9]{0,9}),fd=[0-9]+\)\)$ ]] || pid=${BASH_REMATCH[1]}
-    address=${place%:*}
-    SOCKETS+=("${address%\%*} ${place##*:} ${pid}")
+    # A process can choose a name that imitates this field, so only the text after the last name is trusted.
+    if [[ ${processes} =~ ,pid=([1-9][0-9]{0,9}),fd=[0-9]+\)\)$ ]]; then
+      pid=${BASH_REMATCH[1]}
+    fi
+    address=${host_port%:*}
+    SOCKETS+=("${address%\%*} ${host_port##*:} ${pid}")
   done < <(exec ss -H -l -t -n -p 2> /dev/null)
 }
 
-# ADDRESS PORT: who listens there, or on all addresses. Needs read_sockets.
+# Finds the processes that listen on a port, either on the given address or on all addresses. Call read_sockets first.
+# Arguments: address, port.
+# Globals: sets LISTENERS.
 find_listeners() {
-  local socket
+  local address=$1 port=$2 socket
   LISTENERS=()
   for socket in "${SOCKETS[@]}"; do
-    [[ ${socket} != *" $2 "* || ${socket%% *} != @("$1"|"[$1]"|"[::ffff:$1]"|0.0.0.0|\*|'[::]') ]] || LISTENERS+=("${socket##* }")
+    [[ ${socket} == *" ${port} "* ]] || continue
+    case ${socket%% *} in
+      "${address}" | "[${address}]" | "[::ffff:${address}]" | 0.0.0.0 | '*' | '[::]') LISTENERS+=("${socket##* }") ;;
+      *) ;;
+    esac
   done
 }
 
-# ADDRESS PORT: fails with 1 if nothing listens there, with 2 if there is no answer.
+# Tests whether a TCP connection to a port succeeds within three seconds.
+# Arguments: address, port.
+# Returns: 0 if it does, 1 if the connection is refused, 2 on a timeout or any other error.
 is_port_open() {
-  local message
-  # shellcheck disable=SC2016  # the inner shell expands its own arguments
-  message=$(timeout 3 /bin/bash -p -c 'exec 3<> "/dev/tcp/$1/$2"' _ "$1" "$2" 2>&1) && return 0
-  [[ ${message} != *refused* ]] || return 1
+  local address=$1 port=$2 error
+  # shellcheck disable=SC2016 # The inner shell expands its own arguments.
+  if error=$(timeout 3 /bin/bash -p -c 'exec 3<> "/dev/tcp/$1/$2"' _ "${address}" "${port}" 2>&1); then
+    return 0
+  elif [[ ${error} == *refused* ]]; then
+    return 1
+  fi
   return 2
 }
 
-# FILE: its first line, if it can be read.
+# Prints the first line of a file, or nothing if the file cannot be read.
+# Arguments: file.
 read_first_line() {
-  local line=''
-  [[ ! -r $1 ]] || read -r line < "$1" || true
+  local file=$1 line=''
+  if [[ -r ${file} ]]; then
+    read -r line < "${file}" || true
+  fi
   printf '%s' "${line}"
 }
 
+# Prints the host name of the running system, or the one configured in the --root tree.
 host_name() {
-  if is_live_system; then read_first_line /proc/sys/kernel/hostname; else read_first_line "${ROOT}/etc/hostname"; fi
+  if is_live_system; then
+    read_first_line /proc/sys/kernel/hostname
+  else
+    read_first_line "${ROOT}/etc/hostname"
+  fi
 }
 
+# Prints the contents of /etc/machine-id, or nothing if the file cannot be read.
 machine_id() {
   read_first_line "${ROOT}/etc/machine-id"
 }

@@ -1,68 +1,100 @@
 # shellcheck shell=bash
-# The settings of the container runtime that runs. A file in the usual place may be another one's.
+# The settings of the running container runtime. The configuration file in the default location may belong to another
+# instance, so the installer asks the process that owns the socket.
 
-declare -A RUNTIME=()                           # the settings; `lines`: how many it has in all
-RUNTIME_CONFIG_FILE=/etc/containerd/config.toml # the file that it was started with
-RUNTIME_COMMAND=()                              # its program; empty if unknown
+declare -A RUNTIME_SETTINGS=()                  # by key; `lines` is the length of the whole configuration
+RUNTIME_CONFIG_FILE=/etc/containerd/config.toml # the configuration file that containerd was started with
+RUNTIME_COMMAND=()                              # containerd's binary and --config option; empty if unknown
 
-# containerd|crio
+# Tests whether the bundle's runtime endpoint belongs to the given runtime.
+# Arguments: `containerd` or `crio`.
 is_runtime() {
-  [[ ${CONF[RUNTIME_ENDPOINT]} == *"$1"* ]]
+  local name=$1
+  [[ ${CONF[RUNTIME_ENDPOINT]} == *"${name}"* ]]
 }
 
-# FILE FILE: do these bundle.conf name the same one? kubelet does not stop containers in another.
+# Tests whether two bundle.conf files use the same runtime socket. After a switch, kubelet would not stop the
+# containers in the previous runtime. Also succeeds if the first file names no runtime.
+# Arguments: the earlier bundle.conf, the later bundle.conf.
 is_same_runtime() {
-  local old new
-  old=$(installed_conf_value RUNTIME_ENDPOINT "$1") || return 0
-  new=$(installed_conf_value RUNTIME_ENDPOINT "$2")
-  [[ ${old} == "${new}" || ${old#unix://} -ef ${new#unix://} ]]
+  local old_conf=$1 new_conf=$2 old_endpoint new_endpoint
+  old_endpoint=$(installed_conf_value RUNTIME_ENDPOINT "${old_conf}") || return 0
+  new_endpoint=$(installed_conf_value RUNTIME_ENDPOINT "${new_conf}")
+  [[ ${old_endpoint} == "${new_endpoint}" || ${old_endpoint#unix://} -ef ${new_endpoint#unix://} ]]
 }
 
-# KEY VARIABLE
+# Gets one setting of the container runtime. The result is empty if the setting is absent.
+# Arguments: key, result variable.
+# Globals: fills RUNTIME_SETTINGS on the first call.
 get_runtime_setting() {
-  [[ -n ${RUNTIME[lines]-} ]] || read_runtime
-  printf -v "$2" '%s' "${RUNTIME[$1]-}"
+  local _key=$1 _result=$2
+  if [[ -z ${RUNTIME_SETTINGS[lines]-} ]]; then
+    load_runtime_settings
+  fi
+  printf -v "${_result}" '%s' "${RUNTIME_SETTINGS[${_key}]-}"
 }
 
-# Reads TOML. The first of each key counts, and of SystemdCgroup that of the default runtime.
-read_runtime() {
-  local line section='' key value count=0
-  local settings='cgroup_manager|default_runtime_name|disabled_plugins|pause_image|sandbox|sandbox_image|SystemdCgroup'
-  find_runtime
+# Extracts the settings that the installer needs from the runtime's TOML configuration. The first value of each key
+# wins. SystemdCgroup is taken from the section of the default OCI runtime.
+# Globals: sets RUNTIME_SETTINGS, RUNTIME_COMMAND and RUNTIME_CONFIG_FILE.
+load_runtime_settings() {
+  local line section='' key value line_count=0
+  local keys='cgroup_manager|default_runtime_name|disabled_plugins|pause_image|sandbox|sandbox_image|SystemdCgroup'
+  find_containerd_command
   while IFS= read -r line; do
-    count=$((count + 1))
-    [[ ! ${line} =~ ^[[:blank:]]*\[ ]] || section=${line}
-    [[ ${line} =~ ^[[:blank:]]*(${settings})[[:blank:]]*=[[:blank:]]*(.*)$ ]] || continue
-    key=${BASH_REMATCH[1]} value=${BASH_REMATCH[2]}
-    while [[ ${value} == '['* && ${value} != *']'* ]] && IFS= read -r line; do value+=${line}; done
+    line_count=$((line_count + 1))
+    if [[ ${line} =~ ^[[:blank:]]*\[ ]]; then
+      section=${line}
+    fi
+    [[ ${line} =~ ^[[:blank:]]*(${keys})[[:blank:]]*=[[:blank:]]*(.*)$ ]] || continue
+    key=${BASH_REMATCH[1]}
+    value=${BASH_REMATCH[2]}
+    # An array may continue on the following lines.
+    while [[ ${value} == '['* && ${value} != *']'* ]] && IFS= read -r line; do
+      value+=${line}
+    done
     value=${value//\'/\"}
     if [[ ${value} =~ ^\"([^\"]*) ]]; then
       value=${BASH_REMATCH[1]}
     elif [[ ${value} != '['* ]]; then
       value=${value%%[[:blank:]#]*}
     fi
-    [[ ${key} != sandbox || ${section} == *pinned_images* ]] || continue
-    [[ ${key} != SystemdCgroup || ! ${section} =~ \.runtimes\.[\"\']?([A-Za-z0-9_-]+) ]] || key="driver of ${BASH_REMATCH[1]}"
-    [[ -n ${RUNTIME["${key}"]-} ]] || RUNTIME["${key}"]=${value}
+    if [[ ${key} == sandbox && ${section} != *pinned_images* ]]; then
+      continue
+    fi
+    if [[ ${key} == SystemdCgroup && ${section} =~ \.runtimes\.[\"\']?([A-Za-z0-9_-]+) ]]; then
+      key="SystemdCgroup.${BASH_REMATCH[1]}"
+    fi
+    if [[ -z ${RUNTIME_SETTINGS["${key}"]-} ]]; then
+      RUNTIME_SETTINGS["${key}"]=${value}
+    fi
   done < <(dump_runtime_config)
-  RUNTIME[lines]=${count}
-  RUNTIME[SystemdCgroup]=${RUNTIME["driver of ${RUNTIME[default_runtime_name]:-runc}"]-}
+  RUNTIME_SETTINGS[lines]=${line_count}
+  key="SystemdCgroup.${RUNTIME_SETTINGS[default_runtime_name]:-runc}"
+  RUNTIME_SETTINGS[SystemdCgroup]=${RUNTIME_SETTINGS["${key}"]-}
 }
 
-# Docker may run another containerd than the one on our socket.
-find_runtime() {
-  local socket=${CONF[RUNTIME_ENDPOINT]#unix://} real line pid=''
-  local -a words=()
+# Finds the binary and the configuration file of the containerd that listens on the bundle's runtime socket. Docker may
+# run a second containerd on the same host. Does nothing for CRI-O.
+# Globals: sets RUNTIME_COMMAND and RUNTIME_CONFIG_FILE.
+find_containerd_command() {
+  local socket=${CONF[RUNTIME_ENDPOINT]#unix://} resolved_socket line pid=''
+  local -a argv=()
   is_runtime containerd || return 0
-  real=$(readlink -f -- "${socket}") || real=${socket}
+  resolved_socket=$(readlink -f -- "${socket}") || resolved_socket=${socket}
   while IFS= read -r line; do
-    # systemd may hold the socket as well
-    [[ ${line} != *" ${socket} "* && ${line} != *" ${real} "* || ! ${line} =~ \"containerd\",pid=([1-9][0-9]{0,9}), ]] || pid=${BASH_REMATCH[1]}
+    [[ ${line} == *" ${socket} "* || ${line} == *" ${resolved_socket} "* ]] || continue
+    # Match the process name, because systemd may hold the socket too.
+    if [[ ${line} =~ \"containerd\",pid=([1-9][0-9]{0,9}), ]]; then
+      pid=${BASH_REMATCH[1]}
+    fi
   done < <(ss -H -l -x -p 2> /dev/null || true)
-  if [[ -n ${pid} ]] && mapfile -d '' -t words 2> /dev/null < "/proc/${pid}/cmdline" && ((${#words[@]} > 0)); then
+  if [[ -n ${pid} ]] && mapfile -d '' -t argv 2> /dev/null < "/proc/${pid}/cmdline" && ((${#argv[@]} > 0)); then
     RUNTIME_COMMAND=(containerd)
-    [[ ${words[0]} != /* || ! -x ${words[0]} ]] || RUNTIME_COMMAND=("${words[0]}")
-    if [[ " ${words[*]} " =~ \ (--config|-c)[=\ ](/[^\ ]+)\  ]]; then
+    if [[ ${argv[0]} == /* && -x ${argv[0]} ]]; then
+      RUNTIME_COMMAND=("${argv[0]}")
+    fi
+    if [[ " ${argv[*]} " =~ \ (--config|-c)[=\ ](/[^\ ]+)\  ]]; then
       RUNTIME_CONFIG_FILE=${BASH_REMATCH[2]}
       RUNTIME_COMMAND+=(--config "${RUNTIME_CONFIG_FILE}")
     fi
@@ -71,15 +103,21 @@ find_runtime() {
   fi
 }
 
-# containerd 1.4 does not show the runtimes' options, so its file follows.
+# Prints the runtime's effective configuration as TOML, or nothing if it is unavailable. Call find_containerd_command
+# first.
 dump_runtime_config() {
-  local shown
+  local config
   if is_runtime crio; then
-    # it prints its defaults as comments
+    # CRI-O prints its default values as comments.
     crio config 2> /dev/null | sed -E 's/^# (cgroup_manager|pause_image) = /\1 = /' || true
   elif ((${#RUNTIME_COMMAND[@]} > 0)); then
-    shown=$("${RUNTIME_COMMAND[@]}" config dump 2> /dev/null) || shown=''
-    [[ -z ${shown} ]] || printf '%s\n' "${shown}"
-    [[ ${shown} == *SystemdCgroup* ]] || cat -- "${RUNTIME_CONFIG_FILE}" 2> /dev/null || true
+    config=$("${RUNTIME_COMMAND[@]}" config dump 2> /dev/null) || config=''
+    if [[ -n ${config} ]]; then
+      printf '%s\n' "${config}"
+    fi
+    # containerd 1.4 omits the options of its OCI runtimes from the dump, so append the file itself.
+    if [[ ${config} != *SystemdCgroup* ]]; then
+      cat -- "${RUNTIME_CONFIG_FILE}" 2> /dev/null || true
+    fi
   fi
 }

@@ -1,76 +1,108 @@
 # shellcheck shell=bash
-# etcd's log, and what is known of the member here. bundlegen-guard has these functions too.
+# etcd's write-ahead log (WAL), the member record and mount points. The installer and bundlegen-guard share this code.
 
-WAL_MEMBER_ID='' WAL_CLUSTER_ID='' # the ids in the log, as etcd writes them in JSON; empty if it does not tell
-declare -A MEMBER_RECORD=()        # what STATE/member says
+WAL_MEMBER_ID=''            # the decimal member ID in the last WAL that was read; empty if unknown
+WAL_CLUSTER_ID=''           # the decimal cluster ID in that WAL; empty if unknown
+declare -A MEMBER_RECORD=() # the fields of the file `member` in the state directory
 
-# FILE: fills WRITTEN; fails if the file says nothing of a member.
+# Reads the member record, which identifies the member that has run on this host. Only numbers and directory paths are
+# accepted; other lines are skipped.
+# Arguments: file.
+# Globals: sets MEMBER_RECORD.
+# Returns: 1 if the file is unreadable or names no data directory.
 read_member_record() {
-  local line
+  local file=$1 line
   MEMBER_RECORD=()
-  [[ -f $1 && -r $1 ]] || return 1
+  [[ -f ${file} && -r ${file} ]] || return 1
   while IFS= read -r line; do
-    if [[ ${line} =~ ^([A-Z_]+)=\'(0|[1-9][0-9]{0,19})\'$ || ${line} =~ ^([A-Z]+_DIR)=\'(/[A-Za-z0-9._@+/-]*)\'$ ]]; then
+    if [[ ${line} =~ ^([A-Z_]+)=\'(0|[1-9][0-9]{0,19})\'$ ||
+      ${line} =~ ^([A-Z]+_DIR)=\'(/[A-Za-z0-9._@+/-]*)\'$ ]]; then
       MEMBER_RECORD[${BASH_REMATCH[1]}]=${BASH_REMATCH[2]}
     fi
-  done < "$1"
+  done < "${file}"
   [[ ${MEMBER_RECORD[DATA_DIR]-} == /* ]]
 }
 
-# DATA_DIR WAL_DIR: its first file. Fails if there is none: a start that etcd refuses leaves `member` behind, without a log.
+# Prints the path of the first non-empty WAL file. The `member` directory alone proves nothing: when etcd refuses to
+# start, it leaves that directory behind without a WAL.
+# Arguments: data directory, WAL directory (empty for the default location inside the data directory).
+# Returns: 1 if there is no WAL file.
 first_wal_file() {
-  local file folder=${2:-$1/member/wal}
-  for file in "${folder}"/*.wal; do
-    [[ -f ${file} && -s ${file} ]] || continue
-    printf '%s' "${file}"
-    return 0
+  local wal_dir=${2:-$1/member/wal} file
+  for file in "${wal_dir}"/*.wal; do
+    if [[ -f ${file} && -s ${file} ]]; then
+      printf '%s' "${file}"
+      return 0
+    fi
   done
   return 1
 }
 
-# FILE: sets WAL_MEMBER_ID and WAL_CLUSTER_ID. It begins with a frame of a checksum, and one that says whose it is. A frame has 8 bytes, the
-# length and padding, and a record (etcd server/wal/wal.go, encoder.go; raftpb.Record; etcdserverpb.Metadata).
+# Reads the member ID and the cluster ID from the start of a WAL file.
+# Arguments: WAL file.
+# Globals: sets WAL_MEMBER_ID and WAL_CLUSTER_ID.
+# Returns: 1 if the file does not start as expected.
 read_wal_identity() {
-  local text number='(( [89a-f][0-9a-f]){0,9} [0-7][0-9a-f])' frame='( [0-9a-f]{2}){8}' pattern
+  local file=$1 hex_dump pattern
+  local varint='(( [89a-f][0-9a-f]){0,9} [0-7][0-9a-f])' frame_header='( [0-9a-f]{2}){8}'
   local -a bytes=()
   WAL_MEMBER_ID='' WAL_CLUSTER_ID=''
-  read -r -d '' -a bytes < <(od -An -v -tx1 -N 128 -- "$1" 2> /dev/null || true) || true
-  text=" ${bytes[*]-}"
-  pattern="^${frame} 08 04 10${number}( 1a 00)?( 00){0,7}${frame} 08 01 10${number} 1a [0-7][0-9a-f] 08${number} 10${number}"
-  [[ ${text} =~ ${pattern} ]] || return 1
+  read -r -d '' -a bytes < <(od -An -v -tx1 -N 128 -- "${file}" 2> /dev/null || true) || true
+  hex_dump=" ${bytes[*]-}"
+  # A WAL file starts with a checksum frame, followed by a metadata frame that holds the two IDs. Each frame has an
+  # 8-byte header with its length and padding, and then a record (etcd server/wal/wal.go, encoder.go; raftpb.Record;
+  # etcdserverpb.Metadata).
+  pattern="^${frame_header} 08 04 10${varint}( 1a 00)?( 00){0,7}"
+  pattern+="${frame_header} 08 01 10${varint} 1a [0-7][0-9a-f] 08${varint} 10${varint}"
+  [[ ${hex_dump} =~ ${pattern} ]] || return 1
   WAL_MEMBER_ID=$(decode_varint "${BASH_REMATCH[9]}")
   WAL_CLUSTER_ID=$(decode_varint "${BASH_REMATCH[11]}")
 }
 
-# BYTES: a number in the protocol's own form, seven bits in each byte, the lowest first.
+# Tests whether the IDs in the WAL differ from those in the member record. A record without a member ID matches any WAL.
+# Call read_wal_identity and read_member_record first.
+is_wal_of_other_member() {
+  [[ -n ${MEMBER_RECORD[MEMBER_ID]-} ]] || return 1
+  [[ ${WAL_MEMBER_ID} != "${MEMBER_RECORD[MEMBER_ID]}" || ${WAL_CLUSTER_ID} != "${MEMBER_RECORD[CLUSTER_ID]-}" ]]
+}
+
+# Prints the decimal value of a Protocol Buffers varint, which has seven bits per byte, least significant first.
+# Arguments: one string of space-separated hexadecimal bytes.
 decode_varint() {
-  local byte value=0 shift=0
-  for byte in $1; do
+  local hex_bytes=$1 byte value=0 shift=0
+  for byte in ${hex_bytes}; do
     value=$((value | (16#${byte} & 127) << shift))
     shift=$((shift + 7))
   done
   printf '%u' "${value}"
 }
 
-MISSING_MOUNT=''
+MISSING_MOUNT='' # the mount point that has_missing_mount found
 
-# PATH: does /etc/fstab promise a file system there, or above it, that is not mounted?
+# Tests whether /etc/fstab lists a file system at or above a path that is not mounted.
+# Arguments: absolute path.
+# Globals: sets MISSING_MOUNT.
 has_missing_mount() {
-  local device folder
+  local path=$1 device mount_point
   MISSING_MOUNT=''
-  while read -r device folder _; do
-    [[ ${device} != '#'* && ${folder} == /?* && $1/ == "${folder%/}"/* ]] || continue
-    ! is_mounted "${folder%/}" || continue
-    MISSING_MOUNT=${folder%/}
-    return 0
+  while read -r device mount_point _; do
+    [[ ${device} != '#'* && ${mount_point} == /?* && ${path}/ == "${mount_point%/}"/* ]] || continue
+    if ! is_mounted "${mount_point%/}"; then
+      MISSING_MOUNT=${mount_point%/}
+      return 0
+    fi
   done < <(cat /etc/fstab 2> /dev/null || true)
   return 1
 }
 
+# Tests whether a file system is mounted at exactly this path.
+# Arguments: absolute path without a trailing slash.
 is_mounted() {
-  local place
-  while read -r _ _ _ _ place _; do
-    [[ ${place} != "$1" ]] || return 0
+  local path=$1 mount_point
+  while read -r _ _ _ _ mount_point _; do
+    if [[ ${mount_point} == "${path}" ]]; then
+      return 0
+    fi
   done < /proc/self/mountinfo
   return 1
 }

@@ -1,67 +1,103 @@
 # shellcheck shell=bash
-# The first start of a member. etcd runs for a moment and makes its log, before kubelet knows of it. So no manifest can start it without that.
+# The first start of a member. The installer runs etcd briefly to create the WAL before it gives kubelet a manifest. The
+# manifest therefore never needs flags that would let etcd start on an empty data directory.
 
-readonly HEAD_BYTES=128 # of a log, at most; then come the members
+readonly MAX_WAL_HEADER_BYTES=128 # In a new cluster's WAL, the entries for the initial members follow this header.
 
-# A founder writes the members behind the head of its log. Without them it has promised nothing, and cannot start.
-has_whole_log() {
-  local file
-  file=$(local_wal_file) || return 1
-  [[ ${CONF[INITIAL_STATE]} == existing || $(od -An -v -tx1 -j "${HEAD_BYTES}" -N 64 -- "${file}") == *[1-9a-f]* ]]
+# Tests whether the local WAL is complete enough for etcd to restart from it. A member of a new cluster also needs the
+# entries for the initial members. Without them it cannot start, and it has not acknowledged anything yet.
+has_bootstrapped_wal() {
+  local wal_file
+  wal_file=$(local_wal_file) || return 1
+  if [[ ${CONF[INITIAL_STATE]} == existing ]]; then
+    return 0
+  fi
+  [[ $(od -An -v -tx1 -j "${MAX_WAL_HEADER_BYTES}" -N 64 -- "${wal_file}") == *[1-9a-f]* ]]
 }
 
-# MANIFEST: Runs etcd with those of its flags that matter for the log.
+# Creates the member's WAL by running etcd in a temporary container, and writes the member record. Does nothing if the
+# WAL exists. Exits if etcd does not create it in time.
+# Arguments: the Pod manifest from which to take the image and the flags.
 bootstrap_wal() {
-  local flag path network=none start moment container
+  local manifest=$1 flag dir network=none started_at etcd_job
+  local wal_flags='^--(name|data-dir|wal-dir|initial-[a-z-]+|advertise-client-urls|peer-(cert|key|trusted-ca)-file)='
   local -a flags=()
-  ! has_whole_log || return 0
-  # an etcd that was refused to start, or never became a member, has left this
-  for path in "${CONF[DATA_DIR]}/member" ${CONF[WAL_DIR]:+"${CONF[WAL_DIR]}"}; do
-    move_directory_aside "${path}"
+  if has_bootstrapped_wal; then
+    return 0
+  fi
+  # These directories can only be leftovers of an etcd that refused to start or never became a member.
+  for dir in "${CONF[DATA_DIR]}/member" ${CONF[WAL_DIR]:+"${CONF[WAL_DIR]}"}; do
+    move_directory_aside "${dir}"
   done
   while read -r flag; do
-    [[ ! ${flag} =~ ^--(name|data-dir|wal-dir|initial-[a-z-]+|advertise-client-urls|peer-(cert|key|trusted-ca)-file)= ]] || flags+=("${flag}")
-  done < <(manifest_flags "$1")
-  # kubelet needs a second to begin, and finds nothing to start before this is done
-  [[ -e ${POD_MANIFEST} || -e ${HOST_STATE_DIR}/member || -n ${ETCD_BEFORE// /} ]] || start_kubelet
-  [[ ${CONF[INITIAL_STATE]} == new ]] || network=host
-  get_uptime_seconds start
-  # it may outlive this run, and must not hold the lock
-  write_private_file first-start etcd_in_image "$(manifest_image "$1")" "${network}" "${flags[@]}" 9>&- &
-  container=$!
-  until has_whole_log; do
-    get_uptime_seconds moment
-    if [[ ! -d /proc/${container} ]] || ((moment - start >= SECONDS_TO_WAIT)); then
-      remove_helper_container
-      fail "etcd does not make its log: $(last_etcd_error "${PRIVATE_TMP_DIR}/first-start" || printf 'it left no message')"
+    if [[ ${flag} =~ ${wal_flags} ]]; then
+      flags+=("${flag}")
     fi
-    sleep 0.05
-  done
+  done < <(manifest_flags "${manifest}")
+  # kubelet takes about a second to start. Start it now to save that time, provided that it has no etcd to run yet.
+  if [[ ! -e ${POD_MANIFEST} && ! -e ${HOST_STATE_DIR}/member && -z ${ETCD_BEFORE// /} ]]; then
+    start_kubelet
+  fi
+  # A member that joins an existing cluster must reach its peers.
+  if [[ ${CONF[INITIAL_STATE]} != new ]]; then
+    network=host
+  fi
+  get_uptime_seconds started_at
+  # Descriptor 9 holds the installer's lock. Close it, because the container may outlive this run.
+  write_private_file first-start run_unreachable_etcd "$(manifest_image "${manifest}")" "${network}" "${flags[@]}" \
+    9>&- &
+  etcd_job=$!
+  wait_for_bootstrapped_wal "${etcd_job}" "${started_at}"
   remove_helper_container
-  wait "${container}" || true
+  wait "${etcd_job}" || true
   chown_initial_wal
   update_member_record
 }
 
-# IMAGE NETWORK FLAG...: Nobody can reach it there.
-etcd_in_image() {
-  run_in_image "$1" "$2" "${CONF[DATA_DIR]}:rw ${CONF[PKI_DIR]}:ro" \
+# Waits until the temporary etcd has created its WAL. If etcd exits or SECONDS_TO_WAIT pass first, removes the container
+# and exits with etcd's last error.
+# Arguments: the process ID of the background job, the uptime in seconds at which it started.
+wait_for_bootstrapped_wal() {
+  local etcd_job=$1 started_at=$2 now reason
+  until has_bootstrapped_wal; do
+    get_uptime_seconds now
+    if [[ ! -d /proc/${etcd_job} ]] || ((now - started_at >= SECONDS_TO_WAIT)); then
+      remove_helper_container
+      reason=$(last_etcd_error "${PRIVATE_TMP_DIR}/first-start") || reason='it left no message'
+      fail "etcd does not make its log: ${reason}"
+    fi
+    sleep 0.05
+  done
+}
+
+# Runs etcd in a temporary container. It listens only on random loopback ports, so peers and clients cannot reach it.
+# Arguments: image, network (`none` or `host`), etcd flags.
+# Outputs: etcd's log.
+run_unreachable_etcd() {
+  local image=$1 network=$2
+  run_in_image "${image}" "${network}" "${CONF[DATA_DIR]}:rw ${CONF[PKI_DIR]}:ro" \
     etcd "${@:3}" --listen-peer-urls=http://127.0.0.1:0 --listen-client-urls=http://127.0.0.1:0 2>&1
 }
 
-# FILE: Prints it with only this member and the state `existing`. With a log etcd ignores both; without one it cannot start.
+# Prints a Pod manifest with --initial-cluster reduced to this member and --initial-cluster-state set to `existing`.
+# etcd ignores both flags when it has a WAL. Without a WAL, these values prevent it from starting.
+# Arguments: manifest file.
+# Returns: 1 if this host is not in the initial cluster, or if it did not find exactly two flags to replace.
 render_restart_manifest() {
-  local line own=",${CONF[INITIAL_CLUSTER]}," seen=0 start="^( *- [\"']?--initial-cluster)"
-  [[ ${own} == *",${CONF[HOST]}="* ]] || return 1
-  own=${CONF[HOST]}=${own#*",${CONF[HOST]}="}
-  own=${own%%,*}
+  local manifest=$1 line local_entry replaced_count=0
+  local initial_cluster=",${CONF[INITIAL_CLUSTER]}," flag_prefix="^( *- [\"']?--initial-cluster)"
+  [[ ${initial_cluster} == *",${CONF[HOST]}="* ]] || return 1
+  local_entry=${CONF[HOST]}=${initial_cluster#*",${CONF[HOST]}="}
+  local_entry=${local_entry%%,*}
   while IFS= read -r line || [[ -n ${line} ]]; do
-    if [[ ${line} =~ ${start}=[^\"\']+([\"\']?)$ ]]; then
-      line=${BASH_REMATCH[1]}=${own}${BASH_REMATCH[2]} seen=$((seen + 1))
-    elif [[ ${line} =~ ${start}-state=[a-z]+([\"\']?)$ ]]; then
-      line=${BASH_REMATCH[1]}-state=existing${BASH_REMATCH[2]} seen=$((seen + 1))
+    if [[ ${line} =~ ${flag_prefix}=[^\"\']+([\"\']?)$ ]]; then
+      line=${BASH_REMATCH[1]}=${local_entry}${BASH_REMATCH[2]}
+      replaced_count=$((replaced_count + 1))
+    elif [[ ${line} =~ ${flag_prefix}-state=[a-z]+([\"\']?)$ ]]; then
+      line=${BASH_REMATCH[1]}-state=existing${BASH_REMATCH[2]}
+      replaced_count=$((replaced_count + 1))
     fi
     printf '%s\n' "${line}"
-  done < "$1"
-  ((seen == 2))
+  done < "${manifest}"
+  ((replaced_count == 2))
 }

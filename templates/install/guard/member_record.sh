@@ -1,38 +1,65 @@
 # shellcheck shell=bash
-# STATE/member says which member has run here, and how far it has come. bundlegen-guard lets kubelet start only with that member's log.
+# The member record: the file `member` in the state directory. It identifies the member that has run on this host and
+# its highest known revision. bundlegen-guard lets kubelet start only if that member's WAL is present.
 
-STATUS_REVISION='' STATUS_INDEX=''
+STATUS_REVISION='' # the local member's revision, from fetch_local_status
+STATUS_INDEX=''    # its Raft index
 
-# Sets what this member has reached; fails if it does not tell.
+# Fetches the local member's current revision and Raft index.
+# Globals: sets STATUS_REVISION and STATUS_INDEX.
+# Returns: 1 without a valid response.
 fetch_local_status() {
   fetch_etcd_status "${CONF[ADDRESS]}" || return 1
-  STATUS_REVISION=${JSON_FIELDS[header.revision]-} STATUS_INDEX=${JSON_FIELDS[raftindex]-}
+  STATUS_REVISION=${JSON_FIELDS[header.revision]-}
+  STATUS_INDEX=${JSON_FIELDS[raftindex]-}
   is_uint64 "${STATUS_REVISION}" && is_uint64 "${STATUS_INDEX}"
 }
 
-# Writes down what this member is and, if it serves, how far it has come. The numbers only ever rise.
+# Writes the member's IDs to the member record and, if the member is serving, its revision and Raft index. The recorded
+# numbers never decrease. Does nothing with --root or without a WAL, and only warns if the file cannot be written.
+# Globals: sets MEMBER_RECORD (to the previous record), WAL_MEMBER_ID and WAL_CLUSTER_ID.
 update_member_record() {
-  local file=${HOST_STATE_DIR}/member revision=0 index=0 moment text
-  is_live_system && read_local_wal_identity || return 0
-  [[ ${HEALTH_LEVEL} != @(member|cluster) ]] || ! fetch_local_status || revision=${STATUS_REVISION} index=${STATUS_INDEX}
+  local file=${HOST_STATE_DIR}/member revision=0 raft_index=0 recorded_revision recorded_index now content
+  if ! is_live_system || ! read_local_wal_identity; then
+    return 0
+  fi
+  if [[ ${HEALTH_LEVEL} == @(member|cluster) ]] && fetch_local_status; then
+    revision=${STATUS_REVISION}
+    raft_index=${STATUS_INDEX}
+  fi
   read_member_record "${file}" || true
-  # another member is never written in its place: that is what the guard is for
+  # Never overwrite the record of another member. That mismatch is exactly what the guard must detect.
   [[ ${MEMBER_RECORD[MEMBER_ID]-${WAL_MEMBER_ID}} == "${WAL_MEMBER_ID}" ]] || return 0
-  is_greater_decimal "${revision}" "${MEMBER_RECORD[REVISION]-0}" || revision=${MEMBER_RECORD[REVISION]-0}
-  is_greater_decimal "${index}" "${MEMBER_RECORD[RAFT_INDEX]-0}" || index=${MEMBER_RECORD[RAFT_INDEX]-0}
-  [[ ${MEMBER_RECORD[MEMBER_ID]-}/${MEMBER_RECORD[REVISION]-0}/${MEMBER_RECORD[RAFT_INDEX]-0} != "${WAL_MEMBER_ID}/${revision}/${index}" ]] || return 0
-  # version 0.1 wrote nothing down; undoing this run takes it away again
-  [[ -e ${file} || ${TRANSACTION_STATE} != open ]] || back_up_files "${CONF[STATE_DIR]}/member"
-  get_epoch_seconds moment
-  printf -v text "%s='%s'\n" CLUSTER_ID "${WAL_CLUSTER_ID}" MEMBER_ID "${WAL_MEMBER_ID}" REVISION "${revision}" RAFT_INDEX "${index}" \
-    NAME "${CONF[HOST]}" DATA_DIR "${CONF[DATA_DIR]}" WAL_DIR "${CONF[WAL_DIR]}" TIME "${moment}"
-  write_state_file "${file}" "${text}" || warn "${file} could not be written, which keeps etcd from starting without its data"
+  recorded_revision=${MEMBER_RECORD[REVISION]-0}
+  recorded_index=${MEMBER_RECORD[RAFT_INDEX]-0}
+  if ! is_greater_decimal "${revision}" "${recorded_revision}"; then
+    revision=${recorded_revision}
+  fi
+  if ! is_greater_decimal "${raft_index}" "${recorded_index}"; then
+    raft_index=${recorded_index}
+  fi
+  if [[ ${MEMBER_RECORD[MEMBER_ID]-} == "${WAL_MEMBER_ID}" && ${revision} == "${recorded_revision}" &&
+    ${raft_index} == "${recorded_index}" ]]; then
+    return 0
+  fi
+  # Release 0.1 wrote no member record. Journal the new file so that a rollback of this run removes it.
+  if [[ ! -e ${file} && ${TRANSACTION_STATE} == open ]]; then
+    back_up_files "${CONF[STATE_DIR]}/member"
+  fi
+  get_epoch_seconds now
+  printf -v content "%s='%s'\n" \
+    CLUSTER_ID "${WAL_CLUSTER_ID}" MEMBER_ID "${WAL_MEMBER_ID}" REVISION "${revision}" RAFT_INDEX "${raft_index}" \
+    NAME "${CONF[HOST]}" DATA_DIR "${CONF[DATA_DIR]}" WAL_DIR "${CONF[WAL_DIR]}" TIME "${now}"
+  if ! write_state_file "${file}" "${content}"; then
+    warn "${file} could not be written, which keeps etcd from starting without its data"
+  fi
 }
 
+# Implements the health check `data`: the WAL must exist and belong to the recorded member.
 health_data() {
-  local why
-  if why=$(describe_data_loss); then
-    record_verdict data failed "etcd must not start here: ${why}" "$(data_loss_remedy)"
+  local reason
+  if reason=$(describe_data_loss); then
+    record_verdict data failed "etcd must not start here: ${reason}" "$(data_loss_remedy)"
   elif has_wal; then
     record_verdict data ok "etcd's log is in its place"
   else
@@ -41,6 +68,8 @@ health_data() {
   fi
 }
 
+# Prints the hint for a member whose data is missing. It advises replacing the member only if enough other members are
+# reachable to form a quorum.
 data_loss_remedy() {
   printf 'Mount the disk with its data; kubelet then starts by itself. If the data is lost: '
   if is_live_system && (($(count_other_members_where is_peer_port_open "${MEMBERS[@]}") <= ${#MEMBERS[@]} / 2)); then

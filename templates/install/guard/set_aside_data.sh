@@ -1,108 +1,171 @@
 # shellcheck shell=bash
-# This member's own data that was moved aside, or is all that is left here. Without it, the member would forget what it has acknowledged.
+# Recognition and reuse of this member's data after an uninstall moved it aside, or when only the data is left on the
+# host. A member that restarted without its data would forget writes that it has acknowledged.
 
-SET_ASIDE_DIRS=()      # the folders that such data was moved to
-SET_ASIDE_MEMBER_ID='' # and whose it is
+SET_ASIDE_DIRS=()      # the directories to which this member's data was moved, without the --root prefix
+SET_ASIDE_MEMBER_ID='' # the member ID in that data
 
-# A founder's identity follows from the bundle. When another member is uninstalled, a file in its data names the change that it came with.
+# The ID of an initial member can be computed from the bundle, but the ID of a member that joined later cannot. An
+# uninstall therefore leaves this file in the data. It names the cluster token and the change that created the member.
 readonly ORIGIN_MARKER=bundlegen-birth
 
-# FOLDER: Writes that for the change of this journal, if the data is this member's.
+# Writes the origin marker into the data directory, provided that the data belongs to the recorded member.
+# Arguments: the journal directory of the change that created the member.
+# Globals: sets the variables that read_journal_header sets.
 record_data_origin() {
-  [[ -d ${ROOT}${CONF[DATA_DIR]}/member && -f ${HOST_STATE_DIR}/member && -z $(describe_data_loss || true) ]] || return 0
-  read_journal_header "$1"
+  local journal_dir=$1
+  [[ -d ${ROOT}${CONF[DATA_DIR]}/member && -f ${HOST_STATE_DIR}/member ]] || return 0
+  [[ -z $(describe_data_loss || true) ]] || return 0
+  read_journal_header "${journal_dir}"
   write_origin_marker "${CONF[INITIAL_CLUSTER_TOKEN]} ${CHANGE}"
 }
 
-# FOLDER...: Does data there say that it came with this change or, if this was here last, with an earlier one?
-came_with_this() {
-  local folder text
-  for folder in "$@"; do
-    [[ -f ${folder}/${ORIGIN_MARKER} ]] || continue
-    read_text "${folder}/${ORIGIN_MARKER}" text
-    [[ ${text} != "${CONF[INITIAL_CLUSTER_TOKEN]} ${CONF[CHANGE]}"$'\n' ]] || return 0
-    [[ ${LAST_UNINSTALLED_CHANGE} != "${CONF[CHANGE]}" || ${text} != "${CONF[INITIAL_CLUSTER_TOKEN]} "* ]] || return 0
+# Tests whether one of the directories has an origin marker that names this bundle's cluster and change. If this change
+# was the last one to be uninstalled here, a marker for any change of the cluster is accepted.
+# Arguments: directories.
+has_matching_origin_marker() {
+  local dir marker
+  for dir in "$@"; do
+    [[ -f ${dir}/${ORIGIN_MARKER} ]] || continue
+    read_text "${dir}/${ORIGIN_MARKER}" marker
+    if [[ ${marker} == "${CONF[INITIAL_CLUSTER_TOKEN]} ${CONF[CHANGE]}"$'\n' ]]; then
+      return 0
+    fi
+    if [[ ${LAST_UNINSTALLED_CHANGE} == "${CONF[CHANGE]}" && ${marker} == "${CONF[INITIAL_CLUSTER_TOKEN]} "* ]]; then
+      return 0
+    fi
   done
   return 1
 }
 
-# FOLDER...: Is the log that was just read, with data in one of these folders, this member's?
+# Tests whether the last WAL that was read belongs to this bundle's member, judging by its IDs or by an origin marker.
+# Arguments: the directories in which to look for the marker.
 is_local_member_wal() {
-  local id
-  { get_initial_member_id id && [[ ${WAL_MEMBER_ID} == "${id}" && $(printf '%x' "${WAL_CLUSTER_ID}") == "$(initial_cluster_id)" ]]; } || came_with_this "$@"
-}
-
-# May this bundle bring a member back of which only the data is here? `create` and `restore` do so anyway.
-can_reinstate_member() {
-  [[ ${CONF[OPERATION]} != @(create|restore) && ${TASK} != leave && -z $(list_generations) ]] || return 1
-  # what was made by hand, and is there, is adopted
-  [[ ${TASK} != adopt || ! -e ${ROOT}${POD_MANIFEST} ]] || return 1
-  # whoever was to be taken out must have been
-  [[ -z ${CONF[REMOVES]} ]] || grep -q -s -z "\"change\": \"${CONF[CHANGE]}\".*\"outcome\": \"installed\"" -- "${HOST_STATE_DIR}"/receipts/*.json || return 1
-  find_last_uninstalled_change
-  if has_wal; then is_own_wal; else has_set_aside_data; fi || return 1
-  if [[ ${LAST_UNINSTALLED_CHANGE} == "${CONF[CHANGE]}" ]] || came_with_this "${ROOT}${CONF[DATA_DIR]}/member" "${SET_ASIDE_DIRS[@]/#/"${ROOT}"}"; then
+  local expected_id
+  if get_initial_member_id expected_id \
+    && [[ ${WAL_MEMBER_ID} == "${expected_id}" && $(printf '%x' "${WAL_CLUSTER_ID}") == "$(initial_cluster_id)" ]]; then
     return 0
   fi
-  # on a new disk for the system, nothing tells what was here last
-  has_wal && [[ -z ${LAST_UNINSTALLED_CHANGE} ]] && { [[ ${TASK} == @(configure|renew) ]] || { [[ ${TASK} == upgrade ]] && has_reached_upgrade; }; }
+  has_matching_origin_marker "$@"
 }
 
-# Does the cluster run the etcd of this upgrade already? If nobody says, etcd itself decides when it starts.
-has_reached_upgrade() {
-  local member version wanted KEY_SOURCE=bundle
-  wanted=$(get_image_version "${CONF[ETCD_IMAGE]}") || return 0
+# Tests whether this bundle may reinstall a member on a host that has the member's data but no installation. Fails for
+# `create` and `restore` bundles, which handle that case in their normal steps.
+# Globals: may set LAST_UNINSTALLED_CHANGE and SET_ASIDE_DIRS.
+can_reinstate_member() {
+  [[ ${CONF[OPERATION]} != @(create|restore) && ${TASK} != leave && -z $(list_generations) ]] || return 1
+  # A manually installed member that still has its manifest is adopted instead.
+  if [[ ${TASK} == adopt && -e ${ROOT}${POD_MANIFEST} ]]; then
+    return 1
+  fi
+  # If this change removes a member, a receipt must show that the removal was completed.
+  if [[ -n ${CONF[REMOVES]} ]] && ! has_install_receipt_for_this_change; then
+    return 1
+  fi
+  find_last_uninstalled_change
+  if has_wal; then
+    is_own_wal || return 1
+  else
+    has_set_aside_data || return 1
+  fi
+  if [[ ${LAST_UNINSTALLED_CHANGE} == "${CONF[CHANGE]}" ]] \
+    || has_matching_origin_marker "${ROOT}${CONF[DATA_DIR]}/member" "${SET_ASIDE_DIRS[@]/#/"${ROOT}"}"; then
+    return 0
+  fi
+  # What remains is a replaced system disk: the data is in place, but nothing records which change ran here last.
+  if ! has_wal || [[ -n ${LAST_UNINSTALLED_CHANGE} ]]; then
+    return 1
+  fi
+  case ${TASK} in
+    configure | renew) return 0 ;;
+    upgrade) is_cluster_at_bundle_version ;;
+    *) return 1 ;;
+  esac
+}
+
+# Tests whether a receipt on this host shows that this bundle's change was installed.
+has_install_receipt_for_this_change() {
+  grep -q -s -z "\"change\": \"${CONF[CHANGE]}\".*\"outcome\": \"installed\"" -- "${HOST_STATE_DIR}"/receipts/*.json
+}
+
+# Tests whether the cluster already runs the minor version of this bundle's etcd, according to the first other member
+# that responds. Also succeeds if that cannot be determined, because etcd checks compatibility itself when it starts.
+is_cluster_at_bundle_version() {
+  local member version bundle_version KEY_SOURCE=bundle
+  bundle_version=$(get_image_version "${CONF[ETCD_IMAGE]}") || return 0
   for member in "${OTHER_MEMBERS[@]}"; do
     query_etcd_version "${member#*=}" version || continue
-    [[ $(get_etcd_minor "${wanted}") == "$(get_etcd_minor "${ETCD_CLUSTER_VERSION}")" ]]
+    [[ $(get_etcd_minor "${bundle_version}") == "$(get_etcd_minor "${ETCD_CLUSTER_VERSION}")" ]]
     return
   done
 }
 
-# Sets BESIDE; fails if it is empty.
-find_beside() {
-  local data=${ROOT}${CONF[DATA_DIR]} wal=${CONF[WAL_DIR]:+${ROOT}${CONF[WAL_DIR]}} log file part
-  local -a logs parts=()
+# Searches the directories that were moved aside for data with which this member has served.
+# Globals: sets SET_ASIDE_DIRS and SET_ASIDE_MEMBER_ID.
+# Returns: 1 if there is none.
+find_set_aside_data() {
+  local data_dir=${ROOT}${CONF[DATA_DIR]} separate_wal_dir=${CONF[WAL_DIR]:+${ROOT}${CONF[WAL_DIR]}} dir wal_file
+  local -a wal_dirs member_dirs=() related_dirs
   SET_ASIDE_DIRS=()
-  logs=("${data}"/member.bundlegen-*/wal "${data}".bundlegen-*/member{,.bundlegen-*}/wal)
-  if [[ -n ${wal} ]]; then
-    # the log was moved by itself, or with the folder that it is in
-    logs=("${wal}".bundlegen-* "${data}".bundlegen-*/"${wal#"${data}"/}")
-    for part in "${data}"/member.bundlegen-* "${data}".bundlegen-*/member; do
-      [[ ! -d ${part} ]] || parts+=("${part}")
+  wal_dirs=("${data_dir}"/member.bundlegen-*/wal "${data_dir}".bundlegen-*/member{,.bundlegen-*}/wal)
+  if [[ -n ${separate_wal_dir} ]]; then
+    # A separate WAL directory was moved either on its own or together with the data directory that contains it.
+    wal_dirs=("${separate_wal_dir}".bundlegen-* "${data_dir}".bundlegen-*/"${separate_wal_dir#"${data_dir}"/}")
+    for dir in "${data_dir}"/member.bundlegen-* "${data_dir}".bundlegen-*/member; do
+      if [[ -d ${dir} ]]; then
+        member_dirs+=("${dir}")
+      fi
     done
   fi
-  for log in "${logs[@]}"; do
-    { file=$(first_wal_file '' "${log}") && read_wal_identity "${file}" && is_local_member_wal "${log%/wal}" "${parts[@]}"; } || continue
-    # a member writes down its client URLs as soon as it serves
-    grep -r -q -a -F clientURLs -- "${log%/wal}" "${parts[@]}" 2> /dev/null || continue
-    SET_ASIDE_DIRS+=("${log%/wal}" "${parts[@]}") SET_ASIDE_MEMBER_ID=${WAL_MEMBER_ID}
+  for dir in "${wal_dirs[@]}"; do
+    related_dirs=("${dir%/wal}" "${member_dirs[@]}")
+    wal_file=$(first_wal_file '' "${dir}") || continue
+    read_wal_identity "${wal_file}" || continue
+    is_local_member_wal "${related_dirs[@]}" || continue
+    # A member stores its client URLs as soon as it serves. Data without them contains no acknowledged write.
+    grep -r -q -a -F clientURLs -- "${related_dirs[@]}" 2> /dev/null || continue
+    SET_ASIDE_DIRS+=("${related_dirs[@]}")
+    SET_ASIDE_MEMBER_ID=${WAL_MEMBER_ID}
   done
   SET_ASIDE_DIRS=("${SET_ASIDE_DIRS[@]#"${ROOT}"}")
   ((${#SET_ASIDE_DIRS[@]} > 0))
 }
 
-# Is this member's data not in its place, but beside it? Before a restore, the old data is in its place.
+# Tests whether this member's data is absent from the data directory but exists in a directory that was moved aside.
+# Globals: sets SET_ASIDE_DIRS and SET_ASIDE_MEMBER_ID.
 has_set_aside_data() {
   SET_ASIDE_DIRS=()
-  if [[ ${CONF[OPERATION]} == restore ]]; then ! has_restored_data; else ! has_wal; fi && find_beside
+  # Before a restore, the data directory still holds the old cluster's WAL, so only restored data counts as present.
+  if [[ ${CONF[OPERATION]} == restore ]]; then
+    if has_restored_data; then
+      return 1
+    fi
+  elif has_wal; then
+    return 1
+  fi
+  find_set_aside_data
 }
 
-# Can this run move it? A log with a place of its own, another disk, and a choice are for a person.
+# Tests whether the installer can move the set-aside data back by itself. An operator must do it if there are several
+# candidates, if the WAL has a separate directory, or if the data is on another file system.
 can_move_data_back() {
-  local place=${ROOT}${CONF[DATA_DIR]}
-  [[ -d ${place} ]] || place=${place%/*}
-  ((${#SET_ASIDE_DIRS[@]} == 1)) && [[ -z ${CONF[WAL_DIR]} && ${SET_ASIDE_DIRS[0]} =~ ^${PATH_SHAPE}$ ]] \
-    && [[ $(stat -c %d -- "${ROOT}${SET_ASIDE_DIRS[0]}") == "$(stat -L -c %d -- "${place}")" ]]
+  local target_dir=${ROOT}${CONF[DATA_DIR]}
+  if [[ ! -d ${target_dir} ]]; then
+    target_dir=${target_dir%/*}
+  fi
+  ((${#SET_ASIDE_DIRS[@]} == 1)) || return 1
+  [[ -z ${CONF[WAL_DIR]} && ${SET_ASIDE_DIRS[0]} =~ ^${PATH_SHAPE}$ ]] || return 1
+  [[ $(stat -c %d -- "${ROOT}${SET_ASIDE_DIRS[0]}") == "$(stat -L -c %d -- "${target_dir}")" ]]
 }
 
+# Moves the set-aside data, if any was found, back into the data directory and records the move in the journal.
 move_data_back() {
-  local from=${SET_ASIDE_DIRS[0]-} to=${CONF[DATA_DIR]}/member
-  [[ -n ${from} ]] || return 0
-  # an etcd that was refused to start leaves a folder without a log
-  move_directory_aside "${to}"
-  journal_append aside "${from}" "${to}"
-  move_data "${from}" "${to}"
-  remove_empty_dir "${from%/*}"
-  log_effect "moved ${from}, this member's data of before, back to ${to}"
+  local source_dir=${SET_ASIDE_DIRS[0]-} target_dir=${CONF[DATA_DIR]}/member
+  [[ -n ${source_dir} ]] || return 0
+  # An etcd that refused to start leaves a `member` directory without a WAL.
+  move_directory_aside "${target_dir}"
+  journal_append aside "${source_dir}" "${target_dir}"
+  move_data "${source_dir}" "${target_dir}"
+  remove_empty_dir "${source_dir%/*}"
+  log_effect "moved ${source_dir}, this member's data of before, back to ${target_dir}"
 }

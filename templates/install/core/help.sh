@@ -1,0 +1,112 @@
+# shellcheck shell=bash
+# The help texts.
+
+readonly INSTALLER_HELP='Usage: sh HOST.run [-- VERB [OPTIONS]]
+
+Install and manage the etcd member on this host. The default verb is install.
+
+Verbs:
+  install      Run the preflight checks, install the files, start etcd and check its health.
+  preflight    Run the preflight checks without changing anything.
+  plan         Show what install would change, without changing anything.
+  health       Check the member and its cluster. Also installed as bundlegen-health.
+  snapshot     Save a snapshot of this member in the format of etcdctl. Works without a quorum.
+  stop         Stop etcd on this host, as the first step of a restore.
+  rollback     Roll back the change made by this bundle, unless a later change is installed.
+               The copy of the installer on the host rolls back the most recent change.
+  uninstall    Roll back all changes. The etcd data is moved aside, never deleted.
+  identify     Show which host this bundle is for. Exits with 0 on that host and 10 on any other.
+
+Verbs for golden images:
+  bake         Install the files into an image that is being built, without starting anything.
+  hygiene      Check that an image contains no keys, machine identity or other traces of a host.
+  firstboot    Set up a clone at its first boot. Run by bundlegen-firstboot.service.
+
+General options:
+  --ignore NAME           Treat a failure of the check NAME as a warning. May be repeated.
+  --wait SECONDS          How long to wait for etcd (default: 300 for install, 0 for health).
+  --images FILE           Path of images.tar.gz. By default, it is searched for next to the bundle,
+                          in the current directory and in /usr/local/lib/bundlegen.
+  --unlock-file FILE      Read the unlock code for sealed keys from FILE instead of standard input
+                          or the terminal.
+  --root DIR              Operate on the directory tree DIR (an absolute path) instead of the
+                          running system.
+  --json                  Print one JSON document on standard output (health, preflight, hygiene).
+  --help                  Show this help. "health --help" describes the health check.
+
+Options for install, preflight and plan:
+  --snapshot FILE         The snapshot to restore. By default, a *.db file is searched for next to
+                          the bundle, in the current directory and among the snapshots on this host.
+  --control-planes-ready  Confirm that all API servers have their new client certificate. Required
+                          in the second round of a CA rotation.
+  --accept-downtime       Confirm that the cluster may be unavailable during an immediate CA
+                          rotation.
+  --no-snapshot           Skip the snapshot that some changes take first (install only).
+
+Options for health:
+  --cluster               Require that every member responds and that all members agree.
+  --no-hash               With --cluster, do not compare the data of the members.
+  --metrics PATH.prom     Also write the results to a metrics file for node-exporter.
+
+Options for snapshot:
+  --output PATH.db        Write the snapshot to this new file. The default is a timestamped file in
+                          /var/lib/bundlegen/CLUSTER/snapshots.
+  --scheduled             Write the snapshot to the directory set under "backup" in the
+                          specification, and delete the oldest scheduled snapshots there.
+
+Options for rollback and uninstall:
+  --to CHANGE             Roll back every change after CHANGE. Shows the impact and asks for
+                          confirmation (rollback only).
+  --yes                   With --to, do not ask for confirmation.
+  --no-etcd               Leave no etcd on this host, not even one that ran here before bundlegen
+                          (uninstall only).
+
+Options for bake and hygiene:
+  --check                 Make bake run the hygiene check instead of installing anything.
+  --allow PATH            Allow this file or directory in the image. May be repeated (hygiene only).
+
+Exit status:
+  0   Success, or nothing to do.
+  2   Usage error.
+  10  The bundle is for another host.
+  11  A preflight check failed.
+  12  The bundle is damaged.
+  13  The run failed and was rolled back.
+  14  etcd is unhealthy.
+  15  Another run is in progress.'
+
+readonly HEALTH_HELP='NAME
+  bundlegen-health - check the health of the local etcd member and its cluster
+
+SYNOPSIS
+  bundlegen-health [OPTIONS]
+
+DESCRIPTION
+  Checks the files on this host, then the local member, then the other members. Changes nothing.
+
+OPTIONS
+  --wait SECONDS          Wait up to this long for etcd to become healthy (default: 0).
+  --cluster               Require that every member responds and that all members agree.
+  --no-hash               With --cluster, do not compare the data of the members.
+  --metrics PATH.prom     Also write the results to a metrics file for node-exporter.
+  --json                  Print one JSON document on standard output.
+
+EXIT STATUS
+  0   Healthy. Without --cluster, this includes a running member that is waiting for its peers.
+  2   Usage error.
+  14  Unhealthy.
+
+FILES
+  /var/lib/bundlegen/CLUSTER/bundle/
+      The installed copy of the installer and its settings.'
+
+# Prints the help text for a verb. Only `health` has a text of its own.
+# Arguments: verb.
+print_verb_help() {
+  local verb=$1
+  if [[ ${verb} == health ]]; then
+    printf '%s\n' "${HEALTH_HELP}"
+  else
+    printf '%s\n' "${INSTALLER_HELP}"
+  fi
+}

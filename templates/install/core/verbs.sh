@@ -1,0 +1,79 @@
+# shellcheck shell=bash
+# The table of verbs, and the enforcement of their requirements.
+
+# What each verb requires before its do_VERB function is called:
+#
+#   root         The user is root.
+#   state-dir    The state directory passes require_secure_state_dir.
+#   host-bundle  The bundle is for a specific host, so it is not the base bundle.
+#   restore      The bundle belongs to a restore.
+#   right-host   This machine is the host that the bundle is for.
+#   payload      The files to install are present. The installer's copy on the host does not have them.
+#   lock         No other run is in progress on this host. The lock is held until the run ends.
+#   live         The target is the running system, so --root is not allowed.
+#   image.sh     The bundle contains image.sh, which implements the verb.
+#
+# Three verbs add a requirement themselves. `snapshot` takes the lock with --scheduled, `firstboot` takes it when it
+# installs, and `identify` checks the host after it has printed its output.
+declare -rA VERB_REQUIREMENTS=(
+  [install]='   root  state-dir  host-bundle  right-host  payload  lock'
+  [preflight]='                  host-bundle  right-host  payload'
+  [plan]='      root  state-dir  host-bundle  right-host  payload'
+  [health]='    root  state-dir  host-bundle                             live'
+  [snapshot]='  root  state-dir  host-bundle  right-host                 live'
+  [stop]='      root  state-dir  host-bundle  right-host  payload  lock  live  restore'
+  [rollback]='  root  state-dir  host-bundle                       lock'
+  [uninstall]=' root  state-dir  host-bundle                       lock'
+  [identify]=''
+  [bake]='      root  state-dir                           payload  lock        image.sh'
+  [hygiene]='   root                                                           image.sh'
+  [firstboot]=' root  state-dir                                          live  image.sh'
+)
+
+# Tests whether a word from the command line is a verb.
+# Arguments: word.
+is_verb() {
+  local word=$1
+  [[ ${word} =~ ^[a-z]+$ && -n ${VERB_REQUIREMENTS[${word}]+x} ]]
+}
+
+# Tests whether the table lists a requirement for the verb of this run.
+# Arguments: requirement.
+verb_requires() {
+  local requirement=$1
+  [[ " ${VERB_REQUIREMENTS[${VERB}]} " == *" ${requirement} "* ]]
+}
+
+# Exits with a usage error if the verb needs a host's bundle and this is the base bundle.
+require_suitable_bundle_kind() {
+  if verb_requires host-bundle && [[ ${CONF[KIND]} != host ]]; then
+    die_usage "${VERB} is for a host's bundle; this one is for images, with bake and hygiene"
+  fi
+}
+
+# Loads image.sh if it implements the verb. Call verify_payload first.
+load_verb_code() {
+  if verb_requires image.sh; then
+    source_image_script
+  fi
+}
+
+# Exits unless the user, the host and the bundle meet the verb's remaining requirements. Takes the lock if required.
+enforce_verb_requirements() {
+  if verb_requires root && ((EUID != 0)); then
+    refuse "not running as root" "Run it with sudo."
+  fi
+  require_paths_inside_root
+  if verb_requires state-dir; then
+    require_secure_state_dir
+  fi
+  if verb_requires payload && is_installed_copy; then
+    die_usage "this copy has no files to install: run the bundle itself"
+  fi
+  if verb_requires right-host; then
+    require_target_host
+  fi
+  if verb_requires restore && [[ ${CONF[OPERATION]} != restore ]]; then
+    die_usage "stop belongs to the bundles of restore"
+  fi
+}
