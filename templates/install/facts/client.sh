@@ -1,6 +1,20 @@
 # shellcheck shell=bash
 # The read-only etcd client. It uses openssl for the TLS ports and bash's /dev/tcp for the metrics port. Requests use
-# HTTP/1.0, so responses are never chunked.
+# HTTP/1.0, so responses are never chunked. Requests that change the cluster go through effects/etcd_client.sh.
+
+# The only requests that this client sends. etcd's gRPC gateway uses POST for reads as well as for writes.
+readonly READ_ONLY_REQUESTS=(
+  'GET /health'
+  'GET /members'
+  'GET /metrics'
+  'GET /version'
+  'POST /v3/cluster/member/list'
+  'POST /v3/kv/range'
+  'POST /v3/maintenance/alarm'
+  'POST /v3/maintenance/hashkv'
+  'POST /v3/maintenance/snapshot'
+  'POST /v3/maintenance/status'
+)
 
 HTTP_STATUS=''     # the three-digit status of the last response; empty if there was no response
 HTTP_BODY=''       # the body of the last response
@@ -10,6 +24,33 @@ HTTP_CLUSTER_ID='' # the cluster ID in a response from a peer port, in hexadecim
 REQUEST_TIMEOUT_SECONDS=6
 MAX_RESPONSE_BYTES=16384 # The server might not be etcd, and might never stop sending.
 KEY_SOURCE=host          # which keys to use: `host`, `bundle`, or `earlier` (those that a rollback would restore)
+
+# Tests whether a request is listed in READ_ONLY_REQUESTS.
+# Arguments: method, path, JSON body (may be empty).
+is_read_only_request() {
+  local method=$1 path=$2 body=$3 allowed
+  # The same endpoint raises and clears alarms. Only the body selects the action.
+  if [[ ${path} == /v3/maintenance/alarm && ${body} != '{"action":"GET"}' ]]; then
+    return 1
+  fi
+  for allowed in "${READ_ONLY_REQUESTS[@]}"; do
+    if [[ "${method} ${path}" == "${allowed}" ]]; then
+      return 0
+    fi
+  done
+  return 1
+}
+
+# Exits with EXIT_FAILED unless a request is read-only. An exit from a subshell would look like a member that does not
+# respond, so a function that sends from a subshell must call this before starting it.
+# Arguments: method, path, optional JSON body.
+require_read_only_request() {
+  local method=$1 path=$2 body=${3-}
+  if ! is_read_only_request "${method}" "${path}" "${body}"; then
+    fail "internal error: the read-only etcd client refused to send ${method} ${path}" \
+      "This is a bug in bundlegen. Report it together with this message."
+  fi
+}
 
 # Gets the path of a file from etcd's PKI directory, in the location that KEY_SOURCE selects.
 # Arguments: file name, result variable.
@@ -70,6 +111,7 @@ format_http_request() {
 # Outputs: the raw HTTP response.
 send_tls_request() {
   local address=$1 port=$2 method=$3 path=$4 body=${5-} request
+  require_read_only_request "${method}" "${path}" "${body}"
   format_http_request request "${address}" "${port}" "${method}" "${path}" "${body}"
   connect_tls "${address}" "${port}" -quiet -verify_return_error -verify_ip "${address}" <<< "${request}" 2> /dev/null
 }
@@ -102,6 +144,7 @@ read_http_response() {
 # Returns: 0 if the member responded, with any status.
 etcd_request() {
   local address=$1 method=$2 path=$3 body=${4-}
+  require_read_only_request "${method}" "${path}" "${body}"
   read_http_response < <(send_tls_request "${address}" "${CONF[CLIENT_PORT]}" "${method}" "${path}" "${body}")
 }
 
@@ -157,6 +200,7 @@ declare -A HTTP_STATUS_BY_MEMBER=() HTTP_BODY_BY_MEMBER=() CLUSTER_ID_BY_MEMBER=
 etcd_request_all() {
   local port=$1 method=$2 path=$3 body=$4 member name fd
   local -A fd_by_name=()
+  require_read_only_request "${method}" "${path}" "${body}"
   HTTP_STATUS_BY_MEMBER=() HTTP_BODY_BY_MEMBER=() CLUSTER_ID_BY_MEMBER=()
   for member in "${@:5}"; do
     exec {fd}< <(send_tls_request "${member#*=}" "${port}" "${method}" "${path}" "${body}")
@@ -217,6 +261,7 @@ metrics_url() {
 # Returns: 0 if etcd responded.
 request_metrics_port() {
   local path=$1 url address port pid
+  require_read_only_request GET "${path}"
   url=$(metrics_url)
   address=$(address_of_url "${url}")
   port=${url##*:}
@@ -236,6 +281,7 @@ request_metrics_port() {
 # Outputs: the raw HTTP response.
 send_plain_request() {
   local address=$1 port=$2 path=$3
+  require_read_only_request GET "${path}"
   # shellcheck disable=SC2016 # The inner shell expands its own arguments.
   exec timeout "${REQUEST_TIMEOUT_SECONDS}" /bin/bash -p -c \
     'exec 3<> "/dev/tcp/$1/$2" && printf "GET %s HTTP/1.0\r\nHost: localhost\r\n\r\n" "$3" >&3 && exec cat <&3' \
