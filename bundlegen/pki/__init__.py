@@ -1,1 +1,1 @@
-"""The cluster's keys and certificates: which there are, how each is made, and where they are kept."""
+"""Keys and X.509 certificates: the catalog, issuance, validation and sealing. No file I/O."""

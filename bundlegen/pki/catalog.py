@@ -1,7 +1,7 @@
-"""The certificates of an external etcd cluster, as one table.
+"""The catalog of certificates that an external etcd cluster needs.
 
-Everything that needs to know which certificates exist reads :data:`CATALOG`: what is requested, which files a host
-gets, the texts and the tests. It says what kubeadm's ``cmd/kubeadm/app/phases/certs/certlist.go`` says. Pure.
+Certificate requests, the PKI files of each host and their descriptions all derive from :data:`CATALOG`, which mirrors
+kubeadm's ``cmd/kubeadm/app/phases/certs/certlist.go``.
 """
 
 from __future__ import annotations
@@ -35,11 +35,18 @@ LAST_MINOR_WITH_MASTERS: Final = 28
 
 
 class CertSpec(NamedTuple):
-    """One certificate that every cluster (the CA) or every host of its ``roles`` (the others) has.
+    """The definition of one kind of certificate.
 
-    ``base_name`` is the file's path below the PKI folder without ``.crt`` or ``.key``. A ``common_name`` of None stands
-    for the host's name. ``host_sans``: certified for the host's names and addresses. ``organized``: client certificates
-    that carried an organization up to Kubernetes 1.28.
+    Attributes:
+        name: kubeadm's name for the certificate, such as ``etcd-server``.
+        long_name: A description for users.
+        base_name: The path below the PKI directory, without ``.crt`` or ``.key``.
+        ca_name: The name of the issuing CA, or None for the CA itself.
+        common_name: The subject's common name, or None to use the host name.
+        usages: The extended key usages.
+        host_sans: Whether the certificate lists the host's names and addresses.
+        has_legacy_organization: Whether the subject included ``O=system:masters`` up to Kubernetes 1.28.
+        roles: The host roles that receive the certificate.
     """
 
     name: str
@@ -54,13 +61,14 @@ class CertSpec(NamedTuple):
 
     @property
     def is_ca(self) -> bool:
+        """Whether this is the CA certificate."""
         return self.ca_name is None
 
 
 CATALOG: Final[tuple[CertSpec, ...]] = (
     CertSpec(
         name=ETCD_CA,
-        long_name="certificate authority of this etcd cluster",
+        long_name="etcd CA certificate",
         base_name="etcd/ca",
         ca_name=None,
         common_name=CA_NAME,
@@ -68,7 +76,7 @@ CATALOG: Final[tuple[CertSpec, ...]] = (
     ),
     CertSpec(
         name=ETCD_SERVER,
-        long_name="certificate etcd serves its clients with",
+        long_name="etcd server certificate",
         base_name="etcd/server",
         ca_name=ETCD_CA,
         common_name=None,
@@ -78,7 +86,7 @@ CATALOG: Final[tuple[CertSpec, ...]] = (
     ),
     CertSpec(
         name=ETCD_PEER,
-        long_name="certificate the members talk to each other with",
+        long_name="etcd peer certificate",
         base_name="etcd/peer",
         ca_name=ETCD_CA,
         common_name=None,
@@ -87,7 +95,7 @@ CATALOG: Final[tuple[CertSpec, ...]] = (
     ),
     CertSpec(
         name=ETCD_HEALTHCHECK_CLIENT,
-        long_name="client certificate for health checks of etcd",
+        long_name="etcd health check client certificate",
         base_name="etcd/healthcheck-client",
         ca_name=ETCD_CA,
         common_name="kube-etcd-healthcheck-client",
@@ -96,7 +104,7 @@ CATALOG: Final[tuple[CertSpec, ...]] = (
     ),
     CertSpec(
         name=APISERVER_ETCD_CLIENT,
-        long_name="client certificate the API server uses to reach etcd",
+        long_name="API server's etcd client certificate",
         base_name="apiserver-etcd-client",
         ca_name=ETCD_CA,
         common_name="kube-apiserver-etcd-client",
@@ -107,20 +115,24 @@ CATALOG: Final[tuple[CertSpec, ...]] = (
 )
 CA_SPEC: Final = CATALOG[0]
 LEAF_SPECS: Final = CATALOG[1:]
-"""Those of a member, which has all."""
+"""All leaf certificates. A member has every one of them."""
 
 
 def leaf_specs(host: AnyHostSpec) -> tuple[CertSpec, ...]:
-    """The certificates that ``host`` has of its own, in the order of :data:`CATALOG`."""
+    """Return the definitions of the host's leaf certificates, in catalog order."""
     return tuple(spec for spec in CATALOG if not spec.is_ca and host.role in spec.roles)
 
 
 @dataclass(frozen=True)
 class CertRequest:
-    """Everything that decides a certificate except its key, serial, issuer and the moment of issue.
+    """The content of a certificate, apart from its key, serial number, issuer and time of issuance.
 
-    ``host``: None for the CA. ``dns_names``, ``ip_addresses``: in the order of the certificate. ``margin``: how far it
-    is back-dated. ``issue``: tells it from an earlier one of the same content.
+    Attributes:
+        backdate_margin: How long before the time of issuance the certificate becomes valid.
+        generation: A counter that distinguishes a renewal from an earlier certificate with the same content.
+        host: The host name, or None for a CA.
+        dns_names: The DNS subject alternative names, in certificate order.
+        ip_addresses: The IP subject alternative names, in certificate order.
     """
 
     name: str
@@ -139,23 +151,29 @@ class CertRequest:
 
     @property
     def label(self) -> str:
-        """How people are told which certificate is meant: ``infra1 etcd-server``."""
+        """The name used for this certificate in messages, such as ``infra1 etcd-server``."""
         return self.name if self.host is None else f"{self.host} {self.name}"
 
     @property
     def subject(self) -> str:
-        """The subject as openssl prints it: organization, then common name, as Go encodes them."""
+        """The subject in OpenSSL's notation, with the organization first as in Go's encoding."""
         name = f"CN={self.common_name}"
         return name if self.organization is None else f"O={self.organization}, {name}"
 
     @property
     def sans(self) -> tuple[str, ...]:
-        """The subject alternative names as openssl prints them, in order."""
+        """The subject alternative names in OpenSSL's notation, in certificate order."""
         return (*(f"DNS:{name}" for name in self.dns_names), *(f"IP:{address}" for address in self.ip_addresses))
 
 
 class PkiFile(NamedTuple):
-    """One file of a host's PKI folder: its path in there, whose it is, and whether it is the key."""
+    """A file in a host's PKI directory.
+
+    Attributes:
+        path: The path relative to the PKI directory.
+        certificate: The catalog name of the certificate that the file belongs to.
+        private: Whether the file is the private key.
+    """
 
     path: str
     certificate: str
@@ -163,25 +181,28 @@ class PkiFile(NamedTuple):
 
     @property
     def mode(self) -> int:
-        """As kubeadm sets it."""
+        """The file mode that kubeadm would set."""
         return MODE_KEY if self.private else MODE_CERTIFICATE
 
     @property
     def description(self) -> str:
-        """What it is, in words."""
+        """A description of the file for users."""
         name = next(spec.long_name for spec in CATALOG if spec.name == self.certificate)
         return f"private key of the {name}" if self.private else name
 
 
 NEW_CA: Final = ""
-"""In the place of a fingerprint: the CA that the change makes."""
+"""A placeholder for the fingerprint of a CA that the change has yet to create."""
 
 
 class CaSelection(NamedTuple):
-    """Which CAs a change uses, by their fingerprints: the one in ``ca.crt`` first, the one that signs last.
+    """The CAs that a change uses.
 
-    None at all: the one that the store begins with. ``change_number``: of the change that makes :data:`NEW_CA`.
-    ``former_ca_trusted``: some hosts may still trust the CA that was in force before.
+    Attributes:
+        fingerprints: The CA that hosts trust (``ca.crt``) comes first and the signing CA last. An empty tuple selects
+            the store's initial CA.
+        change_number: The number of the change that creates :data:`NEW_CA`.
+        former_ca_trusted: Whether some hosts may still trust only the previous CA.
     """
 
     fingerprints: tuple[str, ...] = ()
@@ -190,7 +211,7 @@ class CaSelection(NamedTuple):
 
     @property
     def new_ca_number(self) -> int:
-        """The number of the change that makes a CA; 0 if none does, and for the one that the store begins with."""
+        """The number of the change that rotates to a new CA, or 0 if no rotation starts."""
         return self.change_number if NEW_CA in self.fingerprints else 0
 
 
@@ -198,9 +219,14 @@ INITIAL_CA: Final = CaSelection()
 
 
 class RequiredCertificates(NamedTuple):
-    """The certificates that a change needs. ``issues``: by host, the number of their issue; absent: the first.
+    """The certificates that a change needs.
 
-    ``hosts``: those that get a bundle; None: all. Others are issued nothing, and their certificates may have expired.
+    Attributes:
+        cluster: The specification.
+        cert_generations: The certificate generation by host name. Hosts that are not listed use generation 0.
+        cas: The CAs to use.
+        hosts: The hosts that get a bundle, or None for all. Nothing is issued for other hosts, and their certificates
+            may have expired.
     """
 
     cluster: Cluster
@@ -209,37 +235,41 @@ class RequiredCertificates(NamedTuple):
     hosts: Container[str] | None = None
 
     def has_bundle(self, request: CertRequest) -> bool:
-        """Whether the host that the certificate is for gets a bundle."""
+        """Return whether the host of this certificate request gets a bundle."""
         return self.hosts is None or request.host in self.hosts
 
     @property
     def requests(self) -> tuple[CertRequest, ...]:
-        """Those of every host, in the order of the specification."""
-        machines = self.cluster.all_hosts
+        """The certificate requests of all hosts, in specification order."""
+        hosts = self.cluster.all_hosts
         return tuple(
-            each
-            for host in machines
-            for each in host_cert_requests(self.cluster, host, self.cert_generations.get(host.name, 0))
+            request
+            for host in hosts
+            for request in host_cert_requests(self.cluster, host, self.cert_generations.get(host.name, 0))
         )
 
 
-def ca_request(cluster: Cluster, issue: int = 0) -> CertRequest:
-    """The request for the cluster's own CA, as kubeadm's ``NewSelfSignedCACert``. ``issue``: 0 for the first, else the
-    number of the change that makes it."""
+def ca_request(cluster: Cluster, generation: int = 0) -> CertRequest:
+    """Return the request for a self-signed cluster CA, modeled on kubeadm's ``NewSelfSignedCACert``.
+
+    Args:
+        cluster: The specification.
+        generation: 0 for the initial CA, otherwise the number of the change that creates the CA.
+    """
     pki = cluster.pki
     periods = (pki.ca_certificate_validity_period, pki.not_before_margin)
     names = (CA_SPEC.name, CA_SPEC.base_name, CA_NAME)
-    return CertRequest(*names, pki.encryption_algorithm, *periods, issue, dns_names=(CA_NAME,), is_ca=True)
+    return CertRequest(*names, pki.encryption_algorithm, *periods, generation, dns_names=(CA_NAME,), is_ca=True)
 
 
-def cross_request(cluster: Cluster, issue: int, validity: timedelta) -> CertRequest:
-    """The request for the cross certificate of the CA that the change ``issue`` makes."""
-    return replace(ca_request(cluster, issue), name=CROSS, validity=validity)
+def cross_request(cluster: Cluster, generation: int, validity: timedelta) -> CertRequest:
+    """Return the request for the cross certificate of the CA created by change number ``generation``."""
+    return replace(ca_request(cluster, generation), name=CROSS, validity=validity)
 
 
-def host_cert_requests(cluster: Cluster, host: AnyHostSpec, issue: int = 0) -> tuple[CertRequest, ...]:
-    """The requests for the certificates of one host, in the order of :data:`CATALOG`; ``issue``: their number."""
-    # a control plane's certificate is a client's; kubeadm makes the one that it serves with
+def host_cert_requests(cluster: Cluster, host: AnyHostSpec, generation: int = 0) -> tuple[CertRequest, ...]:
+    """Return the requests for one generation of a host's leaf certificates, in catalog order."""
+    # A control plane gets only a client certificate. kubeadm issues its serving certificate.
     extra_sans = host.extra_sans if host.role == ROLE_MEMBER else ()
     dns_names, ip_addresses = host_sans(host.name, host.address, extra_sans)
     organization = MASTERS if cluster.minor <= LAST_MINOR_WITH_MASTERS else None
@@ -251,7 +281,7 @@ def host_cert_requests(cluster: Cluster, host: AnyHostSpec, issue: int = 0) -> t
             algorithm=cluster.pki.encryption_algorithm,
             validity=cluster.pki.certificate_validity_period,
             backdate_margin=cluster.pki.not_before_margin,
-            generation=issue,
+            generation=generation,
             host=host.name,
             organization=organization if spec.has_legacy_organization else None,
             usages=spec.usages,
@@ -263,8 +293,11 @@ def host_cert_requests(cluster: Cluster, host: AnyHostSpec, issue: int = 0) -> t
 
 
 def host_sans(name: str, address: str, extra_sans: Iterable[str]) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """The DNS names and IP addresses of a host's server and peer certificates, in the order of kubeadm's
-    ``getAltNames``: name and localhost, the address and both loopback addresses, then the extra ones."""
+    """Return the DNS names and IP addresses for a host's server and peer certificates.
+
+    The order follows kubeadm's ``getAltNames``: DNS names are sorted, and IP addresses are the host's address, both
+    loopback addresses, and then the extra addresses.
+    """
     dns_names, ip_addresses = [name, "localhost"], [address, "127.0.0.1", "::1"]
     for san in extra_sans:
         (dns_names if parse_ip(san) is None else ip_addresses).append(san)
@@ -272,10 +305,13 @@ def host_sans(name: str, address: str, extra_sans: Iterable[str]) -> tuple[tuple
 
 
 def host_pki_files(cluster: Cluster, host: AnyHostSpec) -> tuple[PkiFile, ...]:
-    """The files of a host's PKI folder, sorted: the guide's nine, and the CA's key if it is kept there; on a control
-    plane only the three that kubeadm asks for."""
+    """Return the files of a host's PKI directory, sorted by path.
+
+    A member gets the nine files listed in the Kubernetes guide, plus the CA key if it is the CA key host. A control plane
+    gets only the three files that kubeadm requires.
+    """
     files = []
-    for spec in (each for each in CATALOG if host.role in each.roles):
+    for spec in (candidate for candidate in CATALOG if host.role in candidate.roles):
         files.append(PkiFile(f"{spec.base_name}.crt", spec.name, private=False))
         if not spec.is_ca or host.name == cluster.ca_key_host:
             files.append(PkiFile(f"{spec.base_name}.key", spec.name, private=True))

@@ -1,4 +1,4 @@
-"""The only reader of randomness: keys, serial numbers, tokens."""
+"""Random keys, serial numbers and tokens. No other module draws random numbers."""
 
 from __future__ import annotations
 
@@ -15,22 +15,25 @@ _TOKEN_BYTES: Final = 8
 
 
 def generate_key(algorithm: str) -> PrivateKey:
-    """A new private key; ``algorithm`` is one of kubeadm's names (``RSA-2048`` … ``ECDSA-P384``)."""
+    """Generate a private key for one of kubeadm's algorithm names, such as ``RSA-2048`` or ``ECDSA-P384``."""
     if algorithm in RSA_BITS:
         return rsa.generate_private_key(public_exponent=65537, key_size=RSA_BITS[algorithm])
     return ec.generate_private_key(CURVES[algorithm]())
 
 
 def generate_serial() -> int:
-    """A serial number: at least 1, 63 bits, as kubeadm draws them (RFC 5280 forbids the 0 its CA had up to 1.27)."""
+    """Generate a positive 63-bit serial number, as kubeadm does.
+
+    RFC 5280 forbids the serial number 0, which kubeadm gave its CA up to Kubernetes 1.27.
+    """
     return secrets.randbelow((1 << _SERIAL_BITS) - 1) + 1
 
 
 def generate_unlock_secret() -> int:
-    """The 130 bits of an unlock code."""
+    """Generate the 130 random bits of an unlock code."""
     return secrets.randbits(sealing.UNLOCK_CODE_BITS)
 
 
 def generate_token() -> str:
-    """Sixteen hexadecimal digits that make an initial cluster token unique."""
+    """Generate 16 random hexadecimal digits that make an initial cluster token unique."""
     return secrets.token_hex(_TOKEN_BYTES)

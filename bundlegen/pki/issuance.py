@@ -1,8 +1,8 @@
-"""A request, a key, a serial number, a moment and an issuer make a certificate: nothing else does.
+"""Certificate issuance.
 
-No clock, no disk, no randomness: the same inputs give the same certificate (ECDSA signatures apart, which OpenSSL
-salts). The extensions, their order and their criticality are those of kubeadm ``pkiutil/pki_helpers.go NewSignedCert``
-and ``client-go/util/cert NewSelfSignedCACert``.
+The caller supplies the key, serial number and time, so the same inputs give the same certificate, except that OpenSSL
+randomizes ECDSA signatures. The extensions, their order and their criticality match kubeadm's
+``pkiutil/pki_helpers.go NewSignedCert`` and ``client-go/util/cert NewSelfSignedCACert``.
 """
 
 from __future__ import annotations
@@ -37,8 +37,11 @@ _EARLIEST: Final = datetime(1950, 1, 1, tzinfo=UTC)
 
 @dataclass(frozen=True)
 class CertKeyPair:
-    """A certificate and its private key. Only certificates tell pairs apart. ``chain``: the cross certificate of its
-    CA, if that follows in its file."""
+    """A certificate and its private key. Comparisons ignore the key.
+
+    Attributes:
+        chain: The issuing CA's cross certificate, if the certificate file includes one.
+    """
 
     certificate: x509.Certificate
     key: PrivateKey = field(repr=False, compare=False)
@@ -46,14 +49,17 @@ class CertKeyPair:
 
     @property
     def certificate_pem(self) -> bytes:
+        """The certificate followed by its chain, in PEM format."""
         return b"".join(map(certificate_pem, (self.certificate, *self.chain)))
 
     @property
     def key_pem(self) -> bytes:
+        """The unencrypted private key in PEM format."""
         return key_pem(self.key)
 
     @property
     def fingerprint(self) -> str:
+        """The SHA-256 fingerprint of the certificate."""
         return fingerprint(self.certificate)
 
 
@@ -64,15 +70,23 @@ def issue_certificate(
     serial: int,
     issued_at: datetime,
     issuer: CertKeyPair | None = None,
-    named: x509.Certificate | None = None,
+    subject_ca: x509.Certificate | None = None,
 ) -> x509.Certificate:
-    """The certificate asked for, signed by ``issuer`` or, for a CA, by itself. ``named``: the CA whose subject and key
-    identifier it gets.
+    """Build and sign the requested certificate.
 
-    Raises StoreError if it would outlive its issuer or leave the range of dates a certificate can hold.
+    Args:
+        request: The content of the certificate.
+        key: The private key whose public half is certified.
+        serial: The serial number.
+        issued_at: The time from which the validity period is counted.
+        issuer: The signing CA, or None for a self-signed certificate.
+        subject_ca: For a cross certificate, the CA whose subject and key identifier are copied.
+
+    Raises:
+        StoreError: The certificate would outlive its issuer, or its dates cannot be encoded.
     """
     not_before, not_after = validity_window(request, issued_at, issuer.certificate if issuer else None)
-    subject = named.subject if named else subject_name(request)
+    subject = subject_ca.subject if subject_ca else subject_name(request)
     builder = (
         x509.CertificateBuilder()
         .subject_name(subject)
@@ -83,12 +97,12 @@ def issue_certificate(
         .not_valid_after(not_after)
     )
     for extension, critical in build_extensions(request, key.public_key(), issuer.certificate if issuer else None):
-        wanted: x509.ExtensionType | None = extension
-        if named and isinstance(extension, x509.SubjectKeyIdentifier):
-            identifier = issuer_key_identifier(named)
-            wanted = None if identifier is None else x509.SubjectKeyIdentifier(identifier)
-        if wanted is not None:
-            builder = builder.add_extension(wanted, critical)
+        final_extension: x509.ExtensionType | None = extension
+        if subject_ca and isinstance(extension, x509.SubjectKeyIdentifier):
+            identifier = issuer_key_identifier(subject_ca)
+            final_extension = None if identifier is None else x509.SubjectKeyIdentifier(identifier)
+        if final_extension is not None:
+            builder = builder.add_extension(final_extension, critical)
     signer = issuer.key if issuer else key
     return builder.sign(signer, signature_hash(signer))
 
@@ -96,32 +110,36 @@ def issue_certificate(
 def validity_window(
     request: CertRequest, issued_at: datetime, issuer: x509.Certificate | None = None
 ) -> tuple[datetime, datetime]:
-    """From when until when the certificate is valid, in whole seconds. Raises StoreError as :func:`issue`.
+    """Return the start and end of the certificate's validity period, in whole seconds.
 
-    kubeadm dates a leaf's start with the CA's (kubernetes#113618); here it is the moment of issue less the margin.
+    kubeadm starts a leaf certificate at the start of its CA (kubernetes#113618). Here it starts at the time of issuance
+    minus the backdating margin, but never before the CA.
+
+    Raises:
+        StoreError: The certificate would outlive its issuer, or its dates cannot be encoded.
     """
     start = issued_at.astimezone(UTC).replace(microsecond=0)
     try:
         not_before, not_after = start - request.backdate_margin, start + request.validity
     except OverflowError as error:
-        raise _out_of_range(request) from error
+        raise _date_range_error(request) from error
     if not_before < _EARLIEST:
-        raise _out_of_range(request)
+        raise _date_range_error(request)
     if issuer is not None:
         not_before = max(not_before, issuer.not_valid_before_utc)
         if not_after > issuer.not_valid_after_utc:
             hours = (issuer.not_valid_after_utc - start) // timedelta(hours=1)
             raise StoreError(
                 f"{request.label} would be valid until {format_timestamp(not_after)}, "
-                f"beyond its CA's end, {format_timestamp(issuer.not_valid_after_utc)}",
-                hint=f"pki.certificateValidityPeriod can be at most {max(0, hours)}h for this CA",
+                f"but its CA expires on {format_timestamp(issuer.not_valid_after_utc)}",
+                hint=f"set pki.certificateValidityPeriod to at most {max(0, hours)}h",
             )
     return not_before.replace(microsecond=0), not_after.replace(microsecond=0)
 
 
 def request_digest(request: CertRequest, issuer: str = "") -> str:
-    """What tells one request from another: SHA-256 over all of it, in hex. ``issuer``: its fingerprint; empty: none."""
-    facts: dict[str, object] = {
+    """Return a SHA-256 digest that identifies a request and the fingerprint of its issuer, if any."""
+    fields: dict[str, object] = {
         "host": request.host,
         "name": request.name,
         "subject": request.subject,
@@ -132,14 +150,14 @@ def request_digest(request: CertRequest, issuer: str = "") -> str:
         "margin": request.backdate_margin.total_seconds(),
         "issuer": issuer,
     }
-    # The first issue has the digest that it had before there were others.
+    # Generation 0 is left out so that the digests in stores of bundlegen 0.1 stay valid.
     if request.generation:
-        facts["issue"] = request.generation
-    return hashlib.sha256(json.dumps(facts, sort_keys=True, separators=(",", ":")).encode()).hexdigest()
+        fields["issue"] = request.generation
+    return hashlib.sha256(json.dumps(fields, sort_keys=True, separators=(",", ":")).encode()).hexdigest()
 
 
 def subject_name(request: CertRequest) -> x509.Name:
-    """Organization, then common name, each in a part of its own: the order Go's ``pkix.Name`` writes."""
+    """Build the request's X.509 subject, with the organization before the common name as in Go's ``pkix.Name``."""
     attributes = [x509.NameAttribute(NameOID.COMMON_NAME, request.common_name)]
     if request.organization is not None:
         attributes.insert(0, x509.NameAttribute(NameOID.ORGANIZATION_NAME, request.organization))
@@ -147,7 +165,7 @@ def subject_name(request: CertRequest) -> x509.Name:
 
 
 def key_usage(*, is_ca: bool) -> x509.KeyUsage:
-    """kubeadm's key usages: the same for RSA and ECDSA, and no cRLSign for the CA."""
+    """Return kubeadm's key usages, which are the same for RSA and ECDSA and never include cRLSign."""
     return x509.KeyUsage(
         digital_signature=True,
         key_encipherment=True,
@@ -162,14 +180,14 @@ def key_usage(*, is_ca: bool) -> x509.KeyUsage:
 
 
 def signature_hash(key: PrivateKey) -> hashes.SHA256 | hashes.SHA384:
-    """What Go's x509 package hashes with for a key: SHA-384 for P-384, else SHA-256."""
+    """Return the hash that Go's x509 package uses with this key: SHA-384 for P-384, otherwise SHA-256."""
     if isinstance(key, ec.EllipticCurvePrivateKey) and isinstance(key.curve, ec.SECP384R1):
         return hashes.SHA384()
     return hashes.SHA256()
 
 
 def key_algorithm(key: object) -> str | None:
-    """kubeadm's name for the kind of a public or private key; None for a kind that is not one of kubeadm's."""
+    """Return kubeadm's name for the algorithm of a public or private key, or None if it is unsupported."""
     if isinstance(key, rsa.RSAPrivateKey | rsa.RSAPublicKey):
         return next((name for name, bits in RSA_BITS.items() if key.key_size == bits), None)
     if isinstance(key, ec.EllipticCurvePrivateKey | ec.EllipticCurvePublicKey):
@@ -178,21 +196,22 @@ def key_algorithm(key: object) -> str | None:
 
 
 def certificate_pem(certificate: x509.Certificate) -> bytes:
+    """Encode a certificate in PEM format."""
     return certificate.public_bytes(Encoding.PEM)
 
 
 def key_pem(key: PrivateKey) -> bytes:
-    """PKCS#1 or SEC1, as kubeadm writes them (``RSA PRIVATE KEY``, ``EC PRIVATE KEY``)."""
+    """Encode a private key as unencrypted PKCS #1 or SEC 1 PEM, as kubeadm does."""
     return key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, NoEncryption())
 
 
 def fingerprint(certificate: x509.Certificate) -> str:
-    """SHA-256 of the whole certificate, 64 hex digits."""
+    """Return the certificate's SHA-256 fingerprint as 64 hexadecimal digits."""
     return certificate.fingerprint(hashes.SHA256()).hex()
 
 
 def get_extension(certificate: x509.Certificate, kind: type[_Extension]) -> _Extension | None:
-    """What the certificate says in its extension of this kind; None if it has none."""
+    """Return the value of the certificate's extension of the given type, or None if it is absent."""
     try:
         return certificate.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:
@@ -200,7 +219,7 @@ def get_extension(certificate: x509.Certificate, kind: type[_Extension]) -> _Ext
 
 
 def issuer_key_identifier(certificate: x509.Certificate) -> bytes | None:
-    """The identifier leaves name their CA by; None if the CA has none, as Go then leaves it out."""
+    """Return a CA's subject key identifier, which its leaf certificates refer to, or None if it has none."""
     identifier = get_extension(certificate, x509.SubjectKeyIdentifier)
     return None if identifier is None else identifier.digest
 
@@ -208,24 +227,24 @@ def issuer_key_identifier(certificate: x509.Certificate) -> bytes | None:
 def build_extensions(
     request: CertRequest, key: PublicKey, issuer: x509.Certificate | None
 ) -> tuple[tuple[x509.ExtensionType, bool], ...]:
-    """The extensions the certificate has, each with whether it is critical, in order."""
-    made: list[tuple[x509.ExtensionType, bool]] = [(key_usage(is_ca=request.is_ca), True)]
+    """Return the certificate's extensions in order, each paired with its criticality."""
+    extensions: list[tuple[x509.ExtensionType, bool]] = [(key_usage(is_ca=request.is_ca), True)]
     if request.usages:
-        made.append((x509.ExtendedKeyUsage([USAGE_OIDS[usage] for usage in request.usages]), False))
-    made.append((x509.BasicConstraints(ca=request.is_ca, path_length=None), True))
+        extensions.append((x509.ExtendedKeyUsage([USAGE_OIDS[usage] for usage in request.usages]), False))
+    extensions.append((x509.BasicConstraints(ca=request.is_ca, path_length=None), True))
     if request.is_ca:
-        made.append((x509.SubjectKeyIdentifier.from_public_key(key), False))
+        extensions.append((x509.SubjectKeyIdentifier.from_public_key(key), False))
     if issuer is not None:
         identifier = issuer_key_identifier(issuer)
         if identifier is not None:
-            made.append((x509.AuthorityKeyIdentifier(identifier, None, None), False))
+            extensions.append((x509.AuthorityKeyIdentifier(identifier, None, None), False))
     addresses = (x509.IPAddress(ip_address(address)) for address in request.ip_addresses)
     if names := [*map(x509.DNSName, request.dns_names), *addresses]:
-        made.append((x509.SubjectAlternativeName(names), False))
-    return tuple(made)
+        extensions.append((x509.SubjectAlternativeName(names), False))
+    return tuple(extensions)
 
 
-def _out_of_range(request: CertRequest) -> StoreError:
+def _date_range_error(request: CertRequest) -> StoreError:
     return StoreError(
         f"{request.label} would be valid outside the years 1950 to 9999",
         hint="shorten its validity period or pki.notBeforeMargin",

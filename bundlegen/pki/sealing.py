@@ -1,9 +1,11 @@
-"""Unlock codes, and keys encrypted under them so that ``openssl enc`` of 1.1.1 and 3 opens them on a host. Pure.
+"""Unlock codes, and the encryption of private keys in sealed bundles.
 
-A code is 130 random bits in 26 characters of Crockford's base32 (no I, L, O or U) and a check character, in groups of
-three: readable aloud, and a slip of the pen is found before anything is tried. The encryption is that of
-``openssl enc -aes-256-cbc -pbkdf2 -iter 10000 -md sha256`` with the 26 characters as the password. It has no
-authentication of its own and needs none: MANIFEST holds the SHA-256 of what is encrypted and of what it opens to.
+An unlock code is 130 random bits, written as 26 characters of Crockford's base32 (no I, L, O or U) plus a check
+character, in groups of three. It can be read aloud, and a typing error is detected before decryption is attempted.
+
+The encryption is that of ``openssl enc -aes-256-cbc -pbkdf2 -iter 10000 -md sha256`` with the 26 characters as the
+password, so OpenSSL 1.1.1 and 3 can decrypt it on a host. It needs no authentication of its own, because MANIFEST
+contains the SHA-256 checksums of both the ciphertext and the plaintext.
 """
 
 from __future__ import annotations
@@ -20,30 +22,36 @@ UNLOCK_CODE_BITS: Final = 130
 _LENGTH: Final = UNLOCK_CODE_BITS // 5
 _GROUP: Final = 3
 _ITERATIONS: Final = 10000
-"""openssl's default; 130 random bits need no stretching, and installing must not wait."""
-_MISREAD: Final = str.maketrans("OIL", "011", " -\t\r\n")
+"""OpenSSL's default. 130 random bits need no key stretching, and more iterations would slow down the install."""
+_NORMALIZATION: Final = str.maketrans("OIL", "011", " -\t\r\n")
 
 
 def format_unlock_code(number: int) -> str:
-    """The unlock code for ``number`` (130 bits), as people see it: ``7ZK-Q2M-…``, nine groups of three."""
+    """Format a 130-bit number as an unlock code: nine groups of three characters, such as ``7ZK-Q2M-...``."""
     text = "".join(ALPHABET[number >> shift & 31] for shift in range(UNLOCK_CODE_BITS - 5, -1, -5))
-    text += ALPHABET[_check(text)]
+    text += ALPHABET[_check_value(text)]
     return "-".join(text[start : start + _GROUP] for start in range(0, len(text), _GROUP))
 
 
 def parse_unlock_code(text: str) -> str:
-    """The 26 characters that open, from a code however it was typed. Raises ValueError for what is no code."""
-    plain = text.upper().translate(_MISREAD)
+    """Return the 26-character password in an unlock code, ignoring case and separators.
+
+    Raises:
+        ValueError: The code is malformed, or its check character does not match.
+    """
+    plain = text.upper().translate(_NORMALIZATION)
     if len(plain) != _LENGTH + 1 or set(plain) - set(ALPHABET):
-        raise ValueError("an unlock code is 27 letters and digits")
-    if ALPHABET[_check(plain[:-1])] != plain[-1]:
-        raise ValueError("a character of the unlock code is wrong or in the wrong place")
+        raise ValueError("an unlock code consists of 27 letters and digits")
+    if ALPHABET[_check_value(plain[:-1])] != plain[-1]:
+        raise ValueError("the unlock code contains a wrong or misplaced character")
     return plain[:-1]
 
 
 def seal(content: bytes, unlock_code: str, name: str) -> bytes:
-    """``content`` encrypted, the same inputs to the same bytes. The salt follows from code, ``name`` and content, so
-    that no two files share key and vector."""
+    """Encrypt ``content`` with an unlock code, deterministically.
+
+    The salt is derived from the code, the file name and the content, so no two files share a key and IV.
+    """
     secret = parse_unlock_code(unlock_code).encode()
     salt = hmac.digest(secret, b"bundlegen seal\0" + name.encode() + b"\0" + content, "sha256")[:8]
     derived = hashlib.pbkdf2_hmac("sha256", secret, salt, _ITERATIONS, 48)
@@ -53,14 +61,14 @@ def seal(content: bytes, unlock_code: str, name: str) -> bytes:
     return b"Salted__" + salt + encryptor.update(padded) + encryptor.finalize()
 
 
-def _check(text: str) -> int:
-    """A check sum that shows any wrong character and any two swapped neighbours: a polynomial over GF(32) (x^5 + x^2 +
-    1)."""
+def _check_value(text: str) -> int:
+    """Compute a checksum that detects any single wrong character and any swap of two adjacent characters."""
     total = 0
-    for each in text:
-        total = _double(total) ^ ALPHABET.index(each)
-    return _double(total)
+    for character in text:
+        total = _gf32_double(total) ^ ALPHABET.index(character)
+    return _gf32_double(total)
 
 
-def _double(value: int) -> int:
+def _gf32_double(value: int) -> int:
+    """Multiply by x in GF(32), modulo x^5 + x^2 + 1."""
     return (value << 1) ^ (37 if value & 16 else 0)

@@ -1,4 +1,4 @@
-"""Is what a store holds what was asked for? Pure: bytes in, what is wrong with them out, in words."""
+"""Validation of stored certificates and keys against their requests."""
 
 from __future__ import annotations
 
@@ -15,67 +15,88 @@ from bundlegen.system.text import format_timestamp
 
 
 class DamagedPemError(ValueError):
-    """What was read is not what bundlegen wrote; the text says in what way, and holds nothing of a key."""
+    """A PEM file is not what bundlegen wrote. The message describes the damage and contains no key material."""
 
 
 def parse_certificate(content: bytes) -> x509.Certificate:
-    """The certificate in a file that bundlegen wrote: one, PEM, nothing else. Raises DamagedError."""
+    """Parse a file that bundlegen wrote and that must contain exactly one PEM certificate.
+
+    Raises:
+        DamagedPemError: The file contains anything else.
+    """
     certificate, *more = parse_chain(content)
     if more:
-        raise DamagedPemError("is not as bundlegen wrote it")
+        raise DamagedPemError("was modified after bundlegen wrote it")
     return certificate
 
 
 def parse_chain(content: bytes) -> list[x509.Certificate]:
-    """The certificates in a file that bundlegen wrote: at least one, PEM, nothing else. Raises DamagedError."""
+    """Parse a file that bundlegen wrote and that must contain only PEM certificates, at least one.
+
+    Raises:
+        DamagedPemError: The file contains anything else.
+    """
     try:
-        found = x509.load_pem_x509_certificates(content)
+        certificates = x509.load_pem_x509_certificates(content)
     except ValueError:
         raise DamagedPemError("is not a PEM certificate") from None
-    if not found or b"".join(map(certificate_pem, found)) != content:
-        raise DamagedPemError("is not as bundlegen wrote it")
-    return found
+    if not certificates or b"".join(map(certificate_pem, certificates)) != content:
+        raise DamagedPemError("was modified after bundlegen wrote it")
+    return certificates
 
 
 def parse_private_key(content: bytes) -> PrivateKey:
-    """The private key in a file that bundlegen wrote: one, its parts consistent. Raises DamagedError."""
+    """Parse a private key file that bundlegen wrote, and check the key for corruption.
+
+    Raises:
+        DamagedPemError: The file was modified, or the key is corrupt.
+    """
     try:
-        # OpenSSL's own validation proves the primes again: 45 ms for each key of a host. bundlegen made this key, so
-        # only damage has to be found, which the arithmetic below does.
+        # OpenSSL's validation repeats the primality tests, which takes 45 ms per key. bundlegen generated this key,
+        # so the cheaper consistency check below is enough to detect corruption.
         key = load_pem_private_key(content, password=None, unsafe_skip_rsa_key_validation=True)
     except (ValueError, TypeError):
-        raise DamagedPemError("is not a private key in PEM") from None
+        raise DamagedPemError("is not a PEM private key") from None
     if not isinstance(key, rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey):
-        raise DamagedPemError("is a kind of key that bundlegen does not make")
+        raise DamagedPemError("has an unsupported key type")
     if key_pem(key) != content:
-        raise DamagedPemError("is not as bundlegen wrote it")
-    if isinstance(key, rsa.RSAPrivateKey) and not _consistent(key):
-        raise DamagedPemError("holds a damaged key")
+        raise DamagedPemError("was modified after bundlegen wrote it")
+    if isinstance(key, rsa.RSAPrivateKey) and not _is_consistent_rsa_key(key):
+        raise DamagedPemError("contains a damaged key")
     return key
 
 
 def find_certificate_mismatches(
     request: CertRequest, certificate: x509.Certificate, issuer: x509.Certificate | None
 ) -> tuple[str, ...]:
-    """In what a certificate is not the one asked for; empty if it is. ``issuer`` None: self-signed."""
+    """Describe each way in which a certificate differs from its request.
+
+    Args:
+        request: The expected content.
+        certificate: The certificate to check.
+        issuer: The expected issuer, or None for a self-signed certificate.
+
+    Returns:
+        Phrases that complete a sentence about the certificate file. The tuple is empty if the certificate matches.
+    """
     key = certificate.public_key()
     if not isinstance(key, rsa.RSAPublicKey | ec.EllipticCurvePublicKey):
-        return ("is for a kind of key that bundlegen does not make",)
-    found = []
+        return ("has an unsupported key type",)
+    mismatches = []
     if certificate.subject != subject_name(request):
-        found.append(f"is for another subject: {certificate.subject.rfc4514_string()}, not {request.subject}")
+        mismatches.append(f"has the subject {certificate.subject.rfc4514_string()} instead of {request.subject}")
     if key_algorithm(key) != request.algorithm:
-        found.append(f"is for another kind of key: {key_algorithm(key)}, not {request.algorithm}")
-    found += _extension_differences(certificate, build_extensions(request, key, issuer))
+        mismatches.append(f"has the key algorithm {key_algorithm(key)} instead of {request.algorithm}")
+    mismatches += _extension_differences(certificate, build_extensions(request, key, issuer))
     if not is_signed_by(certificate, issuer or certificate):
-        found.append("is not signed by this cluster's CA")
+        mismatches.append("is not signed by this cluster's CA")
     elif issuer is not None:
-        found += _date_differences(request, certificate, issuer)
-    return tuple(found)
+        mismatches += _date_differences(request, certificate, issuer)
+    return tuple(mismatches)
 
 
 def is_signed_by(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
-    """Whether the issuer's name and signature are on the certificate."""
+    """Return whether the certificate names ``issuer`` as its issuer and carries its valid signature."""
     try:
         certificate.verify_directly_issued_by(issuer)
     except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):
@@ -83,39 +104,41 @@ def is_signed_by(certificate: x509.Certificate, issuer: x509.Certificate) -> boo
     return True
 
 
-def has_same_subject_and_key(found: x509.Certificate, issuer: x509.Certificate) -> bool:
-    """Whether it has the name and the key of the CA ``issuer``, whoever signed it."""
-    return found.subject == issuer.subject and found.public_key() == issuer.public_key()
+def has_same_subject_and_key(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
+    """Return whether two certificates have the same subject and public key, whoever signed them."""
+    return certificate.subject == issuer.subject and certificate.public_key() == issuer.public_key()
 
 
 def is_key_for_certificate(key: PrivateKey, certificate: x509.Certificate) -> bool:
-    """Whether it is the certificate's key."""
+    """Return whether the private key matches the certificate's public key."""
     return key.public_key() == certificate.public_key()
 
 
 def issue_time(request: CertRequest, certificate: x509.Certificate) -> datetime:
-    """When the certificate was issued. Its end is counted from that moment, while its start is back-dated."""
+    """Return the time at which a certificate was issued, computed from its expiry because its start is backdated."""
     return certificate.not_valid_after_utc - request.validity
 
 
 def _extension_differences(
-    certificate: x509.Certificate, wanted: tuple[tuple[x509.ExtensionType, bool], ...]
+    certificate: x509.Certificate, expected: tuple[tuple[x509.ExtensionType, bool], ...]
 ) -> list[str]:
     try:
-        found = tuple((extension.value, extension.critical) for extension in certificate.extensions)
+        actual = tuple((extension.value, extension.critical) for extension in certificate.extensions)
     except ValueError:
-        return ["has extensions that cannot be read"]
-    if found == wanted:
+        return ["has malformed extensions"]
+    if actual == expected:
         return []
     labels: dict[type[x509.ExtensionType], str] = {
-        x509.SubjectAlternativeName: "names or addresses (SANs)",
-        x509.ExtendedKeyUsage: "usages",
+        x509.SubjectAlternativeName: "subject alternative names",
+        x509.ExtendedKeyUsage: "extended key usages",
     }
     for kind, label in labels.items():
-        here, there = (next((pair for pair in pairs if isinstance(pair[0], kind)), None) for pairs in (found, wanted))
-        if here != there:
-            return [f"has other {label} than asked for"]
-    return ["has other extensions than bundlegen gives"]
+        actual_value, expected_value = (
+            next((pair for pair in pairs if isinstance(pair[0], kind)), None) for pairs in (actual, expected)
+        )
+        if actual_value != expected_value:
+            return [f"has unexpected {label}"]
+    return ["has unexpected extensions"]
 
 
 def _date_differences(request: CertRequest, certificate: x509.Certificate, issuer: x509.Certificate) -> list[str]:
@@ -125,11 +148,11 @@ def _date_differences(request: CertRequest, certificate: x509.Certificate, issue
     window = (
         f"{format_timestamp(certificate.not_valid_before_utc)} to {format_timestamp(certificate.not_valid_after_utc)}"
     )
-    return [f"has another period of validity than asked for: {window}"]
+    return [f"has an unexpected validity period: {window}"]
 
 
-def _consistent(key: rsa.RSAPrivateKey) -> bool:
-    """Whether every part of an RSA key fits the others (RFC 8017, 3.2), primality apart."""
+def _is_consistent_rsa_key(key: rsa.RSAPrivateKey) -> bool:
+    """Return whether the components of an RSA key agree (RFC 8017, section 3.2), without testing primality."""
     numbers = key.private_numbers()
     p, q, d, public = numbers.p, numbers.q, numbers.d, numbers.public_numbers
     return (

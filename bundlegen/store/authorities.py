@@ -1,11 +1,11 @@
-"""The CAs of a store: the one it begins with, its own or one that was brought along, and one for each ``rotate-ca``.
+"""The CAs of a store: the initial CA, plus one for each CA rotation.
 
-While one replaces another, two are in force: hosts trust the old one, and the new one signs. Leaves travel with the
-cross certificate until every host is known to trust the new CA: that is its name and key, signed by the old CA, and
-whoever trusts either of the two accepts them (RFC 4949, cross-certificate).
+During a rotation two CAs are active: hosts trust the old one, and the new one signs. Until every host is known to trust
+the new CA, leaf certificates are shipped with a cross certificate (RFC 4949), which is the new CA's name and key signed
+by the old CA. A host that trusts either CA therefore accepts them.
 
-A CA that was brought along stays where the specification says. Of one that came with ``rotate-ca``, the store keeps the
-certificate, to know it by, and the cross certificate.
+An external CA stays in the files that the specification names. When a rotation introduces one, the store keeps only its
+certificate, to identify it, and the cross certificate.
 """
 
 from __future__ import annotations
@@ -37,17 +37,25 @@ if TYPE_CHECKING:
 
 CROSS_CERT_FILE: Final = "cross.crt"
 EXTERNAL_CA_FILE: Final = "brought.crt"
-"""The certificate of a CA that was brought along for ``rotate-ca``, in the folder of its change."""
-_FOLDER: Final = re.compile(rf"{key_pairs.CA_DIR}-[1-9][0-9]{{0,6}}", re.ASCII)
-_OTHER_STORE: Final = (
-    "a store keeps its CA until bundlegen rotate-ca: undo the change of pki.ca, or choose another cluster name or "
-    "--pki folder"
+"""The certificate of an external CA that a rotation introduced, stored in that rotation's CA directory."""
+_ROTATED_CA_DIR_PATTERN: Final = re.compile(rf"{key_pairs.CA_DIR}-[1-9][0-9]{{0,6}}", re.ASCII)
+_CA_CHANGED_HINT: Final = (
+    "revert the edit of pki.ca, or change the CA with: bundlegen rotate-ca SPEC; for a separate cluster, use a "
+    "different cluster name or --pki directory"
 )
-_NAME_IT: Final = "name its certificate and key as pki.ca, or as pki.ca.previous while bundlegen rotate-ca replaces it"
+_EXTERNAL_CA_HINT: Final = (
+    "set pki.ca to its certificate and key, or set pki.ca.previous if a CA rotation is replacing it"
+)
 
 
-class InForce(NamedTuple):
-    """The CAs that are meant; None for one that is still to be made. ``cross``: None where leaves go without."""
+class ActiveCas(NamedTuple):
+    """The CAs that a change uses.
+
+    Attributes:
+        trusted: The CA that hosts trust, or None if it has not been created yet.
+        signer: The CA that signs leaf certificates, or None if it has not been created yet.
+        cross: The cross certificate to ship with leaf certificates, if one is needed.
+    """
 
     trusted: CertKeyPair | None
     signer: CertKeyPair | None
@@ -55,206 +63,217 @@ class InForce(NamedTuple):
 
 
 def rotated_ca_dir(store: Path, number: int) -> Path:
-    """Where the CA is that the change ``number`` made, or what is kept of one that was brought along for it."""
+    """Return the directory of the CA that change ``number`` introduced."""
     return store / f"{key_pairs.CA_DIR}-{number}"
 
 
-def load_active_cas(store: Path, cluster: Cluster, info: StoreInfo | None, cas: CaSelection) -> InForce:
-    """The CAs that ``cas`` means. Raises StoreError where one is damaged, missing, or not the one that the
-    specification demands."""
+def load_active_cas(store: Path, cluster: Cluster, info: StoreInfo | None, cas: CaSelection) -> ActiveCas:
+    """Load the CAs that ``cas`` selects, and their cross certificate.
+
+    Raises:
+        StoreError: A CA is damaged or missing, or is not the one that the specification requires.
+    """
     if not cas.fingerprints:
-        first = _first(store, cluster, info)
-        require_pinned_ca(cluster, store, () if first is None else (first.fingerprint,))
-        return InForce(first, first)
-    found = [_one(store, cluster, info, each, cas.change_number) for each in cas.fingerprints]
-    trusted, signer = found[0], found[-1]
+        initial = _load_initial_ca(store, cluster, info)
+        require_pinned_ca(cluster, store, () if initial is None else (initial.fingerprint,))
+        return ActiveCas(initial, initial)
+    loaded = [_load_ca(store, cluster, info, selected, cas.change_number) for selected in cas.fingerprints]
+    trusted, signer = loaded[0], loaded[-1]
     cross = None
-    if len(found) > 1 and trusted is not None:
-        made = (
+    if len(loaded) > 1 and trusted is not None:
+        ca_dir = (
             rotated_ca_dir(store, cas.change_number)
             if cas.new_ca_number or signer is None
-            else _folder_with(store, signer.fingerprint)
+            else _find_rotated_ca_dir(store, signer.fingerprint)
         )
-        # with --now, a run that was stopped has made the CA alone
-        if cas.new_ca_number and not os.path.lexists(made / CROSS_CERT_FILE):
-            _check_can_cross(signer, trusted)
+        # An interrupted `rotate-ca --now` leaves a CA without a cross certificate.
+        if cas.new_ca_number and not os.path.lexists(ca_dir / CROSS_CERT_FILE):
+            _require_cross_signable(signer, trusted)
         elif signer is not None:
-            cross = _cross(made, signer, trusted)
+            cross = _load_cross_certificate(ca_dir, signer, trusted)
     elif cas.former_ca_trusted and signer is not None:
-        cross = _cross(_folder_with(store, signer.fingerprint), signer, None)
+        cross = _load_cross_certificate(_find_rotated_ca_dir(store, signer.fingerprint), signer, None)
     if trusted is not None:
         require_pinned_ca(cluster, store, (trusted.fingerprint,))
-    return InForce(trusted, signer, cross)
+    return ActiveCas(trusted, signer, cross)
 
 
-def ca_certificate_path(store: Path, info: StoreInfo, wanted: str) -> Path | None:
-    """Where the certificate of the CA with this fingerprint is; None for one that was brought along at first."""
-    folder, is_brought = _place(store, info, wanted)
-    if not is_brought:
-        return folder / key_pairs.CA_FILES[0]
-    return None if wanted == info.ca.fingerprint else folder / EXTERNAL_CA_FILE
+def ca_certificate_path(store: Path, info: StoreInfo, ca_fingerprint: str) -> Path | None:
+    """Return the path of a CA's certificate in the store, or None if it is an external initial CA."""
+    directory, is_external = _locate_ca(store, info, ca_fingerprint)
+    if not is_external:
+        return directory / key_pairs.CA_FILES[0]
+    return None if ca_fingerprint == info.ca.fingerprint else directory / EXTERNAL_CA_FILE
 
 
-def require_different_ca(cluster: Cluster, in_force: str) -> None:
-    """Raises StoreError where the CA that is brought along as the new one is the one in force."""
+def require_different_ca(cluster: Cluster, active_fingerprint: str) -> None:
+    """Raise StoreError if the external CA named as the new CA is the one that is already active."""
     files = cluster.pki.ca_files
-    if files is not None and external_ca.load_external_ca(files).fingerprint == in_force:
+    if files is not None and external_ca.load_external_ca(files).fingerprint == active_fingerprint:
         raise StoreError(
-            f"{files.certificate} is the CA in force",
-            hint="name the new CA as pki.ca, and this one as pki.ca.previous; or leave pki.ca.certificate and "
-            "pki.ca.key out, and bundlegen makes a new CA",
+            f"{files.certificate} is already the active CA",
+            hint="set pki.ca to the new CA and pki.ca.previous to this one, or omit pki.ca.certificate and "
+            "pki.ca.key to let bundlegen create a new CA",
         )
 
 
-def require_spec_matches_ca(store: Path, cluster: Cluster, info: StoreInfo, wanted: str) -> None:
-    """Raises StoreError if the specification brings another CA than the one that signs, or none though that one was
-    brought along: only ``rotate-ca`` changes it."""
+def require_spec_matches_ca(store: Path, cluster: Cluster, info: StoreInfo, ca_fingerprint: str) -> None:
+    """Raise StoreError unless ``pki.ca`` agrees with the signing CA, which only a rotation may change."""
     files = cluster.pki.ca_files
     if files is not None:
-        if external_ca.load_external_ca(files).fingerprint != wanted:
-            message = f"{files.certificate} is another CA than the one that {store} has in force"
-            raise StoreError(message, hint=_OTHER_STORE)
-    elif _place(store, info, wanted)[1]:
-        raise StoreError(f"{store} has a CA of your own in force, and the specification names none", hint=_OTHER_STORE)
+        if external_ca.load_external_ca(files).fingerprint != ca_fingerprint:
+            message = f"{files.certificate} is not the active CA of {store}"
+            raise StoreError(message, hint=_CA_CHANGED_HINT)
+    elif _locate_ca(store, info, ca_fingerprint)[1]:
+        raise StoreError(f"{store} uses an external CA, but pki.ca does not name one", hint=_CA_CHANGED_HINT)
 
 
 def require_pinned_ca(cluster: Cluster, store: Path, fingerprints: Collection[str]) -> None:
-    """Raises StoreError where none of the CAs with these fingerprints is the one that is demanded."""
-    wanted = cluster.pki.ca_fingerprint
-    if wanted is None or wanted in fingerprints:
+    """Raise StoreError if ``pki.ca.fingerprint`` is set and is not among the given fingerprints."""
+    ca_fingerprint = cluster.pki.ca_fingerprint
+    if ca_fingerprint is None or ca_fingerprint in fingerprints:
         return
     if not fingerprints:
         raise StoreError(
-            f"{store} holds no CA, and pki.ca.fingerprint demands the one with the fingerprint {wanted}",
-            hint="bring this cluster's store here, or name its folder with --pki; without the field a new CA is made",
+            f"{store} contains no CA, but pki.ca.fingerprint requires {ca_fingerprint}",
+            hint="use --pki to select this cluster's store, or remove pki.ca.fingerprint to create a new CA",
         )
     raise StoreError(
-        f"the CA is the one with the fingerprint {' or '.join(fingerprints)}, and pki.ca.fingerprint demands {wanted}",
-        hint="name the folder of this cluster's store with --pki, or correct the field",
+        f"the CA has the fingerprint {' or '.join(fingerprints)}, but pki.ca.fingerprint requires {ca_fingerprint}",
+        hint="use --pki to select this cluster's store, or correct pki.ca.fingerprint",
     )
 
 
-def _one(store: Path, cluster: Cluster, info: StoreInfo | None, wanted: str, number: int) -> CertKeyPair | None:
-    """The CA with this fingerprint; None if it is :data:`NEW_CA` and still to be made by the change ``number``."""
-    if wanted == NEW_CA:
-        return _new(cluster, rotated_ca_dir(store, number))
+def _load_ca(
+    store: Path, cluster: Cluster, info: StoreInfo | None, ca_fingerprint: str, number: int
+) -> CertKeyPair | None:
+    """Load the CA with the given fingerprint, or return None if change ``number`` has yet to create it."""
+    if ca_fingerprint == NEW_CA:
+        return _load_new_ca(cluster, rotated_ca_dir(store, number))
     for files in cluster.pki.all_ca_files:
-        brought = external_ca.load_external_ca(files)
-        if brought.fingerprint == wanted:
-            return brought
-    folder, is_brought = _place(store, info, wanted)
-    if is_brought:
+        external = external_ca.load_external_ca(files)
+        if external.fingerprint == ca_fingerprint:
+            return external
+    directory, is_external = _locate_ca(store, info, ca_fingerprint)
+    if is_external:
         raise StoreError(
-            f"{store} needs the CA of your own with the fingerprint {wanted}, and the specification does not name it",
-            hint=_NAME_IT,
+            f"{store} needs the external CA {ca_fingerprint}, but the specification does not name it",
+            hint=_EXTERNAL_CA_HINT,
         )
-    return _made_here(folder, cluster, wanted)
+    return _load_generated_ca(directory, cluster, ca_fingerprint)
 
 
-def _place(store: Path, info: StoreInfo | None, wanted: str) -> tuple[Path, bool]:
-    """The folder of the CA with this fingerprint, and whether that was brought along."""
-    if info is not None and wanted == info.ca.fingerprint:
+def _locate_ca(store: Path, info: StoreInfo | None, ca_fingerprint: str) -> tuple[Path, bool]:
+    """Return the directory of the CA with the given fingerprint, and whether the CA is external."""
+    if info is not None and ca_fingerprint == info.ca.fingerprint:
         return store / key_pairs.CA_DIR, info.ca.is_external
-    folder = _folder_with(store, wanted)
-    return folder, _is_brought(folder)
+    directory = _find_rotated_ca_dir(store, ca_fingerprint)
+    return directory, _is_external_ca_dir(directory)
 
 
-def _new(cluster: Cluster, folder: Path) -> CertKeyPair | None:
-    """The CA that comes with a change, and is kept in ``folder``; None if it is still to be made."""
-    files, is_begun = cluster.pki.ca_files, os.path.lexists(folder)
+def _load_new_ca(cluster: Cluster, directory: Path) -> CertKeyPair | None:
+    """Load the CA that a change introduces in ``directory``, or return None if it has yet to be created."""
+    files, exists = cluster.pki.ca_files, os.path.lexists(directory)
     if files is None:
-        return _made_here(folder, cluster) if is_begun else None
-    brought = external_ca.load_external_ca(files)
-    if is_begun and _fingerprint(folder) != brought.fingerprint:
+        return _load_generated_ca(directory, cluster) if exists else None
+    external = external_ca.load_external_ca(files)
+    if exists and _read_ca_fingerprint(directory) != external.fingerprint:
         raise StoreError(
-            f"{folder} was begun with another CA than {files.certificate}",
-            hint=f"name that one, or move {folder} out of the store, if nothing of it has left this machine",
+            f"{directory} was created for a CA other than {files.certificate}",
+            hint=f"set pki.ca to that CA, or move {directory} out of the store if no bundle uses it",
         )
-    return brought
+    return external
 
 
-def _check_can_cross(signer: CertKeyPair | None, trusted: CertKeyPair) -> None:
-    """Raises StoreError where no cross certificate can lead from the one to the other.
+def _require_cross_signable(signer: CertKeyPair | None, trusted: CertKeyPair) -> None:
+    """Raise StoreError if the trusted CA cannot issue a usable cross certificate for the new CA.
 
-    RFC 5280 4.2.1.9 allows no CA below one with a path length of 0. Without key identifiers, only names tell CAs apart.
+    RFC 5280 section 4.2.1.9 allows no CA below one with a path length of 0. Two CAs without key identifiers can only be
+    told apart by their subjects.
     """
     constraints = get_extension(trusted.certificate, x509.BasicConstraints)
     if constraints is not None and constraints.path_length == 0:
         raise StoreError(
-            "the CA in force may sign no other CA (basicConstraints with a path length of 0), so no cross certificate",
-            hint="only rotate-ca --now can take another CA: the cluster does not serve meanwhile",
+            "the active CA cannot sign a cross certificate, because its basicConstraints path length is 0",
+            hint="rotate in one round, which causes downtime: bundlegen rotate-ca SPEC --now",
         )
     if signer is None:
         return
     if signer.key.public_key() == trusted.key.public_key():
-        message = "the CA that pki.ca names has the key of the one in force"
-        raise StoreError(message, hint="a new CA needs a key of its own")
-    same = signer.certificate.subject == trusted.certificate.subject
-    if same and None in (issuer_key_identifier(each.certificate) for each in (signer, trusted)):
+        message = "the CA in pki.ca has the same key as the active CA"
+        raise StoreError(message, hint="use a CA with a new key")
+    has_same_subject = signer.certificate.subject == trusted.certificate.subject
+    if has_same_subject and None in (issuer_key_identifier(ca.certificate) for ca in (signer, trusted)):
         raise StoreError(
-            "the CA that pki.ca names has the subject of the one in force, and one of them has no subject key "
-            "identifier: hosts could not tell them apart",
-            hint="give the new one another subject",
+            "the CA in pki.ca has the same subject as the active CA, and one of them has no subject key "
+            "identifier, so hosts could not tell them apart",
+            hint="give the new CA a different subject",
         )
 
 
-def _is_brought(folder: Path) -> bool:
-    return os.path.lexists(folder / EXTERNAL_CA_FILE)
+def _is_external_ca_dir(directory: Path) -> bool:
+    return os.path.lexists(directory / EXTERNAL_CA_FILE)
 
 
-def _fingerprint(folder: Path) -> str:
-    """That of the CA in the folder of a change. Raises StoreError also if one that was made here lacks its key."""
-    made = None if _is_brought(folder) else key_pairs.load_key_pair(folder, key_pairs.CA_FILES)
-    return fingerprint(_read(folder / EXTERNAL_CA_FILE)) if made is None else made.fingerprint
+def _read_ca_fingerprint(directory: Path) -> str:
+    """Return the fingerprint of the CA in ``directory``, checking that a generated CA still has its key."""
+    pair = None if _is_external_ca_dir(directory) else key_pairs.load_key_pair(directory, key_pairs.CA_FILES)
+    return fingerprint(_read_certificate(directory / EXTERNAL_CA_FILE)) if pair is None else pair.fingerprint
 
 
-def _read(path: Path) -> x509.Certificate:
-    """A certificate that the store keeps in the folder of a change. Raises StoreError."""
+def _read_certificate(path: Path) -> x509.Certificate:
+    """Read a certificate from a CA directory, raising StoreError if it is missing or damaged."""
     with key_pairs.translate_damage_errors(path, key_pairs.restore_hint(path.parent, None)):
         return parse_certificate(read_private_file(path))
 
 
-def _folder_with(store: Path, wanted: str) -> Path:
-    """The folder of the CA with this fingerprint, among those that changes made, the newest first."""
+def _find_rotated_ca_dir(store: Path, ca_fingerprint: str) -> Path:
+    """Return the directory of the rotated CA with the given fingerprint, searching the newest first."""
     with translate_os_errors("read", store):
-        names = [each.name for each in store.iterdir() if _FOLDER.fullmatch(each.name)]
+        names = [entry.name for entry in store.iterdir() if _ROTATED_CA_DIR_PATTERN.fullmatch(entry.name)]
     for name in sorted(names, key=lambda name: -int(name.rpartition("-")[2])):
-        if _fingerprint(store / name) == wanted:
+        if _read_ca_fingerprint(store / name) == ca_fingerprint:
             return store / name
-    message = f"{store} holds no CA with the fingerprint {wanted}, which this cluster has"
+    message = f"{store} does not contain this cluster's CA (fingerprint {ca_fingerprint})"
     raise StoreError(message, hint="restore it from a backup")
 
 
-def _first(store: Path, cluster: Cluster, info: StoreInfo | None) -> CertKeyPair | None:
-    """The CA that the store begins with; None if that is still to be made."""
+def _load_initial_ca(store: Path, cluster: Cluster, info: StoreInfo | None) -> CertKeyPair | None:
+    """Load the store's initial CA, or return None if it has yet to be created."""
     if info is not None:
         require_spec_matches_ca(store, cluster, info, info.ca.fingerprint)
-        return _one(store, cluster, info, info.ca.fingerprint, 0)
+        return _load_ca(store, cluster, info, info.ca.fingerprint, 0)
     if key_pairs.has_leaf_certificates(store):
         raise StoreError(f"{store / STORE_JSON} is missing", hint="restore it from a backup")
-    return _new(cluster, store / key_pairs.CA_DIR)
+    return _load_new_ca(cluster, store / key_pairs.CA_DIR)
 
 
-def _made_here(folder: Path, cluster: Cluster, wanted: str = "") -> CertKeyPair:
-    """The CA that the store has made in ``folder``, also if pki.encryptionAlgorithm has changed since. ``wanted``: its
-    fingerprint, if known. Raises StoreError if bundlegen has not made it so."""
-    found, hint = key_pairs.load_key_pair(folder, key_pairs.CA_FILES), key_pairs.restore_hint(folder, None)
-    if found is None:
-        raise StoreError(f"{folder} is missing", hint=hint)
-    expected = replace(ca_request(cluster), algorithm=key_algorithm(found.certificate.public_key()) or "none")
-    is_another = wanted not in ("", found.fingerprint)
-    wrong = ["is another CA than the one this store was made with"] if is_another else []
-    if wrong := [*wrong, *find_certificate_mismatches(expected, found.certificate, None)]:
-        raise StoreError(f"{folder / key_pairs.CA_FILES[0]} {'; '.join(wrong)}", hint=hint)
-    return found
+def _load_generated_ca(directory: Path, cluster: Cluster, ca_fingerprint: str = "") -> CertKeyPair:
+    """Load and validate a CA that bundlegen generated in ``directory``.
+
+    The CA is accepted even if ``pki.encryptionAlgorithm`` has changed since it was created.
+
+    Raises:
+        StoreError: The CA is missing or damaged, or does not have ``ca_fingerprint`` when one is given.
+    """
+    pair, hint = key_pairs.load_key_pair(directory, key_pairs.CA_FILES), key_pairs.restore_hint(directory, None)
+    if pair is None:
+        raise StoreError(f"{directory} is missing", hint=hint)
+    expected = replace(ca_request(cluster), algorithm=key_algorithm(pair.certificate.public_key()) or "none")
+    is_different = ca_fingerprint not in ("", pair.fingerprint)
+    problems = ["is not the CA that this store was created with"] if is_different else []
+    if problems := [*problems, *find_certificate_mismatches(expected, pair.certificate, None)]:
+        raise StoreError(f"{directory / key_pairs.CA_FILES[0]} {'; '.join(problems)}", hint=hint)
+    return pair
 
 
-def _cross(folder: Path, signer: CertKeyPair, trusted: CertKeyPair | None) -> x509.Certificate:
-    path = folder / CROSS_CERT_FILE
-    found = _read(path)
-    if not has_same_subject_and_key(found, signer.certificate) or (
-        trusted and not is_signed_by(found, trusted.certificate)
+def _load_cross_certificate(directory: Path, signer: CertKeyPair, trusted: CertKeyPair | None) -> x509.Certificate:
+    """Load the cross certificate, and check that it certifies ``signer`` and is signed by ``trusted``."""
+    path = directory / CROSS_CERT_FILE
+    certificate = _read_certificate(path)
+    if not has_same_subject_and_key(certificate, signer.certificate) or (
+        trusted and not is_signed_by(certificate, trusted.certificate)
     ):
-        message = f"{path} is not the new CA {fingerprint(signer.certificate)}, signed by the old one"
-        raise StoreError(message, hint=key_pairs.restore_hint(folder, None))
-    return found
+        message = f"{path} is not a valid cross certificate for the CA {fingerprint(signer.certificate)}"
+        raise StoreError(message, hint=key_pairs.restore_hint(directory, None))
+    return certificate

@@ -1,7 +1,7 @@
-"""What the history of a cluster is written in: changes, withdrawals, and what receipts said. Pure.
+"""The entries of a cluster's history: changes, withdrawals and imported receipts.
 
-``changes.jsonl`` is one JSON object a line and only grows: changes, withdrawals, and what receipts of the hosts said.
-No secret is in it. A change made again has another line with the same number, which then counts.
+``changes.jsonl`` is append-only, holds one JSON object per line and contains no secrets. Rebuilding a change appends a
+line with the same number, which supersedes the earlier one.
 """
 
 from __future__ import annotations
@@ -16,58 +16,68 @@ from bundlegen import layout
 from bundlegen.system.json_model import JsonModel
 
 HISTORY_FORMAT: Final = 2
-"""Of changes. 2: their specifications have fields that versions before 0.3 take for damage."""
+"""The newest format of a change entry. Format 2 has specification fields that 0.2 would report as damage."""
 FIRST_CHANGE_NUMBER: Final = 1
 
-Sum: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
-Name: TypeAlias = Annotated[str, Field(pattern=r"^[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?$")]
-Word: TypeAlias = Annotated[str, Field(pattern=r"^[a-z][a-z-]{0,63}$")]
-Number: TypeAlias = Annotated[int, Field(ge=FIRST_CHANGE_NUMBER, le=1_000_000)]
-Issue: TypeAlias = Annotated[int, Field(ge=0, le=1_000_000)]
-_Told = TypeVar("_Told")
+Sha256: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
+HostName: TypeAlias = Annotated[str, Field(pattern=r"^[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?$")]
+Keyword: TypeAlias = Annotated[str, Field(pattern=r"^[a-z][a-z-]{0,63}$")]
+ChangeNumber: TypeAlias = Annotated[int, Field(ge=FIRST_CHANGE_NUMBER, le=1_000_000)]
+CertGeneration: TypeAlias = Annotated[int, Field(ge=0, le=1_000_000)]
+_Receipt = TypeVar("_Receipt")
 
 
 class StoredMember(JsonModel):
-    """A member and what it was born with, which etcd never looks at again and which therefore stays as it is."""
+    """A member and its bootstrap settings, which etcd reads only once and which therefore never change."""
 
-    name: Name
+    name: HostName
     address: str
     initial_cluster: str
     state: Literal["new", "existing"]
 
 
 class NamedAddress(JsonModel):
-    """A member by name and address."""
+    """The name and address of a member."""
 
-    name: Name
+    name: HostName
     address: str
 
 
 class BundleChecksums(JsonModel):
-    """The bundle of a host. ``files``: the SHA-256 of each file that it places, except keys and certificates; another
-    bundlegen makes other bytes. Empty if that was not written down."""
+    """The checksums of one host's bundle.
 
-    payload_digest: Sum
-    sha256: Sum
-    files: dict[str, Sum] = Field(default_factory=dict)
+    Attributes:
+        files: The SHA-256 checksum of each installed file except keys and certificates. They are recorded because
+            another version of bundlegen may render different bytes. Older entries have none.
+    """
+
+    payload_digest: Sha256
+    sha256: Sha256
+    files: dict[str, Sha256] = Field(default_factory=dict)
 
 
 class Ticket(JsonModel):
-    """What the record of a change prints as the user gave it, and nothing rests on."""
+    """Change ticket details, which the change record prints verbatim and which affect nothing else."""
 
     id: str = ""
     reason: str = ""
     requester: str = ""
-    window: str = Field(default="", description="when the change is to be carried out")
+    window: str = Field(default="", description="The maintenance window.")
 
 
 class Request(JsonModel):
-    """What the user asked for beside the specification, so that the change can be made again.
+    """The command-line options of a change, recorded so that the change can be rebuilt.
 
-    ``operation``: empty: what the specification leads to. ``hosts``: none: all. ``within``: only hosts with a
-    certificate that ends in so many seconds. ``by``: the host that removes members whose hosts are gone. ``now``:
-    another CA in one round. ``snapshot``: its SHA-256. ``split``: in bytes. ``signer``, ``signers``: whose signature
-    images demand.
+    Attributes:
+        operation: The explicitly requested operation. If empty, it follows from the specification.
+        hosts: The selected hosts. If empty, all hosts are selected.
+        within: Select only hosts with a certificate that expires within this many seconds.
+        by: The host that removes members whose machines no longer exist.
+        now: Whether to rotate the CA in a single round.
+        snapshot: The SHA-256 checksum of the snapshot to restore.
+        split: The maximum size of a bundle part, in bytes.
+        signer: The principal whose signature golden images require.
+        signers: The allowed_signers lines for that principal.
     """
 
     operation: str = ""
@@ -88,109 +98,126 @@ class Request(JsonModel):
 
 
 class HistoryHeader(JsonModel):
-    """The first line of a history. So an empty file is always a lost history, never what a killed first build
-    leaves."""
+    """The first line of a history. It ensures that an empty file always means a lost history."""
 
     entry: Literal["begun"] = "begun"
     format: Literal[1] = 1
 
 
 class HistoryEntry(JsonModel):
-    """One change. ``issues``: by host, the number of the issue of its certificates. ``hosts``: who got a bundle.
-    ``token``: empty for the store's. ``cas``: those in force after it: hosts trust the first, the last one signs.
-    ``sums``: the SHA-256 of its SHA256SUMS.
+    """One change in the history.
+
+    Attributes:
+        cas: The fingerprints of the CAs that are active after the change. Hosts trust the first, and the last one signs.
+        issues: The certificate generation of each host.
+        hosts: The hosts that received a bundle, with its checksums.
+        token: The initial cluster token. If empty, the store's token applies.
+        sums: The SHA-256 checksum of the change's SHA256SUMS file.
     """
 
     entry: Literal["change"] = "change"
     format: Literal[1, 2] = 1
-    number: Number
+    number: ChangeNumber
     name: str
-    operation: Word
+    operation: Keyword
     time: AwareDatetime
     bundlegen: str
     spec: dict[str, Any]
     request: Request = Field(alias="options")
     members_before: tuple[NamedAddress, ...]
     members: tuple[StoredMember, ...] = Field(min_length=1)
-    cas: tuple[Sum, ...] = Field(min_length=1)
-    issues: dict[Name, Issue]
-    hosts: dict[Name, BundleChecksums] = Field(min_length=1)
+    cas: tuple[Sha256, ...] = Field(min_length=1)
+    issues: dict[HostName, CertGeneration]
+    hosts: dict[HostName, BundleChecksums] = Field(min_length=1)
     token: str = ""
     sums: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
 
     @property
     def control_planes(self) -> frozenset[str]:
-        """The hosts by name whose API servers use it, as far as its specification names them."""
-        return frozenset(each["name"] for each in self.spec.get("controlPlane", {}).get("hosts", ()))
+        """The names of the control planes in the change's specification."""
+        return frozenset(host["name"] for host in self.spec.get("controlPlane", {}).get("hosts", ()))
 
     @property
     def members_by_name(self) -> Mapping[str, StoredMember]:
-        """Its members by name."""
+        """The members after the change, by name."""
         return {member.name: member for member in self.members}
 
-    def has_any_member(self, places: Iterable[tuple[str, str]]) -> bool:
-        """Whether one of these names and addresses is a member's. Clusters of one name are told apart by that."""
-        return not {(member.name, member.address) for member in self.members}.isdisjoint(places)
+    def has_any_member(self, members: Iterable[tuple[str, str]]) -> bool:
+        """Return whether any of the (name, address) pairs is a member.
+
+        This distinguishes clusters that have the same name.
+        """
+        return not {(member.name, member.address) for member in self.members}.isdisjoint(members)
 
     @property
     def new_members(self) -> frozenset[str]:
-        """The members that came with it."""
-        return frozenset(member.name for member in self.members) - {place.name for place in self.members_before}
+        """The names of the members that the change added."""
+        return frozenset(member.name for member in self.members) - {previous.name for previous in self.members_before}
 
 
 class WithdrawalEntry(JsonModel):
-    """A change was taken back, before any host ran it."""
+    """The withdrawal of a change."""
 
     entry: Literal["withdrawn"] = "withdrawn"
     format: Literal[1] = 1
-    number: Number
+    number: ChangeNumber
     time: AwareDatetime
 
 
 class ReceiptEntry(JsonModel):
-    """What a host's receipt said of a run of its bundle.
+    """The result of running a bundle on a host, imported from a receipt.
 
-    ``undone``: the changes that the run took back; none in a store that is older than the field: then the bundle's own.
-    ``file_digest``: the SHA-256 of the whole receipt, which the next one names as ``previous_receipt_digest``.
+    Attributes:
+        undone: The changes that the run rolled back. Older entries omit this, which means the bundle's own change.
+        file_digest: The SHA-256 checksum of the receipt file. The next receipt has it as ``previous_receipt_digest``.
     """
 
     entry: Literal["receipt"] = "receipt"
     format: Literal[1] = 1
-    number: Number
-    host: Name
-    payload_digest: Sum
-    verb: Word
-    outcome: Word
+    number: ChangeNumber
+    host: HostName
+    payload_digest: Sha256
+    verb: Keyword
+    outcome: Keyword
     exit_code: int
     ended_at: AwareDatetime
-    receipt_digest: Sum
-    undone: tuple[Number, ...] = ()
+    receipt_digest: Sha256
+    undone: tuple[ChangeNumber, ...] = ()
     file_digest: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
-    previous_receipt_digest: Sum | None = None
+    previous_receipt_digest: Sha256 | None = None
 
     def is_evidence_for(self, number: int) -> bool:
-        """Whether the change ``number`` is on the host, or gone, by this run."""
+        """Return whether this run installed or rolled back change ``number``."""
         return number in (self.number, *self.undone) and not is_no_op_run(self.verb, self.outcome)
 
 
 def is_no_op_run(verb: str, outcome: str) -> bool:
-    """Whether a run left what was there: it failed and was taken back, only stopped etcd, or undid a repair alone."""
+    """Return whether a run left the installed change as it was.
+
+    That is the case if a failed install was rolled back, if etcd was only stopped, or if only a repair was rolled back.
+    """
     return (verb, outcome) == ("install", "rolled-back") or outcome in ("stopped", "repair-undone")
 
 
-def order_receipts(receipts: Iterable[_Told], link: Callable[[_Told], tuple[Any, str, str | None]]) -> list[_Told]:
-    """Receipts by the host's clock, but each after the one that it follows: the clock may have been ahead. ``link``:
-    its moment, its SHA-256, and that of the one before."""
-    dated = sorted(receipts, key=lambda each: link(each)[0])
-    # by the digest of those that have no place yet
-    followers: dict[str, list[_Told]] = {link(each)[1]: [] for each in dated}
-    ordered: list[_Told] = []
-    for each in dated:
-        previous = link(each)[2]
+def order_receipts(
+    receipts: Iterable[_Receipt], link: Callable[[_Receipt], tuple[Any, str, str | None]]
+) -> list[_Receipt]:
+    """Sort receipts by time, but place each one after its predecessor in case the host's clock was ahead.
+
+    Args:
+        receipts: The receipts, in any order.
+        link: Returns a receipt's time, its checksum and the checksum of its predecessor.
+    """
+    dated = sorted(receipts, key=lambda receipt: link(receipt)[0])
+    # Maps the checksum of each receipt that is not placed yet to the receipts that are waiting for it.
+    followers: dict[str, list[_Receipt]] = {link(receipt)[1]: [] for receipt in dated}
+    ordered: list[_Receipt] = []
+    for receipt in dated:
+        previous = link(receipt)[2]
         if previous in followers:
-            followers[previous].append(each)
+            followers[previous].append(receipt)
             continue
-        ready = [each]
+        ready = [receipt]
         while ready:
             ordered.append(ready.pop(0))
             ready = followers.pop(link(ordered[-1])[1], []) + ready
@@ -201,14 +228,14 @@ HistoryLine: TypeAlias = HistoryEntry | WithdrawalEntry | ReceiptEntry
 
 
 @cache
-def _entry() -> TypeAdapter[HistoryLine | HistoryHeader]:
+def _line_adapter() -> TypeAdapter[HistoryLine | HistoryHeader]:
     return TypeAdapter(Annotated[HistoryLine | HistoryHeader, Field(discriminator="entry")])
 
 
 def parse_history_line(line: bytes) -> HistoryLine | HistoryHeader | None:
-    """The entry in a line; None for anything else. Also a change whose name is not that of its number."""
+    """Parse one line of the history. Return None if it is invalid or a change's name and number disagree."""
     try:
-        entry = _entry().validate_json(line)
+        entry = _line_adapter().validate_json(line)
     except ValidationError:
         return None
     if isinstance(entry, HistoryEntry) and entry.name != layout.change_name(entry.number, entry.operation):
@@ -217,5 +244,5 @@ def parse_history_line(line: bytes) -> HistoryLine | HistoryHeader | None:
 
 
 def serialize_history_line(entry: HistoryLine | HistoryHeader) -> dict[str, Any]:
-    """The entry as it is written."""
+    """Convert an entry to the JSON object that is written to the history."""
     return entry.model_dump(mode="json", by_alias=True)

@@ -1,4 +1,4 @@
-"""The history of a cluster: which changes are in force, and what hosts have run, as far as it is known. Pure."""
+"""Queries on a cluster's history: the active changes, and which hosts are known to have run them."""
 
 from __future__ import annotations
 
@@ -23,111 +23,127 @@ _UNDONE: Final = frozenset({"rolled-back", "uninstalled"})
 
 @dataclass(frozen=True)
 class History:
-    """All that is known, in the order in which it was written. ``missing``: there are certificates and no history, as
-    in a store of bundlegen 0.1."""
+    """The entries of a cluster's history, in the order in which they were written.
+
+    Attributes:
+        is_legacy_store: Whether the store has certificates but no history, as written by bundlegen 0.1.
+    """
 
     entries: tuple[HistoryLine, ...] = ()
     is_legacy_store: bool = False
 
     @property
     def changes(self) -> tuple[HistoryEntry, ...]:
-        """The changes in force, by number."""
-        found: dict[int, HistoryEntry] = {}
+        """The changes that have not been withdrawn, in numerical order."""
+        by_number: dict[int, HistoryEntry] = {}
         for entry in self.entries:
             if isinstance(entry, HistoryEntry):
-                found[entry.number] = entry
+                by_number[entry.number] = entry
             elif isinstance(entry, WithdrawalEntry):
-                found.pop(entry.number, None)
-        return tuple(found[number] for number in sorted(found))
+                by_number.pop(entry.number, None)
+        return tuple(by_number[number] for number in sorted(by_number))
 
     @property
     def latest(self) -> HistoryEntry | None:
-        """The change that says how the cluster is to be; None before the first."""
+        """The newest active change, which defines the cluster's desired state, or None if there is none."""
         return self.changes[-1] if self.changes else None
 
     @property
     def next_number(self) -> int:
-        """The number of a change that is new: none is ever used twice, also not of one that was withdrawn."""
+        """The number of the next change. Numbers are never reused, even after a withdrawal."""
         return max((entry.number for entry in self.entries), default=FIRST_CHANGE_NUMBER - 1) + 1
 
     @property
     def last_withdrawn(self) -> HistoryEntry | None:
-        """The change that was taken back last; None if another was made since. Receipts may have come meanwhile."""
-        last = next((each for each in reversed(self.entries) if not isinstance(each, ReceiptEntry)), None)
+        """The most recently withdrawn change, or None if another change has been built since."""
+        last = next((entry for entry in reversed(self.entries) if not isinstance(entry, ReceiptEntry)), None)
         return self.find_by_number(last.number) if isinstance(last, WithdrawalEntry) else None
 
     def find_by_number(self, number: int) -> HistoryEntry | None:
-        """The change of this number as it was made last, also if it was withdrawn."""
-        changes = (each for each in reversed(self.entries) if isinstance(each, HistoryEntry))
+        """Return the latest build of change ``number``, even if it was withdrawn."""
+        changes = (entry for entry in reversed(self.entries) if isinstance(entry, HistoryEntry))
         return next((change for change in changes if change.number == number), None)
 
     def find_by_name(self, name: str) -> HistoryEntry | None:
-        """The change in force that is called ``name``."""
+        """Return the active change with this name, or None."""
         return next((change for change in self.changes if change.name == name), None)
 
     def is_withdrawn(self, name: str) -> bool:
-        """Whether a change of this name was taken back."""
-        made = (self.find_by_number(each.number) for each in self.entries if isinstance(each, WithdrawalEntry))
-        return any(change is not None and change.name == name for change in made)
+        """Return whether a change with this name was withdrawn."""
+        withdrawn = (self.find_by_number(entry.number) for entry in self.entries if isinstance(entry, WithdrawalEntry))
+        return any(change is not None and change.name == name for change in withdrawn)
 
     def before_change(self, number: int) -> History:
-        """The history as it was when the change ``number`` was made last, receipts included. The same line again only
-        says that it counts again."""
-        made = self.find_by_number(number)
-        earlier = self.entries if made is None else self.entries[: self.entries.index(made)]
+        """Return the history, including receipts, as it was when change ``number`` was last built.
+
+        A repeated identical line only reinstates a withdrawn change, so the first occurrence is used.
+        """
+        change = self.find_by_number(number)
+        earlier = self.entries if change is None else self.entries[: self.entries.index(change)]
         return History(tuple(entry for entry in earlier if entry.number < number))
 
     def hosts_that_ran(self, change: HistoryEntry) -> tuple[str, ...]:
-        """The hosts that have run the change and not undone it, as far as receipts are known."""
-        last = {each.host: each for each in self._receipts if each.is_evidence_for(change.number)}
+        """Return the hosts whose receipts show that they ran the change and did not roll it back."""
+        last = {entry.host: entry for entry in self._receipts if entry.is_evidence_for(change.number)}
         return tuple(host for host in change.hosts if host in last and last[host].outcome not in _UNDONE)
 
     @cached_property
     def _receipts(self) -> list[ReceiptEntry]:
-        """As one came after the other, whenever they were taken in."""
-        found = (entry for entry in self.entries if isinstance(entry, ReceiptEntry))
-        return order_receipts(found, lambda each: (each.ended_at, each.file_digest, each.previous_receipt_digest))
+        """The receipts in the order of the runs, regardless of when they were imported."""
+        receipts = (entry for entry in self.entries if isinstance(entry, ReceiptEntry))
+        return order_receipts(
+            receipts, lambda entry: (entry.ended_at, entry.file_digest, entry.previous_receipt_digest)
+        )
 
     @property
     def possibly_running_members(self) -> tuple[NamedAddress, ...]:
-        """Members that a change took out, or a restore left behind, and that may run on: no receipt says otherwise."""
+        """Former members that may still be running.
+
+        They were removed, or left behind by a restore, but no receipt confirms it.
+        """
         return self._former_members(())
 
     @property
     def possibly_listed_members(self) -> tuple[NamedAddress, ...]:
-        """Members that etcd may still list though no specification has them: those, and new ones of a withdrawn change
-        that had run."""
-        counting = {change.number for change in self.changes}
-        numbers = {each.number for each in self.entries if isinstance(each, WithdrawalEntry)} - counting
-        made = [change for change in map(self.find_by_number, numbers) if change is not None]
-        return self._former_members([change for change in made if change.members_before])
+        """Members that etcd may still list although they are no longer in the specification.
+
+        These are the possibly running members, plus any members added by a change that was later withdrawn.
+        """
+        active_numbers = {change.number for change in self.changes}
+        numbers = {entry.number for entry in self.entries if isinstance(entry, WithdrawalEntry)} - active_numbers
+        withdrawn = [change for change in map(self.find_by_number, numbers) if change is not None]
+        return self._former_members([change for change in withdrawn if change.members_before])
 
     def _former_members(self, withdrawn: Collection[HistoryEntry]) -> tuple[NamedAddress, ...]:
-        found: dict[str, NamedAddress] = {}
-        for change in sorted((*self.changes, *withdrawn), key=lambda each: each.number):
+        """Return former members whose removal is unconfirmed, including those that ``withdrawn`` changes added."""
+        candidates: dict[str, NamedAddress] = {}
+        for change in sorted((*self.changes, *withdrawn), key=lambda item: item.number):
             if change in withdrawn:
-                found |= {
-                    each.name: NamedAddress(name=each.name, address=each.address)
-                    for each in change.members
-                    if each.name in change.new_members
+                candidates |= {
+                    item.name: NamedAddress(name=item.name, address=item.address)
+                    for item in change.members
+                    if item.name in change.new_members
                 }
                 continue
             ran = self.hosts_that_ran(change)
-            for place in change.members_before:
-                # its own bundle takes it out, or another host's; and members are restored only when all have stopped
-                if place.name in ran or change.request.by in ran or (change.request.snapshot and ran):
-                    found.pop(place.name, None)
+            for previous in change.members_before:
+                # A member is removed by its own bundle or by the --by host. A restore runs only after all old members
+                # have stopped.
+                if previous.name in ran or change.request.by in ran or (change.request.snapshot and ran):
+                    candidates.pop(previous.name, None)
                 else:
-                    found[place.name] = place
+                    candidates[previous.name] = previous
             for member in change.members:
-                found.pop(member.name, None)
+                candidates.pop(member.name, None)
         addresses = {member.address for member in self.changes[-1].members} if self.changes else set()
-        return tuple(place for place in found.values() if place.address not in addresses)
+        return tuple(previous for previous in candidates.values() if previous.address not in addresses)
 
     @property
     def members_trusting_previous_ca(self) -> tuple[str, ...]:
-        """The members that may still trust the CA before the one in force: no receipt says that they ran the second
-        round, or a later change."""
+        """Members that may still trust only the previous CA.
+
+        No receipt shows that they ran the second round of the CA rotation or a later change.
+        """
         changes = self.changes
         if not changes or len(changes[-1].cas) != 1:
             return ()
@@ -138,36 +154,41 @@ class History:
         return tuple(member.name for member in changes[-1].members if member.name not in ran)
 
     def has_receipt(self, receipt_digest: str) -> bool:
-        """Whether the receipt was taken in already."""
+        """Return whether the receipt has already been imported."""
         return any(isinstance(entry, ReceiptEntry) and entry.receipt_digest == receipt_digest for entry in self.entries)
 
     def latest_change_for(self, host: str) -> HistoryEntry | None:
-        """The newest change in force that had a bundle for ``host``; None for one that is not of the cluster now."""
-        return next(self._of_host(host), None)
+        """Return the newest active change with a bundle for ``host``, or None if it is not in the cluster."""
+        return next(self._changes_for_host(host), None)
 
     def next_cert_generation(self, host: str) -> int:
-        """The number of an issue that no change has used for ``host``, also none that was withdrawn."""
+        """Return the host's next unused certificate generation, counting withdrawn changes too."""
         used = [
             entry.issues[host] for entry in self.entries if isinstance(entry, HistoryEntry) and host in entry.issues
         ]
         return max(used, default=-1) + 1
 
     def required_change_for(self, host: str, can_be_skipped: Callable[[str], bool]) -> HistoryEntry | None:
-        """The newest change that the member ``host`` must have run, because no later bundle includes it.
+        """Return the newest change that ``host`` must have run because no later bundle includes it.
 
-        ``can_be_skipped``: whether a later bundle includes an operation; never the change that made ``host`` a member,
-        or in which it removes others.
+        The change that added the host, or in which it removes other members, can never be skipped.
+
+        Args:
+            host: The name of a member.
+            can_be_skipped: Returns whether later bundles include the effect of the named operation.
         """
         needed = (
-            each
-            for each in self._of_host(host)
-            if host in each.new_members or host == each.request.by or not can_be_skipped(each.operation)
+            change
+            for change in self._changes_for_host(host)
+            if host in change.new_members or host == change.request.by or not can_be_skipped(change.operation)
         )
         return next(needed, None)
 
-    def _of_host(self, host: str) -> Iterator[HistoryEntry]:
-        """The changes in force that had a bundle for ``host``, newest first, back to where it was not of the cluster.
-        The change that removed it need not have had one."""
+    def _changes_for_host(self, host: str) -> Iterator[HistoryEntry]:
+        """Yield the active changes with a bundle for ``host``, newest first, since it last joined the cluster.
+
+        Membership ends the search, because the change that removed the host may not have had a bundle for it.
+        """
         for change in reversed(self.changes):
             if host not in change.members_by_name and host not in change.control_planes:
                 return

@@ -1,4 +1,4 @@
-"""``changes.jsonl``: the history of a cluster on disk, beside its keys."""
+"""Reading and writing of ``changes.jsonl``, the history file in a store."""
 
 from __future__ import annotations
 
@@ -22,39 +22,42 @@ from bundlegen.store.history import History
 from bundlegen.store.private_files import STORE_JSON, read_private_file, sync_filesystem, translate_os_errors
 
 HISTORY_FILE: Final = "changes.jsonl"
-_BACKUP: Final = "restore it from a backup"
+_RESTORE_HINT: Final = "restore it from a backup"
 
 
 def load_history(store: Path) -> History:
-    """The history in the store at this path, without an unfinished last line, which a crash leaves.
+    """Load a store's history, ignoring an incomplete last line left by a crash.
 
-    Raises StoreError if it is damaged or lost: a cluster that exists must not be created again.
+    Raises:
+        StoreError: The history is damaged or lost. Treating it as empty could bootstrap an existing cluster again.
     """
     path = store / HISTORY_FILE
     try:
         content = read_private_file(path)
     except FileNotFoundError:
-        about = store_json.load_store_info(store / STORE_JSON, store.name)
-        if about is not None and about.has_history:
-            raise StoreError(f"{path} is missing, though the cluster has had changes", hint=_BACKUP) from None
+        info = store_json.load_store_info(store / STORE_JSON, store.name)
+        if info is not None and info.has_history:
+            raise StoreError(
+                f"{path} is missing, but changes have been built for this cluster", hint=_RESTORE_HINT
+            ) from None
         return History(is_legacy_store=key_pairs.has_leaf_certificates(store))
     lines = content.split(b"\n")[:-1]
     if not lines and (key_pairs.has_leaf_certificates(store) or os.path.lexists(store / STORE_JSON)):
-        raise StoreError(f"{path} holds no change, though the cluster has had some", hint=_BACKUP)
+        raise StoreError(f"{path} is empty, but changes have been built for this cluster", hint=_RESTORE_HINT)
     entries = []
     for number, line in enumerate(lines, start=1):
         entry = parse_history_line(line)
         if entry is None:
-            if _is_newer(line):
-                raise StoreError(f"{path}:{number} was written by a newer bundlegen", hint="use that one")
-            raise StoreError(f"{path}:{number} is damaged", hint=_BACKUP)
+            if _has_newer_format(line):
+                raise StoreError(f"{path}:{number} was written by a newer bundlegen", hint="upgrade bundlegen")
+            raise StoreError(f"{path}:{number} is damaged", hint=_RESTORE_HINT)
         if not isinstance(entry, HistoryHeader):
             entries.append(entry)
     return History(tuple(entries))
 
 
 def begin_history(store: Path) -> None:
-    """Let the history begin, unless it has begun; only before anything is issued. Raises as :func:`append`."""
+    """Write the history's header line if it is missing. Call this before issuing any certificate."""
     with suppress(FileNotFoundError):
         if b"\n" in read_private_file(store / HISTORY_FILE):
             return
@@ -62,23 +65,27 @@ def begin_history(store: Path) -> None:
 
 
 def is_empty_history(path: Path) -> bool:
-    """Whether the file at ``path`` says no more than that a history begins."""
+    """Return whether a history file contains nothing but its header."""
     return all(isinstance(parse_history_line(line), HistoryHeader) for line in path.read_bytes().split(b"\n")[:-1])
 
 
 def append_history(store: Path, entries: Iterable[HistoryLine | HistoryHeader]) -> None:
-    """Add entries, all or none, and make them durable. Needs the store's lock. Raises OutputError if there is no space,
-    else StoreError."""
+    """Append entries to the history atomically and durably. The caller must hold the store's lock.
+
+    Raises:
+        OutputError: The disk is full.
+        StoreError: The file cannot be written for another reason.
+    """
     path = store / HISTORY_FILE
     ledger.append_json_lines(path, (serialize_history_line(entry) for entry in entries))
     with translate_os_errors("write", path):
         sync_filesystem(store)
 
 
-def _is_newer(line: bytes) -> bool:
+def _has_newer_format(line: bytes) -> bool:
     try:
-        found = json.loads(line)
+        data = json.loads(line)
     except ValueError:
         return False
-    number = found.get("format") if isinstance(found, dict) else None
+    number = data.get("format") if isinstance(data, dict) else None
     return isinstance(number, int) and number > HISTORY_FORMAT

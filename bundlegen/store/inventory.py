@@ -1,4 +1,4 @@
-"""What a store has of the certificates that are needed. Reads only: the caller decides whether any are issued."""
+"""A read-only comparison of the certificates that a store has with those that a change needs."""
 
 from __future__ import annotations
 
@@ -27,11 +27,15 @@ EXPIRY_WARNING_PERIOD: Final = timedelta(days=30)
 
 
 class StoreInventory(NamedTuple):
-    """What a store has of ``needs``. ``info``, ``signer``: None if they are still to be made.
+    """The required certificates that a store already has.
 
-    ``trusted``: the CA that hosts trust; ``cross``: the cross certificate, if that is not the signer. ``found``: what
-    fits, in the order of ``requests``. ``ca_is_new``: a CA was brought along for this change, and the store does not
-    have it yet.
+    Attributes:
+        info: The content of store.json, or None for a new store.
+        trusted: The CA that hosts trust, or None if it has yet to be created.
+        signer: The CA that signs, or None if it has yet to be created.
+        cross: The cross certificate, if the signing CA is not trusted everywhere yet.
+        existing_pairs: The stored key pairs that match a request, in the order of ``requests``.
+        ca_is_new: Whether the change introduces a CA that the store has not recorded yet.
     """
 
     required: RequiredCertificates
@@ -47,95 +51,119 @@ class StoreInventory(NamedTuple):
 
     @property
     def missing(self) -> tuple[CertRequest, ...]:
-        """What has to be issued, in order, except the CA; nothing for a host that gets no bundle: the store would take
-        it for what that host has."""
+        """The leaf certificates that must be issued, in order.
+
+        Hosts without a bundle are left out: the store would otherwise assume that they have the new certificates.
+        """
         return tuple(
-            each for each in self.requests if each not in self.existing_pairs and self.required.has_bundle(each)
+            request
+            for request in self.requests
+            if request not in self.existing_pairs and self.required.has_bundle(request)
         )
 
 
-def load_inventory(store: Path, needs: RequiredCertificates, now: datetime, *, expired: bool = False) -> StoreInventory:
-    """What the store at this path has, checked; nothing if it is not there. ``expired``: with what has expired.
+def load_inventory(
+    store: Path, required: RequiredCertificates, now: datetime, *, expired: bool = False
+) -> StoreInventory:
+    """Load and validate the required certificates from a store, which need not exist yet.
 
-    Raises StoreError if it is damaged, in conflict with the specification, or, without ``expired``, if a certificate
-    has expired that a host with a bundle needs.
+    Args:
+        store: The store's directory.
+        required: The certificates to look for.
+        now: The time at which validity is checked.
+        expired: Whether to accept expired certificates.
+
+    Raises:
+        StoreError: The store is damaged or conflicts with the specification, or a host that gets a bundle needs a
+            certificate that has expired.
     """
-    cluster, cas = needs.cluster, needs.cas
+    cluster, cas = required.cluster, required.cas
     info = store_json.load_store_info(store / STORE_JSON, cluster.name)
     trusted, signer, cross = authorities.load_active_cas(store, cluster, info, cas)
     if cas.new_ca_number and trusted is not None and trusted != signer:
-        # it is to sign the cross certificate of the one that is made
-        external_ca.require_ca_valid_at(trusted.certificate, "in force", now)
-    past = ledger.load_ledger(store / LEDGER_FILE)
-    is_record_empty = not past.fingerprints and not past.warnings
-    if is_record_empty and (os.path.lexists(store / key_pairs.CA_DIR) or key_pairs.has_leaf_certificates(store)):
-        # An entry is written before its certificate appears.
-        message = f"{store / LEDGER_FILE} is empty or missing, and the store has certificates"
+        # The trusted CA must be valid, because it signs the cross certificate of the new CA.
+        external_ca.require_ca_valid_at(trusted.certificate, "that hosts trust", now)
+    ledger_contents = ledger.load_ledger(store / LEDGER_FILE)
+    is_ledger_empty = not ledger_contents.fingerprints and not ledger_contents.warnings
+    if is_ledger_empty and (os.path.lexists(store / key_pairs.CA_DIR) or key_pairs.has_leaf_certificates(store)):
+        # Ledger entries are written before their certificates, so a crash cannot cause this.
+        message = f"{store / LEDGER_FILE} is empty or missing, but the store contains certificates"
         raise StoreError(message, hint="restore it from a backup")
-    contents = StoreInventory(needs, needs.requests, info, past, past.warnings, trusted, signer)
+    inventory = StoreInventory(
+        required, required.requests, info, ledger_contents, ledger_contents.warnings, trusted, signer
+    )
     if signer is None:
-        return contents
+        return inventory
     if not expired:
-        brought = cluster.pki.ca_files
-        place = str(store / key_pairs.CA_DIR / key_pairs.CA_FILES[0]) if brought is None else brought.certificate
-        external_ca.require_ca_valid_at(signer.certificate, place, now)
-    damage: list[StoreError] = []
-    found = key_pairs.load_leaf_pairs(store, contents.requests, signer.certificate, damage)
-    for request, pair in found.items():
-        if not expired and needs.has_bundle(request) and now > pair.certificate.not_valid_after_utc:
-            damage.append(_expired(key_pairs.leaf_dir(store, request, signer.certificate), request, pair))
-    key_pairs.raise_store_errors(damage)
-    return contents._replace(
-        warnings=(*past.warnings, *_ca_warnings(cluster, signer, info), *_expiry_warnings(found, signer, now)),
+        external = cluster.pki.ca_files
+        ca_path = str(store / key_pairs.CA_DIR / key_pairs.CA_FILES[0]) if external is None else external.certificate
+        external_ca.require_ca_valid_at(signer.certificate, ca_path, now)
+    errors: list[StoreError] = []
+    pairs = key_pairs.load_leaf_pairs(store, inventory.requests, signer.certificate, errors)
+    for request, pair in pairs.items():
+        if not expired and required.has_bundle(request) and now > pair.certificate.not_valid_after_utc:
+            errors.append(_expired_error(key_pairs.leaf_dir(store, request, signer.certificate), request, pair))
+    key_pairs.raise_store_errors(errors)
+    return inventory._replace(
+        warnings=(
+            *ledger_contents.warnings,
+            *_ca_warnings(cluster, signer, info),
+            *_expiry_warnings(pairs, signer, now),
+        ),
         cross=cross if cross is not None and now < cross.not_valid_after_utc else None,
-        existing_pairs=found,
+        existing_pairs=pairs,
         ca_is_new=bool(cas.new_ca_number) and not os.path.lexists(authorities.rotated_ca_dir(store, cas.new_ca_number)),
     )
 
 
-def _expired(folder: Path, request: CertRequest, pair: CertKeyPair) -> StoreError:
+def _expired_error(directory: Path, request: CertRequest, pair: CertKeyPair) -> StoreError:
+    expiry = format_timestamp(pair.certificate.not_valid_after_utc)
     return StoreError(
-        f"{folder / key_pairs.LEAF_FILES[0]} ({request.label}) expired on {format_timestamp(pair.certificate.not_valid_after_utc)}",
-        hint="new ones are made by: bundlegen renew SPEC; if that was edited, put it back until then",
+        f"{directory / key_pairs.LEAF_FILES[0]} ({request.label}) expired on {expiry}",
+        hint="revert any pending edits to the specification, then run: bundlegen renew SPEC",
     )
 
 
 def _ca_warnings(cluster: Cluster, signer: CertKeyPair, info: StoreInfo | None) -> list[str]:
-    """What the specification asks of the CA that the store's CA, which is never replaced, is not."""
+    """Return warnings for CA settings in the specification that the existing CA does not match."""
     if cluster.pki.ca_files is not None:
         return []
-    asked = ca_request(cluster)
-    kept = "; the store's CA is kept, because replacing it would cut off every host"
+    requested = ca_request(cluster)
+    consequence = "; the existing CA is kept, because replacing it would disconnect every host"
     warnings = []
     algorithm = key_algorithm(signer.certificate.public_key())
-    if algorithm != asked.algorithm:
-        warnings.append(f"{ETCD_CA} is {algorithm}, not {asked.algorithm} as pki.encryptionAlgorithm asks{kept}")
-    if info is not None and info.ca.validity not in (None, int(asked.validity.total_seconds())):
+    if algorithm != requested.algorithm:
+        warnings.append(
+            f"{ETCD_CA} uses {algorithm}, but pki.encryptionAlgorithm is {requested.algorithm}{consequence}"
+        )
+    if info is not None and info.ca.validity not in (None, int(requested.validity.total_seconds())):
         end = format_timestamp(signer.certificate.not_valid_after_utc)
-        warnings.append(f"{ETCD_CA} is valid until {end}, not as long as pki.caCertificateValidityPeriod asks{kept}")
+        warnings.append(
+            f"{ETCD_CA} expires on {end}, which does not match pki.caCertificateValidityPeriod{consequence}"
+        )
     return warnings
 
 
-def _expiry_warnings(found: Mapping[CertRequest, CertKeyPair], signer: CertKeyPair, now: datetime) -> list[str]:
+def _expiry_warnings(pairs: Mapping[CertRequest, CertKeyPair], signer: CertKeyPair, now: datetime) -> list[str]:
+    """Return warnings for certificates that expire soon, have expired or are not valid yet."""
     warnings = []
-    ends = sorted((pair.certificate.not_valid_after_utc, request.label) for request, pair in found.items())
-    if soon := [each for each in ends if each[0] - now < EXPIRY_WARNING_PERIOD]:
+    expiries = sorted((pair.certificate.not_valid_after_utc, request.label) for request, pair in pairs.items())
+    if soon := [expiry for expiry in expiries if expiry[0] - now < EXPIRY_WARNING_PERIOD]:
         end, label = soon[0]
-        many = f"{len(soon)} certificates expire" if len(soon) > 1 else "a certificate expires"
-        when = (
-            f"within {EXPIRY_WARNING_PERIOD.days} days"
-            if end > now
-            else "or have expired"
-            if len(soon) > 1
-            else "or has expired"
-        )
-        warnings.append(f"{many} {when}, first {label} on {format_timestamp(end)}")
+        if len(soon) == 1:
+            verb = "expires" if end > now else "expired"
+            warnings.append(f"the certificate {label} {verb} on {format_timestamp(end)}")
+        else:
+            verb = "expire" if end > now else "have expired or expire"
+            warnings.append(
+                f"{len(soon)} certificates {verb} within {EXPIRY_WARNING_PERIOD.days} days; "
+                f"the earliest is {label} on {format_timestamp(end)}"
+            )
     if signer.certificate.not_valid_after_utc - now < EXPIRY_WARNING_PERIOD:
-        warnings.append(
-            f"the CA expires within {EXPIRY_WARNING_PERIOD.days} days, on {format_timestamp(signer.certificate.not_valid_after_utc)}"
-        )
-    early = max((pair.certificate.not_valid_before_utc for pair in found.values()), default=now)
-    if early > now:
-        clock = f"this machine's clock says {format_timestamp(now)}"
-        warnings.append(f"some certificates are not valid before {format_timestamp(early)}; {clock}")
+        ca_expiry = format_timestamp(signer.certificate.not_valid_after_utc)
+        warnings.append(f"the CA expires within {EXPIRY_WARNING_PERIOD.days} days, on {ca_expiry}")
+    latest_start = max((pair.certificate.not_valid_before_utc for pair in pairs.values()), default=now)
+    if latest_start > now:
+        clock = f"this machine's clock reads {format_timestamp(now)}"
+        warnings.append(f"some certificates are not valid before {format_timestamp(latest_start)}; {clock}")
     return warnings

@@ -1,4 +1,4 @@
-"""New pairs for a store: which ones it lacks, and how they are issued, put in their places and noted in the record."""
+"""Issuance of the certificates that a store lacks."""
 
 from __future__ import annotations
 
@@ -34,54 +34,72 @@ from bundlegen.store.store_json import InitialCa, StoreInfo
 from bundlegen.system.text import format_timestamp
 
 IssuanceProgress: TypeAlias = Callable[[int, int], None]
-"""Called with how many of the new certificates are made, and how many there will be."""
+"""A progress callback that receives the number of certificates issued so far and the total."""
 
 
 class MissingCertificates(NamedTuple):
-    """What a store has to issue; None for a CA or a cross certificate that it has, or that is not needed."""
+    """The certificates to issue. ``ca`` and ``cross`` are None if they exist or are not needed."""
 
     ca: CertRequest | None
     cross: CertRequest | None
     leaves: tuple[CertRequest, ...]
 
 
-def find_missing_certificates(before: StoreInventory, now: datetime, today: datetime) -> MissingCertificates:
-    """What has to be issued ``now``. Raises UsageError if it would have ended before ``today``, StoreError if it would
-    outlive its CA."""
-    cluster, cas = before.required.cluster, before.required.cas
-    ca = ca_request(cluster, cas.new_ca_number) if before.signer is None else None
-    for request in (ca, *before.missing):
+def find_missing_certificates(inventory: StoreInventory, now: datetime, today: datetime) -> MissingCertificates:
+    """Determine which certificates must be issued, and check that their dates would be usable.
+
+    Args:
+        inventory: The current content of the store.
+        now: The time of issuance, which SOURCE_DATE_EPOCH can override.
+        today: The actual current time.
+
+    Raises:
+        UsageError: A certificate would already be expired.
+        StoreError: A certificate would outlive its CA.
+    """
+    cluster, cas = inventory.required.cluster, inventory.required.cas
+    ca = ca_request(cluster, cas.new_ca_number) if inventory.signer is None else None
+    for request in (ca, *inventory.missing):
         if request is not None and (end := validity_window(request, now)[1]) <= today:
             raise UsageError(
-                f"{request.label} would have expired already: dated {format_timestamp(now)}, it ends {format_timestamp(end)}",
-                hint="SOURCE_DATE_EPOCH gives that date: unset it",
+                f"{request.label} would already be expired: if issued on {format_timestamp(now)}, "
+                f"it expires on {format_timestamp(end)}",
+                hint="that date comes from the environment; run: unset SOURCE_DATE_EPOCH",
             )
-    for request in before.missing:
-        validity_window(request, now, None if before.signer is None else before.signer.certificate)
-    needs_cross = cas.new_ca_number and before.cross is None and before.trusted not in (None, before.signer)
-    return MissingCertificates(ca, _cross_request(before, now) if needs_cross else None, before.missing)
+    for request in inventory.missing:
+        validity_window(request, now, None if inventory.signer is None else inventory.signer.certificate)
+    needs_cross = cas.new_ca_number and inventory.cross is None and inventory.trusted not in (None, inventory.signer)
+    return MissingCertificates(ca, _cross_request(inventory, now) if needs_cross else None, inventory.missing)
 
 
-def _cross_request(before: StoreInventory, now: datetime) -> CertRequest:
-    """The request for the cross certificate of the CA that comes with the change. It outlives neither CA."""
-    cluster = before.required.cluster
-    asked = cross_request(cluster, before.required.cas.new_ca_number, cluster.pki.ca_certificate_validity_period)
-    cas = [each.certificate for each in (before.trusted, before.signer) if each is not None]
+def _cross_request(inventory: StoreInventory, now: datetime) -> CertRequest:
+    """Return the request for the new CA's cross certificate, which must not outlive either CA."""
+    cluster = inventory.required.cluster
+    request = cross_request(cluster, inventory.required.cas.new_ca_number, cluster.pki.ca_certificate_validity_period)
+    cas = [item.certificate for item in (inventory.trusted, inventory.signer) if item is not None]
     if cluster.pki.ca_files is not None:
-        brought = cas[-1]
-        names = brought.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
-        name = str(names[0].value) if names else brought.subject.rfc4514_string()
-        algorithm = key_algorithm(brought.public_key()) or asked.algorithm
-        asked = replace(asked, common_name=name, dns_names=(), algorithm=algorithm)
-    left = min(each.not_valid_after_utc for each in cas) - now.replace(microsecond=0)
-    return replace(asked, validity=min(asked.validity, left))
+        external = cas[-1]
+        names = external.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
+        name = str(names[0].value) if names else external.subject.rfc4514_string()
+        algorithm = key_algorithm(external.public_key()) or request.algorithm
+        request = replace(request, common_name=name, dns_names=(), algorithm=algorithm)
+    remaining = min(item.not_valid_after_utc for item in cas) - now.replace(microsecond=0)
+    return replace(request, validity=min(request.validity, remaining))
 
 
 class CertificateIssuer(NamedTuple):
-    """What one run issues for the store at ``path``, dated ``now``: ``before`` is what that has."""
+    """The issuer of one build's certificates.
+
+    Attributes:
+        path: The store's directory.
+        inventory: The content of the store before the build.
+        now: The time of issuance.
+        new_files: Collects the files to add to the store.
+        ledger: Collects the entries to add to the ledger.
+    """
 
     path: Path
-    before: StoreInventory
+    inventory: StoreInventory
     now: datetime
     new_files: StagedFiles
     ledger: LedgerUpdate
@@ -89,67 +107,83 @@ class CertificateIssuer(NamedTuple):
     def issue_certificates(
         self, missing: MissingCertificates, jobs: int | None, progress: IssuanceProgress
     ) -> tuple[CertKeyPair, StoreInfo, dict[CertRequest, CertKeyPair]]:
-        """The CA that signs, what the store says of itself, and the new pairs of hosts; none is in its place yet."""
-        before, made = self.before, dict[CertRequest, CertKeyPair]()
-        algorithms = [each.algorithm for each in (missing.ca, *missing.leaves) if each is not None]
+        """Issue the missing certificates and stage their files, without committing them.
+
+        Returns:
+            The signing CA, the store's metadata and the new leaf key pairs.
+        """
+        inventory, issued = self.inventory, dict[CertRequest, CertKeyPair]()
+        algorithms = [item.algorithm for item in (missing.ca, *missing.leaves) if item is not None]
         with closing(generate_keys(algorithms, jobs)) as keys:
-            signer, cross = self._signer(missing, keys)
-            info = before.info or self._describe(signer)
-            if before.info is None:
+            signer, cross = self._ensure_signer(missing, keys)
+            info = inventory.info or self._create_store_info(signer)
+            if inventory.info is None:
                 self.new_files.add_file(self.path / STORE_JSON, info.to_json())
             for request, key in zip(missing.leaves, keys, strict=False):
-                made[request] = self._leaf(request, key, signer, cross)
-                progress(len(made), len(missing.leaves))
-        for request, pair in before.existing_pairs.items():
+                issued[request] = self._issue_leaf(request, key, signer, cross)
+                progress(len(issued), len(missing.leaves))
+        for request, pair in inventory.existing_pairs.items():
             self.ledger.note_existing(request, pair.certificate, signer.certificate)
-        return signer, info, made
+        return signer, info, issued
 
-    def _signer(
+    def _ensure_signer(
         self, missing: MissingCertificates, keys: Iterator[PrivateKey]
     ) -> tuple[CertKeyPair, x509.Certificate | None]:
-        """The CA that signs, and the cross certificate that leaves go with; made and kept where the store has none."""
-        before, cluster, number = self.before, self.before.required.cluster, self.before.required.cas.new_ca_number
-        folder = authorities.rotated_ca_dir(self.path, number) if number else self.path / key_pairs.CA_DIR
+        """Return the signing CA and its cross certificate, creating and staging whichever is missing."""
+        inventory, cluster, number = (
+            self.inventory,
+            self.inventory.required.cluster,
+            self.inventory.required.cas.new_ca_number,
+        )
+        directory = authorities.rotated_ca_dir(self.path, number) if number else self.path / key_pairs.CA_DIR
         request = ca_request(cluster, number)
-        signer = before.signer or self._pair(request, next(keys), None)
-        is_brought = cluster.pki.ca_files is not None
-        cross, content = before.cross, {}
-        if before.signer is None:
+        signer = inventory.signer or self._issue_pair(request, next(keys), None)
+        is_external = cluster.pki.ca_files is not None
+        cross, content = inventory.cross, {}
+        if inventory.signer is None:
             content = key_pairs.serialize_key_pair(signer, key_pairs.CA_FILES)
-        elif before.ca_is_new:
+        elif inventory.ca_is_new:
             content = {authorities.EXTERNAL_CA_FILE: certificate_pem(signer.certificate)}
-        elif not is_brought:
+        elif not is_external:
             self.ledger.note_existing(request, signer.certificate, None)
-        if missing.cross is not None and before.trusted is not None:
-            named = signer.certificate if is_brought else None
-            cross = self._pair(missing.cross, signer.key, before.trusted, named).certificate
+        if missing.cross is not None and inventory.trusted is not None:
+            subject_ca = signer.certificate if is_external else None
+            cross = self._issue_pair(missing.cross, signer.key, inventory.trusted, subject_ca).certificate
             if content:
                 content[authorities.CROSS_CERT_FILE] = certificate_pem(cross)
             else:
-                self.new_files.add_file(folder / authorities.CROSS_CERT_FILE, certificate_pem(cross))
+                self.new_files.add_file(directory / authorities.CROSS_CERT_FILE, certificate_pem(cross))
         if content:
-            self.new_files.add_directory(folder, content)
+            self.new_files.add_directory(directory, content)
         return signer, cross
 
-    def _leaf(
+    def _issue_leaf(
         self, request: CertRequest, key: PrivateKey, issuer: CertKeyPair, cross: x509.Certificate | None
     ) -> CertKeyPair:
-        """The pair of a host; ``cross``: what follows its certificate, None for nothing."""
-        made = replace(self._pair(request, key, issuer), chain=() if cross is None else (cross,))
-        place = key_pairs.leaf_dir(self.path, request, issuer.certificate)
-        self.new_files.add_directory(place, key_pairs.serialize_key_pair(made, key_pairs.LEAF_FILES))
-        return made
+        """Issue and stage a leaf key pair, appending ``cross`` to its certificate file if given."""
+        issued = replace(self._issue_pair(request, key, issuer), chain=() if cross is None else (cross,))
+        directory = key_pairs.leaf_dir(self.path, request, issuer.certificate)
+        self.new_files.add_directory(directory, key_pairs.serialize_key_pair(issued, key_pairs.LEAF_FILES))
+        return issued
 
-    def _pair(
-        self, request: CertRequest, key: PrivateKey, issuer: CertKeyPair | None, named: x509.Certificate | None = None
+    def _issue_pair(
+        self,
+        request: CertRequest,
+        key: PrivateKey,
+        issuer: CertKeyPair | None,
+        subject_ca: x509.Certificate | None = None,
     ) -> CertKeyPair:
+        """Issue one certificate with a random serial number, and note it for the ledger."""
         serial = entropy.generate_serial()
-        certificate = issue_certificate(request, key=key, serial=serial, issued_at=self.now, issuer=issuer, named=named)
+        certificate = issue_certificate(
+            request, key=key, serial=serial, issued_at=self.now, issuer=issuer, subject_ca=subject_ca
+        )
         self.ledger.note_issued(request, certificate, None if issuer is None else issuer.certificate)
         return CertKeyPair(certificate, key)
 
-    def _describe(self, signer: CertKeyPair) -> StoreInfo:
-        cluster = self.before.required.cluster
+    def _create_store_info(self, signer: CertKeyPair) -> StoreInfo:
+        """Return the metadata of a new store, with a random initial cluster token."""
+        cluster = self.inventory.required.cluster
         ca = InitialCa(source="external", fingerprint=signer.fingerprint)
         if cluster.pki.ca_files is None:
             seconds = int(cluster.pki.ca_certificate_validity_period.total_seconds())
@@ -159,8 +193,10 @@ class CertificateIssuer(NamedTuple):
 
 
 def generate_keys(algorithms: Sequence[str], jobs: int | None = None) -> Generator[PrivateKey]:
-    """One new key for each algorithm, in order; ``jobs`` at once (default: one per core). OpenSSL searches primes
-    without Python's lock; for ECDSA keys a thread costs more than it saves."""
+    """Yield a new key for each algorithm, in order, using up to ``jobs`` threads (default: one per CPU).
+
+    OpenSSL releases the GIL while it searches for RSA primes. ECDSA keys are too cheap to benefit from threads.
+    """
     workers = min(jobs or len(os.sched_getaffinity(0)), len(algorithms))
     if workers <= 1 or not RSA_BITS.keys() & set(algorithms):
         yield from map(entropy.generate_key, algorithms)

@@ -1,4 +1,4 @@
-"""The places in a store and what is found there: every pair is checked against what was asked for before it is used."""
+"""The locations of key pairs in a store, and their validated loading."""
 
 from __future__ import annotations
 
@@ -35,53 +35,57 @@ CA_DIR: Final = "ca"
 HOSTS_DIR: Final = "hosts"
 CA_FILES: Final = ("ca.crt", "ca.key")
 LEAF_FILES: Final = ("tls.crt", "tls.key")
-_DIGITS: Final = 16  # of the request's digest in a folder's name: plenty, as a host has few of each certificate
-_SHOWN: Final = 5
+_DIGEST_PREFIX_LENGTH: Final = 16  # Enough for directory names, because a host has few certificates of each kind.
+_MAX_REPORTED_ERRORS: Final = 5
 
 
-def raise_store_errors(damage: Sequence[StoreError]) -> None:
-    """Raises one StoreError for everything that is wrong with a store; none where nothing is."""
-    if damage:
-        more = [f"and {len(damage) - _SHOWN} more"] if len(damage) > _SHOWN else []
-        hints = dict.fromkeys(error.hint for error in damage[:_SHOWN] if error.hint)
-        raise StoreError("; ".join([*(error.message for error in damage[:_SHOWN]), *more]), hint="; ".join(hints))
+def raise_store_errors(errors: Sequence[StoreError]) -> None:
+    """Raise a single StoreError that combines the given errors. Do nothing if there are none."""
+    if errors:
+        more = [f"and {len(errors) - _MAX_REPORTED_ERRORS} more"] if len(errors) > _MAX_REPORTED_ERRORS else []
+        hints = dict.fromkeys(error.hint for error in errors[:_MAX_REPORTED_ERRORS] if error.hint)
+        raise StoreError(
+            "; ".join([*(error.message for error in errors[:_MAX_REPORTED_ERRORS]), *more]), hint="; ".join(hints)
+        )
 
 
 @contextmanager
-def collect_store_errors(damage: list[StoreError]) -> Iterator[None]:
-    """Adds a StoreError to ``damage``, so that others are found too."""
+def collect_store_errors(errors: list[StoreError]) -> Iterator[None]:
+    """Catch a StoreError and append it to ``errors``, so that all problems can be reported at once."""
     try:
         yield
     except StoreError as error:
-        damage.append(error)
+        errors.append(error)
 
 
 def find_enclosing_store(path: Path) -> Path | None:
-    """The store that the file or folder at ``path`` is or would be in, links followed; None if it is in none."""
+    """Return the store that contains ``path``, following symbolic links, or None. The path need not exist."""
     real = path.resolve()
-    for folder in (real, *real.parents):
-        if (folder / LEDGER_FILE).is_file() or ((folder / STORE_JSON).is_file() and (folder / HOSTS_DIR).is_dir()):
-            return folder
+    for directory in (real, *real.parents):
+        if (directory / LEDGER_FILE).is_file() or (
+            (directory / STORE_JSON).is_file() and (directory / HOSTS_DIR).is_dir()
+        ):
+            return directory
     return None
 
 
 def leaf_dir(store: Path, request: CertRequest, issuer: x509.Certificate) -> Path:
-    """Where the pair for this request is: its name tells it from every other request of the host."""
+    """Return the directory of the key pair for a request and its issuer."""
     return leaf_dir_for_digest(store, str(request.host), request.name, request_digest(request, fingerprint(issuer)))
 
 
 def leaf_dir_for_digest(store: Path, host: str, name: str, digest: str) -> Path:
-    """The same where only the digest of the request is at hand."""
-    return store / HOSTS_DIR / host / f"{name}-{digest[:_DIGITS]}"
+    """Return the directory of a host's key pair, given the certificate's name and its request digest."""
+    return store / HOSTS_DIR / host / f"{name}-{digest[:_DIGEST_PREFIX_LENGTH]}"
 
 
 def serialize_key_pair(pair: CertKeyPair, names: tuple[str, str]) -> dict[str, bytes]:
-    """A pair as the two files that a store keeps of it."""
+    """Map the certificate and key file names in ``names`` to their PEM content."""
     return dict(zip(names, (pair.certificate_pem, pair.key_pem), strict=True))
 
 
 def has_leaf_certificates(store: Path) -> bool:
-    """Whether anything was issued for a host."""
+    """Return whether the store contains a certificate for any host."""
     with translate_os_errors("read", store / HOSTS_DIR):
         try:
             return any(any(host.iterdir()) for host in (store / HOSTS_DIR).iterdir() if host.is_dir())
@@ -90,32 +94,34 @@ def has_leaf_certificates(store: Path) -> bool:
 
 
 def load_leaf_pairs(
-    store: Path, requests: Sequence[CertRequest], issuer: x509.Certificate, damage: list[StoreError]
+    store: Path, requests: Sequence[CertRequest], issuer: x509.Certificate, errors: list[StoreError]
 ) -> dict[CertRequest, CertKeyPair]:
-    """The pairs the store has for these requests. What is wrong with any of them is added to ``damage``."""
-    found = {}
-    for place in sorted({store / HOSTS_DIR, *(store / HOSTS_DIR / str(request.host) for request in requests)}):
-        if os.path.lexists(place):
-            require_private_dir(place)
+    """Load the stored key pairs that match the requests, and append any damage to ``errors``."""
+    pairs = {}
+    for directory in sorted({store / HOSTS_DIR, *(store / HOSTS_DIR / str(request.host) for request in requests)}):
+        if os.path.lexists(directory):
+            require_private_dir(directory)
     for request in requests:
-        with collect_store_errors(damage):
+        with collect_store_errors(errors):
             pair = load_key_pair(leaf_dir(store, request, issuer), LEAF_FILES, request, issuer)
             if pair is not None:
-                found[request] = pair
-    return found
+                pairs[request] = pair
+    return pairs
 
 
-def restore_hint(folder: Path, request: CertRequest | None) -> str:
-    """What to do about a damaged pair; ``request`` None: about the CA."""
+def restore_hint(directory: Path, request: CertRequest | None) -> str:
+    """Return the remedy for a damaged key pair. A ``request`` of None stands for the CA."""
     if request is None:
-        return f"restore {folder} from a backup: without its CA this cluster cannot be added to or renewed"
-    renewing = f"bundlegen renew SPEC {request.host}"
-    return f"restore {folder} from a backup, or move it out of the store and have a new one made: {renewing}"
+        return (
+            f"restore {directory} from a backup; without its CA, the cluster cannot add members or renew certificates"
+        )
+    renew_command = f"bundlegen renew SPEC {request.host}"
+    return f"restore {directory} from a backup, or move it out of the store and issue a new key pair: {renew_command}"
 
 
 @contextmanager
 def translate_damage_errors(path: Path, hint: str) -> Iterator[None]:
-    """Turns what is wrong with the file at ``path`` into a StoreError that names it, and says what to do."""
+    """Convert a missing or damaged PEM file into a StoreError with its path and the given hint."""
     try:
         yield
     except FileNotFoundError:
@@ -125,38 +131,47 @@ def translate_damage_errors(path: Path, hint: str) -> Iterator[None]:
 
 
 def load_key_pair(
-    folder: Path,
+    directory: Path,
     names: tuple[str, str],
     request: CertRequest | None = None,
     issuer: x509.Certificate | None = None,
 ) -> CertKeyPair | None:
-    """The pair in ``folder``, checked against ``request``; None if there is none. Raises StoreError if it is
-    damaged."""
-    hint, contents = restore_hint(folder, request), []
+    """Load the key pair in a directory, or return None if the directory does not exist.
+
+    Args:
+        directory: The key pair's directory.
+        names: The names of the certificate file and the key file.
+        request: If given, the certificate must match this request.
+        issuer: The expected issuer, or None for a CA.
+
+    Raises:
+        StoreError: The key pair is damaged.
+    """
+    hint, contents = restore_hint(directory, request), []
     try:
-        descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
+        descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
     except FileNotFoundError:
         return None
     except OSError as error:
         if error.errno in (errno.ENOTDIR, errno.ELOOP):
-            raise StoreError(f"{folder} is not a folder", hint=hint) from error
-        with translate_os_errors("read", folder):
+            raise StoreError(f"{directory} is not a directory", hint=hint) from error
+        with translate_os_errors("read", directory):
             raise
     try:
         for name in names:
-            with translate_damage_errors(folder / name, hint):
-                contents.append(read_private_file(folder / name, folder=descriptor))
+            with translate_damage_errors(directory / name, hint):
+                contents.append(read_private_file(directory / name, dir_fd=descriptor))
     finally:
         os.close(descriptor)
-    with translate_damage_errors(folder / names[0], hint):
+    with translate_damage_errors(directory / names[0], hint):
         certificate, *chain = parse_chain(contents[0])
-        wrong = find_certificate_mismatches(request, certificate, issuer) if request else ()
-        if len(chain) > 1 or any(issuer is None or not has_same_subject_and_key(each, issuer) for each in chain):
-            wrong += ("is followed by a certificate that is not its CA's",)
-        if wrong:
-            raise DamagedPemError("; ".join(wrong))
-    with translate_damage_errors(folder / names[1], hint):
+        problems = find_certificate_mismatches(request, certificate, issuer) if request else ()
+        if len(chain) > 1 or any(issuer is None or not has_same_subject_and_key(link, issuer) for link in chain):
+            problems += ("contains an additional certificate that does not belong to its CA",)
+        if problems:
+            raise DamagedPemError("; ".join(problems))
+    with translate_damage_errors(directory / names[1], hint):
         key = parse_private_key(contents[1])
         if not is_key_for_certificate(key, certificate):
-            raise DamagedPemError(f"is not the key of {names[0]} beside it")
+            raise DamagedPemError(f"does not match {names[0]} in the same directory")
     return CertKeyPair(certificate, key, tuple(chain))

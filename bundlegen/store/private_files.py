@@ -1,4 +1,4 @@
-"""Private files and folders: nobody else's to read, made exclusively, finished and durable before they appear."""
+"""Creation and reading of files that only their owner can access, with atomic and durable writes."""
 
 from __future__ import annotations
 
@@ -18,50 +18,53 @@ from bundlegen.errors import BundlegenError, OutputError, StoreError
 
 STORE_JSON: Final = "store.json"
 LEDGER_FILE: Final = "issued.jsonl"
-"""By these two a store is known."""
+"""This file and store.json identify a directory as a store."""
 PRIVATE_DIR_MODE: Final = 0o700
 PRIVATE_FILE_MODE: Final = 0o600
-_FULL: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
-_NEW: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC | os.O_NOFOLLOW
+_DISK_FULL_ERRNOS: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
+_CREATE_FLAGS: Final = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC | os.O_NOFOLLOW
 
 
 @contextmanager
 def translate_os_errors(action: str, path: Path) -> Iterator[None]:
-    """Turns an OSError into the error a user is shown: OutputError if there is no space, else StoreError."""
+    """Convert an OSError into an OutputError if the disk is full, and into a StoreError otherwise."""
     try:
         yield
     except OSError as error:
-        raise _shown(error, action, path) from error
+        raise _translate_os_error(error, action, path) from error
 
 
 @contextmanager
 def private_umask() -> Iterator[None]:
-    """Whatever the caller's umask, what is made inside has exactly the mode asked for, from its first moment."""
-    before = os.umask(0o077)
+    """Set the umask to 077 for the block, so that new files are private from the moment they are created."""
+    previous = os.umask(0o077)
     try:
         yield
     finally:
-        os.umask(before)
+        os.umask(previous)
 
 
 @contextmanager
 def hold_lock(lock: Path) -> Iterator[None]:
-    """Holds the lock file. Raises StoreError naming the holder if another process does. The kernel frees it on any
-    exit."""
+    """Hold an exclusive lock on a file for the block. The kernel releases it however the process exits.
+
+    Raises:
+        StoreError: Another process holds the lock.
+    """
     with translate_os_errors("lock", lock):
         descriptor = os.open(lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, PRIVATE_FILE_MODE)
     try:
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError as error:
-            holder = os.pread(descriptor, 20, 0).decode("ascii", "replace").strip() or "just started"
+            holder = os.pread(descriptor, 20, 0).decode("ascii", "replace").strip() or "unknown"
             raise StoreError(
-                f"{lock.parent} is in use by another bundlegen (process {holder})",
-                hint="wait until it has ended, then run again",
+                f"{lock.parent} is in use by another bundlegen process (PID {holder})",
+                hint="wait for that process to finish, then run the command again",
             ) from error
         except OSError as error:
-            raise _shown(error, "lock", lock) from error
-        # The number only serves the message above: a full disk must not get in the way of reading the store.
+            raise _translate_os_error(error, "lock", lock) from error
+        # The PID is only used in the message above, so a full disk must not prevent reading the store.
         with suppress(OSError):
             os.ftruncate(descriptor, 0)
             os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
@@ -71,54 +74,62 @@ def hold_lock(lock: Path) -> Iterator[None]:
 
 
 def make_private_dir(path: Path) -> None:
-    """Makes a private folder unless it is there. The caller has set the umask."""
-    with translate_os_errors("make", path), suppress(FileExistsError):
+    """Create a private directory if it does not exist. The caller must have set a private umask."""
+    with translate_os_errors("create", path), suppress(FileExistsError):
         path.mkdir(mode=PRIVATE_DIR_MODE)
 
 
 def require_private_dir(path: Path) -> None:
-    """Raises StoreError unless this is a folder of ours alone: not a symlink, our own, no access for anybody else."""
-    with translate_os_errors("look at", path):
+    """Raise StoreError unless the path is a real directory that only the current user can access."""
+    with translate_os_errors("inspect", path):
         status = path.lstat()
     if stat.S_ISLNK(status.st_mode):
-        raise StoreError(f"{path} is a symbolic link", hint="keys are kept in a real folder only; name the real one")
+        raise StoreError(f"{path} is a symbolic link", hint="specify the directory that the link points to")
     if not stat.S_ISDIR(status.st_mode):
-        raise StoreError(f"{path} is not a folder", hint="move it away or name another folder")
-    _check_private(path, status)
+        raise StoreError(f"{path} is not a directory", hint="move it away, or specify a different directory")
+    _require_private_owner_and_mode(path, status)
 
 
 def require_secure_pki_root(path: Path) -> None:
-    """Raises StoreError if others could replace what is in the folder that stores are kept in."""
-    with translate_os_errors("look at", path):
+    """Raise StoreError if other users could replace the stores in this directory."""
+    with translate_os_errors("inspect", path):
         status = path.stat()
     if not stat.S_ISDIR(status.st_mode):
-        raise StoreError(f"{path} is not a folder", hint="move it away or name another folder")
+        raise StoreError(f"{path} is not a directory", hint="move it away, or specify a different directory")
     if status.st_uid not in (os.geteuid(), 0):
-        raise StoreError(f"{path} belongs to another user (uid {status.st_uid})", hint="use a folder of your own")
+        raise StoreError(f"{path} belongs to another user (uid {status.st_uid})", hint="use a directory that you own")
     if status.st_mode & 0o022 and not status.st_mode & stat.S_ISVTX:
         raise StoreError(
-            f"others may write to {path}, where keys are kept", hint=f"chmod go-w {shlex.quote(str(path))}"
+            f"the PKI directory {path} is writable by other users", hint=f"chmod go-w {shlex.quote(str(path))}"
         )
 
 
-def read_private_file(path: Path, *, folder: int | None = None) -> bytes:
-    """The content of a file of ours alone; ``folder``: a descriptor that its name is relative to. Raises
-    FileNotFoundError if it is not there, StoreError if it is not private."""
-    name = path if folder is None else path.name
+def read_private_file(path: Path, *, dir_fd: int | None = None) -> bytes:
+    """Read a file that only the current user can access.
+
+    Args:
+        path: The file.
+        dir_fd: A descriptor of the file's directory. If given, the file is opened relative to it.
+
+    Raises:
+        FileNotFoundError: The file does not exist.
+        StoreError: The file is not a private regular file, or cannot be read.
+    """
+    name = path if dir_fd is None else path.name
     try:
-        # Without O_NONBLOCK a pipe in the place of a file would be waited for for ever.
-        descriptor = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=folder)
+        # Without O_NONBLOCK, opening a named pipe would block forever.
+        descriptor = os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=dir_fd)
     except FileNotFoundError:
         raise
     except OSError as error:
         if error.errno == errno.ELOOP:
-            raise StoreError(f"{path} is a symbolic link", hint="put the real file back in its place") from error
-        raise _shown(error, "read", path) from error
+            raise StoreError(f"{path} is a symbolic link", hint="replace the link with the file itself") from error
+        raise _translate_os_error(error, "read", path) from error
     try:
         status = os.fstat(descriptor)
         if not stat.S_ISREG(status.st_mode):
-            raise StoreError(f"{path} is not a file", hint="restore it from a backup")
-        _check_private(path, status)
+            raise StoreError(f"{path} is not a regular file", hint="restore it from a backup")
+        _require_private_owner_and_mode(path, status)
         require_no_hard_links(path, status)
         with translate_os_errors("read", path), os.fdopen(descriptor, "rb", buffering=0, closefd=False) as stream:
             return stream.read()
@@ -127,10 +138,10 @@ def read_private_file(path: Path, *, folder: int | None = None) -> bytes:
 
 
 class StagedFiles:
-    """New files and folders of a private folder: each appears there finished and durable, or not at all.
+    """New files and directories that appear in a store complete and durable, or not at all.
 
-    They are written below ``<root>/.new``, made durable together (one ``syncfs``: for 300 hosts, milliseconds instead
-    of seconds), and renamed into place in order. The next run removes what a killed one leaves in ``.new``.
+    They are written below ``<root>/.new``, flushed with a single ``syncfs`` (milliseconds instead of seconds for 300
+    hosts), and then renamed into place in order. The next run removes anything that a killed run left in ``.new``.
     """
 
     STAGING_DIR: Final = ".new"
@@ -147,21 +158,21 @@ class StagedFiles:
         with suppress(BundlegenError):
             remove_staged_files(self._root)
 
-    def add_directory(self, place: Path, files: Mapping[str, bytes]) -> None:
-        """A folder with these files, to appear at ``place``."""
-        with translate_os_errors("write", place):
+    def add_directory(self, destination: Path, files: Mapping[str, bytes]) -> None:
+        """Stage a directory with the given files, to be moved to ``destination`` on commit."""
+        with translate_os_errors("write", destination):
             staged = self._stage()
-            os.mkdir(staged, PRIVATE_DIR_MODE)  # noqa: PTH102 - thousands of these: pathlib takes twice as long
+            os.mkdir(staged, PRIVATE_DIR_MODE)  # noqa: PTH102 - pathlib takes twice as long, thousands of times
             for name, content in files.items():
                 _write_new(f"{staged}/{name}", content)
-        self._pending.append((staged, place))
+        self._pending.append((staged, destination))
 
-    def add_file(self, place: Path, content: bytes) -> None:
-        """A file with this content, to appear at ``place``."""
-        with translate_os_errors("write", place):
+    def add_file(self, destination: Path, content: bytes) -> None:
+        """Stage a file, to be moved to ``destination`` on commit."""
+        with translate_os_errors("write", destination):
             staged = self._stage()
             _write_new(staged, content)
-        self._pending.append((staged, place))
+        self._pending.append((staged, destination))
 
     def _stage(self) -> str:
         if not self._pending:
@@ -169,31 +180,31 @@ class StagedFiles:
         return f"{self._staging}/{len(self._pending)}"
 
     def commit(self) -> None:
-        """Makes everything added durable, then lets it appear. Raises StoreError if something is there already."""
+        """Flush the staged files and move them into place, raising StoreError if a destination exists."""
         with translate_os_errors("write", self._root):
             sync_filesystem(self._root)
-        for staged, place in self._pending:
-            # rename() replaces a file and an empty folder; only a folder with content refuses by itself.
-            if os.path.lexists(place):
+        for staged, destination in self._pending:
+            # rename() would silently replace a file or an empty directory.
+            if os.path.lexists(destination):
                 raise StoreError(
-                    f"{place} is there already", hint="nothing in a store is ever overwritten; move it away"
+                    f"{destination} already exists", hint="move it away; bundlegen never overwrites files in a store"
                 )
-            with translate_os_errors("put in place", place):
-                os.rename(staged, place)  # noqa: PTH104 - see add_folder
+            with translate_os_errors("create", destination):
+                os.rename(staged, destination)  # noqa: PTH104 - see add_directory
         with translate_os_errors("write", self._root):
             sync_filesystem(self._root)
 
 
 def remove_staged_files(root: Path) -> None:
-    """Removes what a killed run left half-made below ``root``. Only to be called under the lock."""
+    """Remove the staging directory left by an earlier run. The caller must hold the store's lock."""
     with translate_os_errors("remove", root / StagedFiles.STAGING_DIR), suppress(FileNotFoundError):
         shutil.rmtree(root / StagedFiles.STAGING_DIR)
 
 
-def sync_filesystem(folder: Path) -> None:
-    """Makes everything written to the folder's file system durable; raises OSError as fsync does."""
+def sync_filesystem(directory: Path) -> None:
+    """Flush the whole file system that contains ``directory``, raising OSError on failure."""
     libc = ctypes.CDLL(None, use_errno=True)
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         if libc.syncfs(descriptor) != 0:
             code = ctypes.get_errno()
@@ -203,7 +214,7 @@ def sync_filesystem(folder: Path) -> None:
 
 
 def _write_new(path: str, content: bytes) -> None:
-    descriptor = os.open(path, _NEW, PRIVATE_FILE_MODE)
+    descriptor = os.open(path, _CREATE_FLAGS, PRIVATE_FILE_MODE)
     try:
         write_all(descriptor, content)
     finally:
@@ -211,47 +222,53 @@ def _write_new(path: str, content: bytes) -> None:
 
 
 def write_all(descriptor: int, content: bytes) -> None:
-    """Writes all of it: a disk that fills up may take a part first, and only then says so."""
+    """Write all of ``content``, continuing after short writes so that a full disk raises an error."""
     view = memoryview(content)
     while view:
         view = view[os.write(descriptor, view) :]
 
 
-def _check_private(path: Path, status: os.stat_result) -> None:
+def _require_private_owner_and_mode(path: Path, status: os.stat_result) -> None:
     if status.st_uid != os.geteuid():
         raise StoreError(
-            f"{path} belongs to another user (uid {status.st_uid})", hint="run bundlegen as the user it belongs to"
+            f"{path} belongs to another user (uid {status.st_uid})", hint="run bundlegen as the owner of that file"
         )
     if stat.S_IMODE(status.st_mode) & 0o077:
-        # What came back from an archive or a stick has lost all its modes at once.
-        around = (
-            each for each in (path, *path.parents) if any(map(os.path.lexists, (each / STORE_JSON, each / LEDGER_FILE)))
+        # A store restored from an archive or USB drive has lost all its modes, so the remedy covers the whole store.
+        stores = (
+            parent
+            for parent in (path, *path.parents)
+            if any(map(os.path.lexists, (parent / STORE_JSON, parent / LEDGER_FILE)))
         )
-        remedy = f"chmod -R go-rwx {shlex.quote(str(next(around, path)))}"
+        remedy = f"chmod -R go-rwx {shlex.quote(str(next(stores, path)))}"
         raise insecure_mode_error(path, stat.S_IMODE(status.st_mode), remedy)
 
 
 def require_no_hard_links(path: Path, status: os.stat_result) -> None:
-    """Raises StoreError if the file, a key or what rests on one, has another name (a hard link) as well."""
+    """Raise StoreError if a file has another hard link, through which it could be exposed."""
     if status.st_nlink > 1:
         raise StoreError(
-            f"{path} is there under another name as well (a hard link)",
-            hint=f"find the other and remove it: find / -xdev -samefile {shlex.quote(str(path))}",
+            f"{path} has more than one hard link",
+            hint=f"remove the other links; to find them, run: find / -xdev -samefile {shlex.quote(str(path))}",
         )
 
 
 def insecure_mode_error(path: Path, mode: int, remedy: str) -> StoreError:
-    """The error for a key that others may have read; ``remedy`` is the command that makes it private."""
-    return StoreError(f"{path} is open to others (mode {mode:04o})", hint=f"find out who read it, then: {remedy}")
+    """Return the error for a file that others can access. ``remedy`` is the command that fixes its mode."""
+    return StoreError(
+        f"{path} is accessible to other users (mode {mode:04o})",
+        hint=f"check whether anyone has read it, then run: {remedy}",
+    )
 
 
-def _shown(error: OSError, action: str, path: Path) -> StoreError | OutputError:
+def _translate_os_error(error: OSError, action: str, path: Path) -> StoreError | OutputError:
     reason = os.strerror(error.errno).lower() if error.errno else str(error)
-    if error.errno in _FULL:
+    if error.errno in _DISK_FULL_ERRNOS:
         return OutputError(
-            f"cannot {action} {path}: {reason}", hint="free some space and run again; nothing was damaged"
+            f"cannot {action} {path}: {reason}",
+            hint="free some disk space and run the command again; the store is intact",
         )
-    hint = "check that path, or name another folder with --pki"
+    hint = "check that path, or select a different directory with --pki"
     if error.errno == errno.EACCES:
-        hint = "run bundlegen as the user the store belongs to, or name another folder with --pki"
+        hint = "run bundlegen as the owner of the store, or select a different directory with --pki"
     return StoreError(f"cannot {action} {path}: {reason}", hint=hint)

@@ -1,8 +1,8 @@
-"""Where a cluster's keys and certificates are kept: issued once, kept, never overwritten.
+"""The PKI store of one cluster, in which keys and certificates are issued once and never overwritten.
 
-``<pki>/<cluster>/`` holds ``store.json`` (what the store is), ``ca/`` (unless the CA was brought along),
-``hosts/<host>/<certificate>-<digest of what was asked for>/`` and ``issued.jsonl``, the record. A pair is there whole
-or not at all, and what a run was killed in the middle of, the next one does again.
+``<pki>/<cluster>/`` contains ``store.json`` (metadata), ``ca/`` (unless the CA is external),
+``hosts/<host>/<certificate>-<request digest>/`` and ``issued.jsonl`` (the ledger). A key pair is either complete or
+absent, and the next run redoes whatever a killed run did not finish.
 """
 
 from __future__ import annotations
@@ -45,11 +45,16 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class IssuedCertificates:
-    """Everything the bundles of a cluster need from its store.
+    """The keys and certificates that a change's bundles need.
 
-    ``ca``: what hosts trust; ``signer``: what signs, another one during ``rotate-ca``. ``leaves``: by host name and
-    catalogue name. ``issued_at``: by host, when its newest certificate was issued. ``new``: what was issued just now
-    and why, in words.
+    Attributes:
+        ca: The CA that hosts trust.
+        signer: The CA that signs. It differs from ``ca`` during a CA rotation.
+        leaves: The leaf key pairs by host name and catalog name.
+        token: The initial cluster token.
+        issued_at: The time at which each host's newest certificate was issued.
+        issuance_messages: One message for each certificate that this run issued, with the reason.
+        warnings: Warnings about the store and its certificates.
     """
 
     ca: CertKeyPair
@@ -63,18 +68,21 @@ class IssuedCertificates:
 
 @dataclass(frozen=True)
 class Store:
-    """The store of one cluster, held under its lock. Made by :meth:`open`."""
+    """The locked store of one cluster. Use :meth:`open` to obtain one."""
 
     path: Path
 
     @classmethod
     @contextmanager
     def open(cls, pki_root: Path, name: str) -> Iterator[Store]:
-        """The store of the cluster ``name``, made if it is not there, and locked until the end of the block. Raises
-        StoreError if it is not private, not ours, not writable or in use."""
+        """Open and lock the store of the cluster ``name``, creating it if necessary.
+
+        Raises:
+            StoreError: The store is not private, not writable, owned by another user or in use.
+        """
         path = pki_root / name
         with private_umask():
-            with translate_os_errors("make", pki_root):
+            with translate_os_errors("create", pki_root):
                 pki_root.mkdir(mode=PRIVATE_DIR_MODE, parents=True, exist_ok=True)
             require_secure_pki_root(pki_root)
             make_private_dir(path)
@@ -85,99 +93,121 @@ class Store:
 
     def issue_missing(
         self,
-        needs: RequiredCertificates,
+        required: RequiredCertificates,
         now: datetime,
         today: datetime | None = None,
         *,
         jobs: int | None = None,
-        progress: IssuanceProgress = lambda _made, _total: None,
+        progress: IssuanceProgress = lambda _done, _total: None,
     ) -> IssuedCertificates:
-        """Everything that is needed: what the store has, checked, and what it lacks, issued and kept.
+        """Return all required certificates, first issuing and storing those that are missing.
 
-        ``now`` dates what is new, and nothing is issued that has expired ``today``. ``jobs``: how many RSA keys are
-        made at once. Raises StoreError if the store is damaged, expired or in conflict with the specification,
-        OutputError if there is no space, UsageError if what is new would have expired. Then nothing is kept.
+        Nothing is stored if an error is raised.
+
+        Args:
+            required: The certificates that the change needs.
+            now: The time of issuance.
+            today: The actual current time, if it differs from ``now``.
+            jobs: The number of RSA keys to generate in parallel.
+            progress: Called after each new leaf certificate.
+
+        Raises:
+            StoreError: The store is damaged, has expired certificates or conflicts with the specification.
+            OutputError: The disk is full.
+            UsageError: A new certificate would already be expired.
         """
-        before = inventory.load_inventory(self.path, needs, now)
-        missing, ledger = (
-            find_missing_certificates(before, now, today or now),
-            LedgerUpdate(before.ledger_contents, now),
-        )
+        contents = inventory.load_inventory(self.path, required, now)
+        missing = find_missing_certificates(contents, now, today or now)
+        ledger = LedgerUpdate(contents.ledger_contents, now)
         with StagedFiles(self.path) as new_files:
-            making = CertificateIssuer(self.path, before, now, new_files, ledger)
-            signer, info, made = making.issue_certificates(missing, jobs, progress)
+            issuer = CertificateIssuer(self.path, contents, now, new_files, ledger)
+            signer, info, new_pairs = issuer.issue_certificates(missing, jobs, progress)
             if ledger.entries:
                 hosts = self.path / key_pairs.HOSTS_DIR
-                for folder in (hosts, *(hosts / name for name in {str(request.host) for request in made})):
-                    make_private_dir(folder)
+                for directory in (hosts, *(hosts / name for name in {str(request.host) for request in new_pairs})):
+                    make_private_dir(directory)
                 append_json_lines(self.path / LEDGER_FILE, ledger.entries)
                 new_files.commit()
-        held = {**before.existing_pairs, **made}
-        leaves = {request: held[request] for request in before.requests if request in held}
-        issued = _issued(
-            before.trusted or signer, signer, leaves, needs.cluster.etcd.initial_cluster_token or info.token
+        pairs = {**contents.existing_pairs, **new_pairs}
+        leaves = {request: pairs[request] for request in contents.requests if request in pairs}
+        issued = _collect_issued(
+            contents.trusted or signer, signer, leaves, required.cluster.etcd.initial_cluster_token or info.token
         )
-        return replace(issued, issuance_messages=tuple(ledger.messages), warnings=before.warnings)
+        return replace(issued, issuance_messages=tuple(ledger.messages), warnings=contents.warnings)
 
     def load_issued(
-        self, needs: RequiredCertificates, name: str, now: datetime, *, expired: bool = True
+        self, required: RequiredCertificates, name: str, now: datetime, *, expired: bool = True
     ) -> IssuedCertificates:
-        """What the change ``name`` was made with; nothing is issued. ``expired``: with what has expired. Raises
-        StoreError if anything is damaged or gone."""
-        before = inventory.load_inventory(self.path, needs, now, expired=expired)
-        if before.signer is None or before.trusted is None or before.info is None or before.missing:
-            gone = ", ".join(request.label for request in before.missing[:4])
-            hosts = " ".join(dict.fromkeys(str(request.host) for request in before.missing))
-            raise StoreError(
-                f"{self.path} no longer has what {name} was made with: {gone}",
-                hint=f"restore it from a backup, or have new ones made: bundlegen renew SPEC {hosts}",
-            )
-        token = needs.cluster.etcd.initial_cluster_token or before.info.token
-        return replace(_issued(before.trusted, before.signer, before.existing_pairs, token), warnings=before.warnings)
+        """Load the certificates that the change ``name`` was built with, without issuing any.
 
-    def load_remaining(self, needs: RequiredCertificates, token: str) -> IssuedCertificates:
-        """What the store still has of what was needed once. Raises StoreError if a CA is damaged or gone."""
-        info = store_json.load_store_info(self.path / STORE_JSON, needs.cluster.name)
-        trusted, signer, _ = authorities.load_active_cas(self.path, needs.cluster, info, needs.cas)
+        Raises:
+            StoreError: A certificate is damaged or missing, or has expired and ``expired`` is false.
+        """
+        contents = inventory.load_inventory(self.path, required, now, expired=expired)
+        if contents.signer is None or contents.trusted is None or contents.info is None or contents.missing:
+            labels = ", ".join(request.label for request in contents.missing[:4])
+            hosts = " ".join(dict.fromkeys(str(request.host) for request in contents.missing))
+            raise StoreError(
+                f"{self.path} no longer contains certificates that {name} was built with: {labels}",
+                hint=f"restore it from a backup, or issue new certificates: bundlegen renew SPEC {hosts}",
+            )
+        token = required.cluster.etcd.initial_cluster_token or contents.info.token
+        return replace(
+            _collect_issued(contents.trusted, contents.signer, contents.existing_pairs, token),
+            warnings=contents.warnings,
+        )
+
+    def load_remaining(self, required: RequiredCertificates, token: str) -> IssuedCertificates:
+        """Load the certificates of an earlier change, skipping leaf certificates that are missing or damaged.
+
+        Raises:
+            StoreError: A CA is damaged or missing.
+        """
+        info = store_json.load_store_info(self.path / STORE_JSON, required.cluster.name)
+        trusted, signer, _ = authorities.load_active_cas(self.path, required.cluster, info, required.cas)
         if signer is None or trusted is None:
-            raise StoreError(f"{self.path} has lost a CA", hint="restore it from a backup")
-        return _issued(
-            trusted, signer, key_pairs.load_leaf_pairs(self.path, needs.requests, signer.certificate, []), token
+            raise StoreError(f"a CA is missing from {self.path}", hint="restore it from a backup")
+        return _collect_issued(
+            trusted, signer, key_pairs.load_leaf_pairs(self.path, required.requests, signer.certificate, []), token
         )
 
     def load_history(self) -> History:
-        """Every change of the cluster; a new store begins a history. Raises StoreError if it is damaged or lost."""
-        found = history_file.load_history(self.path)
-        if not found.entries and not found.is_legacy_store:
+        """Load the history, starting one in a new store. Raise StoreError if it is damaged or lost."""
+        history = history_file.load_history(self.path)
+        if not history.entries and not history.is_legacy_store:
             history_file.begin_history(self.path)
-        return found
+        return history
 
     def append_history(self, entry: HistoryLine) -> None:
-        """Adds an entry to the history, durably. Raises OutputError where there is no space, else StoreError."""
+        """Append an entry to the history and flush it to disk."""
         history_file.append_history(self.path, (entry,))
 
 
-def _issued(
-    ca: CertKeyPair, signer: CertKeyPair, held: Mapping[CertRequest, CertKeyPair], token: str
+def _collect_issued(
+    ca: CertKeyPair, signer: CertKeyPair, pairs: Mapping[CertRequest, CertKeyPair], token: str
 ) -> IssuedCertificates:
-    leaves = {(str(request.host), request.name): pair for request, pair in held.items()}
-    newest: dict[str, datetime] = {}
-    for request, pair in held.items():
+    """Index key pairs by host and certificate name, and find each host's latest time of issuance."""
+    leaves = {(str(request.host), request.name): pair for request, pair in pairs.items()}
+    latest: dict[str, datetime] = {}
+    for request, pair in pairs.items():
         moment, host = issue_time(request, pair.certificate), str(request.host)
-        newest[host] = max(moment, newest.get(host, moment))
-    return IssuedCertificates(ca, signer, leaves, token, newest)
+        latest[host] = max(moment, latest.get(host, moment))
+    return IssuedCertificates(ca, signer, leaves, token, latest)
 
 
-class Survey(NamedTuple):
-    """What would be issued, and what people should know: sentences."""
+class IssuancePreview(NamedTuple):
+    """The messages and warnings that issuing the missing certificates would produce."""
 
     issuance_messages: tuple[str, ...]
     warnings: tuple[str, ...]
 
 
 def load_current_spec(pki_root: Path, cluster: Cluster) -> Mapping[str, Any]:
-    """The specification, as data, that the cluster of this name runs with; empty if it is new. bundlegen 0.1 wrote none
-    down: ``cluster`` then counts, and is compared with the bundles later."""
+    """Return the specification of the cluster's latest change as a mapping, which is empty for a new cluster.
+
+    bundlegen 0.1 did not record the specification. For its stores, ``cluster`` is returned and is compared with the
+    existing bundles later.
+    """
     history = history_file.load_history(pki_root / cluster.name)
     if history.is_legacy_store:
         return canonical.spec_to_dict(cluster)
@@ -185,45 +215,54 @@ def load_current_spec(pki_root: Path, cluster: Cluster) -> Mapping[str, Any]:
 
 
 def require_store_exists(pki_root: Path, cluster: Cluster, *, existing: bool) -> None:
-    """Raises StoreError if there is no store of ``cluster`` and there must be: ``existing`` says so, or its CA is
-    pinned."""
+    """Raise StoreError if the cluster's store is missing although ``existing`` or a pinned CA requires it."""
     path = pki_root / cluster.name
     info = store_json.load_store_info(path / STORE_JSON, cluster.name)
     if info is not None or cluster.pki.ca_files is None:
-        newest = None if info is None else history_file.load_history(path).latest
+        latest = None if info is None else history_file.load_history(path).latest
         known = () if info is None else (info.ca.fingerprint,)
-        authorities.require_pinned_ca(cluster, path, known if newest is None else newest.cas)
+        authorities.require_pinned_ca(cluster, path, known if latest is None else latest.cas)
     if info is None and existing:
         raise StoreError(
             f"there is no store in {path}",
-            hint="name the folder of this cluster's store with --pki; of a new cluster, bundlegen build SPEC makes it, "
-            "and a restore may follow at once: then only its bundles are run",
+            hint="use --pki to select this cluster's store; to restore a snapshot into a new cluster, first create a "
+            "store with bundlegen build SPEC, and run only the bundles of the restore",
         )
 
 
 def require_unchanged_ca(pki_root: Path, cluster: Cluster) -> None:
-    """Raises StoreError where the specification brings another CA than the one in force, or none though it has to."""
+    """Raise StoreError if ``pki.ca`` in the specification does not match the active CA."""
     path = pki_root / cluster.name
     info = store_json.load_store_info(path / STORE_JSON, cluster.name)
-    newest = None if info is None else history_file.load_history(path).latest
-    if info is not None and newest is not None:
-        authorities.require_spec_matches_ca(path, cluster, info, newest.cas[-1])
+    latest = None if info is None else history_file.load_history(path).latest
+    if info is not None and latest is not None:
+        authorities.require_spec_matches_ca(path, cluster, info, latest.cas[-1])
 
 
 def preview_issuance(
-    pki_root: Path, needs: RequiredCertificates, now: datetime, today: datetime | None = None, *, expired: bool = False
-) -> Survey:
-    """What :meth:`Store.issue_missing` would issue and warn of, in the same words. Writes nothing, takes no lock, and
-    raises the same errors. ``expired``: what has expired counts as there."""
-    path = pki_root / needs.cluster.name
+    pki_root: Path,
+    required: RequiredCertificates,
+    now: datetime,
+    today: datetime | None = None,
+    *,
+    expired: bool = False,
+) -> IssuancePreview:
+    """Report what :meth:`Store.issue_missing` would issue, without writing anything or taking the lock.
+
+    It raises the same errors, except that expired certificates are accepted if ``expired`` is true.
+    """
+    path = pki_root / required.cluster.name
     if os.path.lexists(path):
         require_private_dir(path)
-    before = inventory.load_inventory(path, needs, now, expired=expired)
-    missing, ledger = find_missing_certificates(before, now, today or now), LedgerUpdate(before.ledger_contents, now)
+    contents = inventory.load_inventory(path, required, now, expired=expired)
+    missing, ledger = (
+        find_missing_certificates(contents, now, today or now),
+        LedgerUpdate(contents.ledger_contents, now),
+    )
     if missing.ca is not None:
         ledger.note_missing(missing.ca, None)
-    if missing.cross is not None and before.trusted is not None:
-        ledger.note_missing(missing.cross, before.trusted.certificate)
+    if missing.cross is not None and contents.trusted is not None:
+        ledger.note_missing(missing.cross, contents.trusted.certificate)
     for request in missing.leaves:
-        ledger.note_missing(request, None if before.signer is None else before.signer.certificate)
-    return Survey(tuple(ledger.messages), before.warnings)
+        ledger.note_missing(request, None if contents.signer is None else contents.signer.certificate)
+    return IssuancePreview(tuple(ledger.messages), contents.warnings)

@@ -1,4 +1,4 @@
-"""What a store says about itself: ``store.json``, written once, when its CA is settled."""
+"""The store's metadata file, ``store.json``, which is written once when the initial CA is chosen."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ STORE_FORMAT: Final = 1
 
 
 class InitialCa(JsonModel):
-    """The CA that ties the store to one cluster for good. ``validity`` is in seconds, None for one brought along."""
+    """The store's initial CA. ``validity`` is in seconds, and is None for an external CA."""
 
     source: Literal["external", "created"]
     fingerprint: str
@@ -24,12 +24,12 @@ class InitialCa(JsonModel):
 
     @property
     def is_external(self) -> bool:
-        """Whether the user has brought it along."""
+        """Whether the user provided the CA."""
         return self.source == "external"
 
 
 class StoreInfo(JsonModel):
-    """``has_history``: changes are written down in the store, which bundlegen 0.1 did not do."""
+    """The content of ``store.json``. ``has_history`` is false in stores created by bundlegen 0.1."""
 
     format: Literal[1] = STORE_FORMAT
     cluster: str
@@ -39,23 +39,27 @@ class StoreInfo(JsonModel):
     has_history: bool = Field(default=False, alias="history")
 
     def to_json(self) -> bytes:
+        """Serialize the metadata as the content of ``store.json``."""
         return (json.dumps(self.model_dump(by_alias=True), indent=2) + "\n").encode()
 
 
 def load_store_info(path: Path, cluster: str) -> StoreInfo | None:
-    """What the store says; None if it says nothing yet. Raises StoreError if it is damaged, newer or another
-    cluster's."""
+    """Load ``store.json``, or return None if it does not exist.
+
+    Raises:
+        StoreError: The file is damaged, has a newer format or belongs to a different cluster.
+    """
     try:
         content = json.loads(read_private_file(path))
         number = content.get("format") if isinstance(content, dict) else None
         if isinstance(number, int) and number > STORE_FORMAT:
-            raise StoreError(f"{path} was written by a newer bundlegen (format {number})", hint="use that one")
-        about = StoreInfo.model_validate(content, strict=True)
+            raise StoreError(f"{path} was written by a newer bundlegen (format {number})", hint="upgrade bundlegen")
+        info = StoreInfo.model_validate(content, strict=True)
     except FileNotFoundError:
         return None
     except ValueError:
         raise StoreError(f"{path} is damaged", hint="restore it from a backup") from None
-    if about.cluster != cluster:
-        hint = f"name that cluster, or move {path.parent} away"
-        raise StoreError(f"{path} belongs to the cluster {about.cluster!r}", hint=hint)
-    return about
+    if info.cluster != cluster:
+        hint = f"use that cluster name, or move {path.parent} away"
+        raise StoreError(f"{path} belongs to the cluster {info.cluster!r}", hint=hint)
+    return info

@@ -1,4 +1,4 @@
-"""The unlock codes of sealed bundles: one per host, made once, kept in the store beside the keys, never in ``out/``."""
+"""The unlock codes of sealed bundles. Each host has one, which stays in the store and is never written to ``out/``."""
 
 from __future__ import annotations
 
@@ -22,35 +22,43 @@ UNLOCK_DIR: Final = "unlock"
 
 
 def ensure_unlock_codes(store: Path, hosts: Iterable[str]) -> dict[str, str]:
-    """The code of each host, made if there is none yet. Needs the store's lock. Raises StoreError if one is damaged or
-    open to others, OutputError if there is no space."""
-    folder, codes = store / UNLOCK_DIR, {}
-    with private_umask(), StagedFiles(store) as intake:
-        make_private_dir(folder)
-        require_private_dir(folder)
+    """Return the unlock code of each host, creating missing codes. The caller must hold the store's lock.
+
+    Raises:
+        StoreError: A code is damaged or accessible to other users.
+        OutputError: The disk is full.
+    """
+    directory, codes = store / UNLOCK_DIR, {}
+    with private_umask(), StagedFiles(store) as staged:
+        make_private_dir(directory)
+        require_private_dir(directory)
         for host in hosts:
             try:
-                codes[host] = _read(folder / host)
+                codes[host] = _read_unlock_code(directory / host)
             except FileNotFoundError:
                 codes[host] = sealing.format_unlock_code(entropy.generate_unlock_secret())
-                intake.add_file(folder / host, f"{codes[host]}\n".encode())
-        intake.commit()
+                staged.add_file(directory / host, f"{codes[host]}\n".encode())
+        staged.commit()
     return codes
 
 
 def load_unlock_codes(store: Path) -> dict[str, str]:
-    """Every code in the store by host. Raises StoreError if there is none, or as :func:`codes_for`."""
-    folder = store / UNLOCK_DIR
-    if not os.path.lexists(folder):
-        raise StoreError(f"{store} has no unlock codes", hint="they are made by: bundlegen build --seal")
+    """Return all unlock codes in the store by host name.
+
+    Raises:
+        StoreError: There are no codes, or one is damaged or accessible to other users.
+    """
+    directory = store / UNLOCK_DIR
+    if not os.path.lexists(directory):
+        raise StoreError(f"{store} has no unlock codes", hint="create them with: bundlegen build SPEC --seal")
     require_private_dir(store)
-    require_private_dir(folder)
-    with translate_os_errors("read", folder):
-        hosts = sorted(path.name for path in folder.iterdir())
-    return {host: _read(folder / host) for host in hosts}
+    require_private_dir(directory)
+    with translate_os_errors("read", directory):
+        hosts = sorted(path.name for path in directory.iterdir())
+    return {host: _read_unlock_code(directory / host) for host in hosts}
 
 
-def _read(path: Path) -> str:
+def _read_unlock_code(path: Path) -> str:
     text = read_private_file(path).decode("ascii", "replace").removesuffix("\n")
     try:
         sealing.parse_unlock_code(text)

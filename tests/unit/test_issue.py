@@ -190,8 +190,8 @@ def test_every_fact_of_a_request_changes_its_digest(ca: CertKeyPair) -> None:
         replace(request, algorithm="RSA-3072"),
         replace(request, validity=timedelta(hours=1)),
         replace(request, margin=timedelta(hours=1)),
-        replace(request, issue=1),
-        replace(request, issue=2),
+        replace(request, generation=1),
+        replace(request, generation=2),
     ]
     digests = {request_digest(each, ca.fingerprint) for each in (request, *changed)} | {request_digest(request)}
     assert len(digests) == len(changed) + 2
