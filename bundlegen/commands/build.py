@@ -220,8 +220,10 @@ def _list_history_notes(result: BuildResult, arguments: Arguments) -> Iterator[s
     """
     plan = result.plan
     uses_receipts = any(isinstance(entry, ReceiptEntry) for entry in plan.prior_history.entries)
-    if previous := result.unconfirmed_previous_change:
-        note = f"if the hosts have not run the previous change, {previous}, run its bundles first"
+    previous = result.unconfirmed_previous_change
+    # A restore does not depend on any earlier change.
+    if previous and not plan.operation.restores_cluster:
+        note = f"if the hosts have not run the previous change ({previous}), run its bundles first"
         if uses_receipts:
             note += f"\nIf they have, {format_receipt_import_hint(result.directory.parent / previous, arguments.pki)}"
         yield note

@@ -59,7 +59,7 @@ COMMAND_DEFINITIONS: Final = {
         CommandDefinition(
             "build",
             "SPEC...",
-            "build the next change: one bundle per host, and a change record",
+            "build the next change: bundles and a change record",
             "Builds the change that brings the cluster from the state recorded in the PKI store to the state in the "
             "specification. If they match, rebuilds the latest change. Missing keys and certificates are generated "
             "and saved in the store. The directory out/<cluster>/<change>/ is created atomically. The same "

@@ -30,9 +30,7 @@ def format_plan(preview: ChangePreview, *, detailed: bool) -> str:
     """
     plan = preview.plan
     if plan.existing_entry is not None:
-        if plan.request.operation and plan.operation.is_explicit:
-            return f"No changes: {plan.name} is already built, and the command would only rebuild it."
-        return f"No changes: the specification matches the latest change, {plan.name}."
+        return f"No changes: nothing differs from the latest change, {plan.name}."
     lines = _format_summary(preview, detailed=detailed)
     if detailed:
         return "\n".join([*lines, *_format_details(preview)])

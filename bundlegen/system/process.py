@@ -48,7 +48,7 @@ def run(
     env: Mapping[str, str] | None = None,
     stdin: bytes | None = None,
     hint: str = "",
-    talks: bool = False,
+    interactive: bool = False,
 ) -> ProcessOutput:
     """Run a tool, wait for it to exit, and return its output.
 
@@ -58,7 +58,7 @@ def run(
         env: Variables to add to the minimal environment.
         stdin: The tool's standard input.
         hint: The hint to show if the tool fails.
-        talks: Let the tool write to bundlegen's standard error, so that the user sees its prompts.
+        interactive: Let the tool write to bundlegen's standard error, so that the user sees its prompts.
 
     Raises:
         ToolError: The tool is missing, was killed, or failed. For a failure, the message includes its last output.
@@ -72,7 +72,7 @@ def run(
             input=stdin,
             stdin=subprocess.DEVNULL if stdin is None else None,
             stdout=subprocess.PIPE,
-            stderr=None if talks else subprocess.PIPE,
+            stderr=None if interactive else subprocess.PIPE,
             check=False,
         )
     except FileNotFoundError as error:

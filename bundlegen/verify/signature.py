@@ -39,7 +39,7 @@ def sign_content(content: bytes, key: Path) -> bytes:
     env = {name: os.environ[name] for name in _FORWARDED_VARIABLES if name in os.environ}
     ssh_keygen = process.find_executable(_SSH_KEYGEN, hint=_INSTALL_HINT)
     argv = (ssh_keygen, "-q", "-Y", "sign", "-f", os.fspath(key), "-n", SIGNATURE_NAMESPACE)
-    return process.run(argv, env=env, stdin=content, hint=_SIGNING_FAILED_HINT, talks=True).stdout
+    return process.run(argv, env=env, stdin=content, hint=_SIGNING_FAILED_HINT, interactive=True).stdout
 
 
 def _read_public_key(key: Path) -> bytes:

@@ -89,7 +89,7 @@ def test_what_a_host_loses_is_announced(tmp_path: Path) -> None:
     found = json.loads(run_cli_in_process(tmp_path, "plan", "c.yaml", "--json").stdout)["hosts"]
     snapshots = [layout.SNAPSHOT_SERVICE, layout.SNAPSHOT_TIMER, layout.SNAPSHOT_COMMAND]
     assert [each["removes"] for each in found] == [[CA_KEY_PATH, *snapshots], snapshots, snapshots]
-    assert f"  -     {CA_KEY_PATH} " in run_cli_in_process(tmp_path, "plan", "c.yaml").stdout
+    assert f"  -     {CA_KEY_PATH} " in run_cli_in_process(tmp_path, "plan", "c.yaml", "--files").stdout
     # a member that leaves takes everything with it
     write_spec(tmp_path, make_spec_data(2, backup={"keep": 2}), "c.yaml")
     found = json.loads(run_cli_in_process(tmp_path, "plan", "c.yaml", "--json").stdout)["hosts"]

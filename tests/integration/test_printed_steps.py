@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 
+from bundlegen.system import clock
+from bundlegen.system.text import format_timestamp
 from tests.support import records
 from tests.support.builds import TIMEOUT, make_environment, make_spec_data, write_spec
 from tests.support.cli import run_bundlegen
@@ -60,7 +62,8 @@ def run_suggested_command(directory: Path, text: str, command: str) -> subproces
 def write_receipts(directory: Path, change_dir: Path) -> None:
     record = json.loads((change_dir / "change.json").read_text())
     (directory / "receipts").mkdir(exist_ok=True)
-    (directory / "receipts" / f"{change_dir.name}.json").write_bytes(records.make_receipt_json(record))
+    now = format_timestamp(clock.now())
+    (directory / "receipts/infra0.json").write_bytes(records.make_receipt_json(record, startedAt=now, endedAt=now))
 
 
 def assert_fits_one_screen(text: str) -> None:
@@ -108,7 +111,7 @@ def test_plan_prints_one_line_if_nothing_changes(tmp_path: Path, options: tuple[
     write_spec(tmp_path, make_spec_data(1))
     run_bundlegen(tmp_path, "build", "cluster.yaml")
     output = run_bundlegen(tmp_path, "plan", "cluster.yaml", *options).stdout
-    assert output == "No changes: the specification matches the latest change, create.\n"
+    assert output == "No changes: nothing differs from the latest change, create.\n"
 
 
 @pytest.mark.parametrize("shell", INTERACTIVE_SHELLS)
@@ -190,7 +193,7 @@ def test_users_without_receipts_are_never_advised_to_withdraw(tmp_path: Path) ->
     write_spec(tmp_path, make_spec_data(1))
     run_bundlegen(tmp_path, "build", "cluster.yaml", *DIRECTORIES)
     first, repeated = (run_bundlegen(tmp_path, "renew", "cluster.yaml", *DIRECTORIES) for _ in range(2))
-    assert "previous change, create" in first.stderr
+    assert "previous change (create)" in first.stderr
     assert "withdraw" not in first.stdout + first.stderr + repeated.stdout + repeated.stderr
 
     write_receipts(tmp_path, tmp_path / "site:1 [out]/prod/2-renew")
