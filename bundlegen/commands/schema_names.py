@@ -16,6 +16,7 @@ PUBLISHED_NAMES: Final = {
     "HealthSpec": "Health",
     "HostSpec": "Host",
     # The change record and receipts
+    "ChangedFile": "Changed",
     "ChangeRecord": "Change",
     "HostDifference": "Difference",
     "HostOutcome": "Outcome",

@@ -42,7 +42,7 @@ def build_document(change: ChangeRecord, narrative: Narrative) -> Document:
         DocumentSection("checksums", "Checksums and signature", _build_checksums(change)),
         DocumentSection("versions", "Versions", _build_versions(change)),
     ]
-    return Document(f"Change {change.change} for etcd cluster {change.cluster}", tuple(sections))
+    return Document(f"Change “{change.change}” for etcd cluster {change.cluster}", tuple(sections))
 
 
 def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, ...]:
@@ -56,7 +56,7 @@ def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, .
         "Each bundle checks its host and the cluster before it changes anything, and checks etcd's health afterward. "
         f"At the end, `{layout.HEALTH_COMMAND} --cluster` must report “{runbook.format_healthy_message(change)}”"
     )
-    bundle_rollback = "Each bundle can roll back its own host." if narrative.can_roll_back_with_bundle else ""
+    bundle_rollback = "Use each bundle's `rollback` command." if narrative.can_roll_back_with_bundle else ""
     rollback_plan = " ".join(filter(None, (bundle_rollback, narrative.rollback_plan, narrative.rollback_limit)))
     rows = (
         ("Reason", sanitize_text(ticket.reason) or BLANK_FIELD),

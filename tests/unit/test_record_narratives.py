@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import json
 import re
+from pathlib import Path
 from typing import Any
 
 import jinja2
 import pytest
 
 from bundlegen.plan.operations import narrative as narrative_module
-from bundlegen.record import blocks, document
+from bundlegen.record import blocks, document, runbook
 from bundlegen.record.schema import ChangeRecord
 from tests.support import records
 from tests.support.document_facts import parse_markdown_blocks
@@ -173,3 +174,12 @@ def test_misspelled_template_field_is_an_error(monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.setattr(narrative_module, "get_jinja_environment", lambda: jinja2.Environment(loader=loader))
     with pytest.raises(TypeError, match="sets rollback_limt, which is not a field"):
         make_story(RECORDS["create"])
+
+
+@pytest.mark.parametrize(
+    "line", [runbook.PREFLIGHT_PASSED_LINE, runbook.INSTALLED_LINE.removesuffix("…"), runbook.ROLLED_BACK_LINE]
+)
+def test_installer_contains_the_lines_that_every_record_quotes(line: str) -> None:
+    """The end-to-end tests compare real output. This catches a reworded message without a test host."""
+    scripts = (Path(__file__).parents[2] / "templates/install").rglob("*.sh")
+    assert any(f'"{line}' in script.read_text() for script in scripts)
