@@ -1,7 +1,7 @@
-"""Every name, path and mode: in a bundle, on a host, in ``out/``. Pure.
+"""The names, paths and modes of files in a bundle, on a host and in the output directory.
 
-The producer, the checks and the tests all read them here. What is on a host follows kubeadm
-(``cmd/kubeadm/app/constants/constants.go``) and the guide "Set up a High Availability etcd Cluster with kubeadm".
+Paths on hosts follow kubeadm (``cmd/kubeadm/app/constants/constants.go``) and the Kubernetes guide "Set up a High
+Availability etcd Cluster with kubeadm".
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ FIRSTBOOT_CONF: Final = "firstboot/firstboot.conf"
 KIND_HOST: Final = "host"
 KIND_BASE: Final = "base"
 
-# What a host is in its cluster.
+# Host roles.
 Role: TypeAlias = Literal["member", "control-plane"]
 ROLE_MEMBER: Final = "member"
 ROLE_CONTROL_PLANE: Final = "control-plane"
-"""Also the KIND of its bundle; that of a member's is ``host``."""
+"""This is also the KIND of a control plane's bundle. A member's bundle has the KIND ``host``."""
 
 # On a host.
 OWNER: Final = "root:root"
@@ -51,7 +51,7 @@ SNAPSHOT_TIMER: Final = "/etc/systemd/system/bundlegen-snapshot.timer"
 APPLY_COMMAND: Final = "/usr/local/sbin/bundlegen-apply"
 ALLOWED_SIGNERS: Final = "/etc/bundlegen/allowed_signers"
 VERSION_DEPENDENT_FILES: Final = (KUBELET_DROPIN, HEALTH_COMMAND, GUARD_COMMAND, HEALTH_SERVICE, HEALTH_TIMER)
-"""What follows from bundlegen itself more than from a specification: another version makes other bytes."""
+"""Files whose content depends on the bundlegen version as well as on the specification."""
 
 STATE_ROOT: Final = "/var/lib/bundlegen"
 BASE_DIR: Final = "/usr/local/lib/bundlegen"
@@ -68,7 +68,7 @@ MODE_PRIVATE_DIR: Final = 0o700
 # In out/<cluster>/<change>/.
 BUNDLE_SUFFIX: Final = ".run"
 CONTROL_PLANE_DIR: Final = "control-plane"
-"""A folder of the change: what API servers without a bundle of their own need of another CA."""
+"""The subdirectory of a CA rotation that holds files for API servers without their own bundle."""
 SHARED_IMAGES_FILE: Final = "images.tar.gz"
 CHECKSUMS_FILE: Final = "SHA256SUMS"
 SIGNATURE_FILE: Final = f"{CHECKSUMS_FILE}.sig"
@@ -79,70 +79,70 @@ RECORD_HTML: Final = "change.html"
 RECORD_TEXT: Final = "change.txt"
 RECORD_CALENDAR: Final = "renewal.ics"
 RECORD_FILES: Final = (RECORD_JSON, RECORD_MARKDOWN, RECORD_HTML, RECORD_TEXT, RECORD_CALENDAR)
-"""Of every change, beside the annex that some need."""
+"""The record files that every change has. Large changes also have an annex."""
 FIRST_CHANGE: Final = "create"
 BASE_BUNDLE_NAME: Final = "base"
-"""What the bundle that no host owns is called where hosts have their names: in ``base.run``, in diffs."""
+"""The name that stands in for a host name for the base bundle, as in ``base.run``."""
 
 # In out/<cluster>/, beside the changes.
 PACKER_DIR: Final = "packer"
 PACKER_EXAMPLE: Final = "example.pkrvars.hcl"
 
-_CHANGE: Final = re.compile(rf"{FIRST_CHANGE}|([1-9][0-9]{{0,6}})-[a-z][a-z-]{{0,63}}", re.ASCII)
-_DESTINATION: Final = re.compile(r"/?[A-Za-z0-9._+@-]+(?:/[A-Za-z0-9._+@-]+)*", re.ASCII)
+_CHANGE_NAME_PATTERN: Final = re.compile(rf"{FIRST_CHANGE}|([1-9][0-9]{{0,6}})-[a-z][a-z-]{{0,63}}", re.ASCII)
+_DESTINATION_PATTERN: Final = re.compile(r"/?[A-Za-z0-9._+@-]+(?:/[A-Za-z0-9._+@-]+)*", re.ASCII)
 
 
 def bundle_name(host: str) -> str:
-    """File name of a host's bundle in the change folder."""
+    """Return the file name of a host's bundle in the change directory."""
     return f"{host}{BUNDLE_SUFFIX}"
 
 
 def change_name(number: int, operation: str) -> str:
-    """What a change is called: ``create`` if it is the first, then ``2-configure``."""
+    """Return the name of a change: ``create`` for the first, otherwise a name such as ``2-configure``."""
     return FIRST_CHANGE if (number, operation) == (1, FIRST_CHANGE) else f"{number}-{operation}"
 
 
 def parse_change_number(name: str) -> int | None:
-    """The number of the change called ``name``; None for what no change is called."""
-    found = _CHANGE.fullmatch(name)
-    return (int(found[1]) if found[1] else 1) if found else None
+    """Return the number in a change name, or None if the name is not a valid change name."""
+    match = _CHANGE_NAME_PATTERN.fullmatch(name)
+    return (int(match[1]) if match[1] else 1) if match else None
 
 
 def state_dir(cluster: str) -> str:
-    """The installer's own folder on a host."""
+    """Return the installer's state directory on a host."""
     return f"{STATE_ROOT}/{cluster}"
 
 
 def installed_script_path(cluster: str) -> str:
-    """The installer as it stays on a host, for when its bundle is not at hand."""
+    """Return the path of the installer copy that stays on a host for use without the bundle."""
     return f"{state_dir(cluster)}/bundle/{INSTALLER}"
 
 
 def snapshots_dir(cluster: str) -> str:
-    """Where a host keeps the snapshots that it takes by itself, if the specification names no other folder."""
+    """Return the default directory for snapshots on a host."""
     return f"{state_dir(cluster)}/snapshots"
 
 
 def pki_path(relative: str) -> str:
-    """Where a file of the PKI folder, such as ``etcd/server.key``, is on a host."""
+    """Return the absolute path on a host of a PKI file such as ``etcd/server.key``."""
     return f"{PKI_DIR}/{relative}"
 
 
 def payload_path(destination: str) -> str:
-    """Where in the payload the file for ``destination`` is: below ``files/`` if it is placed, itself if not."""
+    """Return a file's path in the payload. Files that are installed on the host are below ``files/``."""
     return f"{FILES}{destination}" if destination.startswith("/") else destination
 
 
 def sealed_path(destination: str) -> str:
-    """Where in the payload the encrypted form of a placed file is."""
+    """Return the path in the payload of a file's encrypted form."""
     return f"{SEALED_DIR}{destination}"
 
 
 def is_image_archive(destination: str) -> bool:
-    """Whether what MANIFEST calls so is an image archive, which is a piece of its own."""
+    """Return whether a MANIFEST path is an image archive, which is stored outside the main payload."""
     return destination.startswith(f"{IMAGES_DIR}/") and destination not in (IMAGE_LIST, IMAGE_PIECES)
 
 
 def is_safe_path(text: str) -> bool:
-    """Whether ``text`` may stand in MANIFEST: safe characters, no empty, ``.`` or ``..`` component."""
-    return _DESTINATION.fullmatch(text) is not None and not {".", ".."} & set(text.split("/"))
+    """Return whether a path is allowed in MANIFEST: safe characters and no empty, ``.`` or ``..`` component."""
+    return _DESTINATION_PATTERN.fullmatch(text) is not None and not {".", ".."} & set(text.split("/"))

@@ -1,9 +1,11 @@
-"""Templates for Packer, which bake ``base.run`` into images: one folder per builder. Pure.
+"""Packer templates that bake ``base.run`` into golden images, with one directory for each builder.
 
-They are written for Packer 1.6.6 and newer. What is special to versions, from HashiCorp's documentation and sources:
-``required_plugins`` came with 1.7 and is an error before, and from 1.10 on no builder but ``null`` is built in, so the
-plugins are declared in a folder apart; ``environment_vars`` is used because ``env`` came later, and ``cd_files``
-because ``cd_content`` did; functions are those of 1.6.6 (``hcl2template/functions.go``).
+The templates support Packer 1.6.6 and later. According to HashiCorp's documentation and sources:
+
+* ``required_plugins`` is an error before 1.7, but from 1.10 every builder except ``null`` needs it. The plugins are
+  therefore declared in a separate directory.
+* ``env`` and ``cd_content`` are newer than 1.6.6, so the templates use ``environment_vars`` and ``cd_files``.
+* Only functions that exist in 1.6.6 are used (``hcl2template/functions.go``).
 """
 
 from __future__ import annotations
@@ -22,9 +24,12 @@ _SCRIPTS: Final = ("bake.sh", "check.sh", "finish.sh", "wait.sh")
 
 
 class Builder(NamedTuple):
-    """One of Packer's builders, and in what its templates differ. ``ssh_username``: empty if it must be given.
+    """The settings that differ between the templates of Packer's builders.
 
-    ``plugin``: what ``packer init`` has to fetch, and its version; empty if every Packer has it built in.
+    Attributes:
+        ssh_username: The default SSH user, or an empty string if the user must provide one.
+        missing_ssh_key_help: A sentence that explains which SSH key is used if none is configured.
+        plugin: The source and version constraint for ``packer init``. Both are empty for a built-in builder.
     """
 
     name: str
@@ -35,14 +40,14 @@ class Builder(NamedTuple):
     scripts: tuple[str, ...] = _SCRIPTS
 
 
-_FROM_AGENT: Final = "Left empty: the keys of the SSH agent."
+_SSH_AGENT_HELP: Final = "If empty, the keys of the SSH agent are used."
 
 BUILDERS: Final = (
     Builder(
         name="qemu",
         ssh_username="debian",
         ssh_timeout="10m",
-        missing_ssh_key_help="Left empty: the one in seed_folder.",
+        missing_ssh_key_help="If empty, the key in seed_folder is used.",
         plugin=("github.com/hashicorp/qemu", ">= 1.1.0"),
         scripts=(*_SCRIPTS, "seed.sh"),
     ),
@@ -50,34 +55,35 @@ BUILDERS: Final = (
         name="vsphere-iso",
         ssh_username="",
         ssh_timeout="30m",
-        missing_ssh_key_help=_FROM_AGENT,
+        missing_ssh_key_help=_SSH_AGENT_HELP,
         plugin=("github.com/vmware/vsphere", ">= 1.4.2"),
     ),
     Builder(
         name="amazon-ebs",
         ssh_username="admin",
         ssh_timeout="10m",
-        missing_ssh_key_help="Left empty: a temporary one that Packer makes.",
+        missing_ssh_key_help="If empty, Packer creates a temporary key.",
         plugin=("github.com/hashicorp/amazon", ">= 1.3.0"),
     ),
-    Builder(name="null", ssh_username="root", ssh_timeout="5m", missing_ssh_key_help=_FROM_AGENT),
+    Builder(name="null", ssh_username="root", ssh_timeout="5m", missing_ssh_key_help=_SSH_AGENT_HELP),
 )
 
 
 def quote_hcl(text: str) -> str:
-    """``text`` as a string of HCL, in which nothing is left that Packer would evaluate."""
+    """Quote text as an HCL string literal, escaping everything that Packer would evaluate."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
     return '"' + escaped.replace("${", "$${").replace("%{", "%%{") + '"'
 
 
 def render_packer_templates(cluster: Cluster) -> Mapping[str, str]:
-    """The text of every file for ``cluster``, by its path below ``out/<cluster>/packer/``, sorted."""
-    return dict(sorted(file for builder in BUILDERS for file in _builder(cluster, builder)))
+    """Render all Packer files, keyed and sorted by their path below ``out/<cluster>/packer/``."""
+    return dict(sorted(file for builder in BUILDERS for file in _render_builder(cluster, builder)))
 
 
-def _builder(cluster: Cluster, builder: Builder) -> Iterator[tuple[str, str]]:
-    made = get_jinja_environment()
-    made.filters["hcl"] = quote_hcl
+def _render_builder(cluster: Cluster, builder: Builder) -> Iterator[tuple[str, str]]:
+    """Yield the path and content of each file for one builder."""
+    environment = get_jinja_environment()
+    environment.filters["hcl"] = quote_hcl
     values = {
         "cluster": cluster,
         "builder": builder,
@@ -92,6 +98,6 @@ def _builder(cluster: Cluster, builder: Builder) -> Iterator[tuple[str, str]]:
     if any(builder.plugin):
         rendered["plugins/plugins.pkr.hcl"] = "plugins.pkr.hcl.j2"
     for path, name in rendered.items():
-        yield f"{builder.name}/{path}", made.get_template(f"packer/{name}").render(values)
+        yield f"{builder.name}/{path}", environment.get_template(f"packer/{name}").render(values)
     for script in builder.scripts:
         yield f"{builder.name}/scripts/{script}", read_template(f"packer/scripts/{script}")

@@ -1,1 +1,1 @@
-"""Container image archives: read, chosen, packed."""
+"""Reading, selection and packing of container image archives."""

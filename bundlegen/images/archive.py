@@ -1,4 +1,4 @@
-"""Container image archives: read block by block, believing nothing, handed on as the plain tar a runtime imports."""
+"""Streaming access to container image archives, which are treated as untrusted input."""
 
 from __future__ import annotations
 
@@ -22,18 +22,18 @@ from bundlegen.errors import Problem, SpecError
 from bundlegen.images import contents
 from bundlegen.images.contents import ArchiveEntry, Image, ImageError, find_common_architecture
 
-_BLOCK: Final = 1 << 20
-_PARTS_MAX: Final = 20000
-_HEADER_MAX: Final = 1 << 20
-_HELD_MAX: Final = 32 << 20
-_UNPACKED_MAX: Final = 64 << 30
-_XZ_MEMORY: Final = 96 << 20
-_HEADERS: Final = (tarfile.GNUTYPE_LONGNAME, tarfile.GNUTYPE_LONGLINK, tarfile.XHDTYPE, tarfile.XGLTYPE)
-_DAMAGED: Final = "is truncated, damaged, or no image archive"
+_BLOCK_SIZE: Final = 1 << 20
+_MAX_ENTRIES: Final = 20000
+_MAX_HEADER_BYTES: Final = 1 << 20
+_MAX_BUFFERED_BYTES: Final = 32 << 20
+_MAX_UNPACKED_BYTES: Final = 64 << 30
+_XZ_MEMORY_LIMIT: Final = 96 << 20
+_EXTENDED_HEADER_TYPES: Final = (tarfile.GNUTYPE_LONGNAME, tarfile.GNUTYPE_LONGLINK, tarfile.XHDTYPE, tarfile.XGLTYPE)
+_DAMAGED: Final = "is truncated, damaged or not an image archive"
 
 
 class Archive(NamedTuple):
-    """An archive as a bundle carries it, uncompressed, and the images in it."""
+    """An image archive and its images. ``size`` and ``sha256`` refer to the uncompressed tar file."""
 
     path: Path
     size: int
@@ -43,84 +43,99 @@ class Archive(NamedTuple):
 
 @dataclass(frozen=True)
 class ImageArchives:
-    """What bundles carry: ``files`` by name, and the images in each."""
+    """The image archives that bundles carry, and the images in each."""
 
     files: tuple[ImageFile, ...]
     images_by_archive: Mapping[str, tuple[Image, ...]]
 
     @property
     def images(self) -> tuple[Image, ...]:
-        """The images in all of them."""
+        """The images of all archives."""
         return tuple(image for images in self.images_by_archive.values() for image in images)
 
     def select(self, names: Container[str]) -> ImageArchives:
-        """Those of these names."""
-        files = tuple(each for each in self.files if each.name in names)
+        """Return only the archives with the given names."""
+        files = tuple(file for file in self.files if file.name in names)
         return ImageArchives(files, {name: images for name, images in self.images_by_archive.items() if name in names})
 
 
 def read_tar_blocks(path: Path) -> Iterator[bytes]:
-    """The archive as a plain tar: decompressed, or made of an OCI layout's files. Raises OSError, and ImageError if it
-    is damaged."""
+    """Yield an archive or OCI layout directory as blocks of an uncompressed tar file.
+
+    Raises:
+        ImageError: The archive is damaged or uses an unsupported compression.
+        OSError: The archive cannot be read.
+    """
     try:
-        yield from _blocks(path)
+        yield from _decompress(path)
     except (EOFError, zlib.error, lzma.LZMAError) as error:
         raise ImageError(_DAMAGED) from error
     except OSError as error:
-        if error.errno is None:  # gzip and bz2 say so that the data, not the disk, is wrong
+        if error.errno is None:  # gzip and bz2 report corrupt data as an OSError without errno.
             raise ImageError(_DAMAGED) from error
         raise
 
 
-def _blocks(path: Path) -> Iterator[bytes]:
+def _decompress(path: Path) -> Iterator[bytes]:
+    """Detect the archive's format and yield its uncompressed blocks."""
     if path.is_dir():
-        yield from _folder(path)
+        yield from _tar_oci_layout(path)
         return
     with path.open("rb") as raw:
         start = raw.read(6)
         raw.seek(0)
         if start.startswith(b"\x1f\x8b"):
             with gzip.GzipFile(fileobj=raw) as packed:
-                yield from _read(packed)
+                yield from _read_blocks(packed)
         elif start.startswith(b"BZh"):
             with bz2.BZ2File(raw) as packed_bz2:
-                yield from _read(packed_bz2)
+                yield from _read_blocks(packed_bz2)
         elif start == b"\xfd7zXZ\0":
-            yield from _unxz(raw)
+            yield from _decompress_xz(raw)
         elif start.startswith(b"\x28\xb5\x2f\xfd"):
             raise ImageError("is compressed with zstd", f"decompress it first: zstd -d {path.name}")
         else:
-            yield from _read(raw)
+            yield from _read_blocks(raw)
 
 
 def read_archive(path: Path) -> Archive:
-    """The archive at ``path``, every part of it checked. Raises ImageError and OSError."""
-    stream = _Counted(read_tar_blocks(path))
-    found = _images(stream)
-    return Archive(path, stream.size, stream.digest.hexdigest(), found)
+    """Read an archive and verify the checksums of its content.
+
+    Raises:
+        ImageError: The archive is not a valid image archive.
+        OSError: The archive cannot be read.
+    """
+    stream = _HashingStream(read_tar_blocks(path))
+    images = _read_images(stream)
+    return Archive(path, stream.size, stream.digest.hexdigest(), images)
 
 
 def read_images_from_blocks(source: Iterator[bytes]) -> tuple[Image, ...]:
-    """The images in an uncompressed archive that comes in blocks, all of which are taken. Raises ImageError."""
-    return _images(_Counted(source))
+    """Consume an uncompressed archive and return its images, raising ImageError if it is invalid."""
+    return _read_images(_HashingStream(source))
 
 
-def _images(stream: _Counted) -> tuple[Image, ...]:
+def _read_images(stream: _HashingStream) -> tuple[Image, ...]:
+    """Parse the images in a tar stream, and read the stream to its end so that its checksum is complete."""
     try:
-        parts, links = _parts(stream)
+        entries, links = _read_entries(stream)
     except ImageError:
         raise
     except (EOFError, tarfile.TarError, ValueError, RecursionError) as error:
-        # numbers that are none, and headers of headers without end, are no errors of its own to tarfile
+        # tarfile raises ValueError for malformed numbers and RecursionError for endless chains of headers.
         raise ImageError(_DAMAGED) from error
-    found = contents.parse_images(parts, links)
-    while stream.read(_BLOCK):
+    images = contents.parse_images(entries, links)
+    while stream.read(_BLOCK_SIZE):
         pass
-    return found
+    return images
 
 
 def read_archives(paths: Sequence[Path], spec: Path) -> ImageArchives:
-    """What the archives at ``paths`` hold, all checked; ``spec``: for messages. Raises SpecError with all problems."""
+    """Read and verify the image archives that the specification at ``spec`` lists.
+
+    Raises:
+        SpecError: Archives are invalid, or have no architecture in common. All problems are reported at once.
+    """
     archives: dict[str, Archive] = {}
     problems = []
     for path in paths:
@@ -131,27 +146,31 @@ def read_archives(paths: Sequence[Path], spec: Path) -> ImageArchives:
         except OSError as error:
             problems.append(Problem(str(spec), "images", f"{path} cannot be read: {error.strerror}", "check the disk"))
         else:
-            archives[_name(path, archives)] = archive
+            archives[_name_in_bundle(path, archives)] = archive
     if problems:
         raise SpecError(problems)
     try:
-        find_common_architecture({str(each.path): each.images for each in archives.values()})
+        find_common_architecture({str(archive.path): archive.images for archive in archives.values()})
     except ValueError as error:
-        raise SpecError([Problem(str(spec), "images", str(error), "fetch all of them for one architecture")]) from error
+        raise SpecError(
+            [Problem(str(spec), "images", str(error), "download all images for the same architecture")]
+        ) from error
     return ImageArchives(
-        tuple(ImageFile(name, each.path, each.sha256, each.size) for name, each in sorted(archives.items())),
-        {name: each.images for name, each in archives.items()},
+        tuple(
+            ImageFile(name, archive.path, archive.sha256, archive.size) for name, archive in sorted(archives.items())
+        ),
+        {name: archive.images for name, archive in archives.items()},
     )
 
 
-def _name(path: Path, taken: Container[str]) -> str:
-    """The name in a bundle: the archive's own, as it is carried: an uncompressed tar."""
+def _name_in_bundle(path: Path, taken: Container[str]) -> str:
+    """Return an unused file name, ending in ``.tar``, for the uncompressed archive inside a bundle."""
     stem = re.sub(r"\.(gz|xz|bz2|tgz|txz|tbz2?)$", "", path.name)
     name = stem if stem.endswith(".tar") else f"{stem}.tar"
     return name if name not in taken else f"{path.name}.tar"
 
 
-class _Counted(io.RawIOBase):
+class _HashingStream(io.RawIOBase):
     """A stream of blocks that is hashed and counted while it is read."""
 
     def __init__(self, source: Iterator[bytes]) -> None:
@@ -167,105 +186,107 @@ class _Counted(io.RawIOBase):
         result, self._rest = self._rest[:count], self._rest[count:]
         self.digest.update(result)
         self.size += len(result)
-        if self.size > _UNPACKED_MAX:
-            raise ImageError(f"unpacks to more than {_UNPACKED_MAX >> 30} GiB")
+        if self.size > _MAX_UNPACKED_BYTES:
+            raise ImageError(f"unpacks to more than {_MAX_UNPACKED_BYTES >> 30} GiB")
         return result
 
 
-class _Header(tarfile.TarInfo):
-    """A tar header whose extensions are not believed to be endless: tarfile holds them in memory whole."""
+class _BoundedTarInfo(tarfile.TarInfo):
+    """A tar header that rejects oversized extended headers, which tarfile would load into memory."""
 
-    # Not frombuf, the documented way: Python's own security fixes, which Debian's 3.11.2 has, no longer call it.
+    # Overriding frombuf is the documented way, but Python's security fixes (as in Debian's 3.11.2) bypass it.
     def _proc_member(self, archive: tarfile.TarFile) -> tarfile.TarInfo:
-        if self.type in _HEADERS and self.size > _HEADER_MAX:
+        if self.type in _EXTENDED_HEADER_TYPES and self.size > _MAX_HEADER_BYTES:
             raise ImageError("has a header of more than 1 MiB")
         if self.type == tarfile.GNUTYPE_SPARSE:
-            self._sparse()
-        made: tarfile.TarInfo = super()._proc_member(archive)  # type: ignore[misc]
-        return made
+            self._reject_sparse()
+        info: tarfile.TarInfo = super()._proc_member(archive)  # type: ignore[misc]
+        return info
 
-    def _sparse(self, *_: object) -> None:
-        """Its size is whatever its map says, and both may be without end."""
-        raise ImageError("holds a sparse file, as no image does")
+    def _reject_sparse(self, *_: object) -> None:
+        """Reject a sparse file, because both its size and its sparse map can be arbitrarily large."""
+        raise ImageError("contains a sparse file, which is not valid in an image archive")
 
-    # The three ways in which extended headers say it.
-    _proc_gnusparse_00 = _proc_gnusparse_01 = _proc_gnusparse_10 = _sparse
+    # Extended headers can describe a sparse file in three formats.
+    _proc_gnusparse_00 = _proc_gnusparse_01 = _proc_gnusparse_10 = _reject_sparse
 
 
-def _parts(stream: _Counted) -> tuple[dict[str, ArchiveEntry], dict[str, str]]:
-    parts: dict[str, ArchiveEntry] = {}
+def _read_entries(stream: _HashingStream) -> tuple[dict[str, ArchiveEntry], dict[str, str]]:
+    """Return the regular files and the link targets of a tar stream, each keyed by path."""
+    entries: dict[str, ArchiveEntry] = {}
     links: dict[str, str] = {}
-    held = 0
-    with tarfile.open(fileobj=stream, mode="r|", bufsize=_BLOCK, tarinfo=_Header, errorlevel=1) as tar:
-        while (each := tar.next()) is not None:
+    buffered = 0
+    with tarfile.open(fileobj=stream, mode="r|", bufsize=_BLOCK_SIZE, tarinfo=_BoundedTarInfo, errorlevel=1) as tar:
+        while (member := tar.next()) is not None:
             tar.members = []  # type: ignore[attr-defined]
-            if len(parts) + len(links) >= _PARTS_MAX:
-                raise ImageError(f"holds more than {_PARTS_MAX} files")
-            name = each.name.removeprefix("./")
-            if each.isfile():
-                part = _part(tar, each, hold=held < _HELD_MAX)
-                held += len(part.content or b"")
-                parts[name] = part
-            elif each.issym():
-                links[name] = f"{name.rpartition('/')[0]}/{each.linkname}"
-            elif each.islnk():
-                links[name] = each.linkname.removeprefix("./")
-    return parts, links
+            if len(entries) + len(links) >= _MAX_ENTRIES:
+                raise ImageError(f"contains more than {_MAX_ENTRIES} files")
+            name = member.name.removeprefix("./")
+            if member.isfile():
+                entry = _read_entry(tar, member, hold=buffered < _MAX_BUFFERED_BYTES)
+                buffered += len(entry.content or b"")
+                entries[name] = entry
+            elif member.issym():
+                links[name] = f"{name.rpartition('/')[0]}/{member.linkname}"
+            elif member.islnk():
+                links[name] = member.linkname.removeprefix("./")
+    return entries, links
 
 
-def _part(tar: tarfile.TarFile, each: tarfile.TarInfo, *, hold: bool) -> ArchiveEntry:
-    digest, start, content, left = hashlib.sha256(), b"", b"", each.size
-    # What begins otherwise is no JSON, whatever its name: layers are never held.
-    keep = hold and each.size <= contents.MAX_JSON_BYTES
-    source = tar.extractfile(each)
-    while source is not None and left:
-        block = source.read(min(left, _BLOCK))
+def _read_entry(tar: tarfile.TarFile, member: tarfile.TarInfo, *, hold: bool) -> ArchiveEntry:
+    """Hash one file of a tar stream, and keep its content if ``hold`` is set and it looks like small JSON."""
+    digest, start, content, remaining = hashlib.sha256(), b"", b"", member.size
+    # The first bytes identify JSON regardless of the file name, so layers are never kept in memory.
+    keep = hold and member.size <= contents.MAX_JSON_BYTES
+    source = tar.extractfile(member)
+    while source is not None and remaining:
+        block = source.read(min(remaining, _BLOCK_SIZE))
         if not block:
             raise EOFError
         start = start or block[:4]
         keep = keep and start.lstrip()[:1] in (b"{", b"[")
         digest.update(block)
-        left -= len(block)
+        remaining -= len(block)
         if keep:
             content += block
-    return ArchiveEntry(each.size, digest.hexdigest(), start, content if keep else None)
+    return ArchiveEntry(member.size, digest.hexdigest(), start, content if keep else None)
 
 
-def _read(stream: IO[bytes] | gzip.GzipFile | bz2.BZ2File) -> Iterator[bytes]:
-    while block := stream.read(_BLOCK):
+def _read_blocks(stream: IO[bytes] | gzip.GzipFile | bz2.BZ2File) -> Iterator[bytes]:
+    while block := stream.read(_BLOCK_SIZE):
         yield block
 
 
-def _unxz(raw: IO[bytes]) -> Iterator[bytes]:
-    """lzma's own file objects take no limit on memory, which an archive's header may ask for at will."""
-    inflater = lzma.LZMADecompressor(lzma.FORMAT_XZ, memlimit=_XZ_MEMORY)
+def _decompress_xz(raw: IO[bytes]) -> Iterator[bytes]:
+    """Decompress an xz stream with a memory limit, which lzma's file objects do not support."""
+    inflater = lzma.LZMADecompressor(lzma.FORMAT_XZ, memlimit=_XZ_MEMORY_LIMIT)
     while True:
-        data = raw.read(_BLOCK) if inflater.needs_input else b""
+        data = raw.read(_BLOCK_SIZE) if inflater.needs_input else b""
         if inflater.needs_input and not data:
             raise EOFError
-        if block := inflater.decompress(data, _BLOCK):
+        if block := inflater.decompress(data, _BLOCK_SIZE):
             yield block
         if inflater.eof:
-            rest = inflater.unused_data.lstrip(b"\0") or raw.read(_BLOCK).lstrip(b"\0")
+            rest = inflater.unused_data.lstrip(b"\0") or raw.read(_BLOCK_SIZE).lstrip(b"\0")
             if not rest:
                 return
             raise ImageError("consists of several xz streams", "decompress it first: xz -d")
 
 
-def _folder(path: Path) -> Iterator[bytes]:
-    """An OCI layout's files as a tar that depends on their names and bytes alone."""
-    for file in sorted(each for each in path.rglob("*") if each.is_file() and not each.is_symlink()):
+def _tar_oci_layout(path: Path) -> Iterator[bytes]:
+    """Yield an OCI layout directory as a tar file that depends only on the file names and contents."""
+    for file in sorted(member for member in path.rglob("*") if member.is_file() and not member.is_symlink()):
         name = file.relative_to(path).as_posix()
         if not layout.is_safe_path(name):
-            raise ImageError(f"holds a file whose name no OCI layout has: {ascii(name)[:120]}")
+            raise ImageError(f"contains a file name that is not valid in an OCI layout: {ascii(name)[:120]}")
         size = file.stat().st_size
         yield pieces.build_tar_header(name, size)
-        left = size
+        remaining = size
         with file.open("rb") as stream:
-            while left and (block := stream.read(min(left, _BLOCK))):
-                left -= len(block)
+            while remaining and (block := stream.read(min(remaining, _BLOCK_SIZE))):
+                remaining -= len(block)
                 yield block
-        if left:
+        if remaining:
             raise EOFError
         yield bytes(-size % tarfile.BLOCKSIZE)
     yield bytes(2 * tarfile.BLOCKSIZE)

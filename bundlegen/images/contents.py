@@ -1,7 +1,7 @@
-"""What is in a container image archive, from its index files and the sums of its parts. Pure.
+"""Parsing of the index files in OCI and Docker image archives.
 
-Sources: the OCI image layout, index and manifest specifications; docker's ``image/spec/v1.2``; containerd
-``core/images/archive`` (an ``oci-layout`` file decides which of the two is read, and where names come from).
+Sources: the OCI image layout, index and manifest specifications; Docker's ``image/spec/v1.2``; and containerd's
+``core/images/archive``, which shows that an ``oci-layout`` file selects the format and where image names come from.
 """
 
 from __future__ import annotations
@@ -24,29 +24,29 @@ UNAME_MACHINE_BY_GOARCH: Final = {
     "s390x": "s390x",
     "riscv64": "riscv64",
 }
-"""Go's architecture, as images name it, and what ``uname -m`` says there."""
+"""The output of ``uname -m`` for each Go architecture name that images use."""
 
-_NESTING: Final = 4
-_NAMES: Final = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
-_DOCKER: Final = "docker.io"
+_MAX_NESTING: Final = 4
+_NAME_ANNOTATIONS: Final = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
+_DOCKER_REGISTRY: Final = "docker.io"
 _DIGEST: Final = re.compile(r"sha256:([0-9a-f]{64})")
-_COMPRESSED: Final = (b"\x1f\x8b", b"\x28\xb5\x2f\xfd")
-_LISTED: Final = re.compile(r"(?=.*[/:@])[A-Za-z0-9][A-Za-z0-9._:/@-]{0,511}")
-"""A bare tag, as an OCI layout may have for a name, is none that a runtime keeps: containerd puts the day before it."""
-_AGAIN: Final = "save it again, or copy it again from where it was saved"
+_COMPRESSION_MAGIC: Final = (b"\x1f\x8b", b"\x28\xb5\x2f\xfd")
+_LISTABLE_NAME: Final = re.compile(r"(?=.*[/:@])[A-Za-z0-9][A-Za-z0-9._:/@-]{0,511}")
+"""Excludes the bare tags that OCI layouts may use as names, because containerd prefixes them with the date."""
+_SAVE_AGAIN_HINT: Final = "save the image again, or copy the archive again from its source"
 
 
 class ImageError(ValueError):
-    """Why an archive cannot be carried, in words that continue its name, and what to do."""
+    """An image archive is unusable. ``message`` continues a sentence that starts with the archive's path."""
 
-    def __init__(self, message: str, hint: str = _AGAIN) -> None:
+    def __init__(self, message: str, hint: str = _SAVE_AGAIN_HINT) -> None:
         super().__init__(message)
         self.message = message
         self.hint = hint
 
 
 class ArchiveEntry(NamedTuple):
-    """One file of an archive: ``content`` where it is small enough to be an index file, ``start`` its first bytes."""
+    """A file in an image archive. ``content`` is kept only if the file could be a JSON index file."""
 
     size: int
     sha256: str
@@ -55,183 +55,198 @@ class ArchiveEntry(NamedTuple):
 
 
 class Image(NamedTuple):
-    """One image for one architecture, the one ``uname -m`` names. ``config``: the digest that is its image ID."""
+    """An image for one architecture, named as by ``uname -m``. ``config_digest`` is the image ID."""
 
     names: tuple[str, ...]
     config_digest: str
     architecture: str
 
 
-def parse_images(parts: Mapping[str, ArchiveEntry], links: Mapping[str, str]) -> tuple[Image, ...]:
-    """The images of an archive with these files and links. Raises ImageError if anything of them is not sound."""
-    if "oci-layout" in parts and "index.json" in parts:
-        found = tuple(_oci(parts, _object(parts, "index.json"), (), _NESTING))
-        found = _with_repo_tags(found, parts)
-    elif "manifest.json" in parts:
-        found = tuple(_docker(parts, links))
+def parse_images(entries: Mapping[str, ArchiveEntry], links: Mapping[str, str]) -> tuple[Image, ...]:
+    """Return the images described by an archive's files and links.
+
+    Raises:
+        ImageError: The archive is incomplete, damaged or contains no Linux image.
+    """
+    if "oci-layout" in entries and "index.json" in entries:
+        images = tuple(_parse_oci_index(entries, _load_json_object(entries, "index.json"), (), _MAX_NESTING))
+        images = _add_repo_tags(images, entries)
+    elif "manifest.json" in entries:
+        images = tuple(_parse_docker_images(entries, links))
     else:
-        raise ImageError("holds neither manifest.json nor an OCI layout", "name an archive saved by skopeo or docker")
-    if not found:
-        raise ImageError("holds no image")
-    return found
+        raise ImageError("has neither manifest.json nor an OCI layout", "use an archive saved by skopeo or docker")
+    if not images:
+        raise ImageError("contains no image")
+    return images
 
 
-def _docker(parts: Mapping[str, ArchiveEntry], links: Mapping[str, str]) -> Iterator[Image]:
-    for each in _list(_json(parts, "manifest.json")):
-        if not isinstance(each, dict):
-            raise ImageError("has a manifest.json that cannot be understood")
-        config_name, layers = str(each.get("Config", "")), _list(each.get("Layers"))
-        config = _object(parts, config_name)
+def _parse_docker_images(entries: Mapping[str, ArchiveEntry], links: Mapping[str, str]) -> Iterator[Image]:
+    """Yield the images of a Docker archive, verifying the checksums of uncompressed layers."""
+    for manifest in _require_list(_load_json(entries, "manifest.json")):
+        if not isinstance(manifest, dict):
+            raise ImageError("has a malformed manifest.json")
+        config_name, layers = str(manifest.get("Config", "")), _require_list(manifest.get("Layers"))
+        config = _load_json_object(entries, config_name)
         rootfs = config.get("rootfs")
-        sums = _list(rootfs.get("diff_ids")) if isinstance(rootfs, dict) else []
-        if len(sums) != len(layers):
-            raise ImageError(f"has {pluralize(len(layers), 'layer')}, its configuration names {len(sums)}")
-        for name, wanted in zip(layers, sums, strict=True):
-            layer = _part(parts, _target(str(name), links))
-            if f"sha256:{layer.sha256}" != wanted and not layer.magic_bytes.startswith(_COMPRESSED):
-                raise ImageError(f"is damaged: the layer {escape_name(name)} does not have its SHA-256")
-        names = tuple(sorted(normalize_image_name(str(tag)) for tag in _list(each.get("RepoTags") or [])))
-        yield Image(names, f"sha256:{parts[config_name].sha256}", _machine(config))
+        diff_ids = _require_list(rootfs.get("diff_ids")) if isinstance(rootfs, dict) else []
+        if len(diff_ids) != len(layers):
+            raise ImageError(f"has {pluralize(len(layers), 'layer')}, but its configuration lists {len(diff_ids)}")
+        for name, diff_id in zip(layers, diff_ids, strict=True):
+            layer = _require_entry(entries, _resolve_link(str(name), links))
+            if f"sha256:{layer.sha256}" != diff_id and not layer.magic_bytes.startswith(_COMPRESSION_MAGIC):
+                raise ImageError(f"is damaged: the layer {escape_name(name)} has the wrong checksum")
+        names = tuple(sorted(normalize_image_name(str(tag)) for tag in _require_list(manifest.get("RepoTags") or [])))
+        yield Image(names, f"sha256:{entries[config_name].sha256}", _read_architecture(config))
 
 
-def _oci(
-    parts: Mapping[str, ArchiveEntry], index: Mapping[str, Any], names: tuple[str, ...], depth: int
+def _parse_oci_index(
+    entries: Mapping[str, ArchiveEntry], index: Mapping[str, Any], names: tuple[str, ...], depth: int
 ) -> Iterator[Image]:
+    """Yield the images of an OCI index, following nested indexes up to ``depth`` levels."""
     if depth == 0:
-        raise ImageError("has indexes within indexes without end")
-    found = 0
+        raise ImageError("has too many levels of nested indexes")
+    present_count = 0
     missing = ""
-    for descriptor in _list(index.get("manifests")):
+    for descriptor in _require_list(index.get("manifests")):
         if not isinstance(descriptor, dict):
-            raise ImageError("has an index that cannot be understood")
+            raise ImageError("has a malformed index")
         if _is_attestation(descriptor):
             continue
-        named = names or _names(descriptor)
+        image_names = names or _annotated_names(descriptor)
         blob = _blob_name(descriptor)
-        if blob not in parts:
-            # A single platform of an index may have been saved: the others are named and not there.
+        if blob not in entries:
+            # If only one platform was saved, the index still lists the others.
             missing = missing or blob
             continue
-        found += 1
-        document = _described(parts, descriptor)
+        present_count += 1
+        document = _load_blob_object(entries, descriptor)
         if "manifests" in document:
-            yield from _oci(parts, document, named, depth - 1)
+            yield from _parse_oci_index(entries, document, image_names, depth - 1)
         else:
-            yield _oci_image(parts, document, named)
-    if missing and not found:
-        raise ImageError(f"is incomplete: {missing} is not in it")
+            yield _parse_oci_manifest(entries, document, image_names)
+    if missing and not present_count:
+        raise ImageError(f"is incomplete: {missing} is missing")
 
 
-def _oci_image(parts: Mapping[str, ArchiveEntry], manifest: Mapping[str, Any], names: tuple[str, ...]) -> Image:
+def _parse_oci_manifest(
+    entries: Mapping[str, ArchiveEntry], manifest: Mapping[str, Any], names: tuple[str, ...]
+) -> Image:
+    """Return the image of an OCI manifest, verifying its configuration and layers."""
     descriptor = manifest.get("config")
     if not isinstance(descriptor, dict):
         raise ImageError("has a manifest without a configuration")
-    config = _described(parts, descriptor)
-    for layer in _list(manifest.get("layers")):
+    config = _load_blob_object(entries, descriptor)
+    for layer in _require_list(manifest.get("layers")):
         if not isinstance(layer, dict):
-            raise ImageError("has a manifest that cannot be understood")
-        _checked(parts, layer)
-    return Image(names, str(descriptor["digest"]), _machine(config))
+            raise ImageError("has a malformed manifest")
+        _verify_blob(entries, layer)
+    return Image(names, str(descriptor["digest"]), _read_architecture(config))
 
 
-def _with_repo_tags(found: tuple[Image, ...], parts: Mapping[str, ArchiveEntry]) -> tuple[Image, ...]:
-    """docker saves both kinds of index into one archive; full names are in its own alone in some versions."""
-    if "manifest.json" not in parts:
-        return found
+def _add_repo_tags(images: tuple[Image, ...], entries: Mapping[str, ArchiveEntry]) -> tuple[Image, ...]:
+    """Add the names from manifest.json, because some Docker versions omit full names from the OCI index."""
+    if "manifest.json" not in entries:
+        return images
     tags: dict[str, set[str]] = {}
-    for each in _list(_json(parts, "manifest.json")):
-        if isinstance(each, dict):
-            digest = f"sha256:{str(each.get('Config', '')).rpartition('/')[2].removesuffix('.json')}"
+    for item in _require_list(_load_json(entries, "manifest.json")):
+        if isinstance(item, dict):
+            digest = f"sha256:{str(item.get('Config', '')).rpartition('/')[2].removesuffix('.json')}"
             tags.setdefault(digest, set()).update(
-                normalize_image_name(str(tag)) for tag in _list(each.get("RepoTags") or [])
+                normalize_image_name(str(tag)) for tag in _require_list(item.get("RepoTags") or [])
             )
-    return tuple(
-        Image(tuple(sorted({name for name in each.names if "/" in name} | tags.get(each.config_digest, set()))) or each.names,
-              each.config_digest, each.architecture)
-        for each in found
-    )  # fmt: skip
+    merged = []
+    for image in images:
+        names = {name for name in image.names if "/" in name} | tags.get(image.config_digest, set())
+        merged.append(image._replace(names=tuple(sorted(names)) or image.names))
+    return tuple(merged)
 
 
 def normalize_image_name(name: str) -> str:
-    """The name under which runtimes keep a docker image; one without a registry is Docker's (``ParseDockerRef`` of
-    ``distribution/reference``, which containerd, skopeo and podman use)."""
+    """Return the fully qualified name under which container runtimes store an image.
+
+    This follows ``ParseDockerRef`` in ``distribution/reference``, which containerd, skopeo and podman use.
+    """
     registry, slash, rest = name.partition("/")
     if not slash or not (registry == "localhost" or "." in registry or ":" in registry):
-        registry, rest = _DOCKER, name
-    if registry == _DOCKER and "/" not in rest:
+        registry, rest = _DOCKER_REGISTRY, name
+    if registry == _DOCKER_REGISTRY and "/" not in rest:
         rest = f"library/{rest}"
     tagged = "@" in rest or ":" in rest.rpartition("/")[2]
     return f"{registry}/{rest}" if tagged else f"{registry}/{rest}:latest"
 
 
-def _names(descriptor: Mapping[str, Any]) -> tuple[str, ...]:
-    notes = descriptor.get("annotations")
-    if not isinstance(notes, dict):
+def _annotated_names(descriptor: Mapping[str, Any]) -> tuple[str, ...]:
+    annotations = descriptor.get("annotations")
+    if not isinstance(annotations, dict):
         return ()
-    return next(((str(notes[key]),) for key in _NAMES if notes.get(key)), ())
+    return next(((str(annotations[key]),) for key in _NAME_ANNOTATIONS if annotations.get(key)), ())
 
 
 def _is_attestation(descriptor: Mapping[str, Any]) -> bool:
-    notes, platform = descriptor.get("annotations"), descriptor.get("platform")
-    about = isinstance(notes, dict) and notes.get("vnd.docker.reference.type") == "attestation-manifest"
-    return about or (isinstance(platform, dict) and platform.get("os") == "unknown")
+    annotations, platform = descriptor.get("annotations"), descriptor.get("platform")
+    is_marked = isinstance(annotations, dict) and annotations.get("vnd.docker.reference.type") == "attestation-manifest"
+    return is_marked or (isinstance(platform, dict) and platform.get("os") == "unknown")
 
 
 def _blob_name(descriptor: Mapping[str, Any]) -> str:
     match = _DIGEST.fullmatch(str(descriptor.get("digest", "")))
     if match is None:
-        raise ImageError("names a part by something else than its SHA-256")
+        raise ImageError("refers to a blob by a digest other than SHA-256")
     return f"blobs/sha256/{match[1]}"
 
 
-def _checked(parts: Mapping[str, ArchiveEntry], descriptor: Mapping[str, Any]) -> str:
+def _verify_blob(entries: Mapping[str, ArchiveEntry], descriptor: Mapping[str, Any]) -> str:
+    """Check the checksum and size of the blob that a descriptor refers to, and return its path."""
     name = _blob_name(descriptor)
-    part = _part(parts, name)
-    if part.sha256 != name.rpartition("/")[2] or part.size != descriptor.get("size"):
-        raise ImageError(f"is damaged: {name} does not have its SHA-256 or size")
+    entry = _require_entry(entries, name)
+    if entry.sha256 != name.rpartition("/")[2] or entry.size != descriptor.get("size"):
+        raise ImageError(f"is damaged: {name} has the wrong checksum or size")
     return name
 
 
-def _described(parts: Mapping[str, ArchiveEntry], descriptor: Mapping[str, Any]) -> Mapping[str, Any]:
-    return _object(parts, _checked(parts, descriptor))
+def _load_blob_object(entries: Mapping[str, ArchiveEntry], descriptor: Mapping[str, Any]) -> Mapping[str, Any]:
+    return _load_json_object(entries, _verify_blob(entries, descriptor))
 
 
-def _machine(config: Mapping[str, Any]) -> str:
+def _read_architecture(config: Mapping[str, Any]) -> str:
+    """Return the ``uname -m`` name of an image's architecture, rejecting images that are not for Linux."""
     system, architecture = str(config.get("os", "")), str(config.get("architecture", ""))
     if system != "linux":
         raise ImageError(
-            f"is an image for {escape_name(system or 'no system')}, not for linux", "fetch the one for linux"
+            f"is an image for {escape_name(system or 'an unknown OS')}, not for Linux", "download the Linux image"
         )
     if architecture not in UNAME_MACHINE_BY_GOARCH:
         known = ", ".join(sorted(UNAME_MACHINE_BY_GOARCH))
-        raise ImageError(f"is an image for the architecture {escape_name(architecture)}", f"fetch one for {known}")
+        raise ImageError(
+            f"has the unsupported architecture {escape_name(architecture)}", f"download an image for one of: {known}"
+        )
     return UNAME_MACHINE_BY_GOARCH[architecture]
 
 
-def _target(name: str, links: Mapping[str, str]) -> str:
-    """docker's older archives name a layer that is there twice by a link to the first."""
-    for _ in range(_NESTING):
+def _resolve_link(name: str, links: Mapping[str, str]) -> str:
+    """Follow the links that older Docker archives use for duplicate layers."""
+    for _ in range(_MAX_NESTING):
         if name not in links:
             break
         name = links[name]
     return posixpath.normpath(name)
 
 
-def _part(parts: Mapping[str, ArchiveEntry], name: str) -> ArchiveEntry:
-    if name not in parts:
-        raise ImageError(f"is incomplete: {escape_name(name)} is not in it")
-    return parts[name]
+def _require_entry(entries: Mapping[str, ArchiveEntry], name: str) -> ArchiveEntry:
+    if name not in entries:
+        raise ImageError(f"is incomplete: {escape_name(name)} is missing")
+    return entries[name]
 
 
-def _object(parts: Mapping[str, ArchiveEntry], name: str) -> Mapping[str, Any]:
-    value = _json(parts, name)
+def _load_json_object(entries: Mapping[str, ArchiveEntry], name: str) -> Mapping[str, Any]:
+    value = _load_json(entries, name)
     if not isinstance(value, dict):
         raise ImageError(f"is damaged: {escape_name(name)} is not an object")
     return value
 
 
-def _json(parts: Mapping[str, ArchiveEntry], name: str) -> Any:
-    content = _part(parts, name).content
+def _load_json(entries: Mapping[str, ArchiveEntry], name: str) -> Any:
+    content = _require_entry(entries, name).content
     if content is None:
         raise ImageError(f"has an index file of more than {MAX_JSON_BYTES >> 20} MiB: {escape_name(name)}")
     try:
@@ -240,38 +255,42 @@ def _json(parts: Mapping[str, ArchiveEntry], name: str) -> Any:
         raise ImageError(f"is damaged: {escape_name(name)} is not JSON") from error
 
 
-def _list(value: Any) -> list[Any]:
+def _require_list(value: Any) -> list[Any]:
     if not isinstance(value, list):
-        raise ImageError("has an index that cannot be understood")
+        raise ImageError("has a malformed index")
     return value
 
 
 def escape_name(name: object) -> str:
+    """Truncate an untrusted name and escape its non-ASCII and control characters for use in a message."""
     return ascii(str(name)[:120])[1:-1]
 
 
-def render_image_list(found: Mapping[str, Sequence[Image]]) -> bytes:
-    """The content of images/LIST from images by archive: ID, archive and name, one line per name, sorted."""
+def render_image_list(images_by_archive: Mapping[str, Sequence[Image]]) -> bytes:
+    """Render ``images/LIST``: a sorted line with image ID, archive and name for each image name."""
     lines = {
         f"{image.config_digest} {name} {reference}\n"
-        for name, images in found.items()
+        for name, images in images_by_archive.items()
         for image in images
         for reference in image.names
-        if _LISTED.fullmatch(reference)
+        if _LISTABLE_NAME.fullmatch(reference)
     }
     return "".join(sorted(lines)).encode("ascii")
 
 
-def find_common_architecture(found: Mapping[str, Sequence[Image]]) -> str:
-    """The architecture that all archives have in common; empty if each has several. Raises ValueError if there is
-    none."""
+def find_common_architecture(images_by_archive: Mapping[str, Sequence[Image]]) -> str:
+    """Return the architecture that all archives share, or an empty string if they share several.
+
+    Raises:
+        ValueError: The archives have no architecture in common.
+    """
     common: set[str] = set()
     first = ""
-    for name, images in found.items():
+    for name, images in images_by_archive.items():
         machines = {image.architecture for image in images}
         if first and not common & machines:
-            ours, theirs = ", ".join(sorted(common)), ", ".join(sorted(machines))
-            raise ValueError(f"{first} is for {ours}, {name} for {theirs}: no host can run both")
+            common_names, other_names = ", ".join(sorted(common)), ", ".join(sorted(machines))
+            raise ValueError(f"{first} is for {common_names}, but {name} is for {other_names}")
         common = common & machines if first else machines
         first = first or name
     return common.pop() if len(common) == 1 else ""

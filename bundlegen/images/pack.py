@@ -1,4 +1,4 @@
-"""The container images of a change, compressed once for all of its bundles."""
+"""Compression of a change's image archives, done once for all of its bundles."""
 
 from __future__ import annotations
 
@@ -14,8 +14,13 @@ from bundlegen.images.contents import find_common_architecture, render_image_lis
 
 
 def build_image_set(archives: archive.ImageArchives, pieces: Sequence[PayloadPiece] = (), file: str = "") -> ImageSet:
-    """What bundles bring of ``archives``; ``pieces``: none before they are made. ``file``: what holds them beside the
-    bundles."""
+    """Describe the image archives that bundles carry.
+
+    Args:
+        archives: The archives.
+        pieces: The compressed archives. This is empty while the change is only being planned.
+        file: The name of the shared images file, or an empty string if every bundle contains the archives.
+    """
     index = render_image_index(zip((image.name for image in archives.files), pieces, strict=bool(pieces)))
     return ImageSet(
         archives.files,
@@ -29,7 +34,11 @@ def build_image_set(archives: archive.ImageArchives, pieces: Sequence[PayloadPie
 def compress_archives(
     archives: archive.ImageArchives, scratch: Path, step: Callable[[str, int, int], None]
 ) -> list[PayloadPiece]:
-    """A piece for every archive, by name, in the folder ``scratch``. Raises OutputError."""
+    """Compress each archive into the ``scratch`` directory, reporting progress to ``step``.
+
+    Raises:
+        OutputError: An archive cannot be read or written, or changed during the build.
+    """
     pieces = []
     for number, image in enumerate(archives.files):
         step("compressing images", number, len(archives.files))
@@ -42,7 +51,8 @@ def compress_archives(
             ) from error
         except ValueError as error:
             raise OutputError(
-                f"cannot pack {image.path}: {error}", hint="build again when nothing writes to it"
+                f"cannot pack {image.path}: {error}",
+                hint="wait until no other process writes to the archive, then build again",
             ) from error
         step("compressing images", number + 1, len(archives.files))
     return pieces

@@ -307,8 +307,8 @@ def host_sans(name: str, address: str, extra_sans: Iterable[str]) -> tuple[tuple
 def host_pki_files(cluster: Cluster, host: AnyHostSpec) -> tuple[PkiFile, ...]:
     """Return the files of a host's PKI directory, sorted by path.
 
-    A member gets the nine files listed in the Kubernetes guide, plus the CA key if it is the CA key host. A control plane
-    gets only the three files that kubeadm requires.
+    A member gets the nine files listed in the Kubernetes guide, plus the CA key if it is the CA key host. A control
+    plane gets only the three files that kubeadm requires.
     """
     files = []
     for spec in (candidate for candidate in CATALOG if host.role in candidate.roles):

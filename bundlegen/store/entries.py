@@ -108,7 +108,7 @@ class HistoryEntry(JsonModel):
     """One change in the history.
 
     Attributes:
-        cas: The fingerprints of the CAs that are active after the change. Hosts trust the first, and the last one signs.
+        cas: The fingerprints of the active CAs after the change. Hosts trust the first, and the last one signs.
         issues: The certificate generation of each host.
         hosts: The hosts that received a bundle, with its checksums.
         token: The initial cluster token. If empty, the store's token applies.

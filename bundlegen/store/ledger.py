@@ -1,7 +1,7 @@
-"""The append-only record of every certificate a store ever issued: ``issued.jsonl``, one JSON object a line.
+"""The ledger, ``issued.jsonl``: an append-only log of every certificate that a store has issued.
 
-An entry is written before its certificate appears in the store, so no certificate is ever without one; after a crash
-there may be an entry whose certificate never came into use.
+An entry is written before its certificate appears in the store, so every certificate has one. After a crash there may
+be an entry for a certificate that was never used.
 """
 
 from __future__ import annotations
@@ -57,8 +57,14 @@ class IssuanceMessage(str):
 
 @dataclass(frozen=True)
 class LedgerContents:
-    """What the record says: the newest entry by (host, name), every fingerprint, and where it cannot be read. ``ends``:
-    by the digest of each request, when its certificates end."""
+    """An index of the ledger.
+
+    Attributes:
+        latest_entries: The newest entry for each (host, certificate name).
+        fingerprints: The fingerprints of all recorded certificates.
+        warnings: One warning for each line that cannot be parsed.
+        expiries_by_request: The expiry times of the certificates issued for each request digest.
+    """
 
     latest_entries: Mapping[tuple[str | None, str], LedgerEntry]
     fingerprints: frozenset[str]
@@ -69,7 +75,7 @@ class LedgerContents:
 def make_ledger_entry(
     request: CertRequest, certificate: x509.Certificate, issuer: x509.Certificate | None, reason: str, time: str
 ) -> LedgerEntry:
-    """The record's entry for one certificate: no secret in it."""
+    """Build the ledger entry for a certificate. It contains no secrets."""
     return {
         "time": time,
         "host": request.host,
@@ -92,32 +98,42 @@ def make_ledger_entry(
 
 
 def load_ledger(path: Path) -> LedgerContents:
-    """Reads the record, without an unfinished last line, which a crash leaves. Raises StoreError as files do."""
-    newest: dict[tuple[str | None, str], LedgerEntry] = {}
+    """Load the ledger, which is empty if the file does not exist.
+
+    Raises:
+        StoreError: The file is unreadable or accessible to other users.
+    """
+    latest_entries: dict[tuple[str | None, str], LedgerEntry] = {}
     fingerprints: set[str] = set()
-    ends: dict[str, list[datetime]] = {}
+    expiries: dict[str, list[datetime]] = {}
     warnings = []
     try:
         content = read_private_file(path)
     except FileNotFoundError:
         return LedgerContents({}, frozenset(), ())
-    # What follows the last newline is the unfinished line of a run that was killed; append() cuts it off.
+    # Text after the last newline is an incomplete line from a killed run. The next append removes it.
     for number, line in enumerate(content.split(b"\n")[:-1], start=1):
-        found = _parse(line)
-        if found is None:
-            warnings.append(f"{path}:{number}: not an entry of the record; it is left as it is")
+        entry = _parse_entry(line)
+        if entry is None:
+            warnings.append(f"{path}:{number}: ignoring a line that is not a ledger entry")
         else:
-            newest[found["host"], found["name"]] = found
-            fingerprints.add(found["fingerprint"])
+            latest_entries[entry["host"], entry["name"]] = entry
+            fingerprints.add(entry["fingerprint"])
             with suppress(KeyError, TypeError, ValueError, OverflowError):
-                end = datetime.fromisoformat(found["notAfter"]).astimezone(UTC)
-                ends.setdefault(found["request"], []).append(end)
-    return LedgerContents(newest, frozenset(fingerprints), tuple(warnings), ends)
+                end = datetime.fromisoformat(entry["notAfter"]).astimezone(UTC)
+                expiries.setdefault(entry["request"], []).append(end)
+    return LedgerContents(latest_entries, frozenset(fingerprints), tuple(warnings), expiries)
 
 
 def append_json_lines(path: Path, entries: Iterable[LedgerEntry]) -> None:
-    """Adds entries, all or none, and cuts off an unfinished last line. The caller syncs. Raises OutputError if there is
-    no space, else StoreError."""
+    """Append JSON lines to a file, all or none, after removing an incomplete last line.
+
+    The caller must flush the file to disk.
+
+    Raises:
+        OutputError: The disk is full.
+        StoreError: The file cannot be written for another reason.
+    """
     text = "".join(json.dumps(item, separators=(",", ":"), ensure_ascii=False) + "\n" for item in entries).encode()
     with translate_os_errors("write", path):
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, PRIVATE_FILE_MODE)
@@ -133,13 +149,15 @@ def append_json_lines(path: Path, entries: Iterable[LedgerEntry]) -> None:
 
 
 def explain_issuance(request: CertRequest, issuer: x509.Certificate | None, earlier: LedgerEntry | None) -> str:
-    """Why a certificate is issued, in words: what is different from the one issued before it."""
+    """Return the reason for issuing a certificate, by comparing the request with the previous ledger entry."""
     if earlier is None:
         return REASON_NEW
-    before = f"the one issued {earlier['time']}"
+    previous_label = f"the certificate issued {earlier['time']}"
     differences: list[str] = []
     if list(request.sans) != earlier.get("sans"):
-        differences.append(f"SANs differ from {before}: {_changes(earlier.get('sans') or [], request.sans)}")
+        differences.append(
+            f"SANs differ from {previous_label}: {_describe_san_changes(earlier.get('sans') or [], request.sans)}"
+        )
     values = (
         ("subject", request.subject, earlier.get("subject")),
         ("usages", list(request.usages), earlier.get("usages")),
@@ -148,44 +166,45 @@ def explain_issuance(request: CertRequest, issuer: x509.Certificate | None, earl
         ("notBeforeMargin", int(request.backdate_margin.total_seconds()), earlier.get("margin")),
         ("CA", fingerprint(issuer) if issuer else None, earlier.get("issuer")),
     )
-    for what, now, then in values:
-        if now != then:
-            unit = " s" if isinstance(now, int) else ""
-            told = "" if what == "CA" else f": {_word(now)}{unit}, was {_word(then)}{unit}"
-            differences.append(f"{what} differs from {before}{told}")
-    if differences == [f"CA differs from {before}"]:
+    for label, current, previous in values:
+        if current != previous:
+            unit = " s" if isinstance(current, int) else ""
+            detail = "" if label == "CA" else f": {_format_value(current)}{unit}, was {_format_value(previous)}{unit}"
+            differences.append(f"{label} differs from {previous_label}{detail}")
+    if differences == [f"CA differs from {previous_label}"]:
         return REASON_OTHER_CA
     if differences:
         return f"new, {'; '.join(differences)}"
-    return f"new, {before} {REASON_LOST}" if request.generation == earlier.get("issue", 0) else REASON_RENEWED
+    return f"new, {previous_label} {REASON_LOST}" if request.generation == earlier.get("issue", 0) else REASON_RENEWED
 
 
-def _changes(before: Iterable[str], after: Iterable[str]) -> str:
+def _describe_san_changes(before: Iterable[str], after: Iterable[str]) -> str:
     old, new = list(before), list(after)
-    # "IP:10.0.0.7" reads as "10.0.0.7": what kind it is can be seen.
+    # "IP:10.0.0.7" reads as "10.0.0.7": the type is evident from the value.
     added = [san.partition(":")[2] for san in new if san not in old]
     removed = [san.partition(":")[2] for san in old if san not in new]
     parts = [f"{verb} {', '.join(sans)}" for verb, sans in (("added", added), ("removed", removed)) if sans]
-    return ", ".join(parts) or "in another order"
+    return ", ".join(parts) or "reordered"
 
 
-def _word(value: object) -> str:
+def _format_value(value: object) -> str:
     return ", ".join(map(str, value)) if isinstance(value, list) else str(value)
 
 
-def _parse(line: bytes) -> LedgerEntry | None:
+def _parse_entry(line: bytes) -> LedgerEntry | None:
+    """Parse a ledger line, or return None if it lacks the required fields."""
     try:
-        found = json.loads(line)
+        entry = json.loads(line)
     except ValueError:
         return None
-    texts = ("name", "fingerprint", "time")
-    if not isinstance(found, dict) or not all(isinstance(found.get(key), str) for key in texts):
+    text_fields = ("name", "fingerprint", "time")
+    if not isinstance(entry, dict) or not all(isinstance(entry.get(key), str) for key in text_fields):
         return None
-    return found if isinstance(found.get("host", 0), str | None) else None
+    return entry if isinstance(entry.get("host", 0), str | None) else None
 
 
 class LedgerUpdate:
-    """What one run will add to the record, and says about it to the user."""
+    """The ledger entries and user messages that one run produces."""
 
     def __init__(self, past: LedgerContents, now: datetime) -> None:
         self._past = past
@@ -194,20 +213,20 @@ class LedgerUpdate:
         self.messages: list[str] = []
 
     def note_missing(self, request: CertRequest, issuer: x509.Certificate | None) -> str:
-        """Notes that a certificate has to be issued; returns why."""
+        """Add a message for a certificate that must be issued, and return the reason."""
         reason = explain_issuance(request, issuer, self._past.latest_entries.get((request.host, request.name)))
         self.messages.append(IssuanceMessage(request.label, reason))
         return reason
 
     def note_issued(self, request: CertRequest, certificate: x509.Certificate, issuer: x509.Certificate | None) -> None:
-        """Notes a certificate made just now."""
+        """Add a message and a ledger entry for a newly issued certificate."""
         reason = self.note_missing(request, issuer)
         self.entries.append(make_ledger_entry(request, certificate, issuer, reason, self._time))
 
     def note_existing(
         self, request: CertRequest, certificate: x509.Certificate, issuer: x509.Certificate | None
     ) -> None:
-        """Notes a certificate of the store, unless the record has it, as it always should."""
+        """Add a ledger entry for a stored certificate if the ledger unexpectedly lacks one."""
         if fingerprint(certificate) not in self._past.fingerprints:
             issued = format_timestamp(issue_time(request, certificate))
             self.entries.append(
