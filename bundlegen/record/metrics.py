@@ -8,11 +8,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TypeAlias
 
-from bundlegen.record.receipts import ReconcileResult
+from bundlegen.record.receipts import Fault, ReconcileResult
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.status import ClusterStatus
 
-_FAULTS = ("unreadable", "altered", "foreign", "replayed")
+_FAULTS: tuple[Fault, ...] = ("unreadable", "altered", "foreign", "replayed")
 Metric: TypeAlias = tuple[str, str, list[tuple[dict[str, str], int]]]
 """The name of a gauge, its help text, and its samples as (labels, value)."""
 
