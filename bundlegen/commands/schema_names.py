@@ -18,6 +18,7 @@ PUBLISHED_NAMES: Final = {
     # The change record and receipts
     "ChangedFile": "Changed",
     "ChangeRecord": "Change",
+    "ChangedFile": "Changed",
     "HostDifference": "Difference",
     "HostOutcome": "Outcome",
     "HostReceipt": "Receipt",

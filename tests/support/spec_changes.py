@@ -45,7 +45,7 @@ def import_fake_receipts(folder: Path, change: str, *hosts: int, **said: Any) ->
         (folder / f"{host}.json").write_bytes(records.make_receipt_json(made, host, **said))
         done = run(folder, "reconcile", f"out/prod/{change}", f"{host}.json", "--pki", "pki")
         assert done.returncode in (0, 6), done.stderr
-        assert "1 of 1 receipts are new to the store" in done.stderr
+        assert "imported 1 new receipt" in done.stderr
 
 
 def run_renew(folder: Path, *words: str, later: int = 0) -> str:
