@@ -64,7 +64,7 @@ def test_every_preflight_check_is_documented() -> None:
     rows = re.findall(r"^\| (`[^|]+) \|", text_of(Path("docs/preflight.md")), re.MULTILINE)
     documented = {name for row in rows for name in re.findall(r"`([a-z0-9-]+)`", row)}
     never_ignored = {name for row in rows if "**!**" in row for name in re.findall(r"`([a-z0-9-]+)`", row)}
-    (never,) = re.findall(r"^readonly MANDATORY_CHECKS='([^']+)'$", script, re.MULTILINE)
+    (never,) = re.findall(r'^readonly MANDATORY_CHECKS="([^"]+)"$', script.replace("\\\n", ""), re.MULTILINE)
     assert never_ignored == set(never.split())
     checks = {name.replace("_", "-") for name in re.findall(r"^check_(\w+)\(\)", script, re.MULTILINE)}
     assert documented <= checks

@@ -14,7 +14,7 @@ SHOWN=$1
 source "$2/facts/client.sh"
 source "$2/operations/rotate-ca.sh"
 connect_tls() { printf '%b' "${SHOWN}"; }
-if has_certificates_from_ca /pki/etcd/ca.crt 10.0.0.7; then echo new; else echo "${CERT_CHAIN_ERROR}"; fi
+if has_certificates_from_ca /pki/etcd/ca.crt 10.0.0.7 problem; then echo new; else echo "${problem}"; fi
 """
 
 

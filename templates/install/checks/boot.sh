@@ -1,75 +1,142 @@
 # shellcheck shell=bash
-# What kubelet needs when it starts, now and after a boot: it may be missing while etcd runs.
+# Checks that kubelet and etcd can start, both now and after a reboot. A running etcd hides these problems.
 
-# kubelet sets these itself (kubernetes pkg/kubelet/cm), unless it protects the kernel's defaults, which lack the first three.
-readonly KERNEL_SETTINGS=(vm.overcommit_memory=1 kernel.panic=10 kernel.panic_on_oops=1 vm.panic_on_oom=0 kernel.keys.root_maxkeys=1000000
-  kernel.keys.root_maxbytes=25000000)
+# Kernel parameters that kubelet requires (kubernetes pkg/kubelet/cm). kubelet sets them itself unless
+# protectKernelDefaults is true. The first three differ from the kernel's defaults.
+readonly KERNEL_SETTINGS=(
+  vm.overcommit_memory=1 kernel.panic=10 kernel.panic_on_oops=1
+  vm.panic_on_oom=0 kernel.keys.root_maxkeys=1000000 kernel.keys.root_maxbytes=25000000
+)
 
-# KEY DEFAULT VARIABLE: from the bundle's kubelet configuration.
+# Reads a scalar field from the kubelet configuration in the bundle.
+# Arguments: the name of the field; its default value; the variable that receives the value.
 get_kubelet_setting() {
-  local file text='' pattern=$'\n'" *$1: [\"']?([^\"'"$'\n'"]*)"
-  get_payload_path "${CONF[KUBELET_CONFIG]}" file
-  [[ ! -f ${file} ]] || read_text "${file}" text
-  printf -v "$3" '%s' "$2"
-  [[ ! $'\n'${text} =~ ${pattern} ]] || printf -v "$3" '%s' "${BASH_REMATCH[1]}"
+  local setting_name=$1 setting_value=$2 value_var=$3 config_file config_text=''
+  local pattern=$'\n'" *${setting_name}: [\"']?([^\"'"$'\n'"]*)"
+  get_payload_path "${CONF[KUBELET_CONFIG]}" config_file
+  if [[ -f ${config_file} ]]; then
+    read_text "${config_file}" config_text
+  fi
+  if [[ $'\n'${config_text} =~ ${pattern} ]]; then
+    setting_value=${BASH_REMATCH[1]}
+  fi
+  printf -v "${value_var}" '%s' "${setting_value}"
 }
 
+# Checks the host state that kubelet needs in order to start: kernel parameters, /dev/kmsg and its own state files.
 check_kubelet_host() {
-  local setting file is protects wrong='' lost='' fix manager policy
-  get_kubelet_setting protectKernelDefaults false protects
+  report_kernel_setting_problems
+  if [[ ! -e /dev/kmsg ]]; then
+    fail_check "kubelet would not start without /dev/kmsg" "Give this container that of its host."
+  fi
+  report_manager_policy_change cpu
+  report_manager_policy_change memory
+}
+
+# Succeeds if a sysctl configuration file sets a kernel parameter to the given value at boot.
+# Arguments: the parameter as NAME=VALUE.
+is_sysctl_persistent() {
+  local name=${1%=*} value=${1#*=}
+  grep -qsE "^[ \t-]*${name}[ \t]*=[ \t]*${value}[ \t]*\$" \
+    /etc/sysctl.conf /{etc,run,usr/lib,usr/local/lib}/sysctl.d/*.conf
+}
+
+# Fails the current check if a kernel parameter has a wrong value that kubelet cannot correct.
+# Warns if kubelet may not set a parameter itself and the correct value would be lost at the next boot.
+report_kernel_setting_problems() {
+  local setting name proc_file current_value protect_defaults incorrect='' transient='' hint
+  get_kubelet_setting protectKernelDefaults false protect_defaults
   for setting in "${KERNEL_SETTINGS[@]}"; do
-    file=${setting%=*}
-    file=/proc/sys/${file//.//}
-    { read -r is < "${file}"; } 2> /dev/null || continue
-    if [[ ${is} != "${setting#*=}" ]]; then
-      [[ ${protects} == false && (-w ${file} || ${EUID} != 0) ]] || wrong+=" ${setting}"
-    elif [[ ${protects} == true && " ${KERNEL_SETTINGS[*]:0:3} " == *" ${setting} "* ]]; then
-      grep -qsE "^[ \t-]*${setting%=*}[ \t]*=[ \t]*${setting#*=}[ \t]*\$" /etc/sysctl.conf /{etc,run,usr/lib,usr/local/lib}/sysctl.d/*.conf || lost+=" ${setting}"
+    name=${setting%=*}
+    proc_file=/proc/sys/${name//.//}
+    { read -r current_value < "${proc_file}"; } 2> /dev/null || continue
+    if [[ ${current_value} != "${setting#*=}" ]]; then
+      # Only root can tell whether kubelet will be able to write the file.
+      if [[ ${protect_defaults} != false || (${EUID} == 0 && ! -w ${proc_file}) ]]; then
+        incorrect+=" ${setting}"
+      fi
+    elif [[ ${protect_defaults} == true && " ${KERNEL_SETTINGS[*]:0:3} " == *" ${setting} "* ]]; then
+      is_sysctl_persistent "${setting}" || transient+=" ${setting}"
     fi
   done
-  fix="Set it for good: printf '%s\\n'${wrong}${lost} > /etc/sysctl.d/90-kubelet.conf; sysctl --system"
-  [[ -z ${wrong} ]] || fail_check "kubelet would not start: the kernel needs${wrong}" "${fix}"
-  [[ -n ${wrong} || -z ${lost} ]] || warn_check "kubelet would not start after the next boot: nothing in /etc/sysctl.d keeps${lost}" "${fix}"
-  [[ -e /dev/kmsg ]] || fail_check "kubelet would not start without /dev/kmsg" "Give this container that of its host."
-  for manager in cpu memory; do
-    file=/var/lib/kubelet/${manager}_manager_state
-    get_kubelet_setting "${manager}ManagerPolicy" none policy
-    [[ -s ${file} && -r ${file} && $(< "${file}") =~ policyName[\\\"]*:\ ?[\\\"]*([A-Za-z]+) && ${BASH_REMATCH[1],,} != "${policy,,}" ]] || continue
-    fail_check "kubelet would not start: its ${manager}ManagerPolicy was ${BASH_REMATCH[1]}, and would be ${policy}" "Remove its state: rm ${file}"
-  done
-}
-
-# UNIT-OR-MOUNT-POINT: if it is active now, is it at boot as well?
-comes_at_boot() {
-  local state
-  state=$(systemctl show -p ActiveState -p WantedBy -p RequiredBy -p TriggeredBy -- "$1" 2> /dev/null) || return 0
-  [[ ${state} != *ActiveState=active* || ${state} =~ (WantedBy|RequiredBy|TriggeredBy)=[^[:space:]] ]]
-}
-
-# What somebody has started, mounted or configured by hand.
-check_boot() {
-  local unit=containerd.service place kind line address=${CONF[ADDRESS]}
-  ! is_runtime crio || unit=crio.service
-  comes_at_boot "${unit}" || warn_check "${unit} would not start when this host boots" "systemctl enable ${unit}"
-  read -r place kind < <(get_mount_info "${CONF[DATA_DIR]}" TARGET,FSTYPE) || true
-  [[ ${place:-/} == / || ${kind} == @(tmpfs|zfs) ]] || comes_at_boot "${place}" \
-    || warn_check "${place}, where etcd's data is, would not be mounted when this host boots" \
-      "Keep it: echo \"UUID=\$(findmnt -no UUID ${place}) ${place} ${kind} defaults 0 2\" >> /etc/fstab; systemctl daemon-reload"
-  line=$(ip -oneline address show to "${address}" 2> /dev/null) || line=none
-  if [[ -z ${line} ]]; then
-    fail_check "no interface here has ${address}, the address of this member" "To mend that, $(print_address_change_hint)"
-  elif [[ ${address} != *:* ]] && { [[ ${line} == *' dynamic '* ]] \
-    || ! grep -rqswF -- "${address}" /etc/{netplan,network,systemd/network,NetworkManager,sysconfig,cloud} /run/{systemd/network,NetworkManager} /proc/cmdline; }; then
-    warn_check "${address} may be gone after the next boot: it is a DHCP lease, or was set by hand" "Configure it, unless a program of yours does."
+  hint="Set it for good: printf '%s\\n'${incorrect}${transient} > /etc/sysctl.d/90-kubelet.conf; sysctl --system"
+  if [[ -n ${incorrect} ]]; then
+    fail_check "kubelet would not start: the kernel needs${incorrect}" "${hint}"
+  elif [[ -n ${transient} ]]; then
+    warn_check "kubelet would not start after the next boot: nothing in /etc/sysctl.d keeps${transient}" "${hint}"
   fi
 }
 
+# Fails the current check if the bundle's CPU or memory manager policy differs from the one in kubelet's state file.
+# Arguments: `cpu` or `memory`.
+report_manager_policy_change() {
+  local manager=$1 new_policy old_policy
+  local state_file=/var/lib/kubelet/${manager}_manager_state
+  get_kubelet_setting "${manager}ManagerPolicy" none new_policy
+  [[ -s ${state_file} && -r ${state_file} ]] || return 0
+  [[ $(< "${state_file}") =~ policyName[\\\"]*:\ ?[\\\"]*([A-Za-z]+) ]] || return 0
+  old_policy=${BASH_REMATCH[1]}
+  if [[ ${old_policy,,} != "${new_policy,,}" ]]; then
+    fail_check "kubelet would not start: its ${manager}ManagerPolicy was ${old_policy}, and would be ${new_policy}" "Remove its state: rm ${state_file}"
+  fi
+}
+
+# Succeeds if a systemd unit or mount is active now, but nothing would activate it at boot.
+# Arguments: the name of the unit, or a mount point.
+is_active_only_until_reboot() {
+  local unit=$1 properties
+  properties=$(systemctl show -p ActiveState -p WantedBy -p RequiredBy -p TriggeredBy -- "${unit}" 2> /dev/null) \
+    || return 1
+  [[ ${properties} == *ActiveState=active* && ! ${properties} =~ (WantedBy|RequiredBy|TriggeredBy)=[^[:space:]] ]]
+}
+
+# Succeeds if an address appears in the host's network configuration files or on the kernel command line.
+# Arguments: the address.
+is_address_in_network_config() {
+  local address=$1
+  grep -rqswF -- "${address}" /etc/{netplan,network,systemd/network,NetworkManager,sysconfig,cloud} \
+    /run/{systemd/network,NetworkManager} /proc/cmdline
+}
+
+# Warns if the container runtime, the data directory's mount or the member's address would not survive a reboot.
+# Fails if the address is already missing.
+check_boot() {
+  local runtime_unit=containerd.service mount_point filesystem address_info hint address=${CONF[ADDRESS]}
+  if is_runtime crio; then
+    runtime_unit=crio.service
+  fi
+  if is_active_only_until_reboot "${runtime_unit}"; then
+    warn_check "${runtime_unit} would not start when this host boots" "systemctl enable ${runtime_unit}"
+  fi
+
+  read -r mount_point filesystem < <(get_mount_info "${CONF[DATA_DIR]}" TARGET,FSTYPE) || true
+  if [[ ${mount_point:-/} != / && ${filesystem} != @(tmpfs|zfs) ]] && is_active_only_until_reboot "${mount_point}"; then
+    hint="Keep it:"
+    hint+=" echo \"UUID=\$(findmnt -no UUID ${mount_point}) ${mount_point} ${filesystem} defaults 0 2\" >> /etc/fstab;"
+    hint+=" systemctl daemon-reload"
+    warn_check "${mount_point}, where etcd's data is, would not be mounted when this host boots" "${hint}"
+  fi
+
+  address_info=$(ip -oneline address show to "${address}" 2> /dev/null) || address_info=none
+  if [[ -z ${address_info} ]]; then
+    fail_check "no interface here has ${address}, the address of this member" "To mend that, $(print_address_change_hint)"
+  elif [[ ${address} != *:* ]]; then
+    if [[ ${address_info} == *' dynamic '* ]] || ! is_address_in_network_config "${address}"; then
+      warn_check "${address} may be gone after the next boot: it is a DHCP lease, or was set by hand" "Configure it, unless a program of yours does."
+    fi
+  fi
+}
+
+# Records a `boot` warning if the installed etcd image or the sandbox image is missing from the container runtime.
 check_kept_images() {
-  local image found
+  local image lookup_status
   for image in "$(manifest_image "${POD_MANIFEST}" 2> /dev/null || true)" "$(sandbox_image)"; do
-    found=0
-    [[ -z ${image} ]] || has_runtime_image "${image}" || found=$?
-    ((found != 1)) || record_verdict boot warning "the runtime has lost the image ${image}: etcd would not start again" \
-      "Run ${CONF[HOST]}.run again, or import it: $(import_command)"
+    [[ -n ${image} ]] || continue
+    lookup_status=0
+    has_runtime_image "${image}" || lookup_status=$?
+    if ((lookup_status == 1)); then
+      record_verdict boot warning "the runtime has lost the image ${image}: etcd would not start again" \
+        "Run ${CONF[HOST]}.run again, or import it: $(import_command)"
+    fi
   done
 }

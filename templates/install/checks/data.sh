@@ -1,74 +1,140 @@
 # shellcheck shell=bash
-# etcd's data: whose it is, and whether what has run here is still there.
+# Preflight checks of the etcd data directory: which member the data belongs to, and whether any of it is missing.
 
+# File system types that are volatile or remote.
+readonly UNSAFE_FILESYSTEM_PATTERN='(tmpfs|ramfs|nfs|cifs|smb3|9p|ceph|glusterfs|fuse[.])'
+
+# Checks that etcd can safely use the data directory: it is mounted, and holds this member's data or none at all.
+# Warns if other users can access the directory, or if its file system is volatile or remote.
+# Globals: sets SET_ASIDE_DIRS, which later checks and steps use.
 check_data_dir() {
-  local data=${CONF[DATA_DIR]} log=${CONF[WAL_DIR]} why mode
+  local data_dir=${CONF[DATA_DIR]} wal_dir=${CONF[WAL_DIR]} data_loss mode hint
   has_set_aside_data || true
-  if [[ ! -d ${ROOT}${data} && (-e ${ROOT}${data} || -L ${ROOT}${data}) ]]; then
-    fail_check "${data} is not a folder, or a link to nothing" "Mount what it leads to, or move it away."
-  elif why=$(describe_data_loss) && [[ ${CONF[OPERATION]} != replace ]] && { [[ ${CONF[OPERATION]} != restore ]] || has_restored_member_started; }; then
-    fail_check "${why}" "$(data_loss_remedy)"
-  elif is_live_system && has_missing_mount "${data}"; then
+  if [[ ! -d ${ROOT}${data_dir} && (-e ${ROOT}${data_dir} || -L ${ROOT}${data_dir}) ]]; then
+    fail_check "${data_dir} is not a folder, or a link to nothing" "Mount what it leads to, or move it away."
+  elif data_loss=$(describe_data_loss) && ! is_replacing_member_data; then
+    fail_check "${data_loss}" "$(data_loss_remedy)"
+  elif is_live_system && has_missing_mount "${data_dir}"; then
     fail_check "/etc/fstab has a disk for ${MISSING_MOUNT}, and it is not mounted" \
       "Mount it (mount ${MISSING_MOUNT}), or remove its line from /etc/fstab."
-  elif [[ -n ${log} ]] && is_mounted "${ROOT}${log}" && { ! has_wal || [[ ${TASK} == @(replace|restore) ]]; }; then
-    fail_check "${log} is a mount point, and cannot be moved aside" \
-      "Take it out of /etc/fstab, and put the log on the disk of ${data}: systemctl stop kubelet; pkill -x etcd; cp -a ${log} ${log}.new; umount ${log}; rmdir ${log}; mv ${log}.new ${log}"
-  elif { [[ -e ${ROOT}${data}/member ]] || has_wal; } && ! is_known_member && ! is_own_wal; then
-    why="If nobody needs it, move it away."
-    ! is_same_member_installed || why="Take away what is left of it: ${INSTALLED_COMMAND} uninstall"
-    fail_check "${data} holds the data of another etcd member${NOT_OWN:+: ${NOT_OWN}}" "${why}"
+  elif has_immovable_wal_dir; then
+    hint="Take it out of /etc/fstab, and put the log on the disk of ${data_dir}:"
+    hint+=" systemctl stop kubelet; pkill -x etcd; cp -a ${wal_dir} ${wal_dir}.new;"
+    hint+=" umount ${wal_dir}; rmdir ${wal_dir}; mv ${wal_dir}.new ${wal_dir}"
+    fail_check "${wal_dir} is a mount point, and cannot be moved aside" "${hint}"
+  elif has_foreign_data; then
+    if is_same_member_installed; then
+      hint="Take away what is left of it: ${INSTALLED_COMMAND} uninstall"
+    else
+      hint="If nobody needs it, move it away."
+    fi
+    fail_check "${data_dir} holds the data of another etcd member${FOREIGN_WAL_REASON:+: ${FOREIGN_WAL_REASON}}" \
+      "${hint}"
   elif ((${#SET_ASIDE_DIRS[@]} > 0)) && ! can_move_data_back; then
     fail_check "this member must not start without its data, which is in ${SET_ASIDE_DIRS[*]}" "Move the newest back to its place, and the rest elsewhere."
-  elif mode=$(stat -L -c %a -- "${ROOT}${data}" 2> /dev/null) && [[ ${mode} != *00 ]]; then
-    warn_check "${data} has the mode 0${mode}" "Close it: chmod 0700 ${data}"
-  elif is_live_system && [[ $(get_mount_info "${data}" FSTYPE)$(get_mount_info "${log:-${data}}" FSTYPE) =~ (tmpfs|ramfs|nfs|cifs|smb3|9p|ceph|glusterfs|fuse[.]) ]]; then
-    warn_check "${data} is on a file system (${BASH_REMATCH[1]}) where etcd may lose its data" "Mount a local disk there, or choose another etcd.dataDir."
+  elif mode=$(stat -L -c %a -- "${ROOT}${data_dir}" 2> /dev/null) && [[ ${mode} != *00 ]]; then
+    warn_check "${data_dir} has the mode 0${mode}" "Close it: chmod 0700 ${data_dir}"
+  elif is_live_system && [[ $(list_data_filesystem_types) =~ ${UNSAFE_FILESYSTEM_PATTERN} ]]; then
+    warn_check "${data_dir} is on a file system (${BASH_REMATCH[1]}) where etcd may lose its data" "Mount a local disk there, or choose another etcd.dataDir."
   fi
 }
 
-# `add` makes another member.
-is_known_member() {
-  is_same_member_installed && { [[ ${CONF[OPERATION]} != add ]] || ! is_joining_host || has_interrupted_transaction; }
+# Succeeds if this run gives the member new data, so that a loss of its previous data does not matter.
+is_replacing_member_data() {
+  case ${CONF[OPERATION]} in
+    replace) return 0 ;;
+    restore) ! has_restored_member_started ;;
+    *) return 1 ;;
+  esac
 }
 
-OWN_LOG='' # is the log here this member's own, though nothing of bundlegen's says so? yes or no, once that was asked
-NOT_OWN='' # why not, if that is known
+# Succeeds if this run has to move a separate WAL directory aside, but cannot because the directory is a mount point.
+has_immovable_wal_dir() {
+  [[ -n ${CONF[WAL_DIR]} ]] || return 1
+  is_mounted "${ROOT}${CONF[WAL_DIR]}" || return 1
+  ! has_wal || [[ ${TASK} == @(replace|restore) ]]
+}
 
-# Without an answer from others, a founder's id follows from its address and the token.
+# Succeeds if this host has etcd data that does not belong to this bundle's member.
+has_foreign_data() {
+  if [[ ! -e ${ROOT}${CONF[DATA_DIR]}/member ]] && ! has_wal; then
+    return 1
+  fi
+  ! is_existing_member && ! is_own_wal
+}
+
+# Succeeds if the installed member is the one that this bundle manages.
+# `add` creates a new member even if one with the same name is still installed, unless it resumes an interrupted run.
+is_existing_member() {
+  is_same_member_installed || return 1
+  if [[ ${CONF[OPERATION]} == add ]] && is_joining_host; then
+    has_interrupted_transaction
+  fi
+}
+
+IS_OWN_WAL=''         # The cached result of is_own_wal: yes, no, or empty before the first call.
+FOREIGN_WAL_REASON='' # Cached with it: the evidence that the WAL belongs to a different member, if there is any.
+
+# Succeeds if the IDs in the local WAL are those of this bundle's member. Does not rely on an existing installation.
+# Globals: caches the result in IS_OWN_WAL and FOREIGN_WAL_REASON.
 is_own_wal() {
-  if [[ -z ${OWN_LOG} ]] && OWN_LOG=no && read_local_wal_identity; then
-    if ask_who_owns_log; then
-      [[ -n ${NOT_OWN} ]] || OWN_LOG=yes
+  if [[ -z ${IS_OWN_WAL} ]]; then
+    IS_OWN_WAL=no
+    read_local_wal_identity || return 1
+    if compare_wal_with_member_list FOREIGN_WAL_REASON; then
+      if [[ -z ${FOREIGN_WAL_REASON} ]]; then
+        IS_OWN_WAL=yes
+      fi
     elif is_local_member_wal "${ROOT}${CONF[DATA_DIR]}/member"; then
-      OWN_LOG=yes
+      # No other member responded, but the ID of an initial member can be computed from its address and the token.
+      IS_OWN_WAL=yes
     fi
   fi
-  [[ ${OWN_LOG} == yes ]]
+  [[ ${IS_OWN_WAL} == yes ]]
 }
 
-# Fails without an answer; sets NOT_OWN if the log is another member's.
-ask_who_owns_log() {
-  local member id='' KEY_SOURCE=bundle
-  is_live_system && has_bundle_keys || return 1
+# Compares the IDs in the local WAL with the member list of the first other member that responds.
+# Must run after read_local_wal_identity.
+# Arguments: the variable that receives a description of the mismatch. It is left unchanged if the IDs match.
+# Returns: 1 if no other member could be asked.
+compare_wal_with_member_list() {
+  local mismatch_var=$1 member member_id='' KEY_SOURCE=bundle
+  if ! is_live_system || ! has_bundle_keys; then
+    return 1
+  fi
   for member in "${OTHER_MEMBERS[@]}"; do
     fetch_member_list "${member#*=}" local || continue
-    find_member_id "${LOCAL_PEER_URL}" id || true
-    [[ ${MEMBER_LIST_CLUSTER_ID}/${id} == "${WAL_CLUSTER_ID}/${WAL_MEMBER_ID}" ]] || NOT_OWN="${member%%=*} does not know it"
+    find_member_id "${LOCAL_PEER_URL}" member_id || true
+    if [[ ${MEMBER_LIST_CLUSTER_ID} != "${WAL_CLUSTER_ID}" || ${member_id} != "${WAL_MEMBER_ID}" ]]; then
+      printf -v "${mismatch_var}" '%s does not know it' "${member%%=*}"
+    fi
     return 0
   done
   return 1
 }
 
-# FOLDER COLUMNS: of the file system that holds this folder, or will.
+# Prints findmnt columns for the file system that contains a directory, or will contain it once it is created.
+# Arguments: the directory; a comma-separated list of findmnt columns.
+# Outputs: one line, or nothing if findmnt fails.
 get_mount_info() {
-  local folder found
-  find_nearest_existing_dir "$1" folder
-  found=$(findmnt --noheadings --output "$2" --target "${folder}" 2> /dev/null) || return 0
-  # of several on top of each other the last one counts
-  printf '%s\n' "${found##*$'\n'}"
+  local directory=$1 columns=$2 existing_dir mounts
+  find_nearest_existing_dir "${directory}" existing_dir
+  mounts=$(findmnt --noheadings --output "${columns}" --target "${existing_dir}" 2> /dev/null) || return 0
+  # If several file systems are mounted at the same place, the last one is visible.
+  printf '%s\n' "${mounts##*$'\n'}"
 }
 
+# Prints the file system types of the data directory and of a separate WAL directory, one per line.
+list_data_filesystem_types() {
+  get_mount_info "${CONF[DATA_DIR]}" FSTYPE
+  if [[ -n ${CONF[WAL_DIR]} ]]; then
+    get_mount_info "${CONF[WAL_DIR]}" FSTYPE
+  fi
+}
+
+# Checks that the member has a WAL, for tasks that change an existing member.
 check_member_data() {
-  has_wal || fail_check "etcd has no log in ${LOCAL_WAL_DIR}, so there is no member to be changed" "$(data_loss_remedy)"
+  if ! has_wal; then
+    fail_check "etcd has no log in ${LOCAL_WAL_DIR}, so there is no member to be changed" "$(data_loss_remedy)"
+  fi
 }

@@ -1,64 +1,107 @@
 # shellcheck shell=bash
-# The places where files go, and what earlier installs have left there.
+# Preflight checks of the paths that the bundle writes to, and of files left by earlier installations.
 
+# Checks that every file and directory that the install writes to is writable.
 check_destinations() {
-  local path folder
-  local -A closed=()
+  local path existing_dir
+  local -A unwritable=()
   for path in "${ENTRY_PATH[@]}" "${CONF[STATE_DIR]}/bundle/install.sh" "${POD_MANIFEST}" "${CONF[DATA_DIR]}/member"; do
     [[ ${path} == /* ]] || continue
-    [[ ! -f ${ROOT}${path} || -w ${ROOT}${path} ]] || closed[${path}]=yes
-    find_nearest_existing_dir "${ROOT}${path%/*}" folder
-    [[ -w ${folder} ]] || closed[${folder#"${ROOT}"}]=yes
+    if [[ -f ${ROOT}${path} && ! -w ${ROOT}${path} ]]; then
+      unwritable[${path}]=yes
+    fi
+    find_nearest_existing_dir "${ROOT}${path%/*}" existing_dir
+    if [[ ! -w ${existing_dir} ]]; then
+      unwritable[${existing_dir#"${ROOT}"}]=yes
+    fi
   done
-  # for anybody else they are closed anyway
-  ((EUID != 0 || ${#closed[@]} == 0)) || fail_check "nothing can be written to: ${!closed[*]}" \
-    "Make them writable (findmnt --target, lsattr -d), or specify other folders."
+  # Other users cannot write to these paths in any case.
+  if ((EUID == 0 && ${#unwritable[@]} > 0)); then
+    fail_check "nothing can be written to: ${!unwritable[*]}" \
+      "Make them writable (findmnt --target, lsattr -d), or specify other folders."
+  fi
 }
 
-# Its kubelet would be taken from that cluster, and its Pods would end.
+# Checks that this host is not a Kubernetes node. The install would take over the node's kubelet and stop its Pods.
 check_node() {
   local path
   for path in /etc/kubernetes/{bootstrap-,}kubelet.conf; do
-    [[ ! -e ${ROOT}${path} ]] || fail_check "${path} shows that this host belongs to a Kubernetes cluster" \
-      "Use another host. If that cluster is gone, move the file away."
+    if [[ -e ${ROOT}${path} ]]; then
+      fail_check "${path} shows that this host belongs to a Kubernetes cluster" \
+        "Use another host. If that cluster is gone, move the file away."
+    fi
   done
 }
 
-# `adopt` compares certificates and the Pod itself; those of a member that comes back are its own.
+# Checks that this host has no certificates, keys or static Pod manifests that belong to something else.
 check_leftovers() {
-  local path left='' file certificates=no
-  [[ ${CONF[OPERATION]} == adopt ]] || { [[ ${IS_RETURNING_MEMBER} == yes ]] && has_bundle_ca_installed; } || certificates=yes
-  for path in "${ENTRY_PATH[@]}"; do
-    [[ ${certificates} == yes && ${path} == "${CONF[PKI_DIR]}"/* && -e ${ROOT}${path} ]] || continue
-    is_managed_file "${path}" || is_issued_by_cluster_ca "${path}" || left+=" ${path} is not of this cluster;"
+  local path leftovers=''
+  if ! is_adopting_or_reinstalling; then
+    for path in "${ENTRY_PATH[@]}"; do
+      [[ ${path} == "${CONF[PKI_DIR]}"/* && -e ${ROOT}${path} ]] || continue
+      if ! is_managed_file "${path}" && ! is_issued_by_cluster_ca "${path}"; then
+        leftovers+=" ${path} is not of this cluster;"
+      fi
+    done
+  fi
+  if [[ -e ${ROOT}${POD_MANIFEST} ]] && ! is_existing_manifest_expected; then
+    leftovers+=" ${POD_MANIFEST} is there already;"
+  fi
+  for path in "${ROOT}${POD_MANIFEST%/*}"/*; do
+    if [[ -f ${path} && ${path} != "${ROOT}${POD_MANIFEST}" ]]; then
+      leftovers+=" ${path#"${ROOT}"} is a static Pod of something else;"
+    fi
   done
-  [[ ${CONF[OPERATION]} == adopt || ! -e ${ROOT}${POD_MANIFEST} ]] || is_same_member_installed || { has_wal && is_own_wal && is_own_manifest; } || left+=" ${POD_MANIFEST} is there already;"
-  for file in "${ROOT}${POD_MANIFEST%/*}"/*; do
-    [[ ! -f ${file} || ${file} == "${ROOT}${POD_MANIFEST}" ]] || left+=" ${file#"${ROOT}"} is a static Pod of something else;"
-  done
-  [[ -z ${left} ]] || fail_check "this host is not free:${left%;}" "Move these files away if nobody needs them, or use another host."
+  if [[ -n ${leftovers} ]]; then
+    fail_check "this host is not free:${leftovers%;}" "Move these files away if nobody needs them, or use another host."
+  fi
 }
 
+# Succeeds if the certificates on this host belong to a member that is being adopted or reinstalled.
+is_adopting_or_reinstalling() {
+  # check_adoptable compares the certificates of an adopted member.
+  if [[ ${CONF[OPERATION]} == adopt ]]; then
+    return 0
+  fi
+  [[ ${IS_RETURNING_MEMBER} == yes ]] && has_bundle_ca_installed
+}
+
+# Succeeds if the existing etcd Pod manifest belongs to this bundle's member, or is about to be adopted.
+is_existing_manifest_expected() {
+  if [[ ${CONF[OPERATION]} == adopt ]] || is_same_member_installed; then
+    return 0
+  fi
+  has_wal && is_own_wal && is_own_manifest
+}
+
+# Succeeds if the existing Pod manifest starts etcd with this bundle's member name and data directory.
 is_own_manifest() {
   local flags
   flags=$'\n'$(manifest_flags "${ROOT}${POD_MANIFEST}")$'\n'
   [[ ${flags} == *$'\n'"--name=${CONF[HOST]}"$'\n'* && ${flags} == *$'\n'"--data-dir=${CONF[DATA_DIR]}"$'\n'* ]]
 }
 
-# The last one that sets ExecStart wins.
+# Checks that no other kubelet drop-in overrides the ExecStart of the bundle's drop-in.
+# systemd applies drop-ins in the order of their file names, so the last one that sets ExecStart takes effect.
 check_drop_ins() {
-  local file text winners='' own=${CONF[KUBELET_DROPIN]##*/}
-  for file in "${ROOT}"{/etc,/run,/usr/local/lib,/usr/lib,/lib}/systemd/system/kubelet.service.d/*.conf; do
-    [[ -f ${file} && ${file##*/} > ${own} && ${file} != "${ROOT}${CONF[KUBELET_CONFIG]}" ]] || continue
-    read_text "${file}" text
-    [[ ! $'\n'${text} =~ $'\n'[[:blank:]]*ExecStart[[:blank:]]*= ]] || winners+=" ${file#"${ROOT}"}"
+  local drop_in content overriding='' own_name=${CONF[KUBELET_DROPIN]##*/}
+  for drop_in in "${ROOT}"{/etc,/run,/usr/local/lib,/usr/lib,/lib}/systemd/system/kubelet.service.d/*.conf; do
+    [[ -f ${drop_in} && ${drop_in##*/} > ${own_name} && ${drop_in} != "${ROOT}${CONF[KUBELET_CONFIG]}" ]] || continue
+    read_text "${drop_in}" content
+    if [[ $'\n'${content} =~ $'\n'[[:blank:]]*ExecStart[[:blank:]]*= ]]; then
+      overriding+=" ${drop_in#"${ROOT}"}"
+    fi
   done
-  [[ -z ${winners} ]] || fail_check "these drop-ins would override ours:${winners}" "Remove them, or rename them so that they sort before ${own}."
+  if [[ -n ${overriding} ]]; then
+    fail_check "these drop-ins would override ours:${overriding}" "Remove them, or rename them so that they sort before ${own_name}."
+  fi
 }
 
+# Checks that no run of a different bundle was interrupted on this host.
 check_unfinished() {
-  has_interrupted_transaction && ! is_journal_of_this_bundle "${HOST_STATE_DIR}/transaction" || return 0
-  read_journal_header "${HOST_STATE_DIR}/transaction"
-  fail_check "a run of another bundle, of ${CHANGE}, was interrupted here" \
-    "Run that bundle again to finish it, or undo it with the same bundle: rollback. Where that refuses, or the bundle is lost: uninstall"
+  if has_interrupted_transaction && ! is_journal_of_this_bundle "${HOST_STATE_DIR}/transaction"; then
+    read_journal_header "${HOST_STATE_DIR}/transaction"
+    fail_check "a run of another bundle, of ${CHANGE}, was interrupted here" \
+      "Run that bundle again to finish it, or undo it with the same bundle: rollback. Where that refuses, or the bundle is lost: uninstall"
+  fi
 }

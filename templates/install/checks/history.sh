@@ -1,69 +1,92 @@
 # shellcheck shell=bash
-# The order of changes: what is installed here, and what must have run before this bundle.
+# The preflight check that changes are installed in the right order.
 
-INCLUDED_SKIPPED_CHANGE='' # the skipped change that this run makes up for
-LAST_UNINSTALLED_CHANGE='' # where all was uninstalled: the change that was here last
+INCLUDED_SKIPPED_CHANGE='' # An earlier change that never ran on this host and that this run includes.
+LAST_UNINSTALLED_CHANGE='' # On a host that was uninstalled, the change that was installed last.
 
-# CHANGE
+# Prints the sequence number of a change: 1 for `create`, 3 for `3-renew`.
+# Arguments: the name of the change.
 get_change_number() {
   local number=${1%%-*}
   number=${number/create/1}
   printf '%d' "${number}"
 }
 
-# By the receipts, which `uninstall` leaves. Those older than this bundle may be of another cluster with its name.
+# Finds the change that was last uninstalled from this host, by reading the receipts that `uninstall` leaves behind.
+# Globals: sets LAST_UNINSTALLED_CHANGE, to an empty string if there is no such change.
 find_last_uninstalled_change() {
-  local file text made
+  local receipt text issued_at
   LAST_UNINSTALLED_CHANGE=''
-  printf -v made '%(%Y%m%dT%H%M%SZ)T' "${CONF[ISSUED_AT]}"
-  while IFS= read -r file; do
-    [[ ${file##*/} == *-"${CONF[HOST]}"-* && ${file##*/} > ${made} ]] || continue
-    read_text "${file}" text
-    if [[ ${text} == *'"outcome": "removed"'* && ${text} =~ \"change\":\ \"${CHANGE_SHAPE}\" ]] \
-      || [[ ${text} =~ \"undone\":\ \[\"${CHANGE_SHAPE}\" ]]; then
+  printf -v issued_at '%(%Y%m%dT%H%M%SZ)T' "${CONF[ISSUED_AT]}"
+  while IFS= read -r receipt; do
+    # A receipt that is older than this bundle may belong to a previous cluster with the same name.
+    [[ ${receipt##*/} == *-"${CONF[HOST]}"-* && ${receipt##*/} > ${issued_at} ]] || continue
+    read_text "${receipt}" text
+    if [[ ${text} == *'"outcome": "removed"'* && ${text} =~ \"change\":\ \"${CHANGE_SHAPE}\" ]]; then
+      LAST_UNINSTALLED_CHANGE=${BASH_REMATCH[1]}
+    elif [[ ${text} =~ \"undone\":\ \[\"${CHANGE_SHAPE}\" ]]; then
       LAST_UNINSTALLED_CHANGE=${BASH_REMATCH[1]}
     fi
   done < <(list_receipts)
 }
 
-has_data_aside() {
-  { compgen -G "${ROOT}${CONF[DATA_DIR]}.bundlegen-*" || compgen -G "${ROOT}${CONF[DATA_DIR]}/member.bundlegen-*"; } > /dev/null
+# Succeeds if an earlier run moved any etcd data aside on this host, regardless of which member the data belongs to.
+has_any_set_aside_data() {
+  local data_dir=${ROOT}${CONF[DATA_DIR]}
+  compgen -G "${data_dir}.bundlegen-*" > /dev/null || compgen -G "${data_dir}/member.bundlegen-*" > /dev/null
 }
 
+# Succeeds if a change newer than this bundle was uninstalled here, and either removed the member or left data behind.
+# Arguments: the name of the uninstalled change.
+is_superseded_by_uninstalled_change() {
+  local uninstalled=$1
+  (($(get_change_number "${uninstalled}") > CONF[CHANGE_NUMBER])) || return 1
+  [[ ${uninstalled} == *-remove ]] || has_any_set_aside_data
+}
+
+# Checks that this bundle's change may follow the change that is installed, or was last installed, on this host.
+# Globals: sets INCLUDED_SKIPPED_CHANGE and LAST_UNINSTALLED_CHANGE.
 check_history() {
-  local here='' number=0 change=${CONF[CHANGE]} after=${CONF[AFTER_CHANGE]} required=${CONF[REQUIRED_CHANGE]} before=create hint
+  local change=${CONF[CHANGE]} previous=${CONF[AFTER_CHANGE]} required=${CONF[REQUIRED_CHANGE]}
+  local installed='' installed_number=0 uninstalled=create hint summary
   INCLUDED_SKIPPED_CHANGE=''
   if is_same_host_installed; then
-    # version 0.1 did not name its only change
-    here=$(installed_conf_value CHANGE) || here=create
-    number=$(get_change_number "${here}")
+    # Release 0.1 had only one change and did not record its name.
+    installed=$(installed_conf_value CHANGE) || installed=create
+    installed_number=$(get_change_number "${installed}")
   elif [[ ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
     find_last_uninstalled_change
-    before=${LAST_UNINSTALLED_CHANGE:-create}
+    uninstalled=${LAST_UNINSTALLED_CHANGE:-create}
   fi
-  if [[ -n ${here} ]] && ! is_same_cluster_lineage && ! has_bundle_ca_installed; then
+  summary="${installed:-no change} is installed here"
+
+  if [[ -n ${installed} ]] && ! is_same_cluster_lineage && ! has_bundle_ca_installed; then
     fail_check "what is installed here is of another cluster called ${CONF[CLUSTER]}" \
       "Run that cluster's bundle, or take away what is installed: ${INSTALLED_COMMAND} uninstall"
-  elif (($(get_change_number "${before}") > CONF[CHANGE_NUMBER])) && { [[ ${before} == *-remove ]] || has_data_aside; }; then
-    hint="Run the bundle of ${before}, which brings back the newest data. To go back to older data, on all hosts, add: -- --ignore history"
-    [[ ${before} != *-remove ]] || hint="With that it left the cluster. To bring it back, add it to the specification, and build."
-    fail_check "this bundle is of ${change}, and the newer ${before} was here before" "${hint}"
-  elif [[ ${IS_RETURNING_MEMBER} == yes && -z ${here} ]]; then
-    pass_check_by_default "${CURRENT_CHECK}" "${change} comes back with this member's data"
-  elif ((number > CONF[CHANGE_NUMBER])) && [[ ${CONF[OPERATION]} != adopt ]]; then
-    fail_check "this bundle is of ${change}, and the newer ${here} is installed here" \
+  elif is_superseded_by_uninstalled_change "${uninstalled}"; then
+    if [[ ${uninstalled} == *-remove ]]; then
+      hint="With that it left the cluster. To bring it back, add it to the specification, and build."
+    else
+      hint="Run the bundle of ${uninstalled}, which brings back the newest data. To go back to older data, on all hosts, add: -- --ignore history"
+    fi
+    fail_check "this bundle is of ${change}, and the newer ${uninstalled} was here before" "${hint}"
+  elif [[ ${IS_RETURNING_MEMBER} == yes && -z ${installed} ]]; then
+    pass_check_by_default history "${change} comes back with this member's data"
+  elif ((installed_number > CONF[CHANGE_NUMBER])) && [[ ${CONF[OPERATION]} != adopt ]]; then
+    fail_check "this bundle is of ${change}, and the newer ${installed} is installed here" \
       "Run the bundle of the newest change. To go back on this host: ${INSTALLED_COMMAND} rollback"
-  elif ((number >= CONF[CHANGE_NUMBER])) && [[ ${here} != "${change}" ]]; then
-    fail_check "this bundle is of ${change}, and ${here} of another store is installed here" \
+  elif ((installed_number >= CONF[CHANGE_NUMBER])) && [[ ${installed} != "${change}" ]]; then
+    fail_check "this bundle is of ${change}, and ${installed} of another store is installed here" \
       "Use the store that this cluster was made from. If it is lost, adopt the cluster, and add: -- --ignore history"
-  elif [[ -n ${required} ]] && ((number < $(get_change_number "${required}"))); then
-    fail_check "${required} must run on this host before ${change}, and ${here:-no change} is installed here" \
+  elif [[ -n ${required} ]] && ((installed_number < $(get_change_number "${required}"))); then
+    fail_check "${required} must run on this host before ${change}, and ${summary}" \
       "Run ${CONF[HOST]}'s bundle of ${required} first."
   elif has_skipped_minor_upgrade; then
     fail_check "an etcd upgrade was skipped here, and ${change} does not make its checks" \
       "Upgrade first: set another etcd.imageTag of that minor version, and build."
-  elif [[ -n ${after} ]] && ((number < $(get_change_number "${after}"))); then
-    INCLUDED_SKIPPED_CHANGE=${after}
+  elif [[ -n ${previous} ]] && ((installed_number < $(get_change_number "${previous}"))); then
+    INCLUDED_SKIPPED_CHANGE=${previous}
+    summary+="; this bundle includes ${previous}, which did not run"
   fi
-  pass_check_by_default history "${here:-no change} is installed here${INCLUDED_SKIPPED_CHANGE:+; this bundle includes ${INCLUDED_SKIPPED_CHANGE}, which did not run}"
+  pass_check_by_default history "${summary}"
 }

@@ -1,62 +1,90 @@
 # shellcheck shell=bash
-# The machine: its rights, tools, clock, memory and disks.
+# Preflight checks of the host: privileges, tools, clock, swap and disk space.
 
+# Checks that the installer runs as root.
 check_root() {
   ((EUID == 0)) || fail_check "not running as root" "Run it with sudo."
 }
 
-# What every Linux with systemd has, and a kubelet needs itself.
-readonly REQUIRED_TOOLS=(awk cat chmod chown cp date df diff flock grep ip ln mkdir mktemp mount mv od openssl readlink rm rmdir sed sha1sum sha256sum sleep
-  sort ss stat sync tail timeout touch truncate uname unshare)
+# Tools that the installer always needs. Every systemd-based distribution has them, or kubelet requires them too.
+readonly REQUIRED_TOOLS=(
+  awk cat chmod chown cp date df diff flock grep ip ln mkdir mktemp mount mv od openssl readlink rm rmdir sed sha1sum
+  sha256sum sleep sort ss stat sync tail timeout touch truncate uname unshare
+)
 readonly REQUIRED_PACKAGES='coreutils, diffutils, gawk, grep, gzip, iproute2 (iproute), openssl, tar, util-linux, and for images containerd or podman'
 
-# NAME...: those that are not here, or are busybox's or toybox's, which do less.
+# Prints the tools that are not installed, or that are BusyBox or Toybox applets, which lack required options.
+# Arguments: the names of the tools.
+# Outputs: " NAME" for a missing tool, and " NAME (busybox)" or " NAME (toybox)" for an applet.
 list_missing_tools() {
-  local tool small
+  local tool multicall
   for tool in "$@"; do
-    hash "${tool}" 2> /dev/null || printf ' %s' "${tool}"
-    for small in busybox toybox; do
-      ! hash "${tool}" "${small}" 2> /dev/null || [[ ! ${BASH_CMDS[${tool}]} -ef ${BASH_CMDS[${small}]} ]] || printf ' %s (%s)' "${tool}" "${small}"
+    if ! hash "${tool}" 2> /dev/null; then
+      printf ' %s' "${tool}"
+      continue
+    fi
+    for multicall in busybox toybox; do
+      if hash "${multicall}" 2> /dev/null && [[ ${BASH_CMDS[${tool}]} -ef ${BASH_CMDS[${multicall}]} ]]; then
+        printf ' %s (%s)' "${tool}" "${multicall}"
+      fi
     done
   done
 }
 
-# Those that read the bundle. With busybox's a good one looks damaged.
+# Exits with EXIT_PREFLIGHT unless /dev, /proc and the tools that verify the payload are available.
+# This runs before the payload is verified, because an intact bundle looks damaged to the BusyBox tools.
 require_basic_tools() {
   local missing
-  # /dev/fd leads to /proc
-  [[ -c /dev/null && -d /dev/fd ]] || refuse "/dev or /proc is empty here" \
-    "In a chroot, mount both first: mount --rbind /dev CHROOT/dev; mount -t proc proc CHROOT/proc"
+  # /dev/fd is a symbolic link into /proc.
+  if [[ ! -c /dev/null || ! -d /dev/fd ]]; then
+    refuse "/dev or /proc is empty here" \
+      "In a chroot, mount both first: mount --rbind /dev CHROOT/dev; mount -t proc proc CHROOT/proc"
+  fi
   missing=$(list_missing_tools cat readlink sha256sum stat)
-  [[ -z ${missing} ]] || refuse "these programs are missing, or do less than is needed:${missing}" "Install the package coreutils."
+  if [[ -n ${missing} ]]; then
+    refuse "these programs are missing, or do less than is needed:${missing}" "Install the package coreutils."
+  fi
 }
 
+# Checks that every tool that this run needs is installed.
 check_tools() {
   local missing
-  local -a needed=("${REQUIRED_TOOLS[@]}")
-  ((${#IMAGE_ARCHIVES[@]} == 0)) || needed+=(dd gzip head tar)
-  # others import nothing
-  [[ ${#IMAGE_ARCHIVES[@]} == 0 || -n ${ROOT} || ' renew adopt leave ' == *" ${TASK} "* ]] || needed+=("$(get_image_tool)")
-  missing=$(list_missing_tools "${needed[@]}")
-  [[ -z ${missing} ]] || fail_check "these programs are missing, or do less than is needed:${missing}" "Install the packages ${REQUIRED_PACKAGES}."
+  local -a tools=("${REQUIRED_TOOLS[@]}")
+  if ((${#IMAGE_ARCHIVES[@]} > 0)); then
+    tools+=(dd gzip head tar)
+    # Images are not imported with --root, or by these tasks.
+    if [[ -z ${ROOT} && ${TASK} != @(renew|adopt|leave) ]]; then
+      tools+=("$(get_image_tool)")
+    fi
+  fi
+  missing=$(list_missing_tools "${tools[@]}")
+  if [[ -n ${missing} ]]; then
+    fail_check "these programs are missing, or do less than is needed:${missing}" "Install the packages ${REQUIRED_PACKAGES}."
+  fi
 }
 
+# Checks that the bundled images, if any, were built for this host's CPU architecture.
 check_architecture() {
-  local machine
-  machine=$(uname -m)
-  [[ ${CONF[ARCHITECTURE]:-${machine}} == "${machine}" ]] \
-    || fail_check "this machine is ${machine}, the images in the bundle are for ${CONF[ARCHITECTURE]}" "Build the bundle with images for ${machine}."
+  local architecture
+  architecture=$(uname -m)
+  if [[ -n ${CONF[ARCHITECTURE]-} && ${CONF[ARCHITECTURE]} != "${architecture}" ]]; then
+    fail_check "this machine is ${architecture}, the images in the bundle are for ${CONF[ARCHITECTURE]}" "Build the bundle with images for ${architecture}."
+  fi
 }
 
+# Checks that systemd is the running init system.
 check_systemd() {
-  { has_command systemctl && [[ -d /run/systemd/system ]]; } || fail_check "systemd does not run this machine" "It starts kubelet, and kubelet starts etcd."
+  if ! has_command systemctl || [[ ! -d /run/systemd/system ]]; then
+    fail_check "systemd does not run this machine" "It starts kubelet, and kubelet starts etcd."
+  fi
 }
 
-# kubelet names a static Pod after its host, so the host's name must be a DNS name.
+# Checks that the hostname is a valid DNS name, and warns if it is not the name in the bundle.
+# kubelet appends the hostname to the name of a static Pod, and rejects the Pod if the result is not a DNS name.
 check_hostname() {
   local name label='[a-z0-9]([a-z0-9-]*[a-z0-9])?'
   name=$(host_name)
-  # DNS names have no case, and either may be the other with its domain
+  # DNS names are case-insensitive, and either name may be the fully qualified form of the other.
   if is_live_system && [[ ! ${name,,} =~ ^${label}([.]${label})*$ ]]; then
     fail_check "this host is called ${name:-nothing}, which is no DNS name, as kubelet demands" \
       "hostnamectl set-hostname ${CONF[HOST]}"
@@ -65,74 +93,105 @@ check_hostname() {
   fi
 }
 
+# Checks that swap is disabled, unless kubelet is configured to tolerate it.
 check_swap() {
-  # below the names of the columns
-  [[ ${CONF[KUBELET_FAIL_SWAP_ON]} != true || $(< /proc/swaps) != *$'\n'* ]] || fail_check "swap is on, and kubelet would refuse to start" \
-    "Switch it off (swapoff -a, and in /etc/fstab), or set kubelet.extraConfig failSwapOn: false and build again."
+  # /proc/swaps has a header line, followed by one line for each active swap area.
+  if [[ ${CONF[KUBELET_FAIL_SWAP_ON]} == true && $(< /proc/swaps) == *$'\n'* ]]; then
+    fail_check "swap is on, and kubelet would refuse to start" \
+      "Switch it off (swapoff -a, and in /etc/fstab), or set kubelet.extraConfig failSwapOn: false and build again."
+  fi
 }
 
+# Checks that the system time is within the certificates' validity period, and warns if it precedes the build time.
 check_clock() {
-  local moment says
-  get_epoch_seconds moment
-  says="this host's clock says $(iso_time "${moment}")"
-  if ((moment < CONF[NOT_BEFORE])); then
-    fail_check "${says}, and the certificates begin at $(iso_time "${CONF[NOT_BEFORE]}"): the clock is behind" "Set it (timedatectl, chronyc)."
-  elif ((moment > CONF[NOT_AFTER])); then
-    fail_check "${says}, and the certificates ended at $(iso_time "${CONF[NOT_AFTER]}"): the clock is ahead, or the bundle too old" \
+  local now summary
+  get_epoch_seconds now
+  summary="this host's clock says $(iso_time "${now}")"
+  if ((now < CONF[NOT_BEFORE])); then
+    fail_check "${summary}, and the certificates begin at $(iso_time "${CONF[NOT_BEFORE]}"): the clock is behind" "Set it (timedatectl, chronyc)."
+  elif ((now > CONF[NOT_AFTER])); then
+    fail_check "${summary}, and the certificates ended at $(iso_time "${CONF[NOT_AFTER]}"): the clock is ahead, or the bundle too old" \
       "Set the clock, or build new bundles."
-  elif ((moment < CONF[ISSUED_AT])); then
-    warn_check "${says}, and is behind the one that made the bundle" "Set it."
+  elif ((now < CONF[ISSUED_AT])); then
+    warn_check "${summary}, and is behind the one that made the bundle" "Set it."
   fi
-  pass_check_by_default clock "${says}"
+  pass_check_by_default clock "${summary}"
 }
 
-# The host's policy may forbid the keys. openssl loads them before it connects to port 0, where nothing can listen.
+# Checks that the host's crypto policy allows OpenSSL to use the bundle's certificates and keys.
 check_openssl() {
-  local text KEY_SOURCE=bundle
-  text=$(connect_tls 127.0.0.1 0 2>&1 < /dev/null) || true
-  [[ ! ${text} =~ SSL\ routines:[A-Za-z_]*:([a-z ]{3,60}): ]] || fail_check "openssl does not take the bundle's certificates: ${BASH_REMATCH[1]}" \
-    "Its policy demands larger keys: set pki.encryptionAlgorithm to RSA-3072 or ECDSA-P256 and build again."
-}
-
-check_disk() {
-  local archive image=0 path size index folder short='' free quota=$((CONF[QUOTA_BYTES] / 1024))
-  local -a needs folders=() available
-  for archive in "${IMAGE_ARCHIVES[@]}"; do
-    # images shrink to a third
-    image=$((image + ${ARCHIVE_SIZE[${archive}]} * 3 / 1024))
-  done
-  # payload and kept files are well below a MiB, and one archive is copied at a time; etcd preallocates 64 MiB of log, twice
-  needs=("${CONF[PKI_DIR]} 4096" "${CONF[STATE_DIR]} $((8192 + image))" "$(image_store_dir) $((image * 3))")
-  # the last one, so that `free` is about it after the loop
-  ! is_live_system || needs+=("${CONF[DATA_DIR]} 204800")
-  for path in "${needs[@]% *}"; do
-    find_nearest_existing_dir "${ROOT}${path}" folder
-    folders+=("${folder}")
-  done
-  mapfile -t available < <(df --block-size=1K --output=avail -- "${folders[@]}")
-  for index in "${!needs[@]}"; do
-    path=${needs[index]% *} size=${needs[index]#* }
-    parse_number free "${available[index + 1]//[[:space:]]/}" || true
-    ((free >= size)) || short+=" ${path} ($((free / 1024)) MiB free, $(((size + 1023) / 1024)) MiB needed);"
-  done
-  if [[ -n ${short} ]]; then
-    fail_check "too little disk space for${short%;}" "Make room there."
-  elif is_live_system && ((quota -= $(database_kib), free < quota)); then
-    warn_check "only $((free / 1024)) MiB free for ${CONF[DATA_DIR]}" "etcd's database may grow by $((quota / 1024)) MiB (quota-backend-bytes)."
+  local output KEY_SOURCE=bundle
+  # OpenSSL loads the keys before it connects. Nothing can listen on port 0, so no connection is made.
+  output=$(connect_tls 127.0.0.1 0 2>&1 < /dev/null) || true
+  if [[ ${output} =~ SSL\ routines:[A-Za-z_]*:([a-z ]{3,60}): ]]; then
+    fail_check "openssl does not take the bundle's certificates: ${BASH_REMATCH[1]}" \
+      "Its policy demands larger keys: set pki.encryptionAlgorithm to RSA-3072 or ECDSA-P256 and build again."
   fi
 }
 
-# A quota that stays as it was is not judged.
-check_quota() {
-  local used before="${CONF[QUOTA_BYTES]}" manifest=${ROOT}${POD_MANIFEST} default=2147483648 # etcd's own
-  used=$(database_kib)
-  [[ ! -f ${manifest} ]] || parse_number before "$(manifest_flags "${manifest}" | sed -n 's/^--quota-backend-bytes=//p')" "${default}" || true
-  [[ ${CONF[OPERATION]} == restore ]] || ((used <= CONF[QUOTA_BYTES] / 1024 || CONF[QUOTA_BYTES] >= before)) \
-    || fail_check "etcd's database has $((used / 1024)) MiB here, more than the new quota-backend-bytes: no member would accept writes" \
-      "Set a larger one and build again, or compact and defragment it first (etcdctl)."
+# Checks that there is enough disk space to install, and warns if the etcd database could not grow to its quota.
+check_disk() {
+  local archive images_kib=0 path existing_dir index required_kib free_kib growth_kib shortages=''
+  local -a paths sizes_kib existing_dirs=() df_lines
+  for archive in "${IMAGE_ARCHIVES[@]}"; do
+    # Compression reduces an image to about a third of its size.
+    images_kib=$((images_kib + ${ARCHIVE_SIZE[${archive}]} * 3 / 1024))
+  done
+  # The payload and the backups need well under 1 MiB, and image archives are copied one at a time.
+  paths=("${CONF[PKI_DIR]}" "${CONF[STATE_DIR]}" "$(image_store_dir)")
+  sizes_kib=(4096 "$((8192 + images_kib))" "$((images_kib * 3))")
+  if is_live_system; then
+    # etcd preallocates two WAL files of 64 MiB each.
+    # This entry must be last, because the quota warning below uses its value of free_kib.
+    paths+=("${CONF[DATA_DIR]}")
+    sizes_kib+=(204800)
+  fi
+
+  for path in "${paths[@]}"; do
+    find_nearest_existing_dir "${ROOT}${path}" existing_dir
+    existing_dirs+=("${existing_dir}")
+  done
+  mapfile -t df_lines < <(df --block-size=1K --output=avail -- "${existing_dirs[@]}")
+  for index in "${!paths[@]}"; do
+    required_kib=${sizes_kib[index]}
+    # The first line of df's output is a header.
+    parse_number free_kib "${df_lines[index + 1]//[[:space:]]/}" || true
+    if ((free_kib < required_kib)); then
+      shortages+=" ${paths[index]} ($((free_kib / 1024)) MiB free, $(((required_kib + 1023) / 1024)) MiB needed);"
+    fi
+  done
+
+  if [[ -n ${shortages} ]]; then
+    fail_check "too little disk space for${shortages%;}" "Make room there."
+  elif is_live_system; then
+    growth_kib=$((CONF[QUOTA_BYTES] / 1024 - $(database_kib)))
+    if ((free_kib < growth_kib)); then
+      warn_check "only $((free_kib / 1024)) MiB free for ${CONF[DATA_DIR]}" "etcd's database may grow by $((growth_kib / 1024)) MiB (quota-backend-bytes)."
+    fi
+  fi
 }
 
+# Checks that this bundle does not lower quota-backend-bytes below the current size of the database.
+check_quota() {
+  local used_kib installed_quota="${CONF[QUOTA_BYTES]}" quota_flag manifest=${ROOT}${POD_MANIFEST}
+  local etcd_default_quota=2147483648
+  used_kib=$(database_kib)
+  if [[ -f ${manifest} ]]; then
+    quota_flag=$(manifest_flags "${manifest}" | sed -n 's/^--quota-backend-bytes=//p') || true
+    parse_number installed_quota "${quota_flag}" "${etcd_default_quota}" || true
+  fi
+  # A restore replaces the database, so the current size does not matter.
+  if [[ ${CONF[OPERATION]} != restore ]] \
+    && ((CONF[QUOTA_BYTES] < installed_quota && used_kib > CONF[QUOTA_BYTES] / 1024)); then
+    fail_check "etcd's database has $((used_kib / 1024)) MiB here, more than the new quota-backend-bytes: no member would accept writes" \
+      "Set a larger one and build again, or compact and defragment it first (etcdctl)."
+  fi
+}
+
+# Warns if SELinux is in enforcing mode.
 check_selinux() {
-  [[ $(read_first_line /sys/fs/selinux/enforce) != 1 ]] || warn_check "SELinux is enforcing, and may keep etcd from its keys and its data" \
-    "Install container-selinux; \`ausearch -m avc\` shows what was refused."
+  if [[ $(read_first_line /sys/fs/selinux/enforce) == 1 ]]; then
+    warn_check "SELinux is enforcing, and may keep etcd from its keys and its data" \
+      "Install container-selinux; \`ausearch -m avc\` shows what was refused."
+  fi
 }

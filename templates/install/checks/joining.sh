@@ -1,99 +1,173 @@
 # shellcheck shell=bash
-# May a member come or go now? Each is asked itself: where one hangs, a change does harm, and etcd's strict-reconfig-check does not see that.
+# Checks that a member can safely join or leave the cluster.
+# Each member is probed directly. A membership change is dangerous while a member hangs, and etcd's own
+# strict-reconfig-check does not detect a hung member.
 
 readonly URL_PATTERN='https://[][0-9A-Za-z.:-]{1,260}'
 
-HEALTHY_VOTER_ADDRESS='' # the address of a member that serves and votes
-MEMBERSHIP_ERROR=''      # why no member may come or go
-MEMBERSHIP_HINT=''
+MEMBERSHIP_ERROR='' # The reason why the membership cannot be changed now.
+MEMBERSHIP_HINT=''  # The remedy for MEMBERSHIP_ERROR.
 
+# Succeeds if this host was not a member, under its current name and address, before this change.
 is_joining_host() {
   [[ " ${CONF[MEMBERS_BEFORE]} " != *" ${CONF[HOST]}=${CONF[ADDRESS]} "* ]]
 }
 
-# "NAME=ADDRESS ..." NAME=ADDRESS...: do all of the latter serve, and does etcd list the former alone?
+# Succeeds if the given members are healthy and etcd's member list contains the expected members and no others.
+# Arguments: the expected members as one string of NAME=ADDRESS words; then each member that must be healthy.
+# Globals: loads the member list. On failure, sets MEMBERSHIP_ERROR and MEMBERSHIP_HINT.
 can_change_membership() {
-  local by=' with --by HOST'
-  local -a expected
-  read -r -a expected <<< "$1"
+  local expected=$1 first_member=${2-} unhealthy
+  local -a expected_members
   shift
-  HEALTHY_VOTER_ADDRESS=${1-}
-  HEALTHY_VOTER_ADDRESS=${HEALTHY_VOTER_ADDRESS#*=}
+  read -r -a expected_members <<< "${expected}"
+
   probe_members_after_election "$@"
-  MEMBERSHIP_ERROR=$(describe_unhealthy_members "$@")
-  if [[ -n ${MEMBERSHIP_ERROR} ]]; then
-    MEMBERSHIP_ERROR="all other members must serve, and not all do:${MEMBERSHIP_ERROR}"
+  unhealthy=$(describe_unhealthy_members "$@")
+  if [[ -n ${unhealthy} ]]; then
+    MEMBERSHIP_ERROR="all other members must serve, and not all do:${unhealthy}"
     MEMBERSHIP_HINT=$(print_next_step "$@")
-    [[ ${CONF[OPERATION]} != replace || " ${MEMBER_STATE[*]} " == *' healthy '* ]] || MEMBERSHIP_HINT=$(print_no_quorum_hint)
-    [[ ${TASK} != leave ]] || by=''
-    MEMBERSHIP_HINT+=" If a host is lost for good: bundlegen withdraw SPEC, take it out of the specification, and build${by}."
-  elif ! fetch_member_list "${HEALTHY_VOTER_ADDRESS}" || [[ -z ${MEMBER_LIST_CLUSTER_ID} ]]; then
-    MEMBERSHIP_ERROR="${1%%=*} does not tell its member list"
+    if [[ ${CONF[OPERATION]} == replace && " ${MEMBER_STATE[*]} " != *' healthy '* ]]; then
+      MEMBERSHIP_HINT=$(print_no_quorum_hint)
+    fi
+    MEMBERSHIP_HINT+=" If a host is lost for good: bundlegen withdraw SPEC, take it out of the specification, and build"
+    if [[ ${TASK} == leave ]]; then
+      MEMBERSHIP_HINT+="."
+    else
+      MEMBERSHIP_HINT+=" with --by HOST."
+    fi
+    return 1
+  fi
+
+  if ! fetch_member_list "${first_member#*=}" || [[ -z ${MEMBER_LIST_CLUSTER_ID} ]]; then
+    MEMBERSHIP_ERROR="${first_member%%=*} does not tell its member list"
     MEMBERSHIP_HINT=${CLUSTER_HEALTH_HINT}
-  elif ! compare_member_list "${expected[@]}" || { [[ ${TASK} != leave ]] && ((${#MISSING_MEMBERS[@]} > 0)); }; then
-    MEMBERSHIP_ERROR=${MEMBER_LIST_MISMATCH:-"etcd does not list these members, which this bundle expects: ${MISSING_MEMBERS[*]}"}
-    MEMBERSHIP_HINT="If somebody is being added, let that end. If the members have changed since, build again; if ${CONF[HOST]} had left: bundlegen replace."
-    MEMBERSHIP_HINT+=" If a host is gone: bundlegen withdraw SPEC, take this change out of the specification, and build with --by HOST."
+    return 1
+  fi
+
+  if ! compare_member_list "${expected_members[@]}"; then
+    MEMBERSHIP_ERROR=${MEMBER_LIST_MISMATCH}
+  elif [[ ${TASK} != leave ]] && ((${#MISSING_MEMBERS[@]} > 0)); then
+    MEMBERSHIP_ERROR="etcd does not list these members, which this bundle expects: ${MISSING_MEMBERS[*]}"
   else
     return 0
   fi
+  MEMBERSHIP_HINT="If somebody is being added, let that end. If the members have changed since, build again; if ${CONF[HOST]} had left: bundlegen replace."
+  MEMBERSHIP_HINT+=" If a host is gone: bundlegen withdraw SPEC, take this change out of the specification, and build with --by HOST."
   return 1
 }
 
-can_add_member() {
-  local member
-  local -a present=()
-  for member in "${OTHER_MEMBERS[@]}"; do
-    [[ ",${CONF[INITIAL_CLUSTER]}" != *",${member%%=*}=$(peer_url "${member#*=}")"* ]] || present+=("${member}")
+# Succeeds if the cluster is stable: the given members are healthy, etcd lists exactly them, and there is no alarm.
+# Members that join later in this change are left out. The local member may be listed without being given.
+# Arguments: the variable that receives the address of a healthy voting member; then the members as NAME=ADDRESS.
+# Globals: loads the member list. On failure, sets MEMBERSHIP_ERROR and MEMBERSHIP_HINT.
+is_cluster_stable() {
+  local address_var=$1 member first_member
+  local -a existing_members=()
+  shift
+  for member in "$@"; do
+    if [[ ",${CONF[INITIAL_CLUSTER]}" == *",${member%%=*}=$(peer_url "${member#*=}")"* ]]; then
+      existing_members+=("${member}")
+    fi
   done
-  can_change_membership "${present[*]}" "${present[@]}" || return 1
-  has_no_alarm "${HEALTHY_VOTER_ADDRESS}" && return 0
-  MEMBERSHIP_ERROR="etcd must have no alarm, and ${present[0]%%=*} says: ${ALARM}"
-  MEMBERSHIP_HINT=${CLUSTER_HEALTH_HINT}
-  return 1
+  can_change_membership "${existing_members[*]}" "${existing_members[@]}" || return 1
+  first_member=${existing_members[0]-}
+  if ! has_no_alarm "${first_member#*=}"; then
+    MEMBERSHIP_ERROR="etcd must have no alarm, and ${first_member%%=*} says: ${ALARM}"
+    MEMBERSHIP_HINT=${CLUSTER_HEALTH_HINT}
+    return 1
+  fi
+  printf -v "${address_var}" '%s' "${first_member#*=}"
 }
 
+# Succeeds if the other members form a stable cluster (see is_cluster_stable), so that this host can be added.
+# Arguments: optionally, the variable that receives the address of a healthy voting member.
+# Globals: loads the member list. On failure, sets MEMBERSHIP_ERROR and MEMBERSHIP_HINT.
+can_add_member() {
+  local address_var=${1:-_}
+  is_cluster_stable "${address_var}" "${OTHER_MEMBERS[@]}"
+}
+
+# Checks that this host can join the cluster, and that it has not already joined and then lost its data.
 check_joining() {
-  local own KEY_SOURCE=bundle
+  local member_id KEY_SOURCE=bundle
   if ! can_add_member; then
     fail_check "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
-  elif find_member_id "${LOCAL_PEER_URL}" own && [[ -n ${MEMBER_NAME_BY_ID[${own}]-} ]] && ! has_interrupted_transaction && ! has_wal; then
-    fail_lost_member etcd
+  elif find_member_id "${LOCAL_PEER_URL}" member_id && [[ -n ${MEMBER_NAME_BY_ID[${member_id}]-} ]]; then
+    # etcd lists a member's name only after that member has started.
+    if ! has_interrupted_transaction && ! has_wal; then
+      fail_lost_member etcd
+    fi
   fi
 }
 
-# WHO
+# Fails the current check because this host's member has already started but its data is missing.
+# Arguments: the source of that information, for the message: a member name or "etcd".
 fail_lost_member() {
-  fail_check "$1 knows ${CONF[HOST]} as started, and its data is not here" "$(data_loss_remedy)"
+  local reporter=$1
+  fail_check "${reporter} knows ${CONF[HOST]} as started, and its data is not here" "$(data_loss_remedy)"
 }
 
-# Who has started may never start anew under its old identity, and etcd refuses that only while enough others are up. They are asked as peers,
-# because clients get no answer without a leader.
-check_newcomer() {
-  local member name id KEY_SOURCE=bundle hint="This bundle creates a cluster, and cannot add ${CONF[HOST]} to one that exists."
+# Succeeds if this run starts the member for the first time, either from scratch or from a snapshot.
+is_first_start() {
   if [[ ${CONF[OPERATION]} == restore ]]; then
-    ! has_restored_data || return 0
-  else
-    ! has_wal && ! read_member_record "${HOST_STATE_DIR}/member" || return 0
+    if has_restored_data; then
+      return 1
+    fi
+  elif has_wal || read_member_record "${HOST_STATE_DIR}/member"; then
+    return 1
   fi
-  [[ ${CONF[INITIAL_STATE]} != existing ]] || hint="If it was removed, move ${SET_ASIDE_DIRS[*]-} elsewhere, and this bundle adds it again."
+}
+
+# Checks that no other member knows this host's member from an earlier start, if this run bootstraps it.
+# A member must never start from scratch under an ID that it has used before, and etcd prevents that only while enough
+# other members are up.
+check_newcomer() {
+  local member KEY_SOURCE=bundle
+  if ! is_first_start; then
+    return 0
+  fi
+  # The peer port responds even if the cluster has no leader. The client port does not.
   etcd_request_all "${CONF[PEER_PORT]}" GET /members '' "${OTHER_MEMBERS[@]}"
   for member in "${OTHER_MEMBERS[@]}"; do
-    name=${member%%=*}
-    if [[ -z ${HTTP_STATUS_BY_MEMBER[${name}]} ]]; then
-      [[ ${CONF[OPERATION]} == restore ]] || ! is_peer_port_open "${member#*=}" || fail_check "${name} runs, but refuses this bundle's certificate" \
-        "If the cluster has another CA by now, or the data of ${CONF[HOST]} is lost: bundlegen replace SPEC ${CONF[HOST]}"
-    # a member of before a restore says nothing of the cluster after it
-    elif [[ ${CONF[OPERATION]} == restore && ${CLUSTER_ID_BY_MEMBER[${name}]} != "$(initial_cluster_id)" ]] || ! parse_member_list "${HTTP_BODY_BY_MEMBER[${name}]}"; then
-      continue
-    elif ! find_member_id "${LOCAL_PEER_URL}" id; then
-      fail_check "${name} belongs to a running cluster, which does not list ${CONF[HOST]}" "${hint}"
-    elif [[ ${PUBLISHED_MEMBER_IDS} == *" ${id} "* ]]; then
-      [[ ${#SET_ASIDE_DIRS[@]} -gt 0 && ${id} == "${SET_ASIDE_MEMBER_ID}" ]] || fail_lost_member "${name}"
-    elif ((${#SET_ASIDE_DIRS[@]} > 0)); then
-      fail_check "${name} has started without data, and does not know this member's data in ${SET_ASIDE_DIRS[*]}" \
-        "To begin without it, move it away. To keep it, bring back that of ${name} first."
+    report_bootstrap_conflict "${member}"
+    if has_check_problem newcomer; then
+      return 0
     fi
-    ! has_check_problem newcomer || return 0
   done
+}
+
+# Fails the current check if another member's response shows that this host's member must not be bootstrapped.
+# Must run after etcd_request_all has requested /members from the peer ports.
+# Arguments: the other member as NAME=ADDRESS.
+report_bootstrap_conflict() {
+  local name=${1%%=*} address=${1#*=} member_id hint
+  if [[ -z ${HTTP_STATUS_BY_MEMBER[${name}]} ]]; then
+    if [[ ${CONF[OPERATION]} != restore ]] && is_peer_port_open "${address}"; then
+      fail_check "${name} runs, but refuses this bundle's certificate" \
+        "If the cluster has another CA by now, or the data of ${CONF[HOST]} is lost: bundlegen replace SPEC ${CONF[HOST]}"
+    fi
+    return 0
+  fi
+  # A member of the old cluster knows nothing about the restored cluster.
+  if [[ ${CONF[OPERATION]} == restore && ${CLUSTER_ID_BY_MEMBER[${name}]} != "$(initial_cluster_id)" ]]; then
+    return 0
+  fi
+  parse_member_list "${HTTP_BODY_BY_MEMBER[${name}]}" || return 0
+
+  if ! find_member_id "${LOCAL_PEER_URL}" member_id; then
+    if [[ ${CONF[INITIAL_STATE]} == existing ]]; then
+      hint="If it was removed, move ${SET_ASIDE_DIRS[*]-} elsewhere, and this bundle adds it again."
+    else
+      hint="This bundle creates a cluster, and cannot add ${CONF[HOST]} to one that exists."
+    fi
+    fail_check "${name} belongs to a running cluster, which does not list ${CONF[HOST]}" "${hint}"
+  elif [[ ${PUBLISHED_MEMBER_IDS} == *" ${member_id} "* ]]; then
+    if ((${#SET_ASIDE_DIRS[@]} == 0)) || [[ ${member_id} != "${SET_ASIDE_MEMBER_ID}" ]]; then
+      fail_lost_member "${name}"
+    fi
+  elif ((${#SET_ASIDE_DIRS[@]} > 0)); then
+    fail_check "${name} has started without data, and does not know this member's data in ${SET_ASIDE_DIRS[*]}" \
+      "To begin without it, move it away. To keep it, bring back that of ${name} first."
+  fi
 }

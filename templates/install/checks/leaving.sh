@@ -1,100 +1,143 @@
 # shellcheck shell=bash
-# Members that leave: who is meant, and can the others do without them?
+# Checks for removing members: which entries of the member list to remove, and whether removing them is safe.
 
 readonly MANUAL_REMOVAL_HINT='Take out the one that is meant (etcdctl member remove), and run this again.'
 readonly NO_MEMBER_LIST_ERROR='no member serves that could tell the member list'
 
-# NAME VARIABLE: the id of this former member, or nothing. The name decides, because the address may have changed; who has never started has none.
+# Finds a member that this change removes in the loaded member list.
+# The member is matched by name, because its address may have changed. A member that has never started has no name in
+# the list and is matched by its peer URL.
+# Arguments: the member's name; the variable that receives its ID, or an empty string if it is not listed.
+# Globals: on failure, sets MEMBER_CHANGE_ERROR.
+# Returns: 1 if two entries match.
 find_former_member_id() {
-  local one url found=''
-  url=$(peer_url "$(member_address "$1" "${CONF[MEMBERS_BEFORE]}")")
-  for one in "${MEMBER_IDS[@]}"; do
-    [[ ${MEMBER_NAME_BY_ID[${one}]-} == "$1" || ${PEER_URL_BY_ID[${one}]} == "${url}" ]] || continue
-    if [[ -n ${found} ]]; then
-      printf -v MEMBER_CHANGE_ERROR 'etcd lists two members that may be %s: %x (%s) and %x (%s)' "$1" "${found}" "${PEER_URL_BY_ID[${found}]}" "${one}" "${PEER_URL_BY_ID[${one}]}"
+  local name=$1 id_var=$2 former_url candidate_id matched_id=''
+  former_url=$(peer_url "$(member_address "${name}" "${CONF[MEMBERS_BEFORE]}")")
+  for candidate_id in "${MEMBER_IDS[@]}"; do
+    if [[ ${MEMBER_NAME_BY_ID[${candidate_id}]-} != "${name}" ]] \
+      && [[ ${PEER_URL_BY_ID[${candidate_id}]} != "${former_url}" ]]; then
+      continue
+    fi
+    if [[ -n ${matched_id} ]]; then
+      printf -v MEMBER_CHANGE_ERROR 'etcd lists two members that may be %s: %x (%s) and %x (%s)' "${name}" \
+        "${matched_id}" "${PEER_URL_BY_ID[${matched_id}]}" "${candidate_id}" "${PEER_URL_BY_ID[${candidate_id}]}"
       return 1
     fi
-    found=${one}
+    matched_id=${candidate_id}
   done
-  # another one may have its address by now
-  [[ -z ${found} || ${MEMBER_NAME_BY_ID[${found}]-$1} == "$1" ]] || found=''
-  printf -v "$2" '%s' "${found}"
+  # A member with a different name may have taken over the address.
+  if [[ -n ${matched_id} && ${MEMBER_NAME_BY_ID[${matched_id}]-${name}} != "${name}" ]]; then
+    matched_id=''
+  fi
+  printf -v "${id_var}" '%s' "${matched_id}"
 }
 
-UNREACHABLE_MEMBER_IDS=()    # of those that find_unreachable_members has found in the list, and that do not answer
-REACHABLE_LEAVING_MEMBERS='' # those that do
+# Succeeds if a member at an address responds to a health request, whether or not it is healthy.
+# Arguments: the address.
+# Globals: overwrites MEMBER_STATE.
+is_member_responding() {
+  local address=$1
+  probe_members "target=${address}"
+  [[ ${MEMBER_STATE[target]} != silent ]]
+}
 
-# "NAME ...": fails with WHY if it is not clear who is meant.
-find_unreachable_members() {
-  local name id address
-  UNREACHABLE_MEMBER_IDS=() REACHABLE_LEAVING_MEMBERS=''
-  for name in $1; do
-    find_former_member_id "${name}" id || return 1
-    [[ -n ${id} ]] || continue
-    address=$(address_of_url "${PEER_URL_BY_ID[${id}]}")
-    probe_members "it=${address}"
-    # one that hangs still shows its certificate
-    if [[ ${MEMBER_STATE[it]} != silent || -n $(fetch_server_certificate "${address}" "${CONF[PEER_PORT]}") ]]; then
-      REACHABLE_LEAVING_MEMBERS+=" ${name} (${address})"
+# Sorts the members that this change removes into reachable and unreachable ones. Skips members that are not listed.
+# Arguments:
+#   The members' names, as one whitespace-separated string.
+#   The variable that receives the reachable members, each as " NAME (ADDRESS)".
+#   Optionally, the variable that receives the IDs of the unreachable members, separated by spaces.
+# Returns: 1, with MEMBER_CHANGE_ERROR set, if a name matches two entries of the member list.
+classify_leaving_members() {
+  local names=$1 reachable_var=$2 unreachable_var=${3:-_} name member_id address descriptions='' ids=''
+  for name in ${names}; do
+    find_former_member_id "${name}" member_id || return 1
+    [[ -n ${member_id} ]] || continue
+    address=$(address_of_url "${PEER_URL_BY_ID[${member_id}]}")
+    # A hung member does not answer requests, but it still presents its certificate.
+    if is_member_responding "${address}" || [[ -n $(fetch_server_certificate "${address}" "${CONF[PEER_PORT]}") ]]; then
+      descriptions+=" ${name} (${address})"
     else
-      UNREACHABLE_MEMBER_IDS+=("${id}")
+      ids+=" ${member_id}"
     fi
   done
+  printf -v "${reachable_var}" '%s' "${descriptions}"
+  printf -v "${unreachable_var}" '%s' "${ids}"
 }
 
+# Prints the names of the hosts that this change removes, except this host, one per line.
 list_other_leaving_hosts() {
   local name
   for name in ${CONF[REMOVES]}; do
-    [[ ${name} == "${CONF[HOST]}" ]] || printf '%s\n' "${name}"
+    if [[ ${name} != "${CONF[HOST]}" ]]; then
+      printf '%s\n' "${name}"
+    fi
   done
 }
 
-# Who leaves too, and whose host is gone, is removed first, because it counts for the quorum.
+# Succeeds if this host has an installation or a running etcd that is not this bundle's member.
+has_foreign_member() {
+  [[ -f ${HOST_STATE_DIR}/bundle/bundle.conf || -n $(list_etcd_pids) ]] || return 1
+  ! is_same_member_installed && ! has_interrupted_transaction
+}
+
+# Checks that this host's member can leave: the remaining members are healthy, and it is this member's turn.
+# Unreachable members that also leave do not block it. This run removes them first, as they count toward the quorum.
 check_leaving() {
-  local member id earlier=" ${CONF[REMOVES]} "
-  local -a stay=()
+  local member name member_id reachable_members leaving_names=" ${CONF[REMOVES]} "
+  local -a remaining_members=()
   for member in ${CONF[MEMBERS_BEFORE]}; do
-    [[ ${earlier} == *" ${member%%=*} "* ]] || stay+=("${member}")
+    if [[ ${leaving_names} != *" ${member%%=*} "* ]]; then
+      remaining_members+=("${member}")
+    fi
   done
-  if [[ -f ${HOST_STATE_DIR}/bundle/bundle.conf || -n $(list_etcd_pids) ]] && ! is_same_member_installed && ! has_interrupted_transaction; then
+  if has_foreign_member; then
     fail_check "what runs here was not installed as this cluster's ${CONF[HOST]}" "Run this bundle on its own host, after that of ${CONF[AFTER_CHANGE]:-create}."
-  elif ! can_change_membership "${CONF[MEMBERS_BEFORE]}" "${stay[@]}"; then
+  elif ! can_change_membership "${CONF[MEMBERS_BEFORE]}" "${remaining_members[@]}"; then
     fail_check "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
-  elif ! find_unreachable_members "$(list_other_leaving_hosts)"; then
+  elif ! classify_leaving_members "$(list_other_leaving_hosts)" reachable_members; then
     fail_check "${MEMBER_CHANGE_ERROR}" "${MANUAL_REMOVAL_HINT}"
-  elif ! find_own_member_id id && find_member_id "${LOCAL_PEER_URL}" id; then
+  elif ! find_own_member_id member_id && find_member_id "${LOCAL_PEER_URL}" member_id; then
     fail_check "etcd lists another ${CONF[HOST]} than the one whose data is here; it runs elsewhere" \
       "Run this bundle there. To remove what is left here: ${INSTALLED_COMMAND} uninstall"
   else
-    # who leaves before this one has a bundle for that, unless it is gone
-    for member in ${earlier%%" ${CONF[HOST]} "*}; do
-      [[ ${REACHABLE_LEAVING_MEMBERS} != *" ${member} ("* ]] || fail_check "${member} must leave before this one, and is still a member" "Run ${member}.run on its host first."
+    # Members leave in the order of REMOVES. A reachable member that comes earlier must run its own bundle first.
+    for name in ${leaving_names%%" ${CONF[HOST]} "*}; do
+      if [[ ${reachable_members} == *" ${name} ("* ]]; then
+        fail_check "${name} must leave before this one, and is still a member" "Run ${name}.run on its host first."
+      fi
     done
   fi
 }
 
-MEMBER_LIST_SOURCE='' # the address of a member that serves, and has told the list
-
-# NAME=ADDRESS...: of the first of these that serves.
+# Loads the member list from the first of the given members that is healthy and returns it.
+# Arguments: the variable that receives that member's address (`_` to discard it); then the members as NAME=ADDRESS.
+# Globals: sets MEMBER_STATE and loads the member list.
+# Returns: 1 if no member returns the list.
 read_member_list_from_any() {
-  local member
+  local address_var=$1 member
+  shift
   probe_members "$@"
   for member in "$@"; do
-    MEMBER_LIST_SOURCE=${member#*=}
-    [[ ${MEMBER_STATE[${member%%=*}]} != healthy ]] || ! fetch_member_list "${MEMBER_LIST_SOURCE}" || return 0
+    if [[ ${MEMBER_STATE[${member%%=*}]} == healthy ]] && fetch_member_list "${member#*=}"; then
+      printf -v "${address_var}" '%s' "${member#*=}"
+      return 0
+    fi
   done
   return 1
 }
 
-# Who is removed by another host must not run any more.
+# Checks that the members that this host removes on their behalf (`build --by`) are no longer reachable.
 check_gone() {
-  has_members_to_remove || return 0
-  if ! read_member_list_from_any "${MEMBERS[@]}"; then
+  local reachable_members
+  if ! has_members_to_remove; then
+    return 0
+  fi
+  if ! read_member_list_from_any _ "${MEMBERS[@]}"; then
     fail_check "${NO_MEMBER_LIST_ERROR}" "$(print_no_quorum_hint)"
-  elif ! find_unreachable_members "$(list_other_leaving_hosts)"; then
+  elif ! classify_leaving_members "$(list_other_leaving_hosts)" reachable_members; then
     fail_check "${MEMBER_CHANGE_ERROR}" "${MANUAL_REMOVAL_HINT}"
-  elif [[ -n ${REACHABLE_LEAVING_MEMBERS} ]]; then
-    fail_check "these members answer, so they are not gone:${REACHABLE_LEAVING_MEMBERS}" \
+  elif [[ -n ${reachable_members} ]]; then
+    fail_check "these members answer, so they are not gone:${reachable_members}" \
       "Switch off a host that hangs. Otherwise bundlegen withdraw SPEC, and build without --by."
   fi
 }

@@ -1,57 +1,108 @@
 # shellcheck shell=bash
-# The network: this host's ports, and its ways to the other members.
+# Preflight checks of the network: local ports, and the routes to the other members.
 
+# Checks that no unrelated process listens on a port that etcd or kubelet needs.
 check_ports() {
-  local item pid kubelet healthz busy='' metrics
-  local -a words wanted
-  get_kubelet_setting port 10250 kubelet
-  get_kubelet_setting healthzPort 10248 healthz
-  metrics=$(address_of_url "${CONF[METRICS_URL]}")
-  wanted=("${CONF[ADDRESS]} ${CONF[CLIENT_PORT]}" "${CONF[ADDRESS]} ${CONF[PEER_PORT]}" "${metrics} ${CONF[METRICS_PORT]}"
-    "127.0.0.1 ${kubelet}" "127.0.0.1 ${healthz}")
-  [[ ${CONF[METRICS_ON]} != address ]] || wanted+=("${CONF[ADDRESS]} ${CONF[METRICS_PORT]}")
-  [[ ${CONF[LISTEN_ON]} != loopback-too ]] || wanted+=("${metrics} ${CONF[CLIENT_PORT]}")
+  local kubelet_port healthz_port loopback socket endpoint pid process_name conflicts=''
+  local -a endpoints # Each entry is "ADDRESS PORT".
+  get_kubelet_setting port 10250 kubelet_port
+  get_kubelet_setting healthzPort 10248 healthz_port
+  loopback=$(address_of_url "${CONF[METRICS_URL]}")
+  endpoints=(
+    "${CONF[ADDRESS]} ${CONF[CLIENT_PORT]}"
+    "${CONF[ADDRESS]} ${CONF[PEER_PORT]}"
+    "${loopback} ${CONF[METRICS_PORT]}"
+    "127.0.0.1 ${kubelet_port}"
+    "127.0.0.1 ${healthz_port}"
+  )
+  if [[ ${CONF[METRICS_ON]} == address ]]; then
+    endpoints+=("${CONF[ADDRESS]} ${CONF[METRICS_PORT]}")
+  fi
   read_sockets
-  # then at whatever address somebody listens
-  [[ ${CONF[LISTEN_ON]} != everywhere ]] || for item in "${SOCKETS[@]}"; do
-    [[ ${item} != *" ${CONF[CLIENT_PORT]} "* ]] || wanted+=("${item% *}")
-  done
+  if [[ ${CONF[LISTEN_ON]} == loopback-too ]]; then
+    endpoints+=("${loopback} ${CONF[CLIENT_PORT]}")
+  elif [[ ${CONF[LISTEN_ON]} == everywhere ]]; then
+    # etcd will bind the wildcard address, which conflicts with a listener on the client port of any address.
+    for socket in "${SOCKETS[@]}"; do
+      if [[ ${socket} == *" ${CONF[CLIENT_PORT]} "* ]]; then
+        endpoints+=("${socket% *}")
+      fi
+    done
+  fi
+
   find_etcd_processes
-  for item in "${wanted[@]}"; do
-    find_listeners "${item% *}" "${item#* }"
+  for endpoint in "${endpoints[@]}"; do
+    find_listeners "${endpoint% *}" "${endpoint#* }"
     for pid in "${LISTENERS[@]}"; do
-      words=('an unknown process')
-      # one that has ended since listens no more
-      [[ ${pid} == - ]] || { mapfile -d '' -t words 2> /dev/null < "/proc/${pid}/cmdline" && ((${#words[@]} > 0)); } || continue
-      # a kubelet is the one that we configure; an etcd must be this bundle's own
-      [[ ${words[0]##*/} == kubelet ]] || { [[ " ${ETCD_PIDS[*]} " == *" ${pid} "* ]] && { is_same_member_installed || is_own_wal; }; } \
-        || busy+=" ${item#* } by ${words[0]##*/} (process ${pid});"
+      # A process that has exited in the meantime no longer holds the port.
+      get_process_name "${pid}" process_name || continue
+      # A host has only one kubelet, and this bundle reconfigures it.
+      if [[ ${process_name} != kubelet ]] && ! is_own_etcd_process "${pid}"; then
+        conflicts+=" ${endpoint#* } by ${process_name} (process ${pid});"
+      fi
     done
   done
-  [[ -z ${busy} ]] || fail_check "these ports are in use:${busy%;}" "Stop what uses them, or specify other ports."
+  if [[ -n ${conflicts} ]]; then
+    fail_check "these ports are in use:${conflicts%;}" "Stop what uses them, or specify other ports."
+  fi
 }
 
-# etcd refuses a peer that comes from an address which its certificate lacks (etcd client/pkg/transport/listener_tls.go).
+# Gets the base name of the command that a process runs.
+# Arguments: the process ID, or `-` if it is unknown; the variable that receives the name.
+# Returns: 1 if the process has exited.
+get_process_name() {
+  local pid=$1 name_var=$2
+  local -a argv=('an unknown process')
+  if [[ ${pid} != - ]]; then
+    mapfile -d '' -t argv 2> /dev/null < "/proc/${pid}/cmdline" || return 1
+    ((${#argv[@]} > 0)) || return 1
+  fi
+  printf -v "${name_var}" '%s' "${argv[0]##*/}"
+}
+
+# Succeeds if a process is the etcd of this bundle's member. Must run after find_etcd_processes.
+# Arguments: the process ID.
+is_own_etcd_process() {
+  local pid=$1
+  [[ " ${ETCD_PIDS[*]} " == *" ${pid} "* ]] || return 1
+  is_same_member_installed || is_own_wal
+}
+
+# Warns if connections to another member would use a source address that is not in this host's peer certificate.
+# etcd rejects such connections (etcd client/pkg/transport/listener_tls.go).
 check_source() {
-  local member route certificate others=''
+  local member route source_address certificate result mismatches=''
   get_payload_path "${CONF[PKI_DIR]}/etcd/peer.crt" certificate
   for member in "${OTHER_MEMBERS[@]}"; do
     route=$(ip -oneline route get "${member#*=}" 2> /dev/null) || continue
-    [[ ${route} =~ \ src\ ([0-9a-f.:]+) && ${BASH_REMATCH[1]} != @("${CONF[ADDRESS]}"|"${member#*=}") ]] || continue
-    [[ $(openssl x509 -noout -checkip "${BASH_REMATCH[1]}" -in "${certificate}" 2> /dev/null) != *'NOT match'* ]] \
-      || others+=" ${member%%=*} (from ${BASH_REMATCH[1]});"
+    [[ ${route} =~ \ src\ ([0-9a-f.:]+) ]] || continue
+    source_address=${BASH_REMATCH[1]}
+    if [[ ${source_address} == "${CONF[ADDRESS]}" || ${source_address} == "${member#*=}" ]]; then
+      continue
+    fi
+    result=$(openssl x509 -noout -checkip "${source_address}" -in "${certificate}" 2> /dev/null) || true
+    if [[ ${result} == *'NOT match'* ]]; then
+      mismatches+=" ${member%%=*} (from ${source_address});"
+    fi
   done
-  [[ -z ${others} ]] || warn_check "the certificate lacks the address from which this host reaches others, so that they refuse it:${others%;}" \
-    "Make ${CONF[ADDRESS]} the source of these routes, or add the other address to this host's extraSANs and build again."
+  if [[ -n ${mismatches} ]]; then
+    warn_check "the certificate lacks the address from which this host reaches others, so that they refuse it:${mismatches%;}" \
+      "Make ${CONF[ADDRESS]} the source of these routes, or add the other address to this host's extraSANs and build again."
+  fi
 }
 
+# Warns if a connection to another member's peer port gets no response at all.
 check_peers() {
-  local member silent='' answer
+  local member port_status unreachable=''
   for member in "${OTHER_MEMBERS[@]}"; do
-    answer=0
-    is_peer_port_open "${member#*=}" || answer=$?
-    # where nothing listens, the host is there, its etcd not yet
-    ((answer < 2)) || silent+=" ${member%%=*} (${member#*=})"
+    port_status=0
+    is_peer_port_open "${member#*=}" || port_status=$?
+    # Status 1 is a refused connection: the host is reachable, but its etcd is not running yet.
+    if ((port_status >= 2)); then
+      unreachable+=" ${member%%=*} (${member#*=})"
+    fi
   done
-  [[ -z ${silent} ]] || warn_check "no answer from:${silent}" "If those hosts are up, open TCP port ${CONF[PEER_PORT]} in all firewalls."
+  if [[ -n ${unreachable} ]]; then
+    warn_check "no answer from:${unreachable}" "If those hosts are up, open TCP port ${CONF[PEER_PORT]} in all firewalls."
+  fi
 }

@@ -1,28 +1,40 @@
 # shellcheck shell=bash
-# The preflight: every check of the task runs, and all failures are reported at once.
+# The preflight runner, which runs every check of the current task and reports all failures together.
 
-readonly MANDATORY_CHECKS=' root node ca data-dir member-data newcomer joining leaving gone replaceable unfinished quorum chains control-planes downtime snapshot stopped adoptable quota '
+# Checks that protect data or the cluster. --ignore does not accept them.
+readonly MANDATORY_CHECKS=" root node ca data-dir member-data newcomer joining leaving gone replaceable unfinished \
+  quorum chains control-planes downtime snapshot stopped adoptable quota "
 
-# Those that look at files alone: with --root.
-readonly TREE_CHECKS=' root tools architecture hostname clock disk quota trust history configuration ca data-dir destinations node leftovers drop-ins unfinished control-planes downtime '
+# Checks that need only a directory tree, not a running system. With --root, only these run.
+readonly TREE_CHECKS=" root tools architecture hostname clock disk quota trust history configuration ca data-dir \
+  destinations node leftovers drop-ins unfinished control-planes downtime "
 
-# Those that use the keys of the bundle.
+# Checks that use the bundle's private keys. They are skipped while the keys are sealed.
 readonly KEY_CHECKS=' openssl newcomer joining replaceable stopped '
 
-# NAME
+# Exits with a usage error unless a name given to --ignore is an existing check that may be ignored.
+# Arguments: the name of the check.
 require_ignorable_check() {
-  local kind=check
-  [[ ${VERB} != hygiene ]] || kind=hygiene
-  { [[ $1 != *_* ]] && declare -F "${kind}_${1//-/_}" > /dev/null; } \
-    || die_usage "--ignore knows no check \"$1\"; \`${VERB/#install/preflight}\` lists them"
-  [[ ${MANDATORY_CHECKS} != *" $1 "* ]] || die_usage "the check $1 protects this host from harm and cannot be ignored"
+  local name=$1 prefix=check
+  if [[ ${VERB} == hygiene ]]; then
+    prefix=hygiene
+  fi
+  if [[ ${name} == *_* ]] || ! declare -F "${prefix}_${name//-/_}" > /dev/null; then
+    die_usage "--ignore knows no check \"${name}\"; \`${VERB/#install/preflight}\` lists them"
+  fi
+  if [[ ${MANDATORY_CHECKS} == *" ${name} "* ]]; then
+    die_usage "the check ${name} protects this host from harm and cannot be ignored"
+  fi
 }
 
+# Discards earlier verdicts, then runs the checks of the current task and records their verdicts without printing them.
 run_preflight() {
   local name
   clear_verdicts
   for name in ${CHECKS[${TASK}]}; do
-    is_live_system || [[ ${TREE_CHECKS} == *" ${name} "* ]] || continue
+    if ! is_live_system && [[ ${TREE_CHECKS} != *" ${name} "* ]]; then
+      continue
+    fi
     if [[ ${KEY_CHECKS} == *" ${name} "* ]] && ! has_bundle_keys; then
       record_verdict "${name}" ok "looked at once the sealed keys are open"
     else
@@ -31,19 +43,24 @@ run_preflight() {
   done
 }
 
-# Sealed keys are opened when nothing objects, and then all is checked with them. Who leaves uses the host's.
+# Runs the preflight checks, prints their failures and warnings, and exits with EXIT_PREFLIGHT if any check fails.
+# If the checks pass while the keys are sealed, unlocks the keys and runs all checks again.
 require_preflight_pass() {
   run_preflight
+  # A member that leaves the cluster uses the installed keys, so the bundle's keys can stay sealed.
   if ((FAILED_CHECK_COUNT == 0)) && [[ ${TASK} != leave ]] && ! has_bundle_keys; then
     unseal_keys
     select_replace_task
     run_preflight
   fi
   print_check_problems
-  ((FAILED_CHECK_COUNT == 0)) || refuse "the preflight failed" \
-    "Correct what the errors above say, and run this again; \`--ignore NAME\` makes a check only warn."
+  if ((FAILED_CHECK_COUNT > 0)); then
+    refuse "the preflight failed" \
+      "Correct what the errors above say, and run this again; \`--ignore NAME\` makes a check only warn."
+  fi
 }
 
+# Implements the `preflight` verb: runs the checks, prints every verdict and exits without changing the host.
 do_preflight() {
   locate_image_archives
   select_task
@@ -51,15 +68,21 @@ do_preflight() {
   report_preflight
 }
 
+# Prints the recorded verdicts as the JSON document of `preflight --json`.
+# Arguments: the exit status to include in the document.
 print_preflight_json() {
+  local exit_status=$1
   json_printf '{"format": 1, "cluster": %s, "host": %s, ' "${CONF[CLUSTER]}" "${CONF[HOST]}"
-  printf '"exitCode": %d, "checks": ' "$1" && verdicts_json && printf '}\n'
+  printf '"exitCode": %d, "checks": ' "${exit_status}"
+  verdicts_json
+  printf '}\n'
 }
 
+# Prints the recorded verdicts as text or JSON, then exits: with EXIT_PREFLIGHT if a check failed, otherwise with 0.
 report_preflight() {
-  local code=$((FAILED_CHECK_COUNT > 0 ? EXIT_PREFLIGHT : 0))
+  local exit_status=$((FAILED_CHECK_COUNT > 0 ? EXIT_PREFLIGHT : 0))
   if [[ ${JSON_OUTPUT} == yes ]]; then
-    print_output_of print_preflight_json "${code}"
+    print_output_of print_preflight_json "${exit_status}"
   else
     print_verdicts
     if ((FAILED_CHECK_COUNT > 0)); then
@@ -68,34 +91,49 @@ report_preflight() {
       log_info "This host is ready for this bundle. Nothing was changed."
     fi
   fi
-  exit "${code}"
+  exit "${exit_status}"
 }
 
+# Exits with EXIT_WRONG_HOST unless this host has the bundle's address and, if the bundle specifies one, its machine ID.
 require_target_host() {
-  local id why='' hint="Nothing was changed. Run this bundle on ${CONF[HOST]}, or this host's own bundle here."
-  id=$(machine_id)
-  if [[ -n ${CONF[MACHINE_ID]} && ${id} != "${CONF[MACHINE_ID]}" ]]; then
-    why="its machine-id is ${id:-missing}, the bundle is for ${CONF[MACHINE_ID]}"
+  local local_machine_id reason hint
+  hint="Nothing was changed. Run this bundle on ${CONF[HOST]}, or this host's own bundle here."
+  local_machine_id=$(machine_id)
+  if [[ -n ${CONF[MACHINE_ID]} && ${local_machine_id} != "${CONF[MACHINE_ID]}" ]]; then
+    reason="its machine-id is ${local_machine_id:-missing}, the bundle is for ${CONF[MACHINE_ID]}"
   elif is_live_system && ! has_address "${CONF[ADDRESS]}"; then
-    why="no interface here has its address ${CONF[ADDRESS]} (this host is called $(host_name))"
+    reason="no interface here has its address ${CONF[ADDRESS]} (this host is called $(host_name))"
     hint+=" If this is the right one, $(print_address_change_hint)"
+  else
+    return 0
   fi
-  [[ -z ${why} ]] || die "${EXIT_WRONG_HOST}" "this is not ${CONF[HOST]}: ${why}" "${hint}"
+  die "${EXIT_WRONG_HOST}" "this is not ${CONF[HOST]}: ${reason}" "${hint}"
 }
 
+# Prints the remedy for a host that lacks the bundle's address, as the second half of a sentence.
 print_address_change_hint() {
   printf 'configure that address. If the host has a new one, write that into the specification, then: bundlegen replace cluster.yaml %s' "${CONF[HOST]}"
 }
 
-# What is installed is undone by its own bundles, or by one that did something here. The host may have lost its address.
+# Exits with EXIT_WRONG_HOST unless this bundle may roll back or uninstall the installation on this host.
+# It may if it is for the installed member, or if it has changed this host before. The address is not compared, because
+# the host may have lost it.
 require_matching_installation() {
-  local folder
-  local -a folders
-  [[ -f ${HOST_STATE_DIR}/bundle/bundle.conf ]] && ! { is_same_member_installed && is_same_cluster_lineage; } || return 0
-  mapfile -t folders < <(list_undoable_journals)
-  for folder in "${folders[@]}"; do
-    ! is_journal_of_this_bundle "${folder}" || return 0
+  local journal_dir
+  local -a journal_dirs
+  if [[ ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
+    return 0
+  fi
+  if is_same_member_installed && is_same_cluster_lineage; then
+    return 0
+  fi
+  mapfile -t journal_dirs < <(list_undoable_journals)
+  for journal_dir in "${journal_dirs[@]}"; do
+    if is_journal_of_this_bundle "${journal_dir}"; then
+      return 0
+    fi
   done
-  die "${EXIT_WRONG_HOST}" "what is installed here is not of this bundle's ${CONF[HOST]}, or its cluster was restored since" \
+  die "${EXIT_WRONG_HOST}" \
+    "what is installed here is not of this bundle's ${CONF[HOST]}, or its cluster was restored since" \
     "Nothing was changed. Run this bundle on its own host. To undo what is installed here: ${INSTALLED_COMMAND} ${VERB}"
 }

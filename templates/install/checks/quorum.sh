@@ -1,103 +1,179 @@
 # shellcheck shell=bash
-# May this member be away for a moment? Each voter is asked itself, because one that hangs looks well from outside.
+# Checks that the cluster keeps its quorum while the local member restarts.
+# Each voting member is probed directly, because a hung member still looks healthy to its peers.
 
-ETCD_RESTART_NEEDED='' # does this run restart an etcd that runs here? yes or no, once that was asked
-QUORUM_STATE=kept      # without this member: kept; small (of two members, or one); none (there is none now); unknown; lost
-QUORUM_MESSAGE=''      # the same in words
-QUORUM_HINT=''
-UNWELL='' # other voting members that do not serve
+ETCD_RESTART_NEEDED='' # The cached result of is_etcd_restart_needed: yes, no, or empty before the first call.
 
-# Asked before anything is changed, and remembered.
+# The effect of stopping the local member, as determined by assess_quorum:
+#   kept     The other members form a quorum.
+#   small    The cluster has only one or two members, so every restart causes downtime.
+#   lost     The cluster would lose its quorum.
+#   none     The cluster already has no quorum.
+#   unknown  The local member serves requests, but the members could not be probed.
+QUORUM_STATE=kept
+QUORUM_MESSAGE=''   # A description of QUORUM_STATE.
+QUORUM_HINT=''      # The remedy, for the states `lost` and `unknown`.
+UNHEALTHY_VOTERS='' # A description of the other voting members that are not healthy.
+
+# Succeeds if this run restarts an existing etcd member. The first call must precede any change to the host.
+# Globals: caches the result in ETCD_RESTART_NEEDED.
 is_etcd_restart_needed() {
   if [[ -z ${ETCD_RESTART_NEEDED} ]]; then
     ETCD_RESTART_NEEDED=no
-    ! would_restart || ETCD_RESTART_NEEDED=yes
+    if would_install_restart_etcd; then
+      ETCD_RESTART_NEEDED=yes
+    fi
   fi
   [[ ${ETCD_RESTART_NEEDED} == yes ]]
 }
 
-# kubelet may be about to start a stopped member, and an interrupted run may have replaced files.
-would_restart() {
+# Succeeds if this host has a member and the bundle changes something that takes effect only when etcd restarts.
+# Globals: overwrites DESIRED_FILES and MISSING_FILES.
+would_install_restart_etcd() {
   local path
-  is_live_system && { [[ -n $(list_etcd_pids) ]] || has_wal; } || return 1
-  # before a restore, everything is stopped
-  [[ ${CONF[OPERATION]} != restore ]] || has_restored_member_started || return 1
-  ! has_interrupted_transaction && manifest_is_current && is_same_runtime "${HOST_STATE_DIR}/bundle/bundle.conf" "${PAYLOAD_DIR}/bundle.conf" || return 0
+  is_live_system || return 1
+  # A stopped member with a WAL counts as running, because kubelet may be about to start it.
+  if [[ -z $(list_etcd_pids) ]] && ! has_wal; then
+    return 1
+  fi
+  # All members are stopped before a restore.
+  if [[ ${CONF[OPERATION]} == restore ]] && ! has_restored_member_started; then
+    return 1
+  fi
+  # An interrupted run may have replaced files that etcd has not read yet.
+  if has_interrupted_transaction || ! manifest_is_current; then
+    return 0
+  fi
+  if ! is_same_runtime "${HOST_STATE_DIR}/bundle/bundle.conf" "${PAYLOAD_DIR}/bundle.conf"; then
+    return 0
+  fi
   DESIRED_FILES=()
   for path in "${ENTRY_PATH[@]}"; do
     lookup_restart_effect "${path}"
-    [[ ${path} != /* || ${RESTART_EFFECT} != @(etcd|pod) ]] || add_desired_file "${path}"
+    if [[ ${path} == /* && ${RESTART_EFFECT} == @(etcd|pod) ]]; then
+      add_desired_file "${path}"
+    fi
   done
   has_missing_files
 }
 
+# Checks that the cluster keeps its quorum if this run restarts etcd.
+# Globals: sets the same variables as assess_quorum.
 check_quorum() {
   if ! is_etcd_restart_needed; then
-    pass_check_by_default "${CURRENT_CHECK}" "this run restarts no etcd"
+    pass_check_by_default quorum "this run restarts no etcd"
     return 0
   fi
   assess_quorum
   case ${QUORUM_STATE} in
     lost | unknown) fail_check "${QUORUM_MESSAGE}" "${QUORUM_HINT}" ;;
     small) warn_check "${QUORUM_MESSAGE}" ;;
-    *) pass_check_by_default "${CURRENT_CHECK}" "${QUORUM_MESSAGE}" ;;
+    *) pass_check_by_default quorum "${QUORUM_MESSAGE}" ;;
   esac
 }
 
-# Needs check_quorum.
+# Checks that all other members are healthy and none is a learner, if etcd restarts. Must run after check_quorum.
 check_other_members() {
-  is_etcd_restart_needed && [[ ${QUORUM_STATE} == @(kept|small) ]] || return 0
+  if ! is_etcd_restart_needed || [[ ${QUORUM_STATE} != @(kept|small) ]]; then
+    return 0
+  fi
   compare_member_list "${MEMBERS[@]}" || true
-  [[ -z ${UNWELL} ]] || fail_check "not healthy:${UNWELL}" "Repair it first: bundlegen-health on its host says what is wrong."
-  [[ -z ${LEARNERS} ]] || fail_check "being added, and not a voting member yet:${LEARNERS}" "Let that end first."
+  if [[ -n ${UNHEALTHY_VOTERS} ]]; then
+    fail_check "not healthy:${UNHEALTHY_VOTERS}" "Repair it first: bundlegen-health on its host says what is wrong."
+  fi
+  if [[ -n ${LEARNERS} ]]; then
+    fail_check "being added, and not a voting member yet:${LEARNERS}" "Let that end first."
+  fi
 }
 
+# If this run restarts etcd, takes the restart lock and exits with EXIT_FAILED if the restart would endanger the quorum.
 require_safe_restart() {
-  ! is_etcd_restart_needed || lock_and_check_quorum || die "${EXIT_FAILED}" "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
+  if is_etcd_restart_needed && ! lock_and_check_quorum; then
+    die "${EXIT_FAILED}" "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
+  fi
 }
 
-# Right before etcd restarts. An interrupted undoing may have left half of one pair of keys, and half of another.
+# Takes the cluster-wide restart lock and assesses the quorum. Call it immediately before etcd restarts.
+# Globals: sets the same variables as assess_quorum.
+# Returns: 1 if the restart would break the quorum, or if the members cannot be probed.
 lock_and_check_quorum() {
   take_restart_lock
   assess_quorum
-  [[ ${QUORUM_STATE} != unknown ]] || KEY_SOURCE=earlier assess_quorum
+  if [[ ${QUORUM_STATE} == unknown ]]; then
+    # An interrupted rollback may have left a certificate and a key that do not match, so try the backed-up key pair.
+    KEY_SOURCE=earlier assess_quorum
+  fi
   [[ ${QUORUM_STATE} != @(lost|unknown) ]]
 }
 
+# Succeeds if a member counts toward the quorum. Must run after probe_members.
+# An alarm makes every member report itself as unhealthy, but a member that knows the leader still votes.
+# Arguments: the member as NAME=ADDRESS.
+is_member_voting() {
+  local member=$1
+  case ${MEMBER_STATE[${member%%=*}]} in
+    healthy) return 0 ;;
+    unhealthy) has_known_leader "${member#*=}" ;;
+    *) return 1 ;;
+  esac
+}
+
+# Probes all voting members and determines whether the cluster would keep its quorum without the local member.
+# Globals: sets QUORUM_STATE, QUORUM_MESSAGE, QUORUM_HINT, UNHEALTHY_VOTERS, VOTERS and MEMBER_STATE.
 assess_quorum() {
-  local member state votes total wanted others=0 own=0 serves=0
-  local -a named
-  read -r -a named <<< "${CONF[MEMBERS_BEFORE]:-${CONF[MEMBERS]}}"
-  # a restored member has to do with nobody of before
-  [[ ${CONF[OPERATION]} != restore ]] || named=("${MEMBERS[@]}")
-  find_voters "${named[@]}"
-  total=${#VOTERS[@]} wanted=$((${#VOTERS[@]} / 2 + 1)) UNWELL='' QUORUM_HINT=''
+  local member state vote voter_count quorum other_votes=0 local_votes=0 local_status=0
+  local -a expected_members
+  if [[ ${CONF[OPERATION]} == restore ]]; then
+    # After a restore, count only the members of the new cluster.
+    expected_members=("${MEMBERS[@]}")
+  else
+    read -r -a expected_members <<< "${CONF[MEMBERS_BEFORE]:-${CONF[MEMBERS]}}"
+  fi
+  find_voters "${expected_members[@]}"
+  voter_count=${#VOTERS[@]}
+  quorum=$((voter_count / 2 + 1))
+  UNHEALTHY_VOTERS=''
+  QUORUM_HINT=''
   probe_members_after_election "${VOTERS[@]}"
-  probe_installed_member || serves=$?
+  probe_installed_member || local_status=$?
+
   for member in "${VOTERS[@]}"; do
-    state=${MEMBER_STATE[${member%%=*}]} votes=0
-    # an alarm makes every member unhealthy, and takes no vote away
-    if [[ ${state} == healthy ]] || { [[ ${state} == unhealthy ]] && has_known_leader "${member#*=}"; }; then votes=1; fi
+    state=${MEMBER_STATE[${member%%=*}]}
+    vote=0
+    if is_member_voting "${member}"; then
+      vote=1
+    fi
     if [[ ${member#*=} == "${CONF[ADDRESS]}" ]]; then
-      own=$((own + votes))
-    else
-      others=$((others + votes))
-      # this run may bring the larger quota that a full database needs
-      [[ ${state} == healthy || ${votes}${DATABASE_WAS_FULL} == 1yes ]] || UNWELL+=" ${member%%=*} (${member#*=}) is ${state};"
+      local_votes=$((local_votes + vote))
+      continue
+    fi
+    other_votes=$((other_votes + vote))
+    # A full database makes all members unhealthy. That must not block this run, which may raise the quota.
+    if [[ ${vote} == 1 && ${DATABASE_WAS_FULL} == yes ]]; then
+      continue
+    fi
+    if [[ ${state} != healthy ]]; then
+      UNHEALTHY_VOTERS+=" ${member%%=*} (${member#*=}) is ${state};"
     fi
   done
-  UNWELL=${UNWELL%;}
-  if ((others >= wanted)); then
-    QUORUM_STATE=kept QUORUM_MESSAGE="${others} of ${total} members serve besides this one, which is a quorum"
-  elif ((others + own >= wanted && total > 2)); then
-    QUORUM_STATE=lost QUORUM_MESSAGE="without this member the cluster would lose its quorum:${UNWELL}"
+  UNHEALTHY_VOTERS=${UNHEALTHY_VOTERS%;}
+
+  if ((other_votes >= quorum)); then
+    QUORUM_STATE=kept
+    QUORUM_MESSAGE="${other_votes} of ${voter_count} members serve besides this one, which is a quorum"
+  elif ((other_votes + local_votes >= quorum && voter_count > 2)); then
+    QUORUM_STATE=lost
+    QUORUM_MESSAGE="without this member the cluster would lose its quorum:${UNHEALTHY_VOTERS}"
     QUORUM_HINT="Repair that member first: bundlegen-health on its host says what is wrong."
-  elif ((others + own >= wanted || (total < 3 && serves == 0))); then
-    QUORUM_STATE=small QUORUM_MESSAGE="a cluster of ${total} does not serve while etcd restarts here"
-  elif ((serves == 0)); then
-    QUORUM_STATE=unknown QUORUM_MESSAGE="etcd serves here, but the members could not be asked themselves:${UNWELL}"
+  elif ((other_votes + local_votes >= quorum || (voter_count < 3 && local_status == 0))); then
+    QUORUM_STATE=small
+    QUORUM_MESSAGE="a cluster of ${voter_count} does not serve while etcd restarts here"
+  elif ((local_status == 0)); then
+    QUORUM_STATE=unknown
+    QUORUM_MESSAGE="etcd serves here, but the members could not be asked themselves:${UNHEALTHY_VOTERS}"
     QUORUM_HINT="The reason, as seen from here: $(describe_connection_failure "${CONF[ADDRESS]}")"
   else
-    QUORUM_STATE=none QUORUM_MESSAGE="the cluster has no quorum now, so a restart here does no harm:${UNWELL}"
+    QUORUM_STATE=none
+    QUORUM_MESSAGE="the cluster has no quorum now, so a restart here does no harm:${UNHEALTHY_VOTERS}"
   fi
 }

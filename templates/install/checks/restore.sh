@@ -1,49 +1,71 @@
 # shellcheck shell=bash
-# Is a member of the cluster of before, or of that which began with the snapshot? They differ by their id.
+# Checks for a restore. The cluster ID distinguishes members of the old cluster from members of the restored cluster.
 
-# [DATA_DIR WAL_DIR]: is the data here, or in these, that of the cluster which this bundle makes?
+# Succeeds if a data directory contains data of the cluster that this bundle restores.
+# Arguments: optionally, the data directory and the WAL directory. They default to those of this host's member.
 has_restored_data() {
-  local data=${1-${CONF[DATA_DIR]}} log wanted
-  [[ -s ${data}/member/snap/db ]] && log=$(first_wal_file "${data}" "${2-${CONF[WAL_DIR]}}") && read_wal_identity "${log}" \
-    && wanted=$(initial_cluster_id) && [[ $(printf '%x' "${WAL_CLUSTER_ID}") == "${wanted}" ]]
+  local data_dir=${1-${CONF[DATA_DIR]}} wal_dir=${2-${CONF[WAL_DIR]}} wal_file restored_cluster_id
+  [[ -s ${data_dir}/member/snap/db ]] || return 1
+  wal_file=$(first_wal_file "${data_dir}" "${wal_dir}") || return 1
+  read_wal_identity "${wal_file}" || return 1
+  restored_cluster_id=$(initial_cluster_id) || return 1
+  [[ $(printf '%x' "${WAL_CLUSTER_ID}") == "${restored_cluster_id}" ]]
 }
 
+# Succeeds if this host's member record shows that the member has already started in the restored cluster.
 has_restored_member_started() {
-  read_member_record "${HOST_STATE_DIR}/member" && [[ $(printf '%x' "${MEMBER_RECORD[CLUSTER_ID]:-0}") == "$(initial_cluster_id)" ]]
+  read_member_record "${HOST_STATE_DIR}/member" || return 1
+  [[ $(printf '%x' "${MEMBER_RECORD[CLUSTER_ID]:-0}") == "$(initial_cluster_id)" ]]
 }
 
-# ADDRESS: the id of the cluster that runs there, `unknown` if the member does not say, nothing if none runs.
+# Prints the cluster ID of the member that runs at an address.
+# Arguments: the address.
+# Outputs: the ID in hexadecimal, `unknown` if the member does not report it, or nothing if no member runs there.
 get_cluster_id_at() {
-  local KEY_SOURCE=${KEY_SOURCE}
-  ! has_bundle_keys || KEY_SOURCE=bundle
-  is_peer_port_open "$1" || return 0
-  fetch_peer_member_list "$1" || true
+  local address=$1 KEY_SOURCE=${KEY_SOURCE}
+  if has_bundle_keys; then
+    KEY_SOURCE=bundle
+  fi
+  is_peer_port_open "${address}" || return 0
+  fetch_peer_member_list "${address}" || true
   printf '%s' "${HTTP_CLUSTER_ID:-unknown}"
 }
 
-# Prints those that still run.
-members_of_before() {
-  local member found wanted asked=' '
-  wanted=$(initial_cluster_id)
-  [[ -z $(list_etcd_pids) ]] || has_restored_data || printf ' %s (here)' "${CONF[HOST]}"
+# Prints the members that are running but do not belong to the restored cluster, each as " NAME (ADDRESS)".
+list_running_old_members() {
+  local member address cluster_id restored_cluster_id probed_addresses=' '
+  restored_cluster_id=$(initial_cluster_id)
+  if [[ -n $(list_etcd_pids) ]] && ! has_restored_data; then
+    printf ' %s (here)' "${CONF[HOST]}"
+  fi
   for member in ${CONF[MEMBERS_BEFORE]} ${CONF[MEMBERS]}; do
-    [[ ${asked} != *" ${member#*=} "* ]] || continue
-    asked+="${member#*=} "
-    found=$(get_cluster_id_at "${member#*=}")
-    [[ -z ${found} || ${found} == "${wanted}" ]] || printf ' %s (%s)' "${member%%=*}" "${member#*=}"
+    address=${member#*=}
+    if [[ ${probed_addresses} == *" ${address} "* ]]; then
+      continue
+    fi
+    probed_addresses+="${address} "
+    cluster_id=$(get_cluster_id_at "${address}")
+    if [[ -n ${cluster_id} && ${cluster_id} != "${restored_cluster_id}" ]]; then
+      printf ' %s (%s)' "${member%%=*}" "${address}"
+    fi
   done
 }
 
-# While an old member runs, clients write data that is about to be replaced.
+# Checks that every member of the old cluster is stopped.
+# A running member would accept writes that the restore then discards.
 check_stopped() {
-  local there
-  there=$(members_of_before)
-  [[ -z ${there} ]] || fail_check "these members of the old cluster still run:${there}" "Stop them first, each with its bundle: ${RUN} HOST.run -- stop"
+  local running_members
+  running_members=$(list_running_old_members)
+  if [[ -n ${running_members} ]]; then
+    fail_check "these members of the old cluster still run:${running_members}" "Stop them first, each with its bundle: ${RUN} HOST.run -- stop"
+  fi
 }
 
-# The same again, right before that.
+# Exits with EXIT_FAILED if a member of the old cluster is running. Repeats check_stopped just before the restore.
 require_old_cluster_stopped() {
-  local there
-  there=$(members_of_before)
-  [[ -z ${there} ]] || fail "these members of the old cluster run again:${there}" "Stop them first: ${RUN} HOST.run -- stop"
+  local running_members
+  running_members=$(list_running_old_members)
+  if [[ -n ${running_members} ]]; then
+    fail "these members of the old cluster run again:${running_members}" "Stop them first: ${RUN} HOST.run -- stop"
+  fi
 }

@@ -1,153 +1,214 @@
 # shellcheck shell=bash
-# kubelet, kubeadm, the container runtime and its images.
+# Preflight checks of kubelet, kubeadm, the container runtime and its images.
 
+# Checks that kubelet is installed and can be started at boot, and warns if its minor version is not the bundle's.
 check_kubelet() {
-  local text is wanted unit
-  unit=$(kubelet_unit_property LoadState) || unit=unknown
-  kubelet_version text
-  read_minor_version "${CONF[KUBERNETES_VERSION]}" wanted
-  if ! read_minor_version "${text}" is; then
+  local version installed_minor bundle_minor load_state
+  load_state=$(kubelet_unit_property LoadState) || load_state=unknown
+  kubelet_version version
+  read_minor_version "${CONF[KUBERNETES_VERSION]}" bundle_minor
+  if ! read_minor_version "${version}" installed_minor; then
     fail_check "there is no working ${CONF[KUBELET_BINARY]}" \
       "Install kubelet ${CONF[KUBERNETES_VERSION]}, or set kubelet.binary to where it is and build again."
-  elif [[ ${unit} != @(loaded|masked) ]]; then
+  elif [[ ${load_state} != @(loaded|masked) ]]; then
     fail_check "systemd has no kubelet.service, or cannot read it" "Install the kubelet package."
   elif [[ $(kubelet_state enabled) != @(enabled-runtime|disabled) ]] && ! is_kubelet_enabled_at_boot; then
     fail_check "kubelet.service is $(kubelet_state enabled): it would not start when this host boots" "${ENABLE_KUBELET_HINT}"
-  elif ((is != wanted)); then
-    warn_check "kubelet is ${text#Kubernetes }, the bundle was made for ${CONF[KUBERNETES_VERSION]}" "Install the same minor version."
+  elif ((installed_minor != bundle_minor)); then
+    warn_check "kubelet is ${version#Kubernetes }, the bundle was made for ${CONF[KUBERNETES_VERSION]}" "Install the same minor version."
   fi
-  pass_check_by_default kubelet "${text}"
+  pass_check_by_default kubelet "${version}"
 }
 
-# Since 1.27 the runtime is named in kubelet's configuration file.
+# Checks that the installed kubelet supports the container runtime flags in the bundle's systemd drop-in.
+# Since 1.27, kubelet reads the runtime endpoint from its configuration file. Older versions need a flag.
 check_kubelet_flags() {
-  local file flags version
-  get_kubelet_minor_version version || return 0
-  get_payload_path "${CONF[KUBELET_DROPIN]}" file
-  read_text "${file}" flags
-  if { ((version >= 27)) && [[ ${flags} == *' --container-runtime='* ]]; } || { ((version < 27)) && [[ ${flags} != *' --container-runtime-endpoint='* ]]; }; then
-    fail_check "kubelet 1.${version} does not take the flags for ${CONF[KUBERNETES_VERSION]}" "Install that one, or build the bundle for the installed version."
+  local drop_in flags minor is_supported=yes
+  if ! get_kubelet_minor_version minor; then
+    return 0
+  fi
+  get_payload_path "${CONF[KUBELET_DROPIN]}" drop_in
+  read_text "${drop_in}" flags
+  if ((minor >= 27)) && [[ ${flags} == *' --container-runtime='* ]]; then
+    is_supported=no
+  elif ((minor < 27)) && [[ ${flags} != *' --container-runtime-endpoint='* ]]; then
+    is_supported=no
+  fi
+  if [[ ${is_supported} == no ]]; then
+    fail_check "kubelet 1.${minor} does not take the flags for ${CONF[KUBERNETES_VERSION]}" "Install that one, or build the bundle for the installed version."
   fi
 }
 
-# Without resolvConf kubelet starts no Pod; without the others it does not start.
+# Checks that the files referenced by the kubelet configuration exist on the host or are in the bundle.
+# Without resolvConf, kubelet starts no Pods. Without any of the other files, kubelet itself does not start.
 check_kubelet_files() {
-  local field path missing=''
-  for field in resolvConf=/etc/resolv.conf clientCAFile= tlsCertFile= tlsPrivateKeyFile=; do
-    get_kubelet_setting "${field%=*}" "${field#*=}" path
-    [[ -z ${path} || -n ${ENTRY_INDEX[${path}]+x} || -f ${path} && -r ${path} ]] || missing+=" ${path} (${field%=*});"
+  local field_and_default field path missing=''
+  for field_and_default in resolvConf=/etc/resolv.conf clientCAFile= tlsCertFile= tlsPrivateKeyFile=; do
+    field=${field_and_default%=*}
+    get_kubelet_setting "${field}" "${field_and_default#*=}" path
+    if [[ -z ${path} || -n ${ENTRY_INDEX[${path}]+x} ]]; then
+      continue
+    fi
+    if [[ ! -f ${path} || ! -r ${path} ]]; then
+      missing+=" ${path} (${field});"
+    fi
   done
-  [[ -z ${missing} ]] || fail_check "kubelet's configuration names files that are missing:${missing%;}" \
-    "Make them (an empty resolvConf will do), or name others with kubelet.extraConfig and build again."
+  if [[ -n ${missing} ]]; then
+    fail_check "kubelet's configuration names files that are missing:${missing%;}" \
+      "Make them (an empty resolvConf will do), or name others with kubelet.extraConfig and build again."
+  fi
 }
 
+# Checks that kubeadm has a suitable version and accepts the bundle's configuration, if kubeadm generates the manifest.
 check_kubeadm() {
-  local version is=0 wanted config output
-  [[ ${CONF[MANIFEST_MODE]} == kubeadm ]] || return 0
+  local version installed_minor=0 bundle_minor config output
+  if [[ ${CONF[MANIFEST_MODE]} != kubeadm ]]; then
+    return 0
+  fi
   kubeadm_version version
-  read_minor_version "${CONF[KUBERNETES_VERSION]}" wanted
+  read_minor_version "${CONF[KUBERNETES_VERSION]}" bundle_minor
   get_payload_path "${CONF[KUBEADM_CONFIG]}" config
-  # it takes its own minor version and the one before
-  if ! read_minor_version "${version}" is || ((is != wanted && is != wanted + 1)); then
+  # kubeadm supports its own minor version of Kubernetes and the previous one.
+  if ! read_minor_version "${version}" installed_minor \
+    || ((installed_minor != bundle_minor && installed_minor != bundle_minor + 1)); then
     fail_check "kubeadm is ${version:-not installed}, and cannot be used for ${CONF[KUBERNETES_VERSION]}" \
-      "Install kubeadm 1.${wanted} or 1.$((wanted + 1)), or build with \`manifest: rendered\`, which needs none."
-  elif ((is >= 28)) && ! output=$(kubeadm config validate --config "${config}" 2>&1); then
+      "Install kubeadm 1.${bundle_minor} or 1.$((bundle_minor + 1)), or build with \`manifest: rendered\`, which needs none."
+  elif ((installed_minor >= 28)) && ! output=$(kubeadm config validate --config "${config}" 2>&1); then
     fail_check "kubeadm ${version} does not accept ${CONF[KUBEADM_CONFIG]}: ${output//$'\n'/ }" "Build the bundle for the installed version."
   fi
   pass_check_by_default kubeadm "kubeadm ${version}"
 }
 
+# Checks that the container runtime's socket exists and, if crictl or ctr is installed, that the runtime responds.
 check_runtime() {
-  local socket=${CONF[RUNTIME_ENDPOINT]#unix://} code=0
+  local socket=${CONF[RUNTIME_ENDPOINT]#unix://} probe_failed=no
   if has_command crictl; then
-    timeout 10 crictl --runtime-endpoint "${CONF[RUNTIME_ENDPOINT]}" version > /dev/null 2>&1 || code=1
+    timeout 10 crictl --runtime-endpoint "${CONF[RUNTIME_ENDPOINT]}" version > /dev/null 2>&1 || probe_failed=yes
   elif is_runtime containerd && has_command ctr; then
-    timeout 10 ctr --address "${socket}" version > /dev/null 2>&1 || code=1
+    timeout 10 ctr --address "${socket}" version > /dev/null 2>&1 || probe_failed=yes
   fi
-  [[ -S ${socket} && ${code} == 0 ]] || fail_check "the container runtime does not answer on ${socket}" \
-    "Install and start containerd or CRI-O, or set kubelet.containerRuntimeEndpoint and build again."
+  if [[ ! -S ${socket} || ${probe_failed} == yes ]]; then
+    fail_check "the container runtime does not answer on ${socket}" \
+      "Install and start containerd or CRI-O, or set kubelet.containerRuntimeEndpoint and build again."
+  fi
 }
 
-# VARIABLE: sets it to 1006 for 1.6; fails if it does not say.
+# Gets the containerd version as MAJOR * 1000 + MINOR: 1006 for containerd 1.6.
+# Arguments: the variable that receives the number.
+# Returns: 1 if containerd does not report a version.
 get_containerd_version() {
-  local text
-  capture_first_line text "${RUNTIME_COMMAND[0]-containerd}" --version
-  [[ ${text} =~ \ v?([0-9]{1,3})\.([0-9]{1,3})\.[0-9] ]] && printf -v "$1" '%d' "$((10#${BASH_REMATCH[1]} * 1000 + 10#${BASH_REMATCH[2]}))"
+  local version_var=$1 version_line
+  capture_first_line version_line "${RUNTIME_COMMAND[0]-containerd}" --version
+  [[ ${version_line} =~ \ v?([0-9]{1,3})\.([0-9]{1,3})\.[0-9] ]] || return 1
+  printf -v "${version_var}" '%d' "$((10#${BASH_REMATCH[1]} * 1000 + 10#${BASH_REMATCH[2]}))"
 }
 
-# kubelet 1.26 needs CRI v1, and so containerd 1.6 (kubernetes.io, CHANGELOG-1.26).
+# Checks that containerd has its CRI plugin enabled and is recent enough for the installed kubelet.
+# kubelet 1.26 requires CRI v1, and therefore containerd 1.6 (kubernetes.io, CHANGELOG-1.26).
 check_cri() {
-  local disabled kubelet version
-  is_runtime containerd || return 0
-  get_runtime_setting disabled_plugins disabled
-  if [[ ${disabled} =~ \"cri\"|io\.containerd\.(grpc\.v1\.cri|cri\.v1) ]]; then
+  local disabled_plugins kubelet_minor containerd_version
+  if ! is_runtime containerd; then
+    return 0
+  fi
+  get_runtime_setting disabled_plugins disabled_plugins
+  if [[ ${disabled_plugins} =~ \"cri\"|io\.containerd\.(grpc\.v1\.cri|cri\.v1) ]]; then
     fail_check "containerd's configuration disables CRI, which kubelet needs" "Remove it from disabled_plugins in ${RUNTIME_CONFIG_FILE} and restart containerd."
-  elif get_kubelet_minor_version kubelet && ((kubelet >= 26)) && get_containerd_version version && ((version < 1006)); then
-    fail_check "containerd is older than 1.6, which kubelet 1.${kubelet} needs" "Install a newer one."
+  elif get_kubelet_minor_version kubelet_minor && ((kubelet_minor >= 26)); then
+    if get_containerd_version containerd_version && ((containerd_version < 1006)); then
+      fail_check "containerd is older than 1.6, which kubelet 1.${kubelet_minor} needs" "Install a newer one."
+    fi
   fi
 }
 
+# Checks that kubelet and the container runtime will use the same cgroup driver.
 check_cgroup_driver() {
-  local driver=unknown lines set name hint="It must be ${CONF[CGROUP_DRIVER]}, as kubelet's is."
-  get_runtime_setting lines lines
-  if [[ ${lines:-0} == 0 ]]; then
+  local driver line_count systemd_cgroup runtime_name hint
+  hint="It must be ${CONF[CGROUP_DRIVER]}, as kubelet's is."
+  get_runtime_setting lines line_count
+  if [[ ${line_count:-0} == 0 ]]; then
     warn_check "the runtime does not tell its cgroup driver" "${hint}"
     return 0
-  elif is_runtime containerd; then
-    get_runtime_setting SystemdCgroup set
-    get_runtime_setting default_runtime_name name
-    [[ ${set} == true ]] && driver=systemd || driver=cgroupfs
-    hint+=" In ${RUNTIME_CONFIG_FILE}, that is SystemdCgroup (true or false) of the runtime ${name:-runc}; then restart containerd."
+  fi
+  if is_runtime containerd; then
+    get_runtime_setting SystemdCgroup systemd_cgroup
+    get_runtime_setting default_runtime_name runtime_name
+    driver=cgroupfs
+    if [[ ${systemd_cgroup} == true ]]; then
+      driver=systemd
+    fi
+    hint+=" In ${RUNTIME_CONFIG_FILE}, that is SystemdCgroup (true or false) of the runtime ${runtime_name:-runc}; then restart containerd."
   else
     get_runtime_setting cgroup_manager driver
-    driver=${driver:-systemd} hint+=" In /etc/crio, that is cgroup_manager; then restart crio."
+    driver=${driver:-systemd}
+    hint+=" In /etc/crio, that is cgroup_manager; then restart crio."
   fi
-  [[ ${driver} == "${CONF[CGROUP_DRIVER]}" ]] || runtime_tells_driver \
-    || fail_check "the runtime uses the cgroup driver ${driver}, kubelet would use ${CONF[CGROUP_DRIVER]}" "${hint}"
+  if [[ ${driver} != "${CONF[CGROUP_DRIVER]}" ]] && ! can_kubelet_detect_cgroup_driver; then
+    fail_check "the runtime uses the cgroup driver ${driver}, kubelet would use ${CONF[CGROUP_DRIVER]}" "${hint}"
+  fi
 }
 
-# kubelet asks the runtime since 1.31, and containerd answers since 2.0.
-runtime_tells_driver() {
-  local kubelet version
-  get_kubelet_minor_version kubelet && ((kubelet >= 31)) && { is_runtime crio || { get_containerd_version version && ((version >= 2000)); }; }
+# Succeeds if kubelet takes its cgroup driver from the runtime instead of from its own configuration.
+# That requires kubelet 1.31 or later, and either CRI-O or containerd 2.0 or later.
+can_kubelet_detect_cgroup_driver() {
+  local kubelet_minor containerd_version
+  get_kubelet_minor_version kubelet_minor || return 1
+  ((kubelet_minor >= 31)) || return 1
+  if is_runtime crio; then
+    return 0
+  fi
+  get_containerd_version containerd_version && ((containerd_version >= 2000))
 }
 
+# Checks that kubelet will start with this host's cgroup version. Since 1.35, kubelet refuses cgroup v1 by default.
 check_cgroup_version() {
-  local version
-  get_kubelet_minor_version version || read_minor_version "${CONF[KUBERNETES_VERSION]}" version
-  [[ ${CONF[KUBELET_FAIL_CGROUP_V1]} != true || $(stat --file-system --format %T /sys/fs/cgroup) == cgroup2fs ]] || ((version < 35)) \
-    || fail_check "this host uses cgroup v1, and kubelet 1.${version} refuses to start there" \
+  local kubelet_minor
+  if ! get_kubelet_minor_version kubelet_minor; then
+    read_minor_version "${CONF[KUBERNETES_VERSION]}" kubelet_minor
+  fi
+  if [[ ${CONF[KUBELET_FAIL_CGROUP_V1]} == true && $(stat --file-system --format %T /sys/fs/cgroup) != cgroup2fs ]] && ((kubelet_minor >= 35)); then
+    fail_check "this host uses cgroup v1, and kubelet 1.${kubelet_minor} refuses to start there" \
       "Boot with cgroup v2, or set kubelet.extraConfig failCgroupV1: false and build again."
+  fi
 }
 
+# Prints the name of the tool that imports and runs images: podman for CRI-O, otherwise ctr.
 get_image_tool() {
-  if is_runtime crio; then printf podman; else printf ctr; fi
+  if is_runtime crio; then
+    printf podman
+  else
+    printf ctr
+  fi
 }
 
-# IMAGE WHO-NEEDS-IT
+# Records, for the current check, whether an image is in the container runtime or in the bundle.
+# Arguments: the image; a clause for messages that says what needs it, such as "the etcd Pod needs".
 check_image() {
-  local found=0
-  has_runtime_image "$1" || found=$?
-  if ((found == 0)); then
-    pass_check_by_default "${CURRENT_CHECK}" "$1 is in the runtime"
-  elif has_bundled_image "$1"; then
-    pass_check_by_default "${CURRENT_CHECK}" "$1 comes with this bundle"
-  elif ((found == 1)); then
-    fail_check "the runtime does not have $1, which $2" \
+  local image=$1 purpose=$2 lookup_status=0
+  has_runtime_image "${image}" || lookup_status=$?
+  if ((lookup_status == 0)); then
+    pass_check_by_default "${CURRENT_CHECK}" "${image} is in the runtime"
+  elif has_bundled_image "${image}"; then
+    pass_check_by_default "${CURRENT_CHECK}" "${image} comes with this bundle"
+  elif ((lookup_status == 1)); then
+    fail_check "the runtime does not have ${image}, which ${purpose}" \
       "Import it ($(import_command)), pull it, or carry it in the bundle (\`images\`)."
   elif ! has_check_problem runtime; then
-    warn_check "neither crictl nor $(get_image_tool) tells whether $1 is here, which $2" "Install one of them, or make sure that it has."
+    warn_check "neither crictl nor $(get_image_tool) tells whether ${image} is here, which ${purpose}" "Install one of them, or make sure that it has."
   fi
 }
 
+# Checks that the etcd image is in the container runtime or in the bundle.
 check_images() {
   local image
   get_etcd_image image
   check_image "${image}" "the etcd Pod needs"
 }
 
+# Checks that the runtime's sandbox (pause) image is in the container runtime or in the bundle.
 check_sandbox_image() {
   local image
   image=$(sandbox_image)
-  [[ -z ${image} ]] || check_image "${image}" "the runtime needs for every Pod"
+  if [[ -n ${image} ]]; then
+    check_image "${image}" "the runtime needs for every Pod"
+  fi
 }

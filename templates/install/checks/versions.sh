@@ -1,90 +1,143 @@
 # shellcheck shell=bash
-# May the new etcd follow what runs? Each member is asked, because the name of an image may say anything.
+# Preflight checks for an etcd upgrade. Versions come from the members themselves, because an image tag can be wrong.
 
 readonly ETCD_VERSION_PATTERN='3\.(0|[1-9][0-9]{0,2})\.(0|[1-9][0-9]{0,3})'
-# By minor of etcd 3, the least patch release before it (source: bundlegen/plan/operations/upgrade_path.py).
+
+# For each target minor version of etcd 3, the oldest patch release of the previous minor version that can be upgraded
+# to it (source: bundlegen/plan/operations/upgrade_path.py).
 declare -rA MIN_PATCH_BEFORE_UPGRADE=([6]=26 [7]=11)
 
-declare -A MEMBER_VERSIONS=() # NAME: the version of etcd that this member runs
-ETCD_CLUSTER_VERSION=''       # the version that the cluster as a whole has reached
+declare -A MEMBER_VERSIONS=() # The etcd version of each member, by member name.
+ETCD_CLUSTER_VERSION=''       # The cluster version, which etcd raises only after all members are upgraded.
 
-# ADDRESS VARIABLE: sets ETCD_CLUSTER_VERSION as well.
+# Asks a member for its etcd version and for the cluster version.
+# Arguments: the member's address; the variable that receives the member's version.
+# Globals: sets ETCD_CLUSTER_VERSION.
+# Returns: 1 if the member does not report both versions.
 query_etcd_version() {
-  etcd_request "$1" GET /version && parse_json "${HTTP_BODY}" || return 1
-  [[ ${JSON_FIELDS[etcdserver]-} =~ ^${ETCD_VERSION_PATTERN}$ && ${JSON_FIELDS[etcdcluster]-} =~ ^${ETCD_VERSION_PATTERN}$ ]] || return 1
+  local address=$1 version_var=$2
+  etcd_request "${address}" GET /version || return 1
+  parse_json "${HTTP_BODY}" || return 1
+  [[ ${JSON_FIELDS[etcdserver]-} =~ ^${ETCD_VERSION_PATTERN}$ ]] || return 1
+  [[ ${JSON_FIELDS[etcdcluster]-} =~ ^${ETCD_VERSION_PATTERN}$ ]] || return 1
   ETCD_CLUSTER_VERSION=${JSON_FIELDS[etcdcluster]}
-  printf -v "$2" '%s' "${JSON_FIELDS[etcdserver]}"
+  printf -v "${version_var}" '%s' "${JSON_FIELDS[etcdserver]}"
 }
 
-# VERSION
+# Prints the minor number of an etcd version: 5 for 3.5.15.
+# Arguments: a version that matches ETCD_VERSION_PATTERN.
 get_etcd_minor() {
-  local rest=${1#3.}
-  printf '%s' "${rest%%.*}"
+  local minor_and_patch=${1#3.}
+  printf '%s' "${minor_and_patch%%.*}"
 }
 
-# IMAGE: the version in its tag.
+# Prints the etcd version in an image tag: 3.5.15 for etcd:v3.5.15-0.
+# Arguments: an image reference, or only its tag.
+# Returns: 1 if the tag does not start with an etcd version.
 get_image_version() {
   local tag=${1##*:}
-  [[ ${tag#v} =~ ^(${ETCD_VERSION_PATTERN}) ]] && printf '%s' "${BASH_REMATCH[1]}"
+  [[ ${tag#v} =~ ^(${ETCD_VERSION_PATTERN}) ]] || return 1
+  printf '%s' "${BASH_REMATCH[1]}"
 }
 
-placed_version() {
+# Prints the etcd version in the image tag of the installed Pod manifest.
+# Returns: 1 if there is no manifest, or its tag contains no version.
+get_installed_etcd_version() {
   local image
-  image=$(manifest_image "${POD_MANIFEST}" 2> /dev/null) && get_image_version "${image}"
+  image=$(manifest_image "${POD_MANIFEST}" 2> /dev/null) || return 1
+  get_image_version "${image}"
 }
 
-# Would a bundle that is no upgrade make one that was skipped?
+# Succeeds if this bundle is not an upgrade but would change etcd's minor version, because the host skipped an upgrade.
 has_skipped_minor_upgrade() {
-  local image placed wanted
-  is_live_system && [[ ${TASK} == @(configure|trust|trust_now) ]] && placed=$(placed_version) || return 1
+  local image installed_version bundle_version
+  if ! is_live_system || [[ ${TASK} != @(configure|trust|trust_now) ]]; then
+    return 1
+  fi
+  installed_version=$(get_installed_etcd_version) || return 1
   get_etcd_image image
-  wanted=$(get_image_version "${image}") && [[ $(get_etcd_minor "${wanted}") != "$(get_etcd_minor "${placed}")" ]]
+  bundle_version=$(get_image_version "${image}") || return 1
+  [[ $(get_etcd_minor "${bundle_version}") != "$(get_etcd_minor "${installed_version}")" ]]
 }
 
-# An interrupted run of this bundle has made these checks already.
+# Succeeds if this run restarts etcd and does not resume an interrupted upgrade that already passed the upgrade checks.
 is_starting_upgrade() {
-  is_etcd_restart_needed && ! { has_interrupted_transaction && has_journal_entry "${HOST_STATE_DIR}/transaction" version; }
+  is_etcd_restart_needed || return 1
+  if has_interrupted_transaction && has_journal_entry "${HOST_STATE_DIR}/transaction" version; then
+    return 1
+  fi
 }
 
-# Needs check_quorum.
+# Asks every member for its etcd version, unless the cluster has no quorum.
+# Arguments: the variable that receives the names of the members whose version is unknown, each after a space.
+# Globals: sets MEMBER_VERSIONS and ETCD_CLUSTER_VERSION.
+collect_member_versions() {
+  local unknown_var=$1 member name version names=''
+  MEMBER_VERSIONS=()
+  ETCD_CLUSTER_VERSION=''
+  if [[ ${QUORUM_STATE} != none ]]; then
+    for member in "${MEMBERS[@]}"; do
+      name=${member%%=*}
+      if query_etcd_version "${member#*=}" version; then
+        MEMBER_VERSIONS[${name}]=${version}
+      elif [[ ${name} == "${CONF[HOST]}" ]] && version=$(get_installed_etcd_version); then
+        # The local member may be down, because an upgraded kubelet does not start with the previous configuration.
+        MEMBER_VERSIONS[${name}]=${version}
+      elif [[ ${name} != "${CONF[HOST]}" ]] || ! has_interrupted_transaction; then
+        names+=" ${name}"
+      fi
+    done
+  fi
+  printf -v "${unknown_var}" '%s' "${names}"
+}
+
+# Checks that etcd supports an upgrade from the running versions to the bundle's version. Must run after check_quorum.
+# Globals: sets MEMBER_VERSIONS and ETCD_CLUSTER_VERSION.
 check_versions() {
-  local member name is patch cluster wanted tag=${CONF[ETCD_IMAGE]##*:} untold='' old=''
-  is_starting_upgrade || return 0
-  MEMBER_VERSIONS=() ETCD_CLUSTER_VERSION=''
-  [[ ${QUORUM_STATE} == none ]] || for member in "${MEMBERS[@]}"; do
-    name=${member%%=*}
-    # this one may be away: a new kubelet does not start with its former configuration
-    if query_etcd_version "${member#*=}" is || { [[ ${name} == "${CONF[HOST]}" ]] && is=$(placed_version); }; then
-      MEMBER_VERSIONS[${name}]=${is}
-    elif [[ ${name} != "${CONF[HOST]}" ]] || ! has_interrupted_transaction; then
-      untold+=" ${name}"
-    fi
-  done
-  if [[ -n ${untold} || -z ${ETCD_CLUSTER_VERSION} ]]; then
-    fail_check "the cluster does not serve, or members do not say which etcd they run:${untold:- all}" "See why: ${CONF[HEALTH_COMMAND]} --cluster"
+  local tag=${CONF[ETCD_IMAGE]##*:} unknown_members outdated_members='' name
+  local cluster_minor target_version target_minor member_minor member_patch min_patch
+  if ! is_starting_upgrade; then
     return 0
   fi
-  cluster=$(get_etcd_minor "${ETCD_CLUSTER_VERSION}")
-  wanted=${cluster}
-  ! is=$(get_image_version "${tag}") || wanted=$(get_etcd_minor "${is}")
+  collect_member_versions unknown_members
+  if [[ -n ${unknown_members} || -z ${ETCD_CLUSTER_VERSION} ]]; then
+    fail_check "the cluster does not serve, or members do not say which etcd they run:${unknown_members:- all}" "See why: ${CONF[HEALTH_COMMAND]} --cluster"
+    return 0
+  fi
+
+  cluster_minor=$(get_etcd_minor "${ETCD_CLUSTER_VERSION}")
+  target_minor=${cluster_minor}
+  if target_version=$(get_image_version "${tag}"); then
+    target_minor=$(get_etcd_minor "${target_version}")
+  fi
+  min_patch=${MIN_PATCH_BEFORE_UPGRADE[${target_minor}]:-0}
   for name in "${!MEMBER_VERSIONS[@]}"; do
-    is=$(get_etcd_minor "${MEMBER_VERSIONS[${name}]}") patch=${MEMBER_VERSIONS[${name}]##*.}
-    ((wanted <= cluster || is != cluster || patch >= ${MIN_PATCH_BEFORE_UPGRADE[${wanted}]:-0})) || old+=" ${name} runs ${MEMBER_VERSIONS[${name}]};"
+    member_minor=$(get_etcd_minor "${MEMBER_VERSIONS[${name}]}")
+    member_patch=${MEMBER_VERSIONS[${name}]##*.}
+    if ((target_minor > cluster_minor && member_minor == cluster_minor && member_patch < min_patch)); then
+      outdated_members+=" ${name} runs ${MEMBER_VERSIONS[${name}]};"
+    fi
   done
-  if ((wanted < cluster || wanted > cluster + 1)); then
+
+  if ((target_minor < cluster_minor || target_minor > cluster_minor + 1)); then
     fail_check "the cluster is at etcd ${ETCD_CLUSTER_VERSION}, and ${tag} may not follow" "etcd goes up by one minor version at a time, and never down."
-  elif [[ -n ${old} ]]; then
-    fail_check "etcd 3.${wanted} may follow only 3.${cluster}.${MIN_PATCH_BEFORE_UPGRADE[${wanted}]} or later:${old%;}" "Upgrade all members to that first."
+  elif [[ -n ${outdated_members} ]]; then
+    fail_check "etcd 3.${target_minor} may follow only 3.${cluster_minor}.${min_patch} or later:${outdated_members%;}" "Upgrade all members to that first."
   fi
   pass_check_by_default versions "the cluster is at etcd ${ETCD_CLUSTER_VERSION}, and ${tag} may follow"
 }
 
-# All members tell the same.
+# Checks that etcd has no active alarm and that no downgrade is in progress. Must run after check_quorum.
 check_alarms() {
   local member address=${CONF[ADDRESS]}
-  is_starting_upgrade && [[ ${QUORUM_STATE} != none ]] || return 0
+  if ! is_starting_upgrade || [[ ${QUORUM_STATE} == none ]]; then
+    return 0
+  fi
+  # Alarms apply to the whole cluster, so any healthy member can answer if the local member does not respond.
   for member in "${OTHER_MEMBERS[@]}"; do
-    [[ ${MEMBER_STATE[${CONF[HOST]}]-} != silent || ${MEMBER_STATE[${member%%=*}]-} != healthy ]] || address=${member#*=}
+    if [[ ${MEMBER_STATE[${CONF[HOST]}]-} == silent && ${MEMBER_STATE[${member%%=*}]-} == healthy ]]; then
+      address=${member#*=}
+    fi
   done
   if ! has_no_alarm "${address}"; then
     fail_check "etcd must have no alarm, and a member says: ${ALARM}" "Solve that first: see ${CONF[HEALTH_COMMAND]}."
@@ -93,13 +146,24 @@ check_alarms() {
   fi
 }
 
-# Needs check_versions.
+# Succeeds if the local member reports that it is the leader.
+is_local_member_leader() {
+  has_known_leader "${CONF[ADDRESS]}" && [[ ${JSON_FIELDS[leader]} == "${JSON_FIELDS[header.member_id]-}" ]]
+}
+
+# Warns if the local member is the leader and other members still await the upgrade. Must run after check_versions.
 check_leader() {
-  local name left=''
-  [[ -n ${MEMBER_VERSIONS[${CONF[HOST]}]-} ]] && has_known_leader "${CONF[ADDRESS]}" && [[ ${JSON_FIELDS[leader]} == "${JSON_FIELDS[header.member_id]-}" ]] || return 0
+  local name pending_members='' local_version=${MEMBER_VERSIONS[${CONF[HOST]}]-}
+  if [[ -z ${local_version} ]] || ! is_local_member_leader; then
+    return 0
+  fi
   for name in "${!MEMBER_VERSIONS[@]}"; do
-    [[ ${name} == "${CONF[HOST]}" || ${MEMBER_VERSIONS[${name}]} != "${MEMBER_VERSIONS[${CONF[HOST]}]}" ]] || left+=" ${name}"
+    if [[ ${name} != "${CONF[HOST]}" && ${MEMBER_VERSIONS[${name}]} == "${local_version}" ]]; then
+      pending_members+=" ${name}"
+    fi
   done
-  [[ -z ${left} ]] || warn_check "this member leads, and these have not been upgraded yet:${left}" \
-    "Upgrade this one last: then the leader changes only once."
+  if [[ -n ${pending_members} ]]; then
+    warn_check "this member leads, and these have not been upgraded yet:${pending_members}" \
+      "Upgrade this one last: then the leader changes only once."
+  fi
 }

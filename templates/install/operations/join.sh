@@ -1,46 +1,85 @@
 # shellcheck shell=bash
-# A new member joins a cluster that runs: as a learner first, without a vote until it holds all data.
+# Joining a running cluster. The new member starts as a learner and is promoted once it has caught up.
 
-readonly JOIN_SECONDS=40
+readonly JOIN_SECONDS=40 # How long to keep retrying the request that adds the member.
 
-join_cluster() {
-  local id start moment code
-  get_uptime_seconds start
-  while true; do
-    can_add_member || fail "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
-    find_member_id "${LOCAL_PEER_URL}" id || id=''
-    # a member of an earlier run stays, whatever becomes of this one
-    [[ -z ${id} || ${MEMBER_ROLE_BY_ID[${id}]} != voter ]] || ! has_wal || break
-    { has_journal_entry "${JOURNAL_DIR}" joins && ! has_left_cluster "${JOURNAL_DIR}"; } || journal_append joins "${LOCAL_PEER_URL}"
-    [[ -z ${id} ]] || break
-    code=0
-    request_member_change "${HEALTHY_VOTER_ADDRESS}" add "{\"peerURLs\":[\"${LOCAL_PEER_URL}\"],\"isLearner\":true}" || code=$?
-    get_uptime_seconds moment
-    # a member that was started counts as unhealthy for 5 s, and an id that was removed is banned within the same second
-    [[ ${code} != 1 || ${MEMBER_CHANGE_ERROR} == @(*'unhealthy cluster'*|*'member not found'*|*'already exists'*) ]] || moment=$((start + JOIN_SECONDS))
-    ((moment - start < JOIN_SECONDS)) \
-      || fail "etcd does not add ${CONF[HOST]}: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
-    ((code == 0)) || sleep 1
-  done
-  log_info "  ${CONF[HOST]} is in the member list, as a ${MEMBER_ROLE_BY_ID[${id}]}"
+# Succeeds if etcd's reason for refusing to add a member is temporary.
+# A member that has just started counts as unhealthy for 5 seconds. A member that is added within the same second as its
+# removal gets the same ID again, which etcd has banned.
+# Arguments: etcd's error message.
+is_temporary_join_error() {
+  local message=$1
+  [[ ${message} == @(*'unhealthy cluster'*|*'member not found'*|*'already exists'*) ]]
 }
 
+# Adds this host to etcd's member list as a learner, unless it is already listed, and records the join in the journal.
+# Exits with EXIT_FAILED if the cluster is not stable or etcd does not add the member within JOIN_SECONDS.
+join_cluster() {
+  local member_id voter_address started_at now request_status
+  local request="{\"peerURLs\":[\"${LOCAL_PEER_URL}\"],\"isLearner\":true}"
+  get_uptime_seconds started_at
+  while true; do
+    can_add_member voter_address || fail "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
+    find_member_id "${LOCAL_PEER_URL}" member_id || member_id=''
+    # A voting member from an earlier run is not journaled, so that a rollback of this run does not remove it.
+    if [[ -n ${member_id} && ${MEMBER_ROLE_BY_ID[${member_id}]} == voter ]] && has_wal; then
+      break
+    fi
+    if ! has_journal_entry "${JOURNAL_DIR}" joins || has_left_cluster "${JOURNAL_DIR}"; then
+      journal_append joins "${LOCAL_PEER_URL}"
+    fi
+    if [[ -n ${member_id} ]]; then
+      break
+    fi
+
+    request_status=0
+    request_member_change "${voter_address}" add "${request}" || request_status=$?
+    get_uptime_seconds now
+    if ((request_status == 1)) && ! is_temporary_join_error "${MEMBER_CHANGE_ERROR}"; then
+      fail_join
+    elif ((now - started_at >= JOIN_SECONDS)); then
+      fail_join
+    elif ((request_status != 0)); then
+      sleep 1
+    fi
+  done
+  log_info "  ${CONF[HOST]} is in the member list, as a ${MEMBER_ROLE_BY_ID[${member_id}]}"
+}
+
+# Exits with EXIT_FAILED, reporting MEMBER_CHANGE_ERROR as the reason why this host was not added.
+fail_join() {
+  fail "etcd does not add ${CONF[HOST]}: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
+}
+
+# Waits for the local learner to catch up and promotes it to a voting member. Exits with EXIT_FAILED on timeout.
+# Globals: sets HEALTH_REASON.
 promote_to_voter() {
   log_info "Waiting until this member holds all data (at most ${SECONDS_TO_WAIT} s) ..."
   HEALTH_REASON='etcd has not started yet'
-  retry "${SECONDS_TO_WAIT}" 1 has_got_vote || fail_unhealthy "If it only needs more time for its data, run this again with --wait SECONDS."
+  if ! retry "${SECONDS_TO_WAIT}" 1 try_promote_learner; then
+    fail_unhealthy "If it only needs more time for its data, run this again with --wait SECONDS."
+  fi
   log_info "  ${CONF[HOST]} has a vote"
 }
 
-# Asks for it. Fails with 2 if etcd cannot start.
-has_got_vote() {
-  local id code=0
-  if ! { is_expected_etcd_running && probe_local_member && read_member_list_from_any "${MEMBERS[@]}" && find_member_id "${LOCAL_PEER_URL}" id; }; then
-    ! has_fatal_etcd_error || return 2
-    return 1
-  elif [[ ${MEMBER_ROLE_BY_ID[${id}]} == learner ]]; then
-    request_member_change "${MEMBER_LIST_SOURCE}" promote "{\"ID\":\"${id}\"}" || code=$?
-    ((code != 1)) || HEALTH_REASON="it has no vote yet: ${MEMBER_CHANGE_ERROR}"
-    ((code == 0)) || return 1
+# Makes one attempt to promote the local member to a voting member.
+# Globals: sets HEALTH_REASON.
+# Returns: 0 if it is a voting member now, 1 if the caller should retry, 2 if etcd cannot start.
+try_promote_learner() {
+  local member_id healthy_address request_status=0
+  if is_expected_etcd_running && probe_local_member \
+    && read_member_list_from_any healthy_address "${MEMBERS[@]}" \
+    && find_member_id "${LOCAL_PEER_URL}" member_id; then
+    if [[ ${MEMBER_ROLE_BY_ID[${member_id}]} == learner ]]; then
+      request_member_change "${healthy_address}" promote "{\"ID\":\"${member_id}\"}" || request_status=$?
+    fi
+    if ((request_status == 0)); then
+      return 0
+    elif ((request_status == 1)); then
+      HEALTH_REASON="it has no vote yet: ${MEMBER_CHANGE_ERROR}"
+    fi
+  elif has_fatal_etcd_error; then
+    return 2
   fi
+  return 1
 }

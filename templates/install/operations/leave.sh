@@ -1,51 +1,74 @@
 # shellcheck shell=bash
-# A member leaves its cluster: with `remove`, or when the change that added it is undone.
+# Removing members from the cluster, either in the remove operation or when the change that added one is rolled back.
 
-CANNOT_LEAVE=''    # why this host's member cannot
-MEMBER_HAS_LEFT=no # has it left, so that no etcd is to run here?
+MEMBER_HAS_LEFT=no # Whether the local member has left the cluster, in which case a rollback must not start etcd.
+
 readonly CLUSTER_HEALTH_HINT='bundlegen-health --cluster on the host of another member says what is wrong.'
 
-# VARIABLE: Sets it to the id that the list has for this host's member.
+# Finds this host's member in the loaded member list: by the ID in its WAL or, if there is no WAL, by its peer URL.
+# Arguments: the variable that receives the member's ID.
+# Returns: 1 if the member is not listed.
 find_own_member_id() {
+  local own_id_var=$1
   if read_local_wal_identity; then
-    [[ " ${MEMBER_IDS[*]} " == *" ${WAL_MEMBER_ID} "* ]] && printf -v "$1" '%s' "${WAL_MEMBER_ID}"
+    [[ " ${MEMBER_IDS[*]} " == *" ${WAL_MEMBER_ID} "* ]] || return 1
+    printf -v "${own_id_var}" '%s' "${WAL_MEMBER_ID}"
   else
-    find_member_id "${LOCAL_PEER_URL}" "$1"
+    find_member_id "${LOCAL_PEER_URL}" "${own_id_var}"
   fi
 }
 
-# [FOLDER]: Takes this member out of the list, and notes that in this journal. Fails with CANNOT_LEAVE.
+# Tries to transfer leadership if the local member is the leader, so that writes need not wait for an election.
+# Arguments: the local member's ID; the address of the member that should become the leader.
+hand_over_leadership() {
+  local member_id=$1 successor_address=$2 successor_id
+  fetch_etcd_status "${CONF[ADDRESS]}" || return 0
+  [[ ${JSON_FIELDS[leader]-} == "${member_id}" ]] || return 0
+  find_member_id "$(peer_url "${successor_address}")" successor_id || return 0
+  transfer_leadership "${CONF[ADDRESS]}" "${member_id}" "${successor_id}" || true
+}
+
+# Removes this host's member from the cluster, unless the remaining members would have no quorum.
+# Succeeds if the member has already been removed.
+# Arguments: the variable that receives an error message; optionally, a journal directory to record the removal in.
+# Returns: 1 if the member could not be removed or the journal could not be written.
 leave_cluster() {
-  local id successor serve
-  CANNOT_LEAVE=''
-  if ! read_member_list_from_any "${OTHER_MEMBERS[@]}"; then
-    CANNOT_LEAVE="no other member serves that could take ${CONF[HOST]} out of the member list"
-  elif find_own_member_id id; then
-    serve=$(count_serving_voters "${CONF[HOST]}")
-    if [[ ${MEMBER_ROLE_BY_ID[${id}]} == voter ]] && ((serve < (VOTER_COUNT - 1) / 2 + 1)); then
-      CANNOT_LEAVE="without ${CONF[HOST]} the cluster would lose its quorum; others that serve: ${serve}"
+  local error_var=$1 journal_dir=${2-} healthy_address member_id healthy_voters problem=''
+  if ! read_member_list_from_any healthy_address "${OTHER_MEMBERS[@]}"; then
+    problem="no other member serves that could take ${CONF[HOST]} out of the member list"
+  elif find_own_member_id member_id; then
+    healthy_voters=$(count_serving_voters "${CONF[HOST]}")
+    if [[ ${MEMBER_ROLE_BY_ID[${member_id}]} == voter ]] && ((healthy_voters < (VOTER_COUNT - 1) / 2 + 1)); then
+      problem="without ${CONF[HOST]} the cluster would lose its quorum; others that serve: ${healthy_voters}"
     else
-      # so that writes do not wait for an election
-      if fetch_etcd_status "${CONF[ADDRESS]}" && [[ ${JSON_FIELDS[leader]-} == "${id}" ]] && find_member_id "$(peer_url "${MEMBER_LIST_SOURCE}")" successor; then
-        transfer_leadership "${CONF[ADDRESS]}" "${id}" "${successor}" || true
+      hand_over_leadership "${member_id}" "${healthy_address}"
+      if ! remove_member "${healthy_address}" "${member_id}"; then
+        problem="etcd does not take ${CONF[HOST]} out of the member list: ${MEMBER_CHANGE_ERROR}"
       fi
-      remove_member "${MEMBER_LIST_SOURCE}" "${id}" || CANNOT_LEAVE="etcd does not take ${CONF[HOST]} out of the member list: ${MEMBER_CHANGE_ERROR}"
     fi
   elif [[ ${TASK} == leave && " ${MEMBER_NAME_BY_ID[*]} " == *" ${CONF[HOST]} "* ]] && ! has_wal; then
-    CANNOT_LEAVE="etcd lists ${CONF[HOST]} at another address; if it is lost, another host removes it: bundlegen build SPEC --by HOST"
+    problem="etcd lists ${CONF[HOST]} at another address; if it is lost, another host removes it: bundlegen build SPEC --by HOST"
   fi
-  [[ -z ${CANNOT_LEAVE} ]] || return 1
+  if [[ -n ${problem} ]]; then
+    printf -v "${error_var}" '%s' "${problem}"
+    return 1
+  fi
+
   remove_origin_marker
   log_info "  ${CONF[HOST]} is no member any more"
-  [[ -z ${1-} ]] || write_journal "$1" left || CANNOT_LEAVE="$1/journal cannot be written"
-  [[ -z ${CANNOT_LEAVE} ]]
+  if [[ -n ${journal_dir} ]] && ! write_journal "${journal_dir}" left; then
+    printf -v "${error_var}" '%s/journal cannot be written' "${journal_dir}"
+    return 1
+  fi
 }
 
-# What `remove` does on the host whose member leaves.
+# Runs the `leave` task: removes this host's member from the cluster, then rolls back everything that was installed.
+# Globals: sets KEY_SOURCE if the host has already been uninstalled.
 remove_this_member() {
-  local -a folders
-  mapfile -t folders < <(list_undoable_journals)
-  if ((${#folders[@]} > 0)) || [[ -n $(list_etcd_pids) ]]; then
+  local leave_error
+  local -a journal_dirs
+  mapfile -t journal_dirs < <(list_undoable_journals)
+  if ((${#journal_dirs[@]} > 0)) || [[ -n $(list_etcd_pids) ]]; then
     begin_phase preflight
     require_preflight_pass
     begin_phase place
@@ -57,101 +80,140 @@ remove_this_member() {
       log_info "Already removed; nothing changed: bundlegen has nothing on this host."
       return 0
     fi
-    # an uninstalled member is still in the list
+    # An uninstalled member is still in the member list, but its keys are gone, so the bundle's keys are needed.
     unseal_keys
     KEY_SOURCE=bundle
   fi
-  remove_others
-  # the oldest journal is discarded last
-  leave_cluster "${folders[@]: -1}" || fail "${CANNOT_LEAVE}" "Nothing was changed on this host."
-  if ((${#folders[@]} > 0)); then
-    run_rollback removed "" "${folders[@]}"
+  remove_other_leaving_members
+  # The removal is recorded in the oldest journal, because the rollback discards that journal last.
+  leave_cluster leave_error "${journal_dirs[@]: -1}" || fail "${leave_error}" "Nothing was changed on this host."
+  if ((${#journal_dirs[@]} > 0)); then
+    run_rollback removed "" "${journal_dirs[@]}"
   else
-    # the receipt keeps older bundles from bringing the member back
+    # The receipt prevents older bundles from reinstalling the member.
     write_receipt 0 removed
     remove_empty_state
     log_info "Done: this host is as it was before."
   fi
 }
 
-# Takes out the others that leave with this change and whose hosts are gone.
-remove_others() {
-  local name id
+# Removes the other members that leave in this change and are unreachable. Exits with EXIT_FAILED if that fails.
+# A reachable member is skipped in the `leave` task, because it runs its own bundle. In any other task it is an error.
+remove_other_leaving_members() {
+  local name healthy_address reachable_members unreachable_ids member_id
   for name in $(list_other_leaving_hosts); do
-    read_member_list_from_any "${MEMBERS[@]}" || fail "${NO_MEMBER_LIST_ERROR}" "$(print_no_quorum_hint)"
-    find_unreachable_members "${name}" || fail "${MEMBER_CHANGE_ERROR}" "${MANUAL_REMOVAL_HINT}"
-    [[ -z ${REACHABLE_LEAVING_MEMBERS} || ${TASK} == leave ]] || fail "${name} answers now, so it is not taken out" "Run this again when it is switched off."
-    for id in "${UNREACHABLE_MEMBER_IDS[@]}"; do
-      remove_member "${MEMBER_LIST_SOURCE}" "${id}" || fail "etcd does not take ${name} out of its list: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
+    if ! read_member_list_from_any healthy_address "${MEMBERS[@]}"; then
+      fail "${NO_MEMBER_LIST_ERROR}" "$(print_no_quorum_hint)"
+    fi
+    if ! classify_leaving_members "${name}" reachable_members unreachable_ids; then
+      fail "${MEMBER_CHANGE_ERROR}" "${MANUAL_REMOVAL_HINT}"
+    fi
+    if [[ -n ${reachable_members} && ${TASK} != leave ]]; then
+      fail "${name} answers now, so it is not taken out" "Run this again when it is switched off."
+    fi
+    for member_id in ${unreachable_ids}; do
+      if ! remove_member "${healthy_address}" "${member_id}"; then
+        fail "etcd does not take ${name} out of its list: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
+      fi
       log_info "  ${name} is no member any more"
     done
   done
 }
 
-# Whom this bundle took out once may have been added again.
+# Succeeds if this bundle removes members and has not done so in an earlier run.
+# A bundle removes them only once, because a later change may have added them again.
 has_members_to_remove() {
-  local folder
+  local journal_dir
   [[ -n ${CONF[REMOVES]} ]] || return 1
-  while read -r folder; do
-    ! is_journal_of_this_bundle "${folder}" || ! has_journal_entry "${folder}" out || return 1
+  while read -r journal_dir; do
+    if is_journal_of_this_bundle "${journal_dir}" && has_journal_entry "${journal_dir}" out; then
+      return 1
+    fi
   done < <(list_generations)
 }
 
+# Removes the lost members that this host removes on their behalf (`build --by`), and records that in the journal.
 remove_unreachable_members() {
   has_members_to_remove || return 0
-  remove_others
+  remove_other_leaving_members
   journal_append out
 }
 
-# FOLDER: Was the member that this change added taken out again, and not added once more?
+# Succeeds if a journal records that the local member left the cluster and did not join again afterward.
+# Arguments: the journal directory.
 has_left_cluster() {
-  [[ $(grep -s -E '^(joins |left$)' -- "$1/journal" | tail -n 1) == left ]]
+  local journal_dir=$1
+  [[ $(grep -s -E '^(joins |left$)' -- "${journal_dir}/journal" | tail -n 1) == left ]]
 }
 
-# FOLDER...: Prints which of these changes, the newest first, added this host's member. Fails if that stays in etcd's list when they are
-# undone, or has left already.
+# Prints the journal directory of the change that added the local member, if undoing the changes must remove the member.
+# Arguments: the journal directories of the changes to undo, newest first.
+# Returns: 1 if the member should stay in the cluster or has already left.
 find_join_journal() {
-  local folder change
-  for folder in "$@"; do
-    change=''
-    # what was interrupted has restored or replaced nothing
-    [[ ${VERB} != uninstall || ${folder} == */transaction ]] || change=$(read_journal_entry "${folder}" begin || true)
-    [[ ${change} != *-restore ]] || return 1
-    has_journal_entry "${folder}" joins || continue
-    # if two that replaced lost members left, neither could come back
-    if [[ ${change} == *-replace ]] || has_left_cluster "${folder}"; then return 1; fi
-    printf '%s' "${folder}"
+  local journal_dir begin_entry
+  for journal_dir in "$@"; do
+    # `uninstall` keeps the membership after a completed restore or replace. An interrupted one does not count.
+    begin_entry=''
+    if [[ ${VERB} == uninstall && ${journal_dir} != */transaction ]]; then
+      begin_entry=$(read_journal_entry "${journal_dir}" begin || true)
+    fi
+    if [[ ${begin_entry} == *-restore ]]; then
+      return 1
+    fi
+    has_journal_entry "${journal_dir}" joins || continue
+    # If two replacement members both left the cluster, neither of them could join again.
+    if [[ ${begin_entry} == *-replace ]] || has_left_cluster "${journal_dir}"; then
+      return 1
+    fi
+    printf '%s' "${journal_dir}"
     return 0
   done
   return 1
 }
 
-# FOLDER...: Before these changes are undone, a member that one of them added leaves.
+# Removes the local member from the cluster if one of the changes that are about to be undone added it.
+# If `uninstall` leaves the member in the cluster, marks its data so that it can be reinstalled later.
+# Arguments: the journal directories of the changes to undo, newest first.
+# Globals: sets MEMBER_HAS_LEFT.
+# Returns: 1 if a rollback error has been reported.
 leave_cluster_before_rollback() {
-  local folder id
+  local newest_journal_dir=${1-} join_journal_dir leave_error hint
+  local -a journal_files=("${@/%//journal}")
   MEMBER_HAS_LEFT=no
   is_live_system || return 0
-  ! grep -q -s -E '^(joins|gone|left)( |$)' -- "${@/%//journal}" || MEMBER_HAS_LEFT=yes
-  if folder=$(find_join_journal "$@") && ! leave_cluster "${folder}"; then
+  if grep -q -s -E '^(joins|gone|left)( |$)' -- "${journal_files[@]}"; then
+    MEMBER_HAS_LEFT=yes
+  fi
+  if join_journal_dir=$(find_join_journal "$@") && ! leave_cluster leave_error "${join_journal_dir}"; then
     if [[ ${VERB} == uninstall ]]; then
-      warn "${CANNOT_LEAVE}; uninstalled all the same" \
-        "If the cluster lives on, take ${CONF[HOST]} out of the specification, and build with --by HOST."
+      hint="If the cluster lives on, take ${CONF[HOST]} out of the specification, and build with --by HOST."
+      warn "${leave_error}; uninstalled all the same" "${hint}"
     else
-      report_rollback_error "${CANNOT_LEAVE}" "Correct that, then run this again."
+      report_rollback_error "${leave_error}" "Correct that, then run this again."
     fi
   fi
-  # one that stays in the list can come back with its data
   if [[ ${VERB} == uninstall && (${MEMBER_HAS_LEFT} == yes || ${ORIGINAL_FILES[${POD_MANIFEST}]-} == absent) ]] \
-    && ! grep -q -s -x left -- "${@/%//journal}"; then
-    # where etcd has filled its disk, a founder may go all the same
-    record_data_origin "$1" || get_initial_member_id id || report_rollback_error "cannot write to ${CONF[DATA_DIR]}/member" "Make room or make it writable, then run this again."
+    && ! grep -q -s -x left -- "${journal_files[@]}"; then
+    # An initial member's data can be recognized without the marker, so a full disk does not block its uninstall.
+    if ! record_data_origin "${newest_journal_dir}" && ! get_initial_member_id _; then
+      report_rollback_error "cannot write to ${CONF[DATA_DIR]}/member" "Make room or make it writable, then run this again."
+    fi
   fi
   ((ROLLBACK_ERROR_COUNT == 0))
 }
 
-# OLDEST: Moves an adopted member's data aside, which no journal knows.
+# Moves the data and WAL of a member that has left the cluster aside.
+# The rollback does not do this for an adopted member, because no journal records the creation of its data.
+# Arguments: the directory of the oldest journal that is being undone.
 move_removed_member_data_aside() {
-  [[ ${TASK} == leave ]] || { has_left_cluster "$1" && ! has_journal_entry "$1" joins; } || return 0
+  local oldest_journal_dir=$1
+  if [[ ${TASK} != leave ]]; then
+    if ! has_left_cluster "${oldest_journal_dir}" || has_journal_entry "${oldest_journal_dir}" joins; then
+      return 0
+    fi
+  fi
   move_aside_and_forget_member "${CONF[DATA_DIR]}/member"
-  [[ -z ${CONF[WAL_DIR]} ]] || move_aside_and_forget_member "${CONF[WAL_DIR]}"
+  if [[ -n ${CONF[WAL_DIR]} ]]; then
+    move_aside_and_forget_member "${CONF[WAL_DIR]}"
+  fi
 }

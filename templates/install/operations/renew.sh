@@ -1,71 +1,99 @@
 # shellcheck shell=bash
-# New certificates under the same CA. etcd reads them for each new connection, so nothing restarts.
+# The renew operation, which installs new certificates from the same CA.
+# etcd reads its certificates for every new connection, so nothing has to restart.
 
-readonly CERT_RELOAD_SECONDS=30 # for an etcd that runs to show them; it needs none
+# How long a running etcd may keep presenting the previous certificates. Normally it switches immediately.
+readonly CERT_RELOAD_SECONDS=30
 
-# Only rotate-ca, or what begins a member anew, changes whom etcd trusts.
+# Checks that the bundle does not change the CA of an initialized member.
+# Only a CA rotation, or a task that re-creates the member, may do that. Those tasks do not run this check.
 check_ca() {
-  if [[ -f ${ROOT}${CA_FILE} ]]; then
-    has_bundle_ca_installed || ! has_wal || fail_check "the CA here is another one than this bundle's, so that nobody would trust this member" \
+  if [[ ! -f ${ROOT}${CA_FILE} ]]; then
+    if [[ ${TASK} == renew ]]; then
+      fail_check "${CA_FILE} is missing" "Run the bundle of ${CONF[AFTER_CHANGE]:-create} again: it puts it back."
+    fi
+  elif ! has_bundle_ca_installed && has_wal; then
+    fail_check "the CA here is another one than this bundle's, so that nobody would trust this member" \
       "If rotate-ca was skipped here, run its bundle first; if that is lost: bundlegen replace SPEC ${CONF[HOST]}. Or was this bundle made from another store?"
-  elif [[ ${TASK} == renew ]]; then
-    fail_check "${CA_FILE} is missing" "Run the bundle of ${CONF[AFTER_CHANGE]:-create} again: it puts it back."
   fi
 }
 
-# Needs check_history. What etcd and kubelet read when they start is not placed.
+# Checks that the etcd and kubelet configuration files, which a renewal does not install, already match the bundle.
+# A difference is a failure if this host skipped a change, and a warning otherwise. Must run after check_history.
+# Globals: overwrites DESIRED_FILES and MISSING_FILES. On failure, clears INCLUDED_SKIPPED_CHANGE.
 check_configuration() {
-  local path index left=''
+  local path index outdated_files=''
   DESIRED_FILES=()
   for path in "${ENTRY_PATH[@]}"; do
-    [[ ${path} != /* || ${path} == "${CONF[PKI_DIR]}"/* ]] || is_installed_by_task "${path}" || add_desired_file "${path}"
+    if [[ ${path} == /* && ${path} != "${CONF[PKI_DIR]}"/* ]] && ! is_installed_by_task "${path}"; then
+      add_desired_file "${path}"
+    fi
   done
   has_missing_files || true
+  # MISSING_FILES has four elements for each file, of which the first is the path.
   for ((index = 0; index < ${#MISSING_FILES[@]}; index += 4)); do
-    left+=" ${MISSING_FILES[index]}"
+    outdated_files+=" ${MISSING_FILES[index]}"
   done
-  if [[ -n ${left} && -n ${INCLUDED_SKIPPED_CHANGE} ]]; then
-    fail_check "${INCLUDED_SKIPPED_CHANGE} did not run here, and a renewal does not bring its files:${left}" \
+  if [[ -n ${outdated_files} && -n ${INCLUDED_SKIPPED_CHANGE} ]]; then
+    fail_check "${INCLUDED_SKIPPED_CHANGE} did not run here, and a renewal does not bring its files:${outdated_files}" \
       "Run that bundle first. If that cannot be, --ignore configuration renews keys and certificates alone."
     INCLUDED_SKIPPED_CHANGE=''
-  elif [[ -n ${left} ]]; then
-    warn_check "these files are not as this bundle has them, and are left as they are:${left}"
+  elif [[ -n ${outdated_files} ]]; then
+    warn_check "these files are not as this bundle has them, and are left as they are:${outdated_files}"
   fi
   pass_check_by_default configuration "what etcd and kubelet read when they start is as this bundle has it"
 }
 
+# Waits until etcd presents and accepts the new certificates. Exits with EXIT_FAILED if it does not.
 wait_for_new_certificates() {
   log_info "Asking etcd for the new certificates (at most ${SECONDS_TO_WAIT} s) ..."
-  retry "${SECONDS_TO_WAIT}" 1 shows_new_certificates \
-    || fail "etcd does not use the new certificates: ${HEALTH_REASON}" "etcd's log: ${POD_LOGS}/kube-system_etcd-*/etcd/"
+  if ! retry "${SECONDS_TO_WAIT}" 1 is_using_new_certificates; then
+    fail "etcd does not use the new certificates: ${HEALTH_REASON}" "etcd's log: ${POD_LOGS}/kube-system_etcd-*/etcd/"
+  fi
   log_info "  etcd shows the new certificates on ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]}, and accepts them"
 }
 
-# Fails with 2 if etcd, which runs, should have shown them by now.
-shows_new_certificates() {
-  HEALTH_REASON=$(why_not_shown) || return 0
-  [[ ${HEALTH_REASON} == nothing* ]] || ((RETRY_ELAPSED_SECONDS < CERT_RELOAD_SECONDS)) || return 2
+# Succeeds if the local etcd presents and accepts the installed certificates. Intended to be called by `retry`.
+# Globals: sets HEALTH_REASON.
+# Returns: 1 if the caller should retry, 2 if etcd responds but has not switched within CERT_RELOAD_SECONDS.
+is_using_new_certificates() {
+  local probe_status=0
+  HEALTH_REASON=$(probe_served_certificates) || probe_status=$?
+  if ((probe_status == 0)); then
+    return 0
+  elif ((probe_status == 1 && RETRY_ELAPSED_SECONDS >= CERT_RELOAD_SECONDS)); then
+    return 2
+  fi
   return 1
 }
 
-# Prints why etcd does not use them yet; fails if it does. Without a leader, its port for clients may be silent.
-why_not_shown() {
-  local port name found state=0
+# Tests whether the local etcd presents the installed certificates and accepts them from a client.
+# Outputs: on failure, a description of the problem.
+# Returns: 1 if etcd presents a different certificate or rejects the installed one, 2 if a port does not respond.
+probe_served_certificates() {
+  local name port served_certificate health_status=0
   for name in peer server; do
     port=${CONF[PEER_PORT]}
-    [[ ${name} == peer ]] || port=${CONF[CLIENT_PORT]}
-    found=$(fetch_server_certificate "${CONF[ADDRESS]}" "${port}")
-    [[ ${found} != "$(openssl x509 -in "${CONF[PKI_DIR]}/etcd/${name}.crt" 2> /dev/null)" ]] || continue
-    if [[ -n ${found} ]]; then
-      printf 'port %s shows another certificate' "${port}"
-      return 0
+    if [[ ${name} == server ]]; then
+      port=${CONF[CLIENT_PORT]}
     fi
-    probe_local_member || state=$?
-    [[ ${name} == server && ${state} == 1 ]] || {
+    served_certificate=$(fetch_server_certificate "${CONF[ADDRESS]}" "${port}")
+    if [[ ${served_certificate} == "$(openssl x509 -in "${CONF[PKI_DIR]}/etcd/${name}.crt" 2> /dev/null)" ]]; then
+      continue
+    fi
+    if [[ -n ${served_certificate} ]]; then
+      printf 'port %s shows another certificate' "${port}"
+      return 1
+    fi
+    # The client port may not respond while the member waits for a leader, which probe_local_member reports as status 1.
+    probe_local_member || health_status=$?
+    if [[ ${name} != server || ${health_status} != 1 ]]; then
       printf 'nothing answers on port %s' "${port}"
-      return 0
-    }
+      return 2
+    fi
   done
-  fetch_peer_member_list "${CONF[ADDRESS]}" && return 1
-  printf 'port %s does not accept the new client certificate' "${CONF[PEER_PORT]}"
+  if ! fetch_peer_member_list "${CONF[ADDRESS]}"; then
+    printf 'port %s does not accept the new client certificate' "${CONF[PEER_PORT]}"
+    return 1
+  fi
 }

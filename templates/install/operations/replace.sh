@@ -1,114 +1,174 @@
 # shellcheck shell=bash
-# replace: a new member takes the place of a lost one, which must never start without its log. With its data, and another address, it stays the same.
+# The replace operation. A member that has lost its WAL must never start again, so a new member takes its place.
+# A member that still has its data and only changes its address keeps its ID (the `move` task).
 
-# Prints the peer URL that etcd lists for this member. Its name decides, because an earlier `replace` may never have run.
+# Prints the peer URL that this host's member had before this change.
+# Prefers the entry with this host's name in the loaded member list to the address in bundle.conf, because an earlier
+# `replace` may have been built but never run.
 get_previous_peer_url() {
-  local id
-  for id in "${MEMBER_IDS[@]}"; do
-    [[ ${MEMBER_NAME_BY_ID[${id}]-} == "${CONF[HOST]}" && ${PEER_URL_BY_ID[${id}]} != @("${LOCAL_PEER_URL}"|nowhere) ]] || continue
-    printf '%s' "${PEER_URL_BY_ID[${id}]}"
-    return 0
+  local member_id url
+  for member_id in "${MEMBER_IDS[@]}"; do
+    url=${PEER_URL_BY_ID[${member_id}]}
+    if [[ ${MEMBER_NAME_BY_ID[${member_id}]-} == "${CONF[HOST]}" && ${url} != @("${LOCAL_PEER_URL}"|nowhere) ]]; then
+      printf '%s' "${url}"
+      return 0
+    fi
   done
   peer_url "$(member_address "${CONF[HOST]}" "${CONF[MEMBERS_BEFORE]}")"
 }
 
-# VARIABLE: Sets it to the id that etcd lists for this host, unless that is a new member already.
+# Finds the member that this change replaces in the loaded member list.
+# Arguments: the variable that receives the member's ID.
+# Returns: 1 if the member is no longer listed. An entry that an interrupted run of this bundle added does not count.
 find_lost_member() {
-  local gone
-  find_member_id "$(get_previous_peer_url)" "$1" || find_member_id "${LOCAL_PEER_URL}" "$1" || return 1
-  # an interrupted run of this bundle may have come that far
-  ! has_journal_entry "${HOST_STATE_DIR}/transaction" joins && { ! gone=$(read_journal_entry "${HOST_STATE_DIR}/transaction" gone) || [[ ${gone} == "${!1}" ]]; }
+  local id_var=$1 listed_id removed_id transaction_dir=${HOST_STATE_DIR}/transaction
+  if ! find_member_id "$(get_previous_peer_url)" listed_id && ! find_member_id "${LOCAL_PEER_URL}" listed_id; then
+    return 1
+  fi
+  if has_journal_entry "${transaction_dir}" joins; then
+    return 1
+  fi
+  if removed_id=$(read_journal_entry "${transaction_dir}" gone) && [[ ${removed_id} != "${listed_id}" ]]; then
+    return 1
+  fi
+  printf -v "${id_var}" '%s' "${listed_id}"
 }
 
-# Decides what `replace` is where data is here. It is called again when sealed keys are open.
+# Changes the task from `replace` to `configure` or `move` if this host has data that should be kept.
+# Detecting a move needs the bundle's keys, so this is called again after sealed keys are unlocked.
+# Globals: may set TASK.
 select_replace_task() {
   local KEY_SOURCE=bundle
-  [[ ${TASK} == replace ]] && is_live_system && has_wal || return 0
-  if was_replaced; then
-    # what is missing is put back
+  if [[ ${TASK} != replace ]] || ! is_live_system || ! has_wal; then
+    return 0
+  fi
+  if is_replacement_complete; then
+    # Running the bundle again only reinstalls missing files.
     TASK=configure
-  elif has_bundle_keys && read_member_list_from_any "${OTHER_MEMBERS[@]}" && has_moved; then
+  elif has_bundle_keys && read_member_list_from_any _ "${OTHER_MEMBERS[@]}" && has_member_moved; then
     TASK=move
   fi
 }
 
-# Has this bundle finished here, and is its member's data still here?
-was_replaced() {
-  local newest
-  newest=$(list_generations)
-  [[ $(read_journal_entry "${newest%%$'\n'*}" begin || true) == *" ${CONF[CHANGE]}" ]] && ! has_journal_entry "${HOST_STATE_DIR}/transaction" joins \
-    && [[ -z $(describe_data_loss || true) ]]
+# Succeeds if this change is the last one that completed on this host and the new member's data is still intact.
+is_replacement_complete() {
+  local generations newest_generation
+  generations=$(list_generations)
+  newest_generation=${generations%%$'\n'*}
+  [[ $(read_journal_entry "${newest_generation}" begin || true) == *" ${CONF[CHANGE]}" ]] || return 1
+  if has_journal_entry "${HOST_STATE_DIR}/transaction" joins; then
+    return 1
+  fi
+  [[ -z $(describe_data_loss || true) ]]
 }
 
-# Does etcd list the member whose data is here at its old address?
-has_moved() {
-  local id
-  [[ $(get_previous_peer_url) != "${LOCAL_PEER_URL}" ]] && read_local_wal_identity && find_lost_member id \
-    && [[ ${WAL_MEMBER_ID} == "${id}" ]] && ! has_journal_entry "${HOST_STATE_DIR}/transaction" gone
+# Succeeds if the data on this host belongs to the member that etcd lists at the host's previous address.
+has_member_moved() {
+  local member_id
+  [[ $(get_previous_peer_url) != "${LOCAL_PEER_URL}" ]] || return 1
+  read_local_wal_identity || return 1
+  find_lost_member member_id || return 1
+  [[ ${WAL_MEMBER_ID} == "${member_id}" ]] || return 1
+  ! has_journal_entry "${HOST_STATE_DIR}/transaction" gone
 }
 
-# Is the member lost, and do all others serve?
+# Checks that all other members are healthy, and that the member to replace or move is not running anywhere else.
 check_replaceable() {
-  local id='' address KEY_SOURCE=bundle
+  local previous_address is_responding=no hint KEY_SOURCE=bundle
   if ! can_add_member; then
     fail_check "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
     return 0
   fi
-  address=$(address_of_url "$(get_previous_peer_url)")
-  probe_members "it=${address}"
+  previous_address=$(address_of_url "$(get_previous_peer_url)")
+  if is_member_responding "${previous_address}"; then
+    is_responding=yes
+  fi
   if [[ ${TASK} == move ]]; then
-    # a disk can be copied, and two members with one identity lose what the cluster has acknowledged
-    [[ ${MEMBER_STATE[it]} == silent ]] || { [[ -n $(list_etcd_pids) ]] && has_address "${address}"; } \
-      || fail_check "${CONF[HOST]} answers at its former address (${address}), so what is here is a copy of its data" \
-        "If this machine is to take its place, stop it there (systemctl stop kubelet; pkill -x etcd), and move ${CONF[DATA_DIR]}/member away here."
+    # The disk may be a copy. Two members with the same ID can lose writes that the cluster has acknowledged.
+    if [[ ${is_responding} == yes ]] && ! is_local_etcd_at "${previous_address}"; then
+      hint="If this machine is to take its place, stop it there (systemctl stop kubelet; pkill -x etcd), and move ${CONF[DATA_DIR]}/member away here."
+      fail_check "${CONF[HOST]} answers at its former address (${previous_address}), so what is here is a copy of its data" "${hint}"
+    fi
     pass_check_by_default replaceable "the data of ${CONF[HOST]} is here: it keeps its identity, under another address"
-  elif ! find_lost_member id; then
+  elif ! find_lost_member _; then
     record_verdict replaceable ok "the lost member is out of the list already"
-  elif [[ ${MEMBER_STATE[it]} != silent ]]; then
-    fail_check "${CONF[HOST]} (${address}) answers, so it is not lost" \
+  elif [[ ${is_responding} == yes ]]; then
+    fail_check "${CONF[HOST]} (${previous_address}) answers, so it is not lost" \
       "If its data is wrong, stop it first, on its host: systemctl stop kubelet; pkill -x etcd"
   fi
   pass_check_by_default replaceable "${CONF[HOST]} does not answer, and all others serve"
 }
 
-# After an interrupted run, the data may be the new member's.
-retire_replaced_member_data() {
-  ! has_journal_entry "${JOURNAL_DIR}" gone && ! has_journal_entry "${JOURNAL_DIR}" joins || return 0
-  move_data_aside
-  ! is_live_system || record_running_etcd
+# Succeeds if etcd is running on this host and the host has the given address.
+# Arguments: the address.
+is_local_etcd_at() {
+  local address=$1
+  [[ -n $(list_etcd_pids) ]] && has_address "${address}"
 }
 
-# Makes room for the data of another member. Nothing may start etcd meanwhile.
+# Stops the member that is being replaced and moves its remaining data aside.
+# Does nothing if an interrupted run has already changed the membership, because the data may be the new member's.
+retire_replaced_member_data() {
+  if has_journal_entry "${JOURNAL_DIR}" gone || has_journal_entry "${JOURNAL_DIR}" joins; then
+    return 0
+  fi
+  move_data_aside
+  if is_live_system; then
+    record_running_etcd
+  fi
+}
+
+# Stops etcd, moves its data and WAL aside and removes the member record, to make room for a different member's data.
 move_data_aside() {
-  local path
-  [[ ! -e ${ROOT}${POD_MANIFEST} ]] || remove_files "${POD_MANIFEST}"
-  stop_etcd || fail "etcd does not end" "Stop it by hand, then run this again."
-  for path in "${CONF[DATA_DIR]}/member" ${CONF[WAL_DIR]:+"${CONF[WAL_DIR]}"}; do
-    move_directory_aside "${path}" noted
+  local directory
+  # Without the manifest, kubelet cannot start etcd while the data is being moved.
+  if [[ -e ${ROOT}${POD_MANIFEST} ]]; then
+    remove_files "${POD_MANIFEST}"
+  fi
+  stop_etcd_or_fail
+  for directory in "${CONF[DATA_DIR]}/member" ${CONF[WAL_DIR]:+"${CONF[WAL_DIR]}"}; do
+    move_directory_aside "${directory}" noted
   done
-  [[ ! -e ${HOST_STATE_DIR}/member ]] || back_up_files "${CONF[STATE_DIR]}/member"
+  if [[ -e ${HOST_STATE_DIR}/member ]]; then
+    back_up_files "${CONF[STATE_DIR]}/member"
+  fi
   remove_member_record
 }
 
-# All others are asked again, right before.
+# Removes the member that is being replaced from the cluster, if it is still listed.
+# Checks the other members again first, and exits with EXIT_FAILED if they are unhealthy or the removal fails.
 remove_lost_member() {
-  local id
-  can_add_member || fail "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
-  find_lost_member id || return 0
-  [[ ${JOURNALED_ITEMS[${id}]-} == gone ]] || journal_append gone "${id}"
-  remove_member "${HEALTHY_VOTER_ADDRESS}" "${id}" \
-    || fail "etcd does not take the lost member out of its list: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
+  local member_id voter_address
+  can_add_member voter_address || fail "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
+  find_lost_member member_id || return 0
+  if [[ ${JOURNALED_ITEMS[${member_id}]-} != gone ]]; then
+    journal_append gone "${member_id}"
+  fi
+  if ! remove_member "${voter_address}" "${member_id}"; then
+    fail "etcd does not take the lost member out of its list: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
+  fi
   log_info "  the lost member of ${CONF[HOST]} is out of the member list"
 }
 
+# Changes this member's peer URL in etcd's member list to the new address. Exits with EXIT_FAILED if that fails.
 update_member_peer_url() {
-  local id code=0
-  can_add_member || fail "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
-  ! find_member_id "${LOCAL_PEER_URL}" id || return 0
-  find_member_id "$(get_previous_peer_url)" id || fail "etcd lists ${CONF[HOST]} under no address that this bundle knows"
-  has_journal_entry "${JOURNAL_DIR}" moved || journal_append moved "${id} $(get_previous_peer_url)"
-  request_member_change "${HEALTHY_VOTER_ADDRESS}" update "{\"ID\":\"${id}\",\"peerURLs\":[\"${LOCAL_PEER_URL}\"]}" || code=$?
-  ((code == 0)) || { fetch_member_list "${HEALTHY_VOTER_ADDRESS}" && find_member_id "${LOCAL_PEER_URL}" id; } \
-    || fail "etcd does not take the new address of ${CONF[HOST]}: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
+  local member_id voter_address request
+  can_add_member voter_address || fail "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
+  if find_member_id "${LOCAL_PEER_URL}" member_id; then
+    return 0
+  fi
+  if ! find_member_id "$(get_previous_peer_url)" member_id; then
+    fail "etcd lists ${CONF[HOST]} under no address that this bundle knows"
+  fi
+  if ! has_journal_entry "${JOURNAL_DIR}" moved; then
+    journal_append moved "${member_id} $(get_previous_peer_url)"
+  fi
+  request="{\"ID\":\"${member_id}\",\"peerURLs\":[\"${LOCAL_PEER_URL}\"]}"
+  if ! request_member_change "${voter_address}" update "${request}"; then
+    # The update may have been applied even though the request failed.
+    if ! fetch_member_list "${voter_address}" || ! find_member_id "${LOCAL_PEER_URL}" member_id; then
+      fail "etcd does not take the new address of ${CONF[HOST]}: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
+    fi
+  fi
   log_info "  etcd knows ${CONF[HOST]} at ${LOCAL_PEER_URL}"
 }

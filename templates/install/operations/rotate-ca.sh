@@ -1,73 +1,120 @@
 # shellcheck shell=bash
-# rotate-ca: in round 1 hosts get certificates of the new CA; in round 2 they trust that alone, and etcd restarts. Or both at once.
+# The rotate-ca operation. In round 1, each host gets certificates from the new CA. In round 2, each host trusts only
+# the new CA and restarts etcd. An emergency rotation does both in one round.
 
-PLANES_READY=no # --control-planes-ready
-DOWNTIME=no     # --accept-downtime
+PLANES_READY=no # Whether --control-planes-ready was given.
+DOWNTIME=no     # Whether --accept-downtime was given.
 
-CERT_CHAIN_ERROR='' # why a member does not show a certificate of this CA
-
-# FILE ADDRESS: Does the member show certificates of this CA on both ports?
+# Succeeds if a member presents certificates from a given CA on both its client port and its peer port.
+# Arguments: the CA file; the member's address; optionally, the variable that receives a description of the problem.
+# Returns: 1 if a certificate is from a different CA, 2 if a port presents no certificate.
 has_certificates_from_ca() {
-  local port code=0
+  local ca_file=$1 address=$2 problem_var=${3:-_} port trust_status=0
   for port in "${CONF[CLIENT_PORT]}" "${CONF[PEER_PORT]}"; do
-    has_trusted_certificate "$2" "${port}" -CAfile "$1" || code=$?
-    CERT_CHAIN_ERROR="shows one of another CA on port ${port}"
-    ((code != 2)) || CERT_CHAIN_ERROR="shows none on port ${port}"
-    ((code == 0)) || return 1
+    has_trusted_certificate "${address}" "${port}" -CAfile "${ca_file}" || trust_status=$?
+    if ((trust_status == 2)); then
+      printf -v "${problem_var}" 'shows none on port %s' "${port}"
+      return 2
+    elif ((trust_status != 0)); then
+      printf -v "${problem_var}" 'shows one of another CA on port %s' "${port}"
+      return 1
+    fi
   done
 }
 
+# Checks that all members present certificates from the new CA, so that this host can stop trusting the previous CA.
 check_chains() {
-  local member ca missing=''
-  get_payload_path "${CA_FILE}" ca
+  local member new_ca chain_status problem unready_members=''
+  get_payload_path "${CA_FILE}" new_ca
   for member in "${MEMBERS[@]}"; do
-    has_certificates_from_ca "${ca}" "${member#*=}" || [[ ${member%%=*} == "${CONF[HOST]}" && ${CERT_CHAIN_ERROR} == 'shows none'* ]] \
-      || missing+=" ${member%%=*} (${member#*=}) ${CERT_CHAIN_ERROR};"
+    chain_status=0
+    has_certificates_from_ca "${new_ca}" "${member#*=}" problem || chain_status=$?
+    # The local member may be down, because this run installs its certificates and restarts it anyway.
+    if ((chain_status == 2)) && [[ ${member%%=*} == "${CONF[HOST]}" ]]; then
+      continue
+    fi
+    if ((chain_status != 0)); then
+      unready_members+=" ${member%%=*} (${member#*=}) ${problem};"
+    fi
   done
-  [[ -z ${missing} ]] || fail_check "not all members show certificates of the new CA yet:${missing%;}" \
-    "Run the bundle of ${CONF[REQUIRED_CHANGE]} on these hosts first; where it has run, ask bundlegen-health there."
+  if [[ -n ${unready_members} ]]; then
+    fail_check "not all members show certificates of the new CA yet:${unready_members%;}" \
+      "Run the bundle of ${CONF[REQUIRED_CHANGE]} on these hosts first; where it has run, ask bundlegen-health there."
+  fi
   pass_check_by_default chains "all members show certificates of the new CA on both ports"
 }
 
+# Checks that the operator has confirmed, with --control-planes-ready, that the control planes have new certificates.
 check_control_planes() {
-  [[ ${PLANES_READY} == yes ]] \
-    || fail_check "this member will refuse clients of the old CA, and nobody has confirmed that control planes have their new pair" \
+  if [[ ${PLANES_READY} != yes ]]; then
+    fail_check "this member will refuse clients of the old CA, and nobody has confirmed that control planes have their new pair" \
       "Give them what is in control-plane/ of ${CONF[REQUIRED_CHANGE]}, as its CHANGE.md says; then add: -- --control-planes-ready"
+  fi
   pass_check_by_default control-planes "confirmed: control planes have their pair of the new CA"
 }
 
+# Checks that the operator has accepted, with --accept-downtime, the downtime of a one-round CA rotation.
 check_downtime() {
-  [[ ${DOWNTIME} == yes ]] \
-    || fail_check "THE CLUSTER DOES NOT SERVE WHILE THIS CHANGE IS CARRIED OUT, and nobody has confirmed that" \
+  if [[ ${DOWNTIME} != yes ]]; then
+    fail_check "THE CLUSTER DOES NOT SERVE WHILE THIS CHANGE IS CARRIED OUT, and nobody has confirmed that" \
       "If its CA's key is known to others, and it cannot wait for two rounds: add -- --accept-downtime"
+  fi
   pass_check_by_default downtime "confirmed: the cluster does not serve for a while"
 }
 
-# FOLDER...: Prints why others would refuse the certificates or the CA that come back if these are undone; fails if they would not.
+# Prints why a rollback is unsafe if this member and the others would no longer trust each other afterward.
+# Arguments: the journal directories of the changes to roll back.
+# Returns: 0 if it printed a reason, 1 if there is none.
 explain_rollback_trust_failure() {
-  local member refusing='' pair=${CONF[PKI_DIR]}/etcd/healthcheck-client
-  local old_ca old
+  local previous_ca
   is_live_system || return 1
   load_rollback_state "$@"
-  old_ca=${ORIGINAL_FILES[${CA_FILE}]:-${CA_FILE}} old=${ORIGINAL_FILES[${pair}.crt]-}
-  if ! is_same_ca "${old_ca}" "${CA_FILE}"; then
-    # where the CA was changed at once, all hosts go back at once
-    [[ ${old_ca} != absent && ${CONF[CA_ROUND]} != now ]] || return 1
-    for member in "${OTHER_MEMBERS[@]}"; do
-      has_certificates_from_ca "${old_ca}" "${member#*=}" || [[ ${CERT_CHAIN_ERROR} == 'shows none'* ]] || refusing+=" ${member%%=*}"
-    done
-    if [[ -n ${refusing} ]]; then
-      printf 'the CA from before would come back, and it does not vouch for the certificates of these members:%s' "${refusing}"
+  previous_ca=${ORIGINAL_FILES[${CA_FILE}]:-${CA_FILE}}
+  if ! is_same_ca "${previous_ca}" "${CA_FILE}"; then
+    # After a one-round CA rotation, all hosts are rolled back together, so a temporary mismatch is expected.
+    if [[ ${previous_ca} == absent || ${CONF[CA_ROUND]} == now ]]; then
+      return 1
+    fi
+    if explain_untrusted_members "${previous_ca}"; then
       return 0
     fi
   fi
-  [[ -f ${old} && -f ${ORIGINAL_FILES[${pair}.key]:-${pair}.key} ]] || return 1
-  # all members refuse a pair that has merely expired, whoever goes back first
-  if ! openssl x509 -noout -checkend 0 -in "${old}" > /dev/null 2>&1 && openssl verify -no_check_time -CAfile "${CA_FILE}" "${old}" > /dev/null 2>&1; then
+  explain_rejected_previous_certificate
+}
+
+# Prints an error message that names the other members whose certificates the previous CA did not issue.
+# Arguments: the file of the previous CA.
+# Returns: 0 if it printed the message, 1 if there are no such members.
+explain_untrusted_members() {
+  local previous_ca=$1 member chain_status untrusted=''
+  for member in "${OTHER_MEMBERS[@]}"; do
+    chain_status=0
+    has_certificates_from_ca "${previous_ca}" "${member#*=}" || chain_status=$?
+    if ((chain_status == 1)); then
+      untrusted+=" ${member%%=*}"
+    fi
+  done
+  [[ -n ${untrusted} ]] || return 1
+  printf 'the CA from before would come back, and it does not vouch for the certificates of these members:%s' "${untrusted}"
+}
+
+# Prints an error message that names the other members that accept the current client certificate but reject the one
+# that a rollback would restore. Must run after load_rollback_state.
+# Returns: 0 if it printed the message, 1 if there are no such members.
+explain_rejected_previous_certificate() {
+  local member rejecting='' key_pair=${CONF[PKI_DIR]}/etcd/healthcheck-client
+  local certificate=${ORIGINAL_FILES[${key_pair}.crt]-} key=${ORIGINAL_FILES[${key_pair}.key]:-${key_pair}.key}
+  [[ -f ${certificate} && -f ${key} ]] || return 1
+  # All members reject an expired certificate regardless of the order of rollbacks, so expiry alone is not a reason.
+  if ! openssl x509 -noout -checkend 0 -in "${certificate}" > /dev/null 2>&1 \
+    && openssl verify -no_check_time -CAfile "${CA_FILE}" "${certificate}" > /dev/null 2>&1; then
     return 1
   fi
   for member in "${OTHER_MEMBERS[@]}"; do
-    ! etcd_request "${member#*=}" GET /health || KEY_SOURCE=earlier etcd_request "${member#*=}" GET /health || refusing+=" ${member%%=*}"
+    if etcd_request "${member#*=}" GET /health && ! KEY_SOURCE=earlier etcd_request "${member#*=}" GET /health; then
+      rejecting+=" ${member%%=*}"
+    fi
   done
-  [[ -n ${refusing} ]] && printf 'the certificates from before would come back, and these members do not accept them any more:%s' "${refusing}"
+  [[ -n ${rejecting} ]] || return 1
+  printf 'the certificates from before would come back, and these members do not accept them any more:%s' "${rejecting}"
 }

@@ -1,17 +1,34 @@
 # shellcheck shell=bash
-# What a run checks and does on this host, in order. With `add`, for example, one host becomes a member, and others renew certificates.
+# Tasks, with the preflight checks and install steps of each.
+#
+# A task is this host's part in an operation. In `add`, for example, the new host runs `join` and the others run
+# `renew`. These tasks exist:
+#   create     Install a member of a new cluster, or reinstall a member whose data is still on the host.
+#   configure  Change the configuration of a member.
+#   upgrade    Change the etcd version of a member.
+#   trust      Trust only the new CA (round 2 of a CA rotation).
+#   trust_now  Replace the CA and the certificates in one round, with downtime.
+#   join       Add a new member to a running cluster.
+#   replace    Remove a lost member and join in its place.
+#   move       Change the address of a member that still has its data.
+#   restore    Re-create a member from a snapshot.
+#   adopt      Take over a running member that bundlegen did not install.
+#   renew      Install the files that need no restart, such as certificates.
+#   leave      Remove this host's member from the cluster.
 
-TASK=''                # a key of CHECKS and STEPS
-IS_RETURNING_MEMBER=no # does this run bring back what was uninstalled here, with its data?
+TASK=''                # The current task: a key of CHECKS and, except for `leave`, of TASK_STEPS.
+IS_RETURNING_MEMBER=no # Whether this run reinstalls an uninstalled member with its existing data.
 
-readonly BASIC_CHECKS='root tools systemd clock openssl' # every task but leave has them
-readonly MACHINE_CHECKS="${BASIC_CHECKS} architecture hostname kubelet kubeadm kubelet-flags kubelet-files kubelet-host runtime cri
-  cgroup-driver cgroup-version swap"
-readonly PLACE_CHECKS='destinations node leftovers drop-ins unfinished selinux'
-readonly HOST_CHECKS="${MACHINE_CHECKS} ports source images sandbox-image image-file boot disk quota backup trust history data-dir
-  ${PLACE_CHECKS}"
+# Groups of checks that several tasks share. Every task except `leave` runs BASIC_CHECKS.
+readonly BASIC_CHECKS='root tools systemd clock openssl'
+readonly MACHINE_CHECKS="${BASIC_CHECKS} architecture hostname kubelet kubeadm kubelet-flags kubelet-files kubelet-host
+  runtime cri cgroup-driver cgroup-version swap"
+readonly DESTINATION_CHECKS='destinations node leftovers drop-ins unfinished selinux'
+readonly HOST_CHECKS="${MACHINE_CHECKS} ports source images sandbox-image image-file boot disk quota backup trust
+  history data-dir ${DESTINATION_CHECKS}"
 readonly MEMBER_CHECKS="${HOST_CHECKS} member-data peers"
 
+# The preflight checks of each task, in order. The check `a-b` is implemented by the function check_a_b.
 declare -rA CHECKS=(
   [create]="${HOST_CHECKS} ca restorer quorum other-members peers newcomer"
   [configure]="${MEMBER_CHECKS} ca quorum other-members"
@@ -22,95 +39,143 @@ declare -rA CHECKS=(
   [replace]="${HOST_CHECKS} restorer replaceable"
   [move]="${HOST_CHECKS} restorer replaceable"
   [restore]="${HOST_CHECKS} restorer snapshot stopped newcomer quorum"
-  [adopt]="${MACHINE_CHECKS} boot history adoptable ${PLACE_CHECKS}"
-  [renew]="${BASIC_CHECKS} disk quota trust history configuration ca data-dir member-data destinations leftovers unfinished selinux gone"
+  [adopt]="${MACHINE_CHECKS} boot history adoptable ${DESTINATION_CHECKS}"
+  [renew]="${BASIC_CHECKS} disk quota trust history configuration ca data-dir member-data destinations leftovers
+    unfinished selinux gone"
   [leave]='root tools systemd history unfinished leaving'
 )
 
-# The static Pod comes last, because kubelet starts etcd at once. With another CA the quorum is checked twice: an etcd that starts from then on
-# uses the new CA.
+# The Pod manifest is installed after all other files, because kubelet starts etcd as soon as the manifest appears.
 readonly RESTART_STEPS='install_pod_manifest start_kubelet restart_etcd_for_new_ca'
+
+# The install steps of each task, in order. Each step is a function. `trust` also checks the quorum before it installs
+# any file, because from then on any restart of etcd loads the new CA.
 declare -rA TASK_STEPS=(
   [create]="place_files import_images create_data_dir move_data_back reload_units require_safe_restart ${RESTART_STEPS}"
   [configure]="place_files import_images create_data_dir reload_units require_safe_restart ${RESTART_STEPS}"
-  [upgrade]="take_pre_change_snapshot place_files import_images reload_units require_safe_restart record_previous_etcd_version ${RESTART_STEPS}"
-  [trust]="take_pre_change_snapshot require_safe_restart place_files import_images reload_units require_safe_restart ${RESTART_STEPS}"
+  [upgrade]="take_pre_change_snapshot place_files import_images reload_units require_safe_restart
+    record_previous_etcd_version ${RESTART_STEPS}"
+  [trust]="take_pre_change_snapshot require_safe_restart place_files import_images reload_units require_safe_restart
+    ${RESTART_STEPS}"
   [trust_now]="place_files import_images reload_units ${RESTART_STEPS}"
-  [join]='place_files import_images create_data_dir reload_units join_cluster install_pod_manifest start_kubelet promote_to_voter'
-  [replace]='place_files import_images retire_replaced_member_data create_data_dir reload_units remove_lost_member join_cluster install_pod_manifest start_kubelet
+  [join]='place_files import_images create_data_dir reload_units join_cluster install_pod_manifest start_kubelet
     promote_to_voter'
+  [replace]='place_files import_images retire_replaced_member_data create_data_dir reload_units remove_lost_member
+    join_cluster install_pod_manifest start_kubelet promote_to_voter'
   [move]="place_files import_images reload_units update_member_peer_url ${RESTART_STEPS}"
-  [restore]="require_old_cluster_stopped place_files import_images restore_data reload_units require_safe_restart ${RESTART_STEPS}"
+  [restore]="require_old_cluster_stopped place_files import_images restore_data reload_units require_safe_restart
+    ${RESTART_STEPS}"
   [adopt]='place_files reload_units adopt_pod_manifest start_kubelet'
   [renew]='place_files reload_bundlegen_units remove_unreachable_members'
 )
 
-readonly OFFLINE_ROOT_STEPS=' place_files create_data_dir move_data_back retire_replaced_member_data install_pod_manifest ' # those that are done with --root as well
+# Steps that need only a directory tree, not a running system. With --root, only these run.
+readonly OFFLINE_ROOT_STEPS=" place_files create_data_dir move_data_back retire_replaced_member_data \
+  install_pod_manifest "
 
-# Sets TASK by the bundle.
+# Determines this host's task from bundle.conf alone. Exits with EXIT_DAMAGED if the operation is unknown.
+# Globals: sets TASK.
 derive_task_from_bundle() {
-  TASK=${CONF[OPERATION]}
-  case ${CONF[OPERATION]}${CONF[CA_ROUND]} in
-    create | configure | upgrade | adopt | renew | restore) ;;
-    add) if is_joining_host; then TASK='join'; else TASK=renew; fi ;;
-    replace) [[ ${CONF[INITIAL_STATE]} == existing && ${CONF[REPLACED]} == "${CONF[HOST]}" ]] || TASK=renew ;;
-    rotate-ca1) TASK=renew ;;
-    rotate-ca2) TASK=trust ;;
-    rotate-canow) TASK=trust_now ;;
-    remove) if [[ " ${CONF[REMOVES]} " == *" ${CONF[HOST]} "* ]]; then TASK=leave; else TASK=renew; fi ;;
+  # CA_ROUND is empty for every operation except rotate-ca.
+  case ${CONF[OPERATION]}:${CONF[CA_ROUND]} in
+    create: | configure: | upgrade: | adopt: | renew: | restore:) TASK=${CONF[OPERATION]} ;;
+    add:)
+      TASK=renew
+      if is_joining_host; then
+        TASK='join'
+      fi
+      ;;
+    replace:)
+      TASK=renew
+      if [[ ${CONF[INITIAL_STATE]} == existing && ${CONF[REPLACED]} == "${CONF[HOST]}" ]]; then
+        TASK=replace
+      fi
+      ;;
+    remove:)
+      TASK=renew
+      if [[ " ${CONF[REMOVES]} " == *" ${CONF[HOST]} "* ]]; then
+        TASK=leave
+      fi
+      ;;
+    rotate-ca:1) TASK=renew ;;
+    rotate-ca:2) TASK=trust ;;
+    rotate-ca:now) TASK=trust_now ;;
     *) die_damaged_bundle "this installer knows no operation \"${CONF[OPERATION]}\"" ;;
   esac
 }
 
-# Sets TASK and RETURNS, by the bundle and by what is on this host.
+# Determines this host's task from bundle.conf and from the current state of the host.
+# Globals: sets TASK and IS_RETURNING_MEMBER.
 select_task() {
   derive_task_from_bundle
   IS_RETURNING_MEMBER=no
   if can_reinstate_member; then
-    IS_RETURNING_MEMBER=yes TASK=create
+    IS_RETURNING_MEMBER=yes
+    TASK=create
   fi
   select_replace_task
 }
 
-# PATH: Does this run place this file? Where etcd runs on, only what needs no restart.
+# Succeeds if the current task installs a given file of the bundle.
+# `renew` and `adopt` leave etcd running, so they skip the files that would need a restart.
+# Arguments: the file's destination path.
 is_installed_by_task() {
+  local path=$1
   [[ ${TASK} == @(renew|adopt) ]] || return 0
-  lookup_restart_effect "$1"
+  lookup_restart_effect "${path}"
   if [[ ${TASK} == renew ]]; then
     [[ ${RESTART_EFFECT} == none ]]
-  elif [[ $1 == "${CONF[PKI_DIR]}"/etcd/ca.* ]]; then
-    # the same CA, written as later changes expect it
+  elif [[ ${path} == "${CONF[PKI_DIR]}"/etcd/ca.* ]]; then
+    # The CA stays the same, but it is rewritten in the exact format that later changes expect.
     is_live_system
   else
-    [[ ${RESTART_EFFECT} != @(etcd|pod) || $1 == "${CONF[KUBEADM_CONFIG]}" ]]
+    [[ ${RESTART_EFFECT} != @(etcd|pod) || ${path} == "${CONF[KUBEADM_CONFIG]}" ]]
   fi
 }
 
+# Succeeds if this bundle is completely installed, so that running it would change nothing.
+# Globals: sets DESIRED_FILES and MISSING_FILES.
 is_already_installed() {
   collect_desired_files
-  # first, because `plan` shows what is missing after an interruption as well
-  ! has_missing_files && ! has_interrupted_transaction && [[ -d ${HOST_STATE_DIR}/generations ]] || return 1
-  if [[ ${TASK} == renew ]]; then
-    if is_live_system && has_members_to_remove; then return 1; fi
-  elif is_live_system; then
-    if [[ ${TASK} == adopt ]]; then is_managed_manifest; else manifest_is_current; fi || return 1
-    is_kubelet_enabled_at_boot && [[ $(kubelet_state active) == active ]] && is_kubelet_using_bundle_config && { [[ ${TASK} != restore ]] || has_restored_data; }
+  # has_missing_files must come first, because `plan` prints MISSING_FILES after an interrupted run too.
+  if has_missing_files || has_interrupted_transaction || [[ ! -d ${HOST_STATE_DIR}/generations ]]; then
+    return 1
   fi
-}
-
-# ADDRESS: Can the member there make up a quorum with this one?
-can_form_quorum_with() {
+  is_live_system || return 0
+  case ${TASK} in
+    renew)
+      if has_members_to_remove; then
+        return 1
+      fi
+      return 0
+      ;;
+    adopt) is_managed_manifest || return 1 ;;
+    *) manifest_is_current || return 1 ;;
+  esac
+  is_kubelet_enabled_at_boot || return 1
+  [[ $(kubelet_state active) == active ]] || return 1
+  is_kubelet_using_bundle_config || return 1
   if [[ ${TASK} == restore ]]; then
-    # the restored cluster or, after an undo, that of before
-    read_local_wal_identity && [[ $(get_cluster_id_at "$1") == "$(printf '%x' "${WAL_CLUSTER_ID}")" ]]
-  elif [[ ${TASK} == @(renew|adopt) || ${CONF[CA_ROUND]} == now ]]; then
-    has_trusted_certificate "$1" "${CONF[PEER_PORT]}"
-  else
-    is_peer_port_open "$1"
+    has_restored_data
   fi
 }
 
-# The same in words.
+# Succeeds if the member at an address is running and can form a quorum with the local member.
+# Depending on the task, it must also have the same cluster ID or a certificate that this host trusts.
+# Arguments: the address.
+can_form_quorum_with() {
+  local address=$1
+  if [[ ${TASK} == restore ]]; then
+    # The local WAL belongs to the restored cluster or, after a rollback, to the old cluster.
+    read_local_wal_identity && [[ $(get_cluster_id_at "${address}") == "$(printf '%x' "${WAL_CLUSTER_ID}")" ]]
+  elif [[ ${TASK} == @(renew|adopt) || ${CONF[CA_ROUND]} == now ]]; then
+    has_trusted_certificate "${address}" "${CONF[PEER_PORT]}"
+  else
+    is_peer_port_open "${address}"
+  fi
+}
+
+# Prints the condition that can_form_quorum_with tests, as the middle of the sentence "1 of 3 members ... when 2 do."
 describe_available_voters() {
   if [[ ${TASK} == restore ]] && has_restored_data; then
     printf 'are restored so far; etcd serves'
@@ -121,21 +186,35 @@ describe_available_voters() {
   fi
 }
 
-# MINIMUM: See has_reached_health_level.
+# Waits after the install steps until etcd is as healthy as the task requires. Exits with EXIT_FAILED on timeout.
+# Arguments: the minimum health level, `waiting` or `member` (see has_reached_health_level). Some tasks override it.
 wait_for_task_health() {
-  local version minimum=$1
+  local minimum_level=$1 version
   is_live_system || return 0
-  [[ ${TASK} != @(renew|adopt) ]] || wait_for_new_certificates
-  [[ ${TASK} != @(adopt|join|replace|move) ]] || minimum=member
-  [[ ${TASK} != @(restore|trust_now) ]] || minimum=waiting
-  if [[ ${TASK} != renew || ${minimum} != waiting ]]; then
-    log_info "Waiting for etcd (at most ${SECONDS_TO_WAIT} s) ..."
-    wait_for_etcd_health "${minimum}" || fail_unhealthy
-  elif ! wait_for_etcd_health waiting; then
-    # others may have to be renewed first
-    warn "etcd did not serve before this run, and does not now: ${HEALTH_REASON}"
+  if [[ ${TASK} == @(renew|adopt) ]]; then
+    wait_for_new_certificates
   fi
-  [[ ${TASK} != upgrade ]] || ! query_etcd_version "${CONF[ADDRESS]}" version || log_info "  etcd ${version} serves now"
-  # who comes back may have had no vote yet
-  [[ ${IS_RETURNING_MEMBER} == no || ${HEALTH_LEVEL} != @(member|cluster) ]] || promote_to_voter
+  case ${TASK} in
+    adopt | join | replace | move) minimum_level=member ;;
+    restore | trust_now) minimum_level=waiting ;;
+    *) ;;
+  esac
+
+  if [[ ${TASK} == renew && ${minimum_level} == waiting ]]; then
+    # etcd was already unavailable. That is not a failure, because other members may need new certificates first.
+    if ! wait_for_etcd_health waiting; then
+      warn "etcd did not serve before this run, and does not now: ${HEALTH_REASON}"
+    fi
+  else
+    log_info "Waiting for etcd (at most ${SECONDS_TO_WAIT} s) ..."
+    wait_for_etcd_health "${minimum_level}" || fail_unhealthy
+  fi
+
+  if [[ ${TASK} == upgrade ]] && query_etcd_version "${CONF[ADDRESS]}" version; then
+    log_info "  etcd ${version} serves now"
+  fi
+  # A reinstalled member may have been uninstalled while it was still a learner.
+  if [[ ${IS_RETURNING_MEMBER} == yes && ${HEALTH_LEVEL} == @(member|cluster) ]]; then
+    promote_to_voter
+  fi
 }

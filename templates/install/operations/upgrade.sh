@@ -1,67 +1,112 @@
 # shellcheck shell=bash
-# upgrade: another version of etcd. It can be undone until the cluster itself has reached the new version.
+# The upgrade operation. A host can roll back an etcd upgrade only until the cluster version has been raised.
 
-# etcd 3.6 does not start if its log holds requests of the old API that 3.4 wrote, and 3.7 not with any, such as those of 3.5
-# (etcd server/etcdserver/apply_v2.go, server/etcdserver/server.go).
+# Checks that the WAL contains no v2 API requests that would prevent the new etcd version from starting.
+# etcd 3.6 cannot replay the v2 requests that 3.4 wrote. etcd 3.7 cannot replay any, including those that 3.5 wrote
+# (etcd server/etcdserver/apply_v2.go, server/etcdserver/server.go). Must run after check_versions.
 check_v2_requests() {
-  local file asked kept=0 wanted requests=$'\x12\x04QGET'
-  is_starting_upgrade && [[ -n ${ETCD_CLUSTER_VERSION} ]] || return 0
-  wanted=$(get_image_version "${CONF[ETCD_IMAGE]}") && wanted=$(get_etcd_minor "${wanted}") \
-    && ((wanted >= 6 && $(get_etcd_minor "${ETCD_CLUSTER_VERSION}") < wanted)) || return 0
-  ((wanted == 6)) || requests=$'\x12(\x03PUT|\x04(QGET|POST|SYNC)|\x06DELETE)'
-  for file in "${CONF[DATA_DIR]}"/member/snap/*.snap; do
-    [[ ! ${file##*/} =~ ^[0-9a-f]{16}-([0-9a-f]{16})\.snap$ ]] || ((16#${BASH_REMATCH[1]} <= kept)) || kept=$((16#${BASH_REMATCH[1]}))
+  local target_version target_minor writer_minor request_pattern snap_file request_index snapshot_index=0
+  if ! is_starting_upgrade || [[ -z ${ETCD_CLUSTER_VERSION} ]] || ! target_version=$(get_image_version "${CONF[ETCD_IMAGE]}"); then
+    return 0
+  fi
+  target_minor=$(get_etcd_minor "${target_version}")
+  if ((target_minor < 6 || $(get_etcd_minor "${ETCD_CLUSTER_VERSION}") >= target_minor)); then
+    return 0
+  fi
+
+  # The patterns match the protobuf encoding of the request's method field.
+  if ((target_minor == 6)); then
+    writer_minor=4
+    request_pattern=$'\x12\x04QGET'
+  else
+    writer_minor=5
+    request_pattern=$'\x12(\x03PUT|\x04(QGET|POST|SYNC)|\x06DELETE)'
+  fi
+  # etcd replays only the entries after its newest Raft snapshot. Snapshot files are named TERM-INDEX.snap.
+  for snap_file in "${CONF[DATA_DIR]}"/member/snap/*.snap; do
+    [[ ${snap_file##*/} =~ ^[0-9a-f]{16}-([0-9a-f]{16})\.snap$ ]] || continue
+    if ((16#${BASH_REMATCH[1]} > snapshot_index)); then
+      snapshot_index=$((16#${BASH_REMATCH[1]}))
+    fi
   done
-  if find_last_v2_request asked "${requests}" && ((asked > kept)); then
-    fail_check "etcd's log still has requests that etcd 3.$((wanted == 6 ? 4 : 5)) wrote, and etcd 3.${wanted} does not start on them" \
+  if find_last_v2_request request_index "${request_pattern}" && ((request_index > snapshot_index)); then
+    fail_check "etcd's log still has requests that etcd 3.${writer_minor} wrote, and etcd 3.${target_minor} does not start on them" \
       "They go after 10000 writes. To have that at once, set etcd.extraArgs snapshot-count to \"10\" in a change of its own."
   fi
-  pass_check_by_default v2-requests "etcd's log has nothing that etcd 3.${wanted} does not start on"
+  pass_check_by_default v2-requests "etcd's log has nothing that etcd 3.${target_minor} does not start on"
 }
 
-# VARIABLE PATTERN: Sets it to the index of the last such entry (raftpb.Entry: type, term, index, data).
+# Finds the Raft index of the last v2 request in the local WAL that matches a pattern.
+# Arguments: the variable that receives the index; an extended regular expression for the request's method field.
+# Returns: 1 if there is no such request.
 find_last_v2_request() {
-  local number='( [89a-f][0-9a-f]){0,9} [0-7][0-9a-f]' file place text found=''
+  local index_var=$1 request_pattern=$2 wal_file offset last_index=''
   local -a bytes
-  for file in "${LOCAL_WAL_DIR}"/*.wal; do
-    while IFS=: read -r place _; do
-      parse_number place "${place}" || true
-      ((place >= 48)) || continue
-      read -r -d '' -a bytes < <(od -An -v -tx1 -j "$((place - 48))" -N 48 -- "${file}") || true
-      text=" ${bytes[*]}"
-      [[ ! ${text} =~ \ 08\ 00\ 10${number}\ 18(${number})\ 22( [0-9a-f]{2}){1,2}\ 08${number}$ ]] || found=$(decode_varint "${BASH_REMATCH[2]}")
-    done < <(LC_ALL=C grep -aboE "$2" "${file}" 2> /dev/null | tail -n 9)
+  # User data can match too, so the preceding bytes must be the start of a raftpb.Entry: type, term, index and data.
+  local varint='( [89a-f][0-9a-f]){0,9} [0-7][0-9a-f]'
+  local entry_header=" 08 00 10${varint} 18(${varint}) 22( [0-9a-f]{2}){1,2} 08${varint}\$"
+  for wal_file in "${LOCAL_WAL_DIR}"/*.wal; do
+    while IFS=: read -r offset _; do
+      parse_number offset "${offset}" || true
+      ((offset >= 48)) || continue
+      read -r -d '' -a bytes < <(od -An -v -tx1 -j "$((offset - 48))" -N 48 -- "${wal_file}") || true
+      if [[ " ${bytes[*]}" =~ ${entry_header} ]]; then
+        last_index=$(decode_varint "${BASH_REMATCH[2]}")
+      fi
+    done < <(LC_ALL=C grep -aboE "${request_pattern}" "${wal_file}" 2> /dev/null | tail -n 9)
   done
-  [[ -n ${found} ]] && printf -v "$1" '%s' "${found}"
+  [[ -n ${last_index} ]] || return 1
+  printf -v "${index_var}" '%s' "${last_index}"
 }
 
+# Records in the journal which etcd version this member ran before the upgrade, if check_versions determined it.
 record_previous_etcd_version() {
-  [[ -z ${MEMBER_VERSIONS[${CONF[HOST]}]-} ]] || has_journal_entry "${JOURNAL_DIR}" version || journal_append version "${MEMBER_VERSIONS[${CONF[HOST]}]}"
+  local version=${MEMBER_VERSIONS[${CONF[HOST]}]-}
+  if [[ -n ${version} ]] && ! has_journal_entry "${JOURNAL_DIR}" version; then
+    journal_append version "${version}"
+  fi
 }
 
-# FOLDER...: Prints why the etcd that comes back if these are undone could not start; fails if it could.
+# Prints why a rollback is unsafe if it would bring back an etcd version that is older than the cluster version.
+# Arguments: the journal directories of the changes to roll back.
+# Returns: 0 if it printed a conflict, 1 if there is none.
 explain_rollback_version_conflict() {
-  local folder before member version
+  local journal_dir previous_version member
   is_live_system || return 1
-  for folder in "$@"; do
-    before=$(read_journal_entry "${folder}" version) || continue
-    [[ ${before} =~ ^${ETCD_VERSION_PATTERN}$ ]] || continue
-    # this member may say it where it takes no certificate, and may be behind the others
-    for member in '' "${MEMBERS[@]}"; do
-      if [[ -z ${member} ]]; then read_cluster_version; else query_etcd_version "${member#*=}" version; fi || continue
-      if (($(get_etcd_minor "${ETCD_CLUSTER_VERSION}") > $(get_etcd_minor "${before}"))); then
-        printf 'the cluster has gone up to etcd %s, and etcd %s, which would come back here, does not start with it' "${ETCD_CLUSTER_VERSION}" "${before}"
+  for journal_dir in "$@"; do
+    previous_version=$(read_journal_entry "${journal_dir}" version) || continue
+    [[ ${previous_version} =~ ^${ETCD_VERSION_PATTERN}$ ]] || continue
+    # The local metrics port works without a certificate. The local member may lag behind, so a member is also queried.
+    if read_cluster_version && explain_version_too_old "${previous_version}"; then
+      return 0
+    fi
+    for member in "${MEMBERS[@]}"; do
+      query_etcd_version "${member#*=}" _ || continue
+      if explain_version_too_old "${previous_version}"; then
         return 0
       fi
-      [[ -z ${member} ]] || break
+      break
     done
   done
   return 1
 }
 
-# Sets ETCD_CLUSTER_VERSION without a certificate (etcd server/etcdserver/api/membership/metrics.go).
+# Prints an error message if an etcd version has a lower minor number than ETCD_CLUSTER_VERSION.
+# Arguments: the version that a rollback would bring back.
+# Returns: 0 if it printed the message, otherwise 1.
+explain_version_too_old() {
+  local previous_version=$1
+  (($(get_etcd_minor "${ETCD_CLUSTER_VERSION}") > $(get_etcd_minor "${previous_version}"))) || return 1
+  printf 'the cluster has gone up to etcd %s, and etcd %s, which would come back here, does not start with it' \
+    "${ETCD_CLUSTER_VERSION}" "${previous_version}"
+}
+
+# Reads the cluster version from the local member's metrics (etcd server/etcdserver/api/membership/metrics.go).
+# Globals: sets ETCD_CLUSTER_VERSION.
+# Returns: 1 if the metric is unavailable.
 read_cluster_version() {
-  local MAX_RESPONSE_BYTES=1048576 line='etcd_cluster_version\{cluster_version="(3\.(0|[1-9][0-9]{0,2}))"\} 1'
-  request_metrics_port /metrics && [[ ${HTTP_BODY} =~ ${line} ]] || return 1
+  local MAX_RESPONSE_BYTES=1048576 pattern='etcd_cluster_version\{cluster_version="(3\.(0|[1-9][0-9]{0,2}))"\} 1'
+  request_metrics_port /metrics || return 1
+  [[ ${HTTP_BODY} =~ ${pattern} ]] || return 1
   ETCD_CLUSTER_VERSION=${BASH_REMATCH[1]}.0
 }
