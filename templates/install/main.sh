@@ -31,7 +31,7 @@ load_member_settings() {
   LOCAL_WAL_DIR=${CONF[WAL_DIR]:-${CONF[DATA_DIR]}/member/wal}
   [[ ${CONF[KIND]} == host ]] || return 0
   if [[ " ${CONF[MEMBERS]} " != *" ${CONF[HOST]}=${CONF[ADDRESS]} "* ]]; then
-    die_damaged_bundle "MEMBERS in bundle.conf does not hold this host"
+    die_damaged_bundle "MEMBERS in bundle.conf does not include this host"
   fi
   derive_task_from_bundle
 }
@@ -87,7 +87,7 @@ do_install() {
 begin_install_transaction() {
   log_info "Installing ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
   if [[ -n ${INCLUDED_SKIPPED_CHANGE} ]]; then
-    log_info "  ${INCLUDED_SKIPPED_CHANGE} did not run here; this run makes up for it."
+    log_info "  Change ${INCLUDED_SKIPPED_CHANGE} was skipped on this host, so this run includes it."
   fi
   begin_transaction roll_back_failed_install
   # An earlier run removed the old member. Record that as done, so that the new member at that address is not removed.
@@ -141,7 +141,7 @@ report_new_install() {
     log_info "$(print_health_summary)"
     log_info "Installed. Ask for its health at any time: ${CONF[HEALTH_COMMAND]}"
   else
-    log_info "Placed under ${ROOT}. Nothing was started."
+    log_info "Installed the files under ${ROOT}. Nothing was started."
   fi
 }
 
@@ -171,8 +171,9 @@ require_healthy_installed_member() {
   ((FAILED_CHECK_COUNT == 0)) || exit "${EXIT_UNHEALTHY}"
   record_running_etcd
   if ! wait_for_etcd_health waiting || detect_outage; then
-    die "${EXIT_UNHEALTHY}" "already installed, nothing changed, but not healthy: ${HEALTH_REASON}" \
-      "${NEXT_STEP_HINT:-For more: ${CONF[HEALTH_COMMAND]}}"
+    die "${EXIT_UNHEALTHY}" \
+      "the bundle is already installed and nothing was changed, but etcd is unhealthy: ${HEALTH_REASON}" \
+      "${NEXT_STEP_HINT:-For details, run: ${CONF[HEALTH_COMMAND]}}"
   fi
 }
 
@@ -187,6 +188,6 @@ do_identify() {
     change "${CONF[CHANGE]}" \
     valid-from "${CONF[NOT_BEFORE]-}" \
     digest "${PAYLOAD_DIGEST}"
-  [[ ${CONF[KIND]} == host ]] || die "${EXIT_WRONG_HOST}" "this bundle is for images, and for no machine"
+  [[ ${CONF[KIND]} == host ]] || die "${EXIT_WRONG_HOST}" "this is a base bundle for golden images, not for a host"
   require_target_host
 }

@@ -20,7 +20,7 @@ load_archive_index() {
   local line archive pattern='^([A-Za-z0-9._@+-]+) (0|[1-9][0-9]{0,14}) ([1-9][0-9]{0,14}) ([0-9a-f]{64})$'
   [[ -f ${PAYLOAD_DIR}/images/PIECES ]] || return 0
   while IFS= read -r line || [[ -n ${line} ]]; do
-    [[ ${line} =~ ${pattern} ]] || die_damaged_bundle "images/PIECES has a line that cannot be understood"
+    [[ ${line} =~ ${pattern} ]] || die_damaged_bundle "images/PIECES contains a malformed line"
     archive=images/${BASH_REMATCH[1]}
     IMAGE_ARCHIVES+=("${archive}")
     ARCHIVE_OFFSET[${archive}]=${BASH_REMATCH[2]}
@@ -85,7 +85,7 @@ locate_image_archives() {
 # Selects the archives that are embedded in the bundle, and exits if they are missing or damaged.
 # Globals: sets ARCHIVE_SOURCE_FILE and ARCHIVE_SOURCE_OFFSET.
 use_embedded_archives() {
-  [[ -z ${IMAGES_OPTION} ]] || die_usage "--images: this bundle brings its images itself"
+  [[ -z ${IMAGES_OPTION} ]] || die_usage "--images cannot be used: this bundle has no separate images file"
   ARCHIVE_SOURCE_FILE=${BUNDLE_FILE}
   ARCHIVE_SOURCE_OFFSET=${BUNDLE_IMAGES_OFFSET}
   # verify_payload has already checked unpacked archives against MANIFEST.
@@ -93,7 +93,7 @@ use_embedded_archives() {
     return 0
   fi
   if ! is_matching_images_file "${ARCHIVE_SOURCE_FILE}" "${ARCHIVE_SOURCE_OFFSET}"; then
-    die_damaged_bundle "its images are missing, or not as images/PIECES says"
+    die_damaged_bundle "its image archives are missing or do not match the checksums in images/PIECES"
   fi
 }
 
@@ -125,19 +125,27 @@ search_for_images_file() {
 # any of its images.
 check_image_file() {
   local archive is_needed=no message
-  [[ -n ${CONF[IMAGES_FILE]} && -z ${ARCHIVE_SOURCE_FILE} ]] || return 0
+  if [[ -z ${CONF[IMAGES_FILE]} ]]; then
+    pass_check_by_default image-file "this bundle needs no separate images file"
+    return 0
+  elif [[ -n ${ARCHIVE_SOURCE_FILE} ]]; then
+    pass_check_by_default image-file "${ARCHIVE_SOURCE_FILE} matches this bundle"
+    return 0
+  fi
   for archive in "${IMAGE_ARCHIVES[@]}"; do
     if ! has_archive_images "${archive}"; then
       is_needed=yes
     fi
   done
   if [[ ${is_needed} == no ]]; then
+    pass_check_by_default image-file "${CONF[IMAGES_FILE]} is not needed, because the runtime already has its images"
     return 0
   fi
-  message="${CONF[IMAGES_FILE]} is missing, which holds the images of this bundle"
-  message+="; looked for: ${ARCHIVE_SEARCH_PATHS[*]}"
+  message="cannot find ${CONF[IMAGES_FILE]}, which contains this bundle's images"
+  message+="; searched: ${ARCHIVE_SEARCH_PATHS[*]}"
   if ((${#MISMATCHED_IMAGES_FILES[@]} > 0)); then
-    message+="; damaged, or of other bundles: ${MISMATCHED_IMAGES_FILES[*]}"
+    message+="; found but damaged or built for another bundle: ${MISMATCHED_IMAGES_FILES[*]}"
   fi
-  fail_check "${message}" "Put that of this change beside the bundle, or name it: --images FILE."
+  fail_check "${message}" \
+    "Copy ${CONF[IMAGES_FILE]} from the change directory next to the bundle, or pass its path with --images FILE."
 }

@@ -21,7 +21,7 @@ load_bundle() {
   load_manifest "${PAYLOAD_DIR}/MANIFEST"
   PAYLOAD_DIGEST=$(sha256 "${PAYLOAD_DIR}/MANIFEST")
   if [[ ${CONF[STATE_DIR]}/ != @(/var/lib|/usr/local/lib)/bundlegen/* ]]; then
-    die_damaged_bundle "STATE_DIR in bundle.conf is no folder of bundlegen's"
+    die_damaged_bundle "STATE_DIR in bundle.conf is outside /var/lib/bundlegen and /usr/local/lib/bundlegen"
   fi
   HOST_STATE_DIR=${ROOT}${CONF[STATE_DIR]}
   POD_MANIFEST=${CONF[STATIC_POD_MANIFEST]}
@@ -35,7 +35,7 @@ load_bundle() {
 die_damaged_bundle() {
   local problem=$1
   die "${EXIT_DAMAGED}" "this bundle is damaged: ${problem}" \
-    "Nothing was changed. Copy the bundle again and compare its SHA-256 with SHA256SUMS." "${@:2}"
+    "Nothing was changed. Copy the bundle again and compare its SHA-256 checksum with SHA256SUMS." "${@:2}"
 }
 
 # Parses bundle.conf and validates each value against its pattern in CONF_SHAPES. Exits if the file is malformed.
@@ -45,22 +45,22 @@ load_conf() {
   local file=$1 line key pattern="^([A-Z][A-Z0-9_]*)='([^']*)'\$"
   [[ -f ${file} && -r ${file} ]] || die_damaged_bundle "bundle.conf is missing"
   while IFS= read -r line || [[ -n ${line} ]]; do
-    [[ ${line} =~ ${pattern} ]] || die_damaged_bundle "bundle.conf has a line that is not KEY='value'"
+    [[ ${line} =~ ${pattern} ]] || die_damaged_bundle "bundle.conf contains a line that is not of the form KEY='value'"
     key=${BASH_REMATCH[1]}
-    [[ -z ${CONF[${key}]+x} ]] || die_damaged_bundle "bundle.conf names ${key} twice"
+    [[ -z ${CONF[${key}]+x} ]] || die_damaged_bundle "bundle.conf contains the key ${key} twice"
     CONF[${key}]=${BASH_REMATCH[2]}
   done < "${file}"
   if [[ ${CONF[FORMAT]-} != 1 ]]; then
-    die_damaged_bundle "its format is \"${CONF[FORMAT]-}\" and this installer knows format 1"
+    die_damaged_bundle "bundle.conf has format \"${CONF[FORMAT]-}\", but this installer supports only format 1"
   fi
   for key in "${!CONF_SHAPES[@]}"; do
-    [[ -n ${CONF[${key}]+x} ]] || die_damaged_bundle "bundle.conf lacks ${key}"
+    [[ -n ${CONF[${key}]+x} ]] || die_damaged_bundle "the key ${key} is missing from bundle.conf"
     # The base bundle leaves host-specific values empty.
     if [[ ${CONF[KIND]-} == base && -z ${CONF[${key}]} ]]; then
       continue
     fi
     if [[ ! ${CONF[${key}]} =~ ^${CONF_SHAPES[${key}]}$ ]]; then
-      die_damaged_bundle "${key} in bundle.conf has a value it cannot have"
+      die_damaged_bundle "${key} in bundle.conf has an invalid value"
     fi
   done
 }
@@ -72,15 +72,15 @@ load_manifest() {
   local file=$1 line path pattern='^(0[0-7]{3}) ([a-z0-9_-]+:[a-z0-9_-]+) ([0-9a-f]{64}) ([A-Za-z0-9._@+/-]+)$'
   [[ -f ${file} && -r ${file} ]] || die_damaged_bundle "MANIFEST is missing"
   while IFS= read -r line || [[ -n ${line} ]]; do
-    [[ ${line} =~ ${pattern} ]] || die_damaged_bundle "MANIFEST has a line that cannot be understood"
+    [[ ${line} =~ ${pattern} ]] || die_damaged_bundle "MANIFEST contains a malformed line"
     path=${BASH_REMATCH[4]}
     ENTRY_MODE+=("${BASH_REMATCH[1]}")
     ENTRY_OWNER+=("${BASH_REMATCH[2]}")
     ENTRY_SHA+=("${BASH_REMATCH[3]}")
     if [[ "/${path#/}/" =~ (//|/\.\.?/) ]]; then
-      die_damaged_bundle "MANIFEST has ${path}, which is no plain path"
+      die_damaged_bundle "MANIFEST contains the path ${path}, which has an empty, \".\" or \"..\" component"
     fi
-    [[ -z ${ENTRY_INDEX[${path}]+x} ]] || die_damaged_bundle "MANIFEST names ${path} twice"
+    [[ -z ${ENTRY_INDEX[${path}]+x} ]] || die_damaged_bundle "MANIFEST lists ${path} twice"
     ENTRY_INDEX[${path}]=${#ENTRY_PATH[@]}
     ENTRY_PATH+=("${path}")
   done < "${file}"
@@ -133,7 +133,7 @@ verify_payload() {
     fi
     get_file_attribute "${file}" sha256 checksum
     if [[ -z ${ENTRY_INDEX[${path}]+x} ]]; then
-      problems+=("${path} is not in MANIFEST")
+      problems+=("${path} is not listed in MANIFEST")
     elif [[ ${checksum} != "${ENTRY_SHA[${ENTRY_INDEX[${path}]}]}" ]]; then
       problems+=("${path} was altered")
     fi
@@ -147,7 +147,7 @@ verify_payload() {
       problems+=("${path} is missing")
     fi
   done
-  ((${#problems[@]} == 0)) || die_damaged_bundle "its files are not as MANIFEST says" "${problems[@]}"
+  ((${#problems[@]} == 0)) || die_damaged_bundle "its files do not match MANIFEST" "${problems[@]}"
 }
 
 # Tests whether a MANIFEST entry may legitimately have no file in the payload directory.
@@ -164,7 +164,7 @@ can_be_absent_from_payload() {
 # Verifies and loads image.sh, which implements the verbs for golden images. Exits if the bundle does not contain it.
 source_image_script() {
   if [[ -z ${ENTRY_INDEX[image.sh]+x} || ! -f ${PAYLOAD_DIR}/image.sh ]]; then
-    die_usage "${VERB} is for bundles that create a member, and for base.run"
+    die_usage "${VERB} requires base.run or a bundle that creates a member"
   fi
   if [[ $(sha256 "${PAYLOAD_DIR}/image.sh") != "${ENTRY_SHA[${ENTRY_INDEX[image.sh]}]}" ]]; then
     die_damaged_bundle "image.sh was altered"

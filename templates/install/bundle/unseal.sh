@@ -62,15 +62,15 @@ read_unlock_code() {
 # Prompts for the unlock code on the terminal and decrypts the keys. Exits after three wrong codes.
 unseal_keys_interactively() {
   local code attempt
-  { : < /dev/tty; } 2> /dev/null || die_missing_unlock_code "there is no terminal to ask for it"
+  { : < /dev/tty; } 2> /dev/null || die_missing_unlock_code "there is no terminal to prompt on"
   for attempt in 1 2 3; do
-    printf 'Unlock code of %s: ' "${CONF[HOST]}" > /dev/tty
-    IFS= read -r code < /dev/tty || die_missing_unlock_code "none was given"
+    printf 'Unlock code for %s: ' "${CONF[HOST]}" > /dev/tty
+    IFS= read -r code < /dev/tty || die_missing_unlock_code "no code was entered"
     if decrypt_sealed_keys "${code}"; then
       return 0
     fi
     if ((attempt < 3)); then
-      warn "that is not the unlock code of ${CONF[HOST]}: ${UNLOCK_ERROR}; once more"
+      warn "wrong unlock code for ${CONF[HOST]}: ${UNLOCK_ERROR}" "Try again."
     fi
   done
   die_wrong_unlock_code
@@ -80,14 +80,15 @@ unseal_keys_interactively() {
 # Arguments: the reason.
 die_missing_unlock_code() {
   local reason=$1
-  die "${EXIT_USAGE}" "the keys in this bundle are sealed and need the unlock code of ${CONF[HOST]}: ${reason}" \
-    "Give it on the terminal, on standard input, or with --unlock-file FILE. Nothing was changed."
+  die "${EXIT_USAGE}" \
+    "the keys in this bundle are sealed and require the unlock code for ${CONF[HOST]}, but ${reason}" \
+    "Nothing was changed. Provide the code on a terminal, on standard input, or with --unlock-file FILE."
 }
 
 # Reports that the unlock code is wrong, with the reason in UNLOCK_ERROR, and exits with EXIT_USAGE.
 die_wrong_unlock_code() {
-  die "${EXIT_USAGE}" "that is not the unlock code of ${CONF[HOST]}: ${UNLOCK_ERROR}" \
-    "Nothing was changed. Where the bundle was made, this shows it: bundlegen unlock-codes ${CONF[CLUSTER]}"
+  die "${EXIT_USAGE}" "wrong unlock code for ${CONF[HOST]}: ${UNLOCK_ERROR}" \
+    "Nothing was changed. To show the code, run this on the workstation: bundlegen unlock-codes ${CONF[CLUSTER]}"
 }
 
 # Validates a typed unlock code and converts it to the passphrase. Separators and case are ignored, O is read as 0, I
@@ -100,9 +101,9 @@ normalize_unlock_code() {
   _code=${_code^^}
   _code=${_code//O/0}
   _code=${_code//[IL]/1}
-  UNLOCK_ERROR="it has ${#_code} letters and digits, and a code has ${UNLOCK_CODE_LENGTH}"
+  UNLOCK_ERROR="it has ${#_code} letters and digits instead of ${UNLOCK_CODE_LENGTH}"
   ((${#_code} == UNLOCK_CODE_LENGTH)) || return 1
-  UNLOCK_ERROR='it has a slip (its check character does not fit), so compare each group'
+  UNLOCK_ERROR='it contains a typo (the check character does not match); compare it group by group'
   [[ ${_code} != *[!"${UNLOCK_CODE_ALPHABET}"]* ]] || return 1
   # Evaluate the code as a polynomial over GF(32), modulo x^5 + x^2 + 1. The result is zero if every character is
   # correct and in the right position. A character's value is the number of characters before it in the alphabet.
@@ -121,7 +122,7 @@ normalize_unlock_code() {
 decrypt_sealed_keys() {
   local code=$1 passphrase='' index path
   normalize_unlock_code "${code}" passphrase || return 1
-  UNLOCK_ERROR="it is a code without a slip, but another host's or another cluster's"
+  UNLOCK_ERROR="it is well formed, but belongs to another host or another cluster"
   for index in "${!ENTRY_PATH[@]}"; do
     path=${ENTRY_PATH[index]}
     is_sealed "${path}" || continue

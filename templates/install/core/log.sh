@@ -47,13 +47,15 @@ print_output_of() {
 }
 
 # Prints a warning on standard error.
-# Arguments: message, optional hint.
+# Arguments: message, optional hint, which may have several lines.
 warn() {
-  local message=$1 hint=${2-}
+  local message=$1 hint=${2-} line
   write_line "warning: ${message}" >&2
-  if [[ -n ${hint} ]]; then
-    write_line "         ${hint}" >&2
-  fi
+  while IFS= read -r line; do
+    if [[ -n ${line} ]]; then
+      write_line "         ${line}" >&2
+    fi
+  done <<< "${hint}"
 }
 
 # Prints an error on standard error, with the hints indented below it.

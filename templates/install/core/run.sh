@@ -109,7 +109,7 @@ on_exit() {
 on_error() {
   # A failure in a subshell also fails its parent, so only the main shell reports it.
   ((BASH_SUBSHELL == 0)) || return 0
-  log_error "unexpected: \`${BASH_COMMAND}\` failed in ${FUNCNAME[1]-main}, line ${BASH_LINENO[0]}"
+  log_error "unexpected: the command \`${BASH_COMMAND}\` failed in ${FUNCNAME[1]-main}, line ${BASH_LINENO[0]}"
 }
 
 # Handles a signal: exits with status 128 plus the signal number.

@@ -34,7 +34,7 @@ CHECK_ONLY=no # --check: `bake --check` is another name for `hygiene`
 # Arguments: message.
 die_usage() {
   local message=$1
-  die "${EXIT_USAGE}" "${message}" "\`--help\` shows the verbs and options."
+  die "${EXIT_USAGE}" "${message}" "Use --help to list the verbs and options."
 }
 
 # Parses the command line. Exits after printing the help or a usage error.
@@ -54,14 +54,14 @@ parse_arguments() {
         if [[ ${target} == *=* ]]; then
           printf -v "${target%=*}" '%s' "${target#*=}"
         else
-          (($# > 1)) || die_usage "$1 needs a value"
+          (($# > 1)) || die_usage "$1 requires a value"
           set_option_value "$1" "$2" "${synopsis#* }" "${target}"
           shift
         fi
         ;;
       *)
-        is_verb "$1" || die_usage "unknown word \"$1\""
-        [[ -z ${verb} ]] || die_usage "one verb at a time: ${verb} or $1"
+        is_verb "$1" || die_usage "unknown verb \"$1\""
+        [[ -z ${verb} ]] || die_usage "only one verb is allowed, but both ${verb} and $1 were given"
         verb=$1
         ;;
     esac
@@ -107,7 +107,7 @@ require_options_of_verb() {
   for row in "$@"; do
     IFS='|' read -r synopsis _ verbs <<< "${row}"
     if [[ ${verbs} != all && " ${verbs} " != *" ${VERB} "* ]]; then
-      die_usage "${synopsis% *} belongs to ${verbs// /, }"
+      die_usage "${synopsis% *} can only be used with: ${verbs// /, }"
     fi
   done
 }
@@ -115,16 +115,16 @@ require_options_of_verb() {
 # Exits with a usage error if the options conflict with each other, or if --root conflicts with the verb.
 require_compatible_options() {
   if [[ ${SCHEDULED} == yes && -n ${SNAPSHOT_OUTPUT} ]]; then
-    die_usage "--scheduled chooses the file itself, without --output"
+    die_usage "--scheduled cannot be combined with --output, because it chooses the file name itself"
   fi
   if [[ ${ASSUME_YES} == yes && -z ${ROLLBACK_TARGET} ]]; then
-    die_usage "--yes belongs to rollback --to"
+    die_usage "--yes can only be used with rollback --to"
   fi
   if [[ -n ${ROOT} ]] && verb_requires live; then
-    die_usage "${VERB} is for the running system, without --root"
+    die_usage "${VERB} works only on the running system and cannot be combined with --root"
   fi
   if [[ -n ${ROOT} && ${NO_ETCD} == yes ]]; then
-    die_usage "--no-etcd is for the running system, without --root"
+    die_usage "--no-etcd works only on the running system and cannot be combined with --root"
   fi
 }
 
@@ -133,24 +133,24 @@ require_compatible_options() {
 #   extension), name of the global variable to set.
 # Globals: sets that variable; IGNORED_CHECKS and ALLOWED are appended to.
 set_option_value() {
-  local option=$1 given=$2 kind=$3 variable=$4 value=$2 expected=''
+  local option=$1 given=$2 kind=$3 variable=$4 value=$2 valid_form=''
   case ${kind} in
     SECONDS)
       if [[ ${given} =~ ^[0-9]{1,5}$ ]]; then
         value=$((10#${given}))
       else
-        expected='a number of seconds'
+        valid_form='a number of seconds'
       fi
       ;;
     CHANGE)
       if [[ ! ${given} =~ ^${CHANGE_SHAPE}$ ]]; then
-        expected='the name of a change, such as create or 2-configure'
+        valid_form='the name of a change, such as create or 2-configure'
       fi
       ;;
     DIR)
       value=${given%/}
       if [[ ${given} != /* || ! -d ${given} ]]; then
-        expected='the absolute path of a folder'
+        valid_form='the absolute path of an existing directory'
       fi
       ;;
     FILE)
@@ -159,17 +159,17 @@ set_option_value() {
         value=${CALLER_PWD}/${given}
       fi
       if [[ ! -f ${value} || ! -r ${value} ]]; then
-        expected='a file that can be read'
+        valid_form='a readable file'
       fi
       ;;
     PATH*)
       if [[ ${given} != /?*"${kind#PATH}" || ${given} == *[!A-Za-z0-9/._@+-]* || ${given}/ == */../* ]]; then
-        expected="an absolute path like /${kind}, of letters, digits and / . _ @ + -"
+        valid_form="an absolute path of the form /${kind} that contains only letters, digits and / . _ @ + -"
       fi
       ;;
     *) ;;
   esac
-  [[ -z ${expected} ]] || die_usage "${option} needs ${expected}, not \"${given}\""
+  [[ -z ${valid_form} ]] || die_usage "invalid value \"${given}\" for ${option}: expected ${valid_form}"
   case ${variable} in
     IGNORED_CHECKS) IGNORED_CHECKS+=("${value}") ;;
     ALLOWED) ALLOWED+=("${value}") ;;

@@ -47,7 +47,7 @@ verb_requires() {
 # Exits with a usage error if the verb needs a host's bundle and this is the base bundle.
 require_suitable_bundle_kind() {
   if verb_requires host-bundle && [[ ${CONF[KIND]} != host ]]; then
-    die_usage "${VERB} is for a host's bundle; this one is for images, with bake and hygiene"
+    die_usage "${VERB} requires a host's bundle, but this is a base bundle for golden images (use bake or hygiene)"
   fi
 }
 
@@ -61,19 +61,19 @@ load_verb_code() {
 # Exits unless the user, the host and the bundle meet the verb's remaining requirements. Takes the lock if required.
 enforce_verb_requirements() {
   if verb_requires root && ((EUID != 0)); then
-    refuse "not running as root" "Run it with sudo."
+    refuse "${VERB} must be run as root" "Run the same command with sudo."
   fi
   require_paths_inside_root
   if verb_requires state-dir; then
     require_secure_state_dir
   fi
   if verb_requires payload && is_installed_copy; then
-    die_usage "this copy has no files to install: run the bundle itself"
+    die_usage "${VERB} requires the bundle itself; the copy of the installer on the host has no files to install"
   fi
   if verb_requires right-host; then
     require_target_host
   fi
   if verb_requires restore && [[ ${CONF[OPERATION]} != restore ]]; then
-    die_usage "stop belongs to the bundles of restore"
+    die_usage "${VERB} requires a bundle that was built for a restore"
   fi
 }

@@ -23,7 +23,7 @@ record_verdict() {
   local name=$1 verdict=$2 message=$3 hint=${4-}
   if [[ ${verdict} == failed && " ${IGNORED_CHECKS[*]-} " == *" ${name} "* ]]; then
     verdict=warning
-    message+=" (ignored as asked)"
+    message+=" (ignored because of --ignore)"
   fi
   if [[ ${verdict} == failed ]]; then
     FAILED_CHECK_COUNT=$((FAILED_CHECK_COUNT + 1))

@@ -226,7 +226,7 @@ describe_connection_failure() {
   if [[ ${errors} =~ ${pattern} ]]; then
     printf '%s' "${BASH_REMATCH[1]}"
   else
-    printf 'no answer within %s seconds' "${REQUEST_TIMEOUT_SECONDS}"
+    printf 'no response within %s seconds' "${REQUEST_TIMEOUT_SECONDS}"
   fi
 }
 

@@ -27,9 +27,9 @@ read_local_wal_identity() {
 describe_data_loss() {
   read_member_record "${HOST_STATE_DIR}/member" || return 1
   if ! has_wal; then
-    printf "a member has lived here, and its log is not in %s" "${LOCAL_WAL_DIR}"
+    printf 'a member has run on this host, but its WAL is missing from %s' "${LOCAL_WAL_DIR}"
   elif read_local_wal_identity && is_wal_of_other_member; then
-    printf '%s holds the data of another member (%x) than the one that has lived here (%x)' "${CONF[DATA_DIR]}" \
+    printf '%s contains the data of member %x, but the member that ran on this host is %x' "${CONF[DATA_DIR]}" \
       "${WAL_MEMBER_ID}" "${MEMBER_RECORD[MEMBER_ID]}"
   else
     return 1

@@ -33,8 +33,8 @@ is_kubelet_enabled_at_boot() {
   esac
 }
 
-readonly ENABLE_KUBELET_HINT='systemctl unmask kubelet.service; systemctl enable kubelet.service
-If its unit has no [Install] section, add one first: WantedBy=multi-user.target'
+readonly ENABLE_KUBELET_HINT='Enable kubelet: systemctl unmask kubelet.service; systemctl enable kubelet.service
+If the unit file has no [Install] section, first add one that contains WantedBy=multi-user.target.'
 
 # Tests whether systemd starts kubelet with the bundle's configuration file.
 is_kubelet_using_bundle_config() {

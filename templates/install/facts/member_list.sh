@@ -81,7 +81,7 @@ find_member_id() {
 # Arguments: member ID.
 describe_member() {
   local id=$1
-  printf '%s (%s)' "${MEMBER_NAME_BY_ID[${id}]-one that has never started}" "${PEER_URL_BY_ID[${id}]}"
+  printf '%s (%s)' "${MEMBER_NAME_BY_ID[${id}]-an unnamed member that has never started}" "${PEER_URL_BY_ID[${id}]}"
 }
 
 EXTRA_MEMBERS=()        # the IDs of members that etcd lists but the bundle does not expect
@@ -120,9 +120,9 @@ compare_member_list() {
     fi
   done
   if ((${#EXTRA_MEMBERS[@]} > 0)); then
-    MEMBER_LIST_MISMATCH="etcd lists a member that this bundle does not know: $(describe_member "${EXTRA_MEMBERS[0]}")"
+    MEMBER_LIST_MISMATCH="etcd lists a member that is not in this bundle: $(describe_member "${EXTRA_MEMBERS[0]}")"
   elif [[ -n ${LEARNERS} ]]; then
-    MEMBER_LIST_MISMATCH="being added, and not a voting member yet:${LEARNERS}"
+    MEMBER_LIST_MISMATCH="a member is still joining and cannot vote yet:${LEARNERS}"
   fi
   [[ -z ${MEMBER_LIST_MISMATCH} ]]
 }

@@ -106,7 +106,9 @@ describe_unhealthy_members() {
   local member state description=''
   for member in "$@"; do
     state=${MEMBER_STATE[${member%%=*}]-silent}
-    if [[ ${state} != healthy ]]; then
+    if [[ ${state} == silent ]]; then
+      description+=" ${member%%=*} (${member#*=}) does not respond;"
+    elif [[ ${state} != healthy ]]; then
       description+=" ${member%%=*} (${member#*=}) is ${state};"
     fi
   done

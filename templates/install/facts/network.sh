@@ -16,7 +16,8 @@ format_host_port() {
 has_address() {
   local address=$1
   if ! has_command ip; then
-    refuse "ip is not installed, which tells this host's addresses" "It is part of the package iproute2 (iproute)."
+    refuse "cannot list this host's addresses because the ip command is not installed" \
+      "Install the package iproute2 (named iproute on some distributions)."
   fi
   [[ -n $(ip -oneline address show to "${address}" 2> /dev/null || true) ]]
 }

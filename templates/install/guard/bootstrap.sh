@@ -63,8 +63,8 @@ wait_for_bootstrapped_wal() {
     get_uptime_seconds now
     if [[ ! -d /proc/${etcd_job} ]] || ((now - started_at >= SECONDS_TO_WAIT)); then
       remove_helper_container
-      reason=$(last_etcd_error "${PRIVATE_TMP_DIR}/first-start") || reason='it left no message'
-      fail "etcd does not make its log: ${reason}"
+      reason=$(last_etcd_error "${PRIVATE_TMP_DIR}/first-start") || reason='etcd printed no error message'
+      fail "etcd did not create its WAL: ${reason}"
     fi
     sleep 0.05
   done

@@ -51,7 +51,7 @@ update_member_record() {
     CLUSTER_ID "${WAL_CLUSTER_ID}" MEMBER_ID "${WAL_MEMBER_ID}" REVISION "${revision}" RAFT_INDEX "${raft_index}" \
     NAME "${CONF[HOST]}" DATA_DIR "${CONF[DATA_DIR]}" WAL_DIR "${CONF[WAL_DIR]}" TIME "${now}"
   if ! write_state_file "${file}" "${content}"; then
-    warn "${file} could not be written, which keeps etcd from starting without its data"
+    warn "could not write ${file}, which bundlegen-guard needs to prevent etcd from starting without its data"
   fi
 }
 
@@ -61,17 +61,17 @@ health_data() {
   if reason=$(describe_data_loss); then
     record_verdict data failed "etcd must not start here: ${reason}" "$(data_loss_remedy)"
   elif has_wal; then
-    record_verdict data ok "etcd's log is in its place"
+    record_verdict data ok "etcd's WAL is present"
   else
-    record_verdict data failed "etcd has no log in ${LOCAL_WAL_DIR}" \
-      "See whether its disk is mounted: findmnt ${CONF[DATA_DIR]}"
+    record_verdict data failed "etcd has no WAL in ${LOCAL_WAL_DIR}" \
+      "Check that the data disk is mounted: findmnt ${CONF[DATA_DIR]}"
   fi
 }
 
 # Prints the hint for a member whose data is missing. It advises replacing the member only if enough other members are
 # reachable to form a quorum.
 data_loss_remedy() {
-  printf 'Mount the disk with its data; kubelet then starts by itself. If the data is lost: '
+  printf 'Mount the data disk, and kubelet will start automatically. If the data is lost: '
   if is_live_system && (($(count_other_members_where is_peer_port_open "${MEMBERS[@]}") <= ${#MEMBERS[@]} / 2)); then
     print_no_quorum_hint
   else

@@ -167,5 +167,5 @@ move_data_back() {
   journal_append aside "${source_dir}" "${target_dir}"
   move_data "${source_dir}" "${target_dir}"
   remove_empty_dir "${source_dir%/*}"
-  log_effect "moved ${source_dir}, this member's data of before, back to ${target_dir}"
+  log_effect "moved this member's previous data from ${source_dir} back to ${target_dir}"
 }
