@@ -55,7 +55,7 @@ WRAPPERS = {
     "timeout": 2,
     "xargs": 2,
     "capture_first_line": 2,
-    "tell": 1,
+    "print_output_of": 1,
     "retry": 3,
     "write_private_file": 2,
     "write_snapshot": 2,
@@ -73,8 +73,8 @@ OPEN_TO_QUESTIONS = {
     "/v3/maintenance/status",
 }
 NAMED_WHILE_IT_RUNS = {
-    "count_other_members_where", "do_hygiene", "do_install", "capture_first_line", "main", "on_exit",
-    "retry", "run_checks", "dump_runtime_config", "take_snapshot", "tell",
+    "count_other_members_where", "do_hygiene", "run_task_steps", "capture_first_line", "main", "on_exit",
+    "retry", "run_checks", "dump_runtime_config", "take_snapshot", "print_output_of",
 }  # fmt: skip
 """Functions that call what a variable names: functions of this script, and the runtime's program for its settings."""
 
