@@ -65,7 +65,7 @@ def test_the_leader_leaves(running: RunningCluster) -> None:
     inside = leaving.put(made.bundle("infra1"), "/root/stick/")
     with Writer(running.session, [running.cluster.endpoint(0)], running.credentials) as writer:
         script = (
-            f"sh {inside} > /root/said 2>&1 & until grep -q 'is no member any more' /root/said; do sleep 0.02; done; "
+            f"sh {inside} > /root/said 2>&1 & until grep -q 'is no longer a member' /root/said; do sleep 0.02; done; "
             + KILL_INSTALLER_SCRIPT
         )
         leaving.exec(["bash", "-c", script], check=False, timeout=120)
@@ -114,7 +114,7 @@ def test_a_host_that_is_gone(run_three: Callable[..., RunningCluster]) -> None:
     endpoints = running.cluster.endpoints.split(",")[:2]
     with Writer(running.session, endpoints, running.credentials) as writer:
         done = run_bundle(running.hosts["infra0"], made.bundle("infra0"))
-        assert "infra2 is no member any more" in done.stdout
+        assert "infra2 is no longer a member" in done.stdout
         assert members(running) == ["infra0", "infra1"]
         told = running.hosts["infra1"].exec([HEALTH], check=False)
         assert "etcd does not list: infra2" in told.stdout

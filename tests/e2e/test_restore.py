@@ -59,7 +59,7 @@ def test_after_a_wrong_write(running: RunningCluster, tmp_path: Path) -> None:
     assert "these members of the old cluster still run: infra2 (" in refused.stderr
     running.run(change, "infra2", "stop")
     done = running.run(change, "infra0")
-    assert "1 of 3 members are restored so far; etcd serves when 2 do." in done.stdout, done.stdout
+    assert "1 of 3 members run with the restored data so far; etcd serves when 2 do." in done.stdout, done.stdout
     lose_power_while_restoring(running.hosts["infra1"], change.bundle("infra1"))
     for name in ("infra1", "infra2"):
         done = running.run(change, name)

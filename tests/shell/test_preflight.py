@@ -28,14 +28,16 @@ def roomy(host):
     host.execute("/bin/mount", "-o", "remount,size=3g", "/var")
 
 
-@pytest.mark.parametrize("case", mark_long_except_sample(CASES, 11), ids=lambda case: f"{case.check}: {case.says[:40]}")
+@pytest.mark.parametrize(
+    "case", mark_long_except_sample(CASES, 11), ids=lambda case: f"{case.check}: {case.expected_text[:40]}"
+)
 def test_only_this_check_objects(host, case):
     payload = _payload(case)
     case.arrange(host, payload)
     before = host.tree(times=True)
     code, unhappy = _unhappy(host, payload)
     assert [(check["name"], check["verdict"]) for check in unhappy] == [(case.check, case.verdict)], unhappy
-    assert case.says in unhappy[0]["text"] + unhappy[0]["hint"]
+    assert case.expected_text in unhappy[0]["text"] + unhappy[0]["hint"]
     assert unhappy[0]["hint"]
     assert code == (11 if case.verdict == "failed" else 0)
     assert host.tree(times=True) == before

@@ -22,11 +22,17 @@ if has_certificates_from_ca /pki/etcd/ca.crt 10.0.0.7 problem; then echo new; el
     ("text", "said"),
     [
         (f"CONNECTED(3)\nServer certificate\n---\nSSL-Session:\n    {GOOD}\n---\n", "new"),
-        (f"CONNECTED(3)\nServer certificate\n---\n{BAD}\n", "shows one of another CA on port 2379"),
-        (f"Server certificate\nsubject=CN = {GOOD}\n---\n{BAD}\n", "shows one of another CA on port 2379"),
-        (f"Server certificate\n---\n{BAD}\n---\n\\0\n{GOOD}\n", "shows one of another CA on port 2379"),
-        (f"Server certificate\nsubject=CN = {GOOD}\n", "shows one of another CA on port 2379"),
-        ("", "shows none on port 2379"),
+        (f"CONNECTED(3)\nServer certificate\n---\n{BAD}\n", "presents a certificate from a different CA on port 2379"),
+        (
+            f"Server certificate\nsubject=CN = {GOOD}\n---\n{BAD}\n",
+            "presents a certificate from a different CA on port 2379",
+        ),
+        (
+            f"Server certificate\n---\n{BAD}\n---\n\\0\n{GOOD}\n",
+            "presents a certificate from a different CA on port 2379",
+        ),
+        (f"Server certificate\nsubject=CN = {GOOD}\n", "presents a certificate from a different CA on port 2379"),
+        ("", "presents no certificate on port 2379"),
     ],
 )
 def test_what_a_member_writes_itself_proves_nothing(text, said):

@@ -27,10 +27,12 @@ get_kubelet_setting() {
 check_kubelet_host() {
   report_kernel_setting_problems
   if [[ ! -e /dev/kmsg ]]; then
-    fail_check "kubelet would not start without /dev/kmsg" "Give this container that of its host."
+    fail_check "kubelet would not start without /dev/kmsg" \
+      "If this host is a container, pass /dev/kmsg through from the machine that runs it."
   fi
   report_manager_policy_change cpu
   report_manager_policy_change memory
+  pass_check_by_default kubelet-host "kernel parameters, /dev/kmsg and kubelet's state files allow kubelet to start"
 }
 
 # Succeeds if a sysctl configuration file sets a kernel parameter to the given value at boot.
@@ -59,11 +61,12 @@ report_kernel_setting_problems() {
       is_sysctl_persistent "${setting}" || transient+=" ${setting}"
     fi
   done
-  hint="Set it for good: printf '%s\\n'${incorrect}${transient} > /etc/sysctl.d/90-kubelet.conf; sysctl --system"
+  hint="Set them permanently: printf '%s\\n'${incorrect}${transient} > /etc/sysctl.d/90-kubelet.conf; sysctl --system"
   if [[ -n ${incorrect} ]]; then
-    fail_check "kubelet would not start: the kernel needs${incorrect}" "${hint}"
+    fail_check "kubelet would not start without these kernel parameters:${incorrect}" "${hint}"
   elif [[ -n ${transient} ]]; then
-    warn_check "kubelet would not start after the next boot: nothing in /etc/sysctl.d keeps${transient}" "${hint}"
+    warn_check "kubelet would not start after a reboot, because /etc/sysctl.d lacks these parameters:${transient}" \
+      "${hint}"
   fi
 }
 
@@ -77,7 +80,8 @@ report_manager_policy_change() {
   [[ $(< "${state_file}") =~ policyName[\\\"]*:\ ?[\\\"]*([A-Za-z]+) ]] || return 0
   old_policy=${BASH_REMATCH[1]}
   if [[ ${old_policy,,} != "${new_policy,,}" ]]; then
-    fail_check "kubelet would not start: its ${manager}ManagerPolicy was ${old_policy}, and would be ${new_policy}" "Remove its state: rm ${state_file}"
+    fail_check "kubelet would not start, because ${manager}ManagerPolicy changes from ${old_policy} to ${new_policy}" \
+      "Delete the state file of the previous policy: rm ${state_file}"
   fi
 }
 
@@ -106,25 +110,27 @@ check_boot() {
     runtime_unit=crio.service
   fi
   if is_active_only_until_reboot "${runtime_unit}"; then
-    warn_check "${runtime_unit} would not start when this host boots" "systemctl enable ${runtime_unit}"
+    warn_check "${runtime_unit} would not start at boot" "Enable it: systemctl enable ${runtime_unit}"
   fi
 
   read -r mount_point filesystem < <(get_mount_info "${CONF[DATA_DIR]}" TARGET,FSTYPE) || true
   if [[ ${mount_point:-/} != / && ${filesystem} != @(tmpfs|zfs) ]] && is_active_only_until_reboot "${mount_point}"; then
-    hint="Keep it:"
+    hint="Add it to /etc/fstab:"
     hint+=" echo \"UUID=\$(findmnt -no UUID ${mount_point}) ${mount_point} ${filesystem} defaults 0 2\" >> /etc/fstab;"
     hint+=" systemctl daemon-reload"
-    warn_check "${mount_point}, where etcd's data is, would not be mounted when this host boots" "${hint}"
+    warn_check "${mount_point} holds the etcd data but would not be mounted at boot" "${hint}"
   fi
 
   address_info=$(ip -oneline address show to "${address}" 2> /dev/null) || address_info=none
   if [[ -z ${address_info} ]]; then
-    fail_check "no interface here has ${address}, the address of this member" "To mend that, $(print_address_change_hint)"
+    fail_check "no network interface has this member's address, ${address}" "To fix this, $(print_address_change_hint)"
   elif [[ ${address} != *:* ]]; then
     if [[ ${address_info} == *' dynamic '* ]] || ! is_address_in_network_config "${address}"; then
-      warn_check "${address} may be gone after the next boot: it is a DHCP lease, or was set by hand" "Configure it, unless a program of yours does."
+      warn_check "the address ${address} may be lost after a reboot: it is a DHCP lease or was assigned manually" \
+        "Add it to the network configuration as a static address, unless your own tooling assigns it at boot."
     fi
   fi
+  pass_check_by_default boot "the container runtime, data disk and address should survive a reboot"
 }
 
 # Records a `boot` warning if the installed etcd image or the sandbox image is missing from the container runtime.
@@ -135,8 +141,8 @@ check_kept_images() {
     lookup_status=0
     has_runtime_image "${image}" || lookup_status=$?
     if ((lookup_status == 1)); then
-      record_verdict boot warning "the runtime has lost the image ${image}: etcd would not start again" \
-        "Run ${CONF[HOST]}.run again, or import it: $(import_command)"
+      record_verdict boot warning "the container runtime no longer has the image ${image}, so etcd could not restart" \
+        "Run ${CONF[HOST]}.run again, or import the image: $(import_command)"
     fi
   done
 }

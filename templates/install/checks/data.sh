@@ -11,31 +11,40 @@ check_data_dir() {
   local data_dir=${CONF[DATA_DIR]} wal_dir=${CONF[WAL_DIR]} data_loss mode hint
   has_set_aside_data || true
   if [[ ! -d ${ROOT}${data_dir} && (-e ${ROOT}${data_dir} || -L ${ROOT}${data_dir}) ]]; then
-    fail_check "${data_dir} is not a folder, or a link to nothing" "Mount what it leads to, or move it away."
+    fail_check "${data_dir} is not a directory, or is a broken symbolic link" \
+      "If it is a link, mount the file system that it points to. Otherwise, move it elsewhere."
   elif data_loss=$(describe_data_loss) && ! is_replacing_member_data; then
     fail_check "${data_loss}" "$(data_loss_remedy)"
   elif is_live_system && has_missing_mount "${data_dir}"; then
-    fail_check "/etc/fstab has a disk for ${MISSING_MOUNT}, and it is not mounted" \
-      "Mount it (mount ${MISSING_MOUNT}), or remove its line from /etc/fstab."
+    fail_check "${MISSING_MOUNT} is listed in /etc/fstab but is not mounted" \
+      "Remove it from /etc/fstab, or mount it: mount ${MISSING_MOUNT}"
   elif has_immovable_wal_dir; then
-    hint="Take it out of /etc/fstab, and put the log on the disk of ${data_dir}:"
+    hint="Remove it from /etc/fstab, then move the WAL to the disk that holds ${data_dir}:"
     hint+=" systemctl stop kubelet; pkill -x etcd; cp -a ${wal_dir} ${wal_dir}.new;"
     hint+=" umount ${wal_dir}; rmdir ${wal_dir}; mv ${wal_dir}.new ${wal_dir}"
-    fail_check "${wal_dir} is a mount point, and cannot be moved aside" "${hint}"
+    fail_check "the WAL directory ${wal_dir} is a mount point, so it cannot be moved aside" "${hint}"
   elif has_foreign_data; then
     if is_same_member_installed; then
-      hint="Take away what is left of it: ${INSTALLED_COMMAND} uninstall"
+      hint="Uninstall that member first: ${INSTALLED_COMMAND} uninstall"
     else
-      hint="If nobody needs it, move it away."
+      hint="If that data is no longer needed, move it elsewhere."
     fi
     fail_check "${data_dir} holds the data of another etcd member${FOREIGN_WAL_REASON:+: ${FOREIGN_WAL_REASON}}" \
       "${hint}"
   elif ((${#SET_ASIDE_DIRS[@]} > 0)) && ! can_move_data_back; then
-    fail_check "this member must not start without its data, which is in ${SET_ASIDE_DIRS[*]}" "Move the newest back to its place, and the rest elsewhere."
+    fail_check "this member must not start without its data, which is in ${SET_ASIDE_DIRS[*]}" \
+      "Move the newest copy back to its original location, and move any other copies elsewhere."
   elif mode=$(stat -L -c %a -- "${ROOT}${data_dir}" 2> /dev/null) && [[ ${mode} != *00 ]]; then
-    warn_check "${data_dir} has the mode 0${mode}" "Close it: chmod 0700 ${data_dir}"
+    warn_check "${data_dir} is accessible to other users (mode 0${mode})" "Restrict access: chmod 0700 ${data_dir}"
   elif is_live_system && [[ $(list_data_filesystem_types) =~ ${UNSAFE_FILESYSTEM_PATTERN} ]]; then
-    warn_check "${data_dir} is on a file system (${BASH_REMATCH[1]}) where etcd may lose its data" "Mount a local disk there, or choose another etcd.dataDir."
+    warn_check "${data_dir} is on a file system (${BASH_REMATCH[1]}) where etcd may lose its data" \
+      "Mount a local disk there, or choose another etcd.dataDir."
+  elif ((${#SET_ASIDE_DIRS[@]} > 0)); then
+    pass_check_by_default data-dir "this member's data in ${SET_ASIDE_DIRS[*]} will be moved back to ${data_dir}"
+  elif has_wal; then
+    pass_check_by_default data-dir "${data_dir} holds this member's data"
+  else
+    pass_check_by_default data-dir "${data_dir} is available for a new member"
   fi
 }
 
@@ -106,7 +115,7 @@ compare_wal_with_member_list() {
     fetch_member_list "${member#*=}" local || continue
     find_member_id "${LOCAL_PEER_URL}" member_id || true
     if [[ ${MEMBER_LIST_CLUSTER_ID} != "${WAL_CLUSTER_ID}" || ${member_id} != "${WAL_MEMBER_ID}" ]]; then
-      printf -v "${mismatch_var}" '%s does not know it' "${member%%=*}"
+      printf -v "${mismatch_var}" 'its IDs do not match the member list of %s' "${member%%=*}"
     fi
     return 0
   done
@@ -135,6 +144,7 @@ list_data_filesystem_types() {
 # Checks that the member has a WAL, for tasks that change an existing member.
 check_member_data() {
   if ! has_wal; then
-    fail_check "etcd has no log in ${LOCAL_WAL_DIR}, so there is no member to be changed" "$(data_loss_remedy)"
+    fail_check "this bundle changes an existing member, but there is no WAL in ${LOCAL_WAL_DIR}" "$(data_loss_remedy)"
   fi
+  pass_check_by_default member-data "found the member's WAL in ${LOCAL_WAL_DIR}"
 }

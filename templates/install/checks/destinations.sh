@@ -15,10 +15,13 @@ check_destinations() {
       unwritable[${existing_dir#"${ROOT}"}]=yes
     fi
   done
-  # Other users cannot write to these paths in any case.
-  if ((EUID == 0 && ${#unwritable[@]} > 0)); then
-    fail_check "nothing can be written to: ${!unwritable[*]}" \
-      "Make them writable (findmnt --target, lsattr -d), or specify other folders."
+  if ((EUID != 0)); then
+    pass_check_by_default destinations "skipped: only root can test write access"
+  elif ((${#unwritable[@]} > 0)); then
+    fail_check "these paths are not writable: ${!unwritable[*]}" \
+      "Look for a read-only mount (findmnt) or an immutable attribute (lsattr), or specify other directories."
+  else
+    pass_check_by_default destinations "all destination paths are writable"
   fi
 }
 
@@ -28,9 +31,10 @@ check_node() {
   for path in /etc/kubernetes/{bootstrap-,}kubelet.conf; do
     if [[ -e ${ROOT}${path} ]]; then
       fail_check "${path} shows that this host belongs to a Kubernetes cluster" \
-        "Use another host. If that cluster is gone, move the file away."
+        "Use another host. If that cluster no longer exists, move the file elsewhere."
     fi
   done
+  pass_check_by_default node "this host is not a Kubernetes node"
 }
 
 # Checks that this host has no certificates, keys or static Pod manifests that belong to something else.
@@ -40,21 +44,23 @@ check_leftovers() {
     for path in "${ENTRY_PATH[@]}"; do
       [[ ${path} == "${CONF[PKI_DIR]}"/* && -e ${ROOT}${path} ]] || continue
       if ! is_managed_file "${path}" && ! is_issued_by_cluster_ca "${path}"; then
-        leftovers+=" ${path} is not of this cluster;"
+        leftovers+=" ${path} does not belong to this cluster;"
       fi
     done
   fi
   if [[ -e ${ROOT}${POD_MANIFEST} ]] && ! is_existing_manifest_expected; then
-    leftovers+=" ${POD_MANIFEST} is there already;"
+    leftovers+=" ${POD_MANIFEST} already exists;"
   fi
   for path in "${ROOT}${POD_MANIFEST%/*}"/*; do
     if [[ -f ${path} && ${path} != "${ROOT}${POD_MANIFEST}" ]]; then
-      leftovers+=" ${path#"${ROOT}"} is a static Pod of something else;"
+      leftovers+=" ${path#"${ROOT}"} is an unrelated static Pod;"
     fi
   done
   if [[ -n ${leftovers} ]]; then
-    fail_check "this host is not free:${leftovers%;}" "Move these files away if nobody needs them, or use another host."
+    fail_check "found files from another installation:${leftovers%;}" \
+      "If these files are no longer needed, move them elsewhere. Otherwise, use another host."
   fi
+  pass_check_by_default leftovers "found no certificates or static Pods from another installation"
 }
 
 # Succeeds if the certificates on this host belong to a member that is being adopted or reinstalled.
@@ -93,15 +99,23 @@ check_drop_ins() {
     fi
   done
   if [[ -n ${overriding} ]]; then
-    fail_check "these drop-ins would override ours:${overriding}" "Remove them, or rename them so that they sort before ${own_name}."
+    fail_check "these systemd drop-ins would override the bundle's kubelet command line:${overriding}" \
+      "Remove them, or rename them so that they sort before ${own_name}."
   fi
+  pass_check_by_default drop-ins "no other drop-in overrides ${own_name}"
 }
 
 # Checks that no run of a different bundle was interrupted on this host.
 check_unfinished() {
-  if has_interrupted_transaction && ! is_journal_of_this_bundle "${HOST_STATE_DIR}/transaction"; then
+  local hint
+  if ! has_interrupted_transaction; then
+    pass_check_by_default unfinished "there is no interrupted run on this host"
+  elif is_journal_of_this_bundle "${HOST_STATE_DIR}/transaction"; then
+    pass_check_by_default unfinished "an interrupted run of this bundle will be resumed"
+  else
     read_journal_header "${HOST_STATE_DIR}/transaction"
-    fail_check "a run of another bundle, of ${CHANGE}, was interrupted here" \
-      "Run that bundle again to finish it, or undo it with the same bundle: rollback. Where that refuses, or the bundle is lost: uninstall"
+    hint="Run that bundle again to finish, or use that bundle to roll back: ${RUN} ${CONF[HOST]}.run -- rollback"
+    hint+=$'\n'"If the rollback is refused or that bundle is lost, run: ${RUN} ${CONF[HOST]}.run -- uninstall"
+    fail_check "a run of another bundle (change ${CHANGE}) was interrupted on this host" "${hint}"
   fi
 }

@@ -58,35 +58,41 @@ check_history() {
     find_last_uninstalled_change
     uninstalled=${LAST_UNINSTALLED_CHANGE:-create}
   fi
-  summary="${installed:-no change} is installed here"
+  summary="${installed:+change }${installed:-no change} is installed"
 
   if [[ -n ${installed} ]] && ! is_same_cluster_lineage && ! has_bundle_ca_installed; then
-    fail_check "what is installed here is of another cluster called ${CONF[CLUSTER]}" \
-      "Run that cluster's bundle, or take away what is installed: ${INSTALLED_COMMAND} uninstall"
+    fail_check "the installed member belongs to a different cluster that is also named ${CONF[CLUSTER]}" \
+      "Use a bundle of that cluster, or uninstall the member: ${INSTALLED_COMMAND} uninstall"
   elif is_superseded_by_uninstalled_change "${uninstalled}"; then
     if [[ ${uninstalled} == *-remove ]]; then
-      hint="With that it left the cluster. To bring it back, add it to the specification, and build."
+      hint="That change removed this host from the cluster. To add it again, put it back in the specification"
+      hint+=" and run: bundlegen build cluster.yaml"
     else
-      hint="Run the bundle of ${uninstalled}, which brings back the newest data. To go back to older data, on all hosts, add: -- --ignore history"
+      hint="Run the bundle of change ${uninstalled}, which brings back the newest data."
+      hint+=$'\n'"To return to older data instead, run each host's bundle like this:"
+      hint+=" ${RUN} ${CONF[HOST]}.run -- --ignore history"
     fi
-    fail_check "this bundle is of ${change}, and the newer ${uninstalled} was here before" "${hint}"
+    fail_check "this bundle is for change ${change}, but the newer change ${uninstalled} has already run here" "${hint}"
   elif [[ ${IS_RETURNING_MEMBER} == yes && -z ${installed} ]]; then
-    pass_check_by_default history "${change} comes back with this member's data"
+    pass_check_by_default history "change ${change} will be reinstalled with this member's existing data"
   elif ((installed_number > CONF[CHANGE_NUMBER])) && [[ ${CONF[OPERATION]} != adopt ]]; then
-    fail_check "this bundle is of ${change}, and the newer ${installed} is installed here" \
-      "Run the bundle of the newest change. To go back on this host: ${INSTALLED_COMMAND} rollback"
+    fail_check "this bundle is for change ${change}, but the newer change ${installed} is installed" \
+      "Use the bundle of the newest change. To roll this host back instead, run: ${INSTALLED_COMMAND} rollback"
   elif ((installed_number >= CONF[CHANGE_NUMBER])) && [[ ${installed} != "${change}" ]]; then
-    fail_check "this bundle is of ${change}, and ${installed} of another store is installed here" \
-      "Use the store that this cluster was made from. If it is lost, adopt the cluster, and add: -- --ignore history"
+    hint="Build from the PKI store that this cluster was created with."
+    hint+=$'\n'"If that store is lost, adopt the cluster and run the new bundle like this:"
+    hint+=" ${RUN} ${CONF[HOST]}.run -- --ignore history"
+    fail_check "this bundle is for change ${change}, but change ${installed} from a different PKI store is installed" \
+      "${hint}"
   elif [[ -n ${required} ]] && ((installed_number < $(get_change_number "${required}"))); then
-    fail_check "${required} must run on this host before ${change}, and ${summary}" \
-      "Run ${CONF[HOST]}'s bundle of ${required} first."
+    fail_check "change ${required} must run on this host before change ${change}, but ${summary}" \
+      "Run ${CONF[HOST]}.run from change ${required} first."
   elif has_skipped_minor_upgrade; then
-    fail_check "an etcd upgrade was skipped here, and ${change} does not make its checks" \
-      "Upgrade first: set another etcd.imageTag of that minor version, and build."
+    fail_check "this host skipped an etcd upgrade, and change ${change} would apply it without the upgrade checks" \
+      "Upgrade first. Set etcd.imageTag to another release of the new minor version, then: bundlegen build cluster.yaml"
   elif [[ -n ${previous} ]] && ((installed_number < $(get_change_number "${previous}"))); then
     INCLUDED_SKIPPED_CHANGE=${previous}
-    summary+="; this bundle includes ${previous}, which did not run"
+    summary+="; this bundle includes the skipped change ${previous}"
   fi
   pass_check_by_default history "${summary}"
 }

@@ -4,6 +4,7 @@
 # Checks that the installer runs as root.
 check_root() {
   ((EUID == 0)) || fail_check "not running as root" "Run it with sudo."
+  pass_check_by_default root "running as root"
 }
 
 # Tools that the installer always needs. Every systemd-based distribution has them, or kubelet requires them too.
@@ -11,7 +12,7 @@ readonly REQUIRED_TOOLS=(
   awk cat chmod chown cp date df diff flock grep ip ln mkdir mktemp mount mv od openssl readlink rm rmdir sed sha1sum
   sha256sum sleep sort ss stat sync tail timeout touch truncate uname unshare
 )
-readonly REQUIRED_PACKAGES='coreutils, diffutils, gawk, grep, gzip, iproute2 (iproute), openssl, tar, util-linux, and for images containerd or podman'
+readonly REQUIRED_PACKAGES='coreutils, diffutils, gawk, grep, gzip, iproute2 (or iproute), openssl, tar and util-linux'
 
 # Prints the tools that are not installed, or that are BusyBox or Toybox applets, which lack required options.
 # Arguments: the names of the tools.
@@ -37,12 +38,12 @@ require_basic_tools() {
   local missing
   # /dev/fd is a symbolic link into /proc.
   if [[ ! -c /dev/null || ! -d /dev/fd ]]; then
-    refuse "/dev or /proc is empty here" \
+    refuse "/dev or /proc is not mounted" \
       "In a chroot, mount both first: mount --rbind /dev CHROOT/dev; mount -t proc proc CHROOT/proc"
   fi
   missing=$(list_missing_tools cat readlink sha256sum stat)
   if [[ -n ${missing} ]]; then
-    refuse "these programs are missing, or do less than is needed:${missing}" "Install the package coreutils."
+    refuse "these tools are missing or lack required features:${missing}" "Install the coreutils package."
   fi
 }
 
@@ -59,8 +60,10 @@ check_tools() {
   fi
   missing=$(list_missing_tools "${tools[@]}")
   if [[ -n ${missing} ]]; then
-    fail_check "these programs are missing, or do less than is needed:${missing}" "Install the packages ${REQUIRED_PACKAGES}."
+    fail_check "these tools are missing or lack required features:${missing}" \
+      "Install the packages ${REQUIRED_PACKAGES}. Importing images also requires containerd or podman."
   fi
+  pass_check_by_default tools "all ${#tools[@]} required tools are installed"
 }
 
 # Checks that the bundled images, if any, were built for this host's CPU architecture.
@@ -68,15 +71,19 @@ check_architecture() {
   local architecture
   architecture=$(uname -m)
   if [[ -n ${CONF[ARCHITECTURE]-} && ${CONF[ARCHITECTURE]} != "${architecture}" ]]; then
-    fail_check "this machine is ${architecture}, the images in the bundle are for ${CONF[ARCHITECTURE]}" "Build the bundle with images for ${architecture}."
+    fail_check "this host's architecture is ${architecture}, but the bundled images are for ${CONF[ARCHITECTURE]}" \
+      "Rebuild the bundle with images for ${architecture}."
   fi
+  pass_check_by_default architecture "this host's architecture is ${architecture}"
 }
 
 # Checks that systemd is the running init system.
 check_systemd() {
   if ! has_command systemctl || [[ ! -d /run/systemd/system ]]; then
-    fail_check "systemd does not run this machine" "It starts kubelet, and kubelet starts etcd."
+    fail_check "systemd is not running on this host" \
+      "Use a host that boots with systemd. It is needed to start kubelet, which starts etcd."
   fi
+  pass_check_by_default systemd "systemd is running"
 }
 
 # Checks that the hostname is a valid DNS name, and warns if it is not the name in the bundle.
@@ -86,19 +93,26 @@ check_hostname() {
   name=$(host_name)
   # DNS names are case-insensitive, and either name may be the fully qualified form of the other.
   if is_live_system && [[ ! ${name,,} =~ ^${label}([.]${label})*$ ]]; then
-    fail_check "this host is called ${name:-nothing}, which is no DNS name, as kubelet demands" \
-      "hostnamectl set-hostname ${CONF[HOST]}"
+    fail_check "the hostname is ${name:-not set}, but kubelet requires a valid DNS name" \
+      "Change the hostname: hostnamectl set-hostname ${CONF[HOST]}"
   elif [[ -z ${name} || (${name,,}. != "${CONF[HOST]}".* && ${CONF[HOST]}. != "${name,,}".*) ]]; then
-    warn_check "this host is called ${name:-nothing}, the bundle is for ${CONF[HOST]}" "Its address is right."
+    warn_check "the hostname is ${name:-not set}, but the bundle is for ${CONF[HOST]}" \
+      "No action is needed if this is the right host: the installer identifies hosts by address, not by name."
   fi
+  pass_check_by_default hostname "the hostname is ${name}"
 }
 
 # Checks that swap is disabled, unless kubelet is configured to tolerate it.
 check_swap() {
-  # /proc/swaps has a header line, followed by one line for each active swap area.
-  if [[ ${CONF[KUBELET_FAIL_SWAP_ON]} == true && $(< /proc/swaps) == *$'\n'* ]]; then
-    fail_check "swap is on, and kubelet would refuse to start" \
-      "Switch it off (swapoff -a, and in /etc/fstab), or set kubelet.extraConfig failSwapOn: false and build again."
+  local hint="Remove swap from /etc/fstab and run: swapoff -a"
+  hint+=$'\n'"To keep swap, set \`failSwapOn: false\` in kubelet.extraConfig and rebuild the bundle."
+  if [[ ${CONF[KUBELET_FAIL_SWAP_ON]} != true ]]; then
+    pass_check_by_default swap "kubelet is configured to tolerate swap"
+  elif [[ $(< /proc/swaps) == *$'\n'* ]]; then
+    # /proc/swaps has a header line, followed by one line for each active swap area.
+    fail_check "swap is enabled, so kubelet would refuse to start" "${hint}"
+  else
+    pass_check_by_default swap "swap is disabled"
   fi
 }
 
@@ -106,14 +120,15 @@ check_swap() {
 check_clock() {
   local now summary
   get_epoch_seconds now
-  summary="this host's clock says $(iso_time "${now}")"
+  summary="the system time is $(iso_time "${now}")"
   if ((now < CONF[NOT_BEFORE])); then
-    fail_check "${summary}, and the certificates begin at $(iso_time "${CONF[NOT_BEFORE]}"): the clock is behind" "Set it (timedatectl, chronyc)."
+    fail_check "${summary}, but the certificates are not valid before $(iso_time "${CONF[NOT_BEFORE]}")" \
+      "The clock is behind. Correct it with timedatectl or chronyc."
   elif ((now > CONF[NOT_AFTER])); then
-    fail_check "${summary}, and the certificates ended at $(iso_time "${CONF[NOT_AFTER]}"): the clock is ahead, or the bundle too old" \
-      "Set the clock, or build new bundles."
+    fail_check "${summary}, but the certificates expired at $(iso_time "${CONF[NOT_AFTER]}")" \
+      "If the clock is ahead, correct it. Otherwise, build new bundles: bundlegen renew cluster.yaml"
   elif ((now < CONF[ISSUED_AT])); then
-    warn_check "${summary}, and is behind the one that made the bundle" "Set it."
+    warn_check "${summary}, which is before the bundle was built" "Correct the clock with timedatectl or chronyc."
   fi
   pass_check_by_default clock "${summary}"
 }
@@ -124,9 +139,10 @@ check_openssl() {
   # OpenSSL loads the keys before it connects. Nothing can listen on port 0, so no connection is made.
   output=$(connect_tls 127.0.0.1 0 2>&1 < /dev/null) || true
   if [[ ${output} =~ SSL\ routines:[A-Za-z_]*:([a-z ]{3,60}): ]]; then
-    fail_check "openssl does not take the bundle's certificates: ${BASH_REMATCH[1]}" \
-      "Its policy demands larger keys: set pki.encryptionAlgorithm to RSA-3072 or ECDSA-P256 and build again."
+    fail_check "OpenSSL rejects the bundle's certificates: ${BASH_REMATCH[1]}" \
+      "The crypto policy requires stronger keys. Set pki.encryptionAlgorithm to RSA-3072 or ECDSA-P256 and rebuild."
   fi
+  pass_check_by_default openssl "OpenSSL accepts the bundle's certificates"
 }
 
 # Checks that there is enough disk space to install, and warns if the etcd database could not grow to its quota.
@@ -162,13 +178,16 @@ check_disk() {
   done
 
   if [[ -n ${shortages} ]]; then
-    fail_check "too little disk space for${shortages%;}" "Make room there."
+    fail_check "not enough disk space for${shortages%;}" "Free up space on those file systems."
   elif is_live_system; then
     growth_kib=$((CONF[QUOTA_BYTES] / 1024 - $(database_kib)))
     if ((free_kib < growth_kib)); then
-      warn_check "only $((free_kib / 1024)) MiB free for ${CONF[DATA_DIR]}" "etcd's database may grow by $((growth_kib / 1024)) MiB (quota-backend-bytes)."
+      warn_check "only $((free_kib / 1024)) MiB is free for ${CONF[DATA_DIR]}" \
+        "Add disk space: quota-backend-bytes lets the etcd database grow by another $((growth_kib / 1024)) MiB."
     fi
+    pass_check_by_default disk "$((free_kib / 1024)) MiB is free for ${CONF[DATA_DIR]}"
   fi
+  pass_check_by_default disk "there is enough disk space for the bundle's files"
 }
 
 # Checks that this bundle does not lower quota-backend-bytes below the current size of the database.
@@ -183,15 +202,19 @@ check_quota() {
   # A restore replaces the database, so the current size does not matter.
   if [[ ${CONF[OPERATION]} != restore ]] \
     && ((CONF[QUOTA_BYTES] < installed_quota && used_kib > CONF[QUOTA_BYTES] / 1024)); then
-    fail_check "etcd's database has $((used_kib / 1024)) MiB here, more than the new quota-backend-bytes: no member would accept writes" \
-      "Set a larger one and build again, or compact and defragment it first (etcdctl)."
+    fail_check \
+      "the database ($((used_kib / 1024)) MiB) exceeds the new quota-backend-bytes, so etcd would reject all writes" \
+      "Set a larger quota and rebuild the bundle, or first compact and defragment the database with etcdctl."
   fi
+  pass_check_by_default quota \
+    "the database uses $((used_kib / 1024)) MiB, and the quota is $((CONF[QUOTA_BYTES] / 1048576)) MiB"
 }
 
 # Warns if SELinux is in enforcing mode.
 check_selinux() {
   if [[ $(read_first_line /sys/fs/selinux/enforce) == 1 ]]; then
-    warn_check "SELinux is enforcing, and may keep etcd from its keys and its data" \
-      "Install container-selinux; \`ausearch -m avc\` shows what was refused."
+    warn_check "SELinux is enforcing and may deny etcd access to its keys and data" \
+      "Install the container-selinux package. To list denials, run: ausearch -m avc"
   fi
+  pass_check_by_default selinux "SELinux is not enforcing"
 }

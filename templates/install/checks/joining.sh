@@ -25,22 +25,23 @@ can_change_membership() {
   probe_members_after_election "$@"
   unhealthy=$(describe_unhealthy_members "$@")
   if [[ -n ${unhealthy} ]]; then
-    MEMBERSHIP_ERROR="all other members must serve, and not all do:${unhealthy}"
+    MEMBERSHIP_ERROR="all other members must be healthy, but some are not:${unhealthy}"
     MEMBERSHIP_HINT=$(print_next_step "$@")
     if [[ ${CONF[OPERATION]} == replace && " ${MEMBER_STATE[*]} " != *' healthy '* ]]; then
       MEMBERSHIP_HINT=$(print_no_quorum_hint)
     fi
-    MEMBERSHIP_HINT+=" If a host is lost for good: bundlegen withdraw SPEC, take it out of the specification, and build"
+    MEMBERSHIP_HINT+=$'\n'"If a host is permanently lost, withdraw this change: bundlegen withdraw cluster.yaml"
+    MEMBERSHIP_HINT+=$'\n'"Then remove the lost host from the specification and run"
     if [[ ${TASK} == leave ]]; then
-      MEMBERSHIP_HINT+="."
+      MEMBERSHIP_HINT+=": bundlegen build cluster.yaml"
     else
-      MEMBERSHIP_HINT+=" with --by HOST."
+      MEMBERSHIP_HINT+=" this, where HOST is a healthy member: bundlegen build cluster.yaml --by HOST"
     fi
     return 1
   fi
 
   if ! fetch_member_list "${first_member#*=}" || [[ -z ${MEMBER_LIST_CLUSTER_ID} ]]; then
-    MEMBERSHIP_ERROR="${first_member%%=*} does not tell its member list"
+    MEMBERSHIP_ERROR="cannot read the member list from ${first_member%%=*}"
     MEMBERSHIP_HINT=${CLUSTER_HEALTH_HINT}
     return 1
   fi
@@ -52,8 +53,12 @@ can_change_membership() {
   else
     return 0
   fi
-  MEMBERSHIP_HINT="If somebody is being added, let that end. If the members have changed since, build again; if ${CONF[HOST]} had left: bundlegen replace."
-  MEMBERSHIP_HINT+=" If a host is gone: bundlegen withdraw SPEC, take this change out of the specification, and build with --by HOST."
+  MEMBERSHIP_HINT="If a member is being added, wait until it has joined.
+If the membership has changed since this bundle was built, rebuild the bundle.
+If ${CONF[HOST]} has left the cluster, run: bundlegen replace cluster.yaml ${CONF[HOST]}
+If a host is permanently lost, withdraw this change: bundlegen withdraw cluster.yaml
+Then revert this change in the specification and remove the lost host from it.
+Finally, run this, where HOST is a healthy member: bundlegen build cluster.yaml --by HOST"
   return 1
 }
 
@@ -73,7 +78,7 @@ is_cluster_stable() {
   can_change_membership "${existing_members[*]}" "${existing_members[@]}" || return 1
   first_member=${existing_members[0]-}
   if ! has_no_alarm "${first_member#*=}"; then
-    MEMBERSHIP_ERROR="etcd must have no alarm, and ${first_member%%=*} says: ${ALARM}"
+    MEMBERSHIP_ERROR="the cluster must have no alarms, but the alarm status on ${first_member%%=*} is ${ALARM}"
     MEMBERSHIP_HINT=${CLUSTER_HEALTH_HINT}
     return 1
   fi
@@ -99,13 +104,15 @@ check_joining() {
       fail_lost_member etcd
     fi
   fi
+  pass_check_by_default joining "all other members are healthy, and the member list is as expected"
 }
 
 # Fails the current check because this host's member has already started but its data is missing.
 # Arguments: the source of that information, for the message: a member name or "etcd".
 fail_lost_member() {
   local reporter=$1
-  fail_check "${reporter} knows ${CONF[HOST]} as started, and its data is not here" "$(data_loss_remedy)"
+  fail_check "${reporter} reports that ${CONF[HOST]} has already started, but its data is not on this host" \
+    "$(data_loss_remedy)"
 }
 
 # Succeeds if this run starts the member for the first time, either from scratch or from a snapshot.
@@ -125,6 +132,7 @@ is_first_start() {
 check_newcomer() {
   local member KEY_SOURCE=bundle
   if ! is_first_start; then
+    pass_check_by_default newcomer "skipped: this member is already initialized"
     return 0
   fi
   # The peer port responds even if the cluster has no leader. The client port does not.
@@ -135,6 +143,7 @@ check_newcomer() {
       return 0
     fi
   done
+  pass_check_by_default newcomer "no running member conflicts with starting ${CONF[HOST]}"
 }
 
 # Fails the current check if another member's response shows that this host's member must not be bootstrapped.
@@ -144,8 +153,8 @@ report_bootstrap_conflict() {
   local name=${1%%=*} address=${1#*=} member_id hint
   if [[ -z ${HTTP_STATUS_BY_MEMBER[${name}]} ]]; then
     if [[ ${CONF[OPERATION]} != restore ]] && is_peer_port_open "${address}"; then
-      fail_check "${name} runs, but refuses this bundle's certificate" \
-        "If the cluster has another CA by now, or the data of ${CONF[HOST]} is lost: bundlegen replace SPEC ${CONF[HOST]}"
+      fail_check "${name} is running but rejects this bundle's certificate" \
+        "If the CA has changed or ${CONF[HOST]} has lost its data, run: bundlegen replace cluster.yaml ${CONF[HOST]}"
     fi
     return 0
   fi
@@ -157,17 +166,17 @@ report_bootstrap_conflict() {
 
   if ! find_member_id "${LOCAL_PEER_URL}" member_id; then
     if [[ ${CONF[INITIAL_STATE]} == existing ]]; then
-      hint="If it was removed, move ${SET_ASIDE_DIRS[*]-} elsewhere, and this bundle adds it again."
+      hint="If ${CONF[HOST]} was removed, move ${SET_ASIDE_DIRS[*]-} elsewhere and run this bundle to add it again."
     else
-      hint="This bundle creates a cluster, and cannot add ${CONF[HOST]} to one that exists."
+      hint="This bundle creates a new cluster. It cannot add ${CONF[HOST]} to an existing one."
     fi
-    fail_check "${name} belongs to a running cluster, which does not list ${CONF[HOST]}" "${hint}"
+    fail_check "${name} belongs to a running cluster that does not list ${CONF[HOST]} as a member" "${hint}"
   elif [[ ${PUBLISHED_MEMBER_IDS} == *" ${member_id} "* ]]; then
     if ((${#SET_ASIDE_DIRS[@]} == 0)) || [[ ${member_id} != "${SET_ASIDE_MEMBER_ID}" ]]; then
       fail_lost_member "${name}"
     fi
   elif ((${#SET_ASIDE_DIRS[@]} > 0)); then
-    fail_check "${name} has started without data, and does not know this member's data in ${SET_ASIDE_DIRS[*]}" \
-      "To begin without it, move it away. To keep it, bring back that of ${name} first."
+    fail_check "${name} was started from scratch, but this member has earlier data in ${SET_ASIDE_DIRS[*]}" \
+      "To start from scratch here too, move that data elsewhere. To keep it, first put back the data of ${name}."
   fi
 }

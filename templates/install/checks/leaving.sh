@@ -1,8 +1,8 @@
 # shellcheck shell=bash
 # Checks for removing members: which entries of the member list to remove, and whether removing them is safe.
 
-readonly MANUAL_REMOVAL_HINT='Take out the one that is meant (etcdctl member remove), and run this again.'
-readonly NO_MEMBER_LIST_ERROR='no member serves that could tell the member list'
+readonly MANUAL_REMOVAL_HINT="Remove the correct member with \`etcdctl member remove ID\`, then run this bundle again."
+readonly NO_MEMBER_LIST_ERROR='cannot read the member list from any healthy member'
 
 # Finds a member that this change removes in the loaded member list.
 # The member is matched by name, because its address may have changed. A member that has never started has no name in
@@ -91,22 +91,25 @@ check_leaving() {
     fi
   done
   if has_foreign_member; then
-    fail_check "what runs here was not installed as this cluster's ${CONF[HOST]}" "Run this bundle on its own host, after that of ${CONF[AFTER_CHANGE]:-create}."
+    fail_check "the etcd on this host was not installed as member ${CONF[HOST]} of this cluster" \
+      "Run this bundle on ${CONF[HOST]}, after the bundle of change ${CONF[AFTER_CHANGE]:-create}."
   elif ! can_change_membership "${CONF[MEMBERS_BEFORE]}" "${remaining_members[@]}"; then
     fail_check "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
   elif ! classify_leaving_members "$(list_other_leaving_hosts)" reachable_members; then
     fail_check "${MEMBER_CHANGE_ERROR}" "${MANUAL_REMOVAL_HINT}"
   elif ! find_own_member_id member_id && find_member_id "${LOCAL_PEER_URL}" member_id; then
-    fail_check "etcd lists another ${CONF[HOST]} than the one whose data is here; it runs elsewhere" \
-      "Run this bundle there. To remove what is left here: ${INSTALLED_COMMAND} uninstall"
+    fail_check "the data on this host does not belong to the current member ${CONF[HOST]}, which runs on another host" \
+      "Run this bundle on that host. To clean up this host, run: ${INSTALLED_COMMAND} uninstall"
   else
     # Members leave in the order of REMOVES. A reachable member that comes earlier must run its own bundle first.
     for name in ${leaving_names%%" ${CONF[HOST]} "*}; do
       if [[ ${reachable_members} == *" ${name} ("* ]]; then
-        fail_check "${name} must leave before this one, and is still a member" "Run ${name}.run on its host first."
+        fail_check "${name} must leave the cluster before ${CONF[HOST]}, but it is still a member" \
+          "Run this on ${name} first: ${RUN} ${name}.run"
       fi
     done
   fi
+  pass_check_by_default leaving "all remaining members are healthy, so ${CONF[HOST]} can leave"
 }
 
 # Loads the member list from the first of the given members that is healthy and returns it.
@@ -130,6 +133,7 @@ read_member_list_from_any() {
 check_gone() {
   local reachable_members
   if ! has_members_to_remove; then
+    pass_check_by_default gone "this run does not remove any members"
     return 0
   fi
   if ! read_member_list_from_any _ "${MEMBERS[@]}"; then
@@ -137,7 +141,8 @@ check_gone() {
   elif ! classify_leaving_members "$(list_other_leaving_hosts)" reachable_members; then
     fail_check "${MEMBER_CHANGE_ERROR}" "${MANUAL_REMOVAL_HINT}"
   elif [[ -n ${reachable_members} ]]; then
-    fail_check "these members answer, so they are not gone:${reachable_members}" \
-      "Switch off a host that hangs. Otherwise bundlegen withdraw SPEC, and build without --by."
+    fail_check "these members still respond, so they cannot be removed from another host:${reachable_members}" \
+      "Power off a hung host. Otherwise, run: bundlegen withdraw cluster.yaml && bundlegen build cluster.yaml"
   fi
+  pass_check_by_default gone "none of the members to remove responds: ${CONF[REMOVES]}"
 }

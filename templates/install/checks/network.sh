@@ -43,8 +43,10 @@ check_ports() {
     done
   done
   if [[ -n ${conflicts} ]]; then
-    fail_check "these ports are in use:${conflicts%;}" "Stop what uses them, or specify other ports."
+    fail_check "these ports are in use:${conflicts%;}" \
+      "Stop those processes, or set other ports in the specification and rebuild the bundle."
   fi
+  pass_check_by_default ports "no other process uses the ports of etcd or kubelet"
 }
 
 # Gets the base name of the command that a process runs.
@@ -86,9 +88,11 @@ check_source() {
     fi
   done
   if [[ -n ${mismatches} ]]; then
-    warn_check "the certificate lacks the address from which this host reaches others, so that they refuse it:${mismatches%;}" \
-      "Make ${CONF[ADDRESS]} the source of these routes, or add the other address to this host's extraSANs and build again."
+    warn_check \
+      "these members would reject this host, because its source address is not in its certificate:${mismatches%;}" \
+      "Make ${CONF[ADDRESS]} the source of those routes, or add the other address to this host's extraSANs and rebuild."
   fi
+  pass_check_by_default source "no route to another member uses a source address that the peer certificate lacks"
 }
 
 # Warns if a connection to another member's peer port gets no response at all.
@@ -103,6 +107,11 @@ check_peers() {
     fi
   done
   if [[ -n ${unreachable} ]]; then
-    warn_check "no answer from:${unreachable}" "If those hosts are up, open TCP port ${CONF[PEER_PORT]} in all firewalls."
+    warn_check "these hosts do not respond:${unreachable}" \
+      "If they are up, open TCP port ${CONF[PEER_PORT]} in all firewalls."
+  elif ((${#OTHER_MEMBERS[@]} == 0)); then
+    pass_check_by_default peers "the cluster has no other members"
+  else
+    pass_check_by_default peers "the hosts of all other members are reachable"
   fi
 }

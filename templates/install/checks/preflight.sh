@@ -20,10 +20,10 @@ require_ignorable_check() {
     prefix=hygiene
   fi
   if [[ ${name} == *_* ]] || ! declare -F "${prefix}_${name//-/_}" > /dev/null; then
-    die_usage "--ignore knows no check \"${name}\"; \`${VERB/#install/preflight}\` lists them"
+    die_usage "--ignore: unknown check \"${name}\"; the \`${VERB/#install/preflight}\` command lists all checks"
   fi
   if [[ ${MANDATORY_CHECKS} == *" ${name} "* ]]; then
-    die_usage "the check ${name} protects this host from harm and cannot be ignored"
+    die_usage "the ${name} check protects this host or its cluster and cannot be ignored"
   fi
 }
 
@@ -36,7 +36,7 @@ run_preflight() {
       continue
     fi
     if [[ ${KEY_CHECKS} == *" ${name} "* ]] && ! has_bundle_keys; then
-      record_verdict "${name}" ok "looked at once the sealed keys are open"
+      record_verdict "${name}" ok "deferred until the bundle's sealed keys are unlocked"
     else
       run_checks "${name}"
     fi
@@ -56,7 +56,7 @@ require_preflight_pass() {
   print_check_problems
   if ((FAILED_CHECK_COUNT > 0)); then
     refuse "the preflight failed" \
-      "Correct what the errors above say, and run this again; \`--ignore NAME\` makes a check only warn."
+      "Fix the errors above, then run the bundle again. \`--ignore NAME\` turns a failed check into a warning."
   fi
 }
 
@@ -86,7 +86,7 @@ report_preflight() {
   else
     print_verdicts
     if ((FAILED_CHECK_COUNT > 0)); then
-      log_info "This bundle would not install here. Nothing was changed."
+      log_info "This host is not ready for this bundle. Nothing was changed."
     else
       log_info "This host is ready for this bundle. Nothing was changed."
     fi
@@ -97,13 +97,13 @@ report_preflight() {
 # Exits with EXIT_WRONG_HOST unless this host has the bundle's address and, if the bundle specifies one, its machine ID.
 require_target_host() {
   local local_machine_id reason hint
-  hint="Nothing was changed. Run this bundle on ${CONF[HOST]}, or this host's own bundle here."
+  hint="Nothing was changed. Run this bundle on ${CONF[HOST]}, or run this host's own bundle here."
   local_machine_id=$(machine_id)
   if [[ -n ${CONF[MACHINE_ID]} && ${local_machine_id} != "${CONF[MACHINE_ID]}" ]]; then
-    reason="its machine-id is ${local_machine_id:-missing}, the bundle is for ${CONF[MACHINE_ID]}"
+    reason="the machine-id of this host is ${local_machine_id:-missing}, but the bundle is for ${CONF[MACHINE_ID]}"
   elif is_live_system && ! has_address "${CONF[ADDRESS]}"; then
-    reason="no interface here has its address ${CONF[ADDRESS]} (this host is called $(host_name))"
-    hint+=" If this is the right one, $(print_address_change_hint)"
+    reason="no network interface has the address ${CONF[ADDRESS]} (the hostname is $(host_name))"
+    hint+=$'\n'"If this is the right host, $(print_address_change_hint)"
   else
     return 0
   fi
@@ -112,7 +112,8 @@ require_target_host() {
 
 # Prints the remedy for a host that lacks the bundle's address, as the second half of a sentence.
 print_address_change_hint() {
-  printf 'configure that address. If the host has a new one, write that into the specification, then: bundlegen replace cluster.yaml %s' "${CONF[HOST]}"
+  printf 'configure that address. If the address has changed, update the specification and run: '
+  printf 'bundlegen replace cluster.yaml %s' "${CONF[HOST]}"
 }
 
 # Exits with EXIT_WRONG_HOST unless this bundle may roll back or uninstall the installation on this host.
@@ -134,6 +135,7 @@ require_matching_installation() {
     fi
   done
   die "${EXIT_WRONG_HOST}" \
-    "what is installed here is not of this bundle's ${CONF[HOST]}, or its cluster was restored since" \
-    "Nothing was changed. Run this bundle on its own host. To undo what is installed here: ${INSTALLED_COMMAND} ${VERB}"
+    "the installed member is not this bundle's ${CONF[HOST]}, or the cluster was restored after the bundle was built" \
+    "Nothing was changed. Run this bundle on the host that it was built for." \
+    "To undo the installation on this host, run: ${INSTALLED_COMMAND} ${VERB}"
 }

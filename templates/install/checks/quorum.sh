@@ -61,7 +61,7 @@ would_install_restart_etcd() {
 # Globals: sets the same variables as assess_quorum.
 check_quorum() {
   if ! is_etcd_restart_needed; then
-    pass_check_by_default quorum "this run restarts no etcd"
+    pass_check_by_default quorum "this run does not restart etcd"
     return 0
   fi
   assess_quorum
@@ -74,16 +74,22 @@ check_quorum() {
 
 # Checks that all other members are healthy and none is a learner, if etcd restarts. Must run after check_quorum.
 check_other_members() {
-  if ! is_etcd_restart_needed || [[ ${QUORUM_STATE} != @(kept|small) ]]; then
+  if ! is_etcd_restart_needed; then
+    pass_check_by_default other-members "skipped: this run does not restart etcd"
+    return 0
+  elif [[ ${QUORUM_STATE} != @(kept|small) ]]; then
+    pass_check_by_default other-members "skipped: see the result of the quorum check"
     return 0
   fi
   compare_member_list "${MEMBERS[@]}" || true
   if [[ -n ${UNHEALTHY_VOTERS} ]]; then
-    fail_check "not healthy:${UNHEALTHY_VOTERS}" "Repair it first: bundlegen-health on its host says what is wrong."
+    fail_check "not all other members are healthy:${UNHEALTHY_VOTERS}" \
+      "Repair those members first. To find the cause, run this on their hosts: bundlegen-health"
   fi
   if [[ -n ${LEARNERS} ]]; then
-    fail_check "being added, and not a voting member yet:${LEARNERS}" "Let that end first."
+    fail_check "these members are still learners:${LEARNERS}" "Wait until they have been promoted to voting members."
   fi
+  pass_check_by_default other-members "no other member is unhealthy or still a learner"
 }
 
 # If this run restarts etcd, takes the restart lock and exits with EXIT_FAILED if the restart would endanger the quorum.
@@ -160,20 +166,20 @@ assess_quorum() {
 
   if ((other_votes >= quorum)); then
     QUORUM_STATE=kept
-    QUORUM_MESSAGE="${other_votes} of ${voter_count} members serve besides this one, which is a quorum"
+    QUORUM_MESSAGE="${other_votes} of ${voter_count} members stay available during the restart, which is a quorum"
   elif ((other_votes + local_votes >= quorum && voter_count > 2)); then
     QUORUM_STATE=lost
     QUORUM_MESSAGE="without this member the cluster would lose its quorum:${UNHEALTHY_VOTERS}"
-    QUORUM_HINT="Repair that member first: bundlegen-health on its host says what is wrong."
+    QUORUM_HINT="Repair those members first. To find the cause, run this on their hosts: bundlegen-health"
   elif ((other_votes + local_votes >= quorum || (voter_count < 3 && local_status == 0))); then
     QUORUM_STATE=small
-    QUORUM_MESSAGE="a cluster of ${voter_count} does not serve while etcd restarts here"
+    QUORUM_MESSAGE="a ${voter_count}-member cluster is unavailable while etcd restarts on this host"
   elif ((local_status == 0)); then
     QUORUM_STATE=unknown
-    QUORUM_MESSAGE="etcd serves here, but the members could not be asked themselves:${UNHEALTHY_VOTERS}"
-    QUORUM_HINT="The reason, as seen from here: $(describe_connection_failure "${CONF[ADDRESS]}")"
+    QUORUM_MESSAGE="the local etcd is healthy, but the members could not be queried directly:${UNHEALTHY_VOTERS}"
+    QUORUM_HINT="Result of a test connection to the local member: $(describe_connection_failure "${CONF[ADDRESS]}")"
   else
     QUORUM_STATE=none
-    QUORUM_MESSAGE="the cluster has no quorum now, so a restart here does no harm:${UNHEALTHY_VOTERS}"
+    QUORUM_MESSAGE="the cluster already has no quorum, so restarting this member does no harm:${UNHEALTHY_VOTERS}"
   fi
 }

@@ -36,7 +36,7 @@ list_running_old_members() {
   local member address cluster_id restored_cluster_id probed_addresses=' '
   restored_cluster_id=$(initial_cluster_id)
   if [[ -n $(list_etcd_pids) ]] && ! has_restored_data; then
-    printf ' %s (here)' "${CONF[HOST]}"
+    printf ' %s (this host)' "${CONF[HOST]}"
   fi
   for member in ${CONF[MEMBERS_BEFORE]} ${CONF[MEMBERS]}; do
     address=${member#*=}
@@ -57,8 +57,10 @@ check_stopped() {
   local running_members
   running_members=$(list_running_old_members)
   if [[ -n ${running_members} ]]; then
-    fail_check "these members of the old cluster still run:${running_members}" "Stop them first, each with its bundle: ${RUN} HOST.run -- stop"
+    fail_check "these members of the old cluster are still running:${running_members}" \
+      "Stop each of them by running its own bundle on its host: ${RUN} HOST.run -- stop"
   fi
+  pass_check_by_default stopped "no member of the old cluster responds"
 }
 
 # Exits with EXIT_FAILED if a member of the old cluster is running. Repeats check_stopped just before the restore.
@@ -66,6 +68,7 @@ require_old_cluster_stopped() {
   local running_members
   running_members=$(list_running_old_members)
   if [[ -n ${running_members} ]]; then
-    fail "these members of the old cluster run again:${running_members}" "Stop them first: ${RUN} HOST.run -- stop"
+    fail "these members of the old cluster have started again:${running_members}" \
+      "Stop each of them by running its own bundle on its host: ${RUN} HOST.run -- stop"
   fi
 }

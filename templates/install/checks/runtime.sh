@@ -8,16 +8,17 @@ check_kubelet() {
   kubelet_version version
   read_minor_version "${CONF[KUBERNETES_VERSION]}" bundle_minor
   if ! read_minor_version "${version}" installed_minor; then
-    fail_check "there is no working ${CONF[KUBELET_BINARY]}" \
-      "Install kubelet ${CONF[KUBERNETES_VERSION]}, or set kubelet.binary to where it is and build again."
+    fail_check "${CONF[KUBELET_BINARY]} is missing or does not run" \
+      "Install kubelet ${CONF[KUBERNETES_VERSION]}, or set kubelet.binary to its path and rebuild the bundle."
   elif [[ ${load_state} != @(loaded|masked) ]]; then
-    fail_check "systemd has no kubelet.service, or cannot read it" "Install the kubelet package."
+    fail_check "kubelet.service does not exist, or systemd cannot load it" "Install the kubelet package."
   elif [[ $(kubelet_state enabled) != @(enabled-runtime|disabled) ]] && ! is_kubelet_enabled_at_boot; then
-    fail_check "kubelet.service is $(kubelet_state enabled): it would not start when this host boots" "${ENABLE_KUBELET_HINT}"
+    fail_check "kubelet.service is $(kubelet_state enabled), so it would not start at boot" "${ENABLE_KUBELET_HINT}"
   elif ((installed_minor != bundle_minor)); then
-    warn_check "kubelet is ${version#Kubernetes }, the bundle was made for ${CONF[KUBERNETES_VERSION]}" "Install the same minor version."
+    warn_check "kubelet is ${version#Kubernetes }, but the bundle was built for ${CONF[KUBERNETES_VERSION]}" \
+      "Install kubelet 1.${bundle_minor}."
   fi
-  pass_check_by_default kubelet "${version}"
+  pass_check_by_default kubelet "kubelet ${version#Kubernetes } is installed"
 }
 
 # Checks that the installed kubelet supports the container runtime flags in the bundle's systemd drop-in.
@@ -25,6 +26,7 @@ check_kubelet() {
 check_kubelet_flags() {
   local drop_in flags minor is_supported=yes
   if ! get_kubelet_minor_version minor; then
+    pass_check_by_default kubelet-flags "skipped: the kubelet version is unknown"
     return 0
   fi
   get_payload_path "${CONF[KUBELET_DROPIN]}" drop_in
@@ -35,8 +37,10 @@ check_kubelet_flags() {
     is_supported=no
   fi
   if [[ ${is_supported} == no ]]; then
-    fail_check "kubelet 1.${minor} does not take the flags for ${CONF[KUBERNETES_VERSION]}" "Install that one, or build the bundle for the installed version."
+    fail_check "kubelet 1.${minor} does not work with the flags generated for ${CONF[KUBERNETES_VERSION]}" \
+      "Install kubelet ${CONF[KUBERNETES_VERSION]}, or rebuild the bundle for the installed version."
   fi
+  pass_check_by_default kubelet-flags "kubelet 1.${minor} supports the bundle's container runtime flags"
 }
 
 # Checks that the files referenced by the kubelet configuration exist on the host or are in the bundle.
@@ -54,15 +58,17 @@ check_kubelet_files() {
     fi
   done
   if [[ -n ${missing} ]]; then
-    fail_check "kubelet's configuration names files that are missing:${missing%;}" \
-      "Make them (an empty resolvConf will do), or name others with kubelet.extraConfig and build again."
+    fail_check "the kubelet configuration refers to missing files:${missing%;}" \
+      "Create them (the resolvConf file may be empty), or set other paths in kubelet.extraConfig and rebuild."
   fi
+  pass_check_by_default kubelet-files "all files that the kubelet configuration refers to are available"
 }
 
 # Checks that kubeadm has a suitable version and accepts the bundle's configuration, if kubeadm generates the manifest.
 check_kubeadm() {
   local version installed_minor=0 bundle_minor config output
   if [[ ${CONF[MANIFEST_MODE]} != kubeadm ]]; then
+    pass_check_by_default kubeadm "kubeadm is not needed, because the bundle contains the Pod manifest"
     return 0
   fi
   kubeadm_version version
@@ -71,12 +77,14 @@ check_kubeadm() {
   # kubeadm supports its own minor version of Kubernetes and the previous one.
   if ! read_minor_version "${version}" installed_minor \
     || ((installed_minor != bundle_minor && installed_minor != bundle_minor + 1)); then
-    fail_check "kubeadm is ${version:-not installed}, and cannot be used for ${CONF[KUBERNETES_VERSION]}" \
-      "Install kubeadm 1.${bundle_minor} or 1.$((bundle_minor + 1)), or build with \`manifest: rendered\`, which needs none."
+    fail_check \
+      "kubeadm is ${version:-not installed}, but version 1.${bundle_minor} or 1.$((bundle_minor + 1)) is required" \
+      "Install one of those versions, or rebuild the bundle with \`manifest: rendered\`, which does not need kubeadm."
   elif ((installed_minor >= 28)) && ! output=$(kubeadm config validate --config "${config}" 2>&1); then
-    fail_check "kubeadm ${version} does not accept ${CONF[KUBEADM_CONFIG]}: ${output//$'\n'/ }" "Build the bundle for the installed version."
+    fail_check "kubeadm ${version} does not accept ${CONF[KUBEADM_CONFIG]}: ${output//$'\n'/ }" \
+      "Rebuild the bundle for the installed version."
   fi
-  pass_check_by_default kubeadm "kubeadm ${version}"
+  pass_check_by_default kubeadm "kubeadm ${version} is installed"
 }
 
 # Checks that the container runtime's socket exists and, if crictl or ctr is installed, that the runtime responds.
@@ -88,9 +96,10 @@ check_runtime() {
     timeout 10 ctr --address "${socket}" version > /dev/null 2>&1 || probe_failed=yes
   fi
   if [[ ! -S ${socket} || ${probe_failed} == yes ]]; then
-    fail_check "the container runtime does not answer on ${socket}" \
-      "Install and start containerd or CRI-O, or set kubelet.containerRuntimeEndpoint and build again."
+    fail_check "the container runtime does not respond on ${socket}" \
+      "Install and start containerd or CRI-O, or correct kubelet.containerRuntimeEndpoint and rebuild the bundle."
   fi
+  pass_check_by_default runtime "found the container runtime at ${socket}"
 }
 
 # Gets the containerd version as MAJOR * 1000 + MINOR: 1006 for containerd 1.6.
@@ -108,25 +117,29 @@ get_containerd_version() {
 check_cri() {
   local disabled_plugins kubelet_minor containerd_version
   if ! is_runtime containerd; then
+    pass_check_by_default cri "skipped: the container runtime is not containerd"
     return 0
   fi
   get_runtime_setting disabled_plugins disabled_plugins
   if [[ ${disabled_plugins} =~ \"cri\"|io\.containerd\.(grpc\.v1\.cri|cri\.v1) ]]; then
-    fail_check "containerd's configuration disables CRI, which kubelet needs" "Remove it from disabled_plugins in ${RUNTIME_CONFIG_FILE} and restart containerd."
+    fail_check "containerd's configuration disables CRI, which kubelet needs" \
+      "Remove the CRI plugin from disabled_plugins in ${RUNTIME_CONFIG_FILE}, then run: systemctl restart containerd"
   elif get_kubelet_minor_version kubelet_minor && ((kubelet_minor >= 26)); then
     if get_containerd_version containerd_version && ((containerd_version < 1006)); then
-      fail_check "containerd is older than 1.6, which kubelet 1.${kubelet_minor} needs" "Install a newer one."
+      fail_check "kubelet 1.${kubelet_minor} requires containerd 1.6 or later, but an older version is installed" \
+        "Upgrade containerd."
     fi
   fi
+  pass_check_by_default cri "containerd's CRI plugin is not disabled"
 }
 
 # Checks that kubelet and the container runtime will use the same cgroup driver.
 check_cgroup_driver() {
   local driver line_count systemd_cgroup runtime_name hint
-  hint="It must be ${CONF[CGROUP_DRIVER]}, as kubelet's is."
+  hint="The runtime must use the same driver as kubelet (${CONF[CGROUP_DRIVER]})."
   get_runtime_setting lines line_count
   if [[ ${line_count:-0} == 0 ]]; then
-    warn_check "the runtime does not tell its cgroup driver" "${hint}"
+    warn_check "cannot determine the container runtime's cgroup driver" "${hint}"
     return 0
   fi
   if is_runtime containerd; then
@@ -136,15 +149,17 @@ check_cgroup_driver() {
     if [[ ${systemd_cgroup} == true ]]; then
       driver=systemd
     fi
-    hint+=" In ${RUNTIME_CONFIG_FILE}, that is SystemdCgroup (true or false) of the runtime ${runtime_name:-runc}; then restart containerd."
+    hint+=" In ${RUNTIME_CONFIG_FILE}, set SystemdCgroup for the runtime ${runtime_name:-runc}"
+    hint+=" (true for systemd, false for cgroupfs), then run: systemctl restart containerd"
   else
     get_runtime_setting cgroup_manager driver
     driver=${driver:-systemd}
-    hint+=" In /etc/crio, that is cgroup_manager; then restart crio."
+    hint+=" Set cgroup_manager in the configuration in /etc/crio, then run: systemctl restart crio"
   fi
   if [[ ${driver} != "${CONF[CGROUP_DRIVER]}" ]] && ! can_kubelet_detect_cgroup_driver; then
-    fail_check "the runtime uses the cgroup driver ${driver}, kubelet would use ${CONF[CGROUP_DRIVER]}" "${hint}"
+    fail_check "the runtime uses the ${driver} cgroup driver, but kubelet would use ${CONF[CGROUP_DRIVER]}" "${hint}"
   fi
+  pass_check_by_default cgroup-driver "kubelet and the container runtime both use the ${driver} cgroup driver"
 }
 
 # Succeeds if kubelet takes its cgroup driver from the runtime instead of from its own configuration.
@@ -165,9 +180,13 @@ check_cgroup_version() {
   if ! get_kubelet_minor_version kubelet_minor; then
     read_minor_version "${CONF[KUBERNETES_VERSION]}" kubelet_minor
   fi
-  if [[ ${CONF[KUBELET_FAIL_CGROUP_V1]} == true && $(stat --file-system --format %T /sys/fs/cgroup) != cgroup2fs ]] && ((kubelet_minor >= 35)); then
-    fail_check "this host uses cgroup v1, and kubelet 1.${kubelet_minor} refuses to start there" \
-      "Boot with cgroup v2, or set kubelet.extraConfig failCgroupV1: false and build again."
+  if [[ ${CONF[KUBELET_FAIL_CGROUP_V1]} != true ]] || ((kubelet_minor < 35)); then
+    pass_check_by_default cgroup-version "kubelet 1.${kubelet_minor} will accept either cgroup v1 or v2"
+  elif [[ $(stat --file-system --format %T /sys/fs/cgroup) == cgroup2fs ]]; then
+    pass_check_by_default cgroup-version "this host uses cgroup v2"
+  else
+    fail_check "this host uses cgroup v1, so kubelet 1.${kubelet_minor} would refuse to start" \
+      "Boot with cgroup v2, or set \`failCgroupV1: false\` in kubelet.extraConfig and rebuild the bundle."
   fi
 }
 
@@ -186,14 +205,17 @@ check_image() {
   local image=$1 purpose=$2 lookup_status=0
   has_runtime_image "${image}" || lookup_status=$?
   if ((lookup_status == 0)); then
-    pass_check_by_default "${CURRENT_CHECK}" "${image} is in the runtime"
+    pass_check_by_default "${CURRENT_CHECK}" "the container runtime has ${image}"
   elif has_bundled_image "${image}"; then
     pass_check_by_default "${CURRENT_CHECK}" "${image} comes with this bundle"
   elif ((lookup_status == 1)); then
-    fail_check "the runtime does not have ${image}, which ${purpose}" \
-      "Import it ($(import_command)), pull it, or carry it in the bundle (\`images\`)."
+    fail_check "the container runtime does not have ${image}, which ${purpose}" \
+      "Pull the image, add it to \`images\` in the specification and rebuild, or import it: $(import_command)"
   elif ! has_check_problem runtime; then
-    warn_check "neither crictl nor $(get_image_tool) tells whether ${image} is here, which ${purpose}" "Install one of them, or make sure that it has."
+    warn_check "cannot determine whether the container runtime has ${image}, which ${purpose}" \
+      "Install crictl or $(get_image_tool), or verify yourself that the image is present."
+  else
+    pass_check_by_default "${CURRENT_CHECK}" "skipped: the container runtime does not respond"
   fi
 }
 
@@ -209,6 +231,8 @@ check_sandbox_image() {
   local image
   image=$(sandbox_image)
   if [[ -n ${image} ]]; then
-    check_image "${image}" "the runtime needs for every Pod"
+    check_image "${image}" "every Pod needs as its sandbox"
+  else
+    pass_check_by_default sandbox-image "skipped: the container runtime's sandbox image is unknown"
   fi
 }

@@ -97,11 +97,13 @@ check_versions() {
   local tag=${CONF[ETCD_IMAGE]##*:} unknown_members outdated_members='' name
   local cluster_minor target_version target_minor member_minor member_patch min_patch
   if ! is_starting_upgrade; then
+    pass_check_by_default versions "skipped: this run does not start an upgrade"
     return 0
   fi
   collect_member_versions unknown_members
   if [[ -n ${unknown_members} || -z ${ETCD_CLUSTER_VERSION} ]]; then
-    fail_check "the cluster does not serve, or members do not say which etcd they run:${unknown_members:- all}" "See why: ${CONF[HEALTH_COMMAND]} --cluster"
+    fail_check "the cluster is unavailable, or these members do not report their version:${unknown_members:- all}" \
+      "To find the cause, run: ${CONF[HEALTH_COMMAND]} --cluster"
     return 0
   fi
 
@@ -120,17 +122,24 @@ check_versions() {
   done
 
   if ((target_minor < cluster_minor || target_minor > cluster_minor + 1)); then
-    fail_check "the cluster is at etcd ${ETCD_CLUSTER_VERSION}, and ${tag} may not follow" "etcd goes up by one minor version at a time, and never down."
+    fail_check "cannot upgrade from cluster version ${ETCD_CLUSTER_VERSION} to etcd ${tag}" \
+      "Upgrade by one minor version at a time. Downgrades are not supported."
   elif [[ -n ${outdated_members} ]]; then
-    fail_check "etcd 3.${target_minor} may follow only 3.${cluster_minor}.${min_patch} or later:${outdated_members%;}" "Upgrade all members to that first."
+    fail_check \
+      "upgrading to etcd 3.${target_minor} requires 3.${cluster_minor}.${min_patch} or later:${outdated_members%;}" \
+      "Upgrade all members to 3.${cluster_minor}.${min_patch} or a later patch release first."
   fi
-  pass_check_by_default versions "the cluster is at etcd ${ETCD_CLUSTER_VERSION}, and ${tag} may follow"
+  pass_check_by_default versions "cluster version ${ETCD_CLUSTER_VERSION} can be upgraded to etcd ${tag}"
 }
 
 # Checks that etcd has no active alarm and that no downgrade is in progress. Must run after check_quorum.
 check_alarms() {
   local member address=${CONF[ADDRESS]}
-  if ! is_starting_upgrade || [[ ${QUORUM_STATE} == none ]]; then
+  if ! is_starting_upgrade; then
+    pass_check_by_default alarms "skipped: this run does not start an upgrade"
+    return 0
+  elif [[ ${QUORUM_STATE} == none ]]; then
+    pass_check_by_default alarms "skipped: the cluster has no quorum"
     return 0
   fi
   # Alarms apply to the whole cluster, so any healthy member can answer if the local member does not respond.
@@ -140,10 +149,12 @@ check_alarms() {
     fi
   done
   if ! has_no_alarm "${address}"; then
-    fail_check "etcd must have no alarm, and a member says: ${ALARM}" "Solve that first: see ${CONF[HEALTH_COMMAND]}."
+    fail_check "an upgrade requires a cluster without alarms, but the alarm status is ${ALARM}" \
+      "Resolve the alarm first. For details, run: ${CONF[HEALTH_COMMAND]}"
   elif fetch_etcd_status "${address}" && [[ ${JSON_FIELDS[downgradeinfo.enabled]-} == true ]]; then
-    fail_check "a downgrade of the cluster is under way" "Let it end, or cancel it: etcdctl downgrade cancel"
+    fail_check "a cluster downgrade is in progress" "Wait for it to finish, or cancel it: etcdctl downgrade cancel"
   fi
+  pass_check_by_default alarms "etcd reports no alarm and no downgrade in progress"
 }
 
 # Succeeds if the local member reports that it is the leader.
@@ -154,7 +165,11 @@ is_local_member_leader() {
 # Warns if the local member is the leader and other members still await the upgrade. Must run after check_versions.
 check_leader() {
   local name pending_members='' local_version=${MEMBER_VERSIONS[${CONF[HOST]}]-}
-  if [[ -z ${local_version} ]] || ! is_local_member_leader; then
+  if [[ -z ${local_version} ]]; then
+    pass_check_by_default leader "skipped: the versions check did not determine this member's version"
+    return 0
+  elif ! is_local_member_leader; then
+    pass_check_by_default leader "this member is not the leader"
     return 0
   fi
   for name in "${!MEMBER_VERSIONS[@]}"; do
@@ -163,7 +178,8 @@ check_leader() {
     fi
   done
   if [[ -n ${pending_members} ]]; then
-    warn_check "this member leads, and these have not been upgraded yet:${pending_members}" \
-      "Upgrade this one last: then the leader changes only once."
+    warn_check "this member is the leader, and these members have not been upgraded yet:${pending_members}" \
+      "Upgrade the leader last, so that the leader changes only once."
   fi
+  pass_check_by_default leader "this member is the leader, and no other member still runs etcd ${local_version}"
 }

@@ -15,19 +15,19 @@ adopt_pod_manifest() {
 check_adoptable() {
   local pid expected_manifest kubeadm_error running_data_dir
   if ((EUID != 0)); then
-    pass_check_by_default adoptable "only root can see what runs here"
+    pass_check_by_default adoptable "skipped: only root can inspect the running etcd"
     return 0
   fi
   if ! pid=$(find_serving_etcd_pid); then
-    fail_check "no etcd serves clients at ${CONF[ADDRESS]}:${CONF[CLIENT_PORT]}" \
-      "Start it first, or correct the address or the port in the specification."
+    fail_check "no etcd is listening for clients on ${CONF[ADDRESS]}:${CONF[CLIENT_PORT]}" \
+      "Start etcd first, or correct the address or port in the specification."
     return 0
   fi
   create_private_dir
   expected_manifest=${PRIVATE_TMP_DIR}/manifests/${POD_MANIFEST##*/}
   if ! kubeadm_error=$(generate_pod_manifest); then
     sanitize_line "${kubeadm_error}"
-    fail_check "kubeadm does not make the manifest to compare with: ${SANITIZED_LINE}"
+    fail_check "kubeadm could not generate the Pod manifest for the comparison: ${SANITIZED_LINE}"
     return 0
   fi
 
@@ -37,12 +37,12 @@ check_adoptable() {
   fi
   compare_etcd_image "${expected_manifest}"
   if ! has_bundle_ca_installed; then
-    fail_adoption_check "the CA in ${CA_FILE} is not the one that pki.ca names, or not the only one there"
+    fail_adoption_check "${CA_FILE} does not contain the CA specified in pki.ca, or contains additional certificates"
   fi
   if ! has_check_problem adoptable; then
     compare_adopted_members
   fi
-  pass_check_by_default adoptable "what runs here is what the specification says"
+  pass_check_by_default adoptable "the running etcd matches the specification"
 }
 
 # Prints the process ID of the etcd that listens on this host's address and client port.
@@ -66,7 +66,7 @@ find_serving_etcd_pid() {
 fail_adoption_check() {
   local difference=$1
   sanitize_line "${difference}"
-  fail_check "${SANITIZED_LINE}" "Correct the specification, or what runs here."
+  fail_check "${SANITIZED_LINE}" "Change the specification or the running member so that they match."
 }
 
 # Stores an etcd command-line flag in an associative array, normalized so that equivalent spellings compare equal.
@@ -136,7 +136,7 @@ compare_etcd_flags() {
     if [[ ${name} == listen-client-urls ]]; then
       expected+=' (etcd.listenOn)'
     fi
-    fail_adoption_check "--${name} is ${running}, and ${expected} by the specification"
+    fail_adoption_check "--${name} is ${running} in the running etcd, but ${expected} in the specification"
   done < <(printf '%s\n' "${flags[@]#--}" | LC_ALL=C sort -u)
   printf -v "${data_dir_var}" '%s' "${running_flags["--data-dir"]-}"
 }
@@ -148,7 +148,7 @@ compare_data_mounts() {
   local pid=$1 directory
   for directory in "${CONF[DATA_DIR]}/member" ${CONF[WAL_DIR]:+"${CONF[WAL_DIR]}"}; do
     if [[ ! /proc/${pid}/root${directory} -ef ${directory} ]]; then
-      fail_adoption_check "etcd has another folder mounted at ${directory} than this host"
+      fail_adoption_check "${directory} in the etcd container is not the same directory as on the host"
     fi
   done
 }
@@ -158,13 +158,14 @@ compare_data_mounts() {
 compare_etcd_image() {
   local expected_manifest=$1 installed_image expected_image
   if [[ ! -f ${POD_MANIFEST} ]]; then
-    fail_adoption_check "there is no ${POD_MANIFEST}, so kubelet does not run this etcd as a static Pod"
+    fail_adoption_check "${POD_MANIFEST} does not exist, so this etcd is not a static Pod run by kubelet"
     return 0
   fi
   installed_image=$(manifest_image "${POD_MANIFEST}") || true
   expected_image=$(manifest_image "${expected_manifest}")
   if [[ ${installed_image} != "${expected_image}" ]]; then
-    fail_adoption_check "the image is ${installed_image:-unknown}, and ${expected_image} by the specification"
+    fail_adoption_check \
+      "the image is ${installed_image:-unknown} in the Pod manifest, but ${expected_image} in the specification"
   fi
 }
 
@@ -172,10 +173,10 @@ compare_etcd_image() {
 compare_adopted_members() {
   local member name member_id KEY_SOURCE=bundle
   if ! has_bundle_keys; then
-    pass_check_by_default adoptable "the members are asked once the keys are open"
+    pass_check_by_default adoptable "the local etcd matches; the members are checked after the keys are unlocked"
   elif has_interrupted_transaction && is_journal_of_this_bundle "${HOST_STATE_DIR}/transaction"; then
     # The interrupted run may have installed a new certificate without its key, so this member may not respond.
-    pass_check_by_default adoptable "the members were asked before the interruption"
+    pass_check_by_default adoptable "the local etcd matches; the interrupted run already checked the members"
   elif ! is_cluster_stable _ "${MEMBERS[@]}"; then
     fail_adoption_check "${MEMBERSHIP_ERROR}"
   else

@@ -48,18 +48,18 @@ join_cluster() {
 
 # Exits with EXIT_FAILED, reporting MEMBER_CHANGE_ERROR as the reason why this host was not added.
 fail_join() {
-  fail "etcd does not add ${CONF[HOST]}: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
+  fail "could not add ${CONF[HOST]} to the cluster: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
 }
 
 # Waits for the local learner to catch up and promotes it to a voting member. Exits with EXIT_FAILED on timeout.
 # Globals: sets HEALTH_REASON.
 promote_to_voter() {
-  log_info "Waiting until this member holds all data (at most ${SECONDS_TO_WAIT} s) ..."
+  log_info "Waiting for this member to catch up with the cluster (at most ${SECONDS_TO_WAIT} s) ..."
   HEALTH_REASON='etcd has not started yet'
   if ! retry "${SECONDS_TO_WAIT}" 1 try_promote_learner; then
-    fail_unhealthy "If it only needs more time for its data, run this again with --wait SECONDS."
+    fail_unhealthy "If the member only needs more time to catch up, run: ${RUN} ${CONF[HOST]}.run -- --wait 3600"
   fi
-  log_info "  ${CONF[HOST]} has a vote"
+  log_info "  ${CONF[HOST]} is a voting member"
 }
 
 # Makes one attempt to promote the local member to a voting member.
@@ -76,7 +76,7 @@ try_promote_learner() {
     if ((request_status == 0)); then
       return 0
     elif ((request_status == 1)); then
-      HEALTH_REASON="it has no vote yet: ${MEMBER_CHANGE_ERROR}"
+      HEALTH_REASON="the member is still a learner: ${MEMBER_CHANGE_ERROR}"
     fi
   elif has_fatal_etcd_error; then
     return 2

@@ -3,7 +3,7 @@
 
 MEMBER_HAS_LEFT=no # Whether the local member has left the cluster, in which case a rollback must not start etcd.
 
-readonly CLUSTER_HEALTH_HINT='bundlegen-health --cluster on the host of another member says what is wrong.'
+readonly CLUSTER_HEALTH_HINT="To find the cause, run this on another member's host: bundlegen-health --cluster"
 
 # Finds this host's member in the loaded member list: by the ID in its WAL or, if there is no WAL, by its peer URL.
 # Arguments: the variable that receives the member's ID.
@@ -35,19 +35,20 @@ hand_over_leadership() {
 leave_cluster() {
   local error_var=$1 journal_dir=${2-} healthy_address member_id healthy_voters problem=''
   if ! read_member_list_from_any healthy_address "${OTHER_MEMBERS[@]}"; then
-    problem="no other member serves that could take ${CONF[HOST]} out of the member list"
+    problem="cannot remove ${CONF[HOST]} from the cluster, because no other member is healthy"
   elif find_own_member_id member_id; then
     healthy_voters=$(count_serving_voters "${CONF[HOST]}")
     if [[ ${MEMBER_ROLE_BY_ID[${member_id}]} == voter ]] && ((healthy_voters < (VOTER_COUNT - 1) / 2 + 1)); then
-      problem="without ${CONF[HOST]} the cluster would lose its quorum; others that serve: ${healthy_voters}"
+      problem="without ${CONF[HOST]} the cluster would lose its quorum (other healthy members: ${healthy_voters})"
     else
       hand_over_leadership "${member_id}" "${healthy_address}"
       if ! remove_member "${healthy_address}" "${member_id}"; then
-        problem="etcd does not take ${CONF[HOST]} out of the member list: ${MEMBER_CHANGE_ERROR}"
+        problem="could not remove ${CONF[HOST]} from the cluster: ${MEMBER_CHANGE_ERROR}"
       fi
     fi
   elif [[ ${TASK} == leave && " ${MEMBER_NAME_BY_ID[*]} " == *" ${CONF[HOST]} "* ]] && ! has_wal; then
-    problem="etcd lists ${CONF[HOST]} at another address; if it is lost, another host removes it: bundlegen build SPEC --by HOST"
+    problem="etcd lists ${CONF[HOST]} at another address; if that member is lost, let a healthy member HOST remove it:"
+    problem+=" bundlegen build cluster.yaml --by HOST"
   fi
   if [[ -n ${problem} ]]; then
     printf -v "${error_var}" '%s' "${problem}"
@@ -55,9 +56,9 @@ leave_cluster() {
   fi
 
   remove_origin_marker
-  log_info "  ${CONF[HOST]} is no member any more"
+  log_info "  ${CONF[HOST]} is no longer a member"
   if [[ -n ${journal_dir} ]] && ! write_journal "${journal_dir}" left; then
-    printf -v "${error_var}" '%s/journal cannot be written' "${journal_dir}"
+    printf -v "${error_var}" 'cannot write to %s/journal' "${journal_dir}"
     return 1
   fi
 }
@@ -77,7 +78,7 @@ remove_this_member() {
   else
     find_last_uninstalled_change
     if ! is_live_system || [[ ${LAST_UNINSTALLED_CHANGE} == "${CONF[CHANGE]}" ]]; then
-      log_info "Already removed; nothing changed: bundlegen has nothing on this host."
+      log_info "Already removed; nothing changed. bundlegen has nothing installed on this host."
       return 0
     fi
     # An uninstalled member is still in the member list, but its keys are gone, so the bundle's keys are needed.
@@ -109,13 +110,13 @@ remove_other_leaving_members() {
       fail "${MEMBER_CHANGE_ERROR}" "${MANUAL_REMOVAL_HINT}"
     fi
     if [[ -n ${reachable_members} && ${TASK} != leave ]]; then
-      fail "${name} answers now, so it is not taken out" "Run this again when it is switched off."
+      fail "${name} is responding again, so it was not removed" "Power off ${name}, then run this bundle again."
     fi
     for member_id in ${unreachable_ids}; do
       if ! remove_member "${healthy_address}" "${member_id}"; then
-        fail "etcd does not take ${name} out of its list: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
+        fail "could not remove ${name} from the cluster: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
       fi
-      log_info "  ${name} is no member any more"
+      log_info "  ${name} is no longer a member"
     done
   done
 }
@@ -186,17 +187,19 @@ leave_cluster_before_rollback() {
   fi
   if join_journal_dir=$(find_join_journal "$@") && ! leave_cluster leave_error "${join_journal_dir}"; then
     if [[ ${VERB} == uninstall ]]; then
-      hint="If the cluster lives on, take ${CONF[HOST]} out of the specification, and build with --by HOST."
-      warn "${leave_error}; uninstalled all the same" "${hint}"
+      hint="If the cluster stays in use, remove ${CONF[HOST]} from the specification."
+      hint+=" Then run this, where HOST is a healthy member: bundlegen build cluster.yaml --by HOST"
+      warn "${leave_error}; uninstalling anyway" "${hint}"
     else
-      report_rollback_error "${leave_error}" "Correct that, then run this again."
+      report_rollback_error "${leave_error}" "Fix the problem, then run this command again."
     fi
   fi
   if [[ ${VERB} == uninstall && (${MEMBER_HAS_LEFT} == yes || ${ORIGINAL_FILES[${POD_MANIFEST}]-} == absent) ]] \
     && ! grep -q -s -x left -- "${journal_files[@]}"; then
     # An initial member's data can be recognized without the marker, so a full disk does not block its uninstall.
     if ! record_data_origin "${newest_journal_dir}" && ! get_initial_member_id _; then
-      report_rollback_error "cannot write to ${CONF[DATA_DIR]}/member" "Make room or make it writable, then run this again."
+      report_rollback_error "cannot write to ${CONF[DATA_DIR]}/member" \
+        "Free up disk space or make the directory writable, then run this command again."
     fi
   fi
   ((ROLLBACK_ERROR_COUNT == 0))

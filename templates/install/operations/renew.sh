@@ -8,13 +8,23 @@ readonly CERT_RELOAD_SECONDS=30
 # Checks that the bundle does not change the CA of an initialized member.
 # Only a CA rotation, or a task that re-creates the member, may do that. Those tasks do not run this check.
 check_ca() {
+  local hint
   if [[ ! -f ${ROOT}${CA_FILE} ]]; then
     if [[ ${TASK} == renew ]]; then
-      fail_check "${CA_FILE} is missing" "Run the bundle of ${CONF[AFTER_CHANGE]:-create} again: it puts it back."
+      fail_check "${CA_FILE} is missing" \
+        "To reinstall it, run the bundle of change ${CONF[AFTER_CHANGE]:-create} again."
     fi
-  elif ! has_bundle_ca_installed && has_wal; then
-    fail_check "the CA here is another one than this bundle's, so that nobody would trust this member" \
-      "If rotate-ca was skipped here, run its bundle first; if that is lost: bundlegen replace SPEC ${CONF[HOST]}. Or was this bundle made from another store?"
+    pass_check_by_default ca "no CA is installed yet"
+  elif has_bundle_ca_installed; then
+    pass_check_by_default ca "the installed CA is the same as the bundle's CA"
+  elif has_wal; then
+    hint="Make sure that this bundle was built from the cluster's PKI store."
+    hint+=$'\n'"If this host skipped a CA rotation, run the rotate-ca bundle first."
+    hint+=" If that bundle is lost, run: bundlegen replace cluster.yaml ${CONF[HOST]}"
+    fail_check "the installed CA differs from the bundle's CA, so the other members would not trust this member" \
+      "${hint}"
+  else
+    pass_check_by_default ca "a different CA is installed, but no initialized member depends on it"
   fi
 }
 
@@ -23,6 +33,7 @@ check_ca() {
 # Globals: overwrites DESIRED_FILES and MISSING_FILES. On failure, clears INCLUDED_SKIPPED_CHANGE.
 check_configuration() {
   local path index outdated_files=''
+  local hint
   DESIRED_FILES=()
   for path in "${ENTRY_PATH[@]}"; do
     if [[ ${path} == /* && ${path} != "${CONF[PKI_DIR]}"/* ]] && ! is_installed_by_task "${path}"; then
@@ -35,22 +46,26 @@ check_configuration() {
     outdated_files+=" ${MISSING_FILES[index]}"
   done
   if [[ -n ${outdated_files} && -n ${INCLUDED_SKIPPED_CHANGE} ]]; then
-    fail_check "${INCLUDED_SKIPPED_CHANGE} did not run here, and a renewal does not bring its files:${outdated_files}" \
-      "Run that bundle first. If that cannot be, --ignore configuration renews keys and certificates alone."
+    hint="Run the bundle of that change first. If you cannot, renew only the keys and certificates:"
+    hint+=" ${RUN} ${CONF[HOST]}.run -- --ignore configuration"
+    fail_check \
+      "this host skipped change ${INCLUDED_SKIPPED_CHANGE}, whose files a renewal does not install:${outdated_files}" \
+      "${hint}"
     INCLUDED_SKIPPED_CHANGE=''
   elif [[ -n ${outdated_files} ]]; then
-    warn_check "these files are not as this bundle has them, and are left as they are:${outdated_files}"
+    warn_check "these files differ from the bundle and will not be updated:${outdated_files}"
   fi
-  pass_check_by_default configuration "what etcd and kubelet read when they start is as this bundle has it"
+  pass_check_by_default configuration "the installed etcd and kubelet configuration matches the bundle"
 }
 
 # Waits until etcd presents and accepts the new certificates. Exits with EXIT_FAILED if it does not.
 wait_for_new_certificates() {
-  log_info "Asking etcd for the new certificates (at most ${SECONDS_TO_WAIT} s) ..."
+  log_info "Waiting for etcd to use the new certificates (at most ${SECONDS_TO_WAIT} s) ..."
   if ! retry "${SECONDS_TO_WAIT}" 1 is_using_new_certificates; then
-    fail "etcd does not use the new certificates: ${HEALTH_REASON}" "etcd's log: ${POD_LOGS}/kube-system_etcd-*/etcd/"
+    fail "etcd does not use the new certificates: ${HEALTH_REASON}" \
+      "See etcd's log in ${POD_LOGS}/kube-system_etcd-*/etcd/"
   fi
-  log_info "  etcd shows the new certificates on ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]}, and accepts them"
+  log_info "  etcd presents the new certificates on ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]}, and accepts them"
 }
 
 # Succeeds if the local etcd presents and accepts the installed certificates. Intended to be called by `retry`.
@@ -82,13 +97,13 @@ probe_served_certificates() {
       continue
     fi
     if [[ -n ${served_certificate} ]]; then
-      printf 'port %s shows another certificate' "${port}"
+      printf 'port %s presents a different certificate' "${port}"
       return 1
     fi
     # The client port may not respond while the member waits for a leader, which probe_local_member reports as status 1.
     probe_local_member || health_status=$?
     if [[ ${name} != server || ${health_status} != 1 ]]; then
-      printf 'nothing answers on port %s' "${port}"
+      printf 'port %s does not respond' "${port}"
       return 2
     fi
   done

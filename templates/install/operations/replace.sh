@@ -86,17 +86,20 @@ check_replaceable() {
   if [[ ${TASK} == move ]]; then
     # The disk may be a copy. Two members with the same ID can lose writes that the cluster has acknowledged.
     if [[ ${is_responding} == yes ]] && ! is_local_etcd_at "${previous_address}"; then
-      hint="If this machine is to take its place, stop it there (systemctl stop kubelet; pkill -x etcd), and move ${CONF[DATA_DIR]}/member away here."
-      fail_check "${CONF[HOST]} answers at its former address (${previous_address}), so what is here is a copy of its data" "${hint}"
+      hint="To replace that member with this host, move ${CONF[DATA_DIR]}/member on this host elsewhere,"
+      hint+=" and run this on ${previous_address}: systemctl stop kubelet; pkill -x etcd"
+      fail_check \
+        "${CONF[HOST]} still responds at its previous address (${previous_address}), so the data here is a copy" \
+        "${hint}"
     fi
-    pass_check_by_default replaceable "the data of ${CONF[HOST]} is here: it keeps its identity, under another address"
+    pass_check_by_default replaceable "${CONF[HOST]} still has its data, so it keeps its member ID at the new address"
   elif ! find_lost_member _; then
-    record_verdict replaceable ok "the lost member is out of the list already"
+    record_verdict replaceable ok "the lost member has already been removed from the cluster"
   elif [[ ${is_responding} == yes ]]; then
-    fail_check "${CONF[HOST]} (${previous_address}) answers, so it is not lost" \
-      "If its data is wrong, stop it first, on its host: systemctl stop kubelet; pkill -x etcd"
+    fail_check "${CONF[HOST]} (${previous_address}) still responds, so it is not lost" \
+      "If its data is corrupt, stop it first by running this on its host: systemctl stop kubelet; pkill -x etcd"
   fi
-  pass_check_by_default replaceable "${CONF[HOST]} does not answer, and all others serve"
+  pass_check_by_default replaceable "${CONF[HOST]} does not respond, and all other members are healthy"
 }
 
 # Succeeds if etcd is running on this host and the host has the given address.
@@ -145,9 +148,9 @@ remove_lost_member() {
     journal_append gone "${member_id}"
   fi
   if ! remove_member "${voter_address}" "${member_id}"; then
-    fail "etcd does not take the lost member out of its list: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
+    fail "could not remove the lost member from the cluster: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
   fi
-  log_info "  the lost member of ${CONF[HOST]} is out of the member list"
+  log_info "  the lost member ${CONF[HOST]} was removed from the cluster"
 }
 
 # Changes this member's peer URL in etcd's member list to the new address. Exits with EXIT_FAILED if that fails.
@@ -158,7 +161,7 @@ update_member_peer_url() {
     return 0
   fi
   if ! find_member_id "$(get_previous_peer_url)" member_id; then
-    fail "etcd lists ${CONF[HOST]} under no address that this bundle knows"
+    fail "etcd does not list ${CONF[HOST]} at either its previous or its new address"
   fi
   if ! has_journal_entry "${JOURNAL_DIR}" moved; then
     journal_append moved "${member_id} $(get_previous_peer_url)"
@@ -167,8 +170,8 @@ update_member_peer_url() {
   if ! request_member_change "${voter_address}" update "${request}"; then
     # The update may have been applied even though the request failed.
     if ! fetch_member_list "${voter_address}" || ! find_member_id "${LOCAL_PEER_URL}" member_id; then
-      fail "etcd does not take the new address of ${CONF[HOST]}: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
+      fail "could not update the peer URL of ${CONF[HOST]}: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
     fi
   fi
-  log_info "  etcd knows ${CONF[HOST]} at ${LOCAL_PEER_URL}"
+  log_info "  the peer URL of ${CONF[HOST]} is now ${LOCAL_PEER_URL}"
 }

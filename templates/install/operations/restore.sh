@@ -18,20 +18,21 @@ is_stopped_for_restore() {
 # Globals: sets TRANSACTION_STATE.
 do_stop() {
   local rollback_command="${RUN} ${CONF[HOST]}.run -- rollback"
-  [[ ${CONF[OPERATION]} == restore ]] || die_usage "stop belongs to the bundles of restore"
+  [[ ${CONF[OPERATION]} == restore ]] || die_usage "stop is only available in bundles built by \`bundlegen restore\`"
   take_lock
   finish_interrupted_run
   if has_restored_data; then
-    refuse "this member has begun with the snapshot already" "To go back to the data of before, on all hosts: ${rollback_command}"
+    refuse "this member has already been restored from the snapshot" \
+      "To return to the previous data, roll back every host. On this host, run: ${rollback_command}"
   fi
   if [[ -z $(list_etcd_pids) && ! -e ${POD_MANIFEST} ]]; then
-    log_info "No etcd runs here, and nothing would start one."
+    log_info "etcd is not running on this host, and there is no Pod manifest that would start it."
   else
     # Do not stop a member that could not be restored afterward.
     clear_verdicts
     run_checks history unfinished restorer data-dir
     print_check_problems
-    ((FAILED_CHECK_COUNT == 0)) || refuse "this host could not begin again"
+    ((FAILED_CHECK_COUNT == 0)) || refuse "etcd was not stopped, because the restore would fail on this host"
     log_info "Stopping ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
     begin_transaction roll_back_failed_install
     if ! is_stopped_for_restore; then
@@ -46,12 +47,12 @@ do_stop() {
     write_receipt 0 stopped
   fi
   log_info "etcd is stopped here, and its data is where it was."
-  log_info "When all members are stopped, run the bundles without \`stop\`. To go back: ${rollback_command}"
+  log_info "When all members are stopped, run each bundle without \`stop\`. To cancel, run: ${rollback_command}"
 }
 
 # Stops the local etcd, and exits with EXIT_FAILED if it keeps running.
 stop_etcd_or_fail() {
-  stop_etcd || fail "etcd does not end" "Stop it by hand, then run this again."
+  stop_etcd || fail "etcd did not stop" "Stop it manually, then run this bundle again."
 }
 
 # Checks that ctr or podman is installed if this run needs to execute a binary from the etcd image.
@@ -59,8 +60,12 @@ stop_etcd_or_fail() {
 check_restorer() {
   local tool
   tool=$(get_image_tool)
-  if ! has_command "${tool}" && { [[ ${CONF[OPERATION]} == restore ]] || ! has_wal; }; then
-    fail_check "${tool} is not installed, which runs the programs of the etcd image" "Install it."
+  if has_command "${tool}"; then
+    pass_check_by_default restorer "${tool} is installed"
+  elif [[ ${CONF[OPERATION]} != restore ]] && has_wal; then
+    pass_check_by_default restorer "${tool} is not needed, because this member is already initialized"
+  else
+    fail_check "${tool} is not installed, but it is needed to run the tools in the etcd image" "Install ${tool}."
   fi
 }
 
@@ -71,7 +76,7 @@ check_snapshot() {
   local candidate mismatches=''
   local -a candidates=()
   if has_restored_data || ((${#SET_ASIDE_DIRS[@]} > 0)); then
-    pass_check_by_default snapshot "this member has begun with it already"
+    pass_check_by_default snapshot "this member has already been restored from the snapshot"
     return 0
   fi
   if [[ -n ${SNAPSHOT_OPTION} ]]; then
@@ -90,13 +95,14 @@ check_snapshot() {
     sanitize_line "${candidate}"
     if [[ $(sha256 "${candidate}") == "${CONF[SNAPSHOT_SHA256]}" ]]; then
       SNAPSHOT_FILE=${candidate}
-      pass_check_by_default snapshot "${SANITIZED_LINE} is the snapshot that this bundle begins with"
+      pass_check_by_default snapshot "${SANITIZED_LINE} is the snapshot that this bundle restores"
       return 0
     fi
     mismatches+=" ${SANITIZED_LINE}"
   done
-  fail_check "the snapshot with the SHA-256 ${CONF[SNAPSHOT_SHA256]} is not here${mismatches:+; these are others:${mismatches}}" \
-    "Put it beside the bundle, under a name that ends in .db, or name it: --snapshot FILE"
+  mismatches=${mismatches:+; these files do not match:${mismatches}}
+  fail_check "cannot find the snapshot (SHA-256 ${CONF[SNAPSHOT_SHA256]})${mismatches}" \
+    "Put it next to the bundle with a name that ends in .db, or run: ${RUN} ${CONF[HOST]}.run -- --snapshot FILE"
 }
 
 # Restores WORK_DIR/snapshot.db into WORK_DIR/data, using etcdutl from the etcd image or, up to etcd 3.5, etcdctl.
@@ -120,12 +126,12 @@ restore_snapshot() {
     done
     ((${#bump_flags[@]} > 0)) || break
     bump_flags=()
-    warn "this etcd cannot raise revisions (3.5.10 can): restart everything that watches, as CHANGE.md says"
+    warn "etcd before 3.5.10 cannot bump the revision: restart all clients that watch etcd, as described in CHANGE.md"
   done
   # The last line of the output contains the error.
   last_line=${output##*$'\n'}
   sanitize_line "${last_line:0:300}"
-  fail "etcd's own tool does not restore this snapshot: ${SANITIZED_LINE}" "Nothing of the data was touched."
+  fail "etcd's restore tool could not restore the snapshot: ${SANITIZED_LINE}" "The existing data was not modified."
 }
 
 # Exits with EXIT_FAILED unless the data directory has enough free space to restore a snapshot.
@@ -137,7 +143,8 @@ require_restore_space() {
   # Allow for a copy of the snapshot, the restored database, and 128 MiB for the new WAL and a reserve.
   required_kib=$((2 * snapshot_bytes / 1024 + 128 * 1024))
   if ((free_kib <= required_kib)); then
-    fail "${CONF[DATA_DIR]} needs room for $((required_kib / 1024)) MiB" "Make room there. Nothing of the data was touched."
+    fail "the restore needs $((required_kib / 1024)) MiB of free space in ${CONF[DATA_DIR]}" \
+      "Free up space on that file system. The existing data was not modified."
   fi
 }
 
@@ -157,7 +164,7 @@ restore_data() {
   if ((${#SET_ASIDE_DIRS[@]} > 0)); then
     move_data_aside
     move_data_back
-    log_info "  ${CONF[HOST]} begins with the snapshot, and with what was written after it"
+    log_info "  ${CONF[HOST]} reuses its previously restored data, including everything written since that restore"
     return 0
   fi
 
@@ -167,15 +174,15 @@ restore_data() {
   fi
   create_restore_work_dir "${work_dir}" "${SNAPSHOT_FILE}"
   if [[ $(sha256 "${work_dir}/snapshot.db") != "${CONF[SNAPSHOT_SHA256]}" ]]; then
-    fail "the snapshot is not the one it was a moment ago" "Carry it here again."
+    fail "the snapshot's checksum has changed since the preflight check" "Copy the snapshot to this host again."
   fi
   log_info "Restoring the data of ${CONF[HOST]} from the snapshot ..."
   restore_snapshot "${work_dir}"
   if ! has_restored_data "${work_dir}/data" ''; then
-    fail "etcd's own tool has made other data than this bundle is for" "Nothing of the data was touched."
+    fail "the restored data is incomplete or has an unexpected cluster ID" "The existing data was not modified."
   fi
   move_data_aside
   create_data_dir
   place_restored_data "${work_dir}"
-  log_info "  ${CONF[HOST]} begins with the snapshot"
+  log_info "  ${CONF[HOST]} was restored from the snapshot"
 }

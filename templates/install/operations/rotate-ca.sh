@@ -13,10 +13,10 @@ has_certificates_from_ca() {
   for port in "${CONF[CLIENT_PORT]}" "${CONF[PEER_PORT]}"; do
     has_trusted_certificate "${address}" "${port}" -CAfile "${ca_file}" || trust_status=$?
     if ((trust_status == 2)); then
-      printf -v "${problem_var}" 'shows none on port %s' "${port}"
+      printf -v "${problem_var}" 'presents no certificate on port %s' "${port}"
       return 2
     elif ((trust_status != 0)); then
-      printf -v "${problem_var}" 'shows one of another CA on port %s' "${port}"
+      printf -v "${problem_var}" 'presents a certificate from a different CA on port %s' "${port}"
       return 1
     fi
   done
@@ -38,28 +38,34 @@ check_chains() {
     fi
   done
   if [[ -n ${unready_members} ]]; then
-    fail_check "not all members show certificates of the new CA yet:${unready_members%;}" \
-      "Run the bundle of ${CONF[REQUIRED_CHANGE]} on these hosts first; where it has run, ask bundlegen-health there."
+    fail_check "not all members use certificates from the new CA yet:${unready_members%;}" \
+      "Install change ${CONF[REQUIRED_CHANGE]} on those hosts first. If it is installed, run there: bundlegen-health"
   fi
-  pass_check_by_default chains "all members show certificates of the new CA on both ports"
+  pass_check_by_default chains "all members present certificates from the new CA on both ports"
 }
 
 # Checks that the operator has confirmed, with --control-planes-ready, that the control planes have new certificates.
 check_control_planes() {
+  local hint
   if [[ ${PLANES_READY} != yes ]]; then
-    fail_check "this member will refuse clients of the old CA, and nobody has confirmed that control planes have their new pair" \
-      "Give them what is in control-plane/ of ${CONF[REQUIRED_CHANGE]}, as its CHANGE.md says; then add: -- --control-planes-ready"
+    hint="Install the files in control-plane/ of change ${CONF[REQUIRED_CHANGE]} on the control planes, as described in"
+    hint+=" its CHANGE.md. Then confirm by running: ${RUN} ${CONF[HOST]}.run -- --control-planes-ready"
+    fail_check \
+      "this member will reject the previous CA, and you have not confirmed that control planes have new certificates" \
+      "${hint}"
   fi
-  pass_check_by_default control-planes "confirmed: control planes have their pair of the new CA"
+  pass_check_by_default control-planes "you confirmed that the control planes have certificates from the new CA"
 }
 
 # Checks that the operator has accepted, with --accept-downtime, the downtime of a one-round CA rotation.
 check_downtime() {
+  local hint
   if [[ ${DOWNTIME} != yes ]]; then
-    fail_check "THE CLUSTER DOES NOT SERVE WHILE THIS CHANGE IS CARRIED OUT, and nobody has confirmed that" \
-      "If its CA's key is known to others, and it cannot wait for two rounds: add -- --accept-downtime"
+    hint="If the CA key is compromised and you cannot wait for a two-round rotation, run:"
+    hint+=" ${RUN} ${CONF[HOST]}.run -- --accept-downtime"
+    fail_check "THE CLUSTER WILL BE UNAVAILABLE DURING THIS CHANGE, and you have not accepted the downtime" "${hint}"
   fi
-  pass_check_by_default downtime "confirmed: the cluster does not serve for a while"
+  pass_check_by_default downtime "you accepted that the cluster will be unavailable during this change"
 }
 
 # Prints why a rollback is unsafe if this member and the others would no longer trust each other afterward.
@@ -95,7 +101,7 @@ explain_untrusted_members() {
     fi
   done
   [[ -n ${untrusted} ]] || return 1
-  printf 'the CA from before would come back, and it does not vouch for the certificates of these members:%s' "${untrusted}"
+  printf 'a rollback would restore the previous CA, which did not issue the certificates of:%s' "${untrusted}"
 }
 
 # Prints an error message that names the other members that accept the current client certificate but reject the one
@@ -116,5 +122,5 @@ explain_rejected_previous_certificate() {
     fi
   done
   [[ -n ${rejecting} ]] || return 1
-  printf 'the certificates from before would come back, and these members do not accept them any more:%s' "${rejecting}"
+  printf 'a rollback would restore the previous certificates, which these members no longer accept:%s' "${rejecting}"
 }

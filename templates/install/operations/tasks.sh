@@ -100,7 +100,7 @@ derive_task_from_bundle() {
     rotate-ca:1) TASK=renew ;;
     rotate-ca:2) TASK=trust ;;
     rotate-ca:now) TASK=trust_now ;;
-    *) die_damaged_bundle "this installer knows no operation \"${CONF[OPERATION]}\"" ;;
+    *) die_damaged_bundle "this installer does not support the operation \"${CONF[OPERATION]}\"" ;;
   esac
 }
 
@@ -178,7 +178,7 @@ can_form_quorum_with() {
 # Prints the condition that can_form_quorum_with tests, as the middle of the sentence "1 of 3 members ... when 2 do."
 describe_available_voters() {
   if [[ ${TASK} == restore ]] && has_restored_data; then
-    printf 'are restored so far; etcd serves'
+    printf 'run with the restored data so far; etcd serves'
   elif [[ ${TASK} == @(renew|adopt) || ${CONF[CA_ROUND]} == now ]]; then
     printf 'run with valid certificates so far; etcd serves'
   else
@@ -203,7 +203,7 @@ wait_for_task_health() {
   if [[ ${TASK} == renew && ${minimum_level} == waiting ]]; then
     # etcd was already unavailable. That is not a failure, because other members may need new certificates first.
     if ! wait_for_etcd_health waiting; then
-      warn "etcd did not serve before this run, and does not now: ${HEALTH_REASON}"
+      warn "etcd was unavailable before this run and is still unavailable: ${HEALTH_REASON}"
     fi
   else
     log_info "Waiting for etcd (at most ${SECONDS_TO_WAIT} s) ..."
@@ -211,7 +211,7 @@ wait_for_task_health() {
   fi
 
   if [[ ${TASK} == upgrade ]] && query_etcd_version "${CONF[ADDRESS]}" version; then
-    log_info "  etcd ${version} serves now"
+    log_info "  this member now runs etcd ${version}"
   fi
   # A reinstalled member may have been uninstalled while it was still a learner.
   if [[ ${IS_RETURNING_MEMBER} == yes && ${HEALTH_LEVEL} == @(member|cluster) ]]; then

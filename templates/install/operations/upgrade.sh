@@ -6,11 +6,16 @@
 # (etcd server/etcdserver/apply_v2.go, server/etcdserver/server.go). Must run after check_versions.
 check_v2_requests() {
   local target_version target_minor writer_minor request_pattern snap_file request_index snapshot_index=0
-  if ! is_starting_upgrade || [[ -z ${ETCD_CLUSTER_VERSION} ]] || ! target_version=$(get_image_version "${CONF[ETCD_IMAGE]}"); then
+  if ! is_starting_upgrade; then
+    pass_check_by_default v2-requests "skipped: this run does not start an upgrade"
+    return 0
+  elif [[ -z ${ETCD_CLUSTER_VERSION} ]] || ! target_version=$(get_image_version "${CONF[ETCD_IMAGE]}"); then
+    pass_check_by_default v2-requests "skipped: the cluster version or the new etcd version is unknown"
     return 0
   fi
   target_minor=$(get_etcd_minor "${target_version}")
   if ((target_minor < 6 || $(get_etcd_minor "${ETCD_CLUSTER_VERSION}") >= target_minor)); then
+    pass_check_by_default v2-requests "skipped: this is not a minor version upgrade to etcd 3.6 or later"
     return 0
   fi
 
@@ -30,10 +35,10 @@ check_v2_requests() {
     fi
   done
   if find_last_v2_request request_index "${request_pattern}" && ((request_index > snapshot_index)); then
-    fail_check "etcd's log still has requests that etcd 3.${writer_minor} wrote, and etcd 3.${target_minor} does not start on them" \
-      "They go after 10000 writes. To have that at once, set etcd.extraArgs snapshot-count to \"10\" in a change of its own."
+    fail_check "the WAL has v2 requests from etcd 3.${writer_minor}, so etcd 3.${target_minor} would not start" \
+      "Wait for 10000 more writes, or first set snapshot-count to \"10\" in etcd.extraArgs as a separate change."
   fi
-  pass_check_by_default v2-requests "etcd's log has nothing that etcd 3.${target_minor} does not start on"
+  pass_check_by_default v2-requests "the WAL has no v2 requests that prevent etcd 3.${target_minor} from starting"
 }
 
 # Finds the Raft index of the last v2 request in the local WAL that matches a pattern.
@@ -97,7 +102,7 @@ explain_rollback_version_conflict() {
 explain_version_too_old() {
   local previous_version=$1
   (($(get_etcd_minor "${ETCD_CLUSTER_VERSION}") > $(get_etcd_minor "${previous_version}"))) || return 1
-  printf 'the cluster has gone up to etcd %s, and etcd %s, which would come back here, does not start with it' \
+  printf 'the cluster version is already %s, so the previous etcd %s would not start after a rollback' \
     "${ETCD_CLUSTER_VERSION}" "${previous_version}"
 }
 
