@@ -1,14 +1,16 @@
-"""The frozen list of what one bundle will hold: decided here, written elsewhere. Pure."""
+"""The contents of one bundle, assembled in memory before anything is written."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 from typing import TYPE_CHECKING, Final
 
 from bundlegen import layout
+from bundlegen.bundle import allow_list, file_table
 from bundlegen.bundle.entry import BundleEntry, ImageFile, ImageSet, make_entry, render_manifest, sha256
+from bundlegen.bundle.file_declaration import FileDeclaration, FileDeclarationError, RenderContext
 from bundlegen.bundle.install_script import build_control_plane_script, build_image_script, build_install_script
 from bundlegen.bundle.metadata import BundleMetadata, ChangePosition
 from bundlegen.layout import Role
@@ -20,13 +22,24 @@ if TYPE_CHECKING:
     from bundlegen.spec.canonical import CanonicalSpec
     from bundlegen.spec.model import AnyHostSpec, Cluster
 
+# These descriptions appear in the change record, so verify has to use the same ones.
+SEALED_SUFFIX: Final = ", encrypted"
+IMAGE_DESCRIPTION: Final = "container image"
+IMAGE_LIST_DESCRIPTION: Final = "list of the images in each archive"
+IMAGE_PIECES_DESCRIPTION: Final = "index of the compressed image archives"
+
 
 @dataclass(frozen=True)
 class BundlePlan:
-    """One bundle: ``plan`` lists it, ``build`` writes it, ``verify`` makes it again, ``diff`` and the record read it.
+    """The contents of one bundle.
 
-    ``specification``: what it is made from. ``machine``: whose it is; None for the one for images. ``position``: where
-    it stands in the history. ``entries``: all that it holds, sorted by destination, MANIFEST not included.
+    ``plan`` lists it, ``build`` writes it, ``verify`` reconstructs it, and ``diff`` and the change record read it.
+
+    Attributes:
+        specification: The specification that the bundle is generated from.
+        machine: The host of the bundle, or None for the base bundle.
+        position: The position of the bundle in the history.
+        entries: Every file except MANIFEST, sorted by destination.
     """
 
     specification: CanonicalSpec
@@ -36,185 +49,177 @@ class BundlePlan:
 
     @property
     def host(self) -> str:
-        """Its host by name; ``layout.BASE`` for the one for images."""
+        """The name of the host, or ``base`` for the base bundle."""
         return layout.BASE_BUNDLE_NAME if self.machine is None else self.machine.name
 
     @property
     def kind(self) -> str:
-        """KIND in its bundle.conf."""
+        """The value of KIND in bundle.conf."""
         if self.machine is None:
             return layout.KIND_BASE
         return layout.KIND_HOST if self.machine.role == layout.ROLE_MEMBER else layout.ROLE_CONTROL_PLANE
 
     @property
     def installed_config_checksums(self) -> dict[str, str]:
-        """The SHA-256 of each file that is placed, by destination, but for those of the PKI, which the store keeps."""
-        inside = f"{layout.PKI_DIR}/"
+        """The SHA-256 of each installed file outside the PKI directory, by destination."""
+        pki_prefix = f"{layout.PKI_DIR}/"
         return {
-            each.destination: each.sha256
-            for each in self.entries
-            if each.is_installed and not each.destination.startswith(inside)
+            entry.destination: entry.sha256
+            for entry in self.entries
+            if entry.is_installed and not entry.destination.startswith(pki_prefix)
         }
 
     @property
     def digest(self) -> str:
-        """The payload digest: SHA-256 of MANIFEST, which covers every other byte."""
+        """The payload digest: the SHA-256 of MANIFEST, which lists the checksums of all other files."""
         return sha256(render_manifest(self.entries))
 
 
 def plan_bundle(
-    machine: AnyHostSpec | None, renderer: Renderer, facts: BundleMetadata, more: Iterable[BundleEntry] = ()
+    machine: AnyHostSpec | None, renderer: Renderer, metadata: BundleMetadata, extra_entries: Iterable[BundleEntry] = ()
 ) -> BundlePlan:
-    """The bundle of ``machine``; None: the one for images, with what all hosts share, and nothing that tells one apart.
+    """Assemble the contents of one bundle.
 
-    Whoever asks for a bundle has it from here, and only ``more`` has different sources: its keys, certificates and
-    images. All else follows from the specification and ``facts``, so that ``verify`` can make it again and compare.
+    Everything except ``extra_entries`` follows from the specification and ``metadata``, so ``verify`` can call this
+    function again and compare the result.
+
+    Args:
+        machine: The host, or None for the base bundle, which contains only what all members share.
+        renderer: The renderer of the cluster.
+        metadata: The facts to record in bundle.conf.
+        extra_entries: The keys, certificates and images.
+
+    Raises:
+        FileDeclarationError: A file has no restart effect, or is not on the installer's allow-list.
     """
-    what = "what all hosts share" if machine is None else "what is specific to this host"
+    conf = renderer.render_bundle_conf(machine, metadata).encode()
+    conf_description = "settings shared by all hosts" if machine is None else "settings for this host"
+    specification = renderer.render_specification(machine)
     entries = [
-        _secret_entry(layout.BUNDLE_CONF, renderer.render_bundle_conf(machine, facts).encode(), what),
-        _secret_entry(
-            layout.SPEC_FILE, renderer.render_specification(machine), "specification that the files are made from"
-        ),
-        *more,
+        make_entry(layout.BUNDLE_CONF, conf, layout.MODE_SECRET, conf_description),
+        make_entry(layout.SPEC_FILE, specification, layout.MODE_SECRET, "specification used to generate the files"),
+        *extra_entries,
     ]
+    role = layout.ROLE_MEMBER if machine is None else machine.role
     if machine is None:
-        entries += [*_scripts(layout.ROLE_MEMBER, for_images=True), *_shared_entries(renderer, layout.BASE_DIR)]
+        entries += _build_script_entries(role, with_image_script=True)
+        entries += _build_shared_entries(renderer, role, layout.BASE_DIR)
     else:
-        is_new_member = machine.role == layout.ROLE_MEMBER and machine.name not in dict(facts.position.members_before)
-        entries += [*_scripts(machine.role, for_images=is_new_member), *build_configuration_entries(machine, renderer)]
-    ordered = sorted(entries, key=lambda each: each.destination)
-    return BundlePlan(renderer.specification_text, machine, facts.position, tuple(ordered))
+        is_new_member = role == layout.ROLE_MEMBER and machine.name not in dict(metadata.position.members_before)
+        entries += _build_script_entries(role, with_image_script=is_new_member)
+        entries += build_configuration_entries(machine, renderer)
+    entries.sort(key=lambda entry: entry.destination)
+    _require_installable(entries, renderer.cluster, role)
+    return BundlePlan(renderer.specification_text, machine, metadata.position, tuple(entries))
 
 
-def _secret_entry(destination: str, content: bytes, description: str) -> BundleEntry:
-    return make_entry(destination, content, layout.MODE_SECRET, description)
+def _require_installable(entries: Iterable[BundleEntry], cluster: Cluster, role: Role) -> None:
+    """Raise FileDeclarationError unless every installed file has a restart effect and an allowed destination."""
+    declared = {file.resolve_destination(cluster) for file in file_table.select_files(cluster, role)}
+    destinations = [entry.destination for entry in entries if entry.is_installed]
+    for destination in destinations:
+        if destination not in declared and destination not in file_table.PKI_RESTARTS:
+            raise FileDeclarationError(
+                f"{destination} has no restart effect",
+                hint="declare the file, with restart=Restart(...), in FILES in bundlegen/bundle/file_table.py",
+            )
+    allow_list.require_allowed_destinations(destinations)
 
 
 @cache
-def _scripts(role: Role, *, for_images: bool) -> tuple[BundleEntry, ...]:
-    """What runs on a host, made once for all hosts. ``for_images``: with what is needed to make an image with the
-    bundle."""
+def _build_script_entries(role: Role, *, with_image_script: bool) -> tuple[BundleEntry, ...]:
+    """Return the installer for ``role`` and, if requested, the script that prepares golden images."""
     if role == layout.ROLE_CONTROL_PLANE:
-        what = "installer, the same for every control plane"
-        return (make_entry(layout.INSTALLER, build_control_plane_script(), layout.MODE_EXECUTABLE, what),)
-    what = "installer, the same in every bundle"
-    result = [make_entry(layout.INSTALLER, build_install_script(), layout.MODE_EXECUTABLE, what)]
-    if for_images:
-        what = "what the installer needs for images, the same in every bundle that has it"
-        result.append(make_entry(layout.IMAGE_SCRIPT, build_image_script(), layout.MODE_PLAIN, what))
-    return tuple(result)
+        description = "installer (identical for every control plane)"
+        return (make_entry(layout.INSTALLER, build_control_plane_script(), layout.MODE_EXECUTABLE, description),)
+    description = "installer (identical in every bundle)"
+    entries = [make_entry(layout.INSTALLER, build_install_script(), layout.MODE_EXECUTABLE, description)]
+    if with_image_script:
+        description = "installer functions for golden images"
+        entries.append(make_entry(layout.IMAGE_SCRIPT, build_image_script(), layout.MODE_PLAIN, description))
+    return tuple(entries)
 
 
 def build_image_entries(images: ImageSet) -> list[BundleEntry]:
-    """The image archives as they are carried, what is in them, and where they are."""
+    """Return the entries for the image archives and their two index files.
+
+    The archives themselves are left out if they are in a shared images file.
+    """
     if not images.files:
         return []
+    archives = [] if images.file else [build_image_entry(image) for image in images.files]
     return [
-        *(build_image_entry(image) for image in images.files if not images.file),
-        make_entry(layout.IMAGE_LIST, images.index, layout.MODE_PLAIN, "which image is in which archive"),
-        make_entry(layout.IMAGE_PIECES, images.pieces, layout.MODE_PLAIN, "where the compressed archives are"),
+        *archives,
+        make_entry(layout.IMAGE_LIST, images.index, layout.MODE_PLAIN, IMAGE_LIST_DESCRIPTION),
+        make_entry(layout.IMAGE_PIECES, images.pieces, layout.MODE_PLAIN, IMAGE_PIECES_DESCRIPTION),
     ]
 
 
 def build_image_entry(image: ImageFile) -> BundleEntry:
-    """The entry of an image archive, whose bytes stay where they are."""
-    name = f"{layout.IMAGES_DIR}/{image.name}"
-    return BundleEntry(name, layout.MODE_PLAIN, image.sha256, image.size, "container image", source=image.path)
+    """Return the entry for an image archive without loading the archive into memory."""
+    destination = f"{layout.IMAGES_DIR}/{image.name}"
+    return BundleEntry(destination, layout.MODE_PLAIN, image.sha256, image.size, IMAGE_DESCRIPTION, source=image.path)
 
 
 def build_configuration_entries(host: AnyHostSpec, renderer: Renderer) -> list[BundleEntry]:
-    """The configuration files of one host."""
-    files = [
-        _secret_entry(layout.KUBEADM_CONFIG, renderer.render_kubeadm_config(host).encode(), "kubeadm's configuration")
-    ]
-    if host.role == layout.ROLE_MEMBER:
-        if renderer.cluster.manifest == "rendered":
-            pod = renderer.render_static_pod(host).encode()
-            files.append(_secret_entry(layout.STATIC_POD_MANIFEST, pod, "static Pod manifest of etcd"))
-        return [*files, *_shared_entries(renderer, layout.state_dir(renderer.cluster.name))]
-    templates = (_JOIN_COMMAND, *_HEALTH_FILES)
-    return [
-        *files,
-        *(_from_template(renderer, *each, subject="the API server") for each in templates),
-        *_trust(renderer),
-    ]
+    """Render every file that ``file_table`` declares for ``host``."""
+    state_dir = layout.state_dir(renderer.cluster.name)
+    context = RenderContext(renderer, host.role, state_dir, host)
+    files = file_table.select_files(renderer.cluster, host.role)
+    per_host_entries = [_render_entry(file, context) for file in files if file.per_host]
+    return [*per_host_entries, *_build_shared_entries(renderer, host.role, state_dir)]
 
 
-def _shared_entries(renderer: Renderer, state_dir: str) -> tuple[BundleEntry, ...]:
-    """The files that are the same on every host, made once. ``state_dir``: where the copy for the first boot is."""
-    if state_dir not in renderer.shared_entries:
-        cluster = renderer.cluster
-        backup = _BACKUP_FILES if cluster.backup is not None else ()
-        kubelet = (cluster.kubelet.config_file, "kubelet/kubelet.conf.j2", "kubelet's configuration")
-        renderer.shared_entries[state_dir] = (
-            *(_from_template(renderer, *file) for file in (kubelet, *_MEMBER_FILES, *_HEALTH_FILES, *backup)),
-            *_trust(renderer),
-            _from_template(renderer, *_FIRSTBOOT_SERVICE, state_dir=state_dir),
-        )
-    return renderer.shared_entries[state_dir]
+def _build_shared_entries(renderer: Renderer, role: Role, state_dir: str) -> tuple[BundleEntry, ...]:
+    """Render the files that are identical on all hosts with ``role``. The result is cached in ``renderer``."""
+    cache_key = f"{role}:{state_dir}"
+    if cache_key not in renderer.shared_entries:
+        context = RenderContext(renderer, role, state_dir)
+        files = file_table.select_files(renderer.cluster, role)
+        renderer.shared_entries[cache_key] = tuple(_render_entry(file, context) for file in files if not file.per_host)
+    return renderer.shared_entries[cache_key]
 
 
-_FIRSTBOOT_SERVICE: Final = (layout.FIRSTBOOT_SERVICE, "firstboot/bundlegen-firstboot.service.j2", "first boot's unit")
-_MEMBER_FILES: Final = (
-    (layout.KUBELET_DROPIN, "kubelet/20-etcd-service-manager.conf.j2", "drop-in for kubelet.service"),
-    (layout.GUARD_COMMAND, "guard.sh.j2", "keeps etcd from starting without its data"),
-    (layout.FIRSTBOOT_CONF, "firstboot/firstboot.conf.j2", "settings of that unit"),
-)
-_HEALTH_FILES: Final = (
-    (layout.HEALTH_COMMAND, "health-command.sh.j2", "health check command"),
-    (layout.HEALTH_SERVICE, "bundlegen-health.service.j2", "health check service"),
-    (layout.HEALTH_TIMER, "bundlegen-health.timer.j2", "health check timer, off"),
-)
-_JOIN_COMMAND: Final = (layout.JOIN_COMMAND, "control-plane/join-command.sh.j2", "how control planes join")
-_BACKUP_FILES: Final = (
-    (layout.SNAPSHOT_COMMAND, "snapshot-command.sh.j2", "snapshot command"),
-    (layout.SNAPSHOT_SERVICE, "bundlegen-snapshot.service.j2", "snapshot service"),
-    (layout.SNAPSHOT_TIMER, "bundlegen-snapshot.timer.j2", "snapshot timer"),
-)
-"""Where each file is placed, the template that it is made from, and what it is."""
-
-
-def _from_template(renderer: Renderer, destination: str, template: str, what: str, **values: str) -> BundleEntry:
-    """A file that is the same on every host; ``values`` as :meth:`Renderer.text` takes them."""
-    mode = layout.MODE_EXECUTABLE if template.endswith(".sh.j2") else layout.MODE_PLAIN
-    return make_entry(destination, renderer.render_template(template, **values).encode(), mode, what)
-
-
-def _trust(renderer: Renderer) -> Iterator[BundleEntry]:
-    """What runs bundles only if they are signed, if the specification wants that."""
-    if renderer.cluster.trust is not None:
-        lines = "".join(f"{line}\n" for line in renderer.cluster.trust.signers).encode()
-        yield make_entry(layout.ALLOWED_SIGNERS, lines, layout.MODE_PLAIN, "whose signatures this machine demands")
-        yield _from_template(renderer, layout.APPLY_COMMAND, "apply.sh.j2", "runs bundles that are signed")
+def _render_entry(file: FileDeclaration, context: RenderContext) -> BundleEntry:
+    destination = file.resolve_destination(context.renderer.cluster)
+    return make_entry(destination, file.render(context).encode(), file.mode, file.description)
 
 
 def build_pki_entries(
     cluster: Cluster, host: AnyHostSpec, leaves: Mapping[str, CertKeyPair], cas: Sequence[CertKeyPair]
 ) -> list[BundleEntry]:
-    """Exactly the PKI files that ``host`` needs. Control planes trust every CA in force."""
-    trusted = cas[:1] if host.role == layout.ROLE_MEMBER else cas
+    """Return the entries for the certificates and keys that ``host`` needs.
+
+    Args:
+        cluster: The specification.
+        host: The host that receives the files.
+        leaves: The key pairs of the host, by catalog name.
+        cas: The active CAs. Members trust only the first; control planes trust all of them.
+    """
+    trusted_cas = cas[:1] if host.role == layout.ROLE_MEMBER else cas
     entries = []
     for file in catalog.host_pki_files(cluster, host):
-        is_ca = file.certificate == catalog.ETCD_CA
-        pairs = trusted if is_ca else [leaves[file.certificate]]
-        content = pairs[0].key_pem if file.private else b"".join(each.certificate_pem for each in pairs)
+        pairs = trusted_cas if file.certificate == catalog.ETCD_CA else [leaves[file.certificate]]
+        content = pairs[0].key_pem if file.private else b"".join(pair.certificate_pem for pair in pairs)
         path = layout.pki_path(file.path)
         entries.append(make_entry(path, content, file.mode, file.description, private=file.private))
     return entries
 
 
 def seal_private_entries(entries: Sequence[BundleEntry], unlock_code: str) -> list[BundleEntry]:
-    """The entries with each private one's bytes encrypted and carried beside it; unchanged without a code."""
+    """Move the content of each private key into a separate entry that is encrypted with ``unlock_code``.
+
+    If ``unlock_code`` is empty, the entries are returned unchanged.
+    """
     if not unlock_code:
         return list(entries)
     result = []
-    for each in entries:
-        if each.private and each.content is not None:
-            result.append(replace(each, content=None))
-            box = sealing.seal(each.content, unlock_code, each.destination)
-            what = f"{each.description}, encrypted"
-            result.append(make_entry(layout.sealed_path(each.destination), box, layout.MODE_SECRET, what))
+    for entry in entries:
+        if entry.private and entry.content is not None:
+            ciphertext = sealing.seal(entry.content, unlock_code, entry.destination)
+            sealed_path = layout.sealed_path(entry.destination)
+            result.append(replace(entry, content=None))
+            result.append(make_entry(sealed_path, ciphertext, layout.MODE_SECRET, entry.description + SEALED_SUFFIX))
         else:
-            result.append(each)
+            result.append(entry)
     return result

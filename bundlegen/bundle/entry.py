@@ -1,4 +1,4 @@
-"""What a bundle holds, file by file: the values that a plan is made of. Pure."""
+"""The files in the payload of a bundle, and the MANIFEST that lists them."""
 
 from __future__ import annotations
 
@@ -13,10 +13,19 @@ from bundlegen import layout
 
 @dataclass(frozen=True)
 class BundleEntry:
-    """One file of the payload. ``destination``: absolute, placed there on the host; relative, only carried.
+    """One file in the payload of a bundle.
 
-    Its bytes are ``content``, or those of the file at ``source`` if they are too many to hold. Without either they
-    travel in a sealed entry of their own. ``private``: it holds a key.
+    A sealed key has neither ``content`` nor ``source``: its encrypted form is a separate entry.
+
+    Attributes:
+        destination: The absolute path on the host, or a relative path for a file that stays in the payload.
+        mode: The permission bits.
+        sha256: The checksum of the content.
+        size: The size of the content in bytes.
+        description: A short phrase for ``plan`` and the change record.
+        private: Whether the file is a private key.
+        content: The content, if it is held in memory.
+        source: The file to read the content from, if it is too large to hold in memory.
     """
 
     destination: str
@@ -30,11 +39,12 @@ class BundleEntry:
 
     @property
     def is_installed(self) -> bool:
+        """Whether the installer writes the file to the host."""
         return self.destination.startswith("/")
 
 
 class ImageFile(NamedTuple):
-    """A container image archive to carry: its name below ``images/``, and the file it is."""
+    """A container image archive: ``name`` is its name below ``images/``, and ``path`` the file on the workstation."""
 
     name: str
     path: Path
@@ -44,10 +54,14 @@ class ImageFile(NamedTuple):
 
 @dataclass(frozen=True)
 class ImageSet:
-    """The image archives that every bundle brings, by name.
+    """The container image archives for the hosts of one role.
 
-    ``index``, ``pieces``: the content of images/LIST and images/PIECES. ``architecture``: as ``uname -m`` says it,
-    empty for any. ``file``: the file beside the bundles that holds the archives; empty: each bundle holds them.
+    Attributes:
+        files: The archives, sorted by name.
+        index: The content of images/LIST.
+        pieces: The content of images/PIECES.
+        architecture: The architecture of the images as ``uname -m`` prints it, or empty for any.
+        file: The name of the shared images file, or empty if each bundle embeds the archives.
     """
 
     files: tuple[ImageFile, ...] = ()
@@ -61,17 +75,22 @@ NO_IMAGES: Final = ImageSet()
 
 
 def sha256(content: bytes) -> str:
-    """SHA-256 in hexadecimal digits."""
+    """Return the SHA-256 of ``content`` in hexadecimal."""
     return hashlib.sha256(content).hexdigest()
 
 
 def render_manifest(entries: Iterable[BundleEntry]) -> bytes:
-    """The content of MANIFEST for these files, which are sorted by destination."""
-    return "".join(f"{each.mode:04o} {layout.OWNER} {each.sha256} {each.destination}\n" for each in entries).encode()
+    """Return the content of MANIFEST for ``entries``, which must be sorted by destination."""
+    lines = (f"{entry.mode:04o} {layout.OWNER} {entry.sha256} {entry.destination}\n" for entry in entries)
+    return "".join(lines).encode()
 
 
 def make_entry(destination: str, content: bytes, mode: int, description: str, *, private: bool = False) -> BundleEntry:
-    """An entry whose bytes are at hand. Raises ValueError for a destination that MANIFEST cannot hold."""
+    """Create an entry from content in memory, computing its checksum and size.
+
+    Raises:
+        ValueError: ``destination`` is not a path that MANIFEST can hold.
+    """
     if not layout.is_safe_path(destination):
-        raise ValueError(f"not a destination: {destination!r}")
+        raise ValueError(f"invalid destination: {destination!r}")
     return BundleEntry(destination, mode, sha256(content), len(content), description, private, content)

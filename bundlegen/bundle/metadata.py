@@ -1,4 +1,4 @@
-"""What a bundle says of itself: its change, the dates of its certificates, and what it carries. Pure."""
+"""The metadata that a bundle records about itself in bundle.conf."""
 
 from __future__ import annotations
 
@@ -9,12 +9,19 @@ from bundlegen import layout
 
 
 class ChangePosition(NamedTuple):
-    """Where a host's bundle stands in the history of its cluster.
+    """The position of a host's bundle in the history of its cluster.
 
-    ``after``: the newest earlier change that had a bundle for this host. ``required``: the newest earlier one that must
-    have run there. ``members_before``: name and address of each member before this change. ``replaced``: the host whose
-    member is replaced. ``removes``: the members that this bundle removes, in order. ``ca_round``: the round of
-    ``rotate-ca``. ``snapshot``: the SHA-256 of the one that the cluster is restored from.
+    Attributes:
+        change: The name of the change.
+        number: The number of the change.
+        operation: The name of the operation.
+        after: The latest earlier change that had a bundle for this host.
+        required: The latest earlier change that the host must have run.
+        members_before: The name and address of each member before this change.
+        replaced: The host whose member is replaced.
+        removes: The members that this bundle removes, in order.
+        ca_round: The round of a CA rotation: ``1``, ``2`` or ``now``.
+        snapshot: The SHA-256 of the snapshot that the cluster is restored from.
     """
 
     change: str = layout.FIRST_CHANGE
@@ -30,11 +37,11 @@ class ChangePosition(NamedTuple):
 
 
 FIRST_POSITION = ChangePosition()
-"""The position of every bundle of a cluster's first change."""
+"""The position of every bundle in the first change of a cluster."""
 
 
 class CertificateDates(NamedTuple):
-    """When a host's certificates were issued (the newest of them), and when all of them are valid."""
+    """When the newest certificate of a host was issued, and the period in which all its certificates are valid."""
 
     issued_at: datetime
     not_before: datetime
@@ -42,10 +49,14 @@ class CertificateDates(NamedTuple):
 
 
 class BundleMetadata(NamedTuple):
-    """What a bundle says of itself. ``dates`` is None in the bundle for images, which has no certificate.
+    """The facts about a bundle that do not follow from the specification.
 
-    ``architecture``: of the images, as ``uname -m`` says it, empty for any; ``images_file``: the file beside the bundle
-    that holds them, empty for none; ``sealed``: its keys are encrypted.
+    Attributes:
+        position: The position of the bundle in the history.
+        dates: The dates of its certificates, or None if it has none, like the base bundle.
+        architecture: The architecture of its images as ``uname -m`` prints it, or empty for any.
+        images_file: The name of the shared images file, or empty if the bundle does not use one.
+        sealed: Whether its private keys are encrypted.
     """
 
     position: ChangePosition = FIRST_POSITION

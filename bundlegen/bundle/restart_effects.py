@@ -1,76 +1,103 @@
-"""What it costs on a host if a file there changes: one table for ``diff``, ``plan``, the record and install.sh. Pure.
+"""Restart effects by path, for ``diff``, the change record and the installer.
 
-The table is ``templates/install/host/effects.txt``. Its facts: a static Pod's UID is a hash of its manifest, so another
-manifest is another Pod (kubernetes/pkg/kubelet/config/common.go), which kubelet starts 10 to 15 s after it has stopped
-the old one; etcd reads leaf certificates at each handshake, and its CA when it starts (etcd/client/pkg/transport).
+The rules are derived from the declarations in ``file_table``. They need only a path and the host's bundle.conf, so
+they also apply to bundles that were read from disk, including those of older releases.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from fnmatch import fnmatchcase
 from functools import cache
-from typing import Final, Literal, NamedTuple, TypeAlias, cast
+from typing import Final, NamedTuple
 
-from bundlegen.system import resources
+from bundlegen.bundle import file_table
+from bundlegen.bundle.file_declaration import Restart, RestartEffect
 
-RestartEffect: TypeAlias = Literal["none", "kubelet", "etcd", "pod"]
+__all__ = [
+    "EFFECT_DESCRIPTIONS",
+    "NO_RESTART",
+    "EffectRule",
+    "RestartEffect",
+    "find_effect_rule",
+    "list_restarted_services",
+    "load_effect_rules",
+    "render_effects_shell_table",
+]
+
 NO_RESTART: Final = "none"
 EFFECT_DESCRIPTIONS: Final[dict[RestartEffect, str]] = {
     NO_RESTART: "no restart",
-    "kubelet": "kubelet restarts; etcd goes on running",
+    "kubelet": "kubelet restarts; etcd keeps running",
     "etcd": "etcd restarts in its Pod, within seconds",
     "pod": "etcd restarts in a new Pod, within seconds",
 }
-"""Every effect, as people read it."""
+"""The text that users see for each effect."""
+
+_ANY_PATH: Final = "*"
 
 
 class EffectRule(NamedTuple):
-    """One line of the table. ``key`` and ``value``: what bundle.conf must say; empty if the line always counts."""
+    """The restart effect of the file at one path.
+
+    Attributes:
+        path: An absolute path, ``@KEY`` for the path that bundle.conf holds under KEY, or ``*`` for any path.
+        effect: What is restarted when the file changes.
+        why: The reason for that effect.
+        manifest_mode: If set, the rule applies only when MANIFEST_MODE in bundle.conf has this value.
+    """
 
     path: str
     effect: RestartEffect
-    key: str
-    value: str
     why: str
+    manifest_mode: str | None = None
 
-    def fits(self, path: str, conf: Mapping[str, str]) -> bool:
-        """Whether this line is about the file at ``path`` on the host of ``conf``."""
-        wanted = conf.get(self.path[1:], "") if self.path.startswith("@") else self.path
-        return fnmatchcase(path, wanted) and (not self.key or conf.get(self.key) == self.value)
+    def matches(self, path: str, conf: Mapping[str, str]) -> bool:
+        """Return whether this rule applies to ``path`` on the host whose bundle.conf is ``conf``."""
+        rule_path = conf.get(self.path[1:], "") if self.path.startswith("@") else self.path
+        return rule_path in (path, _ANY_PATH) and self.manifest_mode in (None, conf.get("MANIFEST_MODE"))
 
 
 @cache
 def load_effect_rules() -> tuple[EffectRule, ...]:
-    """Every line of the table, in order."""
-    rows = []
-    for path, effect, condition, *why in resources.read_table_rows("install/host/effects.txt"):
-        key, _, value = condition.removeprefix("-").partition("=")
-        rows.append(EffectRule(path, cast(RestartEffect, effect), key, value, " ".join(why)))
-    return tuple(rows)
+    """Return a rule for every declared file, followed by one that matches any path.
+
+    The last rule is not a default for new files, because the build rejects an undeclared file. It covers files that
+    only another release installs, and files whose own rule is for the other manifest mode.
+    """
+    restarts: list[tuple[str, Restart]] = [
+        (f"@{file.conf_key}" if file.conf_key else str(file.destination), file.restart) for file in file_table.FILES
+    ]
+    restarts += file_table.PKI_RESTARTS.items()
+    restarts.append((_ANY_PATH, file_table.NOT_READ_BY_SERVICES))
+    return tuple(EffectRule(path, *restart) for path, restart in restarts)
 
 
 def find_effect_rule(path: str, conf: Mapping[str, str]) -> EffectRule:
-    """What it costs if the file at ``path`` changes on the host that ``conf``, its bundle.conf, is for."""
-    return next(row for row in load_effect_rules() if row.fits(path, conf))
+    """Return the first rule that applies to ``path`` on the host whose bundle.conf is ``conf``."""
+    return next(rule for rule in load_effect_rules() if rule.matches(path, conf))
 
 
 def list_restarted_services(effects: Iterable[RestartEffect]) -> tuple[str, ...]:
-    """What is restarted in all, for the ``effects`` of a host's files: of ``kubelet`` and ``etcd``, in this order."""
-    wanted = {"etcd" if effect == "pod" else effect for effect in effects}
-    return tuple(name for name in ("kubelet", "etcd") if name in wanted)
+    """Return the services that ``effects`` restart: ``kubelet``, ``etcd``, both in this order, or neither."""
+    services = {"etcd" if effect == "pod" else effect for effect in effects}
+    return tuple(name for name in ("kubelet", "etcd") if name in services)
 
 
 def render_effects_shell_table() -> str:
-    """The table as install.sh holds it: the words of each line but the reason."""
-    lines = "".join(
-        f"  '{row.path} {row.effect} {f'{row.key}={row.value}' if row.key else '-'}'\n" for row in load_effect_rules()
-    )
-    words = "".join(f"  [{effect}]='{text}'\n" for effect, text in EFFECT_DESCRIPTIONS.items())
+    """Return the rules as bash arrays for install.sh.
+
+    Files that restart nothing are left to the last rule, which keeps the installer's lookup short.
+    """
+    rows = ""
+    for rule in load_effect_rules():
+        if rule.effect != NO_RESTART or rule.path == _ANY_PATH:
+            condition = f"MANIFEST_MODE={rule.manifest_mode}" if rule.manifest_mode else "-"
+            rows += f"  '{rule.path} {rule.effect} {condition}'\n"
+    descriptions = "".join(f"  [{effect}]='{text}'\n" for effect, text in EFFECT_DESCRIPTIONS.items())
     return (
-        "# What it costs if a file changes: path (@KEY: the value of that key of bundle.conf), effect, and what\n"
-        "# bundle.conf must say for it to count. The first line that fits decides.\n"
-        f"readonly EFFECTS=(\n{lines})\n"
-        f"declare -rA EFFECT_WORDS=(\n{words})\n"
-        "RESTART_EFFECT='' # what lookup_restart_effect found\n"
+        "# What is restarted when a file changes. Each row has a path (@KEY is the value of KEY in\n"
+        "# bundle.conf), an effect, and a condition on bundle.conf (- for none). The first matching row applies.\n"
+        f"readonly EFFECTS=(\n{rows})\n"
+        f"declare -rA EFFECT_WORDS=(\n{descriptions})\n"
+        "RESTART_EFFECT='' # the result of lookup_restart_effect\n"
     )

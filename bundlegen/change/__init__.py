@@ -1,1 +1,1 @@
-"""Making a change: the recipe, and the folder it becomes."""
+"""Building and publishing change directories, and the other steps that combine the planner with I/O."""

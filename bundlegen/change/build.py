@@ -1,4 +1,4 @@
-"""The recipe: from a specification to a change folder, top to bottom."""
+"""The build of a change, from the specification to the published change directory."""
 
 from __future__ import annotations
 
@@ -13,18 +13,19 @@ from bundlegen import __version__, layout
 from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.stub import make_stub
 from bundlegen.change import contents, legacy_store, preparation
+from bundlegen.change.bundles import BundleExtras, render_bundles
 from bundlegen.change.contents import ProgressCallback
-from bundlegen.change.directory import StagingDirectory, staging_directory
+from bundlegen.change.directory import StagingDirectory, has_original_bundles, staging_directory
 from bundlegen.change.history_entry import is_same_except_time, make_history_entry, require_identical_rebuild
+from bundlegen.change.settings import BuildSettings
 from bundlegen.errors import ConflictError, StoreError
 from bundlegen.images import archive
 from bundlegen.pki import catalog
 from bundlegen.pki.catalog import CaSelection, RequiredCertificates
-from bundlegen.plan.bundles import BundleExtras, plan_bundles
 from bundlegen.plan.model import Plan
-from bundlegen.plan.request import BuildSettings, warn_about_omitted_options
+from bundlegen.plan.request import warn_about_omitted_options
 from bundlegen.record import bundle_commands, files
-from bundlegen.record import schema as record
+from bundlegen.record.schema import ChangeRecord
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
 from bundlegen.store.store import IssuedCertificates, Store, preview_issuance
@@ -34,15 +35,21 @@ from bundlegen.verify import signature
 
 
 class BuildResult(NamedTuple):
-    """What a build made.
+    """The outcome of a build.
 
-    ``written``: False where the very same change was there already. ``kept``: the bundlegen that made the folder that
-    was left as it is; empty where this one makes the same. ``unproven``: the change before, if no receipt of a host
-    says that it was run.
+    Attributes:
+        directory: The change directory.
+        record: The change record.
+        issuance_messages: One message for each certificate that was issued.
+        warnings: The warnings to show the user.
+        written: False if the change directory already existed and was left unchanged.
+        plan: The plan of the change.
+        kept_from_version: The other version of bundlegen that built the existing directory, if any.
+        unconfirmed_previous_change: The name of the previous change, if no receipt shows that a host has run it.
     """
 
     directory: Path
-    record: record.ChangeRecord
+    record: ChangeRecord
     issuance_messages: tuple[str, ...]
     warnings: tuple[str, ...]
     written: bool
@@ -55,160 +62,197 @@ def build_change(
     spec: Path,
     request: Request,
     settings: BuildSettings,
-    step: ProgressCallback = lambda _what, _done, _total: None,
-    before_asking: Callable[[], None] = lambda: None,
-    issued_now: Callable[[tuple[str, ...]], None] = lambda _sentences: None,
+    progress: ProgressCallback = lambda _label, _done, _total: None,
+    before_prompt: Callable[[], None] = lambda: None,
+    on_issued: Callable[[tuple[str, ...]], None] = lambda _messages: None,
 ) -> BuildResult:
-    """Make the folder of the change that ``request`` and the specification at ``spec`` lead to.
+    """Plan a change, issue its certificates, record it in the history and publish its directory.
 
-    ``before_asking`` is called before another program may ask the user something; ``issued_now`` is told what was
-    issued as soon as the store keeps it, whatever becomes of the build. Raises UsageError, SpecError, StoreError,
-    ConflictError, ToolError, OutputError, and VerificationError where what came out is not what it should be; nothing
-    half-made is left in any case. NothingDueError where what is asked for is not needed; nothing is written then.
+    A failed build leaves no partial change directory.
+
+    Args:
+        spec: The path of the specification.
+        request: What the user asked for.
+        settings: Where and how to build.
+        progress: Called to report progress.
+        before_prompt: Called before another program, such as ssh-keygen, may prompt on the terminal.
+        on_issued: Called with the issuance messages as soon as the store has saved the certificates, even if the
+            build fails later.
+
+    Raises:
+        BundlegenError: An input is invalid, the store or output conflicts with the change, a tool or a write failed,
+            or the result did not pass verification.
+        NothingDueError: ``--within`` selects no host. Nothing is written.
     """
     loaded = preparation.load_spec_and_check_store(spec, request, settings)
     archives = archive.read_archives(loaded.images, spec)
     stub = make_stub()
-    moment = clock.issuing_time(however_far=settings.source_date)
+    now = clock.issuing_time(however_far=settings.source_date)
     with Store.open(settings.pki, loaded.cluster.name) as store:
         history = store.load_history()
-        plan = preparation.plan_change(loaded, request, settings, store.path, history, moment)
-        folder = settings.output / plan.cluster.name / plan.name
-        newest = plan.prior_history.latest
-        unproven = "" if newest is None or history.hosts_that_ran(newest) else newest.name
+        plan = preparation.prepare_plan(loaded, request, settings, store.path, history, now)
+        directory = settings.output / plan.cluster.name / plan.name
+        previous_change = plan.prior_history.latest
+        unconfirmed = ""
+        if previous_change is not None and not history.hosts_that_ran(previous_change):
+            unconfirmed = previous_change.name
+
         warnings: tuple[str, ...] = ()
-        kept = _made_by_another_version(folder, plan, history, settings)
+        kept_version = _find_version_to_keep(directory, plan, history, settings)
         if history.is_legacy_store:
-            kept, warnings = _inherited(folder, plan, store, settings, moment)
-        if kept:
+            kept_version, warnings = _import_legacy_change(directory, plan, store, settings, now)
+        if kept_version:
             warnings = (*map(str, loaded.warnings), *warnings)
-            return BuildResult(folder, files.load_change_record(folder), (), warnings, False, plan, kept, unproven)
-        issued = _issued(plan, store, settings, moment, step)
-        issued_now(issued.issuance_messages)
-        with staging_directory(folder) as stage:
-            made, sums = contents.write_change_files(
-                stage, plan, issued, store, archives, stub, settings.previous, step
+            record = files.load_change_record(directory)
+            return BuildResult(directory, record, (), warnings, False, plan, kept_version, unconfirmed)
+
+        issued = _add_leaving_hosts(_obtain_certificates(plan, store, settings, now, progress), plan, store)
+        on_issued(issued.issuance_messages)
+        with staging_directory(directory) as staging:
+            record, checksums = contents.write_change_files(
+                staging, plan, issued, store, archives, stub, settings.previous, progress
             )
             if settings.sign_key is not None:
-                before_asking()
-                stage.write(layout.SIGNATURE_FILE, [_signature(sums, settings.sign_key, folder)])
-            entry = make_history_entry(plan, issued, made, sha256(sums), moment)
-            written = _put(stage, plan, entry, store, history, replace=settings.replace)
+                before_prompt()
+                staging.write(layout.SIGNATURE_FILE, [_sign_checksums(checksums, settings.sign_key, directory)])
+            entry = make_history_entry(plan, plan.request, issued, record, sha256(checksums), now)
+            written = _record_and_publish(staging, plan, entry, store, history, replace=settings.replace)
+
     warnings = (
         *preparation.collect_spec_warnings(plan, loaded, archives),
         *issued.warnings,
-        *bundle_commands.list_unsigned_warnings(made),
+        *bundle_commands.list_unsigned_warnings(record),
     )
     if plan.previous_cluster is None and (
-        refused := signature.check_signing_key(settings.sign_key, plan.cluster.trust)
+        problem := signature.check_signing_key(settings.sign_key, plan.cluster.trust)
     ):
-        warnings += (f"{refused}: they will refuse later changes that are signed with it",)
-    warnings += warn_about_omitted_options(plan.request, newest)
+        warnings += (f"{problem}; they will refuse later changes that are signed with it",)
+    warnings += warn_about_omitted_options(plan.request, previous_change)
     return BuildResult(
-        folder, made, issued.issuance_messages, warnings, written, plan, unconfirmed_previous_change=unproven
+        directory, record, issued.issuance_messages, warnings, written, plan, unconfirmed_previous_change=unconfirmed
     )
 
 
-def _made_by_another_version(folder: Path, plan: Plan, history: History, settings: BuildSettings) -> str:
-    """The version of bundlegen that made the folder, if it is there as it was made: this one makes other bytes."""
-    made = plan.existing_entry
-    if made is None or made.bundlegen == __version__ or settings.replace:
-        return ""
-    if made.request.ticket == plan.request.ticket and preparation.has_original_bundles(folder.parent, made):
-        return made.bundlegen
-    raise ConflictError(
-        f"{made.name} was made by bundlegen {made.bundlegen}, and bundlegen {__version__} makes other bytes of it",
-        hint="use that version, or give --replace" if _may_become_another(made, history) else "use that version",
-    )
+def _find_version_to_keep(directory: Path, plan: Plan, history: History, settings: BuildSettings) -> str:
+    """Return the other version of bundlegen that built ``directory``, or an empty string if this one should build it.
 
-
-def _inherited(
-    folder: Path, plan: Plan, store: Store, settings: BuildSettings, moment: datetime
-) -> tuple[str, tuple[str, ...]]:
-    """Write down the change that bundlegen 0.1 made, whose folder stays as it is. Returns its version, and warnings.
-
-    No version where its folder is gone. Raises ConflictError if the change was made of something else.
+    Raises:
+        ConflictError: Another version built the change, and its directory cannot be reused.
     """
-    found = legacy_store.load_first_record(folder, plan.cluster.name)
-    lacking = preview_issuance(
-        settings.pki, RequiredCertificates(plan.cluster), moment, clock.now(), expired=True
-    ).issuance_messages
-    legacy_store.require_original_spec(store.path, lacking, found, asked=settings.change is not None)
-    if found is None:
+    existing = plan.existing_entry
+    if existing is None or existing.bundlegen == __version__ or settings.replace:
+        return ""
+    if existing.request.ticket == plan.request.ticket and has_original_bundles(directory.parent, existing):
+        return existing.bundlegen
+    hint = f"use bundlegen {existing.bundlegen}"
+    if _can_be_replaced(existing, history):
+        hint += ", or add --replace if no host has run the change"
+    raise ConflictError(
+        f"{existing.name} was built by bundlegen {existing.bundlegen}, and bundlegen {__version__} would produce "
+        "different bundles",
+        hint=hint,
+    )
+
+
+def _import_legacy_change(
+    directory: Path, plan: Plan, store: Store, settings: BuildSettings, now: datetime
+) -> tuple[str, tuple[str, ...]]:
+    """Add the change that bundlegen 0.1 built to the history, leaving its directory unchanged.
+
+    Returns:
+        The version that built the change, and any warnings. The version is empty if the directory no longer exists.
+
+    Raises:
+        ConflictError: The change was built from another specification.
+    """
+    record = legacy_store.load_first_record(directory, plan.cluster.name)
+    issuance = preview_issuance(settings.pki, RequiredCertificates(plan.cluster), now, clock.now(), expired=True)
+    legacy_store.require_original_spec(
+        store.path, issuance.issuance_messages, record, is_confirmed=settings.change is not None
+    )
+    if record is None:
         return "", ()
-    issued = store.load_issued(plan.required_certificates, plan.name, moment)
-    warnings = legacy_store.require_matching_bundles(folder, found, plan_bundles(plan, issued, BundleExtras()))
-    as_made = replace(plan, request=legacy_store.request_from_record(found))
-    store.append_history(
-        make_history_entry(as_made, issued, found, file_sha256(folder / layout.CHECKSUMS_FILE), moment)
-    )
-    return found.versions["bundlegen"], issued.warnings + warnings
+    issued = store.load_issued(plan.required_certificates, plan.name, now)
+    warnings = legacy_store.require_matching_bundles(directory, record, render_bundles(plan, issued, BundleExtras()))
+    request = legacy_store.request_from_record(record)
+    checksums_digest = file_sha256(directory / layout.CHECKSUMS_FILE)
+    store.append_history(make_history_entry(plan, request, issued, record, checksums_digest, now))
+    return record.versions["bundlegen"], issued.warnings + warnings
 
 
-def _issued(
-    plan: Plan, store: Store, settings: BuildSettings, moment: datetime, step: ProgressCallback
+def _obtain_certificates(
+    plan: Plan, store: Store, settings: BuildSettings, now: datetime, progress: ProgressCallback
 ) -> IssuedCertificates:
-    """What the bundles need of the store; what it lacks is issued, unless the change was made before."""
+    """Load the certificates of ``plan`` and issue the missing ones. A rebuild without ``--replace`` issues none."""
     if plan.existing_entry is not None and not settings.replace:
-        # Where nobody asks for this very change, one that has expired is of no use.
-        named = settings.change is not None
-        issued = store.load_issued(plan.required_certificates, plan.name, moment, expired=named)
-    else:
-        issued = store.issue_missing(
-            plan.required_certificates,
-            moment,
-            clock.now(),
-            jobs=settings.jobs,
-            progress=lambda done, total: step("making keys", done, total),
-        )
-    newest = plan.prior_history.latest
-    if not plan.leaving_hosts or plan.previous_cluster is None or newest is None:
-        return issued
-    # Nothing is issued for hosts that leave: they keep what they have.
-    kept = store.load_remaining(
-        RequiredCertificates(plan.previous_cluster, newest.issues, CaSelection(newest.cas)), issued.token
+        # Expired certificates are useful only to a user who asks for this particular change with --change.
+        return store.load_issued(plan.required_certificates, plan.name, now, expired=settings.change is not None)
+    return store.issue_missing(
+        plan.required_certificates,
+        now,
+        clock.now(),
+        jobs=settings.jobs,
+        progress=lambda done, total: progress("generating keys", done, total),
     )
-    for host in plan.leaving_hosts:
-        lost = [spec.name for spec in catalog.LEAF_SPECS if (host, spec.name) not in kept.leaves]
+
+
+def _add_leaving_hosts(issued: IssuedCertificates, plan: Plan, store: Store) -> IssuedCertificates:
+    """Return ``issued`` with the existing certificates of the hosts that leave, which are not issued new ones.
+
+    Raises:
+        StoreError: The store no longer has those certificates.
+    """
+    previous_change, leaving_hosts = plan.prior_history.latest, plan.leaving_hosts
+    if not leaving_hosts or plan.previous_cluster is None or previous_change is None:
+        return issued
+    required = RequiredCertificates(plan.previous_cluster, previous_change.issues, CaSelection(previous_change.cas))
+    previous = store.load_remaining(required, issued.token)
+    for host in leaving_hosts:
+        lost = [spec.name for spec in catalog.LEAF_SPECS if (host, spec.name) not in previous.leaves]
         if lost:
             raise StoreError(
                 f"{store.path} no longer has the certificates of {host}: {', '.join(lost)}",
-                hint="restore them from a backup, or let another host take it out: --by HOST",
+                hint="restore them from a backup, or let another member remove the host: "
+                f"bundlegen build SPEC --by {plan.member_names[0]}",
             )
-    leaves = {key: pair for key, pair in kept.leaves.items() if key[0] in plan.leaving_hosts}
-    moments = {host: kept.issued_at[host] for host in plan.leaving_hosts}
-    return replace(issued, leaves={**issued.leaves, **leaves}, issued_at={**issued.issued_at, **moments})
+    leaves = {(host, name): pair for (host, name), pair in previous.leaves.items() if host in leaving_hosts}
+    issued_at = {host: previous.issued_at[host] for host in leaving_hosts}
+    return replace(issued, leaves={**issued.leaves, **leaves}, issued_at={**issued.issued_at, **issued_at})
 
 
-def _put(
-    stage: StagingDirectory, plan: Plan, entry: HistoryEntry, store: Store, history: History, *, replace: bool
+def _record_and_publish(
+    staging: StagingDirectory, plan: Plan, entry: HistoryEntry, store: Store, history: History, *, replace: bool
 ) -> bool:
-    """Write the change down, then let its folder appear. False: it was there already, byte for byte.
+    """Append ``entry`` to the history, then publish the staged directory.
 
-    Killed in between, the next build finds the change in the history, makes the same bytes, and the folder appears.
+    If the process is killed in between, the next build finds the change in the history and publishes the same bytes.
+
+    Returns:
+        False if an identical directory already existed.
     """
-    made = plan.existing_entry
-    if made is not None:
-        require_identical_rebuild(history, made, entry, replace=replace)
-    elif history.entries and os.path.lexists(stage.destination) and stage.needs_publishing(replace=True):
-        raise preparation.outdated_store_error(stage.destination.parent, store.path, [plan.name])
-    replaceable = made is None or is_same_except_time(made, entry) or _may_become_another(made, history)
-    fresh = stage.needs_publishing(replace=replace, replaceable=replaceable)
-    if made is None or (replace and not is_same_except_time(made, entry)):
+    existing = plan.existing_entry
+    if existing is not None:
+        require_identical_rebuild(history, existing, entry, replace=replace)
+    elif history.entries and os.path.lexists(staging.destination) and staging.needs_publishing(replace=True):
+        raise preparation.outdated_store_error(staging.destination.parent, store.path, [plan.name])
+    replaceable = existing is None or is_same_except_time(existing, entry) or _can_be_replaced(existing, history)
+    needs_publishing = staging.needs_publishing(replace=replace, replaceable=replaceable)
+    if existing is None or (replace and not is_same_except_time(existing, entry)):
         store.append_history(entry)
-    if fresh:
-        stage.publish()
-    return fresh
+    if needs_publishing:
+        staging.publish()
+    return needs_publishing
 
 
-def _may_become_another(made: HistoryEntry, history: History) -> bool:
-    """Whether --replace may make the change with other bytes: see :func:`bundlegen.change.history_entry.check_same`."""
-    return made == history.latest and not history.hosts_that_ran(made)
+def _can_be_replaced(change: HistoryEntry, history: History) -> bool:
+    """Return whether ``--replace`` may give ``change`` different bundles: it is the latest, and has no receipts."""
+    return change == history.latest and not history.hosts_that_ran(change)
 
 
-def _signature(sums: bytes, key: Path, folder: Path) -> bytes:
-    """Kept where the change that is there has a good one: not every kind of key signs twice the same."""
-    same = file_sha256(folder / layout.CHECKSUMS_FILE) == sha256(sums)
-    return (
-        same and signature.read_valid_signature(sums, folder / layout.SIGNATURE_FILE, key)
-    ) or signature.sign_content(sums, key)
+def _sign_checksums(checksums: bytes, key: Path, directory: Path) -> bytes:
+    """Sign ``checksums``, reusing the signature in ``directory`` if it is valid. ECDSA signatures vary per run."""
+    if file_sha256(directory / layout.CHECKSUMS_FILE) == sha256(checksums):
+        existing = signature.read_valid_signature(checksums, directory / layout.SIGNATURE_FILE, key)
+        if existing:
+            return existing
+    return signature.sign_content(checksums, key)

@@ -1,4 +1,4 @@
-"""Everything that a change folder holds, written and verified; all but the signature."""
+"""The files of a change directory: bundles, change record and checksums."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from itertools import chain
 from pathlib import Path
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
 from bundlegen import __version__, layout
 from bundlegen.bundle import install_script
@@ -17,6 +17,7 @@ from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.pieces import PayloadPiece, build_configuration_piece
 from bundlegen.bundle.stub import MakeselfStub, format_bundle_label
 from bundlegen.change import parts
+from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
 from bundlegen.change.directory import StagingDirectory
 from bundlegen.diff import compare
 from bundlegen.diff.bundles import diff_bundles
@@ -26,20 +27,19 @@ from bundlegen.images import archive, pack, required
 from bundlegen.pki import catalog
 from bundlegen.pki.catalog import CaSelection, RequiredCertificates
 from bundlegen.pki.certinfo import describe_pem
-from bundlegen.plan.bundles import (
-    BundleExtras,
-    bootstrap_settings_by_member,
-    bundle_position,
-    plan_base_bundle,
-    plan_bundles,
-    plan_previous_bundles,
-)
 from bundlegen.plan.model import Plan
+from bundlegen.plan.planner import bootstrap_settings_by_member
 from bundlegen.record import builder, render
 from bundlegen.record.comparison import RecordComparison, SpecEdit
-from bundlegen.record.schema import ChangeRecord, RecordBundle, RecordCertificate, RecordHost, RecordMember
-from bundlegen.spec.model import Cluster
-from bundlegen.spec.model import HostSpec as Machine
+from bundlegen.record.schema import (
+    ChangeRecord,
+    RecordBundle,
+    RecordCertificate,
+    RecordHost,
+    RecordMember,
+    SharedImages,
+)
+from bundlegen.spec.model import Cluster, HostSpec
 from bundlegen.store import unlock_codes
 from bundlegen.store.store import IssuedCertificates, Store
 from bundlegen.system.text import truncate_list
@@ -48,77 +48,153 @@ from bundlegen.verify.change_files import load_change_files
 from bundlegen.verify.check_directory import check_change_directory
 
 ProgressCallback: TypeAlias = Callable[[str, int, int], None]
-"""Told what is being made (in words), how much of it is done, and how much there is."""
+"""Progress callback: ``(label, done, total)``."""
+
+
+class _WrittenBundles(NamedTuple):
+    """The bundles in the staging directory. ``contents`` is kept only if there is a previous change to compare with."""
+
+    hosts: list[RecordHost]
+    base: RecordBundle | None
+    shared_images: SharedImages | None
+    contents: list[BundlePlan]
+    extras: BundleExtras
 
 
 def write_change_files(
-    stage: StagingDirectory,
+    staging: StagingDirectory,
     plan: Plan,
     issued: IssuedCertificates,
     store: Store,
     archives: archive.ImageArchives,
     stub: MakeselfStub,
-    previous: Path | None,
-    step: ProgressCallback,
+    previous_dir: Path | None,
+    progress: ProgressCallback,
 ) -> tuple[ChangeRecord, bytes]:
-    """Write and verify everything but the signature. Returns the record, and the bytes of SHA256SUMS.
+    """Write every file of the change except the signature to ``staging``, and verify the result.
 
-    ``previous``: with which folder the record of a first change compares it. Raises OutputError, and VerificationError
-    where what came out is not what it should be.
+    ``previous_dir`` is a change directory that the record of a first change is compared with (``--previous``).
+
+    Returns:
+        The change record and the content of SHA256SUMS.
+
+    Raises:
+        OutputError: A file could not be written.
+        VerificationError: The result did not pass verification.
     """
-    request, hosts, base, planned = plan.request, [], None, []
-    with stage.scratch_dir() as scratch:
-        pieces = dict(
-            zip((each.name for each in archives.files), pack.compress_archives(archives, scratch, step), strict=True)
-        )
-        of_members, of_planes = (
+    written = _write_bundles(staging, plan, issued, store, archives, stub, progress)
+    record = _build_record(plan, issued, written, stub)
+    comparison = None
+    if plan.previous_cluster is not None:
+        comparison = _compare_with_history(plan, plan.previous_cluster, written, record, issued, store)
+    elif previous_dir is not None:
+        comparison = compare.compare_with_previous_change(previous_dir, staging.path)
+    record = record.model_copy(update={"compared_with": comparison})
+
+    for name, content in render.render_record_files(record, plan.operation.render_narrative(record)).items():
+        staging.write(name, [content])
+    for name, content, mode in _list_api_server_files(plan, issued):
+        staging.write(name, [content], mode)
+    checksums = builder.render_checksums(staging.checksums)
+    staging.write(layout.CHECKSUMS_FILE, [checksums])
+    _verify_staged_change(staging, record)
+    return record, checksums
+
+
+def _write_bundles(
+    staging: StagingDirectory,
+    plan: Plan,
+    issued: IssuedCertificates,
+    store: Store,
+    archives: archive.ImageArchives,
+    stub: MakeselfStub,
+    progress: ProgressCallback,
+) -> _WrittenBundles:
+    """Compress the images, and write the host bundles, the base bundle and the shared images file."""
+    request = plan.request
+    hosts, contents, base = [], [], None
+    with staging.scratch_dir() as scratch:
+        compressed = pack.compress_archives(archives, scratch, progress)
+        pieces = dict(zip((file.name for file in archives.files), compressed, strict=True))
+        member_archives, control_plane_archives = (
             archives.select(required.select_archives_for_role(plan.cluster, role, archives.images_by_archive))
             for role in (layout.ROLE_MEMBER, layout.ROLE_CONTROL_PLANE)
         )
-        on_members, on_planes = ([pieces[each.name] for each in some.files] for some in (of_members, of_planes))
-        shared = (
-            parts.write_shared_images(stage, on_members, request)
-            if request.shared_images and of_members.files
-            else None
-        )
-        carried = BundleExtras(
-            pack.build_image_set(of_members, on_members, shared.file if shared else ""),
+        member_pieces = [pieces[file.name] for file in member_archives.files]
+        control_plane_pieces = [pieces[file.name] for file in control_plane_archives.files]
+        shared_images = None
+        if request.shared_images and member_pieces:
+            shared_images = parts.write_shared_images(staging, member_pieces, request)
+        extras = BundleExtras(
+            pack.build_image_set(member_archives, member_pieces, shared_images.file if shared_images else ""),
             unlock_codes.ensure_unlock_codes(store.path, plan.hosts) if request.seal else {},
-            pack.build_image_set(of_planes, on_planes),
+            pack.build_image_set(control_plane_archives, control_plane_pieces),
         )
-        every = chain(plan_bundles(plan, issued, carried), [plan_base_bundle(plan, carried)] if request.base else [])
-        for number, each in enumerate(every, start=1):
-            embedded = on_planes if each.kind == layout.ROLE_CONTROL_PLANE else () if shared else on_members
-            bundle = _write(stage, plan, each, stub, embedded)
-            if each.machine is None:
-                base = bundle
+        base_bundles = [render_base_bundle(plan, extras)] if request.base else []
+        total = len(plan.hosts) + len(base_bundles)
+        for done, bundle in enumerate(chain(render_bundles(plan, issued, extras), base_bundles), start=1):
+            if bundle.kind == layout.ROLE_CONTROL_PLANE:
+                embedded_images = control_plane_pieces
             else:
-                hosts.append(_host(plan, each, bundle))
-                planned += [each] if plan.previous_cluster is not None else []
-            step("packing bundles", number, len(plan.hosts) + request.base)
-    follows = builder.derive_record_fields(
+                embedded_images = [] if shared_images else member_pieces
+            bundle_record = _write_bundle(staging, plan, bundle, stub, embedded_images)
+            if bundle.machine is None:
+                base = bundle_record
+            else:
+                hosts.append(_build_host_record(plan, bundle, bundle_record))
+                if plan.previous_cluster is not None:
+                    contents.append(bundle)
+            progress("packing bundles", done, total)
+    return _WrittenBundles(hosts, base, shared_images, contents, extras)
+
+
+def _write_bundle(
+    staging: StagingDirectory, plan: Plan, bundle: BundlePlan, stub: MakeselfStub, images: Sequence[PayloadPiece]
+) -> RecordBundle:
+    """Write one bundle and its split parts, if any, and return its entry for the change record."""
+    pieces = [build_configuration_piece(bundle.entries), *images]
+    host = "" if bundle.machine is None else bundle.host
+    header = stub.render_header(format_bundle_label(plan.cluster.name, plan.name, host), pieces)
+    blocks = chain([header], *(piece.blocks() for piece in pieces))
+    name = layout.bundle_name(bundle.host)
+    size, digest = staging.write(name, blocks, layout.MODE_BUNDLE)
+    return builder.build_bundle_record(bundle, size, digest, parts.write_parts(staging, name, plan.request))
+
+
+def _build_host_record(plan: Plan, bundle: BundlePlan, bundle_record: RecordBundle) -> RecordHost:
+    certificates = {
+        entry.destination: describe_pem(entry.content)
+        for entry in bundle.entries
+        if entry.destination.endswith(".crt") and entry.content is not None
+    }
+    previous_change = plan.prior_history.latest_change_for(bundle.host)
+    is_confirmed = previous_change is not None and bundle.host in plan.prior_history.hosts_that_ran(previous_change)
+    return builder.build_host_record(bundle, bundle_record, certificates, after_ran=is_confirmed)
+
+
+def _build_record(plan: Plan, issued: IssuedCertificates, written: _WrittenBundles, stub: MakeselfStub) -> ChangeRecord:
+    """Return the change record, still without the comparison to the previous change."""
+    cas = dict.fromkeys((issued.signer, issued.ca))
+    derived_fields = builder.derive_record_fields(
         plan.cluster,
-        bundle_position(plan, plan.hosts[0]),
-        hosts,
-        [
-            RecordCertificate.from_cert_info(describe_pem(each.certificate_pem))
-            for each in dict.fromkeys((issued.signer, issued.ca))
-        ],
+        plan.host_plans[plan.hosts[0]].position,
+        written.hosts,
+        [RecordCertificate.from_cert_info(describe_pem(ca.certificate_pem)) for ca in cas],
         installer_sha256=sha256(install_script.build_install_script()),
         issued_at=max(issued.issued_at[host] for host in plan.hosts),
-        sealed=request.seal,
-        base=base,
-        images=shared,
+        sealed=plan.request.seal,
+        base=written.base,
+        images=written.shared_images,
     )
-    record = ChangeRecord(
-        **follows,
+    return ChangeRecord(
+        **derived_fields,
         format=1,
         after=None if plan.prior_history.latest is None else plan.prior_history.latest.name,
-        members_before=_members_before(plan),
+        members_before=_build_previous_member_records(plan),
         members=builder.build_member_records(plan.cluster, bootstrap_settings_by_member(plan.members)),
-        differences=tuple(SpecEdit(field=each.field, old=each.old, new=each.new) for each in plan.differences),
-        ticket=request.ticket,
-        signed=request.signed,
+        differences=tuple(SpecEdit(field=edit.field, old=edit.old, new=edit.new) for edit in plan.differences),
+        ticket=plan.request.ticket,
+        signed=plan.request.signed,
         compared_with=None,
         versions={
             "bundlegen": __version__,
@@ -127,113 +203,79 @@ def write_change_files(
             "zlib": zlib.ZLIB_RUNTIME_VERSION,
         },
     )
-    if plan.previous_cluster is not None:
-        compared = _compared(plan, plan.previous_cluster, planned, record, issued, store, carried)
-    else:
-        compared = None if previous is None else compare.compare_with_previous_change(previous, stage.path)
-    record = record.model_copy(update={"compared_with": compared})
-    return record, _write_record(stage, plan, issued, record)
 
 
-def _write(
-    stage: StagingDirectory, plan: Plan, bundle: BundlePlan, stub: MakeselfStub, images: Sequence[PayloadPiece]
-) -> RecordBundle:
-    """One bundle, and its parts where they are asked for."""
-    pieces = [build_configuration_piece(bundle.entries), *images]
-    host = "" if bundle.machine is None else bundle.host
-    header = stub.render_header(format_bundle_label(plan.cluster.name, plan.name, host), pieces)
-    blocks = (block for source in ([header], *(piece.blocks() for piece in pieces)) for block in source)
-    name = layout.bundle_name(bundle.host)
-    size, digest = stage.write(name, blocks, layout.MODE_BUNDLE)
-    return builder.build_bundle_record(bundle, size, digest, parts.write_parts(stage, name, plan.request))
-
-
-def _host(plan: Plan, planned: BundlePlan, bundle: RecordBundle) -> RecordHost:
-    certificates = {
-        entry.destination: describe_pem(entry.content)
-        for entry in planned.entries
-        if entry.destination.endswith(".crt") and entry.content is not None
-    }
-    last = plan.prior_history.latest_change_for(planned.host)
-    ran = last is not None and planned.host in plan.prior_history.hosts_that_ran(last)
-    return builder.build_host_record(planned, bundle, certificates, after_ran=ran)
-
-
-def _members_before(plan: Plan) -> tuple[RecordMember, ...]:
-    """Those that the cluster has before the change, and those that may not have left it yet."""
-    before = plan.cluster if plan.operation.adopts_cluster else plan.previous_cluster
-    if before is None:
+def _build_previous_member_records(plan: Plan) -> tuple[RecordMember, ...]:
+    """Return the members before the change, followed by former members that may still be running."""
+    if not plan.members_before:
         return ()
-    more = () if plan.operation.adopts_cluster else plan.possibly_running_former_members
-    hosts = (*before.hosts, *(Machine(name=each.name, address=each.address) for each in more))
-    return builder.build_member_records(
-        before.model_copy(update={"hosts": hosts}), bootstrap_settings_by_member(plan.members)
-    )
+    # An adopted cluster has members before its first change, and its own specification describes them.
+    cluster = plan.previous_cluster or plan.cluster
+    former = (HostSpec(name=host.name, address=host.address) for host in plan.possibly_running_former_members)
+    cluster = cluster.model_copy(update={"hosts": (*cluster.hosts, *former)})
+    return builder.build_member_records(cluster, bootstrap_settings_by_member(plan.members))
 
 
-def _compared(
+def _compare_with_history(
     plan: Plan,
-    before: Cluster,
-    planned: Sequence[BundlePlan],
+    previous_cluster: Cluster,
+    written: _WrittenBundles,
     record: ChangeRecord,
     issued: IssuedCertificates,
     store: Store,
-    carried: BundleExtras,
 ) -> RecordComparison | None:
-    """What differs on the hosts from the change before. It takes the store, and nothing of ``out/``."""
-    newest = plan.prior_history.latest
-    if newest is None:
+    """Compare each bundle with that of the previous change, which is rebuilt from the store and not read from disk."""
+    previous_change = plan.prior_history.latest
+    if previous_change is None:
         return None
-    codes = unlock_codes.ensure_unlock_codes(store.path, plan.hosts) if newest.request.seal else {}
-    kept = store.load_remaining(RequiredCertificates(before, newest.issues, CaSelection(newest.cas)), issued.token)
-    earlier = {
-        each.host: _as_made(plan, each)
-        for each in plan_previous_bundles(plan, before, kept, replace(carried, unlock_codes=codes))
+    codes = unlock_codes.ensure_unlock_codes(store.path, plan.hosts) if previous_change.request.seal else {}
+    certificates = RequiredCertificates(previous_cluster, previous_change.issues, CaSelection(previous_change.cas))
+    previous_issued = store.load_remaining(certificates, issued.token)
+    extras = replace(written.extras, unlock_codes=codes)
+    previous_bundles = {
+        bundle.host: _with_recorded_checksums(plan, bundle)
+        for bundle in render_previous_bundles(plan, previous_cluster, previous_issued, extras)
     }
-    hosts = tuple(diff_bundles(earlier[each.host], PlannedBundle(each)) for each in planned if each.host in earlier)
-    return compare.build_record_comparison(record, hosts, before=newest.name, sha256=newest.sums or None)
-
-
-def _as_made(plan: Plan, earlier: BundlePlan) -> PlannedBundle:
-    """The earlier bundle, with the sums that its files had: another version of bundlegen may make others."""
-    last = plan.prior_history.latest_change_for(earlier.host)
-    made = None if last is None else last.hosts.get(earlier.host)
-    return (
-        PlannedBundle(earlier) if last is None or made is None else PlannedBundle(earlier, last.bundlegen, made.files)
+    hosts = tuple(
+        diff_bundles(previous_bundles[bundle.host], PlannedBundle(bundle))
+        for bundle in written.contents
+        if bundle.host in previous_bundles
+    )
+    return compare.build_record_comparison(
+        record, hosts, before=previous_change.name, sha256=previous_change.sums or None
     )
 
 
-def _write_record(stage: StagingDirectory, plan: Plan, issued: IssuedCertificates, record: ChangeRecord) -> bytes:
-    """The record, its documents, and SHA256SUMS, whose bytes are returned.
-
-    What a receiver would refuse must not leave: the folder is verified before it appears.
-    """
-    for name, content in render.render_record_files(record, plan.operation.render_narrative(record)).items():
-        stage.write(name, [content])
-    for name, content, mode in _for_api_servers(plan, issued):
-        stage.write(name, [content], mode)
-    sums = builder.render_checksums(stage.checksums)
-    stage.write(layout.CHECKSUMS_FILE, [sums])
-    at = max(each.not_before for host in record.hosts for each in host.certificates)
-    wrong = [
-        str(each) for each in check_change_directory(load_change_files(stage.path, just_written=True), at) if each.fatal
-    ]
-    if wrong:
-        said = "; ".join(truncate_list(wrong))
-        raise VerificationError(f"what was built is not as it should be: {said}", hint="nothing was left")
-    return sums
+def _with_recorded_checksums(plan: Plan, bundle: BundlePlan) -> PlannedBundle:
+    """Attach the file checksums from the history to a rebuilt bundle, which another version may have built first."""
+    change = plan.prior_history.latest_change_for(bundle.host)
+    if change is None or bundle.host not in change.hosts:
+        return PlannedBundle(bundle)
+    return PlannedBundle(bundle, change.bundlegen, change.hosts[bundle.host].files)
 
 
-def _for_api_servers(plan: Plan, issued: IssuedCertificates) -> Iterator[tuple[str, bytes, int]]:
-    """Name, content and mode of what API servers need of another CA: what they trust then, and a client pair.
+def _verify_staged_change(staging: StagingDirectory, record: ChangeRecord) -> None:
+    """Raise VerificationError if ``bundlegen verify`` would reject the staged change."""
+    valid_from = max(certificate.not_before for host in record.hosts for certificate in host.certificates)
+    findings = check_change_directory(load_change_files(staging.path, just_written=True), valid_from)
+    if failures := [str(finding) for finding in findings if finding.fatal]:
+        raise VerificationError(
+            f"the new change failed verification: {'; '.join(truncate_list(failures))}",
+            hint="no change directory was written",
+        )
 
-    Where keys are sealed, without the private key, which then leaves this machine only encrypted, for the host itself.
+
+def _list_api_server_files(plan: Plan, issued: IssuedCertificates) -> Iterator[tuple[str, bytes, int]]:
+    """Yield the name, content and mode of the files that API servers without a bundle need for a new CA.
+
+    These are the CA certificates and a client key pair. With ``--seal`` the private key is omitted, so that it leaves
+    the workstation only in encrypted form.
     """
     if plan.ca_round not in ("1", "now") or plan.cluster.control_planes:
         return
-    pair = issued.leaves[plan.hosts[0], catalog.APISERVER_ETCD_CLIENT]
-    authorities = b"".join(each.certificate_pem for each in dict.fromkeys((issued.ca, issued.signer)))
-    yield ca_rotation.API_SERVER_CA_FILE, authorities, layout.MODE_PLAIN
-    yield ca_rotation.API_SERVER_CERT_FILE, pair.certificate_pem, layout.MODE_PLAIN
+    client = issued.leaves[plan.hosts[0], catalog.APISERVER_ETCD_CLIENT]
+    ca_certificates = b"".join(ca.certificate_pem for ca in dict.fromkeys((issued.ca, issued.signer)))
+    yield ca_rotation.API_SERVER_CA_FILE, ca_certificates, layout.MODE_PLAIN
+    yield ca_rotation.API_SERVER_CERT_FILE, client.certificate_pem, layout.MODE_PLAIN
     if not plan.request.seal:
-        yield ca_rotation.API_SERVER_KEY_FILE, pair.key_pem, layout.MODE_SECRET
+        yield ca_rotation.API_SERVER_KEY_FILE, client.key_pem, layout.MODE_SECRET

@@ -1,5 +1,8 @@
-"""The change folder: made beside its place under another name, and moved there when it is complete, so that it is
-complete or not there at all."""
+"""Atomic creation, replacement and removal of change directories.
+
+A change is written to a staging directory next to its destination and then renamed, so that it is either complete or
+absent.
+"""
 
 from __future__ import annotations
 
@@ -16,6 +19,7 @@ from typing import Final
 from bundlegen import layout
 from bundlegen.errors import ConflictError, UsageError
 from bundlegen.store import key_pairs
+from bundlegen.store.entries import HistoryEntry
 from bundlegen.system.files import UNFINISHED_PREFIX, file_sha256, translate_write_errors
 from bundlegen.system.text import truncate_list
 
@@ -24,220 +28,259 @@ _RENAME_EXCHANGE: Final = 2
 
 
 class StagingDirectory:
-    """A private folder that becomes ``final``. Used by one run at a time: the PKI store's lock sees to that."""
+    """A private directory that is filled and then published. The store's lock keeps other builds out.
 
-    def __init__(self, final: Path, folder: Path) -> None:
-        self.destination = final
-        self.path = folder
+    Attributes:
+        destination: The path that the directory gets when it is published.
+        path: The temporary path of the directory.
+        checksums: The SHA-256 of each file written so far, by name.
+    """
+
+    def __init__(self, destination: Path, path: Path) -> None:
+        self.destination = destination
+        self.path = path
         self.checksums: dict[str, str] = {}
 
     def write(self, name: str, blocks: Iterable[bytes], mode: int = layout.MODE_PLAIN) -> tuple[int, str]:
-        """Write the file ``name`` with exactly ``mode`` and return its size and SHA-256. Raises OutputError."""
+        """Write the file ``name`` with exactly ``mode``, and return its size and SHA-256.
+
+        Raises:
+            OutputError: The file could not be written.
+        """
         path, digest, size = self.path / name, sha256(), 0
         with translate_write_errors(self.destination / name):
             path.parent.mkdir(parents=True, exist_ok=True)
-            # Exclusive and private from the first moment, whatever the umask.
-            handle = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, layout.MODE_SECRET)
-            with os.fdopen(handle, "wb") as stream:
+            # Create the file exclusively and with a private mode, regardless of the umask.
+            descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, layout.MODE_SECRET)
+            with os.fdopen(descriptor, "wb") as stream:
                 for block in blocks:
                     stream.write(block)
                     digest.update(block)
                     size += len(block)
                 stream.flush()
-                # FAT has no modes and refuses some: a stick is as private as its mount.
+                # FAT has no file modes and rejects some of them. On a USB drive, the mount options control access.
                 with suppress(PermissionError):
-                    os.fchmod(handle, mode)
-                os.fsync(handle)
+                    os.fchmod(descriptor, mode)
+                os.fsync(descriptor)
         self.checksums[name] = digest.hexdigest()
         return size, digest.hexdigest()
 
     @contextmanager
     def scratch_dir(self) -> Iterator[Path]:
-        """A private folder on the same disk for what does not belong to the change itself; removed afterwards."""
+        """Provide a private temporary directory on the same file system, and remove it afterward."""
         with translate_write_errors(self.destination.parent):
-            folder = Path(
-                tempfile.mkdtemp(prefix=f"{UNFINISHED_PREFIX}{self.destination.name}-", dir=self.destination.parent)
-            )
+            path = _make_temporary_sibling(self.destination)
         try:
-            yield folder
+            yield path
         finally:
-            shutil.rmtree(folder, ignore_errors=True)
+            shutil.rmtree(path, ignore_errors=True)
 
     def needs_publishing(self, *, replace: bool, replaceable: bool = True) -> bool:
-        """Whether there is something to move: the folder is not there yet, or there with another content.
+        """Return whether the destination is missing or differs from the staged files.
 
-        Raises ConflictError if one is there that differs and ``replace`` is not set; the message says what differs, and
-        names --replace only where that would be ``replaceable``.
+        Args:
+            replace: Whether a differing destination may be replaced.
+            replaceable: Whether the error may suggest ``--replace``.
+
+        Raises:
+            ConflictError: The destination differs and ``replace`` is false.
         """
         with translate_write_errors(self.destination):
             if not os.path.lexists(self.destination):
                 return True
-            differing = describe_differences(self.destination, self.checksums)
-        if differing and not replace:
+            differences = describe_differences(self.destination, self.checksums)
+        if differences and not replace:
             raise ConflictError(
-                f"{self.destination} exists and would come out different: {'; '.join(differing)}",
-                hint="move it away to keep it, or give --replace" if replaceable else "move it away to keep it",
+                f"{self.destination} already exists with different contents: {'; '.join(differences)}",
+                hint="move it away to keep it, or add --replace" if replaceable else "move it away to keep it",
             )
-        return bool(differing)
+        return bool(differences)
 
     def publish(self) -> None:
-        """Put the folder in its place, and what was there out of it, in one step."""
+        """Atomically move the staged directory to its destination, replacing an existing one."""
         with translate_write_errors(self.destination):
-            _sync(self.path)
+            _sync_directory(self.path)
             if os.path.lexists(self.destination):
-                _exchange(self.path, self.destination)
+                _swap_paths(self.path, self.destination)
             else:
                 self.path.rename(self.destination)
-            _sync(self.destination.parent)
+            _sync_directory(self.destination.parent)
 
     def publish_files(self, *, replace: bool) -> bool:
-        """Put the files in their place, a folder in which people work too: files of others there are left alone.
+        """Move the staged files into the destination one by one, leaving the user's other files there untouched.
 
-        What is replaced is replaced file by file, each in one step. False: all of them are there already. Raises
-        ConflictError where one is there that differs, and ``replace`` is not set.
+        Returns:
+            False if every file was already up to date.
+
+        Raises:
+            ConflictError: A file differs and ``replace`` is false, or something else occupies its path.
         """
         if not os.path.lexists(self.destination):
             self.publish()
             return True
         with translate_write_errors(self.destination):
             if self.destination.is_symlink() or not self.destination.is_dir():
-                raise ConflictError(f"{self.destination} exists and is not a folder", hint="move it away")
-            found = {name: file_sha256(self.destination / name) for name in self.checksums}
-            new = [name for name, digest in self.checksums.items() if found[name] != digest]
-            differing = sorted(name for name in new if os.path.lexists(self.destination / name))
+                raise ConflictError(f"{self.destination} exists and is not a directory", hint="move it away")
+            outdated = [
+                name for name, digest in self.checksums.items() if file_sha256(self.destination / name) != digest
+            ]
+            differing = sorted(name for name in outdated if os.path.lexists(self.destination / name))
             if differing and not replace:
-                said = "; ".join(truncate_list([f"{name} differs" for name in differing]))
+                details = "; ".join(truncate_list([f"{name} differs" for name in differing]))
                 raise ConflictError(
-                    f"{self.destination} exists and would come out different: {said}",
-                    hint="keep your changes elsewhere, or give --replace",
+                    f"{self.destination} already exists with different contents: {details}",
+                    hint="move your edits elsewhere, or add --replace to overwrite them",
                 )
-            for name in new:
-                if (place := _in_the_way(self.destination, name)) is not None:
-                    kind = "folder" if place.is_dir() else "file"
-                    raise ConflictError(f"{place} is a {kind}, and where {name} is to be written", hint="move it away")
-            for name in new:
+            for name in outdated:
+                if (obstacle := _find_obstacle(self.destination, name)) is not None:
+                    kind = "directory" if obstacle.is_dir() else "file"
+                    raise ConflictError(f"cannot write {name}: {obstacle} is a {kind}", hint="move it away")
+            for name in outdated:
                 (self.destination / name).parent.mkdir(parents=True, exist_ok=True)
                 (self.path / name).replace(self.destination / name)
-            _sync(self.destination)
-        return bool(new)
+            _sync_directory(self.destination)
+        return bool(outdated)
 
 
 @contextmanager
-def staging_directory(final: Path) -> Iterator[StagingDirectory]:
-    """A folder in the making that becomes ``final`` when it is moved, and is removed otherwise.
+def staging_directory(destination: Path) -> Iterator[StagingDirectory]:
+    """Provide a staging directory for ``destination``, and remove it afterward unless it was published.
 
-    What killed runs left is removed first. Raises OutputError if nothing can be written there.
+    Staging directories left behind by killed builds are removed first.
+
+    Raises:
+        OutputError: The directory could not be created.
     """
-    with translate_write_errors(final.parent):
-        final.parent.mkdir(parents=True, exist_ok=True)
-        remove_stale_staging_dirs(final)
-        folder = Path(tempfile.mkdtemp(prefix=f"{UNFINISHED_PREFIX}{final.name}-", dir=final.parent))
+    with translate_write_errors(destination.parent):
+        destination.parent.mkdir(parents=True, exist_ok=True)
+        remove_stale_staging_dirs(destination)
+        path = _make_temporary_sibling(destination)
     try:
-        yield StagingDirectory(final, folder)
+        yield StagingDirectory(destination, path)
     finally:
         with suppress(OSError):
-            shutil.rmtree(folder)
-        # The cluster's own folder goes too where nothing was ever in it; one that is not empty stays.
+            shutil.rmtree(path)
+        # This removes the cluster's output directory only if it is empty.
         with suppress(OSError):
-            final.parent.rmdir()
+            destination.parent.rmdir()
 
 
-def require_output_outside_store(final: Path, pki: Path) -> None:
-    """Raises UsageError if a change would be among the keys of a store, or the stores among what is carried away."""
-    # not through a link in its own place, which is refused when the change is put there
-    real, stores = final.parent.resolve() / final.name, pki.resolve()
-    around = stores if real.is_relative_to(stores) else key_pairs.find_enclosing_store(real)
-    if around is not None:
+def require_output_outside_store(destination: Path, pki: Path) -> None:
+    """Raise UsageError if ``destination`` is inside a store, or if ``pki`` is inside the cluster's output directory."""
+    # The last component is not resolved, because publishing refuses a symbolic link there.
+    real_destination = destination.parent.resolve() / destination.name
+    real_pki = pki.resolve()
+    store = real_pki if real_destination.is_relative_to(real_pki) else key_pairs.find_enclosing_store(real_destination)
+    if store is not None:
         raise UsageError(
-            f"{final} would be in {around}, where keys are kept", hint="choose a folder outside of it with --output"
+            f"{destination} would be inside {store}, which contains private keys",
+            hint="use --output to select a directory outside it",
         )
-    if stores.is_relative_to(real.parent):
+    if real_pki.is_relative_to(real_destination.parent):
         raise UsageError(
-            f"{pki} is in {final.parent}, which holds what is carried away",
-            hint="keep the PKI store outside of it: choose with --pki and --output",
+            f"{pki} is inside {destination.parent}, whose contents are copied to hosts",
+            hint="use --pki and --output to keep the PKI store outside the output directory",
         )
 
 
-def _in_the_way(folder: Path, name: str) -> Path | None:
-    """What keeps the file ``name`` from being written below ``folder``: a folder of its name, or a file in its path."""
-    path = folder / name
+def remove_stale_staging_dirs(destination: Path) -> None:
+    """Remove the staging directories that killed builds left next to ``destination``."""
+    for path in destination.parent.glob(f"{UNFINISHED_PREFIX}{destination.name}-*"):
+        shutil.rmtree(path, ignore_errors=True)
+
+
+def remove_directory(directory: Path) -> None:
+    """Atomically remove ``directory``, and its parent if that is then empty.
+
+    Raises:
+        OutputError: The directory could not be removed.
+    """
+    with translate_write_errors(directory):
+        trash = _make_temporary_sibling(directory)
+        directory.rename(trash / directory.name)
+        _sync_directory(directory.parent)
+    shutil.rmtree(trash, ignore_errors=True)
+    with suppress(OSError):
+        directory.parent.rmdir()
+
+
+def has_original_bundles(cluster_output: Path, change: HistoryEntry) -> bool:
+    """Return whether the directory of ``change`` in ``cluster_output`` has every host bundle, unmodified."""
+    directory = cluster_output / change.name
+    return not directory.is_symlink() and all(
+        file_sha256(directory / layout.bundle_name(host)) == bundle.sha256 for host, bundle in change.hosts.items()
+    )
+
+
+def list_changes_since(cluster_output: Path, first_number: int) -> list[str]:
+    """Return the names of the changes in ``cluster_output`` that are numbered ``first_number`` or higher, in order."""
+    if not cluster_output.is_dir():
+        return []
+    changes = []
+    for path in cluster_output.iterdir():
+        number = layout.parse_change_number(path.name)
+        if number is not None and number >= first_number:
+            changes.append((number, path.name))
+    return [name for _, name in sorted(changes)]
+
+
+def describe_differences(directory: Path, checksums: Mapping[str, str]) -> list[str]:
+    """Return a short list of messages about the files in ``directory`` that do not match ``checksums``."""
+    if directory.is_symlink() or not directory.is_dir():
+        return ["it is not a directory"]
+    subdirectories = {name.partition("/")[0] for name in checksums if "/" in name}
+    present = set(_list_file_names(directory, subdirectories))
+    problems = [(name, "is missing") for name in sorted(checksums.keys() - present)]
+    problems += [(name, "is not part of this change") for name in sorted(present - checksums.keys())]
+    for name in sorted(checksums.keys() & present):
+        if file_sha256(directory / name) != checksums[name]:
+            problems.append((name, "differs"))
+    # Bundles come first, because the record differs whenever one of them does.
+    problems.sort(key=lambda problem: layout.BUNDLE_SUFFIX not in problem[0])
+    return truncate_list([f"{name} {problem}" for name, problem in problems])
+
+
+def _make_temporary_sibling(path: Path) -> Path:
+    """Create a private directory next to ``path``, with a name that marks it as unfinished."""
+    return Path(tempfile.mkdtemp(prefix=f"{UNFINISHED_PREFIX}{path.name}-", dir=path.parent))
+
+
+def _find_obstacle(directory: Path, name: str) -> Path | None:
+    """Return what blocks writing ``name`` in ``directory``: a directory at its path, or a file in place of a parent."""
+    path = directory / name
     if path.is_dir() and not path.is_symlink():
         return path
-    above = [folder.joinpath(*parent.parts) for parent in Path(name).parents if parent.parts]
-    return next((place for place in above if os.path.lexists(place) and not place.is_dir()), None)
+    parents = [directory.joinpath(*parent.parts) for parent in Path(name).parents if parent.parts]
+    return next((parent for parent in parents if os.path.lexists(parent) and not parent.is_dir()), None)
 
 
-def remove_stale_staging_dirs(final: Path) -> None:
-    """Remove the unfinished folders that killed runs left beside ``final``."""
-    for left in final.parent.glob(f"{UNFINISHED_PREFIX}{final.name}-*"):
-        shutil.rmtree(left, ignore_errors=True)
-
-
-def remove_directory(folder: Path) -> None:
-    """Take the folder away in one step. Raises OutputError if that is not possible."""
-    with translate_write_errors(folder):
-        aside = Path(tempfile.mkdtemp(prefix=f"{UNFINISHED_PREFIX}{folder.name}-", dir=folder.parent))
-        folder.rename(aside / folder.name)
-        _sync(folder.parent)
-    shutil.rmtree(aside, ignore_errors=True)
-    with suppress(OSError):
-        folder.parent.rmdir()
-
-
-def has_matching_files(folder: Path, sums: Mapping[str, str]) -> bool:
-    """Whether ``folder`` has files with these SHA-256, whatever else is in it."""
-    return not folder.is_symlink() and all(file_sha256(folder / name) == digest for name, digest in sums.items())
-
-
-def list_changes_since(folder: Path, number: int) -> list[str]:
-    """The changes in ``folder``, which is a cluster's, from this number on, in their order."""
-    names = [path.name for path in folder.iterdir()] if folder.is_dir() else []
-    found = [
-        (each, name) for name in names if (each := layout.parse_change_number(name)) is not None and each >= number
-    ]
-    return [name for _, name in sorted(found)]
-
-
-def describe_differences(folder: Path, sums: Mapping[str, str]) -> list[str]:
-    """In what ``folder`` is not the files whose SHA-256 are in ``sums``: sentences, at most four."""
-    if folder.is_symlink() or not folder.is_dir():
-        return ["it is not a folder"]
-    there = set(_names(folder, {name.partition("/")[0] for name in sums if "/" in name}))
-    found = [f"{name} is missing" for name in sorted(sums.keys() - there)]
-    found += [f"{name} is not of this change" for name in sorted(there - sums.keys())]
-    found += [f"{name} differs" for name in sorted(sums.keys() & there) if file_sha256(folder / name) != sums[name]]
-    # The bundles first: what differs for a host matters more than that the record of it differs too.
-    found.sort(key=lambda sentence: layout.BUNDLE_SUFFIX not in sentence)
-    return truncate_list(found)
-
-
-def _names(folder: Path, inner: Collection[str]) -> Iterator[str]:
-    """What is in ``folder``, and in the folders there that are called one of ``inner``."""
-    for path in folder.iterdir():
-        if path.name in inner and path.is_dir() and not path.is_symlink():
-            yield from (f"{path.name}/{each.name}" for each in path.iterdir())
+def _list_file_names(directory: Path, subdirectories: Collection[str]) -> Iterator[str]:
+    """Yield the relative names of the entries in ``directory``, descending only into ``subdirectories``."""
+    for path in directory.iterdir():
+        if path.name in subdirectories and path.is_dir() and not path.is_symlink():
+            yield from (f"{path.name}/{child.name}" for child in path.iterdir())
         else:
             yield path.name
 
 
-def _exchange(new: Path, old: Path) -> None:
-    """Put ``new`` where ``old`` is in one step; ``new`` then names what was replaced."""
+def _swap_paths(new: Path, old: Path) -> None:
+    """Exchange ``new`` and ``old``, atomically if the file system supports that."""
     libc = ctypes.CDLL(None, use_errno=True)
-    exchange = getattr(libc, "renameat2", None)
-    if exchange is not None and not exchange(
-        _AT_FDCWD, os.fsencode(new), _AT_FDCWD, os.fsencode(old), _RENAME_EXCHANGE
-    ):
-        return
-    # A file system without the exchange (FAT, some network ones): the old folder steps aside for a moment.
-    aside = new.with_name(f"{new.name}.replaced")
-    old.rename(aside)
+    renameat2 = getattr(libc, "renameat2", None)
+    if renameat2 is not None:
+        status = renameat2(_AT_FDCWD, os.fsencode(new), _AT_FDCWD, os.fsencode(old), _RENAME_EXCHANGE)
+        if status == 0:
+            return
+    # FAT and some network file systems lack RENAME_EXCHANGE, so the destination is briefly absent.
+    temporary = new.with_name(f"{new.name}.replaced")
+    old.rename(temporary)
     new.rename(old)
-    aside.rename(new)
+    temporary.rename(new)
 
 
-def _sync(folder: Path) -> None:
-    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+def _sync_directory(directory: Path) -> None:
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        os.fsync(handle)
+        os.fsync(descriptor)
     finally:
-        os.close(handle)
+        os.close(descriptor)

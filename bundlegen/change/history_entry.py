@@ -1,4 +1,4 @@
-"""A change as the history keeps it, and whether one that is made again is still the same."""
+"""The history entry of a change, and the check that a rebuild matches it."""
 
 from __future__ import annotations
 
@@ -8,76 +8,84 @@ from bundlegen import layout
 from bundlegen.errors import ConflictError
 from bundlegen.plan.model import Plan
 from bundlegen.plan.request import format_options, strip_change_selection
-from bundlegen.record import schema
+from bundlegen.record.schema import ChangeRecord, RecordHost
 from bundlegen.spec import canonical
-from bundlegen.store.entries import HISTORY_FORMAT, BundleChecksums, HistoryEntry, NamedAddress
+from bundlegen.store.entries import HISTORY_FORMAT, BundleChecksums, HistoryEntry, NamedAddress, Request
 from bundlegen.store.history import History
 from bundlegen.store.store import IssuedCertificates
 
 
 def make_history_entry(
-    plan: Plan, issued: IssuedCertificates, record: schema.ChangeRecord, sums: str, moment: datetime
+    plan: Plan, request: Request, issued: IssuedCertificates, record: ChangeRecord, checksums_digest: str, now: datetime
 ) -> HistoryEntry:
-    """The change as the history keeps it. ``sums``: the SHA-256 of its SHA256SUMS."""
-    inside = f"{layout.PKI_DIR}/"
+    """Create the history entry for a change built with ``request``. ``checksums_digest`` is that of SHA256SUMS."""
+    token = plan.cluster_token(issued.token)
     return HistoryEntry(
         format=HISTORY_FORMAT,
         number=plan.number,
         name=plan.name,
         operation=plan.operation.name,
-        time=moment,
+        time=now,
         bundlegen=record.versions["bundlegen"],
         spec=canonical.spec_to_dict(plan.cluster),
-        request=plan.request,
+        request=request,
         members_before=tuple(NamedAddress(name=name, address=address) for name, address in plan.members_before),
         members=plan.members,
         cas=tuple(dict.fromkeys((issued.ca.fingerprint, issued.signer.fingerprint))),
         issues=dict(plan.cert_generations),
-        token="" if (token := plan.cluster_token(issued.token)) == issued.token else token,
-        hosts={
-            host.name: BundleChecksums(
-                payload_digest=host.payload_digest,
-                sha256=host.sha256,
-                files={
-                    each.path: each.sha256 for each in host.files if each.placed and not each.path.startswith(inside)
-                },
-            )
-            for host in record.hosts
-        },
-        sums=sums,
+        token="" if token == issued.token else token,
+        hosts={host.name: _collect_checksums(host) for host in record.hosts},
+        sums=checksums_digest,
     )
 
 
-def is_same_except_time(one: HistoryEntry, other: HistoryEntry) -> bool:
-    """Whether they differ at most in when they were made."""
-    return one == other.model_copy(update={"time": one.time})
+def _collect_checksums(host: RecordHost) -> BundleChecksums:
+    """Return the checksums of a bundle and of the files that it installs outside the PKI directory."""
+    pki_prefix = f"{layout.PKI_DIR}/"
+    files = {file.path: file.sha256 for file in host.files if file.placed and not file.path.startswith(pki_prefix)}
+    return BundleChecksums(payload_digest=host.payload_digest, sha256=host.sha256, files=files)
 
 
-def require_identical_rebuild(history: History, made: HistoryEntry, entry: HistoryEntry, *, replace: bool) -> None:
-    """A change that was approved does not become another one. Raises ConflictError."""
-    digests = [{host: each.payload_digest for host, each in change.hosts.items()} for change in (made, entry)]
-    differing = [host for host in digests[1] if digests[0].get(host) != digests[1][host]]
-    told_the_same = made.request.ticket == entry.request.ticket
-    if not differing and told_the_same and (not replace or is_same_except_time(made, entry)):
+def is_same_except_time(first: HistoryEntry, second: HistoryEntry) -> bool:
+    """Return whether two entries are equal apart from their build time."""
+    return first == second.model_copy(update={"time": first.time})
+
+
+def require_identical_rebuild(
+    history: History, original: HistoryEntry, rebuilt: HistoryEntry, *, replace: bool
+) -> None:
+    """Raise ConflictError if a rebuild would alter a change that may already have been approved or run.
+
+    ``replace`` allows a different result if no host has run the change. Different payloads are allowed only for the
+    latest change.
+    """
+    original_digests = {host: bundle.payload_digest for host, bundle in original.hosts.items()}
+    changed_hosts = [
+        host for host, bundle in rebuilt.hosts.items() if original_digests.get(host) != bundle.payload_digest
+    ]
+    has_same_ticket = original.request.ticket == rebuilt.request.ticket
+    if not changed_hosts and has_same_ticket and (not replace or is_same_except_time(original, rebuilt)):
         return
-    what = ", ".join(differing[:4]) or "its record and signature"
-    said = f"{made.name} would come out different from what was built before, for {what}"
-    then, now = (format_options(strip_change_selection(each.request)) for each in (made, entry))
-    if then != now:
-        said += f" (built then with {then or 'no options'})"
-    elif not replace and all(_places_the_same(made, entry, host) for host in differing):
-        said += " (its images were others)"
-    ran = history.hosts_that_ran(made)
-    if ran:
-        raise ConflictError(f"{said}, and {', '.join(ran[:4])} ran it", hint="build it as it was built then")
-    if not differing and replace:
+
+    subject = f"the bundles of {', '.join(changed_hosts[:4])}" if changed_hosts else "its record and signature"
+    message = f"rebuilding {original.name} would change {subject}"
+    original_options = format_options(strip_change_selection(original.request))
+    if original_options != format_options(strip_change_selection(rebuilt.request)):
+        message += f" (it was built with {original_options or 'no options'})"
+    elif not replace and all(_installs_same_files(original, rebuilt, host) for host in changed_hosts):
+        message += " (it was built with different images)"
+
+    hint = "use the original options and images"
+    if confirmed_hosts := history.hosts_that_ran(original):
+        raise ConflictError(f"{message}, and {', '.join(confirmed_hosts[:4])} already ran it", hint=hint)
+    if not changed_hosts and replace:
         return
-    if history.latest != made:
-        raise ConflictError(said, hint="build it as it was built then: only the newest change can be made anew")
+    if history.latest != original:
+        raise ConflictError(message, hint=f"{hint}; only the latest change can be replaced")
     if not replace:
-        raise ConflictError(said, hint="build it as it was built then; or give --replace, if no host has run it")
+        raise ConflictError(message, hint=f"{hint}, or add --replace if no host has run the change")
 
 
-def _places_the_same(one: HistoryEntry, other: HistoryEntry, host: str) -> bool:
-    """Whether the host is given the same files by both, and the bundles differ in what they only carry."""
-    return host in one.hosts and one.hosts[host].files == other.hosts[host].files
+def _installs_same_files(first: HistoryEntry, second: HistoryEntry, host: str) -> bool:
+    """Return whether both entries install the same configuration files on ``host``."""
+    return host in first.hosts and first.hosts[host].files == second.hosts[host].files

@@ -1,12 +1,12 @@
-"""A store that bundlegen 0.1 made knows certificates, and no change: it has run one build, which was ``create``.
+"""Support for stores of bundlegen 0.1, which have certificates but no history.
 
-What that was built from is not written down. So the first build takes the specification for it, if nothing that is
-known says otherwise: the certificates in the store, and the record in the change folder where that is still there.
+Such a store has been used for one change, ``create``, whose specification was not recorded. The next build assumes that
+it was the current specification, unless the certificates in the store or the change directory contradict that.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -17,30 +17,34 @@ from bundlegen.errors import ConflictError, UsageError, VerificationError
 from bundlegen.record import files
 from bundlegen.record.schema import ChangeRecord, RecordHost
 from bundlegen.store.entries import Request
-from bundlegen.store.ledger import REASON_LOST
+from bundlegen.store.ledger import REASON_LOST, IssuanceMessage
 from bundlegen.system.text import truncate_list
 from bundlegen.verify.reader import read_bundle
 
-_SHOWN: Final = 4
-_SAID: Final = {"KUBELET_BINARY": "kubelet.binary", "MACHINE_ID": "machineID"}
-"""The fields that bundle.conf alone shows, by its keys: the drop-in is another one now whatever they say."""
-_HINT: Final = "put the specification back to what create was built from, build once, and make the change then"
+_MAX_HOSTS_SHOWN: Final = 4
+_CONF_ONLY_FIELDS: Final = {"KUBELET_BINARY": "kubelet.binary", "MACHINE_ID": "machineID"}
+"""The fields that can be compared only through bundle.conf, by key. The kubelet drop-in differs between versions."""
+_REVERT_HINT: Final = (
+    "revert the specification to the one used for create, run bundlegen build SPEC once, and then make your edits"
+)
 
 
-def load_first_record(folder: Path, cluster: str) -> ChangeRecord | None:
-    """The record in ``folder``; None if it holds none of this cluster's first change."""
+def load_first_record(directory: Path, cluster: str) -> ChangeRecord | None:
+    """Return the record in ``directory``, or None unless it is a valid record of the first change of ``cluster``."""
     try:
-        found = files.load_change_record(folder)
+        record = files.load_change_record(directory)
     except (UsageError, VerificationError):
         return None
-    return found if (found.cluster, found.change) == (cluster, layout.FIRST_CHANGE) else None
+    return record if record.cluster == cluster and record.change == layout.FIRST_CHANGE else None
 
 
 def request_from_record(record: ChangeRecord) -> Request:
-    """What shaped it beside the specification: to make it again without ``--seal`` would lay its keys open."""
+    """Recover the output options of a change from its record. A rebuild without ``--seal`` would expose its keys."""
     split, extension = None, ""
-    for part in record.hosts[0].parts[:1]:
-        number, _, extension = part.name.removeprefix(f"{record.hosts[0].bundle}.").partition(".")
+    host = record.hosts[0]
+    if host.parts:
+        part = host.parts[0]
+        number, _, extension = part.name.removeprefix(f"{host.bundle}.").partition(".")
         split = part.size if number.isdecimal() else None
         extension = extension if split else number
     return Request(
@@ -53,71 +57,93 @@ def request_from_record(record: ChangeRecord) -> Request:
     )
 
 
-def require_original_spec(store: Path, issue: Iterable[str], found: ChangeRecord | None, *, asked: bool) -> None:
-    """Whether the specification can be that of ``create``.
+def require_original_spec(
+    store: Path, issuance_messages: Sequence[str], record: ChangeRecord | None, *, is_confirmed: bool
+) -> None:
+    """Raise ConflictError unless the current specification can be the one that ``create`` was built from.
 
-    ``issue``: which certificates it would have issued; those that the store has lost may be, if the build was killed.
-    ``asked``: the user says that it is. Raises ConflictError.
+    Args:
+        store: The store of the cluster.
+        issuance_messages: The certificates that the specification needs and the store lacks. Lost ones are acceptable
+            if there is no record, because the original build may have been killed.
+        record: The record of ``create``, if it still exists.
+        is_confirmed: Whether the user has vouched for the specification with ``--change create``.
     """
-    lacking = tuple(issue)
-    edited = [each for each in lacking if not each.endswith(REASON_LOST)]
-    before = f"{store} was made by bundlegen 0.1, which did not write down what it built from"
+    edited = [message for message in issuance_messages if not _is_lost(message)]
+    context = f"{store} was created by bundlegen 0.1, which did not record the specification"
     if edited:
         raise ConflictError(
-            f"{before}, and this specification is another one: {'; '.join(truncate_list(edited))}", hint=_HINT
+            f"{context}, and this specification needs different certificates: {'; '.join(truncate_list(edited))}",
+            hint=_REVERT_HINT,
         )
-    if lacking and found is not None:
-        hint = "put them back, or restore the store from a backup; then build once, and renew makes new ones"
-        raise ConflictError(f"{store} lacks certificates: {'; '.join(truncate_list(lacking))}", hint=hint)
-    if found is None and not asked:
+    if issuance_messages and record is not None:
         raise ConflictError(
-            f"{before}, and the folder of its change is not in --output",
-            hint=f"if this specification is the one, unedited, say so: --change {layout.FIRST_CHANGE}; if there were "
-            "changes after it, restore changes.jsonl from a backup",
+            f"{store} lacks certificates: {'; '.join(truncate_list(list(issuance_messages)))}",
+            hint="put them back or restore the store from a backup, then run: bundlegen build SPEC; after that, "
+            "bundlegen renew SPEC issues new ones",
+        )
+    if record is None and not is_confirmed:
+        raise ConflictError(
+            f"{context}, and its change directory is not in the output directory",
+            hint=f"if the specification is unedited, run: bundlegen build SPEC --change {layout.FIRST_CHANGE}; if "
+            "there were later changes, restore changes.jsonl from a backup",
         )
 
 
-def require_matching_bundles(folder: Path, found: ChangeRecord, plans: Iterable[BundlePlan]) -> tuple[str, ...]:
-    """Warnings. Raises ConflictError if the record, or a bundle in ``folder``, has something else than these plans."""
-    planned = {plan.host: plan for plan in plans}
-    wrong = [f"{host} was not in it" for host in sorted(planned.keys() - {host.name for host in found.hosts})]
-    gone = []
-    for host in found.hosts:
-        conf = _conf(folder / host.bundle)
-        gone += [] if conf else [host.name]
-        wrong += _differences(host, conf, planned[host.name]) if host.name in planned else [f"{host.name} is not in it"]
-    if wrong:
-        version = found.versions["bundlegen"]
+def require_matching_bundles(directory: Path, record: ChangeRecord, bundles: Iterable[BundlePlan]) -> tuple[str, ...]:
+    """Compare the change in ``directory`` with ``bundles``, which were rendered from the current specification.
+
+    Returns:
+        A warning if a bundle is missing, so that the comparison is incomplete.
+
+    Raises:
+        ConflictError: The change was built from another specification.
+    """
+    bundles_by_host = {bundle.host: bundle for bundle in bundles}
+    added_hosts = bundles_by_host.keys() - {host.name for host in record.hosts}
+    mismatches = [f"{name} was added" for name in sorted(added_hosts)]
+    unreadable = []
+    for host in record.hosts:
+        conf = _read_bundle_conf(directory / host.bundle)
+        if not conf:
+            unreadable.append(host.name)
+        if host.name in bundles_by_host:
+            mismatches += _describe_mismatches(host, conf, bundles_by_host[host.name])
+        else:
+            mismatches.append(f"{host.name} was removed")
+    if mismatches:
         raise ConflictError(
-            f"the specification is not what {found.change} was built from by bundlegen {version}: "
-            f"{'; '.join(truncate_list(wrong))}",
-            hint=_HINT,
+            f"the specification differs from the one that bundlegen {record.versions['bundlegen']} built "
+            f"{record.change} from: {'; '.join(truncate_list(mismatches))}",
+            hint=_REVERT_HINT,
         )
-    if gone:
-        said = "cannot be compared with what they were: its bundle is gone"
-        return (f"{found.change}: kubelet.binary and machineID of {', '.join(gone[:_SHOWN])} {said}",)
+    if unreadable:
+        hosts = ", ".join(unreadable[:_MAX_HOSTS_SHOWN])
+        return (f"{record.change}: cannot check kubelet.binary and machineID of {hosts}: the bundle is missing",)
     return ()
 
 
-def _conf(bundle: Path) -> Mapping[str, str]:
-    """What the bundle says of its host; nothing if it is not there any more."""
+def _is_lost(message: str) -> bool:
+    """Return whether ``message`` is about a certificate that was issued before and is no longer in the store."""
+    return isinstance(message, IssuanceMessage) and message.reason == REASON_LOST
+
+
+def _read_bundle_conf(bundle: Path) -> Mapping[str, str]:
+    """Return the bundle.conf of ``bundle``, or an empty mapping if the bundle is missing or damaged."""
     try:
         return read_bundle(bundle).conf
     except VerificationError:
         return {}
 
 
-def _differences(host: RecordHost, conf: Mapping[str, str], plan: BundlePlan) -> Iterator[str]:
-    """In what the specification says otherwise, by the files of the host, and by what its bundle alone shows.
-
-    Files that follow from bundlegen's version are passed over.
-    """
-    made = {file.path: file.sha256 for file in host.files if file.placed}
-    wanted = {each.destination: each.sha256 for each in plan.entries if each.is_installed}
-    for path in sorted((made.keys() | wanted.keys()) - {*layout.VERSION_DEPENDENT_FILES}):
-        if made.get(path) != wanted.get(path):
+def _describe_mismatches(host: RecordHost, old_conf: Mapping[str, str], bundle: BundlePlan) -> Iterator[str]:
+    """Yield the differences between a host's original bundle and ``bundle``, ignoring version-dependent files."""
+    old_files = {file.path: file.sha256 for file in host.files if file.placed}
+    new_files = {entry.destination: entry.sha256 for entry in bundle.entries if entry.is_installed}
+    for path in sorted((old_files.keys() | new_files.keys()) - set(layout.VERSION_DEPENDENT_FILES)):
+        if old_files.get(path) != new_files.get(path):
             yield f"{path} of {host.name} differs"
-    now = PlannedBundle(plan).conf
-    for key, field in _SAID.items():
-        if key in conf and conf[key] != now[key]:
-            yield f"{field} of {host.name} was {conf[key] or 'none'} and is {now[key] or 'none'}"
+    new_conf = PlannedBundle(bundle).conf
+    for key, field in _CONF_ONLY_FIELDS.items():
+        if key in old_conf and old_conf[key] != new_conf[key]:
+            yield f"{field} of {host.name} was {old_conf[key] or 'none'} and is now {new_conf[key] or 'none'}"

@@ -1,155 +1,170 @@
-"""What ``plan`` and ``build`` have in common: the specification is read, the store is found, and the plan is made.
+"""The steps that ``plan`` and ``build`` share: load the specification, locate the store and call the planner.
 
-So what one of them announces, the other does, or both refuse with the same words.
+Sharing them ensures that ``build`` does what ``plan`` announced, and that both report the same errors.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from pathlib import Path
 
 from bundlegen import layout
-from bundlegen.change.directory import has_matching_files, list_changes_since, require_output_outside_store
+from bundlegen.change.directory import list_changes_since, require_output_outside_store
+from bundlegen.change.settings import BuildSettings
+from bundlegen.change.store_facts import load_store_facts
 from bundlegen.change.store_location import require_expected_store
 from bundlegen.errors import Problem, SpecError, StoreError, UsageError, VerificationError
 from bundlegen.images import archive, required
-from bundlegen.plan import decision
-from bundlegen.plan.host_selection import select_requested_hosts
+from bundlegen.pki import entropy
+from bundlegen.plan.decision import decide_from_request
+from bundlegen.plan.facts import NO_FACTS
 from bundlegen.plan.model import Plan
-from bundlegen.plan.planner import complete_rebuild_plan, plan_from_request, plan_from_spec
-from bundlegen.plan.request import BuildSettings, merge_with_recorded_request, reuse_recorded_request
+from bundlegen.plan.planner import plan_change
 from bundlegen.record import files
 from bundlegen.spec.load import LoadedSpec, load_spec
-from bundlegen.store.entries import HistoryEntry, Request
+from bundlegen.store.entries import Request
 from bundlegen.store.history import History
 from bundlegen.store.store import load_current_spec
 from bundlegen.verify import signature
 
 
 def load_spec_and_check_store(spec: Path, request: Request, settings: BuildSettings) -> LoadedSpec:
-    """The specification at ``spec``. Raises SpecError, and StoreError where its store is not where it should be."""
+    """Load the specification at ``spec`` and check the locations of its store and its output.
+
+    Raises:
+        SpecError: The specification is invalid.
+        StoreError: The store is not where it is expected, or has another CA.
+        UsageError: The output directory and the store overlap.
+    """
     loaded = load_spec(spec, running=partial(load_current_spec, settings.pki))
     require_expected_store(spec, loaded.cluster, settings.pki, settings.output, request, existing=settings.existing)
-    require_output_outside_store(
-        settings.output / loaded.cluster.name / (settings.change or layout.FIRST_CHANGE), settings.pki
-    )
+    change_dir = settings.output / loaded.cluster.name / (settings.change or layout.FIRST_CHANGE)
+    require_output_outside_store(change_dir, settings.pki)
     return loaded
 
 
-def plan_change(
+def prepare_plan(
     loaded: LoadedSpec, request: Request, settings: BuildSettings, store: Path, history: History, now: datetime
 ) -> Plan:
-    """The plan of the change that ``request`` leads to.
+    """Collect the planner's inputs, call it, and check the plan against the signing key and the output directory.
 
-    Raises SpecError, UsageError, ConflictError and StoreError, and NothingDueError where what is asked for is not
-    needed.
+    Raises:
+        BundlegenError: The change cannot be built; see :func:`bundlegen.plan.planner.plan_change`.
+        NothingDueError: ``--within`` selects no host.
     """
-    cluster, where, place = loaded.cluster, loaded.locate_field, settings.output / loaded.cluster.name
+    cluster, locate = loaded.cluster, loaded.locate_field
+    cluster_output = settings.output / cluster.name
+    facts = NO_FACTS
     if request.operation:
-        new_issues = partial(select_requested_hosts, request, store, history=history, now=now)
-        plan = plan_from_request(
-            history, cluster, where, request, new_issues, now, partial(has_original_bundles, place)
-        )
-    elif settings.change is None or (history.is_legacy_store and settings.change == layout.FIRST_CHANGE):
-        # A store that knows no change yet may be told which one it has made: see inherited.
-        plan = plan_from_spec(history, cluster, where, request)
-    else:
-        plan = complete_rebuild_plan(decision.plan_rebuild_by_name(history, settings.change, cluster))
-    if plan.existing_entry is not None and settings.change is None:
-        plan = replace(plan, request=merge_with_recorded_request(request, plan.existing_entry.request))
-    elif plan.existing_entry is not None:
-        plan = replace(plan, request=reuse_recorded_request(request, plan.existing_entry))
-    _check_request(plan.request, loaded)
-    _check_signer(plan, settings)
+        # The certificates to look for depend on the request, and an invalid request is reported before store errors.
+        decision = decide_from_request(history, cluster, locate, request)
+        facts = load_store_facts(decision, history, store, cluster_output, now)
+    # A store of bundlegen 0.1 has no change to rebuild. There, "--change create" vouches for the specification.
+    is_legacy_import = history.is_legacy_store and settings.change == layout.FIRST_CHANGE
+    plan = plan_change(
+        cluster,
+        request,
+        history,
+        locate=locate,
+        now=now,
+        random_token=entropy.generate_token(),
+        facts=facts,
+        rebuild=None if is_legacy_import else settings.change,
+    )
+    _check_output_options(plan.request, loaded)
+    _require_trusted_signing_key(plan, settings)
     if settings.change is None and not plan.operation.adopts_cluster:
-        _check_up_to_date(plan, place, store, history)
+        _require_current_store(plan, cluster_output, store, history)
     return plan
 
 
-def has_original_bundles(folder: Path, made: HistoryEntry) -> bool:
-    """Whether the folder of this change is in ``folder`` as it was made."""
-    return has_matching_files(
-        folder / made.name, {layout.bundle_name(host): each.sha256 for host, each in made.hosts.items()}
-    )
-
-
-def _check_request(request: Request, loaded: LoadedSpec) -> None:
-    """Raises UsageError and SpecError for what was asked for and cannot be with this specification."""
+def _check_output_options(request: Request, loaded: LoadedSpec) -> None:
+    """Raise UsageError or SpecError if an option of ``request`` conflicts with the specification."""
     if request.base:
-        _check_base(loaded)
+        _require_no_host_named_base(loaded)
     if request.signer and loaded.cluster.trust is not None:
         raise UsageError(
-            f"--require-signer: {loaded.path} says by trust whose signature is demanded, of images too",
-            hint="leave the option out",
+            f"--require-signer: the trust section of {loaded.path} already sets the signer, for golden images too",
+            hint="remove --require-signer and --allowed-signers",
         )
     if request.shared_images and not loaded.images:
-        raise UsageError(f"--shared-images: {loaded.path} names no images", hint="name them, or leave the option out")
+        raise UsageError(
+            f"--shared-images: {loaded.path} lists no images", hint="list them under images, or remove the option"
+        )
 
 
-def _check_base(loaded: LoadedSpec) -> None:
-    """Raises SpecError where the bundle for images would have the name of a host's."""
-    members = [(f"hosts[{index}]", each.name) for index, each in enumerate(loaded.cluster.hosts)]
-    others = [(f"controlPlane.hosts[{index}]", each.name) for index, each in enumerate(loaded.cluster.control_planes)]
-    for field, name in (*members, *others):
+def _require_no_host_named_base(loaded: LoadedSpec) -> None:
+    """Raise SpecError if the bundle of a host would have the same file name as the base bundle."""
+    members = [(f"hosts[{index}]", host.name) for index, host in enumerate(loaded.cluster.hosts)]
+    planes = [(f"controlPlane.hosts[{index}]", host.name) for index, host in enumerate(loaded.cluster.control_planes)]
+    for field, name in (*members, *planes):
         if name == layout.BASE_BUNDLE_NAME:
-            message = f"is {layout.BASE_BUNDLE_NAME!r}, and {layout.bundle_name(layout.BASE_BUNDLE_NAME)} would be the bundle for images"
-            hint = "give this host another name, or build without --base"
+            message = f"is {name!r}, but {layout.bundle_name(name)} is the name of the base bundle"
+            hint = "rename this host, or build without --base"
             raise SpecError([Problem(str(loaded.path), f"{field}.name", message, hint)])
 
 
-def _check_signer(plan: Plan, settings: BuildSettings) -> None:
-    """Raises UsageError for a key whose signature the hosts refuse, by the list that they have from a change before."""
-    if plan.previous_cluster is not None and (
-        refused := signature.check_signing_key(settings.sign_key, plan.previous_cluster.trust)
-    ):
-        hint = "sign with that key; another one is accepted after a change of `trust` that is signed with it"
-        raise UsageError(f"{refused}, and they would refuse this change", hint=hint)
+def _require_trusted_signing_key(plan: Plan, settings: BuildSettings) -> None:
+    """Raise UsageError if the hosts would reject the signing key under the ``trust`` section they already have."""
+    if plan.previous_cluster is None:
+        return
+    if problem := signature.check_signing_key(settings.sign_key, plan.previous_cluster.trust):
+        hint = "sign with a trusted key; to switch keys, edit trust and sign that change with the current key"
+        raise UsageError(f"{problem}, so they would refuse this change", hint=hint)
 
 
-def _check_up_to_date(plan: Plan, place: Path, store: Path, history: History) -> None:
-    """A store from an older backup would give numbers again, and bring back a CA that no host trusts any more."""
-    unknown = list_changes_since(place, history.next_number)
-    if plan.name in unknown and _may_be_the_same(plan, place / plan.name):
-        unknown = [name for name in unknown if name != plan.name]
+def _require_current_store(plan: Plan, cluster_output: Path, store: Path, history: History) -> None:
+    """Raise StoreError if the output directory has changes that are newer than the history.
+
+    A store from an older backup would reuse change numbers, and could bring back a CA that no host trusts any more.
+    """
+    unknown = list_changes_since(cluster_output, history.next_number)
+    if plan.name in unknown and _can_reproduce(plan, cluster_output / plan.name):
+        unknown.remove(plan.name)
     if unknown:
-        raise outdated_store_error(place, store, unknown)
+        raise outdated_store_error(cluster_output, store, unknown)
 
 
-def _may_be_the_same(plan: Plan, folder: Path) -> bool:
-    """Whether the change in ``folder``, which the store does not know, may come out again."""
+def _can_reproduce(plan: Plan, change_dir: Path) -> bool:
+    """Return whether ``plan`` might produce the unrecorded change in ``change_dir``. New keys rule that out."""
     if plan.operation.is_explicit or plan.operation.adds_members:
         return False
     try:
-        there = files.load_change_record(folder)
+        record = files.load_change_record(change_dir)
     except (UsageError, VerificationError):
         return True
-    edits = [(each.field, each.old, each.new) for each in there.differences]
-    return edits == [(each.field, each.old, each.new) for each in plan.differences]
+    recorded_edits = [(edit.field, edit.old, edit.new) for edit in record.differences]
+    return recorded_edits == [(edit.field, edit.old, edit.new) for edit in plan.differences]
 
 
-def outdated_store_error(place: Path, store: Path, unknown: Sequence[str]) -> StoreError:
-    """What is said of a store that lacks changes which are in ``place``."""
+def outdated_store_error(cluster_output: Path, store: Path, unknown: Sequence[str]) -> StoreError:
+    """Return the error for a store whose history lacks the ``unknown`` changes in ``cluster_output``."""
     return StoreError(
-        f"{place} holds {', '.join(unknown[:4])}, and {store} does not know of that: it is an older store",
-        hint="restore its newest backup; if there is none, or no host has run them, move those folders away",
+        f"{store} is out of date: its history lacks {', '.join(unknown[:4])}, found in {cluster_output}",
+        hint="restore the latest backup of the store; if there is none, or if no host has run those changes, move "
+        "their directories away",
     )
 
 
 def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.ImageArchives) -> tuple[str, ...]:
-    """What people should know of the specification: what has no effect, and which images are missing.
-
-    Without any image, the hosts have theirs already, or a registry. Where files of this machine are has no effect by
-    itself.
-    """
-    wishes = (each for each in plan.no_effect_differences if each.path[0] == "pki" and each.path[:2] != ("pki", "ca"))
-    former = [each.old.partition("=")[0] for each in plan.no_effect_differences if each.path[0] == "controlPlane"]
-    images = required.describe_missing_images(plan.cluster, archives.images) if archives.files else ()
-    return (
-        *(str(problem) for problem in loaded.warnings),
-        *(f"{loaded.path}: images: {sentence}" for sentence in images),
-        *(f"{each} changes nothing on any host, and the CA is kept" for each in wishes),
-        *(f"{host} is no control plane any more, and gets no bundles; kubeadm reset cleans it up" for host in former),
-    )
+    """Return the warnings about the specification: validation warnings, missing images and edits without effect."""
+    warnings = [str(problem) for problem in loaded.warnings]
+    # Without any archive, the hosts are expected to have their images already, or to use a registry.
+    if archives.files:
+        missing_images = required.describe_missing_images(plan.cluster, archives.images)
+        warnings += [f"{loaded.path}: images: {message}" for message in missing_images]
+    # pki.ca only says where files are on the workstation, so an edit to it deserves no warning.
+    warnings += [
+        f"{edit} has no effect on any host; the current CA is kept"
+        for edit in plan.no_effect_differences
+        if edit.path[0] == "pki" and edit.path[:2] != ("pki", "ca")
+    ]
+    for edit in plan.no_effect_differences:
+        if edit.path[0] == "controlPlane":
+            host, _, _ = edit.old.partition("=")
+            warnings.append(
+                f"{host} is no longer a control plane and gets no bundles; to clean it up, run there: kubeadm reset"
+            )
+    return tuple(warnings)

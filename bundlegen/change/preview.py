@@ -1,4 +1,4 @@
-"""What the next change would be, put where and issue, without writing anything."""
+"""The preview of a change for the ``plan`` command. Nothing is issued or written."""
 
 from __future__ import annotations
 
@@ -12,14 +12,13 @@ from bundlegen import layout
 from bundlegen.bundle import restart_effects
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
-from bundlegen.bundle.restart_effects import RestartEffect
 from bundlegen.change import preparation
+from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
+from bundlegen.change.settings import BuildSettings
 from bundlegen.diff.bundles import list_replaced_files
 from bundlegen.diff.inputs import PlannedBundle
 from bundlegen.images import archive, pack, required
-from bundlegen.plan.bundles import BundleExtras, plan_base_bundle, plan_bundles, plan_previous_bundles
-from bundlegen.plan.model import Plan
-from bundlegen.plan.request import BuildSettings
+from bundlegen.plan.model import HostPlan, Plan
 from bundlegen.store import history_file
 from bundlegen.store.entries import Request
 from bundlegen.store.private_files import STORE_JSON, require_private_dir
@@ -28,10 +27,17 @@ from bundlegen.system import clock
 
 
 class ChangePreview(NamedTuple):
-    """What a build would do: the bundles that it would write, ``base`` the one for images, and what it would issue.
+    """What a build would do.
 
-    ``issue`` is None where that is not known. ``restarts``: by host, what restarts there: of ``kubelet`` and ``etcd``.
-    ``removes``: by host, the files of the change before that are gone afterwards.
+    Attributes:
+        plan: The plan of the change.
+        bundles: The bundles of the hosts, without the content of keys and certificates.
+        restarts: The services (``kubelet``, ``etcd``) that would restart, by host.
+        removed_files: The files of the previous change that would be removed, by host.
+        base: The base bundle, if it was requested.
+        issuance_messages: One message for each certificate that would be issued, or None if that is unknown because
+            only the history of the store is available.
+        warnings: The warnings that the build would print.
     """
 
     plan: Plan
@@ -44,63 +50,68 @@ class ChangePreview(NamedTuple):
 
 
 def preview_change(spec: Path, request: Request, settings: BuildSettings) -> ChangePreview:
-    """What :func:`bundlegen.change.build.build` would put where, and issue; writes nothing. Raises what it raises."""
+    """Report what :func:`bundlegen.change.build.build_change` would do, and raise the same planning errors."""
     loaded = preparation.load_spec_and_check_store(spec, request, settings)
     archives = archive.read_archives(loaded.images, spec)
-    moment = clock.issuing_time(however_far=settings.source_date)
+    now = clock.issuing_time(however_far=settings.source_date)
     store = settings.pki / loaded.cluster.name
     if os.path.lexists(store):
         require_private_dir(store)
-    plan = preparation.plan_change(loaded, request, settings, store, history_file.load_history(store), moment)
-    issue, warnings = _issue(plan, settings, store, moment)
-    of_members, of_planes = (
+    plan = preparation.prepare_plan(loaded, request, settings, store, history_file.load_history(store), now)
+    issuance_messages, store_warnings = _preview_certificates(plan, settings, store, now)
+    member_images, control_plane_images = (
         pack.build_image_set(
             archives.select(required.select_archives_for_role(plan.cluster, role, archives.images_by_archive))
         )
         for role in (layout.ROLE_MEMBER, layout.ROLE_CONTROL_PLANE)
     )
-    carried = BundleExtras(of_members, control_plane_images=of_planes)
-    bundles = tuple(plan_bundles(plan, None, carried))
-    earlier = () if plan.previous_cluster is None else plan_previous_bundles(plan, plan.previous_cluster, None, carried)
-    before = {each.host: each for each in earlier}
+    extras = BundleExtras(member_images, control_plane_images=control_plane_images)
+    bundles = tuple(render_bundles(plan, None, extras))
+    previous = {}
+    if plan.previous_cluster is not None:
+        previous = {old.host: old for old in render_previous_bundles(plan, plan.previous_cluster, None, extras)}
     return ChangePreview(
-        plan,
-        bundles,
-        {each.host: _restarts(plan, before.get(each.host), each) for each in bundles},
-        {each.host: _removes(plan, before.get(each.host), each) for each in bundles},
-        plan_base_bundle(plan, carried) if request.base else None,
-        issue,
-        (*preparation.collect_spec_warnings(plan, loaded, archives), *warnings),
+        plan=plan,
+        bundles=bundles,
+        restarts={bundle.host: _list_restarts(plan, previous.get(bundle.host), bundle) for bundle in bundles},
+        removed_files={name: _list_removed_files(previous.get(name), host) for name, host in plan.host_plans.items()},
+        base=render_base_bundle(plan, extras) if request.base else None,
+        issuance_messages=issuance_messages,
+        warnings=(*preparation.collect_spec_warnings(plan, loaded, archives), *store_warnings),
     )
 
 
-def _issue(
-    plan: Plan, settings: BuildSettings, store: Path, moment: datetime
+def _preview_certificates(
+    plan: Plan, settings: BuildSettings, store: Path, now: datetime
 ) -> tuple[tuple[str, ...] | None, tuple[str, ...]]:
-    """Which certificates would be issued, and warnings. The history is enough for all else: it is no secret."""
+    """Return the issuance messages and the store's warnings.
+
+    The history has no secrets, so users may copy it without the rest of the store. The messages are None in that case.
+    """
     if (plan.existing_entry or plan.prior_history.latest) and not os.path.lexists(store / STORE_JSON):
-        return None, (f"{store} has the history alone: which certificates would be issued is not known here",)
-    found = preview_issuance(settings.pki, plan.required_certificates, moment, clock.now())
-    return found.issuance_messages, found.warnings
+        return None, (f"{store} contains only the history, so the certificates to issue cannot be determined",)
+    issuance = preview_issuance(settings.pki, plan.required_certificates, now, clock.now())
+    return issuance.issuance_messages, issuance.warnings
 
 
-def _removes(plan: Plan, before: BundlePlan | None, now: BundlePlan) -> tuple[BundleEntry, ...]:
-    """What the change removes on this host: all there is where its member leaves. kubeadm replaces the static Pod."""
-    kept = {layout.STATIC_POD_MANIFEST, *(each.destination for each in now.entries)}
-    if now.host in plan.leaving_hosts:
-        kept = set()
-    there = () if before is None else before.entries
-    return tuple(each for each in there if each.is_installed and each.destination not in kept)
-
-
-def _restarts(plan: Plan, before: BundlePlan | None, now: BundlePlan) -> tuple[str, ...]:
-    """What the change restarts on this host, from the files that differ there."""
-    if now.kind == layout.ROLE_CONTROL_PLANE:
+def _list_removed_files(previous: BundlePlan | None, host_plan: HostPlan) -> tuple[BundleEntry, ...]:
+    """Return the files of the ``previous`` bundle that the change removes. A leaving host loses all of them."""
+    if previous is None:
         return ()
-    if now.host in plan.leaving_hosts:
+    kept = set()
+    if not host_plan.is_leaving:
+        # If the bundle no longer contains the static Pod manifest, kubeadm replaces it.
+        kept = {layout.STATIC_POD_MANIFEST, *(file.destination for file in host_plan.files)}
+    return tuple(entry for entry in previous.entries if entry.is_installed and entry.destination not in kept)
+
+
+def _list_restarts(plan: Plan, previous: BundlePlan | None, bundle: BundlePlan) -> tuple[str, ...]:
+    """Return the services that restart when ``bundle`` is installed after ``previous``."""
+    if bundle.kind == layout.ROLE_CONTROL_PLANE:
+        return ()
+    if plan.host_plans[bundle.host].is_leaving:
         return ("etcd",)
-    if before is None or now.host in plan.new_members:
-        return ("kubelet",) if plan.operation.adopts_cluster else ("kubelet", "etcd")
-    found: set[RestartEffect] = {each.effect for each in list_replaced_files(PlannedBundle(before), PlannedBundle(now))}
-    # etcd reads the CA that it trusts when it starts
-    return restart_effects.list_restarted_services({*found, "etcd"} if plan.ca_round in ("2", "now") else found)
+    if previous is None or bundle.host in plan.new_members:
+        return plan.operation.first_install_restarts
+    effects = [file.effect for file in list_replaced_files(PlannedBundle(previous), PlannedBundle(bundle))]
+    return restart_effects.list_restarted_services([*effects, *plan.operation.list_ca_restart_effects(plan)])

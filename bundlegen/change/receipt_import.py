@@ -1,4 +1,4 @@
-"""Receipts that the store takes in: which hosts have run a change is then known to every later build."""
+"""Import of receipts into the history, so that later builds know which hosts have run a change."""
 
 from __future__ import annotations
 
@@ -12,77 +12,88 @@ from pydantic import ValidationError
 from bundlegen import layout
 from bundlegen.errors import ConflictError, StoreError
 from bundlegen.record.receipts import HostReceipt, ReceiptFile
-from bundlegen.store import entries as kept
+from bundlegen.store.entries import HistoryEntry, ReceiptEntry
 from bundlegen.store.history import History
 from bundlegen.store.private_files import STORE_JSON
 from bundlegen.store.store import Store
 
 
-class TakenIn(NamedTuple):
-    """``new``: how many receipts the store did not know. ``warning``: what follows for a change that was withdrawn."""
+class ImportResult(NamedTuple):
+    """The number of receipts that were new to the store, and a warning if hosts ran a withdrawn change."""
 
     imported_count: int
     warning: str = ""
 
 
-def import_receipts(pki: Path, cluster: str, change: str, receipts: Iterable[ReceiptFile]) -> TakenIn:
-    """Add the receipts, which have been judged against the record of ``change``, to the history.
+def import_receipts(pki: Path, cluster: str, change: str, receipts: Iterable[ReceiptFile]) -> ImportResult:
+    """Add receipts to the history. The caller must have validated them against the record of ``change``.
 
-    Those of a later change, whose bundle took this one back as well, are kept as of that change.
-    A change that was withdrawn, though a host ran it, counts again if none was made since.
-    Raises StoreError if there is no store of the cluster, ConflictError if it knows no such change or bundle.
+    A receipt of a later change, whose rollback also undid ``change``, is recorded under that later change. If a host
+    ran ``change`` although it was withdrawn, the change is reinstated unless another one has been built since.
+
+    Raises:
+        StoreError: The cluster has no store in ``pki``.
+        ConflictError: A receipt is invalid, or is for a bundle that was not built from this store.
     """
     path = pki / cluster
     if not os.path.lexists(path / STORE_JSON):
-        raise StoreError(f"there is no store in {path}", hint="name the folder of this cluster's store with --pki")
+        raise StoreError(f"there is no store in {path}", hint="use --pki to select the directory that contains it")
     with Store.open(pki, cluster) as store:
         history = store.load_history()
-        number = layout.parse_change_number(change)
-        new = 0
-        for given in receipts:
-            each = given.receipt
-            own = layout.parse_change_number(each.change)
-            if own is None or not _known(history, each):
+        imported_count = 0
+        for file in receipts:
+            receipt = file.receipt
+            receipt_number = layout.parse_change_number(receipt.change)
+            if receipt_number is None or not _is_known_bundle(history, receipt):
                 raise ConflictError(
-                    f"{path} knows no bundle of {each.change} for {each.host} such as the one that was run",
-                    hint="build with the specification first, or name the store that made the change",
+                    f"{path} has no record of the {receipt.change} bundle that {receipt.host} ran",
+                    hint="use --pki to select the store that built the change, or first run: bundlegen build SPEC",
                 )
-            if not history.has_receipt(each.receipt_digest):
-                store.append_history(_entry(own, given))
-                new += 1
-        return TakenIn(new, _withdrawn(store, number) if number else "")
+            if not history.has_receipt(receipt.receipt_digest):
+                store.append_history(_make_receipt_entry(receipt_number, file))
+                imported_count += 1
+        number = layout.parse_change_number(change)
+        return ImportResult(imported_count, _reinstate_if_run(store, number) if number else "")
 
 
-def _withdrawn(store: Store, number: int) -> str:
-    """What follows if the change ``number``, of which there are receipts, was withdrawn though hosts run it."""
+def _reinstate_if_run(store: Store, number: int) -> str:
+    """Reinstate change ``number`` if it was withdrawn, hosts have run it, and no later change exists.
+
+    Returns:
+        A warning if hosts ran the withdrawn change, or else an empty string.
+    """
     history = store.load_history()
-    made, newest = history.find_by_number(number), history.latest
-    ran = () if made is None else history.hosts_that_ran(made)
-    if made is None or not ran or made in history.changes:
+    change, latest = history.find_by_number(number), history.latest
+    if change is None or change in history.changes:
         return ""
-    said = f"{', '.join(ran[:4])} ran {made.name}, which was withdrawn"
-    if newest is not None and newest.number > number:
-        return f"{said}, and {newest.name} was made without it: undo it there (rollback), and take in that receipt"
-    store.append_history(made)
-    return f"{said}: it counts again. To be rid of it, undo it there (rollback) and take in that receipt"
+    hosts = history.hosts_that_ran(change)
+    if not hosts:
+        return ""
+    problem = f"{', '.join(hosts[:4])} ran {change.name}, which was withdrawn"
+    remedy = f"roll it back on each host (sh {layout.bundle_name(hosts[0])} -- rollback) and import the new receipts"
+    if latest is not None and latest.number > number:
+        return f"{problem}, and {latest.name} was built without it: {remedy}"
+    store.append_history(change)
+    return f"{problem}; the change has been reinstated. To discard it, {remedy}"
 
 
-def _entry(number: int, given: ReceiptFile) -> kept.ReceiptEntry:
-    receipt = given.receipt
-    undone = tuple(each for each in map(layout.parse_change_number, receipt.undone) if each is not None)
-    own = {"number": number, "undone": undone, "file_digest": given.file_digest}
+def _make_receipt_entry(number: int, file: ReceiptFile) -> ReceiptEntry:
+    """Convert a receipt of change ``number`` to a history entry, or raise ConflictError if it has invalid values."""
+    receipt = file.receipt
+    undone = tuple(parsed for parsed in map(layout.parse_change_number, receipt.undone) if parsed is not None)
+    values = {**dict(receipt), "number": number, "undone": undone, "file_digest": file.file_digest}
     try:
-        return kept.ReceiptEntry.model_validate({**dict(receipt), **own})
+        return ReceiptEntry.model_validate(values)
     except ValidationError as error:
         raise ConflictError(
-            f"a receipt of {receipt.host} says what no installer writes", hint="leave it out"
+            f"a receipt of {receipt.host} contains values that no installer writes", hint="leave that receipt out"
         ) from error
 
 
-def _known(history: History, receipt: HostReceipt) -> bool:
-    """Whether the bundle that the host ran was made from this store, also if the change was made anew or withdrawn."""
+def _is_known_bundle(history: History, receipt: HostReceipt) -> bool:
+    """Return whether this store built the bundle of ``receipt``, even if it was later replaced or withdrawn."""
     return any(
-        isinstance(entry, kept.HistoryEntry)
+        isinstance(entry, HistoryEntry)
         and entry.name == receipt.change
         and receipt.host in entry.hosts
         and entry.hosts[receipt.host].payload_digest == receipt.payload_digest

@@ -1,8 +1,10 @@
-"""A snapshot of etcd that a cluster is to begin with: is it whole, and which one is it?"""
+"""Validation of the etcd snapshot that a cluster is restored from."""
 
 from __future__ import annotations
 
+import os
 import re
+import shlex
 from hashlib import sha256
 from pathlib import Path
 from typing import Final
@@ -10,54 +12,66 @@ from typing import Final
 from bundlegen.errors import UsageError
 from bundlegen.system import file_types
 
-_SUM: Final = 32
-_PAGE: Final = 512
-_BLOCK: Final = 1 << 20
 DIGEST_PREFIX: Final = "sha256:"
-_DIGEST: Final = re.compile("[0-9a-f]{64}")
+
+_CHECKSUM_SIZE: Final = 32
+_SECTOR_SIZE: Final = 512
+_BLOCK_SIZE: Final = 1 << 20
+_DIGEST_PATTERN: Final = re.compile("[0-9a-f]{64}")
 
 
-def resolve_snapshot_digest(text: str) -> str:
-    """The SHA-256, in hexadecimal digits, of the snapshot that ``text`` names: a file here, or `sha256:` and its sum.
+def resolve_snapshot_digest(argument: str) -> str:
+    """Return the hexadecimal SHA-256 of the snapshot that ``--snapshot`` names.
 
-    The latter is for one that lies on the hosts. Raises UsageError for anything else, as :func:`digest` does.
+    ``argument`` is either a local file, or ``sha256:`` followed by the checksum of a snapshot that is on the hosts.
+
+    Raises:
+        UsageError: The checksum is malformed, or the file is not an intact snapshot.
     """
-    if not text.startswith(DIGEST_PREFIX):
-        return compute_snapshot_digest(Path(text))
-    found = text.removeprefix(DIGEST_PREFIX).lower()
-    if not _DIGEST.fullmatch(found):
+    if not argument.startswith(DIGEST_PREFIX):
+        return compute_snapshot_digest(Path(argument))
+    digest = argument.removeprefix(DIGEST_PREFIX).lower()
+    if not _DIGEST_PATTERN.fullmatch(digest):
         raise UsageError(
-            f"--snapshot {text}: a SHA-256 has 64 hexadecimal digits",
-            hint="copy what bundlegen-snapshot said on the host, or what `sha256sum` says of the file",
+            f"--snapshot {argument}: a SHA-256 checksum has 64 hexadecimal digits",
+            hint="copy the checksum that bundlegen-snapshot or sha256sum prints on the host",
         )
-    return found
+    return digest
 
 
 def compute_snapshot_digest(path: Path) -> str:
-    """The SHA-256 of the file at ``path``, in hexadecimal digits.
+    """Check that ``path`` is an intact snapshot, and return the hexadecimal SHA-256 of the file.
 
-    A snapshot is etcd's database, in pages, and the SHA-256 of that (etcd, etcdutl/snapshot/v3_snapshot.go). Raises
-    UsageError for a file that is none, or not whole, or cannot be read.
+    A snapshot consists of etcd's database pages, followed by their SHA-256 (etcd, etcdutl/snapshot/v3_snapshot.go).
+
+    Raises:
+        UsageError: The file is unreadable, compressed, incomplete, or not a snapshot.
     """
     try:
         with path.open("rb") as stream:
-            size = stream.seek(0, 2)
+            size = stream.seek(0, os.SEEK_END)
             stream.seek(0)
-            packed = file_types.detect_compression(stream.read(_PAGE))
+            compression = file_types.detect_compression(stream.read(_SECTOR_SIZE))
             stream.seek(0)
-            inner, left = sha256(), max(0, size - _SUM)
-            while left and (block := stream.read(min(_BLOCK, left))):
-                inner.update(block)
-                left -= len(block)
-            outer, told = inner.copy(), stream.read(_SUM + 1)
+            digest, remaining = sha256(), max(0, size - _CHECKSUM_SIZE)
+            while remaining and (block := stream.read(min(_BLOCK_SIZE, remaining))):
+                digest.update(block)
+                remaining -= len(block)
+            trailer = stream.read(_CHECKSUM_SIZE + 1)
     except OSError as error:
-        raise UsageError(f"--snapshot {path}: {error.strerror}", hint="name a file that can be read") from error
-    if packed is not None:
-        raise UsageError(f"--snapshot {path}: it is {packed[0]}", hint=f"unpack it first: {packed[1]} {path}")
-    if size <= _SUM or size % _PAGE != _SUM or left or told != inner.digest():
+        raise UsageError(f"--snapshot {path}: {error.strerror}", hint="specify a readable file") from error
+    if compression is not None:
+        description, command = compression
         raise UsageError(
-            f"--snapshot {path}: it is not a whole snapshot, whose last 32 bytes are the SHA-256 of what is before",
-            hint="take one with `sh HOST.run -- snapshot` or `etcdctl snapshot save`; a copy of etcd's files is none",
+            f"--snapshot {path}: the file is {description}",
+            hint=f"decompress it first: {command} {shlex.quote(str(path))}",
         )
-    outer.update(told)
-    return outer.hexdigest()
+    has_valid_size = size > _CHECKSUM_SIZE and size % _SECTOR_SIZE == _CHECKSUM_SIZE
+    if not has_valid_size or remaining or trailer != digest.digest():
+        raise UsageError(
+            f"--snapshot {path}: not an intact snapshot; its last 32 bytes must be the SHA-256 of the rest",
+            hint="a copy of etcd's data files is not a snapshot; take one with `sh HOST.run -- snapshot` or "
+            "`etcdctl snapshot save FILE`",
+        )
+    digest.update(trailer)
+    return digest.hexdigest()

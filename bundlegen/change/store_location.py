@@ -1,99 +1,120 @@
-"""Is the store of a cluster where it is looked for? A new one would have another CA, which no host trusts."""
+"""The check that a cluster's store is where the user says it is.
+
+Building with the wrong ``--pki`` would create a new store with a new CA, which no host trusts.
+"""
 
 from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
 from bundlegen.change.directory import list_changes_since
 from bundlegen.errors import StoreError
-from bundlegen.plan import cluster_status
 from bundlegen.plan.operations import registry
 from bundlegen.spec.model import Cluster
-from bundlegen.store import history_file, key_pairs
-from bundlegen.store.entries import Request
+from bundlegen.store import discovery, history_file, key_pairs
+from bundlegen.store.entries import FIRST_CHANGE_NUMBER, Request
 from bundlegen.store.store import require_store_exists, require_unchanged_ca
 
 DEFAULT_PKI_DIR: Final = Path("pki")
 DEFAULT_OUTPUT_DIR: Final = Path("out")
-"""Where stores and changes are, unless another folder is named."""
-_NOTHING: Final = "nothing is issued, for no host would trust another CA"
+
+_NOTHING_ISSUED: Final = "nothing was issued, because no host would trust a new CA"
 
 
 def require_expected_store(
     spec: Path, cluster: Cluster, pki: Path, output: Path, request: Request, *, existing: bool, any_ca: bool = False
 ) -> None:
-    """Raises StoreError where ``pki`` has no store of ``cluster`` and should, or one of another CA; makes nothing.
+    """Raise StoreError if the store of ``cluster`` should be in ``pki`` but is missing, or has another CA.
 
-    It should where it has to be there already (``existing``), and where another store or changes in ``output`` or near
-    the specification show that there is or was one; but not where a cluster is adopted, which has its CA. ``any_ca``:
-    whatever CA the specification names.
+    A store is expected if the operation needs one, or if a store or change directories of the cluster are found in
+    ``output`` or near the specification. ``adopt`` is exempt, because it brings its own CA. Nothing is created.
+
+    Args:
+        spec: The path of the specification.
+        cluster: The specification.
+        pki: The directory that contains the stores.
+        output: The output directory.
+        request: What the user asked for.
+        existing: Whether the store must exist in any case.
+        any_ca: Whether to accept a store whose CA is not the external CA of the specification.
     """
     require_store_exists(pki, cluster, existing=False)
     operation = registry.get_operation(request.operation)
-    if not operation.adopts_cluster and not cluster_status.is_store(pki / cluster.name):
-        near = tuple(_near(spec))
-        _check_elsewhere(cluster, pki, near)
-        # what lies beside the store of another cluster of this name is that one's
-        lone = (folder for folder in near if not os.path.lexists(folder / DEFAULT_PKI_DIR / cluster.name))
-        _check_lost(cluster, pki, (output, *(folder / DEFAULT_OUTPUT_DIR for folder in lone)))
+    if not operation.adopts_cluster and not discovery.is_store(pki / cluster.name):
+        nearby = tuple(_list_nearby_directories(spec))
+        _require_no_store_nearby(cluster, pki, nearby)
+        # Output next to a remaining store belongs to another cluster with the same name.
+        orphaned_outputs = [
+            directory / DEFAULT_OUTPUT_DIR
+            for directory in nearby
+            if not os.path.lexists(directory / DEFAULT_PKI_DIR / cluster.name)
+        ]
+        _require_no_earlier_changes(cluster, pki, (output, *orphaned_outputs))
     require_store_exists(pki, cluster, existing=existing or (operation.is_known and not operation.adopts_cluster))
     if not any_ca and not operation.rotates_ca:
         require_unchanged_ca(pki, cluster)
 
 
-def _near(spec: Path) -> Iterator[Path]:
-    """The folder of the specification, also of what a link leads to, and the working folder.
+def _list_nearby_directories(spec: Path) -> Iterator[Path]:
+    """Yield the directories in which the user may have run bundlegen before.
 
-    The folder above as well, unless it has a specification of its own.
+    These are the directory of ``spec`` (before and after resolving links), its parent unless that has a specification
+    of the same name, and the working directory.
     """
-    for folder in dict.fromkeys((spec.parent.absolute(), spec.resolve().parent)):
-        yield folder
-        if not os.path.lexists(folder.parent / spec.name):
-            yield folder.parent
+    for directory in dict.fromkeys((spec.parent.absolute(), spec.resolve().parent)):
+        yield directory
+        if not os.path.lexists(directory.parent / spec.name):
+            yield directory.parent
     yield Path.cwd()
 
 
-def _check_elsewhere(cluster: Cluster, pki: Path, near: tuple[Path, ...]) -> None:
-    # where it is looked for, another run may have made it just now
-    for other in (
-        folder / DEFAULT_PKI_DIR / cluster.name
-        for folder in near
-        if (folder / DEFAULT_PKI_DIR).resolve() != pki.resolve()
-    ):
-        if os.path.lexists(other) and cluster_status.is_store(other) and _is_of(other, cluster):
-            shown = shlex.quote(os.path.relpath(other.parent))
+def _require_no_store_nearby(cluster: Cluster, pki: Path, nearby: Iterable[Path]) -> None:
+    """Raise StoreError if one of the ``nearby`` directories has a store of ``cluster`` in the default location."""
+    for directory in nearby:
+        other_pki = directory / DEFAULT_PKI_DIR
+        # Skip the expected location, where a concurrent build may just have created the store.
+        if other_pki.resolve() == pki.resolve():
+            continue
+        store = other_pki / cluster.name
+        if os.path.lexists(store) and discovery.is_store(store) and _is_store_of(store, cluster):
             raise StoreError(
-                f"there is no store in {pki / cluster.name}, and there is one in {os.path.relpath(other)}: {_NOTHING}",
-                hint=f"name it: --pki {shown}; for another cluster: give it a name of its own",
+                f"there is no store in {pki / cluster.name}, but there is one in {os.path.relpath(store)}; "
+                f"{_NOTHING_ISSUED}",
+                hint=f"to use it, add --pki {shlex.quote(os.path.relpath(other_pki))}; if this is another cluster, "
+                "give it a different name",
             )
 
 
-def _check_lost(cluster: Cluster, pki: Path, outputs: tuple[Path, ...]) -> None:
+def _require_no_earlier_changes(cluster: Cluster, pki: Path, outputs: Iterable[Path]) -> None:
+    """Raise StoreError if one of ``outputs`` has changes of ``cluster``, which shows that a store once existed."""
     for output in outputs:
-        place = output / cluster.name
-        made = [
-            name for name in list_changes_since(place, 1) if (place / name).is_dir() and any((place / name).iterdir())
+        cluster_output = output / cluster.name
+        changes = [
+            name
+            for name in list_changes_since(cluster_output, FIRST_CHANGE_NUMBER)
+            if (cluster_output / name).is_dir() and any((cluster_output / name).iterdir())
         ]
-        if made:
-            shown = os.path.relpath(place)
+        if changes:
+            location = os.path.relpath(cluster_output)
             raise StoreError(
-                f"there is no store in {pki / cluster.name}, though {shown} holds {', '.join(made[:4])}: {_NOTHING}",
-                hint="bring the store back from a backup, or name its folder: --pki DIR; if it is lost, keep those "
-                "bundles: with the CA from them (bundlegen extract) as pki.ca, bundlegen adopt goes on; if no host has "
-                f"run them, move {shown} away and build again",
+                f"there is no store in {pki / cluster.name}, but {location} contains {', '.join(changes[:4])}; "
+                f"{_NOTHING_ISSUED}",
+                hint="restore the store from a backup, or select it with --pki DIR; if it is lost, keep those bundles, "
+                "recover the CA with bundlegen extract BUNDLE DIR, set pki.ca and run: bundlegen adopt SPEC; if no "
+                f"host has run the bundles, move {location} away and build again",
             )
 
 
-def _is_of(store: Path, cluster: Cluster) -> bool:
-    """Whether it is of this cluster, and not of another one that has its name; one that cannot be read counts."""
+def _is_store_of(store: Path, cluster: Cluster) -> bool:
+    """Return whether ``store`` belongs to ``cluster`` and not to a namesake. An unreadable store counts as its own."""
     try:
-        newest = history_file.load_history(store).latest
+        latest = history_file.load_history(store).latest
     except StoreError:
         return True
-    if newest is not None:
-        return newest.has_any_member((host.name, host.address) for host in cluster.hosts)
+    if latest is not None:
+        return latest.has_any_member((host.name, host.address) for host in cluster.hosts)
     return any(os.path.lexists(store / key_pairs.HOSTS_DIR / host.name) for host in cluster.hosts)

@@ -1,4 +1,4 @@
-"""Taking back the newest change, which no host has run."""
+"""Withdrawal of the latest change, before any host has run it."""
 
 from __future__ import annotations
 
@@ -8,9 +8,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bundlegen import layout
-from bundlegen.change import directory as folder
+from bundlegen.change.directory import has_original_bundles, remove_directory, remove_stale_staging_dirs
 from bundlegen.change.store_location import require_expected_store
 from bundlegen.errors import ConflictError, UsageError
+from bundlegen.plan.hints import format_import_hint
 from bundlegen.spec.load import load_spec
 from bundlegen.store.entries import HistoryEntry, Request, WithdrawalEntry
 from bundlegen.store.history import History
@@ -18,10 +19,15 @@ from bundlegen.store.store import Store, load_current_spec
 from bundlegen.system import clock
 
 
-class Withdrawn(NamedTuple):
-    """``newest``: the change that counts now; None if there is none. ``already``: it was withdrawn before.
+class WithdrawalResult(NamedTuple):
+    """The outcome of a withdrawal.
 
-    ``folder``: where the change's folder is or was; ``left``: it is still there, because it is not as it was made.
+    Attributes:
+        change: The withdrawn change.
+        latest: The change that is now the latest, or None if there is none.
+        already_withdrawn: Whether an earlier run had withdrawn the change.
+        directory: The path of the change directory.
+        directory_kept: Whether the directory was kept because its bundles differ from the recorded ones.
     """
 
     change: HistoryEntry
@@ -31,42 +37,48 @@ class Withdrawn(NamedTuple):
     directory_kept: bool
 
 
-def withdraw_change(spec: Path, output: Path, pki: Path, name: str | None) -> Withdrawn:
-    """Take back the newest change of the cluster at ``spec``, and its folder in ``output``.
+def withdraw_change(spec: Path, output: Path, pki: Path, name: str | None) -> WithdrawalResult:
+    """Mark the latest change as withdrawn in the history, and remove its directory from ``output``.
 
-    ``name``: which change is meant. Without it, what was withdrawn just now is not followed by the change before.
-    Raises SpecError, UsageError, StoreError, and ConflictError if a host has run it.
+    ``name`` is the change that the user means, if given. Repeating the command without it does not withdraw a second
+    change.
+
+    Raises:
+        SpecError: The specification is invalid.
+        UsageError: There is no change, or ``name`` is not the latest one.
+        StoreError: The store is missing or damaged.
+        ConflictError: A receipt shows that a host has run the change.
     """
     cluster = load_spec(spec, with_images=False, running=partial(load_current_spec, pki)).cluster
     require_expected_store(spec, cluster, pki, output, Request(), existing=True, any_ca=True)
     with Store.open(pki, cluster.name) as store:
         history = store.load_history()
-        change, already = _meant(history, name)
-        if not already:
-            ran = history.hosts_that_ran(change)
-            if ran:
+        change, already_withdrawn = _select_change(history, name)
+        if not already_withdrawn:
+            if hosts := history.hosts_that_ran(change):
                 raise ConflictError(
-                    f"{', '.join(ran[:4])} ran {change.name}, as receipts say",
-                    hint="undo it there first (rollback) and take in those receipts, or make another change",
+                    f"cannot withdraw {change.name}: receipts show that {', '.join(hosts[:4])} ran it",
+                    hint=f"build a new change instead; or roll back each host (sh {layout.bundle_name(hosts[0])} -- "
+                    f"rollback), then {format_import_hint(cluster.name, change.name)}",
                 )
             store.append_history(WithdrawalEntry(number=change.number, time=clock.now()))
-        place = output / cluster.name / change.name
-        sums = {layout.bundle_name(host): each.sha256 for host, each in change.hosts.items()}
-        folder.remove_stale_staging_dirs(place)
-        if folder.has_matching_files(place, sums):
-            folder.remove_directory(place)
-        return Withdrawn(change, store.load_history().latest, already, place, os.path.lexists(place))
+        directory = output / cluster.name / change.name
+        remove_stale_staging_dirs(directory)
+        if has_original_bundles(directory.parent, change):
+            remove_directory(directory)
+        latest = store.load_history().latest
+        return WithdrawalResult(change, latest, already_withdrawn, directory, os.path.lexists(directory))
 
 
-def _meant(history: History, name: str | None) -> tuple[HistoryEntry, bool]:
-    """The change to take back, and whether that was done before."""
-    just, newest = history.last_withdrawn, history.latest
-    if just is not None and name in (None, just.name):
-        return just, True
-    if newest is None:
-        raise UsageError("there is no change to withdraw", hint="a change is made by: bundlegen build")
-    if name not in (None, newest.name):
+def _select_change(history: History, name: str | None) -> tuple[HistoryEntry, bool]:
+    """Return the change to withdraw, and whether it has already been withdrawn."""
+    withdrawn, latest = history.last_withdrawn, history.latest
+    if withdrawn is not None and name in (None, withdrawn.name):
+        return withdrawn, True
+    if latest is None:
+        raise UsageError("there is no change to withdraw", hint="to build one, run: bundlegen build SPEC")
+    if name not in (None, latest.name):
         raise UsageError(
-            f"--change {name}: the newest change is {newest.name}", hint="only the newest one can be withdrawn"
+            f"--change {name}: the latest change is {latest.name}", hint="only the latest change can be withdrawn"
         )
-    return newest, False
+    return latest, False

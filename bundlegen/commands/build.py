@@ -15,6 +15,7 @@ from bundlegen.addresses import InvalidValueError
 from bundlegen.change import build as change_build
 from bundlegen.change import parts, snapshot
 from bundlegen.change.build import BuildResult
+from bundlegen.change.settings import BuildSettings
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.hints import (
     expand_placeholders,
@@ -26,7 +27,6 @@ from bundlegen.commands.next_steps import format_next_steps
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.plan.host_selection import NothingDueError
 from bundlegen.plan.operations.registry import get_operation
-from bundlegen.plan.request import BuildSettings
 from bundlegen.record.comparison import SpecEdit
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.tables import format_date

@@ -11,12 +11,13 @@ from typing import Final, Literal
 
 from typing_extensions import TypedDict
 
+from bundlegen.change import cluster_status
 from bundlegen.commands.arguments import DEFAULT_OUTPUT, DEFAULT_PKI, Arguments
 from bundlegen.commands.hints import expand_placeholders, format_command, format_receipt_import_hint
 from bundlegen.errors import EXIT_OK, StoreError, VerificationError
-from bundlegen.plan import cluster_status
 from bundlegen.record import files, metrics
 from bundlegen.record.status import ClusterStatus, HostStatus, days_left, sort_by_urgency
+from bundlegen.store import discovery
 from bundlegen.system import clock
 from bundlegen.system.console import Console
 from bundlegen.system.text import format_table, format_timestamp, sanitize_line, truncate_list
@@ -96,7 +97,7 @@ def run(arguments: Arguments, console: Console) -> int:
 
 def _discover_clusters(pki: Path, console: Console) -> Sequence[str]:
     """Return the names of the clusters that have a store in ``pki``. Raise StoreError if there are none."""
-    names, other_entries = cluster_status.list_stores(pki)
+    names, other_entries = discovery.list_stores(pki)
     for entry in other_entries:
         console.info(f"skipped {pki / entry}: not a PKI store")
     if not names:

@@ -1,307 +1,249 @@
-"""Which change a build makes: found out from what the history records and what the specification says. Pure."""
+"""The first step of planning: which operation is needed, and between which two specifications."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias
-
-from pydantic import ValidationError
+from datetime import datetime, timedelta
+from typing import Final, NamedTuple, TypeAlias
 
 from bundlegen import __version__
 from bundlegen.errors import ConflictError, Problem, SpecError, StoreError, UsageError
-from bundlegen.plan.model import Plan
+from bundlegen.plan.hints import format_unconfirmed_change_hint
 from bundlegen.plan.operations import registry
-from bundlegen.plan.operations.operation import Operation
-from bundlegen.spec import differences
+from bundlegen.plan.operations.operation import Operation, require_same_cluster
+from bundlegen.plan.recorded_spec import (
+    keep_ca_key_host,
+    list_host_differences,
+    list_no_effect_differences,
+    load_recorded_cluster,
+)
+from bundlegen.plan.transition import Transition
 from bundlegen.spec.differences import SpecDifference
 from bundlegen.spec.finding import FieldPath
 from bundlegen.spec.model import Cluster
-from bundlegen.spec.sections import Ca
-from bundlegen.spec.types import NO_HOST
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
 
 FieldLocator: TypeAlias = Callable[[FieldPath], str]
-"""Says where in which file a field of the specification is; of no field: the file."""
+"""A function that returns ``file:line`` for a field of the specification, or only the file for an empty path."""
 
-_TOKEN: Final[FieldPath] = ("etcd", "initialClusterToken")
+REPEAT_PERIOD: Final = timedelta(days=1)
+"""How long a repeated command rebuilds its unconfirmed change instead of creating another one."""
 
 
-def decide_from_spec(history: History, wanted: Cluster, where: FieldLocator) -> Plan:
-    """The next change: from what ``history`` records to what ``wanted`` says.
+class Decision(NamedTuple):
+    """An operation, and the transition that it carries out."""
 
-    Raises SpecError where no one change can do that, ConflictError where the history holds another cluster, or where
-    the newest change is to be withdrawn instead.
+    operation: Operation
+    transition: Transition
+
+
+def decide_from_spec(history: History, spec: Cluster, locate: FieldLocator, request: Request) -> Decision:
+    """Choose the change that leads from the latest recorded specification to ``spec``.
+
+    If no difference affects a host, the result is a rebuild of the latest change.
+
+    Raises:
+        SpecError: No single change can apply the edits.
+        ConflictError: The history belongs to another cluster, or the edits revert an unconfirmed change.
     """
-    newest = history.latest
-    if newest is None:
-        _check_not_adopted(history, wanted)
-        return Plan(registry.CREATE, history.next_number, wanted, None, History())
-    _check_same_cluster(newest, wanted)
-    before = load_recorded_cluster(newest, wanted)
-    wanted = _keeping_ca_key(before, wanted)
-    found = _host_differences(before, wanted)
-    if not found:
-        return plan_rebuild(history, newest, wanted)
-    _check_not_taken_back(history, newest, wanted)
-    operation = _only_operation(found, newest, where)
-    if refused := [Problem(where(()), "", *each) for each in operation.find_blockers(before, wanted)]:
-        raise SpecError([*(_problem(each, newest, where) for each in found), *refused])
-    return Plan(operation, history.next_number, wanted, before, history, differences=found)
-
-
-def decide_from_request(history: History, wanted: Cluster, where: FieldLocator, request: Request) -> Plan:
-    """The operation that is asked for by its name, which changes nothing of what the specification says.
-
-    But for address and machine of the host that it is asked for, where it replaces that, and for all hosts where it
-    restores the cluster. Raises SpecError where the specification differs as well, UsageError for an operation that is
-    not asked for by its name, ConflictError where the history holds no cluster yet, or another one.
-    """
-    name, hosts = request.operation, request.hosts
-    operation, newest = registry.get_operation(name), history.latest
-    if not operation.is_explicit:
-        known = ", ".join(each.name for each in registry.OPERATIONS if each.is_explicit)
-        hint = "build finds it out from the specification" if operation.is_known else f"there is {known}"
-        raise UsageError(f"{name!r} is no operation that is asked for by name", hint=hint)
-    if operation.adopts_cluster:
-        return _adopted(operation, history, wanted, where)
-    if newest is None:
-        what = (
-            "was made by bundlegen 0.1, which wrote down no change"
-            if history.is_legacy_store
-            else "knows no change yet"
-        )
-        hint = "build once with its specification, unedited" if history.is_legacy_store else "make the first one: build"
-        raise ConflictError(f"the store of {wanted.name} {what}, so there is nothing to {name}", hint=hint)
-    if operation.restores_cluster:
-        return _restored(operation, history, newest, wanted, where)
-    _check_same_cluster(newest, wanted)
-    before = load_recorded_cluster(newest, wanted)
-    wanted = _keeping_ca_key(before, wanted)
-    found = _host_differences(before, wanted)
-    if operation.replaces_member and len(hosts) != 1:
-        raise UsageError(f"{name} is of one host at a time", hint=f"bundlegen {name} SPEC HOST")
-    new_members = frozenset(hosts if operation.replaces_member else ())
-    if found and all(each.host in new_members and _comes_with_member(each) for each in found):
-        return Plan(operation, history.next_number, wanted, before, history, differences=found, new_members=new_members)
-    if found:
-        said = f"the specification differs from {newest.name}, and {name} changes nothing else"
-        order = [each.name for each in registry.operations_for_differences(found) if not each.is_explicit]
-        hint = f"do one at a time, each built and run: {', then '.join((*order, name))}; or put it back"
-        mixed = Problem(where(()), "", said, hint)
-        raise SpecError([*(_problem(each, newest, where) for each in found), mixed])
-    cluster = _without_former_control_planes(before, wanted)
-    if operation.rotates_ca:
-        # the CA that is demanded is to be another one
-        pki = before.pki.model_copy(update={"ca": wanted.pki.ca})
-        cluster = cluster.model_copy(update={"pki": pki})
-    no_effect = _without_effect(before, wanted)
-    return Plan(
-        operation,
-        history.next_number,
-        cluster,
-        before,
-        history,
-        no_effect_differences=no_effect,
-        new_members=new_members,
+    latest = history.latest
+    if latest is None:
+        registry.CREATE.check_history(history, spec)
+        return Decision(registry.CREATE, _make_first_transition(history, spec, request))
+    require_same_cluster(latest, spec)
+    previous = load_recorded_cluster(latest, spec)
+    spec = keep_ca_key_host(previous, spec)
+    differences = list_host_differences(previous, spec)
+    if not differences:
+        return decide_rebuild(history, latest, spec)
+    _require_no_unconfirmed_revert(history, latest, spec)
+    operation = _select_single_operation(differences, latest, locate)
+    transition = Transition(
+        number=history.next_number,
+        cluster=spec,
+        previous_cluster=previous,
+        prior_history=history,
+        request=request,
+        differences=differences,
     )
+    if blockers := _list_blockers(operation, transition, locate):
+        raise SpecError([*_describe_differences(differences, latest, locate), *blockers])
+    return Decision(operation, transition)
 
 
-def _adopted(operation: Operation, history: History, wanted: Cluster, where: FieldLocator) -> Plan:
-    """The cluster is there already, and the store knows nothing of it yet."""
-    newest = history.latest
-    if newest is not None or history.is_legacy_store:
-        hint = f"{operation.name} begins a store; bundlegen build makes the next change"
-        if newest is not None and newest.operation == operation.name and not history.hosts_that_ran(newest):
-            hint = f"to {operation.name} it again, if no host has run that: bundlegen withdraw first"
-        name = "create" if newest is None else newest.name
-        raise ConflictError(
-            f"the store of {wanted.name} knows this cluster already: {name} is its newest change", hint=hint
-        )
-    if refused := [Problem(where(()), "", *each) for each in operation.find_blockers(wanted, wanted)]:
-        raise SpecError(refused)
-    return Plan(operation, history.next_number, wanted, None, History())
+def decide_from_request(history: History, spec: Cluster, locate: FieldLocator, request: Request) -> Decision:
+    """Validate an explicitly requested operation, such as ``renew``, and determine its transition.
 
-
-def _restored(
-    operation: Operation, history: History, newest: HistoryEntry, wanted: Cluster, where: FieldLocator
-) -> Plan:
-    """The cluster begins anew: with other hosts, if the specification says so, and with nothing else that differs."""
-    before = load_recorded_cluster(newest, wanted)
-    wanted = _keeping_ca_key(before, wanted)
-    found = _host_differences(before, wanted)
-    other = [each for each in found if not _comes_with_member(each) and each.path != _TOKEN]
-    problems = [_problem(each, newest, where) for each in other]
-    problems += [Problem(where(()), "", *each) for each in operation.find_blockers(before, wanted)]
+    Raises:
+        UsageError: The operation cannot be requested explicitly, or the request names the wrong hosts.
+        ConflictError: The history does not allow the operation, or belongs to another cluster.
+        SpecError: The specification has edits that the operation cannot apply.
+    """
+    operation = _get_explicit_operation(request.operation)
+    operation.check_history(history, spec)
+    operation.check_host_count(request)
+    latest = history.latest
+    if latest is None:
+        transition, problems = _make_first_transition(history, spec, request), []
+    else:
+        transition = _make_requested_transition(operation, history, latest, spec, request)
+        problems = _describe_rejected_edits(operation, transition, latest, locate)
+    problems += _list_blockers(operation, transition, locate)
     if problems:
         raise SpecError(problems)
-    everybody = frozenset(host.name for host in wanted.hosts)
-    return Plan(operation, history.next_number, wanted, before, history, differences=found, new_members=everybody)
+    operation.check_hosts(request, transition.cluster)
+    return Decision(operation, transition)
 
 
-def _comes_with_member(found: SpecDifference) -> bool:
-    """Whether a member that begins anew may bring it along: another host, address or machine."""
-    return found.kind.startswith("member ") or (found.path[0], found.path[-1]) == ("hosts", "machineID")
+def decide_rebuild(history: History, change: HistoryEntry, spec: Cluster) -> Decision:
+    """Recover the operation and the transition of ``change`` from the history.
 
+    ``spec`` only provides the paths of the images and of an external CA.
 
-def plan_rebuild(history: History, change: HistoryEntry, wanted: Cluster) -> Plan:
-    """The change as it was made before.
-
-    ``wanted`` says where files of this machine are: images, and a CA brought along. Raises StoreError where this
-    bundlegen does not know its operation.
+    Raises:
+        StoreError: This version of bundlegen does not know the operation.
     """
-    earlier = history.before_change(change.number)
-    before = None if earlier.latest is None else load_recorded_cluster(earlier.latest, wanted)
-    cluster = load_recorded_cluster(change, wanted)
+    prior_history = history.before_change(change.number)
+    previous = None if prior_history.latest is None else load_recorded_cluster(prior_history.latest, spec)
+    cluster = load_recorded_cluster(change, spec)
     operation = registry.get_operation(change.operation)
     if not operation.is_known:
         raise StoreError(
-            f"bundlegen {__version__} does not know the operation of {change.name}", hint="use a newer one"
+            f"bundlegen {__version__} does not know the operation of {change.name}", hint="upgrade bundlegen"
         )
-    return Plan(
-        operation,
-        change.number,
-        cluster,
-        before,
-        earlier,
+    transition = Transition(
+        number=change.number,
+        cluster=cluster,
+        previous_cluster=previous,
+        prior_history=prior_history,
         request=change.request,
         existing_entry=change,
-        differences=() if before is None else _host_differences(before, cluster),
-        no_effect_differences=_without_effect(cluster, wanted),
+        differences=() if previous is None else list_host_differences(previous, cluster),
+        no_effect_differences=list_no_effect_differences(cluster, spec),
     )
+    return Decision(operation, transition)
 
 
-def plan_rebuild_by_name(history: History, name: str, wanted: Cluster) -> Plan:
-    """The change ``name`` as it was made before. Raises UsageError where there is none, StoreError as above."""
+def require_change(history: History, name: str) -> HistoryEntry:
+    """Return the change called ``name``, or raise UsageError if it does not exist or was withdrawn."""
     change = history.find_by_name(name)
     if change is None:
-        what = "it was withdrawn" if history.is_withdrawn(name) else "the history has no such change"
-        known = ", ".join(each.name for each in history.changes)
-        hint = f"it has {known}" if known else "it has none yet: leave --change out"
-        raise UsageError(f"--change {name}: {what}", hint=hint)
-    return plan_rebuild(history, change, wanted)
+        problem = "the change was withdrawn" if history.is_withdrawn(name) else "the history has no such change"
+        names = ", ".join(entry.name for entry in history.changes)
+        hint = f"choose one of: {names}" if names else "the history is empty; remove --change"
+        raise UsageError(f"--change {name}: {problem}", hint=hint)
+    return change
 
 
-def load_recorded_cluster(change: HistoryEntry, wanted: Cluster) -> Cluster:
-    """The cluster as ``change`` made it; where files of this machine are, images and a CA's, ``wanted`` says.
+def find_recent_change(history: History, operation: str, now: datetime) -> HistoryEntry | None:
+    """Return the latest change if it is an ``operation`` that is less than a day old and has no receipts.
 
-    Raises StoreError for a specification that no bundlegen wrote.
+    Repeating the command rebuilds such a change, so that an interrupted or retried run does not create a second one.
     """
-    try:
-        found = Cluster.model_validate(change.spec)
-    except ValidationError as error:
-        raise StoreError(f"the history's specification of {change.name} is damaged", hint="restore a backup") from error
-    pki = found.pki.model_copy(update={"ca": _located(found, wanted)})
-    return found.model_copy(update={"images": wanted.images, "pki": pki})
+    latest = history.latest
+    if latest is None or latest.operation != operation or history.hosts_that_ran(latest):
+        return None
+    return latest if abs(now - latest.time) < REPEAT_PERIOD else None
 
 
-def _located(found: Cluster, wanted: Cluster) -> Ca | None:
-    """The CA as ``found`` brings one or does not, with the files of each that ``wanted`` names."""
-    known = wanted.pki.all_ca_files
-    named = [None, *known] if found.pki.ca_files is None else [*known, None]
-    own, previous = (*named, None)[:2]
-    files = {} if own is None else own.model_dump()
-    ca = Ca.model_construct(**files, fingerprint=found.pki.ca_fingerprint, previous=previous)
-    return ca if ca != Ca() else None
+def _get_explicit_operation(name: str) -> Operation:
+    """Return the operation ``name``, or raise UsageError if it cannot be requested explicitly."""
+    operation = registry.get_operation(name)
+    if operation.is_explicit:
+        return operation
+    if operation.is_known:
+        hint = "edit the specification and run: bundlegen plan SPEC"
+    else:
+        hint = f"choose one of: {', '.join(other.name for other in registry.OPERATIONS if other.is_explicit)}"
+    raise UsageError(f"{name!r} is not an operation that can be requested explicitly", hint=hint)
 
 
-def _keeping_ca_key(before: Cluster, wanted: Cluster) -> Cluster:
-    """``wanted``, with the CA's key on the host that has it, where nothing else is said and that host stays.
-
-    Without that it would go to whoever is named first, and to one host more each time.
-    """
-    holder = before.ca_key_host
-    if wanted.pki.ca_key_host is not None or holder not in {host.name for host in wanted.hosts}:
-        return wanted
-    return wanted.model_copy(update={"pki": wanted.pki.model_copy(update={"ca_key_host": holder})})
-
-
-def without_ca_key(before: Cluster) -> Cluster:
-    """``before``, as the bundles of hosts that leave are made from it: none of them is given the CA's key again."""
-    return before.model_copy(update={"pki": before.pki.model_copy(update={"ca_key_host": NO_HOST})})
-
-
-def _without_former_control_planes(before: Cluster, wanted: Cluster) -> Cluster:
-    """``before``, without those that are not named any more: no change of its own is made for that."""
-    section, named = before.control_plane, {host.name for host in wanted.control_planes}
-    stay = tuple(host for host in before.control_planes if host.name in named)
-    if section is None or stay == section.hosts:
-        return before
-    return before.model_copy(update={"control_plane": section.model_copy(update={"hosts": stay}) if stay else None})
-
-
-def _host_differences(before: Cluster, after: Cluster) -> tuple[SpecDifference, ...]:
-    """What differs on a host, or would if it could."""
-    return tuple(each for each in differences.diff_specs(before, after) if each.kind != "no effect")
-
-
-def _without_effect(before: Cluster, after: Cluster) -> tuple[SpecDifference, ...]:
-    """What differs in the specification, and on no host."""
-    return tuple(each for each in differences.diff_specs(before, after) if each.kind == "no effect")
-
-
-def _check_not_adopted(history: History, wanted: Cluster) -> None:
-    """What was to be adopted runs already: a new cluster in its place would move its data aside."""
-    withdrawn = history.last_withdrawn
-    if withdrawn is not None and (operation := registry.get_operation(withdrawn.operation)).adopts_cluster:
-        raise ConflictError(
-            f"{wanted.name} is a cluster that is there already: {withdrawn.name}, which is withdrawn, was to adopt it",
-            hint=f"bundlegen {operation.name} SPEC; for a new cluster: name another store with --pki",
-        )
-
-
-def _check_same_cluster(newest: HistoryEntry, wanted: Cluster) -> None:
-    """Two clusters of one name would share a CA and a token."""
-    if not newest.has_any_member((host.name, host.address) for host in wanted.hosts):
-        hosts = ", ".join(f"{place.name}={place.address}" for place in newest.members[:3])
-        more = ", …" if len(newest.members) > 3 else ""
-        raise ConflictError(
-            f"the store of {wanted.name} is that of a cluster with other hosts ({hosts}{more}), "
-            "and none of them is in this specification",
-            hint="give this cluster a name of its own, or name the folder of its own store with --pki; "
-            "if it is the same cluster, and all of it is elsewhere now: bundlegen restore",
-        )
-
-
-def _check_not_taken_back(history: History, newest: HistoryEntry, wanted: Cluster) -> None:
-    """An edit that was taken back leaves nothing to change, if no host has run it."""
-    earlier = history.before_change(newest.number).latest
-    if (
-        earlier is None
-        or _host_differences(load_recorded_cluster(earlier, wanted), wanted)
-        or history.hosts_that_ran(newest)
-    ):
-        return
-    raise ConflictError(
-        f"the specification is again what it was before {newest.name}, and no receipt says that a host has run that",
-        hint="if none has, take it back: bundlegen withdraw; if one has, take in its receipt "
-        "(bundlegen reconcile --pki) and build again",
+def _make_first_transition(history: History, spec: Cluster, request: Request) -> Transition:
+    return Transition(
+        number=history.next_number, cluster=spec, previous_cluster=None, prior_history=History(), request=request
     )
 
 
-def _only_operation(found: Sequence[SpecDifference], newest: HistoryEntry, where: FieldLocator) -> Operation:
-    """The one operation that the differences ask for. Raises SpecError with all of them where that is not so."""
-    asked = registry.operations_for_differences(found)
-    if len(asked) == 1 and not asked[0].is_explicit and all(each.kind != "fixed" for each in found):
-        return asked[0]
-    problems = [_problem(each, newest, where) for each in found]
-    if len(asked) > 1:
-        order = ", then ".join(each.name for each in asked)
-        what = f"these are {len(asked)} kinds of change, and one change is of one kind"
-        problems.append(Problem(where(()), "", what, f"do one at a time, each built and run: {order}"))
+def _make_requested_transition(
+    operation: Operation, history: History, latest: HistoryEntry, spec: Cluster, request: Request
+) -> Transition:
+    """Return the transition of an explicitly requested operation on an existing cluster."""
+    previous = load_recorded_cluster(latest, spec)
+    spec = keep_ca_key_host(previous, spec)
+    differences = list_host_differences(previous, spec)
+    uses_spec = bool(differences) or operation.always_uses_spec
+    return Transition(
+        number=history.next_number,
+        cluster=spec if uses_spec else operation.carry_over_cluster(previous, spec),
+        previous_cluster=previous,
+        prior_history=history,
+        request=request,
+        differences=differences,
+        no_effect_differences=() if uses_spec else list_no_effect_differences(previous, spec),
+        new_members=operation.select_recreated_members(request, spec),
+    )
+
+
+def _describe_rejected_edits(
+    operation: Operation, transition: Transition, latest: HistoryEntry, locate: FieldLocator
+) -> list[Problem]:
+    """Return the problems with the edits that an explicitly requested operation cannot apply."""
+    rejected = operation.list_rejected_differences(transition)
+    problems = _describe_differences(rejected, latest, locate)
+    if rejected and operation.can_follow_other_changes:
+        needed = [other.name for other in registry.operations_for_differences(rejected) if not other.is_explicit]
+        order = ", then ".join((*needed, operation.name))
+        message = f"the specification differs from {latest.name}, and {operation.name} cannot apply these edits"
+        problems.append(Problem(locate(()), "", message, f"revert them, or build and run one at a time: {order}"))
+    return problems
+
+
+def _list_blockers(operation: Operation, transition: Transition, locate: FieldLocator) -> list[Problem]:
+    return [Problem(locate(()), "", message, hint) for message, hint in operation.find_blockers(transition)]
+
+
+def _require_no_unconfirmed_revert(history: History, latest: HistoryEntry, spec: Cluster) -> None:
+    """Raise ConflictError if ``spec`` reverts the latest change and it is unknown whether a host has run that."""
+    earlier = history.before_change(latest.number).latest
+    if earlier is None or list_host_differences(load_recorded_cluster(earlier, spec), spec):
+        return
+    if not history.hosts_that_ran(latest):
+        raise ConflictError(
+            f"the specification reverts {latest.name}, and no receipt shows whether a host has run that change",
+            hint=format_unconfirmed_change_hint(spec.name, latest.name),
+        )
+
+
+def _select_single_operation(
+    differences: Sequence[SpecDifference], latest: HistoryEntry, locate: FieldLocator
+) -> Operation:
+    """Return the operation that applies all ``differences``, or raise SpecError if there is no single one."""
+    operations = registry.operations_for_differences(differences)
+    changes_fixed_field = any(difference.kind == "fixed" for difference in differences)
+    if len(operations) == 1 and not operations[0].is_explicit and not changes_fixed_field:
+        return operations[0]
+    problems = _describe_differences(differences, latest, locate)
+    if len(operations) > 1:
+        order = ", then ".join(operation.name for operation in operations)
+        message = f"these edits need {len(operations)} operations, but a change can contain only one"
+        problems.append(Problem(locate(()), "", message, f"build and run one at a time: {order}"))
     raise SpecError(problems)
 
 
-def _problem(found: SpecDifference, newest: HistoryEntry, where: FieldLocator) -> Problem:
-    values = f"{found.old or '(none)'} -> {found.new or '(none)'}"
-    if found.kind == "fixed":
-        said = f"differs from {newest.name}: {values}, and cannot be changed on a cluster that exists"
-        return Problem(where(found.path), found.field, said, "put it back")
-    [operation] = registry.operations_for_differences([found])
-    hint = ""
-    if found.kind == "member moved":
-        hint = "a member keeps its name: put it back, or remove the host and add it, one change each"
-        if found.host:
-            hint = f"if the host has another address now: bundlegen {operation.name} SPEC {found.host}"
-    said = f"differs from {newest.name} ({operation.name}): {values}"
-    return Problem(where(found.path), found.field, said, hint)
+def _describe_differences(
+    differences: Sequence[SpecDifference], latest: HistoryEntry, locate: FieldLocator
+) -> list[Problem]:
+    """Return one problem for each difference, with the old and new values and the operation that it needs."""
+    problems = []
+    for difference in differences:
+        values = f"{difference.old or '(none)'} -> {difference.new or '(none)'}"
+        if difference.kind == "fixed":
+            message = f"differs from {latest.name}: {values}, but cannot be changed on an existing cluster"
+            hint = "revert the edit"
+        else:
+            [operation] = registry.operations_for_differences([difference])
+            message = f"differs from {latest.name} ({operation.name}): {values}"
+            hint = operation.suggest_remedy(difference)
+        problems.append(Problem(locate(difference.path), difference.field, message, hint))
+    return problems

@@ -1,223 +1,267 @@
-"""From a request to a plan: which change it is, who gets a bundle, and which certificates it asks for."""
+"""The entry point of the planner."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from dataclasses import replace
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import fields
 from datetime import datetime
-from typing import TypeAlias
+from typing import NamedTuple
 
-from bundlegen.bundle.bundle_plan import build_configuration_entries
+from bundlegen import layout
+from bundlegen.bundle import allow_list, file_table
 from bundlegen.bundle.member import BootstrapConfig
-from bundlegen.bundle.metadata import BundleMetadata
-from bundlegen.bundle.render import Renderer
-from bundlegen.errors import ConflictError, UsageError
-from bundlegen.pki import catalog, entropy
-from bundlegen.pki.catalog import NEW_CA, CaSelection
-from bundlegen.plan import decision
-from bundlegen.plan.bundles import bootstrap_settings_by_member
-from bundlegen.plan.decision import FieldLocator
-from bundlegen.plan.host_selection import find_recent_change
-from bundlegen.plan.model import Plan
-from bundlegen.plan.operations import registry
-from bundlegen.plan.operations.operation import HostSelector
-from bundlegen.spec.model import AnyHostSpec, Cluster, HostSpec
-from bundlegen.store.entries import HistoryEntry, Request
+from bundlegen.bundle.metadata import ChangePosition
+from bundlegen.errors import ConflictError
+from bundlegen.pki.catalog import CaSelection, RequiredCertificates
+from bundlegen.plan.decision import (
+    Decision,
+    FieldLocator,
+    decide_from_request,
+    decide_from_spec,
+    decide_rebuild,
+    find_recent_change,
+    require_change,
+)
+from bundlegen.plan.facts import NO_FACTS, StoreFacts
+from bundlegen.plan.hints import format_unconfirmed_change_hint
+from bundlegen.plan.host_selection import list_changed_hosts, select_requested_hosts
+from bundlegen.plan.model import HostPlan, Plan
+from bundlegen.plan.operations import registry, remove
+from bundlegen.plan.recorded_spec import without_ca_key
+from bundlegen.plan.request import merge_with_recorded_request, reuse_recorded_request
+from bundlegen.plan.transition import Transition
+from bundlegen.spec.model import Cluster
+from bundlegen.store.entries import HistoryEntry, Request, StoredMember
 from bundlegen.store.history import History
 
-NewIssues: TypeAlias = Callable[[Cluster], Mapping[str, int]]
-"""Says for which hosts of a cluster the request is meant, and which issue of certificates each then has."""
+
+class _Scope(NamedTuple):
+    """The hosts that get a bundle, in order, and the certificate generations and CAs after the change."""
+
+    hosts: tuple[str, ...]
+    cert_generations: Mapping[str, int]
+    cas: tuple[str, ...]
 
 
-def plan_from_spec(history: History, wanted: Cluster, where: FieldLocator, request: Request) -> Plan:
-    """The next change that the specification leads to; the newest again where no host would notice a difference.
-
-    ``request.by``: the host that takes out members whose hosts are gone; where nothing differs, those that no
-    specification has any more. Raises UsageError where that cannot be, and else as
-    :func:`bundlegen.plan.decision.decide`.
-    """
-    plan, by = decision.decide_from_spec(history, wanted, where), request.by
-    if by and plan.existing_entry is not None and _may_have_left_members(history, plan.existing_entry, by):
-        there = plan.cluster
-        plan = Plan(
-            registry.REMOVE,
-            history.next_number,
-            there,
-            there,
-            history,
-            no_effect_differences=plan.no_effect_differences,
-        )
-    _check_by(plan, by)
-    if plan.existing_entry is not None:
-        return complete_rebuild_plan(plan)
-    plan = replace(plan, request=request)
-    unused = {host.name: plan.prior_history.next_cert_generation(host.name) for host in plan.cluster.all_hosts}
-    plan = _complete(plan, unused, ())
-    if not plan.hosts and history.latest is not None:
-        return complete_rebuild_plan(decision.plan_rebuild(history, history.latest, wanted))
-    return plan
-
-
-def plan_from_request(
-    history: History,
-    wanted: Cluster,
-    where: FieldLocator,
+def plan_change(
+    spec: Cluster,
     request: Request,
-    new_issues: NewIssues,
+    history: History,
+    *,
+    locate: FieldLocator,
     now: datetime,
-    finished: Callable[[HistoryEntry], bool] = lambda _change: True,
+    random_token: str,
+    facts: StoreFacts = NO_FACTS,
+    rebuild: str | None = None,
 ) -> Plan:
-    """The operation that is asked for by its name; the newest change again if it was made just now, for these hosts.
+    """Plan a change. The result depends only on the arguments.
 
-    But not where it is one of several rounds, and ``finished``: then the next round is asked for. Raises ConflictError
-    where the one that was made just now was made of something else, or where hosts still have to trust the CA in force,
-    and as :func:`bundlegen.plan.decision.decide_asked`, and what ``new_issues`` raises.
+    Args:
+        spec: The user's specification.
+        request: What the user asked for. Without an operation, the edits to ``spec`` determine it.
+        history: The changes and receipts recorded in the store.
+        locate: A function that finds a field in the specification file, for error messages.
+        now: The current time.
+        random_token: A new random string. ``restore`` uses it to make the cluster token unique.
+        facts: What the store holds. Only an explicitly requested operation needs this.
+        rebuild: The name of a change to rebuild (``--change``), or None to plan the next change.
+
+    Returns:
+        The complete plan. It is a rebuild of the latest change if no host would be affected, or if the request repeats
+        a recent one.
+
+    Raises:
+        SpecError: No single change can apply the edits to the specification.
+        UsageError: The request is invalid for this cluster.
+        ConflictError: The history does not allow the change.
+        NothingDueError: ``--within`` selects no host.
+        VerificationError: ``--within`` finds only certificates whose renewal has not been run.
+        FileDeclarationError: A file is not on the installer's allow-list.
     """
-    plan = decision.decide_from_request(history, wanted, where, request)
-    plan = replace(plan, request=request, fresh_token=entropy.generate_token())
-    issues = new_issues(plan.cluster)
-    just = find_recent_change(history, issues, request.operation, now)
-    if just is not None and not (plan.operation.rotates_ca and len(just.cas) > 1 and finished(just)):
-        again = decision.plan_rebuild(history, just, wanted)
-        if not plan.operation.replaces_member or again.replaced_members == issues.keys():
-            _check_as_asked(just, plan)
-            return complete_rebuild_plan(again)
-    if plan.operation.rotates_ca and not request.now:
-        _check_new_ca_trusted(plan.prior_history.members_trusting_previous_ca)
-    return _complete(plan, issues, tuple(issues))
+    if request.operation:
+        decision, scope = _plan_requested_operation(history, spec, locate, request, facts, now)
+    elif rebuild is None:
+        decision, scope = _plan_spec_edits(history, spec, locate, request)
+    else:
+        decision, scope = _plan_rebuild(history, require_change(history, rebuild), spec)
+
+    existing = decision.transition.existing_entry
+    if existing is not None and rebuild is None:
+        request = merge_with_recorded_request(request, existing.request)
+    elif existing is not None:
+        request = reuse_recorded_request(request, existing)
+    return _assemble_plan(decision, scope, request, random_token)
 
 
-def complete_rebuild_plan(plan: Plan) -> Plan:
-    """The plan of a change that was made before."""
-    made = plan.existing_entry
-    if made is None:
-        return plan
-    old_ca_trusted = made.cas == plan.previous_cas and bool(plan.prior_history.members_trusting_previous_ca)
-    cas = CaSelection(made.cas, made.number, old_ca_trusted)
-    return replace(plan, hosts=tuple(made.hosts), cert_generations=made.issues, cas=cas)
+def bootstrap_settings_by_member(members: Iterable[StoredMember]) -> dict[str, BootstrapConfig]:
+    """Return the settings that each member was first started with, by name."""
+    return {member.name: BootstrapConfig(member.initial_cluster, member.state) for member in members}
 
 
-def _complete(plan: Plan, unused: Mapping[str, int], asked_hosts: tuple[str, ...]) -> Plan:
-    """``plan`` with who gets a bundle, and which certificates. ``unused``: by host, an issue that was never used."""
-    changed: tuple[str, ...] = ()
-    if plan.previous_cluster is not None and (plan.differences or not plan.request.operation):
-        changed = _changed_hosts(plan.previous_cluster, plan.cluster, bootstrap_settings_by_member(plan.members))
-    machines = tuple(host.name for host in plan.cluster.all_hosts)
-    meant: dict[HostSelector, tuple[str, ...]] = {
-        "none": (),
-        "every host": machines,
-        "every member": tuple(host.name for host in plan.cluster.hosts),
-        "added members": plan.added_members,
-        "removed members": (plan.request.by,) if plan.request.by else plan.removed_members,
-        "hosts asked for": asked_hosts,
-    }
-    first = meant[plan.operation.runs_first]
-    hosts = (*first, *(name for name in changed if name not in first))
-    cas = _cas_after(plan)
-    # certificates without a cross certificate are issued apart: one of two rounds must never find them
-    new_keys = machines if cas == (NEW_CA,) else meant[plan.operation.gets_new_keys]
-    issues_before = {} if plan.prior_history.latest is None else plan.prior_history.latest.issues
-    issues = {name: issues_before.get(name, 0) for name in machines}
-    issues |= {name: unused[name] for name in (*_new_control_planes(plan), *new_keys) if name in unused}
-    old_ca_trusted = cas == plan.previous_cas and bool(plan.prior_history.members_trusting_previous_ca)
-    return replace(plan, hosts=hosts, cert_generations=issues, cas=CaSelection(cas, plan.number, old_ca_trusted))
+def _plan_rebuild(history: History, change: HistoryEntry, spec: Cluster) -> tuple[Decision, _Scope]:
+    return decide_rebuild(history, change, spec), _get_recorded_scope(change)
 
 
-def _changed_hosts(before: Cluster, after: Cluster, first_starts: Mapping[str, BootstrapConfig]) -> tuple[str, ...]:
-    """The hosts of ``after``, in order, that are given something else than in ``before``.
-
-    Of members only those that were there, of control planes also new ones. ``first_starts``: those of all members.
-    """
-    old, new = (
-        {host.name: _host_content(host, renderer) for host in renderer.cluster.all_hosts}
-        for renderer in (Renderer(cluster, "", first_starts) for cluster in (before, after))
-    )
-    planes = {host.name for host in after.control_planes}
-    return tuple(name for name, given in new.items() if given != old.get(name) and (name in old or name in planes))
+def _get_recorded_scope(change: HistoryEntry) -> _Scope:
+    return _Scope(tuple(change.hosts), change.issues, change.cas)
 
 
-def _host_content(host: AnyHostSpec, renderer: Renderer) -> object:
-    """What is placed on the host, and its certificates as they are asked for; of a member also its bundle.conf."""
-    files = build_configuration_entries(host, renderer)
-    placed = sorted((each.destination, each.mode, each.sha256) for each in files if each.is_installed)
-    # what a bundle is told about itself, its change and its certificates is no difference on the host
-    told: object = renderer.build_conf_values(host, BundleMetadata()) if isinstance(host, HostSpec) else host.machine_id
-    cluster = renderer.cluster
-    return placed, catalog.host_cert_requests(cluster, host), catalog.host_pki_files(cluster, host), told
+def _plan_spec_edits(
+    history: History, spec: Cluster, locate: FieldLocator, request: Request
+) -> tuple[Decision, _Scope]:
+    """Plan the change that applies the edits to ``spec``, or a rebuild if they affect no host."""
+    decision = decide_from_spec(history, spec, locate, request)
+    if request.by:
+        if cleanup := remove.plan_cleanup(history, decision.transition, request):
+            decision = Decision(registry.REMOVE, cleanup)
+        remove.check_removing_host(decision.operation, decision.transition, request.by)
+    if (existing := decision.transition.existing_entry) is not None:
+        return decision, _get_recorded_scope(existing)
+
+    transition = decision.transition
+    unused = {name: transition.prior_history.next_cert_generation(name) for name in transition.all_host_names}
+    scope = _compute_scope(decision, (), unused)
+    if not scope.hosts and history.latest is not None:
+        return _plan_rebuild(history, history.latest, spec)
+    return decision, scope
 
 
-def _cas_after(plan: Plan) -> tuple[str, ...]:
-    """The CAs in force after the change. From one CA to another there are two in force between two rounds."""
-    before = plan.previous_cas
-    if not plan.operation.rotates_ca:
-        return before
-    if len(before) > 1:
-        return before[1:]
-    return (NEW_CA,) if plan.request.now else (*before, NEW_CA)
+def _plan_requested_operation(
+    history: History, spec: Cluster, locate: FieldLocator, request: Request, facts: StoreFacts, now: datetime
+) -> tuple[Decision, _Scope]:
+    """Plan an explicitly requested operation, or a rebuild if the request repeats a recent change."""
+    decision = decide_from_request(history, spec, locate, request)
+    operation, transition = decision
+    hosts = select_requested_hosts(operation, transition, facts, now)
+
+    recent = find_recent_change(history, operation.name, now)
+    if recent is not None and recent.hosts.keys() >= set(hosts):
+        repeated = decide_rebuild(history, recent, spec)
+        if operation.is_repeat(repeated.transition, hosts, facts):
+            _require_same_request(recent, transition)
+            return repeated, _get_recorded_scope(recent)
+
+    operation.check_ready(transition)
+    unused = {name: facts.unused_generations.get(name, max(1, history.next_cert_generation(name))) for name in hosts}
+    return decision, _compute_scope(decision, hosts, unused)
 
 
-def _new_control_planes(plan: Plan) -> tuple[str, ...]:
-    """Those that a cluster gets later. What was issued for one that had left it may have expired."""
-    known = None if plan.previous_cluster is None else {host.name for host in plan.previous_cluster.control_planes}
-    return tuple(host.name for host in plan.cluster.control_planes if known is not None and host.name not in known)
-
-
-def _check_as_asked(just: HistoryEntry, plan: Plan) -> None:
-    """Raises ConflictError where ``just``, which was made just now, is not what is asked for now.
-
-    ``plan`` asks for a restore without saying from which snapshot.
-    """
-    now, then = plan.request, just.request
-    if now.snapshot and then.snapshot != now.snapshot:
-        other = "from another snapshot"
-    elif then.now != now.now:
-        other = "with --now" if then.now else "without --now"
-    elif plan.differences:
-        other = f"from another specification ({plan.differences[0]})"
+def _require_same_request(recent: HistoryEntry, transition: Transition) -> None:
+    """Raise ConflictError if the ``recent`` change was built from other inputs than ``transition``."""
+    request, recorded = transition.request, recent.request
+    # The plan command previews a restore without a snapshot.
+    if request.snapshot and request.snapshot != recorded.snapshot:
+        difference = "from another snapshot"
+    elif request.now != recorded.now:
+        difference = "with --now" if recorded.now else "without --now"
+    elif transition.differences:
+        difference = f"from another specification ({transition.differences[0]})"
     else:
         return
     raise ConflictError(
-        f"{just.name} was made within a day {other}, and no receipt says that a host has run it",
-        hint="if none has, take it back: bundlegen withdraw; if one has, take in its receipt (reconcile --pki)",
+        f"{recent.name} was built less than a day ago {difference}, and no receipt shows whether a host has run it",
+        hint=format_unconfirmed_change_hint(transition.cluster.name, recent.name),
     )
 
 
-def _check_new_ca_trusted(hosts: tuple[str, ...]) -> None:
-    """Raises ConflictError where ``hosts`` may still trust a CA that the next cross certificate does not lead to.
+def _compute_scope(decision: Decision, requested: tuple[str, ...], unused: Mapping[str, int]) -> _Scope:
+    """Decide which hosts get a bundle and which certificates they use, for a new change.
 
-    With --now there is no such certificate, and the cluster does not serve anyway.
+    Args:
+        decision: The operation and its transition.
+        requested: The hosts that an explicitly requested operation applies to.
+        unused: An unused certificate generation for each host that may get new keys.
     """
-    if hosts:
-        raise ConflictError(
-            f"no receipt says that {', '.join(hosts)} ran the second round of the last rotate-ca, and a host that has "
-            "not refuses members with certificates of yet another CA",
-            hint="run that bundle there, if it was not run; take in the receipt (bundlegen reconcile --pki); then ask "
-            "again",
-        )
+    operation, transition = decision
+    hosts = operation.list_first_hosts(transition, requested)
+    if transition.previous_cluster is not None and (transition.differences or not operation.is_explicit):
+        bootstraps = bootstrap_settings_by_member(operation.list_members_after(transition))
+        changed = list_changed_hosts(transition.previous_cluster, transition.cluster, bootstraps)
+        hosts += tuple(name for name in changed if name not in hosts)
+
+    previous_change = transition.prior_history.latest
+    previous_generations = {} if previous_change is None else previous_change.issues
+    generations = {name: previous_generations.get(name, 0) for name in transition.all_host_names}
+    # A control plane that was removed earlier may return, and its old certificates may have expired by then.
+    rekeyed = (*_list_added_control_planes(transition), *operation.list_rekeyed_hosts(transition, requested))
+    generations |= {name: unused[name] for name in rekeyed if name in unused}
+    return _Scope(hosts, generations, operation.list_cas_after(transition))
 
 
-def _may_have_left_members(history: History, newest: HistoryEntry, by: str) -> bool:
-    """Whether members may be there that no change is to take out any more. One that did not run yet comes first."""
-    ran = history.hosts_that_ran(newest)
-    if registry.get_operation(newest.operation).removes_members and (
-        not ran or (newest.request.by == by and by not in ran)
-    ):
-        return False
-    return bool(history.possibly_listed_members)
+def _list_added_control_planes(transition: Transition) -> tuple[str, ...]:
+    """Return the control planes that the change adds to an existing cluster."""
+    if transition.previous_cluster is None:
+        return ()
+    previous = {host.name for host in transition.previous_cluster.control_planes}
+    return tuple(host.name for host in transition.cluster.control_planes if host.name not in previous)
 
 
-def _check_by(plan: Plan, by: str) -> None:
-    if not by:
-        return
-    known = [host.name for host in plan.cluster.hosts]
-    if not plan.operation.removes_members:
-        raise UsageError(f"--by {by}: no member leaves in {plan.name}", hint="leave it out")
-    if by not in known:
-        raise UsageError(f"--by {by}: that is no host that stays", hint=f"there are {', '.join(known[:7])}")
-    if plan.existing_entry is not None and plan.existing_entry.request.by != by:
-        how = f"with --by {plan.existing_entry.request.by}" if plan.existing_entry.request.by else "without --by"
-        raise ConflictError(
-            f"{plan.name} was built {how}",
-            hint="if no host has run it, take it back (bundlegen withdraw); if one has, take in its receipt (bundlegen "
-            "reconcile --pki); then build again",
-        )
+def _assemble_plan(decision: Decision, scope: _Scope, request: Request, random_token: str) -> Plan:
+    """Create the plan. For a rebuild, ``request`` may have other output options than the recorded one."""
+    operation, transition = decision
+    previous_ca_still_trusted = scope.cas == transition.previous_cas and bool(
+        transition.prior_history.members_trusting_previous_ca
+    )
+    cas = CaSelection(scope.cas, transition.number, previous_ca_still_trusted)
+    members_before = operation.list_members_before(transition)
+    inherited = {field.name: getattr(transition, field.name) for field in fields(Transition) if field.name != "request"}
+    return Plan(
+        **inherited,
+        request=request,
+        operation=operation,
+        host_plans=_plan_hosts(decision, scope.hosts, members_before),
+        required_certificates=RequiredCertificates(transition.cluster, scope.cert_generations, cas, scope.hosts),
+        members=operation.list_members_after(transition),
+        members_before=members_before,
+        possibly_running_former_members=operation.list_former_members(transition),
+        ca_round=operation.get_ca_round(transition),
+        token_suffix=operation.make_token_suffix(transition, random_token),
+    )
+
+
+def _plan_hosts(
+    decision: Decision, hosts: Sequence[str], members_before: tuple[tuple[str, str], ...]
+) -> dict[str, HostPlan]:
+    """List the files of each host in ``hosts``, and check them against the installer's allow-list."""
+    operation, transition = decision
+    clusters = [transition.cluster]
+    if transition.previous_cluster is not None:
+        clusters.insert(0, without_ca_key(transition.previous_cluster))
+    # The current specification comes last, so the previous one is used only for hosts that leave.
+    sources = {host.name: (cluster, host) for cluster in clusters for host in cluster.all_hosts}
+
+    host_plans = {}
+    for name in hosts:
+        cluster, host = sources[name]
+        files = file_table.list_installed_files(cluster, host)
+        allow_list.require_allowed_destinations(file.destination for file in files)
+        position = _locate_in_history(decision, name)
+        if host.role == layout.ROLE_MEMBER:
+            position = position._replace(required=_find_required_change(decision, name), members_before=members_before)
+            position = operation.adjust_position(position, transition, name, hosts)
+        is_leaving = cluster is not transition.cluster
+        host_plans[name] = HostPlan(host=host, is_leaving=is_leaving, position=position, files=files)
+    return host_plans
+
+
+def _locate_in_history(decision: Decision, host: str) -> ChangePosition:
+    """Return the fields of the position that members and control planes have in common."""
+    operation, transition = decision
+    previous_change = transition.prior_history.latest_change_for(host)
+    return ChangePosition(
+        change=layout.change_name(transition.number, operation.name),
+        number=transition.number,
+        operation=operation.name,
+        after="" if previous_change is None else previous_change.name,
+        ca_round=operation.get_ca_round(transition),
+    )
+
+
+def _find_required_change(decision: Decision, host: str) -> str:
+    """Return the name of the latest change that ``host`` must have run before this one, or an empty string."""
+
+    def can_be_skipped(name: str) -> bool:
+        return registry.get_operation(name).can_be_skipped or name in decision.operation.tolerates_skipped
+
+    required = decision.transition.prior_history.required_change_for(host, can_be_skipped)
+    return "" if required is None else required.name

@@ -14,7 +14,14 @@ from functools import lru_cache
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.bundle.bundle_plan import BundlePlan, plan_bundle
+from bundlegen.bundle.bundle_plan import (
+    IMAGE_DESCRIPTION,
+    IMAGE_LIST_DESCRIPTION,
+    IMAGE_PIECES_DESCRIPTION,
+    SEALED_SUFFIX,
+    BundlePlan,
+    plan_bundle,
+)
 from bundlegen.bundle.conf import parse_members
 from bundlegen.bundle.entry import BundleEntry, make_entry
 from bundlegen.bundle.member import BootstrapConfig, peer_url
@@ -213,7 +220,7 @@ def _copy_pki_entries(bundle: Bundle, cluster: Cluster, host: AnyHostSpec) -> It
         path = layout.pki_path(file.path)
         yield _copy_entry(bundle, path, file.mode, file.description, private=file.private)
         if is_sealed and file.private:
-            yield _copy_entry(bundle, layout.sealed_path(path), layout.MODE_SECRET, f"{file.description}, encrypted")
+            yield _copy_entry(bundle, layout.sealed_path(path), layout.MODE_SECRET, file.description + SEALED_SUFFIX)
 
 
 def _build_image_entries(bundle: Bundle, images_by_archive: Mapping[str, tuple[Image, ...]]) -> Iterator[BundleEntry]:
@@ -222,15 +229,13 @@ def _build_image_entries(bundle: Bundle, images_by_archive: Mapping[str, tuple[I
         return
     if not bundle.conf["IMAGES_FILE"]:
         for image in bundle.images:
-            yield _copy_entry(bundle, f"{layout.IMAGES_DIR}/{image.archive}", layout.MODE_PLAIN, "container image")
-    # The change record contains these descriptions, so they must be the ones that the build uses.
-    description = "which image is in which archive"
+            yield _copy_entry(bundle, f"{layout.IMAGES_DIR}/{image.archive}", layout.MODE_PLAIN, IMAGE_DESCRIPTION)
     if images_by_archive:
         image_list = contents.render_image_list(images_by_archive)
-        yield make_entry(layout.IMAGE_LIST, image_list, layout.MODE_PLAIN, description)
+        yield make_entry(layout.IMAGE_LIST, image_list, layout.MODE_PLAIN, IMAGE_LIST_DESCRIPTION)
     else:
-        yield _copy_entry(bundle, layout.IMAGE_LIST, layout.MODE_PLAIN, description)
-    yield _copy_entry(bundle, layout.IMAGE_PIECES, layout.MODE_PLAIN, "where the compressed archives are")
+        yield _copy_entry(bundle, layout.IMAGE_LIST, layout.MODE_PLAIN, IMAGE_LIST_DESCRIPTION)
+    yield _copy_entry(bundle, layout.IMAGE_PIECES, layout.MODE_PLAIN, IMAGE_PIECES_DESCRIPTION)
 
 
 def _get_scanned_images(bundle: Bundle) -> dict[str, tuple[Image, ...]]:

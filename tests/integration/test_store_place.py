@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from bundlegen.plan import cluster_status
+from bundlegen.store import discovery
 from bundlegen.system import clock
 from tests.support.builds import build_cluster_in_process, make_spec_data, run_cli_in_process, write_spec
 
@@ -65,14 +65,14 @@ def test_the_store_is_named_that_is_there(etcd: Path, where: str, words: str, hi
 
 
 def test_a_store_that_another_run_has_just_made_is_no_other(etcd: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    real, asked = cluster_status.is_store, []
+    real, asked = discovery.is_store, []
 
     def is_store(path: Path) -> bool:
         asked.append(path)
         return len(asked) > 1 and real(path)
 
     shutil.rmtree(etcd / "out")
-    monkeypatch.setattr(cluster_status, "is_store", is_store)
+    monkeypatch.setattr(discovery, "is_store", is_store)
     assert run_cli_in_process(etcd, "plan", "cluster.yaml").returncode == 0
 
 

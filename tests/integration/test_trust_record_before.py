@@ -11,8 +11,8 @@ import pytest
 import yaml
 
 from bundlegen.change.build import build_change
+from bundlegen.change.settings import BuildSettings
 from bundlegen.cli import main
-from bundlegen.plan.request import BuildSettings
 from bundlegen.store.entries import Request
 from tests.support.bundle_verification import SPEC, fatal_messages
 from tests.support.record_files import read_record_json, write_record_json

@@ -16,8 +16,8 @@ import pytest
 from bundlegen import layout
 from bundlegen.bundle import bundle_plan
 from bundlegen.bundle.stub import KNOWN_STUBS, make_stub
+from bundlegen.change import bundles
 from bundlegen.errors import VerificationError
-from bundlegen.plan import bundles as recipe
 from bundlegen.system.clock import now
 from bundlegen.verify import known_scripts
 from bundlegen.verify.reader import read_bundle
@@ -150,7 +150,7 @@ def test_build_verifies_before_the_folder_appears(tmp_path: Path, monkeypatch: p
         first.append(leaves)
         return real(cluster, host, first[0], cas)
 
-    monkeypatch.setattr(recipe, "pki_entries", careless)
+    monkeypatch.setattr(bundles, "build_pki_entries", careless)
     with pytest.raises(VerificationError, match=r"infra1\.run"):
         build_first_change(tmp_path)
     assert [path for path in (tmp_path / "out").rglob("*") if path.is_file()] == []

@@ -16,8 +16,8 @@ from bundlegen.bundle.entry import BundleEntry, make_entry
 from bundlegen.bundle.pieces import build_configuration_piece
 from bundlegen.bundle.stub import MakeselfStub, recover_stub_template
 from bundlegen.change.build import BuildResult, build_change
+from bundlegen.change.settings import BuildSettings
 from bundlegen.diff.compare import recompute_record_comparison
-from bundlegen.plan.request import BuildSettings
 from bundlegen.record import builder as make_record
 from bundlegen.store.entries import Request
 from bundlegen.system.clock import now

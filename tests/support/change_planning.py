@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from bundlegen.plan import decision
 from bundlegen.plan.model import Plan
+from bundlegen.plan.planner import plan_change
 from bundlegen.spec import canonical
 from bundlegen.spec.finding import FieldPath
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.validate import parse_spec
-from bundlegen.store.entries import HistoryEntry
+from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
 from tests.support import histories
 
@@ -24,7 +24,7 @@ def make_decision_cluster(**fields: Any) -> Cluster:
 def made(number: int, operation: str, of: Cluster, **fields: Any) -> HistoryEntry:
     """A change as a build would have written it down."""
     earlier = History() if number == 1 else History((made(1, "create", make_decision_cluster()),))
-    first = decision.decide_from_spec(History(), of, where)
+    first = decide(History(), of)
     change = histories.make_history_entry(number, operation, [host.name for host in of.hosts])
     members = first.members if number == 1 else (earlier.changes[0].members)
     return change.model_copy(update={"spec": canonical.spec_to_dict(of), "members": members, **fields})
@@ -34,8 +34,11 @@ def where(path: FieldPath) -> str:
     return f"c.yaml:{path[-1]}" if path else "c.yaml"
 
 
-def decide(history: History, wanted: Cluster) -> Plan:
-    return decision.decide_from_spec(history, wanted, where)
+def decide(history: History, wanted: Cluster, request: Request | None = None, **options: Any) -> Plan:
+    """Call the planner with a fixed time and token."""
+    return plan_change(
+        wanted, request or Request(), history, locate=where, now=histories.START, random_token="5eed", **options
+    )
 
 
 CREATE_ENTRY = made(1, "create", make_decision_cluster())

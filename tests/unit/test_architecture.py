@@ -1,7 +1,7 @@
-"""The house: stages are folders, one above the other, and an import points down or stays on its floor.
+"""The layers of the package, and the separation of pure modules from those that do I/O.
 
-Deciding is pure, doing is at the edge: an edge module touches the world (disk, clock, programs); a pure one gets values
-and returns values. Imports inside functions and under TYPE_CHECKING count like all others.
+A module may import only from its own layer or a lower one. A pure module uses no disk, clock, randomness or subprocess,
+and imports only pure modules. Imports inside functions and under TYPE_CHECKING count like any other.
 """
 
 from __future__ import annotations
@@ -17,65 +17,43 @@ from bundlegen.commands.definitions import COMMAND_DEFINITIONS
 
 PACKAGE = Path(__file__).parents[2] / "bundlegen"
 
-# From the top. A floor is a folder, but for the few modules that lie in none.
-FLOORS: dict[str, tuple[str, ...]] = {
+# The module patterns of each layer, from the top down.
+LAYERS: dict[str, tuple[str, ...]] = {
     "cli": ("__main__", "cli"),
     "commands": ("commands", "commands.*"),
     "change": ("change", "change.*"),
-    "trust": ("trust", "trust.*"),
-    "operations": ("operations", "operations.*"),
+    "diff": ("diff", "diff.*"),
+    "verify": ("verify", "verify.*"),
+    "plan": ("plan", "plan.*"),
     "record": ("record", "record.*"),
     "packer": ("packer",),
     "images": ("images", "images.*"),
     "bundle": ("bundle", "bundle.*"),
+    "store": ("store", "store.*"),
     "pki": ("pki", "pki.*"),
     "spec": ("spec", "spec.*", "kubernetes"),
     "system": ("system", "system.*"),
-    "ground": ("bundlegen", "addresses", "durations", "errors", "layout"),
+    "base": ("bundlegen", "addresses", "durations", "errors", "layout"),
 }
-RANK = {floor: rank for rank, floor in enumerate(reversed(FLOORS))}
+RANK = {layer: rank for rank, layer in enumerate(reversed(LAYERS))}
 
-# What touches the world, or imports what does. Every other module is pure.
-EDGE = (
+# The modules that do I/O, or import one that does. All others must be pure, including the whole of plan/.
+IO_MODULES = (
     "__main__",
     "cli",
     "commands.*",
-    "change.asked_hosts",
-    "change.build",
-    "change.bundle_plans",
-    "change.contents",
-    "change.entry",
-    "change.folder",
-    "change.inherited",
-    "change.listing",
-    "change.parts",
-    "change.planning",
-    "change.receipts",
-    "change.request",
-    "change.start",
-    "change.status",
-    "change.store_place",
-    "change.withdraw",
-    "trust.*",
-    "record.reading",
+    "change.*",
+    "diff.*",
+    "verify.*",
+    "record.files",
     "images.archive",
     "images.pack",
     "bundle.pieces",
     "bundle.stub",
-    "pki.authorities",
-    "pki.own_ca",
+    "store.*",
     "pki.entropy",
-    "pki.files",
-    "pki.making",
-    "pki.changes",
-    "pki.ledger",
-    "pki.pairs",
-    "pki.state",
-    "pki.store",
-    "pki.store_json",
-    "pki.unlock",
     "spec.load",
-    "spec.named_files",
+    "spec.referenced_files",
     "system.clock",
     "system.console",
     "system.files",
@@ -84,11 +62,14 @@ EDGE = (
     "system.workers",
 )
 
-# What comes with the program is as constant as its code: who reads its templates and tables by this module is pure.
-CONSTANT = "system.resources"
+# Modules that match IO_MODULES but must be pure, because the planner uses them.
+PURE_EXCEPTIONS = ("store.entries", "store.history")
 
-# Ways to the disk, other programs, the clock, randomness and the network: not for a pure module.
-EFFECTS = {
+# Packaged templates are as constant as the code, so reading them through this module does not count as I/O.
+RESOURCE_READER = "system.resources"
+
+# Standard library modules that give access to the disk, subprocesses, the clock, randomness or the network.
+IO_LIBRARIES = {
     "asyncio",
     "fcntl",
     "glob",
@@ -110,8 +91,8 @@ EFFECTS = {
 
 
 @cache
-def modules() -> dict[str, ast.Module]:
-    """Every module of the package, by its dotted name without ``bundlegen.``."""
+def parse_modules() -> dict[str, ast.Module]:
+    """Return the syntax tree of every module, by its dotted name without ``bundlegen.``."""
     trees = {}
     for file in sorted(PACKAGE.rglob("*.py")):
         parts = file.relative_to(PACKAGE.parent).with_suffix("").parts
@@ -120,98 +101,101 @@ def modules() -> dict[str, ast.Module]:
     return trees
 
 
-def floors_of(name: str) -> list[str]:
-    return [floor for floor, patterns in FLOORS.items() if _matches(name, patterns)]
-
-
-def floor_of(name: str) -> str:
-    found = floors_of(name)
-    assert len(found) == 1, f"bundlegen.{name} is on the floors {found}, not on one: see FLOORS"
-    return found[0]
-
-
-def pure(name: str) -> bool:
-    return not _matches(name, EDGE)
-
-
-def _matches(name: str, patterns: tuple[str, ...]) -> bool:
+def matches_any(name: str, patterns: tuple[str, ...]) -> bool:
     return any(fnmatchcase(name, pattern) for pattern in patterns)
 
 
+def get_layer(name: str) -> str:
+    layers = [layer for layer, patterns in LAYERS.items() if matches_any(name, patterns)]
+    assert len(layers) == 1, f"bundlegen.{name} must be in exactly one of LAYERS, but is in {layers}"
+    return layers[0]
+
+
+def is_pure(name: str) -> bool:
+    return name in PURE_EXCEPTIONS or not matches_any(name, IO_MODULES)
+
+
 @cache
-def imports(tree: ast.AST) -> set[str]:
-    """What a module imports anywhere, dotted: ``from a import b`` is both ``a`` and ``a.b``."""
-    found: set[str] = set()
+def list_imports(tree: ast.AST) -> set[str]:
+    """Return the dotted names that a module imports. ``from a import b`` counts as both ``a`` and ``a.b``."""
+    names: set[str] = set()
     for node in ast.walk(tree):
         if isinstance(node, ast.Import):
-            found.update(alias.name for alias in node.names)
+            names.update(alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom) and node.module:
-            found.add(node.module)
-            found.update(f"{node.module}.{alias.name}" for alias in node.names)
-    return found
+            names.add(node.module)
+            names.update(f"{node.module}.{alias.name}" for alias in node.names)
+    return names
 
 
-def arrows(trees: Mapping[str, ast.AST]) -> dict[str, set[str]]:
-    """For each module those of ``trees`` that it imports; a folder's own ``__init__`` holds nothing."""
-    found = {}
+def build_import_graph() -> dict[str, set[str]]:
+    """Return the modules of the package that each module imports."""
+    trees = parse_modules()
+    graph = {}
     for name, tree in trees.items():
-        own = {each.removeprefix("bundlegen.") for each in imports(tree) if each.startswith("bundlegen.")}
-        found[name] = {each for each in own if each in trees} - {name}
-    return found
+        imported = {path.removeprefix("bundlegen.") for path in list_imports(tree) if path.startswith("bundlegen.")}
+        graph[name] = (imported & trees.keys()) - {name}
+    return graph
 
 
-def upward(found: Mapping[str, set[str]]) -> list[str]:
-    return [
-        f"{name} ({floor_of(name)}) imports {other} ({floor_of(other)})"
-        for name, others in found.items()
-        for other in sorted(others)
-        if RANK[floor_of(other)] > RANK[floor_of(name)]
-    ]
-
-
-def circle(found: Mapping[str, set[str]]) -> list[str]:
-    """The modules of an import circle; empty where there is none."""
+def find_cycle(graph: Mapping[str, set[str]]) -> list[str]:
+    """Return the modules of one import cycle, or an empty list if there is none."""
     try:
-        tuple(TopologicalSorter(found).static_order())
+        tuple(TopologicalSorter(graph).static_order())
     except CycleError as error:
         return list(error.args[1])
     return []
 
 
-def test_every_module_is_on_one_floor() -> None:
-    assert {"cli", "change.build", "spec.model", "pki.store", "system.process"} <= set(modules())
-    assert [name for name in modules() if len(floors_of(name)) != 1] == []
-    patterns = [*EDGE, *(pattern for floor in FLOORS.values() for pattern in floor)]
-    assert [pattern for pattern in patterns if not any(fnmatchcase(name, pattern) for name in modules())] == []
+def test_every_module_is_in_one_layer() -> None:
+    assert {"cli", "change.build", "spec.model", "store.store", "system.process"} <= parse_modules().keys()
+    assert {get_layer(name) for name in parse_modules()} == LAYERS.keys()
 
 
-def test_every_command_has_its_module() -> None:
-    files = {name.removeprefix("commands.") for name in modules() if name.startswith("commands.")}
-    assert files - {"arguments", "boundary", "help", "many", "options", "pages", "usage"} == {
-        page.module or command.replace("-", "_") for command, page in COMMAND_DEFINITIONS.items()
+def test_every_pattern_matches_a_module() -> None:
+    patterns = [*IO_MODULES, *PURE_EXCEPTIONS, *(pattern for layer in LAYERS.values() for pattern in layer)]
+    assert [pattern for pattern in patterns if not any(fnmatchcase(name, pattern) for name in parse_modules())] == []
+
+
+def test_every_command_has_a_module_with_a_run_function() -> None:
+    run_functions = {
+        name.removeprefix("commands."): node
+        for name, tree in parse_modules().items()
+        for node in tree.body
+        if name.startswith("commands.") and isinstance(node, ast.FunctionDef) and node.name == "run"
     }
-    for command, page in COMMAND_DEFINITIONS.items():
-        body = modules()[f"commands.{page.module or command.replace('-', '_')}"].body
-        run = next(node for node in body if isinstance(node, ast.FunctionDef) and node.name == "run")
-        assert [each.arg for each in run.args.args] == ["arguments", "console"]
-
-
-def test_imports_point_down() -> None:
-    assert upward(arrows(modules())) == []
-
-
-def test_no_import_circles() -> None:
-    assert circle(arrows(modules())) == []
-
-
-def test_pure_modules_touch_nothing() -> None:
-    found = [name for name in modules() if pure(name)]
-    assert len(found) > 30
-    wrong = {
-        name: touched
-        for name in found
-        if name != CONSTANT and (touched := EFFECTS & {i.split(".")[0] for i in imports(modules()[name])})
+    # multi_spec.run is not a command: it runs one for several specifications.
+    del run_functions["multi_spec"]
+    assert run_functions.keys() == {
+        definition.module or command.replace("-", "_") for command, definition in COMMAND_DEFINITIONS.items()
     }
-    assert wrong == {}
-    below = arrows(modules())
-    assert [f"{name} imports {other}" for name in found for other in below[name] if not pure(other)] == []
+    for function in run_functions.values():
+        assert [argument.arg for argument in function.args.args] == ["arguments", "console"]
+
+
+def test_no_module_imports_a_higher_layer() -> None:
+    upward_imports = [
+        f"{name} ({get_layer(name)}) imports {other} ({get_layer(other)})"
+        for name, imported in build_import_graph().items()
+        for other in sorted(imported)
+        if RANK[get_layer(other)] > RANK[get_layer(name)]
+    ]
+    assert upward_imports == []
+
+
+def test_there_are_no_import_cycles() -> None:
+    assert find_cycle(build_import_graph()) == []
+
+
+def test_pure_modules_do_no_io() -> None:
+    pure_modules = [name for name in parse_modules() if is_pure(name)]
+    assert {name for name in parse_modules() if get_layer(name) == "plan"} < set(pure_modules)
+    io_imports = {
+        name: libraries
+        for name in pure_modules
+        if name != RESOURCE_READER
+        and (libraries := IO_LIBRARIES & {path.split(".")[0] for path in list_imports(parse_modules()[name])})
+    }
+    assert io_imports == {}
+    graph = build_import_graph()
+    assert [f"{name} imports {other}" for name in pure_modules for other in graph[name] if not is_pure(other)] == []

@@ -7,12 +7,11 @@ from typing import Any
 import pytest
 
 from bundlegen.errors import BundlegenError, ConflictError, SpecError, StoreError, UsageError
-from bundlegen.plan import decision, planner
+from bundlegen.plan.facts import StoreFacts
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History
-from tests.support import histories
-from tests.support.change_planning import CREATE_ENTRY, HOSTS, decide, made, make_decision_cluster, where
+from tests.support.change_planning import CREATE_ENTRY, HOSTS, decide, made, make_decision_cluster
 from tests.support.histories import make_history_receipt, make_withdrawal
 
 FLAG = {"etcd": {"extraArgs": {"heartbeat-interval": "200"}}}
@@ -140,7 +139,7 @@ def test_an_earlier_change_again() -> None:
     history = History(
         (CREATE_ENTRY, SECOND, make_history_receipt(1, "infra0"), third, make_history_receipt(2, "infra0"))
     )
-    found = decision.plan_rebuild_by_name(history, "2-configure", make_decision_cluster(images=["x.tar"]))
+    found = decide(history, make_decision_cluster(images=["x.tar"]), rebuild="2-configure")
     assert (found.existing_entry, found.number, found.cluster.etcd.extra_args) == (
         SECOND,
         2,
@@ -149,14 +148,14 @@ def test_an_earlier_change_again() -> None:
     # What was known when it was made is what counts, so that the same bytes come of it.
     assert found.prior_history.entries == (CREATE_ENTRY,)
     assert found.cluster.images == ("x.tar",)
-    assert decision.plan_rebuild_by_name(history, "create", make_decision_cluster()).previous_cluster is None
+    assert decide(history, make_decision_cluster(), rebuild="create").previous_cluster is None
 
 
 def test_a_change_that_there_is_not() -> None:
     history = History((CREATE_ENTRY, SECOND, make_withdrawal(2)))
     for name in ("2-configure", "7-renew"):
         with pytest.raises(UsageError, match=f"--change {name}: "):
-            decision.plan_rebuild_by_name(history, name, make_decision_cluster())
+            decide(history, make_decision_cluster(), rebuild=name)
 
 
 def test_a_history_of_a_later_version() -> None:
@@ -167,41 +166,63 @@ def test_a_history_of_a_later_version() -> None:
 
 
 def test_what_is_asked_for_by_name() -> None:
-    found = decision.decide_from_request(
+    found = decide(
         History((CREATE_ENTRY, SECOND)),
         make_decision_cluster(images=["x.tar"], **FLAG),
-        where,
         Request(operation="renew"),
     )
     assert (found.name, found.operation.name, found.existing_entry, found.differences) == ("3-renew", "renew", None, ())
     assert found.previous_cluster == found.cluster == settled(**FLAG).model_copy(update={"images": ("x.tar",)})
     assert found.members == CREATE_ENTRY.members
     with pytest.raises(SpecError) as mixed:
-        decision.decide_from_request(
-            History((CREATE_ENTRY, SECOND)), make_decision_cluster(), where, Request(operation="renew")
-        )
+        decide(History((CREATE_ENTRY, SECOND)), make_decision_cluster(), Request(operation="renew"))
     assert [each.field for each in mixed.value.problems] == ["etcd.extraArgs.heartbeat-interval", ""]
     for name in ("create", "configure", "teleport"):
         with pytest.raises(UsageError, match=name):
-            decision.decide_from_request(
-                History((CREATE_ENTRY,)), make_decision_cluster(), where, Request(operation=name)
-            )
+            decide(History((CREATE_ENTRY,)), make_decision_cluster(), Request(operation=name))
     for history in (History(is_legacy_store=True), History()):
         with pytest.raises(ConflictError):
-            decision.decide_from_request(history, make_decision_cluster(), where, Request(operation="renew"))
+            decide(history, make_decision_cluster(), Request(operation="renew"))
 
 
 def test_a_restored_cluster_may_be_on_other_machines() -> None:
     machines = make_decision_cluster(hosts=[{**host, "machineID": f"{host['name'][-1]}a" * 16} for host in HOSTS])
-    found = decision.decide_from_request(History((CREATE_ENTRY,)), machines, where, Request(operation="restore"))
+    found = decide(History((CREATE_ENTRY,)), machines, Request(operation="restore"))
     assert [each.path[-1] for each in found.differences] == ["machineID"] * 3
 
 
 def test_new_keys_for_those_that_are_asked_for() -> None:
-    issues = {"infra0": 1, "infra2": 3}
-    request = Request(operation="renew")
-    found = planner.plan_from_request(
-        History((CREATE_ENTRY,)), settled(), where, request, lambda _: issues, histories.START
-    )
+    facts = StoreFacts(unused_generations={"infra0": 1, "infra1": 2, "infra2": 3})
+    request = Request(operation="renew", hosts=("infra2", "infra0"))
+    found = decide(History((CREATE_ENTRY,)), settled(), request, facts=facts)
     assert found.hosts == ("infra0", "infra2")
     assert found.cert_generations == {"infra0": 1, "infra1": 0, "infra2": 3}
+
+
+def test_plan_lists_files_with_mode_and_restart_effect() -> None:
+    plan = decide(History(), make_decision_cluster())
+    files = {file.destination: (file.mode, file.restart_effect) for file in plan.host_plans["infra1"].files}
+    assert files["/etc/kubernetes/kubeadmcfg.yaml"] == (0o600, "pod")
+    assert files["/etc/kubernetes/pki/etcd/ca.crt"] == (0o644, "etcd")
+    assert files["/etc/kubernetes/pki/etcd/peer.key"] == (0o600, "none")
+    assert files[plan.cluster.kubelet.config_file] == (0o644, "kubelet")
+    assert {request.host for request in plan.required_certificates.requests} == {"infra0", "infra1", "infra2"}
+
+
+def test_restore_token_depends_only_on_the_arguments() -> None:
+    plans = [decide(History((CREATE_ENTRY,)), make_decision_cluster(), Request(operation="restore")) for _ in range(2)]
+    assert plans[0] == plans[1]
+    assert plans[0].cluster_token("prod") == "prod-2-5eed"
+
+
+def test_revert_without_receipts_suggests_import_before_withdraw() -> None:
+    hint = refused(History((CREATE_ENTRY, SECOND)), make_decision_cluster()).hint
+    order = ("bundlegen reconcile OUTPUT/prod/2-configure receipts --pki PKI", "only if no host", "withdraw SPEC")
+    assert sorted(order, key=hint.index) == list(order)
+
+
+@pytest.mark.parametrize("has_receipt", [False, True])
+def test_downgrade_suggests_withdraw_only_for_unconfirmed_change(has_receipt: bool) -> None:
+    receipts = (make_history_receipt(1, "infra0"),) if has_receipt else ()
+    error = refused(History((CREATE_ENTRY, *receipts)), make_decision_cluster(kubernetesVersion="v1.30.4"))
+    assert ("bundlegen withdraw SPEC" in error.problems[-1].hint) != has_receipt

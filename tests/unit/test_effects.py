@@ -29,6 +29,7 @@ CONF = {
         ("/etc/systemd/system/kubelet.service.d/20-etcd-service-manager.conf", "kubeadm", "kubelet"),
         ("/etc/systemd/system/kubelet.service.d/kubelet.conf", "kubeadm", "none"),
         ("/usr/local/sbin/bundlegen-health", "kubeadm", "none"),
+        ("/usr/local/sbin/bundlegen-only-in-another-release", "kubeadm", "none"),
     ],
 )
 def test_the_first_line_that_fits_decides(path: str, mode: str, effect: str) -> None:
@@ -51,7 +52,7 @@ def test_every_effect_is_in_the_table_and_in_words() -> None:
 def test_what_the_installer_holds_is_the_same_table() -> None:
     lines = restart_effects.render_effects_shell_table().split("readonly EFFECTS=(\n")[1].split("\n)\n")[0].splitlines()
     assert [line.strip(" '").split(" ")[:2] for line in lines] == [
-        [row.path, row.effect] for row in restart_effects.load_effect_rules()
+        [row.path, row.effect] for row in restart_effects.load_effect_rules() if row.effect != "none" or row.path == "*"
     ]
     assert "  '@KUBEADM_CONFIG pod MANIFEST_MODE=kubeadm'" in lines
     assert all(

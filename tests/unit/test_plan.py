@@ -97,5 +97,5 @@ def test_the_bundle_for_images_tells_no_host_apart() -> None:
 
 @pytest.mark.parametrize("name", ["/etc/a b", "/etc/../x", "/etc//x", "/etc/x\n", "", "/etc/./x", "/etc/x/"])
 def test_what_manifest_cannot_hold_is_refused(name: str) -> None:
-    with pytest.raises(ValueError, match="not a destination"):
+    with pytest.raises(ValueError, match="invalid destination"):
         make_entry(name, b"", layout.MODE_PLAIN, "")

@@ -1,1 +1,1 @@
-"""What can be done to a cluster: one room per operation. ``build``, ``trust`` and ``record`` know none by name."""
+"""The operations. Each has one module, which holds the decisions that are specific to it."""

@@ -1,54 +1,57 @@
-"""Which etcd may follow which: what an upgrade must not skip, and from where it may begin. Pure.
+"""The upgrade paths that etcd supports.
 
-Sources: etcd's upgrade guides (one minor after the other; 3.6 only from 3.5.26 on, 3.7 only from 3.6.11 on: blog
-"zombie members", ``upgrade_3_6``, ``upgrade_3_7``); etcd starts on no data whose cluster version is newer than it is.
+According to etcd's upgrade guides, an upgrade advances one minor version at a time. 3.6 requires at least 3.5.26, and
+3.7 at least 3.6.11 (blog post "zombie members", ``upgrade_3_6``, ``upgrade_3_7``). etcd does not start on data whose
+cluster version is newer than its own.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from bundlegen import kubernetes
 
 if TYPE_CHECKING:
     from bundlegen.spec.model import Cluster
 
-Version: TypeAlias = tuple[int, int, int]
-
 MIN_PATCH_BEFORE_UPGRADE: Final[dict[int, int]] = {6: 26, 7: 11}
-"""By minor of etcd 3: the patch release of the minor before that every member must have reached before."""
-
-_NOT_RUN = "; if no host has run the change before, take that back instead: bundlegen withdraw"
+"""For each target minor version of etcd 3, the lowest patch release of the previous minor version to upgrade from."""
 
 
-def find_upgrade_blockers(before: Cluster, after: Cluster) -> Iterator[tuple[str, str]]:
-    """Why etcd of ``after`` must not follow that of ``before``: what is wrong, and what to do. Nothing if it may."""
-    old, new = (kubernetes.parse_etcd_version(each.etcd_tag) for each in (before, after))
-    tags = f"{before.etcd_tag} -> {after.etcd_tag}"
+def find_upgrade_blockers(before: Cluster, after: Cluster, alternative: str = "") -> Iterator[tuple[str, str]]:
+    """Yield a message and a hint if etcd cannot be upgraded from the version of ``before`` to that of ``after``.
+
+    ``alternative`` is a second remedy, which is appended to the hint for an unsupported version step.
+    """
     if before.etcd_tag == after.etcd_tag:
         return
+    old = kubernetes.parse_etcd_version(before.etcd_tag)
+    new = kubernetes.parse_etcd_version(after.etcd_tag)
+    tags = f"{before.etcd_tag} -> {after.etcd_tag}"
     if old is None or new is None:
         yield (
-            f"the etcd image changes ({tags}), and a tag does not say which etcd it is",
-            "name images by tags that begin with the version, such as 3.5.26-0",
+            f"the etcd image changes ({tags}), but one of the tags does not identify an etcd version",
+            "use tags that start with the version, such as 3.5.26-0",
         )
-    elif new < old:
-        yield (
-            f"etcd would go back ({tags}), which no upgrade does",
-            f"keep etcd.imageTag: {before.etcd_tag}; the way back from an upgrade is in its record{_NOT_RUN}",
+        return
+
+    major, minor, patch = old
+    new_major, new_minor, _ = new
+    min_patch = MIN_PATCH_BEFORE_UPGRADE.get(new_minor, 0)
+    if new < old:
+        message = f"etcd would be downgraded ({tags}), which is not supported"
+        hint = f"keep etcd.imageTag: {before.etcd_tag}; to undo an upgrade, follow the rollback plan in its record"
+    elif new_major != major or new_minor > minor + 1:
+        message = f"etcd would skip a minor version ({tags}) and fail to start"
+        hint = f"first upgrade to {major}.{minor + 1} in a separate change, by setting etcd.imageTag"
+    elif new_minor > minor and patch < min_patch:
+        minimum = f"{major}.{minor}.{min_patch}"
+        message = (
+            f"upgrading to etcd {new_major}.{new_minor} requires {minimum} or later ({tags}), because it may not start "
+            "on the data of an earlier release"
         )
-    elif new[0] != old[0] or new[1] > old[1] + 1:
-        yield (
-            f"etcd would skip a minor version ({tags}), and does not start then",
-            f"upgrade to {old[0]}.{old[1] + 1} first, as a change of its own (etcd.imageTag){_NOT_RUN}",
-        )
-    elif new[1] > old[1] and old[2] < (least := MIN_PATCH_BEFORE_UPGRADE.get(new[1], 0)):
-        what = (
-            f"etcd {new[0]}.{new[1]} may follow {old[0]}.{old[1]} only from {old[0]}.{old[1]}.{least} on ({tags}), for "
-            "it may not start on the data of an earlier one"
-        )
-        yield (
-            what,
-            f"upgrade to {old[0]}.{old[1]}.{least} or later first, as a change of its own (etcd.imageTag){_NOT_RUN}",
-        )
+        hint = f"first upgrade to {minimum} or later in a separate change, by setting etcd.imageTag"
+    else:
+        return
+    yield message, f"{hint}; or, {alternative}" if alternative else hint

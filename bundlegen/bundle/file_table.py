@@ -1,0 +1,238 @@
+"""The files that bundles install, each with its restart effect.
+
+``plan``, ``build``, ``verify``, ``diff``, the change record and the installer all derive from these declarations. To
+add a file, add it to ``FILES`` and make sure that the allow-list in ``templates/install/effects/allowed_paths.sh``
+covers its destination.
+
+The restart effects rest on these facts:
+
+* The UID of a static Pod is a hash of its manifest, so a changed manifest is a new Pod
+  (kubernetes/pkg/kubelet/config/common.go). kubelet starts it 10 to 15 seconds after it has stopped the old one.
+* etcd reads its leaf certificates at each TLS handshake, but its CA only at startup (etcd/client/pkg/transport).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Final
+
+from bundlegen import layout
+from bundlegen.bundle.file_declaration import FileDeclaration, PlannedFile, RenderContext, Restart
+from bundlegen.pki import catalog
+
+if TYPE_CHECKING:
+    from bundlegen.spec.model import AnyHostSpec, Cluster
+
+NOT_READ_BY_SERVICES: Final = Restart("none", "neither kubelet nor etcd reads it")
+_ALL_ROLES: Final[tuple[layout.Role, ...]] = (layout.ROLE_MEMBER, layout.ROLE_CONTROL_PLANE)
+
+
+def from_template(name: str) -> Callable[[RenderContext], str]:
+    """Return a function that renders the template ``name``. The template of a per-host file can use ``host``."""
+
+    def render(context: RenderContext) -> str:
+        values: dict[str, object] = {}
+        if context.host is not None:
+            values["host"] = context.host
+        if context.role == layout.ROLE_CONTROL_PLANE:
+            values["subject"] = "the API server"
+        return context.renderer.render_template(name, **values)
+
+    return render
+
+
+def _render_firstboot_service(context: RenderContext) -> str:
+    return context.renderer.render_template("firstboot/bundlegen-firstboot.service.j2", state_dir=context.state_dir)
+
+
+def _render_allowed_signers(context: RenderContext) -> str:
+    trust = context.renderer.cluster.trust
+    return "" if trust is None else "".join(f"{line}\n" for line in trust.signers)
+
+
+def _has_backup(cluster: Cluster) -> bool:
+    return cluster.backup is not None
+
+
+def _requires_signatures(cluster: Cluster) -> bool:
+    return cluster.trust is not None
+
+
+FILES: Final[tuple[FileDeclaration, ...]] = (
+    FileDeclaration(
+        destination=layout.KUBELET_DROPIN,
+        conf_key="KUBELET_DROPIN",
+        mode=layout.MODE_PLAIN,
+        description="drop-in for kubelet.service",
+        restart=Restart("kubelet", "it sets the kubelet command line"),
+        render=from_template("kubelet/20-etcd-service-manager.conf.j2"),
+    ),
+    FileDeclaration(
+        destination=lambda cluster: cluster.kubelet.config_file,
+        conf_key="KUBELET_CONFIG",
+        mode=layout.MODE_PLAIN,
+        description="kubelet configuration",
+        restart=Restart("kubelet", "kubelet reads its configuration at startup"),
+        render=from_template("kubelet/kubelet.conf.j2"),
+    ),
+    FileDeclaration(
+        destination=layout.STATIC_POD_MANIFEST,
+        conf_key="STATIC_POD_MANIFEST",
+        mode=layout.MODE_SECRET,
+        description="etcd static Pod manifest",
+        restart=Restart("pod", "kubelet replaces the Pod when its manifest changes"),
+        render=lambda context: context.renderer.render_static_pod(context.require_host()),
+        per_host=True,
+        is_enabled=lambda cluster: cluster.manifest == "rendered",
+    ),
+    FileDeclaration(
+        destination=layout.KUBEADM_CONFIG,
+        conf_key="KUBEADM_CONFIG",
+        mode=layout.MODE_SECRET,
+        description="kubeadm configuration",
+        restart=Restart("pod", "kubeadm generates the static Pod manifest from it", manifest_mode="kubeadm"),
+        render=lambda context: context.renderer.render_kubeadm_config(context.require_host()),
+        per_host=True,
+        roles=_ALL_ROLES,
+    ),
+    FileDeclaration(
+        destination=layout.GUARD_COMMAND,
+        mode=layout.MODE_EXECUTABLE,
+        description="guard that keeps etcd from starting without its data",
+        restart=NOT_READ_BY_SERVICES,
+        render=from_template("guard.sh.j2"),
+    ),
+    FileDeclaration(
+        destination=layout.JOIN_COMMAND,
+        mode=layout.MODE_EXECUTABLE,
+        description="command for joining control planes",
+        restart=NOT_READ_BY_SERVICES,
+        render=from_template("control-plane/join-command.sh.j2"),
+        roles=(layout.ROLE_CONTROL_PLANE,),
+    ),
+    FileDeclaration(
+        destination=layout.HEALTH_COMMAND,
+        mode=layout.MODE_EXECUTABLE,
+        description="health check command",
+        restart=NOT_READ_BY_SERVICES,
+        render=from_template("health-command.sh.j2"),
+        roles=_ALL_ROLES,
+    ),
+    FileDeclaration(
+        destination=layout.HEALTH_SERVICE,
+        mode=layout.MODE_PLAIN,
+        description="health check service",
+        restart=NOT_READ_BY_SERVICES,
+        render=from_template("bundlegen-health.service.j2"),
+        roles=_ALL_ROLES,
+    ),
+    FileDeclaration(
+        destination=layout.HEALTH_TIMER,
+        mode=layout.MODE_PLAIN,
+        description="health check timer (not enabled)",
+        restart=NOT_READ_BY_SERVICES,
+        render=from_template("bundlegen-health.timer.j2"),
+        roles=_ALL_ROLES,
+    ),
+    FileDeclaration(
+        destination=layout.SNAPSHOT_COMMAND,
+        mode=layout.MODE_EXECUTABLE,
+        description="snapshot command",
+        restart=NOT_READ_BY_SERVICES,
+        render=from_template("snapshot-command.sh.j2"),
+        is_enabled=_has_backup,
+    ),
+    FileDeclaration(
+        destination=layout.SNAPSHOT_SERVICE,
+        mode=layout.MODE_PLAIN,
+        description="snapshot service",
+        restart=NOT_READ_BY_SERVICES,
+        render=from_template("bundlegen-snapshot.service.j2"),
+        is_enabled=_has_backup,
+    ),
+    FileDeclaration(
+        destination=layout.SNAPSHOT_TIMER,
+        mode=layout.MODE_PLAIN,
+        description="snapshot timer",
+        restart=NOT_READ_BY_SERVICES,
+        render=from_template("bundlegen-snapshot.timer.j2"),
+        is_enabled=_has_backup,
+    ),
+    FileDeclaration(
+        destination=layout.ALLOWED_SIGNERS,
+        mode=layout.MODE_PLAIN,
+        description="public keys that may sign bundles for this host",
+        restart=NOT_READ_BY_SERVICES,
+        render=_render_allowed_signers,
+        roles=_ALL_ROLES,
+        is_enabled=_requires_signatures,
+    ),
+    FileDeclaration(
+        destination=layout.APPLY_COMMAND,
+        mode=layout.MODE_EXECUTABLE,
+        description="command that verifies and runs signed bundles",
+        restart=NOT_READ_BY_SERVICES,
+        render=from_template("apply.sh.j2"),
+        roles=_ALL_ROLES,
+        is_enabled=_requires_signatures,
+    ),
+    FileDeclaration(
+        destination=layout.FIRSTBOOT_SERVICE,
+        mode=layout.MODE_PLAIN,
+        description="first-boot service",
+        restart=NOT_READ_BY_SERVICES,
+        render=_render_firstboot_service,
+    ),
+    FileDeclaration(
+        destination=layout.FIRSTBOOT_CONF,
+        mode=layout.MODE_PLAIN,
+        description="first-boot settings",
+        restart=NOT_READ_BY_SERVICES,
+        render=from_template("firstboot/firstboot.conf.j2"),
+    ),
+)
+"""Every file that is generated from the specification."""
+
+
+def _declare_pki_restarts() -> dict[str, Restart]:
+    """Return the restart for the certificate and the key of each catalog entry, by destination."""
+    read_at_startup = Restart("etcd", "etcd reads its CA at startup")
+    read_at_handshake = Restart("none", "it is read again for each TLS handshake")
+    restarts = {}
+    for spec in catalog.CATALOG:
+        path = layout.pki_path(spec.base_name)
+        restarts[f"{path}.crt"] = read_at_startup if spec.is_ca else read_at_handshake
+        restarts[f"{path}.key"] = NOT_READ_BY_SERVICES if spec.is_ca else read_at_handshake
+    return restarts
+
+
+PKI_RESTARTS: Final[Mapping[str, Restart]] = _declare_pki_restarts()
+"""The restart for each certificate and key, by destination. Their content comes from the PKI store."""
+
+
+def select_files(cluster: Cluster, role: layout.Role) -> list[FileDeclaration]:
+    """Return the declarations of the files that hosts with ``role`` receive in ``cluster``."""
+    return [file for file in FILES if role in file.roles and file.is_enabled(cluster)]
+
+
+def list_installed_files(cluster: Cluster, host: AnyHostSpec) -> tuple[PlannedFile, ...]:
+    """Return every file that the bundle of ``host`` installs, sorted by destination. Nothing is rendered."""
+    files = [
+        (file.resolve_destination(cluster), file.mode, file.description, file.restart)
+        for file in select_files(cluster, host.role)
+    ]
+    for pki_file in catalog.host_pki_files(cluster, host):
+        path = layout.pki_path(pki_file.path)
+        files.append((path, pki_file.mode, pki_file.description, PKI_RESTARTS[path]))
+
+    planned = []
+    for destination, mode, description, restart in files:
+        if destination.startswith("/"):
+            effect = restart.effect if _applies(restart, cluster, host) else "none"
+            planned.append(PlannedFile(destination, mode, description, effect))
+    return tuple(sorted(planned))
+
+
+def _applies(restart: Restart, cluster: Cluster, host: AnyHostSpec) -> bool:
+    """Return whether ``restart`` applies on ``host``. The bundle of a control plane never restarts anything."""
+    return host.role == layout.ROLE_MEMBER and restart.manifest_mode in (None, cluster.manifest)

@@ -1,0 +1,197 @@
+"""The status of a cluster, read from its store.
+
+Nothing is written and no lock is taken, so a build can run at the same time. That is safe because a change is added to
+the history only after its certificates are in the store.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator
+from datetime import datetime
+from pathlib import Path
+from typing import Final
+
+from pydantic import ValidationError
+
+from bundlegen.errors import StoreError
+from bundlegen.pki.catalog import host_cert_requests
+from bundlegen.pki.issuance import request_digest
+from bundlegen.pki.validation import parse_chain
+from bundlegen.plan.operations import registry
+from bundlegen.record.status import ClusterStatus, HostStatus
+from bundlegen.spec.model import AnyHostSpec, Cluster
+from bundlegen.store import authorities, history_file, key_pairs, ledger, store_json
+from bundlegen.store.discovery import is_store
+from bundlegen.store.entries import HistoryEntry, ReceiptEntry
+from bundlegen.store.history import History
+from bundlegen.store.private_files import LEDGER_FILE, STORE_JSON, read_private_file, require_private_dir
+from bundlegen.store.store_json import StoreInfo
+
+_DIGEST_PATTERN: Final = re.compile(r"[0-9a-f]{64}")
+_RESTORE_HINT: Final = "restore it from a backup"
+
+
+def load_cluster_status(pki: Path, name: str) -> ClusterStatus:
+    """Return the status of the cluster ``name``. If its store is missing or damaged, only ``problem`` is set."""
+    try:
+        return _read_status(pki / name, name)
+    except StoreError as error:
+        return ClusterStatus(name, problem=error.lines()[0])
+    except RecursionError:
+        return ClusterStatus(name, problem=f"{pki / name} contains a file that is nested too deeply ({_RESTORE_HINT})")
+
+
+def _read_status(store: Path, name: str) -> ClusterStatus:
+    """Return the status of the cluster in ``store``, or raise StoreError."""
+    if not os.path.lexists(store):
+        raise StoreError(f"there is no store in {store}", hint="use --pki to select the directory that contains it")
+    require_private_dir(store)
+    if not is_store(store):
+        raise StoreError(f"{store} has no changes yet", hint="build the first change: bundlegen build SPEC")
+    history = history_file.load_history(store)
+    info = store_json.load_store_info(store / STORE_JSON, name)
+    if info is None:
+        raise StoreError(f"{store / STORE_JSON} is missing", hint=_RESTORE_HINT)
+    latest = history.latest
+    cas = (info.ca.fingerprint,) if latest is None else latest.cas
+    ca_paths = (authorities.ca_certificate_path(store, info, fingerprint) for fingerprint in cas)
+    ca_expiry = min((_read_ca_expiry(path) for path in ca_paths if path is not None), default=None)
+    if latest is None:
+        withdrawn = history.last_withdrawn
+        first_command = "" if history.is_legacy_store else "build"
+        if withdrawn is not None and registry.get_operation(withdrawn.operation).adopts_cluster:
+            first_command = withdrawn.operation
+        hosts = tuple(_read_ledger_statuses(store))
+        return ClusterStatus(name, ca_expiry=ca_expiry, hosts=hosts, first_change_command=first_command)
+    return ClusterStatus(
+        name=name,
+        latest_change=latest.name,
+        latest_change_number=latest.number,
+        built_at=latest.time,
+        hosts_with_bundle=tuple(latest.hosts),
+        hosts_that_ran=history.hosts_that_ran(latest),
+        ca_expiry=ca_expiry,
+        hosts=tuple(load_host_statuses(store, info, history, latest)),
+        validity=_parse_recorded_spec(store, latest).pki.certificate_validity_period,
+    )
+
+
+def load_host_statuses(store: Path, info: StoreInfo, history: History, latest: HistoryEntry) -> Iterator[HostStatus]:
+    """Yield the status of each host in the specification of the ``latest`` change.
+
+    Raises:
+        StoreError: A file in the store is damaged or missing.
+    """
+    clusters: dict[int, Cluster] = {}
+
+    def find_first_expiry(change: HistoryEntry, name: str) -> tuple[datetime, str]:
+        """Return the expiry and name of the first certificate to expire among those that ``change`` gave a host."""
+        if change.number not in clusters:
+            clusters[change.number] = _parse_recorded_spec(store, change)
+        cluster = clusters[change.number]
+        host = next((host for host in cluster.all_hosts if host.name == name), None)
+        if host is None:
+            raise _damaged_spec_error(store, change)
+        return min(_read_certificate_expiries(store, info, change, cluster, host))
+
+    confirmed_changes = _find_confirmed_changes(history)
+    run_times = {
+        (entry.number, entry.host): entry.ended_at
+        for entry in history.entries
+        if isinstance(entry, ReceiptEntry) and entry.is_evidence_for(entry.number)
+    }
+    for host in _parse_recorded_spec(store, latest).all_hosts:
+        confirmed = confirmed_changes.get(host.name)
+        last_built = history.latest_change_for(host.name)
+        expiry, certificate = find_first_expiry(confirmed or latest, host.name)
+        bundle_expiry = None
+        if confirmed and last_built and last_built != confirmed:
+            bundle_expiry, _ = find_first_expiry(last_built, host.name)
+        yield HostStatus(
+            host=host.name,
+            role=host.role,
+            address=host.address,
+            bundle=last_built.name if last_built else None,
+            ran=confirmed.name if confirmed else None,
+            ran_at=run_times.get((confirmed.number, host.name)) if confirmed else None,
+            first_expiry=expiry,
+            certificate=certificate,
+            bundle_expiry=bundle_expiry,
+        )
+
+
+def _find_confirmed_changes(history: History) -> dict[str, HistoryEntry]:
+    """Return the latest change that each host has run, according to the receipts."""
+    confirmed: dict[str, HistoryEntry] = {}
+    for change in history.changes:
+        confirmed |= dict.fromkeys(history.hosts_that_ran(change), change)
+        # Forget hosts that left. A later host with the same name has not run anything yet.
+        current_hosts = {*change.members_by_name, *change.control_planes}
+        confirmed = {host: entry for host, entry in confirmed.items() if host in current_hosts}
+    return confirmed
+
+
+def _parse_recorded_spec(store: Path, change: HistoryEntry) -> Cluster:
+    try:
+        return Cluster.model_validate(change.spec)
+    except ValidationError as error:
+        raise _damaged_spec_error(store, change) from error
+
+
+def _damaged_spec_error(store: Path, change: HistoryEntry) -> StoreError:
+    return StoreError(
+        f"{store / history_file.HISTORY_FILE}: the specification of {change.name} is damaged", hint=_RESTORE_HINT
+    )
+
+
+def _read_certificate_expiries(
+    store: Path, info: StoreInfo, change: HistoryEntry, cluster: Cluster, host: AnyHostSpec
+) -> Iterator[tuple[datetime, str]]:
+    """Yield the expiry and name of each certificate that ``change`` gave ``host``."""
+    issuers = tuple(dict.fromkeys((*reversed(change.cas), info.ca.fingerprint)))
+    for request in host_cert_requests(cluster, host, change.issues.get(host.name, 0)):
+        digests = [request_digest(request, issuer) for issuer in issuers]
+        candidates = [key_pairs.leaf_dir_for_digest(store, host.name, request.name, digest) for digest in digests]
+        directory = next((path for path in candidates if os.path.lexists(path)), None)
+        expiry = None if directory is None else _read_expiry(directory / key_pairs.LEAF_FILES[0])
+        latest_possible = change.time + request.validity
+        if expiry is None or expiry > latest_possible:
+            # The store lost this certificate and may have issued a replacement, but the host still has the original.
+            expiries = ledger.load_ledger(store / LEDGER_FILE).expiries_by_request
+            recorded = (moment for digest in digests for moment in expiries.get(digest, ()))
+            expiry = max((moment for moment in recorded if moment <= latest_possible), default=expiry)
+        if expiry is None:
+            raise StoreError(f"{candidates[0]} is missing", hint=_RESTORE_HINT)
+        yield expiry, request.name
+
+
+def _read_ledger_statuses(store: Path) -> Iterator[HostStatus]:
+    """Yield the status of each host in a store without changes, based on its most recently issued certificates."""
+    expiries: dict[str, list[tuple[datetime, str]]] = {}
+    for (host, name), entry in ledger.load_ledger(store / LEDGER_FILE).latest_entries.items():
+        if host is None:
+            continue
+        digest = str(entry.get("request"))
+        has_unsafe_name = any(part in ("", ".", "..") or "/" in part for part in (host, name))
+        if has_unsafe_name or not _DIGEST_PATTERN.fullmatch(digest):
+            raise StoreError(f"{store / LEDGER_FILE} is damaged", hint=_RESTORE_HINT)
+        path = key_pairs.leaf_dir_for_digest(store, host, name, digest) / key_pairs.LEAF_FILES[0]
+        expiries.setdefault(host, []).append((_read_expiry(path), name))
+    for host, host_expiries in expiries.items():
+        expiry, certificate = min(host_expiries)
+        yield HostStatus(host=host, first_expiry=expiry, certificate=certificate)
+
+
+def _read_ca_expiry(path: Path) -> datetime:
+    """Return the expiry of the CA at ``path``. Also raise StoreError if its key, which renewals need, is lost."""
+    if path.name == key_pairs.CA_FILES[0]:
+        key_pairs.load_key_pair(path.parent, key_pairs.CA_FILES)
+    return _read_expiry(path)
+
+
+def _read_expiry(path: Path) -> datetime:
+    """Return the expiry of the certificate at ``path``, or raise StoreError if it is damaged or missing."""
+    with key_pairs.translate_damage_errors(path, _RESTORE_HINT):
+        return parse_chain(read_private_file(path))[0].not_valid_after_utc

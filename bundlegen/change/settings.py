@@ -1,0 +1,34 @@
+"""The settings of a build that are not recorded in the history."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+
+
+@dataclass(frozen=True)
+class BuildSettings:
+    """Where and how to build a change. Each attribute corresponds to the command-line option of the same name.
+
+    Attributes:
+        output: The output directory.
+        pki: The directory that contains the PKI stores.
+        jobs: The number of keys to generate in parallel, or None for one per CPU.
+        replace: Whether an existing change directory may be replaced.
+        sign_key: The SSH key to sign SHA256SUMS with.
+        previous: A change directory that the record of a first change is compared with. Later changes are compared
+            with their predecessor.
+        source_date: Whether to use SOURCE_DATE_EPOCH even if it is far from the current time.
+        change: The name of a change to rebuild, or None to build the next one.
+        existing: Whether the store must already exist.
+    """
+
+    output: Path
+    pki: Path
+    jobs: int | None = None
+    replace: bool = False
+    sign_key: Path | None = None
+    previous: Path | None = None
+    source_date: bool = False
+    change: str | None = None
+    existing: bool = False

@@ -1,0 +1,79 @@
+"""Collection of the facts that the planner needs from disk. Nothing is written."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from pathlib import Path
+
+from bundlegen.change.cluster_status import load_host_statuses
+from bundlegen.change.directory import has_original_bundles
+from bundlegen.pki.catalog import CaSelection, RequiredCertificates, host_cert_requests
+from bundlegen.plan.decision import Decision, find_recent_change
+from bundlegen.plan.facts import StoreFacts
+from bundlegen.spec.model import AnyHostSpec, Cluster
+from bundlegen.store import authorities, key_pairs
+from bundlegen.store.history import History
+from bundlegen.store.inventory import StoreInventory, load_inventory
+
+
+def load_store_facts(
+    decision: Decision, history: History, store: Path, cluster_output: Path, now: datetime
+) -> StoreFacts:
+    """Read the facts that are needed to plan an explicitly requested operation.
+
+    Args:
+        decision: The validated request, which determines the certificates to look for.
+        history: The complete history.
+        store: The store of the cluster.
+        cluster_output: The directory that contains the change directories of the cluster.
+        now: The current time.
+
+    Raises:
+        StoreError: The store is damaged, or the new CA of a rotation is the active one.
+    """
+    operation, transition = decision
+    cluster = transition.cluster
+    recent = find_recent_change(history, operation.name, now)
+    # The certificates of a recent, unconfirmed change are probably not installed on any host yet.
+    settled_history = history if recent is None else history.before_change(recent.number)
+    latest = settled_history.latest
+    generations, cas = ({}, ()) if latest is None else (latest.issues, latest.cas)
+    if operation.rotates_ca and len(cas) == 1:
+        authorities.require_different_ca(cluster, cas[0])
+    current_certificates = RequiredCertificates(_without_ca_pin(cluster), generations, CaSelection(cas))
+    inventory = load_inventory(store, current_certificates, now, expired=True)
+
+    statuses = None
+    if transition.request.within is not None and latest is not None and inventory.info is not None:
+        statuses = tuple(load_host_statuses(store, inventory.info, settled_history, latest))
+    first_round = recent if recent is not None and operation.rotates_ca and len(recent.cas) > 1 else None
+    return StoreFacts(
+        unused_generations={
+            host.name: _find_unused_generation(host, cluster, history, store, inventory) for host in cluster.all_hosts
+        },
+        hosts_with_lost_certificates=frozenset(request.host for request in inventory.missing if request.host),
+        host_statuses=statuses,
+        has_first_round_bundles=first_round is not None and has_original_bundles(cluster_output, first_round),
+    )
+
+
+def _without_ca_pin(cluster: Cluster) -> Cluster:
+    """Return ``cluster`` without ``pki.ca.fingerprint``, which may refer to the CA that a rotation will introduce."""
+    ca = cluster.pki.ca and cluster.pki.ca.model_copy(update={"fingerprint": None})
+    return cluster.model_copy(update={"pki": cluster.pki.model_copy(update={"ca": ca})})
+
+
+def _find_unused_generation(
+    host: AnyHostSpec, cluster: Cluster, history: History, store: Path, inventory: StoreInventory
+) -> int:
+    """Return the first certificate generation of ``host`` that is neither in the history nor in the store.
+
+    A build that was killed before it recorded its change leaves certificates behind, which may be old by now.
+    """
+    generation = max(1, history.next_cert_generation(host.name))
+    while inventory.signer is not None and any(
+        key_pairs.leaf_dir(store, request, inventory.signer.certificate).exists()
+        for request in host_cert_requests(cluster, host, generation)
+    ):
+        generation += 1
+    return generation

@@ -1,0 +1,31 @@
+"""What the planner needs to know about the PKI store and the output directory, beyond the history."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from bundlegen.record.status import HostStatus
+
+
+@dataclass(frozen=True, kw_only=True)
+class StoreFacts:
+    """Facts that the caller reads from disk before planning an explicitly requested operation.
+
+    Attributes:
+        unused_generations: For each host, the first certificate generation that neither a change nor an interrupted
+            build has used. For a host that is not listed, the history alone decides.
+        hosts_with_lost_certificates: The hosts for which the store no longer has every current certificate.
+        host_statuses: The expiry dates of each host. Only ``--within`` needs them; otherwise they are None.
+        has_first_round_bundles: Whether the latest change is the first round of a CA rotation and its bundles are
+            intact in the output directory.
+    """
+
+    unused_generations: Mapping[str, int] = field(default_factory=dict)
+    hosts_with_lost_certificates: frozenset[str] = frozenset()
+    host_statuses: tuple[HostStatus, ...] | None = None
+    has_first_round_bundles: bool = False
+
+
+NO_FACTS: Final = StoreFacts()

@@ -1,0 +1,50 @@
+"""The ``adopt`` operation."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from bundlegen import layout
+from bundlegen.errors import ConflictError
+from bundlegen.plan.hints import format_withdraw_hint
+from bundlegen.plan.operations.operation import FoundingOperation
+from bundlegen.plan.transition import Transition
+from bundlegen.spec.model import Cluster
+from bundlegen.store.history import History
+
+
+class Adopt(FoundingOperation):
+    """The first change of a running cluster that was set up without bundlegen."""
+
+    name = "adopt"
+    run_instructions = "Run the bundles, one host at a time (only kubelet restarts):"
+    is_explicit = True
+    first_install_restarts = ("kubelet",)
+    adopts_cluster = True
+
+    def check_history(self, history: History, spec: Cluster) -> None:
+        """Require a store without changes."""
+        latest = history.latest
+        if latest is None and not history.is_legacy_store:
+            return
+        hint = "adopt needs an empty store; to build the next change, run: bundlegen build SPEC"
+        if latest is not None and latest.operation == self.name and not history.hosts_that_ran(latest):
+            hint = f"to adopt the cluster again, and {format_withdraw_hint(latest.name)}"
+        name = layout.FIRST_CHANGE if latest is None else latest.name
+        raise ConflictError(f"the store of {spec.name} already has a history: its latest change is {name}", hint=hint)
+
+    def find_blockers(self, transition: Transition) -> Iterator[tuple[str, str]]:
+        """Require the CA that the running members trust."""
+        if transition.cluster.pki.ca_files is None:
+            yield (
+                "pki.ca is not set, but the running members already trust a CA",
+                "set pki.ca.certificate and pki.ca.key to copies of the cluster's etcd/ca.crt and etcd/ca.key",
+            )
+
+    def list_first_hosts(self, transition: Transition, requested: tuple[str, ...]) -> tuple[str, ...]:
+        """Return all hosts."""
+        return transition.all_host_names
+
+    def list_members_before(self, transition: Transition) -> tuple[tuple[str, str], ...]:
+        """Return the members of the specification, because all of them are already running."""
+        return tuple((host.name, host.address) for host in transition.cluster.hosts)

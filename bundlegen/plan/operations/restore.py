@@ -1,0 +1,82 @@
+"""The ``restore`` operation."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from bundlegen.bundle.metadata import ChangePosition
+from bundlegen.plan.operations.operation import FoundingOperation, is_member_identity
+from bundlegen.plan.transition import Transition
+from bundlegen.spec.differences import SpecDifference
+from bundlegen.spec.model import Cluster
+from bundlegen.store.entries import NamedAddress, Request
+from bundlegen.store.history import History
+
+_TOKEN_FIELD: Final = ("etcd", "initialClusterToken")
+
+
+class Restore(FoundingOperation):
+    """The re-creation of the whole cluster from a snapshot, possibly on other hosts."""
+
+    name = "restore"
+    run_instructions = "Run the bundles in any order (CHANGE.md describes what the API servers need):"
+    is_explicit = True
+    always_uses_spec = True
+    # The cluster is usually down, so it cannot run another change first.
+    can_follow_other_changes = False
+    restores_cluster = True
+
+    def check_history(self, history: History, spec: Cluster) -> None:
+        """Require an earlier change. Unlike other operations, a restore may replace every host."""
+        self.require_latest_change(history, spec)
+
+    def list_rejected_differences(self, transition: Transition) -> Sequence[SpecDifference]:
+        """Accept only edits to the member list and to the cluster token."""
+        return [edit for edit in transition.differences if not is_member_identity(edit) and edit.path != _TOKEN_FIELD]
+
+    def find_blockers(self, transition: Transition) -> Iterator[tuple[str, str]]:
+        """Reject a fixed cluster token.
+
+        etcd derives member and cluster IDs from the URLs and the token. With the previous token, old members could join
+        the restored cluster.
+        """
+        if transition.cluster.etcd.initial_cluster_token is not None:
+            yield (
+                "etcd.initialClusterToken is set, but a restored cluster needs a token that has never been used",
+                "remove the field, and bundlegen generates a token",
+            )
+
+    def select_recreated_members(self, request: Request, cluster: Cluster) -> frozenset[str]:
+        """Return all members."""
+        return frozenset(host.name for host in cluster.hosts)
+
+    def list_eligible_hosts(self, transition: Transition) -> tuple[str, ...]:
+        """Return the members."""
+        return transition.member_names
+
+    def list_first_hosts(self, transition: Transition, requested: tuple[str, ...]) -> tuple[str, ...]:
+        """Return all members."""
+        return transition.member_names
+
+    def list_rekeyed_hosts(self, transition: Transition, requested: tuple[str, ...]) -> tuple[str, ...]:
+        """Return the hosts that were not members before."""
+        return transition.added_members
+
+    def make_token_suffix(self, transition: Transition, random_token: str) -> str:
+        """Return the change number and ``random_token``, unless the change is a rebuild with a recorded token.
+
+        The number alone is not enough: a store recovered from an older backup reuses numbers, and hosts would treat
+        this restore as already done.
+        """
+        return "" if transition.existing_entry is not None else f"-{transition.number}-{random_token}"
+
+    def list_former_members(self, transition: Transition) -> tuple[NamedAddress, ...]:
+        """Return the removed members that may still be running."""
+        return transition.prior_history.possibly_running_members
+
+    def adjust_position(
+        self, position: ChangePosition, transition: Transition, host: str, hosts: Sequence[str]
+    ) -> ChangePosition:
+        """Name the snapshot. No earlier change is required, because the host may be a new machine."""
+        return position._replace(snapshot=transition.request.snapshot, required="")

@@ -1,0 +1,89 @@
+"""The ``rotate-ca`` operation."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from types import MappingProxyType
+
+from bundlegen import layout
+from bundlegen.bundle import file_table
+from bundlegen.bundle.restart_effects import RestartEffect
+from bundlegen.errors import ConflictError
+from bundlegen.pki.catalog import CA_SPEC, NEW_CA
+from bundlegen.plan.facts import StoreFacts
+from bundlegen.plan.hints import format_import_hint
+from bundlegen.plan.operations.operation import ONE_AT_A_TIME, Operation
+from bundlegen.plan.transition import Transition
+from bundlegen.spec.model import Cluster
+
+
+class RotateCa(Operation):
+    """The replacement of the CA.
+
+    In round 1, hosts get certificates from the new CA, which the old CA cross-signs. In round 2, they switch to
+    trusting only the new CA. ``--now`` does both at once, with downtime.
+    """
+
+    name = "rotate-ca"
+    run_instructions = f"Run the bundles {ONE_AT_A_TIME} (CHANGE.md gives the order and what to confirm):"
+    is_explicit = True
+    confirmation_options = MappingProxyType({"2": "--control-planes-ready", "now": "--accept-downtime"})
+    rotates_ca = True
+
+    def is_repeat(self, recent: Transition, hosts: Sequence[str], facts: StoreFacts) -> bool:
+        """Treat the request as one for round 2 if round 1 was built completely."""
+        return not facts.has_first_round_bundles
+
+    def check_ready(self, transition: Transition) -> None:
+        """Require that all members have finished the previous rotation.
+
+        The next cross certificate does not chain to the CA that such a member still trusts. ``--now`` is exempt,
+        because it uses no cross certificate and causes downtime anyway.
+        """
+        history = transition.prior_history
+        hosts = history.members_trusting_previous_ca
+        if not hosts or transition.request.now:
+            return
+        second_round = next(change for change in reversed(history.changes) if change.operation == self.name)
+        raise ConflictError(
+            f"no receipt shows that {', '.join(hosts)} ran round 2 of the previous CA rotation; a host that has not "
+            "run it would reject certificates from the next CA",
+            hint=f"run {second_round.name} where it is still missing, then "
+            f"{format_import_hint(transition.cluster.name, second_round.name)}",
+        )
+
+    def carry_over_cluster(self, previous: Cluster, spec: Cluster) -> Cluster:
+        """Take ``pki.ca`` from the user's specification, because it describes the new CA."""
+        pki = previous.pki.model_copy(update={"ca": spec.pki.ca})
+        return super().carry_over_cluster(previous, spec).model_copy(update={"pki": pki})
+
+    def list_first_hosts(self, transition: Transition, requested: tuple[str, ...]) -> tuple[str, ...]:
+        """Return all hosts."""
+        return transition.all_host_names
+
+    def list_rekeyed_hosts(self, transition: Transition, requested: tuple[str, ...]) -> tuple[str, ...]:
+        """Return all hosts if ``--now`` creates a CA.
+
+        Those certificates have no cross certificate. A generation of their own keeps a rotation in two rounds from
+        ever finding them in the store.
+        """
+        return transition.all_host_names if self.list_cas_after(transition) == (NEW_CA,) else ()
+
+    def list_cas_after(self, transition: Transition) -> tuple[str, ...]:
+        """Return both CAs after round 1, and only the new one otherwise."""
+        previous_cas = transition.previous_cas
+        if len(previous_cas) > 1:
+            return previous_cas[1:]
+        return (NEW_CA,) if transition.request.now else (*previous_cas, NEW_CA)
+
+    def get_ca_round(self, transition: Transition) -> str:
+        """Return ``1``, ``2`` or ``now``."""
+        if transition.request.now:
+            return "now"
+        return "2" if len(transition.previous_cas) > 1 else "1"
+
+    def list_ca_restart_effects(self, transition: Transition) -> tuple[RestartEffect, ...]:
+        """Return the effect of replacing ca.crt, unless this is round 1, which leaves that file unchanged."""
+        if self.get_ca_round(transition) == "1":
+            return ()
+        return (file_table.PKI_RESTARTS[layout.pki_path(f"{CA_SPEC.base_name}.crt")].effect,)

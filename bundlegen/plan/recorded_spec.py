@@ -1,0 +1,90 @@
+"""Specifications that are recorded in the history, and their comparison with the user's specification."""
+
+from __future__ import annotations
+
+from pydantic import ValidationError
+
+from bundlegen.errors import StoreError
+from bundlegen.spec.differences import SpecDifference, diff_specs
+from bundlegen.spec.model import Cluster
+from bundlegen.spec.sections import Ca
+from bundlegen.spec.types import NO_HOST
+from bundlegen.store.entries import HistoryEntry
+
+
+def load_recorded_cluster(change: HistoryEntry, spec: Cluster) -> Cluster:
+    """Return the specification that ``change`` was built from.
+
+    The history does not record paths on the workstation, so the images and the files of an external CA are taken from
+    ``spec``.
+
+    Raises:
+        StoreError: The recorded specification is invalid.
+    """
+    try:
+        recorded = Cluster.model_validate(change.spec)
+    except ValidationError as error:
+        raise StoreError(
+            f"the specification of {change.name} in the history is damaged", hint="restore the store from a backup"
+        ) from error
+    pki = recorded.pki.model_copy(update={"ca": _locate_ca_files(recorded, spec)})
+    return recorded.model_copy(update={"images": spec.images, "pki": pki})
+
+
+def _locate_ca_files(recorded: Cluster, spec: Cluster) -> Ca | None:
+    """Return the ``pki.ca`` section of ``recorded``, with the file paths that ``spec`` provides.
+
+    If ``recorded`` used a generated CA, the first external CA of ``spec`` is listed as ``previous``, so that its files
+    can still be found.
+    """
+    candidates = [*spec.pki.all_ca_files, None, None]
+    if recorded.pki.ca_files is None:
+        candidates.insert(0, None)
+    current, previous = candidates[:2]
+    paths = {} if current is None else current.model_dump()
+    ca = Ca.model_construct(**paths, fingerprint=recorded.pki.ca_fingerprint, previous=previous)
+    return ca if ca != Ca() else None
+
+
+def keep_ca_key_host(previous: Cluster, spec: Cluster) -> Cluster:
+    """Return ``spec`` with the CA key left on its current host, unless ``spec`` names a host or drops that one.
+
+    ``pki.caKeyHost`` defaults to the first host. Without this, reordering the hosts would spread the key.
+    """
+    current_host = previous.ca_key_host
+    if spec.pki.ca_key_host is not None or current_host not in {host.name for host in spec.hosts}:
+        return spec
+    return _with_ca_key_host(spec, current_host)
+
+
+def without_ca_key(cluster: Cluster) -> Cluster:
+    """Return ``cluster`` with the CA key on no host. The bundles of leaving hosts are generated from this."""
+    return _with_ca_key_host(cluster, NO_HOST)
+
+
+def _with_ca_key_host(cluster: Cluster, host: str | None) -> Cluster:
+    return cluster.model_copy(update={"pki": cluster.pki.model_copy(update={"ca_key_host": host})})
+
+
+def drop_removed_control_planes(previous: Cluster, spec: Cluster) -> Cluster:
+    """Return ``previous`` without the control planes that ``spec`` no longer lists.
+
+    Removing a control plane does not produce a change of its own, so the next change has to record it.
+    """
+    section = previous.control_plane
+    listed = {host.name for host in spec.control_planes}
+    remaining = tuple(host for host in previous.control_planes if host.name in listed)
+    if section is None or remaining == section.hosts:
+        return previous
+    new_section = section.model_copy(update={"hosts": remaining}) if remaining else None
+    return previous.model_copy(update={"control_plane": new_section})
+
+
+def list_host_differences(before: Cluster, after: Cluster) -> tuple[SpecDifference, ...]:
+    """Return the differences that affect a host, including edits to fields that cannot be changed."""
+    return tuple(difference for difference in diff_specs(before, after) if difference.kind != "no effect")
+
+
+def list_no_effect_differences(before: Cluster, after: Cluster) -> tuple[SpecDifference, ...]:
+    """Return the differences that affect no host."""
+    return tuple(difference for difference in diff_specs(before, after) if difference.kind == "no effect")

@@ -1,0 +1,42 @@
+"""Discovery of PKI stores on disk."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+from bundlegen.store import history_file, key_pairs
+from bundlegen.store.private_files import LEDGER_FILE, STORE_JSON, require_secure_pki_root, translate_os_errors
+
+_STORE_ENTRIES: Final = frozenset(
+    {STORE_JSON, LEDGER_FILE, key_pairs.CA_DIR, key_pairs.HOSTS_DIR, history_file.HISTORY_FILE}
+)
+
+
+def list_stores(pki: Path) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return the names of the stores in the directory ``pki``, and the names of all its other entries.
+
+    Raises:
+        StoreError: The directory is missing, unreadable, or writable by other users.
+    """
+    with translate_os_errors("read", pki):
+        names = sorted(path.name for path in pki.iterdir())
+    require_secure_pki_root(pki)
+    stores = tuple(name for name in names if is_store(pki / name))
+    return stores, tuple(name for name in names if name not in stores)
+
+
+def is_store(path: Path) -> bool:
+    """Return whether ``path`` is a store, or the remains of one. A directory that cannot be read counts as a store.
+
+    An empty history alone does not count, because a first build that was refused leaves one behind.
+    """
+    try:
+        entries = [entry for entry in path.iterdir() if entry.name in _STORE_ENTRIES]
+        return any(
+            entry.name != history_file.HISTORY_FILE or not history_file.is_empty_history(entry) for entry in entries
+        )
+    except PermissionError:
+        return True
+    except OSError:
+        return False

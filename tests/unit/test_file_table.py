@@ -1,0 +1,102 @@
+"""Adding a file to bundles: its restart effect and the installer's allow-list are checked at build time."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+
+from bundlegen import layout
+from bundlegen.bundle import allow_list, file_table, restart_effects
+from bundlegen.bundle.bundle_plan import plan_bundle
+from bundlegen.bundle.entry import make_entry
+from bundlegen.bundle.file_declaration import FileDeclaration, FileDeclarationError, Restart
+from bundlegen.bundle.metadata import BundleMetadata
+from bundlegen.store.history import History
+from tests.support.change_planning import decide
+from tests.support.plans import make_plan_cluster, plan_machine_bundle, plan_member_bundle, renderer
+
+ALLOWED = "/etc/kubernetes/pki/etcd/crl.pem"
+NOT_ALLOWED = "/etc/etcd/extra.conf"
+RESTART_ETCD = Restart("etcd", "etcd reads it at startup")
+CONTROL_PLANE = {"endpoint": "10.0.0.100:6443", "hosts": [{"name": "cp0", "address": "10.0.0.20"}]}
+
+
+def declare(destination: Any, **fields: Any) -> FileDeclaration:
+    return FileDeclaration(
+        destination=destination,
+        mode=layout.MODE_PLAIN,
+        description="a new file",
+        render=lambda context: context.require_host().name,
+        per_host=True,
+        **fields,
+    )
+
+
+@pytest.fixture
+def add_file(monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
+    def add(file: FileDeclaration) -> None:
+        monkeypatch.setattr(file_table, "FILES", (*file_table.FILES, file))
+        restart_effects.load_effect_rules.cache_clear()
+
+    # Cache the installer first, so that later tests do not get one with the added file in its table.
+    plan_member_bundle(make_plan_cluster())
+    yield add
+    restart_effects.load_effect_rules.cache_clear()
+
+
+def test_declaration_without_restart_effect_is_rejected() -> None:
+    with pytest.raises(FileDeclarationError, match=ALLOWED) as caught:
+        declare(ALLOWED)
+    assert "restart=Restart(" in caught.value.hint
+
+
+def test_variable_destination_without_conf_key_is_rejected() -> None:
+    with pytest.raises(FileDeclarationError) as caught:
+        declare(lambda _cluster: ALLOWED, restart=RESTART_ETCD)
+    assert "conf_key" in caught.value.hint
+
+
+def test_undeclared_entry_is_rejected() -> None:
+    entry = make_entry(ALLOWED, b"", layout.MODE_PLAIN, "a new file")
+    with pytest.raises(FileDeclarationError, match=f"{ALLOWED} has no restart effect") as caught:
+        plan_bundle(None, renderer(make_plan_cluster()), BundleMetadata(), [entry])
+    assert "file_table.py" in caught.value.hint
+
+
+def test_destination_outside_allow_list_is_rejected_by_planner_and_bundle(add_file: Any) -> None:
+    add_file(declare(NOT_ALLOWED, restart=RESTART_ETCD))
+    cluster = make_plan_cluster()
+    for step in (lambda: decide(History(), cluster), lambda: plan_member_bundle(cluster)):
+        with pytest.raises(FileDeclarationError, match=NOT_ALLOWED) as caught:
+            step()
+        assert r"add '/etc/etcd/extra\.conf' to ALLOWED_DESTINATIONS in templates/install/" in caught.value.hint
+
+
+def test_one_declaration_reaches_plan_bundle_diff_and_installer(add_file: Any) -> None:
+    add_file(declare(ALLOWED, restart=RESTART_ETCD))
+    cluster = make_plan_cluster()
+    planned = {file.destination: file for file in decide(History(), cluster).host_plans["infra1"].files}
+    assert planned[ALLOWED].restart_effect == "etcd"
+    assert {entry.destination: entry.content for entry in plan_member_bundle(cluster, 1).entries}[ALLOWED] == b"infra1"
+    assert restart_effects.find_effect_rule(ALLOWED, {}).effect == "etcd"
+    assert f"  '{ALLOWED} etcd -'\n" in restart_effects.render_effects_shell_table()
+
+
+@pytest.mark.parametrize("manifest", ["kubeadm", "rendered"])
+def test_plan_lists_exactly_the_files_that_bundles_install(manifest: str) -> None:
+    cluster = make_plan_cluster(manifest=manifest, controlPlane=CONTROL_PLANE, backup={"schedule": "daily"})
+    plan = decide(History(), cluster)
+    assert len(plan.host_plans) == 4
+    for host_plan in plan.host_plans.values():
+        entries = plan_machine_bundle(host_plan.host, cluster).entries
+        installed = [(entry.destination, entry.mode) for entry in entries if entry.is_installed]
+        assert [(file.destination, file.mode) for file in host_plan.files] == installed
+
+
+@pytest.mark.parametrize(
+    "path", ["/etc/passwd", "/etc/kubernetes/pki/../../passwd", "/etc/kubernetes/manifests/etcd.yaml.bak", "/etc/x y"]
+)
+def test_allow_list_rejects_other_paths(path: str) -> None:
+    assert not allow_list.is_allowed_destination(path)
