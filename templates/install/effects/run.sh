@@ -1,13 +1,18 @@
 # shellcheck shell=bash
 # Resources that last for one run: the host lock and a private directory in memory.
 
+HOLDS_HOST_LOCK=no # Whether this run has acquired the lock.
 CREATED_RUN_DIR=no # Whether this run had to create /run under --root.
 
 # Acquires the lock that allows only one run at a time on this host, or exits with EXIT_LOCKED.
 # The lock is held on file descriptor 9 until this process and all children that inherit it have exited.
-# Globals: CREATED_RUN_DIR
+# Calling this function again has no effect.
+# Globals: HOLDS_HOST_LOCK, CREATED_RUN_DIR
 take_lock() {
   local lock_file=${ROOT}/run/bundlegen/lock holder_pid=''
+  if [[ ${HOLDS_HOST_LOCK} == yes ]]; then
+    return 0
+  fi
   has_command flock || refuse "flock is not installed" "It is part of the package util-linux."
   if [[ ! -e ${ROOT}/run && ! -L ${ROOT}/run ]]; then
     CREATED_RUN_DIR=yes
@@ -24,6 +29,7 @@ take_lock() {
         "Wait until it ends."
     fi
     if [[ ${lock_file} -ef /proc/self/fd/9 ]]; then
+      HOLDS_HOST_LOCK=yes
       at_exit release_lock
       printf '%d\n' "$$" > "${lock_file}"
       remove_state_leftovers
