@@ -1,108 +1,192 @@
 # shellcheck shell=bash
-# Do the members agree? Two histories of one cluster look healthy to each of its members.
+# Consistency checks. After a cluster has split or a member has lost data, every member still reports itself healthy.
 
-declare -A CLUSTERS=() LEADERS=() # by what members say: the names of those that say it
-LOWEST=''                         # the lowest revision of all
-
-ask_statuses() {
-  local name revision
-  CLUSTERS=() LEADERS=() LOWEST=''
+# Requests the status of all members in parallel. Use parse_member_status to read each response.
+fetch_member_statuses() {
   etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/maintenance/status '{}' "${MEMBERS[@]}"
+}
+
+# Parses the named member's response to fetch_member_statuses.
+# Globals: JSON_FIELDS
+# Returns: 1 if the response is missing or has no valid cluster ID and leader.
+parse_member_status() {
+  local name=$1
+  parse_json "${HTTP_BODY_BY_MEMBER[${name}]}" \
+    && is_uint64 "${JSON_FIELDS[header.cluster_id]-}" \
+    && is_uint64 "${JSON_FIELDS[leader]-0}"
+}
+
+# Finds the lowest revision in the responses to fetch_member_statuses.
+# Arguments: the name of the variable that receives the revision, or an empty string if no member reported one.
+get_lowest_revision() {
+  local result_variable=$1 name member_revision lowest=''
   for name in "${MEMBERS[@]%%=*}"; do
-    { parse_json "${HTTP_BODY_BY_MEMBER[${name}]}" && is_uint64 "${JSON_FIELDS[header.cluster_id]-}" && is_uint64 "${JSON_FIELDS[leader]-0}"; } || continue
-    CLUSTERS[${JSON_FIELDS[header.cluster_id]}]+=" ${name}"
-    LEADERS[${JSON_FIELDS[leader]-0}]+=" ${name}"
-    revision=${JSON_FIELDS[header.revision]-}
-    ! is_uint64 "${revision}" || { [[ -n ${LOWEST} ]] && ! is_greater_decimal "${LOWEST}" "${revision}"; } || LOWEST=${revision}
+    parse_member_status "${name}" || continue
+    member_revision=${JSON_FIELDS[header.revision]-}
+    is_uint64 "${member_revision}" || continue
+    if [[ -z ${lowest} ]] || is_greater_decimal "${lowest}" "${member_revision}"; then
+      lowest=${member_revision}
+    fi
   done
+  printf -v "${result_variable}" '%s' "${lowest}"
 }
 
-# ARRAY: which value is whose.
-name_holders() {
-  local -n holders=$1
+# Prints groups of members as " VALUE (NAME NAME) VALUE (NAME)", with each value in hexadecimal.
+# Arguments: the name of an associative array that maps a number to the names of the members that reported it.
+format_member_groups() {
+  local -n groups=$1
   local value
-  for value in "${!holders[@]}"; do
-    printf ' %x (%s)' "${value}" "${holders[${value}]# }"
+  for value in "${!groups[@]}"; do
+    printf ' %x (%s)' "${value}" "${groups[${value}]# }"
   done
 }
 
-# NAME TEXT
-diverged() {
+# Records a failed verdict for inconsistent data, and sets the health level to "diverged".
+# Arguments: the name of the check; the description of the problem.
+# Globals: HEALTH_LEVEL
+record_divergence() {
+  local check=$1 problem=$2 hint
   HEALTH_LEVEL=diverged
-  record_verdict "$1" failed "$2" \
-    "Change nothing yet. Take a snapshot of each member, see which is right, and replace the others: bundlegen replace SPEC HOST"
+  hint="Change nothing yet. Take a snapshot of each member, see which is right, and replace the others: bundlegen replace SPEC HOST"
+  record_verdict "${check}" failed "${problem}" "${hint}"
 }
 
-# Compares what this member has reached with what was written down.
+# Records the "past" verdict, which fails if this member's revision or Raft index is lower than last recorded.
 report_revision_regression() {
-  local what=''
-  fetch_local_status && read_member_record "${HOST_STATE_DIR}/member" || return 0
-  ! is_greater_decimal "${MEMBER_RECORD[RAFT_INDEX]-0}" "${STATUS_INDEX}" || what="raft index ${STATUS_INDEX}, and has been at ${MEMBER_RECORD[RAFT_INDEX]}"
-  ! is_greater_decimal "${MEMBER_RECORD[REVISION]-0}" "${STATUS_REVISION}" || what="revision ${STATUS_REVISION}, and has been at ${MEMBER_RECORD[REVISION]}"
-  [[ -z ${what} ]] || diverged past "this member is at ${what}: its data is an older copy"
+  local regression=''
+  if ! fetch_local_status || ! read_member_record "${HOST_STATE_DIR}/member"; then
+    return 0
+  fi
+  if is_greater_decimal "${MEMBER_RECORD[REVISION]-0}" "${STATUS_REVISION}"; then
+    regression="revision ${STATUS_REVISION}, and has been at ${MEMBER_RECORD[REVISION]}"
+  elif is_greater_decimal "${MEMBER_RECORD[RAFT_INDEX]-0}" "${STATUS_INDEX}"; then
+    regression="raft index ${STATUS_INDEX}, and has been at ${MEMBER_RECORD[RAFT_INDEX]}"
+  fi
+  if [[ -n ${regression} ]]; then
+    record_divergence past "this member is at ${regression}: its data is an older copy"
+  fi
   pass_check_by_default past "this member has all the data that it had before (revision ${STATUS_REVISION})"
 }
 
-# etcd serves from an older copy as if nothing were missing. Undoing the install brings no data back.
+# Exits with EXIT_UNHEALTHY if this member is serving from an older copy of its data, which etcd itself does not notice.
+# The install is not rolled back, because that would not bring the data back.
 require_no_revision_regression() {
   [[ ${HEALTH_LEVEL} == @(member|cluster) ]] || return 0
   clear_verdicts
   report_revision_regression
-  [[ ${HEALTH_LEVEL} == diverged ]] || return 0
-  print_check_problems
-  log_info "$(print_health_summary)"
-  exit "${EXIT_UNHEALTHY}"
+  if [[ ${HEALTH_LEVEL} == diverged ]]; then
+    print_check_problems
+    log_info "$(print_health_summary)"
+    exit "${EXIT_UNHEALTHY}"
+  fi
 }
 
+# Records the verdicts of `health --cluster`: whether the members agree on the leader, the cluster ID and the data,
+# and whether all of them vote.
 report_cluster_consistency() {
-  local attempt id text=''
-  # a moment after an election they may still differ
+  local attempt name revision
+  local -A members_by_leader members_by_cluster
+  # Members may disagree briefly after an election.
   for attempt in 1 2 3; do
-    ask_statuses
-    ((${#LEADERS[@]} > 1 && attempt < 3)) || break
-    sleep 1
-  done
-  ((${#LEADERS[@]} < 2)) || record_verdict one-leader failed "the members follow different leaders:$(name_holders LEADERS)" \
-    "Is the network whole? Ask again."
-  pass_check_by_default one-leader "all that answer follow one leader"
-  ((${#CLUSTERS[@]} < 2)) || diverged cluster-id "the members are of different clusters:$(name_holders CLUSTERS)"
-  pass_check_by_default cluster-id "those that answer are of one cluster"
-  ! fetch_member_list "${CONF[ADDRESS]}" local || for id in "${MEMBER_IDS[@]}"; do
-    [[ ${PUBLISHED_MEMBER_IDS} == *" ${id} "* ]] || text+=" $(describe_member "${id}") has never started;"
-    [[ ${MEMBER_ROLE_BY_ID[${id}]} == voter ]] || text+=" $(describe_member "${id}") has no vote;"
-  done
-  [[ -z ${text} ]] || record_verdict voters failed "not all members take part:${text%;}" "Run their bundles again."
-  pass_check_by_default voters "every member has started, and votes"
-  [[ ${COMPARE_HASHES} == no ]] || compare_hashes
-}
-
-# They discard old revisions a moment apart. etcd 3.4 and 3.5.1 cannot tell.
-compare_hashes() {
-  local attempt name without discarded
-  local -A hashes points
-  for attempt in 1 2 3; do
-    ((attempt == 1)) || { sleep 1 && ask_statuses; }
-    [[ -n ${LOWEST} ]] || return 0
-    etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/maintenance/hashkv "{\"revision\":\"${LOWEST}\"}" "${MEMBERS[@]}"
-    without='' hashes=() points=()
+    fetch_member_statuses
+    members_by_leader=() members_by_cluster=()
     for name in "${MEMBERS[@]%%=*}"; do
-      # a hash of zero is left out; the header never is
-      if parse_json "${HTTP_BODY_BY_MEMBER[${name}]}" && [[ -n ${JSON_FIELDS[header]-} ]] && is_uint64 "${JSON_FIELDS[hash]-0}" \
-        && discarded=${JSON_FIELDS[compact_revision]-0} && is_uint64 "${discarded#-}"; then # -1: nothing was discarded yet
-        hashes[${JSON_FIELDS[hash]-0}]+=" ${name}"
-        points[${discarded}]=yes
-      elif [[ ${MEMBER_STATE[${name}]} != silent ]]; then
-        without+=" ${name} (status ${HTTP_STATUS_BY_MEMBER[${name}]:-none});"
+      if parse_member_status "${name}"; then
+        members_by_cluster[${JSON_FIELDS[header.cluster_id]}]+=" ${name}"
+        members_by_leader[${JSON_FIELDS[leader]-0}]+=" ${name}"
       fi
     done
-    ((${#hashes[@]} > 1 || ${#points[@]} > 1)) || [[ ${HTTP_BODY_BY_MEMBER[*]} == *compacted* ]] || break
+    if ((${#members_by_leader[@]} <= 1 || attempt == 3)); then
+      break
+    fi
+    sleep 1
   done
-  if ((${#hashes[@]} > 1 && ${#points[@]} > 1)); then
-    record_verdict hash warning "data could not be compared: members have discarded different revisions" "Ask again in a minute."
-  elif ((${#hashes[@]} > 1)); then
-    diverged hash "THE MEMBERS HOLD DIFFERENT DATA at revision ${LOWEST}:$(name_holders hashes)"
-  elif [[ -n ${without} ]]; then
-    record_verdict hash warning "data could not be compared with:${without%;}" "Try etcdctl endpoint hashkv."
+  get_lowest_revision revision
+  if ((${#members_by_leader[@]} > 1)); then
+    record_verdict one-leader failed "the members follow different leaders:$(format_member_groups members_by_leader)" \
+      "Is the network whole? Ask again."
   fi
-  pass_check_by_default hash "all that answer hold the same data (revision ${LOWEST})"
+  pass_check_by_default one-leader "all that answer follow one leader"
+  if ((${#members_by_cluster[@]} > 1)); then
+    record_divergence cluster-id "the members are of different clusters:$(format_member_groups members_by_cluster)"
+  fi
+  pass_check_by_default cluster-id "those that answer are of one cluster"
+  report_voters
+  if [[ ${COMPARE_HASHES} != no ]]; then
+    report_data_hashes "${revision}"
+  fi
+}
+
+# Records the "voters" verdict, which fails if a listed member has never started or is still a learner.
+report_voters() {
+  local member_id inactive_members=''
+  if fetch_member_list "${CONF[ADDRESS]}" local; then
+    for member_id in "${MEMBER_IDS[@]}"; do
+      if [[ ${PUBLISHED_MEMBER_IDS} != *" ${member_id} "* ]]; then
+        inactive_members+=" $(describe_member "${member_id}") has never started;"
+      fi
+      if [[ ${MEMBER_ROLE_BY_ID[${member_id}]} != voter ]]; then
+        inactive_members+=" $(describe_member "${member_id}") has no vote;"
+      fi
+    done
+  fi
+  if [[ -n ${inactive_members} ]]; then
+    record_verdict voters failed "not all members take part:${inactive_members%;}" \
+      "Run their bundles again."
+  fi
+  pass_check_by_default voters "every member has started, and votes"
+}
+
+# Records the "hash" verdict by comparing the members' key-value hashes at one revision.
+# etcd 3.4 and 3.5.1 cannot provide the hash, which results in a warning.
+# Arguments: a revision that all members have reached. If it is empty, no verdict is recorded.
+report_data_hashes() {
+  local revision=$1 attempt name compact_revision members_without_hash
+  local -A members_by_hash compact_revisions
+  # Members compact at slightly different times, and the hash depends on the compacted revision, so retry.
+  for attempt in 1 2 3; do
+    if ((attempt > 1)); then
+      sleep 1
+      fetch_member_statuses
+      get_lowest_revision revision
+    fi
+    [[ -n ${revision} ]] || return 0
+    etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/maintenance/hashkv "{\"revision\":\"${revision}\"}" "${MEMBERS[@]}"
+    members_without_hash='' members_by_hash=() compact_revisions=()
+    for name in "${MEMBERS[@]%%=*}"; do
+      if parse_hash_response "${HTTP_BODY_BY_MEMBER[${name}]}"; then
+        compact_revision=${JSON_FIELDS[compact_revision]-0}
+        members_by_hash[${JSON_FIELDS[hash]-0}]+=" ${name}"
+        compact_revisions[${compact_revision}]=yes
+      elif [[ ${MEMBER_STATE[${name}]} != silent ]]; then
+        members_without_hash+=" ${name} (status ${HTTP_STATUS_BY_MEMBER[${name}]:-none});"
+      fi
+    done
+    if ((${#members_by_hash[@]} <= 1 && ${#compact_revisions[@]} <= 1)) \
+      && [[ ${HTTP_BODY_BY_MEMBER[*]} != *compacted* ]]; then
+      break
+    fi
+  done
+  if ((${#members_by_hash[@]} > 1 && ${#compact_revisions[@]} > 1)); then
+    record_verdict hash warning "data could not be compared: members have discarded different revisions" \
+      "Ask again in a minute."
+  elif ((${#members_by_hash[@]} > 1)); then
+    record_divergence hash \
+      "THE MEMBERS HOLD DIFFERENT DATA at revision ${revision}:$(format_member_groups members_by_hash)"
+  elif [[ -n ${members_without_hash} ]]; then
+    record_verdict hash warning "data could not be compared with:${members_without_hash%;}" \
+      "Try etcdctl endpoint hashkv."
+  fi
+  pass_check_by_default hash "all that answer hold the same data (revision ${revision})"
+}
+
+# Parses the given body of a HashKV response.
+# Globals: JSON_FIELDS
+# Returns: 1 if it is not a valid response.
+parse_hash_response() {
+  local body=$1 compact_revision
+  parse_json "${body}" || return 1
+  # etcd omits fields whose value is zero, but never the header. The compacted revision is -1 before any compaction.
+  compact_revision=${JSON_FIELDS[compact_revision]-0}
+  [[ -n ${JSON_FIELDS[header]-} ]] && is_uint64 "${JSON_FIELDS[hash]-0}" && is_uint64 "${compact_revision#-}"
 }

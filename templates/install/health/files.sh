@@ -1,64 +1,76 @@
 # shellcheck shell=bash
-# Are the files as the bundle has placed them, and how long are the certificates valid?
+# Health checks of the installed files and of certificate expiry.
 
 readonly EXPIRY_WARNING_DAYS=30
 
+# Records the "files" verdict by comparing the installed files with the bundle. Only the worst problem is reported.
 report_installed_files() {
-  local index path mode kind change
-  local -A by_kind=()
+  local index path mode change missing='' exposed='' reissued='' modified=''
   cache_file_attributes "${ENTRY_PATH[@]}"
   for index in "${!ENTRY_PATH[@]}"; do
-    path=${ENTRY_PATH[index]} kind=changed
+    path=${ENTRY_PATH[index]}
     [[ ${path} == /* ]] || continue
     get_file_attribute "${path}" mode mode
     if [[ ! -f ${path} ]]; then
-      kind=missing
+      missing+=" ${path}"
     elif [[ ${path} == *.key && ${mode} != ??00 ]]; then
-      kind=open
+      exposed+=" ${path}"
     elif is_file_up_to_date "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
       continue
     elif is_issued_by_cluster_ca "${path}"; then
-      kind=issued
+      reissued+=" ${path}"
+    else
+      modified+=" ${path}"
     fi
-    by_kind[${kind}]+=" ${path}"
   done
-  if [[ -n ${by_kind[missing]-} ]]; then
-    record_verdict files failed "missing:${by_kind[missing]}" "Run the bundle of ${CONF[CHANGE]} again: it puts them back."
-  elif [[ -n ${by_kind[open]-} ]]; then
-    record_verdict files failed "private keys that others can read:${by_kind[open]}" "Run the bundle again: it sets the modes."
-  elif [[ -n ${by_kind[changed]-} ]] && has_interrupted_transaction; then
+  if [[ -n ${missing} ]]; then
+    record_verdict files failed "missing:${missing}" \
+      "Run the bundle of ${CONF[CHANGE]} again: it puts them back."
+  elif [[ -n ${exposed} ]]; then
+    record_verdict files failed "private keys that others can read:${exposed}" \
+      "Run the bundle again: it sets the modes."
+  elif [[ -n ${modified} ]] && has_interrupted_transaction; then
     read -r _ _ _ change <<< "$(read_journal_entry "${HOST_STATE_DIR}/transaction" begin || true)"
-    record_verdict files warning "a run of ${change:-create} was interrupted, and has changed:${by_kind[changed]}" \
+    record_verdict files warning "a run of ${change:-create} was interrupted, and has changed:${modified}" \
       "Run that bundle again, or undo it with the same bundle: rollback"
-  elif [[ -n ${by_kind[changed]-} ]]; then
-    record_verdict files warning "changed since the install:${by_kind[changed]}" "If this was not on purpose, run the bundle again."
-  elif [[ -n ${by_kind[issued]-} ]]; then
-    record_verdict files warning "issued anew under this cluster's own CA:${by_kind[issued]}" \
+  elif [[ -n ${modified} ]]; then
+    record_verdict files warning "changed since the install:${modified}" \
+      "If this was not on purpose, run the bundle again."
+  elif [[ -n ${reissued} ]]; then
+    record_verdict files warning "issued anew under this cluster's own CA:${reissued}" \
       "Nothing needs to be done: etcd uses them."
   fi
   pass_check_by_default files "all files of the bundle are in place"
 }
 
+# Records the "expiry" verdict for the installed certificate that expires first.
+# Globals: METRIC_VALUES
 report_certificate_expiry() {
-  local path line moment end first='' first_path='' when
-  get_epoch_seconds moment
+  local path line now expires_at earliest_expiry='' earliest_path='' expiry_date
+  get_epoch_seconds now
   for path in "${ENTRY_PATH[@]}"; do
     [[ ${path} == *.crt && -f ${path} ]] || continue
-    if ! line=$(openssl x509 -noout -enddate -in "${path}" 2> /dev/null) || ! parse_openssl_time "${line#notAfter=}" end; then
-      record_verdict expiry failed "${path} is not a certificate" "Run the bundle again: it puts the right one back."
+    if ! line=$(openssl x509 -noout -enddate -in "${path}" 2> /dev/null) \
+      || ! parse_openssl_time "${line#notAfter=}" expires_at; then
+      record_verdict expiry failed "${path} is not a certificate" \
+        "Run the bundle again: it puts the right one back."
       return 0
     fi
-    [[ -n ${first} ]] && ((end >= first)) || first=${end} first_path=${path}
+    if [[ -z ${earliest_expiry} ]] || ((expires_at < earliest_expiry)); then
+      earliest_expiry=${expires_at}
+      earliest_path=${path}
+    fi
   done
-  # where there is no certificate, report_installed_files says so
-  [[ -n ${first} ]] || return 0
-  METRIC_VALUES[certificate_not_after_seconds]=${first}
-  when=$(iso_time "${first}")
-  if ((first <= moment)); then
-    record_verdict expiry failed "${first_path} expired at ${when}" \
+  # report_installed_files reports missing certificates.
+  [[ -n ${earliest_expiry} ]] || return 0
+  METRIC_VALUES[certificate_not_after_seconds]=${earliest_expiry}
+  expiry_date=$(iso_time "${earliest_expiry}")
+  if ((earliest_expiry <= now)); then
+    record_verdict expiry failed "${earliest_path} expired at ${expiry_date}" \
       "Renew them: bundlegen renew SPEC. If this host's clock is wrong, set it."
-  elif ((first - moment < EXPIRY_WARNING_DAYS * 86400)); then
-    record_verdict expiry warning "${first_path} expires at ${when}" "Renew them before that: bundlegen renew SPEC"
+  elif ((earliest_expiry - now < EXPIRY_WARNING_DAYS * 86400)); then
+    record_verdict expiry warning "${earliest_path} expires at ${expiry_date}" \
+      "Renew them before that: bundlegen renew SPEC"
   fi
-  pass_check_by_default expiry "the first certificate to expire does so at ${when}"
+  pass_check_by_default expiry "the first certificate to expire does so at ${expiry_date}"
 }

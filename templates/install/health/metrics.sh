@@ -1,8 +1,9 @@
 # shellcheck shell=bash
-# For node-exporter's textfile collector. What is not known has no line.
+# Health metrics for the textfile collector of the Prometheus node exporter.
 
-declare -A METRIC_VALUES=() # name: a number; filled by the checks
+declare -A METRIC_VALUES=() # Values by metric name, without the bundlegen_health_ prefix. The checks set them.
 
+# Pairs of metric name and help text, in output order.
 readonly -a METRIC_DESCRIPTIONS=(
   certificate_not_after_seconds 'When the first certificate of this host expires.'
   member_serves 'Whether this member serves.'
@@ -16,26 +17,39 @@ readonly -a METRIC_DESCRIPTIONS=(
   checks_failed 'How many checks of the report have failed.'
 )
 
-# Adds what the checks have not filled in.
+# Sets the metrics that summarize the health report rather than come from a single check.
+# Globals: METRIC_VALUES
 collect_summary_metrics() {
-  METRIC_VALUES[member_serves]=0 METRIC_VALUES[members_healthy]=${HEALTHY_MEMBER_COUNT} METRIC_VALUES[members]=${#MEMBERS[@]}
-  METRIC_VALUES[quota_bytes]=${CONF[QUOTA_BYTES]} METRIC_VALUES[checks_failed]=${FAILED_CHECK_COUNT}
-  [[ ${HEALTH_LEVEL} != @(member|cluster|diverged) ]] || METRIC_VALUES[member_serves]=1
-  [[ ${HEALTH_LEVEL} != @(waiting|outage) ]] || METRIC_VALUES[has_leader]=0
-  ! read_member_record "${HOST_STATE_DIR}/member" || METRIC_VALUES[written_down_seconds]=${MEMBER_RECORD[TIME]-}
+  METRIC_VALUES[member_serves]=0
+  METRIC_VALUES[members_healthy]=${HEALTHY_MEMBER_COUNT}
+  METRIC_VALUES[members]=${#MEMBERS[@]}
+  METRIC_VALUES[quota_bytes]=${CONF[QUOTA_BYTES]}
+  METRIC_VALUES[checks_failed]=${FAILED_CHECK_COUNT}
+  case ${HEALTH_LEVEL} in
+    member | cluster | diverged) METRIC_VALUES[member_serves]=1 ;;
+    waiting | outage) METRIC_VALUES[has_leader]=0 ;;
+    *) ;;
+  esac
+  if read_member_record "${HOST_STATE_DIR}/member"; then
+    METRIC_VALUES[written_down_seconds]=${MEMBER_RECORD[TIME]-}
+  fi
 }
 
+# Writes all metrics with a known value to METRICS_FILE in the Prometheus text format. A failure records a warning.
 write_health_metrics() {
-  local index name line text=''
+  local index name value metric text=''
   collect_summary_metrics
   for ((index = 0; index < ${#METRIC_DESCRIPTIONS[@]}; index += 2)); do
     name=${METRIC_DESCRIPTIONS[index]}
-    is_number "${METRIC_VALUES[${name}]-}" || continue
-    printf -v line '# HELP bundlegen_health_%s %s\n# TYPE bundlegen_health_%s gauge\n' "${name}" "${METRIC_DESCRIPTIONS[index + 1]}" "${name}"
-    text+=${line}
-    printf -v line 'bundlegen_health_%s{cluster="%s",host="%s"} %s\n' "${name}" "${CONF[CLUSTER]}" "${CONF[HOST]}" "${METRIC_VALUES[${name}]}"
-    text+=${line}
+    value=${METRIC_VALUES[${name}]-}
+    is_number "${value}" || continue
+    metric=bundlegen_health_${name}
+    text+="# HELP ${metric} ${METRIC_DESCRIPTIONS[index + 1]}"$'\n'
+    text+="# TYPE ${metric} gauge"$'\n'
+    text+="${metric}{cluster=\"${CONF[CLUSTER]}\",host=\"${CONF[HOST]}\"} ${value}"$'\n'
   done
-  write_state_file "${METRICS_FILE}" "${text}" \
-    || record_verdict metrics warning "${METRICS_FILE} could not be written" "Make its folder, or name another file."
+  if ! write_state_file "${METRICS_FILE}" "${text}"; then
+    record_verdict metrics warning "${METRICS_FILE} could not be written" \
+      "Make its folder, or name another file."
+  fi
 }

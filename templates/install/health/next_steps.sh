@@ -1,87 +1,108 @@
 # shellcheck shell=bash
-# What helps while a cluster is installed does harm to one that has lost its quorum.
+# Advice for a cluster in which not all members respond.
+#
+# A cluster that is still being installed must be told apart from one that has lost its quorum, because the advice for
+# the first would harm the second.
 
-NEXT_STEP_HINT='' # what a report has found already
+NEXT_STEP_HINT='' # The advice that the current health report has already determined.
 
-# ADDRESS: has the certificate there expired, or is it of another CA?
-needs_bundle() {
-  local code=0
-  has_trusted_certificate "$1" "${CONF[PEER_PORT]}" || code=$?
-  ((code == 1))
+# Tests whether the member at the given address presents a peer certificate that has expired or is from another CA.
+has_untrusted_peer_certificate() {
+  local address=$1 status=0
+  has_trusted_certificate "${address}" "${CONF[PEER_PORT]}" || status=$?
+  ((status == 1))
 }
 
-# After probe: has the cluster served, and no leader now? An install goes on with the bundles of others, if they need them.
+# Tests whether a cluster that has served requests before has now lost its leader. Call probe_cluster_health first.
+# Globals: HEALTH_LEVEL, HEALTH_REASON, NEXT_STEP_HINT (only if there is an outage)
 detect_outage() {
   [[ ${HEALTH_LEVEL} == waiting && ${PUBLISHED_MEMBER_IDS} != ' ' ]] || return 1
-  [[ ${VERB} == health || $(count_other_members_where needs_bundle "${VOTERS[@]}") == 0 ]] || return 1
-  HEALTH_LEVEL=outage HEALTH_REASON='the cluster has served, and has no leader now'
+  # During an install, members with outdated certificates only mean that their bundles have yet to be run.
+  if [[ ${VERB} != health && $(count_other_members_where has_untrusted_peer_certificate "${VOTERS[@]}") != 0 ]]; then
+    return 1
+  fi
+  HEALTH_LEVEL=outage
+  HEALTH_REASON='the cluster has served, and has no leader now'
   NEXT_STEP_HINT=$(print_outage_steps)
 }
 
-# A line for each step.
+# Prints the steps to recover from a lost quorum, one per line.
 print_outage_steps() {
-  local member silent='' quorum=$((${#VOTERS[@]} / 2 + 1)) file=/root/${CONF[CLUSTER]}.db
-  local -a answering=()
+  local member name unreachable='' quorum=$((${#VOTERS[@]} / 2 + 1)) snapshot=${CONF[CLUSTER]}.db
+  local -a reachable=()
   for member in "${VOTERS[@]}"; do
     if [[ ${member%%=*} == "${CONF[HOST]}" ]] || is_peer_port_open "${member#*=}"; then
-      answering+=("${member%%=*}")
+      reachable+=("${member%%=*}")
     else
-      silent+=" ${member%%=*} (${member#*=})"
+      unreachable+=" ${member%%=*} (${member#*=})"
     fi
   done
-  if ((${#answering[@]} >= quorum)); then
+  if ((${#reachable[@]} >= quorum)); then
     print_next_step "${VOTERS[@]}"
     return 0
   fi
-  printf 'Start %d more, with their data:%s. If they run, open the TCP ports %d and %d in all firewalls.\n' \
-    "$((quorum - ${#answering[@]}))" "${silent}" "${CONF[CLIENT_PORT]}" "${CONF[PEER_PORT]}"
+  printf 'Start %d more, with their data:%s. ' \
+    "$((quorum - ${#reachable[@]}))" "${unreachable}"
+  printf 'If they run, open the TCP ports %d and %d in all firewalls.\n' \
+    "${CONF[CLIENT_PORT]}" "${CONF[PEER_PORT]}"
   printf 'Only if their data is lost for good, restore the cluster from this member:\n'
-  printf '1. here: %s snapshot --output %s\n' "${INSTALLED_COMMAND}" "${file}"
-  printf '2. where bundles are made, with that file: bundlegen restore cluster.yaml --snapshot %s\n' "${file##*/}"
-  for member in "${answering[@]}"; do
-    printf '3. on %s, with its new bundle: %s %s.run -- stop\n' "${member}" "${RUN}" "${member}"
+  printf '1. here: %s snapshot --output %s\n' "${INSTALLED_COMMAND}" "/root/${snapshot}"
+  printf '2. where bundles are made, with that file: bundlegen restore cluster.yaml --snapshot %s\n' "${snapshot}"
+  for name in "${reachable[@]}"; do
+    printf '3. on %s, with its new bundle: %s %s.run -- stop\n' "${name}" "${RUN}" "${name}"
   done
-  for member in "${VOTERS[@]%%=*}"; do
-    printf '4. on %s, with %s beside its new bundle: %s %s.run\n' "${member}" "${file##*/}" "${RUN}" "${member}"
+  for name in "${VOTERS[@]%%=*}"; do
+    printf '4. on %s, with %s beside its new bundle: %s %s.run\n' "${name}" "${snapshot}" "${RUN}" "${name}"
   done
 }
 
-# Where members cannot be changed.
+# Prints what to do when the membership cannot be changed because the cluster has no quorum.
 print_no_quorum_hint() {
   local member
   for member in ${CONF[MEMBERS_BEFORE]:-${CONF[MEMBERS]}}; do
-    { [[ ${member%%=*} != "${CONF[HOST]}" ]] && is_peer_port_open "${member#*=}"; } || continue
-    printf 'Too few members are left for that. On %s (%s), this says how to go on: %s' \
-      "${member%%=*}" "${member#*=}" "${CONF[HEALTH_COMMAND]}"
-    return 0
+    if [[ ${member%%=*} != "${CONF[HOST]}" ]] && is_peer_port_open "${member#*=}"; then
+      printf 'Too few members are left for that. On %s (%s), this says how to go on: %s' \
+        "${member%%=*}" "${member#*=}" "${CONF[HEALTH_COMMAND]}"
+      return 0
+    fi
   done
-  printf 'No other member runs: start those that have their data. If none has: bundlegen restore cluster.yaml --snapshot FILE'
+  printf 'No other member runs: start those that have their data. '
+  printf 'If none has: bundlegen restore cluster.yaml --snapshot FILE'
 }
 
-# NAME=ADDRESS...: what to do while not all of these answer.
+# Prints what to do about the first member that does not respond. Call probe_members first.
+# Arguments: the members, each as NAME=ADDRESS.
 print_next_step() {
-  local member name address id running='' PUBLISHED_MEMBER_IDS=' '
-  local ports="open the TCP ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]} in its firewall"
+  local member name address member_id running_members='' PUBLISHED_MEMBER_IDS=' '
+  local firewall_hint="open the TCP ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]} in its firewall"
+  # The member list shows which members have started before. Any healthy member can provide it.
   for member in "$@"; do
-    [[ ${MEMBER_STATE[${member%%=*}]-} != healthy ]] || ! fetch_member_list "${member#*=}" local || break
+    if [[ ${MEMBER_STATE[${member%%=*}]-} == healthy ]] && fetch_member_list "${member#*=}" local; then
+      break
+    fi
   done
   for member in "$@"; do
     name=${member%%=*} address=${member#*=}
     [[ ${name} != "${CONF[HOST]}" && ${MEMBER_STATE[${name}]-silent} == silent ]] || continue
     if is_peer_port_open "${address}"; then
-      running+=" ${name}"
-      needs_bundle "${address}" || continue
-      printf 'The certificates of %s (%s) have expired, or are of another CA: run its newest bundle there next.' "${name}" "${address}"
-    elif find_member_id "$(peer_url "${address}")" id && [[ ${PUBLISHED_MEMBER_IDS} == *" ${id} "* ]]; then
-      printf 'Start %s (%s), and %s. If it was uninstalled, run its last bundle again. If its data is lost: bundlegen replace SPEC %s' \
-        "${name}" "${address}" "${ports}" "${name}"
+      running_members+=" ${name}"
+      has_untrusted_peer_certificate "${address}" || continue
+      printf 'The certificates of %s (%s) have expired, or are of another CA: ' "${name}" "${address}"
+      printf 'run its newest bundle there next.'
+    elif find_member_id "$(peer_url "${address}")" member_id \
+      && [[ ${PUBLISHED_MEMBER_IDS} == *" ${member_id} "* ]]; then
+      printf 'Start %s (%s), and %s. ' "${name}" "${address}" "${firewall_hint}"
+      printf 'If it was uninstalled, run its last bundle again. '
+      printf 'If its data is lost: bundlegen replace SPEC %s' "${name}"
     else
-      printf 'If it is not installed yet, run %s.run on %s (%s) next. If it is, %s.' "${name}" "${name}" "${address}" "${ports}"
+      printf 'If it is not installed yet, run %s.run on %s (%s) next. ' "${name}" "${name}" "${address}"
+      printf 'If it is, %s.' "${firewall_hint}"
     fi
     return 0
   done
-  if [[ -n ${running} ]]; then
-    printf 'etcd runs on%s and does not answer: ask %s there.' "${running}" "${CONF[HEALTH_COMMAND]}"
+  if [[ -n ${running_members} ]]; then
+    printf 'etcd runs on%s and does not answer: ask %s there.' \
+      "${running_members}" "${CONF[HEALTH_COMMAND]}"
   else
     printf 'Wait a little, then ask on each host: %s --cluster' "${CONF[HEALTH_COMMAND]}"
   fi

@@ -1,63 +1,94 @@
 # shellcheck shell=bash
-# How is etcd, in a word? LEVEL is one of:
-#   down     this member's process does not answer
-#   waiting  it waits for enough others to elect a leader, as on the first hosts
-#   outage   it waits, and the cluster has served before
-#   member   this member serves; others do not answer yet
-#   cluster  every member answers
-#   diverged they do not hold the same data
+# Health probes of the local member and the cluster.
+#
+# The result is one of these levels:
+#   down      The local member does not respond, or reports a fault.
+#   waiting   It is waiting for enough members to elect a leader, which is normal on the first hosts of a new cluster.
+#   outage    It has no leader, although the cluster has served requests before.
+#   member    It is serving, but not all other members are.
+#   cluster   All members are serving.
+#   diverged  The members' data is inconsistent.
 
 HEALTH_LEVEL=down
-HEALTH_REASON=''        # one line about this member
-AVAILABLE_VOTER_COUNT=0 # while it waits: how many of VOTERS can make up a quorum
-DATABASE_WAS_FULL=no    # was the database full before this run?
+HEALTH_REASON=''        # A one-line description of the local member's state, for messages.
+ETCD_REPORTED_FAULT=''  # The fault that etcd reported in the last probe, such as an alarm. Empty if there was none.
+AVAILABLE_VOTER_COUNT=0 # At level "waiting": how many of VOTERS are available to form a quorum.
+DATABASE_WAS_FULL=no    # Whether the NOSPACE alarm was already active before this run changed anything.
 
-readonly NOSPACE_REASON='etcd reports: ALARM NOSPACE'
+readonly NOSPACE_FAULT='ALARM NOSPACE'
 
-# 0: serves; 1: waits for a leader; 2: has an alarm or another fault; 3: does not answer.
+# Queries the local member's health on its metrics port.
+# Globals: HEALTH_REASON, ETCD_REPORTED_FAULT
+# Returns: 0 if it is serving, 1 if it has no leader, 2 if it reports an alarm or other fault, 3 if it does not respond.
 probe_local_member() {
-  local MAX_RESPONSE_BYTES=1048576
+  local MAX_RESPONSE_BYTES=1048576 fault
+  ETCD_REPORTED_FAULT=''
   if ! request_metrics_port /health; then
     HEALTH_REASON="etcd does not answer on $(metrics_url)"
     return 3
-  elif is_healthy_reply "${HTTP_STATUS}" "${HTTP_BODY}"; then
+  fi
+  if is_healthy_reply "${HTTP_STATUS}" "${HTTP_BODY}"; then
     HEALTH_REASON='etcd serves'
     return 0
   fi
-  HEALTH_REASON="status ${HTTP_STATUS}"
-  ! parse_json "${HTTP_BODY}" || HEALTH_REASON=${JSON_FIELDS[reason]:-${HEALTH_REASON}}
-  # etcd 3.4 gives no reason; the metric is there in all versions, among a thousand others
-  if [[ ${HEALTH_REASON} == *'NO LEADER'* ]] || { request_metrics_port /metrics && [[ ${HTTP_BODY} == *$'\n''etcd_server_has_leader 0'* ]]; }; then
+  fault="status ${HTTP_STATUS}"
+  if parse_json "${HTTP_BODY}"; then
+    fault=${JSON_FIELDS[reason]:-${fault}}
+  fi
+  # etcd 3.4 gives no reason, but all versions have the metric.
+  if [[ ${fault} == *'NO LEADER'* ]] || has_no_leader_metric; then
     HEALTH_REASON='etcd runs and waits for other members to elect a leader'
     return 1
   fi
-  HEALTH_REASON="etcd reports: ${HEALTH_REASON}"
+  ETCD_REPORTED_FAULT=${fault}
+  HEALTH_REASON="etcd reports: ${fault}"
   return 2
 }
 
-# The same, before anything is changed.
-probe_installed_member() {
-  local answer=0
-  probe_local_member || answer=$?
-  [[ ${HEALTH_REASON} != "${NOSPACE_REASON}" ]] || DATABASE_WAS_FULL=yes
-  return "${answer}"
+# Tests whether the local member's metrics show that it has no leader.
+has_no_leader_metric() {
+  request_metrics_port /metrics && [[ ${HTTP_BODY} == *$'\n''etcd_server_has_leader 0'* ]]
 }
 
-# [served]: asks others only if this member serves, because a host that is off makes it wait.
+# Probes the local member before a change, and records whether its database is already full.
+# Globals: DATABASE_WAS_FULL, and those of probe_local_member
+# Returns: the status of probe_local_member (0 if the member is serving).
+probe_installed_member() {
+  local status=0
+  probe_local_member || status=$?
+  if [[ ${ETCD_REPORTED_FAULT} == "${NOSPACE_FAULT}" ]]; then
+    DATABASE_WAS_FULL=yes
+  fi
+  return "${status}"
+}
+
+# Probes all members and sets the health level to down, waiting, member or cluster.
+# Arguments: optionally "served", to skip the other members unless the local one is serving. A host that is switched
+#   off delays the probe until the request times out.
+# Globals: HEALTH_LEVEL, HEALTH_REASON, HEALTHY_MEMBER_COUNT, MEMBER_STATE, VOTERS, AVAILABLE_VOTER_COUNT
 probe_cluster_health() {
-  local answer=0 place
-  HEALTH_LEVEL=down HEALTHY_MEMBER_COUNT=0 MEMBER_STATE=() VOTERS=("${MEMBERS[@]}")
-  probe_local_member || answer=$?
-  [[ ${1-} == served && ${answer} != 0 ]] || probe_members "${MEMBERS[@]}"
-  if ((answer == 1)); then
+  local mode=${1-} local_status=0 endpoint
+  HEALTH_LEVEL=down
+  HEALTHY_MEMBER_COUNT=0
+  MEMBER_STATE=()
+  VOTERS=("${MEMBERS[@]}")
+  probe_local_member || local_status=$?
+  if [[ ${mode} != served ]] || ((local_status == 0)); then
+    probe_members "${MEMBERS[@]}"
+  fi
+  if ((local_status == 1)); then
     HEALTH_LEVEL=waiting
     find_voters "${MEMBERS[@]}"
     AVAILABLE_VOTER_COUNT=$(($(count_other_members_where can_form_quorum_with "${VOTERS[@]}") + 1))
-  elif ((answer == 0)) && [[ ${MEMBER_STATE[${CONF[HOST]}]} != healthy ]]; then
-    format_host_port "${CONF[ADDRESS]}" "${CONF[CLIENT_PORT]}" place
-    HEALTH_REASON="etcd runs, but not over TLS on ${place}: $(describe_connection_failure "${CONF[ADDRESS]}")"
-  elif ((answer == 0)); then
+  elif ((local_status != 0)); then
+    HEALTH_LEVEL=down
+  elif [[ ${MEMBER_STATE[${CONF[HOST]}]} != healthy ]]; then
+    format_host_port "${CONF[ADDRESS]}" "${CONF[CLIENT_PORT]}" endpoint
+    HEALTH_REASON="etcd runs, but not over TLS on ${endpoint}: "
+    HEALTH_REASON+=$(describe_connection_failure "${CONF[ADDRESS]}")
+  elif ((HEALTHY_MEMBER_COUNT < ${#MEMBERS[@]})); then
     HEALTH_LEVEL=member
-    ((HEALTHY_MEMBER_COUNT < ${#MEMBERS[@]})) || HEALTH_LEVEL=cluster
+  else
+    HEALTH_LEVEL=cluster
   fi
 }

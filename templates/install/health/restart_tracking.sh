@@ -1,55 +1,90 @@
 # shellcheck shell=bash
-# Which etcd is judged? Until kubelet stops the one of before, that answers as if nothing had happened.
+# Tracking of etcd restarts.
+#
+# Until kubelet stops the old etcd, that process keeps answering health checks as if nothing had changed. These
+# functions tell the old process from the new one, and detect a new one that keeps crashing. A process is identified as
+# POD/CONTAINER (see find_etcd_processes). The lists below begin and end with a space.
 
-AWAITED=no                   # must another etcd come: in another `pod`, or in another `container`?
-CA_CHANGES=no                # must etcd be restarted for its CA?
-RUNTIME_CHANGES=no           # does kubelet get another runtime?
-ETCD_BEFORE=' '              # POD/CONTAINER of each etcd that ran before
-ORIGINAL_ETCD_CONTAINERS=' ' # the same before the change that is undone. kubelet gives the same manifest the same Pod again
-LOGS=()                      # of its containers, that have been seen
-OLD_LOGS=0                   # how many of them were there before
-ETCD_EXIT_COUNT=0            # how often etcd has ended since
+EXPECTED_RESTART=no          # How etcd must restart: no, container (in the same Pod), or pod (in a new Pod).
+CA_CHANGES=no                # Whether the installer must restart etcd so that it loads a different CA.
+RUNTIME_CHANGES=no           # Whether kubelet switches to a different container runtime.
+ETCD_BEFORE=' '              # The etcd containers that were running before this install or rollback.
+ORIGINAL_ETCD_CONTAINERS=' ' # In a rollback, those that were running before the change that is rolled back.
+ETCD_LOG_FILES=()            # The etcd container logs seen so far. There is one per start.
+OLD_ETCD_LOG_COUNT=0         # How many of those logs existed when counting began.
+ETCD_EXIT_COUNT=0            # How many times etcd has exited since then.
 
-# An interrupted run's note counts.
+# Records which etcd containers are running before a change. A resumed install reuses the interrupted run's record.
+# Globals: ETCD_BEFORE, EXPECTED_RESTART, ORIGINAL_ETCD_CONTAINERS, and those of reset_etcd_exit_count
 record_running_etcd() {
   find_etcd_processes
-  AWAITED=no ORIGINAL_ETCD_CONTAINERS=' ' ETCD_BEFORE=" ${ETCD_CONTAINERS[*]} "
+  EXPECTED_RESTART=no
+  ORIGINAL_ETCD_CONTAINERS=' '
+  ETCD_BEFORE=" ${ETCD_CONTAINERS[*]} "
   reset_etcd_exit_count
   [[ ${TRANSACTION_STATE} == open ]] || return 0
-  if [[ ! -f ${JOURNAL_DIR}/etcd ]]; then
-    write_state_file "${JOURNAL_DIR}/etcd" "${ETCD_BEFORE}"
-  else
+  if [[ -f ${JOURNAL_DIR}/etcd ]]; then
     read_text "${JOURNAL_DIR}/etcd" ETCD_BEFORE
+  else
+    write_state_file "${JOURNAL_DIR}/etcd" "${ETCD_BEFORE}"
   fi
 }
 
-# Compares what is here with what was here, which EARLIER knows.
+# Determines whether etcd must restart, by comparing the installed files with their backups in ORIGINAL_FILES.
+# Call load_rollback_state first.
+# Globals: EXPECTED_RESTART, CA_CHANGES, RUNTIME_CHANGES
 detect_expected_restart() {
-  local conf=${CONF[STATE_DIR]}/bundle/bundle.conf
-  AWAITED=no CA_CHANGES=no RUNTIME_CHANGES=no
-  is_live_system && [[ ${ORIGINAL_FILES[${POD_MANIFEST}]-} != absent ]] || return 0
-  is_same_runtime "${ORIGINAL_FILES[${conf}]-}" "${conf}" || AWAITED=container RUNTIME_CHANGES=yes
-  [[ ! -f ${ORIGINAL_FILES[${CA_FILE}]-} ]] || is_same_ca "${ORIGINAL_FILES[${CA_FILE}]}" "${CA_FILE}" || AWAITED=container CA_CHANGES=yes
-  [[ ! -f ${ORIGINAL_FILES[${POD_MANIFEST}]-} ]] || is_same_pod "${ORIGINAL_FILES[${POD_MANIFEST}]}" "${POD_MANIFEST}" || AWAITED=pod CA_CHANGES=no
+  local conf_file=${CONF[STATE_DIR]}/bundle/bundle.conf
+  local original_manifest=${ORIGINAL_FILES[${POD_MANIFEST}]-} original_ca=${ORIGINAL_FILES[${CA_FILE}]-}
+  EXPECTED_RESTART=no
+  CA_CHANGES=no
+  RUNTIME_CHANGES=no
+  if ! is_live_system || [[ ${original_manifest} == absent ]]; then
+    return 0
+  fi
+  if ! is_same_runtime "${ORIGINAL_FILES[${conf_file}]-}" "${conf_file}"; then
+    EXPECTED_RESTART=container
+    RUNTIME_CHANGES=yes
+  fi
+  if [[ -f ${original_ca} ]] && ! is_same_ca "${original_ca}" "${CA_FILE}"; then
+    EXPECTED_RESTART=container
+    CA_CHANGES=yes
+  fi
+  if [[ -f ${original_manifest} ]] && ! is_same_pod "${original_manifest}" "${POD_MANIFEST}"; then
+    # A new Pod loads the CA anyway, so no separate restart is needed.
+    EXPECTED_RESTART=pod
+    CA_CHANGES=no
+  fi
 }
 
-# FOLDER...: the same for when these journals are undone. Needs load_rollback_state.
+# Determines whether a rollback restarts etcd, and records the running containers. Call load_rollback_state first.
+# Arguments: the directories of the journals to roll back, newest first.
+# Globals: ETCD_BEFORE, ORIGINAL_ETCD_CONTAINERS, ROLLBACK_HEALTH_ERROR, and those of detect_expected_restart
 prepare_rollback_wait() {
+  local oldest_journal=${!#}
   ROLLBACK_HEALTH_ERROR=''
   detect_expected_restart
   find_etcd_processes
-  ETCD_BEFORE=" ${ETCD_CONTAINERS[*]} " ORIGINAL_ETCD_CONTAINERS=' '
-  [[ ! -f ${!#}/etcd ]] || read_text "${!#}/etcd" ORIGINAL_ETCD_CONTAINERS
+  ETCD_BEFORE=" ${ETCD_CONTAINERS[*]} "
+  ORIGINAL_ETCD_CONTAINERS=' '
+  if [[ -f ${oldest_journal}/etcd ]]; then
+    read_text "${oldest_journal}/etcd" ORIGINAL_ETCD_CONTAINERS
+  fi
 }
 
-# POD/CONTAINER
+# Tests whether the given POD/CONTAINER runs the intended etcd, rather than an old one that is about to be replaced.
 is_expected_etcd_container() {
-  local part=" $1 "
-  [[ ${AWAITED} != pod ]] || part=" ${1%/*}/"
-  [[ ${AWAITED} == no || ${ORIGINAL_ETCD_CONTAINERS} == *"${part}"* || ${ETCD_BEFORE} != *"${part}"* ]]
+  local container=$1 list_entry
+  case ${EXPECTED_RESTART} in
+    no) return 0 ;;
+    pod) list_entry=" ${container%/*}/" ;;
+    *) list_entry=" ${container} " ;;
+  esac
+  # kubelet derives the Pod's UID from its manifest, so a rollback brings back the original Pod.
+  [[ ${ORIGINAL_ETCD_CONTAINERS} == *"${list_entry}"* || ${ETCD_BEFORE} != *"${list_entry}"* ]]
 }
 
-# Fails while the old one runs, which answers then.
+# Tests whether the intended etcd is running and no old etcd is left that could answer in its place.
 is_expected_etcd_running() {
   local container
   find_etcd_processes
@@ -59,37 +94,61 @@ is_expected_etcd_running() {
   ((${#ETCD_PIDS[@]} > 0))
 }
 
+# Makes count_etcd_exits ignore all etcd containers that have started so far.
+# Globals: ETCD_LOG_FILES, OLD_ETCD_LOG_COUNT, ETCD_EXIT_COUNT
 reset_etcd_exit_count() {
-  LOGS=() OLD_LOGS=0
+  ETCD_LOG_FILES=()
+  OLD_ETCD_LOG_COUNT=0
   count_etcd_exits
-  OLD_LOGS=${#LOGS[@]}
+  OLD_ETCD_LOG_COUNT=${#ETCD_LOG_FILES[@]}
 }
 
-# By the logs of its containers. An empty one may be of an etcd that is just starting.
+# Counts how many times etcd has exited since reset_etcd_exit_count, using the number of container logs.
+# Globals: ETCD_EXIT_COUNT, ETCD_LOG_FILES
 count_etcd_exits() {
-  local log
-  for log in "${POD_LOGS}"/kube-system_etcd-*/etcd/*.log; do
-    [[ ! -s ${log} || " ${LOGS[*]} " == *" ${log} "* ]] || LOGS+=("${log}")
+  local log_file
+  for log_file in "${POD_LOGS}"/kube-system_etcd-*/etcd/*.log; do
+    # An empty log may belong to an etcd that is just starting.
+    if [[ -s ${log_file} && " ${ETCD_LOG_FILES[*]} " != *" ${log_file} "* ]]; then
+      ETCD_LOG_FILES+=("${log_file}")
+    fi
   done
   find_etcd_processes
-  ETCD_EXIT_COUNT=$((${#LOGS[@]} - OLD_LOGS - (${#ETCD_PIDS[@]} > 0)))
+  ETCD_EXIT_COUNT=$((${#ETCD_LOG_FILES[@]} - OLD_ETCD_LOG_COUNT))
+  if ((${#ETCD_PIDS[@]} > 0)); then
+    ETCD_EXIT_COUNT=$((ETCD_EXIT_COUNT - 1))
+  fi
 }
 
-# Is waiting pointless? REASON says why.
+# Tests whether etcd or kubelet has failed in a way that waiting cannot fix.
+# Globals: HEALTH_REASON (the explanation, if so)
 has_fatal_etcd_error() {
-  local last='' replace="replace the member: bundlegen replace SPEC ${CONF[HOST]}"
+  local last_error='' replace_hint="replace the member: bundlegen replace SPEC ${CONF[HOST]}"
   count_etcd_exits
-  ((ETCD_EXIT_COUNT <= 0)) || last=$(last_etcd_error "${LOGS[-1]}") || last='it left no message'
-  case "${HEALTH_REASON} ${last}" in
-    *'certificate has expired'*) HEALTH_REASON="a certificate has expired (${HEALTH_REASON}): bundlegen renew SPEC" ;;
-    *'already been bootstrapped'*) HEALTH_REASON="the others know ${CONF[HOST]} as started, and its data is not here; ${replace}" ;;
-    *'permanently removed'*) HEALTH_REASON="${CONF[HOST]} was removed from the cluster; ${replace}" ;;
-    *'cluster ID mismatch'*) HEALTH_REASON='its data is of another cluster (cluster ID mismatch)' ;;
-    *'cannot fetch cluster info'*) HEALTH_REASON="it has no data: mount its disk, or ${replace}" ;;
+  if ((ETCD_EXIT_COUNT > 0)); then
+    last_error=$(last_etcd_error "${ETCD_LOG_FILES[-1]}") || last_error='it left no message'
+  fi
+  # These patterns are messages of etcd and openssl.
+  case "${HEALTH_REASON} ${last_error}" in
+    *'certificate has expired'*)
+      HEALTH_REASON="a certificate has expired (${HEALTH_REASON}): bundlegen renew SPEC"
+      ;;
+    *'already been bootstrapped'*)
+      HEALTH_REASON="the others know ${CONF[HOST]} as started, and its data is not here; ${replace_hint}"
+      ;;
+    *'permanently removed'*)
+      HEALTH_REASON="${CONF[HOST]} was removed from the cluster; ${replace_hint}"
+      ;;
+    *'cluster ID mismatch'*)
+      HEALTH_REASON='its data is of another cluster (cluster ID mismatch)'
+      ;;
+    *'cannot fetch cluster info'*)
+      HEALTH_REASON="it has no data: mount its disk, or ${replace_hint}"
+      ;;
     *)
-      # kubelet 1.22 starts a changed Pod while the old one still has the ports, and once more some seconds later
-      if ((ETCD_EXIT_COUNT >= 2)) && [[ ${last} != *'ddress already in use'* ]]; then
-        HEALTH_REASON="it ends again and again: ${last}"
+      # kubelet 1.22 starts a changed Pod while the old one still holds the ports, and retries a few seconds later.
+      if ((ETCD_EXIT_COUNT >= 2)) && [[ ${last_error} != *[Aa]'ddress already in use'* ]]; then
+        HEALTH_REASON="it ends again and again: ${last_error}"
       elif is_kubelet_crash_looping; then
         HEALTH_REASON="kubelet keeps failing: $(kubelet_log 3)"
       else

@@ -1,77 +1,114 @@
 # shellcheck shell=bash
-# Waiting: until etcd is as a run wants it, or cannot become so.
+# Waiting for etcd to become healthy after an install or a rollback.
 
-RETRY_ELAPSED_SECONDS=0  # seconds, in what `retry` calls
-JUDGED=''                # the second in which it was last asked whether waiting is pointless
-ROLLBACK_HEALTH_ERROR='' # why etcd does not serve again after an undo
+RETRY_ELAPSED_SECONDS=0  # How long retry has been running, for use by the command that it calls.
+LAST_FATAL_CHECK=''      # The value of RETRY_ELAPSED_SECONDS at the last call of has_fatal_etcd_error.
+ROLLBACK_HEALTH_ERROR='' # Why etcd is not serving after a rollback. Empty if it is.
 
-readonly PEER_DISCOVERY_SECONDS=30 # in which members that run notice each other
-readonly RETURN_SECONDS=180        # for the earlier etcd after an undo: a new Pod again, perhaps after a crash loop
+readonly PEER_DISCOVERY_SECONDS=30 # How long running members may take to connect to each other.
+readonly ROLLBACK_WAIT_SECONDS=180 # Long enough for kubelet to start the previous Pod after a crash loop.
 
-# SECONDS PAUSE COMMAND...: while it fails with 1. Says REASON every 10 s.
+# Repeats a command while it returns 1, and prints HEALTH_REASON as progress every 10 seconds.
+# Arguments: the timeout in seconds; the pause between attempts in seconds; the command and its arguments.
+# Globals: RETRY_ELAPSED_SECONDS
+# Returns: the status of the last attempt.
 retry() {
-  local start moment code said=0
-  get_uptime_seconds start
+  local timeout_seconds=$1 pause_seconds=$2 started_at now status last_progress=0
+  shift 2
+  get_uptime_seconds started_at
   while true; do
-    get_uptime_seconds moment
-    RETRY_ELAPSED_SECONDS=$((moment - start)) code=0
-    "${@:3}" || code=$?
-    ((code == 1 && RETRY_ELAPSED_SECONDS < $1)) || return "${code}"
-    ((RETRY_ELAPSED_SECONDS < said + 10)) || { said=${RETRY_ELAPSED_SECONDS} && log_info "  ${RETRY_ELAPSED_SECONDS} s: ${HEALTH_REASON}"; }
-    sleep "$2"
+    get_uptime_seconds now
+    RETRY_ELAPSED_SECONDS=$((now - started_at))
+    status=0
+    "$@" || status=$?
+    if ((status != 1 || RETRY_ELAPSED_SECONDS >= timeout_seconds)); then
+      return "${status}"
+    fi
+    if ((RETRY_ELAPSED_SECONDS >= last_progress + 10)); then
+      last_progress=${RETRY_ELAPSED_SECONDS}
+      log_info "  ${RETRY_ELAPSED_SECONDS} s: ${HEALTH_REASON}"
+    fi
+    sleep "${pause_seconds}"
   done
 }
 
-# waiting|member: see has_reached_health_level.
+# Waits up to SECONDS_TO_WAIT for etcd to reach a health level. A member that is serving at the timeout also passes.
+# Arguments: the minimum level, waiting or member (see has_reached_health_level).
+# Returns: 1 if etcd is not healthy; HEALTH_REASON explains why.
 wait_for_etcd_health() {
-  retry "${SECONDS_TO_WAIT}" 0.2 has_reached_health_level "$1" || [[ ${HEALTH_LEVEL} == member ]]
+  local minimum_level=$1
+  retry "${SECONDS_TO_WAIT}" 0.2 has_reached_health_level "${minimum_level}" || [[ ${HEALTH_LEVEL} == member ]]
 }
 
-# waiting|member: `waiting` is enough if too few others run to elect a leader. Fails with 2 if etcd cannot become well.
+# Probes etcd once and tests whether it is healthy enough to stop waiting.
+# Arguments: the minimum level: "member" if this member must be serving, or "waiting" if it may lack a leader while
+#   too few members are running to elect one.
+# Globals: those of probe_cluster_health
+# Returns: 0 if so, 1 to keep waiting, 2 if etcd cannot become healthy.
 has_reached_health_level() {
-  HEALTH_LEVEL=down HEALTH_REASON='kubelet has not started etcd yet'
-  ! is_expected_etcd_running || probe_cluster_health served
+  local minimum_level=$1
+  HEALTH_LEVEL=down
+  HEALTH_REASON='kubelet has not started etcd yet'
+  ETCD_REPORTED_FAULT=''
+  if is_expected_etcd_running; then
+    probe_cluster_health served
+  fi
   case ${HEALTH_LEVEL} in
-    cluster) ;;
+    cluster) return 0 ;;
     member)
-      # those that do not run yet are not waited for
-      ((RETRY_ELAPSED_SECONDS >= PEER_DISCOVERY_SECONDS || $(count_other_members_where can_form_quorum_with "${MEMBERS[@]}") < HEALTHY_MEMBER_COUNT))
+      if ((RETRY_ELAPSED_SECONDS >= PEER_DISCOVERY_SECONDS)); then
+        return 0
+      fi
+      # Wait only for members that are running but not healthy yet. The healthy count includes this member.
+      (($(count_other_members_where can_form_quorum_with "${MEMBERS[@]}") < HEALTHY_MEMBER_COUNT))
       ;;
     waiting)
-      [[ $1 == member ]] || ((AVAILABLE_VOTER_COUNT > ${#VOTERS[@]} / 2)) || return 0
+      if [[ ${minimum_level} != member ]] && ((AVAILABLE_VOTER_COUNT <= ${#VOTERS[@]} / 2)); then
+        return 0
+      fi
       HEALTH_REASON+=", and enough of them run"
       return 1
       ;;
     *)
-      # as it was before, nothing else is wrong with it
-      [[ ${DATABASE_WAS_FULL} == no || ${HEALTH_REASON} != "${NOSPACE_REASON}" ]] || return 0
-      [[ ${JUDGED} != "${RETRY_ELAPSED_SECONDS}" ]] || return 1
-      JUDGED=${RETRY_ELAPSED_SECONDS}
-      ! has_fatal_etcd_error || return 2
+      # A database that was already full before this run is not a failure of this run.
+      if [[ ${DATABASE_WAS_FULL} == yes && ${ETCD_REPORTED_FAULT} == "${NOSPACE_FAULT}" ]]; then
+        return 0
+      fi
+      # Reading the logs is expensive, so look for a fatal error at most once per second.
+      if [[ ${LAST_FATAL_CHECK} != "${RETRY_ELAPSED_SECONDS}" ]]; then
+        LAST_FATAL_CHECK=${RETRY_ELAPSED_SECONDS}
+        if has_fatal_etcd_error; then
+          return 2
+        fi
+      fi
       return 1
       ;;
   esac
 }
 
-# [WHAT TO DO]
+# Fails the install because etcd is not healthy, printing HEALTH_REASON and the end of the kubelet log.
+# Arguments: optional hints.
 fail_unhealthy() {
   fail "etcd did not become healthy: ${HEALTH_REASON}" "$@" "kubelet's last words:" "$(kubelet_log 8)"
 }
 
-# For the etcd that prepare_rollback_wait expects.
+# Waits for etcd to become healthy again, if the rollback restarted it (see prepare_rollback_wait).
+# Globals: ROLLBACK_HEALTH_ERROR
 wait_for_etcd_after_rollback() {
-  local SECONDS_TO_WAIT=$((SECONDS_TO_WAIT > RETURN_SECONDS ? SECONDS_TO_WAIT : RETURN_SECONDS)) members=${CONF[MEMBERS]}
-  [[ ${AWAITED} != no ]] || return 0
-  # a restored cluster may have others, fewer or more
-  set_members "$(installed_conf_value MEMBERS || printf '%s' "${members}")"
-  # on a slow machine the failed one may have ended more than once while files were put back
+  local bundle_members=${CONF[MEMBERS]}
+  local SECONDS_TO_WAIT=$((SECONDS_TO_WAIT > ROLLBACK_WAIT_SECONDS ? SECONDS_TO_WAIT : ROLLBACK_WAIT_SECONDS))
+  [[ ${EXPECTED_RESTART} != no ]] || return 0
+  # The cluster may have had different members before the change, for example before a restore.
+  set_members "$(installed_conf_value MEMBERS || printf '%s' "${bundle_members}")"
+  # On a slow machine, the failed etcd may have crashed several times while the files were being restored.
   reset_etcd_exit_count
   log_info "Waiting for the earlier etcd to serve again (at most ${SECONDS_TO_WAIT} s) ..."
   if wait_for_etcd_health waiting; then
     log_info "etcd runs again as before. $(print_health_summary)"
   else
     ROLLBACK_HEALTH_ERROR=${HEALTH_REASON}
-    log_error "etcd does not serve again: ${HEALTH_REASON}" "Ask again in a while: ${CONF[HEALTH_COMMAND]}"
+    log_error "etcd does not serve again: ${HEALTH_REASON}" \
+      "Ask again in a while: ${CONF[HEALTH_COMMAND]}"
   fi
-  set_members "${members}"
+  set_members "${bundle_members}"
 }

@@ -1,76 +1,111 @@
 # shellcheck shell=bash
-# Images into the runtime. An import is undone like everything else.
+# Import of the bundled container images. Imports are journaled, so that a rollback reverses them.
 
+# Imports the bundle's missing images, and pins the etcd and sandbox images. Does nothing with --root.
 import_images() {
   local image
-  [[ -z ${ROOT} ]] || return 0
+  is_live_system || return 0
   import_archives
   get_etcd_image image
   pin_image "${image}"
   pin_image "$(sandbox_image)"
 }
 
+# Imports each image archive of the bundle, unless the container runtime already has its images.
 import_archives() {
   local archive
   for archive in "${IMAGE_ARCHIVES[@]}"; do
-    has_archive_images "${archive}" || import_checked "${archive}"
+    if ! has_archive_images "${archive}"; then
+      import_and_verify_archive "${archive}"
+    fi
   done
 }
 
-# ARCHIVE: has the runtime what has a name in it? That may be images for several architectures.
+# Tests whether the container runtime has every named image of the given archive.
+# An archive may list one name for several architectures; any one of those images is enough.
 has_archive_images() {
-  local id name
-  local -A held=()
-  while read -r id name; do
-    [[ ${held[${name}]-no} == no ]] || continue
-    held[${name}]=no
-    ! has_runtime_image_with_id "${id}" "${name}" || held[${name}]=yes
-  done < <(list_bundled_images "$1")
-  [[ ${held[*]} == *yes* && ${held[*]} != *no* ]]
+  local archive=$1 image_id name
+  local -A is_present=()
+  while read -r image_id name; do
+    if [[ ${is_present[${name}]-no} == yes ]] || has_runtime_image_with_id "${image_id}" "${name}"; then
+      is_present[${name}]=yes
+    else
+      is_present[${name}]=no
+    fi
+  done < <(list_bundled_images "${archive}")
+  [[ ${is_present[*]} == *yes* && ${is_present[*]} != *no* ]]
 }
 
-import_checked() {
-  local words id name code=0 advice="See \`journalctl -u containerd\` or the runtime's own log."
-  while read -r id name; do
-    note_image "${id}" "${name}"
-  done < <(list_bundled_images "$1")
-  words=$(import_archive "$1" 2>&1) || code=$?
-  ((code != 2)) || fail "$1 cannot be read as it was made, from ${ARCHIVE_SOURCE_FILE:-${CONF[IMAGES_FILE]:-the bundle}}" \
-    "The medium fails, or ${HOST_STATE_DIR} has no room. Copy the bundle to this host."
-  [[ ${words} != *'no space left'* ]] || advice="Make room where images are, usually $(image_store_dir)."
-  ((code == 0)) || fail "the runtime did not accept $1: ${words##*$'\n'}" "${advice}"
-  has_archive_images "$1" || [[ -z $(list_bundled_images "$1") ]] || fail "the runtime took $1, but does not hold the images in it" "${advice}"
-  log_info "  imported $1"
+# Journals and imports the given image archive, then checks that the runtime has its images. Exits on failure.
+import_and_verify_archive() {
+  local archive=$1 image_id name output origin status=0
+  local hint="See \`journalctl -u containerd\` or the runtime's own log."
+  while read -r image_id name; do
+    journal_image_import "${image_id}" "${name}"
+  done < <(list_bundled_images "${archive}")
+  output=$(import_archive "${archive}" 2>&1) || status=$?
+  if ((status == 2)); then
+    origin=${ARCHIVE_SOURCE_FILE:-${CONF[IMAGES_FILE]:-the bundle}}
+    fail "${archive} cannot be read as it was made, from ${origin}" \
+      "The medium fails, or ${HOST_STATE_DIR} has no room. Copy the bundle to this host."
+  fi
+  if [[ ${output} == *'no space left'* ]]; then
+    hint="Make room where images are, usually $(image_store_dir)."
+  fi
+  if ((status != 0)); then
+    fail "the runtime did not accept ${archive}: ${output##*$'\n'}" "${hint}"
+  fi
+  if ! has_archive_images "${archive}" && [[ -n $(list_bundled_images "${archive}") ]]; then
+    fail "the runtime took ${archive}, but does not hold the images in it" "${hint}"
+  fi
+  log_info "  imported ${archive}"
 }
 
-# ID NAME: notes how the import of this image under this name is undone.
-note_image() {
-  local name digest kept
+# Journals how to reverse the import of one image, and preserves any other image that currently has its name.
+# Arguments: the image ID; the image name.
+journal_image_import() {
+  local image_id=$1 name=$2 reference previous_digest backup_name
   [[ ${TRANSACTION_STATE} == open ]] || return 0
-  # containerd's CRI makes its ID a second name, and podman keeps an image that lost its name
-  for name in "$@"; do
-    is_journaled "${name}" || image_digest "${name}" > /dev/null || journal_append image "${name}"
+  # The ID is journaled too: containerd's CRI plugin adds it as a second name, and podman keeps an unnamed image.
+  for reference in "${image_id}" "${name}"; do
+    if ! is_journaled "${reference}" && ! image_digest "${reference}" > /dev/null; then
+      journal_append image "${reference}"
+    fi
   done
-  [[ ${JOURNALED_ITEMS[$2]-} != image ]] && ! has_runtime_image_with_id "$1" "$2" && digest=$(image_digest "$2") || return 0
-  # another image has the name now; without one it would be lost. A run that goes on gives it the same
-  kept=$(sha256sum <<< "$(read_journal_entry "${JOURNAL_DIR}" begin) $2")
-  kept=bundlegen.local/kept:${kept%% *}
-  is_journaled "$2" || journal_append tag "$2" "${digest}" "${kept}"
-  is_runtime crio || image_digest "${kept}" > /dev/null || tag_image "$2" "${kept}" \
-    || fail "the runtime does not let us keep the image that is called $2 now"
+  if [[ ${JOURNALED_ITEMS[${name}]-} == image ]] || has_runtime_image_with_id "${image_id}" "${name}"; then
+    return 0
+  fi
+  previous_digest=$(image_digest "${name}") || return 0
+  # A different image has this name, and containerd would delete it once it has no name left. The backup name is
+  # derived from the journal, so that a resumed run computes the same one.
+  backup_name=$(sha256sum <<< "$(read_journal_entry "${JOURNAL_DIR}" begin) ${name}")
+  backup_name=bundlegen.local/kept:${backup_name%% *}
+  if ! is_journaled "${name}"; then
+    journal_append tag "${name}" "${previous_digest}" "${backup_name}"
+  fi
+  if ! is_runtime crio && ! image_digest "${backup_name}" > /dev/null; then
+    tag_image "${name}" "${backup_name}" \
+      || fail "the runtime does not let us keep the image that is called ${name} now"
+  fi
 }
 
-REPAIR_SUMMARY='' # what a second run has put right without touching anything else
+REPAIR_SUMMARY='' # What a repeated run of an installed bundle has repaired, for its final message.
 
-# The journal of the install knows them.
+# Imports the images of an installed bundle again if the container runtime has lost any of them.
+# No new journal is needed, because the journal of the original install already lists them.
+# Globals: REPAIR_SUMMARY
 reimport_missing_images() {
-  local name lost=''
-  is_live_system && [[ -n $(list_bundled_images) ]] && wait_for_runtime || return 0
+  local name missing_images=''
+  if ! is_live_system || [[ -z $(list_bundled_images) ]] || ! wait_for_runtime; then
+    return 0
+  fi
   while read -r _ name; do
-    image_digest "${name}" > /dev/null || lost+=" ${name}"
+    if ! image_digest "${name}" > /dev/null; then
+      missing_images+=" ${name}"
+    fi
   done < <(list_bundled_images)
-  [[ -n ${lost} ]] || return 0
-  log_info "The runtime has lost images:${lost}"
+  [[ -n ${missing_images} ]] || return 0
+  log_info "The runtime has lost images:${missing_images}"
   locate_image_archives
   clear_verdicts
   run_checks image-file
@@ -80,12 +115,19 @@ reimport_missing_images() {
   REPAIR_SUMMARY='images are in the runtime again'
 }
 
-RUNTIME_TRIES=40 # twice a second, for a runtime that died during an import, which systemd starts again
+RUNTIME_RETRIES_LEFT=40 # Shared by all calls of wait_for_runtime, so that one run waits 20 seconds in total.
 
-# Does it answer? Who has waited once in vain does not wait again.
+# Waits until containerd responds, for example while systemd restarts it after a crash. CRI-O is not waited for.
+# Globals: RUNTIME_RETRIES_LEFT
+# Returns: 1 if containerd does not respond in time, or ctr is not installed.
 wait_for_runtime() {
-  is_runtime crio || until kube_ctr images list --quiet > /dev/null 2>&1; do
-    { ((RUNTIME_TRIES-- > 0)) && has_command ctr; } || return 1
+  if is_runtime crio; then
+    return 0
+  fi
+  until kube_ctr images list --quiet > /dev/null 2>&1; do
+    if ((RUNTIME_RETRIES_LEFT-- <= 0)) || ! has_command ctr; then
+      return 1
+    fi
     sleep 0.5
   done
 }

@@ -1,148 +1,233 @@
 # shellcheck shell=bash
-# kubelet, and the etcd that it starts and stops. With --root everything here does nothing.
+# Starting and stopping kubelet and the etcd that it runs. These steps are skipped with --root.
 
-KUBELET_RESTART_BASELINE=0 # how often systemd had restarted kubelet when we started it
-HAS_RESTARTED=no           # has this run restarted kubelet?
+KUBELET_RESTART_BASELINE=0 # systemd's restart count for kubelet when this run last started it.
+HAS_RESTARTED_KUBELET=no   # Whether this run has restarted kubelet.
 
+# Reloads systemd, checks that kubelet will use the bundle's configuration, and starts the snapshot timer.
+# Exits if the reload or the check fails.
 reload_units() {
   is_live_system || return 0
   journal_append units
   reload_systemd || fail "systemctl daemon-reload failed" "See the messages above."
-  is_kubelet_using_bundle_config || fail "kubelet would not start with our configuration: $(kubelet_unit_property ExecStart)" \
-    "A later drop-in than ${CONF[KUBELET_DROPIN]##*/} sets ExecStart: see \`systemctl cat kubelet\`."
+  if ! is_kubelet_using_bundle_config; then
+    fail "kubelet would not start with our configuration: $(kubelet_unit_property ExecStart)" \
+      "A later drop-in than ${CONF[KUBELET_DROPIN]##*/} sets ExecStart: see \`systemctl cat kubelet\`."
+  fi
   start_snapshot_timer "${CONF[BACKUP_SCHEDULE]}"
 }
 
+# Reloads systemd if this run changed a bundlegen unit, and starts the snapshot timer. kubelet is not affected.
 reload_bundlegen_units() {
   is_live_system || return 0
-  [[ " ${!JOURNALED_ITEMS[*]} " != *' /etc/systemd/system/bundlegen-'* ]] || reload_systemd || warn "systemctl daemon-reload failed"
+  if [[ " ${!JOURNALED_ITEMS[*]} " == *' /etc/systemd/system/bundlegen-'* ]]; then
+    reload_systemd || warn "systemctl daemon-reload failed"
+  fi
   start_snapshot_timer "${CONF[BACKUP_SCHEDULE]}"
 }
 
+# Enables and restarts the snapshot timer, unless the given backup schedule is empty. A failure only prints a warning.
 start_snapshot_timer() {
-  is_live_system && [[ -n $1 ]] || return 0
-  { control_unit "${SNAPSHOT_TIMER}" enable --now && control_unit "${SNAPSHOT_TIMER}" restart; } \
-    || warn "${SNAPSHOT_TIMER} could not be started: no snapshots are taken by themselves"
+  local schedule=$1
+  if ! is_live_system || [[ -z ${schedule} ]]; then
+    return 0
+  fi
+  if ! control_unit "${SNAPSHOT_TIMER}" enable --now || ! control_unit "${SNAPSHOT_TIMER}" restart; then
+    warn "${SNAPSHOT_TIMER} could not be started: no snapshots are taken by themselves"
+  fi
 }
 
-# Restarts it only if what it reads has changed, or to start the new Pod at once.
+# Enables kubelet and makes sure that it runs with the installed files. Exits on failure.
+# A running kubelet is restarted only if its configuration changed, or to start a changed etcd Pod without delay.
+# Globals: HAS_RESTARTED_KUBELET, KUBELET_RESTART_BASELINE, and those of detect_expected_restart
 start_kubelet() {
-  local restart=no version=0
-  local -a order=()
+  local needs_restart=no kubelet_minor=0
   is_live_system || return 0
-  is_kubelet_enabled_at_boot || { control_unit kubelet.service enable && is_kubelet_enabled_at_boot; } \
-    || fail "kubelet could not be enabled: it is $(kubelet_state enabled)" "${ENABLE_KUBELET_HINT}"
+  enable_kubelet
   load_rollback_state "${JOURNAL_DIR}"
   detect_expected_restart
   if [[ ${RUNTIME_CHANGES} == yes ]]; then
-    stop_kubelet_and_etcd || fail "etcd does not end in the runtime of before" "Stop it by hand."
-  elif [[ ${AWAITED} == pod ]]; then
-    await_old_pod
-    # later ones wait 10 to 15 s before they start the new Pod, unless they are restarted (pkg/kubelet/pod_workers.go, backOffPeriod)
-    ! get_kubelet_minor_version version || ((version <= 22)) || restart=yes
+    stop_kubelet_and_etcd \
+      || fail "etcd does not end in the runtime of before" "Stop it by hand."
+  elif [[ ${EXPECTED_RESTART} == pod ]]; then
+    wait_for_old_pod_exit
+    # After 1.22, kubelet waits 10 to 15 seconds before it starts the new Pod, unless it is restarted
+    # (pkg/kubelet/pod_workers.go, backOffPeriod).
+    if get_kubelet_minor_version kubelet_minor && ((kubelet_minor > 22)); then
+      needs_restart=yes
+    fi
   fi
   if is_journaled "${CONF[KUBELET_DROPIN]}" || is_journaled "${CONF[KUBELET_CONFIG]}"; then
-    [[ ${HAS_RESTARTED} == yes ]] || restart=yes
+    if [[ ${HAS_RESTARTED_KUBELET} == no ]]; then
+      needs_restart=yes
+    fi
   fi
-  if [[ ${restart} == yes || $(kubelet_state active) != active ]]; then
-    # at the first boot the job for kubelet would wait for us, and we for it
-    [[ $(systemctl is-active "${FIRSTBOOT_UNIT##*/}" 2> /dev/null) != activating ]] || order+=(--job-mode=ignore-dependencies)
-    control_unit kubelet.service "${order[@]}" restart \
-      || fail "kubelet did not start" "Its last words: $(kubelet_log 5)"
-    parse_number KUBELET_RESTART_BASELINE "$(kubelet_unit_property NRestarts || true)" || true
-    HAS_RESTARTED=yes
+  if [[ ${needs_restart} == yes || $(kubelet_state active) != active ]]; then
+    restart_kubelet
   fi
 }
 
-# A kubelet that starts does not know the old Pod, and would start the new one beside it.
-await_old_pod() {
-  local container index part left=600
+# Enables kubelet at boot, unless it is already enabled. Exits on failure.
+enable_kubelet() {
+  if is_kubelet_enabled_at_boot; then
+    return 0
+  fi
+  if ! control_unit kubelet.service enable || ! is_kubelet_enabled_at_boot; then
+    fail "kubelet could not be enabled: it is $(kubelet_state enabled)" "${ENABLE_KUBELET_HINT}"
+  fi
+}
+
+# Restarts kubelet. Exits on failure.
+# Globals: HAS_RESTARTED_KUBELET, KUBELET_RESTART_BASELINE
+restart_kubelet() {
+  local -a options=()
+  # kubelet is ordered after the first-boot unit, so the two would otherwise wait for each other.
+  if [[ $(systemctl is-active "${FIRSTBOOT_UNIT##*/}" 2> /dev/null) == activating ]]; then
+    options+=(--job-mode=ignore-dependencies)
+  fi
+  if ! control_unit kubelet.service "${options[@]}" restart; then
+    fail "kubelet did not start" "Its last words: $(kubelet_log 5)"
+  fi
+  parse_number KUBELET_RESTART_BASELINE "$(kubelet_unit_property NRestarts || true)" || true
+  HAS_RESTARTED_KUBELET=yes
+}
+
+# Waits up to about 60 seconds for the processes of the replaced etcd Pod to exit.
+# A restarted kubelet does not know about the old Pod and would start the new one next to it.
+wait_for_old_pod_exit() {
+  local container index cgroup_name polls_left=600
   find_etcd_processes
   for container in ${ETCD_BEFORE}; do
-    # an etcd that is to stay runs on if all is undone before kubelet has noticed anything
-    [[ ${container} != /* ]] || continue
-    ! is_expected_etcd_container "${container}" || continue
-    part=${container%/*}
-    # a kubelet that cannot start ends nothing, and leaves the rest of the Pod
+    # Skip an etcd outside a Pod, and one that keeps running because a rollback finished before kubelet saw a change.
+    if [[ ${container} == /* ]] || is_expected_etcd_container "${container}"; then
+      continue
+    fi
+    cgroup_name=${container%/*}
+    # If kubelet is not running, nothing else stops the Pod. Stop etcd directly, and wait only for its container.
     if [[ $(kubelet_state active) != active ]]; then
-      part=${container#*/}
+      cgroup_name=${container#*/}
       for index in "${!ETCD_PIDS[@]}"; do
-        [[ ${ETCD_CONTAINERS[index]-} != "${container}" ]] || terminate_etcd_process "${ETCD_PIDS[index]}"
+        if [[ ${ETCD_CONTAINERS[index]-} == "${container}" ]]; then
+          terminate_etcd_process "${ETCD_PIDS[index]}"
+        fi
       done
     fi
-    while grep -qsF -- "${part}" /proc/[0-9]*/cgroup && ((left-- > 0)); do
+    while grep -qsF -- "${cgroup_name}" /proc/[0-9]*/cgroup && ((polls_left-- > 0)); do
       sleep 0.1
     done
   done
 }
 
-# ENABLED ACTIVE: `activating` is a kubelet without a configuration.
+# Returns kubelet.service to its journaled state during a rollback. Errors are printed, and the rollback continues.
+# Arguments: the previous output of `systemctl is-enabled` ("none" if unknown); that of `systemctl is-active`.
+# Globals: EXPECTED_RESTART, KUBELET_RESTART_BASELINE
 restore_kubelet_state() {
-  [[ -z ${ROOT} && $1 != none ]] || return 0
-  reload_systemd || log_error "systemctl daemon-reload failed" "Run it by hand."
-  [[ $1 != disabled || $(kubelet_state enabled) != enabled ]] || control_unit kubelet.service disable || log_error "kubelet could not be disabled again"
-  [[ $2 != @(active|activating|reloading) || ${AWAITED}${RUNTIME_CHANGES} != podno ]] || await_old_pod
-  # a run right after this one must not find its ports taken
-  control_unit kubelet.service stop || log_error "kubelet could not be stopped"
-  if [[ $2 != @(active|activating|reloading) ]]; then
-    control_unit kubelet.service reset-failed || true
-    # nobody starts etcd
-    AWAITED=no
+  local enabled_state=$1 active_state=$2 was_running=no
+  if ! is_live_system || [[ ${enabled_state} == none ]]; then
     return 0
   fi
-  [[ ${RUNTIME_CHANGES} == no ]] || is_expected_etcd_running || stop_kubelet_and_etcd || log_error "etcd does not end in the runtime that kubelet leaves" "Stop it by hand."
-  # nobody waits for it to start; until it has, systemd counts the restarts of before
+  # A kubelet without a configuration restarts continuously, which systemd reports as "activating".
+  if [[ ${active_state} == @(active|activating|reloading) ]]; then
+    was_running=yes
+  fi
+  reload_systemd || log_error "systemctl daemon-reload failed" "Run it by hand."
+  if [[ ${enabled_state} == disabled && $(kubelet_state enabled) == enabled ]]; then
+    control_unit kubelet.service disable || log_error "kubelet could not be disabled again"
+  fi
+  if [[ ${was_running} == yes && ${EXPECTED_RESTART} == pod && ${RUNTIME_CHANGES} == no ]]; then
+    wait_for_old_pod_exit
+  fi
+  # Stop kubelet synchronously, so that a run that follows immediately finds its ports free.
+  control_unit kubelet.service stop || log_error "kubelet could not be stopped"
+  if [[ ${was_running} == no ]]; then
+    control_unit kubelet.service reset-failed || true
+    # Without kubelet, no etcd will start.
+    EXPECTED_RESTART=no
+    return 0
+  fi
+  if [[ ${RUNTIME_CHANGES} == yes ]] && ! is_expected_etcd_running; then
+    stop_kubelet_and_etcd \
+      || log_error "etcd does not end in the runtime that kubelet leaves" "Stop it by hand."
+  fi
+  # The start below does not block, and systemd keeps reporting the old restart count until kubelet has started.
   parse_number KUBELET_RESTART_BASELINE "$(kubelet_unit_property NRestarts || true)" || true
   control_unit kubelet.service start --no-block || log_error "kubelet could not be started again"
 }
 
-# -n|-z SECONDS: until it runs, or until it does not.
+# Waits until this member's etcd process is running, or until it has stopped.
+# Arguments: running or stopped; the timeout in seconds.
+# Returns: 1 on timeout.
 wait_for_etcd_process() {
-  local left=$(($2 * 5))
-  until test "$1" "$(list_etcd_pids)"; do
-    ((left-- > 0)) || return 1
+  local wanted_state=$1 polls_left=$(($2 * 5)) state
+  while true; do
+    state=running
+    if [[ -z $(list_etcd_pids) ]]; then
+      state=stopped
+    fi
+    if [[ ${state} == "${wanted_state}" ]]; then
+      return 0
+    fi
+    ((polls_left-- > 0)) || return 1
     sleep 0.2
   done
 }
 
-readonly YOUNG_SECONDS=60 # after which kubelet has started what a manifest asks for, or will not
+readonly POD_START_WINDOW_SECONDS=60 # kubelet starts a new Pod within this time, or not at all.
 
-# PLACED: from a manifest that was placed then, and is gone?
-is_starting() {
-  local moment placed
-  get_epoch_seconds moment
-  parse_number placed "$1" && ((moment - placed < YOUNG_SECONDS)) && [[ $(kubelet_state active) == active ]] && wait_for_etcd_process -n 10
+# Tests whether kubelet still starts etcd from a recently written manifest that was just removed. Waits up to 10 s.
+# Arguments: the manifest's modification time in seconds since 1970, or an empty string if there was no manifest.
+is_etcd_still_starting() {
+  local manifest_mtime=$1 now written_at
+  get_epoch_seconds now
+  parse_number written_at "${manifest_mtime}" || return 1
+  ((now - written_at < POD_START_WINDOW_SECONDS)) || return 1
+  [[ $(kubelet_state active) == active ]] && wait_for_etcd_process running 10
 }
 
-# [PLACED]: after its manifest, which was placed then, is gone. If it fails, its data must stay.
+# Waits for etcd to stop after its manifest was removed. If kubelet does not stop it, stops kubelet and etcd directly.
+# Arguments: optionally the modification time of the removed manifest, in seconds since 1970.
+# Globals: UNITS_TOUCHED
+# Returns: 1 if etcd is still running. The caller must not move its data in that case.
 stop_etcd() {
-  [[ -z ${ROOT} ]] && { [[ -n $(list_etcd_pids) ]] || is_starting "${1-}"; } || return 0
-  log_info "  waiting for etcd to stop"
-  if [[ $(kubelet_state active) == active ]] && wait_for_etcd_process -z 90; then
+  local manifest_mtime=${1-}
+  is_live_system || return 0
+  if [[ -z $(list_etcd_pids) ]] && ! is_etcd_still_starting "${manifest_mtime}"; then
     return 0
   fi
-  # whoever undoes this starts kubelet again
+  log_info "  waiting for etcd to stop"
+  if [[ $(kubelet_state active) == active ]] && wait_for_etcd_process stopped 90; then
+    return 0
+  fi
+  # Record that kubelet is being stopped, so that a rollback starts it again.
   UNITS_TOUCHED=yes
-  ! has_interrupted_transaction || write_journal "${HOST_STATE_DIR}/transaction" units || true
+  if has_interrupted_transaction; then
+    write_journal "${HOST_STATE_DIR}/transaction" units || true
+  fi
   stop_kubelet_and_etcd
 }
 
+# Stops kubelet, sends SIGTERM to etcd, and waits for etcd to exit.
+# Returns: 1 if etcd is still running after 30 seconds.
 stop_kubelet_and_etcd() {
   local pid
   control_unit kubelet.service stop || true
   for pid in $(list_etcd_pids); do
     terminate_etcd_process "${pid}"
   done
-  wait_for_etcd_process -z 30
+  wait_for_etcd_process stopped 30
 }
 
-# kubelet starts etcd again at once. One from before an interrupted run has the right CA.
+# Terminates etcd if the CA has changed, so that kubelet immediately restarts it with the installed CA.
+# During a rollback, an etcd that has run since before the change already has the right CA and is left running.
+# Globals: ETCD_BEFORE
 restart_etcd_for_new_ca() {
   local index
   [[ ${CA_CHANGES} == yes ]] || return 0
   find_etcd_processes
   ETCD_BEFORE+="${ETCD_CONTAINERS[*]} "
   for index in "${!ETCD_PIDS[@]}"; do
-    [[ ${ORIGINAL_ETCD_CONTAINERS} == *" ${ETCD_CONTAINERS[index]-} "* ]] || terminate_etcd_process "${ETCD_PIDS[index]-}"
+    if [[ ${ORIGINAL_ETCD_CONTAINERS} != *" ${ETCD_CONTAINERS[index]-} "* ]]; then
+      terminate_etcd_process "${ETCD_PIDS[index]-}"
+    fi
   done
 }

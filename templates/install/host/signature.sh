@@ -1,18 +1,24 @@
 # shellcheck shell=bash
-# The signature that this host demands of bundles, if the specification says so.
+# Hosts that accept only signed bundles.
 
 readonly APPLY_COMMAND_PATH=/usr/local/sbin/bundlegen-apply
 readonly ALLOWED_SIGNERS=/etc/bundlegen/allowed_signers
 
-RUN='sh' # how bundles are run here
+RUN='sh' # The command that runs a bundle on this host, for use in hints: sh or bundlegen-apply.
 
+# Tests whether this bundle installs bundlegen-apply, which requires later bundles to be signed.
 demands_signature() {
   [[ -n ${ENTRY_INDEX[${APPLY_COMMAND_PATH}]-} ]]
 }
 
+# Checks that a host that will require signed bundles has ssh-keygen to verify them (preflight check "trust").
 check_trust() {
-  demands_signature || return 0
-  ! is_live_system || has_command ssh-keygen || fail_check "ssh-keygen is not installed, which checks signatures" \
-    "It is part of openssh-client, openssh-clients or openssh."
+  if ! demands_signature; then
+    return 0
+  fi
+  if is_live_system && ! has_command ssh-keygen; then
+    fail_check "ssh-keygen is not installed, which checks signatures" \
+      "It is part of openssh-client, openssh-clients or openssh."
+  fi
   pass_check_by_default trust "later bundles are run with bundlegen-apply, which demands a signature"
 }

@@ -1,36 +1,51 @@
 # shellcheck shell=bash
-# What is to be in place, what of it is not, and what it costs to change that.
+# The files that a run must install, which of them differ from the host, and what changing them restarts.
 
-DESIRED_FILES=() # PATH MODE OWNER SHA256 SOURCE, one file after the other
-MISSING_FILES=() # PATH MODE OWNER SOURCE of what of WANTED is not there just so
+DESIRED_FILES=() # Five elements per file: path, mode, owner, SHA-256, source file.
+MISSING_FILES=() # The desired files that are absent or differ. Four elements per file: path, mode, owner, source file.
 
+# Adds the bundle's file for the given destination path to the desired files.
+# Globals: DESIRED_FILES
 add_desired_file() {
-  local source index=${ENTRY_INDEX[$1]}
-  get_payload_path "$1" source
-  DESIRED_FILES+=("$1" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}" "${source}")
+  local path=$1 source index=${ENTRY_INDEX[$1]}
+  get_payload_path "${path}" source
+  DESIRED_FILES+=("${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}" "${source}")
 }
 
-# [WITHOUT]: all that this run places but this path, and the installer for later commands.
+# Sets the desired files to all files that this run installs, plus a copy of the installer for later commands.
+# Arguments: optionally one path to leave out.
+# Globals: DESIRED_FILES
 collect_desired_files() {
-  local path folder=${CONF[STATE_DIR]}/bundle
+  local excluded_path=${1-} path copy_dir=${CONF[STATE_DIR]}/bundle
   DESIRED_FILES=()
   for path in "${ENTRY_PATH[@]}"; do
-    [[ ${path} != /* || ${path} == "${1-}" ]] || ! is_installed_by_task "${path}" || add_desired_file "${path}"
+    if [[ ${path} == /* && ${path} != "${excluded_path}" ]] && is_installed_by_task "${path}"; then
+      add_desired_file "${path}"
+    fi
   done
-  DESIRED_FILES+=("${folder}/install.sh" 0700 root:root "${ENTRY_SHA[${ENTRY_INDEX[install.sh]}]}" "${PAYLOAD_DIR}/install.sh"
-    "${folder}/bundle.conf" 0600 root:root "${ENTRY_SHA[${ENTRY_INDEX[bundle.conf]}]}" "${PAYLOAD_DIR}/bundle.conf"
-    "${folder}/MANIFEST" 0600 root:root "${PAYLOAD_DIGEST}" "${PAYLOAD_DIR}/MANIFEST")
+  DESIRED_FILES+=(
+    "${copy_dir}/install.sh" 0700 root:root "${ENTRY_SHA[${ENTRY_INDEX[install.sh]}]}" "${PAYLOAD_DIR}/install.sh"
+    "${copy_dir}/bundle.conf" 0600 root:root "${ENTRY_SHA[${ENTRY_INDEX[bundle.conf]}]}" "${PAYLOAD_DIR}/bundle.conf"
+    "${copy_dir}/MANIFEST" 0600 root:root "${PAYLOAD_DIGEST}" "${PAYLOAD_DIR}/MANIFEST"
+  )
 }
 
-# PATH MODE OWNER SHA256: the static Pod manifest may also be as it is for later starts.
+# Tests whether an installed file has the expected mode, owner and content. Call cache_file_attributes first.
+# Arguments: the path; the mode; the owner; the SHA-256.
 is_file_up_to_date() {
-  local sum
-  has_file_attributes "${ROOT}$1" "${@:2:3}" && return 0
-  get_file_attribute "${ROOT}$1" sha256 sum
-  [[ $1 == "${POD_MANIFEST}" ]] && has_file_attributes "${ROOT}$1" "$2" "$3" "${sum}" && has_manifest_record "rendered $4"$'\n'"manifest ${sum}"
+  local path=$1 mode=$2 owner=$3 expected_checksum=$4 installed_checksum
+  if has_file_attributes "${ROOT}${path}" "${mode}" "${owner}" "${expected_checksum}"; then
+    return 0
+  fi
+  # The static Pod manifest may be installed in its variant for restarts, which manifest.record links to the original.
+  [[ ${path} == "${POD_MANIFEST}" ]] || return 1
+  get_file_attribute "${ROOT}${path}" sha256 installed_checksum
+  has_file_attributes "${ROOT}${path}" "${mode}" "${owner}" "${installed_checksum}" \
+    && has_manifest_record "rendered ${expected_checksum}"$'\n'"manifest ${installed_checksum}"
 }
 
-# Sets MISSING; fails if nothing is.
+# Tests whether any of the desired files is absent or differs on the host.
+# Globals: MISSING_FILES
 has_missing_files() {
   local index
   local -a files=()
@@ -40,44 +55,69 @@ has_missing_files() {
   done
   cache_file_attributes "${files[@]}"
   for ((index = 0; index < ${#DESIRED_FILES[@]}; index += 5)); do
-    is_file_up_to_date "${DESIRED_FILES[@]:index:4}" || MISSING_FILES+=("${DESIRED_FILES[@]:index:3}" "${DESIRED_FILES[index + 4]}")
+    if ! is_file_up_to_date "${DESIRED_FILES[@]:index:4}"; then
+      MISSING_FILES+=("${DESIRED_FILES[@]:index:3}" "${DESIRED_FILES[index + 4]}")
+    fi
   done
   ((${#MISSING_FILES[@]} > 0))
 }
 
+# Writes the desired files that are absent or differ on the host.
 install_desired_files() {
-  ! has_missing_files || write_files "${MISSING_FILES[@]}"
+  if has_missing_files; then
+    write_files "${MISSING_FILES[@]}"
+  fi
 }
 
-# All but the static Pod manifest, with which kubelet starts etcd at once.
+# Installs the bundle's files and removes obsolete ones.
+# The static Pod manifest is left for a later step, because kubelet starts etcd as soon as it appears.
 place_files() {
   collect_desired_files "${POD_MANIFEST}"
   install_desired_files
-  remove_dropped_files
+  remove_obsolete_files
 }
 
-# Those of the last bundle that this one lacks, unless somebody changed them or kubelet uses them.
-remove_dropped_files() {
-  local last=${CONF[STATE_DIR]}/bundle/MANIFEST start='' sum path
-  local -a dropped=()
-  [[ -f ${JOURNALED_ITEMS[${last}]-} ]] || return 0
-  [[ ! -f ${ROOT}${CONF[KUBELET_DROPIN]} ]] || read_text "${ROOT}${CONF[KUBELET_DROPIN]}" start
-  while read -r _ _ sum path; do
-    [[ ${path} == /* && -z ${ENTRY_INDEX[${path}]-} && ${path} != "${POD_MANIFEST}" && ${start} != *"=${path}"[[:space:]]* ]] || continue
-    ! is_installed_by_task "${path}" || [[ $(sha256 "${ROOT}${path}") != "${sum}" ]] || dropped+=("${path}")
-  done < "${JOURNALED_ITEMS[${last}]}"
-  ((${#dropped[@]} == 0)) || remove_files "${dropped[@]}"
+# Removes the files that the previous bundle installed and this one does not contain.
+# A file is kept if it was modified since, or if the kubelet drop-in still refers to it.
+remove_obsolete_files() {
+  local manifest_path=${CONF[STATE_DIR]}/bundle/MANIFEST previous_manifest dropin_text='' checksum path
+  local -a obsolete_paths=()
+  previous_manifest=${JOURNALED_ITEMS[${manifest_path}]-}
+  [[ -f ${previous_manifest} ]] || return 0
+  if [[ -f ${ROOT}${CONF[KUBELET_DROPIN]} ]]; then
+    read_text "${ROOT}${CONF[KUBELET_DROPIN]}" dropin_text
+  fi
+  while read -r _ _ checksum path; do
+    [[ ${path} == /* && -z ${ENTRY_INDEX[${path}]-} ]] || continue
+    if [[ ${path} == "${POD_MANIFEST}" || ${dropin_text} == *"=${path}"[[:space:]]* ]]; then
+      continue
+    fi
+    if is_installed_by_task "${path}" && [[ $(sha256 "${ROOT}${path}") == "${checksum}" ]]; then
+      obsolete_paths+=("${path}")
+    fi
+  done < "${previous_manifest}"
+  if ((${#obsolete_paths[@]} > 0)); then
+    remove_files "${obsolete_paths[@]}"
+  fi
 }
 
-# PATH: sets EFFECT to what a change of this file costs, by the table EFFECTS.
+# Looks up what must restart when the file at the given path changes. The first matching row of EFFECTS applies.
+# Globals: RESTART_EFFECT (none, kubelet, etcd or pod)
 lookup_restart_effect() {
-  local line path condition
-  for line in "${EFFECTS[@]}"; do
-    path=${line%% *} condition=${line##* } RESTART_EFFECT=${line#* }
+  local path=$1 row pattern condition
+  for row in "${EFFECTS[@]}"; do
+    # A row is "PATTERN EFFECT CONDITION". The pattern @KEY stands for CONF[KEY]; the condition is KEY=VALUE or "-".
+    pattern=${row%% *}
+    condition=${row##* }
+    RESTART_EFFECT=${row#* }
     RESTART_EFFECT=${RESTART_EFFECT%% *}
-    [[ ${path} != @* ]] || path=${CONF[${path#@}]}
-    # shellcheck disable=SC2053 # a pattern
-    [[ $1 == ${path} ]] || continue
-    [[ ${condition} != - && ${CONF[${condition%%=*}]} != "${condition#*=}" ]] || return 0
+    if [[ ${pattern} == @* ]]; then
+      pattern=${CONF[${pattern#@}]}
+    fi
+    # shellcheck disable=SC2053 # The right-hand side is a pattern.
+    [[ ${path} == ${pattern} ]] || continue
+    if [[ ${condition} == - || ${CONF[${condition%%=*}]} == "${condition#*=}" ]]; then
+      return 0
+    fi
   done
 }

@@ -1,142 +1,225 @@
 # shellcheck shell=bash
-# Journals: a line is written before each change, and undone by effects/undo.sh. The open one is in STATE/transaction, finished ones are in
-# STATE/generations. What a last line without a newline announces was not done.
+# The journal format, and the life cycle of a transaction.
+#
+# Before each step, the installer appends an entry to the journal; effects/undo.sh reverses these entries. The open
+# journal is in STATE_DIR/transaction, and completed ones are in STATE_DIR/generations. If the last line has no newline,
+# its step was never started.
 
-JOURNAL_DIR=''                # folder of the open journal
-TRANSACTION_STATE=none        # none, open, or committed
-ROLLBACK_HANDLER=''           # the function that takes back what an open one has done
-declare -A JOURNALED_ITEMS=() # what its lines are about, such as a path or an image: the file that is kept, or the line's word
+JOURNAL_DIR=''         # The directory of the open journal.
+TRANSACTION_STATE=none # none, open or committed.
+ROLLBACK_HANDLER=''    # The function that rolls back an open transaction when the run exits.
 
-# Every word, with the shape of what follows it.
-readonly IMAGE_SHAPE='[A-Za-z0-9][A-Za-z0-9._:/@-]*'
+# The paths and images in the open journal, each mapped to its backup file or to the keyword of its entry.
+declare -A JOURNALED_ITEMS=()
+
+readonly IMAGE_NAME_PATTERN='[A-Za-z0-9][A-Za-z0-9._:/@-]*'
+
+# Every journal keyword, with a regular expression for the rest of its line.
 declare -rA JOURNAL_PATTERNS=(
-  [begin]='[a-z]+ [0-9a-f]{64} [0-9]{1,12}( [a-z0-9-]+)?'  # verb, payload digest, seconds, change (not in 0.1)
-  [kubelet]='[a-z-]+ [a-z-]+'                              # enabled and active, before this run
-  [file]="[0-9]+ [0-7]+ ([0-9a-f]{64}|link) ${PATH_SHAPE}" # an earlier file, kept as kept/NUMBER
-  [absent]="${PATH_SHAPE}"                                 # there was no file
-  [folder]="${PATH_SHAPE}"                                 # made by us; removed again if empty
-  [data]="${PATH_SHAPE}"                                   # the data folder, made by us
-  [emptydata]="${PATH_SHAPE}" [member]="${PATH_SHAPE}"     # it was there without a member (`member` in 0.1)
-  [emptylog]="${PATH_SHAPE}"                               # the folder of the log, without one
-  [aside]="${PATH_SHAPE} ${PATH_SHAPE}"                    # data is moved from one to the other
-  [work]="${PATH_SHAPE}"                                   # a folder in which data is restored
-  [image]="${IMAGE_SHAPE}"                                 # imported by us
-  [tag]="${IMAGE_SHAPE}( ${IMAGE_SHAPE}){2}"               # name, earlier digest, the name of that meanwhile
-  [joins]="${URL_PATTERN}" [left]=''                       # the member here is added; and was taken out again
-  [gone]='[0-9]{1,20}'                                     # the lost member of this host is taken out
-  [moved]="[0-9]{1,20} ${URL_PATTERN}"                     # the member had this address
-  [out]=''                                                 # members on other hosts are taken out
-  [version]="${ETCD_VERSION_PATTERN}"                      # of the etcd that served before an upgrade
-  [stopped]=''                                             # etcd was stopped; the rest of this bundle is to come
-  [units]=''                                               # systemd and kubelet are touched from here on
-  [commit]=''                                              # done: only its folder's name is still to change
-  [undo]='(uninstall)?' [undone]=''                        # is being undone; is undone, with all newer ones
+  # The first entry: verb, payload digest, start time, and change (absent in release 0.1).
+  [begin]='[a-z]+ [0-9a-f]{64} [0-9]{1,12}( [a-z0-9-]+)?'
+  # The enabled and active states of kubelet.service before the run.
+  [kubelet]='[a-z-]+ [a-z-]+'
+  # A file was backed up as kept/NUMBER: number, mode, checksum and path.
+  [file]="[0-9]+ [0-7]+ ([0-9a-f]{64}|link) ${PATH_SHAPE}"
+  # No file existed at this path.
+  [absent]="${PATH_SHAPE}"
+  # The run created this directory. A rollback removes it if it is empty.
+  [folder]="${PATH_SHAPE}"
+  # The run created the data directory.
+  [data]="${PATH_SHAPE}"
+  # The data directory existed but contained no member. Release 0.1 used the keyword "member".
+  [emptydata]="${PATH_SHAPE}"
+  [member]="${PATH_SHAPE}"
+  # The separate WAL directory contained no WAL.
+  [emptylog]="${PATH_SHAPE}"
+  # Data was moved from the first path to the second.
+  [aside]="${PATH_SHAPE} ${PATH_SHAPE}"
+  # The run created this working directory for a restore.
+  [work]="${PATH_SHAPE}"
+  # The run imported this image.
+  [image]="${IMAGE_NAME_PATTERN}"
+  # An import took a name from another image: the name, the digest of that image, and its backup name.
+  [tag]="${IMAGE_NAME_PATTERN}( ${IMAGE_NAME_PATTERN}){2}"
+  # The member on this host was added to the cluster with this peer URL.
+  [joins]="${URL_PATTERN}"
+  # The member on this host was removed from the cluster.
+  [left]=''
+  # The lost member of this host, with this ID, was removed from the cluster.
+  [gone]='[0-9]{1,20}'
+  # The peer URL of a member was changed: its ID and its previous URL.
+  [moved]="[0-9]{1,20} ${URL_PATTERN}"
+  # Members on other hosts were removed from the cluster.
+  [out]=''
+  # The etcd version before an upgrade.
+  [version]="${ETCD_VERSION_PATTERN}"
+  # etcd was stopped for a restore, and the rest of the bundle has yet to be installed.
+  [stopped]=''
+  # The steps from here on affect systemd and kubelet.
+  [units]=''
+  # The install is complete, and the journal only has to be archived.
+  [commit]=''
+  # A rollback or an uninstall of this journal has started.
+  [undo]='(uninstall)?'
+  # This journal and all newer ones have been rolled back.
+  [undone]=''
 )
 
-# FOLDER WORD: prints the rest of the first line that begins so.
+# Prints the fields of the first journal entry with a given keyword.
+# Arguments: the journal's directory; the keyword.
+# Returns: 1 if there is no such entry.
 read_journal_entry() {
-  local text=''
-  [[ ! -f $1/journal ]] || read_text "$1/journal" text
-  [[ $'\n'${text} =~ $'\n'"$2"(\ ([^$'\n']*))?$'\n' ]] && printf '%s' "${BASH_REMATCH[2]}"
+  local dir=$1 keyword=$2 text=''
+  if [[ -f ${dir}/journal ]]; then
+    read_text "${dir}/journal" text
+  fi
+  [[ $'\n'${text} =~ $'\n'"${keyword}"(\ ([^$'\n']*))?$'\n' ]] || return 1
+  printf '%s' "${BASH_REMATCH[2]}"
 }
 
+# Tests whether a journal has an entry with a given keyword.
+# Arguments: the journal's directory; the keyword.
 has_journal_entry() {
-  read_journal_entry "$@" > /dev/null
+  local dir=$1 keyword=$2
+  read_journal_entry "${dir}" "${keyword}" > /dev/null
 }
 
-JOURNAL_PAYLOAD_DIGEST='' # of the bundle whose run left a journal
-CHANGE=''                 # and its change
+CHANGE='' # The name of the change whose journal read_journal_header has read last.
 
-# FOLDER: sets both. Version 0.1 knew but one change, and did not name it.
+# Reads which change a journal belongs to. Exits if its "begin" entry is missing or malformed.
+# Arguments: the journal's directory; optionally the name of a variable that receives the bundle's payload digest.
+# Globals: CHANGE
 read_journal_header() {
-  local line
-  line=$(read_journal_entry "$1" begin) || line=''
-  [[ ${line} =~ ^${JOURNAL_PATTERNS[begin]}$ ]] \
-    || fail "$1/journal is damaged: it does not say whose it is; nothing was changed"
-  read -r _ JOURNAL_PAYLOAD_DIGEST _ CHANGE <<< "${line}"
+  local dir=$1 digest_variable=${2:-_} header
+  header=$(read_journal_entry "${dir}" begin) || header=''
+  if [[ ! ${header} =~ ^${JOURNAL_PATTERNS[begin]}$ ]]; then
+    fail "${dir}/journal is damaged: it does not say whose it is; nothing was changed"
+  fi
+  read -r _ "${digest_variable?}" _ CHANGE <<< "${header}"
+  # Release 0.1 had only one change and did not record its name.
   CHANGE=${CHANGE:-create}
 }
 
+# Tests whether the journal in the given directory was written by a run of this bundle.
 is_journal_of_this_bundle() {
-  [[ $(read_journal_entry "$1" begin) == *" ${PAYLOAD_DIGEST} "* ]]
+  local dir=$1
+  [[ $(read_journal_entry "${dir}" begin) == *" ${PAYLOAD_DIGEST} "* ]]
 }
 
-# Did an earlier run leave an open journal? An empty one announced nothing.
+# Tests whether there is an open journal, which at the start of a run means that an earlier run was interrupted.
+# A journal without a "begin" entry does not count, because no step can have been made.
 has_interrupted_transaction() {
   has_journal_entry "${HOST_STATE_DIR}/transaction" begin
 }
 
-# Prints the folders of finished journals, newest first.
+# Prints the directories of the completed journals, one per line, newest first.
 list_generations() {
-  local folder
-  local -a folders=()
-  for folder in "${HOST_STATE_DIR}"/generations/[0-9]*; do
-    [[ ! ${folder##*/} =~ ^[0-9]{4,9}$ || ! -d ${folder} ]] || folders=("${folder}" "${folders[@]}")
+  local dir
+  local -a dirs=()
+  for dir in "${HOST_STATE_DIR}"/generations/[0-9]*; do
+    if [[ ${dir##*/} =~ ^[0-9]{4,9}$ && -d ${dir} ]]; then
+      dirs=("${dir}" "${dirs[@]}")
+    fi
   done
-  ((${#folders[@]} == 0)) || printf '%s\n' "${folders[@]}"
+  if ((${#dirs[@]} > 0)); then
+    printf '%s\n' "${dirs[@]}"
+  fi
 }
 
-# The same with the open journal that an interrupted run left.
+# Prints the directories of all journals, including that of an interrupted run, one per line, newest first.
 list_undoable_journals() {
-  ! has_interrupted_transaction || printf '%s\n' "${HOST_STATE_DIR}/transaction"
+  if has_interrupted_transaction; then
+    printf '%s\n' "${HOST_STATE_DIR}/transaction"
+  fi
   list_generations
 }
 
-# UNDO: opens a journal, or continues an interrupted one. If this run fails, UNDO is called.
+# Opens a new journal, or resumes the journal of an interrupted run.
+# Arguments: the function that rolls back the transaction if this run fails.
+# Globals: ROLLBACK_HANDLER, JOURNAL_DIR, JOURNALED_ITEMS, CHECKSUM_BEFORE, TRANSACTION_STATE
 begin_transaction() {
-  ROLLBACK_HANDLER=$1 JOURNAL_DIR=${HOST_STATE_DIR}/transaction JOURNALED_ITEMS=() CHECKSUM_BEFORE=()
-  ! has_interrupted_transaction || require_intact_journals "${JOURNAL_DIR}"
-  TRANSACTION_STATE=open
+  ROLLBACK_HANDLER=$1
+  JOURNAL_DIR=${HOST_STATE_DIR}/transaction
+  JOURNALED_ITEMS=()
+  CHECKSUM_BEFORE=()
   if has_interrupted_transaction; then
+    require_intact_journals "${JOURNAL_DIR}"
+    TRANSACTION_STATE=open
     remove_helper_container
     truncate_torn_journal_line "${JOURNAL_DIR}"
-    is_stopped_for_restore || log_info "An earlier run of this bundle was interrupted; going on from there."
+    if ! is_stopped_for_restore; then
+      log_info "An earlier run of this bundle was interrupted; going on from there."
+    fi
     load_journaled_items
   else
+    TRANSACTION_STATE=open
     create_journal "begin ${VERB} ${PAYLOAD_DIGEST} ${RUN_STARTED_AT} ${CONF[CHANGE]}"
   fi
-  has_journal_entry "${JOURNAL_DIR}" kubelet || journal_append kubelet "$(kubelet_state enabled)" "$(kubelet_state active)"
-  ! is_live_system || record_running_etcd
+  if ! has_journal_entry "${JOURNAL_DIR}" kubelet; then
+    journal_append kubelet "$(kubelet_state enabled)" "$(kubelet_state active)"
+  fi
+  if is_live_system; then
+    record_running_etcd
+  fi
 }
 
+# Loads the journals in the given directories, newest first, and exits if one of them is damaged.
+# Globals: those of load_rollback_state
 require_intact_journals() {
-  local folder
+  local dir
   load_rollback_state "$@"
-  for folder in "$@"; do
-    has_journal_entry "${folder}" begin || DAMAGED_JOURNAL=${folder}/journal
+  for dir in "$@"; do
+    if ! has_journal_entry "${dir}" begin; then
+      DAMAGED_JOURNAL=${dir}/journal
+    fi
   done
-  [[ -z ${DAMAGED_JOURNAL} ]] || refuse "${DAMAGED_JOURNAL} is damaged, and says what there was before" "Put back the file that it was, or build this system anew."
+  if [[ -n ${DAMAGED_JOURNAL} ]]; then
+    refuse "${DAMAGED_JOURNAL} is damaged, and says what there was before" \
+      "Put back the file that it was, or build this system anew."
+  fi
 }
 
+# Reads the open journal of an interrupted run, so that its paths and images are not journaled a second time.
+# Globals: JOURNALED_ITEMS, CHECKSUM_BEFORE
 load_journaled_items() {
-  local word first sum path
-  while read -r word first _ sum path; do
-    case ${word} in
-      file) JOURNALED_ITEMS[${path}]=${JOURNAL_DIR}/kept/${first} CHECKSUM_BEFORE[${path}]=${sum} ;;
-      absent) JOURNALED_ITEMS[${first}]=absent CHECKSUM_BEFORE[${first}]='' ;;
-      *) [[ -z ${first} ]] || JOURNALED_ITEMS[${first}]=${word} ;;
-    esac
+  local keyword first_field checksum path
+  while read -r keyword first_field _ checksum path; do
+    if [[ ${keyword} == file ]]; then
+      JOURNALED_ITEMS[${path}]=${JOURNAL_DIR}/kept/${first_field}
+      CHECKSUM_BEFORE[${path}]=${checksum}
+    elif [[ ${keyword} == absent ]]; then
+      JOURNALED_ITEMS[${first_field}]=absent
+      CHECKSUM_BEFORE[${first_field}]=''
+    elif [[ -n ${first_field} ]]; then
+      JOURNALED_ITEMS[${first_field}]=${keyword}
+    fi
   done < "${JOURNAL_DIR}/journal"
 }
 
-# PATH|IMAGE: has the open journal what was there before? That must not be noted again.
+# Tests whether the open journal already records the previous state of the given path or image.
 is_journaled() {
-  [[ -n ${JOURNALED_ITEMS[$1]-} ]]
+  local item=$1
+  [[ -n ${JOURNALED_ITEMS[${item}]-} ]]
 }
 
+# Marks the open transaction as complete, so that it is no longer rolled back on exit.
+# Signals are ignored from here on, because the remaining steps take only a moment.
+# Globals: TRANSACTION_STATE
 commit_transaction() {
-  # the install is done, and what is left takes a moment
   trap '' HUP INT TERM
   journal_append commit
   TRANSACTION_STATE=committed
 }
 
-# If that fails, the next run does it.
+# Archives the committed journal as the next generation. On failure, prints a warning; the next run tries again.
+# Globals: TRANSACTION_STATE
 close_transaction() {
-  local newest
+  local newest generation_dir
   newest=$(list_generations)
   newest=${newest%%$'\n'*}
-  printf -v newest '%s/generations/%04d' "${HOST_STATE_DIR}" $((10#0${newest##*/} + 1))
+  printf -v generation_dir '%s/generations/%04d' "${HOST_STATE_DIR}" $((10#0${newest##*/} + 1))
   TRANSACTION_STATE=none
-  archive_journal "${newest}" || warn "${HOST_STATE_DIR}/transaction could not be renamed; run this again when its disk can be written"
+  if ! archive_journal "${generation_dir}"; then
+    warn "${HOST_STATE_DIR}/transaction could not be renamed; run this again when its disk can be written"
+  fi
 }

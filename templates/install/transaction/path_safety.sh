@@ -1,63 +1,110 @@
 # shellcheck shell=bash
-# Links in somebody else's tree, and a state folder that is not root's alone, must not lead us elsewhere.
+# Protection against symbolic links that lead out of a --root tree, and against an insecure state directory.
 
-ASTRAY='' # the first path that leads out of the tree, and where
-
-# PATH...: do these stay in the tree of --root, whatever links are there?
-is_inside_root() {
-  local top index=0 place
-  local -a real
-  [[ -n ${ROOT} && ${ROOT} != /. ]] && (($# > 0)) || return 0
-  top=$(readlink -e -- "${ROOT}")
-  mapfile -d '' -t real < <(readlink -z -m -- "${@/#/"${ROOT}"}")
-  for place in "$@"; do
-    ASTRAY="${place} leads out of ${ROOT} by a symbolic link, to ${real[index]-nowhere}"
-    [[ ${real[index]-}/ == "${top%/}"/* ]] || return 1
+# Finds the first path that resolves to a location outside the --root tree because of a symbolic link.
+# Arguments: the name of the variable that receives a description of the problem; the paths, without the --root prefix.
+# Returns: 1 if all paths are inside the tree, or there is no separate tree.
+find_path_outside_root() {
+  local result_variable=$1 real_root index=0 path
+  local -a real_paths
+  shift
+  if [[ -z ${ROOT} || ${ROOT} == /. ]] || (($# == 0)); then
+    return 1
+  fi
+  real_root=$(readlink -e -- "${ROOT}")
+  mapfile -d '' -t real_paths < <(readlink -z -m -- "${@/#/"${ROOT}"}")
+  for path in "$@"; do
+    if [[ ${real_paths[index]-}/ != "${real_root%/}"/* ]]; then
+      printf -v "${result_variable}" '%s' \
+        "${path} leads out of ${ROOT} by a symbolic link, to ${real_paths[index]-nowhere}"
+      return 0
+    fi
     index=$((index + 1))
   done
+  return 1
 }
 
-# All that is read there or written. For what a journal names see load_rollback_state.
+# Tests whether all given paths stay inside the --root tree after symbolic links are resolved.
+is_inside_root() {
+  if find_path_outside_root _ "$@"; then
+    return 1
+  fi
+}
+
+# Exits if a path that the installer reads or writes leads out of the --root tree.
+# Paths in journals are checked by load_rollback_state.
 require_paths_inside_root() {
-  local path
+  local path problem
   local -a paths
   [[ -n ${ROOT} && ${ROOT} != /. ]] || return 0
-  paths=(/run/bundlegen/lock "${CONF[STATE_DIR]}"{,/bundle,/transaction,/generations,/receipts}
-    "${CONF[DATA_DIR]}/member" ${CONF[WAL_DIR]:+"${CONF[WAL_DIR]}"} "${GOLDEN_IMAGE_DIR}/images.tar.gz" "${FIRSTBOOT_UNIT}" "${FIRSTBOOT_SETTINGS}"
-    /etc/systemd/system/{multi-user.target.wants,kubelet.service.d})
-  # what makes images reads neither, or knows what such a link means there
-  [[ ${VERB} == @(bake|hygiene) ]] || paths+=(/etc/{machine-id,hostname})
+  paths=(
+    /run/bundlegen/lock
+    "${CONF[STATE_DIR]}"{,/bundle,/transaction,/generations,/receipts}
+    "${CONF[DATA_DIR]}/member" ${CONF[WAL_DIR]:+"${CONF[WAL_DIR]}"}
+    "${GOLDEN_IMAGE_DIR}/images.tar.gz" "${FIRSTBOOT_UNIT}" "${FIRSTBOOT_SETTINGS}"
+    /etc/systemd/system/{multi-user.target.wants,kubelet.service.d}
+  )
+  # bake and hygiene either do not read these two files or resolve their links inside the image.
+  if [[ ${VERB} != @(bake|hygiene) ]]; then
+    paths+=(/etc/{machine-id,hostname})
+  fi
   for path in "${ENTRY_PATH[@]}"; do
-    [[ ${path} != /* ]] || paths+=("${path}")
+    if [[ ${path} == /* ]]; then
+      paths+=("${path}")
+    fi
   done
-  for path in "${ROOT}"{/etc,/run,/usr/local/lib,/usr/lib,/lib}/systemd/system/kubelet.service.d/*.conf "${ROOT}${POD_MANIFEST%/*}"/*; do
-    [[ ! -L ${path} ]] || paths+=("${path#"${ROOT}"}")
+  for path in "${ROOT}"{/etc,/run,/usr/local/lib,/usr/lib,/lib}/systemd/system/kubelet.service.d/*.conf \
+    "${ROOT}${POD_MANIFEST%/*}"/*; do
+    if [[ -L ${path} ]]; then
+      paths+=("${path#"${ROOT}"}")
+    fi
   done
-  is_inside_root "${paths[@]}" || refuse "${ASTRAY}" "Work in the system itself, in a chroot for example."
+  if find_path_outside_root problem "${paths[@]}"; then
+    refuse "${problem}" "Work in the system itself, in a chroot for example."
+  fi
 }
 
-# Otherwise another user could tell us what to change.
+# Exits unless the state directory is private to root and contains only directories and regular files.
+# Otherwise another user could forge a journal and make the installer change arbitrary files.
 require_secure_state_dir() {
-  local facts path wanted own='@(|/transaction|/generations|/generations/+([!/])|/receipts|/undone|/edited|/bundle)'
-  local -a looks
-  mapfile -d '' -t looks < <(stat --printf '%u %a %F %n\0' -- "${HOST_STATE_DIR}" "${HOST_STATE_DIR}"/{,.[!.]}* "${HOST_STATE_DIR}"/{transaction,receipts,bundle}/{,.[!.]}* \
-    "${HOST_STATE_DIR}"/generations/*{,/{,.[!.]}*} 2> /dev/null || true)
-  # shellcheck disable=SC2053 # patterns
-  for facts in "${looks[@]}"; do
-    path=/${facts#*/} wanted='0 700 directory '
-    # where an image keeps what its hosts share there is nothing private
-    [[ ${path} != "${ROOT}${GOLDEN_IMAGE_DIR}" ]] || wanted='0 ?([0-7])[0-7][0145][0145] directory '
-    [[ ${path#"${HOST_STATE_DIR}"} == ${own} ]] || wanted='* @(directory|regular*file) '
-    [[ ${facts} == ${wanted}/* ]] || refuse "${path} is not as this installer makes it, for root alone" \
-      "See who made it. If only its mode was changed: chown root: and chmod 0700."
+  local record path expected
+  local private_dirs='@(|/transaction|/generations|/generations/+([!/])|/receipts|/undone|/edited|/bundle)'
+  local -a records
+  # Each record is "UID MODE TYPE PATH".
+  mapfile -d '' -t records < <(
+    stat --printf '%u %a %F %n\0' -- "${HOST_STATE_DIR}" "${HOST_STATE_DIR}"/{,.[!.]}* \
+      "${HOST_STATE_DIR}"/{transaction,receipts,bundle}/{,.[!.]}* \
+      "${HOST_STATE_DIR}"/generations/*{,/{,.[!.]}*} 2> /dev/null || true
+  )
+  # shellcheck disable=SC2053 # The unquoted right-hand sides are patterns.
+  for record in "${records[@]}"; do
+    path=/${record#*/}
+    if [[ ${path#"${HOST_STATE_DIR}"} != ${private_dirs} ]]; then
+      expected='* @(directory|regular*file) '
+    elif [[ ${path} == "${ROOT}${GOLDEN_IMAGE_DIR}" ]]; then
+      # A golden image contains no secrets, so others may read this directory, but not write to it.
+      expected='0 ?([0-7])[0-7][0145][0145] directory '
+    else
+      expected='0 700 directory '
+    fi
+    if [[ ${record} != ${expected}/* ]]; then
+      refuse "${path} is not as this installer makes it, for root alone" \
+        "See who made it. If only its mode was changed: chown root: and chmod 0700."
+    fi
   done
 }
 
+# Prints the name of the SELinux policy that the --root tree is configured to use.
+# Returns: 1 if SELinux is disabled there, or its configuration leads out of the tree.
 selinux_policy_of_root() {
-  local text=''
-  [[ -f ${ROOT}${SELINUX_CONFIG_DIR}/config ]] && is_inside_root "${SELINUX_CONFIG_DIR}/config" || return 1
-  read_text "${ROOT}${SELINUX_CONFIG_DIR}/config" text
+  local config=${SELINUX_CONFIG_DIR}/config text='' policy_name
+  if [[ ! -f ${ROOT}${config} ]] || ! is_inside_root "${config}"; then
+    return 1
+  fi
+  read_text "${ROOT}${config}" text
   text=$'\n'${text}
-  [[ ${text} =~ $'\n'"SELINUX="(enforcing|permissive) && ${text} =~ $'\n'"SELINUXTYPE="([A-Za-z0-9_-]+) ]] || return 1
-  is_inside_root "${SELINUX_CONFIG_DIR}/${BASH_REMATCH[1]}" && printf '%s' "${BASH_REMATCH[1]}"
+  [[ ${text} =~ $'\n'"SELINUX="(enforcing|permissive) ]] || return 1
+  [[ ${text} =~ $'\n'"SELINUXTYPE="([A-Za-z0-9_-]+) ]] || return 1
+  policy_name=${BASH_REMATCH[1]}
+  is_inside_root "${SELINUX_CONFIG_DIR}/${policy_name}" && printf '%s' "${policy_name}"
 }

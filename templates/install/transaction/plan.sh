@@ -1,25 +1,28 @@
 # shellcheck shell=bash
-# The plan: what install would change on this host.
+# The "plan" verb, which shows what "install" would change on this host.
 
-PLANNED=0
-PLANNED_KUBELET=no # would a file change that kubelet reads when it starts?
+PLANNED_CHANGE_COUNT=0
 
-# What is told to etcd, or done with its data.
-declare -rA MEMBER_STEPS=(
+# The lines that the plan prints for the steps in TASK_STEPS that change etcd's member list or data.
+declare -rA MEMBER_STEP_DESCRIPTIONS=(
   [join_cluster]="add      this host to etcd's member list"
   [remove_lost_member]="remove   the lost member of this host from etcd's member list"
-  [move_member]="change   the address of this host in etcd's member list"
-  [take_old_away]="move     what is left of the lost member's data aside"
+  [update_member_peer_url]="change   the address of this host in etcd's member list"
+  [retire_replaced_member_data]="move     what is left of the lost member's data aside"
   [restore_data]="move     etcd's data aside, and begin with the snapshot"
 )
 
+# Prints the given line of the plan and counts it as one change.
+# Globals: PLANNED_CHANGE_COUNT
 print_planned_change() {
-  PLANNED=$((PLANNED + 1))
-  log_info "$1"
+  local line=$1
+  PLANNED_CHANGE_COUNT=$((PLANNED_CHANGE_COUNT + 1))
+  log_info "${line}"
 }
 
+# Implements the "plan" verb: prints the changes that an install would make, without making them.
 do_plan() {
-  local index step
+  local index step kubelet_files_change=no
   select_task
   if [[ ${TASK} == leave ]]; then
     log_info "${CONF[HOST]} leaves ${CONF[CLUSTER]}: etcd stops, its data is moved aside, and bundlegen's files go."
@@ -30,65 +33,97 @@ do_plan() {
     return 0
   fi
   for ((index = 0; index < ${#MISSING_FILES[@]}; index += 4)); do
-    [[ ${MISSING_FILES[index]} == "${CONF[STATE_DIR]}"/* ]] || plan_file "${MISSING_FILES[@]:index:4}"
+    if [[ ${MISSING_FILES[index]} != "${CONF[STATE_DIR]}"/* ]]; then
+      plan_file "${MISSING_FILES[@]:index:4}" kubelet_files_change
+    fi
   done
   if is_live_system; then
-    [[ " ${TASK_STEPS[${TASK}]} " != *' start_kubelet '* ]] || plan_system
+    if [[ " ${TASK_STEPS[${TASK}]} " == *' start_kubelet '* ]]; then
+      plan_system_changes "${kubelet_files_change}"
+    fi
     for step in ${TASK_STEPS[${TASK}]}; do
-      [[ -z ${MEMBER_STEPS[${step}]-} ]] || print_planned_change "${MEMBER_STEPS[${step}]}"
+      if [[ -n ${MEMBER_STEP_DESCRIPTIONS[${step}]-} ]]; then
+        print_planned_change "${MEMBER_STEP_DESCRIPTIONS[${step}]}"
+      fi
     done
-    [[ ${TASK} != renew ]] || ! has_members_to_remove || print_planned_change "remove   from etcd's member list: ${CONF[REMOVES]}"
+    if [[ ${TASK} == renew ]] && has_members_to_remove; then
+      print_planned_change "remove   from etcd's member list: ${CONF[REMOVES]}"
+    fi
   fi
-  log_info "Changes in all: ${PLANNED}. Nothing has been changed now."
+  log_info "Changes in all: ${PLANNED_CHANGE_COUNT}. Nothing has been changed now."
 }
 
+# Prints the planned change to one file, followed by a diff if its content changes.
+# Arguments: the path; the mode; the owner; the source file; the name of a variable that is set to "yes" if the change
+#   requires a kubelet restart.
 plan_file() {
-  local now=${ROOT}$1
-  lookup_restart_effect "$1"
-  # the CA stays the same, and so does the static Pod
-  [[ ${TASK} != adopt || ${RESTART_EFFECT} == kubelet ]] || RESTART_EFFECT=none
-  if [[ ! -e ${now} ]]; then
-    print_planned_change "new      $1 ($2 $3)"
-  elif [[ $(sha256 "${now}") == "${ENTRY_SHA[${ENTRY_INDEX[$1]}]}" ]]; then
-    print_planned_change "mode     $1: $(stat -c '%04a %U:%G' -- "${now}") becomes $2 $3"
+  local path=$1 mode=$2 owner=$3 source=$4 restart_variable=$5 installed_file=${ROOT}$1 effect
+  lookup_restart_effect "${path}"
+  effect=${RESTART_EFFECT}
+  # An adoption keeps the CA and the static Pod, so it never restarts etcd.
+  if [[ ${TASK} == adopt && ${effect} != kubelet ]]; then
+    effect=none
+  fi
+  if [[ ! -e ${installed_file} ]]; then
+    print_planned_change "new      ${path} (${mode} ${owner})"
+  elif [[ $(sha256 "${installed_file}") == "${ENTRY_SHA[${ENTRY_INDEX[${path}]}]}" ]]; then
+    print_planned_change "mode     ${path}: $(stat -c '%04a %U:%G' -- "${installed_file}") becomes ${mode} ${owner}"
     return 0
   else
-    print_planned_change "replace  $1 ($2 $3); the old one is kept; ${EFFECT_WORDS[${RESTART_EFFECT}]}"
+    print_planned_change "replace  ${path} (${mode} ${owner}); the old one is kept; ${EFFECT_WORDS[${effect}]}"
   fi
-  [[ ${RESTART_EFFECT} != kubelet ]] || PLANNED_KUBELET=yes
-  print_output_of text_diff "$1" "${now}" "$4"
+  if [[ ${effect} == kubelet ]]; then
+    printf -v "${restart_variable}" '%s' yes
+  fi
+  print_output_of print_redacted_diff "${path}" "${installed_file}" "${source}"
 }
 
-# PATH FILE: of a certificate, and of a key's public half, the fingerprint.
-text_without_secrets() {
-  local text digest
-  if [[ ! -f $2 || $1 != *.@(key|crt) ]]; then
-    cat -- "$2" 2> /dev/null || true
-  elif text=$(openssl x509 -in "$2" -noout -subject -enddate -fingerprint -sha256 2> /dev/null); then
-    digest=${text##*=}
-    digest=${digest//:/}
-    text=${text%$'\n'*}
-    printf '%s; SHA-256 fingerprint %s' "${text//$'\n'/; }" "${digest,,}"
-  elif digest=$(openssl pkey -in "$2" -pubout -outform DER 2> /dev/null | sha256sum); then
-    printf 'private key; its public key has SHA-256 %s' "${digest%% *}"
+# Prints a file's content, or for a certificate or private key only a one-line summary with its fingerprint.
+# Arguments: the destination path, whose extension determines the file type; the file to read.
+print_redacted_file() {
+  local path=$1 file=$2 details fingerprint
+  if [[ ! -f ${file} || ${path} != *.@(key|crt) ]]; then
+    cat -- "${file}" 2> /dev/null || true
+  elif details=$(openssl x509 -in "${file}" -noout -subject -enddate -fingerprint -sha256 2> /dev/null); then
+    fingerprint=${details##*=}
+    fingerprint=${fingerprint//:/}
+    details=${details%$'\n'*}
+    printf '%s; SHA-256 fingerprint %s' "${details//$'\n'/; }" "${fingerprint,,}"
+  elif fingerprint=$(openssl pkey -in "${file}" -pubout -outform DER 2> /dev/null | sha256sum); then
+    printf 'private key; its public key has SHA-256 %s' "${fingerprint%% *}"
   else
     printf 'neither a key nor a certificate'
   fi
 }
 
-text_diff() {
-  { diff --text --unified=0 -- <(text_without_secrets "$1" "$2") <(text_without_secrets "$1" "$3") || true; } \
-    | awk 'NR > 2 && /^[-+]/ { gsub(/[^[:print:]]/, "?"); print "         " substr($0, 1, 1) " " substr($0, 2) }'
+# Prints the removed and added lines between two versions of a file, indented and without key material.
+# Arguments: the destination path; the old file; the new file.
+print_redacted_diff() {
+  local path=$1 old=$2 new=$3
+  {
+    diff --text --unified=0 -- <(print_redacted_file "${path}" "${old}") <(print_redacted_file "${path}" "${new}") \
+      || true
+  } | awk 'NR > 2 && /^[-+]/ { gsub(/[^[:print:]]/, "?"); print "         " substr($0, 1, 1) " " substr($0, 2) }'
 }
 
-plan_system() {
-  local archive
+# Prints the planned changes to container images, the static Pod manifest, the data directory and kubelet.
+# Arguments: yes if a file that kubelet reads at startup changes, otherwise no.
+plan_system_changes() {
+  local kubelet_files_change=$1 archive
   for archive in "${IMAGE_ARCHIVES[@]}"; do
     print_planned_change "import   ${archive} into the container runtime"
   done
-  [[ ${CONF[MANIFEST_MODE]} != kubeadm ]] || manifest_is_current \
-    || print_planned_change "run      kubeadm init phase etcd local --config ${CONF[KUBEADM_CONFIG]} (writes ${POD_MANIFEST})"
-  [[ -d ${CONF[DATA_DIR]} ]] || print_planned_change "new      ${CONF[DATA_DIR]} (0700 root:root)"
-  is_kubelet_enabled_at_boot || print_planned_change "enable   kubelet (now: $(kubelet_state enabled))"
-  [[ ${PLANNED_KUBELET} == no && $(kubelet_state active) == active ]] || print_planned_change "restart  kubelet (now: $(kubelet_state active))"
+  if [[ ${CONF[MANIFEST_MODE]} == kubeadm ]] && ! manifest_is_current; then
+    print_planned_change \
+      "run      kubeadm init phase etcd local --config ${CONF[KUBEADM_CONFIG]} (writes ${POD_MANIFEST})"
+  fi
+  if [[ ! -d ${CONF[DATA_DIR]} ]]; then
+    print_planned_change "new      ${CONF[DATA_DIR]} (0700 root:root)"
+  fi
+  if ! is_kubelet_enabled_at_boot; then
+    print_planned_change "enable   kubelet (now: $(kubelet_state enabled))"
+  fi
+  if [[ ${kubelet_files_change} == yes || $(kubelet_state active) != active ]]; then
+    print_planned_change "restart  kubelet (now: $(kubelet_state active))"
+  fi
 }

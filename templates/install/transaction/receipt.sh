@@ -1,125 +1,166 @@
 # shellcheck shell=bash
-# Receipts: what a run did to this host. Hashes and names, never secrets.
+# Receipts: JSON records of what a run did on this host. They contain names and checksums, never secrets.
 
-RUN_STARTED_AT=0              # seconds since 1970
-declare -A CHECKSUM_BEFORE=() # path: SHA-256 before this run, `link`, or empty: there was no file
-PHASE='' PHASE_START=0        # what this run is doing, and since when
-TIMINGS=''                    # of the phases that have ended, as JSON
+RUN_STARTED_AT=0   # In seconds since 1970.
+CURRENT_PHASE=''   # The name of the phase that this run is in.
+PHASE_STARTED_AT=0 # In seconds since 1970.
+PHASE_TIMINGS=''   # The durations of the completed phases, as members of a JSON object, each followed by a comma.
 
+# The SHA-256 of each changed path before this run: "link" for a symbolic link, and empty if there was no file.
+declare -A CHECKSUM_BEFORE=()
+
+# Starts the named phase of the run, and records the duration of the previous phase for the receipt.
+# Globals: CURRENT_PHASE, PHASE_STARTED_AT, PHASE_TIMINGS
 begin_phase() {
-  local moment
-  get_epoch_seconds moment
-  [[ -z ${PHASE} ]] || TIMINGS+="\"${PHASE}\": $((moment - PHASE_START)), "
-  PHASE=$1 PHASE_START=${moment}
+  local name=$1 now
+  get_epoch_seconds now
+  if [[ -n ${CURRENT_PHASE} ]]; then
+    PHASE_TIMINGS+="\"${CURRENT_PHASE}\": $((now - PHASE_STARTED_AT)), "
+  fi
+  CURRENT_PHASE=${name}
+  PHASE_STARTED_AT=${now}
 }
 
+# Records the current checksums of the given paths as their "before" values in the receipt.
+# Globals: CHECKSUM_BEFORE
 record_checksums_before() {
-  local path sum
+  local path checksum
   cache_file_attributes "${@/#/"${ROOT}"}"
   for path in "$@"; do
-    get_file_attribute "${ROOT}${path}" sha256 sum
-    CHECKSUM_BEFORE[${path}]=${sum}
+    get_file_attribute "${ROOT}${path}" sha256 checksum
+    CHECKSUM_BEFORE[${path}]=${checksum}
   done
 }
 
-changed_json() {
-  local path comma='' mode after text
+# Prints a JSON array of the changed files, each with its checksums before and after this run and its current mode.
+print_changed_files_json() {
+  local path separator='' mode checksum_after entry
   local -a paths=()
-  ((${#CHECKSUM_BEFORE[@]} == 0)) || mapfile -t paths < <(printf '%s\n' "${!CHECKSUM_BEFORE[@]}" | sort)
+  if ((${#CHECKSUM_BEFORE[@]} > 0)); then
+    mapfile -t paths < <(printf '%s\n' "${!CHECKSUM_BEFORE[@]}" | sort)
+  fi
   cache_file_attributes "${paths[@]/#/"${ROOT}"}"
   printf '['
   for path in "${paths[@]}"; do
-    get_file_attribute "${ROOT}${path}" sha256 after
+    get_file_attribute "${ROOT}${path}" sha256 checksum_after
     get_file_attribute "${ROOT}${path}" mode mode
-    text=$(json_printf '{"path": %s, "before": %s, "after": %s, "mode": %s}' "${path}" "${CHECKSUM_BEFORE[${path}]}" "${after}" "${mode}")
-    printf '%s\n    %s' "${comma}" "${text//: \"\"/: null}"
-    comma=','
+    entry=$(json_printf '{"path": %s, "before": %s, "after": %s, "mode": %s}' \
+      "${path}" "${CHECKSUM_BEFORE[${path}]}" "${checksum_after}" "${mode}")
+    # Empty strings become null.
+    printf '%s\n    %s' "${separator}" "${entry//: \"\"/: null}"
+    separator=','
   done
   printf ']'
 }
 
-tools_json() {
-  local name comma=''
-  local -A tool=([bash]=${BASH_VERSION})
-  capture_first_line 'tool[openssl]' openssl version
+# Prints a JSON object with the versions of the tools on this host. Tools that report no version are left out.
+print_tool_versions_json() {
+  local name separator=''
+  local -A tool_versions=([bash]=${BASH_VERSION})
+  capture_first_line 'tool_versions[openssl]' openssl version
   if is_live_system; then
-    capture_first_line 'tool[systemd]' systemctl --version
-    capture_first_line 'tool[containerd]' containerd --version
-    kubelet_version 'tool[kubelet]'
-    [[ ${CONF[MANIFEST_MODE]-kubeadm} != kubeadm ]] || kubeadm_version 'tool[kubeadm]'
+    capture_first_line 'tool_versions[systemd]' systemctl --version
+    capture_first_line 'tool_versions[containerd]' containerd --version
+    kubelet_version 'tool_versions[kubelet]'
+    if [[ ${CONF[MANIFEST_MODE]-kubeadm} == kubeadm ]]; then
+      kubeadm_version 'tool_versions[kubeadm]'
+    fi
   fi
   printf '{'
   for name in bash openssl systemd kubelet kubeadm containerd; do
-    [[ -n ${tool[${name}]-} ]] || continue
-    json_printf "${comma}\"${name}\": %s" "${tool[${name}]}"
-    comma=', '
+    if [[ -n ${tool_versions[${name}]-} ]]; then
+      json_printf "${separator}\"${name}\": %s" "${tool_versions[${name}]}"
+      separator=', '
+    fi
   done
   printf '}'
 }
 
-# The oldest first. Each names the one before it, whatever the clock says.
+# Prints the paths of this host's receipts, one per line, oldest first.
+# Each receipt contains the checksum of the previous one. The order follows that chain, because the clock may be wrong.
 list_receipts() {
-  local file sum text newest=''
-  local -a files=("${HOST_STATE_DIR}"/receipts/*.json) order=()
-  local -A of=() before=() is_named=()
+  local file checksum text current=''
+  local -a files=("${HOST_STATE_DIR}"/receipts/*.json) chain=()
+  local -A file_by_checksum=() previous_checksum=() has_successor=()
   cache_file_attributes "${files[@]}"
   for file in "${files[@]}"; do
-    get_file_attribute "${file}" sha256 sum
-    [[ -n ${sum} ]] || continue
-    of[${sum}]=${file}
+    get_file_attribute "${file}" sha256 checksum
+    [[ -n ${checksum} ]] || continue
+    file_by_checksum[${checksum}]=${file}
     read_text "${file}" text
-    [[ ! ${text} =~ \"previousReceiptDigest\":\ \"([0-9a-f]{64})\" ]] || before[${file}]=${BASH_REMATCH[1]} is_named[${BASH_REMATCH[1]}]=yes
+    if [[ ${text} =~ \"previousReceiptDigest\":\ \"([0-9a-f]{64})\" ]]; then
+      previous_checksum[${file}]=${BASH_REMATCH[1]}
+      has_successor[${BASH_REMATCH[1]}]=yes
+    fi
   done
+  # The newest receipt is the one that no other receipt refers to.
   for file in "${files[@]}"; do
-    get_file_attribute "${file}" sha256 sum
-    [[ -z ${sum} || -n ${is_named[${sum}]-} ]] || newest=${file}
+    get_file_attribute "${file}" sha256 checksum
+    if [[ -n ${checksum} && -z ${has_successor[${checksum}]-} ]]; then
+      current=${file}
+    fi
   done
-  while [[ -n ${newest} ]]; do
-    order=("${newest}" "${order[@]}")
-    newest=${of[${before[${newest}]-none}]-}
+  while [[ -n ${current} ]]; do
+    chain=("${current}" "${chain[@]}")
+    checksum=${previous_checksum[${current}]-none}
+    current=${file_by_checksum[${checksum}]-}
   done
-  ((${#order[@]} == 0)) || printf '%s\n' "${order[@]}"
+  if ((${#chain[@]} > 0)); then
+    printf '%s\n' "${chain[@]}"
+  fi
 }
 
+# Prints the path of this host's newest receipt, or nothing if there is none.
 newest_receipt() {
   local -a files
   mapfile -t files < <(list_receipts)
-  ((${#files[@]} == 0)) || printf '%s' "${files[-1]}"
+  if ((${#files[@]} > 0)); then
+    printf '%s' "${files[-1]}"
+  fi
 }
 
-receipt_json() {
-  local ended previous
+# Prints this run's receipt as JSON, except for the final receiptDigest member and the closing brace.
+# Arguments: the exit code; the outcome, such as "installed".
+print_receipt_body() {
+  local exit_code=$1 outcome=$2 ended_at previous_receipt previous_digest='' previous_member
   begin_phase end
-  get_epoch_seconds ended
-  previous=$(newest_receipt)
-  [[ -z ${previous} ]] || previous=$(sha256 "${previous}")
+  get_epoch_seconds ended_at
+  previous_receipt=$(newest_receipt)
+  if [[ -n ${previous_receipt} ]]; then
+    previous_digest=$(sha256 "${previous_receipt}")
+  fi
   json_printf '{\n  "format": 1,\n  "bundlegenVersion": %s,\n  "cluster": %s,\n  "change": %s,\n' \
     "${CONF[BUNDLEGEN_VERSION]}" "${CONF[CLUSTER]}" "${CONF[CHANGE]}"
   json_printf '  "host": %s,\n  "address": %s,\n  "payloadDigest": %s,\n  "verb": %s,\n' \
     "${CONF[HOST]}" "${CONF[ADDRESS]}" "${PAYLOAD_DIGEST}" "${VERB}"
-  json_printf '  "startedAt": %s,\n  "endedAt": %s,\n' "$(iso_time "${RUN_STARTED_AT}")" "$(iso_time "${ended}")"
-  json_printf "  \"exitCode\": $1,"'\n  "outcome": %s,\n  "error": %s,\n' "$2" "${FIRST_ERROR}"
+  json_printf '  "startedAt": %s,\n  "endedAt": %s,\n' "$(iso_time "${RUN_STARTED_AT}")" "$(iso_time "${ended_at}")"
+  json_printf "  \"exitCode\": ${exit_code},"'\n  "outcome": %s,\n  "error": %s,\n' "${outcome}" "${FIRST_ERROR}"
   json_printf '  "machineId": %s,\n  "hostname": %s,\n' "$(machine_id)" "$(host_name)"
   printf '  "undone": ' && json_list "${ROLLED_BACK_CHANGES[@]}"
-  printf ',\n  "changed": ' && changed_json
+  printf ',\n  "changed": ' && print_changed_files_json
   printf ',\n  "effects": ' && json_list "${EFFECTS_DONE[@]}"
   printf ',\n  "movedAside": ' && json_list "${MOVED_ASIDE[@]}"
   printf ',\n  "checks": ' && verdicts_json
   printf ',\n  "ignored": ' && json_list "${IGNORED_CHECKS[@]}"
-  printf ',\n  "timings": {%s"end": 0},\n  "tools": ' "${TIMINGS}" && tools_json
-  previous=$(json_printf '"previousReceiptDigest": %s' "${previous}")
-  printf ',\n  %s,\n' "${previous/%\"\"/null}"
+  printf ',\n  "timings": {%s"end": 0},\n  "tools": ' "${PHASE_TIMINGS}" && print_tool_versions_json
+  previous_member=$(json_printf '"previousReceiptDigest": %s' "${previous_digest}")
+  printf ',\n  %s,\n' "${previous_member/%\"\"/null}"
 }
 
+# Writes this run's receipt to the state directory and prints its path. A failure only prints a warning.
+# Arguments: the exit code; the outcome, such as "installed".
 write_receipt() {
-  local name text digest
-  name=${HOST_STATE_DIR}/receipts/$(timestamp)-${CONF[HOST]}-${VERB}.json
-  # two runs within a second
-  while [[ -e ${name} ]]; do name=${name%.json}+.json; done
-  if text=$(receipt_json "$1" "$2")$'\n' && digest=$(printf '%s' "${text}" | sha256sum) \
-    && write_state_file "${name}" "${text}  \"receiptDigest\": \"${digest%% *}\""$'\n}\n'; then
-    log_info "Receipt: ${name}"
+  local exit_code=$1 outcome=$2 file body digest
+  file=${HOST_STATE_DIR}/receipts/$(timestamp)-${CONF[HOST]}-${VERB}.json
+  # Two runs can finish within the same second.
+  while [[ -e ${file} ]]; do
+    file=${file%.json}+.json
+  done
+  if body=$(print_receipt_body "${exit_code}" "${outcome}")$'\n' \
+    && digest=$(printf '%s' "${body}" | sha256sum) \
+    && write_state_file "${file}" "${body}  \"receiptDigest\": \"${digest%% *}\""$'\n}\n'; then
+    log_info "Receipt: ${file}"
   else
-    warn "the receipt ${name} could not be written"
+    warn "the receipt ${file} could not be written"
   fi
 }

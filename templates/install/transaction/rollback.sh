@@ -1,174 +1,245 @@
 # shellcheck shell=bash
-# The verbs rollback and uninstall, and what an interrupted one has left.
+# The "rollback" and "uninstall" verbs, and the resumption of one that was interrupted.
+#
+# All lists of journal directories are ordered newest first.
 
-ROLLED_BACK_CHANGES=() # the changes that this run undoes
-UNDOABLE=()            # all journals; here and below, the newest first
-PENDING=()             # those whose undoing was interrupted
-PENDING_VERB=none      # and what undid them
-ROLLBACK_TARGET=''     # --to: the change after which the host is to be as it was
-ASSUME_YES=no          # --yes: the costs are known
-REPAIR=no              # does it undo only what a second run of the same bundle has put right, so that the change stays?
+ROLLED_BACK_CHANGES=() # The changes that this run rolls back. The receipt lists them.
+ALL_JOURNALS=()        # The directories of all journals on this host.
+PENDING_JOURNALS=()    # The directories of the journals whose rollback was interrupted.
+PENDING_VERB=none      # The verb that was interrupted: rollback or uninstall.
+ROLLBACK_TARGET=''     # --to: the newest change to keep.
+ASSUME_YES=no          # --yes: do not ask for confirmation.
 
+# Implements the "rollback" verb: finishes an interrupted rollback, or else rolls back the newest change or all changes
+# after --to. Exits with EXIT_UNHEALTHY if etcd is not healthy afterward.
 do_rollback() {
   local outcome=rolled-back
-  local -a chosen=()
+  local -a journals=()
   take_lock
   require_matching_installation
   if find_pending_rollback; then
-    [[ ${PENDING_VERB} == uninstall ]] || require_safe_rollback "${PENDING[@]}"
+    if [[ ${PENDING_VERB} != uninstall ]]; then
+      require_safe_rollback "${PENDING_JOURNALS[@]}"
+    fi
     finish_pending_rollback
   else
     if [[ -n ${ROLLBACK_TARGET} ]]; then
-      choose_newer "${UNDOABLE[@]}"
-      must_agree "${chosen[@]}"
+      select_journals_after_target journals "${ALL_JOURNALS[@]}"
+      confirm_rollback "${journals[@]}"
     else
-      choose_own "${UNDOABLE[@]}"
+      select_journals_of_newest_change journals outcome "${ALL_JOURNALS[@]}"
     fi
-    require_safe_rollback "${chosen[@]}"
-    [[ ${REPAIR} == no ]] || outcome=repair-undone
-    run_rollback "${outcome}" "Nothing to roll back: there is nothing on this host that this bundle did." "${chosen[@]}"
+    require_safe_rollback "${journals[@]}"
+    run_rollback "${outcome}" "Nothing to roll back: there is nothing on this host that this bundle did." "${journals[@]}"
   fi
   [[ -z ${ROLLBACK_HEALTH_ERROR} ]] || exit "${EXIT_UNHEALTHY}"
 }
 
+# Implements the "uninstall" verb: rolls back every change on this host.
+# Exits with EXIT_UNHEALTHY if an etcd from before bundlegen should run again but is not healthy.
 do_uninstall() {
   take_lock
   require_matching_installation
   find_pending_rollback || true
-  [[ ${PENDING_VERB}${NO_ETCD} == uninstallno ]] || require_safe_uninstall "${UNDOABLE[@]}"
-  run_rollback uninstalled "Nothing to uninstall: bundlegen has changed nothing on this host." "${UNDOABLE[@]}"
+  # An interrupted uninstall has passed the checks already, unless --no-etcd is being added now.
+  if [[ ${PENDING_VERB} != uninstall || ${NO_ETCD} == yes ]]; then
+    require_safe_uninstall "${ALL_JOURNALS[@]}"
+  fi
+  run_rollback uninstalled "Nothing to uninstall: bundlegen has changed nothing on this host." "${ALL_JOURNALS[@]}"
   [[ -z ${ROLLBACK_HEALTH_ERROR} ]] || exit "${EXIT_UNHEALTHY}"
 }
 
-# FOLDER...: sets `chosen` to the newest, if this bundle made it. The copy on the host takes any.
-choose_own() {
-  local folder digest
+# Selects the journals of the newest change, if this bundle made it. The installer's copy on the host accepts any.
+# Exits if this bundle's change has been followed by a newer one.
+# Arguments: the name of the array that receives the selection; the name of a variable that is set to "repair-undone" if
+#   only repairs by repeated runs are selected; the directories of all journals.
+select_journals_of_newest_change() {
+  local -n selection=$1
+  local outcome_variable=$2 dir newest_digest
+  shift 2
   (($# > 0)) || return 0
-  read_journal_header "$1"
+  read_journal_header "$1" newest_digest
   if is_journal_of_this_bundle "$1" || is_installed_copy; then
-    digest=${JOURNAL_PAYLOAD_DIGEST}
-    for folder in "$@"; do
-      [[ $(read_journal_entry "${folder}" begin) == *" ${digest} "* ]] || return 0
-      # no data is moved where only files were put right
-      if ((${#chosen[@]} > 0)) && grep -qE '^(data|emptydata|member|aside|joins|moved) ' -- "${folder}/journal"; then
-        REPAIR=yes
+    for dir in "$@"; do
+      [[ $(read_journal_entry "${dir}" begin) == *" ${newest_digest} "* ]] || return 0
+      # Rolling back a run that only repaired files must not also move data or change the membership.
+      if ((${#selection[@]} > 0)) && grep -qE '^(data|emptydata|member|aside|joins|moved) ' -- "${dir}/journal"; then
+        printf -v "${outcome_variable}" '%s' repair-undone
         log_info "This undoes what later runs of ${CHANGE} put right. The next one undoes ${CHANGE} itself."
         return 0
       fi
-      chosen+=("${folder}")
+      selection+=("${dir}")
     done
     return 0
   fi
-  for folder in "${@:2}"; do
-    ! is_journal_of_this_bundle "${folder}" || refuse "${CHANGE} is newer than what this bundle did" "To undo several changes: rollback --to CHANGE"
+  for dir in "${@:2}"; do
+    if is_journal_of_this_bundle "${dir}"; then
+      refuse "${CHANGE} is newer than what this bundle did" \
+        "To undo several changes: rollback --to CHANGE"
+    fi
   done
   log_info "Installed here: ${CHANGE}. Its own bundle's rollback undoes that, and \`uninstall\` everything."
 }
 
-choose_newer() {
-  local folder
-  for folder in "$@"; do
-    read_journal_header "${folder}"
-    if [[ ${CHANGE} == "${ROLLBACK_TARGET}" ]]; then
-      ((${#chosen[@]} == 0)) || return 0
+# Selects the journals that are newer than the change given with --to.
+# Exits with status 0 if there are none, and with EXIT_USAGE if that change was never installed here.
+# Arguments: the name of the array that receives the selection; the directories of all journals.
+select_journals_after_target() {
+  local -n newer_journals=$1
+  local dir
+  shift
+  for dir in "$@"; do
+    read_journal_header "${dir}"
+    if [[ ${CHANGE} != "${ROLLBACK_TARGET}" ]]; then
+      newer_journals+=("${dir}")
+    elif ((${#newer_journals[@]} > 0)); then
+      return 0
+    else
       log_info "${ROLLBACK_TARGET} is the newest change on this host; nothing was changed."
       exit 0
     fi
-    chosen+=("${folder}")
   done
   load_rollback_state "$@"
-  die "${EXIT_USAGE}" "${ROLLBACK_TARGET} did not run on this host; nothing was changed" "These did: ${JOURNALED_CHANGES[*]:-none}"
+  die "${EXIT_USAGE}" "${ROLLBACK_TARGET} did not run on this host; nothing was changed" \
+    "These did: ${JOURNALED_CHANGES[*]:-none}"
 }
 
-must_agree() {
+# Prints the consequences of rolling back the given journals, and asks for confirmation unless --yes was given.
+# Exits with EXIT_USAGE if the rollback is not confirmed.
+confirm_rollback() {
   local answer=''
   (($# > 0)) || return 0
   load_rollback_state "$@"
   log_info "Back to how this host was after ${ROLLBACK_TARGET}. This undoes: ${JOURNALED_CHANGES[*]}."
   prepare_rollback_wait "$@"
-  [[ ${AWAITED} == no ]] || log_info "  etcd is restarted"
-  [[ ${UNITS_TOUCHED} == no ]] || log_info "  kubelet is restarted"
+  if [[ ${EXPECTED_RESTART} != no ]]; then
+    log_info "  etcd is restarted"
+  fi
+  if [[ ${UNITS_TOUCHED} == yes ]]; then
+    log_info "  kubelet is restarted"
+  fi
   log_info "  what clients have written stays, and a copy of files that were changed by hand"
-  [[ ${ASSUME_YES} == no ]] || return 0
-  [[ -t 0 ]] || die "${EXIT_USAGE}" "nothing was changed: there is no terminal to ask for a yes" "Add --yes."
+  if [[ ${ASSUME_YES} == yes ]]; then
+    return 0
+  fi
+  if [[ ! -t 0 ]]; then
+    die "${EXIT_USAGE}" "nothing was changed: there is no terminal to ask for a yes" \
+      "Add --yes."
+  fi
   printf 'Type yes to go on: ' > /dev/tty
   IFS= read -r answer < /dev/tty || true
   [[ ${answer} == yes ]] || die "${EXIT_USAGE}" "not confirmed; nothing was changed"
 }
 
+# Tests whether an earlier rollback or uninstall was interrupted.
+# Globals: ALL_JOURNALS, PENDING_JOURNALS, PENDING_VERB
 find_pending_rollback() {
-  local folder verb
-  PENDING=() PENDING_VERB=rollback
-  mapfile -t UNDOABLE < <(list_undoable_journals)
-  for folder in "${UNDOABLE[@]}"; do
-    verb=$(read_journal_entry "${folder}" undo) || continue
-    PENDING+=("${folder}")
-    [[ ${verb} != uninstall ]] || PENDING_VERB=uninstall
+  local dir verb
+  PENDING_JOURNALS=()
+  PENDING_VERB=rollback
+  mapfile -t ALL_JOURNALS < <(list_undoable_journals)
+  for dir in "${ALL_JOURNALS[@]}"; do
+    verb=$(read_journal_entry "${dir}" undo) || continue
+    PENDING_JOURNALS+=("${dir}")
+    if [[ ${verb} == uninstall ]]; then
+      PENDING_VERB=uninstall
+    fi
   done
-  [[ ${PENDING_VERB} == rollback ]] || PENDING=("${UNDOABLE[@]}")
-  ((${#PENDING[@]} > 0))
+  if [[ ${PENDING_VERB} == uninstall ]]; then
+    PENDING_JOURNALS=("${ALL_JOURNALS[@]}")
+  fi
+  ((${#PENDING_JOURNALS[@]} > 0))
 }
 
-# As the verb that began it, for an uninstall leaves members in etcd's list that a rollback takes out.
+# Completes the interrupted rollback or uninstall that find_pending_rollback has found.
+# It continues with the original verb, because an uninstall keeps some members in the cluster that a rollback removes.
+# Globals: VERB
 finish_pending_rollback() {
   local outcome=rolled-back
   VERB=${PENDING_VERB}
   log_info "An earlier ${VERB} was interrupted; finishing that first."
   if [[ ${VERB} == uninstall ]]; then
     outcome=uninstalled
-  elif has_left_cluster "${PENDING[-1]}" && ! has_journal_entry "${PENDING[-1]}" joins; then
-    # its member was leaving; the bundle that takes it out writes the receipt when it goes on
+  elif has_left_cluster "${PENDING_JOURNALS[-1]}" && ! has_journal_entry "${PENDING_JOURNALS[-1]}" joins; then
+    # The member was being removed. The bundle that removes it writes the receipt when it continues.
     outcome=''
   fi
-  run_rollback "${outcome}" '' "${PENDING[@]}"
+  run_rollback "${outcome}" '' "${PENDING_JOURNALS[@]}"
 }
 
-# OUTCOME NOTHING-TO-DO FOLDER...: without an outcome there is no receipt.
+# Rolls back journals, waits for etcd, and writes a receipt. Exits with EXIT_FAILED if the rollback is incomplete.
+# Arguments: the outcome for the receipt, or an empty string for no receipt; the message to print if there are no
+#   journals; the directories of the journals.
+# Globals: ROLLED_BACK_CHANGES, ROLLBACK_HEALTH_ERROR
 run_rollback() {
-  local outcome=$1 nothing=$2 code=0
+  local outcome=$1 nothing_to_do_message=$2 exit_code=0
   shift 2
   if (($# == 0)); then
     remove_empty_state
-    log_info "${nothing}"
+    log_info "${nothing_to_do_message}"
     return 0
   fi
   require_intact_journals "$@"
-  [[ ${REPAIR} == yes ]] || ROLLED_BACK_CHANGES=("${JOURNALED_CHANGES[@]}")
+  # When only repairs are rolled back, their change remains installed.
+  if [[ ${outcome} != repair-undone ]]; then
+    ROLLED_BACK_CHANGES=("${JOURNALED_CHANGES[@]}")
+  fi
   record_checksums_before "${!ORIGINAL_FILES[@]}"
   trap '' HUP INT TERM
-  mark_undo "$@"
-  if roll_back_and_discard_journals "$@"; then
-    wait_for_etcd_after_rollback
-    [[ -z ${ROLLBACK_HEALTH_ERROR} ]] || code=${EXIT_UNHEALTHY}
-    [[ -z ${outcome} ]] || write_receipt "${code}" "${outcome}"
-    remove_empty_state
-    ((code > 0)) || log_info "Done: this host is as it was before."
-  else
+  mark_rollback_started "$@"
+  if ! roll_back_and_discard_journals "$@"; then
+    # The verb is "install" when the bundle removes this host's member, which uninstalls it.
     write_receipt "${EXIT_FAILED}" "${VERB/#install/uninstall}-incomplete"
     fail "not everything could be undone: see the messages above" "Correct what they say. Then run this again."
   fi
+  wait_for_etcd_after_rollback
+  if [[ -n ${ROLLBACK_HEALTH_ERROR} ]]; then
+    exit_code=${EXIT_UNHEALTHY}
+  fi
+  if [[ -n ${outcome} ]]; then
+    write_receipt "${exit_code}" "${outcome}"
+  fi
+  remove_empty_state
+  if ((exit_code == 0)); then
+    log_info "Done: this host is as it was before."
+  fi
 }
 
-# FOLDER...: if this run is interrupted, the next one finishes it first.
-mark_undo() {
-  local folder word=undo
-  local -a unmarked=()
-  for folder in "$@"; do
-    has_journal_entry "${folder}" undo || unmarked+=("${folder}")
+# Saves manually edited files, then adds an "undo" entry to the given journals. Exits on failure.
+# If this run is interrupted, the entry makes the next run finish the rollback first.
+mark_rollback_started() {
+  local dir entry=undo
+  local -a unmarked_dirs=()
+  for dir in "$@"; do
+    if ! has_journal_entry "${dir}" undo; then
+      unmarked_dirs+=("${dir}")
+    fi
   done
-  # what an interrupted install has written cannot be told from edits
-  ((${#unmarked[@]} == 0)) || has_interrupted_transaction || keep_edited
-  [[ ${VERB} != uninstall ]] || word='undo uninstall'
-  for folder in "${unmarked[@]}"; do
-    { truncate_torn_journal_line "${folder}" && write_journal "${folder}" "${word}"; } || exit "${EXIT_FAILED}"
+  # The files of an interrupted install cannot be told apart from manual edits.
+  if ((${#unmarked_dirs[@]} > 0)) && ! has_interrupted_transaction; then
+    save_edited_files
+  fi
+  if [[ ${VERB} == uninstall ]]; then
+    entry='undo uninstall'
+  fi
+  for dir in "${unmarked_dirs[@]}"; do
+    if ! truncate_torn_journal_line "${dir}" || ! write_journal "${dir}" "${entry}"; then
+      exit "${EXIT_FAILED}"
+    fi
   done
 }
 
-keep_edited() {
+# Saves a copy of each manually edited file that the rollback will replace or delete. Exits on failure.
+save_edited_files() {
   local path
   for path in "${!ORIGINAL_FILES[@]}"; do
     [[ -f ${ROOT}${path} && ! -L ${ROOT}${path} && ${path} != "${CONF[STATE_DIR]}"/* ]] || continue
-    if is_managed_file "${path}" || is_same_file "${ROOT}${path}" "${ORIGINAL_FILES[${path}]}"; then continue; fi
-    { [[ ${path} == "${POD_MANIFEST}" ]] && is_managed_manifest; } || save_edited_copy "${ROOT}${path}" "${path}" || exit "${EXIT_FAILED}"
+    if is_managed_file "${path}" || is_same_file "${ROOT}${path}" "${ORIGINAL_FILES[${path}]}"; then
+      continue
+    fi
+    if [[ ${path} == "${POD_MANIFEST}" ]] && is_managed_manifest; then
+      continue
+    fi
+    save_edited_copy "${ROOT}${path}" "${path}" || exit "${EXIT_FAILED}"
   done
 }

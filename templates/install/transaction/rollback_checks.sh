@@ -1,70 +1,120 @@
 # shellcheck shell=bash
-# May this be undone? The etcd of before must serve, and the cluster do without it meanwhile.
+# Safety checks before a rollback or an uninstall.
+#
+# The previous etcd must be able to run, and the cluster must keep its quorum while this member restarts.
 
-NO_ETCD=no # --no-etcd: the etcd of before is not to come back
+NO_ETCD=no # --no-etcd: do not bring back an etcd that ran here before bundlegen.
 
+# Exits if rolling back would leave this member unable to run or cost the cluster its quorum.
+# Takes the restart lock if etcd has to restart.
+# Arguments: the directories of the journals to roll back, newest first.
 require_safe_rollback() {
-  local why image='' found=0 peer=${CONF[PKI_DIR]}/etcd/peer.crt
+  local problem peer_certificate=${CONF[PKI_DIR]}/etcd/peer.crt previous_certificate
   (($# > 0)) || return 0
   load_rollback_state "$@"
   if [[ ${ORIGINAL_FILES[${POD_MANIFEST}]-} == absent ]]; then
-    warn_of_end "$@"
+    warn_if_quorum_will_be_lost "$@"
     return 0
   fi
-  ! why=$(explain_rollback_version_conflict "$@") || refuse "${why}" "The way back is a snapshot from before the upgrade."
-  ! why=$(explain_rollback_trust_failure "$@") || refuse "${why}" "Undo there first what came after this change."
+  if problem=$(explain_rollback_version_conflict "$@"); then
+    refuse "${problem}" "The way back is a snapshot from before the upgrade."
+  fi
+  if problem=$(explain_rollback_trust_failure "$@"); then
+    refuse "${problem}" "Undo there first what came after this change."
+  fi
   prepare_rollback_wait "$@"
-  if [[ ${AWAITED} != no && -n $(list_etcd_pids) ]]; then
-    # whoever cleans up after an upgrade removes the old image. Another runtime is not asked
-    [[ ${AWAITED} != pod || ${RUNTIME_CHANGES} == yes ]] || image=$(manifest_image "${ORIGINAL_FILES[${POD_MANIFEST}]}")
-    [[ -z ${image} ]] || has_runtime_image "${image}" || found=$?
-    ((found != 1)) || refuse "the runtime has lost ${image}, which the earlier etcd needs" "Import it: $(import_command)"
-    # members of two CAs refuse each other, and a restored cluster ends with this
-    if [[ ${CONF[CA_ROUND]} != now && " ${JOURNALED_CHANGES[*]} " != *'-restore '* ]]; then
+  if [[ ${EXPECTED_RESTART} != no && -n $(list_etcd_pids) ]]; then
+    require_previous_etcd_image
+    if needs_rollback_quorum_check; then
       lock_and_check_quorum || refuse "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
     fi
   fi
-  [[ ! -f ${ORIGINAL_FILES[${peer}]-} ]] || openssl x509 -noout -checkend 0 -in "${ORIGINAL_FILES[${peer}]}" > /dev/null 2>&1 \
-    || warn "the certificates that come back have expired, so that nobody can connect to this member"
+  previous_certificate=${ORIGINAL_FILES[${peer_certificate}]-}
+  if [[ -f ${previous_certificate} ]] \
+    && ! openssl x509 -noout -checkend 0 -in "${previous_certificate}" > /dev/null 2>&1; then
+    warn "the certificates that come back have expired, so that nobody can connect to this member"
+  fi
 }
 
-# FOLDER...: refuses nothing, for this is also how a whole cluster is taken down.
-warn_of_end() {
-  is_live_system && [[ -n $(list_etcd_pids) ]] && ! find_join_journal "$@" > /dev/null || return 0
-  assess_quorum
-  [[ ${QUORUM_STATE} != lost && ${QUORUM_STATE}${#VOTERS[@]} != small2 ]] \
-    || warn "without this member the cluster has no quorum, and takes no writes" "To have it back, run this host's bundle again."
+# Exits if the container runtime no longer has the image of the previous etcd Pod, as after a post-upgrade cleanup.
+# The check is skipped if the rollback switches to another runtime. Call prepare_rollback_wait first.
+require_previous_etcd_image() {
+  local image status=0
+  [[ ${EXPECTED_RESTART} == pod && ${RUNTIME_CHANGES} != yes ]] || return 0
+  image=$(manifest_image "${ORIGINAL_FILES[${POD_MANIFEST}]}")
+  [[ -n ${image} ]] || return 0
+  has_runtime_image "${image}" || status=$?
+  if ((status == 1)); then
+    refuse "the runtime has lost ${image}, which the earlier etcd needs" "Import it: $(import_command)"
+  fi
 }
 
-require_safe_uninstall() {
-  local why
-  (($# > 0)) || return 0
-  require_intact_journals "$@"
-  if [[ ${ORIGINAL_FILES[${POD_MANIFEST}]-} != absent && ${NO_ETCD} == yes ]]; then
-    warn_of_end "$@"
-    # for a run after an interruption; the oldest journal is discarded last
-    { record_data_origin "${!#}" && write_journal "${!#}" left; } || exit "${EXIT_FAILED}"
+# Tests whether a rollback of the loaded journals must preserve the quorum.
+# It cannot after an immediate CA rotation, since members with different CAs reject each other, or after a restore,
+# since the rollback shuts the restored cluster down.
+needs_rollback_quorum_check() {
+  [[ ${CONF[CA_ROUND]} != now && " ${JOURNALED_CHANGES[*]} " != *'-restore '* ]]
+}
+
+# Warns if stopping this member for good leaves the cluster without a quorum.
+# This is not an error, because it is also how a whole cluster is shut down.
+# Arguments: the directories of the journals to roll back, newest first.
+warn_if_quorum_will_be_lost() {
+  # A member that joined later is removed from the member list first, which lowers the quorum.
+  if ! is_live_system || [[ -z $(list_etcd_pids) ]] || find_join_journal "$@" > /dev/null; then
     return 0
   fi
-  [[ ${ORIGINAL_FILES[${POD_MANIFEST}]-} == absent ]] || ! why=$(describe_stale_data) \
-    || refuse "the etcd from before bundlegen would start with data that the cluster has left behind: ${why}" \
-      "To leave no etcd here, add --no-etcd. To go back to that data, roll the restore back first, on all hosts."
+  assess_quorum
+  if [[ ${QUORUM_STATE} == lost || (${QUORUM_STATE} == small && ${#VOTERS[@]} == 2) ]]; then
+    warn "without this member the cluster has no quorum, and takes no writes" \
+      "To have it back, run this host's bundle again."
+  fi
+}
+
+# Exits if an uninstall would be unsafe, in particular if an adopted etcd would start again with outdated data.
+# With --no-etcd, journals instead that no etcd is to run here.
+# Arguments: the directories of all journals, newest first.
+require_safe_uninstall() {
+  local oldest_journal reason
+  (($# > 0)) || return 0
+  oldest_journal=${!#}
+  require_intact_journals "$@"
+  if [[ ${ORIGINAL_FILES[${POD_MANIFEST}]-} != absent ]]; then
+    if [[ ${NO_ETCD} == yes ]]; then
+      warn_if_quorum_will_be_lost "$@"
+      # A run that resumes this uninstall must see the decision. The oldest journal is the last to be discarded.
+      if ! record_data_origin "${oldest_journal}" || ! write_journal "${oldest_journal}" left; then
+        exit "${EXIT_FAILED}"
+      fi
+      return 0
+    fi
+    if reason=$(describe_stale_data); then
+      refuse "the etcd from before bundlegen would start with data that the cluster has left behind: ${reason}" \
+        "To leave no etcd here, add --no-etcd. To go back to that data, roll the restore back first, on all hosts."
+    fi
+  fi
   require_safe_rollback "$@"
 }
 
-# After load_rollback_state. Has the cluster begun anew since?
+# Prints why this host's original etcd data is outdated: the cluster has been restored or re-created since.
+# Call load_rollback_state first.
+# Returns: 1 if there is no sign of that.
 describe_stale_data() {
-  local member found
+  local member cluster_id local_cluster_id
   if [[ " ${JOURNALED_CHANGES[*]} " =~ \ ([0-9]+-restore)\  ]]; then
     printf 'it began anew with %s' "${BASH_REMATCH[1]}"
     return 0
   fi
-  is_live_system && read_local_wal_identity || return 1
+  if ! is_live_system || ! read_local_wal_identity; then
+    return 1
+  fi
+  printf -v local_cluster_id '%x' "${WAL_CLUSTER_ID}"
   for member in "${OTHER_MEMBERS[@]}"; do
-    found=$(get_cluster_id_at "${member#*=}")
-    [[ ${found} != @(|unknown|"$(printf '%x' "${WAL_CLUSTER_ID}")") ]] || continue
-    printf '%s is of another one by now' "${member%%=*}"
-    return 0
+    cluster_id=$(get_cluster_id_at "${member#*=}")
+    if [[ -n ${cluster_id} && ${cluster_id} != unknown && ${cluster_id} != "${local_cluster_id}" ]]; then
+      printf '%s is of another one by now' "${member%%=*}"
+      return 0
+    fi
   done
   return 1
 }

@@ -1,140 +1,234 @@
 # shellcheck shell=bash
-# What journals say is read, and undone.
+# Reading journals and rolling them back.
+#
+# All lists of journal directories are ordered newest first.
 
-ROLLBACK_ERROR_COUNT=0       # how often undoing failed
-declare -A ORIGINAL_FILES=() # path: the kept file that was there before the oldest journal, or `absent`
-UNDO_LINES=()                # what is still to be undone, the newest first
-JOURNALED_CHANGES=()         # those of the journals
-DAMAGED_JOURNAL=''           # a damaged journal
-KUBELET_BEFORE='none none'   # ENABLED ACTIVE
-UNITS_TOUCHED=no
+ROLLBACK_ERROR_COUNT=0 # How many steps of the current rollback have failed.
 
-# FOLDER...: reads journals, the newest first. The oldest that knows a path decides what was there.
+# load_rollback_state sets the following variables.
+declare -A ORIGINAL_FILES=()     # For each path, its backup from before the oldest journal, or "absent".
+UNDO_LINES=()                    # The entries that have yet to be reversed, newest first.
+JOURNALED_CHANGES=()             # The name of each journal's change.
+DAMAGED_JOURNAL=''               # The path of a damaged journal, if there is one.
+KUBELET_STATE_BEFORE='none none' # The enabled and active states of kubelet.service before the oldest journal.
+UNITS_TOUCHED=no                 # Whether a journaled step has affected systemd or kubelet.
+
+# Reads and validates the journals in the given directories. For each path, the oldest journal that lists it applies.
+# Globals: ORIGINAL_FILES, UNDO_LINES, JOURNALED_CHANGES, DAMAGED_JOURNAL, KUBELET_STATE_BEFORE, UNITS_TOUCHED
 load_rollback_state() {
-  local folder word rest path change
-  local -a lines places
-  ORIGINAL_FILES=() UNDO_LINES=() JOURNALED_CHANGES=() DAMAGED_JOURNAL='' KUBELET_BEFORE='none none' UNITS_TOUCHED=no
-  for folder in "$@"; do
-    [[ -f ${folder}/journal ]] || continue
-    lines=() places=()
-    while read -r word rest; do
-      if [[ -z ${word} || -z ${JOURNAL_PATTERNS[${word}]+x} || ! ${rest} =~ ^${JOURNAL_PATTERNS[${word}]}$ ]]; then
-        DAMAGED_JOURNAL=${folder}/journal
+  local dir keyword fields field change
+  local -a entries affected_dirs
+  ORIGINAL_FILES=()
+  UNDO_LINES=()
+  JOURNALED_CHANGES=()
+  DAMAGED_JOURNAL=''
+  KUBELET_STATE_BEFORE='none none'
+  UNITS_TOUCHED=no
+  for dir in "$@"; do
+    [[ -f ${dir}/journal ]] || continue
+    entries=() affected_dirs=()
+    while read -r keyword fields; do
+      if [[ -z ${keyword} || -z ${JOURNAL_PATTERNS[${keyword}]+x} ]] \
+        || [[ ! ${fields} =~ ^${JOURNAL_PATTERNS[${keyword}]}$ ]]; then
+        DAMAGED_JOURNAL=${dir}/journal
         continue
       fi
-      case ${word} in
-        begin) change=${BASH_REMATCH[1]:- create} && JOURNALED_CHANGES+=("${change# }") ;;
-        absent) ORIGINAL_FILES[${rest}]=absent ;;
-        file) ORIGINAL_FILES[${rest##* }]=${folder}/kept/${rest%% *} ;;
+      case ${keyword} in
+        begin)
+          change=${BASH_REMATCH[1]# }
+          JOURNALED_CHANGES+=("${change:-create}")
+          ;;
+        absent) ORIGINAL_FILES[${fields}]=absent ;;
+        file) ORIGINAL_FILES[${fields##* }]=${dir}/kept/${fields%% *} ;;
         units) UNITS_TOUCHED=yes ;;
-        kubelet) KUBELET_BEFORE=${rest} ;;
+        kubelet) KUBELET_STATE_BEFORE=${fields} ;;
+        emptydata | member) affected_dirs+=("${fields}") ;;
         *) ;;
       esac
-      lines=("${word} ${rest}" "${lines[@]}")
-      for path in ${rest}; do
-        # a link itself may be taken away or moved, but nothing beyond it
-        [[ ${path} != /* ]] || places+=("${path%/*}")
+      entries=("${keyword} ${fields}" "${entries[@]}")
+      # Only the parent of each path must be inside the --root tree: a symbolic link itself may be moved or deleted.
+      for field in ${fields}; do
+        if [[ ${field} == /* ]]; then
+          affected_dirs+=("${field%/*}")
+        fi
       done
-      [[ ${word} != @(emptydata|member) ]] || places+=("${rest}")
-    done < "${folder}/journal"
-    is_inside_root "${places[@]}" || DAMAGED_JOURNAL=${folder}/journal
-    UNDO_LINES+=("${lines[@]}")
+    done < "${dir}/journal"
+    if ! is_inside_root "${affected_dirs[@]}"; then
+      DAMAGED_JOURNAL=${dir}/journal
+    fi
+    UNDO_LINES+=("${entries[@]}")
   done
 }
 
-# MESSAGE [WHAT TO DO]: always fails.
+# Prints and counts an error that occurred during a rollback.
+# Arguments: the message; optional hints.
+# Globals: ROLLBACK_ERROR_COUNT
+# Returns: always 1.
 report_rollback_error() {
+  local message=$1
+  shift
   ROLLBACK_ERROR_COUNT=$((ROLLBACK_ERROR_COUNT + 1))
-  log_error "while undoing: $1" "${@:2}"
+  log_error "while undoing: ${message}" "$@"
   return 1
 }
 
+# Tests whether two files have the same type, mode, owner, modification time and, unless they are links, content.
 is_same_file() {
-  local facts='%F %a %u %g %Y'
-  [[ $(stat -c "${facts}" -- "$1" 2> /dev/null) == "$(stat -c "${facts}" -- "$2" 2> /dev/null)" ]] || return 1
-  [[ -L $1 || $(sha256 "$1") == "$(sha256 "$2")" ]]
+  local first=$1 second=$2 format='%F %a %u %g %Y'
+  [[ $(stat -c "${format}" -- "${first}" 2> /dev/null) == "$(stat -c "${format}" -- "${second}" 2> /dev/null)" ]] \
+    || return 1
+  [[ -L ${first} || $(sha256 "${first}") == "$(sha256 "${second}")" ]]
 }
 
-# FOLDER...: journals, newest first. When all are undone, they are discarded.
+# Rolls back the journals in the given directories, and deletes them if that succeeds.
+# Returns: 1 if a step fails.
 roll_back_and_discard_journals() {
-  local folder
-  local -a undoing=()
-  for folder in "$@"; do
-    undoing+=("${folder}")
-    # a run was killed while it discarded all up to this one
-    [[ $(read_journal_entry "${folder}" undone || printf no) == '' ]] || continue
-    discard_journals "${undoing[@]}" || return 1
-    undoing=()
+  local dir fields
+  local -a remaining_dirs=()
+  for dir in "$@"; do
+    remaining_dirs+=("${dir}")
+    # An earlier run rolled back all journals up to this one, and was killed while it was deleting them.
+    if fields=$(read_journal_entry "${dir}" undone) && [[ -z ${fields} ]]; then
+      discard_journals "${remaining_dirs[@]}" || return 1
+      remaining_dirs=()
+    fi
   done
-  ((${#undoing[@]} > 0)) || return 0
-  roll_back_journals "${undoing[@]}" || return 1
-  # without the newer ones, an older journal could bring back what must not come back
-  ((${#undoing[@]} == 1)) || write_journal "${undoing[-1]}" undone || return 1
-  discard_journals "${undoing[@]}"
+  ((${#remaining_dirs[@]} > 0)) || return 0
+  roll_back_journals "${remaining_dirs[@]}" || return 1
+  # Journals are deleted one at a time. Rolling back an older one again without the newer ones could restore the wrong
+  # state, so the oldest is marked as done first.
+  if ((${#remaining_dirs[@]} > 1)); then
+    write_journal "${remaining_dirs[-1]}" undone || return 1
+  fi
+  discard_journals "${remaining_dirs[@]}"
 }
 
+# Reverses all entries of the journals in the given directories, and restarts or stops etcd and kubelet as needed.
+# Call it in a condition: it continues after an entry fails, which requires errexit to be off.
+# Globals: ROLLBACK_ERROR_COUNT, and those of load_rollback_state and prepare_rollback_wait
+# Returns: 1 if any step fails.
 roll_back_journals() {
-  local note=${!#}/restart line manifest placed kept ran=''
+  local newest_journal=$1 oldest_journal=${!#} original_manifest entry
   ROLLBACK_ERROR_COUNT=0
   load_rollback_state "$@"
-  [[ -z ${DAMAGED_JOURNAL} ]] || report_rollback_error "${DAMAGED_JOURNAL} is damaged, and says what there was before" || return 1
+  if [[ -n ${DAMAGED_JOURNAL} ]]; then
+    report_rollback_error "${DAMAGED_JOURNAL} is damaged, and says what there was before"
+    return 1
+  fi
   remove_helper_container
   prepare_rollback_wait "$@"
-  # as it was compared before an interrupted undoing put files back
-  [[ ! -f ${note} ]] || read -r AWAITED CA_CHANGES RUNTIME_CHANGES ran < "${note}"
-  # the Pod of before may run again already
-  [[ ${AWAITED} != pod || -z ${ran} ]] || ETCD_BEFORE=" ${ran} "
+  load_restart_decision "${oldest_journal}"
   leave_cluster_before_rollback "$@" || return 1
-  kept=${ORIGINAL_FILES[${POD_MANIFEST}]-}
-  [[ ${MEMBER_HAS_LEFT} == no ]] || kept=absent AWAITED=no CA_CHANGES=no
-  undoing_keeps_quorum || report_rollback_error "${QUORUM_MESSAGE}" "${QUORUM_HINT}" || return 1
-  ! has_journal_entry "$1" undo || write_state_file "${note}" "${AWAITED} ${CA_CHANGES} ${RUNTIME_CHANGES}${ETCD_BEFORE}"$'\n' || true
-  # a static Pod that was not there, or had other data, goes first, while our kubelet can still stop it
-  if [[ ${kept} == absent || " ${UNDO_LINES[*]%% *} " == *' aside '* ]]; then
-    manifest=${ORIGINAL_FILES[${POD_MANIFEST}]-${ROOT}${POD_MANIFEST}}
-    [[ ${kept} != absent || ! -f ${manifest} || (${VERB} != uninstall && ${TASK} != leave) ]] || save_edited_copy "${manifest}" "${POD_MANIFEST}" || return 1
-    placed=$(stat -c %Y -- "${ROOT}${POD_MANIFEST}" 2> /dev/null || true)
-    ORIGINAL_FILES[${POD_MANIFEST}]=absent
-    restore_original_file "${POD_MANIFEST}" || return 1
-    stop_etcd "${placed}" || report_rollback_error "etcd does not end" "Stop it by hand." || return 1
-    ORIGINAL_FILES[${POD_MANIFEST}]=${kept:-absent}
+  original_manifest=${ORIGINAL_FILES[${POD_MANIFEST}]-}
+  if [[ ${MEMBER_HAS_LEFT} == yes ]]; then
+    original_manifest=absent
+    EXPECTED_RESTART=no
+    CA_CHANGES=no
+  fi
+  if ! can_roll_back_with_quorum; then
+    report_rollback_error "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
+    return 1
+  fi
+  if has_journal_entry "${newest_journal}" undo; then
+    save_restart_decision "${oldest_journal}" || true
+  fi
+  # If the Pod did not exist before or had other data, stop it first, while kubelet is still configured to manage it.
+  if [[ ${original_manifest} == absent || " ${UNDO_LINES[*]%% *} " == *' aside '* ]]; then
+    remove_etcd_pod "${original_manifest}" || return 1
   fi
   while ((${#UNDO_LINES[@]} > 0)); do
-    line=${UNDO_LINES[0]} UNDO_LINES=("${UNDO_LINES[@]:1}")
-    [[ ${line##* } == "${POD_MANIFEST}" ]] || undo_entry "${line%% *}" "${line#* }"
+    entry=${UNDO_LINES[0]}
+    UNDO_LINES=("${UNDO_LINES[@]:1}")
+    if [[ ${entry##* } != "${POD_MANIFEST}" ]]; then
+      undo_entry "${entry%% *}" "${entry#* }"
+    fi
   done
-  # last, because kubelet starts etcd at once
-  [[ -z ${kept} ]] || ((ROLLBACK_ERROR_COUNT > 0)) || restore_original_file "${POD_MANIFEST}"
-  [[ ${MEMBER_HAS_LEFT} == no ]] || move_removed_member_data_aside "${!#}"
+  # The manifest is restored last, because kubelet starts etcd as soon as it appears.
+  if [[ -n ${original_manifest} ]] && ((ROLLBACK_ERROR_COUNT == 0)); then
+    restore_original_file "${POD_MANIFEST}"
+  fi
+  if [[ ${MEMBER_HAS_LEFT} == yes ]]; then
+    move_removed_member_data_aside "${oldest_journal}"
+  fi
   restart_etcd_for_new_ca
-  # with some files old and some new, a kubelet that runs is best left alone
-  ((ROLLBACK_ERROR_COUNT > 0)) || [[ ${UNITS_TOUCHED} == no ]] || restore_kubelet_state "${KUBELET_BEFORE% *}" "${KUBELET_BEFORE#* }"
+  # After an error the files are a mix of old and new, so a running kubelet is best left alone.
+  if ((ROLLBACK_ERROR_COUNT == 0)) && [[ ${UNITS_TOUCHED} == yes ]]; then
+    restore_kubelet_state "${KUBELET_STATE_BEFORE% *}" "${KUBELET_STATE_BEFORE#* }"
+  fi
   start_snapshot_timer "$(installed_conf_value BACKUP_SCHEDULE || true)"
   ((ROLLBACK_ERROR_COUNT == 0))
 }
 
-# After prepare_rollback_wait: if etcd has to restart, does that leave the cluster its quorum?
-undoing_keeps_quorum() {
-  # exceptions as in require_safe_rollback
-  [[ ${AWAITED} != no && ${CONF[CA_ROUND]} != now && " ${JOURNALED_CHANGES[*]} " != *'-restore '* ]] && ! is_expected_etcd_running || return 0
+# Saves how etcd must restart in the given journal directory, for a run that resumes this rollback.
+# That run cannot work it out again, because some of the files will have been restored already.
+save_restart_decision() {
+  local dir=$1
+  write_state_file "${dir}/restart" "${EXPECTED_RESTART} ${CA_CHANGES} ${RUNTIME_CHANGES}${ETCD_BEFORE}"$'\n'
+}
+
+# Loads what save_restart_decision stored in the given journal directory during an interrupted rollback, if anything.
+# Globals: EXPECTED_RESTART, CA_CHANGES, RUNTIME_CHANGES, ETCD_BEFORE
+load_restart_decision() {
+  local dir=$1 saved_containers=''
+  [[ -f ${dir}/restart ]] || return 0
+  read -r EXPECTED_RESTART CA_CHANGES RUNTIME_CHANGES saved_containers < "${dir}/restart"
+  # The restored Pod may be running already, and must not be mistaken for the one that has to go.
+  if [[ ${EXPECTED_RESTART} == pod && -n ${saved_containers} ]]; then
+    ETCD_BEFORE=" ${saved_containers} "
+  fi
+}
+
+# Deletes the static Pod manifest and waits for etcd to stop, as the first step of a rollback.
+# Arguments: the manifest to restore later: its backup file, "absent", or an empty string if no journal lists it.
+# Globals: ORIGINAL_FILES
+# Returns: 1, after printing an error, on failure.
+remove_etcd_pod() {
+  local original_manifest=$1 manifest_to_save=${ORIGINAL_FILES[${POD_MANIFEST}]-${ROOT}${POD_MANIFEST}} manifest_mtime
+  # When an adopted member is uninstalled or removed, its original manifest is not restored, so keep a copy of it.
+  if [[ ${original_manifest} == absent && -f ${manifest_to_save} && (${VERB} == uninstall || ${TASK} == leave) ]]; then
+    save_edited_copy "${manifest_to_save}" "${POD_MANIFEST}" || return 1
+  fi
+  manifest_mtime=$(stat -c %Y -- "${ROOT}${POD_MANIFEST}" 2> /dev/null || true)
+  ORIGINAL_FILES[${POD_MANIFEST}]=absent
+  restore_original_file "${POD_MANIFEST}" || return 1
+  if ! stop_etcd "${manifest_mtime}"; then
+    report_rollback_error "etcd does not end" "Stop it by hand."
+    return 1
+  fi
+  ORIGINAL_FILES[${POD_MANIFEST}]=${original_manifest:-absent}
+}
+
+# Tests whether the cluster keeps its quorum during the rollback, and takes the restart lock if etcd has to restart.
+# Call prepare_rollback_wait first.
+# Globals: QUORUM_MESSAGE, QUORUM_HINT
+can_roll_back_with_quorum() {
+  if [[ ${EXPECTED_RESTART} == no ]] || ! needs_rollback_quorum_check || is_expected_etcd_running; then
+    return 0
+  fi
   lock_and_check_quorum
 }
 
+# Rolls back the open transaction after an error or a signal, writes a receipt, and reports the result.
+# A restore, or an upgrade that cannot be reversed, is left in place so that the next run can resume it.
+# Globals: TRANSACTION_STATE
 roll_back_failed_install() {
-  local why='' first="The first error: ${FIRST_ERROR:-interrupted}"
-  [[ ${CONF[OPERATION]} != restore ]] || why='no member of before is started again by itself'
-  if [[ -n ${why} ]] || why=$(explain_rollback_version_conflict "${JOURNAL_DIR}"); then
+  local reason='' cause="The first error: ${FIRST_ERROR:-interrupted}" run_command="${RUN} ${CONF[HOST]}.run"
+  if [[ ${CONF[OPERATION]} == restore ]]; then
+    reason='no member of before is started again by itself'
+  fi
+  if [[ -n ${reason} ]] || reason=$(explain_rollback_version_conflict "${JOURNAL_DIR}"); then
     TRANSACTION_STATE=none
     write_receipt "${EXIT_FAILED}" not-undone
-    log_error "the install failed and is left as it is: ${why}" "${first}" "Run this bundle again: it goes on from here."
+    log_error "the install failed and is left as it is: ${reason}" "${cause}" \
+      "Run this bundle again: it goes on from here."
     return 0
   fi
   log_info "Undoing what this run has changed ..."
-  # no install goes on with what is half undone
+  # This entry keeps a later install from resuming a journal that has been partly rolled back.
   write_journal "${JOURNAL_DIR}" undo || true
   if ! roll_back_and_discard_journals "${JOURNAL_DIR}"; then
-    log_error "THE INSTALL FAILED, AND NOT ALL OF IT COULD BE UNDONE: see the messages above" "${first}" \
-      "Correct what they say, then run: ${RUN} ${CONF[HOST]}.run -- rollback"
+    log_error "THE INSTALL FAILED, AND NOT ALL OF IT COULD BE UNDONE: see the messages above" "${cause}" \
+      "Correct what they say, then run: ${run_command} -- rollback"
     write_receipt "${EXIT_FAILED}" rollback-incomplete
     return 0
   fi
@@ -142,6 +236,10 @@ roll_back_failed_install() {
   wait_for_etcd_after_rollback
   write_receipt "${EXIT_FAILED}" rolled-back
   remove_empty_state
-  log_error "the install failed and was rolled back: this host is as it was before${ROLLBACK_HEALTH_ERROR:+, BUT ETCD DOES NOT SERVE}" \
-    "${first}" ${ROLLBACK_HEALTH_ERROR:+"Change no other host before this one is healthy: ${CONF[HEALTH_COMMAND]}"}
+  if [[ -n ${ROLLBACK_HEALTH_ERROR} ]]; then
+    log_error "the install failed and was rolled back: this host is as it was before, BUT ETCD DOES NOT SERVE" "${cause}" \
+      "Change no other host before this one is healthy: ${CONF[HEALTH_COMMAND]}"
+  else
+    log_error "the install failed and was rolled back: this host is as it was before" "${cause}"
+  fi
 }
