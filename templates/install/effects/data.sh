@@ -10,7 +10,7 @@ MOVED_ASIDE=() # The new paths of the data that this run has moved aside. The re
 create_data_dir() {
   local path=${CONF[DATA_DIR]}
   if ! is_allowed_data_path "${path}"; then
-    log_refused_effect "etcd's data in ${path}"
+    log_refused_effect "use ${path} as the etcd data directory"
     return 1
   fi
   if [[ ! -d ${ROOT}${path} ]]; then
@@ -37,7 +37,7 @@ create_data_dir() {
 move_data() {
   local source=$1 target=$2
   if ! is_allowed_data_path "${source}" || ! is_allowed_data_path "${target}"; then
-    log_refused_effect "to move data from ${source:-nowhere} to ${target:-nowhere}"
+    log_refused_effect "move etcd data from '${source}' to '${target}'"
     return 1
   fi
   if [[ -e ${ROOT}${target} || -L ${ROOT}${target} ]]; then
@@ -46,7 +46,7 @@ move_data() {
   mv -T -- "${ROOT}${source}" "${ROOT}${target}" || return 1
   if [[ ${target} == *.bundlegen-[0-9]* ]]; then
     MOVED_ASIDE+=("${target}")
-    log_effect "moved etcd's data to ${ROOT}${target}; delete it yourself when nobody needs it"
+    log_effect "moved the etcd data to ${ROOT}${target}; delete it when you no longer need it"
   fi
 }
 

@@ -13,7 +13,7 @@ create_directory() {
   fi
   create_directory "${path%/*}"
   if [[ -e ${ROOT}${path} || -L ${ROOT}${path} ]]; then
-    fail "${path} must be a folder, and is a file or a link to nothing" "Move it away."
+    fail "cannot create the directory ${path}: a file or a broken symbolic link has that name" "Move it elsewhere."
   fi
   # The modes match those that kubeadm and the distribution packages use.
   if [[ ${path} == @("${POD_MANIFEST%/*}"|"${CONF[DATA_DIR]-}"|"${CONF[STATE_DIR]}"*) ]]; then
@@ -33,7 +33,7 @@ require_unchanged_ca() {
     return 0
   fi
   if has_wal && is_managed_file "${CA_FILE}" && ! is_same_ca "${ROOT}${CA_FILE}" "${new_ca_file}"; then
-    log_refused_effect "another CA in ${CA_FILE}, without rotate-ca"
+    log_refused_effect "replace the CA in ${CA_FILE} outside of a CA rotation"
     return 1
   fi
 }
@@ -48,7 +48,7 @@ write_files() {
   for ((index = 1; index <= $#; index += 4)); do
     path=${!index}
     if ! is_allowed_destination "${path}"; then
-      log_refused_effect "a file at ${path:-no path}"
+      log_refused_effect "write '${path}', which is not an allowed destination"
       return 1
     fi
     paths+=("${path}")
@@ -101,7 +101,7 @@ remove_files() {
   local -a parent_dirs=("${@%/*}")
   for path in "$@"; do
     if ! is_allowed_destination "${path}"; then
-      log_refused_effect "to remove ${path:-no path}"
+      log_refused_effect "remove '${path}', which is not an allowed destination"
       return 1
     fi
   done
@@ -109,7 +109,7 @@ remove_files() {
   back_up_files "$@"
   rm -f -- "${@/#/"${ROOT}"}"
   sync -- "${parent_dirs[@]/#/"${ROOT}"}"
-  log_effect "removed $*; for the way back, copies are in ${HOST_STATE_DIR}"
+  log_effect "removed $*; backups for a rollback are in ${HOST_STATE_DIR}"
 }
 
 # Returns a path to the state recorded in ORIGINAL_FILES: restores the backup, or deletes a file that did not exist.
@@ -119,7 +119,7 @@ restore_original_file() {
   local path=$1
   local file=${ROOT}${path} backup=${ORIGINAL_FILES[${path}]-} staged_file=${ROOT}${path%/*}/.${path##*/}.bundlegen
   if [[ -z ${backup} || ! ${path} =~ ^${PATH_SHAPE}$ ]]; then
-    report_rollback_error "no journal says what was at ${path:-an empty path}"
+    report_rollback_error "no journal records the previous state of '${path}'"
     return 1
   fi
   rm -rf -- "${staged_file}"
@@ -133,8 +133,8 @@ restore_original_file() {
       return 0
     fi
     rm -f -- "${staged_file}"
-    report_rollback_error "cannot put back ${path}" \
-      "It is kept as ${backup}. Make room, then run \`rollback\`."
+    report_rollback_error "cannot restore ${path}" \
+      "Its backup is ${backup}. Free up disk space, then run: ${RUN} ${CONF[HOST]}.run -- rollback"
   fi
 }
 
@@ -156,9 +156,9 @@ save_edited_copy() {
     copy+=+
   done
   if mkdir -p -- "${copy%/*}" && cp --archive -- "${file}" "${copy}" && sync -- "${copy}"; then
-    log_effect "kept a copy of ${path}, which is not as bundlegen made it, as ${copy}"
+    log_effect "saved a copy of ${path}, which was written or edited outside bundlegen, as ${copy}"
   else
-    report_rollback_error "cannot keep a copy of ${path}" "Make room in ${HOST_STATE_DIR}."
+    report_rollback_error "cannot save a copy of ${path}" "Free up disk space in ${HOST_STATE_DIR}."
   fi
 }
 
@@ -169,7 +169,7 @@ write_state_file() {
   local file=$1 content=$2 dir=${1%/*} leftover
   local staged_file=${dir}/.bundlegen-note.$$
   if [[ ${file} != "${HOST_STATE_DIR}"/?* && ${file} != /?*.prom ]]; then
-    log_refused_effect "a note at ${file}"
+    log_refused_effect "write ${file}, which is neither a state file nor a metrics file"
     return 1
   fi
   if [[ ! -d ${dir} && ${dir} == "${HOST_STATE_DIR}"* ]]; then
@@ -210,7 +210,7 @@ restore_selinux_labels() {
 # Sets the SELinux labels of the given paths and of all journaled paths in a --root tree, using that tree's policy.
 # Does nothing if the tree does not use SELinux or will be relabeled at boot. A failure only prints a warning.
 label_selinux_tree() {
-  local tree=${ROOT%/.} policy policy_dir path output='setfiles is not installed here'
+  local tree=${ROOT%/.} policy policy_dir path output='setfiles is not installed'
   local -a paths=() options=()
   # In these cases restore_selinux_labels has done the work.
   if [[ -z ${ROOT} || (${ROOT} == /. && -e /sys/fs/selinux/enforce) ]]; then
@@ -235,9 +235,9 @@ label_selinux_tree() {
   fi
   if has_command setfiles \
     && output=$(setfiles "${options[@]}" "${policy_dir}/contexts/files/file_contexts" "${paths[@]}" 2>&1); then
-    log_effect "labelled for SELinux, by the policy ${policy}"
+    log_effect "set SELinux labels using the ${policy} policy"
     return 0
   fi
-  warn "this system uses SELinux, and what was placed has no labels: ${output%%$'\n'*}" \
-    "Let its first boot label all files: touch ${tree}/.autorelabel"
+  warn "this system uses SELinux, but the installed files could not be labeled: ${output%%$'\n'*}" \
+    "To relabel all files at the first boot, run: touch ${tree}/.autorelabel"
 }

@@ -33,7 +33,7 @@ write_link() {
   local path=$1 target=$2
   local staged_link=${ROOT}${path%/*}/.${path##*/}.bundlegen
   if ! is_allowed_destination "${path}"; then
-    log_refused_effect "a link at ${path:-no path}"
+    log_refused_effect "create a link at '${path}', which is not an allowed destination"
     return 1
   fi
   create_directory "${path%/*}"
@@ -57,7 +57,7 @@ mount_read_only() {
   fi
   # The mount point has a random name. Leave it out, so that the same error always produces the same message.
   output=${output#"mount: ${MEDIUM}: "}
-  output=${output//"${MEDIUM}"/it}
+  output=${output//"${MEDIUM}"/the mount point}
   MEDIUM_FAULT="${device} cannot be mounted: ${output%%$'\n'*}"
   rmdir -- "${MEDIUM}" || true
   MEDIUM=''
@@ -104,8 +104,8 @@ identify_bundle() {
 remove_firstboot_bundle() {
   local bundle=$1
   if [[ -z ${FIRSTBOOT_CONFIG[FOLDER]} || ${bundle} != "${FIRSTBOOT_CONFIG[FOLDER]}"/?* ]]; then
-    log_refused_effect "${bundle} is not in the folder of the first boot"
+    log_refused_effect "remove ${bundle}, which is not in the first-boot directory"
     return 1
   fi
-  rm -f -- "${bundle}" && log_info "Removed ${bundle}, which holds this machine's keys."
+  rm -f -- "${bundle}" && log_info "Removed ${bundle} because it contains this host's private keys."
 }

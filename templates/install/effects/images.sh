@@ -64,11 +64,11 @@ undo_import() {
   is_live_system || return 0
   read -r digest backup_name <<< "${previous_image}"
   if ! wait_for_runtime; then
-    warn "the container runtime does not answer: the image name ${name} stays as it is"
+    warn "the container runtime is not responding, so the import of ${name} was not rolled back"
   elif [[ -z ${digest} ]]; then
     untag_image "${name}"
     if image_digest "${name}" > /dev/null; then
-      warn "the image ${name} could not be removed from the runtime"
+      warn "cannot remove the image ${name} from the container runtime"
     fi
   else
     # podman keeps an image that has lost its name, so only containerd needs a backup name.
@@ -76,7 +76,7 @@ undo_import() {
       backup_name=${digest}
     fi
     if [[ $(image_digest "${name}") != "${digest}" ]] && ! tag_image "${backup_name}" "${name}"; then
-      warn "the image name ${name} could not be given back to ${digest}, which had it before"
+      warn "cannot point the name ${name} back to the previous image, ${digest}"
     elif ! is_runtime crio; then
       untag_image "${backup_name}"
     fi

@@ -11,13 +11,13 @@ write_journal() {
   local dir=$1
   shift
   if [[ ${dir} != "${HOST_STATE_DIR}"/@(transaction|generations/+([0-9])) ]]; then
-    log_refused_effect "a journal in ${dir}"
+    log_refused_effect "write a journal in ${dir}"
     return 1
   fi
   if printf '%s\n' "$@" >> "${dir}/journal" && sync -- "${dir}/journal"; then
     return 0
   fi
-  log_error "cannot write to ${dir}/journal" "Make room or make it writable."
+  log_error "cannot write to ${dir}/journal" "Free up disk space, or make the file system writable."
   # A full disk can leave a partial line behind.
   truncate_torn_journal_line "${dir}"
   return 1
@@ -71,7 +71,7 @@ back_up_files() {
       continue
     fi
     if [[ -d ${file} && ! -L ${file} ]]; then
-      fail "${path} is a folder on this host, and a file is to go there" "Move it away."
+      fail "cannot write the file ${path}: a directory has that name" "Move the directory elsewhere."
     fi
     # An interrupted run may have used some of the numbers already.
     while [[ -e ${JOURNAL_DIR}/kept/${number} || -L ${JOURNAL_DIR}/kept/${number} ]]; do

@@ -13,7 +13,7 @@ take_lock() {
   if [[ ${HOLDS_HOST_LOCK} == yes ]]; then
     return 0
   fi
-  has_command flock || refuse "flock is not installed" "It is part of the package util-linux."
+  has_command flock || refuse "flock is not installed" "Install the util-linux package."
   if [[ ! -e ${ROOT}/run && ! -L ${ROOT}/run ]]; then
     CREATED_RUN_DIR=yes
   fi
@@ -25,8 +25,8 @@ take_lock() {
     if ! flock --nonblock 9; then
       read -r holder_pid < "${lock_file}" || true
       die "${EXIT_LOCKED}" \
-        "another run is busy on this host (process ${holder_pid//[!0-9]/}); nothing was changed" \
-        "Wait until it ends."
+        "another run is in progress on this host (process ${holder_pid//[!0-9]/}); nothing was changed" \
+        "Wait for it to finish, then try again."
     fi
     if [[ ${lock_file} -ef /proc/self/fd/9 ]]; then
       HOLDS_HOST_LOCK=yes
@@ -36,7 +36,7 @@ take_lock() {
       return 0
     fi
   done
-  die "${EXIT_LOCKED}" "${lock_file} cannot be written"
+  die "${EXIT_LOCKED}" "cannot write the lock file ${lock_file}" "Make sure that ${ROOT}/run is writable."
 }
 
 # Deletes the lock file and the directories that take_lock created for it.
@@ -64,8 +64,8 @@ create_private_dir() {
       return 0
     fi
   done
-  refuse "keys are written to memory alone, and neither /dev/shm nor /run has room there" \
-    "Mount a tmpfs at /dev/shm."
+  refuse "neither /dev/shm nor /run is a writable tmpfs with free space" \
+    "Temporary copies of private keys are kept only in memory. Mount a tmpfs: mount -t tmpfs tmpfs /dev/shm"
 }
 
 # Deletes this run's private directory and its contents, if it was created.
@@ -97,7 +97,7 @@ remove_stale_unpack_dirs() {
     pid=${dir##*/bundlegen-unpack.}
     pid=${pid%%[!0-9]*}
     if [[ -n ${pid} && ! -d /proc/${pid} ]]; then
-      rm -rf -- "${dir}" && log_info "Removed ${dir}, left behind by a run that was killed."
+      rm -rf -- "${dir}" && log_info "Removed ${dir}, which an interrupted run left behind."
     fi
   done
 }

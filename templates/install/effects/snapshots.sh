@@ -60,7 +60,7 @@ create_snapshot_dir() {
 remove_old_snapshot() {
   local file=$1
   if [[ ${file} != "${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-"*-scheduled.db ]]; then
-    log_refused_effect "to remove ${file}"
+    log_refused_effect "remove ${file}, which is not a scheduled snapshot of this host"
     return 1
   fi
   rm -f -- "${file}"

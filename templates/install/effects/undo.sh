@@ -94,6 +94,6 @@ undo_peer_url_change() {
     fi
   done
   report_rollback_error \
-    "etcd does not take the former address of ${CONF[HOST]} (${previous_url}): ${MEMBER_CHANGE_ERROR}" \
-    "Run this again in a while."
+    "cannot restore the previous peer URL of ${CONF[HOST]} (${previous_url}): ${MEMBER_CHANGE_ERROR}" \
+    "Wait a minute, then run this command again."
 }

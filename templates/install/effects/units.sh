@@ -8,7 +8,7 @@ control_unit() {
   local unit=$1
   shift
   if [[ ${unit} != @(kubelet.service|bundlegen-+([a-z]).@(service|timer)) ]]; then
-    log_refused_effect "to change ${unit:-no unit}"
+    log_refused_effect "control the systemd unit '${unit}'"
     return 1
   fi
   systemctl "$@" "${unit}" > /dev/null 2>&1 || return 1
@@ -26,7 +26,7 @@ terminate_etcd_process() {
   local pid=$1
   find_etcd_processes
   if [[ " ${ETCD_PIDS[*]-} " == *" ${pid} "* ]] && kill -TERM "${pid}" 2> /dev/null; then
-    log_effect "asked etcd (process ${pid}) to end"
+    log_effect "sent SIGTERM to etcd (process ${pid})"
   fi
 }
 
