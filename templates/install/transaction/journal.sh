@@ -93,7 +93,7 @@ read_journal_header() {
   local dir=$1 digest_variable=${2:-_} header
   header=$(read_journal_entry "${dir}" begin) || header=''
   if [[ ! ${header} =~ ^${JOURNAL_PATTERNS[begin]}$ ]]; then
-    fail "${dir}/journal is damaged: it does not say whose it is; nothing was changed"
+    fail "${dir}/journal is damaged: its header is missing or invalid; nothing was changed"
   fi
   read -r _ "${digest_variable?}" _ CHANGE <<< "${header}"
   # Release 0.1 had only one change and did not record its name.
@@ -148,7 +148,7 @@ begin_transaction() {
     remove_helper_container
     truncate_torn_journal_line "${JOURNAL_DIR}"
     if ! is_stopped_for_restore; then
-      log_info "An earlier run of this bundle was interrupted; going on from there."
+      log_info "An earlier run of this bundle was interrupted; resuming it."
     fi
     load_journaled_items
   else
@@ -174,8 +174,8 @@ require_intact_journals() {
     fi
   done
   if [[ -n ${DAMAGED_JOURNAL} ]]; then
-    refuse "${DAMAGED_JOURNAL} is damaged, and says what there was before" \
-      "Put back the file that it was, or build this system anew."
+    refuse "${DAMAGED_JOURNAL} is damaged, so the previous state of this host is unknown" \
+      "Restore that file from a backup, or rebuild this system from scratch."
   fi
 }
 
@@ -220,6 +220,6 @@ close_transaction() {
   printf -v generation_dir '%s/generations/%04d' "${HOST_STATE_DIR}" $((10#0${newest##*/} + 1))
   TRANSACTION_STATE=none
   if ! archive_journal "${generation_dir}"; then
-    warn "${HOST_STATE_DIR}/transaction could not be renamed; run this again when its disk can be written"
+    warn "cannot rename ${HOST_STATE_DIR}/transaction" "Make its file system writable, then run this bundle again."
   fi
 }

@@ -16,7 +16,7 @@ find_path_outside_root() {
   for path in "$@"; do
     if [[ ${real_paths[index]-}/ != "${real_root%/}"/* ]]; then
       printf -v "${result_variable}" '%s' \
-        "${path} leads out of ${ROOT} by a symbolic link, to ${real_paths[index]-nowhere}"
+        "a symbolic link leads ${path} out of ${ROOT}, to ${real_paths[index]-an unknown location}"
       return 0
     fi
     index=$((index + 1))
@@ -60,7 +60,7 @@ require_paths_inside_root() {
     fi
   done
   if find_path_outside_root problem "${paths[@]}"; then
-    refuse "${problem}" "Work in the system itself, in a chroot for example."
+    refuse "${problem}" "Run the bundle inside that system, for example in a chroot, instead of using --root."
   fi
 }
 
@@ -88,8 +88,9 @@ require_secure_state_dir() {
       expected='0 700 directory '
     fi
     if [[ ${record} != ${expected}/* ]]; then
-      refuse "${path} is not as this installer makes it, for root alone" \
-        "See who made it. If only its mode was changed: chown root: and chmod 0700."
+      refuse "${path} has an unexpected owner, mode or file type" \
+        "Only root may have access to the installer's state. Find out who created or changed this path." \
+        "If only its owner or mode is wrong, run: chown root: ${path@Q} && chmod 0700 ${path@Q}"
     fi
   done
 }

@@ -6,10 +6,10 @@ PLANNED_CHANGE_COUNT=0
 # The lines that the plan prints for the steps in TASK_STEPS that change etcd's member list or data.
 declare -rA MEMBER_STEP_DESCRIPTIONS=(
   [join_cluster]="add      this host to etcd's member list"
-  [remove_lost_member]="remove   the lost member of this host from etcd's member list"
+  [remove_lost_member]="remove   this host's lost member from etcd's member list"
   [update_member_peer_url]="change   the address of this host in etcd's member list"
-  [retire_replaced_member_data]="move     what is left of the lost member's data aside"
-  [restore_data]="move     etcd's data aside, and begin with the snapshot"
+  [retire_replaced_member_data]="move     the lost member's remaining data aside"
+  [restore_data]="move     etcd's data aside, and restore the snapshot"
 )
 
 # Prints the given line of the plan and counts it as one change.
@@ -25,11 +25,12 @@ do_plan() {
   local index step kubelet_files_change=no
   select_task
   if [[ ${TASK} == leave ]]; then
-    log_info "${CONF[HOST]} leaves ${CONF[CLUSTER]}: etcd stops, its data is moved aside, and bundlegen's files go."
+    log_info "${CONF[HOST]} would be removed from ${CONF[CLUSTER]}."
+    log_info "etcd would be stopped, its data moved aside, and the files that bundlegen installed deleted."
     return 0
   fi
   if is_already_installed; then
-    log_info "Nothing would change: this bundle is installed."
+    log_info "Nothing would change: this bundle is already installed."
     return 0
   fi
   for ((index = 0; index < ${#MISSING_FILES[@]}; index += 4)); do
@@ -50,7 +51,7 @@ do_plan() {
       print_planned_change "remove   from etcd's member list: ${CONF[REMOVES]}"
     fi
   fi
-  log_info "Changes in all: ${PLANNED_CHANGE_COUNT}. Nothing has been changed now."
+  log_info "Planned changes: ${PLANNED_CHANGE_COUNT}. Nothing was changed."
 }
 
 # Prints the planned change to one file, followed by a diff if its content changes.
@@ -70,7 +71,7 @@ plan_file() {
     print_planned_change "mode     ${path}: $(stat -c '%04a %U:%G' -- "${installed_file}") becomes ${mode} ${owner}"
     return 0
   else
-    print_planned_change "replace  ${path} (${mode} ${owner}); the old one is kept; ${EFFECT_WORDS[${effect}]}"
+    print_planned_change "replace  ${path} (${mode} ${owner}); a backup is kept; ${EFFECT_WORDS[${effect}]}"
   fi
   if [[ ${effect} == kubelet ]]; then
     printf -v "${restart_variable}" '%s' yes

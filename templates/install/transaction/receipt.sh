@@ -161,6 +161,6 @@ write_receipt() {
     && write_state_file "${file}" "${body}  \"receiptDigest\": \"${digest%% *}\""$'\n}\n'; then
     log_info "Receipt: ${file}"
   else
-    warn "the receipt ${file} could not be written"
+    warn "cannot write the receipt ${file}"
   fi
 }

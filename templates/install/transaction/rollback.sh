@@ -30,7 +30,7 @@ do_rollback() {
       select_journals_of_newest_change journals outcome "${ALL_JOURNALS[@]}"
     fi
     require_safe_rollback "${journals[@]}"
-    run_rollback "${outcome}" "Nothing to roll back: there is nothing on this host that this bundle did." "${journals[@]}"
+    run_rollback "${outcome}" "Nothing to roll back: this bundle has made no changes on this host." "${journals[@]}"
   fi
   [[ -z ${ROLLBACK_HEALTH_ERROR} ]] || exit "${EXIT_UNHEALTHY}"
 }
@@ -45,7 +45,7 @@ do_uninstall() {
   if [[ ${PENDING_VERB} != uninstall || ${NO_ETCD} == yes ]]; then
     require_safe_uninstall "${ALL_JOURNALS[@]}"
   fi
-  run_rollback uninstalled "Nothing to uninstall: bundlegen has changed nothing on this host." "${ALL_JOURNALS[@]}"
+  run_rollback uninstalled "Nothing to uninstall: bundlegen has made no changes on this host." "${ALL_JOURNALS[@]}"
   [[ -z ${ROLLBACK_HEALTH_ERROR} ]] || exit "${EXIT_UNHEALTHY}"
 }
 
@@ -65,7 +65,8 @@ select_journals_of_newest_change() {
       # Rolling back a run that only repaired files must not also move data or change the membership.
       if ((${#selection[@]} > 0)) && grep -qE '^(data|emptydata|member|aside|joins|moved) ' -- "${dir}/journal"; then
         printf -v "${outcome_variable}" '%s' repair-undone
-        log_info "This undoes what later runs of ${CHANGE} put right. The next one undoes ${CHANGE} itself."
+        log_info "This rolls back only the repairs made by repeated runs of ${CHANGE}."
+        log_info "To roll back ${CHANGE} itself, run the same command again afterward."
         return 0
       fi
       selection+=("${dir}")
@@ -74,11 +75,12 @@ select_journals_of_newest_change() {
   fi
   for dir in "${@:2}"; do
     if is_journal_of_this_bundle "${dir}"; then
-      refuse "${CHANGE} is newer than what this bundle did" \
-        "To undo several changes: rollback --to CHANGE"
+      refuse "a newer change, ${CHANGE}, was installed after this bundle" \
+        "Roll back the newer changes first: ${INSTALLED_COMMAND} rollback --to ${CONF[CHANGE]}"
     fi
   done
-  log_info "Installed here: ${CHANGE}. Its own bundle's rollback undoes that, and \`uninstall\` everything."
+  log_info "The newest change on this host is ${CHANGE}. To roll it back, run: ${INSTALLED_COMMAND} rollback"
+  log_info "To roll back all changes, run: ${INSTALLED_COMMAND} uninstall"
 }
 
 # Selects the journals that are newer than the change given with --to.
@@ -95,13 +97,13 @@ select_journals_after_target() {
     elif ((${#newer_journals[@]} > 0)); then
       return 0
     else
-      log_info "${ROLLBACK_TARGET} is the newest change on this host; nothing was changed."
+      log_info "${ROLLBACK_TARGET} is already the newest change on this host; nothing was changed."
       exit 0
     fi
   done
   load_rollback_state "$@"
-  die "${EXIT_USAGE}" "${ROLLBACK_TARGET} did not run on this host; nothing was changed" \
-    "These did: ${JOURNALED_CHANGES[*]:-none}"
+  die "${EXIT_USAGE}" "${ROLLBACK_TARGET} is not installed on this host; nothing was changed" \
+    "Installed changes: ${JOURNALED_CHANGES[*]:-none}"
 }
 
 # Prints the consequences of rolling back the given journals, and asks for confirmation unless --yes was given.
@@ -110,25 +112,25 @@ confirm_rollback() {
   local answer=''
   (($# > 0)) || return 0
   load_rollback_state "$@"
-  log_info "Back to how this host was after ${ROLLBACK_TARGET}. This undoes: ${JOURNALED_CHANGES[*]}."
+  log_info "This returns the host to its state after ${ROLLBACK_TARGET} by rolling back: ${JOURNALED_CHANGES[*]}."
   prepare_rollback_wait "$@"
   if [[ ${EXPECTED_RESTART} != no ]]; then
-    log_info "  etcd is restarted"
+    log_info "  etcd will be restarted"
   fi
   if [[ ${UNITS_TOUCHED} == yes ]]; then
-    log_info "  kubelet is restarted"
+    log_info "  kubelet will be restarted"
   fi
-  log_info "  what clients have written stays, and a copy of files that were changed by hand"
+  log_info "  data written by clients will be kept, and manually edited files will be backed up"
   if [[ ${ASSUME_YES} == yes ]]; then
     return 0
   fi
   if [[ ! -t 0 ]]; then
-    die "${EXIT_USAGE}" "nothing was changed: there is no terminal to ask for a yes" \
-      "Add --yes."
+    die "${EXIT_USAGE}" "cannot ask for confirmation without a terminal; nothing was changed" \
+      "Run the same command again with --yes."
   fi
-  printf 'Type yes to go on: ' > /dev/tty
+  printf 'Type yes to continue: ' > /dev/tty
   IFS= read -r answer < /dev/tty || true
-  [[ ${answer} == yes ]] || die "${EXIT_USAGE}" "not confirmed; nothing was changed"
+  [[ ${answer} == yes ]] || die "${EXIT_USAGE}" "the rollback was not confirmed; nothing was changed"
 }
 
 # Tests whether an earlier rollback or uninstall was interrupted.
@@ -157,7 +159,7 @@ find_pending_rollback() {
 finish_pending_rollback() {
   local outcome=rolled-back
   VERB=${PENDING_VERB}
-  log_info "An earlier ${VERB} was interrupted; finishing that first."
+  log_info "An earlier ${VERB} was interrupted; finishing it first."
   if [[ ${VERB} == uninstall ]]; then
     outcome=uninstalled
   elif has_left_cluster "${PENDING_JOURNALS[-1]}" && ! has_journal_entry "${PENDING_JOURNALS[-1]}" joins; then
@@ -190,7 +192,7 @@ run_rollback() {
   if ! roll_back_and_discard_journals "$@"; then
     # The verb is "install" when the bundle removes this host's member, which uninstalls it.
     write_receipt "${EXIT_FAILED}" "${VERB/#install/uninstall}-incomplete"
-    fail "not everything could be undone: see the messages above" "Correct what they say. Then run this again."
+    fail "the rollback is incomplete" "Fix the errors above, then run this command again."
   fi
   wait_for_etcd_after_rollback
   if [[ -n ${ROLLBACK_HEALTH_ERROR} ]]; then

@@ -17,10 +17,10 @@ require_safe_rollback() {
     return 0
   fi
   if problem=$(explain_rollback_version_conflict "$@"); then
-    refuse "${problem}" "The way back is a snapshot from before the upgrade."
+    refuse "${problem}" "To return to the previous version, restore a snapshot that was taken before the upgrade."
   fi
   if problem=$(explain_rollback_trust_failure "$@"); then
-    refuse "${problem}" "Undo there first what came after this change."
+    refuse "${problem}" "First roll back the later changes on the other hosts."
   fi
   prepare_rollback_wait "$@"
   if [[ ${EXPECTED_RESTART} != no && -n $(list_etcd_pids) ]]; then
@@ -32,7 +32,7 @@ require_safe_rollback() {
   previous_certificate=${ORIGINAL_FILES[${peer_certificate}]-}
   if [[ -f ${previous_certificate} ]] \
     && ! openssl x509 -noout -checkend 0 -in "${previous_certificate}" > /dev/null 2>&1; then
-    warn "the certificates that come back have expired, so that nobody can connect to this member"
+    warn "the previous certificates have expired, so this member will be unreachable after the rollback"
   fi
 }
 
@@ -45,7 +45,7 @@ require_previous_etcd_image() {
   [[ -n ${image} ]] || return 0
   has_runtime_image "${image}" || status=$?
   if ((status == 1)); then
-    refuse "the runtime has lost ${image}, which the earlier etcd needs" "Import it: $(import_command)"
+    refuse "the previous etcd image, ${image}, is no longer in the container runtime" "Import it: $(import_command)"
   fi
 }
 
@@ -66,8 +66,8 @@ warn_if_quorum_will_be_lost() {
   fi
   assess_quorum
   if [[ ${QUORUM_STATE} == lost || (${QUORUM_STATE} == small && ${#VOTERS[@]} == 2) ]]; then
-    warn "without this member the cluster has no quorum, and takes no writes" \
-      "To have it back, run this host's bundle again."
+    warn "without this member, the cluster has no quorum and cannot accept writes" \
+      "To bring this member back, run its bundle again: ${RUN} ${CONF[HOST]}.run"
   fi
 }
 
@@ -89,8 +89,9 @@ require_safe_uninstall() {
       return 0
     fi
     if reason=$(describe_stale_data); then
-      refuse "the etcd from before bundlegen would start with data that the cluster has left behind: ${reason}" \
-        "To leave no etcd here, add --no-etcd. To go back to that data, roll the restore back first, on all hosts."
+      refuse "the etcd that ran here before bundlegen would start with outdated data: ${reason}" \
+        "To uninstall without starting that etcd, run: ${INSTALLED_COMMAND} uninstall --no-etcd" \
+        "To return to that data instead, first roll back the restore on all hosts."
     fi
   fi
   require_safe_rollback "$@"
@@ -102,7 +103,7 @@ require_safe_uninstall() {
 describe_stale_data() {
   local member cluster_id local_cluster_id
   if [[ " ${JOURNALED_CHANGES[*]} " =~ \ ([0-9]+-restore)\  ]]; then
-    printf 'it began anew with %s' "${BASH_REMATCH[1]}"
+    printf 'the cluster was restored from a snapshot in %s' "${BASH_REMATCH[1]}"
     return 0
   fi
   if ! is_live_system || ! read_local_wal_identity; then
@@ -112,7 +113,7 @@ describe_stale_data() {
   for member in "${OTHER_MEMBERS[@]}"; do
     cluster_id=$(get_cluster_id_at "${member#*=}")
     if [[ -n ${cluster_id} && ${cluster_id} != unknown && ${cluster_id} != "${local_cluster_id}" ]]; then
-      printf '%s is of another one by now' "${member%%=*}"
+      printf '%s now belongs to a different cluster' "${member%%=*}"
       return 0
     fi
   done

@@ -68,7 +68,7 @@ report_rollback_error() {
   local message=$1
   shift
   ROLLBACK_ERROR_COUNT=$((ROLLBACK_ERROR_COUNT + 1))
-  log_error "while undoing: ${message}" "$@"
+  log_error "during rollback: ${message}" "$@"
   return 1
 }
 
@@ -112,7 +112,7 @@ roll_back_journals() {
   ROLLBACK_ERROR_COUNT=0
   load_rollback_state "$@"
   if [[ -n ${DAMAGED_JOURNAL} ]]; then
-    report_rollback_error "${DAMAGED_JOURNAL} is damaged, and says what there was before"
+    report_rollback_error "${DAMAGED_JOURNAL} is damaged, so the previous state of this host is unknown"
     return 1
   fi
   remove_helper_container
@@ -192,7 +192,7 @@ remove_etcd_pod() {
   ORIGINAL_FILES[${POD_MANIFEST}]=absent
   restore_original_file "${POD_MANIFEST}" || return 1
   if ! stop_etcd "${manifest_mtime}"; then
-    report_rollback_error "etcd does not end" "Stop it by hand."
+    report_rollback_error "etcd did not stop" "Stop the etcd process manually."
     return 1
   fi
   ORIGINAL_FILES[${POD_MANIFEST}]=${original_manifest:-absent}
@@ -212,23 +212,23 @@ can_roll_back_with_quorum() {
 # A restore, or an upgrade that cannot be reversed, is left in place so that the next run can resume it.
 # Globals: TRANSACTION_STATE
 roll_back_failed_install() {
-  local reason='' cause="The first error: ${FIRST_ERROR:-interrupted}" run_command="${RUN} ${CONF[HOST]}.run"
+  local reason='' cause="First error: ${FIRST_ERROR:-interrupted}" run_command="${RUN} ${CONF[HOST]}.run"
   if [[ ${CONF[OPERATION]} == restore ]]; then
-    reason='no member of before is started again by itself'
+    reason='a failed restore never restarts the old member automatically'
   fi
   if [[ -n ${reason} ]] || reason=$(explain_rollback_version_conflict "${JOURNAL_DIR}"); then
     TRANSACTION_STATE=none
     write_receipt "${EXIT_FAILED}" not-undone
-    log_error "the install failed and is left as it is: ${reason}" "${cause}" \
-      "Run this bundle again: it goes on from here."
+    log_error "the install failed and was not rolled back: ${reason}" "${cause}" \
+      "To resume the install, run this bundle again: ${run_command}"
     return 0
   fi
-  log_info "Undoing what this run has changed ..."
+  log_info "Rolling back the changes made by this run ..."
   # This entry keeps a later install from resuming a journal that has been partly rolled back.
   write_journal "${JOURNAL_DIR}" undo || true
   if ! roll_back_and_discard_journals "${JOURNAL_DIR}"; then
-    log_error "THE INSTALL FAILED, AND NOT ALL OF IT COULD BE UNDONE: see the messages above" "${cause}" \
-      "Correct what they say, then run: ${run_command} -- rollback"
+    log_error "THE INSTALL FAILED, AND THE ROLLBACK IS INCOMPLETE" "${cause}" \
+      "Fix the errors above, then run: ${run_command} -- rollback"
     write_receipt "${EXIT_FAILED}" rollback-incomplete
     return 0
   fi
@@ -237,8 +237,8 @@ roll_back_failed_install() {
   write_receipt "${EXIT_FAILED}" rolled-back
   remove_empty_state
   if [[ -n ${ROLLBACK_HEALTH_ERROR} ]]; then
-    log_error "the install failed and was rolled back: this host is as it was before, BUT ETCD DOES NOT SERVE" "${cause}" \
-      "Change no other host before this one is healthy: ${CONF[HEALTH_COMMAND]}"
+    log_error "the install failed and was rolled back, BUT ETCD IS NOT SERVING" "${cause}" \
+      "Do not change any other host until this one is healthy. To check, run: ${CONF[HEALTH_COMMAND]}"
   else
     log_error "the install failed and was rolled back: this host is as it was before" "${cause}"
   fi
