@@ -5,17 +5,24 @@ readonly SNAPSHOT_TIMER=bundlegen-snapshot.timer
 
 # Prints the remedy for a backup directory whose file system, MISSING_MOUNT, is not mounted.
 print_missing_mount_hint() {
-  printf '/etc/fstab has it: mount it, or remove its line from there.'
+  printf 'Remove it from /etc/fstab if it is no longer used, or mount it: mount %s' "${MISSING_MOUNT}"
 }
 
 # Checks that systemd accepts the backup schedule (preflight check "backup").
 check_backup() {
-  is_live_system && [[ -n ${CONF[BACKUP_SCHEDULE]} ]] || return 0
-  if ! systemd-analyze calendar "${CONF[BACKUP_SCHEDULE]}" > /dev/null 2>&1; then
-    fail_check "systemd does not understand backup.schedule" \
-      "Try it: systemd-analyze calendar '${CONF[BACKUP_SCHEDULE]}'"
+  if [[ -z ${CONF[BACKUP_SCHEDULE]} ]]; then
+    pass_check_by_default backup "no scheduled snapshots are configured"
+    return 0
   fi
-  pass_check_by_default backup "snapshots that stay in ${CONF[BACKUP_DIR]}: ${CONF[BACKUP_KEEP]}"
+  if ! is_live_system; then
+    pass_check_by_default backup "the backup schedule is not checked with --root"
+    return 0
+  fi
+  if ! systemd-analyze calendar "${CONF[BACKUP_SCHEDULE]}" > /dev/null 2>&1; then
+    fail_check "backup.schedule is not a valid systemd calendar expression" \
+      "To see the error, run: systemd-analyze calendar '${CONF[BACKUP_SCHEDULE]}'"
+  fi
+  pass_check_by_default backup "scheduled snapshots to keep in ${CONF[BACKUP_DIR]}: ${CONF[BACKUP_KEEP]}"
 }
 
 # Prints the paths of this host's scheduled snapshots, one per line, oldest first.
@@ -41,12 +48,12 @@ list_scheduled_snapshots() {
 take_scheduled_snapshot() {
   local -a snapshots
   if [[ -z ${CONF[BACKUP_DIR]} ]]; then
-    die_usage "--scheduled: the specification has no backup"
+    die_usage "--scheduled requires a backup section in the specification"
   fi
   if has_missing_mount "${CONF[BACKUP_DIR]}"; then
     refuse "${MISSING_MOUNT} is not mounted" "$(print_missing_mount_hint)"
   fi
-  create_snapshot_dir "${CONF[BACKUP_DIR]}" || refuse "${CONF[BACKUP_DIR]} could not be made"
+  create_snapshot_dir "${CONF[BACKUP_DIR]}" || refuse "cannot create the backup directory ${CONF[BACKUP_DIR]}"
   take_snapshot "${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-$(timestamp)-scheduled.db"
   mapfile -t snapshots < <(list_scheduled_snapshots)
   while ((${#snapshots[@]} > CONF[BACKUP_KEEP])); do
@@ -88,17 +95,17 @@ report_backup_age() {
   age=$((now - modified_at))
   get_backup_interval interval || interval=86400
   if has_missing_mount "${CONF[BACKUP_DIR]}"; then
-    record_verdict backup warning "${MISSING_MOUNT} is not mounted, so no snapshots are taken" \
+    record_verdict backup warning "${MISSING_MOUNT} is not mounted, so no snapshots are being taken" \
       "$(print_missing_mount_hint)"
   elif [[ -z ${newest} ]]; then
     record_verdict backup warning "there is no snapshot in ${CONF[BACKUP_DIR]} yet" \
-      "Take one: bundlegen-snapshot --scheduled"
-  elif ((age < 0)); then
-    record_verdict backup warning "the clock was ahead when ${newest} was taken" \
       "Take one now: bundlegen-snapshot --scheduled"
+  elif ((age < 0)); then
+    record_verdict backup warning "${newest} is dated in the future; the clock was ahead when it was taken" \
+      "Take a new snapshot: bundlegen-snapshot --scheduled"
   elif ((age > 2 * interval)); then
     record_verdict backup warning "the newest snapshot is $((age / 3600)) h old" \
-      "See why: systemctl status bundlegen-snapshot"
+      "Check the snapshot service: systemctl status bundlegen-snapshot"
   fi
   pass_check_by_default backup "the newest snapshot is $((age / 60)) min old: ${newest}"
 }

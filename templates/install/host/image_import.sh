@@ -39,24 +39,25 @@ has_archive_images() {
 # Journals and imports the given image archive, then checks that the runtime has its images. Exits on failure.
 import_and_verify_archive() {
   local archive=$1 image_id name output origin status=0
-  local hint="See \`journalctl -u containerd\` or the runtime's own log."
+  local hint="Check the container runtime's log: journalctl -u containerd -u crio -n 50"
   while read -r image_id name; do
     journal_image_import "${image_id}" "${name}"
   done < <(list_bundled_images "${archive}")
   output=$(import_archive "${archive}" 2>&1) || status=$?
   if ((status == 2)); then
     origin=${ARCHIVE_SOURCE_FILE:-${CONF[IMAGES_FILE]:-the bundle}}
-    fail "${archive} cannot be read as it was made, from ${origin}" \
-      "The medium fails, or ${HOST_STATE_DIR} has no room. Copy the bundle to this host."
+    fail "cannot read an intact copy of ${archive} from ${origin}" \
+      "Either the drive that holds it is faulty, or ${HOST_STATE_DIR} is full." \
+      "Check the free space, copy the bundle to a local disk, and run it from there."
   fi
   if [[ ${output} == *'no space left'* ]]; then
-    hint="Make room where images are, usually $(image_store_dir)."
+    hint="Free up disk space in the image store, usually $(image_store_dir)."
   fi
   if ((status != 0)); then
-    fail "the runtime did not accept ${archive}: ${output##*$'\n'}" "${hint}"
+    fail "the container runtime failed to import ${archive}: ${output##*$'\n'}" "${hint}"
   fi
   if ! has_archive_images "${archive}" && [[ -n $(list_bundled_images "${archive}") ]]; then
-    fail "the runtime took ${archive}, but does not hold the images in it" "${hint}"
+    fail "the container runtime imported ${archive} without an error, but its images are missing" "${hint}"
   fi
   log_info "  imported ${archive}"
 }
@@ -85,7 +86,7 @@ journal_image_import() {
   fi
   if ! is_runtime crio && ! image_digest "${backup_name}" > /dev/null; then
     tag_image "${name}" "${backup_name}" \
-      || fail "the runtime does not let us keep the image that is called ${name} now"
+      || fail "cannot tag the existing image ${name} to preserve it for a rollback"
   fi
 }
 
@@ -105,14 +106,14 @@ reimport_missing_images() {
     fi
   done < <(list_bundled_images)
   [[ -n ${missing_images} ]] || return 0
-  log_info "The runtime has lost images:${missing_images}"
+  log_info "These images are missing from the container runtime:${missing_images}"
   locate_image_archives
   clear_verdicts
   run_checks image-file
   print_check_problems
   ((FAILED_CHECK_COUNT == 0)) || exit "${EXIT_PREFLIGHT}"
   import_images
-  REPAIR_SUMMARY='images are in the runtime again'
+  REPAIR_SUMMARY='the missing images were imported again'
 }
 
 RUNTIME_RETRIES_LEFT=40 # Shared by all calls of wait_for_runtime, so that one run waits 20 seconds in total.

@@ -11,8 +11,8 @@ reload_units() {
   journal_append units
   reload_systemd || fail "systemctl daemon-reload failed" "See the messages above."
   if ! is_kubelet_using_bundle_config; then
-    fail "kubelet would not start with our configuration: $(kubelet_unit_property ExecStart)" \
-      "A later drop-in than ${CONF[KUBELET_DROPIN]##*/} sets ExecStart: see \`systemctl cat kubelet\`."
+    fail "kubelet would not start with the bundle's configuration; its command is $(kubelet_unit_property ExecStart)" \
+      "A drop-in that sorts after ${CONF[KUBELET_DROPIN]##*/} overrides ExecStart. To find it: systemctl cat kubelet"
   fi
   start_snapshot_timer "${CONF[BACKUP_SCHEDULE]}"
 }
@@ -33,7 +33,8 @@ start_snapshot_timer() {
     return 0
   fi
   if ! control_unit "${SNAPSHOT_TIMER}" enable --now || ! control_unit "${SNAPSHOT_TIMER}" restart; then
-    warn "${SNAPSHOT_TIMER} could not be started: no snapshots are taken by themselves"
+    warn "cannot start ${SNAPSHOT_TIMER}, so no scheduled snapshots will be taken" \
+      "Check the timer: systemctl status ${SNAPSHOT_TIMER}"
   fi
 }
 
@@ -48,7 +49,7 @@ start_kubelet() {
   detect_expected_restart
   if [[ ${RUNTIME_CHANGES} == yes ]]; then
     stop_kubelet_and_etcd \
-      || fail "etcd does not end in the runtime of before" "Stop it by hand."
+      || fail "etcd did not stop in the previous container runtime" "Stop the etcd process manually."
   elif [[ ${EXPECTED_RESTART} == pod ]]; then
     wait_for_old_pod_exit
     # After 1.22, kubelet waits 10 to 15 seconds before it starts the new Pod, unless it is restarted
@@ -73,7 +74,7 @@ enable_kubelet() {
     return 0
   fi
   if ! control_unit kubelet.service enable || ! is_kubelet_enabled_at_boot; then
-    fail "kubelet could not be enabled: it is $(kubelet_state enabled)" "${ENABLE_KUBELET_HINT}"
+    fail "cannot enable kubelet: the unit is $(kubelet_state enabled)" "${ENABLE_KUBELET_HINT}"
   fi
 }
 
@@ -86,7 +87,7 @@ restart_kubelet() {
     options+=(--job-mode=ignore-dependencies)
   fi
   if ! control_unit kubelet.service "${options[@]}" restart; then
-    fail "kubelet did not start" "Its last words: $(kubelet_log 5)"
+    fail "kubelet did not start" "Last lines of the kubelet log:" "$(kubelet_log 5)"
   fi
   parse_number KUBELET_RESTART_BASELINE "$(kubelet_unit_property NRestarts || true)" || true
   HAS_RESTARTED_KUBELET=yes
@@ -130,15 +131,15 @@ restore_kubelet_state() {
   if [[ ${active_state} == @(active|activating|reloading) ]]; then
     was_running=yes
   fi
-  reload_systemd || log_error "systemctl daemon-reload failed" "Run it by hand."
+  reload_systemd || log_error "systemctl daemon-reload failed" "Run it manually: systemctl daemon-reload"
   if [[ ${enabled_state} == disabled && $(kubelet_state enabled) == enabled ]]; then
-    control_unit kubelet.service disable || log_error "kubelet could not be disabled again"
+    control_unit kubelet.service disable || log_error "cannot disable kubelet" "Run: systemctl disable kubelet"
   fi
   if [[ ${was_running} == yes && ${EXPECTED_RESTART} == pod && ${RUNTIME_CHANGES} == no ]]; then
     wait_for_old_pod_exit
   fi
   # Stop kubelet synchronously, so that a run that follows immediately finds its ports free.
-  control_unit kubelet.service stop || log_error "kubelet could not be stopped"
+  control_unit kubelet.service stop || log_error "cannot stop kubelet" "Run: systemctl stop kubelet"
   if [[ ${was_running} == no ]]; then
     control_unit kubelet.service reset-failed || true
     # Without kubelet, no etcd will start.
@@ -147,11 +148,11 @@ restore_kubelet_state() {
   fi
   if [[ ${RUNTIME_CHANGES} == yes ]] && ! is_expected_etcd_running; then
     stop_kubelet_and_etcd \
-      || log_error "etcd does not end in the runtime that kubelet leaves" "Stop it by hand."
+      || log_error "etcd did not stop in the container runtime that is being replaced" "Stop the etcd process manually."
   fi
   # The start below does not block, and systemd keeps reporting the old restart count until kubelet has started.
   parse_number KUBELET_RESTART_BASELINE "$(kubelet_unit_property NRestarts || true)" || true
-  control_unit kubelet.service start --no-block || log_error "kubelet could not be started again"
+  control_unit kubelet.service start --no-block || log_error "cannot start kubelet" "Run: systemctl start kubelet"
 }
 
 # Waits until this member's etcd process is running, or until it has stopped.

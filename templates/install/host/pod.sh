@@ -8,7 +8,7 @@ install_pod_manifest() {
   local bootstrap_manifest restart_manifest text output
   create_directory "${POD_MANIFEST%/*}"
   if ! is_live_system && [[ ${CONF[MANIFEST_MODE]} == kubeadm ]]; then
-    log_info "  ${POD_MANIFEST} is not made here: kubeadm makes it on the running host"
+    log_info "  skipped ${POD_MANIFEST}: kubeadm can generate it only on the running host"
     return 0
   fi
   DESIRED_FILES=()
@@ -28,13 +28,14 @@ install_pod_manifest() {
   output=$(generate_pod_manifest) || fail "kubeadm init phase etcd local failed: ${output}"
   read_text "${bootstrap_manifest}" text
   if [[ ${text} != *"--initial-cluster=${CONF[INITIAL_CLUSTER]}"* ]]; then
-    fail "the static Pod manifest does not name every member, and would start a cluster of its own (kubeadm#1045)"
+    fail "the static Pod manifest does not list every member, so etcd would start a separate cluster (kubeadm#1045)"
   fi
   if is_live_system; then
     bootstrap_wal "${bootstrap_manifest}"
   fi
   if ! write_private_file "${restart_manifest##*/}" render_restart_manifest "${bootstrap_manifest}"; then
-    fail "the static Pod manifest has not one --initial-cluster and one --initial-cluster-state of ${CONF[HOST]}"
+    fail "the static Pod manifest has unexpected cluster flags" \
+      "It must have exactly one --initial-cluster flag that lists ${CONF[HOST]}, and one --initial-cluster-state flag."
   fi
   install_with_manifest_record "${restart_manifest}" "${POD_MANIFEST}" 0600 root:root "${restart_manifest}"
 }

@@ -14,11 +14,12 @@ demands_signature() {
 # Checks that a host that will require signed bundles has ssh-keygen to verify them (preflight check "trust").
 check_trust() {
   if ! demands_signature; then
+    pass_check_by_default trust "the specification does not require signed bundles"
     return 0
   fi
   if is_live_system && ! has_command ssh-keygen; then
-    fail_check "ssh-keygen is not installed, which checks signatures" \
-      "It is part of openssh-client, openssh-clients or openssh."
+    fail_check "ssh-keygen is not installed; it is needed to verify bundle signatures" \
+      "Install the openssh-client, openssh-clients or openssh package, depending on the distribution."
   fi
-  pass_check_by_default trust "later bundles are run with bundlegen-apply, which demands a signature"
+  pass_check_by_default trust "later bundles must be signed and run with bundlegen-apply"
 }

@@ -10,7 +10,7 @@ SCHEDULED=no # --scheduled
 # Implements the "snapshot" verb: takes a manual snapshot, or a scheduled one with --scheduled.
 do_snapshot() {
   require_target_host
-  [[ -d ${HOST_STATE_DIR} ]] || refuse "nothing of ${CONF[CLUSTER]} is installed here"
+  [[ -d ${HOST_STATE_DIR} ]] || refuse "no member of ${CONF[CLUSTER]} is installed on this host"
   if [[ ${SCHEDULED} == yes ]]; then
     take_lock
     take_scheduled_snapshot
@@ -27,9 +27,9 @@ take_pre_change_snapshot() {
     return 0
   fi
   if [[ ${TAKE_SNAPSHOT} == no ]]; then
-    log_info "  no snapshot is taken: --no-snapshot"
+    log_info "  skipped the snapshot (--no-snapshot)"
   elif ! probe_installed_member; then
-    warn "this member does not serve, so no snapshot of it is taken"
+    warn "skipped the snapshot because this member is not serving requests"
   else
     take_snapshot ''
   fi
@@ -37,7 +37,11 @@ take_pre_change_snapshot() {
 
 # Prints the alternatives to a snapshot that has failed.
 print_snapshot_alternatives() {
-  printf 'Elsewhere: snapshot --output FILE. Without: install --no-snapshot'
+  printf 'To write the snapshot to another disk, change to a directory on that disk and run: %s\n' \
+    "${INSTALLED_COMMAND} snapshot --output \"\$PWD/${CONF[CLUSTER]}.db\""
+  if [[ ${VERB} == install ]]; then
+    printf 'To install without taking a snapshot, run: %s\n' "${RUN} ${CONF[HOST]}.run -- install --no-snapshot"
+  fi
 }
 
 # Saves a snapshot of this member and prints its path, size and checksum. Exits on failure.
@@ -50,10 +54,10 @@ take_snapshot() {
   fi
   dir=${file%/*}/
   if [[ ! -d ${dir} ]]; then
-    refuse "there is no folder ${dir}" "Make it, or name another file with --output."
+    refuse "the directory ${dir} does not exist" "Create it, or choose another file with --output."
   fi
   if [[ -e ${file} || -L ${file} ]]; then
-    refuse "${file} is there already" "Name another file with --output."
+    refuse "${file} already exists" "Choose another file with --output."
   fi
   remove_stale_partial_snapshots "${dir%/}"
   require_snapshot_space "${dir}" usable_kib
@@ -65,13 +69,13 @@ take_snapshot() {
     if ((probe_status == 1)); then
       producer=stream_database_file
     fi
-    warn "this member knows no leader, and may lack the newest writes" \
-      "Take it where a member serves."
+    warn "this member has no leader, so the snapshot may lack the most recent writes" \
+      "If another member is healthy, take the snapshot on that host instead."
   fi
   log_info "Taking a snapshot of ${CONF[HOST]} ..."
   if ! write_snapshot "${file}" "${producer}" "$((usable_kib * 1024))"; then
-    die "${EXIT_UNHEALTHY}" "the snapshot did not come whole; there is no ${file}" \
-      "Is etcd well? Ask: ${CONF[HEALTH_COMMAND]}" "$(print_snapshot_alternatives)"
+    die "${EXIT_UNHEALTHY}" "the snapshot is incomplete; ${file} was not written" \
+      "Check the health of etcd: ${CONF[HEALTH_COMMAND]}" "$(print_snapshot_alternatives)"
   fi
   parse_number size "$(stat -c %s -- "${file}")" || true
   log_info "Snapshot: ${file} ($((size / 1024)) KiB)"
@@ -94,8 +98,8 @@ require_snapshot_space() {
   parse_number free_kib "${df_lines[1]//[[:space:]]/}" || true
   free_kib=$((free_kib - SNAPSHOT_RESERVE_KIB))
   if ((free_kib <= needed_kib)); then
-    problem="${dir} needs room for $((needed_kib / 1024 + 1)) MiB,"
-    problem+=" and $((SNAPSHOT_RESERVE_KIB / 1024)) more that stay free"
+    problem="not enough space in ${dir}: the snapshot needs $((needed_kib / 1024 + 1)) MiB,"
+    problem+=" and another $((SNAPSHOT_RESERVE_KIB / 1024)) MiB must remain free"
     refuse "${problem}" "$(print_snapshot_alternatives)"
   fi
   printf -v "${result_variable}" '%d' "${free_kib}"
