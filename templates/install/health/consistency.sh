@@ -47,7 +47,8 @@ format_member_groups() {
 record_divergence() {
   local check=$1 problem=$2 hint
   HEALTH_LEVEL=diverged
-  hint="Change nothing yet. Take a snapshot of each member, see which is right, and replace the others: bundlegen replace SPEC HOST"
+  hint="Do not change anything yet. First take a snapshot on every member: ${INSTALLED_COMMAND} snapshot"$'\n'
+  hint+="Determine which member has the correct data. Then replace each other HOST: bundlegen replace cluster.yaml HOST"
   record_verdict "${check}" failed "${problem}" "${hint}"
 }
 
@@ -58,14 +59,14 @@ report_revision_regression() {
     return 0
   fi
   if is_greater_decimal "${MEMBER_RECORD[REVISION]-0}" "${STATUS_REVISION}"; then
-    regression="revision ${STATUS_REVISION}, and has been at ${MEMBER_RECORD[REVISION]}"
+    regression="revision ${STATUS_REVISION} but had already reached ${MEMBER_RECORD[REVISION]}"
   elif is_greater_decimal "${MEMBER_RECORD[RAFT_INDEX]-0}" "${STATUS_INDEX}"; then
-    regression="raft index ${STATUS_INDEX}, and has been at ${MEMBER_RECORD[RAFT_INDEX]}"
+    regression="Raft index ${STATUS_INDEX} but had already reached ${MEMBER_RECORD[RAFT_INDEX]}"
   fi
   if [[ -n ${regression} ]]; then
-    record_divergence past "this member is at ${regression}: its data is an older copy"
+    record_divergence past "this member is at ${regression}, so its data is an older copy"
   fi
-  pass_check_by_default past "this member has all the data that it had before (revision ${STATUS_REVISION})"
+  pass_check_by_default past "this member has lost no data since the last check (revision ${STATUS_REVISION})"
 }
 
 # Exits with EXIT_UNHEALTHY if this member is serving from an older copy of its data, which etcd itself does not notice.
@@ -104,13 +105,13 @@ report_cluster_consistency() {
   get_lowest_revision revision
   if ((${#members_by_leader[@]} > 1)); then
     record_verdict one-leader failed "the members follow different leaders:$(format_member_groups members_by_leader)" \
-      "Is the network whole? Ask again."
+      "Check for a network partition, then run: ${CONF[HEALTH_COMMAND]} --cluster"
   fi
-  pass_check_by_default one-leader "all that answer follow one leader"
+  pass_check_by_default one-leader "all responding members follow the same leader"
   if ((${#members_by_cluster[@]} > 1)); then
-    record_divergence cluster-id "the members are of different clusters:$(format_member_groups members_by_cluster)"
+    record_divergence cluster-id "the members belong to different clusters:$(format_member_groups members_by_cluster)"
   fi
-  pass_check_by_default cluster-id "those that answer are of one cluster"
+  pass_check_by_default cluster-id "all responding members belong to the same cluster"
   report_voters
   if [[ ${COMPARE_HASHES} != no ]]; then
     report_data_hashes "${revision}"
@@ -126,15 +127,15 @@ report_voters() {
         inactive_members+=" $(describe_member "${member_id}") has never started;"
       fi
       if [[ ${MEMBER_ROLE_BY_ID[${member_id}]} != voter ]]; then
-        inactive_members+=" $(describe_member "${member_id}") has no vote;"
+        inactive_members+=" $(describe_member "${member_id}") is still a learner;"
       fi
     done
   fi
   if [[ -n ${inactive_members} ]]; then
-    record_verdict voters failed "not all members take part:${inactive_members%;}" \
-      "Run their bundles again."
+    record_verdict voters failed "not all members are active voters:${inactive_members%;}" \
+      "Run the bundle again on each of these hosts."
   fi
-  pass_check_by_default voters "every member has started, and votes"
+  pass_check_by_default voters "every member has started and is a voter"
 }
 
 # Records the "hash" verdict by comparing the members' key-value hashes at one revision.
@@ -159,7 +160,7 @@ report_data_hashes() {
         members_by_hash[${JSON_FIELDS[hash]-0}]+=" ${name}"
         compact_revisions[${compact_revision}]=yes
       elif [[ ${MEMBER_STATE[${name}]} != silent ]]; then
-        members_without_hash+=" ${name} (status ${HTTP_STATUS_BY_MEMBER[${name}]:-none});"
+        members_without_hash+=" ${name} (HTTP status ${HTTP_STATUS_BY_MEMBER[${name}]:-none});"
       fi
     done
     if ((${#members_by_hash[@]} <= 1 && ${#compact_revisions[@]} <= 1)) \
@@ -168,16 +169,16 @@ report_data_hashes() {
     fi
   done
   if ((${#members_by_hash[@]} > 1 && ${#compact_revisions[@]} > 1)); then
-    record_verdict hash warning "data could not be compared: members have discarded different revisions" \
-      "Ask again in a minute."
+    record_verdict hash warning "cannot compare the data: the members have compacted to different revisions" \
+      "Try again in a minute: ${CONF[HEALTH_COMMAND]} --cluster"
   elif ((${#members_by_hash[@]} > 1)); then
     record_divergence hash \
       "THE MEMBERS HOLD DIFFERENT DATA at revision ${revision}:$(format_member_groups members_by_hash)"
   elif [[ -n ${members_without_hash} ]]; then
-    record_verdict hash warning "data could not be compared with:${members_without_hash%;}" \
-      "Try etcdctl endpoint hashkv."
+    record_verdict hash warning "cannot compare the data of these members:${members_without_hash%;}" \
+      "Compare the hashes manually: etcdctl endpoint hashkv --cluster"
   fi
-  pass_check_by_default hash "all that answer hold the same data (revision ${revision})"
+  pass_check_by_default hash "all responding members hold the same data (revision ${revision})"
 }
 
 # Parses the given body of a HashKV response.

@@ -24,21 +24,21 @@ report_installed_files() {
     fi
   done
   if [[ -n ${missing} ]]; then
-    record_verdict files failed "missing:${missing}" \
-      "Run the bundle of ${CONF[CHANGE]} again: it puts them back."
+    record_verdict files failed "missing files:${missing}" \
+      "To restore them, run the bundle of ${CONF[CHANGE]} again: ${RUN} ${CONF[HOST]}.run"
   elif [[ -n ${exposed} ]]; then
-    record_verdict files failed "private keys that others can read:${exposed}" \
-      "Run the bundle again: it sets the modes."
+    record_verdict files failed "other users have access to these private keys:${exposed}" \
+      "To reset their permissions, run the bundle again: ${RUN} ${CONF[HOST]}.run"
   elif [[ -n ${modified} ]] && has_interrupted_transaction; then
     read -r _ _ _ change <<< "$(read_journal_entry "${HOST_STATE_DIR}/transaction" begin || true)"
-    record_verdict files warning "a run of ${change:-create} was interrupted, and has changed:${modified}" \
-      "Run that bundle again, or undo it with the same bundle: rollback"
+    record_verdict files warning "the install of ${change:-create} was interrupted after it modified:${modified}" \
+      "Run that bundle again to finish, or use it to roll back: ${RUN} ${CONF[HOST]}.run -- rollback"
   elif [[ -n ${modified} ]]; then
-    record_verdict files warning "changed since the install:${modified}" \
-      "If this was not on purpose, run the bundle again."
+    record_verdict files warning "modified since the install:${modified}" \
+      "If this was not intended, run the bundle again: ${RUN} ${CONF[HOST]}.run"
   elif [[ -n ${reissued} ]]; then
-    record_verdict files warning "issued anew under this cluster's own CA:${reissued}" \
-      "Nothing needs to be done: etcd uses them."
+    record_verdict files warning "reissued outside bundlegen by this cluster's CA:${reissued}" \
+      "No action is needed; etcd uses these files."
   fi
   pass_check_by_default files "all files of the bundle are in place"
 }
@@ -52,8 +52,8 @@ report_certificate_expiry() {
     [[ ${path} == *.crt && -f ${path} ]] || continue
     if ! line=$(openssl x509 -noout -enddate -in "${path}" 2> /dev/null) \
       || ! parse_openssl_time "${line#notAfter=}" expires_at; then
-      record_verdict expiry failed "${path} is not a certificate" \
-        "Run the bundle again: it puts the right one back."
+      record_verdict expiry failed "${path} is not a valid certificate" \
+        "To restore it, run the bundle again: ${RUN} ${CONF[HOST]}.run"
       return 0
     fi
     if [[ -z ${earliest_expiry} ]] || ((expires_at < earliest_expiry)); then
@@ -67,10 +67,10 @@ report_certificate_expiry() {
   expiry_date=$(iso_time "${earliest_expiry}")
   if ((earliest_expiry <= now)); then
     record_verdict expiry failed "${earliest_path} expired at ${expiry_date}" \
-      "Renew them: bundlegen renew SPEC. If this host's clock is wrong, set it."
+      "Check this host's clock. If it is correct, renew the certificates: bundlegen renew cluster.yaml"
   elif ((earliest_expiry - now < EXPIRY_WARNING_DAYS * 86400)); then
     record_verdict expiry warning "${earliest_path} expires at ${expiry_date}" \
-      "Renew them before that: bundlegen renew SPEC"
+      "Renew the certificates before then: bundlegen renew cluster.yaml"
   fi
-  pass_check_by_default expiry "the first certificate to expire does so at ${expiry_date}"
+  pass_check_by_default expiry "the earliest certificate expiry is ${expiry_date}"
 }

@@ -5,16 +5,16 @@ declare -A METRIC_VALUES=() # Values by metric name, without the bundlegen_healt
 
 # Pairs of metric name and help text, in output order.
 readonly -a METRIC_DESCRIPTIONS=(
-  certificate_not_after_seconds 'When the first certificate of this host expires.'
-  member_serves 'Whether this member serves.'
-  members_healthy 'How many members of the cluster say that they are healthy.'
-  members 'How many members the cluster has, as this host knows it.'
-  has_leader 'Whether this member knows a leader.'
-  database_bytes 'How much the database of this member holds.'
-  quota_bytes 'How large it may grow.'
+  certificate_not_after_seconds 'Earliest expiry time of the certificates on this host, in seconds since 1970.'
+  member_serves 'Whether this member is serving requests.'
+  members_healthy 'Number of members that report themselves healthy.'
+  members 'Number of members according to the bundle installed on this host.'
+  has_leader 'Whether this member has a leader.'
+  database_bytes 'Size of the database of this member, in bytes.'
+  quota_bytes 'Maximum size of the database, in bytes.'
   alarms 'Whether etcd has raised an alarm.'
-  written_down_seconds 'When it was last written down how far this member has come.'
-  checks_failed 'How many checks of the report have failed.'
+  written_down_seconds 'Time at which the revision of this member was last recorded, in seconds since 1970.'
+  checks_failed 'Number of failed health checks.'
 )
 
 # Sets the metrics that summarize the health report rather than come from a single check.
@@ -49,7 +49,7 @@ write_health_metrics() {
     text+="${metric}{cluster=\"${CONF[CLUSTER]}\",host=\"${CONF[HOST]}\"} ${value}"$'\n'
   done
   if ! write_state_file "${METRICS_FILE}" "${text}"; then
-    record_verdict metrics warning "${METRICS_FILE} could not be written" \
-      "Make its folder, or name another file."
+    record_verdict metrics warning "cannot write ${METRICS_FILE}" \
+      "Create its directory, or choose another file with --metrics."
   fi
 }

@@ -22,7 +22,7 @@ detect_outage() {
     return 1
   fi
   HEALTH_LEVEL=outage
-  HEALTH_REASON='the cluster has served, and has no leader now'
+  HEALTH_REASON='the cluster was working before, but has no leader now'
   NEXT_STEP_HINT=$(print_outage_steps)
 }
 
@@ -41,18 +41,18 @@ print_outage_steps() {
     print_next_step "${VOTERS[@]}"
     return 0
   fi
-  printf 'Start %d more, with their data:%s. ' \
+  printf 'Start at least %d of these members with their existing data:%s.\n' \
     "$((quorum - ${#reachable[@]}))" "${unreachable}"
-  printf 'If they run, open the TCP ports %d and %d in all firewalls.\n' \
+  printf 'If they are already running, open TCP ports %d and %d in all firewalls.\n' \
     "${CONF[CLIENT_PORT]}" "${CONF[PEER_PORT]}"
-  printf 'Only if their data is lost for good, restore the cluster from this member:\n'
-  printf '1. here: %s snapshot --output %s\n' "${INSTALLED_COMMAND}" "/root/${snapshot}"
-  printf '2. where bundles are made, with that file: bundlegen restore cluster.yaml --snapshot %s\n' "${snapshot}"
+  printf 'Only if their data is permanently lost, restore the cluster from this member:\n'
+  printf '1. On this host: %s snapshot --output %s\n' "${INSTALLED_COMMAND}" "/root/${snapshot}"
+  printf '2. Copy that file to the workstation and run: bundlegen restore cluster.yaml --snapshot %s\n' "${snapshot}"
   for name in "${reachable[@]}"; do
-    printf '3. on %s, with its new bundle: %s %s.run -- stop\n' "${name}" "${RUN}" "${name}"
+    printf '3. On %s, with its new bundle: %s %s.run -- stop\n' "${name}" "${RUN}" "${name}"
   done
   for name in "${VOTERS[@]%%=*}"; do
-    printf '4. on %s, with %s beside its new bundle: %s %s.run\n' "${name}" "${snapshot}" "${RUN}" "${name}"
+    printf '4. On %s, with %s next to its new bundle: %s %s.run\n' "${name}" "${snapshot}" "${RUN}" "${name}"
   done
 }
 
@@ -61,20 +61,20 @@ print_no_quorum_hint() {
   local member
   for member in ${CONF[MEMBERS_BEFORE]:-${CONF[MEMBERS]}}; do
     if [[ ${member%%=*} != "${CONF[HOST]}" ]] && is_peer_port_open "${member#*=}"; then
-      printf 'Too few members are left for that. On %s (%s), this says how to go on: %s' \
+      printf 'Too few members are running to change the membership. For recovery steps, run this on %s (%s): %s' \
         "${member%%=*}" "${member#*=}" "${CONF[HEALTH_COMMAND]}"
       return 0
     fi
   done
-  printf 'No other member runs: start those that have their data. '
-  printf 'If none has: bundlegen restore cluster.yaml --snapshot FILE'
+  printf 'No other member is running. Start the members that still have their data. '
+  printf 'If none does, restore from a snapshot: bundlegen restore cluster.yaml --snapshot FILE'
 }
 
 # Prints what to do about the first member that does not respond. Call probe_members first.
 # Arguments: the members, each as NAME=ADDRESS.
 print_next_step() {
   local member name address member_id running_members='' PUBLISHED_MEMBER_IDS=' '
-  local firewall_hint="open the TCP ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]} in its firewall"
+  local firewall_hint="open TCP ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]} in its firewall"
   # The member list shows which members have started before. Any healthy member can provide it.
   for member in "$@"; do
     if [[ ${MEMBER_STATE[${member%%=*}]-} == healthy ]] && fetch_member_list "${member#*=}" local; then
@@ -87,23 +87,23 @@ print_next_step() {
     if is_peer_port_open "${address}"; then
       running_members+=" ${name}"
       has_untrusted_peer_certificate "${address}" || continue
-      printf 'The certificates of %s (%s) have expired, or are of another CA: ' "${name}" "${address}"
-      printf 'run its newest bundle there next.'
+      printf 'The certificates of %s (%s) have expired or are from a different CA. ' "${name}" "${address}"
+      printf 'Next, run the newest bundle on that host.'
     elif find_member_id "$(peer_url "${address}")" member_id \
       && [[ ${PUBLISHED_MEMBER_IDS} == *" ${member_id} "* ]]; then
       printf 'Start %s (%s), and %s. ' "${name}" "${address}" "${firewall_hint}"
       printf 'If it was uninstalled, run its last bundle again. '
-      printf 'If its data is lost: bundlegen replace SPEC %s' "${name}"
+      printf 'If its data is lost, replace it: bundlegen replace cluster.yaml %s' "${name}"
     else
       printf 'If it is not installed yet, run %s.run on %s (%s) next. ' "${name}" "${name}" "${address}"
-      printf 'If it is, %s.' "${firewall_hint}"
+      printf 'If it is already installed, %s.' "${firewall_hint}"
     fi
     return 0
   done
   if [[ -n ${running_members} ]]; then
-    printf 'etcd runs on%s and does not answer: ask %s there.' \
+    printf 'etcd is running on%s but is not responding. Run this there: %s' \
       "${running_members}" "${CONF[HEALTH_COMMAND]}"
   else
-    printf 'Wait a little, then ask on each host: %s --cluster' "${CONF[HEALTH_COMMAND]}"
+    printf 'Wait a moment, then run this on each host: %s --cluster' "${CONF[HEALTH_COMMAND]}"
   fi
 }

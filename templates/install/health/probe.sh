@@ -24,20 +24,20 @@ probe_local_member() {
   local MAX_RESPONSE_BYTES=1048576 fault
   ETCD_REPORTED_FAULT=''
   if ! request_metrics_port /health; then
-    HEALTH_REASON="etcd does not answer on $(metrics_url)"
+    HEALTH_REASON="etcd is not responding on $(metrics_url)"
     return 3
   fi
   if is_healthy_reply "${HTTP_STATUS}" "${HTTP_BODY}"; then
-    HEALTH_REASON='etcd serves'
+    HEALTH_REASON='etcd is serving'
     return 0
   fi
-  fault="status ${HTTP_STATUS}"
+  fault="HTTP status ${HTTP_STATUS}"
   if parse_json "${HTTP_BODY}"; then
     fault=${JSON_FIELDS[reason]:-${fault}}
   fi
   # etcd 3.4 gives no reason, but all versions have the metric.
   if [[ ${fault} == *'NO LEADER'* ]] || has_no_leader_metric; then
-    HEALTH_REASON='etcd runs and waits for other members to elect a leader'
+    HEALTH_REASON='etcd is running and waiting for other members to elect a leader'
     return 1
   fi
   ETCD_REPORTED_FAULT=${fault}
@@ -84,7 +84,7 @@ probe_cluster_health() {
     HEALTH_LEVEL=down
   elif [[ ${MEMBER_STATE[${CONF[HOST]}]} != healthy ]]; then
     format_host_port "${CONF[ADDRESS]}" "${CONF[CLIENT_PORT]}" endpoint
-    HEALTH_REASON="etcd runs, but not over TLS on ${endpoint}: "
+    HEALTH_REASON="etcd is running, but a TLS request to ${endpoint} failed: "
     HEALTH_REASON+=$(describe_connection_failure "${CONF[ADDRESS]}")
   elif ((HEALTHY_MEMBER_COUNT < ${#MEMBERS[@]})); then
     HEALTH_LEVEL=member

@@ -56,15 +56,15 @@ report_kubelet() {
   local state
   state=$(kubelet_state active)
   if [[ ${state} != active ]]; then
-    record_verdict kubelet failed "kubelet is ${state}" "See why: journalctl -u kubelet -n 50"
+    record_verdict kubelet failed "kubelet is ${state}" "Check its log: journalctl -u kubelet -n 50"
   elif ! is_kubelet_using_bundle_config; then
-    record_verdict kubelet failed "kubelet runs with another configuration than ${CONF[KUBELET_CONFIG]}" \
-      "Another drop-in overrides ours: systemctl cat kubelet"
+    record_verdict kubelet failed "kubelet is not using ${CONF[KUBELET_CONFIG]}" \
+      "Another drop-in overrides the one from bundlegen. To find it: systemctl cat kubelet"
   elif ! is_kubelet_enabled_at_boot; then
-    record_verdict kubelet warning "kubelet would not start at boot: it is $(kubelet_state enabled)" \
+    record_verdict kubelet warning "kubelet will not start at boot: the unit is $(kubelet_state enabled)" \
       "${ENABLE_KUBELET_HINT}"
   fi
-  pass_check_by_default kubelet "kubelet runs with ${CONF[KUBELET_CONFIG]}"
+  pass_check_by_default kubelet "kubelet is running with ${CONF[KUBELET_CONFIG]}"
 }
 
 # Records the "container" verdict: whether this member's etcd process is running.
@@ -72,13 +72,13 @@ report_etcd_process() {
   local run_command="${RUN} ${CONF[HOST]}.run"
   find_etcd_processes
   if ((${#ETCD_PIDS[@]} > 0)); then
-    record_verdict container ok "etcd runs (process ${ETCD_PIDS[*]})"
+    record_verdict container ok "etcd is running (process ${ETCD_PIDS[*]})"
   elif is_stopped_for_restore; then
-    record_verdict container failed "etcd was stopped here to be restored" \
-      "When all members are stopped: ${run_command}. To go back: ${run_command} -- rollback"
+    record_verdict container failed "etcd was stopped on this host for a restore" \
+      "When all members are stopped, run: ${run_command}"$'\n'"To cancel the restore, run: ${run_command} -- rollback"
   else
-    record_verdict container failed "no etcd runs with --name=${CONF[HOST]} --data-dir=${CONF[DATA_DIR]}" \
-      "See journalctl -u kubelet, and the logs in ${POD_LOGS}."
+    record_verdict container failed "no etcd is running with --name=${CONF[HOST]} --data-dir=${CONF[DATA_DIR]}" \
+      "Check the Pod logs in ${POD_LOGS} and the kubelet log: journalctl -u kubelet -n 50"
   fi
 }
 
@@ -91,14 +91,14 @@ report_member_health() {
     severity=failed
   fi
   case ${HEALTH_LEVEL} in
-    member | cluster) record_verdict member ok "this member serves at https://${endpoint}" ;;
+    member | cluster) record_verdict member ok "this member is serving at https://${endpoint}" ;;
     waiting) record_verdict member warning "${HEALTH_REASON}" "${NEXT_STEP_HINT}" ;;
     outage)
       record_verdict member failed "${HEALTH_REASON}" "${NEXT_STEP_HINT}"
       NEXT_STEP_HINT=''
       ;;
     *)
-      record_verdict member failed "${HEALTH_REASON}" "See the log in ${POD_LOGS}/kube-system_etcd-*/etcd/."
+      record_verdict member failed "${HEALTH_REASON}" "Check the etcd log in ${POD_LOGS}/kube-system_etcd-*/etcd/."
       ;;
   esac
   if ((HEALTHY_MEMBER_COUNT != ${#MEMBERS[@]})); then
@@ -113,25 +113,25 @@ report_member_health() {
 report_member_list() {
   local local_id hint severity=warning
   if ! fetch_member_list "${CONF[ADDRESS]}" local; then
-    record_verdict member-list warning "etcd's member list could not be read over HTTP" \
-      "etcdctl member list shows it."
+    record_verdict member-list warning "cannot read the etcd member list over HTTP" \
+      "Read it with etcdctl instead: etcdctl member list"
   elif ! find_member_id "${LOCAL_PEER_URL}" local_id; then
-    record_verdict member-list failed "etcd does not list this member" \
-      "If it was removed on purpose: ${INSTALLED_COMMAND} uninstall"
+    record_verdict member-list failed "this member is not in the etcd member list" \
+      "If it was removed intentionally, run: ${INSTALLED_COMMAND} uninstall"
   elif [[ ${MEMBER_ROLE_BY_ID[${local_id}]} == learner ]]; then
-    record_verdict member-list failed "this member has no vote yet" \
-      "Run ${CONF[HOST]}'s bundle again."
+    record_verdict member-list failed "this member is still a learner and cannot vote" \
+      "To promote it, run its bundle again: ${RUN} ${CONF[HOST]}.run"
   elif ! compare_member_list "${MEMBERS[@]}" && ((${#EXTRA_MEMBERS[@]} > 0)); then
     # A member without a name has never started, but it still counts toward the quorum.
     if [[ -z ${MEMBER_NAME_BY_ID[${EXTRA_MEMBERS[0]}]-} ]]; then
       severity=failed
     fi
-    hint="Run this host's newest bundle. If no specification has that member: "
-    hint+="bundlegen build SPEC --by HOST"
+    hint="Run this host's newest bundle. If that member is not in the specification, remove it: "
+    hint+="bundlegen build cluster.yaml --by ${CONF[HOST]}"
     record_verdict member-list "${severity}" "${MEMBER_LIST_MISMATCH}" "${hint}"
   elif ((${#MISSING_MEMBERS[@]} > 0)); then
-    record_verdict member-list warning "etcd does not list: ${MISSING_MEMBERS[*]}" \
-      "Run the bundle of a new host there, or else this host's newest one."
+    record_verdict member-list warning "missing from the etcd member list: ${MISSING_MEMBERS[*]}" \
+      "If a host is new, run its bundle on it. If it was removed, run the newest bundle on this host."
   fi
   pass_check_by_default member-list "etcd lists the expected members"
 }
@@ -142,21 +142,21 @@ report_alarms() {
   local hint
   has_no_alarm "${CONF[ADDRESS]}" || true
   if [[ ${ALARM} == unknown ]]; then
-    record_verdict alarms warning "this member does not tell its alarms"
+    record_verdict alarms warning "cannot read the alarms of this member"
     return 0
   fi
   if [[ -z ${ALARM} ]]; then
     METRIC_VALUES[alarms]=0
-    pass_check_by_default alarms "no alarm"
+    pass_check_by_default alarms "no active alarms"
     return 0
   fi
   METRIC_VALUES[alarms]=1
   case ${ALARM} in
-    NOSPACE) hint='The database is full. Compact and defragment it, or set a larger quota-backend-bytes' ;;
-    CORRUPT) hint="Members hold different data. Which? ${CONF[HEALTH_COMMAND]} --cluster" ;;
+    NOSPACE) hint='The database is full. Compact and defragment it, or increase quota-backend-bytes.' ;;
+    CORRUPT) hint="The members hold different data. To see which ones differ, run: ${CONF[HEALTH_COMMAND]} --cluster" ;;
     *) hint='See https://etcd.io/docs' ;;
   esac
-  hint+=". When that is solved: etcdctl alarm disarm"
+  hint+=$'\n'"After fixing the cause, clear the alarm: etcdctl alarm disarm"
   record_verdict alarms failed "etcd has raised the alarm ${ALARM}" "${hint}"
 }
 
@@ -165,7 +165,7 @@ report_alarms() {
 report_leader() {
   local leader_id version size
   if ! has_known_leader "${CONF[ADDRESS]}" || ! is_uint64 "${JSON_FIELDS[leader]}"; then
-    record_verdict leader warning "this member could not tell its leader"
+    record_verdict leader warning "this member did not report a leader"
     return 0
   fi
   METRIC_VALUES[has_leader]=1
@@ -174,7 +174,7 @@ report_leader() {
   record_verdict leader ok "the cluster has a leader (member ${leader_id}); etcd ${version:0:40}"
   parse_number size "${JSON_FIELDS[dbsize]-}" || return 0
   METRIC_VALUES[database_bytes]=${size}
-  record_verdict database ok "the database holds $((size / 1024)) KiB"
+  record_verdict database ok "the database size is $((size / 1024)) KiB"
 }
 
 # Prints the health report as a JSON document.

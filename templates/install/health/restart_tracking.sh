@@ -123,32 +123,32 @@ count_etcd_exits() {
 # Tests whether etcd or kubelet has failed in a way that waiting cannot fix.
 # Globals: HEALTH_REASON (the explanation, if so)
 has_fatal_etcd_error() {
-  local last_error='' replace_hint="replace the member: bundlegen replace SPEC ${CONF[HOST]}"
+  local last_error='' replace_hint="replace the member: bundlegen replace cluster.yaml ${CONF[HOST]}"
   count_etcd_exits
   if ((ETCD_EXIT_COUNT > 0)); then
-    last_error=$(last_etcd_error "${ETCD_LOG_FILES[-1]}") || last_error='it left no message'
+    last_error=$(last_etcd_error "${ETCD_LOG_FILES[-1]}") || last_error='its log contains no error message'
   fi
   # These patterns are messages of etcd and openssl.
   case "${HEALTH_REASON} ${last_error}" in
     *'certificate has expired'*)
-      HEALTH_REASON="a certificate has expired (${HEALTH_REASON}): bundlegen renew SPEC"
+      HEALTH_REASON="a certificate has expired (${HEALTH_REASON}); renew it: bundlegen renew cluster.yaml"
       ;;
     *'already been bootstrapped'*)
-      HEALTH_REASON="the others know ${CONF[HOST]} as started, and its data is not here; ${replace_hint}"
+      HEALTH_REASON="${CONF[HOST]} has already started in this cluster, but its data is missing; ${replace_hint}"
       ;;
     *'permanently removed'*)
       HEALTH_REASON="${CONF[HOST]} was removed from the cluster; ${replace_hint}"
       ;;
     *'cluster ID mismatch'*)
-      HEALTH_REASON='its data is of another cluster (cluster ID mismatch)'
+      HEALTH_REASON='the data on this host belongs to a different cluster (cluster ID mismatch)'
       ;;
     *'cannot fetch cluster info'*)
-      HEALTH_REASON="it has no data: mount its disk, or ${replace_hint}"
+      HEALTH_REASON="this member has no data; mount its data disk, or ${replace_hint}"
       ;;
     *)
       # kubelet 1.22 starts a changed Pod while the old one still holds the ports, and retries a few seconds later.
       if ((ETCD_EXIT_COUNT >= 2)) && [[ ${last_error} != *[Aa]'ddress already in use'* ]]; then
-        HEALTH_REASON="it ends again and again: ${last_error}"
+        HEALTH_REASON="etcd keeps crashing: ${last_error}"
       elif is_kubelet_crash_looping; then
         HEALTH_REASON="kubelet keeps failing: $(kubelet_log 3)"
       else

@@ -66,7 +66,7 @@ has_reached_health_level() {
       if [[ ${minimum_level} != member ]] && ((AVAILABLE_VOTER_COUNT <= ${#VOTERS[@]} / 2)); then
         return 0
       fi
-      HEALTH_REASON+=", and enough of them run"
+      HEALTH_REASON+="; enough members are running"
       return 1
       ;;
     *)
@@ -89,7 +89,7 @@ has_reached_health_level() {
 # Fails the install because etcd is not healthy, printing HEALTH_REASON and the end of the kubelet log.
 # Arguments: optional hints.
 fail_unhealthy() {
-  fail "etcd did not become healthy: ${HEALTH_REASON}" "$@" "kubelet's last words:" "$(kubelet_log 8)"
+  fail "etcd did not become healthy: ${HEALTH_REASON}" "$@" "Last lines of the kubelet log:" "$(kubelet_log 8)"
 }
 
 # Waits for etcd to become healthy again, if the rollback restarted it (see prepare_rollback_wait).
@@ -102,13 +102,13 @@ wait_for_etcd_after_rollback() {
   set_members "$(installed_conf_value MEMBERS || printf '%s' "${bundle_members}")"
   # On a slow machine, the failed etcd may have crashed several times while the files were being restored.
   reset_etcd_exit_count
-  log_info "Waiting for the earlier etcd to serve again (at most ${SECONDS_TO_WAIT} s) ..."
+  log_info "Waiting up to ${SECONDS_TO_WAIT} s for etcd to start with its previous configuration ..."
   if wait_for_etcd_health waiting; then
-    log_info "etcd runs again as before. $(print_health_summary)"
+    log_info "etcd is running with its previous configuration. $(print_health_summary)"
   else
     ROLLBACK_HEALTH_ERROR=${HEALTH_REASON}
-    log_error "etcd does not serve again: ${HEALTH_REASON}" \
-      "Ask again in a while: ${CONF[HEALTH_COMMAND]}"
+    log_error "etcd is not healthy after the rollback: ${HEALTH_REASON}" \
+      "Check again in a few minutes: ${CONF[HEALTH_COMMAND]}"
   fi
   set_members "${bundle_members}"
 }
