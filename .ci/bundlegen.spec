@@ -1,5 +1,5 @@
-# How PyInstaller makes the one file; run by .ci/dist, which sets BUNDLEGEN_ROOT, BUNDLEGEN_NAME and BUNDLEGEN_WORK.
-# ruff: noqa: F821 - PyInstaller gives Analysis, PYZ and EXE to what it runs
+# The PyInstaller specification. .ci/dist runs it and sets BUNDLEGEN_ROOT, BUNDLEGEN_NAME and BUNDLEGEN_WORK.
+# ruff: noqa: F821 - PyInstaller defines Analysis, PYZ and EXE
 import os
 import sys
 from pathlib import Path
@@ -13,7 +13,7 @@ analysis = Analysis(
     pathex=[str(ROOT)],
     datas=[
         (str(ROOT / "templates"), "bundlegen/templates"),
-        # Unmodified, with its licence: bundlegen starts it as a program of its own.
+        # makeself is shipped unmodified, with its license, and runs as a separate process.
         ("/usr/bin/makeself", "bundlegen/makeself"),
         ("/usr/share/makeself/makeself-header.sh", "bundlegen/makeself"),
     ],
@@ -21,8 +21,8 @@ analysis = Analysis(
         ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__")
         for path in sorted((ROOT / "bundlegen").rglob("*.py"))
     ],
-    # What libraries would import where it is there, for features that bundlegen does not use. All that is packed is
-    # unpacked at each start, so it costs time and not only room.
+    # These are optional imports for features that bundlegen does not use. Everything that is packed is unpacked at
+    # each start, so it costs time as well as space.
     excludes=[
         *("asyncio", "curses", "distutils", "ftplib", "http", "multiprocessing", "pydoc", "sqlite3", "ssl"),
         *("tkinter", "unittest", "urllib.request", "xml", "xmlrpc"),
@@ -30,10 +30,10 @@ analysis = Analysis(
     ],
 )
 analysis.datas = [each for each in analysis.datas if "__pycache__" not in each[0] and ".dist-info" not in each[0]]
-packed = materials.of(source for _, source, _ in [*analysis.pure, *analysis.binaries])
-glibc = materials.oldest_glibc(source for _, source, _ in analysis.binaries)
+packed = materials.find_materials(source for _, source, _ in [*analysis.pure, *analysis.binaries])
+glibc = materials.find_required_glibc(source for _, source, _ in analysis.binaries)
 (Path(os.environ["BUNDLEGEN_WORK"]) / "glibc").write_text(glibc)
-texts = materials.write(packed, ROOT / "dist", os.environ["BUNDLEGEN_NAME"], glibc)
+texts = materials.write_reports(packed, ROOT / "dist", os.environ["BUNDLEGEN_NAME"], glibc)
 analysis.datas.append((f"bundlegen/{texts.name}", str(texts), "DATA"))
 EXE(
     PYZ(analysis.pure),
@@ -41,11 +41,11 @@ EXE(
     analysis.binaries,
     analysis.datas,
     name="bundlegen",
-    # onefile.sh puts the loader, which is small, where programs may run, and points it to the archive in the file itself.
+    # onefile.sh copies the small loader to an executable directory and points it at the archive in the original file.
     append_pkg=False,
-    # Inflating the libraries would be half of what a start takes.
+    # Decompressing the libraries would take half of the start-up time.
     cdict={"DATA": True, "PYSOURCE": True, "PYMODULE": True},
-    # Symbols are a third of some libraries, and time at each start.
+    # Symbols make up a third of some libraries and slow down each start.
     strip=True,
     upx=False,
     console=True,

@@ -1,6 +1,6 @@
-"""What is in the one-file program: its third-party licences and a CycloneDX bill of materials.
+"""Third-party licenses and the CycloneDX bill of materials of the single-file executable.
 
-Both follow what PyInstaller really packs, not what a requirement says: bundlegen.spec hands over every packed file.
+Both are derived from the files that PyInstaller actually packs, which bundlegen.spec passes in.
 """
 
 import contextlib
@@ -28,7 +28,7 @@ The head of each bundle is made from makeself-header.sh.
 
 
 class Material(NamedTuple):
-    """One part of the program that others made."""
+    """A third-party component of the executable."""
 
     name: str
     version: str
@@ -37,13 +37,16 @@ class Material(NamedTuple):
     inside: tuple[dict[str, Any], ...] = ()
 
 
-def of(packed: Iterable[str]) -> list[Material]:
-    """The materials of these packed files, by name; PyInstaller's bootloader and Python, which are always in, as well.
+def find_materials(packed: Iterable[str]) -> list[Material]:
+    """Return the components that the packed files belong to, plus PyInstaller's bootloader, makeself and Python.
 
-    Raises RuntimeError: nobody is known to have made one of the files.
+    Raises:
+        RuntimeError: A library belongs to no known wheel or Debian package.
     """
     owners = {
-        str(Path(str(each.locate_file(file))).resolve()): each for each in distributions() for file in each.files or []
+        str(Path(str(component.locate_file(file))).resolve()): component
+        for component in distributions()
+        for file in component.files or []
     }
     wheels = {"pyinstaller": distribution("pyinstaller")}
     packages = set()
@@ -51,108 +54,117 @@ def of(packed: Iterable[str]) -> list[Material]:
         path = str(Path(name).resolve())
         if owner := owners.get(path):
             wheels[owner.metadata["Name"].lower()] = owner
-        elif is_library(path) and not of_python(path):
-            packages.add(debian_package(name))
-    found = [from_wheel(each) for each in wheels.values()] + [from_debian(each) for each in packages]
-    return sorted([*found, makeself(), python()])
+        elif is_library(path) and not is_part_of_python(path):
+            packages.add(find_debian_package(name))
+    materials = [describe_wheel(component) for component in wheels.values()] + [
+        describe_debian_package(component) for component in packages
+    ]
+    return sorted([*materials, describe_makeself(), describe_python()])
 
 
 def is_library(path: str) -> bool:
-    """Whether the file is a shared library, by its name."""
+    """Return whether the file name is that of a shared library."""
     return path.endswith(".so") or ".so." in path
 
 
-def of_python(path: str) -> bool:
-    """Whether the file is the interpreter's own."""
+def is_part_of_python(path: str) -> bool:
     return path.startswith(sysconfig.get_path("stdlib")) or "/libpython" in path
 
 
-def from_wheel(each: Distribution) -> Material:
-    """A Python distribution, with what it says is compiled into it."""
-    name = each.metadata["Name"]
+def describe_wheel(component: Distribution) -> Material:
+    """Describe a Python distribution, including the components that its own SBOM files list."""
+    name = component.metadata["Name"]
     inside = []
-    for file in sorted(map(str, each.files or [])):
+    for file in sorted(map(str, component.files or [])):
         if "/sboms/" in file:
-            listed = json.loads(Path(str(each.locate_file(file))).read_text("utf-8"))
+            listed = json.loads(Path(str(component.locate_file(file))).read_text("utf-8"))
             inside += [
                 {key: part[key] for key in ("type", "name", "version", "purl") if key in part}
                 for part in listed["components"]
             ]
-    return Material(name, each.version, f"pkg:pypi/{name.lower()}@{each.version}", licences(each), tuple(inside))
-
-
-def licences(each: Distribution) -> str:
-    """The text of each licence file that the distribution has."""
-    names = sorted(
-        str(file) for file in each.files or [] if re.search(r"(licen[cs]e|copying|notice)", file.name, re.IGNORECASE)
+    return Material(
+        name, component.version, f"pkg:pypi/{name.lower()}@{component.version}", read_licenses(component), tuple(inside)
     )
-    texts = [Path(str(each.locate_file(name))).read_text("utf-8", "replace") for name in names if ".py" not in name]
-    return "\n".join(texts) or f"License: {each.metadata['License'] or 'see its home page'}\n"
 
 
-def debian_package(library: str) -> str:
-    """The Debian package that a shared library is from."""
+def read_licenses(component: Distribution) -> str:
+    """Return the text of all license files in a distribution."""
+    names = sorted(
+        str(file)
+        for file in component.files or []
+        if re.search(r"(licen[cs]e|copying|notice)", file.name, re.IGNORECASE)
+    )
+    texts = [
+        Path(str(component.locate_file(name))).read_text("utf-8", "replace") for name in names if ".py" not in name
+    ]
+    return "\n".join(texts) or f"License: {component.metadata['License'] or 'see its home page'}\n"
+
+
+def find_debian_package(library: str) -> str:
+    """Return the name of the Debian package that provides a shared library."""
     for path in (library, str(Path(library).resolve())):
-        # A package may list its file as it was before /lib became a part of /usr.
+        # A package may list the path from before the /usr merge.
         for name in (path, path.removeprefix("/usr"), f"/usr{path}"):
             with contextlib.suppress(ToolError):
-                return said("dpkg-query", "-S", name).partition(":")[0]
-    raise RuntimeError(f"{library} is packed, and neither a wheel nor a Debian package is known to have it")
+                return read_output("dpkg-query", "-S", name).partition(":")[0]
+    raise RuntimeError(f"{library} is packed, but belongs to no known wheel or Debian package")
 
 
-def from_debian(package: str) -> Material:
-    """A Debian package."""
-    version = said("dpkg-query", "-W", "-f", "${Version}\n", package).split()[0]
+def describe_debian_package(package: str) -> Material:
+    version = read_output("dpkg-query", "-W", "-f", "${Version}\n", package).split()[0]
     licence = Path(f"/usr/share/doc/{package}/copyright").read_text("utf-8")
     return Material(package, version, f"pkg:deb/debian/{package}@{quote(version, safe='')}", licence)
 
 
-def said(*argv: str) -> str:
-    """What the program writes. Raises ToolError."""
+def read_output(*argv: str) -> str:
+    """Run a command and return its standard output."""
     return run(argv).stdout.decode()
 
 
-def makeself() -> Material:
-    """The makeself that is carried."""
-    version = said("makeself", "--version").split()[-1]
+def describe_makeself() -> Material:
+    version = read_output("makeself", "--version").split()[-1]
     gpl = Path("/usr/share/common-licenses/GPL-2").read_text("utf-8")
     return Material("makeself", version, f"pkg:deb/debian/makeself@{version}", f"{MAKESELF_NOTE}\n{gpl}")
 
 
-def python() -> Material:
-    """The interpreter; .ci/dist-oldest makes it from Debian's source, whose fixes the version alone does not tell."""
+def describe_python() -> Material:
+    """Describe the interpreter, using the Debian source version if .ci/dist-oldest built it with Debian's fixes."""
     version, purl = platform.python_version(), f"pkg:generic/python@{platform.python_version()}"
     built = Path(sys.base_prefix) / "debian-source-version"
     if built.is_file():
         version = built.read_text("utf-8").strip()
         purl = f"pkg:deb/debian/python3.11@{quote(version, safe='')}?arch=source"
-    return Material("python", version, purl, python_licence())
+    return Material("python", version, purl, read_python_license())
 
 
-def python_licence() -> str:
-    """The licence beside the standard library, where the interpreter has it; its name otherwise."""
-    places = [Path(sysconfig.get_path("stdlib")) / "LICENSE.txt"]
-    places.append(Path(f"/usr/share/doc/python{sysconfig.get_python_version()}/copyright"))
-    return next((place.read_text("utf-8") for place in places if place.is_file()), "PSF-2.0\n")
+def read_python_license() -> str:
+    """Return the interpreter's license text, or its SPDX identifier if the file is not installed."""
+    candidates = [Path(sysconfig.get_path("stdlib")) / "LICENSE.txt"]
+    candidates.append(Path(f"/usr/share/doc/python{sysconfig.get_python_version()}/copyright"))
+    return next((path.read_text("utf-8") for path in candidates if path.is_file()), "PSF-2.0\n")
 
 
-def oldest_glibc(packed: Iterable[str]) -> str:
-    """The oldest GNU C library, such as 2.35, with which these files and the bootloader run.
+def find_required_glibc(packed: Iterable[str]) -> str:
+    """Return the minimum glibc version, such as 2.35, that the packed files and the bootloader need.
 
-    Source: the symbol versions that each asks for, by its dynamic symbol table (System V ABI, gnu.version_r).
+    It is read from the symbol version requirements of each ELF file (System V ABI, gnu.version_r).
     """
     bootloader = Path(PyInstaller.__file__).parent / "bootloader" / PyInstaller.PLATFORM / "run"
     files = [name for name in packed if Path(name).read_bytes()[:4] == b"\x7fELF"]
-    shown = said("objdump", "-p", str(bootloader), *files)
-    asked = {tuple(map(int, found.split("."))) for found in re.findall(r"\bGLIBC_([0-9.]+)$", shown, re.MULTILINE)}
-    return ".".join(map(str, max(asked)))
+    headers = read_output("objdump", "-p", str(bootloader), *files)
+    versions = {
+        tuple(map(int, version.split("."))) for version in re.findall(r"\bGLIBC_([0-9.]+)$", headers, re.MULTILINE)
+    }
+    return ".".join(map(str, max(versions)))
 
 
-def write(materials: list[Material], folder: Path, name: str, glibc: str) -> Path:
-    """Write both files into ``folder`` and return the path of the licences'."""
+def write_reports(materials: list[Material], directory: Path, name: str, glibc: str) -> Path:
+    """Write the licenses and the bill of materials into ``directory``, and return the path of the license file."""
     rule = "\n" + "=" * 100 + "\n\n"
-    texts = folder / "THIRD-PARTY-LICENCES.txt"
-    texts.write_text(rule.join(f"{each.name} {each.version}\n\n{each.licence}" for each in materials), "utf-8")
+    texts = directory / "THIRD-PARTY-LICENCES.txt"
+    texts.write_text(
+        rule.join(f"{component.name} {component.version}\n\n{component.licence}" for component in materials), "utf-8"
+    )
     document = {
         "bomFormat": "CycloneDX",
         "specVersion": "1.5",
@@ -162,10 +174,10 @@ def write(materials: list[Material], folder: Path, name: str, glibc: str) -> Pat
             "properties": [{"name": "bundlegen:glibc", "value": glibc}],
         },
         "components": [
-            {"type": "library", "name": each.name, "version": each.version, "purl": each.purl}
-            | ({"components": each.inside} if each.inside else {})
-            for each in materials
+            {"type": "library", "name": component.name, "version": component.version, "purl": component.purl}
+            | ({"components": component.inside} if component.inside else {})
+            for component in materials
         ],
     }
-    (folder / f"{name}.cdx.json").write_text(json.dumps(document, indent=2) + "\n", "utf-8")
+    (directory / f"{name}.cdx.json").write_text(json.dumps(document, indent=2) + "\n", "utf-8")
     return texts

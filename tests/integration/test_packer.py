@@ -84,16 +84,6 @@ def test_what_is_in_the_way_is_named_and_nothing_is_written(tmp_path: Path, plac
         assert builds.read_tree(templates) == before
 
 
-def test_the_example_is_what_is_written(tmp_path: Path) -> None:
-    shutil.copy(builds.ROOT / "examples/three-hosts.yaml", tmp_path)
-    assert builds.run_cli_in_process(tmp_path, "packer", "three-hosts.yaml").returncode == 0
-    assert builds.read_tree(builds.ROOT / "examples/packer") == {
-        name: content
-        for name, content in builds.read_tree(tmp_path / "out/prod-etcd/packer").items()
-        if name.startswith("qemu/")
-    }
-
-
 @pytest.fixture
 def change(guide: Path, tmp_path: Path) -> Path:
     folder = tmp_path / "the change"

@@ -1,15 +1,16 @@
 #!/bin/bash
-# Runs on the builder as root: what arrived must be what was sent; then base.run is baked into this system, which starts
-# nothing. Told by the template: UPLOAD, FILES, SUMS.
+# Verify the uploaded files, then bake base.run into the builder without starting etcd. Runs as root on the builder.
+# The Packer template sets UPLOAD, FILES and SUMS.
 set -Eeuo pipefail
 : "${UPLOAD:?}" "${FILES:?}" "${SUMS:?}"
 
-# Nothing of a failed build stays, also where the builder does (the null builder).
+# Remove the upload after a failed build, because the null builder's machine outlives the build.
 clean_up() {
-  local state=$?
-  ((state == 0)) || rm -rf -- "${UPLOAD}"
+  local status=$?
+  ((status == 0)) || rm -rf -- "${UPLOAD}"
 }
 
+# Verify each uploaded file against its expected checksum.
 check_sums() {
   local -a names digests
   local index

@@ -1,6 +1,6 @@
 #!/bin/bash
-# Runs on the machine that Packer runs on, before anything is uploaded: the files must be what SHA256SUMS lists, and that
-# must be signed where allowed_signers is set. Told by the template: CHANGE, FILES, SUMS, ALLOWED_SIGNERS, SIGNER.
+# Verify the files against SHA256SUMS before the upload, and verify its signature if allowed_signers is set. Runs on
+# the machine that runs Packer. The Packer template sets CHANGE, FILES, SUMS, ALLOWED_SIGNERS and SIGNER.
 set -Eeuo pipefail
 : "${CHANGE:?}" "${FILES:?}" "${SUMS:?}" "${ALLOWED_SIGNERS?}" "${SIGNER?}"
 
@@ -9,17 +9,20 @@ die() {
   exit 1
 }
 
-# What is listed, read once: what is signed is then what is compared.
-LISTED=''
+# The content of SHA256SUMS. It is read only once, so the signature covers exactly what is compared.
+CHECKSUMS=''
 
+# Exit unless SHA256SUMS is signed by SIGNER. Do nothing if no signature is required.
 check_signature() {
   [[ -n ${ALLOWED_SIGNERS} ]] || return 0
-  [[ -n ${SIGNER} ]] || die "allowed_signers is set: set signer as well, the name in it that must have signed"
-  [[ -f SHA256SUMS.sig ]] || die "${CHANGE} is not signed: it has no SHA256SUMS.sig (see bundlegen build --sign-key)"
-  printf '%s' "${LISTED}" | ssh-keygen -Y verify -f "${ALLOWED_SIGNERS}" -I "${SIGNER}" -n bundlegen -s SHA256SUMS.sig \
-    || die "the signature of ${CHANGE}/SHA256SUMS is not a good one of ${SIGNER}"
+  [[ -n ${SIGNER} ]] || die "allowed_signers is set, but signer is not; set signer to the required principal"
+  [[ -f SHA256SUMS.sig ]] || die "${CHANGE} is not signed (SHA256SUMS.sig is missing); build it with --sign-key"
+  printf '%s' "${CHECKSUMS}" \
+    | ssh-keygen -Y verify -f "${ALLOWED_SIGNERS}" -I "${SIGNER}" -n bundlegen -s SHA256SUMS.sig \
+    || die "${CHANGE}/SHA256SUMS does not have a valid signature from ${SIGNER}"
 }
 
+# Exit unless each file has its expected checksum and SHA256SUMS lists that checksum.
 check_sums() {
   local -a names digests
   local index
@@ -27,17 +30,17 @@ check_sums() {
   read -ra digests <<< "${SUMS}"
   for index in "${!names[@]}"; do
     [[ -f ${names[index]} ]] || die "${CHANGE} has no ${names[index]}"
-    [[ $'\n'${LISTED} == *$'\n'"${digests[index]}  ${names[index]}"$'\n'* ]] \
-      || die "${CHANGE}/SHA256SUMS does not list ${names[index]} as it was asked for: with the SHA-256 ${digests[index]}"
+    [[ $'\n'${CHECKSUMS} == *$'\n'"${digests[index]}  ${names[index]}"$'\n'* ]] \
+      || die "${CHANGE}/SHA256SUMS does not list ${names[index]} with the expected checksum ${digests[index]}"
     printf '%s  %s\n' "${digests[index]}" "${names[index]}" | sha256sum --check --strict \
-      || die "${CHANGE}/${names[index]} is not what was asked for: its SHA-256 should be ${digests[index]}"
+      || die "${CHANGE}/${names[index]} does not have the expected checksum ${digests[index]}"
   done
 }
 
 main() {
   cd -- "${CHANGE}"
   [[ -f SHA256SUMS ]] || die "${CHANGE} has no SHA256SUMS"
-  IFS= read -r -d '' LISTED < SHA256SUMS || true
+  IFS= read -r -d '' CHECKSUMS < SHA256SUMS || true
   check_signature
   check_sums
 }

@@ -1,22 +1,28 @@
 #!/bin/bash
-# Runs on the builder as root, last: takes away what every clone would otherwise share, lets bundlegen judge whether an
-# image of this machine may be shared, and removes the upload.
-# Told by the template: UPLOAD, LOGIN, REMOVE_SSH_HOST_KEYS, REMOVE_AUTHORIZED_KEYS, HYGIENE_ALLOW (paths, : between).
+# Remove everything that clones must not share, run the hygiene check, and remove the upload. Runs as root on the
+# builder, as the last step. The Packer template sets UPLOAD, LOGIN, REMOVE_SSH_HOST_KEYS, REMOVE_AUTHORIZED_KEYS and
+# HYGIENE_ALLOW (a colon-separated list of paths).
 set -Eeuo pipefail
 : "${UPLOAD:?}" "${LOGIN:?}" "${REMOVE_SSH_HOST_KEYS:?}" "${REMOVE_AUTHORIZED_KEYS:?}" "${HYGIENE_ALLOW?}"
 
-# What cloud-init did for the builder, it does again for each clone.
-forget_instance() {
-  ! command -v cloud-init > /dev/null || cloud-init clean --logs
+# Reset cloud-init, so that it runs again on each clone.
+reset_cloud_init() {
+  if command -v cloud-init > /dev/null; then
+    cloud-init clean --logs
+  fi
 }
 
-forget_packages() {
-  ! command -v apt-get > /dev/null || apt-get -qq clean
-  ! command -v dnf > /dev/null || dnf -q clean all
+clear_package_caches() {
+  if command -v apt-get > /dev/null; then
+    apt-get -qq clean
+  fi
+  if command -v dnf > /dev/null; then
+    dnf -q clean all
+  fi
   rm -rf -- /var/lib/apt/lists/*
 }
 
-forget_logs() {
+clear_logs() {
   if command -v journalctl > /dev/null; then
     journalctl --quiet --rotate --vacuum-time=1s || true
   fi
@@ -25,24 +31,25 @@ forget_logs() {
   find /var/log -xdev -type f -exec truncate --size=0 -- {} +
 }
 
-forget_history() {
+remove_shell_history() {
   find /root /home -xdev -maxdepth 2 -type f -name '.*_history' -delete
 }
 
-forget_network() {
+remove_network_state() {
   rm -f -- /etc/udev/rules.d/70-persistent-net.rules
-  rm -f -- /var/lib/dhcp/*.lease* /var/lib/dhclient/*.lease* /var/lib/NetworkManager/*.lease /var/lib/NetworkManager/secret_key
+  rm -f -- /var/lib/dhcp/*.lease* /var/lib/dhclient/*.lease*
+  rm -f -- /var/lib/NetworkManager/*.lease /var/lib/NetworkManager/secret_key
   rm -rf -- /var/lib/dhcpcd/*
 }
 
-# A host draws new ones at its next boot from files that are empty or not there.
-forget_identity() {
-  # while it is active, it saves a seed when the machine is shut down
+# Remove the machine ID, random seeds and storage identifiers. Each clone generates new ones when it boots.
+reset_machine_identity() {
+  # While this unit is active, it saves a new seed at shutdown.
   systemctl stop systemd-random-seed.service 2> /dev/null || true
   rm -f -- /var/lib/systemd/random-seed /var/lib/systemd/credential.secret /var/lib/urandom/random-seed
   rm -f -- /etc/nvme/hostid /etc/nvme/hostnqn
   if [[ -e /usr/lib/open-iscsi/startup-checks.sh || -e /lib/open-iscsi/startup-checks.sh ]]; then
-    # what Debian's takes for: draw one
+    # This line makes Debian's open-iscsi generate a new initiator name.
     echo GenerateName=yes > /etc/iscsi/initiatorname.iscsi
   else
     rm -f -- /etc/iscsi/initiatorname.iscsi
@@ -51,7 +58,7 @@ forget_identity() {
   : > /etc/machine-id
 }
 
-forget_keys() {
+remove_ssh_keys() {
   local home
   if [[ ${REMOVE_SSH_HOST_KEYS} == true ]]; then
     rm -f -- /etc/ssh/ssh_host_*_key /etc/ssh/ssh_host_*_key.pub /etc/ssh/ssh_host_*-cert.pub
@@ -65,13 +72,13 @@ main() {
   local path
   local -a options=() allowed=()
   trap 'rm -rf -- "${UPLOAD}"' EXIT
-  forget_instance
-  forget_packages
-  forget_logs
-  forget_history
-  forget_network
-  forget_identity
-  forget_keys
+  reset_cloud_init
+  clear_package_caches
+  clear_logs
+  remove_shell_history
+  remove_network_state
+  reset_machine_identity
+  remove_ssh_keys
   [[ ${REMOVE_SSH_HOST_KEYS} == true ]] || options+=(--ignore ssh-host-keys)
   [[ ${REMOVE_AUTHORIZED_KEYS} == true ]] || options+=(--ignore authorized-keys)
   IFS=: read -r -a allowed <<< "${HYGIENE_ALLOW}"

@@ -1,11 +1,12 @@
 #!/bin/bash
-# bash scripts/seed.sh FOLDER: makes FOLDER with a new SSH key for the builder (builder, builder.pub), and what makes
-# cloud-init let it in (user-data, meta-data). For one build: what may log in is removed from the image in the end.
+# Usage: bash scripts/seed.sh DIRECTORY
+# Create DIRECTORY with a new SSH key for the builder (builder, builder.pub) and the cloud-init files that authorize it
+# (user-data, meta-data). The key is meant for one build, and is removed from the finished image.
 set -Eeuo pipefail
 
 main() {
   if (($# != 1)) || [[ $1 == -* ]]; then
-    printf 'usage: bash seed.sh FOLDER\n' >&2
+    printf 'usage: bash seed.sh DIRECTORY\n' >&2
     exit 2
   fi
   umask 077

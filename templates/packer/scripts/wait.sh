@@ -1,16 +1,16 @@
 #!/bin/bash
-# Runs on the builder as root, first: what cloud-init still does to the machine would collide with what comes.
+# Wait for cloud-init to finish, so that it cannot interfere with later steps. Runs first, as root on the builder.
 set -Eeuo pipefail
 
 main() {
-  local state=0
+  local status=0
   command -v cloud-init > /dev/null || return 0
-  cloud-init status --wait || state=$?
-  # 2: it is done, and had complaints (in releases that tell the two apart).
-  ((state == 0 || state == 2)) || {
-    printf 'wait: cloud-init failed on the builder; see /var/log/cloud-init-output.log there\n' >&2
+  cloud-init status --wait || status=$?
+  # Newer cloud-init versions exit with status 2 when they finished with recoverable errors.
+  if ((status != 0 && status != 2)); then
+    printf 'wait: cloud-init failed; see /var/log/cloud-init-output.log on the builder\n' >&2
     exit 1
-  }
+  fi
 }
 
 main "$@"
