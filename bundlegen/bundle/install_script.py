@@ -89,7 +89,11 @@ def build_control_plane_script() -> bytes:
         CONTROL_PLANE_PARTS, {name: read_template(f"control-plane/{name}") for name in CONTROL_PLANE_PARTS}
     )
     own += f"\n{conf.render_conf_shell_table(conf.CONTROL_PLANE_KEYS)}"
+    # These functions are called through names that are built at run time.
+    dispatched = (
+        "do_rollback do_uninstall check_root check_tools check_architecture check_systemd check_clock check_trust"
+    )
     shared = shell_library.extract_needed_definitions(
-        own, (text for name, text in load_script_parts().items() if "golden" not in name)
+        own + dispatched, (text for name, text in load_script_parts().items() if "golden" not in name)
     )
     return f"{own}\n{shared}\n{CALL}".encode()

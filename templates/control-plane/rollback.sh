@@ -2,7 +2,7 @@
 # Rollback on a control plane. It restores files and container images, and never has to wait for a local etcd.
 
 # The shared rollback and receipt code reads these variables, which never change on a control plane.
-AWAITED=no ROLLBACK_HEALTH_ERROR='' NO_ETCD=no MOVED_ASIDE=()
+EXPECTED_RESTART=no ROLLBACK_HEALTH_ERROR='' NO_ETCD=no MOVED_ASIDE=()
 
 # Reverts the file and image changes in the given journals, continuing after errors.
 # Arguments:
@@ -94,9 +94,9 @@ require_safe_uninstall() {
 
 # Tells the shared rollback code that there is no local etcd to wait for.
 # Globals:
-#   Sets AWAITED.
+#   Sets EXPECTED_RESTART.
 prepare_rollback_wait() {
-  AWAITED=no
+  EXPECTED_RESTART=no
 }
 
 # Reports success to the shared rollback code immediately, because a control plane runs no etcd.
