@@ -76,4 +76,7 @@ enforce_verb_requirements() {
   if verb_requires restore && [[ ${CONF[OPERATION]} != restore ]]; then
     die_usage "${VERB} requires a bundle that was built for a restore"
   fi
+  if verb_requires lock; then
+    take_lock
+  fi
 }

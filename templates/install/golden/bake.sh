@@ -17,7 +17,6 @@ readonly BAKED_IMAGES_ARCHIVE=${GOLDEN_IMAGE_DIR}/images.tar.gz
 # Globals:
 #   Sets FILE_MTIME.
 do_bake() {
-  take_lock
   require_bakeable_system
   require_container_images
   unseal_keys
