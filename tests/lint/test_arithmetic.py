@@ -16,9 +16,9 @@ from tests.lint import arithmetic
 
 SHELLS_OWN = {"SECONDS", "EUID", "BASH_SUBSHELL", "$#", "$?"}
 SETTERS = (
-    "now",
-    "uptime",
-    "number",
+    "get_epoch_seconds",
+    "get_uptime_seconds",
+    "parse_number",
     "read_minor_version",
     "get_kubelet_minor_version",
     "parse_openssl_time",
@@ -33,7 +33,8 @@ OWN_EXIT_CODE = ("do_health", 'tell print_health_json "${code}"')
 SECONDS_ARE_MATCHED = ("set_option_value", "[[ $2 =~ ^[0-9]{1,5}$ ]] && value=$((10#$2)) || kind=")
 VERSION_IS_MATCHED = (
     "query_etcd_version",
-    "[[ ${JSON_FIELDS[etcdserver]-} =~ ^${ETCD_VERSION_PATTERN}$ && ${JSON_FIELDS[etcdcluster]-} =~ ^${ETCD_VERSION_PATTERN}$ ]] || return 1",
+    "[[ ${JSON_FIELDS[etcdserver]-} =~ ^${ETCD_VERSION_PATTERN}$ ]] || return 1\n"
+    "  [[ ${JSON_FIELDS[etcdcluster]-} =~ ^${ETCD_VERSION_PATTERN}$ ]] || return 1",
 )
 TIME_IS_MATCHED = ("parse_openssl_time", "[[ $1 =~ ${pattern} ]] || return 1")
 
@@ -52,22 +53,25 @@ SOURCES: dict[str, tuple[str, str]] = {
     "check_clock CONF.NOT_BEFORE": CONF_IS_MATCHED,
     "require_intact_signature_verifier index": ENTRIES_ARE_COUNTED,
     "check_disk CONF.QUOTA_BYTES": CONF_IS_MATCHED,
-    "check_disk size": (
+    "check_disk required_kib": (
         "check_disk",
-        '"${CONF[STATE_DIR]} $((8192 + image))" "$(image_store_dir) $((image * 3))")',
+        'sizes_kib=(4096 "$((8192 + images_kib))" "$((images_kib * 3))")',
     ),
     "check_history CONF.CHANGE_NUMBER": CONF_IS_MATCHED,
+    "is_superseded_by_uninstalled_change CONF.CHANGE_NUMBER": CONF_IS_MATCHED,
+    # This subscript is not evaluated, because the nameref always refers to an associative array.
+    "store_normalized_flag name": ("compare_etcd_flags", "local -A running_flags=() expected_flags=()"),
     "check_quota CONF.QUOTA_BYTES": CONF_IS_MATCHED,
-    "check_quota before": ("check_quota", 'local used before="${CONF[QUOTA_BYTES]}" manifest='),
-    "check_v2_requests asked": ("find_last_v2_request", 'found=$(decimal "${BASH_REMATCH[2]}")'),
+    "check_quota installed_quota": ("check_quota", 'parse_number installed_quota "${quota_flag}"'),
+    "check_v2_requests request_index": ("find_last_v2_request", 'last_index=$(decode_varint "${BASH_REMATCH[2]}")'),
     "check_v2_requests get_etcd_minor()": VERSION_IS_MATCHED,
     "check_v2_requests BASH_REMATCH": ("check_v2_requests", "=~ ^[0-9a-f]{16}-([0-9a-f]{16})\\.snap$ ]]"),
-    "check_v2_requests wanted": ("get_etcd_minor", "printf '%s' \"${rest%%.*}\""),
-    "check_versions MIN_PATCH_BEFORE_UPGRADE": ("get_etcd_minor", "printf '%s' \"${rest%%.*}\""),
-    "check_versions cluster": VERSION_IS_MATCHED,
-    "check_versions is": VERSION_IS_MATCHED,
-    "check_versions patch": VERSION_IS_MATCHED,
-    "check_versions wanted": ("get_image_version", "[[ ${tag#v} =~ ^(${ETCD_VERSION_PATTERN}) ]]"),
+    "check_v2_requests target_minor": ("get_etcd_minor", "printf '%s' \"${minor_and_patch%%.*}\""),
+    "check_versions min_patch": ("get_etcd_minor", "printf '%s' \"${minor_and_patch%%.*}\""),
+    "check_versions cluster_minor": VERSION_IS_MATCHED,
+    "check_versions member_minor": VERSION_IS_MATCHED,
+    "check_versions member_patch": VERSION_IS_MATCHED,
+    "check_versions target_minor": ("get_image_version", "[[ ${tag#v} =~ ^(${ETCD_VERSION_PATTERN}) ]]"),
     "close_transaction newest": ("generations", "[[ ! ${folder##*/} =~ ^[0-9]{4,9}$ ||"),
     "describe_data_loss WAL_MEMBER_ID": ("read_wal_identity", 'WAL_MEMBER_ID=$(decimal "${BASH_REMATCH[9]}")'),
     "describe_data_loss MEMBER_RECORD.MEMBER_ID": (
@@ -75,9 +79,9 @@ SOURCES: dict[str, tuple[str, str]] = {
         "=~ ^([A-Z_]+)=\\'(0|[1-9][0-9]{0,19})\\'$ ||",
     ),
     "decimal byte": ("read_wal_identity", "number='(( [89a-f][0-9a-f]){0,9} [0-7][0-9a-f])'"),
-    "explain_rollback_version_conflict get_etcd_minor()": (
+    "explain_version_too_old get_etcd_minor()": (
         "explain_rollback_version_conflict",
-        "[[ ${before} =~ ^${ETCD_VERSION_PATTERN}$ ]] || continue",
+        "[[ ${previous_version} =~ ^${ETCD_VERSION_PATTERN}$ ]] || continue",
     ),
     "has_image_id depth": ("has_image_id", 'has_image_id "${part}" "$2" "$((depth - 1))"'),
     "report_certificate_expiry first": ("parse_openssl_time", "printf -v \"$2\" '%d'"),
@@ -90,8 +94,8 @@ SOURCES: dict[str, tuple[str, str]] = {
     "retry $1": SECONDS_ARE_MATCHED,
     "source_image_script ENTRY_INDEX": ENTRIES_ARE_COUNTED,
     "parse_json counts": ("parse_json", "counts[depth]=$((counts[depth] + 1))"),
-    "find_former_member_id found": ("parse_member_list", 'is_uint64 "${id}" || return 1'),
-    "find_former_member_id one": ("parse_member_list", 'is_uint64 "${id}" || return 1'),
+    "find_former_member_id matched_id": ("parse_member_list", 'is_uint64 "${id}" || return 1'),
+    "find_former_member_id candidate_id": ("parse_member_list", 'is_uint64 "${id}" || return 1'),
     "has_restored_member_started MEMBER_RECORD.CLUSTER_ID": (
         "read_member_record",
         "=~ ^([A-Z_]+)=\\'(0|[1-9][0-9]{0,19})\\'$ ||",
@@ -101,10 +105,10 @@ SOURCES: dict[str, tuple[str, str]] = {
     "get_change_number number": ("installed_conf_value", "(${CONF_SHAPES[$1]})"),
     "get_containerd_version BASH_REMATCH": (
         "get_containerd_version",
-        "[[ ${text} =~ \\ v?([0-9]{1,3})\\.([0-9]{1,3})\\.[0-9] ]] && printf",
+        "[[ ${version_line} =~ \\ v?([0-9]{1,3})\\.([0-9]{1,3})\\.[0-9] ]] || return 1",
     ),
-    "list_missing_tools small": ("list_missing_tools", "for small in busybox toybox; do"),
-    "list_missing_tools tool": ("check_tools", 'missing=$(list_missing_tools "${needed[@]}")'),
+    "list_missing_tools multicall": ("list_missing_tools", "for multicall in busybox toybox; do"),
+    "list_missing_tools tool": ("check_tools", 'missing=$(list_missing_tools "${tools[@]}")'),
     "on_signal $1": ("begin_run", "trap 'on_signal 15' TERM"),
     "parse_openssl_time BASH_REMATCH": TIME_IS_MATCHED,
     "parse_openssl_time day": TIME_IS_MATCHED,
@@ -118,14 +122,14 @@ SOURCES: dict[str, tuple[str, str]] = {
     "install_golden_image_file ENTRY_INDEX": ENTRIES_ARE_COUNTED,
     "is_managed_file ENTRY_INDEX": ENTRIES_ARE_COUNTED,
     "plan_file ENTRY_INDEX": ENTRIES_ARE_COUNTED,
-    "print_preflight_json $1": ("report_preflight", 'print_preflight_json "${code}"'),
+    "print_preflight_json exit_status": ("report_preflight", 'print_preflight_json "${exit_status}"'),
     "has_firstboot_wait_expired $1": ("wait_for_host_bundle", "uptime start"),
     "has_firstboot_wait_expired FIRSTBOOT_CONFIG.WAIT": (
         "set_firstboot_setting",
         "[[ -n ${shape} && $2 =~ ^(${shape})$ ]] || return 1",
     ),
     "take_snapshot room": ("require_snapshot_space", 'printf -v "$2" \'%d\' "${free}"'),
-    "find_last_v2_request place": ("find_last_v2_request", 'number place "${place}" || true'),
+    "find_last_v2_request offset": ("find_last_v2_request", 'parse_number offset "${offset}" || true'),
     "take_scheduled_snapshot CONF.BACKUP_KEEP": CONF_IS_MATCHED,
     "print_outage_steps CONF.CLIENT_PORT": CONF_IS_MATCHED,
     "print_outage_steps CONF.PEER_PORT": CONF_IS_MATCHED,
