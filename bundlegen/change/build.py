@@ -87,7 +87,7 @@ def build_change(
     loaded = preparation.load_spec_and_check_store(spec, request, settings)
     archives = archive.read_archives(loaded.images, spec)
     stub = make_stub()
-    now = clock.issuing_time(however_far=settings.source_date)
+    now = clock.issuing_time(allow_skew=settings.source_date)
     with Store.open(settings.pki, loaded.cluster.name) as store:
         history = store.load_history()
         plan = preparation.prepare_plan(loaded, request, settings, store.path, history, now)

@@ -53,7 +53,7 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
     """Report what :func:`bundlegen.change.build.build_change` would do, and raise the same planning errors."""
     loaded = preparation.load_spec_and_check_store(spec, request, settings)
     archives = archive.read_archives(loaded.images, spec)
-    now = clock.issuing_time(however_far=settings.source_date)
+    now = clock.issuing_time(allow_skew=settings.source_date)
     store = settings.pki / loaded.cluster.name
     if os.path.lexists(store):
         require_private_dir(store)

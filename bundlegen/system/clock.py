@@ -22,11 +22,11 @@ def now() -> datetime:
     return datetime.fromtimestamp(int(time.time()), UTC)
 
 
-def issuing_time(*, however_far: bool = False) -> datetime:
+def issuing_time(*, allow_skew: bool = False) -> datetime:
     """Return the timestamp for new certificates and changes: ``SOURCE_DATE_EPOCH`` if set, else the current time.
 
     Args:
-        however_far: Accept a ``SOURCE_DATE_EPOCH`` that is more than a day from the current time. This is off by
+        allow_skew: Accept a ``SOURCE_DATE_EPOCH`` that is more than a day from the current time. This is off by
             default because build tools set the variable for every command that they run.
 
     Raises:
@@ -50,7 +50,7 @@ def issuing_time(*, however_far: bool = False) -> datetime:
             hint="set it to an integer such as 1763840000, or run: unset SOURCE_DATE_EPOCH",
         )
     source_date = datetime.fromtimestamp(int(epoch), UTC)
-    if not however_far and abs(source_date - current_time).total_seconds() > _MAX_SKEW_SECONDS:
+    if not allow_skew and abs(source_date - current_time).total_seconds() > _MAX_SKEW_SECONDS:
         raise UsageError(
             f"SOURCE_DATE_EPOCH is {format_timestamp(source_date)}, but the system clock shows "
             f"{format_timestamp(current_time)}: certificate dates would be off by more than a day",

@@ -232,7 +232,7 @@ def test_other_kinds_of_key_are_not_kubeadms() -> None:
 def test_a_wrong_source_date_epoch_is_refused(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SOURCE_DATE_EPOCH", text)
     with pytest.raises(UsageError, match="SOURCE_DATE_EPOCH is not a number of seconds") as refused:
-        clock.issuing_time(however_far=True)
+        clock.issuing_time(allow_skew=True)
     assert len(refused.value.message) < 120
 
 
