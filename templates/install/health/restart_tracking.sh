@@ -6,7 +6,7 @@
 # POD/CONTAINER (see find_etcd_processes). The lists below begin and end with a space.
 
 EXPECTED_RESTART=no          # How etcd must restart: no, container (in the same Pod), or pod (in a new Pod).
-CA_CHANGES=no                # Whether the installer must restart etcd so that it loads a different CA.
+CA_CHANGES=no                # Whether the installer must restart etcd so that it rereads its CA or a similar file.
 RUNTIME_CHANGES=no           # Whether kubelet switches to a different container runtime.
 ETCD_BEFORE=' '              # The etcd containers that were running before this install or rollback.
 ORIGINAL_ETCD_CONTAINERS=' ' # In a rollback, those that were running before the change that is rolled back.
@@ -46,15 +46,35 @@ detect_expected_restart() {
     EXPECTED_RESTART=container
     RUNTIME_CHANGES=yes
   fi
-  if [[ -f ${original_ca} ]] && ! is_same_ca "${original_ca}" "${CA_FILE}"; then
+  if { [[ -f ${original_ca} ]] && ! is_same_ca "${original_ca}" "${CA_FILE}"; } || has_changed_etcd_file; then
     EXPECTED_RESTART=container
     CA_CHANGES=yes
   fi
   if [[ -f ${original_manifest} ]] && ! is_same_pod "${original_manifest}" "${POD_MANIFEST}"; then
-    # A new Pod loads the CA anyway, so no separate restart is needed.
+    # A new Pod rereads all files anyway, so no separate restart is needed.
     EXPECTED_RESTART=pod
     CA_CHANGES=no
   fi
+}
+
+# Tests whether a file that EFFECTS marks as restarting etcd was added or differs from its backup in ORIGINAL_FILES.
+# The CA and the sources of the static Pod are left out, because detect_expected_restart compares them by meaning.
+# Removed files are left out, because the quorum check does not expect them to restart etcd.
+# Globals: RESTART_EFFECT
+has_changed_etcd_file() {
+  local path backup
+  for path in "${!ORIGINAL_FILES[@]}"; do
+    case ${path} in
+      "${CA_FILE}" | "${POD_MANIFEST}" | "${CONF[KUBEADM_CONFIG]}") continue ;;
+    esac
+    lookup_restart_effect "${path}"
+    [[ ${RESTART_EFFECT} == @(etcd|pod) && -f ${path} ]] || continue
+    backup=${ORIGINAL_FILES[${path}]}
+    if [[ ${backup} == absent || $(sha256 "${backup}") != "$(sha256 "${path}")" ]]; then
+      return 0
+    fi
+  done
+  return 1
 }
 
 # Determines whether a rollback restarts etcd, and records the running containers. Call load_rollback_state first.

@@ -58,14 +58,25 @@ start_kubelet() {
       needs_restart=yes
     fi
   fi
-  if is_journaled "${CONF[KUBELET_DROPIN]}" || is_journaled "${CONF[KUBELET_CONFIG]}"; then
-    if [[ ${HAS_RESTARTED_KUBELET} == no ]]; then
-      needs_restart=yes
-    fi
+  if [[ ${HAS_RESTARTED_KUBELET} == no ]] && has_journaled_kubelet_file; then
+    needs_restart=yes
   fi
   if [[ ${needs_restart} == yes || $(kubelet_state active) != active ]]; then
     restart_kubelet
   fi
+}
+
+# Tests whether the open transaction has touched a file that EFFECTS marks as restarting kubelet.
+# Globals: RESTART_EFFECT
+has_journaled_kubelet_file() {
+  local item
+  for item in "${!JOURNALED_ITEMS[@]}"; do
+    lookup_restart_effect "${item}"
+    if [[ ${RESTART_EFFECT} == kubelet ]] && is_journaled "${item}"; then
+      return 0
+    fi
+  done
+  return 1
 }
 
 # Enables kubelet at boot, unless it is already enabled. Exits on failure.
@@ -218,8 +229,8 @@ stop_kubelet_and_etcd() {
   wait_for_etcd_process stopped 30
 }
 
-# Terminates etcd if the CA has changed, so that kubelet immediately restarts it with the installed CA.
-# During a rollback, an etcd that has run since before the change already has the right CA and is left running.
+# Terminates etcd if its CA or another file that it reads at startup has changed. kubelet restarts it immediately.
+# During a rollback, an etcd that has run since before the change already has the right files and is left running.
 # Globals: ETCD_BEFORE
 restart_etcd_for_new_ca() {
   local index
