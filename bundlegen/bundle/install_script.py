@@ -1,8 +1,13 @@
-"""The one install.sh, and image.sh, which it reads for what only images need: their parts, and how these are joined.
+"""Assembly of the installer scripts from their source files.
 
-Every shell file in templates/install is a part; those of images have ``golden`` in their names. Control planes get an
-install.sh of their own: the parts in templates/control-plane, and of the others only what these need. The results are
-the same bytes in every bundle of a bundlegen version, because nothing but the parts goes in.
+There are three scripts:
+
+* ``install.sh`` for etcd members consists of the generated tables and every shell file in ``templates/install`` that
+  does not have ``golden`` in its path.
+* ``image.sh`` consists of the files that do. ``install.sh`` sources it for the golden-image verbs.
+* ``install.sh`` for control planes consists of :data:`CONTROL_PLANE_PARTS` and :data:`SHARED_PARTS`.
+
+The scripts contain no host-specific data, so each one is identical in every bundle of a bundlegen version.
 """
 
 from __future__ import annotations
@@ -12,7 +17,7 @@ from collections.abc import Callable, Iterable, Mapping
 from functools import cache
 from typing import Final
 
-from bundlegen.bundle import conf, restart_effects, shell_library
+from bundlegen.bundle import conf, restart_effects
 from bundlegen.spec import etcd_flags
 from bundlegen.system.resources import list_templates, read_template
 
@@ -21,10 +26,8 @@ GENERATED_TABLES: Final[Mapping[str, Callable[[], str]]] = {
     "effects": restart_effects.render_effects_shell_table,
     "gates": etcd_flags.render_feature_gate_table,
 }
-"""What is made from tables of the program: the keys of bundle.conf, what a changed file costs, etcd's feature gates."""
+"""The parts that are generated from Python tables: bundle.conf keys, restart effects, and etcd feature gates."""
 
-_FIRST: Final = ("golden/header.sh", "header.sh", "main.sh")
-"""What a reader begins with: the header, and the table of contents."""
 CONTROL_PLANE_PARTS: Final = (
     "header.sh",
     "main.sh",
@@ -36,64 +39,124 @@ CONTROL_PLANE_PARTS: Final = (
     "join.sh",
     "health.sh",
     "rollback.sh",
+    "member_hooks.sh",
 )
-"""The parts in templates/control-plane, in order."""
-_DIALECT = "# shellcheck shell=bash\n"
+"""The files in ``templates/control-plane``, in script order."""
+
+SHARED_PARTS: Final = (
+    "bundle/image_archives.sh",
+    "bundle/payload.sh",
+    "bundle/unseal.sh",
+    "checks/platform.sh",
+    "core/files.sh",
+    "core/log.sh",
+    "core/numbers.sh",
+    "core/patterns.sh",
+    "core/run.sh",
+    "core/verdicts.sh",
+    "effects/allowed_paths.sh",
+    "effects/files.sh",
+    "effects/images.sh",
+    "effects/journal.sh",
+    "effects/run.sh",
+    "effects/units.sh",
+    "facts/client.sh",
+    "facts/image_manifests.sh",
+    "facts/images.sh",
+    "facts/installed.sh",
+    "facts/json.sh",
+    "facts/member_addresses.sh",
+    "facts/network.sh",
+    "facts/tool_versions.sh",
+    "health/files.sh",
+    "health/metrics.sh",
+    "host/image_import.sh",
+    "host/signature.sh",
+    "transaction/desired_files.sh",
+    "transaction/journal.sh",
+    "transaction/path_safety.sh",
+    "transaction/receipt.sh",
+    "transaction/rollback.sh",
+    "transaction/rollback_state.sh",
+)
+"""The files in ``templates/install`` that the control plane's installer also includes, in script order.
+
+These files may only use functions and variables that are defined in each other or in :data:`CONTROL_PLANE_PARTS`.
+"""
+
 CALL: Final = 'main "$@"\n'
+"""The last line of an installer. All other code is in functions, so a truncated script does nothing."""
+
+# These parts come first, so that a reader starts with the overview and the entry point.
+_LEADING_PARTS: Final = ("golden/header.sh", "header.sh", "main.sh")
+_SHELLCHECK_DIRECTIVE: Final = "# shellcheck shell=bash\n"
 
 
 def join_script_parts(names: Iterable[str], parts: Mapping[str, str]) -> str:
-    """The text of a script from the texts of its parts, by name. Raises KeyError for a missing part, ValueError for a
-    wrong one.
+    """Concatenate the named parts into one script.
 
-    A part's line for shellcheck goes, as the header has the shebang, and its first comment gets the part's name.
+    Each part loses its shellcheck directive, and its opening comment is prefixed with its name.
+
+    Args:
+        names: The names of the parts to include, in order.
+        parts: The text of each part, by name.
+
+    Raises:
+        KeyError: A part is missing.
+        ValueError: A part starts with neither the directive nor a shebang, or has incorrect line endings.
     """
     texts = []
     for name in names:
         text = parts[name]
-        if not text.startswith((_DIALECT, "#!")):
-            raise ValueError(f"{name} does not begin with {_DIALECT.strip()!r}")
+        if not text.startswith((_SHELLCHECK_DIRECTIVE, "#!")):
+            raise ValueError(f"{name} does not begin with {_SHELLCHECK_DIRECTIVE.strip()!r}")
         if "\r" in text or not text.endswith("\n"):
-            raise ValueError(f"{name} must have LF line ends, and end with one")
-        text = re.sub(rf"\A{_DIALECT}# ", f"# {name}: ", text)
-        texts.append(text.removeprefix(_DIALECT).strip("\n") + "\n")
+            raise ValueError(f"{name} must use LF line endings and end with a newline")
+        text = re.sub(rf"\A{_SHELLCHECK_DIRECTIVE}# ", f"# {name}: ", text)
+        texts.append(text.removeprefix(_SHELLCHECK_DIRECTIVE).strip("\n") + "\n")
     return "\n".join(texts)
 
 
 @cache
 def load_script_parts() -> Mapping[str, str]:
-    """The texts of all parts by name, those of tables included, in the order in which they are joined."""
-    files = [name.removeprefix("install/") for name in list_templates() if name.startswith("install/")]
-    scripts = {name: read_template(f"install/{name}") for name in files if name.endswith(".sh")}
-    first = {name: scripts.pop(name) for name in _FIRST}
-    return first | {name: f"{_DIALECT}{table()}" for name, table in GENERATED_TABLES.items()} | scripts
+    """Return the text of every part of the members' install.sh and image.sh, by name and in script order."""
+    files = {
+        name.removeprefix("install/"): read_template(name)
+        for name in list_templates()
+        if name.startswith("install/") and name.endswith(".sh")
+    }
+    leading = {name: files.pop(name) for name in _LEADING_PARTS}
+    tables = {name: f"{_SHELLCHECK_DIRECTIVE}{render()}" for name, render in GENERATED_TABLES.items()}
+    return leading | tables | files
+
+
+def _is_golden_image_part(name: str) -> bool:
+    return "golden" in name
 
 
 @cache
 def build_install_script() -> bytes:
-    """The bytes of install.sh, the same for every host. Its last line calls ``main``, so a script that is cut off does
-    nothing."""
-    return f"{join_script_parts((name for name in load_script_parts() if 'golden' not in name), load_script_parts())}\n{CALL}".encode()
+    """Return the install.sh for etcd members."""
+    parts = load_script_parts()
+    script = join_script_parts((name for name in parts if not _is_golden_image_part(name)), parts)
+    return f"{script}\n{CALL}".encode()
 
 
 @cache
 def build_image_script() -> bytes:
-    """The bytes of image.sh, which defines functions and constants, and calls nothing."""
-    return join_script_parts((name for name in load_script_parts() if "golden" in name), load_script_parts()).encode()
+    """Return image.sh, which defines the functions and constants for golden images but runs nothing."""
+    parts = load_script_parts()
+    return join_script_parts(filter(_is_golden_image_part, parts), parts).encode()
 
 
 @cache
 def build_control_plane_script() -> bytes:
-    """The bytes of the install.sh of control planes, the same for every one of them."""
-    own = join_script_parts(
-        CONTROL_PLANE_PARTS, {name: read_template(f"control-plane/{name}") for name in CONTROL_PLANE_PARTS}
+    """Return the install.sh for control planes."""
+    own_parts = {name: read_template(f"control-plane/{name}") for name in CONTROL_PLANE_PARTS}
+    sections = (
+        join_script_parts(CONTROL_PLANE_PARTS, own_parts),
+        conf.render_conf_shell_table(conf.CONTROL_PLANE_KEYS),
+        join_script_parts(SHARED_PARTS, load_script_parts()),
+        CALL,
     )
-    own += f"\n{conf.render_conf_shell_table(conf.CONTROL_PLANE_KEYS)}"
-    # These functions are called through names that are built at run time.
-    dispatched = (
-        "do_rollback do_uninstall check_root check_tools check_architecture check_systemd check_clock check_trust"
-    )
-    shared = shell_library.extract_needed_definitions(
-        own + dispatched, (text for name, text in load_script_parts().items() if "golden" not in name)
-    )
-    return f"{own}\n{shared}\n{CALL}".encode()
+    return "\n".join(sections).encode()

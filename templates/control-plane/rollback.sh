@@ -1,9 +1,6 @@
 # shellcheck shell=bash
 # Rollback on a control plane. It restores files and container images, and never has to wait for a local etcd.
 
-# The shared rollback and receipt code reads these variables, which never change on a control plane.
-EXPECTED_RESTART=no ROLLBACK_HEALTH_ERROR='' NO_ETCD=no MOVED_ASIDE=()
-
 # Reverts the file and image changes in the given journals, continuing after errors.
 # Arguments:
 #   The journal directories, newest first.
@@ -90,31 +87,4 @@ require_safe_rollback() {
 #   The journal directories to roll back, newest first.
 require_safe_uninstall() {
   require_safe_rollback "$@"
-}
-
-# Tells the shared rollback code that there is no local etcd to wait for.
-# Globals:
-#   Sets EXPECTED_RESTART.
-prepare_rollback_wait() {
-  EXPECTED_RESTART=no
-}
-
-# Reports success to the shared rollback code immediately, because a control plane runs no etcd.
-# Globals:
-#   Sets ROLLBACK_HEALTH_ERROR.
-wait_for_etcd_after_rollback() {
-  ROLLBACK_HEALTH_ERROR=''
-}
-
-# Reports that changing a file restarts nothing, which is true of every file on a control plane.
-# Globals:
-#   Sets RESTART_EFFECT.
-lookup_restart_effect() {
-  RESTART_EFFECT=none
-}
-
-# Allows the CA file to be replaced, because a control plane may have skipped rounds of a CA rotation.
-# check_etcd has already validated the new CA by connecting to etcd with it.
-require_unchanged_ca() {
-  return 0
 }

@@ -1,90 +1,5 @@
 # shellcheck shell=bash
-# Preflight checks of the host: privileges, tools, clock, swap and disk space.
-
-# Checks that the installer runs as root.
-check_root() {
-  ((EUID == 0)) || fail_check "not running as root" "Run it with sudo."
-  pass_check_by_default root "running as root"
-}
-
-# Tools that the installer always needs. Every systemd-based distribution has them, or kubelet requires them too.
-readonly REQUIRED_TOOLS=(
-  awk cat chmod chown cp date df diff flock grep ip ln mkdir mktemp mount mv od openssl readlink rm rmdir sed sha1sum
-  sha256sum sleep sort ss stat sync tail timeout touch truncate uname unshare
-)
-readonly REQUIRED_PACKAGES='coreutils, diffutils, gawk, grep, gzip, iproute2 (or iproute), openssl, tar and util-linux'
-
-# Prints the tools that are not installed, or that are BusyBox or Toybox applets, which lack required options.
-# Arguments: the names of the tools.
-# Outputs: " NAME" for a missing tool, and " NAME (busybox)" or " NAME (toybox)" for an applet.
-list_missing_tools() {
-  local tool multicall
-  for tool in "$@"; do
-    if ! hash "${tool}" 2> /dev/null; then
-      printf ' %s' "${tool}"
-      continue
-    fi
-    for multicall in busybox toybox; do
-      if hash "${multicall}" 2> /dev/null && [[ ${BASH_CMDS[${tool}]} -ef ${BASH_CMDS[${multicall}]} ]]; then
-        printf ' %s (%s)' "${tool}" "${multicall}"
-      fi
-    done
-  done
-}
-
-# Exits with EXIT_PREFLIGHT unless /dev, /proc and the tools that verify the payload are available.
-# This runs before the payload is verified, because an intact bundle looks damaged to the BusyBox tools.
-require_basic_tools() {
-  local missing
-  # /dev/fd is a symbolic link into /proc.
-  if [[ ! -c /dev/null || ! -d /dev/fd ]]; then
-    refuse "/dev or /proc is not mounted" \
-      "In a chroot, mount both first: mount --rbind /dev CHROOT/dev; mount -t proc proc CHROOT/proc"
-  fi
-  missing=$(list_missing_tools cat readlink sha256sum stat)
-  if [[ -n ${missing} ]]; then
-    refuse "these tools are missing or lack required features:${missing}" "Install the coreutils package."
-  fi
-}
-
-# Checks that every tool that this run needs is installed.
-check_tools() {
-  local missing
-  local -a tools=("${REQUIRED_TOOLS[@]}")
-  if ((${#IMAGE_ARCHIVES[@]} > 0)); then
-    tools+=(dd gzip head tar)
-    # Images are not imported with --root, or by these tasks.
-    if [[ -z ${ROOT} && ${TASK} != @(renew|adopt|leave) ]]; then
-      tools+=("$(get_image_tool)")
-    fi
-  fi
-  missing=$(list_missing_tools "${tools[@]}")
-  if [[ -n ${missing} ]]; then
-    fail_check "these tools are missing or lack required features:${missing}" \
-      "Install the packages ${REQUIRED_PACKAGES}. Importing images also requires containerd or podman."
-  fi
-  pass_check_by_default tools "all ${#tools[@]} required tools are installed"
-}
-
-# Checks that the bundled images, if any, were built for this host's CPU architecture.
-check_architecture() {
-  local architecture
-  architecture=$(uname -m)
-  if [[ -n ${CONF[ARCHITECTURE]-} && ${CONF[ARCHITECTURE]} != "${architecture}" ]]; then
-    fail_check "this host's architecture is ${architecture}, but the bundled images are for ${CONF[ARCHITECTURE]}" \
-      "Rebuild the bundle with images for ${architecture}."
-  fi
-  pass_check_by_default architecture "this host's architecture is ${architecture}"
-}
-
-# Checks that systemd is the running init system.
-check_systemd() {
-  if ! has_command systemctl || [[ ! -d /run/systemd/system ]]; then
-    fail_check "systemd is not running on this host" \
-      "Use a host that boots with systemd. It is needed to start kubelet, which starts etcd."
-  fi
-  pass_check_by_default systemd "systemd is running"
-}
+# Preflight checks of a member's host: hostname, swap, OpenSSL, disk space and SELinux.
 
 # Checks that the hostname is a valid DNS name, and warns if it is not the name in the bundle.
 # kubelet appends the hostname to the name of a static Pod, and rejects the Pod if the result is not a DNS name.
@@ -114,23 +29,6 @@ check_swap() {
   else
     pass_check_by_default swap "swap is disabled"
   fi
-}
-
-# Checks that the system time is within the certificates' validity period, and warns if it precedes the build time.
-check_clock() {
-  local now summary
-  get_epoch_seconds now
-  summary="the system time is $(iso_time "${now}")"
-  if ((now < CONF[NOT_BEFORE])); then
-    fail_check "${summary}, but the certificates are not valid before $(iso_time "${CONF[NOT_BEFORE]}")" \
-      "The clock is behind. Correct it with timedatectl or chronyc."
-  elif ((now > CONF[NOT_AFTER])); then
-    fail_check "${summary}, but the certificates expired at $(iso_time "${CONF[NOT_AFTER]}")" \
-      "If the clock is ahead, correct it. Otherwise, build new bundles: bundlegen renew cluster.yaml"
-  elif ((now < CONF[ISSUED_AT])); then
-    warn_check "${summary}, which is before the bundle was built" "Correct the clock with timedatectl or chronyc."
-  fi
-  pass_check_by_default clock "${summary}"
 }
 
 # Checks that the host's crypto policy allows OpenSSL to use the bundle's certificates and keys.

@@ -3,8 +3,6 @@
 # Each member is probed directly. A membership change is dangerous while a member hangs, and etcd's own
 # strict-reconfig-check does not detect a hung member.
 
-readonly URL_PATTERN='https://[][0-9A-Za-z.:-]{1,260}'
-
 MEMBERSHIP_ERROR='' # The reason why the membership cannot be changed now.
 MEMBERSHIP_HINT=''  # The remedy for MEMBERSHIP_ERROR.
 

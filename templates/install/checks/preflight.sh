@@ -68,48 +68,6 @@ do_preflight() {
   report_preflight
 }
 
-# Prints the recorded verdicts as the JSON document of `preflight --json`.
-# Arguments: the exit status to include in the document.
-print_preflight_json() {
-  local exit_status=$1
-  json_printf '{"format": 1, "cluster": %s, "host": %s, ' "${CONF[CLUSTER]}" "${CONF[HOST]}"
-  printf '"exitCode": %d, "checks": ' "${exit_status}"
-  verdicts_json
-  printf '}\n'
-}
-
-# Prints the recorded verdicts as text or JSON, then exits: with EXIT_PREFLIGHT if a check failed, otherwise with 0.
-report_preflight() {
-  local exit_status=$((FAILED_CHECK_COUNT > 0 ? EXIT_PREFLIGHT : 0))
-  if [[ ${JSON_OUTPUT} == yes ]]; then
-    print_output_of print_preflight_json "${exit_status}"
-  else
-    print_verdicts
-    if ((FAILED_CHECK_COUNT > 0)); then
-      log_info "This host is not ready for this bundle. Nothing was changed."
-    else
-      log_info "This host is ready for this bundle. Nothing was changed."
-    fi
-  fi
-  exit "${exit_status}"
-}
-
-# Exits with EXIT_WRONG_HOST unless this host has the bundle's address and, if the bundle specifies one, its machine ID.
-require_target_host() {
-  local local_machine_id reason hint
-  hint="Nothing was changed. Run this bundle on ${CONF[HOST]}, or run this host's own bundle here."
-  local_machine_id=$(machine_id)
-  if [[ -n ${CONF[MACHINE_ID]} && ${local_machine_id} != "${CONF[MACHINE_ID]}" ]]; then
-    reason="the machine-id of this host is ${local_machine_id:-missing}, but the bundle is for ${CONF[MACHINE_ID]}"
-  elif is_live_system && ! has_address "${CONF[ADDRESS]}"; then
-    reason="no network interface has the address ${CONF[ADDRESS]} (the hostname is $(host_name))"
-    hint+=$'\n'"If this is the right host, $(print_address_change_hint)"
-  else
-    return 0
-  fi
-  die "${EXIT_WRONG_HOST}" "this is not ${CONF[HOST]}: ${reason}" "${hint}"
-}
-
 # Prints the remedy for a host that lacks the bundle's address, as the second half of a sentence.
 print_address_change_hint() {
   printf 'configure that address. If the address has changed, update the specification and run: '

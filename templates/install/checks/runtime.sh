@@ -190,15 +190,6 @@ check_cgroup_version() {
   fi
 }
 
-# Prints the name of the tool that imports and runs images: podman for CRI-O, otherwise ctr.
-get_image_tool() {
-  if is_runtime crio; then
-    printf podman
-  else
-    printf ctr
-  fi
-}
-
 # Records, for the current check, whether an image is in the container runtime or in the bundle.
 # Arguments: the image; a clause for messages that says what needs it, such as "the etcd Pod needs".
 check_image() {

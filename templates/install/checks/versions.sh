@@ -1,8 +1,6 @@
 # shellcheck shell=bash
 # Preflight checks for an etcd upgrade. Versions come from the members themselves, because an image tag can be wrong.
 
-readonly ETCD_VERSION_PATTERN='3\.(0|[1-9][0-9]{0,2})\.(0|[1-9][0-9]{0,3})'
-
 # For each target minor version of etcd 3, the oldest patch release of the previous minor version that can be upgraded
 # to it (source: bundlegen/plan/operations/upgrade_path.py).
 declare -rA MIN_PATCH_BEFORE_UPGRADE=([6]=26 [7]=11)

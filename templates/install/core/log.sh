@@ -163,3 +163,10 @@ json_list() {
   done
   printf ']'
 }
+
+# Prints a usage error and exits with EXIT_USAGE.
+# Arguments: message.
+die_usage() {
+  local message=$1
+  die "${EXIT_USAGE}" "${message}" "Use --help to list the verbs and options."
+}

@@ -30,13 +30,6 @@ readonly OPTION_TABLE=(
 
 CHECK_ONLY=no # --check: `bake --check` is another name for `hygiene`
 
-# Prints a usage error and exits with EXIT_USAGE.
-# Arguments: message.
-die_usage() {
-  local message=$1
-  die "${EXIT_USAGE}" "${message}" "Use --help to list the verbs and options."
-}
-
 # Parses the command line. Exits after printing the help or a usage error.
 # Arguments: the command line.
 # Globals: sets VERB, SECONDS_TO_WAIT and the variables in OPTION_TABLE.

@@ -113,3 +113,29 @@ verdicts_json() {
   done
   printf ']'
 }
+
+# Prints the recorded verdicts as the JSON document of `preflight --json`.
+# Arguments: the exit status to include in the document.
+print_preflight_json() {
+  local exit_status=$1
+  json_printf '{"format": 1, "cluster": %s, "host": %s, ' "${CONF[CLUSTER]}" "${CONF[HOST]}"
+  printf '"exitCode": %d, "checks": ' "${exit_status}"
+  verdicts_json
+  printf '}\n'
+}
+
+# Prints the recorded verdicts as text or JSON, then exits: with EXIT_PREFLIGHT if a check failed, otherwise with 0.
+report_preflight() {
+  local exit_status=$((FAILED_CHECK_COUNT > 0 ? EXIT_PREFLIGHT : 0))
+  if [[ ${JSON_OUTPUT} == yes ]]; then
+    print_output_of print_preflight_json "${exit_status}"
+  else
+    print_verdicts
+    if ((FAILED_CHECK_COUNT > 0)); then
+      log_info "This host is not ready for this bundle. Nothing was changed."
+    else
+      log_info "This host is ready for this bundle. Nothing was changed."
+    fi
+  fi
+  exit "${exit_status}"
+}

@@ -24,20 +24,6 @@ create_directory() {
   restore_selinux_labels "${path}"
 }
 
-# Refuses to replace the CA of an initialized member, except in a CA rotation or an operation that re-creates members.
-# Arguments: the file that contains the new CA certificate.
-# Returns: 1, after printing an error, if the CA would change.
-require_unchanged_ca() {
-  local new_ca_file=$1
-  if [[ ${CONF[CA_ROUND]} == @(2|now) || ${CONF[OPERATION]} == @(add|replace|restore) ]]; then
-    return 0
-  fi
-  if has_wal && is_managed_file "${CA_FILE}" && ! is_same_ca "${ROOT}${CA_FILE}" "${new_ca_file}"; then
-    log_refused_effect "replace the CA in ${CA_FILE} outside of a CA rotation"
-    return 1
-  fi
-}
-
 # Installs files, after backing up their previous versions in the open journal.
 # All files are staged and flushed to disk first; then each one is renamed into place atomically.
 # Arguments: four per file: the destination path; the mode; the owner as USER:GROUP; the source file.
@@ -198,46 +184,9 @@ write_state_file() {
   fi
 }
 
-readonly SELINUX_CONFIG_DIR=/etc/selinux
-
 # Resets the SELinux labels of the given files with restorecon, if they are on a running system that uses SELinux.
 restore_selinux_labels() {
   if [[ (-z ${ROOT} || ${ROOT} == /.) && -e /sys/fs/selinux/enforce ]] && has_command restorecon; then
     restorecon -- "$@" || warn "could not set the SELinux label of $*"
   fi
-}
-
-# Sets the SELinux labels of the given paths and of all journaled paths in a --root tree, using that tree's policy.
-# Does nothing if the tree does not use SELinux or will be relabeled at boot. A failure only prints a warning.
-label_selinux_tree() {
-  local tree=${ROOT%/.} policy policy_dir path output='setfiles is not installed'
-  local -a paths=() options=()
-  # In these cases restore_selinux_labels has done the work.
-  if [[ -z ${ROOT} || (${ROOT} == /. && -e /sys/fs/selinux/enforce) ]]; then
-    return 0
-  fi
-  if ! policy=$(selinux_policy_of_root) || [[ -e ${tree}/.autorelabel ]]; then
-    return 0
-  fi
-  for path in "$@" "${!JOURNALED_ITEMS[@]}"; do
-    if [[ ${path} == /* && (-e ${tree}${path} || -L ${tree}${path}) ]]; then
-      paths+=("${tree}${path}")
-    fi
-  done
-  ((${#paths[@]} > 0)) || return 0
-  # Labels must be validated against the tree's policy, not against the policy of the machine that runs the installer.
-  policy_dir=${tree}${SELINUX_CONFIG_DIR}/${policy}
-  for path in "${policy_dir}"/policy/policy.*; do
-    options=(-c "${path}")
-  done
-  if [[ -n ${tree} ]]; then
-    options+=(-r "${tree}")
-  fi
-  if has_command setfiles \
-    && output=$(setfiles "${options[@]}" "${policy_dir}/contexts/files/file_contexts" "${paths[@]}" 2>&1); then
-    log_effect "set SELinux labels using the ${policy} policy"
-    return 0
-  fi
-  warn "this system uses SELinux, but the installed files could not be labeled: ${output%%$'\n'*}" \
-    "To relabel all files at the first boot, run: touch ${tree}/.autorelabel"
 }

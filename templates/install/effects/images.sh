@@ -1,7 +1,5 @@
 # shellcheck shell=bash
-# Changes to the container runtime's image store, and commands that run in a container or a mount namespace.
-
-readonly HELPER_CONTAINER=bundlegen-etcd
+# Changes to the container runtime's image store.
 
 # Verifies an image archive of the bundle and imports it into the container runtime.
 # The archive is first copied to a place where only root can write, so that it cannot change after verification.
@@ -90,55 +88,4 @@ pin_image() {
   if ! is_runtime crio; then
     kube_ctr images label "$(normalize_image_name "${name}")" io.cri-containerd.pinned=pinned > /dev/null 2>&1 || true
   fi
-}
-
-# Runs a command in a temporary helper container.
-# Arguments: the image; the network, none or host; a space-separated list of directories to bind-mount, each as DIR:rw
-#   or DIR:ro; the command and its arguments.
-run_in_image() {
-  local image=$1 network=$2 mounts=$3 command=$4 mount
-  local -a options=()
-  shift 4
-  if is_runtime crio; then
-    for mount in ${mounts}; do
-      options+=(--volume "${mount%:*}:${mount}")
-    done
-    # An SELinux label would deny the container access to the mounted directories.
-    podman run --rm --name "${HELPER_CONTAINER}" --pull never --network "${network}" --security-opt label=disable \
-      "${options[@]}" --entrypoint "${command}" "${image}" "$@"
-  else
-    for mount in ${mounts}; do
-      options+=(--mount "type=bind,src=${mount%:*},dst=${mount%:*},options=rbind:${mount##*:}")
-    done
-    if [[ ${network} != none ]]; then
-      options+=(--net-host)
-    fi
-    kube_ctr run --rm "${options[@]}" "$(normalize_image_name "${image}")" "${HELPER_CONTAINER}" "${command}" "$@"
-  fi
-}
-
-# Stops and deletes the helper container, including one that a killed run left behind and that may still be writing.
-remove_helper_container() {
-  is_live_system || return 0
-  if is_runtime crio; then
-    podman rm --force --time 0 "${HELPER_CONTAINER}" > /dev/null 2>&1 || true
-  else
-    kube_ctr tasks delete --force "${HELPER_CONTAINER}" > /dev/null 2>&1 || true
-    kube_ctr containers delete "${HELPER_CONTAINER}" > /dev/null 2>&1 || true
-    # A run that was killed before the container was created leaves only its file system snapshot.
-    kube_ctr snapshots remove "${HELPER_CONTAINER}" > /dev/null 2>&1 || true
-  fi
-}
-
-# Runs `kubeadm init phase etcd local` so that it writes the static Pod manifest to PRIVATE_TMP_DIR/manifests.
-# kubeadm writes to the directory that kubelet watches, so the private directory is mounted over it for kubeadm only.
-# Arguments: kubelet's manifest directory; the kubeadm configuration file.
-run_kubeadm() {
-  local manifest_dir=$1 config_file=$2 output_dir=${PRIVATE_TMP_DIR:?}/manifests
-  rm -rf -- "${output_dir}"
-  mkdir -- "${output_dir}"
-  # shellcheck disable=SC2016 # The inner shell expands these arguments.
-  unshare --mount --propagation private -- \
-    bash -c 'mount --bind -- "$1" "$2" && exec kubeadm init phase etcd local --config "$3"' \
-    kubeadm "${output_dir}" "${manifest_dir}" "${config_file}"
 }

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Control of systemd units and etcd processes.
+# Control of systemd units.
 
 # Runs systemctl on kubelet.service or a bundlegen unit. Any other unit is refused.
 # Arguments: the unit; the systemctl command and its options.
@@ -18,16 +18,6 @@ control_unit() {
 # Makes systemd reload its unit files.
 reload_systemd() {
   systemctl daemon-reload
-}
-
-# Sends SIGTERM to the given process ID if it belongs to this member's etcd.
-# kubelet restarts etcd as long as the static Pod manifest exists.
-terminate_etcd_process() {
-  local pid=$1
-  find_etcd_processes
-  if [[ " ${ETCD_PIDS[*]-} " == *" ${pid} "* ]] && kill -TERM "${pid}" 2> /dev/null; then
-    log_effect "sent SIGTERM to etcd (process ${pid})"
-  fi
 }
 
 # Stops and disables the systemd timers among the given file paths. Other paths and errors are ignored.

@@ -104,34 +104,18 @@ has_runtime_image() {
   [[ -n ${matches} ]]
 }
 
-CACHED_ETCD_IMAGE='' # the result of get_etcd_image
-
-# Gets the name of the etcd image that the Pod manifest will use. Unless the bundle pins the image, it depends on the
-# patch release of the host's kubeadm.
-# Arguments: result variable.
-# Globals: sets CACHED_ETCD_IMAGE.
-get_etcd_image() {
-  local _result=$1 _config_file _kubeadm_images
-  if [[ -z ${CACHED_ETCD_IMAGE} ]]; then
-    CACHED_ETCD_IMAGE=${CONF[ETCD_IMAGE]}
-    if [[ ${CONF[ETCD_IMAGE_EXACT]} == no ]] && has_command kubeadm; then
-      get_payload_path "${CONF[KUBEADM_CONFIG]}" _config_file
-      _kubeadm_images=$(kubeadm config images list --config "${_config_file}" 2> /dev/null) || true
-      if [[ ${_kubeadm_images} =~ ([^[:space:]]+/etcd:[^[:space:]]+) ]]; then
-        CACHED_ETCD_IMAGE=${BASH_REMATCH[1]}
-      fi
-    fi
-  fi
-  printf -v "${_result}" '%s' "${CACHED_ETCD_IMAGE}"
+# Tests whether the bundle's runtime endpoint belongs to the given runtime.
+# Arguments: `containerd` or `crio`.
+is_runtime() {
+  local name=$1
+  [[ ${CONF[RUNTIME_ENDPOINT]} == *"${name}"* ]]
 }
 
-# Prints the name of the sandbox (pause) image that the runtime is configured with, or else the bundle's default.
-sandbox_image() {
-  local key image=''
-  for key in sandbox_image sandbox pause_image; do
-    if [[ -z ${image} ]]; then
-      get_runtime_setting "${key}" image
-    fi
-  done
-  printf '%s' "${image:-${CONF[PAUSE_IMAGE]}}"
+# Prints the name of the tool that imports and runs images: podman for CRI-O, otherwise ctr.
+get_image_tool() {
+  if is_runtime crio; then
+    printf podman
+  else
+    printf ctr
+  fi
 }

@@ -89,3 +89,19 @@ normalize_pem() {
   local file=$1
   awk '/^-----BEGIN /, /^-----END / { gsub(/[[:space:]]/, ""); printf "%s", $0 }' "${file}" 2> /dev/null || true
 }
+
+# Tests whether the stored manifest record contains the given text.
+# Arguments: text.
+has_manifest_record() {
+  local expected=$1 record=''
+  if [[ -f ${HOST_STATE_DIR}/manifest.record ]]; then
+    read_text "${HOST_STATE_DIR}/manifest.record" record
+  fi
+  [[ ${record} == *"${expected}"* ]]
+}
+
+# Tests whether the installed Pod manifest was written by bundlegen and has not been edited since.
+is_managed_manifest() {
+  local checksum
+  checksum=$(sha256 "${ROOT}${POD_MANIFEST}") && has_manifest_record "manifest ${checksum}"
+}

@@ -6,13 +6,6 @@ declare -A RUNTIME_SETTINGS=()                  # by key; `lines` is the length 
 RUNTIME_CONFIG_FILE=/etc/containerd/config.toml # the configuration file that containerd was started with
 RUNTIME_COMMAND=()                              # containerd's binary and --config option; empty if unknown
 
-# Tests whether the bundle's runtime endpoint belongs to the given runtime.
-# Arguments: `containerd` or `crio`.
-is_runtime() {
-  local name=$1
-  [[ ${CONF[RUNTIME_ENDPOINT]} == *"${name}"* ]]
-}
-
 # Tests whether two bundle.conf files use the same runtime socket. After a switch, kubelet would not stop the
 # containers in the previous runtime. Also succeeds if the first file names no runtime.
 # Arguments: the earlier bundle.conf, the later bundle.conf.

@@ -140,13 +140,6 @@ remove_unreachable_members() {
   journal_append out
 }
 
-# Succeeds if a journal records that the local member left the cluster and did not join again afterward.
-# Arguments: the journal directory.
-has_left_cluster() {
-  local journal_dir=$1
-  [[ $(grep -s -E '^(joins |left$)' -- "${journal_dir}/journal" | tail -n 1) == left ]]
-}
-
 # Prints the journal directory of the change that added the local member, if undoing the changes must remove the member.
 # Arguments: the journal directories of the changes to undo, newest first.
 # Returns: 1 if the member should stay in the cluster or has already left.

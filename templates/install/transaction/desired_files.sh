@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The files that a run must install, which of them differ from the host, and what changing them restarts.
+# The files that a run must install, and which of them differ from the host.
 
 DESIRED_FILES=() # Five elements per file: path, mode, owner, SHA-256, source file.
 MISSING_FILES=() # The desired files that are absent or differ. Four elements per file: path, mode, owner, source file.
@@ -99,25 +99,4 @@ remove_obsolete_files() {
   if ((${#obsolete_paths[@]} > 0)); then
     remove_files "${obsolete_paths[@]}"
   fi
-}
-
-# Looks up what must restart when the file at the given path changes. The first matching row of EFFECTS applies.
-# Globals: RESTART_EFFECT (none, kubelet, etcd or pod)
-lookup_restart_effect() {
-  local path=$1 row pattern condition
-  for row in "${EFFECTS[@]}"; do
-    # A row is "PATTERN EFFECT CONDITION". The pattern @KEY stands for CONF[KEY]; the condition is KEY=VALUE or "-".
-    pattern=${row%% *}
-    condition=${row##* }
-    RESTART_EFFECT=${row#* }
-    RESTART_EFFECT=${RESTART_EFFECT%% *}
-    if [[ ${pattern} == @* ]]; then
-      pattern=${CONF[${pattern#@}]}
-    fi
-    # shellcheck disable=SC2053 # The right-hand side is a pattern.
-    [[ ${path} == ${pattern} ]] || continue
-    if [[ ${condition} == - || ${CONF[${condition%%=*}]} == "${condition#*=}" ]]; then
-      return 0
-    fi
-  done
 }

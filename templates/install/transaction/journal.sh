@@ -134,35 +134,6 @@ list_undoable_journals() {
   list_generations
 }
 
-# Opens a new journal, or resumes the journal of an interrupted run.
-# Arguments: the function that rolls back the transaction if this run fails.
-# Globals: ROLLBACK_HANDLER, JOURNAL_DIR, JOURNALED_ITEMS, CHECKSUM_BEFORE, TRANSACTION_STATE
-begin_transaction() {
-  ROLLBACK_HANDLER=$1
-  JOURNAL_DIR=${HOST_STATE_DIR}/transaction
-  JOURNALED_ITEMS=()
-  CHECKSUM_BEFORE=()
-  if has_interrupted_transaction; then
-    require_intact_journals "${JOURNAL_DIR}"
-    TRANSACTION_STATE=open
-    remove_helper_container
-    truncate_torn_journal_line "${JOURNAL_DIR}"
-    if ! is_stopped_for_restore; then
-      log_info "An earlier run of this bundle was interrupted; resuming it."
-    fi
-    load_journaled_items
-  else
-    TRANSACTION_STATE=open
-    create_journal "begin ${VERB} ${PAYLOAD_DIGEST} ${RUN_STARTED_AT} ${CONF[CHANGE]}"
-  fi
-  if ! has_journal_entry "${JOURNAL_DIR}" kubelet; then
-    journal_append kubelet "$(kubelet_state enabled)" "$(kubelet_state active)"
-  fi
-  if is_live_system; then
-    record_running_etcd
-  fi
-}
-
 # Loads the journals in the given directories, newest first, and exits if one of them is damaged.
 # Globals: those of load_rollback_state
 require_intact_journals() {
@@ -222,4 +193,11 @@ close_transaction() {
   if ! archive_journal "${generation_dir}"; then
     warn "cannot rename ${HOST_STATE_DIR}/transaction" "Make its file system writable, then run this bundle again."
   fi
+}
+
+# Succeeds if a journal records that the local member left the cluster and did not join again afterward.
+# Arguments: the journal directory.
+has_left_cluster() {
+  local journal_dir=$1
+  [[ $(grep -s -E '^(joins |left$)' -- "${journal_dir}/journal" | tail -n 1) == left ]]
 }

@@ -1,0 +1,32 @@
+# shellcheck shell=bash
+# Control-plane versions of the variables and functions through which the shared code manages a local etcd member.
+#
+# A control plane runs no etcd, so the variables never change and the functions do almost nothing.
+
+TASK=''
+LOCAL_WAL_DIR=''
+EXPECTED_RESTART=no
+ROLLBACK_HEALTH_ERROR=''
+NO_ETCD=no
+MOVED_ASIDE=()
+
+# Returns 0 for every path, because an install on a control plane always includes all of the bundle's files.
+is_installed_by_task() {
+  return 0
+}
+
+# Does nothing, because a rollback on a control plane never restarts etcd.
+prepare_rollback_wait() {
+  return 0
+}
+
+# Returns immediately, because a control plane has no local etcd to wait for.
+wait_for_etcd_after_rollback() {
+  return 0
+}
+
+# Allows the CA file to be replaced, because a control plane may have skipped rounds of a CA rotation.
+# check_etcd has already validated the new CA by connecting to etcd with it.
+require_unchanged_ca() {
+  return 0
+}

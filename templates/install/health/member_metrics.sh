@@ -1,0 +1,34 @@
+# shellcheck shell=bash
+# The metrics that a member's health report provides. health/metrics.sh writes them.
+
+# Pairs of metric name and help text, in output order.
+readonly -a METRIC_DESCRIPTIONS=(
+  certificate_not_after_seconds 'Earliest expiry time of the certificates on this host, in seconds since 1970.'
+  member_serves 'Whether this member is serving requests.'
+  members_healthy 'Number of members that report themselves healthy.'
+  members 'Number of members according to the bundle installed on this host.'
+  has_leader 'Whether this member has a leader.'
+  database_bytes 'Size of the database of this member, in bytes.'
+  quota_bytes 'Maximum size of the database, in bytes.'
+  alarms 'Whether etcd has raised an alarm.'
+  written_down_seconds 'Time at which the revision of this member was last recorded, in seconds since 1970.'
+  checks_failed 'Number of failed health checks.'
+)
+
+# Sets the metrics that summarize the health report rather than come from a single check.
+# Globals: METRIC_VALUES
+collect_summary_metrics() {
+  METRIC_VALUES[member_serves]=0
+  METRIC_VALUES[members_healthy]=${HEALTHY_MEMBER_COUNT}
+  METRIC_VALUES[members]=${#MEMBERS[@]}
+  METRIC_VALUES[quota_bytes]=${CONF[QUOTA_BYTES]}
+  METRIC_VALUES[checks_failed]=${FAILED_CHECK_COUNT}
+  case ${HEALTH_LEVEL} in
+    member | cluster | diverged) METRIC_VALUES[member_serves]=1 ;;
+    waiting | outage) METRIC_VALUES[has_leader]=0 ;;
+    *) ;;
+  esac
+  if read_member_record "${HOST_STATE_DIR}/member"; then
+    METRIC_VALUES[written_down_seconds]=${MEMBER_RECORD[TIME]-}
+  fi
+}
