@@ -9,11 +9,14 @@ import re
 import shlex
 from collections.abc import Iterable
 from functools import cache
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from bundlegen import layout
 from bundlegen.bundle.file_declaration import FileDeclarationError
 from bundlegen.system.resources import read_template
+
+if TYPE_CHECKING:
+    from bundlegen.spec.model import Cluster
 
 ALLOW_LIST_TEMPLATE: Final = "install/effects/allowed_paths.sh"
 ALLOW_LIST_ARRAY: Final = "ALLOWED_DESTINATIONS"
@@ -35,10 +38,14 @@ def is_allowed_destination(destination: str) -> bool:
     return layout.is_safe_path(destination) and _load_allow_list().fullmatch(destination) is not None
 
 
-def require_allowed_destinations(destinations: Iterable[str]) -> None:
-    """Raise FileDeclarationError if the installer would refuse to write one of ``destinations``."""
+def require_allowed_destinations(destinations: Iterable[str], cluster: Cluster) -> None:
+    """Raise FileDeclarationError if the installer would refuse to write one of ``destinations``.
+
+    ``kubelet.configFile`` is exempt, because the specification's own validation restricts it. That validation lets a
+    cluster created by bundlegen 0.1 keep a path outside the allow-list, and such a cluster must remain buildable.
+    """
     for destination in destinations:
-        if not is_allowed_destination(destination):
+        if destination != cluster.kubelet.config_file and not is_allowed_destination(destination):
             pattern = re.sub(r"[.+]", r"\\\g<0>", destination)
             raise FileDeclarationError(
                 f"{destination} is not on the installer's allow-list, so hosts would refuse the bundle",

@@ -123,7 +123,7 @@ def _require_installable(entries: Iterable[BundleEntry], cluster: Cluster, role:
                 f"{destination} has no restart effect",
                 hint="declare the file, with restart=Restart(...), in FILES in bundlegen/bundle/file_table.py",
             )
-    allow_list.require_allowed_destinations(destinations)
+    allow_list.require_allowed_destinations(destinations, cluster)
 
 
 @cache

@@ -17,7 +17,7 @@ from bundlegen.errors import ConflictError, UsageError, VerificationError
 from bundlegen.record import files
 from bundlegen.record.schema import ChangeRecord, RecordHost
 from bundlegen.store.entries import Request
-from bundlegen.store.ledger import REASON_LOST, IssuanceMessage
+from bundlegen.store.ledger import IssuanceMessage
 from bundlegen.system.text import truncate_list
 from bundlegen.verify.reader import read_bundle
 
@@ -25,7 +25,7 @@ _MAX_HOSTS_SHOWN: Final = 4
 _CONF_ONLY_FIELDS: Final = {"KUBELET_BINARY": "kubelet.binary", "MACHINE_ID": "machineID"}
 """The fields that can be compared only through bundle.conf, by key. The kubelet drop-in differs between versions."""
 _REVERT_HINT: Final = (
-    "revert the specification to the one used for create, run bundlegen build SPEC once, and then make your edits"
+    "revert the specification to the one used for create, and build once before you edit it: bundlegen build SPEC"
 )
 
 
@@ -125,7 +125,7 @@ def require_matching_bundles(directory: Path, record: ChangeRecord, bundles: Ite
 
 def _is_lost(message: str) -> bool:
     """Return whether ``message`` is about a certificate that was issued before and is no longer in the store."""
-    return isinstance(message, IssuanceMessage) and message.reason == REASON_LOST
+    return isinstance(message, IssuanceMessage) and message.is_lost
 
 
 def _read_bundle_conf(bundle: Path) -> Mapping[str, str]:

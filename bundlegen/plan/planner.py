@@ -234,7 +234,7 @@ def _plan_hosts(
     for name in hosts:
         cluster, host = sources[name]
         files = file_table.list_installed_files(cluster, host)
-        allow_list.require_allowed_destinations(file.destination for file in files)
+        allow_list.require_allowed_destinations([file.destination for file in files], cluster)
         position = _locate_in_history(decision, name)
         if host.role == layout.ROLE_MEMBER:
             position = position._replace(required=_find_required_change(decision, name), members_before=members_before)

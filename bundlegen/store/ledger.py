@@ -54,6 +54,11 @@ class IssuanceMessage(str):
         """Whether this is a first certificate, a renewal or part of a CA rotation, which needs no explanation."""
         return self.reason in (REASON_NEW, REASON_RENEWED, REASON_OTHER_CA)
 
+    @property
+    def is_lost(self) -> bool:
+        """Whether an identical certificate was issued before and is no longer in the store."""
+        return self.reason.endswith(REASON_LOST)
+
 
 @dataclass(frozen=True)
 class LedgerContents:

@@ -13,6 +13,7 @@ from bundlegen.bundle.bundle_plan import plan_bundle
 from bundlegen.bundle.entry import make_entry
 from bundlegen.bundle.file_declaration import FileDeclaration, FileDeclarationError, Restart
 from bundlegen.bundle.metadata import BundleMetadata
+from bundlegen.errors import SpecError
 from bundlegen.store.history import History
 from tests.support.change_planning import decide
 from tests.support.plans import make_plan_cluster, plan_machine_bundle, plan_member_bundle, renderer
@@ -100,3 +101,21 @@ def test_plan_lists_exactly_the_files_that_bundles_install(manifest: str) -> Non
 )
 def test_allow_list_rejects_other_paths(path: str) -> None:
     assert not allow_list.is_allowed_destination(path)
+
+
+@pytest.mark.parametrize(
+    "directory", [layout.KUBELET_DROPIN_DIR, "/etc/kubernetes", "/etc/kubelet", "/var/lib/kubelet"]
+)
+@pytest.mark.parametrize("name", ["etcd-kubelet.yaml", "etcd-kubelet.yml", "etcd-kubelet.json"])
+def test_kubelet_config_paths_accepted_for_new_clusters_are_allowed(directory: str, name: str) -> None:
+    cluster = make_plan_cluster(kubelet={"configFile": f"{directory}/{name}"})
+    assert allow_list.is_allowed_destination(cluster.kubelet.config_file)
+
+
+def test_kubelet_config_outside_allow_list_is_kept_only_for_existing_clusters() -> None:
+    path = "/srv/kubelet/etcd.yaml"
+    with pytest.raises(SpecError):
+        make_plan_cluster(kubelet={"configFile": path})
+    cluster = make_plan_cluster()
+    legacy = cluster.model_copy(update={"kubelet": cluster.kubelet.model_copy(update={"config_file": path})})
+    assert path in {entry.destination for entry in plan_member_bundle(legacy).entries}

@@ -29,7 +29,7 @@ class Adopt(FoundingOperation):
             return
         hint = "adopt needs an empty store; to build the next change, run: bundlegen build SPEC"
         if latest is not None and latest.operation == self.name and not history.hosts_that_ran(latest):
-            hint = f"to adopt the cluster again, and {format_withdraw_hint(latest.name)}"
+            hint = f"adopt can be repeated after a withdrawal; {format_withdraw_hint(latest.name)}"
         name = layout.FIRST_CHANGE if latest is None else latest.name
         raise ConflictError(f"the store of {spec.name} already has a history: its latest change is {name}", hint=hint)
 
