@@ -88,7 +88,7 @@ def test_two_of_three_disks_are_lost(host):
     [hint] = [each["hint"] for each in report["checks"] if each["name"] == "member"]
     again = host.install(payload)
     assert (again.returncode, "snapshot --output" in again.stderr) == (14, True)
-    [step] = [line.partition("here: ")[2] for line in hint.splitlines() if "snapshot --output" in line]
+    [step] = [line.partition("On this host: ")[2] for line in hint.splitlines() if "snapshot --output" in line]
     host.set_stub("snapshot", snapshot_response())
     host.path("/root").mkdir(exist_ok=True)
     assert host.execute("/bin/bash", "-c", step).returncode == 0
@@ -115,7 +115,7 @@ def test_a_host_without_its_data_names_who_knows_the_way(host, payload):
     assert not host.path(CLUSTER_STATE_DIR).exists()
     done = host.install(payload)
     assert done.returncode == 11
-    assert f"infra1 (10.0.0.7), this says how to go on: {HEALTH}" in done.stderr
+    assert f"run this on infra1 (10.0.0.7): {HEALTH}" in done.stderr
 
 
 def firewalls(host, verb, *ports):
@@ -137,7 +137,7 @@ def test_firewalls_closed_on_all_hosts(beside_two):
         firewalls(host, "add", 2379, 2380)
         told = command()
         assert (told.returncode, "all members answer" in told.stdout) == (code, False), told.stdout + told.stderr
-        firewalls(host, "delete", *re.search(r"open the TCP ports (\d+) and (\d+)", told.stdout).groups())
+        firewalls(host, "delete", *re.search(r"open TCP ports (\d+) and (\d+)", told.stdout).groups())
         done = command()
         assert (done.returncode, "all members answer" in done.stdout) == (0, True), done.stdout + done.stderr
         host.set_stub("members", member_list_json(LOCAL_MEMBER))
@@ -168,7 +168,7 @@ def test_a_snapshot_of_a_cluster_that_was_made_elsewhere(host, tmp_path):
     restore = ("restore", "cluster.yaml", "--snapshot", "snap.db")
     refused = run_cli_in_process(tmp_path, *restore)
     assert refused.returncode == 4, refused.stderr
-    first = re.search(r"bundlegen (build SPEC)", refused.stderr)[1].replace("SPEC", "cluster.yaml")
+    first = re.search(r"bundlegen (build \S+)", refused.stderr)[1].replace("SPEC", "cluster.yaml")
     for again in (first.split(), restore):
         done = run_cli_in_process(tmp_path, *again)
         assert done.returncode == 0, done.stderr

@@ -115,7 +115,7 @@ def test_a_log_on_a_disk_of_its_own(host):
     payload = Payload(etcd_argument=f"--wal-dir={WAL}", conf={"WAL_DIR": WAL})
     done = host.install(payload)
     assert (done.returncode, "data-dir: " in done.stderr) == (11, True), done.stderr
-    (commands,) = re.findall(r"on the disk of /var/lib/etcd: (.*)", done.stderr)
+    (commands,) = re.findall(r"to the disk that holds /var/lib/etcd: (.*)", done.stderr)
     host.execute("/bin/bash", "-c", commands)
     host.expect_exit(0, payload)
     host.expect_exit(0, payload, "rollback")
