@@ -122,7 +122,7 @@ require_compatible_options() {
 }
 
 # Validates an option's value and stores it. Exits with a usage error if the value is invalid.
-# Arguments: option, value, kind of value (SECONDS, CHANGE, DIR, FILE, NAME, or PATH with an optional file name
+# Arguments: option, value, kind of value (CHANGE, SECONDS, DIR, FILE, NAME, or PATH with an optional file name
 #   extension), name of the global variable to set.
 # Globals: sets that variable; IGNORED_CHECKS and ALLOWED are appended to.
 set_option_value() {
