@@ -78,6 +78,7 @@ do_install() {
   wait_for_task_health "${required_health}"
   update_member_record
   label_selinux_tree "${CONF[STATE_DIR]%/*}"
+  install_deferred_apply_command
   commit_transaction
   record_install
   report_new_install

@@ -13,13 +13,13 @@ add_desired_file() {
 }
 
 # Sets the desired files to all files that this run installs, plus a copy of the installer for later commands.
-# Arguments: optionally one path to leave out.
+# Arguments: the paths to leave out, if any.
 # Globals: DESIRED_FILES
 collect_desired_files() {
-  local excluded_path=${1-} path copy_dir=${CONF[STATE_DIR]}/bundle
+  local excluded_paths=" $* " path copy_dir=${CONF[STATE_DIR]}/bundle
   DESIRED_FILES=()
   for path in "${ENTRY_PATH[@]}"; do
-    if [[ ${path} == /* && ${path} != "${excluded_path}" ]] && is_installed_by_task "${path}"; then
+    if [[ ${path} == /* && ${excluded_paths} != *" ${path} "* ]] && is_installed_by_task "${path}"; then
       add_desired_file "${path}"
     fi
   done
@@ -72,9 +72,31 @@ install_desired_files() {
 # Installs the bundle's files and removes obsolete ones.
 # The static Pod manifest is left for a later step, because kubelet starts etcd as soon as it appears.
 place_files() {
-  collect_desired_files "${POD_MANIFEST}"
+  if is_apply_command_deferred; then
+    collect_desired_files "${POD_MANIFEST}" "${APPLY_COMMAND_PATH}"
+  else
+    collect_desired_files "${POD_MANIFEST}"
+  fi
   install_desired_files
   remove_obsolete_files
+}
+
+# Tests whether this run must replace bundlegen-apply last, because the member's host was created from a golden image.
+# Until an install has completed, the first boot refuses to run unless bundlegen-apply is the one that was baked. If it
+# were replaced early with that of another bundlegen version, the next boot could not resume an interrupted install.
+is_apply_command_deferred() {
+  [[ ${VERB} == install && ${CONF[KIND]} == host && -f ${ROOT}${GOLDEN_IMAGE_DIR}/bundle/MANIFEST ]] \
+    && [[ -f ${ROOT}${APPLY_COMMAND_PATH} ]] && demands_signature
+}
+
+# Installs bundlegen-apply if place_files has left it for the end of the transaction.
+# Globals: DESIRED_FILES
+install_deferred_apply_command() {
+  if is_apply_command_deferred; then
+    DESIRED_FILES=()
+    add_desired_file "${APPLY_COMMAND_PATH}"
+    install_desired_files
+  fi
 }
 
 # Removes the files that the previous bundle installed and this one does not contain.
