@@ -11,9 +11,18 @@ from bundlegen.spec.validate import validate_spec
 from tests.support.specs import ROOT, minimal_spec_data
 
 
-def documented() -> dict[str, str]:
+def documented_default_cells() -> dict[str, str]:
+    """Return the Default column of the field tables, by field name."""
     text = (ROOT / "docs" / "specification.md").read_text("utf-8")
-    return dict(re.findall(r"^\| `([^`]+)` \| `?([^|`]+?)`? \| .+ \|$", text, re.MULTILINE))
+    return dict(re.findall(r"^\| `([^`]+)` \| ([^|]+) \| .+ \|$", text, re.MULTILINE))
+
+
+def documented() -> dict[str, str]:
+    """Return each field's documented default. A default that is described in words counts as "unset"."""
+    return {
+        field: cell.strip("`") if cell.startswith("`") or cell == "required" else "unset"
+        for field, cell in documented_default_cells().items()
+    }
 
 
 def modelled() -> dict[str, str]:
@@ -25,7 +34,7 @@ def modelled() -> dict[str, str]:
             target = field.get("$ref") or field.get("items", {}).get("$ref")
             path = f"{prefix}{name}"
             if not target or name in ("hosts", "ca"):
-                default = json.dumps(field["default"]).strip('"') if "default" in field else "none"
+                default = json.dumps(field["default"]).strip('"') if "default" in field else "unset"
                 if field.get("type") == "object" and "default" not in field:
                     default = "{}"
                 found[path] = "required" if name in section.get("required", ()) else default
@@ -38,6 +47,10 @@ def modelled() -> dict[str, str]:
 
 def test_the_documentation_names_every_field_with_its_default() -> None:
     assert documented() == modelled()
+
+
+def test_ca_key_host_default_is_not_confused_with_the_value_none() -> None:
+    assert documented_default_cells()["pki.caKeyHost"] == "the first host"
 
 
 def test_documented_limits_are_those_of_the_code() -> None:
