@@ -42,7 +42,7 @@ def describe(folder: Path, **more: object) -> None:
 
 
 def test_the_store_begins_with_it(brought: Path) -> None:
-    done = run(brought, "plan", "cluster.yaml", "adopt")
+    done = run(brought, "plan", "cluster.yaml", "adopt", "--files")
     assert (done.returncode, "infra1.run: " in done.stdout) == (0, True)
     assert not (brought / "pki").exists()
     done = run(brought, "adopt", "cluster.yaml")
@@ -81,7 +81,7 @@ def test_another_attempt(brought: Path) -> None:
     """The preflight found a difference: what follows must never be a new cluster in the place of the one that runs."""
     assert run(brought, "adopt", "cluster.yaml").returncode == 0
     describe(brought, **HEARTBEAT_200)
-    assert "bundlegen withdraw first" in run(brought, "adopt", "cluster.yaml").stderr
+    assert "bundlegen withdraw cluster.yaml" in run(brought, "adopt", "cluster.yaml").stderr
     run(brought, "withdraw", "cluster.yaml")
     for command in ("build", "plan"):
         done = run(brought, command, "cluster.yaml")

@@ -162,16 +162,16 @@ def test_a_different_change_is_not_replaced_unasked(tmp_path: Path) -> None:
     done = run(tmp_path, "build", "cluster.yaml", "--seal")
     assert done.returncode == 4
     assert done.stderr == (
-        "bundlegen: error: create would come out different from what was built before, for infra0, infra1, infra2 "
-        "(built then with no options) (build it as it was built then; or give --replace, if no host has run it)\n"
+        "bundlegen: error: rebuilding create would change the bundles of infra0, infra1, infra2 (it was built with "
+        "no options) (use the original options and images, or add --replace if no host has run the change)\n"
     )
     assert read_tree(change) == before
     (change / "infra1.run").write_bytes(b"other")
     done = run(tmp_path, "build", "cluster.yaml")
     assert done.returncode == 4
     assert done.stderr == (
-        "bundlegen: error: out/prod/create exists and would come out different: infra1.run differs "
-        "(move it away to keep it, or give --replace)\n"
+        "bundlegen: error: out/prod/create already exists with different contents: infra1.run differs "
+        "(move it away to keep it, or add --replace)\n"
     )
     done = run(tmp_path, "build", "cluster.yaml", "--seal", "--replace")
     assert done.returncode == 0, done.stderr

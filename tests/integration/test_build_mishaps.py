@@ -79,7 +79,7 @@ def test_an_output_that_is_read_only(folder: Path, small_disk: Path) -> None:
 def test_an_output_that_is_a_file(folder: Path, output: str) -> None:
     (folder / "file").write_text("mine")
     failed(
-        run_cli(folder, "build", "cluster.yaml", "--output", output), 4, "file", "a file is where a folder is wanted"
+        run_cli(folder, "build", "cluster.yaml", "--output", output), 4, "file", "a file exists where a directory is needed"
     )
     assert (folder / "file").read_text() == "mine"
 
@@ -98,7 +98,7 @@ def test_no_makeself(folder: Path) -> None:
     [
         ("echo gone wrong >&2; exit 3", ("makeself failed with exit code 3: gone wrong",)),
         ("kill -9 $$", ("makeself was killed by SIGKILL",)),
-        ('for out; do :; done; printf "#!/bin/sh\\n" > bundle.run', ("does not know the stub", "2.4.5")),
+        ('for out; do :; done; printf "#!/bin/sh\\n" > bundle.run', ("makeself is not supported", "2.4.5")),
     ],
 )
 def test_a_makeself_that_fails(folder: Path, program: str, words: tuple[str, ...]) -> None:
@@ -116,7 +116,7 @@ def test_a_build_under_way_is_not_disturbed(folder: Path) -> None:
     with lock.open("r+") as held:
         fcntl.flock(held, fcntl.LOCK_EX)
         done = run_cli(folder, "build", "cluster.yaml")
-    failed(done, 4, "pki/prod is in use by another bundlegen", "wait until it has ended")
+    failed(done, 4, "pki/prod is in use by another bundlegen", "wait for that process to finish")
 
 
 @pytest.mark.parametrize("words", [("plan", "cluster.yaml"), ("build", "cluster.yaml"), ("schema",)])
@@ -194,7 +194,7 @@ def on_a_terminal(folder: Path, **env: str) -> str:
 def test_progress_is_for_terminals(folder: Path) -> None:
     write_spec(folder, make_spec_data(hosts=2))
     seen = on_a_terminal(folder)
-    assert "making keys" in seen
+    assert "generating keys" in seen
     assert "\033[33mwarning\033[0m" in seen
     shutil.rmtree(folder / "out")
     done = run_cli(folder, "build", "cluster.yaml")

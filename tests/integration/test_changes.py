@@ -196,10 +196,10 @@ def test_a_store_from_an_older_backup(refused: Callable[..., str], at: Path) -> 
 @pytest.mark.parametrize(
     ("content", "said"),
     [
-        (b"", "changes.jsonl holds no change, though the cluster has had some (restore it from a backup)"),
-        (b'{"entry":"change","for', "changes.jsonl holds no change, though the cluster has had some"),
+        (b"", "changes.jsonl is empty, but changes have been built for this cluster (restore it from a backup)"),
+        (b'{"entry":"change","for', "changes.jsonl is empty, but changes have been built for this cluster"),
         (b"\n\n\n", "changes.jsonl:1 is damaged (restore it from a backup)"),
-        (None, "changes.jsonl is missing, though the cluster has had changes (restore it from a backup)"),
+        (None, "changes.jsonl is missing, but changes have been built for this cluster (restore it from a backup)"),
     ],
     ids=["emptied", "cut off", "blank lines", "removed"],
 )
@@ -242,7 +242,7 @@ def test_what_another_bundlegen_made_is_left(at: Path, capsys: pytest.CaptureFix
     assert call_main(["build", "cluster.yaml"]) == 0
     out, err = capsys.readouterr()
     assert "out/prod/3-configure" in err
-    assert out == "3-configure of prod is in out/prod/3-configure\n"
+    assert out == "Change 3-configure of prod is in out/prod/3-configure\n"
     assert read_stable_files(at) == before
     assert call_main(["build", "cluster.yaml", "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["madeBy"] == "0.2.99"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 import shutil
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -29,7 +30,7 @@ LATE = "2099-01-01T00:59:00Z"
 def test_an_edit_taken_back_before_it_ran(refused: Callable[..., str], at: Path) -> None:
     edit_spec(at, **HEARTBEAT_200)
     said = refused(4, "build", "cluster.yaml")
-    assert "the specification is again what it was before 3-configure" in said
+    assert "the specification reverts 3-configure" in said
     assert "bundlegen withdraw" in said
     assert call_main(["withdraw", "cluster.yaml"]) == 0
     assert sorted(path.name for path in (at / "out/prod").iterdir()) == ["2-configure", "create"]
@@ -57,7 +58,7 @@ def test_an_edit_taken_back_after_it_ran(here: Path) -> None:
 
 def test_a_change_that_ran_is_not_withdrawn(refused: Callable[..., str], at: Path) -> None:
     import_fake_receipts(at, "3-configure", 0)
-    assert "infra1 ran 3-configure, as receipts say" in refused(4, "withdraw", "cluster.yaml")
+    assert "cannot withdraw 3-configure: receipts show that infra1 ran it" in refused(4, "withdraw", "cluster.yaml")
     # Undone on its host it has not happened.
     made = json.loads((at / "out/prod/3-configure/change.json").read_text())
     later: dict[str, Any] = {"startedAt": "2099-01-01T00:59:00Z", "endedAt": "2099-01-01T01:00:00Z"}
@@ -88,8 +89,8 @@ def test_a_newer_bundle_undid_it(at: Path) -> None:
         records.make_receipt_json(made, 0, verb="rollback", startedAt=LATE, endedAt=LATE, **undone)
     )
     done = run(at, "reconcile", "out/prod/2-configure", "undone.json", "--pki", "pki")
-    assert "1 of 1 receipts are new to the store" in done.stderr
-    assert "passed over" not in done.stderr
+    assert "imported 1 new receipt\n" in done.stderr
+    assert "skipped" not in done.stderr
     assert read_history_entries(at, "receipt")[-1]["number"] == 3
     assert call_main(["withdraw", "cluster.yaml"]) == 0
     assert call_main(["withdraw", "cluster.yaml", "--change", "2-configure"]) == 0
@@ -104,19 +105,19 @@ def test_undone_after_a_clock_was_ahead(at: Path) -> None:
 
 
 def test_withdrawing_twice_takes_back_one(at: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    for said in ("3-configure is withdrawn.", "3-configure was withdrawn already."):
+    for said in ("3-configure is withdrawn.", "3-configure was already withdrawn."):
         assert call_main(["withdraw", "cluster.yaml"]) == 0
-        assert capsys.readouterr().out.startswith(f"{said}\nThe newest change is 2-configure.\n")
+        assert re.match(rf"{said}\n(.*\n)?The latest change is 2-configure\.\n", capsys.readouterr().out)
     assert len(read_history_entries(at, "withdrawn")) == 1
     assert call_main(["withdraw", "cluster.yaml", "--change", "create"]) == 2
-    assert "--change create: the newest change is 2-configure" in capsys.readouterr().err
+    assert "--change create: the latest change is 2-configure" in capsys.readouterr().err
     assert call_main(["withdraw", "cluster.yaml", "--change", "2-configure", "--json"]) == 0
     assert json.loads(capsys.readouterr().out) == {
         "format": 1, "withdrawn": "2-configure", "already": False, "newest": "create",
         "folder": "out/prod/2-configure", "folderLeft": False,
     }  # fmt: skip
     assert call_main(["build", "cluster.yaml", "--change", "2-configure"]) == 2
-    assert "--change 2-configure: it was withdrawn (it has create)" in capsys.readouterr().err
+    assert "--change 2-configure: the change was withdrawn (choose one of: create)" in capsys.readouterr().err
 
 
 def test_a_host_ran_what_was_withdrawn(at: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -133,9 +134,9 @@ def test_a_host_ran_what_was_withdrawn(at: Path, capsys: pytest.CaptureFixture[s
     assert call_main(["reconcile", "ticket", "failed.json", "--pki", "pki"]) == 6
     assert "withdrawn" not in capsys.readouterr().err
     assert call_main(["withdraw", "cluster.yaml"]) == 0
-    assert "3-configure was withdrawn already." in capsys.readouterr().out
+    assert "3-configure was already withdrawn." in capsys.readouterr().out
     assert call_main(["reconcile", "ticket", "ran.json", "--pki", "pki"]) == 0
-    assert "warning: infra1 ran 3-configure, which was withdrawn: it counts again." in capsys.readouterr().err
+    assert "warning: infra1 ran 3-configure, which was withdrawn; the change has been reinstated." in capsys.readouterr().err
     assert call_main(["withdraw", "cluster.yaml"]) == 4
     assert read_tree(build(at)) == approved
 
@@ -149,13 +150,13 @@ def test_a_host_ran_what_was_withdrawn_and_another_was_made(at: Path, capsys: py
     (at / "ran.json").write_bytes(records.make_receipt_json(made, 0, startedAt=LATE, endedAt=LATE))
     assert call_main(["reconcile", "ticket", "ran.json", "--pki", "pki"]) == 0
     said = capsys.readouterr().err
-    assert "infra1 ran 3-configure, which was withdrawn, and 4-configure was made without it: undo it there" in said
+    assert "infra1 ran 3-configure, which was withdrawn, and 4-configure was built without it: roll it back" in said
 
 
 def test_a_folder_that_is_not_as_it_was_made_is_left(at: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (at / "out/prod/3-configure/infra1.run").write_bytes(b"other")
     assert call_main(["withdraw", "cluster.yaml"]) == 0
-    assert "out/prod/3-configure is not as it was made, and is left" in capsys.readouterr().err
+    assert "out/prod/3-configure was modified after the build, so it was not deleted" in capsys.readouterr().err
     assert (at / "out/prod/3-configure/infra1.run").read_bytes() == b"other"
 
 
@@ -167,7 +168,7 @@ def test_receipts_are_taken_in_once_and_only_those_of_the_store(at: Path, capsys
     ]
     words = ["reconcile", "out/prod/2-configure", "0.json", "1.json"]
     assert call_main([*words, "--pki", "pki"]) == 6
-    assert "0 of 2 receipts are new to the store" in capsys.readouterr().err
+    assert "imported 0 new receipts; the store already had 2" in capsys.readouterr().err
     # Without --pki nothing is looked at but what is named.
     assert call_main(words) == 6
     assert "store" not in capsys.readouterr().err
@@ -175,7 +176,7 @@ def test_receipts_are_taken_in_once_and_only_those_of_the_store(at: Path, capsys
     assert "there is no store in elsewhere/prod" in capsys.readouterr().err
     clear_history(at / "pki/prod")
     assert call_main([*words, "--pki", "pki"]) == 4
-    assert "pki/prod knows no bundle of 2-configure for infra0" in capsys.readouterr().err
+    assert "pki/prod has no record of the 2-configure bundle that infra0 ran" in capsys.readouterr().err
     assert read_history_entries(at, "receipt") == []
 
 
@@ -183,7 +184,7 @@ def test_a_build_may_demand_that_the_store_is_there(tmp_path: Path) -> None:
     write_spec(tmp_path, make_spec_data(1))
     done = run(tmp_path, "build", "cluster.yaml", "--existing")
     assert done.returncode == 4
-    assert "there is no store in pki/prod (name the folder of this cluster's store with --pki" in done.stderr
+    assert "there is no store in pki/prod (use --pki to select this cluster's store" in done.stderr
     assert sorted(path.name for path in tmp_path.iterdir()) == ["cluster.yaml"]
     build(tmp_path)
     build(tmp_path, "--existing")
@@ -199,6 +200,6 @@ def test_a_pinned_ca_has_to_be_there(tmp_path: Path) -> None:
     done = run(tmp_path, "build", "cluster.yaml", "--pki", "elsewhere")
     assert done.returncode == 4
     assert (
-        f"elsewhere/prod holds no CA, and pki.ca.fingerprint demands the one with the fingerprint {pin}" in done.stderr
+        f"elsewhere/prod contains no CA, but pki.ca.fingerprint requires {pin}" in done.stderr
     )
     assert not (tmp_path / "elsewhere").exists()

@@ -66,7 +66,7 @@ def test_what_is_printed_is_what_such_a_host_takes(folder: Path) -> None:
     """A new host has only ``sh``; later the program that checks is what runs a bundle, in the record and beside it."""
     demand(folder)
     done = run(folder, "build", "cluster.yaml", "--sign-key", "key")
-    assert "  on infra0:  sh infra0.run    # as root" in done.stdout
+    assert "On infra0, as root:\n  sh infra0.run\n" in done.stdout
     write_spec(folder, {**yaml.safe_load((folder / "cluster.yaml").read_text()), "ports": {"metrics": 2399}})
     done = run(folder, "build", "cluster.yaml")
     assert SIGNER in done.stderr
@@ -74,8 +74,8 @@ def test_what_is_printed_is_what_such_a_host_takes(folder: Path) -> None:
     assert (done.returncode, SIGNER in done.stderr) == (0, False), done.stderr
     made = folder / "out/prod/2-configure"
     beside = " ".join(f"out/prod/2-configure/{name}" for name in ("infra0.run", "SHA256SUMS", "SHA256SUMS.sig"))
-    assert f"  scp {beside} root@10.0.0.6:    # or carry all on a stick" in done.stdout
-    assert f"  on infra0:  {layout.APPLY_COMMAND} infra0.run    # as root" in done.stdout
+    assert f"  scp {beside} root@10.0.0.6:\n" in done.stdout
+    assert f"On infra0, as root:\n  {layout.APPLY_COMMAND} infra0.run\n" in done.stdout
     for name in ("CHANGE.md", "change.html"):
         text = re.sub(r"</?(wbr|span)[^>]*>", "", (made / name).read_text())
         assert f"{layout.APPLY_COMMAND} infra0.run" in text
@@ -87,14 +87,14 @@ def test_a_machine_that_may_be_another_has_no_program_yet(folder: Path) -> None:
     demand(folder)
     assert run(folder, "build", "cluster.yaml", "--sign-key", "key").returncode == 0
     done = run(folder, "replace", "cluster.yaml", "infra1", "--sign-key", "key")
-    assert "  on infra1:  sh infra1.run    # as root" in done.stdout, done.stderr
+    assert "On infra1, as root:\n  sh infra1.run\n" in done.stdout, done.stderr
     database = bytes(4096)
     (folder / "snap.db").write_bytes(database + hashlib.sha256(database).digest())
     moved = (folder / "cluster.yaml").read_text().replace("10.0.0.6", "10.0.0.16")
     (folder / "cluster.yaml").write_text(moved)
     done = run(folder, "restore", "cluster.yaml", "--snapshot", "snap.db", "--sign-key", "key")
-    assert "  on infra0:  sh infra0.run" in done.stdout, done.stderr
-    assert f"  on infra1:  {layout.APPLY_COMMAND} infra1.run" in done.stdout
+    assert "On infra0, as root:\n  sh infra0.run\n" in done.stdout, done.stderr
+    assert f"On infra1, as root:\n  {layout.APPLY_COMMAND} infra1.run\n" in done.stdout
     text = (folder / "out/prod/3-restore/CHANGE.md").read_text()
     assert f"| infra1 | `{layout.APPLY_COMMAND} infra1.run -- stop` |" in text
 
@@ -102,9 +102,9 @@ def test_a_machine_that_may_be_another_has_no_program_yet(folder: Path) -> None:
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (("--require-signer", SIGNER), "--require-signer and --allowed-signers belong together"),
-        (("--base", "--allowed-signers", "allowed"), "--require-signer and --allowed-signers belong together"),
-        (("--require-signer", SIGNER, "--allowed-signers", "allowed"), "--require-signer is of images"),
+        (("--require-signer", SIGNER), "--require-signer and --allowed-signers must be used together"),
+        (("--base", "--allowed-signers", "allowed"), "--require-signer and --allowed-signers must be used together"),
+        (("--require-signer", SIGNER, "--allowed-signers", "allowed"), "--require-signer requires --base"),
         (("--base", "--require-signer", "bob", "--allowed-signers", "allowed"), "is about bob"),
         (("--base", "--require-signer", "a b", "--allowed-signers", "allowed"), "is no name of a signer"),
         (("--base", "--require-signer", SIGNER, "--allowed-signers", "no"), "does not exist"),

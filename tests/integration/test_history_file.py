@@ -88,7 +88,7 @@ def test_a_full_disk_leaves_it_as_it_was(store: Path, monkeypatch: pytest.Monkey
         raise OSError(28, "No space left on device")
 
     monkeypatch.setattr(ledger, "write_all", part_of_it)
-    with pytest.raises(Exception, match="no space left") as caught:
+    with pytest.raises(Exception, match="(?i)no space left") as caught:
         history_file.append_history(store, ENTRIES[1:])
     assert caught.value.exit_code == 7  # type: ignore[attr-defined]
     assert (store / history_file.HISTORY_FILE).read_bytes() == before

@@ -115,7 +115,7 @@ def test_makeselfs_own_switches_work_and_the_same_bytes_come_again(built: Path, 
     for words in (["--check"], ["--list"], ["--noexec", "--target", str(tmp_path / "target")]):
         subprocess.run(["sh", bundle, *words], check=True, capture_output=True)
     assert (tmp_path / "target/images/etcd.tar").read_bytes() == made.make_tar(made.make_docker_archive_files())
-    assert "byte for byte" in bundlegen(built, "build", "cluster.yaml").stderr
+    assert "is up to date; nothing was written" in bundlegen(built, "build", "cluster.yaml").stderr
     bundlegen(built, "verify", "out/demo/create")
 
 

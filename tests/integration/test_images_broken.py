@@ -37,7 +37,7 @@ def long_name() -> bytes:
 
 
 BROKEN: dict[str, tuple[bytes, str]] = {
-    "text": (b"hello\n" * 200, "no image archive"),
+    "text": (b"hello\n" * 200, "not an image archive"),
     "zstd": (b"\x28\xb5\x2f\xfd" + bytes(100), "zstd"),
     "truncated": (made.make_tar(made.make_docker_archive_files())[:4000], "truncated"),
     "truncated gzip": (gzip.compress(made.make_tar(made.make_docker_archive_files()))[:-9], "truncated"),

@@ -16,7 +16,7 @@ from tests.support.builds import call_main, make_spec_data, read_host_bundle, re
 from tests.support.parametrization import mark_long_except_sample
 
 FLAG = {"etcd": {"extraArgs": {"heartbeat-interval": "200"}}}
-UNEDITED = "put the specification back to what create was built from, build once, and make the change then"
+UNEDITED = "revert the specification to the one used for create, and build once before you edit it"
 
 
 @pytest.fixture(scope="module")
@@ -52,7 +52,7 @@ def test_the_first_build_writes_down_what_create_was(here: Path, capsys: pytest.
     before = read_tree(here / "out")
     assert call_main(["build", "cluster.yaml"]) == 0
     out, err = capsys.readouterr()
-    assert out == "create of prod is in out/prod/create\n"
+    assert out == "Change create of prod is in out/prod/create\n"
     assert "out/prod/create" in err
     assert read_tree(here / "out") == before
     [entry] = history(here)
@@ -124,7 +124,7 @@ def build_quietly() -> None:
         ({"kubernetesVersion": "v1.31.5"}, "/etc/kubernetes/kubeadmcfg.yaml of infra0 differs"),
         ({"manifest": "rendered"}, "/etc/kubernetes/manifests/etcd.yaml of infra0 differs"),
         ({"pki": {"encryptionAlgorithm": "ECDSA-P256", "caKeyHost": "infra1"}}, "etcd/ca.key of infra0 differs"),
-        ({"hosts": make_spec_data()["hosts"][:2]}, "infra2 is not in it"),
+        ({"hosts": make_spec_data()["hosts"][:2]}, "infra2 was removed"),
     ],
 )
 def test_an_edit_before_that_is_not_taken_for_create(

@@ -49,7 +49,7 @@ def test_a_terminal_shows_one_line_for_all(tmp_path: Path) -> None:
     env = make_environment(TERM="xterm")
     done = subprocess.run(words, cwd=tmp_path, env=env, stdin=subprocess.DEVNULL, capture_output=True, check=True)
     assert b"specifications" in done.stdout
-    assert b"making keys" not in done.stdout
+    assert b"generating keys" not in done.stdout
 
 
 def test_a_cluster_is_named_twice(tmp_path: Path) -> None:

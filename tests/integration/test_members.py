@@ -93,8 +93,8 @@ def test_hosts_that_go(three: Path) -> None:
 def test_a_host_that_is_gone(three: Path) -> None:
     edit(three, FIRST, THIRD)
     for words, said in (
-        (("--by", "infra1"), "--by infra1: that is no host that stays (there are infra0, infra2)"),
-        (("--by", "x"), "--by x: that is no host that stays"),
+        (("--by", "infra1"), "--by infra1: not a member that stays in the cluster (choose one of: infra0, infra2)"),
+        (("--by", "x"), "--by x: not a member that stays in the cluster"),
     ):
         done = run(three, "build", "cluster.yaml", *words)
         assert (done.returncode, said in done.stderr) == (2, True), done.stderr
@@ -210,5 +210,5 @@ def test_who_was_a_member_before_is_proven(three: Path) -> None:
         replace_bundle(folder, path.name, repack_bundle(path, set_conf_values(MEMBERS_BEFORE=wrong)))
         assert fatal_messages(folder)
         if host == "infra3":
-            assert any("names other members before this change" in each for each in fatal_messages(path))
+            assert any("cannot change the members from MEMBERS_BEFORE" in each for each in fatal_messages(path))
         replace_bundle(folder, path.name, whole)

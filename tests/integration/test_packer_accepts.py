@@ -122,7 +122,7 @@ def test_the_check_runs_in_folders_of_any_name(tmp_path: Path) -> None:
     null = generate_packer_templates(folder) / "null"
     template, source = null / "bundlegen.pkr.hcl", null / "source.pkr.hcl"
     # what needs no machine: the first of the steps
-    template.write_text(template.read_text().partition("  # Your scripts may reboot")[0] + "}\n")
+    template.write_text(template.read_text().partition("  # The scripts may reboot")[0] + "}\n")
     source.write_text(
         source.read_text().partition("source ")[0] + 'source "null" "base" {\n  communicator = "none"\n}\n'
     )

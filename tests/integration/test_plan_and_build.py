@@ -113,7 +113,7 @@ def test_a_folder_that_is_right_in_itself_is_compared_with_the_history(tmp_path:
     for more, code in (((), 0), (("--pki", "pki"), 6)):
         done = run_cli_in_process(tmp_path, *words, *more)
         assert done.returncode == code
-        assert "SHA256SUMS: is not compared with the store's history: " in done.stdout + done.stderr
+        assert "SHA256SUMS: was not compared with the store's history: " in done.stdout + done.stderr
     # a copy of the store has made a change that this one does not know
     write_spec(tmp_path, make_spec_data(2), "c.yaml")
     assert run_cli_in_process(tmp_path, "build", "c.yaml", "--pki", "other", "--output", "elsewhere").returncode == 0

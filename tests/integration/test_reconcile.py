@@ -87,9 +87,9 @@ def test_receipts_are_found_in_a_tree(ticket: tuple[Path, dict[str, Any]], place
     [
         (("nowhere", "receipts"), 2, "cannot read nowhere: No such file or directory"),
         ((".", "nowhere"), 2, "cannot read nowhere: No such file or directory"),
-        ((".", "empty"), 2, "no receipt in empty, nor below it (receipts end in .json)"),
+        ((".", "empty"), 2, "no receipts found in empty or its subdirectories"),
         ((".", "pipe.json"), 2, "cannot read pipe.json: not a file"),
-        (("receipts/infra0.json", "receipts"), 6, "is not the record of a change"),
+        (("receipts/infra0.json", "receipts"), 6, "is not a valid change record"),
         ((".", "receipts", "--metrics", "nowhere/x.prom"), 7, "cannot write nowhere/x.prom: No such file or directory"),
     ],
 )

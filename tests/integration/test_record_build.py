@@ -131,11 +131,11 @@ def test_the_commands_of_those_who_carry_do_as_printed(folder: Path, out: Path, 
 @pytest.mark.parametrize(
     ("words", "message"),
     [
-        (("--split", "10"), "--split 10: not a size of at least 1024 bytes"),
-        (("--split", "10X"), "--split 10X: not a size"),
-        (("--split", "-1"), "--split -1: not a size"),
-        (("--extension", "a/b"), "--extension a/b: not a file name extension"),
-        (("--extension", ".run"), "--extension .run: bundles end in .run already"),
+        (("--split", "10"), "--split 10: expected a size of at least 1024 bytes"),
+        (("--split", "10X"), "--split 10X: expected a size"),
+        (("--split", "-1"), "--split -1: expected a size"),
+        (("--extension", "a/b"), "--extension a/b: not a valid file name extension"),
+        (("--extension", ".run"), "--extension .run: bundles already end in .run"),
     ],
 )
 def test_what_cannot_be_attached_so(words: tuple[str, ...], message: str, tmp_path: Path) -> None:

@@ -59,6 +59,6 @@ def test_a_renewal_that_a_host_did_not_run_is_missed(here: Path) -> None:
     before = read_stable_files(here)
     done = run(here, "renew", "cluster.yaml", "--within", "400d")
     assert done.returncode == 6
-    assert "infra1's" in done.stderr
+    assert "no receipt shows that infra1 ran 4-renew" in done.stderr
     assert run(here, "renew", "cluster.yaml", "infra0", "--within", "400d").stdout.startswith("Nothing to renew: ")
     assert read_stable_files(here) == before

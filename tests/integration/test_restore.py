@@ -107,7 +107,7 @@ def test_onto_other_hosts(stick: Path, hosts: list[tuple[str, str]]) -> None:
         assert name in record
     good(stick, "4-restore")
     done = run(stick, "build", "cluster.yaml")
-    assert "nothing was changed" in done.stderr + done.stdout
+    assert "is up to date; nothing was written" in done.stderr + done.stdout
 
 
 def test_who_may_not_have_left_yet_is_to_stop(stick: Path) -> None:

@@ -140,7 +140,7 @@ def test_another_one_waits_for_all_hosts(here: Path) -> None:
     assert done.returncode == 4
     assert not (here / "out/prod/6-rotate-ca").exists()
     # With --now there is none in any case, and the cluster does not serve.
-    assert "all at once" in rotate(here, "--now")
+    assert "in a single round" in rotate(here, "--now")
     assert_valid_and_reproducible(here, max((here / "out/prod").glob("*-rotate-ca")).name)
 
 
@@ -180,7 +180,7 @@ def test_at_once(here: Path) -> None:
     [
         ("ca-4/cross.crt", "pki/prod/ca-4/cross.crt is missing"),
         ("ca-4/ca.key", "pki/prod/ca-4/ca.key is missing"),
-        ("ca-4", "holds no CA with the fingerprint"),
+        ("ca-4", "does not contain this cluster's CA"),
     ],
 )
 def test_a_store_that_lost_some_of_it(at: Path, refused: Callable[..., str], name: str, said: str) -> None:

@@ -122,13 +122,13 @@ NAMELESS = make_external_ca(load_fixture_key("ecdsa"), "Old CA", None)
 SAME_KEY = make_external_ca(load_fixture_key("ca"), "New CA", SUBJECT)
 Case = tuple[CertKeyPair | None, CertKeyPair | None, CertKeyPair | None, str, str]
 REFUSED: dict[str, Case] = {
-    "the one in force": (OLD, OLD, None, "now.crt is the CA in force", "name the new CA as pki.ca, and this one as"),
-    "the old one not named": (OLD, NEW, None, f"the CA of your own with the fingerprint {OLD.fingerprint}", "previous"),
-    "another old one": (OLD, None, NEW, f"the CA of your own with the fingerprint {OLD.fingerprint}", "previous"),
-    "the same key": (OLD, SAME_KEY, OLD, "has the key of the one in force", "a key of its own"),
-    "the same name": (OLD, NAMELESS, OLD, "has the subject of the one in force", "give the new one another subject"),
-    "may sign no CA": (NARROW, NEW, NARROW, "may sign no other CA", "rotate-ca --now"),
-    "may sign no CA of ours": (NARROW, None, NARROW, "may sign no other CA", "rotate-ca --now"),
+    "same CA": (OLD, OLD, None, "now.crt is already the active CA", "set pki.ca to the new CA and pki.ca.previous to"),
+    "previous CA not named": (OLD, NEW, None, f"needs the external CA {OLD.fingerprint}", "previous"),
+    "wrong previous CA": (OLD, None, NEW, f"needs the external CA {OLD.fingerprint}", "previous"),
+    "same key": (OLD, SAME_KEY, OLD, "has the same key as the active CA", "use a CA with a new key"),
+    "same subject": (OLD, NAMELESS, OLD, "has the same subject as the active CA", "a different subject"),
+    "path length 0, to external": (NARROW, NEW, NARROW, "cannot sign a cross certificate", "rotate-ca cluster.yaml --now"),
+    "path length 0, to generated": (NARROW, None, NARROW, "cannot sign a cross certificate", "rotate-ca cluster.yaml --now"),
 }
 
 
@@ -152,9 +152,9 @@ def test_refused(
 @pytest.mark.parametrize(
     ("first", "then", "said"),
     [
-        (OLD, NEW, "now.crt is another CA than the one that"),
-        (None, NEW, "now.crt is another CA than the one that"),
-        (OLD, None, "has a CA of your own in force, and the specification names none"),
+        (OLD, NEW, "now.crt is not the active CA of"),
+        (None, NEW, "now.crt is not the active CA of"),
+        (OLD, None, "uses an external CA, but pki.ca does not name one"),
     ],
 )
 @pytest.mark.parametrize("words", [("build", "cluster.yaml"), ("plan", "cluster.yaml"), ("renew", "cluster.yaml")])
@@ -188,4 +188,4 @@ def test_a_store_that_lost_some_of_it(
     monkeypatch.chdir(tmp_path)
     assert call_main(["renew", "cluster.yaml"]) == 4
     assert "Traceback" not in (told := capsys.readouterr().err)
-    assert "ca-2" in told or "holds no CA" in told
+    assert "ca-2" in told or "does not contain this cluster's CA" in told
