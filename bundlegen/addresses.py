@@ -1,4 +1,4 @@
-"""IP addresses and host names as the specification, the certificates and etcd's URLs need them."""
+"""Parsing and validation of IP addresses and DNS names."""
 
 from __future__ import annotations
 
@@ -14,17 +14,22 @@ _SUBDOMAIN: Final = re.compile(rf"{_LABEL}(?:\.{_LABEL})*", re.ASCII)
 _LOOKS_NUMERIC: Final = re.compile(r"[0-9]+(?:\.[0-9]+)+", re.ASCII)
 
 MAX_NAME_LENGTH: Final = 63
-"""A host name is also an etcd member name, a file name and a common name (RFC 5280 ub-common-name: 64 at most)."""
+"""Host names are also used as etcd member names, file names and common names (RFC 5280 ub-common-name: 64)."""
 MAX_DNS_NAME_LENGTH: Final = 253
 MAX_PORT: Final = 65535
 API_SERVER_PORT: Final = 6443
-"""Where API servers listen (kubeadm ``app/apis/kubeadm/v1beta4/defaults.go DefaultAPIBindPort``)."""
-_REMEMBERED: Final = 1024
-"""Addresses of members: each bundle of a change names them all."""
+"""The default API server port (kubeadm ``app/apis/kubeadm/v1beta4/defaults.go DefaultAPIBindPort``)."""
+_ADDRESS_CACHE_SIZE: Final = 1024
+"""Member addresses are cached because every bundle of a change lists all of them."""
 
 
 class InvalidValueError(ValueError):
-    """A value that cannot be used: what is wrong with it, and what to write instead."""
+    """An input value is invalid.
+
+    Attributes:
+        message: The problem.
+        hint: How to correct it.
+    """
 
     def __init__(self, message: str, hint: str = "") -> None:
         super().__init__(message)
@@ -32,13 +37,13 @@ class InvalidValueError(ValueError):
         self.hint = hint
 
 
-def invalid_value_error(text: str, what: str, hint: str) -> InvalidValueError:
-    """The error for ``text``, which is quoted: ``"10.0.0.7/24" has a prefix length``."""
-    return InvalidValueError(f"{quote_for_message(text)} {what}", hint)
+def invalid_value_error(text: str, problem: str, hint: str) -> InvalidValueError:
+    """Return an error whose message is the quoted value followed by ``problem``."""
+    return InvalidValueError(f"{quote_for_message(text)} {problem}", hint)
 
 
 def parse_ip(text: str) -> IPAddress | None:
-    """The address that ``text`` spells, or None if it is not an IP literal. A zone (``%eth0``) is not accepted."""
+    """Parse an IP address. Return None if ``text`` is not one, or if it has a zone such as ``%eth0``."""
     if "%" in text:
         return None
     try:
@@ -48,7 +53,11 @@ def parse_ip(text: str) -> IPAddress | None:
 
 
 def parse_name_and_address(text: str) -> tuple[str, str] | None:
-    """Those of a host, from ``infra0=10.0.0.6`` or a row of a table; None if ``text`` holds more or fewer words."""
+    """Split ``infra0=10.0.0.6``, or a table row with the columns in either order, into name and address.
+
+    Returns:
+        ``(name, address)``, or None unless ``text`` has exactly two words.
+    """
     words = [word for word in re.split(r"""[][{}\s"',;=|\ufeff]+""", text) if word not in ("", ":")]
     if len(words) != 2:
         return None
@@ -56,113 +65,134 @@ def parse_name_and_address(text: str) -> tuple[str, str] | None:
 
 
 def format_url_host(address: str) -> str:
-    """``address`` as it stands in a URL: IPv6 in brackets, IPv4 bare."""
+    """Format an IP address as the host part of a URL, with brackets for IPv6."""
     return f"[{address}]" if ":" in address else address
 
 
 def loopback_for(address: str) -> str:
-    """The loopback address of the same family (kubeadm etcd phases local.go: ``[::1]`` when the member is IPv6)."""
+    """Return the loopback address of the same IP family, as kubeadm does (``app/phases/etcd/local.go``)."""
     return "::1" if ":" in address else "127.0.0.1"
 
 
-@lru_cache(maxsize=_REMEMBERED)
+@lru_cache(maxsize=_ADDRESS_CACHE_SIZE)
 def canonical_member_address(text: str) -> str:
-    """An address that etcd can advertise, in its canonical spelling. Raises :class:`RejectedError` for what kubeadm
-    refuses as ``advertiseAddress``, and for what two hosts could spell differently."""
+    """Validate a host's advertised IP address and return its canonical form.
+
+    Raises:
+        InvalidValueError: kubeadm would reject it as ``advertiseAddress``, or hosts could format it differently.
+    """
     ip = parse_ip(text)
     if ip is None:
-        raise _not_an_ip(text)
-    hint = "write the address other hosts reach it by"
+        raise _diagnose_invalid_ip(text)
+    hint = "use the address at which other hosts reach this host"
     if isinstance(ip, ipaddress.IPv6Address):
         if ip.ipv4_mapped is not None:
-            raise InvalidValueError(f"{text} is an IPv4 address written as IPv6", f"write {ip.ipv4_mapped}")
+            raise InvalidValueError(f"{text} is an IPv4-mapped IPv6 address", f"use {ip.ipv4_mapped}")
         if int(ip) >> 32 == 0 and int(ip) > 1:
             embedded = ipaddress.IPv4Address(int(ip))
-            hint = f"write {embedded} if the IPv4 address is meant"
-            raise InvalidValueError(f"{text} is in the retired range ::/96", hint)
+            hint = f"use {embedded} if you mean the IPv4 address"
+            raise InvalidValueError(f"{text} is in the deprecated range ::/96", hint)
     elif ip in ipaddress.IPv4Network("0.0.0.0/8") and not ip.is_unspecified:
-        raise InvalidValueError(f"{text} is in 0.0.0.0/8, which no host can have", hint)
-    if kind := _unusable(ip):
+        raise InvalidValueError(f"{text} is in the reserved range 0.0.0.0/8", hint)
+    if kind := _describe_unreachable_address(ip):
         raise InvalidValueError(f"{text} is {kind}, which other hosts cannot reach", hint)
     return str(ip)
 
 
 def canonical_san(text: str) -> str:
-    """A subject alternative name in its canonical spelling: IP address, DNS name or wildcard, as in kubeadm's
-    ``serverCertSANs``. Raises :class:`RejectedError`."""
+    """Validate a subject alternative name and return its canonical form.
+
+    Raises:
+        InvalidValueError: It is not an IP address, DNS name or wildcard that kubeadm accepts in ``serverCertSANs``.
+    """
     ip = parse_ip(text)
     if ip is None:
         validate_dns_name(text, wildcard=True)
         return text
     if ip.is_unspecified or ip.is_multicast:
-        hint = "remove it, or write the address that clients use"
-        raise InvalidValueError(f"{text} cannot be the address of one host", hint)
+        hint = "remove it, or use the address that clients connect to"
+        raise InvalidValueError(f"{text} is not a unicast address", hint)
     mapped = getattr(ip, "ipv4_mapped", None)
     if mapped is not None:
-        raise InvalidValueError(f"{text} is an IPv4 address written as IPv6", f"write {mapped}")
+        raise InvalidValueError(f"{text} is an IPv4-mapped IPv6 address", f"use {mapped}")
     return str(ip)
 
 
 def canonical_endpoint(text: str) -> str:
-    """Name or address, and port, of the API servers, as in kubeadm's ``controlPlaneEndpoint``; without a port, the
-    default one. Raises :class:`RejectedError`."""
+    """Validate a kubeadm ``controlPlaneEndpoint`` and return it as ``HOST:PORT``, adding the default port if needed.
+
+    Raises:
+        InvalidValueError: The host or the port is invalid.
+    """
     if "://" in text:
-        raise invalid_value_error(text, "is a URL", f"leave out the scheme: {text.partition('://')[2]}"[:100])
+        raise invalid_value_error(text, "is a URL", f"remove the scheme: {text.partition('://')[2]}"[:100])
     host, port = text, str(API_SERVER_PORT)
-    if parse_ip(text) is None and (found := re.fullmatch(r"(\[.*\]|[^:]*)(?::([^:]*))?", text)):
-        host, port = found[1].removeprefix("[").removesuffix("]"), port if found[2] is None else found[2]
+    if parse_ip(text) is None and (match := re.fullmatch(r"(\[.*\]|[^:]*)(?::([^:]*))?", text)):
+        host = match[1].removeprefix("[").removesuffix("]")
+        if match[2] is not None:
+            port = match[2]
     if not re.fullmatch("[1-9][0-9]{0,4}", port, re.ASCII) or int(port) > MAX_PORT:
-        raise invalid_value_error(port, "is not a port number", f"write it like k8s.example.com:{API_SERVER_PORT}")
+        raise invalid_value_error(port, "is not a valid port number", f"example: k8s.example.com:{API_SERVER_PORT}")
     if (ip := parse_ip(host)) is None:
         validate_dns_name(host)
         return f"{host}:{port}"
-    if kind := _unusable(ip):
-        raise InvalidValueError(f"{host} is {kind}, which other hosts cannot reach", "write the address that nodes use")
+    if kind := _describe_unreachable_address(ip):
+        raise InvalidValueError(
+            f"{host} is {kind}, which other hosts cannot reach", "use the address that nodes connect to"
+        )
     return f"{format_url_host(str(ip))}:{port}"
 
 
 def validate_dns_name(
-    text: str, what: str = "DNS name", *, wildcard: bool = False, longest: int = MAX_DNS_NAME_LENGTH
+    text: str, label: str = "DNS name", *, wildcard: bool = False, max_length: int = MAX_DNS_NAME_LENGTH
 ) -> None:
-    """Raise :class:`RejectedError` unless ``text`` is a DNS-1123 subdomain in lower case (or a wildcard)."""
+    """Raise InvalidValueError unless ``text`` is a lowercase DNS-1123 subdomain.
+
+    Args:
+        text: The name to check.
+        label: What to call the name in the error message.
+        wildcard: Whether to allow a leading ``*.``.
+        max_length: The maximum number of characters.
+    """
     name = text.removeprefix("*.") if wildcard else text
-    if len(text) > longest:
-        raise InvalidValueError(f"is {len(text)} characters long, at most {longest} are possible", "shorten it")
+    if len(text) > max_length:
+        raise InvalidValueError(f"is {len(text)} characters long; the limit is {max_length}", "shorten it")
     if _LOOKS_NUMERIC.fullmatch(name):
         if parse_ip(text) is None:
-            raise invalid_value_error(text, "looks like an IP address but is not one", "correct it")
-        raise invalid_value_error(text, "is an IP address, a name is wanted", "give the host a name, such as infra0")
+            raise invalid_value_error(text, "is not a valid IP address", "check it for typos")
+        raise invalid_value_error(text, "is an IP address, not a name", "use a name such as infra0")
     if _SUBDOMAIN.fullmatch(name):
         return
-    raise invalid_value_error(text, f"is not a {what}", _name_hint(text, name))
+    raise invalid_value_error(text, f"is not a valid {label}", _suggest_dns_name_fix(text, name))
 
 
-def quote_for_message(text: str, longest: int = 60) -> str:
-    """``text`` quoted for a message, as :func:`visible` shows it."""
-    return f'"{escape_for_message(text, longest)}"'
+def quote_for_message(text: str, max_length: int = 60) -> str:
+    """Escape and truncate ``text`` as :func:`escape_for_message` does, and put it in double quotes."""
+    return f'"{escape_for_message(text, max_length)}"'
 
 
-def escape_for_message(text: str, longest: int = 60) -> str:
-    """``text`` for a message: control characters made visible, cut if it is very long."""
-    cut = text if len(text) <= longest else text[: longest - 1] + "…"
-    return "".join(c if c.isprintable() and c not in '"\\' else _escaped(c) for c in cut)
+def escape_for_message(text: str, max_length: int = 60) -> str:
+    """Truncate ``text`` and escape its quotes, backslashes and unprintable characters."""
+    truncated = text if len(text) <= max_length else text[: max_length - 1] + "…"
+    return "".join(c if c.isprintable() and c not in '"\\' else _escape_character(c) for c in truncated)
 
 
-def _escaped(character: str) -> str:
+def _escape_character(character: str) -> str:
     return "\\" + character if character in '"\\' else character.encode("unicode_escape", "replace").decode("ascii")
 
 
-def _name_hint(text: str, name: str) -> str:
-    lowered = re.sub("[ _]+", "-", name.lower().strip(" ."))
-    if lowered != name and _SUBDOMAIN.fullmatch(lowered):
-        return f"write {'*.' if text != name else ''}{lowered}"
+def _suggest_dns_name_fix(text: str, name: str) -> str:
+    """Return a hint for the invalid DNS name ``text``. ``name`` is ``text`` without its wildcard prefix."""
+    corrected = re.sub("[ _]+", "-", name.lower().strip(" ."))
+    if corrected != name and _SUBDOMAIN.fullmatch(corrected):
+        return f"use {'*.' if text != name else ''}{corrected}"
     if not text.isascii():
-        return "use the letters a-z; an international DNS name has an xn-- form"
-    return "use lower-case letters, digits, '-' and '.', with a letter or digit at both ends of each part"
+        return "use only ASCII characters; write an internationalized name in its xn-- form"
+    return "use lowercase letters, digits, '-' and '.'; each label must start and end with a letter or digit"
 
 
-def _unusable(ip: IPAddress) -> str:
-    """What kind of address it is that other hosts cannot reach; empty if they can."""
+def _describe_unreachable_address(ip: IPAddress) -> str:
+    """Describe an address that other hosts cannot reach, such as "a loopback address". Return "" for any other."""
     kinds = {
         "the unspecified address": ip.is_unspecified,
         "a loopback address": ip.is_loopback,
@@ -170,30 +200,35 @@ def _unusable(ip: IPAddress) -> str:
         "a multicast address": ip.is_multicast,
         "the broadcast address": str(ip) == "255.255.255.255",
     }
-    return next((kind for kind, is_it in kinds.items() if is_it), "")
+    return next((kind for kind, applies in kinds.items() if applies), "")
 
 
-def _not_an_ip(text: str) -> InvalidValueError:
+def _diagnose_invalid_ip(text: str) -> InvalidValueError:
+    """Return the most specific error for a string that is not an IP address."""
     stripped, before_slash = text.strip(), text.partition("/")[0]
     in_brackets = text.partition("]")[0][1:] if text.startswith("[") else ""
     if stripped != text and parse_ip(stripped):
-        return invalid_value_error(text, "has spaces around it", f"write {stripped}")
+        return invalid_value_error(text, "has leading or trailing spaces", f"use {stripped}")
     if "%" in text and parse_ip(text.partition("%")[0]):
         return invalid_value_error(
-            text, "has a zone, which only means something on the host itself", "write a global address"
+            text, "has a zone ID, which is valid only on the host itself", "use a global address"
         )
     if parse_ip(in_brackets):
-        hint = f"write {in_brackets}: bundlegen adds brackets where a URL needs them"
-        return invalid_value_error(text, "has brackets", hint)
+        hint = f"use {in_brackets}; bundlegen adds the brackets in URLs"
+        return invalid_value_error(text, "is in brackets", hint)
     if "://" in text:
-        return invalid_value_error(text, "is a URL", "write the IP address alone")
+        return invalid_value_error(text, "is a URL", "use only the IP address")
     if "/" in text and parse_ip(before_slash):
-        return invalid_value_error(text, "has a prefix length", f"write {before_slash}")
+        return invalid_value_error(text, "includes a prefix length", f"use {before_slash}")
     if text.count(":") == 1 and parse_ip(text.partition(":")[0]):
-        return invalid_value_error(text, "has a port", f"write {text.partition(':')[0]}, and ports under `ports`")
+        return invalid_value_error(
+            text, "includes a port", f"use {text.partition(':')[0]} and set the port under `ports`"
+        )
     if _LOOKS_NUMERIC.fullmatch(text):
-        return invalid_value_error(text, "is not an IPv4 address", "four numbers from 0 to 255 without leading zeros")
+        return invalid_value_error(
+            text, "is not a valid IPv4 address", "use four numbers from 0 to 255, without leading zeros"
+        )
     if _SUBDOMAIN.fullmatch(text.lower()):
-        hint = "etcd binds to an address and kubeadm accepts no name here; put names under extraSANs"
-        return invalid_value_error(text, "is a name, an IP address is wanted", hint)
-    return invalid_value_error(text, "is not an IP address", "write it like 10.0.0.6 or fd00::6")
+        hint = "etcd and kubeadm require an IP address here; list DNS names under extraSANs"
+        return invalid_value_error(text, "is a name, not an IP address", hint)
+    return invalid_value_error(text, "is not an IP address", "examples: 10.0.0.6, fd00::6")

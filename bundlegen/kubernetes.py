@@ -1,7 +1,10 @@
-"""What each Kubernetes minor wants: ``templates/versions/kubernetes.txt``, and what else differs between them. Pure.
+"""The supported Kubernetes versions and the differences between them.
 
-Sources: kubernetes/kubernetes ``cmd/kubeadm``: ``app/util/config/common.go`` (API versions),
-``app/phases/etcd/local.go`` (flags, probes); ``pkg/kubelet/apis/config`` (kubelet fields) and the CHANGELOGs.
+The versions and their image tags are listed in ``templates/versions/kubernetes.txt``.
+
+Sources, in kubernetes/kubernetes: ``cmd/kubeadm/app/util/config/common.go`` (API versions),
+``cmd/kubeadm/app/phases/etcd/local.go`` (flags, probes), ``pkg/kubelet/apis/config`` (kubelet fields), and the
+CHANGELOGs.
 """
 
 from __future__ import annotations
@@ -14,17 +17,20 @@ from bundlegen.system import resources
 _OLD_REPOSITORY: Final = "k8s.gcr.io"
 _NEW_REPOSITORY: Final = "registry.k8s.io"
 _NEW_REPOSITORY_FROM: Final = {22: 17, 23: 15, 24: 9}
-"""By minor, the first patch release that uses it; those that are not named always do."""
-_LEAST_ETCD: Final = (3, 5, 24)
-_LEAST_ETCD_FROM: Final = {**dict.fromkeys(range(22, 31), 1000), 31: 14, 32: 10, 33: 6, 34: 2}
-"""By minor, the first patch release that demands it; those that are not named always do."""
+"""Minor version -> first patch release that uses the new repository. Unlisted minor versions always use it."""
+_MIN_EXTERNAL_ETCD: Final = (3, 5, 24)
+_MIN_EXTERNAL_ETCD_FROM: Final = {**dict.fromkeys(range(22, 31), 1000), 31: 14, 32: 10, 33: 6, 34: 2}
+"""Minor version -> first patch release that enforces the minimum (1000: none). Unlisted minor versions always do."""
 _CORRUPT_CHECK_FROM: Final = {22: 10, 23: 7}
-"""By minor, the first patch release whose kubeadm passes etcd that flag; those that are not named always do."""
+"""Minor version -> first patch release that enables etcd's initial corruption check. Unlisted ones always do."""
 PRIORITY_NODE_CRITICAL: Final = 2000001000
 
 
 class Probes(NamedTuple):
-    """The HTTP paths the static Pod is probed at (kubeadm ``app/util/staticpod/utils.go``); no readiness: empty."""
+    """The HTTP paths of the static Pod's probes (kubeadm ``app/util/staticpod/utils.go``).
+
+    ``readiness`` is empty if the Pod has no readiness probe.
+    """
 
     liveness: str
     startup: str
@@ -32,8 +38,15 @@ class Probes(NamedTuple):
 
 
 class KubernetesRelease(NamedTuple):
-    """One release of Kubernetes. ``etcd_tags``, ``dns_tags``: from which patch release on kubeadm asks for which tag,
-    ascending."""
+    """The behavior of kubeadm and the kubelet in one Kubernetes release.
+
+    Attributes:
+        minor: The minor version, such as 31 for v1.31.4.
+        pause_tag: The tag of the pause image.
+        dns_tags: ``(first patch release, CoreDNS image tag)`` pairs, in ascending order.
+        etcd_tags: ``(first patch release, etcd image tag)`` pairs, in ascending order.
+        patch: The patch version, such as 4 for v1.31.4.
+    """
 
     minor: int
     pause_tag: str
@@ -43,27 +56,30 @@ class KubernetesRelease(NamedTuple):
 
     @property
     def api_version(self) -> str:
-        """v1beta4 is refused before 1.31, v1beta3 is gone in 1.37 (kubeadm ``validateSupportedVersion``)."""
+        """The API version of kubeadm's configuration.
+
+        kubeadm rejects v1beta4 before 1.31, and v1beta3 from 1.37 (``validateSupportedVersion``).
+        """
         return "kubeadm.k8s.io/v1beta4" if self.minor >= 31 else "kubeadm.k8s.io/v1beta3"
 
     @property
     def has_extra_args_list(self) -> bool:
-        """extraArgs: a map in v1beta3, a list of name and value in v1beta4."""
+        """Whether ``extraArgs`` is a list of names and values (v1beta4) rather than a map (v1beta3)."""
         return self.minor >= 31
 
     @property
     def default_repository(self) -> str:
-        """Where kubeadm takes images from (kubernetes#109938; #113388, #113393, #113395)."""
+        """The default image repository of kubeadm (kubernetes#109938; #113388, #113393, #113395)."""
         return _NEW_REPOSITORY if self.patch >= _NEW_REPOSITORY_FROM.get(self.minor, 0) else _OLD_REPOSITORY
 
     @property
     def min_external_etcd_version(self) -> tuple[int, int, int]:
-        """The oldest etcd outside Kubernetes that ``kubeadm init`` makes a control plane for (kubernetes#134861)."""
-        return _LEAST_ETCD if self.patch >= _LEAST_ETCD_FROM.get(self.minor, 0) else (0, 0, 0)
+        """The oldest external etcd version that ``kubeadm init`` accepts (kubernetes#134861)."""
+        return _MIN_EXTERNAL_ETCD if self.patch >= _MIN_EXTERNAL_ETCD_FROM.get(self.minor, 0) else (0, 0, 0)
 
     @property
     def probes(self) -> Probes:
-        """kubernetes#110072 (1.25) and #124465 (1.31) changed what they ask."""
+        """The probe paths of the etcd Pod, which changed in 1.25 (kubernetes#110072) and 1.31 (#124465)."""
         if self.minor >= 31:
             return Probes("/livez", "/readyz", "/readyz")
         if self.minor >= 25:
@@ -72,52 +88,56 @@ class KubernetesRelease(NamedTuple):
 
     @property
     def has_named_probe_port(self) -> bool:
-        """kubernetes#132776: probes name a declared container port."""
+        """Whether probes refer to a named container port (kubernetes#132776)."""
         return self.minor >= 34
 
     @property
     def has_explicit_priority(self) -> bool:
-        """kubernetes#114338: spec.priority beside priorityClassName, for a kubelet without an API server."""
+        """Whether the Pod sets ``spec.priority``, for kubelets without an API server (kubernetes#114338)."""
         return self.minor >= 27
 
     @property
     def has_runtime_endpoint_field(self) -> bool:
-        """containerRuntimeEndpoint is a field since 1.27 (kubernetes#112136); before, it is a flag only."""
+        """Whether ``containerRuntimeEndpoint`` is a configuration field and not only a flag (kubernetes#112136)."""
         return self.minor >= 27
 
     @property
     def needs_remote_runtime_flag(self) -> bool:
-        """dockershim was the default up to 1.23; the flag is gone, and fatal, from 1.27 (kubernetes#114017)."""
+        """Whether the kubelet defaults to dockershim and therefore needs ``--container-runtime=remote``.
+
+        The flag was removed in 1.27, where it prevents the kubelet from starting (kubernetes#114017).
+        """
         return self.minor <= 23
 
     @property
     def fails_on_cgroup_v1(self) -> bool:
-        """failCgroupV1 is true by default since 1.35 (KEP-5573)."""
+        """Whether ``failCgroupV1`` defaults to true (KEP-5573)."""
         return self.minor >= 35
 
     def supports_algorithm(self, name: str) -> bool:
-        """Whether this kubeadm's ``encryptionAlgorithm`` may be ``name``: ECDSA-P384 since 1.34 (kubernetes#131677)."""
+        """Return whether kubeadm accepts this ``encryptionAlgorithm``. ECDSA-P384 needs 1.34 (kubernetes#131677)."""
         return name != "ECDSA-P384" or self.minor >= 34
 
     @property
     def etcd_tag(self) -> str:
-        """The tag of the etcd image that kubeadm asks for."""
-        return [tag for first, tag in self.etcd_tags if first <= self.patch][-1]
+        """The etcd image tag that kubeadm uses by default."""
+        return [tag for first_patch, tag in self.etcd_tags if first_patch <= self.patch][-1]
 
     @property
     def dns_tag(self) -> str:
-        """The same of CoreDNS's image."""
-        return [tag for first, tag in self.dns_tags if first <= self.patch][-1]
+        """The CoreDNS image tag that kubeadm uses by default."""
+        return [tag for first_patch, tag in self.dns_tags if first_patch <= self.patch][-1]
 
     def consistency_flags(self, etcd_tag: str) -> dict[str, str]:
-        """The etcd flags for data consistency that kubeadm adds by itself, which were renamed in etcd 3.6.
+        """Return the data consistency flags that kubeadm passes to the etcd image with this tag.
 
-        kubernetes#109074, brought back by #109075 (1.23.7) and #109076 (1.22.10), and #111383 (1.25): ``experimental-``
-        forms; #132838: by etcd version, 1.34 and 1.35; #135701: 1.36.
+        kubernetes#109074 (backported to 1.23.7 by #109075 and to 1.22.10 by #109076) and #111383 (1.25) added the
+        ``experimental-`` flags, which etcd 3.6 renamed. In 1.34 and 1.35, kubeadm chooses the names by etcd version
+        (#132838). From 1.36, it always uses the new names (#135701).
         """
         version = parse_etcd_version(etcd_tag)
-        renamed = self.minor >= 36 or (self.minor >= 34 and (version is None or version >= (3, 6, 0)))
-        if renamed:
+        uses_new_names = self.minor >= 36 or (self.minor >= 34 and (version is None or version >= (3, 6, 0)))
+        if uses_new_names:
             return {"feature-gates": "InitialCorruptCheck=true", "watch-progress-notify-interval": "5s"}
         flags = {}
         if self.patch >= _CORRUPT_CHECK_FROM.get(self.minor, 0):
@@ -127,14 +147,15 @@ class KubernetesRelease(NamedTuple):
         return flags
 
 
-def _tags(text: str) -> tuple[tuple[int, str], ...]:
-    found = (each.rpartition(":") for each in text.split(","))
-    return tuple((int(first or 0), tag) for first, _, tag in found)
+def _parse_tag_column(text: str) -> tuple[tuple[int, str], ...]:
+    """Parse a table cell such as ``3.5.0-0,17:3.5.6-0`` into ``(first patch release, tag)`` pairs."""
+    entries = (entry.rpartition(":") for entry in text.split(","))
+    return tuple((int(first_patch or 0), tag) for first_patch, _, tag in entries)
 
 
 RELEASES_BY_MINOR: Final = {
-    int(number): KubernetesRelease(int(number), pause, _tags(dns), _tags(etcd))
-    for number, pause, dns, etcd in resources.read_table_rows("versions/kubernetes.txt")
+    int(minor): KubernetesRelease(int(minor), pause, _parse_tag_column(dns), _parse_tag_column(etcd))
+    for minor, pause, dns, etcd in resources.read_table_rows("versions/kubernetes.txt")
 }
 OLDEST_MINOR: Final = min(RELEASES_BY_MINOR)
 NEWEST_MINOR: Final = max(RELEASES_BY_MINOR)
@@ -142,6 +163,6 @@ SUPPORTED_VERSION_RANGE: Final = f"1.{OLDEST_MINOR} to 1.{NEWEST_MINOR}"
 
 
 def parse_etcd_version(tag: str) -> tuple[int, int, int] | None:
-    """The etcd version in an image tag such as ``3.5.15-0`` or ``v3.6.4``; None if there is none."""
+    """Return the etcd version in an image tag such as ``3.5.15-0`` or ``v3.6.4``, or None if it has none."""
     match = re.match(r"v?(\d+)\.(\d+)\.(\d+)", tag)
     return (int(match[1]), int(match[2]), int(match[3])) if match else None

@@ -1,4 +1,4 @@
-# Five hosts pinned to their machines, the CA's key on none of them, a private registry, and tuned etcd.
+# Five hosts pinned by machine ID, with the CA key kept off all hosts, a private registry, and custom etcd flags.
 name: vault-etcd
 kubernetesVersion: v1.30.8
 hosts:

@@ -1,4 +1,4 @@
-# IPv6 only, other ports, elliptic-curve keys, and no kubeadm on the hosts.
+# An IPv6-only cluster with custom ports and ECDSA keys. The hosts do not need kubeadm.
 name: lab-etcd
 kubernetesVersion: v1.34.2
 hosts:

@@ -1,5 +1,5 @@
-# The three hosts of the guide "Set up a High Availability etcd Cluster with kubeadm".
-# Everything else is left to the defaults, which docs/specification.md lists.
+# The three hosts from the Kubernetes guide "Set up a High Availability etcd Cluster with kubeadm".
+# All other fields have their default values, which are listed in docs/specification.md.
 name: prod-etcd
 kubernetesVersion: v1.31.4
 hosts:

@@ -1,1 +1,1 @@
-"""The specification: its model, its rules, and how it is read."""
+"""The cluster specification (cluster.yaml): its models, validation rules and loader."""

@@ -1,8 +1,7 @@
-"""A specification as data, in one way only: what a bundle carries of it, and what the history keeps. Pure.
+"""The canonical form of a specification, as stored in bundles and in the history.
 
-Every field is written out under its own name, in the order of the models, defaults too, so that the same specification
-gives the same bytes whichever way it was written. Paths of the generator's own machine are left out: which archives
-were named, and where a CA of one's own lies.
+Every field is written in model order, including defaults, so equivalent specifications produce identical bytes.
+Workstation paths (image archives and the files of an external CA) are omitted.
 """
 
 from __future__ import annotations
@@ -20,160 +19,195 @@ from bundlegen.spec.validate import validate_spec
 if TYPE_CHECKING:
     from bundlegen.spec.model import AnyHostSpec, Cluster
 
-_OWN_CA: Final = {"certificate": "ca.crt", "key": "ca.key"}
-"""That a CA was brought along is part of the specification, where it lies is not."""
-_SHOWN: Final = 3
-_OTHERWISE: Final = "is not written as bundlegen writes it"
-_OF_HOSTS: Final = ("hosts", "pki", "controlPlane")
-_STAND_IN: Final = {"name": "host", "address": "192.0.2.1"}
-"""A bundle for images names no host, and every specification has one."""
+_EXTERNAL_CA_PLACEHOLDERS: Final = {"certificate": "ca.crt", "key": "ca.key"}
+"""Placeholders that record the use of an external CA without recording where its files are."""
+_MAX_REPORTED_PROBLEMS: Final = 3
+_NOT_CANONICAL: Final = "is not in bundlegen's canonical format"
+_HOST_SPECIFIC_FIELDS: Final = ("hosts", "pki", "controlPlane")
+_PLACEHOLDER_HOST: Final = {"name": "host", "address": "192.0.2.1"}
+"""A base bundle lists no hosts, but validation requires at least one."""
 
 
 def spec_to_dict(cluster: Cluster) -> dict[str, Any]:
-    """The whole specification, the generator's own paths apart."""
+    """Return the specification as canonical JSON data, without workstation paths."""
     pki = cluster.pki.model_copy(update={"ca_key_host": cluster.ca_key_host or NO_HOST})
-    settled = cluster.model_copy(update={"pki": pki})
-    found: dict[str, Any] = settled.model_dump(mode="json", by_alias=True, exclude_none=True)
-    del found["images"]
-    if ca := found["pki"].get("ca"):
+    resolved = cluster.model_copy(update={"pki": pki})
+    data: dict[str, Any] = resolved.model_dump(mode="json", by_alias=True, exclude_none=True)
+    del data["images"]
+    if ca := data["pki"].get("ca"):
         ca.pop("previous", None)
-        ca |= _OWN_CA if cluster.pki.ca_files is not None else {}
+        ca |= _EXTERNAL_CA_PLACEHOLDERS if cluster.pki.ca_files is not None else {}
         if not ca:
-            del found["pki"]["ca"]
-    return found
+            del data["pki"]["ca"]
+    return data
 
 
-def filter_for_host(whole: Mapping[str, Any], name: str) -> dict[str, Any]:
-    """What the bundle of the host ``name`` is made from: of other hosts only name and address, and control planes for
-    them alone."""
-    found = {**whole, "hosts": _as_told_to(name, whole["hosts"])}
-    section = found.pop("controlPlane", None)
-    if section is not None and name in {each["name"] for each in section["hosts"]}:
-        found["controlPlane"] = {**section, "hosts": _as_told_to(name, section["hosts"])}
-    return found
+def filter_for_host(full_spec: Mapping[str, Any], name: str) -> dict[str, Any]:
+    """Return the part of the specification that goes into the bundle of the host ``name``.
+
+    Other hosts are reduced to their name and address. Only control planes get the ``controlPlane`` section.
+    """
+    data = {**full_spec, "hosts": _summarize_other_hosts(name, full_spec["hosts"])}
+    section = data.pop("controlPlane", None)
+    if section is not None and name in {host["name"] for host in section["hosts"]}:
+        data["controlPlane"] = {**section, "hosts": _summarize_other_hosts(name, section["hosts"])}
+    return data
 
 
-def filter_for_base(whole: Mapping[str, Any]) -> dict[str, Any]:
-    """What the bundle for images is made from: nothing that tells a host, or the data of a cluster, from others."""
-    etcd = {field: value for field, value in whole["etcd"].items() if field != "initialClusterToken"}
-    return {field: value for field, value in whole.items() if field not in _OF_HOSTS} | {"etcd": etcd}
+def filter_for_base(full_spec: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the part of the specification that goes into the base bundle.
+
+    The hosts, the PKI settings, the control planes and the cluster token are omitted.
+    """
+    etcd = {field: value for field, value in full_spec["etcd"].items() if field != "initialClusterToken"}
+    return {field: value for field, value in full_spec.items() if field not in _HOST_SPECIFIC_FIELDS} | {"etcd": etcd}
 
 
 def serialize_spec(data: Mapping[str, Any]) -> bytes:
-    """The bytes of a specification as data: JSON as Python indents it."""
+    """Serialize specification data as indented ASCII JSON."""
     return f"{json.dumps(data, indent=2, allow_nan=False)}\n".encode("ascii")
 
 
 class CanonicalSpec:
-    """A specification as each bundle of its cluster holds it: the same text, except for what is about its own host.
-    ``broken``: which younger rules it breaks, in words."""
+    """A canonical specification that can be serialized efficiently for each host's bundle.
 
-    def __init__(self, cluster: Cluster, broken: str = "") -> None:
+    Attributes:
+        cluster: The specification.
+        rule_violations: A description of the validation rules that it violates, or "". An existing cluster can
+            violate rules that were added after it was created.
+        full_spec: The result of :func:`spec_to_dict`.
+    """
+
+    def __init__(self, cluster: Cluster, rule_violations: str = "") -> None:
         self.cluster: Final = cluster
-        self.rule_violations: Final = broken
+        self.rule_violations: Final = rule_violations
         self.full_spec: Final = spec_to_dict(cluster)
-        self._control_planes = {each.name for each in cluster.control_planes}
-        # no other line begins with just two spaces and this name
-        told = {**filter_for_host(self.full_spec, ""), "hosts": []}
-        self._start, _, self._end = serialize_spec(told).partition(b'\n  "hosts": []')
-        self._hosts = {each["name"]: each for each in self.full_spec["hosts"]}
-        self._places = {name: _host_text(_place(each)) for name, each in self._hosts.items()}
+        self._control_planes = {host.name for host in cluster.control_planes}
+        # Split the text around the top-level host list. No other "hosts" key is indented by exactly two spaces.
+        shared = {**filter_for_host(self.full_spec, ""), "hosts": []}
+        self._before_hosts, _, self._after_hosts = serialize_spec(shared).partition(b'\n  "hosts": []')
+        self._hosts = {host["name"]: host for host in self.full_spec["hosts"]}
+        self._host_summaries = {name: _serialize_host(_summarize_host(host)) for name, host in self._hosts.items()}
 
     def serialize_for_host(self, name: str) -> bytes:
-        """The same bytes as ``to_json(for_host(whole, name))``."""
+        """Return ``serialize_spec(filter_for_host(full_spec, name))``, reusing the text that all hosts share."""
         if name in self._control_planes:
             return serialize_spec(filter_for_host(self.full_spec, name))
-        own = {name: _host_text(self._hosts[name])} if name in self._hosts else {}
-        hosts = b",\n".join((self._places | own).values())
-        return b'%b\n  "hosts": [\n%b\n  ]%b' % (self._start, hosts, self._end)
+        own_entry = {name: _serialize_host(self._hosts[name])} if name in self._hosts else {}
+        hosts = b",\n".join((self._host_summaries | own_entry).values())
+        return b'%b\n  "hosts": [\n%b\n  ]%b' % (self._before_hosts, hosts, self._after_hosts)
 
 
-def _as_told_to(name: str, hosts: Iterable[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
-    """The hosts as the one called ``name`` knows them."""
-    return [each if each["name"] == name else _place(each) for each in hosts]
+def _summarize_other_hosts(name: str, hosts: Iterable[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+    """Reduce every host except the one called ``name`` to its name and address."""
+    return [host if host["name"] == name else _summarize_host(host) for host in hosts]
 
 
-def _place(host: Mapping[str, Any]) -> dict[str, Any]:
+def _summarize_host(host: Mapping[str, Any]) -> dict[str, Any]:
+    """Return only the name and address of a host."""
     return {"name": host["name"], "address": host["address"]}
 
 
-def _host_text(host: Mapping[str, Any]) -> bytes:
-    """A host as it stands in the list."""
+def _serialize_host(host: Mapping[str, Any]) -> bytes:
+    """Serialize a host, indented as an item of the ``hosts`` list."""
     return textwrap.indent(json.dumps(host, indent=2), "    ").encode("ascii")
 
 
 def parse_host_bundle_spec(content: bytes, name: str, *, existing: bool = False) -> tuple[CanonicalSpec, AnyHostSpec]:
-    """The specification in the bundle of the host ``name``, checked again, and that host.
+    """Parse and revalidate the specification in a host's bundle.
 
-    ``existing``: the cluster exists, and may break younger rules. Raises ValueError, in words that follow the file's
-    name.
+    Args:
+        content: The specification file from the bundle.
+        name: The host that the bundle is for.
+        existing: Whether the cluster already exists, in which case rule violations are tolerated.
+
+    Returns:
+        The specification and the host called ``name``.
+
+    Raises:
+        ValueError: The content is invalid or not canonical. The message is worded to follow the file name.
     """
-    found = _object(content)
-    known = _of_many(found, content, name)
-    written = known or _written(found)
-    if written.rule_violations and not existing:
-        raise ValueError(written.rule_violations)
-    host = next((each for each in written.cluster.all_hosts if each.name == name), None)
+    data = _parse_json_object(content)
+    cached = _find_cached_spec(data, content, name)
+    spec = cached or _build_spec(data)
+    if spec.rule_violations and not existing:
+        raise ValueError(spec.rule_violations)
+    host = next((host for host in spec.cluster.all_hosts if host.name == name), None)
     if host is None:
-        raise ValueError(f"has no host {name}")
-    if known is None and written.serialize_for_host(name) != content:
-        raise ValueError(_OTHERWISE)
-    return written, host
+        raise ValueError(f"does not list the host {name}")
+    if cached is None and spec.serialize_for_host(name) != content:
+        raise ValueError(_NOT_CANONICAL)
+    return spec, host
 
 
-def _of_many(found: dict[str, Any], content: bytes, name: str) -> CanonicalSpec | None:
-    """The specification, if it is the one that was read last, and says no more of ``name`` than of other hosts.
+def _find_cached_spec(data: dict[str, Any], content: bytes, name: str) -> CanonicalSpec | None:
+    """Return the specification through the cache, or None if ``content`` needs its own validation.
 
-    Hundreds of bundles hold the same specification of hundreds of hosts: to check it each time would take most of the
-    time.
+    The bundles of a large cluster contain the same specification, and validating it for each one would dominate the
+    run time. The cache applies only if the host ``name`` has no settings other than its name and address.
     """
     try:
-        known = _known(json.dumps({**found, "hosts": [_place(each) for each in found["hosts"]]}, allow_nan=False))
+        spec = _build_spec_cached(
+            json.dumps({**data, "hosts": [_summarize_host(host) for host in data["hosts"]]}, allow_nan=False)
+        )
     except (ValueError, RecursionError, LookupError, TypeError):
         return None
-    return known if known.serialize_for_host(name) == content else None
+    return spec if spec.serialize_for_host(name) == content else None
 
 
 def parse_base_bundle_spec(content: bytes, *, existing: bool = False) -> CanonicalSpec:
-    """The specification that a bundle for images holds, with a stand-in for the hosts. Raises ValueError likewise."""
-    found = _object(content)
-    if found.keys() & {*_OF_HOSTS}:
-        raise ValueError("has what belongs to hosts")
-    written = _written({**found, "hosts": [_STAND_IN]})
-    if written.rule_violations and not existing:
-        raise ValueError(written.rule_violations)
-    if serialize_spec(filter_for_base(written.full_spec)) != content:
-        raise ValueError(_OTHERWISE)
-    return written
+    """Parse and revalidate the specification in a base bundle, adding a placeholder host.
+
+    Args:
+        content: The specification file from the bundle.
+        existing: Whether the cluster already exists, in which case rule violations are tolerated.
+
+    Raises:
+        ValueError: The content is invalid or not canonical. The message is worded to follow the file name.
+    """
+    data = _parse_json_object(content)
+    if data.keys() & {*_HOST_SPECIFIC_FIELDS}:
+        raise ValueError("contains host-specific fields")
+    spec = _build_spec({**data, "hosts": [_PLACEHOLDER_HOST]})
+    if spec.rule_violations and not existing:
+        raise ValueError(spec.rule_violations)
+    if serialize_spec(filter_for_base(spec.full_spec)) != content:
+        raise ValueError(_NOT_CANONICAL)
+    return spec
 
 
 @lru_cache(maxsize=2)
-def _known(text: str) -> CanonicalSpec:
-    """The specification in ``text``, with every rule applied. Raises ValueError."""
-    return _written(json.loads(text))
+def _build_spec_cached(text: str) -> CanonicalSpec:
+    """Call :func:`_build_spec` on JSON text and cache the result."""
+    return _build_spec(json.loads(text))
 
 
-def _written(data: dict[str, Any]) -> CanonicalSpec:
+def _build_spec(data: dict[str, Any]) -> CanonicalSpec:
+    """Validate specification data and record its rule violations. Raise ValueError if a field is invalid."""
     try:
-        checked = validate_spec(data)
+        result = validate_spec(data)
     except RecursionError as error:
         raise ValueError("is nested too deeply") from error
-    shown = "; ".join(str(Problem("", each.field, each.message)) for each in checked.problems[:_SHOWN])
-    broken = f"breaks a rule: {shown}" if shown else ""
-    if checked.invalid_paths:
-        raise ValueError(broken)
-    return CanonicalSpec(checked.cluster, broken)
+    summary = "; ".join(
+        str(Problem("", problem.field, problem.message)) for problem in result.problems[:_MAX_REPORTED_PROBLEMS]
+    )
+    rule_violations = f"violates a validation rule: {summary}" if summary else ""
+    if result.invalid_paths:
+        raise ValueError(rule_violations)
+    return CanonicalSpec(result.cluster, rule_violations)
 
 
-def _object(content: bytes) -> dict[str, Any]:
+def _parse_json_object(content: bytes) -> dict[str, Any]:
+    """Parse ASCII JSON. Raise ValueError unless it is an object."""
     try:
-        found = json.loads(content.decode("ascii"), parse_constant=_refuse)
+        data = json.loads(content.decode("ascii"), parse_constant=_reject_json_constant)
     except (ValueError, RecursionError) as error:
-        raise ValueError("is not JSON that can be read") from error
-    if not isinstance(found, dict):
-        raise ValueError("is not an object")  # noqa: TRY004 - it is the file's value that is wrong
-    return found
+        raise ValueError("is not valid JSON") from error
+    if not isinstance(data, dict):
+        raise ValueError("is not a JSON object")  # noqa: TRY004 - invalid input, not a caller's error
+    return data
 
 
-def _refuse(constant: str) -> NoReturn:
-    raise ValueError(f"holds {constant}")
+def _reject_json_constant(constant: str) -> NoReturn:
+    """Raise ValueError for ``NaN`` or ``Infinity``, which are not valid JSON."""
+    raise ValueError(f"contains {constant}")

@@ -1,7 +1,7 @@
-"""In what one specification of a cluster differs from another, and what each difference is about. Pure.
+"""Comparison of two specifications of the same cluster.
 
-One change does one kind of thing, so that its record can be read and its way back is known. :data:`KINDS` says of every
-field which kind that is.
+Each change performs one kind of operation, which keeps its record readable and its rollback well defined.
+:data:`KINDS` assigns a kind to every field.
 """
 
 from __future__ import annotations
@@ -19,8 +19,11 @@ from bundlegen.spec.types import NO_HOST
 DifferenceKind: TypeAlias = Literal[
     "member added", "member removed", "member moved", "setting", "version", "fixed", "no effect"
 ]
-"""What a difference is about. ``fixed``: no change can do this to a cluster that exists. ``no effect``: on no host does
-it change anything. Which operation each of the others asks for is in ``plan/operations/registry.py``."""
+"""The category of a difference.
+
+``fixed`` means that the field cannot be changed on an existing cluster. ``no effect`` means that nothing changes on
+any host. ``plan/operations/registry.py`` maps the other kinds to operations.
+"""
 
 KINDS: Final[tuple[tuple[FieldPath, DifferenceKind], ...]] = (
     (("name",), "fixed"),
@@ -47,17 +50,26 @@ KINDS: Final[tuple[tuple[FieldPath, DifferenceKind], ...]] = (
     (("manifest",), "setting"),
     (("images",), "no effect"),
 )
-"""The first path that a field begins with says what a difference in it is about. Hosts are compared one by one.
+"""The kind of difference for each field. The first matching path prefix wins. Hosts are compared separately.
 
-The store refuses another CA than its own; a CA's period counts only when it is made; images are looked for anew by
-every build. Where etcd keeps its data, by which ports its members know each other, and the token are settled when a
-member is born: another value would start it on an empty folder, or cut it off.
+``no effect``: the store rejects any CA but its own, the CA's validity period applies only when the CA is created, and
+every build looks up the images again.
+
+``fixed``: the data directories, the client and peer ports, and the token are set when a member is bootstrapped.
+Changing them would start the member with an empty data directory or cut it off from the cluster.
 """
 
 
 class SpecDifference(NamedTuple):
-    """One field that differs. ``path`` leads to it in the newer specification; ``host``: whose it is, if one's.
-    ``old``, ``new``: as people read them, empty if there is none."""
+    """One field that differs between two specifications.
+
+    Attributes:
+        path: The path of the field in the newer specification.
+        old: The previous value, formatted for display, or "" if it was not set.
+        new: The new value, formatted for display, or "" if it is not set.
+        kind: The category of the difference.
+        host: The host that the field belongs to, or "".
+    """
 
     path: FieldPath
     old: str
@@ -67,7 +79,7 @@ class SpecDifference(NamedTuple):
 
     @property
     def field(self) -> str:
-        """The field, with its host by name: ``hosts[1].extraSANs (infra1)``."""
+        """The field path followed by the host name, if any: ``hosts[1].extraSANs (infra1)``."""
         return f"{format_field_path(self.path)} ({self.host})" if self.host else format_field_path(self.path)
 
     def __str__(self) -> str:
@@ -75,31 +87,35 @@ class SpecDifference(NamedTuple):
 
 
 def diff_specs(before: Cluster, after: Cluster) -> tuple[SpecDifference, ...]:
-    """Every difference, in the order of the specification's fields; none where they mean the same."""
-    old, new = _tree(before), _tree(after)
-    found: list[SpecDifference] = []
+    """Return the differences between two specifications in field order. Equivalent specifications have none."""
+    old, new = _to_comparable_dict(before), _to_comparable_dict(after)
+    differences: list[SpecDifference] = []
     for name in dict.fromkeys((*old, *new)):
         if name == "hosts":
-            found += _hosts(before, after)
+            differences += _diff_members(before, after)
         elif name == "controlPlane":
-            found += _control_planes(before, after)
+            differences += _diff_control_planes(before, after)
         else:
-            found += _fields((name,), old.get(name), new.get(name))
+            differences += _diff_values((name,), old.get(name), new.get(name))
         if name == "pki":
-            found += _ca_key_host(before, after)
-    return tuple(found)
+            differences += _diff_ca_key_host(before, after)
+    return tuple(differences)
 
 
 def classify_difference(path: FieldPath) -> DifferenceKind:
-    """What a difference in the field at ``path`` is about. Raises LookupError for one that :data:`KINDS` forgot."""
-    for start, kind in KINDS:
-        if path[: len(start)] == start:
+    """Return the kind of a difference in the field at ``path``. Raise LookupError if :data:`KINDS` lacks it."""
+    for prefix, kind in KINDS:
+        if path[: len(prefix)] == prefix:
             return kind
-    raise LookupError(f"no kind for {format_field_path(path)}")
+    raise LookupError(f"KINDS has no entry for {format_field_path(path)}")
 
 
-def _tree(cluster: Cluster) -> dict[str, Any]:
-    """What is written out and is so anyway is left out: no change could follow from it, and it would bar all others."""
+def _to_comparable_dict(cluster: Cluster) -> dict[str, Any]:
+    """Return the specification as data, without values that only spell out a default.
+
+    Such a value would count as a difference that no change can apply, and would block every other change.
+    ``pki.caKeyHost`` is omitted too, because it is compared separately.
+    """
     tree: dict[str, Any] = cluster.model_dump(mode="json", by_alias=True, exclude_none=True)
     tree["pki"].pop("caKeyHost", None)
     if tree.get("health") == {}:
@@ -109,99 +125,108 @@ def _tree(cluster: Cluster) -> dict[str, Any]:
     return tree
 
 
-def _fields(path: FieldPath, old: Any, new: Any) -> Iterator[SpecDifference]:
-    """Field by field; mappings, those that users fill included, key by key. The order of keys means nothing."""
-    was, is_ = (value if isinstance(value, dict) else {} for value in (old, new))
-    if (was or is_) and all(value is None or isinstance(value, dict) for value in (old, new)):
-        for key in dict.fromkeys((*was, *is_)):
-            yield from _fields((*path, key), was.get(key), is_.get(key))
-    elif not _same(old, new):
-        texts = (_value_text(old), _value_text(new))
-        # a text that reads like the number in its place
-        was_text, is_text = texts if texts[0] != texts[1] else (json.dumps(old), json.dumps(new))
-        yield SpecDifference(path, was_text, is_text, classify_difference(path))
+def _diff_values(path: FieldPath, old: Any, new: Any) -> Iterator[SpecDifference]:
+    """Yield the differences between two values, comparing mappings recursively and ignoring key order."""
+    old_mapping, new_mapping = (value if isinstance(value, dict) else {} for value in (old, new))
+    if (old_mapping or new_mapping) and all(value is None or isinstance(value, dict) for value in (old, new)):
+        for key in dict.fromkeys((*old_mapping, *new_mapping)):
+            yield from _diff_values((*path, key), old_mapping.get(key), new_mapping.get(key))
+    elif not _is_same_json(old, new):
+        texts = (_format_value(old), _format_value(new))
+        # Show quotes if the values would otherwise look identical, such as "1" and 1.
+        old_text, new_text = texts if texts[0] != texts[1] else (json.dumps(old), json.dumps(new))
+        yield SpecDifference(path, old_text, new_text, classify_difference(path))
 
 
-def _ca_key_host(before: Cluster, after: Cluster) -> Iterator[SpecDifference]:
-    """Where it follows from the hosts, as with the first host gone, it is no difference of its own."""
+def _diff_ca_key_host(before: Cluster, after: Cluster) -> Iterator[SpecDifference]:
+    """Yield a difference if the CA key host changed, unless that merely follows from a change to the host list."""
     old, new = before.ca_key_host, after.ca_key_host
-    names, stay = _names(before), _staying(before, after)
-    follows = after.pki.ca_key_host is None and (new not in names or stay != _staying(after, before))
-    if old != new and not follows and (old is None or old in stay):
+    names, common_names = _host_names(before), _common_host_names(before, after)
+    follows_from_hosts = after.pki.ca_key_host is None and (
+        new not in names or common_names != _common_host_names(after, before)
+    )
+    if old != new and not follows_from_hosts and (old is None or old in common_names):
         yield SpecDifference(
             ("pki", "caKeyHost"), old or NO_HOST, new or NO_HOST, classify_difference(("pki", "caKeyHost"))
         )
 
 
-def _names(cluster: Cluster) -> tuple[str, ...]:
+def _host_names(cluster: Cluster) -> tuple[str, ...]:
     return tuple(host.name for host in cluster.hosts)
 
 
-def _staying(cluster: Cluster, other: Cluster) -> tuple[str, ...]:
-    """The hosts that both have, in the order of ``cluster``."""
-    known = {*_names(other)}
-    return tuple(name for name in _names(cluster) if name in known)
+def _common_host_names(cluster: Cluster, other: Cluster) -> tuple[str, ...]:
+    """Return the names of the members that both specifications list, in the order of ``cluster``."""
+    other_names = {*_host_names(other)}
+    return tuple(name for name in _host_names(cluster) if name in other_names)
 
 
-def _hosts(before: Cluster, after: Cluster) -> Iterator[SpecDifference]:
-    """A host is known by its name; one with another name and the same address has been renamed."""
+def _diff_members(before: Cluster, after: Cluster) -> Iterator[SpecDifference]:
+    """Yield the added, removed, renamed, edited and reordered members.
+
+    Members are matched by name. A new name at the address of a removed member counts as a rename.
+    """
     old, new = ({host.name: host for host in cluster.hosts} for cluster in (before, after))
-    gone = {host.address: host.name for host in before.hosts if host.name not in new}
+    removed_by_address = {host.address: host.name for host in before.hosts if host.name not in new}
     renamed = set()
     for index, host in enumerate(after.hosts):
-        place: FieldPath = ("hosts", index)
+        host_path: FieldPath = ("hosts", index)
         if host.name in old:
-            yield from _host(place, old[host.name], host)
-        elif host.address in gone:
-            renamed.add(gone[host.address])
-            yield SpecDifference((*place, "name"), gone[host.address], host.name, "member moved")
+            yield from _diff_host(host_path, old[host.name], host)
+        elif host.address in removed_by_address:
+            renamed.add(removed_by_address[host.address])
+            yield SpecDifference((*host_path, "name"), removed_by_address[host.address], host.name, "member moved")
         else:
-            yield SpecDifference(place, "", f"{host.name}={host.address}", "member added")
-    for name, address in ((name, address) for address, name in gone.items() if name not in renamed):
+            yield SpecDifference(host_path, "", f"{host.name}={host.address}", "member added")
+    for name, address in ((name, address) for address, name in removed_by_address.items() if name not in renamed):
         yield SpecDifference(("hosts",), f"{name}={address}", "", "member removed")
-    was, is_ = _staying(before, after), _staying(after, before)
-    if was != is_:
-        yield SpecDifference(("hosts",), f"in the order {' '.join(was)}", f"in the order {' '.join(is_)}", "setting")
+    old_order, new_order = _common_host_names(before, after), _common_host_names(after, before)
+    if old_order != new_order:
+        yield SpecDifference(
+            ("hosts",), f"in the order {' '.join(old_order)}", f"in the order {' '.join(new_order)}", "setting"
+        )
 
 
-def _host(place: FieldPath, old: AnyHostSpec, new: AnyHostSpec) -> Iterator[SpecDifference]:
-    """Every field that the models of hosts have. A member at another address is another one to the others."""
+def _diff_host(host_path: FieldPath, old: AnyHostSpec, new: AnyHostSpec) -> Iterator[SpecDifference]:
+    """Yield the differing fields of one host. A member whose address changes counts as moved."""
     moved = isinstance(new, HostSpec) and old.address != new.address
     for field, name in field_names_by_alias(type(new)).items():
         values = (getattr(host, name) for host in (old, new))
-        was, is_ = (" ".join(value) if isinstance(value, tuple) else _value_text(value) for value in values)
-        if was != is_:
+        old_text, new_text = (" ".join(value) if isinstance(value, tuple) else _format_value(value) for value in values)
+        if old_text != new_text:
             kind: DifferenceKind = "member moved" if moved and field in ("address", "machineID") else "setting"
-            yield SpecDifference((*place, field), was, is_, kind, new.name)
+            yield SpecDifference((*host_path, field), old_text, new_text, kind, new.name)
 
 
-def _control_planes(before: Cluster, after: Cluster) -> Iterator[SpecDifference]:
-    """Their order means nothing, and one that is no longer named gets no bundle: no change takes Kubernetes from a
-    host."""
+def _diff_control_planes(before: Cluster, after: Cluster) -> Iterator[SpecDifference]:
+    """Yield the differences in the ``controlPlane`` section, ignoring the order of its hosts.
+
+    Removing a control plane has no effect: it gets no more bundles, and no change uninstalls Kubernetes.
+    """
     old, new = ({host.name: host for host in cluster.control_planes} for cluster in (before, after))
     section: FieldPath = ("controlPlane",)
     for index, host in enumerate(after.control_planes):
-        place = (*section, "hosts", index)
+        host_path = (*section, "hosts", index)
         if host.name in old:
-            yield from _host(place, old[host.name], host)
+            yield from _diff_host(host_path, old[host.name], host)
         else:
-            yield SpecDifference(place, "", f"{host.name}={host.address}", "setting")
+            yield SpecDifference(host_path, "", f"{host.name}={host.address}", "setting")
     for name, host in old.items():
         if name not in new:
             yield SpecDifference((*section, "hosts"), f"{name}={host.address}", "", "no effect")
     if new:
-        was_tree, is_tree = (_tree(cluster).get("controlPlane", {}) for cluster in (before, after))
+        old_section, new_section = (_to_comparable_dict(cluster).get("controlPlane", {}) for cluster in (before, after))
         for field in ("endpoint", "clusterConfiguration"):
-            yield from _fields((*section, field), was_tree.get(field), is_tree.get(field))
+            yield from _diff_values((*section, field), old_section.get(field), new_section.get(field))
 
 
-def _same(old: Any, new: Any) -> bool:
-    """As they are written: to Python, 1 is the same as true, and to the kubelet it is not."""
+def _is_same_json(old: Any, new: Any) -> bool:
+    """Return whether two values are equal as JSON. Python treats 1 and true as equal, but the kubelet does not."""
     return json.dumps(old, sort_keys=True) == json.dumps(new, sort_keys=True)
 
 
-def _value_text(value: Any) -> str:
-    """A value as it may be written in the specification."""
+def _format_value(value: Any) -> str:
+    """Format a value for display: printable strings as they are, None as "", and anything else as JSON."""
     if value is None or (isinstance(value, str) and value.isprintable()):
         return value or ""
     return json.dumps(value, ensure_ascii=False)

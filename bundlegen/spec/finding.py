@@ -1,4 +1,4 @@
-"""What a check finds in a specification, before a file and a line are known."""
+"""Validation findings, field paths and spelling suggestions."""
 
 from __future__ import annotations
 
@@ -17,10 +17,18 @@ _PLAIN_KEY: Final = re.compile(r"[A-Za-z0-9_-]{1,64}", re.ASCII)
 
 
 class SpecFinding(NamedTuple):
-    """One problem or warning at ``path``. ``depends_on``: fields that it rests on; if one is wrong, it is dropped.
+    """An error or warning about a field of the specification.
 
-    ``place``: line and column, if not those of the field. ``only_new_clusters``: a cluster that runs with this value is
-    only warned.
+    Attributes:
+        path: The field that the finding is about.
+        message: The problem.
+        hint: How to correct it.
+        depends_on: Other fields that the finding relies on. It is dropped if one of them is invalid.
+        is_warning: Whether this is a warning rather than an error.
+        position: The line and column to report instead of the field's own.
+        blocks_only_new_clusters: Whether this is only a warning for a cluster that already uses the value.
+        is_missing_field: Whether the problem is that a required field is absent.
+        intended_field: For an unknown field, the field of the same section that was probably meant.
     """
 
     path: FieldPath
@@ -30,14 +38,17 @@ class SpecFinding(NamedTuple):
     is_warning: bool = False
     position: LineColumn | None = None
     blocks_only_new_clusters: bool = False
+    is_missing_field: bool = False
+    intended_field: str = ""
 
     @property
     def field(self) -> str:
+        """The field path formatted for display."""
         return format_field_path(self.path)
 
 
 def format_field_path(path: FieldPath) -> str:
-    """``path`` as users read it: ``hosts[1].address``. Empty for the whole document."""
+    """Format a field path for display, such as ``hosts[1].address``. The document root is ""."""
     text = ""
     for part in path:
         if isinstance(part, int):
@@ -45,29 +56,30 @@ def format_field_path(path: FieldPath) -> str:
         elif _PLAIN_KEY.fullmatch(part):
             text += f".{part}" if text else part
         else:
-            shown = part if len(part) <= 40 else part[:39] + "…"
-            text += f"[{ascii(shown) if not shown.isprintable() else repr(shown)}]"
+            key = part if len(part) <= 40 else part[:39] + "…"
+            text += f"[{ascii(key) if not key.isprintable() else repr(key)}]"
     return text
 
 
 def find_closest_match(word: str, candidates: Iterable[str]) -> str:
-    """The candidate that ``word`` was probably meant to be; empty if none is near."""
-    known = {_folded(candidate): candidate for candidate in candidates}
-    if _folded(word) in known:
-        return known[_folded(word)]
-    from difflib import get_close_matches  # only mistakes need it
+    """Return the candidate that is most similar to ``word``, or "" if none is close."""
+    by_normalized_name = {_normalize(candidate): candidate for candidate in candidates}
+    if _normalize(word) in by_normalized_name:
+        return by_normalized_name[_normalize(word)]
+    from difflib import get_close_matches  # Imported lazily because only error paths need it.
 
-    near = get_close_matches(_folded(word[:64]), known, n=1, cutoff=0.75)
-    return known[near[0]] if near else ""
-
-
-def did_you_mean(word: str, known: Iterable[str], otherwise: str) -> str:
-    """The hint that names what ``word`` was probably meant to be; ``otherwise`` if nothing known is near."""
-    near = find_closest_match(word, known)
-    return f"did you mean {near}?" if near else otherwise
+    matches = get_close_matches(_normalize(word[:64]), by_normalized_name, n=1, cutoff=0.75)
+    return by_normalized_name[matches[0]] if matches else ""
 
 
-def _folded(word: str) -> str:
+def did_you_mean(word: str, candidates: Iterable[str], fallback: str) -> str:
+    """Return a "did you mean" hint with the candidate closest to ``word``, or ``fallback`` if none is close."""
+    suggestion = find_closest_match(word, candidates)
+    return f"did you mean {suggestion}?" if suggestion else fallback
+
+
+def _normalize(word: str) -> str:
+    """Convert to lowercase and remove dashes and underscores."""
     return word.lower().replace("_", "").replace("-", "")
 
 

@@ -1,6 +1,6 @@
-"""What the kubelet of each minor version knows: its fields, what they take, and its feature gates. Pure.
+"""The configuration fields and feature gates of each kubelet version.
 
-The tables, and their sources, are ``kubelet-*.txt`` in ``templates/versions``.
+The data and its sources are in ``templates/versions/kubelet-*.txt``.
 """
 
 from __future__ import annotations
@@ -14,14 +14,22 @@ from bundlegen.kubernetes import NEWEST_MINOR
 from bundlegen.spec import etcd_flags
 from bundlegen.system import resources
 
-_LARGEST_INT: Final = 2**31 - 1
+_MAX_INT32: Final = 2**31 - 1
 _RANGE: Final = re.compile(r"(-?\d+)\.\.(\d*)")
 _QUANTITY: Final = re.compile(r"\+?([0-9]+(\.[0-9]*)?|\.[0-9]+)([KMGTPE]i|[numkMGTPE]|[eE][+-]?[0-9]+)?", re.ASCII)
 _PERCENT: Final = re.compile(r"(100(\.0*)?|[0-9]{1,2}(\.[0-9]*)?)%", re.ASCII)
 
 
 class KubeletField(NamedTuple):
-    """One field: what it takes, and the first and last minor that has it so; ``values``: as the table has them."""
+    """A KubeletConfiguration field in a range of Kubernetes versions.
+
+    Attributes:
+        name: The dotted path of the field.
+        kind: The type of its value.
+        first_minor: The first minor version that this entry applies to.
+        last_minor: The last minor version that this entry applies to.
+        values: The unparsed ``values`` column of ``kubelet-fields.txt``.
+    """
 
     name: str
     kind: str
@@ -31,21 +39,28 @@ class KubeletField(NamedTuple):
 
     @property
     def limits(self) -> re.Match[str] | None:
-        """The least and the largest number that it takes; None if it has none of its own."""
+        """A match whose two groups are the minimum and the optional maximum, or None if the field has no range."""
         return _RANGE.fullmatch("".join(self.values))
 
     def allowed_values(self, minor: int) -> list[str]:
-        """The words that it takes, or the keys that the mapping may have; none if any will do."""
-        found = []
-        for each in self.values if self.limits is None else ():
-            word, _, bound = each.partition(":")
+        """Return the values, or mapping keys, that this minor version allows. An empty list allows any."""
+        allowed = []
+        for entry in self.values if self.limits is None else ():
+            value, _, bound = entry.partition(":")
             if not bound or (minor <= -int(bound) if bound.startswith("-") else minor >= int(bound)):
-                found.append(word)
-        return found
+                allowed.append(value)
+        return allowed
 
 
 class Gate(NamedTuple):
-    """One feature gate: the first and last minor that knows it, and from which one on it is ``locked_to`` a value."""
+    """A kubelet feature gate.
+
+    Attributes:
+        first_minor: The first minor version that has the gate.
+        last_minor: The last minor version that has the gate.
+        locked_to: The value that the gate is eventually locked to, or None if it is never locked.
+        locked_from: The first minor version in which it is locked.
+    """
 
     first_minor: int
     last_minor: int
@@ -53,74 +68,87 @@ class Gate(NamedTuple):
     locked_from: int = 0
 
     def locked_value(self, minor: int) -> bool | None:
-        """The only value that this minor takes; None if it takes both."""
+        """Return the value that the gate is locked to in this minor version, or None if it is not locked."""
         return self.locked_to if self.locked_from <= minor else None
 
 
-def _last(text: str) -> int:
+def _parse_last_minor(text: str) -> int:
+    """Parse the ``last`` column of a table, where ``-`` means the newest supported version."""
     return NEWEST_MINOR if text == "-" else int(text)
 
 
-def _read_fields() -> dict[str, tuple[KubeletField, ...]]:
+def _load_fields() -> dict[str, tuple[KubeletField, ...]]:
+    """Load the field table, indexed by dotted field name."""
     fields: dict[str, tuple[KubeletField, ...]] = {}
     for name, kind, first, last, *values in resources.read_table_rows("versions/kubelet-fields.txt"):
         same_as = values[0].removeprefix("=") if values else ""
-        known = fields[same_as][0].values if same_as in fields else tuple(values)
-        fields[name] = (*fields.get(name, ()), KubeletField(name, kind, int(first), _last(last), known))
+        resolved_values = fields[same_as][0].values if same_as in fields else tuple(values)
+        fields[name] = (
+            *fields.get(name, ()),
+            KubeletField(name, kind, int(first), _parse_last_minor(last), resolved_values),
+        )
     return fields
 
 
-def _read_gates() -> dict[str, Gate]:
+def _load_gates() -> dict[str, Gate]:
+    """Load the current and the removed feature gates, indexed by name."""
     gates = {}
     rows = chain.from_iterable(
         map(resources.read_table_rows, ("versions/kubelet-gates.txt", "versions/kubelet-gates-ended.txt"))
     )
     for name, first, last, *lock in rows:
         locked = (lock[0] == "true", int(lock[1])) if lock else ()
-        gates[name] = Gate(int(first), _last(last), *locked)
+        gates[name] = Gate(int(first), _parse_last_minor(last), *locked)
     return gates
 
 
-FIELDS: Final = _read_fields()
-"""A field has several entries where it took something else in earlier versions."""
-FEATURE_GATES: Final = _read_gates()
+FIELDS: Final = _load_fields()
+"""The fields by dotted name. A field has several entries if its accepted values changed between versions."""
+FEATURE_GATES: Final = _load_gates()
 NEWEST_LISTED_MINOR: Final = max(
-    *(each.first_minor for each in chain.from_iterable(FIELDS.values())),
+    *(field.first_minor for field in chain.from_iterable(FIELDS.values())),
     *(gate.first_minor for gate in FEATURE_GATES.values()),
 )
-"""The newest minor that the tables have something new of. It, and those after it, may know more than they say."""
+"""The newest minor version that adds a field or gate. The tables may be incomplete for it and for later versions."""
 
 
 def get_field(name: str, minor: int) -> KubeletField | None:
-    """The field ``name`` of kubelet 1.``minor``, if it has it."""
-    return next((each for each in FIELDS.get(name, ()) if each.first_minor <= minor <= each.last_minor), None)
+    """Return the field ``name`` of kubelet 1.``minor``, or None if that version does not have it."""
+    return next((field for field in FIELDS.get(name, ()) if field.first_minor <= minor <= field.last_minor), None)
 
 
 def list_feature_gates(minor: int) -> list[str]:
-    """The feature gates that kubelet 1.``minor`` knows."""
+    """Return the names of the feature gates of kubelet 1.``minor``."""
     return [name for name, gate in FEATURE_GATES.items() if gate.first_minor <= minor <= gate.last_minor]
 
 
 def list_sibling_fields(name: str, minor: int) -> dict[str, str]:
-    """The fields of this minor in the mapping that holds ``name``: by their own names, their whole ones."""
-    start = name.rpartition(".")[0]
-    found = {each.rpartition(".")[2]: each for each in FIELDS if each.rpartition(".")[0] == start}
-    return {own: whole for own, whole in found.items() if get_field(whole, minor)}
+    """Return the fields of kubelet 1.``minor`` that have the same parent as ``name``, as leaf name -> dotted name."""
+    parent = name.rpartition(".")[0]
+    siblings = (dotted for dotted in FIELDS if dotted.rpartition(".")[0] == parent)
+    return {dotted.rpartition(".")[2]: dotted for dotted in siblings if get_field(dotted, minor)}
 
 
-def find_field_by_leaf_name(own: str, minor: int) -> str:
-    """The whole name of a field that is called ``own`` and stands in another mapping; empty if there is none."""
-    return next((name for name in FIELDS if name.rpartition(".")[2] == own and get_field(name, minor)), "")
+def find_field_by_leaf_name(leaf_name: str, minor: int) -> str:
+    """Return the dotted name of the first field whose last component is ``leaf_name``, or "" if there is none."""
+    return next((name for name in FIELDS if name.rpartition(".")[2] == leaf_name and get_field(name, minor)), "")
 
 
-def describe_expected_value(kind: str, value: Any, of: KubeletField | None = None) -> str:
-    """What the kubelet wants in place of the single ``value``; empty if that will do. ``of``: whose limits count."""
-    fits, what = _KINDS[kind]
-    if of is None or of.limits is None:
-        return "" if fits(value) else what
-    low, high = of.limits.groups()
-    is_within = fits(value) and int(low) <= value <= int(high or _LARGEST_INT)
-    return "" if is_within else f"a whole number from {low}{f' to {high}' if high else ' on'}"
+def describe_expected_value(kind: str, value: Any, field: KubeletField | None = None) -> str:
+    """Describe the scalar that the kubelet expects, or return "" if ``value`` is valid.
+
+    Args:
+        kind: The expected type.
+        value: The value to check.
+        field: The field whose numeric range applies, if any.
+    """
+    is_valid, description = _KINDS[kind]
+    if field is None or field.limits is None:
+        return "" if is_valid(value) else description
+    low, high = field.limits.groups()
+    if is_valid(value) and int(low) <= value <= int(high or _MAX_INT32):
+        return ""
+    return f"an integer from {low} to {high}" if high else f"an integer of at least {low}"
 
 
 def _is_duration(value: Any) -> bool:
@@ -131,21 +159,24 @@ def _is_quantity(value: Any) -> bool:
     return type(value) is int or (isinstance(value, str) and _QUANTITY.fullmatch(value) is not None)
 
 
-def _is_share(value: Any) -> bool:
+def _is_quantity_or_percentage(value: Any) -> bool:
     return isinstance(value, str) and bool(_QUANTITY.fullmatch(value) or _PERCENT.fullmatch(value))
 
 
 _KINDS: Final[dict[str, tuple[Callable[[Any], bool], str]]] = {
     "bool": (lambda value: isinstance(value, bool), "true or false, without quotes"),
-    "int": (lambda value: type(value) is int, "a whole number, without quotes"),
-    "float": (lambda value: type(value) in (int, float) and 0 < value <= 1, "a number above 0 and up to 1"),
-    "text": (lambda value: isinstance(value, str), "text, in quotes"),
-    "duration": (_is_duration, "a duration with its unit, such as 5m or 0s"),
+    "int": (lambda value: type(value) is int, "an integer, without quotes"),
+    "float": (lambda value: type(value) in (int, float) and 0 < value <= 1, "a number greater than 0 and at most 1"),
+    "text": (lambda value: isinstance(value, str), "a quoted string"),
+    "duration": (_is_duration, "a duration with a unit, such as 5m or 0s"),
     "duration-or-int": (
         lambda value: type(value) is int or _is_duration(value),
-        "a duration with its unit, such as 5s",
+        "a duration with a unit, such as 5s",
     ),
-    "amount": (lambda value: isinstance(value, str) and _is_quantity(value), 'an amount as text, such as "1" or 10Mi'),
-    "quantity": (_is_quantity, "an amount such as 10Mi or 1Gi"),
-    "share": (_is_share, "an amount or a share as text, such as 100Mi or 10%"),
+    "amount": (
+        lambda value: isinstance(value, str) and _is_quantity(value),
+        'a quantity as a string, such as "1" or 10Mi',
+    ),
+    "quantity": (_is_quantity, "a quantity such as 10Mi or 1Gi"),
+    "share": (_is_quantity_or_percentage, "a quantity or percentage as a string, such as 100Mi or 10%"),
 }

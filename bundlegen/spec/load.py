@@ -1,6 +1,7 @@
-"""Read a specification from its file: every problem at once, each with file, line and field.
+"""Loading of a specification file.
 
-Reads the specification and looks at the files it names (own CA, images); writes nothing.
+All problems are reported together, each with its file, line and field. The files that the specification refers to are
+checked too. Nothing is written.
 """
 
 from __future__ import annotations
@@ -25,13 +26,21 @@ from bundlegen.system.files import open_regular_file
 
 MAX_BYTES: Final = 1 << 20
 _BOM: Final = b"\xef\xbb\xbf"
-_CONTROL: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f]")
-"""Every control character but for tabs and the ends of lines."""
+_CONTROL_CHARACTER: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x84\x86-\x9f]")
+"""Control characters other than tabs and line breaks."""
 
 
 @dataclass(frozen=True)
 class LoadedSpec:
-    """A sound specification: ``cluster.pki.ca`` holds absolute paths, ``images`` the files that the globs match."""
+    """A valid specification and its source file.
+
+    Attributes:
+        cluster: The specification. The paths in ``cluster.pki.ca`` are absolute.
+        warnings: The warnings, in file order.
+        path: The specification file.
+        images: The image archives that the ``images`` patterns match.
+        tree: The parsed YAML, with the position of each field.
+    """
 
     cluster: Cluster
     warnings: tuple[Problem, ...]
@@ -40,53 +49,63 @@ class LoadedSpec:
     tree: YamlTree = field(default_factory=YamlTree, repr=False, compare=False)
 
     def locate_field(self, path: FieldPath) -> str:
-        """Where in the file the field at ``path`` is, as users are told; the file itself for no field."""
+        """Return ``FILE:LINE`` for the field at ``path``, or only ``FILE`` if the path is empty."""
         return f"{self.path}:{self.tree.get_position(path)[0]}" if path else str(self.path)
 
 
-Running: TypeAlias = Callable[[Cluster], Mapping[str, Any]]
-"""Looks up the specification, as data, that a cluster runs with; empty for a new cluster."""
+CurrentSpecLookup: TypeAlias = Callable[[Cluster], Mapping[str, Any]]
+"""A function that returns a cluster's current specification as canonical data, or ``{}`` for a new cluster."""
 
 
-def load_spec(path: Path, *, with_images: bool = True, running: Running = lambda _new: {}) -> LoadedSpec:
-    """The cluster that the file at ``path`` describes. ``with_images``: they must be there. Raises SpecError with every
-    problem, in file order."""
+def load_spec(path: Path, *, with_images: bool = True, running: CurrentSpecLookup = lambda _cluster: {}) -> LoadedSpec:
+    """Load and validate a specification file.
+
+    Args:
+        path: The specification file.
+        with_images: Whether to find and check the image archives.
+        running: Looks up the cluster's current specification. A rule violation is only a warning if the cluster
+            already uses the value.
+
+    Raises:
+        SpecError: The specification is invalid. The error lists every problem, in file order.
+    """
     try:
         tree = parse_yaml(_read_text(path))
     except YamlParseError as error:
-        raise SpecError(_located(truncate_findings(error.findings), YamlTree(), path)) from error
+        raise SpecError(_locate_findings(truncate_findings(error.findings), YamlTree(), path)) from error
     if tree.data is None and not tree.findings:
-        message = "holds no specification"
-        raise SpecError([Problem(f"{path}:1", "", message, "bundlegen init NAME=ADDRESS... writes one to start from")])
-    unseen = [
+        raise SpecError([Problem(f"{path}:1", "", "the specification is empty", referenced_files.INIT_HINT)])
+    confusables = [
         *tree.confusables_in_keys,
-        *(found for found in tree.confusables_in_values if not _names_a_file(found.path)),
+        *(finding for finding in tree.confusables_in_values if not _is_local_path_field(finding.path)),
     ]
-    checked = validate_spec(tree.data, [*tree.findings, *truncate_findings(unseen)], tree.raw_scalars)
-    folder = path.parent.absolute()
-    images, image_problems = referenced_files.resolve_image_archives(checked, folder) if with_images else ((), ())
-    cluster, ca_problems = referenced_files.resolve_ca_files(checked, folder)
-    cluster, trust_problems = referenced_files.resolve_allowed_signers(cluster, folder)
-    mistakes = [found for found in checked.problems if not checked.is_valid(found.path)]
-    broken_rules = [
-        *checked.new_cluster_problems,
-        *(found for found in checked.problems if checked.is_valid(found.path)),
+    result = validate_spec(tree.data, [*tree.findings, *truncate_findings(confusables)], tree.raw_scalars)
+
+    directory = path.parent.absolute()
+    images, image_problems = referenced_files.resolve_image_archives(result, directory) if with_images else ((), ())
+    cluster, ca_problems = referenced_files.resolve_ca_files(result, directory)
+    cluster, trust_problems = referenced_files.resolve_allowed_signers(cluster, directory)
+
+    invalid_fields = [finding for finding in result.problems if not result.is_valid(finding.path)]
+    violations = [
+        *result.new_cluster_problems,
+        *(finding for finding in result.problems if result.is_valid(finding.path)),
+        *(finding for finding in trust_problems if finding.blocks_only_new_clusters),
     ]
-    broken_rules += [found for found in trust_problems if found.blocks_only_new_clusters]
-    kept = _in_force_already(cluster, broken_rules, running) if checked.is_valid(("name",)) else {}
-    problems = [*mistakes, *broken_rules, *ca_problems, *trust_problems, *image_problems]
-    if problems := [found for found in problems if found not in kept]:
-        raise SpecError(_located(_explained(problems, tree), tree, path))
-    return LoadedSpec(cluster, tuple(_located((*checked.warnings, *kept), tree, path)), path, images, tree)
+    tolerated = _find_preexisting_violations(cluster, violations, running) if result.is_valid(("name",)) else {}
+    findings = [*invalid_fields, *violations, *ca_problems, *trust_problems, *image_problems]
+    if errors := [finding for finding in findings if finding not in tolerated]:
+        raise SpecError(_locate_findings(_attribute_to_confusables(errors, tree), tree, path))
+    return LoadedSpec(cluster, tuple(_locate_findings((*result.warnings, *tolerated), tree, path)), path, images, tree)
 
 
 def load_existing_spec(path: Path) -> LoadedSpec:
-    """The same of a cluster that exists, and may break younger rules. Its images may be elsewhere."""
+    """Load the specification of an existing cluster, tolerating rule violations and missing image archives."""
     return load_spec(path, with_images=False, running=canonical.spec_to_dict)
 
 
 def read_cluster_name(path: Path) -> str | None:
-    """What the specification at ``path`` calls its cluster; None where it cannot be read, or says nothing of it."""
+    """Return the cluster name in a specification file, or None if the file is unreadable or has no name."""
     try:
         data = parse_yaml(_read_text(path)).data
     except (SpecError, YamlParseError):
@@ -95,72 +114,82 @@ def read_cluster_name(path: Path) -> str | None:
     return name if isinstance(name, str) else None
 
 
-def _in_force_already(cluster: Cluster, findings: list[SpecFinding], running: Running) -> dict[SpecFinding, None]:
-    """Which ``findings`` are about values that the cluster runs with already: a rule may be younger than it."""
-    there = running(cluster) if findings else {}
-    wanted = canonical.spec_to_dict(cluster) if there else {}
+def _find_preexisting_violations(
+    cluster: Cluster, findings: list[SpecFinding], running: CurrentSpecLookup
+) -> dict[SpecFinding, None]:
+    """Return, as an ordered set, the findings about values that the cluster already uses.
+
+    A rule that was added after the cluster was created must not block changes to it.
+    """
+    current = running(cluster) if findings else {}
+    requested = canonical.spec_to_dict(cluster) if current else {}
     return {
-        found: None
-        for found in findings
-        if _at(wanted, found.path) is not None
-        and all(_at(wanted, path) == _at(there, path) for path in (found.path, *found.depends_on))
+        finding: None
+        for finding in findings
+        if _get_json_at(requested, finding.path) is not None
+        and all(
+            _get_json_at(requested, path) == _get_json_at(current, path) for path in (finding.path, *finding.depends_on)
+        )
     }
 
 
-def _at(tree: Any, path: FieldPath) -> Any:
-    """The value at ``path``, as it is written; None if there is none."""
+def _get_json_at(tree: Any, path: FieldPath) -> Any:
+    """Return the value at ``path`` serialized as JSON, or None if there is no such field."""
     for part in path:
         try:
             tree = tree[part]
         except (LookupError, TypeError):
             return None
-    return json.dumps(tree, sort_keys=True)  # to Python, 1 is the same as true
+    return json.dumps(tree, sort_keys=True)  # Python treats 1 and true as equal, but their JSON differs.
 
 
-def _names_a_file(path: FieldPath) -> bool:
-    """Whether the field names files here, whose names may hold whatever the file system takes."""
+def _is_local_path_field(path: FieldPath) -> bool:
+    """Return whether the field contains a workstation path, in which any character is allowed."""
     return path[:1] == ("images",) or path[:2] in (("pki", "ca"), ("trust", "allowedSigners"))
 
 
-def _explained(problems: list[SpecFinding], tree: YamlTree) -> Iterator[SpecFinding]:
-    """``problems``; those with a file whose name holds a character that nobody sees give way to that character."""
+def _attribute_to_confusables(problems: list[SpecFinding], tree: YamlTree) -> Iterator[SpecFinding]:
+    """Yield the problems, replacing a file error with the misleading character in the path that likely caused it."""
     for problem in problems:
-        causes = [found for found in tree.confusables_in_values if found.path == problem.path]
-        yield from causes if causes and _names_a_file(problem.path) else (problem,)
+        causes = [finding for finding in tree.confusables_in_values if finding.path == problem.path]
+        yield from causes if causes and _is_local_path_field(problem.path) else (problem,)
 
 
-def _located(findings: Iterable[SpecFinding], tree: YamlTree, path: Path) -> list[Problem]:
-    """``findings`` as problems of the file at ``path``, in the order of the file; each one once."""
-    placed = [(found.position or tree.get_position(found.path), found) for found in dict.fromkeys(findings)]
-    ordered = sorted(placed, key=lambda each: each[0])
-    return [Problem(f"{path}:{line}", found.field, found.message, found.hint) for (line, _), found in ordered]
+def _locate_findings(findings: Iterable[SpecFinding], tree: YamlTree, path: Path) -> list[Problem]:
+    """Convert findings to problems with a file and line, in file order and without duplicates."""
+    positioned = [(finding.position or tree.get_position(finding.path), finding) for finding in dict.fromkeys(findings)]
+    ordered = sorted(positioned, key=lambda item: item[0])
+    return [Problem(f"{path}:{line}", finding.field, finding.message, finding.hint) for (line, _), finding in ordered]
 
 
 def _read_text(path: Path) -> str:
-    """The text of the specification. Raises SpecError if it cannot be read as text."""
+    """Read a specification file. Raise SpecError if it is unreadable, too large, or not plain UTF-8 text."""
     try:
         with open_regular_file(path) as file:
             raw = file.read(MAX_BYTES + 1)
     except (OSError, ValueError) as error:
-        raise _unreadable(path, *referenced_files.explain_read_error(error)) from error
+        raise _file_error(path, *referenced_files.explain_read_error(error)) from error
     if len(raw) > MAX_BYTES:
-        hint = "no specification is that large: is it the right file?"
-        raise _unreadable(path, f"is larger than {MAX_BYTES >> 20} MiB", hint)
-    if other := file_types.diagnose_non_text(raw):
-        raise _unreadable(path, *other)
+        hint = "check that this is the right file"
+        raise _file_error(path, f"is larger than {MAX_BYTES >> 20} MiB", hint)
+    if diagnosis := file_types.diagnose_non_text(raw):
+        raise _file_error(path, *diagnosis)
     raw = raw.removeprefix(_BOM)
     try:
         text = raw.decode("utf-8")
     except UnicodeDecodeError as error:
         line = raw.count(b"\n", 0, error.start) + 1
-        raise _unreadable(path, f"is not UTF-8: byte 0x{raw[error.start]:02x}", "save it as UTF-8", line) from error
-    if found := _CONTROL.search(text):
-        line = text.count("\n", 0, found.start()) + 1
-        hint = "remove it: a specification is plain text"
-        raise _unreadable(path, f"contains the control character {escape_for_message(found[0])}", hint, line)
+        raise _file_error(
+            path, f"is not valid UTF-8: found byte 0x{raw[error.start]:02x}", "save it as UTF-8", line
+        ) from error
+    if match := _CONTROL_CHARACTER.search(text):
+        line = text.count("\n", 0, match.start()) + 1
+        hint = "remove it; a specification must be plain text"
+        raise _file_error(path, f"contains the control character {escape_for_message(match[0])}", hint, line)
     return text
 
 
-def _unreadable(path: Path, message: str, hint: str, line: int = 0) -> SpecError:
-    shown = escape_for_message(str(path), 4096)
-    return SpecError([Problem(f"{shown}:{line}" if line else shown, "", message, hint)])
+def _file_error(path: Path, message: str, hint: str, line: int = 0) -> SpecError:
+    """Return an error about the specification file itself, or about one line of it."""
+    escaped_path = escape_for_message(str(path), 4096)
+    return SpecError([Problem(f"{escaped_path}:{line}" if line else escaped_path, "", message, hint)])

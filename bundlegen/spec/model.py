@@ -1,7 +1,7 @@
-"""The cluster specification: every field, its default and its meaning. The rules between fields are in ``rules_*``.
+"""The models of the cluster specification, with each field's default and description.
 
-:func:`bundlegen.spec.validate.parse` is the way in: it applies the models and the rules, and reports every problem at
-once.
+Use :func:`bundlegen.spec.validate.validate_spec` to construct them. It also applies the cross-field rules in the
+``rules_*`` modules and reports all problems together.
 """
 
 from __future__ import annotations
@@ -41,39 +41,39 @@ EncryptionAlgorithm = Literal["RSA-2048", "RSA-3072", "RSA-4096", "ECDSA-P256", 
 
 
 class HostSpec(SpecSection):
-    """One machine that runs one etcd member."""
+    """A host that runs one etcd member."""
 
     role: ClassVar[Literal["member"]] = ROLE_MEMBER
 
-    name: HostName = Field(description="Name of the host and of its etcd member; a DNS-1123 name in lower case.")
+    name: HostName = Field(description="Name of the host and its etcd member. Must be a lowercase DNS-1123 name.")
     address: MemberAddress = Field(
-        description="IPv4 or IPv6 address that other hosts reach it by: advertised, certified, in every URL."
+        description="IPv4 or IPv6 address at which other hosts reach this host. Used in its URLs and certificates."
     )
     extra_sans: tuple[SubjectAltName, ...] = Field(
         default=(),
         alias="extraSANs",
         strict=False,
         max_length=100,
-        description="More DNS names and IP addresses for this host's server and peer certificates.",
+        description="Additional DNS names and IP addresses for this host's server and peer certificates.",
     )
     machine_id: MachineID | None = Field(
         default=None,
         alias="machineID",
-        description="The host's /etc/machine-id; the bundle then refuses every other machine.",
+        description="Contents of the host's /etc/machine-id. If set, the bundle runs only on that machine.",
     )
 
 
 AnyHostSpec: TypeAlias = HostSpec | ControlPlaneHost
-"""A host that gets a bundle."""
+"""A member or a control plane. Both get bundles."""
 
 
 class Ports(SpecSection):
-    """TCP ports of etcd, the same on every host."""
+    """The TCP ports of etcd. They are the same on every host."""
 
     client: int = Field(default=2379, ge=1, le=65535, description="Port for clients, such as the API server.")
-    peer: int = Field(default=2380, ge=1, le=65535, description="Port for the other members.")
+    peer: int = Field(default=2380, ge=1, le=65535, description="Port for traffic between members.")
     metrics: int = Field(
-        default=2381, ge=1, le=65535, description="Plain HTTP port for health and metrics; etcd.metricsOn says where."
+        default=2381, ge=1, le=65535, description="Plain HTTP port for health checks and metrics. See etcd.metricsOn."
     )
 
 
@@ -81,100 +81,105 @@ class Pki(SpecSection):
     """Certificates and keys."""
 
     ca: Ca | None = Field(
-        default=None, description="Bring your own etcd CA, or pin it. Default: created once and kept in the store."
+        default=None,
+        description="An external etcd CA, or a pinned CA fingerprint. Default: a CA generated in the PKI store.",
     )
     ca_key_host: CaKeyHost | None = Field(
-        default=None, description="Host that gets the CA's key, or `none` for no host. Default: the first host."
+        default=None,
+        description="Host that receives the CA key. Default: the first host. Set `none` to keep the key off all hosts.",
     )
     encryption_algorithm: EncryptionAlgorithm = Field(
-        default="RSA-2048", description="Kind of key, by kubeadm's names."
+        default="RSA-2048", description="Key algorithm and size, as in kubeadm's encryptionAlgorithm."
     )
     certificate_validity_period: Duration = Field(
-        default=timedelta(hours=8760), description="How long certificates are valid."
+        default=timedelta(hours=8760), description="Validity period of the certificates."
     )
     ca_certificate_validity_period: Duration = Field(
-        default=timedelta(hours=87600), description="How long the CA is valid."
+        default=timedelta(hours=87600), description="Validity period of the CA certificate."
     )
     not_before_margin: Duration = Field(
         default=timedelta(minutes=5),
-        description="How far certificates are back-dated, for hosts whose clocks are behind; at most 24h.",
+        description="How far to backdate certificates, to allow for host clocks that are behind. At most 24h.",
     )
 
     @property
     def ca_files(self) -> CaFiles | None:
-        """The CA that is brought along; None if the store has its own."""
+        """The certificate and key files of the external CA, or None if bundlegen creates the CA."""
         if self.ca is None or self.ca.certificate is None or self.ca.key is None:
             return None
-        # by now these are whole paths: in a folder whose name the specification could not hold, too
+        # Skip validation. The paths are absolute by now, and parent directories may contain any character.
         return CaFiles.model_construct(certificate=self.ca.certificate, key=self.ca.key)
 
     @property
     def all_ca_files(self) -> tuple[CaFiles, ...]:
-        """Every CA of one's own that is named: the one that is brought along, and the one before it."""
-        named = (self.ca_files, None if self.ca is None else self.ca.previous)
-        return tuple(each for each in named if each is not None)
+        """The files of the current and the previous external CA, where specified."""
+        candidates = (self.ca_files, None if self.ca is None else self.ca.previous)
+        return tuple(files for files in candidates if files is not None)
 
     @property
     def ca_fingerprint(self) -> str | None:
-        """Which CA it has to be; None if any one will do."""
+        """The pinned fingerprint of the CA, or None if it is not pinned."""
         return None if self.ca is None else self.ca.fingerprint
 
 
 class Kubelet(SpecSection):
     """The kubelet that runs etcd as a static Pod."""
 
-    binary: HostFile = Field(default="/usr/bin/kubelet", description="Where the kubelet is on the hosts.")
+    binary: HostFile = Field(default="/usr/bin/kubelet", description="Path of the kubelet binary on the hosts.")
     cgroup_driver: Literal["systemd", "cgroupfs"] = Field(
-        default="systemd", description="As the container runtime is set up."
+        default="systemd", description="The cgroup driver. Must match that of the container runtime."
     )
     container_runtime_endpoint: RuntimeEndpoint = Field(
         default="unix:///var/run/containerd/containerd.sock", description="Socket of the container runtime."
     )
     config_file: HostFile = Field(
         default="/etc/systemd/system/kubelet.service.d/kubelet.conf",
-        description="Where the kubelet's configuration is placed.",
+        description="Path of the kubelet configuration file on the hosts.",
     )
     extra_config: JsonTree = Field(
-        default_factory=dict, description="More fields of KubeletConfiguration, merged into the file."
+        default_factory=dict, description="Additional KubeletConfiguration fields to merge into the configuration file."
     )
 
 
 class Etcd(SpecSection):
-    """etcd itself."""
+    """The etcd image and settings."""
 
     image_repository: ImageRepository | None = Field(
-        default=None, description="Where the image comes from. Default: kubeadm's for the version."
+        default=None, description="Repository of the etcd image. Default: kubeadm's default for kubernetesVersion."
     )
     image_tag: ImageTag | None = Field(
-        default=None, description="Tag of the image. Default: kubeadm's for the version."
+        default=None, description="Tag of the etcd image. Default: kubeadm's default for kubernetesVersion."
     )
-    data_dir: HostPath = Field(default="/var/lib/etcd", description="Where etcd keeps its data on the hosts.")
+    data_dir: HostPath = Field(default="/var/lib/etcd", description="The etcd data directory on the hosts.")
     initial_cluster_token: ClusterToken | None = Field(
         default=None,
-        description="Keeps members with old data out of a new cluster. Default: unique for each created cluster.",
+        description="Keeps members with old data out of a new cluster. Default: unique for each new cluster.",
     )
     listen_on: Literal["address", "loopback-too", "everywhere"] = Field(
         default="address",
-        description="Where clients are served: on the host's `address`, on `loopback-too`, or `everywhere`.",
+        description="Where etcd listens for clients: on the host's address (`address`), on that address and loopback "
+        "(`loopback-too`), or on all addresses (`everywhere`).",
     )
     metrics_on: Literal["loopback", "address"] = Field(
         default="loopback",
-        description="Where the metrics port answers: on `loopback` alone, or on the host's `address` as well.",
+        description="Where etcd serves metrics: on loopback only (`loopback`), or also on the host's `address`.",
     )
     extra_args: dict[FlagName, FlagValue] = Field(
-        default_factory=dict, description="More etcd flags, without dashes; every value is text."
+        default_factory=dict, description="Additional etcd flags, without the leading dashes. Values must be strings."
     )
 
 
 class Cluster(SpecSection):
-    """An etcd cluster outside Kubernetes, from which bundlegen builds one bundle per host."""
+    """An external etcd cluster for Kubernetes. bundlegen builds one bundle for each of its hosts."""
 
-    name: ClusterName = Field(description="Names the store and the output; lower-case letters, digits and '-'.")
+    name: ClusterName = Field(
+        description="Cluster name, used in the PKI store and output paths. Lowercase letters, digits and '-'."
+    )
     kubernetes_version: KubernetesVersion = Field(
         description=f"Version of kubeadm and the kubelet on the hosts, {SUPPORTED_VERSION_RANGE}."
     )
     hosts: tuple[HostSpec, ...] = Field(
-        strict=False, min_length=1, max_length=MAX_HOSTS, description="The hosts, in order."
+        strict=False, min_length=1, max_length=MAX_HOSTS, description="The etcd hosts, in order."
     )
     ports: Ports = Field(default_factory=Ports, description=Ports.__doc__)
     pki: Pki = Field(default_factory=Pki, description=Pki.__doc__)
@@ -186,50 +191,51 @@ class Cluster(SpecSection):
     control_plane: ControlPlane | None = Field(default=None, description=ControlPlane.__doc__)
     manifest: Literal["kubeadm", "rendered"] = Field(
         default="kubeadm",
-        description="`kubeadm`: the host runs `kubeadm init phase etcd local`. "
-        "`rendered`: the static Pod's manifest travels in the bundle and no kubeadm is needed.",
+        description="How the static Pod manifest is created. "
+        "`kubeadm`: each host runs `kubeadm init phase etcd local`. "
+        "`rendered`: the bundle contains the manifest, and the hosts do not need kubeadm.",
     )
     images: tuple[LocalPath, ...] = Field(
         default=(),
         strict=False,
         max_length=100,
-        description="OCI or docker archives to carry and import; globs, relative to the specification.",
+        description="OCI or Docker image archives to import on the hosts. Globs, relative to the specification.",
     )
 
     @property
     def control_planes(self) -> tuple[ControlPlaneHost, ...]:
-        """The hosts whose API servers use this cluster, as far as the specification names them."""
+        """The control plane hosts that the specification lists."""
         return () if self.control_plane is None else self.control_plane.hosts
 
     @property
     def all_hosts(self) -> tuple[AnyHostSpec, ...]:
-        """Every host that gets bundles: the members, then the control planes."""
+        """All hosts that get bundles: the members, followed by the control planes."""
         return (*self.hosts, *self.control_planes)
 
     @property
     def minor(self) -> int:
-        """31 of ``v1.31.4``."""
+        """The Kubernetes minor version, such as 31 for ``v1.31.4``."""
         return int(self.kubernetes_version.split(".")[1])
 
     @property
     def kubernetes(self) -> KubernetesRelease:
-        """What kubeadm and the kubelet of its version want."""
+        """The behavior of kubeadm and the kubelet in the cluster's Kubernetes version."""
         return RELEASES_BY_MINOR[self.minor]._replace(patch=int(self.kubernetes_version.split(".")[2]))
 
     @property
     def etcd_tag(self) -> str:
-        """The tag of the etcd image: the specification's, or the one that kubeadm asks for."""
+        """The etcd image tag: ``etcd.imageTag`` if set, otherwise kubeadm's default."""
         return self.etcd.image_tag or self.kubernetes.etcd_tag
 
     @property
     def metrics_file(self) -> str | None:
-        """What the health check's timer writes for node-exporter; None if it writes nothing."""
-        folder = None if self.health is None else self.health.metrics_directory
-        return None if folder is None else f"{folder}/bundlegen-{self.name}.prom"
+        """The path of the node-exporter metrics file that the health timer writes, or None if it is disabled."""
+        directory = None if self.health is None else self.health.metrics_directory
+        return None if directory is None else f"{directory}/bundlegen-{self.name}.prom"
 
     @property
     def ca_key_host(self) -> str | None:
-        """The host whose bundle carries the CA's key; None if no bundle does."""
+        """The name of the host whose bundle contains the CA key, or None if no bundle contains it."""
         if self.pki.ca_key_host == NO_HOST:
             return None
         return self.pki.ca_key_host or self.hosts[0].name

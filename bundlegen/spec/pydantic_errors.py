@@ -1,4 +1,4 @@
-"""pydantic's errors in the words of the specification: what is wrong, and what to write instead."""
+"""Translation of pydantic's validation errors into findings with a message and a hint."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from bundlegen.spec.finding import FieldPath, SpecFinding, find_closest_match, f
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.sections import field_names_by_alias
 
-_ALSO_CALLED: Final = {
+_SYNONYMS: Final = {
     "address": ("ip", "advertiseaddress"),
     "name": ("hostname", "clustername"),
     "extraSANs": ("sans", "certsans", "servercertsans", "peercertsans"),
@@ -27,7 +27,7 @@ _ALSO_CALLED: Final = {
     "imageTag": ("tag",),
     "imageRepository": ("repository",),
 }
-"""What people call a field who know it from elsewhere, without capitals and dashes."""
+"""Names that other tools use for each field, in lowercase and without dashes or underscores."""
 _EXAMPLES: Final = {
     "name": "infra0",
     "kubernetesVersion": "v1.31.4",
@@ -36,157 +36,172 @@ _EXAMPLES: Final = {
     "key": "ca.key",
     "signer": "ops@example.net",
 }
-_KINDS: Final = {
-    type(None): "nothing",
-    bool: "a truth value",
-    str: "text",
+_TYPE_NAMES: Final = {
+    type(None): "null",
+    bool: "a boolean",
+    str: "a string",
     int: "a number",
     float: "a number",
     list: "a list",
     tuple: "a list",
 }
-_HOSTS_HINT: Final = "a list item per host: - {name: infra0, address: 10.0.0.6}"
+_HOSTS_HINT: Final = "add one list item per host, like this: - {name: infra0, address: 10.0.0.6}"
 
 
-def translate_pydantic_error(error: Mapping[str, Any], written: Mapping[FieldPath, str]) -> SpecFinding:
-    """The finding that one of ``ValidationError.errors()`` amounts to; ``written`` holds scalars as in the file."""
+def translate_pydantic_error(error: Mapping[str, Any], raw_scalars: Mapping[FieldPath, str]) -> SpecFinding:
+    """Convert a pydantic error to a finding.
+
+    Args:
+        error: An item of ``ValidationError.errors()``.
+        raw_scalars: The source text of each unquoted YAML scalar.
+    """
     path: FieldPath = tuple(part for part in error["loc"] if part != "[key]")
-    message, hint = _words(error["type"], path, error["input"], error.get("ctx", {}), written.get(path, ""))
-    return SpecFinding(path, message, hint)
+    if error["type"] == "extra_forbidden":
+        return _diagnose_unknown_field(path)
+    message, hint = _describe_error(
+        error["type"], path, error["input"], error.get("ctx", {}), raw_scalars.get(path, "")
+    )
+    return SpecFinding(path, message, hint, is_missing_field=error["type"] == "missing")
 
 
-def _words(kind: str, path: FieldPath, value: Any, context: Mapping[str, Any], written: str) -> tuple[str, str]:
+def _describe_error(
+    error_type: str, path: FieldPath, value: Any, context: Mapping[str, Any], raw_text: str
+) -> tuple[str, str]:
+    """Return the message and hint for a pydantic error. ``raw_text`` is the value's YAML source, if it is unquoted."""
     field = str(path[-1]) if path else ""
-    match kind:
+    match error_type:
         case "rejected":
             return str(context["message"]), str(context["hint"])
         case "missing":
             example = "prod-etcd" if path == ("name",) else _EXAMPLES.get(field, "")
             return "is missing", _HOSTS_HINT if path == ("hosts",) else f"add {field}: {example}"
-        case "extra_forbidden":
-            return "unknown field", _where_it_belongs(path)
         case "string_type":
-            return _not_text(path, value, written)
+            return _describe_string_error(path, value, raw_text)
         case "int_type":
-            return _not_a_whole_number(value, written)
+            return _describe_integer_error(value, raw_text)
         case "greater_than_equal" | "less_than_equal" if path[0] == "ports":
-            return f"{escape_for_message(str(value), 24)} is not a port number", "ports are 1 to 65535"
+            return f"{escape_for_message(str(value), 24)} is not a valid port number", "use a port from 1 to 65535"
         case "greater_than_equal":
-            return f"{value} is too small", f"write {context['ge']} or more"
+            return f"{value} is too small", f"use {context['ge']} or more"
         case "less_than_equal":
-            return f"{value} is too large", f"write {context['le']} or less"
+            return f"{value} is too large", f"use {context['le']} or less"
         case "duration_type":
             is_number = isinstance(value, int) and not isinstance(value, bool) and 0 <= value < 10**9
-            hint = f"write {value}s, {value}m or {value}h" if is_number else "write it like 8760h or 5m"
-            return f"must be a duration, not {_kind(value)}", hint
+            hint = f"add a unit: {value}s, {value}m or {value}h" if is_number else "examples: 8760h, 5m"
+            return f"must be a duration, not {_describe_type(value)}", hint
         case "literal_error":
-            return _not_a_choice(path, value, written)
+            return _describe_choice_error(path, value, raw_text)
         case "too_short":
             return "is empty", _HOSTS_HINT if path == ("hosts",) else "add an item"
         case "too_long":
-            length, most = context["actual_length"], context["max_length"]
-            return f"has {length} items, at most {most} are possible", "shorten the list"
+            length, limit = context["actual_length"], context["max_length"]
+            return f"has {length} items; the limit is {limit}", "shorten the list"
         case "tuple_type":
-            return _not_a_list(path, value, written)
+            return _describe_list_error(path, value, raw_text)
         case "dict_type" | "model_type":
-            return _not_a_mapping(path, value)
+            return _describe_mapping_error(path, value)
         case _:
-            return f"is not usable: {kind.replace('_', ' ')}", "see docs/specification.md"
+            return f"is invalid: {error_type.replace('_', ' ')}", "see docs/specification.md"
 
 
-def _kind(value: Any) -> str:
-    """What ``value`` is, in the user's words."""
-    return _KINDS.get(type(value), "a mapping")
+def _describe_type(value: Any) -> str:
+    """Return the YAML type of a value for use in a message, such as "a list"."""
+    return _TYPE_NAMES.get(type(value), "a mapping")
 
 
-def _not_text(path: FieldPath, value: Any, written: str) -> tuple[str, str]:
+def _describe_string_error(path: FieldPath, value: Any, raw_text: str) -> tuple[str, str]:
+    """Return the message and hint for a value that must be a string."""
     if isinstance(value, dict | list):
-        return f"must be text, not {_kind(value)}", "write one value"
+        return f"must be a string, not {_describe_type(value)}", "specify a single value"
     if value is None:
-        may_be_empty = path[:2] == ("etcd", "extraArgs")
-        return (
-            "has no value",
-            'write the text, or "" for an empty one' if may_be_empty else "write one, or remove the line",
-        )
-    shown = written or str(value).lower()
+        if path[:2] == ("etcd", "extraArgs"):
+            return "has no value", 'add a value, or "" for an empty string'
+        return "has no value", "add a value or remove the line"
+    text = raw_text or str(value).lower()
     if path[-1] == "address":
-        return f"{shown} is {_kind(value)}, an IP address is wanted", "write it like 10.0.0.6 or fd00::6"
+        return f"{text} is {_describe_type(value)}, not an IP address", "examples: 10.0.0.6, fd00::6"
     if path == ("kubernetesVersion",):
-        number = shown.lstrip("v")
-        whole = f"v{number}.0" if number.count(".") == 1 else "v1.31.4"
-        return f"{shown} is a number to YAML, a version has three", f"write all three, such as {whole}"
-    return f"must be text, but to YAML {shown} is {_kind(value)}", f'quote it: "{shown}"'
+        number = text.lstrip("v")
+        example = f"v{number}.0" if number.count(".") == 1 else "v1.31.4"
+        return f"YAML reads {text} as a number, not as a version", f"use a full version such as {example}"
+    return f"must be a string, but YAML reads {text} as {_describe_type(value)}", f'quote it: "{text}"'
 
 
-def _not_a_whole_number(value: Any, written: str) -> tuple[str, str]:
+def _describe_integer_error(value: Any, raw_text: str) -> tuple[str, str]:
+    """Return the message and hint for a value that must be an integer."""
     if isinstance(value, str) and value.isascii() and value.isdigit():
-        return "must be a number, not text", f"write {value[:24]} without quotes"
-    return f"must be a whole number, not {written or _kind(value)}", "write digits alone"
+        return "must be a number, not a string", f"write {value[:24]} without quotes"
+    return f"must be an integer, not {raw_text or _describe_type(value)}", "use only digits"
 
 
-def _not_a_choice(path: FieldPath, value: Any, written: str) -> tuple[str, str]:
-    model = _model_at(path[:-1])
+def _describe_choice_error(path: FieldPath, value: Any, raw_text: str) -> tuple[str, str]:
+    """Return the message and hint for a value that is not one of the field's choices."""
+    model = _get_section_model(path[:-1])
     info = model.model_fields[field_names_by_alias(model)[str(path[-1])]]
     choices = [str(choice) for choice in get_args(info.annotation)]
-    near = find_closest_match(value, choices) if isinstance(value, str) else ""
-    shown = quote_for_message(value) if isinstance(value, str) else written or _kind(value)
-    hint = f"did you mean {near}?" if near else f"default: {info.default}"
-    return f"{shown} is not one of {', '.join(choices)}", hint
+    suggestion = find_closest_match(value, choices) if isinstance(value, str) else ""
+    text = quote_for_message(value) if isinstance(value, str) else raw_text or _describe_type(value)
+    hint = f"did you mean {suggestion}?" if suggestion else f"default: {info.default}"
+    return f"{text} is not one of {', '.join(choices)}", hint
 
 
-def _not_a_list(path: FieldPath, value: Any, written: str) -> tuple[str, str]:
+def _describe_list_error(path: FieldPath, value: Any, raw_text: str) -> tuple[str, str]:
+    """Return the message and hint for a value that must be a list."""
     if path == ("hosts",):
-        return f"must be a list of hosts, not {_kind(value)}", _HOSTS_HINT
+        return f"must be a list of hosts, not {_describe_type(value)}", _HOSTS_HINT
     if isinstance(value, str):
-        shown = written or value
-        return "must be a list, not text", f"write [{shown if shown.isprintable() else ascii(shown)}]"[:100]
-    return f"must be a list, not {_kind(value)}", "write each item on a line of its own, after '- '"
+        text = raw_text or value
+        return "must be a list, not a string", f"use [{text if text.isprintable() else ascii(text)}]"[:100]
+    return f"must be a list, not {_describe_type(value)}", "put each item on its own line, starting with '- '"
 
 
-def _not_a_mapping(path: FieldPath, value: Any) -> tuple[str, str]:
-    if isinstance(value, str) and (found := diagnose_yaml_typo(value, 1)):
-        return found[0].message, found[0].hint
+def _describe_mapping_error(path: FieldPath, value: Any) -> tuple[str, str]:
+    """Return the message and hint for a value that must be a mapping."""
+    if isinstance(value, str) and (typos := diagnose_yaml_typo(value, 1)):
+        return typos[0].message, typos[0].hint
     if path[:1] == ("hosts",):
-        return f"must have a name and an address, but is {_kind(value)}", _HOSTS_HINT
+        return f"must be a mapping with a name and an address, not {_describe_type(value)}", _HOSTS_HINT
     if path == ("etcd", "extraArgs"):
-        hint = 'write flags as a mapping, without dashes: snapshot-count: "20000"'
+        hint = 'write flags without leading dashes, as in snapshot-count: "20000"'
     elif path == ("kubelet", "extraConfig"):
-        hint = "write fields of KubeletConfiguration, such as maxPods: 20"
+        hint = "specify KubeletConfiguration fields, such as maxPods: 20"
     else:
-        hint = f"its fields are {', '.join(field_names_by_alias(_model_at(path)))}"
-    return f"must be a mapping, not {_kind(value)}", hint
+        hint = f"valid fields: {', '.join(field_names_by_alias(_get_section_model(path)))}"
+    return f"must be a mapping, not {_describe_type(value)}", hint
 
 
-def _sections(model: type[BaseModel], path: tuple[str, ...] = ()) -> Iterator[tuple[tuple[str, ...], type[BaseModel]]]:
-    """The section at ``path``, of which ``model`` is, and all that are in it."""
+def _walk_sections(
+    model: type[BaseModel], path: tuple[str, ...] = ()
+) -> Iterator[tuple[tuple[str, ...], type[BaseModel]]]:
+    """Yield ``(path, model)`` for ``model`` and for every section nested in it."""
     yield path, model
     for name, field in field_names_by_alias(model).items():
         annotation = model.model_fields[field].annotation
-        for kind in (annotation, *get_args(annotation)):
-            if isinstance(kind, type) and issubclass(kind, BaseModel):
-                yield from _sections(kind, (*path, name))
+        for candidate in (annotation, *get_args(annotation)):
+            if isinstance(candidate, type) and issubclass(candidate, BaseModel):
+                yield from _walk_sections(candidate, (*path, name))
 
 
-_SECTIONS: Final = dict(_sections(Cluster))
+_SECTIONS: Final = dict(_walk_sections(Cluster))
 
 
-def _model_at(path: FieldPath) -> type[BaseModel]:
+def _get_section_model(path: FieldPath) -> type[BaseModel]:
+    """Return the model of the section at ``path``, ignoring list indexes."""
     return _SECTIONS[tuple(part for part in path if isinstance(part, str))]
 
 
-def _where_it_belongs(path: FieldPath) -> str:
-    """A hint for the unknown field at ``path``: a misspelling, a synonym, or a field of another section."""
-    word = str(path[-1])
-    here = field_names_by_alias(_model_at(path[:-1]))
-    plain = word.lower().replace("_", "").replace("-", "")
-    near = find_closest_match(word, here) or next(
-        (name for name, others in _ALSO_CALLED.items() if plain in others), ""
-    )
-    if near in here:
-        return f"did you mean {near}?"
-    found = near or word
+def _diagnose_unknown_field(path: FieldPath) -> SpecFinding:
+    """Report an unknown field, with a hint if it is a misspelling, a synonym, or a field of another section."""
+    name = str(path[-1])
+    valid_names = field_names_by_alias(_get_section_model(path[:-1]))
+    normalized = name.lower().replace("_", "").replace("-", "")
+    synonym_of = next((field for field, synonyms in _SYNONYMS.items() if normalized in synonyms), "")
+    suggestion = find_closest_match(name, valid_names) or synonym_of
+    if suggestion in valid_names:
+        return SpecFinding(path, "unknown field", f"did you mean {suggestion}?", intended_field=suggestion)
+    name = suggestion or name
     for section, model in _SECTIONS.items():
-        if found in field_names_by_alias(model):
-            place = "in each host" if section == ("hosts",) else f"under {format_field_path(section)}"
-            return f"{found} belongs {place if section else 'at the top level'}"
-    return f"known here: {', '.join(here)}"
+        if name in field_names_by_alias(model):
+            location = "in each host" if section == ("hosts",) else f"under {format_field_path(section)}"
+            return SpecFinding(path, "unknown field", f"{name} belongs {location if section else 'at the top level'}")
+    return SpecFinding(path, "unknown field", f"valid fields: {', '.join(valid_names)}")

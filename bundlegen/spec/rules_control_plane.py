@@ -1,4 +1,4 @@
-"""Rules about control planes: kubeadm reads their configuration as it is meant."""
+"""Validation rules for the ``controlPlane`` section."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ if TYPE_CHECKING:
 
 _HOSTS: Final[FieldPath] = ("controlPlane", "hosts")
 _CONFIGURATION: Final[FieldPath] = ("controlPlane", "clusterConfiguration")
-_FOLLOWS: Final = {
-    "apiVersion": "it follows from kubernetesVersion",
-    "certificatesDir": "it is /etc/kubernetes/pki",
-    "controlPlaneEndpoint": "write controlPlane.endpoint",
-    "etcd": "it is this cluster",
-    "kind": "it is ClusterConfiguration",
-    "kubernetesVersion": "it is the one of this specification",
+_MANAGED_FIELDS: Final = {
+    "apiVersion": "it is derived from kubernetesVersion",
+    "certificatesDir": "it is always /etc/kubernetes/pki",
+    "controlPlaneEndpoint": "use controlPlane.endpoint instead",
+    "etcd": "it always points to this etcd cluster",
+    "kind": "it is always ClusterConfiguration",
+    "kubernetesVersion": "the top-level kubernetesVersion is used",
 }
-"""What of ClusterConfiguration has a place of its own, and which."""
-_KNOWN: Final = (
+"""The ClusterConfiguration fields that bundlegen sets, each with an explanation for the hint."""
+_FIELDS: Final = (
     "apiServer",
     "clusterName",
     "controllerManager",
@@ -33,58 +33,70 @@ _KNOWN: Final = (
     "networking",
     "scheduler",
 )
-_KNOWN_SINCE_V1BETA4: Final = (
+_FIELDS_SINCE_V1BETA4: Final = (
     "caCertificateValidityPeriod",
     "certificateValidityPeriod",
     "encryptionAlgorithm",
     "proxy",
 )
 _COMPONENTS: Final = ("apiServer", "controllerManager", "scheduler")
-_MAPPINGS: Final = (*_COMPONENTS, "dns", "networking")
+_MAPPING_FIELDS: Final = (*_COMPONENTS, "dns", "networking")
 
 
-def endpoint_outlives_a_host(cluster: Cluster) -> Iterator[SpecFinding]:
-    """Nodes know one endpoint alone, and it is in the certificates."""
+def check_endpoint(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Warn if several control planes have no shared endpoint.
+
+    Nodes use a single endpoint, and it is written into the certificates.
+    """
     section = cluster.control_plane
     if section is not None and section.endpoint is None and len(section.hosts) > 1:
-        message = f"no endpoint: nodes will reach all API servers by {section.hosts[0].name}, and by nobody without it"
-        hint = "add endpoint: a name or a load balancer that leads to all of them"
+        message = f"endpoint is not set, so nodes lose access to the API if {section.hosts[0].name} fails"
+        hint = "set endpoint to a DNS name or load balancer that covers all control planes"
         yield SpecFinding(("controlPlane",), message, hint, is_warning=True)
 
 
-def configuration_is_kubeadms(cluster: Cluster) -> Iterator[SpecFinding]:
-    """kubeadm only warns of a field that it does not know, and goes on without it."""
+def check_cluster_configuration(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Report unknown, reserved and malformed fields in ``clusterConfiguration``.
+
+    kubeadm only warns about an unknown field and then ignores it.
+    """
     section = cluster.control_plane
     if section is None:
         return
-    facts = cluster.kubernetes
-    known = (*_KNOWN, *(_KNOWN_SINCE_V1BETA4 if facts.has_extra_args_list else ()))
-    api = facts.api_version.rpartition("/")[2]
+    release = cluster.kubernetes
+    valid_fields = (*_FIELDS, *(_FIELDS_SINCE_V1BETA4 if release.has_extra_args_list else ()))
+    api = release.api_version.rpartition("/")[2]
     for name, value in section.cluster_configuration.items():
-        if name in _FOLLOWS:
-            yield SpecFinding((*_CONFIGURATION, name), "has a place of its own", f"remove it: {_FOLLOWS[name]}")
-        elif name not in known:
-            hint = did_you_mean(name, known, f"known here: {', '.join(known)}")
-            message = f"is no field of kubeadm's ClusterConfiguration ({api})"
+        if name in _MANAGED_FIELDS:
+            yield SpecFinding((*_CONFIGURATION, name), "is set by bundlegen", f"remove it; {_MANAGED_FIELDS[name]}")
+        elif name not in valid_fields:
+            hint = did_you_mean(name, valid_fields, f"valid fields: {', '.join(valid_fields)}")
+            message = f"is not a field of kubeadm's ClusterConfiguration ({api})"
             yield SpecFinding((*_CONFIGURATION, name), message, hint, depends_on=(("kubernetesVersion",),))
-        elif name in _MAPPINGS and not isinstance(value, dict | None):
-            yield SpecFinding((*_CONFIGURATION, name), "must be a mapping", "write its fields as kubeadm has them")
+        elif name in _MAPPING_FIELDS and not isinstance(value, dict | None):
+            yield SpecFinding(
+                (*_CONFIGURATION, name),
+                "must be a mapping",
+                "use the same structure as in kubeadm's ClusterConfiguration",
+            )
     for name in _COMPONENTS:
         component = section.cluster_configuration.get(name)
         arguments = component.get("extraArgs") if isinstance(component, dict) else None
-        if arguments is None or isinstance(arguments, list if facts.has_extra_args_list else dict):
+        if arguments is None or isinstance(arguments, list if release.has_extra_args_list else dict):
             continue
-        message = f"is not as kubeadm reads it ({api})"
-        hint = 'a list: [{name: v, value: "2"}]' if facts.has_extra_args_list else 'a mapping: {v: "2"}'
+        message = f"has the wrong format for kubeadm's {api} API"
+        hint = (
+            'a list, such as [{name: v, value: "2"}]' if release.has_extra_args_list else 'a mapping, such as {v: "2"}'
+        )
         path = (*_CONFIGURATION, name, "extraArgs")
-        yield SpecFinding(path, message, f"write {hint}", depends_on=(("kubernetesVersion",),))
+        yield SpecFinding(path, message, f"use {hint}", depends_on=(("kubernetesVersion",),))
 
 
-def images_can_be_pulled(cluster: Cluster) -> Iterator[SpecFinding]:
-    """kubeadm takes any text for the name of an image, and only the container runtime refuses it."""
+def check_image_names(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Report invalid image repositories and tags. kubeadm accepts them, but the container runtime does not."""
     configuration = cluster.control_plane.cluster_configuration if cluster.control_plane else {}
     dns = configuration.get("dns")
-    for path, value, check in (
+    for path, value, validate in (
         (("imageRepository",), configuration.get("imageRepository"), validate_image_repository),
         (
             ("dns", "imageRepository"),
@@ -94,30 +106,30 @@ def images_can_be_pulled(cluster: Cluster) -> Iterator[SpecFinding]:
         (("dns", "imageTag"), dns.get("imageTag") if isinstance(dns, dict) else None, validate_image_tag),
     ):
         if value in (None, ""):
-            continue  # absent to kubeadm
+            continue  # kubeadm treats an empty value as unset.
         try:
             if not isinstance(value, str):
-                raise invalid_value_error(str(value), "must be text", f'quote it: "{value}"')
-            check(value)
+                raise invalid_value_error(str(value), "must be a string", f'quote it: "{value}"')
+            validate(value)
         except InvalidValueError as error:
             yield SpecFinding((*_CONFIGURATION, *path), error.message, error.hint)
 
 
-def services_have_its_family(cluster: Cluster) -> Iterator[SpecFinding]:
-    """An API server does not start where its services have addresses of another family than its own."""
+def check_service_subnet_family(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Report an IPv4-only service subnet on IPv6 control planes, where it prevents the API server from starting."""
     section = cluster.control_plane
     if section is None or ":" not in section.hosts[0].address:
         return
     networking = section.cluster_configuration.get("networking") or {}
     if isinstance(networking, dict) and ":" not in str(networking.get("serviceSubnet", "")):
-        message = "services would have IPv4 addresses, and API servers with IPv6 addresses do not start then"
+        message = "the service subnet is IPv4, but API servers with IPv6 addresses need an IPv6 subnet to start"
         hint = "add networking: {serviceSubnet: fd00:10:96::/112}"
         yield SpecFinding(_CONFIGURATION, message, hint, depends_on=((*_HOSTS, 0, "address"),))
 
 
 RULES: Final[tuple[Rule, ...]] = (
-    endpoint_outlives_a_host,
-    configuration_is_kubeadms,
-    images_can_be_pulled,
-    services_have_its_family,
+    check_endpoint,
+    check_cluster_configuration,
+    check_image_names,
+    check_service_subnet_family,
 )

@@ -1,4 +1,4 @@
-"""Rules for etcd: which image fits which Kubernetes version, which flags are the user's, and which this etcd knows."""
+"""Validation rules for the etcd image and ``etcd.extraArgs``."""
 
 from __future__ import annotations
 
@@ -14,47 +14,51 @@ from bundlegen.spec.finding import FieldPath, Rule, SpecFinding, did_you_mean, f
 if TYPE_CHECKING:
     from bundlegen.spec.model import Cluster
 
-_FIRST_SOUND: Final[EtcdVersion] = (3, 5, 3)
+_FIRST_WITHOUT_DATA_LOSS: Final[EtcdVersion] = (3, 5, 3)
 _RECOMMENDED: Final[EtcdVersion] = (3, 5, 6)
 _FIRST_WITH_LIVEZ: Final[EtcdVersion] = (3, 5, 11)
 _FIRST_WITHOUT_EXPERIMENTAL: Final[EtcdVersion] = (3, 7, 0)
 _FIRST_WITH_FEATURE_GATES: Final[EtcdVersion] = (3, 6, 0)
 
-_BOOTSTRAP: Final = "members find each other by the hosts listed here"
-_GATEWAY: Final = "it shuts etcd's JSON gateway, by which the bundles ask members and do every later change"
-_FILES: Final = ("cert-file", "key-file", "trusted-ca-file", "ca-file", "client-cert-file", "client-key-file")
-_MANAGED: Final = {
-    **dict.fromkeys(("name", "initial-cluster"), "it follows from hosts"),
-    "initial-cluster-state": "bundlegen knows whether the cluster is new",
-    "initial-cluster-token": "write etcd.initialClusterToken",
+_DISCOVERY_REASON: Final = "members find each other through the hosts list"
+_GATEWAY_REASON: Final = "it disables etcd's JSON gateway, which bundles need to query and change the cluster"
+_TLS_FILE_FLAGS: Final = ("cert-file", "key-file", "trusted-ca-file", "ca-file", "client-cert-file", "client-key-file")
+_MANAGED_FLAGS: Final = {
+    **dict.fromkeys(("name", "initial-cluster"), "it is derived from hosts"),
+    "initial-cluster-state": "bundlegen sets it depending on whether the cluster is new",
+    "initial-cluster-token": "it is controlled by etcd.initialClusterToken",
     **dict.fromkeys(
-        ("initial-advertise-peer-urls", "advertise-client-urls", "listen-peer-urls"), "it follows from hosts and ports"
+        ("initial-advertise-peer-urls", "advertise-client-urls", "listen-peer-urls"),
+        "it is derived from hosts and ports",
     ),
-    "listen-client-urls": "write etcd.listenOn and ports.client",
-    "listen-metrics-urls": "write etcd.metricsOn and ports.metrics",
-    "listen-client-http-urls": "health is asked for where kubeadm's probes ask",
-    "data-dir": "write etcd.dataDir",
-    **dict.fromkeys((*_FILES, *(f"peer-{name}" for name in _FILES)), "the certificates are where kubeadm expects them"),
+    "listen-client-urls": "it is controlled by etcd.listenOn and ports.client",
+    "listen-metrics-urls": "it is controlled by etcd.metricsOn and ports.metrics",
+    "listen-client-http-urls": "health checks must use the same endpoints as kubeadm's probes",
+    "data-dir": "it is controlled by etcd.dataDir",
+    **dict.fromkeys(
+        (*_TLS_FILE_FLAGS, *(f"peer-{name}" for name in _TLS_FILE_FLAGS)),
+        "the certificates must stay at kubeadm's standard paths",
+    ),
     **dict.fromkeys(
         ("client-cert-auth", "peer-client-cert-auth", "auto-tls", "peer-auto-tls"),
-        "every connection is authenticated by certificates from this cluster's CA",
+        "all connections must be authenticated with certificates from this cluster's CA",
     ),
     "config-file": "etcd would then ignore every other flag",
-    "force-new-cluster": "it makes every member forget the others at each start",
+    "force-new-cluster": "every member would drop the other members each time it starts",
     "proxy": "a proxy is not a member",
-    "version": "etcd would print its version and end",
-    "client-cert-allowed-hostname": _GATEWAY,
+    "version": "etcd would print its version and exit",
+    "client-cert-allowed-hostname": _GATEWAY_REASON,
 }
-"""Flags that are not the user's, and why."""
-_FOLDED: Final = {name.replace("-", ""): name for name in _MANAGED}
-_INVOLVED: Final[tuple[FieldPath, ...]] = (("kubernetesVersion",), ("etcd", "imageTag"))
+"""The flags that ``extraArgs`` must not set, each with the reason."""
+_MANAGED_FLAGS_WITHOUT_DASHES: Final = {name.replace("-", ""): name for name in _MANAGED_FLAGS}
+_VERSION_FIELDS: Final[tuple[FieldPath, ...]] = (("kubernetesVersion",), ("etcd", "imageTag"))
 _LAST_WITH_EXPERIMENTAL: Final = 6
-_TRUE: Final = ("1", "t", "T", "true", "TRUE", "True")
+_TRUE_VALUES: Final = ("1", "t", "T", "true", "TRUE", "True")
 _CORRUPT_CHECK: Final = "InitialCorruptCheck"
 
 
-def image_fits(cluster: Cluster) -> Iterator[SpecFinding]:
-    """The etcd version works with what kubeadm of this Kubernetes version writes into the manifest.
+def check_image_version(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Report an etcd version that has data integrity bugs or is incompatible with kubeadm's manifest.
 
     Sources: kubeadm#2676 (3.5.0 to 3.5.2 lose data), kubeadm#3039 (/livez from 3.5.11), kubeadm phases/etcd local.go
     (``--experimental-*`` up to 1.33, ``--feature-gates`` always from 1.36), etcd 3.7 (``--experimental-*`` removed).
@@ -63,195 +67,242 @@ def image_fits(cluster: Cluster) -> Iterator[SpecFinding]:
     minor, tag = cluster.minor, cluster.etcd.image_tag
     version = kubernetes.parse_etcd_version(cluster.etcd_tag)
     if version is None:
-        hint = "it cannot be checked against kubeadm; better a tag like 3.5.15-0"
-        yield SpecFinding(path, f"{tag} does not say which etcd it is", hint, is_warning=True)
+        hint = "use a tag such as 3.5.15-0 so that compatibility with kubeadm can be checked"
+        yield SpecFinding(path, f"the etcd version cannot be determined from the tag {tag}", hint, is_warning=True)
         return
-    etcd, recommended = f"etcd {format_etcd_version(version)}", f"{format_etcd_version(_RECOMMENDED)}-0"
-    involves: tuple[FieldPath, ...] = (("kubernetesVersion",),)
+    etcd_label, recommended = f"etcd {format_etcd_version(version)}", f"{format_etcd_version(_RECOMMENDED)}-0"
+    depends_on: tuple[FieldPath, ...] = (("kubernetesVersion",),)
     if tag is None:
         if version < _RECOMMENDED:
-            reason = "can lose data (kubeadm#2676)" if version < _FIRST_SOUND else "has known data problems"
-            message = f"kubeadm {cluster.kubernetes_version} starts {etcd}, which {reason}"
-            hint = f'set etcd.imageTag to "{recommended}" or a later 3.5'
-            yield SpecFinding(involves[0], message, hint, (path,), is_warning=True)
-    elif version < _FIRST_SOUND:
+            reason = (
+                "can lose data (kubeadm#2676)"
+                if version < _FIRST_WITHOUT_DATA_LOSS
+                else "has known data integrity bugs"
+            )
+            message = f"kubeadm {cluster.kubernetes_version} defaults to {etcd_label}, which {reason}"
+            hint = f'set etcd.imageTag to "{recommended}" or a later 3.5 release'
+            yield SpecFinding(depends_on[0], message, hint, (path,), is_warning=True)
+    elif version < _FIRST_WITHOUT_DATA_LOSS:
         reason = "can lose data (kubeadm#2676)" if version >= (3, 5, 0) else "is older than kubeadm expects"
-        yield SpecFinding(path, f"{etcd} {reason}", f"use {recommended} or later")
+        yield SpecFinding(path, f"{etcd_label} {reason}", f"use {recommended} or later")
     elif minor >= 31 and version < _FIRST_WITH_LIVEZ:
-        message = f"{etcd} lacks /livez and /readyz, which kubeadm 1.{minor} probes (kubeadm#3039)"
-        yield SpecFinding(path, message, f"use {format_etcd_version(_FIRST_WITH_LIVEZ)}-0 or later", involves)
+        message = f"{etcd_label} lacks /livez and /readyz, which kubeadm 1.{minor} probes (kubeadm#3039)"
+        yield SpecFinding(path, message, f"use {format_etcd_version(_FIRST_WITH_LIVEZ)}-0 or later", depends_on)
     elif minor >= 36 and version < _FIRST_WITH_FEATURE_GATES:
-        message = f"{etcd} does not know --feature-gates, which kubeadm 1.{minor} always sets"
-        yield SpecFinding(path, message, "use 3.6.0-0 or later", involves)
+        message = f"{etcd_label} does not support --feature-gates, which kubeadm 1.{minor} always sets"
+        yield SpecFinding(path, message, "use 3.6.0-0 or later", depends_on)
     elif minor <= 33 and version >= _FIRST_WITHOUT_EXPERIMENTAL:
-        message = f"{etcd} no longer knows the --experimental flags that kubeadm 1.{minor} sets"
-        yield SpecFinding(path, message, "use a version before 3.7", involves)
-    elif version < (least := cluster.kubernetes.min_external_etcd_version):
-        message = f"kubeadm {cluster.kubernetes_version} makes no control plane for {etcd}"
-        yield SpecFinding(path, message, f"use {format_etcd_version(least)}-0 or later", blocks_only_new_clusters=True)
+        message = f"{etcd_label} no longer supports the --experimental flags that kubeadm 1.{minor} sets"
+        yield SpecFinding(path, message, "use a version before 3.7", depends_on)
+    elif version < (minimum := cluster.kubernetes.min_external_etcd_version):
+        message = f"kubeadm {cluster.kubernetes_version} refuses to create a control plane that uses {etcd_label}"
+        yield SpecFinding(
+            path, message, f"use {format_etcd_version(minimum)}-0 or later", blocks_only_new_clusters=True
+        )
     elif version < _RECOMMENDED:
-        yield SpecFinding(path, f"{etcd} has known data problems", f"better {recommended} or later", is_warning=True)
+        yield SpecFinding(
+            path, f"{etcd_label} has known data integrity bugs", f"use {recommended} or later", is_warning=True
+        )
 
 
-def repository_not_the_image(cluster: Cluster) -> Iterator[SpecFinding]:
-    """kubeadm appends ``/etcd`` to the repository."""
+def check_image_repository(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Warn if the repository ends in ``/etcd``, because kubeadm appends the image name itself."""
     repository = cluster.etcd.image_repository
     if repository is not None and repository.rpartition("/")[2] == "etcd" and "/" in repository:
-        hint = f"if that is not meant, write {repository.rpartition('/')[0]}"
+        hint = f"kubeadm appends /etcd, so you probably want {repository.rpartition('/')[0]}"
         yield SpecFinding(("etcd", "imageRepository"), f"the image will be {repository}/etcd", hint, is_warning=True)
 
 
-def flags_free(cluster: Cluster) -> Iterator[SpecFinding]:
-    """What bundlegen derives from the rest of the specification is not set by extraArgs.
+def check_restricted_flags(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Report flags that bundlegen manages, that break bundles, or that put data at risk.
 
-    ``client-cert-allowed-hostname`` and ``enable-grpc-gateway=false`` end the JSON gateway, even if server.crt has that
-    name.
+    ``enable-grpc-gateway=false`` disables the JSON gateway. So does ``client-cert-allowed-hostname``, even if
+    server.crt contains that name.
     """
-    below = f"{cluster.etcd.data_dir.rstrip('/')}/"
+    data_dir_prefix = f"{cluster.etcd.data_dir.rstrip('/')}/"
     for name, value in cluster.etcd.extra_args.items():
         path: FieldPath = ("etcd", "extraArgs", name)
-        if why := _managed(name):
-            yield SpecFinding(path, f"cannot be set: {why}", "remove it")
-        elif name == "enable-grpc-gateway" and value not in _TRUE:
-            yield SpecFinding(path, f"cannot be {escape_for_message(value)}: {_GATEWAY}", "remove it")
-        elif name == "wal-dir" and not (value.rstrip("/").startswith(below) and layout.is_safe_path(value.rstrip("/"))):
-            message = "is no plain folder below dataDir, so the log would be lost with each container or lie elsewhere"
-            hint = f"such as {cluster.etcd.data_dir}/wal: only {cluster.etcd.data_dir} is mounted"
+        if reason := _explain_managed_flag(name):
+            yield SpecFinding(path, f"cannot be set: {reason}", "remove it")
+        elif name == "enable-grpc-gateway" and value not in _TRUE_VALUES:
+            yield SpecFinding(path, f"cannot be {escape_for_message(value)}: {_GATEWAY_REASON}", "remove it")
+        elif name == "wal-dir" and not (
+            value.rstrip("/").startswith(data_dir_prefix) and layout.is_safe_path(value.rstrip("/"))
+        ):
+            message = "must be a simple path below dataDir; otherwise the WAL could be lost when the container restarts"
+            hint = f"use {cluster.etcd.data_dir}/wal, for example; only {cluster.etcd.data_dir} is mounted for data"
             yield SpecFinding(path, message, hint, (("etcd", "dataDir"),))
         elif name == "unsafe-no-fsync" and value != "false":
-            message = "a power cut can then destroy the data"
-            yield SpecFinding(path, message, "remove it unless this is a test", is_warning=True)
+            message = "this flag can cause data loss after a power failure"
+            yield SpecFinding(path, message, "remove it unless this is a test cluster", is_warning=True)
 
 
-def flags_known(cluster: Cluster) -> Iterator[SpecFinding]:
-    """This etcd has each of the flags, and takes its value. If the image's tag does not say which etcd it is, the one
-    that kubeadm expects counts, and only warns."""
-    version, certain, etcd = _etcd(cluster)
+def check_flag_support(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Report flags that the etcd version does not support, and invalid flag values.
+
+    If the image tag has no version, kubeadm's default is assumed, and version-dependent findings are only warnings.
+    """
+    version, is_certain, etcd_label = _resolve_etcd_version(cluster)
     if version < (3, etcd_flags.FIRST_MINOR, 0):
-        return  # image_fits refuses it
+        return  # check_image_version reports this.
     for name, value in cluster.etcd.extra_args.items():
         path: FieldPath = ("etcd", "extraArgs", name)
         flag = FLAGS.get(name)
-        if _managed(name):
+        if _explain_managed_flag(name):
             continue
         if flag is None or not flag.is_supported_by(version):
-            yield SpecFinding(path, *_unknown(name, flag, version, etcd), depends_on=_INVOLVED, is_warning=not certain)
+            yield SpecFinding(
+                path,
+                *_describe_unsupported_flag(name, flag, version, etcd_label),
+                depends_on=_VERSION_FIELDS,
+                is_warning=not is_certain,
+            )
         elif flag.kind == "ignored":
-            yield SpecFinding(path, f"does nothing in {etcd}", "remove it", depends_on=_INVOLVED, is_warning=True)
-        elif wanted := etcd_flags.describe_expected_format(flag.kind, value):
-            yield SpecFinding(path, f"{quote_for_message(value)} is not what etcd takes here", f"write {wanted}")
-        elif wanted := etcd_flags.describe_expected_choices(name, value, version):
-            message = f"{quote_for_message(value)} is not what etcd takes here"
+            yield SpecFinding(
+                path, f"has no effect in {etcd_label}", "remove it", depends_on=_VERSION_FIELDS, is_warning=True
+            )
+        elif expected := etcd_flags.describe_expected_format(flag.kind, value):
+            yield SpecFinding(path, f"{quote_for_message(value)} is not a valid value for this flag", f"use {expected}")
+        elif expected := etcd_flags.describe_expected_choices(name, value, version):
+            message = f"{quote_for_message(value)} is not a valid value for this flag"
             yield SpecFinding(
                 path,
                 message,
-                f"write {wanted}",
-                depends_on=_INVOLVED,
-                is_warning=not certain,
+                f"use {expected}",
+                depends_on=_VERSION_FIELDS,
+                is_warning=not is_certain,
                 blocks_only_new_clusters=True,
             )
         elif name.startswith("experimental-") and version[1] == _LAST_WITH_EXPERIMENTAL:
             yield SpecFinding(
-                path, "--experimental flags end with etcd 3.7", _instead(name, version), _INVOLVED, is_warning=True
+                path,
+                "--experimental flags are removed in etcd 3.7",
+                _suggest_flag_replacement(name, version),
+                _VERSION_FIELDS,
+                is_warning=True,
             )
 
 
-def gates_known(cluster: Cluster) -> Iterator[SpecFinding]:
-    """What ``feature-gates`` names exists, and no experimental flag says it too: etcd 3.6 refuses both at once."""
-    version, certain, etcd = _etcd(cluster)
-    args, own = cluster.etcd.extra_args, cluster.kubernetes.consistency_flags(cluster.etcd_tag)
+def check_feature_gates(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Report invalid feature gates, and gates that duplicate an experimental flag, which etcd 3.6 rejects."""
+    version, is_certain, etcd_label = _resolve_etcd_version(cluster)
+    args, kubeadm_flags = cluster.etcd.extra_args, cluster.kubernetes.consistency_flags(cluster.etcd_tag)
     path: FieldPath = ("etcd", "extraArgs", "feature-gates")
     if version < (3, min(FEATURE_GATES_BY_MINOR), 0):
         return
-    gates = args.get("feature-gates", own.get("feature-gates", ""))
+    gates = args.get("feature-gates", kubeadm_flags.get("feature-gates", ""))
     if "feature-gates" in args:
-        for gate, wrong, hint in _wrong_gates(gates, FEATURE_GATES_BY_MINOR[version[1]], etcd):
+        for gate, problem, hint in _find_invalid_gates(gates, FEATURE_GATES_BY_MINOR[version[1]], etcd_label):
             yield SpecFinding(
-                path, f"{wrong}: {quote_for_message(gate)}", hint, depends_on=_INVOLVED, is_warning=not certain
+                path,
+                f"{problem}: {quote_for_message(gate)}",
+                hint,
+                depends_on=_VERSION_FIELDS,
+                is_warning=not is_certain,
             )
-        if "feature-gates" in own and _CORRUPT_CHECK not in gates:
-            theirs = own["feature-gates"]
+        if "feature-gates" in kubeadm_flags and _CORRUPT_CHECK not in gates:
+            kubeadm_gates = kubeadm_flags["feature-gates"]
             yield SpecFinding(
-                path, f"replaces kubeadm's own {theirs}", f"add {theirs} to it", _INVOLVED, is_warning=True
+                path,
+                f"overrides kubeadm's default, {kubeadm_gates}",
+                f"add {kubeadm_gates} to the list",
+                _VERSION_FIELDS,
+                is_warning=True,
             )
-    whose = "feature-gates" if "feature-gates" in args else "kubeadm's own feature-gates"
-    for name in {**own, **args}:
+    gates_source = "feature-gates" if "feature-gates" in args else "kubeadm's default feature-gates"
+    for name in {**kubeadm_flags, **args}:
         gate = etcd_flags.get_replacement_gate(name)
         if not (gate and gate in gates and name in etcd_flags.known_flags(version)):
             continue
         if name in args:
-            message = f"{etcd} does not start with this beside {whose}, which has {gate}"
-            yield SpecFinding(("etcd", "extraArgs", name), message, "remove it", _INVOLVED, is_warning=not certain)
+            message = f"{etcd_label} does not start if this flag is set and {gates_source} contains {gate}"
+            yield SpecFinding(
+                ("etcd", "extraArgs", name), message, "remove it", _VERSION_FIELDS, is_warning=not is_certain
+            )
         else:
-            message = f"{etcd} does not start with {gate} beside kubeadm's own {name}"
-            yield SpecFinding(path, message, f"leave {gate} out", _INVOLVED, is_warning=not certain)
+            message = f"{etcd_label} does not start if {gate} is combined with {name}, which kubeadm sets"
+            yield SpecFinding(path, message, f"remove {gate}", _VERSION_FIELDS, is_warning=not is_certain)
 
 
-def _managed(name: str) -> str:
-    """Why the flag is not the user's; empty if it is."""
+def _explain_managed_flag(name: str) -> str:
+    """Return why ``extraArgs`` must not set this flag, or "" if it may."""
     if name.startswith("discovery"):
-        return _BOOTSTRAP
-    return _MANAGED.get(_FOLDED.get(name.replace("-", "").removeprefix("experimental"), ""), "")
+        return _DISCOVERY_REASON
+    return _MANAGED_FLAGS.get(
+        _MANAGED_FLAGS_WITHOUT_DASHES.get(name.replace("-", "").removeprefix("experimental"), ""), ""
+    )
 
 
-def _etcd(cluster: Cluster) -> tuple[EtcdVersion, bool, str]:
-    """The etcd that will run, whether that is certain, and its name in messages."""
+def _resolve_etcd_version(cluster: Cluster) -> tuple[EtcdVersion, bool, str]:
+    """Return the etcd version to validate against, whether it is certain, and a label for messages."""
     default = kubernetes.parse_etcd_version(cluster.kubernetes.etcd_tag) or (3, 5, 0)
+    default_label = f"etcd {format_etcd_version(default)}"
     if cluster.etcd.image_tag is None:
-        return default, True, f"etcd {format_etcd_version(default)} of kubeadm {cluster.kubernetes_version}"
+        return default, True, f"{default_label} (the default in kubeadm {cluster.kubernetes_version})"
     version = kubernetes.parse_etcd_version(cluster.etcd.image_tag)
     if version is None:
-        return (
-            default,
-            False,
-            f"etcd {format_etcd_version(default)}, which kubeadm {cluster.kubernetes_version} expects,",
-        )
+        return default, False, f"{default_label} (assumed from kubeadm {cluster.kubernetes_version})"
     if version[:2] > (3, etcd_flags.LAST_MINOR):
         newest = (3, etcd_flags.LAST_MINOR, 999)
-        return newest, False, f"etcd 3.{etcd_flags.LAST_MINOR}, the newest that bundlegen knows,"
+        return newest, False, f"etcd 3.{etcd_flags.LAST_MINOR} (the newest version that bundlegen knows)"
     return version, True, f"etcd {format_etcd_version(version)}"
 
 
-def _unknown(name: str, flag: EtcdFlag | None, version: EtcdVersion, etcd: str) -> tuple[str, str]:
-    """What is wrong with a flag that this etcd does not know, and what to write."""
+def _describe_unsupported_flag(
+    name: str, flag: EtcdFlag | None, version: EtcdVersion, etcd_label: str
+) -> tuple[str, str]:
+    """Return the message and hint for a flag that this etcd version lacks. ``flag`` is None if no version has it."""
     if flag is None:
-        free = sorted(each for each in etcd_flags.known_flags(version) if not _managed(each))
-        near = find_closest_match(name, free) or find_closest_match(name.removeprefix("experimental-"), free)
-        gate = etcd_flags.get_replacement_gate(name) if version[1] in FEATURE_GATES_BY_MINOR else ""
-        if gate:
-            return f"{etcd} has no such flag", _by_gate(gate)
-        return f"{etcd} has no such flag", f"did you mean {near}?" if near else "its documentation lists them"
+        message = f"{etcd_label} has no such flag"
+        gate = etcd_flags.get_replacement_gate(name)
+        if gate and version[1] in FEATURE_GATES_BY_MINOR:
+            return message, _suggest_feature_gate(gate)
+        allowed = sorted(known for known in etcd_flags.known_flags(version) if not _explain_managed_flag(known))
+        unprefixed = name.removeprefix("experimental-")
+        suggestion = find_closest_match(name, allowed) or find_closest_match(unprefixed, allowed)
+        return message, f"did you mean {suggestion}?" if suggestion else "see the etcd documentation for valid flags"
     if flag.last_minor < version[1]:
-        return f"{etcd} no longer has this flag, 3.{flag.last_minor} was the last", _instead(name, version)
-    came = next(((minor, patch) for minor, patch in flag.since if minor >= version[1]), flag.since[-1])
-    first = f"3.{came[0]}.{came[1]}" if came[1] else f"3.{came[0]}"
-    other = etcd_flags.find_renamed_flag(name, version)
-    hint = f"write {other}" if other else f"remove it, or use etcd {first} or later"
-    return f"{etcd} does not have this flag yet: it comes with {first}", hint
+        return (
+            f"{etcd_label} does not have this flag, which was removed after 3.{flag.last_minor}",
+            _suggest_flag_replacement(name, version),
+        )
+    minor, patch = next((release for release in flag.since if release[0] >= version[1]), flag.since[-1])
+    added_in = f"3.{minor}.{patch}" if patch else f"3.{minor}"
+    renamed = etcd_flags.find_renamed_flag(name, version)
+    hint = f"use {renamed} instead" if renamed else f"remove it, or use etcd {added_in} or later"
+    return f"{etcd_label} does not have this flag, which was added in {added_in}", hint
 
 
-def _instead(name: str, version: EtcdVersion) -> str:
-    """What to write for a flag that has ended, or is about to."""
+def _suggest_flag_replacement(name: str, version: EtcdVersion) -> str:
+    """Return a hint for a flag that is deprecated or has been removed."""
     if gate := etcd_flags.get_replacement_gate(name):
-        return _by_gate(gate)
-    other = etcd_flags.find_renamed_flag(name, version)
-    return f"write {other}" if other else 'write log-level: "debug"' if name == "debug" else "remove it"
+        return _suggest_feature_gate(gate)
+    if renamed := etcd_flags.find_renamed_flag(name, version):
+        return f"use {renamed} instead"
+    return 'use log-level: "debug" instead' if name == "debug" else "remove it"
 
 
-def _by_gate(gate: str) -> str:
+def _suggest_feature_gate(gate: str) -> str:
+    """Return a hint to use this feature gate instead of its experimental flag."""
     if gate == _CORRUPT_CHECK:
-        return f"remove it: kubeadm sets the feature gate {gate}=true"
-    return f'write feature-gates: "{_CORRUPT_CHECK}=true,{gate}=true"'
+        return f"remove it; kubeadm already sets the feature gate {gate}=true"
+    return f'use feature-gates: "{_CORRUPT_CHECK}=true,{gate}=true" instead'
 
 
-def _wrong_gates(text: str, known: frozenset[str], etcd: str) -> Iterator[tuple[str, str, str]]:
-    """Each part of ``text`` that etcd would not start with, what is wrong, and what to do."""
+def _find_invalid_gates(text: str, valid_gates: frozenset[str], etcd_label: str) -> Iterator[tuple[str, str, str]]:
+    """Yield ``(entry, message, hint)`` for each invalid entry in a ``feature-gates`` value."""
     for part in filter(None, text.split(",")):
         gate, equals, value = (piece.strip() for piece in part.partition("="))
-        if gate not in known:
-            yield gate, f"{etcd} has no such feature gate", did_you_mean(gate, sorted(known), "remove it")
+        if gate not in valid_gates:
+            yield gate, f"{etcd_label} has no such feature gate", did_you_mean(gate, sorted(valid_gates), "remove it")
         elif not equals or etcd_flags.describe_expected_format("bool", value):
-            yield part, "this gate is neither true nor false", f"write {gate}=true"
+            yield part, "a feature gate must be set to true or false", f"example: {gate}=true"
 
 
-RULES: Final[tuple[Rule, ...]] = (image_fits, repository_not_the_image, flags_free, flags_known, gates_known)
+RULES: Final[tuple[Rule, ...]] = (
+    check_image_version,
+    check_image_repository,
+    check_restricted_flags,
+    check_flag_support,
+    check_feature_gates,
+)

@@ -1,4 +1,4 @@
-"""Rules between fields: hosts, ports, certificates, backups, signatures. Each yields what it finds in a cluster."""
+"""Validation rules for hosts, ports, certificates, backups and signers."""
 
 from __future__ import annotations
 
@@ -18,30 +18,35 @@ if TYPE_CHECKING:
 
 SHORTEST_VALIDITY: Final = timedelta(hours=1)
 LONGEST_VALIDITY: Final = timedelta(hours=876000)
-"""100 years: every date stays far below the year 9999, where X.509 ends."""
+"""100 years, which keeps every date well below the X.509 limit of the year 9999."""
 LONGEST_MARGIN: Final = timedelta(hours=24)
-_SHORT_VALIDITY: Final = timedelta(days=30)
-_MANY_MEMBERS: Final = 7
+_SHORT_VALIDITY_THRESHOLD: Final = timedelta(days=30)
+_MAX_RECOMMENDED_MEMBERS: Final = 7
 _AUTOMATIC_SANS: Final = ("localhost", "127.0.0.1", "::1")
-_COULD_STAND_IN: Final = "this certificate could stand in for it"
+_IMPERSONATION_RISK: Final = "so this certificate could impersonate that host"
 
 
-def hosts_unique(cluster: Cluster) -> Iterator[SpecFinding]:
-    """Names, addresses and machine-ids tell hosts apart. kubeadm makes no control plane where a member runs."""
-    places: list[FieldPath] = [("hosts", index) for index in range(len(cluster.hosts))]
-    places += [("controlPlane", "hosts", index) for index in range(len(cluster.control_planes))]
+def check_unique_hosts(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Report hosts that share a name, address or machine ID.
+
+    Control planes are included because kubeadm cannot create one on a host that runs a member.
+    """
+    host_paths: list[FieldPath] = [("hosts", index) for index in range(len(cluster.hosts))]
+    host_paths += [("controlPlane", "hosts", index) for index in range(len(cluster.control_planes))]
     for alias, field in (("name", "name"), ("address", "address"), ("machineID", "machine_id")):
         seen: dict[str, FieldPath] = {}
-        for place, host in zip(places, cluster.all_hosts, strict=True):
+        for host_path, host in zip(host_paths, cluster.all_hosts, strict=True):
             value = getattr(host, field)
-            first = place if value is None else seen.setdefault(value, place)
-            if first != place:
-                message = f"{value} is already the {alias} of {format_field_path(first)}"
-                yield SpecFinding((*place, alias), message, f"each host has its own {alias}", ((*first, alias),))
+            first_path = host_path if value is None else seen.setdefault(value, host_path)
+            if first_path != host_path:
+                message = f"{value} is already the {alias} of {format_field_path(first_path)}"
+                yield SpecFinding(
+                    (*host_path, alias), message, f"give each host a unique {alias}", ((*first_path, alias),)
+                )
 
 
-def sans_own_nobody_else(cluster: Cluster) -> Iterator[SpecFinding]:
-    """No certificate names another host, and none says the same twice."""
+def check_extra_sans(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Report extra SANs that are redundant or that match another member."""
     owners: dict[str, tuple[str, int]] = {}
     by_domain: dict[str, list[int]] = {}
     for index, host in enumerate(cluster.hosts):
@@ -51,136 +56,147 @@ def sans_own_nobody_else(cluster: Cluster) -> Iterator[SpecFinding]:
         for position, san in enumerate(host.extra_sans):
             path: FieldPath = ("hosts", index, "extraSANs", position)
             covered = by_domain.get(san[2:], []) if san.startswith("*.") else []
-            other = next((each for each in covered if each != index), None)
+            other_index = next((candidate for candidate in covered if candidate != index), None)
             if san in host.extra_sans[:position]:
-                yield SpecFinding(path, f"{san} is listed twice", "remove one")
+                yield SpecFinding(path, f"{san} is listed twice", "remove the duplicate")
             elif san in (host.name, host.address, *_AUTOMATIC_SANS):
-                involves: tuple[FieldPath, ...] = (("hosts", index, "name"), ("hosts", index, "address"))
-                yield SpecFinding(path, f"{san} is in the certificates anyway", "remove it", involves)
+                depends_on: tuple[FieldPath, ...] = (("hosts", index, "name"), ("hosts", index, "address"))
+                yield SpecFinding(path, f"{san} is always included in the certificates", "remove it", depends_on)
             elif san in owners:
                 field, owner = owners[san]
-                message = f"{san} is the {field} of {cluster.hosts[owner].name}: {_COULD_STAND_IN}"
+                message = f"{san} is the {field} of {cluster.hosts[owner].name}, {_IMPERSONATION_RISK}"
                 yield SpecFinding(path, message, "remove it", (("hosts", owner, field),))
-            elif other is not None:
-                message = f"{san} covers host {cluster.hosts[other].name}: {_COULD_STAND_IN}"
-                yield SpecFinding(path, message, "list the names this host needs one by one")
+            elif other_index is not None:
+                message = f"{san} also matches {cluster.hosts[other_index].name}, {_IMPERSONATION_RISK}"
+                yield SpecFinding(path, message, "list this host's names individually")
 
 
-def number_of_hosts(cluster: Cluster) -> Iterator[SpecFinding]:
-    """Sizes that work but that few want (etcd FAQ: odd sizes, at most seven)."""
+def check_host_count(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Warn about cluster sizes other than 3, 5 and 7 (etcd FAQ: use an odd size, at most seven)."""
     count = len(cluster.hosts)
-    waits = f"every write waits for {count // 2 + 1} of them"
-    hint = "use 3 hosts to survive the loss of one"
+    write_cost = f"every write must be acknowledged by {count // 2 + 1} members"
+    hint = "use 3 hosts to tolerate one failure"
     if count == 1:
-        message = "one host: when it is lost, the cluster and its data are"
+        message = "with a single host, losing that host loses the cluster and its data"
     elif count == 2:
-        message = "two hosts: when either is lost, etcd stops"
+        message = "with two hosts, etcd stops if either one fails"
     elif count % 2 == 0:
-        message = f"{count} hosts survive the loss of {(count - 1) // 2}, no more than {count - 1} do"
-        hint = f"use {count - 1} or {count + 1}"
-        if count > _MANY_MEMBERS:
-            message, hint = f"{message}, and {waits}", f"etcd recommends an odd number up to {_MANY_MEMBERS}"
-    elif count > _MANY_MEMBERS:
-        message, hint = f"{count} hosts: {waits}", f"etcd recommends at most {_MANY_MEMBERS}"
+        message = f"{count} hosts tolerate no more failures than {count - 1} hosts do"
+        hint = f"use {count - 1} or {count + 1} hosts"
+        if count > _MAX_RECOMMENDED_MEMBERS:
+            message, hint = (
+                f"{message}, and {write_cost}",
+                f"etcd recommends an odd number of members, at most {_MAX_RECOMMENDED_MEMBERS}",
+            )
+    elif count > _MAX_RECOMMENDED_MEMBERS:
+        message, hint = (
+            f"with {count} hosts, {write_cost}",
+            f"etcd recommends at most {_MAX_RECOMMENDED_MEMBERS} members",
+        )
     else:
         return
     yield SpecFinding(("hosts",), message, hint, is_warning=True)
 
 
-def one_address_family(cluster: Cluster) -> Iterator[SpecFinding]:
-    """etcd itself allows a mixture, but each host then needs a route of both families to every other."""
+def check_address_families(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Warn if members mix IPv4 and IPv6. etcd allows it, but every host then needs routes for both."""
     families = ["IPv6" if ":" in host.address else "IPv4" for host in cluster.hosts]
     other = next((index for index, family in enumerate(families) if family != families[0]), None)
     if other is not None:
-        message = f"{cluster.hosts[other].address} is {families[other]}, but hosts[0] has {families[0]}"
-        hint = "it works only if every host reaches the addresses of both families"
+        message = f"{cluster.hosts[other].address} is {families[other]}, but hosts[0] uses {families[0]}"
+        hint = "make sure that every host can reach both IPv4 and IPv6 addresses"
         yield SpecFinding(("hosts", other, "address"), message, hint, (("hosts", 0, "address"),), is_warning=True)
 
 
-def ports_distinct(cluster: Cluster) -> Iterator[SpecFinding]:
-    """etcd's three ports differ from each other and from the kubelet's, which differ from each other. 0 is none."""
-    taken: dict[int, tuple[str, FieldPath]] = {}
-    extra = cluster.kubelet.extra_config
-    for key, default, use in (
+def check_port_conflicts(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Report a port that etcd and the kubelet use more than once. A kubelet port of 0 is disabled."""
+    used_ports: dict[int, tuple[str, FieldPath]] = {}
+    extra_config = cluster.kubelet.extra_config
+    for key, default, purpose in (
         ("port", 10250, "the kubelet's API"),
         ("healthzPort", 10248, "the kubelet's health check"),
         ("readOnlyPort", 0, "the kubelet's read-only port"),
     ):
-        value = extra.get(key, default)
+        value = extra_config.get(key, default)
         if not isinstance(value, int) or isinstance(value, bool) or value == 0:
             continue
         path: FieldPath = ("kubelet", "extraConfig", key)
-        if value in taken:
-            other, place = taken[value]
-            yield SpecFinding(path, f"{value} is taken by {other}", "choose another port", depends_on=(place,))
+        if value in used_ports:
+            other_purpose, other_path = used_ports[value]
+            yield SpecFinding(
+                path, f"{value} is already used by {other_purpose}", "choose another port", depends_on=(other_path,)
+            )
         else:
-            taken[value] = (use, path)
+            used_ports[value] = (purpose, path)
     for name in ("client", "peer", "metrics"):
         port = getattr(cluster.ports, name)
-        if port in taken:
-            use, path = taken[port]
-            if name in cluster.ports.model_fields_set or path[-1] not in extra:
+        if port in used_ports:
+            purpose, path = used_ports[port]
+            if name in cluster.ports.model_fields_set or path[-1] not in extra_config:
                 yield SpecFinding(
-                    ("ports", name), f"{port} is taken by {use}", "choose another port", depends_on=(path,)
+                    ("ports", name), f"{port} is already used by {purpose}", "choose another port", depends_on=(path,)
                 )
             else:
                 yield SpecFinding(
                     path, f"{port} is etcd's {name} port", "choose another port", depends_on=(("ports", name),)
                 )
         else:
-            taken[port] = (f"ports.{name}", ("ports", name))
+            used_ports[port] = (f"ports.{name}", ("ports", name))
 
 
-def ca_key_host_exists(cluster: Cluster) -> Iterator[SpecFinding]:
-    """``caKeyHost`` is one of the hosts, or none."""
+def check_ca_key_host(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Report a ``caKeyHost`` that is neither a member's name nor ``none``."""
     names = [host.name for host in cluster.hosts]
-    wanted = cluster.pki.ca_key_host
-    if wanted is not None and wanted not in (*names, NO_HOST):
-        otherwise = f"one of the names under hosts, such as {names[0]}, or none"
-        hint = did_you_mean(wanted, [*names, NO_HOST], otherwise)
-        involves: tuple[FieldPath, ...] = (("hosts",), *(("hosts", index, "name") for index in range(len(names))))
-        yield SpecFinding(("pki", "caKeyHost"), f"no host is named {ascii(wanted[:64])[1:-1]}", hint, involves)
+    key_host = cluster.pki.ca_key_host
+    if key_host is not None and key_host not in (*names, NO_HOST):
+        fallback = f"use a name from hosts, such as {names[0]}, or `none` to keep the CA key off all hosts"
+        hint = did_you_mean(key_host, [*names, NO_HOST], fallback)
+        depends_on: tuple[FieldPath, ...] = (("hosts",), *(("hosts", index, "name") for index in range(len(names))))
+        yield SpecFinding(("pki", "caKeyHost"), f"no host is named {ascii(key_host[:64])[1:-1]}", hint, depends_on)
 
 
-def periods_fit(cluster: Cluster) -> Iterator[SpecFinding]:
-    """Certificates are valid for a sensible time, within their CA's."""
+def check_validity_periods(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Report validity periods that are out of range, exceed the CA's, or have no effect."""
     pki = cluster.pki
-    own, ca = pki.certificate_validity_period, pki.ca_certificate_validity_period
-    leaf: FieldPath = ("pki", "certificateValidityPeriod")
-    authority: FieldPath = ("pki", "caCertificateValidityPeriod")
-    own_ca: FieldPath = ("pki", "ca")
-    for path, period in ((leaf, own), (authority, ca)):
+    cert_period, ca_period = pki.certificate_validity_period, pki.ca_certificate_validity_period
+    cert_period_path: FieldPath = ("pki", "certificateValidityPeriod")
+    ca_period_path: FieldPath = ("pki", "caCertificateValidityPeriod")
+    ca_path: FieldPath = ("pki", "ca")
+    for path, period in ((cert_period_path, cert_period), (ca_period_path, ca_period)):
         if period < SHORTEST_VALIDITY:
-            yield SpecFinding(path, f"{format_duration(period)} is too short", "at least 1h")
+            yield SpecFinding(path, f"{format_duration(period)} is too short", "use at least 1h")
         elif period > LONGEST_VALIDITY:
-            yield SpecFinding(path, f"{format_duration(period)} is too long", "at most 876000h (100 years)")
-    if pki.ca_files is None and LONGEST_VALIDITY >= own > ca:
-        hint = "certificates end with their CA: shorten this or lengthen caCertificateValidityPeriod"
+            yield SpecFinding(path, f"{format_duration(period)} is too long", "use at most 876000h, which is 100 years")
+    if pki.ca_files is None and LONGEST_VALIDITY >= cert_period > ca_period:
+        hint = "shorten this period or increase caCertificateValidityPeriod"
         yield SpecFinding(
-            leaf, f"{format_duration(own)} goes beyond the CA's {format_duration(ca)}", hint, (authority, own_ca)
+            cert_period_path,
+            f"{format_duration(cert_period)} exceeds the CA's validity period of {format_duration(ca_period)}",
+            hint,
+            (ca_period_path, ca_path),
         )
-    elif SHORTEST_VALIDITY <= own < _SHORT_VALIDITY:
-        message = f"after {format_duration(own)} the members no longer accept each other"
-        hint = "nothing on the hosts renews certificates: plan to renew them (bundlegen renew) before then"
-        yield SpecFinding(leaf, message, hint, is_warning=True)
+    elif SHORTEST_VALIDITY <= cert_period < _SHORT_VALIDITY_THRESHOLD:
+        message = f"certificates expire after only {format_duration(cert_period)}, and members then reject each other"
+        hint = "hosts do not renew certificates automatically; plan to run bundlegen renew before they expire"
+        yield SpecFinding(cert_period_path, message, hint, is_warning=True)
     if pki.not_before_margin > LONGEST_MARGIN:
         yield SpecFinding(
-            ("pki", "notBeforeMargin"), f"{format_duration(pki.not_before_margin)} is too long", "at most 24h"
+            ("pki", "notBeforeMargin"), f"{format_duration(pki.not_before_margin)} is too long", "use at most 24h"
         )
     if pki.ca_files is not None and "ca_certificate_validity_period" in pki.model_fields_set:
-        message = "has no effect, because pki.ca brings a CA of its own"
-        yield SpecFinding(authority, message, "remove it", (own_ca,), is_warning=True)
+        message = "has no effect because pki.ca specifies an external CA"
+        yield SpecFinding(ca_period_path, message, "remove it", (ca_path,), is_warning=True)
 
 
-def ca_is_whole(cluster: Cluster) -> Iterator[SpecFinding]:
-    """A CA of one's own is a certificate and a key, in two files."""
+def check_ca_files(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Report an empty ``pki.ca``, or an external CA without separate certificate and key files."""
     ca, path = cluster.pki.ca, ("pki", "ca")
     if ca is None:
         return
-    same_file = ("is the same file as the certificate", "keep certificate and key in two files")
+    same_file = ("is the same file as the certificate", "store the certificate and the key in separate files")
     if ca.certificate is None and ca.key is None:
         if ca.fingerprint is None and ca.previous is None:
-            yield SpecFinding(path, "is empty", "name certificate and key, or the fingerprint; or leave it out")
+            yield SpecFinding(path, "is empty", "set certificate and key, set fingerprint, or remove the section")
     elif ca.key is None:
         yield SpecFinding((*path, "key"), "is missing", "add key: ca.key")
     elif ca.certificate is None:
@@ -191,37 +207,37 @@ def ca_is_whole(cluster: Cluster) -> Iterator[SpecFinding]:
         yield SpecFinding((*path, "previous", "key"), *same_file)
 
 
-def schedule_is_known(cluster: Cluster) -> Iterator[SpecFinding]:
-    """systemd understands when: no host would take the bundle otherwise."""
+def check_backup_schedule(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Report a backup schedule that systemd cannot parse, which would make every host refuse its bundle."""
     if cluster.backup is not None and (hint := systemd_calendar.suggest_calendar_fix(cluster.backup.schedule)):
-        message = f"{quote_for_message(cluster.backup.schedule)} is no time of systemd's calendar"
+        message = f"{quote_for_message(cluster.backup.schedule)} is not a valid systemd calendar expression"
         yield SpecFinding(("backup", "schedule"), message, hint, blocks_only_new_clusters=True)
 
 
-def signer_is_allowed(cluster: Cluster) -> Iterator[SpecFinding]:
-    """There is one list, and the signer is in it: on the hosts nothing else would ever run."""
+def check_trusted_signer(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Report a ``trust`` section without exactly one list of signers, or whose inline list omits the signer."""
     trust = cluster.trust
     if trust is None:
         return
     if trust.allowed_signers is not None and trust.signers:
-        yield SpecFinding(("trust", "signers"), "is there twice, with allowedSigners", "leave one of the two out")
+        yield SpecFinding(("trust", "signers"), "cannot be combined with allowedSigners", "remove one of them")
     elif trust.allowed_signers is None and not trust.signers:
-        hint = "add allowedSigners: allowed_signers, a file as ssh-keygen(1) describes it"
-        yield SpecFinding(("trust",), "names nobody's key", hint)
+        hint = "set allowedSigners to the path of an allowed signers file; see ssh-keygen(1)"
+        yield SpecFinding(("trust",), "does not specify any public key", hint)
     elif trust.signers and not signers.has_signer(trust.signers, trust.signer):
-        hint = "add its line, or correct the name"
-        yield SpecFinding(("trust", "signer"), f"no line of signers is about {trust.signer}", hint)
+        hint = "add an entry or correct the signer's name"
+        yield SpecFinding(("trust", "signer"), f"trust.signers has no entry for {trust.signer}", hint)
 
 
 RULES: Final[tuple[Rule, ...]] = (
-    number_of_hosts,
-    hosts_unique,
-    one_address_family,
-    sans_own_nobody_else,
-    ports_distinct,
-    ca_is_whole,
-    ca_key_host_exists,
-    periods_fit,
-    schedule_is_known,
-    signer_is_allowed,
+    check_host_count,
+    check_unique_hosts,
+    check_address_families,
+    check_extra_sans,
+    check_port_conflicts,
+    check_ca_files,
+    check_ca_key_host,
+    check_validity_periods,
+    check_backup_schedule,
+    check_trusted_signer,
 )

@@ -1,4 +1,4 @@
-"""The models as a JSON Schema that editors make good use of."""
+"""The JSON Schema of the specification."""
 
 from __future__ import annotations
 
@@ -14,30 +14,34 @@ _DIALECT: Final = GenerateJsonSchema.schema_dialect
 _TITLE: Final = "bundlegen cluster specification"
 
 
-class _Schema(GenerateJsonSchema):
+class _SchemaGenerator(GenerateJsonSchema):
+    """A schema generator that writes default durations in Go's format."""
+
     def encode_default(self, dft: Any) -> Any:
-        """Durations by the rules of the specification, not by ISO 8601."""
+        """Encode a default value, using Go's format instead of ISO 8601 for durations."""
         return format_duration(dft) if isinstance(dft, timedelta) else super().encode_default(dft)
 
 
 def build_json_schema() -> dict[str, Any]:
-    """The JSON Schema (draft 2020-12) of a specification, for editors.
+    """Return the JSON Schema (draft 2020-12) of the specification, for use in editors."""
+    raw = Cluster.model_json_schema(by_alias=True, schema_generator=_SchemaGenerator)
+    schema: dict[str, Any] = _simplify_schema(raw)
+    schema["$defs"] = dict(sorted(schema["$defs"].items()))
+    return {"$schema": _DIALECT, "title": _TITLE} | {key: value for key, value in schema.items() if key != "title"}
 
-    pydantic's own titles every field after its Python name, says ``null`` where a field is left out, and lists defaults
-    that mean "none given".
+
+def _simplify_schema(node: Any) -> Any:
+    """Recursively remove pydantic's generated titles, null alternatives and null defaults.
+
+    Objects with ``patternProperties`` are also closed to other properties.
     """
-    raw = Cluster.model_json_schema(by_alias=True, schema_generator=_Schema)
-    polished: dict[str, Any] = _polished(raw)
-    polished["$defs"] = dict(sorted(polished["$defs"].items()))
-    return {"$schema": _DIALECT, "title": _TITLE} | {key: value for key, value in polished.items() if key != "title"}
-
-
-def _polished(node: Any) -> Any:
     if isinstance(node, list):
-        return [_polished(item) for item in node]
+        return [_simplify_schema(item) for item in node]
     if not isinstance(node, dict):
         return node
-    result = {key: _polished(value) for key, value in node.items() if key != "title" or not isinstance(value, str)}
+    result = {
+        key: _simplify_schema(value) for key, value in node.items() if key != "title" or not isinstance(value, str)
+    }
     choices = [choice for choice in result.get("anyOf", ()) if choice != {"type": "null"}]
     if len(choices) == 1:
         del result["anyOf"]

@@ -1,4 +1,4 @@
-"""Sections of the specification that most do without: your own CA, health, backups, signatures, control planes."""
+"""The optional sections of the specification: external CA, health, backup, trust and control plane."""
 
 from __future__ import annotations
 
@@ -29,116 +29,125 @@ MAX_CONTROL_PLANES: Final = 100
 
 
 class SpecSection(BaseModel):
-    """A mapping of the specification. Unknown fields are errors; a field without a value is as good as absent."""
+    """Base class for the sections of the specification. Unknown fields are errors, and null fields are ignored."""
 
     model_config = ConfigDict(
         strict=True, frozen=True, extra="forbid", hide_input_in_errors=True, alias_generator=to_camel
     )
 
-    # mypy wants aliases that it can read, and names them here
+    # mypy cannot evaluate the alias generator and reports that on this line.
     @model_validator(mode="before")  # type: ignore[pydantic-alias]
     @classmethod
-    def _without_empty_fields(cls, data: Any) -> Any:
-        """A section whose every line is commented out reads as null; kubectl takes that as absent, and so do we."""
-        known = field_names_by_alias(cls)
-        if "address" in known:
+    def _drop_null_fields(cls, data: Any) -> Any:
+        """Treat null fields as absent, as kubectl does. A section whose lines are all commented out is null."""
+        fields = field_names_by_alias(cls)
+        if "address" in fields:
             reject_unnamed_host_fields(data)
         if not isinstance(data, dict):
             return data
-        return {key: value for key, value in data.items() if value is not None or key not in known}
+        return {key: value for key, value in data.items() if value is not None or key not in fields}
 
 
 @cache
 def field_names_by_alias(model: type[BaseModel]) -> Mapping[str, str]:
-    """The fields of ``model`` as users write them, each with its name in Python."""
+    """Map the YAML names of a model's fields to their Python names."""
     return {info.alias or name: name for name, info in model.model_fields.items()}
 
 
 class CaFiles(SpecSection):
-    """The two files of a CA of your own."""
+    """The certificate and key files of an external CA."""
 
-    certificate: LocalPath = Field(description="PEM file with that CA's certificate, relative to the specification.")
-    key: LocalPath = Field(description="PEM file with its private key, which signs the cross certificate.")
+    certificate: LocalPath = Field(description="PEM file with the CA certificate, relative to the specification.")
+    key: LocalPath = Field(
+        description="PEM file with the CA's private key, which is used to sign the cross certificate."
+    )
 
 
 class Ca(SpecSection):
-    """The certificate authority: your own, in place of one that bundlegen creates, and which one it has to be."""
+    """The certificate authority. Use an external CA instead of a generated one, or pin the CA's fingerprint."""
 
     certificate: LocalPath | None = Field(
-        default=None, description="PEM file with your CA's certificate, relative to the specification."
+        default=None, description="PEM file with the external CA's certificate, relative to the specification."
     )
     key: LocalPath | None = Field(
-        default=None, description="PEM file with your CA's private key, relative to the specification."
+        default=None, description="PEM file with the external CA's private key, relative to the specification."
     )
     fingerprint: Fingerprint | None = Field(
         default=None,
-        description="SHA-256 fingerprint of the CA that the store must hold; no other one is made or used.",
+        description="SHA-256 fingerprint of the CA that the store must contain. No other CA is created or used.",
     )
     previous: CaFiles | None = Field(
         default=None,
-        description="Your own CA that was in force before, while `bundlegen rotate-ca` turns from it to another.",
+        description="The previous external CA. Needed while `bundlegen rotate-ca` replaces it with another CA.",
     )
 
 
 class HealthSpec(SpecSection):
-    """The health check that is left on the hosts."""
+    """The health check that is installed on the hosts."""
 
     metrics_directory: HostPath | None = Field(
         default=None,
-        description="Folder of node-exporter's textfile collector; the health check's timer then writes a file there.",
+        description="Directory of node-exporter's textfile collector. If set, the health timer writes metrics there.",
     )
 
 
 class Backup(SpecSection):
-    """Snapshots that the hosts take by themselves."""
+    """Scheduled etcd snapshots on the hosts."""
 
-    schedule: CalendarExpression = Field(default="*-*-* 02:00:00", description="When, as in systemd's OnCalendar.")
-    keep: int = Field(default=7, ge=1, le=1000, description="How many of them stay on each host, the newest ones.")
+    schedule: CalendarExpression = Field(
+        default="*-*-* 02:00:00", description="When to take snapshots, in systemd's OnCalendar format."
+    )
+    keep: int = Field(default=7, ge=1, le=1000, description="Number of most recent snapshots to keep on each host.")
     directory: HostPath | None = Field(
-        default=None, description="The folder on the hosts. Default: `snapshots` in bundlegen's own folder there."
+        default=None,
+        description="Snapshot directory on the hosts. Default: `snapshots` in bundlegen's state directory.",
     )
 
 
 class Trust(SpecSection):
-    """Whose signature the hosts demand of a bundle, before any of it is run."""
+    """The signature that hosts require before they run a bundle."""
 
-    signer: SignerName = Field(description="The name in the list of allowed signers that signs changes.")
+    signer: SignerName = Field(description="The identity that signs changes, as listed in the allowed signers.")
     allowed_signers: LocalPath | None = Field(
         default=None,
-        description="File in OpenSSH's format (ALLOWED SIGNERS in ssh-keygen(1)), relative to the specification.",
+        description="OpenSSH allowed signers file (ALLOWED SIGNERS in ssh-keygen(1)), relative to the specification.",
     )
     signers: tuple[SignerLine, ...] = Field(
-        default=(), strict=False, max_length=100, description="The lines of such a file, in place of its name."
+        default=(),
+        strict=False,
+        max_length=100,
+        description="The lines of an allowed signers file, as an inline alternative to allowedSigners.",
     )
 
 
 class ControlPlaneHost(SpecSection):
-    """One machine that runs an API server."""
+    """A host that runs a Kubernetes API server."""
 
     role: ClassVar[Literal["control-plane"]] = ROLE_CONTROL_PLANE
 
-    name: HostName = Field(description="Name of the host and of its node; a DNS-1123 name in lower case.")
-    address: MemberAddress = Field(description="IPv4 or IPv6 address that its API server advertises.")
+    name: HostName = Field(description="Name of the host and its node. Must be a lowercase DNS-1123 name.")
+    address: MemberAddress = Field(description="IPv4 or IPv6 address that the API server advertises.")
     machine_id: MachineID | None = Field(
         default=None,
         alias="machineID",
-        description="The host's /etc/machine-id; the bundle then refuses every other machine.",
+        description="Contents of the host's /etc/machine-id. If set, the bundle runs only on that machine.",
     )
 
 
 class ControlPlane(SpecSection):
-    """The hosts whose API servers store their state in this cluster; each gets a bundle of its own."""
+    """The Kubernetes control plane hosts that use this etcd cluster. Each one gets its own bundle."""
 
     endpoint: ApiEndpoint | None = Field(
         default=None,
-        description="What nodes reach the API servers by (kubeadm's controlPlaneEndpoint). Default: the first host.",
+        description="Address at which nodes reach the API servers (controlPlaneEndpoint). Default: the first host.",
     )
     hosts: tuple[ControlPlaneHost, ...] = Field(
         strict=False,
         min_length=1,
         max_length=MAX_CONTROL_PLANES,
-        description="The hosts; on the first one `kubeadm init` is run, the others join.",
+        description="The control plane hosts. The first runs `kubeadm init`, and the others join it.",
     )
     cluster_configuration: JsonTree = Field(
-        default_factory=dict, description="The rest of kubeadm's ClusterConfiguration, as it is."
+        default_factory=dict,
+        description="Additional fields of kubeadm's ClusterConfiguration, passed through unchanged.",
     )

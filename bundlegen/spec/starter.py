@@ -1,4 +1,4 @@
-"""A commented specification to start from, out of names and addresses."""
+"""The commented cluster.yaml that ``bundlegen init`` writes."""
 
 from __future__ import annotations
 
@@ -18,35 +18,41 @@ TEMPLATE: Final = "cluster.yaml.j2"
 
 
 def render_starter_spec(arguments: Sequence[str], name: str | None = None) -> str:
-    """The text of a commented cluster.yaml with hosts given as ``NAME=ADDRESS``, or as rows of a table; its defaults
-    come from the models. Raises UsageError with everything that is wrong."""
-    called = DEFAULT_CLUSTER_NAME if name is None else name
+    """Render a commented cluster.yaml that shows the default values.
+
+    Args:
+        arguments: The hosts, each as ``NAME=ADDRESS`` or as a table row.
+        name: The cluster name, or None for the default.
+
+    Raises:
+        UsageError: A host or the cluster name is invalid.
+    """
+    cluster_name = DEFAULT_CLUSTER_NAME if name is None else name
     hosts = []
     for argument in arguments:
         pair = parse_name_and_address(argument)
         if pair is None:
-            raise UsageError(f"{quote_for_message(argument)} is not NAME=ADDRESS", hint="write it like infra0=10.0.0.6")
+            message = f"{quote_for_message(argument)} is not in the form NAME=ADDRESS"
+            raise UsageError(message, hint="example: infra0=10.0.0.6")
         hosts.append({"name": pair[0], "address": pair[1]})
-    wanted: dict[str, Any] = {"name": called, "kubernetesVersion": KUBERNETES_VERSION, "hosts": hosts}
-    checked = validate_spec(wanted)
-    if checked.problems:
-        places: dict[FieldPath, str] = {
-            ("hosts", index): quote_for_message(each) for index, each in enumerate(arguments)
-        }
-        places["name",] = "--name"
+    data: dict[str, Any] = {"name": cluster_name, "kubernetesVersion": KUBERNETES_VERSION, "hosts": hosts}
+    result = validate_spec(data)
+    if result.problems:
+        # Report each problem against the command-line argument that caused it.
+        locations: dict[FieldPath, str] = {("name",): "--name"}
+        for index, argument in enumerate(arguments):
+            locations["hosts", index] = quote_for_message(argument)
         problems = [
-            Problem(places.get(each.path[:2], each.field), "", each.message, each.hint) for each in checked.problems
+            Problem(locations.get(finding.path[:2], finding.field), "", finding.message, finding.hint)
+            for finding in result.problems
         ]
         raise UsageError(problems[0].message, problems=problems)
-    return (
-        get_jinja_environment()
-        .get_template(TEMPLATE)
-        .render(
-            name=called,
-            version=KUBERNETES_VERSION,
-            oldest=f"1.{OLDEST_MINOR}",
-            newest=f"1.{NEWEST_MINOR}",
-            hosts=checked.cluster.hosts,
-            default=checked.cluster.model_dump(by_alias=True, mode="json"),
-        )
+    template = get_jinja_environment().get_template(TEMPLATE)
+    return template.render(
+        name=cluster_name,
+        version=KUBERNETES_VERSION,
+        oldest_version=f"1.{OLDEST_MINOR}",
+        newest_version=f"1.{NEWEST_MINOR}",
+        hosts=result.cluster.hosts,
+        default=result.cluster.model_dump(by_alias=True, mode="json"),
     )

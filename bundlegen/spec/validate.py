@@ -1,7 +1,7 @@
-"""Check a specification: the models first, then every rule between fields, all problems together.
+"""Validation of specification data against the models and the cross-field rules.
 
-Rules need a whole Cluster. Where fields are wrong, harmless stand-ins take their place, the rules run all the
-same, and what they find because of a stand-in is dropped. So one run names everything there is to correct.
+The rules need a complete Cluster, so invalid fields are replaced with harmless placeholders, and findings that depend
+on a placeholder are dropped. This lets a single run report every problem.
 """
 
 from __future__ import annotations
@@ -27,12 +27,19 @@ _RULES: Final = (
     *rules_kubelet.RULES,
     *rules_etcd.RULES,
 )
-_STAND_IN_VERSION: Final = "v1.31.0"
+_PLACEHOLDER_VERSION: Final = "v1.31.0"
 
 
 class ValidationResult(NamedTuple):
-    """``cluster`` is what was described if there are no ``problems``; else stand-ins replace the ``broken`` fields.
-    ``only_new_clusters``: problems too, unless the cluster runs with those values already."""
+    """The result of validating a specification.
+
+    Attributes:
+        cluster: The specification, with placeholders or defaults for the fields in ``invalid_paths``.
+        problems: The errors.
+        new_cluster_problems: Further errors, which apply unless the cluster already uses those values.
+        warnings: The warnings.
+        invalid_paths: The fields whose values were invalid and have been replaced.
+    """
 
     cluster: Cluster
     problems: tuple[SpecFinding, ...]
@@ -41,95 +48,102 @@ class ValidationResult(NamedTuple):
     invalid_paths: frozenset[FieldPath]
 
     def is_valid(self, path: FieldPath) -> bool:
-        """Whether the value at ``path`` is the user's and right, not a stand-in."""
-        return not _within(path, self.invalid_paths)
+        """Return whether the value at ``path`` is the user's own, and not a replacement for an invalid one."""
+        return not _is_within(path, self.invalid_paths)
 
 
 def validate_spec(
-    data: Any, known: Iterable[SpecFinding] = (), written: Mapping[FieldPath, str] | None = None
+    data: Any, parse_findings: Iterable[SpecFinding] = (), raw_scalars: Mapping[FieldPath, str] | None = None
 ) -> ValidationResult:
-    """Everything there is to say about ``data``, the plain tree of one specification. Raises nothing.
+    """Validate specification data and return all errors and warnings instead of raising an exception.
 
-    ``known``: problems found while reading it, whose fields are not judged again. ``written``: scalars as in the file.
+    Args:
+        data: The specification as plain data.
+        parse_findings: Problems that were found while parsing the file. Their fields are not validated again.
+        raw_scalars: The source text of each unquoted YAML scalar, for use in messages.
     """
-    known = tuple(known)
-    problems = list(known)
-    broken = {finding.path for finding in known}
-    sound = copy.deepcopy(data) if isinstance(data, dict) else {}
+    parse_findings = tuple(parse_findings)
+    problems = list(parse_findings)
+    invalid_paths = {finding.path for finding in parse_findings}
+    repaired = copy.deepcopy(data) if isinstance(data, dict) else {}
     if not isinstance(data, dict):
-        problems.append(SpecFinding((), "must be a mapping of fields", "start with name, kubernetesVersion and hosts"))
-        broken.add(())
-    for path in broken:
-        _replace(sound, path)
+        problems.append(
+            SpecFinding((), "the specification must be a YAML mapping", "start with name, kubernetesVersion and hosts")
+        )
+        invalid_paths.add(())
+    for path in invalid_paths:
+        _replace_invalid_field(repaired, path)
     for attempt in range(3):
         try:
-            cluster = Cluster.model_validate(sound)
+            cluster = Cluster.model_validate(repaired)
             break
         except ValidationError as error:
             for detail in error.errors(include_url=False):
                 if detail["type"] == "too_short" and detail["input"]:
-                    continue  # pydantic counts items that are right; those that are wrong are reported themselves
-                found = translate_pydantic_error(detail, written or {})
-                if attempt == 0 and not _within(found.path, broken):
-                    problems.append(found)
-                broken.add(found.path)
-                _replace(sound, found.path)
+                    # pydantic counts only the valid items. The invalid ones are reported separately.
+                    continue
+                finding = translate_pydantic_error(detail, raw_scalars or {})
+                if attempt == 0 and not _is_within(finding.path, invalid_paths):
+                    problems.append(finding)
+                invalid_paths.add(finding.path)
+                _replace_invalid_field(repaired, finding.path)
     else:
-        cluster = Cluster.model_validate(_stand_in_cluster())
-        broken.add(())
-    problems = _without_consequences(problems)
-    if sound.get("backup", "") is None:
-        hint = "write backup: {} for one a day, or remove the line"
-        problems.append(SpecFinding(("backup",), "has no value: hosts take no snapshots", hint, is_warning=True))
+        cluster = Cluster.model_validate(_placeholder_cluster())
+        invalid_paths.add(())
+    problems = _drop_missing_if_misspelled(problems)
+    if repaired.get("backup", "") is None:
+        hint = "use backup: {} for daily snapshots, or remove the line"
+        problems.append(SpecFinding(("backup",), "has no value, so the hosts take no snapshots", hint, is_warning=True))
     for rule in _RULES:
         problems.extend(
-            found
-            for found in rule(cluster)
-            if not any(_within(path, broken) for path in (found.path, *found.depends_on))
+            finding
+            for finding in rule(cluster)
+            if not any(_is_within(path, invalid_paths) for path in (finding.path, *finding.depends_on))
         )
     return ValidationResult(
         cluster,
-        tuple(found for found in problems if not found.is_warning and not found.blocks_only_new_clusters),
-        tuple(found for found in problems if not found.is_warning and found.blocks_only_new_clusters),
-        tuple(found for found in problems if found.is_warning),
-        frozenset(broken),
+        tuple(finding for finding in problems if not finding.is_warning and not finding.blocks_only_new_clusters),
+        tuple(finding for finding in problems if not finding.is_warning and finding.blocks_only_new_clusters),
+        tuple(finding for finding in problems if finding.is_warning),
+        frozenset(invalid_paths),
     )
 
 
-def _without_consequences(problems: list[SpecFinding]) -> list[SpecFinding]:
-    """``problems`` without "x is missing" where another says that y was probably meant to be x."""
-    meant = {(*found.path[:-1], found.hint[13:-1]) for found in problems if found.hint.startswith("did you mean ")}
-    return [found for found in problems if found.message != "is missing" or found.path not in meant]
+def _drop_missing_if_misspelled(problems: list[SpecFinding]) -> list[SpecFinding]:
+    """Drop the finding that a field is missing if another finding reports a misspelling of that field."""
+    intended = {(*finding.path[:-1], finding.intended_field) for finding in problems if finding.intended_field}
+    return [finding for finding in problems if not (finding.is_missing_field and finding.path in intended)]
 
 
-def _within(path: FieldPath, broken: AbstractSet[FieldPath]) -> bool:
-    return any(path[:length] in broken for length in range(len(path) + 1))
+def _is_within(path: FieldPath, invalid_paths: AbstractSet[FieldPath]) -> bool:
+    """Return whether ``path`` or one of its ancestors is in ``invalid_paths``."""
+    return any(path[:length] in invalid_paths for length in range(len(path) + 1))
 
 
-def _stand_in_host(number: int) -> dict[str, str]:
-    return {"name": f"stand-in-{number}", "address": f"100::{number + 1:x}"}
+def _placeholder_host(number: int) -> dict[str, str]:
+    return {"name": f"placeholder-{number}", "address": f"100::{number + 1:x}"}
 
 
-def _stand_in_cluster() -> dict[str, Any]:
-    return {"name": "stand-in", "kubernetesVersion": _STAND_IN_VERSION, "hosts": [_stand_in_host(0)]}
+def _placeholder_cluster() -> dict[str, Any]:
+    return {"name": "placeholder", "kubernetesVersion": _PLACEHOLDER_VERSION, "hosts": [_placeholder_host(0)]}
 
 
-def _replace(data: dict[str, Any], path: FieldPath) -> None:
-    """Put a stand-in where ``path`` leads, or take the field away where it has a default."""
+def _replace_invalid_field(data: dict[str, Any], path: FieldPath) -> None:
+    """Replace the field at ``path`` with a placeholder, or remove it if it is optional."""
     match path:
         case ():
             data.clear()
-            data.update(_stand_in_cluster())
+            data.update(_placeholder_cluster())
         case ("name" | "kubernetesVersion" | "hosts" as field,):
-            data[field] = _stand_in_cluster()[field]
+            data[field] = _placeholder_cluster()[field]
         case ("hosts", int(number)) if len(data["hosts"]) > number:
-            data["hosts"][number] = _stand_in_host(number)
+            data["hosts"][number] = _placeholder_host(number)
         case ("hosts", int(number), "name" | "address" as field):
-            data["hosts"][number][field] = _stand_in_host(number)[field]
+            data["hosts"][number][field] = _placeholder_host(number)[field]
         case ("hosts", int(number), "extraSANs", int(position)):
-            data["hosts"][number]["extraSANs"][position] = f"stand-in-{number}-{position}.invalid"
+            data["hosts"][number]["extraSANs"][position] = f"placeholder-{number}-{position}.invalid"
         case ("images", int(position)):
-            data["images"][position] = "stand-in"
+            data["images"][position] = "placeholder"
         case ("controlPlane", *_):
             data.pop("controlPlane", None)
         case ("pki", "ca", *_):
@@ -137,21 +151,26 @@ def _replace(data: dict[str, Any], path: FieldPath) -> None:
         case ("kubelet", "extraConfig", *_):
             data["kubelet"].pop("extraConfig", None)
         case (*parents, str(field)):
-            _remove(data, tuple(parents), field)
+            _remove_field(data, tuple(parents), field)
         case (*parents, int(), _) | (*parents, int()):
-            _replace(data, tuple(parents))
+            _replace_invalid_field(data, tuple(parents))
 
 
-def _remove(data: Any, parents: FieldPath, field: str) -> None:
-    with suppress(LookupError, TypeError):  # it is not there, or not in a mapping
+def _remove_field(data: Any, parents: FieldPath, field: str) -> None:
+    """Delete ``field`` from the mapping at ``parents``, if it exists."""
+    with suppress(LookupError, TypeError):  # The field is absent, or its parent is not a mapping.
         for part in parents:
             data = data[part]
         del data[field]
 
 
 def parse_spec(data: dict[str, Any]) -> Cluster:
-    """The cluster that ``data`` describes, judged as one that exists. Raises SpecError with every problem."""
-    checked = validate_spec(data)
-    if checked.problems:
-        raise SpecError(Problem("", found.field, found.message, found.hint) for found in checked.problems)
-    return checked.cluster
+    """Return the Cluster for specification data, skipping the rules that apply only to new clusters.
+
+    Raises:
+        SpecError: The data is invalid. The error lists every problem.
+    """
+    result = validate_spec(data)
+    if result.problems:
+        raise SpecError(Problem("", finding.field, finding.message, finding.hint) for finding in result.problems)
+    return result.cluster

@@ -1,7 +1,7 @@
-"""YAML as a plain tree, with the place of every field. Pure: text in, tree and findings out.
+"""A strict YAML parser that records the position of every field.
 
-Stricter than PyYAML: no tags, no duplicate keys, no merge keys, no aliases that multiply, and no plain scalar
-that YAML 1.1 and 1.2 read differently (``no``, ``010``, ``10:20``).
+Unlike PyYAML, it rejects tags, duplicate keys, merge keys, excessive alias expansion, and unquoted scalars that
+YAML 1.1 and 1.2 interpret differently (``no``, ``010``, ``10:20``).
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from bundlegen.spec.finding import FieldPath, LineColumn, SpecFinding
 
 MAX_NODES: Final = 20_000
 MAX_DEPTH: Final = 50
-_STR: Final = "tag:yaml.org,2002:str"
+_STRING_TAG: Final = "tag:yaml.org,2002:str"
 
 _NUMBERS: Final[tuple[tuple[re.Pattern[str], Callable[[str], float]], ...]] = (
     (re.compile("[-+]?(?:0|[1-9][0-9]*)"), int),
@@ -50,7 +50,7 @@ _OTHER_NUMBER: Final = re.compile(
 
 
 class YamlParseError(Exception):
-    """The text is not YAML, or not YAML that is safe to expand; ``findings`` say where and why."""
+    """The text is not valid YAML or is unsafe to expand. ``findings`` contains the details."""
 
     def __init__(self, *findings: SpecFinding) -> None:
         super().__init__()
@@ -59,11 +59,20 @@ class YamlParseError(Exception):
 
 @dataclass
 class YamlTree:
-    """``data`` is what the text says; ``places`` and ``written``: where and how each field was written. ``unseen``:
-    misleading characters in and between names of fields; ``unseen_in_values``: in values."""
+    """A parsed YAML document.
+
+    Attributes:
+        data: The document as plain data.
+        positions: The line and column of each field.
+        raw_scalars: The source text of each unquoted scalar value.
+        findings: The problems that did not prevent parsing.
+        confusables_in_keys: Findings about misleading characters in keys and between scalars.
+        confusables_in_values: Findings about misleading characters in values.
+        scalars: The extent of every scalar in the text.
+    """
 
     data: Any = None
-    places: dict[FieldPath, LineColumn] = field(default_factory=dict)
+    positions: dict[FieldPath, LineColumn] = field(default_factory=dict)
     raw_scalars: dict[FieldPath, str] = field(default_factory=dict)
     findings: list[SpecFinding] = field(default_factory=list)
     confusables_in_keys: list[SpecFinding] = field(default_factory=list)
@@ -71,14 +80,18 @@ class YamlTree:
     scalars: list[ScalarSpan] = field(default_factory=list)
 
     def get_position(self, path: FieldPath) -> LineColumn:
-        """Line and column of ``path``, or of the nearest thing around it that is there."""
-        while path and path not in self.places:
+        """Return the line and column of the field at ``path``, or of its nearest ancestor in the document."""
+        while path and path not in self.positions:
             path = path[:-1]
-        return self.places.get(path, (1, 1))
+        return self.positions.get(path, (1, 1))
 
 
 def parse_yaml(text: str) -> YamlTree:
-    """The tree of the one document in ``text``. Raises :class:`UnreadableError`."""
+    """Parse a single YAML document.
+
+    Raises:
+        YamlParseError: The text has a syntax error, is too large, or is nested too deeply.
+    """
     tree = YamlTree()
     try:
         root = _compose(text)
@@ -88,143 +101,164 @@ def parse_yaml(text: str) -> YamlTree:
             *(find_confusables_up_to_line(text, line) or diagnose_yaml_typo(text, line) or error.findings)
         ) from error
     if root is not None:
-        _refuse_bombs(root)
-        tree.places[()] = _place(root.start_mark)
-        tree.data = _convert(root, (), tree)
+        _check_alias_expansion(root)
+        tree.positions[()] = _to_position(root.start_mark)
+        tree.data = _convert_node(root, (), tree)
         tree.confusables_in_keys, tree.confusables_in_values = find_confusables_outside_comments(text, tree.scalars)
     return tree
 
 
 def _compose(text: str) -> yaml.Node | None:
+    """Parse text into PyYAML's node graph, or None if it is empty. Raise YamlParseError on failure."""
     loader = yaml.CSafeLoader(text)
     try:
-        _refuse_depth(text)
+        _check_size_and_depth(text)
         return loader.get_single_node()
     except yaml.MarkedYAMLError as error:
-        raise _syntax(error) from error
+        raise _translate_syntax_error(error) from error
     except yaml.YAMLError as error:
-        message, end = f"is not YAML: {error}".splitlines()[0], (text.count("\n") + 1, 1)
-        raise YamlParseError(SpecFinding((), message, "correct the text there", position=end)) from error
+        message, end = f"invalid YAML: {error}".splitlines()[0], (text.count("\n") + 1, 1)
+        raise YamlParseError(SpecFinding((), message, "correct the syntax", position=end)) from error
     finally:
         loader.dispose()
 
 
-def _refuse_depth(text: str) -> None:
-    """Stop before the composer, which recurses, meets a document nested without end."""
-    depth = nodes = 0
+def _check_size_and_depth(text: str) -> None:
+    """Raise YamlParseError if the document is too large, or too deep for PyYAML's recursive composer."""
+    depth = node_count = 0
     for event in yaml.parse(text, Loader=yaml.CSafeLoader):
         if isinstance(event, yaml.CollectionStartEvent):
             depth += 1
         elif isinstance(event, yaml.CollectionEndEvent):
             depth -= 1
-        nodes += isinstance(event, yaml.NodeEvent)
+        node_count += isinstance(event, yaml.NodeEvent)
         if depth > MAX_DEPTH:
-            raise _unreadable(f"is nested more than {MAX_DEPTH} levels deep", "no specification is", event.start_mark)
-        if nodes > MAX_NODES:
-            raise _unreadable(f"has more than {MAX_NODES} values", "no specification has", event.start_mark)
+            raise _error_at(
+                f"the document is nested more than {MAX_DEPTH} levels deep", "reduce the nesting", event.start_mark
+            )
+        if node_count > MAX_NODES:
+            raise _error_at(
+                f"the document has more than {MAX_NODES} values", "check that this is the right file", event.start_mark
+            )
 
 
-def _refuse_bombs(root: yaml.Node) -> None:
-    """Aliases may repeat a value, not multiply without end: count what they expand to, without expanding it."""
+def _check_alias_expansion(root: yaml.Node) -> None:
+    """Raise YamlParseError if aliases form a cycle or expand to too many values, without expanding them."""
     sizes: dict[int, int] = {}
     open_nodes: set[int] = set()
 
-    def size(node: yaml.Node) -> int:
+    def expanded_size(node: yaml.Node) -> int:
         if id(node) in open_nodes:
-            raise _unreadable("contains itself through an alias", "write the value out", node.start_mark)
+            raise _error_at(
+                "an alias refers to a value that contains it", "replace the alias with a value", node.start_mark
+            )
         if id(node) not in sizes:
             open_nodes.add(id(node))
-            sizes[id(node)] = 1 + sum(size(child) for child in _children(node))
+            sizes[id(node)] = 1 + sum(expanded_size(child) for child in _get_children(node))
             open_nodes.discard(id(node))
         if sizes[id(node)] > MAX_NODES:
-            message = f"expands to more than {MAX_NODES} values through aliases"
-            raise _unreadable(message, "write the values out", node.start_mark)
+            message = f"aliases expand to more than {MAX_NODES} values"
+            raise _error_at(message, "use fewer nested aliases", node.start_mark)
         return sizes[id(node)]
 
-    size(root)
+    expanded_size(root)
 
 
-def _children(node: yaml.Node) -> Iterable[yaml.Node]:
+def _get_children(node: yaml.Node) -> Iterable[yaml.Node]:
     if isinstance(node, yaml.MappingNode):
         return chain.from_iterable(node.value)
     return node.value if isinstance(node, yaml.SequenceNode) else ()
 
 
-def _place(mark: Any) -> LineColumn:
+def _to_position(mark: Any) -> LineColumn:
+    """Convert a PyYAML mark to a line and column that start at 1."""
     return (mark.line + 1, mark.column + 1)
 
 
-def _unreadable(message: str, hint: str, mark: Any) -> YamlParseError:
-    return YamlParseError(SpecFinding((), message, hint, position=_place(mark) if mark else (1, 1)))
+def _error_at(message: str, hint: str, mark: Any) -> YamlParseError:
+    """Return a parse error located at a PyYAML mark, or at the start of the file if ``mark`` is None."""
+    return YamlParseError(SpecFinding((), message, hint, position=_to_position(mark) if mark else (1, 1)))
 
 
-def _syntax(error: yaml.MarkedYAMLError) -> YamlParseError:
-    problem = (error.problem or error.context or "it cannot be read").rstrip(".")
-    hint = "correct the text or the indentation, there or in the line above"
+def _translate_syntax_error(error: yaml.MarkedYAMLError) -> YamlParseError:
+    """Convert a PyYAML syntax error to a parse error with a hint."""
+    problem = (error.problem or error.context or "syntax error").rstrip(".")
+    hint = "check the syntax and indentation of this line and the previous one"
     if "expected a single document" in (error.context or ""):
-        problem, hint = "a second document begins", "one file describes one cluster: remove '---' and what follows"
+        problem, hint = (
+            "the file contains a second document",
+            "use one file per cluster; remove '---' and everything after it",
+        )
     elif "cannot start any token" in problem:
-        hint = "quote values that start with one of @ ` % and the like"
+        hint = "quote values that start with a special character such as @, ` or %"
     elif "undefined alias" in problem:
         hint = 'quote values that start with "*"'
     elif "mapping values are not allowed" in problem:
         hint = "quote values that contain ': ', and check the indentation"
-    return _unreadable(f"is not YAML: {problem}", hint, error.problem_mark or error.context_mark)
+    return _error_at(f"invalid YAML: {problem}", hint, error.problem_mark or error.context_mark)
 
 
-def _convert(node: yaml.Node, path: FieldPath, tree: YamlTree) -> Any:
-    tree.places.setdefault(path, _place(node.start_mark))
+def _convert_node(node: yaml.Node, path: FieldPath, tree: YamlTree) -> Any:
+    """Convert a node to plain data, and record its positions and findings in ``tree``."""
+    tree.positions.setdefault(path, _to_position(node.start_mark))
     if isinstance(node, yaml.MappingNode):
         _check_tag(node, "tag:yaml.org,2002:map", path, tree)
-        return _mapping(node, path, tree)
+        return _convert_mapping(node, path, tree)
     if isinstance(node, yaml.SequenceNode):
         _check_tag(node, "tag:yaml.org,2002:seq", path, tree)
-        return [_convert(item, (*path, index), tree) for index, item in enumerate(node.value)]
-    assert isinstance(node, yaml.ScalarNode)  # noqa: S101 - the third and last kind of node
-    return _scalar(node, path, tree)
+        return [_convert_node(item, (*path, index), tree) for index, item in enumerate(node.value)]
+    assert isinstance(node, yaml.ScalarNode)  # noqa: S101 - the only remaining node type
+    return _convert_scalar(node, path, tree)
 
 
-def _check_tag(node: yaml.Node, usual: str, path: FieldPath, tree: YamlTree) -> None:
-    if node.tag != usual:
-        shown = escape_for_message(node.tag.replace("tag:yaml.org,2002:", "!!"))
-        hint = "remove it: a specification is plain data, without tags"
-        tree.findings.append(SpecFinding(path, f"has the tag {shown}", hint))
+def _check_tag(node: yaml.Node, default_tag: str, path: FieldPath, tree: YamlTree) -> None:
+    """Record a finding if the node has a tag other than ``default_tag``."""
+    if node.tag != default_tag:
+        tag = escape_for_message(node.tag.replace("tag:yaml.org,2002:", "!!"))
+        hint = "remove it; YAML tags are not supported"
+        tree.findings.append(SpecFinding(path, f"has the tag {tag}", hint))
 
 
-def _mapping(node: yaml.MappingNode, path: FieldPath, tree: YamlTree) -> dict[str, Any]:
+def _convert_mapping(node: yaml.MappingNode, path: FieldPath, tree: YamlTree) -> dict[str, Any]:
+    """Convert a mapping node to a dict, and record a finding for each duplicate key."""
     data: dict[str, Any] = {}
     for key_node, value_node in node.value:
-        key = _key(key_node, path, tree)
+        key = _convert_key(key_node, path, tree)
         if key is None:
             continue
-        where = (*path, key)
-        before, tree.places[where] = tree.places.get(where), _place(key_node.start_mark)
-        if key in data and before:
-            tree.findings.append(SpecFinding(where, f"is there already, in line {before[0]}", "keep one of the two"))
+        key_path = (*path, key)
+        previous_position, tree.positions[key_path] = tree.positions.get(key_path), _to_position(key_node.start_mark)
+        if key in data and previous_position:
+            tree.findings.append(
+                SpecFinding(
+                    key_path, f"duplicate key, first defined on line {previous_position[0]}", "remove one of them"
+                )
+            )
         else:
-            data[key] = _convert(value_node, where, tree)
+            data[key] = _convert_node(value_node, key_path, tree)
     return data
 
 
-def _key(node: yaml.Node, path: FieldPath, tree: YamlTree) -> str | None:
-    """The name of a field; None where it is none."""
+def _convert_key(node: yaml.Node, path: FieldPath, tree: YamlTree) -> str | None:
+    """Return a mapping key as a string. If it cannot be used, record a finding and return None."""
     if not isinstance(node, yaml.ScalarNode):
-        message = f"a list or mapping is used as the name of a field in line {node.start_mark.line + 1}"
-        _note_at(node, SpecFinding((*path, "?"), message, "write name: value"), tree)
+        message = f"a list or mapping is used as a key on line {node.start_mark.line + 1}"
+        _add_finding_at(node, SpecFinding((*path, "?"), message, "use the form name: value"), tree)
         return None
     key = normalize_confusables(str(node.value)) or str(node.value)
-    where = (*path, key)
-    tree.scalars.append((node.start_mark.index, node.end_mark.index, where, True))
+    key_path = (*path, key)
+    tree.scalars.append((node.start_mark.index, node.end_mark.index, key_path, True))
     if node.tag == "tag:yaml.org,2002:merge" and not node.style:
-        _note_at(node, SpecFinding(where, "merging with << is not supported", "write the fields out"), tree)
+        _add_finding_at(node, SpecFinding(key_path, "merging with << is not supported", "write the fields out"), tree)
         return None
     if not _is_plain(node):
-        _check_tag(node, _STR, where, tree)
+        _check_tag(node, _STRING_TAG, key_path, tree)
     return key
 
 
-def _note_at(node: yaml.Node, finding: SpecFinding, tree: YamlTree) -> None:
-    tree.places.setdefault(finding.path, _place(node.start_mark))
+def _add_finding_at(node: yaml.Node, finding: SpecFinding, tree: YamlTree) -> None:
+    """Record a finding at the position of ``node``."""
+    tree.positions.setdefault(finding.path, _to_position(node.start_mark))
     tree.findings.append(finding)
 
 
@@ -232,40 +266,42 @@ _RESOLVER: Final = yaml.resolver.Resolver()
 
 
 def _is_plain(node: yaml.ScalarNode) -> bool:
-    """Whether it is written without quotes, and its tag is the one that YAML gives it, not one written before it."""
+    """Return whether a scalar is unquoted and has the tag that YAML would give it implicitly."""
     resolve: Callable[[type[yaml.Node], str, tuple[bool, bool]], str] = _RESOLVER.resolve
-    # the C parser's style of a plain scalar is the empty text
+    # The C parser reports the style of a plain scalar as "" rather than None.
     return not node.style and resolve(yaml.ScalarNode, node.value, (True, False)) == node.tag
 
 
-def _scalar(node: yaml.ScalarNode, path: FieldPath, tree: YamlTree) -> Any:
+def _convert_scalar(node: yaml.ScalarNode, path: FieldPath, tree: YamlTree) -> Any:
+    """Convert a scalar node to a Python value, and record a finding if it is ambiguous."""
     text = str(node.value)
     tree.scalars.append((node.start_mark.index, node.end_mark.index, path, False))
     if not _is_plain(node):
-        _check_tag(node, _STR, path, tree)
+        _check_tag(node, _STRING_TAG, path, tree)
         return text
     tree.raw_scalars[path] = text
     if text in _NULLS:
         return None
     if text in _BOOLEANS:
         return _BOOLEANS[text]
-    for pattern, read in _NUMBERS:
+    for pattern, parse in _NUMBERS:
         if pattern.fullmatch(text) and len(text) <= 400:
-            return read(text)
-    if reading := _second_reading(text):
-        other = str(_YES_NO[text]).lower() if text in _YES_NO else "a plain decimal number"
-        hint = f'if it is text, quote it: "{text[:60]}"; if not, write {other}'
-        tree.findings.append(SpecFinding(path, f"{escape_for_message(text)} is {reading}", hint))
+            return parse(text)
+    if ambiguity := _describe_ambiguity(text):
+        alternative = str(_YES_NO[text]).lower() if text in _YES_NO else "a plain decimal number"
+        hint = f'for a string, quote it: "{text[:60]}"; otherwise use {alternative}'
+        tree.findings.append(SpecFinding(path, f"{escape_for_message(text)} is ambiguous: {ambiguity}", hint))
     return text
 
 
-def _second_reading(text: str) -> str:
+def _describe_ambiguity(text: str) -> str:
+    """Describe how YAML parsers disagree about an unquoted scalar, or return "" if they agree."""
     if text in _YES_NO:
-        return f"{str(_YES_NO[text]).lower()} to some YAML readers and text to others"
+        return f"some YAML parsers read it as {str(_YES_NO[text]).lower()}, others as a string"
     if _SEXAGESIMAL.fullmatch(text):
-        return "a number to base 60 to some YAML readers and text to others"
+        return "some YAML parsers read it as a base-60 number, others as a string"
     if _OCTAL.fullmatch(text):
-        return "an octal number to some YAML readers and something else to others"
+        return "only some YAML parsers read it as an octal number"
     if _OTHER_NUMBER.fullmatch(text):
-        return "a number to some YAML readers and something else to others"
-    return "special to some YAML readers" if text in ("=", "<<") else ""
+        return "only some YAML parsers read it as a number"
+    return "it has a special meaning in some YAML parsers" if text in ("=", "<<") else ""
