@@ -1,4 +1,4 @@
-"""What the next start of a host needs, and where a cluster does not come back: hints are taken as the next step."""
+"""Checks that protect the next boot, and recovery hints. The tests follow the hints to prove that they work."""
 
 import json
 import re
@@ -16,14 +16,13 @@ ETCD, PAUSE = "registry.k8s.io/etcd:3.5.15-0", "registry.k8s.io/pause:3.10"
 KERNEL = {"vm/overcommit_memory": 1, "kernel/panic": 10, "kernel/panic_on_oops": 1, "vm/panic_on_oom": 0}
 
 
-def said(host, payload, check):
-    """What the preflight says of it: verdict, text and hint."""
-    found = json.loads(host.install(payload, "preflight", "--json").stdout)["checks"]
-    return [(each["verdict"], each["text"], each["hint"]) for each in found if each["name"] == check]
+def check_results(host, payload, check):
+    """Run preflight and return the ``(verdict, text, hint)`` results of one check."""
+    checks = json.loads(host.install(payload, "preflight", "--json").stdout)["checks"]
+    return [(entry["verdict"], entry["text"], entry["hint"]) for entry in checks if entry["name"] == check]
 
 
-def test_a_kernel_that_a_hardened_kubelet_refuses(host):
-    """What the hint says to write is what the next boot needs."""
+def test_protect_kernel_defaults_requires_persistent_sysctl_settings(host):
     for name, value in KERNEL.items():
         stub = name.replace("/", ".")
         host.set_stub(stub, f"{value}\n")
@@ -32,62 +31,62 @@ def test_a_kernel_that_a_hardened_kubelet_refuses(host):
     mode, text = payload.files[KUBELET_CONFIG]
     payload.files[KUBELET_CONFIG] = (mode, text + b"protectKernelDefaults: true\n")
     host.set_stub("kernel.panic", "0\n")
-    [(verdict, text_, hint)] = said(host, payload, "kubelet-host")
-    assert (verdict, "kernel.panic=10" in text_) == ("failed", True)
+    [(verdict, message, hint)] = check_results(host, payload, "kubelet-host")
+    assert (verdict, "kernel.panic=10" in message) == ("failed", True)
     host.set_stub("kernel.panic", "10\n")
-    [(verdict, _, _)] = said(host, payload, "kubelet-host")
+    [(verdict, _, _)] = check_results(host, payload, "kubelet-host")
     assert verdict == "warning"
     host.path("/etc/sysctl.d").mkdir()
     assert host.execute("/bin/bash", "-c", hint.partition(": ")[2].partition("; sysctl")[0]).returncode == 0
-    assert [verdict for verdict, _, _ in said(host, payload, "kubelet-host")] == ["ok"]
+    assert [verdict for verdict, _, _ in check_results(host, payload, "kubelet-host")] == ["ok"]
 
 
-def test_another_policy_than_the_kubelet_of_before_had(host):
+def test_changed_cpu_manager_policy_fails_until_hint_is_followed(host):
     host.write("/var/lib/kubelet/cpu_manager_state", '{"policyName":"static","defaultCpuSet":"0-1","checksum":1}')
-    [(verdict, _, hint)] = said(host, Payload(), "kubelet-host")
+    [(verdict, _, hint)] = check_results(host, Payload(), "kubelet-host")
     assert verdict == "failed"
     assert host.execute("/bin/bash", "-c", hint.partition(": ")[2]).returncode == 0
-    assert [verdict for verdict, _, _ in said(host, Payload(), "kubelet-host")] == ["ok"]
+    assert [verdict for verdict, _, _ in check_results(host, Payload(), "kubelet-host")] == ["ok"]
 
 
-def test_what_was_set_by_hand_is_gone_after_a_boot(host):
-    assert [verdict for verdict, _, _ in said(host, Payload(), "boot")] == ["ok"]
+def test_boot_check_warns_when_runtime_and_address_are_not_persistent(host):
+    assert [verdict for verdict, _, _ in check_results(host, Payload(), "boot")] == ["ok"]
     host.set_stub("at-boot", "ActiveState=active\nWantedBy=\nRequiredBy=\nTriggeredBy=\n")
     host.write("/etc/network/interfaces", "address 10.0.0.66")
-    found = said(host, Payload(), "boot")
-    assert [verdict for verdict, _, _ in found] == ["warning", "warning"]
-    assert ["containerd.service" in found[0][1], "10.0.0.6 " in found[1][1]] == [True, True]
+    results = check_results(host, Payload(), "boot")
+    assert [verdict for verdict, _, _ in results] == ["warning", "warning"]
+    assert ["containerd.service" in results[0][1], "10.0.0.6 " in results[1][1]] == [True, True]
 
 
-@pytest.mark.long("it would refuse too much")
-def test_certificates_that_kubeadm_has_renewed(host):
-    """Those of another CA are still somebody else's."""
+@pytest.mark.long("a regression would only cause a needless refusal")
+def test_certificates_renewed_by_kubeadm_are_accepted_only_from_the_cluster_ca(host):
     host.ensure_installed(Payload())
-    for ca, free in (("two", False), ("one", True)):
-        for end, data in zip(
+    for ca, accepted in (("two", False), ("one", True)):
+        for suffix, data in zip(
             ("crt", "key"), get_leaf_pair(ca, "etcd/server", "infra0", "10.0.0.6", 365, 7), strict=True
         ):
-            host.path(f"{PKI}/etcd/server.{end}").write_bytes(data)
-        assert [verdict == "ok" for verdict, _, _ in said(host, configure_payload(), "leftovers")] == [free]
+            host.path(f"{PKI}/etcd/server.{suffix}").write_bytes(data)
+        assert [verdict == "ok" for verdict, _, _ in check_results(host, configure_payload(), "leftovers")] == [
+            accepted
+        ]
     report = json.loads(host.execute(HEALTH, "--json").stdout)
-    [files] = [each for each in report["checks"] if each["name"] == "files"]
+    [files] = [entry for entry in report["checks"] if entry["name"] == "files"]
     assert (files["verdict"], "server.crt" in files["text"], "again" in files["hint"]) == ("warning", True, False)
     assert host.install(configure_payload()).returncode == 0
     assert json.loads(host.execute(HEALTH, "--json").stdout)["checks"][0]["verdict"] == "ok"
 
 
-def test_two_of_three_disks_are_lost(host):
-    """From the survivor's health to the snapshot that a restore begins with; every other bundle leads there."""
+def test_health_prints_working_snapshot_command_when_quorum_is_lost(host):
     payload = Payload(members=THREE_MEMBERS)
     host.ensure_installed(payload)
     host.set_stub("etcd-mode", "waiting")
     host.set_stub("members", member_list_json(LOCAL_MEMBER))
-    told = host.execute(HEALTH, "--json")
-    report = json.loads(told.stdout)
-    assert (told.returncode, report["level"]) == (14, "down")
-    [hint] = [each["hint"] for each in report["checks"] if each["name"] == "member"]
-    again = host.install(payload)
-    assert (again.returncode, "snapshot --output" in again.stderr) == (14, True)
+    result = host.execute(HEALTH, "--json")
+    report = json.loads(result.stdout)
+    assert (result.returncode, report["level"]) == (14, "down")
+    [hint] = [entry["hint"] for entry in report["checks"] if entry["name"] == "member"]
+    reinstall = host.install(payload)
+    assert (reinstall.returncode, "snapshot --output" in reinstall.stderr) == (14, True)
     [step] = [line.partition("On this host: ")[2] for line in hint.splitlines() if "snapshot --output" in line]
     host.set_stub("snapshot", snapshot_response())
     host.path("/root").mkdir(exist_ok=True)
@@ -95,8 +94,8 @@ def test_two_of_three_disks_are_lost(host):
     assert host.path("/root/test.db").exists()
 
 
-def test_members_without_a_name_are_known_by_their_address(host):
-    """After a restore, etcd lists names only of members that have served since."""
+def test_health_identifies_unnamed_members_by_address(host):
+    """After a restore, etcd lists a member's name only once that member has started."""
     host.ensure_installed(Payload(members=THREE_MEMBERS))
     host.set_stub("etcd-mode", "waiting")
     nameless = [
@@ -108,59 +107,59 @@ def test_members_without_a_name_are_known_by_their_address(host):
 
 
 @pytest.mark.parametrize("payload", [Payload(members=THREE_MEMBERS), replace_payload()], ids=["create", "replace"])
-def test_a_host_without_its_data_names_who_knows_the_way(host, payload):
+def test_install_without_data_or_quorum_refers_to_a_running_member(host, payload):
     host.start_peer("infra1", THREE_MEMBERS["infra1"])
     host.set_stub("infra1/mode", "waiting")
     host.set_stub("members", member_list_json(LOCAL_MEMBER))
     assert not host.path(CLUSTER_STATE_DIR).exists()
-    done = host.install(payload)
-    assert done.returncode == 11
-    assert f"run this on infra1 (10.0.0.7): {HEALTH}" in done.stderr
+    result = host.install(payload)
+    assert result.returncode == 11
+    assert f"run this on infra1 (10.0.0.7): {HEALTH}" in result.stderr
 
 
-def firewalls(host, verb, *ports):
-    """Whether anybody gets through to these ports of the other members."""
-    there = [f"to {THREE_MEMBERS[name]} ipproto 6 dport {port}" for name in PEER_NAMES for port in ports]
-    rules = "\n".join(f"ip rule {verb} pref 10 {each} prohibit" for each in there)
-    done = host.execute("/bin/sh", "-ec", rules)
-    assert done.returncode == 0, done.stderr
+def change_firewall_rules(host, verb, *ports):
+    """Add or delete (``verb``) the rules that block the given ports of the other members."""
+    selectors = [f"to {THREE_MEMBERS[name]} ipproto 6 dport {port}" for name in PEER_NAMES for port in ports]
+    rules = "\n".join(f"ip rule {verb} pref 10 {entry} prohibit" for entry in selectors)
+    result = host.execute("/bin/sh", "-ec", rules)
+    assert result.returncode == 0, result.stderr
     host.set_stub("etcd-mode", "mute" if verb == "add" else "healthy")
 
 
-@pytest.mark.long("it is about a hint")
-def test_firewalls_closed_on_all_hosts(beside_two):
-    """On the first day, and later: what is said leads to the ports, and then the same command ends well."""
+@pytest.mark.long("tests only a hint")
+def test_install_and_health_name_the_ports_that_firewalls_block(beside_two):
+    """Opening the ports named in the hint makes the same command succeed."""
     host, payload = beside_two, Payload(members=THREE_MEMBERS)
-    # that of a machine's own addresses comes first otherwise
+    # By default, the rule for local addresses has the highest priority and would bypass the firewall rules.
     host.execute("/bin/sh", "-ec", "ip rule add pref 100 lookup local; ip rule delete pref 0")
-    for command, code in ((lambda: host.install(payload), 0), (lambda: host.execute(HEALTH), 14)):
-        firewalls(host, "add", 2379, 2380)
-        told = command()
-        assert (told.returncode, "all members answer" in told.stdout) == (code, False), told.stdout + told.stderr
-        firewalls(host, "delete", *re.search(r"open TCP ports (\d+) and (\d+)", told.stdout).groups())
-        done = command()
-        assert (done.returncode, "all members answer" in done.stdout) == (0, True), done.stdout + done.stderr
+    for command, exit_code in ((lambda: host.install(payload), 0), (lambda: host.execute(HEALTH), 14)):
+        change_firewall_rules(host, "add", 2379, 2380)
+        result = command()
+        assert (result.returncode, "all members answer" in result.stdout) == (exit_code, False), (
+            result.stdout + result.stderr
+        )
+        change_firewall_rules(host, "delete", *re.search(r"open TCP ports (\d+) and (\d+)", result.stdout).groups())
+        result = command()
+        assert (result.returncode, "all members answer" in result.stdout) == (0, True), result.stdout + result.stderr
         host.set_stub("members", member_list_json(LOCAL_MEMBER))
 
 
-@pytest.mark.long("it is about a hint")
-def test_an_address_that_has_changed(three):
-    """Health and the bundle name `replace`, whose bundle goes on with the data that is here."""
+@pytest.mark.long("tests only a hint")
+def test_changed_address_suggests_replace_which_updates_the_peer_url(three):
     three.set_stub("members", member_list_json(LOCAL_MEMBER))
-    now = THREE_MEMBERS | {"infra0": "10.0.0.16"}
-    added = "; ".join(f"ip address add {address}/32 dev lo" for address in now.values())
-    assert three.execute("/bin/sh", "-ec", f"ip address flush dev lo scope global; {added}").returncode == 0
-    for done, code in ((three.execute(HEALTH), 14), (three.install(Payload(members=THREE_MEMBERS)), 10)):
-        said = done.stdout + done.stderr
-        assert (done.returncode, "bundlegen replace cluster.yaml infra0" in said) == (code, True), said
+    new_members = THREE_MEMBERS | {"infra0": "10.0.0.16"}
+    add_addresses = "; ".join(f"ip address add {address}/32 dev lo" for address in new_members.values())
+    assert three.execute("/bin/sh", "-ec", f"ip address flush dev lo scope global; {add_addresses}").returncode == 0
+    for result, code in ((three.execute(HEALTH), 14), (three.install(Payload(members=THREE_MEMBERS)), 10)):
+        output = result.stdout + result.stderr
+        assert (result.returncode, "bundlegen replace cluster.yaml infra0" in output) == (code, True), output
     before = " ".join(f"{name}={address}" for name, address in THREE_MEMBERS.items())
-    done = three.install(replace_payload(members=now, conf={"MEMBERS_BEFORE": before}))
-    assert (done.returncode, read_membership_requests(three)) == (0, ["update"]), done.stderr
+    result = three.install(replace_payload(members=new_members, conf={"MEMBERS_BEFORE": before}))
+    assert (result.returncode, read_membership_requests(three)) == (0, ["update"]), result.stderr
 
 
-@pytest.mark.long("it is about a hint")
-def test_a_snapshot_of_a_cluster_that_was_made_elsewhere(host, tmp_path):
-    """The refusal is the next command; after it the same one makes the bundle that begins with the snapshot."""
+@pytest.mark.long("tests only a hint")
+def test_restore_with_empty_store_succeeds_after_the_suggested_build(host, tmp_path):
     runtime = "unix:///run/containerd/containerd.sock"
     kubelet = {"binary": "/usr/local/sbin/kubelet", "containerRuntimeEndpoint": runtime}
     write_spec(tmp_path, make_spec_data(1, manifest="rendered", kubelet=kubelet))
@@ -168,12 +167,12 @@ def test_a_snapshot_of_a_cluster_that_was_made_elsewhere(host, tmp_path):
     restore = ("restore", "cluster.yaml", "--snapshot", "snap.db")
     refused = run_cli_in_process(tmp_path, *restore)
     assert refused.returncode == 4, refused.stderr
-    first = re.search(r"bundlegen (build \S+)", refused.stderr)[1].replace("SPEC", "cluster.yaml")
-    for again in (first.split(), restore):
-        done = run_cli_in_process(tmp_path, *again)
-        assert done.returncode == 0, done.stderr
+    suggested = re.search(r"bundlegen (build \S+)", refused.stderr)[1].replace("SPEC", "cluster.yaml")
+    for arguments in (suggested.split(), restore):
+        result = run_cli_in_process(tmp_path, *arguments)
+        assert result.returncode == 0, result.stderr
     for path in (tmp_path / "snap.db", tmp_path / "out/prod/2-restore/infra0.run"):
         shutil.copy(path, host.path("/media"))
-    done = host.execute("/bin/sh", "/media/infra0.run")
-    assert done.returncode == 0, done.stdout + done.stderr
+    result = host.execute("/bin/sh", "/media/infra0.run")
+    assert result.returncode == 0, result.stdout + result.stderr
     assert host.path("/var/lib/etcd/member/snap/db").read_bytes() == DATABASE

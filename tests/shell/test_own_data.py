@@ -1,4 +1,4 @@
-"""Whose data is on a host: this member's own comes back to its place; nobody begins with nothing who has lived."""
+"""Ownership of a data directory: a member gets its own data back, and an initialized member never starts empty."""
 
 import json
 import re
@@ -21,9 +21,9 @@ from tests.support.shell.payload import CLUSTER_STATE_DIR, Payload
 from tests.support.shell.preflight_results import preflight_verdict
 from tests.support.shell.restore import DATA_MARKER, MEMBER_DIR, restore_local_member, run_restore
 
-FOUNDER = Payload(members=THREE_MEMBERS)
+CREATE_PAYLOAD = Payload(members=THREE_MEMBERS)
 WAL = "/var/lib/etcd/wal"
-NEW_DISK = f"""
+REPLACE_SYSTEM_DISK = f"""
 kill -9 $(cat /var/stub/etcd-pid /var/stub/pid)
 rm -rf /var/stub/pid {CLUSTER_STATE_DIR} /etc/kubernetes/* /etc/systemd/system/kubelet.service.d /usr/local/bin/bundlegen*
 mkdir /etc/kubernetes/manifests
@@ -33,49 +33,47 @@ echo inactive > /var/stub/active
 """
 
 
-def install(host, *words, expect=0):
-    done = host.install(FOUNDER, *words)
-    assert done.returncode == expect, done.stdout + done.stderr
+def install(host, *arguments, expect=0):
+    result = host.install(CREATE_PAYLOAD, *arguments)
+    assert result.returncode == expect, result.stdout + result.stderr
 
 
-def aside(host):
-    (folder,) = host.path("/var/lib").glob("etcd.bundlegen-*")
-    return folder
+def find_set_aside_dir(host):
+    (directory,) = host.path("/var/lib").glob("etcd.bundlegen-*")
+    return directory
 
 
-def test_a_lost_state_folder(host):
-    """The member runs on; the manifest is its own, and takes the form that it has anyway."""
+def test_install_recreates_lost_state_directory_without_restarting_etcd(host):
     host.ensure_installed(Payload())
     pid = host.read_stub("etcd-pid")
     host.execute("/bin/rm", "-r", CLUSTER_STATE_DIR)
-    done = host.install(Payload())
-    assert done.returncode == 0, done.stderr
+    result = host.install(Payload())
+    assert result.returncode == 0, result.stderr
     assert host.read_stub("etcd-pid") == pid
     assert host.path(f"{CLUSTER_STATE_DIR}/member").exists()
 
 
-@pytest.mark.long("rare: a host's system disk is lost, and that of the data is not")
+@pytest.mark.long("rare: the system disk is lost, but the data disk survives")
 @pytest.mark.parametrize("newest", [upgrade_payload, renew_payload], ids=["upgrade", "renew"])
-def test_a_new_disk_for_the_system(host, newest):
-    """The etcd of the first day may not start on the data any more, so no detour by `create`."""
+def test_newest_bundle_reuses_data_after_system_disk_is_replaced(host, newest):
+    """The etcd version of the `create` bundle may no longer start on this data, so that bundle is not required."""
     host.set_stub("snapshot", snapshot_response())
     host.ensure_installed(Payload())
     host.ensure_installed(newest())
     host.write(DATA_MARKER, "x")
-    host.execute("/bin/bash", "-c", NEW_DISK)
-    for words in ((), ("uninstall",), ()):
-        done = host.install(newest(), *words)
-        assert (done.returncode, host.path(DATA_MARKER).exists()) == (0, True), done.stderr
+    host.execute("/bin/bash", "-c", REPLACE_SYSTEM_DISK)
+    for arguments in ((), ("uninstall",), ()):
+        result = host.install(newest(), *arguments)
+        assert (result.returncode, host.path(DATA_MARKER).exists()) == (0, True), result.stderr
 
 
 @pytest.mark.long("rare: a lost system disk and an upgrade")
-def test_an_upgrade_that_never_ran_comes_after_the_first_day(three):
-    """Before it there is more to ask than where the cluster has had it."""
+def test_history_check_on_new_system_disk_accepts_only_changes_that_the_cluster_ran(three):
     three.set_stub("members", member_list_json(LOCAL_MEMBER))
-    three.execute("/bin/bash", "-c", NEW_DISK)
+    three.execute("/bin/bash", "-c", REPLACE_SYSTEM_DISK)
     newest = upgrade_payload(image="registry.k8s.io/etcd:3.6.11-0", members=THREE_MEMBERS)
     assert preflight_verdict(three, newest, "history") == "failed"
-    # nor has anybody left whom a bundle takes out that never ran
+    # Likewise, a `remove` bundle that never ran must not assume that its member has left.
     assert preflight_verdict(three, remove_payload("infra2"), "history") == "failed"
     for name in PEER_NAMES:
         three.set_stub(f"{name}/version", '{"etcdserver":"3.6.11","etcdcluster":"3.6.0"}')
@@ -91,38 +89,38 @@ def test_an_upgrade_that_never_ran_comes_after_the_first_day(three):
         pytest.param(member_list_json(LOCAL_MEMBER | {"peerURLs": ["https://10.0.0.99:2380"]}), "failed", marks=LONG),
     ],
 )
-def test_the_others_know(three, answer, expected):
-    """A member that was removed, or replaced, has data that nobody wants any more."""
+def test_existing_data_is_accepted_only_if_the_cluster_lists_its_member(three, member_list, expected):
+    """The data of a removed or replaced member is obsolete."""
     install(three, "rollback")
-    three.execute("/bin/mv", "-T", f"/var/lib/{aside(three).name}", "/var/lib/etcd")
-    three.set_stub("members", answer)
-    assert preflight_verdict(three, FOUNDER) == expected
+    three.execute("/bin/mv", "-T", f"/var/lib/{find_set_aside_dir(three).name}", "/var/lib/etcd")
+    three.set_stub("members", member_list)
+    assert preflight_verdict(three, CREATE_PAYLOAD) == expected
 
 
-@pytest.mark.long("a warning")
+@pytest.mark.long("tests only a warning")
 @pytest.mark.parametrize(("kind", "expected"), [("tmpfs", "warning"), ("ext4\nnfs4", "warning"), ("nfs4\nxfs", "ok")])
-def test_the_file_system_is_looked_at(host, kind, expected):
-    host.set_stub("fstype", f"{kind}\n")
+def test_data_dir_check_warns_about_volatile_and_network_filesystems(host, fs_type, expected):
+    host.set_stub("fstype", f"{fs_type}\n")
     assert preflight_verdict(host, Payload()) == expected
 
 
-def test_a_log_on_a_disk_of_its_own(host):
-    """It could not be moved aside, as a restore and each way back do. What is said to do is done as said."""
+def test_wal_mount_point_is_refused_until_hint_is_followed(host):
+    """A restore or a rollback could not move a mount point aside."""
     host.path(f"{WAL}").mkdir(parents=True)
     host.path("/var/lib/etcd").chmod(0o700)
     host.execute("/bin/mount", "-t", "tmpfs", "tmpfs", WAL)
     host.write("/etc/fstab", "")
     payload = Payload(etcd_argument=f"--wal-dir={WAL}", conf={"WAL_DIR": WAL})
-    done = host.install(payload)
-    assert (done.returncode, "data-dir: " in done.stderr) == (11, True), done.stderr
-    (commands,) = re.findall(r"to the disk that holds /var/lib/etcd: (.*)", done.stderr)
+    result = host.install(payload)
+    assert (result.returncode, "data-dir: " in result.stderr) == (11, True), result.stderr
+    (commands,) = re.findall(r"to the disk that holds /var/lib/etcd: (.*)", result.stderr)
     host.execute("/bin/bash", "-c", commands)
     host.expect_exit(0, payload)
     host.expect_exit(0, payload, "rollback")
 
 
-def test_a_log_elsewhere_leaves_with_the_data(host):
-    """Otherwise etcd would start with a log whose data is gone. Both come back as the check says."""
+def test_rollback_moves_separate_wal_directory_aside_with_the_data(host):
+    """Otherwise etcd would start with a WAL but without its database."""
     payload = Payload(etcd_argument="--wal-dir=/srv/wal", conf={"WAL_DIR": "/srv/wal"})
     host.path("/srv").mkdir(exist_ok=True)
     host.expect_exit(0, payload)
@@ -135,10 +133,10 @@ def test_a_log_elsewhere_leaves_with_the_data(host):
 
 
 @pytest.mark.parametrize("back", ["rollback", pytest.param("uninstall", marks=LONG)])
-def test_it_comes_back(three, back):
-    """Nobody answers who could say that this member has lived, and one that is off has what it acknowledged."""
+def test_reinstall_moves_set_aside_data_back_when_peers_are_down(three, verb):
+    """No peer can report that this member has started before, but its data may hold acknowledged writes."""
     three.write(DATA_MARKER, "x")
-    install(three, back)
+    install(three, verb)
     assert not three.path(DATA_MARKER).exists()
     kill_peers(three, *PEER_NAMES)
     install(three)
@@ -147,9 +145,9 @@ def test_it_comes_back(three, back):
     assert f"MEMBER_ID='{LOCAL_MEMBER_ID}'" in three.path(f"{CLUSTER_STATE_DIR}/member").read_text()
 
 
-@pytest.mark.long("it holds nothing that anybody has written")
-def test_what_has_never_served_stays_aside(beside_two):
-    """It may be what the first install failed by."""
+@pytest.mark.long("no client data is at stake")
+def test_reinstall_leaves_data_aside_if_member_never_served(beside_two):
+    """That data may be the reason why the first install failed."""
     beside_two.set_stub("etcd-mode", "waiting")
     kill_peers(beside_two, *PEER_NAMES)
     install(beside_two)
@@ -159,52 +157,54 @@ def test_what_has_never_served_stays_aside(beside_two):
     assert not beside_two.path(DATA_MARKER).exists()
 
 
-def test_which_data_is_for_a_person_to_say(three):
+def test_install_refuses_when_several_directories_were_set_aside(three):
     install(three, "rollback")
-    three.execute("/bin/cp", "-a", f"/var/lib/{aside(three).name}", "/var/lib/etcd.bundlegen-20260101T000000Z")
+    three.execute(
+        "/bin/cp", "-a", f"/var/lib/{find_set_aside_dir(three).name}", "/var/lib/etcd.bundlegen-20260101T000000Z"
+    )
     before = three.tree(times=True, receipts=True)
     install(three, expect=11)
     assert three.tree(times=True, receipts=True) == before
 
 
 @pytest.mark.parametrize("mode", ["healthy", pytest.param("waiting", marks=LONG)])
-def test_it_does_not_come_into_a_cluster_that_began_anew(three, mode):
-    """All were uninstalled; the others have begun with nothing, and know infra0 as one that has never started."""
+def test_install_refuses_old_data_when_cluster_was_recreated(three, mode):
+    """All members were uninstalled. The others then started empty, and list infra0 as not yet started."""
     install(three, "uninstall")
     for name in PEER_NAMES:
         three.set_stub(f"{name}/mode", mode)
-    own = {"ID": LOCAL_MEMBER_ID, "name": "infra0", "peerURLs": ["https://10.0.0.6:2380"]}
-    three.set_stub("members", json.dumps({"header": {}, "members": [own]}, separators=(", ", ":")))
+    unstarted_member = {"ID": LOCAL_MEMBER_ID, "name": "infra0", "peerURLs": ["https://10.0.0.6:2380"]}
+    three.set_stub("members", json.dumps({"header": {}, "members": [unstarted_member]}, separators=(", ", ":")))
     install(three, expect=11)
 
 
-def others_went_on(host):
-    """They are of the restored cluster, and know infra0 as a member that has started."""
-    here = host.path(f"{MEMBER_DIR}/cluster")
-    cluster = here.read_text() if here.exists() else "4d"
+def restart_peers_in_restored_cluster(host):
+    """Restart the peers as members of the restored cluster, which lists infra0 as started."""
+    cluster_file = host.path(f"{MEMBER_DIR}/cluster")
+    cluster = cluster_file.read_text() if cluster_file.exists() else "4d"
     for name in PEER_NAMES:
         restart_peer(host, name)
         host.set_stub(f"{name}/cluster", cluster)
-    found = {"header": {"cluster_id": str(int(cluster, 16))}, "members": [LOCAL_MEMBER | {"ID": "5"}]}
-    host.set_stub("members", json.dumps(found, separators=(", ", ":")))
+    response = {"header": {"cluster_id": str(int(cluster, 16))}, "members": [LOCAL_MEMBER | {"ID": "5"}]}
+    host.set_stub("members", json.dumps(response, separators=(", ", ":")))
 
 
-@pytest.mark.long("a rare order of what other tests do apart")
+@pytest.mark.long("a rare sequence of steps that other tests cover separately")
 @pytest.mark.parametrize("state", ["lost", pytest.param("kept", marks=LONG)])
-def test_a_restored_member_that_is_lost_is_not_restored_again(three, state):
-    """The others have gone on, and would take its old log for all that it has acknowledged."""
-    stick = restore_local_member(three)
-    others_went_on(three)
+def test_restore_refuses_to_run_again_after_restored_member_lost_its_data(three, state):
+    """The snapshot lacks the writes that this member has acknowledged since the restore."""
+    snapshot = restore_local_member(three)
+    restart_peers_in_restored_cluster(three)
     three.execute("/bin/sh", "-c", "rm -r /var/lib/etcd/*; kill -9 $(cat /var/stub/etcd-pid)")
     if state == "lost":
         three.path(f"{CLUSTER_STATE_DIR}/member").unlink()
-    run_restore(three, "--snapshot", stick, expect=11)
+    run_restore(three, "--snapshot", snapshot, expect=11)
 
 
-def test_nor_is_one_that_is_lost_while_the_others_have_no_leader(three):
-    """One of them is up after a power cut: it answers no client, and with this one it would be a quorum."""
+def test_install_refuses_to_recreate_lost_member_while_peers_have_no_leader(three):
+    """After a power failure, one peer is up but serves no clients. An empty member would give it a quorum."""
     kill_peers(three, *PEER_NAMES)
-    others_went_on(three)
+    restart_peers_in_restored_cluster(three)
     kill_peers(three, "infra2")
     three.set_stub("infra1/mode", "mute")
     stop_local_member(three)

@@ -1,4 +1,4 @@
-"""Preflight on what is nearly the same: host names with their domain or in capitals, ports on another address."""
+"""Near matches in preflight: hostnames that differ in domain or case, and ports in use on another address."""
 
 import json
 
@@ -8,16 +8,18 @@ from tests.support.parametrization import LONG
 from tests.support.shell.payload import Payload
 
 
-def unhappy(host, payload):
-    """The exit code of preflight, and the checks that are not content."""
+def run_preflight(host, payload):
+    """Return the exit code of preflight and the names of the checks that did not pass."""
     host.execute("/bin/mount", "-o", "remount,size=3g", "/var")
-    done = host.install(payload, "preflight", "--json")
-    return done.returncode, [check["name"] for check in json.loads(done.stdout)["checks"] if check["verdict"] != "ok"]
+    result = host.install(payload, "preflight", "--json")
+    return result.returncode, [
+        check["name"] for check in json.loads(result.stdout)["checks"] if check["verdict"] != "ok"
+    ]
 
 
-@pytest.mark.long("preflight_cases.py: hostname")
+@pytest.mark.long("preflight_cases.py covers the hostname check")
 @pytest.mark.parametrize(
-    ("called", "meant", "verdict"),
+    ("hostname", "bundle_host", "verdict"),
     [
         ("infra0", "infra0.example.net", "ok"),
         ("infra0.example.net", "infra0", "ok"),
@@ -31,14 +33,14 @@ def unhappy(host, payload):
         ("etcd_01", "infra0", "failed"),
     ],
 )
-def test_a_host_name_with_its_domain_or_in_capitals_is_the_same(host, called, meant, verdict):
-    host.execute("/bin/hostname", called)
-    found = unhappy(host, Payload(host=meant, members={meant: "10.0.0.6"}))
-    assert found == (11 if verdict == "failed" else 0, [] if verdict == "ok" else ["hostname"])
+def test_hostname_check_accepts_short_qualified_and_uppercase_forms(host, hostname, bundle_host, verdict):
+    host.execute("/bin/hostname", hostname)
+    outcome = run_preflight(host, Payload(host=bundle_host, members={bundle_host: "10.0.0.6"}))
+    assert outcome == (11 if verdict == "failed" else 0, [] if verdict == "ok" else ["hostname"])
 
 
 @pytest.mark.parametrize(
-    ("address", "port", "where", "found"),
+    ("address", "port", "conf", "expected"),
     [
         pytest.param("10.0.0.6", 2381, {"METRICS_ON": "loopback"}, (0, []), marks=LONG),
         pytest.param("10.0.0.6", 2381, {"METRICS_ON": "address"}, (11, ["ports"]), marks=LONG),
@@ -47,9 +49,9 @@ def test_a_host_name_with_its_domain_or_in_capitals_is_the_same(host, called, me
         ("127.0.0.1", 2379, {"LISTEN_ON": "everywhere"}, (11, ["ports"])),
     ],
 )
-def test_a_port_counts_where_etcd_will_listen(host, address, port, where, found):
+def test_ports_check_fails_only_on_addresses_that_etcd_will_use(host, address, port, conf, expected):
     host.spawn(
         "python3", "-c", f"import socket, time; s = socket.create_server(({address!r}, {port})); time.sleep(600)"
     )
     host.wait_until(lambda: host.is_listening(address, port))
-    assert unhappy(host, Payload(conf=where)) == found
+    assert run_preflight(host, Payload(conf=conf)) == expected

@@ -1,4 +1,4 @@
-"""README.md and docs/air-gap.md prepare a host, with a network and without: their commands are typed as printed."""
+"""Host preparation commands from README.md and docs/air-gap.md, run exactly as printed."""
 
 import json
 
@@ -6,8 +6,8 @@ from tests.support.manual import read_code_blocks
 from tests.support.shell.payload import Payload
 from tests.support.shell.preflight_cases import enable_swap
 
-# What counts of what `containerd config default` prints in Debian 12 (1.6.20).
-DEFAULT = """version = 2
+# The relevant part of the output of `containerd config default` on Debian 12 (containerd 1.6.20).
+DEFAULT_CONTAINERD_CONFIG = """version = 2
 disabled_plugins = []
 [plugins."io.containerd.grpc.v1.cri"]
   sandbox_image = "registry.k8s.io/pause:3.6"
@@ -16,8 +16,8 @@ disabled_plugins = []
     [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
       SystemdCgroup = false
 """
-# Those that need a network, or would change this machine.
-STAND_INS = {
+# Stubs for the commands that need a network or would change the machine that runs the tests.
+STUB_COMMANDS = {
     "apt-get": "",
     "curl": "echo key",
     "gpg": 'cat > "${@: -1}"',
@@ -25,29 +25,29 @@ STAND_INS = {
 }
 
 
-def objections(host):
+def failed_checks(host):
     report = json.loads(host.install(Payload(mode="kubeadm"), "preflight", "--json").stdout)
     return {check["name"] for check in report["checks"] if check["verdict"] == "failed"}
 
 
-def test_a_new_host_is_ready_after_the_printed_commands(host):
+def test_new_host_passes_preflight_after_the_readme_commands(host):
     (printed,) = (block.text for block in read_code_blocks("README.md") if block.kind == "sh online")
-    for name, text in STAND_INS.items():
+    for name, text in STUB_COMMANDS.items():
         host.write(f"/usr/local/sbin/{name}", f"#!/bin/bash\n{text}\n").chmod(0o755)
     for name in ("keyrings", "sources.list.d"):
         host.path(f"/etc/apt/{name}").mkdir(parents=True)
-    host.write("/etc/containerd/config.toml", DEFAULT)
-    host.set_stub("containerd-default", DEFAULT)
+    host.write("/etc/containerd/config.toml", DEFAULT_CONTAINERD_CONFIG)
+    host.set_stub("containerd-default", DEFAULT_CONTAINERD_CONFIG)
     host.set_stub("images", "")
     enable_swap(host, None)
-    assert objections(host) == {"cgroup-driver", "images", "sandbox-image", "swap"}
-    done = host.execute("/bin/bash", "-euc", printed, env={"PATH": "/usr/local/sbin:/usr/bin:/bin"})
-    assert done.returncode == 0, done.stderr
-    assert objections(host) == set()
+    assert failed_checks(host) == {"cgroup-driver", "images", "sandbox-image", "swap"}
+    result = host.execute("/bin/bash", "-euc", printed, env={"PATH": "/usr/local/sbin:/usr/bin:/bin"})
+    assert result.returncode == 0, result.stderr
+    assert failed_checks(host) == set()
 
 
-def test_packages_are_carried_to_a_host_without_a_network(host):
-    """apt itself is as strict: it makes no folder for what it fetches, and names no file that is missing."""
+def test_air_gap_commands_download_and_install_packages(host):
+    """Like apt, the stub does not create the download directory, and fails if a package file is missing."""
     host.write(
         "/usr/local/sbin/apt-get",
         """#!/bin/bash
@@ -59,9 +59,9 @@ def test_packages_are_carried_to_a_host_without_a_network(host):
         done
         """,
     ).chmod(0o755)
-    fetching, installing, _ = (
+    download, install, _ = (
         block.text for block in read_code_blocks("air-gap.md") if block.kind in ("sh online", "sh host")
     )
     env = {"PATH": "/usr/local/sbin:/usr/bin:/bin"}
-    done = host.execute("/bin/bash", "-euc", f"cd /media\n{fetching}\n{installing}", env=env)
-    assert done.returncode == 0, done.stderr
+    result = host.execute("/bin/bash", "-euc", f"cd /media\n{download}\n{install}", env=env)
+    assert result.returncode == 0, result.stderr

@@ -1,4 +1,4 @@
-"""How many processes the installer starts."""
+"""Limits on the number of processes that the installer starts."""
 
 import pytest
 
@@ -8,29 +8,29 @@ from tests.support.shell.sandbox import Sandbox
 LIMITS = {"install": 500, "second": 150, "health": 150}
 
 
-def _runs(tmp_path):
-    """An install with all there is, a second run, and the health report.
+def _trace_runs(tmp_path):
+    """Trace a full install, a repeated install and a health report.
 
-    A run asks again while it waits, so a busy machine adds to its processes: of up to three installs the least counts.
+    The installer polls while it waits, so it starts more processes on a busy machine. Up to three attempts are made.
     """
     for attempt in range(3):
         with Sandbox(tmp_path / f"sandbox{attempt}") as host:
             payload = everything(host)
-            found = {
+            runs = {
                 "install": traced(host, host.unpack(payload)),
                 "second": traced(host, host.unpack(payload)),
                 "health": traced(host, host.unpack(payload), "health"),
             }
-        print(f"install {attempt + 1}: {found['install'].processes} processes")
-        if all(run.processes <= LIMITS[what] for what, run in found.items()):
+        print(f"install {attempt + 1}: {runs['install'].processes} processes")
+        if all(run.processes <= LIMITS[name] for name, run in runs.items()):
             break
-    return found
+    return runs
 
 
-@pytest.mark.long("make bench measures the same")
-def test_a_run_starts_few_processes(tmp_path):
-    runs = _runs(tmp_path)
-    for what, run in runs.items():
-        print(f"{what}: {run.processes} processes, {dict(run.programs.most_common())}")
+@pytest.mark.long("make bench also measures this")
+def test_process_count_stays_within_limits(tmp_path):
+    runs = _trace_runs(tmp_path)
+    for name, run in runs.items():
+        print(f"{name}: {run.processes} processes, {dict(run.programs.most_common())}")
         assert run.returncode == 0, run.stderr
-        assert 20 < run.processes <= LIMITS[what]
+        assert 20 < run.processes <= LIMITS[name]

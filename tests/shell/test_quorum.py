@@ -1,4 +1,4 @@
-"""No etcd is restarted where the cluster would lose its quorum by that; see test_refused.py as well."""
+"""Quorum protection: etcd is not restarted if that would cost the quorum. See also test_unsafe_changes.py."""
 
 import json
 
@@ -10,26 +10,26 @@ from tests.support.shell.payload import CLUSTER_STATE_DIR, KUBELET_CONFIG, Paylo
 CONFIGURE = configure_payload(members=THREE_MEMBERS)
 
 
-@pytest.mark.long("it would refuse too much")
-def test_what_restarts_no_etcd_needs_no_quorum(three):
+@pytest.mark.long("a regression would only cause a needless refusal")
+def test_change_without_etcd_restart_succeeds_with_a_member_down(three):
     three.set_stub("infra1/mode", "waiting")
     payload = configure_payload(members=THREE_MEMBERS, etcd_argument="--snapshot-count=10000")
     payload.files[KUBELET_CONFIG] = ("0644", b"kind: KubeletConfiguration\nmaxPods: 10\n")
     three.expect_exit(0, payload)
 
 
-@pytest.mark.long("it would refuse too much")
+@pytest.mark.long("a regression would only cause a needless refusal")
 @pytest.mark.parametrize("waiting", [["etcd-mode", "infra1/mode", "infra2/mode"], ["etcd-mode", "infra1/mode"]])
-def test_no_quorum_anyway_has_nothing_to_lose(three, waiting):
+def test_quorum_check_passes_when_quorum_is_already_lost(three, waiting):
     for name in waiting:
         three.set_stub(name, "waiting")
-    done = three.install(CONFIGURE, "preflight", "--json")
-    assert {check["name"]: check["verdict"] for check in json.loads(done.stdout)["checks"]}["quorum"] == "ok"
+    result = three.install(CONFIGURE, "preflight", "--json")
+    assert {check["name"]: check["verdict"] for check in json.loads(result.stdout)["checks"]}["quorum"] == "ok"
 
 
-@pytest.mark.long("it would refuse too much")
-def test_a_full_database_gets_a_larger_quota(three):
-    """No member is healthy before that, nor after it, until somebody ends the alarm; and back again."""
+@pytest.mark.long("a regression would only cause a needless refusal")
+def test_configure_and_rollback_succeed_during_nospace_alarm(three):
+    """Raising the quota must be possible, although no member is healthy until the alarm is disarmed."""
     for name in ("etcd-mode", "infra1/mode", "infra2/mode"):
         three.set_stub(name, "alarm")
     three.expect_exit(0, CONFIGURE)
@@ -37,7 +37,7 @@ def test_a_full_database_gets_a_larger_quota(three):
 
 
 @pytest.mark.long("most clusters have three members")
-def test_five_members_and_one_down(host):
+def test_restart_with_one_of_five_members_down_requires_ignore(host):
     five = {f"infra{number}": f"10.0.0.{6 + number}" for number in range(5)}
     for name, address in list(five.items())[1:]:
         host.start_peer(name, address)
@@ -49,8 +49,8 @@ def test_five_members_and_one_down(host):
 
 
 @pytest.mark.parametrize("runtime", ["containerd", "another"])
-def test_a_member_lost_since_the_preflight(three, runtime):
-    """Asked again right before the restart: nothing has been restarted yet, and the files go back."""
+def test_install_rolls_back_without_restart_when_member_fails_after_preflight(three, runtime):
+    """The quorum is checked again immediately before the restart."""
     three.path("/run/another").mkdir()
     three.socket("/run/another/containerd.sock")
     change = configure_payload(
@@ -59,23 +59,28 @@ def test_a_member_lost_since_the_preflight(three, runtime):
     before, pid = three.tree(), three.read_stub("etcd-pid")
     three.set_stub("bin/systemctl.real", three.read_stub("bin/systemctl"))
     three.path("/var/stub/bin/systemctl.real").chmod(0o755)
-    lose = f"[[ ! -s {CLUSTER_STATE_DIR}/transaction/journal ]] || echo waiting > /var/stub/infra1/mode"
-    three.set_stub("bin/systemctl", f'#!/bin/bash\n{lose}\nexec systemctl.real "$@"\n')
+    fail_peer = f"[[ ! -s {CLUSTER_STATE_DIR}/transaction/journal ]] || echo waiting > /var/stub/infra1/mode"
+    three.set_stub("bin/systemctl", f'#!/bin/bash\n{fail_peer}\nexec systemctl.real "$@"\n')
     three.expect_exit(13, change)
     assert (three.read_stub("etcd-pid"), three.tree()) == (pid, before)
 
 
-def test_two_hosts_do_not_restart_etcd_at_once(three):
-    """What a killed run has left goes first, and the lock is there for the next host at the end."""
+def test_restart_takes_and_releases_the_cluster_lock(three):
+    """A lease left behind by a killed run is revoked first."""
     three.set_stub("keys", "{}\n{}\n{}\n{}")
     three.expect_exit(0, CONFIGURE)
-    asked = [line.split(" ", 1) for line in three.read_stub("keys-asked").splitlines()]
-    assert [path for path, _ in asked] == ["/v3/lease/revoke", "/v3/lease/grant", "/v3/lock/lock", "/v3/lease/revoke"]
-    assert len({json.loads(body).get("ID") or json.loads(body)["lease"] for _, body in asked}) == 1
+    requests = [line.split(" ", 1) for line in three.read_stub("keys-asked").splitlines()]
+    assert [path for path, _ in requests] == [
+        "/v3/lease/revoke",
+        "/v3/lease/grant",
+        "/v3/lock/lock",
+        "/v3/lease/revoke",
+    ]
+    assert len({json.loads(body).get("ID") or json.loads(body)["lease"] for _, body in requests}) == 1
 
 
-@pytest.mark.long("test_a_member_lost_since_the_preflight asks the same")
-def test_a_rollback_keeps_the_quorum_too(three):
+@pytest.mark.long("the install tests cover the same quorum check")
+def test_rollback_refuses_when_restart_would_lose_quorum(three):
     three.expect_exit(0, CONFIGURE)
     three.set_stub("infra1/mode", "waiting")
     three.expect_refusal(CONFIGURE, "rollback")

@@ -1,4 +1,4 @@
-"""Receipts are whole, and each names the one before: what `bundlegen reconcile` checks them by."""
+"""Receipt checksums and chaining, which `bundlegen reconcile` verifies."""
 
 import json
 from hashlib import sha256
@@ -12,8 +12,8 @@ KEY = f"{PKI}/etcd/server.key"
 OUTCOMES = {"install": "installed", "uninstall": "uninstalled"}
 
 
-def _checked(path):
-    """The receipt, once its last line is the digest of all above."""
+def _load_verified_receipt(path):
+    """Load a receipt, asserting that its last field is the checksum of the preceding lines."""
     text = path.read_text()
     receipt = json.loads(text)
     last = f'  "receiptDigest": "{receipt["receiptDigest"]}"\n}}\n'
@@ -22,35 +22,34 @@ def _checked(path):
     return receipt
 
 
-@pytest.mark.parametrize("clock", ["right", pytest.param("ahead", marks=pytest.mark.long("clocks are mostly right"))])
-def test_what_they_hold(host, clock):
-    """A receipt of a clock that was ahead has the latest name for long, and only the next one follows it."""
+@pytest.mark.parametrize("clock", ["right", pytest.param("ahead", marks=pytest.mark.long("clock skew is rare"))])
+def test_receipts_describe_the_run_and_form_a_chain(host, clock):
+    """A receipt written while the clock was ahead sorts last by name, but the chain must follow the order of runs."""
     payload = Payload(mode="kubeadm")
-    folder = host.unpack(payload)
-    digest = sha256(host.path(f"{folder}/MANIFEST").read_bytes()).hexdigest()
-    before = None
+    directory = host.unpack(payload)
+    digest = sha256(host.path(f"{directory}/MANIFEST").read_bytes()).hexdigest()
+    previous_digest = None
     for verb in ("install", "uninstall"):
         known = {*host.receipts()}
-        assert host.run(folder, verb).returncode == 0
+        assert host.run(directory, verb).returncode == 0
         (file,) = {*host.receipts()} - known
         assert file.stat().st_mode & 0o7777 == 0o600
-        receipt = _checked(file)
-        assert receipt["previousReceiptDigest"] == before
-        before = sha256(file.read_bytes()).hexdigest()
+        receipt = _load_verified_receipt(file)
+        assert receipt["previousReceiptDigest"] == previous_digest
+        previous_digest = sha256(file.read_bytes()).hexdigest()
         if clock == "ahead" and not known:
             file.rename(file.with_name("20990101T000000Z-infra0-install.json"))
         assert (receipt["verb"], receipt["outcome"], receipt["exitCode"]) == (verb, OUTCOMES[verb], 0)
         assert receipt["payloadDigest"] == digest
         assert (receipt["machineId"], receipt["hostname"]) == ("0123456789abcdef0123456789abcdef", "infra0")
-        (key,) = (each for each in receipt["changed"] if each["path"] == KEY)
-        placed = sha256(payload.files[KEY][1]).hexdigest()
-        expected = (None, placed, "0600") if verb == "install" else (placed, None, None)
+        (key,) = (entry for entry in receipt["changed"] if entry["path"] == KEY)
+        installed_digest = sha256(payload.files[KEY][1]).hexdigest()
+        expected = (None, installed_digest, "0600") if verb == "install" else (installed_digest, None, None)
         assert (key["before"], key["after"], key["mode"]) == expected
 
 
-@pytest.mark.long("test_rollback.py: an interrupted run of another bundle")
-def test_a_run_that_was_killed_at_its_very_end_is_no_other_bundles(host):
-    """All was done, but for the receipt and for putting the journal away."""
+@pytest.mark.long("test_rollback.py covers an interrupted run of another bundle")
+def test_run_killed_before_writing_receipt_blocks_other_bundles_until_resumed(host):
     host.ensure_installed(Payload())
     host.ensure_installed(configure_payload())
     (last,) = (path for path in host.receipts() if json.loads(path.read_text())["change"] == "2-configure")

@@ -1,4 +1,4 @@
-"""What the installer refuses, having touched nothing: wrong hosts, damaged bundles, wrong usage, a busy host."""
+"""Refusals that leave the host unchanged: wrong host, damaged bundle, usage errors and concurrent runs."""
 
 import subprocess
 
@@ -7,13 +7,13 @@ import pytest
 from tests.support.shell.payload import CLUSTER_STATE_DIR, Payload
 
 
-@pytest.mark.long("test_bake.py: identify tells the same")
-def test_a_pinned_machine_id(host):
+@pytest.mark.long("test_bake.py covers the same comparison through `identify`")
+def test_pinned_machine_id_must_match_the_host(host):
     host.expect_exit(10, Payload(conf={"MACHINE_ID": "f" * 32}))
     host.expect_exit(0, Payload(conf={"MACHINE_ID": "0123456789abcdef0123456789abcdef"}))
 
 
-SPOILT = [
+CORRUPTIONS = [
     lambda f: (f / "files/etc/kubernetes/pki/etcd/ca.crt").write_text("x"),
     lambda f: (f / "files/etc/kubernetes/pki/etcd/ca.crt").unlink(),
     lambda f: (f / "files/etc/passwd").write_text("x"),
@@ -30,20 +30,20 @@ SPOILT = [
 ]
 
 
-def test_a_damaged_bundle(host):
+def test_damaged_bundle_is_refused_without_changes(host):
     before = host.tree(times=True)
-    for number, spoil in enumerate(SPOILT):
-        folder = host.unpack(Payload())
-        spoil(host.path(folder))
-        assert (host.run(folder).returncode, host.tree(times=True) == before) == (12, True), number
+    for number, corrupt in enumerate(CORRUPTIONS):
+        directory = host.unpack(Payload())
+        corrupt(host.path(directory))
+        assert (host.run(directory).returncode, host.tree(times=True) == before) == (12, True), number
 
 
-def test_what_images_need_is_not_read_unless_it_is_as_manifest_says(host):
-    folder = host.unpack(Payload())
-    append(host.path(f"{folder}/image.sh"), "touch /etc/read\n")
-    done = host.run(folder, "hygiene")
-    assert done.returncode == 12
-    assert "image.sh was altered" in done.stderr
+def test_altered_image_script_is_not_sourced(host):
+    directory = host.unpack(Payload())
+    append(host.path(f"{directory}/image.sh"), "touch /etc/read\n")
+    result = host.run(directory, "hygiene")
+    assert result.returncode == 12
+    assert "image.sh was altered" in result.stderr
     assert not host.path("/etc/read").exists()
 
 
@@ -52,77 +52,77 @@ def append(file, text):
         stream.write(text)
 
 
-def test_a_bundle_that_cannot_be(host):
+def test_invalid_bundle_conf_is_refused_without_changes(host):
     before = host.tree(times=True)
     for conf in (
         {"FORMAT": "2"}, {"DATA_DIR": "/"}, {"DATA_DIR": "/var/lib/../.."}, {"CLIENT_PORT": "2379;id"},
         {"MEMBERS": "x=1"}, {"SEALED": "yes"}, {"OPERATION": "undo"},
     ):  # fmt: skip
-        done = host.install(Payload(conf=conf))
-        assert (done.returncode, host.tree(times=True) == before) == (12, True), conf
+        result = host.install(Payload(conf=conf))
+        assert (result.returncode, host.tree(times=True) == before) == (12, True), conf
 
 
-@pytest.mark.long("a moment that hardly ever comes")
-def test_the_other_run_ends_meanwhile(host):
-    """It takes the file along, while this run has opened it and is about to lock it."""
-    once = "[ -e /var/stub/locked ] || { : > /var/stub/locked; rm -rf /run/bundlegen; }"
-    host.write("/usr/local/sbin/flock", f'#!/bin/sh\n{once}\nexec /usr/bin/flock "$@"\n').chmod(0o755)
-    done = host.run(host.unpack(Payload()), "install")
-    assert done.returncode == 0, done.stderr
-    assert "No such file" not in done.stderr
+@pytest.mark.long("a rare race condition")
+def test_install_succeeds_when_lock_file_is_removed_before_locking(host):
+    """Another run exits and removes the lock file after this run has opened it."""
+    remove_lock_once = "[ -e /var/stub/locked ] || { : > /var/stub/locked; rm -rf /run/bundlegen; }"
+    host.write("/usr/local/sbin/flock", f'#!/bin/sh\n{remove_lock_once}\nexec /usr/bin/flock "$@"\n').chmod(0o755)
+    result = host.run(host.unpack(Payload()), "install")
+    assert result.returncode == 0, result.stderr
+    assert "No such file" not in result.stderr
     assert host.read_stub("locked") == ""
     assert host.path("/var/stub/locked").exists()
     assert not host.path("/run/bundlegen").exists()
 
 
-def test_only_one_run_at_a_time(host):
+def test_concurrent_run_exits_with_status_15(host):
     host.set_stub("etcd-mode", "waiting")
-    folder = host.unpack(Payload())
+    directory = host.unpack(Payload())
     first = subprocess.Popen(
-        host.command(["/bin/bash", "-p", f"{folder}/install.sh", "--wait", "100"]),
+        host.command(["/bin/bash", "-p", f"{directory}/install.sh", "--wait", "100"]),
         stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
     )  # fmt: skip
     host.wait_until(
         lambda: host.path("/run/bundlegen/lock").exists() and host.path("/run/bundlegen/lock").read_text() != ""
     )
     for verb in ("install", "rollback", "uninstall"):
-        done = host.run(folder, verb)
-        assert done.returncode == 15
+        result = host.run(directory, verb)
+        assert result.returncode == 15
     host.set_stub("etcd-mode", "healthy")
     assert first.wait() == 0
     assert not host.path("/run/bundlegen").exists()
 
 
-def test_a_host_without_what_comes_first(host):
-    for program in ("flock", "ip"):
-        place = host.execute("/bin/bash", "-c", f"command -v {program}").stdout.strip()
-        host.execute("/bin/mount", "--bind", "/dev/null", place)
+def test_install_refuses_when_a_basic_tool_is_missing(host):
+    for tool in ("flock", "ip"):
+        tool_path = host.execute("/bin/bash", "-c", f"command -v {tool}").stdout.strip()
+        host.execute("/bin/mount", "--bind", "/dev/null", tool_path)
         host.expect_refusal(Payload())
-        host.execute("/bin/umount", place)
+        host.execute("/bin/umount", tool_path)
 
 
-def test_wrong_usage(host):
+def test_usage_error_exits_with_status_2_without_changes(host):
     before = host.tree(times=True)
-    for words in (
+    for arguments in (
         "frobnicate", "install health", "--wait", "--wait x", "--root etc", "--cluster", "install --json", "--ignore",
         "--metrics /srv/etcd.prom", "health --metrics etcd.prom", "health --metrics /srv/../etcd.prom",
         "rollback --yes", "install --to create", "stop", "health --control-planes-ready",
     ):  # fmt: skip
-        done = host.install(Payload(), *words.split())
-        assert (done.returncode, host.tree(times=True) == before) == (2, True), (words, done.stderr)
+        result = host.install(Payload(), *arguments.split())
+        assert (result.returncode, host.tree(times=True) == before) == (2, True), (arguments, result.stderr)
 
 
-def test_help(host):
-    done = host.install(Payload(), "--help")
-    assert (done.returncode, done.stderr) == (0, "")
+def test_help_lists_the_verbs(host):
+    result = host.install(Payload(), "--help")
+    assert (result.returncode, result.stderr) == (0, "")
     for verb in ("install", "preflight", "plan", "health", "rollback", "uninstall"):
-        assert f"\n  {verb} " in done.stdout
+        assert f"\n  {verb} " in result.stdout
 
 
-@pytest.mark.long("harmless, and said in words")
-def test_the_installed_copy_installs_nothing(host):
+@pytest.mark.long("a harmless usage error")
+def test_installed_copy_can_roll_back_but_not_install(host):
     host.ensure_installed(Payload())
-    done = host.run(f"{CLUSTER_STATE_DIR}/bundle", "install")
-    assert done.returncode == 2
+    result = host.run(f"{CLUSTER_STATE_DIR}/bundle", "install")
+    assert result.returncode == 2
     assert host.run(f"{CLUSTER_STATE_DIR}/bundle", "rollback").returncode == 0
     assert not host.path(f"{CLUSTER_STATE_DIR}/bundle").exists()

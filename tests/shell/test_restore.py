@@ -1,4 +1,4 @@
-"""The cluster anew from a snapshot: nobody of before runs, what was there is kept, and nothing is half-done."""
+"""Restore from a snapshot: the old cluster must be stopped, its data is kept, and failed runs are recoverable."""
 
 import pytest
 
@@ -10,59 +10,58 @@ from tests.support.shell.payload import CLUSTER_STATE_DIR, POD_MANIFEST
 from tests.support.shell.restore import MEMBER_DIR, put_snapshot, restore_local_member, run_restore, snapshot_host_files
 
 
-@pytest.mark.long("it would refuse, and nothing is changed")
-@pytest.mark.parametrize("folder", [f"{CLUSTER_STATE_DIR}/snapshots", pytest.param("/srv/backup", marks=LONG)])
-def test_one_that_is_kept_here_is_found(three, folder):
-    """Beside the bundle there is none, and among those that are kept here there are others."""
-    conf = {"BACKUP_SCHEDULE": "daily", "BACKUP_KEEP": "7", "BACKUP_DIR": folder}
+@pytest.mark.long("a regression would only cause a needless refusal")
+@pytest.mark.parametrize("directory", [f"{CLUSTER_STATE_DIR}/snapshots", pytest.param("/srv/backup", marks=LONG)])
+def test_restore_finds_matching_snapshot_among_local_backups(three, directory):
+    conf = {"BACKUP_SCHEDULE": "daily", "BACKUP_KEEP": "7", "BACKUP_DIR": directory}
     run_restore(three, "stop", conf=conf)
     kill_peers(three, *PEER_NAMES)
     run_restore(three, expect=11, conf=conf)
-    place = three.path(folder)
-    place.mkdir(parents=True, exist_ok=True)
-    (place / "prod-infra0-20260101T000000Z.db").write_bytes(b"another")
-    (place / "prod-infra0-20260102T000000Z.db").write_bytes(VALID_SNAPSHOT)
+    backup_dir = three.path(directory)
+    backup_dir.mkdir(parents=True, exist_ok=True)
+    (backup_dir / "prod-infra0-20260101T000000Z.db").write_bytes(b"another")
+    (backup_dir / "prod-infra0-20260102T000000Z.db").write_bytes(VALID_SNAPSHOT)
     run_restore(three, conf=conf)
     assert three.path(f"{MEMBER_DIR}/snap/db").read_bytes() == DATABASE
 
 
-@pytest.mark.long("test_refused.py, and e2e/test_restore.py")
-def test_as_long_as_a_member_of_before_runs(three):
-    stick = put_snapshot(three)
+@pytest.mark.long("also covered by test_unsafe_changes.py and e2e/test_restore.py")
+def test_restore_refuses_while_an_old_member_is_running(three):
+    snapshot = put_snapshot(three)
     run_restore(three, "stop")
     kill_peers(three, "infra1")
-    assert "stopped" in three.expect_refusal(restore_payload(VALID_SNAPSHOT), "--snapshot", stick)
-    # one that says nothing may be one of before; the snapshot may be of one host alone
+    assert "stopped" in three.expect_refusal(restore_payload(VALID_SNAPSHOT), "--snapshot", snapshot)
+    # A member that cannot be identified may belong to the old cluster, even if that cluster had only one host.
     three.set_stub("infra2/server.crt", "nothing")
-    assert "stopped" in three.expect_refusal(restore_payload(VALID_SNAPSHOT), "--snapshot", stick)
+    assert "stopped" in three.expect_refusal(restore_payload(VALID_SNAPSHOT), "--snapshot", snapshot)
     assert "stopped" in three.expect_refusal(
-        restore_payload(VALID_SNAPSHOT, before={"infra0": "10.0.0.6"}), "--snapshot", stick
+        restore_payload(VALID_SNAPSHOT, before={"infra0": "10.0.0.6"}), "--snapshot", snapshot
     )
 
 
-@pytest.mark.long("e2e/test_restore.py: the second host begins while the first one runs")
-def test_who_is_restored_is_no_member_of_before(three):
-    stick = restore_local_member(three)
+@pytest.mark.long("e2e/test_restore.py restores the second host while the first one is running")
+def test_restore_accepts_a_running_peer_only_if_it_is_restored(three):
+    snapshot = restore_local_member(three)
     cluster = three.path(f"{MEMBER_DIR}/cluster").read_text()
     run_restore(three, "rollback")
     run_restore(three, "stop")
     restart_peer(three, "infra2")
-    assert "stopped" in three.expect_refusal(restore_payload(VALID_SNAPSHOT), "--snapshot", stick)
+    assert "stopped" in three.expect_refusal(restore_payload(VALID_SNAPSHOT), "--snapshot", snapshot)
     three.set_stub("infra2/cluster", cluster)
-    run_restore(three, "--snapshot", stick)
+    run_restore(three, "--snapshot", snapshot)
 
 
 @pytest.mark.parametrize(
     "content", [DATABASE, pytest.param(VALID_SNAPSHOT[:-1], marks=LONG), pytest.param(None, marks=LONG)]
 )
-def test_another_snapshot(three, content):
+def test_restore_refuses_wrong_or_missing_snapshot(three, content):
     run_restore(three, "stop")
     kill_peers(three, *PEER_NAMES)
-    words = ("--snapshot", put_snapshot(three, content)) if content else ()
-    assert "snapshot" in three.expect_refusal(restore_payload(VALID_SNAPSHOT), *words)
+    arguments = ("--snapshot", put_snapshot(three, content)) if content else ()
+    assert "snapshot" in three.expect_refusal(restore_payload(VALID_SNAPSHOT), *arguments)
 
 
-@pytest.mark.long("e2e/test_restore.py loses the power there")
+@pytest.mark.long("e2e/test_restore.py simulates a power failure at this step")
 @pytest.mark.parametrize(
     "stubs",
     [
@@ -70,42 +69,42 @@ def test_another_snapshot(three, content):
         pytest.param({"etcdutl-version": "none", "etcdctl-version": "3.6.4"}, marks=LONG),
     ],
 )
-def test_what_fails_leaves_the_data_alone(three, stubs):
-    """No member of before is started again; the run goes on when the reason is gone, or back."""
-    before, stick = snapshot_host_files(three), put_snapshot(three)
+def test_failed_restore_keeps_old_data_and_can_be_resumed(three, stubs):
+    """The old member stays stopped until the restore is resumed or rolled back."""
+    before, snapshot = snapshot_host_files(three), put_snapshot(three)
     run_restore(three, "stop")
     kill_peers(three, *PEER_NAMES)
     for name, text in stubs.items():
         three.set_stub(name, text)
     wal = next(three.path(f"{MEMBER_DIR}/wal").iterdir()).read_bytes()
-    run_restore(three, "--snapshot", stick, expect=13)
+    run_restore(three, "--snapshot", snapshot, expect=13)
     assert next(three.path(f"{MEMBER_DIR}/wal").iterdir()).read_bytes() == wal
     assert not three.path(POD_MANIFEST).exists()
     for name in stubs:
         three.path(f"/var/stub/{name}").unlink()
-    run_restore(three, "--snapshot", stick)
+    run_restore(three, "--snapshot", snapshot)
     run_restore(three, "rollback")
     assert snapshot_host_files(three) == before
 
 
-@pytest.mark.long("test_rollback.py: another cluster's bundle is refused")
-def test_nothing_stops_in_vain(three):
-    """Where nothing could restore, or for another cluster of the same name."""
+@pytest.mark.long("test_rollback.py covers the bundle of another cluster")
+def test_stop_refuses_when_restore_could_not_follow(three):
+    """The bundle is for another cluster of the same name, or the host cannot run the etcd image."""
     three.expect_refusal(restore_payload(VALID_SNAPSHOT, token="token-2-2-abcdef01", ca="two"), "stop")
     three.path("/usr/local/sbin/ctr").unlink()
     three.expect_refusal(restore_payload(VALID_SNAPSHOT), "stop")
 
 
 @pytest.mark.long("a crashing etcd and a restore at the same time are rare")
-def test_an_etcd_that_is_down_at_the_moment_is_stopped_as_well(three):
-    """While its manifest is there, kubelet would start it over the restored data."""
+def test_stop_removes_manifest_when_etcd_is_already_down(three):
+    """Otherwise kubelet would start the old member on the restored data."""
     stop_local_member(three)
     run_restore(three, "stop")
     assert not three.path(POD_MANIFEST).exists()
 
 
-def test_a_kubelet_that_did_not_stop_etcd_runs_again_on_the_way_back(three):
-    """One that fails again and again ends no container, so that the installer stops both."""
+def test_rollback_starts_kubelet_that_stop_had_to_shut_down(three):
+    """A crash-looping kubelet does not stop containers, so the installer stops both kubelet and etcd."""
     three.set_stub("active", "activating\n")
     three.set_stub("kubelet-pace", "3 0")
     run_restore(three, "stop")
@@ -114,45 +113,43 @@ def test_a_kubelet_that_did_not_stop_etcd_runs_again_on_the_way_back(three):
     assert three.read_stub("active") == "active\n"
 
 
-def test_the_manifest_of_an_etcd_that_somebody_else_stopped_comes_back(three):
-    """Without `stop`, nothing has taken it away before the data is replaced."""
-    before, stick = snapshot_host_files(three), put_snapshot(three)
+def test_rollback_restores_manifest_when_etcd_was_stopped_manually(three):
+    """Without `stop`, the manifest is still in place when the data is replaced."""
+    before, snapshot = snapshot_host_files(three), put_snapshot(three)
     stop_local_member(three)
     kill_peers(three, *PEER_NAMES)
-    folder = three.unpack(restore_payload(VALID_SNAPSHOT))
-    assert three.run_with_fault(folder, "--snapshot", stick, at="systemctl daemon-reload").returncode == -9
+    directory = three.unpack(restore_payload(VALID_SNAPSHOT))
+    assert three.run_with_fault(directory, "--snapshot", snapshot, at="systemctl daemon-reload").returncode == -9
     run_restore(three, "rollback")
     assert snapshot_host_files(three) == before
 
 
-@pytest.mark.parametrize("written", ["down", pytest.param("nowhere", marks=pytest.mark.long("hosts of version 0.1"))])
-def test_a_way_back_that_is_walked_twice(three, written):
-    """Its end was lost: the data of before is in its place already, and must not be taken for what is to go.
-
-    Version 0.1 did not write down whose data is here.
-    """
-    if written == "nowhere":
+@pytest.mark.parametrize(
+    "member_record", ["present", pytest.param("absent", marks=pytest.mark.long("affects only hosts of version 0.1"))]
+)
+def test_resumed_rollback_keeps_data_that_was_already_moved_back(three, member_record):
+    """The old data must not be mistaken for the restored data, even without a member record (version 0.1)."""
+    if member_record == "absent":
         three.path(f"{CLUSTER_STATE_DIR}/member").unlink()
     before = snapshot_host_files(three)
     restore_local_member(three)
-    ended = three.run_with_fault(three.unpack(restore_payload(VALID_SNAPSHOT)), "rollback", at="/undone")
-    assert (ended.fault_injected, ended.returncode) == (True, -9), ended.output
+    result = three.run_with_fault(three.unpack(restore_payload(VALID_SNAPSHOT)), "rollback", at="/undone")
+    assert (result.fault_injected, result.returncode) == (True, -9), result.output
     run_restore(three, "rollback")
     assert snapshot_host_files(three) == before
 
 
-@pytest.mark.long("needs another runtime than most have")
-def test_with_cri_o(host, cri_o):
-    """podman runs the same programs, and never looks for the image elsewhere."""
+@pytest.mark.long("most hosts use containerd")
+def test_restore_succeeds_with_cri_o(host, cri_o):
+    """The tools of the etcd image run in podman, which must not pull the image."""
     run_restore(host, "--snapshot", put_snapshot(host), conf={"RUNTIME_ENDPOINT": cri_o})
     assert host.path(f"{MEMBER_DIR}/snap/db").read_bytes() == DATABASE
 
 
-@pytest.mark.long("test_quorum.py: the same of a member that was never restored")
-def test_a_restored_member_keeps_the_quorum(host):
-    """Members of before the restore do not count."""
-    stick, before = put_snapshot(host), {"old0": "10.0.0.60"}
-    run_restore(host, "--snapshot", stick, before=before)
+@pytest.mark.long("test_quorum.py covers the same check without a restore")
+def test_restart_of_restored_member_requires_quorum_of_the_new_cluster(host):
+    snapshot, before = put_snapshot(host), {"old0": "10.0.0.60"}
+    run_restore(host, "--snapshot", snapshot, before=before)
     for name in PEER_NAMES:
         host.start_peer(name, THREE_MEMBERS[name])
         host.set_stub(f"{name}/cluster", host.path(f"{MEMBER_DIR}/cluster").read_text())
@@ -160,22 +157,22 @@ def test_a_restored_member_keeps_the_quorum(host):
     pod.write_text(pod.read_text().replace("--snapshot-count=10000", "--snapshot-count=5"))
     host.wait_until(lambda: host.read_stub("etcd-pid") not in ("", pid) and host.is_listening("10.0.0.6", 2379))
     host.set_stub("infra1/mode", "waiting")
-    assert "quorum" in host.expect_refusal(restore_payload(VALID_SNAPSHOT, before=before), "--snapshot", stick)
+    assert "quorum" in host.expect_refusal(restore_payload(VALID_SNAPSHOT, before=before), "--snapshot", snapshot)
     host.set_stub("infra1/mode", "healthy")
-    run_restore(host, "--snapshot", stick, before=before)
+    run_restore(host, "--snapshot", snapshot, before=before)
     assert "--snapshot-count=10000" in pod.read_text()
 
 
-@pytest.mark.long("test_as_long_as_a_member_of_before_runs, which is asked before")
-def test_one_of_before_that_comes_while_this_one_begins(three):
-    """Asked again when the keys are open, which may have been sealed."""
-    stick = put_snapshot(three)
+@pytest.mark.long("other tests cover the same check during preflight")
+def test_restore_fails_when_an_old_member_starts_after_preflight(three):
+    """The check runs again once the keys are available, because a sealed bundle has none during preflight."""
+    snapshot = put_snapshot(three)
     run_restore(three, "stop")
     kill_peers(three, *PEER_NAMES)
-    log = next(three.path(f"{MEMBER_DIR}/wal").iterdir()).read_bytes()
-    folder = three.unpack(restore_payload(VALID_SNAPSHOT))
-    ended = three.run_with_fault(
-        folder, "--snapshot", stick, at=" tasks delete ", strike=lambda host: restart_peer(host, "infra2")
+    wal = next(three.path(f"{MEMBER_DIR}/wal").iterdir()).read_bytes()
+    directory = three.unpack(restore_payload(VALID_SNAPSHOT))
+    result = three.run_with_fault(
+        directory, "--snapshot", snapshot, at=" tasks delete ", strike=lambda host: restart_peer(host, "infra2")
     )
-    assert (ended.fault_injected, ended.returncode) == (True, 13), ended.output
-    assert next(three.path(f"{MEMBER_DIR}/wal").iterdir()).read_bytes() == log
+    assert (result.fault_injected, result.returncode) == (True, 13), result.output
+    assert next(three.path(f"{MEMBER_DIR}/wal").iterdir()).read_bytes() == wal

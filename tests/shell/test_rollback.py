@@ -1,4 +1,4 @@
-"""Rollback undoes what this very bundle did, and nothing else."""
+"""Scope of a rollback: it reverts the changes of its own bundle and nothing else."""
 
 import json
 import subprocess
@@ -9,8 +9,8 @@ from tests.support.parametrization import LONG
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, restore_payload
 from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, POD_MANIFEST, Payload
 
-COPY = f"{CLUSTER_STATE_DIR}/bundle"
-AN_EARLIER_ONE = ("rollback", "--to", "create")
+INSTALLED_COPY = f"{CLUSTER_STATE_DIR}/bundle"
+ROLLBACK_TO_CREATE = ("rollback", "--to", "create")
 
 
 @pytest.fixture
@@ -19,17 +19,17 @@ def member(host):
     return host
 
 
-def untouched(host, code, payload, *words):
-    """The run ends with this code, and the host is as it was."""
+def assert_exits_without_changes(host, code, payload, *arguments):
+    """Run the bundle, and assert its exit code and that it did not change the host."""
     before, pid = host.tree(times=True, receipts=True), host.read_stub("etcd-pid")
-    host.expect_exit(code, payload, *words)
+    host.expect_exit(code, payload, *arguments)
     assert (host.tree(times=True, receipts=True), host.read_stub("etcd-pid")) == (before, pid)
 
 
 @pytest.mark.parametrize("change", [pytest.param(configure_payload(), marks=LONG), restore_payload(b"")])
-def test_on_a_host_that_did_not_run_it(member, change):
-    """The way back of a second change, followed on a host that only ran the first: this destroyed the member."""
-    untouched(member, 0, change, "rollback")
+def test_rollback_of_change_that_never_ran_does_nothing(member, change):
+    """Regression test: on a host that had run only the first change, this used to destroy the member."""
+    assert_exits_without_changes(member, 0, change, "rollback")
 
 
 @pytest.mark.parametrize(
@@ -41,66 +41,65 @@ def test_on_a_host_that_did_not_run_it(member, change):
     ],
     ids=["another host", "another cluster", "another cluster restored"],
 )
-def test_on_a_host_that_is_not_the_bundles(member, payload):
-    """Another member's, or that of a cluster with the same name and addresses."""
-    for words in (("uninstall",), (*AN_EARLIER_ONE, "--yes")):
-        untouched(member, 10, payload, *words)
+def test_rollback_and_uninstall_refuse_bundle_of_another_host_or_cluster(member, payload):
+    for arguments in (("uninstall",), (*ROLLBACK_TO_CREATE, "--yes")):
+        assert_exits_without_changes(member, 10, payload, *arguments)
 
 
-def test_a_newer_change_stands_on_it(member):
+def test_rollback_refuses_when_a_newer_change_is_installed(member):
     member.ensure_installed(configure_payload())
     member.expect_refusal(Payload(), "rollback")
 
 
-@pytest.mark.long("test_it_asks_on_a_terminal goes back to an earlier one")
-def test_the_newest_or_to_an_earlier_one(member):
-    """With the copy that is left on the host."""
+@pytest.mark.long("the terminal test also rolls back to an earlier change")
+def test_installed_copy_rolls_back_latest_change_or_to_an_earlier_one(member):
     trees = [member.tree()]
     for name in ("2-configure", "3-configure"):
         member.ensure_installed(configure_payload(name))
         trees.append(member.tree())
-    assert member.run(COPY, *AN_EARLIER_ONE).returncode == 2  # nobody says yes
+    assert member.run(INSTALLED_COPY, *ROLLBACK_TO_CREATE).returncode == 2  # Not confirmed.
     assert member.tree() == trees[2]
-    assert member.run(COPY, "rollback").returncode == 0
+    assert member.run(INSTALLED_COPY, "rollback").returncode == 0
     assert member.tree() == trees[1]
-    assert member.run(COPY, *AN_EARLIER_ONE, "--yes").returncode == 0
+    assert member.run(INSTALLED_COPY, *ROLLBACK_TO_CREATE, "--yes").returncode == 0
     assert member.tree() == trees[0]
     receipt = json.loads(member.receipts()[-1].read_text())
     assert (receipt["outcome"], receipt["undone"]) == ("rolled-back", ["2-configure"])
 
 
-@pytest.mark.long("test_killed.py kills rollbacks")
-def test_killed_between_two_changes_it_goes_on_to_the_one_that_was_asked_for(member):
+@pytest.mark.long("test_killed.py covers killed rollbacks")
+def test_killed_rollback_of_two_changes_resumes_to_its_original_target(member):
     first = member.tree()
     member.ensure_installed(configure_payload("2-configure"))
-    folder = member.unpack(configure_payload("3-configure"))
-    assert member.run(folder, "install").returncode == 0
-    member.run_with_fault(folder, *AN_EARLIER_ONE, "--yes", at=12)
-    # both say that they are being undone, and neither is forgotten yet
+    directory = member.unpack(configure_payload("3-configure"))
+    assert member.run(directory, "install").returncode == 0
+    member.run_with_fault(directory, *ROLLBACK_TO_CREATE, "--yes", at=12)
+    # Both journals record that their rollback has begun, and neither has been discarded yet.
     journals = member.path(f"{CLUSTER_STATE_DIR}/generations").glob("*/journal")
     assert sum("\nundo\n" in journal.read_text() for journal in journals) == 2
-    assert member.run(folder, "rollback").returncode == 0
+    assert member.run(directory, "rollback").returncode == 0
     assert member.tree() == first
 
 
 @pytest.mark.parametrize(("answer", "code"), [("yes", 0), ("", 2)])
-def test_it_asks_on_a_terminal(member, answer, code):
+def test_rollback_to_earlier_change_asks_for_confirmation_on_a_terminal(member, answer, code):
     member.ensure_installed(configure_payload())
-    script = f"/bin/bash -p {COPY}/install.sh {' '.join(AN_EARLIER_ONE)}"
-    words = member.command(["/usr/bin/script", "-qec", script, "/dev/null"])
-    done = subprocess.run(words, input=f"{answer}\n", capture_output=True, text=True, timeout=100, check=False)
-    assert done.returncode == code, done.stdout
+    script = f"/bin/bash -p {INSTALLED_COPY}/install.sh {' '.join(ROLLBACK_TO_CREATE)}"
+    arguments = member.command(["/usr/bin/script", "-qec", script, "/dev/null"])
+    result = subprocess.run(arguments, input=f"{answer}\n", capture_output=True, text=True, timeout=100, check=False)
+    assert result.returncode == code, result.stdout
     assert (b"--snapshot-count=2000" in member.path(POD_MANIFEST).read_bytes()) is (code != 0)
 
 
-@pytest.mark.parametrize("words", [("rollback", "--to", "9-configure"), ("rollback", "--to", "../etc")], ids=" ".join)
-def test_to_what_is_none(member, words):
-    untouched(member, 2, Payload(), *words)
+@pytest.mark.parametrize(
+    "arguments", [("rollback", "--to", "9-configure"), ("rollback", "--to", "../etc")], ids=" ".join
+)
+def test_rollback_to_unknown_change_is_a_usage_error(member, arguments):
+    assert_exits_without_changes(member, 2, Payload(), *arguments)
 
 
-@pytest.mark.long("few look at the receipt of a repair")
-def test_a_repair_is_undone_alone(member):
-    """A member is not taken away where only a mode was put right, and the receipt does not say so either."""
+@pytest.mark.long("repairs are rarely rolled back")
+def test_rollback_of_a_repair_keeps_the_member_installed(member):
     member.path(POD_MANIFEST).chmod(0o644)
     before = member.tree()
     member.ensure_installed(Payload())
@@ -110,8 +109,8 @@ def test_a_repair_is_undone_alone(member):
     assert (receipt["outcome"], receipt["undone"]) == ("repair-undone", [])
 
 
-def test_a_change_is_undone_with_its_repair(member):
-    """Whoever rolls back once is rid of the change, also if its bundle has run twice."""
+def test_rollback_reverts_a_change_together_with_its_repair(member):
+    """One rollback is enough, even if the bundle has run twice."""
     pod = member.path(POD_MANIFEST).read_bytes()
     member.ensure_installed(configure_payload())
     member.path(HEALTH).chmod(0o700)
@@ -122,24 +121,24 @@ def test_a_change_is_undone_with_its_repair(member):
     assert (receipt["outcome"], set(receipt["undone"])) == ("rolled-back", {configure_payload().conf["CHANGE"]})
 
 
-@pytest.mark.long("preflight_cases.py: unfinished")
-def test_an_interrupted_run_of_another_bundle(member):
-    folder = member.unpack(configure_payload("2-configure"), "/run/stopped")
-    assert member.run_with_fault(folder, "install", at=40).returncode == -9
-    untouched(member, 0, configure_payload("3-configure"), "rollback")
+@pytest.mark.long("preflight_cases.py covers the `unfinished` check")
+def test_interrupted_run_is_rolled_back_only_by_its_own_bundle(member):
+    directory = member.unpack(configure_payload("2-configure"), "/run/stopped")
+    assert member.run_with_fault(directory, "install", at=40).returncode == -9
+    assert_exits_without_changes(member, 0, configure_payload("3-configure"), "rollback")
     member.expect_refusal(configure_payload("3-configure"))
-    assert member.run(folder, "rollback").returncode == 0
+    assert member.run(directory, "rollback").returncode == 0
     assert b"--snapshot-count=10000" in member.path(POD_MANIFEST).read_bytes()
 
 
-@pytest.mark.long("test_killed.py: the bundle is still there")
-def test_killed_before_it_has_left_a_copy(host):
-    """Its bundle was made anew and is no more."""
-    place = host.write("/usr/local/sbin/chmod", "#!/bin/sh\nkill -9 $PPID\n")
-    place.chmod(0o755)
+@pytest.mark.long("test_killed.py covers the usual case, in which the bundle still exists")
+def test_another_bundle_can_uninstall_run_that_was_killed_before_copying_itself(host):
+    """The original bundle may have been rebuilt, and no longer exist."""
+    chmod_stub = host.write("/usr/local/sbin/chmod", "#!/bin/sh\nkill -9 $PPID\n")
+    chmod_stub.chmod(0o755)
     host.expect_exit(-9, Payload())
-    place.unlink()
-    another = Payload(token="token-2", ca="two")
-    host.expect_refusal(another)
-    host.expect_exit(0, another, "uninstall")
-    host.expect_exit(0, another)
+    chmod_stub.unlink()
+    other_payload = Payload(token="token-2", ca="two")
+    host.expect_refusal(other_payload)
+    host.expect_exit(0, other_payload, "uninstall")
+    host.expect_exit(0, other_payload)

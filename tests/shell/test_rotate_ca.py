@@ -1,4 +1,4 @@
-"""Another CA: new certificates first, what is trusted last, and nobody cut off in between."""
+"""CA rotation: certificates change first and the trusted CA last, so that no member is cut off."""
 
 import pytest
 from cryptography import x509
@@ -8,32 +8,36 @@ from tests.support.shell.members import LOCAL_MEMBER, PEER_NAMES, member_list_js
 from tests.support.shell.operation_scenarios import READY_NO_SNAPSHOT, simulate_peer_rotation
 from tests.support.shell.payload import PKI, Payload, get_test_ca
 
-BOTH = {"1": (), "2": READY_NO_SNAPSHOT}
-NOW = ("--accept-downtime", "--no-snapshot")
+ROUND_ARGUMENTS = {"1": (), "2": READY_NO_SNAPSHOT}
+SINGLE_ROUND_ARGUMENTS = ("--accept-downtime", "--no-snapshot")
 
 
-def trusted(host):
-    found = x509.load_pem_x509_certificate(host.path(f"{PKI}/etcd/ca.crt").read_bytes())
-    return next(name for name in ("one", "two") if get_test_ca(name).certificate == found)
+def trusted_ca_name(host):
+    certificate = x509.load_pem_x509_certificate(host.path(f"{PKI}/etcd/ca.crt").read_bytes())
+    return next(name for name in ("one", "two") if get_test_ca(name).certificate == certificate)
 
 
-def others_ran(host, turn):
+def rotate_peers(host, ca_round):
     for name in PEER_NAMES:
-        simulate_peer_rotation(host, name, turn)
+        simulate_peer_rotation(host, name, ca_round)
 
 
-def shown(host):
-    """How many certificates the member shows others."""
+def peer_chain_length(host):
+    """Return the number of certificates that the member presents to its peers."""
     return host.path(f"{PKI}/etcd/peer.crt").read_bytes().count(b"BEGIN CERTIFICATE")
 
 
-@pytest.mark.long("e2e/test_rotate_ca.py does both rounds")
-def test_two_rounds_and_back(three):
+@pytest.mark.long("e2e/test_rotate_ca.py runs both rounds")
+def test_both_rounds_install_and_roll_back_and_only_second_restarts_etcd(three):
     trees, pids = [three.tree()], [three.read_stub("etcd-pid")]
-    for turn, ca, restarts in (("1", "one", False), ("2", "two", True)):
-        three.expect_exit(0, rotate_ca_payload(turn), *BOTH[turn])
-        assert (trusted(three), three.read_stub("etcd-pid") != pids[-1], shown(three)) == (ca, restarts, 2)
-        others_ran(three, "1")
+    for ca_round, ca, restarts in (("1", "one", False), ("2", "two", True)):
+        three.expect_exit(0, rotate_ca_payload(ca_round), *ROUND_ARGUMENTS[ca_round])
+        assert (trusted_ca_name(three), three.read_stub("etcd-pid") != pids[-1], peer_chain_length(three)) == (
+            ca,
+            restarts,
+            2,
+        )
+        rotate_peers(three, "1")
         trees.append(three.tree())
         pids.append(three.read_stub("etcd-pid"))
     three.expect_exit(0, rotate_ca_payload("2"), "rollback")
@@ -43,55 +47,57 @@ def test_two_rounds_and_back(three):
 
 
 @pytest.mark.parametrize(
-    "renewed", [False, pytest.param(True, marks=pytest.mark.long("rare: the way back after a renewal"))]
+    "renewed", [False, pytest.param(True, marks=pytest.mark.long("rare: a rollback after a renewal"))]
 )
-def test_no_way_back_to_what_others_refuse(three, renewed):
-    """Where another host has run round 2, it does not accept the certificates of before; once it was renewed without
-    the cross certificate, a member that trusts the old CA alone would be cut off."""
+def test_rollback_refuses_when_member_would_be_cut_off_from_a_peer(three, renewed):
+    """A peer that has run round 2 rejects the previous certificates.
+
+    Once that peer has been renewed, it has no cross certificate, so a member that trusts only the previous CA rejects it.
+    """
     three.ensure_installed(rotate_ca_payload("1"))
-    others_ran(three, "1")
+    rotate_peers(three, "1")
     simulate_peer_rotation(three, "infra2", "2")
     if renewed:
         three.expect_exit(0, rotate_ca_payload("2"), *READY_NO_SNAPSHOT)
-        others_ran(three, "2")
+        rotate_peers(three, "2")
         files = renew_payload("4-renew", members=THREE_MEMBERS, host="infra2", ca="two").files
         for file in ("server.crt", "server.key"):
             three.path(f"/var/stub/infra2/{file}").write_bytes(files[f"{PKI}/etcd/{file}"][1])
     three.expect_refusal(rotate_ca_payload("2" if renewed else "1"), "rollback")
 
 
-def test_create_does_not_bring_back_a_lost_member_after_another_ca(beside_two):
-    """Step by step, the bundles send a new machine back to it, and the others take its certificate for a stranger's."""
-    others_ran(beside_two, "2")
+def test_create_bundle_refuses_after_peers_have_rotated_the_ca(beside_two):
+    """The hints of later bundles lead a new machine back to `create`, whose certificates the peers would reject."""
+    rotate_peers(beside_two, "2")
     beside_two.expect_refusal(Payload(members=THREE_MEMBERS))
 
 
-@pytest.mark.long("rare, and each host does what the second round does")
-@pytest.mark.parametrize(("gone_back", "mode"), [((), "waiting"), (("infra1",), "healthy")])
-def test_all_at_once_and_back(three, gone_back, mode):
-    """The first host waits for the second one, which nobody keeps from going back for the sake of the quorum."""
-    three.expect_exit(0, rotate_ca_payload("now"), *NOW)
-    assert trusted(three) == "two"
+@pytest.mark.long("rare, and each host runs the same steps as in round 2")
+@pytest.mark.parametrize(("rolled_back_peers", "mode"), [((), "waiting"), (("infra1",), "healthy")])
+def test_single_round_rotation_rolls_back_without_quorum(three, rolled_back_peers, mode):
+    """The first host has no quorum until the second one follows, so the quorum check must not block either of them."""
+    three.expect_exit(0, rotate_ca_payload("now"), *SINGLE_ROUND_ARGUMENTS)
+    assert trusted_ca_name(three) == "two"
     three.set_stub("etcd-mode", "waiting")
     three.set_stub("members", member_list_json(LOCAL_MEMBER))
-    three.expect_exit(0, rotate_ca_payload("now"), *NOW)
-    others_ran(three, "now")
-    for name in gone_back:
+    three.expect_exit(0, rotate_ca_payload("now"), *SINGLE_ROUND_ARGUMENTS)
+    rotate_peers(three, "now")
+    for name in rolled_back_peers:
         files = Payload(host=name, members=THREE_MEMBERS).files
         for file in ("ca.crt", "server.crt", "server.key"):
             three.path(f"/var/stub/{name}/{file}").write_bytes(files[f"{PKI}/etcd/{file}"][1])
     three.set_stub("etcd-mode", mode)
     three.expect_exit(0, rotate_ca_payload("now"), "rollback")
-    assert trusted(three) == "one"
+    assert trusted_ca_name(three) == "one"
 
 
-@pytest.mark.long("test_renew.py: the same steps with other files")
-def test_a_renewal_drops_the_cross_certificate(three):
-    for turn, words in BOTH.items():
-        others_ran(three, "1")
-        three.ensure_installed(rotate_ca_payload(turn), *words)
-    others_ran(three, "2")
+@pytest.mark.long("test_renew.py covers the same steps with other files")
+def test_renew_after_rotation_drops_the_cross_certificate(three):
+    for ca_round, arguments in ROUND_ARGUMENTS.items():
+        rotate_peers(three, "1")
+        three.ensure_installed(rotate_ca_payload(ca_round), *arguments)
+    rotate_peers(three, "2")
     three.expect_exit(
         0, renew_payload("4-renew", after="3-rotate-ca", required="3-rotate-ca", members=THREE_MEMBERS, ca="two")
     )
-    assert (shown(three), trusted(three)) == (1, "two")
+    assert (peer_chain_length(three), trusted_ca_name(three)) == (1, "two")

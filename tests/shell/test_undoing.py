@@ -1,4 +1,4 @@
-"""Failures are rolled back, what is judged is the etcd that runs then, and data is never deleted."""
+"""Recovery from failed runs: they are rolled back, health is judged by the current etcd, and no data is deleted."""
 
 import json
 import signal
@@ -26,17 +26,17 @@ BROKEN = Payload(etcd_argument="--broken=yes")
 
 @pytest.fixture
 def member(host):
-    """A host whose member runs, with a kubelet that takes its time from now on: to see a manifest, to start a Pod."""
+    """Return a host with a running member, whose kubelet is slow to notice a manifest and to start a Pod."""
     host.ensure_installed(Payload())
     host.set_stub("kubelet-pace", "1 1")
     return host
 
 
-def command_line(host):
+def etcd_command_line(host):
     return host.execute("/bin/cat", f"/proc/{host.read_stub('etcd-pid').strip()}/cmdline").stdout.replace("\0", " ")
 
 
-def test_a_rollback_whose_etcd_does_not_come_back(host):
+def test_rollback_exits_with_status_14_when_etcd_does_not_recover(host):
     host.ensure_installed(Payload())
     host.expect_exit(0, NEWER)
     host.set_stub("breaks-for-ever", "")
@@ -47,27 +47,27 @@ def test_a_rollback_whose_etcd_does_not_come_back(host):
     assert (receipt["outcome"], receipt["exitCode"]) == ("rolled-back", 14)
 
 
-def test_a_lost_journal_is_not_passed_over(host):
-    """Its folder keeps the files of before, which would go with it."""
+def test_uninstall_refuses_when_a_journal_is_empty(host):
+    """Skipping the journal would discard the backups of the original files in its directory."""
     host.ensure_installed(Payload())
     host.ensure_installed(renew_payload())
     host.path(f"{CLUSTER_STATE_DIR}/generations/0001/journal").write_text("")
     host.expect_refusal(renew_payload(), "uninstall")
 
 
-@pytest.mark.long("after another package of kubelet, whose files only this bundle brings")
-def test_the_old_etcd_ends_where_kubelet_cannot_start(member):
+@pytest.mark.long("rare: a new kubelet package needs files that only this bundle installs")
+def test_install_stops_old_etcd_when_kubelet_is_crash_looping(member):
     member.execute("/usr/local/sbin/systemctl", "stop", "kubelet.service")
     member.set_stub("active", "activating\n")
     member.expect_exit(0, NEWER)
-    assert "--snapshot-count=5000" in command_line(member)
-    # none ended because its ports were taken
+    assert "--snapshot-count=5000" in etcd_command_line(member)
+    # No etcd process was restarted because its ports were still in use.
     assert list(member.path("/var/log/pods").rglob("1.log")) == []
 
 
-@pytest.mark.long("e2e/test_cluster.py: a second run restarts nothing")
-def test_another_text_of_the_same_pod_restarts_nothing(host):
-    """A newer kubeadm writes fewer fields without a value; kubelet does not mind, and nobody waits for another etcd."""
+@pytest.mark.long("e2e/test_cluster.py checks that a second run restarts nothing")
+def test_equivalent_manifest_does_not_restart_etcd(host):
+    """Newer kubeadm versions omit empty fields. kubelet keeps the Pod, so the installer must not wait for a restart."""
     host.ensure_installed(Payload(mode="kubeadm"))
     manifest, pid = host.path(POD_MANIFEST).read_text(), host.read_stub("etcd-pid")
     host.set_stub("kubeadm-version", "v1.34.2")
@@ -78,42 +78,41 @@ def test_another_text_of_the_same_pod_restarts_nothing(host):
         assert (host.path(POD_MANIFEST).read_text() == manifest) is (verb == "rollback")
 
 
-def test_each_start_of_etcd_brings_a_log(member):
-    """kubelet throws the logs of a Pod away with it, and gives those of one that comes back the next numbers.
+def test_etcd_exits_are_counted_from_container_logs(member):
+    """kubelet numbers a Pod's log files consecutively, and keeps only those of the current and the previous container.
 
-    Of what has ended it keeps the last log. A log may be there some seconds before its process is; until then it is
-    empty, and nothing has ended.
+    A log file can appear seconds before its process. It is empty until then, and does not count as an exit.
     """
-    words = """
+    script = """
     source <(sed '$d' "$1")
     PAYLOAD_DIR=${1%/*}
     load_bundle
-    folder=/var/log/pods/kube-system_etcd-infra0_back/etcd
+    log_dir=/var/log/pods/kube-system_etcd-infra0_back/etcd
     record_running_etcd
-    mkdir -p "$folder"
-    echo says > "$folder/3.log"
-    ended() { count_etcd_exits; printf %d "$ETCD_EXIT_COUNT"; }
-    ended
-    echo says | tee "$folder/4.log" > "$folder/5.log"
-    ended
-    rm "$folder"/[34].log
-    touch "$folder/6.log"
-    ended
+    mkdir -p "$log_dir"
+    echo output > "$log_dir/3.log"
+    print_exit_count() { count_etcd_exits; printf %d "$ETCD_EXIT_COUNT"; }
+    print_exit_count
+    echo output | tee "$log_dir/4.log" > "$log_dir/5.log"
+    print_exit_count
+    rm "$log_dir"/[34].log
+    touch "$log_dir/6.log"
+    print_exit_count
     has_fatal_etcd_error || printf ' starting'
-    echo says > "$folder/6.log"
-    ended
+    echo output > "$log_dir/6.log"
+    print_exit_count
     has_fatal_etcd_error && printf ' ended'
     """
-    done = member.execute("/bin/bash", "-p", "-c", words, "judge", f"{CLUSTER_STATE_DIR}/bundle/install.sh")
-    assert done.stdout == "0223 ended"
+    result = member.execute("/bin/bash", "-p", "-c", script, "judge", f"{CLUSTER_STATE_DIR}/bundle/install.sh")
+    assert result.stdout == "0223 ended"
 
 
-def test_an_etcd_that_kubelet_is_just_starting_leaves_nothing(host):
-    """Its manifest goes before it runs; it comes all the same, and its data would be taken for that of a member."""
+def test_rollback_leaves_no_data_when_etcd_starts_after_manifest_is_removed(host):
+    """Data left by that etcd would later be mistaken for the data of a member."""
     host.set_stub("starts-late", "")
-    folder = host.unpack(Payload())
+    directory = host.unpack(Payload())
     host.execute(
-        "/bin/sh", "-c", f"bash {folder}/install.sh & until [ -e {POD_MANIFEST} ]; do :; done; sleep 0.1; kill -9 $!"
+        "/bin/sh", "-c", f"bash {directory}/install.sh & until [ -e {POD_MANIFEST} ]; do :; done; sleep 0.1; kill -9 $!"
     )
     host.expect_exit(0, Payload(), "rollback")
     time.sleep(0.5)
@@ -121,37 +120,37 @@ def test_an_etcd_that_kubelet_is_just_starting_leaves_nothing(host):
 
 
 @pytest.mark.parametrize(
-    "number", [signal.SIGINT, *(pytest.param(each, marks=LONG) for each in (signal.SIGHUP, signal.SIGTERM))]
+    "signal_number", [signal.SIGINT, *(pytest.param(value, marks=LONG) for value in (signal.SIGHUP, signal.SIGTERM))]
 )
-def test_a_signal_while_it_waits_for_an_answer(host, number):
-    """bash runs the trap inside of `IFS= read`, where words are not split."""
+def test_signal_during_etcd_request_rolls_back_the_install(host, signal_number):
+    """Bash runs the trap inside `IFS= read`, where word splitting is disabled."""
     host.set_stub("etcd-mode", "silent")
-    before, folder = snapshot_host_files(host), host.unpack(Payload())
-    start = f'echo $$ > /var/stub/group; exec /bin/bash -p "{folder}/install.sh" install'
-    # the group has its own session: an interrupt must not be ignored there, as in the background of a shell
-    words = host.command(["/usr/bin/setsid", "--wait", "/bin/bash", "-c", start])
-    running = subprocess.Popen(words, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+    before, directory = snapshot_host_files(host), host.unpack(Payload())
+    start = f'echo $$ > /var/stub/group; exec /bin/bash -p "{directory}/install.sh" install'
+    # Use a new session, because background jobs of a shell ignore SIGINT.
+    command = host.command(["/usr/bin/setsid", "--wait", "/bin/bash", "-c", start])
+    running = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     host.wait_until(lambda: host.path("/var/stub/asked").exists())
-    host.execute("/bin/kill", f"-{number.name.removeprefix('SIG')}", "--", f"-{host.read_stub('group').strip()}")
+    host.execute("/bin/kill", f"-{signal_number.name.removeprefix('SIG')}", "--", f"-{host.read_stub('group').strip()}")
     assert running.wait(timeout=60) == 13
     assert snapshot_host_files(host) == before
 
 
 @pytest.mark.parametrize("stub", ["fail-enable", "forget---initial-cluster", pytest.param("kubeadm", marks=LONG)])
-def test_a_tool_that_fails(host, stub):
+def test_install_rolls_back_when_a_tool_fails(host, stub):
     before, settings = snapshot_host_files(host), host.kubelet_state()
     payload = Payload(mode="kubeadm")
     if stub == "kubeadm":
-        payload.files[KUBEADM_CONFIG] = ("0600", b"# fail\n")  # the preflight asks it as well
+        payload.files[KUBEADM_CONFIG] = ("0600", b"# fail\n")  # Preflight also runs kubeadm, and must still pass.
     else:
         host.set_stub(stub, "")
     host.expect_exit(13, payload)
     assert (snapshot_host_files(host), host.kubelet_state()) == (before, settings)
 
 
-@pytest.mark.long("test_killed.py: a full disk meets the undoing as well")
+@pytest.mark.long("test_killed.py covers a full disk during a rollback")
 @pytest.mark.parametrize("stub", ["fail-daemon-reload", "fail-restart"])
-def test_a_tool_that_fails_in_the_undoing_as_well(host, stub):
+def test_failed_automatic_rollback_can_be_completed_later(host, stub):
     before, settings = snapshot_host_files(host), host.kubelet_state()
     host.set_stub(stub, "")
     host.expect_exit(13, Payload())
@@ -160,7 +159,7 @@ def test_a_tool_that_fails_in_the_undoing_as_well(host, stub):
     assert (snapshot_host_files(host), host.kubelet_state()) == (before, settings)
 
 
-def test_what_somebody_changed_afterwards_is_kept(host):
+def test_uninstall_keeps_copies_of_locally_edited_files(host):
     host.ensure_installed(Payload())
     for path in (KUBELET_CONFIG, POD_MANIFEST):
         with host.path(path).open("a") as file:
@@ -173,9 +172,8 @@ def test_what_somebody_changed_afterwards_is_kept(host):
     assert not host.path(POD_MANIFEST).exists()
 
 
-@pytest.mark.long("few mount a disk there after the install")
-def test_a_disk_that_was_mounted_since_stays(host):
-    """The data folder was the installer's, and somebody has moved the data to a larger disk, which is mounted there."""
+@pytest.mark.long("a disk is rarely mounted there after the install")
+def test_uninstall_moves_data_aside_within_a_disk_that_was_mounted_later(host):
     host.ensure_installed(Payload())
     host.write(DATA_MARKER, "x")
     stop_local_member(host)
@@ -189,34 +187,33 @@ def test_a_disk_that_was_mounted_since_stays(host):
 
 
 @pytest.mark.parametrize("before", ["", "infra0=10.0.0.6"])
-@pytest.mark.parametrize(("removes", "turn"), [("", "1"), ("infra0", "2"), ("infra1", "now")])
-def test_every_task_has_its_functions(before, removes, turn):
-    """Whatever bundle.conf asks for, what is to be checked and done for it stands in a table, and each of it exists."""
-    asked = f"""
+@pytest.mark.parametrize(("removes", "ca_round"), [("", "1"), ("infra0", "2"), ("infra1", "now")])
+def test_every_task_lists_only_defined_checks_and_steps(before, removes, ca_round):
+    script = f"""
         CONF=([HOST]=infra0 [ADDRESS]=10.0.0.6 [MEMBERS_BEFORE]='{before}' [REMOVES]='{removes}'
           [REPLACED]='{removes}' [INITIAL_STATE]=existing)
     """
-    asked += """
-        for one in create configure renew upgrade add remove replace restore adopt rotate-ca; do
-          CONF[OPERATION]=${one} CONF[CA_ROUND]=
-          [[ ${CONF[OPERATION]} != rotate-ca ]] || CONF[CA_ROUND]=TURN
+    script += """
+        for name in create configure renew upgrade add remove replace restore adopt rotate-ca; do
+          CONF[OPERATION]=${name} CONF[CA_ROUND]=
+          [[ ${CONF[OPERATION]} != rotate-ca ]] || CONF[CA_ROUND]=ROUND_VALUE
           derive_task_from_bundle
           [[ -n ${CHECKS[${TASK}]} && (${TASK} == leave || -n ${TASK_STEPS[${TASK}]}) ]] || echo "${CONF[OPERATION]}"
         done
-        for one in ${CHECKS[*]}; do declare -F "check_${one//-/_}" > /dev/null || echo "${one}"; done
-        for one in ${TASK_STEPS[*]}; do declare -F "${one}" > /dev/null || echo "${one}"; done
+        for name in ${CHECKS[*]}; do declare -F "check_${name//-/_}" > /dev/null || echo "${name}"; done
+        for name in ${TASK_STEPS[*]}; do declare -F "${name}" > /dev/null || echo "${name}"; done
         echo end
-        """.replace("TURN", turn)
-    asked = fast_install_script().removesuffix('\nmain "$@"\n') + asked
-    done = subprocess.run(["/bin/bash", "-s"], input=asked, capture_output=True, text=True, check=False)
-    assert (done.stdout, done.stderr) == ("end\n", "")
+        """.replace("ROUND_VALUE", ca_round)
+    script = fast_install_script().removesuffix('\nmain "$@"\n') + script
+    result = subprocess.run(["/bin/bash", "-s"], input=script, capture_output=True, text=True, check=False)
+    assert (result.stdout, result.stderr) == ("end\n", "")
 
 
 @pytest.mark.parametrize(
     "line",
-    ["undone /x", "absent relative", *(pytest.param(each, marks=LONG) for each in ("rm -rf /", "commit now", ""))],
+    ["undone /x", "absent relative", *(pytest.param(value, marks=LONG) for value in ("rm -rf /", "commit now", ""))],
 )
-def test_a_journal_with_a_line_that_is_none_is_not_undone(host, line):
+def test_uninstall_refuses_journal_with_an_invalid_line(host, line):
     host.ensure_installed(Payload())
     with host.path(f"{CLUSTER_STATE_DIR}/generations/0001/journal").open("a") as journal:
         journal.write(f"{line}\n")
@@ -224,9 +221,9 @@ def test_a_journal_with_a_line_that_is_none_is_not_undone(host, line):
     assert host.path(POD_MANIFEST).exists()
 
 
-@pytest.mark.long("hosts of version 0.1 that had a data folder before")
-def test_a_journal_of_version_0_1(host):
-    """It calls a data directory without a member in it `member`."""
+@pytest.mark.long("affects only hosts of version 0.1 that already had a data directory")
+def test_uninstall_accepts_journal_of_version_0_1(host):
+    """Version 0.1 wrote `member` instead of `emptydata` for an empty data directory."""
     host.path("/var/lib/etcd").mkdir(mode=0o700)
     host.ensure_installed(Payload())
     journal = host.path(f"{CLUSTER_STATE_DIR}/generations/0001/journal")

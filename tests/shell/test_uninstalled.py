@@ -1,4 +1,4 @@
-"""After everything was uninstalled, an older bundle does not go back behind what the receipts tell of this host."""
+"""Reinstalling after an uninstall: a bundle must be consistent with the history in the host's receipts."""
 
 import json
 
@@ -26,12 +26,12 @@ from tests.support.shell.payload import Payload
 from tests.support.shell.preflight_results import preflight_verdict
 from tests.support.shell.restore import DATA_MARKER, restore_local_member, run_restore
 
-OLD = Payload(members=THREE_MEMBERS)
+CREATE_PAYLOAD = Payload(members=THREE_MEMBERS)
 
 
-def install(host, payload, *words, expect=0):
-    done = host.install(payload, *words)
-    assert done.returncode == expect, done.stdout + done.stderr
+def install(host, payload, *arguments, expect=0):
+    result = host.install(payload, *arguments)
+    assert result.returncode == expect, result.stdout + result.stderr
 
 
 @pytest.fixture
@@ -41,7 +41,7 @@ def newcomer(beside_two):
 
 
 def add_and_uninstall(host, payload):
-    """infra0 has come to a cluster that runs; then all are uninstalled, and the cluster counts on its data still."""
+    """Add infra0 to a running cluster, then uninstall it while the peers are down, so that it remains a member."""
     host.ensure_installed(payload)
     host.write(DATA_MARKER, "x")
     kill_peers(host, *PEER_NAMES)
@@ -49,8 +49,8 @@ def add_and_uninstall(host, payload):
     host.ensure_installed(payload, "uninstall")
 
 
-@pytest.mark.long("e2e/test_remove.py")
-def test_a_member_that_has_left_does_not_come_back(newcomer):
+@pytest.mark.long("also covered by e2e/test_remove.py")
+def test_old_add_bundle_is_refused_after_member_was_removed(newcomer):
     newcomer.ensure_installed(add_payload())
     newcomer.ensure_installed(add_payload(), "uninstall")
     install(newcomer, remove_payload("infra0", "3-remove", conf={"REQUIRED_CHANGE": "2-add"}), "--no-snapshot")
@@ -59,12 +59,12 @@ def test_a_member_that_has_left_does_not_come_back(newcomer):
     install(newcomer, add_payload("4-add"))
 
 
-@pytest.mark.long("test_own_data.py: a founder comes back with its data")
+@pytest.mark.long("test_own_data.py covers the reinstall of an initial member")
 @pytest.mark.parametrize(
     "payload", [add_payload(), pytest.param(replace_payload(), marks=LONG)], ids=["add", "replace"]
 )
-def test_who_was_added_comes_back_with_its_data(newcomer, payload):
-    """Without it the others may have no quorum, so that nobody could add it anew."""
+def test_added_member_is_reinstalled_with_its_data(newcomer, payload):
+    """Without this member, the others may lack the quorum that adding it again would require."""
     add_and_uninstall(newcomer, payload)
     for _ in range(2):
         install(newcomer, payload)
@@ -73,13 +73,13 @@ def test_who_was_added_comes_back_with_its_data(newcomer, payload):
         assert not newcomer.path(DATA_MARKER).exists()
 
 
-@pytest.mark.long("killed and uninstalled in the same minute")
-def test_who_had_no_vote_yet_gets_it(newcomer):
-    """Killed while it was being added, and uninstalled when nobody could be asked."""
+@pytest.mark.long("rare: an uninstall immediately after an interrupted join")
+def test_reinstalled_learner_is_promoted(newcomer):
+    """The join was interrupted, and the member was uninstalled while the peers were unreachable."""
     add_and_uninstall(newcomer, add_payload())
     newcomer.set_stub("etcd-mode", "healthy")
-    own = json.loads(newcomer.read_stub("members"))["members"][-1]
-    newcomer.set_stub("members", member_list_json(own | {"isLearner": True}))
+    local_member = json.loads(newcomer.read_stub("members"))["members"][-1]
+    newcomer.set_stub("members", member_list_json(local_member | {"isLearner": True}))
     for name in PEER_NAMES:
         restart_peer(newcomer, name)
     newcomer.path("/var/stub/requests").unlink()
@@ -87,10 +87,9 @@ def test_who_had_no_vote_yet_gets_it(newcomer):
     assert read_membership_requests(newcomer) == ["promote"]
 
 
-@pytest.mark.long("a rare order of what other tests do apart")
-def test_who_was_taken_out_meanwhile_is_added_anew(newcomer):
-    """Another host's bundle has done that, or the cluster has begun with nothing: that is for a person to say, who
-    then moves the data elsewhere."""
+@pytest.mark.long("a rare sequence of steps that other tests cover separately")
+def test_unlisted_member_rejoins_only_after_its_old_data_is_moved_away(newcomer):
+    """Either the member was removed or the cluster was re-created. Only the operator can tell which."""
     add_and_uninstall(newcomer, add_payload())
     newcomer.set_stub("etcd-mode", "healthy")
     newcomer.set_stub("members", member_list_json())
@@ -102,32 +101,31 @@ def test_who_was_taken_out_meanwhile_is_added_anew(newcomer):
     assert read_member_names(newcomer) == {*THREE_MEMBERS}
 
 
-@pytest.mark.long("it refuses, and touches nothing")
-def test_who_left_comes_after_those_that_were_added_after_it(newcomer):
-    """They were uninstalled later, could not leave, and are there again; its bundle is made for a list without them."""
-    later = {"ID": "9", "name": "infra3", "peerURLs": ["https://10.0.0.9:2380"], "clientURLs": ["x"]}
-    newcomer.set_stub("members", member_list_json(later))
-    every = " ".join(f"{name}={address}" for name, address in (THREE_MEMBERS | {"infra3": "10.0.0.9"}).items())
-    install(newcomer, add_payload(conf={"MEMBERS": every}), expect=11)
+@pytest.mark.long("a rare case that ends in a refusal")
+def test_add_refuses_when_cluster_has_a_member_that_was_added_later(newcomer):
+    """The bundle was built for a member list without that member."""
+    later_member = {"ID": "9", "name": "infra3", "peerURLs": ["https://10.0.0.9:2380"], "clientURLs": ["x"]}
+    newcomer.set_stub("members", member_list_json(later_member))
+    all_members = " ".join(f"{name}={address}" for name, address in (THREE_MEMBERS | {"infra3": "10.0.0.9"}).items())
+    install(newcomer, add_payload(conf={"MEMBERS": all_members}), expect=11)
 
 
-@pytest.mark.long("test_own_data.py: it comes back")
-def test_the_first_ones_come_back_to_a_cluster_that_has_grown(three):
-    """Their first bundle knows three members, and with two of them the cluster serves, and lists four."""
+@pytest.mark.long("test_own_data.py covers the reinstall of an initial member")
+def test_initial_member_is_reinstalled_after_cluster_has_grown(three):
     three.set_stub("members", member_list_json(LOCAL_MEMBER, UNKNOWN_MEMBER))
-    three.ensure_installed(OLD, "uninstall")
-    install(three, OLD)
+    three.ensure_installed(CREATE_PAYLOAD, "uninstall")
+    install(three, CREATE_PAYLOAD)
 
 
-@pytest.mark.long("test_what_was_before_a_restore_does_not_serve_again: the same of a restore")
-def test_what_was_here_last_comes_back_at_once(three):
-    """The etcd of the first bundle does not start on data that a newer one has written."""
+@pytest.mark.long("test_own_data.py and the restore test below cover the same logic")
+def test_reinstall_after_upgrade_requires_the_upgrade_bundle(three):
+    """The etcd version of the first bundle does not start on data that a newer version has written."""
     payload = upgrade_payload(members=THREE_MEMBERS)
     three.ensure_installed(payload, "--no-snapshot")
     three.write(DATA_MARKER, "x")
     three.ensure_installed(payload, "uninstall")
     kill_peers(three, *PEER_NAMES)
-    install(three, OLD, expect=11)
+    install(three, CREATE_PAYLOAD, expect=11)
     install(three, payload)
     assert three.path(DATA_MARKER).exists()
 
@@ -135,29 +133,29 @@ def test_what_was_here_last_comes_back_at_once(three):
 @pytest.mark.parametrize(
     "payload", [upgrade_payload(members=THREE_MEMBERS), remove_payload("infra2")], ids=["upgrade", "remove"]
 )
-def test_what_never_ran_brings_nothing_back(three, payload):
-    """It would pass over what an upgrade asks, or say of a dead member that it was taken out."""
-    three.ensure_installed(OLD, "uninstall")
+def test_history_check_refuses_reinstall_with_a_change_that_never_ran(three, payload):
+    """The reinstall would skip the upgrade checks, or report a dead member as removed."""
+    three.ensure_installed(CREATE_PAYLOAD, "uninstall")
     assert preflight_verdict(three, payload, "history") == "failed"
 
 
-@pytest.mark.long("e2e/test_restore.py: fresh hosts and old data")
-def test_what_was_before_a_restore_does_not_serve_again(three):
-    """The snapshot is gone, and infra0's restored data lies aside."""
-    stick = restore_local_member(three)
+@pytest.mark.long("e2e/test_restore.py covers new hosts and old data")
+def test_reinstall_after_restore_requires_the_restore_bundle(three):
+    """The bundle moves the restored data back, so it no longer needs the snapshot."""
+    snapshot = restore_local_member(three)
     three.write(DATA_MARKER, "x")
-    three.path(stick).unlink()
+    three.path(snapshot).unlink()
     run_restore(three, "uninstall")
     before = three.tree(times=True, receipts=True)
-    install(three, OLD, expect=11)
+    install(three, CREATE_PAYLOAD, expect=11)
     assert three.tree(times=True, receipts=True) == before
     run_restore(three)
     assert three.path(DATA_MARKER).exists()
 
 
-@pytest.mark.long("the other way round: it would refuse too much")
-def test_a_restore_that_was_rolled_back_does_not_count(three):
+@pytest.mark.long("a regression would only cause a needless refusal")
+def test_history_check_ignores_a_restore_that_was_rolled_back(three):
     restore_local_member(three)
     run_restore(three, "rollback")
-    three.ensure_installed(OLD, "uninstall")
-    assert preflight_verdict(three, OLD, "history") == "ok"
+    three.ensure_installed(CREATE_PAYLOAD, "uninstall")
+    assert preflight_verdict(three, CREATE_PAYLOAD, "history") == "ok"
