@@ -1,4 +1,4 @@
-"""Fixtures of the installer's tests."""
+"""Fixtures for the installer tests."""
 
 import pytest
 
@@ -12,14 +12,14 @@ from tests.support.shell.signing import SigningKeys
 
 @pytest.fixture
 def host(tmp_path):
-    """A host called infra0 with the address 10.0.0.6, fit for an install."""
+    """Yield a sandbox host, infra0 at 10.0.0.6, that is ready for an install."""
     with Sandbox(tmp_path / "sandbox") as sandbox:
         yield sandbox
 
 
 @pytest.fixture
 def beside_two(host):
-    """A host beside infra1 and infra2, which serve."""
+    """Return the host with nothing installed, and with healthy peers infra1 and infra2."""
     for name in ("infra1", "infra2"):
         host.start_peer(name, THREE_MEMBERS[name])
     return host
@@ -27,21 +27,21 @@ def beside_two(host):
 
 @pytest.fixture
 def three(beside_two):
-    """infra0 of a cluster of three, which all serve."""
+    """Return the host, installed as a member of a healthy three-member cluster."""
     beside_two.ensure_installed(Payload(members=THREE_MEMBERS))
     return beside_two
 
 
 @pytest.fixture
 def by_hand(beside_two):
-    """The same, and made by hand."""
+    """Return the host as a member of a healthy three-member cluster that was set up without bundlegen."""
     install_member_manually(beside_two)
     return beside_two
 
 
 @pytest.fixture
 def cri_o(host):
-    """The endpoint of the host's runtime, which is CRI-O."""
+    """Create a CRI-O socket on the host and return its endpoint."""
     host.path("/run/crio").mkdir()
     host.socket("/run/crio/crio.sock")
     return "unix:///run/crio/crio.sock"
@@ -54,4 +54,4 @@ def stub():
 
 @pytest.fixture(scope="module")
 def keys(tmp_path_factory):
-    return SigningKeys(tmp_path_factory.mktemp("keys") / "of")
+    return SigningKeys(tmp_path_factory.mktemp("keys") / "signers")

@@ -1,33 +1,34 @@
 #!/bin/bash
-# Makes one sandbox: namespaces of its own, a root of tmpfs and read-only binds, stand-ins first on PATH.
-# Arguments: folder for the root, folder of stand-ins, Python's prefix, Python, host name, address. Stays until killed.
+# Creates one sandbox, with its own namespaces, a root of tmpfs and bind mounts, and the stubs first on PATH.
+# Runs until it is killed.
+# Arguments: root directory, stub directory, Python prefix, Python executable, hostname, address.
 set -eu
-# /proc/net/tcp is read often, and as long as the kernel's table is large: a small one, for namespaces made in this one
-if [[ -z ${IN_ITS_NETWORK-} ]]; then
-  { echo 512 > /proc/sys/net/ipv4/tcp_child_ehash_entries; } 2> /dev/null || : 'not before Linux 6.1'
-  IN_ITS_NETWORK=yes exec unshare --net /bin/bash "$0" "$@"
+# Reading /proc/net/tcp takes time proportional to the kernel's hash table, so give child namespaces a small table.
+if [[ -z ${IN_NETWORK_NAMESPACE-} ]]; then
+  { echo 512 > /proc/sys/net/ipv4/tcp_child_ehash_entries; } 2> /dev/null || : 'requires Linux 6.1'
+  IN_NETWORK_NAMESPACE=yes exec unshare --net /bin/bash "$0" "$@"
 fi
 root=$1 stubs=$2 prefix=$3 python=$4 name=$5 address=$6
-links=() own=() kept=()
-for folder in bin sbin lib lib32 lib64 libx32; do
-  if [[ -L /$folder ]]; then
-    links+=("/$folder")
-  elif [[ -d /$folder ]]; then
-    own+=("/$folder $root/$folder none X-mount.mkdir,bind")
+links=() mounts=() lib_links=()
+for dir in bin sbin lib lib32 lib64 libx32; do
+  if [[ -L /$dir ]]; then
+    links+=("/$dir")
+  elif [[ -d /$dir ]]; then
+    mounts+=("/$dir $root/$dir none X-mount.mkdir,bind")
   fi
 done
-# an interpreter that is not the system's own
-[[ $prefix == /usr ]] || own+=("$prefix $root$prefix none X-mount.mkdir,bind")
-# where an image keeps what its hosts share: what this machine has there stays, and gets nothing of ours
+# Mount the Python installation unless it is part of /usr.
+[[ $prefix == /usr ]] || mounts+=("$prefix $root$prefix none X-mount.mkdir,bind")
+# The installer writes to /usr/local/lib, so it gets a tmpfs. The machine's own entries stay visible in it.
 for entry in /usr/local/lib/*; do
   if [[ -L $entry ]]; then
-    kept+=("$entry")
+    lib_links+=("$entry")
   elif [[ -d $entry ]]; then
-    own+=("$entry $root$entry none X-mount.mkdir,rbind")
+    mounts+=("$entry $root$entry none X-mount.mkdir,rbind")
   fi
 done
-# What stand-ins note down, in /var/stub, is not part of the host's tree, and must not run out of space with it.
-# All at once: a process for each would take most of the time.
+# /var/stub has its own tmpfs, so that the stubs keep working when a test fills the host's disk.
+# A single mount command handles the whole table, because one process per mount would dominate the startup time.
 table=${root%/*}/fstab
 cat > "$table" << EOF
 tmpfs $root tmpfs mode=0755
@@ -44,12 +45,12 @@ tmpfs $root/sys tmpfs X-mount.mkdir
 tmpfs $root/var/stub tmpfs X-mount.mkdir
 tmpfs $root/usr/local/bin tmpfs defaults
 tmpfs $root/usr/local/lib tmpfs defaults
-$(printf '%s\n' "${own[@]}")
+$(printf '%s\n' "${mounts[@]}")
 EOF
 mount --all --fstab "$table"
 ((${#links[@]} == 0)) || cp -a "${links[@]}" "$root"
-((${#kept[@]} == 0)) || cp -a "${kept[@]}" "$root/usr/local/lib"
-# stand-ins: a copy, so that a test may take one away
+((${#lib_links[@]} == 0)) || cp -a "${lib_links[@]}" "$root/usr/local/lib"
+# Copy the stubs, so that a test can remove one.
 mkdir -p "$root"/{root,sys/fs/cgroup,var/stub/bin}
 cp -rp "$stubs"/* "$root/var/stub/bin/"
 cp -a /etc/passwd /etc/group /etc/ld.so.cache /etc/alternatives "$root/etc/"
@@ -74,10 +75,12 @@ $root/var/stub/swaps $root/proc/swaps none bind
 EOF
 mount --all --fstab "$table"
 echo "$name" > /proc/sys/kernel/hostname
-length=24 checked=''
-[[ $address != *:* ]] || length=64 checked=nodad
+prefix_length=24 address_flags=''
+if [[ $address == *:* ]]; then
+  prefix_length=64 address_flags=nodad
+fi
 ip -batch - << EOF
 link set lo up
-address add $address/$length dev lo $checked
+address add $address/$prefix_length dev lo $address_flags
 EOF
 exec chroot "$root" /bin/bash -c 'echo ready; while read -r _; do :; done'

@@ -25,7 +25,8 @@ CREATE_PAYLOAD = Payload(members=THREE_MEMBERS)
 WAL = "/var/lib/etcd/wal"
 REPLACE_SYSTEM_DISK = f"""
 kill -9 $(cat /var/stub/etcd-pid /var/stub/pid)
-rm -rf /var/stub/pid {CLUSTER_STATE_DIR} /etc/kubernetes/* /etc/systemd/system/kubelet.service.d /usr/local/bin/bundlegen*
+rm -rf /var/stub/pid {CLUSTER_STATE_DIR} /etc/kubernetes/* /etc/systemd/system/kubelet.service.d
+rm -rf /usr/local/bin/bundlegen*
 mkdir /etc/kubernetes/manifests
 echo disabled > /var/stub/enabled
 echo inactive > /var/stub/active

@@ -52,7 +52,7 @@ def test_both_rounds_install_and_roll_back_and_only_second_restarts_etcd(three):
 def test_rollback_refuses_when_member_would_be_cut_off_from_a_peer(three, renewed):
     """A peer that has run round 2 rejects the previous certificates.
 
-    Once that peer has been renewed, it has no cross certificate, so a member that trusts only the previous CA rejects it.
+    A renewed peer has no cross certificate, so a member that trusts only the previous CA rejects it.
     """
     three.ensure_installed(rotate_ca_payload("1"))
     rotate_peers(three, "1")

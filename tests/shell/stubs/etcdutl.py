@@ -1,42 +1,44 @@
-"""A stand-in for etcdutl and etcdctl of an etcd image: PROGRAM WORDS...
+"""Stub for the etcdutl and etcdctl binaries of an etcd image. Arguments: the binary's name, then its arguments.
 
-/var/stub/etcdutl-version: which version it is, 3.5.15 without; `none`: the image has no etcdutl. etcdctl-version: of
-etcdctl. restore-fails: what it says then. The data that it makes is the beginning of a log, whose identities are
-computed as etcd does, the snapshot, and who the members are.
+A restore writes the snapshot, the member list and a WAL header with the IDs that etcd would compute.
+
+Control files in /var/stub:
+    etcdutl-version, etcdctl-version: The binary's version, or `none` if the image lacks it.
+    restore-fails: The error message with which a restore fails.
 """
 
 import pathlib
 import sys
 
-import wal  # type: ignore[import-not-found]  # beside this one on the host
+import wal  # type: ignore[import-not-found]  # A sibling module in the sandbox.
 
 STUB = pathlib.Path("/var/stub")
-program, *words = sys.argv[1:]
+program, *arguments = sys.argv[1:]
 
 
-def told(name, usual=""):
-    return (STUB / name).read_text().strip() if (STUB / name).exists() else usual
+def read_setting(name, default=""):
+    return (STUB / name).read_text().strip() if (STUB / name).exists() else default
 
 
-version = told(f"{program}-version", "3.5.15" if program == "etcdutl" else "3.4.3")
+version = read_setting(f"{program}-version", "3.5.15" if program == "etcdutl" else "3.4.3")
 with (STUB / "restorer-calls").open("a") as calls:
-    calls.write(" ".join((program, *words)) + "\n")
+    calls.write(" ".join((program, *arguments)) + "\n")
 if version == "none":
     sys.exit(f'exec: "{program}": executable file not found in $PATH')
-if words == ["version"]:
+if arguments == ["version"]:
     print(f"{program} version: {version}\nAPI version: 3.5")
     sys.exit()
 if program == "etcdctl" and version > "3.6":
     sys.exit("Error: unknown flag: --data-dir")
-if text := told("restore-fails"):
+if text := read_setting("restore-fails"):
     sys.exit(f"2026-01-01T00:00:00Z\tinfo\trestoring snapshot\t{{}}\n{text}")
-given = dict(zip(words[3::2], words[4::2], strict=False))
-inside = pathlib.Path(given["--data-dir"])
-snapshot = pathlib.Path(words[2]).read_bytes()
-members, cluster = wal.identities(given["--initial-cluster"], given["--initial-cluster-token"])
+flags = dict(zip(arguments[3::2], arguments[4::2], strict=False))
+data_dir = pathlib.Path(flags["--data-dir"])
+snapshot = pathlib.Path(arguments[2]).read_bytes()
+members, cluster = wal.compute_ids(flags["--initial-cluster"], flags["--initial-cluster-token"])
 for name in ("snap", "wal"):
-    (inside / "member" / name).mkdir(parents=True)
-wal.begin(inside / "member/wal", members[given["--name"]], cluster)
-(inside / "member/snap/db").write_bytes(snapshot[:-32])
-(inside / "member/members").write_text(given["--initial-cluster"])
-(inside / "member/cluster").write_text(f"{cluster:x}")
+    (data_dir / "member" / name).mkdir(parents=True)
+wal.write_header(data_dir / "member/wal", members[flags["--name"]], cluster)
+(data_dir / "member/snap/db").write_bytes(snapshot[:-32])
+(data_dir / "member/members").write_text(flags["--initial-cluster"])
+(data_dir / "member/cluster").write_text(f"{cluster:x}")

@@ -1,13 +1,22 @@
-"""A stand-in for etcd: the HTTP that the installer asks for, over TLS with client certificates, and a data directory.
+"""Fake etcd, with the HTTP endpoints that the installer uses, mutual TLS and a data directory.
 
-Its certificates are read at each handshake, as etcd does; not any more once /var/stub/stale is there. Each connection
-that does not come to be because a key and its certificate do not fit is a line in /var/stub/mismatches.
-/var/stub/etcd-mode decides how it is: healthy (default), waiting, mute (waiting, and no handshake for clients, as etcd
-that has had no leader since its start), silent (to clients), alarm, broken, wrong-count, or elects: healthy or mute,
-as most members of the list run or not.
-/var/stub/members is the member list, where a test writes one; it changes as it is asked to. /var/stub/refuse-VERB has a
-line for each answer to come: a code and a message, or `drop`: done, and nothing answered.
---stub-folder=DIR makes it another host's member: its certificates and its `mode` are there, and it has no metrics.
+Like etcd, it reads its certificates at every handshake. With --stub-folder=DIR, it acts as a peer on another host:
+its certificates and its `mode` file are in DIR, and it serves no metrics.
+
+Files in /var/stub:
+    etcd-mode: One of the following.
+        healthy: The default.
+        waiting: There is no leader.
+        mute: There has been no leader since the start, so client handshakes fail.
+        silent: Health requests from clients get no response.
+        alarm: The NOSPACE alarm is active.
+        broken: The process exits at startup.
+        wrong-count: The member list has an extra member.
+        elects: `healthy` while a majority of the listed members is running, otherwise `mute`.
+    members: The member list, which membership requests update.
+    refuse-VERB: One line per upcoming request: an error code and message, or `drop` to apply it without responding.
+    stale: If it exists, certificates are no longer reloaded.
+    mismatches: Gets one line for each connection that failed because a key did not match its certificate.
 """
 
 import json
@@ -21,65 +30,65 @@ import sys
 import threading
 import time
 
-import member_list  # type: ignore[import-not-found]  # beside this one on the host
-import wal  # type: ignore[import-not-found]  # beside this one on the host
-from etcd_words import ANSWERS, REASONS, REFUSAL, USUAL_VERSION  # type: ignore[import-not-found]  # beside this one on the host
+import member_list  # type: ignore[import-not-found]  # A sibling module in the sandbox.
+import wal  # type: ignore[import-not-found]  # A sibling module in the sandbox.
+from etcd_responses import DEFAULT_RESPONSES, DEFAULT_VERSION, REASONS, UNKNOWN_FLAG_ERROR  # type: ignore[import-not-found]  # A sibling module in the sandbox.
 
 STUB = pathlib.Path("/var/stub")
 ARGUMENTS = dict(
     argument[2:].split("=", 1) for argument in sys.argv[1:] if argument.startswith("--") and "=" in argument
 )
 address = ARGUMENTS["listen-client-urls"].removeprefix("https://").rsplit(":", 1)[0].strip("[]")
-OWN = ARGUMENTS.get("stub-folder", "")
-PKI = pathlib.Path(OWN or "/etc/kubernetes/pki/etcd")
-MODE = pathlib.Path(OWN, "mode") if OWN else STUB / "etcd-mode"
+PEER_DIR = ARGUMENTS.get("stub-folder", "")
+PKI = pathlib.Path(PEER_DIR or "/etc/kubernetes/pki/etcd")
+MODE = pathlib.Path(PEER_DIR, "mode") if PEER_DIR else STUB / "etcd-mode"
 MEMBERS = ARGUMENTS["initial-cluster"].split(",")
 
 
 def setting(name):
     try:
-        return pathlib.Path(OWN or STUB, name).read_text().strip()
+        return pathlib.Path(PEER_DIR or STUB, name).read_text().strip()
     except FileNotFoundError:
         return ""
 
 
 def mode():
     try:
-        told = MODE.read_text().strip()
+        configured = MODE.read_text().strip()
     except FileNotFoundError:
         return "healthy"
-    return told if told != "elects" else "healthy" if member_list.has_quorum(members, address) else "mute"
+    return configured if configured != "elects" else "healthy" if member_list.has_quorum(members, address) else "mute"
 
 
 def cluster_version():
-    """As metrics have it: what the cluster was at before is there still, as 0."""
-    told = re.search(r'"etcdcluster":"(3\.\d+)', setting("version") or USUAL_VERSION)
+    """Return the cluster version metric. As in etcd, a previous version remains with the value 0."""
+    match = re.search(r'"etcdcluster":"(3\.\d+)', setting("version") or DEFAULT_VERSION)
     version = 'etcd_cluster_version{cluster_version="%s"} %d\n'
-    return version % ("3.4", 0) + version % (told[1], 1) if told else ""
+    return version % ("3.4", 0) + version % (match[1], 1) if match else ""
 
 
 def members():
-    """As a gateway of version 2 writes them, with a space after each comma."""
+    """Return the member list in the format of grpc-gateway v2, which puts a space after each comma."""
     try:
         return (STUB / "members").read_text()
     except FileNotFoundError:
         pass
-    found = [
+    entries = [
         {"ID": str(number + 1), "name": name, "peerURLs": [url], "clientURLs": [url]}
         for number, (name, _, url) in enumerate(member.partition("=") for member in MEMBERS)
     ]
     if mode() == "wrong-count":
-        found.append({"ID": "99", "peerURLs": ["https://10.9.9.9:2380"]})
-    return json.dumps({"header": {"cluster_id": "77"}, "members": found}, separators=(", ", ":"))
+        entries.append({"ID": "99", "peerURLs": ["https://10.9.9.9:2380"]})
+    return json.dumps({"header": {"cluster_id": "77"}, "members": entries}, separators=(", ", ":"))
 
 
 class Handler(socketserver.StreamRequestHandler):
-    """One request of HTTP/1.0, as http.server has it, which takes twice as long to start."""
+    """Handler for one HTTP/1.0 request. It avoids http.server, which would double the startup time."""
 
     def handle(self):
-        if not (asked := self.rfile.readline().decode().split()):
+        if not (request_line := self.rfile.readline().decode().split()):
             return
-        verb, self.path, _ = asked
+        verb, self.path, _ = request_line
         lines = iter(lambda: self.rfile.readline().decode().strip(), "")
         headers = {name.lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
         if verb == "GET":
@@ -95,15 +104,15 @@ class Handler(socketserver.StreamRequestHandler):
         self.begin(status, f"Content-Length: {len(data)}")
         self.wfile.write(data)
 
-    def tell_cluster(self):
-        """As a member tells other members, whether it has a leader or not."""
-        here = data_folder() / "cluster" if not OWN else pathlib.Path(OWN, "cluster")
-        self.begin(200, f"X-Etcd-Cluster-Id: {here.read_text().strip() if here.exists() else '4d'}")
+    def reply_to_peer(self):
+        """Respond to /members on the peer port, which works without a leader."""
+        cluster_file = member_dir() / "cluster" if not PEER_DIR else pathlib.Path(PEER_DIR, "cluster")
+        self.begin(200, f"X-Etcd-Cluster-Id: {cluster_file.read_text().strip() if cluster_file.exists() else '4d'}")
         if (STUB / "members").exists():
-            found = [{"id": int(each["ID"]), **each} for each in json.loads(members()).get("members", ())]
-            for each in found:
-                del each["ID"]
-            self.wfile.write(json.dumps(found, separators=(",", ":")).encode())
+            entries = [{"id": int(entry["ID"]), **entry} for entry in json.loads(members()).get("members", ())]
+            for entry in entries:
+                del entry["ID"]
+            self.wfile.write(json.dumps(entries, separators=(",", ":")).encode())
 
     def get(self):
         if self.path == "/health":
@@ -121,16 +130,16 @@ class Handler(socketserver.StreamRequestHandler):
             leader = f"etcd_server_has_leader {0 if mode() in ('waiting', 'mute') else 1}\n"
             self.reply(200, f"# HELP x\n{cluster_version()}{leader}")
         elif self.path == "/members":
-            self.tell_cluster()
+            self.reply_to_peer()
         elif self.path == "/version" and isinstance(self.connection, ssl.SSLSocket):
-            self.reply(200, setting("version") or USUAL_VERSION)
+            self.reply(200, setting("version") or DEFAULT_VERSION)
         else:
             self.reply(404, "")
 
     def post(self, body):
         if self.path == "/v3/cluster/member/list":
-            # another host's member knows them all where a test says whom
-            self.reply(*((200, members()) if not OWN or (STUB / "members").exists() else (503, "")))
+            # A peer returns the member list only if the test has provided one.
+            self.reply(*((200, members()) if not PEER_DIR or (STUB / "members").exists() else (503, "")))
         elif self.path.startswith("/v3/cluster/member/"):
             status, text = member_list.change(self.path.rpartition("/")[2], json.loads(body), members)
             if status:
@@ -143,22 +152,22 @@ class Handler(socketserver.StreamRequestHandler):
                 '{"header":{},"alarms":[{"memberID":"1","alarm":"NOSPACE"}]}' if mode() == "alarm" else '{"header":{}}',
             )
         elif self.path == "/v3/maintenance/snapshot" and (STUB / "snapshot").exists():
-            # as long as it lasts: no length is said, and the connection is closed at the end
+            # The snapshot is streamed without a Content-Length, and ends when the connection closes.
             self.begin(200)
             self.wfile.write((STUB / "snapshot").read_bytes())
-        elif (told := setting("keys")) and self.path.startswith(("/v3/lease/", "/v3/lock/")):
-            # a line for each answer to come
-            answer, _, rest = told.partition("\n")
+        elif (responses := setting("keys")) and self.path.startswith(("/v3/lease/", "/v3/lock/")):
+            # Each line of the file is the response to one request.
+            answer, _, rest = responses.partition("\n")
             (STUB / "keys").write_text(rest)
             with (STUB / "keys-asked").open("a") as file:
                 file.write(f"{self.path} {''.join(body.decode().split())}\n")
             self.reply(200, answer)
-        elif self.path in ANSWERS:
-            name, usual = ANSWERS[self.path]
+        elif self.path in DEFAULT_RESPONSES:
+            name, default = DEFAULT_RESPONSES[self.path]
             if mode() in ("waiting", "mute"):
-                # a field that is zero is left out
-                usual = usual.replace('"leader":"1234",', "")
-            text = setting(name) or usual
+                # The gateway omits fields whose value is zero.
+                default = default.replace('"leader":"1234",', "")
+            text = setting(name) or default
             self.reply(*((404, "") if text == "404" else (200, text)))
         else:
             self.reply(404, "")
@@ -192,86 +201,92 @@ class Server(socketserver.ThreadingTCPServer):
             raise
 
 
-TRUSTED = (PKI / "ca.crt").read_text() if (PKI / "ca.crt").exists() else ""
+CA_AT_STARTUP = (PKI / "ca.crt").read_text() if (PKI / "ca.crt").exists() else ""
 
 
 def context(pair):
-    """With what is on the disk now, but for the CA, which etcd reads once; that of another host's member is as a test
-    has it. A member whose folder has no pair for its peers shows them the other one."""
+    """Create a TLS context from the certificate and key that are on disk now.
+
+    Like etcd, the local member reads its CA only once. Peers reread it, so that tests can change it.
+    Without a peer certificate, the server certificate is used.
+    """
     if not (PKI / f"{pair}.crt").exists():
         pair = "server"
-    made = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    made.load_cert_chain(PKI / f"{pair}.crt", PKI / f"{pair}.key")
-    made.load_verify_locations(cadata=(PKI / "ca.crt").read_text() if OWN else TRUSTED)
-    made.verify_mode = ssl.CERT_REQUIRED
-    return made
+    tls_context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls_context.load_cert_chain(PKI / f"{pair}.crt", PKI / f"{pair}.key")
+    tls_context.load_verify_locations(cadata=(PKI / "ca.crt").read_text() if PEER_DIR else CA_AT_STARTUP)
+    tls_context.verify_mode = ssl.CERT_REQUIRED
+    return tls_context
 
 
 def serve(address, port, pair=None):
     threading.Thread(target=Server(address, port, pair).serve_forever, daemon=True).start()
 
 
-def data_folder():
+def member_dir():
     return pathlib.Path(ARGUMENTS["data-dir"], "member")
 
 
-def make_log(name):
-    """The beginning of a log, which is all that is read of it. Without one, state existing is refused as by etcd."""
-    (data_folder() / "snap").mkdir(parents=True, exist_ok=True)
-    folder = pathlib.Path(ARGUMENTS.get("wal-dir") or data_folder() / "wal")
-    if list(folder.glob("*.wal")):
+def create_wal(name):
+    """Create the WAL unless it exists. Like etcd, fail if the member is to join a cluster but knows no peers."""
+    (member_dir() / "snap").mkdir(parents=True, exist_ok=True)
+    wal_dir = pathlib.Path(ARGUMENTS.get("wal-dir") or member_dir() / "wal")
+    if list(wal_dir.glob("*.wal")):
         return
-    # who joins finds itself in the list, which the others tell; the manifest for later starts names nobody else
+    # A joining member gets the list from its peers, but the manifest for later starts names no peers.
     if ARGUMENTS.get("initial-cluster-state") == "existing" and "," not in ARGUMENTS["initial-cluster"]:
-        (data_folder() / "snap" / "db").touch()
+        (member_dir() / "snap" / "db").touch()
         print(
             '{"level":"fatal","msg":"discovery failed","error":"cannot fetch cluster info from peer urls"}',
             file=sys.stderr,
         )
         sys.exit(1)
-    folder.mkdir(parents=True, exist_ok=True)
-    (data_folder() / "members").write_text(ARGUMENTS["initial-cluster"])
-    identities, cluster = wal.identities(
+    wal_dir.mkdir(parents=True, exist_ok=True)
+    (member_dir() / "members").write_text(ARGUMENTS["initial-cluster"])
+    member_ids, cluster = wal.compute_ids(
         ARGUMENTS["initial-cluster"], ARGUMENTS.get("initial-cluster-token", "etcd-cluster")
     )
     if ARGUMENTS.get("initial-cluster-state") == "existing":
-        # who joins is the one that the others have added
-        told, urls = json.loads(members()), dict(each.split("=", 1) for each in MEMBERS)
-        found = [int(each["ID"]) for each in told["members"] if urls[name] in each["peerURLs"]]
-        identities[name], cluster = (*found, identities[name])[0], int(told["header"].get("cluster_id", cluster))
-    wal.begin(folder, identities[name], cluster)
+        # A joining member takes the ID that the cluster assigned when it was added.
+        response, urls = json.loads(members()), dict(entry.split("=", 1) for entry in MEMBERS)
+        listed_ids = [int(entry["ID"]) for entry in response["members"] if urls[name] in entry["peerURLs"]]
+        member_ids[name], cluster = (
+            (*listed_ids, member_ids[name])[0],
+            int(response["header"].get("cluster_id", cluster)),
+        )
+    wal.write_header(wal_dir, member_ids[name], cluster)
 
 
 def write_published():
-    """A member that has a leader says, in its log too, where clients find it."""
-    if OWN or mode() in ("waiting", "mute"):
+    """Append the member's client URLs to the WAL, as etcd does once it has a leader."""
+    if PEER_DIR or mode() in ("waiting", "mute"):
         return
-    folder = pathlib.Path(ARGUMENTS.get("wal-dir") or data_folder() / "wal")
-    for log in folder.glob("*.wal"):
+    wal_dir = pathlib.Path(ARGUMENTS.get("wal-dir") or member_dir() / "wal")
+    for log in wal_dir.glob("*.wal"):
         if b"clientURLs" not in log.read_bytes():
             with log.open("ab") as file:
                 file.write(b'PUT {"clientURLs":[]}')
 
 
 if mode() == "broken":
-    sys.exit("stand-in: broken on purpose")
+    sys.exit("stub: broken on purpose")
 if (STUB / "breaks-for-ever").exists() and ARGUMENTS.get("broken"):
     (STUB / "etcd-mode").write_text("broken")
 if ARGUMENTS.get("broken") == "later":
     time.sleep(1.5)
 if ARGUMENTS.get("broken"):
-    print(REFUSAL.format("broken"), file=sys.stderr)
+    print(UNKNOWN_FLAG_ERROR.format("broken"), file=sys.stderr)
     sys.exit(2)
-if not OWN:
-    make_log(ARGUMENTS["name"])
+if not PEER_DIR:
+    create_wal(ARGUMENTS["name"])
     if ARGUMENTS["listen-client-urls"].endswith(":0"):
-        threading.Event().wait()  # nobody can reach it, and soon it is ended
-    urls = dict(each.split("=", 1) for each in MEMBERS)
+        threading.Event().wait()  # This process only creates the WAL, and the installer then stops it.
+    urls = dict(entry.split("=", 1) for entry in MEMBERS)
     member_list.publish(ARGUMENTS["name"], urls[ARGUMENTS["name"]], members)
     write_published()
-    MEMBERS = (data_folder() / "members").read_text().split(",")
-if OWN:
-    pathlib.Path(OWN, "pid").write_text(str(os.getpid()))
+    MEMBERS = (member_dir() / "members").read_text().split(",")
+if PEER_DIR:
+    pathlib.Path(PEER_DIR, "pid").write_text(str(os.getpid()))
 else:
     serve("127.0.0.1", int(ARGUMENTS.get("listen-metrics-urls", ":2381").rsplit(":", 1)[1]))
 serve(address, 2379, "server")

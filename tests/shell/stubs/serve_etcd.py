@@ -1,3 +1,3 @@
-"""Starts the stand-in for etcd, which is a module so that Python compiles it once and not for each host."""
+"""Entry point of the fake etcd, which is a separate module so that Python can cache its bytecode."""
 
-import fake_etcd  # type: ignore[import-not-found]  # noqa: F401  # beside this one on the host
+import fake_etcd  # type: ignore[import-not-found]  # noqa: F401  # A sibling module in the sandbox.

@@ -1,4 +1,4 @@
-"""Bundles of changes after the first, and hosts as version 0.1 left them."""
+"""Payloads for the changes that follow `create`, and simulation of hosts installed by version 0.1."""
 
 import hashlib
 import re
@@ -11,7 +11,7 @@ NEWER_KEYS = [key.name for key in MEMBER_KEYS if key.legacy_default is not None]
 
 
 def configure_payload(name="2-configure", *, after="create", required="create", **changes):
-    """A bundle that configures: another number of snapshots than `create` had, if nothing else is said."""
+    """Return a `configure` payload, which by default changes etcd's --snapshot-count."""
     members = changes.get("members", {"infra0": "10.0.0.6"})
     conf = {
         "OPERATION": "configure",
@@ -27,7 +27,7 @@ def configure_payload(name="2-configure", *, after="create", required="create", 
 
 
 def renew_payload(name="2-renew", *, after="create", required="create", **changes):
-    """A bundle that renews: other keys and certificates than `create` had, and nothing else that is another."""
+    """Return a `renew` payload, which differs from `create` only in its keys and certificates."""
     changes.setdefault("etcd_argument", "--snapshot-count=10000")
     changes.setdefault("issue", int(name.partition("-")[0]))
     changes["conf"] = {"OPERATION": "renew", **changes.pop("conf", {})}
@@ -35,7 +35,7 @@ def renew_payload(name="2-renew", *, after="create", required="create", **change
 
 
 def add_payload(name="2-add", **changes):
-    """A bundle that makes infra0 a member of a cluster that the others of ``members`` are."""
+    """Return a payload that adds infra0 to the cluster formed by the other ``members``."""
     members = changes.setdefault("members", THREE_MEMBERS)
     before = " ".join(f"{host}={address}" for host, address in members.items() if host != "infra0")
     conf = {"OPERATION": "add", "CHANGE": name, "CHANGE_NUMBER": name.partition("-")[0], "MEMBERS_BEFORE": before}
@@ -44,7 +44,7 @@ def add_payload(name="2-add", **changes):
 
 
 def replace_payload(name="2-replace", **changes):
-    """A bundle that replaces the member of infra0, in a cluster of three."""
+    """Return a payload that replaces infra0 in a three-member cluster."""
     members = changes.setdefault("members", THREE_MEMBERS)
     conf = {"OPERATION": "replace", "REPLACED": "infra0", "AFTER_CHANGE": "create"}
     before = " ".join(f"{host}={address}" for host, address in members.items())
@@ -54,26 +54,28 @@ def replace_payload(name="2-replace", **changes):
 
 
 def remove_payload(removes, name="2-remove", **changes):
-    """infra0's bundle of a change that takes these members out of a cluster of three: its own, or those gone."""
-    gone = removes.split()
-    stay = {host: address for host, address in THREE_MEMBERS.items() if host not in gone or "infra0" in gone}
+    """Return infra0's payload for removing the members in ``removes`` (space-separated) from a three-member cluster."""
+    removed = removes.split()
+    members = {host: address for host, address in THREE_MEMBERS.items() if host not in removed or "infra0" in removed}
     conf = {"OPERATION": "remove", "REMOVES": removes, "AFTER_CHANGE": "create", "REQUIRED_CHANGE": "create"}
     before = " ".join(f"{host}={address}" for host, address in THREE_MEMBERS.items())
-    birth = ",".join(f"{host}=https://{address}:2380" for host, address in THREE_MEMBERS.items())
+    initial_cluster = ",".join(f"{host}=https://{address}:2380" for host, address in THREE_MEMBERS.items())
     conf |= {"CHANGE": name, "CHANGE_NUMBER": name.partition("-")[0], "MEMBERS_BEFORE": before}
-    payload = Payload(members=stay, conf=conf | {"INITIAL_CLUSTER": birth} | changes.pop("conf", {}), **changes)
+    payload = Payload(
+        members=members, conf=conf | {"INITIAL_CLUSTER": initial_cluster} | changes.pop("conf", {}), **changes
+    )
     payload.files |= {path: Payload(members=THREE_MEMBERS).files[path] for path in (POD_MANIFEST, KUBEADM_CONFIG)}
     return payload
 
 
 def upgrade_payload(name="2-upgrade", image="registry.k8s.io/etcd:3.5.26-0", **changes):
-    """A bundle that upgrades: another etcd image than `create` had, and a flag by which its process is known."""
+    """Return an `upgrade` payload, with a new etcd image and a flag that identifies the new process."""
     changes["conf"] = {"OPERATION": "upgrade", "ETCD_IMAGE": image, **changes.pop("conf", {})}
     return configure_payload(name, **changes)
 
 
 def adopt_payload(**changes):
-    """A bundle that takes over infra0's member, in a cluster of three."""
+    """Return a payload that adopts infra0 in a three-member cluster."""
     members = changes.setdefault("members", THREE_MEMBERS)
     conf = {"OPERATION": "adopt", "CHANGE": "1-adopt", "CHANGE_NUMBER": "1"}
     conf |= {"MEMBERS_BEFORE": " ".join(f"{host}={address}" for host, address in members.items())}
@@ -82,7 +84,7 @@ def adopt_payload(**changes):
 
 
 def restore_payload(snapshot, name="2-restore", **changes):
-    """A bundle that makes a cluster of three anew from this snapshot."""
+    """Return a payload that restores a three-member cluster from a snapshot."""
     members = changes.setdefault("members", THREE_MEMBERS)
     conf = {"OPERATION": "restore", "SNAPSHOT_SHA256": hashlib.sha256(snapshot).hexdigest()}
     before = " ".join(f"{host}={address}" for host, address in changes.pop("before", THREE_MEMBERS).items())
@@ -95,7 +97,7 @@ def restore_payload(snapshot, name="2-restore", **changes):
 
 
 def rotate_ca_payload(turn, name="", **changes):
-    """A bundle of this round of another CA, in a cluster of three."""
+    """Return the payload for one round (``1``, ``2`` or ``now``) of a CA rotation in a three-member cluster."""
     name = name or ("3-rotate-ca" if turn == "2" else "2-rotate-ca")
     required = "2-rotate-ca" if turn == "2" else "create"
     changes.setdefault("members", THREE_MEMBERS)
@@ -107,9 +109,9 @@ def rotate_ca_payload(turn, name="", **changes):
 
 
 def downgrade_state_to_v0_1(host):
-    """An installed host, its state rewritten to what version 0.1 would have left.
+    """Rewrite the state of an installed host as version 0.1 would have left it.
 
-    Its keys, its journal's words, the manifest as kubeadm writes it, and nothing of a member that has lived.
+    That version had fewer bundle.conf keys, other journal entries, kubeadm's unmodified manifest and no member record.
     """
     pid, record = host.read_stub("etcd-pid"), host.path(f"{CLUSTER_STATE_DIR}/manifest.record")
     host.execute("/usr/local/sbin/kubeadm", "init", "phase", "etcd", "local", "--config", KUBEADM_CONFIG)
@@ -117,8 +119,8 @@ def downgrade_state_to_v0_1(host):
     record.write_text(re.sub("(?<=^manifest ).*", manifest_digest, record.read_text(), flags=re.MULTILINE))
     host.wait_until(lambda: host.read_stub("etcd-pid") != pid)
     assert host.execute(HEALTH, "--wait", "60").returncode == 0
-    folder = host.path(f"{CLUSTER_STATE_DIR}/bundle")
-    conf, manifest = folder / "bundle.conf", folder / "MANIFEST"
+    bundle_dir = host.path(f"{CLUSTER_STATE_DIR}/bundle")
+    conf, manifest = bundle_dir / "bundle.conf", bundle_dir / "MANIFEST"
     old = hashlib.sha256(manifest.read_bytes()).hexdigest()
     newer = re.compile(rf"(?:{'|'.join(NEWER_KEYS)})='.*'\n")
     conf.write_text("".join(line for line in conf.read_text().splitlines(keepends=True) if not newer.fullmatch(line)))

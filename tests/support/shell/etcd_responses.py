@@ -15,14 +15,17 @@ def version_response(server, cluster):
 
 
 def snapshot_response(content=VALID_SNAPSHOT, *, newer=False):
-    """As the gateways send it: a line for each chunk, each with padding of its own; that of 3.6 adds the version."""
-    pieces = [DATABASE[start : start + CHUNK] for start in range(0, len(DATABASE), CHUNK)] + [content[len(DATABASE) :]]
-    more = ', "version":"3.6.0"' if newer else ""
+    """Return a snapshot stream as etcd's gateway sends it, with one separately padded base64 chunk per line.
+
+    ``newer`` selects the format of etcd 3.6, which adds a version field.
+    """
+    chunks = [DATABASE[start : start + CHUNK] for start in range(0, len(DATABASE), CHUNK)] + [content[len(DATABASE) :]]
+    version_field = ', "version":"3.6.0"' if newer else ""
     colon = ": " if newer else ":"
-    left = len(content)
+    remaining = len(content)
     lines = []
-    for piece in pieces:
-        left -= len(piece)
-        blob = base64.b64encode(piece).decode()
-        lines.append(f'{{"result":{{"remaining_bytes":"{left}","blob"{colon}"{blob}"{more}}}}}\n')
+    for chunk in chunks:
+        remaining -= len(chunk)
+        blob = base64.b64encode(chunk).decode()
+        lines.append(f'{{"result":{{"remaining_bytes":"{remaining}","blob"{colon}"{blob}"{version_field}}}}}\n')
     return "".join(lines)

@@ -1,4 +1,4 @@
-"""A machine that was started from an image, and its first boot."""
+"""Simulation of the first boot from a golden image."""
 
 import shutil
 
@@ -19,8 +19,8 @@ FIRSTBOOT_DIR = "/var/lib/bundlegen-firstboot"
 MEMBERS = {"infra0": "10.0.0.6", "infra1": "10.0.0.7"}
 
 
-# The stand-ins by their command lines; process 1 of the sandbox is neither.
-END_MEMBER = """
+# Kills the kubelet and etcd stubs, which it recognizes by their command lines.
+KILL_MEMBER_SCRIPT = """
 for process in /proc/[0-9]*; do
   mapfile -d '' -t words < "$process/cmdline" || continue
   [[ ${words[0]-} != etcd && ${words[1]-} != */kubelet ]] || kill -9 "${process#/proc/}"
@@ -29,7 +29,7 @@ done 2> /dev/null
 
 
 class BakedHost:
-    """A machine that was started from an image."""
+    """A sandbox host that was started from a golden image."""
 
     def __init__(self, host, stub, baked=None):
         self.host = host
@@ -38,12 +38,12 @@ class BakedHost:
             "/etc/systemd/system/kubelet.service", "[Service]\nExecStart=/x\n[Install]\nWantedBy=multi-user.target\n"
         )
         baked = baked or BasePayload()
-        done = host.run(host.unpack(baked), "bake")
-        assert done.returncode == 0, done.stderr
+        result = host.run(host.unpack(baked), "bake")
+        assert result.returncode == 0, result.stderr
         shutil.rmtree(host.path("/run/bundlegen-unpack.1.x"))
         host.set_stub("enabled", "enabled\n")
         host.set_stub("active", "inactive\n")
-        # the unit is running us
+        # The first-boot unit is activating while its command runs.
         host.set_stub("first-boot", "activating\n")
         self.copy = f"{baked.conf['STATE_DIR']}/bundle"
         self.write_settings(WAIT="0")
@@ -52,37 +52,37 @@ class BakedHost:
     def write_settings(self, **values):
         self.host.write(FIRSTBOOT_CONF_PATH, "".join(f"{key}='{value}'\n" for key, value in values.items()))
 
-    def write_bundle(self, name, made, folder=FIRSTBOOT_DIR):
-        """A payload as a bundle in its one file."""
-        files = made.write(self.host.folder / "pack")
+    def write_bundle(self, name, payload, folder=FIRSTBOOT_DIR):
+        """Pack a payload into a self-extracting bundle on the host, and return its path."""
+        files = payload.write(self.host.folder / "pack")
         modes = dict(line.split(" ")[::3][::-1] for line in (files / "MANIFEST").read_text().splitlines())
         entries = []
         for path, mode in modes.items():
-            place = files / (f"files{path}" if path.startswith("/") else path)
-            entries.append(make_entry(path, place.read_bytes(), int(mode, 8), ""))
-        files = sorted(entries, key=lambda each: each.destination)
+            file = files / (f"files{path}" if path.startswith("/") else path)
+            entries.append(make_entry(path, file.read_bytes(), int(mode, 8), ""))
+        files = sorted(entries, key=lambda entry: entry.destination)
         pieces = [packing.build_configuration_piece(files)]
-        header = self.stub.render_header(format_bundle_label("test", "create", made.host), pieces)
-        place = self.host.path(f"{folder}/{name}")
-        place.parent.mkdir(parents=True, exist_ok=True)
-        place.write_bytes(header + (pieces[0].content or b""))
-        place.chmod(0o600)
-        return place
+        header = self.stub.render_header(format_bundle_label("test", "create", payload.host), pieces)
+        file = self.host.path(f"{folder}/{name}")
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_bytes(header + (pieces[0].content or b""))
+        file.chmod(0o600)
+        return file
 
     def boot(self):
-        """What the unit runs."""
+        """Run the command of the first-boot unit."""
         return self.host.run(self.copy, "firstboot")
 
     def lose_power(self):
-        """kubelet and etcd end with the machine; systemd knows of none at the next boot."""
-        self.host.execute("/bin/bash", "-c", END_MEMBER)
+        """Kill kubelet and etcd, and reset the unit state as a reboot would."""
+        self.host.execute("/bin/bash", "-c", KILL_MEMBER_SCRIPT)
         for name in ("pid", "etcd-pid"):
             self.host.path(f"/var/stub/{name}").unlink(missing_ok=True)
         self.host.set_stub("active", "inactive\n")
 
     def start_kubelet(self):
-        words = "PATH=/usr/local/sbin:/usr/bin; systemctl daemon-reload; systemctl restart kubelet.service"
-        self.host.execute("/bin/bash", "-c", words)
+        script = "PATH=/usr/local/sbin:/usr/bin; systemctl daemon-reload; systemctl restart kubelet.service"
+        self.host.execute("/bin/bash", "-c", script)
 
     def tree(self):
         return self.host.tree(times=True, receipts=True)
@@ -92,15 +92,17 @@ class BakedHost:
         return self.host.path(UNIT_LINK).is_symlink()
 
     def is_member(self):
-        done = self.host.execute("/bin/bash", "-p", f"{CLUSTER_STATE_DIR}/bundle/install.sh", "health", "--wait", "60")
-        return done.returncode == 0
+        result = self.host.execute(
+            "/bin/bash", "-p", f"{CLUSTER_STATE_DIR}/bundle/install.sh", "health", "--wait", "60"
+        )
+        return result.returncode == 0
 
 
 def assert_firstboot_refused(image, code):
-    """The first boot fails, and leaves everything as it was."""
+    """Assert that the first boot exits with ``code`` and changes nothing."""
     before = image.tree()
-    done = image.boot()
-    assert done.returncode == code, done.stdout + done.stderr
+    result = image.boot()
+    assert result.returncode == code, result.stdout + result.stderr
     assert image.tree() == before
     assert image.enabled
     assert not image.host.path(PKI).exists()

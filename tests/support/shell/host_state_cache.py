@@ -1,7 +1,7 @@
-"""Moments of a test host that others go on from.
+"""Cache of installed host states.
 
-An install takes a second of processor time, and most tests begin with one. What it makes of a host follows from the
-host's files, how its stand-ins behave, and the bundle: it runs once for each such state, and the others get its files.
+Most tests begin with an install, which takes a second of CPU time. Its result depends only on the host's files, the
+stub settings and the bundle, so it runs once per combination, and later tests get a copy of the resulting files.
 """
 
 import hashlib
@@ -11,25 +11,25 @@ import stat
 import subprocess
 from pathlib import Path
 
-TOPS = ("etc", "run", "usr/local/bin", "usr/local/lib/bundlegen", "var")
-# which each host has of its own: sockets, and what stand-ins say of processes
-OWN = ("var/log/pods", "var/stub/cgroup-", "var/stub/etcd-pid", "var/stub/etcd-pod")
-NOTES = ("calls", "ctr-calls", "guard.log", "kubelet.log")
-STOP = """
+TRACKED_DIRS = ("etc", "run", "usr/local/bin", "usr/local/lib/bundlegen", "var")
+# Paths that describe the processes of one sandbox, and so cannot be copied to another.
+PROCESS_STATE_PATHS = ("var/log/pods", "var/stub/cgroup-", "var/stub/etcd-pid", "var/stub/etcd-pod")
+STUB_LOGS = ("calls", "ctr-calls", "guard.log", "kubelet.log")
+STOP_SCRIPT = """
 cd /var/stub
 kill -9 $(cat pid etcd-pid 2> /dev/null)
-# and an etcd that it was just about to start
+# Also kill an etcd that kubelet was about to start.
 pkill -9 --session "$(< pid)"
 rm -rf /var/log/pods pid etcd-pid etcd-pod cgroup-*
 """
-START = """
+START_SCRIPT = """
 setsid env --default-signal=HUP,INT,QUIT,TERM /usr/local/sbin/kubelet --run > /var/stub/kubelet.log 2>&1 < /dev/null &
 echo $! > /var/stub/pid
 """
 
 
 class HostCheckpoint:
-    """All that a host's files are, and whether its kubelet and its etcd run."""
+    """A copy of a host's files, and whether its kubelet and etcd were running."""
 
     def __init__(self, host):
         self.names = [name for name, _ in _files(host)]
@@ -37,14 +37,14 @@ class HostCheckpoint:
         self.serves = self.runs and host.is_listening(host.address, 2380)
         options = ("--format=posix", "--no-recursion", "--null", f"--directory={host.root}", "--files-from=-")
         names = "\0".join(self.names).encode()
-        done = subprocess.run(["tar", "--create", *options], input=names, capture_output=True, check=True)
-        self.archive = done.stdout
+        result = subprocess.run(["tar", "--create", *options], input=names, capture_output=True, check=True)
+        self.archive = result.stdout
 
     def restore(self, host):
-        """The host, this or another one, is as it was then, but for the processes, which are new."""
+        """Restore the files on this or another host, and start new kubelet and etcd processes if they were running."""
         if host.path("/var/stub/pid").exists():
-            host.execute("/bin/bash", "-c", STOP)
-            # a kubelet that was restarted may have been about to start one as well
+            host.execute("/bin/bash", "-c", STOP_SCRIPT)
+            # A restarted kubelet may have been about to start another etcd.
             while host.is_listening(host.address, 2380):
                 host.execute("/bin/bash", "-c", f"pkill -9 -f '^etcd .*--name={host.name} '; sleep 0.02")
         known = set(self.names)
@@ -54,48 +54,48 @@ class HostCheckpoint:
         options = ("--preserve-permissions", "--delay-directory-restore", f"--directory={host.root}")
         subprocess.run(["tar", "--extract", *options], input=self.archive, check=True)
         if self.runs:
-            host.execute("/bin/bash", "-c", START)
+            host.execute("/bin/bash", "-c", START_SCRIPT)
         if self.serves:
             host.wait_until(lambda: host.is_listening(host.address, 2380))
 
 
-_after = {}
+_checkpoints = {}
 
 
-def ensure_installed(host, payload, *words):
-    """Leaves the host as a successful run of this bundle does."""
-    folder = host.unpack(payload)
-    digest = hashlib.sha256(repr((host.name, host.address, host.stub_env, words)).encode())
+def ensure_installed(host, payload, *arguments):
+    """Put the host in the state that a successful run of the bundle produces."""
+    directory = host.unpack(payload)
+    digest = hashlib.sha256(repr((host.name, host.address, host.stub_env, arguments)).encode())
     for name, entry in _files(host):
-        found = entry.stat(follow_symlinks=False)
-        digest.update(f"{name}\0{found.st_mode} {found.st_uid}:{found.st_gid}\0".encode())
-        if stat.S_ISREG(found.st_mode) and entry.name not in NOTES:
+        status = entry.stat(follow_symlinks=False)
+        digest.update(f"{name}\0{status.st_mode} {status.st_uid}:{status.st_gid}\0".encode())
+        if stat.S_ISREG(status.st_mode) and entry.name not in STUB_LOGS:
             digest.update(Path(entry.path).read_bytes())
     key = digest.hexdigest()
-    if key not in _after:
-        done = host.run(folder, *words)
-        assert done.returncode == 0, done.stdout + done.stderr
-        _after[key] = HostCheckpoint(host)
-    # after the run itself as well: what is tested goes on from the same then
-    _after[key].restore(host)
+    if key not in _checkpoints:
+        result = host.run(directory, *arguments)
+        assert result.returncode == 0, result.stdout + result.stderr
+        _checkpoints[key] = HostCheckpoint(host)
+    # Restore after a real run too, so that every test starts from the same state.
+    _checkpoints[key].restore(host)
 
 
 def _files(host):
-    """Each file, folder and link that a run may change, by its path from the root, folders before what is in them."""
-    for top in TOPS:
-        yield from _below(f"{host.root}/{top}", top)
+    """Yield the relative path and entry of everything that a run may change, with parents before children."""
+    for top in TRACKED_DIRS:
+        yield from _walk(f"{host.root}/{top}", top)
 
 
-def _below(folder, shown):
+def _walk(directory, relative_path):
     try:
-        found = sorted(os.scandir(folder), key=lambda entry: entry.name)
+        entries = sorted(os.scandir(directory), key=lambda entry: entry.name)
     except FileNotFoundError:
         return
-    for entry in found:
-        name = f"{shown}/{entry.name}"
-        is_folder = entry.is_dir(follow_symlinks=False)
-        is_socket = not (is_folder or entry.is_file(follow_symlinks=False) or entry.is_symlink())
-        if not (name.startswith(OWN) or entry.name == "pid" or is_socket):
+    for entry in entries:
+        name = f"{relative_path}/{entry.name}"
+        is_directory = entry.is_dir(follow_symlinks=False)
+        is_socket = not (is_directory or entry.is_file(follow_symlinks=False) or entry.is_symlink())
+        if not (name.startswith(PROCESS_STATE_PATHS) or entry.name == "pid" or is_socket):
             yield name, entry
-        if is_folder:
-            yield from _below(entry.path, name)
+        if is_directory:
+            yield from _walk(entry.path, name)

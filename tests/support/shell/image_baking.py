@@ -1,4 +1,4 @@
-"""A file tree like that of a fresh system, and the installer baking it."""
+"""Helpers for baking a golden image into a directory tree."""
 
 import shutil
 import subprocess
@@ -13,34 +13,34 @@ KUBELET_UNIT = (
 )
 
 
-def make_root_tree(folder, *, kubelet=True):
-    """A file tree like that of a fresh system."""
+def make_root_tree(directory, *, kubelet=True):
+    """Create a directory tree that resembles a newly installed system."""
     for path in ("etc/systemd/system", "usr/lib/systemd/system", "var/lib", "usr/local/lib", "usr/local/sbin", "root"):
-        (folder / path).mkdir(parents=True)
+        (directory / path).mkdir(parents=True)
     if kubelet:
-        (folder / "usr/lib/systemd/system/kubelet.service").write_text(KUBELET_UNIT)
-    return folder
+        (directory / "usr/lib/systemd/system/kubelet.service").write_text(KUBELET_UNIT)
+    return directory
 
 
-def snapshot_tree(folder, *, times=True):
-    """Every file, with its time; every folder, without, since what is placed in it sets it."""
-    found = {}
-    for path in sorted(folder.rglob("*")):
-        found[f"/{path.relative_to(folder)}"] = describe_file(
+def snapshot_tree(directory, *, times=True):
+    """Describe every entry of a tree. Directory times are omitted, because adding a file changes them."""
+    entries = {}
+    for path in sorted(directory.rglob("*")):
+        entries[f"/{path.relative_to(directory)}"] = describe_file(
             path, times=times and not (path.is_dir() and not path.is_symlink())
         )
-    return found
+    return entries
 
 
-def run_bake(folder, payload, *words, work, whole=False):
-    """Run the payload's installer on the file tree ``folder``."""
+def run_bake(directory, payload, *arguments, work, whole=False):
+    """Run the payload's installer with ``--root directory``. The default verb is `bake`."""
     shutil.rmtree(work, ignore_errors=True)
     command = [
         "/bin/bash",
         "-p",
         str(payload.write(work, whole=whole) / "install.sh"),
-        *(words or ("bake",)),
+        *(arguments or ("bake",)),
         "--root",
-        str(folder),
+        str(directory),
     ]
     return subprocess.run(command, capture_output=True, text=True, stdin=subprocess.DEVNULL, timeout=300, check=False)

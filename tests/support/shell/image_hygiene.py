@@ -15,9 +15,9 @@ PRIVATE_KEY_PEM = encode_key_pem(FakeCA().key).decode()
 def baked_once(tmp_path_factory):
     if os.geteuid() != 0:
         pytest.skip("baking needs root")
-    folder = tmp_path_factory.mktemp("baked")
-    root = make_root_tree(folder / "image")
-    assert run_bake(root, BasePayload(), work=folder / "work").returncode == 0
+    directory = tmp_path_factory.mktemp("baked")
+    root = make_root_tree(directory / "image")
+    assert run_bake(root, BasePayload(), work=directory / "work").returncode == 0
     return root
 
 
@@ -26,5 +26,5 @@ def baked(baked_once, tmp_path):
     return shutil.copytree(baked_once, tmp_path / "image", symlinks=True)
 
 
-def run_hygiene(root, work, *words):
-    return run_bake(root, BasePayload(), *(words or ("hygiene",)), work=work)
+def run_hygiene(root, work, *arguments):
+    return run_bake(root, BasePayload(), *(arguments or ("hygiene",)), work=work)

@@ -1,4 +1,4 @@
-"""Hosts on which a bundle is about to run, for each operation: what makes them so returns the bundle."""
+"""Scenarios for each operation. A scenario is a function that prepares a host and returns the payload to run."""
 
 from tests.support.shell.change_payloads import (
     THREE_MEMBERS,
@@ -23,13 +23,13 @@ CONTROL_PLANES_READY = "--control-planes-ready"
 READY_NO_SNAPSHOT = (CONTROL_PLANES_READY, "--no-snapshot")
 
 
-def beside(host):
+def start_peers(host):
     for name in PEER_NAMES:
         host.start_peer(name, THREE_MEMBERS[name])
 
 
 def prepare_create(host):
-    """Somebody has been on the host before. Fewer certificates than usual: each is placed by the same steps."""
+    """Create files that the install replaces. Two key pairs are omitted, because all are installed the same way."""
     host.write(KUBEADM_CONFIG, "by hand\n").chmod(0o640)
     host.write(KUBELET_CONFIG, "by hand\n")
     host.write(HEALTH, "#!/bin/sh\n").chmod(0o700)
@@ -41,23 +41,23 @@ def prepare_create(host):
     return payload
 
 
-def roll_back(host):
+def prepare_rollback(host):
     payload = prepare_create(host)
     host.ensure_installed(payload)
     return payload
 
 
-def bake(host):
+def prepare_bake(host):
     host.write("/etc/systemd/system/kubelet.service", KUBELET_UNIT)
     host.write(KUBELET_CONFIG, "by hand\n").chmod(0o640)
     return BasePayload()
 
 
 def member_scenario(change, **changes):
-    """Of three, which all serve, before this change."""
+    """Return a scenario in which a healthy three-member cluster is about to get the payload ``change(**changes)``."""
 
     def prepare(host):
-        beside(host)
+        start_peers(host)
         host.ensure_installed(Payload(members=THREE_MEMBERS))
         host.set_stub("members", member_list_json(LOCAL_MEMBER))
         return change(**changes)
@@ -66,12 +66,12 @@ def member_scenario(change, **changes):
 
 
 def prepare_add(host):
-    beside(host)
+    start_peers(host)
     host.set_stub("members", member_list_json())
     return add_payload()
 
 
-def come_anew(host):
+def prepare_replace(host):
     payload = member_scenario(replace_payload)(host)
     delete_wal(host)
     return payload
@@ -79,15 +79,15 @@ def come_anew(host):
 
 def adopt_scenario(**changes):
     def prepare(host):
-        beside(host)
+        start_peers(host)
         install_member_manually(host)
         return adopt_payload(**changes)
 
     return prepare
 
 
-def restore(host):
-    beside(host)
+def prepare_restore(host):
+    start_peers(host)
     host.ensure_installed(Payload(members=THREE_MEMBERS))
     put_snapshot(host)
     run_restore(host, "stop")
@@ -97,37 +97,37 @@ def restore(host):
 
 
 def simulate_peer_rotation(host, name, turn):
-    """Another host has run this round of another CA."""
-    files, folder = rotate_ca_payload(turn, host=name).files, f"/var/stub/{name}"
+    """Give a peer the certificates that it has after the given round of a CA rotation."""
+    files, directory = rotate_ca_payload(turn, host=name).files, f"/var/stub/{name}"
     for file in ("ca.crt", "server.crt", "server.key"):
-        host.path(f"{folder}/{file}").write_bytes(files[f"{PKI}/etcd/{file}"][1])
+        host.path(f"{directory}/{file}").write_bytes(files[f"{PKI}/etcd/{file}"][1])
 
 
-def second_ca_round_scenario(*have_run):
-    """The second round of another CA, where these others have run the first."""
+def second_ca_round_scenario(*rotated_peers):
+    """Return a scenario for round 2 of a CA rotation, in which the named peers have run round 1."""
 
     def prepare(host):
         member_scenario(rotate_ca_payload, turn="1")(host)
         host.ensure_installed(rotate_ca_payload("1"))
-        for name in have_run:
+        for name in rotated_peers:
             simulate_peer_rotation(host, name, "1")
         return rotate_ca_payload("2")
 
     return prepare
 
 
-# What makes a host ready, the words of the run, and of the one that undoes it, if any does.
+# For each operation: the scenario, the installer's arguments, and the verb that reverts the run (empty if none does).
 OPERATION_SCENARIOS = {
     "create": (prepare_create, ("install", "--wait", "20"), "rollback"),
-    "rollback": (roll_back, ("rollback",), "install"),
-    "bake": (bake, ("bake",), ""),
+    "rollback": (prepare_rollback, ("rollback",), "install"),
+    "bake": (prepare_bake, ("bake",), ""),
     "configure": (member_scenario(configure_payload, members=THREE_MEMBERS), ("install",), "rollback"),
     "renew": (member_scenario(renew_payload, members=THREE_MEMBERS), ("install",), "rollback"),
     "upgrade": (member_scenario(upgrade_payload, members=THREE_MEMBERS), ("install", "--no-snapshot"), "rollback"),
     "add": (prepare_add, ("install",), "rollback"),
     "remove": (member_scenario(remove_payload, removes="infra0"), ("install", "--no-snapshot"), ""),
-    "replace": (come_anew, ("install",), ""),
+    "replace": (prepare_replace, ("install",), ""),
     "adopt": (adopt_scenario(), ("install",), "rollback"),
-    "restore": (restore, ("install", "--snapshot", "/media/stick/snap.db"), ""),
+    "restore": (prepare_restore, ("install", "--snapshot", "/media/stick/snap.db"), ""),
     "rotate-ca": (second_ca_round_scenario(*PEER_NAMES), ("install", *READY_NO_SNAPSHOT), "rollback"),
 }

@@ -1,4 +1,4 @@
-"""Payloads made by hand, so that the installer is tested apart from what makes bundles."""
+"""Payloads built without the generator, so that the installer is tested in isolation."""
 
 import datetime
 import gzip
@@ -34,35 +34,35 @@ HEALTH = "/usr/local/bin/bundlegen-health"
 GUARD = "/usr/local/bin/bundlegen-guard"
 CLUSTER_STATE_DIR = "/var/lib/bundlegen/test"
 GOLDEN_STATE_DIR = "/usr/local/lib/bundlegen"
-UNIT_CARRIED = "firstboot/bundlegen-firstboot.service"
+FIRSTBOOT_UNIT = "firstboot/bundlegen-firstboot.service"
 DAY = 86400
-NOW = int(time.time())  # one moment for a whole test run, so that the same bundle is the same bytes
+NOW = int(time.time())  # Fixed for the test run, so that equal payloads have identical bytes.
 
 
-PACE = {"REQUEST_TIMEOUT_SECONDS": 3, "PEER_DISCOVERY_SECONDS": 5, "CERT_RELOAD_SECONDS": 5}
-"""How long the installer waits for what is quick here, in seconds; stubs/sleep shortens what it sleeps."""
+SHORT_TIMEOUTS = {"REQUEST_TIMEOUT_SECONDS": 3, "PEER_DISCOVERY_SECONDS": 5, "CERT_RELOAD_SECONDS": 5}
+"""Shortened installer timeouts, in seconds. stubs/sleep shortens the polling intervals."""
 
 
 @cache
 def fast_install_script():
-    """install.sh as it is in every bundle, but for its patience."""
+    """Return the real install.sh with shortened timeouts."""
     text = build_install_script().decode()
-    for name, seconds in PACE.items():
-        text, found = re.subn(f"^((?:readonly )?{name})=[0-9]+", rf"\1={seconds}", text, flags=re.MULTILINE)
-        assert found == 1, name
+    for name, seconds in SHORT_TIMEOUTS.items():
+        text, count = re.subn(f"^((?:readonly )?{name})=[0-9]+", rf"\1={seconds}", text, flags=re.MULTILINE)
+        assert count == 1, name
     return text
 
 
 @cache
-def guard():
-    """bundlegen-guard, as the bundle of a cluster called `test` places it."""
+def render_guard():
+    """Return bundlegen-guard for the cluster named `test`."""
     text = (REPOSITORY / "templates" / "guard.sh.j2").read_text().replace("{{ state_dir }}", CLUSTER_STATE_DIR)
     _, _, functions = (REPOSITORY / "templates/install/facts/wal.sh").read_text().partition("\n")
     return text.replace("{{ log_functions }}", functions).encode()
 
 
 class FakeCA:
-    """A CA and what it signs; ECDSA, because it is quick."""
+    """A test CA. It uses ECDSA keys because they are fast to generate."""
 
     def __init__(self, name="one"):
         self.key = ec.generate_private_key(ec.SECP256R1())
@@ -87,9 +87,9 @@ class FakeCA:
         return builder.sign(self.key, hashes.SHA256())
 
     def leaf(self, name, address, days=365):
-        """Certificate and key, as PEM."""
+        """Issue a leaf certificate, and return it with its key, both as PEM."""
         key = ec.generate_private_key(ec.SECP256R1())
-        addresses = [x509.IPAddress(ipaddress.ip_address(one)) for one in (address, "127.0.0.1")]
+        addresses = [x509.IPAddress(ipaddress.ip_address(value)) for value in (address, "127.0.0.1")]
         extra = [
             x509.SubjectAlternativeName([x509.DNSName(name), *addresses]),
             x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]),
@@ -99,8 +99,8 @@ class FakeCA:
         return encode_cert_pem(self._sign(subject, key, constraints, extra, days)), encode_key_pem(key)
 
 
-def crossed(new, old):
-    """The CA ``new``, as the CA ``old`` has signed it."""
+def cross_sign(new, old):
+    """Return the certificate of the CA named ``new``, signed by the CA named ``old``."""
     ca, constraints = get_test_ca(new), x509.BasicConstraints(ca=True, path_length=None)
     return encode_cert_pem(get_test_ca(old)._sign(ca.name, ca.key, constraints, []))
 
@@ -117,20 +117,20 @@ def encode_key_pem(key):
 
 @cache
 def get_test_ca(name="one"):
-    """The same CA for the same name within a test run."""
+    """Return the CA with this name, which is created once per test run."""
     return FakeCA(name)
 
 
 @dataclass
 class Payload:
-    """What a bundle holds, to be changed at will before `write`."""
+    """The contents of a bundle. Tests can modify them before calling `write`."""
 
     host: str = "infra0"
     members: dict[str, str] = field(default_factory=lambda: {"infra0": "10.0.0.6"})
     mode: str = "rendered"
     ca: str = "one"
     signer: str = ""
-    """The CA of the leaves, where that is another one: each is then followed by its cross certificate."""
+    """The CA that issues the leaf certificates, if not ``ca``. Its cross certificate is appended to each of them."""
 
     token: str = "token-1"
     etcd_argument: str = "--snapshot-count=10000"
@@ -140,7 +140,7 @@ class Payload:
     days: float = 365
     issue: int = 0
     pieces: dict[str, bytes] = field(default_factory=dict)
-    """Image archives by name, each as a compressed piece; where they travel is what a test decides."""
+    """Compressed image archives by path. They travel in the bundle, or in IMAGES_FILE if that is set."""
 
     with_image_script: bool = True
 
@@ -157,7 +157,7 @@ class Payload:
             certificate, key = get_leaf_pair(
                 self.signer or self.ca, base, self.host, self.address, self.days, self.issue
             )
-            certificate += crossed_once(self.signer, "one") if self.signer else b""
+            certificate += cached_cross_sign(self.signer, "one") if self.signer else b""
             self.files[f"{PKI}/{base}.crt"] = ("0644", certificate)
             self.files[f"{PKI}/{base}.key"] = ("0600", key)
 
@@ -172,9 +172,12 @@ class Payload:
             f"--listen-client-urls=https://{bracketed(self.address)}:2379",
             self.etcd_argument,
         ]
-        pod = "spec:\n  containers:\n  - command:\n    - etcd\n" + "".join(f"    - {one}\n" for one in arguments)
+        pod = "spec:\n  containers:\n  - command:\n    - etcd\n" + "".join(f"    - {value}\n" for value in arguments)
         pod += "    image: registry.k8s.io/etcd:3.5.15-0\n"
-        self.files[KUBEADM_CONFIG] = ("0600", f"etcd:\n{''.join(f'# {one}{chr(10)}' for one in arguments)}".encode())
+        self.files[KUBEADM_CONFIG] = (
+            "0600",
+            f"etcd:\n{''.join(f'# {value}{chr(10)}' for value in arguments)}".encode(),
+        )
         self.files[KUBELET_CONFIG] = ("0644", b"kind: KubeletConfiguration\ncgroupDriver: systemd\n")
         start = f"[Service]\nExecStartPre={GUARD}\nExecStart=\n"
         start += f"ExecStart=/usr/local/sbin/kubelet --config={KUBELET_CONFIG}\nRestart=always\n"
@@ -185,7 +188,7 @@ class Payload:
             .replace("{{ state_dir }}", CLUSTER_STATE_DIR)
         )
         self.files[HEALTH] = ("0755", health.encode())
-        self.files[GUARD] = ("0755", guard())
+        self.files[GUARD] = ("0755", render_guard())
         for unit in ("service", "timer"):
             template = Template(
                 (REPOSITORY / f"templates/bundlegen-health.{unit}.j2").read_text(), keep_trailing_newline=True
@@ -194,7 +197,7 @@ class Payload:
             self.files[f"/etc/systemd/system/bundlegen-health.{unit}"] = ("0644", text.encode())
         if self.mode == "rendered":
             self.files[POD_MANIFEST] = ("0600", pod.encode())
-        self.files |= first_boot(CLUSTER_STATE_DIR)
+        self.files |= first_boot_files(CLUSTER_STATE_DIR)
         self.conf = {key.name: key.example for key in MEMBER_KEYS} | {
             "CLUSTER": "test", "CHANGE": "create", "OPERATION": "create", "CHANGE_NUMBER": "1", "AFTER_CHANGE": "",
             "REQUIRED_CHANGE": "", "MEMBERS_BEFORE": "", "HOST": self.host, "ADDRESS": self.address,
@@ -208,7 +211,7 @@ class Payload:
         } | self.conf  # fmt: skip
 
     def add_image(self, path, *names, padding=0):
-        """A docker-archive that names these images."""
+        """Add a Docker image archive that lists the given image names."""
         text = json.dumps([{"Config": "c.json", "RepoTags": names, "Layers": []}]).encode()
         stream = io.BytesIO()
         with tarfile.open(fileobj=stream, mode="w") as archive:
@@ -235,53 +238,53 @@ class Payload:
             offset += len(piece)
         self.files["images/PIECES"] = ("0644", "".join(lines).encode())
 
-    def write(self, folder, *, whole=False):
-        """The payload as a folder, without its image archives if not ``whole``; returns the folder.
+    def write(self, directory, *, whole=False):
+        """Write the payload to a directory and return that directory.
 
-        Where bundle.conf has an IMAGES_FILE, MANIFEST does not know them either.
+        Image archives are written only if ``whole`` is true. If IMAGES_FILE is set, MANIFEST omits them too.
         """
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)
         lines = []
-        own = {"install.sh": fast_install_script().encode(), "bundle.conf": self._conf_text().encode()}
+        scripts = {"install.sh": fast_install_script().encode(), "bundle.conf": self._conf_text().encode()}
         if self.with_image_script:
-            own["image.sh"] = build_image_script()
-        for path, (mode, data) in (self.files | {name: ("0644", data) for name, data in own.items()}).items():
+            scripts["image.sh"] = build_image_script()
+        for path, (mode, data) in (self.files | {name: ("0644", data) for name, data in scripts.items()}).items():
             if self.conf["IMAGES_FILE"] and path in self.pieces:
                 continue
             if whole or path not in self.pieces:
-                place = folder / ("files" + path if path.startswith("/") else path)
-                place.parent.mkdir(parents=True, exist_ok=True)
-                place.write_bytes(data)
+                file = directory / ("files" + path if path.startswith("/") else path)
+                file.parent.mkdir(parents=True, exist_ok=True)
+                file.write_bytes(data)
             lines.append((path, f"{mode} root:root {hashlib.sha256(data).hexdigest()} {path}\n"))
-        (folder / "MANIFEST").write_text("".join(line for _, line in sorted(lines)))
-        return folder
+        (directory / "MANIFEST").write_text("".join(line for _, line in sorted(lines)))
+        return directory
 
     def _conf_text(self):
         return "".join(f"{key}='{value}'\n" for key, value in sorted(self.conf.items()))
 
 
 class BasePayload(Payload):
-    """What the bundle for images holds."""
+    """The contents of a base bundle, which has no host-specific files."""
 
     def __post_init__(self):
         super().__post_init__()
-        hosts = {name for name in self.files if name.startswith(PKI) or name in (KUBEADM_CONFIG, POD_MANIFEST)}
-        self.files = {name: file for name, file in self.files.items() if name not in hosts} | first_boot(
+        host_files = {name for name in self.files if name.startswith(PKI) or name in (KUBEADM_CONFIG, POD_MANIFEST)}
+        self.files = {name: file for name, file in self.files.items() if name not in host_files} | first_boot_files(
             GOLDEN_STATE_DIR
         )
         self.conf |= {key.name: key.base_value for key in MEMBER_KEYS if key.base_value is not None}
 
 
-def first_boot(state):
-    """The unit and the settings that a bundle carries for images."""
-    folder = REPOSITORY / "templates" / "firstboot"
-    unit = (folder / "bundlegen-firstboot.service.j2").read_text().replace("{{ state_dir }}", state)
-    settings = (folder / "firstboot.conf.j2").read_bytes()
-    return {UNIT_CARRIED: ("0644", unit.encode()), "firstboot/firstboot.conf": ("0644", settings)}
+def first_boot_files(state):
+    """Return the first-boot unit and its configuration file."""
+    directory = REPOSITORY / "templates" / "firstboot"
+    unit = (directory / "bundlegen-firstboot.service.j2").read_text().replace("{{ state_dir }}", state)
+    settings = (directory / "firstboot.conf.j2").read_bytes()
+    return {FIRSTBOOT_UNIT: ("0644", unit.encode()), "firstboot/firstboot.conf": ("0644", settings)}
 
 
 def image_id(name):
-    """The ID of the one image that the stand-in runtime knows by this name."""
+    """Return the ID that the runtime stubs assign to an image name."""
     return f"sha256:{hashlib.sha256(name.encode()).hexdigest()}"
 
 
@@ -289,10 +292,10 @@ def bracketed(address):
     return f"[{address}]" if ":" in address else address
 
 
-crossed_once = cache(crossed)
+cached_cross_sign = cache(cross_sign)
 
 
 @cache
 def get_leaf_pair(ca, base, host, address, days, issue=0):
-    """The same certificate for the same request and issue within a test run, as a PKI store would give."""
+    """Return a certificate and key. As in a PKI store, the same arguments always yield the same pair."""
     return get_test_ca(ca).leaf(base.rsplit("/", 1)[-1] if "client" in base else host, address, days)

@@ -4,6 +4,6 @@ import json
 
 
 def preflight_verdict(host, payload, check="data-dir"):
-    done = host.install(payload, "preflight", "--json")
-    (found,) = [each for each in json.loads(done.stdout)["checks"] if each["name"] == check]
-    return found["verdict"]
+    result = host.install(payload, "preflight", "--json")
+    (check_result,) = [entry for entry in json.loads(result.stdout)["checks"] if entry["name"] == check]
+    return check_result["verdict"]

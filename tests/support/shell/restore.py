@@ -1,11 +1,11 @@
-"""The two halves of a restore on one host."""
+"""Helpers for the two phases of a restore on one host."""
 
 from tests.support.shell.change_payloads import restore_payload
 from tests.support.shell.etcd_responses import VALID_SNAPSHOT
 from tests.support.shell.members import PEER_NAMES, kill_peers
 
 MEMBER_DIR = "/var/lib/etcd/member"
-DATA_MARKER = f"{MEMBER_DIR}/snap/mine"  # a file by which data is known again
+DATA_MARKER = f"{MEMBER_DIR}/snap/mine"  # Tests create this file to recognize a data directory later.
 
 
 def put_snapshot(host, content=VALID_SNAPSHOT):
@@ -14,25 +14,27 @@ def put_snapshot(host, content=VALID_SNAPSHOT):
     return "/media/stick/snap.db"
 
 
-def run_restore(host, *words, expect=0, **changes):
-    done = host.install(restore_payload(VALID_SNAPSHOT, **changes), *words)
-    said = done.stdout + done.stderr
-    assert done.returncode == expect, said
-    return said
+def run_restore(host, *arguments, expect=0, **changes):
+    result = host.install(restore_payload(VALID_SNAPSHOT, **changes), *arguments)
+    output = result.stdout + result.stderr
+    assert result.returncode == expect, output
+    return output
 
 
 def restore_local_member(host):
-    """infra0 of three has begun with the snapshot; the others are off. Where the snapshot lies."""
-    stick = put_snapshot(host)
+    """Stop the three-member cluster, restore infra0, and return the path of the snapshot."""
+    snapshot = put_snapshot(host)
     run_restore(host, "stop")
     kill_peers(host, *PEER_NAMES)
-    run_restore(host, "--snapshot", stick)
-    return stick
+    run_restore(host, "--snapshot", snapshot)
+    return snapshot
 
 
 def snapshot_host_files(host):
-    """All but what the installer keeps for itself, and what is moved aside, whose name has the time in it."""
-    own = ("var/lib/bundlegen", "media", "var/log", "run")
+    """Describe the host's files, except the installer's state and the timestamped directories that it set aside."""
+    excluded = ("var/lib/bundlegen", "media", "var/log", "run")
     return {
-        path: facts for path, facts in host.tree().items() if not path.startswith(own) and ".bundlegen-2" not in path
+        path: description
+        for path, description in host.tree().items()
+        if not path.startswith(excluded) and ".bundlegen-2" not in path
     }

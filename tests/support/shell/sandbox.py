@@ -1,6 +1,6 @@
-"""A host for the installer to work on: namespaces, tmpfs, and stand-ins for systemd, kubelet, kubeadm and etcd.
+"""A sandbox host for the installer, built from namespaces, tmpfs, and stubs for systemd, kubelet, kubeadm and etcd.
 
-The script under test runs unchanged, as on a real host; only what it meets is a stand-in.
+The installer runs as it does on a real host. Only its environment is simulated.
 """
 
 from __future__ import annotations
@@ -26,21 +26,21 @@ from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
 from tests.support.shell import host_state_cache
 from tests.support.shell.payload import CLUSTER_STATE_DIR, Payload, encode_cert_pem, get_leaf_pair, get_test_ca
 
-HERE = Path(__file__).parents[2] / "shell"
+SHELL_TESTS_DIR = Path(__file__).parents[2] / "shell"
 TREES = ("etc", "var/lib", "usr/local/bin", "usr/local/lib/bundlegen")
 BUNDLE_PATH = "/media/infra0.run"
 Tree = dict[str, tuple[str, ...]]
 
 
 @cache
-def _stand_ins() -> Path:
-    """Their folder, compiled: a host's etcd is started often."""
-    compileall.compile_dir(HERE / "stubs", quiet=1)
-    return HERE / "stubs"
+def _compile_stubs() -> Path:
+    """Compile the Python stubs, because the fake etcd starts often, and return their directory."""
+    compileall.compile_dir(SHELL_TESTS_DIR / "stubs", quiet=1)
+    return SHELL_TESTS_DIR / "stubs"
 
 
 class Sandbox:
-    """One host; use as a context manager."""
+    """A simulated host. Use it as a context manager."""
 
     def __init__(self, folder: Path, name: str = "infra0", address: str = "10.0.0.6") -> None:
         self.folder = folder
@@ -57,9 +57,9 @@ class Sandbox:
         python = os.path.realpath(sys.executable)
         unshare = ["unshare", "--mount", "--net", "--pid", "--uts", "--fork", "--kill-child", "/bin/bash"]
         arguments: list[str | Path] = [
-            HERE / "enter.bash",
+            SHELL_TESTS_DIR / "enter.bash",
             mount_point,
-            _stand_ins(),
+            _compile_stubs(),
             sys.base_prefix,
             python,
             self.name,
@@ -69,7 +69,7 @@ class Sandbox:
         assert self.keeper.stdout is not None
         if self.keeper.stdout.readline() != "ready\n":
             self.keeper.communicate()
-            raise AssertionError("the sandbox could not be made; enter.bash says above why")
+            raise AssertionError("could not create the sandbox; see the output of enter.bash above")
         children = Path(f"/proc/{self.keeper.pid}/task/{self.keeper.pid}/children").read_text().split()
         self.pid = int(children[0])
         self.root = Path(f"/proc/{self.pid}/root")
@@ -77,26 +77,26 @@ class Sandbox:
         return self
 
     def __exit__(self, *_: object) -> None:
-        # the process that is number 1 in the sandbox takes all others, and the mounts, with it
+        # Killing PID 1 of the sandbox ends all its processes and releases its mounts.
         os.kill(self.pid, 9)
         self.keeper.communicate()
         for process in self.spawned:
             process.wait()
 
     def path(self, path: str) -> Path:
-        """Where a path of the host is to be found from here."""
+        """Return the path through which the test process reaches a path in the sandbox."""
         return self.root / path.lstrip("/")
 
     def socket(self, path: str) -> None:
-        """A socket as a runtime has it, at which nobody listens."""
+        """Create a Unix socket file without a listener."""
         with socket.socket(socket.AF_UNIX) as bound:
             bound.bind(str(self.path(path)))
 
     def write(self, path: str, text: str = "") -> Path:
-        place = self.path(path)
-        place.parent.mkdir(parents=True, exist_ok=True)
-        place.write_text(text)
-        return place
+        file = self.path(path)
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+        return file
 
     def command(self, argv: Sequence[str]) -> list[str]:
         enter = ["nsenter", f"--target={self.pid}", "--mount", "--net", "--pid", "--uts", "--root", "--wd"]
@@ -111,12 +111,12 @@ class Sandbox:
         )  # fmt: skip
 
     def start(self, argv: Sequence[str], **options: object) -> subprocess.Popen[str]:
-        """Start a command as a bundle's stub would, and do not wait for it; options as subprocess.Popen takes them."""
+        """Start a command with the environment of the extraction stub. ``options`` are passed to subprocess.Popen."""
         env = {"PATH": "/usr/bin:/bin", **self.stub_env}
         return subprocess.Popen(self.command(argv), text=True, env=env, **options)  # type: ignore[call-overload]
 
     def spawn(self, name: str, *arguments: str) -> None:
-        """A process of the host that lives as long as the host; Python, under the name given."""
+        """Start Python in the background under the given process name. It ends with the sandbox."""
         python = self.read_stub("python").strip()
         env = {"PYTHONHOME": sys.base_prefix, "PATH": "/usr/bin:/bin"}
         argv = self.command(["/bin/bash", "-c", 'exec -a "$0" "$@"', name, python, "-BS", *arguments])
@@ -124,55 +124,60 @@ class Sandbox:
         self.spawned.append(subprocess.Popen(argv, env=env, stdin=quiet, stdout=quiet, stderr=quiet))
 
     def start_peer(self, name: str, address: str) -> None:
-        """Another host's member, on an address of its own; `stub(f"{name}/mode", …)` decides how it is."""
+        """Start a fake etcd for another host. Control it with ``set_stub(f"{name}/mode", ...)``."""
         certificate, key = get_leaf_pair("one", "etcd/server", name, address, 365)
-        folder = self.path(f"/var/stub/{name}")
-        folder.mkdir()
+        directory = self.path(f"/var/stub/{name}")
+        directory.mkdir()
         for file, data in (
             ("ca.crt", encode_cert_pem(get_test_ca("one").certificate)),
             ("server.crt", certificate),
             ("server.key", key),
         ):
-            (folder / file).write_bytes(data)
+            (directory / file).write_bytes(data)
         self.execute("/bin/ip", "address", "add", f"{address}/24", "dev", "lo")
         flags = (f"--name={name}", f"--listen-client-urls=https://{address}:2379", f"--initial-cluster={name}=x")
         self.spawn("etcd", "/usr/local/sbin/serve_etcd.py", *flags, f"--stub-folder=/var/stub/{name}")
         self.wait_until(lambda: self.is_listening(address, 2380))
 
     def is_listening(self, address: str, port: int) -> bool:
-        """Whether somebody listens there."""
+        """Return whether a TCP socket in the sandbox listens on this address and port."""
         table = "tcp6" if ":" in address else "tcp"
         packed = socket.inet_pton(socket.AF_INET6 if ":" in address else socket.AF_INET, address)
-        shown = "".join(packed[start : start + 4][::-1].hex() for start in range(0, len(packed), 4))
-        nobody, listening = f"{'0' * len(shown)}:0000", "0A"
-        line = f" {shown.upper()}:{port:04X} {nobody} {listening} "
+        hex_address = "".join(packed[start : start + 4][::-1].hex() for start in range(0, len(packed), 4))
+        no_remote, listening = f"{'0' * len(hex_address)}:0000", "0A"
+        line = f" {hex_address.upper()}:{port:04X} {no_remote} {listening} "
         return line in Path(f"/proc/{self.pid}/net/{table}").read_text()
 
     def unmount_interpreter(self) -> None:
-        """Take away the stand-ins' interpreter where it is not the system's: it may be below /root, and brings keys of
-        its own tests. What of it runs goes on."""
+        """Unmount the stubs' Python installation, unless it is the system's. Running stubs are not affected.
+
+        It may be located under /root, and its test suite contains private keys, which the hygiene checks would report.
+        """
         if sys.base_prefix != "/usr":
             assert self.execute("/usr/bin/umount", "--lazy", sys.base_prefix).returncode == 0
 
-    def wait_until(self, true: Callable[[], bool]) -> None:
-        """Waits for something that a spawned process does."""
+    def wait_until(self, condition: Callable[[], bool]) -> None:
+        """Poll a condition for about a minute, and fail if it never holds."""
         for _ in range(3000):
-            if true():
+            if condition():
                 return
             time.sleep(0.02)
-        raise AssertionError("it never came true")
+        raise AssertionError("timed out waiting for the condition")
 
     def unpack(self, payload: Payload, where: str = "/run/bundlegen-unpack.1.x") -> str:
-        """The payload as makeself's stub leaves it. Process 1 is alive, so that it is not swept away."""
+        """Unpack the payload as the extraction stub does, and return its directory.
+
+        The default name refers to PID 1, which is always running, so the installer does not remove it as stale.
+        """
         payload.write(self.folder / "payload")
-        self.stub_env = self._carry(payload)
+        self.stub_env = self._write_image_archives(payload)
         shutil.rmtree(self.path(where), ignore_errors=True)
         shutil.copytree(self.folder / "payload", self.path(where))
         self.path(where).chmod(0o700)
         return where
 
-    def _carry(self, payload: Payload) -> dict[str, str]:
-        """The bundle's file with its images, and what the stub would say of it."""
+    def _write_image_archives(self, payload: Payload) -> dict[str, str]:
+        """Write the file that holds the image archives, and return the variables that the extraction stub would set."""
         if not payload.pieces:
             return {}
         pieces = b"".join(payload.pieces.values())
@@ -185,56 +190,64 @@ class Sandbox:
     def install(
         self, payload: Payload, *arguments: str, env: Mapping[str, str] | None = None
     ) -> subprocess.CompletedProcess[str]:
-        """Runs the bundle with these arguments."""
+        """Unpack the payload and run its installer with the given arguments."""
         return self.run(self.unpack(payload), *arguments, env=env)
 
     def expect_exit(self, code: int, payload: Payload, *arguments: str) -> str:
-        """Runs the bundle, which ends with this exit code. Returns what it said."""
-        done = self.install(payload, *arguments)
-        assert done.returncode == code, done.stdout + done.stderr
-        return done.stdout + done.stderr
+        """Run the bundle, assert its exit code, and return its output."""
+        result = self.install(payload, *arguments)
+        assert result.returncode == code, result.stdout + result.stderr
+        return result.stdout + result.stderr
 
     def expect_refusal(self, payload: Payload, *arguments: str) -> set[str]:
-        """Runs the bundle, which touches nothing. Returns the checks that object."""
-        folder = self.unpack(payload)
+        """Run the bundle, assert that it refuses without changing the host, and return the failed checks."""
+        directory = self.unpack(payload)
         before, pid = self.tree(times=True, receipts=True), self.read_stub("etcd-pid")
-        done = self.run(folder, *arguments)
-        assert done.returncode == 11, done.stdout + done.stderr
+        result = self.run(directory, *arguments)
+        assert result.returncode == 11, result.stdout + result.stderr
         assert self.tree(times=True, receipts=True) == before
         assert self.read_stub("etcd-pid") == pid
-        return set(re.findall(r"^error: ([a-z0-9-]+): ", done.stderr, re.MULTILINE))
+        return set(re.findall(r"^error: ([a-z0-9-]+): ", result.stderr, re.MULTILINE))
 
-    def ensure_installed(self, payload: Payload, *words: str) -> None:
-        """The host is as a successful run of this bundle leaves it; for what is tested afterwards."""
-        host_state_cache.ensure_installed(self, payload, *words)
+    def ensure_installed(self, payload: Payload, *arguments: str) -> None:
+        """Put the host in the state that a successful run of the bundle produces, using the cache if possible."""
+        host_state_cache.ensure_installed(self, payload, *arguments)
 
     def run(
-        self, folder: str, *arguments: str, env: Mapping[str, str] | None = None
+        self, directory: str, *arguments: str, env: Mapping[str, str] | None = None
     ) -> subprocess.CompletedProcess[str]:
-        return self.execute("/bin/bash", "-p", f"{folder}/install.sh", *arguments, env={**self.stub_env, **(env or {})})
+        return self.execute(
+            "/bin/bash", "-p", f"{directory}/install.sh", *arguments, env={**self.stub_env, **(env or {})}
+        )
 
     def run_with_fault(
-        self, folder: str, *arguments: str, at: int = 0, strike: Callable[[Sandbox], object] = fault_injection.kill_run
+        self,
+        directory: str,
+        *arguments: str,
+        at: int = 0,
+        strike: Callable[[Sandbox], object] = fault_injection.kill_run,
     ) -> fault_injection.FaultRunResult:
-        """Like run, and struck at the call with this number of a command that changes something."""
-        return fault_injection.run_with_fault(self, ["/bin/bash", "-p", f"{folder}/install.sh", *arguments], at, strike)
+        """Run the installer, and call ``strike`` at the modifying command that ``at`` selects."""
+        return fault_injection.run_with_fault(
+            self, ["/bin/bash", "-p", f"{directory}/install.sh", *arguments], at, strike
+        )
 
     def tree(self, *, times: bool = False, receipts: bool = False) -> Tree:
-        """Every file and folder of the host that may change: kind, mode, owner, content, and times if asked."""
-        found: Tree = {}
+        """Describe each path that the installer may change: type, mode, owner, checksum and, optionally, mtime."""
+        entries: Tree = {}
         for top in TREES:
-            for folder, folders, files in os.walk(self.root / top):
-                if not receipts and folder.endswith("/receipts"):
+            for directory, subdirectories, files in os.walk(self.root / top):
+                if not receipts and directory.endswith("/receipts"):
                     continue
-                for name in [*folders, *files]:
-                    path = Path(folder, name)
-                    shown = str(path.relative_to(self.root))
-                    if receipts or not shown.endswith("/receipts"):
-                        found[shown] = describe_file(path, times=times)
-        return found
+                for name in [*subdirectories, *files]:
+                    path = Path(directory, name)
+                    relative_path = str(path.relative_to(self.root))
+                    if receipts or not relative_path.endswith("/receipts"):
+                        entries[relative_path] = describe_file(path, times=times)
+        return entries
 
     def set_stub(self, name: str, text: str) -> None:
-        """Sets how a stand-in behaves; see stubs/."""
+        """Write a control file in /var/stub. The stubs in tests/shell/stubs document these files."""
         self.write(f"/var/stub/{name}", text)
 
     def read_stub(self, name: str) -> str:
@@ -242,25 +255,25 @@ class Sandbox:
         return file.read_text() if file.exists() else ""
 
     def kubelet_state(self) -> str:
-        """Whether kubelet is enabled and runs, and with which command."""
+        """Return whether kubelet is enabled and active, and its command line."""
         return "".join(self.read_stub(name) for name in ("enabled", "active", "exec-start"))
 
     def receipts(self) -> list[Path]:
-        """From the oldest to the newest; within a second the names do not tell."""
-        found = self.path(f"{CLUSTER_STATE_DIR}/receipts").glob("*.json")
-        return sorted(found, key=lambda path: (path.name[:16], path.stat().st_mtime_ns))
+        """Return the receipts, oldest first. The mtime orders those that were written in the same second."""
+        paths = self.path(f"{CLUSTER_STATE_DIR}/receipts").glob("*.json")
+        return sorted(paths, key=lambda path: (path.name[:16], path.stat().st_mtime_ns))
 
 
 def describe_file(path: Path, *, times: bool) -> tuple[str, ...]:
     status = path.lstat()
-    facts = [oct(status.st_mode), f"{status.st_uid}:{status.st_gid}"]
+    description = [oct(status.st_mode), f"{status.st_uid}:{status.st_gid}"]
     if path.is_symlink():
-        facts.append(str(path.readlink()))
+        description.append(str(path.readlink()))
     elif str(path).endswith(f"{CLUSTER_STATE_DIR}/member"):
-        # the time and the numbers in it are of the moment
-        facts.append("a member")
+        # The member record contains a timestamp and counters that differ between runs.
+        description.append("a member")
     elif path.is_file():
-        facts.append(hashlib.sha256(path.read_bytes()).hexdigest())
+        description.append(hashlib.sha256(path.read_bytes()).hexdigest())
     if times:
-        facts.append(str(status.st_mtime_ns))
-    return tuple(facts)
+        description.append(str(status.st_mtime_ns))
+    return tuple(description)

@@ -1,4 +1,4 @@
-"""A host that was told whose signature it demands, and what tells if anything else ran."""
+"""A host that requires signed bundles, and helpers that detect whether unverified code ran."""
 
 import re
 import shutil
@@ -18,23 +18,23 @@ EXECUTION_MARKER = "/var/lib/it-ran"
 TRACE = "/run/trace"
 
 
-OWN_PROGRAMS = {
+ALLOWED_TOOLS = {
     *("bash", "cat", "cut", "dd", "gzip", "head", "mkdir", "mktemp", "rm", "sha256sum", "ssh-keygen", "stat", "tar"),
     *("tee", "wc"),
 }
-"""None of them runs what it is given."""
+"""The tools that bundlegen-apply may run before the signature is verified."""
 
 
 REFUSED, DAMAGED, WRONG_HOST = 11, 12, 10
 
 
-def started(trace):
-    """The programs that were run, as strace tells."""
-    return {Path(found).name for found in re.findall(r'execve(?:at)?\("([^"]*)".* = 0$', trace, re.MULTILINE)}
+def executed_programs(trace):
+    """Return the names of the programs that an strace log shows were executed."""
+    return {Path(path).name for path in re.findall(r'execve(?:at)?\("([^"]*)".* = 0$', trace, re.MULTILINE)}
 
 
 class SignatureRequiringHost:
-    """A host that was told whose signature it demands, and a stick with a bundle."""
+    """A host that requires a signature, with a USB drive for bundles."""
 
     def __init__(self, host, stub, keys):
         self.host, self.keys = host, keys
@@ -46,32 +46,34 @@ class SignatureRequiringHost:
     def require_signature(self):
         shutil.rmtree(self.stick, ignore_errors=True)
         for path, (mode, content) in self.keys.signer_policy_files().items():
-            place = self.host.path(path)
-            place.parent.mkdir(parents=True, exist_ok=True)
-            place.write_bytes(content)
-            place.chmod(int(mode, 8))
+            file = self.host.path(path)
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_bytes(content)
+            file.chmod(int(mode, 8))
 
     def put_signed_bundle(self, payload=None, name="infra0.run"):
-        """A signed bundle whose own code, and whose stub, would be noticed if they ran."""
+        """Write a bundle to the USB drive, sign the drive's checksums, and return the bundle's path."""
         payload = payload or with_required_signer(Payload(), self.keys)
-        place = self._image.write_bundle(name, payload, USB_DIR)
-        place.chmod(0o644)
+        file = self._image.write_bundle(name, payload, USB_DIR)
+        file.chmod(0o644)
         sign_directory(self.stick, self.keys)
-        return place
+        return file
 
-    def apply(self, *words):
-        return self.host.execute("/bin/bash", "-p", layout.APPLY_COMMAND, f"{USB_DIR}/infra0.run", *words)
+    def apply(self, *arguments):
+        return self.host.execute("/bin/bash", "-p", layout.APPLY_COMMAND, f"{USB_DIR}/infra0.run", *arguments)
 
     def assert_refused(self, code, case=""):
-        """Nothing has happened; neither where it is asked whose the bundle is."""
+        """Assert that bundlegen-apply exits with ``code`` and runs no bundle code, with and without --identify."""
         before = self.host.tree(times=True, receipts=True)
-        done = self.apply()
-        assert done.returncode == code, case + done.stdout + done.stderr
-        assert "PRIVATE KEY" not in done.stdout + done.stderr
+        result = self.apply()
+        assert result.returncode == code, case + result.stdout + result.stderr
+        assert "PRIVATE KEY" not in result.stdout + result.stderr
         trace = ("/usr/bin/strace", "-f", "-qq", "-e", "trace=execve,execveat", "-o", TRACE)
-        done = self.host.execute(*trace, "/bin/bash", "-p", layout.APPLY_COMMAND, "--identify", f"{USB_DIR}/infra0.run")
-        assert done.returncode == code, case
-        assert started(self.host.path(TRACE).read_text()) <= OWN_PROGRAMS
+        result = self.host.execute(
+            *trace, "/bin/bash", "-p", layout.APPLY_COMMAND, "--identify", f"{USB_DIR}/infra0.run"
+        )
+        assert result.returncode == code, case
+        assert executed_programs(self.host.path(TRACE).read_text()) <= ALLOWED_TOOLS
         self.host.path(TRACE).unlink()
         assert not self.host.path(EXECUTION_MARKER).exists()
         assert not self.host.path(PKI).exists()
@@ -79,10 +81,10 @@ class SignatureRequiringHost:
         assert not list(self.host.path("/run").glob("bundlegen-unpack*"))
 
 
-def add_execution_marker(place):
-    """The file tells if a shell ever runs it."""
-    header, newline, rest = place.read_bytes().partition(b"\n")
-    place.write_bytes(header + newline + f"touch {EXECUTION_MARKER}\n".encode() + rest)
+def add_execution_marker(file):
+    """Modify a bundle so that running it creates ``EXECUTION_MARKER``."""
+    header, newline, rest = file.read_bytes().partition(b"\n")
+    file.write_bytes(header + newline + f"touch {EXECUTION_MARKER}\n".encode() + rest)
 
 
 def numbered_payload(keys, number, **conf):

@@ -1,4 +1,4 @@
-"""Bundles that are signed, and hosts that demand it: what tests of bundlegen-apply share."""
+"""Signing keys and signed directories for the tests of bundlegen-apply."""
 
 import hashlib
 import subprocess
@@ -11,11 +11,11 @@ SIGNER = "ops@example.net"
 
 
 class SigningKeys:
-    """Two people's keys: of one who may sign, and of one who may not."""
+    """Two SSH keys: ``good`` belongs to an allowed signer, and ``other`` does not."""
 
-    def __init__(self, folder):
-        folder.mkdir(parents=True)
-        self.good, self.other = folder / "good", folder / "other"
+    def __init__(self, directory):
+        directory.mkdir(parents=True)
+        self.good, self.other = directory / "good", directory / "other"
         for key in (self.good, self.other):
             subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", "", "-f", key], check=True)
         self.allowed = f"{SIGNER} {self.good.with_suffix('.pub').read_text().strip()}\n".encode()
@@ -25,7 +25,7 @@ class SigningKeys:
         return subprocess.run(argv, input=content, stdout=subprocess.PIPE, check=True).stdout
 
     def signer_policy_files(self):
-        """What a bundle places on a host of the cluster `test` that demands a signature."""
+        """Return the files that make a host of the cluster `test` require a signature."""
         cluster = validate.parse_spec(
             {"name": "test", "kubernetesVersion": "v1.31.4", "hosts": [{"name": "infra0", "address": "10.0.0.6"}]}
         )
@@ -42,8 +42,8 @@ def format_checksums(files):
     return "".join(f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n" for file in files).encode()
 
 
-def sign_directory(folder, keys, key=None, namespace="bundlegen"):
-    """SHA256SUMS of all bundles in the folder, and its signature."""
-    content = format_checksums(sorted(folder.glob("*.run*")))
-    (folder / layout.CHECKSUMS_FILE).write_bytes(content)
-    (folder / layout.SIGNATURE_FILE).write_bytes(keys.sign(content, key, namespace))
+def sign_directory(directory, keys, key=None, namespace="bundlegen"):
+    """Write and sign SHA256SUMS for all bundles in a directory."""
+    content = format_checksums(sorted(directory.glob("*.run*")))
+    (directory / layout.CHECKSUMS_FILE).write_bytes(content)
+    (directory / layout.SIGNATURE_FILE).write_bytes(keys.sign(content, key, namespace))
