@@ -82,7 +82,7 @@ def test_history_check_on_new_system_disk_accepts_only_changes_that_the_cluster_
 
 
 @pytest.mark.parametrize(
-    ("answer", "expected"),
+    ("member_list", "expected"),
     [
         (member_list_json(LOCAL_MEMBER | {"ID": "8"}), "failed"),
         pytest.param(member_list_json(LOCAL_MEMBER), "ok", marks=LONG),
@@ -99,7 +99,9 @@ def test_existing_data_is_accepted_only_if_the_cluster_lists_its_member(three, m
 
 
 @pytest.mark.long("tests only a warning")
-@pytest.mark.parametrize(("kind", "expected"), [("tmpfs", "warning"), ("ext4\nnfs4", "warning"), ("nfs4\nxfs", "ok")])
+@pytest.mark.parametrize(
+    ("fs_type", "expected"), [("tmpfs", "warning"), ("ext4\nnfs4", "warning"), ("nfs4\nxfs", "ok")]
+)
 def test_data_dir_check_warns_about_volatile_and_network_filesystems(host, fs_type, expected):
     host.set_stub("fstype", f"{fs_type}\n")
     assert preflight_verdict(host, Payload()) == expected

@@ -102,7 +102,7 @@ def test_image_checks_warn_when_images_cannot_be_listed(host):
 
 @pytest.mark.long("most image names include a registry")
 @pytest.mark.parametrize(
-    ("asked", "kept"),
+    ("configured", "normalized"),
     [
         ("mirror/etcd:3.5.15-0", "docker.io/mirror/etcd:3.5.15-0"),
         ("docker.io/etcd:3.5.15-0", "docker.io/library/etcd:3.5.15-0"),
