@@ -135,7 +135,7 @@ def test_rollback_moves_separate_wal_directory_aside_with_the_data(host):
     assert host.path(DATA_MARKER).exists()
 
 
-@pytest.mark.parametrize("back", ["rollback", pytest.param("uninstall", marks=LONG)])
+@pytest.mark.parametrize("verb", ["rollback", pytest.param("uninstall", marks=LONG)])
 def test_reinstall_moves_set_aside_data_back_when_peers_are_down(three, verb):
     """No peer can report that this member has started before, but its data may hold acknowledged writes."""
     three.write(DATA_MARKER, "x")
