@@ -58,8 +58,8 @@ def strangers(trace):
 @pytest.mark.parametrize("name", OPERATION_SCENARIOS)
 def test_nothing_else_changes_the_host(host, monkeypatch, name):
     require_command("strace")
-    monkeypatch.setattr(payload, "script", lambda: marked(SCRIPTS[0]))
-    monkeypatch.setattr(payload, "image_script", lambda: marked(SCRIPTS[1]).encode())
+    monkeypatch.setattr(payload, "fast_install_script", lambda: marked(SCRIPTS[0]))
+    monkeypatch.setattr(payload, "build_image_script", lambda: marked(SCRIPTS[1]).encode())
     begin, words, _ = OPERATION_SCENARIOS[name]
     folder = host.unpack(begin(host))
     host.execute(

@@ -98,14 +98,14 @@ def _other_ca(host):
         pytest.param(_alarm, "member", "failed", "etcd reports: ALARM NOSPACE", marks=LONG),
         pytest.param(_alarm, "alarms", "failed", "etcd has raised the alarm NOSPACE", marks=LONG),
         (_stopped, "kubelet", "failed", "kubelet is inactive"),
-        (_stopped, "container", "failed", "no etcd runs with --name=infra0"),
-        pytest.param(_stopped, "member", "failed", "etcd does not answer on http://127.0.0.1:2381", marks=LONG),
+        (_stopped, "container", "failed", "no etcd is running with --name=infra0"),
+        pytest.param(_stopped, "member", "failed", "etcd is not responding on http://127.0.0.1:2381", marks=LONG),
         pytest.param(
-            _open_key, "files", "failed", f"private keys that others can read: {PKI}/etcd/server.key", marks=LONG
+            _open_key, "files", "failed", f"access to these private keys: {PKI}/etcd/server.key", marks=LONG
         ),
-        (_no_key, "files", "failed", f"missing: {PKI}/etcd/peer.key"),
-        pytest.param(_edited, "files", "warning", f"changed since the install: {KUBELET_CONFIG}", marks=LONG),
-        (_other_drop_in, "kubelet", "failed", "kubelet runs with another configuration"),
+        (_no_key, "files", "failed", f"missing files: {PKI}/etcd/peer.key"),
+        pytest.param(_edited, "files", "warning", f"modified since the install: {KUBELET_CONFIG}", marks=LONG),
+        (_other_drop_in, "kubelet", "failed", f"kubelet is not using {KUBELET_CONFIG}"),
         (_other_ca, "member", "failed", "verify error"),
     ],
 )
@@ -136,7 +136,7 @@ def test_expiry(host, days, verdict):
         done = host.execute(HEALTH, "--json")
     check = next(check for check in json.loads(done.stdout)["checks"] if check["name"] == "expiry")
     assert check["verdict"] == verdict
-    assert "bundlegen renew SPEC" in check["hint"]
+    assert "bundlegen renew cluster.yaml" in check["hint"]
 
 
 def test_help_reads_like_a_manual_page(member):

@@ -181,7 +181,7 @@ def test_what_is_found_is_said_and_can_be_ignored(baked, tmp_path):
     assert "  failed   private-keys   " in done.stdout
     ignored = run_hygiene(baked, tmp_path / "work", "hygiene", "--ignore", "private-keys")
     assert ignored.returncode == 0
-    assert "(ignored as asked)" in ignored.stdout
+    assert "(ignored because of --ignore)" in ignored.stdout
 
 
 @pytest.mark.parametrize("target", mark_long_except_sample(["/data/home", "data/home", "var/home"], 1))

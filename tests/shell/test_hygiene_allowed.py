@@ -22,10 +22,10 @@ def test_one_file_is_let_through_and_no_other(baked, tmp_path):
 @pytest.mark.parametrize(
     ("words", "said"),
     [
-        (("hygiene", "--allow", "opt/key"), "needs an absolute path"),
-        (("hygiene", "--allow", "/opt/../etc"), "needs an absolute path"),
-        (("hygiene", "--allow", "/opt/*"), "needs an absolute path"),
-        (("bake", "--allow", "/opt/key"), "--allow belongs to hygiene"),
+        (("hygiene", "--allow", "opt/key"), "expected an absolute path"),
+        (("hygiene", "--allow", "/opt/../etc"), "expected an absolute path"),
+        (("hygiene", "--allow", "/opt/*"), "expected an absolute path"),
+        (("bake", "--allow", "/opt/key"), "--allow can only be used with: hygiene"),
     ],
 )
 def test_what_cannot_be_allowed(baked, tmp_path, words, said):

@@ -9,8 +9,8 @@ IMAGE = "/tmp/img"
 POLICY = f"{IMAGE}/etc/selinux/targeted"
 CONFIG = "# SELINUX= can be one of three\nSELINUX={}\nSELINUXTYPE=targeted\n"
 SETFILES = '#!/bin/bash\nprintf "%s\\n" "$@" >> /var/stub/setfiles\n'
-NO_LABELS = "warning: this system uses SELinux, and what was placed has no labels: "
-HINT = f"         Let its first boot label all files: touch {IMAGE}/.autorelabel\n"
+NO_LABELS = "warning: this system uses SELinux, but the installed files could not be labeled: "
+HINT = f"         To relabel all files at the first boot, run: touch {IMAGE}/.autorelabel\n"
 
 
 @pytest.fixture
