@@ -1,4 +1,4 @@
-"""A host that demands a signature: not a byte of a bundle is run before it is known to be signed."""
+"""`bundlegen-apply`, which verifies a bundle's signature before running any part of it."""
 
 import os
 
@@ -21,145 +21,154 @@ from tests.support.shell.signing import format_checksums, sign_directory
 
 
 @pytest.fixture
-def at(host, stub, keys):
+def target(host, stub, keys):
     return SignatureRequiringHost(host, stub, keys)
 
 
-def test_the_right_one(at):
-    at.put_signed_bundle()
-    for words in ((), ("preflight",), ("--", "rollback")):
-        done = at.apply(*words)
-        assert done.returncode == 0, done.stdout + done.stderr
-        assert not list(at.host.path("/run").glob("bundlegen-unpack*"))
-    assert not at.host.path(PKI).exists()
+def test_signed_bundle_runs_and_leaves_no_unpack_directory(target):
+    target.put_signed_bundle()
+    for args in ((), ("preflight",), ("--", "rollback")):
+        result = target.apply(*args)
+        assert result.returncode == 0, result.stdout + result.stderr
+        assert not list(target.host.path("/run").glob("bundlegen-unpack*"))
+    assert not target.host.path(PKI).exists()
 
 
-def test_whose_it_is(at):
-    at.put_signed_bundle()
-    done = at.host.execute("/bin/bash", "-p", layout.APPLY_COMMAND, "--identify", f"{USB_DIR}/infra0.run")
-    assert done.returncode == 0
-    assert done.stdout.splitlines()[:5] == [
+def test_identify_describes_bundle_without_installing(target):
+    target.put_signed_bundle()
+    result = target.host.execute("/bin/bash", "-p", layout.APPLY_COMMAND, "--identify", f"{USB_DIR}/infra0.run")
+    assert result.returncode == 0
+    assert result.stdout.splitlines()[:5] == [
         "kind host", "host infra0", "address 10.0.0.6", "cluster test", "change create",
     ]  # fmt: skip
-    assert not at.host.path(CLUSTER_STATE_DIR).exists()
+    assert not target.host.path(CLUSTER_STATE_DIR).exists()
 
 
-def test_its_stub_is_never_run(at):
-    """Signed or not: of a bundle the installer alone is run, and that from memory."""
-    place = at.put_signed_bundle()
-    add_execution_marker(place)
-    sign_directory(at.stick, at.keys)
-    at.apply()
-    assert not at.host.path(EXECUTION_MARKER).exists()
+def test_extraction_stub_is_not_run_even_if_signed(target):
+    bundle = target.put_signed_bundle()
+    add_execution_marker(bundle)
+    sign_directory(target.stick, target.keys)
+    target.apply()
+    assert not target.host.path(EXECUTION_MARKER).exists()
 
 
-def signed(at, content):
-    (at.stick / layout.CHECKSUMS_FILE).write_bytes(content)
-    (at.stick / layout.SIGNATURE_FILE).write_bytes(at.keys.sign(content))
+def sign_checksums(target, content):
+    (target.stick / layout.CHECKSUMS_FILE).write_bytes(content)
+    (target.stick / layout.SIGNATURE_FILE).write_bytes(target.keys.sign(content))
 
 
-def no_file(path):
+def replace_with_directory(path):
     path.unlink()
     path.mkdir()
 
 
-SPOILT = {
-    "another's key": (REFUSED, lambda at, place: sign_directory(at.stick, at.keys, at.keys.other)),
-    "another namespace": (REFUSED, lambda at, place: sign_directory(at.stick, at.keys, namespace="file")),
-    "no signature": (REFUSED, lambda at, place: (at.stick / layout.SIGNATURE_FILE).unlink()),
-    "a folder as signature": (REFUSED, lambda at, place: no_file(at.stick / layout.SIGNATURE_FILE)),
-    "no sums": (REFUSED, lambda at, place: (at.stick / layout.CHECKSUMS_FILE).unlink()),
-    "altered with its sums": (REFUSED, lambda at, place: (add_execution_marker(place), sums(at, format_checksums([place])))),
-    "sums without end": (REFUSED, lambda at, place: os.truncate(at.stick / layout.CHECKSUMS_FILE, 1 << 30)),
-    "nonsense that is signed": (
-        REFUSED, lambda at, place: signed(at, format_checksums([place]) + b"$(touch /var/lib/it-ran)  x.run\n"),
+TAMPERINGS = {
+    "untrusted key": (REFUSED, lambda target, bundle: sign_directory(target.stick, target.keys, target.keys.other)),
+    "wrong namespace": (REFUSED, lambda target, bundle: sign_directory(target.stick, target.keys, namespace="file")),
+    "missing signature": (REFUSED, lambda target, bundle: (target.stick / layout.SIGNATURE_FILE).unlink()),
+    "signature is a directory": (
+        REFUSED, lambda target, bundle: replace_with_directory(target.stick / layout.SIGNATURE_FILE),
     ),
-    "a name twice": (REFUSED, lambda at, place: signed(at, format_checksums([place]) + b"0" * 64 + b"  infra0.run\n")),
-    "signed as what is no bundle": (
-        DAMAGED, lambda at, place: signed(at, format_checksums([place]).replace(b"infra0.run", b"CHANGE.md")),
+    "missing checksums": (REFUSED, lambda target, bundle: (target.stick / layout.CHECKSUMS_FILE).unlink()),
+    "bundle and checksums modified": (
+        REFUSED,
+        lambda target, bundle: (add_execution_marker(bundle), write_checksums(target, format_checksums([bundle]))),
     ),
-    "a list that others may write": (REFUSED, lambda at, place: at.host.path(layout.ALLOWED_SIGNERS).chmod(0o666)),
-    "no list": (REFUSED, lambda at, place: at.host.path(layout.ALLOWED_SIGNERS).unlink()),
-    "altered": (DAMAGED, lambda at, place: add_execution_marker(place)),
-    "cut": (DAMAGED, lambda at, place: place.write_bytes(place.read_bytes()[:-1])),
-    "empty": (DAMAGED, lambda at, place: place.write_bytes(b"")),
+    "oversized checksums": (REFUSED, lambda target, bundle: os.truncate(target.stick / layout.CHECKSUMS_FILE, 1 << 30)),
+    "malformed signed checksums": (
+        REFUSED,
+        lambda target, bundle: sign_checksums(
+            target, format_checksums([bundle]) + b"$(touch /var/lib/it-ran)  x.run\n"
+        ),
+    ),
+    "duplicate file name": (
+        REFUSED,
+        lambda target, bundle: sign_checksums(target, format_checksums([bundle]) + b"0" * 64 + b"  infra0.run\n"),
+    ),
+    "signed under a non-bundle name": (
+        DAMAGED,
+        lambda target, bundle: sign_checksums(target, format_checksums([bundle]).replace(b"infra0.run", b"CHANGE.md")),
+    ),
+    "writable allowed_signers": (REFUSED, lambda target, bundle: target.host.path(layout.ALLOWED_SIGNERS).chmod(0o666)),
+    "missing allowed_signers": (REFUSED, lambda target, bundle: target.host.path(layout.ALLOWED_SIGNERS).unlink()),
+    "modified bundle": (DAMAGED, lambda target, bundle: add_execution_marker(bundle)),
+    "truncated bundle": (DAMAGED, lambda target, bundle: bundle.write_bytes(bundle.read_bytes()[:-1])),
+    "empty bundle": (DAMAGED, lambda target, bundle: bundle.write_bytes(b"")),
 }  # fmt: skip
 
 
-def sums(at, content):
-    (at.stick / layout.CHECKSUMS_FILE).write_bytes(content)
+def write_checksums(target, content):
+    (target.stick / layout.CHECKSUMS_FILE).write_bytes(content)
 
 
-def test_what_is_not_as_demanded(at):
-    for case, (code, spoil) in SPOILT.items():
-        at.require_signature()
-        spoil(at, at.put_signed_bundle())
-        at.assert_refused(code, case)
+def test_invalid_signature_or_bundle_is_refused(target):
+    for case, (code, tamper) in TAMPERINGS.items():
+        target.require_signature()
+        tamper(target, target.put_signed_bundle())
+        target.assert_refused(code, case)
 
 
-def test_altered_anywhere(at):
-    """One bit after every so many bytes."""
-    place = at.put_signed_bundle()
-    content = place.read_bytes()
+def test_bit_flip_anywhere_in_bundle_is_detected(target):
+    bundle = target.put_signed_bundle()
+    content = bundle.read_bytes()
     for offset in range(0, len(content), 40 << 10):
         changed = bytearray(content)
         changed[offset] ^= 1
-        place.write_bytes(changed)
-        done = at.apply()
-        assert done.returncode == DAMAGED, offset
-    assert not at.host.path(PKI).exists()
+        bundle.write_bytes(changed)
+        result = target.apply()
+        assert result.returncode == DAMAGED, offset
+    assert not target.host.path(PKI).exists()
 
 
-def test_swapped_while_it_is_read(at):
-    """What is run is what was read, not what the file holds by then."""
-    place = at.put_signed_bundle()
-    evil = at.stick / "evil"
-    evil.write_bytes(place.read_bytes())
+def test_bundle_swapped_after_verification_is_not_run(target):
+    """The verified bytes are run, whatever the file contains by then."""
+    bundle = target.put_signed_bundle()
+    evil = target.stick / "evil"
+    evil.write_bytes(bundle.read_bytes())
     add_execution_marker(evil)
     swap = f'#!/bin/bash\ncp {USB_DIR}/evil {USB_DIR}/infra0.run\nexec /usr/bin/gzip "$@"\n'
-    at.host.path("/usr/local/sbin/gzip").write_text(swap)
-    at.host.path("/usr/local/sbin/gzip").chmod(0o755)
-    assert at.apply().returncode == 0
-    assert not at.host.path(EXECUTION_MARKER).exists()
-    assert at.apply().returncode == DAMAGED
+    target.host.path("/usr/local/sbin/gzip").write_text(swap)
+    target.host.path("/usr/local/sbin/gzip").chmod(0o755)
+    assert target.apply().returncode == 0
+    assert not target.host.path(EXECUTION_MARKER).exists()
+    assert target.apply().returncode == DAMAGED
 
 
-def test_signed_once_and_old_by_now(at):
-    at.host.write("/usr/local/lib/bundlegen/bundle/bundle.conf", "CHANGE_NUMBER='3'\nCHANGE='3-configure'\n")
-    at.put_signed_bundle(numbered_payload(at.keys, 2))
-    at.assert_refused(REFUSED)
+def test_signed_bundle_older_than_image_is_refused(target):
+    target.host.write("/usr/local/lib/bundlegen/bundle/bundle.conf", "CHANGE_NUMBER='3'\nCHANGE='3-configure'\n")
+    target.put_signed_bundle(numbered_payload(target.keys, 2))
+    target.assert_refused(REFUSED)
 
 
-def test_of_another_cluster(at):
-    at.put_signed_bundle(numbered_payload(at.keys, 1, CLUSTER="other", STATE_DIR="/var/lib/bundlegen/other"))
-    at.assert_refused(REFUSED)
+def test_bundle_of_another_cluster_is_refused(target):
+    target.put_signed_bundle(numbered_payload(target.keys, 1, CLUSTER="other", STATE_DIR="/var/lib/bundlegen/other"))
+    target.assert_refused(REFUSED)
 
 
-def test_of_another_machine_or_of_none(at):
+def test_bundle_for_another_host_and_base_bundle_are_refused(target):
     for payload in (Payload("infra1", MEMBERS), Payload(conf={"MACHINE_ID": "f" * 32}), BasePayload()):
-        at.put_signed_bundle(payload)
-        assert at.apply().returncode == WRONG_HOST
-    assert not at.host.path(PKI).exists()
+        target.put_signed_bundle(payload)
+        assert target.apply().returncode == WRONG_HOST
+    assert not target.host.path(PKI).exists()
 
 
-def test_wrong_use(at):
-    for words in ((), ("--help",), ("",), ("/media/nothing.run",), ("/media",)):
-        assert at.host.execute("/bin/bash", "-p", layout.APPLY_COMMAND, *words).returncode == 2, words
+def test_invalid_arguments_exit_with_usage_error(target):
+    for args in ((), ("--help",), ("",), ("/media/nothing.run",), ("/media",)):
+        assert target.host.execute("/bin/bash", "-p", layout.APPLY_COMMAND, *args).returncode == 2, args
 
 
-@pytest.mark.long("one that demands less is rare")
+@pytest.mark.long("the signature requirement is rarely dropped")
 @pytest.mark.parametrize("operation", ["configure", "renew"])
-def test_a_demand_that_is_dropped(operation, at):
-    """The next change places neither the program nor the list, and takes those of the one before away; also where the
-    `configure` that dropped them was skipped."""
-    at.put_signed_bundle()
-    assert at.apply().returncode == 0
-    later = {"CHANGE": f"2-{operation}", "CHANGE_NUMBER": "2", "OPERATION": operation, "AFTER_CHANGE": "create"}
-    at.put_signed_bundle(Payload(conf={**later, "MEMBERS_BEFORE": "infra0=10.0.0.6"}))
-    done = at.apply()
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert not at.host.path(layout.APPLY_COMMAND).exists()
-    assert not at.host.path(layout.ALLOWED_SIGNERS).exists()
-    back = at.host.execute("/bin/bash", "-p", f"{CLUSTER_STATE_DIR}/bundle/install.sh", "rollback")
-    assert back.returncode == 0, back.stderr
-    assert at.host.path(layout.ALLOWED_SIGNERS).read_bytes() == at.keys.allowed
+def test_dropping_signature_requirement_removes_verifier_until_rollback(operation, target):
+    """The `renew` case covers a host that skipped the `configure` change that dropped the requirement."""
+    target.put_signed_bundle()
+    assert target.apply().returncode == 0
+    next_change = {"CHANGE": f"2-{operation}", "CHANGE_NUMBER": "2", "OPERATION": operation, "AFTER_CHANGE": "create"}
+    target.put_signed_bundle(Payload(conf={**next_change, "MEMBERS_BEFORE": "infra0=10.0.0.6"}))
+    result = target.apply()
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert not target.host.path(layout.APPLY_COMMAND).exists()
+    assert not target.host.path(layout.ALLOWED_SIGNERS).exists()
+    rollback = target.host.execute("/bin/bash", "-p", f"{CLUSTER_STATE_DIR}/bundle/install.sh", "rollback")
+    assert rollback.returncode == 0, rollback.stderr
+    assert target.host.path(layout.ALLOWED_SIGNERS).read_bytes() == target.keys.allowed

@@ -1,4 +1,4 @@
-"""bake on trees whose folders are links: those that lead out of the tree are refused, others followed."""
+"""Handling of symbolic links in the directory tree that `bake` works on."""
 
 import os
 import shutil
@@ -18,19 +18,19 @@ def root(tmp_path):
 
 @pytest.mark.parametrize("path", ["etc/systemd/system", "usr/local/lib", "etc", "run", MULTI_USER_WANTS[1:]])
 @pytest.mark.parametrize("verb", ["bake", "hygiene"])
-def test_a_link_out_of_the_tree_is_not_followed(root, tmp_path, path, verb):
-    """It would be the builder's own file: in the image it means another one."""
+def test_symlink_out_of_tree_is_refused(root, tmp_path, path, verb):
+    """An absolute link resolves to a file of the build machine instead of a file in the image."""
     (tmp_path / "builder").mkdir()
     shutil.rmtree(root / path, ignore_errors=True)
     (root / path).symlink_to(tmp_path / "builder")
     before = snapshot_tree(root)
-    done = run_bake(root, BasePayload(), verb, work=tmp_path / "work")
-    assert done.returncode == 11
+    result = run_bake(root, BasePayload(), verb, work=tmp_path / "work")
+    assert result.returncode == 11
     assert snapshot_tree(root) == before
     assert list((tmp_path / "builder").iterdir()) == []
 
 
-def test_a_link_that_stays_in_the_tree_is_followed(root, tmp_path):
+def test_symlink_within_tree_is_followed(root, tmp_path):
     (root / "var/usrlocal").mkdir()
     shutil.rmtree(root / "usr/local")
     (root / "usr/local").symlink_to("../var/usrlocal")
@@ -39,13 +39,13 @@ def test_a_link_that_stays_in_the_tree_is_followed(root, tmp_path):
 
 
 @pytest.mark.parametrize("content", [None, "a file"])
-def test_what_is_no_folder_is_said(root, tmp_path, content):
-    place = root / "etc/bundlegen"
+def test_bake_fails_when_destination_parent_is_not_directory(root, tmp_path, content):
+    config_dir = root / "etc/bundlegen"
     if content is None:
-        place.symlink_to("gone")
+        config_dir.symlink_to("gone")
     else:
-        place.write_text(content)
+        config_dir.write_text(content)
     before = snapshot_tree(root)
-    done = run_bake(root, BasePayload(), work=tmp_path / "work")
-    assert done.returncode == 13
+    result = run_bake(root, BasePayload(), work=tmp_path / "work")
+    assert result.returncode == 13
     assert snapshot_tree(root) == before

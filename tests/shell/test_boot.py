@@ -1,4 +1,4 @@
-"""Whether kubelet starts at boot is asked before and after: that `systemctl enable` ends well says nothing."""
+"""Checks that kubelet starts at boot, which a successful `systemctl enable` does not guarantee."""
 
 import json
 
@@ -7,7 +7,7 @@ import pytest
 from tests.support.parametrization import LONG, mark_long_except_sample
 from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, Payload
 
-NEVER = {
+HINT_BY_UNIT_STATE = {
     "masked": "systemctl unmask kubelet.service",
     "masked-runtime": "systemctl unmask kubelet.service",
     "static": "WantedBy=multi-user.target",
@@ -21,21 +21,21 @@ NEVER = {
 }
 
 
-@pytest.mark.long("test_an_exit_status_is_no_effect")
-@pytest.mark.parametrize("state", mark_long_except_sample(NEVER, 1))
-def test_a_kubelet_that_would_not_start_at_boot_is_said_before_anything_is_changed(host, state):
+@pytest.mark.long("test_install_rolls_back_when_enable_has_no_effect covers a masked kubelet")
+@pytest.mark.parametrize("state", mark_long_except_sample(HINT_BY_UNIT_STATE, 1))
+def test_preflight_fails_when_kubelet_cannot_start_at_boot(host, state):
     host.set_stub("enabled", f"{state}\n")
     before = host.tree(times=True)
     for _ in range(2):
-        done = host.install(Payload())
-        assert done.returncode == 11, done.stdout
-        assert NEVER[state] in done.stderr
+        result = host.install(Payload())
+        assert result.returncode == 11, result.stdout
+        assert HINT_BY_UNIT_STATE[state] in result.stderr
         assert host.tree(times=True) == before
 
 
 @pytest.mark.parametrize("state", ["masked", pytest.param("enabled-runtime", marks=LONG)])
-def test_an_exit_status_is_no_effect(host, state):
-    """The check is ignored, or it became so since: the run ends where systemd does not do what it said."""
+def test_install_rolls_back_when_enable_has_no_effect(host, state):
+    """The preflight check is ignored here, but the unit's state could also change after it has passed."""
     host.set_stub("enabled", f"{state}\n")
     host.set_stub("bin/systemctl.real", host.read_stub("bin/systemctl"))
     host.set_stub(
@@ -43,36 +43,36 @@ def test_an_exit_status_is_no_effect(host, state):
     )
     host.path("/var/stub/bin/systemctl.real").chmod(0o755)
     before = host.tree()
-    done = host.install(Payload(), "--ignore", "kubelet")
-    assert done.returncode == 13, done.stdout
-    assert "enabled kubelet" not in done.stdout
-    # the receipt stays
+    result = host.install(Payload(), "--ignore", "kubelet")
+    assert result.returncode == 13, result.stdout
+    assert "cannot enable kubelet" in result.stderr
+    # The state directory remains because it holds the receipt.
     assert {
-        name: facts for name, facts in host.tree().items() if not CLUSTER_STATE_DIR.startswith(f"/{name}")
+        name: attributes for name, attributes in host.tree().items() if not CLUSTER_STATE_DIR.startswith(f"/{name}")
     } == before
 
 
-@pytest.mark.long("few units want kubelet")
-@pytest.mark.parametrize(("state", "wanted"), [("static", "WantedBy"), ("linked", "RequiredBy")])
-def test_a_kubelet_that_another_unit_wants_is_left_as_it_is(host, state, wanted):
+@pytest.mark.long("kubelet is rarely started as a dependency of another unit")
+@pytest.mark.parametrize(("state", "dependency"), [("static", "WantedBy"), ("linked", "RequiredBy")])
+def test_kubelet_pulled_in_by_another_unit_is_not_enabled(host, state, dependency):
     host.set_stub("enabled", f"{state}\n")
-    host.set_stub(wanted, "multi-user.target\n")
-    done = host.install(Payload())
-    assert done.returncode == 0, done.stderr
-    assert "enabled kubelet" not in done.stdout
+    host.set_stub(dependency, "multi-user.target\n")
+    result = host.install(Payload())
+    assert result.returncode == 0, result.stderr
+    assert "enable kubelet.service" not in result.stdout
     before = host.tree(times=True)
-    done = host.install(Payload())
-    assert done.returncode == 0
+    result = host.install(Payload())
+    assert result.returncode == 0
     assert host.tree(times=True) == before
     assert host.read_stub("enabled") == f"{state}\n"
 
 
-@pytest.mark.long("a warning")
-def test_health_warns_of_a_kubelet_that_would_not_start_again(host):
+@pytest.mark.long("only a warning")
+def test_health_warns_when_kubelet_is_masked(host):
     host.ensure_installed(Payload())
     host.set_stub("enabled", "masked\n")
-    done = host.execute(HEALTH, "--json")
-    assert done.returncode == 0
-    (check,) = (one for one in json.loads(done.stdout)["checks"] if one["name"] == "kubelet")
+    result = host.execute(HEALTH, "--json")
+    assert result.returncode == 0
+    (check,) = (check for check in json.loads(result.stdout)["checks"] if check["name"] == "kubelet")
     assert check["verdict"] == "warning"
-    assert NEVER["masked"] in check["hint"]
+    assert HINT_BY_UNIT_STATE["masked"] in check["hint"]

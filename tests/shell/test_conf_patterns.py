@@ -1,4 +1,4 @@
-"""The patterns of bundle.conf's values are read alike by Python, which verifies, and by bash, which installs."""
+"""Agreement between Python (`verify`) and Bash (the installer) on the value patterns of bundle.conf."""
 
 import re
 import subprocess
@@ -38,16 +38,16 @@ done
 """
 
 
-def test_bash_and_python_agree():
-    done = subprocess.run(
+def test_bash_and_python_accept_same_values():
+    result = subprocess.run(
         ["bash", "-c", conf.render_conf_shell_table() + SCRIPT, "bash", *VALUES],
         input="".join(f"{key.name}\n" for key in conf.MEMBER_KEYS),
         capture_output=True,
         text=True,
         check=True,
     )
-    ours = [
+    python_matches = [
         "".join(str(int(re.fullmatch(key.pattern, value) is not None)) for value in VALUES) for key in conf.MEMBER_KEYS
     ]
-    assert done.stdout.splitlines() == ours
-    assert all({"0", "1"} == set(answers) for answers in ours)
+    assert result.stdout.splitlines() == python_matches
+    assert all({"0", "1"} == set(matches) for matches in python_matches)

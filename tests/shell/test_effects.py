@@ -1,6 +1,6 @@
-"""What a run changes comes from effects/ alone: seen by strace, for programs that the rest of the script starts.
+"""Run-time check, with strace, that only commands started from effects/ change the host.
 
-What the shell itself writes, it writes by a redirection, and tests/lint/test_effects.py finds each of those.
+The shell itself writes only through redirections, which tests/lint/test_effects.py checks.
 """
 
 import re
@@ -14,60 +14,62 @@ from tests.support.prerequisites import require_command
 from tests.support.shell import payload
 from tests.support.shell.operation_scenarios import OPERATION_SCENARIOS
 
-CHANGES = (
+MUTATING_SYSCALLS = (
     "rename,renameat,renameat2,unlink,unlinkat,mkdir,mkdirat,rmdir,symlink,symlinkat,link,linkat,chmod,fchmod,fchmodat,"
     "chown,fchown,fchownat,lchown,truncate,ftruncate,mount,umount2,kill,utimensat,setxattr,openat,open"
 )
-MARK = "BUNDLEGEN_EFFECT"
+EFFECT_MARKER = "BUNDLEGEN_EFFECT"
 SCRIPTS = payload.fast_install_script(), install_script.build_image_script().decode()
 
 
 @cache
-def marked(text):
-    """install.sh or image.sh, whose functions in effects/ say to each program that it was started by one of them."""
+def mark_effect_functions(text):
+    """Return the script with every function from effects/ exporting a marker variable to its child processes."""
     for part, source in install_script.load_script_parts().items():
         if part.startswith("effects/"):
             for name in re.findall(r"^(\w+)\(\) \{$", source, re.MULTILINE):
-                text = text.replace(f"\n{name}() {{\n", f"\n{name}() {{\n  local -x {MARK}={name}\n")
-    assert text.count(MARK) > 5
+                text = text.replace(f"\n{name}() {{\n", f"\n{name}() {{\n  local -x {EFFECT_MARKER}={name}\n")
+    assert text.count(EFFECT_MARKER) > 5
     return text
 
 
-def strangers(trace):
-    """Changes that succeeded, of programs that no effect has started; not those of stand-ins for other programs."""
-    started, parents = {}, {}
+def find_unmarked_changes(trace):
+    """Yield successful mutating system calls of commands that lack the marker. Stub commands are exempt."""
+    programs, parents = {}, {}
     for process, call in calls_in(trace):
-        if made := re.match(r"(?:clone3?|v?fork)\(.*\)\s+= (\d+)$", call):
-            parents[made[1]] = process
-        elif run := re.match(r'execve\("([^"]*)".*\)\s+= 0$', call):
-            started[process] = "ours" if MARK in call or run[1].startswith("/usr/local/") else run[1]
+        if fork_match := re.match(r"(?:clone3?|v?fork)\(.*\)\s+= (\d+)$", call):
+            parents[fork_match[1]] = process
+        elif exec_match := re.match(r'execve\("([^"]*)".*\)\s+= 0$', call):
+            programs[process] = (
+                "allowed" if EFFECT_MARKER in call or exec_match[1].startswith("/usr/local/") else exec_match[1]
+            )
         elif re.search(r"= -1 \w+", call) or (
             call.startswith("open") and not re.search("O_WRONLY|O_RDWR|O_CREAT", call)
         ):
             continue
         elif not re.search(r'"/(dev|proc)/|^f?truncate\(1,', call):
-            first = process
-            while first not in started and first in parents:
-                first = parents[first]
-            # the shell that runs the script, and its subshells, have started nothing themselves
-            if started.get(first, "ours") != "ours" and "bash" not in started[first]:
-                yield f"{started[first]}: {call}"
+            ancestor = process
+            while ancestor not in programs and ancestor in parents:
+                ancestor = parents[ancestor]
+            # Skip the installer's own shell and its subshells. The lint test covers their redirections.
+            if programs.get(ancestor, "allowed") != "allowed" and "bash" not in programs[ancestor]:
+                yield f"{programs[ancestor]}: {call}"
 
 
-@pytest.mark.long("tests/lint/test_effects.py finds the same in the text")
+@pytest.mark.long("tests/lint/test_effects.py checks the same rule statically")
 @pytest.mark.parametrize("name", OPERATION_SCENARIOS)
-def test_nothing_else_changes_the_host(host, monkeypatch, name):
+def test_only_effect_functions_change_host(host, monkeypatch, name):
     require_command("strace")
-    monkeypatch.setattr(payload, "fast_install_script", lambda: marked(SCRIPTS[0]))
-    monkeypatch.setattr(payload, "build_image_script", lambda: marked(SCRIPTS[1]).encode())
-    begin, words, _ = OPERATION_SCENARIOS[name]
-    folder = host.unpack(begin(host))
+    monkeypatch.setattr(payload, "fast_install_script", lambda: mark_effect_functions(SCRIPTS[0]))
+    monkeypatch.setattr(payload, "build_image_script", lambda: mark_effect_functions(SCRIPTS[1]).encode())
+    prepare, args, _ = OPERATION_SCENARIOS[name]
+    directory = host.unpack(prepare(host))
     host.execute(
         "/usr/bin/strace", "-f", "-I", "1", "-qq", "-v", "-s", "200", "-o", TRACE, "-e", "signal=none",
-        "-e", f"trace=clone,clone3,fork,vfork,execve,{CHANGES}",
-        "/bin/bash", "-c", ENDED, "_", "/bin/bash", "-p", f"{folder}/install.sh", *words, env=host.stub_env,
+        "-e", f"trace=clone,clone3,fork,vfork,execve,{MUTATING_SYSCALLS}",
+        "/bin/bash", "-c", ENDED, "_", "/bin/bash", "-p", f"{directory}/install.sh", *args, env=host.stub_env,
     )  # fmt: skip
     assert host.read_stub("rc") == "0\n", host.read_stub("err")
     trace = host.path(TRACE).read_text(errors="replace")
-    assert list(strangers(trace)) == []
-    assert len(list(strangers(trace.replace(MARK, "")))) > 20
+    assert list(find_unmarked_changes(trace)) == []
+    assert len(list(find_unmarked_changes(trace.replace(EFFECT_MARKER, "")))) > 20

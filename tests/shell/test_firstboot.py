@@ -1,4 +1,4 @@
-"""The first boot of an image: which bundle it takes, what it does where there is none, and how it goes on."""
+"""The first boot of a golden image: bundle selection, waiting and retries."""
 
 import os
 import time
@@ -19,7 +19,7 @@ from tests.support.shell.payload import CLUSTER_STATE_DIR, KUBEADM_CONFIG, PKI, 
 from tests.support.shell.signature_enforcement import DAMAGED, EXECUTION_MARKER, add_execution_marker, numbered_payload
 from tests.support.shell.signing import sign_directory, with_required_signer
 
-OTHERS = Payload(host="infra1", members=MEMBERS)
+OTHER_HOST_PAYLOAD = Payload(host="infra1", members=MEMBERS)
 
 
 @pytest.fixture
@@ -27,66 +27,67 @@ def image(host, stub):
     return BakedHost(host, stub)
 
 
-def boots(image):
-    done = image.boot()
-    assert done.returncode == 0, done.stdout + done.stderr
+def assert_firstboot_succeeds(image):
+    result = image.boot()
+    assert result.returncode == 0, result.stdout + result.stderr
     assert image.is_member()
     assert not image.enabled
 
 
-@pytest.mark.long("a machine without a battery")
-@pytest.mark.parametrize("late", [True, False])
-def test_the_clock_is_behind(image, late):
-    """Until the network tells it the time, or for good."""
-    image.write_bundle("infra0.run", Payload(conf={"NOT_BEFORE": str(int(time.time()) + (5 if late else 5000))}))
-    image.write_settings(WAIT="60" if late else "0")
-    if late:
-        boots(image)
+@pytest.mark.long("only affects machines without a battery-backed clock")
+@pytest.mark.parametrize("clock_catches_up", [True, False])
+def test_firstboot_waits_for_clock_until_timeout(image, clock_catches_up):
+    image.write_bundle(
+        "infra0.run", Payload(conf={"NOT_BEFORE": str(int(time.time()) + (5 if clock_catches_up else 5000))})
+    )
+    image.write_settings(WAIT="60" if clock_catches_up else "0")
+    if clock_catches_up:
+        assert_firstboot_succeeds(image)
     else:
         assert_firstboot_refused(image, 11)
 
 
-def _damaged(image):
-    place = image.write_bundle("infra0.run", Payload())
-    content = bytearray(place.read_bytes())
+def _write_damaged_bundle(image):
+    bundle = image.write_bundle("infra0.run", Payload())
+    content = bytearray(bundle.read_bytes())
     content[-200] ^= 1
-    place.write_bytes(content)
+    bundle.write_bytes(content)
 
 
-def _two(image):
+def _write_conflicting_bundles(image):
     image.write_bundle("one.run", Payload())
     image.write_bundle("two.run", Payload(etcd_argument="--snapshot-count=5"))
 
 
-def _part(image):
-    place = image.write_bundle("infra0.run", Payload())
-    place.rename(f"{place}.001")
+def _write_split_part(image):
+    bundle = image.write_bundle("infra0.run", Payload())
+    bundle.rename(f"{bundle}.001")
 
 
-def _program(image):
+def _write_unrelated_executable(image):
     image.host.write(f"{FIRSTBOOT_DIR}/driver.run", f"#!/bin/sh\ntouch {EXECUTION_MARKER}\n").chmod(0o755)
 
 
-def _odd_files(image):
-    """One whose name looks like another line, and one that nobody writes to."""
+def _write_hostile_files(image):
+    """Create a file whose name imitates a line of output, and a FIFO without a writer."""
     image.host.write(f"{FIRSTBOOT_DIR}/a\n  b is for this machine\x1b[2J.run")
     os.mkfifo(image.host.path(f"{FIRSTBOOT_DIR}/pipe.run"))
 
 
-def _others_may_write(image):
+def _write_group_writable_bundle(image):
     image.write_bundle("infra0.run", Payload()).chmod(0o620)
 
 
-def _another_owner(image):
+def _write_non_root_bundle(image):
     image.write_bundle("infra0.run", Payload())
     image.host.execute("/usr/bin/chown", "1000:1000", f"{FIRSTBOOT_DIR}/infra0.run")
 
 
-def _open_folder(image):
+def _write_bundle_in_writable_directory(image):
     image.write_bundle("infra0.run", Payload()).parent.chmod(0o777)
 
 
-def _unmountable(image):
+def _attach_unmountable_drive(image):
     image.host.execute("/usr/bin/mknod", "/var/stub/stick", "b", "7", "250")
     for name, text in (("blkid", "echo /var/stub/stick"), ("mount", "exit 32")):
         image.host.write(f"/usr/local/sbin/{name}", f"#!/bin/sh\n{text}\n").chmod(0o755)
@@ -95,70 +96,74 @@ def _unmountable(image):
 @pytest.mark.parametrize(
     ("prepare", "code"),
     [
-        (_two, 11),
-        pytest.param(_odd_files, 10, marks=LONG),
-        pytest.param(_unmountable, 10, marks=LONG),
+        (_write_conflicting_bundles, 11),
+        pytest.param(_write_hostile_files, 10, marks=LONG),
+        pytest.param(_attach_unmountable_drive, 10, marks=LONG),
         pytest.param(lambda image: None, 10, marks=LONG),
-        pytest.param(lambda image: image.write_bundle("infra1.run", OTHERS), 10, marks=LONG),
+        pytest.param(lambda image: image.write_bundle("infra1.run", OTHER_HOST_PAYLOAD), 10, marks=LONG),
         pytest.param(lambda image: image.write_bundle("base.run", BasePayload()), 10, marks=LONG),
         *(
             pytest.param(prepare, 10, marks=LONG)
-            for prepare in (_damaged, _part, _program, _others_may_write, _another_owner, _open_folder)
+            for prepare in (
+                _write_damaged_bundle,
+                _write_split_part,
+                _write_unrelated_executable,
+                _write_group_writable_bundle,
+                _write_non_root_bundle,
+                _write_bundle_in_writable_directory,
+            )
         ),
         pytest.param(
             lambda image: image.write_bundle("a.run", Payload(conf={"NOT_AFTER": "1000000000"})), 11, marks=LONG
         ),
     ],
 )
-def test_without_its_bundle_nothing_is_half_installed(image, prepare, code):
-    """When it is put right, the first boot is triggered again."""
+def test_unusable_bundle_installs_nothing_and_retry_succeeds(image, prepare, code):
     prepare(image)
     assert_firstboot_refused(image, code)
     assert not image.host.path(EXECUTION_MARKER).exists()
     image.host.execute("/bin/sh", "-c", f"rm -rf {FIRSTBOOT_DIR}/*; chmod 0700 {FIRSTBOOT_DIR}")
-    place = image.write_bundle("infra 0 (1).run.txt", Payload())
-    boots(image)
-    assert not place.exists()
+    bundle = image.write_bundle("infra 0 (1).run.txt", Payload())
+    assert_firstboot_succeeds(image)
+    assert not bundle.exists()
     assert "--job-mode=ignore-dependencies restart kubelet.service" in image.host.read_stub("calls").splitlines()
     assert len(image.host.receipts()) == 1
 
 
-def test_a_file_without_end(image):
+def test_huge_file_is_skipped(image):
     os.truncate(image.host.write(f"{FIRSTBOOT_DIR}/endless.run"), 1 << 40)
     assert image.boot().returncode == 10
 
 
-@pytest.mark.long("test_without_its_bundle_nothing_is_half_installed")
-def test_the_same_one_twice(image):
-    """Both copies go; another's stays."""
-    ours = [image.write_bundle(name, Payload(members=MEMBERS)) for name in ("infra0.run", "copy.run")]
-    other = image.write_bundle("infra1.run", OTHERS)
+@pytest.mark.long("a variation of test_unusable_bundle_installs_nothing_and_retry_succeeds")
+def test_duplicate_bundles_are_deleted_and_other_hosts_bundle_is_kept(image):
+    duplicates = [image.write_bundle(name, Payload(members=MEMBERS)) for name in ("infra0.run", "copy.run")]
+    other = image.write_bundle("infra1.run", OTHER_HOST_PAYLOAD)
     image.host.set_stub("etcd-mode", "waiting")
     assert image.boot().returncode == 0
-    assert ([place.exists() for place in ours], other.exists()) == ([False, False], True)
+    assert ([bundle.exists() for bundle in duplicates], other.exists()) == ([False, False], True)
 
 
-@pytest.mark.long("e2e/test_bake.py: it waits while the machine boots")
-@pytest.mark.parametrize("how", ["mv /root/infra0.run /var/lib/bundlegen-firstboot/", "sh /root/infra0.run"])
-def test_it_waits_for_the_bundle(image, how):
-    """Which comes later, or is run by hand meanwhile."""
+@pytest.mark.long("tests/e2e/test_bake.py covers waiting during a real boot")
+@pytest.mark.parametrize("command", ["mv /root/infra0.run /var/lib/bundlegen-firstboot/", "sh /root/infra0.run"])
+def test_firstboot_waits_until_bundle_arrives_or_is_run_manually(image, command):
     image.write_settings(WAIT="60")
     image.write_bundle("infra0.run", Payload(), folder="/root")
-    image.host.set_stub("while-it-sleeps-3", f"{how} > /dev/null 2>&1")
-    boots(image)
+    image.host.set_stub("while-it-sleeps-3", f"{command} > /dev/null 2>&1")
+    assert_firstboot_succeeds(image)
 
 
-@pytest.mark.long("test_without_its_bundle_nothing_is_half_installed, run again")
-def test_a_member_already(image):
-    """As after a power cut between the install and the tidying: the bundle goes, nothing is done again."""
+@pytest.mark.long("a variation of test_unusable_bundle_installs_nothing_and_retry_succeeds")
+def test_firstboot_on_installed_member_only_cleans_up(image):
+    """This is the state after a power loss between the install and the cleanup."""
     image.write_bundle("infra0.run", Payload())
-    boots(image)
-    place = image.write_bundle("infra0.run", Payload())
+    assert_firstboot_succeeds(image)
+    bundle = image.write_bundle("infra0.run", Payload())
     newer = image.write_bundle("newer.run", Payload(etcd_argument="--snapshot-count=5"))
     image.host.path(UNIT_LINK).symlink_to("/x")
     receipts = image.host.receipts()
-    boots(image)
-    assert (place.exists(), newer.exists(), image.host.receipts()) == (False, True, receipts)
+    assert_firstboot_succeeds(image)
+    assert (bundle.exists(), newer.exists(), image.host.receipts()) == (False, True, receipts)
 
 
 @pytest.mark.parametrize(
@@ -168,30 +173,32 @@ def test_a_member_already(image):
         *(pytest.param(text, marks=LONG) for text in ("WAIT='soon'\n", "WAIT=1\n", "OTHER='x'\n", "FOLDER='../x'\n")),
     ],
 )  # fmt: skip
-def test_settings_that_are_none(image, text):
+def test_invalid_settings_are_usage_error(image, text):
     image.host.write(FIRSTBOOT_CONF_PATH, text)
     assert_firstboot_refused(image, 2)
 
 
-@pytest.mark.long("test_hygiene.py finds what such an image holds")
+@pytest.mark.long("test_hygiene.py checks the content of a host-specific image")
 @pytest.mark.parametrize("mode", ["kubeadm", pytest.param("rendered", marks=LONG)])
-def test_an_image_of_one_host(host, stub, mode):
+def test_host_image_boots_and_can_be_configured_and_uninstalled(host, stub, mode):
     image = BakedHost(host, stub, Payload(mode=mode))
     assert not host.path(POD_MANIFEST).exists()
-    boots(image)
+    assert_firstboot_succeeds(image)
     assert host.path(POD_MANIFEST).is_file()
-    boots(image)
-    # beside the copy, what its first boot needed is still that of the image
+    assert_firstboot_succeeds(image)
+    # A later change also works on a host that was installed from the image.
     host.expect_exit(0, configure_payload(mode=mode))
     assert image.is_member()
-    # back to what was baked, with the copy that is left
+    # Uninstalling with the baked copy of the installer returns the host to the baked state.
     assert host.run(image.copy, "uninstall").returncode == 0
     assert not host.path(POD_MANIFEST).exists()
     assert host.path(KUBEADM_CONFIG).is_file()
 
 
-@pytest.mark.parametrize(("payload", "code"), [(OTHERS, 10), (Payload(), 12)], ids=["of another host", "changed"])
-def test_an_image_of_one_host_that_is_not_right(host, stub, payload, code):
+@pytest.mark.parametrize(
+    ("payload", "code"), [(OTHER_HOST_PAYLOAD, 10), (Payload(), 12)], ids=["wrong host", "modified file"]
+)
+def test_host_image_is_refused_on_wrong_host_or_when_modified(host, stub, payload, code):
     image = BakedHost(host, stub, payload)
     if code == 12:
         host.path(KUBEADM_CONFIG).write_text("other\n")
@@ -200,12 +207,13 @@ def test_an_image_of_one_host_that_is_not_right(host, stub, payload, code):
     assert (image.tree(), image.enabled) == (before, True)
 
 
-def test_it_belongs_to_the_copy(host):
+def test_firstboot_from_bundle_is_usage_error(host):
+    """Only the copy of the installer in the image can run `firstboot`."""
     host.expect_exit(2, BasePayload(), "firstboot")
 
 
-class TestDemanded:
-    """An image that demands a signature."""
+class TestSignatureRequired:
+    """First boot of an image that requires signed bundles."""
 
     @pytest.fixture
     def image(self, host, stub, keys):
@@ -213,36 +221,36 @@ class TestDemanded:
         base.conf |= {"CHANGE": "3-configure", "CHANGE_NUMBER": "3"}
         return BakedHost(host, stub, base)
 
-    @pytest.mark.parametrize("case", ["unsigned", "another's key", "older than the image"])
-    def test_none_is_run(self, image, keys, case):
+    @pytest.mark.parametrize("case", ["unsigned", "untrusted key", "older than the image"])
+    def test_untrusted_or_outdated_bundle_is_not_run(self, image, keys, case):
         if case == "older than the image":
             image.write_bundle("infra0.run", Payload())
             sign_directory(image.host.path(FIRSTBOOT_DIR), keys)
         else:
             add_execution_marker(image.write_bundle("infra0.run", numbered_payload(keys, 3)))
-        if case == "another's key":
+        if case == "untrusted key":
             sign_directory(image.host.path(FIRSTBOOT_DIR), keys, keys.other)
         assert image.boot().returncode != 0
         assert not (image.host.path(EXECUTION_MARKER).exists())
         assert not (image.host.path(PKI).exists())
 
-    def test_swapped_once_it_was_known(self, image, keys):
-        """Whose it is was asked first; it is read anew for the install, and must be signed then as well."""
-        place = image.write_bundle("infra0.run", numbered_payload(keys, 3))
+    def test_bundle_swapped_after_identification_is_not_run(self, image, keys):
+        """The bundle is read again for the install, so its signature must be verified again."""
+        bundle = image.write_bundle("infra0.run", numbered_payload(keys, 3))
         sign_directory(image.host.path(FIRSTBOOT_DIR), keys)
         evil = image.host.path("/var/evil")
-        evil.write_bytes(place.read_bytes())
+        evil.write_bytes(bundle.read_bytes())
         add_execution_marker(evil)
         swap = f'#!/bin/bash\ncp /var/evil {FIRSTBOOT_DIR}/infra0.run\nexec /usr/bin/gzip "$@"\n'
         image.host.write("/usr/local/sbin/gzip", swap).chmod(0o755)
-        done = image.boot()
-        assert "infra0.run" in done.stdout, done.stderr
-        assert done.returncode != 0
+        result = image.boot()
+        assert "infra0.run" in result.stdout, result.stderr
+        assert result.returncode != 0
         assert not (image.host.path(EXECUTION_MARKER).exists())
         assert not (image.host.path(CLUSTER_STATE_DIR).exists())
 
-    @pytest.mark.long("an image that was tampered with")
-    def test_without_what_demands_it(self, image, keys):
+    @pytest.mark.long("requires a tampered image")
+    def test_firstboot_refuses_when_allowed_signers_was_emptied(self, image, keys):
         add_execution_marker(image.write_bundle("infra0.run", numbered_payload(keys, 3)))
         image.host.path("/etc/bundlegen/allowed_signers").write_text("")
         assert image.boot().returncode == DAMAGED

@@ -1,4 +1,4 @@
-"""A tree that somebody else made, for --root, and a state that looks like ours: the machine's own files stay apart."""
+"""Untrusted `--root` trees and state directories, which must not give access to other files on the machine."""
 
 import pytest
 
@@ -15,28 +15,28 @@ from tests.support.shell.payload import (
 
 IMAGE = "/tmp/img"
 UP = "/../../../../.."
-BEGIN = f"begin install {'0' * 64} 0\n"
-PATHS = (
+JOURNAL_HEADER = f"begin install {'0' * 64} 0\n"
+ESCAPING_PATHS = (
     f"{UP}/etc/victim", f"/etc/kubernetes/..{UP}/etc/victim", "/etc/./victim", "//etc/victim", "/etc/../etc/victim",
     "/tmp/img/../../etc/victim", "/..", "/etc/victim/..", "/etc/kubernetes/../../../../etc/victim", "/etc/victim/",
 )  # fmt: skip
-LINES = {
+JOURNAL_ENTRIES = {
     "absent": "absent {}", "file": "file 0 0644 link {}", "folder": "folder {}", "data": "data {}",
     "emptylog": "emptylog {}", "emptydata": "emptydata {}", "member": "member {}",
 }  # fmt: skip
 
 RUNS = [
-    (f"{BEGIN}undo\n", "install"),
-    (BEGIN, "rollback"),
-    (BEGIN, "uninstall"),
-    (BEGIN.replace("install", "bake"), "bake"),
+    (f"{JOURNAL_HEADER}undo\n", "install"),
+    (JOURNAL_HEADER, "rollback"),
+    (JOURNAL_HEADER, "uninstall"),
+    (JOURNAL_HEADER.replace("install", "bake"), "bake"),
 ]
 
 
-def image(host, state=CLUSTER_STATE_DIR, journal=""):
-    """A tree with what a run of ours has left; root's and private, as it must be."""
-    for folder in ("etc", "run", "usr/local/lib"):
-        host.path(f"{IMAGE}/{folder}").mkdir(parents=True, exist_ok=True)
+def create_image_tree(host, state=CLUSTER_STATE_DIR, journal=""):
+    """Create the image tree, optionally with an open transaction that only root can access."""
+    for directory in ("etc", "run", "usr/local/lib"):
+        host.path(f"{IMAGE}/{directory}").mkdir(parents=True, exist_ok=True)
     host.write("/etc/victim", "victim\n")
     if journal:
         kept = host.path(f"{IMAGE}{state}/transaction/kept")
@@ -46,158 +46,165 @@ def image(host, state=CLUSTER_STATE_DIR, journal=""):
         host.execute("/bin/chmod", "-R", "go=", IMAGE + state)
 
 
-def outside(host):
-    """What a planted path or link would have changed."""
+def snapshot_outside_files(host):
+    """Return the state outside the tree that a planted path or link would change."""
     return sorted(path.name for path in host.path("/etc").iterdir()), host.path("/etc/victim").read_text()
 
 
-@pytest.mark.long("test_a_journal_names_no_path_beyond_a_link")
-@pytest.mark.parametrize("word", LINES)
-def test_a_journal_names_no_path_out_of_the_tree(host, word):
-    own = host.install(Payload(), "identify").stdout.split()[-1]
-    mine = BEGIN.replace("0" * 64, own)
-    for path, (begin, verb) in zip(PATHS, 3 * RUNS, strict=False):
-        line = LINES[word].format(path)
+@pytest.mark.long("test_journal_path_through_symlink_is_refused covers a similar escape")
+@pytest.mark.parametrize("entry_type", JOURNAL_ENTRIES)
+def test_journal_path_outside_tree_is_refused(host, entry_type):
+    digest = host.install(Payload(), "identify").stdout.split()[-1]
+    matching_header = JOURNAL_HEADER.replace("0" * 64, digest)
+    for path, (header, verb) in zip(ESCAPING_PATHS, 3 * RUNS, strict=False):
+        line = JOURNAL_ENTRIES[entry_type].format(path)
         host.execute("/bin/rm", "-rf", IMAGE)
-        image(host, GOLDEN_STATE_DIR if verb == "bake" else CLUSTER_STATE_DIR, f"{begin.replace(BEGIN, mine)}{line}\n")
-        before = outside(host)
-        done = host.install(BasePayload() if verb == "bake" else Payload(), verb, "--root", IMAGE)
-        assert done.returncode in {11, 13}, (line, verb, done.stdout, done.stderr)
-        assert outside(host) == before
+        create_image_tree(
+            host,
+            GOLDEN_STATE_DIR if verb == "bake" else CLUSTER_STATE_DIR,
+            f"{header.replace(JOURNAL_HEADER, matching_header)}{line}\n",
+        )
+        before = snapshot_outside_files(host)
+        result = host.install(BasePayload() if verb == "bake" else Payload(), verb, "--root", IMAGE)
+        assert result.returncode in {11, 13}, (line, verb, result.stdout, result.stderr)
+        assert snapshot_outside_files(host) == before
 
 
-BEYOND = (
+ENTRIES_THROUGH_SYMLINK = (
     "absent /etc/link/victim", "emptydata /etc/link/out", "emptydata /etc/link", "work /etc/link/.bundlegen-restore",
     "aside /etc/link/victim /etc/link/gone", "aside /etc/gone /etc/link/victim",
 )  # fmt: skip
 
 
-@pytest.mark.parametrize("line", mark_long_except_sample(BEYOND, 1))
-def test_a_journal_names_no_path_beyond_a_link(host, line):
-    """The link is in the tree, where any path may go; what it leads to is the machine's."""
-    own = host.install(Payload(), "identify").stdout.split()[-1]
-    image(host, CLUSTER_STATE_DIR, f"{BEGIN.replace('0' * 64, own)}{line}\n")
+@pytest.mark.parametrize("line", mark_long_except_sample(ENTRIES_THROUGH_SYMLINK, 1))
+def test_journal_path_through_symlink_is_refused(host, line):
+    """The path is inside the tree, but a link in it points to the machine's /etc."""
+    digest = host.install(Payload(), "identify").stdout.split()[-1]
+    create_image_tree(host, CLUSTER_STATE_DIR, f"{JOURNAL_HEADER.replace('0' * 64, digest)}{line}\n")
     host.path("/etc/out/member").mkdir(parents=True)
     host.path("/etc/member").mkdir()
     host.path("/etc/.bundlegen-restore").mkdir()
     host.execute("/bin/ln", "-s", "/etc", f"{IMAGE}/etc/link")
-    before = outside(host), list(host.path("/etc/out").iterdir())
-    done = host.install(Payload(), "rollback", "--root", IMAGE)
-    assert (outside(host), list(host.path("/etc/out").iterdir())) == before
-    assert done.returncode == 11
+    before = snapshot_outside_files(host), list(host.path("/etc/out").iterdir())
+    result = host.install(Payload(), "rollback", "--root", IMAGE)
+    assert (snapshot_outside_files(host), list(host.path("/etc/out").iterdir())) == before
+    assert result.returncode == 11
 
 
-def test_a_journal_of_a_finished_run_is_read_the_same_way(host):
-    own = host.install(Payload(), "identify").stdout.split()[-1]
-    image(host, CLUSTER_STATE_DIR, f"{BEGIN.replace('0' * 64, own)}absent {PATHS[0]}\ncommit\n")
-    done = host.install(Payload(), "install", "--root", IMAGE)
-    assert done.returncode == 11
-    assert "is damaged" in done.stderr
+def test_committed_journal_with_escaping_path_is_refused(host):
+    digest = host.install(Payload(), "identify").stdout.split()[-1]
+    create_image_tree(
+        host, CLUSTER_STATE_DIR, f"{JOURNAL_HEADER.replace('0' * 64, digest)}absent {ESCAPING_PATHS[0]}\ncommit\n"
+    )
+    result = host.install(Payload(), "install", "--root", IMAGE)
+    assert result.returncode == 11
+    assert "is damaged" in result.stderr
 
 
-LINKS = {
+SYMLINKS = {
     "the receipts": (f"{CLUSTER_STATE_DIR}/receipts", "/etc/out"),
     "the open transaction": (f"{CLUSTER_STATE_DIR}/transaction", "/etc/out"),
     "the generations": (f"{CLUSTER_STATE_DIR}/generations", "/etc/out"),
     "a generation": (f"{CLUSTER_STATE_DIR}/generations/0001", "/etc/out"),
-    "what is being undone": (f"{CLUSTER_STATE_DIR}/undone", "/etc/out"),
-    "what was edited": (f"{CLUSTER_STATE_DIR}/edited", "/etc/out"),
-    "the copy of the bundle": (f"{CLUSTER_STATE_DIR}/bundle", "/etc/out"),
-    "a file of that copy": (f"{CLUSTER_STATE_DIR}/bundle/bundle.conf", "/etc/victim"),
-    "the state": (CLUSTER_STATE_DIR, "/etc/out"),
+    "the rollback in progress": (f"{CLUSTER_STATE_DIR}/undone", "/etc/out"),
+    "the saved edited files": (f"{CLUSTER_STATE_DIR}/edited", "/etc/out"),
+    "the bundle copy": (f"{CLUSTER_STATE_DIR}/bundle", "/etc/out"),
+    "a file in the bundle copy": (f"{CLUSTER_STATE_DIR}/bundle/bundle.conf", "/etc/victim"),
+    "the state directory": (CLUSTER_STATE_DIR, "/etc/out"),
     "the journal": (f"{CLUSTER_STATE_DIR}/transaction/journal", "/etc/victim"),
-    "the journal being mended": (f"{CLUSTER_STATE_DIR}/transaction/journal.mended", "/etc/victim"),
-    "what is kept": (f"{CLUSTER_STATE_DIR}/transaction/kept", "/etc/out"),
+    "the temporary journal": (f"{CLUSTER_STATE_DIR}/transaction/journal.mended", "/etc/victim"),
+    "the file backups": (f"{CLUSTER_STATE_DIR}/transaction/kept", "/etc/out"),
     "the manifest's record": (f"{CLUSTER_STATE_DIR}/transaction/manifest.record", "/etc/victim"),
-    "what was written down": (f"{CLUSTER_STATE_DIR}/member", "/etc/victim"),
-    "what is being written down": (f"{CLUSTER_STATE_DIR}/.member.1", "/etc/victim"),
-    "a receipt being written": (f"{CLUSTER_STATE_DIR}/receipts/.new", "/etc/victim"),
+    "the member record": (f"{CLUSTER_STATE_DIR}/member", "/etc/victim"),
+    "the temporary member record": (f"{CLUSTER_STATE_DIR}/.member.1", "/etc/victim"),
+    "a temporary receipt": (f"{CLUSTER_STATE_DIR}/receipts/.new", "/etc/victim"),
     "a receipt": (f"{CLUSTER_STATE_DIR}/receipts/20260101T000000Z-infra0-install.json", "/etc/victim"),
     "the journal of a generation": (f"{CLUSTER_STATE_DIR}/generations/0001/journal", "/etc/victim"),
     "the machine-id": ("/etc/machine-id", "/etc/secret"),
     "the host name": ("/etc/hostname", "/etc/secret"),
     "the lock": ("/run/bundlegen/lock", "/etc/victim"),
-    "the lock's folder": ("/run/bundlegen", "/etc/out"),
-    "a file": (KUBEADM_CONFIG, "/etc/secret"),
-    "a folder of files": (PKI, "/etc/out"),
+    "the lock directory": ("/run/bundlegen", "/etc/out"),
+    "an installed file": (KUBEADM_CONFIG, "/etc/secret"),
+    "the PKI directory": (PKI, "/etc/out"),
     "a drop-in": (f"{DROP_IN.rpartition('/')[0]}/99-other.conf", "/etc/secret"),
     "a static Pod": ("/etc/kubernetes/manifests/other.yaml", "/etc/secret"),
     "the images": (f"{GOLDEN_STATE_DIR}/images.tar.gz", "/etc/secret"),
-    "the data": ("/var/lib/etcd", "/etc/out"),
-    "the member in the data": ("/var/lib/etcd/member", "/etc/out"),
+    "the data directory": ("/var/lib/etcd", "/etc/out"),
+    "the member directory": ("/var/lib/etcd/member", "/etc/out"),
 }  # fmt: skip
 
 
-@pytest.mark.long("test_a_journal_names_no_path_beyond_a_link")
-@pytest.mark.parametrize("what", mark_long_except_sample(LINKS, 8))
-def test_a_link_leads_nowhere_out_of_the_tree(host, what):
-    at, to = LINKS[what]
+@pytest.mark.long("test_journal_path_through_symlink_is_refused covers a similar escape")
+@pytest.mark.parametrize("case", mark_long_except_sample(SYMLINKS, 8))
+def test_symlink_out_of_tree_is_neither_read_nor_written(host, case):
+    link, target = SYMLINKS[case]
     pinned = Payload()
     pinned.conf["MACHINE_ID"] = "0" * 32
     for verb, payload in (("install", Payload()), ("plan", Payload()), ("identify", pinned), ("bake", Payload())):
         host.execute("/bin/rm", "-rf", IMAGE, "/etc/out")
-        image(host)
+        create_image_tree(host)
         host.write("/etc/secret", "SECRET-OF-THE-MACHINE\n")
         host.path("/etc/out").mkdir()
-        host.execute("/bin/bash", "-c", f"umask 077; mkdir -p {IMAGE}{at.rpartition('/')[0]}; ln -s {to} {IMAGE}{at}")
-        before = outside(host)
-        done = host.install(payload, verb, "--root", IMAGE)
-        print(verb, done.returncode, done.stderr)
-        assert outside(host) == before
+        host.execute(
+            "/bin/bash", "-c", f"umask 077; mkdir -p {IMAGE}{link.rpartition('/')[0]}; ln -s {target} {IMAGE}{link}"
+        )
+        before = snapshot_outside_files(host)
+        result = host.install(payload, verb, "--root", IMAGE)
+        print(verb, result.returncode, result.stderr)
+        assert snapshot_outside_files(host) == before
         assert list(host.path("/etc/out").iterdir()) == []
-        found = host.execute("/bin/grep", "-r", "SECRET", IMAGE).stdout
-        assert "SECRET" not in found + done.stdout + done.stderr
+        leaked = host.execute("/bin/grep", "-r", "SECRET", IMAGE).stdout
+        assert "SECRET" not in leaked + result.stdout + result.stderr
         if verb == "install":
-            assert done.returncode == 11, done.stdout + done.stderr
-            assert "nothing was changed" in done.stderr
-            assert done.stderr.count("error:") == 1
+            assert result.returncode == 11, result.stdout + result.stderr
+            assert "nothing was changed" in result.stderr
+            assert result.stderr.count("error:") == 1
 
 
-STRANGE = {
-    "a journal that is a pipe": "mkfifo {}/transaction/journal",
-    "a receipt that is a pipe": "mkdir {0}/receipts; mkfifo {0}/receipts/.new",
-    "a state of another user": "chown 1000 {}",
-    "a transaction of another user": "chown 1000 {}/transaction",
-    "a state that others may write to": "chmod 0770 {}",
-    "a transaction that all may write to": "chmod 0777 {}/transaction",
-    "receipts that others may read": "mkdir -m 0755 {}/receipts",
-    "a generation that others may read": "mkdir -p {0}/generations/1; chmod g+r {0}/generations/1",
-    "a transaction that is a file": "rm -r {0}/transaction; : > {0}/transaction",
-    "a state that is a file": "rm -r {0}; : > {0}",
+INSECURE_STATES = {
+    "journal is a FIFO": "mkfifo {}/transaction/journal",
+    "receipt is a FIFO": "mkdir {0}/receipts; mkfifo {0}/receipts/.new",
+    "state directory not owned by root": "chown 1000 {}",
+    "transaction not owned by root": "chown 1000 {}/transaction",
+    "group-writable state directory": "chmod 0770 {}",
+    "world-writable transaction": "chmod 0777 {}/transaction",
+    "world-readable receipts": "mkdir -m 0755 {}/receipts",
+    "group-readable generation": "mkdir -p {0}/generations/1; chmod g+r {0}/generations/1",
+    "transaction is a file": "rm -r {0}/transaction; : > {0}/transaction",
+    "state directory is a file": "rm -r {0}; : > {0}",
 }
 
 
-@pytest.mark.parametrize("what", mark_long_except_sample(STRANGE, 1))
-def test_a_state_that_is_not_roots_alone_is_refused(host, what):
-    """In one sentence, on the running system as well."""
+@pytest.mark.parametrize("case", mark_long_except_sample(INSECURE_STATES, 1))
+def test_insecure_state_directory_is_refused_with_one_error(host, case):
     host.execute(
         "/bin/bash",
         "-c",
-        f"umask 077; mkdir -p {CLUSTER_STATE_DIR}/transaction; {STRANGE[what].format(CLUSTER_STATE_DIR)}",
+        f"umask 077; mkdir -p {CLUSTER_STATE_DIR}/transaction; {INSECURE_STATES[case].format(CLUSTER_STATE_DIR)}",
     )
     before = host.tree()
     for verb in ("install", "rollback", "uninstall"):
-        done = host.install(Payload(), verb)
-        assert done.returncode == 11, done.stdout + done.stderr
-        assert "nothing was changed" in done.stderr
-        assert done.stderr.count("error:") == 1
+        result = host.install(Payload(), verb)
+        assert result.returncode == 11, result.stdout + result.stderr
+        assert "nothing was changed" in result.stderr
+        assert result.stderr.count("error:") == 1
     assert host.tree() == before
 
 
-NAMES = (
+MALFORMED_GENERATION_NAMES = (
     "0+BASH_VERSINFO[$(>$HOME.PWNED)]", "0a[$(>PWNED)]", "1$(>PWNED)", "0001 ", "08", "9999999999999999999999", "0x10",
     "0001\n0002", "1-1", "0*", "00001a",
 )  # fmt: skip
 
 
-@pytest.mark.long("hostile, and not likely")
-def test_a_generations_name_is_no_number_because_it_begins_like_one(host):
-    for name in NAMES:
+@pytest.mark.long("unlikely malicious input")
+def test_malformed_generation_names_are_ignored(host):
+    for name in MALFORMED_GENERATION_NAMES:
         (host.path(f"{CLUSTER_STATE_DIR}/generations") / name).mkdir(parents=True, mode=0o700)
     host.execute("/bin/chmod", "-R", "0700", "/var/lib/bundlegen")
-    done = host.install(Payload())
-    assert done.returncode == 0, done.stderr
+    result = host.install(Payload())
+    assert result.returncode == 0, result.stderr
     assert host.path(f"{CLUSTER_STATE_DIR}/generations/0001/journal").is_file()
     assert host.execute("/usr/bin/find", "/", "-xdev", "-name", "*PWNED").stdout == ""
-    done = host.install(Payload(), "rollback")
-    assert done.returncode == 0, done.stderr
+    result = host.install(Payload(), "rollback")
+    assert result.returncode == 0, result.stderr

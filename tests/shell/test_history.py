@@ -1,4 +1,4 @@
-"""The order of changes is kept on the host: what is installed there decides what may run."""
+"""Ordering of changes on a host, where the installed change determines which bundles may run."""
 
 import json
 
@@ -13,7 +13,7 @@ from tests.support.shell.change_payloads import (
 from tests.support.shell.payload import CLUSTER_STATE_DIR, PKI, POD_MANIFEST, Payload
 
 
-def test_a_member_that_version_0_1_made_is_configured_and_goes_back(host):
+def test_member_installed_by_v0_1_can_be_configured_and_rolled_back(host):
     host.ensure_installed(Payload(mode="kubeadm"))
     downgrade_state_to_v0_1(host)
     assert "CHANGE_NUMBER" not in host.path(f"{CLUSTER_STATE_DIR}/bundle/bundle.conf").read_text()
@@ -24,8 +24,8 @@ def test_a_member_that_version_0_1_made_is_configured_and_goes_back(host):
     assert (host.tree(), host.kubelet_state()) == (before, settings)
 
 
-@pytest.mark.long("e2e/test_configure.py: an older bundle is refused, and one that skips a change is not")
-def test_what_may_run(host):
+@pytest.mark.long("tests/e2e/test_configure.py covers older bundles and skipped changes")
+def test_history_check_refuses_older_bundle_or_missing_required_change(host):
     host.ensure_installed(Payload())
     assert "history" in host.expect_refusal(configure_payload("4-configure", after="3-renew", required="2-rotate-ca"))
     host.expect_exit(0, configure_payload("4-configure", after="3-configure"))
@@ -35,8 +35,8 @@ def test_what_may_run(host):
     assert json.loads(host.receipts()[-1].read_text())["ignored"] == ["history"]
 
 
-def test_an_upgrade_that_a_renewal_has_passed_over_is_not_made_in_passing(host):
-    """`configure` asks nobody which etcd may follow; of the same minor version any may."""
+def test_configure_includes_skipped_patch_upgrade_but_not_minor_upgrade(host):
+    """`configure` does not run the version checks that a minor upgrade needs."""
     host.ensure_installed(Payload())
     with host.path(POD_MANIFEST).open("a") as file:
         file.write("    image: registry.k8s.io/etcd:3.5.15-0\n")
@@ -46,47 +46,46 @@ def test_an_upgrade_that_a_renewal_has_passed_over_is_not_made_in_passing(host):
         host.expect_exit(code, configure_payload("4-configure", conf=image), "preflight")
 
 
-def test_a_rotation_that_was_skipped_is_not_made_in_passing(host):
-    """The others would not trust a member that has another CA, whatever is ignored."""
+def test_skipped_ca_rotation_is_refused_even_if_history_is_ignored(host):
+    """The peers would not trust a member with a different CA."""
     host.ensure_installed(Payload())
-    later = configure_payload("3-configure", ca="two", after="2-rotate-ca", required="2-rotate-ca")
-    assert host.expect_refusal(later, "--ignore", "history") == {"ca"}
+    payload = configure_payload("3-configure", ca="two", after="2-rotate-ca", required="2-rotate-ca")
+    assert host.expect_refusal(payload, "--ignore", "history") == {"ca"}
 
 
 @pytest.mark.parametrize(
-    "change", [configure_payload, pytest.param(renew_payload, marks=pytest.mark.long("the `configure` was skipped"))]
+    "build_payload",
+    [configure_payload, pytest.param(renew_payload, marks=pytest.mark.long("the same case after a skipped configure"))],
 )
-def test_the_key_of_the_ca_goes_from_a_host_that_is_not_to_have_it(change, host):
-    """``pki.caKeyHost`` names another host now, or none."""
+def test_ca_key_is_removed_when_host_is_no_longer_ca_key_host(build_payload, host):
     host.ensure_installed(Payload())
     key = host.path(f"{PKI}/etcd/ca.key")
     before = key.read_bytes()
-    later = change()
-    del later.files[f"{PKI}/etcd/ca.key"]
-    host.expect_exit(0, later)
+    payload = build_payload()
+    del payload.files[f"{PKI}/etcd/ca.key"]
+    host.expect_exit(0, payload)
     assert not key.exists()
-    host.expect_exit(0, later, "rollback")
+    host.expect_exit(0, payload, "rollback")
     assert key.read_bytes() == before
 
 
-@pytest.mark.long("databases that large are rare")
-def test_a_quota_below_what_the_database_holds(host):
-    """With one such member, etcd's alarm stops the writes of all. Who only stays beyond its quota can be renewed."""
+@pytest.mark.long("databases of this size are rare")
+def test_lowering_quota_below_database_size_is_refused(host):
+    """One member over its quota blocks all writes. A change that keeps the quota is still allowed."""
     host.ensure_installed(Payload())
     with host.path("/var/lib/etcd/member/snap/db").open("wb") as database:
         database.truncate(3 << 30)
-    small = {"QUOTA_BYTES": str(1 << 30)}
-    assert "quota" in host.expect_refusal(configure_payload(conf=small))
+    small_quota = {"QUOTA_BYTES": str(1 << 30)}
+    assert "quota" in host.expect_refusal(configure_payload(conf=small_quota))
     host.expect_exit(0, configure_payload())
-    # what a restore leaves behind is not judged
-    assert "quota" not in host.expect_refusal(restore_payload(b"", members={"infra0": "10.0.0.6"}, conf=small))
+    # A restore replaces the database, so the current size does not matter.
+    assert "quota" not in host.expect_refusal(restore_payload(b"", members={"infra0": "10.0.0.6"}, conf=small_quota))
 
 
-@pytest.mark.long("few change it")
-def test_another_metrics_port(host):
-    """Before the change etcd is asked where it listens then, and after it, or after the way back, where it does now."""
+@pytest.mark.long("the metrics port is rarely changed")
+def test_metrics_port_change_and_rollback_probe_active_port(host):
     host.ensure_installed(Payload())
-    moved = {"METRICS_PORT": "12381", "METRICS_URL": "http://127.0.0.1:12381"}
-    payload = configure_payload(etcd_argument="--listen-metrics-urls=http://127.0.0.1:12381", conf=moved)
+    new_port = {"METRICS_PORT": "12381", "METRICS_URL": "http://127.0.0.1:12381"}
+    payload = configure_payload(etcd_argument="--listen-metrics-urls=http://127.0.0.1:12381", conf=new_port)
     host.expect_exit(0, payload)
     host.expect_exit(0, payload, "rollback")

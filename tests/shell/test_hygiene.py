@@ -1,4 +1,4 @@
-"""hygiene: each thing that must not be in an image that is shared fails by its name; what is baked passes."""
+"""The `hygiene` verb, which finds secrets and machine identities in a golden image."""
 
 import base64
 import json
@@ -29,21 +29,21 @@ CHECKS = [
     "private-keys", "ssh-host-keys", "certificates", "etcd-data", "machine-id", "receipts", "unlock-codes", "bundles",
     "identity", "authorized-keys", "identities", "cloud-init", "signature",
 ]  # fmt: skip
-CODE = sealing.format_unlock_code(0x1234567890ABCDEF1234567890ABCDEF1)
-LABEL = f'#!/bin/sh\nlabel="{stub.format_bundle_label("prod", "create", "infra0")}"\n'
-OPENSSH = "-----BEGIN OPENSSH PRIVATE KEY-----\nb3BlbnNzaC1rZXktdjEAAAAA\n-----END OPENSSH PRIVATE KEY-----\n"
-ID = "0123456789abcdef0123456789abcdef"
+UNLOCK_CODE = sealing.format_unlock_code(0x1234567890ABCDEF1234567890ABCDEF1)
+BUNDLE_HEADER = f'#!/bin/sh\nlabel="{stub.format_bundle_label("prod", "create", "infra0")}"\n'
+OPENSSH_KEY = "-----BEGIN OPENSSH PRIVATE KEY-----\nb3BlbnNzaC1rZXktdjEAAAAA\n-----END OPENSSH PRIVATE KEY-----\n"
+MACHINE_ID = "0123456789abcdef0123456789abcdef"
 
 
-def encoded(kind):
-    """A key as a kubeconfig has it."""
+def kubeconfig_with_key(kind):
+    """Return a kubeconfig that embeds a base64-encoded private key of the given kind."""
     text = base64.b64encode(f"-----BEGIN {kind}PRIVATE KEY-----\nAAAA\n".encode()).decode()
     return f"users:\n- user:\n    client-key-data: {text}\n"
 
 
 PLANTED = [
     ("private-keys", "/root/notes.txt", PRIVATE_KEY_PEM),
-    ("private-keys", "/home/user/.ssh/id_ed25519", OPENSSH),
+    ("private-keys", "/home/user/.ssh/id_ed25519", OPENSSH_KEY),
     (
         "private-keys",
         "/opt/app/config.yaml",
@@ -54,19 +54,19 @@ PLANTED = [
     ("private-keys", "/usr/local/share/binary", "\0\1\2" + PRIVATE_KEY_PEM),
     ("private-keys", f"{PKI}/etcd/server.key", PRIVATE_KEY_PEM),
     *(
-        ("private-keys", f"/root/.kube/{kind.strip() or 'plain'}", encoded(kind))
+        ("private-keys", f"/root/.kube/{kind.strip() or 'plain'}", kubeconfig_with_key(kind))
         for kind in ("", "EC ", "RSA ", "DSA ", "OPENSSH ", "ENCRYPTED ")
     ),
     ("private-keys", "/etc/default/in-one-line", f'TLS_KEY="{PRIVATE_KEY_PEM.replace(chr(10), " ")}"\n'),
     ("private-keys", "/etc/default/joined", f"TLS_KEY={PRIVATE_KEY_PEM.replace(chr(10), '')}\n"),
     ("private-keys", "/var/lib/state.json", json.dumps(json.dumps(PRIVATE_KEY_PEM))),
-    ("private-keys", "/etc/ssh/ssh_host_ed25519_key.old", OPENSSH),
-    ("private-keys", "/etc/ssh/ssh_host_keys.d/my_key", OPENSSH),
+    ("private-keys", "/etc/ssh/ssh_host_ed25519_key.old", OPENSSH_KEY),
+    ("private-keys", "/etc/ssh/ssh_host_keys.d/my_key", OPENSSH_KEY),
     ("private-keys", "/key.pem", PRIVATE_KEY_PEM),
     ("private-keys", "/.hidden/key.pem", PRIVATE_KEY_PEM),
     ("private-keys", "/data/backup/key.pem", PRIVATE_KEY_PEM),
     ("private-keys", "/boot/key.pem", PRIVATE_KEY_PEM),
-    ("ssh-host-keys", "/etc/ssh/ssh_host_ed25519_key", OPENSSH),
+    ("ssh-host-keys", "/etc/ssh/ssh_host_ed25519_key", OPENSSH_KEY),
     ("certificates", f"{PKI}/etcd/server.crt", "x"),
     ("certificates", f"{PKI}/apiserver-etcd-client.crt", "x"),
     ("certificates", "/var/lib/kubelet/pki/kubelet.crt", "x"),
@@ -74,16 +74,16 @@ PLANTED = [
     ("etcd-data", "/var/lib/etcd/.hidden", "x"),
     ("etcd-data", "/var/lib/etcd.bundlegen-20260101T000000Z/member/wal/0.wal", "x"),
     ("etcd-data", "/srv/elsewhere/member/snap/db", "x"),
-    ("machine-id", "/etc/machine-id", f"{ID}\n"),
-    ("machine-id", "/var/lib/dbus/machine-id", f"{ID}\n"),
+    ("machine-id", "/etc/machine-id", f"{MACHINE_ID}\n"),
+    ("machine-id", "/var/lib/dbus/machine-id", f"{MACHINE_ID}\n"),
     ("receipts", f"{CLUSTER_STATE_DIR}/receipts/20260101T000000Z-install.json", "{}"),
     ("receipts", f"{CLUSTER_STATE_DIR}/generations/0001/journal", "x"),
     ("receipts", f"{GOLDEN_STATE_DIR}/transaction/journal", "x"),
-    ("unlock-codes", "/root/codes", f"HOST    UNLOCK CODE\ninfra0  {CODE}\n"),
-    ("bundles", "/root/infra0.run", LABEL),
-    ("bundles", "/var/lib/bundlegen-firstboot/infra0.run.txt", LABEL),
-    ("bundles", "/root/renamed", LABEL),
-    ("bundles", "/root/large", LABEL + "\0" * (3 << 20)),
+    ("unlock-codes", "/root/codes", f"HOST    UNLOCK CODE\ninfra0  {UNLOCK_CODE}\n"),
+    ("bundles", "/root/infra0.run", BUNDLE_HEADER),
+    ("bundles", "/var/lib/bundlegen-firstboot/infra0.run.txt", BUNDLE_HEADER),
+    ("bundles", "/root/renamed", BUNDLE_HEADER),
+    ("bundles", "/root/large", BUNDLE_HEADER + "\0" * (3 << 20)),
     ("bundles", "/tmp/infra0.run.002", "x"),
     ("bundles", "/tmp/bundlegen-unpack.99.x/MANIFEST", "x"),
     ("bundles", "/root/infra0/bundle.conf", "FORMAT='1'\nHOST='infra0'\n"),
@@ -94,8 +94,8 @@ PLANTED = [
     ("authorized-keys", "/home/user/.ssh/authorized_keys2", "ssh-ed25519 AAAA me\n"),
     ("identities", "/etc/ssh/ssh_host_ed25519_key-cert.pub", "ssh-ed25519-cert-v01@openssh.com AAAA\n"),
     ("identities", "/etc/iscsi/initiatorname.iscsi", "InitiatorName=iqn.1993-08.org.debian:01:1\n"),
-    ("identities", "/etc/nvme/hostid", f"{ID}\n"),
-    ("identities", "/etc/nvme/hostnqn", f"nqn.2014-08.org.nvmexpress:uuid:{ID}\n"),
+    ("identities", "/etc/nvme/hostid", f"{MACHINE_ID}\n"),
+    ("identities", "/etc/nvme/hostnqn", f"nqn.2014-08.org.nvmexpress:uuid:{MACHINE_ID}\n"),
     ("identities", "/var/lib/systemd/random-seed", "x" * 32),
     ("identities", "/var/lib/systemd/credential.secret", "x" * 32),
     ("identities", "/var/lib/NetworkManager/secret_key", "x" * 32),
@@ -103,33 +103,33 @@ PLANTED = [
     ("cloud-init", "/var/lib/cloud/instances/i-1/obj.pkl", "x"),
     ("cloud-init", "/var/lib/cloud/data/instance-id", "i-1\n"),
 ]
-SHARES = 4
+SHARD_COUNT = 4
 
 
-def checks(root, work, *words):
-    """What each check says, by its name."""
-    done = run_hygiene(root, work, "hygiene", "--json", *words)
-    found = json.loads(done.stdout)
-    assert done.returncode == found["exitCode"]
-    return {check["name"]: check for check in found["checks"]}
+def run_checks(root, work, *args):
+    """Run `hygiene --json` and return the checks by name."""
+    result = run_hygiene(root, work, "hygiene", "--json", *args)
+    document = json.loads(result.stdout)
+    assert result.returncode == document["exitCode"]
+    return {check["name"]: check for check in document["checks"]}
 
 
-def verdicts(root, work, *words):
-    return {name: check["verdict"] for name, check in checks(root, work, *words).items()}
+def get_verdicts(root, work, *args):
+    return {name: check["verdict"] for name, check in run_checks(root, work, *args).items()}
 
 
-def test_what_was_baked_passes(baked, tmp_path):
+def test_freshly_baked_image_passes_and_is_not_modified(baked, tmp_path):
     before = snapshot_tree(baked)
-    for words in (("hygiene",), ("bake", "--check")):
-        done = run_hygiene(baked, tmp_path / "work", *words)
-        assert done.returncode == 0, done.stdout
-        assert [line.split()[1] for line in done.stdout.splitlines()[:-1]] == CHECKS
-    assert verdicts(baked, tmp_path / "work") == dict.fromkeys(CHECKS, "ok")
+    for args in (("hygiene",), ("bake", "--check")):
+        result = run_hygiene(baked, tmp_path / "work", *args)
+        assert result.returncode == 0, result.stdout
+        assert [line.split()[1] for line in result.stdout.splitlines()[:-1]] == CHECKS
+    assert get_verdicts(baked, tmp_path / "work") == dict.fromkeys(CHECKS, "ok")
     assert snapshot_tree(baked) == before
 
 
 @pytest.mark.parametrize("content", ["", "uninitialized\n", None])
-def test_machine_ids_that_are_none(baked, tmp_path, content):
+def test_unset_machine_id_passes(baked, tmp_path, content):
     if content is not None:
         (baked / "etc/machine-id").write_text(content)
     (baked / "var/lib/dbus").mkdir()
@@ -137,72 +137,72 @@ def test_machine_ids_that_are_none(baked, tmp_path, content):
     assert run_hygiene(baked, tmp_path / "work").returncode == 0
 
 
-def test_what_is_no_secret_passes(baked, tmp_path):
-    """What speaks of keys, public keys, the bundle for images, an empty data folder, other programs' archives."""
+def test_harmless_lookalikes_pass(baked, tmp_path):
     for path, content in {
         "usr/local/lib/tool.py": 'if b"-----BEGIN PRIVATE KEY-----" in text:\n    pass\n',
         "etc/ssh/ssh_host_ed25519_key.pub": "ssh-ed25519 AAAA\n",
         "root/base.run": f'#!/bin/sh\nlabel="{stub.format_bundle_label("prod", "create", "")}"\n',
         "opt/driver.run": '#!/bin/sh\nlabel="some driver: 1.0"\n',
         "var/lib/etcd/lost+found/.keep": "",
-        "usr/local/lib/tables.so": f"\0x{CODE}\0{CODE}0\0",
+        "usr/local/lib/tables.so": f"\0x{UNLOCK_CODE}\0{UNLOCK_CODE}0\0",
         "root/.ssh/authorized_keys": "",
         "etc/nvme/hostid": "",
-        "etc/iscsi/initiatorname.iscsi": "# drawn at the first boot\nGenerateName=yes\n",
+        "etc/iscsi/initiatorname.iscsi": "# generated at the first boot\nGenerateName=yes\n",
         "var/lib/cloud/seed/nocloud/meta-data": "",
-        "home/user/words": f"{CODE[:-1]}{'0' if CODE[-1] != '0' else '1'}\n",
+        "home/user/words": f"{UNLOCK_CODE[:-1]}{'0' if UNLOCK_CODE[-1] != '0' else '1'}\n",
     }.items():
         (baked / path).parent.mkdir(parents=True, exist_ok=True)
         (baked / path).write_text(content)
-    done = run_hygiene(baked, tmp_path / "work")
-    assert done.returncode == 0, done.stdout
+    result = run_hygiene(baked, tmp_path / "work")
+    assert result.returncode == 0, result.stdout
 
 
-@pytest.mark.parametrize("share", range(SHARES))
-def test_what_is_planted_fails_by_its_name(baked, tmp_path, share):
-    planted = PLANTED[share::SHARES]
+@pytest.mark.parametrize("shard", range(SHARD_COUNT))
+def test_planted_file_fails_matching_check(baked, tmp_path, shard):
+    planted = PLANTED[shard::SHARD_COUNT]
     for _, path, content in planted:
-        place = baked / path[1:]
-        place.parent.mkdir(parents=True, exist_ok=True)
-        place.write_text(content)
-    found = checks(baked, tmp_path / "work")
+        location = baked / path[1:]
+        location.parent.mkdir(parents=True, exist_ok=True)
+        location.write_text(content)
+    results = run_checks(baked, tmp_path / "work")
     failed = dict.fromkeys((name for name, _, _ in planted), "failed")
-    assert {name: said["verdict"] for name, said in found.items()} == dict.fromkeys(CHECKS, "ok") | failed
+    assert {name: check["verdict"] for name, check in results.items()} == dict.fromkeys(CHECKS, "ok") | failed
     for name, path, _ in planted:
-        # it is named, or the folder that it is in
-        assert any(f" {place} " in f"{found[name]['text']} " for place in (path, *Path(path).parents[:-1])), path
+        # The finding names either the file or one of its parent directories.
+        assert any(f" {location} " in f"{results[name]['text']} " for location in (path, *Path(path).parents[:-1])), (
+            path
+        )
 
 
-@pytest.mark.long("test_hygiene_allowed.py")
-def test_what_is_found_is_said_and_can_be_ignored(baked, tmp_path):
+@pytest.mark.long("test_hygiene_allowed.py covers exceptions")
+def test_failed_check_is_printed_and_can_be_ignored(baked, tmp_path):
     (baked / "key.pem").write_text(PRIVATE_KEY_PEM)
-    done = run_hygiene(baked, tmp_path / "work")
-    assert done.returncode == 11
-    assert "  failed   private-keys   " in done.stdout
+    result = run_hygiene(baked, tmp_path / "work")
+    assert result.returncode == 11
+    assert "  failed   private-keys   " in result.stdout
     ignored = run_hygiene(baked, tmp_path / "work", "hygiene", "--ignore", "private-keys")
     assert ignored.returncode == 0
     assert "(ignored because of --ignore)" in ignored.stdout
 
 
 @pytest.mark.parametrize("target", mark_long_except_sample(["/data/home", "data/home", "var/home"], 1))
-def test_a_place_that_is_a_link_is_searched(baked, tmp_path, target):
+def test_symlinked_directory_is_searched(baked, tmp_path, target):
     (baked / "home").symlink_to(target)
-    place = baked / target.lstrip("/") / "user"
-    place.mkdir(parents=True)
-    (place / "key").write_text(PRIVATE_KEY_PEM)
-    assert verdicts(baked, tmp_path / "work")["private-keys"] == "failed"
+    location = baked / target.lstrip("/") / "user"
+    location.mkdir(parents=True)
+    (location / "key").write_text(PRIVATE_KEY_PEM)
+    assert get_verdicts(baked, tmp_path / "work")["private-keys"] == "failed"
 
 
 @pytest.mark.parametrize("target", ["../var/lib/id", "/var/lib/id"])
-def test_a_machine_id_behind_a_link_is_found(baked, tmp_path, target):
-    (baked / "var/lib/id").write_text(f"{ID}\n")
+def test_symlinked_machine_id_is_found(baked, tmp_path, target):
+    (baked / "var/lib/id").write_text(f"{MACHINE_ID}\n")
     (baked / "etc/machine-id").unlink(missing_ok=True)
     (baked / "etc/machine-id").symlink_to(target)
-    assert verdicts(baked, tmp_path / "work")["machine-id"] == "failed"
+    assert get_verdicts(baked, tmp_path / "work")["machine-id"] == "failed"
 
 
-def test_odd_trees_are_walked_through(baked, tmp_path):
-    """What would never end, or cannot be opened, and a name that looks like one of our own lines."""
+def test_scan_handles_special_files_and_hostile_names(baked, tmp_path):
     (baked / "root/endless.run").touch()
     os.truncate(baked / "root/endless.run", 1 << 40)
     os.mkfifo(baked / "root/pipe.run")
@@ -216,70 +216,67 @@ def test_odd_trees_are_walked_through(baked, tmp_path):
     assert not any("\x1b" in line for line in lines)
 
 
-@pytest.mark.long("test_what_is_planted_fails_by_its_name")
-def test_an_image_of_one_host_is_not_to_be_shared(tmp_path):
+@pytest.mark.long("test_planted_file_fails_matching_check covers these checks")
+def test_host_specific_image_fails(tmp_path):
     if os.geteuid() != 0:
         pytest.skip("baking needs root")
     root = make_root_tree(tmp_path / "image")
     assert run_bake(root, Payload(), work=tmp_path / "work").returncode == 0
-    found = verdicts(root, tmp_path / "work")
-    assert {check for check, verdict in found.items() if verdict != "ok"} == {
+    results = get_verdicts(root, tmp_path / "work")
+    assert {check for check, verdict in results.items() if verdict != "ok"} == {
         "private-keys",
         "certificates",
         "identity",
     }
 
 
-def test_many_files_are_named_in_part(baked, tmp_path):
+def test_long_list_of_findings_is_truncated(baked, tmp_path):
     for number in range(14):
         (baked / f"root/key{number:02d}").write_text(PRIVATE_KEY_PEM)
-    done = run_hygiene(baked, tmp_path / "work")
-    assert " and 4 more\n" in done.stdout
-    assert done.stdout.count("/root/key") == 10
+    result = run_hygiene(baked, tmp_path / "work")
+    assert " and 4 more\n" in result.stdout
+    assert result.stdout.count("/root/key") == 10
 
 
-def test_an_unknown_name_is_refused(baked, tmp_path):
-    done = run_hygiene(baked, tmp_path / "work", "hygiene", "--ignore", "swap")
-    assert done.returncode == 2
+def test_ignoring_unknown_check_is_usage_error(baked, tmp_path):
+    result = run_hygiene(baked, tmp_path / "work", "hygiene", "--ignore", "swap")
+    assert result.returncode == 2
 
 
-@pytest.mark.long("test_what_cannot_be_told_is_not_good runs the copy")
-def test_by_the_copy_that_is_left(host):
-    """In the builder machine itself, where the bundle has gone; and from outside, on a tree."""
+@pytest.mark.long("test_scan_checks_fail_when_find_is_missing also runs the baked installer")
+def test_baked_installer_scans_running_system_without_bundle(host):
     assert host.run(host.unpack(BasePayload()), "bake").returncode == 0
     shutil.rmtree(host.path("/run/bundlegen-unpack.1.x"))
     host.path("/etc/machine-id").write_text("")
     host.unmount_interpreter()
-    done = host.run(f"{GOLDEN_STATE_DIR}/bundle", "hygiene")
-    assert done.returncode == 0, done.stdout
+    result = host.run(f"{GOLDEN_STATE_DIR}/bundle", "hygiene")
+    assert result.returncode == 0, result.stdout
     host.write("/root/key", PRIVATE_KEY_PEM)
     assert host.run(f"{GOLDEN_STATE_DIR}/bundle", "hygiene").returncode == 11
     assert host.read_stub("calls") == ""
 
 
-def test_what_cannot_be_told_is_not_good(host):
-    """Without find, xargs and grep nobody knows."""
+def test_scan_checks_fail_when_find_is_missing(host):
     assert host.run(host.unpack(BasePayload()), "bake").returncode == 0
     host.path("/etc/machine-id").write_text("")
     host.write("/var/stub/nothing")
     host.execute("/usr/bin/mount", "--bind", "/var/stub/nothing", "/usr/bin/find")
-    done = host.run(f"{GOLDEN_STATE_DIR}/bundle", "hygiene", "--json")
-    found = {check["name"]: check["verdict"] for check in json.loads(done.stdout)["checks"]}
-    assert {name for name, verdict in found.items() if verdict == "failed"} == {
+    result = host.run(f"{GOLDEN_STATE_DIR}/bundle", "hygiene", "--json")
+    results = {check["name"]: check["verdict"] for check in json.loads(result.stdout)["checks"]}
+    assert {name for name, verdict in results.items() if verdict == "failed"} == {
         "private-keys",
         "unlock-codes",
         "bundles",
     }
 
 
-@pytest.mark.long("few images have several disks")
-def test_other_disks_are_searched_and_what_is_no_disk_is_not(host):
-    """A disk of its own below /var belongs to the image; a share, another tree's /proc or memory does not."""
+@pytest.mark.long("few images have several file systems")
+def test_tmpfs_mount_is_not_searched(host):
     assert host.run(host.unpack(BasePayload()), "bake").returncode == 0
     host.path("/etc/machine-id").write_text("")
     host.unmount_interpreter()
     host.path("/srv/memory").mkdir(parents=True)
     host.execute("/usr/bin/mount", "-t", "tmpfs", "tmpfs", "/srv/memory")
     host.write("/srv/memory/key", PRIVATE_KEY_PEM)
-    done = host.run(f"{GOLDEN_STATE_DIR}/bundle", "hygiene")
-    assert done.returncode == 0, done.stdout
+    result = host.run(f"{GOLDEN_STATE_DIR}/bundle", "hygiene")
+    assert result.returncode == 0, result.stdout

@@ -1,4 +1,4 @@
-"""SELinux's labels in a tree that is worked on from outside: by its own policy, or at its first boot."""
+"""SELinux labeling of a `--root` tree, either with the tree's own policy or at its first boot."""
 
 import pytest
 
@@ -15,15 +15,15 @@ HINT = f"         To relabel all files at the first boot, run: touch {IMAGE}/.au
 
 @pytest.fixture
 def tree(host):
-    """A host with the tree of another system, in which SELinux is enforcing."""
-    for folder in ("etc/systemd/system", "run", "usr/local/lib", "var/lib"):
-        host.path(f"{IMAGE}/{folder}").mkdir(parents=True)
+    """Return a host that contains the root tree of a system with SELinux enforcing."""
+    for directory in ("etc/systemd/system", "run", "usr/local/lib", "var/lib"):
+        host.path(f"{IMAGE}/{directory}").mkdir(parents=True)
     host.write(f"{IMAGE}/etc/selinux/config", CONFIG.format("enforcing"))
     host.write(f"{POLICY}/policy/policy.33", "")
     return host
 
 
-def stand_in(host, text=SETFILES):
+def install_setfiles_stub(host, text=SETFILES):
     host.write("/usr/local/sbin/setfiles", text)
     host.path("/usr/local/sbin/setfiles").chmod(0o755)
 
@@ -35,17 +35,17 @@ def stand_in(host, text=SETFILES):
         ("install", {f"{PKI}/etcd/server.key", "/var/lib/bundlegen"}),
     ],
 )
-def test_what_is_placed_gets_the_labels_of_the_trees_own_policy(tree, verb, placed):
-    stand_in(tree)
+def test_installed_files_are_labeled_with_policy_of_tree(tree, verb, placed):
+    install_setfiles_stub(tree)
     payload = BasePayload() if verb == "bake" else Payload()
-    done = tree.install(payload, verb, "--root", IMAGE)
-    assert done.returncode == 0, done.stderr
-    words = tree.read_stub("setfiles").splitlines()
+    result = tree.install(payload, verb, "--root", IMAGE)
+    assert result.returncode == 0, result.stderr
+    args = tree.read_stub("setfiles").splitlines()
     contexts = f"{POLICY}/contexts/files/file_contexts"
-    assert words[:5] == ["-c", f"{POLICY}/policy/policy.33", "-r", IMAGE, contexts]
-    assert {f"{IMAGE}{path}" for path in placed} <= set(words[5:])
-    # a folder is labelled with all that is in it, so none is named that was there before
-    assert not set(words[5:]) & {f"{IMAGE}{path}" for path in ("", "/etc", "/etc/systemd/system", "/usr/local/lib")}
+    assert args[:5] == ["-c", f"{POLICY}/policy/policy.33", "-r", IMAGE, contexts]
+    assert {f"{IMAGE}{path}" for path in placed} <= set(args[5:])
+    # setfiles is recursive, so it must not receive a directory that existed before.
+    assert not set(args[5:]) & {f"{IMAGE}{path}" for path in ("", "/etc", "/etc/systemd/system", "/usr/local/lib")}
     tree.path("/var/stub/setfiles").unlink()
     assert tree.install(payload, verb, "--root", IMAGE).returncode == 0
     assert tree.read_stub("setfiles") == ""
@@ -56,20 +56,20 @@ def test_what_is_placed_gets_the_labels_of_the_trees_own_policy(tree, verb, plac
     ["#!/bin/bash\necho 'no such context' >&2\nexit 255\n", pytest.param(None, marks=LONG)],
     ids=["fails", "missing"],
 )
-def test_without_labels_the_first_boot_has_to_set_them(tree, text):
-    """Where the machine has a setfiles of its own, that fails: the tree has no list of labels."""
+def test_labeling_failure_warns_and_suggests_autorelabel(tree, text):
+    """Without the stub, a real setfiles also fails, because the tree has no file_contexts."""
     if text is not None:
-        stand_in(tree, text)
-    done = tree.install(BasePayload(), "bake", "--root", IMAGE)
-    assert done.returncode == 0
-    assert NO_LABELS + ("no such context\n" if text else "") in done.stderr
-    assert HINT in done.stderr
+        install_setfiles_stub(tree, text)
+    result = tree.install(BasePayload(), "bake", "--root", IMAGE)
+    assert result.returncode == 0
+    assert NO_LABELS + ("no such context\n" if text else "") in result.stderr
+    assert HINT in result.stderr
 
 
-@pytest.mark.long("it would label too much")
+@pytest.mark.long("a regression would only cause unnecessary labeling")
 @pytest.mark.parametrize("case", ["disabled", "no SELinux", "first boot"])
-def test_a_tree_that_needs_none_is_left(tree, case):
-    stand_in(tree)
+def test_labeling_is_skipped_when_not_needed(tree, case):
+    install_setfiles_stub(tree)
     match case:
         case "disabled":
             tree.write(f"{IMAGE}/etc/selinux/config", CONFIG.format("disabled"))
@@ -77,6 +77,6 @@ def test_a_tree_that_needs_none_is_left(tree, case):
             tree.path(f"{IMAGE}/etc/selinux/config").unlink()
         case _:
             tree.write(f"{IMAGE}/.autorelabel", "")
-    done = tree.install(BasePayload(), "bake", "--root", IMAGE)
-    assert (done.returncode, "SELinux" in done.stdout + done.stderr) == (0, False), done.stderr
+    result = tree.install(BasePayload(), "bake", "--root", IMAGE)
+    assert (result.returncode, "SELinux" in result.stdout + result.stderr) == (0, False), result.stderr
     assert tree.read_stub("setfiles") == ""

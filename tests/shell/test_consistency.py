@@ -1,4 +1,4 @@
-"""Whether the members agree, and whether one has fallen behind what it was."""
+"""Consistency between members, and detection of a member that has lost data."""
 
 import json
 
@@ -12,10 +12,11 @@ from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, Payload
 STATUS = '{{"header":{{"cluster_id":"{}","revision":"{}"}},"leader":"{}","raftIndex":"{}"}}'
 
 
-def report(host, *options):
-    done = host.execute(HEALTH, "--cluster", "--json", *options)
-    document = json.loads(done.stdout)
-    return done.returncode, document["level"], {check["name"]: check["verdict"] for check in document["checks"]}
+def run_cluster_health(host, *options):
+    """Run `bundlegen-health --cluster` and return the exit status, the level and the verdicts by check name."""
+    result = host.execute(HEALTH, "--cluster", "--json", *options)
+    document = json.loads(result.stdout)
+    return result.returncode, document["level"], {check["name"]: check["verdict"] for check in document["checks"]}
 
 
 @pytest.mark.parametrize(
@@ -36,34 +37,34 @@ def report(host, *options):
         pytest.param("infra1/hash", "no JSON; $(touch /var/stub/hit) \x1b[31m", "hash", "warning", marks=LONG),
     ],
 )
-def test_a_member_that_differs_or_cannot_be_compared(three, name, text, check, verdict):
+def test_health_fails_on_divergence_and_warns_if_not_comparable(three, name, text, check, verdict):
     three.set_stub(name, text)
-    code, _, verdicts = report(three)
+    code, _, verdicts = run_cluster_health(three)
     assert (verdicts[check], code) == (verdict, 14 if verdict == "failed" else 0)
     assert not three.path("/var/stub/hit").exists()
 
 
 @pytest.mark.parametrize(("revision", "index"), [(42, 9), pytest.param(41, 70, marks=LONG)])
-def test_a_member_that_has_fallen_behind_itself(three, revision, index):
-    written = three.path(f"{CLUSTER_STATE_DIR}/member").read_text()
+def test_health_reports_diverged_when_revision_or_raft_index_regresses(three, revision, index):
+    member_record = three.path(f"{CLUSTER_STATE_DIR}/member").read_text()
     three.set_stub("status", STATUS.format(77, revision, 1234, index))
-    code, level, verdicts = report(three)
+    code, level, verdicts = run_cluster_health(three)
     assert (code, level, verdicts["past"]) == (14, "diverged", "failed")
-    assert three.path(f"{CLUSTER_STATE_DIR}/member").read_text() == written
+    assert three.path(f"{CLUSTER_STATE_DIR}/member").read_text() == member_record
 
 
 @pytest.mark.parametrize(
     "payload", [Payload(members=THREE_MEMBERS), pytest.param(configure_payload(members=THREE_MEMBERS), marks=LONG)]
 )
-def test_an_install_does_not_call_it_healthy_either(three, payload):
-    """With the bundle that is installed, and with a newer one, which stays: undoing it brings no data back."""
+def test_install_exits_unhealthy_when_revision_regressed(three, payload):
+    """A newer bundle stays installed, because a rollback would not recover the data."""
     three.set_stub("status", STATUS.format(77, 41, 1234, 70))
     three.expect_exit(14, payload)
     assert json.loads(three.receipts()[-1].read_text())["change"] == payload.conf["CHANGE"]
 
 
-def test_a_lost_host_is_no_new_one(beside_two):
-    """The machine was made anew: no data, no state; the others go on."""
+def test_create_refuses_rebuilt_host_unless_member_never_started(beside_two):
+    """The host has lost its data and state while the other members kept running."""
     beside_two.set_stub("members", member_list_json(LOCAL_MEMBER))
     assert "newcomer" in beside_two.expect_refusal(Payload(members=THREE_MEMBERS))
     beside_two.set_stub("members", member_list_json())
