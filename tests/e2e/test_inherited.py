@@ -23,7 +23,7 @@ FLAG = "--snapshot-count=20000"
 KEYS = 20
 
 pytestmark = pytest.mark.long(
-    "tests/integration/test_inherited.py: its store; tests/shell/test_undoing.py: its journals"
+    "tests/integration/test_inherited.py: its store; tests/shell/test_run_failures.py: its journals"
 )
 
 

@@ -28,7 +28,7 @@ def lose(host: Host) -> None:
     host.reset()
 
 
-@pytest.mark.long("test_restore.py restores; tests/shell/test_next_start.py takes the first step")
+@pytest.mark.long("test_restore.py restores; tests/shell/test_recovery_hints.py takes the first step")
 def test_the_way_out_as_it_is_printed(run_three: Callable[[str], RunningCluster]) -> None:
     running = run_three("night")
     for number in range(COUNT):
