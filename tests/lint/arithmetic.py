@@ -1,4 +1,4 @@
-"""Where bash's text takes something for a number: what is evaluated there, function by function."""
+"""Text analysis that finds the values which a bash script evaluates as numbers."""
 
 from __future__ import annotations
 
@@ -12,115 +12,135 @@ WORD = re.compile(r"""(?:"(?:[^"\\]|\\.|\$\((?:[^()]|\([^()]*\))*\))*"|'[^']*'|[
 
 
 @cache
-def functions(script: str) -> dict[str, str]:
-    """The text of each function, without comments, and each command in one line."""
-    found = re.findall(rf"^({NAME})\(\) \{{\n(.*?)^\}}$", script, re.MULTILINE | re.DOTALL)
-    return {name: re.sub(r"^\s*#.*$", "", body.replace("\\\n", ""), flags=re.MULTILINE) for name, body in found}
+def parse_functions(script: str) -> dict[str, str]:
+    """Return the body of each function, with comment lines removed and continuation lines joined."""
+    functions = re.findall(rf"^({NAME})\(\) \{{\n(.*?)^\}}$", script, re.MULTILINE | re.DOTALL)
+    return {name: re.sub(r"^\s*#.*$", "", body.replace("\\\n", ""), flags=re.MULTILINE) for name, body in functions}
 
 
-def tables(script: str) -> set[str]:
-    """The associative arrays: what is in their brackets is text."""
-    declared = re.findall(r"(?:declare|local) -\w*A (.*)", script)
-    return {name for line in declared for name in re.findall(rf"(?:^|[ )])({NAME})(?==\(|$| #)", line)}
+def list_associative_arrays(script: str) -> set[str]:
+    """Return the names of the associative arrays. Bash does not evaluate their subscripts."""
+    declarations = re.findall(r"^ *(?:declare|local) -\w*A (.*)", script, re.MULTILINE)
+    without_values = (re.sub(r"=\([^)]*\)?| #.*", "", line) for line in declarations)
+    return {name for line in without_values for name in line.split() if re.fullmatch(NAME, name)} | {"BASH_CMDS"}
 
 
-def expressions(body: str, associative: set[str]) -> Iterator[tuple[int, str]]:
-    """Everything that is evaluated as a number, with where it stands: ``((…))``, ``-eq``, offsets, indices, ``%d``."""
-    plain = without_keys(re.sub(r"'[^'\n]*'", lambda found: "'" + "_" * (len(found[0]) - 2) + "'", body), associative)
-    for begin in re.finditer(r"\(\((?!_)", plain):
-        yield begin.start(), plain[begin.end() : _closing(plain, begin.end())]
-    for found in re.finditer(r"(\S+) -(?:eq|ne|lt|le|gt|ge) (\S+)", plain):
-        yield found.start(), f"{found[1]} {found[2]}"
-    for found in re.finditer(rf"\$\{{(?:{NAME}|\d)(?:\[[^]]*\])?:(?![-+=?])((?:[^{{}}]|\$\{{[^{{}}]*\}})*)\}}", plain):
-        yield found.start(), found[1]
-    for found in re.finditer(rf"(?<![\w#!.])({NAME})\[([^][@*]+)\]", plain):
-        if found[1] not in associative:
-            yield found.start(), found[2]
-    for found in re.finditer(r"\bprintf (?:-v \S+ )?(.*)", without_keys(body, associative)):
-        yield from ((found.start(), word) for word in _counted(found[1]))
+def find_expressions(body: str, associative: set[str]) -> Iterator[tuple[int, str]]:
+    """Yield the offset and text of each ``((...))``, ``-eq`` operand, substring offset, index and ``%d`` argument."""
+    unquoted = re.sub(r"'[^'\n]*'", lambda match: "'" + "_" * (len(match[0]) - 2) + "'", body)
+    code = _remove_subscripts(unquoted, associative)
+    for match in re.finditer(r"\(\((?!_+')", code):
+        yield match.start(), code[match.end() : _find_closing_parentheses(code, match.end())]
+    for match in re.finditer(r"(\S+) -(?:eq|ne|lt|le|gt|ge) (\S+)", code):
+        yield match.start(), f"{match[1]} {match[2]}"
+    for match in re.finditer(rf"\$\{{(?:{NAME}|\d)(?:\[[^]]*\])?:(?![-+=?])((?:[^{{}}]|\$\{{[^{{}}]*\}})*)\}}", code):
+        yield match.start(), match[1]
+    for match in re.finditer(rf"(?<![\w#!.])({NAME})\[([^][@*]+)\]", code):
+        if match[1] not in associative:
+            yield match.start(), match[2]
+    for match in re.finditer(r"\bprintf (?:-v \S+ )?(.*)", _remove_subscripts(body, associative)):
+        yield from ((match.start(), word) for word in _find_numeric_printf_arguments(match[1]))
 
 
-def without_keys(text: str, associative: set[str]) -> str:
-    """The text with ``${CONF.KEY}`` for a value of an associative array, and ``${CONF}`` for other keys."""
+def _remove_subscripts(text: str, associative: set[str]) -> str:
+    """Rewrite ``${CONF[KEY]}`` to ``${CONF.KEY}``, and any other element of an associative array to ``${CONF}``."""
     for name in associative:
         text = re.sub(rf"(?<!\w){name}\[([A-Z_]+)\]", rf"{name}.\1", text)
-    before = ""
-    while text != before:
-        before = text
+    previous = ""
+    while text != previous:
+        previous = text
         text = re.sub(rf"\$\{{({'|'.join(associative)})\[[^][]*\](?:-[^{{}}]*)?\}}", r"${\1}", text)
     return text
 
 
-def _counted(call: str) -> Iterator[str]:
-    """Of a call of printf, the words that go where its format has a number."""
-    words = WORD.findall(re.split(r" (?:>|\|\||&&|\||2>) ", call)[0])
+def _find_numeric_printf_arguments(arguments: str) -> Iterator[str]:
+    words = WORD.findall(re.split(r" (?:>|\|\||&&|\||2>) ", arguments)[0])
     if not words:
         return
-    for kind, word in zip(CONVERSION.findall(words[0].replace("%%", "")), words[1:], strict=False):
-        if kind in "dixXuo":
+    for conversion, word in zip(CONVERSION.findall(words[0].replace("%%", "")), words[1:], strict=False):
+        if conversion in "dixXuo":
             yield word.strip("\"'")
 
 
-def _closing(text: str, at: int) -> int:
+def _find_closing_parentheses(text: str, offset: int) -> int:
     depth = 2
-    while depth and at < len(text):
-        depth += {"(": 1, ")": -1}.get(text[at], 0)
-        at += 1
-    return at - 2
+    while depth and offset < len(text):
+        depth += {"(": 1, ")": -1}.get(text[offset], 0)
+        offset += 1
+    return offset - 2
 
 
-def names(expression: str) -> Iterator[str]:
-    """The variables and, with ``()``, the functions in it; not lengths, which are numbers whatever they are of."""
-    rest = re.sub(r"\$\{#[^}]*\}+|\b\d+#", " ", expression)
-    for call in re.findall(rf"\$\(({NAME})[^()]*(?:\([^()]*\))?\)", rest):
-        yield f"{call}()"
+def find_operands(expression: str) -> Iterator[str]:
+    """Yield the variables of an expression, and its function calls as ``name()``. Lengths are always numeric."""
+    rest = re.sub(r"\$\{#[^}]*\}+|\b\d+#|\b0x(?=\$)", " ", expression)
+    for function in re.findall(rf"\$\(({NAME})[^()]*(?:\([^()]*\))?\)", rest):
+        yield f"{function}()"
     rest = re.sub(rf"\$\({NAME}[^()]*(?:\([^()]*\))?\)", " ", rest)
-    for found in re.finditer(rf"\$\{{?(\d|#|\?)|({NAME}(?:\.[A-Z_]+)?)", rest):
-        yield f"${found[1]}" if found[1] else found[2]
+    for match in re.finditer(rf"\$\{{?(\d|#|\?)|({NAME}(?:\.[A-Z_]+)?)", rest):
+        yield f"${match[1]}" if match[1] else match[2]
 
 
-def is_counted(name: str, body: str, known: set[str], setters: tuple[str, ...]) -> bool:
-    """Whether this text gives the variable nothing but numbers: literals, sums, lengths, indices, what is known.
+def is_only_assigned_numbers(name: str, code: str, numeric: set[str], setters: tuple[str, ...]) -> bool:
+    """Return whether ``code`` sets a variable, and only to literals, arithmetic results, lengths or indexes.
 
-    ``known``: names, and functions with ``()`` after theirs.
+    Args:
+        name: The variable.
+        code: The shell code that may set it.
+        numeric: Other operands that are known to be numbers.
+        setters: Functions that store a number in the variable that they are passed.
     """
-    values = re.findall(rf"(?<![\w$\{{\[-]){name}\+?=(\$\(\([^\n]*?\)\)|\$\([^)]*\)|\"[^\"]*\"|[^\s;)]*)", body)
-    if re.search(rf"\bread (?:-\S+ )*(?:{NAME} )*{name}\b|\bmapfile [^\n<]*\b{name}\b|printf -v {name}\b", body):
+    values = re.findall(rf"(?<![\w$\{{\[-]){name}\+?=(\$\(\([^\n]*?\)\)|\$\([^)]*\)|\"[^\"]*\"|[^\s;)]*)", code)
+    if re.search(rf"\bread (?:-\S+ )*(?:{NAME} )*{name}\b|\bmapfile [^\n<]*\b{name}\b|printf -v {name}\b", code):
         return False
-    loops = re.findall(rf"\bfor {name} in ([^;\n]*)", body)
-    begin = r"(?:^\s*|&& |\|\| |; |if |! |\{ )"
-    made = bool(re.search(rf"{begin}(?:{'|'.join(setters)}) (?:[^\n;|&]* )?{name}\b", body, re.MULTILINE))
-    made = made or bool(re.search(rf"\(\({name}(?:\+\+|--| [-+]?= )", body))
-    if not (values or loops or made):
+    loops = re.findall(rf"\bfor {name} in ([^;\n]*)", code)
+    command_start = r"(?:^\s*|&& |\|\| |; |if |! |\{ )"
+    has_setter = re.search(rf"{command_start}(?:{'|'.join(setters)}) (?:[^\n;|&]* )?{name}\b", code, re.MULTILINE)
+    is_counter = re.search(rf"\(\({name}(?:\+\+|--| [-+]?= )", code)
+    if not (values or loops or has_setter or is_counter):
         return False
-    names_known = "|".join(re.escape(one) for one in known if not one.endswith("()")) or "-"
-    calls_known = "|".join(one[:-2] for one in known if one.endswith("()")) or "-"
-    fine = rf"-?\d*|\$\(\(.*\)\)|\"?\$\{{#[^}}]*\}}\"?|\$[?#]|\$\{{(?:{names_known})\}}|\$\((?:{calls_known})[^()]*\)"
-    return all(re.fullmatch(fine, value) for value in values) and all(
+    variables = "|".join(re.escape(operand) for operand in numeric if not operand.endswith("()")) or "-"
+    functions = "|".join(operand[:-2] for operand in numeric if operand.endswith("()")) or "-"
+    number = rf"-?\d*|\$\(\(.*\)\)|\"?\$\{{#[^}}]*\}}\"?|\$[?#]|\$\{{(?:{variables})\}}|\$\((?:{functions})[^()]*\)"
+    return all(re.fullmatch(number, value) for value in values) and all(
         re.fullmatch(rf"[\d ]+|\"\$\{{!{NAME}\[@\]\}}\"", loop.strip()) for loop in loops
     )
 
 
-def says_a_number(body: str) -> bool:
-    """Whether a function prints nothing but one number."""
-    printed = re.findall(r"\bprintf (?!-v)(\S+)", body)
-    return bool(printed) and all(re.fullmatch(r"'%d'|\d+", word) for word in printed)
+def _prints_only_numbers(body: str) -> bool:
+    formats = re.findall(r"\bprintf (?!-v)(\S+)", body)
+    return bool(formats) and all(re.fullmatch(r"'%d'|\d+", word) for word in formats)
 
 
-def is_matched(name: str, body: str, before: int) -> bool:
-    """Whether the text asks is_number or is_uint64 about the variable before this place."""
-    return bool(re.search(rf'\bis_(?:number|id) "\$\{{?{re.escape(name.lstrip("$"))}\b', body[:before]))
+def is_validated_before(name: str, body: str, offset: int) -> bool:
+    """Return whether a function passes a plain variable to ``is_number`` or ``is_uint64`` before ``offset``."""
+    return bool(re.search(rf'\bis_(?:number|uint64) "\$\{{?{re.escape(name.lstrip("$"))}\b(?!\[)', body[:offset]))
 
 
-def known(script: str, always: set[str], setters: tuple[str, ...]) -> set[str]:
-    """What is a number wherever it is used: constants, what the whole script only counts, functions that print one."""
+def list_numeric_operands(script: str, builtin: set[str], setters: tuple[str, ...]) -> set[str]:
+    """Return the constants, global counters and functions that yield a number wherever they are used."""
     constants = "\n".join(re.findall(r"^readonly [A-Z].*", script, re.MULTILINE))
-    found = set(re.findall(r"(?<= )([A-Z_]+)=\d+\b", constants)) | always
-    found |= {f"{name}()" for name, body in functions(script).items() if says_a_number(body)}
-    names = set(re.findall(r"^([A-Z_]+)=", script, re.MULTILINE))
-    parts = script.split("\n}\n")  # most names are in few functions, and to search all takes seconds
+    numeric = set(re.findall(r"(?<= )([A-Z_]+)=\d+\b", constants)) | builtin
+    numeric |= {f"{name}()" for name, body in parse_functions(script).items() if _prints_only_numbers(body)}
+    global_names = set(re.findall(r"^([A-Z_]+)=", script, re.MULTILINE))
+    chunks = script.split("\n}\n")
 
-    def own(name: str) -> str:
-        return "\n}\n".join(part for part in parts if name in part)
+    def code_using(name: str) -> str:
+        # Searching the whole script for every name would take seconds.
+        return "\n}\n".join(chunk for chunk in chunks if name in chunk)
 
-    return found | {name for name in names if is_counted(name, own(name), found, setters)}
+    return numeric | {
+        name for name in global_names if is_only_assigned_numbers(name, code_using(name), numeric, setters)
+    }
+
+
+def list_writers(script: str, operand: str) -> set[str]:
+    """Return the functions that may set a global: ``NAME``, any element of it, or the element ``NAME.KEY``."""
+    name, _, key = operand.partition(".")
+    subscript = rf"\[(?:{key}|\$[^=\n]*)\]" if key else r"\[[^=\n]*\]"
+    assignment = rf"(?<![\w{{]){name}(?:{subscript})?\+?=(?!\(\)|''(?:\s|$))"
+    by_name = rf"\b(?:read|mapfile)\b[^\n<]* {name}\b|printf -v \"?{name}\b"
+    return {
+        function
+        for function, body in parse_functions(script).items()
+        if name in body and re.search(f"{assignment}|{by_name}", body)
+    }

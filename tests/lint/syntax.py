@@ -1,4 +1,4 @@
-"""What shfmt reads in shell: each command, and in which function it is."""
+"""The commands of a shell script, as parsed by shfmt."""
 
 from __future__ import annotations
 
@@ -13,64 +13,67 @@ POSITIONS = {"Pos", "End"}
 
 
 class Call(NamedTuple):
-    """A command: in which part and function, with which words. A write has the word ``>`` for its program."""
+    """A command with its source file and function. An output redirection is a call of the command ``>``."""
 
     part: str
     function: str
     words: tuple[str, ...]
 
 
-def _text(word: dict[str, Any]) -> str:
-    found = ""
+def _flatten_word(word: dict[str, Any]) -> str:
+    """Return the literal text of a word, with ``$`` in place of each expansion."""
+    text = ""
     for part in word["Parts"]:
         match part["Type"]:
             case "Lit" | "SglQuoted":
-                found += part.get("Value", "")
+                text += part.get("Value", "")
             case "DblQuoted":
-                found += _text({"Parts": part.get("Parts", [])})
+                text += re.sub(r'\\([\\"$`])', r"\1", _flatten_word({"Parts": part.get("Parts", [])}))
             case _:
-                found += "$"
-    return found
+                text += "$"
+    return text
 
 
-def _calls(tree: Any, part: str, source: bytes) -> Iterator[Call]:
-    waiting = [(tree, "")]
-    while waiting:
-        node, function = waiting.pop()
+def _walk_calls(tree: Any, part: str, source: bytes) -> Iterator[Call]:
+    pending = [(tree, "")]
+    while pending:
+        node, function = pending.pop()
         if isinstance(node, list):
-            waiting += [(each, function) for each in node]
+            pending += [(child, function) for child in node]
             continue
         if node.get("Type") == "FuncDecl":
             function = node["Name"]["Value"]
         if node.get("Type") == "CallExpr" and node.get("Args"):
-            yield Call(part, function, tuple(_text(word) for word in node["Args"]))
+            yield Call(part, function, tuple(_flatten_word(word) for word in node["Args"]))
         for redirection in node.get("Redirs", ()):
             operator = source[redirection["OpPos"]["Offset"] :][:2]
             if operator[:1] in b">&" or operator == b"<>":
-                yield Call(part, function, (">", _text(redirection["Word"])))
-        # but for positions, which most of the tree consists of
-        waiting += [
-            (each, function) for name, each in node.items() if isinstance(each, dict | list) and name not in POSITIONS
+                yield Call(part, function, (">", _flatten_word(redirection["Word"])))
+        # Positions make up most of the tree, so skipping them saves time.
+        pending += [
+            (child, function)
+            for name, child in node.items()
+            if isinstance(child, dict | list) and name not in POSITIONS
         ]
 
 
-def parsed(text: str, part: str = "part") -> list[Call]:
-    done = subprocess.run(["shfmt", "--to-json", "-ln", "bash"], input=text.encode(), capture_output=True, check=True)
-    return list(_calls(json.loads(done.stdout), part, text.encode()))
+def parse_calls(text: str, part: str = "part") -> list[Call]:
+    result = subprocess.run(["shfmt", "--to-json", "-ln", "bash"], input=text.encode(), capture_output=True, check=True)
+    return list(_walk_calls(json.loads(result.stdout), part, text.encode()))
 
 
 @cache
-def builtins() -> frozenset[str]:
-    done = subprocess.run(["bash", "-c", "compgen -b"], capture_output=True, text=True, check=True)
-    return frozenset(done.stdout.split())
+def list_builtins() -> frozenset[str]:
+    result = subprocess.run(["bash", "-c", "compgen -b"], capture_output=True, text=True, check=True)
+    return frozenset(result.stdout.split())
 
 
-def functions(text: str) -> frozenset[str]:
+def list_functions(text: str) -> frozenset[str]:
     return frozenset(re.findall(r"^([\w-]+)\(\) \{", text, re.MULTILINE))
 
 
-def programs(calls: Iterable[Call], text: str) -> set[str]:
-    """What these calls start beside the REQUIRED_TOOLS that this script asks for."""
+def list_optional_commands(calls: Iterable[Call], text: str) -> set[str]:
+    """Return the external commands in ``calls`` that are not in the script's REQUIRED_TOOLS."""
     (tools,) = re.findall(r"^readonly REQUIRED_TOOLS=\(([^)]*)\)", text, re.MULTILINE)
     called = {word for call in calls for word in call.words[:1] if "$" not in word}
-    return called - functions(text) - builtins() - {"", ">", *tools.split()}
+    return called - list_functions(text) - list_builtins() - {"", ">", *tools.split()}

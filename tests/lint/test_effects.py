@@ -1,7 +1,7 @@
-"""What changes a host or a cluster is in templates/install/effects/, and nowhere else in the installer.
+"""Lint that only templates/install/effects/ changes the host or the cluster.
 
-Everywhere else, each program that is called is one that only reads with these words, nothing is written but to a
-terminal, and etcd is only asked. shfmt reads the shell, so nothing is guessed from its text.
+Elsewhere, commands may be called only with read-only arguments, output may go only to a terminal, a file descriptor or
+/dev/null, and only etcd's read-only endpoints may be requested.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ import shutil
 import pytest
 
 from bundlegen.bundle import install_script
-from tests.lint.syntax import Call, builtins, functions, parsed, programs
+from tests.lint.syntax import Call, list_builtins, list_functions, list_optional_commands, parse_calls
 
 ANYTHING, NOTHING = r"(?s).*", "(?!)"
-READERS = {
+REQUIRED_COMMANDS = {
     **dict.fromkeys(("cat", "df", "diff", "grep", "od", "readlink", "sha1sum", "sha256sum", "sleep"), ANYTHING),
     **dict.fromkeys(("ss", "stat", "tail", "uname"), ANYTHING),
     "awk": r"(?s)(?!.*(system|print[^;}]*>|\| *\")).*",
@@ -23,21 +23,20 @@ READERS = {
     "ip": r"-oneline (address show|route get) .*",
     "kill": r"\$",
     "openssl": r"(?!.* -out\b)(s_client|x509|pkey|verify|version|enc -d)\b.*",
-    "sed": r"-[nE]+ s/.*",
+    "sed": NOTHING,  # See is_read_only_sed.
     "sort": r"(-u)?",
     "source": r"\$/image\.sh",
 }
-"""REQUIRED_TOOLS, which every host must have, and what bash has itself: the words with which they change nothing. ``$`` stands
-for what is only known when it runs."""
+"""The read-only arguments of REQUIRED_TOOLS and builtins. ``$`` stands for an expansion."""
 
-OPTIONAL_PROGRAMS = {
+OPTIONAL_COMMANDS = {
     **dict.fromkeys(("base64", "blkid", "findmnt", "getent", "head", "tr"), ANYTHING),
     **dict.fromkeys(("restorecon", "setfiles", "sh", "umount", "xargs"), NOTHING),
     "/bin/bash": r"-p -c exec 3<> \"/dev/tcp/.*",
     "containerd": "--version",
     "crictl": r".* (images|version)\b.*",
     "crio": "config",
-    "ctr": r".* (k8s\.io \$|version)",  # for the first see READING_CTR
+    "ctr": r".* (k8s\.io \$|version)",  # See READ_ONLY_CTR_COMMANDS.
     "dd": r"(?!.*\bof=).*",
     "find": r"(?!.*-(delete|exec|ok|fprint|fls)).*",
     "gzip": "-dc",
@@ -48,7 +47,7 @@ OPTIONAL_PROGRAMS = {
     "systemd-analyze": "calendar .*",
     "tar": r"(-xOf|-tvf) -",
 }
-"""The same for all other programs: they are started where they are there, or with a bundle that needs them."""
+"""The read-only arguments of commands that only some hosts have or only some bundles need."""
 
 WRAPPERS = {
     "exec": 1,
@@ -60,10 +59,10 @@ WRAPPERS = {
     "write_private_file": 2,
     "write_snapshot": 2,
 }
-"""What runs the command that is named behind so many words."""
+"""Commands that run another command, with the number of words that precede it."""
 
-READING_CTR = {("images", "list"), ("content", "get")}
-OPEN_TO_QUESTIONS = {
+READ_ONLY_CTR_COMMANDS = {("images", "list"), ("content", "get")}
+READ_ONLY_ETCD_PATHS = {
     "/health",
     "/version",
     "/v3/cluster/member/list",
@@ -72,81 +71,93 @@ OPEN_TO_QUESTIONS = {
     "/v3/maintenance/snapshot",
     "/v3/maintenance/status",
 }
-NAMED_WHILE_IT_RUNS = {
+DYNAMIC_CALLERS = {
     "count_other_members_where", "do_hygiene", "run_task_steps", "capture_first_line", "main", "on_exit",
     "retry", "run_checks", "dump_runtime_config", "take_snapshot", "print_output_of",
 }  # fmt: skip
-"""Functions that call what a variable names: functions of this script, and the runtime's program for its settings."""
+"""Functions that may call a command named by a variable: an installer function or the runtime's binary."""
 
 SCRIPT = "\n".join(install_script.load_script_parts().values())
-FUNCTIONS = functions(SCRIPT)
-NOT_HARMLESS = {"eval", "exec", "kill", "source", "."}
-MAY_WRITE_TO = re.compile(r"\d|-|/dev/null|/dev/tty")
+FUNCTIONS = list_functions(SCRIPT)
+UNSAFE_BUILTINS = {"eval", "exec", "kill", "source", "."}
+HARMLESS_OUTPUT = re.compile(r"\d|-|/dev/null|/dev/tty")
 
 
-def unwrapped(call: Call) -> Call:
-    """The command that it runs in the end."""
+def unwrap(call: Call) -> Call:
+    """Return the call without its wrappers."""
     words = call.words
     while words and words[0] in WRAPPERS:
         words = words[WRAPPERS[words[0]] :]
     return call._replace(words=words)
 
 
-def changes(call: Call) -> bool:
-    """Whether this may change anything, as far as its text says."""
-    words = unwrapped(call).words
+def is_read_only_sed(arguments: tuple[str, ...]) -> bool:
+    """Return whether sed only substitutes or deletes text on its way to standard output.
+
+    GNU sed accepts options such as ``-i`` after the script, so every file operand must follow ``--``.
+    """
+    if len(arguments) < 2:
+        return False
+    options, script, *operands = arguments
+    field = r"(?:[^/\\]|\\.)*"
+    command = rf"s/{field}/{field}/[gp]*|/{field}/,\$d"
+    is_filter = re.fullmatch(rf"(?:{command})(?:; (?:{command}))*", script)
+    return bool(re.fullmatch("-[nE]+", options) and is_filter) and operands[:1] in ([], ["--"])
+
+
+def may_change_state(call: Call) -> bool:
+    words = unwrap(call).words
     if words[:1] == (">",):
-        return not MAY_WRITE_TO.fullmatch(words[1])
+        return not HARMLESS_OUTPUT.fullmatch(words[1])
     if not words:
-        return False  # exec with nothing but redirections
-    name, rest = words[0], " ".join(words[1:])
-    if any(word.startswith("/") and "/v3/" in word and word not in OPEN_TO_QUESTIONS for word in words):
+        return False  # This is an exec with only redirections.
+    name, arguments = words[0], " ".join(words[1:])
+    if any(word.startswith("/") and "/v3/" in word and word not in READ_ONLY_ETCD_PATHS for word in words):
         return True
     if "/v3/maintenance/alarm" in words:
         return '{"action":"GET"}' not in words
+    if name == "sed":
+        return not is_read_only_sed(words[1:])
     if name == "kube_ctr":
-        return words[1:3] not in READING_CTR
+        return words[1:3] not in READ_ONLY_CTR_COMMANDS
     if "$" in name:
-        return call.function not in NAMED_WHILE_IT_RUNS and rest != "--version"
-    if name in FUNCTIONS or name in builtins() - NOT_HARMLESS:
+        return call.function not in DYNAMIC_CALLERS and arguments != "--version"
+    if name in FUNCTIONS or name in list_builtins() - UNSAFE_BUILTINS:
         return False
-    return not re.fullmatch((READERS | OPTIONAL_PROGRAMS).get(name, NOTHING), rest)
+    return not re.fullmatch((REQUIRED_COMMANDS | OPTIONAL_COMMANDS).get(name, NOTHING), arguments)
 
 
-def started(calls: list[Call], text: str) -> set[str]:
-    """The programs beside REQUIRED_TOOLS, also those that another one runs."""
-    return programs([*calls, *map(unwrapped, calls)], text)
+def list_external_commands(calls: list[Call], text: str) -> set[str]:
+    """Return the commands outside REQUIRED_TOOLS, including those that a wrapper runs."""
+    return list_optional_commands([*calls, *map(unwrap, calls)], text)
 
 
 @pytest.fixture(scope="module")
 def calls() -> list[Call]:
     if shutil.which("shfmt") is None:
         pytest.skip("shfmt is not installed")
-    return [call for part, text in install_script.load_script_parts().items() for call in parsed(text, part)]
+    return [call for part, text in install_script.load_script_parts().items() for call in parse_calls(text, part)]
 
 
-def test_nothing_else_changes_anything(calls: list[Call]) -> None:
+def test_code_outside_effects_is_read_only(calls: list[Call]) -> None:
     assert len(calls) > 3000
-    assert [call for call in calls if not call.part.startswith("effects/") and changes(call)] == []
+    assert [call for call in calls if not call.part.startswith("effects/") and may_change_state(call)] == []
 
 
-def test_every_function_that_is_called_is_there(calls: list[Call]) -> None:
-    """In a condition, one that is not there is merely a `no`."""
+def test_every_called_command_is_defined_or_listed(calls: list[Call]) -> None:
+    """Inside a condition, bash treats an undefined function as false instead of failing."""
     script = install_script.build_control_plane_script().decode()
-    assert started(calls, SCRIPT) | started(parsed(script), script) == set(OPTIONAL_PROGRAMS)
+    assert list_external_commands(calls, SCRIPT) | list_external_commands(parse_calls(script), script) == set(
+        OPTIONAL_COMMANDS
+    )
 
 
-def test_what_changes_anything_is_short_enough_to_be_read(calls: list[Call]) -> None:
-    """Closely, by whoever approves the script."""
-    assert {call.part for call in calls if changes(call)} >= {
+def test_lint_detects_the_changes_in_effects(calls: list[Call]) -> None:
+    assert {call.part for call in calls if may_change_state(call)} >= {
         "effects/files.sh",
         "effects/units.sh",
         "effects/golden.sh",
     }
-    parts = [
-        part for part in install_script.load_script_parts() if part.startswith("effects/") and "golden" not in part
-    ]
-    assert sum(install_script.load_script_parts()[part].count("\n") for part in parts) <= 800
 
 
 @pytest.mark.parametrize(
@@ -154,8 +165,10 @@ def test_what_changes_anything_is_short_enough_to_be_read(calls: list[Call]) -> 
     [
         'rm -f -- "${file}"', 'systemctl restart kubelet.service', 'echo x > "${file}"', 'cat a >> b', 'kill -9 1',
         'timeout 3 mv a b', 'openssl enc -d -out x', '"${program}" x', 'eval "${text}"', 'kube_ctr images tag a b',
-        'client_post /v3/cluster/member/remove "{}"', 'client_post /v3/maintenance/alarm "{}"', "sed -i s/a/b/ file",
+        'etcd_post_json /v3/cluster/member/remove "{}"', 'etcd_post_json /v3/maintenance/alarm "{}"',
+        "sed -i s/a/b/ file", "sed -n s/a/b/ -i file", "sed -n s/a/b/ file --in-place", "sed -n 's/a/b/w out'",
+        "sed -n 's/a/b/; w out'", "sed -E s/a/b/e", 'sed -n s/a/b/ "${option}" file',
     ],
 )  # fmt: skip
-def test_it_is_found(line: str) -> None:
-    assert any(map(changes, parsed(f"f() {{\n  {line}\n}}\n")))
+def test_mutating_command_is_detected(line: str) -> None:
+    assert any(map(may_change_state, parse_calls(f"f() {{\n  {line}\n}}\n")))

@@ -1,4 +1,4 @@
-"""House rules that no linter knows: what lies where, how long a module may be, what may not be left in a file."""
+"""Repository rules that no linter checks: the top-level layout and leftover markers."""
 
 from __future__ import annotations
 
@@ -29,35 +29,31 @@ TOP_LEVEL = {
     "tests",
 }
 
-# The one-letter sets keep this file from holding what it forbids.
+# The one-letter character classes keep these patterns from matching this file.
 FORBIDDEN = {
-    "an unfinished mark": re.compile(r"\b(?:TO[D]O|FIX[M]E|XX[X])\b"),
-    "an unfinished function": re.compile(r"raise NotImplemented[E]rror"),
-    "a path of somebody's machine": re.compile(r"/wor[k]/|\.\./share[d]|/home/(?!user\b)[a-z]"),
-    "a merge conflict": re.compile(r"^(?:<{7}|>{7}) ", re.MULTILINE),
+    "to-do marker": re.compile(r"\b(?:TO[D]O|FIX[M]E|XX[X])\b"),
+    "unimplemented function": re.compile(r"raise NotImplemented[E]rror"),
+    "machine-specific path": re.compile(r"/wor[k]/|\.\./share[d]|/home/(?!user\b)[a-z]"),
+    "merge conflict marker": re.compile(r"^(?:<{7}|>{7}) ", re.MULTILINE),
 }
 
 
-def _files(*suffixes: str) -> list[Path]:
-    return [file for file in project_files() if not suffixes or file.suffix in suffixes]
-
-
-def test_the_top_level_is_as_agreed() -> None:
+def test_top_level_has_only_the_expected_entries() -> None:
     assert {file.parts[0] for file in project_files()} == TOP_LEVEL
 
 
-def test_out_is_empty_in_git() -> None:
+def test_output_directory_tracks_only_its_gitignore() -> None:
     assert [file.as_posix() for file in project_files() if file.parts[0] == "out"] == ["out/.gitignore"]
 
 
-@pytest.mark.parametrize("what", FORBIDDEN)
-def test_nothing_is_left_behind(what: str) -> None:
-    found = [
+@pytest.mark.parametrize("kind", FORBIDDEN)
+def test_no_file_contains_leftovers(kind: str) -> None:
+    leftovers = [
         f"{file}:{text_of(file)[: match.start()].count(chr(10)) + 1}: {match.group()}"
-        for file in _files()
-        for match in FORBIDDEN[what].finditer(text_of(file))
+        for file in project_files()
+        for match in FORBIDDEN[kind].finditer(text_of(file))
     ]
-    assert found == []
+    assert leftovers == []
 
 
 def test_where_to_look_names_what_is_there() -> None:

@@ -1,4 +1,4 @@
-"""The Python of the project: ruff's rules and format, mypy's strict types, and that our own bans are in force."""
+"""Python lints: ruff, mypy and the banned-API rules."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ import pytest
 
 from tests.lint.tree import ROOT, check, python_tool
 
-# Each effect and the one module that may have it. ruff.toml forgives the owners every ban; here, each only its own.
+# ruff.toml exempts these modules from all bans. This table limits each module to the API that it wraps.
 OWNERS = {
     "use bundlegen.system.process": "bundlegen/system/process.py",
     "use bundlegen.system.clock": "bundlegen/system/clock.py",
@@ -35,21 +35,21 @@ BANNED = [
 ]
 
 
-def test_ruff_check() -> None:
+def test_ruff_check_passes() -> None:
     check([*python_tool("ruff"), "check", "."])
 
 
-def test_ruff_format() -> None:
+def test_python_is_formatted() -> None:
     check([*python_tool("ruff"), "format", "--check", "--diff", "."])
 
 
-def test_mypy_strict() -> None:
+def test_strict_mypy_passes() -> None:
     check(python_tool("mypy"))
 
 
-def _bans(*arguments: str, source: str = "") -> list[tuple[str, str]]:
-    """What ruff's banned-api rule finds, nobody forgiven: (file, message)."""
-    done = subprocess.run(
+def find_banned_api_uses(*arguments: str, source: str = "") -> list[tuple[str, str]]:
+    """Return ``(file, message)`` for each use of a banned API, ignoring the per-file exemptions."""
+    result = subprocess.run(
         [
             *python_tool("ruff"), "check", "--output-format=json", "--select=TID251",
             "--config=lint.per-file-ignores={}", *arguments,
@@ -58,20 +58,22 @@ def _bans(*arguments: str, source: str = "") -> list[tuple[str, str]]:
     )  # fmt: skip
     return [
         (Path(finding["filename"]).relative_to(ROOT).as_posix(), finding["message"])
-        for finding in json.loads(done.stdout)
+        for finding in json.loads(result.stdout)
     ]
 
 
 @pytest.mark.parametrize("source", BANNED)
-def test_the_bans_are_in_force(source: str) -> None:
-    assert len(_bans(f"--stdin-filename={ROOT}/bundlegen/spec/model.py", "-", source=source)) == 1
+def test_banned_api_is_detected(source: str) -> None:
+    assert len(find_banned_api_uses(f"--stdin-filename={ROOT}/bundlegen/spec/model.py", "-", source=source)) == 1
 
 
-def test_each_owner_has_one_effect() -> None:
-    found = _bans("bundlegen")
-    assert {file for file, _ in found} >= {
+def test_each_wrapper_uses_only_its_own_banned_api() -> None:
+    uses = find_banned_api_uses("bundlegen")
+    assert {file for file, _ in uses} >= {
         "bundlegen/system/process.py",
         "bundlegen/system/clock.py",
         "bundlegen/pki/entropy.py",
     }
-    assert [(file, text) for file, text in found if not any(o == file and m in text for m, o in OWNERS.items())] == []
+    assert [
+        (file, text) for file, text in uses if not any(owner == file and ban in text for ban, owner in OWNERS.items())
+    ] == []

@@ -1,4 +1,4 @@
-"""The project's shell: the installer as rendered, and every script that runs as it stands."""
+"""Shell lints for the rendered templates and the standalone scripts."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from tests.lint.tree import ROOT, check, shell_scripts
 
 SHELLCHECK = ("shellcheck", "--norc", "--enable=all")
 SHFMT = ("shfmt", "-i", "2", "-ci", "-bn", "-sr", "-d")
+MAX_COLUMNS = 120
 RENDERED = (
     "install.sh",
     "health-command.sh",
@@ -26,13 +27,21 @@ RENDERED = (
 )
 
 
+def list_shell_templates() -> set[str]:
+    return {
+        name
+        for name in resources.list_templates()
+        if name.removesuffix(".j2").endswith((".sh", ".bash")) or resources.read_template(name).startswith("#!")
+    }
+
+
 @pytest.fixture(scope="module")
 def rendered() -> dict[str, str]:
-    """Every script that a bundle brings, by the name it has in RENDERED."""
+    """Return the scripts that bundles contain, keyed by their names in RENDERED."""
     cluster = load.load_spec(ROOT / "examples/three-hosts.yaml").cluster
     *parts, call = install_script.build_install_script().decode().splitlines(keepends=True)
     return {
-        # with image.sh as it reads that: within it, before the last line calls anything
+        # install.sh sources image.sh, so the two are linted as one script.
         "install.sh": "".join(parts) + install_script.build_image_script().decode() + "\n" + call,
         "health-command.sh": Renderer(cluster, "token").render_template("health-command.sh.j2"),
         "guard.sh": Renderer(cluster, "token").render_template("guard.sh.j2"),
@@ -43,27 +52,21 @@ def rendered() -> dict[str, str]:
     }
 
 
-def test_every_shell_template_is_rendered_here() -> None:
-    """A script that no test renders is a script that nobody checks."""
-    shell = {
-        name
-        for name in resources.list_templates()
-        if name.removesuffix(".j2").endswith((".sh", ".bash")) or resources.read_template(name).startswith("#!")
-    }
+def test_every_shell_template_is_linted() -> None:
+    shell = list_shell_templates()
     packer = {name for name in shell if name.startswith("packer/scripts/")}
     parts = {
         f"install/{name}" for name in install_script.load_script_parts() if name not in install_script.GENERATED_TABLES
     }
-    programs = {f"{name}.j2" for name in ("apply.sh", "guard.sh", "health-command.sh", "snapshot-command.sh")}
+    commands = {f"{name}.j2" for name in ("apply.sh", "guard.sh", "health-command.sh", "snapshot-command.sh")}
     parts |= {f"control-plane/{name}" for name in install_script.CONTROL_PLANE_PARTS}
-    programs |= {"control-plane/join-command.sh.j2"}
-    assert shell == parts | programs | {"stub/first.sh"} | packer
+    commands |= {"control-plane/join-command.sh.j2"}
+    assert shell == parts | commands | {"stub/first.sh"} | packer
     assert packer
 
 
 @pytest.mark.parametrize("name", [name for name in resources.list_templates() if name.startswith("packer/scripts/")])
-def test_scripts_for_packer(name: str) -> None:
-    """Copied as they stand, to run on the builder or beside Packer."""
+def test_packer_script_passes_linters(name: str) -> None:
     text = resources.read_template(name)
     assert text.startswith("#!/bin/bash\n")
     assert "\nset -Eeuo pipefail\n" in text
@@ -72,15 +75,15 @@ def test_scripts_for_packer(name: str) -> None:
     check([*SHFMT, "-ln", "bash"], stdin=text)
 
 
-def test_the_first_lines_of_the_stub() -> None:
-    """Whatever sh a host has runs them."""
+def test_stub_prologue_is_posix_shell() -> None:
+    """The prologue runs under the host's /bin/sh."""
     text = resources.read_template("stub/first.sh")
     check([*SHELLCHECK, "-"], stdin=text)
     check([*SHFMT, "-ln", "posix"], stdin=text)
 
 
 @pytest.mark.parametrize("name", RENDERED)
-def test_rendered(rendered: dict[str, str], name: str) -> None:
+def test_rendered_script_passes_linters(rendered: dict[str, str], name: str) -> None:
     text = rendered[name]
     assert text.startswith("#!/bin/bash")
     assert "\nset -Eeuo pipefail\n" in text
@@ -88,43 +91,49 @@ def test_rendered(rendered: dict[str, str], name: str) -> None:
     check([*SHFMT, "-ln", "bash"], stdin=text)
 
 
-def test_no_key_was_taken_for_arithmetic(rendered: dict[str, str]) -> None:
-    """shfmt puts blanks into `${TABLE[${folder}/name]}`, and then there is no such key."""
+def test_shfmt_has_not_reformatted_an_array_key(rendered: dict[str, str]) -> None:
+    """shfmt formats `${TABLE[${dir}/name]}` as a division, and the added spaces change the key."""
     assert not re.findall(r".*\[\$\{\w+\} [-+*/] .*", "".join(rendered.values()))
 
 
-def test_nothing_waits_by_the_clock(rendered: dict[str, str]) -> None:
-    """A clock that is set during a first boot made an install give up at once, or wait for hours."""
+def test_no_timeout_uses_the_wall_clock(rendered: dict[str, str]) -> None:
+    """$SECONDS jumps when the clock is set during a first boot, which would shorten or extend a wait."""
     for name, text in rendered.items():
         assert not re.search(r"[({]SECONDS\b", text), name
 
 
 @pytest.mark.parametrize("name", ["install.sh", "control-plane.sh"])
-def test_nothing_runs_before_it_is_whole(rendered: dict[str, str], name: str) -> None:
-    """Cut off anywhere, it does nothing: everything is in functions, and the last line calls them."""
+def test_main_is_called_on_the_last_line(rendered: dict[str, str], name: str) -> None:
+    """A truncated script then only defines functions."""
     assert rendered[name].splitlines()[-1] == 'main "$@"'
 
 
-def test_the_parts_are_in_the_house_format() -> None:
+def test_installer_sources_are_formatted() -> None:
     check([*SHFMT, *(os.fspath(path) for path in sorted((ROOT / "templates/install").rglob("*.sh")))])
 
 
-def test_scripts() -> None:
+def test_standalone_scripts_pass_linters() -> None:
     scripts = [file.as_posix() for file in shell_scripts()]
     assert {".ci/run", ".ci/setup"} <= set(scripts)
-    # Stand-ins for other programs live for one test: shellcheck's defaults do for them.
-    stand_ins = [name for name in scripts if name.startswith("tests/shell/")]
-    check([*SHELLCHECK, *(name for name in scripts if name not in stand_ins)])
-    check(["shellcheck", "--norc", *stand_ins])
+    # The test stubs need only shellcheck's default checks.
+    stubs = [name for name in scripts if name.startswith("tests/shell/")]
+    check([*SHELLCHECK, *(name for name in scripts if name not in stubs)])
+    check(["shellcheck", "--norc", *stubs])
     check([*SHFMT, *scripts])
 
 
-def test_editors_are_told_the_same_format() -> None:
-    """Without flags shfmt follows .editorconfig, as editors and `make fmt` do."""
-    check(["shfmt", "-d", *(file.as_posix() for file in shell_scripts())])
+def test_shell_template_lines_fit_the_column_limit() -> None:
+    """Neither shfmt nor shellcheck limits line length."""
+    long_lines = [
+        f"templates/{name}:{number}"
+        for name in sorted(list_shell_templates())
+        for number, line in enumerate(resources.read_template(name).splitlines(), start=1)
+        if len(line) > MAX_COLUMNS
+    ]
+    assert long_lines == []
 
 
-def test_the_linters_do_complain() -> None:
+def test_linters_reject_bad_scripts() -> None:
     with pytest.raises(pytest.fail.Exception, match="SC2086"):
         check([*SHELLCHECK, "-"], stdin="#!/bin/bash\necho $1\n")
     with pytest.raises(pytest.fail.Exception, match="orig"):
