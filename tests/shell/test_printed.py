@@ -1,4 +1,4 @@
-"""What the manual tells to type on a host, typed there as printed, page by page, with bundles as they are built."""
+"""The manual's host commands, run exactly as printed against bundles built by the generator."""
 
 import re
 import shutil
@@ -10,80 +10,87 @@ from tests.support.manual import PAGES, SANDBOX_PAGES, inline_commands_for, read
 from tests.support.shell.etcd_responses import snapshot_response
 from tests.support.shell.signing import SIGNER
 
-STICK = "/media/stick"
-LIVE = [page for page in PAGES if page != "golden-images.md"]
-NAMES = {"CLUSTER": "prod-etcd", **dict.fromkeys(("HOST", "cp1"), "infra0")}
+USB_DIR = "/media/stick"
+LIVE_HOST_PAGES = [page for page in PAGES if page != "golden-images.md"]
+PLACEHOLDERS = {"CLUSTER": "prod-etcd", **dict.fromkeys(("HOST", "cp1"), "infra0")}
 
 
 @pytest.fixture(autouse=True)
-def usual_link(host):
+def link_var_run(host):
     host.path("/var/run").symlink_to("/run")
 
 
-def carry(host, folder, *options, **fields):
-    """The change of a cluster of this one host, on a stick."""
-    folder.mkdir()
-    own = {"kubelet": {"binary": "/usr/local/sbin/kubelet"}, "manifest": "rendered"}
-    write_spec(folder, make_spec_data(1, name="prod-etcd", **own, **fields))
-    shutil.rmtree(host.path(STICK), ignore_errors=True)
-    shutil.copytree(build_cluster_in_process(folder, *options), host.path(STICK))
+def build_onto_usb_drive(host, directory, *options, **fields):
+    """Build a single-host cluster and copy its change directory to the host's USB drive."""
+    directory.mkdir()
+    sandbox_fields = {"kubelet": {"binary": "/usr/local/sbin/kubelet"}, "manifest": "rendered"}
+    write_spec(directory, make_spec_data(1, name="prod-etcd", **sandbox_fields, **fields))
+    shutil.rmtree(host.path(USB_DIR), ignore_errors=True)
+    shutil.copytree(build_cluster_in_process(directory, *options), host.path(USB_DIR))
 
 
-def type_in(host, command):
+def run_command(host, command):
     env = {"PATH": "/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin"}
-    done = host.execute("/bin/bash", "-euc", f"cd {STICK}\n{command}", env=env)
-    assert done.returncode == 0, f"{command}\n{done.stdout}{done.stderr}"
+    result = host.execute("/bin/bash", "-euc", f"cd {USB_DIR}\n{command}", env=env)
+    assert result.returncode == 0, f"{command}\n{result.stdout}{result.stderr}"
 
 
-def printed(page):
+def read_host_blocks(page):
     assert page in SANDBOX_PAGES
     return [block.text for block in read_code_blocks(page) if block.kind == "sh host"]
 
 
-def test_a_new_member(host, tmp_path):
-    carry(host, tmp_path / "here")
+def test_commands_for_a_new_member_succeed(host, tmp_path):
+    build_onto_usb_drive(host, tmp_path / "here")
     host.set_stub("snapshot", snapshot_response())
-    for command in (*printed("getting-started.md"), *printed("health.md"), *printed("change-record.md")):
-        type_in(host, command)
+    for command in (
+        *read_host_blocks("getting-started.md"),
+        *read_host_blocks("health.md"),
+        *read_host_blocks("change-record.md"),
+    ):
+        run_command(host, command)
 
 
-@pytest.mark.long("the tests of each verb run it every day")
-def test_what_stands_in_sentences_and_tables(host, tmp_path):
-    carry(host, tmp_path / "here")
+@pytest.mark.long("the tests of each verb cover the same commands")
+def test_inline_commands_succeed(host, tmp_path):
+    build_onto_usb_drive(host, tmp_path / "here")
     host.set_stub("snapshot", snapshot_response())
-    # the real ones look for other names, and switch off this machine's swap
+    # The real pkill would not match the fake etcd, and the real swapoff would affect the machine that runs the tests.
     for name, text in (("pkill", "kill $(cat /var/stub/etcd-pid)"), ("swapoff", "")):
         host.write(f"/usr/local/sbin/{name}", f"#!/bin/sh\n{text}\n").chmod(0o755)
-    said = (
-        re.sub("|".join(NAMES), lambda name: NAMES[name[0]], command) for command in inline_commands_for("host", *LIVE)
+    commands = (
+        re.sub("|".join(PLACEHOLDERS), lambda name: PLACEHOLDERS[name[0]], command)
+        for command in inline_commands_for("host", *LIVE_HOST_PAGES)
     )
-    for command in dict.fromkeys(["sh infra0.run", *said]):
-        type_in(host, command)
+    for command in dict.fromkeys(["sh infra0.run", *commands]):
+        run_command(host, command)
         if re.search("rollback|uninstall", command):
-            type_in(host, "sh infra0.run")
+            run_command(host, "sh infra0.run")
         elif "pkill" in command:
-            type_in(host, "systemctl start kubelet")
+            run_command(host, "systemctl start kubelet")
 
 
-@pytest.mark.long("e2e/test_control_plane.py types such commands as the change record prints them")
-def test_signed_and_sealed_bundles(host, keys, tmp_path):
-    checking, applying, unsealing = printed("security.md")
+@pytest.mark.long("e2e/test_control_plane.py runs similar commands from the change record")
+def test_commands_for_signed_and_sealed_bundles_succeed(host, keys, tmp_path):
+    verify, apply, unseal = read_host_blocks("security.md")
     (tmp_path / "allowed_signers").write_bytes(keys.allowed)
     trust = {"signer": SIGNER, "allowedSigners": "../allowed_signers"}
-    carry(host, tmp_path / "signed", "--sign-key", str(keys.good), trust=trust)
-    shutil.copy(tmp_path / "allowed_signers", host.path(STICK))
-    for command in (checking, "sh infra0.run", applying):
-        type_in(host, command)
-    carry(host, tmp_path / "sealed", "--seal")
-    run_cli_in_process(tmp_path / "sealed", "unlock-codes", "prod-etcd", "--file", str(host.path(STICK) / "codes.txt"))
-    type_in(host, unsealing)
+    build_onto_usb_drive(host, tmp_path / "signed", "--sign-key", str(keys.good), trust=trust)
+    shutil.copy(tmp_path / "allowed_signers", host.path(USB_DIR))
+    for command in (verify, "sh infra0.run", apply):
+        run_command(host, command)
+    build_onto_usb_drive(host, tmp_path / "sealed", "--seal")
+    run_cli_in_process(
+        tmp_path / "sealed", "unlock-codes", "prod-etcd", "--file", str(host.path(USB_DIR) / "codes.txt")
+    )
+    run_command(host, unseal)
 
 
 @pytest.mark.long("test_bake.py runs the same command")
-def test_an_image(host, tmp_path):
-    carry(host, tmp_path / "here", "--base")
-    (baking,) = printed("golden-images.md")
+def test_golden_image_commands_succeed(host, tmp_path):
+    build_onto_usb_drive(host, tmp_path / "here", "--base")
+    (bake,) = read_host_blocks("golden-images.md")
     host.write("/etc/machine-id")
     host.unmount_interpreter()
-    for command in (baking, *inline_commands_for("host", "golden-images.md")):
-        type_in(host, command)
+    for command in (bake, *inline_commands_for("host", "golden-images.md")):
+        run_command(host, command)
