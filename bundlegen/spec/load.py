@@ -95,8 +95,9 @@ def load_spec(path: Path, *, with_images: bool = True, running: CurrentSpecLooku
     tolerated = _find_preexisting_violations(cluster, violations, running) if result.is_valid(("name",)) else {}
     findings = [*invalid_fields, *violations, *ca_problems, *trust_problems, *image_problems]
     if errors := [finding for finding in findings if finding not in tolerated]:
-        raise SpecError(_locate_findings(_attribute_to_confusables(errors, tree), tree, path))
-    return LoadedSpec(cluster, tuple(_locate_findings((*result.warnings, *tolerated), tree, path)), path, images, tree)
+        raise SpecError(_locate_findings(_attribute_to_causes(errors, tree), tree, path))
+    warnings = (*tree.anchor_warnings, *result.warnings, *tolerated)
+    return LoadedSpec(cluster, tuple(_locate_findings(warnings, tree, path)), path, images, tree)
 
 
 def load_existing_spec(path: Path) -> LoadedSpec:
@@ -148,11 +149,18 @@ def _is_local_path_field(path: FieldPath) -> bool:
     return path[:1] == ("images",) or path[:2] in (("pki", "ca"), ("trust", "allowedSigners"))
 
 
-def _attribute_to_confusables(problems: list[SpecFinding], tree: YamlTree) -> Iterator[SpecFinding]:
-    """Yield the problems, replacing a file error with the misleading character in the path that likely caused it."""
+def _attribute_to_causes(problems: list[SpecFinding], tree: YamlTree) -> Iterator[SpecFinding]:
+    """Yield the problems, replacing each one with its likely cause in the YAML text if there is one.
+
+    The cause is either a misleading character in a file path, or a value that YAML consumed entirely as an anchor.
+    """
+    lost_values = {warning.path: warning for warning in tree.anchor_warnings if not tree.raw_scalars[warning.path]}
     for problem in problems:
-        causes = [finding for finding in tree.confusables_in_values if finding.path == problem.path]
-        yield from causes if causes and _is_local_path_field(problem.path) else (problem,)
+        confusables = [finding for finding in tree.confusables_in_values if finding.path == problem.path]
+        if confusables and _is_local_path_field(problem.path):
+            yield from confusables
+        else:
+            yield lost_values.get(problem.path, problem)
 
 
 def _locate_findings(findings: Iterable[SpecFinding], tree: YamlTree, path: Path) -> list[Problem]:

@@ -1,20 +1,20 @@
 """A strict YAML parser that records the position of every field.
 
-Unlike PyYAML, it rejects tags, duplicate keys, merge keys, excessive alias expansion, and unquoted scalars that
-YAML 1.1 and 1.2 interpret differently (``no``, ``010``, ``10:20``).
+Unlike PyYAML, it rejects tags, duplicate keys, excessive alias expansion, and unquoted scalars that YAML 1.1 and 1.2
+interpret differently (``no``, ``010``, ``10:20``). Merge keys (``<<``) follow https://yaml.org/type/merge.html.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
 from typing import Any, Final
 
 import yaml
 
-from bundlegen.addresses import escape_for_message
+from bundlegen.addresses import escape_for_message, quote_for_message
 from bundlegen.spec.confusables import (
     ScalarSpan,
     diagnose_yaml_typo,
@@ -23,10 +23,14 @@ from bundlegen.spec.confusables import (
     normalize_confusables,
 )
 from bundlegen.spec.finding import FieldPath, LineColumn, SpecFinding
+from bundlegen.spec.yaml_indicators import build_unused_anchor_warning, diagnose_indicator_error, find_unused_anchors
 
 MAX_NODES: Final = 20_000
 MAX_DEPTH: Final = 50
 _STRING_TAG: Final = "tag:yaml.org,2002:str"
+_MAPPING_TAG: Final = "tag:yaml.org,2002:map"
+_SEQUENCE_TAG: Final = "tag:yaml.org,2002:seq"
+_MERGE_KEY: Final = "<<"
 
 _NUMBERS: Final[tuple[tuple[re.Pattern[str], Callable[[str], float]], ...]] = (
     (re.compile("[-+]?(?:0|[1-9][0-9]*)"), int),
@@ -63,9 +67,11 @@ class YamlTree:
 
     Attributes:
         data: The document as plain data.
-        positions: The line and column of each field.
+        positions: The line and column of each field. A merged field has the position at which it is written.
         raw_scalars: The source text of each unquoted scalar value.
         findings: The problems that did not prevent parsing.
+        anchor_warnings: Warnings about unquoted values that start with an unused anchor.
+        unused_anchors: The names of the anchors on scalars that no alias refers to, by offset in the text.
         confusables_in_keys: Findings about misleading characters in keys and between scalars.
         confusables_in_values: Findings about misleading characters in values.
         scalars: The extent of every scalar in the text.
@@ -75,6 +81,8 @@ class YamlTree:
     positions: dict[FieldPath, LineColumn] = field(default_factory=dict)
     raw_scalars: dict[FieldPath, str] = field(default_factory=dict)
     findings: list[SpecFinding] = field(default_factory=list)
+    anchor_warnings: list[SpecFinding] = field(default_factory=list)
+    unused_anchors: dict[int, str] = field(default_factory=dict)
     confusables_in_keys: list[SpecFinding] = field(default_factory=list)
     confusables_in_values: list[SpecFinding] = field(default_factory=list)
     scalars: list[ScalarSpan] = field(default_factory=list)
@@ -96,16 +104,25 @@ def parse_yaml(text: str) -> YamlTree:
     try:
         root = _compose(text)
     except YamlParseError as error:
-        line, _ = error.findings[0].position or (1, 1)
-        raise YamlParseError(
-            *(find_confusables_up_to_line(text, line) or diagnose_yaml_typo(text, line) or error.findings)
-        ) from error
+        raise YamlParseError(*_diagnose_parse_error(text, error)) from error
     if root is not None:
         _check_alias_expansion(root)
+        tree.unused_anchors = find_unused_anchors(text)
         tree.positions[()] = _to_position(root.start_mark)
         tree.data = _convert_node(root, (), tree)
         tree.confusables_in_keys, tree.confusables_in_values = find_confusables_outside_comments(text, tree.scalars)
     return tree
+
+
+def _diagnose_parse_error(text: str, error: YamlParseError) -> Sequence[SpecFinding]:
+    """Return the most likely cause of a parse error, or the error's own findings if none is recognized."""
+    line, _ = error.findings[0].position or (1, 1)
+    if confusables := find_confusables_up_to_line(text, line):
+        return confusables
+    cause = error.__cause__
+    if isinstance(cause, yaml.MarkedYAMLError) and (finding := diagnose_indicator_error(text, cause)):
+        return [finding]
+    return diagnose_yaml_typo(text, line) or error.findings
 
 
 def _compose(text: str) -> yaml.Node | None:
@@ -143,25 +160,32 @@ def _check_size_and_depth(text: str) -> None:
 
 
 def _check_alias_expansion(root: yaml.Node) -> None:
-    """Raise YamlParseError if aliases form a cycle or expand to too many values, without expanding them."""
-    sizes: dict[int, int] = {}
+    """Raise YamlParseError if aliases form a cycle, or would expand to too many values or levels.
+
+    Nothing is expanded. A merged mapping counts in full, including its overridden fields.
+    """
+    extents: dict[int, tuple[int, int]] = {}
     open_nodes: set[int] = set()
 
-    def expanded_size(node: yaml.Node) -> int:
+    def measure(node: yaml.Node) -> tuple[int, int]:
+        """Return the number of values and the number of nesting levels that a node expands to."""
+        if id(node) in extents:
+            return extents[id(node)]
         if id(node) in open_nodes:
-            raise _error_at(
-                "an alias refers to a value that contains it", "replace the alias with a value", node.start_mark
-            )
-        if id(node) not in sizes:
-            open_nodes.add(id(node))
-            sizes[id(node)] = 1 + sum(expanded_size(child) for child in _get_children(node))
-            open_nodes.discard(id(node))
-        if sizes[id(node)] > MAX_NODES:
-            message = f"aliases expand to more than {MAX_NODES} values"
-            raise _error_at(message, "use fewer nested aliases", node.start_mark)
-        return sizes[id(node)]
+            message = "an alias refers to a value that contains it"
+            raise _error_at(message, "replace the alias with a value", node.start_mark)
+        open_nodes.add(id(node))
+        children = [measure(child) for child in _get_children(node)]
+        open_nodes.discard(id(node))
+        size = 1 + sum(child_size for child_size, _ in children)
+        depth = max((child_depth + 1 for _, child_depth in children), default=0)
+        if size > MAX_NODES or depth > MAX_DEPTH:
+            limit = f"{MAX_NODES} values" if size > MAX_NODES else f"{MAX_DEPTH} levels of nesting"
+            raise _error_at(f"aliases expand to more than {limit}", "use fewer nested aliases", node.start_mark)
+        extents[id(node)] = size, depth
+        return size, depth
 
-    expanded_size(root)
+    measure(root)
 
 
 def _get_children(node: yaml.Node) -> Iterable[yaml.Node]:
@@ -191,8 +215,6 @@ def _translate_syntax_error(error: yaml.MarkedYAMLError) -> YamlParseError:
         )
     elif "cannot start any token" in problem:
         hint = "quote values that start with a special character such as @, ` or %"
-    elif "undefined alias" in problem:
-        hint = 'quote values that start with "*"'
     elif "mapping values are not allowed" in problem:
         hint = "quote values that contain ': ', and check the indentation"
     return _error_at(f"invalid YAML: {problem}", hint, error.problem_mark or error.context_mark)
@@ -202,10 +224,10 @@ def _convert_node(node: yaml.Node, path: FieldPath, tree: YamlTree) -> Any:
     """Convert a node to plain data, and record its positions and findings in ``tree``."""
     tree.positions.setdefault(path, _to_position(node.start_mark))
     if isinstance(node, yaml.MappingNode):
-        _check_tag(node, "tag:yaml.org,2002:map", path, tree)
+        _check_tag(node, _MAPPING_TAG, path, tree)
         return _convert_mapping(node, path, tree)
     if isinstance(node, yaml.SequenceNode):
-        _check_tag(node, "tag:yaml.org,2002:seq", path, tree)
+        _check_tag(node, _SEQUENCE_TAG, path, tree)
         return [_convert_node(item, (*path, index), tree) for index, item in enumerate(node.value)]
     assert isinstance(node, yaml.ScalarNode)  # noqa: S101 - the only remaining node type
     return _convert_scalar(node, path, tree)
@@ -213,30 +235,71 @@ def _convert_node(node: yaml.Node, path: FieldPath, tree: YamlTree) -> Any:
 
 def _check_tag(node: yaml.Node, default_tag: str, path: FieldPath, tree: YamlTree) -> None:
     """Record a finding if the node has a tag other than ``default_tag``."""
-    if node.tag != default_tag:
-        tag = escape_for_message(node.tag.replace("tag:yaml.org,2002:", "!!"))
-        hint = "remove it; YAML tags are not supported"
-        tree.findings.append(SpecFinding(path, f"has the tag {tag}", hint))
+    if node.tag == default_tag:
+        return
+    tag = node.tag.replace("tag:yaml.org,2002:", "!!")
+    hint = "remove the tag"
+    if isinstance(node, yaml.ScalarNode) and not node.style:
+        hint += f", or for a string, quote it: {quote_for_message(f'{tag} {node.value}'.rstrip())}"
+    message = f"YAML reads {escape_for_message(tag)} as a tag, and tags are not supported"
+    tree.findings.append(SpecFinding(path, message, hint))
 
 
 def _convert_mapping(node: yaml.MappingNode, path: FieldPath, tree: YamlTree) -> dict[str, Any]:
-    """Convert a mapping node to a dict, and record a finding for each duplicate key."""
+    """Convert a mapping node to a dict that includes its merged fields."""
     data: dict[str, Any] = {}
+    for key, (key_node, value_node) in _collect_entries(node, path, tree).items():
+        tree.positions[(*path, key)] = _to_position(key_node.start_mark)
+        data[key] = _convert_node(value_node, (*path, key), tree)
+    return data
+
+
+def _collect_entries(node: yaml.MappingNode, path: FieldPath, tree: YamlTree) -> dict[str, tuple[yaml.Node, yaml.Node]]:
+    """Return the key node and value node of each field of a mapping, and record a finding for each duplicate key.
+
+    The mapping's own fields override merged ones, and an earlier merged mapping overrides a later one.
+    """
+    entries: dict[str, tuple[yaml.Node, yaml.Node]] = {}
     for key_node, value_node in node.value:
         key = _convert_key(key_node, path, tree)
         if key is None:
             continue
-        key_path = (*path, key)
-        previous_position, tree.positions[key_path] = tree.positions.get(key_path), _to_position(key_node.start_mark)
-        if key in data and previous_position:
-            tree.findings.append(
-                SpecFinding(
-                    key_path, f"duplicate key, first defined on line {previous_position[0]}", "remove one of them"
-                )
-            )
+        if key in entries:
+            first_line, _ = _to_position(entries[key][0].start_mark)
+            message = f"duplicate key, first defined on line {first_line}"
+            hint = "merge several mappings with <<: [*first, *second]" if key == _MERGE_KEY else "remove one of them"
+            tree.findings.append(SpecFinding((*path, key), message, hint, position=_to_position(key_node.start_mark)))
         else:
-            data[key] = _convert_node(value_node, key_path, tree)
-    return data
+            entries[key] = (key_node, value_node)
+    if _MERGE_KEY in entries and _is_merge_key(entries[_MERGE_KEY][0]):
+        for source in _get_merge_sources(*entries.pop(_MERGE_KEY), path, tree):
+            for key, entry in _collect_entries(source, path, tree).items():
+                entries.setdefault(key, entry)
+    return entries
+
+
+def _is_merge_key(node: yaml.Node) -> bool:
+    """Return whether a key is an unquoted ``<<``."""
+    return isinstance(node, yaml.ScalarNode) and node.value == _MERGE_KEY and _is_plain(node)
+
+
+def _get_merge_sources(
+    key_node: yaml.Node, value_node: yaml.Node, path: FieldPath, tree: YamlTree
+) -> list[yaml.MappingNode]:
+    """Return the mappings that a merge key refers to, and record a finding if it refers to anything else."""
+    merge_path = (*path, _MERGE_KEY)
+    tree.positions[merge_path] = _to_position(key_node.start_mark)
+    candidates = [value_node]
+    if isinstance(value_node, yaml.SequenceNode):
+        _check_tag(value_node, _SEQUENCE_TAG, merge_path, tree)
+        candidates = value_node.value
+    sources = [candidate for candidate in candidates if isinstance(candidate, yaml.MappingNode)]
+    for source in sources:
+        _check_tag(source, _MAPPING_TAG, merge_path, tree)
+    if len(sources) < len(candidates):
+        hint = "refer to a mapping that has an anchor, as in <<: *defaults"
+        tree.findings.append(SpecFinding(merge_path, "must be a mapping or a list of mappings", hint))
+    return sources
 
 
 def _convert_key(node: yaml.Node, path: FieldPath, tree: YamlTree) -> str | None:
@@ -248,9 +311,6 @@ def _convert_key(node: yaml.Node, path: FieldPath, tree: YamlTree) -> str | None
     key = normalize_confusables(str(node.value)) or str(node.value)
     key_path = (*path, key)
     tree.scalars.append((node.start_mark.index, node.end_mark.index, key_path, True))
-    if node.tag == "tag:yaml.org,2002:merge" and not node.style:
-        _add_finding_at(node, SpecFinding(key_path, "merging with << is not supported", "write the fields out"), tree)
-        return None
     if not _is_plain(node):
         _check_tag(node, _STRING_TAG, key_path, tree)
     return key
@@ -280,6 +340,8 @@ def _convert_scalar(node: yaml.ScalarNode, path: FieldPath, tree: YamlTree) -> A
         _check_tag(node, _STRING_TAG, path, tree)
         return text
     tree.raw_scalars[path] = text
+    if anchor := tree.unused_anchors.get(node.start_mark.index):
+        tree.anchor_warnings.append(build_unused_anchor_warning(path, anchor, text))
     if text in _NULLS:
         return None
     if text in _BOOLEANS:
