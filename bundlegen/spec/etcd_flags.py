@@ -54,7 +54,7 @@ _EXTRA_CHOICE_BY_FLAG_AND_MINOR: Final = {
     ("v2-deprecation", 7): "write-only-skip-check",
 }
 _CHOICE_DESCRIPTIONS: Final = {
-    "auth-token": "simple, or jwt with its options",
+    "auth-token": "simple",
     "auto-compaction-retention": "a number, or a duration such as 8h",
     "cipher-suites": "names such as TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, separated by commas",
 }

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
@@ -55,6 +56,8 @@ _VERSION_FIELDS: Final[tuple[FieldPath, ...]] = (("kubernetesVersion",), ("etcd"
 _LAST_WITH_EXPERIMENTAL: Final = 6
 _TRUE_VALUES: Final = ("1", "t", "T", "true", "TRUE", "True")
 _CORRUPT_CHECK: Final = "InitialCorruptCheck"
+_LOG_STREAMS: Final = ("default", "stdout", "stderr", "systemd/journal", "/dev/stdout", "/dev/stderr", "/dev/null")
+"""The values of ``log-outputs`` that do not name a regular file (``embed/config_logging.go``)."""
 
 
 def check_image_version(cluster: Cluster) -> Iterator[SpecFinding]:
@@ -135,6 +138,37 @@ def check_restricted_flags(cluster: Cluster) -> Iterator[SpecFinding]:
         elif name == "unsafe-no-fsync" and value != "false":
             message = "this flag can cause data loss after a power failure"
             yield SpecFinding(path, message, "remove it unless this is a test cluster", is_warning=True)
+
+
+def check_file_flags(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Report flags that name a file that is not available in etcd's container.
+
+    Only the data directory and the certificate directory are mounted, and bundles cannot add files to them. A cluster
+    that already uses such a flag gets only a warning, because its operator may have provided the file by hand.
+    """
+    for name, value in cluster.etcd.extra_args.items():
+        if not value or _explain_managed_flag(name):
+            continue
+        path: FieldPath = ("etcd", "extraArgs", name)
+        if name.endswith("-file") and name in FLAGS:
+            message = "bundles cannot deliver this file to etcd's container, and etcd rejects connections without it"
+            yield SpecFinding(path, message, "remove the flag", blocks_only_new_clusters=True)
+        elif name == "auth-token" and value.partition(",")[0] == "jwt":
+            message = "bundles cannot deliver JWT key files to etcd's container, and etcd does not start without them"
+            yield SpecFinding(path, message, "remove the flag", blocks_only_new_clusters=True)
+        elif name == "log-outputs" and (file := _find_unmounted_log_file(value, cluster.etcd.data_dir)):
+            message = f"{quote_for_message(file)} is outside dataDir, so it is not mounted in etcd's container"
+            hint = "remove the flag; etcd then logs to stderr, which the container runtime collects"
+            yield SpecFinding(path, message, hint, (("etcd", "dataDir"),), blocks_only_new_clusters=True)
+
+
+def _find_unmounted_log_file(outputs: str, data_dir: str) -> str:
+    """Return the first file in a ``log-outputs`` value that is not below ``data_dir``, or "" if there is none."""
+    for output in outputs.split(","):
+        file = posixpath.normpath(output.removeprefix("file://"))
+        if output and file not in _LOG_STREAMS and not file.startswith(f"{data_dir}/"):
+            return output
+    return ""
 
 
 def check_flag_support(cluster: Cluster) -> Iterator[SpecFinding]:
@@ -303,6 +337,7 @@ RULES: Final[tuple[Rule, ...]] = (
     check_image_version,
     check_image_repository,
     check_restricted_flags,
+    check_file_flags,
     check_flag_support,
     check_feature_gates,
 )

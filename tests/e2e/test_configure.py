@@ -17,7 +17,8 @@ from tests.support.e2e.record_commands import COMMAND_TIMEOUT
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster, wait_until
 
 PREFLIGHT_FAILED, FAILED = 11, 13
-NOWHERE = "/nonexistent/etcd.log"  # a file for etcd's log that etcd cannot make, which nothing but etcd can tell
+# The specification accepts this path, but etcd cannot create the file because its directory does not exist.
+NOWHERE = "/var/lib/etcd/nonexistent/etcd.log"
 
 
 @pytest.fixture(scope="module")
