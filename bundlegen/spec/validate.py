@@ -71,7 +71,8 @@ def validate_spec(
             SpecFinding((), "the specification must be a YAML mapping", "start with name, kubernetesVersion and hosts")
         )
         invalid_paths.add(())
-    for path in invalid_paths:
+    # Start with the deepest fields, because replacing a section removes the fields in it.
+    for path in sorted(invalid_paths, key=len, reverse=True):
         _replace_invalid_field(repaired, path)
     for attempt in range(3):
         try:
