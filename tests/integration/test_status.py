@@ -129,7 +129,7 @@ DAMAGE: dict[str, tuple[Callable[[Path], object], str]] = {
     "the CA's key is gone": (_without("ca/ca.key"), "ca/ca.key is missing"),
     "no certificate": (lambda store: _certificate(store).write_text("x\n"), "tls.crt is not a PEM certificate"),
     "certificate is gone": (lambda store: _certificate(store).unlink(), "tls.crt is missing"),
-    "open to others": (lambda store: store.chmod(0o755), "is open to others (mode 0755)"),
+    "open to others": (lambda store: store.chmod(0o755), "is accessible to other users (mode 0755)"),
     "another's": (lambda store: store.rename(store.with_name("else")), "belongs to the cluster 'other'"),
     "a link": (_as_a_link, "is a symbolic link"),
 }
@@ -162,7 +162,7 @@ def test_what_is_no_store_is_passed_over(two: Path, said: Callable[..., tuple[st
     (two / "pki/nowhere").symlink_to("gone")
     out, err = said(0)
     assert {line.split()[0] for line in out.partition("\n\n")[0].splitlines()} == {"CLUSTER", "prod", "other"}
-    assert err.count("is no store of a cluster, and is passed over") == 6
+    assert err.count(": not a PKI store") == 6
     assert "\x1b" not in out + err
     assert said(0, "--quiet")[1] == ""
 

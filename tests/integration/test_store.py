@@ -127,7 +127,7 @@ def test_a_changed_address_issues_only_what_names_it(tmp_path: Path) -> None:
     hosts[1]["address"] = "10.0.0.17"
     later = NOW + timedelta(days=2)
     second = issue_missing_certs(tmp_path, make_cluster_with_hosts(*hosts), later)
-    reason = "new, SANs differ from the one issued 2026-11-22T20:00:00Z: added 10.0.0.17, removed 10.0.0.7"
+    reason = "new, SANs differ from the certificate issued 2026-11-22T20:00:00Z: added 10.0.0.17, removed 10.0.0.7"
     assert second.issuance_messages == (f"infra1 etcd-server: {reason}", f"infra1 etcd-peer: {reason}")
     changed = {key for key in first.leaves if first.leaves[key] != second.leaves[key]}
     assert changed == {("infra1", "etcd-server"), ("infra1", "etcd-peer")}
@@ -151,7 +151,7 @@ def test_what_differs_is_said(changes: dict[str, str], version: str, words: str,
     issued = issue_missing_certs(tmp_path, make_pki_cluster(1, version, **changes))
     assert issued.issuance_messages
     assert all(
-        words in sentence and "the one issued 2026-11-22T20:00:00Z" in sentence for sentence in issued.issuance_messages
+        words in sentence and "the certificate issued 2026-11-22T20:00:00Z" in sentence for sentence in issued.issuance_messages
     )
 
 
@@ -171,7 +171,7 @@ def test_a_pair_moved_away_is_issued_again(tmp_path: Path) -> None:
     pair.rename(tmp_path / "away")
     second = issue_missing_certs(tmp_path / "pki", make_pki_cluster(1))
     assert second.issuance_messages == (
-        "infra0 etcd-peer: new, the one issued 2026-11-22T20:00:00Z is not in the store",
+        "infra0 etcd-peer: new, the certificate issued 2026-11-22T20:00:00Z is not in the store",
     )
     assert second.leaves["infra0", "etcd-peer"] != first.leaves["infra0", "etcd-peer"]
 
@@ -180,7 +180,7 @@ def test_expiry_is_foretold_and_then_refused(tmp_path: Path) -> None:
     issue_missing_certs(tmp_path, make_pki_cluster(1))
     soon = issue_missing_certs(tmp_path, make_pki_cluster(1), NOW + YEAR - timedelta(days=29))
     assert soon.warnings == (
-        "4 certificates expire within 30 days, first infra0 apiserver-etcd-client on 2027-11-22T20:00:00Z",
+        "4 certificates expire within 30 days; the earliest is infra0 apiserver-etcd-client on 2027-11-22T20:00:00Z",
     )
     assert issue_missing_certs(tmp_path, make_pki_cluster(1), NOW + YEAR).issuance_messages == ()
     with pytest.raises(StoreError, match="2027-11-22T20:00:00Z") as refused:

@@ -162,7 +162,7 @@ def test_a_damaged_rsa_key_is_found_without_proving_its_primes(tmp_path: Path) -
 def test_a_store_others_can_enter_is_refused(mode: int, store: Path) -> None:
     store.chmod(mode)
     error = refused(store)
-    assert error.message == f"{store} is open to others (mode {mode:04o})"
+    assert error.message == f"{store} is accessible to other users (mode {mode:04o})"
     assert f"chmod -R go-rwx {store}" in error.hint
 
 

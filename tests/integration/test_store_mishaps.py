@@ -25,10 +25,10 @@ PROJECT = Path(__file__).parents[2]
 WORKER = """
 import sys
 from pathlib import Path
-from tests.support.pki import cluster, ensure
+from tests.support.pki import issue_missing_certs, make_pki_cluster
 print("ready", flush=True)
 for hosts in map(int, sys.argv[2:]):
-    ensure(Path(sys.argv[1]), cluster(hosts))
+    issue_missing_certs(Path(sys.argv[1]), make_pki_cluster(hosts))
 """
 
 
@@ -118,7 +118,7 @@ def test_two_runs_at_once_do_not_meet(tmp_path: Path) -> None:
         process = worker(tmp_path, 1)
         _, errors = process.communicate()
         assert process.returncode != 0
-        assert str(tmp_path) in errors
+        assert f"{tmp_path / 'prod'} is in use by another bundlegen process" in errors
         store.issue_missing(RequiredCertificates(make_pki_cluster(1)), NOW)
     assert issue_missing_certs(tmp_path, make_pki_cluster(1)).issuance_messages == ()
 
@@ -148,7 +148,7 @@ def test_a_full_disk_is_an_error_and_then_none(leave: int, small_disk: Path) -> 
     filler = fill(small_disk, leave)
     with pytest.raises(OutputError) as refused:
         issue_missing_certs(root, make_pki_cluster(3))
-    assert "free some space" in refused.value.hint
+    assert "free some disk space" in refused.value.hint
     filler.unlink()
     assert len(issue_missing_certs(root, make_pki_cluster(3)).issuance_messages) == 13
 

@@ -129,23 +129,23 @@ BAD = {
         "ca.crt is not a PEM certificate",
     ),
     "UTF-16": (GOOD.decode().encode("utf-16"), key_pem(KEY), "ca.crt is UTF-16, not UTF-8"),
-    "a Secret's data": (base64.b64encode(GOOD), key_pem(KEY), "ca.crt is in base64"),
-    "chain": (GOOD + certificate(OTHER, CA), key_pem(KEY), "ca.crt holds 2 certificates"),
+    "a Secret's data": (base64.b64encode(GOOD), key_pem(KEY), "ca.crt is base64-encoded"),
+    "chain": (GOOD + certificate(OTHER, CA), key_pem(KEY), "ca.crt contains 2 certificates"),
     "no CA": (certificate(KEY, LEAF), key_pem(KEY), "ca.crt is not a CA"),
     "no constraints": (certificate(KEY, []), key_pem(KEY), "ca.crt is not a CA"),
     "may not sign": (certificate(KEY, [*CA, (usage(sign=False), True)]), key_pem(KEY), "ca.crt may not sign"),
-    "servers only": (certificate(KEY, [*CA, (SERVERS, False)]), key_pem(KEY), "not for servers and clients"),
-    "limited": (certificate(KEY, [*CA, (NAMES, True)]), key_pem(KEY), "limited to certain names"),
+    "servers only": (certificate(KEY, [*CA, (SERVERS, False)]), key_pem(KEY), "cannot issue server and client certificates"),
+    "limited": (certificate(KEY, [*CA, (NAMES, True)]), key_pem(KEY), "has name constraints"),
     "nameless": (certificate(KEY, CA, name=""), key_pem(KEY), "ca.crt has no subject"),
-    "intermediate": (certificate(OTHER, CA, ROOT, "Sub"), key_pem(OTHER), "ca.crt is not a root: CN=Example CA"),
+    "intermediate": (certificate(OTHER, CA, ROOT, "Sub"), key_pem(OTHER), "ca.crt is not a root CA: it was issued by CN=Example CA"),
     "other key": (GOOD, key_pem(OTHER), "ca.key is not the key of .*ca.crt"),
-    "a Secret's key": (GOOD, base64.b64encode(key_pem(KEY)), "ca.key is in base64"),
-    "no key": (GOOD, b"nothing", "ca.key is not a private key"),
-    "certificate as key": (GOOD, GOOD, "ca.key is not a private key"),
+    "a Secret's key": (GOOD, base64.b64encode(key_pem(KEY)), "ca.key is base64-encoded"),
+    "no key": (GOOD, b"nothing", "ca.key is not a PEM private key"),
+    "certificate as key": (GOOD, GOOD, "ca.key is not a PEM private key"),
     "encrypted": (GOOD, pkcs8(KEY, b"secret"), "ca.key is encrypted"),
-    "small": (certificate(SMALL, CA), pkcs8(SMALL), "ca.key is RSA of 1024 bits"),
-    "P-521": (certificate(P521, CA), pkcs8(P521), "ca.key is of a kind that kubeadm cannot use"),
-    "Ed25519": (certificate(ED, CA), pkcs8(ED), "ca.key is of a kind that kubeadm cannot use"),
+    "small": (certificate(SMALL, CA), pkcs8(SMALL), "ca.key is a 1024-bit RSA key"),
+    "P-521": (certificate(P521, CA), pkcs8(P521), "ca.key has a key type that kubeadm does not support"),
+    "Ed25519": (certificate(ED, CA), pkcs8(ED), "ca.key has a key type that kubeadm does not support"),
 }
 
 
@@ -176,10 +176,10 @@ RSA = ("-newkey", "rsa:2048")
 BY_OPENSSL: dict[str, tuple[tuple[str, ...], str]] = {
     "kubeadm's until 1.27, SHA-1": ((*RSA, "-set_serial", "0", "-sha1"), ""),
     "negative serial number": ((*RSA, "-set_serial", "-5"), "has a negative serial number"),
-    "RSA-PSS": (("-newkey", "rsa-pss", "-pkeyopt", "rsa_keygen_bits:2048"), "is of a kind that kubeadm cannot use"),
+    "RSA-PSS": (("-newkey", "rsa-pss", "-pkeyopt", "rsa_keygen_bits:2048"), "has a key type that kubeadm does not support"),
     "curve without its name": (
         ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-pkeyopt", "ec_param_enc:explicit"),
-        "is of a kind that kubeadm cannot use",
+        "has a key type that kubeadm does not support",
     ),
 }
 

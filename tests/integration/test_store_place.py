@@ -82,7 +82,7 @@ def test_changes_show_that_there_was_a_store(etcd: Path) -> None:
     for words in (BUILD, (*BUILD, "--replace"), (*BUILD, "--output", "new"), ("plan", "cluster.yaml")):
         done = run_cli_in_process(etcd, *words)
         assert (done.returncode, files(etcd)) == (4, before)
-        assert "out/prod holds create" in done.stderr
+        assert "out/prod contains create" in done.stderr
     assert run_cli_in_process(etcd, *BUILD, "--pki", "../moved").returncode == 0
     (etcd / "out/prod").rename(etcd / "old")
     assert run_cli_in_process(etcd, *BUILD).returncode == 0  # what the hint says for a cluster that never ran
@@ -102,7 +102,7 @@ def test_a_clock_before_the_release(etcd: Path, monkeypatch: pytest.MonkeyPatch)
     for words in (BUILD, ("renew", "cluster.yaml"), ("plan", "cluster.yaml")):
         done = run_cli_in_process(etcd, *words)
         assert (done.returncode, files(etcd)) == (2, before)
-        assert "clock says 2020-01-01" in done.stderr
+        assert "clock shows 2020-01-01" in done.stderr
 
 
 @pytest.mark.parametrize("folders", [0o755, 0o700])
@@ -111,7 +111,7 @@ def test_lost_modes_are_one_command(etcd: Path, folders: int) -> None:
         path.chmod(folders if path.is_dir() else 0o644)
     done = run_cli_in_process(etcd, *BUILD)
     assert done.returncode == 4
-    command = done.stderr.partition("then: ")[2].rpartition(")")[0]
+    command = done.stderr.partition("then run: ")[2].rpartition(")")[0]
     subprocess.run(command.split(), cwd=etcd, check=True)
     assert run_cli_in_process(etcd, *BUILD).returncode == 0
 

@@ -41,7 +41,7 @@ def test_what_the_record_lacks_is_added_and_what_it_cannot_hold_is_named(tmp_pat
     record.write_bytes(b"".join([lines[0], b"scribble\n", *lines[2:]]))
     issued = issue_missing_certs(tmp_path, make_pki_cluster(1))
     assert issued.issuance_messages == ()
-    assert issued.warnings == (f"{record}:2: not an entry of the record; it is left as it is",)
+    assert issued.warnings == (f"{record}:2: ignoring a line that is not a ledger entry",)
     added = json.loads(record.read_bytes().splitlines()[-1])
     assert (added["name"], added["reason"]) == ("etcd-server", "was in the store and not in the record")
     assert len(record.read_bytes().splitlines()) == 6

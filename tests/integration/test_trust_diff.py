@@ -109,5 +109,5 @@ def test_no_secret_is_shown(work: Path) -> None:
 
 
 def test_one_of_each(work: Path) -> None:
-    with pytest.raises(UsageError, match="folder"):
+    with pytest.raises(UsageError, match="cannot compare a bundle with a directory"):
         compare.compare_paths(work / "old/prod/create", work / "old/prod/create/infra0.run")

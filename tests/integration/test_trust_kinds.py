@@ -69,4 +69,4 @@ def test_a_ca_of_your_own(tmp_path: Path) -> None:
     # in a bundle that was changed by somebody who knows the format
     path = next(change.glob("*.run"))
     replace_bundle(change, path.name, repack_bundle(path, replace_in_file(layout.SPEC_FILE, own.encode(), b"ab" * 32)))
-    assert any(f"is not the CA that {layout.SPEC_FILE} demands" in each for each in fatal_messages(change))
+    assert any(f"does not match the CA fingerprint in {layout.SPEC_FILE}" in each for each in fatal_messages(change))

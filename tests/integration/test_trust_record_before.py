@@ -41,7 +41,7 @@ def test_what_is_said_of_the_change_before_is_made_again_where_that_is(
         write_record_json(after, lying)
         assert [each for each in fatal_messages(after) if "comparedWith" in each]
     write_record_json(after, found | {"comparedWith": found["comparedWith"] | {"change": "1-adopt"}})
-    assert [each for each in fatal_messages(after) if "comparedWith.change is 'create', not '1-adopt'" in each]
+    assert [each for each in fatal_messages(after) if "comparedWith.change should be 'create', not '1-adopt'" in each]
 
 
 def test_hosts_that_an_earlier_change_left_alone_are_compared_with_theirs(tmp_path: Path) -> None:

@@ -170,15 +170,15 @@ def test_installing_gives_the_same_host(both: Path, tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("given", "said"),
     [
-        ("", "need the unlock code of infra0"),
-        (" \n\n", "need the unlock code of infra0"),
-        ("{infra1}\n", "that is not the unlock code of infra0: it is a code without a slip, but another host's"),
-        ("HOST    UNLOCK CODE\ninfra1  {infra1}\n", "that is not the unlock code of infra0: it has 14 letters"),
-        ("nonsense\n", "that is not the unlock code of infra0: it has 8 letters and digits, and a code has 27"),
-        ("{slip}\n", "that is not the unlock code of infra0: it has a slip"),
-        ("{u}\n", "that is not the unlock code of infra0: it has a slip"),
-        ("infra0  {infra1}\n", "that is not the unlock code of infra0: it is a code without a slip"),
-        ("x" * 100000, "that is not the unlock code of infra0: it has 4096 letters"),
+        ("", "require the unlock code for infra0"),
+        (" \n\n", "require the unlock code for infra0"),
+        ("{infra1}\n", "wrong unlock code for infra0: it is well formed, but belongs to another host"),
+        ("HOST    UNLOCK CODE\ninfra1  {infra1}\n", "wrong unlock code for infra0: it has 14 letters"),
+        ("nonsense\n", "wrong unlock code for infra0: it has 8 letters and digits instead of 27"),
+        ("{slip}\n", "wrong unlock code for infra0: it contains a typo"),
+        ("{u}\n", "wrong unlock code for infra0: it contains a typo"),
+        ("infra0  {infra1}\n", "wrong unlock code for infra0: it is well formed"),
+        ("x" * 100000, "wrong unlock code for infra0: it has 4096 letters"),
     ],
     ids=["none", "blanks", "another's", "a list without it", "nonsense", "slip", "no such letter", "mixed up", "long"],
 )
@@ -211,7 +211,7 @@ def test_it_asks_on_the_terminal(both: Path, tmp_path: Path) -> None:
         while block := os.read(terminal, 65536):
             said += block
     assert os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]) == 0, said
-    assert b"once more" in said
+    assert b"Try again." in said
     assert KEY[1:] in placed(tmp_path / "root")
 
 
@@ -249,5 +249,5 @@ def test_a_damaged_store_is_said_so(both: Path, tmp_path: Path) -> None:
     with pytest.raises(StoreError, match="is damaged"):
         build_first_change(tmp_path, SPEC, "again", seal=True)
     (tmp_path / "pki/prod/unlock/infra0").chmod(0o644)
-    with pytest.raises(StoreError, match="open to others"):
+    with pytest.raises(StoreError, match="is accessible to other users"):
         unlock_codes.load_unlock_codes(tmp_path / "pki/prod")

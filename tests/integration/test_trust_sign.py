@@ -110,7 +110,7 @@ def test_building_again_keeps_the_signature(tmp_path: Path, kind: str) -> None:
     again = build_first_change(tmp_path, sign_key=mine)
     assert (first.written, again.written) == (True, False)
     assert (first.directory / layout.SIGNATURE_FILE).read_bytes() == before
-    with pytest.raises(ConflictError, match="would come out different"):
+    with pytest.raises(ConflictError, match="already exists with different contents"):
         build_first_change(tmp_path, sign_key=key(tmp_path, "another", kind))
 
 
