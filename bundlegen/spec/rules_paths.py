@@ -124,7 +124,7 @@ def check_kubelet_config_file(cluster: Cluster) -> Iterator[SpecFinding]:
         and host_path != _DEFAULT_CONFIG_FILE
     ):
         hint = f"choose another path, such as {_DEFAULT_CONFIG_FILE}"
-        yield SpecFinding(path, f"systemd would read {host_path} as a drop-in for kubelet.service", hint)
+        yield SpecFinding(path, f"{host_path} would be read as a systemd drop-in for kubelet.service", hint)
 
 
 def check_kubelet_binary(cluster: Cluster) -> Iterator[SpecFinding]:
