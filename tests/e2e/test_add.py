@@ -52,13 +52,13 @@ def test_one_becomes_three(growing: Growing) -> None:
         assert "run infra1.run on infra1 (10.0.0.7) next" in early.stderr
         done = growing.add("infra1")
         assert "infra1 is in the member list, as a learner" in done.stdout
-        assert "infra1 has a vote" in done.stdout
+        assert "infra1 is a voting member" in done.stdout
         assert growing.members() == {"infra0": False, "infra1": False}
         told = growing.hosts["infra0"].exec([HEALTH])
-        assert "member that this bundle does not know: infra1 (https://10.0.0.7:2380)" in told.stdout
+        assert "member that is not in this bundle: infra1 (https://10.0.0.7:2380)" in told.stdout
         _killed_at(growing, "infra2", "is in the member list")
         again = growing.add("infra2")
-        assert "going on from there" in again.stdout
+        assert "was interrupted; resuming it" in again.stdout
         growing.add("infra0")
     print(f"one becomes three: {writer.report}")
     assert writer.report.harm() == "", writer.report
@@ -83,5 +83,6 @@ def _killed_at(growing: Growing, name: str, words: str) -> None:
     """The run of this host's bundle is killed as soon as it says so."""
     host = growing.hosts[name]
     inside = host.put(growing.cluster.bundle(name), f"{USB_DIR}/")
-    script = f"sh {inside} > /root/said 2>&1 & until grep -q '{words}' /root/said; do sleep 0.05; done; {KILL_INSTALLER_SCRIPT}"
+    wait = f"until grep -q '{words}' /root/said; do sleep 0.05; done"
+    script = f"sh {inside} > /root/said 2>&1 & {wait}; {KILL_INSTALLER_SCRIPT}"
     host.exec(["bash", "-c", script], check=False, timeout=200)

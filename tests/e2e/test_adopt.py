@@ -102,7 +102,7 @@ def test_what_differs_is_refused(running: RunningCluster, make_cluster: Callable
     change = adopting(running, make_cluster, etcd={"extraArgs": {"heartbeat-interval": "200"}})
     before, pids = running.snapshot("infra0", times=False), running.pids()
     refused = run_bundle(running.hosts["infra0"], change.bundle("infra0"), expect=PREFLIGHT_FAILED)
-    assert "--heartbeat-interval is unset, and 200 by the specification" in refused.stderr
+    assert "--heartbeat-interval is unset in the running etcd, but 200 in the specification" in refused.stderr
     assert difference(before, running.snapshot("infra0", times=False)) == []
     assert running.pids() == pids
 
@@ -115,7 +115,7 @@ def test_taken_over_and_back_and_renewed(running: RunningCluster, make_cluster: 
     with running.background_writer() as writer:
         for name, host in running.hosts.items():
             done = run_bundle(host, change.bundle(name))
-            assert "etcd shows the new certificates on ports 2379 and 2380, and accepts them" in done.stdout
+            assert "etcd presents the new certificates on ports 2379 and 2380, and accepts them" in done.stdout
         run_bundle(running.hosts["infra1"], change.bundle("infra1"), "rollback")
         found = difference(before, running.snapshot("infra1", times=False))
         # receipts stay; and folders of the layer below are of this one, too, once something was in them

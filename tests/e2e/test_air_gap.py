@@ -46,7 +46,7 @@ def test_a_wrong_code_changes_nothing(cluster: BuiltCluster, hosts: list[Host]) 
     done = run_bundle(
         hosts[0], cluster.bundle(0), "--unlock-file", _code(hosts[0], sealing.format_unlock_code(1)), expect=USAGE
     )
-    assert "that is not the unlock code of infra0" in done.stderr
+    assert "wrong unlock code for infra0" in done.stderr
     assert not hosts[0].path("/etc/kubernetes/pki").exists()
 
 
@@ -76,7 +76,7 @@ def test_a_host_that_has_lost_its_images_is_back_after_a_boot(cluster: BuiltClus
     host = hosts[0]
     host.exec(["sh", "-c", "ctr -n k8s.io images rm --sync $(ctr -n k8s.io images ls -q)"])
     told = host.exec(["/usr/local/sbin/bundlegen-health"]).stdout
-    assert told.count("has lost the image") == 2
+    assert told.count("no longer has the image") == 2
     host.power_off()
     host.boot()
     assert host.exec(["pgrep", "--exact", "etcd"], check=False).stdout == ""
@@ -91,10 +91,11 @@ def test_images_come_from_one_file_beside_the_bundles(
     options = ["--shared-images"]
     shared = make_cluster("shared", addresses=GUIDE_ADDRESSES[:1], images=[carried], build_options=options)
     file = shared.change_dir / "images.tar.gz"
-    assert all(shared.bundle(member.name).stat().st_size < 200_000 for member in shared.hosts)
+    # The installer alone takes about 200 kB, and each image takes megabytes.
+    assert all(shared.bundle(member.name).stat().st_size < 300_000 for member in shared.hosts)
     hosts = boot(shared, with_images=False)
     done = run_bundle(hosts[0], shared.bundle(0), expect=PREFLIGHT_FAILED)
-    assert "images.tar.gz is missing, which holds the images of this bundle" in done.stderr
+    assert "cannot find images.tar.gz, which contains this bundle's images" in done.stderr
     assert not hosts[0].path("/etc/kubernetes/pki").exists()
     for host in hosts:
         copy_bundle_to_host(host, file)

@@ -72,7 +72,7 @@ def test_the_first_boot_makes_a_member(golden: BuiltCluster, host: Host) -> None
 
 
 CASES: dict[str, tuple[Sequence[str], Sequence[str]]] = {
-    "none": ((), ("no bundle for this machine (infra0) was found in", "There is no *.run at all.")),
+    "none": ((), ("no bundle for this machine (infra0) was found in", "No *.run file was found")),
     "wrong": (("strange",), ("0-infra0.run is for infra0", "no bundle for this machine")),
     "two": (("golden", "other"), ("there are two different bundles for this machine",)),
 }
@@ -103,8 +103,8 @@ def test_sealed_keys(make_cluster: Callable[..., BuiltCluster], host: Host) -> N
     bake_host(host, cluster.change_dir / "base.run")
     put_firstboot_bundles(host, cluster.bundle(0))
     power_cycle(host)
-    assert_firstboot_failed(host, "the keys in this bundle are sealed and need the unlock code of infra0")
-    assert f"named by UNLOCK_FILE in {FIRSTBOOT_CONF_PATH}" in read_firstboot_journal(host)
+    assert_firstboot_failed(host, "the keys in this bundle are sealed and require the unlock code for infra0")
+    assert f"set UNLOCK_FILE in {FIRSTBOOT_CONF_PATH}" in read_firstboot_journal(host)
     run_bundlegen(["unlock-codes", "sealed", "--file", "codes"], cluster.folder)
     [code] = [line.split()[1] for line in (cluster.folder / "codes").read_text().splitlines() if "infra0" in line]
     host.write(f"{FIRSTBOOT_DIR}/code", f"{code}\n", 0o600)
@@ -121,7 +121,9 @@ def test_it_waits_while_the_machine_boots(golden: BuiltCluster, host: Host) -> N
     host.exec(["sync"])
     host.power_off()
     with BackgroundBoot(host) as booting:
-        booting.wait_until(lambda: "There is no" not in host.console() and "Looking for this machine" in host.console())
+        booting.wait_until(
+            lambda: "no bundle for" not in host.console() and "Looking for this machine" in host.console()
+        )
         assert host.exec(["systemctl", "is-active", FIRSTBOOT_UNIT], check=False).stdout == "activating\n"
         assert host.exec(["systemctl", "is-active", "kubelet"], check=False).stdout == "inactive\n"
         put_firstboot_bundles(host, golden.bundle(0))

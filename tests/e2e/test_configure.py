@@ -50,8 +50,8 @@ def test_a_wrong_flag_is_found_on_the_first_host(running: RunningCluster) -> Non
     assert difference(before, running.snapshot("infra1", times=True)) == []
     (failed,) = done
     assert failed.returncode == FAILED, failed.stdout + failed.stderr
-    assert f'it ends again and again: failed to verify flags: open sink "{NOWHERE}"' in failed.stderr
-    assert "etcd runs again as before." in failed.stdout
+    assert f'etcd keeps crashing: failed to verify flags: open sink "{NOWHERE}"' in failed.stderr
+    assert "etcd is running with its previous configuration." in failed.stdout
     assert "rolled back: this host is as it was before" in failed.stderr
     # at once, not after a while
     first.exec([HEALTH, "--cluster"])
@@ -67,7 +67,7 @@ def test_any_order_of_hosts(running: RunningCluster) -> None:
     with running.background_writer() as writer:
         for name in order:
             done = running.run(change, name)
-            assert re.search(r"\d-configure did not run here; this run makes up for it\.", done.stdout)
+            assert re.search(r"\d-configure was skipped on this host, so this run includes it\.", done.stdout)
     assert writer.report.harm() == "", writer.report
     for name, host in running.hosts.items():
         assert "--snapshot-count=30000" in running.etcd_flags(name)

@@ -73,17 +73,17 @@ def test_an_image_runs_nothing_that_is_not_signed(demanding: BuiltCluster, keys:
     bake_host(host, demanding.change_dir / "base.run")
     give(host, demanding, FIRSTBOOT_DIR)
     power_cycle(host)
-    assert_firstboot_failed(host, "is refused: /var/lib/bundlegen-firstboot/SHA256SUMS is not there")
+    assert_firstboot_failed(host, "was rejected: /var/lib/bundlegen-firstboot/SHA256SUMS is missing")
     # it would tell if a shell ever ran it
     host.exec(["sed", "-i", "2i touch /root/it-ran", f"{FIRSTBOOT_DIR}/infra0.run"])
     for signed in ((keys / "other", FIRSTBOOT_DIR), (keys / "good", FIRSTBOOT_DIR, "file")):
         resign(host, *signed)
-        refused(host, f"SHA256SUMS has no good signature of {SIGNER}")
+        refused(host, f"SHA256SUMS has no valid signature from {SIGNER}")
     for name in SIGNED:
         host.put(demanding.change_dir / name, f"{FIRSTBOOT_DIR}/{name}")
-    refused(host, f"is not in SHA256SUMS, which {SIGNER} has signed")
+    refused(host, f"does not match the SHA256SUMS signed by {SIGNER}")
     host.exec(["sh", "-c", f"cd {FIRSTBOOT_DIR} && sha256sum infra0.run > SHA256SUMS"])
-    refused(host, f"SHA256SUMS has no good signature of {SIGNER}")
+    refused(host, f"SHA256SUMS has no valid signature from {SIGNER}")
     assert not host.path("/root/it-ran").exists()
     give(host, demanding, FIRSTBOOT_DIR, *SIGNED)
     started = host.exec(["systemctl", "start", FIRSTBOOT_UNIT], check=False, timeout=300)
@@ -110,7 +110,7 @@ def test_a_medium_that_is_pulled(demanding: BuiltCluster, host: Host, tmp_path: 
         attach_disk(host, device)
         # what is beyond the end of its file, the device cannot read
         os.truncate(disk, middle)
-        refused(host, "infra0.run cannot be read to its end")
+        refused(host, "infra0.run could not be read completely")
         disk.write_bytes(whole)
         host.exec(["systemctl", "start", "--no-block", FIRSTBOOT_UNIT])
         deadline = time.monotonic() + 120
@@ -130,11 +130,11 @@ def test_a_host_is_changed_later(demanding: BuiltCluster, keys: Path, host: Host
     give(host, change, USB_DIR)
     apply = [APPLY, f"{USB_DIR}/infra0.run"]
     refused = host.exec(apply, check=False)
-    assert (refused.returncode, "SHA256SUMS is not there, or is no file" in refused.stderr) == (REFUSED, True)
+    assert (refused.returncode, "SHA256SUMS is missing or is not a regular file" in refused.stderr) == (REFUSED, True)
     give(host, change, USB_DIR, *SIGNED)
     host.exec(["sh", "-c", f"printf x >> {USB_DIR}/infra0.run"])
     refused = host.exec(apply, check=False)
-    assert (refused.returncode, "it was altered, or is another change's" in refused.stderr) == (DAMAGED, True)
+    assert (refused.returncode, "it was altered, or belongs to another change" in refused.stderr) == (DAMAGED, True)
     give(host, change, USB_DIR, *SIGNED)
     commands = [each for each in read_record_commands(change) if each.host]
     assert [each.text for each in commands if " infra0.run" in each.text] == [

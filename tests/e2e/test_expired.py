@@ -71,7 +71,7 @@ def test_after_all_have_expired(running: RunningCluster, kubernetes_version: str
         host = running.hosts[name]
         _restart_etcd(host)
     said = running.hosts["infra0"].exec([HEALTH], check=False).stdout
-    assert "Renew them: bundlegen renew SPEC" in said
+    assert "renew the certificates: bundlegen renew cluster.yaml" in said
     pids = running.pids()
     change = running.cluster.renew()
     assert "Certificates have expired already." in (change.change_dir / "CHANGE.md").read_text()

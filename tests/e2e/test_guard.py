@@ -18,7 +18,7 @@ from tests.support.e2e.running_cluster import install_all
 HEALTH = "/usr/local/sbin/bundlegen-health"
 DATA, AWAY = "/var/lib/etcd", "/var/lib/etcd.away"
 FSTAB = "/dev/disk/by-label/etcd /var/lib/etcd ext4 defaults,nofail,noauto 0 2\n"
-REFUSED = "etcd must not start: a member has lived here, and "
+REFUSED = "etcd must not start: a member has run on this host, but "
 
 
 @dataclass
@@ -112,7 +112,7 @@ def test_no_second_history(lived: Lived, gone: tuple[int, ...], kind: str, order
             assert logs(lived.hosts[number]) == []
             done = lived.hosts[number].exec([HEALTH], check=False)
             assert done.returncode == 14
-            assert "etcd must not start here: a member has lived here" in done.stdout
+            assert "etcd must not start here: a member has run on this host" in done.stdout
     time.sleep(3)
     assert [logs(lived.hosts[number]) for number in gone] == [[] for _ in gone]
     for number in gone:
@@ -134,7 +134,7 @@ def test_data_emptied_under_a_running_member(lived: Lived, emptied: str) -> None
         time.sleep(0.5)
     done = host.exec([HEALTH], check=False)
     assert done.returncode == 14
-    assert "etcd must not start here: a member has lived here" in done.stdout
+    assert "etcd must not start here: a member has run on this host" in done.stdout
     host.exec(["sh", "-c", f"rm -rf {emptied}; mv /var/lib/kept {emptied}"])
     lived.put(1, 2)
     lived.agree()
@@ -157,7 +157,7 @@ def test_swapped_disks(lived: Lived) -> None:
         host.exec(["systemctl", "start", "kubelet"], check=False)
         time.sleep(1)
         said = host.exec(["journalctl", "--boot", "--unit", "kubelet", "--no-pager", "--output", "cat"]).stdout
-        assert "holds the data of another member" in said
+        assert "contains the data of another member" in said
         assert host.exec(["pgrep", "-x", "etcd"], check=False).returncode == 1
         give_disk_back(host)
     lived.agree()

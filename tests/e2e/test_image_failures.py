@@ -88,7 +88,7 @@ def test_a_medium_that_ends_during_the_import(cluster: BuiltCluster, host: Host)
     store = _store(host)
     _instead_of_ctr(host, f'truncate --size=3M {USB_DIR}/infra0.run; real "$@"')
     said = _fails(host, cluster, ROLLED_BACK)
-    assert f"images/pause.tar cannot be read as it was made, from {USB_DIR}/infra0.run" in said
+    assert f"cannot read an intact copy of images/pause.tar from {USB_DIR}/infra0.run" in said
     assert _store(host) == store
 
 
@@ -97,9 +97,9 @@ def test_a_full_disk_during_the_import(cluster: BuiltCluster, host: Host) -> Non
     host.exec(["sh", "-c", f"mkdir -p {CONTENT} && {script}"])
     store = _store(host)
     said = _fails(host, cluster, ROLLED_BACK)
-    assert "the runtime did not accept images/etcd.tar" in said
+    assert "the container runtime failed to import images/etcd.tar" in said
     assert "no space left on device" in said
-    assert "Make room where images are" in said
+    assert "Free up disk space in the image store" in said
     assert _store(host) == store
 
 
@@ -120,9 +120,9 @@ def test_a_runtime_that_dies_during_the_import(
     die = f"head -c 20M; ! {alive} || systemctl kill --signal=KILL containerd"
     _instead_of_ctr(host, f'{{ {die}; touch /run/begun; cat; }} | real "$@"')
     said = _fails(host, cluster, ROLLED_BACK)
-    assert "the runtime did not accept images/1.tar" in said
+    assert "the container runtime failed to import images/1.tar" in said
     assert "rolled back: this host is as it was before" in said
-    assert "does not answer" not in said
+    assert "is not responding" not in said
     left = _store(host)
     # What was being written when it died is containerd's own to remove: it has a date of expiry, a day from now.
     leases = [line for line in _ctr(host, "leases", "list") if line.split()[0] in left["leases"]]
@@ -141,7 +141,7 @@ def test_an_image_for_another_processor(
     foreign = make_cluster("foreign", images=[str(tmp_path / "etcd.tar")], **QUICK)
     store = _store(host)
     said = _fails(host, foreign, PREFLIGHT_FAILED)
-    assert f"this machine is {platform.machine()}, the images in the bundle are for" in said
+    assert f"this host's architecture is {platform.machine()}, but the bundled images are for" in said
     said = _fails(host, foreign, ROLLED_BACK, "--ignore", "architecture", "--ignore", "sandbox-image")
     assert "etcd.tar" in said
     assert _store(host) == store

@@ -90,7 +90,7 @@ def test_the_way_back_as_printed(inherited: Inherited) -> None:
     for command in read_record_commands(change):
         if command.text.endswith("-- rollback"):
             if command.host == "infra2":
-                says = "…\nNothing to roll back: there is nothing on this host that this bundle did."
+                says = "…\nNothing to roll back: this bundle has made no changes on this host."
                 command = replace(command, expected_output=says)
             run_as_printed(command, change.change_dir, inherited.hosts)
     for name, tree in before.items():
@@ -131,4 +131,4 @@ def test_its_receipts_are_taken_in(inherited: Inherited, tmp_path: Path) -> None
     for cluster in (inherited.first, inherited.change):
         receipts = tmp_path / cluster.change_name
         done = run_bundlegen(["reconcile", str(cluster.change_dir), str(receipts), "--pki", "pki"], cluster.folder)
-        assert f"3 of 3 hosts run the change {cluster.change_name} of inherited." in done.stdout
+        assert f"3 of 3 hosts have run change {cluster.change_name} of inherited." in done.stdout

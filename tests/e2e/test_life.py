@@ -177,7 +177,7 @@ def test_two_dead_of_five(life: Life) -> None:
         life.hosts["infra3"].reset()
         refused = run_bundle(life.hosts["infra3"], early.bundle("infra3"), expect=PREFLIGHT_FAILED)
         assert "infra4 (10.0.0.10) is silent" in refused.stderr
-        assert "build with --by HOST" in refused.stderr
+        assert "bundlegen build cluster.yaml --by HOST" in refused.stderr
         run_bundlegen(["withdraw", "cluster.yaml"], life.cluster.folder)
         life.specify({name: ADDRESSES[name] for name in stay})
         life.cluster = life.cluster.build_next("--by", "infra0")

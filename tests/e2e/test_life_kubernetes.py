@@ -58,7 +58,7 @@ def test_a_pair_that_has_expired(running: KubernetesCluster) -> None:
     others = [name for name in running.hosts if name != "cp0"]
     control_planes.run_record_commands(running, running.cluster.renew(*others))
     said = run_cli(running.cluster.folder, "status", "life").stdout
-    assert "renew with: bundlegen renew SPEC" in said
+    assert "run: bundlegen renew SPEC" in said
     before, cp0 = running.api_server_pids(), running.hosts["cp0"]
     assert "apiserver-etcd-client.crt expires at " in cp0.exec([HEALTH]).stdout
     deadline = time.monotonic() + LEFT.total_seconds()

@@ -107,7 +107,8 @@ def test_a_host_that_is_gone(run_three: Callable[..., RunningCluster]) -> None:
     assert made.change_name == "2-remove"
     assert sorted(path.name for path in made.change_dir.glob("*.run")) == ["infra0.run", "infra1.run"]
     refused = run_bundle(running.hosts["infra0"], made.bundle("infra0"), expect=PREFLIGHT_FAILED)
-    assert "gone: these members answer, so they are not gone: infra2 (10.0.0.8)" in refused.stderr
+    assert "gone: these members still respond, so they cannot be removed" in refused.stderr
+    assert "infra2 (10.0.0.8)" in refused.stderr
     lead(running, "infra0")
     running.hosts["infra2"].power_off()
     pids = running.hosts["infra1"].exec(["pgrep", "-x", "etcd|kubelet"]).stdout
@@ -117,7 +118,7 @@ def test_a_host_that_is_gone(run_three: Callable[..., RunningCluster]) -> None:
         assert "infra2 is no longer a member" in done.stdout
         assert members(running) == ["infra0", "infra1"]
         told = running.hosts["infra1"].exec([HEALTH], check=False)
-        assert "etcd does not list: infra2" in told.stdout
+        assert "missing from the etcd member list: infra2" in told.stdout
         run_bundle(running.hosts["infra1"], made.bundle("infra1"))
         running.hosts["infra2"].boot()
         running.hosts["infra2"].exec([HEALTH, "--wait", "3"], check=False)

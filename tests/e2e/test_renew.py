@@ -30,7 +30,7 @@ def test_in_any_order_of_hosts(running: RunningCluster, order: tuple[int, ...]) 
     with running.background_writer() as writer:
         for index in order:
             done = running.run(change, f"infra{index}")
-            assert "etcd shows the new certificates on ports 2379 and 2380, and accepts them" in done.stdout
+            assert "etcd presents the new certificates on ports 2379 and 2380, and accepts them" in done.stdout
             assert "The cluster renewed is healthy: all members answer." in done.stdout
     assert writer.report.harm() == "", writer.report
     assert running.pids() == pids

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
@@ -43,21 +44,21 @@ def test_a_lost_disk(running: RunningCluster) -> None:
     assert made.change_name == "2-replace"
     assert sorted(path.name for path in made.change_dir.glob("*.run")) == ["infra1.run"]
     refused = run_bundle(lost, made.bundle("infra1"), expect=PREFLIGHT_FAILED)
-    assert "replaceable: infra1 (10.0.0.7) answers, so it is not lost" in refused.stderr
+    assert "replaceable: infra1 (10.0.0.7) still responds, so it is not lost" in refused.stderr
     old, led = members(running)["infra1"]["ID"], running.leader() == "infra1"
     with running.background_writer() as writer:
         lost.exec(["sh", "-c", f"rm -rf {DATA}/member; kill -9 $(pgrep -x etcd)"])
         said = lost.exec([HEALTH], check=False)
-        assert "bundlegen replace SPEC infra1" in said.stdout
+        assert re.search(r"bundlegen replace \S+ infra1", said.stdout)
         inside = lost.put(made.bundle("infra1"), "/root/stick/")
         script = (
-            f"sh {inside} > /root/said 2>&1 & until grep -q 'is out of the member list' /root/said; do sleep 0.02; "
+            f"sh {inside} > /root/said 2>&1 & until grep -q 'was removed from the cluster' /root/said; do sleep 0.02; "
             f"done; {KILL_INSTALLER_SCRIPT}"
         )
         lost.exec(["bash", "-c", script], check=False, timeout=120)
         done = run_bundle(lost, made.bundle("infra1"))
-        assert "going on from there" in done.stdout
-        assert "infra1 has a vote" in done.stdout
+        assert "was interrupted; resuming it" in done.stdout
+        assert "infra1 is a voting member" in done.stdout
     print(f"a lost disk, {'of the leader' if led else 'of a follower'}: {writer.report}")
     assert writer.report.lost == [], writer.report
     # another leader is elected first
@@ -90,7 +91,7 @@ def test_another_address_with_its_data(running: RunningCluster) -> None:
         )
         moving.exec(["sh", "-c", script])
         done = run_bundle(moving, made.bundle("infra2"))
-        assert "etcd knows infra2 at https://10.0.0.18:2380" in done.stdout
+        assert "the peer URL of infra2 is now https://10.0.0.18:2380" in done.stdout
         for name in ("infra0", "infra1"):
             run_bundle(running.hosts[name], made.bundle(name))
     print(f"another address, {'of the leader' if led else 'of a follower'}: {writer.report}")

@@ -51,19 +51,19 @@ def test_after_a_wrong_write(running: RunningCluster, tmp_path: Path) -> None:
     copy_snapshot_to_hosts(running.hosts, file)
     pids = running.pids()
     refused = running.run(change, "infra0", expect=PREFLIGHT_FAILED)
-    assert "these members of the old cluster still run: infra0 (" in refused.stderr
+    assert "these members of the old cluster are still running: infra0 (" in refused.stderr
     assert running.pids() == pids
     for name in ("infra0", "infra1"):
         assert "etcd is stopped here, and its data is where it was." in running.run(change, name, "stop").stdout
     refused = running.run(change, "infra0", expect=PREFLIGHT_FAILED)
-    assert "these members of the old cluster still run: infra2 (" in refused.stderr
+    assert "these members of the old cluster are still running: infra2 (" in refused.stderr
     running.run(change, "infra2", "stop")
     done = running.run(change, "infra0")
     assert "1 of 3 members run with the restored data so far; etcd serves when 2 do." in done.stdout, done.stdout
     lose_power_while_restoring(running.hosts["infra1"], change.bundle("infra1"))
     for name in ("infra1", "infra2"):
         done = running.run(change, name)
-        assert f"{name} begins with the snapshot" in done.stdout
+        assert f"{name} was restored from the snapshot" in done.stdout
     for name, host in running.hosts.items():
         host.exec([HEALTH, "--cluster", "--wait", "60"])
         assert "Already installed; nothing changed." in running.run(change, name).stdout
@@ -78,7 +78,7 @@ def test_after_a_wrong_write(running: RunningCluster, tmp_path: Path) -> None:
 def test_it_lives_on(running: RunningCluster) -> None:
     """After the test above: later changes are made for the restored cluster."""
     change = running.cluster.renew("infra2")
-    assert "etcd shows the new certificates" in running.run(change, "infra2").stdout
+    assert "etcd presents the new certificates" in running.run(change, "infra2").stdout
     change = running.build_with_etcd_flags(**{"snapshot-count": "9999"})
     for name in running.hosts:
         assert "healthy: all members answer" in running.run(change, name).stdout
@@ -117,7 +117,7 @@ def test_onto_one_host_after_all_data_is_lost(running: RunningCluster) -> None:
     left.boot()
     left.exec(["bash", "-c", "until (exec 3<> /dev/tcp/127.0.0.1/2381) 2> /dev/null; do sleep 0.2; done"])
     taken = running.run_installed_script("infra0", "snapshot")
-    assert "may lack the newest writes" in taken.stderr
+    assert "may lack the most recent writes" in taken.stderr
     (total,) = (line.split()[1] for line in taken.stdout.splitlines() if line.startswith("SHA-256:"))
     left.exec(["systemctl", "stop", "kubelet"])
     left.exec(["bash", "-c", "pkill -x etcd; while pgrep -x etcd; do sleep 0.2; done"])

@@ -49,21 +49,21 @@ def test_two_rounds(running: RunningCluster, tmp_path: Path) -> None:
     with running.background_writer() as writer:
         for name in order[:2]:
             done = running.run(first, name)
-            assert "etcd shows the new certificates on ports 2379 and 2380, and accepts them" in done.stdout
+            assert "etcd presents the new certificates on ports 2379 and 2380, and accepts them" in done.stdout
             assert "The cluster rotated is healthy: all members answer." in done.stdout
         second = running.cluster.rotate_ca()
         before = running.snapshot(order[0], times=True)
         refused = running.run(second, order[0], CONTROL_PLANES_READY, expect=PREFLIGHT_FAILED)
         assert f" {order[2]} (" in refused.stderr
-        assert "shows one of another CA on port 2379" in refused.stderr
+        assert "presents a certificate from a different CA on port 2379" in refused.stderr
         assert order[1] not in refused.stderr
         refused = running.run(second, order[2], CONTROL_PLANES_READY, expect=PREFLIGHT_FAILED)
-        assert "2-rotate-ca must run on this host before 3-rotate-ca" in refused.stderr
+        assert "2-rotate-ca must run on this host before change 3-rotate-ca" in refused.stderr
         assert difference(before, running.snapshot(order[0], times=True)) == []
         running.run(first, order[2])
         assert running.pids() == pids
         refused = running.run(second, order[0], expect=PREFLIGHT_FAILED)
-        assert "nobody has confirmed that control planes have their new pair" in refused.stderr
+        assert "you have not confirmed that control planes have new certificates" in refused.stderr
         assert "--control-planes-ready" in refused.stderr
         running.update_client_credentials(first)
         leader = running.leader()
@@ -99,7 +99,7 @@ def test_back_and_on(running: RunningCluster) -> None:
         running.hosts["infra1"].exec([HEALTH, "--cluster", "--wait", "60"])
         before = running.snapshot("infra1", times=True)
         refused = running.run(first, "infra1", "rollback", expect=PREFLIGHT_FAILED)
-        assert "these members do not accept them any more: infra0 infra2" in refused.stderr
+        assert "these members no longer accept: infra0 infra2" in refused.stderr
         assert difference(before, running.snapshot("infra1", times=True)) == []
         running.run(second, "infra1", CONTROL_PLANES_READY)
     assert writer.report.harm() == "", writer.report
@@ -130,7 +130,7 @@ def test_at_once(running: RunningCluster) -> None:
     change = running.cluster.rotate_ca("--now")
     assert "THE CLUSTER IS UNAVAILABLE DURING THIS CHANGE" in (change.change_dir / "CHANGE.md").read_text()
     refused = running.run(change, "infra0", expect=PREFLIGHT_FAILED)
-    assert "nobody has confirmed that" in refused.stderr
+    assert "you have not accepted the downtime" in refused.stderr
     first = running.run(change, "infra2", "--accept-downtime")
     assert "1 of 3 members run with valid certificates so far; etcd serves when 2 do." in first.stdout, first.stdout
     for name in ("infra0", "infra1"):

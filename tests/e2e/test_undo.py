@@ -83,7 +83,7 @@ def test_power_loss_and_the_next_run_finishes(seconds: float, single: BuiltClust
     host.boot()
     done = run_bundle(host, single.bundle(0), "install", "--wait", "90", expect=None)
     if done.returncode == ROLLED_BACK:
-        assert "moved etcd's data to" in done.stdout + done.stderr
+        assert "moved the etcd data to" in done.stdout + done.stderr
         done = run_bundle(host, single.bundle(0))
     assert done.returncode == 0, done.stdout + done.stderr
     host.exec([HEALTH, "--cluster", "--wait", "60"])
@@ -97,7 +97,7 @@ def _no_etcd_begins_anew_where_its_disk_is_gone(host: Host) -> None:
     host.power_off()
     host.boot()
     said = ["journalctl", "--boot", "--unit", "kubelet", "--no-pager", "--output", "cat"]
-    wait_until(lambda: "etcd must not start: a member has lived here" in host.exec(said).stdout)
+    wait_until(lambda: "etcd must not start: a member has run on this host" in host.exec(said).stdout)
     assert not host.path("/var/lib/etcd/member").exists()
 
 

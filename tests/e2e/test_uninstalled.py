@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
@@ -21,6 +22,7 @@ from tests.support.e2e.restore import (
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster, install_all
 
 MOVED = "10.0.0.17"
+DATA_MOVED_BACK = re.compile(r"moved this member's previous data from \S+ back to /var/lib/etcd/member")
 
 pytestmark = pytest.mark.long("tests/shell/test_uninstalled.py")
 
@@ -47,12 +49,14 @@ def come_back(running: RunningCluster, last: BuiltCluster, older: Mapping[str, s
         assert host.exec(["pgrep", "-x", "etcd"], check=False).returncode == 1
     for name, change in older.items():
         refused = running.run(running.cluster.with_change(change), name, expect=PREFLIGHT_FAILED)
-        said = f"history: this bundle is of {change}, and the newer {last.change_name} was here before"
+        said = (
+            f"history: this bundle is for change {change}, but the newer change {last.change_name} has already run here"
+        )
         assert said in refused.stderr, refused.stderr
-        assert f"Run the bundle of {last.change_name}, which brings back the newest data." in refused.stderr
+        assert f"Run the bundle of change {last.change_name}, which brings back the newest data." in refused.stderr
     for name in running.hosts:
         done = running.run(last, name)
-        assert "this member's data of before, back to /var/lib/etcd/member" in done.stdout, done.stdout
+        assert DATA_MOVED_BACK.search(done.stdout), done.stdout
     at_once([partial(is_well, running, last, name) for name in running.hosts])
     assert (read_all_keys(running), read_member_ids(running)) == (held, known)
     assert len(known) == len(running.hosts)
@@ -105,13 +109,13 @@ def test_who_were_replaced(running: RunningCluster) -> None:
         host = running.hosts[name]
         host.exec(["sh", "-c", "rm -rf /var/lib/etcd/member; kill -9 $(pgrep -x etcd)"])
         last[name] = running.cluster.replace_member(name)
-        assert f"{name} has a vote" in running.run(last[name], name).stdout
+        assert f"{name} is a voting member" in running.run(last[name], name).stdout
     run_etcdctl(running, "put", "key", "of two that were replaced")
     held, known = read_all_keys(running), read_member_ids(running)
     for name in ("infra1", "infra2", "infra0"):
         running.run_installed_script(name, "uninstall")
     for name, change in last.items():
         done = running.run(change, name)
-        assert "this member's data of before, back to /var/lib/etcd/member" in done.stdout, done.stdout
+        assert DATA_MOVED_BACK.search(done.stdout), done.stdout
     at_once([partial(is_well, running, change, name) for name, change in last.items()])
     assert (read_all_keys(running), read_member_ids(running)) == (held, known)

@@ -106,9 +106,9 @@ def test_host_by_host(running: RunningCluster, programs: Binaries, step: Step) -
     before, pids = running.snapshot(second, times=True), running.pids()[second]
     with running.background_writer() as writer:
         done = running.run(change, first)
-        assert f"etcd {step.new} serves now" in done.stdout
+        assert f"this member now runs etcd {step.new}" in done.stdout
         refused = running.run(change, second, expect=PREFLIGHT_FAILED)
-        assert f"the runtime does not have {_image(programs, step.tags[1])}, which the etcd Pod needs" in refused.stderr
+        assert f"runtime does not have {_image(programs, step.tags[1])}, which the etcd Pod needs" in refused.stderr
         assert difference(before, running.snapshot(second, times=True)) == []
         assert running.pids()[second] == pids
         running.run(change, first, "rollback")
@@ -117,10 +117,10 @@ def test_host_by_host(running: RunningCluster, programs: Binaries, step: Step) -
         for name in (second, leader):
             _give(running.hosts[name], programs, step)
         told = running.run(change, leader, "preflight")
-        assert f"this member leads, and these have not been upgraded yet: {second}" in told.stdout + told.stderr
+        assert f"is the leader, and these members have not been upgraded yet: {second}" in told.stdout + told.stderr
         running.run(change, second)
         done = running.run(change, leader)
-        assert f"etcd {step.new} serves now" in done.stdout
+        assert f"this member now runs etcd {step.new}" in done.stdout
     print(f"upgrade of three: {writer.report}")
     assert writer.report.harm() == "", writer.report
     assert _versions(running) == [step.new] * 3
@@ -140,7 +140,7 @@ def test_the_way_back(running: RunningCluster, step: Step) -> None:
         return
     before, pids = running.snapshot("infra1", times=True), running.pids()
     refused = run_bundle(running.hosts["infra1"], change.bundle("infra1"), "rollback", expect=PREFLIGHT_FAILED)
-    told = f"the cluster has gone up to etcd 3.5.0, and etcd {step.old}, which would come back here"
+    told = f"the cluster version is already 3.5.0, so the previous etcd {step.old} would not start"
     assert told in refused.stderr
     assert difference(before, running.snapshot("infra1", times=True)) == []
     assert running.pids() == pids

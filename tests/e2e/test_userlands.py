@@ -107,4 +107,4 @@ def test_less_than_is_needed_is_named(userland: Userland) -> None:
     for name in ("sha256sum", "stat"):
         host.exec(["/bin/bash", "-c", f"{script} $(command -v {name})"])
     refused = run_bundle(host, userland.cluster.bundle(0), expect=11)
-    assert "do less than is needed: sha256sum (busybox) stat (busybox); nothing was changed\n" in refused.stderr
+    assert "required features: sha256sum (busybox) stat (busybox); nothing was changed\n" in refused.stderr

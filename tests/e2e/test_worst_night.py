@@ -43,16 +43,16 @@ def test_the_way_out_as_it_is_printed(run_three: Callable[[str], RunningCluster]
     assert told.returncode == 14, told.stdout
     folder = running.cluster.folder
     for where, command in STEP.findall(told.stdout):
-        if where == "here":
+        if where == "On this host":
             survivor.exec(["sh", "-c", command])
             snapshot = Path(shutil.copy2(survivor.path(shlex.split(command)[-1]), folder))
-        elif where.startswith("where bundles are made"):
+        elif "workstation" in where:
             run_bundlegen(shlex.split(command)[1:], folder)
             for name, host in running.hosts.items():
                 copy_bundle_to_host(host, running.cluster.with_change("2-restore").bundle(name))
                 copy_bundle_to_host(host, snapshot)
         else:
-            host = running.hosts[where.removeprefix("on ").partition(",")[0]]
+            host = running.hosts[where.removeprefix("On ").partition(",")[0]]
             host.exec(["sh", "-c", f"cd {USB_DIR} && {command}"], timeout=400)
     for host in running.hosts.values():
         host.exec([HEALTH, "--cluster", "--wait", "60"])
