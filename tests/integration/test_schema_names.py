@@ -27,21 +27,23 @@ def count_class_names() -> Counter[str]:
 
 def test_schemas_keep_the_names_of_release_0_3(tmp_path: Path) -> None:
     commands = [["schema"], *(["schema", name] for name in (*FILE_SCHEMA_TYPES, *JSON_COMMANDS))]
-    old_results = OldRelease(tmp_path / "old", "0.3.0").run_all([(tmp_path, words) for words in commands])
+    old_results = OldRelease(tmp_path / "old", "0.3.0").run_all([(tmp_path, arguments) for arguments in commands])
     # A schema that was added after 0.3 has no names to keep.
-    published = [(words, old) for words, old in zip(commands, old_results, strict=True) if old.returncode == 0]
+    published = [(arguments, old) for arguments, old in zip(commands, old_results, strict=True) if old.returncode == 0]
     assert len(published) == 23
-    for words, old_result in published:
+    for arguments, old_result in published:
         old = json.loads(old_result.stdout)
-        new = json.loads(run_bundlegen(tmp_path, *words).stdout)
-        assert new.get("title") == old.get("title"), words
-        assert old["$defs"].keys() - new["$defs"].keys() == set(), f"{words}: add the renamed class to PUBLISHED_NAMES"
-        assert list_references(new) == new["$defs"].keys(), words
+        new = json.loads(run_bundlegen(tmp_path, *arguments).stdout)
+        assert new.get("title") == old.get("title"), arguments
+        assert old["$defs"].keys() - new["$defs"].keys() == set(), (
+            f"{arguments}: add the renamed class to PUBLISHED_NAMES"
+        )
+        assert list_references(new) == new["$defs"].keys(), arguments
         for name, old_definition in old["$defs"].items():
             new_definition = new["$defs"][name]
-            assert new_definition.get("title") == old_definition.get("title"), (words, name)
+            assert new_definition.get("title") == old_definition.get("title"), (arguments, name)
             # The name must still belong to the same type.
-            assert old_definition["properties"].keys() <= new_definition["properties"].keys(), (words, name)
+            assert old_definition["properties"].keys() <= new_definition["properties"].keys(), (arguments, name)
 
 
 def test_every_mapped_class_exists() -> None:

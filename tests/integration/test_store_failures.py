@@ -1,4 +1,4 @@
-"""Killed, crowded out, out of space: the store is never the worse for it, and the next run succeeds."""
+"""PKI store consistency after SIGKILL, concurrent runs and a full disk."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ from bundlegen.store import ledger, private_files
 from bundlegen.store.store import Store
 from tests.support.pki import NOW, issue_missing_certs, make_pki_cluster
 
-PROJECT = Path(__file__).parents[2]
-WORKER = """
+PROJECT_ROOT = Path(__file__).parents[2]
+WORKER_SCRIPT = """
 import sys
 from pathlib import Path
 from tests.support.pki import issue_missing_certs, make_pki_cluster
@@ -32,60 +32,63 @@ for hosts in map(int, sys.argv[2:]):
 """
 
 
-def worker(root: Path, *hosts: int) -> subprocess.Popen[str]:
-    """A process that runs over the store once for each number of hosts."""
-    arguments = [sys.executable, "-c", WORKER, str(root), *map(str, hosts)]
-    process = subprocess.Popen(arguments, cwd=PROJECT, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+def start_worker(root: Path, *hosts: int) -> subprocess.Popen[str]:
+    """Start a process that issues the missing certificates once for each host count in ``hosts``."""
+    arguments = [sys.executable, "-c", WORKER_SCRIPT, str(root), *map(str, hosts)]
+    process = subprocess.Popen(arguments, cwd=PROJECT_ROOT, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
     assert process.stdout is not None
     assert process.stdout.readline() == "ready\n"
     return process
 
 
-def pairs(root: Path) -> dict[str, bytes]:
+def read_key_pairs(root: Path) -> dict[str, bytes]:
     return {str(path): path.read_bytes() for path in root.rglob("*") if path.suffix in (".crt", ".key")}
 
 
-def assert_sound(root: Path, before: dict[str, bytes]) -> None:
-    """Whatever appeared is whole, what was there is untouched, and every certificate is in the record."""
-    settled = {path: content for path, content in pairs(root).items() if "/.new/" not in path}
-    assert before.items() <= settled.items()
-    for path in settled:
+def assert_store_consistent(root: Path, before: dict[str, bytes]) -> None:
+    """Assert that key pairs are complete, the files in ``before`` are unchanged, and the ledger is complete."""
+    committed = {path: content for path, content in read_key_pairs(root).items() if "/.new/" not in path}
+    assert before.items() <= committed.items()
+    for path in committed:
         sibling = path[:-4] + (".crt" if path.endswith(".key") else ".key")
-        assert sibling in settled, path
+        assert sibling in committed, path
     recorded = ledger.load_ledger(root / "prod" / "issued.jsonl").fingerprints
-    for path, content in settled.items():
+    for path, content in committed.items():
         if path.endswith(".crt"):
             assert x509.load_pem_x509_certificate(content).fingerprint(SHA256()).hex() in recorded
 
 
-def test_killed_at_every_step_of_making_a_store(tmp_path: Path) -> None:
-    """A run is killed just before its first change of the disk, another before its second, and so on to the end."""
+def test_store_creation_recovers_from_sigkill_before_every_write(tmp_path: Path) -> None:
     step = 0
     while True:
         step += 1
         root = tmp_path / str(step)
-        if not _killed_at(step, root):
+        if not _create_store_until_killed(step, root):
             break
-        assert_sound(root, {})
-        before = {path: content for path, content in pairs(root).items() if "/.new/" not in path}
+        assert_store_consistent(root, {})
+        before = {path: content for path, content in read_key_pairs(root).items() if "/.new/" not in path}
         assert len(issue_missing_certs(root, make_pki_cluster(2)).leaves) == 8
-        assert_sound(root, before)
+        assert_store_consistent(root, before)
         assert issue_missing_certs(root, make_pki_cluster(2)).issuance_messages == ()
         assert not (root / "prod" / ".new").exists()
-    # A folder and two files for each of nine pairs, and a rename: fewer steps would mean that not every one is counted.
+    # Each of the nine key pairs takes a directory, two files and a rename. Fewer steps mean that some were missed.
     assert step > 4 * 9
 
 
-def _killed_at(step: int, root: Path) -> bool:
-    """Makes a store in a process of its own, killed before its ``step``-th change; False where it had fewer."""
+def _create_store_until_killed(step: int, root: Path) -> bool:
+    """Create a store in a child process that is killed before write number ``step``.
+
+    Returns:
+        False if the child finished in fewer writes.
+    """
     with warnings.catch_warnings():
-        # Later Pythons warn of threads in the parent. The child starts none and ends without looking back.
+        # Python 3.12 and later warn about forking with threads. That is safe here: the child ends with os._exit().
         warnings.simplefilter("ignore", DeprecationWarning)
         child = os.fork()
     if child == 0:
         code = 1
         try:
-            _die_at(step)
+            _kill_self_before_write(step)
             issue_missing_certs(root, make_pki_cluster(2))
             code = 0
         finally:
@@ -95,27 +98,27 @@ def _killed_at(step: int, root: Path) -> bool:
     return os.WIFSIGNALED(status)
 
 
-def _die_at(step: int) -> None:
-    left = step
+def _kill_self_before_write(step: int) -> None:
+    remaining_writes = step
 
-    def counted(real: Callable[..., Any]) -> Callable[..., Any]:
+    def count_calls(function: Callable[..., Any]) -> Callable[..., Any]:
         def call(*arguments: Any, **keywords: Any) -> Any:
-            nonlocal left
-            left -= 1
-            if left == 0:
+            nonlocal remaining_writes
+            remaining_writes -= 1
+            if remaining_writes == 0:
                 os.kill(os.getpid(), signal.SIGKILL)
-            return real(*arguments, **keywords)
+            return function(*arguments, **keywords)
 
         return call
 
     for name in ("mkdir", "write", "rename", "ftruncate", "pwrite"):
-        setattr(os, name, counted(getattr(os, name)))
-    private_files.sync_filesystem = counted(private_files.sync_filesystem)
+        setattr(os, name, count_calls(getattr(os, name)))
+    private_files.sync_filesystem = count_calls(private_files.sync_filesystem)
 
 
-def test_two_runs_at_once_do_not_meet(tmp_path: Path) -> None:
+def test_second_process_is_refused_while_the_store_is_locked(tmp_path: Path) -> None:
     with Store.open(tmp_path, make_pki_cluster(1).name) as store:
-        process = worker(tmp_path, 1)
+        process = start_worker(tmp_path, 1)
         _, errors = process.communicate()
         assert process.returncode != 0
         assert f"{tmp_path / 'prod'} is in use by another bundlegen process" in errors
@@ -125,7 +128,7 @@ def test_two_runs_at_once_do_not_meet(tmp_path: Path) -> None:
 
 @pytest.fixture
 def small_disk(tmp_path: Path) -> Iterator[Path]:
-    """A file system of 256 KiB."""
+    """Mount a 256 KiB file system."""
     if os.geteuid() != 0:
         pytest.skip("needs root to mount a small file system")
     disk = tmp_path / "disk"
@@ -135,32 +138,32 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
     subprocess.run(["umount", f"{disk}"], check=True)
 
 
-def fill(disk: Path, leave: int) -> Path:
+def fill_disk(disk: Path, free_bytes: int) -> Path:
     filler = disk / "filler"
     free = os.statvfs(disk).f_bavail * os.statvfs(disk).f_frsize
-    filler.write_bytes(b"x" * (free - leave))
+    filler.write_bytes(b"x" * (free - free_bytes))
     return filler
 
 
-@pytest.mark.parametrize("leave", [0, 4096, 8192, 20480, 40960, 65536])
-def test_a_full_disk_is_an_error_and_then_none(leave: int, small_disk: Path) -> None:
+@pytest.mark.parametrize("free_bytes", [0, 4096, 8192, 20480, 40960, 65536])
+def test_issuance_fails_on_a_full_disk_and_succeeds_after_freeing_space(free_bytes: int, small_disk: Path) -> None:
     root = small_disk / "pki"
-    filler = fill(small_disk, leave)
-    with pytest.raises(OutputError) as refused:
+    filler = fill_disk(small_disk, free_bytes)
+    with pytest.raises(OutputError) as excinfo:
         issue_missing_certs(root, make_pki_cluster(3))
-    assert "free some disk space" in refused.value.hint
+    assert "free some disk space" in excinfo.value.hint
     filler.unlink()
     assert len(issue_missing_certs(root, make_pki_cluster(3)).issuance_messages) == 13
 
 
-def test_a_full_disk_keeps_nobody_from_reading(small_disk: Path) -> None:
+def test_store_on_a_full_disk_stays_readable_and_unchanged(small_disk: Path) -> None:
     root = small_disk / "pki"
     issued = issue_missing_certs(root, make_pki_cluster(3))
-    fill(small_disk, 0)
+    fill_disk(small_disk, 0)
     assert issue_missing_certs(root, make_pki_cluster(3)).leaves == issued.leaves
-    before = pairs(root)
-    whole = (root / "prod" / "issued.jsonl").read_bytes()
+    before = read_key_pairs(root)
+    ledger_before = (root / "prod" / "issued.jsonl").read_bytes()
     with pytest.raises(OutputError):
         issue_missing_certs(root, make_pki_cluster(4))
-    assert pairs(root) == before
-    assert (root / "prod" / "issued.jsonl").read_bytes() == whole
+    assert read_key_pairs(root) == before
+    assert (root / "prod" / "issued.jsonl").read_bytes() == ledger_before
