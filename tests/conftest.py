@@ -1,4 +1,4 @@
-"""What every test shares: markers from folders, guards, and no silent skips in continuous integration."""
+"""Shared pytest setup: tier markers, isolation guards, and failure on skips in CI."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ import pytest
 from _pytest.terminal import TerminalReporter
 from hypothesis import HealthCheck, settings
 
-# Nothing here depends on how fast the machine is; and in continuous integration, nothing depends on luck.
+# Results must not depend on the speed of the machine, or on randomness in CI.
 settings.register_profile(
     "bundlegen",
     deadline=None,
@@ -31,11 +31,11 @@ pytest.register_assert_rewrite("tests.support")
 
 TESTS = Path(__file__).parent
 
-# Tests that may not be skipped where CI=true: without them a green run would prove nothing about what they are for.
+# With CI=true, a skip in these tiers is a failure, so that a missing tool cannot produce a passing run.
 MUST_RUN = ("e2e", "lint", "packaging")
 
 SHOWN_PACKAGES = ("cryptography", "pydantic", "Jinja2", "PyYAML", "docopt-ng")
-SHOWN_PROGRAMS = (("makeself", "--version"), ("openssl", "version"), ("shfmt", "--version"), ("bash", "--version"))
+SHOWN_TOOLS = (("makeself", "--version"), ("openssl", "version"), ("shfmt", "--version"), ("bash", "--version"))
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -43,23 +43,23 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_report_header() -> list[str]:
-    """The versions that results depend on, above every run."""
+    """Report the versions of the packages and tools that affect the results."""
     packages = ", ".join(f"{name} {version(name)}" for name in SHOWN_PACKAGES)
-    return [f"packages: {packages}", f"programs: {', '.join(_program_versions())}"]
+    return [f"packages: {packages}", f"tools: {', '.join(_tool_versions())}"]
 
 
-def _program_versions() -> Iterator[str]:
-    for name, argument in SHOWN_PROGRAMS:
+def _tool_versions() -> Iterator[str]:
+    for name, argument in SHOWN_TOOLS:
         if shutil.which(name) is None:
             yield f"{name} missing"
             continue
-        done = subprocess.run([name, argument], capture_output=True, text=True, check=False)
-        first = (done.stdout.splitlines() or ["?"])[0]
-        yield first if first.lower().startswith(("openssl", "makeself", "gnu bash")) else f"{name} {first}"
+        result = subprocess.run([name, argument], capture_output=True, text=True, check=False)
+        first_line = (result.stdout.splitlines() or ["?"])[0]
+        yield first_line if first_line.lower().startswith(("openssl", "makeself", "gnu bash")) else f"{name} {first_line}"
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """A test's folder below tests/ is its marker."""
+    """Mark each test with the name of its directory below tests/."""
     for item in items:
         if tier := _tier(item.path):
             item.add_marker(getattr(pytest.mark, tier))
@@ -71,14 +71,14 @@ def _tier(path: Path) -> str:
 
 
 def pytest_terminal_summary(terminalreporter: TerminalReporter, config: pytest.Config) -> None:
-    """A line for each tier: what became of its tests, and how long they took, one after the other."""
-    if hasattr(config, "workerinput"):  # one of several processes, which knows its own tests only
+    """Print the outcome counts and the total test duration of each tier."""
+    if hasattr(config, "workerinput"):  # An xdist worker sees only its own tests.
         return
     lines = list(_tier_lines(terminalreporter.stats))
     for line in lines:
         terminalreporter.write_line(line)
-    if into := config.getoption("--tiers"):
-        with Path(into).open("a", encoding="utf-8") as file:
+    if summary_path := config.getoption("--tiers"):
+        with Path(summary_path).open("a", encoding="utf-8") as file:
             file.writelines(f"{line}\n" for line in lines)
 
 
@@ -103,7 +103,7 @@ def _skips_fail(path: Path) -> bool:
 def _as_failure(report: pytest.TestReport | pytest.CollectReport) -> None:
     reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr
     report.outcome = "failed"
-    report.longrepr = f"in continuous integration this must run, and was not: {reason}"
+    report.longrepr = f"this test must not be skipped in CI: {reason}"
 
 
 @pytest.hookimpl(wrapper=True)
@@ -125,17 +125,17 @@ def pytest_make_collect_report(
 
 
 def pytest_collection_finish() -> None:
-    """What is there before the first test is kept for good; so the guard below looks only at what tests made."""
+    """Freeze existing objects, so that the garbage collection after each test is fast."""
     gc.collect()
     gc.freeze()
 
 
 @pytest.fixture(autouse=True)
-def _nothing_left_behind() -> Iterator[None]:
-    """A test that changes the environment, the folder or the umask and leaves it so breaks the next one.
+def _check_for_leaks() -> Iterator[None]:
+    """Fail a test that leaves the environment, working directory or umask changed.
 
-    A process, pipe or file that it left open warns when it is collected, which must be now: later, the warning would
-    fail another test. What outlives the test is then kept for good, so that the next look is as quick as the first.
+    Garbage is collected here so that the ResourceWarning of a leaked process, pipe or file fails this test, not a later
+    one. The surviving objects are frozen to keep the next collection fast.
     """
     before = (dict(os.environ), Path.cwd(), _umask())
     yield
@@ -154,18 +154,18 @@ def _umask() -> int:
 
 
 @pytest.fixture(autouse=True)
-def _unit_tests_stay_pure(
-    _nothing_left_behind: None, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
+def _forbid_io_in_unit_tests(
+    _check_for_leaks: None, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """In tests/unit no program is started and no socket opened: such a test belongs in another folder.
+    """Fail a unit test that starts a subprocess or opens a socket.
 
-    Asks for the other guard so that it comes first: monkeypatch undoes its changes before that one looks.
+    Depending on ``_check_for_leaks`` makes that check run after monkeypatch has undone its changes.
     """
     if request.node.get_closest_marker("unit") is None:
         return
 
     def refuse(*_args: object, **_kwargs: object) -> NoReturn:
-        pytest.fail("a unit test started a program or opened a socket", pytrace=True)
+        pytest.fail("a unit test started a subprocess or opened a socket", pytrace=True)
 
     monkeypatch.setattr(subprocess, "Popen", refuse)
     monkeypatch.setattr(socket, "socket", refuse)

@@ -1,4 +1,4 @@
-"""The releases, out of this project's own history: what they left is what later versions must go on with."""
+"""Earlier releases, extracted from the git history for compatibility tests."""
 
 from __future__ import annotations
 
@@ -17,26 +17,26 @@ RELEASE_COMMITS: Final = {
     "0.2.0": "a60128e7f9fc4d6bd9c58d047d0da664895cafbc",
     "0.3.0": "3e2547699afdef507dc10bc7b04c264874c21a3b",
 }
-PARTS = ("bundlegen", "templates", "setup.cfg")  # it looks for its templates beside setup.cfg
-_ALL_IN_ONE: Final = """
+PARTS = ("bundlegen", "templates", "setup.cfg")  # A release finds its templates next to setup.cfg.
+_BATCH_RUNNER: Final = """
 import contextlib, functools, importlib, io, json, os, sys
 from bundlegen.cli import main
 for name in ("bundlegen.archive", "bundlegen.change.build"):
-    with contextlib.suppress(ImportError):  # another release has it elsewhere
+    with contextlib.suppress(ImportError):  # The module depends on the release.
         module = importlib.import_module(name)
-        module.make_stub = functools.cache(module.make_stub)  # makeself writes the same each time
-done = []
-for folder, words in json.load(sys.stdin):
-    os.chdir(folder)
+        module.make_stub = functools.cache(module.make_stub)  # The stub is the same for every build.
+results = []
+for directory, arguments in json.load(sys.stdin):
+    os.chdir(directory)
     with contextlib.redirect_stderr(io.StringIO()) as err, contextlib.redirect_stdout(io.StringIO()) as out:
-        code = main(words)
-    done.append((code, out.getvalue(), err.getvalue()))
-json.dump(done, sys.stdout)
+        code = main(arguments)
+    results.append((code, out.getvalue(), err.getvalue()))
+json.dump(results, sys.stdout)
 """
 
 
 class ReleaseRunResult(NamedTuple):
-    """What a command ended with, and said."""
+    """The exit status and output of a command."""
 
     returncode: int
     stdout: str
@@ -44,36 +44,36 @@ class ReleaseRunResult(NamedTuple):
 
 
 class OldRelease:
-    """The program as it was, in a folder of its own and run by the interpreter of the tests."""
+    """An earlier release of bundlegen that runs under the tests' interpreter."""
 
-    def __init__(self, folder: Path, version: str = "0.1.0") -> None:
-        """Unpack it to ``folder``. The test is skipped if this is no clone, or one without that release."""
+    def __init__(self, directory: Path, version: str = "0.1.0") -> None:
+        """Extract the release. Skip the test, or fail in CI, if its commit is not in this clone."""
         require_command("git")
-        done = subprocess.run(
+        result = subprocess.run(
             ["git", "archive", "--format=tar", RELEASE_COMMITS[version], *PARTS],
             cwd=ROOT,
             capture_output=True,
             check=False,
         )
-        if done.returncode != 0:
-            skip_or_fail_in_ci(f"version {version} is not in this clone's history: {done.stderr.decode().strip()}")
-        folder.mkdir(exist_ok=True)
-        subprocess.run(["tar", "--extract", f"--directory={folder}"], input=done.stdout, check=True)
-        self._environment = make_environment(PYTHONPATH=str(folder), PYTHONDONTWRITEBYTECODE="1")
-        assert self.run(["--version"], folder).stdout == f"bundlegen {version}\n"
+        if result.returncode != 0:
+            skip_or_fail_in_ci(f"version {version} is not in this clone's history: {result.stderr.decode().strip()}")
+        directory.mkdir(exist_ok=True)
+        subprocess.run(["tar", "--extract", f"--directory={directory}"], input=result.stdout, check=True)
+        self._environment = make_environment(PYTHONPATH=str(directory), PYTHONDONTWRITEBYTECODE="1")
+        assert self.run(["--version"], directory).stdout == f"bundlegen {version}\n"
 
-    def run(self, words: Sequence[str], folder: Path) -> ReleaseRunResult:
-        """The older bundlegen with ``words`` in ``folder``; it must end well."""
-        [done] = self.run_all([(folder, words)])
-        assert done.returncode == 0, done.stdout + done.stderr
-        return done
+    def run(self, arguments: Sequence[str], directory: Path) -> ReleaseRunResult:
+        """Run one bundlegen command in a directory and assert that it succeeds."""
+        [result] = self.run_all([(directory, arguments)])
+        assert result.returncode == 0, result.stdout + result.stderr
+        return result
 
     def run_all(self, commands: Sequence[tuple[Path, Sequence[str]]]) -> list[ReleaseRunResult]:
-        """One command after the other, each in its folder, all in one process."""
-        done = subprocess.run(
-            # -P: the working folder is not where the package is looked for
-            [sys.executable, "-P", "-c", _ALL_IN_ONE],
-            env=self._environment, input=json.dumps([(str(folder), [*words]) for folder, words in commands]),
+        """Run ``(directory, arguments)`` commands in order, in one process."""
+        result = subprocess.run(
+            # -P keeps the working directory off sys.path.
+            [sys.executable, "-P", "-c", _BATCH_RUNNER],
+            env=self._environment, input=json.dumps([(str(directory), [*arguments]) for directory, arguments in commands]),
             capture_output=True, text=True, timeout=TIMEOUT, check=True,
         )  # fmt: skip
-        return [ReleaseRunResult(*each) for each in json.loads(done.stdout)]
+        return [ReleaseRunResult(*fields) for fields in json.loads(result.stdout)]

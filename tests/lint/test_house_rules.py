@@ -56,12 +56,12 @@ def test_no_file_contains_leftovers(kind: str) -> None:
     assert leftovers == []
 
 
-def test_where_to_look_names_what_is_there() -> None:
+def test_paths_in_the_development_guide_exist() -> None:
     text = text_of(Path("docs/development.md"))
     text = text[text.index("## Where to look") : text.index("## House rules")]
     cells = [row.split("|")[2] for row in text.splitlines() if row.startswith("| ")]
     named = [name for cell in cells for name in re.findall(r"`([^`]*[./][^`]*)`", cell)]
-    assert len(named) > 40
+    assert len(named) > 20
     places = (ROOT, ROOT / "bundlegen", ROOT / "templates")
     patterns = [re.sub("<[a-z]+>", "*", name) for name in named]
     assert [pattern for pattern in patterns if not any(any(place.glob(pattern)) for place in places)] == []

@@ -1,4 +1,4 @@
-"""The checkout as a developer and a first-time user meet it: make, setup, python -m."""
+"""The checkout's entry points: make targets, the console script and `python -m`."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ import pytest
 
 import bundlegen
 from tests.lint.tree import ROOT
-from tests.packaging.conftest import copy_project, recipe
 from tests.support import manual
+from tests.support.packaging import copy_project, run_make_recipe
 
 TARGETS = ("setup", "demo", "test", "e2e", "bench", "lint", "fmt", "wheel", "dist", "dist-oldest", "clean")
 
@@ -29,49 +29,48 @@ def run(*argv: str | Path, cwd: Path = ROOT, **environment: str) -> subprocess.C
     )
 
 
-def test_make_alone_lists_every_target_and_does_nothing() -> None:
-    done = run("make")
-    listed = [line.split()[1] for line in done.stdout.splitlines()]
+def test_make_without_target_lists_the_targets() -> None:
+    result = run("make")
+    listed = [line.split()[1] for line in result.stdout.splitlines()]
     assert set(TARGETS) <= set(listed)
-    assert done.returncode == 0
+    assert result.returncode == 0
 
 
-@pytest.mark.long("make test runs what pytest finds here, and the targets have tests of their own")
-def test_what_the_manual_tells_developers_to_type() -> None:
-    """Nothing of it is done here: make says what it would do, and pytest finds what it would run."""
+@pytest.mark.long("collects the whole suite; the make targets have their own tests")
+def test_documented_developer_commands_pass_a_dry_run() -> None:
     blocks = [
         block.text for name in manual.PAGES for block in manual.read_code_blocks(name) if block.kind == "sh checkout"
     ]
     lines = [line.partition(" #")[0] for line in "".join(blocks).splitlines()]
     for line in [*lines, *manual.inline_commands_for("checkout")]:
-        only = "--collect-only --quiet -p no:cacheprovider" if "pytest" in line else "--dry-run"
-        done = run("bash", "-c", f"{line} {only}")
-        assert done.returncode == 0, f"{line}\n{done.stdout}{done.stderr}"
+        dry_run_options = "--collect-only --quiet -p no:cacheprovider" if "pytest" in line else "--dry-run"
+        result = run("bash", "-c", f"{line} {dry_run_options}")
+        assert result.returncode == 0, f"{line}\n{result.stdout}{result.stderr}"
 
 
-def test_reading_the_makefile_runs_nothing() -> None:
+def test_parsing_the_makefile_runs_no_command() -> None:
     text = (ROOT / "Makefile").read_text(encoding="utf-8")
     assert "$(shell" not in text
     assert "!=" not in text
 
 
 @pytest.mark.parametrize("command", [[Path(sys.prefix) / "bin/bundlegen"], [sys.executable, "-m", "bundlegen"]])
-def test_the_commands_are_one(command: list[str | Path]) -> None:
-    done = run(*command, "--version")
-    assert (done.returncode, done.stdout, done.stderr) == (0, f"bundlegen {bundlegen.__version__}\n", "")
+def test_both_entry_points_print_the_version(command: list[str | Path]) -> None:
+    result = run(*command, "--version")
+    assert (result.returncode, result.stdout, result.stderr) == (0, f"bundlegen {bundlegen.__version__}\n", "")
 
 
-def test_start_up_imports_nothing_heavy() -> None:
-    done = run(sys.executable, "-X", "importtime", "-m", "bundlegen", "--version")
-    imported = {line.rpartition("|")[2].strip().split(".")[0] for line in done.stderr.splitlines()}
-    assert done.returncode == 0
+def test_version_imports_no_slow_package() -> None:
+    result = run(sys.executable, "-X", "importtime", "-m", "bundlegen", "--version")
+    imported = {line.rpartition("|")[2].strip().split(".")[0] for line in result.stderr.splitlines()}
+    assert result.returncode == 0
     assert "bundlegen" in imported
     assert imported & {"cryptography", "pydantic", "jinja2", "yaml", "rich", "multiprocessing", "asyncio"} == set()
 
 
 def test_clean_never_removes_keys_or_bundles(tmp_path: Path) -> None:
     project = copy_project(tmp_path)
-    precious = [
+    user_files = [
         "pki/prod/ca.key",
         "pki/build/ca.key",
         "build.key",
@@ -82,13 +81,13 @@ def test_clean_never_removes_keys_or_bundles(tmp_path: Path) -> None:
         "tests/fixtures/own.key",
         "my-store/__pycache__/ca.key",
     ]
-    made = ["build/lib/x.py", "out/dist/x.whl", "bundlegen.egg-info/PKG-INFO", ".mypy_cache/x", ".pytest_cache/x",
+    generated = ["build/lib/x.py", "out/dist/x.whl", "bundlegen.egg-info/PKG-INFO", ".mypy_cache/x", ".pytest_cache/x",
             ".ruff_cache/x", ".hypothesis/x", "bundlegen/pki/__pycache__/x.pyc", "tests/__pycache__/x.pyc"]  # fmt: skip
     before = {path.relative_to(project) for path in project.rglob("*") if path.is_file()}
-    for name in precious + made:
+    for name in user_files + generated:
         path = project / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(name, encoding="utf-8")
-    recipe(project, "clean")
+    run_make_recipe(project, "clean")
     after = {path.relative_to(project) for path in project.rglob("*") if path.is_file()}
-    assert after == before | {Path(name) for name in precious}
+    assert after == before | {Path(name) for name in user_files}

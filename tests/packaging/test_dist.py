@@ -1,4 +1,4 @@
-"""The one-file program: what is in it, and that it does what the checkout does where nothing is installed."""
+"""The standalone executable: its contents, and its behavior on a machine without Python."""
 
 from __future__ import annotations
 
@@ -22,34 +22,33 @@ from tests.lint.tree import ROOT
 from tests.support.builds import STANDALONE_BINARY
 from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
 
-pytestmark = pytest.mark.long("before a release; test_wheel.py has what is packed")
+pytestmark = pytest.mark.long("builds the executable; test_wheel.py covers the packaged files")
 
-C_LIBRARY = platform.libc_ver()[1]
-# Debian's releases and their C library, the oldest first: the program is tried in the oldest that it can run on.
+LOCAL_GLIBC = platform.libc_ver()[1]
+# Debian releases and their glibc versions, oldest first. The executable is tested on the oldest that it supports.
 RELEASES = {"bullseye": "2.31", "bookworm": "2.36", "trixie": "2.41"}
 
 
-def run(program: Path, folder: Path, *words: str, **env: str) -> subprocess.CompletedProcess[str]:
-    """Without a PATH to any Python or makeself that might be installed."""
-    tools = folder / "tools"
+def run(program: Path, directory: Path, *arguments: str, **env: str) -> subprocess.CompletedProcess[str]:
+    """Run the executable with a PATH that has no Python, pip or makeself."""
+    tools = directory / "tools"
     if not tools.exists():
         tools.mkdir()
         for tool in Path("/usr/bin").iterdir():
             if not tool.name.startswith(("python", "makeself", "pip")):
                 (tools / tool.name).symlink_to(tool)
     return subprocess.run(
-        [program, *words], cwd=folder, env={"PATH": str(tools), **env}, capture_output=True, text=True, check=False
+        [program, *arguments], cwd=directory, env={"PATH": str(tools), **env}, capture_output=True, text=True, check=False
     )
 
 
-def bill(dist: Path) -> Any:
-    """The bill of materials."""
-    (found,) = dist.glob("*.cdx.json")
-    return json.loads(found.read_text())
+def load_sbom(dist: Path) -> Any:
+    (path,) = dist.glob("*.cdx.json")
+    return json.loads(path.read_text())
 
 
-def packed(dist: Path) -> dict[str, bytes]:
-    """What the program unpacks, by name, and the bootloader, which has none."""
+def read_packed_files(dist: Path) -> dict[str, bytes]:
+    """Return the binaries in the executable by name. The bootloader has the empty name."""
     (program,) = dist.glob(f"bundlegen-*-linux-{os.uname().machine}")
     archive = CArchiveReader(str(program))
     return {"": program.read_bytes().partition(b'\nmain "$@"\n')[2]} | {
@@ -57,72 +56,71 @@ def packed(dist: Path) -> dict[str, bytes]:
     }
 
 
-def version(text: str) -> tuple[int, ...]:
-    """2.9 is older than 2.31."""
+def parse_version(text: str) -> tuple[int, ...]:
     return tuple(map(int, text.split(".")))
 
 
-def test_sums_licences_and_materials_are_beside_it(dist: Path) -> None:
+def test_dist_has_checksums_licenses_and_sbom(dist: Path) -> None:
     pairs = [line.split("  ") for line in (dist / "SHA256SUMS").read_text().splitlines()]
     lines = {name: digest for digest, name in pairs}
     assert set(lines) == {path.name for path in dist.iterdir()} - {"SHA256SUMS"}
     for name, digest in lines.items():
         assert hashlib.sha256((dist / name).read_bytes()).hexdigest() == digest
-    parts = {each["name"].lower(): each for each in bill(dist)["components"]}
+    parts = {component["name"].lower(): component for component in load_sbom(dist)["components"]}
     assert {"cryptography", "pydantic", "pydantic_core", "pyyaml", "jinja2", "makeself", "python"} <= set(parts)
     assert {"hypothesis", "pytest", "mypy", "pygments"} & set(parts) == set()
-    assert "openssl" in {each["name"] for each in parts["cryptography"]["components"]}
-    licences = (dist / "THIRD-PARTY-LICENCES.txt").read_text()
-    assert "GNU GENERAL PUBLIC LICENSE" in licences
-    for each in parts.values():
-        assert f"\n{each['name']} {each['version']}\n" in f"\n{licences}"
+    assert "openssl" in {component["name"] for component in parts["cryptography"]["components"]}
+    licenses = (dist / "THIRD-PARTY-LICENCES.txt").read_text()
+    assert "GNU GENERAL PUBLIC LICENSE" in licenses
+    for component in parts.values():
+        assert f"\n{component['name']} {component['version']}\n" in f"\n{licenses}"
 
 
 def test_every_packed_library_is_in_the_bill_of_materials(dist: Path) -> None:
-    named = {each["name"] for each in bill(dist)["components"] if each["purl"].startswith("pkg:deb/")}
-    loose = {name.partition(".so")[0] for name in packed(dist) if "/" not in name and name.startswith("lib")}
-    assert {"libz", "libcrypto"} <= loose
+    packages = {component["name"] for component in load_sbom(dist)["components"] if component["purl"].startswith("pkg:deb/")}
+    libraries = {name.partition(".so")[0] for name in read_packed_files(dist) if "/" not in name and name.startswith("lib")}
+    assert {"libz", "libcrypto"} <= libraries
     sources = {"libz": "zlib1g", "libcrypto": "libssl", "libssl": "libssl", "libbz2": "libbz2", "libgcc_s": "libgcc-s"}
-    for library in loose - {"libpython3"}:
+    for library in libraries - {"libpython3"}:
         if not library.startswith("libpython"):
-            assert any(name.startswith(sources.get(library, library)) for name in named), library
+            assert any(name.startswith(sources.get(library, library)) for name in packages), library
 
 
-def test_it_needs_no_newer_c_library_than_it_says_and_this_machine_has(dist: Path, tmp_path: Path) -> None:
+def test_declared_glibc_version_covers_all_packed_binaries(dist: Path, tmp_path: Path) -> None:
     files = []
-    for number, content in enumerate(packed(dist).values()):
+    for number, content in enumerate(read_packed_files(dist).values()):
         if content[:4] == b"\x7fELF":
             files.append(tmp_path / str(number))
             files[-1].write_bytes(content)
     assert len(files) > 20
-    shown = subprocess.run(["objdump", "-T", *files], capture_output=True, text=True, check=True).stdout
-    asked = max(version(found) for found in re.findall(r"\(?GLIBC_([0-9.]+)\)?", shown))
-    (said,) = [each["value"] for each in bill(dist)["metadata"]["properties"] if each["name"] == "bundlegen:glibc"]
-    assert asked <= version(said)
-    assert version(said) <= version(C_LIBRARY)
+    symbols = subprocess.run(["objdump", "-T", *files], capture_output=True, text=True, check=True).stdout
+    required = max(parse_version(number_text) for number_text in re.findall(r"\(?GLIBC_([0-9.]+)\)?", symbols))
+    (declared,) = [item["value"] for item in load_sbom(dist)["metadata"]["properties"] if item["name"] == "bundlegen:glibc"]
+    assert required <= parse_version(declared)
+    assert parse_version(declared) <= parse_version(LOCAL_GLIBC)
 
 
 @pytest.mark.parametrize(
-    ("line", "instead", "said"),
+    ("line", "replacement", "message"),
     [
-        ("glibc=.*", "glibc=2.999", "needs glibc 2.999 or newer, and this machine has 2."),
-        ("machine=.*", "machine=pdp11", "is for pdp11 processors, and this machine has "),
+        ("glibc=.*", "glibc=2.999", "needs glibc 2.999 or newer, but this machine has 2."),
+        ("machine=.*", "machine=pdp11", "is for pdp11, but this machine is "),
     ],
 )
-def test_on_the_wrong_machine_it_says_so(program: Path, tmp_path: Path, line: str, instead: str, said: str) -> None:
+def test_wrong_glibc_or_architecture_is_reported(program: Path, tmp_path: Path, line: str, replacement: str, message: str) -> None:
     other = tmp_path / "bundlegen"
     head, _, rest = program.read_bytes().partition(b'\nmain "$@"\n')
-    text = re.sub(f"^{line}$", instead, head.decode(), count=1, flags=re.MULTILINE)
+    text = re.sub(f"^{line}$", replacement, head.decode(), count=1, flags=re.MULTILINE)
     other.write_bytes(text.encode() + b'\nmain "$@"\n' + rest)
     other.chmod(0o755)
-    done = run(other, tmp_path, "--version")
-    assert (done.returncode, done.stdout) == (5, "")
-    assert said in done.stderr
-    assert len(done.stderr.splitlines()) == 1
+    result = run(other, tmp_path, "--version")
+    assert (result.returncode, result.stdout) == (5, "")
+    assert message in result.stderr
+    assert len(result.stderr.splitlines()) == 1
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP])
-def test_a_signal_leaves_nothing_behind(program: Path, tmp_path: Path, number: signal.Signals) -> None:
+def test_signal_leaves_no_temporary_files(program: Path, tmp_path: Path, number: signal.Signals) -> None:
     hosts = [{"name": f"h{host}", "address": f"10.1.0.{host + 1}"} for host in range(40)]
     (tmp_path / "cluster.yaml").write_text(json.dumps({"name": "prod", "kubernetesVersion": "v1.31.4", "hosts": hosts}))
     temporary = tmp_path / "temporary"
@@ -131,7 +129,7 @@ def test_a_signal_leaves_nothing_behind(program: Path, tmp_path: Path, number: s
         [*DEFAULT_SIGNALS_PREFIX, program, "build", "cluster.yaml"], cwd=tmp_path,
         env={"PATH": os.environ["PATH"], "TMPDIR": str(temporary)}, stderr=subprocess.PIPE,
     ) as process:  # fmt: skip
-        # The keys of so many hosts take a while; the store's folder is made before them.
+        # The store directory appears before key generation, which is slow for 40 hosts.
         while process.poll() is None and not (tmp_path / "pki").exists():
             time.sleep(0.01)
         process.send_signal(number)
@@ -140,62 +138,62 @@ def test_a_signal_leaves_nothing_behind(program: Path, tmp_path: Path, number: s
     assert list(temporary.iterdir()) == []
 
 
-def test_what_a_killed_start_left_goes_with_the_next(program: Path, tmp_path: Path) -> None:
-    """Killed while the loader unpacks, nothing of ours runs yet that could tidy up; what is not ours stays."""
+def test_next_run_removes_only_temporary_files_of_dead_processes(program: Path, tmp_path: Path) -> None:
+    """A process that is killed while the bootloader unpacks cannot clean up after itself."""
     ended = subprocess.Popen(["true"])
     ended.wait()
-    places = tmp_path / "tmp dir"
-    left = [f"bundlegen.{ended.pid}.AAAAAAAAAA", f"_MEI{ended.pid:08x}abcdef"]
+    temp_dir = tmp_path / "tmp dir"
+    stale = [f"bundlegen.{ended.pid}.AAAAAAAAAA", f"_MEI{ended.pid:08x}abcdef"]
     others = [f"bundlegen.{os.getpid()}.AAAAAAAAAA", f"_MEI{os.getpid():08x}abcdef", "bundlegen.x.AAAAAAAAAA", "_MEI1"]
-    for name in (*left, *others):
-        (places / name).mkdir(parents=True)
-        (places / name / "bundlegen").write_text("")
-    done = run(program, tmp_path, "--version", TMPDIR=str(places))
-    assert done.returncode == 0, done.stderr
-    assert sorted(path.name for path in places.iterdir()) == sorted(others)
+    for name in (*stale, *others):
+        (temp_dir / name).mkdir(parents=True)
+        (temp_dir / name / "bundlegen").write_text("")
+    result = run(program, tmp_path, "--version", TMPDIR=str(temp_dir))
+    assert result.returncode == 0, result.stderr
+    assert sorted(path.name for path in temp_dir.iterdir()) == sorted(others)
 
 
-def test_it_builds_the_same_bytes_as_the_checkout(program: Path, tmp_path: Path) -> None:
+def test_executable_builds_the_same_bytes_as_the_checkout(program: Path, tmp_path: Path) -> None:
     shutil.copy(ROOT / "examples/three-hosts.yaml", tmp_path / "cluster.yaml")
-    done = run(program, tmp_path, "build", "cluster.yaml", "--output", "one")
-    assert done.returncode == 0, done.stderr
+    result = run(program, tmp_path, "build", "cluster.yaml", "--output", "one")
+    assert result.returncode == 0, result.stderr
     subprocess.run(
         [sys.executable, "-m", "bundlegen", "build", "cluster.yaml", "--output", "two"],
         cwd=tmp_path, check=True, capture_output=True,
     )  # fmt: skip
-    # A program made elsewhere writes other versions of Python and zlib into the documents, and with them into the sums.
+    # An executable built elsewhere records other Python and zlib versions, which also changes the checksums.
     documents = ["--exclude=CHANGE.md", "--exclude=change.*", "--exclude=SHA256SUMS"] if STANDALONE_BINARY else []
     subprocess.run(["diff", "-r", *documents, tmp_path / "one", tmp_path / "two"], check=True)
 
 
-@pytest.mark.long("test_dist_journeys.py, on this machine; make dist-oldest tries it in bare systems as well")
-def test_it_builds_the_demo_in_a_bare_root_file_system(program: Path) -> None:
+@pytest.mark.long("bootstraps a Debian system; make dist-oldest runs the same check")
+def test_executable_builds_the_demo_on_a_minimal_system(program: Path) -> None:
     if os.geteuid() != 0 or shutil.which("mmdebstrap") is None:
         pytest.skip("needs root and mmdebstrap")
     (needed,) = re.findall(
         r"^glibc=([0-9.]+)$", program.read_bytes().partition(b'\nmain "$@"\n')[0].decode(), re.MULTILINE
     )
-    release = next(name for name, has in RELEASES.items() if version(has) >= version(needed))
-    done = subprocess.run(
+    release = next(name for name, glibc in RELEASES.items() if parse_version(glibc) >= parse_version(needed))
+    result = subprocess.run(
         [ROOT / ".ci/try-bare", program, release],
         env={**os.environ, "PYTHON": sys.executable}, capture_output=True, text=True, check=False,
     )  # fmt: skip
-    assert (done.returncode, done.stdout) == (0, f"try-bare: {release}: the same bundles as the checkout's\n"), (
-        done.stderr
+    assert (result.returncode, result.stdout) == (0, f"try-bare: {release}: the same bundles as the checkout's\n"), (
+        result.stderr
     )
 
 
-def test_a_temporary_folder_from_which_nothing_may_run_does_not_matter(program: Path, tmp_path: Path) -> None:
+def test_executable_runs_with_a_noexec_tmpdir(program: Path, tmp_path: Path) -> None:
     if os.geteuid() != 0:
-        pytest.skip("only root can mount such a folder")
-    locked, open_folder = tmp_path / "locked", tmp_path / "home"
-    locked.mkdir()
-    open_folder.mkdir()
+        pytest.skip("mounting a tmpfs requires root")
+    noexec_dir, home = tmp_path / "locked", tmp_path / "home"
+    noexec_dir.mkdir()
+    home.mkdir()
     script = 'mount -t tmpfs -o noexec tmpfs "$1" && TMPDIR=$1 HOME=$2 "$3" --version && ls -A "$1" "$2"'
-    done = subprocess.run(
-        ["unshare", "--mount", "sh", "-c", script, "sh", locked, open_folder, program],
+    result = subprocess.run(
+        ["unshare", "--mount", "sh", "-c", script, "sh", noexec_dir, home, program],
         capture_output=True, text=True, check=False,
     )  # fmt: skip
-    assert done.returncode == 0, done.stderr
-    assert done.stdout.startswith("bundlegen ")
-    assert sorted(filter(None, done.stdout.splitlines()[1:])) == sorted([f"{locked}:", f"{open_folder}:"])
+    assert result.returncode == 0, result.stderr
+    assert result.stdout.startswith("bundlegen ")
+    assert sorted(filter(None, result.stdout.splitlines()[1:])) == sorted([f"{noexec_dir}:", f"{home}:"])

@@ -1,4 +1,4 @@
-"""Continuous integration may not pass over the tests that matter: there, a skip is a failure."""
+"""The rule that a skipped test fails in CI."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from pathlib import Path
 
 from tests.lint.tree import ROOT
 
-# Every way to skip, one file each.
+# One test module for each way to skip.
 SKIPS = {
     "test_inside.py": "import pytest\n\ndef test_it():\n    pytest.skip('no hosts here')\n",
     "test_marked.py": "import pytest\n\n@pytest.mark.skipif(True, reason='no hosts here')\ndef test_it():\n    pass\n",
@@ -23,20 +23,20 @@ SKIPS = {
 }
 
 
-def run(
-    folder: Path, tier: str, sources: dict[str, str], *, ci: bool, also: Sequence[str] = ()
+def run_pytest(
+    directory: Path, tier: str, sources: dict[str, str], *, ci: bool, options: Sequence[str] = ()
 ) -> subprocess.CompletedProcess[str]:
-    tests = folder / "tests"
+    tests = directory / "tests"
     (tests / tier).mkdir(parents=True)
-    shutil.copy(ROOT / "setup.cfg", folder)
+    shutil.copy(ROOT / "setup.cfg", directory)
     for needed in (*(ROOT / "tests").glob("*.py"), *(ROOT / "tests").glob("*.txt")):
         shutil.copy(needed, tests)
     for name, source in sources.items():
         (tests / tier / name).write_text(source, encoding="utf-8")
     environment = {name: value for name, value in os.environ.items() if name != "CI" and not name.startswith("PYTEST_")}
     return subprocess.run(
-        [sys.executable, "-m", "pytest", "--continue-on-collection-errors", f"tests/{tier}", *also],
-        cwd=folder,
+        [sys.executable, "-m", "pytest", "--continue-on-collection-errors", f"tests/{tier}", *options],
+        cwd=directory,
         capture_output=True,
         text=True,
         check=False,
@@ -44,8 +44,8 @@ def run(
     )
 
 
-def test_in_ci_a_skip_is_a_failure(tmp_path: Path) -> None:
-    done = run(tmp_path, "e2e", SKIPS, ci=True)
-    assert done.returncode == 1
-    assert "in continuous integration this must run, and was not: Skipped: no hosts here" in done.stdout
-    assert "= 1 failed, 3 errors in" in done.stdout.splitlines()[-1]
+def test_skip_is_a_failure_in_ci(tmp_path: Path) -> None:
+    result = run_pytest(tmp_path, "e2e", SKIPS, ci=True)
+    assert result.returncode == 1
+    assert "this test must not be skipped in CI: Skipped: no hosts here" in result.stdout
+    assert "= 1 failed, 3 errors in" in result.stdout.splitlines()[-1]

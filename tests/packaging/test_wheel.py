@@ -1,4 +1,4 @@
-"""What is in the wheel, and that it works where it is installed."""
+"""The contents of the wheel, and its behavior after installation."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ import pytest
 import bundlegen
 from bundlegen.system import resources
 from tests.lint.tree import ROOT, project_files
-from tests.packaging.conftest import build_wheel, copy_project
+from tests.support.packaging import build_wheel, copy_project
 
 DIST_INFO = f"bundlegen-{bundlegen.__version__}.dist-info"
 
@@ -29,16 +29,16 @@ def setup_cfg() -> configparser.ConfigParser:
 
 def test_every_package_is_listed() -> None:
     listed = setup_cfg()["options"]["packages"].split()
-    folders = {file.parent for file in project_files() if file.parts[0] == "bundlegen" and file.suffix == ".py"}
-    assert sorted(listed) == sorted({".".join(folder.parts) for folder in folders} | {"bundlegen.templates"})
+    directories = {file.parent for file in project_files() if file.parts[0] == "bundlegen" and file.suffix == ".py"}
+    assert sorted(listed) == sorted({".".join(directory.parts) for directory in directories} | {"bundlegen.templates"})
 
 
-def test_wheel_holds_exactly_the_package_and_the_templates(wheel: Path) -> None:
+def test_wheel_contains_exactly_the_package_and_templates(wheel: Path) -> None:
     code = {file.as_posix() for file in project_files() if file.parts[0] == "bundlegen"}
     templates = {f"bundlegen/{file.as_posix()}" for file in project_files() if file.parts[0] == "templates"}
     assert {"bundlegen/cli.py", "bundlegen/store/store.py", "bundlegen/py.typed"} <= code
     assert {"bundlegen/templates/kubeadmcfg.yaml.j2", "bundlegen/templates/install/core/log.sh"} <= templates
-    about = {
+    metadata = {
         f"{DIST_INFO}/{name}"
         for name in ("METADATA", "RECORD", "WHEEL", "entry_points.txt", "licenses/LICENSE", "top_level.txt")
     }
@@ -50,12 +50,12 @@ def test_wheel_holds_exactly_the_package_and_the_templates(wheel: Path) -> None:
     with zipfile.ZipFile(wheel) as archive:
         names = archive.namelist()
     assert len(names) == len(set(names))
-    assert set(names) == code | templates | about | shared
+    assert set(names) == code | templates | metadata | shared
 
 
-@pytest.mark.long("before a release")
-def test_wheel_is_the_same_twice_and_holds_no_stale_file(wheel: Path, tmp_path: Path) -> None:
-    project = copy_project(tmp_path / "a folder with spaces")
+@pytest.mark.long("builds the wheel three times")
+def test_wheel_is_reproducible_and_has_no_stale_file(wheel: Path, tmp_path: Path) -> None:
+    project = copy_project(tmp_path / "a directory with spaces")
     stale = project / "templates" / "stale.j2"
     stale.write_text("deleted before the wheel is built again\n", encoding="utf-8")
     first = build_wheel(project).read_bytes()
@@ -66,16 +66,16 @@ def test_wheel_is_the_same_twice_and_holds_no_stale_file(wheel: Path, tmp_path: 
 
 @pytest.fixture(scope="session")
 def installed(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A virtual environment with the wheel in it, offline: what bundlegen needs comes from our own environment."""
-    folder = tmp_path_factory.mktemp("installed")
-    venv.create(folder, with_pip=False, symlinks=True)
+    """Return a virtual environment with the wheel installed offline. Dependencies come from the test environment."""
+    directory = tmp_path_factory.mktemp("installed")
+    venv.create(directory, with_pip=False, symlinks=True)
     subprocess.run(
         [
             sys.executable,
             "-m",
             "pip",
             "--python",
-            folder / "bin/python",
+            directory / "bin/python",
             "install",
             "-q",
             "--no-index",
@@ -84,31 +84,31 @@ def installed(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
         ],
         check=True,
     )
-    (site,) = folder.glob("lib/python*/site-packages")
-    # As a path only: the .pth file of an editable bundlegen in there is not read then.
+    (site,) = directory.glob("lib/python*/site-packages")
+    # Python does not process .pth files in a directory added this way, so the editable bundlegen stays hidden.
     (site / "dependencies.pth").write_text(sysconfig.get_path("purelib") + "\n", encoding="utf-8")
-    return folder
+    return directory
 
 
 SHOW_TEMPLATES = """\
 import sys
 from bundlegen.system import resources
 print(resources.templates_dir())
-for name in resources.template_names():
-    print(name, len(resources.template_text(name)))
+for name in resources.list_templates():
+    print(name, len(resources.read_template(name)))
 """
 
 
-def shown(python: Path | str, cwd: Path) -> list[str]:
+def list_templates_with(python: Path | str, cwd: Path) -> list[str]:
     return subprocess.run(
         [python, "-c", SHOW_TEMPLATES], cwd=cwd, capture_output=True, text=True, check=True
     ).stdout.splitlines()
 
 
-def test_templates_are_the_same_wheel_or_checkout(wheel: Path, installed: Path, tmp_path: Path) -> None:
+def test_wheel_and_checkout_have_the_same_templates(wheel: Path, installed: Path, tmp_path: Path) -> None:
     checkout = wheel.parents[2]
-    from_wheel = shown(installed / "bin/python", tmp_path)
-    from_checkout = shown(sys.executable, checkout)
+    from_wheel = list_templates_with(installed / "bin/python", tmp_path)
+    from_checkout = list_templates_with(sys.executable, checkout)
     assert Path(from_wheel[0]).is_relative_to(installed)
     assert Path(from_checkout[0]) == checkout / "templates"
     assert from_wheel[1:] == from_checkout[1:]
@@ -116,14 +116,14 @@ def test_templates_are_the_same_wheel_or_checkout(wheel: Path, installed: Path, 
 
 
 def test_installed_command_builds_the_example(installed: Path, tmp_path: Path) -> None:
-    # not where it is: who has run `make demo` has a store of that cluster there
+    # Build a copy, because `make demo` may have left a store next to the original.
     shutil.copy(ROOT / "examples/three-hosts.yaml", tmp_path / "cluster.yaml")
-    done = subprocess.run(
+    result = subprocess.run(
         [installed / "bin/bundlegen", "build", "cluster.yaml", "--quiet"],
         cwd=tmp_path,
         capture_output=True,
         text=True,
         check=False,
     )
-    assert done.returncode == 0, done.stderr
+    assert result.returncode == 0, result.stderr
     assert len(list(tmp_path.glob("out/*/create/*.run"))) == 3

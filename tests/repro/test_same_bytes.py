@@ -1,4 +1,4 @@
-"""The same specification and store give the same bytes, whatever differs around them."""
+"""Reproducibility: the same specification and store give the same bytes in any environment."""
 
 from __future__ import annotations
 
@@ -25,21 +25,21 @@ from tests.support.builds import (
 
 
 @pytest.fixture(scope="module")
-def control(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder = tmp_path_factory.mktemp("control")
-    image_archives.write_image_archive(folder / "etcd.tar", image_archives.make_docker_archive_files())
+def reference_build(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    directory = tmp_path_factory.mktemp("control")
+    image_archives.write_image_archive(directory / "etcd.tar", image_archives.make_docker_archive_files())
     image_archives.write_image_archive(
-        folder / "pause.tar", image_archives.make_docker_archive_files(image_archives.PAUSE)
+        directory / "pause.tar", image_archives.make_docker_archive_files(image_archives.PAUSE)
     )
-    write_spec(folder, make_spec_data(manifest="rendered", images=["*.tar"]))
-    build_cluster(folder, "--base")
-    return folder
+    write_spec(directory, make_spec_data(manifest="rendered", images=["*.tar"]))
+    build_cluster(directory, "--base")
+    return directory
 
 
-def copied(control: Path, place: Path) -> Path:
-    """The specification and the store in another folder, without what was built."""
-    shutil.copytree(control, place, ignore=shutil.ignore_patterns("out"))
-    return place
+def copy_inputs(reference_build: Path, destination: Path) -> Path:
+    """Copy the specification and the store, without the output directory."""
+    shutil.copytree(reference_build, destination, ignore=shutil.ignore_patterns("out"))
+    return destination
 
 
 ENVIRONMENTS = (
@@ -53,79 +53,77 @@ ENVIRONMENTS = (
     {"TMPDIR": "temporary files"},
     {"GZIP": "-1", "TAR_OPTIONS": "--owner=nobody", "SETUP_NOCHECK": "1"},
 )
-SHARES = 2
-"""In so many builds."""
+BUILD_COUNT = 2
+"""The number of builds across which ENVIRONMENTS is spread."""
 
 
-@pytest.mark.parametrize("share", range(SHARES))
-def test_environment(control: Path, tmp_path: Path, share: int) -> None:
-    changes = {name: value for each in ENVIRONMENTS[share::SHARES] for name, value in each.items()}
-    folder = copied(control, tmp_path / "a place with spaces")
+@pytest.mark.parametrize("build_index", range(BUILD_COUNT))
+def test_output_does_not_depend_on_environment_variables(reference_build: Path, tmp_path: Path, build_index: int) -> None:
+    changes = {name: value for variables in ENVIRONMENTS[build_index::BUILD_COUNT] for name, value in variables.items()}
+    directory = copy_inputs(reference_build, tmp_path / "a place with spaces")
     if "TMPDIR" in changes:
         changes["TMPDIR"] = str(tmp_path / changes["TMPDIR"])
         Path(changes["TMPDIR"]).mkdir()
-    build_cluster(folder, "--base", env=make_environment(**changes))
-    assert read_tree(folder / "out") == read_tree(control / "out")
+    build_cluster(directory, "--base", env=make_environment(**changes))
+    assert read_tree(directory / "out") == read_tree(reference_build / "out")
 
 
 @pytest.mark.parametrize("mask", [0o000, 0o777])
-def test_umask(control: Path, tmp_path: Path, mask: int) -> None:
-    """Bytes and modes."""
-    folder = copied(control, tmp_path / "copy")
-    done = subprocess.run(
-        [*BUNDLEGEN_ARGV, "build", "cluster.yaml", "--base"], cwd=folder, env=make_environment(), umask=mask,
+def test_output_and_modes_do_not_depend_on_umask(reference_build: Path, tmp_path: Path, mask: int) -> None:
+    directory = copy_inputs(reference_build, tmp_path / "copy")
+    result = subprocess.run(
+        [*BUNDLEGEN_ARGV, "build", "cluster.yaml", "--base"], cwd=directory, env=make_environment(), umask=mask,
         capture_output=True, text=True, timeout=TIMEOUT, check=False,
     )  # fmt: skip
     if mask == 0o777 and os.geteuid() != 0:
-        pytest.skip("with this umask only root may enter its own new folders")
-    assert done.returncode == 0, done.stderr
-    assert read_tree(folder / "out") == read_tree(control / "out")
-    for path in (folder / "out/prod/create").iterdir():
-        assert path.stat().st_mode == (control / "out/prod/create" / path.name).stat().st_mode
+        pytest.skip("with this umask, only root can enter a new directory")
+    assert result.returncode == 0, result.stderr
+    assert read_tree(directory / "out") == read_tree(reference_build / "out")
+    for path in (directory / "out/prod/create").iterdir():
+        assert path.stat().st_mode == (reference_build / "out/prod/create" / path.name).stat().st_mode
 
 
-def test_jobs_and_json(control: Path, tmp_path: Path) -> None:
-    folder = copied(control, tmp_path / "copy")
-    build_cluster(folder, "--base", "--jobs", "1", "--json")
-    assert read_tree(folder / "out") == read_tree(control / "out")
+def test_output_does_not_depend_on_jobs_or_json(reference_build: Path, tmp_path: Path) -> None:
+    directory = copy_inputs(reference_build, tmp_path / "copy")
+    build_cluster(directory, "--base", "--jobs", "1", "--json")
+    assert read_tree(directory / "out") == read_tree(reference_build / "out")
 
 
-def test_images_in_one_file(control: Path, tmp_path: Path) -> None:
-    """It holds the very pieces that bundles have on board, wherever and however it is made."""
-    one, two = copied(control, tmp_path / "one"), copied(control, tmp_path / "another place")
+def test_shared_images_file_is_reproducible_and_equals_the_embedded_images(reference_build: Path, tmp_path: Path) -> None:
+    one, two = copy_inputs(reference_build, tmp_path / "one"), copy_inputs(reference_build, tmp_path / "another place")
     for copy in (one, two):
         clear_history(copy / "pki/prod")
     build_cluster(one, "--shared-images", "--base")
     build_cluster(
         two, "--shared-images", "--base", env=make_environment(TZ="Pacific/Kiritimati", PYTHONHASHSEED="0", GZIP="-1")
     )
-    made = read_tree(one / "out")
-    assert made == read_tree(two / "out")
-    pieces = made["prod/create/images.tar.gz"]
-    assert read_tree(control / "out")["prod/create/infra0.run"].endswith(pieces)
+    output = read_tree(one / "out")
+    assert output == read_tree(two / "out")
+    pieces = output["prod/create/images.tar.gz"]
+    assert read_tree(reference_build / "out")["prod/create/infra0.run"].endswith(pieces)
 
 
-def test_names_of_folders(control: Path, tmp_path: Path) -> None:
-    folder = copied(control, tmp_path / "copy")
-    (folder / "pki").rename(folder / "keys and such")
-    (folder / "cluster.yaml").rename(folder / "Ämter.yaml")
-    done = run_cli(
-        folder, "build", "--base", str(folder / "Ämter.yaml"), "--pki", "keys and such", "--output", "elsewhere/deep"
+def test_output_does_not_depend_on_path_names(reference_build: Path, tmp_path: Path) -> None:
+    directory = copy_inputs(reference_build, tmp_path / "copy")
+    (directory / "pki").rename(directory / "keys and such")
+    (directory / "cluster.yaml").rename(directory / "Ämter.yaml")
+    result = run_cli(
+        directory, "build", "--base", str(directory / "Ämter.yaml"), "--pki", "keys and such", "--output", "elsewhere/deep"
     )
-    assert done.returncode == 0, done.stderr
-    assert read_tree(folder / "elsewhere/deep") == read_tree(control / "out")
+    assert result.returncode == 0, result.stderr
+    assert read_tree(directory / "elsewhere/deep") == read_tree(reference_build / "out")
 
 
-def test_order_of_files_on_disk(control: Path, tmp_path: Path) -> None:
-    """A store whose files were made in another order, on a file system that lists them as they were made."""
-    folder = tmp_path / "copy"
-    for name, content in sorted(read_tree(control).items(), reverse=True):
+def test_output_does_not_depend_on_directory_order(reference_build: Path, tmp_path: Path) -> None:
+    """Some file systems list files in creation order, so this test creates them in reverse."""
+    directory = tmp_path / "copy"
+    for name, content in sorted(read_tree(reference_build).items(), reverse=True):
         if not name.startswith("out/"):
-            (folder / name).parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-            (folder / name).write_bytes(content)
-            (folder / name).chmod((control / name).stat().st_mode & 0o777)
-    for path in (folder / "pki").rglob("*"):
+            (directory / name).parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+            (directory / name).write_bytes(content)
+            (directory / name).chmod((reference_build / name).stat().st_mode & 0o777)
+    for path in (directory / "pki").rglob("*"):
         if path.is_dir():
             path.chmod(0o700)
-    build_cluster(folder, "--base")
-    assert read_tree(folder / "out") == read_tree(control / "out")
+    build_cluster(directory, "--base")
+    assert read_tree(directory / "out") == read_tree(reference_build / "out")

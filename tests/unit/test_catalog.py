@@ -1,4 +1,4 @@
-"""The table of certificates: what must hold of it, and what it makes of a specification."""
+"""The certificate catalog and the requests that it derives from a specification."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ GUIDE_FILES = [
 ]
 
 
-def test_cas_come_first_and_every_parent_is_there() -> None:
+def test_catalog_lists_each_ca_before_its_certificates() -> None:
     seen: set[str] = set()
     for spec in CATALOG:
         assert spec.ca_name is None or spec.ca_name in seen
@@ -34,16 +34,16 @@ def test_cas_come_first_and_every_parent_is_there() -> None:
         seen.add(spec.name)
 
 
-def test_the_first_host_gets_the_guides_ten_files_and_the_others_nine() -> None:
-    asked = make_pki_cluster()
-    paths = [[file.path for file in host_pki_files(asked, host)] for host in asked.hosts]
+def test_hosts_get_the_kubeadm_files_and_only_the_first_gets_the_ca_key() -> None:
+    cluster = make_pki_cluster()
+    paths = [[file.path for file in host_pki_files(cluster, host)] for host in cluster.hosts]
     assert paths == [sorted([*GUIDE_FILES, "etcd/ca.key"]), GUIDE_FILES, GUIDE_FILES]
 
 
-@pytest.mark.parametrize(("keeper", "expected"), [("infra2", ["infra2"]), ("none", [])])
-def test_the_ca_key_goes_where_asked(keeper: str, expected: list[str]) -> None:
-    asked = make_pki_cluster(caKeyHost=keeper)
-    holders = [host.name for host in asked.hosts for file in host_pki_files(asked, host) if file.path == "etcd/ca.key"]
+@pytest.mark.parametrize(("ca_key_host", "expected"), [("infra2", ["infra2"]), ("none", [])])
+def test_ca_key_host_selects_the_host_with_the_ca_key(ca_key_host: str, expected: list[str]) -> None:
+    cluster = make_pki_cluster(caKeyHost=ca_key_host)
+    holders = [host.name for host in cluster.hosts for file in host_pki_files(cluster, host) if file.path == "etcd/ca.key"]
     assert holders == expected
 
 
@@ -51,19 +51,19 @@ def test_the_ca_key_goes_where_asked(keeper: str, expected: list[str]) -> None:
     ("version", "organization"),
     [("v1.22.3", "system:masters"), ("v1.28.0", "system:masters"), ("v1.29.0", None), ("v1.37.0", None)],
 )
-def test_client_certificates_lost_their_organization_in_1_29(version: str, organization: str | None) -> None:
-    asked = make_pki_cluster(version=version)
-    found = {request.name: request.organization for request in host_cert_requests(asked, asked.hosts[0])}
+def test_client_certificates_have_no_organization_since_1_29(version: str, organization: str | None) -> None:
+    cluster = make_pki_cluster(version=version)
+    organizations = {request.name: request.organization for request in host_cert_requests(cluster, cluster.hosts[0])}
     clients = {catalog.ETCD_HEALTHCHECK_CLIENT, catalog.APISERVER_ETCD_CLIENT}
-    assert found == {name: organization if name in clients else None for name in found}
-    assert clients < found.keys()
+    assert organizations == {name: organization if name in clients else None for name in organizations}
+    assert clients < organizations.keys()
 
 
-def test_an_ipv6_host_has_both_loopbacks() -> None:
-    asked = make_cluster_with_hosts(
+def test_ipv6_host_certificate_has_both_loopback_addresses() -> None:
+    cluster = make_cluster_with_hosts(
         {"name": "a", "address": "fd00::6", "extraSANs": ["z.example.net", "b", "192.0.2.1"]}
     )
-    server = host_cert_requests(asked, asked.hosts[0])[0]
+    server = host_cert_requests(cluster, cluster.hosts[0])[0]
     assert server.dns_names == ("a", "b", "localhost", "z.example.net")
     assert server.ip_addresses == ("fd00::6", "127.0.0.1", "::1", "192.0.2.1")
     assert server.sans[0] == "DNS:a"
@@ -75,14 +75,14 @@ addresses = st.ip_addresses().filter(lambda ip: getattr(ip, "ipv4_mapped", None)
 
 
 @given(names, addresses, st.lists(names | addresses | st.sampled_from(["localhost", "127.0.0.1", "::1"])))
-def test_sans_lose_nothing_add_nothing_and_are_ordered(name: str, address: str, extra: list[str]) -> None:
+def test_sans_are_complete_unique_and_ordered(name: str, address: str, extra: list[str]) -> None:
     dns, ips = host_sans(name, address, extra)
     assert {*dns, *ips} == {name, "localhost", address, "127.0.0.1", "::1", *extra}
     assert all(before < after for before, after in pairwise(dns))
     assert len(set(ips)) == len(ips)
     assert ips[0] == address
     assert all(ip_address(ip) for ip in ips)
-    # Without the extra ones the order is kubeadm's, and each extra one comes after those it was named after.
+    # The default addresses come first, in kubeadm's order. Extra addresses keep the order of the specification.
     base = list(dict.fromkeys([address, "127.0.0.1", "::1"]))
     assert list(ips[: len(base)]) == base
     rest = list(ips[len(base) :])

@@ -1,4 +1,4 @@
-"""Characters that nobody sees: named with line and column, wherever they stand; the messages are in broken.txt."""
+"""Detection of invisible and look-alike characters. The exact messages are in fixtures/specs/broken.txt."""
 
 from __future__ import annotations
 
@@ -19,17 +19,17 @@ LINE_ENDS = "\u0085\u2028\u2029"
 
 
 @pytest.mark.parametrize("character", [*SPACES, *INVISIBLE, *DASHES, *QUOTES, *LINE_ENDS], ids=ascii)
-def test_each_is_known_by_place_and_code(character: str) -> None:
-    (found,) = find_confusables(f"a: b\nc:{character}d\n")
-    assert (found.line, found.column) == (2, 3)
-    assert found.name.endswith(f" (U+{ord(character):04X})")
-    assert found.remedy
+def test_confusable_is_reported_with_position_and_code_point(character: str) -> None:
+    (confusable,) = find_confusables(f"a: b\nc:{character}d\n")
+    assert (confusable.line, confusable.column) == (2, 3)
+    assert confusable.name.endswith(f" (U+{ord(character):04X})")
+    assert confusable.remedy
 
 
 @pytest.mark.parametrize(
     "text", ["plain - 'text' \"x\"", "Gr\u00f6\u00dfe", "\u96c6\u7fa4", "\u00e9\u0301 \u20ac \U0001f600"]
 )
-def test_letters_of_the_world_are_none_of_them(text: str) -> None:
+def test_ordinary_unicode_text_is_not_reported(text: str) -> None:
     assert list(find_confusables(text)) == []
 
 
@@ -38,18 +38,18 @@ def test_letters_of_the_world_are_none_of_them(text: str) -> None:
     ("old", "line"),
     [("name: a", 1), ("hosts:", 3), ("  - {", 4), ("address: 10", 4)],
 )
-def test_wherever_one_stands_it_is_named_in_its_line(tmp_path: Path, character: str, old: str, line: int) -> None:
+def test_confusable_anywhere_yields_one_problem_on_its_line(tmp_path: Path, character: str, old: str, line: int) -> None:
     path = tmp_path / "cluster.yaml"
     path.write_text(BASE.replace(old, old[:-1] + character + old[-1]), "utf-8")
-    with pytest.raises(SpecError) as refused:
+    with pytest.raises(SpecError) as caught:
         load_spec(path)
-    shown = [each for each in refused.value.lines() if ": hosts: is missing " not in each or character not in DASHES]
-    assert len(shown) == 1, shown
-    assert shown[0].startswith(f"{path}:{line}: ")
+    problems = [problem for problem in caught.value.lines() if ": hosts: is missing " not in problem or character not in DASHES]
+    assert len(problems) == 1, problems
+    assert problems[0].startswith(f"{path}:{line}: ")
 
 
 @pytest.mark.parametrize(
-    "more",
+    "extra_text",
     [
         "# Notiz \u2013 mit \u201eAnf\u00fchrung\u201c und\u00a0Leerzeichen\u200b\n",
         "ports: {client: 2379}  # \u2013 as ever\n",
@@ -57,7 +57,7 @@ def test_wherever_one_stands_it_is_named_in_its_line(tmp_path: Path, character: 
         "pki: {ca: {certificate: \u96c6\u7fa4\u2013/ca.crt, key: \u96c6\u7fa4\u2013/ca.key}}\n",
     ],
 )
-def test_comments_and_names_of_files_may_hold_them(tmp_path: Path, more: str) -> None:
+def test_confusables_are_allowed_in_comments_and_file_names(tmp_path: Path, extra_text: str) -> None:
     for name in (
         "\u96c6\u7fa4\u2013 alt/etcd.tar",
         "\u96c6\u7fa4\u2013/ca.crt",
@@ -66,5 +66,5 @@ def test_comments_and_names_of_files_may_hold_them(tmp_path: Path, more: str) ->
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text("x")
     path = tmp_path / "cluster.yaml"
-    path.write_text(BASE + more, "utf-8")
+    path.write_text(BASE + extra_text, "utf-8")
     assert load_spec(path).cluster.name == "a"

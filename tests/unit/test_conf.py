@@ -1,4 +1,4 @@
-"""bundle.conf: the one table, and everything that follows from it."""
+"""The keys of bundle.conf: generation, validation and defaults for old bundles."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ SECOND = ChangePosition(
 )
 
 
-def values(position: ChangePosition = SECOND) -> dict[str, str]:
-    asked = make_pki_cluster()
-    start = member.build_new_cluster_bootstrap(asked)
-    return conf.build_host_conf(asked, asked.hosts[0], "prod-5c1e", start, BundleMetadata(position, DATES))
+def build_conf(position: ChangePosition = SECOND) -> dict[str, str]:
+    cluster = make_pki_cluster()
+    bootstrap = member.build_new_cluster_bootstrap(cluster)
+    return conf.build_host_conf(cluster, cluster.hosts[0], "prod-5c1e", bootstrap, BundleMetadata(position, DATES))
 
 
-def test_names_are_there_once_and_examples_are_values() -> None:
+def test_key_names_are_unique_and_examples_are_valid() -> None:
     names = [key.name for key in conf.MEMBER_KEYS]
     assert len(set(names)) == len(names)
     assert list(conf.check_conf_values({key.name: key.example for key in conf.MEMBER_KEYS})) == []
@@ -34,18 +34,18 @@ def test_names_are_there_once_and_examples_are_values() -> None:
 
 @given(specifications(max_hosts=3))
 @settings(max_examples=20)
-def test_what_is_made_is_what_the_table_says(data: dict[str, object]) -> None:
-    asked = validate.parse_spec(data)
+def test_generated_conf_is_valid_for_any_specification(data: dict[str, object]) -> None:
+    cluster = validate.parse_spec(data)
     for position in (ChangePosition(), SECOND):
-        for host in asked.hosts:
-            start, bundle = member.build_new_cluster_bootstrap(asked), BundleMetadata(position, DATES, "x86_64")
-            assert list(conf.check_conf_values(conf.build_host_conf(asked, host, "token", start, bundle))) == []
-            assert list(conf.check_conf_values(conf.build_base_conf(asked, BundleMetadata(position)))) == []
+        for host in cluster.hosts:
+            bootstrap, bundle = member.build_new_cluster_bootstrap(cluster), BundleMetadata(position, DATES, "x86_64")
+            assert list(conf.check_conf_values(conf.build_host_conf(cluster, host, "token", bootstrap, bundle))) == []
+            assert list(conf.check_conf_values(conf.build_base_conf(cluster, BundleMetadata(position)))) == []
 
 
-def test_the_history_is_in_it() -> None:
-    found = values()
-    wanted = {
+def test_conf_records_the_position_in_the_history() -> None:
+    values = build_conf()
+    expected = {
         "OPERATION": "configure",
         "CHANGE": "2-configure",
         "CHANGE_NUMBER": "2",
@@ -57,9 +57,9 @@ def test_the_history_is_in_it() -> None:
         "REQUIRED_CHANGE": "create",
         "MEMBERS_BEFORE": "infra0=10.0.0.6 infra1=10.0.0.7",
     }
-    assert wanted.items() <= found.items()
-    assert found["INITIAL_STATE"] == "new"
-    assert found["INITIAL_CLUSTER"] == member.initial_cluster(make_pki_cluster())
+    assert expected.items() <= values.items()
+    assert values["INITIAL_STATE"] == "new"
+    assert values["INITIAL_CLUSTER"] == member.initial_cluster(make_pki_cluster())
 
 
 @pytest.mark.parametrize(
@@ -74,15 +74,15 @@ def test_the_history_is_in_it() -> None:
         ("8GB", 2 * 1024**3),
     ],
 )
-def test_how_large_the_database_may_grow(flag: str | None, size: int) -> None:
-    asked = make_pki_cluster()
+def test_quota_follows_the_quota_backend_bytes_flag(flag: str | None, size: int) -> None:
+    cluster = make_pki_cluster()
     extra = {} if flag is None else {"quota-backend-bytes": flag}
-    etcd = asked.etcd.model_copy(update={"extra_args": extra})
-    assert member.quota_bytes(asked.model_copy(update={"etcd": etcd})) == size
+    etcd = cluster.etcd.model_copy(update={"extra_args": extra})
+    assert member.quota_bytes(cluster.model_copy(update={"etcd": etcd})) == size
 
 
 @pytest.mark.parametrize(
-    ("key", "value", "said"),
+    ("key", "value", "message"),
     [
         ("HOST", "a b", "invalid value for HOST: 'a b'"),
         ("CHANGE", "../create", "invalid value for CHANGE"),
@@ -94,31 +94,32 @@ def test_how_large_the_database_may_grow(flag: str | None, size: int) -> None:
         ("SURPLUS", "1", "unknown key SURPLUS"),
     ],
 )
-def test_what_cannot_be_is_named(key: str, value: str, said: str) -> None:
-    assert [said in sentence for sentence in conf.check_conf_values({**values(), key: value})] == [True]
+def test_invalid_value_is_reported_with_its_key(key: str, value: str, message: str) -> None:
+    assert [message in problem for problem in conf.check_conf_values({**build_conf(), key: value})] == [True]
 
 
-def test_a_bundle_that_is_older_than_a_key_is_of_the_first_change() -> None:
+def test_keys_missing_from_a_0_1_bundle_default_to_the_first_change() -> None:
     new = {key.name for key in conf.MEMBER_KEYS if key.legacy_default is not None}
-    old = {name: value for name, value in values(ChangePosition()).items() if name not in new}
+    old = {name: value for name, value in build_conf(ChangePosition()).items() if name not in new}
     assert new == {
         *("OPERATION", "CHANGE_NUMBER", "AFTER_CHANGE", "REQUIRED_CHANGE", "MEMBERS_BEFORE", "INITIAL_STATE"),
         *("LISTEN_ON", "METRICS_ON", "WAL_DIR", "QUOTA_BYTES", "REPLACED", "REMOVES", "CA_ROUND", "SNAPSHOT_SHA256"),
         *("BACKUP_SCHEDULE", "BACKUP_KEEP", "BACKUP_DIR"),
     }
-    assert conf.find_missing_keys(conf.apply_legacy_defaults(old)) == tuple(sorted(new))  # this version writes them all
-    made = {"BUNDLEGEN_VERSION": "0.1.0"}
-    assert conf.apply_legacy_defaults(old | made) == values(ChangePosition()) | made
-    half = old | made | {"OPERATION": "renew"}
-    assert conf.apply_legacy_defaults(half) == values(ChangePosition()) | made | {"OPERATION": "renew"}
+    # A bundle of the current version gets no defaults.
+    assert conf.find_missing_keys(conf.apply_legacy_defaults(old)) == tuple(sorted(new))
+    old_version = {"BUNDLEGEN_VERSION": "0.1.0"}
+    assert conf.apply_legacy_defaults(old | old_version) == build_conf(ChangePosition()) | old_version
+    partial = old | old_version | {"OPERATION": "renew"}
+    assert conf.apply_legacy_defaults(partial) == build_conf(ChangePosition()) | old_version | {"OPERATION": "renew"}
 
 
 @pytest.mark.parametrize(
-    ("named", "wanted"),
+    ("flag", "expected"),
     [("/var/lib/etcd/wal/", "/var/lib/etcd/wal"), ("/var/lib/etcd/member/wal", ""), ("/var/lib/etcd//member/wal", "")],
 )
-def test_a_log_where_etcd_has_it_anyway_has_no_place_of_its_own(named: str, wanted: str) -> None:
-    """A restore would otherwise copy the log onto itself, and then delete it."""
-    asked = make_pki_cluster()
-    etcd = asked.etcd.model_copy(update={"extra_args": {"wal-dir": named}})
-    assert member.wal_dir(asked.model_copy(update={"etcd": etcd})) == wanted
+def test_wal_dir_is_empty_when_it_equals_the_default_location(flag: str, expected: str) -> None:
+    """A restore would otherwise copy the WAL onto itself and then delete it."""
+    cluster = make_pki_cluster()
+    etcd = cluster.etcd.model_copy(update={"extra_args": {"wal-dir": flag}})
+    assert member.wal_dir(cluster.model_copy(update={"etcd": etcd})) == expected

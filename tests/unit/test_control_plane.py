@@ -1,4 +1,4 @@
-"""What a control plane is given: its part of the specification, kubeadm's configuration, and three files of the PKI."""
+"""The contents of a control plane's bundle: specification, kubeadm configuration and certificates."""
 
 from __future__ import annotations
 
@@ -20,23 +20,23 @@ HOSTS = [{"name": "cp0", "address": "10.0.0.21"}, {"name": "cp1", "address": "10
 MEMBERS = [{"name": f"infra{number}", "address": f"10.0.0.{6 + number}"} for number in range(3)]
 
 
-def cluster(version: str = "v1.31.4", members: list[dict[str, str]] | None = None, **section: Any) -> Cluster:
-    asked = {"name": "prod", "kubernetesVersion": version, "hosts": members or MEMBERS}
-    return Cluster.model_validate({**asked, "controlPlane": {"hosts": HOSTS, **section}} if section != {} else asked)
+def make_cluster(version: str = "v1.31.4", members: list[dict[str, str]] | None = None, **section: Any) -> Cluster:
+    data = {"name": "prod", "kubernetesVersion": version, "hosts": members or MEMBERS}
+    return Cluster.model_validate({**data, "controlPlane": {"hosts": HOSTS, **section}} if section != {} else data)
 
 
-def plan(asked: Cluster, number: int = 0) -> BundlePlan:
-    return plans.plan_machine_bundle(asked.control_planes[number], asked)
+def plan_bundle(cluster: Cluster, number: int = 0) -> BundlePlan:
+    return plans.plan_machine_bundle(cluster.control_planes[number], cluster)
 
 
-def config(asked: Cluster, number: int = 0) -> list[dict[str, Any]]:
-    (entry,) = (each for each in plan(asked, number).entries if each.destination == layout.KUBEADM_CONFIG)
+def load_kubeadm_config(cluster: Cluster, number: int = 0) -> list[dict[str, Any]]:
+    (entry,) = (entry for entry in plan_bundle(cluster, number).entries if entry.destination == layout.KUBEADM_CONFIG)
     return list(yaml.safe_load_all(entry.content or b""))
 
 
-def test_it_gets_just_three_files_of_the_pki() -> None:
-    found = {each.destination for each in plan(cluster(hosts=HOSTS)).entries if each.destination.startswith("/etc/kub")}
-    assert found == {
+def test_control_plane_gets_only_the_ca_certificate_and_client_key_pair() -> None:
+    paths = {entry.destination for entry in plan_bundle(make_cluster(hosts=HOSTS)).entries if entry.destination.startswith("/etc/kub")}
+    assert paths == {
         "/etc/kubernetes/pki/etcd/ca.crt",
         "/etc/kubernetes/pki/apiserver-etcd-client.crt",
         "/etc/kubernetes/pki/apiserver-etcd-client.key",
@@ -45,39 +45,38 @@ def test_it_gets_just_three_files_of_the_pki() -> None:
 
 
 @pytest.mark.parametrize(("version", "api"), [("v1.30.2", "v1beta3"), ("v1.31.4", "v1beta4")])
-def test_kubeadms_configuration_is_whole(version: str, api: str) -> None:
-    own = {"networking": {"podSubnet": "10.244.0.0/16"}}
-    asked = cluster(version, endpoint="k8s.example.com", clusterConfiguration=own)
-    initial, configuration = config(asked, 1)
-    assert {each["apiVersion"] for each in (initial, configuration)} == {f"kubeadm.k8s.io/{api}"}
+def test_kubeadm_config_has_node_endpoints_and_overrides(version: str, api: str) -> None:
+    overrides = {"networking": {"podSubnet": "10.244.0.0/16"}}
+    cluster = make_cluster(version, endpoint="k8s.example.com", clusterConfiguration=overrides)
+    initial, configuration = load_kubeadm_config(cluster, 1)
+    assert {document["apiVersion"] for document in (initial, configuration)} == {f"kubeadm.k8s.io/{api}"}
     assert (initial["nodeRegistration"]["name"], initial["localAPIEndpoint"]["advertiseAddress"]) == (
         "cp1",
         "10.0.0.22",
     )
     assert configuration["controlPlaneEndpoint"] == "k8s.example.com:6443"
-    assert configuration["networking"] == own["networking"]
+    assert configuration["networking"] == overrides["networking"]
     assert configuration["etcd"]["external"]["endpoints"] == [f"https://10.0.0.{last}:2379" for last in (6, 7, 8)]
 
 
-def test_without_an_endpoint_it_is_the_first_one() -> None:
+def test_endpoint_defaults_to_the_first_control_plane() -> None:
     hosts = [{"name": "cp0", "address": "fd00::21"}]
-    (_, configuration) = config(cluster(members=[{"name": "a", "address": "fd00::6"}], hosts=hosts))
+    (_, configuration) = load_kubeadm_config(make_cluster(members=[{"name": "a", "address": "fd00::6"}], hosts=hosts))
     assert configuration["controlPlaneEndpoint"] == "[fd00::21]:6443"
     assert configuration["etcd"]["external"]["endpoints"] == ["https://[fd00::6]:2379"]
 
 
-def test_members_are_told_nothing_of_them() -> None:
-    """So that no bundle of theirs changes by a byte."""
-    with_them, without = (plans.plan_member_bundle(each, 1) for each in (cluster(hosts=HOSTS), cluster()))
-    assert render_manifest(with_them.entries) == render_manifest(without.entries)
+def test_adding_control_planes_does_not_change_member_bundles() -> None:
+    with_control_planes, without = (plans.plan_member_bundle(cluster, 1) for cluster in (make_cluster(hosts=HOSTS), make_cluster()))
+    assert render_manifest(with_control_planes.entries) == render_manifest(without.entries)
 
 
 @pytest.mark.parametrize("name", ["cp0", "cp1"])
-def test_what_it_carries_is_read_as_it_was(name: str) -> None:
-    asked = cluster(hosts=HOSTS)
-    content = canonical.CanonicalSpec(asked).serialize_for_host(name)
+def test_embedded_specification_has_only_the_own_machine_id(name: str) -> None:
+    cluster = make_cluster(hosts=HOSTS)
+    content = canonical.CanonicalSpec(cluster).serialize_for_host(name)
     assert (("ab" * 16).encode() in content) == (name == "cp1")
-    assert canonical.serialize_spec(canonical.filter_for_host(canonical.spec_to_dict(asked), name)) == content
+    assert canonical.serialize_spec(canonical.filter_for_host(canonical.spec_to_dict(cluster), name)) == content
 
 
 @pytest.mark.parametrize(
@@ -90,35 +89,35 @@ def test_what_it_carries_is_read_as_it_was(name: str) -> None:
         ({"clusterConfiguration": {"clusterName": "x"}}, ("controlPlane.clusterConfiguration.clusterName", "setting")),
     ],
 )
-def test_which_change_an_edit_asks_for(section: dict[str, Any], expected: tuple[str, str] | None) -> None:
-    found = differences.diff_specs(cluster(hosts=HOSTS), cluster(**section))
-    assert [(each.field, each.kind) for each in found] == ([expected] if expected else [])
+def test_control_plane_edits_are_classified(section: dict[str, Any], expected: tuple[str, str] | None) -> None:
+    edits = differences.diff_specs(make_cluster(hosts=HOSTS), make_cluster(**section))
+    assert [(edit.field, edit.kind) for edit in edits] == ([expected] if expected else [])
 
 
-def test_images_are_those_that_kubeadm_lists() -> None:
-    names = kubeadm.list_control_plane_images(cluster("v1.34.3", hosts=HOSTS))
+def test_control_plane_images_match_kubeadm() -> None:
+    names = kubeadm.list_control_plane_images(make_cluster("v1.34.3", hosts=HOSTS))
     assert names == (
-        *(f"registry.k8s.io/kube-{each}:v1.34.3" for each in ("apiserver", "controller-manager", "scheduler", "proxy")),
+        *(f"registry.k8s.io/kube-{name}:v1.34.3" for name in ("apiserver", "controller-manager", "scheduler", "proxy")),
         "registry.k8s.io/coredns/coredns:v1.12.1",
         "registry.k8s.io/pause:3.10.1",
     )
     mirror = {"imageRepository": "r.example.net/k8s"}
     assert "r.example.net/k8s/coredns:v1.12.1" in kubeadm.list_control_plane_images(
-        cluster("v1.34.3", clusterConfiguration=mirror)
+        make_cluster("v1.34.3", clusterConfiguration=mirror)
     )
-    nothing = {"imageRepository": None, "dns": "coredns"}
-    assert kubeadm.list_control_plane_images(cluster("v1.34.3", clusterConfiguration=nothing)) == names
+    unusable = {"imageRepository": None, "dns": "coredns"}
+    assert kubeadm.list_control_plane_images(make_cluster("v1.34.3", clusterConfiguration=unusable)) == names
 
 
 @pytest.mark.parametrize(
     ("text", "canonical_text"),
     [("k8s", "k8s:6443"), ("k8s:443", "k8s:443"), ("fd00:0::1", "[fd00::1]:6443"), ("[fd00::1]:443", "[fd00::1]:443")],
 )
-def test_an_endpoint_has_one_spelling(text: str, canonical_text: str) -> None:
+def test_endpoint_is_normalized(text: str, canonical_text: str) -> None:
     assert canonical_endpoint(text) == canonical_text
 
 
 @pytest.mark.parametrize("text", ["https://k8s", "K8s", "k8s:0", "k8s:65536", "k8s:x", "127.0.0.1", "", "a b", "k8s:"])
-def test_what_is_no_endpoint(text: str) -> None:
+def test_invalid_endpoint_is_rejected(text: str) -> None:
     with pytest.raises(InvalidValueError):
         canonical_endpoint(text)

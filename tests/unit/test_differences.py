@@ -1,4 +1,4 @@
-"""In what two specifications differ, and what kind of change that is."""
+"""Differences between two specifications, and their classification."""
 
 from __future__ import annotations
 
@@ -16,17 +16,17 @@ from bundlegen.spec.validate import parse_spec
 ADDRESSES = {"infra0": "10.0.0.6", "infra1": "10.0.0.7", "infra2": "10.0.0.8", "infra3": "10.0.0.9"}
 
 
-def hosts(*names: str, **changed: dict[str, Any]) -> list[dict[str, Any]]:
+def make_hosts(*names: str, **changed: dict[str, Any]) -> list[dict[str, Any]]:
     return [{"name": name, "address": ADDRESSES.get(name, ""), **changed.get(name, {})} for name in names]
 
 
-def cluster(**fields: Any) -> Cluster:
-    plain = {"name": "prod", "kubernetesVersion": "v1.31.4", "hosts": hosts("infra0", "infra1", "infra2")}
-    return parse_spec({**plain, **fields})
+def make_cluster(**fields: Any) -> Cluster:
+    defaults = {"name": "prod", "kubernetesVersion": "v1.31.4", "hosts": make_hosts("infra0", "infra1", "infra2")}
+    return parse_spec({**defaults, **fields})
 
 
-def told(before: Cluster, after: Cluster) -> list[tuple[str, str, str, str]]:
-    return [(each.field, each.old, each.new, each.kind) for each in differences.diff_specs(before, after)]
+def list_differences(before: Cluster, after: Cluster) -> list[tuple[str, str, str, str]]:
+    return [(edit.field, edit.old, edit.new, edit.kind) for edit in differences.diff_specs(before, after)]
 
 
 @pytest.mark.parametrize(
@@ -70,45 +70,45 @@ def told(before: Cluster, after: Cluster) -> list[tuple[str, str, str, str]]:
         ),
         ({"manifest": "rendered"}, ("manifest", "kubeadm", "rendered", "setting")),
         ({"images": ["images/*.tar"]}, ("images", "[]", '["images/*.tar"]', "no effect")),
-        ({"hosts": hosts("infra0", "infra1", "infra2", "infra3")}, ("hosts[3]", "", "infra3=10.0.0.9", "member added")),
-        ({"hosts": hosts("infra0", "infra2")}, ("hosts", "infra1=10.0.0.7", "", "member removed")),
-        # Whose the CA's key is follows from the hosts here, and is no difference beside them.
-        ({"hosts": hosts("infra1", "infra2")}, ("hosts", "infra0=10.0.0.6", "", "member removed")),
-        ({"hosts": hosts("infra3", "infra0", "infra1", "infra2")}, ("hosts[0]", "", "infra3=10.0.0.9", "member added")),
+        ({"hosts": make_hosts("infra0", "infra1", "infra2", "infra3")}, ("hosts[3]", "", "infra3=10.0.0.9", "member added")),
+        ({"hosts": make_hosts("infra0", "infra2")}, ("hosts", "infra1=10.0.0.7", "", "member removed")),
+        # The default caKeyHost follows the first host, and is not reported separately.
+        ({"hosts": make_hosts("infra1", "infra2")}, ("hosts", "infra0=10.0.0.6", "", "member removed")),
+        ({"hosts": make_hosts("infra3", "infra0", "infra1", "infra2")}, ("hosts[0]", "", "infra3=10.0.0.9", "member added")),
         (
-            {"hosts": hosts("infra1", "infra0", "infra2")},
+            {"hosts": make_hosts("infra1", "infra0", "infra2")},
             ("hosts", "in the order infra0 infra1 infra2", "in the order infra1 infra0 infra2", "setting"),
         ),
         (
-            {"hosts": hosts("infra0", "infra1", "infra2", infra1={"address": "10.0.0.99"})},
+            {"hosts": make_hosts("infra0", "infra1", "infra2", infra1={"address": "10.0.0.99"})},
             ("hosts[1].address (infra1)", "10.0.0.7", "10.0.0.99", "member moved"),
         ),
         (
-            {"hosts": hosts("infra0", "infra1", "infra2", infra1={"name": "other"})},
+            {"hosts": make_hosts("infra0", "infra1", "infra2", infra1={"name": "other"})},
             ("hosts[1].name", "infra1", "other", "member moved"),
         ),
         (
-            {"hosts": hosts("infra0", "infra1", "infra2", infra2={"extraSANs": ["etcd2.example.net"]})},
+            {"hosts": make_hosts("infra0", "infra1", "infra2", infra2={"extraSANs": ["etcd2.example.net"]})},
             ("hosts[2].extraSANs (infra2)", "", "etcd2.example.net", "setting"),
         ),
         (
-            {"hosts": hosts("infra0", "infra1", "infra2", infra0={"machineID": "a" * 32})},
+            {"hosts": make_hosts("infra0", "infra1", "infra2", infra0={"machineID": "a" * 32})},
             ("hosts[0].machineID (infra0)", "", "a" * 32, "setting"),
         ),
     ],
 )
-def test_one_field(changed: dict[str, Any], expected: tuple[str, str, str, str]) -> None:
-    assert told(cluster(), cluster(**changed)) == [expected]
+def test_single_edit_yields_one_classified_difference(changed: dict[str, Any], expected: tuple[str, str, str, str]) -> None:
+    assert list_differences(make_cluster(), make_cluster(**changed)) == [expected]
 
 
-def test_nothing_differs_between_two_ways_of_writing_one_thing() -> None:
-    written = cluster(
+def test_equivalent_spellings_do_not_differ() -> None:
+    written = make_cluster(
         kubernetesVersion="1.31.4",
         pki={"caKeyHost": "infra0", "certificateValidityPeriod": "8760h0m0s"},
         kubelet={"extraConfig": {"maxPods": 7, "logging": {"verbosity": 4, "format": "json"}}},
         etcd={"extraArgs": {"heartbeat-interval": "200", "election-timeout": "2000"}},
     )
-    other = cluster(
+    other = make_cluster(
         pki={"certificateValidityPeriod": "8760h"},
         kubelet={"extraConfig": {"logging": {"format": "json", "verbosity": 4}, "maxPods": 7}},
         etcd={"extraArgs": {"election-timeout": "2000", "heartbeat-interval": "200"}},
@@ -117,72 +117,72 @@ def test_nothing_differs_between_two_ways_of_writing_one_thing() -> None:
 
 
 @pytest.mark.parametrize(
-    ("plain", "written_out"),
+    ("implicit", "explicit"),
     [
         ({}, {"health": {}}),
         ({"backup": {}}, {"backup": {"directory": "/var/lib/bundlegen/prod/snapshots"}}),
     ],
 )
-def test_what_is_so_anyway_is_no_difference(plain: dict[str, Any], written_out: dict[str, Any]) -> None:
-    """No host would get a bundle for it, and it would have to be built before anything else."""
-    assert told(cluster(**plain), cluster(**written_out)) == []
+def test_explicit_default_is_not_a_difference(implicit: dict[str, Any], explicit: dict[str, Any]) -> None:
+    """Such a change would have no bundles, yet would block all other changes until it was built."""
+    assert list_differences(make_cluster(**implicit), make_cluster(**explicit)) == []
 
 
-def test_a_moved_host_brings_its_machine_id_along() -> None:
+def test_new_address_with_new_machine_id_is_one_replacement() -> None:
     moved = {"address": "10.0.0.99", "machineID": "b" * 32}
-    found = differences.diff_specs(cluster(), cluster(hosts=hosts("infra0", "infra1", "infra2", infra1=moved)))
-    assert [each.name for each in operations_for_differences(found)] == ["replace"]
+    edits = differences.diff_specs(make_cluster(), make_cluster(hosts=make_hosts("infra0", "infra1", "infra2", infra1=moved)))
+    assert [operation.name for operation in operations_for_differences(edits)] == ["replace"]
 
 
-def test_kinds_are_told_in_the_order_in_which_to_do_them() -> None:
-    after = cluster(
+def test_operations_are_listed_in_the_order_to_run_them() -> None:
+    after = make_cluster(
         kubernetesVersion="v1.31.5",
-        hosts=hosts("infra0", "infra2", "infra3", infra0={"extraSANs": ["a.example.net"]}),
+        hosts=make_hosts("infra0", "infra2", "infra3", infra0={"extraSANs": ["a.example.net"]}),
         ports={"peer": 2390},
     )
-    found = differences.diff_specs(cluster(), after)
-    assert [each.name for each in operations_for_differences(found)] == ["add", "remove", "configure", "upgrade"]
-    assert "fixed" in {each.kind for each in found}
+    edits = differences.diff_specs(make_cluster(), after)
+    assert [operation.name for operation in operations_for_differences(edits)] == ["add", "remove", "configure", "upgrade"]
+    assert "fixed" in {edit.kind for edit in edits}
 
 
-def test_a_tree_that_comes_goes_or_becomes_a_value() -> None:
-    def told_of(before: object, after: object) -> list[tuple[str, str, str]]:
-        clusters = (cluster(kubelet={"extraConfig": tree}) for tree in ({"a": before}, {"a": after}))
-        return [(each.field.removeprefix("kubelet.extraConfig."), each.old, each.new) for each in
+def test_added_removed_and_replaced_subtrees_are_reported() -> None:
+    def diff_values(before: object, after: object) -> list[tuple[str, str, str]]:
+        clusters = (make_cluster(kubelet={"extraConfig": tree}) for tree in ({"a": before}, {"a": after}))
+        return [(edit.field.removeprefix("kubelet.extraConfig."), edit.old, edit.new) for edit in
                 differences.diff_specs(*clusters)]  # fmt: skip
 
-    assert told_of({"b": 1}, {}) == [("a.b", "1", "")]
-    assert told_of({"b": 1}, "text") == [("a", '{"b": 1}', "text")]
-    assert told_of(None, {"b": True}) == [("a.b", "", "true")]
-    assert told_of(None, {}) == [("a", "", "{}")]
-    assert told_of([1, 2], [2, 1]) == [("a", "[1, 2]", "[2, 1]")]
+    assert diff_values({"b": 1}, {}) == [("a.b", "1", "")]
+    assert diff_values({"b": 1}, "text") == [("a", '{"b": 1}', "text")]
+    assert diff_values(None, {"b": True}) == [("a.b", "", "true")]
+    assert diff_values(None, {}) == [("a", "", "{}")]
+    assert diff_values([1, 2], [2, 1]) == [("a", "[1, 2]", "[2, 1]")]
 
 
-def test_a_number_is_no_truth_value() -> None:
-    """The kubelet takes no 0 for false; who corrects that must get other bundles."""
-    wrong, right = (cluster(kubelet={"extraConfig": {"serializeImagePulls": each, "a": [each]}}) for each in (0, False))
-    assert told(wrong, right) == [
+def test_zero_differs_from_false() -> None:
+    """The kubelet rejects 0 as a boolean, so correcting it must produce new bundles."""
+    wrong, right = (make_cluster(kubelet={"extraConfig": {"serializeImagePulls": value, "a": [value]}}) for value in (0, False))
+    assert list_differences(wrong, right) == [
         ("kubelet.extraConfig.serializeImagePulls", "0", "false", "setting"),
         ("kubelet.extraConfig.a", "[0]", "[false]", "setting"),
     ]
 
 
-def test_a_text_is_told_from_the_number_it_reads_like() -> None:
-    wrong, right = (cluster(kubelet={"extraConfig": {"maxPods": each}}) for each in ("20", 20))
-    assert told(wrong, right) == [("kubelet.extraConfig.maxPods", '"20"', "20", "setting")]
+def test_numeric_string_differs_from_the_number() -> None:
+    wrong, right = (make_cluster(kubelet={"extraConfig": {"maxPods": value}}) for value in ("20", 20))
+    assert list_differences(wrong, right) == [("kubelet.extraConfig.maxPods", '"20"', "20", "setting")]
 
 
 def _paths(model: type[BaseModel], start: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
     for name, info in model.model_fields.items():
         path = (*start, info.alias or name)
-        inner = [each for each in (info.annotation, *getattr(info.annotation, "__args__", ()))
-                 if isinstance(each, type) and issubclass(each, BaseModel)]  # fmt: skip
+        inner = [candidate for candidate in (info.annotation, *getattr(info.annotation, "__args__", ()))
+                 if isinstance(candidate, type) and issubclass(candidate, BaseModel)]  # fmt: skip
         if path == ("hosts",):
             continue
         yield from (_paths(inner[0], path) if inner else iter((path,)))
 
 
-def test_every_field_has_its_kind() -> None:
+def test_every_field_is_classified() -> None:
     paths = list(_paths(Cluster))
     assert ("etcd", "extraArgs") in paths
     assert {differences.classify_difference(path) for path in paths} <= {"version", "setting", "fixed", "no effect"}
@@ -190,7 +190,7 @@ def test_every_field_has_its_kind() -> None:
         differences.classify_difference(("teleport",))
 
 
-def test_every_field_of_a_host_is_compared() -> None:
+def test_every_host_field_is_compared() -> None:
     changed = {"address": "10.0.0.99", "extraSANs": ["a.example.net"], "machineID": "c" * 32}
-    found = differences.diff_specs(cluster(), cluster(hosts=hosts("infra0", "infra1", "infra2", infra1=changed)))
-    assert [each.path[-1] for each in found] == [*changed]
+    edits = differences.diff_specs(make_cluster(), make_cluster(hosts=make_hosts("infra0", "infra1", "infra2", infra1=changed)))
+    assert [edit.path[-1] for edit in edits] == [*changed]

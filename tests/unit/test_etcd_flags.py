@@ -1,4 +1,4 @@
-"""The table of etcd's flags, held against what etcd's own help lists."""
+"""The table of etcd flags, compared with the output of `etcd --help`."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from bundlegen.spec.validate import parse_spec
 
 HELP = sorted((Path(__file__).parents[1] / "fixtures" / "etcd-flags").glob("*.txt"))
 UNLISTED = {"config-file", "version"}
-"""What etcd takes although its help has no entry of its own for it, in every version."""
+"""Flags that every version accepts but does not list in its help."""
 UNLISTED_IN = {
     "3.4.23": {
         "enable-grpc-gateway",
@@ -30,25 +30,25 @@ UNLISTED_IN = {
     "3.5.16": {"experimental-snapshot-catchup-entries"},
     "3.5.30": {"experimental-snapshot-catchup-entries"},
 }
-GONE = {"3.7.1": {"discovery", "discovery-proxy"}}
-"""What help still lists although etcd no longer takes it."""
+REMOVED = {"3.7.1": {"discovery", "discovery-proxy"}}
+"""Flags that the help still lists although etcd no longer accepts them."""
 
 
 @pytest.mark.parametrize("file", HELP, ids=[file.stem for file in HELP])
-def test_the_table_has_what_help_lists(file: Path) -> None:
+def test_table_matches_etcd_help(file: Path) -> None:
     major, minor, patch = map(int, file.stem.split("."))
     listed = set(file.read_text().split())
     known = known_flags((major, minor, patch))
-    assert listed - known == GONE.get(file.stem, set())
+    assert listed - known == REMOVED.get(file.stem, set())
     assert known - listed == UNLISTED | UNLISTED_IN.get(file.stem, set())
 
 
-def test_every_minor_has_been_looked_at() -> None:
+def test_every_etcd_minor_has_a_help_fixture() -> None:
     assert {file.stem.rpartition(".")[0] for file in HELP} == {"3.4", "3.5", "3.6", "3.7"}
 
 
 @pytest.mark.parametrize(
-    ("name", "version", "there"),
+    ("name", "version", "is_supported"),
     [
         ("listen-client-http-urls", (3, 5, 7), False),
         ("listen-client-http-urls", (3, 5, 8), True),
@@ -62,13 +62,12 @@ def test_every_minor_has_been_looked_at() -> None:
         ("snapshot-count", (3, 8, 0), False),
     ],
 )
-def test_patch_releases_and_minors(name: str, version: tuple[int, int, int], there: bool) -> None:
-    assert FLAGS[name].is_supported_by(version) is there
+def test_flag_support_depends_on_minor_and_patch_version(name: str, version: tuple[int, int, int], is_supported: bool) -> None:
+    assert FLAGS[name].is_supported_by(version) is is_supported
 
 
 @pytest.mark.parametrize("minor", sorted(RELEASES_BY_MINOR))
-def test_what_kubeadm_and_bundlegen_set_is_known(minor: int) -> None:
-    """The etcd of each kubeadm knows the flags that it and bundlegen pass."""
+def test_default_etcd_supports_the_flags_of_kubeadm_and_bundlegen(minor: int) -> None:
     for patch, tag in RELEASES_BY_MINOR[minor].etcd_tags:
         version = parse_etcd_version(tag)
         assert version is not None
@@ -78,11 +77,11 @@ def test_what_kubeadm_and_bundlegen_set_is_known(minor: int) -> None:
             "hosts": [{"name": "h", "address": "10.0.0.1"}],
         }
         cluster = parse_spec(data)
-        own = build_managed_etcd_args(cluster, cluster.hosts[0], "token", build_new_cluster_bootstrap(cluster))
-        assert {*cluster.kubernetes.consistency_flags(tag), *own} <= known_flags(version)
+        managed_args = build_managed_etcd_args(cluster, cluster.hosts[0], "token", build_new_cluster_bootstrap(cluster))
+        assert {*cluster.kubernetes.consistency_flags(tag), *managed_args} <= known_flags(version)
 
 
-def test_gates_of_experimental_flags_are_gates() -> None:
+def test_replacement_gates_exist_in_every_version_with_gates() -> None:
     gates = {get_replacement_gate(name) for name in FLAGS if get_replacement_gate(name)}
     assert len(gates) == 6
     assert all(gates <= known for known in FEATURE_GATES_BY_MINOR.values())
@@ -98,6 +97,6 @@ def test_gates_of_experimental_flags_are_gates() -> None:
         ("text", ("", "anything"), ()),
     ],
 )
-def test_values(kind: str, good: tuple[str, ...], bad: tuple[str, ...]) -> None:
+def test_flag_values_are_checked_by_type(kind: str, good: tuple[str, ...], bad: tuple[str, ...]) -> None:
     assert [value for value in good if describe_expected_format(kind, value)] == []  # type: ignore[arg-type]
     assert [value for value in bad if not describe_expected_format(kind, value)] == []  # type: ignore[arg-type]

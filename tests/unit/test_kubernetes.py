@@ -1,4 +1,4 @@
-"""The facts about Kubernetes minors, against tables written down apart from the code."""
+"""The facts about each Kubernetes minor, compared with independently written tables."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ from tests.support.pki import make_pki_cluster
 
 FIXTURES = Path(__file__).parent.parent / "fixtures" / "kubeadm"
 
-# minor: kubeadm's API, its probes, image repository, etcd tag at .0, pause tag (CHANGELOGs, constants.go of each minor)
+# By minor: kubeadm API version, probe style, image repository, etcd tag at patch 0, and pause tag. The sources are the
+# CHANGELOG and kubeadm's constants.go of each minor.
 FACTS = {
     22: ("v1beta3", "old", "k8s.gcr.io", "3.5.0-0", "3.5"),
     23: ("v1beta3", "old", "k8s.gcr.io", "3.5.1-0", "3.6"),
@@ -51,20 +52,20 @@ def test_every_supported_minor_is_in_the_table() -> None:
 
 
 @pytest.mark.parametrize("minor", FACTS)
-def test_facts(minor: int) -> None:
+def test_release_facts_match_upstream(minor: int) -> None:
     api, probes, repository, etcd, pause = FACTS[minor]
-    facts, asked = kubernetes.RELEASES_BY_MINOR[minor], make_pki_cluster(version=f"v1.{minor}.0")
+    facts, cluster = kubernetes.RELEASES_BY_MINOR[minor], make_pki_cluster(version=f"v1.{minor}.0")
     assert facts.api_version == f"kubeadm.k8s.io/{api}"
     assert facts.has_extra_args_list is (api == "v1beta4")
-    found = facts.probes
-    assert (found.liveness, found.startup, found.readiness) == PROBES[probes]
+    actual_probes = facts.probes
+    assert (actual_probes.liveness, actual_probes.startup, actual_probes.readiness) == PROBES[probes]
     assert facts.has_named_probe_port is (minor >= 34)
     assert facts.has_explicit_priority is (minor >= 27)
     assert facts.has_runtime_endpoint_field is (minor >= 27)
     assert facts.needs_remote_runtime_flag is (minor <= 23)
     assert facts.fails_on_cgroup_v1 is (minor >= 35)
-    assert member.etcd_image(asked) == f"{repository}/etcd:{etcd}"
-    assert member.pause_image(asked) == f"{repository}/pause:{pause}"
+    assert member.etcd_image(cluster) == f"{repository}/etcd:{etcd}"
+    assert member.pause_image(cluster) == f"{repository}/pause:{pause}"
 
 
 @pytest.mark.parametrize(
@@ -87,15 +88,15 @@ def test_facts(minor: int) -> None:
         ("v1.34.99", "3.6.5-0"),
     ],
 )
-def test_the_tag_follows_the_patch_release(version: str, tag: str) -> None:
+def test_etcd_tag_depends_on_the_patch_release(version: str, tag: str) -> None:
     assert make_pki_cluster(version=version).etcd_tag == tag
 
 
 @pytest.mark.parametrize("version", ["v1.22.3", "v1.31.14", "v1.36.2"])
-def test_images_are_those_kubeadm_lists(version: str) -> None:
+def test_images_match_those_of_kubeadm(version: str) -> None:
     images = (FIXTURES / f"{version}-images.txt").read_text().split()
-    asked = make_pki_cluster(version=version)
-    assert {member.etcd_image(asked), member.pause_image(asked)} <= set(images)
+    cluster = make_pki_cluster(version=version)
+    assert {member.etcd_image(cluster), member.pause_image(cluster)} <= set(images)
 
 
 @pytest.mark.parametrize(
@@ -116,19 +117,19 @@ def test_images_are_those_kubeadm_lists(version: str) -> None:
         (NEWEST, 0, FACTS[NEWEST][3], RENAMED),
     ],
 )
-def test_consistency_flags(minor: int, patch: int, tag: str, expected: dict[str, str]) -> None:
+def test_consistency_flags_depend_on_kubeadm_and_etcd_version(minor: int, patch: int, tag: str, expected: dict[str, str]) -> None:
     assert make_pki_cluster(version=f"v1.{minor}.{patch}").kubernetes.consistency_flags(tag) == expected
 
 
 @pytest.mark.parametrize(("minor", "patch"), [(22, 17), (23, 15), (24, 9), (25, 0)])
-def test_the_registry_that_late_patches_moved_to(minor: int, patch: int) -> None:
+def test_late_patch_releases_use_registry_k8s_io(minor: int, patch: int) -> None:
     assert member.etcd_image(make_pki_cluster(version=f"v1.{minor}.{patch}")).startswith("registry.k8s.io/etcd:")
     if patch:
         assert member.pause_image(make_pki_cluster(version=f"v1.{minor}.{patch - 1}")).startswith("k8s.gcr.io/pause:")
 
 
 @pytest.mark.parametrize(("minor", "patch"), [(31, 14), (32, 10), (33, 6), (34, 2), (35, 0), (NEWEST, 0)])
-def test_the_oldest_etcd_that_kubeadm_makes_a_control_plane_for(minor: int, patch: int) -> None:
+def test_recent_kubeadm_requires_external_etcd_3_5_24(minor: int, patch: int) -> None:
     facts = make_pki_cluster(version=f"v1.{minor}.{patch}").kubernetes
     assert facts.min_external_etcd_version == (3, 5, 24)
     assert not patch or facts._replace(patch=patch - 1).min_external_etcd_version == (0, 0, 0)

@@ -1,4 +1,4 @@
-"""Reading a specification's file: encodings, kinds of file, lines, files beside it, and nothing that crashes."""
+"""Loading a specification file: encodings, file types, referenced files and fuzzing."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ from bundlegen.errors import SpecError
 from bundlegen.spec.load import MAX_BYTES, load_spec
 from tests.support.strategies import as_yaml, specifications, yaml_like_text
 
-GOOD = "name: a\nkubernetesVersion: v1.31.4\nhosts:\n  - {name: h0, address: 10.0.0.1}\n"
+VALID_SPEC = "name: a\nkubernetesVersion: v1.31.4\nhosts:\n  - {name: h0, address: 10.0.0.1}\n"
+INIT_HINT = " (to learn how to create a specification, run: bundlegen init --help)"
 FAST = settings(
     max_examples=30, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture, HealthCheck.too_slow]
 )
@@ -31,73 +32,74 @@ def problems(path: Path) -> list[str]:
 @pytest.mark.parametrize(
     ("raw", "expected"),
     [
-        (b"", ":1: holds no specification (bundlegen init NAME=ADDRESS... writes one to start from)"),
-        (b"\xef\xbb\xbf", ":1: holds no specification (bundlegen init NAME=ADDRESS... writes one to start from)"),
-        (b"name: a\nx: \xff\n", ":2: is not UTF-8: byte 0xff (save it as UTF-8)"),
-        (b"name: \xc3", ":1: is not UTF-8: byte 0xc3 (save it as UTF-8)"),
+        (b"", ":1: the specification is empty" + INIT_HINT),
+        (b"\xef\xbb\xbf", ":1: the specification is empty" + INIT_HINT),
+        (b"name: a\nx: \xff\n", ":2: is not valid UTF-8: found byte 0xff (save it as UTF-8)"),
+        (b"name: \xc3", ":1: is not valid UTF-8: found byte 0xc3 (save it as UTF-8)"),
         *(
             (
-                f"name: {'a' * 50}\n".encode(each),
-                f" is {each}, not UTF-8 (save it as UTF-8, or convert it: iconv -f {each} -t UTF-8)",
+                f"name: {'a' * 50}\n".encode(encoding),
+                f" is {encoding}, not UTF-8 (save it as UTF-8, or convert it with iconv -f {encoding} -t UTF-8)",
             )
-            for each in ("UTF-16", "UTF-32")
+            for encoding in ("UTF-16", "UTF-32")
         ),
         (
             "name: a\n".encode("utf-16-be"),
-            " is UTF-16, not UTF-8 (save it as UTF-8, or convert it: iconv -f UTF-16 -t UTF-8)",
+            " is UTF-16, not UTF-8 (save it as UTF-8, or convert it with iconv -f UTF-16 -t UTF-8)",
         ),
-        (gzip.compress(b"name: a", mtime=0), " is compressed with gzip (unpack it first: gunzip)"),
-        (b"name: a\n\0", ":2: contains the control character \\x00 (remove it: a specification is plain text)"),
-        (b"name: \x1b[31m", ":1: contains the control character \\x1b (remove it: a specification is plain text)"),
-        (b"#" * (MAX_BYTES + 1), " is larger than 1 MiB (no specification is that large: is it the right file?)"),
+        (gzip.compress(b"name: a", mtime=0), " is compressed with gzip (unpack it first with gunzip)"),
+        (b"name: a\n\0", ":2: contains the control character \\x00 (remove it; a specification must be plain text)"),
+        (b"name: \x1b[31m", ":1: contains the control character \\x1b (remove it; a specification must be plain text)"),
+        (b"#" * (MAX_BYTES + 1), " is larger than 1 MiB (check that this is the right file)"),
     ],
+    ids=lambda value: repr(value[:20]),
 )
-def test_unusable_bytes(tmp_path: Path, raw: bytes, expected: str) -> None:
+def test_unreadable_content_is_reported(tmp_path: Path, raw: bytes, expected: str) -> None:
     path = tmp_path / "cluster.yaml"
     path.write_bytes(raw)
     assert [re.sub("^: is", " is", line) for line in problems(path)] == [expected]
 
 
 @pytest.mark.parametrize("name", ["no.yaml", ".", "pipe", "loop", "a\0b"])
-def test_what_is_no_file_is_one_problem_and_is_not_waited_for(tmp_path: Path, name: str) -> None:
+def test_path_that_is_not_a_regular_file_is_reported_without_blocking(tmp_path: Path, name: str) -> None:
     os.mkfifo(tmp_path / "pipe")
     (tmp_path / "loop").symlink_to("loop")
     assert len(problems(tmp_path / name)) == 1
 
 
 @pytest.mark.parametrize("prefix", [b"", b"\xef\xbb\xbf", b"# comment\r\n"])
-def test_usual_bytes(tmp_path: Path, prefix: bytes) -> None:
+def test_bom_and_crlf_are_accepted(tmp_path: Path, prefix: bytes) -> None:
     path = tmp_path / "cluster.yaml"
-    path.write_bytes(prefix + GOOD.replace("\n", "\r\n" if prefix.endswith(b"\r\n") else "\n").encode())
+    path.write_bytes(prefix + VALID_SPEC.replace("\n", "\r\n" if prefix.endswith(b"\r\n") else "\n").encode())
     assert load_spec(path).cluster.hosts[0].address == "10.0.0.1"
 
 
-@pytest.mark.parametrize("may_be_searched", [True, False])
-def test_a_folder_that_is_no_layout_is_named(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, may_be_searched: bool
+@pytest.mark.parametrize("is_searchable", [True, False])
+def test_image_directory_without_oci_layout_is_reported(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_searchable: bool
 ) -> None:
-    folder = tmp_path / "folder"
-    folder.mkdir()
-    real = os.stat
+    directory = tmp_path / "directory"
+    directory.mkdir()
+    real_stat = os.stat
 
     def stat(path: Any, **options: Any) -> os.stat_result:
-        if not may_be_searched and str(path).startswith(f"{folder}/"):
+        if not is_searchable and str(path).startswith(f"{directory}/"):
             raise PermissionError(13, "Permission denied", str(path))
-        return real(path, **options)
+        return real_stat(path, **options)
 
     monkeypatch.setattr(os, "stat", stat)
-    (tmp_path / "cluster.yaml").write_text(GOOD + "images: [folder]\n")
-    hint = "name an archive, or the folder that holds oci-layout and index.json"
-    assert problems(tmp_path / "cluster.yaml") == [f":5: images[0]: {folder} is a folder and no OCI layout ({hint})"]
+    (tmp_path / "cluster.yaml").write_text(VALID_SPEC + "images: [directory]\n")
+    hint = "specify an archive, or a directory that contains oci-layout and index.json"
+    assert problems(tmp_path / "cluster.yaml") == [f":5: images[0]: {directory} is a directory but not an OCI layout ({hint})"]
 
 
-def test_own_ca_and_images_are_resolved_against_the_specification(
+def test_ca_and_image_paths_are_relative_to_the_specification(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (tmp_path / "a\u00a0b" / "images").mkdir(parents=True)
     for name in ("ca.crt", "ca.key", "images/b.tar", "images/a.tar"):
         (tmp_path / "a\u00a0b" / name).write_text("x")
-    text = GOOD + "pki: {ca: {certificate: ca.crt, key: ca.key}}\nimages: ['images/*.tar', images/a.tar]\n"
+    text = VALID_SPEC + "pki: {ca: {certificate: ca.crt, key: ca.key}}\nimages: ['images/*.tar', images/a.tar]\n"
     (tmp_path / "a\u00a0b" / "cluster.yaml").write_text(text)
     monkeypatch.chdir(tmp_path)
     loaded = load_spec(Path("a\u00a0b/cluster.yaml"))
@@ -108,7 +110,7 @@ def test_own_ca_and_images_are_resolved_against_the_specification(
     assert loaded.cluster.images == ("images/*.tar", "images/a.tar")
 
 
-def test_three_hundred_hosts(tmp_path: Path) -> None:
+def test_specification_with_300_hosts_loads(tmp_path: Path) -> None:
     path = tmp_path / "cluster.yaml"
     hosts = "".join(
         f"  - {{name: h{i}, address: 10.0.{i // 256}.{i % 256}, extraSANs: [s{i}.example]}}\n" for i in range(1, 301)
@@ -127,7 +129,7 @@ def test_valid_specifications_load(tmp_path: Path, data: dict[str, Any]) -> None
     assert cluster.etcd.extra_args == data.get("etcd", {}).get("extraArgs", {})
 
 
-def loads_or_explains(path: Path) -> None:
+def assert_loads_or_reports_problems(path: Path) -> None:
     try:
         load_spec(path)
     except SpecError as error:
@@ -144,13 +146,13 @@ def loads_or_explains(path: Path) -> None:
     | yaml_like_text.map(str.encode)
     | st.text(max_size=100).map(lambda s: s.encode("utf-8", "replace"))
 )
-def test_anything_is_loaded_or_explained(tmp_path: Path, raw: bytes) -> None:
+def test_arbitrary_bytes_load_or_raise_spec_error(tmp_path: Path, raw: bytes) -> None:
     path = tmp_path / "cluster.yaml"
     path.write_bytes(raw)
-    loads_or_explains(path)
+    assert_loads_or_reports_problems(path)
 
 
-anything = st.recursive(
+yaml_values = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=8),
     lambda inner: st.lists(inner, max_size=3) | st.dictionaries(st.text(max_size=8), inner, max_size=3),
     max_leaves=6,
@@ -158,8 +160,8 @@ anything = st.recursive(
 
 
 @FAST
-@given(data=specifications(), choice=st.randoms(use_true_random=False), value=anything)
-def test_a_valid_specification_with_one_value_replaced(
+@given(data=specifications(), choice=st.randoms(use_true_random=False), value=yaml_values)
+def test_specification_with_one_arbitrary_value_loads_or_raises_spec_error(
     tmp_path: Path, data: dict[str, Any], choice: Any, value: Any
 ) -> None:
     node: Any = data
@@ -171,4 +173,4 @@ def test_a_valid_specification_with_one_value_replaced(
     node[key] = value
     path = tmp_path / "cluster.yaml"
     path.write_text(as_yaml(data))
-    loads_or_explains(path)
+    assert_loads_or_reports_problems(path)

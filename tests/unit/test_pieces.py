@@ -1,4 +1,4 @@
-"""The compressed pieces of a bundle: the same bytes for the same plan, and a tar that any tar reads."""
+"""The compressed pieces of a bundle, which are reproducible tar archives."""
 
 from __future__ import annotations
 
@@ -23,26 +23,26 @@ from tests.support import plans
 CONTENT = bytes(range(256)) * 50
 
 
-def image(content: bytes, name: str = "etcd.tar") -> BundleEntry:
+def make_image_entry(content: bytes, name: str = "etcd.tar") -> BundleEntry:
     return BundleEntry(
         f"{layout.IMAGES_DIR}/{name}", layout.MODE_PLAIN, hashlib.sha256(content).hexdigest(), len(content), "an image"
     )
 
 
-def opened(packed: bytes) -> tarfile.TarFile:
+def open_piece(packed: bytes) -> tarfile.TarFile:
     return tarfile.open(fileobj=io.BytesIO(gzip.decompress(packed)))
 
 
-def test_a_piece_holds_the_plan_and_nothing_of_this_machine() -> None:
+def test_piece_has_the_planned_files_with_fixed_metadata() -> None:
     plan = plans.plan_member_bundle(plans.make_plan_cluster())
     piece = pieces.build_configuration_piece(plan.entries)
     packed = b"".join(piece.blocks())
     assert (piece.size, piece.sha256) == (len(packed), hashlib.sha256(packed).hexdigest())
-    with opened(packed) as tar:
+    with open_piece(packed) as tar:
         members = tar.getmembers()
         files = {member.name.removeprefix("./"): tar.extractfile(member) for member in members if member.isfile()}
-        wanted = {layout.payload_path(each.destination): each.content for each in plan.entries}
-        assert {name: file.read() for name, file in files.items() if file} == wanted | {
+        expected = {layout.payload_path(entry.destination): entry.content for entry in plan.entries}
+        assert {name: file.read() for name, file in files.items() if file} == expected | {
             "MANIFEST": render_manifest(plan.entries)
         }
         for member in members:
@@ -51,11 +51,11 @@ def test_a_piece_holds_the_plan_and_nothing_of_this_machine() -> None:
                 pieces.MTIME,
             )
             assert member.mode == (layout.MODE_PRIVATE_DIR if member.isdir() else layout.MODE_SECRET)
-    assert piece.unpacked_size == sum(each.size for each in plan.entries) + len(render_manifest(plan.entries))
+    assert piece.unpacked_size == sum(entry.size for entry in plan.entries) + len(render_manifest(plan.entries))
 
 
-def test_a_folder_comes_before_what_is_in_it() -> None:
-    with opened(
+def test_directories_precede_their_contents() -> None:
+    with open_piece(
         b"".join(pieces.build_configuration_piece(plans.plan_member_bundle(plans.make_plan_cluster()).entries).blocks())
     ) as tar:
         seen = {"."}
@@ -66,7 +66,7 @@ def test_a_folder_comes_before_what_is_in_it() -> None:
     assert len(seen) > 5
 
 
-def test_scripts_come_first_and_are_the_same_members_in_every_bundle() -> None:
+def test_every_bundle_starts_with_the_same_compressed_scripts() -> None:
     cluster = plans.make_plan_cluster()
     one, two = (
         b"".join(pieces.build_configuration_piece(plans.plan_member_bundle(cluster, number).entries).blocks())
@@ -77,42 +77,42 @@ def test_scripts_come_first_and_are_the_same_members_in_every_bundle() -> None:
     assert one.startswith(shared)
     assert two.startswith(shared)
     assert one != two
-    with opened(one) as tar:
+    with open_piece(one) as tar:
         assert tar.getnames()[:2] == ["./image.sh", "./install.sh"]
 
 
 @given(st.binary(max_size=3000), st.lists(st.integers(0, 3000), max_size=5))
-def test_blocks_are_cut_anew_and_nothing_is_lost(content: bytes, cuts: list[int]) -> None:
+def test_rechunk_preserves_content(content: bytes, cuts: list[int]) -> None:
     edges = [0, *sorted(cuts), len(content)]
     blocks = [content[begin:end] for begin, end in itertools.pairwise(edges)]
     content = b"".join(blocks)
-    found = list(pieces._rechunk(blocks, 1000))
-    assert b"".join(found) == content
-    assert all(len(each) == 1000 for each in found[:-1])
-    assert all(found)
+    chunks = list(pieces._rechunk(blocks, 1000))
+    assert b"".join(chunks) == content
+    assert all(len(chunk) == 1000 for chunk in chunks[:-1])
+    assert all(chunks)
 
 
-@pytest.mark.parametrize("processors", [1, 3, None])
-def test_an_image_is_the_same_bytes_however_many_processors_pack_it(
-    processors: int | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("cpu_count", [1, 3, None])
+def test_image_piece_does_not_depend_on_the_cpu_count(
+    cpu_count: int | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(pieces, "GZIP_MEMBER_SIZE", 2048)
-    monkeypatch.setattr(os, "cpu_count", lambda: processors)
+    monkeypatch.setattr(os, "cpu_count", lambda: cpu_count)
     blocks = [CONTENT[:100], CONTENT[100:9000], CONTENT[9000:]]
-    piece = pieces.write_image_piece(image(CONTENT), blocks, tmp_path / "piece")
+    piece = pieces.write_image_piece(make_image_entry(CONTENT), blocks, tmp_path / "piece")
     packed = (tmp_path / "piece").read_bytes()
     assert (piece.size, piece.sha256) == (len(packed), hashlib.sha256(packed).hexdigest())
     assert b"".join(piece.blocks()) == packed
-    members = [pieces._compress_gzip_member(each) for each in pieces._rechunk([gzip.decompress(packed)], 2048)]
+    members = [pieces._compress_gzip_member(chunk) for chunk in pieces._rechunk([gzip.decompress(packed)], 2048)]
     assert packed == b"".join(members)
     assert len(members) > 3
-    with opened(packed) as tar:
+    with open_piece(packed) as tar:
         (member,) = tar.getmembers()
-        read = tar.extractfile(member)
-        assert read is not None
-        assert (member.name, read.read()) == ("./images/etcd.tar", CONTENT)
+        extracted = tar.extractfile(member)
+        assert extracted is not None
+        assert (member.name, extracted.read()) == ("./images/etcd.tar", CONTENT)
 
 
-def test_an_image_that_changed_while_it_was_read_is_refused(tmp_path: Path) -> None:
+def test_image_modified_while_reading_is_refused(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match="changed while it was being read"):
-        pieces.write_image_piece(image(CONTENT), [CONTENT[:-1] + b"x"], tmp_path / "piece")
+        pieces.write_image_piece(make_image_entry(CONTENT), [CONTENT[:-1] + b"x"], tmp_path / "piece")

@@ -1,4 +1,4 @@
-"""A signal ends a run with its own exit code, whatever the code that it interrupts makes of the exception."""
+"""Exit status after a signal, even if the interrupted code catches the exception."""
 
 from __future__ import annotations
 
@@ -12,54 +12,54 @@ from bundlegen.errors import UsageError
 from bundlegen.system.console import Console
 
 
-def arrives(number: int, then: Callable[[], None]) -> None:
-    """The signal comes while a library is at work that catches everything; ``then`` is what it does about it."""
+def raise_signal_in_library(number: int, handler: Callable[[], None]) -> None:
+    """Raise a signal inside code that catches every exception and then calls ``handler``."""
     try:
         signal.raise_signal(number)
-    except BaseException:  # as pydantic does
-        then()
+    except BaseException:  # pydantic does this.
+        handler()
 
 
-def nothing() -> None:
+def ignore() -> None:
     pass
 
 
-def another_error() -> None:
+def raise_runtime_error() -> None:
     raise RuntimeError("cannot build the validator")
 
 
-def our_error() -> None:
+def raise_usage_error() -> None:
     raise UsageError("cannot read it")
 
 
 @pytest.fixture(autouse=True)
-def _as_from_a_terminal() -> Iterator[None]:
-    """What was started with nohup ignores SIGHUP, and so would the run."""
+def _default_signal_handlers() -> Iterator[None]:
+    """Reset the handlers, because SIGHUP is ignored if pytest runs under nohup."""
     before = {
         number: signal.signal(number, signal.SIG_DFL) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
     }
     yield
-    for number, handler in before.items():
-        signal.signal(number, handler)
+    for number, previous in before.items():
+        signal.signal(number, previous)
 
 
 @pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 143), (signal.SIGHUP, 129)])
-@pytest.mark.parametrize("then", [nothing, another_error, our_error])
-def test_a_signal_is_not_lost_in_a_library(
-    number: int, code: int, then: Callable[[], None], monkeypatch: pytest.MonkeyPatch
+@pytest.mark.parametrize("handler", [ignore, raise_runtime_error, raise_usage_error])
+def test_signal_caught_by_a_library_still_ends_the_run(
+    number: int, code: int, handler: Callable[[], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    went_on = []
+    continued = []
 
-    def work(*_arguments: object) -> int:
-        arrives(number, then)
+    def run_command(*_arguments: object) -> int:
+        raise_signal_in_library(number, handler)
         Console().progress_bars()("making keys", 1, 2)
-        went_on.append(True)
+        continued.append(True)
         return 0
 
     before = signal.getsignal(number)
-    monkeypatch.setattr(cli, "_run", work)
+    monkeypatch.setattr(cli, "_run", run_command)
     assert cli.main([]) == code
-    assert went_on == []
+    assert continued == []
     assert signal.getsignal(number) == before
     monkeypatch.setattr(cli, "_run", lambda *_arguments: 0)
-    assert cli.main([]) == 0  # the next run in the same process knows nothing of it
+    assert cli.main([]) == 0  # The signal does not affect the next run in this process.

@@ -1,4 +1,4 @@
-"""Lines of allowed signers that can never be good, and whose key is accepted."""
+"""Validation of allowed_signers lines."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ NOW = datetime(2026, 12, 24, tzinfo=UTC)
 
 
 @pytest.mark.parametrize(
-    ("line", "can_be_good"),
+    ("line", "is_usable"),
     [
         (f"ops {LINE}", True),
         (f'ops namespaces="git,bundle*" {LINE}', True),
@@ -28,14 +28,14 @@ NOW = datetime(2026, 12, 24, tzinfo=UTC)
         (f"ops ssh-ed25519 {KEY[:-8]}", False),
     ],
 )
-def test_lines_that_can_be_good(line: str, can_be_good: bool) -> None:
+def test_signer_is_unusable_only_if_no_line_can_verify(line: str, is_usable: bool) -> None:
     assert signers.validate_signer_line(line) == line
-    assert (signers.explain_unusable_signer([line], "ops", NOW) == "") is can_be_good
+    assert (signers.explain_unusable_signer([line], "ops", NOW) == "") is is_usable
     assert signers.explain_unusable_signer([line, f"ops {LINE}"], "ops", NOW) == ""
     assert signers.explain_unusable_signer([line, f"another {LINE}"], "another", NOW) == ""
 
 
-def test_whose_key_is_accepted() -> None:
+def test_key_is_allowed_only_for_its_principal() -> None:
     key = base64.b64decode(KEY)
     assert signers.is_key_allowed([f"ops {LINE}"], "ops", key)
     assert not signers.is_key_allowed([f"ops {LINE}"], "another", key)

@@ -1,4 +1,4 @@
-"""Specifications that are right: defaults, normalising, warnings, the JSON Schema, and documentation that agrees."""
+"""Valid specifications: defaults, normalization, warnings and the JSON Schema."""
 
 from __future__ import annotations
 
@@ -24,13 +24,13 @@ from tests.support.strategies import specifications
 EXAMPLES = sorted((ROOT / "examples").glob("*.yaml"))
 
 
-def warnings(**fields: Any) -> list[str]:
-    checked = validate_spec(minimal_spec_data(**fields))
-    assert checked.problems == ()
-    return [f"{found.field}: {found.message}" for found in checked.warnings]
+def list_warnings(**fields: Any) -> list[str]:
+    result = validate_spec(minimal_spec_data(**fields))
+    assert result.problems == ()
+    return [f"{finding.field}: {finding.message}" for finding in result.warnings]
 
 
-def test_the_smallest_specification_has_the_documented_defaults() -> None:
+def test_minimal_specification_has_the_documented_defaults() -> None:
     cluster = parse_spec(minimal_spec_data())
     assert (cluster.minor, cluster.kubernetes.patch, cluster.ca_key_host) == (31, 4, "infra0")
     assert (cluster.ports.client, cluster.ports.peer, cluster.ports.metrics) == (2379, 2380, 2381)
@@ -39,7 +39,7 @@ def test_the_smallest_specification_has_the_documented_defaults() -> None:
     assert cluster.kubelet.config_file == "/etc/systemd/system/kubelet.service.d/kubelet.conf"
 
 
-def test_values_are_normalised() -> None:
+def test_values_are_normalized() -> None:
     hosts = [{"name": "a", "address": "FD00:0:0::0A", "extraSANs": ["fd00::00B", "*.example.net"]}]
     cluster = parse_spec(minimal_spec_data(kubernetesVersion="1.22.3", hosts=hosts))
     assert cluster.kubernetes_version == "v1.22.3"
@@ -48,24 +48,24 @@ def test_values_are_normalised() -> None:
 
 
 @pytest.mark.parametrize(("raw", "host"), [(None, "infra0"), ("infra2", "infra2"), ("none", None)])
-def test_ca_key_host(raw: str | None, host: str | None) -> None:
+def test_ca_key_host_defaults_to_the_first_host(raw: str | None, host: str | None) -> None:
     assert parse_spec(minimal_spec_data(pki={"caKeyHost": raw})).ca_key_host == host
 
 
-def test_empty_sections_are_as_good_as_absent() -> None:
+def test_empty_section_equals_absent_section() -> None:
     assert parse_spec(
         minimal_spec_data(ports=None, pki=None, kubelet=None, etcd={"extraArgs": None}, images=None)
     ) == parse_spec(minimal_spec_data())
 
 
-def test_a_kubelet_may_know_more_than_tables_that_are_older(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unknown_kubelet_field_only_warns_from_the_newest_listed_minor(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rules_kubelet, "NEWEST_LISTED_MINOR", NEWEST_MINOR - 1)
     unknown = {"extraConfig": {"somethingElse": 1, "featureGates": {"SomethingElse": True}}}
-    found = [
+    results = [
         validate_spec(minimal_spec_data(kubernetesVersion=f"v1.{NEWEST_MINOR - age}.0", kubelet=unknown))
         for age in range(3)
     ]
-    assert [(len(each.new_cluster_problems), len(each.warnings)) for each in found] == [(0, 2), (0, 2), (2, 0)]
+    assert [(len(result.new_cluster_problems), len(result.warnings)) for result in results] == [(0, 2), (0, 2), (2, 0)]
 
 
 def test_parse_raises_every_problem() -> None:
@@ -113,33 +113,33 @@ def test_parse_raises_every_problem() -> None:
         },
     ],
 )
-def test_nothing_to_say(fields: dict[str, Any]) -> None:
-    assert warnings(**fields) == []
+def test_valid_settings_yield_no_warning(fields: dict[str, Any]) -> None:
+    assert list_warnings(**fields) == []
 
 
-def test_flags_are_not_judged_by_a_version_that_is_wrong_itself() -> None:
-    checked = validate_spec(
+def test_flag_availability_is_not_checked_against_an_invalid_version() -> None:
+    result = validate_spec(
         minimal_spec_data(kubernetesVersion="v1.340", etcd={"extraArgs": {"enable-v2": "true", "pre-vote": "maybe"}})
     )
-    assert [found.field for found in checked.problems] == ["kubernetesVersion", "etcd.extraArgs.pre-vote"]
+    assert [finding.field for finding in result.problems] == ["kubernetesVersion", "etcd.extraArgs.pre-vote"]
 
 
-def test_what_rests_on_a_broken_field_is_not_reported() -> None:
-    checked = validate_spec(
+def test_rules_that_depend_on_an_invalid_field_are_skipped() -> None:
+    result = validate_spec(
         minimal_spec_data(
             hosts=[{"name": "a", "address": "x"}, {"name": "b", "address": "x"}], ports={"client": "x", "peer": 2379}
         )
     )
-    assert [found.field for found in checked.problems] == ["hosts[0].address", "hosts[1].address", "ports.client"]
+    assert [finding.field for finding in result.problems] == ["hosts[0].address", "hosts[1].address", "ports.client"]
 
 
 @pytest.mark.parametrize("path", EXAMPLES, ids=[path.name for path in EXAMPLES])
-def test_examples_are_sound_and_fit_the_schema(path: Path) -> None:
+def test_examples_are_valid_and_match_the_schema(path: Path) -> None:
     assert load_spec(path).warnings == ()
     jsonschema.validate(yaml.safe_load(path.read_text()), build_json_schema())
 
 
-def test_the_schema_is_one_and_closed() -> None:
+def test_schema_is_valid_closed_and_documented() -> None:
     schema = build_json_schema()
     jsonschema.Draft202012Validator.check_schema(schema)
     assert schema["$schema"] == "https://json-schema.org/draft/2020-12/schema"
@@ -172,22 +172,22 @@ def test_the_schema_accepts_what_bundlegen_accepts(data: dict[str, Any]) -> None
         {"kubelet": {"binary": "kubelet"}},
     ],
 )
-def test_the_schema_refuses(fields: dict[str, Any]) -> None:
+def test_schema_rejects_invalid_values(fields: dict[str, Any]) -> None:
     with pytest.raises(jsonschema.ValidationError):
         jsonschema.validate(minimal_spec_data(**fields), build_json_schema())
 
 
-PRINT = "5c" * 32
+FINGERPRINT = "5c" * 32
 COLONS = ":".join(["5C"] * 32)
 
 
 @pytest.mark.parametrize(
-    "written",
-    [PRINT, PRINT.upper(), COLONS, COLONS.lower(), f"sha256 Fingerprint={COLONS}"],
+    "notation",
+    [FINGERPRINT, FINGERPRINT.upper(), COLONS, COLONS.lower(), f"sha256 Fingerprint={COLONS}"],
     ids=["plain", "AB", "A:B", "a:b", "openssl's line"],
 )
-def test_a_fingerprint_in_any_spelling(written: str) -> None:
-    data = minimal_spec_data(pki={"ca": {"fingerprint": written}})
-    assert parse_spec(data).pki.ca_fingerprint == PRINT
+def test_fingerprint_is_accepted_in_every_common_notation(notation: str) -> None:
+    data = minimal_spec_data(pki={"ca": {"fingerprint": notation}})
+    assert parse_spec(data).pki.ca_fingerprint == FINGERPRINT
     assert parse_spec(data).pki.ca_files is None
     jsonschema.validate(data, build_json_schema())

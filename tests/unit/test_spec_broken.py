@@ -1,8 +1,10 @@
-"""What is said of a specification, word for word: the only tests that compare messages of the specification.
+"""The exact messages for invalid specifications.
 
-Each case of tests/fixtures/specs/broken.txt is ``=== title``, the text, and a line for each problem (``> ``) or warning
-(``~ ``). These lines stand for the beginning of a valid specification, of Kubernetes v1.31.4 or the version after them:
-``@base`` (one host), ``@three`` (three hosts), ``@hosts`` (the hosts follow). ``@supported``: the range of versions.
+A case in tests/fixtures/specs/broken.txt consists of ``=== title``, the YAML text, and one line per expected problem
+(``> ``) or warning (``~ ``). The text may start with a macro that expands to the start of a valid specification:
+``@base`` (one host), ``@three`` (three hosts) or ``@hosts`` (the hosts follow). A Kubernetes version may follow the
+macro; the default is v1.31.4. In messages, ``@supported`` is the supported version range and ``@folder`` is the
+directory of the specification.
 """
 
 from __future__ import annotations
@@ -19,7 +21,7 @@ from bundlegen.spec.load import load_spec
 
 BROKEN = Path(__file__).parents[1] / "fixtures" / "specs" / "broken.txt"
 HOSTS = [f"{{name: h{number}, address: 10.0.0.{number + 1}}}" for number in range(3)]
-BEGINNINGS = {"base": f" [{HOSTS[0]}]", "three": f" [{', '.join(HOSTS)}]", "hosts": ""}
+HOSTS_BY_MACRO = {"base": f" [{HOSTS[0]}]", "three": f" [{', '.join(HOSTS)}]", "hosts": ""}
 
 
 class Case(NamedTuple):
@@ -29,66 +31,66 @@ class Case(NamedTuple):
     warnings: list[str]
 
 
-def _beginning(found: re.Match[str]) -> str:
-    return f"name: a\nkubernetesVersion: {found[2] or 'v1.31.4'}\nhosts:{BEGINNINGS[found[1]]}\n"
+def _expand_macro(match: re.Match[str]) -> str:
+    return f"name: a\nkubernetesVersion: {match[2] or 'v1.31.4'}\nhosts:{HOSTS_BY_MACRO[match[1]]}\n"
 
 
-def cases() -> list[Case]:
-    found = []
+def load_cases() -> list[Case]:
+    cases = []
     for block in re.split(r"^=== ", BROKEN.read_text("utf-8"), flags=re.MULTILINE)[1:]:
         title, *lines = block.splitlines()
         text = "".join(f"{line}\n" for line in lines if line[:2] not in ("> ", "~ "))
-        text = re.sub(r"^@(\w+)(?: (.+))?\n", _beginning, text)
-        found.append(Case(title, text, *([line[2:] for line in lines if line[:2] == sign] for sign in ("> ", "~ "))))
-    return found
+        text = re.sub(r"^@(\w+)(?: (.+))?\n", _expand_macro, text)
+        cases.append(Case(title, text, *([line[2:] for line in lines if line[:2] == sign] for sign in ("> ", "~ "))))
+    return cases
 
 
-CASES = cases()
+CASES = load_cases()
 
 
 @pytest.fixture(scope="module")
-def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder with the files that some of the specifications name."""
-    made = tmp_path_factory.mktemp("specs")
-    (made / "other").mkdir()
+def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return a directory with the files that the cases refer to."""
+    root = tmp_path_factory.mktemp("specs")
+    (root / "other").mkdir()
     for name in ("own.pem", "image.tar", "other/image.tar", "bad name.tar"):
-        (made / name).write_text("x")
-    (made / "empty.pem").write_text("")
+        (root / name).write_text("x")
+    (root / "empty.pem").write_text("")
     line = "ops@example.net ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIM/XSPCdk9ehMZSpfTVKEw0GSNCZ1rDYxXbsxuJvVfR/\n"
-    (made / "allowed").write_text(line)
-    (made / "allowed-by-notepad").write_text(line, "utf-8-sig", newline="\r\n")
-    (made / "allowed-by-powershell").write_text(line, "utf-16")
-    return made
+    (root / "allowed").write_text(line)
+    (root / "allowed-by-notepad").write_text(line, "utf-8-sig", newline="\r\n")
+    (root / "allowed-by-powershell").write_text(line, "utf-16")
+    return root
 
 
 @pytest.mark.parametrize("case", CASES, ids=[case.title for case in CASES])
-def test_what_is_said(case: Case, folder: Path) -> None:
-    path = folder / "cluster.yaml"
+def test_specification_yields_the_expected_messages(case: Case, directory: Path) -> None:
+    path = directory / "cluster.yaml"
     path.write_text(case.text, "utf-8")
-    before = sorted(folder.rglob("*"))
+    before = sorted(directory.rglob("*"))
     problems: tuple[object, ...] = ()
     warnings: tuple[object, ...] = ()
     try:
         warnings = load_spec(path).warnings
     except SpecError as error:
         problems = error.problems
-    said = [
+    messages = [
         [
-            str(each)
+            str(finding)
             .replace(f"{path}:", "", 1)
-            .replace(str(folder), "@folder")
+            .replace(str(directory), "@folder")
             .replace(SUPPORTED_VERSION_RANGE, "@supported")
-            for each in found
+            for finding in findings
         ]
-        for found in (problems, warnings)
+        for findings in (problems, warnings)
     ]
-    assert said == [case.problems, case.warnings]
-    assert sorted(folder.rglob("*")) == before
-    for sentence in [*case.problems, *case.warnings]:  # where, what, and what to do
-        assert re.fullmatch(r"\d+: (\S+: |\['.*'\]: )?[^\n]+ \(.+\)", sentence), sentence
-        assert sentence.isprintable()
+    assert messages == [case.problems, case.warnings]
+    assert sorted(directory.rglob("*")) == before
+    for message in [*case.problems, *case.warnings]:  # Each has a location, a problem and a remedy.
+        assert re.fullmatch(r"\d+: (\S+: |\['.*'\]: )?[^\n]+ \(.+\)", message), message
+        assert message.isprintable()
 
 
-def test_there_are_many_and_each_has_its_title() -> None:
+def test_all_cases_are_loaded_and_have_unique_titles() -> None:
     titles = [case.title for case in CASES]
     assert len(titles) == len(set(titles)) >= 320

@@ -1,4 +1,4 @@
-"""The documentation of the specification agrees with the code."""
+"""Consistency of docs/specification.md with the code."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def documented_default_cells() -> dict[str, str]:
     return dict(re.findall(r"^\| `([^`]+)` \| ([^|]+) \| .+ \|$", text, re.MULTILINE))
 
 
-def documented() -> dict[str, str]:
+def documented_defaults() -> dict[str, str]:
     """Return each field's documented default. A default that is described in words counts as "unset"."""
     return {
         field: cell.strip("`") if cell.startswith("`") or cell == "required" else "unset"
@@ -25,9 +25,9 @@ def documented() -> dict[str, str]:
     }
 
 
-def modelled() -> dict[str, str]:
+def schema_defaults() -> dict[str, str]:
     schema = build_json_schema()
-    found: dict[str, str] = {}
+    defaults: dict[str, str] = {}
 
     def walk(section: dict[str, Any], prefix: str) -> None:
         for name, field in section["properties"].items():
@@ -37,25 +37,25 @@ def modelled() -> dict[str, str]:
                 default = json.dumps(field["default"]).strip('"') if "default" in field else "unset"
                 if field.get("type") == "object" and "default" not in field:
                     default = "{}"
-                found[path] = "required" if name in section.get("required", ()) else default
+                defaults[path] = "required" if name in section.get("required", ()) else default
             if target:
                 walk(schema["$defs"][target.rpartition("/")[2]], f"{path}[]." if name == "hosts" else f"{path}.")
 
     walk(schema, "")
-    return found
+    return defaults
 
 
-def test_the_documentation_names_every_field_with_its_default() -> None:
-    assert documented() == modelled()
+def test_every_field_is_documented_with_its_default() -> None:
+    assert documented_defaults() == schema_defaults()
 
 
 def test_ca_key_host_default_is_not_confused_with_the_value_none() -> None:
     assert documented_default_cells()["pki.caKeyHost"] == "the first host"
 
 
-def test_documented_limits_are_those_of_the_code() -> None:
+def test_reserved_kubelet_fields_are_documented() -> None:
     text = (ROOT / "docs" / "specification.md").read_text("utf-8")
     for name in ("staticPodPath", "staticPodURL", "address", "authentication", "authorization", "apiVersion", "kind"):
-        checked = validate_spec(minimal_spec_data(kubelet={"extraConfig": {name: "x"}}))
-        assert [found.field for found in checked.problems] == [f"kubelet.extraConfig.{name}"]
+        result = validate_spec(minimal_spec_data(kubelet={"extraConfig": {name: "x"}}))
+        assert [finding.field for finding in result.problems] == [f"kubelet.extraConfig.{name}"]
         assert f"`{name}`" in text

@@ -1,4 +1,4 @@
-"""Which paths on the hosts a specification may name: a change of one line in it must not become root on every host."""
+"""Restrictions on host paths, so that a one-line edit of a specification cannot gain root on every host."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from bundlegen.spec.validate import parse_spec, validate_spec
 from bundlegen.system.jinja import format_yaml_block
 
 
-def problems(**fields: Any) -> list[str]:
-    checked = validate_spec(
+def list_problems(**fields: Any) -> list[str]:
+    result = validate_spec(
         {
             "name": "a",
             "kubernetesVersion": "v1.31.4",
@@ -23,11 +23,11 @@ def problems(**fields: Any) -> list[str]:
             **fields,
         }
     )
-    return [f"{found.field}: {found.message}" for found in (*checked.problems, *checked.new_cluster_problems)]
+    return [f"{finding.field}: {finding.message}" for finding in (*result.problems, *result.new_cluster_problems)]
 
 
 @pytest.mark.parametrize(
-    "where",
+    "path",
     [
         "/etc/systemd/system/kubelet.service.d/kubelet.conf",
         "/etc/systemd/system/kubelet.service.d/kubelet.yaml",
@@ -38,12 +38,12 @@ def problems(**fields: Any) -> list[str]:
         "/var/lib/kubelet/etcd.yml",
     ],
 )
-def test_where_kubelets_configuration_may_be(where: str) -> None:
-    assert problems(kubelet={"configFile": where}) == []
+def test_kubelet_config_in_a_kubelet_directory_is_accepted(path: str) -> None:
+    assert list_problems(kubelet={"configFile": path}) == []
 
 
 @pytest.mark.parametrize(
-    "where",
+    "path",
     [
         *("/etc/ld.so.preload", "/etc/cron.d/kubelet", "/etc/sudoers.d/kubelet", "/root/.ssh/authorized_keys"),
         *("/etc/profile.d/kubelet.sh", "/etc/passwd", "/etc/shadow", "/usr/bin/bash", "/etc/fstab", "/bin/sh"),
@@ -64,17 +64,17 @@ def test_where_kubelets_configuration_may_be(where: str) -> None:
         *("/etc/kubernetes/.yaml/x", "/etc/kubernetes", "/etc/kubelet/config", "/etc/kubelet", "/var/lib/kubelet"),
     ],
 )
-def test_where_it_may_not(where: str) -> None:
-    found = problems(kubelet={"configFile": where})
-    assert len(found) == 1, found
-    assert found[0].startswith(f"kubelet.configFile: {where} ")
+def test_kubelet_config_at_another_path_is_rejected(path: str) -> None:
+    messages = list_problems(kubelet={"configFile": path})
+    assert len(messages) == 1, messages
+    assert messages[0].startswith(f"kubelet.configFile: {path} ")
 
 
 @pytest.mark.parametrize(
     "binary", ["/usr/bin/kubelet", "/usr/local/sbin/kubelet", "/opt/bin/kubelet", "/var/lib/x/kubelet", "/bin/kubelet"]
 )
-def test_where_the_kubelet_may_be(binary: str) -> None:
-    assert problems(kubelet={"binary": binary}) == []
+def test_kubelet_binary_in_a_system_directory_is_accepted(binary: str) -> None:
+    assert list_problems(kubelet={"binary": binary}) == []
 
 
 @pytest.mark.parametrize(
@@ -92,29 +92,29 @@ def test_where_the_kubelet_may_be(binary: str) -> None:
         *("/etc/kubernetes/pki/kubelet", "/var/lib/bundlegen/kubelet", "/srv/kubelet", "/usrlocal/kubelet"),
     ],
 )
-def test_where_the_kubelet_may_not_be(binary: str) -> None:
-    found = problems(kubelet={"binary": binary})
-    assert len(found) == 1, found
-    assert found[0].startswith(f"kubelet.binary: {binary} ")
+def test_kubelet_binary_at_another_path_is_rejected(binary: str) -> None:
+    messages = list_problems(kubelet={"binary": binary})
+    assert len(messages) == 1, messages
+    assert messages[0].startswith(f"kubelet.binary: {binary} ")
 
 
 @pytest.mark.parametrize(
-    "where",
+    "path",
     [
         *("/", "/etc", "/etc/cron.d", "/usr/lib", "/root", "/root/.ssh", "/var/spool/cron/crontabs", "/var/log/audit"),
         *("/boot/efi", "/var/cache/x", "/var/lib/systemd/x", "/var/lib/kubelet/pods", "/var/lib/dpkg/info", "/proc/1"),
         *("/var/lib/private/x", "/var/lib/bundlegen/x", "/etc/kubernetes/manifests/x", "/dev/shm/x", "/tmp/x"),
     ],
 )
-def test_where_data_may_not_be(where: str) -> None:
-    assert [found for found in problems(etcd={"dataDir": where}) if found.startswith("etcd.dataDir: ")]
+def test_data_dir_in_a_system_directory_is_rejected(path: str) -> None:
+    assert [message for message in list_problems(etcd={"dataDir": path}) if message.startswith("etcd.dataDir: ")]
 
 
 @pytest.mark.parametrize(
-    "where", ["/data", "/srv/etcd", "/mnt/disk1/etcd", "/var/etcd/data", "/var/lib/etcd", "/opt/etcd"]
+    "path", ["/data", "/srv/etcd", "/mnt/disk1/etcd", "/var/etcd/data", "/var/lib/etcd", "/opt/etcd"]
 )
-def test_where_data_may_be(where: str) -> None:
-    assert problems(etcd={"dataDir": where}) == []
+def test_data_dir_in_a_data_location_is_accepted(path: str) -> None:
+    assert list_problems(etcd={"dataDir": path}) == []
 
 
 WORDS = st.sampled_from(
@@ -123,8 +123,8 @@ WORDS = st.sampled_from(
 
 
 @given(st.lists(WORDS, max_size=12).map("".join), st.lists(WORDS, min_size=1, max_size=6).map(" ".join))
-def test_no_text_of_the_kubelets_configuration_is_a_line_of_its_own(text: str, other: str) -> None:
-    """Where it is by default, systemd reads it too, and would run what stands below ``[Service]``."""
+def test_kubelet_config_values_never_span_lines(text: str, other: str) -> None:
+    """systemd also reads the file at its default path, and would obey an injected ``[Service]`` section."""
     tree = {"a": text, "b": [other, {"c": text}], other.replace("\n", " "): {"d": [text]}}
     lines = format_yaml_block(tree).splitlines()
     assert len(lines) == 7
@@ -132,9 +132,9 @@ def test_no_text_of_the_kubelets_configuration_is_a_line_of_its_own(text: str, o
     assert yaml.safe_load(format_yaml_block(tree)) == tree
 
 
-def test_a_unit_in_extra_config_stays_text() -> None:
-    evil = "a\n[Service]\nExecStartPre=/bin/touch /evil\n"
-    asked = {"name": "a", "kubernetesVersion": "v1.31.4", "hosts": [{"name": "h", "address": "10.0.0.6"}]}
-    cluster = parse_spec(asked | {"kubelet": {"extraConfig": {"clusterDomain": evil}}})
+def test_unit_syntax_in_extra_config_is_escaped() -> None:
+    unit_text = "a\n[Service]\nExecStartPre=/bin/touch /evil\n"
+    data = {"name": "a", "kubernetesVersion": "v1.31.4", "hosts": [{"name": "h", "address": "10.0.0.6"}]}
+    cluster = parse_spec(data | {"kubelet": {"extraConfig": {"clusterDomain": unit_text}}})
     rendered = Renderer(cluster, "token").render_template("kubelet/kubelet.conf.j2")
     assert 'clusterDomain: "a\\n[Service]\\nExecStartPre=/bin/touch /evil\\n"\n' in rendered

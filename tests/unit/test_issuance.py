@@ -1,4 +1,4 @@
-"""Certificates against kubeadm's own, and everything that can go wrong with a request."""
+"""Certificate issuance: parity with kubeadm, validity periods and request digests."""
 
 from __future__ import annotations
 
@@ -42,31 +42,31 @@ from tests.support.pki import (
 REFERENCE = json.loads((FIXTURES / "kubeadm-v1.22-certs.json").read_text(encoding="utf-8"))
 
 
-def certificate_authority(key: PrivateKey, when: datetime = NOW, **changes: Any) -> CertKeyPair:
+def make_ca(key: PrivateKey, when: datetime = NOW, **changes: Any) -> CertKeyPair:
     request = replace(ca_request(make_pki_cluster()), **changes)
     return CertKeyPair(issue_certificate(request, key=key, serial=7, issued_at=when), key)
 
 
 @pytest.fixture(scope="module")
 def ca() -> CertKeyPair:
-    return certificate_authority(load_fixture_key("ca"), algorithm="RSA-2048")
+    return make_ca(load_fixture_key("ca"), algorithm="RSA-2048")
 
 
-def described(certificate: x509.Certificate, ca: x509.Certificate) -> dict[str, Any]:
-    """A certificate in the terms of the reference."""
-    life = certificate.not_valid_after_utc - NOW
+def describe_certificate(certificate: x509.Certificate, ca: x509.Certificate) -> dict[str, Any]:
+    """Return a certificate in the format of kubeadm-v1.22-certs.json."""
+    lifetime = certificate.not_valid_after_utc - NOW
     assert certificate.signature_hash_algorithm is not None
     return {
         "subject": ", ".join(certificate.subject.rfc4514_string().split(",")[::-1]),
         "issuer": certificate.issuer.rfc4514_string(),
         "signature": certificate.signature_hash_algorithm.name,
         "key": key_algorithm(certificate.public_key()),
-        "days": life // timedelta(days=1),
-        "extensions": [[e.oid._name, e.critical, value_of(e.value, ca)] for e in certificate.extensions],
+        "days": lifetime // timedelta(days=1),
+        "extensions": [[e.oid._name, e.critical, describe_extension(e.value, ca)] for e in certificate.extensions],
     }
 
 
-def value_of(value: x509.ExtensionType, ca: x509.Certificate) -> object:
+def describe_extension(value: x509.ExtensionType, ca: x509.Certificate) -> object:
     match value:
         case x509.KeyUsage():
             names = (
@@ -87,51 +87,51 @@ def value_of(value: x509.ExtensionType, ca: x509.Certificate) -> object:
             return "sha1" if value.digest == hashlib.sha1(point, usedforsecurity=False).digest() else "?"
         case x509.AuthorityKeyIdentifier():
             assert value.authority_cert_issuer is None
-            return value_of(x509.SubjectKeyIdentifier(value.key_identifier or b""), ca)
+            return describe_extension(x509.SubjectKeyIdentifier(value.key_identifier or b""), ca)
         case x509.SubjectAlternativeName():
             return [f"{'DNS' if isinstance(name, x509.DNSName) else 'IP'}:{name.value}" for name in value]
     raise AssertionError(value)
 
 
-def test_every_certificate_is_what_kubeadm_1_22_made(ca: CertKeyPair) -> None:
-    asked = make_pki_cluster(version="v1.22.3", encryptionAlgorithm="RSA-2048")
+def test_certificates_match_those_of_kubeadm_1_22(ca: CertKeyPair) -> None:
+    cluster = make_pki_cluster(version="v1.22.3", encryptionAlgorithm="RSA-2048")
     key = load_fixture_key("leaf")
-    found = {}
-    for host in asked.hosts:
-        made = {"etcd/ca.crt": described(ca.certificate, ca.certificate)}
-        for request in host_cert_requests(asked, host):
+    by_host = {}
+    for host in cluster.hosts:
+        certificates = {"etcd/ca.crt": describe_certificate(ca.certificate, ca.certificate)}
+        for request in host_cert_requests(cluster, host):
             leaf = issue_certificate(request, key=key, serial=1, issued_at=NOW, issuer=ca)
-            made[f"{request.base_name}.crt"] = described(leaf, ca.certificate)
-        found[host.name] = made
-    assert found == REFERENCE
+            certificates[f"{request.base_name}.crt"] = describe_certificate(leaf, ca.certificate)
+        by_host[host.name] = certificates
+    assert by_host == REFERENCE
 
 
 @pytest.mark.parametrize("algorithm", [*CURVES, "RSA-2048"])
 def test_invariants_hold_for_every_algorithm(algorithm: str) -> None:
-    asked = make_pki_cluster(version="v1.34.0", encryptionAlgorithm=algorithm)
+    cluster = make_pki_cluster(version="v1.34.0", encryptionAlgorithm=algorithm)
     key = entropy.generate_key(algorithm)
     ca = CertKeyPair(
-        issue_certificate(ca_request(asked), key=key, serial=entropy.generate_serial(), issued_at=NOW), key
+        issue_certificate(ca_request(cluster), key=key, serial=entropy.generate_serial(), issued_at=NOW), key
     )
     assert_is_ca(ca.certificate)
     assert key_algorithm(key) == algorithm
-    for request in host_cert_requests(asked, asked.hosts[0]):
+    for request in host_cert_requests(cluster, cluster.hosts[0]):
         leaf = issue_certificate(request, key=key, serial=entropy.generate_serial(), issued_at=NOW, issuer=ca)
         assert_is_leaf(leaf, ca.certificate, server=len(request.usages) == 2)
         assert find_certificate_mismatches(request, leaf, ca.certificate) == ()
-        hashed = leaf.signature_hash_algorithm
-        assert hashed is not None
-        assert hashed.name == ("sha384" if algorithm.endswith("P384") else "sha256")
+        hash_algorithm = leaf.signature_hash_algorithm
+        assert hash_algorithm is not None
+        assert hash_algorithm.name == ("sha384" if algorithm.endswith("P384") else "sha256")
 
 
-def test_keys_are_in_kubeadms_form() -> None:
+def test_keys_use_the_same_pem_format_as_kubeadm() -> None:
     assert key_pem(load_fixture_key("leaf")) == (FIXTURES / "keys" / "leaf.key").read_bytes()
     assert key_pem(load_fixture_key("ecdsa")) == (FIXTURES / "keys" / "ecdsa.key").read_bytes()
     assert key_pem(load_fixture_key("leaf")).startswith(b"-----BEGIN RSA PRIVATE KEY-----\n")
     assert key_pem(load_fixture_key("ecdsa")).startswith(b"-----BEGIN EC PRIVATE KEY-----\n")
 
 
-def test_a_leaf_starts_its_margin_before_it_is_issued_and_not_with_the_ca(ca: CertKeyPair) -> None:
+def test_leaf_is_backdated_by_the_margin(ca: CertKeyPair) -> None:
     request = host_cert_requests(make_pki_cluster(), make_pki_cluster().hosts[0])[0]
     later = NOW + timedelta(days=9, microseconds=999_999)
     leaf = issue_certificate(request, key=load_fixture_key("leaf"), serial=1, issued_at=later, issuer=ca)
@@ -140,30 +140,30 @@ def test_a_leaf_starts_its_margin_before_it_is_issued_and_not_with_the_ca(ca: Ce
     assert issue_time(request, leaf) == NOW + timedelta(days=9)
 
 
-def test_a_leaf_never_starts_before_its_ca(ca: CertKeyPair) -> None:
-    request = replace(host_cert_requests(make_pki_cluster(), make_pki_cluster().hosts[0])[0], margin=timedelta(hours=2))
+def test_leaf_is_not_backdated_beyond_its_ca(ca: CertKeyPair) -> None:
+    request = replace(host_cert_requests(make_pki_cluster(), make_pki_cluster().hosts[0])[0], backdate_margin=timedelta(hours=2))
     leaf = issue_certificate(request, key=load_fixture_key("leaf"), serial=1, issued_at=NOW, issuer=ca)
     assert leaf.not_valid_before_utc == ca.certificate.not_valid_before_utc == NOW - timedelta(minutes=5)
 
 
-def test_a_leaf_that_would_outlive_its_ca_is_refused(ca: CertKeyPair) -> None:
+def test_leaf_that_would_outlive_its_ca_is_refused(ca: CertKeyPair) -> None:
     request = host_cert_requests(make_pki_cluster(), make_pki_cluster().hosts[0])[0]
     when = ca.certificate.not_valid_after_utc - timedelta(hours=100, minutes=30)
-    with pytest.raises(StoreError, match=r"infra0 etcd-server would be valid until .* beyond its CA's end") as refused:
+    with pytest.raises(StoreError, match=r"infra0 etcd-server would be valid until .*, but its CA expires") as caught:
         issue_certificate(request, key=load_fixture_key("leaf"), serial=1, issued_at=when, issuer=ca)
-    assert "at most 100h" in refused.value.hint
-    just = replace(request, validity=timedelta(hours=100, minutes=30))
-    leaf = issue_certificate(just, key=load_fixture_key("leaf"), serial=1, issued_at=when, issuer=ca)
+    assert "at most 100h" in caught.value.hint
+    longest_allowed = replace(request, validity=timedelta(hours=100, minutes=30))
+    leaf = issue_certificate(longest_allowed, key=load_fixture_key("leaf"), serial=1, issued_at=when, issuer=ca)
     assert leaf.not_valid_after_utc == ca.certificate.not_valid_after_utc
 
 
 @pytest.mark.parametrize("when", [datetime(9999, 6, 1, tzinfo=UTC), datetime(1950, 1, 1, tzinfo=UTC)])
-def test_dates_no_certificate_can_hold_are_refused(when: datetime) -> None:
+def test_dates_outside_the_x509_range_are_refused(when: datetime) -> None:
     with pytest.raises(StoreError, match="outside the years 1950 to 9999"):
-        certificate_authority(load_fixture_key("ca"), when)
+        make_ca(load_fixture_key("ca"), when)
 
 
-def test_a_ca_without_identifier_is_not_named_by_one() -> None:
+def test_leaf_has_no_authority_key_id_when_ca_has_no_subject_key_id() -> None:
     key = load_fixture_key("ca")
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "bare")])
     builder = x509.CertificateBuilder(name, name, key.public_key(), 3, NOW, NOW + 2 * YEAR)
@@ -177,7 +177,7 @@ def test_a_ca_without_identifier_is_not_named_by_one() -> None:
     leaf.verify_directly_issued_by(signed)
 
 
-def test_every_fact_of_a_request_changes_its_digest(ca: CertKeyPair) -> None:
+def test_every_request_field_changes_the_digest(ca: CertKeyPair) -> None:
     request = host_cert_requests(make_pki_cluster(version="v1.22.0"), make_pki_cluster().hosts[0])[2]
     changed = [
         replace(request, host="other"),
@@ -189,55 +189,55 @@ def test_every_fact_of_a_request_changes_its_digest(ca: CertKeyPair) -> None:
         replace(request, ip_addresses=("192.0.2.1",)),
         replace(request, algorithm="RSA-3072"),
         replace(request, validity=timedelta(hours=1)),
-        replace(request, margin=timedelta(hours=1)),
+        replace(request, backdate_margin=timedelta(hours=1)),
         replace(request, generation=1),
         replace(request, generation=2),
     ]
-    digests = {request_digest(each, ca.fingerprint) for each in (request, *changed)} | {request_digest(request)}
+    digests = {request_digest(variant, ca.fingerprint) for variant in (request, *changed)} | {request_digest(request)}
     assert len(digests) == len(changed) + 2
 
 
-def test_the_first_issue_has_the_digest_that_version_0_1_gave_it() -> None:
-    """Otherwise a store of that version would seem to have no certificate."""
+def test_first_generation_digest_matches_release_0_1() -> None:
+    """Otherwise the certificates in a 0.1 store would not be found."""
     first, *_, last = host_cert_requests(make_pki_cluster(), make_pki_cluster().hosts[0])
     assert request_digest(first) == "6cdabe6dfc9813604742c121fa9177e71906f21fe6d26bb392bf689a82c797c7"
     assert request_digest(last) == "2407287222b6e3d87f5ff0113973bd362b59e610d7bb92f2b7e6106ed21a4640"
 
 
-def test_differences_name_what_is_not_as_asked(ca: CertKeyPair) -> None:
+def test_mismatch_names_the_field_that_differs_from_the_request(ca: CertKeyPair) -> None:
     request = host_cert_requests(make_pki_cluster(version="v1.22.0"), make_pki_cluster().hosts[0])[0]
     leaf = issue_certificate(request, key=load_fixture_key("leaf"), serial=1, issued_at=NOW, issuer=ca)
     request = replace(request, algorithm="RSA-2048")
     assert find_certificate_mismatches(request, leaf, ca.certificate) == ()
     for changes, word in (
         ({"common_name": "other"}, "subject"),
-        ({"dns_names": ("other",)}, "SANs"),
+        ({"dns_names": ("other",)}, "subject alternative names"),
         ({"usages": ("clientAuth",)}, "usages"),
         ({"algorithm": "RSA-4096"}, "kind of key"),
-        ({"margin": timedelta(minutes=1)}, "period of validity"),
+        ({"backdate_margin": timedelta(minutes=1)}, "period of validity"),
         ({"is_ca": True}, "other extensions"),
     ):
-        found = find_certificate_mismatches(replace(request, **changes), leaf, ca.certificate)
-        assert any(word in text for text in found), (changes, found)
-    other = certificate_authority(load_fixture_key("ecdsa"))
+        mismatches = find_certificate_mismatches(replace(request, **changes), leaf, ca.certificate)
+        assert any(word in text for text in mismatches), (changes, mismatches)
+    other = make_ca(load_fixture_key("ecdsa"))
     assert any("not signed by" in text for text in find_certificate_mismatches(request, leaf, other.certificate))
 
 
-def test_other_kinds_of_key_are_not_kubeadms() -> None:
+def test_unsupported_key_has_no_algorithm_name() -> None:
     assert key_algorithm(ec.generate_private_key(ec.SECP521R1())) is None
     assert key_algorithm("text") is None
 
 
 @pytest.mark.parametrize("text", ["yesterday", "-1", "1.5", "253402300800", "\uff19", "1" * 5000, " 1"])
-def test_a_wrong_source_date_epoch_is_refused(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_invalid_source_date_epoch_is_refused(text: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SOURCE_DATE_EPOCH", text)
-    with pytest.raises(UsageError, match="SOURCE_DATE_EPOCH is not a number of seconds") as refused:
+    with pytest.raises(UsageError, match="SOURCE_DATE_EPOCH is not a number of seconds") as caught:
         clock.issuing_time(allow_skew=True)
-    assert len(refused.value.message) < 120
+    assert len(caught.value.message) < 120
 
 
 @pytest.mark.parametrize("seconds", [-86390, -1, 0, 3600, 86400])
-def test_source_date_epoch_dates_what_is_new_within_a_day(seconds: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_source_date_epoch_within_a_day_sets_the_issuing_time(seconds: int, monkeypatch: pytest.MonkeyPatch) -> None:
     moment = clock.now() + timedelta(seconds=seconds)
     monkeypatch.setenv("SOURCE_DATE_EPOCH", str(int(moment.timestamp())))
     assert clock.issuing_time() == moment

@@ -1,4 +1,4 @@
-"""Files that are something else than what is asked for, and say so by how they begin."""
+"""Detection of wrong input files by their leading bytes."""
 
 from __future__ import annotations
 
@@ -15,32 +15,32 @@ from bundlegen.change.snapshot import compute_snapshot_digest
 from bundlegen.errors import SpecError, UsageError
 from bundlegen.spec.load import load_spec
 
-GOOD = "name: a\nkubernetesVersion: v1.31.4\nhosts: [{name: h0, address: 10.0.0.1}]\n"
+VALID_SPEC = "name: a\nkubernetesVersion: v1.31.4\nhosts: [{name: h0, address: 10.0.0.1}]\n"
 
 
-@pytest.mark.parametrize("how", ["gzip", "xz", "bzip2", "tar", "ZIP"])
-def test_a_packed_snapshot_is_said_to_be_packed(tmp_path: Path, how: str) -> None:
+@pytest.mark.parametrize("file_format", ["gzip", "xz", "bzip2", "tar", "ZIP"])
+def test_compressed_or_archived_snapshot_error_names_the_format(tmp_path: Path, file_format: str) -> None:
     plain, packed = tmp_path / "s.db", tmp_path / "packed"
     plain.write_bytes(bytes(range(256)) * 8)
-    if how == "tar":
+    if file_format == "tar":
         with tarfile.open(packed, "w") as archive:
             archive.add(plain, "s.db")
-    elif how == "ZIP":
+    elif file_format == "ZIP":
         with zipfile.ZipFile(packed, "w") as zipped:
             zipped.write(plain, "s.db")
     else:
-        packed.write_bytes({"gzip": gzip, "xz": lzma, "bzip2": bz2}[how].compress(plain.read_bytes()))
-    with pytest.raises(UsageError, match=how):
+        packed.write_bytes({"gzip": gzip, "xz": lzma, "bzip2": bz2}[file_format].compress(plain.read_bytes()))
+    with pytest.raises(UsageError, match=file_format):
         compute_snapshot_digest(packed)
 
 
-def test_a_swapped_certificate_and_key_are_one_problem(tmp_path: Path) -> None:
+def test_swapped_certificate_and_key_are_reported_as_one_problem(tmp_path: Path) -> None:
     (tmp_path / "ca.crt").write_text("-----BEGIN CERTIFICATE-----\n")
     (tmp_path / "ca.key").write_text("-----BEGIN RSA PRIVATE KEY-----\n")
     path = tmp_path / "cluster.yaml"
-    path.write_text(GOOD + "pki: {ca: {certificate: ca.key, key: ca.crt}}\n")
+    path.write_text(VALID_SPEC + "pki: {ca: {certificate: ca.key, key: ca.crt}}\n")
     with pytest.raises(SpecError) as caught:
         load_spec(path)
-    assert [(each.field, each.hint) for each in caught.value.problems] == [
-        ("pki.ca", "write certificate: ca.crt and key: ca.key")
+    assert [(problem.field, problem.hint) for problem in caught.value.problems] == [
+        ("pki.ca", "use certificate: ca.crt and key: ca.key")
     ]

@@ -1,4 +1,4 @@
-"""The table of what a changed file costs on a host."""
+"""The restart effects of changed files."""
 
 from __future__ import annotations
 
@@ -32,30 +32,30 @@ CONF = {
         ("/usr/local/sbin/bundlegen-only-in-another-release", "kubeadm", "none"),
     ],
 )
-def test_the_first_line_that_fits_decides(path: str, mode: str, effect: str) -> None:
-    row = restart_effects.find_effect_rule(path, CONF | {"MANIFEST_MODE": mode})
-    assert row.effect == effect
-    assert row.why
+def test_first_matching_rule_gives_the_restart_effect(path: str, mode: str, effect: str) -> None:
+    rule = restart_effects.find_effect_rule(path, CONF | {"MANIFEST_MODE": mode})
+    assert rule.effect == effect
+    assert rule.why
 
 
-def test_what_restarts_in_all() -> None:
+def test_effects_combine_into_the_restarted_services() -> None:
     assert restart_effects.list_restarted_services(["none", "none"]) == ()
     assert restart_effects.list_restarted_services(["pod", "none", "kubelet", "etcd"]) == ("kubelet", "etcd")
     assert restart_effects.list_restarted_services(["pod"]) == ("etcd",)
 
 
-def test_every_effect_is_in_the_table_and_in_words() -> None:
-    assert {row.effect for row in restart_effects.load_effect_rules()} == set(restart_effects.EFFECT_DESCRIPTIONS)
+def test_every_effect_has_a_rule_and_a_description() -> None:
+    assert {rule.effect for rule in restart_effects.load_effect_rules()} == set(restart_effects.EFFECT_DESCRIPTIONS)
     assert restart_effects.load_effect_rules()[-1].path == "*"
 
 
-def test_what_the_installer_holds_is_the_same_table() -> None:
+def test_shell_table_matches_the_python_rules() -> None:
     lines = restart_effects.render_effects_shell_table().split("readonly EFFECTS=(\n")[1].split("\n)\n")[0].splitlines()
     assert [line.strip(" '").split(" ")[:2] for line in lines] == [
-        [row.path, row.effect] for row in restart_effects.load_effect_rules() if row.effect != "none" or row.path == "*"
+        [rule.path, rule.effect] for rule in restart_effects.load_effect_rules() if rule.effect != "none" or rule.path == "*"
     ]
     assert "  '@KUBEADM_CONFIG pod MANIFEST_MODE=kubeadm'" in lines
     assert all(
-        f"[{effect}]='{words}'" in restart_effects.render_effects_shell_table()
-        for effect, words in restart_effects.EFFECT_DESCRIPTIONS.items()
+        f"[{effect}]='{description}'" in restart_effects.render_effects_shell_table()
+        for effect, description in restart_effects.EFFECT_DESCRIPTIONS.items()
     )

@@ -1,4 +1,4 @@
-"""What `diff` says of two bundles that were only planned."""
+"""`diff` between two planned bundles."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from bundlegen.record.comparison import ComparedHost, HostDifference
 from tests.support import plans
 
 
-def compared(*, before: dict[str, Any] | None = None, number: int = 0, **after: Any) -> ComparedHost:
+def compare_specs(*, before: dict[str, Any] | None = None, number: int = 0, **after: Any) -> ComparedHost:
     old, new = (
         PlannedBundle(plans.plan_member_bundle(plans.make_plan_cluster(**changes), number))
         for changes in (before or {}, after)
@@ -23,24 +23,24 @@ def compared(*, before: dict[str, Any] | None = None, number: int = 0, **after: 
     return diff_bundles(old, new)
 
 
-def told(found: ComparedHost) -> dict[str, tuple[str, str]]:
-    return {each.what: (each.old, each.new) for each in found.changes}
+def changes_by_label(result: ComparedHost) -> dict[str, tuple[str, str]]:
+    return {change.what: (change.old, change.new) for change in result.changes}
 
 
 MOVED = {"name": "infra2", "address": "10.0.0.18"}
 HOSTS: list[dict[str, Any]] = [{"name": f"infra{number}", "address": f"10.0.0.{6 + number}"} for number in range(3)]
-NAMED = "certificate etcd-{0}; certificate etcd-{0}, names"
-SANS = "kubeadm etcd.local.{}CertSANs.1"
+CERTIFICATE_LABELS = "certificate etcd-{0}; certificate etcd-{0}, names"
+SAN_LABEL = "kubeadm etcd.local.{}CertSANs.1"
 CURVE = {"encryptionAlgorithm": "ECDSA-P256"}
 FIELDS: list[tuple[dict[str, Any], str, str]] = [
-    # what changes on the first host (; between them), and what restarts there
+    # Each row has the edited fields, the first host's differences separated by "; ", and its restarts.
     ({}, "", ""),
     ({"kubernetesVersion": "v1.31.5"}, "Kubernetes; kubeadm kubernetesVersion", "etcd"),
     ({"hosts": [*HOSTS[:2], MOVED]}, "etcd flag --initial-cluster; member infra2", "etcd"),
     ({"hosts": HOSTS[:2]}, "etcd flag --initial-cluster; member infra2", "etcd"),
     ({"hosts": [HOSTS[0] | {"machineID": "0" * 31 + "1"}, *HOSTS[1:]]}, "machine-id", ""),
     ({"hosts": [HOSTS[0] | {"extraSANs": ["etcd.example.net"]}, *HOSTS[1:]]},
-     f"{NAMED.format('peer')}; {NAMED.format('server')}; {SANS.format('peer')}; {SANS.format('server')}", ""),
+     f"{CERTIFICATE_LABELS.format('peer')}; {CERTIFICATE_LABELS.format('server')}; {SAN_LABEL.format('peer')}; {SAN_LABEL.format('server')}", ""),
     ({"ports": {"client": 12379}},
      "client port; etcd flag --advertise-client-urls; etcd flag --listen-client-urls", "etcd"),
     ({"ports": {"metrics": 12381}}, "etcd flag --listen-metrics-urls; metrics port", "etcd"),
@@ -59,41 +59,41 @@ FIELDS: list[tuple[dict[str, Any], str, str]] = [
 
 
 @pytest.mark.parametrize(("fields", "changes", "restarts"), FIELDS, ids=[" ".join(fields) for fields, _, _ in FIELDS])
-def test_what_a_field_changes_and_restarts(fields: dict[str, Any], changes: str, restarts: str) -> None:
-    found = compared(**fields)
-    assert ("; ".join(sorted(each.what for each in found.changes)), " ".join(found.restarts)) == (changes, restarts)
+def test_edited_field_reports_its_differences_and_restarts(fields: dict[str, Any], changes: str, restarts: str) -> None:
+    result = compare_specs(**fields)
+    assert ("; ".join(sorted(change.what for change in result.changes)), " ".join(result.restarts)) == (changes, restarts)
 
 
-def test_a_flag_is_told_once_where_the_manifest_is_rendered() -> None:
-    found = compared(
+def test_flag_is_reported_once_with_a_rendered_manifest() -> None:
+    result = compare_specs(
         before={"manifest": "rendered"}, manifest="rendered", etcd={"extraArgs": {"snapshot-count": "5000"}}
     )
-    assert told(found) == {"etcd flag --snapshot-count": ("10000", "5000")}
-    assert layout.STATIC_POD_MANIFEST in {file.path for file in found.files}
+    assert changes_by_label(result) == {"etcd flag --snapshot-count": ("10000", "5000")}
+    assert layout.STATIC_POD_MANIFEST in {file.path for file in result.files}
 
 
-def test_a_text_that_becomes_the_number_it_reads_like() -> None:
-    """No value reads otherwise, and yet the file is another one, and the kubelet restarts."""
-    found = compared(before={"kubelet": {"extraConfig": {"maxPods": "20"}}}, kubelet={"extraConfig": {"maxPods": 20}})
-    [file] = found.files
-    assert list(told(found)) == [f"file {file.path}"]
-    assert found.restarts == ("kubelet",)
+def test_string_changed_to_equal_number_is_reported_as_a_file_change() -> None:
+    """The values print the same, but the file changes and the kubelet restarts."""
+    result = compare_specs(before={"kubelet": {"extraConfig": {"maxPods": "20"}}}, kubelet={"extraConfig": {"maxPods": 20}})
+    [file] = result.files
+    assert list(changes_by_label(result)) == [f"file {file.path}"]
+    assert result.restarts == ("kubelet",)
 
 
-def test_a_file_of_which_only_the_sum_is_known_is_told_as_a_whole() -> None:
+def test_file_known_only_by_checksum_is_reported_by_checksum() -> None:
     plan = plans.plan_member_bundle(plans.make_plan_cluster())
     files = plan.installed_config_checksums | {layout.KUBEADM_CONFIG: "0" * 64}
-    found = told(diff_bundles(PlannedBundle(plan, files=files), PlannedBundle(plan)))
-    assert found == {
+    result = changes_by_label(diff_bundles(PlannedBundle(plan, files=files), PlannedBundle(plan)))
+    assert result == {
         f"file {layout.KUBEADM_CONFIG}": ("0" * 64, plan.installed_config_checksums[layout.KUBEADM_CONFIG])
     }
 
 
-def test_where_two_versions_made_them_their_own_files_are_compared_as_a_whole() -> None:
+def test_helper_script_of_another_release_is_compared_by_checksum() -> None:
     plan = plans.plan_member_bundle(plans.make_plan_cluster())
     files = plan.installed_config_checksums | {layout.HEALTH_COMMAND: "0" * 64}
-    found = told(diff_bundles(PlannedBundle(plan, "0.1.0", files), PlannedBundle(plan)))
-    assert found[f"file {layout.HEALTH_COMMAND}"][0] == "0" * 64
+    result = changes_by_label(diff_bundles(PlannedBundle(plan, "0.1.0", files), PlannedBundle(plan)))
+    assert result[f"file {layout.HEALTH_COMMAND}"][0] == "0" * 64
 
 
 @pytest.mark.parametrize(
@@ -106,23 +106,23 @@ def test_where_two_versions_made_them_their_own_files_are_compared_as_a_whole() 
         ("etcd flag --snapshot-count", False),
     ],
 )
-def test_what_a_bundle_only_carries(what: str, only: bool) -> None:
+def test_payload_only_differences_are_left_out_of_the_record(what: str, only: bool) -> None:
     difference = HostDifference(what=what, old="a", new="b")
     assert is_payload_only(difference) is only
     host = ComparedHost(name="infra0", changes=(difference,), restarts=())
     assert to_record_comparison(DiffResult((), (), (host,))).hosts[0].changes == (() if only else (difference,))
 
 
-def test_what_changes_everywhere_is_said_once_and_steers_no_terminal() -> None:
-    same = HostDifference(what="etcd flag --snapshot-count", old="", new="5000")
-    own = HostDifference(what="kubelet drop-in", old="", new="X=\x1b[31m")
-    hosts = [ComparedHost(name=f"infra{n}", changes=(same, own)[: 2 - n], restarts=("etcd",)) for n in range(2)]
-    said = format_diff(DiffResult(("old0",), ("new0",), tuple(hosts)))
-    assert said.count("snapshot-count") == said.count("drop-in") == said.count("old0") == said.count("new0") == 1
-    assert "\x1b" not in said
+def test_common_difference_is_printed_once_without_control_characters() -> None:
+    common = HostDifference(what="etcd flag --snapshot-count", old="", new="5000")
+    host_specific = HostDifference(what="kubelet drop-in", old="", new="X=\x1b[31m")
+    hosts = [ComparedHost(name=f"infra{n}", changes=(common, host_specific)[: 2 - n], restarts=("etcd",)) for n in range(2)]
+    output = format_diff(DiffResult(("old0",), ("new0",), tuple(hosts)))
+    assert output.count("snapshot-count") == output.count("drop-in") == output.count("old0") == output.count("new0") == 1
+    assert "\x1b" not in output
 
 
-def test_a_planned_side_is_read_like_a_bundle() -> None:
+def test_planned_bundle_has_the_interface_of_a_built_bundle() -> None:
     side = PlannedBundle(plans.plan_member_bundle(plans.make_plan_cluster()), made_by="0.1.0")
     assert (side.path, side.owner, side.is_base) == (Path("infra0.run"), "infra0", False)
     assert side.conf["HOST"] == "infra0"
