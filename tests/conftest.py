@@ -55,7 +55,9 @@ def _tool_versions() -> Iterator[str]:
             continue
         result = subprocess.run([name, argument], capture_output=True, text=True, check=False)
         first_line = (result.stdout.splitlines() or ["?"])[0]
-        yield first_line if first_line.lower().startswith(("openssl", "makeself", "gnu bash")) else f"{name} {first_line}"
+        yield (
+            first_line if first_line.lower().startswith(("openssl", "makeself", "gnu bash")) else f"{name} {first_line}"
+        )
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

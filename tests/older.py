@@ -73,7 +73,8 @@ class OldRelease:
         result = subprocess.run(
             # -P keeps the working directory off sys.path.
             [sys.executable, "-P", "-c", _BATCH_RUNNER],
-            env=self._environment, input=json.dumps([(str(directory), [*arguments]) for directory, arguments in commands]),
+            env=self._environment,
+            input=json.dumps([(str(directory), [*arguments]) for directory, arguments in commands]),
             capture_output=True, text=True, timeout=TIMEOUT, check=True,
         )  # fmt: skip
         return [ReleaseRunResult(*fields) for fields in json.loads(result.stdout)]

@@ -131,7 +131,8 @@ def test_parameter_array_element_and_underscore_name_are_detected(line: str) -> 
 
 
 @pytest.mark.parametrize(
-    "pattern", [r"(?:local|declare|typeset) -\w*i", r"(?m)^\s*let ", r"(?:\[\[?|&&|\|\||!|\(|\btest)\s+-v ", r"\bunset [^\n']*\["]
+    "pattern",
+    [r"(?:local|declare|typeset) -\w*i", r"(?m)^\s*let ", r"(?:\[\[?|&&|\|\||!|\(|\btest)\s+-v ", r"\bunset [^\n']*\["],
 )
 def test_installer_avoids_other_constructs_that_evaluate_their_input(pattern: str) -> None:
     assert re.findall(pattern, "\n".join(arithmetic.parse_functions(load_script()).values())) == []

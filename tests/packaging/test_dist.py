@@ -38,7 +38,12 @@ def run(program: Path, directory: Path, *arguments: str, **env: str) -> subproce
             if not tool.name.startswith(("python", "makeself", "pip")):
                 (tools / tool.name).symlink_to(tool)
     return subprocess.run(
-        [program, *arguments], cwd=directory, env={"PATH": str(tools), **env}, capture_output=True, text=True, check=False
+        [program, *arguments],
+        cwd=directory,
+        env={"PATH": str(tools), **env},
+        capture_output=True,
+        text=True,
+        check=False,
     )
 
 
@@ -77,8 +82,12 @@ def test_dist_has_checksums_licenses_and_sbom(dist: Path) -> None:
 
 
 def test_every_packed_library_is_in_the_bill_of_materials(dist: Path) -> None:
-    packages = {component["name"] for component in load_sbom(dist)["components"] if component["purl"].startswith("pkg:deb/")}
-    libraries = {name.partition(".so")[0] for name in read_packed_files(dist) if "/" not in name and name.startswith("lib")}
+    packages = {
+        component["name"] for component in load_sbom(dist)["components"] if component["purl"].startswith("pkg:deb/")
+    }
+    libraries = {
+        name.partition(".so")[0] for name in read_packed_files(dist) if "/" not in name and name.startswith("lib")
+    }
     assert {"libz", "libcrypto"} <= libraries
     sources = {"libz": "zlib1g", "libcrypto": "libssl", "libssl": "libssl", "libbz2": "libbz2", "libgcc_s": "libgcc-s"}
     for library in libraries - {"libpython3"}:
@@ -95,7 +104,9 @@ def test_declared_glibc_version_covers_all_packed_binaries(dist: Path, tmp_path:
     assert len(files) > 20
     symbols = subprocess.run(["objdump", "-T", *files], capture_output=True, text=True, check=True).stdout
     required = max(parse_version(number_text) for number_text in re.findall(r"\(?GLIBC_([0-9.]+)\)?", symbols))
-    (declared,) = [item["value"] for item in load_sbom(dist)["metadata"]["properties"] if item["name"] == "bundlegen:glibc"]
+    (declared,) = [
+        item["value"] for item in load_sbom(dist)["metadata"]["properties"] if item["name"] == "bundlegen:glibc"
+    ]
     assert required <= parse_version(declared)
     assert parse_version(declared) <= parse_version(LOCAL_GLIBC)
 
@@ -107,7 +118,9 @@ def test_declared_glibc_version_covers_all_packed_binaries(dist: Path, tmp_path:
         ("machine=.*", "machine=pdp11", "is for pdp11, but this machine is "),
     ],
 )
-def test_wrong_glibc_or_architecture_is_reported(program: Path, tmp_path: Path, line: str, replacement: str, message: str) -> None:
+def test_wrong_glibc_or_architecture_is_reported(
+    program: Path, tmp_path: Path, line: str, replacement: str, message: str
+) -> None:
     other = tmp_path / "bundlegen"
     head, _, rest = program.read_bytes().partition(b'\nmain "$@"\n')
     text = re.sub(f"^{line}$", replacement, head.decode(), count=1, flags=re.MULTILINE)

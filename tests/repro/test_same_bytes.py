@@ -58,7 +58,9 @@ BUILD_COUNT = 2
 
 
 @pytest.mark.parametrize("build_index", range(BUILD_COUNT))
-def test_output_does_not_depend_on_environment_variables(reference_build: Path, tmp_path: Path, build_index: int) -> None:
+def test_output_does_not_depend_on_environment_variables(
+    reference_build: Path, tmp_path: Path, build_index: int
+) -> None:
     changes = {name: value for variables in ENVIRONMENTS[build_index::BUILD_COUNT] for name, value in variables.items()}
     directory = copy_inputs(reference_build, tmp_path / "a place with spaces")
     if "TMPDIR" in changes:
@@ -89,7 +91,9 @@ def test_output_does_not_depend_on_jobs_or_json(reference_build: Path, tmp_path:
     assert read_tree(directory / "out") == read_tree(reference_build / "out")
 
 
-def test_shared_images_file_is_reproducible_and_equals_the_embedded_images(reference_build: Path, tmp_path: Path) -> None:
+def test_shared_images_file_is_reproducible_and_equals_the_embedded_images(
+    reference_build: Path, tmp_path: Path
+) -> None:
     one, two = copy_inputs(reference_build, tmp_path / "one"), copy_inputs(reference_build, tmp_path / "another place")
     for copy in (one, two):
         clear_history(copy / "pki/prod")
@@ -108,7 +112,14 @@ def test_output_does_not_depend_on_path_names(reference_build: Path, tmp_path: P
     (directory / "pki").rename(directory / "keys and such")
     (directory / "cluster.yaml").rename(directory / "Ämter.yaml")
     result = run_cli(
-        directory, "build", "--base", str(directory / "Ämter.yaml"), "--pki", "keys and such", "--output", "elsewhere/deep"
+        directory,
+        "build",
+        "--base",
+        str(directory / "Ämter.yaml"),
+        "--pki",
+        "keys and such",
+        "--output",
+        "elsewhere/deep",
     )
     assert result.returncode == 0, result.stderr
     assert read_tree(directory / "elsewhere/deep") == read_tree(reference_build / "out")

@@ -43,7 +43,9 @@ def test_hosts_get_the_kubeadm_files_and_only_the_first_gets_the_ca_key() -> Non
 @pytest.mark.parametrize(("ca_key_host", "expected"), [("infra2", ["infra2"]), ("none", [])])
 def test_ca_key_host_selects_the_host_with_the_ca_key(ca_key_host: str, expected: list[str]) -> None:
     cluster = make_pki_cluster(caKeyHost=ca_key_host)
-    holders = [host.name for host in cluster.hosts for file in host_pki_files(cluster, host) if file.path == "etcd/ca.key"]
+    holders = [
+        host.name for host in cluster.hosts for file in host_pki_files(cluster, host) if file.path == "etcd/ca.key"
+    ]
     assert holders == expected
 
 

@@ -38,12 +38,16 @@ def test_ordinary_unicode_text_is_not_reported(text: str) -> None:
     ("old", "line"),
     [("name: a", 1), ("hosts:", 3), ("  - {", 4), ("address: 10", 4)],
 )
-def test_confusable_anywhere_yields_one_problem_on_its_line(tmp_path: Path, character: str, old: str, line: int) -> None:
+def test_confusable_anywhere_yields_one_problem_on_its_line(
+    tmp_path: Path, character: str, old: str, line: int
+) -> None:
     path = tmp_path / "cluster.yaml"
     path.write_text(BASE.replace(old, old[:-1] + character + old[-1]), "utf-8")
     with pytest.raises(SpecError) as caught:
         load_spec(path)
-    problems = [problem for problem in caught.value.lines() if ": hosts: is missing " not in problem or character not in DASHES]
+    problems = [
+        problem for problem in caught.value.lines() if ": hosts: is missing " not in problem or character not in DASHES
+    ]
     assert len(problems) == 1, problems
     assert problems[0].startswith(f"{path}:{line}: ")
 

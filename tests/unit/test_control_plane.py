@@ -35,7 +35,11 @@ def load_kubeadm_config(cluster: Cluster, number: int = 0) -> list[dict[str, Any
 
 
 def test_control_plane_gets_only_the_ca_certificate_and_client_key_pair() -> None:
-    paths = {entry.destination for entry in plan_bundle(make_cluster(hosts=HOSTS)).entries if entry.destination.startswith("/etc/kub")}
+    paths = {
+        entry.destination
+        for entry in plan_bundle(make_cluster(hosts=HOSTS)).entries
+        if entry.destination.startswith("/etc/kub")
+    }
     assert paths == {
         "/etc/kubernetes/pki/etcd/ca.crt",
         "/etc/kubernetes/pki/apiserver-etcd-client.crt",
@@ -67,7 +71,9 @@ def test_endpoint_defaults_to_the_first_control_plane() -> None:
 
 
 def test_adding_control_planes_does_not_change_member_bundles() -> None:
-    with_control_planes, without = (plans.plan_member_bundle(cluster, 1) for cluster in (make_cluster(hosts=HOSTS), make_cluster()))
+    with_control_planes, without = (
+        plans.plan_member_bundle(cluster, 1) for cluster in (make_cluster(hosts=HOSTS), make_cluster())
+    )
     assert render_manifest(with_control_planes.entries) == render_manifest(without.entries)
 
 

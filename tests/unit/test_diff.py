@@ -29,8 +29,8 @@ def changes_by_label(result: ComparedHost) -> dict[str, tuple[str, str]]:
 
 MOVED = {"name": "infra2", "address": "10.0.0.18"}
 HOSTS: list[dict[str, Any]] = [{"name": f"infra{number}", "address": f"10.0.0.{6 + number}"} for number in range(3)]
-CERTIFICATE_LABELS = "certificate etcd-{0}; certificate etcd-{0}, names"
-SAN_LABEL = "kubeadm etcd.local.{}CertSANs.1"
+CERT = "certificate etcd-{0}; certificate etcd-{0}, names"
+SAN = "kubeadm etcd.local.{}CertSANs.1"
 CURVE = {"encryptionAlgorithm": "ECDSA-P256"}
 FIELDS: list[tuple[dict[str, Any], str, str]] = [
     # Each row has the edited fields, the first host's differences separated by "; ", and its restarts.
@@ -40,7 +40,7 @@ FIELDS: list[tuple[dict[str, Any], str, str]] = [
     ({"hosts": HOSTS[:2]}, "etcd flag --initial-cluster; member infra2", "etcd"),
     ({"hosts": [HOSTS[0] | {"machineID": "0" * 31 + "1"}, *HOSTS[1:]]}, "machine-id", ""),
     ({"hosts": [HOSTS[0] | {"extraSANs": ["etcd.example.net"]}, *HOSTS[1:]]},
-     f"{CERTIFICATE_LABELS.format('peer')}; {CERTIFICATE_LABELS.format('server')}; {SAN_LABEL.format('peer')}; {SAN_LABEL.format('server')}", ""),
+     f"{CERT.format('peer')}; {CERT.format('server')}; {SAN.format('peer')}; {SAN.format('server')}", ""),
     ({"ports": {"client": 12379}},
      "client port; etcd flag --advertise-client-urls; etcd flag --listen-client-urls", "etcd"),
     ({"ports": {"metrics": 12381}}, "etcd flag --listen-metrics-urls; metrics port", "etcd"),
@@ -61,7 +61,10 @@ FIELDS: list[tuple[dict[str, Any], str, str]] = [
 @pytest.mark.parametrize(("fields", "changes", "restarts"), FIELDS, ids=[" ".join(fields) for fields, _, _ in FIELDS])
 def test_edited_field_reports_its_differences_and_restarts(fields: dict[str, Any], changes: str, restarts: str) -> None:
     result = compare_specs(**fields)
-    assert ("; ".join(sorted(change.what for change in result.changes)), " ".join(result.restarts)) == (changes, restarts)
+    assert ("; ".join(sorted(change.what for change in result.changes)), " ".join(result.restarts)) == (
+        changes,
+        restarts,
+    )
 
 
 def test_flag_is_reported_once_with_a_rendered_manifest() -> None:
@@ -74,7 +77,9 @@ def test_flag_is_reported_once_with_a_rendered_manifest() -> None:
 
 def test_string_changed_to_equal_number_is_reported_as_a_file_change() -> None:
     """The values print the same, but the file changes and the kubelet restarts."""
-    result = compare_specs(before={"kubelet": {"extraConfig": {"maxPods": "20"}}}, kubelet={"extraConfig": {"maxPods": 20}})
+    result = compare_specs(
+        before={"kubelet": {"extraConfig": {"maxPods": "20"}}}, kubelet={"extraConfig": {"maxPods": 20}}
+    )
     [file] = result.files
     assert list(changes_by_label(result)) == [f"file {file.path}"]
     assert result.restarts == ("kubelet",)
@@ -116,9 +121,13 @@ def test_payload_only_differences_are_left_out_of_the_record(what: str, only: bo
 def test_common_difference_is_printed_once_without_control_characters() -> None:
     common = HostDifference(what="etcd flag --snapshot-count", old="", new="5000")
     host_specific = HostDifference(what="kubelet drop-in", old="", new="X=\x1b[31m")
-    hosts = [ComparedHost(name=f"infra{n}", changes=(common, host_specific)[: 2 - n], restarts=("etcd",)) for n in range(2)]
+    hosts = [
+        ComparedHost(name=f"infra{n}", changes=(common, host_specific)[: 2 - n], restarts=("etcd",)) for n in range(2)
+    ]
     output = format_diff(DiffResult(("old0",), ("new0",), tuple(hosts)))
-    assert output.count("snapshot-count") == output.count("drop-in") == output.count("old0") == output.count("new0") == 1
+    assert (
+        output.count("snapshot-count") == output.count("drop-in") == output.count("old0") == output.count("new0") == 1
+    )
     assert "\x1b" not in output
 
 

@@ -70,11 +70,17 @@ def list_differences(before: Cluster, after: Cluster) -> list[tuple[str, str, st
         ),
         ({"manifest": "rendered"}, ("manifest", "kubeadm", "rendered", "setting")),
         ({"images": ["images/*.tar"]}, ("images", "[]", '["images/*.tar"]', "no effect")),
-        ({"hosts": make_hosts("infra0", "infra1", "infra2", "infra3")}, ("hosts[3]", "", "infra3=10.0.0.9", "member added")),
+        (
+            {"hosts": make_hosts("infra0", "infra1", "infra2", "infra3")},
+            ("hosts[3]", "", "infra3=10.0.0.9", "member added"),
+        ),
         ({"hosts": make_hosts("infra0", "infra2")}, ("hosts", "infra1=10.0.0.7", "", "member removed")),
         # The default caKeyHost follows the first host, and is not reported separately.
         ({"hosts": make_hosts("infra1", "infra2")}, ("hosts", "infra0=10.0.0.6", "", "member removed")),
-        ({"hosts": make_hosts("infra3", "infra0", "infra1", "infra2")}, ("hosts[0]", "", "infra3=10.0.0.9", "member added")),
+        (
+            {"hosts": make_hosts("infra3", "infra0", "infra1", "infra2")},
+            ("hosts[0]", "", "infra3=10.0.0.9", "member added"),
+        ),
         (
             {"hosts": make_hosts("infra1", "infra0", "infra2")},
             ("hosts", "in the order infra0 infra1 infra2", "in the order infra1 infra0 infra2", "setting"),
@@ -97,7 +103,9 @@ def list_differences(before: Cluster, after: Cluster) -> list[tuple[str, str, st
         ),
     ],
 )
-def test_single_edit_yields_one_classified_difference(changed: dict[str, Any], expected: tuple[str, str, str, str]) -> None:
+def test_single_edit_yields_one_classified_difference(
+    changed: dict[str, Any], expected: tuple[str, str, str, str]
+) -> None:
     assert list_differences(make_cluster(), make_cluster(**changed)) == [expected]
 
 
@@ -130,7 +138,9 @@ def test_explicit_default_is_not_a_difference(implicit: dict[str, Any], explicit
 
 def test_new_address_with_new_machine_id_is_one_replacement() -> None:
     moved = {"address": "10.0.0.99", "machineID": "b" * 32}
-    edits = differences.diff_specs(make_cluster(), make_cluster(hosts=make_hosts("infra0", "infra1", "infra2", infra1=moved)))
+    edits = differences.diff_specs(
+        make_cluster(), make_cluster(hosts=make_hosts("infra0", "infra1", "infra2", infra1=moved))
+    )
     assert [operation.name for operation in operations_for_differences(edits)] == ["replace"]
 
 
@@ -141,7 +151,12 @@ def test_operations_are_listed_in_the_order_to_run_them() -> None:
         ports={"peer": 2390},
     )
     edits = differences.diff_specs(make_cluster(), after)
-    assert [operation.name for operation in operations_for_differences(edits)] == ["add", "remove", "configure", "upgrade"]
+    assert [operation.name for operation in operations_for_differences(edits)] == [
+        "add",
+        "remove",
+        "configure",
+        "upgrade",
+    ]
     assert "fixed" in {edit.kind for edit in edits}
 
 
@@ -160,7 +175,9 @@ def test_added_removed_and_replaced_subtrees_are_reported() -> None:
 
 def test_zero_differs_from_false() -> None:
     """The kubelet rejects 0 as a boolean, so correcting it must produce new bundles."""
-    wrong, right = (make_cluster(kubelet={"extraConfig": {"serializeImagePulls": value, "a": [value]}}) for value in (0, False))
+    wrong, right = (
+        make_cluster(kubelet={"extraConfig": {"serializeImagePulls": value, "a": [value]}}) for value in (0, False)
+    )
     assert list_differences(wrong, right) == [
         ("kubelet.extraConfig.serializeImagePulls", "0", "false", "setting"),
         ("kubelet.extraConfig.a", "[0]", "[false]", "setting"),
@@ -192,5 +209,7 @@ def test_every_field_is_classified() -> None:
 
 def test_every_host_field_is_compared() -> None:
     changed = {"address": "10.0.0.99", "extraSANs": ["a.example.net"], "machineID": "c" * 32}
-    edits = differences.diff_specs(make_cluster(), make_cluster(hosts=make_hosts("infra0", "infra1", "infra2", infra1=changed)))
+    edits = differences.diff_specs(
+        make_cluster(), make_cluster(hosts=make_hosts("infra0", "infra1", "infra2", infra1=changed))
+    )
     assert [edit.path[-1] for edit in edits] == [*changed]

@@ -62,7 +62,9 @@ def test_every_etcd_minor_has_a_help_fixture() -> None:
         ("snapshot-count", (3, 8, 0), False),
     ],
 )
-def test_flag_support_depends_on_minor_and_patch_version(name: str, version: tuple[int, int, int], is_supported: bool) -> None:
+def test_flag_support_depends_on_minor_and_patch_version(
+    name: str, version: tuple[int, int, int], is_supported: bool
+) -> None:
     assert FLAGS[name].is_supported_by(version) is is_supported
 
 

@@ -104,10 +104,16 @@ def test_receipt_chain_takes_precedence_over_timestamps() -> None:
         update={"file_digest": "2" * 64, "previous_receipt_digest": "1" * 64}
     )
     reinstall = make_history_receipt(1, "infra0", minutes=3).model_copy(update={"previous_receipt_digest": "2" * 64})
-    for entries, ran in (((install, rollback), ()), ((rollback, install), ()), ((reinstall, rollback, install), ("infra0",))):
+    for entries, ran in (
+        ((install, rollback), ()),
+        ((rollback, install), ()),
+        ((reinstall, rollback, install), ("infra0",)),
+    ):
         assert History((CREATE, *entries)).hosts_that_ran(CREATE) == ran
     # If the previous receipt was not imported, the timestamps decide.
-    assert History((CREATE, rollback, make_history_receipt(1, "infra0", minutes=9))).hosts_that_ran(CREATE) == ("infra0",)
+    assert History((CREATE, rollback, make_history_receipt(1, "infra0", minutes=9))).hosts_that_ran(CREATE) == (
+        "infra0",
+    )
 
 
 def test_failed_rerun_does_not_cancel_an_earlier_install() -> None:
@@ -134,7 +140,8 @@ def test_one_rollback_can_undo_several_changes() -> None:
 
 def test_latest_change_for_host_skips_withdrawn_and_unrelated_changes() -> None:
     history = History((CREATE, SECOND, make_withdrawal(2), make_history_entry(3, "configure", ["infra2"])))
-    assert {host: change.name for host in ("infra0", "infra1", "infra2") if (change := history.latest_change_for(host))} == {
+    hosts = ("infra0", "infra1", "infra2")
+    assert {host: change.name for host in hosts if (change := history.latest_change_for(host))} == {
         "infra0": "create", "infra1": "create", "infra2": "3-configure",
     }  # fmt: skip
     assert history.latest_change_for("infra9") is None
@@ -205,7 +212,9 @@ def test_removed_member_may_be_running_until_a_receipt_confirms_removal() -> Non
 @pytest.mark.parametrize("removes_itself", [True, False], ids=["removed by itself", "removed by another host"])
 def test_host_that_rejoins_does_not_require_changes_before_its_removal(removes_itself: bool) -> None:
     remaining, all_three = ("infra0", "infra1"), ("infra0", "infra1", "infra2")
-    gone = make_history_entry(2, "remove", all_three if removes_itself else remaining, members=remaining, before=all_three)
+    gone = make_history_entry(
+        2, "remove", all_three if removes_itself else remaining, members=remaining, before=all_three
+    )
     later_entry = make_history_entry(3, "add", all_three, members=all_three, before=remaining)
     for entries in (
         (CREATE, gone),

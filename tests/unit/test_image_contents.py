@@ -25,7 +25,10 @@ Files = dict[str, bytes]
 def make_entries(files: Mapping[str, bytes]) -> dict[str, ArchiveEntry]:
     return {
         name: ArchiveEntry(
-            len(content), image_archives.sha256_hex(content), content[:8], content if len(content) <= MAX_JSON_BYTES else None
+            len(content),
+            image_archives.sha256_hex(content),
+            content[:8],
+            content if len(content) <= MAX_JSON_BYTES else None,
         )
         for name, content in files.items()
     }
@@ -54,7 +57,9 @@ def get_error_message(files: Mapping[str, bytes]) -> str:
 def test_every_archive_format_yields_name_and_architecture(files: Files) -> None:
     (image,) = parse(files)
     assert (image.names, image.architecture) == ((image_archives.ETCD,), "x86_64")
-    assert image.config_digest.removeprefix("sha256:") in {image_archives.sha256_hex(content) for content in files.values()}
+    assert image.config_digest.removeprefix("sha256:") in {
+        image_archives.sha256_hex(content) for content in files.values()
+    }
 
 
 @pytest.mark.parametrize(("architecture", "machine"), UNAME_MACHINE_BY_GOARCH.items())
@@ -154,7 +159,10 @@ def _deeply_nested_layout() -> Files:
         (_index(manifests=[{"digest": "md5:1"}]), "refers to a blob by a digest other than SHA-256"),
         (_deeply_nested_layout(), "has too many levels of nested indexes"),
         (image_archives.make_docker_archive_files(system="windows"), "is an image for windows, not for Linux"),
-        (image_archives.make_docker_archive_files(architecture="z80\x1b[31m"), "has the unsupported architecture z80\\x1b[31m"),
+        (
+            image_archives.make_docker_archive_files(architecture="z80\x1b[31m"),
+            "has the unsupported architecture z80\\x1b[31m",
+        ),
         (
             image_archives.make_docker_archive_files() | {"0/layer.tar": b"x"},
             "is damaged: the layer 0/layer.tar has the wrong checksum",

@@ -141,7 +141,9 @@ def test_leaf_is_backdated_by_the_margin(ca: CertKeyPair) -> None:
 
 
 def test_leaf_is_not_backdated_beyond_its_ca(ca: CertKeyPair) -> None:
-    request = replace(host_cert_requests(make_pki_cluster(), make_pki_cluster().hosts[0])[0], backdate_margin=timedelta(hours=2))
+    request = replace(
+        host_cert_requests(make_pki_cluster(), make_pki_cluster().hosts[0])[0], backdate_margin=timedelta(hours=2)
+    )
     leaf = issue_certificate(request, key=load_fixture_key("leaf"), serial=1, issued_at=NOW, issuer=ca)
     assert leaf.not_valid_before_utc == ca.certificate.not_valid_before_utc == NOW - timedelta(minutes=5)
 
@@ -213,9 +215,9 @@ def test_mismatch_names_the_field_that_differs_from_the_request(ca: CertKeyPair)
         ({"common_name": "other"}, "subject"),
         ({"dns_names": ("other",)}, "subject alternative names"),
         ({"usages": ("clientAuth",)}, "usages"),
-        ({"algorithm": "RSA-4096"}, "kind of key"),
-        ({"backdate_margin": timedelta(minutes=1)}, "period of validity"),
-        ({"is_ca": True}, "other extensions"),
+        ({"algorithm": "RSA-4096"}, "key algorithm"),
+        ({"backdate_margin": timedelta(minutes=1)}, "validity period"),
+        ({"is_ca": True}, "unexpected extensions"),
     ):
         mismatches = find_certificate_mismatches(replace(request, **changes), leaf, ca.certificate)
         assert any(word in text for text in mismatches), (changes, mismatches)

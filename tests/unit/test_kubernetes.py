@@ -117,7 +117,9 @@ def test_images_match_those_of_kubeadm(version: str) -> None:
         (NEWEST, 0, FACTS[NEWEST][3], RENAMED),
     ],
 )
-def test_consistency_flags_depend_on_kubeadm_and_etcd_version(minor: int, patch: int, tag: str, expected: dict[str, str]) -> None:
+def test_consistency_flags_depend_on_kubeadm_and_etcd_version(
+    minor: int, patch: int, tag: str, expected: dict[str, str]
+) -> None:
     assert make_pki_cluster(version=f"v1.{minor}.{patch}").kubernetes.consistency_flags(tag) == expected
 
 

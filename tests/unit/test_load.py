@@ -90,12 +90,12 @@ def test_image_directory_without_oci_layout_is_reported(
     monkeypatch.setattr(os, "stat", stat)
     (tmp_path / "cluster.yaml").write_text(VALID_SPEC + "images: [directory]\n")
     hint = "specify an archive, or a directory that contains oci-layout and index.json"
-    assert problems(tmp_path / "cluster.yaml") == [f":5: images[0]: {directory} is a directory but not an OCI layout ({hint})"]
+    assert problems(tmp_path / "cluster.yaml") == [
+        f":5: images[0]: {directory} is a directory but not an OCI layout ({hint})"
+    ]
 
 
-def test_ca_and_image_paths_are_relative_to_the_specification(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_ca_and_image_paths_are_relative_to_the_specification(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "a\u00a0b" / "images").mkdir(parents=True)
     for name in ("ca.crt", "ca.key", "images/b.tar", "images/a.tar"):
         (tmp_path / "a\u00a0b" / name).write_text("x")

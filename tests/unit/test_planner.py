@@ -101,7 +101,9 @@ def test_edit_of_immutable_field_is_refused(fields: dict[str, Any]) -> None:
 
 def test_mixed_edit_is_refused_and_lists_every_field() -> None:
     hosts = [*HOSTS, {"name": "infra3", "address": "10.0.0.9"}]
-    error = get_planning_error(History((CREATE_ENTRY,)), make_decision_cluster(hosts=hosts, kubernetesVersion="v1.31.5", **FLAG))
+    error = get_planning_error(
+        History((CREATE_ENTRY,)), make_decision_cluster(hosts=hosts, kubernetesVersion="v1.31.5", **FLAG)
+    )
     assert isinstance(error, SpecError)
     fields = ["kubernetesVersion", "hosts[3]", "etcd.extraArgs.heartbeat-interval", ""]
     assert [problem.field for problem in error.problems] == fields
@@ -115,7 +117,9 @@ def test_different_cluster_with_the_same_name_is_refused() -> None:
     moved = [{**host, "address": f"10.1.0.{number + 1}"} for number, host in enumerate(HOSTS)]
     assert isinstance(get_planning_error(History((CREATE_ENTRY,)), make_decision_cluster(hosts=moved)), ConflictError)
     # With one host in common, it is a mixed edit of the same cluster.
-    assert isinstance(get_planning_error(History((CREATE_ENTRY,)), make_decision_cluster(hosts=[HOSTS[0], *hosts[1:]])), SpecError)
+    assert isinstance(
+        get_planning_error(History((CREATE_ENTRY,)), make_decision_cluster(hosts=[HOSTS[0], *hosts[1:]])), SpecError
+    )
 
 
 def test_reverted_edit_suggests_withdraw_unless_a_host_ran_it() -> None:
@@ -130,7 +134,9 @@ def test_reverted_edit_suggests_withdraw_unless_a_host_ran_it() -> None:
     undone = make_history_receipt(2, "infra0", "rolled-back", minutes=1)
     assert (
         "bundlegen withdraw"
-        in get_planning_error(History((*history.entries, make_history_receipt(2, "infra0"), undone)), make_decision_cluster()).hint
+        in get_planning_error(
+            History((*history.entries, make_history_receipt(2, "infra0"), undone)), make_decision_cluster()
+        ).hint
     )
 
 
@@ -172,7 +178,9 @@ def test_requested_operation_needs_an_unedited_existing_cluster() -> None:
         Request(operation="renew"),
     )
     assert (plan.name, plan.operation.name, plan.existing_entry, plan.differences) == ("3-renew", "renew", None, ())
-    assert plan.previous_cluster == plan.cluster == make_recorded_cluster(**FLAG).model_copy(update={"images": ("x.tar",)})
+    assert (
+        plan.previous_cluster == plan.cluster == make_recorded_cluster(**FLAG).model_copy(update={"images": ("x.tar",)})
+    )
     assert plan.members == CREATE_ENTRY.members
     with pytest.raises(SpecError) as mixed:
         decide(History((CREATE_ENTRY, SECOND)), make_decision_cluster(), Request(operation="renew"))

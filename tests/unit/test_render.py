@@ -40,11 +40,15 @@ def make_renderer(cluster: Cluster) -> render.Renderer:
 
 def build_conf(cluster: Cluster) -> dict[str, str]:
     """Return the bundle.conf values of the first host."""
-    return bundle_conf.build_host_conf(cluster, cluster.hosts[0], TOKEN, member.build_new_cluster_bootstrap(cluster), CONTENT)
+    return bundle_conf.build_host_conf(
+        cluster, cluster.hosts[0], TOKEN, member.build_new_cluster_bootstrap(cluster), CONTENT
+    )
 
 
 def load_kubeadm_config(cluster: Cluster, host: int = 0) -> tuple[dict[str, Any], dict[str, Any]]:
-    init, cluster_config = yaml.load_all(make_renderer(cluster).render_kubeadm_config(cluster.hosts[host]), yaml.CSafeLoader)
+    init, cluster_config = yaml.load_all(
+        make_renderer(cluster).render_kubeadm_config(cluster.hosts[host]), yaml.CSafeLoader
+    )
     return init, cluster_config
 
 
@@ -115,7 +119,9 @@ def test_kubeadm_config_matches_the_guide_for_every_minor(minor: int) -> None:
 
 def test_custom_ports_replace_every_default_port_in_the_manifest() -> None:
     """kubeadm always keeps 2379 in the annotation (kubernetes/kubeadm#2602)."""
-    cluster = make_guide_cluster("v1.36.0", ports={"client": 12379, "peer": 12380, "metrics": 12381}, manifest="rendered")
+    cluster = make_guide_cluster(
+        "v1.36.0", ports={"client": 12379, "peer": 12380, "metrics": 12381}, manifest="rendered"
+    )
     text = make_renderer(cluster).render_static_pod(cluster.hosts[0])
     assert not {"2379", "2380", "2381"} & set(text.replace("/", ":").replace('"', " ").replace("\n", ":").split(":"))
     pod = yaml.safe_load(text)
@@ -138,7 +144,9 @@ def test_custom_ports_replace_every_default_port_in_the_manifest() -> None:
 )
 def test_metrics_on_address_keeps_probes_on_loopback(family: str, port: int, urls: str) -> None:
     """kubeadm's probes use the first metrics URL."""
-    cluster = make_guide_cluster("v1.31.14", family, ports={"metrics": port}, etcd={"metricsOn": "address"}, manifest="rendered")
+    cluster = make_guide_cluster(
+        "v1.31.14", family, ports={"metrics": port}, etcd={"metricsOn": "address"}, manifest="rendered"
+    )
     assert load_etcd_args(cluster)["listen-metrics-urls"] == urls
     [container] = yaml.safe_load(make_renderer(cluster).render_static_pod(cluster.hosts[0]))["spec"]["containers"]
     assert f"--listen-metrics-urls={urls}" in container["command"]
@@ -230,7 +238,9 @@ def test_etcd_image_is_exact_only_with_rendered_manifest_or_image_tag() -> None:
 
 def test_p384_is_passed_to_kubeadm_only_since_1_34() -> None:
     for minor, algorithm in ((33, None), (34, "ECDSA-P384")):
-        _, cluster_config = load_kubeadm_config(make_guide_cluster(f"v1.{minor}.0", pki={"encryptionAlgorithm": "ECDSA-P384"}))
+        _, cluster_config = load_kubeadm_config(
+            make_guide_cluster(f"v1.{minor}.0", pki={"encryptionAlgorithm": "ECDSA-P384"})
+        )
         assert cluster_config.get("encryptionAlgorithm") == algorithm
 
 

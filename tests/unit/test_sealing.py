@@ -19,7 +19,10 @@ def test_unlock_code_has_nine_groups_and_encodes_its_number(number: int) -> None
     assert [len(group) for group in code.split("-")] == [3] * 9
     password = sealing.parse_unlock_code(code)
     assert len(password) == 26
-    assert sum(sealing.ALPHABET.index(character) << 5 * place for place, character in enumerate(reversed(password))) == number
+    assert (
+        sum(sealing.ALPHABET.index(character) << 5 * place for place, character in enumerate(reversed(password)))
+        == number
+    )
 
 
 @given(numbers, st.integers(0, 1 << 32))
@@ -35,10 +38,15 @@ def test_every_single_typo_is_detected(number: int) -> None:
     """This covers a wrong character, swapped neighbors, and a missing or doubled character."""
     plain = sealing.format_unlock_code(number).replace("-", "")
     typos = [
-        plain[:index] + other + plain[index + 1 :] for index in range(27) for other in sealing.ALPHABET if other != plain[index]
+        plain[:index] + other + plain[index + 1 :]
+        for index in range(27)
+        for other in sealing.ALPHABET
+        if other != plain[index]
     ]
     typos += [
-        plain[:index] + plain[index + 1] + plain[index] + plain[index + 2 :] for index in range(26) if plain[index] != plain[index + 1]
+        plain[:index] + plain[index + 1] + plain[index] + plain[index + 2 :]
+        for index in range(26)
+        if plain[index] != plain[index + 1]
     ]
     typos += [plain[:-1], plain + plain[-1], "", "U" * 27]
     assert len(typos) > 27 * 31
@@ -51,6 +59,11 @@ def test_sealing_is_deterministic_and_salted_by_all_inputs() -> None:
     code, other = sealing.format_unlock_code(7), sealing.format_unlock_code(8)
     sealed = sealing.seal(b"key", code, "a")
     assert sealing.seal(b"key", code.lower(), "a") == sealed
-    outputs = [sealed, sealing.seal(b"key", code, "b"), sealing.seal(b"kez", code, "a"), sealing.seal(b"key", other, "a")]
+    outputs = [
+        sealed,
+        sealing.seal(b"key", code, "b"),
+        sealing.seal(b"kez", code, "a"),
+        sealing.seal(b"key", other, "a"),
+    ]
     assert len({output[8:16] for output in outputs}) == 4
     assert all(output.startswith(b"Salted__") and len(output) == 32 for output in outputs)

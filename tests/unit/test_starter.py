@@ -66,7 +66,10 @@ def test_csv_and_tab_separated_rows_are_accepted(tmp_path: Path) -> None:
             ["a=10.0.0.6:2380"],
             '"a=10.0.0.6:2380": "10.0.0.6:2380" includes a port (use 10.0.0.6 and set the port under `ports`)',
         ),
-        (["a=10.0.0.1", "a=10.0.0.2"], '"a=10.0.0.2": a is already the name of hosts[0] (give each host a unique name)'),
+        (
+            ["a=10.0.0.1", "a=10.0.0.2"],
+            '"a=10.0.0.2": a is already the name of hosts[0] (give each host a unique name)',
+        ),
         (
             ["a=fd00::1", "b=fd00:0::1"],
             '"b=fd00:0::1": fd00::1 is already the address of hosts[0] (give each host a unique address)',

@@ -35,12 +35,16 @@ def format_lines(*clusters: ClusterStatus, hosts: bool = False, width: int = 0) 
 
 
 def test_unreadable_clusters_sort_first_then_by_expiry() -> None:
-    clusters = sort_by_urgency([make_cluster("b", 200), make_cluster("a", 200), LEGACY, make_cluster("c", 300, 20), DAMAGED])
+    clusters = sort_by_urgency(
+        [make_cluster("b", 200), make_cluster("a", 200), LEGACY, make_cluster("c", 300, 20), DAMAGED]
+    )
     assert [cluster.name for cluster in clusters] == ["d", "o", "c", "a", "b"]
 
 
 def test_status_prints_one_row_per_cluster_then_advice() -> None:
-    assert format_lines(DAMAGED, LEGACY, make_cluster("gone", -1, -2), make_cluster("c", 300, 20), make_cluster("own", 90, ca=None)) == [
+    assert format_lines(
+        DAMAGED, LEGACY, make_cluster("gone", -1, -2), make_cluster("c", 300, 20), make_cluster("own", 90, ca=None)
+    ) == [
         "CLUSTER  NEWEST   HOSTS  RAN     LEAF        CA          DAYS",
         "d        damaged  -      -       -           -           -",
         "o        -        1      -       2027-12-31  2026-12-05  9",
@@ -51,8 +55,8 @@ def test_status_prints_one_row_per_cluster_then_advice() -> None:
         "d: the status is unavailable: pki/d/store.json is damaged (restore it from a backup)",
         f"o: the CA expires at 2026-12-05T12:00:00Z, and certificates cannot outlive it; {RUN} rotate-ca SPEC",
         "o: the store was created by bundlegen 0.1 and has no history; the next build records it",
-        "gone: renew with: bundlegen renew SPEC",
-        "c: renew with: bundlegen renew SPEC c1",
+        f"gone: certificates are due for renewal; {RUN} renew SPEC",
+        f"c: certificates are due for renewal; {RUN} renew SPEC c1",
     ]
 
 

@@ -9,8 +9,7 @@ from bundlegen.plan.operations import upgrade_path
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.validate import parse_spec
 from bundlegen.store.history import History
-from tests.support.change_planning import CREATE_ENTRY, decide
-from tests.support.change_planning import make_decision_cluster
+from tests.support.change_planning import CREATE_ENTRY, decide, make_decision_cluster
 
 HOSTS = [{"name": "infra0", "address": "10.0.0.6"}]
 
@@ -58,8 +57,18 @@ def test_supported_upgrade_has_no_blockers(before: Cluster, after: Cluster) -> N
             "first upgrade to 3.6",
         ),
         (make_cluster("v1.31.14"), make_cluster("v1.31.4"), "downgraded (3.5.24-0 -> 3.5.15-0)", "bundlegen withdraw"),
-        (make_cluster("v1.34.0"), make_cluster("v1.33.6"), "downgraded (3.6.4-0 -> 3.5.24-0)", "keep etcd.imageTag: 3.6.4-0"),
-        (make_cluster("v1.31.4"), make_cluster("v1.31.4", "newest"), "(3.5.15-0 -> newest), but one of the tags", "3.5.26-0"),
+        (
+            make_cluster("v1.34.0"),
+            make_cluster("v1.33.6"),
+            "downgraded (3.6.4-0 -> 3.5.24-0)",
+            "keep etcd.imageTag: 3.6.4-0",
+        ),
+        (
+            make_cluster("v1.31.4"),
+            make_cluster("v1.31.4", "newest"),
+            "(3.5.15-0 -> newest), but one of the tags",
+            "3.5.26-0",
+        ),
     ],
 )
 def test_unsupported_upgrade_is_blocked_with_a_remedy(before: Cluster, after: Cluster, reason: str, hint: str) -> None:
