@@ -1,4 +1,4 @@
-"""A cluster that has lived, for tests of what comes next."""
+"""Fixtures that provide a cluster with three built changes, and a headless browser."""
 
 from __future__ import annotations
 
@@ -15,39 +15,41 @@ from tests.support.spec_changes import HEARTBEAT_200, edit_spec, hosts_with_extr
 
 
 @pytest.fixture(scope="module")
-def lived(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A cluster that was created, configured, and configured on one host."""
-    folder = tmp_path_factory.mktemp("lived")
-    edit_spec(folder)
-    build_cluster_in_process(folder)
-    edit_spec(folder, **HEARTBEAT_200)
-    build_cluster_in_process(folder)
-    edit_spec(folder, **HEARTBEAT_200, **hosts_with_extra_san(1, "etcd1.example.net"))
-    build_cluster_in_process(folder)
-    return folder
+def configured_cluster(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Build create, 2-configure (all hosts) and 3-configure (infra1 only). Tests must not modify the directory."""
+    directory = tmp_path_factory.mktemp("lived")
+    edit_spec(directory)
+    build_cluster_in_process(directory)
+    edit_spec(directory, **HEARTBEAT_200)
+    build_cluster_in_process(directory)
+    edit_spec(directory, **HEARTBEAT_200, **hosts_with_extra_san(1, "etcd1.example.net"))
+    build_cluster_in_process(directory)
+    return directory
 
 
 @pytest.fixture
-def here(lived: Path, tmp_path: Path) -> Iterator[Path]:
-    yield Path(shutil.copytree(lived, tmp_path / "here"))
+def workdir(configured_cluster: Path, tmp_path: Path) -> Iterator[Path]:
+    """Provide a writable copy of the configured cluster, and check that no staging directory is left behind."""
+    yield Path(shutil.copytree(configured_cluster, tmp_path / "here"))
     assert not list(tmp_path.rglob(".unfinished-*"))
 
 
 @pytest.fixture
-def at(here: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.chdir(here)
-    return here
+def cwd(workdir: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Make the writable copy the current directory."""
+    monkeypatch.chdir(workdir)
+    return workdir
 
 
 @pytest.fixture
-def refused(at: Path, capsys: pytest.CaptureFixture[str]) -> Callable[..., str]:
-    """What a command says that fails, and leaves everything as it was."""
+def run_refused(cwd: Path, capsys: pytest.CaptureFixture[str]) -> Callable[..., str]:
+    """Provide a function that runs a command, checks its exit status and that no file changed, and returns stderr."""
 
-    def call(code: int, *words: str) -> str:
-        before = read_stable_files(at)
+    def call(code: int, *args: str) -> str:
+        before = read_stable_files(cwd)
         capsys.readouterr()
-        assert call_main(words) == code
-        assert read_stable_files(at) == before
+        assert call_main(args) == code
+        assert read_stable_files(cwd) == before
         return capsys.readouterr().err
 
     return call
@@ -57,3 +59,9 @@ def refused(at: Path, capsys: pytest.CaptureFixture[str]) -> Callable[..., str]:
 def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
     with browsers.start_browser(tmp_path_factory.mktemp("profile")) as driver:
         yield driver
+
+
+@pytest.fixture
+def at(cwd: Path) -> Path:
+    """Provide ``cwd`` under the name that test_status.py uses."""
+    return cwd

@@ -1,4 +1,4 @@
-"""A cluster that is there already: a store that begins with it, under a CA that was brought along."""
+"""Adoption of a running cluster with its existing CA."""
 
 from __future__ import annotations
 
@@ -21,82 +21,82 @@ from tests.support.spec_changes import HEARTBEAT_200, read_history_entries
 
 
 @pytest.fixture
-def brought(tmp_path: Path) -> Path:
-    """A folder with a cluster's CA, and a specification that names it."""
-    made = tmp_path / "made"
-    made.mkdir()
-    write_spec(made, make_spec_data())
-    build_cluster_in_process(made)
-    here = tmp_path / "here"
-    here.mkdir()
+def adoption_dir(tmp_path: Path) -> Path:
+    """Create a directory with an existing cluster's CA and a specification that refers to it."""
+    original = tmp_path / "made"
+    original.mkdir()
+    write_spec(original, make_spec_data())
+    build_cluster_in_process(original)
+    directory = tmp_path / "here"
+    directory.mkdir()
     for name in ("ca.crt", "ca.key"):
-        shutil.copyfile(made / "pki/prod/ca" / name, here / name)
-        (here / name).chmod(0o600)
-    describe(here)
-    return here
+        shutil.copyfile(original / "pki/prod/ca" / name, directory / name)
+        (directory / name).chmod(0o600)
+    write_adoption_spec(directory)
+    return directory
 
 
-def describe(folder: Path, **more: object) -> None:
+def write_adoption_spec(directory: Path, **fields: object) -> None:
     pki = {**make_spec_data()["pki"], "ca": {"certificate": "ca.crt", "key": "ca.key"}}
-    write_spec(folder, {**make_spec_data(), "pki": pki, **more})
+    write_spec(directory, {**make_spec_data(), "pki": pki, **fields})
 
 
-def test_the_store_begins_with_it(brought: Path) -> None:
-    done = run(brought, "plan", "cluster.yaml", "adopt", "--files")
-    assert (done.returncode, "infra1.run: " in done.stdout) == (0, True)
-    assert not (brought / "pki").exists()
-    done = run(brought, "adopt", "cluster.yaml")
-    assert done.returncode == 0, done.stderr
-    folder = brought / "out/prod/1-adopt"
-    assert call_main(["verify", str(folder)]) == 0
-    made = read_history_entries(brought)[-1]
-    assert (made["name"], made["operation"], list(made["hosts"])) == (
+def test_adopt_creates_first_change_with_existing_members(adoption_dir: Path) -> None:
+    result = run(adoption_dir, "plan", "cluster.yaml", "adopt", "--files")
+    assert (result.returncode, "infra1.run: " in result.stdout) == (0, True)
+    assert not (adoption_dir / "pki").exists()
+    result = run(adoption_dir, "adopt", "cluster.yaml")
+    assert result.returncode == 0, result.stderr
+    change = adoption_dir / "out/prod/1-adopt"
+    assert call_main(["verify", str(change)]) == 0
+    entry = read_history_entries(adoption_dir)[-1]
+    assert (entry["name"], entry["operation"], list(entry["hosts"])) == (
         "1-adopt",
         "adopt",
         ["infra0", "infra1", "infra2"],
     )
-    assert [each["name"] for each in made["membersBefore"]] == ["infra0", "infra1", "infra2"]
-    conf = read_host_bundle(folder, "infra1").conf
+    assert [member["name"] for member in entry["membersBefore"]] == ["infra0", "infra1", "infra2"]
+    conf = read_host_bundle(change, "infra1").conf
     assert conf["MEMBERS_BEFORE"] == conf["MEMBERS"]
     assert (conf["AFTER_CHANGE"], conf["INITIAL_STATE"]) == ("", "new")
-    record = json.loads((folder / "change.json").read_text())
+    record = json.loads((change / "change.json").read_text())
     assert record["membersBefore"] == record["members"]
-    before = read_tree(folder)
-    shutil.rmtree(folder)
-    assert run(brought, "build", "cluster.yaml").returncode == 0
-    assert read_tree(folder) == before
+    before = read_tree(change)
+    shutil.rmtree(change)
+    assert run(adoption_dir, "build", "cluster.yaml").returncode == 0
+    assert read_tree(change) == before
 
 
-def test_what_comes_later(brought: Path) -> None:
-    assert run(brought, "adopt", "cluster.yaml").returncode == 0
-    assert run(brought, "renew", "cluster.yaml").returncode == 0
-    assert read_host_bundle(brought / "out/prod/2-renew", "infra0").conf["REQUIRED_CHANGE"] == "1-adopt"
-    describe(brought, **HEARTBEAT_200)
-    assert run(brought, "build", "cluster.yaml").returncode == 0
+def test_adopted_cluster_can_be_renewed_and_configured(adoption_dir: Path) -> None:
+    assert run(adoption_dir, "adopt", "cluster.yaml").returncode == 0
+    assert run(adoption_dir, "renew", "cluster.yaml").returncode == 0
+    assert read_host_bundle(adoption_dir / "out/prod/2-renew", "infra0").conf["REQUIRED_CHANGE"] == "1-adopt"
+    write_adoption_spec(adoption_dir, **HEARTBEAT_200)
+    assert run(adoption_dir, "build", "cluster.yaml").returncode == 0
     for change in ("2-renew", "3-configure"):
-        assert call_main(["verify", str(brought / "out/prod" / change)]) == 0
+        assert call_main(["verify", str(adoption_dir / "out/prod" / change)]) == 0
 
 
-def test_another_attempt(brought: Path) -> None:
-    """The preflight found a difference: what follows must never be a new cluster in the place of the one that runs."""
-    assert run(brought, "adopt", "cluster.yaml").returncode == 0
-    describe(brought, **HEARTBEAT_200)
-    assert "bundlegen withdraw cluster.yaml" in run(brought, "adopt", "cluster.yaml").stderr
-    run(brought, "withdraw", "cluster.yaml")
+def test_only_adopt_is_allowed_after_adoption_is_withdrawn(adoption_dir: Path) -> None:
+    """A plain build would create a new cluster in place of the running one."""
+    assert run(adoption_dir, "adopt", "cluster.yaml").returncode == 0
+    write_adoption_spec(adoption_dir, **HEARTBEAT_200)
+    assert "bundlegen withdraw cluster.yaml" in run(adoption_dir, "adopt", "cluster.yaml").stderr
+    run(adoption_dir, "withdraw", "cluster.yaml")
     for command in ("build", "plan"):
-        done = run(brought, command, "cluster.yaml")
-        assert done.returncode == 4
-    assert run(brought, "adopt", "cluster.yaml").returncode == 0
-    assert [path.name for path in (brought / "out/prod").iterdir()] == ["2-adopt"]
+        result = run(adoption_dir, command, "cluster.yaml")
+        assert result.returncode == 4
+    assert run(adoption_dir, "adopt", "cluster.yaml").returncode == 0
+    assert [path.name for path in (adoption_dir / "out/prod").iterdir()] == ["2-adopt"]
 
 
-def test_what_is_refused(brought: Path, tmp_path: Path) -> None:
-    done = run(tmp_path / "made", "adopt", "cluster.yaml")
-    assert done.returncode == 4
-    write_spec(brought, make_spec_data())
-    done = run(brought, "adopt", "cluster.yaml")
-    assert done.returncode == 3
-    assert "pki.ca" in done.stderr
-    assert not (brought / "out").exists()
-    done = run(brought, "renew", "cluster.yaml")
-    assert done.returncode == 4
+def test_adopt_refuses_existing_history_or_missing_ca(adoption_dir: Path, tmp_path: Path) -> None:
+    result = run(tmp_path / "made", "adopt", "cluster.yaml")
+    assert result.returncode == 4
+    write_spec(adoption_dir, make_spec_data())
+    result = run(adoption_dir, "adopt", "cluster.yaml")
+    assert result.returncode == 3
+    assert "pki.ca" in result.stderr
+    assert not (adoption_dir / "out").exists()
+    result = run(adoption_dir, "renew", "cluster.yaml")
+    assert result.returncode == 4

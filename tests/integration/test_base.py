@@ -1,4 +1,4 @@
-"""``build --base``: the bundle that an image for every host is made with holds what they share and nothing else."""
+"""The base bundle for golden images (``build --base``), which contains only the files that all hosts share."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.builds import make_spec_data, read_host_bundle, write_spec
 from tests.support.builds import run_cli_in_process as run
 
 HOSTS = ("infra0", "infra1", "infra2")
-SHARED = {
+SHARED_FILE_MODES = {
     "install.sh": 0o755,
     "image.sh": 0o644,
     "bundle.conf": 0o600,
@@ -35,9 +35,9 @@ SHARED = {
 
 
 @pytest.fixture(scope="module")
-def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A specification with everything that could give a host away, built with ``--base``."""
-    made = tmp_path_factory.mktemp("base")
+def build_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Build with ``--base`` from a specification that sets every field that identifies a host."""
+    directory = tmp_path_factory.mktemp("base")
     hosts = [
         {
             "name": name,
@@ -47,53 +47,54 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
         }
         for index, name in enumerate(HOSTS)
     ]
-    write_spec(made, make_spec_data(hosts=3) | {"hosts": hosts, "manifest": "rendered"})
-    build(made, "--base")
-    return made
+    write_spec(directory, make_spec_data(hosts=3) | {"hosts": hosts, "manifest": "rendered"})
+    build(directory, "--base")
+    return directory
 
 
 @pytest.fixture(scope="module")
-def change(folder: Path) -> Path:
-    return folder / "out/prod/create"
+def change(build_dir: Path) -> Path:
+    return build_dir / "out/prod/create"
 
 
-def test_it_holds_just_what_hosts_share(change: Path) -> None:
+def test_base_bundle_contains_exactly_the_shared_files(change: Path) -> None:
     base = read_host_bundle(change, "base")
-    assert {line.destination: line.mode for line in base.manifest} == SHARED
+    assert {line.destination: line.mode for line in base.manifest} == SHARED_FILE_MODES
     assert {line.owner for line in base.manifest} == {"root:root"}
     hosts = [read_host_bundle(change, host) for host in HOSTS]
-    for name in SHARED.keys() - {"bundle.conf", "cluster.json", "firstboot/bundlegen-firstboot.service"}:
-        assert {each.content(name) for each in hosts} == {base.content(name)}, name
+    for name in SHARED_FILE_MODES.keys() - {"bundle.conf", "cluster.json", "firstboot/bundlegen-firstboot.service"}:
+        assert {bundle.content(name) for bundle in hosts} == {base.content(name)}, name
 
 
-def test_it_holds_nothing_of_a_host(change: Path) -> None:
-    """No key, certificate, token, name or address; and nothing else that differs between the hosts."""
+def test_base_bundle_contains_no_key_certificate_or_host_identity(change: Path) -> None:
     everything = b"\n".join([*read_host_bundle(change, "base").files.values(), read_host_bundle(change, "base").stub])
     assert b"PRIVATE KEY-----" not in everything
     assert b"BEGIN CERTIFICATE" not in everything
     confs = [read_host_bundle(change, host).conf for host in HOSTS]
-    told = {conf[name] for conf in confs for name in ("HOST", "ADDRESS", "MACHINE_ID", "INITIAL_CLUSTER_TOKEN")}
-    assert len(told) == 10
-    for value in told:
+    identity_values = {
+        conf[name] for conf in confs for name in ("HOST", "ADDRESS", "MACHINE_ID", "INITIAL_CLUSTER_TOKEN")
+    }
+    assert len(identity_values) == 10
+    for value in identity_values:
         assert re.search(rb"(?<![\w.])" + re.escape(value.encode()) + rb"(?![\w.])", everything) is None, value
 
 
-def test_its_conf_has_every_key_and_no_identity(change: Path) -> None:
+def test_base_conf_has_every_key_with_identity_values_empty(change: Path) -> None:
     base, host = read_host_bundle(change, "base").conf, read_host_bundle(change).conf
     assert base.keys() == host.keys()
-    of_all = {"ARCHITECTURE", "IMAGES_FILE", "WAL_DIR", "BACKUP_SCHEDULE"}
+    unset_in_spec = {"ARCHITECTURE", "IMAGES_FILE", "WAL_DIR", "BACKUP_SCHEDULE"}
     identity = {key.name for key in MEMBER_KEYS if key.base_value == ""}
-    assert {name for name, value in base.items() if not value} - of_all == identity
+    assert {name for name, value in base.items() if not value} - unset_in_spec == identity
     differing = {name for name in base if base[name] != host[name]} - identity
     assert differing == {"KIND", "STATE_DIR"}
     assert (base["KIND"], host["KIND"]) == ("base", "host")
     assert base["STATE_DIR"] == "/usr/local/lib/bundlegen"
 
 
-def test_it_is_in_the_change(folder: Path, change: Path) -> None:
-    done = subprocess.run(["sha256sum", "--strict", "-c", "SHA256SUMS"], cwd=change, capture_output=True, check=False)
-    assert done.returncode == 0
-    assert b"base.run: OK" in done.stdout
+def test_base_bundle_is_listed_in_checksums_and_record(build_dir: Path, change: Path) -> None:
+    result = subprocess.run(["sha256sum", "--strict", "-c", "SHA256SUMS"], cwd=change, capture_output=True, check=False)
+    assert result.returncode == 0
+    assert b"base.run: OK" in result.stdout
     assert (change / "base.run").stat().st_mode & 0o777 == 0o700
     record = json.loads((change / "change.json").read_bytes())
     base = read_host_bundle(change, "base")
@@ -105,42 +106,38 @@ def test_it_is_in_the_change(folder: Path, change: Path) -> None:
     for page in ("CHANGE.md", "change.html"):
         assert "base.run" in (change / page).read_text()
     assert "base.run" in (change / "CHANGE.md").read_text()
-    schema = run(folder, "schema", "change")
+    schema = run(build_dir, "schema", "change")
     assert "base" in json.loads(schema.stdout)["properties"]
 
 
-def test_without_the_option_there_is_none(folder: Path, tmp_path: Path) -> None:
-    shutil.copytree(folder, tmp_path / "copy", ignore=shutil.ignore_patterns("out"))
+def test_build_without_base_produces_same_host_bundles(build_dir: Path, tmp_path: Path) -> None:
+    shutil.copytree(build_dir, tmp_path / "copy", ignore=shutil.ignore_patterns("out"))
     plain = build(tmp_path / "copy")
     assert not (plain / "base.run").exists()
     assert json.loads((plain / "change.json").read_bytes())["base"] is None
     for host in HOSTS:
-        assert (plain / f"{host}.run").read_bytes() == (folder / f"out/prod/create/{host}.run").read_bytes()
+        assert (plain / f"{host}.run").read_bytes() == (build_dir / f"out/prod/create/{host}.run").read_bytes()
 
 
-def test_sealing_and_parts(tmp_path: Path) -> None:
-    """The hosts' keys are sealed; the bundle without any is not, and is split as the others are."""
+def test_base_bundle_is_split_but_not_sealed(tmp_path: Path) -> None:
     write_spec(tmp_path, make_spec_data())
-    made = build(tmp_path, "--base", "--seal", "--split", "10K")
-    assert read_host_bundle(made, "base").conf["SEALED"] == "no"
-    record = json.loads((made / "change.json").read_bytes())["base"]
+    change = build(tmp_path, "--base", "--seal", "--split", "10K")
+    assert read_host_bundle(change, "base").conf["SEALED"] == "no"
+    record = json.loads((change / "change.json").read_bytes())["base"]
     assert len(record["parts"]) > 1
-    joined = b"".join((made / part["name"]).read_bytes() for part in record["parts"])
+    joined = b"".join((change / part["name"]).read_bytes() for part in record["parts"])
     assert hashlib.sha256(joined).hexdigest() == record["sha256"]
     assert run(tmp_path, "verify", "out/prod/create").returncode == 0
 
 
-def test_a_host_of_that_name(tmp_path: Path) -> None:
+def test_host_named_base_is_refused_only_with_base_option(tmp_path: Path) -> None:
     hosts = [{"name": "infra0", "address": "10.0.0.6"}, {"name": "base", "address": "10.0.0.7"}]
     write_spec(tmp_path, make_spec_data() | {"hosts": hosts})
-    for words in (("build", "cluster.yaml", "--base"), ("plan", "cluster.yaml", "--base")):
-        done = run(tmp_path, *words)
-        assert done.returncode == 3, done.stderr
-        assert "hosts[1].name" in done.stderr
+    for args in (("build", "cluster.yaml", "--base"), ("plan", "cluster.yaml", "--base")):
+        result = run(tmp_path, *args)
+        assert result.returncode == 3, result.stderr
+        assert "hosts[1].name" in result.stderr
     assert not (tmp_path / "out").exists()
-    made = build(tmp_path)
-    assert read_host_bundle(made, "base").conf["HOST"] == "base"
+    change = build(tmp_path)
+    assert read_host_bundle(change, "base").conf["HOST"] == "base"
     assert run(tmp_path, "verify", "out/prod/create").returncode == 0
-
-
-KEY = b"-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"

@@ -1,4 +1,4 @@
-"""Builds as a whole: what is in the bundles, who may read them, and what building needs of the machine."""
+"""The ``build`` command: bundle contents, file modes, repeated builds and system calls."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ KEYS_AND_CERTIFICATES = (
 
 
 @pytest.fixture(scope="module")
-def built(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder = tmp_path_factory.mktemp("built")
-    write_spec(folder, make_spec_data())
-    return build(folder)
+def change_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    directory = tmp_path_factory.mktemp("built")
+    write_spec(directory, make_spec_data())
+    return build(directory)
 
 
 @pytest.mark.parametrize("host", ["infra0", "infra1", "infra2"])
-def test_a_host_gets_the_files_of_the_guide_and_no_other(built: Path, host: str) -> None:
-    """Ten files on the first host, where the CA was made; nine, without its key, on the others."""
-    lines = {line.destination: line for line in read_host_bundle(built, host).manifest}
+def test_bundle_contains_exactly_the_expected_files(change_dir: Path, host: str) -> None:
+    """As in the kubeadm guide, only the first host gets the CA key."""
+    lines = {line.destination: line for line in read_host_bundle(change_dir, host).manifest}
     prefix = f"{layout.PKI_DIR}/"
     pki = {name.removeprefix(prefix): line for name, line in lines.items() if name.startswith(prefix)}
     assert set(pki) == {*KEYS_AND_CERTIFICATES, *(["etcd/ca.key"] if host == "infra0" else [])}
@@ -57,16 +57,15 @@ def test_a_host_gets_the_files_of_the_guide_and_no_other(built: Path, host: str)
     }
 
 
-def test_no_host_has_anothers_keys(built: Path) -> None:
-    """Every private key is in one bundle only; every certificate is for the host that has it."""
+def test_each_private_key_and_server_certificate_belongs_to_one_host(change_dir: Path) -> None:
     owners: dict[bytes, list[str]] = {}
     for host in ("infra0", "infra1", "infra2"):
-        found = read_host_bundle(built, host)
-        for line in found.manifest:
-            content = found.content(line.destination)
+        bundle = read_host_bundle(change_dir, host)
+        for line in bundle.manifest:
+            content = bundle.content(line.destination)
             if line.destination.endswith(".key") and content is not None:
                 owners.setdefault(content, []).append(host)
-        server = found.content(f"{layout.PKI_DIR}/etcd/server.crt")
+        server = bundle.content(f"{layout.PKI_DIR}/etcd/server.crt")
         assert server is not None
         names = x509.load_pem_x509_certificate(server).extensions.get_extension_for_class(x509.SubjectAlternativeName)
         assert names.value.get_values_for_type(x509.DNSName) == [host, "localhost"]
@@ -74,46 +73,48 @@ def test_no_host_has_anothers_keys(built: Path) -> None:
     assert {len(hosts) for hosts in owners.values()} == {1}
 
 
-def test_the_change_folder_is_private_and_complete(built: Path) -> None:
-    assert stat.S_IMODE(built.stat().st_mode) == 0o700
-    assert {path.name: stat.S_IMODE(path.stat().st_mode) for path in built.iterdir()} == {
+def test_change_directory_is_private_and_complete(change_dir: Path) -> None:
+    assert stat.S_IMODE(change_dir.stat().st_mode) == 0o700
+    assert {path.name: stat.S_IMODE(path.stat().st_mode) for path in change_dir.iterdir()} == {
         **{f"infra{number}.run": 0o700 for number in range(3)},
         **dict.fromkeys(("SHA256SUMS", "change.json", "CHANGE.md", "change.html", "change.txt", "renewal.ics"), 0o644),
     }
-    done = subprocess.run(["sha256sum", "--strict", "-c", "SHA256SUMS"], cwd=built, capture_output=True, check=False)
-    assert done.returncode == 0
-    assert len(done.stdout.splitlines()) == 8
-    assert [path.name for path in built.parent.iterdir()] == ["create"]
+    result = subprocess.run(
+        ["sha256sum", "--strict", "-c", "SHA256SUMS"], cwd=change_dir, capture_output=True, check=False
+    )
+    assert result.returncode == 0
+    assert len(result.stdout.splitlines()) == 8
+    assert [path.name for path in change_dir.parent.iterdir()] == ["create"]
 
 
 @pytest.mark.parametrize("manifest", ["kubeadm", "rendered"])
 @pytest.mark.parametrize("minor", [22, 27, 31, NEWEST_MINOR])
-def test_every_kind_of_cluster_builds_and_verifies(tmp_path: Path, minor: int, manifest: str) -> None:
+def test_each_version_and_manifest_mode_builds_and_verifies(tmp_path: Path, minor: int, manifest: str) -> None:
     write_spec(tmp_path, make_spec_data(hosts=1, kubernetesVersion=f"v1.{minor}.3", manifest=manifest))
     change = build(tmp_path)
     assert (layout.STATIC_POD_MANIFEST in read_host_bundle(change).destinations) is (manifest == "rendered")
-    done = run(tmp_path, "verify", "out/prod/create")
-    assert done.returncode == 0, done.stdout + done.stderr
+    result = run(tmp_path, "verify", "out/prod/create")
+    assert result.returncode == 0, result.stdout + result.stderr
 
 
-def test_building_opens_no_network_socket(tmp_path: Path) -> None:
-    """Not bundlegen, makeself or what makeself starts; tar alone asks the name service, over a local socket."""
+def test_build_opens_no_network_socket(tmp_path: Path) -> None:
+    """Unix sockets are allowed because tar uses one for name service lookups."""
     strace = shutil.which("strace")
     if strace is None:
         pytest.skip("strace is not installed")
     write_spec(tmp_path, make_spec_data())
     trace = tmp_path / "trace"
-    done = run(
+    result = run(
         tmp_path, "build", "cluster.yaml", before=[strace, "-f", "-qq", "-o", str(trace), "-e", "trace=%net,execve"]
     )
-    assert done.returncode == 0, done.stderr
+    assert result.returncode == 0, result.stderr
     lines = trace.read_text().splitlines()
     assert any("makeself" in line and "execve(" in line for line in lines)
     opened = [line for line in lines if re.search(r"\b(socket|connect|bind|sendto|listen)\(", line)]
     assert [line for line in opened if "AF_UNIX" not in line] == []
 
 
-def test_no_secret_is_ever_an_argument(tmp_path: Path) -> None:
+def test_build_passes_no_secret_as_process_argument(tmp_path: Path) -> None:
     strace = shutil.which("strace")
     if strace is None:
         pytest.skip("strace is not installed")
@@ -130,63 +131,63 @@ def test_no_secret_is_ever_an_argument(tmp_path: Path) -> None:
     assert json.loads((tmp_path / "out/prod/create/change.json").read_text())["ca"]["serial"] not in text
 
 
-def test_building_again_changes_nothing(tmp_path: Path) -> None:
+def test_repeated_build_modifies_no_file(tmp_path: Path) -> None:
     write_spec(tmp_path, make_spec_data())
     change = build(tmp_path)
     before = {path: path.stat().st_mtime_ns for path in [*change.iterdir(), change]}
-    done = run(tmp_path, "build", "cluster.yaml")
-    assert done.returncode == 0
+    result = run(tmp_path, "build", "cluster.yaml")
+    assert result.returncode == 0
     assert {path: path.stat().st_mtime_ns for path in [*change.iterdir(), change]} == before
     assert [path.name for path in change.parent.iterdir()] == ["create"]
 
 
-def test_what_was_issued_is_told_even_where_the_change_is_refused(tmp_path: Path) -> None:
+def test_issued_certificates_are_reported_when_change_is_refused(tmp_path: Path) -> None:
     data = make_spec_data()
     write_spec(tmp_path, data)
     build(tmp_path)
     data["hosts"][1]["extraSANs"] = ["10.0.0.17"]
     write_spec(tmp_path, data)
     (tmp_path / "out/prod/2-configure").mkdir()
-    done = run(tmp_path, "build", "cluster.yaml")
-    assert done.returncode == 4
+    result = run(tmp_path, "build", "cluster.yaml")
+    assert result.returncode == 4
     for name in ("etcd-server", "etcd-peer"):
-        assert name in done.stderr
-    assert done.stderr.count("added 10.0.0.17") == 2
+        assert name in result.stderr
+    assert result.stderr.count("added 10.0.0.17") == 2
     assert "issued" not in run(tmp_path, "build", "cluster.yaml").stderr
 
 
-def test_a_different_change_is_not_replaced_unasked(tmp_path: Path) -> None:
+def test_differing_change_is_overwritten_only_with_replace(tmp_path: Path) -> None:
     write_spec(tmp_path, make_spec_data())
     change = build(tmp_path)
     before = read_tree(change)
-    done = run(tmp_path, "build", "cluster.yaml", "--seal")
-    assert done.returncode == 4
-    assert done.stderr == (
+    result = run(tmp_path, "build", "cluster.yaml", "--seal")
+    assert result.returncode == 4
+    assert result.stderr == (
         "bundlegen: error: rebuilding create would change the bundles of infra0, infra1, infra2 (it was built with "
         "no options) (use the original options and images, or add --replace if no host has run the change)\n"
     )
     assert read_tree(change) == before
     (change / "infra1.run").write_bytes(b"other")
-    done = run(tmp_path, "build", "cluster.yaml")
-    assert done.returncode == 4
-    assert done.stderr == (
+    result = run(tmp_path, "build", "cluster.yaml")
+    assert result.returncode == 4
+    assert result.stderr == (
         "bundlegen: error: out/prod/create already exists with different contents: infra1.run differs "
         "(move it away to keep it, or add --replace)\n"
     )
-    done = run(tmp_path, "build", "cluster.yaml", "--seal", "--replace")
-    assert done.returncode == 0, done.stderr
+    result = run(tmp_path, "build", "cluster.yaml", "--seal", "--replace")
+    assert result.returncode == 0, result.stderr
     assert read_tree(change).keys() == before.keys()
     assert read_tree(change) != before
     assert [path.name for path in change.parent.iterdir()] == ["create"]
 
 
-def test_plan_names_what_build_makes_and_writes_nothing(tmp_path: Path) -> None:
+def test_plan_lists_files_of_build_and_writes_nothing(tmp_path: Path) -> None:
     write_spec(tmp_path, make_spec_data(manifest="rendered"))
     planned = json.loads(run(tmp_path, "plan", "cluster.yaml", "--json").stdout)
     assert sorted(path.name for path in tmp_path.iterdir()) == ["cluster.yaml"]
     change = build(tmp_path)
     for host in planned["hosts"]:
-        found = read_host_bundle(change, host["name"])
-        placed = [(line.destination, f"{line.mode:04o}") for line in found.manifest]
-        assert [(file["path"], file["mode"]) for file in host["files"]] == placed
+        bundle = read_host_bundle(change, host["name"])
+        manifest_files = [(line.destination, f"{line.mode:04o}") for line in bundle.manifest]
+        assert [(file["path"], file["mode"]) for file in host["files"]] == manifest_files
     assert json.loads(run(tmp_path, "plan", "cluster.yaml", "--json").stdout)["issue"] == []

@@ -1,4 +1,4 @@
-"""Random specifications: a valid one builds and is read back as it was meant, any other is refused in words."""
+"""Property-based tests that build from random valid and invalid specifications."""
 
 from __future__ import annotations
 
@@ -19,43 +19,50 @@ from bundlegen.verify import reader
 from tests.support.strategies import as_yaml, specifications, yaml_like_text
 
 
-def built(folder: Path, text: str) -> tuple[int, str]:
-    (folder / "cluster.yaml").write_text(text, encoding="utf-8", errors="surrogatepass")
-    words = ["build", str(folder / "cluster.yaml"), "--output", str(folder / "out"), "--pki", str(folder / "pki")]
+def build_from_text(directory: Path, text: str) -> tuple[int, str]:
+    (directory / "cluster.yaml").write_text(text, encoding="utf-8", errors="surrogatepass")
+    args = [
+        "build",
+        str(directory / "cluster.yaml"),
+        "--output",
+        str(directory / "out"),
+        "--pki",
+        str(directory / "pki"),
+    ]
     out, errors = StringIO(), StringIO()
     with redirect_stdout(out), redirect_stderr(errors):
-        code = cli.main(words)
+        code = cli.main(args)
     return code, errors.getvalue()
 
 
 @settings(max_examples=8)
 @given(specifications(max_hosts=3))
-def test_a_valid_specification_builds_and_is_read_back(data: dict[str, Any]) -> None:
+def test_valid_spec_builds_bundles_that_match_it(data: dict[str, Any]) -> None:
     data["pki"] = data.get("pki", {}) | {"encryptionAlgorithm": "ECDSA-P256"}
-    folder = Path(tempfile.mkdtemp(prefix="bundlegen-test."))
+    directory = Path(tempfile.mkdtemp(prefix="bundlegen-test."))
     try:
-        code, errors = built(folder, as_yaml(data))
+        code, errors = build_from_text(directory, as_yaml(data))
         assert code == 0, errors
         cluster = validate.parse_spec(data)
         for host in cluster.hosts:
-            found = reader.read_bundle(folder / "out" / cluster.name / "create" / f"{host.name}.run")
-            assert (found.conf["HOST"], found.conf["ADDRESS"]) == (host.name, host.address)
-            assert found.conf["INITIAL_CLUSTER"] == member.initial_cluster(cluster)
-            assert ("/etc/kubernetes/pki/etcd/ca.key" in found.destinations) is (host.name == cluster.ca_key_host)
-            assert ("/etc/kubernetes/manifests/etcd.yaml" in found.destinations) is (cluster.manifest == "rendered")
+            bundle = reader.read_bundle(directory / "out" / cluster.name / "create" / f"{host.name}.run")
+            assert (bundle.conf["HOST"], bundle.conf["ADDRESS"]) == (host.name, host.address)
+            assert bundle.conf["INITIAL_CLUSTER"] == member.initial_cluster(cluster)
+            assert ("/etc/kubernetes/pki/etcd/ca.key" in bundle.destinations) is (host.name == cluster.ca_key_host)
+            assert ("/etc/kubernetes/manifests/etcd.yaml" in bundle.destinations) is (cluster.manifest == "rendered")
     finally:
-        shutil.rmtree(folder)
+        shutil.rmtree(directory)
 
 
 @settings(max_examples=40)
 @given(yaml_like_text | st.text(max_size=60) | specifications(max_hosts=2).map(lambda data: as_yaml(data)[:-40]))
-def test_anything_else_is_refused_in_words(text: str) -> None:
-    folder = Path(tempfile.mkdtemp(prefix="bundlegen-test."))
+def test_invalid_spec_exits_3_and_writes_nothing(text: str) -> None:
+    directory = Path(tempfile.mkdtemp(prefix="bundlegen-test."))
     try:
-        code, errors = built(folder, text)
+        code, errors = build_from_text(directory, text)
         assert code == 3, errors
         assert "Traceback" not in errors
         assert errors.startswith("bundlegen: error: ")
-        assert [path.name for path in folder.iterdir()] == ["cluster.yaml"]
+        assert [path.name for path in directory.iterdir()] == ["cluster.yaml"]
     finally:
-        shutil.rmtree(folder)
+        shutil.rmtree(directory)

@@ -1,4 +1,4 @@
-"""A bundle as a file that a shell runs: makeself's switches, verbs, exit codes, where it unpacks, damage."""
+"""The makeself stub of a bundle: options, exit statuses, the unpack directory and damaged files."""
 
 from __future__ import annotations
 
@@ -32,147 +32,151 @@ def stub() -> MakeselfStub:
 
 @pytest.fixture(params=SHELLS)
 def shell(request: pytest.FixtureRequest) -> list[str]:
-    words = SHELLS[request.param]
-    if shutil.which(words[0]) is None:
-        pytest.skip(f"{words[0]} is not installed")
-    return words
+    args = SHELLS[request.param]
+    if shutil.which(args[0]) is None:
+        pytest.skip(f"{args[0]} is not installed")
+    return args
 
 
 @pytest.fixture(params=[0, 2], ids=["one-piece", "three-pieces"])
-def made(request: pytest.FixtureRequest, tmp_path: Path, stub: MakeselfStub) -> Path:
+def bundle_path(request: pytest.FixtureRequest, tmp_path: Path, stub: MakeselfStub) -> Path:
     return make_probe_bundle(tmp_path, stub, images=request.param)
 
 
-def test_it_is_read_back(made: Path) -> None:
-    found = reader.read_bundle(made)
-    assert found.content("/etc/kubernetes/pki/etcd/ca.crt") == b"certificate"
-    assert found.content(layout.INSTALLER) == PROBE_INSTALLER
+def test_reader_returns_packed_files(bundle_path: Path) -> None:
+    bundle = reader.read_bundle(bundle_path)
+    assert bundle.content("/etc/kubernetes/pki/etcd/ca.crt") == b"certificate"
+    assert bundle.content(layout.INSTALLER) == PROBE_INSTALLER
 
 
-def test_check(shell: list[str], made: Path) -> None:
-    done = run_bundle_file(shell, made, "--check")
-    assert (done.returncode, "All good" in done.stdout) == (0, True), done.stdout + done.stderr
+def test_check_accepts_intact_bundle(shell: list[str], bundle_path: Path) -> None:
+    result = run_bundle_file(shell, bundle_path, "--check")
+    assert (result.returncode, "All good" in result.stdout) == (0, True), result.stdout + result.stderr
 
 
-def test_list(shell: list[str], made: Path) -> None:
-    done = run_bundle_file(shell, made, "--list")
-    assert done.returncode == 0
-    names = {line.split()[-1] for line in done.stdout.splitlines() if line.startswith(("-rw", "drw"))}
+def test_list_prints_files_and_images(shell: list[str], bundle_path: Path) -> None:
+    result = run_bundle_file(shell, bundle_path, "--list")
+    assert result.returncode == 0
+    names = {line.split()[-1] for line in result.stdout.splitlines() if line.startswith(("-rw", "drw"))}
     assert {"./install.sh", "./bundle.conf", "./MANIFEST", "./files/etc/kubernetes/pki/etcd/ca.crt"} <= names
     assert {name for name in names if "images" in name and name.endswith(".tar")} == {
-        f"./images/{number}.tar" for number in range(len(reader.read_bundle(made).pieces) - 1)
+        f"./images/{number}.tar" for number in range(len(reader.read_bundle(bundle_path).pieces) - 1)
     }
 
 
-def test_help_is_for_who_runs_a_bundle(shell: list[str], made: Path) -> None:
-    """In 80 columns, without a word of makeself's; a pipe gets it as well."""
-    done = run_bundle_file(shell, made, "--help")
-    assert (done.returncode, done.stderr) == (0, "")
-    for words in ("-- preflight", "-- plan", "-- rollback", "-- --help", "--check", "--noexec --target DIR"):
-        assert f"\n  sh {made.name} {words} " in done.stdout
-    assert "akeself" not in done.stdout
-    assert max(map(len, done.stdout.splitlines())) <= 80
+def test_help_lists_verbs_in_80_columns_without_makeself_text(shell: list[str], bundle_path: Path) -> None:
+    result = run_bundle_file(shell, bundle_path, "--help")
+    assert (result.returncode, result.stderr) == (0, "")
+    for args in ("-- preflight", "-- plan", "-- rollback", "-- --help", "--check", "--noexec --target DIR"):
+        assert f"\n  sh {bundle_path.name} {args} " in result.stdout
+    assert "akeself" not in result.stdout
+    assert max(map(len, result.stdout.splitlines())) <= 80
 
 
 @pytest.mark.parametrize("option", ["--preflight", "-x", "--chekc"])
-def test_an_option_that_there_is_not(shell: list[str], made: Path, option: str) -> None:
-    done = run_bundle_file(shell, made, option)
-    assert (done.returncode, done.stdout) == (2, "")
-    assert done.stderr.startswith(f"error: unknown option {option}\n")
-    assert f"sh {made} -- --help" in done.stderr
+def test_unknown_option_exits_2_with_hint(shell: list[str], bundle_path: Path, option: str) -> None:
+    result = run_bundle_file(shell, bundle_path, option)
+    assert (result.returncode, result.stdout) == (2, "")
+    assert result.stderr.startswith(f"error: unknown option {option}\n")
+    assert f"sh {bundle_path} -- --help" in result.stderr
 
 
-def test_noexec(shell: list[str], made: Path) -> None:
-    done = run_bundle_file(shell, made, "--noexec", "--target", "unpacked")
-    assert (done.returncode, done.stdout) == (0, ""), done.stderr
-    assert not (made.parent / "told" / "where").exists()
-    found = reader.read_bundle(made)
-    there = {str(path.relative_to(made.parent / "unpacked")) for path in (made.parent / "unpacked").rglob("*.*")}
-    assert {layout.payload_path(name) for name in found.destinations if "." in name} <= there
+def test_noexec_unpacks_without_running_installer(shell: list[str], bundle_path: Path) -> None:
+    result = run_bundle_file(shell, bundle_path, "--noexec", "--target", "unpacked")
+    assert (result.returncode, result.stdout) == (0, ""), result.stderr
+    assert not (bundle_path.parent / "probe" / "where").exists()
+    bundle = reader.read_bundle(bundle_path)
+    unpacked = {
+        str(path.relative_to(bundle_path.parent / "unpacked"))
+        for path in (bundle_path.parent / "unpacked").rglob("*.*")
+    }
+    assert {layout.payload_path(name) for name in bundle.destinations if "." in name} <= unpacked
 
 
 @pytest.mark.parametrize("code", [0, 14])
-def test_verbs_and_exit_codes_pass_through(shell: list[str], made: Path, code: int) -> None:
-    done = run_bundle_file(shell, made, "--", "health", "--wait", "5", "a b", "'\"$x", CODE=str(code))
-    assert (done.returncode, done.stdout, done.stderr) == (code, "", "")
-    assert read_probe_output(made, "arguments") == "<health><--wait><5><a b><'\"$x>"
+def test_verbs_and_exit_codes_pass_through(shell: list[str], bundle_path: Path, code: int) -> None:
+    result = run_bundle_file(shell, bundle_path, "--", "health", "--wait", "5", "a b", "'\"$x", CODE=str(code))
+    assert (result.returncode, result.stdout, result.stderr) == (code, "", "")
+    assert read_probe_output(bundle_path, "arguments") == "<health><--wait><5><a b><'\"$x>"
 
 
-def test_it_unpacks_privately_and_is_gone_afterwards(shell: list[str], made: Path) -> None:
-    assert run_bundle_file(shell, made).returncode == 0
-    assert read_probe_output(made, "mode") == "700"
-    assert "bundlegen-unpack." in read_probe_output(made, "where")
-    assert not Path(read_probe_output(made, "where")).exists()
+def test_unpack_directory_is_private_and_removed_afterward(shell: list[str], bundle_path: Path) -> None:
+    assert run_bundle_file(shell, bundle_path).returncode == 0
+    assert read_probe_output(bundle_path, "mode") == "700"
+    assert "bundlegen-unpack." in read_probe_output(bundle_path, "where")
+    assert not Path(read_probe_output(bundle_path, "where")).exists()
     if os.geteuid() == 0 and os.access("/dev/shm", os.W_OK):
-        assert read_probe_output(made, "disk") == "tmpfs"
+        assert read_probe_output(bundle_path, "disk") == "tmpfs"
 
 
-@pytest.mark.parametrize("where", ["as it is", "./", "from its folder"])
-def test_the_installer_is_told_where_the_images_are_and_they_are_not_unpacked(
-    shell: list[str], tmp_path: Path, stub: MakeselfStub, where: str
+@pytest.mark.parametrize("path_style", ["absolute", "./", "relative"])
+def test_installer_gets_image_offset_and_images_stay_packed(
+    shell: list[str], tmp_path: Path, stub: MakeselfStub, path_style: str
 ) -> None:
-    made = make_probe_bundle(tmp_path, stub, images=2)
-    names = {"as it is": made, "./": Path("./infra0.run"), "from its folder": Path("infra0.run")}
-    done = run_bundle_file(shell, names[where], told_in=tmp_path, BUNDLEGEN_FILE="/etc/passwd", BUNDLEGEN_IMAGES_AT="1")
-    assert done.returncode == 0, done.stderr
-    assert Path(read_probe_output(made, "file")) == made
-    assert read_probe_output(made, "images") == ""
-    assert set(read_probe_output(made, "unpacked").split()) == {
+    bundle_path = make_probe_bundle(tmp_path, stub, images=2)
+    names = {"absolute": bundle_path, "./": Path("./infra0.run"), "relative": Path("infra0.run")}
+    result = run_bundle_file(
+        shell, names[path_style], cwd=tmp_path, BUNDLEGEN_FILE="/etc/passwd", BUNDLEGEN_IMAGES_AT="1"
+    )
+    assert result.returncode == 0, result.stderr
+    assert Path(read_probe_output(bundle_path, "file")) == bundle_path
+    assert read_probe_output(bundle_path, "images") == ""
+    assert set(read_probe_output(bundle_path, "unpacked").split()) == {
         "MANIFEST",
         "bundle.conf",
         "files",
         "images",
         "install.sh",
     }
-    sent = (tmp_path / "told" / "pieces").read_bytes()
-    pieces = reader.read_bundle(made).images
-    assert [hashlib.sha256(sent[each.offset : each.offset + each.size]).hexdigest() for each in pieces] == [
-        each.sha256 for each in pieces
+    image_data = (tmp_path / "probe" / "pieces").read_bytes()
+    pieces = reader.read_bundle(bundle_path).images
+    assert [hashlib.sha256(image_data[piece.offset : piece.offset + piece.size]).hexdigest() for piece in pieces] == [
+        piece.sha256 for piece in pieces
     ]
-    assert len(sent) == sum(each.size for each in pieces)
+    assert len(image_data) == sum(piece.size for piece in pieces)
 
 
 @pytest.mark.parametrize(("answer", "runs"), [("y\n", True), ("n\n", False)])
-def test_confirm(shell: list[str], made: Path, answer: str, runs: bool) -> None:
-    done = run_bundle_file(shell, made, "--confirm", stdin=answer)
-    assert "Proceed ? [Y/n]" in done.stdout + done.stderr
-    assert (made.parent / "told" / "where").exists() is runs
-    # Other tests unpack at the same time: the folder is named, and must be gone.
-    [place] = re.findall(r"About to extract \d+ KB in (\S+) ", done.stdout)
-    assert "bundlegen-unpack." in place
-    assert not Path(place).exists()
+def test_confirm_runs_installer_only_after_yes(shell: list[str], bundle_path: Path, answer: str, runs: bool) -> None:
+    result = run_bundle_file(shell, bundle_path, "--confirm", stdin=answer)
+    assert "Proceed ? [Y/n]" in result.stdout + result.stderr
+    assert (bundle_path.parent / "probe" / "where").exists() is runs
+    # Other tests unpack concurrently, so check only the directory that this run printed.
+    [unpack_dir] = re.findall(r"About to extract \d+ KB in (\S+) ", result.stdout)
+    assert "bundlegen-unpack." in unpack_dir
+    assert not Path(unpack_dir).exists()
 
 
 @pytest.mark.parametrize("piece", [0, 2])
-def test_one_wrong_byte_is_refused(shell: list[str], tmp_path: Path, stub: MakeselfStub, piece: int) -> None:
-    made = make_probe_bundle(tmp_path, stub, images=2)
-    whole = bytearray(made.read_bytes())
-    found = reader.read_bundle(made)
-    start = len(found.stub) + sum(each.size for each in found.pieces[:piece])
-    whole[start + found.pieces[piece].size - 1] ^= 1
-    made.write_bytes(whole)
-    # the installer itself looks at the images, where it needs them
+def test_bundle_with_flipped_bit_is_refused(shell: list[str], tmp_path: Path, stub: MakeselfStub, piece: int) -> None:
+    bundle_path = make_probe_bundle(tmp_path, stub, images=2)
+    content = bytearray(bundle_path.read_bytes())
+    bundle = reader.read_bundle(bundle_path)
+    start = len(bundle.stub) + sum(piece.size for piece in bundle.pieces[:piece])
+    content[start + bundle.pieces[piece].size - 1] ^= 1
+    bundle_path.write_bytes(content)
+    # A normal run does not check the images here, because the installer verifies them when it reads them.
     runs: list[list[str]] = [
         ["--check"],
         ["--list"],
         ["--noexec", "--target", "unpacked"],
         *([[]] if piece == 0 else []),
     ]
-    for words in runs:
-        assert run_bundle_file(shell, made, *words).returncode != 0
-    assert not (made.parent / "told" / "where").exists()
-    assert not (made.parent / "unpacked" / "install.sh").exists()
+    for args in runs:
+        assert run_bundle_file(shell, bundle_path, *args).returncode != 0
+    assert not (bundle_path.parent / "probe" / "where").exists()
+    assert not (bundle_path.parent / "unpacked" / "install.sh").exists()
 
 
-@pytest.mark.parametrize("change", [b"more", None])
-def test_another_length_is_refused(shell: list[str], made: Path, change: bytes | None) -> None:
-    whole = made.read_bytes()
-    made.write_bytes(whole + change if change else whole[:-1])
-    assert run_bundle_file(shell, made).returncode != 0
-    assert not (made.parent / "told" / "where").exists()
+@pytest.mark.parametrize("suffix", [b"more", None])
+def test_bundle_with_wrong_length_is_refused(shell: list[str], bundle_path: Path, suffix: bytes | None) -> None:
+    content = bundle_path.read_bytes()
+    bundle_path.write_bytes(content + suffix if suffix else content[:-1])
+    assert run_bundle_file(shell, bundle_path).returncode != 0
+    assert not (bundle_path.parent / "probe" / "where").exists()
 
 
-def test_a_header_says_which_stub_it_was_made_from(stub: MakeselfStub) -> None:
+def test_stub_template_is_recovered_from_header(stub: MakeselfStub) -> None:
     pieces = [PayloadPiece(123, "ab" * 32, 4567, content=b""), PayloadPiece(9, "cd" * 32, 10**9, content=b"")]
     header = stub.render_header(LABEL, pieces)
     assert recover_stub_template(header) == stub.template
@@ -180,7 +184,7 @@ def test_a_header_says_which_stub_it_was_made_from(stub: MakeselfStub) -> None:
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "what"),
+    ("old", "new", "message"),
     [
         (b'\nskip="', b'\nhop="', "has no valid line count"),
         (b"generated using Makeself", b"generated by Makeself", "has no version number"),
@@ -189,16 +193,18 @@ def test_a_header_says_which_stub_it_was_made_from(stub: MakeselfStub) -> None:
         (b"\n# ", b"\n# @NEED@ ", "contains an @"),
     ],
 )
-def test_a_stub_of_another_kind_is_refused(monkeypatch: pytest.MonkeyPatch, old: bytes, new: bytes, what: str) -> None:
-    kept: list[bytes] = []
+def test_unsupported_makeself_stub_raises_tool_error(
+    monkeypatch: pytest.MonkeyPatch, old: bytes, new: bytes, message: str
+) -> None:
+    archives: list[bytes] = []
     with monkeypatch.context() as patched:
         patched.setattr(
             "bundlegen.bundle.stub.adapt_makeself_stub",
-            lambda archive: kept.append(archive) or adapt_makeself_stub(archive),
+            lambda archive: archives.append(archive) or adapt_makeself_stub(archive),
         )
         make_stub()
-    with pytest.raises(ToolError, match=what):
-        adapt_makeself_stub(kept[0].replace(old, new, 1 if b"#" in old else -1))
+    with pytest.raises(ToolError, match=message):
+        adapt_makeself_stub(archives[0].replace(old, new, 1 if b"#" in old else -1))
 
 
 def test_label_is_within_the_lines_that_released_images_read(stub: MakeselfStub) -> None:

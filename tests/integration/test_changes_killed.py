@@ -1,4 +1,4 @@
-"""A build that is killed, at every one of its steps on the disk: the next one makes what it would have made."""
+"""Recovery from a build or withdrawal that is killed at each of its file system operations."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from bundlegen import cli
-from bundlegen.change import directory as change_folder
+from bundlegen.change import directory as change_directory
 from bundlegen.store import history_file, ledger, private_files
 from tests.support.builds import (
     STANDALONE_BINARY,
@@ -25,25 +25,29 @@ from tests.support.builds import (
     write_spec,
 )
 
-pytestmark = pytest.mark.skipif(bool(STANDALONE_BINARY), reason="steps are counted in this process")
+pytestmark = pytest.mark.skipif(bool(STANDALONE_BINARY), reason="the hooks need the in-process bundlegen")
 
-FLAG = {"etcd": {"extraArgs": {"heartbeat-interval": "200"}}}
+HEARTBEAT_200 = {"etcd": {"extraArgs": {"heartbeat-interval": "200"}}}
 HOSTS = make_spec_data(2)["hosts"]
-CALLS = {os: ("mkdir", "rename", "ftruncate", "fsync", "rmdir"), private_files: ("sync",), history_file: ("sync",)}
-"""What makes something appear, or sure to stay. Writing alone changes nothing that anybody sees."""
+COUNTED_CALLS = {
+    os: ("mkdir", "rename", "ftruncate", "fsync", "rmdir"),
+    private_files: ("sync",),
+    history_file: ("sync",),
+}
+"""The calls that make data visible or durable. A plain write does neither."""
 
 
-def killed_at(step: int, words: list[str]) -> bool:
-    """The command in a process of its own, killed before its ``step``-th call; False where it had fewer."""
+def run_and_kill(step: int, args: list[str]) -> bool:
+    """Run a command in a child process, kill it before call number ``step``, and return whether it got that far."""
     with warnings.catch_warnings():
-        # Later Pythons warn of threads in the parent. The child starts none and ends without looking back.
+        # Python 3.12 warns about fork() in a threaded process. The child starts no thread and leaves by os._exit().
         warnings.simplefilter("ignore", DeprecationWarning)
         child = os.fork()
     if child == 0:
         code = 1
         try:
-            die_at(step)
-            code = cli.main([*words, "--quiet"])
+            install_kill_hook(step)
+            code = cli.main([*args, "--quiet"])
         finally:
             os._exit(code)
     _, status = os.waitpid(child, 0)
@@ -51,124 +55,130 @@ def killed_at(step: int, words: list[str]) -> bool:
     return os.WIFSIGNALED(status)
 
 
-def die_at(step: int) -> None:
-    left = step
+def install_kill_hook(step: int) -> None:
+    remaining = step
 
     def counted(real: Callable[..., Any]) -> Callable[..., Any]:
         def call(*arguments: Any, **keywords: Any) -> Any:
-            nonlocal left
-            left -= 1
-            if left == 0:
+            nonlocal remaining
+            remaining -= 1
+            if remaining == 0:
                 os.kill(os.getpid(), signal.SIGKILL)
             return real(*arguments, **keywords)
 
         return call
 
-    for module, names in CALLS.items():
+    for module, names in COUNTED_CALLS.items():
         for name in names:
             setattr(module, name, counted(getattr(module, name)))
-    monkey = vars(ledger)
-    monkey["write_all"] = counted(monkey["write_all"])
-    change_folder._exchange = counted(change_folder._exchange)
+    ledger_globals = vars(ledger)
+    ledger_globals["write_all"] = counted(ledger_globals["write_all"])
+    change_directory._swap_paths = counted(change_directory._swap_paths)
 
 
 @pytest.fixture
-def start(tmp_path: Path) -> Path:
-    """A cluster of two hosts that was created, and is to be configured: a flag, and a name for the second."""
-    folder = tmp_path / "start"
-    folder.mkdir()
-    write_spec(folder, make_spec_data(2))
-    build_cluster(folder)
-    write_spec(folder, {**make_spec_data(2, **FLAG), "hosts": [HOSTS[0], {**HOSTS[1], "extraSANs": ["b.example.net"]}]})
-    return folder
+def cluster_dir(tmp_path: Path) -> Path:
+    """Create a two-host cluster, then add an etcd flag and an extra SAN to its specification."""
+    directory = tmp_path / "start"
+    directory.mkdir()
+    write_spec(directory, make_spec_data(2))
+    build_cluster(directory)
+    write_spec(
+        directory,
+        {**make_spec_data(2, **HEARTBEAT_200), "hosts": [HOSTS[0], {**HOSTS[1], "extraSANs": ["b.example.net"]}]},
+    )
+    return directory
 
 
-def each_step(start: Path, words: list[str], monkeypatch: pytest.MonkeyPatch, stride: int) -> int:
-    """Run ``words`` in copies of ``start``, killed at every ``stride``-th step; yields how many there were."""
+def kill_at_each_step(cluster_dir: Path, args: list[str], monkeypatch: pytest.MonkeyPatch, stride: int) -> int:
+    """Kill a command at every ``stride``-th step in copies of the cluster, and return the first step not reached."""
     step = 0
     while True:
         step += stride
-        copy = Path(shutil.copytree(start, start.parent / f"step{step}"))
+        copy = Path(shutil.copytree(cluster_dir, cluster_dir.parent / f"step{step}"))
         monkeypatch.chdir(copy)
-        if not killed_at(step, words):
+        if not run_and_kill(step, args):
             return step
-        check_healed(copy, start, words)
+        assert_recovers(copy, cluster_dir, args)
         shutil.rmtree(copy)
 
 
-def history(folder: Path) -> list[bytes]:
-    """Its entries, without the line that only says that it begins."""
-    return (folder / "pki/prod/changes.jsonl").read_bytes().splitlines()[1:]
+def read_history_lines(directory: Path) -> list[bytes]:
+    """Return the lines of the history without its header line."""
+    return (directory / "pki/prod/changes.jsonl").read_bytes().splitlines()[1:]
 
 
-def check_healed(copy: Path, start: Path, words: list[str]) -> None:
-    """What is there is whole; the same command then ends well, and leaves one entry and no rest."""
-    approved = read_tree(start / "out/prod/create")
+def assert_recovers(copy: Path, cluster_dir: Path, args: list[str]) -> None:
+    """Check that the output is intact, and that repeating the command adds one entry and leaves no temporary file."""
+    approved = read_tree(cluster_dir / "out/prod/create")
     assert read_tree(copy / "out/prod/create") == approved
-    place = copy / "out/prod/2-configure"
-    there = read_tree(place) if place.exists() else None
-    if there is not None:
+    change = copy / "out/prod/2-configure"
+    published = read_tree(change) if change.exists() else None
+    if published is not None:
         assert run_cli(copy, "verify", "out/prod/2-configure").returncode == 0
-    assert call_main([*words, "--quiet"]) == 0
-    if words[0] == "build":
-        assert there in (None, read_tree(place))
+    assert call_main([*args, "--quiet"]) == 0
+    if args[0] == "build":
+        assert published in (None, read_tree(change))
     assert read_tree(copy / "out/prod/create") == approved
-    assert len(history(copy)) == len(history(start)) + 1
+    assert len(read_history_lines(copy)) == len(read_history_lines(cluster_dir)) + 1
     assert [path for path in copy.rglob(".*") if path.name.startswith((".new", ".unfinished"))] == []
 
 
-STRIDES = [5, pytest.param(1, marks=pytest.mark.long("every fifth step, and test_store_mishaps.py"))]
+STRIDES = [5, pytest.param(1, marks=pytest.mark.long("the default run kills at every fifth step"))]
 
 
 @pytest.mark.parametrize("stride", STRIDES)
-def test_a_build_that_is_killed(start: Path, monkeypatch: pytest.MonkeyPatch, stride: int) -> None:
-    assert each_step(start, ["build", "cluster.yaml"], monkeypatch, stride) > 20
+def test_killed_build_completes_when_repeated(cluster_dir: Path, monkeypatch: pytest.MonkeyPatch, stride: int) -> None:
+    assert kill_at_each_step(cluster_dir, ["build", "cluster.yaml"], monkeypatch, stride) > 20
 
 
-@pytest.mark.long("test_a_build_that_is_killed")
+@pytest.mark.long("test_killed_build_completes_when_repeated covers the same store writes")
 @pytest.mark.parametrize("stride", STRIDES)
-def test_a_withdrawal_that_is_killed(start: Path, monkeypatch: pytest.MonkeyPatch, stride: int) -> None:
-    build_cluster(start)
-    assert each_step(start, ["withdraw", "cluster.yaml"], monkeypatch, stride) > 4
+def test_killed_withdrawal_completes_when_repeated(
+    cluster_dir: Path, monkeypatch: pytest.MonkeyPatch, stride: int
+) -> None:
+    build_cluster(cluster_dir)
+    assert kill_at_each_step(cluster_dir, ["withdraw", "cluster.yaml"], monkeypatch, stride) > 4
 
 
-def test_between_the_history_and_the_folder(start: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Killed just before the folder appears: the change is in the history, and the same bytes come of it."""
-    whole = Path(shutil.copytree(start, start.parent / "whole"))
-    monkeypatch.chdir(start)
+def test_build_killed_after_history_entry_is_rebuilt_identically(
+    cluster_dir: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    copy = Path(shutil.copytree(cluster_dir, cluster_dir.parent / "whole"))
+    monkeypatch.chdir(cluster_dir)
 
     class KilledError(BaseException):
         pass
 
-    def die(_stage: change_folder.StagingDirectory) -> None:
+    def die(_stage: change_directory.StagingDirectory) -> None:
         raise KilledError
 
     with monkeypatch.context() as patch:
-        patch.setattr(change_folder.StagingDirectory, "move", die)
+        patch.setattr(change_directory.StagingDirectory, "publish", die)
         with pytest.raises(KilledError):
             cli.main(["build", "cluster.yaml", "--quiet"])
-    assert len(history(start)) == 2
-    assert not (start / "out/prod/2-configure").exists()
+    assert len(read_history_lines(cluster_dir)) == 2
+    assert not (cluster_dir / "out/prod/2-configure").exists()
     assert call_main(["build", "cluster.yaml", "--quiet"]) == 0
-    assert len(history(start)) == 2
-    made = read_tree(start / "out/prod/2-configure")
-    # Wherever and whenever it is made from this store.
-    shutil.rmtree(whole / "pki")
-    shutil.copytree(start / "pki", whole / "pki")
-    monkeypatch.chdir(whole)
+    assert len(read_history_lines(cluster_dir)) == 2
+    expected = read_tree(cluster_dir / "out/prod/2-configure")
+    # A copy of the store produces the same bytes in another directory.
+    shutil.rmtree(copy / "pki")
+    shutil.copytree(cluster_dir / "pki", copy / "pki")
+    monkeypatch.chdir(copy)
     assert call_main(["build", "cluster.yaml", "--quiet"]) == 0
-    assert read_tree(whole / "out/prod/2-configure") == made
+    assert read_tree(copy / "out/prod/2-configure") == expected
 
 
-def test_a_full_disk_at_the_last_moment_leaves_no_entry(start: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.chdir(start)
+def test_full_disk_during_history_write_leaves_no_change(cluster_dir: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(cluster_dir)
 
-    def full(_descriptor: int, _content: bytes) -> None:
+    def raise_disk_full(_descriptor: int, _content: bytes) -> None:
         raise OSError(28, "No space left on device")
 
     with monkeypatch.context() as patch:
-        patch.setattr(ledger, "write_all", full)
+        patch.setattr(ledger, "write_all", raise_disk_full)
         assert cli.main(["build", "cluster.yaml", "--quiet"]) == 7
-    assert len(history(start)) == 1
-    assert sorted(path.name for path in (start / "out/prod").iterdir()) == ["create"]
+    assert len(read_history_lines(cluster_dir)) == 1
+    assert sorted(path.name for path in (cluster_dir / "out/prod").iterdir()) == ["create"]
     assert call_main(["build", "cluster.yaml", "--quiet"]) == 0

@@ -1,4 +1,4 @@
-"""The command line itself: options have one meaning each, are written out, and errors have their codes."""
+"""Command-line handling: options, help pages, ``init``, closed pipes and ``--quiet``."""
 
 from __future__ import annotations
 
@@ -18,22 +18,24 @@ OPTIONS = sorted(options.OPTIONS)
 
 
 @pytest.fixture(autouse=True)
-def _in_an_empty_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def _chdir_to_tmp_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
 
 
-def test_every_option_is_taken_by_a_command() -> None:
-    taken = {name for page in COMMAND_DEFINITIONS.values() for name in definitions.list_options(page)}
-    assert taken == set(OPTIONS)
-    assert {name for page in COMMAND_DEFINITIONS.values() for name in definitions.list_operands(page)} == set(OPERANDS)
+def test_every_option_and_operand_is_used_by_a_command() -> None:
+    used = {name for definition in COMMAND_DEFINITIONS.values() for name in definitions.list_options(definition)}
+    assert used == set(OPTIONS)
+    assert {
+        name for definition in COMMAND_DEFINITIONS.values() for name in definitions.list_operands(definition)
+    } == set(OPERANDS)
 
 
 @pytest.mark.parametrize("command", COMMAND_DEFINITIONS)
-@pytest.mark.parametrize("words", [("--help",), ("-h",), ("--json", "--help", "x")])
-def test_each_command_has_a_page_of_its_own(
-    command: str, words: tuple[str, ...], capsys: pytest.CaptureFixture[str]
+@pytest.mark.parametrize("args", [("--help",), ("-h",), ("--json", "--help", "x")])
+def test_command_help_fits_one_page_and_lists_its_options(
+    command: str, args: tuple[str, ...], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    assert call_main([command, *words]) == 0
+    assert call_main([command, *args]) == 0
     lines = capsys.readouterr().out.splitlines()
     assert max(map(len, lines)) <= 80
     assert len(lines) <= 50
@@ -42,13 +44,13 @@ def test_each_command_has_a_page_of_its_own(
     assert shown == list(definitions.list_options(COMMAND_DEFINITIONS[command]))
 
 
-def test_init_still_takes_its_file_as_0_1_called_it(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_init_accepts_output_option_of_release_0_1(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     assert call_main(["init", *HOSTS, "--output", "cluster.yaml"]) == 0
-    assert [each.name for each in tmp_path.iterdir()] == ["cluster.yaml"]
+    assert [path.name for path in tmp_path.iterdir()] == ["cluster.yaml"]
     assert "wrote cluster.yaml" in capsys.readouterr().err
 
 
-def test_init_writes_to_a_new_file_only(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
+def test_init_refuses_existing_or_unwritable_file(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     assert call_main(["init", *HOSTS, "--file", "cluster.yaml", "--name", "prod-etcd"]) == 0
     assert capsys.readouterr().err == "bundlegen: wrote cluster.yaml; next: bundlegen build cluster.yaml\n"
     text = (tmp_path / "cluster.yaml").read_text()
@@ -71,36 +73,36 @@ def test_init_leaves_no_half_written_file() -> None:
 
 
 @pytest.mark.parametrize("name", ["Prod", "a.b", "", "a b", "-a", "x" * 64])
-def test_a_name_that_no_cluster_can_have(name: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_init_rejects_invalid_cluster_name(name: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert call_main(["init", *HOSTS, "--name", name]) == 2
     assert "bundlegen: error: --name: " in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
-    ("words", "code"), [("verify bad.run bad.run", 6), ("build cluster.yaml 2>&1", 0), ("build no.yaml 2>&1", 3)]
+    ("args", "code"), [("verify bad.run bad.run", 6), ("build cluster.yaml 2>&1", 0), ("build no.yaml 2>&1", 3)]
 )
-def test_a_verdict_is_not_lost_to_a_closed_pipe(tmp_path: Path, words: str, code: int) -> None:
+def test_exit_status_survives_closed_pipe(tmp_path: Path, args: str, code: int) -> None:
     (tmp_path / "bad.run").write_bytes(b"#!/bin/sh\n" + b"x" * 1000)
     write_spec(tmp_path, make_spec_data())
-    script = f"{' '.join(BUNDLEGEN_ARGV)} {words} | true; exit ${{PIPESTATUS[0]}}"
-    done = subprocess.run(
+    script = f"{' '.join(BUNDLEGEN_ARGV)} {args} | true; exit ${{PIPESTATUS[0]}}"
+    result = subprocess.run(
         ["bash", "-c", script], cwd=tmp_path, env=make_environment(), capture_output=True, check=False
     )
-    assert done.returncode == code
-    assert b"Traceback" not in done.stderr
-    assert b"Exception ignored" not in done.stderr
+    assert result.returncode == code
+    assert b"Traceback" not in result.stderr
+    assert b"Exception ignored" not in result.stderr
     assert (tmp_path / "out/prod/create/SHA256SUMS").is_file() == (code == 0)
 
 
 def test_quiet_prints_nothing_but_errors(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     write_spec(tmp_path, make_spec_data(2))
     capsys.readouterr()
-    for words in (
+    for args in (
         ["build", "cluster.yaml", "--quiet"],
         ["build", "cluster.yaml", "--quiet"],
         ["verify", "out/prod/create", "--quiet"],
         ["extract", "out/prod/create/infra0.run", "unpacked", "--quiet"],
         ["packer", "cluster.yaml", "--quiet"],
     ):
-        assert call_main(words) == 0
-        assert capsys.readouterr() == ("", ""), words
+        assert call_main(args) == 0
+        assert capsys.readouterr() == ("", ""), args

@@ -1,4 +1,4 @@
-"""Completion in real shells, typed on a terminal; and the manual page, read by real formatters."""
+"""Tab completion in real shells on a pseudo-terminal, and the man page in real formatters."""
 
 from __future__ import annotations
 
@@ -23,55 +23,55 @@ SHELLS = {
 
 
 @pytest.mark.parametrize("shell", SHELLS)
-def test_a_shell_completes(shell: str, tmp_path: Path) -> None:
+def test_tab_completes_command_option_and_file(shell: str, tmp_path: Path) -> None:
     require_command(shell)
     (tmp_path / "script").write_text(run_cli_in_process(tmp_path, "completion", shell).stdout)
     (tmp_path / "cluster.yaml").touch()
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin/bundlegen").write_text('#!/bin/sh\necho "RAN:$*:"\n')
     (tmp_path / "bin/bundlegen").chmod(0o755)
-    words, source = SHELLS[shell]
+    args, source = SHELLS[shell]
     env = make_environment(
         HOME=str(tmp_path), PATH=f"{tmp_path}/bin:{os.environ['PATH']}", PS1=READY.decode(), TERM="dumb"
     )
-    terminal, own = pty.openpty()
-    words = ["setsid", "--ctty", *words]
-    with subprocess.Popen(words, cwd=tmp_path, env=env, stdin=own, stdout=own, stderr=own) as process:
-        os.close(own)
+    terminal, shell_end = pty.openpty()
+    args = ["setsid", "--ctty", *args]
+    with subprocess.Popen(args, cwd=tmp_path, env=env, stdin=shell_end, stdout=shell_end, stderr=shell_end) as process:
+        os.close(shell_end)
         try:
-            heard(terminal, READY)
+            read_until(terminal, READY)
             os.write(terminal, source.format("./script").encode() + b"\n")
-            heard(terminal, READY)
-            # not faster than the shell: what waits behind a tab is taken for pasted text
+            read_until(terminal, READY)
+            # Wait for each completion, because shells treat input that is queued after a tab as pasted text.
             for typed, shown in ((b"bundlegen unl\t", b"ock-codes"), (b"--fi\t", b"le"), (b"clu\t", b"ster.yaml")):
                 os.write(terminal, typed)
-                heard(terminal, shown)
+                read_until(terminal, shown)
             os.write(terminal, b"prod\n")
-            said = heard(terminal, b":\r\n")
+            output = read_until(terminal, b":\r\n")
         finally:
             process.kill()
             os.close(terminal)
-    assert re.findall(r"RAN:(.*):", said.decode()) == ["unlock-codes --file cluster.yaml prod"]
+    assert re.findall(r"RAN:(.*):", output.decode()) == ["unlock-codes --file cluster.yaml prod"]
 
 
-def heard(terminal: int, until: bytes) -> bytes:
-    """What the terminal shows, up to these words."""
-    said = b""
-    while until not in said:
-        assert select.select([terminal], [], [], 30)[0], said
-        said += os.read(terminal, 4096)
-    return said
+def read_until(terminal: int, marker: bytes) -> bytes:
+    """Read from the terminal until ``marker`` appears."""
+    output = b""
+    while marker not in output:
+        assert select.select([terminal], [], [], 30)[0], output
+        output += os.read(terminal, 4096)
+    return output
 
 
 @pytest.mark.parametrize("formatter", ["mandoc -T lint", "groff -man -ww -z -T utf8"])
-def test_the_manual_page_is_sound(formatter: str, tmp_path: Path) -> None:
+def test_man_page_formats_without_warnings(formatter: str, tmp_path: Path) -> None:
     require_command(formatter.split()[0])
     (tmp_path / "bundlegen.1").write_text(run_cli_in_process(tmp_path, "manual").stdout)
-    done = subprocess.run(
+    result = subprocess.run(
         [*formatter.split(), "bundlegen.1"], cwd=tmp_path, capture_output=True, text=True, check=False
     )
-    assert (done.returncode, done.stdout + done.stderr) == (0, "")
+    assert (result.returncode, result.stdout + result.stderr) == (0, "")
 
 
-def test_an_unknown_shell_is_refused(tmp_path: Path) -> None:
+def test_completion_rejects_unknown_shell(tmp_path: Path) -> None:
     assert run_cli_in_process(tmp_path, "completion", "tcsh").returncode == 2

@@ -1,4 +1,4 @@
-"""``changes.jsonl``: kept privately, only ever longer, whole lines or none."""
+"""The history file, ``changes.jsonl``: private, append-only and tolerant of an interrupted write."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def store(tmp_path: Path) -> Path:
     return path
 
 
-def test_what_is_kept_is_found_again(store: Path) -> None:
+def test_appended_entries_are_loaded_from_private_file(store: Path) -> None:
     assert history_file.load_history(store) == History()
     for entry in ENTRIES:
         history_file.append_history(store, [entry])
@@ -38,8 +38,7 @@ def test_what_is_kept_is_found_again(store: Path) -> None:
     assert stat.S_IMODE((store / history_file.HISTORY_FILE).stat().st_mode) == 0o600
 
 
-def test_a_history_begins_once(store: Path) -> None:
-    """Also where a crash has left half of its first line."""
+def test_begin_history_is_idempotent_and_repairs_partial_header(store: Path) -> None:
     (store / history_file.HISTORY_FILE).write_bytes(b'{"entry":"beg')
     (store / history_file.HISTORY_FILE).chmod(0o600)
     for _ in range(2):
@@ -48,15 +47,15 @@ def test_a_history_begins_once(store: Path) -> None:
     assert history_file.load_history(store) == History()
 
 
-def test_nothing_is_rewritten(store: Path) -> None:
+def test_append_preserves_existing_bytes(store: Path) -> None:
     history_file.append_history(store, ENTRIES[:2])
     before = (store / history_file.HISTORY_FILE).read_bytes()
     history_file.append_history(store, ENTRIES[2:])
     assert (store / history_file.HISTORY_FILE).read_bytes().startswith(before)
 
 
-def test_a_history_may_grow_for_ever(store: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The system reads at most 2 GiB at once: what follows must not be taken for an unfinished line."""
+def test_large_history_loads_despite_short_reads(store: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Linux reads at most 2 GiB per call. A short read must not be mistaken for an unfinished line."""
     read = os.pread
     monkeypatch.setattr(os, "pread", lambda descriptor, length, offset: read(descriptor, min(length, 100), offset))
     for entry in ENTRIES:
@@ -66,36 +65,36 @@ def test_a_history_may_grow_for_ever(store: Path, monkeypatch: pytest.MonkeyPatc
     assert history_file.load_history(store) == History((*ENTRIES, ENTRIES[1]))
 
 
-def test_every_length_that_a_crash_can_leave(store: Path) -> None:
+def test_partial_last_line_is_ignored_and_overwritten(store: Path) -> None:
     history_file.append_history(store, ENTRIES[:1])
     first = (store / history_file.HISTORY_FILE).read_bytes()
     history_file.append_history(store, ENTRIES[1:2])
-    whole = (store / history_file.HISTORY_FILE).read_bytes()
-    for length in range(len(first), len(whole)):
-        (store / history_file.HISTORY_FILE).write_bytes(whole[:length])
+    complete = (store / history_file.HISTORY_FILE).read_bytes()
+    for length in range(len(first), len(complete)):
+        (store / history_file.HISTORY_FILE).write_bytes(complete[:length])
         assert history_file.load_history(store) == History(ENTRIES[:1])
     # The unfinished line is cut off before the next one is written.
     history_file.append_history(store, [ENTRIES[1]])
-    assert (store / history_file.HISTORY_FILE).read_bytes() == whole
+    assert (store / history_file.HISTORY_FILE).read_bytes() == complete
 
 
-def test_a_full_disk_leaves_it_as_it_was(store: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_append_on_full_disk_leaves_file_unchanged(store: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     history_file.append_history(store, ENTRIES[:1])
     before = (store / history_file.HISTORY_FILE).read_bytes()
 
-    def part_of_it(descriptor: int, content: bytes) -> None:
+    def write_partially(descriptor: int, content: bytes) -> None:
         os.write(descriptor, content[:100])
         raise OSError(28, "No space left on device")
 
-    monkeypatch.setattr(ledger, "write_all", part_of_it)
-    with pytest.raises(Exception, match="(?i)no space left") as caught:
+    monkeypatch.setattr(ledger, "write_all", write_partially)
+    with pytest.raises(Exception, match=r"(?i)no space left") as caught:
         history_file.append_history(store, ENTRIES[1:])
     assert caught.value.exit_code == 7  # type: ignore[attr-defined]
     assert (store / history_file.HISTORY_FILE).read_bytes() == before
 
 
 @pytest.mark.parametrize(
-    ("line", "said"),
+    ("line", "message"),
     [
         (b"garbage", r"changes\.jsonl:2 is damaged"),
         (b"\x00\xff", r":2 is damaged"),
@@ -109,15 +108,15 @@ def test_a_full_disk_leaves_it_as_it_was(store: Path, monkeypatch: pytest.Monkey
         (json.dumps({**entries.serialize_history_line(ENTRIES[1]), "cas": []}).encode(), r":2 is damaged"),
     ],
 )
-def test_a_damaged_line_is_no_guess(store: Path, line: bytes, said: str) -> None:
+def test_damaged_line_raises_store_error(store: Path, line: bytes, message: str) -> None:
     history_file.append_history(store, ENTRIES[:1])
     with (store / history_file.HISTORY_FILE).open("ab") as stream:
         stream.write(line + b"\n")
-    with pytest.raises(StoreError, match=said):
+    with pytest.raises(StoreError, match=message):
         history_file.load_history(store)
 
 
-def test_it_is_private_or_refused(store: Path) -> None:
+def test_world_readable_history_raises_store_error(store: Path) -> None:
     history_file.append_history(store, ENTRIES)
     (store / history_file.HISTORY_FILE).chmod(0o644)
     with pytest.raises(StoreError):

@@ -1,4 +1,4 @@
-"""Container image archives with every kind of damage; what may be wrong inside one is in tests/unit."""
+"""Damaged container image archives. Invalid contents of an intact archive are tested in tests/unit."""
 
 from __future__ import annotations
 
@@ -13,24 +13,24 @@ import pytest
 from bundlegen.errors import SpecError
 from bundlegen.images.archive import read_archive, read_archives
 from bundlegen.images.contents import ImageError
-from tests.support import image_archives as made
+from tests.support import image_archives
 
 
-def extended(size: int = 0, **records: str) -> bytes:
-    """An extended header with these records, and the header of a file of that size."""
+def make_pax_header(size: int = 0, **records: str) -> bytes:
+    """Return a PAX header with ``records``, followed by the header of a file of ``size`` bytes."""
     info = tarfile.TarInfo("file")
     info.size = size
     info.pax_headers = {name.replace("_", "."): value for name, value in records.items()}
     return info.tobuf(tarfile.PAX_FORMAT)
 
 
-def garbled(packed: bytes) -> bytes:
+def corrupt_middle(packed: bytes) -> bytes:
     middle = len(packed) // 2
     return packed[:middle] + bytes(64) + packed[middle + 64 :]
 
 
-def long_name() -> bytes:
-    """The header that says the next one's name."""
+def make_long_name_header() -> bytes:
+    """Return a GNU header that holds the name of the next entry."""
     info = tarfile.TarInfo("@")
     info.type, info.size = tarfile.GNUTYPE_LONGNAME, 2
     return info.tobuf(tarfile.GNU_FORMAT) + b"a\0" + bytes(510)
@@ -39,25 +39,52 @@ def long_name() -> bytes:
 BROKEN: dict[str, tuple[bytes, str]] = {
     "text": (b"hello\n" * 200, "not an image archive"),
     "zstd": (b"\x28\xb5\x2f\xfd" + bytes(100), "zstd"),
-    "truncated": (made.make_tar(made.make_docker_archive_files())[:4000], "truncated"),
-    "truncated gzip": (gzip.compress(made.make_tar(made.make_docker_archive_files()))[:-9], "truncated"),
-    "damaged gzip": (gzip.compress(made.make_tar(made.make_docker_archive_files()))[:-9] + bytes(9), "damaged"),
-    "truncated xz": (lzma.compress(made.make_tar(made.make_docker_archive_files()))[:-40], "truncated"),
-    "truncated bzip2": (bz2.compress(made.make_tar(made.make_docker_archive_files()))[:-9], "truncated"),
-    "damaged bzip2": (garbled(bz2.compress(made.make_tar(made.make_docker_archive_files()))), "damaged"),
-    "damaged xz": (garbled(lzma.compress(made.make_tar(made.make_docker_archive_files()))), "damaged"),
-    "headers of headers": (long_name() * 2000 + made.make_tar(made.make_docker_archive_files()), "damaged"),
-    "endless sparse file": (
-        extended(512, GNU_sparse_map="0,1", GNU_sparse_size="9" * 15) + bytes(9999),
+    "truncated": (image_archives.make_tar(image_archives.make_docker_archive_files())[:4000], "truncated"),
+    "truncated gzip": (
+        gzip.compress(image_archives.make_tar(image_archives.make_docker_archive_files()))[:-9],
+        "truncated",
+    ),
+    "damaged gzip": (
+        gzip.compress(image_archives.make_tar(image_archives.make_docker_archive_files()))[:-9] + bytes(9),
+        "damaged",
+    ),
+    "truncated xz": (
+        lzma.compress(image_archives.make_tar(image_archives.make_docker_archive_files()))[:-40],
+        "truncated",
+    ),
+    "truncated bzip2": (
+        bz2.compress(image_archives.make_tar(image_archives.make_docker_archive_files()))[:-9],
+        "truncated",
+    ),
+    "damaged bzip2": (
+        corrupt_middle(bz2.compress(image_archives.make_tar(image_archives.make_docker_archive_files()))),
+        "damaged",
+    ),
+    "damaged xz": (
+        corrupt_middle(lzma.compress(image_archives.make_tar(image_archives.make_docker_archive_files()))),
+        "damaged",
+    ),
+    "chained headers": (
+        make_long_name_header() * 2000 + image_archives.make_tar(image_archives.make_docker_archive_files()),
+        "damaged",
+    ),
+    "huge sparse file": (
+        make_pax_header(512, GNU_sparse_map="0,1", GNU_sparse_size="9" * 15) + bytes(9999),
         "a sparse file",
     ),
-    "odd sparse file": (extended(512, GNU_sparse_map="0,x", GNU_sparse_size="x") + bytes(9999), "a sparse file"),
-    "newer sparse file": (extended(512, GNU_sparse_major="1", GNU_sparse_minor="0") + bytes(9999), "a sparse file"),
+    "malformed sparse file": (
+        make_pax_header(512, GNU_sparse_map="0,x", GNU_sparse_size="x") + bytes(9999),
+        "a sparse file",
+    ),
+    "sparse format 1.0": (
+        make_pax_header(512, GNU_sparse_major="1", GNU_sparse_minor="0") + bytes(9999),
+        "a sparse file",
+    ),
 }
 
 
 @pytest.mark.parametrize("case", BROKEN)
-def test_what_is_wrong_is_said_with_the_files_name_and_what_to_do(case: str, tmp_path: Path) -> None:
+def test_broken_archive_is_reported_with_path_and_hint(case: str, tmp_path: Path) -> None:
     content, message = BROKEN[case]
     (tmp_path / "etcd.tar").write_bytes(content)
     with pytest.raises(SpecError) as caught:
@@ -68,7 +95,7 @@ def test_what_is_wrong_is_said_with_the_files_name_and_what_to_do(case: str, tmp
     assert problem.hint
 
 
-def test_every_broken_archive_is_named_at_once(tmp_path: Path) -> None:
+def test_all_broken_archives_are_reported_together(tmp_path: Path) -> None:
     paths = [tmp_path / f"{number}.tar" for number in range(3)]
     for path in paths:
         path.write_bytes(b"x" * 2000)
@@ -78,7 +105,7 @@ def test_every_broken_archive_is_named_at_once(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("kind", [tarfile.GNUTYPE_LONGNAME, tarfile.XHDTYPE, tarfile.XGLTYPE])
-def test_an_endless_header_is_refused_before_it_is_read(kind: bytes, tmp_path: Path) -> None:
+def test_oversized_header_is_refused_without_reading_it(kind: bytes, tmp_path: Path) -> None:
     info = tarfile.TarInfo("x")
     info.type, info.size = kind, 1 << 40
     (tmp_path / "a.tar").write_bytes(info.tobuf(tarfile.GNU_FORMAT) + bytes(4096))

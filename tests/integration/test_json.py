@@ -1,4 +1,4 @@
-"""What every command says to programs: one answer on standard output, by its published schema, also in failure."""
+"""JSON output: every command prints one document that matches its published schema, even when it fails."""
 
 from __future__ import annotations
 
@@ -14,7 +14,8 @@ from bundlegen.commands.schema import FILE_SCHEMA_TYPES, JSON_COMMANDS, build_ou
 from tests.support import pki, records
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
 
-# What is said well, and what is said of a mistake, with its exit codes. In this order, in one folder.
+# Each row has a valid command, its exit status, a failing command and its exit status. The rows share one directory
+# and depend on their order.
 CASES = (
     ("images cluster.yaml", 0, "images no.yaml", 3),
     ("images cluster.yaml other.yaml", 0, "images cluster.yaml broken.yaml", 3),
@@ -43,13 +44,13 @@ CASES = (
 
 
 @cache
-def validator(name: str) -> jsonschema.Draft202012Validator:
+def get_validator(name: str) -> jsonschema.Draft202012Validator:
     schema = build_output_schema(name)
     jsonschema.Draft202012Validator.check_schema(schema)
     return jsonschema.Draft202012Validator(schema)
 
 
-def test_every_answer_is_by_its_schema(tmp_path: Path) -> None:
+def test_output_of_every_command_matches_its_schema(tmp_path: Path) -> None:
     write_spec(tmp_path, make_spec_data(2))
     write_spec(tmp_path, make_spec_data(2, name="other"), "other.yaml")
     (tmp_path / "broken.yaml").write_text("name: broken\nkubernetesVersion: v1.31.4\nhosts: [{name: infra0}]\n")
@@ -57,44 +58,45 @@ def test_every_answer_is_by_its_schema(tmp_path: Path) -> None:
     (tmp_path / "ca.crt").write_bytes(ca.certificate_pem)
     (tmp_path / "ca.key").touch(0o600)
     (tmp_path / "ca.key").write_bytes(ca.key_pem)
-    own = {"encryptionAlgorithm": "ECDSA-P256", "ca": {"certificate": "ca.crt", "key": "ca.key"}}
-    write_spec(tmp_path, make_spec_data(name="by-hand", pki=own), "by-hand.yaml")
-    assert {words.split()[0] for words, *_ in CASES} == {*JSON_COMMANDS}
-    for good, code, bad, wrong in CASES:
-        if good.startswith("reconcile"):
-            made = json.loads((tmp_path / "out/prod/create/change.json").read_text())
-            (tmp_path / "receipt.json").write_bytes(records.make_receipt_json(made))
-            validator("receipt").validate(json.loads(records.make_receipt_json(made)))
-            validator("change").validate(made)
-        assert said(tmp_path, good, code)["format"] == 1
-        answer = said(tmp_path, bad, wrong)
+    external_pki = {"encryptionAlgorithm": "ECDSA-P256", "ca": {"certificate": "ca.crt", "key": "ca.key"}}
+    write_spec(tmp_path, make_spec_data(name="by-hand", pki=external_pki), "by-hand.yaml")
+    assert {command_line.split()[0] for command_line, *_ in CASES} == {*JSON_COMMANDS}
+    for command, code, failing_command, failure_code in CASES:
+        if command.startswith("reconcile"):
+            record = json.loads((tmp_path / "out/prod/create/change.json").read_text())
+            (tmp_path / "receipt.json").write_bytes(records.make_receipt_json(record))
+            get_validator("receipt").validate(json.loads(records.make_receipt_json(record)))
+            get_validator("change").validate(record)
+        assert run_json(tmp_path, command, code)["format"] == 1
+        output = run_json(tmp_path, failing_command, failure_code)
         errors = [
-            error for each in answer.get("sites", [{"answer": answer}]) for error in each["answer"].get("errors", ())
+            error for site in output.get("sites", [{"answer": output}]) for error in site["answer"].get("errors", ())
         ]
-        assert {error["code"] for error in errors} <= {wrong}, bad
-        assert errors or "clusters" in answer, bad
+        assert {error["code"] for error in errors} <= {failure_code}, failing_command
+        assert errors or "clusters" in output, failing_command
 
     for line in (tmp_path / "pki/prod/changes.jsonl").read_text().splitlines():
-        validator("history").validate(json.loads(line))
+        get_validator("history").validate(json.loads(line))
 
 
-def said(folder: Path, words: str, code: int) -> Any:
-    done = run_cli_in_process(folder, *words.split(), "--json")
-    assert done.returncode == code, f"{words}: {done.stdout}{done.stderr}"
-    answer = json.loads(done.stdout)
-    validator(words.split()[0]).validate(answer)
-    return answer
+def run_json(directory: Path, command_line: str, code: int) -> Any:
+    """Run a command with ``--json``, check its exit status and schema, and return the parsed output."""
+    result = run_cli_in_process(directory, *command_line.split(), "--json")
+    assert result.returncode == code, f"{command_line}: {result.stdout}{result.stderr}"
+    output = json.loads(result.stdout)
+    get_validator(command_line.split()[0]).validate(output)
+    return output
 
 
-def test_a_mistake_has_its_place(tmp_path: Path) -> None:
+def test_spec_error_includes_file_line_and_field(tmp_path: Path) -> None:
     (tmp_path / "c.yaml").write_text("name: prod\nkubernetesVersion: v1.31.4\nhosts:\n- name: infra0\n  address: x\n")
-    [error] = said(tmp_path, "plan c.yaml", 3)["errors"]
+    [error] = run_json(tmp_path, "plan c.yaml", 3)["errors"]
     assert (error["code"], error["file"], error["line"], error["field"]) == (3, "c.yaml", 5, "hosts[0].address")
 
 
 @pytest.mark.parametrize("name", FILE_SCHEMA_TYPES)
-def test_every_file_has_a_schema(name: str, tmp_path: Path) -> None:
-    shown = json.loads(run_cli_in_process(tmp_path, "schema", name).stdout)
-    assert shown == build_output_schema(name)
-    kinds = [shown["$defs"][each["$ref"].rpartition("/")[2]] for each in shown.get("anyOf", ())] or [shown]
-    assert all("format" in kind["properties"] for kind in kinds)
+def test_schema_of_each_file_type_has_format_field(name: str, tmp_path: Path) -> None:
+    schema = json.loads(run_cli_in_process(tmp_path, "schema", name).stdout)
+    assert schema == build_output_schema(name)
+    variants = [schema["$defs"][option["$ref"].rpartition("/")[2]] for option in schema.get("anyOf", ())] or [schema]
+    assert all("format" in variant["properties"] for variant in variants)

@@ -1,4 +1,4 @@
-"""The real Packer accepts what `bundlegen packer` writes, for every builder and without a network."""
+"""Validation of the generated templates by the real Packer, for every builder and without a network."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from bundlegen.packer import BUILDERS
 from tests.support import builds, image_archives, prerequisites
 from tests.support.packer_templates import generate_packer_templates, run_check_script
 
-pytestmark = pytest.mark.long("tests/unit/test_packer.py reads what Packer gets")
+pytestmark = pytest.mark.long("tests/unit/test_packer.py checks the templates without Packer")
 
-# Here, and so once for all of them.
+# Checking at import time skips the whole module with a single message.
 prerequisites.require_command("packer")
 prerequisites.no_network_prefix()
 
@@ -31,14 +31,14 @@ SPECS: dict[str, dict[str, Any]] = {
 }
 
 
-def packer(folder: Path, *words: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
-    """Packer, with nothing but its folder and no network to be reached."""
+def run_packer(directory: Path, *args: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
+    """Run Packer in a network namespace, with the template directory as its home."""
     return subprocess.run(
-        [*prerequisites.no_network_prefix(), "packer", *words],
-        cwd=folder,
+        [*prerequisites.no_network_prefix(), "packer", *args],
+        cwd=directory,
         env={
             "PATH": os.environ["PATH"],
-            "HOME": str(folder),
+            "HOME": str(directory),
             "CHECKPOINT_DISABLE": "1",
             "PKR_VAR_vcenter_password": PASSWORD,
             "AWS_EC2_METADATA_DISABLED": "true",
@@ -51,47 +51,51 @@ def packer(folder: Path, *words: str, stdin: str = "") -> subprocess.CompletedPr
     )
 
 
-def validate(folder: Path, *words: str) -> subprocess.CompletedProcess[str]:
-    """With the example's variables, and what their user is told to prepare."""
-    if not (folder / "builder").exists():
-        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", folder / "builder"], check=True)
-    if (folder / "scripts/seed.sh").exists() and not (folder / "seed").exists():
-        subprocess.run(["bash", "scripts/seed.sh", "seed"], cwd=folder, check=True)
-    return packer(folder, "validate", "-var-file=example.pkrvars.hcl", *words, ".")
+def validate(directory: Path, *args: str) -> subprocess.CompletedProcess[str]:
+    """Run ``packer validate`` with the example variables, after creating the files that users must prepare."""
+    if not (directory / "builder").exists():
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", directory / "builder"], check=True)
+    if (directory / "scripts/seed.sh").exists() and not (directory / "seed").exists():
+        subprocess.run(["bash", "scripts/seed.sh", "seed"], cwd=directory, check=True)
+    return run_packer(directory, "validate", "-var-file=example.pkrvars.hcl", *args, ".")
 
 
 @pytest.fixture(scope="module")
-def guide(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def templates_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return generate_packer_templates(tmp_path_factory.mktemp("packer"))
 
 
 @pytest.mark.parametrize(("spec", "name"), list(product(SPECS, NAMES)))
-def test_packer_accepts_it(tmp_path: Path, spec: str, name: str) -> None:
-    done = validate(generate_packer_templates(tmp_path, **SPECS[spec]) / name)
-    assert (done.returncode, done.stdout.strip() + done.stderr) == (0, "")
+def test_packer_validates_templates_of_each_builder(tmp_path: Path, spec: str, name: str) -> None:
+    result = validate(generate_packer_templates(tmp_path, **SPECS[spec]) / name)
+    assert (result.returncode, result.stdout.strip() + result.stderr) == (0, "")
 
 
-def test_packer_accepts_it_with_what_build_made(tmp_path: Path) -> None:
-    """Not a stand-in for the change folder, but the one that goes with it, and from another folder."""
+def test_packer_validates_templates_with_real_change_from_any_directory(tmp_path: Path) -> None:
     image_archives.write_image_archive(tmp_path / "etcd.tar", image_archives.make_docker_archive_files())
     builds.write_spec(tmp_path, builds.make_spec_data(hosts=1, images=["*.tar"]))
     builds.build_cluster_in_process(tmp_path, "--base", "--seal", "--shared-images")
     assert builds.run_cli_in_process(tmp_path, "packer", "cluster.yaml").returncode == 0
-    folder = tmp_path / "out/prod/packer/null"
-    done = validate(folder)
-    assert (done.returncode, done.stdout.strip() + done.stderr) == (0, "")
-    assert run_check_script(folder.parent, tmp_path / "out/prod/create").returncode == 0
-    # What the template would upload, as Packer itself evaluates it.
-    done = packer(folder, "console", "-var-file=example.pkrvars.hcl", ".", stdin='join(" ", local.files)\n')
-    assert done.stdout.split() == ["base.run", "images.tar.gz"]
-    key = f"ssh_private_key_file={folder}/builder"
-    assert packer(tmp_path, "validate", f"-var-file={folder}/example.pkrvars.hcl", "-var", key, folder).returncode == 0
+    directory = tmp_path / "out/prod/packer/null"
+    result = validate(directory)
+    assert (result.returncode, result.stdout.strip() + result.stderr) == (0, "")
+    assert run_check_script(directory.parent, tmp_path / "out/prod/create").returncode == 0
+    # Let Packer evaluate the list of files to upload.
+    result = run_packer(directory, "console", "-var-file=example.pkrvars.hcl", ".", stdin='join(" ", local.files)\n')
+    assert result.stdout.split() == ["base.run", "images.tar.gz"]
+    key = f"ssh_private_key_file={directory}/builder"
+    assert (
+        run_packer(
+            tmp_path, "validate", f"-var-file={directory}/example.pkrvars.hcl", "-var", key, directory
+        ).returncode
+        == 0
+    )
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_it_is_in_packer_s_own_format(guide: Path, name: str) -> None:
-    for place in (".", "example.pkrvars.hcl"):
-        assert packer(guide / name, "fmt", "-check", "-diff", place).returncode == 0
+def test_templates_pass_packer_fmt(templates_dir: Path, name: str) -> None:
+    for target in (".", "example.pkrvars.hcl"):
+        assert run_packer(templates_dir / name, "fmt", "-check", "-diff", target).returncode == 0
 
 
 @pytest.mark.parametrize(
@@ -100,32 +104,32 @@ def test_it_is_in_packer_s_own_format(guide: Path, name: str) -> None:
         *(("null", f"base_sha256={value}") for value in ("abc", "g" * 64)),
         *(("null", f"image_name={value}") for value in ("a b", "")),
         *(("null", variable) for variable in ("upload_parent=tmp", "change_folder=nowhere", "ssh_host=")),
-        *(("null", f"hygiene_allow=[\"/opt/a{sign}b\"]") for sign in " :"),
+        *(("null", f"hygiene_allow=[\"/opt/a{separator}b\"]") for separator in " :"),
         *(("qemu", f"cloud_image_checksum={value}") for value in ("none", "sha512:00")),
         *(("vsphere-iso", variable) for variable in ("vcenter_password=", "iso_paths=[]")),
         ("amazon-ebs", "source_ami_owner="),
     ],
 )  # fmt: skip
-def test_a_wrong_variable_is_refused(guide: Path, name: str, variable: str) -> None:
-    assert validate(guide / name, "-var", variable).returncode != 0
+def test_invalid_variable_fails_validation(templates_dir: Path, name: str, variable: str) -> None:
+    assert validate(templates_dir / name, "-var", variable).returncode != 0
 
 
-def test_the_password_is_not_shown(guide: Path) -> None:
-    done = packer(guide / "vsphere-iso", "inspect", "-var-file=example.pkrvars.hcl", ".")
-    assert "vcenter_server" in done.stdout
-    assert PASSWORD not in done.stdout + done.stderr
+def test_packer_inspect_hides_password(templates_dir: Path) -> None:
+    result = run_packer(templates_dir / "vsphere-iso", "inspect", "-var-file=example.pkrvars.hcl", ".")
+    assert "vcenter_server" in result.stdout
+    assert PASSWORD not in result.stdout + result.stderr
 
 
-def test_the_check_runs_in_folders_of_any_name(tmp_path: Path) -> None:
-    folder = tmp_path / 'it\'s "here" & $HOME `id`'
-    folder.mkdir()
-    null = generate_packer_templates(folder) / "null"
+def test_check_script_runs_in_directory_with_shell_metacharacters(tmp_path: Path) -> None:
+    directory = tmp_path / 'it\'s "here" & $HOME `id`'
+    directory.mkdir()
+    null = generate_packer_templates(directory) / "null"
     template, source = null / "bundlegen.pkr.hcl", null / "source.pkr.hcl"
-    # what needs no machine: the first of the steps
+    # Keep only the first provisioner, which needs no builder machine.
     template.write_text(template.read_text().partition("  # The scripts may reboot")[0] + "}\n")
     source.write_text(
         source.read_text().partition("source ")[0] + 'source "null" "base" {\n  communicator = "none"\n}\n'
     )
-    done = packer(null, "build", "-color=false", "-var=ssh_host=192.0.2.7", ".")
-    assert done.returncode == 0, done.stdout
-    assert "base.run: OK" in done.stdout
+    result = run_packer(null, "build", "-color=false", "-var=ssh_host=192.0.2.7", ".")
+    assert result.returncode == 0, result.stdout
+    assert "base.run: OK" in result.stdout

@@ -1,4 +1,4 @@
-"""reconcile's command line: the receipts of the hosts beside the record of their change."""
+"""The ``reconcile`` command, which compares the hosts' receipts with a change record."""
 
 from __future__ import annotations
 
@@ -16,48 +16,48 @@ from tests.support.cli import run_bundlegen
 
 @pytest.fixture
 def ticket(tmp_path: Path) -> tuple[Path, dict[str, Any]]:
-    """A folder with the record of a change and the receipts of all hosts."""
-    made = records.make_record_data(records.make_record_cluster())
-    (tmp_path / "change.json").write_text(json.dumps(made))
+    """Create a directory with a change record and a receipt for every host."""
+    record = records.make_record_data(records.make_record_cluster())
+    (tmp_path / "change.json").write_text(json.dumps(record))
     (tmp_path / "receipts").mkdir()
-    for index, host in enumerate(made["hosts"]):
-        (tmp_path / "receipts" / f"{host['name']}.json").write_bytes(records.make_receipt_json(made, index))
-    return tmp_path, made
+    for index, host in enumerate(record["hosts"]):
+        (tmp_path / "receipts" / f"{host['name']}.json").write_bytes(records.make_receipt_json(record, index))
+    return tmp_path, record
 
 
-def test_reconcile_says_that_all_is_well(ticket: tuple[Path, dict[str, Any]]) -> None:
-    folder, _ = ticket
-    run_bundlegen(folder, "reconcile", ".", "receipts", "--metrics", "bundlegen.prom")
-    text = (folder / "bundlegen.prom").read_text()
+def test_complete_change_exits_0_and_writes_metrics(ticket: tuple[Path, dict[str, Any]]) -> None:
+    directory, _ = ticket
+    run_bundlegen(directory, "reconcile", ".", "receipts", "--metrics", "bundlegen.prom")
+    text = (directory / "bundlegen.prom").read_text()
     assert 'bundlegen_change_complete{cluster="prod-etcd",change="create"}' in text
-    assert (folder / "bundlegen.prom").stat().st_mode & 0o777 == 0o644
-    assert sorted(path.name for path in folder.iterdir()) == ["bundlegen.prom", "change.json", "receipts"]
+    assert (directory / "bundlegen.prom").stat().st_mode & 0o777 == 0o644
+    assert sorted(path.name for path in directory.iterdir()) == ["bundlegen.prom", "change.json", "receipts"]
 
 
-def test_reconcile_names_what_is_wrong_in_a_table_and_as_json(ticket: tuple[Path, dict[str, Any]]) -> None:
-    folder, _ = ticket
-    path = folder / "receipts/infra1.json"
+def test_altered_receipt_is_reported_in_table_and_json(ticket: tuple[Path, dict[str, Any]]) -> None:
+    directory, _ = ticket
+    path = directory / "receipts/infra1.json"
     path.write_bytes(path.read_bytes().replace(b'"installed"', b'"perfect!!"'))
-    done = run_bundlegen(folder, "reconcile", "change.json", "receipts", expect=6)
-    assert re.search(r"^infra1 +missing ", done.stdout, re.MULTILINE)
-    assert "receipts/infra1.json" in done.stdout
-    found = json.loads(run_bundlegen(folder, "reconcile", ".", "receipts", "--json", expect=6).stdout)
-    assert found["complete"] is False
-    assert [each["state"] for each in found["hosts"]] == ["installed", "missing", "installed"]
-    assert [each["fault"] for each in found["refused"]] == ["altered"]
+    result = run_bundlegen(directory, "reconcile", "change.json", "receipts", expect=6)
+    assert re.search(r"^infra1 +missing ", result.stdout, re.MULTILINE)
+    assert "receipts/infra1.json" in result.stdout
+    report = json.loads(run_bundlegen(directory, "reconcile", ".", "receipts", "--json", expect=6).stdout)
+    assert report["complete"] is False
+    assert [host["state"] for host in report["hosts"]] == ["installed", "missing", "installed"]
+    assert [receipt["fault"] for receipt in report["refused"]] == ["altered"]
 
 
-def test_a_receipt_cannot_steer_the_terminal(ticket: tuple[Path, dict[str, Any]]) -> None:
-    folder, made = ticket
-    path = folder / "receipts/infra1.json"
-    path.write_bytes(records.make_receipt_json(made, 1, exitCode=13, error="\x1b[2J\u202e\x07"))
-    said = run_bundlegen(folder, "reconcile", ".", "receipts", expect=6).stdout
-    assert "failed" in said
-    assert not {"\x1b", "\x07", "\u202e"} & set(said)
+def test_control_characters_in_receipt_are_not_printed(ticket: tuple[Path, dict[str, Any]]) -> None:
+    directory, record = ticket
+    path = directory / "receipts/infra1.json"
+    path.write_bytes(records.make_receipt_json(record, 1, exitCode=13, error="\x1b[2J\u202e\x07"))
+    output = run_bundlegen(directory, "reconcile", ".", "receipts", expect=6).stdout
+    assert "failed" in output
+    assert not {"\x1b", "\x07", "\u202e"} & set(output)
 
 
 @pytest.mark.parametrize(
-    "place",
+    "path_pattern",
     [
         "{host}/var/lib/bundlegen/prod-etcd/receipts/20261122T130000Z-{host}-install.json",
         "{host}/var/lib/bundlegen/prod-etcd/receipts/20261122T130000Z-install.json",
@@ -65,25 +65,25 @@ def test_a_receipt_cannot_steer_the_terminal(ticket: tuple[Path, dict[str, Any]]
         "{host}/20261122T130000Z-install.json",
         "site a/rack 1/{host}/\u96c6\u7fa4/receipt.json",
     ],
-    ids=["as Ansible fetches", "names of 0.1", "flat", "a folder each", "deep"],
+    ids=["ansible fetch", "0.1 names", "flat", "directory per host", "deep"],
 )
-def test_receipts_are_found_in_a_tree(ticket: tuple[Path, dict[str, Any]], place: str) -> None:
-    folder, made = ticket
-    for host in made["hosts"]:
-        file = folder / "got" / place.format(host=host["name"])
+def test_receipts_are_found_in_subdirectories(ticket: tuple[Path, dict[str, Any]], path_pattern: str) -> None:
+    directory, record = ticket
+    for host in record["hosts"]:
+        file = directory / "got" / path_pattern.format(host=host["name"])
         file.parent.mkdir(parents=True, exist_ok=True)
-        (folder / "receipts" / f"{host['name']}.json").rename(file)
-        # beside each file as macOS does, and what is no receipt by its name
+        (directory / "receipts" / f"{host['name']}.json").rename(file)
+        # Add the AppleDouble file that macOS creates, and a file with another extension.
         file.with_name(f"._{file.name}").write_bytes(b"\0\5\x16\7")
         file.with_name("notes.txt").write_text("x")
-    (folder / "got/again").symlink_to(folder / "got")
-    run_bundlegen(folder, "reconcile", ".", "got")
-    named = json.loads(run_bundlegen(folder, "reconcile", ".", "got", "--json").stdout)["hosts"]
-    assert [each["receipt"] for each in named] == [f"got/{place.format(host=each['host'])}" for each in named]
+    (directory / "got/again").symlink_to(directory / "got")
+    run_bundlegen(directory, "reconcile", ".", "got")
+    hosts = json.loads(run_bundlegen(directory, "reconcile", ".", "got", "--json").stdout)["hosts"]
+    assert [host["receipt"] for host in hosts] == [f"got/{path_pattern.format(host=host['host'])}" for host in hosts]
 
 
 @pytest.mark.parametrize(
-    ("words", "code", "message"),
+    ("args", "code", "message"),
     [
         (("nowhere", "receipts"), 2, "cannot read nowhere: No such file or directory"),
         ((".", "nowhere"), 2, "cannot read nowhere: No such file or directory"),
@@ -93,10 +93,10 @@ def test_receipts_are_found_in_a_tree(ticket: tuple[Path, dict[str, Any]], place
         ((".", "receipts", "--metrics", "nowhere/x.prom"), 7, "cannot write nowhere/x.prom: No such file or directory"),
     ],
 )
-def test_reconcile_says_what_it_cannot_do(
-    words: tuple[str, ...], code: int, message: str, ticket: tuple[Path, dict[str, Any]]
+def test_unusable_path_is_reported_with_exit_status(
+    args: tuple[str, ...], code: int, message: str, ticket: tuple[Path, dict[str, Any]]
 ) -> None:
-    folder, _ = ticket
-    (folder / "empty/below").mkdir(parents=True)
-    os.mkfifo(folder / "pipe.json")
-    assert message in run_bundlegen(folder, "reconcile", *words, expect=code).stderr
+    directory, _ = ticket
+    (directory / "empty/below").mkdir(parents=True)
+    os.mkfifo(directory / "pipe.json")
+    assert message in run_bundlegen(directory, "reconcile", *args, expect=code).stderr

@@ -1,4 +1,4 @@
-"""What a release left and documented goes on working: clusters of every kind are built with its code."""
+"""Compatibility with earlier releases: their stores, change directories and documented commands keep working."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
 from tests.support.parametrization import LONG
 
 SIGNER: Final = "ops@example.net"
-OWN_CA: Final = {"certificate": "ca.crt", "key": "ca.key"}
+EXTERNAL_CA: Final = {"certificate": "ca.crt", "key": "ca.key"}
 SPECIFICATIONS: Final[dict[str, dict[str, Any]]] = {
     "plain": {},
     "hardened": {
@@ -51,7 +51,7 @@ SPECIFICATIONS: Final[dict[str, dict[str, Any]]] = {
         "ports": {"client": 12379, "peer": 12380, "metrics": 12381},
         "manifest": "rendered",
     },
-    "own CA": {"pki": {"encryptionAlgorithm": "ECDSA-P256", "ca": OWN_CA}},
+    "external CA": {"pki": {"encryptionAlgorithm": "ECDSA-P256", "ca": EXTERNAL_CA}},
     "images": {"images": ["images/*.tar"]},
     "sealed": {},
     "changed": {},
@@ -59,20 +59,37 @@ SPECIFICATIONS: Final[dict[str, dict[str, Any]]] = {
 OPTIONS: Final = {
     "images": ("--shared-images", "--base", "--split", "100K", "--extension", "txt"),
     "sealed": ("--seal", "--sign-key", "id"),
+    "signed": ("--sign-key", "id", "--ticket", "CHG1", "--reason", "audit", "--requester", "ops", "--window", "Monday"),
 }
-# What a new cluster may not have any more, and was documented once.
-ODD: Final = {
+ONLY_IN_RELEASE: Final[dict[str, dict[str, dict[str, Any]]]] = {
+    # "legacy" has values that the release accepted and that are now refused for new clusters.
     "0.1.0": {
-        "kubelet": {"configFile": "/srv/kubelet/etcd.yaml", "binary": "/srv/bin/kubelet"},
-        "etcd": {"extraArgs": {"enable-grpc-gateway": "false"}},
+        "legacy": {
+            "kubelet": {"configFile": "/srv/kubelet/etcd.yaml", "binary": "/srv/bin/kubelet"},
+            "etcd": {"extraArgs": {"enable-grpc-gateway": "false"}},
+        },
     },
     "0.2.0": {
-        "kubelet": {"extraConfig": {"maxPod": 10}},
-        "etcd": {"extraArgs": {"log-level": "verbose"}},
-        "backup": {"schedule": "0 2 * * *"},
+        "legacy": {
+            "kubelet": {"extraConfig": {"maxPod": 10}},
+            "etcd": {"extraArgs": {"log-level": "verbose"}},
+            "backup": {"schedule": "0 2 * * *"},
+        },
+    },
+    "0.3.0": {
+        "control planes": {
+            "controlPlane": {"hosts": [{"name": "cp0", "address": "10.0.0.21"}], "endpoint": "k8s.example.com"},
+        },
+        "monitored": {
+            "etcd": {"listenOn": "loopback-too", "metricsOn": "address"},
+            "health": {"metricsDirectory": "/var/lib/prometheus/node-exporter"},
+            "backup": {"schedule": "Mon *-*-* 02:00", "keep": 3},
+        },
+        "signed": {"trust": {"signer": SIGNER, "allowedSigners": "signers"}},
     },
 }
-DOCUMENTED: Final = (
+"""The specifications that are built with one release only, in addition to ``SPECIFICATIONS``."""
+COMMON_COMMANDS: Final = (
     "build cluster.yaml --json OPTIONS",
     "plan cluster.yaml --json",
     "images cluster.yaml --json",
@@ -89,7 +106,24 @@ DOCUMENTED: Final = (
     "schema",
     "schema change",
 )
-LATER: Final = {
+OPERATION_COMMANDS: Final = (
+    "build cluster.yaml --existing --source-date --change create --json",
+    "plan cluster.yaml renew infra0 --within 9999d --json",
+    "renew cluster.yaml --within 1d --json",
+    "renew cluster.yaml infra0 infra1 --json",
+    "withdraw cluster.yaml --change 2-renew --json",
+    "replace cluster.yaml infra1 --json",
+    "withdraw cluster.yaml",
+    "rotate-ca cluster.yaml --now --json",
+    "withdraw cluster.yaml",
+    f"restore cluster.yaml --snapshot sha256:{'5' * 64} --json",
+    "verify out/prod/5-restore --json",
+    "status --json --within 60d --metrics status.prom",
+    "status prod",
+    "reconcile out/prod/5-restore receipts --pki pki --json",
+    "init infra0=10.0.0.6 --name other --file other.yaml",
+)
+RELEASE_COMMANDS: Final = {
     "0.1.0": (
         "build cluster.yaml --quiet --verbose --jobs 2",
         "build cluster.yaml --output out/again --previous out/prod/create --replace --json",
@@ -97,109 +131,116 @@ LATER: Final = {
         "inspect out/prod/create/infra0.run",
         "diff out/prod/create out/prod/create",
     ),
-    "0.2.0": (
-        "build cluster.yaml --existing --source-date --change create --json",
-        "plan cluster.yaml renew infra0 --within 9999d --json",
-        "renew cluster.yaml --within 1d --json",
-        "renew cluster.yaml infra0 infra1 --json",
-        "withdraw cluster.yaml --change 2-renew --json",
-        "replace cluster.yaml infra1 --json",
-        "withdraw cluster.yaml",
-        "rotate-ca cluster.yaml --now --json",
-        "withdraw cluster.yaml",
-        f"restore cluster.yaml --snapshot sha256:{'5' * 64} --json",
-        "verify out/prod/5-restore --json",
-        "status --json --within 60d --metrics status.prom",
-        "status prod",
-        "reconcile out/prod/5-restore receipts --pki pki --json",
-        "init infra0=10.0.0.6 --name other --file other.yaml",
+    "0.2.0": OPERATION_COMMANDS,
+    "0.3.0": (
+        "plan cluster.yaml --exit-code --json",
+        "plan cluster.yaml renew --exit-code --json",
+        "verify cluster.yaml --pki pki --json",
+        *OPERATION_COMMANDS,
+        "plan cluster.yaml other.yaml --exit-code --json",
+        "images cluster.yaml other.yaml --json",
+        "build missing.yaml --json",
+        "schema receipt",
+        "schema history",
+        "schema status",
+        "completion bash",
+        "manual",
     ),
 }
-"""What only that release had, or not the first one: for the plain cluster, in this order."""
+"""The commands that are specific to a release. They run in this order, on the plain cluster."""
 
 
-DAILY: Final = {"0.1.0": ("plain", "odd"), "0.2.0": ("plain", "changed")}
+SAMPLE_KINDS: Final = {
+    "0.1.0": ("plain", "legacy"),
+    "0.2.0": ("plain", "changed"),
+    "0.3.0": ("plain", "control planes"),
+}
+"""The specifications that are tested without the ``long`` marker."""
 
 
 @pytest.mark.parametrize("version", RELEASE_COMMITS)
-@pytest.mark.parametrize("daily", [True, pytest.param(False, marks=LONG)])
-def test_what_it_left_and_documented(version: str, daily: bool, tmp_path: Path) -> None:
-    """To build the clusters of a release takes most of the time, so it is done for many commands at once."""
-    older, place = OldRelease(tmp_path / "older", version), tmp_path / "clusters"
-    place.mkdir()
-    known = {**SPECIFICATIONS, "odd": ODD[version]}
-    kinds = {kind: known[kind] for kind in DAILY[version]} if daily else known
+@pytest.mark.parametrize("sample_only", [True, pytest.param(False, marks=LONG)])
+def test_clusters_and_commands_of_release_keep_working(version: str, sample_only: bool, tmp_path: Path) -> None:
+    """Building with the old release dominates the run time, so one test covers many commands."""
+    release, clusters = OldRelease(tmp_path / "older", version), tmp_path / "clusters"
+    clusters.mkdir()
+    known = {**SPECIFICATIONS, **ONLY_IN_RELEASE[version]}
+    kinds = {kind: known[kind] for kind in SAMPLE_KINDS[version]} if sample_only else known
     for kind, fields in kinds.items():
-        furnish(place / kind, fields)
-    builds = [(place / kind, spelt("build cluster.yaml --quiet OPTIONS", kind)) for kind in kinds]
-    assert [done for done in older.run_all(builds) if done.returncode != 0] == []
-    if "changed" in kinds and version != "0.1.0":  # it made first changes alone
+        prepare_directory(clusters / kind, fields)
+    builds = [(clusters / kind, expand_command("build cluster.yaml --quiet OPTIONS", kind)) for kind in kinds]
+    assert [result for result in release.run_all(builds) if result.returncode != 0] == []
+    if "changed" in kinds and version != "0.1.0":  # Release 0.1 could build only the first change.
         edited = make_spec_data(2, etcd={"extraArgs": {"snapshot-count": "5000"}})
-        write_spec(place / "changed", edited)
-        older.run(["build", "cluster.yaml"], place / "changed")
-        assert (place / "changed/out/prod/2-configure").is_dir()
-    there, here = (Path(shutil.copytree(place, tmp_path / name)) for name in ("there", "here"))
-    commands = [(kind, spelt(words, kind)) for kind in kinds for words in DOCUMENTED]
-    commands += [("plain", words.split()) for words in LATER[version]]
-    before = older.run_all([(there / kind, words) for kind, words in commands])
-    wrong = [
-        (kind, " ".join(words), said)
-        for (kind, words), was in zip(commands, before, strict=True)
-        if (said := changed(was, run_cli_in_process(here / kind, *words), as_json="--json" in words))
+        write_spec(clusters / "changed", edited)
+        release.run(["build", "cluster.yaml"], clusters / "changed")
+        assert (clusters / "changed/out/prod/2-configure").is_dir()
+    old_copy, new_copy = (Path(shutil.copytree(clusters, tmp_path / name)) for name in ("old", "new"))
+    commands = [(kind, expand_command(args, kind)) for kind in kinds for args in COMMON_COMMANDS]
+    commands += [("plain", args.split()) for args in RELEASE_COMMANDS[version]]
+    before = release.run_all([(old_copy / kind, args) for kind, args in commands])
+    regressions = [
+        (kind, " ".join(args), regression)
+        for (kind, args), old in zip(commands, before, strict=True)
+        if (
+            regression := describe_regression(old, run_cli_in_process(new_copy / kind, *args), as_json="--json" in args)
+        )
     ]
-    assert wrong == []
+    assert regressions == []
     for kind in kinds:
-        lives_on(place / kind)
+        assert_next_change_has_only_the_edit(clusters / kind)
 
 
-def changed(was: ReleaseRunResult, now: ReleaseRunResult, *, as_json: bool) -> str:
-    """In what a command ends otherwise than it did: its exit code, or fields of its answer that are gone."""
-    if was.returncode != now.returncode:
-        return f"{was.returncode} -> {now.returncode}: {now.stderr[:400]}"
-    return ", ".join(lost(json.loads(was.stdout), json.loads(now.stdout))) if as_json else ""
+def describe_regression(old: ReleaseRunResult, new: ReleaseRunResult, *, as_json: bool) -> str:
+    """Describe a changed exit status or missing JSON keys, or return an empty string."""
+    if old.returncode != new.returncode:
+        return f"{old.returncode} -> {new.returncode}: {new.stderr[:400]}"
+    return ", ".join(find_missing_keys(json.loads(old.stdout), json.loads(new.stdout))) if as_json else ""
 
 
-def lives_on(folder: Path) -> None:
-    """The next change differs by what was edited, and by nothing that a newer version makes otherwise."""
-    made = json.loads((folder / "cluster.yaml").read_text())
-    assert run_cli_in_process(folder, "build", "cluster.yaml").returncode == 0
-    made.setdefault("etcd", {}).setdefault("extraArgs", {})["heartbeat-interval"] = "200"
-    write_spec(folder, made)
-    done = run_cli_in_process(folder, "build", "cluster.yaml", "--json")
-    assert done.returncode == 0, done.stderr
-    assert [each["field"] for each in json.loads(done.stdout)["differences"]] == ["etcd.extraArgs.heartbeat-interval"]
-    done = run_cli_in_process(folder, "verify", json.loads(done.stdout)["folder"], "out/prod/create")
-    assert done.returncode == 0, done.stdout + done.stderr
+def assert_next_change_has_only_the_edit(directory: Path) -> None:
+    """Check that the next change reports only the edited field, and that it and the first change verify."""
+    spec = json.loads((directory / "cluster.yaml").read_text())
+    assert run_cli_in_process(directory, "build", "cluster.yaml").returncode == 0
+    spec.setdefault("etcd", {}).setdefault("extraArgs", {})["heartbeat-interval"] = "200"
+    write_spec(directory, spec)
+    result = run_cli_in_process(directory, "build", "cluster.yaml", "--json")
+    assert result.returncode == 0, result.stderr
+    assert [edit["field"] for edit in json.loads(result.stdout)["differences"]] == ["etcd.extraArgs.heartbeat-interval"]
+    result = run_cli_in_process(directory, "verify", json.loads(result.stdout)["folder"], "out/prod/create")
+    assert result.returncode == 0, result.stdout + result.stderr
 
 
-def spelt(words: str, kind: str) -> list[str]:
-    """The command line, with the options that clusters of this kind are built with."""
-    return words.replace("OPTIONS", " ".join(OPTIONS.get(kind, ()))).split()
+def expand_command(args: str, kind: str) -> list[str]:
+    """Split a command line, replacing ``OPTIONS`` with the build options for this kind of cluster."""
+    return args.replace("OPTIONS", " ".join(OPTIONS.get(kind, ()))).split()
 
 
-def furnish(folder: Path, fields: dict[str, Any]) -> None:
-    folder.mkdir()
-    write_spec(folder, {**make_spec_data(2), **fields})
-    (folder / "receipts").mkdir()
-    (folder / "receipts/note.json").write_text("{}")
+def prepare_directory(directory: Path, fields: dict[str, Any]) -> None:
+    directory.mkdir()
+    write_spec(directory, {**make_spec_data(2), **fields})
+    (directory / "receipts").mkdir()
+    (directory / "receipts/note.json").write_text("{}")
     if "images" in fields:
-        (folder / "images").mkdir()
-        image_archives.write_image_archive(folder / "images/etcd.tar", image_archives.make_docker_archive_files())
+        (directory / "images").mkdir()
+        image_archives.write_image_archive(directory / "images/etcd.tar", image_archives.make_docker_archive_files())
     if fields.get("pki", {}).get("ca"):
         ca = pki.make_external_ca(pki.load_fixture_key("ecdsa"), "ours", None)
-        (folder / "ca.crt").write_bytes(ca.certificate_pem)
-        (folder / "ca.key").touch(0o600)
-        (folder / "ca.key").write_bytes(ca.key_pem)
-    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", folder / "id"], check=True)
-    (folder / "signers").write_text(f"{SIGNER} {(folder / 'id.pub').read_text()}")
+        (directory / "ca.crt").write_bytes(ca.certificate_pem)
+        (directory / "ca.key").touch(0o600)
+        (directory / "ca.key").write_bytes(ca.key_pem)
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", directory / "id"], check=True)
+    (directory / "signers").write_text(f"{SIGNER} {(directory / 'id.pub').read_text()}")
 
 
-def lost(before: Any, now: Any, at: str = "") -> list[str]:
-    """The keys that were in an answer, and are not any more."""
-    if isinstance(before, dict) and isinstance(now, dict):
-        gone = [f"{at}.{key}" for key in before.keys() - now.keys()]
-        both = before.keys() & now.keys()
-        return gone + [each for key in both for each in lost(before[key], now[key], f"{at}.{key}")]
-    if isinstance(before, list) and isinstance(now, list) and before and now:
-        return lost(before[0], now[0], f"{at}[]")
+def find_missing_keys(old: Any, new: Any, path: str = "") -> list[str]:
+    """Return the paths of the keys that are in the old JSON value but not in the new one."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        missing = [f"{path}.{key}" for key in old.keys() - new.keys()]
+        shared = old.keys() & new.keys()
+        return missing + [
+            key_path for key in shared for key_path in find_missing_keys(old[key], new[key], f"{path}.{key}")
+        ]
+    if isinstance(old, list) and isinstance(new, list) and old and new:
+        return find_missing_keys(old[0], new[0], f"{path}[]")
     return []

@@ -1,4 +1,4 @@
-"""Who is due for new certificates: what each host has counts, as far as receipts tell."""
+"""Selection of hosts by ``renew --within``, based on the certificates that receipts show to be installed."""
 
 from __future__ import annotations
 
@@ -18,47 +18,46 @@ from tests.support.spec_changes import (
 )
 
 
-def test_within(here: Path) -> None:
-    before = read_stable_files(here)
-    said = run_renew(here, "--within", "60d")
-    told = json.loads(run(here, "renew", "cluster.yaml", "--within", "60d", "--json").stdout)
-    assert (told["written"], told["operation"]) == (False, "renew")
-    assert run(here, "plan", "cluster.yaml", "renew", "--within", "60d").stdout.startswith("Nothing to renew: ")
-    assert read_stable_files(here) == before
-    run_renew(here, "infra0")
-    import_fake_receipts(here, "4-renew", 0)
-    # Eleven months on, and as the option is written for kubeadm.
-    said = run_renew(here, "--within", "1440h", later=330 * 24)
-    said = run(here, "renew", "cluster.yaml", "--within", "soon").stderr
-    assert "--within" in said
+def test_within_builds_nothing_until_certificates_are_due(workdir: Path) -> None:
+    before = read_stable_files(workdir)
+    assert run_renew(workdir, "--within", "60d").startswith("Nothing to renew: ")
+    output = json.loads(run(workdir, "renew", "cluster.yaml", "--within", "60d", "--json").stdout)
+    assert (output["written"], output["operation"]) == (False, "renew")
+    assert run(workdir, "plan", "cluster.yaml", "renew", "--within", "60d").stdout.startswith("Nothing to renew: ")
+    assert read_stable_files(workdir) == before
+    run_renew(workdir, "infra0")
+    import_fake_receipts(workdir, "4-renew", 0)
+    # Eleven months later, with the duration in hours as kubeadm writes it.
+    assert "5-renew" in run_renew(workdir, "--within", "1440h", later=330 * 24)
+    assert "--within" in run(workdir, "renew", "cluster.yaml", "--within", "soon").stderr
 
 
-def test_within_takes_those_that_are_due(here: Path) -> None:
-    run_renew(here, "infra0", later=200 * 24)
-    assert "  renew infra1, infra2\n" in run_renew(here, "--within", "60d", later=330 * 24)
+def test_within_selects_only_hosts_that_are_due(workdir: Path) -> None:
+    run_renew(workdir, "infra0", later=200 * 24)
+    assert "  renew infra1, infra2\n" in run_renew(workdir, "--within", "60d", later=330 * 24)
 
 
-def test_who_gets_no_bundle_gets_no_certificates(here: Path) -> None:
-    """The store would take them for what that host has, and its own would expire unnoticed."""
-    import_fake_receipts(here, "create", 0, 1, 2)
-    ends = [run(here, "status", "prod", "--json").stdout]
-    shutil.rmtree(here / "pki/prod/hosts/infra2")
+def test_host_without_bundle_gets_no_new_certificates(workdir: Path) -> None:
+    """The store would treat them as installed, and the host's real certificates would expire unnoticed."""
+    import_fake_receipts(workdir, "create", 0, 1, 2)
+    reports = [run(workdir, "status", "prod", "--json").stdout]
+    shutil.rmtree(workdir / "pki/prod/hosts/infra2")
     hosts = hosts_with_extra_san(1, "etcd1.example.net")["hosts"]
-    edit_spec(here, **HEARTBEAT_200, hosts=[{**hosts[0], "extraSANs": ["etcd0.example.net"]}, *hosts[1:]])
-    build(here)
-    assert not (here / "pki/prod/hosts/infra2").exists()
-    ends.append(run(here, "status", "prod", "--json").stdout)
-    assert len({json.loads(each)["clusters"][0]["hosts"][2]["firstExpiry"] for each in ends}) == 1
-    assert "  renew infra2\n" in run_renew(here, "--within", "60d")
+    edit_spec(workdir, **HEARTBEAT_200, hosts=[{**hosts[0], "extraSANs": ["etcd0.example.net"]}, *hosts[1:]])
+    build(workdir)
+    assert not (workdir / "pki/prod/hosts/infra2").exists()
+    reports.append(run(workdir, "status", "prod", "--json").stdout)
+    assert len({json.loads(report)["clusters"][0]["hosts"][2]["firstExpiry"] for report in reports}) == 1
+    assert "  renew infra2\n" in run_renew(workdir, "--within", "60d")
 
 
-def test_a_renewal_that_a_host_did_not_run_is_missed(here: Path) -> None:
-    import_fake_receipts(here, "create", 0, 1, 2)
-    run_renew(here, later=200 * 24)
-    import_fake_receipts(here, "4-renew", 0, 2)
-    before = read_stable_files(here)
-    done = run(here, "renew", "cluster.yaml", "--within", "400d")
-    assert done.returncode == 6
-    assert "no receipt shows that infra1 ran 4-renew" in done.stderr
-    assert run(here, "renew", "cluster.yaml", "infra0", "--within", "400d").stdout.startswith("Nothing to renew: ")
-    assert read_stable_files(here) == before
+def test_within_exits_6_when_host_missed_renewal(workdir: Path) -> None:
+    import_fake_receipts(workdir, "create", 0, 1, 2)
+    run_renew(workdir, later=200 * 24)
+    import_fake_receipts(workdir, "4-renew", 0, 2)
+    before = read_stable_files(workdir)
+    result = run(workdir, "renew", "cluster.yaml", "--within", "400d")
+    assert result.returncode == 6
+    assert "no receipt shows that infra1 ran 4-renew" in result.stderr
+    assert run(workdir, "renew", "cluster.yaml", "infra0", "--within", "400d").stdout.startswith("Nothing to renew: ")
+    assert read_stable_files(workdir) == before

@@ -1,4 +1,4 @@
-"""Another CA: two rounds, what is signed by which, the same bytes again, and what a store then holds."""
+"""CA rotation: the two rounds, cross certificates, single-round rotation and damaged stores."""
 
 from __future__ import annotations
 
@@ -25,187 +25,190 @@ from tests.support.spec_changes import (
 
 NAMES = ("etcd/server", "etcd/peer", "etcd/healthcheck-client", "apiserver-etcd-client")
 HOSTS = ("infra0", "infra1", "infra2")
-PLANES = ("ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key")
+CONTROL_PLANE_FILES = ("ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key")
 
 
-def rotate(folder: Path, *words: str) -> str:
-    done = run(folder, "rotate-ca", "cluster.yaml", *words)
-    assert done.returncode == 0, done.stderr
-    return done.stdout + done.stderr
+def rotate(directory: Path, *args: str) -> str:
+    result = run(directory, "rotate-ca", "cluster.yaml", *args)
+    assert result.returncode == 0, result.stderr
+    return result.stdout + result.stderr
 
 
-def certificates(folder: Path, change: str, host: str, name: str) -> list[x509.Certificate]:
-    content = read_host_bundle(folder / "out/prod" / change, host).content(layout.pki_path(f"{name}.crt"))
+def read_certificates(directory: Path, change: str, host: str, name: str) -> list[x509.Certificate]:
+    content = read_host_bundle(directory / "out/prod" / change, host).content(layout.pki_path(f"{name}.crt"))
     return x509.load_pem_x509_certificates(content or b"")
 
 
-def store_ca(folder: Path, name: str) -> x509.Certificate:
-    return x509.load_pem_x509_certificate((folder / "pki/prod" / name / "ca.crt").read_bytes())
+def read_store_ca(directory: Path, name: str) -> x509.Certificate:
+    return x509.load_pem_x509_certificate((directory / "pki/prod" / name / "ca.crt").read_bytes())
 
 
-def test_the_first_round(here: Path) -> None:
-    """Members that trust the old CA accept all of it, and so will those that trust the new one."""
-    said = rotate(here)
-    assert "4-rotate-ca" in said
-    old, new = store_ca(here, "ca"), store_ca(here, "ca-4")
+def test_first_round_issues_certificates_valid_under_both_cas(workdir: Path) -> None:
+    output = rotate(workdir)
+    assert "4-rotate-ca" in output
+    old, new = read_store_ca(workdir, "ca"), read_store_ca(workdir, "ca-4")
     for host in HOSTS:
-        assert certificates(here, "4-rotate-ca", host, "etcd/ca") == [old]
+        assert read_certificates(workdir, "4-rotate-ca", host, "etcd/ca") == [old]
         for name in NAMES:
-            leaf, cross = certificates(here, "4-rotate-ca", host, name)
+            leaf, cross = read_certificates(workdir, "4-rotate-ca", host, name)
             leaf.verify_directly_issued_by(new)
             leaf.verify_directly_issued_by(cross)
             cross.verify_directly_issued_by(old)
             assert cross.public_key() == new.public_key()
             assert cross.not_valid_after_utc <= old.not_valid_after_utc
-        conf = read_host_bundle(here / "out/prod/4-rotate-ca", host).conf
+        conf = read_host_bundle(workdir / "out/prod/4-rotate-ca", host).conf
         assert (conf["OPERATION"], conf["CA_ROUND"]) == ("rotate-ca", "1")
-    assert len(read_history_entries(here)[-1]["cas"]) == 2
-    assert_valid_and_reproducible(here, "4-rotate-ca")
+    assert len(read_history_entries(workdir)[-1]["cas"]) == 2
+    assert_valid_and_reproducible(workdir, "4-rotate-ca")
 
 
-def test_what_control_planes_get(here: Path) -> None:
-    rotate(here)
-    folder = here / "out/prod/4-rotate-ca/control-plane"
-    assert sorted(path.name for path in folder.iterdir()) == sorted(PLANES)
-    assert x509.load_pem_x509_certificates((folder / "ca.crt").read_bytes()) == [
-        store_ca(here, "ca"),
-        store_ca(here, "ca-4"),
+def test_first_round_writes_files_for_control_planes(workdir: Path) -> None:
+    rotate(workdir)
+    directory = workdir / "out/prod/4-rotate-ca/control-plane"
+    assert sorted(path.name for path in directory.iterdir()) == sorted(CONTROL_PLANE_FILES)
+    assert x509.load_pem_x509_certificates((directory / "ca.crt").read_bytes()) == [
+        read_store_ca(workdir, "ca"),
+        read_store_ca(workdir, "ca-4"),
     ]
-    bundle = read_host_bundle(here / "out/prod/4-rotate-ca", "infra0")
-    for name in PLANES[1:]:
-        assert (folder / name).read_bytes() == bundle.content(layout.pki_path(name))
-    assert (folder / PLANES[2]).stat().st_mode & 0o777 == 0o600
-    sums = (here / "out/prod/4-rotate-ca/SHA256SUMS").read_text()
-    assert all(f"  control-plane/{name}\n" in sums for name in PLANES)
-    record = (here / "out/prod/4-rotate-ca/CHANGE.md").read_text()
+    bundle = read_host_bundle(workdir / "out/prod/4-rotate-ca", "infra0")
+    for name in CONTROL_PLANE_FILES[1:]:
+        assert (directory / name).read_bytes() == bundle.content(layout.pki_path(name))
+    assert (directory / CONTROL_PLANE_FILES[2]).stat().st_mode & 0o777 == 0o600
+    checksums = (workdir / "out/prod/4-rotate-ca/SHA256SUMS").read_text()
+    assert all(f"  control-plane/{name}\n" in checksums for name in CONTROL_PLANE_FILES)
+    record = (workdir / "out/prod/4-rotate-ca/CHANGE.md").read_text()
     assert "control-plane/ca.crt" in record
 
 
-def test_sealed_it_holds_no_key(here: Path) -> None:
-    rotate(here, "--seal")
-    folder = here / "out/prod/4-rotate-ca"
-    assert sorted(path.name for path in (folder / "control-plane").iterdir()) == sorted(PLANES[:2])
-    assert b"PRIVATE KEY-----" not in b"".join(path.read_bytes() for path in folder.rglob("*") if path.is_file())
-    assert call_main(["verify", str(folder)]) == 0
+def test_sealed_rotation_contains_no_plaintext_key(workdir: Path) -> None:
+    rotate(workdir, "--seal")
+    directory = workdir / "out/prod/4-rotate-ca"
+    assert sorted(path.name for path in (directory / "control-plane").iterdir()) == sorted(CONTROL_PLANE_FILES[:2])
+    assert b"PRIVATE KEY-----" not in b"".join(path.read_bytes() for path in directory.rglob("*") if path.is_file())
+    assert call_main(["verify", str(directory)]) == 0
 
 
-def test_the_second_round(here: Path) -> None:
-    """Hosts trust the new CA alone; their certificates are those of the first round. Then it is over."""
-    rotate(here)
-    said = rotate(here)
-    assert "5-rotate-ca" in said
-    assert "round 2 of 2" in said
-    assert "--control-planes-ready" in said
-    assert "issued" not in said
-    new = store_ca(here, "ca-4")
+def test_second_round_switches_trust_and_keeps_certificates(workdir: Path) -> None:
+    rotate(workdir)
+    output = rotate(workdir)
+    assert "5-rotate-ca" in output
+    assert "round 2 of 2" in output
+    assert "--control-planes-ready" in output
+    assert "issued" not in output
+    new = read_store_ca(workdir, "ca-4")
     for host in HOSTS:
-        assert certificates(here, "5-rotate-ca", host, "etcd/ca") == [new]
+        assert read_certificates(workdir, "5-rotate-ca", host, "etcd/ca") == [new]
         for name in NAMES:
-            assert certificates(here, "5-rotate-ca", host, name) == certificates(here, "4-rotate-ca", host, name)
-        conf = read_host_bundle(here / "out/prod/5-rotate-ca", host).conf
+            assert read_certificates(workdir, "5-rotate-ca", host, name) == read_certificates(
+                workdir, "4-rotate-ca", host, name
+            )
+        conf = read_host_bundle(workdir / "out/prod/5-rotate-ca", host).conf
         assert (conf["CA_ROUND"], conf["REQUIRED_CHANGE"]) == ("2", "4-rotate-ca")
-    [host, *_] = json.loads((here / "out/prod/5-rotate-ca/change.json").read_text())["comparedWith"]["hosts"]
+    [host, *_] = json.loads((workdir / "out/prod/5-rotate-ca/change.json").read_text())["comparedWith"]["hosts"]
     assert host["restarts"] == ["etcd"]
-    assert {each["path"] for each in host["files"]} == {layout.pki_path(f"etcd/ca.{end}") for end in ("crt", "key")}
-    assert not (here / "out/prod/5-rotate-ca/control-plane").exists()
-    assert_valid_and_reproducible(here, "5-rotate-ca")
-    assert_valid_and_reproducible(here, "4-rotate-ca")
-    # Asked for once more, it is not another rotation.
-    assert "5-rotate-ca" in rotate(here)
-    # Hosts that have not run the second round trust the old CA alone; a renewal after that drops the cross certificate.
-    import_fake_receipts(here, "5-rotate-ca", 0, 1)
-    assert run(here, "renew", "cluster.yaml", "infra0").returncode == 0
-    leaf, cross = certificates(here, "6-renew", "infra0", "etcd/server")
+    assert {file["path"] for file in host["files"]} == {
+        layout.pki_path(f"etcd/ca.{extension}") for extension in ("crt", "key")
+    }
+    assert not (workdir / "out/prod/5-rotate-ca/control-plane").exists()
+    assert_valid_and_reproducible(workdir, "5-rotate-ca")
+    assert_valid_and_reproducible(workdir, "4-rotate-ca")
+    # Repeating the command does not start another rotation.
+    assert "5-rotate-ca" in rotate(workdir)
+    # Hosts that have not run round 2 trust only the old CA, so renewals keep the cross certificate until all have.
+    import_fake_receipts(workdir, "5-rotate-ca", 0, 1)
+    assert run(workdir, "renew", "cluster.yaml", "infra0").returncode == 0
+    leaf, cross = read_certificates(workdir, "6-renew", "infra0", "etcd/server")
     leaf.verify_directly_issued_by(new)
-    cross.verify_directly_issued_by(store_ca(here, "ca"))
-    assert_valid_and_reproducible(here, "6-renew")
-    import_fake_receipts(here, "5-rotate-ca", 2)
-    assert_valid_and_reproducible(here, "6-renew")
-    assert run(here, "renew", "cluster.yaml").returncode == 0
-    assert [len(certificates(here, "7-renew", host, "etcd/server")) for host in HOSTS] == [1, 1, 1]
-    certificates(here, "7-renew", "infra2", "etcd/peer")[0].verify_directly_issued_by(new)
-    assert_valid_and_reproducible(here, "7-renew")
-    # Years later all begins anew.
-    rotate(here)
-    assert certificates(here, "8-rotate-ca", "infra0", "etcd/ca") == [new]
-    certificates(here, "8-rotate-ca", "infra0", "etcd/peer")[1].verify_directly_issued_by(new)
+    cross.verify_directly_issued_by(read_store_ca(workdir, "ca"))
+    assert_valid_and_reproducible(workdir, "6-renew")
+    import_fake_receipts(workdir, "5-rotate-ca", 2)
+    assert_valid_and_reproducible(workdir, "6-renew")
+    assert run(workdir, "renew", "cluster.yaml").returncode == 0
+    assert [len(read_certificates(workdir, "7-renew", host, "etcd/server")) for host in HOSTS] == [1, 1, 1]
+    read_certificates(workdir, "7-renew", "infra2", "etcd/peer")[0].verify_directly_issued_by(new)
+    assert_valid_and_reproducible(workdir, "7-renew")
+    # The next rotation starts from the new CA.
+    rotate(workdir)
+    assert read_certificates(workdir, "8-rotate-ca", "infra0", "etcd/ca") == [new]
+    read_certificates(workdir, "8-rotate-ca", "infra0", "etcd/peer")[1].verify_directly_issued_by(new)
 
 
-def test_another_one_waits_for_all_hosts(here: Path) -> None:
-    """One that has not run the second round trusts the first CA alone, which has not signed the third."""
-    rotate(here)
-    rotate(here)
-    import_fake_receipts(here, "5-rotate-ca", 0)
-    done = run(here, "rotate-ca", "cluster.yaml")
-    assert done.returncode == 4
-    assert not (here / "out/prod/6-rotate-ca").exists()
-    # With --now there is none in any case, and the cluster does not serve.
-    assert "in a single round" in rotate(here, "--now")
-    assert_valid_and_reproducible(here, max((here / "out/prod").glob("*-rotate-ca")).name)
+def test_next_rotation_refuses_until_all_hosts_ran_second_round(workdir: Path) -> None:
+    """A host that missed round 2 trusts only the first CA, which has not signed the third."""
+    rotate(workdir)
+    rotate(workdir)
+    import_fake_receipts(workdir, "5-rotate-ca", 0)
+    result = run(workdir, "rotate-ca", "cluster.yaml")
+    assert result.returncode == 4
+    assert not (workdir / "out/prod/6-rotate-ca").exists()
+    # --now needs no cross certificate, because it accepts downtime.
+    assert "in a single round" in rotate(workdir, "--now")
+    assert_valid_and_reproducible(workdir, max((workdir / "out/prod").glob("*-rotate-ca")).name)
 
 
-def test_between_the_rounds(here: Path) -> None:
-    """Whatever is issued then has the cross certificate as well; and what does not issue changes nothing of it."""
-    rotate(here)
-    old, new = store_ca(here, "ca"), store_ca(here, "ca-4")
-    assert run(here, "renew", "cluster.yaml", "infra1").returncode == 0
-    leaf, cross = certificates(here, "5-renew", "infra1", "etcd/peer")
+def test_changes_between_rounds_keep_cross_certificate(workdir: Path) -> None:
+    rotate(workdir)
+    old, new = read_store_ca(workdir, "ca"), read_store_ca(workdir, "ca-4")
+    assert run(workdir, "renew", "cluster.yaml", "infra1").returncode == 0
+    leaf, cross = read_certificates(workdir, "5-renew", "infra1", "etcd/peer")
     leaf.verify_directly_issued_by(new)
     cross.verify_directly_issued_by(old)
-    assert_valid_and_reproducible(here, "5-renew")
-    edit_spec(here, **HEARTBEAT_300, **hosts_with_extra_san(1, "etcd1.example.net"))
-    assert run(here, "build", "cluster.yaml").returncode == 0
-    assert certificates(here, "6-configure", "infra1", "etcd/peer") == [leaf, cross]
-    assert_valid_and_reproducible(here, "6-configure")
-    assert "7-rotate-ca" in rotate(here)
-    assert certificates(here, "7-rotate-ca", "infra1", "etcd/ca") == [new]
+    assert_valid_and_reproducible(workdir, "5-renew")
+    edit_spec(workdir, **HEARTBEAT_300, **hosts_with_extra_san(1, "etcd1.example.net"))
+    assert run(workdir, "build", "cluster.yaml").returncode == 0
+    assert read_certificates(workdir, "6-configure", "infra1", "etcd/peer") == [leaf, cross]
+    assert_valid_and_reproducible(workdir, "6-configure")
+    assert "7-rotate-ca" in rotate(workdir)
+    assert read_certificates(workdir, "7-rotate-ca", "infra1", "etcd/ca") == [new]
 
 
-def test_at_once(here: Path) -> None:
-    said = rotate(here, "--now")
-    assert "--accept-downtime" in said
-    new = store_ca(here, "ca-4")
-    assert certificates(here, "4-rotate-ca", "infra1", "etcd/ca") == [new]
-    assert len(certificates(here, "4-rotate-ca", "infra1", "etcd/peer")) == 1
-    assert not (here / "pki/prod/ca-4/cross.crt").exists()
-    assert_valid_and_reproducible(here, "4-rotate-ca")
-    done = run(here, "rotate-ca", "cluster.yaml")
-    assert done.returncode == 4
-    import_fake_receipts(here, "4-rotate-ca", 0)
-    assert "5-rotate-ca" in rotate(here)
+def test_now_rotates_in_one_round_without_cross_certificate(workdir: Path) -> None:
+    output = rotate(workdir, "--now")
+    assert "--accept-downtime" in output
+    new = read_store_ca(workdir, "ca-4")
+    assert read_certificates(workdir, "4-rotate-ca", "infra1", "etcd/ca") == [new]
+    assert len(read_certificates(workdir, "4-rotate-ca", "infra1", "etcd/peer")) == 1
+    assert not (workdir / "pki/prod/ca-4/cross.crt").exists()
+    assert_valid_and_reproducible(workdir, "4-rotate-ca")
+    result = run(workdir, "rotate-ca", "cluster.yaml")
+    assert result.returncode == 4
+    import_fake_receipts(workdir, "4-rotate-ca", 0)
+    assert "5-rotate-ca" in rotate(workdir)
 
 
 @pytest.mark.parametrize(
-    ("name", "said"),
+    ("name", "message"),
     [
         ("ca-4/cross.crt", "pki/prod/ca-4/cross.crt is missing"),
         ("ca-4/ca.key", "pki/prod/ca-4/ca.key is missing"),
         ("ca-4", "does not contain this cluster's CA"),
     ],
 )
-def test_a_store_that_lost_some_of_it(at: Path, refused: Callable[..., str], name: str, said: str) -> None:
-    rotate(at)
-    place = at / "pki/prod" / name
-    shutil.rmtree(place) if place.is_dir() else place.unlink()
-    assert said in refused(4, "rotate-ca", "cluster.yaml")
+def test_rotation_refuses_when_new_ca_files_are_missing(
+    cwd: Path, run_refused: Callable[..., str], name: str, message: str
+) -> None:
+    rotate(cwd)
+    path = cwd / "pki/prod" / name
+    shutil.rmtree(path) if path.is_dir() else path.unlink()
+    assert message in run_refused(4, "rotate-ca", "cluster.yaml")
 
 
-def test_the_pin_goes_with_it(here: Path) -> None:
-    """The CA that is demanded is the one that hosts trust."""
-    fingerprint = read_history_entries(here)[-1]["cas"][0]
-    text = (here / "cluster.yaml").read_text()
-    (here / "cluster.yaml").write_text(pinned(text, fingerprint))
-    rotate(here)
-    done = run(here, "rotate-ca", "cluster.yaml")
-    assert done.returncode == 4
-    new = read_history_entries(here)[-1]["cas"][1]
-    assert new in done.stderr
-    (here / "cluster.yaml").write_text(pinned(text, new))
-    rotate(here)
-    assert_valid_and_reproducible(here, "5-rotate-ca")
+def test_second_round_requires_updated_fingerprint(workdir: Path) -> None:
+    """The pinned fingerprint is that of the CA which the hosts trust."""
+    fingerprint = read_history_entries(workdir)[-1]["cas"][0]
+    text = (workdir / "cluster.yaml").read_text()
+    (workdir / "cluster.yaml").write_text(pin_fingerprint(text, fingerprint))
+    rotate(workdir)
+    result = run(workdir, "rotate-ca", "cluster.yaml")
+    assert result.returncode == 4
+    new = read_history_entries(workdir)[-1]["cas"][1]
+    assert new in result.stderr
+    (workdir / "cluster.yaml").write_text(pin_fingerprint(text, new))
+    rotate(workdir)
+    assert_valid_and_reproducible(workdir, "5-rotate-ca")
 
 
-def pinned(text: str, fingerprint: str) -> str:
+def pin_fingerprint(text: str, fingerprint: str) -> str:
     document = yaml.safe_load(text)
     document["pki"] = {**document.get("pki", {}), "ca": {"fingerprint": fingerprint}}
     return yaml.safe_dump(document, sort_keys=False)

@@ -1,4 +1,4 @@
-"""change.html in a real browser: Debian's Chromium, headless, and what is measured there."""
+"""Headless Chromium, and scripts that measure the layout of change.html."""
 
 from __future__ import annotations
 
@@ -26,40 +26,40 @@ OPTIONS = (
     "--disable-dev-shm-usage",
 )
 
-# In each picture: texts outside the frame, texts that leave the box they start in, and texts that lie on each other.
+# Lists SVG text that is outside its frame, overflows its box or overlaps other text.
 SVG_TEXT_PROBLEMS_JS = """
-const wrong = [];
+const problems = [];
 for (const svg of document.querySelectorAll('svg')) {
   const frame = svg.viewBox.baseVal;
   const texts = [...svg.querySelectorAll('text')].map(text => [text.textContent, text.getBBox()]);
   const boxes = [...svg.querySelectorAll('rect.box')].map(rect => rect.getBBox());
   texts.forEach(([words, it], index) => {
     if (it.x < 0 || it.y < 0 || it.x + it.width > frame.width || it.y + it.height > frame.height)
-      wrong.push('outside the frame: ' + words);
+      problems.push('outside the frame: ' + words);
     for (const box of boxes)
       if (it.x >= box.x && it.x < box.x + box.width && it.y >= box.y && it.y < box.y + box.height
           && (it.x + it.width > box.x + box.width || it.y + it.height > box.y + box.height))
-        wrong.push('out of its box: ' + words);
+        problems.push('out of its box: ' + words);
     for (const [other, that] of texts.slice(index + 1))
       if (it.x < that.x + that.width && that.x < it.x + it.width
           && it.y + 3 < that.y + that.height && that.y + 3 < it.y + it.height)
-        wrong.push(words + ' lies on ' + other);
+        problems.push(words + ' overlaps ' + other);
   });
 }
-return wrong;
+return problems;
 """
 
-# What sticks out of the window, but for what scrolls in a frame of its own.
+# Returns the page's horizontal overflow and the elements that cause it, except those in a scrolling container.
 PAGE_OVERFLOW_JS = """
 const root = document.documentElement;
-const wrong = [...document.querySelectorAll('body *')].filter(each =>
+const problems = [...document.querySelectorAll('body *')].filter(each =>
   !each.closest('.wide > *') && each.getBoundingClientRect().right > root.clientWidth + 0.5);
-return [root.scrollWidth - root.clientWidth, wrong.map(each => each.tagName + ' ' + each.textContent.slice(0, 40))];
+return [root.scrollWidth - root.clientWidth, problems.map(each => each.tagName + ' ' + each.textContent.slice(0, 40))];
 """
 
-# On paper, words in tables that are broken (where nothing says that they may be) or that leave their cell or the paper.
+# Lists words in table cells that wrap in the middle or extend beyond their cell or the paper.
 BROKEN_TABLE_WORDS_JS = """
-const wrong = [], paper = document.documentElement.clientWidth;
+const problems = [], paper = document.documentElement.clientWidth;
 for (const cell of document.querySelectorAll('th, td')) {
   const it = cell.getBoundingClientRect();
   const walker = document.createTreeWalker(cell, NodeFilter.SHOW_TEXT);
@@ -70,21 +70,21 @@ for (const cell of document.querySelectorAll('th, td')) {
       range.setEnd(node, word.index + word[0].length);
       const boxes = range.getClientRects();
       if (boxes.length !== 1 || boxes[0].left < it.left || boxes[0].right > Math.min(it.right, paper))
-        wrong.push(word[0]);
+        problems.push(word[0]);
     }
   }
 }
-return wrong;
+return problems;
 """
 
-# Tables of which a part is seen only by moving them sideways.
+# Lists tables that need horizontal scrolling.
 CLIPPED_TABLES_JS = """
 return [...document.querySelectorAll('.wide')].filter(each => each.querySelector('table')
   && each.scrollWidth > each.clientWidth + 1).map(each => each.ariaLabel);
 """
 
 
-# Every text on the page with its colour, what is behind it, and whether it counts as large (WCAG 2.1, 1.4.3).
+# Returns each text with its contrast ratio and the minimum that WCAG 2.1, 1.4.3 requires for its size.
 TEXT_CONTRAST_JS = """
 const rgb = text => (text.match(/[\\d.]+/g) || [0, 0, 0, 0]).map(Number);
 const light = ([r, g, b]) => {
@@ -93,8 +93,8 @@ const light = ([r, g, b]) => {
 };
 const behind = element => {
   for (let each = element; each; each = each.parentElement) {
-    const colour = rgb(getComputedStyle(each).backgroundColor);
-    if (colour.length < 4 || colour[3] === 1) return colour;
+    const color = rgb(getComputedStyle(each).backgroundColor);
+    if (color.length < 4 || color[3] === 1) return color;
   }
   throw new Error('nothing is behind ' + element.textContent);
 };
@@ -124,7 +124,7 @@ return found;
 
 @contextmanager
 def start_browser(profile: Path) -> Iterator[Any]:
-    """A browser with this folder for its own; skips the test where there is none."""
+    """Start a browser with the given profile directory, or skip the test if Chromium is not installed."""
     webdriver = pytest.importorskip("selenium.webdriver", reason="selenium is not installed (make setup)")
     missing = [name for name in PROGRAMS if shutil.which(name) is None]
     if missing:
@@ -137,7 +137,7 @@ def start_browser(profile: Path) -> Iterator[Any]:
         options.add_argument(option)
     options.set_capability("goog:loggingPrefs", {"browser": "ALL", "performance": "ALL"})
     driver = webdriver.Chrome(options, webdriver.ChromeService(shutil.which("chromedriver")))
-    # Away from the browser's own first page, which has requests of its own.
+    # Leave the browser's start page, whose requests would appear in the logs.
     driver.get("about:blank")
     try:
         yield driver
@@ -146,7 +146,7 @@ def start_browser(profile: Path) -> Iterator[Any]:
 
 
 def set_viewport(browser: Any, width: int, scheme: str = "light") -> None:
-    """A window as wide as that, in CSS pixels, with light or dark colours."""
+    """Set the window width in CSS pixels and the preferred color scheme."""
     metrics = {"width": width, "height": 900, "deviceScaleFactor": 1, "mobile": False}
     browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
     features = [{"name": "prefers-color-scheme", "value": scheme}]
@@ -154,20 +154,20 @@ def set_viewport(browser: Any, width: int, scheme: str = "light") -> None:
 
 
 def emulate_print_media(browser: Any, width: int) -> None:
-    """As it is laid out for paper that is ``width`` CSS pixels wide between its margins."""
+    """Lay out the page for paper with a printable width of ``width`` CSS pixels."""
     set_viewport(browser, width)
     browser.execute_cdp_cmd("Emulation.setEmulatedMedia", {"media": "print"})
 
 
 def print_to_pdf(browser: Any, size: tuple[float, float], pdf: Path) -> str:
-    """Print to ``pdf``, on paper of this size in inches; the text, each page ended by a form feed."""
+    """Print the page on paper of ``size`` inches, and return its text with a form feed after each sheet."""
     options = {"paperWidth": size[0], "paperHeight": size[1], "printBackground": False, "preferCSSPageSize": False}
     pdf.write_bytes(base64.b64decode(browser.execute_cdp_cmd("Page.printToPDF", options)["data"]))
     return subprocess.run(["pdftotext", "-raw", pdf, "-"], capture_output=True, text=True, check=True).stdout
 
 
 def save_screenshot(browser: Any, width: int, path: Path) -> None:
-    """The whole page as a picture."""
+    """Save the full page as a PNG image."""
     height = browser.execute_script("return document.documentElement.scrollHeight")
     clip = {"x": 0, "y": 0, "width": width, "height": height, "scale": 1}
     options = {"captureBeyondViewport": True, "clip": clip}

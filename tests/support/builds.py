@@ -1,4 +1,4 @@
-"""What tests that build share: a specification in a folder, and bundlegen as a program."""
+"""Helpers that write specifications, run bundlegen and read its output."""
 
 from __future__ import annotations
 
@@ -22,25 +22,25 @@ from bundlegen.verify import reader
 from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
 
 ROOT = Path(__file__).parents[2]
-# What the command-line tests run: the checkout, or the one-file program that is to pass them too.
+# BUNDLEGEN_PROGRAM runs the command-line tests against the standalone binary instead of the checkout.
 STANDALONE_BINARY = os.environ.get("BUNDLEGEN_PROGRAM")
-BUNDLED_MAKESELF_REASON = "the one-file program carries its own makeself"
+BUNDLED_MAKESELF_REASON = "the standalone binary includes its own makeself"
 BUNDLEGEN_ARGV = [STANDALONE_BINARY] if STANDALONE_BINARY else [sys.executable, "-m", "bundlegen"]
 TIMEOUT = 120
 
 
-# What makeself writes is the same each time; to run it takes a third of a build.
-_stub = patch("bundlegen.change.build.make_stub", functools.cache(make_stub))
+# makeself takes a third of a build's time and always produces the same stub, so its result is cached.
+_cached_stub = patch("bundlegen.change.build.make_stub", functools.cache(make_stub))
 
 
 def make_environment(**changes: str) -> dict[str, str]:
-    """The environment of a plain run, in which ``bundlegen`` is found from every folder."""
-    kept = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
-    return {**kept, "PYTHONPATH": str(ROOT), "LC_ALL": "C.UTF-8", **changes}
+    """Return a minimal environment in which ``python -m bundlegen`` works from any directory."""
+    inherited = {name: os.environ[name] for name in ("PATH", "HOME") if name in os.environ}
+    return {**inherited, "PYTHONPATH": str(ROOT), "LC_ALL": "C.UTF-8", **changes}
 
 
 def make_spec_data(hosts: int = 3, **changes: Any) -> dict[str, Any]:
-    """The guide's cluster, with keys that take no time to make."""
+    """Return the cluster of the kubeadm guide, with ECDSA keys because they are fast to generate."""
     return {
         "name": "prod",
         "kubernetesVersion": "v1.31.4",
@@ -50,104 +50,106 @@ def make_spec_data(hosts: int = 3, **changes: Any) -> dict[str, Any]:
     }
 
 
-def write_spec(folder: Path, data: Mapping[str, Any], name: str = "cluster.yaml") -> Path:
-    path = folder / name
+def write_spec(directory: Path, data: Mapping[str, Any], name: str = "cluster.yaml") -> Path:
+    path = directory / name
     path.write_text(json.dumps(data))
     return path
 
 
 def run_cli(
-    folder: Path, *words: str, env: Mapping[str, str] | None = None, before: Sequence[str] = ()
+    directory: Path, *args: str, env: Mapping[str, str] | None = None, before: Sequence[str] = ()
 ) -> subprocess.CompletedProcess[str]:
-    """bundlegen with ``words`` in ``folder``; ``before``: a program that starts it, as ``unshare -n``."""
+    """Run bundlegen as a subprocess in ``directory``, under the wrapper command ``before`` if one is given."""
     return subprocess.run(
-        [*DEFAULT_SIGNALS_PREFIX, *before, *BUNDLEGEN_ARGV, *words],
-        cwd=folder, env=dict(env or make_environment()), stdin=subprocess.DEVNULL,
+        [*DEFAULT_SIGNALS_PREFIX, *before, *BUNDLEGEN_ARGV, *args],
+        cwd=directory, env=dict(env or make_environment()), stdin=subprocess.DEVNULL,
         capture_output=True, text=True, timeout=TIMEOUT, check=False,
     )  # fmt: skip
 
 
 def run_cli_in_process(
-    folder: Path, *words: str, env: Mapping[str, str] | None = None, before: Sequence[str] = ()
+    directory: Path, *args: str, env: Mapping[str, str] | None = None, before: Sequence[str] = ()
 ) -> subprocess.CompletedProcess[str]:
-    """The same in this process, which saves most of the time: for tests whose point is not the process.
+    """Run bundlegen in this process, which is much faster than ``run_cli``.
 
-    Another program's business stays one: that of an environment (but for a date, which bundlegen reads itself), of a
-    program that starts it, of the one-file program.
+    Falls back to a subprocess for the standalone binary, for a wrapper command, and for an environment that changes
+    any variable other than SOURCE_DATE_EPOCH.
     """
     plain = make_environment()
     env = plain if env is None else env
     if before or STANDALONE_BINARY or {name for name, _ in env.items() ^ plain.items()} - {"SOURCE_DATE_EPOCH"}:
-        return run_cli(folder, *words, env=env, before=before)
-    return _run_here(folder, words, env)
+        return run_cli(directory, *args, env=env, before=before)
+    return _run_isolated(directory, args, env)
 
 
-def _run_here(folder: Path, words: Sequence[str], env: Mapping[str, str]) -> subprocess.CompletedProcess[str]:
-    """The same as a process of its own would do: in its folder and environment, with streams of its own."""
+def _run_isolated(directory: Path, args: Sequence[str], env: Mapping[str, str]) -> subprocess.CompletedProcess[str]:
+    """Call ``cli.main`` with its own working directory, environment and output streams."""
     out, err = (io.TextIOWrapper(io.BytesIO(), encoding="utf-8", newline="") for _ in range(2))
     with (
-        contextlib.chdir(folder),
+        contextlib.chdir(directory),
         patch.dict(os.environ, env, clear=True),
-        _stub,
+        _cached_stub,
         contextlib.redirect_stdout(out),
         contextlib.redirect_stderr(err),
     ):
-        code = cli.main(list(words))
-    said = [stream.detach().getvalue().decode() for stream in (out, err)]
-    return subprocess.CompletedProcess([*BUNDLEGEN_ARGV, *words], code, *said)
+        code = cli.main(list(args))
+    outputs = [stream.detach().getvalue().decode() for stream in (out, err)]
+    return subprocess.CompletedProcess([*BUNDLEGEN_ARGV, *args], code, *outputs)
 
 
-def call_main(words: Sequence[str]) -> int:
-    """The exit code of bundlegen with ``words``: in this process, so without a start, or by the one-file program."""
+def call_main(args: Sequence[str]) -> int:
+    """Run bundlegen in the current directory, without capturing its output, and return the exit status."""
     if not STANDALONE_BINARY:
-        with _stub:
-            return cli.main(list(words))
-    done = subprocess.run(
-        [STANDALONE_BINARY, *words],
+        with _cached_stub:
+            return cli.main(list(args))
+    result = subprocess.run(
+        [STANDALONE_BINARY, *args],
         stdin=subprocess.DEVNULL,
         capture_output=True,
         text=True,
         timeout=TIMEOUT,
         check=False,
     )
-    # Through Python's own streams, where pytest's capsys looks.
-    sys.stdout.write(done.stdout)
-    sys.stderr.write(done.stderr)
-    return done.returncode
+    # Forward the output to Python's streams, which capsys captures.
+    sys.stdout.write(result.stdout)
+    sys.stderr.write(result.stderr)
+    return result.returncode
 
 
-def build_cluster(folder: Path, *words: str, env: Mapping[str, str] | None = None) -> Path:
-    """Build cluster.yaml in ``folder`` and return the change folder."""
-    return _change(folder, run_cli(folder, "build", "cluster.yaml", *words, env=env))
+def build_cluster(directory: Path, *args: str, env: Mapping[str, str] | None = None) -> Path:
+    """Build cluster.yaml in a subprocess and return the change directory."""
+    return _find_change_dir(directory, run_cli(directory, "build", "cluster.yaml", *args, env=env))
 
 
-def build_cluster_in_process(folder: Path, *words: str, env: Mapping[str, str] | None = None) -> Path:
-    """The same in this process; see run_here."""
-    return _change(folder, run_cli_in_process(folder, "build", "cluster.yaml", *words, env=env))
+def build_cluster_in_process(directory: Path, *args: str, env: Mapping[str, str] | None = None) -> Path:
+    """Build cluster.yaml in this process and return the change directory."""
+    return _find_change_dir(directory, run_cli_in_process(directory, "build", "cluster.yaml", *args, env=env))
 
 
-def _change(folder: Path, done: subprocess.CompletedProcess[str]) -> Path:
-    assert done.returncode == 0, done.stderr
-    if "--json" in done.args:
-        return folder / json.loads(done.stdout)["folder"]
-    if "--quiet" in done.args:
-        assert done.stdout == ""
-        return max(folder.glob("out/*/*/SHA256SUMS"), key=lambda sums: sums.stat().st_mtime_ns).parent
-    made = re.search(rf"^The change is in (.+){os.sep}$", done.stdout, re.MULTILINE)
-    assert made, done.stdout
-    return folder / made[1]
+def _find_change_dir(directory: Path, result: subprocess.CompletedProcess[str]) -> Path:
+    assert result.returncode == 0, result.stderr
+    if "--json" in result.args:
+        return directory / json.loads(result.stdout)["folder"]
+    if "--quiet" in result.args:
+        assert result.stdout == ""
+        return max(directory.glob("out/*/*/SHA256SUMS"), key=lambda checksums: checksums.stat().st_mtime_ns).parent
+    match = re.search(rf"^The change is in (.+){os.sep}$", result.stdout, re.MULTILINE)
+    assert match, result.stdout
+    return directory / match[1]
 
 
 def clear_history(store: Path) -> None:
-    """Empty the history of the store, if it has one: the next build makes the first change, with the same keys."""
+    """Empty the store's history, if it has one, so that the next build is a first change with the same keys."""
     if (store / "changes.jsonl").exists():
         (store / "changes.jsonl").write_bytes(b"")
         history_file.begin_history(store)
 
 
-def read_tree(folder: Path) -> dict[str, bytes]:
-    """Every file below ``folder``, by its path."""
-    return {str(path.relative_to(folder)): path.read_bytes() for path in sorted(folder.rglob("*")) if path.is_file()}
+def read_tree(directory: Path) -> dict[str, bytes]:
+    """Return the content of every file under ``directory``, keyed by relative path."""
+    return {
+        str(path.relative_to(directory)): path.read_bytes() for path in sorted(directory.rglob("*")) if path.is_file()
+    }
 
 
 def read_host_bundle(change: Path, host: str = "infra0") -> reader.Bundle:

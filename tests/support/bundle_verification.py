@@ -1,5 +1,4 @@
-"""What tests of trust share: a change that was built, and bundles taken apart and put together again, as an attacker
-who knows the format would."""
+"""Helpers that build a change, repack its bundles as an attacker could, and collect the findings of verify."""
 
 from __future__ import annotations
 
@@ -36,18 +35,22 @@ SPEC: dict[str, Any] = {
 Entries = dict[str, BundleEntry]
 
 
-def build_first_change(folder: Path, spec: Mapping[str, Any] = SPEC, name: str = "out", **options: Any) -> BuildResult:
-    """Build ``spec`` into ``folder/name`` with the keys in ``folder/pki``, as the first change of its cluster."""
-    folder.mkdir(exist_ok=True)
-    clear_history(folder / "pki" / str(spec["name"]))
-    (folder / "cluster.yaml").write_text(yaml.safe_dump(dict(spec)), encoding="utf-8")
-    asked = {name: options.pop(name) for name in Request.model_fields.keys() & options.keys()}
-    request = Request(signed=options.get("sign_key") is not None, **asked)
-    return build_change(folder / "cluster.yaml", request, BuildSettings(folder / name, folder / "pki", **options))
+def build_first_change(
+    directory: Path, spec: Mapping[str, Any] = SPEC, name: str = "out", **options: Any
+) -> BuildResult:
+    """Build ``spec`` as a first change into ``directory/name``, with the store in ``directory/pki``."""
+    directory.mkdir(exist_ok=True)
+    clear_history(directory / "pki" / str(spec["name"]))
+    (directory / "cluster.yaml").write_text(yaml.safe_dump(dict(spec)), encoding="utf-8")
+    request_fields = {name: options.pop(name) for name in Request.model_fields.keys() & options.keys()}
+    request = Request(signed=options.get("sign_key") is not None, **request_fields)
+    return build_change(
+        directory / "cluster.yaml", request, BuildSettings(directory / name, directory / "pki", **options)
+    )
 
 
-def repack_bundle(path: Path, change: Callable[[Entries], None], stub: Callable[[bytes], bytes] = bytes) -> bytes:
-    """The bundle with its files changed, and every sum in it made to fit again."""
+def repack_bundle(path: Path, edit: Callable[[Entries], None], stub: Callable[[bytes], bytes] = bytes) -> bytes:
+    """Return the bundle with ``edit`` applied to its files and all embedded checksums updated."""
     bundle = read_bundle(path)
     entries = {
         line.destination: BundleEntry(
@@ -60,22 +63,22 @@ def repack_bundle(path: Path, change: Callable[[Entries], None], stub: Callable[
         )
         for line in bundle.manifest
     }
-    change(entries)
-    files = sorted(entries.values(), key=lambda each: each.destination)
-    told = _told(entries)
-    title = f"etcd {told['CLUSTER']}, {told['CHANGE']}: {told['HOST'] or 'every host'}"
-    images, whole = [], path.read_bytes()
+    edit(entries)
+    files = sorted(entries.values(), key=lambda entry: entry.destination)
+    conf = _parse_conf(entries)
+    title = f"etcd {conf['CLUSTER']}, {conf['CHANGE']}: {conf['HOST'] or 'every host'}"
+    images, content = [], path.read_bytes()
     start = len(bundle.stub) + bundle.pieces[0].size
     for piece in bundle.pieces[1:]:
-        images.append(piece._replace(content=whole[start : start + piece.size]))
+        images.append(piece._replace(content=content[start : start + piece.size]))
         start += piece.size
     pieces = [build_configuration_piece(files), *images]
     header = MakeselfStub("", recover_stub_template(bundle.stub)).render_header(title, pieces)
     return stub(header) + b"".join(piece.content or b"" for piece in pieces)
 
 
-def _told(entries: Entries) -> dict[str, str]:
-    """What bundle.conf says by now."""
+def _parse_conf(entries: Entries) -> dict[str, str]:
+    """Parse the current bundle.conf without validating it."""
     lines = (entries[layout.BUNDLE_CONF].content or b"").decode("ascii", "replace").splitlines()
     return {key: value.strip("'") for key, _, value in (line.partition("=") for line in lines)}
 
@@ -84,47 +87,47 @@ def put_entry(entries: Entries, destination: str, content: bytes, mode: int = 0o
     entries[destination] = make_entry(destination, content, mode, "")
 
 
-def replace_bundle(folder: Path, name: str, content: bytes) -> None:
-    """Put a bundle into a change, and make change.json and SHA256SUMS say what they should."""
-    (folder / name).write_bytes(content)
-    bundle = read_bundle(folder / name)
-    found = json.loads((folder / layout.RECORD_JSON).read_bytes())
-    for host in found["hosts"]:
+def replace_bundle(directory: Path, name: str, content: bytes) -> None:
+    """Write a bundle into a change directory, and update change.json and SHA256SUMS to match."""
+    (directory / name).write_bytes(content)
+    bundle = read_bundle(directory / name)
+    record = json.loads((directory / layout.RECORD_JSON).read_bytes())
+    for host in record["hosts"]:
         if host["bundle"] == name:
             host |= {"size": bundle.size, "sha256": bundle.sha256, "payloadDigest": bundle.digest}
             old = {file["path"]: file for file in host["files"]}
             host["files"] = [
                 {
-                    **old.get(each.destination, {**host["files"][0], "what": "x"}),
-                    "path": each.destination,
-                    "mode": f"{each.mode:04o}",
-                    "owner": each.owner,
-                    "sha256": each.sha256,
+                    **old.get(line.destination, {**host["files"][0], "what": "x"}),
+                    "path": line.destination,
+                    "mode": f"{line.mode:04o}",
+                    "owner": line.owner,
+                    "sha256": line.sha256,
                 }
-                for each in bundle.manifest
+                for line in bundle.manifest
             ]
-    (folder / layout.RECORD_JSON).write_bytes(json.dumps(found).encode())
-    rewrite_checksums(folder)
+    (directory / layout.RECORD_JSON).write_bytes(json.dumps(record).encode())
+    rewrite_checksums(directory)
 
 
-def rewrite_checksums(folder: Path) -> None:
+def rewrite_checksums(directory: Path) -> None:
     names = sorted(
-        path.name for path in folder.iterdir() if path.name not in (layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE)
+        path.name for path in directory.iterdir() if path.name not in (layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE)
     )
-    sums = {name: hashlib.sha256((folder / name).read_bytes()).hexdigest() for name in names}
-    (folder / layout.CHECKSUMS_FILE).write_bytes(make_record.render_checksums(sums))
+    checksums = {name: hashlib.sha256((directory / name).read_bytes()).hexdigest() for name in names}
+    (directory / layout.CHECKSUMS_FILE).write_bytes(make_record.render_checksums(checksums))
 
 
-def fatal_findings(path: Path, **asked: Any) -> list[VerifyFinding]:
-    at = asked.pop("at", None) or now()
-    findings = verify_path(path, at, recompute_comparison=recompute_record_comparison, **asked)
+def fatal_findings(path: Path, **options: Any) -> list[VerifyFinding]:
+    at = options.pop("at", None) or now()
+    findings = verify_path(path, at, recompute_comparison=recompute_record_comparison, **options)
     return [finding for finding in findings if finding.fatal]
 
 
-def fatal_messages(path: Path, **asked: Any) -> list[str]:
-    return [str(each) for each in fatal_findings(path, **asked)]
+def fatal_messages(path: Path, **options: Any) -> list[str]:
+    return [str(finding) for finding in fatal_findings(path, **options)]
 
 
-def fatal_locations(path: Path, **asked: Any) -> set[str]:
-    """Where something is wrong: names of files and bundles."""
-    return {each.where for each in fatal_findings(path, **asked)}
+def fatal_locations(path: Path, **options: Any) -> set[str]:
+    """Return the names of the files and bundles that have fatal findings."""
+    return {finding.where for finding in fatal_findings(path, **options)}

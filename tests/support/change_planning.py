@@ -21,23 +21,23 @@ def make_decision_cluster(**fields: Any) -> Cluster:
     return parse_spec({"name": "prod", "kubernetesVersion": "v1.31.4", "hosts": HOSTS, **fields})
 
 
-def made(number: int, operation: str, of: Cluster, **fields: Any) -> HistoryEntry:
-    """A change as a build would have written it down."""
+def made(number: int, operation: str, cluster: Cluster, **fields: Any) -> HistoryEntry:
+    """Return the history entry that a build of ``cluster`` would have recorded."""
     earlier = History() if number == 1 else History((made(1, "create", make_decision_cluster()),))
-    first = decide(History(), of)
-    change = histories.make_history_entry(number, operation, [host.name for host in of.hosts])
+    first = decide(History(), cluster)
+    change = histories.make_history_entry(number, operation, [host.name for host in cluster.hosts])
     members = first.members if number == 1 else (earlier.changes[0].members)
-    return change.model_copy(update={"spec": canonical.spec_to_dict(of), "members": members, **fields})
+    return change.model_copy(update={"spec": canonical.spec_to_dict(cluster), "members": members, **fields})
 
 
-def where(path: FieldPath) -> str:
+def locate_field(path: FieldPath) -> str:
     return f"c.yaml:{path[-1]}" if path else "c.yaml"
 
 
-def decide(history: History, wanted: Cluster, request: Request | None = None, **options: Any) -> Plan:
+def decide(history: History, spec: Cluster, request: Request | None = None, **options: Any) -> Plan:
     """Call the planner with a fixed time and token."""
     return plan_change(
-        wanted, request or Request(), history, locate=where, now=histories.START, random_token="5eed", **options
+        spec, request or Request(), history, locate=locate_field, now=histories.START, random_token="5eed", **options
     )
 
 

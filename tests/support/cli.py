@@ -8,7 +8,7 @@ from pathlib import Path
 from tests.support.builds import run_cli_in_process as run
 
 
-def run_bundlegen(folder: Path, *words: str, expect: int = 0) -> subprocess.CompletedProcess[str]:
-    done = run(folder, *words)
-    assert done.returncode == expect, done.stderr
-    return done
+def run_bundlegen(directory: Path, *args: str, expect: int = 0) -> subprocess.CompletedProcess[str]:
+    result = run(directory, *args)
+    assert result.returncode == expect, result.stderr
+    return result

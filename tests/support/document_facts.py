@@ -1,4 +1,4 @@
-"""The facts of a document in order, from its Markdown and from its page."""
+"""Parsers that reduce the Markdown and HTML forms of a document to comparable lists of blocks."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from html.parser import HTMLParser
 from typing import ClassVar
 
 
-class _Page(HTMLParser):
-    """The facts of the page in order: headings, paragraphs, items, rows, commands; pictures are passed over."""
+class _BlockParser(HTMLParser):
+    """Parser that collects headings, paragraphs, list items, table rows and commands in order, ignoring diagrams."""
 
     KINDS: ClassVar = {"h1": "#", "h2": "##", "p": "p", "li": "*", "pre": "```", "caption": "p", "figcaption": "p"}
 
     def __init__(self) -> None:
         super().__init__()
-        self.facts: list[tuple[str, ...]] = []
+        self.blocks: list[tuple[str, ...]] = []
         self._kind = ""
         self._text: list[str] = []
         self._row: list[str] | None = None
@@ -32,14 +32,14 @@ class _Page(HTMLParser):
         self._skipped -= tag in ("svg", "nav", "head")
         if self._skipped:
             return
-        words = "".join(self._text)
+        text = "".join(self._text)
         if tag in ("th", "td") and self._row is not None:
-            self._row.append(words)
+            self._row.append(text)
         elif tag == "tr" and self._row is not None:
-            self.facts.append(("|", *self._row))
+            self.blocks.append(("|", *self._row))
             self._row = None
         elif tag == self._kind and tag in self.KINDS:
-            self.facts.append((self.KINDS[tag], words))
+            self.blocks.append((self.KINDS[tag], text))
             self._kind = ""
 
     def handle_data(self, data: str) -> None:
@@ -48,13 +48,13 @@ class _Page(HTMLParser):
 
 
 def parse_html_blocks(text: str) -> list[tuple[str, ...]]:
-    reader = _Page()
+    reader = _BlockParser()
     reader.feed(text)
-    return reader.facts
+    return reader.blocks
 
 
-def _plain(text: str) -> str:
-    """Markdown inside a line, without its marks: code as it is, the rest unescaped."""
+def _strip_markdown(text: str) -> str:
+    """Remove inline Markdown syntax, keeping code spans verbatim and unescaping the rest."""
     pieces = re.split(r"(?<!\\)`", text)
     return "".join(piece if index % 2 else re.sub(r"\\(.)", r"\1", piece) for index, piece in enumerate(pieces))
 
@@ -68,12 +68,12 @@ def parse_markdown_blocks(text: str) -> Iterator[tuple[str, ...]]:
         elif part.startswith("|"):
             rows = [line for line in part.split("\n") if not line.startswith("| ---")]
             for row in rows:
-                yield ("|", *(_plain(cell) for cell in re.split(r"(?<!\\) \| ", row[2:-2])))
+                yield ("|", *(_strip_markdown(cell) for cell in re.split(r"(?<!\\) \| ", row[2:-2])))
         elif part.startswith("* "):
             for item in part.split("\n"):
-                yield "*", _plain(item[2:])
-        elif found := re.fullmatch(r"(#+) (.*)", part):
-            yield found[1], _plain(found[2])
+                yield "*", _strip_markdown(item[2:])
+        elif heading := re.fullmatch(r"(#+) (.*)", part):
+            yield heading[1], _strip_markdown(heading[2])
         else:
             bold = re.fullmatch(r"\*\*(.*)\*\*(?: \(drawn in change\.html\))?", part)
-            yield "p", _plain(bold[1] if bold else part)
+            yield "p", _strip_markdown(bold[1] if bold else part)

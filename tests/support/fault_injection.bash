@@ -1,9 +1,9 @@
 #!/bin/bash
-# In the place of a command, under its name: counts the calls of a run, and stops at the one that fault_injection.py has asked for until it
-# is let go on; then does what the command does. What is asked while waiting, as often as it takes, is not counted, so that
-# the calls of a run have the same numbers each time.
+# Wrapper that fault_injection.py installs under the name of a command. It counts the calls of one run, pauses at the
+# chosen call until it is resumed, and then runs the real command. Polling with `systemctl show` is not counted, so
+# that the calls have the same numbers in every run.
 held=/run/held name=${0##*/} run='' at=''
-# the name of a process, in parentheses, may hold anything
+# The process name, in parentheses, can contain any character.
 read -r stat < "/proc/$$/stat"
 read -r _ _ group _ <<< "${stat##*) }"
 { read -r run < "${held}/group" && read -r at < "${held}/at"; } 2> /dev/null

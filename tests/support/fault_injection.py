@@ -1,7 +1,7 @@
-"""A run that is struck at a step, on the hosts of tests/shell and of tests/e2e alike.
+"""Fault injection into an installer run, for the hosts of both tests/shell and tests/e2e.
 
-What may change a host goes through a command, so each step begins with one. In the place of these commands stands
-fault_injection.bash while the run lasts.
+The installer changes a host only through external commands. During a run, fault_injection.bash wraps these commands,
+counts their calls, and pauses the run at the chosen one.
 """
 
 import shutil
@@ -11,14 +11,21 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-HELD = "/run/held"
+CONTROL_DIR = "/run/held"
 COMMANDS = ("cat", "chmod", "chown", "cp", "ctr", "kubeadm", "mkdir", "mv", "rm", "rmdir", "sync", "systemctl")
-FOLDER = "/usr/local/sbin"  # where the installer looks for commands first
-IN_A_GROUP = ("/usr/bin/setsid", "--wait", "/bin/bash", "-c", f'echo $$ > {HELD}/group; exec "$@"', "run")
+WRAPPER_DIR = "/usr/local/sbin"  # This is the first entry in the installer's PATH.
+PROCESS_GROUP_PREFIX = (
+    "/usr/bin/setsid",
+    "--wait",
+    "/bin/bash",
+    "-c",
+    f'echo $$ > {CONTROL_DIR}/group; exec "$@"',
+    "run",
+)
 
 
 class FaultRunResult(NamedTuple):
-    """What became of a run. ``calls``: the commands up to the strike, or all where there was none."""
+    """The result of a run. ``calls`` lists the commands up to the fault, or all of them if none was injected."""
 
     returncode: int
     output: str
@@ -27,17 +34,17 @@ class FaultRunResult(NamedTuple):
 
 
 def kill_run(host):
-    """The run and all that it has started: nothing of them is left."""
-    run_script(host, f'kill -KILL -- "-$(< {HELD}/group)"')
+    """Send SIGKILL to the run's process group."""
+    run_script(host, f'kill -KILL -- "-$(< {CONTROL_DIR}/group)"')
 
 
 def interrupt_run(host):
-    """As Ctrl-C does."""
-    run_script(host, f'kill -INT -- "-$(< {HELD}/group)"')
+    """Send SIGINT to the run's process group, as Ctrl-C does."""
+    run_script(host, f'kill -INT -- "-$(< {CONTROL_DIR}/group)"')
 
 
 def hang_up_run(host):
-    run_script(host, f'kill -HUP "$(< {HELD}/group)"')
+    run_script(host, f'kill -HUP "$(< {CONTROL_DIR}/group)"')
 
 
 def run_script(host, script):
@@ -45,52 +52,59 @@ def run_script(host, script):
 
 
 def resume_run(host):
-    """The run does what it was about to do."""
-    if host.path(HELD).exists():
-        host.path(f"{HELD}/go").touch()
+    """Let a paused run continue."""
+    if host.path(CONTROL_DIR).exists():
+        host.path(f"{CONTROL_DIR}/go").touch()
 
 
 def run_with_fault(host, argv, at=0, strike=kill_run, more=()):
-    """Run this, and strike at its call ``at``: a number from 1, or words in it; 0: never.
+    """Run a command on a host and inject a fault before one of its calls.
 
-    ``more``: other commands that are counted as well.
+    Args:
+        host: The sandbox or test host.
+        argv: The command to run.
+        at: The call's number, starting at 1, or a substring of its command line. 0 injects no fault.
+        strike: The function that injects the fault. It receives the host.
+        more: Additional commands to count.
     """
     commands = (*COMMANDS, *more)
-    _place(host, commands, at)
-    with tempfile.TemporaryFile("w+", errors="replace") as said:
-        process = host.start([*IN_A_GROUP, *argv], stdin=subprocess.DEVNULL, stdout=said, stderr=subprocess.STDOUT)
-        here = host.path(f"{HELD}/here")
-        while process.poll() is None and not here.exists():
+    _install_wrappers(host, commands, at)
+    with tempfile.TemporaryFile("w+", errors="replace") as output:
+        process = host.start(
+            [*PROCESS_GROUP_PREFIX, *argv], stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT
+        )
+        pause_marker = host.path(f"{CONTROL_DIR}/here")
+        while process.poll() is None and not pause_marker.exists():
             time.sleep(0.01)
-        struck, calls = here.exists(), host.path(f"{HELD}/calls").read_text().splitlines()
-        if struck:
+        fault_injected, calls = pause_marker.exists(), host.path(f"{CONTROL_DIR}/calls").read_text().splitlines()
+        if fault_injected:
             strike(host)
             resume_run(host)
         process.wait()
-        said.seek(0)
-        ended = FaultRunResult(process.returncode, said.read(), calls, struck)
-    _remove(host, commands)
-    return ended
+        output.seek(0)
+        result = FaultRunResult(process.returncode, output.read(), calls, fault_injected)
+    _remove_wrappers(host, commands)
+    return result
 
 
-def _place(host, commands, at):
-    host.path(HELD).mkdir()
-    host.path(f"{HELD}/at").write_text(f"{at}\n")
-    host.path(f"{HELD}/calls").touch()
-    for place, held in _places(host, commands):
-        if place.exists():
-            place.rename(held)
-        shutil.copy(Path(__file__).with_suffix(".bash"), place)
+def _install_wrappers(host, commands, at):
+    host.path(CONTROL_DIR).mkdir()
+    host.path(f"{CONTROL_DIR}/at").write_text(f"{at}\n")
+    host.path(f"{CONTROL_DIR}/calls").touch()
+    for wrapper, saved_stub in _list_wrapper_paths(host, commands):
+        if wrapper.exists():
+            wrapper.rename(saved_stub)
+        shutil.copy(Path(__file__).with_suffix(".bash"), wrapper)
 
 
-def _remove(host, commands):
-    for place, held in _places(host, commands):
-        place.unlink()
-        if held.exists():
-            held.rename(place)
-    shutil.rmtree(host.path(HELD), ignore_errors=True)
+def _remove_wrappers(host, commands):
+    for wrapper, saved_stub in _list_wrapper_paths(host, commands):
+        wrapper.unlink()
+        if saved_stub.exists():
+            saved_stub.rename(wrapper)
+    shutil.rmtree(host.path(CONTROL_DIR), ignore_errors=True)
 
 
-def _places(host, commands):
-    """Where each is looked for, and where a stand-in that was there is meanwhile."""
-    return [(host.path(f"{FOLDER}/{name}"), host.path(f"{FOLDER}/{name}.held")) for name in commands]
+def _list_wrapper_paths(host, commands):
+    """Return each wrapper's path, and the path to which an existing stub is moved during the run."""
+    return [(host.path(f"{WRAPPER_DIR}/{name}"), host.path(f"{WRAPPER_DIR}/{name}.held")) for name in commands]

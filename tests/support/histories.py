@@ -1,4 +1,4 @@
-"""Histories for tests: changes that never were, each with as little as the history needs."""
+"""Minimal fake history entries."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def make_history_entry(
     before: Iterable[str] | None = None,
     **fields: Any,
 ) -> HistoryEntry:
-    """``before``: the members until then; all of them, unless the operation is create."""
+    """Return a change entry. ``before`` lists the previous members, and defaults to ``members`` except for create."""
     members = tuple(members)
     earlier = (() if operation == "create" else members) if before is None else tuple(before)
     return HistoryEntry(

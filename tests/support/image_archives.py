@@ -1,4 +1,4 @@
-"""Container image archives of every kind, small ones, for tests."""
+"""Small container image archives in Docker and OCI formats."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ def sha256_hex(content: bytes) -> str:
 
 
 def make_layer(seed: str = "etcd", size: int = 5000) -> bytes:
-    """A layer's tar with one file of that many bytes, which do not repeat."""
+    """Return a layer with one incompressible file of ``size`` bytes."""
     block = b"".join(hashlib.sha256(f"{seed}{number}".encode()).digest() for number in range(-(-size // 32)))
     return make_tar({"usr/bin/program": block[:size]})
 
 
 def make_tar(files: Mapping[str, bytes], links: Mapping[str, str] | None = None) -> bytes:
-    """A tar of these files, and of symbolic links."""
+    """Return a tar archive with the given files and symbolic links."""
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as tar:
         for name, target in (links or {}).items():
@@ -39,48 +39,47 @@ def make_tar(files: Mapping[str, bytes], links: Mapping[str, str] | None = None)
     return buffer.getvalue()
 
 
-def config(layers: Sequence[bytes], architecture: str = "amd64", system: str = "linux") -> bytes:
-    sums = [f"sha256:{sha256_hex(each)}" for each in layers]
+def make_image_config(layers: Sequence[bytes], architecture: str = "amd64", system: str = "linux") -> bytes:
+    diff_ids = [f"sha256:{sha256_hex(layer)}" for layer in layers]
     return json.dumps(
-        {"architecture": architecture, "os": system, "rootfs": {"type": "layers", "diff_ids": sums}}
+        {"architecture": architecture, "os": system, "rootfs": {"type": "layers", "diff_ids": diff_ids}}
     ).encode()
 
 
 def make_docker_archive_files(
     name: str = ETCD, architecture: str = "amd64", content: bytes = b"", **options: Any
 ) -> dict[str, bytes]:
-    """The files of an archive as ``docker save`` and ``skopeo copy … docker-archive:`` write it."""
+    """Return the files of an archive as ``docker save`` and ``skopeo copy … docker-archive:`` write it."""
     body = content or make_layer(name)
-    about = config([body], architecture, **options)
-    entry = {"Config": f"{sha256_hex(about)}.json", "RepoTags": [name], "Layers": ["0/layer.tar"]}
-    return {entry["Config"]: about, "0/layer.tar": body, "manifest.json": json.dumps([entry]).encode()}  # type: ignore[dict-item]
+    config = make_image_config([body], architecture, **options)
+    entry = {"Config": f"{sha256_hex(config)}.json", "RepoTags": [name], "Layers": ["0/layer.tar"]}
+    return {entry["Config"]: config, "0/layer.tar": body, "manifest.json": json.dumps([entry]).encode()}  # type: ignore[dict-item]
 
 
 def make_oci_layout_files(
     name: str = ETCD, architectures: Sequence[str] = ("amd64",), nested: bool = False
 ) -> dict[str, bytes]:
-    """The files of an OCI layout; ``nested``: the image is an index of one manifest per architecture."""
+    """Return the files of an OCI layout. With ``nested``, the image is an index with one manifest per architecture."""
     files = {"oci-layout": b'{"imageLayoutVersion": "1.0.0"}'}
 
-    def blob(content: bytes, **more: Any) -> dict[str, Any]:
+    def blob(content: bytes, **fields: Any) -> dict[str, Any]:
         files[f"blobs/sha256/{sha256_hex(content)}"] = content
-        return {"digest": f"sha256:{sha256_hex(content)}", "size": len(content), **more}
+        return {"digest": f"sha256:{sha256_hex(content)}", "size": len(content), **fields}
 
     manifests = []
     for architecture in architectures:
         body = make_layer(f"{name}{architecture}")
-        manifest = {"schemaVersion": 2, "config": blob(config([body], architecture)), "layers": [blob(body)]}
+        manifest = {"schemaVersion": 2, "config": blob(make_image_config([body], architecture)), "layers": [blob(body)]}
         platform = {"architecture": architecture, "os": "linux"}
         manifests.append(blob(json.dumps(manifest).encode(), platform=platform))
     if nested:
         manifests = [blob(json.dumps({"schemaVersion": 2, "manifests": manifests}).encode())]
-    for each in manifests:
-        each["annotations"] = {"org.opencontainers.image.ref.name": name}
+    for descriptor in manifests:
+        descriptor["annotations"] = {"org.opencontainers.image.ref.name": name}
     files["index.json"] = json.dumps({"schemaVersion": 2, "manifests": manifests}).encode()
     return files
 
 
 def write_image_archive(path: Path, files: Mapping[str, bytes]) -> Path:
-    """The archive at ``path``."""
     path.write_bytes(make_tar(files))
     return path

@@ -1,12 +1,12 @@
-"""Cases of parametrized tests: some for every day, and the rest marked long."""
+"""Sampling of parametrized cases, so that only a few run without the ``long`` marker."""
 
 import pytest
 
-LONG = pytest.mark.long("more cases of the same kind")
+LONG = pytest.mark.long("the default run covers a sample of these cases")
 
 
 def mark_long_except_sample(cases, number):
-    """All of them; so many, evenly spread, are for every day."""
-    found = [case if isinstance(case, tuple) else (case,) for case in cases]
-    step = -(-len(found) // number)
-    return [pytest.param(*case, marks=() if index % step == 0 else LONG) for index, case in enumerate(found)]
+    """Return all cases, marked ``long`` except for about ``number`` evenly spaced ones."""
+    rows = [case if isinstance(case, tuple) else (case,) for case in cases]
+    step = -(-len(rows) // number)
+    return [pytest.param(*case, marks=() if index % step == 0 else LONG) for index, case in enumerate(rows)]

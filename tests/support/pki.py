@@ -1,4 +1,4 @@
-"""What tests of keys and certificates share: clusters to ask for, and what must hold of a certificate."""
+"""Clusters, CAs and certificate assertions for PKI tests."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ NOW = datetime(2026, 11, 22, 20, 0, 0, tzinfo=UTC)
 
 
 def make_pki_cluster(hosts: int = 3, version: str = "v1.31.4", **changes: Any) -> Cluster:
-    """The guide's cluster with ECDSA keys, which take no time to make; ``changes`` go into its pki section."""
+    """Return the cluster of the kubeadm guide with fast ECDSA keys. ``changes`` are fields of its pki section."""
     names = [{"name": f"infra{number}", "address": f"10.0.0.{6 + number}"} for number in range(hosts)]
     pki = {"encryptionAlgorithm": "ECDSA-P256", **changes}
     return validate.parse_spec({"name": "prod", "kubernetesVersion": version, "hosts": names, "pki": pki})
 
 
 def make_cluster_with_hosts(*hosts: Mapping[str, Any], **changes: Any) -> Cluster:
-    """The same with other hosts."""
+    """Return a cluster like that of ``make_pki_cluster``, with the given hosts."""
     pki = {"encryptionAlgorithm": "ECDSA-P256", **changes}
     return validate.parse_spec({"name": "prod", "kubernetesVersion": "v1.31.4", "hosts": [*hosts], "pki": pki})
 
@@ -46,7 +46,7 @@ def load_fixture_key(name: str) -> PrivateKey:
 def make_external_ca(
     key: PrivateKey, name: str, identifier: x509.SubjectKeyIdentifier | None, path_length: int | None = None
 ) -> CertKeyPair:
-    """A CA as somebody else made it, valid today."""
+    """Return a currently valid CA that was not created by bundlegen."""
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
     start = datetime.now(UTC) - timedelta(days=1)
     builder = x509.CertificateBuilder(subject, subject, key.public_key(), 99, start, start + 5 * YEAR)
@@ -58,16 +58,16 @@ def make_external_ca(
 
 def issue_missing_certs(
     root: Path,
-    asked: Cluster,
+    cluster: Cluster,
     now: datetime = NOW,
     *,
     issues: Mapping[str, int] = MappingProxyType({}),
     jobs: int | None = None,
-    progress: IssuanceProgress = lambda _made, _total: None,
+    progress: IssuanceProgress = lambda _done, _total: None,
 ) -> IssuedCertificates:
-    """One run over the store below ``root``."""
-    with Store.open(root, asked.name) as store:
-        return store.issue_missing(RequiredCertificates(asked, issues), now, jobs=jobs, progress=progress)
+    """Open the cluster's store under ``root`` and issue the certificates that it lacks."""
+    with Store.open(root, cluster.name) as store:
+        return store.issue_missing(RequiredCertificates(cluster, issues), now, jobs=jobs, progress=progress)
 
 
 def get_extension(certificate: x509.Certificate, kind: type[x509.ExtensionType]) -> x509.Extension[Any] | None:
@@ -78,7 +78,7 @@ def get_extension(certificate: x509.Certificate, kind: type[x509.ExtensionType])
 
 
 def assert_is_ca(certificate: x509.Certificate) -> None:
-    """Everything that makes a certificate a CA like kubeadm's, criticality included."""
+    """Check that a certificate has the extensions of a kubeadm CA, including their criticality."""
     constraints = get_extension(certificate, x509.BasicConstraints)
     assert constraints is not None
     assert constraints.critical
@@ -94,7 +94,7 @@ def assert_is_ca(certificate: x509.Certificate) -> None:
 
 
 def assert_is_leaf(certificate: x509.Certificate, ca: x509.Certificate, *, server: bool) -> None:
-    """Everything that makes a certificate a member's or client's like kubeadm's, signed by ``ca``."""
+    """Check that a certificate is signed by ``ca`` and has the extensions of a kubeadm server or client certificate."""
     constraints = get_extension(certificate, x509.BasicConstraints)
     assert constraints is not None
     assert constraints.critical

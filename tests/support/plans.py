@@ -1,4 +1,4 @@
-"""Plans of bundles without a store: keys from the fixtures, and small texts in the place of the scripts."""
+"""Bundle plans that use fixture keys and need no store."""
 
 from __future__ import annotations
 
@@ -18,38 +18,38 @@ DATES = CertificateDates(NOW, NOW, NOW)
 
 
 def make_plan_cluster(count: int = 3, **changes: Any) -> Cluster:
-    """The guide's cluster, with ``changes`` in its specification."""
+    """Return the cluster of the kubeadm guide, with ``changes`` applied to its specification."""
     hosts = [{"name": f"infra{number}", "address": f"10.0.0.{6 + number}"} for number in range(count)]
-    asked = {"name": "prod", "kubernetesVersion": "v1.31.4", "hosts": hosts, **changes}
-    return parse_spec({"pki": {"encryptionAlgorithm": "ECDSA-P256"}, **asked})
+    data = {"name": "prod", "kubernetesVersion": "v1.31.4", "hosts": hosts, **changes}
+    return parse_spec({"pki": {"encryptionAlgorithm": "ECDSA-P256"}, **data})
 
 
 @cache
-def pair(request: CertRequest) -> CertKeyPair:
-    """A certificate as asked for, all of one key; the CA's signs them all."""
-    issuer = None if request.is_ca else pair(ca_request(make_plan_cluster()))
+def issue_fixture_pair(request: CertRequest) -> CertKeyPair:
+    """Issue the requested certificate. All certificates, including the CA's, share one fixture key."""
+    issuer = None if request.is_ca else issue_fixture_pair(ca_request(make_plan_cluster()))
     key = load_fixture_key("ecdsa")
     return CertKeyPair(
         issue_certificate(request, key=key, serial=1 + len(request.name), issued_at=NOW, issuer=issuer), key
     )
 
 
-def renderer(asked: Cluster) -> render.Renderer:
-    return render.Renderer(asked, "prod-5c1e")
+def renderer(cluster: Cluster) -> render.Renderer:
+    return render.Renderer(cluster, "prod-5c1e")
 
 
-def plan_machine_bundle(one: AnyHostSpec, asked: Cluster, position: ChangePosition = FIRST_POSITION) -> BundlePlan:
-    """The bundle of a host, which is a member or a control plane."""
-    leaves = {request.name: pair(request) for request in host_cert_requests(asked, one)}
-    pki = build_pki_entries(asked, one, leaves, [pair(ca_request(make_plan_cluster()))])
-    return plan_bundle(one, renderer(asked), BundleMetadata(position, DATES), pki)
+def plan_machine_bundle(host: AnyHostSpec, cluster: Cluster, position: ChangePosition = FIRST_POSITION) -> BundlePlan:
+    """Plan the bundle of a member or a control plane."""
+    leaves = {request.name: issue_fixture_pair(request) for request in host_cert_requests(cluster, host)}
+    pki = build_pki_entries(cluster, host, leaves, [issue_fixture_pair(ca_request(make_plan_cluster()))])
+    return plan_bundle(host, renderer(cluster), BundleMetadata(position, DATES), pki)
 
 
-def plan_member_bundle(asked: Cluster, number: int = 0, **more: Any) -> BundlePlan:
-    """The bundle of the member of this number."""
-    return plan_machine_bundle(asked.hosts[number], asked, **more)
+def plan_member_bundle(cluster: Cluster, number: int = 0, **options: Any) -> BundlePlan:
+    """Plan the bundle of the member at index ``number``."""
+    return plan_machine_bundle(cluster.hosts[number], cluster, **options)
 
 
-def plan_base_bundle(asked: Cluster) -> BundlePlan:
-    """The bundle for images."""
-    return plan_bundle(None, renderer(asked), BundleMetadata())
+def plan_base_bundle(cluster: Cluster) -> BundlePlan:
+    """Plan the base bundle for golden images."""
+    return plan_bundle(None, renderer(cluster), BundleMetadata())

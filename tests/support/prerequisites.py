@@ -1,4 +1,4 @@
-"""What a test may lack on a machine, said once and with its reason; and the signals that its programs start with."""
+"""Checks for the tools and kernel features that tests need, and command prefixes that isolate a process."""
 
 from __future__ import annotations
 
@@ -10,39 +10,36 @@ from typing import NoReturn
 
 import pytest
 
-# In front of a program that is to be interrupted: nohup and some CI ignore these signals, which programs inherit.
+# Prefix for a command that a test interrupts. Under nohup and some CI runners, it would inherit these as ignored.
 DEFAULT_SIGNALS_PREFIX = ("/usr/bin/env", "--default-signal=HUP,INT,TERM")
 
 
 def skip_or_fail_in_ci(reason: str) -> NoReturn:
-    """Skip the test with that reason; in continuous integration, fail it.
-
-    Called by a module when it is imported, it skips all its tests, and shows one line for them.
-    """
+    """Skip the test, or fail it in CI. If called at import time, this applies to the whole module."""
     if os.environ.get("CI") == "true":
         pytest.fail(f"in continuous integration this must run, and cannot: {reason}", pytrace=False)
     pytest.skip(reason, allow_module_level=True)
 
 
 def require_command(name: str) -> None:
-    """The test starts a program of that name."""
+    """Skip the test, or fail it in CI, if the command is not installed."""
     if shutil.which(name) is None:
         skip_or_fail_in_ci(f"{name} is not installed")
 
 
 def no_network_prefix() -> list[str]:
-    """The words in front of a program that make it run without a network; the test is skipped if there can be none."""
-    # Root needs no user namespace, and in a chroot the kernel refuses one.
-    words = ["unshare", "--net", *(["--map-root-user"] if os.geteuid() != 0 else [])]
-    if refusal := _refusal(*words):
-        skip_or_fail_in_ci(f"no network namespace can be made here: {refusal}")
-    return words
+    """Return a command prefix that removes network access, or skip the test if namespaces are unavailable."""
+    # Root needs no user namespace, and the kernel refuses to create one in a chroot.
+    args = ["unshare", "--net", *(["--map-root-user"] if os.geteuid() != 0 else [])]
+    if error := _probe_prefix(*args):
+        skip_or_fail_in_ci(f"cannot create a network namespace: {error}")
+    return args
 
 
 @cache
-def _refusal(*words: str) -> str:
-    """Why a program cannot be started with these words in front of it; empty if it can."""
-    if shutil.which(words[0]) is None:
-        return f"{words[0]} is not installed"
-    done = subprocess.run([*words, "true"], capture_output=True, text=True, check=False)
-    return "" if done.returncode == 0 else done.stderr.strip() or f"exit {done.returncode}"
+def _probe_prefix(*args: str) -> str:
+    """Return why a command cannot run with this prefix, or an empty string if it can."""
+    if shutil.which(args[0]) is None:
+        return f"{args[0]} is not installed"
+    result = subprocess.run([*args, "true"], capture_output=True, text=True, check=False)
+    return "" if result.returncode == 0 else result.stderr.strip() or f"exit {result.returncode}"

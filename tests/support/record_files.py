@@ -10,10 +10,10 @@ from bundlegen import layout
 from tests.support.bundle_verification import rewrite_checksums
 
 
-def read_record_json(folder: Path) -> Any:
-    return json.loads((folder / layout.RECORD_JSON).read_bytes())
+def read_record_json(directory: Path) -> Any:
+    return json.loads((directory / layout.RECORD_JSON).read_bytes())
 
 
-def write_record_json(folder: Path, found: Any) -> None:
-    (folder / layout.RECORD_JSON).write_bytes((json.dumps(found, indent=2, ensure_ascii=False) + "\n").encode())
-    rewrite_checksums(folder)
+def write_record_json(directory: Path, record: Any) -> None:
+    (directory / layout.RECORD_JSON).write_bytes((json.dumps(record, indent=2, ensure_ascii=False) + "\n").encode())
+    rewrite_checksums(directory)

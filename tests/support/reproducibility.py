@@ -9,11 +9,11 @@ from tests.support.builds import call_main, read_tree
 from tests.support.builds import run_cli_in_process as run
 
 
-def assert_valid_and_reproducible(folder: Path, change: str) -> None:
-    """Verified, and made anew from the store the same, byte for byte."""
-    made = folder / "out/prod" / change
-    assert call_main(["verify", str(made)]) == 0
-    before = read_tree(made)
-    shutil.rmtree(made)
-    assert run(folder, "build", "cluster.yaml", "--change", change).returncode == 0
-    assert read_tree(made) == before
+def assert_valid_and_reproducible(directory: Path, change: str) -> None:
+    """Check that a change verifies, and that it is rebuilt from the store byte for byte."""
+    change_dir = directory / "out/prod" / change
+    assert call_main(["verify", str(change_dir)]) == 0
+    before = read_tree(change_dir)
+    shutil.rmtree(change_dir)
+    assert run(directory, "build", "cluster.yaml", "--change", change).returncode == 0
+    assert read_tree(change_dir) == before

@@ -1,4 +1,4 @@
-"""Hypothesis strategies: random specifications that are right, and text that may be anything."""
+"""Hypothesis strategies for valid specifications and for arbitrary YAML-like text."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ labels = st.from_regex(r"[a-z]([a-z0-9-]{0,10}[a-z0-9])?", fullmatch=True).filte
 )
 dns_names = st.lists(labels, min_size=1, max_size=3).map(".".join)
 path_parts = st.from_regex(r"[A-Za-z0-9_@+-][A-Za-z0-9._@+-]{0,11}", fullmatch=True)
-folders = st.lists(path_parts, min_size=1, max_size=3).map(lambda parts: "/srv/" + "/".join(parts))
+directories = st.lists(path_parts, min_size=1, max_size=3).map(lambda parts: "/srv/" + "/".join(parts))
 flag_values = st.text(st.characters(min_codepoint=32, max_codepoint=126), max_size=30).filter(lambda s: "$(" not in s)
 numbers = st.integers(0, 2**31).map(str)
 free_flags = {
@@ -46,7 +46,7 @@ _SAFE_V6 = ipaddress.IPv6Network("fd00::/8")
 
 @st.composite
 def addresses(draw: st.DrawFn) -> str:
-    """A unicast address in any spelling that is accepted."""
+    """Draw a unicast address in any accepted notation."""
     if draw(st.booleans()):
         return str(_SAFE_V4[draw(st.integers(1, 2**24 - 1))])
     address = _SAFE_V6[draw(st.integers(1, 2**120 - 1))]
@@ -55,18 +55,18 @@ def addresses(draw: st.DrawFn) -> str:
 
 @st.composite
 def specifications(draw: st.DrawFn, *, max_hosts: int = 5) -> dict[str, Any]:
-    """The data of a valid specification that needs no files beside it."""
+    """Draw the data of a valid specification that refers to no other file."""
     count = draw(st.integers(1, max_hosts))
     names = draw(st.lists(dns_names, min_size=count, max_size=count, unique=True))
     unique_by = ipaddress.ip_address
-    places = draw(st.lists(addresses(), min_size=count, max_size=count, unique_by=unique_by))
+    host_addresses = draw(st.lists(addresses(), min_size=count, max_size=count, unique_by=unique_by))
     machine_ids = draw(
         st.lists(st.text("123456789abcdef", min_size=32, max_size=32), min_size=count, max_size=count, unique=True)
     )
     hosts: list[dict[str, Any]] = []
-    for name, address, machine_id in zip(names, places, machine_ids, strict=True):
+    for name, address, machine_id in zip(names, host_addresses, machine_ids, strict=True):
         host: dict[str, Any] = {"name": name, "address": address}
-        # Another host cannot be called like this: no host name ends in .san.
+        # The .san suffix keeps the extra SANs distinct from the host names.
         host |= draw(
             st.fixed_dictionaries(
                 {}, optional={"extraSANs": st.lists(labels.map(lambda s: f"{s}.san"), max_size=3, unique=True)}
@@ -98,9 +98,9 @@ def specifications(draw: st.DrawFn, *, max_hosts: int = 5) -> dict[str, Any]:
         "kubelet": st.fixed_dictionaries(
             {},
             optional={
-                "binary": folders.map(lambda folder: f"/opt{folder}/kubelet"),
+                "binary": directories.map(lambda directory: f"/opt{directory}/kubelet"),
                 "cgroupDriver": st.sampled_from(["systemd", "cgroupfs"]),
-                "containerRuntimeEndpoint": folders.map(lambda folder: f"unix://{folder}/x.sock"),
+                "containerRuntimeEndpoint": directories.map(lambda directory: f"unix://{directory}/x.sock"),
                 "configFile": path_parts.map(lambda part: f"/etc/kubernetes/kubelet-{part}.yaml"),
                 "extraConfig": extra_config,
             },
@@ -109,7 +109,7 @@ def specifications(draw: st.DrawFn, *, max_hosts: int = 5) -> dict[str, Any]:
             {},
             optional={
                 "imageRepository": st.sampled_from(["registry.example.net:5000/mirror", "localhost:5000"]),
-                "dataDir": folders.map(lambda folder: f"{folder}/data"),
+                "dataDir": directories.map(lambda directory: f"{directory}/data"),
                 "initialClusterToken": st.text(LETTERS + DIGITS, min_size=1, max_size=40),
                 "extraArgs": st.fixed_dictionaries({}, optional=free_flags),
             },
@@ -126,11 +126,27 @@ def specifications(draw: st.DrawFn, *, max_hosts: int = 5) -> dict[str, Any]:
 
 
 def as_yaml(data: Any) -> str:
-    """``data`` as JSON, which is YAML in which nothing can be read in two ways."""
+    """Serialize ``data`` as JSON, which is an unambiguous subset of YAML."""
     return json.dumps(data, indent=1, ensure_ascii=True)
 
 
 yaml_words = "name hosts address etcd extraArgs pki infra0 10.0.0.6 1 1.30 no ~ 0x1 10:20 é \u2028 --- ..."
-yaml_signs = [": ", ":", "- ", "\n", "  ", "    ", *"[]{},'\"#%@\t", "&a ", "*a", "!!", "!x ", "<<", "? ", "| ", "> "]
-yaml_pieces = st.sampled_from([*yaml_words.split(" "), *yaml_signs])
+yaml_indicators = [
+    ": ",
+    ":",
+    "- ",
+    "\n",
+    "  ",
+    "    ",
+    *"[]{},'\"#%@\t",
+    "&a ",
+    "*a",
+    "!!",
+    "!x ",
+    "<<",
+    "? ",
+    "| ",
+    "> ",
+]
+yaml_pieces = st.sampled_from([*yaml_words.split(" "), *yaml_indicators])
 yaml_like_text = st.lists(yaml_pieces, max_size=40).map("".join)

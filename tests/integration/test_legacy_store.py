@@ -1,0 +1,181 @@
+"""Stores of release 0.1, which have no history and are treated as having the single change ``create``."""
+
+from __future__ import annotations
+
+import json
+import shutil
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from bundlegen.store import history_file
+from bundlegen.store.entries import Request
+from tests.older import OldRelease
+from tests.support.builds import call_main, make_spec_data, read_host_bundle, read_tree, write_spec
+from tests.support.parametrization import mark_long_except_sample
+
+HEARTBEAT_200 = {"etcd": {"extraArgs": {"heartbeat-interval": "200"}}}
+REVERT_HINT = "revert the specification to the one used for create, and build once before you edit it"
+
+
+@pytest.fixture(scope="module")
+def release(tmp_path_factory: pytest.TempPathFactory) -> OldRelease:
+    return OldRelease(tmp_path_factory.mktemp("older"))
+
+
+@pytest.fixture(scope="module")
+def legacy_dir(release: OldRelease, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    directory = tmp_path_factory.mktemp("old")
+    write_spec(directory, make_spec_data())
+    release.run(["build", "cluster.yaml"], directory)
+    return directory
+
+
+@pytest.fixture
+def cwd(legacy_dir: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    directory = Path(shutil.copytree(legacy_dir, tmp_path / "here"))
+    monkeypatch.chdir(directory)
+    return directory
+
+
+def read_history(directory: Path) -> list[dict[str, Any]]:
+    path = directory / "pki/prod/changes.jsonl"
+    return [json.loads(line) for line in path.read_text().splitlines()] if path.exists() else []
+
+
+def edit_spec(directory: Path, **fields: Any) -> None:
+    write_spec(directory, {**make_spec_data(), **fields})
+
+
+def test_first_build_records_create_without_modifying_output(cwd: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    before = read_tree(cwd / "out")
+    assert call_main(["build", "cluster.yaml"]) == 0
+    out, err = capsys.readouterr()
+    assert out == "Change create of prod is in out/prod/create\n"
+    assert "out/prod/create" in err
+    assert read_tree(cwd / "out") == before
+    [entry] = read_history(cwd)
+    assert (entry["number"], entry["name"], entry["bundlegen"]) == (1, "create", "0.1.0")
+    for host in ("infra0", "infra1", "infra2"):
+        bundle = read_host_bundle(cwd / "out/prod/create", host)
+        assert entry["hosts"][host].pop("files")
+        assert entry["hosts"][host] == {"payloadDigest": bundle.digest, "sha256": bundle.sha256}
+    assert {member["state"] for member in entry["members"]} == {"new"}
+    # Once the change is recorded, another build modifies nothing.
+    written = (cwd / "pki/prod/changes.jsonl").read_bytes()
+    assert call_main(["build", "cluster.yaml"]) == 0
+    assert (cwd / "pki/prod/changes.jsonl").read_bytes() == written
+    assert read_tree(cwd / "out") == before
+
+
+@pytest.mark.parametrize(
+    ("args", "options"),
+    mark_long_except_sample(
+        [
+            (["--seal"], {"seal": True}),
+            (["--base", "--extension", "txt"], {"base": True, "extension": "txt"}),
+            (["--split", "40000", "--extension", "txt"], {"split": 40000, "extension": "txt"}),
+            (["--split", "40000"], {"split": 40000}),
+        ],
+        1,
+    ),
+)
+def test_original_build_options_are_recovered(
+    release: OldRelease, args: list[str], options: dict[str, Any], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Otherwise a rebuild could expose keys that were sealed."""
+    write_spec(tmp_path, make_spec_data())
+    release.run(["build", "cluster.yaml", *args], tmp_path)
+    original = read_tree(tmp_path / "out").keys()
+    monkeypatch.chdir(tmp_path)
+    build_quietly()
+    [entry] = read_history(tmp_path)
+    assert Request.model_validate(entry["options"]) == Request(**options)
+    shutil.rmtree(tmp_path / "out")
+    assert call_main(["build", "cluster.yaml", "--change", "create", "--replace", "--quiet"]) == 0
+    assert json.loads((tmp_path / "out/prod/create/change.json").read_text())["sealed"] is options.get("seal", False)
+    assert original <= read_tree(tmp_path / "out").keys()
+
+
+def test_legacy_cluster_can_be_configured_after_first_build(cwd: Path) -> None:
+    build_quietly()
+    first = read_host_bundle(cwd / "out/prod/create", "infra1")
+    edit_spec(cwd, **HEARTBEAT_200)
+    build_quietly()
+    conf = read_host_bundle(cwd / "out/prod/2-configure", "infra1").conf
+    assert (conf["AFTER_CHANGE"], conf["REQUIRED_CHANGE"], conf["CHANGE_NUMBER"]) == ("create", "create", "2")
+    assert conf["INITIAL_CLUSTER"] == first.conf["INITIAL_CLUSTER"]
+    assert conf["INITIAL_CLUSTER_TOKEN"] == first.conf["INITIAL_CLUSTER_TOKEN"]
+    record = json.loads((cwd / "out/prod/2-configure/change.json").read_text())
+    assert record["comparedWith"]["change"] == "create"
+    assert [difference["field"] for difference in record["differences"]] == ["etcd.extraArgs.heartbeat-interval"]
+
+
+def build_quietly() -> None:
+    assert call_main(["build", "cluster.yaml", "--quiet"]) == 0
+
+
+@pytest.mark.parametrize(
+    ("fields", "message"),
+    [
+        (
+            HEARTBEAT_200,
+            "/etc/kubernetes/kubeadmcfg.yaml of infra0 differs; /etc/kubernetes/kubeadmcfg.yaml of infra1 differs",
+        ),
+        ({"kubelet": {"cgroupDriver": "cgroupfs"}}, "kubelet.conf of infra0 differs"),
+        ({"kubernetesVersion": "v1.31.5"}, "/etc/kubernetes/kubeadmcfg.yaml of infra0 differs"),
+        ({"manifest": "rendered"}, "/etc/kubernetes/manifests/etcd.yaml of infra0 differs"),
+        ({"pki": {"encryptionAlgorithm": "ECDSA-P256", "caKeyHost": "infra1"}}, "etcd/ca.key of infra0 differs"),
+        ({"hosts": make_spec_data()["hosts"][:2]}, "infra2 was removed"),
+    ],
+)
+def test_first_build_refuses_edited_spec(
+    cwd: Path, fields: dict[str, Any], message: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    edit_spec(cwd, **fields)
+    assert call_main(["build", "cluster.yaml"]) == 4
+    err = capsys.readouterr().err
+    assert "0.1.0" in err
+    assert message in err
+    assert REVERT_HINT in err
+    assert read_history(cwd) == []
+
+
+def test_missing_change_directory_requires_change_option(cwd: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    original = read_tree(cwd / "out/prod/create")
+    shutil.rmtree(cwd / "out")
+    assert call_main(["build", "cluster.yaml"]) == 4
+    assert "--change" in capsys.readouterr().err
+    assert read_history(cwd) == []
+    assert call_main(["build", "cluster.yaml", "--change", "create"]) == 0
+    rebuilt = read_tree(cwd / "out/prod/create")
+    assert {name for name in original if name.endswith(".run")} <= rebuilt.keys()
+    [entry] = read_history(cwd)
+    assert entry["hosts"]["infra0"]["sha256"] == read_host_bundle(cwd / "out/prod/create").sha256
+    edit_spec(cwd, **HEARTBEAT_200)
+    build_quietly()
+    assert len(read_history(cwd)) == 2
+
+
+def test_missing_certificates_are_not_reported_as_edit(cwd: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Release 0.1 may have been killed, or the user may have deleted a key pair to have it reissued."""
+    shutil.rmtree(next((cwd / "pki/prod/hosts/infra1").glob("etcd-peer-*")))
+    assert call_main(["build", "cluster.yaml"]) == 4
+    assert REVERT_HINT not in capsys.readouterr().err
+    assert read_history(cwd) == []
+    shutil.rmtree(cwd / "out")
+    ca_files = read_tree(cwd / "pki/prod/ca")
+    assert call_main(["build", "cluster.yaml", "--change", "create"]) == 0
+    assert read_tree(cwd / "pki/prod/ca") == ca_files
+    assert len(read_history(cwd)) == 1
+
+
+def test_interrupted_first_build_is_not_treated_as_legacy_store(cwd: Path) -> None:
+    """A build that is killed after issuing certificates leaves a history with only its header."""
+    shutil.rmtree(cwd / "out")
+    (cwd / "pki/prod/changes.jsonl").touch(mode=0o600)
+    history_file.begin_history(cwd / "pki/prod")
+    build_quietly()
+    assert (cwd / "out/prod/create/SHA256SUMS").exists()
+    assert len(read_history(cwd)) == 2

@@ -1,0 +1,158 @@
+"""Required signatures on hosts and golden images: the ``trust`` section and ``--require-signer``."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+import shutil
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+import yaml
+
+from bundlegen import layout
+from tests.support.builds import call_main, make_spec_data, read_host_bundle, read_tree, write_spec
+from tests.support.builds import run_cli_in_process as run
+from tests.support.bundle_verification import put_entry, repack_bundle, replace_bundle
+
+SIGNER = "ops@example.net"
+
+
+@pytest.fixture
+def directory(tmp_path: Path) -> Path:
+    """Create a signing key and an allowed signers file."""
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", "", "-f", tmp_path / "key"], check=True)
+    public = (tmp_path / "key.pub").read_text().strip()
+    (tmp_path / "allowed").write_text(f"# who may\n\n{SIGNER},*@corp.example  {public} a comment\n")
+    return tmp_path
+
+
+def write_trust_spec(directory: Path, **trust: object) -> None:
+    write_spec(directory, {**make_spec_data(), "trust": {"signer": SIGNER, "allowedSigners": "allowed", **trust}})
+
+
+def assert_signed_change_is_reproducible(change: Path, directory: Path) -> None:
+    assert call_main(["verify", str(change)]) == 0
+    before = read_tree(change)
+    shutil.rmtree(change)
+    result = run(directory, "build", "cluster.yaml", "--change", change.name, "--sign-key", "key")
+    assert result.returncode == 0, result.stderr
+    assert read_tree(change) == before
+
+
+def test_trust_section_installs_signers_on_hosts_and_images(directory: Path) -> None:
+    write_trust_spec(directory)
+    assert run(directory, "build", "cluster.yaml", "--base", "--sign-key", "key").returncode == 0
+    change = directory / "out/prod/create"
+    for name in ("infra0", "infra2", "base"):
+        bundle = read_host_bundle(change, name)
+        lines = (bundle.content(layout.ALLOWED_SIGNERS) or b"").decode().splitlines()
+        assert [line.split(" ")[0] for line in lines] == [f"{SIGNER},*@corp.example"]
+        assert f"readonly SIGNER='{SIGNER}' CLUSTER='prod'" in (bundle.content(layout.APPLY_COMMAND) or b"").decode()
+    assert_signed_change_is_reproducible(change, directory)
+    # The history stores the keys, not the file's path, so listing the same keys inline is not a change.
+    write_spec(directory, {**make_spec_data(), "trust": {"signer": SIGNER, "signers": lines}})
+    repeated = run(directory, "build", "cluster.yaml", "--base", "--sign-key", "key")
+    assert repeated.returncode == 0
+    write_spec(directory, make_spec_data())
+    assert run(directory, "build", "cluster.yaml").returncode == 0
+    assert layout.APPLY_COMMAND not in read_host_bundle(directory / "out/prod/2-configure").destinations
+
+
+def test_steps_use_apply_command_once_it_is_installed(directory: Path) -> None:
+    write_trust_spec(directory)
+    result = run(directory, "build", "cluster.yaml", "--sign-key", "key")
+    assert "On infra0, as root:\n  sh infra0.run\n" in result.stdout
+    write_spec(directory, {**yaml.safe_load((directory / "cluster.yaml").read_text()), "ports": {"metrics": 2399}})
+    result = run(directory, "build", "cluster.yaml")
+    assert SIGNER in result.stderr
+    result = run(directory, "build", "cluster.yaml", "--replace", "--sign-key", "key")
+    assert (result.returncode, SIGNER in result.stderr) == (0, False), result.stderr
+    change = directory / "out/prod/2-configure"
+    files = " ".join(f"out/prod/2-configure/{name}" for name in ("infra0.run", "SHA256SUMS", "SHA256SUMS.sig"))
+    assert f"  scp {files} root@10.0.0.6:\n" in result.stdout
+    assert f"On infra0, as root:\n  {layout.APPLY_COMMAND} infra0.run\n" in result.stdout
+    for name in ("CHANGE.md", "change.html"):
+        text = re.sub(r"</?(wbr|span)[^>]*>", "", (change / name).read_text())
+        assert f"{layout.APPLY_COMMAND} infra0.run" in text
+        assert "sh infra0.run" not in text
+    assert_signed_change_is_reproducible(change, directory)
+
+
+def test_steps_use_sh_on_replaced_or_moved_host(directory: Path) -> None:
+    write_trust_spec(directory)
+    assert run(directory, "build", "cluster.yaml", "--sign-key", "key").returncode == 0
+    result = run(directory, "replace", "cluster.yaml", "infra1", "--sign-key", "key")
+    assert "On infra1, as root:\n  sh infra1.run\n" in result.stdout, result.stderr
+    database = bytes(4096)
+    (directory / "snap.db").write_bytes(database + hashlib.sha256(database).digest())
+    moved = (directory / "cluster.yaml").read_text().replace("10.0.0.6", "10.0.0.16")
+    (directory / "cluster.yaml").write_text(moved)
+    result = run(directory, "restore", "cluster.yaml", "--snapshot", "snap.db", "--sign-key", "key")
+    assert "On infra0, as root:\n  sh infra0.run\n" in result.stdout, result.stderr
+    assert f"On infra1, as root:\n  {layout.APPLY_COMMAND} infra1.run\n" in result.stdout
+    text = (directory / "out/prod/3-restore/CHANGE.md").read_text()
+    assert f"| infra1 | `{layout.APPLY_COMMAND} infra1.run -- stop` |" in text
+
+
+@pytest.mark.parametrize(
+    ("args", "message"),
+    [
+        (("--require-signer", SIGNER), "--require-signer and --allowed-signers must be used together"),
+        (("--base", "--allowed-signers", "allowed"), "--require-signer and --allowed-signers must be used together"),
+        (("--require-signer", SIGNER, "--allowed-signers", "allowed"), "--require-signer requires --base"),
+        (("--base", "--require-signer", "bob", "--allowed-signers", "allowed"), "is about bob"),
+        (("--base", "--require-signer", "a b", "--allowed-signers", "allowed"), "is no name of a signer"),
+        (("--base", "--require-signer", SIGNER, "--allowed-signers", "no"), "does not exist"),
+        (("--base", "--require-signer", SIGNER, "--allowed-signers", "key"), "allows nobody to sign"),
+    ],
+)
+def test_invalid_signer_options_exit_2(directory: Path, args: tuple[str, ...], message: str) -> None:
+    write_spec(directory, make_spec_data())
+    result = run(directory, "build", "cluster.yaml", *args)
+    assert (result.returncode, message in result.stderr) == (2, True), result.stderr
+    assert not (directory / "pki").exists()
+
+
+@pytest.mark.parametrize(
+    "tamper",
+    [
+        lambda text: text.replace("SIGNER='ops@example.net'", "SIGNER='eve@example.net'"),
+        lambda text: text.replace("-n bundlegen ", "-n file "),
+        lambda text: text + "\n",
+    ],
+)
+def test_verify_detects_modified_apply_command(
+    directory: Path, tamper: Callable[[str], str], monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    write_trust_spec(directory)
+    assert run(directory, "build", "cluster.yaml").returncode == 0
+    change = directory / "out/prod/create"
+    text = (read_host_bundle(change).content(layout.APPLY_COMMAND) or b"").decode()
+    changed = tamper(text)
+    assert changed != text
+    replace_bundle(
+        change,
+        "infra0.run",
+        repack_bundle(
+            change / "infra0.run", lambda entries: put_entry(entries, layout.APPLY_COMMAND, changed.encode(), 0o755)
+        ),
+    )
+    monkeypatch.chdir(directory)
+    assert call_main(["verify", str(change)]) == 6
+    assert layout.APPLY_COMMAND in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("has_public_key", [True, False])
+def test_build_refuses_key_that_hosts_do_not_trust(directory: Path, has_public_key: bool) -> None:
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", directory / "wrong"], check=True)
+    if not has_public_key:
+        (directory / "wrong.pub").unlink()
+    write_trust_spec(directory)
+    assert run(directory, "build", "cluster.yaml", "--sign-key", "key").returncode == 0
+    write_trust_spec(directory, signer="ops@corp.example")
+    result = run(directory, "build", "cluster.yaml", "--sign-key", "wrong")
+    assert (result.returncode, SIGNER in result.stderr) == (2, True)
+    assert run(directory, "build", "cluster.yaml", "--sign-key", "key").returncode == 0
