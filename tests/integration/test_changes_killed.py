@@ -31,8 +31,8 @@ HEARTBEAT_200 = {"etcd": {"extraArgs": {"heartbeat-interval": "200"}}}
 HOSTS = make_spec_data(2)["hosts"]
 COUNTED_CALLS = {
     os: ("mkdir", "rename", "ftruncate", "fsync", "rmdir"),
-    private_files: ("sync",),
-    history_file: ("sync",),
+    private_files: ("sync_filesystem",),
+    history_file: ("sync_filesystem",),
 }
 """The calls that make data visible or durable. A plain write does neither."""
 

@@ -103,10 +103,10 @@ def test_steps_use_sh_on_replaced_or_moved_host(directory: Path) -> None:
         (("--require-signer", SIGNER), "--require-signer and --allowed-signers must be used together"),
         (("--base", "--allowed-signers", "allowed"), "--require-signer and --allowed-signers must be used together"),
         (("--require-signer", SIGNER, "--allowed-signers", "allowed"), "--require-signer requires --base"),
-        (("--base", "--require-signer", "bob", "--allowed-signers", "allowed"), "is about bob"),
-        (("--base", "--require-signer", "a b", "--allowed-signers", "allowed"), "is no name of a signer"),
+        (("--base", "--require-signer", "bob", "--allowed-signers", "allowed"), "has no entry for bob"),
+        (("--base", "--require-signer", "a b", "--allowed-signers", "allowed"), "is not a valid signer name"),
         (("--base", "--require-signer", SIGNER, "--allowed-signers", "no"), "does not exist"),
-        (("--base", "--require-signer", SIGNER, "--allowed-signers", "key"), "allows nobody to sign"),
+        (("--base", "--require-signer", SIGNER, "--allowed-signers", "key"), "is not a valid allowed signers entry"),
     ],
 )
 def test_invalid_signer_options_exit_2(directory: Path, args: tuple[str, ...], message: str) -> None:
@@ -114,6 +114,8 @@ def test_invalid_signer_options_exit_2(directory: Path, args: tuple[str, ...], m
     result = run(directory, "build", "cluster.yaml", *args)
     assert (result.returncode, message in result.stderr) == (2, True), result.stderr
     assert not (directory / "pki").exists()
+    key_body = (directory / "key").read_text().splitlines()[1:-1]
+    assert not any(line in result.stderr for line in key_body)
 
 
 @pytest.mark.parametrize(
