@@ -59,9 +59,3 @@ def run_refused(cwd: Path, capsys: pytest.CaptureFixture[str]) -> Callable[..., 
 def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
     with browsers.start_browser(tmp_path_factory.mktemp("profile")) as driver:
         yield driver
-
-
-@pytest.fixture
-def at(cwd: Path) -> Path:
-    """Provide ``cwd`` under the name that test_status.py uses."""
-    return cwd

@@ -23,11 +23,11 @@ HOST_NAMES = ("infra0", "infra1", "infra2")
 
 
 @pytest.fixture
-def two_clusters(at: Path) -> Path:
+def two_clusters(cwd: Path) -> Path:
     """Add a one-host cluster named ``other`` next to ``prod``, which has three changes."""
-    write_spec(at, make_spec_data(1, name="other"), "other.yaml")
+    write_spec(cwd, make_spec_data(1, name="other"), "other.yaml")
     assert call_main(["build", "other.yaml", "--quiet"]) == 0
-    return at
+    return cwd
 
 
 @pytest.fixture
@@ -67,11 +67,13 @@ def read_first_expiry(directory: Path, host: str, change: int) -> str:
     return str(hosts[host]["firstExpiry"])
 
 
-def test_expiry_follows_the_change_that_each_host_has_run(at: Path, run_status: Callable[..., tuple[str, str]]) -> None:
+def test_expiry_follows_the_change_that_each_host_has_run(
+    cwd: Path, run_status: Callable[..., tuple[str, str]]
+) -> None:
     later = str(int(datetime.now(UTC).timestamp()) + 7200)
-    result = run(at, "renew", "cluster.yaml", "--quiet", env=make_environment(SOURCE_DATE_EPOCH=later))
+    result = run(cwd, "renew", "cluster.yaml", "--quiet", env=make_environment(SOURCE_DATE_EPOCH=later))
     assert result.returncode == 0, result.stderr
-    new, old = read_first_expiry(at, "infra0", 4), read_first_expiry(at, "infra0", 1)
+    new, old = read_first_expiry(cwd, "infra0", 4), read_first_expiry(cwd, "infra0", 1)
     assert new > old
     # Without receipts, status assumes that the hosts have the newest certificates.
     status = parse_clusters(run_status(0, "--json")[0])["prod"]
@@ -79,8 +81,8 @@ def test_expiry_follows_the_change_that_each_host_has_run(at: Path, run_status: 
         (name, None, new) for name in HOST_NAMES
     ]
     assert (status["newestChange"], status["ran"], status["bundles"]) == ("4-renew", [], list(HOST_NAMES))
-    import_fake_receipts(at, "create", 0, 1)
-    import_fake_receipts(at, "4-renew", 1)
+    import_fake_receipts(cwd, "create", 0, 1)
+    import_fake_receipts(cwd, "4-renew", 1)
     status = parse_clusters(run_status(0, "prod", "--json")[0])["prod"]
     assert [(host["ran"], host["firstExpiry"]) for host in status["hosts"]] == [
         ("create", old),
@@ -100,13 +102,13 @@ def test_expiry_follows_the_change_that_each_host_has_run(at: Path, run_status: 
     assert err == ""
 
 
-def test_new_member_does_not_inherit_receipts_of_removed_member_with_same_name(at: Path) -> None:
-    import_fake_receipts(at, "create", 0, 1, 2)
+def test_new_member_does_not_inherit_receipts_of_removed_member_with_same_name(cwd: Path) -> None:
+    import_fake_receipts(cwd, "create", 0, 1, 2)
     hosts = hosts_with_extra_san(1, "etcd1.example.net")["hosts"]
     for remaining_hosts in (hosts[:2], [*hosts[:2], {"name": "infra2", "address": "10.0.0.99"}]):
-        edit_spec(at, **HEARTBEAT_200, hosts=remaining_hosts)
-        build(at)
-    host_statuses = json.loads(run(at, "status", "prod", "--json").stdout)["clusters"][0]["hosts"]
+        edit_spec(cwd, **HEARTBEAT_200, hosts=remaining_hosts)
+        build(cwd)
+    host_statuses = json.loads(run(cwd, "status", "prod", "--json").stdout)["clusters"][0]["hosts"]
     assert [host["ran"] for host in host_statuses] == ["create", "create", None]
 
 

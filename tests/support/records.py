@@ -233,10 +233,10 @@ def serialize_receipt(content: dict[str, Any]) -> bytes:
 
 def render_record_documents(record: dict[str, Any]) -> dict[str, bytes]:
     """Return every document of a record, keyed by file name."""
-    return render.render_record_files(ChangeRecord.model_validate(record), make_story(record))
+    return render.render_record_files(ChangeRecord.model_validate(record), make_narrative(record))
 
 
-def make_story(record: dict[str, Any]) -> Narrative:
+def make_narrative(record: dict[str, Any]) -> Narrative:
     """Return the narrative of a record's operation."""
     return get_operation(record["operation"]).render_narrative(ChangeRecord.model_validate(record))
 

@@ -17,7 +17,7 @@ from bundlegen.record.schema import ChangeRecord
 from bundlegen.store.entries import Ticket
 from tests.support import records
 from tests.support.document_facts import parse_html_blocks, parse_markdown_blocks
-from tests.support.records import make_story, render_record_documents
+from tests.support.records import make_narrative, render_record_documents
 
 SIZES = (1, 3, 5, 7)
 CREATE_VARIANTS: dict[str, dict[str, Any]] = {
@@ -91,7 +91,7 @@ def test_annex_exists_only_when_the_record_exceeds_the_ticket_limit(record: dict
     files = render_record_documents(record)
     text = files["CHANGE.md"].decode()
     assert len(text) + text.count("\n") <= 32767
-    record_document = document.build_document(ChangeRecord.model_validate(record), make_story(record))
+    record_document = document.build_document(ChangeRecord.model_validate(record), make_narrative(record))
     full_text = markdown.render_markdown(record_document)
     assert ("CHANGE-annex.md" in files) == (len(full_text) + full_text.count("\n") > 32767)
     assert ("The long tables of this section are in `CHANGE-annex.md`" in text) == ("CHANGE-annex.md" in files)

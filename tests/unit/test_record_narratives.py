@@ -16,14 +16,14 @@ from bundlegen.record.schema import ChangeRecord
 from tests.support import records
 from tests.support.document_facts import parse_markdown_blocks
 from tests.support.e2e.record_commands import PrintedCommand, parse_record_commands
-from tests.support.records import make_story, render_record_documents
+from tests.support.records import make_narrative, render_record_documents
 
 HEALTHY = "The cluster prod-etcd is healthy: all members answer."
 SHA256 = re.compile(r"[0-9a-f]{64}")
 
 
 def list_commands(record: dict[str, Any]) -> list[blocks.CommandBlock]:
-    return list(document.build_document(ChangeRecord.model_validate(record), make_story(record)).commands())
+    return list(document.build_document(ChangeRecord.model_validate(record), make_narrative(record)).commands())
 
 
 def list_install_commands(record: dict[str, Any]) -> list[blocks.CommandBlock]:
@@ -74,7 +74,7 @@ def test_rollback_targets_the_previous_change(record: dict[str, Any]) -> None:
     ],
 )
 def test_restart_effect_determines_risk_and_downtime(count: int, effect: Any, risk: str, has_downtime: bool) -> None:
-    narrative = make_story(records.make_configure_record(count, effect=effect))
+    narrative = make_narrative(records.make_configure_record(count, effect=effect))
     assert narrative.risk.split(":")[0] == risk
     assert narrative.downtime.startswith("None") != has_downtime
     assert ("etcd restarts" in narrative.restarts) == (effect in ("pod", "etcd"))
@@ -91,7 +91,7 @@ def test_record_mentions_missing_receipts() -> None:
 @pytest.mark.parametrize("expired", [False, True])
 def test_renewal_has_downtime_only_if_certificates_have_expired(expired: bool) -> None:
     record = records.make_renew_record(5, until="2026-11-21T20:00:00Z" if expired else "2026-12-24T20:00:00Z")
-    narrative = make_story(record)
+    narrative = make_narrative(record)
     assert narrative.restarts.startswith("None")
     assert narrative.downtime.startswith("None") != expired
     assert {HEALTHY not in command.expected_output for command in list_install_commands(record)} == {expired}
@@ -102,7 +102,7 @@ def test_renewal_has_downtime_only_if_certificates_have_expired(expired: bool) -
 @pytest.mark.parametrize("hosts", [(1,), (1, 0, 2)])
 def test_replace_mentions_other_bundles_only_if_there_are_any(hosts: tuple[int, ...]) -> None:
     text = json.dumps(records.make_configure_record(hosts=hosts)).replace('"configure"', '"replace"')
-    assert ("others" in make_story(json.loads(text)).run_order) == (len(hosts) > 1)
+    assert ("others" in make_narrative(json.loads(text)).run_order) == (len(hosts) > 1)
 
 
 def make_operation_record(operation: str, **fields: Any) -> dict[str, Any]:
@@ -173,7 +173,7 @@ def test_misspelled_template_field_is_an_error(monkeypatch: pytest.MonkeyPatch) 
     loader = jinja2.DictLoader({"change/operations/create.j2": "{% set rollback_limt = 'none' %}"})
     monkeypatch.setattr(narrative_module, "get_jinja_environment", lambda: jinja2.Environment(loader=loader))
     with pytest.raises(TypeError, match="sets rollback_limt, which is not a field"):
-        make_story(RECORDS["create"])
+        make_narrative(RECORDS["create"])
 
 
 @pytest.mark.parametrize(

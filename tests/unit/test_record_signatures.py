@@ -23,7 +23,7 @@ SIGNER_REMOVED = {"field": "trust.signer", "old": SIGNER, "new": ""}
 
 def list_runners(record: dict[str, Any]) -> dict[str, str]:
     """Map the arguments of each infra0.run command in the record to the tool that runs it."""
-    record_document = document.build_document(ChangeRecord.model_validate(record), records.make_story(record))
+    record_document = document.build_document(ChangeRecord.model_validate(record), records.make_narrative(record))
     command_lines = [command.text.split() for command in record_document.commands()]
     return {" ".join(rest): runner for runner, bundle, *rest in command_lines if bundle == "infra0.run"}
 
