@@ -66,6 +66,7 @@ has_changed_etcd_file() {
   for path in "${!ORIGINAL_FILES[@]}"; do
     case ${path} in
       "${CA_FILE}" | "${POD_MANIFEST}" | "${CONF[KUBEADM_CONFIG]}") continue ;;
+      *) ;;
     esac
     lookup_restart_effect "${path}"
     [[ ${RESTART_EFFECT} == @(etcd|pod) && -f ${path} ]] || continue
