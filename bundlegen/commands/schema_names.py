@@ -18,7 +18,6 @@ PUBLISHED_NAMES: Final = {
     # The change record and receipts
     "ChangedFile": "Changed",
     "ChangeRecord": "Change",
-    "ChangedFile": "Changed",
     "HostDifference": "Difference",
     "HostOutcome": "Outcome",
     "HostReceipt": "Receipt",

@@ -21,10 +21,10 @@ def make_decision_cluster(**fields: Any) -> Cluster:
     return parse_spec({"name": "prod", "kubernetesVersion": "v1.31.4", "hosts": HOSTS, **fields})
 
 
-def made(number: int, operation: str, cluster: Cluster, **fields: Any) -> HistoryEntry:
+def make_recorded_change(number: int, operation: str, cluster: Cluster, **fields: Any) -> HistoryEntry:
     """Return the history entry that a build of ``cluster`` would have recorded."""
-    earlier = History() if number == 1 else History((made(1, "create", make_decision_cluster()),))
-    first = decide(History(), cluster)
+    earlier = History() if number == 1 else History((make_recorded_change(1, "create", make_decision_cluster()),))
+    first = plan_next_change(History(), cluster)
     change = histories.make_history_entry(number, operation, [host.name for host in cluster.hosts])
     members = first.members if number == 1 else (earlier.changes[0].members)
     return change.model_copy(update={"spec": canonical.spec_to_dict(cluster), "members": members, **fields})
@@ -34,11 +34,11 @@ def locate_field(path: FieldPath) -> str:
     return f"c.yaml:{path[-1]}" if path else "c.yaml"
 
 
-def decide(history: History, spec: Cluster, request: Request | None = None, **options: Any) -> Plan:
+def plan_next_change(history: History, spec: Cluster, request: Request | None = None, **options: Any) -> Plan:
     """Call the planner with a fixed time and token."""
     return plan_change(
         spec, request or Request(), history, locate=locate_field, now=histories.START, random_token="5eed", **options
     )
 
 
-CREATE_ENTRY = made(1, "create", make_decision_cluster())
+CREATE_ENTRY = make_recorded_change(1, "create", make_decision_cluster())

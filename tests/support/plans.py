@@ -34,7 +34,7 @@ def issue_fixture_pair(request: CertRequest) -> CertKeyPair:
     )
 
 
-def renderer(cluster: Cluster) -> render.Renderer:
+def make_renderer(cluster: Cluster) -> render.Renderer:
     return render.Renderer(cluster, "prod-5c1e")
 
 
@@ -42,7 +42,7 @@ def plan_machine_bundle(host: AnyHostSpec, cluster: Cluster, position: ChangePos
     """Plan the bundle of a member or a control plane."""
     leaves = {request.name: issue_fixture_pair(request) for request in host_cert_requests(cluster, host)}
     pki = build_pki_entries(cluster, host, leaves, [issue_fixture_pair(ca_request(make_plan_cluster()))])
-    return plan_bundle(host, renderer(cluster), BundleMetadata(position, DATES), pki)
+    return plan_bundle(host, make_renderer(cluster), BundleMetadata(position, DATES), pki)
 
 
 def plan_member_bundle(cluster: Cluster, number: int = 0, **options: Any) -> BundlePlan:
@@ -52,4 +52,4 @@ def plan_member_bundle(cluster: Cluster, number: int = 0, **options: Any) -> Bun
 
 def plan_base_bundle(cluster: Cluster) -> BundlePlan:
     """Plan the base bundle for golden images."""
-    return plan_bundle(None, renderer(cluster), BundleMetadata())
+    return plan_bundle(None, make_renderer(cluster), BundleMetadata())

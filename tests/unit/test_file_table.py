@@ -15,8 +15,8 @@ from bundlegen.bundle.file_declaration import FileDeclaration, FileDeclarationEr
 from bundlegen.bundle.metadata import BundleMetadata
 from bundlegen.errors import SpecError
 from bundlegen.store.history import History
-from tests.support.change_planning import decide
-from tests.support.plans import make_plan_cluster, plan_machine_bundle, plan_member_bundle, renderer
+from tests.support.change_planning import plan_next_change
+from tests.support.plans import make_plan_cluster, make_renderer, plan_machine_bundle, plan_member_bundle
 
 ALLOWED = "/etc/kubernetes/pki/etcd/crl.pem"
 NOT_ALLOWED = "/etc/etcd/extra.conf"
@@ -62,14 +62,14 @@ def test_variable_destination_without_conf_key_is_rejected() -> None:
 def test_undeclared_entry_is_rejected() -> None:
     entry = make_entry(ALLOWED, b"", layout.MODE_PLAIN, "a new file")
     with pytest.raises(FileDeclarationError, match=f"{ALLOWED} has no restart effect") as caught:
-        plan_bundle(None, renderer(make_plan_cluster()), BundleMetadata(), [entry])
+        plan_bundle(None, make_renderer(make_plan_cluster()), BundleMetadata(), [entry])
     assert "file_table.py" in caught.value.hint
 
 
 def test_destination_outside_allow_list_is_rejected_by_planner_and_bundle(add_file: Any) -> None:
     add_file(declare(NOT_ALLOWED, restart=RESTART_ETCD))
     cluster = make_plan_cluster()
-    for step in (lambda: decide(History(), cluster), lambda: plan_member_bundle(cluster)):
+    for step in (lambda: plan_next_change(History(), cluster), lambda: plan_member_bundle(cluster)):
         with pytest.raises(FileDeclarationError, match=NOT_ALLOWED) as caught:
             step()
         assert r"add '/etc/etcd/extra\.conf' to ALLOWED_DESTINATIONS in templates/install/" in caught.value.hint
@@ -78,7 +78,7 @@ def test_destination_outside_allow_list_is_rejected_by_planner_and_bundle(add_fi
 def test_one_declaration_reaches_plan_bundle_diff_and_installer(add_file: Any) -> None:
     add_file(declare(ALLOWED, restart=RESTART_ETCD))
     cluster = make_plan_cluster()
-    planned = {file.destination: file for file in decide(History(), cluster).host_plans["infra1"].files}
+    planned = {file.destination: file for file in plan_next_change(History(), cluster).host_plans["infra1"].files}
     assert planned[ALLOWED].restart_effect == "etcd"
     assert {entry.destination: entry.content for entry in plan_member_bundle(cluster, 1).entries}[ALLOWED] == b"infra1"
     assert restart_effects.find_effect_rule(ALLOWED, {}).effect == "etcd"
@@ -88,7 +88,7 @@ def test_one_declaration_reaches_plan_bundle_diff_and_installer(add_file: Any) -
 @pytest.mark.parametrize("manifest", ["kubeadm", "rendered"])
 def test_plan_lists_exactly_the_files_that_bundles_install(manifest: str) -> None:
     cluster = make_plan_cluster(manifest=manifest, controlPlane=CONTROL_PLANE, backup={"schedule": "daily"})
-    plan = decide(History(), cluster)
+    plan = plan_next_change(History(), cluster)
     assert len(plan.host_plans) == 4
     for host_plan in plan.host_plans.values():
         entries = plan_machine_bundle(host_plan.host, cluster).entries

@@ -9,7 +9,7 @@ from bundlegen.plan.operations import upgrade_path
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.validate import parse_spec
 from bundlegen.store.history import History
-from tests.support.change_planning import CREATE_ENTRY, decide, make_decision_cluster
+from tests.support.change_planning import CREATE_ENTRY, make_decision_cluster, plan_next_change
 
 HOSTS = [{"name": "infra0", "address": "10.0.0.6"}]
 
@@ -78,14 +78,14 @@ def test_unsupported_upgrade_is_blocked_with_a_remedy(before: Cluster, after: Cl
 
 
 def test_new_kubernetes_version_plans_upgrade() -> None:
-    plan = decide(History((CREATE_ENTRY,)), make_decision_cluster(kubernetesVersion="v1.32.0"))
+    plan = plan_next_change(History((CREATE_ENTRY,)), make_decision_cluster(kubernetesVersion="v1.32.0"))
     assert (plan.name, plan.operation.name) == ("2-upgrade", "upgrade")
     assert plan.members == CREATE_ENTRY.members
 
 
 def test_blocked_upgrade_error_names_the_current_versions() -> None:
     with pytest.raises(SpecError) as caught:
-        decide(History((CREATE_ENTRY,)), make_decision_cluster(kubernetesVersion="v1.34.2"))
+        plan_next_change(History((CREATE_ENTRY,)), make_decision_cluster(kubernetesVersion="v1.34.2"))
     first, last = caught.value.lines()
     assert "v1.31.4" in first
     assert "3.5.15-0" in last

@@ -139,7 +139,7 @@ def test_help_and_version_return_text() -> None:
 def test_installer_messages_name_only_existing_commands_and_verbs() -> None:
     files = [*Path("templates/install").rglob("*.sh"), *Path("templates/stub").glob("*.sh")]
     text = "\n".join(read_template(str(path.relative_to("templates"))) for path in files)
-    commands = set(re.findall(r"\bbundlegen ([a-z-]+) (?:--|[A-Z]{3})", text))
+    commands = set(re.findall(r"\bbundlegen ([a-z-]+) (?:--|[A-Z]{3}|cluster\.yaml)", text))
     assert {"renew", "replace"} <= commands <= {*COMMAND_DEFINITIONS}
     verbs = set(re.findall(r"(?:\.run|\$\{MS_name\}) -- ([a-z]+)", text))
     assert {"preflight", "rollback", "stop"} <= verbs
