@@ -1,7 +1,7 @@
 #!/bin/bash
-# The bundles as somebody careful would make them by hand: openssl for keys and certificates, makeself per host.
+# The benchmark's baseline: build bundles manually, with openssl for the certificates and makeself for each host.
 # Usage: byhand.sh TREES OUTPUT KEY HOST...   KEY: RSA-2048 or ECDSA-P256; HOST: name=address
-# TREES has a folder per host with every file of its bundle but keys and certificates, ready to be packed.
+# TREES has one directory per host, with all files of its bundle except keys and certificates.
 set -Eeuo pipefail
 
 new_key() {
@@ -12,18 +12,18 @@ new_key() {
   fi
 }
 
-# leaf FOLDER BASE SUBJECT USAGES SANS
+# leaf DIRECTORY BASE SUBJECT USAGES SANS
 leaf() {
-  local folder=$1 base=$2 subject=$3 usages=$4 sans=$5
-  new_key "${folder}/${base}.key"
+  local directory=$1 base=$2 subject=$3 usages=$4 sans=$5
+  new_key "${directory}/${base}.key"
   {
     printf 'keyUsage=critical,digitalSignature,keyEncipherment\nextendedKeyUsage=%s\n' "${usages}"
     printf 'basicConstraints=critical,CA:FALSE\nauthorityKeyIdentifier=keyid\n'
     [[ -z ${sans} ]] || printf 'subjectAltName=%s\n' "${sans}"
   } > "${work}/extensions"
-  openssl req -new -key "${folder}/${base}.key" -subj "${subject}" -out "${work}/request"
+  openssl req -new -key "${directory}/${base}.key" -subj "${subject}" -out "${work}/request"
   openssl x509 -req -in "${work}/request" -CA "${work}/ca.crt" -CAkey "${work}/ca.key" -days 365 -sha256 \
-    -extfile "${work}/extensions" -out "${folder}/${base}.crt" 2> /dev/null
+    -extfile "${work}/extensions" -out "${directory}/${base}.crt" 2> /dev/null
 }
 
 host() {
@@ -52,9 +52,9 @@ main() {
   new_key "${work}/ca.key"
   openssl req -x509 -new -key "${work}/ca.key" -subj /CN=etcd-ca -days 3650 -sha256 -out "${work}/ca.crt" \
     -addext keyUsage=critical,digitalSignature,keyEncipherment,keyCertSign -addext subjectAltName=DNS:etcd-ca
-  local each
-  for each in "$@"; do
-    host "${each%%=*}" "${each#*=}"
+  local member
+  for member in "$@"; do
+    host "${member%%=*}" "${member#*=}"
   done
   (cd "${output}" && sha256sum ./*.run > SHA256SUMS)
 }

@@ -1,6 +1,6 @@
-"""What users wait for on a real host: a first install, and a member that is away while a flag of it changes.
+"""The duration of a first install, and a member's downtime during a flag change, on a real host.
 
-Beside it the same with kubeadm and kubelet by hand.
+Both are compared with running kubeadm and kubelet manually.
 """
 
 from __future__ import annotations
@@ -43,8 +43,8 @@ sed -e '/--snapshot-count=/d' -e "s/^ *- etcd$/&\\n    - --snapshot-count=$1/" {
 cp /run/etcd.yaml {MANIFEST}
 until pgrep --full "etcd --snapshot-count=$1" && serves; do sleep 0.1; done
 """
-# Prints the longest time without an answer, in milliseconds, when its input ends.
-AWAY = f"""{SERVES}
+# Polls etcd until standard input is closed, then prints the longest gap between responses in milliseconds.
+DOWNTIME_PROBE = f"""{SERVES}
 last=${{EPOCHREALTIME/./}} longest=0
 until read -r -t 0.03 || (($? <= 128)); do
   ! serves || {{
@@ -58,7 +58,7 @@ echo "$((longest / 1000))"
 
 
 def main(work: Path) -> None:
-    """Print a row for each, with the medians."""
+    """Print the median of each measurement."""
     try:
         programs = binaries.from_environment()
         if reason := machine.reason_against():
@@ -66,14 +66,14 @@ def main(work: Path) -> None:
     except UnavailableError as reason:
         print(f"a real host: not measured: {reason}")
         return
-    folder = work / "hosts"
-    folder.mkdir()
+    directory = work / "hosts"
+    directory.mkdir()
     cluster = BuiltCluster.make(
-        folder, "bench", programs.version, ["10.0.0.6"], pki={"encryptionAlgorithm": "ECDSA-P256"}
+        directory, "bench", programs.version, ["10.0.0.6"], pki={"encryptionAlgorithm": "ECDSA-P256"}
     )
     archives = [images.etcd_archive(programs.etcd_image), images.pause_archive(programs.pause_image)]
-    ours: dict[str, list[float]] = {"a first install": [], "without the member, as a flag changes": []}
-    theirs: dict[str, list[float]] = {what: [] for what in ours}
+    ours: dict[str, list[float]] = {"a first install": [], "member downtime during a flag change": []}
+    theirs: dict[str, list[float]] = {label: [] for label in ours}
     with Session() as session:
         (host,) = session.boot([HostSpec("infra0", ("10.0.0.6/24",))], (programs.layer(), rootfs()), archives)
         for number in range(RUNS):
@@ -91,20 +91,20 @@ def main(work: Path) -> None:
             for seconds, (install, configure) in ((theirs, by_hand), (ours, with_bundles)):
                 first, second = seconds.values()
                 first.append(timed(install))
-                second.append(away(host, configure))
+                second.append(measure_downtime(host, configure))
                 host.reset()
     print(f"a real host, with kubelet {programs.version}:")
-    for what, mine in ours.items():
+    for label, our_times in ours.items():
         print(
-            f"  {what}: {statistics.median(mine):.1f} s ({spread(mine)}); "
-            f"by hand {statistics.median(theirs[what]):.1f} s ({spread(theirs[what])})",
+            f"  {label}: {statistics.median(our_times):.1f} s ({spread(our_times)}); "
+            f"by hand {statistics.median(theirs[label]):.1f} s ({spread(theirs[label])})",
             flush=True,
         )
 
 
-def away(host: Host, work: Callable[[], object]) -> float:
-    """The longest time in seconds that etcd has not served while this was done."""
-    asking = host.start(["bash", "-c", AWAY], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+def measure_downtime(host: Host, work: Callable[[], object]) -> float:
+    """Call ``work`` and return the longest time, in seconds, for which etcd did not serve."""
+    probe = host.start(["bash", "-c", DOWNTIME_PROBE], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
     work()
-    said, _ = asking.communicate()
-    return int(said) / 1000
+    output, _ = probe.communicate()
+    return int(output) / 1000

@@ -1,4 +1,4 @@
-"""What runs of the installer cost a host: processes and processor time, in the sandbox of ``tests/shell``."""
+"""The process count and CPU time of installer runs, in the sandbox of ``tests/shell``."""
 
 from __future__ import annotations
 
@@ -19,29 +19,28 @@ T = TypeVar("T")
 
 
 def main(work: Path) -> None:
-    """Print a row for each verb, on one host after the other."""
+    """Print the results for each verb."""
     if os.geteuid() != 0 or shutil.which("strace") is None:
-        print("the installer: not measured, as that needs root and strace")
+        print("the installer: not measured, because it requires root and strace")
         return
-    counts = on_a_host(work / "counted", lambda host, folder, words: traced(host, folder, *words).processes)
-    times = [on_a_host(work / f"timed-{number}", seconds_of) for number in range(RUNS)]
-    print("the installer, with etcd and kubelet as stand-ins:")
+    counts = measure_verbs(work / "counted", lambda host, directory, args: traced(host, directory, *args).processes)
+    times = [measure_verbs(work / f"timed-{number}", measure_cpu_time) for number in range(RUNS)]
+    print("the installer, with etcd and kubelet as stubs:")
     for verb in VERBS:
-        used = [each[verb] for each in times]
+        used = [sample[verb] for sample in times]
         print(
-            f"  {verb}: {counts[verb]} processes, {statistics.median(used):.2f} s of processor time "
+            f"  {verb}: {counts[verb]} processes, {statistics.median(used):.2f} s of CPU time "
             f"({min(used):.2f} to {max(used):.2f})",
             flush=True,
         )
 
 
-def seconds_of(host: Sandbox, folder: str, words: tuple[str, ...]) -> float:
-    """The processor time of one run."""
-    return seconds(host, folder, *words)
+def measure_cpu_time(host: Sandbox, directory: str, args: tuple[str, ...]) -> float:
+    return seconds(host, directory, *args)
 
 
-def on_a_host(folder: Path, measure: Callable[[Sandbox, str, tuple[str, ...]], T]) -> dict[str, T]:
-    """Each verb in turn on a new host, by name."""
-    with Sandbox(folder) as host:
+def measure_verbs(directory: Path, measure: Callable[[Sandbox, str, tuple[str, ...]], T]) -> dict[str, T]:
+    """Run the verbs in order on a new sandbox host, and return the measurement for each."""
+    with Sandbox(directory) as host:
         payload = everything(host)
-        return {verb: measure(host, host.unpack(payload), words) for verb, words in VERBS.items()}
+        return {verb: measure(host, host.unpack(payload), argv) for verb, argv in VERBS.items()}

@@ -1,4 +1,4 @@
-"""What many specifications cost in one run, against making their keys alone."""
+"""The cost of building many specifications in one run, compared with only generating their keys."""
 
 from __future__ import annotations
 
@@ -10,30 +10,30 @@ from tests.support.builds import BUNDLEGEN_ARGV, make_spec_data, write_spec
 
 SITES = 40
 KEYS = """
-from bundlegen.pki import making
-for key in making.make_keys(["RSA-2048"] * {count}): pass
+from bundlegen.store import issuer
+for key in issuer.generate_keys(["RSA-2048"] * {count}): pass
 """
 
 
 def main(work: Path) -> None:
-    """Print a row for each command: new clusters of three hosts with RSA-2048."""
-    folder = work / "sites"
-    folder.mkdir()
+    """Print the time of each command for new three-host clusters with RSA-2048 keys."""
+    directory = work / "sites"
+    directory.mkdir()
     names = [f"site{number}" for number in range(SITES)]
-    specs = [write_spec(folder, make_spec_data(name=name, pki={}), f"{name}.yaml").name for name in names]
-    # of a cluster: its CA, and four pairs for each host
-    keys = timed(lambda: run([sys.executable, "-c", KEYS.format(count=SITES * 13)], folder))
+    specs = [write_spec(directory, make_spec_data(name=name, pki={}), f"{name}.yaml").name for name in names]
+    # Each cluster has one CA key, and four keys for each host.
+    keys = timed(lambda: run([sys.executable, "-c", KEYS.format(count=SITES * 13)], directory))
     peak = 0.0
 
     def build() -> None:
         nonlocal peak
-        peak = peak_memory([*BUNDLEGEN_ARGV, "build", *specs], folder)
+        peak = peak_memory([*BUNDLEGEN_ARGV, "build", *specs], directory)
 
     took = timed(build)
     print(
-        f"{SITES} specifications, new: {took:.1f} s, their keys alone {keys:.1f} s; but for 2 s, the ratio is "
-        f"{(took - 2) / keys:.2f} (goal 1.30); largest memory {peak:.0f} MiB (goal 200)"
+        f"{SITES} specifications, new: {took:.1f} s, their keys alone {keys:.1f} s; ratio after subtracting 2 s: "
+        f"{(took - 2) / keys:.2f} (goal 1.30); peak memory {peak:.0f} MiB (goal 200)"
     )
     for command, goal in (("plan", 3), ("verify", 2)):
-        took = timed(lambda words=(command, *specs): run([*BUNDLEGEN_ARGV, *words], folder))
+        took = timed(lambda args=(command, *specs): run([*BUNDLEGEN_ARGV, *args], directory))
         print(f"{command} of {SITES} specifications: {took:.2f} s (goal {goal})", flush=True)

@@ -1,4 +1,4 @@
-"""What ``bundlegen status`` costs over a store of many clusters."""
+"""The time that ``bundlegen status`` takes on a store with many clusters."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ GOAL = 2.0
 
 
 def main(work: Path) -> None:
-    """Print the row: so many clusters of three hosts, which have the same certificates, each read for itself."""
-    folder = work / "stores"
-    folder.mkdir()
-    write_spec(folder, make_spec_data())
-    run([*BUNDLEGEN_ARGV, "build", "cluster.yaml", "--quiet"], folder)
+    """Print the time for three-host clusters. They are copies of one cluster, but each is read separately."""
+    directory = work / "stores"
+    directory.mkdir()
+    write_spec(directory, make_spec_data())
+    run([*BUNDLEGEN_ARGV, "build", "cluster.yaml", "--quiet"], directory)
     for number in range(1, CLUSTERS):
-        store = shutil.copytree(folder / "pki/prod", folder / f"pki/c{number}")
-        about = store / "store.json"
-        about.write_text(about.read_text().replace('"cluster": "prod"', f'"cluster": "c{number}"'))
-    times = [timed(lambda: run([*BUNDLEGEN_ARGV, "status"], folder)) for _ in range(RUNS)]
+        store = shutil.copytree(directory / "pki/prod", directory / f"pki/c{number}")
+        metadata = store / "store.json"
+        metadata.write_text(metadata.read_text().replace('"cluster": "prod"', f'"cluster": "c{number}"'))
+    times = [timed(lambda: run([*BUNDLEGEN_ARGV, "status"], directory)) for _ in range(RUNS)]
     print(
         f"status of {CLUSTERS} clusters with 3 hosts each: {statistics.median(times):.2f} s "
         f"({spread(times)}; goal {GOAL:.0f})",

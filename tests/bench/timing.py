@@ -1,4 +1,4 @@
-"""Times and sizes of whole programs."""
+"""Measuring the time and memory that a command uses."""
 
 from __future__ import annotations
 
@@ -13,42 +13,44 @@ from tests.support.builds import make_environment
 
 
 class Cost(NamedTuple):
-    """Seconds that a program took: on the clock, and of the processors, all its children included."""
+    """The wall-clock and CPU seconds that a command and its children used."""
 
     wall: float
-    processor: float
+    cpu: float
 
 
-def cost(argv: Sequence[str], folder: Path) -> Cost:
-    """What running the program costs."""
+def cost(argv: Sequence[str], directory: Path) -> Cost:
+    """Run a command and return its cost."""
     before, used = time.perf_counter(), os.times()
-    run(argv, folder)
+    run(argv, directory)
     after = os.times()
-    processor = after.children_user + after.children_system - used.children_user - used.children_system
-    return Cost(time.perf_counter() - before, processor)
+    cpu = after.children_user + after.children_system - used.children_user - used.children_system
+    return Cost(time.perf_counter() - before, cpu)
 
 
 def timed(work: Callable[[], object]) -> float:
-    """Seconds that ``work`` takes."""
+    """Call ``work`` and return the elapsed seconds."""
     before = time.perf_counter()
     work()
     return time.perf_counter() - before
 
 
-def run(argv: Sequence[str], folder: Path) -> str:
-    """What the program prints. Raises CalledProcessError where it fails."""
-    return subprocess.run(argv, cwd=folder, env=make_environment(), check=True, capture_output=True, text=True).stdout
+def run(argv: Sequence[str], directory: Path) -> str:
+    """Run a command and return its standard output. Raises CalledProcessError if it fails."""
+    return subprocess.run(
+        argv, cwd=directory, env=make_environment(), check=True, capture_output=True, text=True
+    ).stdout
 
 
 def spread(times: list[float]) -> str:
-    """The fastest and the slowest."""
+    """Format the range from the fastest to the slowest time."""
     return f"{min(times):.2f} to {max(times):.2f}"
 
 
-def peak_memory(argv: Sequence[str], folder: Path) -> float:
-    """The largest resident size of the program and of each program it starts, in MiB. Raises where it fails."""
+def peak_memory(argv: Sequence[str], directory: Path) -> float:
+    """Run a command and return the peak resident memory of its largest process, in MiB."""
     quiet = subprocess.DEVNULL
-    started = subprocess.Popen(argv, cwd=folder, env=make_environment(), stdout=quiet, stderr=quiet)
+    started = subprocess.Popen(argv, cwd=directory, env=make_environment(), stdout=quiet, stderr=quiet)
     _, status, used = os.wait4(started.pid, 0)
     started.returncode = os.waitstatus_to_exitcode(status)
     if started.returncode:

@@ -1,4 +1,4 @@
-"""Fixtures of the end-to-end tests: hosts, bundles, and what plays Kubernetes."""
+"""Fixtures for the end-to-end tests: test hosts, built clusters and Kubernetes binaries."""
 
 from __future__ import annotations
 
@@ -23,32 +23,32 @@ BootHosts = Callable[..., list[Host]]
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers() -> int:
-    """What ``-n auto`` is here: tests wait for hosts more than for processors, and each worker has a set of them."""
+    """Set the worker count for ``-n auto``. Each worker has its own hosts and mostly waits for them."""
     return SETS_AT_ONCE
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """The file that takes longest begins: the others go on beside it."""
+    """Start the slowest module first, so that the others run in parallel with it."""
     items.sort(key=lambda item: item.path.name != "test_restore.py")
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _machine() -> None:
-    """Before anything is made for hosts: skips if this machine can boot none."""
+def _require_test_host_support() -> None:
+    """Skip all tests if this machine cannot boot test hosts."""
     if reason := machine.reason_against():
         pytest.skip(reason)
 
 
 @pytest.fixture(scope="session")
 def session() -> Iterator[Session]:
-    """Where hosts are booted."""
-    with Session() as opened:
-        yield opened
+    """Open the namespaces in which test hosts boot."""
+    with Session() as test_session:
+        yield test_session
 
 
 @pytest.fixture(scope="session")
 def binaries() -> Binaries:
-    """The real kubelet and kubeadm; skips if they cannot be had."""
+    """Return the real kubelet and kubeadm, or skip if they are unavailable."""
     try:
         return rig_binaries.from_environment()
     except UnavailableError as reason:
@@ -57,19 +57,19 @@ def binaries() -> Binaries:
 
 @pytest.fixture(scope="session")
 def kubernetes_version(binaries: Binaries) -> str:
-    """The version every specification here asks for."""
+    """Return the Kubernetes version that the test specifications use."""
     return binaries.version
 
 
 @pytest.fixture(scope="session")
 def layers(binaries: Binaries) -> tuple[Path, ...]:
-    """The file systems a host is made of."""
+    """Return the overlay layers of a host's root file system."""
     return (binaries.layer(), rootfs())
 
 
 @pytest.fixture(scope="session")
 def archives(binaries: Binaries) -> tuple[Path, ...]:
-    """The images this Kubernetes version asks for, as docker-archives."""
+    """Return the etcd and pause images for this Kubernetes version, as Docker archives."""
     return (images.etcd_archive(binaries.etcd_image), images.pause_archive(binaries.pause_image))
 
 
@@ -79,7 +79,7 @@ def boot(
     layers: tuple[Path, ...],
     archives: tuple[Path, ...],
 ) -> Iterator[BootHosts]:
-    """Boot a cluster's hosts; they last until the module's end, or until the next call of this."""
+    """Return a function that boots a cluster's hosts. They run until its next call or the end of the module."""
     booted: list[Host] = []
 
     def boot_hosts(cluster: BuiltCluster, *, with_images: bool = True, over: Sequence[Path] = ()) -> list[Host]:
@@ -96,7 +96,7 @@ def boot(
 
 @pytest.fixture(scope="session")
 def make_cluster(tmp_path_factory: pytest.TempPathFactory, kubernetes_version: str) -> Callable[..., BuiltCluster]:
-    """Write a specification and build its bundles; keyword arguments as in clusters.make."""
+    """Return a function that builds a cluster. It takes the keyword arguments of ``BuiltCluster.make``."""
 
     def make(name: str, **changes: Any) -> BuiltCluster:
         return BuiltCluster.make(tmp_path_factory.mktemp(name), name, kubernetes_version, **changes)
@@ -106,13 +106,13 @@ def make_cluster(tmp_path_factory: pytest.TempPathFactory, kubernetes_version: s
 
 @pytest.fixture(scope="session")
 def guide(make_cluster: Callable[..., BuiltCluster]) -> BuiltCluster:
-    """The guide's three hosts with all defaults."""
+    """Build the three-host cluster from the kubeadm guide, with default settings."""
     return make_cluster("guide")
 
 
 @pytest.fixture(scope="session")
 def single(make_cluster: Callable[..., BuiltCluster]) -> BuiltCluster:
-    """One host, with keys that take no time: for tests that depend on neither."""
+    """Build a one-host cluster with ECDSA keys, which are fast to generate."""
     return make_cluster("single", addresses=["10.0.0.6"], pki={"encryptionAlgorithm": "ECDSA-P256"})
 
 
@@ -128,10 +128,10 @@ def run_three(
     session: Session,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Callable[..., RunningCluster]:
-    """Makes a cluster of three of this name, with keys that take no time, and has it run since its first day."""
-    keys = {"encryptionAlgorithm": "ECDSA-P256"}
+    """Return a function that builds and starts a three-member cluster with the given name."""
+    pki = {"encryptionAlgorithm": "ECDSA-P256"}
     return lambda name, **spec: start_cluster(
-        make_cluster(name, pki=keys, **spec), boot, session, tmp_path_factory.mktemp("client")
+        make_cluster(name, pki=pki, **spec), boot, session, tmp_path_factory.mktemp("client")
     )
 
 
@@ -142,15 +142,15 @@ def run_one(
     session: Session,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Callable[[str], RunningCluster]:
-    """The same with one member, and the bundles that add two; their hosts have booted."""
-    keys = {"encryptionAlgorithm": "ECDSA-P256"}
+    """Return a function that starts a one-member cluster and builds the change that adds two members."""
+    pki = {"encryptionAlgorithm": "ECDSA-P256"}
     return lambda name: start_single_member(
-        make_cluster(name, addresses=GUIDE_ADDRESSES[:1], pki=keys), boot, session, tmp_path_factory.mktemp("client")
+        make_cluster(name, addresses=GUIDE_ADDRESSES[:1], pki=pki), boot, session, tmp_path_factory.mktemp("client")
     )
 
 
 @pytest.fixture
 def host(module_host: Host) -> Iterator[Host]:
-    """The one host, as new for every test; spoiled by it."""
+    """Provide the module's single host, and reset it after each test."""
     yield module_host
     module_host.reset()

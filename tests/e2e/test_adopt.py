@@ -1,4 +1,4 @@
-"""A cluster that was made by the guide's own commands is taken over: no etcd restarts, and nothing is lost."""
+"""Adopting a cluster that was set up with the kubeadm guide, without restarts or lost writes."""
 
 from __future__ import annotations
 
@@ -17,34 +17,34 @@ from tests.e2e.rig.writer import keys_of
 from tests.support.e2e.clusters import BuiltCluster, run_bundle, run_bundlegen
 from tests.support.e2e.running_cluster import CONTROL_PLANES_READY, HEALTH, RunningCluster
 
-pytestmark = pytest.mark.long("tests/shell/test_adopt.py")
+pytestmark = pytest.mark.long("tests/shell/test_adopt.py covers adoption with stubs")
 
 PREFLIGHT_FAILED = 11
 DROP_INS = "/etc/systemd/system/kubelet.service.d"
-FILES = {"certificate": "ca-certificate", "key": "ca-key"}
+CA_FILES = {"certificate": "ca-certificate", "key": "ca-key"}
 KEYS = {"encryptionAlgorithm": "ECDSA-P256"}
-LEFT_OUT = ("initial-cluster-token", "listen-client-urls")
+OMITTED_FLAGS = ("initial-cluster-token", "listen-client-urls")
 LISTEN = {"listenOn": "loopback-too"}
 
 
-def by_default(text: str) -> str:
-    """kubeadm's configuration without a token, and with kubeadm's own choice of where etcd listens."""
+def use_kubeadm_defaults(text: str) -> str:
+    """Remove the cluster token and the client listen URLs from a kubeadm configuration."""
     documents = list(yaml.safe_load_all(text))
     for document in documents:
         local = document.get("etcd", {}).get("local", {})
         arguments = local.get("extraArgs", {})
         if isinstance(arguments, list):
-            local["extraArgs"] = [each for each in arguments if each["name"] not in LEFT_OUT]
+            local["extraArgs"] = [argument for argument in arguments if argument["name"] not in OMITTED_FLAGS]
         else:
-            for name in LEFT_OUT:
+            for name in OMITTED_FLAGS:
                 arguments.pop(name, None)
     return yaml.safe_dump_all(documents)
 
 
-def by_hand(host: Host, files: Path) -> None:
-    """The guide: its certificates, its drop-in, and kubeadm's static Pod."""
+def install_manually(host: Host, files: Path) -> None:
+    """Follow the kubeadm guide: install the certificates and the drop-in, and generate the static Pod."""
     shutil.copytree(files / "etc/kubernetes/pki", host.path("/etc/kubernetes/pki"))
-    host.write("/root/kubeadmcfg.yaml", by_default((files / "etc/kubernetes/kubeadmcfg.yaml").read_text()))
+    host.write("/root/kubeadmcfg.yaml", use_kubeadm_defaults((files / "etc/kubernetes/kubeadmcfg.yaml").read_text()))
     host.exec(["mkdir", "-p", DROP_INS])
     for file in (files / DROP_INS[1:]).iterdir():
         lines = [line for line in file.read_text().splitlines(keepends=True) if "ExecStartPre" not in line]
@@ -62,44 +62,45 @@ def running(
     session: Session,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> RunningCluster:
-    """Its keys are made by another store, which nobody has any more; the CA's pair is what is left."""
-    made = make_cluster("adopted", pki=KEYS)
-    hosts = {host.name: host for host in boot(made)}
+    """Start a cluster manually, with certificates from a PKI store that the adoption does not use."""
+    cluster = make_cluster("adopted", pki=KEYS)
+    hosts = {host.name: host for host in boot(cluster)}
     for name, host in hosts.items():
-        folder = made.folder / f"files-{name}"
-        run_bundlegen(["extract", str(made.bundle(name)), str(folder)], made.folder)
-        by_hand(host, folder / "files")
+        directory = cluster.directory / f"files-{name}"
+        run_bundlegen(["extract", str(cluster.bundle(name)), str(directory)], cluster.directory)
+        install_manually(host, directory / "files")
     for host in hosts.values():
         host.exec(["bash", "-c", "until pgrep -x etcd; do sleep 0.5; done"])
-    return RunningCluster(made, hosts, session, keys_of(hosts["infra0"], tmp_path_factory.mktemp("client")))
+    return RunningCluster(cluster, hosts, session, keys_of(hosts["infra0"], tmp_path_factory.mktemp("client")))
 
 
-def adopting(
+def build_adoption(
     running: RunningCluster, make_cluster: Callable[..., BuiltCluster], etcd: dict[str, Any] | None = None
 ) -> BuiltCluster:
-    """Its bundles, from a store that begins with it."""
+    """Build the adoption in a new PKI store that is given only the CA's certificate and key."""
     ca = {
-        end: str(running.cluster.folder / f"pki/adopted/ca/ca.{suffix}")
-        for end, suffix in (("certificate", "crt"), ("key", "key"))
+        part: str(running.cluster.directory / f"pki/adopted/ca/ca.{suffix}")
+        for part, suffix in (("certificate", "crt"), ("key", "key"))
     }
 
-    def program(_words: Sequence[str], folder: Path) -> None:
-        for end, path in ca.items():
-            shutil.copyfile(path, folder / f"ca-{end}")
-            (folder / f"ca-{end}").chmod(0o600)
-        run_bundlegen(["adopt", "cluster.yaml"], folder)
+    def adopt(_words: Sequence[str], directory: Path) -> None:
+        for part, path in ca.items():
+            shutil.copyfile(path, directory / f"ca-{part}")
+            (directory / f"ca-{part}").chmod(0o600)
+        run_bundlegen(["adopt", "cluster.yaml"], directory)
 
-    made = make_cluster("adopted", pki={**KEYS, "ca": FILES}, built_by=program, etcd=LISTEN | (etcd or {}))
-    return made.with_change("1-adopt")
+    cluster = make_cluster("adopted", pki={**KEYS, "ca": CA_FILES}, built_by=adopt, etcd=LISTEN | (etcd or {}))
+    return cluster.with_change("1-adopt")
 
 
-def etcd(running: RunningCluster) -> dict[str, str]:
+def etcd_pids(running: RunningCluster) -> dict[str, str]:
     return {name: host.exec(["pgrep", "--exact", "etcd"]).stdout for name, host in running.hosts.items()}
 
 
-def test_what_differs_is_refused(running: RunningCluster, make_cluster: Callable[..., BuiltCluster]) -> None:
-    """Each in its own sentence, and nothing is touched."""
-    change = adopting(running, make_cluster, etcd={"extraArgs": {"heartbeat-interval": "200"}})
+def test_adopt_refuses_and_changes_nothing_when_a_flag_differs(
+    running: RunningCluster, make_cluster: Callable[..., BuiltCluster]
+) -> None:
+    change = build_adoption(running, make_cluster, etcd={"extraArgs": {"heartbeat-interval": "200"}})
     before, pids = running.snapshot("infra0", times=False), running.pids()
     refused = run_bundle(running.hosts["infra0"], change.bundle("infra0"), expect=PREFLIGHT_FAILED)
     assert "--heartbeat-interval is unset in the running etcd, but 200 in the specification" in refused.stderr
@@ -107,20 +108,22 @@ def test_what_differs_is_refused(running: RunningCluster, make_cluster: Callable
     assert running.pids() == pids
 
 
-def test_taken_over_and_back_and_renewed(running: RunningCluster, make_cluster: Callable[..., BuiltCluster]) -> None:
-    """No etcd is another process; the way back is what was there; later it is a cluster like any other."""
-    change = adopting(running, make_cluster)
-    pids = etcd(running)
+def test_adopted_cluster_supports_rollback_and_later_changes(
+    running: RunningCluster, make_cluster: Callable[..., BuiltCluster]
+) -> None:
+    """Adoption, its rollback and a renewal do not restart etcd."""
+    change = build_adoption(running, make_cluster)
+    pids = etcd_pids(running)
     before = running.snapshot("infra1", times=False)
     with running.background_writer() as writer:
         for name, host in running.hosts.items():
-            done = run_bundle(host, change.bundle(name))
-            assert "etcd presents the new certificates on ports 2379 and 2380, and accepts them" in done.stdout
+            result = run_bundle(host, change.bundle(name))
+            assert "etcd presents the new certificates on ports 2379 and 2380, and accepts them" in result.stdout
         run_bundle(running.hosts["infra1"], change.bundle("infra1"), "rollback")
-        found = difference(before, running.snapshot("infra1", times=False))
-        # receipts stay; and folders of the layer below are of this one, too, once something was in them
+        changes = difference(before, running.snapshot("infra1", times=False))
+        # Receipts are kept, and overlayfs copies a directory to the upper layer once a file is written in it.
         copied = ("/usr:", "/usr/local:", "/usr/local/sbin:", "/var/lib/bundlegen")
-        assert [each for each in found if not each.startswith(copied)] == []
+        assert [line for line in changes if not line.startswith(copied)] == []
         run_bundle(running.hosts["infra1"], change.bundle("infra1"))
         for name, host in running.hosts.items():
             host.exec([HEALTH, "--cluster", "--wait", "60"])
@@ -128,21 +131,21 @@ def test_taken_over_and_back_and_renewed(running: RunningCluster, make_cluster: 
         renewed = change.renew()
         for name, host in running.hosts.items():
             run_bundle(host, renewed.bundle(name))
-        assert etcd(running) == pids
+        assert etcd_pids(running) == pids
     assert writer.report.harm() == "", writer.report
     configured = renewed.edit_and_build(etcd={**LISTEN, "extraArgs": {"snapshot-count": "9999"}})
     with running.background_writer() as writer:
         for name in running.hosts:
-            done = run_bundle(running.hosts[name], configured.bundle(name))
-            assert "healthy: all members answer" in done.stdout
+            result = run_bundle(running.hosts[name], configured.bundle(name))
+            assert "healthy: all members answer" in result.stdout
     assert writer.report.harm() == "", writer.report
     assert "--snapshot-count=9999" in running.etcd_flags("infra2")
-    turned(running, configured)
+    rotate_to_generated_ca(running, configured)
 
 
-def turned(running: RunningCluster, change: BuiltCluster) -> None:
-    """The CA that was brought along gives way to one of bundlegen's; until then the specification names it."""
-    change.edit(pki={**KEYS, "ca": {"previous": FILES}})
+def rotate_to_generated_ca(running: RunningCluster, change: BuiltCluster) -> None:
+    """Rotate from the external CA, which the specification lists as the previous CA, to a generated one."""
+    change.edit(pki={**KEYS, "ca": {"previous": CA_FILES}})
     first = change.rotate_ca()
     with running.background_writer() as writer:
         for name, host in running.hosts.items():

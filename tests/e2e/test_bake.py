@@ -1,6 +1,6 @@
-"""Golden images on real hosts: baked, started, interrupted, given the wrong bundle, or none.
+"""Golden images on real hosts: baking, the first boot, interruptions, and missing or wrong bundles.
 
-The image is the host's own disk: baked while it runs as a builder machine, then booted again.
+The host's own disk serves as the image. It is baked while the host runs, and then booted again.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from tests.support.e2e.image_baking import (
     read_firstboot_journal,
 )
 
-pytestmark = pytest.mark.long("tests/shell/test_bake.py, test_firstboot.py")
+pytestmark = pytest.mark.long("tests/shell/test_bake.py and test_firstboot.py cover golden images with stubs")
 
 
 GOLDEN = "/usr/local/lib/bundlegen"
@@ -36,36 +36,36 @@ GOLDEN = "/usr/local/lib/bundlegen"
 
 @pytest.fixture(scope="session")
 def golden(make_cluster: Callable[..., BuiltCluster]) -> BuiltCluster:
-    """One host, and the bundle for images."""
+    """Build a one-host cluster with a base bundle."""
     options = {"pki": {"encryptionAlgorithm": "ECDSA-P256"}, "build_options": ["--base"]}
     return make_cluster("golden", addresses=["10.0.0.6"], **options)
 
 
 @pytest.fixture(scope="session")
-def strange(make_cluster: Callable[..., BuiltCluster]) -> BuiltCluster:
-    """A cluster that this host does not belong to."""
-    return make_cluster("strange", addresses=["10.0.0.66"], pki={"encryptionAlgorithm": "ECDSA-P256"})
+def foreign(make_cluster: Callable[..., BuiltCluster]) -> BuiltCluster:
+    """Build a cluster that the test host does not belong to."""
+    return make_cluster("foreign", addresses=["10.0.0.66"], pki={"encryptionAlgorithm": "ECDSA-P256"})
 
 
 @pytest.fixture(scope="session")
 def other(make_cluster: Callable[..., BuiltCluster]) -> BuiltCluster:
-    """Another cluster whose first member has this host's address."""
+    """Build a second cluster whose member has the test host's address."""
     return make_cluster("other", addresses=["10.0.0.6"], pki={"encryptionAlgorithm": "ECDSA-P256"})
 
 
-def test_the_first_boot_makes_a_member(golden: BuiltCluster, host: Host) -> None:
+def test_first_boot_installs_the_member(golden: BuiltCluster, host: Host) -> None:
     bake_host(host, golden.change_dir / "base.run")
     checked = host.exec(["bash", f"{GOLDEN}/bundle/install.sh", "hygiene", "--ignore", "machine-id"])
     assert "This image may be shared" in checked.stdout
     put_firstboot_bundles(host, golden.bundle(0))
     power_cycle(host)
     assert_is_member(host)
-    told = read_firstboot_journal(host)
-    assert "is for this machine" in told
-    assert "The first boot is done." in told
+    journal = read_firstboot_journal(host)
+    assert "is for this machine" in journal
+    assert "The first boot is done." in journal
     assert "The first boot is done." in host.console()
     assert host.exec(["systemctl", "is-active", "kubelet"]).stdout == "active\n"
-    # the next boot has nothing to do, and the member is there again
+    # On the next boot, the member starts without the first-boot unit.
     power_cycle(host)
     host.exec([HEALTH, "--cluster", "--wait", "60"])
     assert "The first boot is done." not in read_firstboot_journal(host)
@@ -73,22 +73,21 @@ def test_the_first_boot_makes_a_member(golden: BuiltCluster, host: Host) -> None
 
 CASES: dict[str, tuple[Sequence[str], Sequence[str]]] = {
     "none": ((), ("no bundle for this machine (infra0) was found in", "No *.run file was found")),
-    "wrong": (("strange",), ("0-infra0.run is for infra0", "no bundle for this machine")),
+    "wrong": (("foreign",), ("0-infra0.run is for infra0", "no bundle for this machine")),
     "two": (("golden", "other"), ("there are two different bundles for this machine",)),
 }
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_without_its_bundle_nothing_is_half_installed(
-    golden: BuiltCluster, strange: BuiltCluster, other: BuiltCluster, host: Host, case: str
+def test_first_boot_without_a_unique_bundle_installs_nothing_and_can_be_retried(
+    golden: BuiltCluster, foreign: BuiltCluster, other: BuiltCluster, host: Host, case: str
 ) -> None:
-    """And when it is put right, it can be triggered again."""
-    clusters = {"golden": golden, "strange": strange, "other": other}
-    given, said = CASES[case]
+    clusters = {"golden": golden, "foreign": foreign, "other": other}
+    cluster_names, messages = CASES[case]
     bake_host(host, golden.change_dir / "base.run")
-    put_firstboot_bundles(host, *(clusters[name].bundle(0) for name in given))
+    put_firstboot_bundles(host, *(clusters[name].bundle(0) for name in cluster_names))
     power_cycle(host)
-    assert_firstboot_failed(host, *said)
+    assert_firstboot_failed(host, *messages)
     assert host.exec(["systemctl", "is-active", "kubelet"]).stdout == "active\n"
     host.exec(["sh", "-c", f"rm -rf {FIRSTBOOT_DIR}/*"])
     put_firstboot_bundles(host, golden.bundle(0))
@@ -96,8 +95,9 @@ def test_without_its_bundle_nothing_is_half_installed(
     assert_is_member(host)
 
 
-def test_sealed_keys(make_cluster: Callable[..., BuiltCluster], host: Host) -> None:
-    """The unlock code comes beside the bundle, by another way, and goes with it."""
+def test_first_boot_unseals_keys_and_deletes_the_unlock_code(
+    make_cluster: Callable[..., BuiltCluster], host: Host
+) -> None:
     options = {"pki": {"encryptionAlgorithm": "ECDSA-P256"}, "build_options": ["--base", "--seal"]}
     cluster = make_cluster("sealed", addresses=["10.0.0.6"], **options)
     bake_host(host, cluster.change_dir / "base.run")
@@ -105,8 +105,8 @@ def test_sealed_keys(make_cluster: Callable[..., BuiltCluster], host: Host) -> N
     power_cycle(host)
     assert_firstboot_failed(host, "the keys in this bundle are sealed and require the unlock code for infra0")
     assert f"set UNLOCK_FILE in {FIRSTBOOT_CONF_PATH}" in read_firstboot_journal(host)
-    run_bundlegen(["unlock-codes", "sealed", "--file", "codes"], cluster.folder)
-    [code] = [line.split()[1] for line in (cluster.folder / "codes").read_text().splitlines() if "infra0" in line]
+    run_bundlegen(["unlock-codes", "sealed", "--file", "codes"], cluster.directory)
+    [code] = [line.split()[1] for line in (cluster.directory / "codes").read_text().splitlines() if "infra0" in line]
     host.write(f"{FIRSTBOOT_DIR}/code", f"{code}\n", 0o600)
     host.write(FIRSTBOOT_CONF_PATH, "WAIT='0'\nUNLOCK_FILE='code'\n")
     host.exec(["systemctl", "start", FIRSTBOOT_UNIT], timeout=300)
@@ -115,8 +115,7 @@ def test_sealed_keys(make_cluster: Callable[..., BuiltCluster], host: Host) -> N
     assert code not in read_firstboot_journal(host) + host.console()
 
 
-def test_it_waits_while_the_machine_boots(golden: BuiltCluster, host: Host) -> None:
-    """The folder is filled while the unit waits: nothing else of the boot is held up, and kubelet starts after it."""
+def test_first_boot_waits_for_the_bundle_and_delays_only_kubelet(golden: BuiltCluster, host: Host) -> None:
     bake_host(host, golden.change_dir / "base.run", wait="forever")
     host.exec(["sync"])
     host.power_off()
@@ -130,25 +129,25 @@ def test_it_waits_while_the_machine_boots(golden: BuiltCluster, host: Host) -> N
     assert_is_member(host)
 
 
-MOMENTS = ["/etc/kubernetes/manifests/etcd.yaml", "/var/lib/bundlegen/golden/transaction/journal", HEALTH]
+TRIGGER_FILES = ["/etc/kubernetes/manifests/etcd.yaml", "/var/lib/bundlegen/golden/transaction/journal", HEALTH]
 
 
-@pytest.mark.parametrize("moment", MOMENTS)
-def test_power_loss_in_the_first_boot_and_the_next_one_finishes(golden: BuiltCluster, host: Host, moment: str) -> None:
-    """The plug is pulled as soon as this file is there; the last one is there before anything is done."""
+@pytest.mark.parametrize("trigger_file", TRIGGER_FILES)
+def test_next_boot_finishes_a_first_boot_that_lost_power(golden: BuiltCluster, host: Host, trigger_file: str) -> None:
+    """Power is cut as soon as ``trigger_file`` exists. The last file exists before the install begins."""
     bake_host(host, golden.change_dir / "base.run")
     put_firstboot_bundles(host, golden.bundle(0))
     host.exec(["sync"])
     host.power_off()
     with BackgroundBoot(host) as booting:
-        booting.wait_until(lambda: host.path(moment).exists() and "Installing from" in host.console())
+        booting.wait_until(lambda: host.path(trigger_file).exists() and "Installing from" in host.console())
         booting.expect_failure()
         host.power_off()
     host.boot()
     assert_is_member(host)
 
 
-def test_an_image_of_one_host(golden: BuiltCluster, host: Host) -> None:
+def test_image_baked_from_a_host_bundle_becomes_that_member(golden: BuiltCluster, host: Host) -> None:
     before = host.snapshot(without=["/root/stick"])
     bake_host(host, golden.bundle(0))
     placed = {path for path in host.snapshot() if path not in before}
@@ -162,17 +161,18 @@ def test_an_image_of_one_host(golden: BuiltCluster, host: Host) -> None:
 
 
 @pytest.fixture
-def stick(golden: BuiltCluster, tmp_path: Path) -> Iterator[str]:
+def usb_drive(golden: BuiltCluster, tmp_path: Path) -> Iterator[str]:
     with make_bundle_disk(tmp_path / "stick.img", golden.bundle(0)) as device:
         yield device
 
 
-def test_a_medium_with_the_label(golden: BuiltCluster, host: Host, stick: str) -> None:
-    """It is read, not written to and not kept mounted; the bundle on it stays."""
+def test_first_boot_installs_from_a_labeled_drive_and_unmounts_it(
+    golden: BuiltCluster, host: Host, usb_drive: str
+) -> None:
     bake_host(host, golden.change_dir / "base.run")
     power_cycle(host)
     assert_firstboot_failed(host, "no bundle for this machine")
-    attach_disk(host, stick)
+    attach_disk(host, usb_drive)
     started = host.exec(["systemctl", "start", FIRSTBOOT_UNIT], check=False, timeout=300)
     assert started.returncode == 0, read_firstboot_journal(host)
     assert_is_member(host)

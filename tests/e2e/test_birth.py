@@ -1,4 +1,4 @@
-"""The first start of a member is struck at each step: the next run ends it, and no cluster begins anew."""
+"""Faults at each step of a member's first start: the next run finishes it and keeps the cluster's data."""
 
 from __future__ import annotations
 
@@ -11,39 +11,41 @@ from tests.support.e2e.clusters import USB_DIR, BuiltCluster, copy_bundle_to_hos
 from tests.support.e2e.fault_recovery import InjectedFault, cut_power, kill_installer
 from tests.support.e2e.running_cluster import HEALTH
 
-pytestmark = pytest.mark.long("tests/shell/test_killed.py; test_undo.py loses the power once")
+pytestmark = pytest.mark.long("tests/shell/test_killed.py and test_undo.py cover kills and a power failure")
 
 
-@pytest.mark.parametrize("strike", [kill_installer, cut_power])
-def test_struck_at_each_step(single: BuiltCluster, host: Host, session: Session, strike: InjectedFault) -> None:
-    """Each strike at every other step. What etcd has taken by then is there afterwards."""
+@pytest.mark.parametrize("fault", [kill_installer, cut_power])
+def test_rerun_after_a_fault_at_any_step_keeps_acknowledged_writes(
+    single: BuiltCluster, host: Host, session: Session, fault: InjectedFault
+) -> None:
+    """The two kinds of fault take alternate steps."""
     argv = ["sh", f"{USB_DIR}/infra0.run"]
 
-    def asked(*words: str) -> str:
+    def run_etcdctl(*args: str) -> str:
         options = (f"--endpoints={single.endpoint(0)}", "--dial-timeout=1s", "--command-timeout=2s")
-        return etcdctl(session, single, *options, *words, keys_of=host, check=False)
+        return etcdctl(session, single, *options, *args, keys_of=host, check=False)
 
     copy_bundle_to_host(host, single.bundle(0))
     calls = fault_injection.run_with_fault(host, argv).calls
-    (birth,) = (number for number, call in enumerate(calls, 1) if " run --rm " in call)
+    (first_start,) = (number for number, call in enumerate(calls, 1) if " run --rm " in call)
     written = 0
-    steps = range(birth + (strike is cut_power), len(calls) + 1, 2)
-    for at in steps:
+    steps = range(first_start + (fault is cut_power), len(calls) + 1, 2)
+    for step in steps:
         host.reset()
         copy_bundle_to_host(host, single.bundle(0))
-        taken: list[str] = []
+        responses: list[str] = []
 
-        def write_and_strike(host: Host, taken: list[str] = taken) -> None:
-            taken += [asked("put", "key", "value")]
-            strike(host)
+        def write_and_inject_fault(host: Host, responses: list[str] = responses) -> None:
+            responses += [run_etcdctl("put", "key", "value")]
+            fault(host)
 
-        where = f"{at}: {calls[at - 1]}"
-        assert fault_injection.run_with_fault(host, argv, at, write_and_strike).fault_injected, where
-        done = run_bundle(host, single.bundle(0), expect=None)
-        assert done.returncode == 0, f"{where}\n{done.stdout}{done.stderr}"
+        context = f"{step}: {calls[step - 1]}"
+        assert fault_injection.run_with_fault(host, argv, step, write_and_inject_fault).fault_injected, context
+        result = run_bundle(host, single.bundle(0), expect=None)
+        assert result.returncode == 0, f"{context}\n{result.stdout}{result.stderr}"
         host.exec([HEALTH, "--cluster", "--wait", "60"])
-        if taken == ["OK\n"]:
+        if responses == ["OK\n"]:
             written += 1
-            assert asked("get", "key") == "key\nvalue\n", where
-    print(f"{len(steps)} strikes, {written} of them on a member that had served")
+            assert run_etcdctl("get", "key") == "key\nvalue\n", context
+    print(f"{len(steps)} faults, {written} of them after an acknowledged write")
     assert written > 0

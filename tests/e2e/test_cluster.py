@@ -1,4 +1,4 @@
-"""From specification to healthy cluster: three hosts, bundles run one after the other, as an operator would."""
+"""Creating a three-member cluster by running its bundles one host at a time."""
 
 from __future__ import annotations
 
@@ -32,14 +32,14 @@ KINDS: dict[str, dict[str, Any]] = {
 
 @dataclass(frozen=True)
 class Installed:
-    """A cluster whose bundles have each run once, in order."""
+    """A cluster whose bundles have each run once, in order, and the results of those runs."""
 
     cluster: BuiltCluster
     hosts: list[Host]
     runs: list[CompletedProcess[str]]
 
 
-# Every day the last one, where kubeadm writes the manifest as well; test_remove.py has one that is rendered.
+# The default tier runs only the last kind, in which kubeadm writes the manifest. test_remove.py uses a rendered one.
 @pytest.fixture(scope="module", params=mark_long_except_sample(reversed(KINDS), 1))
 def installed(
     request: pytest.FixtureRequest, make_cluster: Callable[..., BuiltCluster], boot: Callable[..., list[Host]]
@@ -53,29 +53,29 @@ def installed(
     return Installed(cluster, hosts, runs)
 
 
-def test_the_first_host_waits_for_quorum_and_that_is_success(installed: Installed) -> None:
-    said = installed.runs[0].stdout + installed.runs[0].stderr
-    assert "1 of 3 members run so far; etcd starts to serve when 2 do" in said
-    assert re.search(r"run infra([12])\.run on infra\1", said)
+def test_first_host_succeeds_while_waiting_for_quorum(installed: Installed) -> None:
+    output = installed.runs[0].stdout + installed.runs[0].stderr
+    assert "1 of 3 members run so far; etcd starts to serve when 2 do" in output
+    assert re.search(r"run infra([12])\.run on infra\1", output)
 
 
-def test_the_last_host_sees_three_healthy_members(installed: Installed) -> None:
-    said = installed.runs[2].stdout + installed.runs[2].stderr
-    assert "is healthy: all members answer" in said
+def test_last_host_reports_a_healthy_cluster(installed: Installed) -> None:
+    output = installed.runs[2].stdout + installed.runs[2].stderr
+    assert "is healthy: all members answer" in output
 
 
-def test_health_says_so_on_every_host(installed: Installed) -> None:
+def test_health_passes_on_every_host(installed: Installed) -> None:
     for host in installed.hosts:
-        done = host.exec(["/usr/local/sbin/bundlegen-health", "--cluster", "--wait", "60"], check=False)
-        assert done.returncode == 0, done.stdout + done.stderr
+        result = host.exec(["/usr/local/sbin/bundlegen-health", "--cluster", "--wait", "60"], check=False)
+        assert result.returncode == 0, result.stdout + result.stderr
 
 
-def test_etcd_itself_agrees(installed: Installed, session: Session) -> None:
+def test_etcdctl_lists_three_healthy_members(installed: Installed, session: Session) -> None:
     cluster, host = installed.cluster, installed.hosts[0]
-    listed = etcdctl(session, cluster, f"--endpoints={cluster.endpoint(0)}", "member", "list", keys_of=host)
-    names = [line.split(", ")[2] for line in listed.splitlines()]
+    listing = etcdctl(session, cluster, f"--endpoints={cluster.endpoint(0)}", "member", "list", keys_of=host)
+    names = [line.split(", ")[2] for line in listing.splitlines()]
     assert sorted(names) == ["infra0", "infra1", "infra2"]
-    assert listed.count("started") == 3
+    assert listing.count("started") == 3
     etcdctl(session, cluster, f"--endpoints={cluster.endpoints}", "endpoint", "health", keys_of=host)
 
 
@@ -86,9 +86,10 @@ def test_a_key_written_through_one_member_is_read_through_another(installed: Ins
     assert read.split() == ["where", "infra0"]
 
 
-@pytest.mark.long("test_control_plane.py")
-def test_an_api_server_stores_its_state_there(installed: Installed, session: Session, tmp_path: Path) -> None:
-    """A real one, with the pair that the first host's bundle has for it."""
+@pytest.mark.long("test_control_plane.py runs real API servers")
+def test_api_server_stores_objects_using_the_bundled_client_certificate(
+    installed: Installed, session: Session, tmp_path: Path
+) -> None:
     cluster, host = installed.cluster, installed.hosts[0]
     keys = keys_of(host, tmp_path)
     (tmp_path / "tokens").write_text(f"{api_server.TOKEN},test,test,system:masters\n")
@@ -108,36 +109,36 @@ def test_an_api_server_stores_its_state_there(installed: Installed, session: Ses
         "service-account-key-file": keys / "client.key",
         "service-account-signing-key-file": keys / "client.key",
     }
-    program = kubernetes.control_plane_programs(kubernetes.NEWEST) / "kube-apiserver"
-    command = [program, *(f"--{name}={value}" for name, value in options.items())]
-    asked = f"[{address}]" if ipv6 else address
-    ready = session.run([sys.executable, api_server.__file__, asked, *command]).stdout
+    binary = kubernetes.control_plane_programs(kubernetes.NEWEST) / "kube-apiserver"
+    command = [binary, *(f"--{name}={value}" for name, value in options.items())]
+    url_host = f"[{address}]" if ipv6 else address
+    ready = session.run([sys.executable, api_server.__file__, url_host, *command]).stdout
     assert "[+]etcd ok" in ready
-    kept = etcdctl(session, cluster, f"--endpoints={cluster.endpoint(2)}", "get", "--keys-only",
+    stored_keys = etcdctl(session, cluster, f"--endpoints={cluster.endpoint(2)}", "get", "--keys-only",
                    "/registry/namespaces/written", keys_of=host)  # fmt: skip
-    assert kept.split() == ["/registry/namespaces/written"]
+    assert stored_keys.split() == ["/registry/namespaces/written"]
 
 
-def test_a_snapshot_is_what_etcdctl_takes(installed: Installed, session: Session, tmp_path: Path) -> None:
+def test_snapshot_matches_the_one_from_etcdctl(installed: Installed, session: Session, tmp_path: Path) -> None:
     cluster, host = installed.cluster, installed.hosts[1]
     installer = f"/var/lib/bundlegen/{cluster.name}/bundle/install.sh"
     host.exec(["bash", installer, "snapshot", "--output", "/root/own.db"])
-    own, theirs = tmp_path / "own.db", tmp_path / "theirs.db"
+    actual, expected = tmp_path / "own.db", tmp_path / "theirs.db"
     assert host.path("/root/own.db").stat().st_mode & 0o777 == 0o600
-    own.write_bytes(host.path("/root/own.db").read_bytes())
+    actual.write_bytes(host.path("/root/own.db").read_bytes())
     host.path("/root/own.db").unlink()
-    etcdctl(session, cluster, f"--endpoints={cluster.endpoint(1)}", "snapshot", "save", str(theirs), keys_of=host)
-    seen = [
+    etcdctl(session, cluster, f"--endpoints={cluster.endpoint(1)}", "snapshot", "save", str(expected), keys_of=host)
+    statuses = [
         etcdctl(session, cluster, "snapshot", "status", str(path), keys_of=host).split(", ")[1:3]
-        for path in (own, theirs)
+        for path in (actual, expected)
     ]
-    revision, keys = map(int, seen[0])
+    revision, keys = map(int, statuses[0])
     assert revision > 1
     assert keys > 0
-    assert seen[0] == seen[1]
+    assert statuses[0] == statuses[1]
 
 
-def test_a_second_run_changes_nothing(installed: Installed) -> None:
+def test_second_run_changes_nothing(installed: Installed) -> None:
     without = ["/var/lib/etcd", "/root/stick", f"/var/lib/bundlegen/{installed.cluster.name}/receipts"]
     for host in installed.hosts:
         before, processes = host.snapshot(without=without), _processes(host)
@@ -147,7 +148,7 @@ def test_a_second_run_changes_nothing(installed: Installed) -> None:
 
 
 def _processes(host: Host) -> list[str]:
-    """Process numbers and start times of kubelet and etcd: another of either means a restart."""
+    """Return the PIDs, restart count and start time that reveal a restart of kubelet or etcd."""
     kubelet = host.exec(["systemctl", "show", "--property=MainPID,NRestarts", "kubelet"]).stdout.split()
     etcd = host.exec(["pgrep", "--exact", "etcd"]).stdout.split()
     assert len(etcd) == 1

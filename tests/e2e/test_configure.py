@@ -1,4 +1,4 @@
-"""A cluster that runs is configured, host by host, while a client writes without a pause."""
+"""Reconfiguring a running cluster, one host at a time, under a continuous write load."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.support.e2e.running_cluster import HEALTH, RunningCluster, wait_until
 
 PREFLIGHT_FAILED, FAILED = 11, 13
 # The specification accepts this path, but etcd cannot create the file because its directory does not exist.
-NOWHERE = "/var/lib/etcd/nonexistent/etcd.log"
+INVALID_LOG_FILE = "/var/lib/etcd/nonexistent/etcd.log"
 
 
 @pytest.fixture(scope="module")
@@ -26,17 +26,17 @@ def running(run_three: Callable[[str], RunningCluster]) -> RunningCluster:
     return run_three("configured")
 
 
-def test_a_wrong_flag_is_found_on_the_first_host(running: RunningCluster) -> None:
-    """It is undone there; while that member is away, the next host's bundle refuses, and nobody notices a thing."""
-    change = running.build_with_etcd_flags(**{"log-outputs": NOWHERE})
+def test_invalid_flag_is_rolled_back_on_the_first_host(running: RunningCluster) -> None:
+    """While that member is down, the next host's bundle refuses to run, and clients are unaffected."""
+    change = running.build_with_etcd_flags(**{"log-outputs": INVALID_LOG_FILE})
     first, second = running.hosts["infra0"], running.hosts["infra1"]
     second.put(change.bundle("infra1"), f"{USB_DIR}/")
-    before, done = running.snapshot("infra1", times=True), []
+    before, results = running.snapshot("infra1", times=True), []
     with running.background_writer() as writer:
-        thread = threading.Thread(target=lambda: done.append(running.run(change, "infra0", expect=None)))
+        thread = threading.Thread(target=lambda: results.append(running.run(change, "infra0", expect=None)))
         thread.start()
         wait_until(lambda: first.exec(["pgrep", "--exact", "etcd"], check=False).returncode != 0)
-        # it undoes nothing until the other host has answered, however slow this machine is
+        # Pause the installer so that it cannot roll back before the second host has checked the quorum.
         first.exec(["pkill", "--signal=STOP", "--full", "[i]nstall.sh"])
         try:
             refused = second.exec(["sh", f"{USB_DIR}/infra1.run"], check=False, timeout=COMMAND_TIMEOUT)
@@ -48,48 +48,48 @@ def test_a_wrong_flag_is_found_on_the_first_host(running: RunningCluster) -> Non
         "quorum: without this member the cluster would lose its quorum: infra0 (10.0.0.6) is silent" in refused.stderr
     )
     assert difference(before, running.snapshot("infra1", times=True)) == []
-    (failed,) = done
+    (failed,) = results
     assert failed.returncode == FAILED, failed.stdout + failed.stderr
-    assert f'etcd keeps crashing: failed to verify flags: open sink "{NOWHERE}"' in failed.stderr
+    assert f'etcd keeps crashing: failed to verify flags: open sink "{INVALID_LOG_FILE}"' in failed.stderr
     assert "etcd is running with its previous configuration." in failed.stdout
     assert "rolled back: this host is as it was before" in failed.stderr
-    # at once, not after a while
+    # The cluster must be healthy immediately, so this does not use --wait.
     first.exec([HEALTH, "--cluster"])
     assert writer.report.harm() == "", writer.report
 
 
-@pytest.mark.long("test_rotate_ca.py restarts each member under the same writer")
-def test_any_order_of_hosts(running: RunningCluster) -> None:
-    """The leader first, which is the worst one; what the hosts skipped is made up for."""
+@pytest.mark.long("test_rotate_ca.py restarts each member under the same write load")
+def test_leader_first_loses_no_writes_and_includes_the_skipped_change(running: RunningCluster) -> None:
     change = running.build_with_etcd_flags(**{"snapshot-count": "30000"})
     leader = running.leader()
     order = [leader, *sorted(set(running.hosts) - {leader}, reverse=True)]
     with running.background_writer() as writer:
         for name in order:
-            done = running.run(change, name)
-            assert re.search(r"\d-configure was skipped on this host, so this run includes it\.", done.stdout)
+            result = running.run(change, name)
+            assert re.search(r"\d-configure was skipped on this host, so this run includes it\.", result.stdout)
     assert writer.report.harm() == "", writer.report
     for name, host in running.hosts.items():
         assert "--snapshot-count=30000" in running.etcd_flags(name)
         host.exec([HEALTH, "--cluster"])
 
 
-@pytest.mark.long("test_quorum.py has one that waits")
-def test_all_hosts_at_once(running: RunningCluster) -> None:
-    """One restarts after the other, or its preflight refuses as long as another one is away."""
+@pytest.mark.long("tests/shell/test_quorum.py covers waiting for the restart lock")
+def test_parallel_runs_lose_no_writes(running: RunningCluster) -> None:
+    """Each run either waits for its turn to restart etcd, or fails its preflight checks."""
     change = running.build_with_etcd_flags(**{"snapshot-count": "40000"})
     with running.background_writer() as writer:
-        done = at_once([partial(running.run, change, name, expect=None) for name in running.hosts])
+        results = at_once([partial(running.run, change, name, expect=None) for name in running.hosts])
     assert writer.report.harm() == "", writer.report
-    assert {each.returncode for each in done} <= {0, PREFLIGHT_FAILED}, [each.stdout + each.stderr for each in done]
+    assert {result.returncode for result in results} <= {0, PREFLIGHT_FAILED}, [
+        result.stdout + result.stderr for result in results
+    ]
     for name in running.hosts:
         running.run(change, name)
         assert "--snapshot-count=40000" in running.etcd_flags(name)
 
 
-@pytest.mark.long("about the tests' own writer")
-def test_the_writer_would_have_noticed(running: RunningCluster) -> None:
-    """Without two members nobody takes a write; a key that is deleted is one that is lost."""
+@pytest.mark.long("tests the write load generator, not the product")
+def test_writer_detects_downtime_and_lost_writes(running: RunningCluster) -> None:
     hosts = [running.hosts["infra0"], running.hosts["infra1"]]
     with running.background_writer() as writer:
         time.sleep(1)
@@ -99,7 +99,7 @@ def test_the_writer_would_have_noticed(running: RunningCluster) -> None:
         for host in hosts:
             host.exec(["pkill", "-CONT", "--exact", "etcd"])
         time.sleep(5)
-        words = (f"--endpoints={running.cluster.endpoint(2)}", "del", "--prefix", "writer/")
-        etcdctl(running.session, running.cluster, *words, keys_of=running.hosts["infra2"])
+        argv = (f"--endpoints={running.cluster.endpoint(2)}", "del", "--prefix", "writer/")
+        etcdctl(running.session, running.cluster, *argv, keys_of=running.hosts["infra2"])
     assert "acknowledged writes lost" in writer.report.harm()
-    assert "ticks in which no endpoint took a write" in writer.report.harm()
+    assert "ticks without an acknowledged write" in writer.report.harm()

@@ -1,4 +1,4 @@
-"""From an empty folder to two control planes, by the commands that bundlegen prints; and what comes later."""
+"""Setting up and maintaining two control planes with the commands that bundlegen prints."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ from tests.support.e2e.record_commands import read_record_commands, run_as_print
 from tests.support.e2e.running_cluster import HEALTH
 
 SIGNER = "ops@example.net"
-PAIR = "/etc/kubernetes/pki/apiserver-etcd-client.crt"
+CLIENT_CERT = "/etc/kubernetes/pki/apiserver-etcd-client.crt"
 
 
 @pytest.fixture(scope="module")
 def key(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """What changes are signed with."""
+    """Return the path of the signing key."""
     return tmp_path_factory.mktemp("key") / "key"
 
 
@@ -48,66 +48,65 @@ def running(
     return control_planes.boot_kubernetes_hosts(session, cluster, layers, binaries, tmp_path_factory.mktemp("kubectl"))
 
 
-def failed(running: KubernetesCluster, name: str) -> list[str]:
-    """The checks that refuse this control plane."""
-    said = run_bundle(running.hosts[name], running.cluster.bundle(name), "preflight", "--json", expect=11).stdout
-    return [each["name"] for each in json.loads(said)["checks"] if each["verdict"] == "failed"]
+def failed_checks(running: KubernetesCluster, name: str) -> list[str]:
+    """Return the names of the preflight checks that fail on a control plane."""
+    output = run_bundle(running.hosts[name], running.cluster.bundle(name), "preflight", "--json", expect=11).stdout
+    return [check["name"] for check in json.loads(output)["checks"] if check["verdict"] == "failed"]
 
 
-def test_a_new_host_is_told_what_it_lacks(running: KubernetesCluster) -> None:
-    assert failed(running, "cp0") == ["forwarding", "endpoint", "etcd"]
+def test_preflight_lists_what_an_unprepared_host_lacks(running: KubernetesCluster) -> None:
+    assert failed_checks(running, "cp0") == ["forwarding", "endpoint", "etcd"]
 
 
-def test_from_an_empty_folder_to_two_nodes(running: KubernetesCluster) -> None:
+def test_printed_commands_create_two_control_plane_nodes(running: KubernetesCluster) -> None:
     control_planes.install_first_bundles(running)
-    own = running.hosts["cp1"].read(PAIR)
+    original_cert = running.hosts["cp1"].read(CLIENT_CERT)
     control_planes.init_and_join_control_planes(running)
     assert running.node_roles() == {"cp0": "control-plane", "cp1": "control-plane"}
-    assert running.hosts["cp1"].read(PAIR) == own, "kubeadm has written the pair of cp0 over that of cp1"
+    assert running.hosts["cp1"].read(CLIENT_CERT) == original_cert, "kubeadm overwrote cp1's certificate with cp0's"
 
 
-def test_health_knows_the_way_to_etcd(running: KubernetesCluster) -> None:
+def test_health_reports_that_the_api_server_reaches_etcd(running: KubernetesCluster) -> None:
     for host in running.control_planes:
-        said = host.exec([HEALTH, "--wait", "60"]).stdout
-        assert "reaches etcd" in said
-        assert re.search(r"ok +expiry", said)
+        output = host.exec([HEALTH, "--wait", "60"]).stdout
+        assert "reaches etcd" in output
+        assert re.search(r"ok +expiry", output)
 
 
-def test_a_second_run_changes_nothing(running: KubernetesCluster) -> None:
+def test_second_run_changes_nothing(running: KubernetesCluster) -> None:
     host, bundle = running.hosts["cp0"], running.cluster.bundle("cp0")
     assert "Nothing would change" in run_bundle(host, bundle, "plan").stdout
     assert "Already installed; nothing changed." in run_bundle(host, bundle).stdout
 
 
-def test_a_host_that_has_run_etcd_is_refused(running: KubernetesCluster) -> None:
-    host, left = running.hosts["cp1"], "/etc/systemd/system/kubelet.service.d/20-etcd-service-manager.conf"
-    host.write(left, "")
-    assert failed(running, "cp1") == ["member"]
-    host.path(left).unlink()
+def test_preflight_rejects_a_host_with_member_files(running: KubernetesCluster) -> None:
+    host, drop_in = running.hosts["cp1"], "/etc/systemd/system/kubelet.service.d/20-etcd-service-manager.conf"
+    host.write(drop_in, "")
+    assert failed_checks(running, "cp1") == ["member"]
+    host.path(drop_in).unlink()
 
 
-def test_renewed_pairs_are_taken_without_a_restart(running: KubernetesCluster, key: Path) -> None:
-    """They come sealed and signed, as these hosts demand since their first bundles."""
+def test_sealed_and_signed_renewal_does_not_restart_api_servers(running: KubernetesCluster, key: Path) -> None:
     change = running.cluster.renew("cp0", "cp1", "--seal", "--sign-key", str(key))
-    run_bundlegen(["unlock-codes", "state", "--file", "codes"], change.folder)
-    codes, before = (change.folder / "codes").read_text(), running.api_server_pids()
+    run_bundlegen(["unlock-codes", "state", "--file", "codes"], change.directory)
+    codes, before = (change.directory / "codes").read_text(), running.api_server_pids()
     for host in running.control_planes:
         for name in (f"{host.name}.run", "SHA256SUMS", "SHA256SUMS.sig"):
             host.put(change.change_dir / name, f"{USB_DIR}/")
         (command,) = (
-            each for each in read_record_commands(change) if each.host == host.name and each.text.endswith(".run")
+            step for step in read_record_commands(change) if step.host == host.name and step.text.endswith(".run")
         )
         run_as_printed(command, change.change_dir, running.hosts, typed=codes)
         host.exec([HEALTH])
     assert running.api_server_pids() == before
 
 
-def test_what_an_api_server_needs_is_not_taken_away(running: KubernetesCluster) -> None:
+def test_uninstall_refuses_while_the_api_server_needs_the_files(running: KubernetesCluster) -> None:
     host = running.hosts["cp0"]
     assert "needs" in run_bundle(host, running.cluster.bundle("cp0"), "uninstall", expect=11).stderr
     host.exec([HEALTH])
 
 
-def test_the_bundle_of_another_host(running: KubernetesCluster) -> None:
+def test_bundle_refuses_to_run_on_another_host(running: KubernetesCluster) -> None:
     for name in ("cp1", "infra0"):
         run_bundle(running.hosts[name], running.cluster.bundle("cp0"), expect=10)

@@ -1,4 +1,4 @@
-"""Real hosts that demand a signature: an image at its first boot, and a host that is changed later."""
+"""Hosts that require signed bundles, at the first boot of an image and for later changes."""
 
 from __future__ import annotations
 
@@ -25,25 +25,25 @@ from tests.support.e2e.image_baking import (
 )
 from tests.support.e2e.record_commands import read_record_commands, run_as_printed
 
-pytestmark = pytest.mark.long("tests/shell/test_apply.py")
+pytestmark = pytest.mark.long("tests/shell/test_apply.py covers signature checks with stubs")
 
 
 SIGNER = "ops@example.net"
 APPLY = "/usr/local/sbin/bundlegen-apply"
-SIGNED = ("SHA256SUMS", "SHA256SUMS.sig")
+SIGNATURE_FILES = ("SHA256SUMS", "SHA256SUMS.sig")
 REFUSED, DAMAGED = 11, 12
 
 
 @pytest.fixture(scope="module")
 def keys(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    folder = tmp_path_factory.mktemp("keys")
+    directory = tmp_path_factory.mktemp("keys")
     for name in ("good", "other"):
-        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", "", "-f", folder / name], check=True)
-    return folder
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", "", "-f", directory / name], check=True)
+    return directory
 
 
 @pytest.fixture(scope="module")
-def demanding(make_cluster: Callable[..., BuiltCluster], keys: Path) -> BuiltCluster:
+def signed_cluster(make_cluster: Callable[..., BuiltCluster], keys: Path) -> BuiltCluster:
     return make_cluster(
         "demanding",
         addresses=["10.0.0.6"],
@@ -53,65 +53,67 @@ def demanding(make_cluster: Callable[..., BuiltCluster], keys: Path) -> BuiltClu
     )
 
 
-def give(host: Host, change: BuiltCluster, folder: str, *names: str) -> None:
+def copy_change_files(host: Host, change: BuiltCluster, directory: str, *names: str) -> None:
     for name in ("infra0.run", *names):
-        inside = host.put(change.change_dir / name, f"{folder}/{name}")
-        host.exec(["chown", "root:root", inside])
-        host.exec(["chmod", "0600", inside])
-    host.exec(["chmod", "0700", folder])
+        remote_path = host.put(change.change_dir / name, f"{directory}/{name}")
+        host.exec(["chown", "root:root", remote_path])
+        host.exec(["chmod", "0600", remote_path])
+    host.exec(["chmod", "0700", directory])
 
 
-def resign(host: Host, key: Path, folder: str, namespace: str = "bundlegen") -> None:
-    """The sums of what lies there, signed by this key."""
-    content = host.exec(["sh", "-c", f"cd {folder} && sha256sum infra0.run | tee SHA256SUMS"]).stdout
+def sign_checksums(host: Host, key: Path, directory: str, namespace: str = "bundlegen") -> None:
+    """Regenerate SHA256SUMS in a directory on the host, and sign it with ``key``."""
+    content = host.exec(["sh", "-c", f"cd {directory} && sha256sum infra0.run | tee SHA256SUMS"]).stdout
     argv: list[str | Path] = ["ssh-keygen", "-q", "-Y", "sign", "-f", key, "-n", namespace]
     signature = subprocess.run(argv, input=content, stdout=subprocess.PIPE, text=True, check=True).stdout
-    host.write(f"{folder}/SHA256SUMS.sig", signature, 0o600)
+    host.write(f"{directory}/SHA256SUMS.sig", signature, 0o600)
 
 
-def test_an_image_runs_nothing_that_is_not_signed(demanding: BuiltCluster, keys: Path, host: Host) -> None:
-    bake_host(host, demanding.change_dir / "base.run")
-    give(host, demanding, FIRSTBOOT_DIR)
+def test_first_boot_runs_only_a_validly_signed_bundle(signed_cluster: BuiltCluster, keys: Path, host: Host) -> None:
+    bake_host(host, signed_cluster.change_dir / "base.run")
+    copy_change_files(host, signed_cluster, FIRSTBOOT_DIR)
     power_cycle(host)
     assert_firstboot_failed(host, "was rejected: /var/lib/bundlegen-firstboot/SHA256SUMS is missing")
-    # it would tell if a shell ever ran it
+    # This marker file would show that a shell has run the modified bundle.
     host.exec(["sed", "-i", "2i touch /root/it-ran", f"{FIRSTBOOT_DIR}/infra0.run"])
     for signed in ((keys / "other", FIRSTBOOT_DIR), (keys / "good", FIRSTBOOT_DIR, "file")):
-        resign(host, *signed)
-        refused(host, f"SHA256SUMS has no valid signature from {SIGNER}")
-    for name in SIGNED:
-        host.put(demanding.change_dir / name, f"{FIRSTBOOT_DIR}/{name}")
-    refused(host, f"does not match the SHA256SUMS signed by {SIGNER}")
+        sign_checksums(host, *signed)
+        assert_retry_fails(host, f"SHA256SUMS has no valid signature from {SIGNER}")
+    for name in SIGNATURE_FILES:
+        host.put(signed_cluster.change_dir / name, f"{FIRSTBOOT_DIR}/{name}")
+    assert_retry_fails(host, f"does not match the SHA256SUMS signed by {SIGNER}")
     host.exec(["sh", "-c", f"cd {FIRSTBOOT_DIR} && sha256sum infra0.run > SHA256SUMS"])
-    refused(host, f"SHA256SUMS has no valid signature from {SIGNER}")
+    assert_retry_fails(host, f"SHA256SUMS has no valid signature from {SIGNER}")
     assert not host.path("/root/it-ran").exists()
-    give(host, demanding, FIRSTBOOT_DIR, *SIGNED)
+    copy_change_files(host, signed_cluster, FIRSTBOOT_DIR, *SIGNATURE_FILES)
     started = host.exec(["systemctl", "start", FIRSTBOOT_UNIT], check=False, timeout=300)
     assert started.returncode == 0, read_firstboot_journal(host)
     assert_is_member(host)
     assert f"Signed by {SIGNER}: infra0.run of create." in read_firstboot_journal(host)
 
 
-def refused(host: Host, said: str) -> None:
-    """The first boot, tried once more without a boot, says so anew."""
-    before = read_firstboot_journal(host).count(said)
+def assert_retry_fails(host: Host, message: str) -> None:
+    """Start the first-boot unit again, and assert that it fails and logs ``message`` once more."""
+    before = read_firstboot_journal(host).count(message)
     host.exec(["systemctl", "start", FIRSTBOOT_UNIT], check=False, timeout=300)
-    assert_firstboot_failed(host, said)
-    assert read_firstboot_journal(host).count(said) > before
+    assert_firstboot_failed(host, message)
+    assert read_firstboot_journal(host).count(message) > before
 
 
-def test_a_medium_that_is_pulled(demanding: BuiltCluster, host: Host, tmp_path: Path) -> None:
-    """While the bundle is read nothing of it is run; once it was read, it is not needed any more."""
-    bake_host(host, demanding.change_dir / "base.run")
-    disk, bundle = tmp_path / "stick.img", demanding.bundle(0)
-    with make_bundle_disk(disk, *(demanding.change_dir / name for name in SIGNED), bundle) as device:
-        whole, content = disk.read_bytes(), bundle.read_bytes()
-        middle = whole.index(content[len(content) // 2 & ~1023 :][:1024])
+def test_removing_the_drive_matters_only_before_the_bundle_is_read(
+    signed_cluster: BuiltCluster, host: Host, tmp_path: Path
+) -> None:
+    """A partly read bundle is not run, and a completely read bundle no longer needs the drive."""
+    bake_host(host, signed_cluster.change_dir / "base.run")
+    disk, bundle = tmp_path / "stick.img", signed_cluster.bundle(0)
+    with make_bundle_disk(disk, *(signed_cluster.change_dir / name for name in SIGNATURE_FILES), bundle) as device:
+        disk_content, content = disk.read_bytes(), bundle.read_bytes()
+        middle = disk_content.index(content[len(content) // 2 & ~1023 :][:1024])
         attach_disk(host, device)
-        # what is beyond the end of its file, the device cannot read
+        # Truncating the backing file makes the rest of the loop device unreadable.
         os.truncate(disk, middle)
-        refused(host, "infra0.run could not be read completely")
-        disk.write_bytes(whole)
+        assert_retry_fails(host, "infra0.run could not be read completely")
+        disk.write_bytes(disk_content)
         host.exec(["systemctl", "start", "--no-block", FIRSTBOOT_UNIT])
         deadline = time.monotonic() + 120
         while f"Signed by {SIGNER}: infra0.run" not in read_firstboot_journal(host):
@@ -122,32 +124,34 @@ def test_a_medium_that_is_pulled(demanding: BuiltCluster, host: Host, tmp_path: 
         assert_is_member(host)
 
 
-def test_a_host_is_changed_later(demanding: BuiltCluster, keys: Path, host: Host) -> None:
-    run_bundle(host, demanding.bundle(0))
-    demanding.edit(etcd={"extraArgs": {"snapshot-count": "20000"}})
-    run_bundlegen(["build", "cluster.yaml", "--sign-key", str(keys / "good")], demanding.folder)
-    change = demanding.with_change("2-configure")
-    give(host, change, USB_DIR)
+def test_apply_accepts_only_a_signed_intact_and_current_bundle(
+    signed_cluster: BuiltCluster, keys: Path, host: Host
+) -> None:
+    run_bundle(host, signed_cluster.bundle(0))
+    signed_cluster.edit(etcd={"extraArgs": {"snapshot-count": "20000"}})
+    run_bundlegen(["build", "cluster.yaml", "--sign-key", str(keys / "good")], signed_cluster.directory)
+    change = signed_cluster.with_change("2-configure")
+    copy_change_files(host, change, USB_DIR)
     apply = [APPLY, f"{USB_DIR}/infra0.run"]
     refused = host.exec(apply, check=False)
     assert (refused.returncode, "SHA256SUMS is missing or is not a regular file" in refused.stderr) == (REFUSED, True)
-    give(host, change, USB_DIR, *SIGNED)
+    copy_change_files(host, change, USB_DIR, *SIGNATURE_FILES)
     host.exec(["sh", "-c", f"printf x >> {USB_DIR}/infra0.run"])
     refused = host.exec(apply, check=False)
     assert (refused.returncode, "it was altered, or belongs to another change" in refused.stderr) == (DAMAGED, True)
-    give(host, change, USB_DIR, *SIGNED)
-    commands = [each for each in read_record_commands(change) if each.host]
-    assert [each.text for each in commands if " infra0.run" in each.text] == [
-        f"{APPLY} infra0.run{words}" for words in (" -- preflight", "", " -- rollback")
+    copy_change_files(host, change, USB_DIR, *SIGNATURE_FILES)
+    commands = [step for step in read_record_commands(change) if step.host]
+    assert [step.text for step in commands if " infra0.run" in step.text] == [
+        f"{APPLY} infra0.run{argv}" for argv in (" -- preflight", "", " -- rollback")
     ]
-    back = next(each for each in commands if "rollback" in each.text)
-    for command in commands[: commands.index(back)]:
+    rollback = next(step for step in commands if "rollback" in step.text)
+    for command in commands[: commands.index(rollback)]:
         run_as_printed(command, change.change_dir, {"infra0": host})
     (etcd,) = host.exec(["pgrep", "--exact", "etcd"]).stdout.split()
     assert "--snapshot-count=20000" in host.exec(["cat", f"/proc/{etcd}/cmdline"]).stdout
-    # what was signed before is signed still, and old
-    give(host, demanding.with_change("create"), USB_DIR, *SIGNED)
+    # An older bundle is rejected although its signature is still valid.
+    copy_change_files(host, signed_cluster.with_change("create"), USB_DIR, *SIGNATURE_FILES)
     refused = host.exec(apply, check=False)
     assert (refused.returncode, "is older than 2-configure" in refused.stderr) == (REFUSED, True)
-    give(host, change, USB_DIR, *SIGNED)
-    run_as_printed(back, change.change_dir, {"infra0": host})
+    copy_change_files(host, change, USB_DIR, *SIGNATURE_FILES)
+    run_as_printed(rollback, change.change_dir, {"infra0": host})

@@ -1,4 +1,4 @@
-"""Certificates are renewed after all of them have expired."""
+"""Renewing certificates after all of them have expired."""
 
 from __future__ import annotations
 
@@ -26,11 +26,11 @@ from tests.support.e2e.running_cluster import (
     wait_until,
 )
 
-pytestmark = pytest.mark.long("takes minutes; tests/shell/test_renew.py: the first hosts wait")
+pytestmark = pytest.mark.long("takes minutes; tests/shell/test_renew.py covers waiting for a quorum")
 
-LEFT = timedelta(minutes=2, seconds=30)  # of the first certificates' validity, from when they are made
-# Seconds without a quorum after which the probes of kubeadm's manifest have an etcd started again: one that has just
-# begun, and, before Kubernetes 1.25, any.
+REMAINING_VALIDITY = timedelta(minutes=2, seconds=30)  # Counted from the build of the first certificates.
+# Seconds without a quorum after which the probes in kubeadm's manifest restart etcd. The startup probe affects a newly
+# started etcd. The liveness probe affects any etcd, but only before Kubernetes 1.25.
 STARTUP_PROBE, LIVENESS_PROBE = 240, 80
 
 
@@ -41,57 +41,59 @@ def running(
     session: Session,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> RunningCluster:
-    """Its certificates end some minutes after they were made: they were made out for an hour that is nearly over.
+    """Start a cluster whose backdated certificates expire in a few minutes.
 
-    Its hosts have booted before, which can take as long where many do.
+    The hosts boot before the build, because booting can take that long on a busy machine.
     """
     members = tuple(ClusterHost(f"infra{number}", address) for number, address in enumerate(GUIDE_ADDRESSES))
     hosts = boot(BuiltCluster("renewed", tmp_path_factory.mktemp("nothing"), members, 2379))
-    moment = int((datetime.now(UTC) - timedelta(hours=24) + LEFT).timestamp())
+    issue_time = int((datetime.now(UTC) - timedelta(hours=24) + REMAINING_VALIDITY).timestamp())
 
-    def at_that_moment(words: Sequence[str], folder: Path) -> None:
-        done = run_cli(folder, *words, "--source-date", env=make_environment(SOURCE_DATE_EPOCH=str(moment)))
-        assert done.returncode == 0, done.stderr
+    def build_backdated(args: Sequence[str], directory: Path) -> None:
+        result = run_cli(directory, *args, "--source-date", env=make_environment(SOURCE_DATE_EPOCH=str(issue_time)))
+        assert result.returncode == 0, result.stderr
 
     keys = {"encryptionAlgorithm": "ECDSA-P256", "certificateValidityPeriod": "24h"}
-    cluster = make_cluster("renewed", pki=keys, built_by=at_that_moment)
+    cluster = make_cluster("renewed", pki=keys, built_by=build_backdated)
     return start_cluster(cluster, lambda _: hosts, session, tmp_path_factory.mktemp("client"))
 
 
-def test_after_all_have_expired(running: RunningCluster, kubernetes_version: str) -> None:
-    """Two members restarted since: no quorum. The first host waits, with the second the cluster serves again."""
+def test_renewal_restores_quorum_after_all_certificates_expired(
+    running: RunningCluster, kubernetes_version: str
+) -> None:
+    """Two members restart after the expiry, which breaks the quorum. It returns with the second renewed host."""
     etcdctl(running.session, running.cluster, "--endpoints", running.cluster.endpoint(0), "put", "kept", "yes",
             keys_of=running.hosts["infra0"])  # fmt: skip
-    ends = x509.load_pem_x509_certificate(running.hosts["infra0"].read(f"{PKI}/etcd/peer.crt").encode())
-    left = ends.not_valid_after_utc - datetime.now(UTC)
-    assert left < LEFT
-    time.sleep(max(0, left.total_seconds() + 2))
+    certificate = x509.load_pem_x509_certificate(running.hosts["infra0"].read(f"{PKI}/etcd/peer.crt").encode())
+    remaining = certificate.not_valid_after_utc - datetime.now(UTC)
+    assert remaining < REMAINING_VALIDITY
+    time.sleep(max(0, remaining.total_seconds() + 2))
     restarted = time.monotonic()
     for name in ("infra1", "infra2"):
         host = running.hosts[name]
         _restart_etcd(host)
-    said = running.hosts["infra0"].exec([HEALTH], check=False).stdout
-    assert "renew the certificates: bundlegen renew cluster.yaml" in said
+    output = running.hosts["infra0"].exec([HEALTH], check=False).stdout
+    assert "renew the certificates: bundlegen renew cluster.yaml" in output
     pids = running.pids()
     change = running.cluster.renew()
     assert "Certificates have expired already." in (change.change_dir / "CHANGE.md").read_text()
     first = running.run(change, "infra1")
     assert "1 of 3 members run with valid certificates so far; etcd serves when 2 do." in first.stdout, first.stdout
-    again = running.run(change, "infra1")
-    assert "Already installed; nothing changed." in again.stdout
-    assert "1 of 3 members run with valid certificates so far; etcd serves when 2 do." in again.stdout
+    rerun = running.run(change, "infra1")
+    assert "Already installed; nothing changed." in rerun.stdout
+    assert "1 of 3 members run with valid certificates so far; etcd serves when 2 do." in rerun.stdout
     second = running.run(change, "infra2")
     assert "This member is healthy; 2 of 3 members answer so far." in second.stdout, second.stdout
     without_quorum = time.monotonic() - restarted
     third = running.run(change, "infra0")
     assert "The cluster renewed is healthy: all members answer." in third.stdout
-    # On a slow machine probes have started some of them again, whatever else ran there.
-    asks_for_quorum = int(kubernetes_version.split(".")[1]) < 25
-    patience = dict.fromkeys(running.hosts, LIVENESS_PROBE if asks_for_quorum else STARTUP_PROBE)
-    if not asks_for_quorum:
-        patience["infra0"] = sys.maxsize
-    judged = {name: pid for name, pid in pids.items() if without_quorum < patience[name]}
-    assert judged.items() <= running.pids().items()
+    # On a slow machine the probes may have restarted etcd, so compare only the hosts where they cannot have.
+    liveness_needs_quorum = int(kubernetes_version.split(".")[1]) < 25
+    probe_limits = dict.fromkeys(running.hosts, LIVENESS_PROBE if liveness_needs_quorum else STARTUP_PROBE)
+    if not liveness_needs_quorum:
+        probe_limits["infra0"] = sys.maxsize
+    stable_pids = {name: pid for name, pid in pids.items() if without_quorum < probe_limits[name]}
+    assert stable_pids.items() <= running.pids().items()
     for host in running.hosts.values():
         assert served_cert_serials(host) == installed_cert_serials(host)
         host.exec([HEALTH, "--cluster"])
@@ -102,12 +104,12 @@ def test_after_all_have_expired(running: RunningCluster, kubernetes_version: str
 
 
 def _restart_etcd(host: Host) -> None:
-    """It ends as asked, and kubelet starts it again."""
-    (old,) = host.exec(["pgrep", "--exact", "etcd"]).stdout.split()
-    host.exec(["kill", old])
+    """Terminate etcd and wait until kubelet has started it again."""
+    (old_pid,) = host.exec(["pgrep", "--exact", "etcd"]).stdout.split()
+    host.exec(["kill", old_pid])
 
-    def again() -> bool:
-        now = host.exec(["pgrep", "--exact", "etcd"], check=False).stdout.split()
-        return len(now) == 1 and now != [old]
+    def has_restarted() -> bool:
+        pids = host.exec(["pgrep", "--exact", "etcd"], check=False).stdout.split()
+        return len(pids) == 1 and pids != [old_pid]
 
-    wait_until(again)
+    wait_until(has_restarted)

@@ -1,4 +1,4 @@
-"""Images that cannot be imported into a real containerd: what is said, and that nothing is left."""
+"""Failed image imports into a real containerd: the error messages and the cleanup."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from tests.e2e.rig.tree import Tree, difference
 from tests.support import image_archives
 from tests.support.e2e.clusters import USB_DIR, BuiltCluster, run_bundle
 
-pytestmark = pytest.mark.long("tests/shell/test_images.py")
+pytestmark = pytest.mark.long("tests/shell/test_images.py covers imports with stubs")
 
 
 PREFLIGHT_FAILED, DAMAGED, ROLLED_BACK = 11, 12, 13
-QUICK = {"addresses": ["10.0.0.6"], "pki": {"encryptionAlgorithm": "ECDSA-P256"}}
+SINGLE_HOST = {"addresses": ["10.0.0.6"], "pki": {"encryptionAlgorithm": "ECDSA-P256"}}
 CONTENT = "/var/lib/containerd/io.containerd.content.v1.content"
 
 
@@ -25,10 +25,10 @@ CONTENT = "/var/lib/containerd/io.containerd.content.v1.content"
 def cluster(
     make_cluster: Callable[..., BuiltCluster], archives: tuple[Path, ...], tmp_path_factory: pytest.TempPathFactory
 ) -> BuiltCluster:
-    folder = tmp_path_factory.mktemp("images")
+    directory = tmp_path_factory.mktemp("images")
     for archive in archives:
-        (folder / f"{archive.parent.name.partition('-')[0]}.tar").symlink_to(archive)
-    return make_cluster("failures", images=[f"{folder}/*.tar"], **QUICK)
+        (directory / f"{archive.parent.name.partition('-')[0]}.tar").symlink_to(archive)
+    return make_cluster("failures", images=[f"{directory}/*.tar"], **SINGLE_HOST)
 
 
 @pytest.fixture(scope="module")
@@ -38,125 +38,125 @@ def bare_host(cluster: BuiltCluster, boot: Callable[..., list[Host]]) -> Host:
 
 @pytest.fixture
 def host(bare_host: Host) -> Iterator[Host]:
-    """A host whose image store is empty."""
+    """Provide a host with an empty image store, and reset it after each test."""
     yield bare_host
     bare_host.reset()
 
 
-def _ctr(host: Host, *words: str) -> list[str]:
-    return sorted(host.exec(["ctr", "--namespace", "k8s.io", *words]).stdout.splitlines())
+def _ctr(host: Host, *args: str) -> list[str]:
+    return sorted(host.exec(["ctr", "--namespace", "k8s.io", *args]).stdout.splitlines())
 
 
-def _store(host: Host) -> dict[str, list[str]]:
-    """All that containerd keeps for kubelet."""
-    asked = {"images": "-q", "content": "-q", "leases": "-q"}
-    found = {what: _ctr(host, what, "list", option) for what, option in asked.items()}
-    found["unfinished"] = _ctr(host, "content", "active")
-    found["snapshots"] = _ctr(host, "snapshots", "list")
-    return found
+def _read_image_store(host: Host) -> dict[str, list[str]]:
+    """Return the contents of containerd's k8s.io namespace."""
+    list_options = {"images": "-q", "content": "-q", "leases": "-q"}
+    contents = {resource: _ctr(host, resource, "list", option) for resource, option in list_options.items()}
+    contents["unfinished"] = _ctr(host, "content", "active")
+    contents["snapshots"] = _ctr(host, "snapshots", "list")
+    return contents
 
 
 def _remove_stopped_containers(host: Host) -> None:
-    """As kubelet does some time after a Pod has ended, unless it has nothing to run with any more by then."""
+    """Collect garbage as kubelet would, if an uninstall had not removed its configuration."""
     for container in _ctr(host, "containers", "list", "-q"):
         _ctr(host, "containers", "delete", container)
     lease = _ctr(host, "leases", "create")[0]
-    _ctr(host, "leases", "delete", "--sync", lease)  # returns when all that nobody refers to is gone
+    _ctr(host, "leases", "delete", "--sync", lease)  # Blocks until the garbage collection has finished.
 
 
 def _tree(host: Host) -> Tree:
-    taken = host.snapshot(without=[USB_DIR, "/var/lib/bundlegen", "/usr/local/sbin/ctr"], times=False)
-    return {path: entry for path, entry in taken.items() if entry.kind != "folder"}
+    tree = host.snapshot(without=[USB_DIR, "/var/lib/bundlegen", "/usr/local/sbin/ctr"], times=False)
+    return {path: entry for path, entry in tree.items() if entry.kind != "folder"}
 
 
-def _instead_of_ctr(host: Host, at_import: str) -> None:
-    """What happens when images are to be imported; `real` then is ctr with its arguments."""
+def _stub_ctr_import(host: Host, at_import: str) -> None:
+    """Run a shell snippet in place of ``ctr images import``. It can call ``real`` to run the real ctr."""
     text = 'real() { /usr/bin/ctr "$@"; }\ncase "$*" in\n*" import "*)\n{}\n;;\n*) real "$@" ;;\nesac\n'
     host.write("/usr/local/sbin/ctr", "#!/bin/bash\n" + text.replace("{}", at_import), 0o755)
 
 
-def _fails(host: Host, cluster: BuiltCluster, code: int, *words: str) -> str:
-    """Runs the bundle, which must fail with this code and leave the host as it was; returns what it said."""
+def _run_expecting_failure(host: Host, cluster: BuiltCluster, code: int, *args: str) -> str:
+    """Run the bundle, assert its exit status and that the host is unchanged, and return its standard error."""
     before = _tree(host)
-    said = run_bundle(host, cluster.bundle(0), *words, expect=code).stderr
+    stderr = run_bundle(host, cluster.bundle(0), *args, expect=code).stderr
     assert difference(before, _tree(host)) == []
     assert host.exec(["pgrep", "--exact", "etcd"], check=False).returncode == 1
-    return said
+    return stderr
 
 
-def test_a_medium_that_ends_during_the_import(cluster: BuiltCluster, host: Host) -> None:
-    store = _store(host)
-    _instead_of_ctr(host, f'truncate --size=3M {USB_DIR}/infra0.run; real "$@"')
-    said = _fails(host, cluster, ROLLED_BACK)
-    assert f"cannot read an intact copy of images/pause.tar from {USB_DIR}/infra0.run" in said
-    assert _store(host) == store
+def test_bundle_truncated_during_import_is_rolled_back(cluster: BuiltCluster, host: Host) -> None:
+    store = _read_image_store(host)
+    _stub_ctr_import(host, f'truncate --size=3M {USB_DIR}/infra0.run; real "$@"')
+    stderr = _run_expecting_failure(host, cluster, ROLLED_BACK)
+    assert f"cannot read an intact copy of images/pause.tar from {USB_DIR}/infra0.run" in stderr
+    assert _read_image_store(host) == store
 
 
-def test_a_full_disk_during_the_import(cluster: BuiltCluster, host: Host) -> None:
+def test_full_disk_during_import_is_rolled_back(cluster: BuiltCluster, host: Host) -> None:
     script = f"systemctl stop containerd && mount -t tmpfs -o size=16m tmpfs {CONTENT} && systemctl start containerd"
     host.exec(["sh", "-c", f"mkdir -p {CONTENT} && {script}"])
-    store = _store(host)
-    said = _fails(host, cluster, ROLLED_BACK)
-    assert "the container runtime failed to import images/etcd.tar" in said
-    assert "no space left on device" in said
-    assert "Free up disk space in the image store" in said
-    assert _store(host) == store
+    store = _read_image_store(host)
+    stderr = _run_expecting_failure(host, cluster, ROLLED_BACK)
+    assert "the container runtime failed to import images/etcd.tar" in stderr
+    assert "no space left on device" in stderr
+    assert "Free up disk space in the image store" in stderr
+    assert _read_image_store(host) == store
 
 
 @pytest.mark.parametrize("position", ["first", "second"])
-def test_a_runtime_that_dies_during_the_import(
+def test_runtime_crash_during_import_is_rolled_back(
     make_cluster: Callable[..., BuiltCluster], archives: tuple[Path, ...], host: Host, tmp_path: Path, position: str
 ) -> None:
-    """systemd starts it again after some seconds, which undoing waits for: the first image may be in it by then.
+    """The rollback waits for systemd to restart containerd, which may already have the first image.
 
-    It dies while it takes in etcd's image: of the other one, ctr has sent everything before anybody could be killed.
+    The crash happens while the etcd image is imported. The pause image is too small to interrupt.
     """
     etcd, pause = archives
     (tmp_path / "1.tar").symlink_to(etcd)
     (tmp_path / ("2.tar" if position == "first" else "0.tar")).symlink_to(pause)
-    cluster = make_cluster(f"dies-{position}", images=[f"{tmp_path}/*.tar"], **QUICK)
-    store = _store(host)
+    cluster = make_cluster(f"dies-{position}", images=[f"{tmp_path}/*.tar"], **SINGLE_HOST)
+    store = _read_image_store(host)
     alive = "[[ -e /run/begun ]]" if position == "second" else "true"
     die = f"head -c 20M; ! {alive} || systemctl kill --signal=KILL containerd"
-    _instead_of_ctr(host, f'{{ {die}; touch /run/begun; cat; }} | real "$@"')
-    said = _fails(host, cluster, ROLLED_BACK)
-    assert "the container runtime failed to import images/1.tar" in said
-    assert "rolled back: this host is as it was before" in said
-    assert "is not responding" not in said
-    left = _store(host)
-    # What was being written when it died is containerd's own to remove: it has a date of expiry, a day from now.
-    leases = [line for line in _ctr(host, "leases", "list") if line.split()[0] in left["leases"]]
-    assert len(leases) == len(left["leases"])
+    _stub_ctr_import(host, f'{{ {die}; touch /run/begun; cat; }} | real "$@"')
+    stderr = _run_expecting_failure(host, cluster, ROLLED_BACK)
+    assert "the container runtime failed to import images/1.tar" in stderr
+    assert "rolled back: this host is as it was before" in stderr
+    assert "is not responding" not in stderr
+    remaining = _read_image_store(host)
+    # containerd cleans up the interrupted write itself, when its lease expires after a day.
+    leases = [line for line in _ctr(host, "leases", "list") if line.split()[0] in remaining["leases"]]
+    assert len(leases) == len(remaining["leases"])
     assert all("containerd.io/gc.expire=" in lease for lease in leases)
-    assert (left["images"], left["snapshots"]) == (store["images"], store["snapshots"])
-    assert left == store or leases
+    assert (remaining["images"], remaining["snapshots"]) == (store["images"], store["snapshots"])
+    assert remaining == store or leases
 
 
-def test_an_image_for_another_processor(
+def test_image_for_another_architecture_is_rejected(
     make_cluster: Callable[..., BuiltCluster], cluster: BuiltCluster, host: Host, tmp_path: Path
 ) -> None:
     other = "arm64" if platform.machine() == "x86_64" else "amd64"
-    name = next(line.split()[2] for line in _list(cluster) if "/etcd:" in line)
+    name = next(line.split()[2] for line in _read_image_list(cluster) if "/etcd:" in line)
     image_archives.write_image_archive(tmp_path / "etcd.tar", image_archives.make_docker_archive_files(name, other))
-    foreign = make_cluster("foreign", images=[str(tmp_path / "etcd.tar")], **QUICK)
-    store = _store(host)
-    said = _fails(host, foreign, PREFLIGHT_FAILED)
-    assert f"this host's architecture is {platform.machine()}, but the bundled images are for" in said
-    said = _fails(host, foreign, ROLLED_BACK, "--ignore", "architecture", "--ignore", "sandbox-image")
-    assert "etcd.tar" in said
-    assert _store(host) == store
+    foreign = make_cluster("foreign", images=[str(tmp_path / "etcd.tar")], **SINGLE_HOST)
+    store = _read_image_store(host)
+    stderr = _run_expecting_failure(host, foreign, PREFLIGHT_FAILED)
+    assert f"this host's architecture is {platform.machine()}, but the bundled images are for" in stderr
+    stderr = _run_expecting_failure(host, foreign, ROLLED_BACK, "--ignore", "architecture", "--ignore", "sandbox-image")
+    assert "etcd.tar" in stderr
+    assert _read_image_store(host) == store
 
 
-def _list(cluster: BuiltCluster) -> list[str]:
+def _read_image_list(cluster: BuiltCluster) -> list[str]:
     from bundlegen.verify.reader import read_bundle
 
     return (read_bundle(cluster.bundle(0)).content("images/LIST") or b"").decode().splitlines()
 
 
-def test_undoing_leaves_nothing_in_the_store(cluster: BuiltCluster, host: Host) -> None:
-    store = _store(host)
+def test_uninstall_removes_the_imported_images(cluster: BuiltCluster, host: Host) -> None:
+    store = _read_image_store(host)
     run_bundle(host, cluster.bundle(0))
-    assert _store(host) != store
+    assert _read_image_store(host) != store
     run_bundle(host, cluster.bundle(0), "uninstall")
     _remove_stopped_containers(host)
-    assert _store(host) == store
+    assert _read_image_store(host) == store

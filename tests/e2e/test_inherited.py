@@ -1,4 +1,4 @@
-"""Hosts on which a release has installed a cluster, and its store: this version goes on with both."""
+"""Changing a cluster whose hosts and PKI store were set up by an earlier release."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ from tests.support.e2e.running_cluster import install_all
 
 HEALTH = "/usr/local/sbin/bundlegen-health"
 FLAG = "--snapshot-count=20000"
-KEYS = 20
+KEY_COUNT = 20
 
 pytestmark = pytest.mark.long(
-    "tests/integration/test_inherited.py: its store; tests/shell/test_run_failures.py: its journals"
+    "tests/integration/test_inherited.py covers old stores, and tests/shell/test_run_failures.py old journals"
 )
 
 
 @dataclass(frozen=True)
 class Inherited:
-    """A cluster of three as a release left it, with keys in it, and this version's first change of it."""
+    """A cluster that an earlier release installed (``first``), and this version's first change to it."""
 
     first: BuiltCluster
     change: BuiltCluster
@@ -43,14 +43,14 @@ class Inherited:
         return host.exec(["cat", f"/proc/{etcd}/cmdline"]).stdout.split("\0")
 
     def keys(self) -> str:
-        words = (f"--endpoints={self.first.endpoints}", "get", "--prefix", "kept/")
-        return etcdctl(self.session, self.first, *words, keys_of=self.hosts["infra1"])
+        argv = (f"--endpoints={self.first.endpoints}", "get", "--prefix", "kept/")
+        return etcdctl(self.session, self.first, *argv, keys_of=self.hosts["infra1"])
 
-    def writing(self) -> Writer:
+    def background_writer(self) -> Writer:
         return Writer(self.session, self.first.endpoints.split(","), self.credentials)
 
     def snapshot(self, name: str, *, times: bool) -> Tree:
-        """All of the host but etcd's data, what is known of the member, receipts and the stick."""
+        """Return a host's file tree without etcd's data, the member record, receipts and the USB drive."""
         state = f"/var/lib/bundlegen/{self.first.name}"
         without = [USB_DIR, "/var/lib/etcd", f"{state}/receipts", f"{state}/member"]
         return self.hosts[name].snapshot(without=without, times=times)
@@ -69,18 +69,18 @@ def inherited(
     assert json.loads((first.change_dir / "change.json").read_text())["versions"]["bundlegen"] == request.param
     hosts = {host.name: host for host in boot(first)}
     install_all(first, hosts)
-    for number in range(KEYS):
-        words = (f"--endpoints={first.endpoints}", "put", f"kept/{number:02}", f"value {number}")
-        etcdctl(session, first, *words, keys_of=hosts["infra0"])
-    # The first build of this version writes down what the release built from.
-    run_bundlegen(["build", "cluster.yaml"], first.folder)
+    for number in range(KEY_COUNT):
+        argv = (f"--endpoints={first.endpoints}", "put", f"kept/{number:02}", f"value {number}")
+        etcdctl(session, first, *argv, keys_of=hosts["infra0"])
+    # The first build with this version records the specification that the earlier release used.
+    run_bundlegen(["build", "cluster.yaml"], first.directory)
     change = first.edit_and_build(etcd={"extraArgs": {"snapshot-count": "20000"}})
     assert change.change_name == "2-configure"
     return Inherited(first, change, hosts, session, keys_of(hosts["infra0"], tmp_path_factory.mktemp("client")))
 
 
-def test_the_way_back_as_printed(inherited: Inherited) -> None:
-    """Where the change ran, everything is as the release had left it; where it did not, nothing is touched."""
+def test_printed_rollback_restores_the_earlier_release(inherited: Inherited) -> None:
+    """On the host that never ran the change, the rollback modifies nothing."""
     change = inherited.change
     before = {name: inherited.snapshot(name, times=name == "infra2") for name in inherited.hosts}
     for name in ("infra1", "infra0"):
@@ -90,39 +90,38 @@ def test_the_way_back_as_printed(inherited: Inherited) -> None:
     for command in read_record_commands(change):
         if command.text.endswith("-- rollback"):
             if command.host == "infra2":
-                says = "…\nNothing to roll back: this bundle has made no changes on this host."
-                command = replace(command, expected_output=says)
+                expected = "…\nNothing to roll back: this bundle has made no changes on this host."
+                command = replace(command, expected_output=expected)
             run_as_printed(command, change.change_dir, inherited.hosts)
     for name, tree in before.items():
         assert difference(tree, inherited.snapshot(name, times=name == "infra2")) == []
         assert FLAG not in inherited.flags(name)
     for name, host in inherited.hosts.items():
         host.exec([HEALTH, "--cluster", "--wait", "60"])
-        # and the release finds its own work in order
-        again = run_bundle(host, inherited.first.bundle(name))
-        assert "Already installed; nothing changed." in again.stdout
-    assert inherited.keys().count("value ") == KEYS
+        # The earlier release's bundle still recognizes its own installation.
+        rerun = run_bundle(host, inherited.first.bundle(name))
+        assert "Already installed; nothing changed." in rerun.stdout
+    assert inherited.keys().count("value ") == KEY_COUNT
 
 
-def test_it_is_configured(inherited: Inherited) -> None:
+def test_configure_succeeds_without_lost_writes(inherited: Inherited) -> None:
     keys = inherited.keys()
-    with inherited.writing() as writer:
+    with inherited.background_writer() as writer:
         for name in ("infra2", "infra0", "infra1"):
             run_bundle(inherited.hosts[name], inherited.change.bundle(name))
     assert writer.report.harm() == "", writer.report
-    assert keys.count("value ") == KEYS
+    assert keys.count("value ") == KEY_COUNT
     assert inherited.keys() == keys
     for name, host in inherited.hosts.items():
         assert FLAG in inherited.flags(name)
         host.exec([HEALTH, "--cluster"])
         before = inherited.snapshot(name, times=True)
-        again = run_bundle(host, inherited.change.bundle(name))
-        assert "Already installed; nothing changed." in again.stdout
+        rerun = run_bundle(host, inherited.change.bundle(name))
+        assert "Already installed; nothing changed." in rerun.stdout
         assert difference(before, inherited.snapshot(name, times=True)) == []
 
 
-def test_its_receipts_are_taken_in(inherited: Inherited, tmp_path: Path) -> None:
-    """Those of the release and of this version lie side by side on each host."""
+def test_reconcile_imports_receipts_of_both_versions(inherited: Inherited, tmp_path: Path) -> None:
     for name, host in inherited.hosts.items():
         for path in host.path(f"/var/lib/bundlegen/{inherited.first.name}/receipts").glob("*.json"):
             change = tmp_path / json.loads(path.read_text())["change"]
@@ -130,5 +129,5 @@ def test_its_receipts_are_taken_in(inherited: Inherited, tmp_path: Path) -> None
             (change / f"{name}-{path.name}").write_bytes(path.read_bytes())
     for cluster in (inherited.first, inherited.change):
         receipts = tmp_path / cluster.change_name
-        done = run_bundlegen(["reconcile", str(cluster.change_dir), str(receipts), "--pki", "pki"], cluster.folder)
-        assert f"3 of 3 hosts have run change {cluster.change_name} of inherited." in done.stdout
+        result = run_bundlegen(["reconcile", str(cluster.change_dir), str(receipts), "--pki", "pki"], cluster.directory)
+        assert f"3 of 3 hosts have run change {cluster.change_name} of inherited." in result.stdout

@@ -1,4 +1,7 @@
-"""Members come, are replaced, and leave, while a client writes, and while every run is struck down again and again."""
+"""Adding, replacing and removing members under a write load, with faults injected into the runs.
+
+The tests share one cluster, and each depends on the previous ones.
+"""
 
 from __future__ import annotations
 
@@ -26,261 +29,264 @@ from tests.support.e2e.clusters import (
 from tests.support.e2e.fault_recovery import INJECTED_FAULTS, InjectedFault, kill_installer, run_bundle_with_faults
 from tests.support.e2e.running_cluster import HEALTH
 
-pytestmark = pytest.mark.long("takes the better part of an hour; tests/shell kills at each step")
+pytestmark = pytest.mark.long("takes most of an hour; tests/shell injects faults at each step")
 
 PREFLIGHT_FAILED = 11
-ENDED = {0, PREFLIGHT_FAILED}
+ACCEPTED_STATUSES = {0, PREFLIGHT_FAILED}
 ADDRESSES = {f"infra{number}": f"10.0.0.{6 + number}" for number in range(5)}
 DATA = "/var/lib/etcd"
-SAID = "/root/said"
-ELECTION = 50  # ticks: another leader is elected
+OUTPUT_FILE = "/root/output"
+ELECTION_TICKS = 50  # The number of writer ticks that a leader election may take.
 
 
 @dataclass
-class Life:
-    """Five hosts, some of them members of a cluster."""
+class HostPool:
+    """Five hosts, some of which are members of the cluster."""
 
     cluster: BuiltCluster
     hosts: dict[str, Host]
     session: Session
     credentials: Path
 
-    def specify(self, members: dict[str, str]) -> None:
-        """The specification has these hosts, with their addresses."""
+    def set_spec_hosts(self, members: dict[str, str]) -> None:
+        """Set the hosts of the specification from a mapping of names to addresses."""
         self.cluster.edit(hosts=[{"name": name, "address": address} for name, address in members.items()])
         self.cluster = BuiltCluster(
             self.cluster.name,
-            self.cluster.folder,
+            self.cluster.directory,
             tuple(ClusterHost(name, address) for name, address in members.items()),
             self.cluster.client_port,
             self.cluster.change_name,
         )
 
-    def specified(self) -> dict[str, str]:
-        return {each.name: each.address for each in self.cluster.hosts}
+    def spec_hosts(self) -> dict[str, str]:
+        return {member.name: member.address for member in self.cluster.hosts}
 
-    def ask(self, through: str, *words: str) -> Any:
-        """What etcd says to etcdctl with the keys of this host."""
-        endpoint = f"https://{self.specified()[through]}:2379"
-        told = etcdctl(self.session, self.cluster, "--endpoints", endpoint, *words, "--write-out=json",
-                       keys_of=self.hosts[through])  # fmt: skip
-        return json.loads(told)
+    def query(self, via: str, *args: str) -> Any:
+        """Run etcdctl against the member on ``via``, and return its JSON output."""
+        endpoint = f"https://{self.spec_hosts()[via]}:2379"
+        output = etcdctl(self.session, self.cluster, "--endpoints", endpoint, *args, "--write-out=json",
+                       keys_of=self.hosts[via])  # fmt: skip
+        return json.loads(output)
 
-    def members(self, through: str) -> dict[str, dict[str, Any]]:
-        """By name; none is there twice, none is a learner."""
-        listed = self.ask(through, "member", "list")["members"]
-        found = {each.get("name", "unborn"): each for each in listed}
-        assert len(found) == len(listed), listed
-        assert not any(each.get("isLearner") for each in listed), listed
-        return found
+    def members(self, via: str) -> dict[str, dict[str, Any]]:
+        """Return the members by name, and assert that there are no duplicates or learners."""
+        listing = self.query(via, "member", "list")["members"]
+        members = {member.get("name", "unborn"): member for member in listing}
+        assert len(members) == len(listing), listing
+        assert not any(member.get("isLearner") for member in listing), listing
+        return members
 
-    def leader(self, through: str) -> str:
-        own = self.ask(through, "endpoint", "status")[0]["Status"]["leader"]
-        return next(name for name, each in self.members(through).items() if each["ID"] == own)
+    def leader(self, via: str) -> str:
+        leader_id = self.query(via, "endpoint", "status")[0]["Status"]["leader"]
+        return next(name for name, member in self.members(via).items() if member["ID"] == leader_id)
 
     @contextmanager
-    def writing(self, what: str, through: list[str], idle: int = 0) -> Iterator[None]:
-        """A writer meanwhile, through these hosts: nothing it was told is lost, and this many ticks may be without."""
-        endpoints = [f"https://{self.specified()[name]}:2379" for name in through]
+    def assert_no_lost_writes(self, label: str, via: list[str], idle: int = 0) -> Iterator[None]:
+        """Write through the hosts ``via`` during the block, allowing ``idle`` ticks without a successful write."""
+        endpoints = [f"https://{self.spec_hosts()[name]}:2379" for name in via]
         with Writer(self.session, endpoints, self.credentials) as writer:
             yield
         report: Report = writer.report
-        print(f"{what}: {report.acknowledged} acknowledged, {len(report.lost)} lost, {len(report.idle)} idle ticks, "
+        print(f"{label}: {report.acknowledged} acknowledged, {len(report.lost)} lost, {len(report.idle)} idle ticks, "
               f"slowest {report.slowest} s")  # fmt: skip
         assert report.lost == [], report
         assert len(report.idle) <= idle, report
 
-    def well(self) -> None:
-        """Every host of the specification says so, and they are the members."""
-        for name in self.specified():
+    def assert_healthy(self) -> None:
+        """Assert that the hosts in the specification are healthy and are exactly the members."""
+        for name in self.spec_hosts():
             self.hosts[name].exec([HEALTH, "--cluster", "--wait", "120"], timeout=150)
-        assert set(self.members(next(iter(self.specified())))) == set(self.specified())
+        assert set(self.members(next(iter(self.spec_hosts())))) == set(self.spec_hosts())
 
-    def end(self) -> None:
-        """All bundles of the change are run, those too that have run already; then its receipts are taken in."""
+    def finish_change(self) -> None:
+        """Run every bundle of the change, even if it has already run, and import the receipts."""
         bundles = sorted(self.cluster.change_dir.glob("*.run"))
         for bundle in bundles:
             run_bundle(self.hosts[bundle.stem], bundle)
         self.cluster.import_receipts({bundle.stem: self.hosts[bundle.stem] for bundle in bundles})
-        self.well()
+        self.assert_healthy()
 
-    def struck(self, name: str, *strikes: InjectedFault) -> None:
-        """The run of this host's bundle, struck down again and again until it has got through."""
-        points = run_bundle_with_faults(self.hosts[name], self.cluster.bundle(name), strikes=strikes or INJECTED_FAULTS)
-        print(f"{self.cluster.change_name} on {name}: struck {len(points)} times\n  " + "\n  ".join(points))
-        assert points
+    def run_with_faults(self, name: str, *faults: InjectedFault) -> None:
+        """Run a host's bundle with injected faults until it succeeds."""
+        fault_points = run_bundle_with_faults(
+            self.hosts[name], self.cluster.bundle(name), faults=faults or INJECTED_FAULTS
+        )
+        print(f"{self.cluster.change_name} on {name}: {len(fault_points)} faults\n  " + "\n  ".join(fault_points))
+        assert fault_points
 
-    def at_once(self, *names: str) -> dict[str, int]:
-        """The bundles of these hosts are started in the same second; the exit codes."""
+    def run_in_parallel(self, *names: str) -> dict[str, int]:
+        """Start the bundles of these hosts at the same time, and return their exit statuses."""
         runs = {}
         for name in names:
-            inside = copy_bundle_to_host(self.hosts[name], self.cluster.bundle(name))
-            words = ["sh", "-c", f"exec sh {inside} > {SAID} 2>&1 < /dev/null"]
-            runs[name] = self.hosts[name].start(words, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+            remote_path = copy_bundle_to_host(self.hosts[name], self.cluster.bundle(name))
+            argv = ["sh", "-c", f"exec sh {remote_path} > {OUTPUT_FILE} 2>&1 < /dev/null"]
+            runs[name] = self.hosts[name].start(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         codes = {name: run.wait(timeout=400) for name, run in runs.items()}
         print(f"{self.cluster.change_name} at once: {codes}")
-        said = "\n".join(self.hosts[name].read(SAID) for name in names)
-        assert set(codes.values()) <= ENDED, said
-        assert 0 in codes.values(), said
+        output = "\n".join(self.hosts[name].read(OUTPUT_FILE) for name in names)
+        assert set(codes.values()) <= ACCEPTED_STATUSES, output
+        assert 0 in codes.values(), output
         return codes
 
 
 @pytest.fixture(scope="module")
-def life(
+def pool(
     session: Session,
     layers: tuple[Path, ...],
     archives: tuple[Path, ...],
     kubernetes_version: str,
     tmp_path_factory: pytest.TempPathFactory,
-) -> Iterator[Life]:
+) -> Iterator[HostPool]:
     specs = [HostSpec(name, (f"{address}/24",)) for name, address in ADDRESSES.items()]
     booted = session.boot(specs, layers, archives)
     hosts = {host.name: host for host in booted}
     pki = {"encryptionAlgorithm": "ECDSA-P256"}
-    folder = tmp_path_factory.mktemp("life")
-    cluster = BuiltCluster.make(folder, "life", kubernetes_version, [ADDRESSES["infra0"]], pki=pki)
+    directory = tmp_path_factory.mktemp("life")
+    cluster = BuiltCluster.make(directory, "life", kubernetes_version, [ADDRESSES["infra0"]], pki=pki)
     run_bundle(hosts["infra0"], cluster.bundle(0))
-    yield Life(cluster, hosts, session, keys_of(hosts["infra0"], tmp_path_factory.mktemp("client")))
+    yield HostPool(cluster, hosts, session, keys_of(hosts["infra0"], tmp_path_factory.mktemp("client")))
     session.discard(booted)
 
 
-def grow(life: Life, *names: str) -> None:
-    """These are added; all but the last at the same second, whichever of them must wait."""
-    before = list(life.specified())
-    life.specify(life.specified() | {name: ADDRESSES[name] for name in names})
-    life.cluster = life.cluster.build_next()
-    with life.writing(f"{len(before)} become {len(before) + len(names)}", before):
-        codes = life.at_once(*names)
+def add_members(pool: HostPool, *names: str) -> None:
+    """Add members by starting their bundles in parallel, then rerunning with faults those that refused."""
+    before = list(pool.spec_hosts())
+    pool.set_spec_hosts(pool.spec_hosts() | {name: ADDRESSES[name] for name in names})
+    pool.cluster = pool.cluster.build_next()
+    with pool.assert_no_lost_writes(f"{len(before)} become {len(before) + len(names)}", before):
+        codes = pool.run_in_parallel(*names)
         for name, code in codes.items():
             if code:
-                life.struck(name)
-        life.end()
+                pool.run_with_faults(name)
+        pool.finish_change()
 
 
-def test_one_becomes_three(life: Life) -> None:
-    grow(life, "infra1", "infra2")
+def test_one_member_grows_to_three(pool: HostPool) -> None:
+    add_members(pool, "infra1", "infra2")
 
 
-def test_three_become_five(life: Life) -> None:
-    """After the test above."""
-    grow(life, "infra3", "infra4")
+def test_three_members_grow_to_five(pool: HostPool) -> None:
+    add_members(pool, "infra3", "infra4")
 
 
-def test_two_dead_of_five(life: Life) -> None:
-    """After the test above. etcd takes in nobody while another one is dead: both leave, then they come again."""
-    ids = {name: each["ID"] for name, each in life.members("infra0").items()}
-    stay = ["infra0", "infra1", "infra2"]
-    with life.writing("two dead of five", stay, ELECTION):
+def test_two_dead_members_must_be_removed_and_added_again(pool: HostPool) -> None:
+    """etcd accepts no new member while another one is down, so ``replace`` refuses."""
+    ids = {name: member["ID"] for name, member in pool.members("infra0").items()}
+    remaining = ["infra0", "infra1", "infra2"]
+    with pool.assert_no_lost_writes("two dead of five", remaining, ELECTION_TICKS):
         for name in ("infra3", "infra4"):
-            life.hosts[name].power_off()
-        early = life.cluster.replace_member("infra3")
-        life.hosts["infra3"].reset()
-        refused = run_bundle(life.hosts["infra3"], early.bundle("infra3"), expect=PREFLIGHT_FAILED)
+            pool.hosts[name].power_off()
+        early = pool.cluster.replace_member("infra3")
+        pool.hosts["infra3"].reset()
+        refused = run_bundle(pool.hosts["infra3"], early.bundle("infra3"), expect=PREFLIGHT_FAILED)
         assert "infra4 (10.0.0.10) is silent" in refused.stderr
         assert "bundlegen build cluster.yaml --by HOST" in refused.stderr
-        run_bundlegen(["withdraw", "cluster.yaml"], life.cluster.folder)
-        life.specify({name: ADDRESSES[name] for name in stay})
-        life.cluster = life.cluster.build_next("--by", "infra0")
-        life.struck("infra0", kill_installer)
-        assert {name: each["ID"] for name, each in life.members("infra0").items()} == {name: ids[name] for name in stay}
-        life.end()
-    life.hosts["infra4"].reset()
-    grow(life, "infra3", "infra4")
+        run_bundlegen(["withdraw", "cluster.yaml"], pool.cluster.directory)
+        pool.set_spec_hosts({name: ADDRESSES[name] for name in remaining})
+        pool.cluster = pool.cluster.build_next("--by", "infra0")
+        pool.run_with_faults("infra0", kill_installer)
+        assert {name: member["ID"] for name, member in pool.members("infra0").items()} == {
+            name: ids[name] for name in remaining
+        }
+        pool.finish_change()
+    pool.hosts["infra4"].reset()
+    add_members(pool, "infra3", "infra4")
 
 
-def test_five_become_three(life: Life) -> None:
-    """After the test above: the leader leaves, and another one."""
-    led = life.leader("infra0")
-    if led not in ("infra3", "infra4"):
-        to = life.members("infra0")["infra4"]["ID"]
-        etcdctl(life.session, life.cluster, "--endpoints", f"https://{ADDRESSES[led]}:2379", "move-leader", f"{to:x}",
-                keys_of=life.hosts["infra0"])  # fmt: skip
-        led = "infra4"
-    assert life.leader("infra0") == led
-    stay = ["infra0", "infra1", "infra2"]
-    life.specify({name: ADDRESSES[name] for name in stay})
-    life.cluster = life.cluster.build_next()
-    with life.writing("five become three, the leader leaves", stay, ELECTION):
-        life.struck("infra3")
-        life.struck("infra4")
-        life.end()
+def test_five_members_shrink_to_three_when_the_leader_leaves(pool: HostPool) -> None:
+    leader = pool.leader("infra0")
+    if leader not in ("infra3", "infra4"):
+        target_id = pool.members("infra0")["infra4"]["ID"]
+        endpoint = f"--endpoints=https://{ADDRESSES[leader]}:2379"
+        etcdctl(pool.session, pool.cluster, endpoint, "move-leader", f"{target_id:x}", keys_of=pool.hosts["infra0"])
+        leader = "infra4"
+    assert pool.leader("infra0") == leader
+    remaining = ["infra0", "infra1", "infra2"]
+    pool.set_spec_hosts({name: ADDRESSES[name] for name in remaining})
+    pool.cluster = pool.cluster.build_next()
+    with pool.assert_no_lost_writes("five become three, the leader leaves", remaining, ELECTION_TICKS):
+        pool.run_with_faults("infra3")
+        pool.run_with_faults("infra4")
+        pool.finish_change()
 
 
-def test_who_was_removed_is_harmless(life: Life) -> None:
-    """After the test above: its old data is started again as it was; then its old bundle is run again."""
-    past = life.hosts["infra4"]
-    added = [path.name for path in life.cluster.change_dir.parent.glob("*-add")][-1]
-    # every folder of data that was moved aside, and the first manifest that named it
-    aside = past.exec(["sh", "-c", f"ls -d {DATA}.bundlegen-*"]).stdout.split()
+def test_removed_host_cannot_rejoin_with_its_old_data_and_bundle(pool: HostPool) -> None:
+    removed_host = pool.hosts["infra4"]
+    added = [path.name for path in pool.cluster.change_dir.parent.glob("*-add")][-1]
+    # The removal moved the member's data aside.
+    aside = removed_host.exec(["sh", "-c", f"ls -d {DATA}.bundlegen-*"]).stdout.split()
     assert aside
-    with life.writing("old data started again", list(life.specified())):
-        past.exec(["sh", "-c", f"rm -rf {DATA} && cp -a {aside[-1]} {DATA}"])
-        old = life.cluster.with_change(added).bundle("infra4")
-        refused = run_bundle(past, old, expect=None)
+    with pool.assert_no_lost_writes("old data started again", list(pool.spec_hosts())):
+        removed_host.exec(["sh", "-c", f"rm -rf {DATA} && cp -a {aside[-1]} {DATA}"])
+        old = pool.cluster.with_change(added).bundle("infra4")
+        refused = run_bundle(removed_host, old, expect=None)
         assert refused.returncode not in (0, 1), refused.stdout + refused.stderr
         print(refused.stderr.splitlines()[-3:])
-        assert past.exec(["pgrep", "-x", "etcd"], check=False).returncode == 1
-        past.exec(["rm", "-rf", DATA])
-        life.well()
+        assert removed_host.exec(["pgrep", "-x", "etcd"], check=False).returncode == 1
+        removed_host.exec(["rm", "-rf", DATA])
+        pool.assert_healthy()
 
 
 @pytest.mark.parametrize(
-    ("name", "how"), [("infra0", "disk"), ("infra1", "machine"), ("infra2", "moved"), ("infra2", "back, without data")]
+    ("name", "scenario"),
+    [("infra0", "disk"), ("infra1", "machine"), ("infra2", "moved"), ("infra2", "back, without data")],
 )
-def test_each_is_replaced(life: Life, name: str, how: str) -> None:
-    """After the tests above."""
-    host, rest = life.hosts[name], [each for each in life.specified() if each != name]
-    identity, led = life.members(rest[0])[name]["ID"], life.leader(rest[0]) == name
-    address = {"moved": "10.0.0.30", "back, without data": ADDRESSES[name]}.get(how, life.specified()[name])
-    with life.writing(f"{name}, {how}, {'the leader' if led else 'a follower'}", rest, ELECTION):
-        if address != life.specified()[name]:
-            before = life.specified()[name]
-            life.specify(life.specified() | {name: address})
+def test_replace_recovers_each_kind_of_loss(pool: HostPool, name: str, scenario: str) -> None:
+    host, others = pool.hosts[name], [other for other in pool.spec_hosts() if other != name]
+    old_id, was_leader = pool.members(others[0])[name]["ID"], pool.leader(others[0]) == name
+    address = {"moved": "10.0.0.30", "back, without data": ADDRESSES[name]}.get(scenario, pool.spec_hosts()[name])
+    with pool.assert_no_lost_writes(
+        f"{name}, {scenario}, {'the leader' if was_leader else 'a follower'}", others, ELECTION_TICKS
+    ):
+        if address != pool.spec_hosts()[name]:
+            before = pool.spec_hosts()[name]
+            pool.set_spec_hosts(pool.spec_hosts() | {name: address})
             host.spec = HostSpec(name, (f"{address}/24",), host.spec.machine)
             host.exec(["ip", "address", "delete", f"{before}/24", "dev", "host0"])
             host.power_off()
             host.boot()
-        if how == "disk":
+        if scenario == "disk":
             host.exec(["sh", "-c", f"rm -rf {DATA}/member; kill -9 $(pgrep -x etcd)"])
-        elif how == "back, without data":
+        elif scenario == "back, without data":
             host.exec(["sh", "-c", f"kill -9 $(pgrep -x etcd); rm -rf {DATA}/member"])
-        elif how == "machine":
+        elif scenario == "machine":
             host.spec = HostSpec(name, host.spec.addresses, "another")
             host.reset()
-        life.cluster = life.cluster.replace_member(name)
-        life.struck(name)
-        life.end()
-    there = life.members(rest[0])[name]
-    assert (there["ID"] == identity) == (how == "moved")
-    assert there["peerURLs"] == [f"https://{address}:2380"]
+        pool.cluster = pool.cluster.replace_member(name)
+        pool.run_with_faults(name)
+        pool.finish_change()
+    member = pool.members(others[0])[name]
+    assert (member["ID"] == old_id) == (scenario == "moved")
+    assert member["peerURLs"] == [f"https://{address}:2380"]
 
 
-def test_a_member_that_hangs_is_not_taken_for_one_that_lives(life: Life) -> None:
-    """After the tests above: with one lost and one that hangs, a removal would cost quorum; it waits or refuses."""
-    life.hosts["infra2"].exec(["sh", "-c", f"rm -rf {DATA}/member; kill -9 $(pgrep -x etcd)"])
-    life.cluster = life.cluster.replace_member("infra2")
-    before = life.members("infra0")
-    hung = life.hosts["infra1"]
+def test_replace_refuses_while_another_member_hangs(pool: HostPool) -> None:
+    """With one member lost and another one hanging, a removal would break the quorum."""
+    pool.hosts["infra2"].exec(["sh", "-c", f"rm -rf {DATA}/member; kill -9 $(pgrep -x etcd)"])
+    pool.cluster = pool.cluster.replace_member("infra2")
+    before = pool.members("infra0")
+    hung = pool.hosts["infra1"]
     hung.exec(["pkill", "-STOP", "-x", "etcd"])
     try:
-        refused = run_bundle(life.hosts["infra2"], life.cluster.bundle("infra2"), expect=PREFLIGHT_FAILED)
+        refused = run_bundle(pool.hosts["infra2"], pool.cluster.bundle("infra2"), expect=PREFLIGHT_FAILED)
     finally:
         hung.exec(["pkill", "-CONT", "-x", "etcd"])
     print(refused.stderr[-600:])
     assert "infra1" in refused.stderr
-    assert life.members("infra0") == before
-    # Slow, and restarting, but there: nobody is mistaken for gone, and the right one goes.
+    assert pool.members("infra0") == before
+    # A slow member must not be mistaken for the lost one.
     slow = "while :; do pkill -STOP -x etcd; sleep 0.3; pkill -CONT -x etcd; sleep 0.3; done"
     process = hung.start(["timeout", "--foreground", "300", "sh", "-c", slow])
     try:
-        done = run_bundle(life.hosts["infra2"], life.cluster.bundle("infra2"), expect=None)
-        assert done.returncode in ENDED, done.stdout + done.stderr
-        print(f"with a slow member: exit {done.returncode}")
+        result = run_bundle(pool.hosts["infra2"], pool.cluster.bundle("infra2"), expect=None)
+        assert result.returncode in ACCEPTED_STATUSES, result.stdout + result.stderr
+        print(f"with a slow member: exit {result.returncode}")
     finally:
         process.kill()
         process.wait()
         hung.exec(["pkill", "-CONT", "-x", "etcd"], check=False)
-    there = life.ask("infra0", "member", "list")["members"]
-    assert {each.get("name"): each["ID"] for each in there}["infra1"] == before["infra1"]["ID"]
-    # where it was refused meanwhile, it goes through now
-    life.end()
+    listing = pool.query("infra0", "member", "list")["members"]
+    assert {member.get("name"): member["ID"] for member in listing}["infra1"] == before["infra1"]["ID"]
+    # If the run above refused, it succeeds now.
+    pool.finish_change()

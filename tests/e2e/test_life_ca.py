@@ -1,4 +1,4 @@
-"""Another CA again and again, in random orders of hosts, while a client writes; at last every run is killed as well."""
+"""Repeated CA rotations in random host order under a write load, the last one with injected faults."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from tests.support.e2e.clusters import BuiltCluster
 from tests.support.e2e.fault_recovery import kill_installer, run_bundle_with_faults
 from tests.support.e2e.running_cluster import CONTROL_PLANES_READY, HEALTH, RunningCluster, start_cluster
 
-pytestmark = pytest.mark.long("takes the better part of an hour; tests/shell kills at each step")
+pytestmark = pytest.mark.long("takes most of an hour; tests/shell injects faults at each step")
 
 PKI = "/etc/kubernetes/pki"
 PAST = "/root/past"
-ROUNDS = 5
+ROTATIONS = 5
 ADDRESSES = [f"10.0.0.{number}" for number in range(6, 11)]
 
 
@@ -40,103 +40,107 @@ def running(
 
 
 @contextmanager
-def writing(running: RunningCluster, what: str) -> Iterator[Writer]:
-    """A writer meanwhile: nothing it was told is lost, and at most an election is without a taker."""
+def assert_no_harm(running: RunningCluster, label: str) -> Iterator[Writer]:
+    """Write during the block, and assert that no write was lost and that the cluster stayed available."""
     with running.background_writer() as writer:
         yield writer
     report = writer.report
-    print(f"{what}: {report.acknowledged} acknowledged, {len(report.lost)} lost, {len(report.idle)} idle ticks, "
+    print(f"{label}: {report.acknowledged} acknowledged, {len(report.lost)} lost, {len(report.idle)} idle ticks, "
           f"slowest {report.slowest} s")  # fmt: skip
     assert report.harm() == "", report
 
 
-def shuffled(running: RunningCluster, last: str = "") -> list[str]:
+def shuffle_hosts(running: RunningCluster, last: str = "") -> list[str]:
     names = random.sample(sorted(running.hosts), len(running.hosts))
     return [*(name for name in names if name != last), *[last] * bool(last)]
 
 
-def keep(running: RunningCluster, index: int) -> str:
-    """The control planes' credentials as they are now, on a host; returns their folder there."""
-    folder = f"{PAST}{index}"
+def save_credentials(running: RunningCluster, index: int) -> str:
+    """Copy the current client credentials to a host, and return their directory there."""
+    directory = f"{PAST}{index}"
     host = running.hosts["infra0"]
-    host.exec(["mkdir", "-p", folder])
+    host.exec(["mkdir", "-p", directory])
     for name in CREDENTIALS:
-        host.put(running.credentials / name, f"{folder}/")
-    return folder
+        host.put(running.credentials / name, f"{directory}/")
+    return directory
 
 
-def refused(running: RunningCluster, past: str) -> None:
-    """No member answers a client with these credentials."""
-    client = [f"--cacert={past}/ca.crt", f"--cert={past}/client.crt", f"--key={past}/client.key"]
+def assert_credentials_rejected(running: RunningCluster, old_credentials: str) -> None:
+    """Assert that no member accepts the client credentials in ``old_credentials``."""
+    client = [
+        f"--cacert={old_credentials}/ca.crt",
+        f"--cert={old_credentials}/client.crt",
+        f"--key={old_credentials}/client.key",
+    ]
     for endpoint in running.cluster.endpoints.split(","):
-        words = ["etcdctl", "--endpoints", endpoint, *client, "--command-timeout=3s", "get", "x"]
-        assert running.hosts["infra0"].exec(words, check=False).returncode != 0
+        argv = ["etcdctl", "--endpoints", endpoint, *client, "--command-timeout=3s", "get", "x"]
+        assert running.hosts["infra0"].exec(argv, check=False).returncode != 0
 
 
-def gone(running: RunningCluster, old: x509.Certificate) -> None:
-    """No file that etcd or a client of it reads has the CA of before, and every handshake is without it."""
-    addresses = {each.name: each.address for each in running.cluster.hosts}
+def assert_ca_retired(running: RunningCluster, old_ca: x509.Certificate) -> None:
+    """Assert that no installed file contains the previous CA, and that no TLS handshake needs it."""
+    addresses = {member.name: member.address for member in running.cluster.hosts}
     for name, host in running.hosts.items():
         for file in host.path(PKI).rglob("*.crt"):
-            assert old not in x509.load_pem_x509_certificates(file.read_bytes()), (name, file)
+            assert old_ca not in x509.load_pem_x509_certificates(file.read_bytes()), (name, file)
         host.exec([HEALTH, "--cluster", "--wait", "90"], timeout=120)
         for port in (2379, 2380):
-            shown = host.exec(
+            handshake = host.exec(
                 ["openssl", "s_client", "-connect", f"{addresses[name]}:{port}", "-CAfile", f"{PKI}/etcd/ca.crt",
                  "-cert", f"{PKI}/etcd/peer.crt", "-key", f"{PKI}/etcd/peer.key"],
                 stdin="", check=False,
             )  # fmt: skip
-            assert "Verify return code: 0 (ok)" in shown.stdout, shown.stdout + shown.stderr
+            assert "Verify return code: 0 (ok)" in handshake.stdout, handshake.stdout + handshake.stderr
         (etcd,) = host.exec(["pgrep", "-x", "etcd"]).stdout.split()
-        since = float(host.exec(["stat", "-c", "%Y", f"/proc/{etcd}"]).stdout)
-        assert since >= host.path(f"{PKI}/etcd/ca.crt").stat().st_mtime - 1, "etcd has not read its CA anew"
+        start_time = float(host.exec(["stat", "-c", "%Y", f"/proc/{etcd}"]).stdout)
+        assert start_time >= host.path(f"{PKI}/etcd/ca.crt").stat().st_mtime - 1, "etcd has not reloaded its CA"
 
 
-def authority(running: RunningCluster) -> x509.Certificate:
-    (found,) = x509.load_pem_x509_certificates(running.hosts["infra0"].path(f"{PKI}/etcd/ca.crt").read_bytes())
-    return found
+def read_installed_ca(running: RunningCluster) -> x509.Certificate:
+    (certificate,) = x509.load_pem_x509_certificates(running.hosts["infra0"].path(f"{PKI}/etcd/ca.crt").read_bytes())
+    return certificate
 
 
-def through(running: RunningCluster, change: BuiltCluster, name: str, *words: str, struck: bool) -> None:
-    if struck:
-        points = run_bundle_with_faults(running.hosts[name], change.bundle(name), *words, strikes=[kill_installer])
-        print(f"{change.change_name} on {name}: killed {len(points)} times\n  " + "\n  ".join(points))
-        assert points
+def run_change(running: RunningCluster, change: BuiltCluster, name: str, *args: str, with_faults: bool) -> None:
+    if with_faults:
+        fault_points = run_bundle_with_faults(running.hosts[name], change.bundle(name), *args, faults=[kill_installer])
+        print(f"{change.change_name} on {name}: killed {len(fault_points)} times\n  " + "\n  ".join(fault_points))
+        assert fault_points
     else:
-        running.run(change, name, *words)
+        running.run(change, name, *args)
 
 
-@pytest.mark.parametrize("turn", range(ROUNDS))
-def test_two_rounds_in_any_order(running: RunningCluster, turn: int) -> None:
-    """The last time, every run of both rounds is killed at every step."""
-    struck = turn == ROUNDS - 1
-    old, past = authority(running), keep(running, turn)
-    with writing(running, f"{len(running.hosts)} members, turn {turn}{', killed' * struck}"):
+@pytest.mark.parametrize("rotation", range(ROTATIONS))
+def test_rotation_in_any_host_order_retires_the_previous_ca(running: RunningCluster, rotation: int) -> None:
+    """In the last rotation, the runs of both rounds are killed repeatedly."""
+    with_faults = rotation == ROTATIONS - 1
+    old_ca, old_credentials = read_installed_ca(running), save_credentials(running, rotation)
+    with assert_no_harm(running, f"{len(running.hosts)} members, rotation {rotation}{', killed' * with_faults}"):
         first, pids = running.cluster.rotate_ca(), running.pids()
-        for name in shuffled(running):
-            through(running, first, name, struck=struck)
+        for name in shuffle_hosts(running):
+            run_change(running, first, name, with_faults=with_faults)
         assert running.pids() == pids
         first.import_receipts(running.hosts)
         second = running.cluster.rotate_ca()
         running.update_client_credentials(first)
-        for name in shuffled(running, last=running.leader()):
+        for name in shuffle_hosts(running, last=running.leader()):
             before = running.pids()
-            through(running, second, name, CONTROL_PLANES_READY, struck=struck)
+            run_change(running, second, name, CONTROL_PLANES_READY, with_faults=with_faults)
             after = running.pids()
-            assert [each for each in before if before[each] != after[each]] == [name]
+            assert [other for other in before if before[other] != after[other]] == [name]
         second.import_receipts(running.hosts)
-    assert authority(running) != old
-    gone(running, old)
-    refused(running, past)
+    assert read_installed_ca(running) != old_ca
+    assert_ca_retired(running, old_ca)
+    assert_credentials_rejected(running, old_credentials)
 
 
-def test_the_cross_certificates_go(running: RunningCluster) -> None:
-    """After the test above."""
+def test_renewal_removes_the_cross_certificates(running: RunningCluster) -> None:
+    """Depends on the previous test."""
     change = running.cluster.renew()
-    with writing(running, "renewed"):
-        for name in shuffled(running):
+    with assert_no_harm(running, "renewed"):
+        for name in shuffle_hosts(running):
             running.run(change, name)
     for host in running.hosts.values():
         for file in (host.path(PKI) / "etcd/server.crt", host.path(PKI) / "etcd/peer.crt"):
             (leaf,) = x509.load_pem_x509_certificates(Path(file).read_bytes())
-            leaf.verify_directly_issued_by(authority(running))
+            leaf.verify_directly_issued_by(read_installed_ca(running))

@@ -1,4 +1,4 @@
-"""A cluster begins anew from a snapshot while every run, of both halves, is struck down again and again."""
+"""Restoring a cluster from a snapshot, with faults injected into both the stop and the restore runs."""
 
 from __future__ import annotations
 
@@ -14,11 +14,17 @@ from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
 from tests.support.e2e.clusters import run_bundle
 from tests.support.e2e.fault_recovery import cut_power, kill_installer, run_bundle_with_faults
-from tests.support.e2e.restore import copy_snapshot_to_hosts as carry_snapshot
-from tests.support.e2e.restore import read_all_keys, read_member_ids, read_revision, run_etcdctl, take_snapshot
+from tests.support.e2e.restore import (
+    copy_snapshot_to_hosts,
+    read_all_keys,
+    read_member_ids,
+    read_revision,
+    run_etcdctl,
+    take_snapshot,
+)
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster
 
-pytestmark = pytest.mark.long("takes the better part of an hour; tests/shell kills at each step")
+pytestmark = pytest.mark.long("takes most of an hour; tests/shell injects faults at each step")
 
 DATA = "/var/lib/etcd"
 COUNT = 50
@@ -29,57 +35,60 @@ def running(run_three: Callable[[str], RunningCluster]) -> RunningCluster:
     return run_three("restored")
 
 
-def status(database: Path) -> dict[str, Any]:
-    """What etcd's own tool says of a member's database."""
-    told = run([images.etcd_programs() / "usr/bin/etcdutl", "snapshot", "status", "-w", "json", database])
-    found: dict[str, Any] = json.loads(told.stdout)
-    return found
+def read_database_status(database: Path) -> dict[str, Any]:
+    """Return etcdutl's status of a member's database."""
+    result = run([images.etcd_programs() / "usr/bin/etcdutl", "snapshot", "status", "-w", "json", database])
+    status: dict[str, Any] = json.loads(result.stdout)
+    return status
 
 
-def whole(host: Host, scratch: Path) -> int:
-    """The revision of the data that etcd would start with; 0 where there is none. Nothing of it is missing."""
+def check_data_intact(host: Host, scratch: Path) -> int:
+    """Assert that the member's data is complete, and return its revision, or 0 if there is no data."""
     if host.exec(["test", "-e", f"{DATA}/member"], check=False).returncode:
         assert host.exec(["pgrep", "-x", "etcd"], check=False).returncode == 1
         return 0
     assert host.exec(["sh", "-c", f"ls {DATA}/member/wal/*.wal"]).stdout
     scratch.write_bytes(host.path(f"{DATA}/member/snap/db").read_bytes())
-    told = status(scratch)
-    assert told["totalKey"] >= COUNT, told
-    return int(told["revision"])
+    status = read_database_status(scratch)
+    assert status["totalKey"] >= COUNT, status
+    return int(status["revision"])
 
 
-def test_both_halves(running: RunningCluster, tmp_path: Path) -> None:
+def test_restore_survives_faults_and_keeps_the_previous_data(running: RunningCluster, tmp_path: Path) -> None:
     for number in range(COUNT):
         run_etcdctl(running, "put", f"key{number:02}", f"value {number}")
-    before, old = read_all_keys(running), read_member_ids(running)
+    before, old_ids = read_all_keys(running), read_member_ids(running)
     file = take_snapshot(running, tmp_path)
     run_etcdctl(running, "put", "later", "yes")
-    reached = read_revision(running)
+    last_revision = read_revision(running)
     change = running.cluster.restore(file)
-    carry_snapshot(running.hosts, file)
+    copy_snapshot_to_hosts(running.hosts, file)
     scratch = tmp_path / "scratch"
-    for words in (("stop",), ()):
+    for args in (("stop",), ()):
         for name, host in running.hosts.items():
-            # nothing is asked of others but whether they are stopped: cut off, a run gets through
-            points = run_bundle_with_faults(
+            # Network outages are left out: a restore only checks that the other members are stopped.
+            fault_points = run_bundle_with_faults(
                 host,
                 change.bundle(name),
-                *words,
-                strikes=(kill_installer, cut_power),
-                look=lambda each: whole(each, scratch),
+                *args,
+                faults=(kill_installer, cut_power),
+                check_host=lambda faulted_host: check_data_intact(faulted_host, scratch),
             )
-            print(f"{name} {words}: struck {len(points)} times\n  " + "\n  ".join(points))
-            assert points
-            if words:
-                assert whole(host, scratch) >= reached
+            print(f"{name} {args}: {len(fault_points)} faults\n  " + "\n  ".join(fault_points))
+            assert fault_points
+            if args:
+                assert check_data_intact(host, scratch) >= last_revision
                 assert host.exec(["pgrep", "-x", "etcd"], check=False).returncode == 1
     for name, host in running.hosts.items():
         host.exec([HEALTH, "--cluster", "--wait", "120"], timeout=150)
         assert "Already installed; nothing changed." in run_bundle(host, change.bundle(name)).stdout
-        # what was written after the snapshot is there still, beside
-        asides = host.exec(["sh", "-c", f"ls -d {DATA}/member.bundlegen-*"]).stdout.split()
-        assert max(status(host.path(f"{aside}/snap/db"))["revision"] for aside in asides) >= reached
-        print(f"{name}: {asides}")
-        assert host.exec(["ls", "-A", DATA]).stdout.count("member") == 1 + len(asides)
+        # Writes made after the snapshot are still in the data that was moved aside.
+        moved_dirs = host.exec(["sh", "-c", f"ls -d {DATA}/member.bundlegen-*"]).stdout.split()
+        assert (
+            max(read_database_status(host.path(f"{moved_dir}/snap/db"))["revision"] for moved_dir in moved_dirs)
+            >= last_revision
+        )
+        print(f"{name}: {moved_dirs}")
+        assert host.exec(["ls", "-A", DATA]).stdout.count("member") == 1 + len(moved_dirs)
     assert [read_all_keys(running, index) for index in range(3)] == [before] * 3
-    assert not set(read_member_ids(running).values()) & set(old.values())
+    assert not set(read_member_ids(running).values()) & set(old_ids.values())

@@ -1,4 +1,4 @@
-"""A golden image by the real Packer: baked over SSH on one host, which is then two clones and, with them, a cluster."""
+"""Baking a golden image with the real Packer over SSH, and forming a cluster from its clones."""
 
 from __future__ import annotations
 
@@ -18,31 +18,31 @@ from tests.e2e.rig.tree import Tree, difference, take
 from tests.support import prerequisites
 from tests.support.e2e.clusters import BuiltCluster, copy_bundle_to_host, etcdctl, run_bundle, run_bundlegen
 
-pytestmark = pytest.mark.long("takes minutes; tests/shell/test_bake.py bakes the same")
+pytestmark = pytest.mark.long("takes minutes; tests/shell/test_bake.py covers the same bake")
 
 BUILDER = HostSpec("builder", ("10.0.0.20/24",))
 BUILDER_ADDRESS = "10.0.0.20"
 ADMIN = "admin"
-PLANTED = "/etc/forgotten.key"
-FIRSTBOOT_FOLDER = "/var/lib/bundlegen-firstboot"
+STRAY_KEY = "/etc/forgotten.key"
+FIRSTBOOT_DIR = "/var/lib/bundlegen-firstboot"
 UPLOADS = "/var/tmp"
 
-# What makes one host of the rig another: it stands for DHCP, and is not the image's.
-OF_THE_RIG = ("/etc/hostname", "/etc/hosts", "/etc/testhost", "/etc/network")
+# The rig writes these for each host, in place of DHCP. They are not part of the image.
+RIG_PATHS = ("/etc/hostname", "/etc/hosts", "/etc/testhost", "/etc/network")
 
 
 @pytest.fixture(scope="module")
 def cluster(
     make_cluster: Callable[..., BuiltCluster], archives: tuple[Path, ...], tmp_path_factory: pytest.TempPathFactory
 ) -> BuiltCluster:
-    """A cluster with base.run and the templates; its images are in a file that is baked in, and not in the bundles."""
+    """Build a cluster with a base bundle, a shared images file and the Packer templates."""
     prerequisites.require_command("packer")
-    folder = tmp_path_factory.mktemp("images")
+    directory = tmp_path_factory.mktemp("images")
     for archive in archives:
-        (folder / f"{archive.parent.name}.tar").symlink_to(archive)
-    made = make_cluster("golden", images=[f"{folder}/*.tar"], build_options=["--base", "--shared-images"])
-    run_bundlegen(["packer", "cluster.yaml"], made.folder)
-    return made
+        (directory / f"{archive.parent.name}.tar").symlink_to(archive)
+    cluster = make_cluster("golden", images=[f"{directory}/*.tar"], build_options=["--base", "--shared-images"])
+    run_bundlegen(["packer", "cluster.yaml"], cluster.directory)
+    return cluster
 
 
 @pytest.fixture(scope="module")
@@ -57,13 +57,19 @@ Build = Callable[..., subprocess.CompletedProcess[str]]
 
 @pytest.fixture(scope="module")
 def packer_build(session: Session, cluster: BuiltCluster, key: Path) -> Build:
-    """Run `packer build` of the null template beside the hosts, where nothing but them can be reached."""
+    """Return a function that runs ``packer build`` on the null template, in the hosts' isolated network."""
 
     def build(*variables: str) -> subprocess.CompletedProcess[str]:
-        given = [f"ssh_host={BUILDER_ADDRESS}", f"ssh_private_key_file={key}", *variables]
-        words = ["packer", "build", "-color=false", *(word for each in given for word in ("-var", each)), "."]
+        assignments = [f"ssh_host={BUILDER_ADDRESS}", f"ssh_private_key_file={key}", *variables]
+        argv = [
+            "packer",
+            "build",
+            "-color=false",
+            *(word for assignment in assignments for word in ("-var", assignment)),
+            ".",
+        ]
         return session.run(
-            ["env", f"--chdir={cluster.folder}/out/{cluster.name}/packer/null", *words],
+            ["env", f"--chdir={cluster.directory}/out/{cluster.name}/packer/null", *argv],
             env={"PATH": SYSTEM_PATH, "HOME": str(key.parent), "CHECKPOINT_DISABLE": "1"},
             check=False,
             timeout=200,
@@ -74,14 +80,14 @@ def packer_build(session: Session, cluster: BuiltCluster, key: Path) -> Build:
 
 @pytest.fixture(scope="module")
 def boot_builder(session: Session, layers: tuple[Path, ...], key: Path) -> Iterator[Callable[[str], Host]]:
-    """A machine that nobody has baked anything on, with an SSH server that lets Packer in; one at a time."""
+    """Return a function that boots a new builder with an SSH server, replacing the previous one."""
     booted: list[Host] = []
 
     def boot(login: str) -> Host:
         session.discard(booted)
         booted[:] = session.boot([BUILDER], layers)
         [host] = booted
-        # kubelet's package starts it, and it fails every ten seconds until there is a configuration: not in a build.
+        # An unconfigured kubelet restarts every ten seconds, which would look like an effect of the build.
         host.exec(["systemctl", "stop", "kubelet"])
         host.exec(["ssh-keygen", "-A"])
         host.exec(["useradd", "--create-home", "--shell", "/bin/bash", ADMIN])
@@ -99,11 +105,11 @@ def boot_builder(session: Session, layers: tuple[Path, ...], key: Path) -> Itera
 
 @dataclass(frozen=True)
 class Baked:
-    """What came of two builds on one builder, of which the first could not succeed, and of a third on another one."""
+    """The results of a failed and a successful build on one builder, and of a repeat on a second builder."""
 
     refused: subprocess.CompletedProcess[str]
-    left: list[str]
-    done: subprocess.CompletedProcess[str]
+    leftover_uploads: list[str]
+    succeeded: subprocess.CompletedProcess[str]
     before: str
     after: str
     image: Path
@@ -113,26 +119,26 @@ class Baked:
 @pytest.fixture(scope="module")
 def baked(boot_builder: Callable[[str], Host], packer_build: Build, session: Session) -> Baked:
     host = boot_builder("root")
-    host.write(PLANTED, "-----BEGIN EC PRIVATE KEY-----\nAAAA\n-----END EC PRIVATE KEY-----\n", 0o600)
-    # Where it is to be tried again, what lets Packer in must stay.
+    host.write(STRAY_KEY, "-----BEGIN EC PRIVATE KEY-----\nAAAA\n-----END EC PRIVATE KEY-----\n", 0o600)
+    # Keep Packer's SSH access, because the build is retried on the same host.
     refused = packer_build("remove_ssh_host_keys=false", "remove_authorized_keys=false")
-    left = [path.name for path in host.path(UPLOADS).glob("bundlegen*")]
-    host.path(PLANTED).unlink()
-    before = _what_runs(host)
-    done = packer_build()
-    after = _what_runs(host)
-    assert done.returncode == 0, done.stdout + done.stderr
+    leftover_uploads = [path.name for path in host.path(UPLOADS).glob("bundlegen*")]
+    host.path(STRAY_KEY).unlink()
+    before = _describe_services(host)
+    result = packer_build()
+    after = _describe_services(host)
+    assert result.returncode == 0, result.stdout + result.stderr
     host.power_off()
     image = host.image(session.folder / "image")
     host = boot_builder(ADMIN)
-    again = packer_build(f"ssh_username={ADMIN}")
-    assert again.returncode == 0, again.stdout + again.stderr
+    rerun = packer_build(f"ssh_username={ADMIN}")
+    assert rerun.returncode == 0, rerun.stdout + rerun.stderr
     host.power_off()
-    return Baked(refused, left, done, before, after, image, host.image(session.folder / "image-again"))
+    return Baked(refused, leftover_uploads, result, before, after, image, host.image(session.folder / "image-again"))
 
 
-def _what_runs(host: Host) -> str:
-    """Every service that runs, since when and which processes, but those of the sessions that look."""
+def _describe_services(host: Host) -> str:
+    """Return the PID, start time and restart count of every running service."""
     units = host.exec(
         ["systemctl", "list-units", "--type=service", "--state=active,activating,reloading", "--plain", "--no-legend"]
     ).stdout.splitlines()
@@ -141,27 +147,27 @@ def _what_runs(host: Host) -> str:
     return host.exec([*show, *names, "kubelet.service"]).stdout
 
 
-def test_a_forgotten_key_fails_the_build_by_name(baked: Baked) -> None:
-    said = baked.refused.stdout + baked.refused.stderr
+def test_stray_private_key_fails_the_build_and_is_named(baked: Baked) -> None:
+    output = baked.refused.stdout + baked.refused.stderr
     assert baked.refused.returncode != 0
-    assert "private-keys" in said
-    assert PLANTED in said
-    assert "ssh-host-keys" in said
-    assert baked.left == []
+    assert "private-keys" in output
+    assert STRAY_KEY in output
+    assert "ssh-host-keys" in output
+    assert baked.leftover_uploads == []
 
 
-def test_the_build_says_what_it_baked(baked: Baked, cluster: BuiltCluster) -> None:
-    assert "base.run: OK" in baked.done.stdout
-    assert cluster.name in baked.done.stdout
+def test_build_output_names_the_bundle_and_the_cluster(baked: Baked, cluster: BuiltCluster) -> None:
+    assert "base.run: OK" in baked.succeeded.stdout
+    assert cluster.name in baked.succeeded.stdout
 
 
-def test_nothing_was_started_by_the_build(baked: Baked) -> None:
+def test_build_starts_no_services(baked: Baked) -> None:
     assert baked.after == baked.before
     for path in ("etc/kubernetes/manifests/etcd.yaml", "var/lib/etcd", "etc/kubernetes/pki"):
         assert not (baked.image / path).exists()
 
 
-def test_the_image_lets_nobody_in_and_knows_no_machine(baked: Baked) -> None:
+def test_image_has_no_ssh_keys_or_machine_id(baked: Baked) -> None:
     for image in (baked.image, baked.again):
         assert (image / "etc/machine-id").read_bytes() == b""
         assert list((image / "etc/ssh").glob("ssh_host_*")) == []
@@ -170,18 +176,18 @@ def test_the_image_lets_nobody_in_and_knows_no_machine(baked: Baked) -> None:
 
 
 def test_an_image_built_again_differs_only_as_documented(baked: Baked) -> None:
-    assert difference(_image(baked.image), _image(baked.again)) == []
+    assert difference(_read_image_tree(baked.image), _read_image_tree(baked.again)) == []
 
 
-def _image(folder: Path) -> Tree:
-    """What is in an image, without times, what the rig writes, and the homes of those who log in."""
-    without = (*RESTLESS, *OF_THE_RIG, "/root", f"/home/{ADMIN}")
-    return take(folder, without=without, times=False)
+def _read_image_tree(directory: Path) -> Tree:
+    """Return an image's file tree without timestamps, the rig's files and the login users' home directories."""
+    without = (*RESTLESS, *RIG_PATHS, "/root", f"/home/{ADMIN}")
+    return take(directory, without=without, times=False)
 
 
 @dataclass(frozen=True)
 class Clones:
-    """Three members: two clones, and a host on which the bundle was run by hand."""
+    """Three members: two clones of the image, and one host that ran its bundle manually."""
 
     hosts: list[Host]
 
@@ -191,11 +197,11 @@ def clones(baked: Baked, cluster: BuiltCluster, session: Session, layers: tuple[
     specs = [HostSpec(member.name, (f"{member.address}/24",)) for member in cluster.hosts]
 
     def clone(index: int) -> Host:
-        """As with cloud-init, had the image some: the bundle is there before the services start."""
-        filled = session.folder / f"user-data-{index}"
-        (filled / FIRSTBOOT_FOLDER.lstrip("/")).mkdir(parents=True, mode=0o700)
-        shutil.copy(cluster.bundle(index), filled / FIRSTBOOT_FOLDER.lstrip("/"))
-        return session.boot([specs[index]], (filled, baked.image, *layers))[0]
+        """Boot a clone whose bundle is in place before the services start, as with cloud-init."""
+        user_data = session.folder / f"user-data-{index}"
+        (user_data / FIRSTBOOT_DIR.lstrip("/")).mkdir(parents=True, mode=0o700)
+        shutil.copy(cluster.bundle(index), user_data / FIRSTBOOT_DIR.lstrip("/"))
+        return session.boot([specs[index]], (user_data, baked.image, *layers))[0]
 
     def plain(index: int) -> Host:
         [host] = session.boot([specs[index]], layers)
@@ -205,21 +211,21 @@ def clones(baked: Baked, cluster: BuiltCluster, session: Session, layers: tuple[
 
     with ThreadPoolExecutor() as pool:
         booted = [pool.submit(clone, 0), pool.submit(clone, 1), pool.submit(plain, 2)]
-    yield Clones([each.result() for each in booted])
+    yield Clones([future.result() for future in booted])
     session.discard([host for host in session.hosts if host.spec in specs])
 
 
 def test_clones_are_members_and_the_cluster_is_healthy(clones: Clones) -> None:
     for host in clones.hosts:
-        done = host.exec(["/usr/local/sbin/bundlegen-health", "--cluster", "--wait", "60"], check=False)
-        assert done.returncode == 0, done.stdout + done.stderr
+        result = host.exec(["/usr/local/sbin/bundlegen-health", "--cluster", "--wait", "60"], check=False)
+        assert result.returncode == 0, result.stdout + result.stderr
 
 
-def test_etcd_agrees_that_they_are_three(clones: Clones, cluster: BuiltCluster, session: Session) -> None:
+def test_etcdctl_lists_three_started_members(clones: Clones, cluster: BuiltCluster, session: Session) -> None:
     first = clones.hosts[0]
-    listed = etcdctl(session, cluster, f"--endpoints={cluster.endpoint(0)}", "member", "list", keys_of=first)
-    assert sorted(line.split(", ")[2] for line in listed.splitlines()) == ["infra0", "infra1", "infra2"]
-    assert listed.count("started") == 3
+    listing = etcdctl(session, cluster, f"--endpoints={cluster.endpoint(0)}", "member", "list", keys_of=first)
+    assert sorted(line.split(", ")[2] for line in listing.splitlines()) == ["infra0", "infra1", "infra2"]
+    assert listing.count("started") == 3
 
 
 def test_clones_share_neither_machine_id_nor_keys(clones: Clones) -> None:
@@ -228,9 +234,9 @@ def test_clones_share_neither_machine_id_nor_keys(clones: Clones) -> None:
     assert one.read("/etc/kubernetes/pki/etcd/server.key") != other.read("/etc/kubernetes/pki/etcd/server.key")
 
 
-def test_first_boot_is_over(clones: Clones) -> None:
+def test_first_boot_disables_its_unit_and_deletes_the_bundle(clones: Clones) -> None:
     for host in clones.hosts[:2]:
         enabled = host.exec(["systemctl", "is-enabled", "bundlegen-firstboot"], check=False).stdout.strip()
         assert enabled == "disabled"
-        # The bundle holds keys: what is installed does not stay in the folder.
-        assert list(host.path(FIRSTBOOT_FOLDER).glob("*.run")) == []
+        # The bundle is deleted after the install because it contains private keys.
+        assert list(host.path(FIRSTBOOT_DIR).glob("*.run")) == []

@@ -1,4 +1,4 @@
-"""Preflight on a real host: each thing that is wrong is found under its own name, and nothing is touched."""
+"""Preflight checks on a real host: each problem fails the right check, and the host is not modified."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.e2e.rig.host import Host
 from tests.e2e.rig.tree import difference
 from tests.support.e2e.clusters import USB_DIR, BuiltCluster, copy_bundle_to_host, run_bundle
 
-pytestmark = pytest.mark.long("tests/shell/test_preflight.py")
+pytestmark = pytest.mark.long("tests/shell/test_preflight.py covers the checks with stubs")
 
 
 PREFLIGHT_FAILED = 11
@@ -32,78 +32,78 @@ def _edit(host: Host, path: str, old: str, new: str) -> None:
     host.write(path, text.replace(old, new))
 
 
-def _no_containerd(host: Host) -> None:
+def _stop_containerd(host: Host) -> None:
     host.exec(["systemctl", "stop", "containerd"])
 
 
-def _no_cri(host: Host) -> None:
+def _disable_cri(host: Host) -> None:
     _edit(host, CONTAINERD, "version = 2\n", 'version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri"]\n')
     host.exec(["systemctl", "restart", "containerd"])
 
 
-def _other_cgroup_driver(host: Host) -> None:
+def _use_cgroupfs_driver(host: Host) -> None:
     _edit(host, CONTAINERD, "SystemdCgroup = true", "SystemdCgroup = false")
     host.exec(["systemctl", "restart", "containerd"])
 
 
-def _image_gone(kind: str) -> Callable[[Host], None]:
-    def spoil(host: Host) -> None:
-        listed = host.exec(["ctr", "-n", "k8s.io", "images", "list", "-q"]).stdout.split()
-        host.exec(["ctr", "-n", "k8s.io", "images", "remove", *(name for name in listed if f"/{kind}:" in name)])
+def _make_image_remover(kind: str) -> Callable[[Host], None]:
+    def remove_image(host: Host) -> None:
+        listing = host.exec(["ctr", "-n", "k8s.io", "images", "list", "-q"]).stdout.split()
+        host.exec(["ctr", "-n", "k8s.io", "images", "remove", *(name for name in listing if f"/{kind}:" in name)])
 
-    return spoil
+    return remove_image
 
 
-def _swap_on(host: Host) -> None:
+def _enable_swap(host: Host) -> None:
     host.write("/root/swaps", "Filename\t\t\t\tType\t\tSize\t\tUsed\t\tPriority\n/dev/zram0 partition 1048576 0 -2\n")
     host.exec(["mount", "--bind", "/root/swaps", "/proc/swaps"])
 
 
-def _member_of_another_cluster(host: Host) -> None:
+def _create_foreign_data(host: Host) -> None:
     host.exec(["mkdir", "-p", "-m", "700", "/var/lib/etcd/member/wal"])
 
 
-def _small_disk(host: Host) -> None:
+def _mount_small_disk(host: Host) -> None:
     host.exec(["mkdir", "-m", "700", "/var/lib/etcd"])
     host.exec(["mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", "/var/lib/etcd"])
 
 
-def _other_drop_in(host: Host) -> None:
+def _add_overriding_drop_in(host: Host) -> None:
     text = "[Service]\nExecStart=\nExecStart=/usr/bin/kubelet --config=/somewhere/else\n"
     host.write("/etc/systemd/system/kubelet.service.d/99-site.conf", text)
 
 
-def _no_openssl(host: Host) -> None:
+def _remove_openssl(host: Host) -> None:
     host.path("/usr/bin/openssl").unlink()
 
 
-SPOILED: dict[str, tuple[str, Callable[[Host], Any]]] = {
-    "containerd is not running": ("runtime", _no_containerd),
-    "containerd without CRI": ("cri", _no_cri),
-    "containerd with the cgroup driver cgroupfs": ("cgroup-driver", _other_cgroup_driver),
-    "no etcd image": ("images", _image_gone("etcd")),
-    "no pause image": ("sandbox-image", _image_gone("pause")),
+PROBLEMS: dict[str, tuple[str, Callable[[Host], Any]]] = {
+    "containerd is not running": ("runtime", _stop_containerd),
+    "containerd without CRI": ("cri", _disable_cri),
+    "containerd with the cgroup driver cgroupfs": ("cgroup-driver", _use_cgroupfs_driver),
+    "no etcd image": ("images", _make_image_remover("etcd")),
+    "no pause image": ("sandbox-image", _make_image_remover("pause")),
     "no kubelet": ("kubelet", lambda host: host.path("/usr/bin/kubelet").unlink()),
     "kubelet is masked": ("kubelet", lambda host: host.exec(["systemctl", "mask", "kubelet"])),
     "no kubeadm": ("kubeadm", lambda host: host.path("/usr/bin/kubeadm").unlink()),
-    "no openssl": ("tools", _no_openssl),
-    "swap": ("swap", _swap_on),
+    "no openssl": ("tools", _remove_openssl),
+    "swap": ("swap", _enable_swap),
     "the client port is taken": ("ports", lambda host: _listen(host, "10.0.0.6", 2379)),
     "the metrics port is taken": ("ports", lambda host: _listen(host, "127.0.0.1", 2381)),
     "the clock is behind": ("clock", lambda host: host.set_clock("-2d")),
     "the clock is ahead": ("clock", lambda host: host.set_clock("+400d")),
-    "another member's data": ("data-dir", _member_of_another_cluster),
-    "too little disk": ("disk", _small_disk),
+    "another member's data": ("data-dir", _create_foreign_data),
+    "too little disk": ("disk", _mount_small_disk),
     "certificates of another cluster": (
         "leftovers",
         lambda host: host.write("/etc/kubernetes/pki/etcd/ca.crt", "other"),
     ),
-    "a static Pod of something else": ("leftovers", lambda host: host.write("/etc/kubernetes/manifests/a.yaml", "{}")),
-    "a drop-in that would win": ("drop-ins", _other_drop_in),
+    "an unrelated static Pod": ("leftovers", lambda host: host.write("/etc/kubernetes/manifests/a.yaml", "{}")),
+    "an overriding drop-in": ("drop-ins", _add_overriding_drop_in),
 }
 
 
-# Spoiled together, since a host as new costs seconds; no two of a group fail the same check.
+# Problems are grouped because resetting a host takes seconds. No two problems in a group fail the same check.
 GROUPS = (
     ("containerd is not running",),
     ("no openssl",),
@@ -118,12 +118,12 @@ GROUPS = (
         "containerd with the cgroup driver cgroupfs",
         "no etcd image",
         "the clock is ahead",
-        "a static Pod of something else",
+        "an unrelated static Pod",
     ),
     ("no kubelet", "no kubeadm", "no pause image", "too little disk"),
 )
-# What a missing part takes along: nobody knows a stopped containerd's images, or a switched-off CRI's configuration.
-FOLLOWS = {
+# Other checks that may fail as a consequence. For example, a stopped containerd cannot list its images.
+DEPENDENT_FAILURES = {
     "containerd is not running": {"cri", "images", "sandbox-image", "cgroup-driver"},
     "containerd without CRI": {"cgroup-driver"},
     "no openssl": {"clock"},
@@ -131,59 +131,59 @@ FOLLOWS = {
 
 
 @pytest.mark.parametrize("group", GROUPS, ids=" + ".join)
-def test_what_is_wrong_is_named(group: tuple[str, ...], single: BuiltCluster, host: Host) -> None:
-    for what in group:
-        SPOILED[what][1](host)
+def test_each_problem_fails_its_check_with_a_hint(group: tuple[str, ...], single: BuiltCluster, host: Host) -> None:
+    for problem in group:
+        PROBLEMS[problem][1](host)
     copy_bundle_to_host(host, single.bundle(0))
     before = _tree(host)
-    done = run_bundle(host, single.bundle(0), "preflight", "--json", expect=PREFLIGHT_FAILED)
-    failed = {check["name"]: check for check in json.loads(done.stdout)["checks"] if check["verdict"] == "failed"}
-    expected = {SPOILED[what][0] for what in group}
-    assert expected <= failed.keys() <= expected.union(*(FOLLOWS.get(what, set()) for what in group))
+    result = run_bundle(host, single.bundle(0), "preflight", "--json", expect=PREFLIGHT_FAILED)
+    failed = {check["name"]: check for check in json.loads(result.stdout)["checks"] if check["verdict"] == "failed"}
+    expected = {PROBLEMS[problem][0] for problem in group}
+    assert expected <= failed.keys() <= expected.union(*(DEPENDENT_FAILURES.get(problem, set()) for problem in group))
     assert all(check["text"] and check["hint"] for check in failed.values())
     assert difference(before, _tree(host)) == []
 
 
-def test_every_way_to_spoil_a_host_is_tried() -> None:
-    assert {what for group in (*GROUPS, AT_ONCE) for what in group} == set(SPOILED)
+def test_every_problem_is_in_a_tested_group() -> None:
+    assert {problem for group in (*GROUPS, COMBINED_PROBLEMS) for problem in group} == set(PROBLEMS)
 
 
 def test_a_good_host_passes_every_check(single: BuiltCluster, host: Host) -> None:
     copy_bundle_to_host(host, single.bundle(0))
     before = _tree(host)
-    done = run_bundle(host, single.bundle(0), "preflight", "--json")
-    assert [check for check in json.loads(done.stdout)["checks"] if check["verdict"] != "ok"] == []
+    result = run_bundle(host, single.bundle(0), "preflight", "--json")
+    assert [check for check in json.loads(result.stdout)["checks"] if check["verdict"] != "ok"] == []
     assert difference(before, _tree(host)) == []
 
 
-AT_ONCE = ("swap", "the client port is taken", "another member's data", "a drop-in that would win")
+COMBINED_PROBLEMS = ("swap", "the client port is taken", "another member's data", "an overriding drop-in")
 
 
-def test_all_that_is_wrong_is_reported_at_once_and_nothing_changes(single: BuiltCluster, host: Host) -> None:
-    for what in AT_ONCE:
-        SPOILED[what][1](host)
+def test_install_reports_all_problems_at_once_and_changes_nothing(single: BuiltCluster, host: Host) -> None:
+    for problem in COMBINED_PROBLEMS:
+        PROBLEMS[problem][1](host)
     copy_bundle_to_host(host, single.bundle(0))
     before = _tree(host)
-    done = run_bundle(host, single.bundle(0), expect=PREFLIGHT_FAILED)
-    for what in AT_ONCE:
-        assert f"{SPOILED[what][0]}: " in done.stderr
-    assert "the preflight failed; nothing was changed" in done.stderr
+    result = run_bundle(host, single.bundle(0), expect=PREFLIGHT_FAILED)
+    for problem in COMBINED_PROBLEMS:
+        assert f"{PROBLEMS[problem][0]}: " in result.stderr
+    assert "the preflight failed; nothing was changed" in result.stderr
     assert difference(before, _tree(host)) == []
 
 
-def test_a_host_without_etcdctl_crictl_and_curl_gets_a_full_verdict(single: BuiltCluster, host: Host) -> None:
+def test_health_needs_no_etcdctl_crictl_or_curl(single: BuiltCluster, host: Host) -> None:
     for tool in ("etcdctl", "crictl", "curl", "wget", "python3"):
         assert host.exec(["sh", "-c", f"command -v {tool}"], check=False).returncode != 0
     run_bundle(host, single.bundle(0))
-    done = host.exec(["/usr/local/sbin/bundlegen-health", "--cluster", "--json", "--wait", "60"])
-    report = json.loads(done.stdout)
+    result = host.exec(["/usr/local/sbin/bundlegen-health", "--cluster", "--json", "--wait", "60"])
+    report = json.loads(result.stdout)
     assert report["exitCode"] == 0
-    unsure = [check for check in report["checks"] if check["verdict"] not in ("ok",)]
-    assert unsure == []
+    not_ok = [check for check in report["checks"] if check["verdict"] not in ("ok",)]
+    assert not_ok == []
 
 
-def test_ignoring_a_check_is_recorded(single: BuiltCluster, host: Host) -> None:
-    SPOILED["a static Pod of something else"][1](host)
+def test_ignored_check_is_recorded_in_the_receipt(single: BuiltCluster, host: Host) -> None:
+    PROBLEMS["an unrelated static Pod"][1](host)
     run_bundle(host, single.bundle(0), "install", "--ignore", "leftovers")
     (receipt,) = host.path(f"/var/lib/bundlegen/{single.name}/receipts").iterdir()
     assert json.loads(receipt.read_text())["ignored"] == ["leftovers"]
@@ -192,12 +192,12 @@ def test_ignoring_a_check_is_recorded(single: BuiltCluster, host: Host) -> None:
 def test_a_kubeadm_of_another_minor_version_is_refused(
     make_cluster: Callable[..., BuiltCluster], host: Host, binaries: Binaries
 ) -> None:
-    own = int(binaries.version.split(".")[1])
-    minor = own - 2 if own - 2 in kubernetes.RELEASES_BY_MINOR else own + 2
+    installed_minor = int(binaries.version.split(".")[1])
+    minor = installed_minor - 2 if installed_minor - 2 in kubernetes.RELEASES_BY_MINOR else installed_minor + 2
     keys = {"encryptionAlgorithm": "ECDSA-P256"}
     other = make_cluster("other-minor", addresses=["10.0.0.6"], kubernetesVersion=f"v1.{minor}.0", pki=keys)
-    done = run_bundle(host, other.bundle(0), "preflight", "--json", expect=PREFLIGHT_FAILED)
-    verdicts = {check["name"]: check for check in json.loads(done.stdout)["checks"]}
+    result = run_bundle(host, other.bundle(0), "preflight", "--json", expect=PREFLIGHT_FAILED)
+    verdicts = {check["name"]: check for check in json.loads(result.stdout)["checks"]}
     assert verdicts["kubeadm"]["verdict"] == "failed"
     assert binaries.version in verdicts["kubeadm"]["text"]
 

@@ -1,4 +1,4 @@
-"""The record of a change with sealed keys, a signature, and bundles in parts: its commands are run as printed."""
+"""Running the record's commands as printed, for a sealed, signed and split change."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from tests.support.e2e.clusters import USB_DIR, BuiltCluster, run_bundlegen
 from tests.support.e2e.record_commands import read_record_commands, run_as_printed
 
 
-@pytest.mark.long("tests/shell/test_printed.py, with a stand-in for etcd")
-def test_every_command_does_what_the_record_says(
+@pytest.mark.long("tests/shell/test_printed.py runs the commands with a stub for etcd")
+def test_every_command_prints_its_expected_output(
     make_cluster: Callable[..., BuiltCluster], boot: Callable[..., list[Host]], tmp_path: Path
 ) -> None:
-    """The parts are carried, not the bundle; the unlock code is given where the record says that it is asked for."""
+    """Only the parts of the bundle are copied, and the unlock code is given only to the install."""
     key = tmp_path / "key"
     run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(key)])
     cluster = make_cluster(
@@ -27,18 +27,18 @@ def test_every_command_does_what_the_record_says(
         pki={"encryptionAlgorithm": "ECDSA-P256"},
         build_options=["--seal", "--sign-key", str(key), "--split", "40k", "--extension", "bin"],
     )
-    run_bundlegen(["unlock-codes", cluster.name, "--file", "codes"], cluster.folder)
+    run_bundlegen(["unlock-codes", cluster.name, "--file", "codes"], cluster.directory)
     (host,) = boot(cluster)
     parts = sorted(cluster.change_dir.glob("infra0.run.*.bin"))
     for path in (*parts, cluster.change_dir / "SHA256SUMS"):
         host.put(path, f"{USB_DIR}/")
     change = shutil.copytree(cluster.change_dir, tmp_path / "change")
     (change / "allowed_signers").write_text(f"approver {key.with_suffix('.pub').read_text()}")
-    code = (cluster.folder / "codes").read_text().split()[-1]
+    code = (cluster.directory / "codes").read_text().split()[-1]
     commands = read_record_commands(cluster, 9)
-    install = next(each for each in commands if each.text == "sh infra0.run")
+    install = next(step for step in commands if step.text == "sh infra0.run")
     for command in commands:
-        if command.text.startswith("bash "):  # once more, for the installed copy to have something to take back
+        if command.text.startswith("bash "):  # Install again, so that the installed script can roll back.
             run_as_printed(install, change, {"infra0": host}, typed=f"{code}\n")
         run_as_printed(command, change, {"infra0": host}, typed=f"{code}\n" if command == install else None)
     assert len(parts) > 1

@@ -1,4 +1,4 @@
-"""Members leave, one because its host is gone, one that leads, while a client writes without a pause."""
+"""Removing the leader and an unreachable member under a continuous write load."""
 
 from __future__ import annotations
 
@@ -24,110 +24,109 @@ def running(run_three: Callable[..., RunningCluster]) -> RunningCluster:
     return run_three("shrunk", manifest="rendered")
 
 
-def ask(running: RunningCluster, *words: str) -> Any:
-    found = etcdctl(
+def query(running: RunningCluster, *args: str) -> Any:
+    output = etcdctl(
         running.session,
         running.cluster,
-        *("--endpoints", running.cluster.endpoint(0), *words, "--write-out=json"),
+        *("--endpoints", running.cluster.endpoint(0), *args, "--write-out=json"),
         keys_of=running.hosts["infra0"],
     )
-    return json.loads(found)
+    return json.loads(output)
 
 
-def members(running: RunningCluster) -> list[str]:
-    return sorted(each["name"] for each in ask(running, "member", "list")["members"])
+def member_names(running: RunningCluster) -> list[str]:
+    return sorted(member["name"] for member in query(running, "member", "list")["members"])
 
 
-def lead(running: RunningCluster, name: str) -> None:
-    """Its member leads from now on."""
-    own = next(each["ID"] for each in ask(running, "member", "list")["members"] if each["name"] == name)
-    if ask(running, "endpoint", "status")[0]["Status"]["leader"] != own:
+def move_leader(running: RunningCluster, name: str) -> None:
+    """Make the member on ``name`` the leader."""
+    member_id = next(member["ID"] for member in query(running, "member", "list")["members"] if member["name"] == name)
+    if query(running, "endpoint", "status")[0]["Status"]["leader"] != member_id:
         endpoints = ("--endpoints", running.cluster.endpoints)
-        words = (*endpoints, "move-leader", f"{own:x}")
-        etcdctl(running.session, running.cluster, *words, keys_of=running.hosts["infra0"], check=False)
-    assert ask(running, "endpoint", "status")[0]["Status"]["leader"] == own
+        args = (*endpoints, "move-leader", f"{member_id:x}")
+        etcdctl(running.session, running.cluster, *args, keys_of=running.hosts["infra0"], check=False)
+    assert query(running, "endpoint", "status")[0]["Status"]["leader"] == member_id
 
 
-def without(running: RunningCluster, host: str, *words: str) -> BuiltCluster:
-    file: Path = running.cluster.folder / "cluster.yaml"
+def build_removal(running: RunningCluster, host: str, *args: str) -> BuiltCluster:
+    file: Path = running.cluster.directory / "cluster.yaml"
     spec = yaml.safe_load(file.read_text())
-    spec["hosts"] = [each for each in spec["hosts"] if each["name"] != host]
+    spec["hosts"] = [member for member in spec["hosts"] if member["name"] != host]
     file.write_text(yaml.safe_dump(spec, sort_keys=False))
-    return running.cluster.build_next(*words)
+    return running.cluster.build_next(*args)
 
 
-def test_the_leader_leaves(running: RunningCluster) -> None:
-    """Killed right after it has left, the same bundle ends what it began; the host is as before bundlegen."""
-    made = without(running, "infra1")
-    assert made.change_name == "2-remove"
+def test_removal_of_the_leader_resumes_after_a_kill_and_cleans_the_host(running: RunningCluster) -> None:
+    change = build_removal(running, "infra1")
+    assert change.change_name == "2-remove"
     leaving = running.hosts["infra1"]
-    lead(running, "infra1")
-    inside = leaving.put(made.bundle("infra1"), "/root/stick/")
+    move_leader(running, "infra1")
+    remote_path = leaving.put(change.bundle("infra1"), "/root/stick/")
     with Writer(running.session, [running.cluster.endpoint(0)], running.credentials) as writer:
         script = (
-            f"sh {inside} > /root/said 2>&1 & until grep -q 'is no longer a member' /root/said; do sleep 0.02; done; "
-            + KILL_INSTALLER_SCRIPT
+            f"sh {remote_path} > /root/output 2>&1 & "
+            f"until grep -q 'is no longer a member' /root/output; do sleep 0.02; done; {KILL_INSTALLER_SCRIPT}"
         )
         leaving.exec(["bash", "-c", script], check=False, timeout=120)
-        assert members(running) == ["infra0", "infra2"]
-        done = run_bundle(leaving, made.bundle("infra1"))
-        assert "Done: this host is as it was before." in done.stdout
+        assert member_names(running) == ["infra0", "infra2"]
+        result = run_bundle(leaving, change.bundle("infra1"))
+        assert "Done: this host is as it was before." in result.stdout
         for name in ("infra0", "infra2"):
-            run_bundle(running.hosts[name], made.bundle(name))
+            run_bundle(running.hosts[name], change.bundle(name))
     print(f"the leader leaves: {writer.report}")
     assert writer.report.lost == [], writer.report
-    print(f"ticks without a taker: {len(writer.report.idle)}")
+    print(f"idle ticks: {len(writer.report.idle)}")
     running.hosts["infra0"].exec([HEALTH, "--cluster", "--wait", "60"])
     assert '"outcome": "removed"' in sorted(leaving.path(RECEIPTS).glob("*.json"))[-1].read_text()
     assert leaving.exec(["pgrep", "-x", "etcd"], check=False).returncode == 1
     assert not leaving.path("/etc/kubernetes/manifests/etcd.yaml").exists()
-    again = run_bundle(leaving, made.bundle("infra1"))
-    assert "Already removed; nothing changed" in again.stdout
+    rerun = run_bundle(leaving, change.bundle("infra1"))
+    assert "Already removed; nothing changed" in rerun.stdout
 
 
-@pytest.mark.long("test_add.py: a member is added to a cluster that runs")
-def test_who_has_left_can_come_again(running: RunningCluster) -> None:
-    """After the test above; with new keys, as one that was never here."""
+@pytest.mark.long("test_add.py covers adding a member to a running cluster")
+def test_removed_host_can_be_added_again(running: RunningCluster) -> None:
+    """Depends on the previous test."""
     replace(running.cluster, change_name="2-remove").import_receipts(running.hosts)
-    file = running.cluster.folder / "cluster.yaml"
+    file = running.cluster.directory / "cluster.yaml"
     spec = yaml.safe_load(file.read_text())
     spec["hosts"].append({"name": "infra1", "address": "10.0.0.7"})
     file.write_text(yaml.safe_dump(spec, sort_keys=False))
-    made = running.cluster.build_next()
-    assert made.change_name == "3-add"
-    run_bundle(running.hosts["infra1"], made.bundle("infra1"))
-    assert members(running) == ["infra0", "infra1", "infra2"]
+    change = running.cluster.build_next()
+    assert change.change_name == "3-add"
+    run_bundle(running.hosts["infra1"], change.bundle("infra1"))
+    assert member_names(running) == ["infra0", "infra1", "infra2"]
 
 
-@pytest.mark.long("the test above; tests/shell/test_members.py: two leave, and one is gone")
-def test_a_host_that_is_gone(run_three: Callable[..., RunningCluster]) -> None:
-    """Another one takes its member out, and not while it answers; when it comes back it is harmless."""
+@pytest.mark.long("tests/shell/test_members.py covers removing an unreachable host")
+def test_another_member_removes_a_host_only_once_it_is_unreachable(run_three: Callable[..., RunningCluster]) -> None:
+    """The removed host does no harm when it boots again."""
     running = run_three("gone", manifest="rendered")
-    made = without(running, "infra2", "--by", "infra0")
-    assert made.change_name == "2-remove"
-    assert sorted(path.name for path in made.change_dir.glob("*.run")) == ["infra0.run", "infra1.run"]
-    refused = run_bundle(running.hosts["infra0"], made.bundle("infra0"), expect=PREFLIGHT_FAILED)
+    change = build_removal(running, "infra2", "--by", "infra0")
+    assert change.change_name == "2-remove"
+    assert sorted(path.name for path in change.change_dir.glob("*.run")) == ["infra0.run", "infra1.run"]
+    refused = run_bundle(running.hosts["infra0"], change.bundle("infra0"), expect=PREFLIGHT_FAILED)
     assert "gone: these members still respond, so they cannot be removed" in refused.stderr
     assert "infra2 (10.0.0.8)" in refused.stderr
-    lead(running, "infra0")
+    move_leader(running, "infra0")
     running.hosts["infra2"].power_off()
     pids = running.hosts["infra1"].exec(["pgrep", "-x", "etcd|kubelet"]).stdout
     endpoints = running.cluster.endpoints.split(",")[:2]
     with Writer(running.session, endpoints, running.credentials) as writer:
-        done = run_bundle(running.hosts["infra0"], made.bundle("infra0"))
-        assert "infra2 is no longer a member" in done.stdout
-        assert members(running) == ["infra0", "infra1"]
-        told = running.hosts["infra1"].exec([HEALTH], check=False)
-        assert "missing from the etcd member list: infra2" in told.stdout
-        run_bundle(running.hosts["infra1"], made.bundle("infra1"))
+        result = run_bundle(running.hosts["infra0"], change.bundle("infra0"))
+        assert "infra2 is no longer a member" in result.stdout
+        assert member_names(running) == ["infra0", "infra1"]
+        health = running.hosts["infra1"].exec([HEALTH], check=False)
+        assert "missing from the etcd member list: infra2" in health.stdout
+        run_bundle(running.hosts["infra1"], change.bundle("infra1"))
         running.hosts["infra2"].boot()
         running.hosts["infra2"].exec([HEALTH, "--wait", "3"], check=False)
         for name in ("infra0", "infra1"):
             running.hosts[name].exec([HEALTH, "--cluster", "--wait", "60"])
-    print(f"a host that is gone: {writer.report}")
+    print(f"unreachable host: {writer.report}")
     assert writer.report.lost == [], writer.report
-    # etcd, where it drops its connections to a host without power, may change its leader
-    print(f"ticks without a taker: {len(writer.report.idle)}")
-    assert members(running) == ["infra0", "infra1"]
+    # Idle ticks are allowed, because etcd may change its leader when it drops the connections to a dead host.
+    print(f"idle ticks: {len(writer.report.idle)}")
+    assert member_names(running) == ["infra0", "infra1"]
     assert running.hosts["infra1"].exec(["pgrep", "-x", "etcd|kubelet"]).stdout == pids
-    assert "Already installed; nothing changed." in run_bundle(running.hosts["infra0"], made.bundle("infra0")).stdout
+    assert "Already installed; nothing changed." in run_bundle(running.hosts["infra0"], change.bundle("infra0")).stdout

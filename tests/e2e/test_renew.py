@@ -1,4 +1,4 @@
-"""Keys and certificates are renewed under members that run on, while a client writes without a pause."""
+"""Renewing keys and certificates without restarts, under a continuous write load."""
 
 from __future__ import annotations
 
@@ -21,17 +21,19 @@ def running(run_three: Callable[[str], RunningCluster]) -> RunningCluster:
 ORDERS = list(permutations(range(3)))
 
 
-@pytest.mark.long("the tests beside it, under the same writer")
+@pytest.mark.long("test_rotate_ca.py also replaces certificates under a write load")
 @pytest.mark.parametrize("order", ORDERS, ids=lambda order: "".join(map(str, order)))
-def test_in_any_order_of_hosts(running: RunningCluster, order: tuple[int, ...]) -> None:
-    """Nobody notices: no write is lost or waits, no process is another; the client goes on with its old pair."""
+def test_renewal_in_any_host_order_causes_no_restart_or_downtime(
+    running: RunningCluster, order: tuple[int, ...]
+) -> None:
+    """The client keeps using its previous certificate."""
     change = running.cluster.renew()
     pids, before = running.pids(), {name: served_cert_serials(host) for name, host in running.hosts.items()}
     with running.background_writer() as writer:
         for index in order:
-            done = running.run(change, f"infra{index}")
-            assert "etcd presents the new certificates on ports 2379 and 2380, and accepts them" in done.stdout
-            assert "The cluster renewed is healthy: all members answer." in done.stdout
+            result = running.run(change, f"infra{index}")
+            assert "etcd presents the new certificates on ports 2379 and 2380, and accepts them" in result.stdout
+            assert "The cluster renewed is healthy: all members answer." in result.stdout
     assert writer.report.harm() == "", writer.report
     assert running.pids() == pids
     for name, host in running.hosts.items():
@@ -40,30 +42,33 @@ def test_in_any_order_of_hosts(running: RunningCluster, order: tuple[int, ...]) 
     change.import_receipts(running.hosts)
 
 
-@pytest.mark.long("the first round of test_rotate_ca.py renews under the same writer")
-def test_as_printed_and_back(running: RunningCluster) -> None:
-    """Every command of the record; a second run changes nothing; the way back brings back the old pairs."""
+@pytest.mark.long("the first round in test_rotate_ca.py is a renewal under the same write load")
+def test_printed_commands_renew_and_roll_back_the_certificates(running: RunningCluster) -> None:
     change = running.cluster.renew("infra0", "infra2")
     names = ("infra0", "infra2")
     before, pids = {name: running.snapshot(name, times=False) for name in running.hosts}, running.pids()
-    old = {name: served_cert_serials(running.hosts[name]) for name in running.hosts}
+    old_serials = {name: served_cert_serials(running.hosts[name]) for name in running.hosts}
     commands = read_record_commands(change)
-    back = [each for each in commands if each.text.endswith("-- rollback")]
+    rollbacks = [step for step in commands if step.text.endswith("-- rollback")]
     with running.background_writer() as writer:
         for name in names:
             running.hosts[name].put(change.bundle(name), f"{USB_DIR}/")
             running.hosts[name].put(change.change_dir / "SHA256SUMS", f"{USB_DIR}/")
-        for command in commands[: commands.index(back[0])]:
+        for command in commands[: commands.index(rollbacks[0])]:
             run_as_printed(command, change.change_dir, running.hosts)
         for name in names:
             tree = running.snapshot(name, times=True)
             assert "Already installed; nothing changed." in running.run(change, name).stdout
             assert difference(tree, running.snapshot(name, times=True)) == []
-            assert served_cert_serials(running.hosts[name]) == installed_cert_serials(running.hosts[name]) != old[name]
-        for command in back:
+            assert (
+                served_cert_serials(running.hosts[name])
+                == installed_cert_serials(running.hosts[name])
+                != old_serials[name]
+            )
+        for command in rollbacks:
             run_as_printed(command, change.change_dir, running.hosts)
     assert writer.report.harm() == "", writer.report
     assert running.pids() == pids
     for name, host in running.hosts.items():
         assert difference(before[name], running.snapshot(name, times=False)) == []
-        assert served_cert_serials(host) == old[name]
+        assert served_cert_serials(host) == old_serials[name]

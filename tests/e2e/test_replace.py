@@ -1,4 +1,4 @@
-"""A member whose disk is lost comes back, and one with another address keeps what it is, while a client writes."""
+"""Replacing a member that lost its disk, and moving one to a new address, under a write load."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.support.e2e.running_cluster import HEALTH, KILL_INSTALLER_SCRIPT, Run
 
 PREFLIGHT_FAILED = 11
 DATA = "/var/lib/etcd"
-ELECTION = 10  # seconds within which there is another leader, on a busy machine
+ELECTION_SECONDS = 10  # The time that a leader election may take on a busy machine.
 
 
 @pytest.fixture(scope="module")
@@ -25,80 +25,82 @@ def running(run_three: Callable[[str], RunningCluster]) -> RunningCluster:
     return run_three("replaced")
 
 
-def members(running: RunningCluster, through: int = 0) -> dict[str, dict[str, Any]]:
-    words = ("--endpoints", running.cluster.endpoint(through), "member", "list", "--write-out=json")
-    told = etcdctl(running.session, running.cluster, *words, keys_of=running.hosts["infra0"])
-    return {each.get("name", "unborn"): each for each in json.loads(told)["members"]}
+def members(running: RunningCluster, via: int = 0) -> dict[str, dict[str, Any]]:
+    argv = ("--endpoints", running.cluster.endpoint(via), "member", "list", "--write-out=json")
+    output = etcdctl(running.session, running.cluster, *argv, keys_of=running.hosts["infra0"])
+    return {member.get("name", "unborn"): member for member in json.loads(output)["members"]}
 
 
-def well(running: RunningCluster) -> None:
+def assert_healthy(running: RunningCluster) -> None:
     for host in running.hosts.values():
         host.exec([HEALTH, "--cluster", "--wait", "90"], timeout=120)
 
 
-@pytest.mark.long("tests/shell/test_members.py replaces one; test_add.py, and test_remove.py")
-def test_a_lost_disk(running: RunningCluster) -> None:
-    """Refused while it answers; killed between the removal and the addition, the same bundle goes on."""
+@pytest.mark.long("tests/shell/test_members.py covers a replacement with stubs")
+def test_member_with_a_lost_disk_is_replaced_despite_a_kill(running: RunningCluster) -> None:
+    """The bundle refuses while the member responds, and resumes when killed between the removal and the addition."""
     lost = running.hosts["infra1"]
-    made = running.cluster.replace_member("infra1")
-    assert made.change_name == "2-replace"
-    assert sorted(path.name for path in made.change_dir.glob("*.run")) == ["infra1.run"]
-    refused = run_bundle(lost, made.bundle("infra1"), expect=PREFLIGHT_FAILED)
+    change = running.cluster.replace_member("infra1")
+    assert change.change_name == "2-replace"
+    assert sorted(path.name for path in change.change_dir.glob("*.run")) == ["infra1.run"]
+    refused = run_bundle(lost, change.bundle("infra1"), expect=PREFLIGHT_FAILED)
     assert "replaceable: infra1 (10.0.0.7) still responds, so it is not lost" in refused.stderr
-    old, led = members(running)["infra1"]["ID"], running.leader() == "infra1"
+    old_id, was_leader = members(running)["infra1"]["ID"], running.leader() == "infra1"
     with running.background_writer() as writer:
         lost.exec(["sh", "-c", f"rm -rf {DATA}/member; kill -9 $(pgrep -x etcd)"])
-        said = lost.exec([HEALTH], check=False)
-        assert re.search(r"bundlegen replace \S+ infra1", said.stdout)
-        inside = lost.put(made.bundle("infra1"), "/root/stick/")
+        health = lost.exec([HEALTH], check=False)
+        assert re.search(r"bundlegen replace \S+ infra1", health.stdout)
+        remote_path = lost.put(change.bundle("infra1"), "/root/stick/")
         script = (
-            f"sh {inside} > /root/said 2>&1 & until grep -q 'was removed from the cluster' /root/said; do sleep 0.02; "
-            f"done; {KILL_INSTALLER_SCRIPT}"
+            f"sh {remote_path} > /root/output 2>&1 & "
+            f"until grep -q 'was removed from the cluster' /root/output; do sleep 0.02; done; {KILL_INSTALLER_SCRIPT}"
         )
         lost.exec(["bash", "-c", script], check=False, timeout=120)
-        done = run_bundle(lost, made.bundle("infra1"))
-        assert "was interrupted; resuming it" in done.stdout
-        assert "infra1 is a voting member" in done.stdout
-    print(f"a lost disk, {'of the leader' if led else 'of a follower'}: {writer.report}")
+        result = run_bundle(lost, change.bundle("infra1"))
+        assert "was interrupted; resuming it" in result.stdout
+        assert "infra1 is a voting member" in result.stdout
+    print(f"a lost disk, {'of the leader' if was_leader else 'of a follower'}: {writer.report}")
     assert writer.report.lost == [], writer.report
-    # another leader is elected first
-    assert len(writer.report.idle) <= (ELECTION / TICK if led else 0), writer.report
-    there = members(running)
-    assert sorted(there) == ["infra0", "infra1", "infra2"]
-    assert there["infra1"]["ID"] != old
-    well(running)
-    assert "Already installed; nothing changed." in run_bundle(lost, made.bundle("infra1")).stdout
+    # Losing the leader causes an election.
+    assert len(writer.report.idle) <= (ELECTION_SECONDS / TICK if was_leader else 0), writer.report
+    current_members = members(running)
+    assert sorted(current_members) == ["infra0", "infra1", "infra2"]
+    assert current_members["infra1"]["ID"] != old_id
+    assert_healthy(running)
+    assert "Already installed; nothing changed." in run_bundle(lost, change.bundle("infra1")).stdout
 
 
-@pytest.mark.long("tests/shell/test_members.py")
-def test_another_address_with_its_data(running: RunningCluster) -> None:
-    """It keeps its identity; the others are told by bundles that restart nothing."""
+@pytest.mark.long("tests/shell/test_members.py covers moving a member")
+def test_moved_member_keeps_its_id_and_others_do_not_restart(running: RunningCluster) -> None:
     moving = running.hosts["infra2"]
     before = members(running)["infra2"]["ID"]
-    file = running.cluster.folder / "cluster.yaml"
+    file = running.cluster.directory / "cluster.yaml"
     spec = yaml.safe_load(file.read_text())
     spec["hosts"][2]["address"] = "10.0.0.18"
     file.write_text(yaml.safe_dump(spec, sort_keys=False))
-    made = running.cluster.replace_member("infra2")
-    assert sorted(path.name for path in made.change_dir.glob("*.run")) == ["infra0.run", "infra1.run", "infra2.run"]
+    change = running.cluster.replace_member("infra2")
+    assert sorted(path.name for path in change.change_dir.glob("*.run")) == ["infra0.run", "infra1.run", "infra2.run"]
     pids = {name: running.pids()[name] for name in ("infra0", "infra1")}
-    led = running.leader() == "infra2"
-    # what is at the old address cannot be read back from there
+    was_leader = running.leader() == "infra2"
+    # The writer leaves out the moving member, because it could not read back from the old address.
     with Writer(running.session, running.cluster.endpoints.split(",")[:2], running.credentials) as writer:
         script = (
             "d=$(ip -o -4 addr show to 10.0.0.8 | awk '{ print $2 }'); "
             "ip addr del 10.0.0.8/24 dev $d; ip addr add 10.0.0.18/24 dev $d"
         )
         moving.exec(["sh", "-c", script])
-        done = run_bundle(moving, made.bundle("infra2"))
-        assert "the peer URL of infra2 is now https://10.0.0.18:2380" in done.stdout
+        result = run_bundle(moving, change.bundle("infra2"))
+        assert "the peer URL of infra2 is now https://10.0.0.18:2380" in result.stdout
         for name in ("infra0", "infra1"):
-            run_bundle(running.hosts[name], made.bundle(name))
-    print(f"another address, {'of the leader' if led else 'of a follower'}: {writer.report}")
+            run_bundle(running.hosts[name], change.bundle(name))
+    print(f"another address, {'of the leader' if was_leader else 'of a follower'}: {writer.report}")
     assert writer.report.lost == [], writer.report
-    # who takes the leader's address away has another one elected
-    assert len(writer.report.idle) <= (ELECTION / TICK if led else 0), writer.report
-    there = members(running)
-    assert (there["infra2"]["ID"], there["infra2"]["peerURLs"]) == (before, ["https://10.0.0.18:2380"])
+    # Changing the leader's address causes an election.
+    assert len(writer.report.idle) <= (ELECTION_SECONDS / TICK if was_leader else 0), writer.report
+    current_members = members(running)
+    assert (current_members["infra2"]["ID"], current_members["infra2"]["peerURLs"]) == (
+        before,
+        ["https://10.0.0.18:2380"],
+    )
     assert {name: running.pids()[name] for name in ("infra0", "infra1")} == pids
-    well(replace(running, cluster=made))
+    assert_healthy(replace(running, cluster=change))

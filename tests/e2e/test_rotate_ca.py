@@ -1,4 +1,7 @@
-"""A cluster that runs goes over to another CA, in two rounds, while a client writes without a pause."""
+"""Rotating the CA of a running cluster under a continuous write load.
+
+The tests share one cluster, and each depends on the previous ones.
+"""
 
 from __future__ import annotations
 
@@ -26,31 +29,31 @@ def running(run_three: Callable[[str], RunningCluster]) -> RunningCluster:
 
 
 def is_refused(running: RunningCluster, credentials: Path, index: int) -> bool:
-    """Whether a client with these credentials gets no answer."""
+    """Return whether a member rejects a client with these credentials."""
     client = [f"--cacert={credentials}/ca.crt", f"--cert={credentials}/client.crt", f"--key={credentials}/client.key"]
-    words = ["etcdctl", "--endpoints", running.cluster.endpoint(index), *client, "--command-timeout=5s", "get", "x"]
+    argv = ["etcdctl", "--endpoints", running.cluster.endpoint(index), *client, "--command-timeout=5s", "get", "x"]
     host = next(iter(running.hosts.values()))
-    done: CompletedProcess[str] = host.exec(words, check=False)
-    return done.returncode != 0
+    result: CompletedProcess[str] = host.exec(argv, check=False)
+    return result.returncode != 0
 
 
-def certificates(path: Path) -> list[x509.Certificate]:
+def read_certificates(path: Path) -> list[x509.Certificate]:
     return x509.load_pem_x509_certificates(path.read_bytes())
 
 
-def test_two_rounds(running: RunningCluster, tmp_path: Path) -> None:
-    """Round 2 waits for a host that was forgotten in round 1, and for the control planes. Nobody notices anything."""
-    (old,) = certificates(running.hosts["infra0"].path(f"{PKI}/etcd/ca.crt"))
-    past = keys_of(running.hosts["infra0"], running.hosts["infra0"].path("/root/past"))
+def test_two_round_rotation_causes_no_downtime(running: RunningCluster, tmp_path: Path) -> None:
+    """Round 2 refuses until every host has run round 1 and the control planes are confirmed."""
+    (old_ca,) = read_certificates(running.hosts["infra0"].path(f"{PKI}/etcd/ca.crt"))
+    old_credentials = keys_of(running.hosts["infra0"], running.hosts["infra0"].path("/root/past"))
     first = running.cluster.rotate_ca()
     pids = running.pids()
     order = random.sample(sorted(running.hosts), 3)
     print(f"order of hosts: {order}")
     with running.background_writer() as writer:
         for name in order[:2]:
-            done = running.run(first, name)
-            assert "etcd presents the new certificates on ports 2379 and 2380, and accepts them" in done.stdout
-            assert "The cluster rotated is healthy: all members answer." in done.stdout
+            result = running.run(first, name)
+            assert "etcd presents the new certificates on ports 2379 and 2380, and accepts them" in result.stdout
+            assert "The cluster rotated is healthy: all members answer." in result.stdout
         second = running.cluster.rotate_ca()
         before = running.snapshot(order[0], times=True)
         refused = running.run(second, order[0], CONTROL_PLANES_READY, expect=PREFLIGHT_FAILED)
@@ -67,35 +70,34 @@ def test_two_rounds(running: RunningCluster, tmp_path: Path) -> None:
         assert "--control-planes-ready" in refused.stderr
         running.update_client_credentials(first)
         leader = running.leader()
-        for name in [*(each for each in order if each != leader), leader]:
+        for name in [*(other for other in order if other != leader), leader]:
             etcd = running.hosts[name].exec(["pgrep", "--exact", "etcd"]).stdout
-            done = running.run(second, name, CONTROL_PLANES_READY)
-            # it reads its CA only when it starts
+            result = running.run(second, name, CONTROL_PLANES_READY)
+            # etcd reads its CA only at startup, so it must have been restarted.
             assert running.hosts[name].exec(["pgrep", "--exact", "etcd"]).stdout != etcd
-            assert "The cluster rotated is healthy: all members answer." in done.stdout
+            assert "The cluster rotated is healthy: all members answer." in result.stdout
     print(f"two rounds: {writer.report}")
     assert writer.report.harm() == "", writer.report
     for index, host in enumerate(running.hosts.values()):
-        (trusted,) = certificates(host.path(f"{PKI}/etcd/ca.crt"))
-        assert trusted.subject == old.subject
-        assert trusted != old
-        certificates(host.path(f"{PKI}/etcd/peer.crt"))[0].verify_directly_issued_by(trusted)
+        (trusted,) = read_certificates(host.path(f"{PKI}/etcd/ca.crt"))
+        assert trusted.subject == old_ca.subject
+        assert trusted != old_ca
+        read_certificates(host.path(f"{PKI}/etcd/peer.crt"))[0].verify_directly_issued_by(trusted)
         host.exec([HEALTH, "--cluster", "--wait", "60"])
         assert is_refused(running, Path("/root/past"), index)
-    assert past.exists()
-    again = running.run(second, order[0], CONTROL_PLANES_READY)
-    assert "Already installed; nothing changed." in again.stdout
+    assert old_credentials.exists()
+    rerun = running.run(second, order[0], CONTROL_PLANES_READY)
+    assert "Already installed; nothing changed." in rerun.stdout
 
 
-@pytest.mark.long("tests/shell/test_rotate_ca.py: test_two_rounds_and_back, and the three ways back that are refused")
-def test_back_and_on(running: RunningCluster) -> None:
-    """After the test above. Round 2 is taken back on one host, which is well with the others; then it comes again."""
+@pytest.mark.long("tests/shell/test_rotate_ca.py covers the rollback of both rounds")
+def test_round_two_can_be_rolled_back_on_one_host_but_round_one_cannot(running: RunningCluster) -> None:
     second = running.cluster.with_change("3-rotate-ca")
     first = running.cluster.with_change("2-rotate-ca")
-    (new,) = certificates(running.hosts["infra1"].path(f"{PKI}/etcd/ca.crt"))
+    (new,) = read_certificates(running.hosts["infra1"].path(f"{PKI}/etcd/ca.crt"))
     with running.background_writer() as writer:
         running.run(second, "infra1", "rollback")
-        assert certificates(running.hosts["infra1"].path(f"{PKI}/etcd/ca.crt")) != [new]
+        assert read_certificates(running.hosts["infra1"].path(f"{PKI}/etcd/ca.crt")) != [new]
         running.hosts["infra1"].exec([HEALTH, "--cluster", "--wait", "60"])
         before = running.snapshot("infra1", times=True)
         refused = running.run(first, "infra1", "rollback", expect=PREFLIGHT_FAILED)
@@ -105,9 +107,8 @@ def test_back_and_on(running: RunningCluster) -> None:
     assert writer.report.harm() == "", writer.report
 
 
-@pytest.mark.long("tests/shell/test_rotate_ca.py: a renewal drops it")
-def test_the_cross_certificate_goes_with_the_next_renewal(running: RunningCluster) -> None:
-    """After the tests above, as all receipts say so; and the record's own commands are those that work."""
+@pytest.mark.long("tests/shell/test_rotate_ca.py covers the renewal after a rotation")
+def test_next_renewal_removes_the_cross_certificate(running: RunningCluster) -> None:
     running.cluster.with_change("3-rotate-ca").import_receipts(running.hosts)
     change = running.cluster.renew()
     with running.background_writer() as writer:
@@ -115,16 +116,15 @@ def test_the_cross_certificate_goes_with_the_next_renewal(running: RunningCluste
             running.run(change, name)
     assert writer.report.harm() == "", writer.report
     for host in running.hosts.values():
-        assert len(certificates(host.path(f"{PKI}/etcd/server.crt"))) == 1
+        assert len(read_certificates(host.path(f"{PKI}/etcd/server.crt"))) == 1
     change.import_receipts(running.hosts)
-    told = etcdctl(running.session, running.cluster, "--endpoints", running.cluster.endpoints, "endpoint", "health",
+    output = etcdctl(running.session, running.cluster, "--endpoints", running.cluster.endpoints, "endpoint", "health",
                    "--write-out=json", keys_of=running.hosts["infra2"])  # fmt: skip
-    assert [each["health"] for each in json.loads(told)] == [True] * 3
+    assert [endpoint["health"] for endpoint in json.loads(output)] == [True] * 3
 
 
-@pytest.mark.long("tests/shell/test_rotate_ca.py: all at once")
-def test_at_once(running: RunningCluster) -> None:
-    """After the test above: the cluster is away, says so, and comes back with all that was in it."""
+@pytest.mark.long("tests/shell/test_rotate_ca.py covers an immediate rotation")
+def test_immediate_rotation_requires_accepting_downtime_and_keeps_the_data(running: RunningCluster) -> None:
     etcdctl(running.session, running.cluster, "--endpoints", running.cluster.endpoint(0), "put", "kept", "yes",
             keys_of=running.hosts["infra0"])  # fmt: skip
     change = running.cluster.rotate_ca("--now")

@@ -20,48 +20,48 @@ HEALTH = "/usr/local/sbin/bundlegen-health"
 
 
 def _tree(host: Host, *, times: bool = True) -> Tree:
-    """What an install is accountable for; its receipts are there to stay."""
+    """Return the host's file tree without the USB drive, bundlegen's state and etcd's data."""
     return host.snapshot(without=[USB_DIR, "/var/lib/bundlegen", "/var/lib/etcd"], times=times)
 
 
 def _contents(tree: Tree) -> Tree:
-    """Files and links alone: folders' times tell of what came and went, and etcd's data, moved aside, stays there."""
+    """Drop directories, whose timestamps change, and etcd's data, which is moved aside rather than deleted."""
     kept = {path: entry for path, entry in tree.items() if entry.kind != "folder"}
     return {path: entry for path, entry in kept.items() if not path.startswith("/var/lib/etcd.bundlegen-")}
 
 
 def _break_etcd_image(host: Host) -> None:
-    """The image is there by name, and there is no etcd in it."""
+    """Point the etcd image's name at the pause image, which has no etcd binary."""
     names = host.exec(["ctr", "-n", "k8s.io", "images", "list", "-q"]).stdout.split()
     etcd, pause = (next(name for name in names if f"/{kind}:" in name) for kind in ("etcd", "pause"))
     host.exec(["ctr", "-n", "k8s.io", "images", "tag", "--force", pause, etcd])
 
 
-def _earlier_files(host: Host) -> None:
-    """Files of an earlier, by-hand attempt, that an install replaces and a rollback must bring back."""
+def _create_existing_files(host: Host) -> None:
+    """Create files from a manual setup, which an install replaces and a rollback must restore."""
     host.write(
-        "/etc/systemd/system/kubelet.service.d/20-etcd-service-manager.conf", "# an earlier one\n[Service]\n", 0o640
+        "/etc/systemd/system/kubelet.service.d/20-etcd-service-manager.conf", "# written manually\n[Service]\n", 0o640
     )
     host.write("/etc/kubernetes/kubeadmcfg.yaml", "earlier: true\n", 0o644)
     host.exec(["systemctl", "daemon-reload"])
 
 
-@pytest.mark.long("test_configure.py: a wrong flag is rolled back")
+@pytest.mark.long("test_configure.py covers the rollback of an invalid flag")
 def test_an_unhealthy_etcd_is_rolled_back(single: BuiltCluster, host: Host) -> None:
     _break_etcd_image(host)
-    _earlier_files(host)
+    _create_existing_files(host)
     before = _tree(host)
-    done = run_bundle(host, single.bundle(0), "install", "--wait", "15", expect=ROLLED_BACK)
-    assert "rolled back: this host is as it was before" in done.stderr
+    result = run_bundle(host, single.bundle(0), "install", "--wait", "15", expect=ROLLED_BACK)
+    assert "rolled back: this host is as it was before" in result.stderr
     assert difference(_contents(before), _contents(_tree(host))) == []
     assert host.exec(["pgrep", "--exact", "etcd"], check=False).returncode == 1
     receipts = sorted(host.path(f"/var/lib/bundlegen/{single.name}/receipts").iterdir())
     assert json.loads(receipts[-1].read_text())["exitCode"] == ROLLED_BACK
 
 
-@pytest.mark.long("test_an_unhealthy_etcd_is_rolled_back; tests/shell/test_killed.py")
-def test_uninstall_leaves_the_data_aside_and_nothing_else(single: BuiltCluster, host: Host) -> None:
-    _earlier_files(host)
+@pytest.mark.long("tests/shell/test_killed.py covers the state after an uninstall")
+def test_uninstall_leaves_only_the_data_moved_aside(single: BuiltCluster, host: Host) -> None:
+    _create_existing_files(host)
     before = _tree(host)
     run_bundle(host, single.bundle(0))
     run_bundle(host, single.bundle(0), "uninstall")
@@ -73,37 +73,37 @@ def test_uninstall_leaves_the_data_aside_and_nothing_else(single: BuiltCluster, 
 
 
 @pytest.mark.parametrize("seconds", mark_long_except_sample([4.0, 1.0], 1))
-def test_power_loss_and_the_next_run_finishes(seconds: float, single: BuiltCluster, host: Host) -> None:
-    """Or undoes it: etcd that dies while it makes its first log never elects a leader from that, and is moved aside."""
+def test_install_succeeds_when_rerun_after_a_power_failure(seconds: float, single: BuiltCluster, host: Host) -> None:
+    """If etcd died while creating its WAL, it never elects a leader, so the first rerun may roll back."""
     bundle = copy_bundle_to_host(host, single.bundle(0))
     running = host.start(["sh", bundle], stdin=DEVNULL, stdout=DEVNULL, stderr=DEVNULL)
     time.sleep(seconds)
     host.power_off()
     running.wait(timeout=30)
     host.boot()
-    done = run_bundle(host, single.bundle(0), "install", "--wait", "90", expect=None)
-    if done.returncode == ROLLED_BACK:
-        assert "moved the etcd data to" in done.stdout + done.stderr
-        done = run_bundle(host, single.bundle(0))
-    assert done.returncode == 0, done.stdout + done.stderr
+    result = run_bundle(host, single.bundle(0), "install", "--wait", "90", expect=None)
+    if result.returncode == ROLLED_BACK:
+        assert "moved the etcd data to" in result.stdout + result.stderr
+        result = run_bundle(host, single.bundle(0))
+    assert result.returncode == 0, result.stdout + result.stderr
     host.exec([HEALTH, "--cluster", "--wait", "60"])
-    done = run_bundle(host, single.bundle(0))
-    assert "nothing changed" in done.stdout
-    _no_etcd_begins_anew_where_its_disk_is_gone(host)
+    result = run_bundle(host, single.bundle(0))
+    assert "nothing changed" in result.stdout
+    _assert_etcd_does_not_start_without_its_disk(host)
 
 
-def _no_etcd_begins_anew_where_its_disk_is_gone(host: Host) -> None:
+def _assert_etcd_does_not_start_without_its_disk(host: Host) -> None:
     host.exec(["sh", "-c", "mv /var/lib/etcd /var/lib/etcd.away; mkdir -m 0700 /var/lib/etcd; sync"])
     host.power_off()
     host.boot()
-    said = ["journalctl", "--boot", "--unit", "kubelet", "--no-pager", "--output", "cat"]
-    wait_until(lambda: "etcd must not start: a member has run on this host" in host.exec(said).stdout)
+    journal_argv = ["journalctl", "--boot", "--unit", "kubelet", "--no-pager", "--output", "cat"]
+    wait_until(lambda: "etcd must not start: a member has run on this host" in host.exec(journal_argv).stdout)
     assert not host.path("/var/lib/etcd/member").exists()
 
 
-@pytest.mark.long("above, the next run after a power loss, and what an uninstall leaves")
-def test_power_loss_and_rollback_restores(single: BuiltCluster, host: Host) -> None:
-    _earlier_files(host)
+@pytest.mark.long("other tests in this module cover a power failure and an uninstall")
+def test_rollback_after_a_power_failure_restores_the_host(single: BuiltCluster, host: Host) -> None:
+    _create_existing_files(host)
     before = _tree(host)
     bundle = copy_bundle_to_host(host, single.bundle(0))
     running = host.start(["sh", bundle], stdin=DEVNULL, stdout=DEVNULL, stderr=DEVNULL)
@@ -115,10 +115,10 @@ def test_power_loss_and_rollback_restores(single: BuiltCluster, host: Host) -> N
     assert difference(_contents(before), _contents(_tree(host))) == []
 
 
-@pytest.mark.long("tests/shell/test_killed.py: a signal undoes everything at once")
+@pytest.mark.long("tests/shell/test_killed.py covers the rollback after a signal")
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_signal_while_waiting_rolls_back(number: signal.Signals, single: BuiltCluster, host: Host) -> None:
-    """kubelet needs some seconds to start what the manifest asks for."""
+    """The signal arrives in the seconds that kubelet needs to start the Pod."""
     before = _tree(host)
     bundle = copy_bundle_to_host(host, single.bundle(0))
     running = host.start(["setsid", "sh", bundle], stdin=DEVNULL, stdout=DEVNULL, stderr=DEVNULL)
@@ -127,7 +127,7 @@ def test_a_signal_while_waiting_rolls_back(number: signal.Signals, single: Built
     while not manifest.exists():
         assert time.monotonic() < deadline
         time.sleep(0.1)
-    # As a terminal does on Ctrl-C: to the whole process group.
+    # Signal the entire process group, as a terminal does on Ctrl-C.
     group = host.exec(["sh", "-c", "ps -o pgid= -p $(pgrep -of install.sh)"]).stdout.strip()
     host.exec(["kill", f"-{number.value}", "--", f"-{group}"])
     assert running.wait(timeout=120) != 0

@@ -1,4 +1,7 @@
-"""All hosts are uninstalled and come back, each with the bundle that was there last, with their data and identities."""
+"""Uninstalling all hosts and reinstalling them from their last bundles, with their data and member IDs.
+
+The tests share one cluster, and each depends on the previous ones.
+"""
 
 from __future__ import annotations
 
@@ -24,51 +27,51 @@ from tests.support.e2e.running_cluster import HEALTH, RunningCluster, install_al
 MOVED = "10.0.0.17"
 DATA_MOVED_BACK = re.compile(r"moved this member's previous data from \S+ back to /var/lib/etcd/member")
 
-pytestmark = pytest.mark.long("tests/shell/test_uninstalled.py")
+pytestmark = pytest.mark.long("tests/shell/test_uninstalled.py covers reinstalling with stubs")
 
 
 @pytest.fixture(scope="module")
 def running(run_one: Callable[[str], RunningCluster]) -> RunningCluster:
-    """One has become three."""
-    begun = run_one("returned")
+    """Start a one-member cluster and grow it to three."""
+    running = run_one("returned")
     for name in ("infra1", "infra2", "infra0"):
-        begun.run(begun.cluster, name)
-    return begun
+        running.run(running.cluster, name)
+    return running
 
 
-def is_well(running: RunningCluster, change: BuiltCluster, name: str) -> None:
+def assert_installed_and_healthy(running: RunningCluster, change: BuiltCluster, name: str) -> None:
     running.hosts[name].exec([HEALTH, "--cluster", "--wait", "60"])
     assert "Already installed; nothing changed." in running.run(change, name).stdout
 
 
-def come_back(running: RunningCluster, last: BuiltCluster, older: Mapping[str, str]) -> None:
-    """All are uninstalled, one after the other, and come back; older: the change whose bundle a host refuses then."""
-    held, known = read_all_keys(running), read_member_ids(running)
+def uninstall_and_reinstall(running: RunningCluster, last: BuiltCluster, older: Mapping[str, str]) -> None:
+    """Uninstall every host and reinstall ``last``. ``older`` maps hosts to earlier changes that they must reject."""
+    keys, member_ids = read_all_keys(running), read_member_ids(running)
     for name, host in running.hosts.items():
         running.run_installed_script(name, "uninstall")
         assert host.exec(["pgrep", "-x", "etcd"], check=False).returncode == 1
     for name, change in older.items():
         refused = running.run(running.cluster.with_change(change), name, expect=PREFLIGHT_FAILED)
-        said = (
+        message = (
             f"history: this bundle is for change {change}, but the newer change {last.change_name} has already run here"
         )
-        assert said in refused.stderr, refused.stderr
+        assert message in refused.stderr, refused.stderr
         assert f"Run the bundle of change {last.change_name}, which brings back the newest data." in refused.stderr
     for name in running.hosts:
-        done = running.run(last, name)
-        assert DATA_MOVED_BACK.search(done.stdout), done.stdout
-    at_once([partial(is_well, running, last, name) for name in running.hosts])
-    assert (read_all_keys(running), read_member_ids(running)) == (held, known)
-    assert len(known) == len(running.hosts)
+        result = running.run(last, name)
+        assert DATA_MOVED_BACK.search(result.stdout), result.stdout
+    at_once([partial(assert_installed_and_healthy, running, last, name) for name in running.hosts])
+    assert (read_all_keys(running), read_member_ids(running)) == (keys, member_ids)
+    assert len(member_ids) == len(running.hosts)
 
 
-def test_who_was_added(running: RunningCluster) -> None:
-    run_etcdctl(running, "put", "key", "of three")
-    come_back(running, running.cluster, {})
+def test_added_members_can_be_reinstalled(running: RunningCluster) -> None:
+    run_etcdctl(running, "put", "key", "after add")
+    uninstall_and_reinstall(running, running.cluster, {})
 
 
-def test_who_has_moved(running: RunningCluster) -> None:
-    """After the test above. The host has its former address still, so that the bundle for that would run there."""
+def test_moved_member_can_be_reinstalled(running: RunningCluster) -> None:
+    """The host keeps its previous address too, so that only the history check can reject the older bundle."""
     script = (
         "d=$(ip -o -4 addr show to 10.0.0.7 | awk '{ print $2 }'); "
         f"ip addr del 10.0.0.7/24 dev $d; ip addr add {MOVED}/24 dev $d; ip addr add 10.0.0.7/24 dev $d"
@@ -76,19 +79,20 @@ def test_who_has_moved(running: RunningCluster) -> None:
     running.hosts["infra1"].exec(["sh", "-c", script])
     running.cluster.edit(
         hosts=[
-            {"name": each.name, "address": MOVED if each.name == "infra1" else each.address}
-            for each in running.cluster.hosts
+            {"name": member.name, "address": MOVED if member.name == "infra1" else member.address}
+            for member in running.cluster.hosts
         ]
     )
     change = running.cluster.replace_member("infra1")
     running.run(change, "infra1")
     at_once([partial(running.run, change, name) for name in ("infra0", "infra2")])
-    run_etcdctl(running, "put", "key", "of one that has moved")
-    come_back(running, change, {"infra1": "2-add"})
+    run_etcdctl(running, "put", "key", "after move")
+    uninstall_and_reinstall(running, change, {"infra1": "2-add"})
 
 
-def test_what_was_restored(running: RunningCluster, tmp_path: Path) -> None:
-    """After the tests above. Only what was written since the restore serves again, and what that began with."""
+def test_restored_cluster_is_reinstalled_with_its_data_since_the_restore(
+    running: RunningCluster, tmp_path: Path
+) -> None:
     file = take_snapshot(running, tmp_path)
     run_etcdctl(running, "put", "wrong", "yes")
     change = running.cluster.restore(file)
@@ -98,24 +102,24 @@ def test_what_was_restored(running: RunningCluster, tmp_path: Path) -> None:
     run_etcdctl(running, "put", "right", "yes")
     for host in running.hosts.values():
         host.exec(["sh", "-c", f"rm {USB_DIR}/*.db"])
-    come_back(running, change, {"infra0": "create", "infra1": "3-replace", "infra2": "2-add"})
-    assert read_all_keys(running) == {"key": "of one that has moved", "right": "yes"}
+    uninstall_and_reinstall(running, change, {"infra0": "create", "infra1": "3-replace", "infra2": "2-add"})
+    assert read_all_keys(running) == {"key": "after move", "right": "yes"}
 
 
-def test_who_were_replaced(running: RunningCluster) -> None:
-    """After the tests above. Each bundle of `replace` waits until the other member serves, so neither may leave."""
+def test_replaced_members_can_be_reinstalled(running: RunningCluster) -> None:
+    """A reinstall from a ``replace`` bundle must not wait for a quorum or remove the member."""
     last = dict.fromkeys(running.hosts, running.cluster.with_change("4-restore"))
     for name in ("infra1", "infra2"):
         host = running.hosts[name]
         host.exec(["sh", "-c", "rm -rf /var/lib/etcd/member; kill -9 $(pgrep -x etcd)"])
         last[name] = running.cluster.replace_member(name)
         assert f"{name} is a voting member" in running.run(last[name], name).stdout
-    run_etcdctl(running, "put", "key", "of two that were replaced")
-    held, known = read_all_keys(running), read_member_ids(running)
+    run_etcdctl(running, "put", "key", "after replace")
+    keys, member_ids = read_all_keys(running), read_member_ids(running)
     for name in ("infra1", "infra2", "infra0"):
         running.run_installed_script(name, "uninstall")
     for name, change in last.items():
-        done = running.run(change, name)
-        assert DATA_MOVED_BACK.search(done.stdout), done.stdout
-    at_once([partial(is_well, running, change, name) for name, change in last.items()])
-    assert (read_all_keys(running), read_member_ids(running)) == (held, known)
+        result = running.run(change, name)
+        assert DATA_MOVED_BACK.search(result.stdout), result.stdout
+    at_once([partial(assert_installed_and_healthy, running, change, name) for name, change in last.items()])
+    assert (read_all_keys(running), read_member_ids(running)) == (keys, member_ids)

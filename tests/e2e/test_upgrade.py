@@ -1,4 +1,4 @@
-"""etcd 3.4 becomes 3.5, and 3.5.16 the newest in Debian, host by host, while a client writes."""
+"""Minor and patch upgrades of etcd, one host at a time, under a write load."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ from tests.e2e.rig.tree import difference
 from tests.support.e2e.clusters import BuiltCluster, etcdctl, run_bundle
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster, start_cluster
 
-pytestmark = pytest.mark.long("tests/shell/test_upgrade.py")
+pytestmark = pytest.mark.long("tests/shell/test_upgrade.py covers upgrades with stubs")
 
-# kubeadm 1.31 and later probe what etcd 3.4 has not.
-OLDER, PROBES = "v1.22.4", 31
+# kubeadm 1.31 and later probe endpoints that etcd 3.4 does not have.
+OLD_KUBERNETES, FIRST_MINOR_WITH_NEW_PROBES = "v1.22.4", 31
 PREFLIGHT_FAILED = 11
 
 
 @dataclass(frozen=True)
 class Step:
-    """From one etcd to another: their versions, the tags of their images, and the suites that they come from."""
+    """An upgrade: the old and new etcd versions, their image tags, and the Debian suites that provide them."""
 
     old: str
     new: str
@@ -34,8 +34,8 @@ class Step:
     suites: tuple[str, str]
 
 
-# A specification may not ask for etcd 3.4, nor with the newest kubeadm for one before 3.5.24. So the old ones' images
-# are called otherwise.
+# A specification cannot request etcd 3.4, or a version before 3.5.24 with the newest kubeadm, so the old images are
+# tagged with newer versions than they contain.
 MINOR = Step("3.4.23", "3.5.16", ("3.5.6-0", "3.5.16-0"), (images.OLD_ETCD_SUITE, "trixie"))
 PATCH = Step("3.5.16", "3.5.30", ("3.5.24-0", "3.5.30-0"), ("trixie", "sid"))
 
@@ -52,9 +52,9 @@ def step(request: pytest.FixtureRequest) -> Step:
 
 @pytest.fixture(scope="module")
 def programs(binaries: Binaries, step: Step) -> Binaries:
-    """The kubelet and kubeadm of these hosts."""
-    fits = step is PATCH or int(binaries.version.split(".")[1]) < PROBES
-    return binaries if fits else of_version(OLDER)
+    """Return a kubelet and kubeadm that work with the old etcd version."""
+    is_compatible = step is PATCH or int(binaries.version.split(".")[1]) < FIRST_MINOR_WITH_NEW_PROBES
+    return binaries if is_compatible else of_version(OLD_KUBERNETES)
 
 
 @pytest.fixture(scope="module")
@@ -81,32 +81,32 @@ def running(
 
 
 def _versions(running: RunningCluster) -> list[str]:
-    """What each member says that it runs, in the order of the hosts."""
-    told = etcdctl(
+    """Return the version that each member reports, in host order."""
+    message = etcdctl(
         running.session,
         running.cluster,
         *("--endpoints", running.cluster.endpoints, "endpoint", "status", "--write-out=json"),
         keys_of=running.hosts["infra0"],
     )
-    return [each["Status"]["version"] for each in json.loads(told)]
+    return [endpoint["Status"]["version"] for endpoint in json.loads(message)]
 
 
-def _give(host: Host, programs: Binaries, step: Step) -> None:
-    inside = host.put(images.etcd_archive(_image(programs, step.tags[1]), step.suites[1]), "/root/etcd.tar")
-    host.exec(["ctr", "--namespace", "k8s.io", "images", "import", inside])
+def _import_new_image(host: Host, programs: Binaries, step: Step) -> None:
+    remote_path = host.put(images.etcd_archive(_image(programs, step.tags[1]), step.suites[1]), "/root/etcd.tar")
+    host.exec(["ctr", "--namespace", "k8s.io", "images", "import", remote_path])
 
 
-def test_host_by_host(running: RunningCluster, programs: Binaries, step: Step) -> None:
-    """The leader last. A host without the image is found before anything stops; one goes back half-way."""
+def test_rolling_upgrade_loses_no_writes(running: RunningCluster, programs: Binaries, step: Step) -> None:
+    """A host without the new image refuses before it stops etcd, and one host is rolled back midway."""
     change = running.cluster.edit_and_build(etcd={"imageTag": step.tags[1]})
     assert change.change_name == "2-upgrade"
     leader = running.leader()
     first, second = sorted(set(running.hosts) - {leader})
-    _give(running.hosts[first], programs, step)
+    _import_new_image(running.hosts[first], programs, step)
     before, pids = running.snapshot(second, times=True), running.pids()[second]
     with running.background_writer() as writer:
-        done = running.run(change, first)
-        assert f"this member now runs etcd {step.new}" in done.stdout
+        result = running.run(change, first)
+        assert f"this member now runs etcd {step.new}" in result.stdout
         refused = running.run(change, second, expect=PREFLIGHT_FAILED)
         assert f"runtime does not have {_image(programs, step.tags[1])}, which the etcd Pod needs" in refused.stderr
         assert difference(before, running.snapshot(second, times=True)) == []
@@ -115,12 +115,15 @@ def test_host_by_host(running: RunningCluster, programs: Binaries, step: Step) -
         assert _versions(running) == [step.old] * 3
         running.run(change, first)
         for name in (second, leader):
-            _give(running.hosts[name], programs, step)
-        told = running.run(change, leader, "preflight")
-        assert f"is the leader, and these members have not been upgraded yet: {second}" in told.stdout + told.stderr
+            _import_new_image(running.hosts[name], programs, step)
+        preflight = running.run(change, leader, "preflight")
+        assert (
+            f"is the leader, and these members have not been upgraded yet: {second}"
+            in preflight.stdout + preflight.stderr
+        )
         running.run(change, second)
-        done = running.run(change, leader)
-        assert f"this member now runs etcd {step.new}" in done.stdout
+        result = running.run(change, leader)
+        assert f"this member now runs etcd {step.new}" in result.stdout
     print(f"upgrade of three: {writer.report}")
     assert writer.report.harm() == "", writer.report
     assert _versions(running) == [step.new] * 3
@@ -128,8 +131,8 @@ def test_host_by_host(running: RunningCluster, programs: Binaries, step: Step) -
         host.exec([HEALTH, "--cluster", "--wait", "60"])
 
 
-def test_the_way_back(running: RunningCluster, step: Step) -> None:
-    """After the test above: none from a minor, for the cluster has gone up, and says so; a patch can be taken back."""
+def test_completed_upgrade_can_be_rolled_back_only_if_it_is_a_patch(running: RunningCluster, step: Step) -> None:
+    """Depends on the previous test."""
     change = replace(running.cluster, change_name="2-upgrade")
     if step is PATCH:
         with running.background_writer() as writer:
@@ -140,9 +143,9 @@ def test_the_way_back(running: RunningCluster, step: Step) -> None:
         return
     before, pids = running.snapshot("infra1", times=True), running.pids()
     refused = run_bundle(running.hosts["infra1"], change.bundle("infra1"), "rollback", expect=PREFLIGHT_FAILED)
-    told = f"the cluster version is already 3.5.0, so the previous etcd {step.old} would not start"
-    assert told in refused.stderr
+    message = f"the cluster version is already 3.5.0, so the previous etcd {step.old} would not start"
+    assert message in refused.stderr
     assert difference(before, running.snapshot("infra1", times=True)) == []
     assert running.pids() == pids
-    again = run_bundle(running.hosts["infra1"], change.bundle("infra1"))
-    assert "Already installed; nothing changed." in again.stdout
+    rerun = run_bundle(running.hosts["infra1"], change.bundle("infra1"))
+    assert "Already installed; nothing changed." in rerun.stdout

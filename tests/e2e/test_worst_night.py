@@ -1,4 +1,4 @@
-"""Two of three machines are lost with their disks. Whoever types what the survivor says has every key back."""
+"""Disaster recovery after two of three machines are lost with their disks."""
 
 from __future__ import annotations
 
@@ -22,32 +22,32 @@ STEP = re.compile(r"^ *\d\. ([^:]+): (.+)$", re.MULTILINE)
 COUNT = 30
 
 
-def lose(host: Host) -> None:
-    """Another machine comes in its place, with the same name and address, and empty disks."""
+def replace_machine(host: Host) -> None:
+    """Replace a host with an empty machine that has the same name and address."""
     host.spec = replace(host.spec, machine="new")
     host.reset()
 
 
-@pytest.mark.long("test_restore.py restores; tests/shell/test_recovery_hints.py takes the first step")
-def test_the_way_out_as_it_is_printed(run_three: Callable[[str], RunningCluster]) -> None:
+@pytest.mark.long("test_restore.py and tests/shell/test_recovery_hints.py cover the individual steps")
+def test_steps_printed_by_the_survivor_recover_every_key(run_three: Callable[[str], RunningCluster]) -> None:
     running = run_three("night")
     for number in range(COUNT):
         run_etcdctl(running, "put", f"key{number:02}", f"value {number}")
     before = read_all_keys(running)
     assert len(before) == COUNT
     survivor, *lost = running.hosts.values()
-    at_once([partial(lose, host) for host in lost])
-    # in the first seconds etcd still waits for the others, and answers nobody
+    at_once([partial(replace_machine, host) for host in lost])
+    # For the first few seconds, etcd waits for the other members and does not respond.
     wait_until(lambda: bool(STEP.search(survivor.exec([HEALTH], check=False).stdout)))
-    told = survivor.exec([HEALTH], check=False)
-    assert told.returncode == 14, told.stdout
-    folder = running.cluster.folder
-    for where, command in STEP.findall(told.stdout):
+    health = survivor.exec([HEALTH], check=False)
+    assert health.returncode == 14, health.stdout
+    directory = running.cluster.directory
+    for where, command in STEP.findall(health.stdout):
         if where == "On this host":
             survivor.exec(["sh", "-c", command])
-            snapshot = Path(shutil.copy2(survivor.path(shlex.split(command)[-1]), folder))
+            snapshot = Path(shutil.copy2(survivor.path(shlex.split(command)[-1]), directory))
         elif "workstation" in where:
-            run_bundlegen(shlex.split(command)[1:], folder)
+            run_bundlegen(shlex.split(command)[1:], directory)
             for name, host in running.hosts.items():
                 copy_bundle_to_host(host, running.cluster.with_change("2-restore").bundle(name))
                 copy_bundle_to_host(host, snapshot)

@@ -1,1 +1,1 @@
-"""Real test hosts for pytest: see tests/e2e/README.md."""
+"""Real test hosts for pytest. See tests/e2e/README.md."""

@@ -1,4 +1,4 @@
-"""Runs an API server until it is ready and has stored something: `python api_server.py ADDRESS COMMAND…`."""
+"""A script that runs an API server until it has stored an object: `python api_server.py ADDRESS COMMAND…`."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ TOKEN = "test"
 
 
 def ask(address: str, path: str, body: object = None) -> str:
-    """The answer. Raises OSError, also for any answer but a success."""
+    """Send a request and return the response body. Raises OSError, including for an HTTP error status."""
     headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": "application/json"}
     request = Request(f"https://{address}:6443{path}", body and json.dumps(body).encode(), headers)
-    with urlopen(request, context=ssl._create_unverified_context(), timeout=30) as answer:
-        return str(answer.read().decode())
+    with urlopen(request, context=ssl._create_unverified_context(), timeout=30) as response:
+        return str(response.read().decode())
 
 
 def main(address: str, *command: str) -> None:

@@ -1,4 +1,4 @@
-"""kubelet and kubeadm on the hosts, and containerd's configuration for them."""
+"""The kubelet and kubeadm binaries of the test hosts, and the matching containerd configuration."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.e2e.rig.commands import run
 
 @dataclass(frozen=True)
 class Binaries:
-    """The programs of a set of hosts, and kubeadm's version."""
+    """The paths of kubelet and kubeadm, and their Kubernetes version."""
 
     version: str
     kubelet: Path
@@ -28,22 +28,21 @@ class Binaries:
         return self._image("pause")
 
     def _image(self, name: str) -> str:
-        """The image of this name that this kubeadm asks for."""
-        listed = run([self.kubeadm, "config", "images", "list", "--kubernetes-version", self.version]).stdout.split()
-        return next(image for image in listed if f"/{name}:" in image)
+        """Return the full name of the image that this kubeadm requires for a component."""
+        listing = run([self.kubeadm, "config", "images", "list", "--kubernetes-version", self.version]).stdout.split()
+        return next(image for image in listing if f"/{name}:" in image)
 
     def layer(self) -> Path:
-        """A folder to be laid over the root file system: the programs, and containerd configured for them."""
+        """Return an overlay layer with the binaries and containerd's configuration."""
         config = CONTAINERD.format(pause=self.pause_image)
         programs = {name: str(path) for name, path in (("kubelet", self.kubelet), ("kubeadm", self.kubeadm))}
         stamps = [Path(path).stat().st_mtime for path in programs.values()]
         return cache.made_once(
-            "programs", [programs, stamps, config, SYSTEMD], lambda target: _fill(target, programs, config)
+            "programs", [programs, stamps, config, SYSTEMD], lambda target: _write_layer(target, programs, config)
         )
 
 
-# pause_threshold: with containerd's own (0.02), one that idles looks for garbage 70 times a second, and takes a
-# hundredth of a processor for that.
+# With the default pause_threshold (0.02), an idle containerd collects garbage 70 times a second and uses 1% of a CPU.
 CONTAINERD = """version = 2
 [plugins."io.containerd.gc.v1.scheduler"]
   pause_threshold = 0.001
@@ -55,11 +54,11 @@ CONTAINERD = """version = 2
     [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
       SystemdCgroup = true
 """
-# Dozens of hosts share few processors; each program in Go would wake threads for all of them.
+# Dozens of hosts share a few CPUs, and each Go program would otherwise run a thread for every CPU.
 SYSTEMD = "[Manager]\nDefaultEnvironment=GOMAXPROCS=1\n"
 
 
-def _fill(target: Path, programs: dict[str, str], config: str) -> None:
+def _write_layer(target: Path, programs: dict[str, str], config: str) -> None:
     for name, source in programs.items():
         program = target / "usr/bin" / name
         program.parent.mkdir(parents=True, exist_ok=True)
@@ -68,7 +67,7 @@ def _fill(target: Path, programs: dict[str, str], config: str) -> None:
     for path, text in (
         ("containerd/config.toml", config),
         ("systemd/system.conf.d/one-processor.conf", SYSTEMD),
-        ("resolv.conf", ""),  # kubelet starts no Pod without one
+        ("resolv.conf", ""),  # kubelet starts no Pod without this file.
     ):
         file = target / "etc" / path
         file.parent.mkdir(parents=True, exist_ok=True)
@@ -76,16 +75,18 @@ def _fill(target: Path, programs: dict[str, str], config: str) -> None:
 
 
 def of_version(version: str) -> Binaries:
-    """The pinned programs of this version."""
+    """Return the pinned binaries of a Kubernetes version."""
     fetched = kubernetes.node_programs(version)
     return Binaries(version, fetched / "kubelet", fetched / "kubeadm")
 
 
 def from_environment() -> Binaries:
-    """The programs that BUNDLEGEN_E2E_KUBELET and BUNDLEGEN_E2E_KUBEADM name. What they do not name is fetched, in the
-    other one's version, in BUNDLEGEN_E2E_KUBERNETES_VERSION, or in the newest.
+    """Return the binaries named by BUNDLEGEN_E2E_KUBELET and BUNDLEGEN_E2E_KUBEADM.
+
+    A binary that is not named is downloaded. Its version is that of the other binary, or else
+    BUNDLEGEN_E2E_KUBERNETES_VERSION, or else the newest pinned version.
     """
-    kubelet, kubeadm = (_named(f"BUNDLEGEN_E2E_{name}") for name in ("KUBELET", "KUBEADM"))
+    kubelet, kubeadm = (_binary_from_variable(f"BUNDLEGEN_E2E_{name}") for name in ("KUBELET", "KUBEADM"))
     version = os.environ.get("BUNDLEGEN_E2E_KUBERNETES_VERSION", kubernetes.NEWEST)
     if kubelet:
         version = run([kubelet, "--version"]).stdout.split()[-1]
@@ -97,11 +98,11 @@ def from_environment() -> Binaries:
     return Binaries(version, kubelet or fetched.kubelet, kubeadm or fetched.kubeadm)
 
 
-def _named(variable: str) -> Path | None:
-    given = os.environ.get(variable)
-    if not given:
+def _binary_from_variable(variable: str) -> Path | None:
+    value = os.environ.get(variable)
+    if not value:
         return None
-    path = Path(given).resolve()
+    path = Path(value).resolve()
     if not os.access(path, os.X_OK):
-        sys.exit(f"{variable}={given}: not a program")
+        sys.exit(f"{variable}={value}: not an executable file")
     return path

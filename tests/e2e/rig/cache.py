@@ -1,4 +1,4 @@
-"""What is slow to make is made once per machine and kept outside the checkout."""
+"""A machine-wide cache, outside the checkout, for artifacts that are slow to build."""
 
 from __future__ import annotations
 
@@ -16,42 +16,45 @@ UNUSED_AFTER = 7 * 24 * 3600
 
 
 def folder() -> Path:
-    """The cache: BUNDLEGEN_E2E_CACHE, or ~/.cache/bundlegen-e2e."""
-    given = os.environ.get("BUNDLEGEN_E2E_CACHE")
-    path = Path(given) if given else Path.home() / ".cache" / "bundlegen-e2e"
+    """Return the cache directory: BUNDLEGEN_E2E_CACHE, or ~/.cache/bundlegen-e2e."""
+    configured = os.environ.get("BUNDLEGEN_E2E_CACHE")
+    path = Path(configured) if configured else Path.home() / ".cache" / "bundlegen-e2e"
     path.mkdir(parents=True, exist_ok=True)
     return path.resolve()
 
 
 @contextmanager
 def locked(name: str) -> Iterator[None]:
-    """Hold the machine-wide lock of that name; the kernel lets go of it when the process dies."""
-    with (folder() / f"{name}.lock").open("w") as held:
-        fcntl.flock(held, fcntl.LOCK_EX)
+    """Hold a machine-wide lock. The kernel releases it if the process dies."""
+    with (folder() / f"{name}.lock").open("w") as lock_file:
+        fcntl.flock(lock_file, fcntl.LOCK_EX)
         yield
 
 
 def made_once(kind: str, recipe: object, make: Callable[[Path], None]) -> Path:
-    """The folder that `make` fills, made by the first who asks and kept under the hash of its recipe.
+    """Return a cached directory, building it first if necessary.
 
-    kind: short name; recipe: everything that decides the contents, as JSON values; make: fills the given new folder.
+    Args:
+        kind: A short name, used as the directory's prefix.
+        recipe: JSON-serializable data that determines the contents. Its hash is the cache key.
+        make: A function that fills the empty directory that it is given.
     """
     digest = hashlib.sha256(json.dumps(recipe, sort_keys=True).encode()).hexdigest()[:16]
-    wanted = folder() / f"{kind}-{digest}"
+    entry = folder() / f"{kind}-{digest}"
     with locked(kind):
-        if not wanted.exists():
+        if not entry.exists():
             partial = folder() / f"{kind}-{digest}.partial"
             shutil.rmtree(partial, ignore_errors=True)
             partial.mkdir()
             make(partial)
-            partial.rename(wanted)
-            _forget_unused(kind)
-        os.utime(wanted)
-    return wanted
+            partial.rename(entry)
+            _remove_unused(kind)
+        os.utime(entry)
+    return entry
 
 
-def _forget_unused(kind: str) -> None:
-    """Old recipes would fill the disk; recent ones may be under somebody's running hosts."""
+def _remove_unused(kind: str) -> None:
+    """Remove entries that were not used for a week. Newer ones may belong to running hosts."""
     for path in folder().glob(f"{kind}-{'?' * 16}/"):
         if path.stat().st_mtime < time.time() - UNUSED_AFTER:
             shutil.rmtree(path, ignore_errors=True)

@@ -1,6 +1,6 @@
 """A cgroup subtree for each test host.
 
-Without one all hosts share a root cgroup, and each kubelet deletes the others' Pods.
+If the hosts shared a root cgroup, each kubelet would delete the Pods of the others.
 """
 
 from __future__ import annotations
@@ -17,19 +17,19 @@ PREFIX = "testhosts-"
 
 
 def subtree(session: str) -> tuple[Path, ...]:
-    """The session's own cgroup in every hierarchy: made below the one this process is in."""
+    """Create the session's cgroup in every hierarchy, below the cgroup of this process."""
     if cgroups_are_v2():
         return (_v2_subtree(session),)
-    made = []
-    for hierarchy, path in _own_v1():
+    groups = []
+    for hierarchy, path in _list_current_v1_cgroups():
         group = hierarchy / path / f"{PREFIX}{session}"
         _make_v1(group)
-        made.append(group)
-    return tuple(made)
+        groups.append(group)
+    return tuple(groups)
 
 
 def host(session: tuple[Path, ...], name: str) -> tuple[Path, ...]:
-    """One host's cgroup in every hierarchy; made before its init starts."""
+    """Create a host's cgroup in every hierarchy. Call this before the host's init starts."""
     groups = tuple(group / name for group in session)
     for group in groups:
         if cgroups_are_v2():
@@ -46,7 +46,7 @@ def enter(groups: tuple[Path, ...]) -> None:
 
 
 def remove(groups: tuple[Path, ...], patience: float = 5) -> None:
-    """Remove the cgroups with all below them; their processes may still be dying."""
+    """Remove cgroups recursively, waiting up to ``patience`` seconds for their processes to exit."""
     deadline = time.monotonic() + patience
     for group in groups:
         while group.exists():
@@ -59,40 +59,42 @@ def remove(groups: tuple[Path, ...], patience: float = 5) -> None:
 
 
 def of_session(session: str) -> tuple[Path, ...]:
-    """Where a session of this name has, or had, its cgroups.
+    """Return the existing cgroups of a session.
 
-    os.walk, as others make and remove theirs meanwhile: pathlib's rglob fails on a folder that has just gone.
+    This uses os.walk because Path.rglob fails when another session removes a directory during the search.
     """
     name = f"{PREFIX}{session}"
-    return tuple(Path(folder) / name for folder, below, _ in os.walk(CGROUPS) if name in below)
+    return tuple(Path(directory) / name for directory, below, _ in os.walk(CGROUPS) if name in below)
 
 
 def processes(groups: tuple[Path, ...]) -> set[str]:
-    """The processes in these cgroups and all below them."""
-    found: set[str] = set()
+    """Return the PIDs in these cgroups and their descendants."""
+    pids: set[str] = set()
     for group in groups:
-        for folder, _, _ in os.walk(group):
-            with contextlib.suppress(OSError):  # removed meanwhile
-                found.update((Path(folder) / "cgroup.procs").read_text().split())
-    return found
+        for directory, _, _ in os.walk(group):
+            with contextlib.suppress(OSError):  # The cgroup was removed in the meantime.
+                pids.update((Path(directory) / "cgroup.procs").read_text().split())
+    return pids
 
 
 def _thaw_all(group: Path) -> None:
-    """runc freezes a container for a moment. One whose host is killed just then does not die, and keeps alive all that
-    waits for it; cgroup v2 has no such trap."""
-    for folder, _, files in os.walk(group):
+    """Thaw all frozen cgroups below ``group``.
+
+    runc briefly freezes containers. With cgroup v1, a container that is frozen when its host is killed never exits.
+    """
+    for directory, _, files in os.walk(group):
         if "freezer.state" in files:
-            with contextlib.suppress(OSError):  # removed meanwhile, or the root, which cannot be frozen
-                (Path(folder) / "freezer.state").write_text("THAWED")
+            with contextlib.suppress(OSError):  # The cgroup was removed, or is the root cgroup.
+                (Path(directory) / "freezer.state").write_text("THAWED")
 
 
 def _rmdir_all(group: Path) -> None:
-    for folder, _, _ in os.walk(group, topdown=False):
+    for directory, _, _ in os.walk(group, topdown=False):
         with contextlib.suppress(OSError):
-            Path(folder).rmdir()
+            Path(directory).rmdir()
 
 
-def _own_v1() -> Iterator[tuple[Path, str]]:
+def _list_current_v1_cgroups() -> Iterator[tuple[Path, str]]:
     for line in Path("/proc/self/cgroup").read_text().splitlines():
         _, controllers, path = line.split(":", 2)
         name = controllers.removeprefix("name=") or "unified"
@@ -103,17 +105,17 @@ def _own_v1() -> Iterator[tuple[Path, str]]:
 def _make_v1(group: Path) -> None:
     group.mkdir(exist_ok=True)
     if (group / "cpuset.cpus").exists():
-        # A new cpuset is empty, and no process may enter an empty one.
+        # A new cpuset is empty, and a process cannot join an empty cpuset.
         for setting in ("cpuset.cpus", "cpuset.mems"):
             (group / setting).write_text((group.parent / setting).read_text())
         (group / "cgroup.clone_children").write_text("1")
 
 
 def _v2_subtree(session: str) -> Path:
-    """A delegated subtree: cgroup v2 lets a group hold processes or pass controllers on, never both."""
+    """Create a delegated subtree. A v2 cgroup can either contain processes or delegate controllers."""
     own = CGROUPS / Path("/proc/self/cgroup").read_text().strip().split("::", 1)[1].strip("/")
     if own != CGROUPS:
-        # Whatever runs beside us (pytest, its shell) makes room in a leaf of its own, once.
+        # Move the processes that share this cgroup, such as pytest and its shell, into a leaf.
         leaf = own if own.name == f"{PREFIX}rest" else own / f"{PREFIX}rest"
         leaf.mkdir(exist_ok=True)
         own = leaf.parent
@@ -121,14 +123,14 @@ def _v2_subtree(session: str) -> Path:
             with contextlib.suppress(ProcessLookupError):
                 (leaf / "cgroup.procs").write_text(process)
     group = own / f"{PREFIX}{session}"
-    _pass_on_controllers(own)
+    _delegate_controllers(own)
     group.mkdir(exist_ok=True)
-    _pass_on_controllers(group)
+    _delegate_controllers(group)
     return group
 
 
-def _pass_on_controllers(group: Path) -> None:
+def _delegate_controllers(group: Path) -> None:
     for controller in (group / "cgroup.controllers").read_text().split():
-        # One that is not ours to pass on (cpu with real-time processes, say) is simply not there for the hosts.
+        # The hosts do without a controller that cannot be delegated, such as cpu with real-time processes.
         with contextlib.suppress(OSError):
             (group / "cgroup.subtree_control").write_text(f"+{controller}")

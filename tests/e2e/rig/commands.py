@@ -1,4 +1,4 @@
-"""Start a program on the testing machine and wait for it."""
+"""Running commands on the machine that runs the tests."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 class CommandError(AssertionError):
-    """A command that had to succeed did not; the message holds all it said."""
+    """A command failed or timed out. The message includes its output."""
 
 
 def run(
@@ -23,15 +23,16 @@ def run(
     env: Mapping[str, str] | None = None,
     cwd: Path | None = None,
 ) -> subprocess.CompletedProcess[str]:
-    """Run argv with an empty standard input unless given one.
+    """Run a command and capture its output. Standard input is empty unless ``stdin`` is given.
 
-    Raises CommandError on a non-zero exit (unless check is false) or when the time is up.
+    Raises:
+        CommandError: The command timed out, or it failed and ``check`` is true.
     """
-    words = [str(word) for word in argv]
-    given: dict[str, Any] = {"stdin": subprocess.DEVNULL} if stdin is None else {"input": stdin}
+    command = [str(word) for word in argv]
+    stdin_options: dict[str, Any] = {"stdin": subprocess.DEVNULL} if stdin is None else {"input": stdin}
     try:
-        done: subprocess.CompletedProcess[str] = subprocess.run(
-            words,
+        result: subprocess.CompletedProcess[str] = subprocess.run(
+            command,
             capture_output=True,
             text=True,
             errors="replace",
@@ -39,13 +40,13 @@ def run(
             timeout=timeout,
             env=None if env is None else dict(env),
             cwd=cwd,
-            **given,
+            **stdin_options,
         )
-    except subprocess.TimeoutExpired as late:
-        raise CommandError(f"{' '.join(words)}: not done after {timeout:g} s\n{_text(late.output)}") from late
-    if check and done.returncode != 0:
-        raise CommandError(f"{' '.join(words)}: exit {done.returncode}\n{done.stdout}{done.stderr}")
-    return done
+    except subprocess.TimeoutExpired as error:
+        raise CommandError(f"{' '.join(command)}: timed out after {timeout:g} s\n{_text(error.output)}") from error
+    if check and result.returncode != 0:
+        raise CommandError(f"{' '.join(command)}: exit {result.returncode}\n{result.stdout}{result.stderr}")
+    return result
 
 
 def _text(output: bytes | str | None) -> str:

@@ -1,4 +1,4 @@
-"""One test host: a systemd-nspawn container with its own systemd, address, cgroups, containerd and kubelet."""
+"""A test host: a systemd-nspawn container with its own systemd, address, cgroups, containerd and kubelet."""
 
 from __future__ import annotations
 
@@ -17,16 +17,19 @@ from tests.e2e.rig.network import script
 from tests.e2e.rig.nspawn import Container
 from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
 
-# Changes by itself while a host runs, and holds nothing that an installer writes.
+# These paths change whenever a host runs, and the installer does not write to them.
 RESTLESS = ("/var/log", "/var/lib/containerd", "/var/lib/kubelet", "/var/lib/systemd", "/var/tmp", "/etc/mtab")
-BOOT_PATIENCE = 180  # a first boot may install a member
+BOOT_PATIENCE = 180  # Seconds. A first boot may include installing a member.
 
 
 @dataclass(frozen=True)
 class HostSpec:
-    """What a host is: its name, its addresses with prefix length, and the machine-id it keeps over boots.
+    """The identity of a host.
 
-    machine: which of several machines that have had this name.
+    Attributes:
+        name: The hostname.
+        addresses: The IP addresses, with prefix lengths.
+        machine: Distinguishes machines with the same name, by giving them different machine IDs.
     """
 
     name: str
@@ -39,7 +42,7 @@ class HostSpec:
 
 
 class Host:
-    """A booted, or bootable, host. Everything it writes is in a folder of its own above the shared layers."""
+    """A test host. Its writes go to its own overlay directory on top of the shared layers."""
 
     def __init__(
         self,
@@ -52,7 +55,7 @@ class Host:
     ) -> None:
         self.spec = spec
         self.name = spec.name
-        self._folder = folder
+        self._directory = folder
         self._layers = tuple(layers)
         self._keeper = keeper
         self._session_groups = session_groups
@@ -64,16 +67,16 @@ class Host:
     # Power
 
     def boot(self) -> None:
-        """Boot and return when systemd has reached multi-user.target and containerd answers."""
+        """Boot the host, and wait until systemd has reached multi-user.target and containerd responds."""
         assert self._container is None, f"{self.name} is up"
         self._mount()
         self._groups = cgroups.host(self._session_groups, self.name)
         # overlayfs, which containerd uses, cannot be stacked on the overlay that is the host's root.
-        binds = {self._folder / name: f"/var/lib/{name}" for name in ("containerd", "kubelet")}
-        with (self._folder / "console.log").open("ab") as console:
+        binds = {self._directory / name: f"/var/lib/{name}" for name in ("containerd", "kubelet")}
+        with (self._directory / "console.log").open("ab") as console:
             self._container = Container(
                 self._keeper,
-                directory=self._folder / "root",
+                directory=self._directory / "root",
                 name=self.name,
                 machine_id=self.spec.machine_id,
                 binds=binds,
@@ -86,25 +89,25 @@ class Host:
         self._wait_until_up()
 
     def power_off(self) -> None:
-        """As if the plug were pulled: every process is gone at once, nothing is flushed or stopped in order."""
+        """Simulate a power failure by killing every process without an orderly shutdown."""
         if self._container is None:
             return
         self._container.kill()
         self._container, self._leader = None, 0
-        # The kernel takes a dead namespace's interfaces away in its own time; the next boot wants the name now.
+        # The kernel removes a dead namespace's interfaces asynchronously, but the next boot needs the name.
         run([*self._keeper.enter(), "ip", "link", "delete", f"vb-{self.name}"], check=False)
         cgroups.remove(self._groups)
 
     def reset(self) -> None:
-        """Pull the plug, throw away everything the host ever wrote, boot."""
+        """Discard the host's state and boot it again."""
         self.discard()
         self.boot()
 
     def discard(self) -> None:
-        """Pull the plug and throw away everything the host ever wrote."""
+        """Power the host off and delete everything that it has written."""
         self.power_off()
-        run([*self._keeper.enter(), "umount", self._folder / "root"], check=False)
-        shutil.rmtree(self._folder, ignore_errors=True)
+        run([*self._keeper.enter(), "umount", self._directory / "root"], check=False)
+        shutil.rmtree(self._directory, ignore_errors=True)
 
     # Commands and files
 
@@ -120,22 +123,22 @@ class Host:
     ) -> subprocess.CompletedProcess[str]:
         """Run a command on the host, as root, with the environment of a bare login."""
         try:
-            return run([*self._inside(env or {}, cwd), *argv], check=check, stdin=stdin, timeout=timeout)
+            return run([*self._command_prefix(env or {}, cwd), *argv], check=check, stdin=stdin, timeout=timeout)
         except CommandError as failed:
             raise CommandError(f"on {self.name}: {failed}") from failed
 
     def start(self, argv: Sequence[str], **options: object) -> subprocess.Popen[str]:
-        """Start a command on the host and do not wait for it; options as subprocess.Popen takes them."""
-        return subprocess.Popen([*self._inside({}, "/"), *argv], text=True, **options)  # type: ignore[call-overload]
+        """Start a command on the host without waiting for it. ``options`` are passed to subprocess.Popen."""
+        return subprocess.Popen([*self._command_prefix({}, "/"), *argv], text=True, **options)  # type: ignore[call-overload]
 
     def path(self, path: str) -> Path:
-        """A host's file as seen from the testing machine (do not follow absolute links there)."""
+        """Return the path through which this machine sees a host's file. Do not follow absolute symlinks in it."""
         assert self._leader, f"{self.name} is down"
         return Path(f"/proc/{self._leader}/root") / path.lstrip("/")
 
     def shared_path(self, path: str) -> Path:
-        """A host's file as programs see it that run inside the session's namespaces (Session.run)."""
-        return self._folder / "root" / path.lstrip("/")
+        """Return the path through which commands started by ``Session.run`` see a host's file."""
+        return self._directory / "root" / path.lstrip("/")
 
     def read(self, path: str) -> str:
         return self.path(path).read_text()
@@ -147,42 +150,42 @@ class Host:
         target.chmod(mode)
 
     def put(self, source: Path, target: str = "/root/") -> str:
-        """Copy a file from the testing machine; returns its path on the host."""
+        """Copy a file to the host and return its path there."""
         inside = f"{target}{source.name}" if target.endswith("/") else target
         self.path(inside).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy2(source, self.path(inside))
         return inside
 
     def snapshot(self, *, without: Sequence[str] = (), times: bool = True) -> tree.Tree:
-        """All that differs from the pristine root file system, /run and /tmp's leftovers included by name.
+        """Return the host's changes to the root file system, plus the names of leftover temporary files.
 
-        Nothing on a host can change without showing up in the overlay's upper layer, so that is what is read: it is
-        a thousand times smaller than the whole tree. `without` adds to RESTLESS.
+        Only the overlay's upper layer is read, because it contains every change and is far smaller than the full tree.
+        The paths in ``without`` and in RESTLESS are excluded.
         """
-        taken = tree.take(self._folder / "upper", without=(*RESTLESS, *without), times=times)
-        for folder in ("/run", "/run/lock", "/tmp", "/dev/shm"):
-            for left in sorted(self.path(folder).iterdir()):
-                if any(word in left.name for word in ("bundlegen", "makeself", "selfgz")):
-                    taken[f"{folder}/{left.name}"] = tree.Entry("left over", "", "", 0, "")
-        return taken
+        entries = tree.take(self._directory / "upper", without=(*RESTLESS, *without), times=times)
+        for directory in ("/run", "/run/lock", "/tmp", "/dev/shm"):
+            for temporary in sorted(self.path(directory).iterdir()):
+                if any(word in temporary.name for word in ("bundlegen", "makeself", "selfgz")):
+                    entries[f"{directory}/{temporary.name}"] = tree.Entry("left over", "", "", 0, "")
+        return entries
 
     def image(self, target: Path) -> Path:
-        """Copy all that the host, now down, has ever written to a folder: a layer that other hosts can be made of.
+        """Copy the changes of a powered-off host to ``target``, for use as a layer of other hosts.
 
-        As with a disk, what was in its memory and in containerd's and kubelet's folders does not come along.
+        In-memory file systems and the directories of containerd and kubelet are not included.
         """
         assert self._container is None, f"{self.name} is up"
-        run(["cp", "--archive", self._folder / "upper", target])
+        run(["cp", "--archive", self._directory / "upper", target])
         return target
 
     def console(self) -> str:
-        return (self._folder / "console.log").read_text(errors="replace")
+        return (self._directory / "console.log").read_text(errors="replace")
 
     def set_clock(self, offset: str) -> None:
-        """Make every newly started, dynamically linked program see another time ("+3d", "-2h", "+0").
+        """Shift the time for new dynamically linked processes by ``offset``, such as "+3d", "-2h" or "+0".
 
-        The kernel knows one clock for all hosts, so this is libfaketime through ld.so.preload: bash, date and openssl
-        are fooled, and running daemons and Go programs are not.
+        All hosts share the kernel's clock, so this preloads libfaketime. It affects bash, date and openssl, but not
+        running daemons or Go programs.
         """
         if offset == "+0":
             self.path("/etc/ld.so.preload").unlink(missing_ok=True)
@@ -192,38 +195,38 @@ class Host:
         inside = Path("/") / library.relative_to(self.path("/"))
         self.write("/etc/ld.so.preload", f"{inside}\n")
 
-    # How
+    # Internals
 
-    def _inside(self, env: Mapping[str, str], cwd: str) -> list[str]:
-        """The words in front of a command that make it run on the host."""
+    def _command_prefix(self, env: Mapping[str, str], cwd: str) -> list[str]:
+        """Return the arguments that run a command on the host."""
         assert self._leader, f"{self.name} is down"
-        spaces = ["--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--root"]
-        bare = {"PATH": SYSTEM_PATH, "HOME": "/root", "LANG": "C.UTF-8", "TERM": "dumb", "USER": "root", **env}
-        # chdir by env, inside: nsenter's own --wd is looked up before the root changes, and the host cannot name it.
+        namespaces = ["--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--root"]
+        login_env = {"PATH": SYSTEM_PATH, "HOME": "/root", "LANG": "C.UTF-8", "TERM": "dumb", "USER": "root", **env}
+        # env changes the directory, because nsenter resolves --wd before it changes the root.
         start = [
             *DEFAULT_SIGNALS_PREFIX,
             "--ignore-environment",
             f"--chdir={cwd}",
-            *(f"{name}={value}" for name, value in bare.items()),
+            *(f"{name}={value}" for name, value in login_env.items()),
         ]
-        return ["nsenter", f"--target={self._leader}", *spaces, "--", *start]
+        return ["nsenter", f"--target={self._leader}", *namespaces, "--", *start]
 
     def _mount(self) -> None:
         for name in ("upper", "work", "root", "containerd", "kubelet"):
-            (self._folder / name).mkdir(parents=True, exist_ok=True)
-        if self._containerd and not any((self._folder / "containerd").iterdir()):
-            run(["cp", "--archive", "--reflink=auto", f"{self._containerd}/.", self._folder / "containerd"])
-        root = self._keeper.path(self._folder / "root")
+            (self._directory / name).mkdir(parents=True, exist_ok=True)
+        if self._containerd and not any((self._directory / "containerd").iterdir()):
+            run(["cp", "--archive", "--reflink=auto", f"{self._containerd}/.", self._directory / "containerd"])
+        root = self._keeper.path(self._directory / "root")
         if not (root / "etc").exists():
             lower = ":".join(str(layer) for layer in self._layers)
-            options = f"lowerdir={lower},upperdir={self._folder / 'upper'},workdir={self._folder / 'work'}"
-            run([*self._keeper.enter(), "mount", "-t", "overlay", "overlay", "-o", options, self._folder / "root"])
+            options = f"lowerdir={lower},upperdir={self._directory / 'upper'},workdir={self._directory / 'work'}"
+            run([*self._keeper.enter(), "mount", "-t", "overlay", "overlay", "-o", options, self._directory / "root"])
         for name, text in (
             ("etc/hostname", f"{self.name}\n"),
             ("etc/hosts", f"127.0.0.1 localhost\n127.0.1.1 {self.name}\n::1 localhost\n"),
             ("etc/machine-id", f"{self.spec.machine_id}\n"),
             ("etc/testhost/network", script(self.spec.addresses)),
-            ("etc/network/interfaces", "".join(f"address {each}\n" for each in self.spec.addresses)),
+            ("etc/network/interfaces", "".join(f"address {address}\n" for address in self.spec.addresses)),
         ):
             (root / name).parent.mkdir(exist_ok=True)
             if not (root / name).exists() or (root / name).read_text() != text:
@@ -237,4 +240,4 @@ class Host:
             if self.exec(up, check=False).returncode == 0:
                 return
             time.sleep(0.1)
-        raise AssertionError(f"{self.name} has not come up:\n{self.console()}")
+        raise AssertionError(f"{self.name} did not finish booting:\n{self.console()}")

@@ -36,8 +36,8 @@ def etcd_programs(suite: str = ETCD_SUITE) -> Path:
 
 def registry_program() -> Path:
     """Debian's docker-registry; only unpacked, since its package would start a service on this machine."""
-    made = cache.made_once("registry", [REGISTRY_SUITE], _extract_registry)
-    return made / "docker-registry"
+    created = cache.made_once("registry", [REGISTRY_SUITE], _extract_registry)
+    return created / "docker-registry"
 
 
 def _extract_registry(target: Path) -> None:
@@ -95,22 +95,22 @@ def etcd_archive(image: str, suite: str = ETCD_SUITE) -> Path:
     if tuple(int(number) for number in image.rpartition(":")[2].split(".")[:2]) >= (3, 6):
         busybox = (rootfs() / "usr/bin/busybox").read_bytes()
         added = {"usr/bin/busybox": busybox, "usr/local/bin/etcd": TRANSLATE_FLAGS}
-    made = cache.made_once(
+    created = cache.made_once(
         "etcd-image",
         [str(programs), image, Path(__file__).read_text()],
         lambda target: _write_archive(_tar_of(programs, added), [image], target / "image.tar", []),
     )
-    return made / "image.tar"
+    return created / "image.tar"
 
 
 def pause_archive(tag: str) -> Path:
     """A docker-archive whose only file waits for ever: what holds a Pod's namespaces."""
-    made = cache.made_once(
+    created = cache.made_once(
         "pause-image",
         [tag, platform.machine(), Path(__file__).read_text()],
         lambda target: _write_archive(_pause_layer(), [tag], target / "image.tar", ["/pause"]),
     )
-    return made / "image.tar"
+    return created / "image.tar"
 
 
 def control_plane_archive(tags: Sequence[str], programs: Path) -> Path:

@@ -1,8 +1,8 @@
-"""The namespaces a session's hosts live in, held by one process that dies with the session.
+"""The namespaces of a session's hosts, held open by a process that exits with the session.
 
-The keeper is process 1 of a PID namespace and reads from a pipe that only the session holds open. However the session
-ends, kill -9 included, the pipe closes, the keeper exits, the kernel kills every process of the namespace, and with
-the last of them the mounts and the network are gone: nothing has to be cleaned up by code that may not run.
+The keeper is process 1 of a PID namespace and reads from a pipe that only the session holds open. When the session
+ends, even by SIGKILL, the pipe closes and the keeper exits. The kernel then kills every process in the namespace and
+releases its mounts and network, so no cleanup code has to run.
 """
 
 from __future__ import annotations
@@ -14,8 +14,8 @@ from pathlib import Path
 from tests.e2e.rig.commands import run
 
 NSPAWN = "/run/systemd/nspawn"
-# Reading /proc/net/tcp, which the installer does often, takes as long as the kernel's table is large. Hosts get a small
-# one, where the kernel has the setting (since Linux 6.1).
+# The installer often reads /proc/net/tcp, which takes time proportional to the size of the kernel's hash table. Linux
+# 6.1 and later let the hosts have a smaller table.
 SMALL_TABLES = "echo 512 2> /dev/null > /proc/sys/net/ipv4/tcp_child_ehash_entries || :"
 
 
@@ -28,30 +28,30 @@ class Keeper:
             ["unshare", *namespaces, "--propagation", "private", "cat"],
             stdin=subprocess.PIPE,
             stdout=subprocess.DEVNULL,
-            start_new_session=True,  # Ctrl-C goes to pytest alone, which then ends the keeper
+            start_new_session=True,  # Ctrl-C must reach only pytest, which then stops the keeper.
         )
         self.pid = _first_child(self._process.pid)
-        # nspawn keeps mounts and locks of its hosts there: no other session's, and gone with this one.
+        # nspawn keeps its mounts and locks there. A private tmpfs separates them from those of other sessions.
         own = f"mkdir -p {NSPAWN} && mount -t tmpfs -o mode=0755 tmpfs {NSPAWN}"
         run([*self.enter(), "sh", "-ec", f"{own}; {SMALL_TABLES}"])
 
     def enter(self) -> list[str]:
-        """The words in front of a command that make it run inside."""
+        """Return the arguments that run a command in these namespaces."""
         return ["nsenter", f"--target={self.pid}", "--mount", "--net", "--pid", "--ipc", "--"]
 
     def path(self, path: Path) -> Path:
-        """A path inside, as seen from outside: mounts made inside are visible there."""
+        """Return the path through which this machine sees a path in the mount namespace."""
         return Path(f"/proc/{self.pid}/root{path}")
 
     def stop(self) -> None:
-        """End every process inside; return when they are gone."""
+        """Kill every process in the namespaces and wait until they have exited."""
         if self._process.stdin and not self._process.stdin.closed:
             self._process.stdin.close()
         self._process.wait(timeout=30)
 
 
 def children(pid: int) -> list[int]:
-    """The direct children of a process; none if it has ended."""
+    """Return the direct children of a process, or an empty list if it has exited."""
     try:
         return [int(word) for word in Path(f"/proc/{pid}/task/{pid}/children").read_text().split()]
     except (FileNotFoundError, ProcessLookupError):
@@ -59,11 +59,11 @@ def children(pid: int) -> list[int]:
 
 
 def _first_child(pid: int) -> int:
-    """The child of unshare, once it is `cat` in its new namespaces (before that, /proc is not mounted yet)."""
+    """Wait until unshare's child has executed `cat`, which means that /proc is mounted, and return its PID."""
     deadline = time.monotonic() + 10
     while time.monotonic() < deadline:
         for child in children(pid):
             if Path(f"/proc/{child}/comm").read_text().strip() == "cat":
                 return child
         time.sleep(0.01)
-    raise AssertionError("the namespaces for the test hosts could not be made")
+    raise AssertionError("cannot create the namespaces for the test hosts")

@@ -1,7 +1,7 @@
-"""A client that writes through API servers without a pause, and reads all of it back at the end.
+"""A client that continuously writes through API servers and reads everything back at the end.
 
-`python -m tests.e2e.rig.kube_writer FOLDER ADDRESS…` until its standard input is closed; FOLDER has ca.crt, client.crt
-and client.key. Then it prints how many writes were acknowledged, and which of them an API server does not have.
+`python -m tests.e2e.rig.kube_writer DIRECTORY ADDRESS…` runs until its standard input is closed. DIRECTORY contains
+ca.crt, client.crt and client.key. The output is the number of acknowledged writes and the list of lost ones, as JSON.
 """
 
 from __future__ import annotations
@@ -27,22 +27,22 @@ PARTS = {
 
 
 def unpack(admin: str, folder: Path) -> Path:
-    """What an admin.conf of kubeadm holds, as files in this folder."""
+    """Write the credentials from kubeadm's admin.conf to files in ``folder``."""
     document = yaml.safe_load(admin)
-    found = {**document["clusters"][0]["cluster"], **document["users"][0]["user"]}
+    fields = {**document["clusters"][0]["cluster"], **document["users"][0]["user"]}
     for key, name in PARTS.items():
-        (folder / name).write_bytes(base64.b64decode(found[key]))
+        (folder / name).write_bytes(base64.b64decode(fields[key]))
     return folder
 
 
 def ask(context: ssl.SSLContext, address: str, body: object = None) -> dict[str, object] | None:
-    """The answer; None if there is none, or a refusal."""
+    """Send a request and return the JSON response, or None if it fails."""
     connection = HTTPSConnection(address, 6443, timeout=5, context=context)
     try:
         headers = {"Content-Type": "application/json"}
         connection.request("POST" if body else "GET", PLACE, body and json.dumps(body), headers)
-        answer = connection.getresponse()
-        return json.load(answer) if answer.status in (200, 201) else None
+        response = connection.getresponse()
+        return json.load(response) if response.status in (200, 201) else None
     except (OSError, HTTPException, ValueError):
         return None
     finally:
@@ -61,9 +61,9 @@ def main(folder: str, *addresses: str) -> None:
                 acknowledged.append(name)
     lost = set()
     for address in addresses:
-        while not (found := ask(context, address)):
+        while not (response := ask(context, address)):
             time.sleep(TICK)
-        lost |= {*acknowledged} - {item["metadata"]["name"] for item in found["items"]}
+        lost |= {*acknowledged} - {item["metadata"]["name"] for item in response["items"]}
     print(json.dumps({"acknowledged": len(acknowledged), "lost": sorted(lost)}))
 
 

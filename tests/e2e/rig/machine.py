@@ -1,4 +1,4 @@
-"""What this machine is and whether test hosts can be booted on it."""
+"""Checks for whether this machine can boot test hosts."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ from tests.e2e.rig.commands import CommandError, run
 PROGRAMS = ("mmdebstrap", "systemd-nspawn", "ip", "nsenter", "unshare", "mount", "setsid")
 CGROUPS = Path("/sys/fs/cgroup")
 INOTIFY_LIMIT = Path("/proc/sys/fs/inotify/max_user_instances")
-INOTIFY_INSTANCES = 12  # of one host: systemd's, dbus's and containerd's (7 seen), and what a test starts
+INOTIFY_INSTANCES = 12  # Per host: 7 for systemd, dbus and containerd, plus a reserve for the test.
 
 
 @cache
 def reason_against() -> str | None:
-    """Why no test host can be booted here, or None if it can."""
+    """Return the reason why this machine cannot boot test hosts, or None if it can."""
     if os.geteuid() != 0:
         return "test hosts need root"
     if missing := [name for name in PROGRAMS if shutil.which(name) is None]:
@@ -26,42 +26,42 @@ def reason_against() -> str | None:
     try:
         run(["unshare", "--mount", "--net", "--pid", "--ipc", "--fork", "--mount-proc", "true"])
     except CommandError as refused:
-        return f"no namespaces here: {refused}"
+        return f"cannot create namespaces: {refused}"
     if shortage := inotify_shortage(hosts=1):
         return shortage
     if not Path("/dev/kmsg").exists():
-        return "no /dev/kmsg, which a kubelet reads"
+        return "/dev/kmsg does not exist, but kubelet needs it"
     return None
 
 
 def inotify_shortage(hosts: int) -> str | None:
-    """Why so many hosts cannot be booted now, or None if they can: systemd ends where it gets no inotify instance."""
-    wanted = hosts * INOTIFY_INSTANCES
-    had, reason = _inotify_instances(wanted)
+    """Return an error message if too few inotify instances are free for ``hosts`` hosts. systemd requires them."""
+    required = hosts * INOTIFY_INSTANCES
+    available, reason = _inotify_instances(required)
     if not reason:
         return None
     return (
-        f"{hosts} test hosts need {wanted} inotify instances, and only {had} are to be had ({reason}): "
+        f"{hosts} test hosts need {required} inotify instances, but only {available} are available ({reason}): "
         f"raise fs.inotify.max_user_instances, which is {INOTIFY_LIMIT.read_text().strip()}"
     )
 
 
-def _inotify_instances(wanted: int) -> tuple[int, str]:
-    """How many of these can be made at once, and why no more; all are given back."""
+def _inotify_instances(required: int) -> tuple[int, str]:
+    """Try to allocate inotify instances, release them, and return the count reached and the error, if any."""
     libc = ctypes.CDLL(None, use_errno=True)
-    made: list[int] = []
+    descriptors: list[int] = []
     try:
-        while len(made) < wanted:
+        while len(descriptors) < required:
             if (descriptor := libc.inotify_init1(os.O_CLOEXEC)) < 0:
-                return len(made), os.strerror(ctypes.get_errno())
-            made.append(descriptor)
+                return len(descriptors), os.strerror(ctypes.get_errno())
+            descriptors.append(descriptor)
     finally:
-        for descriptor in made:
+        for descriptor in descriptors:
             os.close(descriptor)
-    return len(made), ""
+    return len(descriptors), ""
 
 
 @cache
 def cgroups_are_v2() -> bool:
-    """True on a pure cgroup v2 machine; false where v1 controllers are mounted, alone or beside v2 (hybrid)."""
+    """Return whether this machine uses only cgroup v2, rather than v1 or a hybrid of both."""
     return (CGROUPS / "cgroup.controllers").exists()

@@ -1,4 +1,4 @@
-"""The hosts' network: one bridge in the session's network namespace, and nothing beyond it."""
+"""The hosts' isolated network: one bridge in the session's network namespace."""
 
 from __future__ import annotations
 
@@ -12,27 +12,27 @@ BRIDGE = "hosts"
 
 
 def make(keeper: Keeper) -> None:
-    """The bridge, up and without an address."""
-    for words in (
+    """Create the bridge and bring it up, without an address."""
+    for argv in (
         ("link", "set", "lo", "up"),
         ("link", "add", BRIDGE, "type", "bridge"),
         ("link", "set", BRIDGE, "up"),
     ):
-        run([*keeper.enter(), "ip", *words])
+        run([*keeper.enter(), "ip", *argv])
 
 
 def give_gateways(keeper: Keeper, addresses: Iterable[str]) -> None:
-    """The bridge becomes the default gateway of these hosts, and the tests' own way to them."""
+    """Give the bridge the gateway address of each host's subnet, so that tests can reach the hosts."""
     for gateway in sorted({_gateway(address) for address in addresses}):
         nodad = ["nodad"] if ":" in gateway else []
         run([*keeper.enter(), "ip", "address", "replace", gateway, "dev", BRIDGE, *nodad])
 
 
 def script(addresses: Iterable[str]) -> str:
-    """The shell commands with which a host sets up its interface at boot.
+    """Return the shell commands that configure a host's interface at boot.
 
-    A default route must exist (kubelet wants one) although nothing answers there. Duplicate address detection would
-    keep an IPv6 address unusable for the first second.
+    kubelet requires a default route, even one that leads nowhere. Duplicate address detection is disabled because it
+    would make an IPv6 address unusable for the first second.
     """
     lines = ["ip link set lo up", "ip link set host0 up"]
     for address in addresses:

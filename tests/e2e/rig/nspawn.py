@@ -1,4 +1,4 @@
-"""systemd-nspawn as these hosts need it: one container, from start to kill -9."""
+"""Starting and killing a systemd-nspawn container."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from tests.e2e.rig.keeper import NSPAWN, Keeper, children
 from tests.e2e.rig.machine import cgroups_are_v2
 from tests.e2e.rig.network import BRIDGE
 
-# runc needs them: session keyrings, and BPF programs for devices on cgroup v2.
+# runc needs session keyrings, and BPF programs for device control on cgroup v2.
 SYSTEM_CALLS = "--system-call-filter=@keyring bpf add_key keyctl"
 
 
 class Container:
-    """A started systemd-nspawn in a session's namespaces and in cgroups of its own."""
+    """A running systemd-nspawn container, in a session's namespaces and in its own cgroups."""
 
     def __init__(
         self,
@@ -34,13 +34,13 @@ class Container:
         groups: tuple[Path, ...],
         console: BinaryIO,
     ) -> None:
-        # Left by a host that was killed; since systemd 257, nspawn refuses where it has been.
+        # A killed host leaves this mount behind, and nspawn 257 and later refuse to start if it exists.
         export = f"{NSPAWN}/unix-export/{name}"
         if keeper.path(Path(export)).is_mount():
             run([*keeper.enter(), "umount", export])
-        words = [
+        argv = [
             "systemd-nspawn",
-            "--register=no",  # works although the machine itself may not have been booted with systemd
+            "--register=no",  # This machine may not be running systemd.
             "--keep-unit",
             f"--directory={directory}",
             f"--machine={name}",
@@ -53,7 +53,7 @@ class Container:
             "--boot",
         ]
         self._process = subprocess.Popen(
-            [*keeper.enter(), "setsid", *words],
+            [*keeper.enter(), "setsid", *argv],
             stdin=subprocess.DEVNULL,
             stdout=console,
             stderr=console,
@@ -67,22 +67,22 @@ class Container:
         )
 
     def wait_for_leader(self, patience: float) -> int:
-        """The host's process 1 as seen from outside, once it is systemd; 0 if it never is.
+        """Wait until the host's init has executed systemd, and return its outer PID, or 0 on failure.
 
-        nsenter forks nspawn, and nspawn forks the leader.
+        nsenter forks nspawn, which forks the init process.
         """
         deadline = time.monotonic() + patience
         while time.monotonic() < deadline and self._process.poll() is None:
             for leader in self._grandchildren():
-                if _name(leader) == "systemd":
+                if _process_name(leader) == "systemd":
                     return leader
             time.sleep(0.02)
         return 0
 
     def kill(self) -> None:
-        """End every process at once: the leader's death takes its PID namespace along.
+        """Kill the host's init, and with it every process in its PID namespace.
 
-        nsenter, which has started nspawn, ends after it. Until then the folder is in use.
+        The host's directory is in use until nsenter has exited too, so this waits for it.
         """
         for pid in [*self._grandchildren(), *children(self._process.pid)] or [self._process.pid]:
             try:
@@ -95,7 +95,7 @@ class Container:
         return [leader for nspawn in children(self._process.pid) for leader in children(nspawn)]
 
 
-def _name(pid: int) -> str:
+def _process_name(pid: int) -> str:
     try:
         return Path(f"/proc/{pid}/comm").read_text().strip()
     except (FileNotFoundError, ProcessLookupError):

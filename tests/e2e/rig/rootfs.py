@@ -69,10 +69,10 @@ def _make(suite: str, target: Path) -> None:
     _forget_ssh_keys(target)
 
 
-def _copy(name: str, folder: Path, mode: int = 0o644) -> None:
-    folder.mkdir(parents=True, exist_ok=True)
-    shutil.copyfile(FILES / name, folder / name)
-    (folder / name).chmod(mode)
+def _copy(name: str, directory: Path, mode: int = 0o644) -> None:
+    directory.mkdir(parents=True, exist_ok=True)
+    shutil.copyfile(FILES / name, directory / name)
+    (directory / name).chmod(mode)
 
 
 def _enable(target: Path, wanted_by: str, unit: str) -> None:

@@ -1,4 +1,4 @@
-"""A test session's set of hosts, and what dead sessions left."""
+"""A test session's hosts, and the cleanup after sessions that were killed."""
 
 from __future__ import annotations
 
@@ -23,18 +23,18 @@ SETS_AT_ONCE = 7
 
 
 class Session:
-    """Hosts in namespaces of their own. Use as a context manager; leaving it leaves nothing behind."""
+    """A set of hosts in private namespaces. As a context manager, it removes them on exit."""
 
     def __init__(self, *, limited: bool = True) -> None:
-        """limited: wait until fewer than SETS_AT_ONCE are open on this machine."""
+        """Open a session. If ``limited``, first wait until fewer than SETS_AT_ONCE sessions are open."""
         self.id = uuid.uuid4().hex[:8]
-        # One process at a time: a folder whose lock is not held yet looks like a dead session's to another one's sweep.
-        with _hold(cache.folder() / "sweep.lock"):
+        # Without this lock, another session's sweep could remove the new directory before it is marked as alive.
+        with _acquire_lock(cache.folder() / "sweep.lock"):
             sweep()
-            self.folder = _place() / f"{cgroups.PREFIX}{self.id}"
+            self.folder = _choose_session_root() / f"{cgroups.PREFIX}{self.id}"
             self.folder.mkdir(mode=0o700)
-            self._alive = _hold(self.folder / "alive")
-        self._slot = _slot() if limited else None
+            self._alive = _acquire_lock(self.folder / "alive")
+        self._slot = _acquire_slot() if limited else None
         self._groups = cgroups.subtree(self.id)
         self._keeper = Keeper()
         network.make(self._keeper)
@@ -48,9 +48,12 @@ class Session:
         self.close()
 
     def boot(self, specs: Sequence[HostSpec], layers: Sequence[Path], images: Sequence[Path] = ()) -> list[Host]:
-        """Boot hosts side by side.
+        """Boot hosts in parallel.
 
-        layers: root file systems, the upper ones first; images: docker-archives that containerd holds at boot.
+        Args:
+            specs: The hosts to boot.
+            layers: The layers of the root file system, topmost first.
+            images: Docker archives to preload into containerd.
         """
         if shortage := machine.inotify_shortage(len(specs)):
             raise AssertionError(shortage)
@@ -65,7 +68,7 @@ class Session:
         return new
 
     def discard(self, hosts: Sequence[Host]) -> None:
-        """Pull the plug of these hosts and forget all they wrote; their names and addresses are free again."""
+        """Power hosts off and delete their state, which frees their names and addresses."""
         for host in list(hosts):
             host.discard()
             self.hosts.remove(host)
@@ -76,7 +79,7 @@ class Session:
         return host
 
     def _image_store(self, layers: Sequence[Path], images: tuple[Path, ...]) -> Path:
-        """A /var/lib/containerd with these images: to copy it is faster than to import."""
+        """Return a cached /var/lib/containerd with these images. Copying it is faster than importing them."""
         recipe = [str(layers[-1]), [str(image) for image in images]]
         return cache.made_once("images", recipe, lambda target: self._import(layers, images, target)) / "containerd"
 
@@ -93,15 +96,15 @@ class Session:
             self.discard([host])
 
     def run(self, argv: Sequence[str | Path], **options: Any) -> subprocess.CompletedProcess[str]:
-        """Run a program of this machine inside the hosts' network; options as commands.run takes them."""
+        """Run one of this machine's commands in the hosts' network. ``options`` are passed to ``commands.run``."""
         return run(self.entering(argv), **options)
 
     def entering(self, argv: Sequence[str | Path]) -> list[str | Path]:
-        """The words that run a program of this machine inside the hosts' network."""
+        """Return the arguments that run one of this machine's commands in the hosts' network."""
         return [*self._keeper.enter(), *argv]
 
     def close(self) -> None:
-        """End the hosts and remove every trace."""
+        """Stop all hosts and remove their files and cgroups."""
         atexit.unregister(self.close)
         self._keeper.stop()
         for host in self.hosts:
@@ -114,52 +117,52 @@ class Session:
 
 
 def at_once(calls: Sequence[Callable[[], object]]) -> list[object]:
-    """Call them side by side; raises what the first that failed raised, after all have ended."""
+    """Call functions in parallel and return their results. After all have finished, raise the first error."""
     with ThreadPoolExecutor(max_workers=max(1, len(calls))) as pool:
         futures = [pool.submit(call) for call in calls]
     return [future.result() for future in futures]
 
 
 def sweep() -> None:
-    """Remove folders and cgroups of sessions that are no longer alive (their namespaces went with them)."""
-    for place in _places():
-        for folder in place.glob(f"{cgroups.PREFIX}*"):
-            if _is_dead(folder):
-                cgroups.remove(cgroups.of_session(folder.name.removeprefix(cgroups.PREFIX)), patience=1)
-                shutil.rmtree(folder, ignore_errors=True)
+    """Remove the directories and cgroups of dead sessions. Their namespaces are already gone."""
+    for place in _list_session_roots():
+        for directory in place.glob(f"{cgroups.PREFIX}*"):
+            if _is_dead(directory):
+                cgroups.remove(cgroups.of_session(directory.name.removeprefix(cgroups.PREFIX)), patience=1)
+                shutil.rmtree(directory, ignore_errors=True)
 
 
-def _is_dead(folder: Path) -> bool:
+def _is_dead(directory: Path) -> bool:
     try:
-        with (folder / "alive").open("w") as file:
+        with (directory / "alive").open("w") as file:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except BlockingIOError:
         return False
     except OSError:
-        return False  # being made or removed just now
+        return False  # Another process is creating or removing it.
     return True
 
 
-def _hold(path: Path) -> IO[str]:
+def _acquire_lock(path: Path) -> IO[str]:
     file = path.open("w")
     fcntl.flock(file, fcntl.LOCK_EX)
     return file
 
 
-def _places() -> list[Path]:
+def _list_session_roots() -> list[Path]:
     sessions = cache.folder() / "sessions"
     sessions.mkdir(exist_ok=True)
     return [Path("/dev/shm"), sessions]
 
 
-def _place() -> Path:
-    """In memory where there is plenty: etcd syncs each write to disk, and a slow disk makes elections fail."""
-    memory, disk = _places()
+def _choose_session_root() -> Path:
+    """Prefer memory if there is enough, because etcd syncs every write and a slow disk makes elections fail."""
+    memory, disk = _list_session_roots()
     try:
-        room = os.statvfs(memory)
+        usage = os.statvfs(memory)
     except OSError:
         return disk
-    return memory if room.f_bavail * room.f_frsize >= ROOM_IN_MEMORY and _free_memory() >= ROOM_IN_MEMORY else disk
+    return memory if usage.f_bavail * usage.f_frsize >= ROOM_IN_MEMORY and _free_memory() >= ROOM_IN_MEMORY else disk
 
 
 def _free_memory() -> int:
@@ -169,10 +172,10 @@ def _free_memory() -> int:
     return 0
 
 
-def _slot() -> IO[str]:
-    """One of the few sets that may be up on this machine at once; waits for one to become free.
+def _acquire_slot() -> IO[str]:
+    """Lock one of the SETS_AT_ONCE slots on this machine.
 
-    The locks are tried in an order that depends on the process, so that waiting processes spread over them.
+    If none is free, wait for a slot chosen by PID, so that waiting processes are spread over the slots.
     """
     files = [(cache.folder() / f"set-{number}.lock").open("w") for number in range(SETS_AT_ONCE)]
     for file in files:

@@ -1,4 +1,4 @@
-"""A host's file tree as a value, to be compared: "nothing changed" means every byte, mode, owner and time."""
+"""Comparable snapshots of a file tree, including content, mode, owner and modification time."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class Entry:
-    """One file, folder or link: what `stat` and `sha256sum` would say of it."""
+    """The metadata and checksum of a file, directory or link."""
 
     kind: str
     mode: str
@@ -28,20 +28,20 @@ Tree = dict[str, Entry]
 
 
 def take(root: Path, *, without: Iterable[str] = (), times: bool = True) -> Tree:
-    """Everything below root but the subtrees named in `without` (as absolute paths inside root)."""
-    left_out = {Path(path) for path in without}
+    """Read the tree below ``root``, excluding the subtrees in ``without``, which are absolute paths within it."""
+    excluded = {Path(path) for path in without}
     tree: Tree = {}
-    for folder, folders, files in os.walk(root):
-        inside = Path("/") / Path(folder).relative_to(root)
-        folders[:] = sorted(name for name in folders if inside / name not in left_out)
-        for name in sorted([*folders, *files]):
-            if inside / name not in left_out:
-                tree[str(inside / name)] = _entry(Path(folder) / name, times)
+    for directory, subdirectories, files in os.walk(root):
+        inside = Path("/") / Path(directory).relative_to(root)
+        subdirectories[:] = sorted(name for name in subdirectories if inside / name not in excluded)
+        for name in sorted([*subdirectories, *files]):
+            if inside / name not in excluded:
+                tree[str(inside / name)] = _entry(Path(directory) / name, times)
     return tree
 
 
 def difference(before: Tree, after: Tree) -> list[str]:
-    """What was added, removed or changed, one line each; empty if the trees are equal."""
+    """Return one line for each path that was added, removed or changed."""
     lines = []
     for path in sorted(before.keys() | after.keys()):
         old, new = before.get(path), after.get(path)
@@ -60,6 +60,6 @@ def _entry(path: Path, times: bool) -> Entry:
     elif stat.S_ISREG(status.st_mode):
         kind, content = "file", hashlib.sha256(path.read_bytes()).hexdigest()
     elif stat.S_ISCHR(status.st_mode) and status.st_rdev == 0:
-        kind = "removed"  # overlayfs's mark for a file of the root file system that is no longer there
+        kind = "removed"  # This is an overlayfs whiteout, which marks a deleted file of a lower layer.
     owner = f"{status.st_uid}:{status.st_gid}"
     return Entry(kind, f"{stat.S_IMODE(status.st_mode):04o}", owner, status.st_mtime_ns if times else 0, content)

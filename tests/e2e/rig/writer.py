@@ -1,12 +1,11 @@
-"""A client that writes without a pause, and knows afterwards what became of every write.
+"""A client that writes to etcd continuously and verifies every write afterward.
 
-Twice a second it puts a key of its own through each endpoint at once, every put on a new TLS connection, as a
-client would that trusts no connection it has. At the end it reads all of them back, through each endpoint. Two numbers
-judge what was done to the cluster meanwhile: writes that were acknowledged and are lost, and ticks in which no endpoint
-took a write.
+Twice a second, it puts a unique key through each endpoint, using a new TLS connection every time. At the end, it reads
+all keys back through each endpoint. It reports the acknowledged writes that were lost, and the ticks in which no
+endpoint accepted a write.
 
-    with Writer(session, cluster.endpoints.split(","), keys_of(host, folder)) as writer:
-        ...                                     # whatever is to be survived
+    with Writer(session, cluster.endpoints.split(","), keys_of(host, directory)) as writer:
+        ...  # Change the cluster.
     assert writer.report.harm() == "", writer.report
 """
 
@@ -32,38 +31,38 @@ from urllib.parse import urlsplit
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 
-TICK = 0.5  # kubelet needs longer to start an etcd again, and each connection costs processor time
-PATIENCE = 10  # etcd itself gives a proposal up after 7 s
+TICK = 0.5  # Seconds. This is shorter than an etcd restart, and a higher rate would cost CPU time.
+PATIENCE = 10  # Seconds. etcd times out a proposal after 7 s.
 PAGE = 500
 CREDENTIALS = ("ca.crt", "client.crt", "client.key")
 
 
 @dataclass(frozen=True)
 class Report:
-    """What became of the writes."""
+    """The outcome of the writes."""
 
     ticks: int
     acknowledged: int
     lost: list[str]
-    """Keys that were acknowledged, and that an endpoint does not have at the end, or has with another value."""
+    """Acknowledged keys that are missing or have a different value on some endpoint."""
     idle: list[int]
-    """Ticks in which no endpoint took a write."""
+    """Ticks in which no endpoint acknowledged a write."""
     slowest: float
-    """The longest that a tick waited for its first acknowledgement, in seconds."""
+    """The longest wait for a tick's first acknowledgment, in seconds."""
     refused: dict[str, dict[str, int]] = field(default_factory=dict)
-    """How often each endpoint did not take a write, by its reason."""
+    """The number of failed writes, by endpoint and reason."""
 
     def harm(self) -> str:
-        """What was lost, in words; empty if nothing was."""
-        found = [f"{len(self.lost)} acknowledged writes lost"] * bool(self.lost)
-        found += [f"{len(self.idle)} ticks in which no endpoint took a write"] * bool(self.idle)
-        return ", ".join(found)
+        """Describe the lost writes and the downtime. Return an empty string if there were none."""
+        problems = [f"{len(self.lost)} acknowledged writes lost"] * bool(self.lost)
+        problems += [f"{len(self.idle)} ticks without an acknowledged write"] * bool(self.idle)
+        return ", ".join(problems)
 
 
 def keys_of(host: Host, folder: Path, name: str = "apiserver-etcd-client") -> Path:
-    """A control plane's credentials, copied from where a bundle put them; returns their folder.
+    """Copy a host's client credentials to ``folder`` and return it.
 
-    They stay as they are whatever becomes of the host. A test may replace them while the writer runs.
+    The copies outlive the host. A test may replace them while the writer is running.
     """
     folder.mkdir(parents=True, exist_ok=True)
     pki = host.path("/etc/kubernetes/pki")
@@ -75,15 +74,15 @@ def keys_of(host: Host, folder: Path, name: str = "apiserver-etcd-client") -> Pa
 
 
 class Writer:
-    """Writes from entering to leaving; `report` is there afterwards."""
+    """A context manager that writes during its block, and sets ``report`` on exit."""
 
     report: Report
 
     def __init__(self, session: Session, endpoints: Sequence[str], credentials: Path) -> None:
-        """endpoints: `https://address:port`; credentials: a folder with ca.crt, client.crt and client.key."""
-        words = [sys.executable, "-m", __name__, str(credentials), *endpoints]
+        """Start the writer. ``endpoints`` are URLs, and ``credentials`` is a directory with the CREDENTIALS files."""
+        argv = [sys.executable, "-m", __name__, str(credentials), *endpoints]
         self._process = subprocess.Popen(
-            session.entering(words),
+            session.entering(argv),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
@@ -91,11 +90,11 @@ class Writer:
         )
 
     def __enter__(self) -> Self:
-        self._line("writing")
+        self._read_line("writing")
         return self
 
     def endpoints(self, endpoints: Sequence[str]) -> None:
-        """From the next tick on, write through these."""
+        """Switch to these endpoints, starting with the next tick."""
         assert self._process.stdin
         self._process.stdin.write(" ".join(endpoints) + "\n")
         self._process.stdin.flush()
@@ -107,7 +106,7 @@ class Writer:
             if kind is None:
                 assert self._process.stdin
                 self._process.stdin.close()
-                self.report = Report(**json.loads(self._line("report")))
+                self.report = Report(**json.loads(self._read_line("report")))
         finally:
             self._process.kill()
             self._process.wait()
@@ -115,66 +114,66 @@ class Writer:
                 if stream:
                     stream.close()
 
-    def _line(self, word: str) -> str:
-        """The rest of the next line, which must begin so."""
+    def _read_line(self, prefix: str) -> str:
+        """Read a line that must start with ``prefix``, and return the rest of it."""
         assert self._process.stdout
         line = self._process.stdout.readline()
-        assert line.startswith(word), f"the writer has ended: {line}"
-        return line.removeprefix(word)
+        assert line.startswith(prefix), f"the writer exited: {line}"
+        return line.removeprefix(prefix)
 
 
 class Client:
-    """Requests to etcd's gateway, each on a connection of its own."""
+    """A client for etcd's HTTP gateway that opens a new connection for each request."""
 
     def __init__(self, credentials: Path) -> None:
         self._files = [credentials / name for name in CREDENTIALS]
         self._stamps: list[int] = []
 
     def _context(self) -> ssl.SSLContext:
-        """With the credentials that are there now."""
+        """Return a TLS context, reloading the credentials if they have changed."""
         stamps = [file.stat().st_mtime_ns for file in self._files]
         if stamps != self._stamps:
             authority, certificate, key = self._files
-            self._made = ssl.create_default_context(cafile=authority)
-            self._made.load_cert_chain(certificate, key)
+            self._tls_context = ssl.create_default_context(cafile=authority)
+            self._tls_context.load_cert_chain(certificate, key)
             self._stamps = stamps
-        return self._made
+        return self._tls_context
 
     async def post(self, endpoint: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
-        """The answer. Raises OSError, also for any answer but a success, and TimeoutError."""
+        """Send a request and return the JSON response. Raises TimeoutError, or OSError for any other failure."""
         async with asyncio.timeout(PATIENCE):
             return await self._post(endpoint, path, body)
 
     async def _post(self, endpoint: str, path: str, body: dict[str, Any]) -> dict[str, Any]:
-        at, data = urlsplit(endpoint), json.dumps(body)
-        reader, writer = await asyncio.open_connection(at.hostname, at.port, ssl=self._context())
+        url, data = urlsplit(endpoint), json.dumps(body)
+        reader, writer = await asyncio.open_connection(url.hostname, url.port, ssl=self._context())
         try:
-            request = f"POST {path} HTTP/1.0\r\nHost: {at.netloc}\r\nContent-Length: {len(data)}\r\n\r\n{data}"
+            request = f"POST {path} HTTP/1.0\r\nHost: {url.netloc}\r\nContent-Length: {len(data)}\r\n\r\n{data}"
             writer.write(request.encode())
-            head, _, answer = (await reader.read(-1)).decode().partition("\r\n\r\n")
+            head, _, response_body = (await reader.read(-1)).decode().partition("\r\n\r\n")
         finally:
             writer.transport.abort()
         if head.split()[1:2] != ["200"]:
-            raise OSError(f"{' '.join(head.split()[1:2])} {_message(answer)}".strip() or "no answer")
-        found: dict[str, Any] = json.loads(answer)
-        return found
+            raise OSError(f"{' '.join(head.split()[1:2])} {_message(response_body)}".strip() or "no response")
+        response: dict[str, Any] = json.loads(response_body)
+        return response
 
 
 class Diary:
-    """What was written, and what was said to it."""
+    """A record of the writes and their results."""
 
     def __init__(self, client: Client, endpoints: Sequence[str]) -> None:
         self.endpoints = list(endpoints)
         self._client = client
         self._prefix = f"writer/{uuid.uuid4().hex}/"
-        self._taken: dict[str, str] = {}
-        self._first: dict[int, float] = {}
+        self._acknowledged: dict[str, str] = {}
+        self._latencies: dict[int, float] = {}
         self._refused: dict[str, Counter[str]] = {}
         self._ticks = 0
 
     async def tick(self) -> None:
-        """One put through each endpoint; returns when all have been answered."""
-        number, begun = self._ticks, time.monotonic()
+        """Put one key through each endpoint, and wait for all results."""
+        number, start = self._ticks, time.monotonic()
         self._ticks += 1
 
         async def put(index: int, endpoint: str) -> None:
@@ -185,32 +184,32 @@ class Diary:
                 reason = str(failed) or type(failed).__name__
                 self._refused.setdefault(endpoint, Counter())[reason] += 1
             else:
-                self._taken[key] = value
-                self._first.setdefault(number, time.monotonic() - begun)
+                self._acknowledged[key] = value
+                self._latencies.setdefault(number, time.monotonic() - start)
 
         await asyncio.gather(*(put(index, endpoint) for index, endpoint in enumerate(self.endpoints)))
 
     async def report(self) -> Report:
-        """Read everything back, through each endpoint."""
+        """Read all keys back through each endpoint, and return the report."""
         lost: set[str] = set()
         for endpoint in self.endpoints:
-            there = await self._read(endpoint)
-            lost |= {key for key, value in self._taken.items() if there.get(key) != value}
-        idle = [number for number in range(self._ticks) if number not in self._first]
+            stored = await self._read(endpoint)
+            lost |= {key for key, value in self._acknowledged.items() if stored.get(key) != value}
+        idle = [number for number in range(self._ticks) if number not in self._latencies]
         refused = {endpoint: dict(reasons) for endpoint, reasons in self._refused.items()}
-        slowest = round(max(self._first.values(), default=0), 3)
-        return Report(self._ticks, len(self._taken), sorted(lost), idle, slowest, refused)
+        slowest = round(max(self._latencies.values(), default=0), 3)
+        return Report(self._ticks, len(self._acknowledged), sorted(lost), idle, slowest, refused)
 
     async def _read(self, endpoint: str) -> dict[str, str]:
-        found: dict[str, str] = {}
+        stored: dict[str, str] = {}
         start, end = self._prefix, self._prefix[:-1] + "0"  # "0" follows "/"
         while True:
             body = {"key": _encoded(start), "range_end": _encoded(end), "limit": PAGE}
-            answer = await self._client.post(endpoint, "/v3/kv/range", body)
-            page = {_decoded(pair["key"]): _decoded(pair.get("value", "")) for pair in answer.get("kvs", ())}
-            found |= page
+            response = await self._client.post(endpoint, "/v3/kv/range", body)
+            page = {_decoded(pair["key"]): _decoded(pair.get("value", "")) for pair in response.get("kvs", ())}
+            stored |= page
             if len(page) < PAGE:
-                return found
+                return stored
             start = max(page) + "\0"
 
 
@@ -230,19 +229,19 @@ def _message(answer: str) -> str:
 
 
 async def _write(credentials: Path, endpoints: Sequence[str]) -> None:
-    """Until standard input ends; a line there names the endpoints from then on."""
+    """Write until standard input is closed. Each line of input replaces the list of endpoints."""
     diary = Diary(Client(credentials), endpoints)
     await diary.tick()
     print("writing", flush=True)
     running: set[asyncio.Task[None]] = set()
-    asking = asyncio.create_task(asyncio.to_thread(sys.stdin.readline))
+    next_line = asyncio.create_task(asyncio.to_thread(sys.stdin.readline))
     due = time.monotonic()
     while True:
-        if asking.done():
-            if not (words := asking.result().split()):
+        if next_line.done():
+            if not (new_endpoints := next_line.result().split()):
                 break
-            diary.endpoints = words
-            asking = asyncio.create_task(asyncio.to_thread(sys.stdin.readline))
+            diary.endpoints = new_endpoints
+            next_line = asyncio.create_task(asyncio.to_thread(sys.stdin.readline))
         task = asyncio.create_task(diary.tick())
         running.add(task)
         task.add_done_callback(running.discard)

@@ -1,4 +1,4 @@
-"""A cluster under test: its specification, its bundles, and what is done with them on hosts."""
+"""Building clusters for end-to-end tests, and running their bundles on test hosts."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ USB_DIR = "/root/stick"
 
 @dataclass(frozen=True)
 class ClusterHost:
-    """One host of the specification."""
+    """A host in the specification."""
 
     name: str
     address: str
@@ -29,25 +29,28 @@ class ClusterHost:
 
 @dataclass(frozen=True)
 class BuiltCluster:
-    """A built cluster."""
+    """A cluster's working directory and one of its changes.
+
+    The methods that build a change return a copy that refers to the new change.
+    """
 
     name: str
-    folder: Path
+    directory: Path
     hosts: tuple[ClusterHost, ...]
     client_port: int
     change_name: str = "create"
 
     @classmethod
     def make(
-        cls, folder: Path, name: str, version: str, addresses: Sequence[str] = GUIDE_ADDRESSES, **spec: Any
+        cls, directory: Path, name: str, version: str, addresses: Sequence[str] = GUIDE_ADDRESSES, **spec: Any
     ) -> Self:
-        """Write cluster.yaml into folder and build it there.
+        """Write cluster.yaml to ``directory`` and build it there.
 
-        spec: more of the specification's fields; build_options: words for the command line; and built_by: another
-        version's program instead of this one, given words and folder.
+        Keyword arguments are fields of the specification, except for ``build_options`` (extra command-line arguments)
+        and ``built_by`` (a function that is called with the arguments and the directory instead of this bundlegen).
         """
         options: Sequence[str] = spec.pop("build_options", ())
-        program: Callable[[Sequence[str], Path], object] = spec.pop("built_by", run_bundlegen)
+        build: Callable[[Sequence[str], Path], object] = spec.pop("built_by", run_bundlegen)
         hosts = tuple(ClusterHost(f"infra{index}", address) for index, address in enumerate(addresses))
         minor = int(version.split(".")[1])
         kubelet = dict(spec.pop("kubelet", {}))
@@ -60,66 +63,65 @@ class BuiltCluster:
             **({"kubelet": kubelet} if kubelet else {}),
             **spec,
         }
-        (folder / "cluster.yaml").write_text(yaml.safe_dump(document, sort_keys=False))
-        program(["build", "cluster.yaml", *options], folder)
-        return cls(name, folder, hosts, document.get("ports", {}).get("client", 2379))
+        (directory / "cluster.yaml").write_text(yaml.safe_dump(document, sort_keys=False))
+        build(["build", "cluster.yaml", *options], directory)
+        return cls(name, directory, hosts, document.get("ports", {}).get("client", 2379))
 
     def edit(self, **spec: Any) -> None:
-        """Change these fields of the specification."""
-        file = self.folder / "cluster.yaml"
+        """Replace top-level fields of the specification."""
+        file = self.directory / "cluster.yaml"
         file.write_text(yaml.safe_dump(yaml.safe_load(file.read_text()) | spec, sort_keys=False))
 
     def edit_and_build(self, **spec: Any) -> Self:
-        """Change these fields of the specification and build: the same cluster, with the bundles of that change."""
+        """Replace top-level fields of the specification, and build the resulting change."""
         self.edit(**spec)
-        return self._next("build", "cluster.yaml")
+        return self._build_change("build", "cluster.yaml")
 
     def restore(self, snapshot: Path | str) -> Self:
-        """The cluster that its specification says now, with the bundles that begin with this snapshot."""
-        return self._next("restore", "cluster.yaml", "--snapshot", str(snapshot))
+        """Build a change that restores the cluster from ``snapshot``."""
+        return self._build_change("restore", "cluster.yaml", "--snapshot", str(snapshot))
 
-    def renew(self, *words: str) -> Self:
-        """The same cluster, with the bundles of a renewal; words: more of the command line."""
-        return self._next("renew", "cluster.yaml", *words)
+    def renew(self, *args: str) -> Self:
+        """Build a renewal, with optional extra arguments."""
+        return self._build_change("renew", "cluster.yaml", *args)
 
-    def build_next(self, *words: str) -> Self:
-        """The same cluster, with the bundles of what its specification says now; words: more of the command line."""
-        return self._next("build", "cluster.yaml", *words)
+    def build_next(self, *args: str) -> Self:
+        """Build the change for the current specification, with optional extra arguments."""
+        return self._build_change("build", "cluster.yaml", *args)
 
     def replace_member(self, host: str) -> Self:
-        """The same cluster, with the bundles that replace this host's member."""
-        return self._next("replace", "cluster.yaml", host)
+        """Build a change that replaces the member on ``host``."""
+        return self._build_change("replace", "cluster.yaml", host)
 
-    def rotate_ca(self, *words: str) -> Self:
-        """The same cluster, with the bundles of the next round of another CA; words: more of the command line."""
-        return self._next("rotate-ca", "cluster.yaml", *words)
+    def rotate_ca(self, *args: str) -> Self:
+        """Build the next round of a CA rotation, with optional extra arguments."""
+        return self._build_change("rotate-ca", "cluster.yaml", *args)
 
     def with_change(self, change: str) -> Self:
-        """The same cluster, with the bundles of this change."""
+        """Return a copy that refers to an existing change."""
         return replace(self, change_name=change)
 
     def import_receipts(self, hosts: Mapping[str, Host]) -> None:
-        """The store takes in what these hosts' newest receipts say of the change."""
+        """Import the newest install receipt of each host into the store."""
         files = []
         for name, host in hosts.items():
-            found = sorted(host.path(f"/var/lib/bundlegen/{self.name}/receipts").glob("*-install.json"))
-            files.append(self.folder / f"{self.change_name}-{name}.json")
-            files[-1].write_bytes(found[-1].read_bytes())
-        run_bundlegen(["reconcile", str(self.change_dir), *map(str, files), "--pki", "pki"], self.folder)
+            receipts = sorted(host.path(f"/var/lib/bundlegen/{self.name}/receipts").glob("*-install.json"))
+            files.append(self.directory / f"{self.change_name}-{name}.json")
+            files[-1].write_bytes(receipts[-1].read_bytes())
+        run_bundlegen(["reconcile", str(self.change_dir), *map(str, files), "--pki", "pki"], self.directory)
 
-    def _next(self, *words: str) -> Self:
+    def _build_change(self, *args: str) -> Self:
         before = set(self.change_dir.parent.iterdir())
-        run_bundlegen(words, self.folder)
-        (made,) = set(self.change_dir.parent.iterdir()) - before
-        return replace(self, change_name=made.name)
+        run_bundlegen(args, self.directory)
+        (new_change,) = set(self.change_dir.parent.iterdir()) - before
+        return replace(self, change_name=new_change.name)
 
     @property
     def change_dir(self) -> Path:
-        """The change folder."""
-        return self.folder / "out" / self.name / self.change_name
+        return self.directory / "out" / self.name / self.change_name
 
     def bundle(self, member: int | str) -> Path:
-        """A host's bundle, by name or position."""
+        """Return the path of a host's bundle, by name or index."""
         name = self.hosts[member].name if isinstance(member, int) else member
         return self.change_dir / f"{name}.run"
 
@@ -133,34 +135,36 @@ class BuiltCluster:
 
 
 def run_bundlegen(arguments: Sequence[str], cwd: Path) -> subprocess.CompletedProcess[str]:
-    """What bundlegen does with these words: this checkout's, or the one-file program that BUNDLEGEN_PROGRAM names."""
-    done = run_cli_in_process(cwd, *arguments)
-    assert done.returncode == 0, f"bundlegen {' '.join(arguments)}: exit {done.returncode}\n{done.stdout}{done.stderr}"
-    return done
+    """Run bundlegen and assert success. BUNDLEGEN_PROGRAM can name a single-file executable to test."""
+    result = run_cli_in_process(cwd, *arguments)
+    assert result.returncode == 0, (
+        f"bundlegen {' '.join(arguments)}: exit {result.returncode}\n{result.stdout}{result.stderr}"
+    )
+    return result
 
 
-def copy_bundle_to_host(host: Host, bundle: Path, folder: str = USB_DIR) -> str:
-    """Copy a bundle on to a host; returns its path there."""
-    return host.put(bundle, f"{folder}/")
+def copy_bundle_to_host(host: Host, bundle: Path, directory: str = USB_DIR) -> str:
+    """Copy a bundle to a host and return its path there."""
+    return host.put(bundle, f"{directory}/")
 
 
 def run_bundle(
     host: Host, bundle: Path, *arguments: str, expect: int | None = 0, shell: Sequence[str] = ("sh",), **options: Any
 ) -> subprocess.CompletedProcess[str]:
-    """Carry a bundle to the host and run it. expect: the exit code that must come of it; None for any."""
-    inside = copy_bundle_to_host(host, bundle)
-    words = [*shell, inside, *(["--", *arguments] if arguments else [])]
-    done = host.exec(words, check=False, timeout=options.pop("timeout", 400), **options)
-    said = f"{host.name}: {' '.join(words)}: exit {done.returncode}\n{done.stdout}{done.stderr}"
-    assert expect is None or done.returncode == expect, said
-    assert "PRIVATE KEY" not in done.stdout + done.stderr
-    return done
+    """Copy a bundle to a host, run it, and assert that it exits with ``expect`` (any status if None)."""
+    remote_path = copy_bundle_to_host(host, bundle)
+    argv = [*shell, remote_path, *(["--", *arguments] if arguments else [])]
+    result = host.exec(argv, check=False, timeout=options.pop("timeout", 400), **options)
+    report = f"{host.name}: {' '.join(argv)}: exit {result.returncode}\n{result.stdout}{result.stderr}"
+    assert expect is None or result.returncode == expect, report
+    assert "PRIVATE KEY" not in result.stdout + result.stderr
+    return result
 
 
 def etcdctl(session: Session, cluster: BuiltCluster, *arguments: str, keys_of: Host, check: bool = True) -> str:
-    """Run Debian's etcdctl in the hosts' network, with the certificates that a bundle put on a host."""
+    """Run etcdctl in the hosts' network, with the client certificate installed on ``keys_of``."""
     pki = keys_of.shared_path("/etc/kubernetes/pki/etcd")
-    program = images.etcd_programs() / "usr/bin/etcdctl"
+    binary = images.etcd_programs() / "usr/bin/etcdctl"
     tls: list[str | Path] = [
         "--cacert",
         pki / "ca.crt",
@@ -169,5 +173,5 @@ def etcdctl(session: Session, cluster: BuiltCluster, *arguments: str, keys_of: H
         "--key",
         pki / "healthcheck-client.key",
     ]
-    done = session.run([program, *tls, *arguments], check=check, timeout=60)
-    return done.stdout + ("" if check else done.stderr)
+    result = session.run([binary, *tls, *arguments], check=check, timeout=60)
+    return result.stdout + ("" if check else result.stderr)

@@ -1,4 +1,4 @@
-"""Control planes of the real programs on a cluster under test, set up by the commands that its change record prints."""
+"""Real Kubernetes control planes on a test cluster, set up with the commands in the change record."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ from tests.support.e2e.clusters import BuiltCluster, copy_bundle_to_host
 from tests.support.e2e.record_commands import PrintedCommand, read_record_commands
 
 CONTROL_PLANE_ADDRESSES = {"cp0": "10.0.0.21", "cp1": "10.0.0.22"}
-NAME = "k8s.example.com"
-ETCD_SUITE = "sid"  # kubeadm 1.34 makes no control plane for an older etcd than 3.5.24
-# what a network of Pods would need, of which there is none here
-WITHOUT_NETWORK = "--skip-phases=addon"
-# keys of RSA would take longer than all the rest of a join
-SECTION = {
-    "endpoint": NAME,
+ENDPOINT_NAME = "k8s.example.com"
+ETCD_SUITE = "sid"  # kubeadm 1.34 requires etcd 3.5.24 or later.
+# The test hosts have no Pod network, so the add-ons cannot run.
+SKIP_ADDONS = "--skip-phases=addon"
+# Generating RSA keys would take longer than the rest of a join.
+CONTROL_PLANE_SECTION = {
+    "endpoint": ENDPOINT_NAME,
     "hosts": [{"name": name, "address": address} for name, address in CONTROL_PLANE_ADDRESSES.items()],
     "clusterConfiguration": {"encryptionAlgorithm": "ECDSA-P256"},
 }
@@ -41,7 +41,7 @@ SECTION = {
 
 @dataclass(frozen=True)
 class KubernetesCluster:
-    """A cluster whose members and control planes have run their first bundles."""
+    """A built cluster with the booted hosts of its members and control planes."""
 
     cluster: BuiltCluster
     hosts: dict[str, Host]
@@ -52,18 +52,18 @@ class KubernetesCluster:
         return [self.hosts[name] for name in CONTROL_PLANE_ADDRESSES]
 
     def node_roles(self) -> dict[str, str]:
-        """The roles of the nodes, by name."""
-        (looking,) = (text for text in told() if text.startswith("kubectl"))
-        _, *lines = self.hosts["cp0"].exec(["sh", "-c", looking]).stdout.splitlines()
-        return {words[0]: words[2] for words in map(str.split, lines)}
+        """Return the role of each node, using the kubectl command from the manual."""
+        (get_nodes,) = (text for text in read_manual_commands() if text.startswith("kubectl"))
+        _, *lines = self.hosts["cp0"].exec(["sh", "-c", get_nodes]).stdout.splitlines()
+        return {columns[0]: columns[2] for columns in map(str.split, lines)}
 
     def api_server_pids(self) -> list[str]:
-        """Their processes: another one has been restarted."""
+        """Return the PIDs of the API servers. A changed PID indicates a restart."""
         return [host.exec(["pgrep", "--exact", "kube-apiserver"]).stdout.strip() for host in self.control_planes]
 
 
-def needed_programs(binaries: Binaries) -> tuple[Path, Path]:
-    """kubectl, and what a control plane runs; skips if they cannot be had."""
+def require_control_plane_binaries(binaries: Binaries) -> tuple[Path, Path]:
+    """Return the directories of kubectl and the control plane binaries, or skip if they are unavailable."""
     try:
         return kubernetes.kubectl(binaries.version), kubernetes.control_plane_programs(binaries.version)
     except kubernetes.UnavailableError as reason:
@@ -71,83 +71,99 @@ def needed_programs(binaries: Binaries) -> tuple[Path, Path]:
 
 
 def control_plane_spec_fields(binaries: Binaries) -> dict[str, Any]:
-    """Of a cluster with two control planes, whose bundles bring the one image that their hosts lack."""
-    needed_programs(binaries)  # for another version the specification would have to be another one
-    return {"controlPlane": SECTION, "images": [str(images.pause_archive(binaries.pause_image))]}
+    """Return the specification fields for two control planes whose bundles include the pause image."""
+    require_control_plane_binaries(binaries)  # Skips the test if the binaries of this version are unavailable.
+    return {"controlPlane": CONTROL_PLANE_SECTION, "images": [str(images.pause_archive(binaries.pause_image))]}
 
 
 def member_images(binaries: Binaries) -> tuple[Path, ...]:
-    """What the hosts of etcd hold."""
+    """Return the image archives that are preloaded on the etcd hosts."""
     return images.etcd_archive(binaries.etcd_image, ETCD_SUITE), images.pause_archive(binaries.pause_image)
 
 
 def boot_kubernetes_hosts(
-    session: Session, cluster: BuiltCluster, layers: Sequence[Path], binaries: Binaries, folder: Path
+    session: Session, cluster: BuiltCluster, layers: Sequence[Path], binaries: Binaries, directory: Path
 ) -> KubernetesCluster:
-    """The hosts, each with its bundle in hand. ``folder``: for a layer."""
-    kubectl, own = needed_programs(binaries)
-    (folder / "usr/bin").mkdir(parents=True)
-    shutil.copy2(kubectl / "kubectl", folder / "usr/bin")
+    """Boot all hosts and copy their bundles to them. ``directory`` becomes the layer that provides kubectl."""
+    kubectl, server_binaries = require_control_plane_binaries(binaries)
+    (directory / "usr/bin").mkdir(parents=True)
+    shutil.copy2(kubectl / "kubectl", directory / "usr/bin")
     names = run([binaries.kubeadm, "config", "images", "list", "--kubernetes-version", binaries.version]).stdout.split()
-    started = [name for name in names if name not in (binaries.etcd_image, binaries.pause_image)]
-    programs = images.control_plane_archive(started, own)
+    pod_images = [name for name in names if name not in (binaries.etcd_image, binaries.pause_image)]
+    archive = images.control_plane_archive(pod_images, server_binaries)
     members = [HostSpec(host.name, (f"{host.address}/24",)) for host in cluster.hosts]
-    others = [HostSpec(name, (f"{address}/24",)) for name, address in CONTROL_PLANE_ADDRESSES.items()]
+    control_planes = [HostSpec(name, (f"{address}/24",)) for name, address in CONTROL_PLANE_ADDRESSES.items()]
     hosts = session.boot(members, layers, member_images(binaries))
-    hosts += session.boot(others, (folder, *layers), (programs,))
-    found = KubernetesCluster(cluster, {host.name: host for host in hosts}, session)
+    hosts += session.boot(control_planes, (directory, *layers), (archive,))
+    kubernetes_cluster = KubernetesCluster(cluster, {host.name: host for host in hosts}, session)
     for host in hosts:
         copy_bundle_to_host(host, cluster.bundle(host.name))
-    return found
+    return kubernetes_cluster
 
 
-def told() -> list[str]:
-    """What docs/control-plane.md has typed on hosts."""
+def read_manual_commands() -> list[str]:
+    """Return the code blocks in docs/control-plane.md that run on a host."""
     return [text for kind, text in manual.read_code_blocks("control-plane.md") if kind == "sh host"]
 
 
-def install_first_bundles(found: KubernetesCluster) -> None:
-    """Every host runs its first bundle as printed: all members at once, then all control planes."""
-    for host in found.control_planes:
-        host.exec(["bash", "-euc", told()[0]])
-        host.write("/etc/hosts", f"{host.read('/etc/hosts')}{CONTROL_PLANE_ADDRESSES['cp0']} {NAME}\n")
-    commands = bundles(found.cluster)
-    assert [each.host for each in commands] == list(found.hosts)
-    at_once([partial(execute, found, each) for each in commands if each.host not in CONTROL_PLANE_ADDRESSES])
-    at_once([partial(execute, found, each) for each in commands if each.host in CONTROL_PLANE_ADDRESSES])
+def install_first_bundles(kubernetes_cluster: KubernetesCluster) -> None:
+    """Run the first bundles as printed, in parallel: first on all members, then on all control planes."""
+    for host in kubernetes_cluster.control_planes:
+        host.exec(["bash", "-euc", read_manual_commands()[0]])
+        host.write("/etc/hosts", f"{host.read('/etc/hosts')}{CONTROL_PLANE_ADDRESSES['cp0']} {ENDPOINT_NAME}\n")
+    commands = bundle_commands(kubernetes_cluster.cluster)
+    assert [command.host for command in commands] == list(kubernetes_cluster.hosts)
+    at_once(
+        [
+            partial(run_printed_command, kubernetes_cluster, command)
+            for command in commands
+            if command.host not in CONTROL_PLANE_ADDRESSES
+        ]
+    )
+    at_once(
+        [
+            partial(run_printed_command, kubernetes_cluster, command)
+            for command in commands
+            if command.host in CONTROL_PLANE_ADDRESSES
+        ]
+    )
 
 
-def bundles(change: BuiltCluster) -> list[PrintedCommand]:
-    """The commands that run the bundles of a change."""
+def bundle_commands(change: BuiltCluster) -> list[PrintedCommand]:
+    """Return the record's commands that install the bundles of a change."""
     return [
-        each for each in read_record_commands(change) if re.fullmatch(rf"sh {each.host}.run( -- --[a-z-]+)?", each.text)
+        command
+        for command in read_record_commands(change)
+        if re.fullmatch(rf"sh {command.host}.run( -- --[a-z-]+)?", command.text)
     ]
 
 
-def run_record_commands(found: KubernetesCluster, change: BuiltCluster) -> None:
-    """All that the record of a change has typed, in its order, up to its way back."""
-    for command in bundles(change):
-        copy_bundle_to_host(found.hosts[command.host], change.bundle(command.host))
-        execute(found, command)
+def run_record_commands(kubernetes_cluster: KubernetesCluster, change: BuiltCluster) -> None:
+    """Run the record's install and post-install commands in order."""
+    for command in bundle_commands(change):
+        copy_bundle_to_host(kubernetes_cluster.hosts[command.host], change.bundle(command.host))
+        run_printed_command(kubernetes_cluster, command)
     for command in post_install_commands(change):
-        execute(found, command)
+        run_printed_command(kubernetes_cluster, command)
 
 
-def init_and_join_control_planes(found: KubernetesCluster) -> None:
-    """The first control plane is made, and the other one joins it."""
-    initial, joining = post_install_commands(found.cluster)
-    execute(found, initial, WITHOUT_NETWORK)
-    found.hosts["cp1"].exec(["sh", "-c", execute(found, joining)], timeout=400)
+def init_and_join_control_planes(kubernetes_cluster: KubernetesCluster) -> None:
+    """Initialize the first control plane and join the second one."""
+    init_command, join_command = post_install_commands(kubernetes_cluster.cluster)
+    run_printed_command(kubernetes_cluster, init_command, SKIP_ADDONS)
+    kubernetes_cluster.hosts["cp1"].exec(
+        ["sh", "-c", run_printed_command(kubernetes_cluster, join_command)], timeout=400
+    )
 
 
 @contextmanager
-def assert_no_lost_writes(found: KubernetesCluster, folder: Path) -> Iterator[None]:
-    """A client writes through both API servers meanwhile; nothing that was acknowledged is lost."""
-    keys = kube_writer.unpack(found.hosts["cp0"].read("/etc/kubernetes/admin.conf"), folder)
-    words = found.session.entering(
+def assert_no_lost_writes(kubernetes_cluster: KubernetesCluster, directory: Path) -> Iterator[None]:
+    """Write through both API servers during the block, then assert that no acknowledged write was lost."""
+    keys = kube_writer.unpack(kubernetes_cluster.hosts["cp0"].read("/etc/kubernetes/admin.conf"), directory)
+    argv = kubernetes_cluster.session.entering(
         [sys.executable, "-m", kube_writer.__name__, keys, *CONTROL_PLANE_ADDRESSES.values()]
     )
-    with Popen(words, stdin=PIPE, stdout=PIPE, text=True, cwd=ROOT) as writer:
+    with Popen(argv, stdin=PIPE, stdout=PIPE, text=True, cwd=ROOT) as writer:
         try:
             yield
             report = json.loads(writer.communicate(timeout=300)[0])
@@ -158,12 +174,15 @@ def assert_no_lost_writes(found: KubernetesCluster, folder: Path) -> Iterator[No
 
 
 def post_install_commands(cluster: BuiltCluster) -> list[PrintedCommand]:
-    """What the record has typed on control planes when their bundles have run."""
-    return [each for each in read_record_commands(cluster) if each.host in CONTROL_PLANE_ADDRESSES and ".run" not in each.text
-            and "install.sh" not in each.text]  # fmt: skip
+    """Return the record's commands that run on control planes after their bundles."""
+    return [
+        command
+        for command in read_record_commands(cluster)
+        if command.host in CONTROL_PLANE_ADDRESSES and ".run" not in command.text and "install.sh" not in command.text
+    ]
 
 
-def execute(found: KubernetesCluster, command: PrintedCommand, more: str = "") -> str:
-    """Types a printed command where it says; returns what it says."""
-    words = ["sh", "-c", f"cd /root/stick && {command.text} {more}"]
-    return found.hosts[command.host].exec(words, timeout=400).stdout
+def run_printed_command(kubernetes_cluster: KubernetesCluster, command: PrintedCommand, extra_args: str = "") -> str:
+    """Run a command from the record on its host and return its standard output."""
+    argv = ["sh", "-c", f"cd /root/stick && {command.text} {extra_args}"]
+    return kubernetes_cluster.hosts[command.host].exec(argv, timeout=400).stdout

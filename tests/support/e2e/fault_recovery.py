@@ -1,4 +1,4 @@
-"""Bundles that get through although their runs are killed, lose the power, or reach nobody, each a step further on."""
+"""Running a bundle to completion while injecting kills, power failures and network outages."""
 
 from __future__ import annotations
 
@@ -11,66 +11,72 @@ from tests.e2e.rig.host import Host
 from tests.support import fault_injection
 from tests.support.e2e.clusters import copy_bundle_to_host
 
-REFUSED = 11
-REFUSALS, BETWEEN_REFUSALS = 6, 5.0  # seconds
-CUT = 8.0  # seconds: longer than etcd's own patience with a request
-STRIDE = 20  # calls from one strike to the next, at most
+PREFLIGHT_FAILED = 11
+MAX_REFUSALS, RETRY_SECONDS = 6, 5.0
+OUTAGE_SECONDS = 8.0  # Longer than etcd's request timeout.
+MAX_STRIDE = 20  # The maximum number of commands between two faults.
 
 InjectedFault = Callable[[Host], None]
 
 
 def kill_installer(host: Host) -> None:
-    """What was started in containers lives on, and the next run must do without its lock."""
+    """Kill the installer, and assert that the containers it leaves behind do not hold its lock."""
     fault_injection.kill_run(host)
     host.exec(["sh", "-c", "[ ! -e $0 ] || flock $0 true", "/run/bundlegen/lock"])
 
 
 def cut_power(host: Host) -> None:
-    """The plug is pulled, and the host is switched on again."""
+    """Power the host off abruptly and boot it again."""
     host.power_off()
     host.boot()
 
 
-def cut(host: Host) -> None:
-    """Nobody is reached for a while; then the run may end as it likes."""
+def cut_network(host: Host) -> None:
+    """Take the host's network down for a while as the installer continues."""
     host.exec(["ip", "link", "set", "host0", "down"])
     fault_injection.resume_run(host)
-    time.sleep(CUT)
-    # the default route went with the link
+    time.sleep(OUTAGE_SECONDS)
+    # The default route disappeared with the link.
     host.exec(["sh", "/etc/testhost/network"])
 
 
-INJECTED_FAULTS: tuple[InjectedFault, ...] = (kill_installer, cut_power, cut)
+INJECTED_FAULTS: tuple[InjectedFault, ...] = (kill_installer, cut_power, cut_network)
 
 
 def run_bundle_with_faults(
     host: Host,
     bundle: Path,
-    *words: str,
-    strikes: Sequence[InjectedFault] = INJECTED_FAULTS,
-    look: Callable[[Host], object] = lambda _: None,
+    *args: str,
+    faults: Sequence[InjectedFault] = INJECTED_FAULTS,
+    check_host: Callable[[Host], object] = lambda _: None,
 ) -> list[str]:
-    """Strike runs of this bundle, until one gets through: what each was about to do.
+    """Run a bundle repeatedly, injecting a fault later in each run, until a run succeeds.
 
-    look: at what each strike has left.
+    Faults are also injected while the installer waits. A run that fails its preflight checks is retried a few times,
+    because a member may briefly have no leader. ``check_host`` is called after each fault.
 
-    While it waits, it is struck as well. A run that is refused is started again, for a member may have lost its leader
-    for a moment; not for ever. Raises AssertionError where a run ends badly without a strike.
+    Returns:
+        For each fault, its name and the command that the installer was about to run.
+
+    Raises:
+        AssertionError: A run failed without an injected fault.
     """
-    argv = ["sh", copy_bundle_to_host(host, bundle), *(["--", *words] if words else [])]
-    points, refused, at = list[str](), 0, random.randint(1, STRIDE)
+    argv = ["sh", copy_bundle_to_host(host, bundle), *(["--", *args] if args else [])]
+    fault_points, refusals, call_number = list[str](), 0, random.randint(1, MAX_STRIDE)
     while True:
-        strike = strikes[len(points) % len(strikes)]
-        ended = fault_injection.run_with_fault(host, argv, at, strike, more=["sleep"])
-        assert "PRIVATE KEY" not in ended.output
-        if ended.fault_injected:
-            points.append(f"{strike.__name__}: {ended.calls[-1]}")
-            at += random.randint(1, STRIDE)
-            look(host)
-        elif ended.returncode == REFUSED and refused < REFUSALS:
-            refused += 1
-            print(f"{host.name} is refused: {ended.output}")
-            time.sleep(BETWEEN_REFUSALS)
+        fault = faults[len(fault_points) % len(faults)]
+        result = fault_injection.run_with_fault(host, argv, call_number, fault, more=["sleep"])
+        assert "PRIVATE KEY" not in result.output
+        if result.fault_injected:
+            fault_points.append(f"{fault.__name__}: {result.calls[-1]}")
+            call_number += random.randint(1, MAX_STRIDE)
+            check_host(host)
+        elif result.returncode == PREFLIGHT_FAILED and refusals < MAX_REFUSALS:
+            refusals += 1
+            print(f"the preflight failed on {host.name}: {result.output}")
+            time.sleep(RETRY_SECONDS)
         else:
-            assert ended.returncode == 0, f"{host.name}, after {points}: exit {ended.returncode}\n{ended.output}"
-            return points
+            assert result.returncode == 0, (
+                f"{host.name}, after {fault_points}: exit {result.returncode}\n{result.output}"
+            )
+            return fault_points

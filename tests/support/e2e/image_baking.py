@@ -1,4 +1,4 @@
-"""Golden images of real hosts: how they are baked, booted, given their bundles and looked at."""
+"""Baking, booting and inspecting golden images on test hosts."""
 
 from __future__ import annotations
 
@@ -27,31 +27,31 @@ FIRSTBOOT_CONF_PATH = "/etc/bundlegen/firstboot.conf"
 HEALTH = "/usr/local/sbin/bundlegen-health"
 
 
-MEMBER = ("/etc/kubernetes/pki", "/etc/kubernetes/manifests", "/var/lib/etcd", "/var/lib/bundlegen")
+MEMBER_PATHS = ("/etc/kubernetes/pki", "/etc/kubernetes/manifests", "/var/lib/etcd", "/var/lib/bundlegen")
 
 
 def bake_host(host: Host, bundle: Path, wait: str = "0") -> None:
-    """Make the running host an image, as in a builder machine, and see that nothing came to run by that."""
-    before = _processes(host)
+    """Bake a bundle into a running host, and assert that this starts no services."""
+    before = _pod_processes(host)
     run_bundle(host, bundle, "bake")
-    assert _processes(host) == before
+    assert _pod_processes(host) == before
     assert host.exec(["systemctl", "show", "--value", "-p", "ActiveState", FIRSTBOOT_UNIT]).stdout == "inactive\n"
     host.exec(["rm", "-rf", "/root/stick"])
     host.write(FIRSTBOOT_CONF_PATH, f"WAIT='{wait}'\n")
 
 
-def _processes(host: Host) -> set[str]:
-    """kubelet, in the rig, is restarted for ever until it is configured, so it is asked for apart."""
+def _pod_processes(host: Host) -> set[str]:
+    """Return the names of running Pod-related processes. kubelet is excluded: it restarts until it is configured."""
     names = host.exec(["ps", "-e", "-o", "comm="]).stdout.split()
     return set(names) & {"etcd", "kubeadm", "pause", "containerd-shim"}
 
 
 def put_firstboot_bundles(host: Host, *bundles: Path) -> None:
-    """Put bundles into the folder, as cloud-init or a provisioner would."""
+    """Put bundles in the first-boot directory, as cloud-init or a provisioner would."""
     for number, bundle in enumerate(bundles):
-        inside = host.put(bundle, f"{FIRSTBOOT_DIR}/{number}-{bundle.name}")
-        host.exec(["chmod", "0600", inside])
-        host.exec(["chown", "root:root", inside])
+        remote_path = host.put(bundle, f"{FIRSTBOOT_DIR}/{number}-{bundle.name}")
+        host.exec(["chmod", "0600", remote_path])
+        host.exec(["chown", "root:root", remote_path])
     if bundles:
         host.exec(["chmod", "0700", FIRSTBOOT_DIR])
 
@@ -73,33 +73,33 @@ def read_firstboot_journal(host: Host) -> str:
     return host.exec(["journalctl", "--boot", "--unit", FIRSTBOOT_UNIT, "--output", "cat", "--no-pager"]).stdout
 
 
-def assert_firstboot_failed(host: Host, *said: str) -> None:
-    """The first boot has failed for all to see; nothing of a member is there, and kubelet runs no etcd."""
+def assert_firstboot_failed(host: Host, *messages: str) -> None:
+    """Assert that the first boot failed visibly with ``messages``, and installed and started nothing."""
     assert host.exec(["systemctl", "is-failed", FIRSTBOOT_UNIT], check=False).stdout == "failed\n"
     assert host.exec(["systemctl", "is-enabled", FIRSTBOOT_UNIT]).stdout == "enabled\n"
-    shown = host.exec(["systemctl", "status", FIRSTBOOT_UNIT], check=False).stdout
-    assert "Active: failed" in shown
-    told = read_firstboot_journal(host)
-    for words in said:
-        assert words in told, told
-        assert words.split()[0] in host.console()
-    assert "systemctl start bundlegen-firstboot" in told
-    assert [path for path in MEMBER if host.path(path).exists() and any(host.path(path).iterdir())] == []
+    status = host.exec(["systemctl", "status", FIRSTBOOT_UNIT], check=False).stdout
+    assert "Active: failed" in status
+    journal = read_firstboot_journal(host)
+    for message in messages:
+        assert message in journal, journal
+        assert message.split()[0] in host.console()
+    assert "systemctl start bundlegen-firstboot" in journal
+    assert [path for path in MEMBER_PATHS if host.path(path).exists() and any(host.path(path).iterdir())] == []
     assert host.exec(["pgrep", "--exact", "etcd"], check=False).returncode == 1
 
 
 @contextmanager
 def make_bundle_disk(disk: Path, *files: Path) -> Iterator[str]:
-    """A disk with the label that is looked for, and these files on it, in order: a device of the testing machine."""
+    """Provide a loop device with the label BUNDLEGEN that contains ``files``, written in order."""
     with disk.open("wb") as stream:
         stream.truncate(4 << 20)
     run(["mkfs.ext4", "-q", "-L", "BUNDLEGEN", "-O", "^has_journal", disk])
     for file in files:
         run(["debugfs", "-w", "-R", f"write {file} {file.name}", disk])
-    made = run(["losetup", "--find", "--show", "--read-only", disk], check=False)
-    if made.returncode != 0:
-        pytest.skip(f"no loop device here: {made.stderr}")
-    device = made.stdout.strip()
+    created = run(["losetup", "--find", "--show", "--read-only", disk], check=False)
+    if created.returncode != 0:
+        pytest.skip(f"no loop device here: {created.stderr}")
+    device = created.stdout.strip()
     try:
         yield device
     finally:
@@ -107,7 +107,7 @@ def make_bundle_disk(disk: Path, *files: Path) -> Iterator[str]:
 
 
 def attach_disk(host: Host, device: str) -> None:
-    """As udev shows it."""
+    """Create the device node and the by-label link on the host, as udev would."""
     number = Path(device).name.removeprefix("loop")
     host.exec(["mknod", device, "b", "7", number], check=False)
     host.exec(["mkdir", "-p", "/dev/disk/by-label"])
@@ -117,41 +117,41 @@ def attach_disk(host: Host, device: str) -> None:
 
 
 class BackgroundBoot:
-    """Boots the host beside the test, which meanwhile looks at it; leaving it waits until the host is up."""
+    """A context manager that boots a host in a thread, and waits for the boot to end on exit."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
-        self._stopped = False
-        self._fault: BaseException | None = None
+        self._failure_expected = False
+        self._error: BaseException | None = None
         self._thread = threading.Thread(target=self._boot, daemon=True)
 
     def _boot(self) -> None:
         try:
             self._host.boot()
-        except BaseException as fault:
-            self._fault = fault
+        except BaseException as error:
+            self._error = error
 
     def __enter__(self) -> Self:
         self._thread.start()
         return self
 
-    def wait_until(self, true: Callable[[], bool]) -> None:
+    def wait_until(self, condition: Callable[[], bool]) -> None:
         deadline = time.monotonic() + 120
         while time.monotonic() < deadline:
             try:
-                if true():
+                if condition():
                     return
             except (AssertionError, OSError):
-                # the host has no process yet to look through
+                # The host's files are not accessible until its init process has started.
                 pass
             time.sleep(0.01)
-        raise AssertionError(f"it never came to that:\n{self._host.console()}")
+        raise AssertionError(f"timed out waiting for the condition:\n{self._host.console()}")
 
     def expect_failure(self) -> None:
-        """The boot will not end well, as is meant."""
-        self._stopped = True
+        """Ignore a failure of the boot."""
+        self._failure_expected = True
 
     def __exit__(self, *_: object) -> None:
         self._thread.join(timeout=180)
-        if self._fault is not None and not self._stopped:
-            raise self._fault
+        if self._error is not None and not self._failure_expected:
+            raise self._error

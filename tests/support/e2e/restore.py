@@ -13,10 +13,10 @@ PREFLIGHT_FAILED = 11
 SNAPSHOT = f"{USB_DIR}/snap.db"
 
 
-def run_etcdctl(running: RunningCluster, *words: str, index: int = 0) -> str:
+def run_etcdctl(running: RunningCluster, *args: str, index: int = 0) -> str:
     host = list(running.hosts.values())[index]
     return etcdctl(
-        running.session, running.cluster, *("--endpoints", running.cluster.endpoint(index), *words), keys_of=host
+        running.session, running.cluster, *("--endpoints", running.cluster.endpoint(index), *args), keys_of=host
     )
 
 
@@ -26,21 +26,21 @@ def read_all_keys(running: RunningCluster, index: int = 0) -> dict[str, str]:
 
 
 def read_member_ids(running: RunningCluster) -> dict[str, int]:
-    told = json.loads(run_etcdctl(running, "member", "list", "--write-out=json"))
-    return {each["name"]: each["ID"] for each in told["members"]}
+    response = json.loads(run_etcdctl(running, "member", "list", "--write-out=json"))
+    return {member["name"]: member["ID"] for member in response["members"]}
 
 
 def read_revision(running: RunningCluster) -> int:
-    found: int = json.loads(run_etcdctl(running, "get", "x", "--write-out=json"))["header"]["revision"]
-    return found
+    revision: int = json.loads(run_etcdctl(running, "get", "x", "--write-out=json"))["header"]["revision"]
+    return revision
 
 
-def take_snapshot(running: RunningCluster, folder: Path, name: str = "infra1") -> Path:
-    """Taken on a host, and carried away."""
+def take_snapshot(running: RunningCluster, directory: Path, name: str = "infra1") -> Path:
+    """Take a snapshot on a host and move it to ``directory`` on this machine."""
     running.run_installed_script(name, "snapshot", "--output", "/root/s.db")
-    taken, file = running.hosts[name].path("/root/s.db"), folder / "snap.db"
-    file.write_bytes(taken.read_bytes())
-    taken.unlink()
+    remote_file, file = running.hosts[name].path("/root/s.db"), directory / "snap.db"
+    file.write_bytes(remote_file.read_bytes())
+    remote_file.unlink()
     return file
 
 
