@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import shutil
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -12,7 +13,7 @@ from cryptography import x509
 
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
-from tests.e2e.rig.writer import CREDENTIALS, Writer
+from tests.e2e.rig.writer import Writer
 from tests.support.e2e.clusters import BuiltCluster
 from tests.support.e2e.fault_recovery import kill_installer, run_bundle_with_faults
 from tests.support.e2e.running_cluster import CONTROL_PLANES_READY, HEALTH, RunningCluster, start_cluster
@@ -20,7 +21,6 @@ from tests.support.e2e.running_cluster import CONTROL_PLANES_READY, HEALTH, Runn
 pytestmark = pytest.mark.long("takes most of an hour; tests/shell injects faults at each step")
 
 PKI = "/etc/kubernetes/pki"
-PAST = "/root/past"
 ROTATIONS = 5
 ADDRESSES = [f"10.0.0.{number}" for number in range(6, 11)]
 
@@ -53,28 +53,6 @@ def assert_no_harm(running: RunningCluster, label: str) -> Iterator[Writer]:
 def shuffle_hosts(running: RunningCluster, last: str = "") -> list[str]:
     names = random.sample(sorted(running.hosts), len(running.hosts))
     return [*(name for name in names if name != last), *[last] * bool(last)]
-
-
-def save_credentials(running: RunningCluster, index: int) -> str:
-    """Copy the current client credentials to a host, and return their directory there."""
-    directory = f"{PAST}{index}"
-    host = running.hosts["infra0"]
-    host.exec(["mkdir", "-p", directory])
-    for name in CREDENTIALS:
-        host.put(running.credentials / name, f"{directory}/")
-    return directory
-
-
-def assert_credentials_rejected(running: RunningCluster, old_credentials: str) -> None:
-    """Assert that no member accepts the client credentials in ``old_credentials``."""
-    client = [
-        f"--cacert={old_credentials}/ca.crt",
-        f"--cert={old_credentials}/client.crt",
-        f"--key={old_credentials}/client.key",
-    ]
-    for endpoint in running.cluster.endpoints.split(","):
-        argv = ["etcdctl", "--endpoints", endpoint, *client, "--command-timeout=3s", "get", "x"]
-        assert running.hosts["infra0"].exec(argv, check=False).returncode != 0
 
 
 def assert_ca_retired(running: RunningCluster, old_ca: x509.Certificate) -> None:
@@ -111,10 +89,12 @@ def run_change(running: RunningCluster, change: BuiltCluster, name: str, *args: 
 
 
 @pytest.mark.parametrize("rotation", range(ROTATIONS))
-def test_rotation_in_any_host_order_retires_the_previous_ca(running: RunningCluster, rotation: int) -> None:
+def test_rotation_in_any_host_order_retires_the_previous_ca(
+    running: RunningCluster, rotation: int, tmp_path: Path
+) -> None:
     """In the last rotation, the runs of both rounds are killed repeatedly."""
     with_faults = rotation == ROTATIONS - 1
-    old_ca, old_credentials = read_installed_ca(running), save_credentials(running, rotation)
+    old_ca, old_credentials = read_installed_ca(running), shutil.copytree(running.credentials, tmp_path / "client")
     with assert_no_harm(running, f"{len(running.hosts)} members, rotation {rotation}{', killed' * with_faults}"):
         first, pids = running.cluster.rotate_ca(), running.pids()
         for name in shuffle_hosts(running):
@@ -131,7 +111,9 @@ def test_rotation_in_any_host_order_retires_the_previous_ca(running: RunningClus
         second.import_receipts(running.hosts)
     assert read_installed_ca(running) != old_ca
     assert_ca_retired(running, old_ca)
-    assert_credentials_rejected(running, old_credentials)
+    for index in range(len(running.hosts)):
+        assert running.accepts_client(index, running.credentials)
+        assert not running.accepts_client(index, old_credentials)
 
 
 def test_renewal_removes_the_cross_certificates(running: RunningCluster) -> None:

@@ -9,7 +9,6 @@ import json
 import random
 from collections.abc import Callable
 from pathlib import Path
-from subprocess import CompletedProcess
 
 import pytest
 from cryptography import x509
@@ -28,15 +27,6 @@ def running(run_three: Callable[[str], RunningCluster]) -> RunningCluster:
     return run_three("rotated")
 
 
-def is_refused(running: RunningCluster, credentials: Path, index: int) -> bool:
-    """Return whether a member rejects a client with these credentials."""
-    client = [f"--cacert={credentials}/ca.crt", f"--cert={credentials}/client.crt", f"--key={credentials}/client.key"]
-    argv = ["etcdctl", "--endpoints", running.cluster.endpoint(index), *client, "--command-timeout=5s", "get", "x"]
-    host = next(iter(running.hosts.values()))
-    result: CompletedProcess[str] = host.exec(argv, check=False)
-    return result.returncode != 0
-
-
 def read_certificates(path: Path) -> list[x509.Certificate]:
     return x509.load_pem_x509_certificates(path.read_bytes())
 
@@ -44,7 +34,7 @@ def read_certificates(path: Path) -> list[x509.Certificate]:
 def test_two_round_rotation_causes_no_downtime(running: RunningCluster, tmp_path: Path) -> None:
     """Round 2 refuses until every host has run round 1 and the control planes are confirmed."""
     (old_ca,) = read_certificates(running.hosts["infra0"].path(f"{PKI}/etcd/ca.crt"))
-    old_credentials = keys_of(running.hosts["infra0"], running.hosts["infra0"].path("/root/past"))
+    old_credentials = keys_of(running.hosts["infra0"], tmp_path)
     first = running.cluster.rotate_ca()
     pids = running.pids()
     order = random.sample(sorted(running.hosts), 3)
@@ -84,8 +74,8 @@ def test_two_round_rotation_causes_no_downtime(running: RunningCluster, tmp_path
         assert trusted != old_ca
         read_certificates(host.path(f"{PKI}/etcd/peer.crt"))[0].verify_directly_issued_by(trusted)
         host.exec([HEALTH, "--cluster", "--wait", "60"])
-        assert is_refused(running, Path("/root/past"), index)
-    assert old_credentials.exists()
+        assert running.accepts_client(index, running.credentials)
+        assert not running.accepts_client(index, old_credentials)
     rerun = running.run(second, order[0], CONTROL_PLANES_READY)
     assert "Already installed; nothing changed." in rerun.stdout
 

@@ -12,6 +12,7 @@ from subprocess import CompletedProcess
 
 from cryptography import x509
 
+from tests.e2e.rig import images
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session, at_once
 from tests.e2e.rig.tree import Tree
@@ -63,6 +64,13 @@ class RunningCluster:
             shutil.copyfile(directory / name, self.credentials / f"{target}.new")
         for target in reversed(CREDENTIALS):
             (self.credentials / f"{target}.new").rename(self.credentials / target)
+
+    def accepts_client(self, member: int, credentials: Path) -> bool:
+        """Return whether a member serves a read to a client with the credentials in this directory."""
+        ca, cert, key = (credentials / name for name in CREDENTIALS)
+        options = [f"--endpoints={self.cluster.endpoint(member)}", f"--cacert={ca}", f"--cert={cert}", f"--key={key}"]
+        argv: list[str | Path] = [images.etcd_programs() / "usr/bin/etcdctl", *options, "get", "x"]
+        return self.session.run(argv, check=False).returncode == 0
 
     def hosts_leader_last(self) -> list[str]:
         """Return the host names, with the leader last."""
