@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
 from bundlegen import __version__, layout
@@ -32,9 +33,18 @@ def _get_expected_keys(values: Mapping[str, str]) -> tuple[ConfKey, ...]:
 
 
 def build_host_conf(
-    cluster: Cluster, host: AnyHostSpec, token: str, bootstrap: BootstrapConfig, metadata: BundleMetadata
+    cluster: Cluster,
+    host: AnyHostSpec,
+    token: str,
+    bootstrap: BootstrapConfig,
+    metadata: BundleMetadata,
+    host_lists: Mapping[str, str] | None = None,
 ) -> dict[str, str]:
-    """Return the values of bundle.conf for a member or control plane. ``token`` is etcd's initial cluster token."""
+    """Return the values of bundle.conf for a member or control plane.
+
+    ``token`` is etcd's initial cluster token. A caller that handles many hosts passes the result of
+    :func:`format_host_lists` as ``host_lists``, so that it is computed only once.
+    """
     position, dates = metadata.position, metadata.dates
     release = cluster.kubernetes
     kubelet_config = member.build_kubelet_configuration(cluster)
@@ -55,9 +65,8 @@ def build_host_conf(
         "ARCHITECTURE": metadata.architecture,
         "KUBERNETES_VERSION": cluster.kubernetes_version,
         "MANIFEST_MODE": cluster.manifest,
-        "MEMBERS": _format_members((peer.name, peer.address) for peer in cluster.hosts),
+        **(host_lists or format_host_lists(cluster)),
         "MEMBERS_BEFORE": _format_members(position.members_before),
-        "CONTROL_PLANES": _format_members((node.name, node.address) for node in cluster.control_planes),
         "REPLACED": position.replaced,
         "REMOVES": " ".join(position.removes),
         "CA_ROUND": position.ca_round,
@@ -109,7 +118,16 @@ def build_base_conf(cluster: Cluster, metadata: BundleMetadata) -> dict[str, str
     return values | {key.name: key.base_value for key in MEMBER_KEYS if key.base_value is not None}
 
 
-def _format_members(members: Iterable[tuple[str, str]]) -> str:
+def format_host_lists(cluster: Cluster) -> dict[str, str]:
+    """Return the values of bundle.conf that list the hosts of ``cluster``."""
+    return {
+        "MEMBERS": _format_members(tuple((peer.name, peer.address) for peer in cluster.hosts)),
+        "CONTROL_PLANES": _format_members(tuple((node.name, node.address) for node in cluster.control_planes)),
+    }
+
+
+@lru_cache(maxsize=8)
+def _format_members(members: tuple[tuple[str, str], ...]) -> str:
     """Format (name, address) pairs as a space-separated list of ``name=address`` items."""
     return " ".join(f"{name}={address}" for name, address in members)
 

@@ -45,6 +45,7 @@ class Renderer:
         self._token = token
         self._bootstrap_configs = bootstrap_configs or {}
         self._new_cluster_bootstrap = member.build_new_cluster_bootstrap(cluster)
+        self._host_lists = conf.format_host_lists(cluster)
         self.specification_text = canonical.CanonicalSpec(cluster)
         self._release = cluster.kubernetes
         self.shared_entries: Final[dict[str, tuple[BundleEntry, ...]]] = {}
@@ -144,7 +145,8 @@ class Renderer:
 
     def build_conf_values(self, host: AnyHostSpec, metadata: BundleMetadata) -> dict[str, str]:
         """Return the values of bundle.conf for ``host``."""
-        return conf.build_host_conf(self.cluster, host, self._token, self._get_bootstrap_config(host), metadata)
+        bootstrap = self._get_bootstrap_config(host)
+        return conf.build_host_conf(self.cluster, host, self._token, bootstrap, metadata, self._host_lists)
 
     def render_bundle_conf(self, host: AnyHostSpec | None, metadata: BundleMetadata) -> str:
         """Render bundle.conf for ``host``, or for the base bundle if ``host`` is None."""

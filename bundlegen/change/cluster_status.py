@@ -84,14 +84,15 @@ def load_host_statuses(store: Path, info: StoreInfo, history: History, latest: H
     Raises:
         StoreError: A file in the store is damaged or missing.
     """
-    clusters: dict[int, Cluster] = {}
+    clusters: dict[int, tuple[Cluster, dict[str, AnyHostSpec]]] = {}
 
     def find_first_expiry(change: HistoryEntry, name: str) -> tuple[datetime, str]:
         """Return the expiry and name of the first certificate to expire among those that ``change`` gave a host."""
         if change.number not in clusters:
-            clusters[change.number] = _parse_recorded_spec(store, change)
-        cluster = clusters[change.number]
-        host = next((host for host in cluster.all_hosts if host.name == name), None)
+            recorded = _parse_recorded_spec(store, change)
+            clusters[change.number] = recorded, {host.name: host for host in recorded.all_hosts}
+        cluster, hosts = clusters[change.number]
+        host = hosts.get(name)
         if host is None:
             raise _damaged_spec_error(store, change)
         return min(_read_certificate_expiries(store, info, change, cluster, host))
@@ -107,7 +108,7 @@ def load_host_statuses(store: Path, info: StoreInfo, history: History, latest: H
         last_built = history.latest_change_for(host.name)
         expiry, certificate = find_first_expiry(confirmed or latest, host.name)
         bundle_expiry = None
-        if confirmed and last_built and last_built != confirmed:
+        if confirmed and last_built and last_built.number != confirmed.number:
             bundle_expiry, _ = find_first_expiry(last_built, host.name)
         yield HostStatus(
             host=host.name,

@@ -6,17 +6,21 @@ line with the same number, which supersedes the earlier one.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Callable, Iterable, Mapping
 from functools import cache
 from typing import Annotated, Any, Final, Literal, TypeAlias, TypeVar
 
-from pydantic import AwareDatetime, Field, TypeAdapter, ValidationError
+from pydantic import AwareDatetime, Field, TypeAdapter
 
 from bundlegen import layout
+from bundlegen.store.compact_members import MAX_PLAIN_MEMBERS, TABLE_KEY, compact_members, expand_members
 from bundlegen.system.json_model import JsonModel
 
 HISTORY_FORMAT: Final = 2
-"""The newest format of a change entry. Format 2 has specification fields that 0.2 would report as damage."""
+"""The format of a new change entry. Format 2 has specification fields that 0.2 would report as damage."""
+COMPACT_FORMAT: Final = max(3, HISTORY_FORMAT)
+"""The format in which a large cluster's change is written (see ``compact_members``). It exists only on disk."""
 FIRST_CHANGE_NUMBER: Final = 1
 
 Sha256: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
@@ -155,6 +159,24 @@ class HistoryEntry(JsonModel):
         return frozenset(member.name for member in self.members) - {previous.name for previous in self.members_before}
 
 
+class CompactMember(StoredMember):
+    """A member whose ``initialCluster`` is an index into the change's ``initialClusters`` table."""
+
+    initial_cluster: int  # type: ignore[assignment]
+
+
+class CompactHistoryEntry(HistoryEntry):
+    """A large cluster's change as it is written to the history.
+
+    A row of ``initialClusters`` holds the number of leading characters to take from the previous row's value, and the
+    text to append to them.
+    """
+
+    format: int = Field(ge=3, le=COMPACT_FORMAT)  # type: ignore[assignment]
+    members: tuple[CompactMember, ...] = Field(min_length=1)
+    initial_clusters: tuple[tuple[int, str], ...]
+
+
 class WithdrawalEntry(JsonModel):
     """The withdrawal of a change."""
 
@@ -235,14 +257,33 @@ def _line_adapter() -> TypeAdapter[HistoryLine | HistoryHeader]:
 def parse_history_line(line: bytes) -> HistoryLine | HistoryHeader | None:
     """Parse one line of the history. Return None if it is invalid or a change's name and number disagree."""
     try:
-        entry = _line_adapter().validate_json(line)
-    except ValidationError:
+        entry = _validate_line(line)
+    except (ValueError, RecursionError):
         return None
     if isinstance(entry, HistoryEntry) and entry.name != layout.change_name(entry.number, entry.operation):
         return None
     return entry
 
 
+def is_compact_entry(data: Any) -> bool:
+    """Return whether a JSON value claims to be a change in the compact encoding."""
+    return isinstance(data, dict) and data.get("format") in range(3, COMPACT_FORMAT + 1) and TABLE_KEY in data
+
+
+def _validate_line(line: bytes) -> HistoryLine | HistoryHeader:
+    """Parse a line in either encoding, or raise ValueError."""
+    if TABLE_KEY.encode() in line:
+        data = json.loads(line)
+        if is_compact_entry(data):
+            return _line_adapter().validate_python({**expand_members(data), "format": HISTORY_FORMAT})
+    return _line_adapter().validate_json(line)
+
+
 def serialize_history_line(entry: HistoryLine | HistoryHeader) -> dict[str, Any]:
     """Convert an entry to the JSON object that is written to the history."""
-    return entry.model_dump(mode="json", by_alias=True)
+    data = entry.model_dump(mode="json", by_alias=True)
+    is_large = isinstance(entry, HistoryEntry) and len(entry.members) > MAX_PLAIN_MEMBERS
+    # An entry in an older format must be read back unchanged, because repeating it reinstates a withdrawn change.
+    if is_large and entry.format == HISTORY_FORMAT:
+        return {**compact_members(data), "format": COMPACT_FORMAT}
+    return data

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import takewhile
@@ -25,6 +25,8 @@ _UNDONE: Final = frozenset({"rolled-back", "uninstalled"})
 class History:
     """The entries of a cluster's history, in the order in which they were written.
 
+    Callers query it once per host or per change, so it builds an index for each such query on first use.
+
     Attributes:
         is_legacy_store: Whether the store has certificates but no history, as written by bundlegen 0.1.
     """
@@ -32,7 +34,7 @@ class History:
     entries: tuple[HistoryLine, ...] = ()
     is_legacy_store: bool = False
 
-    @property
+    @cached_property
     def changes(self) -> tuple[HistoryEntry, ...]:
         """The changes that have not been withdrawn, in numerical order."""
         by_number: dict[int, HistoryEntry] = {}
@@ -48,7 +50,7 @@ class History:
         """The newest active change, which defines the cluster's desired state, or None if there is none."""
         return self.changes[-1] if self.changes else None
 
-    @property
+    @cached_property
     def next_number(self) -> int:
         """The number of the next change. Numbers are never reused, even after a withdrawal."""
         return max((entry.number for entry in self.entries), default=FIRST_CHANGE_NUMBER - 1) + 1
@@ -61,8 +63,11 @@ class History:
 
     def find_by_number(self, number: int) -> HistoryEntry | None:
         """Return the latest build of change ``number``, even if it was withdrawn."""
-        changes = (entry for entry in reversed(self.entries) if isinstance(entry, HistoryEntry))
-        return next((change for change in changes if change.number == number), None)
+        return self._latest_builds.get(number)
+
+    @cached_property
+    def _latest_builds(self) -> Mapping[int, HistoryEntry]:
+        return {entry.number: entry for entry in self.entries if isinstance(entry, HistoryEntry)}
 
     def find_by_name(self, name: str) -> HistoryEntry | None:
         """Return the active change with this name, or None."""
@@ -84,16 +89,22 @@ class History:
 
     def hosts_that_ran(self, change: HistoryEntry) -> tuple[str, ...]:
         """Return the hosts whose receipts show that they ran the change and did not roll it back."""
-        last = {entry.host: entry for entry in self._receipts if entry.is_evidence_for(change.number)}
+        last = {entry.host: entry for entry in self._evidence_by_change.get(change.number, ())}
         return tuple(host for host in change.hosts if host in last and last[host].outcome not in _UNDONE)
 
     @cached_property
-    def _receipts(self) -> list[ReceiptEntry]:
-        """The receipts in the order of the runs, regardless of when they were imported."""
+    def _evidence_by_change(self) -> Mapping[int, Sequence[ReceiptEntry]]:
+        """The receipts that installed or rolled back each change, in the order of the runs, not of their import."""
         receipts = (entry for entry in self.entries if isinstance(entry, ReceiptEntry))
-        return order_receipts(
+        ordered = order_receipts(
             receipts, lambda entry: (entry.ended_at, entry.file_digest, entry.previous_receipt_digest)
         )
+        evidence: dict[int, list[ReceiptEntry]] = {}
+        for receipt in ordered:
+            for number in {receipt.number, *receipt.undone}:
+                if receipt.is_evidence_for(number):
+                    evidence.setdefault(number, []).append(receipt)
+        return evidence
 
     @property
     def possibly_running_members(self) -> tuple[NamedAddress, ...]:
@@ -117,15 +128,17 @@ class History:
     def _former_members(self, withdrawn: Collection[HistoryEntry]) -> tuple[NamedAddress, ...]:
         """Return former members whose removal is unconfirmed, including those that ``withdrawn`` changes added."""
         candidates: dict[str, NamedAddress] = {}
+        withdrawn_numbers = {change.number for change in withdrawn}
         for change in sorted((*self.changes, *withdrawn), key=lambda item: item.number):
-            if change in withdrawn:
+            if change.number in withdrawn_numbers:
+                new_members = change.new_members
                 candidates |= {
                     item.name: NamedAddress(name=item.name, address=item.address)
                     for item in change.members
-                    if item.name in change.new_members
+                    if item.name in new_members
                 }
                 continue
-            ran = self.hosts_that_ran(change)
+            ran = set(self.hosts_that_ran(change))
             for previous in change.members_before:
                 # A member is removed by its own bundle or by the --by host. A restore runs only after all old members
                 # have stopped.
@@ -155,18 +168,28 @@ class History:
 
     def has_receipt(self, receipt_digest: str) -> bool:
         """Return whether the receipt has already been imported."""
-        return any(isinstance(entry, ReceiptEntry) and entry.receipt_digest == receipt_digest for entry in self.entries)
+        return receipt_digest in self._receipt_digests
+
+    @cached_property
+    def _receipt_digests(self) -> frozenset[str]:
+        return frozenset(entry.receipt_digest for entry in self.entries if isinstance(entry, ReceiptEntry))
 
     def latest_change_for(self, host: str) -> HistoryEntry | None:
         """Return the newest active change with a bundle for ``host``, or None if it is not in the cluster."""
-        return next(self._changes_for_host(host), None)
+        return next(reversed(self._changes_by_host.get(host, ())), None)
 
     def next_cert_generation(self, host: str) -> int:
         """Return the host's next unused certificate generation, counting withdrawn changes too."""
-        used = [
-            entry.issues[host] for entry in self.entries if isinstance(entry, HistoryEntry) and host in entry.issues
-        ]
-        return max(used, default=-1) + 1
+        return self._last_cert_generations.get(host, -1) + 1
+
+    @cached_property
+    def _last_cert_generations(self) -> Mapping[str, int]:
+        generations: dict[str, int] = {}
+        for entry in self.entries:
+            if isinstance(entry, HistoryEntry):
+                for host, generation in entry.issues.items():
+                    generations[host] = max(generation, generations.get(host, 0))
+        return generations
 
     def required_change_for(self, host: str, can_be_skipped: Callable[[str], bool]) -> HistoryEntry | None:
         """Return the newest change that ``host`` must have run because no later bundle includes it.
@@ -179,18 +202,26 @@ class History:
         """
         needed = (
             change
-            for change in self._changes_for_host(host)
-            if host in change.new_members or host == change.request.by or not can_be_skipped(change.operation)
+            for change in reversed(self._changes_by_host.get(host, ()))
+            if host in self._new_members_by_change[change.number]
+            or host == change.request.by
+            or not can_be_skipped(change.operation)
         )
         return next(needed, None)
 
-    def _changes_for_host(self, host: str) -> Iterator[HistoryEntry]:
-        """Yield the active changes with a bundle for ``host``, newest first, since it last joined the cluster.
+    @cached_property
+    def _new_members_by_change(self) -> Mapping[int, frozenset[str]]:
+        return {change.number: change.new_members for change in self.changes}
 
-        Membership ends the search, because the change that removed the host may not have had a bundle for it.
+    @cached_property
+    def _changes_by_host(self) -> Mapping[str, Sequence[HistoryEntry]]:
+        """The active changes with a bundle for each current host, oldest first, since it last joined the cluster.
+
+        Membership decides when a host left, because the change that removed it may not have had a bundle for it.
         """
-        for change in reversed(self.changes):
-            if host not in change.members_by_name and host not in change.control_planes:
-                return
-            if host in change.hosts:
-                yield change
+        by_host: dict[str, list[HistoryEntry]] = {}
+        for change in self.changes:
+            by_host = {host: by_host.get(host, []) for host in (*change.members_by_name, *change.control_planes)}
+            for host in change.hosts.keys() & by_host.keys():
+                by_host[host].append(change)
+        return by_host

@@ -11,10 +11,13 @@ from typing import Final
 
 from bundlegen.errors import StoreError
 from bundlegen.store import key_pairs, ledger, store_json
+from bundlegen.store.consistency import find_inconsistency
 from bundlegen.store.entries import (
     HISTORY_FORMAT,
+    HistoryEntry,
     HistoryHeader,
     HistoryLine,
+    is_compact_entry,
     parse_history_line,
     serialize_history_line,
 )
@@ -51,6 +54,8 @@ def load_history(store: Path) -> History:
             if _has_newer_format(line):
                 raise StoreError(f"{path}:{number} was written by a newer bundlegen", hint="upgrade bundlegen")
             raise StoreError(f"{path}:{number} is damaged", hint=_RESTORE_HINT)
+        if isinstance(entry, HistoryEntry) and (problem := find_inconsistency(entry)):
+            raise StoreError(f"{path}:{number} is damaged: {problem}", hint=_RESTORE_HINT)
         if not isinstance(entry, HistoryHeader):
             entries.append(entry)
     return History(tuple(entries))
@@ -85,7 +90,7 @@ def append_history(store: Path, entries: Iterable[HistoryLine | HistoryHeader]) 
 def _has_newer_format(line: bytes) -> bool:
     try:
         data = json.loads(line)
-    except ValueError:
+    except (ValueError, RecursionError):
         return False
     number = data.get("format") if isinstance(data, dict) else None
-    return isinstance(number, int) and number > HISTORY_FORMAT
+    return isinstance(number, int) and number > HISTORY_FORMAT and not is_compact_entry(data)

@@ -45,6 +45,7 @@ def quote_yaml_scalar(text: str) -> str:
     return f'"{escaped}"'
 
 
+@lru_cache(maxsize=_SCALAR_CACHE_SIZE)
 def quote_conf_value(text: str) -> str:
     """Enclose ``text`` in single quotes for use as a value in bundle.conf.
 
