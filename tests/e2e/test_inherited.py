@@ -23,7 +23,7 @@ FLAG = "--snapshot-count=20000"
 KEY_COUNT = 20
 
 pytestmark = pytest.mark.long(
-    "tests/integration/test_inherited.py covers old stores, and tests/shell/test_run_failures.py old journals"
+    "tests/integration/test_legacy_store.py covers old stores, and tests/shell/test_run_failures.py old journals"
 )
 
 

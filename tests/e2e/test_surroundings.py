@@ -45,7 +45,7 @@ SHELLS: dict[str, Sequence[str]] = {
     "busybox sh": ["busybox", "sh"],
 }
 TMP = ("size=1g", "noexec,size=4k", "ro")
-# tests/integration/test_bundle_surroundings.py covers more cases, and test_userlands.py covers BusyBox tools.
+# tests/integration/test_bundle_environment.py covers more cases, and test_userlands.py covers BusyBox tools.
 MATRIX = [(medium, shell) for medium in MEDIA for shell in SHELLS]
 
 
