@@ -11,6 +11,7 @@ import re
 import shlex
 import shutil
 import subprocess
+import textwrap
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -28,7 +29,7 @@ from tests.support.builds import (
     run_cli_in_process,
     write_spec,
 )
-from tests.support.manual import PAGES, inline_commands_for, read_code_blocks
+from tests.support.manual import PAGES, PRINTED_STEP_PAGES, inline_commands_for, read_code_blocks
 
 # Where readers begin with nothing, or with a cluster that nobody has built yet. All others have one that runs.
 FROM_NOTHING = {"README.md", "getting-started.md", "pipeline.md"}
@@ -97,7 +98,7 @@ def running(workstation: Path, tmp_path_factory: pytest.TempPathFactory) -> Path
         shutil.copy(folder / "pki/prod-etcd/ca" / name, folder)
     own = {"certificate": "ca.crt", "key": "ca.key"}
     write_spec(
-        folder, make_spec_data(name="by-hand", pki={"encryptionAlgorithm": "ECDSA-P256", "ca": own}), "by-hand.yaml"
+        folder, make_spec_data(name="by-hand", pki={"encryptionAlgorithm": "ECDSA-P256", "ca": own}), "existing.yaml"
     )
     return folder
 
@@ -110,11 +111,15 @@ def test_the_commands_of_a_page(name: str, workstation: Path, running: Path, tmp
         write_spec(here, make_spec_data(name="prod-etcd"))
     page = list(read_code_blocks(name))
     lines = {line for kind, text in page if kind == "sh" for line in text.splitlines()}
+    output = ""
     for kind, text in page:
         if kind == "yaml":
             merge(here / "cluster.yaml", text)
         elif kind == "sh":
-            type_in(here, text)
+            output = type_in(here, text)
+        elif kind == "sh host" and name in PRINTED_STEP_PAGES:
+            # The block must be one of the steps that the preceding workstation command printed.
+            assert textwrap.indent(text, "  ") in output
         elif kind == "yaml other":
             for command in set(steps(yaml.safe_load(text))) - lines:
                 type_in(here, command)
@@ -142,8 +147,8 @@ def steps(job: Any) -> Iterator[str]:
         yield from steps(part)
 
 
-def type_in(here: Path, text: str) -> None:
-    """These lines succeed. Plain calls of bundlegen run in this process, which saves much time."""
+def type_in(here: Path, text: str) -> str:
+    """Require the commands to succeed, and return the final output. Plain bundlegen calls run in-process for speed."""
     if all(re.fullmatch(r"bundlegen [^~|&;<>$*]*", line) for line in text.splitlines()):
         for line in text.splitlines():
             done = run_cli_in_process(here, *shlex.split(line, comments=True)[1:])
@@ -154,6 +159,7 @@ def type_in(here: Path, text: str) -> None:
         env = make_environment(**own, CHECKPOINT_DISABLE="1")
         done = subprocess.run(["bash", "-euc", text], cwd=here, env=env, capture_output=True, text=True, check=False)
     assert done.returncode == 0, f"{text}\n{done.stdout}{done.stderr}"
+    return done.stdout + done.stderr
 
 
 def merge(path: Path, text: str) -> None:
