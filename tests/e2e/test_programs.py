@@ -1,4 +1,4 @@
-"""Commands of Kubernetes and etcd in the manual's sentences and tables: the real programs know their words."""
+"""Inline Kubernetes and etcd commands in the manual, checked against the real binaries."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.commands import run
 from tests.support import manual
 
-ETCD_SUITE = "sid"  # the others' etcdutl is older than the upgrade that the manual has it for
+ETCD_SUITE = "sid"  # In the other suites, etcdutl is too old to have `check v2store`.
 
 
-def test_they_know_what_is_to_be_typed(binaries: Binaries) -> None:
-    places = {
+def test_real_binaries_recognize_the_documented_commands(binaries: Binaries) -> None:
+    paths = {
         "kubeadm": binaries.kubeadm,
         "kubelet": binaries.kubelet,
         "kubectl": kubernetes.kubectl(kubernetes.NEWEST) / "kubectl",
@@ -21,7 +21,7 @@ def test_they_know_what_is_to_be_typed(binaries: Binaries) -> None:
     }
     for command in manual.inline_commands_for("known"):
         program, *words = shlex.split(command)
-        said = run([places[program], *words, *([] if words[0].startswith("-") else ["--help"])]).stdout
-        # kubectl's words go on with names
+        output = run([paths[program], *words, *([] if words[0].startswith("-") else ["--help"])]).stdout
+        # kubectl commands continue with resource names, which the usage line omits.
         known = " ".join([program, *words[: 1 if program == "kubectl" else None]])
-        assert words[0].startswith("-") or f"\n  {known} " in said, f"{command}\n{said}"
+        assert words[0].startswith("-") or f"\n  {known} " in output, f"{command}\n{output}"

@@ -1,4 +1,4 @@
-"""Host preparation commands from README.md and docs/air-gap.md, run exactly as printed."""
+"""Host preparation commands from docs/getting-started.md and docs/air-gap.md, run exactly as printed."""
 
 import json
 
@@ -30,8 +30,8 @@ def failed_checks(host):
     return {check["name"] for check in report["checks"] if check["verdict"] == "failed"}
 
 
-def test_new_host_passes_preflight_after_the_readme_commands(host):
-    (printed,) = (block.text for block in read_code_blocks("README.md") if block.kind == "sh online")
+def test_new_host_passes_preflight_after_the_documented_commands(host):
+    printed = "".join(block.text for block in read_code_blocks("getting-started.md") if block.kind == "sh online")
     for name, text in STUB_COMMANDS.items():
         host.write(f"/usr/local/sbin/{name}", f"#!/bin/bash\n{text}\n").chmod(0o755)
     for name in ("keyrings", "sources.list.d"):
