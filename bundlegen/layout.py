@@ -50,7 +50,18 @@ SNAPSHOT_SERVICE: Final = "/etc/systemd/system/bundlegen-snapshot.service"
 SNAPSHOT_TIMER: Final = "/etc/systemd/system/bundlegen-snapshot.timer"
 APPLY_COMMAND: Final = "/usr/local/sbin/bundlegen-apply"
 ALLOWED_SIGNERS: Final = "/etc/bundlegen/allowed_signers"
-VERSION_DEPENDENT_FILES: Final = (KUBELET_DROPIN, HEALTH_COMMAND, GUARD_COMMAND, HEALTH_SERVICE, HEALTH_TIMER)
+VERSION_DEPENDENT_FILES: Final = (
+    KUBELET_DROPIN,
+    GUARD_COMMAND,
+    APPLY_COMMAND,
+    JOIN_COMMAND,
+    HEALTH_COMMAND,
+    HEALTH_SERVICE,
+    HEALTH_TIMER,
+    SNAPSHOT_COMMAND,
+    SNAPSHOT_SERVICE,
+    SNAPSHOT_TIMER,
+)
 """Files whose content depends on the bundlegen version as well as on the specification."""
 
 STATE_ROOT: Final = "/var/lib/bundlegen"

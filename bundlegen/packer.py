@@ -10,6 +10,8 @@ The templates support Packer 1.6.6 and later. According to HashiCorp's documenta
 
 from __future__ import annotations
 
+import hashlib
+import re
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -78,6 +80,25 @@ def quote_hcl(text: str) -> str:
 def render_packer_templates(cluster: Cluster) -> Mapping[str, str]:
     """Render all Packer files, keyed and sorted by their path below ``out/<cluster>/packer/``."""
     return dict(sorted(file for builder in BUILDERS for file in _render_builder(cluster, builder)))
+
+
+def is_released_template(path: str, content: bytes, cluster: Cluster) -> bool:
+    """Return whether ``content`` is exactly what an earlier release generated at ``path`` for ``cluster``."""
+    line = f"{checksum_template(content, cluster.name, str(cluster.kubernetes_version))}  {path}"
+    return line in read_template("versions/packer-checksums.txt").splitlines()
+
+
+def checksum_template(content: bytes, cluster_name: str, kubernetes_version: str) -> str:
+    """Return the SHA-256 of a generated file, with placeholders where the templates insert values of the cluster."""
+    name, version = re.escape(cluster_name), re.escape(kubernetes_version)
+    inserted_values = (
+        rf'(base\.run of the cluster |image of the etcd cluster |bundlegen-cluster += "){name}(?=[ "])',
+        rf'(\n(?:  default|# image_name) += "){name}(?=-base")',
+        rf'( for Kubernetes |bundlegen-kubernetes += "){version}(?=")',
+    )
+    for pattern in inserted_values:
+        content = re.sub(pattern.encode(), rb"\1{}", content)
+    return hashlib.sha256(content).hexdigest()
 
 
 def _render_builder(cluster: Cluster, builder: Builder) -> Iterator[tuple[str, str]]:

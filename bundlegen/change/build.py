@@ -9,16 +9,16 @@ from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from bundlegen import __version__, layout
+from bundlegen import layout
 from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.stub import make_stub
-from bundlegen.change import contents, legacy_store, preparation
+from bundlegen.change import contents, legacy_store, preparation, regeneration
 from bundlegen.change.bundles import BundleExtras, render_bundles
 from bundlegen.change.contents import ProgressCallback
-from bundlegen.change.directory import StagingDirectory, has_original_bundles, staging_directory
+from bundlegen.change.directory import StagingDirectory, staging_directory
 from bundlegen.change.history_entry import is_same_except_time, make_history_entry, require_identical_rebuild
 from bundlegen.change.settings import BuildSettings
-from bundlegen.errors import ConflictError, StoreError
+from bundlegen.errors import StoreError
 from bundlegen.images import archive
 from bundlegen.pki import catalog
 from bundlegen.pki.catalog import CaSelection, RequiredCertificates
@@ -106,21 +106,30 @@ def build_change(
             record = files.load_change_record(directory)
             return BuildResult(directory, record, (), warnings, False, plan, kept_version, unconfirmed)
 
-        issued = _add_leaving_hosts(_obtain_certificates(plan, store, settings, now, progress), plan, store)
+        issued = _add_leaving_hosts(_obtain_certificates(plan, store, history, settings, now, progress), plan, store)
         on_issued(issued.issuance_messages)
+        existing = plan.existing_entry
+        # A bundle with a reissued certificate is not equivalent to any earlier one.
+        earlier_builds = () if issued.issuance_messages else regeneration.list_earlier_builds(existing, plan.request)
         with staging_directory(directory) as staging:
             record, checksums = contents.write_change_files(
-                staging, plan, issued, store, archives, stub, settings.previous, progress
+                staging, plan, issued, store, archives, stub, settings.previous, earlier_builds, progress
             )
             if settings.sign_key is not None:
                 before_prompt()
                 staging.write(layout.SIGNATURE_FILE, [_sign_checksums(checksums, settings.sign_key, directory)])
             entry = make_history_entry(plan, plan.request, issued, record, sha256(checksums), now)
-            written = _record_and_publish(staging, plan, entry, store, history, replace=settings.replace)
+            entry = entry.model_copy(update={"earlier_builds": earlier_builds})
+            if existing is not None and earlier_builds and regeneration.is_regeneration(existing, plan.request):
+                written = _record_and_publish_regenerated(staging, existing, entry, store, replace=settings.replace)
+                warnings += (regeneration.format_regeneration_warning(existing),)
+            else:
+                written = _record_and_publish(staging, plan, entry, store, history, replace=settings.replace)
 
     warnings = (
         *preparation.collect_spec_warnings(plan, loaded, archives),
         *issued.warnings,
+        *warnings,
         *bundle_commands.list_unsigned_warnings(record),
     )
     if plan.previous_cluster is None and (
@@ -136,22 +145,12 @@ def build_change(
 def _find_version_to_keep(directory: Path, plan: Plan, history: History, settings: BuildSettings) -> str:
     """Return the other version of bundlegen that built ``directory``, or an empty string if this one should build it.
 
-    Raises:
-        ConflictError: Another version built the change, and its directory cannot be reused.
+    ``--replace`` does not overwrite intact bundles that a host is known to have run.
     """
     existing = plan.existing_entry
-    if existing is None or existing.bundlegen == __version__ or settings.replace:
+    if existing is None or (settings.replace and not history.hosts_that_ran(existing)):
         return ""
-    if existing.request.ticket == plan.request.ticket and has_original_bundles(directory.parent, existing):
-        return existing.bundlegen
-    hint = f"use bundlegen {existing.bundlegen}"
-    if _can_be_replaced(existing, history):
-        hint += ", or add --replace if no host has run the change"
-    raise ConflictError(
-        f"{existing.name} was built by bundlegen {existing.bundlegen}, and bundlegen {__version__} would produce "
-        "different bundles",
-        hint=hint,
-    )
+    return regeneration.find_other_version(directory, existing, plan.request)
 
 
 def _import_legacy_change(
@@ -181,10 +180,11 @@ def _import_legacy_change(
 
 
 def _obtain_certificates(
-    plan: Plan, store: Store, settings: BuildSettings, now: datetime, progress: ProgressCallback
+    plan: Plan, store: Store, history: History, settings: BuildSettings, now: datetime, progress: ProgressCallback
 ) -> IssuedCertificates:
-    """Load the certificates of ``plan`` and issue the missing ones. A rebuild without ``--replace`` issues none."""
-    if plan.existing_entry is not None and not settings.replace:
+    """Load the certificates of ``plan`` and issue the missing ones. A rebuild issues none unless it may be replaced."""
+    existing = plan.existing_entry
+    if existing is not None and not (settings.replace and _can_be_replaced(existing, history)):
         # Expired certificates are useful only to a user who asks for this particular change with --change.
         return store.load_issued(plan.required_certificates, plan.name, now, expired=settings.change is not None)
     return store.issue_missing(
@@ -239,6 +239,18 @@ def _record_and_publish(
     needs_publishing = staging.needs_publishing(replace=replace, replaceable=replaceable)
     if existing is None or (replace and not is_same_except_time(existing, entry)):
         store.append_history(entry)
+    if needs_publishing:
+        staging.publish()
+    return needs_publishing
+
+
+def _record_and_publish_regenerated(
+    staging: StagingDirectory, original: HistoryEntry, entry: HistoryEntry, store: Store, *, replace: bool
+) -> bool:
+    """Do the same as :func:`_record_and_publish` for a change that another version built first."""
+    needs_publishing = staging.needs_publishing(replace=replace)
+    # The change keeps its age, which decides whether a repeated command such as renew creates another change.
+    store.append_history(entry.model_copy(update={"time": original.time}))
     if needs_publishing:
         staging.publish()
     return needs_publishing

@@ -41,6 +41,7 @@ from bundlegen.record.schema import (
 )
 from bundlegen.spec.model import Cluster, HostSpec
 from bundlegen.store import unlock_codes
+from bundlegen.store.entries import EarlierBuild
 from bundlegen.store.store import IssuedCertificates, Store
 from bundlegen.system.text import truncate_list
 from bundlegen.verify import ca_rotation
@@ -69,11 +70,13 @@ def write_change_files(
     archives: archive.ImageArchives,
     stub: MakeselfStub,
     previous_dir: Path | None,
+    earlier_builds: Sequence[EarlierBuild],
     progress: ProgressCallback,
 ) -> tuple[ChangeRecord, bytes]:
     """Write every file of the change except the signature to ``staging``, and verify the result.
 
     ``previous_dir`` is a change directory that the record of a first change is compared with (``--previous``).
+    ``earlier_builds`` are the builds by other versions that this one regenerates.
 
     Returns:
         The change record and the content of SHA256SUMS.
@@ -83,6 +86,7 @@ def write_change_files(
         VerificationError: The result did not pass verification.
     """
     written = _write_bundles(staging, plan, issued, store, archives, stub, progress)
+    written = written._replace(hosts=[_add_earlier_digests(host, earlier_builds) for host in written.hosts])
     record = _build_record(plan, issued, written, stub)
     comparison = None
     if plan.previous_cluster is not None:
@@ -170,6 +174,11 @@ def _build_host_record(plan: Plan, bundle: BundlePlan, bundle_record: RecordBund
     previous_change = plan.prior_history.latest_change_for(bundle.host)
     is_confirmed = previous_change is not None and bundle.host in plan.prior_history.hosts_that_ran(previous_change)
     return builder.build_host_record(bundle, bundle_record, certificates, after_ran=is_confirmed)
+
+
+def _add_earlier_digests(host: RecordHost, builds: Sequence[EarlierBuild]) -> RecordHost:
+    digests = tuple(build.hosts[host.name].payload_digest for build in builds if host.name in build.hosts)
+    return host.model_copy(update={"earlier_payload_digests": digests})
 
 
 def _build_record(plan: Plan, issued: IssuedCertificates, written: _WrittenBundles, stub: MakeselfStub) -> ChangeRecord:

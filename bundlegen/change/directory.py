@@ -19,7 +19,7 @@ from typing import Final
 from bundlegen import layout
 from bundlegen.errors import ConflictError, UsageError
 from bundlegen.store import key_pairs
-from bundlegen.store.entries import HistoryEntry
+from bundlegen.store.entries import EarlierBuild, HistoryEntry
 from bundlegen.system.files import UNFINISHED_PREFIX, file_sha256, translate_write_errors
 from bundlegen.system.text import truncate_list
 
@@ -106,8 +106,12 @@ class StagingDirectory:
                 self.path.rename(self.destination)
             _sync_directory(self.destination.parent)
 
-    def publish_files(self, *, replace: bool) -> bool:
+    def publish_files(self, *, replace: bool, replaceable: Collection[str] = ()) -> bool:
         """Move the staged files into the destination one by one, leaving the user's other files there untouched.
+
+        Args:
+            replace: Whether any differing file may be overwritten.
+            replaceable: The files that may be overwritten in any case.
 
         Returns:
             False if every file was already up to date.
@@ -124,7 +128,9 @@ class StagingDirectory:
             outdated = [
                 name for name, digest in self.checksums.items() if file_sha256(self.destination / name) != digest
             ]
-            differing = sorted(name for name in outdated if os.path.lexists(self.destination / name))
+            differing = sorted(
+                name for name in outdated if name not in replaceable and os.path.lexists(self.destination / name)
+            )
             if differing and not replace:
                 details = "; ".join(truncate_list([f"{name} differs" for name in differing]))
                 raise ConflictError(
@@ -205,10 +211,15 @@ def remove_directory(directory: Path) -> None:
 
 
 def has_original_bundles(cluster_output: Path, change: HistoryEntry) -> bool:
-    """Return whether the directory of ``change`` in ``cluster_output`` has every host bundle, unmodified."""
+    """Return whether the directory of ``change`` in ``cluster_output`` has every host bundle of one of its builds."""
     directory = cluster_output / change.name
+    return has_bundles(directory, change) or any(has_bundles(directory, build) for build in change.earlier_builds)
+
+
+def has_bundles(directory: Path, build: HistoryEntry | EarlierBuild) -> bool:
+    """Return whether ``directory`` has every host bundle of ``build``, unmodified."""
     return not directory.is_symlink() and all(
-        file_sha256(directory / layout.bundle_name(host)) == bundle.sha256 for host, bundle in change.hosts.items()
+        file_sha256(directory / layout.bundle_name(host)) == bundle.sha256 for host, bundle in build.hosts.items()
     )
 
 

@@ -8,15 +8,16 @@ from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from bundlegen import layout
+from bundlegen import __version__, layout
 from bundlegen.bundle import restart_effects
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
-from bundlegen.change import preparation
+from bundlegen.change import legacy_store, preparation, regeneration
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
 from bundlegen.change.settings import BuildSettings
 from bundlegen.diff.bundles import list_replaced_files
 from bundlegen.diff.inputs import PlannedBundle
+from bundlegen.errors import ConflictError
 from bundlegen.images import archive, pack, required
 from bundlegen.plan.model import HostPlan, Plan
 from bundlegen.store import history_file
@@ -57,8 +58,15 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
     store = settings.pki / loaded.cluster.name
     if os.path.lexists(store):
         require_private_dir(store)
-    plan = preparation.prepare_plan(loaded, request, settings, store, history_file.load_history(store), now)
+    history = history_file.load_history(store)
+    plan = preparation.prepare_plan(loaded, request, settings, store, history, now)
     issuance_messages, store_warnings = _preview_certificates(plan, settings, store, now)
+    directory = settings.output / plan.cluster.name / plan.name
+    if history.is_legacy_store:
+        store_warnings += _warn_about_legacy_store(plan, store, directory, issuance_messages or ())
+    existing = plan.existing_entry
+    if existing is not None and existing.bundlegen != __version__ and not os.path.lexists(directory):
+        store_warnings += (regeneration.format_regeneration_warning(existing),)
     member_images, control_plane_images = (
         pack.build_image_set(
             archives.select(required.select_archives_for_role(plan.cluster, role, archives.images_by_archive))
@@ -92,6 +100,18 @@ def _preview_certificates(
         return None, (f"{store} contains only the history, so the certificates to issue cannot be determined",)
     issuance = preview_issuance(settings.pki, plan.required_certificates, now, clock.now())
     return issuance.issuance_messages, issuance.warnings
+
+
+def _warn_about_legacy_store(
+    plan: Plan, store: Path, directory: Path, issuance_messages: tuple[str, ...]
+) -> tuple[str, ...]:
+    """Return the reason why a build would refuse a store of bundlegen 0.1. In that version, ``plan`` succeeded."""
+    record = legacy_store.load_first_record(directory, plan.cluster.name)
+    try:
+        legacy_store.require_original_spec(store, issuance_messages, record, is_confirmed=False)
+    except ConflictError as error:
+        return tuple(f"the build would fail: {line}" for line in error.lines())
+    return ()
 
 
 def _list_removed_files(previous: BundlePlan | None, host_plan: HostPlan) -> tuple[BundleEntry, ...]:

@@ -12,6 +12,7 @@ from typing_extensions import TypedDict
 
 from bundlegen import layout
 from bundlegen.change.directory import list_changes_since
+from bundlegen.change.regeneration import find_earlier_build
 from bundlegen.commands.arguments import SPEC_SUFFIXES, Arguments
 from bundlegen.diff.compare import recompute_record_comparison
 from bundlegen.errors import EXIT_OK, Problem, SpecError, StoreError, UsageError, VerificationError
@@ -160,7 +161,11 @@ def _compare_with_history(store: Path, change_dir: Path, *, history_required: bo
     elif latest.name != change_dir.name:
         yield VerifyFinding(str(change_dir), f"is not the latest change: according to {path}, that is {latest.name}")
     elif latest.sums not in ("", file_sha256(change_dir / checksums)):
-        yield VerifyFinding(checksums, f"differs from the file that was built, according to {path}")
+        if build := find_earlier_build(change_dir, latest):
+            message = f"was built by bundlegen {build.bundlegen}; bundlegen {latest.bundlegen} has regenerated it since"
+            yield VerifyFinding(str(change_dir), message, fatal=False)
+        else:
+            yield VerifyFinding(checksums, f"differs from the file that was built, according to {path}")
 
 
 def _parse_time(text: str) -> datetime:

@@ -217,7 +217,7 @@ def _find_faults(
         return
     if receipt.address != host.address:
         yield "foreign", f"is from address {receipt.address}, but the address of {host.name} is {host.address}"
-    if receipt.payload_digest != host.payload_digest:
+    if receipt.payload_digest not in (host.payload_digest, *host.earlier_payload_digests):
         yield "foreign", f"shows that {host.name} ran a different bundle; payload digest: {receipt.payload_digest}"
     if receipt.ended_at < receipt.started_at:
         yield "altered", "has an end time before its start time"
@@ -242,6 +242,10 @@ def _find_mismatched_files(receipt: HostReceipt, host: RecordHost) -> Iterator[s
     if receipt.verb != "install" or receipt.exit_code != 0 or receipt.outcome == "removed":
         return
     installed_files = {file.path: file for file in host.files if file.placed}
+    if receipt.payload_digest != host.payload_digest:
+        # The host ran the bundle of another version, whose scripts and units the record does not describe.
+        for path in layout.VERSION_DEPENDENT_FILES:
+            installed_files.pop(path, None)
     for changed in receipt.changed:
         file = installed_files.get(changed.path)
         # The installer edits the static Pod manifest for later starts, so its checksum may differ.
@@ -284,13 +288,14 @@ def _determine_outcome(
         )
     if any(file.receipt.previous_receipt_digest not in (*known_digests, None) for file in host_files):
         description += "; an earlier receipt was not provided"
+    ran_earlier_bundle = latest.receipt.payload_digest in host.earlier_payload_digests
     return HostOutcome(
         host=host.name,
         state=state,
         receipt=latest.name,
         ended_at=latest.receipt.ended_at,
         words=description,
-        payload_digest=host.payload_digest,
+        payload_digest=latest.receipt.payload_digest if ran_earlier_bundle else host.payload_digest,
         days_to_first_expiry=days,
     )
 

@@ -135,6 +135,11 @@ class RecordHost(RecordBundle, _WithExpiry, RecordEndpoint):
     after_ran: bool = Field(
         default=False, description="whether the store had this host's receipt for the change named in after"
     )
+    earlier_payload_digests: tuple[Sha256Hex, ...] = Field(
+        default=(),
+        description="the payload digests of the equivalent bundles that other versions of bundlegen built for this "
+        "change; their receipts are valid too",
+    )
 
 
 class RecordPorts(RecordModel):

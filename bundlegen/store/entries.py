@@ -101,6 +101,15 @@ class Request(JsonModel):
     ticket: Ticket = Field(default_factory=Ticket)
 
 
+class EarlierBuild(JsonModel):
+    """A build of a change by another version of bundlegen. The attributes are those of :class:`HistoryEntry`."""
+
+    bundlegen: str
+    request: Request = Field(alias="options")
+    hosts: dict[HostName, BundleChecksums] = Field(min_length=1)
+    sums: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
+
+
 class HistoryHeader(JsonModel):
     """The first line of a history. It ensures that an empty file always means a lost history."""
 
@@ -117,6 +126,7 @@ class HistoryEntry(JsonModel):
         hosts: The hosts that received a bundle, with its checksums.
         token: The initial cluster token. If empty, the store's token applies.
         sums: The SHA-256 checksum of the change's SHA256SUMS file.
+        earlier_builds: The builds that this one regenerates from the same keys and certificates, oldest first.
     """
 
     entry: Literal["change"] = "change"
@@ -135,6 +145,7 @@ class HistoryEntry(JsonModel):
     hosts: dict[HostName, BundleChecksums] = Field(min_length=1)
     token: str = ""
     sums: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
+    earlier_builds: tuple[EarlierBuild, ...] = ()
 
     @property
     def control_planes(self) -> frozenset[str]:

@@ -58,8 +58,14 @@ class History:
     @property
     def last_withdrawn(self) -> HistoryEntry | None:
         """The most recently withdrawn change, or None if another change has been built since."""
-        last = next((entry for entry in reversed(self.entries) if not isinstance(entry, ReceiptEntry)), None)
-        return self.find_by_number(last.number) if isinstance(last, WithdrawalEntry) else None
+        for entry in reversed(self.entries):
+            if isinstance(entry, WithdrawalEntry):
+                withdrawn = self.find_by_number(entry.number)
+                return None if withdrawn in self.changes else withdrawn
+            # Regenerating a change must not make a repeated `withdraw` withdraw that change too.
+            if isinstance(entry, HistoryEntry) and not entry.earlier_builds:
+                break
+        return None
 
     def find_by_number(self, number: int) -> HistoryEntry | None:
         """Return the latest build of change ``number``, even if it was withdrawn."""
@@ -79,12 +85,11 @@ class History:
         return any(change is not None and change.name == name for change in withdrawn)
 
     def before_change(self, number: int) -> History:
-        """Return the history, including receipts, as it was when change ``number`` was last built.
+        """Return the history, including receipts, as it was when change ``number`` was first built.
 
-        A repeated identical line only reinstates a withdrawn change, so the first occurrence is used.
+        Every rebuild is planned from this history, so that receipts imported later cannot alter its files.
         """
-        change = self.find_by_number(number)
-        earlier = self.entries if change is None else self.entries[: self.entries.index(change)]
+        earlier = takewhile(lambda entry: not isinstance(entry, HistoryEntry) or entry.number != number, self.entries)
         return History(tuple(entry for entry in earlier if entry.number < number))
 
     def hosts_that_ran(self, change: HistoryEntry) -> tuple[str, ...]:

@@ -33,7 +33,7 @@ def test_serialized_change_has_the_documented_keys() -> None:
     data = serialize_history_line(CREATE)
     assert list(data) == [
         "entry", "format", "number", "name", "operation", "time", "bundlegen", "spec", "options", "membersBefore",
-        "members", "cas", "issues", "hosts", "token", "sums",
+        "members", "cas", "issues", "hosts", "token", "sums", "earlierBuilds",
     ]  # fmt: skip
     assert list(data["members"][0]) == ["name", "address", "initialCluster", "state"]
     assert data["hosts"]["infra0"] == {"payloadDigest": DIGEST, "sha256": DIGEST, "files": {}}

@@ -1,0 +1,171 @@
+"""Repeated commands on the changes and Packer templates that an earlier release generated."""
+
+import json
+import shutil
+from datetime import UTC, datetime
+
+import pytest
+
+from bundlegen import __version__, layout
+from bundlegen.system.text import format_timestamp
+from tests.older import RELEASE_COMMITS, OldRelease
+from tests.support import records
+from tests.support.builds import make_spec_data, read_tree, run_cli_in_process, write_spec
+
+LATEST_RELEASE = [*RELEASE_COMMITS][-1]
+CREATE = "out/prod/create"
+
+
+def run(directory, command, code=0):
+    result = run_cli_in_process(directory, *command.split())
+    assert result.returncode == code, result.stdout + result.stderr
+    return result
+
+
+def run_json(directory, command, code=0):
+    return json.loads(run(directory, f"{command} --json", code).stdout)
+
+
+def write_receipts(directory, record, **changes):
+    (directory / "receipts").mkdir(exist_ok=True)
+    now = format_timestamp(datetime.now(UTC))
+    for index, host in enumerate(record["hosts"]):
+        receipt = records.make_receipt_json(record, index, startedAt=now, endedAt=now, **changes)
+        (directory / f"receipts/{host['name']}.json").write_bytes(receipt)
+
+
+def load_record(change_dir):
+    return json.loads((change_dir / "change.json").read_text())
+
+
+def list_fixed_files(record):
+    """Return the checksums of the installed files that must not depend on the version."""
+    return {
+        (host["name"], file["path"]): file["sha256"]
+        for host in record["hosts"]
+        for file in host["files"]
+        if file["placed"] and file["path"] not in layout.VERSION_DEPENDENT_FILES
+    }
+
+
+@pytest.fixture(scope="module")
+def released_cluster(tmp_path_factory):
+    """A store, a first change and Packer templates of the latest release."""
+    root = tmp_path_factory.mktemp("released")
+    (directory := root / "cluster").mkdir()
+    write_spec(directory, make_spec_data(2, backup={"keep": 2}))
+    commands = [(directory, [command, "cluster.yaml"]) for command in ("build", "packer")]
+    assert [result.returncode for result in OldRelease(root / "old", LATEST_RELEASE).run_all(commands)] == [0, 0]
+    return directory
+
+
+@pytest.fixture
+def cluster(released_cluster, tmp_path):
+    return shutil.copytree(released_cluster, tmp_path / "cluster")
+
+
+def test_deleted_change_is_regenerated_and_earlier_receipts_stay_valid(cluster):
+    original, keys = load_record(cluster / CREATE), read_tree(cluster / "pki/prod/hosts")
+    write_receipts(cluster, original)
+    (cluster / "out").rename(cluster / "copy")
+
+    planned, built = run_json(cluster, "plan cluster.yaml"), run_json(cluster, "build cluster.yaml")
+    assert planned["warnings"] == built["warnings"]
+    assert LATEST_RELEASE in built["warnings"][-1]
+    assert (built["written"], built["madeBy"], built["issued"]) == (True, __version__, [])
+    assert list_fixed_files(built["change"]) == list_fixed_files(original)
+    assert read_tree(cluster / "pki/prod/hosts") == keys
+    run(cluster, "verify cluster.yaml --pki pki")
+
+    hosts = run_json(cluster, f"reconcile {CREATE} receipts --pki pki")["hosts"]
+    assert [host["payloadDigest"] for host in hosts] == [host["payloadDigest"] for host in original["hosts"]]
+    write_receipts(cluster, original, payloadDigest="0" * 64)
+    assert {item["fault"] for item in run_json(cluster, f"reconcile {CREATE} receipts", 6)["refused"]} == {"foreign"}
+
+    regenerated = read_tree(cluster / "out")
+    shutil.rmtree(cluster / "out")
+    assert run_json(cluster, "build cluster.yaml")["warnings"] == built["warnings"][:-1]
+    assert read_tree(cluster / "out") == regenerated
+
+    run(cluster, "verify cluster.yaml --output copy --pki pki")
+    assert run_json(cluster, "build cluster.yaml --output copy")["madeBy"] == LATEST_RELEASE
+    with (cluster / "copy/prod/create/SHA256SUMS").open("a") as file:
+        file.write("\n")
+    assert "differs from the file that was built" in run(cluster, "verify cluster.yaml --output copy", 6).stdout
+
+
+@pytest.mark.long("test_deleted_change_is_regenerated_and_earlier_receipts_stay_valid covers the common case")
+@pytest.mark.parametrize("option", ["--seal", "--ticket CHG1"])
+def test_change_that_hosts_ran_is_regenerated_only_with_its_original_options(cluster, option):
+    write_receipts(cluster, load_record(cluster / CREATE))
+    run(cluster, f"reconcile {CREATE} receipts --pki pki")
+    assert run_json(cluster, "build cluster.yaml --replace")["written"] is False
+    run(cluster, f"build cluster.yaml {option}", 4)
+    shutil.rmtree(cluster / "out")
+    run(cluster, f"build cluster.yaml {option} --replace", 4)
+    run(cluster, "build cluster.yaml --replace")
+    run(cluster, f"reconcile {CREATE} receipts --pki pki")
+
+
+@pytest.mark.long("test_deleted_change_is_regenerated_and_earlier_receipts_stay_valid covers the common case")
+def test_adding_a_ticket_keeps_earlier_receipts_but_supersedes_the_earlier_record(cluster):
+    write_receipts(cluster, load_record(cluster / CREATE))
+    shutil.copytree(cluster / "out", cluster / "copy")
+    run(cluster, "build cluster.yaml --ticket CHG1 --replace")
+    run(cluster, "verify cluster.yaml --output copy --pki pki", 6)
+    run(cluster, f"reconcile {CREATE} receipts --pki pki")
+
+
+@pytest.mark.long("tests/integration/test_no_dead_ends.py regenerates later changes too")
+@pytest.mark.parametrize("version", ["0.2.0", "0.3.0"])
+def test_every_change_of_a_history_is_regenerated(tmp_path, version):
+    fields = {"backup": {"keep": 2}, "controlPlane": {"endpoint": "10.0.0.100:6443"}}
+    fields["controlPlane"]["hosts"] = [{"name": "cp0", "address": "10.0.0.20"}]
+    write_spec(tmp_path, make_spec_data(2, **(fields if version == "0.3.0" else {})))
+    snapshot = f"--snapshot sha256:{'5' * 64}"
+    commands = ["build", "renew --seal", "rotate-ca", "rotate-ca", f"restore {snapshot}", "replace infra1"]
+    old = OldRelease(tmp_path / "old", version)
+    results = old.run_all([(tmp_path, [word, "cluster.yaml", *more]) for word, *more in map(str.split, commands)])
+    assert [result.stderr for result in results if result.returncode] == []
+    (tmp_path / "out").rename(tmp_path / "copy")
+
+    run(tmp_path, "withdraw cluster.yaml")
+    assert run_json(tmp_path, f"restore cluster.yaml {snapshot}")["folder"] == "out/prod/5-restore"
+    run(tmp_path, "withdraw cluster.yaml")
+    for name in ("create", "2-renew", "3-rotate-ca", "4-rotate-ca", "5-restore"):
+        original = load_record(tmp_path / "copy/prod" / name)
+        built = run_json(tmp_path, f"build cluster.yaml --change {name}")
+        assert list_fixed_files(built["change"]) == list_fixed_files(original)
+        write_receipts(tmp_path, original)
+        run(tmp_path, f"reconcile out/prod/{name} receipts --pki pki")
+        run(tmp_path, f"verify out/prod/{name}")
+        assert run_json(tmp_path, f"build cluster.yaml --change {name}")["written"] is False
+
+
+@pytest.mark.long("stores of version 0.1 are rare")
+def test_plan_warns_that_build_refuses_a_v0_1_store_without_its_change(tmp_path):
+    write_spec(tmp_path, make_spec_data(1))
+    OldRelease(tmp_path / "old").run(["build", "cluster.yaml"], tmp_path)
+    shutil.rmtree(tmp_path / "out")
+    remedy = "bundlegen build cluster.yaml --change create"
+    assert remedy in run(tmp_path, "plan cluster.yaml").stderr
+    assert remedy in run(tmp_path, "build cluster.yaml", 4).stderr
+
+
+def test_packer_updates_released_templates_only_if_they_are_unedited(cluster):
+    template = cluster / "out/prod/packer/qemu/bundlegen.pkr.hcl"
+    original = template.read_text()
+    template.write_text(original.replace('"prod-base"', '"mine-base"'))
+    assert "qemu/bundlegen.pkr.hcl differs" in run(cluster, "packer cluster.yaml", 4).stderr
+    template.write_text(original)
+    assert run_json(cluster, "packer cluster.yaml")["written"] is True
+    run(cluster, "packer cluster.yaml --output fresh")
+    assert read_tree(cluster / "out/prod/packer") == read_tree(cluster / "fresh/prod/packer")
+
+
+@pytest.mark.long("test_packer_updates_released_templates_only_if_they_are_unedited covers the latest release")
+@pytest.mark.parametrize("version", RELEASE_COMMITS)
+def test_packer_recognizes_the_templates_of_every_release(tmp_path, version):
+    write_spec(tmp_path, make_spec_data(name="qemu", kubernetesVersion="v1.33.1"))
+    OldRelease(tmp_path / "old", version).run(["packer", "cluster.yaml"], tmp_path)
+    run(tmp_path, "packer cluster.yaml")
