@@ -23,7 +23,7 @@ from tests.support.spec_changes import HEARTBEAT_200, read_history_entries
 @pytest.fixture
 def adoption_dir(tmp_path: Path) -> Path:
     """Create a directory with an existing cluster's CA and a specification that refers to it."""
-    original = tmp_path / "made"
+    original = tmp_path / "original"
     original.mkdir()
     write_spec(original, make_spec_data())
     build_cluster_in_process(original)
@@ -91,7 +91,7 @@ def test_only_adopt_is_allowed_after_adoption_is_withdrawn(adoption_dir: Path) -
 
 
 def test_adopt_refuses_existing_history_or_missing_ca(adoption_dir: Path, tmp_path: Path) -> None:
-    result = run(tmp_path / "made", "adopt", "cluster.yaml")
+    result = run(tmp_path / "original", "adopt", "cluster.yaml")
     assert result.returncode == 4
     write_spec(adoption_dir, make_spec_data())
     result = run(adoption_dir, "adopt", "cluster.yaml")

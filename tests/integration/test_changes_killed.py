@@ -144,7 +144,7 @@ def test_killed_withdrawal_completes_when_repeated(
 def test_build_killed_after_history_entry_is_rebuilt_identically(
     cluster_dir: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    copy = Path(shutil.copytree(cluster_dir, cluster_dir.parent / "whole"))
+    copy = Path(shutil.copytree(cluster_dir, cluster_dir.parent / "copy"))
     monkeypatch.chdir(cluster_dir)
 
     class KilledError(BaseException):

@@ -1,6 +1,6 @@
-"""The manual does what it says: each command for the workstation runs as printed, page by page, in a folder of its own.
+"""The workstation commands in the manual, which are run as printed in a separate directory for each page.
 
-tests/support/manual.py says which tests run all others.
+tests/support/manual.py lists the tests that run the other commands.
 """
 
 from __future__ import annotations
@@ -31,144 +31,151 @@ from tests.support.builds import (
 )
 from tests.support.manual import PAGES, PRINTED_STEP_PAGES, inline_commands_for, read_code_blocks
 
-# Where readers begin with nothing, or with a cluster that nobody has built yet. All others have one that runs.
-FROM_NOTHING = {"README.md", "getting-started.md", "pipeline.md"}
-NOT_BUILT = {"security.md", "golden-images.md"}
-ELSEWHERE = {"air-gap.md"}  # tests/e2e/test_air_gap_guide.py, which has images to fetch
+# These pages start without a specification, or with one that is not built yet. All others start with a running cluster.
+PAGES_WITHOUT_SPEC = {"README.md", "getting-started.md", "pipeline.md"}
+PAGES_WITH_UNBUILT_SPEC = {"security.md", "golden-images.md"}
+E2E_ONLY_PAGES = {"air-gap.md"}  # It downloads images, so tests/e2e/test_air_gap_guide.py runs it.
 
-# After the certificates were made.
-RAN: dict[str, Any] = {"startedAt": "2099-01-01T00:00:00Z", "endedAt": "2099-01-01T00:01:00Z"}
+# Receipts must be dated after the certificates were issued.
+RECEIPT_TIMES: dict[str, Any] = {"startedAt": "2099-01-01T00:00:00Z", "endedAt": "2099-01-01T00:01:00Z"}
 
 
 def has_commands(name: str) -> bool:
-    return name not in ELSEWHERE and (
-        any(block.kind == "sh" for block in read_code_blocks(name)) or bool(in_text(name))
+    return name not in E2E_ONLY_PAGES and (
+        any(block.kind == "sh" for block in read_code_blocks(name)) or bool(list_inline_commands(name))
     )
 
 
-def in_text(name: str) -> list[str]:
-    """The commands in the page's sentences and tables. One that lacks what it needs is only a name: it gets --help."""
-    needy = {
+def list_inline_commands(name: str) -> list[str]:
+    """Return a page's inline workstation commands, adding ``--help`` to those that lack a required operand."""
+    need_operands = {
         f"bundlegen {page.command}"
         for page in definitions.COMMAND_DEFINITIONS.values()
         if page.operands[:1] not in ("", "[")
     }
     return [
-        f"{command} --help" if command in needy else command for command in inline_commands_for("workstation", name)
+        f"{command} --help" if command in need_operands else command
+        for command in inline_commands_for("workstation", name)
     ]
 
 
 @pytest.fixture(scope="module")
 def workstation(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder with what the pages take for granted, and no cluster yet."""
-    folder = tmp_path_factory.mktemp("workstation")
+    """Create a directory with the tools and files that the pages assume, but no cluster."""
+    directory = tmp_path_factory.mktemp("workstation")
     programs = {
         "bundlegen": f'exec {shlex.join(BUNDLEGEN_ARGV)} "$@"',
-        "make": "exit 0",  # the packaging tests' business
-        "xorriso": "exit 0",  # seldom installed
+        "make": "exit 0",  # The packaging tests cover the make targets.
+        "xorriso": "exit 0",  # It is rarely installed.
     }
     if shutil.which("packer") is None:
-        programs["packer"] = "exit 0"  # Debian 13 has none; test_packer_accepts.py asks the real one
-    (folder / "bin").mkdir()
+        programs["packer"] = "exit 0"  # Debian 13 lacks Packer. test_packer_accepts.py runs the real one.
+    (directory / "bin").mkdir()
     for name, script in programs.items():
-        (folder / "bin" / name).write_text(f"#!/bin/sh\n{script}\n")
-        (folder / "bin" / name).chmod(0o755)
-    (folder / ".ssh").mkdir(mode=0o700)
-    key = folder / ".ssh/id_ed25519"
+        (directory / "bin" / name).write_text(f"#!/bin/sh\n{script}\n")
+        (directory / "bin" / name).chmod(0o755)
+    (directory / ".ssh").mkdir(mode=0o700)
+    key = directory / ".ssh/id_ed25519"
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
-    (folder / "allowed_signers").write_text(f"ops@example.net {key.with_suffix('.pub').read_text()}")
-    (folder / "snapshot.db").write_bytes(b"page" * 1024 + hashlib.sha256(b"page" * 1024).digest())
-    return folder
+    (directory / "allowed_signers").write_text(f"ops@example.net {key.with_suffix('.pub').read_text()}")
+    (directory / "snapshot.db").write_bytes(b"page" * 1024 + hashlib.sha256(b"page" * 1024).digest())
+    return directory
 
 
 @pytest.fixture(scope="module")
-def running(workstation: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The same with a cluster that runs on three hosts, whose receipts are there, and one that was made by hand."""
-    folder = tmp_path_factory.mktemp("running") / "here"
-    shutil.copytree(workstation, folder)
-    write_spec(folder, make_spec_data(name="prod-etcd"))
-    build_cluster_in_process(folder)
-    made = json.loads((folder / "out/prod-etcd/create/change.json").read_text())
-    (folder / "receipts").mkdir()
+def running_cluster(workstation: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Add a built cluster with imported receipts, and the specification of a cluster to adopt."""
+    directory = tmp_path_factory.mktemp("running") / "here"
+    shutil.copytree(workstation, directory)
+    write_spec(directory, make_spec_data(name="prod-etcd"))
+    build_cluster_in_process(directory)
+    record = json.loads((directory / "out/prod-etcd/create/change.json").read_text())
+    (directory / "receipts").mkdir()
     for host in range(3):
-        (folder / f"receipts/{host}.json").write_bytes(records.make_receipt_json(made, host, **RAN))
-    done = run_cli_in_process(folder, "reconcile", "out/prod-etcd/create", "receipts", "--pki", "pki")
-    assert done.returncode == 0, done.stdout
+        (directory / f"receipts/{host}.json").write_bytes(records.make_receipt_json(record, host, **RECEIPT_TIMES))
+    result = run_cli_in_process(directory, "reconcile", "out/prod-etcd/create", "receipts", "--pki", "pki")
+    assert result.returncode == 0, result.stdout
     for name in ("ca.crt", "ca.key"):
-        shutil.copy(folder / "pki/prod-etcd/ca" / name, folder)
-    own = {"certificate": "ca.crt", "key": "ca.key"}
+        shutil.copy(directory / "pki/prod-etcd/ca" / name, directory)
+    external_ca = {"certificate": "ca.crt", "key": "ca.key"}
     write_spec(
-        folder, make_spec_data(name="by-hand", pki={"encryptionAlgorithm": "ECDSA-P256", "ca": own}), "existing.yaml"
+        directory,
+        make_spec_data(name="by-hand", pki={"encryptionAlgorithm": "ECDSA-P256", "ca": external_ca}),
+        "existing.yaml",
     )
-    return folder
+    return directory
 
 
 @pytest.mark.parametrize("name", [name for name in PAGES if has_commands(name)])
-def test_the_commands_of_a_page(name: str, workstation: Path, running: Path, tmp_path: Path) -> None:
-    here = tmp_path / "here"
-    shutil.copytree(workstation if name in FROM_NOTHING | NOT_BUILT else running, here)
-    if name in NOT_BUILT:
-        write_spec(here, make_spec_data(name="prod-etcd"))
+def test_workstation_commands_of_page_succeed(
+    name: str, workstation: Path, running_cluster: Path, tmp_path: Path
+) -> None:
+    directory = tmp_path / "here"
+    shutil.copytree(workstation if name in PAGES_WITHOUT_SPEC | PAGES_WITH_UNBUILT_SPEC else running_cluster, directory)
+    if name in PAGES_WITH_UNBUILT_SPEC:
+        write_spec(directory, make_spec_data(name="prod-etcd"))
     page = list(read_code_blocks(name))
     lines = {line for kind, text in page if kind == "sh" for line in text.splitlines()}
     output = ""
     for kind, text in page:
         if kind == "yaml":
-            merge(here / "cluster.yaml", text)
+            merge_into_spec(directory / "cluster.yaml", text)
         elif kind == "sh":
-            output = type_in(here, text)
+            output = run_commands(directory, text)
         elif kind == "sh host" and name in PRINTED_STEP_PAGES:
             # The block must be one of the steps that the preceding workstation command printed.
             assert textwrap.indent(text, "  ") in output
         elif kind == "yaml other":
-            for command in set(steps(yaml.safe_load(text))) - lines:
-                type_in(here, command)
-    for command in in_text(name):
-        type_in(here, command)
+            for command in set(list_pipeline_commands(yaml.safe_load(text))) - lines:
+                run_commands(directory, command)
+    for command in list_inline_commands(name):
+        run_commands(directory, command)
 
 
-def test_control_planes_are_told_what_the_record_says(running: Path, tmp_path: Path) -> None:
-    """The record's commands are typed on real hosts by tests/e2e/test_control_plane.py."""
-    here = shutil.copytree(running, tmp_path / "here")
+def test_control_plane_page_matches_change_record(running_cluster: Path, tmp_path: Path) -> None:
+    """tests/e2e/test_control_plane.py runs the record's commands on real hosts."""
+    directory = shutil.copytree(running_cluster, tmp_path / "here")
     page = list(read_code_blocks("control-plane.md"))
-    merge(here / "cluster.yaml", next(text for kind, text in page if kind == "yaml"))
-    record = (build_cluster_in_process(here) / "CHANGE.md").read_text()
-    told = [text.strip() for kind, text in page if kind == "sh host" and re.match(r"sh |kubeadm |bundlegen-", text)]
-    assert told
-    assert [command for command in told if command not in record] == []
+    merge_into_spec(directory / "cluster.yaml", next(text for kind, text in page if kind == "yaml"))
+    record = (build_cluster_in_process(directory) / "CHANGE.md").read_text()
+    commands = [text.strip() for kind, text in page if kind == "sh host" and re.match(r"sh |kubeadm |bundlegen-", text)]
+    assert commands
+    assert [command for command in commands if command not in record] == []
 
 
-def steps(job: Any) -> Iterator[str]:
-    """The commands of a pipeline, as GitLab and GitHub take them."""
+def list_pipeline_commands(job: Any) -> Iterator[str]:
+    """Yield the commands of a GitLab CI or GitHub Actions pipeline."""
     if isinstance(job, dict):
         yield from job.get("script", [])
         yield from filter(None, [job.get("run")])
     for part in job.values() if isinstance(job, dict) else job if isinstance(job, list) else ():
-        yield from steps(part)
+        yield from list_pipeline_commands(part)
 
 
-def type_in(here: Path, text: str) -> str:
+def run_commands(directory: Path, text: str) -> str:
     """Require the commands to succeed, and return the final output. Plain bundlegen calls run in-process for speed."""
     if all(re.fullmatch(r"bundlegen [^~|&;<>$*]*", line) for line in text.splitlines()):
         for line in text.splitlines():
-            done = run_cli_in_process(here, *shlex.split(line, comments=True)[1:])
-            if done.returncode:
+            result = run_cli_in_process(directory, *shlex.split(line, comments=True)[1:])
+            if result.returncode:
                 break
     else:
-        own = {"HOME": str(here), "PATH": f"{here}/bin:/usr/bin:/bin", "GITHUB_STEP_SUMMARY": "summary"}
-        env = make_environment(**own, CHECKPOINT_DISABLE="1")
-        done = subprocess.run(["bash", "-euc", text], cwd=here, env=env, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, f"{text}\n{done.stdout}{done.stderr}"
-    return done.stdout + done.stderr
+        overrides = {"HOME": str(directory), "PATH": f"{directory}/bin:/usr/bin:/bin", "GITHUB_STEP_SUMMARY": "summary"}
+        env = make_environment(**overrides, CHECKPOINT_DISABLE="1")
+        result = subprocess.run(
+            ["bash", "-euc", text], cwd=directory, env=env, capture_output=True, text=True, check=False
+        )
+    assert result.returncode == 0, f"{text}\n{result.stdout}{result.stderr}"
+    return result.stdout + result.stderr
 
 
-def merge(path: Path, text: str) -> None:
-    """Put these fields into cluster.yaml, as its editor would."""
+def merge_into_spec(path: Path, text: str) -> None:
+    """Merge a YAML fragment into the specification at ``path``."""
     document = yaml.safe_load(path.read_text())
-    path.write_text(yaml.safe_dump(merged(document, yaml.safe_load(text)), sort_keys=False))
+    path.write_text(yaml.safe_dump(deep_merge(document, yaml.safe_load(text)), sort_keys=False))
 
 
-def merged(old: Any, new: Any) -> Any:
+def deep_merge(old: Any, new: Any) -> Any:
     if not (isinstance(old, dict) and isinstance(new, dict)):
         return new
-    return old | {name: merged(old.get(name), value) for name, value in new.items()}
+    return old | {name: deep_merge(old.get(name), value) for name, value in new.items()}

@@ -69,7 +69,7 @@ json.dump(results, sys.stdout)
 
 @pytest.fixture(scope="module")
 def prepared_dir(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    directory = tmp_path_factory.mktemp("place")
+    directory = tmp_path_factory.mktemp("prepared")
     write_spec(directory, make_spec_data(2))
     assert run_cli_in_process(directory, "build", "cluster.yaml", "--seal").returncode == 0
     shutil.copytree(directory / "out/prod/create", directory / "create")
