@@ -112,20 +112,36 @@ def read_allowed_signers(file: Path, signer: str) -> tuple[str, ...]:
     if diagnosis := _diagnose_file(file):
         raise InvalidValueError(*diagnosis)
     escaped_path = escape_for_message(str(file), 200)
-    with file.open("rb") as stream:
-        content = stream.read(signers.MAX_BYTES + 1)
-    if len(content) > signers.MAX_BYTES:
-        raise InvalidValueError(
-            f"{escaped_path} is larger than {signers.MAX_BYTES >> 10} KiB", "check that this is an allowed signers file"
-        )
-    if diagnosis := diagnose_non_text(content):
-        raise InvalidValueError(f"{escaped_path} {diagnosis[0]}", diagnosis[1])
-    lines = signers.parse_allowed_signers(content.decode("utf-8-sig", "replace"))
+    lines = signers.parse_allowed_signers(read_allowed_signers_content(file), signer)
     if not signers.has_signer(lines, signer):
         raise InvalidValueError(
             f"{escaped_path} has no entry for {signer}", "add an entry or correct the signer's name"
         )
+    if len(lines) > signers.MAX_ENTRIES:
+        raise InvalidValueError(
+            f"{escaped_path} has more than {signers.MAX_ENTRIES} entries for {signer}", "remove the unused keys"
+        )
     return lines
+
+
+def read_allowed_signers_content(file: Path) -> bytes:
+    """Return the content of an allowed signers file. Every command reads such files with this function.
+
+    Raises:
+        InvalidValueError: The file is too large or is not plain text.
+        OSError: The file cannot be read.
+    """
+    escaped_path = escape_for_message(str(file), 200)
+    with open_regular_file(file) as stream:
+        content = stream.read(signers.MAX_FILE_BYTES + 1)
+    if len(content) > signers.MAX_FILE_BYTES:
+        raise InvalidValueError(
+            f"{escaped_path} is larger than {signers.MAX_FILE_BYTES >> 20} MiB",
+            "check that this is an allowed signers file",
+        )
+    if diagnosis := diagnose_non_text(content):
+        raise InvalidValueError(f"{escaped_path} {diagnosis[0]}", diagnosis[1])
+    return content
 
 
 def _diagnose_file(file: Path) -> tuple[str, str] | None:

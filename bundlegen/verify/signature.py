@@ -9,11 +9,14 @@ from __future__ import annotations
 
 import base64
 import os
+import tempfile
 from pathlib import Path
 from typing import Final
 
+from bundlegen.addresses import InvalidValueError
 from bundlegen.errors import ToolError, UsageError
 from bundlegen.spec import signers
+from bundlegen.spec.referenced_files import read_allowed_signers_content
 from bundlegen.spec.sections import Trust
 from bundlegen.spec.signers import SIGNATURE_NAMESPACE
 from bundlegen.system import process
@@ -99,32 +102,31 @@ def check_signature(content: bytes, signature: Path, allowed: Path | None, signe
 
     Raises:
         ToolError: ssh-keygen is not installed.
+        UsageError: ``allowed`` is not a plain text file.
     """
     ssh_keygen = process.find_executable(_SSH_KEYGEN, hint=_INSTALL_HINT)
-    sig = os.fspath(signature)
-    if allowed is None:
-        argv = [ssh_keygen, "-Y", "check-novalidate", "-n", SIGNATURE_NAMESPACE, "-s", sig]
-    else:
-        argv = [
-            ssh_keygen,
-            "-Y",
-            "verify",
-            "-f",
-            os.fspath(allowed),
-            "-I",
-            signer,
-            "-n",
-            SIGNATURE_NAMESPACE,
-            "-s",
-            sig,
-        ]
+    options = ("-n", SIGNATURE_NAMESPACE, "-s", os.fspath(signature))
     try:
-        process.run(argv, stdin=content)
+        if allowed is None:
+            process.run((ssh_keygen, "-Y", "check-novalidate", *options), stdin=content)
+        else:
+            with tempfile.NamedTemporaryFile(prefix="bundlegen-signers.") as copy:
+                copy.write(_load_allowed_signers(allowed))
+                copy.flush()
+                process.run((ssh_keygen, "-Y", "verify", "-f", copy.name, "-I", signer, *options), stdin=content)
     except ToolError:
         if allowed is None:
             return "is not a valid signature of SHA256SUMS"
         return f"is not a valid signature by {signer}, according to {allowed}"
     return ""
+
+
+def _load_allowed_signers(allowed: Path) -> bytes:
+    """Return the content of the ``--allowed-signers`` file in the form that ssh-keygen needs."""
+    try:
+        return signers.normalize_allowed_signers(read_allowed_signers_content(allowed))
+    except InvalidValueError as error:
+        raise UsageError(f"--allowed-signers: {error.message}", hint=error.hint) from error
 
 
 def require_allowed_signers_file(allowed: Path | None) -> None:

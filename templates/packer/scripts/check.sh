@@ -17,8 +17,13 @@ check_signature() {
   [[ -n ${ALLOWED_SIGNERS} ]] || return 0
   [[ -n ${SIGNER} ]] || die "allowed_signers is set, but signer is not; set signer to the required principal"
   [[ -f SHA256SUMS.sig ]] || die "${CHANGE} is not signed (SHA256SUMS.sig is missing); build it with --sign-key"
+  local signers
+  signers=$(< "${ALLOWED_SIGNERS}") || die "cannot read ${ALLOWED_SIGNERS}"
+  # Like bundlegen, accept any line ending and byte order marks, which ssh-keygen would take as part of a principal.
+  signers=$'\n'${signers//$'\r'/$'\n'}
+  signers=${signers//$'\n\xef\xbb\xbf'/$'\n'}
   printf '%s' "${CHECKSUMS}" \
-    | ssh-keygen -Y verify -f "${ALLOWED_SIGNERS}" -I "${SIGNER}" -n bundlegen -s SHA256SUMS.sig \
+    | ssh-keygen -Y verify -f <(printf '%s\n' "${signers}") -I "${SIGNER}" -n bundlegen -s SHA256SUMS.sig \
     || die "${CHANGE}/SHA256SUMS does not have a valid signature from ${SIGNER}"
 }
 
