@@ -14,7 +14,7 @@ from bundlegen.addresses import InvalidValueError
 from bundlegen.commands.options import OPTIONS, PATH_METAVARS
 from bundlegen.durations import parse_duration
 from bundlegen.errors import UsageError
-from bundlegen.system.text import strip_invisible_characters
+from bundlegen.system.text import clean_free_text
 
 SPEC_SUFFIXES: Final = (".yaml", ".yml")
 DEFAULT_OUTPUT: Final = Path("out")
@@ -168,8 +168,8 @@ def _parse_option_value(option: str, value: Any) -> Any:
 
 
 def _parse_record_text(option: str, text: str) -> str:
-    """Reduce free text for the change record to one line of visible characters. Raise UsageError if it is too long."""
-    line = strip_invisible_characters(text)
+    """Reduce free text for the change record to one line. Raise UsageError if it is too long."""
+    line = clean_free_text(text)
     if len(line) > _MAX_RECORD_TEXT_LENGTH:
         raise UsageError(
             f"{option} has {len(line)} characters, but the change record allows at most {_MAX_RECORD_TEXT_LENGTH}",

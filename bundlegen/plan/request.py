@@ -11,13 +11,19 @@ from typing import Any, Final
 
 from bundlegen.errors import UsageError
 from bundlegen.store.entries import HistoryEntry, Request
+from bundlegen.system.text import strip_invisible_characters
 
 _SELECTION_FIELDS: Final = ("operation", "hosts", "within", "by", "now", "snapshot")
 
 
 def merge_with_recorded_request(request: Request, recorded: Request) -> Request:
     """Return ``request`` with the selection fields of ``recorded``, and with any ticket fields that it omits."""
-    ticket_fields = {name: text for name, text in request.ticket if text}
+    # Releases up to 0.3 recorded the text without invisible characters, so the same option is still a repeat.
+    ticket_fields = {
+        name: text
+        for name, text in request.ticket
+        if text and strip_invisible_characters(text) != getattr(recorded.ticket, name)
+    }
     ticket = recorded.ticket.model_copy(update=ticket_fields)
     return request.model_copy(update={**_get_selection(recorded), "ticket": ticket})
 

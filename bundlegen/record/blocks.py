@@ -1,6 +1,6 @@
 """The document model of the change record, independent of Markdown and HTML.
 
-The only inline markup in a text is `code` between backticks.
+The only inline markup in a text is `code` between backticks. A ``VerbatimText`` has no markup at all.
 """
 
 from __future__ import annotations
@@ -18,6 +18,12 @@ WILDCARD: Final = "…"
 EXPECTED_OUTPUT_LABEL: Final = f"Expected output ({WILDCARD} stands for any text):"
 IN_BUNDLE_DIRECTORY: Final = "in the directory that contains the bundle"
 IN_CHANGE_DIRECTORY: Final = "In the change directory"
+
+
+class VerbatimText(str):
+    """A user's own words, which every format shows exactly as they are. Backticks in it are ordinary characters."""
+
+    __slots__ = ()
 
 
 class Paragraph(NamedTuple):
@@ -102,6 +108,9 @@ class Document:
 
 def split_code_spans(text: str) -> Iterator[tuple[bool, str]]:
     """Split a text at backticks and yield ``(is_code, span)`` for each non-empty span."""
+    if isinstance(text, VerbatimText):
+        yield False, text
+        return
     for index, span in enumerate(text.split("`")):
         if span:
             yield index % 2 == 1, span

@@ -11,7 +11,7 @@ from bundlegen.bundle.restart_effects import EFFECT_DESCRIPTIONS
 from bundlegen.record.blocks import Block, BulletList, Paragraph, Table
 from bundlegen.record.comparison import HostDifference, RecordComparison
 from bundlegen.record.difference_subject import CertificateField, describe_difference, parse_subject
-from bundlegen.record.formatting import join_with_and, sanitize_text
+from bundlegen.record.formatting import join_with_and, make_verbatim
 from bundlegen.record.schema import ChangeRecord
 
 _NO_VALUE = "(none)"
@@ -31,7 +31,7 @@ def build_diff_blocks(change: ChangeRecord) -> tuple[Block, ...]:
 
 def summarize_spec_edits(change: ChangeRecord, limit: int = 6) -> tuple[str, ...]:
     """Return one line for each of the first ``limit`` specification edits, and a count of the remaining ones."""
-    lines = [f"{field}: {old} → {new}" for field, old, new in _list_spec_edits(change)]
+    lines = [make_verbatim(f"{field}: {old} → {new}") for field, old, new in _list_spec_edits(change)]
     if len(lines) > limit:
         return (*lines[:limit], f"and {len(lines) - limit} more (see “What changes”)")
     return tuple(lines)
@@ -40,7 +40,7 @@ def summarize_spec_edits(change: ChangeRecord, limit: int = 6) -> tuple[str, ...
 def _list_spec_edits(change: ChangeRecord) -> tuple[tuple[str, str, str], ...]:
     """Return the field, old value and new value of each specification edit, sanitized for display."""
     return tuple(
-        (sanitize_text(edit.field), sanitize_text(edit.old) or _NO_VALUE, sanitize_text(edit.new) or _NO_VALUE)
+        (make_verbatim(edit.field), make_verbatim(edit.old) or _NO_VALUE, make_verbatim(edit.new) or _NO_VALUE)
         for edit in change.differences
     )
 
@@ -59,7 +59,7 @@ def _describe_host_changes(comparison: RecordComparison) -> Iterator[Block]:
     differences = _group_hosts_by_item((host.name, _simplify_differences(host.changes)) for host in comparison.hosts)
     if differences:
         rows = tuple(
-            (sanitize_text(label), _format_hosts(names, comparison), _format_value(old), _format_value(new))
+            (make_verbatim(label), _format_hosts(names, comparison), _format_value(old), _format_value(new))
             for (label, old, new), names in differences.items()
         )
         yield Table("Changes on the hosts", ("Item", "Hosts", "Before", "After"), rows)
@@ -76,7 +76,7 @@ def _describe_restarts(comparison: RecordComparison) -> Iterator[Block]:
             (
                 f"`{file.path}`",
                 _format_hosts(names, comparison),
-                f"{EFFECT_DESCRIPTIONS[file.effect]}: {sanitize_text(file.why)}",
+                make_verbatim(f"{EFFECT_DESCRIPTIONS[file.effect]}: {file.why}"),
             )
             for file, names in files.items()
         )
@@ -114,7 +114,7 @@ def _simplify_differences(differences: Iterable[HostDifference]) -> Iterator[tup
 
 def _format_value(value: str) -> str:
     """Format a table cell. Checksums appear in full and as code, as they do everywhere in the record."""
-    return f"`{value}`" if _SHA256.fullmatch(value) else sanitize_text(value) or _NO_VALUE
+    return f"`{value}`" if _SHA256.fullmatch(value) else make_verbatim(value) or _NO_VALUE
 
 
 def _format_hosts(names: list[str], comparison: RecordComparison) -> str:

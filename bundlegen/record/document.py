@@ -14,7 +14,7 @@ from typing import Final
 from bundlegen import layout
 from bundlegen.record import diagrams, diff_section, private_keys, runbook, tables
 from bundlegen.record.blocks import Block, BulletList, Document, DocumentSection, Paragraph, Table, render_blocks
-from bundlegen.record.formatting import sanitize_text
+from bundlegen.record.formatting import make_verbatim
 from bundlegen.record.narrative import Narrative
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.system import text
@@ -59,11 +59,11 @@ def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, .
     bundle_rollback = "Use each bundle's `rollback` command." if narrative.can_roll_back_with_bundle else ""
     rollback_plan = " ".join(filter(None, (bundle_rollback, narrative.rollback_plan, narrative.rollback_limit)))
     rows = (
-        ("Reason", sanitize_text(ticket.reason) or BLANK_FIELD),
-        ("Ticket", sanitize_text(ticket.id) or BLANK_FIELD),
-        ("Requested by", sanitize_text(ticket.requester) or BLANK_FIELD),
+        ("Reason", make_verbatim(ticket.reason) or BLANK_FIELD),
+        ("Ticket", make_verbatim(ticket.id) or BLANK_FIELD),
+        ("Requested by", make_verbatim(ticket.requester) or BLANK_FIELD),
         ("Approver and date", BLANK_FIELD),
-        ("Change window", sanitize_text(ticket.window) or BLANK_FIELD),
+        ("Change window", make_verbatim(ticket.window) or BLANK_FIELD),
         ("Duration", duration),
         ("Hosts", ", ".join(host.name for host in change.hosts)),
         ("Risk", narrative.risk),

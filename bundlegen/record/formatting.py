@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
-from typing import Final
 
-from bundlegen.system.text import strip_invisible_characters
-
-_SPREADSHEET_FORMULA: Final = re.compile(r"[=+@-](?![0-9.]*$)")
+from bundlegen.record.blocks import VerbatimText
+from bundlegen.system.text import clean_free_text
 
 
 def join_with_and(names: Sequence[str]) -> str:
@@ -21,11 +18,9 @@ def quorum_size(members: int) -> int:
     return members // 2 + 1
 
 
-def sanitize_text(text: str) -> str:
-    """Make untrusted text safe to show in the record.
+def make_verbatim(text: str) -> VerbatimText:
+    """Turn untrusted text into one line that the record shows as it is.
 
-    The result is one line without backticks or invisible characters. Text that a spreadsheet would evaluate as a
-    formula gets a leading quote.
+    The result must be an entire cell, list item or paragraph, because concatenation turns it into an ordinary string.
     """
-    sanitized = strip_invisible_characters(text.replace("`", "'"))
-    return f"'{sanitized}" if _SPREADSHEET_FORMULA.match(sanitized) else sanitized
+    return VerbatimText(clean_free_text(text))

@@ -8,7 +8,7 @@ from typing import Final
 
 from markupsafe import escape
 
-from bundlegen.record.blocks import EXPECTED_OUTPUT_LABEL, Document, Table, split_code_spans
+from bundlegen.record.blocks import EXPECTED_OUTPUT_LABEL, Document, Table, VerbatimText, split_code_spans
 from bundlegen.record.steps import merge_host_commands
 from bundlegen.system.jinja import get_jinja_environment
 
@@ -33,9 +33,12 @@ def render_html(document: Document) -> str:
     return get_jinja_environment().get_template("change/page.html.j2").render(variables)
 
 
-@lru_cache(maxsize=_CACHE_SIZE)
+@lru_cache(maxsize=_CACHE_SIZE, typed=True)
 def _render_inline(text: str) -> str:
     """Escape a text, wrap its code spans in ``<code>``, and mark where long words may break."""
+    if isinstance(text, VerbatimText):
+        # Break points could split a ligature or an emoji, so other scripts are left to the browser's own rules.
+        return f"<bdi>{_escape_with_breaks(text) if text.isascii() else escape(text)}</bdi>"
     return "".join(
         f"<code>{_escape_with_breaks(span)}</code>" if is_code else _escape_with_breaks(span)
         for is_code, span in split_code_spans(text)

@@ -17,11 +17,14 @@ from bundlegen.record.blocks import (
     ExpectedOutput,
     Paragraph,
     Table,
+    VerbatimText,
     split_code_spans,
 )
 from bundlegen.record.steps import merge_host_commands
 
 _SPECIAL_CHARACTER = re.compile(r"([\\`*_{}\[\]<>#|~])")
+_SPECIAL_IN_USER_TEXT = re.compile(r"^[=+-](?![0-9.]*$)|(?<!\S)@|&(?=\w+;|\\#)")
+"""The start of a spreadsheet formula, of a mention that would notify someone, or of an HTML entity."""
 
 
 def render_markdown(document: Document) -> str:
@@ -40,7 +43,8 @@ def _render_inline(text: str) -> str:
 
 
 def _escape(text: str) -> str:
-    return _SPECIAL_CHARACTER.sub(r"\\\1", text)
+    escaped = _SPECIAL_CHARACTER.sub(r"\\\1", text)
+    return _SPECIAL_IN_USER_TEXT.sub(r"\\\g<0>", escaped) if isinstance(text, VerbatimText) else escaped
 
 
 def _render_block(block: Block) -> Iterator[str]:

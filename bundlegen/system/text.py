@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import unicodedata
 from collections.abc import Sequence
 from datetime import UTC, datetime
@@ -12,6 +13,12 @@ _MIN_COLUMN_WIDTH: Final = 10
 _COLUMN_GAP: Final = "  "
 _UNSAFE_CATEGORIES: Final = ("Zl", "Zp", "Cc", "Cf", "Cs", "Co", "Cn")
 """Unicode categories: line and paragraph separators, control, format, surrogate, private use and unassigned."""
+_LINE_BREAKS: Final = re.compile(r"[\t-\r\x1c-\x1f\x85\u2028\u2029]+")
+_UNSAFE_IN_FREE_TEXT: Final = re.compile(
+    r"(\U0001f3f4[\U000e0061-\U000e007a]{3,6}\U000e007f)"  # A flag emoji is the only legitimate use of tag characters.
+    r"|[\x00-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff\ufeff\ufff9-\ufffb\U000e0000-\U000e007f]"
+)
+"""Control characters, bidirectional overrides, surrogates, byte order marks, annotations and tags."""
 
 
 def format_table(header: tuple[str, ...], rows: Sequence[tuple[str, ...]], width: int = 0) -> str:
@@ -77,6 +84,23 @@ def truncate_list(items: Sequence[str], limit: int = 4) -> list[str]:
     if len(items) <= limit:
         return list(items)
     return [*items[: limit - 1], f"and {len(items) - limit + 1} more"]
+
+
+def clean_free_text(text: str) -> str:
+    """Return a user's text as one line, removing only the characters that could hide or reorder words.
+
+    Many scripts need invisible formatting characters: joiners in Persian, Indic scripts and emoji, zero-width spaces in
+    Thai and Khmer, and direction marks in Hebrew and Arabic. They are kept next to a visible non-ASCII character.
+    """
+    line = _UNSAFE_IN_FREE_TEXT.sub(lambda match: match[1] or "", _LINE_BREAKS.sub(" ", text))
+
+    def is_needed(index: int) -> bool:
+        if unicodedata.category(line[index]) != "Cf" or line[index] >= "\U000e0000":
+            return True
+        neighbors = line[max(index - 2, 0) : index + 3]
+        return any(not char.isascii() and unicodedata.category(char) != "Cf" for char in neighbors)
+
+    return "".join(char for index, char in enumerate(line) if is_needed(index)).strip(" ")
 
 
 def strip_invisible_characters(text: str) -> str:

@@ -153,9 +153,10 @@ def test_ticket_fields_are_rendered_as_plain_text() -> None:
     assert (
         summary["Reason"]
         == summary["Requested by"]
-        == "'=cmd|' /C calc'!A0 '<script>alert(1)</script>' | x | # *b* good"
+        == "=cmd|' /C calc'!A0 `<script>alert(1)</script>` | x |  # *b* good"
     )
-    assert (summary["Ticket"], summary["Change window"]) == ("+1", "'@now")
+    assert (summary["Ticket"], summary["Change window"]) == ("+1", "@now")
+    assert "| \\=cmd" in files["CHANGE.md"].decode()
     assert "<script" not in files["change.html"].decode()
     assert ChangeRecord.model_validate_json(files["change.json"]).ticket == ticket
 
