@@ -123,13 +123,13 @@ class Host:
     ) -> subprocess.CompletedProcess[str]:
         """Run a command on the host, as root, with the environment of a bare login."""
         try:
-            return run([*self._command_prefix(env or {}, cwd), *argv], check=check, stdin=stdin, timeout=timeout)
+            return run([*self._inside(env or {}, cwd), *argv], check=check, stdin=stdin, timeout=timeout)
         except CommandError as failed:
             raise CommandError(f"on {self.name}: {failed}") from failed
 
     def start(self, argv: Sequence[str], **options: object) -> subprocess.Popen[str]:
         """Start a command on the host without waiting for it. ``options`` are passed to subprocess.Popen."""
-        return subprocess.Popen([*self._command_prefix({}, "/"), *argv], text=True, **options)  # type: ignore[call-overload]
+        return subprocess.Popen([*self._inside({}, "/"), *argv], text=True, **options)  # type: ignore[call-overload]
 
     def path(self, path: str) -> Path:
         """Return the path through which this machine sees a host's file. Do not follow absolute symlinks in it."""
@@ -197,7 +197,7 @@ class Host:
 
     # Internals
 
-    def _command_prefix(self, env: Mapping[str, str], cwd: str) -> list[str]:
+    def _inside(self, env: Mapping[str, str], cwd: str) -> list[str]:
         """Return the arguments that run a command on the host."""
         assert self._leader, f"{self.name} is down"
         namespaces = ["--mount", "--uts", "--ipc", "--net", "--pid", "--cgroup", "--root"]
