@@ -28,7 +28,7 @@ from bundlegen.system import clock
 
 
 class ChangePreview(NamedTuple):
-    """What a build would do.
+    """A preview of the effects of a build.
 
     Attributes:
         plan: The plan of the change.

@@ -8,7 +8,7 @@ from pathlib import Path
 
 @dataclass(frozen=True)
 class BuildSettings:
-    """Where and how to build a change. Each attribute corresponds to the command-line option of the same name.
+    """The settings of a build. Each attribute corresponds to the command-line option of the same name.
 
     Attributes:
         output: The output directory.

@@ -1,4 +1,4 @@
-"""What the planner needs to know about the PKI store and the output directory, beyond the history."""
+"""Facts about the PKI store and the output directory that the planner needs in addition to the history."""
 
 from __future__ import annotations
 
