@@ -21,6 +21,7 @@ from bundlegen.pki import entropy
 from bundlegen.plan.decision import decide_from_request
 from bundlegen.plan.facts import NO_FACTS
 from bundlegen.plan.model import Plan
+from bundlegen.plan.operations.registry import get_operation
 from bundlegen.plan.planner import plan_change
 from bundlegen.record import files
 from bundlegen.spec.load import LoadedSpec, load_spec
@@ -38,7 +39,8 @@ def load_spec_and_check_store(spec: Path, request: Request, settings: BuildSetti
         StoreError: The store is not where it is expected, or has another CA.
         UsageError: The output directory and the store overlap.
     """
-    loaded = load_spec(spec, running=partial(load_current_spec, settings.pki))
+    is_adoption = get_operation(request.operation).adopts_cluster
+    loaded = load_spec(spec, running=partial(load_current_spec, settings.pki), is_adoption=is_adoption)
     require_expected_store(spec, loaded.cluster, settings.pki, settings.output, request, existing=settings.existing)
     change_dir = settings.output / loaded.cluster.name / (settings.change or layout.FIRST_CHANGE)
     require_output_outside_store(change_dir, settings.pki)

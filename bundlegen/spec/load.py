@@ -57,7 +57,9 @@ CurrentSpecLookup: TypeAlias = Callable[[Cluster], Mapping[str, Any]]
 """A function that returns a cluster's current specification as canonical data, or ``{}`` for a new cluster."""
 
 
-def load_spec(path: Path, *, with_images: bool = True, running: CurrentSpecLookup = lambda _cluster: {}) -> LoadedSpec:
+def load_spec(
+    path: Path, *, with_images: bool = True, running: CurrentSpecLookup = lambda _cluster: {}, is_adoption: bool = False
+) -> LoadedSpec:
     """Load and validate a specification file.
 
     Args:
@@ -65,6 +67,8 @@ def load_spec(path: Path, *, with_images: bool = True, running: CurrentSpecLooku
         with_images: Whether to find and check the image archives.
         running: Looks up the cluster's current specification. A rule violation is only a warning if the cluster
             already uses the value.
+        is_adoption: Whether the cluster is being adopted. It then already uses its etcd flags, which each bundle
+            verifies against the running member.
 
     Raises:
         SpecError: The specification is invalid. The error lists every problem, in file order.
@@ -93,6 +97,8 @@ def load_spec(path: Path, *, with_images: bool = True, running: CurrentSpecLooku
         *(finding for finding in trust_problems if finding.blocks_only_new_clusters),
     ]
     tolerated = _find_preexisting_violations(cluster, violations, running) if result.is_valid(("name",)) else {}
+    if is_adoption:
+        tolerated |= {item: None for item in result.new_cluster_problems if item.path[:2] == ("etcd", "extraArgs")}
     findings = [*invalid_fields, *violations, *ca_problems, *trust_problems, *image_problems]
     if errors := [finding for finding in findings if finding not in tolerated]:
         raise SpecError(_locate_findings(_attribute_to_causes(errors, tree), tree, path))
