@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -14,7 +15,8 @@ from tests.e2e.rig.binaries import Binaries, of_version
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import difference
-from tests.support.e2e.clusters import BuiltCluster, etcdctl, run_bundle
+from tests.support.e2e.clusters import BuiltCluster, etcdctl, run_bundle, run_bundlegen
+from tests.support.e2e.restore import copy_snapshot_to_hosts, read_all_keys, run_etcdctl
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster, start_cluster
 
 pytestmark = pytest.mark.long("tests/shell/test_upgrade.py covers upgrades with stubs")
@@ -149,3 +151,31 @@ def test_completed_upgrade_can_be_rolled_back_only_if_it_is_a_patch(running: Run
     assert running.pids() == pids
     rerun = run_bundle(running.hosts["infra1"], change.bundle("infra1"))
     assert "Already installed; nothing changed." in rerun.stdout
+
+
+def test_snapshot_from_before_the_upgrade_restores_the_previous_etcd(running: RunningCluster, step: Step) -> None:
+    """Follows the steps that the refused rollback prints. Depends on the previous tests."""
+    if step is PATCH:
+        pytest.skip("a patch upgrade is reversed by a rollback")
+    upgrade, host = replace(running.cluster, change_name="2-upgrade"), running.hosts["infra1"]
+    hint = running.run(upgrade, "infra1", "rollback", expect=PREFLIGHT_FAILED).stderr
+    [directory] = re.findall(r"/\S+/snapshots", hint)
+    [command] = re.findall(r"run: bundlegen (restore .*)", hint)
+    snapshot = running.cluster.directory / command.split()[-1]
+    snapshot.write_bytes(max(host.path(directory).glob("*.db")).read_bytes())
+    run_etcdctl(running, "put", "after-the-upgrade", "lost")
+
+    running.cluster.edit(etcd={"imageTag": step.tags[0]})
+    run_bundlegen(command.split(), running.cluster.directory)
+    restore = replace(running.cluster, change_name="3-restore")
+    copy_snapshot_to_hosts(running.hosts, snapshot)
+    for arguments in (["stop"], []):
+        for name in running.hosts:
+            running.run(restore, name, *arguments)
+
+    host.exec([HEALTH, "--cluster", "--wait", "60"])
+    assert _versions(running) == [step.old] * 3
+    keys = read_all_keys(running)
+    assert keys
+    assert "after-the-upgrade" not in keys
+    run_etcdctl(running, "put", "after-the-restore", "kept")

@@ -7,6 +7,7 @@ from typing import Final
 
 from bundlegen.bundle.metadata import ChangePosition
 from bundlegen.plan.operations.operation import FoundingOperation, is_member_identity
+from bundlegen.plan.recorded_spec import load_recorded_cluster
 from bundlegen.plan.transition import Transition
 from bundlegen.spec.differences import SpecDifference
 from bundlegen.spec.model import Cluster
@@ -14,6 +15,7 @@ from bundlegen.store.entries import NamedAddress, Request
 from bundlegen.store.history import History
 
 _TOKEN_FIELD: Final = ("etcd", "initialClusterToken")
+_VERSION_DEPENDENT_SECTIONS: Final = (("etcd", "extraArgs"), ("kubelet", "extraConfig"))
 
 
 class Restore(FoundingOperation):
@@ -32,11 +34,18 @@ class Restore(FoundingOperation):
         self.require_latest_change(history, spec)
 
     def list_rejected_differences(self, transition: Transition) -> Sequence[SpecDifference]:
-        """Accept only edits to the member list and to the cluster token."""
-        return [edit for edit in transition.differences if not is_member_identity(edit) and edit.path != _TOKEN_FIELD]
+        """Accept edits to the member list, the cluster token and the versions.
+
+        A snapshot from before an upgrade is the only way back to the previous etcd. That version may not support the
+        current flags, so they can change together with it.
+        """
+        rejected = [edit for edit in transition.differences if not is_member_identity(edit)]
+        if any(edit.kind == "version" for edit in rejected):
+            rejected = [edit for edit in rejected if not _is_version_dependent(edit)]
+        return [edit for edit in rejected if edit.path != _TOKEN_FIELD]
 
     def find_blockers(self, transition: Transition) -> Iterator[tuple[str, str]]:
-        """Reject a fixed cluster token.
+        """Reject a fixed cluster token, and versions that the cluster has never had.
 
         etcd derives member and cluster IDs from the URLs and the token. With the previous token, old members could join
         the restored cluster.
@@ -46,6 +55,8 @@ class Restore(FoundingOperation):
                 "etcd.initialClusterToken is set, but a restored cluster needs a token that has never been used",
                 "remove the field, and bundlegen generates a token",
             )
+        if any(edit.kind == "version" for edit in transition.differences):
+            yield from _find_unused_versions(transition)
 
     def select_recreated_members(self, request: Request, cluster: Cluster) -> frozenset[str]:
         """Return all members."""
@@ -80,3 +91,26 @@ class Restore(FoundingOperation):
     ) -> ChangePosition:
         """Name the snapshot. No earlier change is required, because the host may be a new machine."""
         return position._replace(snapshot=transition.request.snapshot, required="")
+
+
+def _is_version_dependent(edit: SpecDifference) -> bool:
+    """Return whether ``edit`` changes a version, or a setting that only some versions support."""
+    return edit.kind == "version" or (edit.kind == "setting" and edit.path[:2] in _VERSION_DEPENDENT_SECTIONS)
+
+
+def _find_unused_versions(transition: Transition) -> Iterator[tuple[str, str]]:
+    """Yield a message and a hint for each version that no earlier change used.
+
+    A restore does not run the upgrade checks, so it must not serve as an upgrade.
+    """
+    cluster = transition.cluster
+    earlier = [load_recorded_cluster(change, cluster) for change in transition.prior_history.changes]
+    for field, version, used in (
+        ("kubernetesVersion", cluster.kubernetes_version, [spec.kubernetes_version for spec in earlier]),
+        ("etcd.imageTag", cluster.etcd_tag, [spec.etcd_tag for spec in earlier]),
+    ):
+        if version not in used:
+            yield (
+                f"restore can only return to a version that the cluster had before, but {field} is {version}",
+                f"set {field} to the value that it had when the snapshot was taken: {', '.join(dict.fromkeys(used))}",
+            )

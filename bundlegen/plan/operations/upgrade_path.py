@@ -41,7 +41,10 @@ def find_upgrade_blockers(before: Cluster, after: Cluster, alternative: str = ""
     min_patch = MIN_PATCH_BEFORE_UPGRADE.get(new_minor, 0)
     if new < old:
         message = f"etcd would be downgraded ({tags}), which is not supported"
-        hint = f"keep etcd.imageTag: {before.etcd_tag}; to undo an upgrade, follow the rollback plan in its record"
+        hint = (
+            f"keep etcd.imageTag: {before.etcd_tag}; to undo an upgrade, follow the rollback plan in its record, or "
+            "restore a snapshot that was taken before it: bundlegen restore SPEC --snapshot FILE"
+        )
     elif new_major != major or new_minor > minor + 1:
         message = f"etcd would skip a minor version ({tags}) and fail to start"
         hint = f"first upgrade to {major}.{minor + 1} in a separate change, by setting etcd.imageTag"
