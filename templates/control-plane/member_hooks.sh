@@ -30,3 +30,8 @@ wait_for_etcd_after_rollback() {
 require_unchanged_ca() {
   return 0
 }
+
+# Prints the command that replaces a bundle whose certificates have expired.
+print_expired_bundle_remedy() {
+  printf 'bundlegen renew cluster.yaml'
+}

@@ -180,8 +180,8 @@ def test_two_dead_members_must_be_removed_and_added_again(pool: HostPool) -> Non
         early = pool.cluster.replace_member("infra3")
         pool.hosts["infra3"].reset()
         refused = run_bundle(pool.hosts["infra3"], early.bundle("infra3"), expect=PREFLIGHT_FAILED)
-        assert "infra4 (10.0.0.10) is silent" in refused.stderr
-        assert "bundlegen build cluster.yaml --by HOST" in refused.stderr
+        assert "infra4 (10.0.0.10) does not respond" in refused.stderr
+        assert "bundlegen build cluster.yaml --by infra0" in refused.stderr
         run_bundlegen(["withdraw", "cluster.yaml"], pool.cluster.directory)
         pool.set_spec_hosts({name: ADDRESSES[name] for name in remaining})
         pool.cluster = pool.cluster.build_next("--by", "infra0")

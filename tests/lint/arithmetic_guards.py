@@ -95,6 +95,7 @@ LOCAL_GUARDS: dict[tuple[str, str], Guards] = {
     },
     ("report_certificate_expiry", "earliest_expiry"): {"parse_openssl_time": "printf -v \"${_result}\" '%d'"},
     ("report_leader", "JSON_FIELDS"): {"report_leader": '! is_uint64 "${JSON_FIELDS[leader]}"; then'},
+    ("report_member_list", "EXTRA_MEMBERS"): _MEMBER_ID,
     ("require_intact_signature_verifier", "index"): _ENTRY_INDEX
     | {"require_intact_signature_verifier": "index=${ENTRY_INDEX[${path}]-}"},
     ("retry", "timeout_seconds"): _WAIT_OPTION,

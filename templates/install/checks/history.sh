@@ -85,11 +85,16 @@ check_history() {
     fail_check "this bundle is for change ${change}, but change ${installed} from a different PKI store is installed" \
       "${hint}"
   elif [[ -n ${required} ]] && ((installed_number < $(get_change_number "${required}"))); then
-    fail_check "change ${required} must run on this host before change ${change}, but ${summary}" \
-      "Run ${CONF[HOST]}.run from change ${required} first."
+    hint="Run ${CONF[HOST]}.run from change ${required} first."
+    if [[ ${previous} == "${required}" ]]; then
+      hint+=$'\n'"If that bundle cannot run without this change, roll back any host that has run either of them."
+      hint+=$'\n'"Then withdraw both: $(print_withdraw_command) && $(print_withdraw_command "${required}")"
+      hint+=$'\n'"Finally, run: bundlegen build cluster.yaml"
+    fi
+    fail_check "change ${required} must run on this host before change ${change}, but ${summary}" "${hint}"
   elif has_skipped_minor_upgrade; then
     fail_check "this host skipped an etcd upgrade, and change ${change} would apply it without the upgrade checks" \
-      "Upgrade first. Set etcd.imageTag to another release of the new minor version, then: bundlegen build cluster.yaml"
+      "Upgrade first. Set etcd.imageTag to a later release of the new minor version, then: bundlegen build cluster.yaml"
   elif [[ -n ${previous} ]] && ((installed_number < $(get_change_number "${previous}"))); then
     INCLUDED_SKIPPED_CHANGE=${previous}
     summary+="; this bundle includes the skipped change ${previous}"

@@ -22,18 +22,24 @@ can_change_membership() {
 
   probe_members_after_election "$@"
   unhealthy=$(describe_unhealthy_members "$@")
-  if [[ -n ${unhealthy} ]]; then
+  if [[ -n ${unhealthy} ]] && is_unhealthy_due_to_alarm "$@"; then
+    if ! can_replacement_clear_alarms; then
+      MEMBERSHIP_ERROR="etcd has an active alarm: $(describe_alarms)"
+      MEMBERSHIP_HINT=$(print_disarm_hint "${first_member}")
+      return 1
+    fi
+  elif [[ -n ${unhealthy} ]]; then
     MEMBERSHIP_ERROR="all other members must be healthy, but some are not:${unhealthy}"
     MEMBERSHIP_HINT=$(print_next_step "$@")
     if [[ ${CONF[OPERATION]} == replace && " ${MEMBER_STATE[*]} " != *' healthy '* ]]; then
       MEMBERSHIP_HINT=$(print_no_quorum_hint)
     fi
-    MEMBERSHIP_HINT+=$'\n'"If a host is permanently lost, withdraw this change: bundlegen withdraw cluster.yaml"
-    MEMBERSHIP_HINT+=$'\n'"Then remove the lost host from the specification and run"
+    MEMBERSHIP_HINT+=$'\n'"If a host is permanently lost, withdraw this change: $(print_withdraw_command)"
     if [[ ${TASK} == leave ]]; then
-      MEMBERSHIP_HINT+=": bundlegen build cluster.yaml"
+      MEMBERSHIP_HINT+=$'\n'"Then remove the lost host from the specification and run: bundlegen build cluster.yaml"
     else
-      MEMBERSHIP_HINT+=" this, where HOST is a healthy member: bundlegen build cluster.yaml --by HOST"
+      MEMBERSHIP_HINT+=$'\n'"Then revert this change in the specification and remove the lost host from it."
+      MEMBERSHIP_HINT+=$'\n'"Finally, $(print_remove_by_hint)"
     fi
     return 1
   fi
@@ -54,13 +60,14 @@ can_change_membership() {
   MEMBERSHIP_HINT="If a member is being added, wait until it has joined.
 If the membership has changed since this bundle was built, rebuild the bundle.
 If ${CONF[HOST]} has left the cluster, run: bundlegen replace cluster.yaml ${CONF[HOST]}
-If a host is permanently lost, withdraw this change: bundlegen withdraw cluster.yaml
+If a host is permanently lost, withdraw this change: $(print_withdraw_command)
 Then revert this change in the specification and remove the lost host from it.
-Finally, run this, where HOST is a healthy member: bundlegen build cluster.yaml --by HOST"
+Finally, $(print_remove_by_hint)"
   return 1
 }
 
 # Succeeds if the cluster is stable: the given members are healthy, etcd lists exactly them, and there is no alarm.
+# A replacement tolerates the alarms that it clears (see can_replacement_clear_alarms).
 # Members that join later in this change are left out. The local member may be listed without being given.
 # Arguments: the variable that receives the address of a healthy voting member; then the members as NAME=ADDRESS.
 # Globals: loads the member list. On failure, sets MEMBERSHIP_ERROR and MEMBERSHIP_HINT.
@@ -76,9 +83,11 @@ is_cluster_stable() {
   can_change_membership "${existing_members[*]}" "${existing_members[@]}" || return 1
   first_member=${existing_members[0]-}
   if ! has_no_alarm "${first_member#*=}"; then
-    MEMBERSHIP_ERROR="the cluster must have no alarms, but the alarm status on ${first_member%%=*} is ${ALARM}"
-    MEMBERSHIP_HINT=${CLUSTER_HEALTH_HINT}
-    return 1
+    if [[ ${ALARM} == unknown ]] || ! fetch_alarms "${first_member#*=}" || ! can_replacement_clear_alarms; then
+      MEMBERSHIP_ERROR="the cluster must have no alarms, but the alarm status on ${first_member%%=*} is ${ALARM}"
+      MEMBERSHIP_HINT=${CLUSTER_HEALTH_HINT}
+      return 1
+    fi
   fi
   printf -v "${address_var}" '%s' "${first_member#*=}"
 }

@@ -131,18 +131,22 @@ read_member_list_from_any() {
 
 # Checks that the members that this host removes on their behalf (`build --by`) are no longer reachable.
 check_gone() {
-  local reachable_members
+  local reachable_members local_member=${CONF[HOST]}=${CONF[ADDRESS]}
   if ! has_members_to_remove; then
     pass_check_by_default gone "this run does not remove any members"
     return 0
   fi
   if ! read_member_list_from_any _ "${MEMBERS[@]}"; then
-    fail_check "${NO_MEMBER_LIST_ERROR}" "$(print_no_quorum_hint)"
+    if is_unhealthy_due_to_alarm "${local_member}"; then
+      fail_check "etcd has an active alarm: $(describe_alarms)" "$(print_disarm_hint "${local_member}")"
+    else
+      fail_check "${NO_MEMBER_LIST_ERROR}" "$(print_no_quorum_hint)"
+    fi
   elif ! classify_leaving_members "$(list_other_leaving_hosts)" reachable_members; then
     fail_check "${MEMBER_CHANGE_ERROR}" "${MANUAL_REMOVAL_HINT}"
   elif [[ -n ${reachable_members} ]]; then
     fail_check "these members still respond, so they cannot be removed from another host:${reachable_members}" \
-      "Power off a hung host. Otherwise, run: bundlegen withdraw cluster.yaml && bundlegen build cluster.yaml"
+      "Power off a hung host. Otherwise, run: $(print_withdraw_command) && bundlegen build cluster.yaml"
   fi
   pass_check_by_default gone "none of the members to remove responds: ${CONF[REMOVES]}"
 }

@@ -96,7 +96,7 @@ check_clock() {
       "The clock is behind. Correct it with timedatectl or chronyc."
   elif ((now > CONF[NOT_AFTER])); then
     fail_check "${summary}, but the certificates expired at $(iso_time "${CONF[NOT_AFTER]}")" \
-      "If the clock is ahead, correct it. Otherwise, build new bundles: bundlegen renew cluster.yaml"
+      "If the clock is ahead, correct it. Otherwise, build new bundles: $(print_expired_bundle_remedy)"
   elif ((now < CONF[ISSUED_AT])); then
     warn_check "${summary}, which is before the bundle was built" "Correct the clock with timedatectl or chronyc."
   fi

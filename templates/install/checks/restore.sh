@@ -51,6 +51,23 @@ list_running_old_members() {
   done
 }
 
+# Prints the command that stops each running member of the old cluster, one per line.
+# Arguments: the output of list_running_old_members.
+print_stop_hints() {
+  local running_members=${1/"(this host)"/"(${CONF[ADDRESS]})"} member
+  # A host that is part of the restored cluster comes first, because it has a bundle.
+  for member in ${CONF[MEMBERS]} ${CONF[MEMBERS_BEFORE]}; do
+    [[ ${running_members} == *"(${member#*=})"* ]] || continue
+    running_members=${running_members//"(${member#*=})"/}
+    if [[ " ${CONF[MEMBERS]} " == *" ${member} "* ]]; then
+      printf 'On %s, run: %s %s.run -- stop\n' "${member%%=*}" "${RUN}" "${member%%=*}"
+    else
+      printf 'On %s (%s), which has no bundle in this change, run: %s uninstall --no-etcd\n' \
+        "${member%%=*}" "${member#*=}" "${INSTALLED_COMMAND}"
+    fi
+  done
+}
+
 # Checks that every member of the old cluster is stopped.
 # A running member would accept writes that the restore then discards.
 check_stopped() {
@@ -58,7 +75,7 @@ check_stopped() {
   running_members=$(list_running_old_members)
   if [[ -n ${running_members} ]]; then
     fail_check "these members of the old cluster are still running:${running_members}" \
-      "Stop each of them by running its own bundle on its host: ${RUN} HOST.run -- stop"
+      "$(print_stop_hints "${running_members}")"
   fi
   pass_check_by_default stopped "no member of the old cluster responds"
 }
@@ -69,6 +86,6 @@ require_old_cluster_stopped() {
   running_members=$(list_running_old_members)
   if [[ -n ${running_members} ]]; then
     fail "these members of the old cluster have started again:${running_members}" \
-      "Stop each of them by running its own bundle on its host: ${RUN} HOST.run -- stop"
+      "$(print_stop_hints "${running_members}")"
   fi
 }

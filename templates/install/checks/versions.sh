@@ -93,7 +93,7 @@ collect_member_versions() {
 # Globals: sets MEMBER_VERSIONS and ETCD_CLUSTER_VERSION.
 check_versions() {
   local tag=${CONF[ETCD_IMAGE]##*:} unknown_members outdated_members='' name
-  local cluster_minor target_version target_minor member_minor member_patch min_patch
+  local cluster_minor target_version target_minor member_minor member_patch min_patch hint
   if ! is_starting_upgrade; then
     pass_check_by_default versions "skipped: this run does not start an upgrade"
     return 0
@@ -123,16 +123,18 @@ check_versions() {
     fail_check "cannot upgrade from cluster version ${ETCD_CLUSTER_VERSION} to etcd ${tag}" \
       "Upgrade by one minor version at a time. Downgrades are not supported."
   elif [[ -n ${outdated_members} ]]; then
+    hint="Upgrade all members to 3.${cluster_minor}.${min_patch} or a later patch release first:"$'\n'
+    hint+=$(print_steps_before_upgrade "set etcd.imageTag to that patch release")
     fail_check \
       "upgrading to etcd 3.${target_minor} requires 3.${cluster_minor}.${min_patch} or later:${outdated_members%;}" \
-      "Upgrade all members to 3.${cluster_minor}.${min_patch} or a later patch release first."
+      "${hint}"
   fi
   pass_check_by_default versions "cluster version ${ETCD_CLUSTER_VERSION} can be upgraded to etcd ${tag}"
 }
 
 # Checks that etcd has no active alarm and that no downgrade is in progress. Must run after check_quorum.
 check_alarms() {
-  local member address=${CONF[ADDRESS]}
+  local member hint address=${CONF[ADDRESS]}
   if ! is_starting_upgrade; then
     pass_check_by_default alarms "skipped: this run does not start an upgrade"
     return 0
@@ -147,8 +149,12 @@ check_alarms() {
     fi
   done
   if ! has_no_alarm "${address}"; then
-    fail_check "an upgrade requires a cluster without alarms, but the alarm status is ${ALARM}" \
-      "Resolve the alarm first. For details, run: ${CONF[HEALTH_COMMAND]}"
+    hint="Resolve the alarm first. For details, run: ${CONF[HEALTH_COMMAND]}"
+    if [[ ${ALARM} == NOSPACE ]]; then
+      hint+=$'\n'"To increase the quota before the upgrade:"$'\n'
+      hint+=$(print_steps_before_upgrade 'increase quota-backend-bytes in etcd.extraArgs')
+    fi
+    fail_check "an upgrade requires a cluster without alarms, but the alarm status is ${ALARM}" "${hint}"
   elif fetch_etcd_status "${address}" && [[ ${JSON_FIELDS[downgradeinfo.enabled]-} == true ]]; then
     fail_check "a cluster downgrade is in progress" "Wait for it to finish, or cancel it: etcdctl downgrade cancel"
   fi

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Requests that change the etcd cluster: membership, leadership, and the restart lock.
+# Requests that change the etcd cluster: membership, leadership, the restart lock, and alarms.
 #
 # HTTP status codes differ between etcd releases, so errors are recognized by etcd's message
 # (etcd server/etcdserver/errors.go).
@@ -114,4 +114,15 @@ release_restart_lock() {
   if [[ -n ${RESTART_LEASE_ID} ]]; then
     etcd_write_json "${CONF[ADDRESS]}" /v3/lease/revoke "{\"ID\":\"${RESTART_LEASE_ID}\"}" || true
   fi
+}
+
+# Clears one alarm. etcd raises it again if its cause persists.
+# Arguments: the address of the member to contact; the decimal ID of the member that the alarm names; the alarm's type.
+# Returns: 1 if etcd did not confirm the request.
+disarm_alarm() {
+  local address=$1 member_id=$2 alarm_type=$3
+  local REQUEST_TIMEOUT_SECONDS=${MEMBER_CHANGE_TIMEOUT_SECONDS}
+  local request="{\"action\":\"DEACTIVATE\",\"memberID\":\"${member_id}\",\"alarm\":\"${alarm_type}\"}"
+  etcd_write_json "${address}" /v3/maintenance/alarm "${request}" || return 1
+  log_effect "cleared the etcd alarm ${alarm_type} of member ${member_id}"
 }

@@ -5,8 +5,8 @@ WAL_MEMBER_ID=''            # the decimal member ID in the last WAL that was rea
 WAL_CLUSTER_ID=''           # the decimal cluster ID in that WAL; empty if unknown
 declare -A MEMBER_RECORD=() # the fields of the file `member` in the state directory
 
-# Reads the member record, which identifies the member that has run on this host. Only numbers and directory paths are
-# accepted; other lines are skipped.
+# Reads the member record, which identifies the member that has run on this host. Only numbers, directory paths and
+# the member's name are accepted; other lines are skipped.
 # Arguments: file.
 # Globals: sets MEMBER_RECORD.
 # Returns: 1 if the file is unreadable or names no data directory.
@@ -16,6 +16,7 @@ read_member_record() {
   [[ -f ${file} && -r ${file} ]] || return 1
   while IFS= read -r line; do
     if [[ ${line} =~ ^([A-Z_]+)=\'(0|[1-9][0-9]{0,19})\'$ ||
+      ${line} =~ ^(NAME)=\'([a-z0-9][a-z0-9.-]*)\'$ ||
       ${line} =~ ^([A-Z]+_DIR)=\'(/[A-Za-z0-9._@+/-]*)\'$ ]]; then
       MEMBER_RECORD[${BASH_REMATCH[1]}]=${BASH_REMATCH[2]}
     fi

@@ -75,6 +75,6 @@ data_loss_remedy() {
   if is_live_system && (($(count_other_members_where is_peer_port_open "${MEMBERS[@]}") <= ${#MEMBERS[@]} / 2)); then
     print_no_quorum_hint
   else
-    printf 'bundlegen replace SPEC %s' "${CONF[HOST]}"
+    printf 'bundlegen replace cluster.yaml %s' "${CONF[HOST]}"
   fi
 }

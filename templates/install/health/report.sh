@@ -126,8 +126,10 @@ report_member_list() {
     if [[ -z ${MEMBER_NAME_BY_ID[${EXTRA_MEMBERS[0]}]-} ]]; then
       severity=failed
     fi
-    hint="Run this host's newest bundle. If that member is not in the specification, remove it: "
+    hint="Run this host's newest bundle. If that member is no longer in the specification, remove it: "
     hint+="bundlegen build cluster.yaml --by ${CONF[HOST]}"
+    hint+=$'\n'"If it was added without bundlegen and does not belong here, run: "
+    hint+=$(print_etcdctl_command "${CONF[ADDRESS]}" member remove "$(printf '%x' "${EXTRA_MEMBERS[0]}")")
     record_verdict member-list "${severity}" "${MEMBER_LIST_MISMATCH}" "${hint}"
   elif ((${#MISSING_MEMBERS[@]} > 0)); then
     record_verdict member-list warning "missing from the etcd member list: ${MISSING_MEMBERS[*]}" \
@@ -156,7 +158,7 @@ report_alarms() {
     CORRUPT) hint="The members hold different data. To see which ones differ, run: ${CONF[HEALTH_COMMAND]} --cluster" ;;
     *) hint='See https://etcd.io/docs' ;;
   esac
-  hint+=$'\n'"After fixing the cause, clear the alarm: etcdctl alarm disarm"
+  hint+=$'\n'$(print_disarm_hint "${CONF[HOST]}=${CONF[ADDRESS]}")
   record_verdict alarms failed "etcd has raised the alarm ${ALARM}" "${hint}"
 }
 

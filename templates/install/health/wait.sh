@@ -70,6 +70,9 @@ has_reached_health_level() {
       return 1
       ;;
     *)
+      if [[ ${VERB} == install && ${TASK} == restore && ${ETCD_REPORTED_FAULT} == 'ALARM '* ]]; then
+        handle_alarms_after_restore
+      fi
       # A database that was already full before this run is not a failure of this run.
       if [[ ${DATABASE_WAS_FULL} == yes && ${ETCD_REPORTED_FAULT} == "${NOSPACE_FAULT}" ]]; then
         return 0
@@ -89,6 +92,9 @@ has_reached_health_level() {
 # Fails the install because etcd is not healthy, printing HEALTH_REASON and the end of the kubelet log.
 # Arguments: optional hints.
 fail_unhealthy() {
+  if [[ ${ETCD_REPORTED_FAULT} == 'ALARM '* ]]; then
+    set -- "$@" "$(print_disarm_hint "${CONF[HOST]}=${CONF[ADDRESS]}")"
+  fi
   fail "etcd did not become healthy: ${HEALTH_REASON}" "$@" "Last lines of the kubelet log:" "$(kubelet_log 8)"
 }
 

@@ -47,8 +47,8 @@ leave_cluster() {
       fi
     fi
   elif [[ ${TASK} == leave && " ${MEMBER_NAME_BY_ID[*]} " == *" ${CONF[HOST]} "* ]] && ! has_wal; then
-    problem="etcd lists ${CONF[HOST]} at another address; if that member is lost, let a healthy member HOST remove it:"
-    problem+=" bundlegen build cluster.yaml --by HOST"
+    problem="etcd lists ${CONF[HOST]} at another address; if that member is lost, withdraw this change"
+    problem+=" ($(print_withdraw_command)), then $(print_remove_by_hint)"
   fi
   if [[ -n ${problem} ]]; then
     printf -v "${error_var}" '%s' "${problem}"
@@ -181,7 +181,7 @@ leave_cluster_before_rollback() {
   if join_journal_dir=$(find_join_journal "$@") && ! leave_cluster leave_error "${join_journal_dir}"; then
     if [[ ${VERB} == uninstall ]]; then
       hint="If the cluster stays in use, remove ${CONF[HOST]} from the specification."
-      hint+=" Then run this, where HOST is a healthy member: bundlegen build cluster.yaml --by HOST"
+      hint+=" Then $(print_remove_by_hint)"
       warn "${leave_error}; uninstalling anyway" "${hint}"
     else
       report_rollback_error "${leave_error}" "Fix the problem, then run this command again."

@@ -153,6 +153,17 @@ remove_lost_member() {
   log_info "  the lost member ${CONF[HOST]} was removed from the cluster"
 }
 
+# Clears the alarms that the replaced member caused. Exits with EXIT_FAILED if an alarm is still active afterward.
+clear_lost_member_alarms() {
+  local voter_address
+  can_add_member voter_address || fail "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
+  clear_alarms_of_former_members "${voter_address}"
+  if ((${#ACTIVE_ALARMS[@]} > 0)) && ! has_no_alarm "${voter_address}"; then
+    fail "could not clear the alarm of the lost member: the alarm status is ${ALARM}" \
+      "$(print_disarm_hint "${OTHER_MEMBERS[0]}")"
+  fi
+}
+
 # Changes this member's peer URL in etcd's member list to the new address. Exits with EXIT_FAILED if that fails.
 update_member_peer_url() {
   local member_id voter_address request

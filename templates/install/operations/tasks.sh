@@ -61,7 +61,7 @@ declare -rA TASK_STEPS=(
   [join]='place_files import_images create_data_dir reload_units join_cluster install_pod_manifest start_kubelet
     promote_to_voter'
   [replace]='place_files import_images retire_replaced_member_data create_data_dir reload_units remove_lost_member
-    join_cluster install_pod_manifest start_kubelet promote_to_voter'
+    clear_lost_member_alarms join_cluster install_pod_manifest start_kubelet promote_to_voter'
   [move]="place_files import_images reload_units update_member_peer_url ${RESTART_STEPS}"
   [restore]="require_old_cluster_stopped place_files import_images restore_data reload_units require_safe_restart
     ${RESTART_STEPS}"

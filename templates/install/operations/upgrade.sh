@@ -5,7 +5,7 @@
 # etcd 3.6 cannot replay the v2 requests that 3.4 wrote. etcd 3.7 cannot replay any, including those that 3.5 wrote
 # (etcd server/etcdserver/apply_v2.go, server/etcdserver/server.go). Must run after check_versions.
 check_v2_requests() {
-  local target_version target_minor writer_minor request_pattern snap_file request_index snapshot_index=0
+  local target_version target_minor writer_minor request_pattern snap_file request_index hint snapshot_index=0
   if ! is_starting_upgrade; then
     pass_check_by_default v2-requests "skipped: this run does not start an upgrade"
     return 0
@@ -35,8 +35,12 @@ check_v2_requests() {
     fi
   done
   if find_last_v2_request request_index "${request_pattern}" && ((request_index > snapshot_index)); then
+    hint="etcd stops replaying them after its next Raft snapshot, by default within 10000 writes."
+    hint+=" Either wait and run this bundle again, or force a Raft snapshot:"$'\n'
+    hint+=$(print_steps_before_upgrade 'add snapshot-count: "10" to etcd.extraArgs')
+    hint+=$'\n'"- After the upgrade, remove snapshot-count in a separate change."
     fail_check "the WAL has v2 requests from etcd 3.${writer_minor}, so etcd 3.${target_minor} would not start" \
-      "Wait for 10000 more writes, or first set snapshot-count to \"10\" in etcd.extraArgs as a separate change."
+      "${hint}"
   fi
   pass_check_by_default v2-requests "the WAL has no v2 requests that prevent etcd 3.${target_minor} from starting"
 }
@@ -76,11 +80,21 @@ record_previous_etcd_version() {
 # Arguments: the journal directories of the changes to roll back.
 # Returns: 0 if it printed a conflict, 1 if there is none.
 explain_rollback_version_conflict() {
-  local journal_dir previous_version member
+  local journal_dir previous_version member restored_over_version=''
   is_live_system || return 1
   for journal_dir in "$@"; do
+    if [[ $(read_journal_entry "${journal_dir}" begin || true) == *-restore ]]; then
+      restored_over_version=$(get_etcd_version_before "${journal_dir}") || true
+    fi
     previous_version=$(read_journal_entry "${journal_dir}" version) || continue
     [[ ${previous_version} =~ ^${ETCD_VERSION_PATTERN}$ ]] || continue
+    # Rolling back a restore brings back the earlier data, whose version the running members know nothing about.
+    if [[ -n ${restored_over_version} ]]; then
+      ETCD_CLUSTER_VERSION=${restored_over_version%.*}.0
+      if explain_version_too_old "${previous_version}"; then
+        return 0
+      fi
+    fi
     # The local metrics port works without a certificate. The local member may lag behind, so a member is also queried.
     if read_cluster_version && explain_version_too_old "${previous_version}"; then
       return 0
@@ -94,6 +108,17 @@ explain_rollback_version_conflict() {
     done
   done
   return 1
+}
+
+# Prints the etcd version in the Pod manifest that a change replaced.
+# Arguments: the journal directory of the change.
+# Globals: overwrites those of load_rollback_state, so call it in a subshell.
+# Returns: 1 if there was no manifest, or its tag contains no version.
+get_etcd_version_before() {
+  local journal_dir=$1 image
+  load_rollback_state "${journal_dir}"
+  image=$(manifest_image "${ORIGINAL_FILES[${POD_MANIFEST}]-}" 2> /dev/null) || return 1
+  get_image_version "${image}"
 }
 
 # Prints an error message if an etcd version has a lower minor number than ETCD_CLUSTER_VERSION.

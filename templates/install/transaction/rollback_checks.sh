@@ -17,7 +17,7 @@ require_safe_rollback() {
     return 0
   fi
   if problem=$(explain_rollback_version_conflict "$@"); then
-    refuse "${problem}" "To return to the previous version, restore a snapshot that was taken before the upgrade."
+    refuse "${problem}" "$(print_steps_to_restore_previous_version)"
   fi
   if problem=$(explain_rollback_trust_failure "$@"); then
     refuse "${problem}" "First roll back the later changes on the other hosts."

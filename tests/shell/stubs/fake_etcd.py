@@ -13,6 +13,7 @@ Files in /var/stub:
         broken: The process exits at startup.
         wrong-count: The member list has an extra member.
         elects: `healthy` while a majority of the listed members is running, otherwise `mute`.
+    alarms: The cluster's active alarms, one `MEMBER_ID TYPE` per line. A DEACTIVATE request removes a line.
     members: The member list, which membership requests update.
     refuse-VERB: One line per upcoming request: an error code and message, or `drop` to apply it without responding.
     stale: If it exists, certificates are no longer reloaded.
@@ -58,6 +59,22 @@ def mode():
     except FileNotFoundError:
         return "healthy"
     return configured if configured != "elects" else "healthy" if member_list.has_quorum(members, address) else "mute"
+
+
+def active_alarms():
+    """Return the cluster's alarms as [member ID, type] pairs."""
+    file = STUB / "alarms"
+    return [line.split() for line in file.read_text().splitlines()] if file.exists() else []
+
+
+def handle_alarm_request(request):
+    """Return the response to an alarm request. Like the gateway, omit a member ID of zero."""
+    alarms = active_alarms()
+    if request["action"] == "DEACTIVATE":
+        kept = [alarm for alarm in alarms if alarm != [request["memberID"], request["alarm"]]]
+        (STUB / "alarms").write_text("".join(f"{member_id} {kind}\n" for member_id, kind in kept))
+    entries = [{"alarm": kind} | ({"memberID": member_id} if int(member_id) else {}) for member_id, kind in alarms]
+    return json.dumps({"header": {}, "alarms": entries})
 
 
 def cluster_version():
@@ -123,6 +140,8 @@ class Handler(socketserver.StreamRequestHandler):
                 self.reply(503, '{"health":"false","reason":"RAFT NO LEADER"}')
             elif mode() == "alarm":
                 self.reply(503, '{"health":"false","reason":"ALARM NOSPACE"}')
+            elif alarms := active_alarms():
+                self.reply(503, f'{{"health":"false","reason":"ALARM {alarms[0][1]}"}}')
             else:
                 write_published()
                 self.reply(200, '{"health":"true"}')
@@ -146,6 +165,8 @@ class Handler(socketserver.StreamRequestHandler):
                 self.reply(status, text)
         elif self.path == "/v3/maintenance/alarm" and setting("alarm") == "404":
             self.reply(404, "")
+        elif self.path == "/v3/maintenance/alarm" and active_alarms():
+            self.reply(200, handle_alarm_request(json.loads(body)))
         elif self.path == "/v3/maintenance/alarm":
             self.reply(
                 200,

@@ -1,0 +1,68 @@
+# shellcheck shell=bash
+# Remedies that involve the workstation. A host cannot know the path of the specification, so they all use cluster.yaml.
+
+# Prints the command that withdraws a change. It names the change, so that it cannot withdraw a newer one by mistake.
+# Arguments: optionally, the name of the change. The default is this bundle's change.
+print_withdraw_command() {
+  printf 'bundlegen withdraw cluster.yaml --change %s' "${1:-${CONF[CHANGE]}}"
+}
+
+# Prints the end of a sentence with the command that has a healthy member remove the members of lost hosts.
+# It names such a member if the last probe found one that this change does not remove.
+print_remove_by_hint() {
+  local member name
+  for member in "${OTHER_MEMBERS[@]}"; do
+    name=${member%%=*}
+    if [[ ${MEMBER_STATE[${name}]-} == healthy && " ${CONF[REMOVES]} " != *" ${name} "* ]]; then
+      printf 'run: bundlegen build cluster.yaml --by %s' "${name}"
+      return 0
+    fi
+  done
+  printf 'run this, where HOST is a healthy member: bundlegen build cluster.yaml --by HOST'
+}
+
+# Prints the steps that put another change before this upgrade. Must run after check_versions.
+# The upgrade has to be withdrawn, because hosts refuse a later change until they have run it.
+# Arguments: the edit to the specification for the other change, as an imperative clause.
+print_steps_before_upgrade() {
+  local edit=$1 member name version
+  for member in "${OTHER_MEMBERS[@]}"; do
+    name=${member%%=*}
+    version=${MEMBER_VERSIONS[${name}]-${ETCD_CLUSTER_VERSION}}
+    if [[ $(get_etcd_minor "${version}") != "$(get_etcd_minor "${ETCD_CLUSTER_VERSION}")" ]]; then
+      printf -- '- Roll back %s, which is already upgraded. On that host, run: %s\n' \
+        "${name}" "${RUN} ${name}.run -- rollback"
+    fi
+  done
+  printf -- '- On the workstation, withdraw this upgrade: %s\n' "$(print_withdraw_command)"
+  printf -- '- Put the previous versions back into the specification, %s, and run: %s\n' \
+    "${edit}" 'bundlegen build cluster.yaml'
+  printf -- '- Run those bundles on all hosts, one at a time.\n'
+  printf -- '- Change only the versions in the specification again, and run: bundlegen build cluster.yaml'
+}
+
+# Prints the steps that return the cluster to the etcd version from before an upgrade that cannot be rolled back.
+print_steps_to_restore_previous_version() {
+  printf 'To return to the previous version, restore a snapshot from before the upgrade. All later writes are lost.\n'
+  printf -- '- Copy that snapshot to the workstation as %s.db. The upgrade saves one in %s/snapshots/.\n' \
+    "${CONF[CLUSTER]}" "${CONF[STATE_DIR]}"
+  printf -- '- Put the previous versions back into the specification, and run: %s\n' \
+    "bundlegen restore cluster.yaml --snapshot ${CONF[CLUSTER]}.db"
+  printf -- '- Follow the CHANGE.md of that change.'
+}
+
+# Prints the commands that replace a bundle whose certificates have expired.
+# A renewal alone helps only an existing member, because it requires the change that creates the member.
+print_expired_bundle_remedy() {
+  if [[ ${TASK} == restore ]] && ! has_restored_data; then
+    printf 'bundlegen renew cluster.yaml && bundlegen restore cluster.yaml --snapshot FILE'
+  elif [[ ${TASK} == @(replace|move) ]] || { [[ ${TASK} == join ]] && ! has_wal; }; then
+    printf 'bundlegen replace cluster.yaml %s' "${CONF[HOST]}"
+  elif [[ ${TASK} == create ]] && ! has_wal && ! has_any_set_aside_data; then
+    printf 'bundlegen replace cluster.yaml %s\n' "${CONF[HOST]}"
+    printf 'If the cluster has never run, move its PKI store and its bundles elsewhere instead, and run: '
+    printf 'bundlegen build cluster.yaml'
+  else
+    printf 'bundlegen renew cluster.yaml'
+  fi
+}

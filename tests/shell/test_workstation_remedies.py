@@ -1,0 +1,187 @@
+"""Host hints that name a bundlegen command. The tests run that command, and then the bundle that it builds."""
+
+import re
+import shlex
+import shutil
+from datetime import timedelta
+
+import pytest
+
+from bundlegen.system import clock
+from bundlegen.system.resources import list_templates, read_template
+from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.shell.change_payloads import THREE_MEMBERS, add_payload, upgrade_payload
+from tests.support.shell.etcd_responses import DATABASE, VALID_SNAPSHOT, snapshot_response, version_response
+from tests.support.shell.members import kill_peers, member_list_json
+from tests.support.shell.payload import CLUSTER_STATE_DIR, POD_MANIFEST
+from tests.support.shell.restore import put_snapshot, run_restore
+
+OLD_TAG, NEW_TAG = "3.5.26-0", "3.6.4-0"
+# The WAL entry, with index 7, that etcd 3.4.23 wrote for a health check.
+V2_REQUEST = bytes(48) + bytes.fromhex("08001002180722 2c08 8794b5c09bd1a8a0a001 120451474554 1a00220028003200")
+
+
+class Site:
+    """A workstation directory and the sandbox host of its one-member cluster."""
+
+    def __init__(self, host, directory):
+        self.host, self.directory = host, directory
+        directory.mkdir()
+        host.set_stub("snapshot", snapshot_response())
+        images = "".join(f"registry.k8s.io/{name}\n" for name in (f"etcd:{OLD_TAG}", f"etcd:{NEW_TAG}", "pause:3.10.1"))
+        host.set_stub("images", host.read_stub("images") + images)
+        host.set_stub("version", version_response("3.5.26", "3.5.0"))
+
+    def edit(self, tag, flags=None, kubelet_binary="/usr/local/sbin/kubelet"):
+        kubelet = {"binary": kubelet_binary, "containerRuntimeEndpoint": "unix:///run/containerd/containerd.sock"}
+        etcd = {"imageTag": tag, "extraArgs": flags or {}}
+        fields = {"kubernetesVersion": "v1.34.3", "manifest": "rendered", "kubelet": kubelet, "etcd": etcd}
+        write_spec(self.directory, make_spec_data(1, **fields))
+
+    def type(self, command):
+        result = run_cli_in_process(self.directory, *shlex.split(command)[1:])
+        assert result.returncode == 0, f"{command}\n{result.stderr}"
+
+    def run(self, change, *arguments, expect=0):
+        shutil.copy(self.directory / f"out/prod/{change}/infra0.run", self.host.path("/media"))
+        result = self.host.execute("/bin/sh", "/media/infra0.run", "--", *arguments)
+        assert result.returncode == expect, result.stdout + result.stderr
+        return result.stderr
+
+    def apply(self, change, tag, expect=0):
+        self.edit(tag)
+        self.type("bundlegen build cluster.yaml")
+        return self.run(change, expect=expect)
+
+    def manifest(self):
+        return self.host.path(POD_MANIFEST).read_text()
+
+
+@pytest.fixture
+def site(host, tmp_path):
+    return Site(host, tmp_path / "workstation")
+
+
+def find_commands(output):
+    """Return the bundlegen commands in the installer's output, in order."""
+    return re.findall(r"bundlegen [a-z-]+ cluster\.yaml[^&\n]*", output)
+
+
+@pytest.mark.long("builds and runs four changes")
+def test_upgrade_refused_for_v2_requests_succeeds_after_the_printed_steps(site):
+    site.apply("create", OLD_TAG)
+    (wal,) = site.host.path("/var/lib/etcd/member/wal").iterdir()
+    wal.write_bytes(wal.read_bytes() + V2_REQUEST)
+    hint = site.apply("2-upgrade", NEW_TAG, expect=11)
+    withdraw, build_configure, build_upgrade = find_commands(hint)
+    flags = dict(re.findall(r'add ([a-z-]+): "(\d+)" to etcd.extraArgs', hint))
+
+    site.type(withdraw)
+    site.edit(OLD_TAG, flags)
+    site.type(build_configure)
+    site.run("3-configure")
+    assert "--snapshot-count=10\n" in site.manifest()
+    # The real etcd writes this Raft snapshot when it restarts with the flag.
+    site.host.write("/var/lib/etcd/member/snap/0000000000000002-000000000000000b.snap")
+    site.edit(NEW_TAG, flags)
+    site.type(build_upgrade)
+    site.run("4-upgrade")
+    assert NEW_TAG in site.manifest()
+
+
+@pytest.mark.long("tests only a hint")
+def test_refused_upgrade_names_the_members_to_roll_back(three):
+    for name, version in (("version", "3.5.26"), ("infra1/version", "3.6.4"), ("infra2/version", "3.5.16")):
+        three.set_stub(name, version_response(version, "3.5.0"))
+    payload = upgrade_payload(image=f"registry.k8s.io/etcd:{NEW_TAG}", members=THREE_MEMBERS)
+    assert re.findall(r"(\w+)\.run -- rollback", three.expect_exit(11, payload)) == ["infra1"]
+
+
+@pytest.mark.long("builds and runs three changes")
+def test_finished_upgrade_is_reversed_by_the_restore_that_rollback_advises(site):
+    host = site.host
+    site.apply("create", OLD_TAG)
+    site.apply("2-upgrade", NEW_TAG)
+    host.set_stub("version", version_response("3.6.4", "3.6.0"))
+    hint = site.run("2-upgrade", "rollback", expect=11)
+    (restore,) = find_commands(hint)
+    (snapshot,) = host.path(re.search(r"/\S+/snapshots", hint)[0]).iterdir()
+    shutil.copy(snapshot, site.directory / restore.split()[-1])
+    site.edit(OLD_TAG)
+    site.type(restore)
+
+    # A host that no longer has the previous image keeps its member running.
+    images = host.read_stub("images")
+    host.set_stub("images", images.replace(f"registry.k8s.io/etcd:{OLD_TAG}\n", ""))
+    assert "error: images: " in site.run("3-restore", "stop", expect=11)
+    host.set_stub("images", images)
+    site.run("3-restore", "stop")
+    host.set_stub("version", version_response("3.5.26", "3.5.0"))
+    site.run("3-restore")
+    assert OLD_TAG in site.manifest()
+    assert host.path("/var/lib/etcd/member/snap/db").read_bytes() == DATABASE
+
+    # Undoing both changes would start the previous etcd on the upgraded data.
+    assert "cluster version is already 3.6.0" in site.run("3-restore", "rollback", "--to", "create", "--yes", expect=11)
+    site.run("3-restore", "rollback")
+    assert NEW_TAG in site.manifest()
+
+
+@pytest.mark.long("builds three changes")
+def test_correction_of_a_refused_bundle_installs_after_the_printed_steps(site):
+    site.edit(OLD_TAG, kubelet_binary="/opt/missing/kubelet")
+    site.type("bundlegen build cluster.yaml")
+    site.run("create", expect=11)
+    _, _, hint = site.apply("2-configure", OLD_TAG, expect=11).partition("error: history: ")
+    for command in find_commands(hint.partition("error: ")[0]):
+        site.type(command)
+    site.run("3-create")
+
+
+@pytest.mark.long("builds four changes")
+def test_expired_restore_bundle_is_replaced_by_the_printed_commands(site, monkeypatch):
+    site.edit(OLD_TAG)
+    for path in (site.directory / "snap.db", site.host.path("/media/snap.db")):
+        path.write_bytes(VALID_SNAPSHOT)
+    long_ago = clock.now() - timedelta(days=400)
+    with monkeypatch.context() as patch:
+        patch.setattr(clock, "now", lambda: long_ago)
+        patch.setattr(clock, "RELEASE_DATE", "2000-01-01", raising=False)
+        site.type("bundlegen build cluster.yaml")
+        site.type("bundlegen restore cluster.yaml --snapshot snap.db")
+    for command in find_commands(site.run("2-restore", expect=11)):
+        site.type(command.replace("FILE", "snap.db"))
+    site.run("4-restore")
+
+
+@pytest.mark.long("tests only a hint")
+def test_add_blocked_by_a_lost_host_names_a_healthy_member(beside_two, tmp_path):
+    beside_two.set_stub("members", member_list_json())
+    kill_peers(beside_two, "infra1")
+    *_, withdraw, remove = find_commands(beside_two.expect_exit(11, add_payload()))
+    site = Site(beside_two, tmp_path / "workstation")
+    hosts = make_spec_data()["hosts"]
+    for members in (hosts[1:], hosts):
+        write_spec(site.directory, make_spec_data(hosts=0) | {"hosts": members})
+        site.type("bundlegen build cluster.yaml")
+    site.type(withdraw)
+    write_spec(site.directory, make_spec_data(hosts=0) | {"hosts": hosts[2:]})
+    site.type(remove)
+    assert [path.name for path in site.directory.glob("out/prod/3-remove/*.run")] == ["infra2.run"]
+
+
+@pytest.mark.long("tests only a hint")
+def test_restore_prints_a_stop_command_for_each_running_member(three):
+    members = {name: THREE_MEMBERS[name] for name in ("infra0", "infra1")}
+    output = run_restore(three, "--snapshot", put_snapshot(three), expect=11, members=members)
+    assert re.findall(r"On (\w+).*run: (.*)", output) == [
+        ("infra0", "sh infra0.run -- stop"),
+        ("infra1", "sh infra1.run -- stop"),
+        ("infra2", f"bash {CLUSTER_STATE_DIR}/bundle/install.sh uninstall --no-etcd"),
+    ]
+
+
+def test_host_scripts_call_the_specification_cluster_yaml():
+    scripts = [name for name in list_templates() if name.endswith((".sh", ".sh.j2"))]
+    assert "guard.sh.j2" in scripts
+    assert [name for name in scripts if re.search(r"bundlegen [a-z-]+ SPEC", read_template(name))] == []
