@@ -130,9 +130,9 @@ def _require_installable(entries: Iterable[BundleEntry], cluster: Cluster, role:
 def _build_script_entries(role: Role, *, with_image_script: bool) -> tuple[BundleEntry, ...]:
     """Return the installer for ``role`` and, if requested, the script that prepares golden images."""
     if role == layout.ROLE_CONTROL_PLANE:
-        description = "installer (identical for every control plane)"
+        description = "installer, identical for every control plane"
         return (make_entry(layout.INSTALLER, build_control_plane_script(), layout.MODE_EXECUTABLE, description),)
-    description = "installer (identical in every bundle)"
+    description = "installer, identical in every bundle"
     entries = [make_entry(layout.INSTALLER, build_install_script(), layout.MODE_EXECUTABLE, description)]
     if with_image_script:
         description = "installer functions for golden images"

@@ -74,7 +74,7 @@ def draw_cluster_diagram(change: ChangeRecord) -> Diagram:
         caption_top = center - (len(caption) - 1) * _LINE_HEIGHT / 2
         for index, line in enumerate(caption):
             shapes.append(_draw_text(_PEER_BUS_X + 12, caption_top + index * _LINE_HEIGHT, "small", line))
-    title = f"Members and connections of {change.cluster}"
+    title = f"Members and connections of cluster {change.cluster}"
     return _build_diagram("cluster", height, _describe_cluster(change), title, shapes)
 
 
@@ -108,7 +108,9 @@ def draw_validity_timeline(change: ChangeRecord) -> Diagram:
         f"{label}: {tables.format_date(start)} to {tables.format_date(end)}" for label, start, end in periods
     )
     description = f"Issued on {issue_date}. Validity periods: {validity}."
-    return _build_diagram("timeline", axis_y + 30, description, f"Certificate validity of {change.cluster}", shapes)
+    return _build_diagram(
+        "timeline", axis_y + 30, description, f"Certificate validity periods in cluster {change.cluster}", shapes
+    )
 
 
 def _describe_cluster(change: ChangeRecord) -> str:

@@ -48,7 +48,7 @@ def _list_spec_edits(change: ChangeRecord) -> tuple[tuple[str, str, str], ...]:
 def _describe_host_changes(comparison: RecordComparison) -> Iterator[Block]:
     """Describe the differences on the hosts. A difference that several hosts share is listed once."""
     if comparison.change is not None:
-        yield Paragraph(f"The baseline for this comparison is change `{comparison.change}`, as recorded in the store.")
+        yield Paragraph(f"The baseline for this comparison is the earlier change `{comparison.change}`.")
     elif comparison.sha256 is not None:
         row = (f"`{layout.CHECKSUMS_FILE}`", f"`{comparison.sha256}`")
         yield Table("The earlier change that is the baseline for this comparison", ("File", "SHA-256"), (row,))
@@ -81,7 +81,7 @@ def _describe_restarts(comparison: RecordComparison) -> Iterator[Block]:
             for file, names in files.items()
         )
         yield Table("Replaced files", ("File", "Hosts", "Effect"), rows)
-    yield Paragraph("Required restarts:")
+    yield Paragraph("Restarts caused by the replaced files:")
     restarts = _group_hosts_by_item((host.name, (host.restarts,)) for host in comparison.hosts)
     yield BulletList(
         tuple(f"{join_with_and(names)}: {join_with_and(services) or 'none'}" for services, names in restarts.items())

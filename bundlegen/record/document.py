@@ -48,13 +48,11 @@ def build_document(change: ChangeRecord, narrative: Narrative) -> Document:
 def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, ...]:
     """Build the approval summary, which fits on the first printed page and is also written as ``change.txt``."""
     ticket = change.ticket
-    duration = (
-        f"Allow {narrative.minutes_per_host * len(change.hosts)} minutes ({narrative.minutes_per_host} per host), "
-        "not counting file transfer."
-    )
+    per_host = f" ({narrative.minutes_per_host} minutes per host)" if len(change.hosts) > 1 else ""
+    duration = f"Allow {narrative.minutes_per_host * len(change.hosts)} minutes{per_host}, excluding file transfer."
     verification = (
         "Each bundle checks its host and the cluster before it changes anything, and checks etcd's health afterward. "
-        f"At the end, `{layout.HEALTH_COMMAND} --cluster` must report “{runbook.format_healthy_message(change)}”"
+        f"At the end, `{layout.HEALTH_COMMAND} --cluster` must report that the cluster is healthy."
     )
     bundle_rollback = "Use each bundle's `rollback` command." if narrative.can_roll_back_with_bundle else ""
     rollback_plan = " ".join(filter(None, (bundle_rollback, narrative.rollback_plan, narrative.rollback_limit)))
@@ -116,8 +114,8 @@ def _build_certificates(change: ChangeRecord) -> tuple[Block, ...]:
     reminder_dates = " and ".join(tables.format_date(expiry - timedelta(days=days)) for days in REMINDER_DAYS)
     advice = (
         f"Renew the certificates before {tables.format_date(expiry)} with `bundlegen renew cluster.yaml`. Import "
-        f"`{layout.RECORD_CALENDAR}` into your calendar to add the expiry date and reminders on {reminder_dates} "
-        f"({REMINDER_DAYS[0]} and {REMINDER_DAYS[1]} days before)."
+        f"`{layout.RECORD_CALENDAR}` into your calendar to get reminders {REMINDER_DAYS[0]} and {REMINDER_DAYS[1]} "
+        f"days before they expire ({reminder_dates})."
     )
     if {member.name for member in change.member_endpoints} - {host.name for host in change.hosts}:
         advice += " Certificates on hosts outside this change may expire earlier. Check them with `bundlegen status`."

@@ -26,7 +26,9 @@ def summarize_private_keys(change: ChangeRecord) -> str:
     summary = f"{subject} unencrypted private keys."
     if _has_api_server_key_file(change):
         summary += f" `{layout.CONTROL_PLANE_DIR}/{API_SERVER_CLIENT_BASE_NAME}.key` is also a private key."
-    return f"{summary} Handle these files as secrets."
+    elif len(bundles) == 1:
+        return f"{summary} Treat this file as a secret."
+    return f"{summary} Treat these files as secrets."
 
 
 def summarize_ca_key(change: ChangeRecord) -> str:

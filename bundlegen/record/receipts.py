@@ -233,7 +233,7 @@ def _find_faults(
         yield "replayed", f"has the same machine ID as the receipt from {owner}"
     chain_position = (receipt.host, receipt.machine_id, receipt.previous_receipt_digest)
     if other := seen.names_by_predecessor.get(chain_position):
-        yield "replayed", f"has the same predecessor as {other}, so they cannot both be from this host"
+        yield "replayed", f"follows the same earlier receipt as {other}, so they cannot both be from this host"
     seen.names_by_predecessor[chain_position] = file.name
 
 

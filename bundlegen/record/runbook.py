@@ -136,16 +136,16 @@ def _describe_prerequisites(change: ChangeRecord) -> Iterator[Block]:
         return
     yield Paragraph(
         "Each bundle checks which earlier changes have run on its host. If the host skipped a change, the bundle "
-        "includes that change where possible. If another bundle must run first, it changes nothing and exits with "
-        "status 11."
+        "also applies that change, where possible. Otherwise, it changes nothing, reports which bundle must run first, "
+        "and exits with status 11."
     )
     rows = tuple((host.name, host.after or "none", host.required or "none") for host in hosts)
     yield Table("Earlier changes", ("Host", "Previous change", "Required change"), rows)
     unconfirmed = [host.name for host in hosts if not host.after_ran]
     if unconfirmed:
         yield Paragraph(
-            f"No receipt confirms that the previous change ran on {join_with_and(unconfirmed)}. It may have run even "
-            "so: the store only has the receipts that you import with the `--pki` option of `bundlegen reconcile`."
+            f"No receipt confirms that the previous change ran on {join_with_and(unconfirmed)}. That change may still "
+            "have run, because bundlegen knows only about receipts imported with `bundlegen reconcile --pki`."
         )
 
 

@@ -76,7 +76,7 @@ def test_renewal_restores_quorum_after_all_certificates_expired(
     assert "renew the certificates: bundlegen renew cluster.yaml" in output
     pids = running.pids()
     change = running.cluster.renew()
-    assert "Certificates have expired already." in (change.change_dir / "CHANGE.md").read_text()
+    assert "The certificates have already expired." in (change.change_dir / "CHANGE.md").read_text()
     first = running.run(change, "infra1")
     assert "1 of 3 members run with valid certificates so far; etcd serves when 2 do." in first.stdout, first.stdout
     rerun = running.run(change, "infra1")

@@ -102,7 +102,7 @@ def test_renewal_has_downtime_only_if_certificates_have_expired(expired: bool) -
 @pytest.mark.parametrize("hosts", [(1,), (1, 0, 2)])
 def test_replace_mentions_other_bundles_only_if_there_are_any(hosts: tuple[int, ...]) -> None:
     text = json.dumps(records.make_configure_record(hosts=hosts)).replace('"configure"', '"replace"')
-    assert ("others" in make_narrative(json.loads(text)).run_order) == (len(hosts) > 1)
+    assert ("other bundles" in make_narrative(json.loads(text)).run_order) == (len(hosts) > 1)
 
 
 def make_operation_record(operation: str, **fields: Any) -> dict[str, Any]:
