@@ -31,13 +31,19 @@ run_in_image() {
 # Stops and deletes the helper container, including one that a killed run left behind and that may still be writing.
 remove_helper_container() {
   is_live_system || return 0
+  remove_container "${HELPER_CONTAINER}"
+}
+
+# Stops and deletes the named container. Errors are ignored.
+remove_container() {
+  local name=$1
   if is_runtime crio; then
-    podman rm --force --time 0 "${HELPER_CONTAINER}" > /dev/null 2>&1 || true
+    podman rm --force --time 0 "${name}" > /dev/null 2>&1 || true
   else
-    kube_ctr tasks delete --force "${HELPER_CONTAINER}" > /dev/null 2>&1 || true
-    kube_ctr containers delete "${HELPER_CONTAINER}" > /dev/null 2>&1 || true
+    kube_ctr tasks delete --force "${name}" > /dev/null 2>&1 || true
+    kube_ctr containers delete "${name}" > /dev/null 2>&1 || true
     # A run that was killed before the container was created leaves only its file system snapshot.
-    kube_ctr snapshots remove "${HELPER_CONTAINER}" > /dev/null 2>&1 || true
+    kube_ctr snapshots remove "${name}" > /dev/null 2>&1 || true
   fi
 }
 
