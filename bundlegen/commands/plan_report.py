@@ -77,7 +77,7 @@ def _format_host_table(preview: ChangePreview, width: int) -> str:
 
 def _describe_effect(preview: ChangePreview, bundle: BundlePlan) -> str:
     """Describe in a few words what a bundle restarts and removes on its host."""
-    if bundle.host in preview.plan.leaving_hosts and bundle.kind != layout.ROLE_CONTROL_PLANE:
+    if preview.plan.host_plans[bundle.host].is_leaving and bundle.kind != layout.ROLE_CONTROL_PLANE:
         effect = "leaves the cluster and stops etcd"
     else:
         effect = f"restarts {' and '.join(preview.restarts[bundle.host]) or 'nothing'}"

@@ -16,7 +16,7 @@ import time
 from pathlib import Path
 
 from bundlegen.verify import reader
-from tests.bench import hosts, images, installer, one_file, sites, stores
+from tests.bench import growth, hosts, images, installer, one_file, sites, stores
 from tests.bench.timing import Cost, cost, peak_memory, run, spread, timed
 from tests.support.builds import BUNDLEGEN_ARGV, make_spec_data, write_spec
 
@@ -41,6 +41,7 @@ def main() -> int:
         compare(work / "large", hosts=40, algorithm="ECDSA-P256", runs=3, goal=0.20)
         measure_startup()
         stores.main(work)
+        growth.main(work)
         sites.main(work)
         one_file.main(work)
         measure_memory(work / "memory", hosts=300)
