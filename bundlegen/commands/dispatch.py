@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import os
 import pwd
+import sys
 import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
@@ -22,6 +23,7 @@ from bundlegen.errors import (
     OutputError,
     Problem,
     StoreError,
+    ToolError,
     UsageError,
     VerificationError,
 )
@@ -67,6 +69,8 @@ def run_command(arguments: Arguments, console: Console) -> int:
             user's own paths.
     """
     module_name = COMMAND_DEFINITIONS[arguments.command].module_name
+    if module_name == "bundlegen.commands.build":
+        _require_linux(arguments.command)
     if len(arguments.specs) > 1:
         module_name = "bundlegen.commands.multi_spec"
     with _reduce_garbage_collection():
@@ -88,6 +92,15 @@ def run_command(arguments: Arguments, console: Console) -> int:
                 raise
             raise translated from error
     return exit_code
+
+
+def _require_linux(command: str) -> None:
+    """Raise ToolError on other systems, where the tools and system calls that a build relies on differ."""
+    if not sys.platform.startswith("linux"):
+        raise ToolError(
+            f"bundlegen {command} needs Linux, but this system is {sys.platform}",
+            hint="run it on a Linux machine, or in a Linux virtual machine or container",
+        )
 
 
 @contextmanager

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Generator, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -32,6 +31,7 @@ from bundlegen.store.ledger import LedgerUpdate
 from bundlegen.store.private_files import STORE_JSON, StagedFiles
 from bundlegen.store.store_json import InitialCa, StoreInfo
 from bundlegen.system.text import format_timestamp
+from bundlegen.system.workers import available_cpu_count
 
 IssuanceProgress: TypeAlias = Callable[[int, int], None]
 """A progress callback that receives the number of certificates issued so far and the total."""
@@ -197,7 +197,7 @@ def generate_keys(algorithms: Sequence[str], jobs: int | None = None) -> Generat
 
     OpenSSL releases the GIL while it searches for RSA primes. ECDSA keys are too cheap to benefit from threads.
     """
-    workers = min(jobs or len(os.sched_getaffinity(0)), len(algorithms))
+    workers = min(jobs or available_cpu_count(), len(algorithms))
     if workers <= 1 or not RSA_BITS.keys() & set(algorithms):
         yield from map(entropy.generate_key, algorithms)
         return

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final, Self
 
 from bundlegen.errors import BundlegenError, OutputError, StoreError
+from bundlegen.store.filesystems import describe_filesystem_without_modes
 
 STORE_JSON: Final = "store.json"
 LEDGER_FILE: Final = "issued.jsonl"
@@ -96,9 +97,12 @@ def require_secure_pki_root(path: Path) -> None:
         status = path.stat()
     if not stat.S_ISDIR(status.st_mode):
         raise StoreError(f"{path} is not a directory", hint="move it away, or specify a different directory")
+    is_shared = status.st_mode & 0o022 and not status.st_mode & stat.S_ISVTX
+    if is_shared:
+        _require_mode_support(path, path)
     if status.st_uid not in (os.geteuid(), 0):
         raise StoreError(f"{path} belongs to another user (uid {status.st_uid})", hint="use a directory that you own")
-    if status.st_mode & 0o022 and not status.st_mode & stat.S_ISVTX:
+    if is_shared:
         raise StoreError(
             f"the PKI directory {path} is writable by other users", hint=f"chmod go-w {shlex.quote(str(path))}"
         )
@@ -204,6 +208,9 @@ def remove_staged_files(root: Path) -> None:
 def sync_filesystem(directory: Path) -> None:
     """Flush the whole file system that contains ``directory``, raising OSError on failure."""
     libc = ctypes.CDLL(None, use_errno=True)
+    if not hasattr(libc, "syncfs"):  # macOS lacks it.
+        os.sync()
+        return
     descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         if libc.syncfs(descriptor) != 0:
@@ -240,8 +247,21 @@ def _require_private_owner_and_mode(path: Path, status: os.stat_result) -> None:
             for parent in (path, *path.parents)
             if any(map(os.path.lexists, (parent / STORE_JSON, parent / LEDGER_FILE)))
         )
-        remedy = f"chmod -R go-rwx {shlex.quote(str(next(stores, path)))}"
-        raise insecure_mode_error(path, stat.S_IMODE(status.st_mode), remedy)
+        store = next(stores, path)
+        _require_mode_support(path, store.parent if store.is_dir() else store.parent.parent)
+        raise insecure_mode_error(path, stat.S_IMODE(status.st_mode), f"chmod -R go-rwx {shlex.quote(str(store))}")
+
+
+def _require_mode_support(path: Path, pki_root: Path) -> None:
+    """Raise StoreError if ``path`` is on a file system where the usual remedy, ``chmod``, has no effect."""
+    if filesystem := describe_filesystem_without_modes(path):
+        target = "~/bundlegen-pki"
+        copy = f"mkdir -m 700 {target} && cp -R {shlex.quote(f'{pki_root}/.')} {target} && chmod -R go-rwx {target}"
+        raise StoreError(
+            f"{path} is on {filesystem}, which cannot keep private keys from other users",
+            hint=f"move the PKI directory to a Linux file system: run {copy}, delete the original, and from then on "
+            f"add --pki {target}",
+        )
 
 
 def require_no_hard_links(path: Path, status: os.stat_result) -> None:
@@ -255,6 +275,11 @@ def require_no_hard_links(path: Path, status: os.stat_result) -> None:
 
 def insecure_mode_error(path: Path, mode: int, remedy: str) -> StoreError:
     """Return the error for a file that others can access. ``remedy`` is the command that fixes its mode."""
+    if filesystem := describe_filesystem_without_modes(path):
+        return StoreError(
+            f"{path} is on {filesystem}, which cannot keep private keys from other users",
+            hint=f"copy it to a Linux file system and use that path: install -b -m 600 {shlex.quote(str(path))} ~/",
+        )
     return StoreError(
         f"{path} is accessible to other users (mode {mode:04o})",
         hint=f"check whether anyone has read it, then run: {remedy}",

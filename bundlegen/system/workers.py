@@ -16,6 +16,8 @@ _Item = TypeVar("_Item")
 
 def available_cpu_count() -> int:
     """Return the number of CPUs that this process may run on."""
+    if not hasattr(os, "sched_getaffinity"):  # macOS lacks it.
+        return os.cpu_count() or 1
     return len(os.sched_getaffinity(0))
 
 
