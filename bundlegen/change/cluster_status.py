@@ -143,7 +143,8 @@ def _parse_recorded_spec(store: Path, change: HistoryEntry) -> Cluster:
 
 def _damaged_spec_error(store: Path, change: HistoryEntry) -> StoreError:
     return StoreError(
-        f"{store / history_file.HISTORY_FILE}: the specification of {change.name} is damaged", hint=_RESTORE_HINT
+        f"{store / history_file.HISTORY_FILE}: the specification recorded for {change.name} is damaged",
+        hint=_RESTORE_HINT,
     )
 
 

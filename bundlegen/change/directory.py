@@ -180,7 +180,7 @@ def require_output_outside_store(destination: Path, pki: Path) -> None:
     if store is not None:
         raise UsageError(
             f"{destination} would be inside {store}, which contains private keys",
-            hint="use --output to select a directory outside it",
+            hint="use --output to select a directory outside the PKI store",
         )
     if real_pki.is_relative_to(real_destination.parent):
         raise UsageError(

@@ -25,7 +25,8 @@ _MAX_HOSTS_SHOWN: Final = 4
 _CONF_ONLY_FIELDS: Final = {"KUBELET_BINARY": "kubelet.binary", "MACHINE_ID": "machineID"}
 """The fields that can be compared only through bundle.conf, by key. The kubelet drop-in differs between versions."""
 _REVERT_HINT: Final = (
-    "revert the specification to the one used for create, and build once before you edit it: bundlegen build SPEC"
+    "revert the specification to the version that created the cluster, and build once before editing it: "
+    "bundlegen build SPEC"
 )
 
 
@@ -79,8 +80,8 @@ def require_original_spec(
     if issuance_messages and record is not None:
         raise ConflictError(
             f"{store} lacks certificates: {'; '.join(truncate_list(list(issuance_messages)))}",
-            hint="put them back or restore the store from a backup, then run: bundlegen build SPEC; after that, "
-            "bundlegen renew SPEC issues new ones",
+            hint="put the certificates back or restore the store from a backup, then run: bundlegen build SPEC; "
+            "after that, bundlegen renew SPEC issues new ones",
         )
     if record is None and not is_confirmed:
         raise ConflictError(

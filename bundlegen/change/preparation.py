@@ -93,7 +93,8 @@ def _check_output_options(request: Request, loaded: LoadedSpec) -> None:
         )
     if request.shared_images and not loaded.images:
         raise UsageError(
-            f"--shared-images: {loaded.path} lists no images", hint="list them under images, or remove the option"
+            f"--shared-images: {loaded.path} lists no images",
+            hint="list the image archives under images, or remove the option",
         )
 
 
@@ -167,6 +168,7 @@ def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.Imag
         if edit.path[0] == "controlPlane":
             host, _, _ = edit.old.partition("=")
             warnings.append(
-                f"{host} is no longer a control plane and gets no bundles; to clean it up, run there: kubeadm reset"
+                f"{host} is no longer a control plane and gets no bundles; to clean it up, run this on the host: "
+                "kubeadm reset"
             )
     return tuple(warnings)

@@ -86,7 +86,7 @@ def _make_receipt_entry(number: int, file: ReceiptFile) -> ReceiptEntry:
         return ReceiptEntry.model_validate(values)
     except ValidationError as error:
         raise ConflictError(
-            f"a receipt of {receipt.host} contains values that no installer writes", hint="leave that receipt out"
+            f"a receipt from {receipt.host} contains invalid values", hint="run the command again without that receipt"
         ) from error
 
 

@@ -22,7 +22,7 @@ from bundlegen.store.store import require_store_exists, require_unchanged_ca
 DEFAULT_PKI_DIR: Final = Path("pki")
 DEFAULT_OUTPUT_DIR: Final = Path("out")
 
-_NOTHING_ISSUED: Final = "nothing was issued, because no host would trust a new CA"
+_NOTHING_ISSUED: Final = "no certificates were issued, because no host would trust a new CA"
 
 
 def require_expected_store(

@@ -144,7 +144,9 @@ def _recommend_actions(cluster: ClusterStatus, now: datetime, until: datetime, p
 
     def suggest(command: str, *words: str) -> str:
         # The store does not record where the specification is, and a guess could name another cluster's.
-        return f"with its specification as SPEC, run: {format_command(command, 'SPEC', *words, pki=pki)}"
+        return (
+            f"run this, where SPEC is the cluster's specification: {format_command(command, 'SPEC', *words, pki=pki)}"
+        )
 
     if cluster.problem:
         yield f"the status is unavailable: {cluster.problem}"
@@ -171,7 +173,7 @@ def _recommend_actions(cluster: ClusterStatus, now: datetime, until: datetime, p
         import_hint = format_receipt_import_hint(DEFAULT_OUTPUT / cluster.name / change, pki)
         yield f"change {change} has new certificates for {names}; run its bundles, then {import_hint}"
     if cluster.hosts and not cluster.latest_change:
-        yield "the store was created by bundlegen 0.1 and has no history; the next build records it"
+        yield "the store was created by bundlegen 0.1 and has no history; the next build creates the history"
 
 
 def _format_cluster_row(cluster: ClusterStatus, now: datetime) -> tuple[str, ...]:

@@ -47,7 +47,7 @@ def resolve_command(operands: Sequence[str]) -> str:
     if name in _BUNDLE_VERBS:
         hint = f"run this on the host, with its bundle: sh HOST.run -- {name}"
     elif get_operation(name).is_known:
-        hint = "edit the specification, and bundlegen chooses the operation when you run: bundlegen build SPEC"
+        hint = "bundlegen chooses the operation from your edits; edit the specification, then run: bundlegen build SPEC"
     else:
         hint = did_you_mean(name, COMMAND_DEFINITIONS, _LIST_COMMANDS_HINT)
     raise UsageError(f"unknown command {name!r}", hint=hint)
@@ -93,7 +93,7 @@ def _check_options(definition: CommandDefinition, names: Sequence[str]) -> None:
             raise UsageError(f"{definition.command} does not accept {name}", hint=f"accepted by {', '.join(commands)}")
     for name in names:
         if names.count(name) > 1:
-            raise UsageError(f"{name} is given {names.count(name)} times", hint="give it only once")
+            raise UsageError(f"{name} is given {names.count(name)} times", hint="specify the option only once")
     missing = [name for name in definition.paired_options if name not in names]
     if len(missing) == 1:
         [given] = (name for name in definition.paired_options if name in names)

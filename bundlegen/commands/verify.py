@@ -129,7 +129,7 @@ def _find_latest_change(spec: Path, output: Path) -> Path:
     cluster_dir = output / load_existing_spec(spec).cluster.name
     if names := list_changes_since(cluster_dir, 1):
         return cluster_dir / names[-1]
-    hint = "use --output to give the directory that the change was built into"
+    hint = "use --output to specify the output directory that contains the change"
     raise SpecError([Problem(str(spec), "", f"no change found in {cluster_dir}", hint)])
 
 
@@ -159,10 +159,12 @@ def _compare_with_history(store: Path, change_dir: Path, *, history_required: bo
     elif latest is None:
         yield VerifyFinding(str(change_dir), f"is not the latest change: {path} lists no current change")
     elif latest.name != change_dir.name:
-        yield VerifyFinding(str(change_dir), f"is not the latest change: according to {path}, that is {latest.name}")
+        yield VerifyFinding(
+            str(change_dir), f"is not the latest change: according to {path}, the latest is {latest.name}"
+        )
     elif latest.sums not in ("", file_sha256(change_dir / checksums)):
         if build := find_earlier_build(change_dir, latest):
-            message = f"was built by bundlegen {build.bundlegen}; bundlegen {latest.bundlegen} has regenerated it since"
+            message = f"was built by bundlegen {build.bundlegen}; bundlegen {latest.bundlegen} has since regenerated it"
             yield VerifyFinding(str(change_dir), message, fatal=False)
         else:
             yield VerifyFinding(checksums, f"differs from the file that was built, according to {path}")

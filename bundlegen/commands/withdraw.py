@@ -68,7 +68,7 @@ def run(arguments: Arguments, console: Console) -> int:
         lines.append(f"The latest change is {latest}.")
         if result.already_withdrawn:
             lines += [
-                f"If any host has run {latest}, keep it. Only if none has, you can withdraw it too:",
+                f"If any host has run {latest}, keep it. Otherwise, you can withdraw it too:",
                 f"  {format_spec_command(arguments, 'withdraw', '--change', latest)}",
             ]
     console.print_summary("\n".join(lines))

@@ -17,7 +17,7 @@ def format_withdraw_hint(change: str) -> str:
     A missing receipt does not prove that a change was not run, because importing receipts is optional. The advice must
     therefore always carry this condition.
     """
-    return f"only if no host has run it, withdraw {change}: bundlegen withdraw SPEC"
+    return f"if you are sure that no host has run it, withdraw {change}: bundlegen withdraw SPEC"
 
 
 def format_unconfirmed_change_hint(cluster: str, change: str) -> str:

@@ -63,10 +63,10 @@ def _select_due_hosts(
         raise VerificationError(
             f"no receipt shows that {', '.join(pending[:4])} ran {first.bundle}, and the {first.certificate} "
             f"certificate of {first.host} expires on {format_timestamp(first.first_expiry)}",
-            hint=f"run the bundles of that change, then {format_import_hint(cluster, str(first.bundle))}",
+            hint=f"run the bundles from that change, then {format_import_hint(cluster, str(first.bundle))}",
         )
     expiry, name = min((expiries[name], name) for name in hosts)
-    raise NothingDueError(f"the first certificate expires on {format_timestamp(expiry)} (host {name})")
+    raise NothingDueError(f"the earliest certificate expiry is {format_timestamp(expiry)} (host {name})")
 
 
 def list_changed_hosts(before: Cluster, after: Cluster, bootstraps: Mapping[str, BootstrapConfig]) -> tuple[str, ...]:

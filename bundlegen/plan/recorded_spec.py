@@ -25,7 +25,8 @@ def load_recorded_cluster(change: HistoryEntry, spec: Cluster) -> Cluster:
         recorded = Cluster.model_validate(change.spec)
     except ValidationError as error:
         raise StoreError(
-            f"the specification of {change.name} in the history is damaged", hint="restore the store from a backup"
+            f"the specification recorded for {change.name} is damaged",
+            hint="restore the store from a backup",
         ) from error
     pki = recorded.pki.model_copy(update={"ca": _locate_ca_files(recorded, spec)})
     return recorded.model_copy(update={"images": spec.images, "pki": pki})

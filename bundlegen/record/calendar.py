@@ -21,7 +21,7 @@ def render_calendar(change: ChangeRecord) -> str:
     expiry = host.first_expiry.astimezone(UTC)
     certificate = min(host.certificates, key=lambda candidate: (candidate.not_after, candidate.path))
     description = (
-        f"The first certificate of change {change.change} expires on {expiry:%Y-%m-%d} on host {host.name}. "
+        f"The earliest certificate expiry in change {change.change} is {expiry:%Y-%m-%d} (host {host.name}). "
         "To renew the certificates without a restart, run: bundlegen renew cluster.yaml"
     )
     lines = [
@@ -35,7 +35,7 @@ def render_calendar(change: ChangeRecord) -> str:
         if days_ahead:
             title = f"Renew the certificates of etcd cluster {change.cluster}: they expire in {days_ahead} days"
         else:
-            title = f"The first certificate of etcd cluster {change.cluster} expires"
+            title = f"Earliest certificate expiry in etcd cluster {change.cluster}"
         lines += [
             "BEGIN:VEVENT",
             f"UID:{certificate.sha256_fingerprint[:16]}-{days_ahead}@{change.cluster}.bundlegen",

@@ -181,5 +181,7 @@ def truncate_findings(findings: Sequence[SpecFinding]) -> Sequence[SpecFinding]:
     message = f"misleading characters occur in {pluralize(len(findings) - _MAX_FINDINGS, 'more place')}"
     return [
         *findings[:_MAX_FINDINGS],
-        SpecFinding((), message, "correct those as well", position=findings[_MAX_FINDINGS].position),
+        SpecFinding(
+            (), message, "check the rest of the file for similar characters", position=findings[_MAX_FINDINGS].position
+        ),
     ]

@@ -26,7 +26,7 @@ _GATEWAY_REASON: Final = "it disables etcd's JSON gateway, which bundles need to
 _TLS_FILE_FLAGS: Final = ("cert-file", "key-file", "trusted-ca-file", "ca-file", "client-cert-file", "client-key-file")
 _MANAGED_FLAGS: Final = {
     **dict.fromkeys(("name", "initial-cluster"), "it is derived from hosts"),
-    "initial-cluster-state": "bundlegen sets it depending on whether the cluster is new",
+    "initial-cluster-state": "bundlegen sets it according to whether the cluster is new",
     "initial-cluster-token": "it is controlled by etcd.initialClusterToken",
     **dict.fromkeys(
         ("initial-advertise-peer-urls", "advertise-client-urls", "listen-peer-urls"),

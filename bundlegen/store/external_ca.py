@@ -78,8 +78,8 @@ def require_ca_valid_at(certificate: x509.Certificate, label: str, now: datetime
     if now < certificate.not_valid_before_utc:
         raise StoreError(
             f"the CA {label} is not valid before {format_timestamp(certificate.not_valid_before_utc)}",
-            hint=f"check this machine's clock, which reads {format_timestamp(now)}; if it is correct, the CA was "
-            "created with a wrong clock: if no host uses the CA yet, move it and its store away and start again",
+            hint=f"check this machine's clock, which reads {format_timestamp(now)}; if it is correct, the CA has "
+            "an incorrect start date; if no host uses the CA yet, move it and its store away and start again",
         )
 
 
@@ -114,12 +114,12 @@ def _require_usable_ca(certificate: x509.Certificate, path: Path) -> None:
         raise _unusable_file_error(path, "is not a CA (no basicConstraints CA:TRUE)", "specify a CA certificate")
     if not certificate.subject.rdns:
         raise _unusable_file_error(
-            path, "has no subject", "use a CA with a subject, because certificates identify their issuer by it"
+            path, "has no subject", "use a CA with a subject, because certificates identify their issuer by its subject"
         )
     usage = get_extension(certificate, x509.KeyUsage)
     if usage is not None and not usage.key_cert_sign:
         raise _unusable_file_error(
-            path, "may not sign certificates (keyUsage without keyCertSign)", "use a CA with keyCertSign"
+            path, "is not allowed to sign certificates (keyUsage without keyCertSign)", "use a CA with keyCertSign"
         )
     purposes = {*(get_extension(certificate, x509.ExtendedKeyUsage) or [ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE])}
     both = {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH}
@@ -127,13 +127,13 @@ def _require_usable_ca(certificate: x509.Certificate, path: Path) -> None:
         message = "cannot issue server and client certificates (extendedKeyUsage without serverAuth or clientAuth)"
         raise _unusable_file_error(path, message, "use a CA without extendedKeyUsage")
     if get_extension(certificate, x509.NameConstraints) is not None:
-        hint = "the client certificates cannot satisfy them; use a CA without name constraints"
+        hint = "the client certificates cannot satisfy these constraints; use a CA without name constraints"
         raise _unusable_file_error(path, "has name constraints (nameConstraints)", hint)
     if certificate.serial_number < 0:
         raise _unusable_file_error(
             path,
             "has a negative serial number",
-            "newer etcd versions reject it; use a CA with a positive serial number",
+            "newer etcd versions reject such certificates; use a CA with a positive serial number",
         )
     if not _is_self_signed(certificate):
         hint = "use a self-signed CA that is dedicated to this cluster"

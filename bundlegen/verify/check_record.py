@@ -107,7 +107,7 @@ def check_change_record(
         yield from _check_documents(files, expected_record, None if mismatches else content)
     refers_to_previous = record.compared_with or record.differences
     if refers_to_previous and not files.just_written and expected_record.compared_with is record.compared_with:
-        message = "cannot verify the comparison with the previous change: its directory is not next to this one"
+        message = "cannot verify the comparison with the previous change: it is not in the same parent directory"
         yield VerifyFinding(layout.RECORD_JSON, message, fatal=False)
 
 
@@ -213,7 +213,7 @@ def _rebuild_record(
     hosts = {plan.host: (bundle, plan) for bundle, plan in planned_bundles if plan.machine is not None}
     ordered = [hosts[host.name] for host in record.hosts if host.name in hosts]
     if not ordered or len(ordered) != len(record.hosts):
-        raise ValueError("lists hosts that do not match the bundles")
+        raise ValueError("has a different list of hosts than the bundles")
     reference, plan = next((bundle, plan) for bundle, plan in ordered if not is_host_removed(bundle.conf))
     creates_cluster = registry.get_operation(plan.position.operation).creates_cluster
     # Prefer a control plane's specification, because the one in a member's bundle omits the control planes.
@@ -225,7 +225,7 @@ def _rebuild_record(
         record = record.model_copy(update={"after": None, "differences": ()})
     members_before = " ".join(f"{member.name}={member.address}" for member in record.members_before)
     if members_before != reference.conf.get("MEMBERS_BEFORE", members_before):
-        raise ValueError("lists previous members that do not match the bundles")
+        raise ValueError("has a different list of previous members than the bundles")
     base = next(
         (
             _rebuild_bundle(files, bundle, base_plan, recorded_host=None)

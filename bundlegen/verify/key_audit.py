@@ -134,7 +134,9 @@ def format_audit(audit: KeyAudit) -> str:
         rows.append((key.fingerprint, key.path, *cells))
     lines = [format_table(header, rows), ""]
     keys, bundles = pluralize(len(audit.keys), "private key"), pluralize(len(audit.bundles), "bundle")
-    lines += [sanitize_line(fault) for fault in audit.faults] or [f"{keys} in {bundles}; none is on more than one host"]
+    lines += [sanitize_line(fault) for fault in audit.faults] or [
+        f"{keys} in {bundles}; no key is shared between hosts"
+    ]
     return "\n".join(lines)
 
 

@@ -175,7 +175,7 @@ def _parse_bundle(
             continue
         reader.drain()
         if reader.digest.hexdigest() != expected:
-            raise _damaged_error(path, f"piece {number} does not match the checksum in the stub")
+            raise _damaged_error(path, f"payload section {number} does not match its checksum")
     manifest_text = contents.files.pop(layout.MANIFEST, b"")
     digest = contents.checksums.pop(layout.MANIFEST, "")
     contents.sizes.pop(layout.MANIFEST, None)
@@ -223,7 +223,7 @@ def _find_stub_length(path: Path, head: bytes) -> int:
     lines = head.split(b"\n", int(match[1]))
     if len(lines) <= int(match[1]):
         _reject_split_part(path)
-        raise _damaged_error(path, "its stub is truncated")
+        raise _damaged_error(path, "its self-extraction script is truncated")
     return len(head) - len(lines[-1])
 
 
@@ -232,7 +232,7 @@ def _parse_piece_list(path: Path, stub: bytes) -> tuple[list[int], list[str]]:
     sizes = re.search(rb'\nfilesizes="(\d{1,13}(?: \d{1,13}){0,200})"\n', stub)
     checksums = re.search(rb'\nSHA="([0-9a-f]{64}(?: [0-9a-f]{64}){0,200})"\n', stub)
     if sizes is None or checksums is None or len(sizes[1].split()) != len(checksums[1].split()):
-        raise _damaged_error(path, "its stub lacks a valid list of piece sizes and checksums")
+        raise _damaged_error(path, "its self-extraction script lacks a valid list of payload sizes and checksums")
     return [int(size) for size in sizes[1].split()], checksums[1].decode().split()
 
 
@@ -244,9 +244,9 @@ def _list_piece_archives(path: Path, number: int, names: AbstractSet[str]) -> li
     """
     archives = sorted(name.removeprefix(f"{layout.IMAGES_DIR}/") for name in names if layout.is_image_archive(name))
     if number == 1 and archives:
-        raise _damaged_error(path, "piece 1 must not contain an image archive")
+        raise _damaged_error(path, "payload section 1 must not contain an image archive")
     if number > 1 and not len(names) == len(archives) == 1:
-        raise _damaged_error(path, f"piece {number} must contain one image archive and nothing else")
+        raise _damaged_error(path, f"payload section {number} must contain one image archive and nothing else")
     return archives
 
 

@@ -130,7 +130,7 @@ def _check_change_position(position: ChangePosition, cluster: Cluster, kind: str
     required_number = layout.parse_change_number(position.required) or 0
     after_number = layout.parse_change_number(position.after) or 0
     if not operation.is_known:
-        yield f"this version of bundlegen does not know the operation {position.operation}"
+        yield f"this version of bundlegen does not support the operation {position.operation}"
     if position.change != layout.change_name(position.number, position.operation):
         yield f"CHANGE={position.change!r} does not match CHANGE_NUMBER and OPERATION"
     if not required_number <= after_number < position.number:

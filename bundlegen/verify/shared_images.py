@@ -65,12 +65,12 @@ def _find_mismatch(
         try:
             unpack_piece(reader, contents)
         except PayloadError as error:
-            return f"contains a piece for {image.archive} that {error}"
+            return f"contains a section for {image.archive} that {error}"
         reader.drain()
         if reader.digest.hexdigest() != image.sha256:
-            return f"has the problem checksum for {image.archive}"
+            return f"has the wrong checksum for {image.archive}"
         if contents.directories or contents.sizes.keys() - paths_before != {f"{layout.IMAGES_DIR}/{image.archive}"}:
-            return f"contains unexpected files in the piece for {image.archive}"
+            return f"contains unexpected files in the section for {image.archive}"
     return _check_scanned_images(contents, image_list, architecture)
 
 

@@ -60,9 +60,10 @@ report_etcd_connectivity() {
   done
   if ((METRIC_VALUES[members_healthy] == 0)); then
     record_verdict etcd failed "cannot connect to any member of ${CONF[CLUSTER]}:${failures%;}" \
-      "Run on one of the members: ${CONF[HEALTH_COMMAND]}"
+      "Run this on one of the members: ${CONF[HEALTH_COMMAND]}"
   elif [[ -n ${failures} ]]; then
-    record_verdict etcd warning "no response from${failures%;}" "Run on each of these members: ${CONF[HEALTH_COMMAND]}"
+    record_verdict etcd warning "no response from${failures%;}" \
+      "Run this on each of these members: ${CONF[HEALTH_COMMAND]}"
   fi
   pass_check_by_default etcd "every member accepts this host's client certificate"
 }
@@ -92,14 +93,14 @@ report_api_server_readiness() {
   reconfigure_step=$(print_reconfigure_step)
   if [[ -n ${reconfigure_step} ]]; then
     HAS_PENDING_STEP=yes
-    record_verdict api-server warning "the API server is ready, but does not use the installed configuration yet" \
+    record_verdict api-server warning "the API server is ready, but is not using the installed configuration yet" \
       "${reconfigure_step}"
   elif is_api_server_restart_needed; then
     HAS_PENDING_STEP=yes
     record_verdict api-server warning "the API server is ready, but has not loaded the new etcd CA" \
       "Restart it, on one control plane at a time: $(print_api_server_restart_command)"
   fi
-  pass_check_by_default api-server "the API server is ready and reaches etcd"
+  pass_check_by_default api-server "the API server is ready and can reach etcd"
 }
 
 # Computes the metrics that summarize all checks. Called by write_health_metrics.

@@ -25,7 +25,7 @@ do_join() {
   write_private_file join.yaml \
     sed 's/^\( *\(caFile\|certFile\|keyFile\): \).*/\1\/not\/handed\/on/' "${CONF[KUBEADM_CONFIG]}"
   upload_output=$(kubeadm init phase upload-certs --upload-certs --config "${PRIVATE_TMP_DIR}/join.yaml") \
-    || fail "kubeadm could not upload the certificates of this control plane" "See its output above."
+    || fail "kubeadm could not upload this control plane's certificates" "See its output above."
   join_command=$(kubeadm token create --print-join-command) \
     || fail "kubeadm could not create a bootstrap token" "See its output above."
 

@@ -14,7 +14,7 @@ print_next_step() {
   if [[ -n ${reconfigure_step} ]]; then
     log_info "${reconfigure_step}"
   elif is_api_server_restart_needed; then
-    log_info "Next, run this here, on one control plane at a time: $(print_api_server_restart_command)"
+    log_info "Next, run this command on this host (one control plane at a time): $(print_api_server_restart_command)"
   fi
 }
 
@@ -25,16 +25,16 @@ print_bootstrap_step() {
   local join_command="${CONF[JOIN_COMMAND]} ${CONF[HOST]}"
   running_host=$(find_running_control_plane)
   if [[ -n ${running_host} ]]; then
-    log_info "Next, to get this host's join command, run on ${running_host}: ${join_command}"
+    log_info "Next, to get this host's join command, run this on ${running_host}: ${join_command}"
   elif has_kubernetes_data; then
     local hint="Start another control plane and join this host to it. If all of them are lost, first restore"
     hint+=" /etc/kubernetes/pki from one of them, because new keys would invalidate all existing credentials."
-    warn "etcd contains the data of a Kubernetes cluster, but none of its other control planes responds" "${hint}"
+    warn "etcd contains the data of a Kubernetes cluster, but none of its other control planes is responding" "${hint}"
   elif [[ ${CONF[HOST]} == "${first_host}" ]]; then
-    log_info "Next, run on this host: ${init_command}"
+    log_info "Next, run this command on this host: ${init_command}"
   else
-    log_info "Next, install the bundle of ${first_host} and run on that host: ${init_command}"
-    log_info "Then, to get this host's join command, run on ${first_host}: ${join_command}"
+    log_info "Next, install the bundle for ${first_host}, and then run this on that host: ${init_command}"
+    log_info "Then, to get this host's join command, run this on ${first_host}: ${join_command}"
   fi
 }
 
@@ -54,7 +54,7 @@ print_reconfigure_step() {
     if [[ ${current_version} != "${CONF[KUBERNETES_VERSION]}" ]]; then
       command="kubeadm upgrade apply ${CONF[KUBERNETES_VERSION]} && ${command}"
     fi
-    printf 'Next, run on this host: %s' "${command}"
+    printf 'Next, run this command on this host: %s' "${command}"
   else
     command='kubeadm upgrade node'
     if [[ ${current_version} == "${CONF[KUBERNETES_VERSION]}" ]]; then

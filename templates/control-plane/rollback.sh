@@ -72,7 +72,7 @@ require_safe_rollback() {
     if [[ ${ORIGINAL_FILES[${path}]-} == absent ]]; then
       refuse "the API server on this host needs ${path}, which would be removed" \
         "First remove this control plane from its Kubernetes cluster: kubectl delete node ${CONF[HOST]}" \
-        "Then run on this host: kubeadm reset"
+        "Then run this command on this host: kubeadm reset"
     fi
   done
   previous_cert=${ORIGINAL_FILES["${ETCD_CLIENT_CERT_PREFIX}.crt"]-}

@@ -62,13 +62,13 @@ def test_first_boot_installs_the_member(golden: BuiltCluster, host: Host) -> Non
     assert_is_member(host)
     journal = read_firstboot_journal(host)
     assert "is for this machine" in journal
-    assert "The first boot is done." in journal
-    assert "The first boot is done." in host.console()
+    assert "First-boot setup is complete." in journal
+    assert "First-boot setup is complete." in host.console()
     assert host.exec(["systemctl", "is-active", "kubelet"]).stdout == "active\n"
     # On the next boot, the member starts without the first-boot unit.
     power_cycle(host)
     host.exec([HEALTH, "--cluster", "--wait", "60"])
-    assert "The first boot is done." not in read_firstboot_journal(host)
+    assert "First-boot setup is complete." not in read_firstboot_journal(host)
 
 
 CASES: dict[str, tuple[Sequence[str], Sequence[str]]] = {
@@ -157,7 +157,7 @@ def test_image_baked_from_a_host_bundle_becomes_that_member(golden: BuiltCluster
     power_cycle(host)
     host.exec([HEALTH, "--cluster", "--wait", "60"])
     assert host.exec(["systemctl", "is-enabled", FIRSTBOOT_UNIT], check=False).stdout == "disabled\n"
-    assert "The first boot is done." in read_firstboot_journal(host)
+    assert "First-boot setup is complete." in read_firstboot_journal(host)
 
 
 @pytest.fixture

@@ -52,7 +52,7 @@ def test_invalid_flag_is_rolled_back_on_the_first_host(running: RunningCluster) 
     assert failed.returncode == FAILED, failed.stdout + failed.stderr
     assert f'etcd keeps crashing: failed to verify flags: open sink "{INVALID_LOG_FILE}"' in failed.stderr
     assert "etcd is running with its previous configuration." in failed.stdout
-    assert "rolled back: this host is as it was before" in failed.stderr
+    assert "rolled back: this host's previous configuration has been restored" in failed.stderr
     # The cluster must be healthy immediately, so this does not use --wait.
     first.exec([HEALTH, "--cluster"])
     assert writer.report.harm() == "", writer.report

@@ -69,7 +69,7 @@ def test_printed_commands_create_two_control_plane_nodes(running: KubernetesClus
 def test_health_reports_that_the_api_server_reaches_etcd(running: KubernetesCluster) -> None:
     for host in running.control_planes:
         output = host.exec([HEALTH, "--wait", "60"]).stdout
-        assert "reaches etcd" in output
+        assert "can reach etcd" in output
         assert re.search(r"ok +expiry", output)
 
 

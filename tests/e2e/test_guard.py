@@ -160,7 +160,7 @@ def test_etcd_does_not_start_on_another_members_disk(seeded: SeededCluster) -> N
         host.exec(["systemctl", "start", "kubelet"], check=False)
         time.sleep(1)
         output = host.exec(["journalctl", "--boot", "--unit", "kubelet", "--no-pager", "--output", "cat"]).stdout
-        assert "contains the data of another member" in output
+        assert "contains another member's data" in output
         assert host.exec(["pgrep", "-x", "etcd"], check=False).returncode == 1
         reattach_disk(host)
     seeded.assert_consistent()

@@ -121,7 +121,7 @@ def test_runtime_crash_during_import_is_rolled_back(
     _stub_ctr_import(host, f'{{ {die}; touch /run/begun; cat; }} | real "$@"')
     stderr = _run_expecting_failure(host, cluster, ROLLED_BACK)
     assert "the container runtime failed to import images/1.tar" in stderr
-    assert "rolled back: this host is as it was before" in stderr
+    assert "rolled back: this host's previous configuration has been restored" in stderr
     assert "is not responding" not in stderr
     remaining = _read_image_store(host)
     # containerd cleans up the interrupted write itself, when its lease expires after a day.

@@ -52,7 +52,7 @@ def running(
 
 def assert_api_servers_healthy(running: KubernetesCluster) -> None:
     for host in running.control_planes:
-        assert "reaches etcd" in host.exec([HEALTH, "--wait", "300"], timeout=320).stdout
+        assert "can reach etcd" in host.exec([HEALTH, "--wait", "300"], timeout=320).stdout
 
 
 def test_expired_client_certificate_is_reported_and_renewed_without_a_restart(running: KubernetesCluster) -> None:

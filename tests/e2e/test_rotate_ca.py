@@ -56,7 +56,7 @@ def test_two_round_rotation_causes_no_downtime(running: RunningCluster, tmp_path
         running.run(first, order[2])
         assert running.pids() == pids
         refused = running.run(second, order[0], expect=PREFLIGHT_FAILED)
-        assert "you have not confirmed that control planes have new certificates" in refused.stderr
+        assert "first confirm that the control planes have new certificates" in refused.stderr
         assert "--control-planes-ready" in refused.stderr
         running.update_client_credentials(first)
         leader = running.leader()

@@ -52,7 +52,7 @@ def test_an_unhealthy_etcd_is_rolled_back(single: BuiltCluster, host: Host) -> N
     _create_existing_files(host)
     before = _tree(host)
     result = run_bundle(host, single.bundle(0), "install", "--wait", "15", expect=ROLLED_BACK)
-    assert "rolled back: this host is as it was before" in result.stderr
+    assert "rolled back: this host's previous configuration has been restored" in result.stderr
     assert difference(_contents(before), _contents(_tree(host))) == []
     assert host.exec(["pgrep", "--exact", "etcd"], check=False).returncode == 1
     receipts = sorted(host.path(f"/var/lib/bundlegen/{single.name}/receipts").iterdir())

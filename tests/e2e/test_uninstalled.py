@@ -56,7 +56,7 @@ def uninstall_and_reinstall(running: RunningCluster, last: BuiltCluster, older: 
             f"history: this bundle is for change {change}, but the newer change {last.change_name} has already run here"
         )
         assert message in refused.stderr, refused.stderr
-        assert f"Run the bundle of change {last.change_name}, which brings back the newest data." in refused.stderr
+        assert f"Run the bundle from change {last.change_name}, which restores the most recent data." in refused.stderr
     for name in running.hosts:
         result = running.run(last, name)
         assert DATA_MOVED_BACK.search(result.stdout), result.stdout

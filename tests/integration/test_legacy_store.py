@@ -16,7 +16,7 @@ from tests.support.builds import call_main, make_spec_data, read_host_bundle, re
 from tests.support.parametrization import mark_long_except_sample
 
 HEARTBEAT_200 = {"etcd": {"extraArgs": {"heartbeat-interval": "200"}}}
-REVERT_HINT = "revert the specification to the one used for create, and build once before you edit it"
+REVERT_HINT = "revert the specification to the version that created the cluster, and build once before editing it"
 
 
 @pytest.fixture(scope="module")

@@ -140,7 +140,7 @@ INVALID_CAS = {
     "may not sign": (
         make_certificate(CA_KEY, [*CA_EXTENSIONS, (make_key_usage(sign=False), True)]),
         key_pem(CA_KEY),
-        "ca.crt may not sign",
+        "ca.crt is not allowed to sign",
     ),
     "servers only": (
         make_certificate(CA_KEY, [*CA_EXTENSIONS, (SERVER_AUTH_ONLY, False)]),

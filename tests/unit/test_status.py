@@ -12,7 +12,7 @@ from bundlegen.record.status import ClusterStatus, HostStatus, sort_by_urgency
 from bundlegen.system.text import format_table
 
 NOW = datetime(2026, 11, 26, 12, 0, tzinfo=UTC)
-RUN = "with its specification as SPEC, run: bundlegen"
+RUN = "run this, where SPEC is the cluster's specification: bundlegen"
 SOON = NOW + timedelta(days=30)
 
 
@@ -54,7 +54,7 @@ def test_status_prints_one_row_per_cluster_then_advice() -> None:
         "",
         "d: the status is unavailable: pki/d/store.json is damaged (restore it from a backup)",
         f"o: the CA expires at 2026-12-05T12:00:00Z, and certificates cannot outlive it; {RUN} rotate-ca SPEC",
-        "o: the store was created by bundlegen 0.1 and has no history; the next build records it",
+        "o: the store was created by bundlegen 0.1 and has no history; the next build creates the history",
         f"gone: certificates are due for renewal; {RUN} renew SPEC",
         f"c: certificates are due for renewal; {RUN} renew SPEC c1",
     ]

@@ -31,7 +31,7 @@ class Adopt(FoundingOperation):
         if latest is not None and latest.operation == self.name and not history.hosts_that_ran(latest):
             hint = f"adopt can be repeated after a withdrawal; {format_withdraw_hint(latest.name)}"
         name = layout.FIRST_CHANGE if latest is None else latest.name
-        raise ConflictError(f"the store of {spec.name} already has a history: its latest change is {name}", hint=hint)
+        raise ConflictError(f"the store for {spec.name} already has a history: its latest change is {name}", hint=hint)
 
     def find_blockers(self, transition: Transition) -> Iterator[tuple[str, str]]:
         """Require the CA that the running members trust."""

@@ -85,7 +85,7 @@ class Operation:
         else:
             reason = "has no changes yet"
             hint = "build the first change: bundlegen build SPEC"
-        raise ConflictError(f"cannot run {self.name}: the store of {spec.name} {reason}", hint=hint)
+        raise ConflictError(f"cannot run {self.name}: the store for {spec.name} {reason}", hint=hint)
 
     def check_host_count(self, request: Request) -> None:
         """Raise UsageError if ``request`` names the wrong number of hosts."""
@@ -223,7 +223,7 @@ def require_same_cluster(latest: HistoryEntry, spec: Cluster) -> None:
     if len(latest.members) > 3:
         hosts += ", …"
     raise ConflictError(
-        f"the store of {spec.name} belongs to a cluster with other hosts ({hosts}), none of which is in this "
+        f"the store for {spec.name} belongs to a cluster with other hosts ({hosts}), none of which is in this "
         "specification",
         hint="give this cluster a different name, or select its own store with --pki; if the whole cluster has moved "
         "to new hosts, run: bundlegen restore SPEC --snapshot FILE",

@@ -53,7 +53,7 @@ class Restore(FoundingOperation):
         if transition.cluster.etcd.initial_cluster_token is not None:
             yield (
                 "etcd.initialClusterToken is set, but a restored cluster needs a token that has never been used",
-                "remove the field, and bundlegen generates a token",
+                "remove the field so that bundlegen generates a new token",
             )
         if any(edit.kind == "version" for edit in transition.differences):
             yield from _find_unused_versions(transition)

@@ -48,7 +48,7 @@ class RotateCa(Operation):
         raise ConflictError(
             f"no receipt shows that {', '.join(hosts)} ran round 2 of the previous CA rotation; a host that has not "
             "run it would reject certificates from the next CA",
-            hint=f"run {second_round.name} where it is still missing, then "
+            hint=f"run {second_round.name} on the remaining hosts, then "
             f"{format_import_hint(transition.cluster.name, second_round.name)}",
         )
 

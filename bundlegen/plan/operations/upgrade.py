@@ -14,7 +14,7 @@ class Upgrade(Operation):
     """A change of the Kubernetes or etcd version."""
 
     name = "upgrade"
-    run_instructions = f"Run the bundles (the leader last) {ONE_AT_A_TIME}:"
+    run_instructions = f"Run the bundles {ONE_AT_A_TIME} (leader last):"
     triggered_by = "version"
 
     def find_blockers(self, transition: Transition) -> Iterator[tuple[str, str]]:

@@ -51,8 +51,8 @@ def find_upgrade_blockers(before: Cluster, after: Cluster, alternative: str = ""
     elif new_minor > minor and patch < min_patch:
         minimum = f"{major}.{minor}.{min_patch}"
         message = (
-            f"upgrading to etcd {new_major}.{new_minor} requires {minimum} or later ({tags}), because it may not start "
-            "on the data of an earlier release"
+            f"upgrading to etcd {new_major}.{new_minor} requires {minimum} or later ({tags}), because it may fail to "
+            "start with data from an earlier release"
         )
         hint = f"first upgrade to {minimum} or later in a separate change, by setting etcd.imageTag"
     else:

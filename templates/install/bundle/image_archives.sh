@@ -144,8 +144,8 @@ check_image_file() {
   message="cannot find ${CONF[IMAGES_FILE]}, which contains this bundle's images"
   message+="; searched: ${ARCHIVE_SEARCH_PATHS[*]}"
   if ((${#MISMATCHED_IMAGES_FILES[@]} > 0)); then
-    message+="; found but damaged or built for another bundle: ${MISMATCHED_IMAGES_FILES[*]}"
+    message+="; these files are damaged or belong to another change: ${MISMATCHED_IMAGES_FILES[*]}"
   fi
   fail_check "${message}" \
-    "Copy ${CONF[IMAGES_FILE]} from the change directory next to the bundle, or pass its path with --images FILE."
+    "Copy ${CONF[IMAGES_FILE]} from the change directory to the bundle's directory, or use --images FILE."
 }

@@ -62,7 +62,7 @@ read_unlock_code() {
 # Prompts for the unlock code on the terminal and decrypts the keys. Exits after three wrong codes.
 unseal_keys_interactively() {
   local code attempt
-  { : < /dev/tty; } 2> /dev/null || die_missing_unlock_code "there is no terminal to prompt on"
+  { : < /dev/tty; } 2> /dev/null || die_missing_unlock_code "no terminal is available to prompt for it"
   for attempt in 1 2 3; do
     printf 'Unlock code for %s: ' "${CONF[HOST]}" > /dev/tty
     IFS= read -r code < /dev/tty || die_missing_unlock_code "no code was entered"

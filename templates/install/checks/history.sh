@@ -62,13 +62,13 @@ check_history() {
 
   if [[ -n ${installed} ]] && ! is_same_cluster_lineage && ! has_bundle_ca_installed; then
     fail_check "the installed member belongs to a different cluster that is also named ${CONF[CLUSTER]}" \
-      "Use a bundle of that cluster, or uninstall the member: ${INSTALLED_COMMAND} uninstall"
+      "Use a bundle built for that cluster, or uninstall the member: ${INSTALLED_COMMAND} uninstall"
   elif is_superseded_by_uninstalled_change "${uninstalled}"; then
     if [[ ${uninstalled} == *-remove ]]; then
       hint="That change removed this host from the cluster. To add it again, put it back in the specification"
       hint+=" and run: bundlegen build cluster.yaml"
     else
-      hint="Run the bundle of change ${uninstalled}, which brings back the newest data."
+      hint="Run the bundle from change ${uninstalled}, which restores the most recent data."
       hint+=$'\n'"To return to older data instead, run each host's bundle like this:"
       hint+=" ${RUN} ${CONF[HOST]}.run -- --ignore history"
     fi
@@ -77,7 +77,7 @@ check_history() {
     pass_check_by_default history "change ${change} will be reinstalled with this member's existing data"
   elif ((installed_number > CONF[CHANGE_NUMBER])) && [[ ${CONF[OPERATION]} != adopt ]]; then
     fail_check "this bundle is for change ${change}, but the newer change ${installed} is installed" \
-      "Use the bundle of the newest change. To roll this host back instead, run: ${INSTALLED_COMMAND} rollback"
+      "Use the bundle from the newest change. To roll this host back instead, run: ${INSTALLED_COMMAND} rollback"
   elif ((installed_number >= CONF[CHANGE_NUMBER])) && [[ ${installed} != "${change}" ]]; then
     hint="Build from the PKI store that this cluster was created with."
     hint+=$'\n'"If that store is lost, adopt the cluster and run the new bundle like this:"
@@ -97,7 +97,7 @@ check_history() {
       "Upgrade first. Set etcd.imageTag to a later release of the new minor version, then: bundlegen build cluster.yaml"
   elif [[ -n ${previous} ]] && ((installed_number < $(get_change_number "${previous}"))); then
     INCLUDED_SKIPPED_CHANGE=${previous}
-    summary+="; this bundle includes the skipped change ${previous}"
+    summary+="; this bundle also applies the skipped change ${previous}"
   fi
   pass_check_by_default history "${summary}"
 }

@@ -184,6 +184,6 @@ report_bootstrap_conflict() {
     fi
   elif ((${#SET_ASIDE_DIRS[@]} > 0)); then
     fail_check "${name} was started from scratch, but this member has earlier data in ${SET_ASIDE_DIRS[*]}" \
-      "To start from scratch here too, move that data elsewhere. To keep it, first put back the data of ${name}."
+      "To start from scratch here too, move that data elsewhere. To keep it, first restore the earlier data on ${name}."
   fi
 }

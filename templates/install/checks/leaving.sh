@@ -92,7 +92,7 @@ check_leaving() {
   done
   if has_foreign_member; then
     fail_check "the etcd on this host was not installed as member ${CONF[HOST]} of this cluster" \
-      "Run this bundle on ${CONF[HOST]}, after the bundle of change ${CONF[AFTER_CHANGE]:-create}."
+      "Run this bundle on ${CONF[HOST]}, after the bundle from change ${CONF[AFTER_CHANGE]:-create}."
   elif ! can_change_membership "${CONF[MEMBERS_BEFORE]}" "${remaining_members[@]}"; then
     fail_check "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
   elif ! classify_leaving_members "$(list_other_leaving_hosts)" reachable_members; then
@@ -146,7 +146,7 @@ check_gone() {
     fail_check "${MEMBER_CHANGE_ERROR}" "${MANUAL_REMOVAL_HINT}"
   elif [[ -n ${reachable_members} ]]; then
     fail_check "these members still respond, so they cannot be removed from another host:${reachable_members}" \
-      "Power off a hung host. Otherwise, run: $(print_withdraw_command) && bundlegen build cluster.yaml"
+      "If a host is hung, power it off. Otherwise, run: $(print_withdraw_command) && bundlegen build cluster.yaml"
   fi
-  pass_check_by_default gone "none of the members to remove responds: ${CONF[REMOVES]}"
+  pass_check_by_default gone "none of the members being removed is responding: ${CONF[REMOVES]}"
 }

@@ -46,7 +46,7 @@ check_ports() {
     fail_check "these ports are in use:${conflicts%;}" \
       "Stop those processes, or set other ports in the specification and rebuild the bundle."
   fi
-  pass_check_by_default ports "no other process uses the ports of etcd or kubelet"
+  pass_check_by_default ports "no other process is using the ports that etcd and kubelet need"
 }
 
 # Gets the base name of the command that a process runs.
@@ -92,7 +92,7 @@ check_source() {
       "these members would reject this host, because its source address is not in its certificate:${mismatches%;}" \
       "Make ${CONF[ADDRESS]} the source of those routes, or add the other address to this host's extraSANs and rebuild."
   fi
-  pass_check_by_default source "no route to another member uses a source address that the peer certificate lacks"
+  pass_check_by_default source "the peer certificate covers the source addresses used to reach the other members"
 }
 
 # Warns if a connection to another member's peer port gets no response at all.

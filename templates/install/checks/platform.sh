@@ -81,7 +81,7 @@ check_architecture() {
 check_systemd() {
   if ! has_command systemctl || [[ ! -d /run/systemd/system ]]; then
     fail_check "systemd is not running on this host" \
-      "Use a host that boots with systemd. It is needed to start kubelet, which starts etcd."
+      "Use a host that boots with systemd. The installer needs systemd to start kubelet, which starts etcd."
   fi
   pass_check_by_default systemd "systemd is running"
 }

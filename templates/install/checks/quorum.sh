@@ -166,7 +166,7 @@ assess_quorum() {
 
   if ((other_votes >= quorum)); then
     QUORUM_STATE=kept
-    QUORUM_MESSAGE="${other_votes} of ${voter_count} members stay available during the restart, which is a quorum"
+    QUORUM_MESSAGE="${other_votes} of ${voter_count} members stay available during the restart, so quorum is kept"
   elif ((other_votes + local_votes >= quorum && voter_count > 2)); then
     QUORUM_STATE=lost
     QUORUM_MESSAGE="without this member the cluster would lose its quorum:${UNHEALTHY_VOTERS}"

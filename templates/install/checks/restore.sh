@@ -77,7 +77,7 @@ check_stopped() {
     fail_check "these members of the old cluster are still running:${running_members}" \
       "$(print_stop_hints "${running_members}")"
   fi
-  pass_check_by_default stopped "no member of the old cluster responds"
+  pass_check_by_default stopped "no member of the old cluster is responding"
 }
 
 # Exits with EXIT_FAILED if a member of the old cluster is running. Repeats check_stopped just before the restore.

@@ -95,7 +95,7 @@ check_versions() {
   local tag=${CONF[ETCD_IMAGE]##*:} unknown_members outdated_members='' name
   local cluster_minor target_version target_minor member_minor member_patch min_patch hint
   if ! is_starting_upgrade; then
-    pass_check_by_default versions "skipped: this run does not start an upgrade"
+    pass_check_by_default versions "skipped: this check applies only at the start of an upgrade"
     return 0
   fi
   collect_member_versions unknown_members
@@ -136,7 +136,7 @@ check_versions() {
 check_alarms() {
   local member hint address=${CONF[ADDRESS]}
   if ! is_starting_upgrade; then
-    pass_check_by_default alarms "skipped: this run does not start an upgrade"
+    pass_check_by_default alarms "skipped: this check applies only at the start of an upgrade"
     return 0
   elif [[ ${QUORUM_STATE} == none ]]; then
     pass_check_by_default alarms "skipped: the cluster has no quorum"
@@ -170,7 +170,7 @@ is_local_member_leader() {
 check_leader() {
   local name pending_members='' local_version=${MEMBER_VERSIONS[${CONF[HOST]}]-}
   if [[ -z ${local_version} ]]; then
-    pass_check_by_default leader "skipped: the versions check did not determine this member's version"
+    pass_check_by_default leader "skipped: this member's etcd version is unknown"
     return 0
   elif ! is_local_member_leader; then
     pass_check_by_default leader "this member is not the leader"

@@ -45,7 +45,7 @@ describe_firstboot_action() {
 # Exits if the target system contains or runs an etcd member, or if its kubelet is masked.
 # Also exits if a base bundle contains settings of a host.
 require_bakeable_system() {
-  local key unit_path hint="An image must not contain an etcd member. Bake into a fresh system."
+  local key unit_path hint="An image must not contain an etcd member. Run the bake command on a fresh system."
   if [[ ${CONF[KIND]} != host ]]; then
     for key in HOST ADDRESS MEMBERS INITIAL_CLUSTER INITIAL_CLUSTER_TOKEN; do
       if [[ -n ${CONF[${key}]} ]]; then
@@ -95,9 +95,9 @@ begin_bake_transaction() {
         "Finish it first, or roll it back: sh ${CONF[HOST]}.run -- rollback"
     fi
     if [[ ${digest} != "${PAYLOAD_DIGEST}" ]]; then
-      log_info "Rolling back the interrupted bake of another bundle first."
+      log_info "Another bundle was interrupted while preparing this image. Rolling it back first."
       roll_back_and_discard_journals "${HOST_STATE_DIR}/transaction" \
-        || fail "the interrupted bake could not be rolled back; see the errors above"
+        || fail "the interrupted image preparation could not be rolled back; see the errors above"
     fi
   fi
   make_state_parents
@@ -157,7 +157,7 @@ require_container_images() {
     refuse "this change's ${CONF[IMAGES_FILE]} was not found (searched: ${ARCHIVE_SEARCH_PATHS[*]})" \
       "Copy it to the bundle's directory, or pass its path with --images FILE."
   fi
-  die "${EXIT_USAGE}" "cannot bake container images from an unpacked bundle; nothing was changed" \
+  die "${EXIT_USAGE}" "cannot copy container images from an unpacked bundle; nothing was changed" \
     "Run the bundle file instead: sh ${CONF[HOST]:-base}.run -- bake"
 }
 
@@ -254,11 +254,11 @@ roll_back_failed_bake() {
   local path
   log_info "Rolling back the changes made by this run ..."
   if roll_back_and_discard_journals "${JOURNAL_DIR}"; then
-    log_error "the bake failed and was rolled back; this system is unchanged" \
+    log_error "preparing the golden image failed and was rolled back; this system is unchanged" \
       "First error: ${FIRST_ERROR:-interrupted}"
   else
-    log_error "THE BAKE FAILED, AND THE ROLLBACK IS INCOMPLETE: see the errors above." \
-      "Build the image from scratch, or fix the errors and bake again." \
+    log_error "PREPARING THE GOLDEN IMAGE FAILED, AND THE ROLLBACK IS INCOMPLETE: see the errors above." \
+      "Build the image from scratch, or fix the errors and run the bake command again." \
       "Backups of the original files are still in ${HOST_STATE_DIR}"
   fi
   for path in "${STATE_PARENTS[@]}"; do

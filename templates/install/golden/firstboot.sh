@@ -7,7 +7,7 @@
 # Installs this machine's etcd member, then disables the first-boot unit.
 do_firstboot() {
   local unit=${FIRSTBOOT_UNIT##*/}
-  is_installed_copy || die_usage "firstboot can only be run from the installer that bake placed in an image"
+  is_installed_copy || die_usage "firstboot works only in a golden image that was prepared with the bake command"
   at_exit unmount_medium
   load_firstboot_settings
   if [[ ${CONF[KIND]} == host ]]; then
@@ -16,7 +16,7 @@ do_firstboot() {
     find_and_install_host_bundle
   fi
   unmount_medium
-  log_info "The first boot is done."
+  log_info "First-boot setup is complete."
   if has_command systemctl; then
     control_unit "${unit}" disable || warn "${unit} could not be disabled; it will do nothing at the next boot"
   fi
@@ -99,8 +99,8 @@ require_intact_baked_files() {
     fi
   done
   if ((${#problems[@]} > 0)); then
-    die "${EXIT_DAMAGED}" "this image was changed after it was baked; nothing was started" "${problems[@]}" \
-      "Build the image again, and leave these files unchanged after the bake."
+    die "${EXIT_DAMAGED}" "this golden image was modified after it was prepared; nothing was started" "${problems[@]}" \
+      "Build the image again, and do not modify these files after you run the bake command."
   fi
 }
 
@@ -134,7 +134,8 @@ require_intact_signature_verifier() {
     index=${ENTRY_INDEX[${path}]-}
     if [[ -z ${index} ]] \
       || ! has_file_attributes "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
-      die "${EXIT_DAMAGED}" "cannot verify signatures: ${path} was changed after the bake; nothing was run" \
+      die "${EXIT_DAMAGED}" \
+        "cannot verify signatures: ${path} was modified after the image was prepared; nothing was run" \
         "Restore the file from the image, or build the image again." "$(print_firstboot_retry_hint)"
     fi
   done

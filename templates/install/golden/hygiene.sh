@@ -185,9 +185,9 @@ hygiene_identity() {
 # Reports whether the first boot requires bundles to be signed. This check never fails.
 hygiene_signature() {
   if demands_signature; then
-    record_verdict signature ok "the first boot only runs bundles signed by a key in ${ALLOWED_SIGNERS}"
+    record_verdict signature ok "the first-boot service runs only bundles signed by a key in ${ALLOWED_SIGNERS}"
   else
     record_verdict signature ok \
-      "not required: the first boot runs any matching bundle from the drop directory or labeled drive as root"
+      "signatures are not required: at first boot, any bundle found for this machine runs as root"
   fi
 }

@@ -180,7 +180,7 @@ leave_cluster_before_rollback() {
   fi
   if join_journal_dir=$(find_join_journal "$@") && ! leave_cluster leave_error "${join_journal_dir}"; then
     if [[ ${VERB} == uninstall ]]; then
-      hint="If the cluster stays in use, remove ${CONF[HOST]} from the specification."
+      hint="If the cluster is still in use, remove ${CONF[HOST]} from the specification."
       hint+=" Then $(print_remove_by_hint)"
       warn "${leave_error}; uninstalling anyway" "${hint}"
     else

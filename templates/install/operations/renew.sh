@@ -12,7 +12,7 @@ check_ca() {
   if [[ ! -f ${ROOT}${CA_FILE} ]]; then
     if [[ ${TASK} == renew ]]; then
       fail_check "${CA_FILE} is missing" \
-        "To reinstall it, run the bundle of change ${CONF[AFTER_CHANGE]:-create} again."
+        "To reinstall it, run the bundle from change ${CONF[AFTER_CHANGE]:-create} again."
     fi
     pass_check_by_default ca "no CA is installed yet"
   elif has_bundle_ca_installed; then
@@ -46,10 +46,10 @@ check_configuration() {
     outdated_files+=" ${MISSING_FILES[index]}"
   done
   if [[ -n ${outdated_files} && -n ${INCLUDED_SKIPPED_CHANGE} ]]; then
-    hint="Run the bundle of that change first. If you cannot, renew only the keys and certificates:"
+    hint="Run the bundle from that change first. If you cannot, renew only the keys and certificates:"
     hint+=" ${RUN} ${CONF[HOST]}.run -- --ignore configuration"
     fail_check \
-      "this host skipped change ${INCLUDED_SKIPPED_CHANGE}, whose files a renewal does not install:${outdated_files}" \
+      "this host skipped change ${INCLUDED_SKIPPED_CHANGE}, and a renewal will not update:${outdated_files}" \
       "${hint}"
     INCLUDED_SKIPPED_CHANGE=''
   elif [[ -n ${outdated_files} ]]; then
@@ -62,7 +62,7 @@ check_configuration() {
 wait_for_new_certificates() {
   log_info "Waiting for etcd to use the new certificates (at most ${SECONDS_TO_WAIT} s) ..."
   if ! retry "${SECONDS_TO_WAIT}" 1 is_using_new_certificates; then
-    fail "etcd does not use the new certificates: ${HEALTH_REASON}" \
+    fail "etcd is not using the new certificates: ${HEALTH_REASON}" \
       "See etcd's log in ${POD_LOGS}/kube-system_etcd-*/etcd/"
   fi
   log_info "  etcd presents the new certificates on ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]}, and accepts them"

@@ -99,7 +99,7 @@ check_replaceable() {
     fail_check "${CONF[HOST]} (${previous_address}) still responds, so it is not lost" \
       "If its data is corrupt, stop it first by running this on its host: systemctl stop kubelet; pkill -x etcd"
   fi
-  pass_check_by_default replaceable "${CONF[HOST]} does not respond, and all other members are healthy"
+  pass_check_by_default replaceable "${CONF[HOST]} is not responding, and all other members are healthy"
 }
 
 # Succeeds if etcd is running on this host and the host has the given address.

@@ -39,7 +39,7 @@ check_chains() {
   done
   if [[ -n ${unready_members} ]]; then
     fail_check "not all members use certificates from the new CA yet:${unready_members%;}" \
-      "Install change ${CONF[REQUIRED_CHANGE]} on those hosts first. If it is installed, run there: bundlegen-health"
+      "Install change ${CONF[REQUIRED_CHANGE]} on those hosts first. If it is installed, check them: bundlegen-health"
   fi
   pass_check_by_default chains "all members present certificates from the new CA on both ports"
 }
@@ -51,7 +51,7 @@ check_control_planes() {
     hint="Install the files in control-plane/ of change ${CONF[REQUIRED_CHANGE]} on the control planes, as described in"
     hint+=" its CHANGE.md. Then confirm by running: ${RUN} ${CONF[HOST]}.run -- --control-planes-ready"
     fail_check \
-      "this member will reject the previous CA, and you have not confirmed that control planes have new certificates" \
+      "this member will stop trusting the old CA; first confirm that the control planes have new certificates" \
       "${hint}"
   fi
   pass_check_by_default control-planes "you confirmed that the control planes have certificates from the new CA"

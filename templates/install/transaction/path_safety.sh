@@ -16,7 +16,7 @@ find_path_outside_root() {
   for path in "$@"; do
     if [[ ${real_paths[index]-}/ != "${real_root%/}"/* ]]; then
       printf -v "${result_variable}" '%s' \
-        "a symbolic link leads ${path} out of ${ROOT}, to ${real_paths[index]-an unknown location}"
+        "${path} follows a symbolic link out of ${ROOT}, to ${real_paths[index]-an unknown location}"
       return 0
     fi
     index=$((index + 1))

@@ -140,6 +140,6 @@ roll_back_failed_install() {
     log_error "the install failed and was rolled back, BUT ETCD IS NOT SERVING" "${cause}" \
       "Do not change any other host until this one is healthy. To check, run: ${CONF[HEALTH_COMMAND]}"
   else
-    log_error "the install failed and was rolled back: this host is as it was before" "${cause}"
+    log_error "the install failed and was rolled back: this host's previous configuration has been restored" "${cause}"
   fi
 }

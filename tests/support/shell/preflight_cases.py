@@ -250,7 +250,7 @@ CASES = [
         f"would override the bundle's kubelet command line: {DROP_IN_DIR}/99-local.conf",
         _write_file(f"{DROP_IN_DIR}/99-local.conf", "[Service]\nExecStart=/bin/true\n"),
     ),
-    Case("unfinished", "a run of another bundle (change create) was interrupted", _leave_interrupted_journal),
+    Case("unfinished", "another bundle (change create) was interrupted", _leave_interrupted_journal),
     Case("selinux", "SELinux is enforcing", _enforce_selinux, "warning"),
     Case("peers", "these hosts do not respond: infra1 (10.9.0.7)", _add_unreachable_peer, "warning"),
 ]
