@@ -158,6 +158,6 @@ def _suggest_remedy(error: OSError, path: Path) -> str:
         with suppress(OSError, KeyError):
             owner = path.stat().st_uid
             if owner == os.geteuid():
-                return f"you own it, so you can run: chmod u+rwX {quote_path(path)}"
+                return f"to give yourself access, run: chmod u+rwX {quote_path(path)}"
             return f"it belongs to {pwd.getpwuid(owner).pw_name}; run the command as that user, or ask for a copy"
     return "choose another path"

@@ -76,7 +76,7 @@ def test_plan_prints_a_summary_and_lists_files_only_on_request(tmp_path: Path) -
     write_spec(tmp_path, make_spec_data())
     summary = run_bundlegen(tmp_path, "plan", "cluster.yaml").stdout
     assert_fits_one_screen(summary)
-    assert re.search(r"^infra2 +10\.0\.0\.8 +\d+ +restarts kubelet and etcd$", summary, re.MULTILINE)
+    assert re.search(r"^infra2 +10\.0\.0\.8 +\d+ +starts kubelet and etcd$", summary, re.MULTILINE)
 
     detailed = run_bundlegen(tmp_path, "plan", "cluster.yaml", "--files").stdout
     as_json = run_bundlegen(tmp_path, "plan", "cluster.yaml", "--json").stdout
