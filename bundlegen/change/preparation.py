@@ -28,6 +28,7 @@ from bundlegen.spec.load import LoadedSpec, load_spec
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History
 from bundlegen.store.store import load_current_spec
+from bundlegen.system import clock
 from bundlegen.verify import signature
 
 
@@ -37,10 +38,11 @@ def load_spec_and_check_store(spec: Path, request: Request, settings: BuildSetti
     Raises:
         SpecError: The specification is invalid.
         StoreError: The store is not where it is expected, or has another CA.
-        UsageError: The output directory and the store overlap.
+        UsageError: The output directory and the store overlap, or the clock is far behind.
     """
     is_adoption = get_operation(request.operation).adopts_cluster
     loaded = load_spec(spec, running=partial(load_current_spec, settings.pki), is_adoption=is_adoption)
+    clock.require_usable_clock(loaded.cluster.pki.certificate_validity_period, allow_skew=settings.source_date)
     require_expected_store(spec, loaded.cluster, settings.pki, settings.output, request, existing=settings.existing)
     change_dir = settings.output / loaded.cluster.name / (settings.change or layout.FIRST_CHANGE)
     require_output_outside_store(change_dir, settings.pki)
@@ -152,8 +154,8 @@ def outdated_store_error(cluster_output: Path, store: Path, unknown: Sequence[st
 
 
 def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.ImageArchives) -> tuple[str, ...]:
-    """Return the warnings about the specification: validation warnings, missing images and edits without effect."""
-    warnings = [str(problem) for problem in loaded.warnings]
+    """Return the warnings about the inputs: the specification, the clock, missing images and edits without effect."""
+    warnings = [*map(str, loaded.warnings), *clock.list_clock_warnings()]
     # Without any archive, the hosts are expected to have their images already, or to use a registry.
     if archives.files:
         missing_images = required.describe_missing_images(plan.cluster, archives.images)

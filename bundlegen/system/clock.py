@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import time
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 from bundlegen import RELEASE_DATE, __version__
 from bundlegen.errors import UsageError
@@ -15,11 +15,44 @@ from bundlegen.system.text import format_timestamp
 
 _MAX_EPOCH = 253402300799  # 9999-12-31T23:59:59Z, the latest time that a certificate can express.
 _MAX_SKEW_SECONDS = 86400
+_RELEASE_TIME = datetime.fromisoformat(RELEASE_DATE).replace(tzinfo=UTC)
+_MIN_REMAINING_VALIDITY = timedelta(days=30)
+_SET_CLOCK_HINT = "set the clock as root: date --utc --set 'YYYY-MM-DD HH:MM'"
 
 
 def now() -> datetime:
     """Return the current system time in UTC, in whole seconds. Expiry is always checked against this time."""
     return datetime.fromtimestamp(int(time.time()), UTC)
+
+
+def list_clock_warnings() -> list[str]:
+    """Return a warning if the system clock is certainly behind, because it is before the release of this version."""
+    if now() >= _RELEASE_TIME:
+        return []
+    return [f"{_describe_slow_clock()}, so new certificates expire earlier than intended; {_SET_CLOCK_HINT}"]
+
+
+def require_usable_clock(validity: timedelta, *, allow_skew: bool = False) -> None:
+    """Refuse a system clock that is so far behind that new certificates would be expired or nearly expired.
+
+    The true time is at least the release date of this version. On that date, a certificate must still have 30 days or
+    half of its ``validity`` left. ``allow_skew`` is passed to :func:`issuing_time`.
+
+    Raises:
+        UsageError: The clock is too far behind.
+    """
+    if now() >= _RELEASE_TIME:
+        return
+    lag = _RELEASE_TIME - issuing_time(allow_skew=allow_skew)
+    if validity - lag < min(_MIN_REMAINING_VALIDITY, validity / 2):
+        raise UsageError(
+            f"{_describe_slow_clock()}; no certificates were issued, because they would be expired or nearly expired",
+            hint=_SET_CLOCK_HINT,
+        )
+
+
+def _describe_slow_clock() -> str:
+    return f"the system clock shows {format_timestamp(now())}, which is before the release of bundlegen {__version__}"
 
 
 def issuing_time(*, allow_skew: bool = False) -> datetime:
@@ -30,17 +63,10 @@ def issuing_time(*, allow_skew: bool = False) -> datetime:
             default because build tools set the variable for every command that they run.
 
     Raises:
-        UsageError: ``SOURCE_DATE_EPOCH`` is invalid or too far from the current time, or the system clock shows a date
-            before the release of this version.
+        UsageError: ``SOURCE_DATE_EPOCH`` is invalid or too far from the current time.
     """
     epoch = os.environ.get("SOURCE_DATE_EPOCH", "")
     current_time = now()
-    if current_time < datetime.fromisoformat(RELEASE_DATE).replace(tzinfo=UTC):
-        raise UsageError(
-            f"the system clock shows {format_timestamp(current_time)}, which is before the release of bundlegen "
-            f"{__version__}; no certificates were issued, because their dates would be wrong",
-            hint="set the clock as root: date --utc --set 'YYYY-MM-DD HH:MM'",
-        )
     if not epoch:
         return current_time
     is_number = epoch.isascii() and epoch.isdigit() and len(epoch) <= len(str(_MAX_EPOCH))

@@ -5,10 +5,13 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
+from bundlegen import RELEASE_DATE
 from bundlegen.store import filesystems
+from bundlegen.system import clock
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
 
 WSL_OPTIONS = r"rw,noatime,aname=drvfs;path=C:\134;uid=1000;gid=1000;symlinkroot=/mnt/,trans=fd"
@@ -20,6 +23,20 @@ def workdir(tmp_path):
     directory.mkdir(parents=True)
     write_spec(directory, make_spec_data() | {"pki": {"encryptionAlgorithm": "ECDSA-P256"}})
     return directory
+
+
+@pytest.mark.parametrize(
+    ("command", "days", "exit_code"), [("build", 1, 0), ("plan", 334, 0), ("plan", 336, 2), ("build", 336, 2)]
+)
+def test_slow_clock_is_refused_only_if_certificates_would_nearly_be_expired(
+    workdir, monkeypatch, command, days, exit_code
+):
+    moment = datetime.fromisoformat(RELEASE_DATE).replace(tzinfo=UTC) - timedelta(days=days)
+    monkeypatch.setattr(clock, "now", lambda: moment)
+    result = run_cli_in_process(workdir, command, "cluster.yaml")
+    assert result.returncode == exit_code, result.stderr
+    assert "before the release" in result.stderr
+    assert (workdir / "pki").exists() == ((command, exit_code) == ("build", 0))
 
 
 def test_build_on_macos_reports_that_it_needs_linux(workdir, monkeypatch):
