@@ -80,6 +80,6 @@ def issuing_time(*, allow_skew: bool = False) -> datetime:
         raise UsageError(
             f"SOURCE_DATE_EPOCH is {format_timestamp(source_date)}, but the system clock shows "
             f"{format_timestamp(current_time)}: certificate dates would be off by more than a day",
-            hint="add --source-date if you intend this; otherwise run: unset SOURCE_DATE_EPOCH",
+            hint="add --source-date if this is intentional; otherwise run: unset SOURCE_DATE_EPOCH",
         )
     return source_date
