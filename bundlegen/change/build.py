@@ -135,7 +135,7 @@ def build_change(
     if plan.previous_cluster is None and (
         problem := signature.check_signing_key(settings.sign_key, plan.cluster.trust)
     ):
-        warnings += (f"{problem}; they will refuse later changes that are signed with it",)
+        warnings += (f"{problem}; the hosts will refuse later changes that are signed with this key",)
     warnings += warn_about_omitted_options(plan.request, previous_change)
     return BuildResult(
         directory, record, issued.issuance_messages, warnings, written, plan, unconfirmed_previous_change=unconfirmed
@@ -211,7 +211,7 @@ def _add_leaving_hosts(issued: IssuedCertificates, plan: Plan, store: Store) -> 
         lost = [spec.name for spec in catalog.LEAF_SPECS if (host, spec.name) not in previous.leaves]
         if lost:
             raise StoreError(
-                f"{store.path} no longer has the certificates of {host}: {', '.join(lost)}",
+                f"{store.path} no longer has the certificates for {host}: {', '.join(lost)}",
                 hint="restore them from a backup, or let another member remove the host: "
                 f"bundlegen build SPEC --by {plan.member_names[0]}",
             )
