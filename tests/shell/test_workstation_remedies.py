@@ -10,7 +10,7 @@ import pytest
 from bundlegen.system import clock
 from bundlegen.system.resources import list_templates, read_template
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
-from tests.support.shell.change_payloads import THREE_MEMBERS, add_payload, upgrade_payload
+from tests.support.shell.change_payloads import THREE_MEMBERS, add_payload, configure_payload, upgrade_payload
 from tests.support.shell.etcd_responses import DATABASE, VALID_SNAPSHOT, snapshot_response, version_response
 from tests.support.shell.members import kill_peers, member_list_json
 from tests.support.shell.payload import CLUSTER_STATE_DIR, POD_MANIFEST
@@ -136,6 +136,21 @@ def test_correction_of_a_refused_bundle_installs_after_the_printed_steps(site):
     for command in find_commands(hint.partition("error: ")[0]):
         site.type(command)
     site.run("3-create")
+
+
+@pytest.mark.long("tests only a hint")
+@pytest.mark.parametrize(
+    ("required", "command"),
+    [
+        ("2-adopt", "bundlegen adopt cluster.yaml"),
+        ("2-add", "bundlegen replace cluster.yaml infra0"),
+        ("2-restore", "bundlegen restore cluster.yaml --snapshot FILE"),
+    ],
+)
+def test_correction_hint_ends_with_the_command_for_the_required_change(host, required, command):
+    output = host.expect_exit(11, configure_payload("3-configure", after=required, required=required))
+    hint = output.partition("error: history: ")[2].partition("error: ")[0]
+    assert find_commands(hint)[-1] == command
 
 
 @pytest.mark.long("builds four changes")

@@ -87,9 +87,7 @@ check_history() {
   elif [[ -n ${required} ]] && ((installed_number < $(get_change_number "${required}"))); then
     hint="Run ${CONF[HOST]}.run from change ${required} first."
     if [[ ${previous} == "${required}" ]]; then
-      hint+=$'\n'"If that bundle cannot run without this change, roll back any host that has run either of them."
-      hint+=$'\n'"Then withdraw both: $(print_withdraw_command) && $(print_withdraw_command "${required}")"
-      hint+=$'\n'"Finally, run: bundlegen build cluster.yaml"
+      hint+=$'\n'$(print_steps_to_correct_change "${required}" "${installed}")
     fi
     fail_check "change ${required} must run on this host before change ${change}, but ${summary}" "${hint}"
   elif has_skipped_minor_upgrade; then

@@ -41,6 +41,30 @@ print_steps_before_upgrade() {
   printf -- '- Change only the versions in the specification again, and run: bundlegen build cluster.yaml'
 }
 
+# Prints how to rebuild a required change, in case this bundle's change was meant to correct it.
+# Arguments: the required change; the installed change, or an empty string if there is none.
+print_steps_to_correct_change() {
+  local required=$1 installed=$2 command=build condition='If that bundle cannot run without this change'
+  case ${required#*-} in
+    create | adopt | upgrade)
+      if [[ ${required} == *-adopt ]]; then
+        command=adopt
+      fi
+      printf '%s, roll back any host that has run either of them.\n' "${condition}"
+      printf 'Then withdraw both: %s && %s\n' "$(print_withdraw_command)" "$(print_withdraw_command "${required}")"
+      printf 'Finally, run: bundlegen %s cluster.yaml' "${command}"
+      ;;
+    # A restore or a replacement requires no earlier change, so nothing has to be withdrawn.
+    restore) printf '%s, build it again: bundlegen restore cluster.yaml --snapshot FILE' "${condition}" ;;
+    add | replace)
+      if [[ -z ${installed} ]]; then
+        printf '%s, run: bundlegen replace cluster.yaml %s' "${condition}" "${CONF[HOST]}"
+      fi
+      ;;
+    *) ;;
+  esac
+}
+
 # Prints the steps that return the cluster to the etcd version from before an upgrade that cannot be rolled back.
 print_steps_to_restore_previous_version() {
   printf 'To return to the previous version, restore a snapshot from before the upgrade. All later writes are lost.\n'
