@@ -61,6 +61,7 @@ do_install() {
   import_and_pin_images
 
   begin_phase files
+  save_discarded_edits
   place_files
   reload_systemd || warn "systemctl daemon-reload failed"
   commit_transaction

@@ -5,7 +5,7 @@
 
 # Each check is implemented by the function check_NAME, with underscores in place of hyphens.
 readonly CHECKS=(root tools architecture systemd clock hostname member history api-server trust kubeadm kubelet runtime
-  swap forwarding endpoint images etcd)
+  swap forwarding endpoint images etcd edits)
 # These checks protect the host from damage, so --ignore does not accept them.
 readonly MANDATORY_CHECKS=' root member api-server '
 
@@ -55,6 +55,11 @@ check_hostname() {
     record_verdict hostname warning "the hostname is ${hostname:-not set}, but the node will be named ${CONF[HOST]}" \
       "The host has the expected address, so no action is required."
   fi
+}
+
+# Does nothing. check_edits calls it, but a control plane has no etcd Pod manifest.
+compare_pod_manifest() {
+  return 0
 }
 
 # Checks that this host is not an etcd member. kubeadm refuses such a host, and its kubelet runs only static Pods.

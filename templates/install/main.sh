@@ -72,6 +72,7 @@ do_install() {
 
   begin_phase place
   begin_install_transaction
+  save_discarded_edits
   run_task_steps
 
   begin_phase health

@@ -174,7 +174,7 @@ def test_resumed_run_does_not_overwrite_earlier_backups(host):
     before, directory = record.read_text(), host.unpack(configure_payload())
     assert host.run_with_fault(directory, at=f".etcd.yaml.bundlegen {POD_MANIFEST}").returncode == -9
     host.path(HEALTH).write_text("by hand\n")
-    assert host.run(directory).returncode == 0
+    assert host.run(directory, "--ignore", "edits").returncode == 0
     assert host.run(directory, "rollback").returncode == 0
     assert record.read_text() == before
 

@@ -3,11 +3,11 @@
 
 # Checks that protect data or the cluster. --ignore does not accept them.
 readonly MANDATORY_CHECKS=" root node ca data-dir member-data newcomer joining leaving gone replaceable unfinished \
-  quorum chains control-planes downtime snapshot stopped adoptable quota "
+  quorum chains control-planes downtime snapshot stopped adoptable quota data-mount "
 
 # Checks that need only a directory tree, not a running system. With --root, only these run.
 readonly TREE_CHECKS=" root tools architecture hostname clock disk quota trust history configuration ca data-dir \
-  destinations node leftovers drop-ins unfinished control-planes downtime "
+  destinations node leftovers drop-ins unfinished control-planes downtime edits certificate-names data-mount "
 
 # Checks that use the bundle's private keys. They are skipped while the keys are sealed.
 readonly KEY_CHECKS=' openssl newcomer joining replaceable stopped '

@@ -132,7 +132,7 @@ remove_empty_dir() {
   fi
 }
 
-# Saves a copy of a file that bundlegen did not write under STATE_DIR/edited, before a rollback replaces or deletes it.
+# Saves a copy of a file that bundlegen did not write under STATE_DIR/edited, before it is replaced or deleted.
 # Arguments: the file to copy, including any --root prefix; its path on the host.
 # Returns: 1, after printing an error, on failure.
 save_edited_copy() {
@@ -144,7 +144,8 @@ save_edited_copy() {
   if mkdir -p -- "${copy%/*}" && cp --archive -- "${file}" "${copy}" && sync -- "${copy}"; then
     log_effect "saved a copy of ${path}, which was written or edited outside bundlegen, as ${copy}"
   else
-    report_rollback_error "cannot save a copy of ${path}" "Free up disk space in ${HOST_STATE_DIR}."
+    log_error "cannot save a copy of ${path}" "Free up disk space in ${HOST_STATE_DIR}."
+    return 1
   fi
 }
 

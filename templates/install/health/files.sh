@@ -5,7 +5,7 @@ readonly EXPIRY_WARNING_DAYS=30
 
 # Records the "files" verdict by comparing the installed files with the bundle. Only the worst problem is reported.
 report_installed_files() {
-  local index path mode change missing='' exposed='' reissued='' modified=''
+  local index path mode change hint missing='' exposed='' reissued='' modified=''
   cache_file_attributes "${ENTRY_PATH[@]}"
   for index in "${!ENTRY_PATH[@]}"; do
     path=${ENTRY_PATH[index]}
@@ -23,6 +23,14 @@ report_installed_files() {
       modified+=" ${path}"
     fi
   done
+  # A Pod manifest that kubeadm generated is not listed in MANIFEST, but has a record of its own.
+  if [[ -z ${ENTRY_INDEX[${POD_MANIFEST}]+x} && -f ${HOST_STATE_DIR}/manifest.record ]]; then
+    if [[ ! -f ${POD_MANIFEST} ]]; then
+      missing+=" ${POD_MANIFEST}"
+    elif ! is_managed_manifest; then
+      modified+=" ${POD_MANIFEST}"
+    fi
+  fi
   if [[ -n ${missing} ]]; then
     record_verdict files failed "missing files:${missing}" \
       "To restore them, run the bundle of ${CONF[CHANGE]} again: ${RUN} ${CONF[HOST]}.run"
@@ -34,8 +42,9 @@ report_installed_files() {
     record_verdict files warning "the install of ${change:-create} was interrupted after it modified:${modified}" \
       "Run that bundle again to finish, or use it to roll back: ${RUN} ${CONF[HOST]}.run -- rollback"
   elif [[ -n ${modified} ]]; then
-    record_verdict files warning "modified since the install:${modified}" \
-      "If this was not intended, run the bundle again: ${RUN} ${CONF[HOST]}.run"
+    hint="If this was not intended, run the bundle again: ${RUN} ${CONF[HOST]}.run"
+    hint+=$'\n'"It does not overwrite an edit, but shows the difference and how to keep or discard it."
+    record_verdict files warning "modified since the install:${modified}" "${hint}"
   elif [[ -n ${reissued} ]]; then
     record_verdict files warning "reissued outside bundlegen by this cluster's CA:${reissued}" \
       "No action is needed; etcd uses these files."

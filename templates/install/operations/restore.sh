@@ -30,11 +30,12 @@ do_stop() {
   else
     # Do not stop a member that could not be restored afterward.
     clear_verdicts
-    run_checks history unfinished restorer images data-dir
+    run_checks history unfinished restorer images data-dir edits
     print_check_problems
     ((FAILED_CHECK_COUNT == 0)) || refuse "etcd was not stopped, because the restore would fail on this host"
     log_info "Stopping ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
     begin_transaction roll_back_failed_install
+    save_discarded_edits
     if ! is_stopped_for_restore; then
       journal_append stopped
     fi

@@ -23,9 +23,9 @@ IS_RETURNING_MEMBER=no # Whether this run reinstalls an uninstalled member with 
 readonly BASIC_CHECKS='root tools systemd clock openssl'
 readonly MACHINE_CHECKS="${BASIC_CHECKS} architecture hostname kubelet kubeadm kubelet-flags kubelet-files kubelet-host
   runtime cri cgroup-driver cgroup-version swap"
-readonly DESTINATION_CHECKS='destinations node leftovers drop-ins unfinished selinux'
+readonly DESTINATION_CHECKS='destinations node leftovers drop-ins unfinished selinux edits certificate-names'
 readonly HOST_CHECKS="${MACHINE_CHECKS} ports source images sandbox-image image-file boot disk quota backup trust
-  history data-dir ${DESTINATION_CHECKS}"
+  history data-dir data-mount ${DESTINATION_CHECKS}"
 readonly MEMBER_CHECKS="${HOST_CHECKS} member-data peers"
 
 # The preflight checks of each task, in order. The check `a-b` is implemented by the function check_a_b.
@@ -41,7 +41,7 @@ declare -rA CHECKS=(
   [restore]="${HOST_CHECKS} restorer snapshot stopped newcomer quorum"
   [adopt]="${MACHINE_CHECKS} boot history adoptable ${DESTINATION_CHECKS}"
   [renew]="${BASIC_CHECKS} disk quota trust history configuration ca data-dir member-data destinations leftovers
-    unfinished selinux gone"
+    unfinished selinux edits certificate-names gone"
   [leave]='root tools systemd history unfinished leaving'
 )
 

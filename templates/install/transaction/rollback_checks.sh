@@ -16,6 +16,7 @@ require_safe_rollback() {
     warn_if_quorum_will_be_lost "$@"
     return 0
   fi
+  require_same_data_after_rollback
   if problem=$(explain_rollback_version_conflict "$@"); then
     refuse "${problem}" "$(print_steps_to_restore_previous_version)"
   fi

@@ -1,0 +1,89 @@
+"""Members that were changed by hand: a snapshot restored to another directory, and a certificate with an extra name."""
+
+from __future__ import annotations
+
+import re
+import shutil
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.rig.host import Host
+from tests.support.e2e.clusters import BuiltCluster, run_bundle, run_bundlegen
+from tests.support.e2e.running_cluster import HEALTH, PKI, wait_until
+
+pytestmark = pytest.mark.long("tests/shell/test_manual_edits.py covers these checks with stubs")
+
+PREFLIGHT_FAILED = 11
+ADDRESS = "10.0.0.6"
+KEYS = {"encryptionAlgorithm": "ECDSA-P256"}
+ETCDCTL = (
+    f"nsenter --mount --target $(pgrep -xo etcd) etcdctl --endpoints=https://{ADDRESS}:2379 --command-timeout 2s"
+    f" --cacert={PKI}/etcd/ca.crt --cert={PKI}/etcd/healthcheck-client.crt --key={PKI}/etcd/healthcheck-client.key"
+)
+RESTORE_BY_HAND = f"""
+set -e
+{ETCDCTL} put /orders good
+{ETCDCTL} snapshot save /var/lib/etcd/s.db
+{ETCDCTL} put /orders ruined
+{ETCDCTL} snapshot restore /var/lib/etcd/s.db --data-dir /var/lib/etcd/r --name infra0 \\
+  --initial-cluster infra0=https://{ADDRESS}:2380 --initial-advertise-peer-urls https://{ADDRESS}:2380
+mv /var/lib/etcd/r /var/lib/etcd-second
+sed 's#^      path: /var/lib/etcd$#&-second#' /etc/kubernetes/manifests/etcd.yaml > /root/etcd.yaml
+cat /root/etcd.yaml > /etc/kubernetes/manifests/etcd.yaml
+"""
+
+
+def read_orders(host: Host) -> str:
+    return host.exec(["bash", "-c", f"{ETCDCTL} get /orders --print-value-only"], check=False).stdout.strip()
+
+
+def test_data_restored_by_hand_survives_a_change_and_the_printed_remedy(
+    make_cluster: Callable[..., BuiltCluster], host: Host
+) -> None:
+    cluster = make_cluster("restored", addresses=[ADDRESS], pki=KEYS)
+    run_bundle(host, cluster.bundle(0))
+    host.exec(["bash", "-c", RESTORE_BY_HAND])
+    wait_until(lambda: read_orders(host) == "good")
+    host.exec(["bash", "-c", f"{ETCDCTL} put /orders newest"])
+    assert "modified since the install: /etc/kubernetes/manifests/etcd.yaml" in host.exec([HEALTH], check=False).stdout
+
+    change = cluster.edit_and_build(etcd={"extraArgs": {"heartbeat-interval": "200"}})
+    refusal = run_bundle(host, change.bundle(0), expect=PREFLIGHT_FAILED).stderr
+    assert re.search(r"- +path: /var/lib/etcd-second\n", refusal), refusal
+    assert read_orders(host) == "newest"
+
+    commands = re.findall(r"^ +((?:systemctl|mv) .*)$", refusal, re.MULTILINE)
+    host.exec(["bash", "-ec", "\n".join(commands)])
+    run_bundle(host, change.bundle(0))
+    assert read_orders(host) == "newest"
+    host.exec([HEALTH, "--cluster"])
+
+
+def test_adopt_refuses_until_the_specification_has_every_certificate_name(
+    make_cluster: Callable[..., BuiltCluster], host: Host
+) -> None:
+    named_host = {"name": "infra0", "address": ADDRESS, "extraSANs": ["store.example.net"]}
+    original = make_cluster("named", addresses=[ADDRESS], pki=KEYS, hosts=[named_host])
+    run_bundle(host, original.bundle(0))
+    # Without the state directory, the member looks like one that bundlegen did not install.
+    host.exec(
+        ["bash", "-c", "rm -r /var/lib/bundlegen/named; sed -i /ExecStartPre/d /etc/systemd/system/kubelet*/20-*"]
+    )
+
+    def adopt(_arguments: Sequence[str], directory: Path) -> None:
+        for name in ("ca.crt", "ca.key"):
+            shutil.copy(original.directory / "pki/named/ca" / name, directory)
+        run_bundlegen(["adopt", "cluster.yaml"], directory)
+
+    pki = {**KEYS, "ca": {"certificate": "ca.crt", "key": "ca.key"}}
+    adoption = make_cluster("named", addresses=[ADDRESS], pki=pki, built_by=adopt).with_change("1-adopt")
+    assert "lacks: store.example.net\n" in run_bundle(host, adoption.bundle(0), expect=PREFLIGHT_FAILED).stderr
+
+    adoption.edit(hosts=[named_host])
+    for command in ("withdraw", "adopt"):
+        run_bundlegen([command, "cluster.yaml"], adoption.directory)
+    (bundle,) = adoption.change_dir.parent.glob("*-adopt/infra0.run")
+    run_bundle(host, bundle)
+    assert "DNS:store.example.net" in host.exec(["openssl", "x509", "-text", "-in", f"{PKI}/etcd/server.crt"]).stdout
