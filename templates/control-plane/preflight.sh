@@ -71,8 +71,8 @@ check_member() {
     fi
   done
   if [[ -n ${member_files} ]]; then
-    record_verdict member failed "this host has the files of an etcd member:${member_files}" \
-      "A control plane needs a separate machine. To reuse this one, first uninstall the member with its own bundle."
+    record_verdict member failed "this host has files that belong to an etcd member:${member_files}" \
+      "A control plane needs a separate machine. To reuse this machine, first uninstall the member with its own bundle."
   else
     record_verdict member ok "this host is not an etcd member"
   fi
@@ -216,7 +216,7 @@ check_endpoint() {
     record_verdict endpoint ok "nodes reach the API servers at ${dns_name:-the address of ${first_entry%%=*}}"
   else
     record_verdict endpoint failed "${dns_name} does not resolve, but all nodes need it to reach the API servers" \
-      "Add it to DNS, or run on every node: echo '${first_entry#*=} ${dns_name}' >> /etc/hosts"
+      "Add it to DNS, or run this on every node: echo '${first_entry#*=} ${dns_name}' >> /etc/hosts"
   fi
 }
 

@@ -89,7 +89,7 @@ do_install() {
 begin_install_transaction() {
   log_info "Installing ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
   if [[ -n ${INCLUDED_SKIPPED_CHANGE} ]]; then
-    log_info "  Change ${INCLUDED_SKIPPED_CHANGE} was skipped on this host, so this run includes it."
+    log_info "  Change ${INCLUDED_SKIPPED_CHANGE} was skipped on this host, so this run also applies it."
   fi
   begin_transaction roll_back_failed_install
   # An earlier run removed the old member. Record that as done, so that the new member at that address is not removed.

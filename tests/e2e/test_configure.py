@@ -66,7 +66,7 @@ def test_leader_first_loses_no_writes_and_includes_the_skipped_change(running: R
     with running.background_writer() as writer:
         for name in order:
             result = running.run(change, name)
-            assert re.search(r"\d-configure was skipped on this host, so this run includes it\.", result.stdout)
+            assert re.search(r"\d-configure was skipped on this host, so this run also applies it\.", result.stdout)
     assert writer.report.harm() == "", writer.report
     for name, host in running.hosts.items():
         assert "--snapshot-count=30000" in running.etcd_flags(name)

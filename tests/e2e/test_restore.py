@@ -57,7 +57,10 @@ def test_restore_returns_to_the_snapshot_with_new_member_ids(running: RunningClu
     assert "these members of the old cluster are still running: infra0 (" in refused.stderr
     assert running.pids() == pids
     for name in ("infra0", "infra1"):
-        assert "etcd is stopped here, and its data is where it was." in running.run(change, name, "stop").stdout
+        assert (
+            "etcd has been stopped on this host. Its data has not been moved."
+            in running.run(change, name, "stop").stdout
+        )
     refused = running.run(change, "infra0", expect=PREFLIGHT_FAILED)
     assert "these members of the old cluster are still running: infra2 (" in refused.stderr
     running.run(change, "infra2", "stop")

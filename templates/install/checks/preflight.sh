@@ -93,7 +93,7 @@ require_matching_installation() {
     fi
   done
   die "${EXIT_WRONG_HOST}" \
-    "the installed member is not this bundle's ${CONF[HOST]}, or the cluster was restored after the bundle was built" \
+    "this bundle was built for a different member (${CONF[HOST]}), or before the cluster was restored" \
     "Nothing was changed. Run this bundle on the host that it was built for." \
     "To undo the installation on this host, run: ${INSTALLED_COMMAND} ${VERB}"
 }

@@ -33,7 +33,7 @@ report_installed_files() {
   fi
   if [[ -n ${missing} ]]; then
     record_verdict files failed "missing files:${missing}" \
-      "To restore them, run the bundle of ${CONF[CHANGE]} again: ${RUN} ${CONF[HOST]}.run"
+      "To restore them, run the bundle from change ${CONF[CHANGE]} again: ${RUN} ${CONF[HOST]}.run"
   elif [[ -n ${exposed} ]]; then
     record_verdict files failed "other users have access to these private keys:${exposed}" \
       "To reset their permissions, run the bundle again: ${RUN} ${CONF[HOST]}.run"
@@ -49,7 +49,7 @@ report_installed_files() {
     record_verdict files warning "reissued outside bundlegen by this cluster's CA:${reissued}" \
       "No action is needed; etcd uses these files."
   fi
-  pass_check_by_default files "all files of the bundle are in place"
+  pass_check_by_default files "all of the bundle's files are in place"
 }
 
 # Records the "expiry" verdict for the installed certificate that expires first.

@@ -47,7 +47,7 @@ do_stop() {
     stop_etcd_or_fail
     write_receipt 0 stopped
   fi
-  log_info "etcd is stopped here, and its data is where it was."
+  log_info "etcd has been stopped on this host. Its data has not been moved."
   log_info "When all members are stopped, run each bundle without \`stop\`. To cancel, run: ${rollback_command}"
 }
 
