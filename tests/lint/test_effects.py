@@ -35,7 +35,7 @@ OPTIONAL_COMMANDS = {
     "/bin/bash": r"-p -c exec 3<> \"/dev/tcp/.*",
     "containerd": "--version",
     "crictl": r".* (images|version)\b.*",
-    "crio": "config",
+    "crio": "config|--version",
     "ctr": r".* (k8s\.io \$|version)",  # See READ_ONLY_CTR_COMMANDS.
     "dd": r"(?!.*\bof=).*",
     "find": r"(?!.*-(delete|exec|ok|fprint|fls)).*",
@@ -73,7 +73,7 @@ READ_ONLY_ETCD_PATHS = {
 }
 DYNAMIC_CALLERS = {
     "count_other_members_where", "do_hygiene", "run_task_steps", "capture_first_line", "main", "on_exit",
-    "retry", "run_checks", "dump_runtime_config", "take_snapshot", "print_output_of",
+    "retry", "run_checks", "run_host_health_checks", "dump_runtime_config", "take_snapshot", "print_output_of",
 }  # fmt: skip
 """Functions that may call a command named by a variable: an installer function or the runtime's binary."""
 

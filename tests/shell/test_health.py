@@ -10,6 +10,10 @@ from tests.support.shell.payload import HEALTH, KUBELET_CONFIG, PKI, Payload
 
 THREE_MEMBERS = {"infra0": "10.0.0.6", "infra1": "10.0.0.7", "infra2": "10.0.0.8"}
 BASIC_CHECKS = ["files", "expiry", "kubelet", "container", "data", "member", "members"]
+HOST_CHECKS = [
+    "kubelet-flags", "kubelet-files", "kubelet-host", "drop-ins", "runtime", "cri", "cgroup-driver", "cgroup-version",
+    "swap", "tools", "hostname", "clock", "ports", "source", "leftovers", "boot", "disk", "data-dir",
+]  # fmt: skip
 DETAILED_CHECKS = ["member-list", "alarms", "leader", "database", "past", "cluster-id", "one-leader", "voters", "hash"]
 OPTIONAL_TOOLS = ("etcdctl", "curl", "wget", "python3", "sed", "find", "ps")
 
@@ -52,7 +56,7 @@ def test_healthy_cluster_passes_without_calling_optional_tools(member):
     assert code == 0
     assert document["level"] == "cluster"
     assert document["members"] == {"infra0": "healthy"}
-    assert verdicts == dict.fromkeys([*BASIC_CHECKS, *DETAILED_CHECKS, "boot"], "ok")
+    assert verdicts == dict.fromkeys([*BASIC_CHECKS, *HOST_CHECKS, *DETAILED_CHECKS], "ok")
     assert member.read_stub("optional-tool-calls") == ""
 
 
@@ -170,6 +174,7 @@ def test_metrics_match_member_state(member):
     metrics = collect_metrics(member)
     timestamps = {name: int(metrics.pop(name)) for name in ("certificate_not_after_seconds", "written_down_seconds")}
     assert 360 * 86400 < timestamps["certificate_not_after_seconds"] - timestamps["written_down_seconds"] < 366 * 86400
+    assert 0 < int(metrics.pop("data_disk_free_bytes")) < 512 << 20
     assert metrics == {
         "member_serves": "1",
         "members_healthy": "1",
@@ -179,6 +184,7 @@ def test_metrics_match_member_state(member):
         "quota_bytes": "2147483648",
         "alarms": "0",
         "checks_failed": "0",
+        "checks_warned": "0",
     }
     assert member.path("/srv/etcd.prom").stat().st_mode & 0o777 == 0o644
     _stop_member(member)

@@ -89,9 +89,30 @@ report_manager_policy_change() {
 # Arguments: the name of the unit, or a mount point.
 is_active_only_until_reboot() {
   local unit=$1 properties
-  properties=$(systemctl show -p ActiveState -p WantedBy -p RequiredBy -p TriggeredBy -- "${unit}" 2> /dev/null) \
-    || return 1
-  [[ ${properties} == *ActiveState=active* && ! ${properties} =~ (WantedBy|RequiredBy|TriggeredBy)=[^[:space:]] ]]
+  properties=$(systemctl show -p ActiveState -p WantedBy -p RequiredBy -p TriggeredBy -p LoadState -p SourcePath \
+    -- "${unit}" 2> /dev/null) || return 1
+  [[ ${properties} == *ActiveState=active* ]] || return 1
+  if [[ ${properties} == *LoadState=masked* ]]; then
+    return 0
+  fi
+  # systemd keeps the dependencies of a deleted fstab entry until it is reloaded.
+  if [[ ${properties} == *SourcePath=/etc/fstab* ]] && ! is_listed_in_fstab "${unit}"; then
+    return 0
+  fi
+  [[ ! ${properties} =~ (WantedBy|RequiredBy|TriggeredBy)=[^[:space:]] ]]
+}
+
+# Succeeds if /etc/fstab has an entry for a mount point.
+# Arguments: the mount point.
+is_listed_in_fstab() {
+  local path=$1 device mount_point
+  [[ -r /etc/fstab ]] || return 1
+  while read -r device mount_point _ || [[ -n ${device} ]]; do
+    if [[ ${device} != '#'* && ${mount_point} -ef ${path} ]]; then
+      return 0
+    fi
+  done < /etc/fstab
+  return 1
 }
 
 # Succeeds if an address appears in the host's network configuration files or on the kernel command line.
@@ -110,7 +131,8 @@ check_boot() {
     runtime_unit=crio.service
   fi
   if is_active_only_until_reboot "${runtime_unit}"; then
-    warn_check "${runtime_unit} would not start at boot" "Enable it: systemctl enable ${runtime_unit}"
+    warn_check "${runtime_unit} would not start at boot" \
+      "Enable it: systemctl enable ${runtime_unit}"$'\n'"If it is masked, first run: systemctl unmask ${runtime_unit}"
   fi
 
   read -r mount_point filesystem < <(get_mount_info "${CONF[DATA_DIR]}" TARGET,FSTYPE) || true

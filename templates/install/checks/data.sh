@@ -8,7 +8,7 @@ readonly UNSAFE_FILESYSTEM_PATTERN='(tmpfs|ramfs|nfs|cifs|smb3|9p|ceph|glusterfs
 # Warns if other users can access the directory, or if its file system is volatile or remote.
 # Globals: sets SET_ASIDE_DIRS, which later checks and steps use.
 check_data_dir() {
-  local data_dir=${CONF[DATA_DIR]} wal_dir=${CONF[WAL_DIR]} data_loss mode hint
+  local data_dir=${CONF[DATA_DIR]} wal_dir=${CONF[WAL_DIR]} data_loss hint
   has_set_aside_data || true
   if [[ ! -d ${ROOT}${data_dir} && (-e ${ROOT}${data_dir} || -L ${ROOT}${data_dir}) ]]; then
     fail_check "${data_dir} is not a directory, or is a broken symbolic link" \
@@ -34,17 +34,28 @@ check_data_dir() {
   elif ((${#SET_ASIDE_DIRS[@]} > 0)) && ! can_move_data_back; then
     fail_check "this member must not start without its data, which is in ${SET_ASIDE_DIRS[*]}" \
       "Move the newest copy back to its original location, and move any other copies elsewhere."
-  elif mode=$(stat -L -c %a -- "${ROOT}${data_dir}" 2> /dev/null) && [[ ${mode} != *00 ]]; then
-    warn_check "${data_dir} is accessible to other users (mode 0${mode})" "Restrict access: chmod 0700 ${data_dir}"
-  elif is_live_system && [[ $(list_data_filesystem_types) =~ ${UNSAFE_FILESYSTEM_PATTERN} ]]; then
-    warn_check "${data_dir} is on a file system (${BASH_REMATCH[1]}) where etcd may lose its data" \
-      "Mount a local disk there, or choose another etcd.dataDir."
+  elif warn_about_unsafe_data_dir; then
+    return 0
   elif ((${#SET_ASIDE_DIRS[@]} > 0)); then
     pass_check_by_default data-dir "this member's data in ${SET_ASIDE_DIRS[*]} will be moved back to ${data_dir}"
   elif has_wal; then
     pass_check_by_default data-dir "${data_dir} holds this member's data"
   else
     pass_check_by_default data-dir "${data_dir} is available for a new member"
+  fi
+}
+
+# Warns if other users can access the data directory, or if its file system is volatile or remote.
+# Returns: 1 if there is nothing to warn about.
+warn_about_unsafe_data_dir() {
+  local data_dir=${CONF[DATA_DIR]} mode
+  if mode=$(stat -L -c %a -- "${ROOT}${data_dir}" 2> /dev/null) && [[ ${mode} != *00 ]]; then
+    warn_check "${data_dir} is accessible to other users (mode 0${mode})" "Restrict access: chmod 0700 ${data_dir}"
+  elif is_live_system && [[ $(list_data_filesystem_types) =~ ${UNSAFE_FILESYSTEM_PATTERN} ]]; then
+    warn_check "${data_dir} is on a file system (${BASH_REMATCH[1]}) where etcd may lose its data" \
+      "Mount a local disk there, or choose another etcd.dataDir."
+  else
+    return 1
   fi
 }
 

@@ -1,17 +1,21 @@
 # shellcheck shell=bash
-# Preflight checks of a member's host: hostname, swap, OpenSSL, disk space and SELinux.
+# Checks of a member's host: hostname, swap, OpenSSL, disk space and SELinux.
 
 # Checks that the hostname is a valid DNS name, and warns if it is not the name in the bundle.
 # kubelet appends the hostname to the name of a static Pod, and rejects the Pod if the result is not a DNS name.
 check_hostname() {
-  local name label='[a-z0-9]([a-z0-9-]*[a-z0-9])?'
+  local name boot_name label='[a-z0-9]([a-z0-9-]*[a-z0-9])?'
   name=$(host_name)
+  boot_name=$(read_first_line /etc/hostname)
   # DNS names are case-insensitive, and either name may be the fully qualified form of the other.
   if is_live_system && [[ ! ${name,,} =~ ^${label}([.]${label})*$ ]]; then
     fail_check "the hostname is ${name:-not set}, but kubelet requires a valid DNS name" \
       "Change the hostname: hostnamectl set-hostname ${CONF[HOST]}"
+  elif is_live_system && [[ ${boot_name} == [!#]* && ! ${boot_name,,} =~ ^${label}([.]${label})*[.]?$ ]]; then
+    warn_check "the hostname would be ${boot_name} after a reboot, but kubelet requires a valid DNS name" \
+      "Change the hostname: hostnamectl set-hostname ${CONF[HOST]}"
   elif [[ -z ${name} || (${name,,}. != "${CONF[HOST]}".* && ${CONF[HOST]}. != "${name,,}".*) ]]; then
-    warn_check "the hostname is ${name:-not set}, but the bundle is for ${CONF[HOST]}" \
+    warn_before_install "the hostname is ${name:-not set}, but the bundle is for ${CONF[HOST]}" \
       "No action is needed if this is the right host: the installer identifies hosts by address, not by name."
   fi
   pass_check_by_default hostname "the hostname is ${name}"
@@ -19,16 +23,44 @@ check_hostname() {
 
 # Checks that swap is disabled, unless kubelet is configured to tolerate it.
 check_swap() {
-  local hint="Remove swap from /etc/fstab and run: swapoff -a"
+  local source hint="Remove swap from /etc/fstab and run: swapoff -a"
   hint+=$'\n'"To keep swap, set \`failSwapOn: false\` in kubelet.extraConfig and rebuild the bundle."
   if [[ ${CONF[KUBELET_FAIL_SWAP_ON]} != true ]]; then
     pass_check_by_default swap "kubelet is configured to tolerate swap"
   elif [[ $(< /proc/swaps) == *$'\n'* ]]; then
     # /proc/swaps has a header line, followed by one line for each active swap area.
     fail_check "swap is enabled, so kubelet would refuse to start" "${hint}"
+  elif source=$(find_swap_at_boot); then
+    warn_check "${source} enables swap at the next boot, so kubelet would refuse to start then" \
+      "Remove that entry, then run: systemctl daemon-reload"
   else
     pass_check_by_default swap "swap is disabled"
   fi
+}
+
+# Prints the file that activates swap at boot.
+# Returns: 1 if there is none, or if a swap unit is masked, which is a common way to override /etc/fstab.
+find_swap_at_boot() {
+  local unit device type options
+  for unit in /etc/systemd/system/{swap.target,*.swap}; do
+    if [[ ${unit} -ef /dev/null ]]; then
+      return 1
+    fi
+  done
+  for unit in /etc/systemd/system/*.{wants,requires}/*.swap; do
+    if [[ -f ${unit} ]]; then
+      printf '%s' "${unit}"
+      return 0
+    fi
+  done
+  [[ -r /etc/fstab ]] || return 1
+  while read -r device _ type options _ || [[ -n ${device} ]]; do
+    if [[ ${device} != '#'* && ${type} == swap && ,${options}, != *,noauto,* ]]; then
+      printf /etc/fstab
+      return 0
+    fi
+  done < /etc/fstab
+  return 1
 }
 
 # Checks that the host's crypto policy allows OpenSSL to use the bundle's certificates and keys.

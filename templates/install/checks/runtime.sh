@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Preflight checks of kubelet, kubeadm, the container runtime and its images.
+# Checks of kubelet, kubeadm, the container runtime and its images.
 
 # Checks that kubelet is installed and can be started at boot, and warns if its minor version is not the bundle's.
 check_kubelet() {
@@ -30,6 +30,10 @@ check_kubelet_flags() {
     return 0
   fi
   get_payload_path "${CONF[KUBELET_DROPIN]}" drop_in
+  if [[ ! -f ${drop_in} ]]; then
+    pass_check_by_default kubelet-flags "skipped: ${CONF[KUBELET_DROPIN]} is missing"
+    return 0
+  fi
   read_text "${drop_in}" flags
   if ((minor >= 27)) && [[ ${flags} == *' --container-runtime='* ]]; then
     is_supported=no
@@ -115,7 +119,7 @@ get_containerd_version() {
 # Checks that containerd has its CRI plugin enabled and is recent enough for the installed kubelet.
 # kubelet 1.26 requires CRI v1, and therefore containerd 1.6 (kubernetes.io, CHANGELOG-1.26).
 check_cri() {
-  local disabled_plugins kubelet_minor containerd_version
+  local disabled_plugins is_invalid kubelet_minor containerd_version
   if ! is_runtime containerd; then
     pass_check_by_default cri "skipped: the container runtime is not containerd"
     return 0
@@ -130,6 +134,11 @@ check_cri() {
         "Upgrade containerd."
     fi
   fi
+  get_runtime_setting dump_failed is_invalid
+  if [[ ${is_invalid} == true ]]; then
+    warn_check "containerd cannot load ${RUNTIME_CONFIG_FILE}, so it would not start again" \
+      "To see the error, run: ${RUNTIME_COMMAND[*]} config dump"
+  fi
   pass_check_by_default cri "containerd's CRI plugin is not disabled"
 }
 
@@ -139,7 +148,8 @@ check_cgroup_driver() {
   hint="The runtime must use the same driver as kubelet (${CONF[CGROUP_DRIVER]})."
   get_runtime_setting lines line_count
   if [[ ${line_count:-0} == 0 ]]; then
-    warn_check "cannot determine the container runtime's cgroup driver" "${hint}"
+    warn_before_install "cannot determine the container runtime's cgroup driver" "${hint}"
+    pass_check_by_default cgroup-driver "skipped: the container runtime's cgroup driver is unknown"
     return 0
   fi
   if is_runtime containerd; then

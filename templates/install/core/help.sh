@@ -47,6 +47,7 @@ Options for health:
   --cluster               Require that every member responds and that all members agree.
   --no-hash               With --cluster, do not compare the data of the members.
   --metrics PATH.prom     Also write the results to a metrics file for node-exporter.
+  --report FILE           Also write a support report with versions and logs, but no secrets.
 
 Options for snapshot:
   --output PATH.db        Write the snapshot to this new file. The default is a timestamped file in
@@ -82,18 +83,22 @@ SYNOPSIS
   bundlegen-health [OPTIONS]
 
 DESCRIPTION
-  Checks the files on this host, then the local member, then the other members. Changes nothing.
+  Checks this host, then the local member, then the other members. Changes nothing.
+  A warning reports a problem that does not stop etcd yet, and does not affect the exit status.
 
 OPTIONS
   --wait SECONDS          Wait up to this long for etcd to become healthy (default: 0).
   --cluster               Require that every member responds and that all members agree.
   --no-hash               With --cluster, do not compare the data of the members.
   --metrics PATH.prom     Also write the results to a metrics file for node-exporter.
+  --report FILE           Also write a support report: health, versions, units, mounts, recent logs
+                          and receipts. It contains no private keys and no data from etcd.
   --json                  Print one JSON document on standard output.
 
 EXIT STATUS
   0   Healthy. Without --cluster, this includes a running member that is waiting for its peers.
   2   Usage error.
+  13  The support report could not be written.
   14  Unhealthy.
 
 FILES

@@ -16,6 +16,7 @@ readonly OPTION_TABLE=(
   '--cluster|REQUIRE_ALL_MEMBERS=yes|health'
   '--no-hash|COMPARE_HASHES=no|health'
   '--metrics PATH.prom|METRICS_FILE|health'
+  '--report OUTPUT|REPORT_FILE|health'
   '--output PATH.db|SNAPSHOT_OUTPUT|snapshot'
   '--scheduled|SCHEDULED=yes|snapshot'
   '--no-snapshot|TAKE_SNAPSHOT=no|install'
@@ -28,7 +29,8 @@ readonly OPTION_TABLE=(
   '--root DIR|ROOT|all'
 )
 
-CHECK_ONLY=no # --check: `bake --check` is another name for `hygiene`
+CHECK_ONLY=no  # --check: `bake --check` is another name for `hygiene`
+REPORT_FILE='' # health --report: the support report to write
 
 # Parses the command line. Exits after printing the help or a usage error.
 # Arguments: the command line.
@@ -122,8 +124,8 @@ require_compatible_options() {
 }
 
 # Validates an option's value and stores it. Exits with a usage error if the value is invalid.
-# Arguments: option, value, kind of value (CHANGE, SECONDS, DIR, FILE, NAME, or PATH with an optional file name
-#   extension), name of the global variable to set.
+# Arguments: option, value, kind of value (CHANGE, SECONDS, DIR, FILE, NAME, OUTPUT, or PATH with an optional file
+#   name extension), name of the global variable to set.
 # Globals: sets that variable; IGNORED_CHECKS and ALLOWED are appended to.
 set_option_value() {
   local option=$1 given=$2 kind=$3 variable=$4 value=$2 valid_form=''
@@ -153,6 +155,14 @@ set_option_value() {
       fi
       if [[ ! -f ${value} || ! -r ${value} ]]; then
         valid_form='a readable file'
+      fi
+      ;;
+    OUTPUT)
+      if [[ ${given} != /* ]]; then
+        value=${CALLER_PWD}/${given}
+      fi
+      if [[ -z ${given} || ${given} == -* || ${given} == */ ]]; then
+        valid_form='the name of a file to write'
       fi
       ;;
     PATH*)

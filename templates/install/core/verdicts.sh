@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # Recording and printing of check results (verdicts), for both preflight checks and health checks.
 
-CURRENT_CHECK='' # the name of the check that is running
+CURRENT_CHECK=''       # the name of the check that is running
+FAILURE_VERDICT=failed # the verdict that fail_check records; a caller can override it with a local variable
 
 # These parallel arrays have one element per verdict. A check may record several verdicts.
 CHECK_NAME=() CHECK_VERDICT=() CHECK_TEXT=() CHECK_HINT=()
@@ -50,7 +51,7 @@ run_checks() {
 # Records a failure for the running check.
 # Arguments: message, optional hint.
 fail_check() {
-  record_verdict "${CURRENT_CHECK}" failed "$@"
+  record_verdict "${CURRENT_CHECK}" "${FAILURE_VERDICT}" "$@"
 }
 
 # Records a warning for the running check.

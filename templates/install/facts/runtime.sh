@@ -33,6 +33,7 @@ get_runtime_setting() {
 load_runtime_settings() {
   local line section='' key value line_count=0
   local keys='cgroup_manager|default_runtime_name|disabled_plugins|pause_image|sandbox|sandbox_image|SystemdCgroup'
+  keys+='|dump_failed'
   find_containerd_command
   while IFS= read -r line; do
     line_count=$((line_count + 1))
@@ -97,14 +98,19 @@ find_containerd_command() {
 }
 
 # Prints the runtime's effective configuration as TOML, or nothing if it is unavailable. Call find_containerd_command
-# first.
+# first. If containerd rejects its configuration file, the output has the extra key `dump_failed`.
 dump_runtime_config() {
   local config
   if is_runtime crio; then
     # CRI-O prints its default values as comments.
     crio config 2> /dev/null | sed -E 's/^# (cgroup_manager|pause_image) = /\1 = /' || true
   elif ((${#RUNTIME_COMMAND[@]} > 0)); then
-    config=$("${RUNTIME_COMMAND[@]}" config dump 2> /dev/null) || config=''
+    if ! config=$("${RUNTIME_COMMAND[@]}" config dump 2> /dev/null); then
+      config=''
+      if [[ -f ${RUNTIME_CONFIG_FILE} && -r ${RUNTIME_CONFIG_FILE} ]] && has_command "${RUNTIME_COMMAND[0]}"; then
+        config='dump_failed = true'
+      fi
+    fi
     if [[ -n ${config} ]]; then
       printf '%s\n' "${config}"
     fi

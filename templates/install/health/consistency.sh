@@ -103,6 +103,12 @@ report_cluster_consistency() {
     sleep 1
   done
   get_lowest_revision revision
+  if ((${#members_by_leader[@]} == 0)); then
+    for name in one-leader cluster-id voters; do
+      record_verdict "${name}" warning "not checked, because no member reported its status"
+    done
+    return 0
+  fi
   if ((${#members_by_leader[@]} > 1)); then
     record_verdict one-leader failed "the members follow different leaders:$(format_member_groups members_by_leader)" \
       "Check for a network partition, then run: ${CONF[HEALTH_COMMAND]} --cluster"

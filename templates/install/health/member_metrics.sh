@@ -9,19 +9,31 @@ readonly -a METRIC_DESCRIPTIONS=(
   members 'Number of members according to the bundle installed on this host.'
   has_leader 'Whether this member has a leader.'
   database_bytes 'Size of the database of this member, in bytes.'
+  database_in_use_bytes 'Part of the database that is in use, in bytes. The rest can be reclaimed.'
   quota_bytes 'Maximum size of the database, in bytes.'
+  data_disk_free_bytes 'Free space on the file system of the data directory, in bytes.'
+  wal_fsyncs_total 'Number of WAL fsyncs since etcd started.'
+  wal_slow_fsyncs_total 'Number of WAL fsyncs since etcd started that took over 32 ms.'
   alarms 'Whether etcd has raised an alarm.'
   written_down_seconds 'Time at which the revision of this member was last recorded, in seconds since 1970.'
   checks_failed 'Number of failed health checks.'
+  checks_warned 'Number of warnings from health checks.'
 )
 
 # Sets the metrics that summarize the health report rather than come from a single check.
 # Globals: METRIC_VALUES
 collect_summary_metrics() {
+  local verdict warning_count=0
+  for verdict in "${CHECK_VERDICT[@]}"; do
+    if [[ ${verdict} == warning ]]; then
+      warning_count=$((warning_count + 1))
+    fi
+  done
+  METRIC_VALUES[checks_warned]=${warning_count}
   METRIC_VALUES[member_serves]=0
   METRIC_VALUES[members_healthy]=${HEALTHY_MEMBER_COUNT}
   METRIC_VALUES[members]=${#MEMBERS[@]}
-  METRIC_VALUES[quota_bytes]=${CONF[QUOTA_BYTES]}
+  METRIC_VALUES[quota_bytes]=${METRIC_VALUES[quota_bytes]-${CONF[QUOTA_BYTES]}}
   METRIC_VALUES[checks_failed]=${FAILED_CHECK_COUNT}
   case ${HEALTH_LEVEL} in
     member | cluster | diverged) METRIC_VALUES[member_serves]=1 ;;

@@ -5,15 +5,19 @@ declare -A METRIC_VALUES=() # Values by metric name, without the bundlegen_healt
 
 # Writes all metrics with a known value to METRICS_FILE in the Prometheus text format. A failure records a warning.
 write_health_metrics() {
-  local index name value metric text=''
+  local index name value metric type text=''
   collect_summary_metrics
   for ((index = 0; index < ${#METRIC_DESCRIPTIONS[@]}; index += 2)); do
     name=${METRIC_DESCRIPTIONS[index]}
     value=${METRIC_VALUES[${name}]-}
     is_number "${value}" || continue
     metric=bundlegen_health_${name}
+    type=gauge
+    if [[ ${name} == *_total ]]; then
+      type=counter
+    fi
     text+="# HELP ${metric} ${METRIC_DESCRIPTIONS[index + 1]}"$'\n'
-    text+="# TYPE ${metric} gauge"$'\n'
+    text+="# TYPE ${metric} ${type}"$'\n'
     text+="${metric}{cluster=\"${CONF[CLUSTER]}\",host=\"${CONF[HOST]}\"} ${value}"$'\n'
   done
   if ! write_state_file "${METRICS_FILE}" "${text}"; then

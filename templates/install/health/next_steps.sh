@@ -30,6 +30,10 @@ detect_outage() {
 print_outage_steps() {
   local member name unreachable='' quorum=$((${#VOTERS[@]} / 2 + 1)) snapshot=${CONF[CLUSTER]}.db
   local -a reachable=()
+  if ((HEALTHY_MEMBER_COUNT > ${#VOTERS[@]} / 2)); then
+    print_cut_off_hint
+    return 0
+  fi
   for member in "${VOTERS[@]}"; do
     if [[ ${member%%=*} == "${CONF[HOST]}" ]] || is_peer_port_open "${member#*=}"; then
       reachable+=("${member%%=*}")
@@ -103,6 +107,8 @@ print_next_step() {
   if [[ -n ${running_members} ]]; then
     printf 'etcd is running on%s but is not responding. Run this there: %s' \
       "${running_members}" "${CONF[HEALTH_COMMAND]}"
+  elif [[ ${VERB} == health && ${HEALTH_LEVEL} == down ]]; then
+    printf 'Fix the failed checks of this member, then run: %s --cluster' "${CONF[HEALTH_COMMAND]}"
   else
     printf 'Wait a moment, then run this on each host: %s --cluster' "${CONF[HEALTH_COMMAND]}"
   fi

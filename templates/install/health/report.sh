@@ -4,6 +4,9 @@
 # Implements the "health" verb: repeats the checks until they pass or --wait expires, prints the report, and exits.
 do_health() {
   local exit_code=0
+  if [[ -n ${REPORT_FILE} ]]; then
+    require_usable_report_file
+  fi
   retry "${WAIT:-0}" 2 run_health_checks || exit_code=${EXIT_UNHEALTHY}
   if [[ -n ${METRICS_FILE} ]]; then
     write_health_metrics
@@ -13,6 +16,9 @@ do_health() {
   else
     print_verdicts
     log_info "$(print_health_summary)"
+  fi
+  if [[ -n ${REPORT_FILE} ]]; then
+    save_support_report
   fi
   exit "${exit_code}"
 }
@@ -24,24 +30,20 @@ run_health_checks() {
   clear_verdicts
   METRIC_VALUES=()
   NEXT_STEP_HINT=''
-  report_installed_files
-  report_certificate_expiry
-  report_backup_age
-  report_kubelet
-  check_kept_images
-  run_checks boot
-  report_etcd_process
-  health_data
+  run_host_health_checks
   probe_cluster_health
   if ! detect_outage && [[ ${HEALTH_LEVEL} != cluster ]]; then
     NEXT_STEP_HINT=$(print_next_step "${VOTERS[@]}")
   fi
   report_member_health
+  report_diagnosis
+  report_reachability
   # With an active alarm, etcd reports itself unhealthy but still responds to these requests.
   if [[ ${HEALTH_LEVEL} == @(member|cluster) || ${ETCD_REPORTED_FAULT} == *'ALARM '* ]]; then
     report_member_list
     report_alarms
     report_leader
+    report_capacity
     report_revision_regression
     if [[ ${REQUIRE_ALL_MEMBERS} == yes ]]; then
       report_cluster_consistency
@@ -53,8 +55,9 @@ run_health_checks() {
 
 # Records the "kubelet" verdict: whether kubelet is active, uses the bundle's configuration, and starts at boot.
 report_kubelet() {
-  local state
+  local state version
   state=$(kubelet_state active)
+  kubelet_version version
   if [[ ${state} != active ]]; then
     record_verdict kubelet failed "kubelet is ${state}" "Check its log: journalctl -u kubelet -n 50"
   elif ! is_kubelet_using_bundle_config; then
@@ -63,6 +66,9 @@ report_kubelet() {
   elif ! is_kubelet_enabled_at_boot; then
     record_verdict kubelet warning "kubelet will not start at boot: the unit is $(kubelet_state enabled)" \
       "${ENABLE_KUBELET_HINT}"
+  elif [[ -z ${version} ]]; then
+    record_verdict kubelet warning "${CONF[KUBELET_BINARY]} is missing or does not run, so kubelet could not restart" \
+      "Install kubelet ${CONF[KUBERNETES_VERSION]}."
   fi
   pass_check_by_default kubelet "kubelet is running with ${CONF[KUBELET_CONFIG]}"
 }
@@ -113,7 +119,7 @@ report_member_health() {
 report_member_list() {
   local local_id hint severity=warning
   if ! fetch_member_list "${CONF[ADDRESS]}" local; then
-    record_verdict member-list warning "cannot read the etcd member list over HTTP" \
+    record_verdict member-list warning "cannot read the etcd member list over HTTP$(describe_refusal)" \
       "Read it with etcdctl instead: etcdctl member list"
   elif ! find_member_id "${LOCAL_PEER_URL}" local_id; then
     record_verdict member-list failed "this member is not in the etcd member list" \
@@ -144,7 +150,7 @@ report_alarms() {
   local hint
   has_no_alarm "${CONF[ADDRESS]}" || true
   if [[ ${ALARM} == unknown ]]; then
-    record_verdict alarms warning "cannot read the alarms of this member"
+    record_verdict alarms warning "cannot read the alarms of this member$(describe_refusal)"
     return 0
   fi
   if [[ -z ${ALARM} ]]; then
@@ -162,21 +168,21 @@ report_alarms() {
   record_verdict alarms failed "etcd has raised the alarm ${ALARM}" "${hint}"
 }
 
-# Records the "leader" and "database" verdicts from this member's status.
+# Records the "leader" verdict from this member's status, which also provides the size of the database.
 # Globals: METRIC_VALUES
 report_leader() {
-  local leader_id version size
+  local leader_id version
   if ! has_known_leader "${CONF[ADDRESS]}" || ! is_uint64 "${JSON_FIELDS[leader]}"; then
-    record_verdict leader warning "this member did not report a leader"
+    record_verdict leader warning "this member did not report a leader$(describe_refusal)"
+    report_authentication_refusal
     return 0
   fi
   METRIC_VALUES[has_leader]=1
   printf -v leader_id '%x' "${JSON_FIELDS[leader]}"
   version=${JSON_FIELDS[version]-unknown}
   record_verdict leader ok "the cluster has a leader (member ${leader_id}); etcd ${version:0:40}"
-  parse_number size "${JSON_FIELDS[dbsize]-}" || return 0
-  METRIC_VALUES[database_bytes]=${size}
-  record_verdict database ok "the database size is $((size / 1024)) KiB"
+  METRIC_VALUES[database_bytes]=${JSON_FIELDS[dbsize]-}
+  METRIC_VALUES[database_in_use_bytes]=${JSON_FIELDS[dbsizeinuse]-}
 }
 
 # Prints the health report as a JSON document.

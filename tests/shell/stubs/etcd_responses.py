@@ -18,7 +18,7 @@ DEFAULT_STATUS = (
     '"leader":"1234","raftIndex":"70"}'
 )
 DEFAULT_VERSION = '{"etcdserver":"3.5.15","etcdcluster":"3.5.0"}'
-REASONS = {200: "OK", 404: "Not Found", 503: "Service Unavailable"}
+REASONS = {200: "OK", 400: "Bad Request", 404: "Not Found", 503: "Service Unavailable"}
 # For each path: the stub file that overrides the response, and the default response.
 DEFAULT_RESPONSES = {
     "/v3/maintenance/status": ("status", DEFAULT_STATUS),

@@ -16,6 +16,8 @@ Files in /var/stub:
     alarms: The cluster's active alarms, one `MEMBER_ID TYPE` per line. A DEACTIVATE request removes a line.
     members: The member list, which membership requests update.
     refuse-VERB: One line per upcoming request: an error code and message, or `drop` to apply it without responding.
+    auth: If it is not empty, the gateway refuses all requests, as it does after `etcdctl auth enable`.
+    metrics: Additional lines for /metrics.
     stale: If it exists, certificates are no longer reloaded.
     mismatches: Gets one line for each connection that failed because a key did not match its certificate.
 """
@@ -35,6 +37,7 @@ import member_list  # type: ignore[import-not-found]  # A sibling module in the 
 import wal  # type: ignore[import-not-found]  # A sibling module in the sandbox.
 from etcd_responses import DEFAULT_RESPONSES, DEFAULT_VERSION, REASONS, UNKNOWN_FLAG_ERROR  # type: ignore[import-not-found]  # A sibling module in the sandbox.
 
+AUTH_REFUSAL = "CommonName of client sending a request against gateway will be ignored and not used as expected\n"
 STUB = pathlib.Path("/var/stub")
 ARGUMENTS = dict(
     argument[2:].split("=", 1) for argument in sys.argv[1:] if argument.startswith("--") and "=" in argument
@@ -147,7 +150,7 @@ class Handler(socketserver.StreamRequestHandler):
                 self.reply(200, '{"health":"true"}')
         elif self.path == "/metrics":
             leader = f"etcd_server_has_leader {0 if mode() in ('waiting', 'mute') else 1}\n"
-            self.reply(200, f"# HELP x\n{cluster_version()}{leader}")
+            self.reply(200, f"# HELP x\n{cluster_version()}{leader}{setting('metrics')}\n")
         elif self.path == "/members":
             self.reply_to_peer()
         elif self.path == "/version" and isinstance(self.connection, ssl.SSLSocket):
@@ -156,7 +159,9 @@ class Handler(socketserver.StreamRequestHandler):
             self.reply(404, "")
 
     def post(self, body):
-        if self.path == "/v3/cluster/member/list":
+        if setting("auth"):
+            self.reply(400, AUTH_REFUSAL)
+        elif self.path == "/v3/cluster/member/list":
             # A peer returns the member list only if the test has provided one.
             self.reply(*((200, members()) if not PEER_DIR or (STUB / "members").exists() else (503, "")))
         elif self.path.startswith("/v3/cluster/member/"):

@@ -1,0 +1,106 @@
+# shellcheck shell=bash
+# The table of checks, which says whether each check runs before an install, in bundlegen-health, or both.
+
+# A check of the host should run in both, because hosts drift after the install. The columns are:
+#
+#   NAME        The name in reports and for --ignore.
+#   HEALTH      The function that bundlegen-health calls, in the order of the rows, or `-` if it skips the check. This
+#               is check_NAME unless the preflight check depends on the change that is being installed.
+#   PROPERTIES  Any of these words:
+#     preflight   check_NAME runs before an install, for the tasks that list it in operations/tasks.sh.
+#     advisory    bundlegen-health reports a failure as a warning, because the problem does not affect a running etcd.
+#
+# The health checks that query etcd depend on each other, and are listed in run_health_checks instead.
+readonly CHECK_TABLE='
+files              report_installed_files
+expiry             report_certificate_expiry
+backup             report_backup_age           preflight
+kubelet            report_kubelet              preflight
+kubelet-flags      check_kubelet_flags         preflight advisory
+kubelet-files      check_kubelet_files         preflight advisory
+kubelet-host       check_kubelet_host          preflight advisory
+drop-ins           check_drop_ins              preflight advisory
+runtime            check_runtime               preflight advisory
+cri                check_cri                   preflight advisory
+cgroup-driver      check_cgroup_driver         preflight advisory
+cgroup-version     check_cgroup_version        preflight advisory
+swap               check_swap                  preflight advisory
+tools              check_tools                 preflight advisory
+hostname           check_hostname              preflight advisory
+clock              report_clock                preflight advisory
+ports              check_ports                 preflight advisory
+source             check_source                preflight advisory
+leftovers          report_duplicate_manifests  preflight advisory
+boot               report_boot                 preflight
+disk               report_disk_space           preflight
+data-dir           report_data_dir             preflight
+container          report_etcd_process
+data               health_data
+root               -                           preflight
+systemd            -                           preflight
+architecture       -                           preflight
+openssl            -                           preflight
+selinux            -                           preflight
+kubeadm            -                           preflight
+images             -                           preflight
+sandbox-image      -                           preflight
+image-file         -                           preflight
+destinations       -                           preflight
+node               -                           preflight
+trust              -                           preflight
+quota              -                           preflight
+member-data        -                           preflight
+history            -                           preflight
+unfinished         -                           preflight
+configuration      -                           preflight
+ca                 -                           preflight
+peers              -                           preflight
+quorum             -                           preflight
+other-members      -                           preflight
+newcomer           -                           preflight
+joining            -                           preflight
+replaceable        -                           preflight
+leaving            -                           preflight
+gone               -                           preflight
+versions           -                           preflight
+v2-requests        -                           preflight
+alarms             -                           preflight
+leader             -                           preflight
+chains             -                           preflight
+control-planes     -                           preflight
+downtime           -                           preflight
+adoptable          -                           preflight
+restorer           -                           preflight
+snapshot           -                           preflight
+stopped            -                           preflight
+'
+
+# Records a warning that is worth reading once, before an install, but that would be noise in every health report.
+# Arguments: message, optional hint.
+warn_before_install() {
+  if [[ ${VERB} != health ]]; then
+    warn_check "$@"
+  fi
+}
+
+# Runs the checks that CHECK_TABLE selects for bundlegen-health.
+# Globals: sets CURRENT_CHECK.
+run_host_health_checks() {
+  local row handler FAILURE_VERDICT
+  local -a rows columns
+  # The checks must judge the files on this host, not those in a bundle, and no images are about to be imported.
+  local FILES_IN_PLACE=yes
+  local -a IMAGE_ARCHIVES=()
+  mapfile -t rows <<< "${CHECK_TABLE}"
+  for row in "${rows[@]}"; do
+    [[ -n ${row} && ${row} != *' - '* ]] || continue
+    read -r -a columns <<< "${row}"
+    CURRENT_CHECK=${columns[0]}
+    handler=${columns[1]}
+    FAILURE_VERDICT=failed
+    if [[ "${row} " == *' advisory '* ]]; then
+      FAILURE_VERDICT=warning
+    fi
+    "${handler}"
+  done
+}

@@ -1,0 +1,18 @@
+# shellcheck shell=bash
+# Writing of the support report.
+
+# Writes standard input to a file that only root can read. It replaces no file other than an earlier report.
+# Arguments: the file.
+# Returns: 1 if the file was not written.
+write_support_report() {
+  local file=$1 staged_file=${1%/*}/.bundlegen-report.${BASHPID}
+  # noclobber does not write through a symbolic link that another user has planted.
+  if (set -o noclobber && cat > "${staged_file}") 2> /dev/null \
+    && sync -- "${staged_file}" \
+    && can_write_support_report "${file}" \
+    && mv -fT -- "${staged_file}" "${file}"; then
+    return 0
+  fi
+  rm -f -- "${staged_file}" 2> /dev/null
+  return 1
+}

@@ -1,0 +1,118 @@
+# shellcheck shell=bash
+# Early warnings from etcd's own metrics: the size of the database, reclaimable space, and the speed of the disk.
+
+readonly QUOTA_WARNING_PERCENT=80
+
+# OpenShift defragments at the same thresholds.
+readonly RECLAIMABLE_WARNING_PERCENT=45 RECLAIMABLE_WARNING_BYTES=104857600
+
+# etcd recommends that 99% of WAL fsyncs take less than 10 ms, but many healthy hosts miss that under load. So the
+# check warns only if most fsyncs are slow, or if over 1% stall, which is when etcd's own alert rules fire. The minimum
+# counts keep a short burst, such as at boot, from causing a warning.
+readonly MIN_SLOW_FSYNCS=50 MIN_STALLED_FSYNCS=20
+
+declare -A ETCD_METRICS=() # The values from read_etcd_metrics. Unknown values are absent.
+
+# Reads the local member's metrics. Call probe_local_member first, which verifies that etcd owns the metrics port.
+# Globals: sets ETCD_METRICS, with the keys size, in_use and quota (in bytes), fsyncs, slow_fsyncs (over 32 ms) and
+#   stalled_fsyncs (over 512 ms).
+read_etcd_metrics() {
+  local url key value
+  ETCD_METRICS=()
+  url=$(metrics_url)
+  # The response is too large for bash to read quickly, and has numbers such as 2.147483648e+09.
+  while read -r key value; do
+    if is_number "${value}"; then
+      ETCD_METRICS[${key}]=${value}
+    fi
+  done < <(
+    send_plain_request "$(address_of_url "${url}")" "${url##*:}" /metrics | awk '
+      function emit(key, value) { printf "%s %.0f\n", key, value }
+      $1 == "etcd_mvcc_db_total_size_in_bytes" { emit("size", $2) }
+      $1 == "etcd_mvcc_db_total_size_in_use_in_bytes" { emit("in_use", $2) }
+      $1 == "etcd_server_quota_backend_bytes" && $2 > 0 { emit("quota", $2) }
+      $1 == "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.032\"}" { fast = $2 }
+      $1 == "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.512\"}" { unstalled = $2 }
+      $1 == "etcd_disk_wal_fsync_duration_seconds_count" && fast != "" && unstalled != "" {
+        emit("fsyncs", $2)
+        emit("slow_fsyncs", $2 - fast)
+        emit("stalled_fsyncs", $2 - unstalled)
+      }' || true
+  )
+}
+
+# Records the "database", "fragmentation" and "disk-latency" verdicts. Call report_leader first.
+# Globals: METRIC_VALUES, ETCD_METRICS
+report_capacity() {
+  local size in_use quota
+  read_etcd_metrics
+  report_disk_latency
+  # The metrics are available even if etcd refuses the status request.
+  parse_number size "${METRIC_VALUES[database_bytes]:-${ETCD_METRICS[size]-}}" || return 0
+  METRIC_VALUES[database_bytes]=${size}
+  # The running etcd has another quota than the bundle if its manifest was edited or adopted.
+  parse_number quota "${ETCD_METRICS[quota]-${CONF[QUOTA_BYTES]}}" || return 0
+  METRIC_VALUES[quota_bytes]=${quota}
+  if parse_number in_use "${METRIC_VALUES[database_in_use_bytes]:-${ETCD_METRICS[in_use]-}}"; then
+    METRIC_VALUES[database_in_use_bytes]=${in_use}
+  fi
+  report_database_size "${size}" "${quota}"
+  if ((in_use > 0)); then
+    report_fragmentation "${size}" "${in_use}"
+  fi
+}
+
+# Records the "database" verdict, which warns before the database reaches its quota.
+# Arguments: the size of the database and the quota, in bytes.
+report_database_size() {
+  local size quota hint
+  parse_number size "$1" || return 0
+  parse_number quota "$2" || return 0
+  if ((quota > 0 && size >= quota / 100 * QUOTA_WARNING_PERCENT)); then
+    hint="At 100%, etcd rejects all writes. $(print_reclaim_hint)"$'\n'
+    hint+='If that frees too little, raise quota-backend-bytes in etcd.extraArgs and run: bundlegen build cluster.yaml'
+    record_verdict database warning \
+      "the database size is $((size / 1024)) KiB, which is $((size * 100 / quota))% of its quota" "${hint}"
+  fi
+  pass_check_by_default database "the database size is $((size / 1024)) KiB"
+}
+
+# Records the "fragmentation" verdict, which warns if defragmenting would free a large part of the database.
+# Arguments: the size of the database and the part of it that is in use, in bytes.
+report_fragmentation() {
+  local size in_use reclaimable
+  parse_number size "$1" || return 0
+  parse_number in_use "$2" || return 0
+  reclaimable=$((size > in_use ? size - in_use : 0))
+  if ((reclaimable >= RECLAIMABLE_WARNING_BYTES && reclaimable >= size / 100 * RECLAIMABLE_WARNING_PERCENT)); then
+    record_verdict fragmentation warning \
+      "$((reclaimable / 1048576)) MiB of the $((size / 1048576)) MiB database is unused and can be reclaimed" \
+      "$(print_reclaim_hint)"
+  fi
+  pass_check_by_default fragmentation "$((reclaimable / 1048576)) MiB of the database is unused"
+}
+
+# Prints how to reclaim the unused space in this member's database.
+print_reclaim_hint() {
+  printf 'To reclaim space, defragment one member at a time: %s' "$(print_etcdctl_command "${CONF[ADDRESS]}" defrag)"
+}
+
+# Records the "disk-latency" verdict from the WAL fsyncs since etcd started. Call read_etcd_metrics first.
+# Globals: METRIC_VALUES
+report_disk_latency() {
+  local total slow stalled hint
+  parse_number total "${ETCD_METRICS[fsyncs]-}" || return 0
+  parse_number slow "${ETCD_METRICS[slow_fsyncs]-}" || return 0
+  parse_number stalled "${ETCD_METRICS[stalled_fsyncs]-}" || return 0
+  METRIC_VALUES[wal_fsyncs_total]=${total}
+  METRIC_VALUES[wal_slow_fsyncs_total]=${slow}
+  hint="Slow writes cause request timeouts and leader elections. Give ${LOCAL_WAL_DIR} an SSD that nothing else uses."
+  if ((stalled >= MIN_STALLED_FSYNCS && stalled > total / 100)); then
+    record_verdict disk-latency warning \
+      "the disk is slow: ${stalled} of ${total} WAL fsyncs since etcd started took over 512 ms" "${hint}"
+  elif ((slow >= MIN_SLOW_FSYNCS && slow > total / 2)); then
+    record_verdict disk-latency warning \
+      "the disk is slow: ${slow} of ${total} WAL fsyncs since etcd started took over 32 ms" "${hint}"
+  fi
+  pass_check_by_default disk-latency "${slow} of ${total} WAL fsyncs since etcd started took over 32 ms"
+}

@@ -1,0 +1,187 @@
+# shellcheck shell=bash
+# Diagnosis of a local member that is down or refuses requests.
+
+# Lines that etcd, its Go runtime or etcd 3.4's logger print just before the process exits. A removed member logs only
+# a warning.
+readonly FATAL_LOG_PATTERNS=(
+  -e '"level":"(fatal|panic)"' -e '^panic:' -e '^fatal error:' -e ' C \| '
+  -e '^flag provided but not defined' -e '^invalid value' -e 'permanently removed'
+)
+
+# Prints why etcd last exited, according to its container logs. Call find_etcd_processes first.
+# Returns: 1 if etcd logged no fatal error.
+find_fatal_etcd_error() {
+  local log_file newest='' previous=''
+  for log_file in "${POD_LOGS}"/kube-system_etcd-*/etcd/*.log; do
+    [[ -s ${log_file} ]] || continue
+    if [[ -z ${newest} || ! ${log_file} -ot ${newest} ]]; then
+      previous=${newest}
+      newest=${log_file}
+    elif [[ -z ${previous} || ${log_file} -nt ${previous} ]]; then
+      previous=${log_file}
+    fi
+  done
+  [[ -n ${newest} ]] || return 1
+  if print_fatal_log_message "${newest}"; then
+    return 0
+  fi
+  # In a crash loop, a new process may be running that has not reached the error yet. But the previous exit says nothing
+  # about a process that has been running for a while.
+  [[ -n ${previous} ]] && ((${#ETCD_PIDS[@]} > 0)) && was_modified_within "${previous}" 360 \
+    && print_fatal_log_message "${previous}"
+}
+
+# Tests whether a file was modified recently.
+# Arguments: the file; the number of seconds.
+was_modified_within() {
+  local file=$1 seconds modified_at now
+  parse_number seconds "$2" || return 1
+  parse_number modified_at "$(stat -c %Y -- "${file}" 2> /dev/null || true)" || return 1
+  get_epoch_seconds now
+  ((now - modified_at <= seconds))
+}
+
+# Prints the first fatal message near the end of a container log. Later ones are usually consequences of it.
+# Arguments: the log file.
+# Returns: 1 if there is none.
+print_fatal_log_message() {
+  local log_file=$1 message
+  # The stack traces after a panic can be long. grep closes the pipe early, which the other commands would report.
+  message=$(
+    exec 2> /dev/null
+    tail -c 1048576 -- "${log_file}" | tr -d '\0' | sed -E 's/^[^ ]+ (stdout|stderr) [FP] //' \
+      | grep -a -m 1 -E "${FATAL_LOG_PATTERNS[@]}"
+  ) || true
+  [[ -n ${message} ]] || return 1
+  if parse_json "${message}"; then
+    message=${JSON_FIELDS[msg]-}${JSON_FIELDS[error]+: ${JSON_FIELDS[error]}}
+    message=${message//\\\"/\"}
+  fi
+  message=${message//[^[:print:]]/?}
+  printf '%s' "${message:0:400}"
+}
+
+# Records the "diagnosis" verdict if the logs show why the local member does not respond.
+# Call probe_cluster_health first.
+# Globals: HEALTH_REASON (extended with etcd's fatal error)
+report_diagnosis() {
+  local error
+  if [[ ${HEALTH_LEVEL} != down || -n ${ETCD_REPORTED_FAULT} ]] || is_stopped_for_restore; then
+    return 0
+  fi
+  if [[ ${HEALTH_REASON} == 'etcd is not responding'* ]] && error=$(find_fatal_etcd_error); then
+    HEALTH_REASON+="; it exited with: ${error}"
+    record_verdict diagnosis failed "etcd exited with: ${error}" "$(print_crash_remedy "${error}")"
+  elif [[ $(kubelet_state active) == @(activating|failed) ]]; then
+    # bundlegen-guard also writes to this log when it keeps kubelet from starting.
+    error=$(kubelet_log 40 | grep -a -E -e '^[EF][0-9]{4} |^Error: |etcd must not start' | tail -n 1) || return 0
+    record_verdict diagnosis failed "kubelet does not start: ${error:0:400}" \
+      "Fix that error and the problems above, then run: systemctl restart kubelet"
+  fi
+}
+
+# Prints the cause of a fatal etcd error and its remedy. Causes outside the data come first, because their messages
+# also name the WAL or the database.
+# Arguments: the error message.
+print_crash_remedy() {
+  local error=${1,,} restart='Then restart etcd without waiting for the back-off: systemctl restart kubelet'
+  local run_bundle="${RUN} ${CONF[HOST]}.run"
+  case ${error} in
+    *'no space left'* | *'disk quota exceeded'*)
+      printf 'The disk is full. Free up space, but delete nothing in %s/member.\n%s' "${CONF[DATA_DIR]}" "${restart}"
+      ;;
+    *'read-only file system'* | *'input/output error'*)
+      printf 'The disk has failed or is read-only. Check the kernel log: journalctl -k -p err -n 50\n'
+      printf 'If the data is lost: %s' "$(print_lost_data_remedy)"
+      ;;
+    *'permission denied'* | *'operation not permitted'*)
+      printf 'etcd cannot access that file. Check its mode, its attributes (lsattr) and SELinux (ausearch -m avc).\n'
+      printf '%s' "${restart}"
+      ;;
+    *'address already in use'* | *'file already locked'*)
+      printf 'Another process uses a port or the data of etcd. Find it, and stop it: ss -ltnp\n%s' "${restart}"
+      ;;
+    *'cannot assign requested address'*)
+      printf 'This host no longer has the address %s. To fix this, %s' "${CONF[ADDRESS]}" "$(print_address_change_hint)"
+      ;;
+    *'flag provided but not defined'* | 'invalid value'* | *'failed to verify flags'*)
+      printf 'etcd rejects a flag in %s. Undo the edit, or roll back the last change: %s rollback' \
+        "${POD_MANIFEST}" "${INSTALLED_COMMAND}"
+      ;;
+    *x509* | *'tls:'* | *"${CONF[PKI_DIR],,}"/*)
+      printf 'etcd cannot use a certificate or key. To reinstall them, run the bundle again: %s' "${run_bundle}"
+      ;;
+    *downgrade*)
+      printf 'The data is from a newer etcd. To reinstall the specified version, run the newest bundle: %s' \
+        "${run_bundle}"
+      ;;
+    *'permanently removed'*)
+      printf 'This member was removed from the cluster. If that was intended, run: %s uninstall\nOtherwise: %s' \
+        "${INSTALLED_COMMAND}" "$(print_lost_data_remedy)"
+      ;;
+    *'already been bootstrapped'* | *'cannot fetch cluster info'* | *'cluster id mismatch'*)
+      printf 'The data of this member is missing or belongs to another cluster. Check that its disk is mounted.\n'
+      printf 'If the data is lost: %s' "$(print_lost_data_remedy)"
+      ;;
+    *tocommit* | *'raft log corrupted'*)
+      printf 'This member has lost writes that it had acknowledged, as after a disk or VM is rolled back.\n'
+      print_lost_data_remedy
+      ;;
+    *bolt* | *page* | *database* | *backend* | *wal:* | *walpb* | *' wal'* | *snap* | *crc* | *checksum* | *corrupt* | \
+      *'fatal error: fault'*)
+      printf 'The database or the WAL of this member is damaged, and restarting does not repair it.\n'
+      print_lost_data_remedy
+      ;;
+    *)
+      printf 'Read the full log in %s/kube-system_etcd-*/etcd/. A panic at every start usually means damaged data.\n' \
+        "${POD_LOGS}"
+      printf 'In that case: %s' "$(print_lost_data_remedy)"
+      ;;
+  esac
+}
+
+# Prints how to recover a member whose data is unusable. Call probe_cluster_health first.
+print_lost_data_remedy() {
+  if ((HEALTHY_MEMBER_COUNT > ${#MEMBERS[@]} / 2)); then
+    printf 'The other members have all data, so replace this one. On the workstation, run: '
+    printf 'bundlegen replace cluster.yaml %s' "${CONF[HOST]}"
+  elif ((${#OTHER_MEMBERS[@]} == 0)); then
+    printf 'This is the only member, so restore the newest snapshot. On the workstation, run: '
+    printf 'bundlegen restore cluster.yaml --snapshot FILE'
+  else
+    printf 'Too few other members are healthy to replace this one. For the recovery steps, run %s on them.\n' \
+      "${CONF[HEALTH_COMMAND]}"
+    printf 'Once they have a quorum, run this on the workstation: bundlegen replace cluster.yaml %s\n' "${CONF[HOST]}"
+    printf 'If no member has intact data, run: bundlegen restore cluster.yaml --snapshot FILE'
+  fi
+}
+
+# Prints why the last request failed, as a suffix for a message.
+# Outputs: ": REASON", or nothing if etcd did not refuse the request.
+describe_refusal() {
+  local reason=${HTTP_BODY%%$'\n'*}
+  [[ -n ${HTTP_STATUS} && ${HTTP_STATUS} != 200 ]] || return 0
+  if is_authentication_refusal; then
+    reason='etcd authentication is enabled'
+  elif parse_json "${HTTP_BODY}"; then
+    reason=${JSON_FIELDS[message]-${JSON_FIELDS[error]-}}
+  fi
+  printf ': %s (HTTP status %s)' "${reason:0:200}" "${HTTP_STATUS}"
+}
+
+# Tests whether etcd refused the last request because `etcdctl auth enable` is in effect. Its gRPC gateway then rejects
+# every client certificate that has a common name (etcd server/embed/serve.go, accessController).
+is_authentication_refusal() {
+  local pattern='CommonName of client|user name is empty|invalid auth token|etcdserver: permission denied'
+  [[ ${HTTP_STATUS} != 200 && ${HTTP_BODY} =~ ${pattern} ]]
+}
+
+# Records the "requests" verdict if etcd refused the last request because authentication is enabled.
+report_authentication_refusal() {
+  local hint reply=${HTTP_BODY%%$'\n'*}
+  is_authentication_refusal || return 0
+  hint='Clients are not affected, but bundlegen cannot read the alarms, compare the members or change the membership.'
+  hint+=$'\n'"Client certificates are required even without authentication. To disable it: "
+  hint+=$(print_etcdctl_command "${CONF[ADDRESS]}" auth disable)
+  record_verdict requests warning "authentication is enabled, so etcd refuses API requests: ${reply:0:200}" "${hint}"
+}

@@ -1,0 +1,112 @@
+# shellcheck shell=bash
+# The health versions of preflight checks whose result depends on the change being installed. See checks/table.sh.
+
+readonly WAL_SEGMENT_KIB=65536   # etcd exits if it cannot allocate its next WAL file.
+readonly DISK_RESERVE_KIB=262144 # The free space to keep on a data disk, beyond a second copy of the database.
+readonly SYSTEM_RESERVE_KIB=16384
+readonly INODE_RESERVE=100
+
+# Records the "boot" verdict: whether the images, the runtime, the data disk and the address would survive a reboot.
+report_boot() {
+  check_kept_images
+  check_boot
+}
+
+# Records the "clock" verdict. The "expiry" check covers a clock that is ahead.
+report_clock() {
+  local now
+  get_epoch_seconds now
+  if ((now < CONF[NOT_BEFORE])); then
+    check_clock
+  fi
+  pass_check_by_default clock "the system time is $(iso_time "${now}")"
+}
+
+# Records the "leftovers" verdict: whether another file in the manifest directory also defines the etcd Pod.
+# kubelet reads every file there whose name does not start with a dot, so it may run a backup copy instead.
+report_duplicate_manifests() {
+  local path content duplicates='' pattern=$'\n'"  name: [\"']?etcd[\"']?"$'\n'
+  for path in "${POD_MANIFEST%/*}"/*; do
+    [[ -f ${path} && ${path} != "${POD_MANIFEST}" ]] || continue
+    read_text "${path}" content
+    if [[ ${content} =~ ${pattern} ]]; then
+      printf -v duplicates '%s %q' "${duplicates}" "${path}"
+    fi
+  done
+  if [[ -n ${duplicates} ]]; then
+    fail_check "kubelet may start etcd from these files instead of ${POD_MANIFEST}:${duplicates}" \
+      "Move them out of the manifest directory, on one host at a time: mv --backup=numbered${duplicates} /root/"
+  fi
+  pass_check_by_default leftovers "no other manifest defines the etcd Pod"
+}
+
+# Records the "data-dir" verdict: whether the data directory is mounted, writable, private and on a local disk.
+report_data_dir() {
+  local directory
+  for directory in "${CONF[DATA_DIR]}" "${LOCAL_WAL_DIR}"; do
+    if has_missing_mount "${directory}"; then
+      warn_check "${MISSING_MOUNT} is listed in /etc/fstab but is not mounted" \
+        "If that disk holds this member's data, mount it: mount ${MISSING_MOUNT}
+Otherwise, remove it from /etc/fstab, because it would hide ${directory} after a reboot."
+      return 0
+    elif [[ -d ${directory} && ! -w ${directory} ]]; then
+      fail_check "${directory} is read-only, so etcd cannot write its data" \
+        "The kernel remounts a file system read-only after an I/O error. Check its log: journalctl -k -p err -n 50"
+      return 0
+    fi
+  done
+  warn_about_unsafe_data_dir || true
+  pass_check_by_default data-dir "found no problem with ${CONF[DATA_DIR]}"
+}
+
+# Records the "disk" verdict: whether etcd, kubelet and the container runtime have enough free space and inodes.
+# Only the first problem is reported, because the directories usually share a file system.
+# Globals: METRIC_VALUES
+report_disk_space() {
+  local path existing_dir index size_kib free_kib inodes free_inodes used_kib problem hint data_free_mib=0
+  local -a columns df_lines existing_dirs=()
+  local -a paths=("${CONF[DATA_DIR]}" "${LOCAL_WAL_DIR}" /var/lib/kubelet "$(image_store_dir)" "${POD_LOGS}")
+  for path in "${paths[@]}"; do
+    find_nearest_existing_dir "${path}" existing_dir
+    existing_dirs+=("${existing_dir}")
+  done
+  mapfile -t df_lines < <(df --block-size=1K --output=size,avail,itotal,iavail -- "${existing_dirs[@]}" 2> /dev/null)
+  # The first line is a header.
+  if ((${#df_lines[@]} != ${#paths[@]} + 1)); then
+    warn_check "cannot determine the free disk space" "Check the file systems: df -h ${existing_dirs[*]}"
+    return 0
+  fi
+  parse_number used_kib "$(database_kib)" || true
+
+  for index in "${!paths[@]}"; do
+    read -r -a columns <<< "${df_lines[index + 1]}"
+    parse_number size_kib "${columns[0]-}" || continue
+    parse_number free_kib "${columns[1]-}" || continue
+    # File systems that allocate inodes on demand report none.
+    parse_number inodes "${columns[2]-}" || true
+    parse_number free_inodes "${columns[3]-}" || true
+    if ((index == 0)); then
+      data_free_mib=$((free_kib / 1024))
+      METRIC_VALUES[data_disk_free_bytes]=$((free_kib * 1024))
+    fi
+    problem="only $((free_kib / 1024)) MiB is free for ${paths[index]}"
+    hint="Free up space or enlarge the file system. Never delete files in ${CONF[DATA_DIR]}/member or ${LOCAL_WAL_DIR}."
+    hint+=$'\n'"To see what uses the space: du -xh \"\$(stat -c %m ${existing_dirs[index]})\" | sort -h | tail -n 20"
+    if ((index < 2 && free_kib < WAL_SEGMENT_KIB)); then
+      fail_check "the disk is full: ${problem}, and etcd exits if it cannot allocate 64 MiB" "${hint}"
+    elif ((inodes > 0 && free_inodes < INODE_RESERVE)); then
+      warn_check "only ${free_inodes} inodes are free for ${paths[index]}" \
+        "Delete unneeded files on that file system, but none in ${CONF[DATA_DIR]}/member or ${LOCAL_WAL_DIR}."
+    elif ((free_kib < SYSTEM_RESERVE_KIB)); then
+      warn_check "${problem}, so kubelet may be unable to restart etcd" "${hint}"
+    elif ((index == 0 && free_kib < DISK_RESERVE_KIB + used_kib)); then
+      warn_check "${problem}, which is too little for etcd to defragment or receive its database" "${hint}"
+    elif ((index == 0 && free_kib < size_kib / 5 && free_kib < CONF[QUOTA_BYTES] / 1024 - used_kib)); then
+      warn_check "${problem}, so the disk would be full before the database reaches its quota" "${hint}"
+    else
+      continue
+    fi
+    return 0
+  done
+  pass_check_by_default disk "${data_free_mib} MiB is free for ${CONF[DATA_DIR]}"
+}

@@ -1,0 +1,84 @@
+# shellcheck shell=bash
+# Diagnosis of the other members, which tells a member that is cut off by the network from one that is down.
+
+# Records the "network" verdict, which explains each member that is not healthy. Call probe_cluster_health first.
+report_reachability() {
+  local member line fd connected_ids findings='' hint=''
+  local -a fds=()
+  if [[ ${HEALTH_LEVEL} == outage ]] && ((HEALTHY_MEMBER_COUNT > ${#VOTERS[@]} / 2)); then
+    # The "member" verdict already has the remedy.
+    record_verdict network failed "this member is cut off: it has no leader, but the other members are serving"
+    return 0
+  fi
+  if [[ ${HEALTH_LEVEL} != @(member|outage) ]]; then
+    return 0
+  fi
+  # The peer port serves the member list even without a leader, and with authentication enabled.
+  fetch_member_list "${CONF[ADDRESS]}" peers || true
+  connected_ids=" $(list_connected_peer_ids) "
+  # A host that is switched off delays its probe until the timeout, so probe in parallel.
+  for member in "${OTHER_MEMBERS[@]}"; do
+    if [[ ${MEMBER_STATE[${member%%=*}]} != healthy ]]; then
+      exec {fd}< <(describe_member_reachability "${member}" "${connected_ids}")
+      fds+=("${fd}")
+    fi
+  done
+  for fd in "${fds[@]}"; do
+    if IFS= read -r -u "${fd}" line; then
+      findings+="${line}; "
+    fi
+    exec {fd}<&-
+  done
+  if [[ ${findings} == *'cut off'* ]]; then
+    hint="A member that is cut off needs no repair. Open TCP ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]} "
+    hint+="between all members, in both directions."$'\n'
+  fi
+  if [[ -n ${findings} ]]; then
+    hint+="Before you replace a member or restore the cluster, run this on each of those hosts: ${CONF[HEALTH_COMMAND]}"
+    record_verdict network warning "${findings%; }" "${hint}"
+  fi
+}
+
+# Prints what to do if this member has no leader while other members are serving.
+print_cut_off_hint() {
+  printf 'The cluster still has a quorum. Do not restore it, and do not replace this member.\n'
+  printf 'Open TCP port %d between this host and the other members, in both directions. ' "${CONF[PEER_PORT]}"
+  printf 'If it is open, look for rejected certificates in %s/kube-system_etcd-*/etcd/.' "${POD_LOGS}"
+}
+
+# Prints the hexadecimal IDs of the members to which a healthy member has a Raft connection, separated by spaces.
+list_connected_peer_ids() {
+  local member
+  for member in "${MEMBERS[@]}"; do
+    if [[ ${MEMBER_STATE[${member%%=*}]} == healthy ]]; then
+      send_tls_request "${member#*=}" "${CONF[CLIENT_PORT]}" GET /metrics \
+        | sed -nE 's/^etcd_network_active_peers.*Remote="([0-9a-f]{1,16})".* [1-9][0-9]*$/\1/p' &
+    fi
+  done | tr '\n' ' '
+}
+
+# Prints one line that says whether a member is down or cut off, or nothing if that is not its problem.
+# Arguments: the member as NAME=ADDRESS; the output of list_connected_peer_ids, with a space at both ends.
+describe_member_reachability() {
+  local name=${1%%=*} address=${1#*=} connected_ids=$2 member_id hex_id=unknown port_status=0
+  if [[ ${MEMBER_STATE[${name}]} == unhealthy ]]; then
+    if [[ ${HEALTH_LEVEL} == member ]] && etcd_request "${address}" GET /health \
+      && [[ ${HTTP_BODY} == *'NO LEADER'* ]]; then
+      printf '%s is running, but is cut off from the leader\n' "${name}"
+    fi
+    return 0
+  fi
+  if find_member_id "$(peer_url "${address}")" member_id && is_uint64 "${member_id}"; then
+    printf -v hex_id '%x' "${member_id}"
+  fi
+  if [[ ${connected_ids} == *" ${hex_id} "* ]]; then
+    printf '%s is running and connected to the cluster, but is cut off from requests by this host\n' "${name}"
+    return 0
+  fi
+  is_peer_port_open "${address}" || port_status=$?
+  case ${port_status} in
+    0) printf '%s is running, but does not answer requests\n' "${name}" ;;
+    1) printf '%s refuses connections, so its host is up but etcd is down or behind a firewall\n' "${name}" ;;
+    *) printf '%s does not answer at all, so its host is either down or cut off\n' "${name}" ;;
+  esac
+}

@@ -1,0 +1,150 @@
+# shellcheck shell=bash
+# The support report of `health --report`: one text file without secrets, to be carried out of an air gap.
+
+readonly SUPPORT_REPORT_TITLE='bundlegen support report'
+readonly REPORT_LOG_LINES=300 REPORT_RECEIPT_COUNT=10
+
+# Exits with a usage error unless REPORT_FILE can be created, or is an earlier report that may be replaced.
+require_usable_report_file() {
+  if [[ ! -d ${REPORT_FILE%/*}/ ]]; then
+    die_usage "--report: the directory ${REPORT_FILE%/*} does not exist"
+  fi
+  if ! can_write_support_report "${REPORT_FILE}"; then
+    die_usage "--report: ${REPORT_FILE} already exists and is not a support report; choose another file name"
+  fi
+}
+
+# Tests whether a path is unused or holds an earlier support report.
+# Arguments: the path.
+can_write_support_report() {
+  local file=$1
+  [[ ! -L ${file} ]] || return 1
+  [[ ! -e ${file} || (-f ${file} && $(head -c 100 -- "${file}" | tr -d '\0') == "${SUPPORT_REPORT_TITLE}"$'\n'*) ]]
+}
+
+# Writes the support report to REPORT_FILE. Exits with EXIT_FAILED if it cannot be written.
+save_support_report() {
+  if ! print_support_report 2>&1 | redact_support_report | write_support_report "${REPORT_FILE}"; then
+    fail "cannot write ${REPORT_FILE}" \
+      "Choose a file system that is writable and has free space: ${CONF[HEALTH_COMMAND]} --report /run/etcd-report.txt"
+  fi
+  log_info "Wrote ${REPORT_FILE}. It contains host names and addresses, but no private keys and no data from etcd."
+}
+
+# Prints the heading of a section of the report.
+# Arguments: the title.
+print_report_heading() {
+  printf '\n===== %s =====\n' "$1"
+}
+
+# Prints the report before redaction. It is called in a condition, so a command that fails only adds its error message.
+print_support_report() {
+  local JSON_OUTPUT=no now
+  get_epoch_seconds now
+  printf '%s\n' "${SUPPORT_REPORT_TITLE}"
+  printf 'Host %s (%s) of the cluster %s, change %s, at %s\n' \
+    "${CONF[HOST]}" "${CONF[ADDRESS]}" "${CONF[CLUSTER]}" "${CONF[CHANGE]}" "$(iso_time "${now}")"
+  print_report_heading Health
+  print_verdicts
+  printf '%s\n' "$(print_health_summary)"
+  print_report_versions
+  print_report_host_state
+  print_report_logs
+  print_report_receipts
+  print_report_heading 'End of report'
+}
+
+# Prints the versions of the software on this host.
+print_report_versions() {
+  local version
+  print_report_heading Versions
+  printf 'bundlegen: %s\n' "${CONF[BUNDLEGEN_VERSION]}"
+  printf 'Kubernetes version in the specification: %s\n' "${CONF[KUBERNETES_VERSION]}"
+  printf 'etcd image: %s\n' "$(manifest_image "${POD_MANIFEST}")"
+  query_etcd_version "${CONF[ADDRESS]}" version || version='does not respond'
+  printf 'etcd: %s\n' "${version}"
+  kubelet_version version
+  printf 'kubelet: %s\n' "${version:-not installed}"
+  kubeadm_version version
+  printf 'kubeadm: %s\n' "${version:-not installed}"
+  if is_runtime crio; then
+    capture_first_line version crio --version
+  else
+    capture_first_line version "${RUNTIME_COMMAND[0]-containerd}" --version
+  fi
+  printf 'container runtime: %s\n' "${version:-not installed}"
+  capture_first_line version systemctl --version
+  printf '%s\n' "${version}"
+  openssl version
+  uname -srvm
+  grep -s '^PRETTY_NAME=' /etc/os-release
+}
+
+# Prints the systemd units, mounts, disk space, memory, listening ports and etcd flags of this host.
+print_report_host_state() {
+  print_report_heading Units
+  # Environment is left out, because it may contain credentials.
+  systemctl show -p Id -p LoadState -p ActiveState -p SubState -p UnitFileState -p Result -p NRestarts \
+    -p ActiveEnterTimestamp -p DropInPaths -- kubelet.service containerd.service crio.service \
+    bundlegen-health.timer bundlegen-snapshot.timer bundlegen-snapshot.service
+  print_report_heading Mounts
+  findmnt --list --output TARGET,SOURCE,FSTYPE,VFS-OPTIONS
+  print_report_heading 'Disk space'
+  timeout 10 df --local --human-readable --output=target,size,used,avail,pcent,ipcent
+  print_report_heading 'Memory and load'
+  grep -E '^(MemTotal|MemAvailable|SwapTotal):' /proc/meminfo
+  cat /proc/loadavg
+  print_report_heading 'Listening ports'
+  ss -l -t -n -p
+  print_report_heading 'etcd flags'
+  manifest_flags "${POD_MANIFEST}"
+}
+
+# Prints the most recent lines of etcd's container logs and of the kubelet log.
+print_report_logs() {
+  local log_file
+  for log_file in "${POD_LOGS}"/kube-system_etcd-*/etcd/*.log; do
+    [[ -f ${log_file} ]] || continue
+    print_report_heading "etcd log ${log_file}"
+    # The runtime splits a long line into parts that it tags with P. The later parts cannot be redacted reliably. The
+    # frames of a stack trace are left out so that they do not displace the error before them.
+    awk '
+      { is_continuation = was_partial; was_partial = $3 == "P" }
+      is_continuation || /^[^ ]+ stderr F (\t|goroutine [0-9]|created by |$|[A-Za-z][^ ]*[(].*[)]$)/ { next }
+      { print }' "${log_file}" | tail -n "${REPORT_LOG_LINES}"
+  done
+  print_report_heading 'kubelet log'
+  if has_command journalctl; then
+    journalctl --unit kubelet.service --lines "${REPORT_LOG_LINES}" --no-pager --output short-iso
+  fi
+}
+
+# Prints the most recent receipts.
+print_report_receipts() {
+  local receipt
+  while IFS= read -r receipt; do
+    print_report_heading "Receipt ${receipt##*/}"
+    cat -- "${receipt}"
+  done < <(list_receipts | tail -n "${REPORT_RECEIPT_COUNT}")
+}
+
+# Copies standard input to standard output without secrets, etcd's keys and values, or control characters.
+# etcd quotes slow and failed requests in its log, in formats that vary between versions. So a line is cut off at the
+# first sign of a request, rather than parsed.
+redact_support_report() {
+  tr -c '[:print:]\t\n' '?' | awk '
+    BEGIN {
+      request = "\"(request|request content|response|detail|steps|key|keys|value|range-end|range_end)\":"
+      request = request "|(request|range|trace[[][0-9]+[]]) [\"\047]|(key|value|range_begin|range_end):[^ ]"
+      request = request "|[(]hex[)]|/registry/"
+    }
+    /-----BEGIN .*PRIVATE KEY/ { print "[private key removed]"; in_key = $0 !~ /-----END /; next }
+    in_key && /-----END |^===== / { in_key = 0; if ($0 !~ /^===== /) next }
+    in_key { next }
+    {
+      gsub(/:\/\/[^\/@ "]+@/, "://[removed]@")
+      if (match($0, request) || match(tolower($0), /(password|passwd|secret|auth-token|bearer)["=: ]+[^"=: ]/))
+        $0 = substr($0, 1, RSTART - 1) "[rest of line removed]"
+      print substr($0, 1, 2000)
+    }'
+}
