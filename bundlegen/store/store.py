@@ -226,7 +226,7 @@ def require_store_exists(pki_root: Path, cluster: Cluster, *, existing: bool) ->
         raise StoreError(
             f"there is no store in {path}",
             hint="use --pki to select this cluster's store; to restore a snapshot into a new cluster, first create a "
-            "store with bundlegen build SPEC, and run only the restore bundles",
+            "store with bundlegen build SPEC and then run only the restore bundles",
         )
 
 
