@@ -1,12 +1,13 @@
 """A host that has run a change and then gets the bundle that another version of bundlegen regenerated for it."""
 
 import copy
+import json
 
 import pytest
 
 from tests.support.parametrization import LONG
 from tests.support.shell.operation_scenarios import OPERATION_SCENARIOS
-from tests.support.shell.payload import HEALTH
+from tests.support.shell.payload import HEALTH, Payload
 
 
 def regenerate(payload):
@@ -40,3 +41,15 @@ def test_regenerated_bundle_updates_scripts_without_touching_etcd(host, operatio
     host.expect_exit(0, regenerate(payload), *arguments)
     assert host.path(HEALTH).read_bytes().endswith(b"# Regenerated.\n")
     assert describe_etcd() == before
+
+
+@pytest.mark.long("hosts rarely run a change twice from different bundles")
+def test_rollback_of_regenerated_bundle_reports_that_the_change_is_still_installed(host):
+    host.ensure_installed(Payload())
+    before = host.tree()
+    regenerated = regenerate(Payload())
+    host.expect_exit(0, regenerated)
+    host.expect_exit(0, regenerated, "rollback")
+    receipt = json.loads(host.receipts()[-1].read_text())
+    assert (receipt["outcome"], receipt["undone"]) == ("repair-undone", [])
+    assert host.tree() == before

@@ -49,19 +49,37 @@ do_uninstall() {
   [[ -z ${ROLLBACK_HEALTH_ERROR} ]] || exit "${EXIT_UNHEALTHY}"
 }
 
+# Tests whether a journal's "begin" entry belongs to a given change.
+# Arguments: the entry; the name of the change.
+is_header_of_change() {
+  local header=$1 change=$2 journaled_change
+  read -r _ _ _ journaled_change <<< "${header}"
+  # Release 0.1 had only one change and did not record its name.
+  [[ ${journaled_change:-create} == "${change}" ]]
+}
+
 # Selects the journals of the newest change, if this bundle made it. The installer's copy on the host accepts any.
 # Exits if this bundle's change has been followed by a newer one.
 # Arguments: the name of the array that receives the selection; the name of a variable that is set to "repair-undone" if
 #   only repairs by repeated runs are selected; the directories of all journals.
 select_journals_of_newest_change() {
   local -n selection=$1
-  local outcome_variable=$2 dir newest_digest
+  local outcome_variable=$2 dir newest_digest header
   shift 2
   (($# > 0)) || return 0
   read_journal_header "$1" newest_digest
   if is_journal_of_this_bundle "$1" || is_installed_copy; then
     for dir in "$@"; do
-      [[ $(read_journal_entry "${dir}" begin) == *" ${newest_digest} "* ]] || return 0
+      header=$(read_journal_entry "${dir}" begin) || return 0
+      if [[ ${header} != *" ${newest_digest} "* ]]; then
+        # The change stays installed if the host ran it before, from a bundle that another version of bundlegen built.
+        if is_header_of_change "${header}" "${CHANGE}"; then
+          printf -v "${outcome_variable}" '%s' repair-undone
+          log_info "This rolls back only the repeated run of ${CHANGE}, which a different bundle installed first."
+          log_info "To roll back ${CHANGE} itself, run afterward: ${INSTALLED_COMMAND} rollback"
+        fi
+        return 0
+      fi
       # Rolling back a run that only repaired files must not also move data or change the membership.
       if ((${#selection[@]} > 0)) && grep -qE '^(data|emptydata|member|aside|joins|moved) ' -- "${dir}/journal"; then
         printf -v "${outcome_variable}" '%s' repair-undone
