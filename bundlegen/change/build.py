@@ -12,7 +12,7 @@ from typing import NamedTuple
 from bundlegen import layout
 from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.stub import make_stub
-from bundlegen.change import contents, legacy_store, preparation, regeneration
+from bundlegen.change import contents, leftovers, legacy_store, preparation, regeneration
 from bundlegen.change.bundles import BundleExtras, render_bundles
 from bundlegen.change.contents import ProgressCallback
 from bundlegen.change.directory import StagingDirectory, staging_directory
@@ -90,7 +90,9 @@ def build_change(
     now = clock.issuing_time(allow_skew=settings.source_date)
     with Store.open(settings.pki, loaded.cluster.name) as store:
         history = store.load_history()
+        leftovers.require_reusable_first_ca(store.path, loaded.cluster, history)
         plan = preparation.prepare_plan(loaded, request, settings, store.path, history, now)
+        leftovers.require_unexpired_leftovers(store.path, plan, history, now)
         directory = settings.output / plan.cluster.name / plan.name
         previous_change = plan.prior_history.latest
         unconfirmed = ""

@@ -12,7 +12,7 @@ from bundlegen import __version__, layout
 from bundlegen.bundle import restart_effects
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
-from bundlegen.change import legacy_store, preparation, regeneration
+from bundlegen.change import leftovers, legacy_store, preparation, regeneration
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
 from bundlegen.change.settings import BuildSettings
 from bundlegen.diff.bundles import list_replaced_files
@@ -59,7 +59,9 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
     if os.path.lexists(store):
         require_private_dir(store)
     history = history_file.load_history(store)
+    leftovers.require_reusable_first_ca(store, loaded.cluster, history)
     plan = preparation.prepare_plan(loaded, request, settings, store, history, now)
+    leftovers.require_unexpired_leftovers(store, plan, history, now)
     issuance_messages, store_warnings = _preview_certificates(plan, settings, store, now)
     directory = settings.output / plan.cluster.name / plan.name
     if history.is_legacy_store:

@@ -8,7 +8,7 @@ from pathlib import Path
 from bundlegen.change.cluster_status import load_host_statuses
 from bundlegen.change.directory import has_original_bundles
 from bundlegen.pki.catalog import CaSelection, RequiredCertificates, host_cert_requests
-from bundlegen.plan.decision import Decision, find_recent_change
+from bundlegen.plan.decision import Decision, find_repeated_change
 from bundlegen.plan.facts import StoreFacts
 from bundlegen.spec.model import AnyHostSpec, Cluster
 from bundlegen.store import authorities, key_pairs
@@ -32,8 +32,8 @@ def load_store_facts(
         StoreError: The store is damaged, or the new CA of a rotation is the active one.
     """
     operation, transition = decision
-    cluster = transition.cluster
-    recent = find_recent_change(history, operation.name, now)
+    cluster, replace = transition.cluster, transition.request.replace
+    recent = find_repeated_change(history, transition.request, now, replace=replace)
     # The certificates of a recent, unconfirmed change are probably not installed on any host yet.
     settled_history = history if recent is None else history.before_change(recent.number)
     latest = settled_history.latest
@@ -47,6 +47,9 @@ def load_store_facts(
     if transition.request.within is not None and latest is not None and inventory.info is not None:
         statuses = tuple(load_host_statuses(store, inventory.info, settled_history, latest))
     first_round = recent if recent is not None and operation.rotates_ca and len(recent.cas) > 1 else None
+    # With --replace, the first round is to be rebuilt, so its existing bundles do not count.
+    if replace:
+        first_round = None
     return StoreFacts(
         unused_generations={
             host.name: _find_unused_generation(host, cluster, history, store, inventory) for host in cluster.all_hosts

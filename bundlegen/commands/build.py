@@ -132,6 +132,7 @@ def build_request(arguments: Arguments, operation: str) -> Request:
         within=None if arguments.within is None else int(arguments.within.total_seconds()),
         by=arguments.by,
         now=arguments.now,
+        replace=arguments.replace,
         snapshot="" if arguments.snapshot is None else snapshot.resolve_snapshot_digest(arguments.snapshot),
         seal=arguments.seal,
         base=arguments.base,
@@ -187,7 +188,8 @@ def _summarize_issuance(messages: Sequence[str]) -> list[str]:
 
 def _report_result(result: BuildResult, arguments: Arguments, console: Console) -> None:
     """Print the warnings and the result of a build, as JSON or as a summary with the next steps."""
-    warnings = [expand_placeholders(warning, arguments) for warning in result.warnings]
+    messages = (*result.warnings, *_warn_about_repeated_command(result, arguments))
+    warnings = [expand_placeholders(message, arguments) for message in messages]
     for warning in warnings:
         console.warn(warning)
     if arguments.json:
@@ -212,6 +214,17 @@ def _report_result(result: BuildResult, arguments: Arguments, console: Console) 
     console.print_summary("\n".join(lines))
 
 
+def _warn_about_repeated_command(result: BuildResult, arguments: Arguments) -> Iterator[str]:
+    """Yield a warning if the user may have meant a new change and got a rebuild, or the other way around."""
+    plan, previous = result.plan, result.plan.prior_history.latest
+    if plan.existing_entry is not None:
+        has_same_options = plan.request == plan.existing_entry.request
+        if arguments.replace and has_same_options and arguments.command not in ("build", "adopt"):
+            yield f"--replace rebuilt {plan.name} and created no new change; to build the next one, remove --replace"
+    elif previous is not None and arguments.replace:
+        yield f"--replace had no effect: this command does not repeat {previous.name}, so {plan.name} is a new change"
+
+
 def _list_history_notes(result: BuildResult, arguments: Arguments) -> Iterator[str]:
     """Yield notes about changes that no imported receipt confirms.
 
@@ -221,13 +234,19 @@ def _list_history_notes(result: BuildResult, arguments: Arguments) -> Iterator[s
     plan = result.plan
     uses_receipts = any(isinstance(entry, ReceiptEntry) for entry in plan.prior_history.entries)
     previous = result.unconfirmed_previous_change
+    if previous and plan.ca_round == "2" and plan.existing_entry is None:
+        yield (
+            f"{plan.name} is round 2 of the CA rotation, because round 1 has already been built\n"
+            f"If you meant to rebuild round 1, run: {format_spec_command(arguments, 'withdraw')} && "
+            f"{format_spec_command(arguments, 'rotate-ca', '--replace')}"
+        )
     # A restore does not depend on any earlier change.
     if previous and not plan.operation.restores_cluster:
         note = f"if the hosts have not run the previous change ({previous}), run its bundles first"
         if uses_receipts:
             note += f"\nIf they have, {format_receipt_import_hint(result.directory.parent / previous, arguments.pki)}"
         yield note
-    if arguments.command != "build" and plan.existing_entry is not None:
+    if arguments.command != "build" and plan.existing_entry is not None and not arguments.replace:
         note = (
             f"no new change was created, because {plan.name} is less than a day old and has no imported receipt\n"
             "If the hosts have run it and you need another change, "

@@ -116,7 +116,7 @@ COMMAND_DEFINITIONS: Final = {
             "Run this command once per round. Round 1 creates a new CA and installs certificates that are valid "
             "under both the old and the new CA; nothing restarts. Round 2 makes the hosts trust only the new CA; "
             "etcd restarts on one host at a time. The change record explains how to update the control planes "
-            "between the rounds.",
+            "between the rounds. To rebuild the latest round instead of building the next one, add --replace.",
             ("--now", *_BUILD_OPTIONS),
             module="build",
         ),

@@ -83,7 +83,7 @@ OPTIONS: Final = {
         Option("--extension", "EXT", "file extension for ticket attachments, such as txt"),
         Option("--previous", "DIR", "change directory to compare the first change with"),
         Option("--source-date", "", "date new certificates by SOURCE_DATE_EPOCH, even if it is over a day from now"),
-        Option("--replace", "", "overwrite existing output that differs, unless a host is known to have run it"),
+        Option("--replace", "", "rebuild the latest change and overwrite its output, unless a host has run it"),
         Option("--at", "DATE", "check certificate validity at DATE", "now"),
         Option("--allowed-signers", "FILE", "file of trusted signing keys; see ssh-keygen(1)"),
         Option("--signer", "ID", "require a valid signature by ID, an identity in the allowed signers file"),

@@ -129,10 +129,13 @@ def validity_window(
         not_before = max(not_before, issuer.not_valid_before_utc)
         if not_after > issuer.not_valid_after_utc:
             hours = (issuer.not_valid_after_utc - start) // timedelta(hours=1)
+            hint = "use a CA that is valid for longer; to replace an existing cluster's CA: bundlegen rotate-ca SPEC"
+            if hours > 0:
+                hint = f"set pki.certificateValidityPeriod to at most {hours}h, or {hint}"
             raise StoreError(
                 f"{request.label} would be valid until {format_timestamp(not_after)}, "
                 f"but its CA expires on {format_timestamp(issuer.not_valid_after_utc)}",
-                hint=f"set pki.certificateValidityPeriod to at most {max(0, hours)}h",
+                hint=hint,
             )
     return not_before.replace(microsecond=0), not_after.replace(microsecond=0)
 

@@ -142,8 +142,12 @@ def _extension_differences(
 
 
 def _date_differences(request: CertRequest, certificate: x509.Certificate, issuer: x509.Certificate) -> list[str]:
-    start = max(issue_time(request, certificate) - request.backdate_margin, issuer.not_valid_before_utc)
-    if certificate.not_valid_before_utc == start:
+    issued_at = issue_time(request, certificate)
+    earliest = issued_at - request.backdate_margin
+    if certificate.not_valid_before_utc == max(earliest, issuer.not_valid_before_utc):
+        return []
+    # The start of the CA limits the backdating, and a cross certificate does not reveal when that was.
+    if earliest <= certificate.not_valid_before_utc <= issued_at and not is_signed_by(issuer, issuer):
         return []
     window = (
         f"{format_timestamp(certificate.not_valid_before_utc)} to {format_timestamp(certificate.not_valid_after_utc)}"

@@ -29,6 +29,8 @@ FieldLocator: TypeAlias = Callable[[FieldPath], str]
 
 REPEAT_PERIOD: Final = timedelta(days=1)
 """How long a repeated command rebuilds its unconfirmed change instead of creating another one."""
+REPLACE_PERIOD: Final = timedelta(days=30)
+"""How long a repeated command with ``--replace`` may rebuild its change."""
 
 
 class Decision(NamedTuple):
@@ -145,6 +147,36 @@ def find_recent_change(history: History, operation: str, now: datetime) -> Histo
     if latest is None or latest.operation != operation or history.hosts_that_ran(latest):
         return None
     return latest if abs(now - latest.time) < REPEAT_PERIOD else None
+
+
+def find_repeated_change(history: History, request: Request, now: datetime, *, replace: bool) -> HistoryEntry | None:
+    """Return the latest change if ``request`` may be a repetition of the command that built it.
+
+    With ``--replace``, that does not depend on its age or its receipts. ``--within`` is exempt, because it asks for
+    whatever is due now.
+    """
+    latest = history.latest
+    if replace and request.within is None and latest is not None and latest.operation == request.operation:
+        return latest
+    return find_recent_change(history, request.operation, now)
+
+
+def require_replaceable(history: History, change: HistoryEntry, now: datetime) -> None:
+    """Raise ConflictError if ``change`` has been run, or is so old that it probably has.
+
+    A scheduled job that always passes ``--replace`` then fails, instead of rebuilding an old renewal forever.
+    """
+    if hosts := history.hosts_that_ran(change):
+        reason = f"{', '.join(hosts[:4])} already ran it"
+    elif now - change.time > REPLACE_PERIOD:
+        reason = f"it is more than {REPLACE_PERIOD.days} days old"
+    else:
+        return
+    raise ConflictError(
+        f"--replace: cannot replace the latest change, {change.name}, because {reason}",
+        hint="to build the next change, remove --replace; to write the same bundles again, run: "
+        f"bundlegen build SPEC --change {change.name}",
+    )
 
 
 def _get_explicit_operation(name: str) -> Operation:

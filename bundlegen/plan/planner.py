@@ -20,10 +20,12 @@ from bundlegen.plan.decision import (
     decide_from_spec,
     decide_rebuild,
     find_recent_change,
+    find_repeated_change,
     require_change,
+    require_replaceable,
 )
 from bundlegen.plan.facts import NO_FACTS, StoreFacts
-from bundlegen.plan.hints import format_unconfirmed_change_hint
+from bundlegen.plan.hints import format_unconfirmed_change_hint, format_withdraw_hint
 from bundlegen.plan.host_selection import list_changed_hosts, select_requested_hosts
 from bundlegen.plan.model import HostPlan, Plan
 from bundlegen.plan.operations import registry, remove
@@ -78,8 +80,9 @@ def plan_change(
         VerificationError: ``--within`` finds only certificates whose renewal has not been run.
         FileDeclarationError: A file is not on the installer's allow-list.
     """
+    replace, request = request.replace, request.model_copy(update={"replace": False})
     if request.operation:
-        decision, scope = _plan_requested_operation(history, spec, locate, request, facts, now)
+        decision, scope = _plan_requested_operation(history, spec, locate, request, facts, now, replace=replace)
     elif rebuild is None:
         decision, scope = _plan_spec_edits(history, spec, locate, request)
     else:
@@ -127,18 +130,27 @@ def _plan_spec_edits(
 
 
 def _plan_requested_operation(
-    history: History, spec: Cluster, locate: FieldLocator, request: Request, facts: StoreFacts, now: datetime
+    history: History,
+    spec: Cluster,
+    locate: FieldLocator,
+    request: Request,
+    facts: StoreFacts,
+    now: datetime,
+    *,
+    replace: bool,
 ) -> tuple[Decision, _Scope]:
     """Plan an explicitly requested operation, or a rebuild if the request repeats a recent change."""
     decision = decide_from_request(history, spec, locate, request)
     operation, transition = decision
     hosts = select_requested_hosts(operation, transition, facts, now)
 
-    recent = find_recent_change(history, operation.name, now)
+    recent = find_repeated_change(history, request, now, replace=replace)
     if recent is not None and recent.hosts.keys() >= set(hosts):
         repeated = decide_rebuild(history, recent, spec)
         if operation.is_repeat(repeated.transition, hosts, facts):
-            _require_same_request(recent, transition)
+            if replace:
+                require_replaceable(history, recent, now)
+            _require_same_request(recent, transition, is_new=recent == find_recent_change(history, operation.name, now))
             return repeated, _get_recorded_scope(recent)
 
     operation.check_ready(transition)
@@ -146,8 +158,11 @@ def _plan_requested_operation(
     return decision, _compute_scope(decision, hosts, unused)
 
 
-def _require_same_request(recent: HistoryEntry, transition: Transition) -> None:
-    """Raise ConflictError if the ``recent`` change was built from other inputs than ``transition``."""
+def _require_same_request(recent: HistoryEntry, transition: Transition, *, is_new: bool) -> None:
+    """Raise ConflictError if the ``recent`` change was built from other inputs than ``transition``.
+
+    ``is_new`` is false if the change is more than a day old, so that only ``--replace`` has selected it.
+    """
     request, recorded = transition.request, recent.request
     # The plan command previews a restore without a snapshot.
     if request.snapshot and request.snapshot != recorded.snapshot:
@@ -158,6 +173,11 @@ def _require_same_request(recent: HistoryEntry, transition: Transition) -> None:
         difference = f"from another specification ({transition.differences[0]})"
     else:
         return
+    if not is_new:
+        raise ConflictError(
+            f"--replace: the latest change, {recent.name}, was built {difference}",
+            hint=f"to build the next change, remove --replace; {format_withdraw_hint(recent.name)}",
+        )
     raise ConflictError(
         f"{recent.name} was built less than a day ago {difference}, and no receipt shows whether a host has run it",
         hint=format_unconfirmed_change_hint(transition.cluster.name, recent.name),

@@ -34,6 +34,8 @@ def load_change_record(path: Path) -> ChangeRecord:
             content = stream.read(min(os.fstat(stream.fileno()).st_size, MAX_RECORD_BYTES) + 1)
     except OSError as error:
         hint = f"specify a change directory or its {layout.RECORD_JSON}"
+        if layout.parse_change_number(path.name) is not None and not os.path.lexists(path):
+            hint += f"; if it was deleted, write it again with: bundlegen build SPEC --change {path.name}"
         raise UsageError(f"cannot read {file}: {error.strerror}", hint=hint) from error
     try:
         if len(content) <= MAX_RECORD_BYTES:

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 from collections.abc import Collection
 from dataclasses import replace
 from pathlib import Path
@@ -175,14 +176,23 @@ def _load_new_ca(cluster: Cluster, directory: Path) -> CertKeyPair | None:
     """Load the CA that a change introduces in ``directory``, or return None if it has yet to be created."""
     files, exists = cluster.pki.ca_files, os.path.lexists(directory)
     if files is None:
+        if _is_external_ca_dir(directory):
+            raise _leftover_ca_error(directory, "an external CA that pki.ca no longer names")
         return _load_generated_ca(directory, cluster) if exists else None
     external = external_ca.load_external_ca(files)
     if exists and _read_ca_fingerprint(directory) != external.fingerprint:
-        raise StoreError(
-            f"{directory} was created for a CA other than {files.certificate}",
-            hint=f"set pki.ca to that CA, or move {directory} out of the store if no bundle uses it",
-        )
+        raise _leftover_ca_error(directory, f"a CA other than {files.certificate}")
     return external
+
+
+def _leftover_ca_error(directory: Path, description: str) -> StoreError:
+    """Return the error for the CA directory of a failed build, when the next build asks for a different CA."""
+    destination = f"{directory}.unused-{_read_ca_fingerprint(directory)[:8]}"
+    return StoreError(
+        f"{directory} was created for {description}",
+        hint="revert the edit of pki.ca, or, if the earlier build failed and no bundle uses that CA, run: "
+        + shlex.join(["mv", "--", str(directory), destination]),
+    )
 
 
 def _require_cross_signable(signer: CertKeyPair | None, trusted: CertKeyPair) -> None:

@@ -82,6 +82,7 @@ class Request(JsonModel):
         split: The maximum size of a bundle part, in bytes.
         signer: The principal whose signature golden images require.
         signers: The allowed_signers lines for that principal.
+        replace: Whether ``--replace`` was given. Only the planner reads this, and it is never recorded.
     """
 
     operation: str = ""
@@ -99,6 +100,7 @@ class Request(JsonModel):
     signer: str = ""
     signers: tuple[str, ...] = ()
     ticket: Ticket = Field(default_factory=Ticket)
+    replace: bool = Field(default=False, exclude=True)
 
 
 class EarlierBuild(JsonModel):

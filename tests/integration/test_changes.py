@@ -251,9 +251,7 @@ def test_change_built_by_other_version_is_kept_without_replace(cwd: Path, capsys
     assert call_main(["build", "cluster.yaml", "--json"]) == 0
     assert json.loads(capsys.readouterr().out)["madeBy"] == "0.2.99"
     shutil.rmtree(cwd / "out/prod/3-configure")
-    assert call_main(["build", "cluster.yaml"]) == 4
-    message = capsys.readouterr().err
-    assert "3-configure" in message
-    assert "--replace" in message
-    assert call_main(["build", "cluster.yaml", "--replace"]) == 0
+    assert call_main(["build", "cluster.yaml"]) == 0
+    assert "0.2.99" in capsys.readouterr().err
+    assert (cwd / "out/prod/3-configure/infra1.run").exists()
     assert len(read_history_entries(cwd)) == 4
