@@ -248,13 +248,14 @@ def _list_history_notes(result: BuildResult, arguments: Arguments) -> Iterator[s
         yield note
     if arguments.command != "build" and plan.existing_entry is not None and not arguments.replace:
         note = (
-            f"no new change was created, because {plan.name} is less than a day old and has no imported receipt\n"
+            f"no new change was created, because {plan.name} is less than a day old and no receipt for it has been "
+            "imported\n"
             "If the hosts have run it and you need another change, "
             + format_receipt_import_hint(result.directory, arguments.pki)
         )
         if uses_receipts:
             command = format_spec_command(arguments, "withdraw")
-            note += f"\nOnly if no host has run it, you can withdraw it instead: {command}"
+            note += f"\nIf you are sure that no host has run it, you can withdraw it instead: {command}"
         yield note
 
 

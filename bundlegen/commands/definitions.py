@@ -73,7 +73,7 @@ COMMAND_DEFINITIONS: Final = {
             "renew",
             "SPEC... [HOST...]",
             "issue new keys and certificates from the current CA",
-            "Builds a bundle for each named host, or for all hosts if you name none. The bundles can run in any "
+            "Builds a bundle for each host that you name, or for all hosts by default. The bundles can run in any "
             "order and restart nothing. With --within, nothing is written unless a certificate is due. If you have "
             "also edited the specification, run bundlegen build first.",
             ("--within", *_BUILD_OPTIONS),
@@ -176,8 +176,8 @@ COMMAND_DEFINITIONS: Final = {
             "diff",
             "OLD NEW",
             "compare two bundles or two changes",
-            "Shows what would change on the hosts. Exits with status 0 if there are no differences, and 1 if there "
-            "are.",
+            "Shows what would change on the hosts. Exits with status 1 if there are differences, and with status 0 "
+            "otherwise.",
             ("--json", "--verbose"),
         ),
         CommandDefinition(
@@ -204,7 +204,7 @@ COMMAND_DEFINITIONS: Final = {
             "[CLUSTER...]",
             "list clusters and their expiry dates, most urgent first",
             "For each cluster, shows the latest change, how many hosts have run it according to the imported "
-            "receipts, and when the first certificate and the CA expire. If you name clusters, also lists their "
+            "receipts, the earliest certificate expiry and the CA's expiry. If you name clusters, also lists their "
             "hosts. Does not modify the store. Exits with status 6 if anything expires within 30 days (or the time "
             "given with --within), and with status 4 if a store cannot be read.",
             ("--pki", "--within", "--metrics", *_REPORTING_OPTIONS),

@@ -112,7 +112,7 @@ def decide_rebuild(history: History, change: HistoryEntry, spec: Cluster) -> Dec
     operation = registry.get_operation(change.operation)
     if not operation.is_known:
         raise StoreError(
-            f"bundlegen {__version__} does not know the operation of {change.name}", hint="upgrade bundlegen"
+            f"bundlegen {__version__} does not support the operation used by {change.name}", hint="upgrade bundlegen"
         )
     transition = Transition(
         number=change.number,
@@ -227,7 +227,9 @@ def _describe_rejected_edits(
         needed = [other.name for other in registry.operations_for_differences(rejected) if not other.is_explicit]
         order = ", then ".join((*needed, operation.name))
         message = f"the specification differs from {latest.name}, and {operation.name} cannot apply these edits"
-        problems.append(Problem(locate(()), "", message, f"revert them, or build and run one at a time: {order}"))
+        problems.append(
+            Problem(locate(()), "", message, f"revert them, or build and run one change at a time: {order}")
+        )
     return problems
 
 
@@ -259,7 +261,7 @@ def _select_single_operation(
     if len(operations) > 1:
         order = ", then ".join(operation.name for operation in operations)
         message = f"these edits need {len(operations)} operations, but a change can contain only one"
-        problems.append(Problem(locate(()), "", message, f"build and run one at a time: {order}"))
+        problems.append(Problem(locate(()), "", message, f"build and run one change at a time: {order}"))
     raise SpecError(problems)
 
 

@@ -170,7 +170,7 @@ def _require_same_request(recent: HistoryEntry, transition: Transition, *, is_ne
     elif request.now != recorded.now:
         difference = "with --now" if recorded.now else "without --now"
     elif transition.differences:
-        difference = f"from another specification ({transition.differences[0]})"
+        difference = f"from a different specification ({transition.differences[0]})"
     else:
         return
     if not is_new:

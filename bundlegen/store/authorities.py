@@ -41,7 +41,7 @@ EXTERNAL_CA_FILE: Final = "brought.crt"
 """The certificate of an external CA that a rotation introduced, stored in that rotation's CA directory."""
 _ROTATED_CA_DIR_PATTERN: Final = re.compile(rf"{key_pairs.CA_DIR}-[1-9][0-9]{{0,6}}", re.ASCII)
 _CA_CHANGED_HINT: Final = (
-    "revert the edit of pki.ca, or change the CA with: bundlegen rotate-ca SPEC; for a separate cluster, use a "
+    "revert the edit to pki.ca, or change the CA with: bundlegen rotate-ca SPEC; for a separate cluster, use a "
     "different cluster name or --pki directory"
 )
 _EXTERNAL_CA_HINT: Final = (
@@ -113,7 +113,7 @@ def require_different_ca(cluster: Cluster, active_fingerprint: str) -> None:
     if files is not None and external_ca.load_external_ca(files).fingerprint == active_fingerprint:
         raise StoreError(
             f"{files.certificate} is already the active CA",
-            hint="set pki.ca to the new CA and pki.ca.previous to this one, or omit pki.ca.certificate and "
+            hint="set pki.ca to the new CA and pki.ca.previous to the active CA, or omit pki.ca.certificate and "
             "pki.ca.key to let bundlegen create a new CA",
         )
 
@@ -126,7 +126,7 @@ def require_spec_matches_ca(store: Path, cluster: Cluster, info: StoreInfo, ca_f
             message = f"{files.certificate} is not the active CA of {store}"
             raise StoreError(message, hint=_CA_CHANGED_HINT)
     elif _locate_ca(store, info, ca_fingerprint)[1]:
-        raise StoreError(f"{store} uses an external CA, but pki.ca does not name one", hint=_CA_CHANGED_HINT)
+        raise StoreError(f"{store} uses an external CA, but pki.ca does not specify a CA", hint=_CA_CHANGED_HINT)
 
 
 def require_pinned_ca(cluster: Cluster, store: Path, fingerprints: Collection[str]) -> None:
@@ -190,7 +190,7 @@ def _leftover_ca_error(directory: Path, description: str) -> StoreError:
     destination = f"{directory}.unused-{_read_ca_fingerprint(directory)[:8]}"
     return StoreError(
         f"{directory} was created for {description}",
-        hint="revert the edit of pki.ca, or, if the earlier build failed and no bundle uses that CA, run: "
+        hint="revert the edit to pki.ca, or, if the earlier build failed and no bundle uses that CA, run: "
         + shlex.join(["mv", "--", str(directory), destination]),
     )
 

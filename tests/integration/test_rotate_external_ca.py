@@ -170,7 +170,7 @@ def test_rotation_refuses_unsuitable_ca(
     [
         (OLD, NEW, "now.crt is not the active CA of"),
         (None, NEW, "now.crt is not the active CA of"),
-        (OLD, None, "uses an external CA, but pki.ca does not name one"),
+        (OLD, None, "uses an external CA, but pki.ca does not specify a CA"),
     ],
 )
 @pytest.mark.parametrize("args", [("build", "cluster.yaml"), ("plan", "cluster.yaml"), ("renew", "cluster.yaml")])

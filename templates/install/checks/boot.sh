@@ -28,7 +28,7 @@ check_kubelet_host() {
   report_kernel_setting_problems
   if [[ ! -e /dev/kmsg ]]; then
     fail_check "kubelet would not start without /dev/kmsg" \
-      "If this host is a container, pass /dev/kmsg through from the machine that runs it."
+      "If this host is a container, pass /dev/kmsg through from the underlying machine."
   fi
   report_manager_policy_change cpu
   report_manager_policy_change memory

@@ -29,7 +29,7 @@ check_data_dir() {
     else
       hint="If that data is no longer needed, move it elsewhere."
     fi
-    fail_check "${data_dir} holds the data of another etcd member${FOREIGN_WAL_REASON:+: ${FOREIGN_WAL_REASON}}" \
+    fail_check "${data_dir} holds another etcd member's data${FOREIGN_WAL_REASON:+: ${FOREIGN_WAL_REASON}}" \
       "${hint}"
   elif ((${#SET_ASIDE_DIRS[@]} > 0)) && ! can_move_data_back; then
     fail_check "this member must not start without its data, which is in ${SET_ASIDE_DIRS[*]}" \

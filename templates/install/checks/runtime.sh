@@ -208,13 +208,13 @@ check_image() {
   if ((lookup_status == 0)); then
     pass_check_by_default "${CURRENT_CHECK}" "the container runtime has ${image}"
   elif has_bundled_image "${image}"; then
-    pass_check_by_default "${CURRENT_CHECK}" "${image} comes with this bundle"
+    pass_check_by_default "${CURRENT_CHECK}" "${image} is included in this bundle"
   elif ((lookup_status == 1)); then
     fail_check "the container runtime does not have ${image}, which ${purpose}" \
       "Pull the image, add it to \`images\` in the specification and rebuild, or import it: $(import_command)"
   elif ! has_check_problem runtime; then
     warn_check "cannot determine whether the container runtime has ${image}, which ${purpose}" \
-      "Install crictl or $(get_image_tool), or verify yourself that the image is present."
+      "Install crictl or $(get_image_tool), or check manually that the image is present."
   else
     pass_check_by_default "${CURRENT_CHECK}" "skipped: the container runtime does not respond"
   fi

@@ -48,7 +48,7 @@ record_divergence() {
   local check=$1 problem=$2 hint
   HEALTH_LEVEL=diverged
   hint="Do not change anything yet. First take a snapshot on every member: ${INSTALLED_COMMAND} snapshot"$'\n'
-  hint+="Determine which member has the correct data. Then replace each other HOST: bundlegen replace cluster.yaml HOST"
+  hint+="Determine which member has the correct data. Then replace the others: bundlegen replace cluster.yaml HOST"
   record_verdict "${check}" failed "${problem}" "${hint}"
 }
 
@@ -138,10 +138,10 @@ report_voters() {
     done
   fi
   if [[ -n ${inactive_members} ]]; then
-    record_verdict voters failed "not all members are active voters:${inactive_members%;}" \
+    record_verdict voters failed "not all members are active voting members:${inactive_members%;}" \
       "Run the bundle again on each of these hosts."
   fi
-  pass_check_by_default voters "every member has started and is a voter"
+  pass_check_by_default voters "all members have started and can vote"
 }
 
 # Records the "hash" verdict by comparing the members' key-value hashes at one revision.

@@ -139,7 +139,7 @@ report_member_list() {
     record_verdict member-list "${severity}" "${MEMBER_LIST_MISMATCH}" "${hint}"
   elif ((${#MISSING_MEMBERS[@]} > 0)); then
     record_verdict member-list warning "missing from the etcd member list: ${MISSING_MEMBERS[*]}" \
-      "If a host is new, run its bundle on it. If it was removed, run the newest bundle on this host."
+      "If a missing member is new, run its bundle. If it was removed, run the newest bundle on this host."
   fi
   pass_check_by_default member-list "etcd lists the expected members"
 }
@@ -150,7 +150,7 @@ report_alarms() {
   local hint
   has_no_alarm "${CONF[ADDRESS]}" || true
   if [[ ${ALARM} == unknown ]]; then
-    record_verdict alarms warning "cannot read the alarms of this member$(describe_refusal)"
+    record_verdict alarms warning "cannot read this member's alarms$(describe_refusal)"
     return 0
   fi
   if [[ -z ${ALARM} ]]; then

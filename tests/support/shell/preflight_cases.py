@@ -229,7 +229,7 @@ CASES = [
         _edit_containerd_config("pause:3.10", "pause:3.9"),
     ),
     Case("disk", "not enough disk space for /var/lib/etcd", shrink_disk),
-    Case("data-dir", "holds the data of another etcd member", _write_file("/var/lib/etcd/member/snap/db")),
+    Case("data-dir", "holds another etcd member's data", _write_file("/var/lib/etcd/member/snap/db")),
     Case("data-dir", "/var/lib/etcd is not a directory", _write_file("/var/lib/etcd")),
     Case(
         "data-dir", "/var/lib/etcd is accessible to other users (mode 0755)", _make_data_dir_world_readable, "warning"
