@@ -64,8 +64,7 @@ def test_every_preflight_check_is_documented() -> None:
     rows = re.findall(r"^\| (`[^|]+) \|", text_of(Path("docs/preflight.md")), re.MULTILINE)
     documented = {name for row in rows for name in re.findall(r"`([a-z0-9-]+)`", row)}
     documented_mandatory = {name for row in rows if "**!**" in row for name in re.findall(r"`([a-z0-9-]+)`", row)}
-    (mandatory,) = re.findall(r'^readonly MANDATORY_CHECKS="([^"]+)"$', script.replace("\\\n", ""), re.MULTILINE)
-    assert documented_mandatory == set(mandatory.split())
+    assert documented_mandatory == set(re.findall(r"^([a-z0-9-]+) +\S+ +preflight mandatory\b", script, re.MULTILINE))
     checks = {name.replace("_", "-") for name in re.findall(r"^check_(\w+)\(\)", script, re.MULTILINE)}
     assert documented <= checks
     (tables,) = re.findall(r"^readonly BASIC_CHECKS=.*?^\)", script, re.MULTILINE | re.DOTALL)

@@ -12,7 +12,7 @@ THREE_MEMBERS = {"infra0": "10.0.0.6", "infra1": "10.0.0.7", "infra2": "10.0.0.8
 BASIC_CHECKS = ["files", "expiry", "kubelet", "container", "data", "member", "members"]
 HOST_CHECKS = [
     "kubelet-flags", "kubelet-files", "kubelet-host", "drop-ins", "runtime", "cri", "cgroup-driver", "cgroup-version",
-    "swap", "tools", "hostname", "clock", "ports", "source", "leftovers", "boot", "disk", "data-dir",
+    "swap", "tools", "hostname", "clock", "ports", "source", "leftovers", "boot", "disk", "data-dir", "data-mount",
 ]  # fmt: skip
 DETAILED_CHECKS = ["member-list", "alarms", "leader", "database", "past", "cluster-id", "one-leader", "voters", "hash"]
 OPTIONAL_TOOLS = ("etcdctl", "curl", "wget", "python3", "sed", "find", "ps")

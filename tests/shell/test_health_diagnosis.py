@@ -10,6 +10,15 @@ REPLACE = "bundlegen replace cluster.yaml infra0"
 DAMAGED = "panic: freepages: failed to get all reachable pages (page 2: invalid type: unknown<7878>)"
 
 
+def set_member_list(host):
+    """Make the fake etcd list three members that have all started, with the IDs 1 to 3."""
+    members = ", ".join(
+        f'{{"ID": "{n + 1}", "name": "infra{n}", "peerURLs": ["https://10.0.0.{n + 6}:2380"], "clientURLs": ["x"]}}'
+        for n in range(3)
+    )
+    host.set_stub("members", f'{{"header": {{"cluster_id": "77"}}, "members": [{members}]}}')
+
+
 @pytest.mark.parametrize(
     ("line", "quote", "remedy"),
     [
@@ -64,15 +73,23 @@ def test_member_without_leader_is_told_from_dead_member(three):
 
 @pytest.mark.long("it needs the same fake cluster as test_member_without_leader_is_told_from_dead_member")
 def test_cut_off_member_is_not_told_to_restore(three):
-    members = ", ".join(
-        f'{{"ID": "{n + 1}", "name": "infra{n}", "peerURLs": ["https://10.0.0.{n + 6}:2380"], "clientURLs": ["x"]}}'
-        for n in range(3)
-    )
-    three.set_stub("members", f'{{"header": {{"cluster_id": "77"}}, "members": [{members}]}}')
+    set_member_list(three)
     three.set_stub("etcd-mode", "waiting")
     report = read_health_report(three)
     assert (report.exit_code, report.problems["network"]) == (14, "failed")
     assert "Do not restore" in report.messages["member"]
+
+
+@pytest.mark.long("it waits for the second sample of the metrics")
+def test_member_that_only_other_members_can_reach_is_cut_off(three):
+    set_member_list(three)
+    three.execute("/bin/bash", "-c", "kill -9 $(< /var/stub/infra2/pid)")
+    three.wait_until(lambda: not three.is_listening("10.0.0.8", 2380))
+    counter = 'etcd_network_peer_received_bytes_total{From="3"}'
+    three.set_stub("infra1/metrics", f"{counter} 100")
+    assert "infra2 refuses connections" in read_health_report(three).messages["network"]
+    three.set_stub("infra1/metrics", f"{counter} INCREASING")
+    assert "infra2 is running and connected" in read_health_report(three).messages["network"]
 
 
 @pytest.mark.long("the refusal is only reported")

@@ -1,17 +1,6 @@
 # shellcheck shell=bash
 # The preflight runner, which runs every check of the current task and reports all failures together.
 
-# Checks that protect data or the cluster. --ignore does not accept them.
-readonly MANDATORY_CHECKS=" root node ca data-dir member-data newcomer joining leaving gone replaceable unfinished \
-  quorum chains control-planes downtime snapshot stopped adoptable quota data-mount "
-
-# Checks that need only a directory tree, not a running system. With --root, only these run.
-readonly TREE_CHECKS=" root tools architecture hostname clock disk quota trust history configuration ca data-dir \
-  destinations node leftovers drop-ins unfinished control-planes downtime edits certificate-names data-mount "
-
-# Checks that use the bundle's private keys. They are skipped while the keys are sealed.
-readonly KEY_CHECKS=' openssl newcomer joining replaceable stopped '
-
 # Exits with a usage error unless a name given to --ignore is an existing check that may be ignored.
 # Arguments: the name of the check.
 require_ignorable_check() {
@@ -22,7 +11,7 @@ require_ignorable_check() {
   if [[ ${name} == *_* ]] || ! declare -F "${prefix}_${name//-/_}" > /dev/null; then
     die_usage "--ignore: unknown check \"${name}\"; the \`${VERB/#install/preflight}\` command lists all checks"
   fi
-  if [[ ${MANDATORY_CHECKS} == *" ${name} "* ]]; then
+  if has_check_property "${name}" mandatory; then
     die_usage "the ${name} check protects this host or its cluster and cannot be ignored"
   fi
 }
@@ -32,10 +21,10 @@ run_preflight() {
   local name
   clear_verdicts
   for name in ${CHECKS[${TASK}]}; do
-    if ! is_live_system && [[ ${TREE_CHECKS} != *" ${name} "* ]]; then
+    if ! is_live_system && ! has_check_property "${name}" tree; then
       continue
     fi
-    if [[ ${KEY_CHECKS} == *" ${name} "* ]] && ! has_bundle_keys; then
+    if has_check_property "${name}" keys && ! has_bundle_keys; then
       record_verdict "${name}" ok "deferred until the bundle's sealed keys are unlocked"
     else
       run_checks "${name}"

@@ -37,9 +37,13 @@ load_runtime_settings() {
   find_containerd_command
   while IFS= read -r line; do
     line_count=$((line_count + 1))
-    if [[ ${line} =~ ^[[:blank:]]*\[ ]]; then
+    key=${line%%=*}
+    key=${key//[[:blank:]]/}
+    if [[ ${key} == '['* ]]; then
       section=${line}
     fi
+    # Bash compiles a regular expression on every use, so rule out most lines without one.
+    [[ "|${keys}|" == *"|${key}|"* ]] || continue
     [[ ${line} =~ ^[[:blank:]]*(${keys})[[:blank:]]*=[[:blank:]]*(.*)$ ]] || continue
     key=${BASH_REMATCH[1]}
     value=${BASH_REMATCH[2]}

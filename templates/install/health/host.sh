@@ -22,6 +22,14 @@ report_clock() {
   pass_check_by_default clock "the system time is $(iso_time "${now}")"
 }
 
+# Records the "ports" verdict. No other process can take the ports while etcd and kubelet are running.
+report_ports() {
+  if has_check_problem container || has_check_problem kubelet; then
+    check_ports
+  fi
+  pass_check_by_default ports "etcd and kubelet are running, so their ports are not taken"
+}
+
 # Records the "leftovers" verdict: whether another file in the manifest directory also defines the etcd Pod.
 # kubelet reads every file there whose name does not start with a dot, so it may run a backup copy instead.
 report_duplicate_manifests() {
@@ -57,6 +65,18 @@ Otherwise, remove it from /etc/fstab, because it would hide ${directory} after a
   done
   warn_about_unsafe_data_dir || true
   pass_check_by_default data-dir "found no problem with ${CONF[DATA_DIR]}"
+}
+
+# Records the "data-mount" verdict: whether the Pod manifest keeps etcd's data in the specified directory.
+report_data_mount() {
+  local data_dir
+  if ! has_check_problem files; then
+    pass_check_by_default data-mount "the Pod manifest is unmodified"
+  elif data_dir=$(find_relocated_data_dir); then
+    warn_check "${POD_MANIFEST} keeps etcd's data in ${data_dir}, but the specification has ${CONF[DATA_DIR]}" \
+      "$(print_relocated_data_hint "${data_dir}")"
+  fi
+  pass_check_by_default data-mount "no Pod manifest keeps etcd's data outside ${CONF[DATA_DIR]}"
 }
 
 # Records the "disk" verdict: whether etcd, kubelet and the container runtime have enough free space and inodes.

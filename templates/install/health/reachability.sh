@@ -46,15 +46,22 @@ print_cut_off_hint() {
   printf 'If it is open, look for rejected certificates in %s/kube-system_etcd-*/etcd/.' "${POD_LOGS}"
 }
 
-# Prints the hexadecimal IDs of the members to which a healthy member has a Raft connection, separated by spaces.
+# Prints the hexadecimal IDs of the members that send Raft messages to a healthy member, separated by spaces.
+# It compares two samples of a counter, because etcd_network_active_peers keeps listing a peer that has gone silent.
 list_connected_peer_ids() {
   local member
   for member in "${MEMBERS[@]}"; do
-    if [[ ${MEMBER_STATE[${member%%=*}]} == healthy ]]; then
-      send_tls_request "${member#*=}" "${CONF[CLIENT_PORT]}" GET /metrics \
-        | sed -nE 's/^etcd_network_active_peers.*Remote="([0-9a-f]{1,16})".* [1-9][0-9]*$/\1/p' &
-    fi
-  done | tr '\n' ' '
+    [[ ${MEMBER_STATE[${member%%=*}]} == healthy ]] || continue
+    {
+      (send_tls_request "${member#*=}" "${CONF[CLIENT_PORT]}" GET /metrics) || true
+      sleep 1
+      send_tls_request "${member#*=}" "${CONF[CLIENT_PORT]}" GET /metrics
+    } | awk '/^etcd_network_peer_received_bytes_total[{]From="[0-9a-f]+"[}] / {
+      split($1, parts, "\"")
+      if ($1 in first && first[$1] != $2) printf "%s ", parts[2]
+      first[$1] = $2
+    }' &
+  done
 }
 
 # Prints one line that says whether a member is down or cut off, or nothing if that is not its problem.

@@ -17,7 +17,7 @@ Files in /var/stub:
     members: The member list, which membership requests update.
     refuse-VERB: One line per upcoming request: an error code and message, or `drop` to apply it without responding.
     auth: If it is not empty, the gateway refuses all requests, as it does after `etcdctl auth enable`.
-    metrics: Additional lines for /metrics.
+    metrics: Additional lines for /metrics. The word INCREASING stands for a value that grows.
     stale: If it exists, certificates are no longer reloaded.
     mismatches: Gets one line for each connection that failed because a key did not match its certificate.
 """
@@ -150,7 +150,8 @@ class Handler(socketserver.StreamRequestHandler):
                 self.reply(200, '{"health":"true"}')
         elif self.path == "/metrics":
             leader = f"etcd_server_has_leader {0 if mode() in ('waiting', 'mute') else 1}\n"
-            self.reply(200, f"# HELP x\n{cluster_version()}{leader}{setting('metrics')}\n")
+            extra = setting("metrics").replace("INCREASING", str(time.monotonic()))
+            self.reply(200, f"# HELP x\n{cluster_version()}{leader}{extra}\n")
         elif self.path == "/members":
             self.reply_to_peer()
         elif self.path == "/version" and isinstance(self.connection, ssl.SSLSocket):
