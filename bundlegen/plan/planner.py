@@ -230,7 +230,9 @@ def _assemble_plan(decision: Decision, scope: _Scope, request: Request, random_t
         request=request,
         operation=operation,
         host_plans=_plan_hosts(decision, scope.hosts, members_before),
-        required_certificates=RequiredCertificates(transition.cluster, scope.cert_generations, cas, scope.hosts),
+        required_certificates=RequiredCertificates(
+            transition.cluster, scope.cert_generations, cas, frozenset(scope.hosts)
+        ),
         members=operation.list_members_after(transition),
         members_before=members_before,
         possibly_running_former_members=operation.list_former_members(transition),
