@@ -17,9 +17,12 @@ INSTALLED_COMMAND='' # the command that runs the installer's copy on the host
 # Loads bundle.conf and MANIFEST, and exits if either is malformed.
 # Globals: sets all the variables above, and those that set_members sets.
 load_bundle() {
-  load_conf "${PAYLOAD_DIR}/bundle.conf"
-  load_manifest "${PAYLOAD_DIR}/MANIFEST"
-  PAYLOAD_DIGEST=$(sha256 "${PAYLOAD_DIR}/MANIFEST")
+  local conf_file manifest_file
+  locate_bundle_file bundle.conf conf_file
+  locate_bundle_file MANIFEST manifest_file
+  load_conf "${conf_file}"
+  load_manifest "${manifest_file}"
+  PAYLOAD_DIGEST=$(sha256 "${manifest_file}")
   if [[ ${CONF[STATE_DIR]}/ != @(/var/lib|/usr/local/lib)/bundlegen/* ]]; then
     die_damaged_bundle "STATE_DIR in bundle.conf is outside /var/lib/bundlegen and /usr/local/lib/bundlegen"
   fi
@@ -28,6 +31,37 @@ load_bundle() {
   CA_FILE=${CONF[PKI_DIR]}/etcd/ca.crt
   INSTALLED_COMMAND="bash ${CONF[STATE_DIR]}/bundle/install.sh"
   set_members "${CONF[MEMBERS]}"
+}
+
+# Finds the version of bundle.conf or MANIFEST that belongs to this script.
+# An install stages the files of the installer's copy on the host, then renames install.sh first and MANIFEST last. If
+# it was killed after the first rename, the remaining files are still under their staged names.
+# Arguments: the file name; result variable.
+locate_bundle_file() {
+  local _name=$1 _result=$2 _staged=${PAYLOAD_DIR}/.$1.bundlegen _manifest=''
+  printf -v "${_result}" '%s' "${PAYLOAD_DIR}/${_name}"
+  if [[ -f ${_staged} && -f ${PAYLOAD_DIR}/.MANIFEST.bundlegen && ! -e ${PAYLOAD_DIR}/.install.sh.bundlegen ]]; then
+    read_text "${PAYLOAD_DIR}/.MANIFEST.bundlegen" _manifest
+  fi
+  # The staged MANIFEST is written last, and is incomplete unless it lists install.sh.
+  if [[ ${_manifest} == *' install.sh'$'\n'* ]]; then
+    printf -v "${_result}" '%s' "${_staged}"
+  fi
+}
+
+# Tests whether an install or a rollback is running or was killed, and so may have replaced only some of the files of
+# the installer's copy on the host.
+is_installed_copy_in_transition() {
+  local dir
+  if has_interrupted_transaction; then
+    return 0
+  fi
+  for dir in "${HOST_STATE_DIR}"/generations/*; do
+    if has_journal_entry "${dir}" undo; then
+      return 0
+    fi
+  done
+  return 1
 }
 
 # Reports that the bundle is damaged and exits with EXIT_DAMAGED.
@@ -147,7 +181,12 @@ verify_payload() {
       problems+=("${path} is missing")
     fi
   done
-  ((${#problems[@]} == 0)) || die_damaged_bundle "its files do not match MANIFEST" "${problems[@]}"
+  ((${#problems[@]} > 0)) || return 0
+  # The copy is needed most after a killed run, to roll it back without the bundle.
+  if is_installed_copy && is_installed_copy_in_transition; then
+    return 0
+  fi
+  die_damaged_bundle "its files do not match MANIFEST" "${problems[@]}"
 }
 
 # Tests whether a MANIFEST entry may legitimately have no file in the payload directory.

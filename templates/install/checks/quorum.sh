@@ -30,7 +30,7 @@ is_etcd_restart_needed() {
 # Succeeds if this host has a member and the bundle changes something that takes effect only when etcd restarts.
 # Globals: overwrites DESIRED_FILES and MISSING_FILES.
 would_install_restart_etcd() {
-  local path
+  local path restarting_effects=' etcd pod '
   is_live_system || return 1
   # A stopped member with a WAL counts as running, because kubelet may be about to start it.
   if [[ -z $(list_etcd_pids) ]] && ! has_wal; then
@@ -47,10 +47,13 @@ would_install_restart_etcd() {
   if ! is_same_runtime "${HOST_STATE_DIR}/bundle/bundle.conf" "${PAYLOAD_DIR}/bundle.conf"; then
     return 0
   fi
+  if is_kubelet_upgrade_pending; then
+    restarting_effects+='kubelet '
+  fi
   DESIRED_FILES=()
   for path in "${ENTRY_PATH[@]}"; do
     lookup_restart_effect "${path}"
-    if [[ ${path} == /* && ${RESTART_EFFECT} == @(etcd|pod) ]]; then
+    if [[ ${path} == /* && ${restarting_effects} == *" ${RESTART_EFFECT} "* ]]; then
       add_desired_file "${path}"
     fi
   done

@@ -58,3 +58,14 @@ is_kubelet_crash_looping() {
   parse_number restarts "$(kubelet_unit_property NRestarts || true)" || return 1
   ((restarts >= KUBELET_RESTART_BASELINE + 5)) && [[ $(kubelet_state active) != active ]]
 }
+
+# Tests whether the running kubelet is not the installed binary, as after a package upgrade without a restart.
+# The new kubelet may then re-create the etcd container, because versions differ in how they hash its specification.
+is_kubelet_upgrade_pending() {
+  local pid executable
+  is_live_system || return 1
+  parse_number pid "$(kubelet_unit_property MainPID || true)" || return 1
+  executable=$(readlink -- "/proc/${pid}/exe" 2> /dev/null) || return 1
+  # The process has another name while a wrapper script runs. Linux appends " (deleted)" to a replaced file's name.
+  [[ ${executable##*/} == *kubelet* && ! /proc/${pid}/exe -ef ${CONF[KUBELET_BINARY]} ]]
+}

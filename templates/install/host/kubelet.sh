@@ -61,9 +61,24 @@ start_kubelet() {
   if [[ ${HAS_RESTARTED_KUBELET} == no ]] && has_journaled_kubelet_file; then
     needs_restart=yes
   fi
-  if [[ ${needs_restart} == yes || $(kubelet_state active) != active ]]; then
+  if [[ ${needs_restart} == yes && ${EXPECTED_RESTART} == no ]] && is_kubelet_upgrade_pending; then
+    restart_kubelet
+    wait_for_upgraded_kubelet
+  elif [[ ${needs_restart} == yes || $(kubelet_state active) != active ]]; then
     restart_kubelet
   fi
+}
+
+# Waits up to about 20 seconds to see whether a kubelet of another version stops the running etcd container.
+# Otherwise, the old container would pass the health check, and the restart lock would be released too early.
+wait_for_upgraded_kubelet() {
+  local running_pids polls_left=40
+  running_pids=$(list_etcd_pids)
+  [[ -n ${running_pids} ]] || return 0
+  log_info "  kubelet was upgraded since it last started; waiting to see whether it restarts etcd"
+  while [[ $(list_etcd_pids) == "${running_pids}" ]] && ((polls_left-- > 0)); do
+    sleep 0.5
+  done
 }
 
 # Tests whether the open transaction has touched a file that EFFECTS marks as restarting kubelet.

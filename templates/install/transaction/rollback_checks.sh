@@ -29,6 +29,8 @@ require_safe_rollback() {
     if needs_rollback_quorum_check; then
       lock_and_check_quorum || refuse "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
     fi
+  elif [[ ${UNITS_TOUCHED} == yes && -n $(list_etcd_pids) ]] && is_kubelet_upgrade_pending; then
+    lock_and_check_quorum || refuse "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
   fi
   previous_certificate=${ORIGINAL_FILES[${peer_certificate}]-}
   if [[ -f ${previous_certificate} ]] \

@@ -1,0 +1,57 @@
+"""Runs that are killed at an awkward moment, and restarts or uninstalls that put the quorum at risk."""
+
+import pytest
+
+from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, renew_payload
+from tests.support.shell.payload import CLUSTER_STATE_DIR, KUBELET_CONFIG, Payload
+
+pytestmark = pytest.mark.long("rare timing; test_killed.py and test_quorum.py cover the common cases")
+
+COPY_DIR = f"{CLUSTER_STATE_DIR}/bundle"
+
+
+@pytest.mark.parametrize("name", ["bundle.conf", "MANIFEST"])
+def test_installed_copy_rolls_back_an_install_killed_while_replacing_it(host, name):
+    host.ensure_installed(Payload())
+    before = host.tree()
+    result = host.run_with_fault(host.unpack(renew_payload()), at=f".bundlegen {COPY_DIR}/{name}")
+    assert result.returncode == -9
+    result = host.run(COPY_DIR, "rollback")
+    assert result.returncode == 0, result.stderr
+    assert host.tree() == before
+
+
+def test_installed_copy_finishes_a_rollback_killed_while_restoring_it(host):
+    host.ensure_installed(Payload())
+    before = host.tree()
+    host.ensure_installed(renew_payload())
+    assert host.run_with_fault(COPY_DIR, "rollback", at=f".bundlegen {COPY_DIR}/bundle.conf").returncode == -9
+    result = host.run(COPY_DIR, "rollback")
+    assert result.returncode == 0, result.stderr
+    assert host.tree() == before
+
+
+def simulate_kubelet_upgrade(host):
+    """Make systemd report a kubelet process whose executable has been deleted."""
+    script = "cp /bin/sleep /run/kubelet; /run/kubelet 600 > /dev/null 2>&1 & echo $! > /var/stub/main-pid"
+    host.execute("/bin/sh", "-c", script)
+    host.wait_until(lambda: "kubelet" in host.path(f"/proc/{host.read_stub('main-pid').strip()}/comm").read_text())
+    host.path("/run/kubelet").unlink()
+    stub = host.path("/usr/local/sbin/systemctl")
+    shebang, _, body = stub.read_text().partition("\n")
+    answer = '''[[ $* != 'show -p MainPID '* ]] || exec echo "MainPID=$(< /var/stub/main-pid)"'''
+    stub.unlink()
+    host.write("/usr/local/sbin/systemctl", f"{shebang}\n{answer}\n{body}").chmod(0o755)
+
+
+def test_restart_of_an_upgraded_kubelet_requires_a_quorum(three):
+    change = configure_payload(members=THREE_MEMBERS, etcd_argument="--snapshot-count=10000")
+    change.files[KUBELET_CONFIG] = ("0644", change.files[KUBELET_CONFIG][1] + b"maxPods: 7\n")
+    three.set_stub("infra1/mode", "waiting")
+    three.expect_exit(0, change, "preflight")
+    simulate_kubelet_upgrade(three)
+    assert "quorum" in three.expect_refusal(change)
+    three.set_stub("infra1/mode", "")
+    assert "kubelet was upgraded" in three.expect_exit(0, change)
+    three.set_stub("infra1/mode", "waiting")
+    three.expect_refusal(change, "rollback")
