@@ -55,3 +55,16 @@ def test_restart_of_an_upgraded_kubelet_requires_a_quorum(three):
     assert "kubelet was upgraded" in three.expect_exit(0, change)
     three.set_stub("infra1/mode", "waiting")
     three.expect_refusal(change, "rollback")
+
+
+def test_rollback_to_killed_at_its_start_is_finished_completely(host):
+    host.ensure_installed(Payload())
+    before = host.tree()
+    host.ensure_installed(renew_payload())
+    host.ensure_installed(renew_payload("3-renew", after="2-renew"))
+    # The first flush of this journal precedes its mark, which is the second of the two to be written.
+    result = host.run_with_fault(COPY_DIR, "rollback", "--to", "create", "--yes", at="generations/0003/journal")
+    journals = host.path(f"{CLUSTER_STATE_DIR}/generations").glob("*/journal")
+    assert sum(journal.read_text().endswith("undo\n") for journal in journals) == 1, result.calls
+    assert host.run(COPY_DIR, "rollback").returncode == 0
+    assert host.tree() == before

@@ -127,7 +127,6 @@ select_journals_after_target() {
 # Prints the consequences of rolling back the given journals, and asks for confirmation unless --yes was given.
 # Exits with EXIT_USAGE if the rollback is not confirmed.
 confirm_rollback() {
-  local answer=''
   (($# > 0)) || return 0
   load_rollback_state "$@"
   log_info "This returns the host to its state after ${ROLLBACK_TARGET} by rolling back: ${JOURNALED_CHANGES[*]}."
@@ -146,21 +145,30 @@ confirm_rollback() {
     die "${EXIT_USAGE}" "cannot ask for confirmation without a terminal; nothing was changed" \
       "Run the same command again with --yes."
   fi
+  ask_for_confirmation
+}
+
+# Asks on the terminal whether to continue, and exits with EXIT_USAGE unless the answer is "yes".
+ask_for_confirmation() {
+  local answer=''
   printf 'Type yes to continue: ' > /dev/tty
   IFS= read -r answer < /dev/tty || true
-  [[ ${answer} == yes ]] || die "${EXIT_USAGE}" "the rollback was not confirmed; nothing was changed"
+  [[ ${answer} == yes ]] || die "${EXIT_USAGE}" "the ${VERB} was not confirmed; nothing was changed"
 }
 
 # Tests whether an earlier rollback or uninstall was interrupted.
 # Globals: ALL_JOURNALS, PENDING_JOURNALS, PENDING_VERB
 find_pending_rollback() {
   local dir verb
+  local -a newer_dirs=()
   PENDING_JOURNALS=()
   PENDING_VERB=rollback
   mapfile -t ALL_JOURNALS < <(list_undoable_journals)
   for dir in "${ALL_JOURNALS[@]}"; do
+    newer_dirs+=("${dir}")
     verb=$(read_journal_entry "${dir}" undo) || continue
-    PENDING_JOURNALS+=("${dir}")
+    # The oldest journal is marked first, and its mark also stands for all newer ones.
+    PENDING_JOURNALS=("${newer_dirs[@]}")
     if [[ ${verb} == uninstall ]]; then
       PENDING_VERB=uninstall
     fi
@@ -225,14 +233,14 @@ run_rollback() {
   fi
 }
 
-# Saves manually edited files, then adds an "undo" entry to the given journals. Exits on failure.
+# Saves manually edited files, then adds an "undo" entry to the given journals, oldest first. Exits on failure.
 # If this run is interrupted, the entry makes the next run finish the rollback first.
 mark_rollback_started() {
   local dir entry=undo
   local -a unmarked_dirs=()
   for dir in "$@"; do
     if ! has_journal_entry "${dir}" undo; then
-      unmarked_dirs+=("${dir}")
+      unmarked_dirs=("${dir}" "${unmarked_dirs[@]}")
     fi
   done
   # The files of an interrupted install cannot be told apart from manual edits.
