@@ -48,6 +48,10 @@ HEALTH_TIMER: Final = "/etc/systemd/system/bundlegen-health.timer"
 SNAPSHOT_COMMAND: Final = "/usr/local/sbin/bundlegen-snapshot"
 SNAPSHOT_SERVICE: Final = "/etc/systemd/system/bundlegen-snapshot.service"
 SNAPSHOT_TIMER: Final = "/etc/systemd/system/bundlegen-snapshot.timer"
+ETCDCTL_COMMAND: Final = "/usr/local/sbin/bundlegen-etcdctl"
+MAINTAIN_COMMAND: Final = "/usr/local/sbin/bundlegen-maintain"
+MAINTAIN_SERVICE: Final = "/etc/systemd/system/bundlegen-maintain.service"
+MAINTAIN_TIMER: Final = "/etc/systemd/system/bundlegen-maintain.timer"
 APPLY_COMMAND: Final = "/usr/local/sbin/bundlegen-apply"
 ALLOWED_SIGNERS: Final = "/etc/bundlegen/allowed_signers"
 VERSION_DEPENDENT_FILES: Final = (
@@ -61,6 +65,10 @@ VERSION_DEPENDENT_FILES: Final = (
     SNAPSHOT_COMMAND,
     SNAPSHOT_SERVICE,
     SNAPSHOT_TIMER,
+    ETCDCTL_COMMAND,
+    MAINTAIN_COMMAND,
+    MAINTAIN_SERVICE,
+    MAINTAIN_TIMER,
 )
 """Files whose content depends on the bundlegen version as well as on the specification."""
 

@@ -75,6 +75,7 @@ class Renderer:
             "health_command": layout.HEALTH_COMMAND,
             "guard_command": layout.GUARD_COMMAND,
             "snapshot_command": layout.SNAPSHOT_COMMAND,
+            "maintain_command": layout.MAINTAIN_COMMAND,
             "log_functions": log_functions,
             "signer": cluster.trust and cluster.trust.signer,
             "allowed_signers": layout.ALLOWED_SIGNERS,

@@ -31,6 +31,10 @@ SHARED_FILE_MODES = {
     layout.GUARD_COMMAND: 0o755,
     layout.HEALTH_SERVICE: 0o644,
     layout.HEALTH_TIMER: 0o644,
+    layout.ETCDCTL_COMMAND: 0o755,
+    layout.MAINTAIN_COMMAND: 0o755,
+    layout.MAINTAIN_SERVICE: 0o644,
+    layout.MAINTAIN_TIMER: 0o644,
 }
 
 

@@ -54,6 +54,10 @@ def test_bundle_contains_exactly_the_expected_files(change_dir: Path, host: str)
         layout.GUARD_COMMAND: 0o755,
         layout.HEALTH_SERVICE: 0o644,
         layout.HEALTH_TIMER: 0o644,
+        layout.ETCDCTL_COMMAND: 0o755,
+        layout.MAINTAIN_COMMAND: 0o755,
+        layout.MAINTAIN_SERVICE: 0o644,
+        layout.MAINTAIN_TIMER: 0o644,
     }
 
 

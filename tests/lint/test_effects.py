@@ -22,7 +22,7 @@ REQUIRED_COMMANDS = {
     "date": r"-d .*",
     "ip": r"-oneline (address show|route get) .*",
     "kill": r"\$",
-    "openssl": r"(?!.* -out\b)(s_client|x509|pkey|verify|version|enc -d)\b.*",
+    "openssl": r"(?!.* -out\b)(s_client|x509|pkey|verify|version|enc -d|dgst -sha256)\b.*",
     "sed": NOTHING,  # See is_read_only_sed.
     "sort": r"(-u)?",
     "source": r"\$/image\.sh",
@@ -66,6 +66,7 @@ READ_ONLY_ETCD_PATHS = {
     "/health",
     "/version",
     "/v3/cluster/member/list",
+    "/v3/kv/range",
     "/v3/maintenance/alarm",
     "/v3/maintenance/hashkv",
     "/v3/maintenance/snapshot",
@@ -73,7 +74,7 @@ READ_ONLY_ETCD_PATHS = {
 }
 DYNAMIC_CALLERS = {
     "count_other_members_where", "do_hygiene", "run_task_steps", "capture_first_line", "main", "on_exit",
-    "retry", "run_checks", "run_host_health_checks", "dump_runtime_config", "take_snapshot", "print_output_of",
+    "retry", "run_checks", "run_host_health_checks", "dump_runtime_config", "print_output_of",
 }  # fmt: skip
 """Functions that may call a command named by a variable: an installer function or the runtime's binary."""
 

@@ -21,6 +21,8 @@ RENDERED = (
     "health-command.sh",
     "guard.sh",
     "snapshot-command.sh",
+    "etcdctl-command.sh",
+    "maintain-command.sh",
     "apply.sh",
     "control-plane.sh",
     "join-command.sh",
@@ -47,6 +49,8 @@ def rendered() -> dict[str, str]:
         "guard.sh": Renderer(cluster, "token").render_template("guard.sh.j2"),
         "apply.sh": Renderer(cluster, "token").render_template("apply.sh.j2", signer="ops@example.net"),
         "snapshot-command.sh": Renderer(cluster, "token").render_template("snapshot-command.sh.j2"),
+        "etcdctl-command.sh": Renderer(cluster, "token").render_template("etcdctl-command.sh.j2"),
+        "maintain-command.sh": Renderer(cluster, "token").render_template("maintain-command.sh.j2"),
         "control-plane.sh": install_script.build_control_plane_script().decode(),
         "join-command.sh": Renderer(cluster, "token").render_template("control-plane/join-command.sh.j2"),
     }
@@ -60,7 +64,7 @@ def test_every_shell_template_is_linted() -> None:
     }
     commands = {f"{name}.j2" for name in ("apply.sh", "guard.sh", "health-command.sh", "snapshot-command.sh")}
     parts |= {f"control-plane/{name}" for name in install_script.CONTROL_PLANE_PARTS}
-    commands |= {"control-plane/join-command.sh.j2"}
+    commands |= {"control-plane/join-command.sh.j2", "etcdctl-command.sh.j2", "maintain-command.sh.j2"}
     assert shell == parts | commands | {"stub/first.sh"} | packer
     assert packer
 

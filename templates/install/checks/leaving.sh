@@ -1,7 +1,6 @@
 # shellcheck shell=bash
 # Checks for removing members: which entries of the member list to remove, and whether removing them is safe.
 
-readonly MANUAL_REMOVAL_HINT="Remove the correct member with \`etcdctl member remove ID\`, then run this bundle again."
 readonly NO_MEMBER_LIST_ERROR='cannot read the member list from any healthy member'
 
 # Finds a member that this change removes in the loaded member list.
@@ -96,7 +95,7 @@ check_leaving() {
   elif ! can_change_membership "${CONF[MEMBERS_BEFORE]}" "${remaining_members[@]}"; then
     fail_check "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
   elif ! classify_leaving_members "$(list_other_leaving_hosts)" reachable_members; then
-    fail_check "${MEMBER_CHANGE_ERROR}" "${MANUAL_REMOVAL_HINT}"
+    fail_check "${MEMBER_CHANGE_ERROR}" "$(print_manual_removal_hint)"
   elif ! find_own_member_id member_id && find_member_id "${LOCAL_PEER_URL}" member_id; then
     fail_check "the data on this host does not belong to the current member ${CONF[HOST]}, which runs on another host" \
       "Run this bundle on that host. To clean up this host, run: ${INSTALLED_COMMAND} uninstall"
@@ -143,10 +142,16 @@ check_gone() {
       fail_check "${NO_MEMBER_LIST_ERROR}" "$(print_no_quorum_hint)"
     fi
   elif ! classify_leaving_members "$(list_other_leaving_hosts)" reachable_members; then
-    fail_check "${MEMBER_CHANGE_ERROR}" "${MANUAL_REMOVAL_HINT}"
+    fail_check "${MEMBER_CHANGE_ERROR}" "$(print_manual_removal_hint)"
   elif [[ -n ${reachable_members} ]]; then
     fail_check "these members still respond, so they cannot be removed from another host:${reachable_members}" \
       "If a host is hung, power it off. Otherwise, run: $(print_withdraw_command) && bundlegen build cluster.yaml"
   fi
   pass_check_by_default gone "none of the members being removed is responding: ${CONF[REMOVES]}"
+}
+
+# Prints how to remove a member that the installer cannot identify with certainty.
+print_manual_removal_hint() {
+  printf 'Find the ID of the correct member: %s\n' "$(print_tool_command etcdctl member list)"
+  printf 'Remove it, and then run this bundle again: %s' "$(print_tool_command etcdctl member remove ID)"
 }

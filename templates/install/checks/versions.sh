@@ -156,7 +156,8 @@ check_alarms() {
     fi
     fail_check "an upgrade requires a cluster without alarms, but the alarm status is ${ALARM}" "${hint}"
   elif fetch_etcd_status "${address}" && [[ ${JSON_FIELDS[downgradeinfo.enabled]-} == true ]]; then
-    fail_check "a cluster downgrade is in progress" "Wait for it to finish, or cancel it: etcdctl downgrade cancel"
+    fail_check "a cluster downgrade is in progress" \
+      "Wait for it to finish, or cancel it: $(print_tool_command etcdctl downgrade cancel)"
   fi
   pass_check_by_default alarms "etcd reports no alarm and no downgrade in progress"
 }

@@ -11,6 +11,8 @@ Verbs:
   plan         Show what install would change, without changing anything.
   health       Check the member and its cluster. Also installed as bundlegen-health.
   snapshot     Save a snapshot of this member in the format of etcdctl. Works without a quorum.
+  etcdctl      Run etcdctl with all remaining arguments. Also installed as bundlegen-etcdctl.
+  maintain     Reclaim space in the database. Also installed as bundlegen-maintain.
   stop         Stop etcd on this host, as the first step of a restore.
   rollback     Roll back the change made by this bundle, unless a later change is installed.
                The copy of the installer on the host rolls back the most recent change.
@@ -32,7 +34,7 @@ General options:
   --root DIR              Operate on the directory tree DIR (an absolute path) instead of the
                           running system.
   --json                  Print one JSON document on standard output (health, preflight, hygiene).
-  --help                  Show this help. "health --help" describes the health check.
+  --help                  Show this help. "health --help" and "maintain --help" describe those verbs.
 
 Options for install, preflight and plan:
   --snapshot FILE         The snapshot to restore. By default, a *.db file is searched for next to
@@ -105,12 +107,38 @@ FILES
   /var/lib/bundlegen/CLUSTER/bundle/
       The installed copy of the installer and its settings.'
 
-# Prints the help text for a verb. Only `health` has a text of its own.
+readonly MAINTAIN_HELP='NAME
+  bundlegen-maintain - reclaim space in the database of the local etcd member
+
+SYNOPSIS
+  bundlegen-maintain [OPTIONS]
+
+DESCRIPTION
+  Compacts the history if the database is nearly full, defragments the local member, and clears the
+  NOSPACE alarm once all members have room. Run it on every host, in any order or all at once. The
+  members take turns, and a leader hands over its leadership first.
+
+OPTIONS
+  --scheduled             Do nothing unless there is enough space to gain. The timer uses this.
+  --accept-downtime       Proceed even if the other members do not form a quorum. The cluster is
+                          then unavailable until the defragmentation has finished.
+  --wait SECONDS          How long to wait for the maintenance of other members (default: 900).
+
+EXIT STATUS
+  0   Success, or nothing to do.
+  2   Usage error.
+  11  Maintenance is not safe now.
+  14  A request failed, or the database is still too large.
+  15  Another run is in progress, on this host or on another.'
+
+# Prints the help text for a verb. Only `health` and `maintain` have texts of their own.
 # Arguments: verb.
 print_verb_help() {
   local verb=$1
   if [[ ${verb} == health ]]; then
     printf '%s\n' "${HEALTH_HELP}"
+  elif [[ ${verb} == maintain ]]; then
+    printf '%s\n' "${MAINTAIN_HELP}"
   else
     printf '%s\n' "${INSTALLER_HELP}"
   fi

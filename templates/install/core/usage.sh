@@ -18,10 +18,10 @@ readonly OPTION_TABLE=(
   '--metrics PATH.prom|METRICS_FILE|health'
   '--report OUTPUT|REPORT_FILE|health'
   '--output PATH.db|SNAPSHOT_OUTPUT|snapshot'
-  '--scheduled|SCHEDULED=yes|snapshot'
+  '--scheduled|SCHEDULED=yes|snapshot maintain'
   '--no-snapshot|TAKE_SNAPSHOT=no|install'
   '--control-planes-ready|PLANES_READY=yes|install preflight plan'
-  '--accept-downtime|DOWNTIME=yes|install preflight plan'
+  '--accept-downtime|DOWNTIME=yes|install preflight plan maintain'
   '--snapshot FILE|SNAPSHOT_OPTION|install preflight plan'
   '--images FILE|IMAGES_OPTION|all'
   '--json|JSON_OUTPUT=yes|health preflight hygiene'
@@ -34,7 +34,7 @@ REPORT_FILE='' # health --report: the support report to write
 
 # Parses the command line. Exits after printing the help or a usage error.
 # Arguments: the command line.
-# Globals: sets VERB, SECONDS_TO_WAIT and the variables in OPTION_TABLE.
+# Globals: sets VERB, SECONDS_TO_WAIT, ETCDCTL_ARGUMENTS and the variables in OPTION_TABLE.
 parse_arguments() {
   local verb='' show_help=no row synopsis target
   local -a given_rows=()
@@ -58,6 +58,10 @@ parse_arguments() {
         is_verb "$1" || die_usage "unknown verb \"$1\""
         [[ -z ${verb} ]] || die_usage "only one verb is allowed, but both ${verb} and $1 were given"
         verb=$1
+        if [[ ${verb} == etcdctl ]]; then
+          ETCDCTL_ARGUMENTS=("${@:2}")
+          break
+        fi
         ;;
     esac
     shift

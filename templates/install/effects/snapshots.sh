@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # Creation and removal of snapshot files.
 
-PARTIAL_SNAPSHOT='' # The temporary file of the snapshot that is being written. It is deleted on exit.
+PARTIAL_SNAPSHOT=''        # The temporary file or directory of an unfinished snapshot. It is deleted on exit.
+SAVED_SNAPSHOT_CHECKSUM='' # The SHA-256 of the snapshot that this run has saved.
 
 # Saves a command's output as a snapshot. The file gets its final name only after its checksum has been verified.
 # Arguments: the path of the new snapshot; the command and its arguments.
@@ -10,8 +11,7 @@ PARTIAL_SNAPSHOT='' # The temporary file of the snapshot that is being written. 
 write_snapshot() {
   local file=$1
   shift
-  PARTIAL_SNAPSHOT=${file%/*}/.${file##*/}.$$.$(machine_id)
-  at_exit remove_partial_snapshot
+  name_partial_snapshot "${file}"
   (
     # With noclobber, another user who can write to the directory cannot redirect the output through a symbolic link.
     set -o noclobber
@@ -20,18 +20,62 @@ write_snapshot() {
     chmod o= /dev/fd/1 2> /dev/null || true
     "$@"
   ) || return 1
-  is_snapshot_intact "${PARTIAL_SNAPSHOT}" || return 1
-  sync -- "${PARTIAL_SNAPSHOT}" || return 1
-  mv -nT -- "${PARTIAL_SNAPSHOT}" "${file}" || return 1
+  publish_snapshot "${PARTIAL_SNAPSHOT}" "${file}"
+}
+
+# Saves a snapshot with etcdctl. The file gets its final name only after its checksum has been verified.
+# Arguments: the path of the new snapshot.
+# Globals: PARTIAL_SNAPSHOT
+# Returns: 1 if the snapshot was not saved. A warning then gives etcdctl's reason.
+write_snapshot_with_etcdctl() {
+  local file=$1 log_file status=0
+  name_partial_snapshot "${file}"
+  # The container can write only to this new directory, so it cannot damage other snapshots.
+  mkdir -m 700 -- "${PARTIAL_SNAPSHOT}" 2> /dev/null || return 1
+  log_file=${PARTIAL_SNAPSHOT}/log
+  if run_etcdctl none "${PARTIAL_SNAPSHOT}" "--command-timeout=${SNAPSHOT_TIMEOUT_SECONDS}s" \
+    snapshot save "${PARTIAL_SNAPSHOT}/snapshot" > "${log_file}" 2>&1; then
+    publish_snapshot "${PARTIAL_SNAPSHOT}/snapshot" "${file}" || status=1
+  else
+    warn "etcdctl could not save the snapshot: $(tail -n 1 -- "${log_file}" | head -c 300)" \
+      "Trying etcd's HTTP gateway instead, which is slower."
+    status=1
+  fi
+  remove_partial_snapshot
+  return "${status}"
+}
+
+# Chooses the temporary name for a snapshot, and arranges for it to be deleted on exit.
+# Arguments: the path of the new snapshot.
+# Globals: sets PARTIAL_SNAPSHOT.
+name_partial_snapshot() {
+  local file=$1
+  PARTIAL_SNAPSHOT=${file%/*}/.${file##*/}.$$.$(machine_id)
+  at_exit remove_partial_snapshot
+}
+
+# Verifies a temporary snapshot file, flushes it to disk, and gives it its final name.
+# Arguments: the temporary file; the final path.
+# Globals: sets SAVED_SNAPSHOT_CHECKSUM.
+# Returns: nonzero if the snapshot is incomplete or the path already exists.
+publish_snapshot() {
+  local partial=$1 file=$2 checksum_fd status=0
+  # The checksum of the whole file is computed at the same time as the one that etcd embeds.
+  exec {checksum_fd}< <(openssl dgst -sha256 -r 2> /dev/null < "${partial}")
+  is_snapshot_intact "${partial}" && sync -- "${partial}" || status=1
+  read -r SAVED_SNAPSHOT_CHECKSUM _ <&"${checksum_fd}" || status=1
+  exec {checksum_fd}<&-
+  ((status == 0)) || return 1
+  mv -nT -- "${partial}" "${file}" || return 1
   # mv -n may report success without moving anything if the target exists.
-  [[ ! -e ${PARTIAL_SNAPSHOT} ]] || return 1
+  [[ ! -e ${partial} ]] || return 1
   sync -- "${file%/*}/"
 }
 
 # Deletes the temporary file of this run's snapshot, if there is one.
 remove_partial_snapshot() {
   if [[ -n ${PARTIAL_SNAPSHOT} ]]; then
-    rm -f -- "${PARTIAL_SNAPSHOT}"
+    rm -rf -- "${PARTIAL_SNAPSHOT}"
   fi
 }
 
@@ -43,8 +87,8 @@ remove_stale_partial_snapshots() {
   for file in "${dir}"/.*.db.*."${this_machine}"; do
     pid=${file%."${this_machine}"}
     pid=${pid##*.}
-    if is_number "${pid}" && [[ -f ${file} && ! -L ${file} && ! -d /proc/${pid} ]]; then
-      rm -f -- "${file}"
+    if is_number "${pid}" && [[ -e ${file} && ! -L ${file} && ! -d /proc/${pid} ]]; then
+      rm -rf -- "${file}"
     fi
   done
 }
@@ -55,7 +99,13 @@ create_snapshot_dir() {
   mkdir -p -- "${dir}"
 }
 
-# Deletes the given snapshot file.
+# Records next to the given snapshot that it belongs to this member.
+mark_snapshot_owner() {
+  local file=$1
+  (set -o noclobber && describe_snapshot_owner > "${file%/*}/.${file##*/}.owner") 2> /dev/null
+}
+
+# Deletes the given snapshot file and the record of its owner.
 # Returns: 1 if the file is not one of this host's scheduled snapshots.
 remove_old_snapshot() {
   local file=$1
@@ -63,6 +113,6 @@ remove_old_snapshot() {
     log_refused_effect "remove ${file}, which is not a scheduled snapshot of this host"
     return 1
   fi
-  rm -f -- "${file}"
+  rm -f -- "${file}" "${file%/*}/.${file##*/}.owner"
   log_effect "removed ${file}"
 }

@@ -42,11 +42,18 @@ describe_alarms() {
   printf '%s' "${description#, }"
 }
 
-# Prints a command that runs the etcdctl in a member's container. It works only on that member's host.
+# Prints a command that runs etcdctl on a member's host.
 # Arguments: the member's address; the arguments for etcdctl.
 print_etcdctl_command() {
   local address=$1 endpoint pki_dir=${CONF[PKI_DIR]}/etcd
   shift
+  if [[ ${address} == "${CONF[ADDRESS]}" ]]; then
+    print_tool_command etcdctl "$@"
+    return 0
+  fi
+  # Another host may have been installed by a release without bundlegen-etcdctl, so use the binary in etcd's container.
+  # It is in /usr/local/bin, which sudo may have removed from PATH.
+  printf 'env PATH=/usr/local/bin:/usr/bin:/bin '
   format_host_port "${address}" "${CONF[CLIENT_PORT]}" endpoint
   printf '%s' "nsenter --mount --target \"\$(pgrep -xo etcd)\" etcdctl '--endpoints=https://${endpoint}'"
   printf ' %s' "--cacert=${pki_dir}/ca.crt" "--cert=${pki_dir}/server.crt" "--key=${pki_dir}/server.key" "$@"

@@ -25,14 +25,41 @@ check_backup() {
   pass_check_by_default backup "scheduled snapshots to keep in ${CONF[BACKUP_DIR]}: ${CONF[BACKUP_KEEP]}"
 }
 
+# Prints the text that identifies this member as the owner of a snapshot. File names alone cannot, because two clusters
+# that share a directory may use the same cluster and host names.
+describe_snapshot_owner() {
+  printf '%s %s %s %s\n' "${CONF[CLUSTER]}" "${CONF[HOST]}" "${CONF[ADDRESS]}" "$(machine_id)"
+}
+
+# Tests whether other hosts may write to the backup directory. The default directory is private to this host.
+is_backup_dir_shareable() {
+  [[ ${CONF[BACKUP_DIR]} != "${HOST_STATE_DIR}/snapshots" ]]
+}
+
+# Tests whether the given snapshot has no recorded owner, as before bundlegen 0.4, and contains a member list without
+# this member. This reads the whole file.
+is_unmarked_foreign_snapshot() {
+  local file=$1
+  if ! is_backup_dir_shareable || [[ -s ${file%/*}/.${file##*/}.owner ]]; then
+    return 1
+  fi
+  ! grep -qF -e "\"peerURLs\":[\"${LOCAL_PEER_URL}\"" -- "${file}" && grep -qF -e '"peerURLs":[' -- "${file}"
+}
+
 # Prints the paths of this host's scheduled snapshots, one per line, oldest first.
 # A timestamp in the future comes from a wrong clock, so such snapshots are listed as the oldest.
 list_scheduled_snapshots() {
-  local file now prefix="${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-"
+  local file now owner_file owner this_owner='' prefix="${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-"
   local -a past=() future=()
   now=$(timestamp)
   for file in "${prefix}"*-scheduled.db; do
     [[ -f ${file} && ! -L ${file} && ${file#"${prefix}"} =~ ^([0-9]{8}T[0-9]{6}Z)-scheduled\.db$ ]] || continue
+    owner_file=${file%/*}/.${file##*/}.owner
+    if [[ -f ${owner_file} && -s ${owner_file} ]]; then
+      this_owner=${this_owner:-$(describe_snapshot_owner)}
+      read -r -n 1000 owner 2> /dev/null < "${owner_file}" || continue
+      [[ ${owner} == "${this_owner}" ]] || continue
+    fi
     if [[ ${BASH_REMATCH[1]} > ${now} ]]; then
       future+=("${file}")
     else
@@ -46,7 +73,8 @@ list_scheduled_snapshots() {
 
 # Takes a snapshot into the backup directory. Only after it succeeds, deletes the oldest ones beyond backup.keep.
 take_scheduled_snapshot() {
-  local -a snapshots
+  local file
+  local -a snapshots=()
   if [[ -z ${CONF[BACKUP_DIR]} ]]; then
     die_usage "--scheduled requires a backup section in the specification"
   fi
@@ -54,8 +82,16 @@ take_scheduled_snapshot() {
     refuse "${MISSING_MOUNT} is not mounted" "$(print_missing_mount_hint)"
   fi
   create_snapshot_dir "${CONF[BACKUP_DIR]}" || refuse "cannot create the backup directory ${CONF[BACKUP_DIR]}"
-  take_snapshot "${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-$(timestamp)-scheduled.db"
-  mapfile -t snapshots < <(list_scheduled_snapshots)
+  file=${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-$(timestamp)-scheduled.db
+  take_snapshot "${file}"
+  if is_backup_dir_shareable; then
+    mark_snapshot_owner "${file}" || warn "cannot record the owner of ${file}"
+  fi
+  while IFS= read -r file; do
+    if ! is_unmarked_foreign_snapshot "${file}"; then
+      snapshots+=("${file}")
+    fi
+  done < <(list_scheduled_snapshots)
   while ((${#snapshots[@]} > CONF[BACKUP_KEEP])); do
     remove_old_snapshot "${snapshots[0]}"
     snapshots=("${snapshots[@]:1}")
@@ -99,10 +135,10 @@ report_backup_age() {
       "$(print_missing_mount_hint)"
   elif [[ -z ${newest} ]]; then
     record_verdict backup warning "there is no snapshot in ${CONF[BACKUP_DIR]} yet" \
-      "Take one now: bundlegen-snapshot --scheduled"
+      "Take one now: /usr/local/sbin/bundlegen-snapshot --scheduled"
   elif ((age < 0)); then
     record_verdict backup warning "${newest} is dated in the future; the clock was ahead when it was taken" \
-      "Take a new snapshot: bundlegen-snapshot --scheduled"
+      "Take a new snapshot: /usr/local/sbin/bundlegen-snapshot --scheduled"
   elif ((age > 2 * interval)); then
     record_verdict backup warning "the newest snapshot is $((age / 3600)) h old" \
       "Check the snapshot service: systemctl status bundlegen-snapshot"

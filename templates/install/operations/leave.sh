@@ -107,7 +107,7 @@ remove_other_leaving_members() {
       fail "${NO_MEMBER_LIST_ERROR}" "$(print_no_quorum_hint)"
     fi
     if ! classify_leaving_members "${name}" reachable_members unreachable_ids; then
-      fail "${MEMBER_CHANGE_ERROR}" "${MANUAL_REMOVAL_HINT}"
+      fail "${MEMBER_CHANGE_ERROR}" "$(print_manual_removal_hint)"
     fi
     if [[ -n ${reachable_members} && ${TASK} != leave ]]; then
       fail "${name} is responding again, so it was not removed" "Power off ${name}, then run this bundle again."

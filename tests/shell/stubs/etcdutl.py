@@ -5,6 +5,7 @@ A restore writes the snapshot, the member list and a WAL header with the IDs tha
 Control files in /var/stub:
     etcdutl-version, etcdctl-version: The binary's version, or `none` if the image lacks it.
     restore-fails: The error message with which a restore fails.
+    etcdctl-snapshot: The file that `snapshot save` writes. Without it, the command fails.
 """
 
 import pathlib
@@ -28,6 +29,12 @@ if version == "none":
 if arguments == ["version"]:
     print(f"{program} version: {version}\nAPI version: 3.5")
     sys.exit()
+if arguments[0].startswith("--cacert="):
+    if arguments[-3:-1] == ["snapshot", "save"]:
+        if not (STUB / "etcdctl-snapshot").exists():
+            sys.exit("Error: etcdserver: permission denied")
+        pathlib.Path(arguments[-1]).write_bytes((STUB / "etcdctl-snapshot").read_bytes())
+    sys.exit(3 if "unknown" in arguments else 0)
 if program == "etcdctl" and version > "3.6":
     sys.exit("Error: unknown flag: --data-dir")
 if text := read_setting("restore-fails"):

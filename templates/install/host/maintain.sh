@@ -1,0 +1,248 @@
+# shellcheck shell=bash
+# The "maintain" verb, which is installed as bundlegen-maintain. It reclaims space in the local member's database.
+
+readonly MAINTENANCE_WAIT_SECONDS=900   # The default for --wait: how long to wait for other members' maintenance.
+readonly NEARLY_FULL_PERCENT=80         # From this share of the quota, the history is compacted.
+readonly DISARM_BELOW_PERCENT=90        # NOSPACE is cleared once every database is below this share of the quota.
+readonly WORTHWHILE_UNUSED_PERCENT=45   # With --scheduled, at least this share of the database must be unused,
+readonly WORTHWHILE_UNUSED_MIB=100      # and at least this much space.
+readonly DEFRAGMENTATION_RESERVE_MIB=64 # Space for one more WAL file.
+
+# A member's database, as set by measure_database.
+MEASURED_FILE_BYTES=0
+MEASURED_USED_BYTES=0
+MEASURED_QUOTA_BYTES=0
+MEASURED_REVISION=0
+
+# Implements the "maintain" verb: compacts if needed, defragments the local member, and clears NOSPACE if there is room.
+do_maintain() {
+  local own_id
+  require_maintainable_member own_id
+  if [[ ${SCHEDULED} == yes ]] && ! needs_compaction && ! is_defragmentation_worthwhile; then
+    log_info "Nothing to do: $(describe_database)."
+    return 0
+  fi
+  wait_for_maintenance_lock "${own_id}"
+  take_restart_lock
+
+  # Another member may have compacted the history or cleared the alarm during the wait.
+  require_maintainable_member own_id
+  require_quorum_during_defragmentation
+  log_info "Maintaining ${CONF[HOST]}: $(describe_database) ..."
+  if needs_compaction; then
+    compact_history "${MEASURED_REVISION}" || die_maintenance_failed "compact the history"
+    measure_database "${CONF[ADDRESS]}" || die_maintenance_failed "report its status"
+  fi
+  if [[ ${SCHEDULED} == no ]] || has_nospace_alarm || is_defragmentation_worthwhile; then
+    defragment_local_member "${own_id}"
+  fi
+  if has_nospace_alarm; then
+    clear_nospace_if_room
+  fi
+  log_info "Maintenance of ${CONF[HOST]} is complete."
+}
+
+# Reads the size of a member's database.
+# Arguments: address.
+# Globals: sets the MEASURED_* variables.
+# Returns: 1 without a valid response.
+measure_database() {
+  local address=$1
+  fetch_etcd_status "${address}" || return 1
+  parse_number MEASURED_FILE_BYTES "${JSON_FIELDS[dbsize]-}" || return 1
+  parse_number MEASURED_USED_BYTES "${JSON_FIELDS[dbsizeinuse]-}" "${MEASURED_FILE_BYTES}" || true
+  parse_number MEASURED_REVISION "${JSON_FIELDS[header.revision]-}" || true
+  # etcd reports its quota since 3.6.
+  parse_number MEASURED_QUOTA_BYTES "${JSON_FIELDS[dbsizequota]-}" || true
+  if ((MEASURED_QUOTA_BYTES == 0)); then
+    parse_number MEASURED_QUOTA_BYTES "$(installed_conf_value QUOTA_BYTES || true)" "${CONF[QUOTA_BYTES]}" || true
+  fi
+}
+
+# Prints the sizes of the measured database.
+describe_database() {
+  printf 'the database takes %d MiB of its %d MiB quota, and %d MiB are in use' \
+    "$((MEASURED_FILE_BYTES / 1048576))" "$((MEASURED_QUOTA_BYTES / 1048576))" "$((MEASURED_USED_BYTES / 1048576))"
+}
+
+# Tests whether the fetched alarms include NOSPACE.
+has_nospace_alarm() {
+  [[ " ${ACTIVE_ALARMS[*]} " == *':NOSPACE '* ]]
+}
+
+# Tests whether the history must be compacted. Normally that is left to the API server, because clients that still
+# watch an older revision have to list their keys again.
+needs_compaction() {
+  has_nospace_alarm || ((MEASURED_USED_BYTES >= NEARLY_FULL_PERCENT * (MEASURED_QUOTA_BYTES / 100)))
+}
+
+# Tests whether defragmenting the measured database gains enough to justify pausing the member.
+is_defragmentation_worthwhile() {
+  local unused=$((MEASURED_FILE_BYTES - MEASURED_USED_BYTES))
+  if ((MEASURED_FILE_BYTES >= NEARLY_FULL_PERCENT * (MEASURED_QUOTA_BYTES / 100))); then
+    ((unused >= MEASURED_QUOTA_BYTES / 10))
+  else
+    ((unused >= WORTHWHILE_UNUSED_MIB * 1048576 && unused >= WORTHWHILE_UNUSED_PERCENT * (MEASURED_FILE_BYTES / 100)))
+  fi
+}
+
+# Exits unless the local member is a voter that has a leader, and no alarm other than NOSPACE is active.
+# Arguments: the variable that receives the local member's ID.
+# Globals: loads the member list, and sets ACTIVE_ALARMS and the MEASURED_* variables.
+require_maintainable_member() {
+  local _result=$1 _own_id _alarm _hint="To find the cause, run: ${CONF[HEALTH_COMMAND]} --cluster"
+  if ! has_known_leader "${CONF[ADDRESS]}"; then
+    # With authentication, etcd's HTTP gateway rejects every client certificate that has a common name.
+    if [[ ${HTTP_BODY} == *@(CommonName|'user name'|'permission denied')* ]]; then
+      refuse "etcd has authentication enabled, which this command does not support" \
+        "Run this on one member at a time: $(print_tool_command etcdctl defrag --command-timeout=15m)" \
+        "If the database was full, then run: $(print_tool_command etcdctl alarm disarm)"
+    fi
+    refuse "this member does not respond or has no leader" "${_hint}"
+  fi
+  if ! fetch_member_list "${CONF[ADDRESS]}" || ! find_member_id "${LOCAL_PEER_URL}" _own_id; then
+    refuse "this host is not a voting member of a cluster that has a quorum" "${_hint}"
+  fi
+  fetch_alarms "${CONF[ADDRESS]}" || refuse "cannot read etcd's alarms" "${_hint}"
+  for _alarm in "${ACTIVE_ALARMS[@]}"; do
+    [[ ${_alarm} == *:NOSPACE ]] || refuse "etcd has raised the alarm ${_alarm#*:}" "${_hint}"
+  done
+  measure_database "${CONF[ADDRESS]}" || refuse "cannot read the size of the database" "${_hint}"
+  printf -v "${_result}" '%s' "${_own_id}"
+}
+
+# Acquires the maintenance lock, or exits with EXIT_LOCKED when --wait expires.
+# Arguments: the local member's ID.
+wait_for_maintenance_lock() {
+  local own_id=$1 started_at now attempt announced_holder='' holder hint='' limit
+  parse_number limit "${WAIT}" "${MAINTENANCE_WAIT_SECONDS}" || true
+  get_uptime_seconds started_at
+  # The first attempt only makes the claim.
+  for ((attempt = 0; ; attempt++)); do
+    if try_maintenance_lock "${own_id}"; then
+      return 0
+    fi
+    if [[ -n ${MAINTENANCE_HOLDER} && ${MAINTENANCE_HOLDER} != "${announced_holder}" ]]; then
+      announced_holder=${MAINTENANCE_HOLDER}
+      holder=${MEMBER_NAME_BY_ID[${MAINTENANCE_HOLDER}]-another host}
+      hint="If bundlegen-maintain was killed on ${holder}, run it there again, or release its lock: "
+      hint+=$(print_tool_command etcdctl role delete "${MAINTENANCE_CLAIM_PREFIX}${MAINTENANCE_HOLDER}")
+      log_info "Waiting up to ${limit} s for the maintenance of ${holder} to finish ..."
+      log_info "  ${hint}"
+    fi
+    get_uptime_seconds now
+    if ((attempt > 0 && now - started_at >= limit)); then
+      die "${EXIT_LOCKED}" "could not get the maintenance lock within ${limit} s; nothing was changed" \
+        "${hint:-Check the health of etcd: ${CONF[HEALTH_COMMAND]} --cluster}"
+    fi
+    if ((attempt > 0)); then
+      sleep 1
+    fi
+  done
+}
+
+# Exits unless the other members keep a quorum while the local member pauses, or the operator accepts the downtime.
+require_quorum_during_defragmentation() {
+  local override
+  override="To accept that the cluster pauses meanwhile, run: $(print_tool_command maintain --accept-downtime)"
+  assess_quorum
+  case ${QUORUM_STATE} in
+    kept) ;;
+    small)
+      # A cluster of this size cannot avoid the pause, and with NOSPACE it already rejects all writes.
+      if [[ ${DOWNTIME} != yes ]] && ! has_nospace_alarm; then
+        refuse "a ${#VOTERS[@]}-member cluster is unavailable while a member defragments" "${override}"
+      fi
+      ;;
+    lost)
+      if [[ ${DOWNTIME} != yes ]]; then
+        refuse "${QUORUM_MESSAGE}" "${QUORUM_HINT}" "${override}"
+      fi
+      ;;
+    *)
+      refuse "cannot confirm that the cluster has a quorum:${UNHEALTHY_VOTERS}" \
+        "To find the cause, run: ${CONF[HEALTH_COMMAND]} --cluster"
+      ;;
+  esac
+}
+
+# Exits with EXIT_UNHEALTHY after a request has failed, quoting etcd's reason.
+# Arguments: what etcd failed to do, as a verb phrase.
+die_maintenance_failed() {
+  local action=$1 reason='no response'
+  if [[ -n ${HTTP_STATUS} ]]; then
+    parse_json "${HTTP_BODY}" || true
+    reason=${JSON_FIELDS[message]:-HTTP status ${HTTP_STATUS}}
+  fi
+  die "${EXIT_UNHEALTHY}" "etcd did not ${action}: ${reason:0:300}" \
+    "Check the health of etcd: ${CONF[HEALTH_COMMAND]} --cluster"
+}
+
+# Hands over leadership, defragments the local member, and waits until it has caught up with the cluster.
+# Arguments: the local member's ID.
+defragment_local_member() {
+  local own_id=$1 member size_before=${MEASURED_FILE_BYTES}
+  require_defragmentation_space
+  # Compaction can take a while, so the earlier result may be out of date.
+  if needs_compaction; then
+    require_quorum_during_defragmentation
+  fi
+  for member in "${VOTERS[@]}"; do
+    if [[ ${QUORUM_STATE} == kept && ${member#*=} != "${CONF[ADDRESS]}" ]] && is_member_voting "${member}"; then
+      hand_over_leadership "${own_id}" "${member#*=}"
+      break
+    fi
+  done
+  defragment_database || die_maintenance_failed "defragment the database"
+  # A linearizable read returns only after the member has applied everything that was committed during its pause.
+  retry 120 1 etcd_post_json "${CONF[ADDRESS]}" /v3/kv/range '{"key":"AA==","count_only":true}' \
+    || die_maintenance_failed "resume serving after the defragmentation"
+  measure_database "${CONF[ADDRESS]}" || die_maintenance_failed "report its status"
+  log_info "  defragmented the database from $((size_before / 1048576)) MiB to $((MEASURED_FILE_BYTES / 1048576)) MiB"
+}
+
+# Exits unless the data directory has room for the copy of the database that a defragmentation writes.
+require_defragmentation_space() {
+  local free_kib needed_mib=$((MEASURED_USED_BYTES / 1048576 + DEFRAGMENTATION_RESERVE_MIB))
+  local -a df_lines
+  mapfile -t df_lines < <(df --block-size=1K --output=avail -- "${CONF[DATA_DIR]}")
+  parse_number free_kib "${df_lines[1]//[[:space:]]/}" || true
+  if ((free_kib / 1024 < needed_mib)); then
+    die "${EXIT_PREFLIGHT}" \
+      "defragmenting needs ${needed_mib} MiB in ${CONF[DATA_DIR]}, but only $((free_kib / 1024)) MiB are free" \
+      "Free some space on that file system, then run: $(print_tool_command maintain)"
+  fi
+}
+
+# Tests whether the measured database is small enough for etcd to accept writes again.
+has_room_below_quota() {
+  ((MEASURED_FILE_BYTES < DISARM_BELOW_PERCENT * (MEASURED_QUOTA_BYTES / 100)))
+}
+
+# Clears the NOSPACE alarms if every member that responds has room, or else names the members that remain.
+# Exits with EXIT_UNHEALTHY if the local database is still too large.
+clear_nospace_if_room() {
+  local member alarm full_members=''
+  if ! has_room_below_quota; then
+    die "${EXIT_UNHEALTHY}" "the NOSPACE alarm stays active, because $(describe_database)" \
+      "Increase quota-backend-bytes under etcd.extraArgs in cluster.yaml, build, and run the bundles." \
+      "Alternatively, delete keys that you no longer need. Then run: $(print_tool_command maintain)"
+  fi
+  for member in "${VOTERS[@]}"; do
+    if measure_database "${member#*=}" && ! has_room_below_quota; then
+      full_members+=" ${member%%=*}"
+    fi
+  done
+  if [[ -n ${full_members} ]]; then
+    log_info "The NOSPACE alarm stays active until these members have room too:${full_members}"
+    log_info "Run this on each of them: $(print_tool_command maintain)"
+    return 0
+  fi
+  # More members may have raised the alarm since it was read.
+  fetch_alarms "${CONF[ADDRESS]}" || die_maintenance_failed "report its alarms"
+  for alarm in "${ACTIVE_ALARMS[@]}"; do
+    if [[ ${alarm} == *:NOSPACE ]]; then
+      disarm_alarm "${CONF[ADDRESS]}" "${alarm%%:*}" NOSPACE || die_maintenance_failed "clear the NOSPACE alarm"
+    fi
+  done
+}

@@ -1,0 +1,89 @@
+"""The time and memory that a snapshot of a large database takes on a real host, compared with etcdctl.
+
+Set BUNDLEGEN_BENCH_SNAPSHOT_MIB to use a database of another size than 1 GiB.
+"""
+
+from __future__ import annotations
+
+import os
+import statistics
+import subprocess
+from pathlib import Path
+
+from tests.bench.timing import spread, timed
+from tests.e2e.rig import binaries, images, machine
+from tests.e2e.rig.host import Host, HostSpec
+from tests.e2e.rig.kubernetes import UnavailableError
+from tests.e2e.rig.rootfs import rootfs
+from tests.e2e.rig.session import Session
+from tests.support.e2e.clusters import BuiltCluster, run_bundle
+
+RUNS = 3
+OURS = ["bash", "/var/lib/bundlegen/bench/bundle/install.sh", "snapshot", "--output", "/root/bench.db"]
+# Until standard input is closed, samples the total proportional set size of the processes that started after this
+# script, in KiB. Then prints the maximum.
+MEMORY_PROBE = """declare -A old
+for process in /proc/[0-9]*; do old[${process}]=yes; done
+echo ready
+peak=0
+until read -r -t 0.1 || (($? <= 128)); do
+  total=0
+  for process in /proc/[0-9]*; do
+    [[ -z ${old[${process}]} && $(< "${process}/smaps_rollup") =~ Pss:\\ +([0-9]+) ]] && ((total += BASH_REMATCH[1]))
+  done 2> /dev/null
+  ((total <= peak)) || peak=${total}
+done
+echo "${peak}"
+"""
+
+
+def main(work: Path) -> None:
+    """Print the median times, their ratio, and the peak memory."""
+    try:
+        programs = binaries.from_environment()
+        if reason := machine.reason_against():
+            raise UnavailableError(reason)
+    except UnavailableError as reason:
+        print(f"a snapshot: not measured: {reason}")
+        return
+    size_mib = int(os.environ.get("BUNDLEGEN_BENCH_SNAPSHOT_MIB", "1024"))
+    directory = work / "snapshots"
+    directory.mkdir()
+    cluster = BuiltCluster.make(
+        directory, "bench", programs.version, ["10.0.0.6"], pki={"encryptionAlgorithm": "ECDSA-P256"}
+    )
+    archives = [images.etcd_archive(programs.etcd_image), images.pause_archive(programs.pause_image)]
+    ours: list[float] = []
+    theirs: list[float] = []
+    with Session() as session:
+        (host,) = session.boot([HostSpec("infra0", ("10.0.0.6/24",))], (programs.layer(), rootfs()), archives)
+        run_bundle(host, cluster.bundle(0))
+        pki = host.shared_path("/etc/kubernetes/pki/etcd")
+        client = f"{images.etcd_programs()}/usr/bin/etcdctl --endpoints {cluster.endpoint(0)} --cacert {pki}/ca.crt"
+        client += f" --cert {pki}/healthcheck-client.crt --key {pki}/healthcheck-client.key"
+        put = f"head -c 1M /dev/urandom | {client} --command-timeout 60s put large/$i"
+        session.run(["bash", "-ec", f"for i in $(seq {size_mib}); do {put}; done"], timeout=3600)
+        save = ["bash", "-c", f"{client} snapshot save {host.shared_path('/root')}/bench.db"]
+        for _ in range(RUNS):
+            theirs.append(timed(lambda: session.run(save, timeout=900)))
+            host.exec(["rm", "/root/bench.db"])
+            ours.append(timed(lambda: host.exec(OURS, timeout=900)))
+            host.exec(["rm", "/root/bench.db"])
+        peak_mib = measure_memory(host)
+    our_median, their_median = statistics.median(ours), statistics.median(theirs)
+    print(
+        f"a snapshot of {size_mib} MiB: {our_median:.1f} s ({spread(ours)}); etcdctl {their_median:.1f} s "
+        f"({spread(theirs)}); ratio {our_median / their_median:.2f} (goal 1.30 at 1024 MiB); "
+        f"peak memory {peak_mib:.0f} MiB (goal 100)",
+        flush=True,
+    )
+
+
+def measure_memory(host: Host) -> float:
+    """Take a snapshot and return the peak memory of all its processes, including the container's, in MiB."""
+    probe = host.start(["bash", "-c", MEMORY_PROBE], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    assert probe.stdout
+    probe.stdout.readline()
+    host.exec(OURS, timeout=900)
+    output, _ = probe.communicate()
+    return int(output) / 1024
