@@ -134,7 +134,7 @@ check_quota() {
     && ((CONF[QUOTA_BYTES] < installed_quota && used_kib > CONF[QUOTA_BYTES] / 1024)); then
     fail_check \
       "the database ($((used_kib / 1024)) MiB) exceeds the new quota-backend-bytes, so etcd would reject all writes" \
-      "Set a larger quota and rebuild the bundle, or first compact and defragment the database with etcdctl."
+      "Set a larger quota and rebuild the bundle, or first reclaim space on each host: $(print_tool_command maintain)"
   fi
   pass_check_by_default quota \
     "the database uses $((used_kib / 1024)) MiB, and the quota is $((CONF[QUOTA_BYTES] / 1048576)) MiB"

@@ -94,7 +94,7 @@ report_fragmentation() {
 
 # Prints how to reclaim the unused space in this member's database.
 print_reclaim_hint() {
-  printf 'To reclaim space, defragment one member at a time: %s' "$(print_etcdctl_command "${CONF[ADDRESS]}" defrag)"
+  printf 'To reclaim space, run this on every host: %s' "$(print_tool_command maintain)"
 }
 
 # Records the "disk-latency" verdict from the WAL fsyncs since etcd started. Call read_etcd_metrics first.

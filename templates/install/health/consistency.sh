@@ -182,7 +182,7 @@ report_data_hashes() {
       "THE MEMBERS HOLD DIFFERENT DATA at revision ${revision}:$(format_member_groups members_by_hash)"
   elif [[ -n ${members_without_hash} ]]; then
     record_verdict hash warning "cannot compare the data of these members:${members_without_hash%;}" \
-      "Compare the hashes manually: etcdctl endpoint hashkv --cluster"
+      "Compare the hashes manually: $(print_tool_command etcdctl endpoint hashkv --cluster)"
   fi
   pass_check_by_default hash "all responding members hold the same data (revision ${revision})"
 }

@@ -120,7 +120,7 @@ report_member_list() {
   local local_id hint severity=warning
   if ! fetch_member_list "${CONF[ADDRESS]}" local; then
     record_verdict member-list warning "cannot read the etcd member list over HTTP$(describe_refusal)" \
-      "Read it with etcdctl instead: etcdctl member list"
+      "Read it with etcdctl instead: $(print_tool_command etcdctl member list)"
   elif ! find_member_id "${LOCAL_PEER_URL}" local_id; then
     record_verdict member-list failed "this member is not in the etcd member list" \
       "If it was removed intentionally, run: ${INSTALLED_COMMAND} uninstall"
@@ -160,11 +160,16 @@ report_alarms() {
   fi
   METRIC_VALUES[alarms]=1
   case ${ALARM} in
-    NOSPACE) hint='The database is full. Compact and defragment it, or increase quota-backend-bytes.' ;;
+    NOSPACE)
+      hint="The database is full. To reclaim space and clear the alarm, run this on every host: "
+      hint+=$(print_tool_command maintain)
+      ;;
     CORRUPT) hint="The members hold different data. To see which ones differ, run: ${CONF[HEALTH_COMMAND]} --cluster" ;;
     *) hint='See https://etcd.io/docs' ;;
   esac
-  hint+=$'\n'$(print_disarm_hint "${CONF[HOST]}=${CONF[ADDRESS]}")
+  if [[ ${ALARM} != NOSPACE ]]; then
+    hint+=$'\n'$(print_disarm_hint "${CONF[HOST]}=${CONF[ADDRESS]}")
+  fi
   record_verdict alarms failed "etcd has raised the alarm ${ALARM}" "${hint}"
 }
 
