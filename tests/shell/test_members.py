@@ -160,6 +160,12 @@ def test_remove_refuses_when_member_is_ambiguous(member):
     assert "other" in run_bundle(member, remove_payload_after_skipped_move("infra2", "10.0.0.99"))
 
 
+def test_plan_of_add_lists_data_directory_and_kubelet(newcomer):
+    plan = newcomer.install(add_payload(), "plan").stdout
+    assert "new      /var/lib/etcd (0700 root:root)" in plan
+    assert "restart  kubelet" in plan
+
+
 def test_plan_names_member_to_remove(member):
     """Removing another host's member changes no file, but the plan must still show it."""
     kill_peers(member, "infra2")

@@ -39,7 +39,7 @@ do_plan() {
     fi
   done
   if is_live_system; then
-    if [[ " ${TASK_STEPS[${TASK}]} " == *' start_kubelet '* ]]; then
+    if [[ " ${TASK_STEPS[${TASK}]} " == *[[:space:]]start_kubelet[[:space:]]* ]]; then
       plan_system_changes "${kubelet_files_change}"
     fi
     for step in ${TASK_STEPS[${TASK}]}; do
