@@ -3,7 +3,7 @@
 
 MEMBER_HAS_LEFT=no # Whether the local member has left the cluster, in which case a rollback must not start etcd.
 
-readonly CLUSTER_HEALTH_HINT="To find the cause, run this on another member's host: bundlegen-health --cluster"
+readonly CLUSTER_HEALTH_HINT="To find the cause, run this on another member: /usr/local/sbin/bundlegen-health --cluster"
 
 # Finds this host's member in the loaded member list: by the ID in its WAL or, if there is no WAL, by its peer URL.
 # Arguments: the variable that receives the member's ID.
