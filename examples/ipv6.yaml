@@ -1,6 +1,6 @@
 # An IPv6-only cluster with custom ports and ECDSA keys. The hosts do not need kubeadm.
 name: lab-etcd
-kubernetesVersion: v1.34.2
+kubernetesVersion: v1.35.9
 hosts:
   - name: node-a
     address: "fd00:10::a"

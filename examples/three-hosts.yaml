@@ -1,7 +1,7 @@
 # The three hosts from the Kubernetes guide "Set up a High Availability etcd Cluster with kubeadm".
 # All other fields have their default values, which are listed in docs/specification.md.
 name: prod-etcd
-kubernetesVersion: v1.31.4
+kubernetesVersion: v1.35.9
 hosts:
   - name: infra0
     address: 10.0.0.6

@@ -24,6 +24,7 @@ from bundlegen.plan.model import Plan
 from bundlegen.plan.operations.registry import get_operation
 from bundlegen.plan.planner import plan_change
 from bundlegen.record import files
+from bundlegen.spec.advisories import list_version_warnings
 from bundlegen.spec.load import LoadedSpec, load_spec
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History
@@ -156,6 +157,7 @@ def outdated_store_error(cluster_output: Path, store: Path, unknown: Sequence[st
 def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.ImageArchives) -> tuple[str, ...]:
     """Return the warnings about the inputs: the specification, the clock, missing images and edits without effect."""
     warnings = [*map(str, loaded.warnings), *clock.list_clock_warnings()]
+    warnings += [f"{loaded.path}: {message}" for message in list_version_warnings(plan.cluster, clock.now().date())]
     # Without any archive, the hosts are expected to have their images already, or to use a registry.
     if archives.files:
         missing_images = required.describe_missing_images(plan.cluster, archives.images)

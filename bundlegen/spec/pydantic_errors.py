@@ -30,7 +30,7 @@ _SYNONYMS: Final = {
 """Names that other tools use for each field, in lowercase and without dashes or underscores."""
 _EXAMPLES: Final = {
     "name": "infra0",
-    "kubernetesVersion": "v1.31.4",
+    "kubernetesVersion": "v1.35.9",
     "address": "10.0.0.6",
     "certificate": "ca.crt",
     "key": "ca.key",
@@ -122,7 +122,7 @@ def _describe_string_error(path: FieldPath, value: Any, raw_text: str) -> tuple[
         return f"{text} is {_describe_type(value)}, not an IP address", "examples: 10.0.0.6, fd00::6"
     if path == ("kubernetesVersion",):
         number = text.lstrip("v")
-        example = f"v{number}.0" if number.count(".") == 1 else "v1.31.4"
+        example = f"v{number}.0" if number.count(".") == 1 else "v1.35.9"
         return f"YAML reads {text} as a number, not as a version", f"use a full version such as {example}"
     return f"must be a string, but YAML reads {text} as {_describe_type(value)}", f'quote it: "{text}"'
 

@@ -13,7 +13,7 @@ from bundlegen.spec.validate import validate_spec
 from bundlegen.system.jinja import get_jinja_environment
 
 DEFAULT_CLUSTER_NAME: Final = "etcd"
-KUBERNETES_VERSION: Final = "v1.31.4"
+KUBERNETES_VERSION: Final = "v1.35.9"
 TEMPLATE: Final = "cluster.yaml.j2"
 
 

@@ -79,7 +79,7 @@ def _validate_kubernetes_version(text: str) -> str:
             raise invalid_value_error(
                 text, "is a pre-release or has a build suffix", f"use a plain release version such as {release[1]}"
             )
-        raise invalid_value_error(text, "is not a valid Kubernetes version", "example: v1.31.4")
+        raise invalid_value_error(text, "is not a valid Kubernetes version", "example: v1.35.9")
     if match[1] != "1" or int(match[2]) not in RELEASES_BY_MINOR:
         raise invalid_value_error(text, "is not supported", f"bundlegen supports Kubernetes {SUPPORTED_VERSION_RANGE}")
     return f"v{match[1]}.{match[2]}.{match[3]}"
@@ -306,7 +306,7 @@ def _string_annotations(
 
 _MINORS: Final = "|".join(map(str, RELEASES_BY_MINOR))
 KubernetesVersion = Annotated[
-    str, *_string_annotations(_validate_kubernetes_version, rf"v?1\.({_MINORS})\.[0-9]+", "v1.31.4")
+    str, *_string_annotations(_validate_kubernetes_version, rf"v?1\.({_MINORS})\.[0-9]+", "v1.35.9")
 ]
 ClusterName = Annotated[
     str, *_string_annotations(_validate_cluster_name, _LABEL, "prod-etcd", maxLength=MAX_NAME_LENGTH)

@@ -158,7 +158,8 @@ def test_closed_stdout_pipe_is_not_an_error(spec_dir: Path, args: tuple[str, ...
         check=False,
     )
     os.close(write_end)
-    assert (result.returncode, result.stderr) == (0, "")
+    assert result.returncode == 0
+    assert [line for line in result.stderr.splitlines() if not line.startswith("bundlegen: warning: ")] == []
 
 
 def start_build(spec_dir: Path) -> subprocess.Popen[str]:

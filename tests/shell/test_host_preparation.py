@@ -2,10 +2,13 @@
 
 import json
 
+from bundlegen.kubernetes import RELEASES_BY_MINOR
+from bundlegen.spec.starter import KUBERNETES_VERSION
 from tests.support.manual import read_code_blocks
 from tests.support.shell.payload import Payload
 from tests.support.shell.preflight_cases import enable_swap
 
+DOCUMENTED_MINOR = int(KUBERNETES_VERSION.split(".")[1])
 # The relevant part of the output of `containerd config default` on Debian 12 (containerd 1.6.20).
 DEFAULT_CONTAINERD_CONFIG = """version = 2
 disabled_plugins = []
@@ -32,6 +35,8 @@ def failed_checks(host):
 
 def test_new_host_passes_preflight_after_the_documented_commands(host):
     printed = "".join(block.text for block in read_code_blocks("getting-started.md") if block.kind == "sh online")
+    # The sandbox has an older Kubernetes version than the page, so substitute its pause image as the page instructs.
+    printed = printed.replace(f"pause:{RELEASES_BY_MINOR[DOCUMENTED_MINOR].pause_tag}/", "pause:3.10/")
     for name, text in STUB_COMMANDS.items():
         host.write(f"/usr/local/sbin/{name}", f"#!/bin/bash\n{text}\n").chmod(0o755)
     for name in ("keyrings", "sources.list.d"):
