@@ -33,7 +33,7 @@ create_data_dir() {
 # Renames a directory that contains etcd data. An existing target is never overwritten.
 # Arguments: the source path; the target path.
 # Globals: MOVED_ASIDE
-# Returns: 1 if a path is not allowed, the target exists, or the rename fails.
+# Returns: 1 if a path is not allowed, the target exists, or the rename or its flush fails.
 move_data() {
   local source=$1 target=$2
   if ! is_allowed_data_path "${source}" || ! is_allowed_data_path "${target}"; then
@@ -44,6 +44,7 @@ move_data() {
     return 1
   fi
   mv -T -- "${ROOT}${source}" "${ROOT}${target}" || return 1
+  sync -- "${ROOT}${source%/*}/" "${ROOT}${target%/*}/" || return 1
   if [[ ${target} == *.bundlegen-[0-9]* ]]; then
     MOVED_ASIDE+=("${target}")
     log_effect "moved the etcd data to ${ROOT}${target}; delete it when you no longer need it"

@@ -63,7 +63,10 @@ undo_import() {
   read -r digest backup_name <<< "${previous_image}"
   if ! wait_for_runtime; then
     warn "the container runtime is not responding, so the import of ${name} was not rolled back"
-  elif [[ -z ${digest} ]]; then
+    return 0
+  fi
+  discard_unfinished_import || warn "cannot remove the images of an unfinished import from the container runtime"
+  if [[ -z ${digest} ]]; then
     untag_image "${name}"
     if image_digest "${name}" > /dev/null; then
       warn "cannot remove the image ${name} from the container runtime"
@@ -88,4 +91,99 @@ pin_image() {
   if ! is_runtime crio; then
     kube_ctr images label "$(normalize_image_name "${name}")" io.cri-containerd.pinned=pinned > /dev/null 2>&1 || true
   fi
+}
+
+# Flushes the container runtime's image store to disk. Runtimes record an image as complete while its unpacked files are
+# still in the page cache, so a power cut would leave a "complete" image of empty files.
+# Returns: 1 if the flush fails.
+flush_image_store() {
+  local dir
+  local -a dirs=()
+  while read -r dir; do
+    if [[ ${dir} == /* && -d ${dir} ]]; then
+      dirs+=("${dir}")
+    fi
+  done < <(list_image_store_dirs)
+  if ((${#dirs[@]} > 0)); then
+    sync -f -- "${dirs[@]}"
+  else
+    sync
+  fi
+}
+
+# Prints the directories in which the running container runtime keeps images, one per line. They are configurable, and
+# may be on different file systems.
+list_image_store_dirs() {
+  if is_runtime crio; then
+    podman info --format '{{.Store.GraphRoot}}' 2> /dev/null || true
+  else
+    kube_ctr plugins list --detailed 2> /dev/null | sed -nE 's/^[[:blank:]]+root[[:blank:]]+//p' || true
+  fi
+}
+
+# Prints the IDs of containerd's expiring leases, one per line. An import or a pull holds such a lease while it runs.
+list_import_leases() {
+  local lease details
+  if is_runtime crio; then
+    return 0
+  fi
+  while read -r lease details; do
+    if [[ ${details} == *containerd.io/gc.expire=* ]]; then
+      printf '%s\n' "${lease}"
+    fi
+  done < <(kube_ctr leases list 2> /dev/null || true)
+}
+
+# Records on disk that an archive is about to be imported, with everything that discard_unfinished_import needs.
+# The record has one line "image ID NAME" per image that the import adds, "id ID" if the runtime does not have that
+# image under any name, and "lease ID" per lease that exists already.
+# Arguments: the archive's path in the payload.
+# Returns: 1 if the record cannot be written.
+mark_import_started() {
+  local archive=$1 image_id name lease record=''
+  while read -r image_id name; do
+    if ! has_runtime_image_with_id "${image_id}" "${name}"; then
+      record+="image ${image_id} ${name}"$'\n'
+    fi
+    if ! image_digest "${image_id}" > /dev/null; then
+      record+="id ${image_id}"$'\n'
+    fi
+  done < <(list_bundled_images "${archive}")
+  for lease in $(list_import_leases); do
+    record+="lease ${lease}"$'\n'
+  done
+  write_state_file "${HOST_STATE_DIR}/importing" "${record}"
+}
+
+# Deletes the record that mark_import_started wrote.
+clear_import_mark() {
+  rm -f -- "${HOST_STATE_DIR}/importing" && sync -- "${HOST_STATE_DIR}"
+}
+
+# Removes whatever an unfinished import added to the container runtime. Importing over it would not repair it, because
+# runtimes skip the layers that they have already unpacked. Does nothing if no import is unfinished.
+# Returns: 1 if the runtime does not respond or still has one of the images. The record is then kept.
+discard_unfinished_import() {
+  local record='' keyword image_id name lease
+  has_unfinished_import || return 0
+  wait_for_runtime || return 1
+  read_text "${HOST_STATE_DIR}/importing" record
+  # The lease of a killed import would protect its layers from garbage collection for a day.
+  for lease in $(list_import_leases); do
+    if [[ ${record} != *"lease ${lease}"$'\n'* ]]; then
+      kube_ctr leases delete --sync "${lease}" > /dev/null 2>&1 || return 1
+    fi
+  done
+  while read -r keyword image_id name; do
+    if [[ ${keyword} == id ]]; then
+      name=${image_id}
+    elif [[ ${keyword} != image ]] || ! has_runtime_image_with_id "${image_id}" "${name}"; then
+      continue
+    fi
+    untag_image "${name}"
+    if image_digest "${name}" > /dev/null; then
+      return 1
+    fi
+  done <<< "${record}"
+  clear_import_mark
 }

@@ -109,9 +109,15 @@ archive_journal() {
 # Returns: 1, after printing an error, if a directory cannot be deleted.
 discard_journals() {
   local dir
+  local -a existing_dirs=()
   # The restored files may be on other file systems, and must reach the disk before their journal is gone.
-  sync -f -- "${ROOT}"{/etc,/usr,/var/lib,"${CONF[DATA_DIR]}","${CONF[DATA_DIR]%/*}/","${LOCAL_WAL_DIR%/*}/"} \
-    2> /dev/null || true
+  # The sync of uutils coreutils flushes nothing if one of its operands is missing.
+  for dir in "${ROOT}"{/etc,/usr,/var/lib,"${CONF[DATA_DIR]}","${CONF[DATA_DIR]%/*}/","${LOCAL_WAL_DIR%/*}/"}; do
+    if [[ -d ${dir} ]]; then
+      existing_dirs+=("${dir}")
+    fi
+  done
+  sync -f -- "${existing_dirs[@]}" 2> /dev/null || true
   for dir in "$@"; do
     # The rename is atomic, so an interruption cannot leave a partly deleted journal.
     if mv -T -- "${dir}" "${HOST_STATE_DIR}/undone" && sync -- "${HOST_STATE_DIR}" && remove_state_leftovers; then

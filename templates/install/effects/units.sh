@@ -12,6 +12,10 @@ control_unit() {
     return 1
   fi
   systemctl "$@" "${unit}" > /dev/null 2>&1 || return 1
+  # systemctl does not flush the symbolic links that it creates or removes.
+  if [[ $1 == @(enable|disable) ]]; then
+    sync -f -- /etc/systemd/system || return 1
+  fi
   log_effect "$* ${unit}"
 }
 

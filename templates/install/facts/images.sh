@@ -119,3 +119,15 @@ get_image_tool() {
     printf ctr
   fi
 }
+
+# Tests whether an image import was started but not flushed to disk. Its images may be damaged.
+has_unfinished_import() {
+  [[ -f ${HOST_STATE_DIR}/importing ]]
+}
+
+# Tests whether an unfinished import includes the given image.
+# Arguments: image ID, image name.
+is_in_unfinished_import() {
+  local image_id=$1 name=$2
+  has_unfinished_import && grep -qxF -- "image ${image_id} ${name}" "${HOST_STATE_DIR}/importing"
+}

@@ -1,9 +1,15 @@
 # shellcheck shell=bash
 # Import of the bundled container images. Imports are journaled, so that a rollback reverses them.
 
-# Imports each image archive of the bundle, unless the container runtime already has its images.
+# Imports each image archive of the bundle, unless the container runtime already has its images. An import that an
+# earlier run did not finish is done again. Exits on failure.
 import_archives() {
   local archive
+  if ! discard_unfinished_import; then
+    fail "cannot remove the possibly damaged images of an interrupted import from the container runtime" \
+      "They are listed in ${HOST_STATE_DIR}/importing. Remove the containers that use them, and run this bundle again." \
+      "Check the container runtime's log: journalctl -u containerd -u crio -n 50"
+  fi
   for archive in "${IMAGE_ARCHIVES[@]}"; do
     if ! has_archive_images "${archive}"; then
       import_and_verify_archive "${archive}"
@@ -11,9 +17,20 @@ import_archives() {
   done
 }
 
-# Tests whether the container runtime has every named image of the given archive.
-# An archive may list one name for several architectures; any one of those images is enough.
+# Tests whether the container runtime has every named image of the given archive, and none is from an unfinished import.
 has_archive_images() {
+  local archive=$1 image_id name
+  while read -r image_id name; do
+    if is_in_unfinished_import "${image_id}" "${name}"; then
+      return 1
+    fi
+  done < <(list_bundled_images "${archive}")
+  has_archive_image_names "${archive}"
+}
+
+# Tests whether the container runtime lists every named image of the given archive.
+# An archive may list one name for several architectures; any one of those images is enough.
+has_archive_image_names() {
   local archive=$1 image_id name
   local -A is_present=()
   while read -r image_id name; do
@@ -33,7 +50,13 @@ import_and_verify_archive() {
   while read -r image_id name; do
     journal_image_import "${image_id}" "${name}"
   done < <(list_bundled_images "${archive}")
+  if ! mark_import_started "${archive}"; then
+    fail "cannot write ${HOST_STATE_DIR}/importing" "Free up disk space, or make the file system writable."
+  fi
   output=$(import_archive "${archive}" 2>&1) || status=$?
+  if ((status != 0)); then
+    discard_unfinished_import || true
+  fi
   if ((status == 2)); then
     origin=${ARCHIVE_SOURCE_FILE:-${CONF[IMAGES_FILE]:-the bundle}}
     fail "cannot read an intact copy of ${archive} from ${origin}" \
@@ -46,7 +69,10 @@ import_and_verify_archive() {
   if ((status != 0)); then
     fail "the container runtime failed to import ${archive}: ${output##*$'\n'}" "${hint}"
   fi
-  if ! has_archive_images "${archive}" && [[ -n $(list_bundled_images "${archive}") ]]; then
+  if ! flush_image_store || ! clear_import_mark; then
+    fail "cannot flush the images of ${archive} to disk" "Check the kernel log for disk errors: journalctl -k -n 50"
+  fi
+  if ! has_archive_image_names "${archive}" && [[ -n $(list_bundled_images "${archive}") ]]; then
     fail "the container runtime imported ${archive} without an error, but its images are missing" "${hint}"
   fi
   log_info "  imported ${archive}"

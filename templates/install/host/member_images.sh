@@ -17,12 +17,12 @@ import_images() {
 # No new journal is needed, because the journal of the original install already lists them.
 # Globals: REPAIR_SUMMARY
 reimport_missing_images() {
-  local name missing_images=''
+  local image_id name missing_images=''
   if ! is_live_system || [[ -z $(list_bundled_images) ]] || ! wait_for_runtime; then
     return 0
   fi
-  while read -r _ name; do
-    if ! image_digest "${name}" > /dev/null; then
+  while read -r image_id name; do
+    if ! image_digest "${name}" > /dev/null || is_in_unfinished_import "${image_id}" "${name}"; then
       missing_images+=" ${name}"
     fi
   done < <(list_bundled_images)
