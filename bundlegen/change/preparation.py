@@ -162,6 +162,12 @@ def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.Imag
     if archives.files:
         missing_images = required.describe_missing_images(plan.cluster, archives.images)
         warnings += [f"{loaded.path}: images: {message}" for message in missing_images]
+    if "crio" in plan.cluster.kubelet.container_runtime_endpoint:
+        warnings += [
+            f"{loaded.path}: images: podman cannot import {path} for CRI-O, because it is an OCI layout with several "
+            "images (use one archive per image, as downloaded by the commands that `bundlegen images` prints)"
+            for path in archives.multi_image_layouts
+        ]
     # pki.ca only says where files are on the workstation, so an edit to it deserves no warning.
     warnings += [
         f"{edit} has no effect on any host; the current CA is kept"

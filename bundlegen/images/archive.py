@@ -39,14 +39,19 @@ class Archive(NamedTuple):
     size: int
     sha256: str
     images: tuple[Image, ...]
+    is_multi_image_layout: bool = False
 
 
 @dataclass(frozen=True)
 class ImageArchives:
-    """The image archives that bundles carry, and the images in each."""
+    """The image archives that bundles carry, and the images in each.
+
+    ``multi_image_layouts`` has the paths of the OCI layouts that list several images, which podman cannot import.
+    """
 
     files: tuple[ImageFile, ...]
     images_by_archive: Mapping[str, tuple[Image, ...]]
+    multi_image_layouts: tuple[Path, ...] = ()
 
     @property
     def images(self) -> tuple[Image, ...]:
@@ -56,7 +61,9 @@ class ImageArchives:
     def select(self, names: Container[str]) -> ImageArchives:
         """Return only the archives with the given names."""
         files = tuple(file for file in self.files if file.name in names)
-        return ImageArchives(files, {name: images for name, images in self.images_by_archive.items() if name in names})
+        images_by_archive = {name: images for name, images in self.images_by_archive.items() if name in names}
+        layouts = tuple(file.path for file in files if file.path in self.multi_image_layouts)
+        return ImageArchives(files, images_by_archive, layouts)
 
 
 def read_tar_blocks(path: Path) -> Iterator[bytes]:
@@ -106,17 +113,21 @@ def read_archive(path: Path) -> Archive:
         OSError: The archive cannot be read.
     """
     stream = _HashingStream(read_tar_blocks(path))
-    images = _read_images(stream)
-    return Archive(path, stream.size, stream.digest.hexdigest(), images)
+    images, is_multi_image_layout = _read_images(stream)
+    return Archive(path, stream.size, stream.digest.hexdigest(), images, is_multi_image_layout)
 
 
 def read_images_from_blocks(source: Iterator[bytes]) -> tuple[Image, ...]:
     """Consume an uncompressed archive and return its images, raising ImageError if it is invalid."""
-    return _read_images(_HashingStream(source))
+    return _read_images(_HashingStream(source))[0]
 
 
-def _read_images(stream: _HashingStream) -> tuple[Image, ...]:
-    """Parse the images in a tar stream, and read the stream to its end so that its checksum is complete."""
+def _read_images(stream: _HashingStream) -> tuple[tuple[Image, ...], bool]:
+    """Parse the images in a tar stream, and read the stream to its end so that its checksum is complete.
+
+    Returns:
+        The images, and whether the archive is an OCI layout with several images.
+    """
     try:
         entries, links = _read_entries(stream)
     except ImageError:
@@ -127,7 +138,7 @@ def _read_images(stream: _HashingStream) -> tuple[Image, ...]:
     images = contents.parse_images(entries, links)
     while stream.read(_BLOCK_SIZE):
         pass
-    return images
+    return images, contents.is_multi_image_layout(entries)
 
 
 def read_archives(paths: Sequence[Path], spec: Path) -> ImageArchives:
@@ -160,6 +171,7 @@ def read_archives(paths: Sequence[Path], spec: Path) -> ImageArchives:
             ImageFile(name, archive.path, archive.sha256, archive.size) for name, archive in sorted(archives.items())
         ),
         {name: archive.images for name, archive in archives.items()},
+        tuple(archive.path for archive in archives.values() if archive.is_multi_image_layout),
     )
 
 

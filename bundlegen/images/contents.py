@@ -80,6 +80,13 @@ def parse_images(entries: Mapping[str, ArchiveEntry], links: Mapping[str, str]) 
     return images
 
 
+def is_multi_image_layout(entries: Mapping[str, ArchiveEntry]) -> bool:
+    """Return whether a valid archive is an OCI layout with several images and no manifest.json."""
+    if "manifest.json" in entries:
+        return False
+    return len(_require_list(_load_json_object(entries, "index.json").get("manifests"))) > 1
+
+
 def _parse_docker_images(entries: Mapping[str, ArchiveEntry], links: Mapping[str, str]) -> Iterator[Image]:
     """Yield the images of a Docker archive, verifying the checksums of uncompressed layers."""
     for manifest in _require_list(_load_json(entries, "manifest.json")):
