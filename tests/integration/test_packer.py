@@ -166,7 +166,7 @@ def test_seed_script_authorizes_new_private_key(templates_dir: Path, tmp_path: P
     subprocess.run([*seed, "seed"], cwd=tmp_path, check=True)
     seed_dir = tmp_path / "seed"
     assert sorted(path.name for path in seed_dir.iterdir()) == ["builder", "builder.pub", "meta-data", "user-data"]
-    assert (seed_dir / "user-data").read_text().startswith("#cloud-config\nssh_authorized_keys:\n  - ssh-ed25519 ")
+    assert (seed_dir / "user-data").read_text().startswith("#cloud-config\nssh_authorized_keys:\n  - ecdsa-sha2-")
     assert (seed_dir / "builder.pub").read_text().strip() in (seed_dir / "user-data").read_text()
     assert (seed_dir / "builder").stat().st_mode & 0o077 == 0
     assert subprocess.run([*seed, "seed"], cwd=tmp_path, check=False, capture_output=True).returncode == 1

@@ -12,7 +12,8 @@ main() {
   umask 077
   mkdir -- "$1"
   cd -- "$1"
-  ssh-keygen -q -t ed25519 -N '' -C 'builder of a bundlegen image' -f builder
+  # OpenSSH in FIPS mode neither generates nor accepts Ed25519 keys.
+  ssh-keygen -q -t ecdsa -b 384 -N '' -C 'builder of a bundlegen image' -f builder
   local key
   key=$(< builder.pub)
   printf '#cloud-config\nssh_authorized_keys:\n  - %s\n' "${key}" > user-data
