@@ -23,6 +23,7 @@ is_sealed() {
 unseal_keys() {
   local code
   [[ ${CONF[SEALED]} == yes && ${FILES_IN_PLACE} == no ]] || return 0
+  require_unseal_support
   create_private_dir
   UNSEALED_KEYS_DIR=${PRIVATE_TMP_DIR}/keys
   if [[ -n ${UNLOCK_FILE} ]]; then
@@ -32,6 +33,18 @@ unseal_keys() {
     return 0
   fi
   decrypt_sealed_keys "${code}" || die_wrong_unlock_code
+}
+
+# Exits unless openssl can derive the key of a sealed file. Otherwise, the correct unlock code would look wrong.
+# The FIPS provider of OpenSSL 4 refuses the 8-byte salt, which is the only size that OpenSSL before 3.2 can read.
+require_unseal_support() {
+  local output
+  if ! output=$(openssl enc -d -aes-256-cbc -pbkdf2 -iter 10000 -md sha256 -pass "pass:${UNLOCK_CODE_ALPHABET}" \
+    -S 0123456789ABCDEF -P 2>&1 < /dev/null); then
+    refuse "openssl on this host cannot decrypt sealed keys: ${output%%$'\n'*}" \
+      "Sealing needs OpenSSL 1.1.1 or later, and does not work with OpenSSL 4 in FIPS mode." \
+      "Build the change again with --replace and without --seal, and protect the bundles in transit."
+  fi
 }
 
 # Finds the unlock code in standard input, which may be a table of the codes of all hosts. It uses the first line that

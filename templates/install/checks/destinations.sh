@@ -18,11 +18,25 @@ check_destinations() {
   if ((EUID != 0)); then
     pass_check_by_default destinations "skipped: only root can test write access"
   elif ((${#unwritable[@]} > 0)); then
-    fail_check "these paths are not writable: ${!unwritable[*]}" \
-      "Look for a read-only mount (findmnt) or an immutable attribute (lsattr), or specify other directories."
+    fail_check "these paths are not writable: ${!unwritable[*]}" "$(print_unwritable_hint "${!unwritable[@]}")"
   else
     pass_check_by_default destinations "all destination paths are writable"
   fi
+}
+
+# Prints how to make the given paths writable. No field can move the files in /usr/local, which is read-only on systems
+# such as Flatcar, so the hint has a command that mounts a writable copy of each such directory.
+print_unwritable_hint() {
+  local path
+  printf 'Look for a read-only mount (findmnt) or an immutable attribute (lsattr).'
+  for path in "${@%/}"; do
+    if [[ -z ${ROOT} && ${path} == /usr/local?(/*) && -d ${path} ]]; then
+      printf '\nIf %s is read-only by design, run: %s && %s && %s' "${path}" \
+        "mkdir -p /opt${path} && cp -a ${path}/. /opt${path}" \
+        "mount --bind /opt${path} ${path}" \
+        "echo '/opt${path} ${path} none bind' >> /etc/fstab"
+    fi
+  done
 }
 
 # Checks that this host is not a Kubernetes node. The install would take over the node's kubelet and stop its Pods.

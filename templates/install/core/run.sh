@@ -66,7 +66,8 @@ begin_run() {
   prepare_standard_streams
   clean_environment
   if [[ -x ${APPLY_COMMAND_PATH} ]]; then
-    RUN=${APPLY_COMMAND_PATH##*/}
+    # The full path also works with RHEL's sudo, whose PATH lacks /usr/local/sbin.
+    RUN=${APPLY_COMMAND_PATH}
   fi
   trap on_exit EXIT
   trap on_error ERR

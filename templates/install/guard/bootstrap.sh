@@ -43,15 +43,25 @@ bootstrap_wal() {
     network=host
   fi
   get_uptime_seconds started_at
-  # Descriptor 9 holds the installer's lock. Close it, because the container may outlive this run.
+  # Descriptor 9 holds the installer's lock. Close it and the output, because the container may outlive this run.
   write_private_file first-start run_unreachable_etcd "$(manifest_image "${manifest}")" "${network}" "${flags[@]}" \
-    9>&- &
+    9>&- > /dev/null 2>&1 &
   etcd_job=$!
   wait_for_bootstrapped_wal "${etcd_job}" "${started_at}"
   remove_helper_container
+  if ! retry "${SECONDS_TO_WAIT}" 0.05 has_job_exited "${etcd_job}"; then
+    fail "timed out after ${SECONDS_TO_WAIT} seconds waiting for the temporary etcd container to stop" \
+      "Remove the container ${HELPER_CONTAINER} with $(get_image_tool), then run this bundle again."
+  fi
   wait "${etcd_job}" || true
   chown_initial_wal
   update_member_record
+}
+
+# Tests whether the background job with the given process ID has exited.
+has_job_exited() {
+  local pid=$1
+  [[ ! -d /proc/${pid} ]]
 }
 
 # Waits until the temporary etcd has created its WAL. If etcd exits or SECONDS_TO_WAIT pass first, removes the container
