@@ -1,9 +1,13 @@
 """Runs that are killed at an awkward moment, and restarts or uninstalls that put the quorum at risk."""
 
+import shlex
+import subprocess
+
 import pytest
 
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, renew_payload
-from tests.support.shell.payload import CLUSTER_STATE_DIR, KUBELET_CONFIG, Payload
+from tests.support.shell.members import kill_peers
+from tests.support.shell.payload import CLUSTER_STATE_DIR, KUBELET_CONFIG, POD_MANIFEST, Payload
 
 pytestmark = pytest.mark.long("rare timing; test_killed.py and test_quorum.py cover the common cases")
 
@@ -68,3 +72,15 @@ def test_rollback_to_killed_at_its_start_is_finished_completely(host):
     assert sum(journal.read_text().endswith("undo\n") for journal in journals) == 1, result.calls
     assert host.run(COPY_DIR, "rollback").returncode == 0
     assert host.tree() == before
+
+
+@pytest.mark.parametrize(("options", "answer", "exit_code"), [((), "no", 2), ((), "yes", 0), (("--yes",), "", 0)])
+def test_uninstall_on_a_terminal_asks_before_it_gives_up_the_quorum(three, options, answer, exit_code):
+    kill_peers(three, "infra1")
+    command = shlex.join(three.command(["/bin/bash", "-p", f"{COPY_DIR}/install.sh", "uninstall", *options]))
+    result = subprocess.run(
+        ["script", "--quiet", "--return", "--command", command, "/dev/null"],
+        input=f"{answer}\n", capture_output=True, text=True, timeout=200, check=False,
+    )  # fmt: skip
+    assert result.returncode == exit_code, result.stdout
+    assert three.path(POD_MANIFEST).exists() == (exit_code != 0)

@@ -60,7 +60,8 @@ Options for snapshot:
 Options for rollback and uninstall:
   --to CHANGE             Roll back every change after CHANGE. Shows the impact and asks for
                           confirmation (rollback only).
-  --yes                   With --to, do not ask for confirmation.
+  --yes                   Do not ask for confirmation. rollback asks with --to, and uninstall asks on
+                          a terminal if the cluster would lose its quorum.
   --no-etcd               Leave no etcd on this host, not even one that ran here before bundlegen
                           (uninstall only).
 

@@ -10,7 +10,7 @@ readonly OPTION_TABLE=(
   '--allow PATH|ALLOWED|hygiene'
   '--check|CHECK_ONLY=yes|bake hygiene'
   '--to CHANGE|ROLLBACK_TARGET|rollback'
-  '--yes|ASSUME_YES=yes|rollback'
+  '--yes|ASSUME_YES=yes|rollback uninstall'
   '--no-etcd|NO_ETCD=yes|uninstall'
   '--wait SECONDS|WAIT|all'
   '--cluster|REQUIRE_ALL_MEMBERS=yes|health'
@@ -116,8 +116,8 @@ require_compatible_options() {
   if [[ ${SCHEDULED} == yes && -n ${SNAPSHOT_OUTPUT} ]]; then
     die_usage "--scheduled cannot be combined with --output, because it chooses the file name itself"
   fi
-  if [[ ${ASSUME_YES} == yes && -z ${ROLLBACK_TARGET} ]]; then
-    die_usage "--yes can only be used with rollback --to"
+  if [[ ${ASSUME_YES} == yes && ${VERB} == rollback && -z ${ROLLBACK_TARGET} ]]; then
+    die_usage "--yes can only be used with rollback --to and with uninstall"
   fi
   if [[ -n ${ROOT} ]] && verb_requires live; then
     die_usage "${VERB} works only on the running system and cannot be combined with --root"

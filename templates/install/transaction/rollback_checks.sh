@@ -59,8 +59,8 @@ needs_rollback_quorum_check() {
   [[ ${CONF[CA_ROUND]} != now && " ${JOURNALED_CHANGES[*]} " != *'-restore '* ]]
 }
 
-# Warns if stopping this member for good leaves the cluster without a quorum.
-# This is not an error, because it is also how a whole cluster is shut down.
+# Warns if stopping this member for good leaves the cluster without a quorum. On a terminal, an uninstall also asks
+# for confirmation unless --yes was given. This is not an error, because it is also how a whole cluster is shut down.
 # Arguments: the directories of the journals to roll back, newest first.
 warn_if_quorum_will_be_lost() {
   # A member that joined later is removed from the member list first, which lowers the quorum.
@@ -71,6 +71,9 @@ warn_if_quorum_will_be_lost() {
   if [[ ${QUORUM_STATE} == lost || (${QUORUM_STATE} == small && ${#VOTERS[@]} == 2) ]]; then
     warn "without this member, the cluster has no quorum and cannot accept writes" \
       "To bring this member back, run its bundle again: ${RUN} ${CONF[HOST]}.run"
+    if [[ ${VERB} == uninstall && -t 0 && ${ASSUME_YES} == no ]]; then
+      ask_for_confirmation
+    fi
   fi
 }
 
