@@ -5,7 +5,7 @@
 
 # Each check is implemented by the function check_NAME, with underscores in place of hyphens.
 readonly CHECKS=(root tools architecture systemd clock hostname member history api-server trust kubeadm kubelet runtime
-  swap forwarding endpoint images etcd edits)
+  system swap forwarding endpoint images etcd edits)
 # These checks protect the host from damage, so --ignore does not accept them.
 readonly MANDATORY_CHECKS=' root member api-server '
 
@@ -174,6 +174,32 @@ check_runtime() {
   else
     record_verdict runtime failed "there is no container runtime socket at ${CONF[RUNTIME_ENDPOINT]}" \
       "Start the runtime, or correct kubelet.containerRuntimeEndpoint in the specification and build again."
+  fi
+}
+
+# Checks the cgroup and kernel versions that the SystemVerification check of `kubeadm init` and `kubeadm join` refuses.
+# Source: kubernetes/system-validators v1.12.1 (cgroup v1) and v1.9.1 (the kernel; only a warning from v1.10.1).
+check_system() {
+  local version_output kubelet_minor=0 kubeadm_minor=0 kernel severity=failed
+  if has_api_server_manifest; then
+    record_verdict system ok "skipped because this host is already a control plane"
+    return 0
+  fi
+  get_kubelet_minor_version kubelet_minor || true
+  kubeadm_version version_output
+  read_minor_version "${version_output}" kubeadm_minor || true
+  kernel=$(uname -r)
+  if ((kubelet_minor >= 35)) && [[ $(stat --file-system --format %T /sys/fs/cgroup) != cgroup2fs ]]; then
+    record_verdict system failed "this host uses cgroup v1, which kubeadm refuses for kubelet 1.${kubelet_minor}" \
+      "Add systemd.unified_cgroup_hierarchy=1 to the kernel command line, and reboot."
+  elif ((kubeadm_minor >= 32)) && [[ ${kernel} =~ ^([23]|4\.([0-9]|1[0-8]))\. ]]; then
+    if ((kubeadm_minor > 32)); then
+      severity=warning
+    fi
+    record_verdict system "${severity}" "kubeadm 1.${kubeadm_minor} does not support the kernel ${kernel}" \
+      "Use a newer kernel, or pass --ignore-preflight-errors=SystemVerification to kubeadm."
+  else
+    record_verdict system ok "kubeadm accepts this host's kernel and cgroup version"
   fi
 }
 

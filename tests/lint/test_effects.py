@@ -43,6 +43,7 @@ OPTIONAL_COMMANDS = {
     "journalctl": r"(?!.*--(vacuum|rotate|flush)).*",
     "kubeadm": r"(config (validate|images list)|version) .*",
     "podman": r"(image (inspect|exists)|images) .*",
+    "ssh-keygen": "-Y check-novalidate .*",
     "systemctl": r"(show|is-active|--version)\b.*|is-\$ kubelet\.service",
     "systemd-analyze": "calendar .*",
     "tar": r"(-xOf|-tvf) -",

@@ -140,11 +140,43 @@ check_quota() {
     "the database uses $((used_kib / 1024)) MiB, and the quota is $((CONF[QUOTA_BYTES] / 1048576)) MiB"
 }
 
-# Warns if SELinux is in enforcing mode.
+# Warns if SELinux would confine the etcd Pod and its directories lack the label for containers. Neither
+# container-selinux nor Fedora's policy gives containers access to /var/lib/etcd.
 check_selinux() {
-  if [[ $(read_first_line /sys/fs/selinux/enforce) == 1 ]]; then
-    warn_check "SELinux is enforcing and may deny etcd access to its keys and data" \
-      "Install the container-selinux package. To list denials, run: ausearch -m avc"
+  local dir commands=''
+  if [[ $(read_first_line /sys/fs/selinux/enforce) != 1 ]]; then
+    pass_check_by_default selinux "SELinux is not enforcing"
+    return 0
   fi
-  pass_check_by_default selinux "SELinux is not enforcing"
+  if ! may_runtime_confine_pod; then
+    pass_check_by_default selinux "SELinux is enforcing, but the container runtime does not confine the etcd Pod"
+    return 0
+  fi
+  for dir in "${CONF[DATA_DIR]}" "${CONF[PKI_DIR]}"; do
+    if [[ $(stat --format %C -- "${dir}" 2> /dev/null) != *:container_file_t:* ]]; then
+      commands+=$'\n'"semanage fcontext -a -t container_file_t '${dir}(/.*)?'"
+      commands+=" && mkdir -p -m 0700 ${dir} && restorecon -R ${dir}"
+    fi
+  done
+  if [[ -n ${commands} ]]; then
+    warn_check "SELinux is enforcing and the runtime may confine the etcd Pod, denying it access to its keys and data" \
+      "Unless your policy already allows that access, run:${commands}"
+  fi
+  pass_check_by_default selinux "etcd's directories have the SELinux label for containers"
+}
+
+# Tests whether the container runtime applies SELinux labels to the etcd Pod, or its settings are unknown.
+# By default, containerd labels no Pods, and CRI-O labels none that use the host's network.
+may_runtime_confine_pod() {
+  local line_count value
+  get_runtime_setting lines line_count
+  if [[ ${line_count:-0} == 0 ]]; then
+    return 0
+  elif is_runtime crio; then
+    get_runtime_setting hostnetwork_disable_selinux value
+    [[ ${value} == false ]]
+  else
+    get_runtime_setting enable_selinux value
+    [[ ${value} == true ]]
+  fi
 }

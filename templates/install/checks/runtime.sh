@@ -84,6 +84,9 @@ check_kubeadm() {
     fail_check \
       "kubeadm is ${version:-not installed}, but version 1.${bundle_minor} or 1.$((bundle_minor + 1)) is required" \
       "Install one of those versions, or rebuild the bundle with \`manifest: rendered\`, which does not need kubeadm."
+  elif ((installed_minor >= 36)) && [[ ${CONF[ETCD_IMAGE_EXACT]} != no && ${CONF[ETCD_IMAGE]##*:} == ?(v)3.5.* ]]; then
+    fail_check "kubeadm ${version} always passes --feature-gates, which etcd 3.5 does not support" \
+      "Install kubeadm 1.${bundle_minor}, or rebuild the bundle with \`manifest: rendered\`."
   elif ((installed_minor >= 28)) && ! output=$(kubeadm config validate --config "${config}" 2>&1); then
     fail_check "kubeadm ${version} does not accept ${CONF[KUBEADM_CONFIG]}: ${output//$'\n'/ }" \
       "Rebuild the bundle for the installed version."
@@ -93,17 +96,31 @@ check_kubeadm() {
 
 # Checks that the container runtime's socket exists and, if crictl or ctr is installed, that the runtime responds.
 check_runtime() {
-  local socket=${CONF[RUNTIME_ENDPOINT]#unix://} probe_failed=no
-  if has_command crictl; then
-    timeout 10 crictl --runtime-endpoint "${CONF[RUNTIME_ENDPOINT]}" version > /dev/null 2>&1 || probe_failed=yes
-  elif is_runtime containerd && has_command ctr; then
-    timeout 10 ctr --address "${socket}" version > /dev/null 2>&1 || probe_failed=yes
+  local socket=${CONF[RUNTIME_ENDPOINT]#unix://} status=0 timed_out=124
+  probe_runtime || status=$?
+  # An overloaded host can miss the time limit once although its runtime works.
+  if [[ -S ${socket} ]] && ((status == timed_out)); then
+    status=0
+    probe_runtime || status=$?
   fi
-  if [[ ! -S ${socket} || ${probe_failed} == yes ]]; then
+  if [[ -S ${socket} ]] && ((status == timed_out)); then
+    fail_check "the container runtime on ${socket} timed out twice, after 10 seconds each" \
+      "The host may be overloaded. Try again, or check the runtime's log: journalctl -u containerd -u crio -n 50"
+  elif [[ ! -S ${socket} ]] || ((status != 0)); then
     fail_check "the container runtime does not respond on ${socket}" \
       "Install and start containerd or CRI-O, or correct kubelet.containerRuntimeEndpoint and rebuild the bundle."
   fi
   pass_check_by_default runtime "found the container runtime at ${socket}"
+}
+
+# Asks the container runtime for its version. Succeeds without asking if neither crictl nor ctr is installed.
+# Returns: the tool's status, or 124 if it takes more than 10 seconds.
+probe_runtime() {
+  if has_command crictl; then
+    timeout 10 crictl --runtime-endpoint "${CONF[RUNTIME_ENDPOINT]}" version > /dev/null 2>&1
+  elif is_runtime containerd && has_command ctr; then
+    timeout 10 ctr --address "${CONF[RUNTIME_ENDPOINT]#unix://}" version > /dev/null 2>&1
+  fi
 }
 
 # Gets the containerd version as MAJOR * 1000 + MINOR: 1006 for containerd 1.6.

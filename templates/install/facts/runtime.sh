@@ -33,6 +33,7 @@ get_runtime_setting() {
 load_runtime_settings() {
   local line section='' key value line_count=0
   local keys='cgroup_manager|default_runtime_name|disabled_plugins|pause_image|sandbox|sandbox_image|SystemdCgroup'
+  keys+='|enable_selinux|hostnetwork_disable_selinux'
   keys+='|dump_failed'
   find_containerd_command
   while IFS= read -r line; do

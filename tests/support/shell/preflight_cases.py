@@ -129,6 +129,7 @@ def _use_kubelet_1_26(host, payload):
 
 def _enforce_selinux(host, payload):
     host.write("/sys/fs/selinux/enforce", "1")
+    _edit_containerd_config("  sandbox_image", "  enable_selinux = true\n  sandbox_image")(host, payload)
 
 
 def _require_cgroup_v2(host, payload):
