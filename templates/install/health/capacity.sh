@@ -68,7 +68,7 @@ report_database_size() {
   local size quota hint
   parse_number size "$1" || return 0
   parse_number quota "$2" || return 0
-  if ((quota > 0 && size >= quota / 100 * QUOTA_WARNING_PERCENT)); then
+  if ((quota > 0 && size >= quota * QUOTA_WARNING_PERCENT / 100)); then
     hint="At 100%, etcd rejects all writes. $(print_reclaim_hint)"$'\n'
     hint+='If that frees too little, raise quota-backend-bytes in etcd.extraArgs and run: bundlegen build cluster.yaml'
     record_verdict database warning \
@@ -84,7 +84,7 @@ report_fragmentation() {
   parse_number size "$1" || return 0
   parse_number in_use "$2" || return 0
   reclaimable=$((size > in_use ? size - in_use : 0))
-  if ((reclaimable >= RECLAIMABLE_WARNING_BYTES && reclaimable >= size / 100 * RECLAIMABLE_WARNING_PERCENT)); then
+  if ((reclaimable >= RECLAIMABLE_WARNING_BYTES && reclaimable >= size * RECLAIMABLE_WARNING_PERCENT / 100)); then
     record_verdict fragmentation warning \
       "$((reclaimable / 1048576)) MiB of the $((size / 1048576)) MiB database is unused and can be reclaimed" \
       "$(print_reclaim_hint)"

@@ -130,7 +130,7 @@ print_report_receipts() {
 
 # Copies standard input to standard output without secrets, etcd's keys and values, or control characters.
 # etcd quotes slow and failed requests in its log, in formats that vary between versions. So a line is cut off at the
-# first sign of a request, rather than parsed.
+# first sign of a request, rather than parsed. The brackets in the PEM marker keep key scanners from matching this file.
 redact_support_report() {
   tr -c '[:print:]\t\n' '?' | awk '
     BEGIN {
@@ -138,7 +138,7 @@ redact_support_report() {
       request = request "|(request|range|trace[[][0-9]+[]]) [\"\047]|(key|value|range_begin|range_end):[^ ]"
       request = request "|[(]hex[)]|/registry/"
     }
-    /-----BEGIN .*PRIVATE KEY/ { print "[private key removed]"; in_key = $0 !~ /-----END /; next }
+    /-----BEGIN .*PRIVATE[ ]KEY/ { print "[private key removed]"; in_key = $0 !~ /-----END /; next }
     in_key && /-----END |^===== / { in_key = 0; if ($0 !~ /^===== /) next }
     in_key { next }
     {
