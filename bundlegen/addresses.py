@@ -159,7 +159,7 @@ def validate_dns_name(
         raise InvalidValueError(f"is {len(text)} characters long; the limit is {max_length}", "shorten it")
     if _LOOKS_NUMERIC.fullmatch(name):
         if parse_ip(text) is None:
-            raise invalid_value_error(text, "is not a valid IP address", "check it for typos")
+            raise invalid_value_error(text, "is not a valid IP address", "check the value for typos")
         raise invalid_value_error(text, "is an IP address, not a name", "use a name such as infra0")
     if _SUBDOMAIN.fullmatch(name):
         return

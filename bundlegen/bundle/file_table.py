@@ -23,7 +23,7 @@ from bundlegen.pki import catalog
 if TYPE_CHECKING:
     from bundlegen.spec.model import AnyHostSpec, Cluster
 
-NOT_READ_BY_SERVICES: Final = Restart("none", "neither kubelet nor etcd reads it")
+NOT_READ_BY_SERVICES: Final = Restart("none", "neither kubelet nor etcd reads this file")
 _ALL_ROLES: Final[tuple[layout.Role, ...]] = (layout.ROLE_MEMBER, layout.ROLE_CONTROL_PLANE)
 
 
@@ -64,7 +64,7 @@ FILES: Final[tuple[FileDeclaration, ...]] = (
         conf_key="KUBELET_DROPIN",
         mode=layout.MODE_PLAIN,
         description="drop-in for kubelet.service",
-        restart=Restart("kubelet", "it sets the kubelet command line"),
+        restart=Restart("kubelet", "this file sets the kubelet command line"),
         render=from_template("kubelet/20-etcd-service-manager.conf.j2"),
     ),
     FileDeclaration(
@@ -90,7 +90,7 @@ FILES: Final[tuple[FileDeclaration, ...]] = (
         conf_key="KUBEADM_CONFIG",
         mode=layout.MODE_SECRET,
         description="kubeadm configuration",
-        restart=Restart("pod", "kubeadm generates the static Pod manifest from it", manifest_mode="kubeadm"),
+        restart=Restart("pod", "kubeadm generates the static Pod manifest from this file", manifest_mode="kubeadm"),
         render=lambda context: context.renderer.render_kubeadm_config(context.require_host()),
         per_host=True,
         roles=_ALL_ROLES,
@@ -225,7 +225,7 @@ FILES: Final[tuple[FileDeclaration, ...]] = (
 def _declare_pki_restarts() -> dict[str, Restart]:
     """Return the restart for the certificate and the key of each catalog entry, by destination."""
     read_at_startup = Restart("etcd", "etcd reads its CA at startup")
-    read_at_handshake = Restart("none", "it is read again for each TLS handshake")
+    read_at_handshake = Restart("none", "the file is reloaded for each TLS handshake")
     restarts = {}
     for spec in catalog.CATALOG:
         path = layout.pki_path(spec.base_name)

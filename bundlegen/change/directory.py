@@ -92,7 +92,9 @@ class StagingDirectory:
         if differences and not replace:
             raise ConflictError(
                 f"{self.destination} already exists with different contents: {'; '.join(differences)}",
-                hint="move it away to keep it, or add --replace" if replaceable else "move it away to keep it",
+                hint="to keep it, move it elsewhere, or add --replace"
+                if replaceable
+                else "to keep it, move it elsewhere",
             )
         return bool(differences)
 

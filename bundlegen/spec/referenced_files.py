@@ -153,7 +153,7 @@ def _diagnose_file(file: Path) -> tuple[str, str] | None:
     except (OSError, ValueError) as error:
         message, hint = explain_read_error(error)
         if getattr(error, "errno", None) in _NOT_FOUND_ERRNOS:
-            hint = "check the path; it is relative to the specification"
+            hint = "check the path, which is relative to the specification"
         return f"{escaped_path} {message}", hint
     return (f"{escaped_path} is empty", "replace it with a valid file") if is_empty else None
 
@@ -174,14 +174,14 @@ def resolve_image_archives(
             continue
         matches = list(_expand_pattern(pattern, directory))
         if not matches:
-            hint = "save the image there or correct the path; it is relative to the specification"
+            hint = "save the image there, or correct the path, which is relative to the specification"
             problems.append(SpecFinding(path, f"no file matches {quote_for_message(pattern)}", hint))
         for file in matches:
             if diagnosis := _diagnose_image(file):
                 problems.append(SpecFinding(path, *diagnosis))
             elif (other := archives.setdefault(file.name, file)) != file:
                 message = f"two files are named {file.name}: {other} and {file}"
-                problems.append(SpecFinding(path, message, "rename one of them"))
+                problems.append(SpecFinding(path, message, "rename one of the two files"))
     if len(archives) > _MAX_IMAGES:
         message = f"{len(archives)} files match; the limit is {_MAX_IMAGES}"
         problems.append(SpecFinding(("images",), message, "use more specific patterns"))

@@ -77,7 +77,7 @@ def check_host_count(cluster: Cluster) -> Iterator[SpecFinding]:
     write_cost = f"every write must be acknowledged by {count // 2 + 1} members"
     hint = "use 3 hosts to tolerate one failure"
     if count == 1:
-        message = "with a single host, losing that host loses the cluster and its data"
+        message = "with a single host, a failure of that host can destroy the cluster and its data"
     elif count == 2:
         message = "with two hosts, etcd stops if either one fails"
     elif count % 2 == 0:
@@ -177,7 +177,7 @@ def check_validity_periods(cluster: Cluster) -> Iterator[SpecFinding]:
         )
     elif SHORTEST_VALIDITY <= cert_period < _SHORT_VALIDITY_THRESHOLD:
         message = f"certificates expire after only {format_duration(cert_period)}, and members then reject each other"
-        hint = "hosts do not renew certificates automatically; plan to run bundlegen renew before they expire"
+        hint = "hosts do not renew certificates automatically; run bundlegen renew before the certificates expire"
         yield SpecFinding(cert_period_path, message, hint, is_warning=True)
     if pki.not_before_margin > LONGEST_MARGIN:
         yield SpecFinding(
@@ -220,7 +220,9 @@ def check_trusted_signer(cluster: Cluster) -> Iterator[SpecFinding]:
     if trust is None:
         return
     if trust.allowed_signers is not None and trust.signers:
-        yield SpecFinding(("trust", "signers"), "cannot be combined with allowedSigners", "remove one of them")
+        yield SpecFinding(
+            ("trust", "signers"), "cannot be combined with allowedSigners", "remove one of the two fields"
+        )
     elif trust.allowed_signers is None and not trust.signers:
         hint = "set allowedSigners to the path of an allowed signers file; see ssh-keygen(1)"
         yield SpecFinding(("trust",), "does not specify any public key", hint)

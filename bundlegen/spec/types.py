@@ -146,7 +146,7 @@ def _validate_fingerprint(text: str) -> str:
 def _validate_host_path(text: str) -> str:
     """Validate that a path on the hosts is absolute, normalized and free of unsafe characters."""
     if not text.startswith("/"):
-        raise invalid_value_error(text, "is not an absolute path", "start it with /")
+        raise invalid_value_error(text, "is not an absolute path", "use a path that starts with /")
     if not _fullmatch(_PATH, text):
         invalid_character = next(c for c in text if not _fullmatch(_PATH, f"/{c}"))
         hint = "use only letters, digits and . _ - + @ in paths on hosts"
@@ -250,7 +250,7 @@ def _validate_flag_name(text: str) -> str:
 def _validate_flag_value(text: str) -> str:
     """Validate that a flag value can be passed literally as one argument in a Pod manifest."""
     if not text.isprintable():
-        raise invalid_value_error(text, "contains a control character", "write it on one line")
+        raise invalid_value_error(text, "contains a control character", "write the value on one line")
     if "$(" in text:
         raise invalid_value_error(text, "contains $(, which the kubelet would expand", "use a literal value")
     if len(text) > 4096:

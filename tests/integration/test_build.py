@@ -176,7 +176,7 @@ def test_differing_change_is_overwritten_only_with_replace(tmp_path: Path) -> No
     assert result.returncode == 4
     assert result.stderr == (
         "bundlegen: error: out/prod/create already exists with different contents: infra1.run differs "
-        "(move it away to keep it, or add --replace)\n"
+        "(to keep it, move it elsewhere, or add --replace)\n"
     )
     result = run(tmp_path, "build", "cluster.yaml", "--seal", "--replace")
     assert result.returncode == 0, result.stderr
