@@ -133,3 +133,11 @@ def test_check_script_runs_in_directory_with_shell_metacharacters(tmp_path: Path
     result = run_packer(null, "build", "-color=false", "-var=ssh_host=192.0.2.7", ".")
     assert result.returncode == 0, result.stdout
     assert "base.run: OK" in result.stdout
+
+
+@pytest.mark.long("the templates are also validated with their default values")
+def test_qemu_builder_accepts_cpu_model_and_extra_arguments(templates_dir: Path) -> None:
+    directory = templates_dir / "qemu"
+    result = validate(directory, "-var", "cpu_model=host", "-var", 'qemu_args=[["-serial", "file:console.log"]]')
+    assert (result.returncode, result.stdout.strip() + result.stderr) == (0, "")
+    assert '["-cpu", var.cpu_model]], var.qemu_args' in (directory / "source.pkr.hcl").read_text()
