@@ -84,3 +84,24 @@ def test_timer_acts_only_when_there_is_enough_to_gain(start):
         script += f"""MEASURED_FILE_BYTES={size * MIB} MEASURED_USED_BYTES={used * MIB}
             needs_compaction && printf compact; is_defragmentation_worthwhile && printf defragment; echo\n"""
     assert finish(start(script))[1].splitlines() == list(expected.values())
+
+
+def test_lock_and_quorum_are_confirmed_again_after_a_compaction(start):
+    """A compaction can outlast the lease of the restart lock, and another member can fail meanwhile."""
+    script = f"""
+        CONF[HOST]=infra0 SCHEDULED=no DOWNTIME=no
+        MEASURED_QUOTA_BYTES={100 * MIB} MEASURED_FILE_BYTES={90 * MIB} MEASURED_USED_BYTES={90 * MIB}
+        require_maintainable_member() {{ printf -v "$1" 1; }}
+        wait_for_maintenance_lock() {{ :; }}
+        require_defragmentation_space() {{ :; }}
+        assess_quorum() {{ :; }}
+        measure_database() {{ MEASURED_USED_BYTES={MIB}; }}
+        request_restart_lock() {{ echo locked; }}
+        compact_history() {{ QUORUM_STATE=lost QUORUM_MESSAGE='a member has failed'; }}
+        defragment_database() {{ echo defragmenting; exit; }}
+        do_maintain
+    """
+    status, output = finish(start(script))
+    assert "defragmenting" not in output
+    assert (status, output.count("locked")) == (11, 2)
+    assert "a member has failed" in output

@@ -104,6 +104,13 @@ take_restart_lock() {
   request_restart_lock || true
 }
 
+# Releases the restart lock and acquires it again with a new lease, because the previous lease may have expired.
+# Globals: RESTART_LEASE_ID
+renew_restart_lock() {
+  RESTART_LEASE_ID=''
+  take_restart_lock
+}
+
 # Sends one blocking request for the restart lock. The lock's name is "bundlegen", encoded in base64.
 request_restart_lock() {
   etcd_write_json "${CONF[ADDRESS]}" /v3/lock/lock "{\"name\":\"YnVuZGxlZ2Vu\",\"lease\":\"${RESTART_LEASE_ID}\"}"

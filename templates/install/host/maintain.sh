@@ -31,6 +31,9 @@ do_maintain() {
   log_info "Maintaining ${CONF[HOST]}: $(describe_database) ..."
   if needs_compaction; then
     compact_history "${MEASURED_REVISION}" || die_maintenance_failed "compact the history"
+    # A compaction can outlast the restart lock, and another member may have stopped meanwhile.
+    renew_restart_lock
+    require_quorum_during_defragmentation
     measure_database "${CONF[ADDRESS]}" || die_maintenance_failed "report its status"
   fi
   if [[ ${SCHEDULED} == no ]] || has_nospace_alarm || is_defragmentation_worthwhile; then
@@ -183,10 +186,6 @@ die_maintenance_failed() {
 defragment_local_member() {
   local own_id=$1 member size_before=${MEASURED_FILE_BYTES}
   require_defragmentation_space
-  # Compaction can take a while, so the earlier result may be out of date.
-  if needs_compaction; then
-    require_quorum_during_defragmentation
-  fi
   for member in "${VOTERS[@]}"; do
     if [[ ${QUORUM_STATE} == kept && ${member#*=} != "${CONF[ADDRESS]}" ]] && is_member_voting "${member}"; then
       hand_over_leadership "${own_id}" "${member#*=}"
