@@ -13,6 +13,7 @@ SENSITIVE_LINES = (
     r'2020-01-02 03:04:05 W | etcdserver: read-only range request "key:\"hidden\" " took too long',
     "panic: freepages: failed to get all reachable pages (key[0]=(hex)hidden on leaf page(3))",
     "proxy http://user:hidden@proxy.example:3128 password=hidden",
+    "webhook password=hidden failed for /registry/pods",
 )
 
 

@@ -86,7 +86,8 @@ print_report_host_state() {
   # Environment is left out, because it may contain credentials.
   systemctl show -p Id -p LoadState -p ActiveState -p SubState -p UnitFileState -p Result -p NRestarts \
     -p ActiveEnterTimestamp -p DropInPaths -- kubelet.service containerd.service crio.service \
-    bundlegen-health.timer bundlegen-snapshot.timer bundlegen-snapshot.service
+    bundlegen-health.timer bundlegen-snapshot.timer bundlegen-snapshot.service \
+    bundlegen-maintain.timer bundlegen-maintain.service
   print_report_heading Mounts
   findmnt --list --output TARGET,SOURCE,FSTYPE,VFS-OPTIONS
   print_report_heading 'Disk space'
@@ -143,7 +144,9 @@ redact_support_report() {
     in_key { next }
     {
       gsub(/:\/\/[^\/@ "]+@/, "://[removed]@")
-      if (match($0, request) || match(tolower($0), /(password|passwd|secret|auth-token|bearer)["=: ]+[^"=: ]/))
+      if (match($0, request))
+        $0 = substr($0, 1, RSTART - 1) "[rest of line removed]"
+      if (match(tolower($0), /(password|passwd|secret|auth-token|bearer)["=: ]+[^"=: ]/))
         $0 = substr($0, 1, RSTART - 1) "[rest of line removed]"
       print substr($0, 1, 2000)
     }'
