@@ -44,7 +44,7 @@ def load_history(store: Path) -> History:
                 f"{path} is missing, but changes have been built for this cluster", hint=_RESTORE_HINT
             ) from None
         return History(is_legacy_store=key_pairs.has_leaf_certificates(store))
-    lines = content.split(b"\n")[:-1]
+    lines = ledger.split_json_lines(content)
     if not lines and (key_pairs.has_leaf_certificates(store) or os.path.lexists(store / STORE_JSON)):
         raise StoreError(f"{path} is empty, but changes have been built for this cluster", hint=_RESTORE_HINT)
     entries = []
@@ -64,14 +64,15 @@ def load_history(store: Path) -> History:
 def begin_history(store: Path) -> None:
     """Write the history's header line if it is missing. Call this before issuing any certificate."""
     with suppress(FileNotFoundError):
-        if b"\n" in read_private_file(store / HISTORY_FILE):
+        if ledger.split_json_lines(read_private_file(store / HISTORY_FILE)):
             return
     append_history(store, [HistoryHeader()])
 
 
 def is_empty_history(path: Path) -> bool:
     """Return whether a history file contains nothing but its header."""
-    return all(isinstance(parse_history_line(line), HistoryHeader) for line in path.read_bytes().split(b"\n")[:-1])
+    lines = ledger.split_json_lines(path.read_bytes())
+    return all(isinstance(parse_history_line(line), HistoryHeader) for line in lines)
 
 
 def append_history(store: Path, entries: Iterable[HistoryLine | HistoryHeader]) -> None:

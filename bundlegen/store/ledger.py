@@ -116,8 +116,7 @@ def load_ledger(path: Path) -> LedgerContents:
         content = read_private_file(path)
     except FileNotFoundError:
         return LedgerContents({}, frozenset(), ())
-    # Text after the last newline is an incomplete line from a killed run. The next append removes it.
-    for number, line in enumerate(content.split(b"\n")[:-1], start=1):
+    for number, line in enumerate(split_json_lines(content), start=1):
         entry = _parse_entry(line)
         if entry is None:
             warnings.append(f"{path}:{number}: ignoring a line that is not a ledger entry")
@@ -128,6 +127,27 @@ def load_ledger(path: Path) -> LedgerContents:
                 end = datetime.fromisoformat(entry["notAfter"]).astimezone(UTC)
                 expiries.setdefault(entry["request"], []).append(end)
     return LedgerContents(latest_entries, frozenset(fingerprints), tuple(warnings), expiries)
+
+
+def split_json_lines(content: bytes) -> list[bytes]:
+    """Return the lines of a JSON Lines file, without an incomplete last line that a crash left behind."""
+    *lines, tail = content.split(b"\n")
+    last_line = _recover_last_line(tail)
+    return [*lines, last_line] if last_line else lines
+
+
+def _recover_last_line(tail: bytes) -> bytes:
+    """Return the JSON object that follows the last newline of a file, or nothing if it is incomplete.
+
+    Some editors remove the final newline. A crash just before the newline looks the same, and keeping that entry is as
+    safe as a crash one byte later. An earlier crash cannot be mistaken for it: no prefix of a JSON object is valid.
+    """
+    # After a power failure, a file system may show the bytes of an unfinished append as zeros.
+    line = tail.partition(b"\0")[0]
+    try:
+        return line if isinstance(json.loads(line), dict) else b""
+    except (ValueError, RecursionError):
+        return b""
 
 
 def append_json_lines(path: Path, entries: Iterable[LedgerEntry]) -> None:
@@ -143,7 +163,13 @@ def append_json_lines(path: Path, entries: Iterable[LedgerEntry]) -> None:
     with translate_os_errors("write", path):
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW, PRIVATE_FILE_MODE)
         with os.fdopen(descriptor, "rb") as stream:
-            end = sum(len(line) for line in stream if line.endswith(b"\n"))
+            end = 0
+            for line in stream:
+                if line.endswith(b"\n"):
+                    end += len(line)
+                elif last_line := _recover_last_line(line):
+                    end += len(last_line)
+                    text = b"\n" + text
             os.ftruncate(descriptor, end)
             os.lseek(descriptor, end, os.SEEK_SET)
             try:

@@ -70,7 +70,7 @@ def test_partial_last_line_is_ignored_and_overwritten(store: Path) -> None:
     first = (store / history_file.HISTORY_FILE).read_bytes()
     history_file.append_history(store, ENTRIES[1:2])
     complete = (store / history_file.HISTORY_FILE).read_bytes()
-    for length in range(len(first), len(complete)):
+    for length in range(len(first), len(complete) - len(b"\n")):
         (store / history_file.HISTORY_FILE).write_bytes(complete[:length])
         assert history_file.load_history(store) == History(ENTRIES[:1])
     # The unfinished line is cut off before the next one is written.
