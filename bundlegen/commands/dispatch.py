@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import gc
 import os
-import pwd
 import sys
 import traceback
 from collections.abc import Callable, Iterator
@@ -69,7 +68,8 @@ def run_command(arguments: Arguments, console: Console) -> int:
             user's own paths.
     """
     module_name = COMMAND_DEFINITIONS[arguments.command].module_name
-    if module_name == "bundlegen.commands.build":
+    # On Windows, the modules of the other commands cannot be imported either.
+    if module_name == "bundlegen.commands.build" or sys.platform == "win32":
         _require_linux(arguments.command)
     if len(arguments.specs) > 1:
         module_name = "bundlegen.commands.multi_spec"
@@ -159,5 +159,5 @@ def _suggest_remedy(error: OSError, path: Path) -> str:
             owner = path.stat().st_uid
             if owner == os.geteuid():
                 return f"to give yourself access, run: chmod u+rwX {quote_path(path)}"
-            return f"it belongs to {pwd.getpwuid(owner).pw_name}; run the command as that user, or ask for a copy"
+            return f"it belongs to {path.owner()}; run the command as that user, or ask for a copy"
     return "choose another path"

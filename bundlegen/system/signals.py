@@ -8,7 +8,8 @@ from typing import ClassVar, Final, NoReturn
 
 from bundlegen.errors import EXIT_INTERRUPTED
 
-TERMINATION_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+# Windows has no SIGHUP, and this module must load there so that bundlegen can report that it needs Linux.
+TERMINATION_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM, *([signal.SIGHUP] if hasattr(signal, "SIGHUP") else []))
 
 
 class SignalInterrupt(BaseException):
