@@ -161,7 +161,7 @@ def test_expired_restore_bundle_is_replaced_by_the_printed_commands(site, monkey
     long_ago = clock.now() - timedelta(days=400)
     with monkeypatch.context() as patch:
         patch.setattr(clock, "now", lambda: long_ago)
-        patch.setattr(clock, "RELEASE_DATE", "2000-01-01", raising=False)
+        patch.setattr(clock, "_RELEASE_TIME", long_ago)
         site.type("bundlegen build cluster.yaml")
         site.type("bundlegen restore cluster.yaml --snapshot snap.db")
     for command in find_commands(site.run("2-restore", expect=11)):
