@@ -59,8 +59,8 @@ def run(arguments: Arguments, console: Console) -> int:
     at = _parse_time(arguments.at)
     if arguments.pki_given and any(path.suffix not in SPEC_SUFFIXES for path in arguments.paths):
         raise UsageError(
-            "--pki can be used only if every path is a specification",
-            hint="omit --pki, or give the specification to compare its latest change with the history",
+            "--pki can be used only if all arguments are specification files",
+            hint="omit --pki, or pass the specification file instead to check the latest change against the store",
         )
     verify = partial(_verify_operand, arguments, at)
     worker_results = workers.run_in_processes(verify, arguments.paths, workers.available_cpu_count())

@@ -192,7 +192,12 @@ class _HashingStream(io.RawIOBase):
         self.digest = hashlib.sha256()
         self.size = 0
 
-    def read(self, count: int = -1) -> bytes:
+    def read(self, count: int) -> bytes:  # type: ignore[override]  # Reading to the end could exhaust memory.
+        """Return up to ``count`` bytes, and add them to ``digest`` and ``size``.
+
+        Raises:
+            ImageError: The stream has exceeded the limit on the unpacked size.
+        """
         while len(self._rest) < count and (block := next(self._source, b"")):
             self._rest += block
         result, self._rest = self._rest[:count], self._rest[count:]

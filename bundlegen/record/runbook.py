@@ -144,8 +144,9 @@ def _describe_prerequisites(change: ChangeRecord) -> Iterator[Block]:
     unconfirmed = [host.name for host in hosts if not host.after_ran]
     if unconfirmed:
         yield Paragraph(
-            f"No receipt confirms that the previous change ran on {join_with_and(unconfirmed)}. That change may still "
-            "have run, because bundlegen knows only about receipts imported with `bundlegen reconcile --pki`."
+            f"Receipts (records of a run) for the previous change are missing for {join_with_and(unconfirmed)}. The "
+            "change may have run anyway: bundlegen knows only about receipts that you import with "
+            "`bundlegen reconcile --pki`."
         )
 
 

@@ -34,9 +34,9 @@ def diagnose_indicator_error(text: str, error: yaml.MarkedYAMLError) -> SpecFind
     # The composer rejects only well-formed tokens: an undefined alias, or an anchor that is defined twice.
     if indicator == "*":
         message = f"{_describe(value)}, but no such anchor is defined above"
-        return SpecFinding((), message, f"define the anchor, or for a string, {hint}", position=position)
+        return SpecFinding((), message, f"define the anchor; if you meant a string, {hint}", position=position)
     message = f"{_describe(value)}, but that anchor is already defined"
-    return SpecFinding((), message, f"rename the anchor, or for a string, {hint}", position=position)
+    return SpecFinding((), message, f"rename the anchor; if you meant a string, {hint}", position=position)
 
 
 def find_unused_anchors(text: str) -> dict[int, str]:
@@ -57,7 +57,9 @@ def build_unused_anchor_warning(path: FieldPath, anchor: str, value: str) -> Spe
     """Return a warning that YAML dropped ``&anchor`` from the start of an unquoted value, leaving ``value``."""
     quoted = quote_for_message(f"&{anchor} {value}".rstrip(), _MAX_QUOTED_LENGTH)
     message = f"{_describe(f'&{anchor}')}, not as part of the value"
-    return SpecFinding(path, message, f"remove the unused anchor, or for a string, quote it: {quoted}", is_warning=True)
+    return SpecFinding(
+        path, message, f"remove the unused anchor; if you meant a string, quote it: {quoted}", is_warning=True
+    )
 
 
 def _describe(value: str) -> str:

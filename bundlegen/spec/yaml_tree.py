@@ -240,7 +240,7 @@ def _check_tag(node: yaml.Node, default_tag: str, path: FieldPath, tree: YamlTre
     tag = node.tag.replace("tag:yaml.org,2002:", "!!")
     hint = "remove the tag"
     if isinstance(node, yaml.ScalarNode) and not node.style:
-        hint += f", or for a string, quote it: {quote_for_message(f'{tag} {node.value}'.rstrip())}"
+        hint += f"; if you meant a string, quote it: {quote_for_message(f'{tag} {node.value}'.rstrip())}"
     message = f"YAML reads {escape_for_message(tag)} as a tag, and tags are not supported"
     tree.findings.append(SpecFinding(path, message, hint))
 

@@ -181,7 +181,7 @@ def _load_new_ca(cluster: Cluster, directory: Path) -> CertKeyPair | None:
         return _load_generated_ca(directory, cluster) if exists else None
     external = external_ca.load_external_ca(files)
     if exists and _read_ca_fingerprint(directory) != external.fingerprint:
-        raise _leftover_ca_error(directory, f"a CA other than {files.certificate}")
+        raise _leftover_ca_error(directory, f"a different CA from the one in {files.certificate}")
     return external
 
 

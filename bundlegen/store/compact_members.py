@@ -38,7 +38,7 @@ def expand_members(entry: dict[str, Any]) -> dict[str, Any]:
     """
     rows, members = entry.get(TABLE_KEY), entry.get("members")
     if not (rows and isinstance(rows, list) and isinstance(members, list)):
-        raise ValueError("the members or their table are missing")
+        raise ValueError(f"the member list or the {TABLE_KEY} table is missing")
     values = []
     previous = ""
     for row in rows:
@@ -47,11 +47,11 @@ def expand_members(entry: dict[str, Any]) -> dict[str, Any]:
                 previous = previous[:shared_length] + remainder
                 values.append(previous)
             case _:
-                raise ValueError("a row of the table is malformed")
+                raise ValueError(f"a row of the {TABLE_KEY} table is malformed")
     expanded = []
     for member in members:
         index = member.get(_MEMBER_KEY) if isinstance(member, dict) else None
         if not isinstance(index, int) or not 0 <= index < len(values):
-            raise ValueError("a member refers to a row that does not exist")
+            raise ValueError(f"a member refers to a missing row of the {TABLE_KEY} table")
         expanded.append({**member, _MEMBER_KEY: values[index]})
     return {**entry, "members": expanded}

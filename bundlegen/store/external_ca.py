@@ -79,7 +79,7 @@ def require_ca_valid_at(certificate: x509.Certificate, label: str, now: datetime
         raise StoreError(
             f"the CA {label} is not valid before {format_timestamp(certificate.not_valid_before_utc)}",
             hint=f"check this machine's clock, which reads {format_timestamp(now)}; if it is correct, the CA has "
-            "an incorrect start date; if no host uses the CA yet, move it and its store away and start again",
+            "an incorrect start date; if no host uses the CA yet, move it and its store aside and start again",
         )
 
 

@@ -258,7 +258,7 @@ def _require_mode_support(path: Path, pki_root: Path) -> None:
         target = "~/bundlegen-pki"
         copy = f"mkdir -m 700 {target} && cp -R {shlex.quote(f'{pki_root}/.')} {target} && chmod -R go-rwx {target}"
         raise StoreError(
-            f"{path} is on {filesystem}, which cannot keep private keys from other users",
+            f"{path} is on {filesystem}, which cannot protect private keys from other users",
             hint=f"move the PKI directory to a Linux file system: run {copy}, delete the original, and from then on "
             f"add --pki {target}",
         )
@@ -277,7 +277,7 @@ def insecure_mode_error(path: Path, mode: int, remedy: str) -> StoreError:
     """Return the error for a file that others can access. ``remedy`` is the command that fixes its mode."""
     if filesystem := describe_filesystem_without_modes(path):
         return StoreError(
-            f"{path} is on {filesystem}, which cannot keep private keys from other users",
+            f"{path} is on {filesystem}, which cannot protect private keys from other users",
             hint=f"copy it to a Linux file system and use that path: install -b -m 600 {shlex.quote(str(path))} ~/",
         )
     return StoreError(
@@ -287,6 +287,7 @@ def insecure_mode_error(path: Path, mode: int, remedy: str) -> StoreError:
 
 
 def _translate_os_error(error: OSError, action: str, path: Path) -> StoreError | OutputError:
+    """Convert a failed file access into an OutputError if the disk is full, and into a StoreError otherwise."""
     reason = os.strerror(error.errno).lower() if error.errno else str(error)
     if error.errno in _DISK_FULL_ERRNOS:
         return OutputError(

@@ -85,7 +85,7 @@ def test_record_mentions_missing_receipts() -> None:
         render_record_documents(records.make_configure_record(ran=ran))["CHANGE.md"].decode()
         for ran in (("infra0", "infra1", "infra2"), ())
     )
-    assert ("No receipt confirms" in known, "No receipt confirms" in unknown) == (False, True)
+    assert ("previous change are missing" in known, "previous change are missing" in unknown) == (False, True)
 
 
 @pytest.mark.parametrize("expired", [False, True])

@@ -223,8 +223,7 @@ def require_same_cluster(latest: HistoryEntry, spec: Cluster) -> None:
     if len(latest.members) > 3:
         hosts += ", …"
     raise ConflictError(
-        f"the store for {spec.name} belongs to a cluster with other hosts ({hosts}), none of which is in this "
-        "specification",
+        f"the store for {spec.name} belongs to a cluster whose hosts ({hosts}) are not in this specification",
         hint="give this cluster a different name, or select its own store with --pki; if the whole cluster has moved "
         "to new hosts, run: bundlegen restore SPEC --snapshot FILE",
     )

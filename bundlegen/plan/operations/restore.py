@@ -111,6 +111,6 @@ def _find_unused_versions(transition: Transition) -> Iterator[tuple[str, str]]:
     ):
         if version not in used:
             yield (
-                f"restore can only return to a version that the cluster had before, but {field} is {version}",
+                f"restore can only return to a version that the cluster has previously run, but {field} is {version}",
                 f"set {field} to the value that it had when the snapshot was taken: {', '.join(dict.fromkeys(used))}",
             )

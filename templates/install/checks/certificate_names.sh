@@ -50,5 +50,5 @@ check_certificate_names() {
       fail_check "${path} is valid for names that the bundle's certificate lacks:${lost_names}" "${hint}"
     fi
   done
-  pass_check_by_default certificate-names "this run drops no name from a certificate that bundlegen did not issue"
+  pass_check_by_default certificate-names "this run keeps all names from externally issued certificates"
 }

@@ -26,7 +26,7 @@ check_edits() {
     fi
   done
   compare_pod_manifest
-  pass_check_by_default edits "this run overwrites no file that was edited by hand"
+  pass_check_by_default edits "this run does not overwrite any manually edited files"
 }
 
 # Reads the installed MANIFEST and those that it has replaced, which the journals keep for rollbacks.

@@ -124,7 +124,7 @@ find_relocated_data_dir() {
 print_relocated_data_hint() {
   local current_dir=$1 data_dir=${CONF[DATA_DIR]} abandoned_dir
   printf -v abandoned_dir '%s/member.abandoned-%(%Y%m%dT%H%M%SZ)T' "${data_dir}" "${RUN_STARTED_AT}"
-  printf 'To keep the current data, run these commands, on one host at a time:\n'
+  printf 'To keep the current data, run these commands on one host at a time:\n'
   printf '  systemctl stop kubelet; pkill -x etcd; while pkill -0 -x etcd; do sleep 1; done\n'
   if [[ -e ${ROOT}${data_dir}/member ]]; then
     printf '  mv -T %s/member %s\n' "${data_dir}" "${abandoned_dir}"

@@ -82,7 +82,7 @@ require_matching_installation() {
     fi
   done
   die "${EXIT_WRONG_HOST}" \
-    "this bundle was built for a different member (${CONF[HOST]}), or before the cluster was restored" \
+    "this bundle was built for a different member (${CONF[HOST]}), or it predates a restore of the cluster" \
     "Nothing was changed. Run this bundle on the host that it was built for." \
     "To undo the installation on this host, run: ${INSTALLED_COMMAND} ${VERB}"
 }

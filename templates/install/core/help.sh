@@ -123,7 +123,7 @@ OPTIONS
   --scheduled             Do nothing unless there is enough space to gain. The timer uses this.
   --accept-downtime       Proceed even if the other members do not form a quorum. The cluster is
                           then unavailable until the defragmentation has finished.
-  --wait SECONDS          How long to wait for the maintenance of other members (default: 900).
+  --wait SECONDS          How long to wait for maintenance on other members (default: 900).
 
 EXIT STATUS
   0   Success, or nothing to do.

@@ -65,7 +65,7 @@ undo_import() {
     warn "the container runtime is not responding, so the import of ${name} was not rolled back"
     return 0
   fi
-  discard_unfinished_import || warn "cannot remove the images of an unfinished import from the container runtime"
+  discard_unfinished_import || warn "cannot remove the images that an unfinished import left in the container runtime"
   if [[ -z ${digest} ]]; then
     untag_image "${name}"
     if image_digest "${name}" > /dev/null; then

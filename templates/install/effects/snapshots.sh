@@ -110,7 +110,7 @@ mark_snapshot_owner() {
 remove_old_snapshot() {
   local file=$1
   if [[ ${file} != "${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-"*-scheduled.db ]]; then
-    log_refused_effect "remove ${file}, which is not a scheduled snapshot of this host"
+    log_refused_effect "remove ${file}, which is not one of this host's scheduled snapshots"
     return 1
   fi
   rm -f -- "${file}" "${file%/*}/.${file##*/}.owner"

@@ -75,7 +75,7 @@ report_diagnosis() {
   elif [[ $(kubelet_state active) == @(activating|failed) ]]; then
     # bundlegen-guard also writes to this log when it keeps kubelet from starting.
     error=$(kubelet_log 40 | grep -a -E -e '^[EF][0-9]{4} |^Error: |etcd must not start' | tail -n 1) || return 0
-    record_verdict diagnosis failed "kubelet does not start: ${error:0:400}" \
+    record_verdict diagnosis failed "kubelet fails to start: ${error:0:400}" \
       "Fix that error and the problems above, then run: systemctl restart kubelet"
   fi
 }
@@ -88,7 +88,8 @@ print_crash_remedy() {
   local run_bundle="${RUN} ${CONF[HOST]}.run"
   case ${error} in
     *'no space left'* | *'disk quota exceeded'*)
-      printf 'The disk is full. Free up space, but delete nothing in %s/member.\n%s' "${CONF[DATA_DIR]}" "${restart}"
+      printf 'The disk is full. Free up space, but do not delete anything in %s/member.\n%s' "${CONF[DATA_DIR]}" \
+        "${restart}"
       ;;
     *'read-only file system'* | *'input/output error'*)
       printf 'The disk has failed or is read-only. Check the kernel log: journalctl -k -p err -n 50\n'
@@ -99,7 +100,8 @@ print_crash_remedy() {
       printf '%s' "${restart}"
       ;;
     *'address already in use'* | *'file already locked'*)
-      printf 'Another process uses a port or the data of etcd. Find it, and stop it: ss -ltnp\n%s' "${restart}"
+      printf 'Another process is using an etcd port or the data directory. Find and stop that process: ss -ltnp\n%s' \
+        "${restart}"
       ;;
     *'cannot assign requested address'*)
       printf 'This host no longer has the address %s. To fix this, %s' "${CONF[ADDRESS]}" "$(print_address_change_hint)"
@@ -120,16 +122,16 @@ print_crash_remedy() {
         "${INSTALLED_COMMAND}" "$(print_lost_data_remedy)"
       ;;
     *'already been bootstrapped'* | *'cannot fetch cluster info'* | *'cluster id mismatch'*)
-      printf 'The data of this member is missing or belongs to another cluster. Check that its disk is mounted.\n'
+      printf 'The data on this member is missing or belongs to another cluster. Check that its disk is mounted.\n'
       printf 'If the data is lost: %s' "$(print_lost_data_remedy)"
       ;;
     *tocommit* | *'raft log corrupted'*)
-      printf 'This member has lost writes that it had acknowledged, as after a disk or VM is rolled back.\n'
+      printf 'This member has lost writes that it had acknowledged, which happens if a disk or VM is rolled back.\n'
       print_lost_data_remedy
       ;;
     *bolt* | *page* | *database* | *backend* | *wal:* | *walpb* | *' wal'* | *snap* | *crc* | *checksum* | *corrupt* | \
       *'fatal error: fault'*)
-      printf 'The database or the WAL of this member is damaged, and restarting does not repair it.\n'
+      printf 'The database or WAL on this member is damaged. Restarting will not repair it.\n'
       print_lost_data_remedy
       ;;
     *)
@@ -143,7 +145,7 @@ print_crash_remedy() {
 # Prints how to recover a member whose data is unusable. Call probe_cluster_health first.
 print_lost_data_remedy() {
   if ((HEALTHY_MEMBER_COUNT > ${#MEMBERS[@]} / 2)); then
-    printf 'The other members have all data, so replace this one. On the workstation, run: '
+    printf 'The other members have all the data, so replace this one. On the workstation, run: '
     printf 'bundlegen replace cluster.yaml %s' "${CONF[HOST]}"
   elif ((${#OTHER_MEMBERS[@]} == 0)); then
     printf 'This is the only member, so restore the newest snapshot. On the workstation, run: '

@@ -43,7 +43,7 @@ report_installed_files() {
       "Run that bundle again to finish, or use it to roll back: ${RUN} ${CONF[HOST]}.run -- rollback"
   elif [[ -n ${modified} ]]; then
     hint="If this was not intended, run the bundle again: ${RUN} ${CONF[HOST]}.run"
-    hint+=$'\n'"It does not overwrite an edit, but shows the difference and how to keep or discard it."
+    hint+=$'\n'"The bundle will not overwrite an edit. It shows the difference and explains how to keep or discard it."
     record_verdict files warning "modified since the install:${modified}" "${hint}"
   elif [[ -n ${reissued} ]]; then
     record_verdict files warning "reissued outside bundlegen by this cluster's CA:${reissued}" \

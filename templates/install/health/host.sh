@@ -111,12 +111,12 @@ report_disk_space() {
     fi
     problem="only $((free_kib / 1024)) MiB is free for ${paths[index]}"
     hint="Free up space or enlarge the file system. Never delete files in ${CONF[DATA_DIR]}/member or ${LOCAL_WAL_DIR}."
-    hint+=$'\n'"To see what uses the space: du -xh \"\$(stat -c %m ${existing_dirs[index]})\" | sort -h | tail -n 20"
+    hint+=$'\n'"To find large directories: du -xh \"\$(stat -c %m ${existing_dirs[index]})\" | sort -h | tail -n 20"
     if ((index < 2 && free_kib < WAL_SEGMENT_KIB)); then
       fail_check "the disk is full: ${problem}, and etcd exits if it cannot allocate 64 MiB" "${hint}"
     elif ((inodes > 0 && free_inodes < INODE_RESERVE)); then
       warn_check "only ${free_inodes} inodes are free for ${paths[index]}" \
-        "Delete unneeded files on that file system, but none in ${CONF[DATA_DIR]}/member or ${LOCAL_WAL_DIR}."
+        "Delete unneeded files on that file system, but not in ${CONF[DATA_DIR]}/member or ${LOCAL_WAL_DIR}."
     elif ((free_kib < SYSTEM_RESERVE_KIB)); then
       warn_check "${problem}, so kubelet may be unable to restart etcd" "${hint}"
     elif ((index == 0 && free_kib < DISK_RESERVE_KIB + used_kib)); then

@@ -108,7 +108,7 @@ print_next_step() {
     printf 'etcd is running on%s but is not responding. Run this there: %s' \
       "${running_members}" "${CONF[HEALTH_COMMAND]}"
   elif [[ ${VERB} == health && ${HEALTH_LEVEL} == down ]]; then
-    printf 'Fix the failed checks of this member, then run: %s --cluster' "${CONF[HEALTH_COMMAND]}"
+    printf 'Fix the failed checks on this member, then run: %s --cluster' "${CONF[HEALTH_COMMAND]}"
   else
     printf 'Wait a moment, then run this on each host: %s --cluster' "${CONF[HEALTH_COMMAND]}"
   fi

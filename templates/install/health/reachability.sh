@@ -79,7 +79,7 @@ describe_member_reachability() {
     printf -v hex_id '%x' "${member_id}"
   fi
   if [[ ${connected_ids} == *" ${hex_id} "* ]]; then
-    printf '%s is running and connected to the cluster, but is cut off from requests by this host\n' "${name}"
+    printf '%s is running and connected to the cluster, but requests from this host do not reach it\n' "${name}"
     return 0
   fi
   is_peer_port_open "${address}" || port_status=$?

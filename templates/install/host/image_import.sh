@@ -6,7 +6,7 @@
 import_archives() {
   local archive
   if ! discard_unfinished_import; then
-    fail "cannot remove the possibly damaged images of an interrupted import from the container runtime" \
+    fail "cannot remove possibly damaged images that an interrupted import left in the container runtime" \
       "They are listed in ${HOST_STATE_DIR}/importing. Remove the containers that use them, then try again." \
       "Check the container runtime's log: journalctl -u containerd -u crio -n 50"
   fi

@@ -64,7 +64,7 @@ measure_database() {
 
 # Prints the sizes of the measured database.
 describe_database() {
-  printf 'the database takes %d MiB of its %d MiB quota, and %d MiB are in use' \
+  printf 'the database takes up %d MiB of its %d MiB quota, and %d MiB is in use' \
     "$((MEASURED_FILE_BYTES / 1048576))" "$((MEASURED_QUOTA_BYTES / 1048576))" "$((MEASURED_USED_BYTES / 1048576))"
 }
 
@@ -130,7 +130,7 @@ wait_for_maintenance_lock() {
       holder=${MEMBER_NAME_BY_ID[${MAINTENANCE_HOLDER}]-another host}
       hint="If bundlegen-maintain was killed on ${holder}, run it there again, or release its lock: "
       hint+=$(print_tool_command etcdctl role delete "${MAINTENANCE_CLAIM_PREFIX}${MAINTENANCE_HOLDER}")
-      log_info "Waiting up to ${limit} s for the maintenance of ${holder} to finish ..."
+      log_info "Waiting up to ${limit} s for maintenance on ${holder} to finish ..."
       log_info "  ${hint}"
     fi
     get_uptime_seconds now
@@ -147,7 +147,7 @@ wait_for_maintenance_lock() {
 # Exits unless the other members keep a quorum while the local member pauses, or the operator accepts the downtime.
 require_quorum_during_defragmentation() {
   local override
-  override="To accept that the cluster pauses meanwhile, run: $(print_tool_command maintain --accept-downtime)"
+  override="To accept the downtime, run: $(print_tool_command maintain --accept-downtime)"
   assess_quorum
   case ${QUORUM_STATE} in
     kept) ;;
@@ -195,7 +195,7 @@ defragment_local_member() {
   defragment_database || die_maintenance_failed "defragment the database"
   # A linearizable read returns only after the member has applied everything that was committed during its pause.
   retry 120 1 etcd_post_json "${CONF[ADDRESS]}" /v3/kv/range '{"key":"AA==","count_only":true}' \
-    || die_maintenance_failed "resume serving after the defragmentation"
+    || die_maintenance_failed "resume serving after defragmentation"
   measure_database "${CONF[ADDRESS]}" || die_maintenance_failed "report its status"
   log_info "  defragmented the database from $((size_before / 1048576)) MiB to $((MEASURED_FILE_BYTES / 1048576)) MiB"
 }
@@ -208,7 +208,7 @@ require_defragmentation_space() {
   parse_number free_kib "${df_lines[1]//[[:space:]]/}" || true
   if ((free_kib / 1024 < needed_mib)); then
     die "${EXIT_PREFLIGHT}" \
-      "defragmenting needs ${needed_mib} MiB in ${CONF[DATA_DIR]}, but only $((free_kib / 1024)) MiB are free" \
+      "defragmenting needs ${needed_mib} MiB in ${CONF[DATA_DIR]}, but only $((free_kib / 1024)) MiB is free" \
       "Free some space on that file system, then run: $(print_tool_command maintain)"
   fi
 }
@@ -233,7 +233,7 @@ clear_nospace_if_room() {
     fi
   done
   if [[ -n ${full_members} ]]; then
-    log_info "The NOSPACE alarm stays active until these members have room too:${full_members}"
+    log_info "The NOSPACE alarm stays active until space is also reclaimed on these members:${full_members}"
     log_info "Run this on each of them: $(print_tool_command maintain)"
     return 0
   fi

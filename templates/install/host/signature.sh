@@ -47,7 +47,7 @@ report_signature_support() {
     fail_check "this ssh-keygen cannot verify signatures, so the host would refuse every later bundle" \
       "Install OpenSSH 8.1 or later, or remove \`trust\` from the specification and build again."
   elif ! grep -qE '^[^#]*(ssh-rsa|rsa-sha2-|ecdsa-sha2-)' -- "${signers_file}"; then
-    fail_check "this ssh-keygen cannot verify Ed25519 signatures, as in FIPS mode: ${output%%$'\n'*}" \
+    fail_check "this ssh-keygen cannot verify Ed25519 signatures, possibly because of FIPS mode: ${output%%$'\n'*}" \
       "Add an ECDSA or RSA key to trust.allowedSigners, and sign with it. To create one: ssh-keygen -t ecdsa"
   fi
 }

@@ -159,7 +159,7 @@ clear_lost_member_alarms() {
   can_add_member voter_address || fail "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
   clear_alarms_of_former_members "${voter_address}"
   if ((${#ACTIVE_ALARMS[@]} > 0)) && ! has_no_alarm "${voter_address}"; then
-    fail "could not clear the alarm of the lost member: the alarm status is ${ALARM}" \
+    fail "could not clear the lost member's alarm: the alarm status is ${ALARM}" \
       "$(print_disarm_hint "${OTHER_MEMBERS[0]}")"
   fi
 }

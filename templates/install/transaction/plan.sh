@@ -26,7 +26,7 @@ do_plan() {
   select_task
   if [[ ${TASK} == leave ]]; then
     log_info "${CONF[HOST]} would be removed from ${CONF[CLUSTER]}."
-    log_info "etcd would be stopped, its data moved aside, and the files that bundlegen installed deleted."
+    log_info "This would stop etcd, move its data aside, and delete the files that bundlegen installed."
     return 0
   fi
   if is_already_installed; then

@@ -76,15 +76,15 @@ select_journals_of_newest_change() {
         if is_header_of_change "${header}" "${CHANGE}"; then
           printf -v "${outcome_variable}" '%s' repair-undone
           log_info "This rolls back only the repeated run of ${CHANGE}, which a different bundle installed first."
-          log_info "To roll back ${CHANGE} itself, run afterward: ${INSTALLED_COMMAND} rollback"
+          log_info "Then, to roll back ${CHANGE} itself, run: ${INSTALLED_COMMAND} rollback"
         fi
         return 0
       fi
       # Rolling back a run that only repaired files must not also move data or change the membership.
       if ((${#selection[@]} > 0)) && grep -qE '^(data|emptydata|member|aside|joins|moved) ' -- "${dir}/journal"; then
         printf -v "${outcome_variable}" '%s' repair-undone
-        log_info "This rolls back only the repairs made by repeated runs of ${CHANGE}."
-        log_info "To roll back ${CHANGE} itself, run the same command again afterward."
+        log_info "This undoes only what was repaired when you reran ${CHANGE}. The change itself stays installed."
+        log_info "Then, to roll back ${CHANGE} itself, run the same command again."
         return 0
       fi
       selection+=("${dir}")

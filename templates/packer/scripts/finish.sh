@@ -68,6 +68,7 @@ remove_ssh_keys() {
   rm -f -- /root/.ssh/authorized_keys "${home:-/root}/.ssh/authorized_keys"
 }
 
+# Remove the builder's state, identity and SSH keys from the image, then verify the result with the hygiene check.
 main() {
   local path
   local -a options=() allowed=()
