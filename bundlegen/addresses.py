@@ -125,7 +125,7 @@ def canonical_endpoint(text: str) -> str:
         InvalidValueError: The host or the port is invalid.
     """
     if "://" in text:
-        raise invalid_value_error(text, "is a URL", f"remove the scheme: {text.partition('://')[2]}"[:100])
+        raise invalid_value_error(text, "is a URL", f"omit the scheme and use {text.partition('://')[2]}"[:100])
     host, port = text, str(API_SERVER_PORT)
     if parse_ip(text) is None and (match := re.fullmatch(r"(\[.*\]|[^:]*)(?::([^:]*))?", text)):
         host = match[1].removeprefix("[").removesuffix("]")

@@ -149,8 +149,8 @@ def outdated_store_error(cluster_output: Path, store: Path, unknown: Sequence[st
     """Return the error for a store whose history lacks the ``unknown`` changes in ``cluster_output``."""
     return StoreError(
         f"{store} is out of date: its history lacks {', '.join(unknown[:4])}, found in {cluster_output}",
-        hint="restore the latest backup of the store; if there is none, or if no host has run those changes, move "
-        "their directories away",
+        hint="restore the latest backup of the store; if you have no backup, or if no host has run those changes, "
+        "move the change directories away",
     )
 
 

@@ -199,7 +199,7 @@ def _validate_runtime_endpoint(text: str) -> str:
 def validate_image_repository(text: str) -> str:
     """Return ``text`` if it is an image repository without a tag or digest. Otherwise raise InvalidValueError."""
     if "://" in text:
-        raise invalid_value_error(text, "is a URL", f"remove the scheme: {text.partition('://')[2]}")
+        raise invalid_value_error(text, "is a URL", f"omit the scheme and use {text.partition('://')[2]}")
     if "@" in text:
         raise invalid_value_error(
             text, "contains a digest", "specify only the repository, and set the version in imageTag"

@@ -190,7 +190,8 @@ check_system() {
   read_minor_version "${version_output}" kubeadm_minor || true
   kernel=$(uname -r)
   if ((kubelet_minor >= 35)) && [[ $(stat --file-system --format %T /sys/fs/cgroup) != cgroup2fs ]]; then
-    record_verdict system failed "this host uses cgroup v1, which kubeadm refuses for kubelet 1.${kubelet_minor}" \
+    record_verdict system failed \
+      "this host uses cgroup v1, which kubeadm does not support with kubelet 1.${kubelet_minor}" \
       "Add systemd.unified_cgroup_hierarchy=1 to the kernel command line, and reboot."
   elif ((kubeadm_minor >= 32)) && [[ ${kernel} =~ ^([23]|4\.([0-9]|1[0-8]))\. ]]; then
     if ((kubeadm_minor > 32)); then

@@ -159,7 +159,7 @@ check_alarms() {
     fail_check "a cluster downgrade is in progress" \
       "Wait for it to finish, or cancel it: $(print_tool_command etcdctl downgrade cancel)"
   fi
-  pass_check_by_default alarms "etcd reports no alarm and no downgrade in progress"
+  pass_check_by_default alarms "etcd has no active alarms, and no downgrade is in progress"
 }
 
 # Succeeds if the local member reports that it is the leader.

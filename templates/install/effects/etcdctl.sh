@@ -66,7 +66,7 @@ forward_etcdctl_input() {
 # Arguments: the same as run_etcdctl.
 start_etcdctl_container() {
   local input=$1 writable_dir=$2 image='' mount
-  local -a options=(--rm) mounts=("${CONF[PKI_DIR]}/etcd:ro")
+  local -a options=(--rm) bind_mounts=("${CONF[PKI_DIR]}/etcd:ro")
   shift 2
   if [[ -f ${POD_MANIFEST} ]]; then
     capture_first_line image manifest_image "${POD_MANIFEST}"
@@ -75,19 +75,19 @@ start_etcdctl_container() {
     get_etcd_image image
   fi
   if [[ -n ${writable_dir} ]]; then
-    mounts=("${writable_dir}:rw" "${mounts[@]}")
+    bind_mounts=("${writable_dir}:rw" "${bind_mounts[@]}")
   fi
   if [[ ${input} == terminal ]]; then
     options+=(--tty)
   fi
   if is_runtime crio; then
-    for mount in "${mounts[@]}"; do
+    for mount in "${bind_mounts[@]}"; do
       options+=(--volume "${mount%:*}:${mount}")
     done
     podman run "${options[@]}" --interactive --read-only --read-only-tmpfs=false --name "${ETCDCTL_CONTAINER}" \
       --pull never --network host --security-opt label=disable --entrypoint etcdctl "${image}" "$@"
   else
-    for mount in "${mounts[@]}"; do
+    for mount in "${bind_mounts[@]}"; do
       options+=(--mount "type=bind,src=${mount%:*},dst=${mount%:*},options=rbind:${mount##*:}")
     done
     kube_ctr run "${options[@]}" --read-only --net-host "$(normalize_image_name "${image}")" "${ETCDCTL_CONTAINER}" \

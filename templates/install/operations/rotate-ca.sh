@@ -65,7 +65,7 @@ check_downtime() {
     hint+=" ${RUN} ${CONF[HOST]}.run -- --accept-downtime"
     fail_check "THE CLUSTER WILL BE UNAVAILABLE DURING THIS CHANGE, and you have not accepted the downtime" "${hint}"
   fi
-  pass_check_by_default downtime "you accepted that the cluster will be unavailable during this change"
+  pass_check_by_default downtime "--accept-downtime allows the cluster to be unavailable during this change"
 }
 
 # Prints why a rollback is unsafe if this member and the others would no longer trust each other afterward.
