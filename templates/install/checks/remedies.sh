@@ -77,6 +77,7 @@ print_steps_to_restore_previous_version() {
 
 # Prints the commands that replace a bundle whose certificates have expired.
 # A renewal alone helps only an existing member, because it requires the change that creates the member.
+# For the same reason, it does not help a host that has yet to run a CA rotation.
 print_expired_bundle_remedy() {
   if [[ ${TASK} == restore ]] && ! has_restored_data; then
     printf 'bundlegen renew cluster.yaml && bundlegen restore cluster.yaml --snapshot FILE'
@@ -86,7 +87,50 @@ print_expired_bundle_remedy() {
     printf 'bundlegen replace cluster.yaml %s\n' "${CONF[HOST]}"
     printf 'If the cluster has never run, move its PKI store and its bundles elsewhere instead, and run: '
     printf 'bundlegen build cluster.yaml'
+  elif is_uninstalled_member; then
+    printf 'bundlegen replace cluster.yaml %s\n' "${CONF[HOST]}"
+    printf 'That copies the data from the other members. If they have no quorum, or there are none, run this instead: '
+    printf 'bundlegen renew cluster.yaml && bundlegen restore cluster.yaml --snapshot FILE'
+  elif is_ca_rotation_pending; then
+    print_expired_rotation_remedy
   else
     printf 'bundlegen renew cluster.yaml'
   fi
+}
+
+# Succeeds if a member was uninstalled from this host, and this bundle does not adopt another one.
+# Globals: may set LAST_UNINSTALLED_CHANGE.
+is_uninstalled_member() {
+  if [[ ${TASK} == adopt ]] || is_same_host_installed; then
+    return 1
+  fi
+  find_last_uninstalled_change
+  [[ -n ${LAST_UNINSTALLED_CHANGE} ]] || ! has_wal
+}
+
+# Succeeds if this bundle belongs to a CA rotation that the installed member has not run yet.
+is_ca_rotation_pending() {
+  local installed
+  [[ ${CONF[OPERATION]} == rotate-ca ]] || return 1
+  installed=$(installed_conf_value CHANGE) || installed=create
+  (($(get_change_number "${installed}") < CONF[CHANGE_NUMBER]))
+}
+
+# Prints the steps that finish a CA rotation whose bundles have expired.
+print_expired_rotation_remedy() {
+  local run_new_bundle="${RUN} ${CONF[HOST]}.run --"
+  # Round 1 only installs certificates from the new CA, and so does any renewal that follows it.
+  if [[ ${CONF[CA_ROUND]} == 1 ]]; then
+    printf 'bundlegen renew cluster.yaml\n'
+    printf 'The renewal takes the place of round 1, so run it like this: %s --ignore history' "${run_new_bundle}"
+    return 0
+  fi
+  if [[ ${CONF[CA_ROUND]} == 2 ]]; then
+    printf '%s && bundlegen renew cluster.yaml\n' "$(print_withdraw_command)"
+    printf 'Run those bundles on all hosts. Then build round 2 again: bundlegen rotate-ca cluster.yaml\n'
+    printf 'If any host has already run round 2, replace the CA in one round instead, with downtime: '
+  fi
+  printf 'bundlegen rotate-ca cluster.yaml --now\n'
+  printf 'That takes the place of this change, so run it like this: %s --accept-downtime --ignore history' \
+    "${run_new_bundle}"
 }
