@@ -29,7 +29,8 @@ print_bootstrap_step() {
   elif has_kubernetes_data; then
     local hint="Start another control plane and join this host to it. If all of them are lost, first restore"
     hint+=" /etc/kubernetes/pki from one of them, because new keys would invalidate all existing credentials."
-    warn "etcd contains the data of a Kubernetes cluster, but none of its other control planes is responding" "${hint}"
+    warn "etcd contains the data of a Kubernetes cluster, but no other control plane is responding" \
+      "${hint}"
   elif [[ ${CONF[HOST]} == "${first_host}" ]]; then
     log_info "Next, run this command on this host: ${init_command}"
   else

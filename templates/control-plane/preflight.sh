@@ -279,7 +279,7 @@ check_etcd() {
   local version_pattern='"etcdserver":"([0-9]{1,3}(\.[0-9]{1,3}){2})'
   get_pki_file client.key key_file
   if [[ ! -f ${key_file} ]]; then
-    record_verdict etcd ok "deferred until the install unlocks the sealed keys"
+    record_verdict etcd ok "deferred until the bundle's sealed keys are unlocked"
     return 0
   fi
   query_member_versions
@@ -308,7 +308,7 @@ check_etcd() {
       "Check that the members have run their newest bundles, built from the same PKI store as this bundle."
   elif [[ -n ${unreachable} ]]; then
     record_verdict etcd "${severity}" "no response from${unreachable%;}" \
-      "kubeadm needs every member. Run the members' bundles first. If the members are running, check the firewall."
+      "kubeadm must be able to reach every member. Run their bundles first or, if they are up, check the firewall."
   elif [[ -n ${outdated} ]]; then
     record_verdict etcd failed \
       "kubeadm ${CONF[KUBERNETES_VERSION]} requires etcd ${CONF[LEAST_ETCD]}, but these members are older:${outdated}" \

@@ -52,7 +52,7 @@ def test_members_join_in_order_without_lost_writes(growing: GrowingCluster) -> N
         early = growing.add("infra2", expect=PREFLIGHT_FAILED)
         assert "run infra1.run on infra1 (10.0.0.7) next" in early.stderr
         result = growing.add("infra1")
-        assert "infra1 is in the member list, as a learner" in result.stdout
+        assert "infra1 is in the member list as a learner" in result.stdout
         assert "infra1 is a voting member" in result.stdout
         assert growing.learner_flags() == {"infra0": False, "infra1": False}
         health = growing.hosts["infra0"].exec([HEALTH])

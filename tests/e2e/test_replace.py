@@ -44,7 +44,7 @@ def test_member_with_a_lost_disk_is_replaced_despite_a_kill(running: RunningClus
     assert change.change_name == "2-replace"
     assert sorted(path.name for path in change.change_dir.glob("*.run")) == ["infra1.run"]
     refused = run_bundle(lost, change.bundle("infra1"), expect=PREFLIGHT_FAILED)
-    assert "replaceable: infra1 (10.0.0.7) still responds, so it is not lost" in refused.stderr
+    assert "replaceable: infra1 (10.0.0.7) still responds, so it is not considered lost" in refused.stderr
     old_id, was_leader = members(running)["infra1"]["ID"], running.leader() == "infra1"
     with running.background_writer() as writer:
         lost.exec(["sh", "-c", f"rm -rf {DATA}/member; kill -9 $(pgrep -x etcd)"])

@@ -63,7 +63,7 @@ def test_restore_clears_the_alarms_in_the_snapshot(host):
     host.set_stub("alarms", f"{FORMER_MEMBER_ID} NOSPACE\n77 CORRUPT\n")
     output = run_restore(host, "--snapshot", put_snapshot(host), **ALONE)
     assert host.read_stub("alarms") == ""
-    assert "warning: the snapshot was taken while the members held different data" in output
+    assert "warning: the snapshot was taken while the members' data was inconsistent" in output
 
 
 @pytest.mark.long("the quota is rarely too small for the snapshot")

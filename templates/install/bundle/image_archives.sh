@@ -126,7 +126,7 @@ search_for_images_file() {
 check_image_file() {
   local archive is_needed=no message
   if [[ -z ${CONF[IMAGES_FILE]} ]]; then
-    pass_check_by_default image-file "this bundle needs no separate images file"
+    pass_check_by_default image-file "this bundle does not need a separate images file"
     return 0
   elif [[ -n ${ARCHIVE_SOURCE_FILE} ]]; then
     pass_check_by_default image-file "${ARCHIVE_SOURCE_FILE} matches this bundle"

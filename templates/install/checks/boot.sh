@@ -80,7 +80,8 @@ report_manager_policy_change() {
   [[ $(< "${state_file}") =~ policyName[\\\"]*:\ ?[\\\"]*([A-Za-z]+) ]] || return 0
   old_policy=${BASH_REMATCH[1]}
   if [[ ${old_policy,,} != "${new_policy,,}" ]]; then
-    fail_check "kubelet would not start, because ${manager}ManagerPolicy changes from ${old_policy} to ${new_policy}" \
+    fail_check \
+      "kubelet would not start, because ${manager}ManagerPolicy would change from ${old_policy} to ${new_policy}" \
       "Delete the state file of the previous policy: rm ${state_file}"
   fi
 }

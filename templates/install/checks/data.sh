@@ -52,7 +52,7 @@ warn_about_unsafe_data_dir() {
   if mode=$(stat -L -c %a -- "${ROOT}${data_dir}" 2> /dev/null) && [[ ${mode} != *00 ]]; then
     warn_check "${data_dir} is accessible to other users (mode 0${mode})" "Restrict access: chmod 0700 ${data_dir}"
   elif is_live_system && [[ $(list_data_filesystem_types) =~ ${UNSAFE_FILESYSTEM_PATTERN} ]]; then
-    warn_check "${data_dir} is on a file system (${BASH_REMATCH[1]}) where etcd may lose its data" \
+    warn_check "${data_dir} is on a file system (${BASH_REMATCH[1]}) that is unsafe for etcd data" \
       "Mount a local disk there, or choose another etcd.dataDir."
   else
     return 1

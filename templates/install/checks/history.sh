@@ -92,7 +92,7 @@ check_history() {
     fail_check "change ${required} must run on this host before change ${change}, but ${summary}" "${hint}"
   elif has_skipped_minor_upgrade; then
     fail_check "this host skipped an etcd upgrade, and change ${change} would apply it without the upgrade checks" \
-      "Upgrade first. Set etcd.imageTag to a later release of the new minor version, then: bundlegen build cluster.yaml"
+      "Upgrade first: set etcd.imageTag to a later patch of the new minor version and run: bundlegen build cluster.yaml"
   elif [[ -n ${previous} ]] && ((installed_number < $(get_change_number "${previous}"))); then
     INCLUDED_SKIPPED_CHANGE=${previous}
     summary+="; this bundle also applies the skipped change ${previous}"

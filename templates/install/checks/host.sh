@@ -31,7 +31,7 @@ check_swap() {
     # /proc/swaps has a header line, followed by one line for each active swap area.
     fail_check "swap is enabled, so kubelet would refuse to start" "${hint}"
   elif source=$(find_swap_at_boot); then
-    warn_check "${source} enables swap at the next boot, so kubelet would refuse to start then" \
+    warn_check "${source} enables swap at the next boot, which would prevent kubelet from starting" \
       "Remove that entry, then run: systemctl daemon-reload"
   else
     pass_check_by_default swap "swap is disabled"

@@ -150,7 +150,7 @@ check_newcomer() {
       return 0
     fi
   done
-  pass_check_by_default newcomer "no running member conflicts with starting ${CONF[HOST]}"
+  pass_check_by_default newcomer "${CONF[HOST]} can start without conflicting with any running member"
 }
 
 # Fails the current check if another member's response shows that this host's member must not be bootstrapped.

@@ -147,7 +147,7 @@ check_gone() {
     fail_check "these members still respond, so they cannot be removed from another host:${reachable_members}" \
       "If a host is hung, power it off. Otherwise, run: $(print_withdraw_command) && bundlegen build cluster.yaml"
   fi
-  pass_check_by_default gone "none of the members being removed is responding: ${CONF[REMOVES]}"
+  pass_check_by_default gone "none of the members to be removed are responding: ${CONF[REMOVES]}"
 }
 
 # Prints how to remove a member that the installer cannot identify with certainty.

@@ -90,7 +90,7 @@ check_source() {
   if [[ -n ${mismatches} ]]; then
     warn_check \
       "these members would reject this host, because its source address is not in its certificate:${mismatches%;}" \
-      "Make ${CONF[ADDRESS]} the source of those routes, or add the other address to this host's extraSANs and rebuild."
+      "Set the source of those routes to ${CONF[ADDRESS]}, or add their current source to extraSANs and rebuild."
   fi
   pass_check_by_default source "the peer certificate covers the source addresses used to reach the other members"
 }

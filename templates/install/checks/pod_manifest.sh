@@ -65,7 +65,7 @@ warn_about_unadopted_settings() {
   )
   if [[ -n ${lost_fields} ]]; then
     warn_check "these fields of ${POD_MANIFEST} differ from the specification: ${lost_fields//$'\n'/, }" \
-      "The adoption keeps them, but the next change that restarts etcd replaces the whole manifest."
+      "They are kept during adoption, but the next change that restarts etcd will replace the whole manifest."
   fi
 }
 
@@ -142,12 +142,12 @@ print_relocated_data_hint() {
 check_data_mount() {
   local data_dir
   if [[ ${TASK} == @(replace|restore) ]]; then
-    pass_check_by_default data-mount "skipped: this run gives the member new data"
+    pass_check_by_default data-mount "skipped: this run replaces or restores the member"
   elif is_same_host_installed && data_dir=$(find_relocated_data_dir); then
     fail_check "${POD_MANIFEST} keeps etcd's data in ${data_dir}, but this bundle would switch to ${CONF[DATA_DIR]}" \
       "$(print_relocated_data_hint "${data_dir}")"
   fi
-  pass_check_by_default data-mount "no Pod manifest keeps etcd's data outside ${CONF[DATA_DIR]}"
+  pass_check_by_default data-mount "no Pod manifest points etcd to a data directory other than ${CONF[DATA_DIR]}"
 }
 
 # Exits if a rollback would restore a manifest that switches etcd from its current data to an abandoned copy.

@@ -92,7 +92,7 @@ check_other_members() {
   if [[ -n ${LEARNERS} ]]; then
     fail_check "these members are still learners:${LEARNERS}" "Wait until they have been promoted to voting members."
   fi
-  pass_check_by_default other-members "no other member is unhealthy or still a learner"
+  pass_check_by_default other-members "none of the other members are unhealthy or awaiting promotion"
 }
 
 # If this run restarts etcd, takes the restart lock and exits with EXIT_FAILED if the restart would endanger the quorum.

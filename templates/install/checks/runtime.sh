@@ -208,7 +208,7 @@ check_cgroup_version() {
     read_minor_version "${CONF[KUBERNETES_VERSION]}" kubelet_minor
   fi
   if [[ ${CONF[KUBELET_FAIL_CGROUP_V1]} != true ]] || ((kubelet_minor < 35)); then
-    pass_check_by_default cgroup-version "kubelet 1.${kubelet_minor} will accept either cgroup v1 or v2"
+    pass_check_by_default cgroup-version "kubelet 1.${kubelet_minor} supports both cgroup v1 and v2"
   elif [[ $(stat --file-system --format %T /sys/fs/cgroup) == cgroup2fs ]]; then
     pass_check_by_default cgroup-version "this host uses cgroup v2"
   else

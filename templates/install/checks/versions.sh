@@ -154,7 +154,7 @@ check_alarms() {
       hint+=$'\n'"To increase the quota before the upgrade:"$'\n'
       hint+=$(print_steps_before_upgrade 'increase quota-backend-bytes in etcd.extraArgs')
     fi
-    fail_check "an upgrade requires a cluster without alarms, but the alarm status is ${ALARM}" "${hint}"
+    fail_check "all alarms must be cleared before an upgrade, but the alarm status is ${ALARM}" "${hint}"
   elif fetch_etcd_status "${address}" && [[ ${JSON_FIELDS[downgradeinfo.enabled]-} == true ]]; then
     fail_check "a cluster downgrade is in progress" \
       "Wait for it to finish, or cancel it: $(print_tool_command etcdctl downgrade cancel)"

@@ -70,7 +70,8 @@ enforce_verb_requirements() {
     require_secure_state_dir
   fi
   if verb_requires payload && is_installed_copy; then
-    die_usage "${VERB} requires the bundle itself; the copy of the installer on the host has no files to install"
+    die_usage \
+      "${VERB} requires the bundle itself; the installer copy on this host does not include the files to install"
   fi
   if verb_requires right-host; then
     require_target_host

@@ -13,7 +13,8 @@ create_directory() {
   fi
   create_directory "${path%/*}"
   if [[ -e ${ROOT}${path} || -L ${ROOT}${path} ]]; then
-    fail "cannot create the directory ${path}: a file or a broken symbolic link has that name" "Move it elsewhere."
+    fail "cannot create the directory ${path}: it already exists as a file or a broken symbolic link" \
+      "Move it elsewhere."
   fi
   # The modes match those that kubeadm and the distribution packages use.
   if [[ ${path} == @("${POD_MANIFEST%/*}"|"${CONF[DATA_DIR]-}"|"${CONF[STATE_DIR]}"*) ]]; then

@@ -77,7 +77,7 @@ undo_import() {
       backup_name=${digest}
     fi
     if [[ $(image_digest "${name}") != "${digest}" ]] && ! tag_image "${backup_name}" "${name}"; then
-      warn "cannot point the name ${name} back to the previous image, ${digest}"
+      warn "cannot restore the tag ${name} to its previous image (${digest})"
     elif ! is_runtime crio; then
       untag_image "${backup_name}"
     fi

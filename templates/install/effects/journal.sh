@@ -71,7 +71,7 @@ back_up_files() {
       continue
     fi
     if [[ -d ${file} && ! -L ${file} ]]; then
-      fail "cannot write the file ${path}: a directory with that name exists" "Move the directory elsewhere."
+      fail "cannot write the file ${path}: a directory with that name already exists" "Move the directory elsewhere."
     fi
     # An interrupted run may have used some of the numbers already.
     while [[ -e ${JOURNAL_DIR}/kept/${number} || -L ${JOURNAL_DIR}/kept/${number} ]]; do

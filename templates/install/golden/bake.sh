@@ -62,7 +62,7 @@ require_bakeable_system() {
   fi
   unit_path=$(find_unit_file kubelet.service) || return 0
   if [[ $(readlink -m -- "${ROOT}${unit_path}") == /dev/null ]]; then
-    refuse "kubelet is masked in this system" "Unmask it: rm ${ROOT%/.}${unit_path}"
+    refuse "kubelet is masked on this system" "Unmask it: rm ${ROOT%/.}${unit_path}"
   fi
 }
 
@@ -201,7 +201,7 @@ find_unit_file() {
 enable_unit_offline() {
   local unit=$1 unit_path resolved_path line section='' relation target link has_target=no
   if ! unit_path=$(find_unit_file "${unit}") || ! resolved_path=$(resolve_path_in_image "${unit_path}"); then
-    warn "${unit} is not installed in this system yet; it will be enabled on first boot"
+    warn "${unit} is not installed on this system yet; it will be enabled on first boot"
     return 0
   fi
   while IFS= read -r line || [[ -n ${line} ]]; do
@@ -225,7 +225,7 @@ enable_unit_offline() {
     done
   done < "${resolved_path}"
   if [[ ${has_target} == no ]]; then
-    warn "${unit} has no [Install] section in this system, so it will not start at boot"
+    warn "${unit} has no [Install] section, so it will not start at boot"
   fi
 }
 

@@ -42,7 +42,7 @@ report_file_findings() {
   if ((count > 0)); then
     record_verdict "${check}" failed "${message}:${listed_files}" "${hint}"
   else
-    record_verdict "${check}" ok "none found${allowed_files:+, except as permitted by --allow:}${allowed_files}"
+    record_verdict "${check}" ok "no unexpected files found${allowed_files:+; exempted with --allow:}${allowed_files}"
   fi
 }
 

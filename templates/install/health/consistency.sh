@@ -66,7 +66,7 @@ report_revision_regression() {
   if [[ -n ${regression} ]]; then
     record_divergence past "this member is at ${regression}, so its data is an older copy"
   fi
-  pass_check_by_default past "this member has lost no data since the last check (revision ${STATUS_REVISION})"
+  pass_check_by_default past "this member has not lost any data since the last check (revision ${STATUS_REVISION})"
 }
 
 # Exits with EXIT_UNHEALTHY if this member is serving from an older copy of its data, which etcd itself does not notice.

@@ -46,7 +46,7 @@ report_installed_files() {
     hint+=$'\n'"The bundle will not overwrite an edit. It shows the difference and explains how to keep or discard it."
     record_verdict files warning "modified since the install:${modified}" "${hint}"
   elif [[ -n ${reissued} ]]; then
-    record_verdict files warning "reissued outside bundlegen by this cluster's CA:${reissued}" \
+    record_verdict files warning "these certificates were reissued outside bundlegen by this cluster's CA:${reissued}" \
       "No action is needed; etcd uses these files."
   fi
   pass_check_by_default files "all of the bundle's files are in place"

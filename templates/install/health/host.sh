@@ -27,7 +27,7 @@ report_ports() {
   if has_check_problem container || has_check_problem kubelet; then
     check_ports
   fi
-  pass_check_by_default ports "etcd and kubelet are running, so their ports are not taken"
+  pass_check_by_default ports "etcd and kubelet are running, so there is no port conflict"
 }
 
 # Records the "leftovers" verdict: whether another file in the manifest directory also defines the etcd Pod.
@@ -64,7 +64,7 @@ Otherwise, remove it from /etc/fstab, because it would hide ${directory} after a
     fi
   done
   warn_about_unsafe_data_dir || true
-  pass_check_by_default data-dir "found no problem with ${CONF[DATA_DIR]}"
+  pass_check_by_default data-dir "no problems found with ${CONF[DATA_DIR]}"
 }
 
 # Records the "data-mount" verdict: whether the Pod manifest keeps etcd's data in the specified directory.
@@ -73,10 +73,10 @@ report_data_mount() {
   if ! has_check_problem files; then
     pass_check_by_default data-mount "the Pod manifest is unmodified"
   elif data_dir=$(find_relocated_data_dir); then
-    warn_check "${POD_MANIFEST} keeps etcd's data in ${data_dir}, but the specification has ${CONF[DATA_DIR]}" \
+    warn_check "${POD_MANIFEST} keeps etcd's data in ${data_dir}, but the specification says ${CONF[DATA_DIR]}" \
       "$(print_relocated_data_hint "${data_dir}")"
   fi
-  pass_check_by_default data-mount "no Pod manifest keeps etcd's data outside ${CONF[DATA_DIR]}"
+  pass_check_by_default data-mount "no Pod manifest points etcd to a data directory other than ${CONF[DATA_DIR]}"
 }
 
 # Records the "disk" verdict: whether etcd, kubelet and the container runtime have enough free space and inodes.

@@ -22,7 +22,7 @@ check_backup() {
     fail_check "backup.schedule is not a valid systemd calendar expression" \
       "To see the error, run: systemd-analyze calendar '${CONF[BACKUP_SCHEDULE]}'"
   fi
-  pass_check_by_default backup "scheduled snapshots to keep in ${CONF[BACKUP_DIR]}: ${CONF[BACKUP_KEEP]}"
+  pass_check_by_default backup "scheduled snapshots are saved in ${CONF[BACKUP_DIR]} (keeping ${CONF[BACKUP_KEEP]})"
 }
 
 # Prints the text that identifies this member as the owner of a snapshot. File names alone cannot, because two clusters

@@ -70,7 +70,7 @@ import_and_verify_archive() {
     fail "the container runtime failed to import ${archive}: ${output##*$'\n'}" "${hint}"
   fi
   if ! flush_image_store || ! clear_import_mark; then
-    fail "cannot flush the images of ${archive} to disk" "Check the kernel log for disk errors: journalctl -k -n 50"
+    fail "cannot flush the images from ${archive} to disk" "Check the kernel log for disk errors: journalctl -k -n 50"
   fi
   if ! has_archive_image_names "${archive}" && [[ -n $(list_bundled_images "${archive}") ]]; then
     fail "the container runtime imported ${archive} without an error, but its images are missing" "${hint}"

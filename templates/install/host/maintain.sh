@@ -99,7 +99,7 @@ require_maintainable_member() {
     if [[ ${HTTP_BODY} == *@(CommonName|'user name'|'permission denied')* ]]; then
       refuse "etcd has authentication enabled, which this command does not support" \
         "Run this on one member at a time: $(print_tool_command etcdctl defrag --command-timeout=15m)" \
-        "If the database was full, then run: $(print_tool_command etcdctl alarm disarm)"
+        "Then, if the database was full, run: $(print_tool_command etcdctl alarm disarm)"
     fi
     refuse "this member does not respond or has no leader" "${_hint}"
   fi
@@ -223,7 +223,7 @@ has_room_below_quota() {
 clear_nospace_if_room() {
   local member alarm full_members=''
   if ! has_room_below_quota; then
-    die "${EXIT_UNHEALTHY}" "the NOSPACE alarm stays active, because $(describe_database)" \
+    die "${EXIT_UNHEALTHY}" "the NOSPACE alarm is still active because $(describe_database)" \
       "Increase quota-backend-bytes under etcd.extraArgs in cluster.yaml, build, and run the bundles." \
       "Alternatively, delete keys that you no longer need. Then run: $(print_tool_command maintain)"
   fi
@@ -233,7 +233,7 @@ clear_nospace_if_room() {
     fi
   done
   if [[ -n ${full_members} ]]; then
-    log_info "The NOSPACE alarm stays active until space is also reclaimed on these members:${full_members}"
+    log_info "The NOSPACE alarm will stay active until space is also reclaimed on these members:${full_members}"
     log_info "Run this on each of them: $(print_tool_command maintain)"
     return 0
   fi

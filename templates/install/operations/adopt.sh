@@ -148,7 +148,7 @@ compare_data_mounts() {
   local pid=$1 directory
   for directory in "${CONF[DATA_DIR]}/member" ${CONF[WAL_DIR]:+"${CONF[WAL_DIR]}"}; do
     if [[ ! /proc/${pid}/root${directory} -ef ${directory} ]]; then
-      fail_adoption_check "${directory} in the etcd container is not the same directory as on the host"
+      fail_adoption_check "${directory} in the etcd container is not mounted from the same path on the host"
     fi
   done
 }
@@ -173,7 +173,7 @@ compare_etcd_image() {
 compare_adopted_members() {
   local member name member_id KEY_SOURCE=bundle
   if ! has_bundle_keys; then
-    pass_check_by_default adoptable "the local etcd matches; the members are checked after the keys are unlocked"
+    pass_check_by_default adoptable "the local etcd matches; members will be checked once the keys are unlocked"
   elif has_interrupted_transaction && is_journal_of_this_bundle "${HOST_STATE_DIR}/transaction"; then
     # The interrupted run may have installed a new certificate without its key, so this member may not respond.
     pass_check_by_default adoptable "the local etcd matches; the interrupted run already checked the members"

@@ -13,7 +13,7 @@ clear_alarms_of_former_members() {
     if is_alarm_of_former_member "${alarm}" && disarm_alarm "${address}" "${alarm%%:*}" "${alarm#*:}"; then
       log_info "  cleared the ${alarm#*:} alarm of a member that is no longer in the cluster"
       if [[ ${TASK} == restore && ${alarm#*:} == CORRUPT ]]; then
-        warn "the snapshot was taken while the members held different data" \
+        warn "the snapshot was taken while the members' data was inconsistent" \
           "Verify that it came from a member whose data was correct."
       fi
     fi

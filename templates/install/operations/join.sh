@@ -43,7 +43,7 @@ join_cluster() {
       sleep 1
     fi
   done
-  log_info "  ${CONF[HOST]} is in the member list, as a ${MEMBER_ROLE_BY_ID[${member_id}]}"
+  log_info "  ${CONF[HOST]} is in the member list as a ${MEMBER_ROLE_BY_ID[${member_id}]}"
 }
 
 # Exits with EXIT_FAILED, reporting MEMBER_CHANGE_ERROR as the reason why this host was not added.

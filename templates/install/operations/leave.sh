@@ -78,7 +78,7 @@ remove_this_member() {
   else
     find_last_uninstalled_change
     if ! is_live_system || [[ ${LAST_UNINSTALLED_CHANGE} == "${CONF[CHANGE]}" ]]; then
-      log_info "Already removed; nothing changed. bundlegen has nothing installed on this host."
+      log_info "Already removed; nothing changed. No bundle is installed on this host."
       return 0
     fi
     # An uninstalled member is still in the member list, but its keys are gone, so the bundle's keys are needed.

@@ -49,7 +49,7 @@ check_configuration() {
     hint="Run the bundle from that change first. If you cannot, renew only the keys and certificates:"
     hint+=" ${RUN} ${CONF[HOST]}.run -- --ignore configuration"
     fail_check \
-      "this host skipped change ${INCLUDED_SKIPPED_CHANGE}, and a renewal will not update:${outdated_files}" \
+      "this host skipped change ${INCLUDED_SKIPPED_CHANGE}, and renew will not update these files:${outdated_files}" \
       "${hint}"
     INCLUDED_SKIPPED_CHANGE=''
   elif [[ -n ${outdated_files} ]]; then

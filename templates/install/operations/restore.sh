@@ -48,7 +48,7 @@ do_stop() {
     write_receipt 0 stopped
   fi
   log_info "etcd has been stopped on this host. Its data has not been moved."
-  log_info "When all members are stopped, run each bundle without \`stop\`. To cancel, run: ${rollback_command}"
+  log_info "When all members are stopped, run each bundle again without \`stop\`. To cancel, run: ${rollback_command}"
 }
 
 # Stops the local etcd, and exits with EXIT_FAILED if it keeps running.
@@ -165,7 +165,7 @@ restore_data() {
   if ((${#SET_ASIDE_DIRS[@]} > 0)); then
     move_data_aside
     move_data_back
-    log_info "  ${CONF[HOST]} reuses its previously restored data, including everything written since that restore"
+    log_info "  ${CONF[HOST]} is reusing its previously restored data, including everything written since that restore"
     return 0
   fi
 

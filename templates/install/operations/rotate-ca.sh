@@ -39,7 +39,7 @@ check_chains() {
   done
   if [[ -n ${unready_members} ]]; then
     fail_check "not all members use certificates from the new CA yet:${unready_members%;}" \
-      "Install change ${CONF[REQUIRED_CHANGE]} on those hosts first. If they have it, run: ${CONF[HEALTH_COMMAND]}"
+      "Install change ${CONF[REQUIRED_CHANGE]} on those hosts first. If it is installed, run: ${CONF[HEALTH_COMMAND]}"
   fi
   pass_check_by_default chains "all members present certificates from the new CA on both ports"
 }

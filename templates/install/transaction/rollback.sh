@@ -75,7 +75,7 @@ select_journals_of_newest_change() {
         # The change stays installed if the host ran it before, from a bundle that another version of bundlegen built.
         if is_header_of_change "${header}" "${CHANGE}"; then
           printf -v "${outcome_variable}" '%s' repair-undone
-          log_info "This rolls back only the repeated run of ${CHANGE}, which a different bundle installed first."
+          log_info "This undoes only the rerun of ${CHANGE}. The change was first installed by a different bundle."
           log_info "Then, to roll back ${CHANGE} itself, run: ${INSTALLED_COMMAND} rollback"
         fi
         return 0
@@ -83,7 +83,7 @@ select_journals_of_newest_change() {
       # Rolling back a run that only repaired files must not also move data or change the membership.
       if ((${#selection[@]} > 0)) && grep -qE '^(data|emptydata|member|aside|joins|moved) ' -- "${dir}/journal"; then
         printf -v "${outcome_variable}" '%s' repair-undone
-        log_info "This undoes only what was repaired when you reran ${CHANGE}. The change itself stays installed."
+        log_info "This undoes only the repairs made when you reran ${CHANGE}. The change itself stays installed."
         log_info "Then, to roll back ${CHANGE} itself, run the same command again."
         return 0
       fi
