@@ -61,7 +61,9 @@ class RenderContext(NamedTuple):
     def require_host(self) -> AnyHostSpec:
         """Return the host, or raise FileDeclarationError if the file is shared by all hosts."""
         if self.host is None:
-            raise FileDeclarationError("a shared file depends on its host", hint="declare it with per_host=True")
+            raise FileDeclarationError(
+                "a file shared by all hosts uses host-specific data", hint="declare it with per_host=True"
+            )
         return self.host
 
 

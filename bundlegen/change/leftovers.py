@@ -34,7 +34,7 @@ def require_reusable_first_ca(store: Path, cluster: Cluster, history: History) -
     if not is_same_ca:
         destination = f"{store.parent.absolute()}.unused-{cluster.name}-{info.ca.fingerprint[:8]}"
         raise StoreError(
-            f"{store} contains no completed build, and was created for a CA that does not match pki.ca",
+            f"{store} was created by an unfinished build, using a CA that does not match pki.ca",
             hint="revert the edit to pki.ca, or, if no host uses this store, run: "
             + shlex.join(["mv", "--", str(store), destination]),
         )
@@ -65,5 +65,5 @@ def require_unexpired_leftovers(store: Path, plan: Plan, history: History, now: 
         commands = (["mkdir", "-m", "700", "--", destination], ["mv", "--", *expired, destination])
         raise StoreError(
             f"a failed build left certificates for {plan.name} in {store}, and they have expired",
-            hint=f"no bundle contains them; to issue new ones, run: {' && '.join(map(shlex.join, commands))}",
+            hint=f"they are not used in any bundle; to issue new ones, run: {' && '.join(map(shlex.join, commands))}",
         )

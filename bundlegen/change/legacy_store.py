@@ -79,15 +79,16 @@ def require_original_spec(
         )
     if issuance_messages and record is not None:
         raise ConflictError(
-            f"{store} lacks certificates: {'; '.join(truncate_list(list(issuance_messages)))}",
+            f"{store} is missing certificates: {'; '.join(truncate_list(list(issuance_messages)))}",
             hint="put the certificates back or restore the store from a backup, then run: bundlegen build SPEC; "
-            "after that, bundlegen renew SPEC issues new ones",
+            "you can then issue new certificates with: bundlegen renew SPEC",
         )
     if record is None and not is_confirmed:
         raise ConflictError(
             f"{context}, and its change directory is not in the output directory",
-            hint=f"if the specification is unedited, run: bundlegen build SPEC --change {layout.FIRST_CHANGE}; if "
-            "there were later changes, restore changes.jsonl from a backup",
+            hint="if you have not edited the specification, run: "
+            f"bundlegen build SPEC --change {layout.FIRST_CHANGE}; "
+            "if there were later changes, restore changes.jsonl from a backup",
         )
 
 
@@ -114,8 +115,8 @@ def require_matching_bundles(directory: Path, record: ChangeRecord, bundles: Ite
             mismatches.append(f"{host.name} was removed")
     if mismatches:
         raise ConflictError(
-            f"the specification differs from the one that bundlegen {record.versions['bundlegen']} built "
-            f"{record.change} from: {'; '.join(truncate_list(mismatches))}",
+            f"the specification differs from the one used to build {record.change} "
+            f"with bundlegen {record.versions['bundlegen']}: {'; '.join(truncate_list(mismatches))}",
             hint=_REVERT_HINT,
         )
     if unreadable:

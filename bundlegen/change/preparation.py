@@ -91,7 +91,8 @@ def _check_output_options(request: Request, loaded: LoadedSpec) -> None:
         _require_no_host_named_base(loaded)
     if request.signer and loaded.cluster.trust is not None:
         raise UsageError(
-            f"--require-signer: the trust section of {loaded.path} already sets the signer, for golden images too",
+            f"--require-signer: the trust section of {loaded.path} already sets the signer, which also applies to "
+            "golden images",
             hint="remove --require-signer and --allowed-signers",
         )
     if request.shared_images and not loaded.images:
@@ -148,9 +149,10 @@ def _can_reproduce(plan: Plan, change_dir: Path) -> bool:
 def outdated_store_error(cluster_output: Path, store: Path, unknown: Sequence[str]) -> StoreError:
     """Return the error for a store whose history lacks the ``unknown`` changes in ``cluster_output``."""
     return StoreError(
-        f"{store} is out of date: its history lacks {', '.join(unknown[:4])}, found in {cluster_output}",
-        hint="restore the latest backup of the store; if you have no backup, or if no host has run those changes, "
-        "move the change directories away",
+        f"{store} is out of date: {cluster_output} contains changes that are missing from the store's history: "
+        f"{', '.join(unknown[:4])}",
+        hint="restore the store from its latest backup; if you have no backup, or if no host has run those changes, "
+        "move the change directories out of the output directory",
     )
 
 
@@ -178,7 +180,7 @@ def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.Imag
         if edit.path[0] == "controlPlane":
             host, _, _ = edit.old.partition("=")
             warnings.append(
-                f"{host} is no longer a control plane and gets no bundles; to clean it up, run this on the host: "
-                "kubeadm reset"
+                f"{host} is no longer a control plane, so no bundles are built for it; to clean it up, run this on the "
+                "host: kubeadm reset"
             )
     return tuple(warnings)

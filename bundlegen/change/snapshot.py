@@ -69,8 +69,8 @@ def compute_snapshot_digest(path: Path) -> str:
     has_valid_size = size > _CHECKSUM_SIZE and size % _SECTOR_SIZE == _CHECKSUM_SIZE
     if not has_valid_size or remaining or trailer != digest.digest():
         raise UsageError(
-            f"--snapshot {path}: not an intact snapshot; its last 32 bytes must be the SHA-256 of the rest",
-            hint="a copy of etcd's data files is not a snapshot; take one with `sh HOST.run -- snapshot` or "
+            f"--snapshot {path}: not an intact snapshot; the checksum at the end of the file is missing or incorrect",
+            hint="a copy of etcd's data files is not a snapshot; take a snapshot with `sh HOST.run -- snapshot` or "
             "`etcdctl snapshot save FILE`",
         )
     digest.update(trailer)

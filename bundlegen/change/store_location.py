@@ -103,9 +103,9 @@ def _require_no_earlier_changes(cluster: Cluster, pki: Path, outputs: Iterable[P
             raise StoreError(
                 f"there is no store in {pki / cluster.name}, but {location} contains {', '.join(changes[:4])}; "
                 f"{_NOTHING_ISSUED}",
-                hint="restore the store from a backup, or select it with --pki DIR; if it is lost, keep those bundles, "
-                "recover the CA with bundlegen extract BUNDLE DIR, set pki.ca and run: bundlegen adopt SPEC; if no "
-                f"host has run the bundles, move {location} away and build again",
+                hint="restore the store from a backup, or select it with --pki DIR; if the store is lost, "
+                "keep those bundles, recover the CA with bundlegen extract BUNDLE DIR, set pki.ca and run: "
+                f"bundlegen adopt SPEC; if no host has run the bundles, move {location} away and build again",
             )
 
 

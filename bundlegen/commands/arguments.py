@@ -184,7 +184,9 @@ def _parse_within(text: str) -> timedelta:
     try:
         return timedelta(days=int(days[1])) if days else parse_duration(text)
     except InvalidValueError as error:
-        raise UsageError(f"--within: {error.message}", hint="give days or hours, such as 60d or 12h") from error
+        raise UsageError(
+            f"--within: {error.message}", hint="use a number of days or hours, such as 60d or 12h"
+        ) from error
 
 
 def _parse_jobs(text: str) -> int:

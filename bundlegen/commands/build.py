@@ -71,7 +71,7 @@ def run(arguments: Arguments, console: Console) -> int:
     operation = "" if arguments.command == "build" else arguments.command
     if get_operation(operation).restores_cluster and arguments.snapshot is None:
         raise UsageError(
-            f"{operation} needs --snapshot FILE, because its bundles accept only that snapshot",
+            f"{operation} needs --snapshot FILE, because the bundles are built for one specific snapshot",
             hint=f"if the snapshot is already on the hosts, use --snapshot {snapshot.DIGEST_PREFIX}CHECKSUM",
         )
     request = build_request(arguments, operation)
@@ -162,7 +162,7 @@ def _load_required_signer(arguments: Arguments) -> tuple[str, tuple[str, ...]]:
     if not name or file is None:
         raise UsageError(
             "--require-signer and --allowed-signers must be used together",
-            hint="give both: --require-signer ID --allowed-signers FILE",
+            hint="specify both: --require-signer ID --allowed-signers FILE",
         )
     if not arguments.base:
         hint = "add --base for golden images; to require signatures on running hosts, set trust in the specification"

@@ -54,7 +54,7 @@ def run(arguments: Arguments, console: Console) -> int:
         return EXIT_OK
     console.print_result(format_download_commands(downloads))
     console.info(
-        f"these commands download images for {architecture} hosts; for other hosts, change --override-arch.\n"
+        f"these commands download images for {architecture} hosts; for another architecture, change --override-arch.\n"
         f"Run them on a machine with internet access, and copy the images directory next to {arguments.spec}.\n"
         "Then add this line to the specification: images: [images/*.tar]"
     )

@@ -100,7 +100,7 @@ def _reject_single_spec_arguments(arguments: Arguments) -> None:
     words = [arguments.operation] if arguments.operation else []
     if arguments.hosts:
         command = format_spec_command(arguments, arguments.command, *words, *arguments.hosts)
-        raise UsageError("hosts can be named only with a single specification", hint=f"for example: {command}")
+        raise UsageError("host names can be used only with a single specification", hint=f"for example: {command}")
     if arguments.files:
         command = format_spec_command(arguments, arguments.command, *words, "--files")
         raise UsageError("--files can be used only with a single specification", hint=f"for example: {command}")

@@ -48,7 +48,10 @@ def run(arguments: Arguments, console: Console) -> int:
     change = files.load_change_record(arguments.change_dir)
     result = reconcile_receipts(change, files.read_receipt_files(arguments.receipts, MAX_RECEIPT_BYTES), clock.now())
     if result.other_change_count:
-        console.info(f"skipped {pluralize(result.other_change_count, 'receipt')} for other changes to {change.cluster}")
+        console.info(
+            f"skipped {pluralize(result.other_change_count, 'receipt')} from other changes in the cluster "
+            f"{change.cluster}"
+        )
     for name in result.non_receipt_files:
         console.info(f"skipped {name}: not a receipt")
     if arguments.metrics is not None:

@@ -102,7 +102,7 @@ def _discover_clusters(pki: Path, console: Console) -> Sequence[str]:
         console.info(f"skipped {pki / entry}: not a PKI store")
     if not names:
         raise StoreError(
-            f"no PKI store found in {pki}", hint="use --pki to give the directory that contains the stores"
+            f"no PKI store found in {pki}", hint="use --pki to specify the directory that contains the stores"
         )
     return names
 

@@ -25,7 +25,7 @@ def run(arguments: Arguments, console: Console) -> int:
     if arguments.file is None and not sys.stdout.isatty():
         command = format_command("unlock-codes", shlex.quote(cluster), "--file", "unlock-codes.txt", pki=arguments.pki)
         raise UsageError(
-            "unlock codes are printed only on a terminal, and standard output is not one",
+            "cannot print unlock codes: standard output is not a terminal",
             hint=f"to write them to a private file, run: {command}",
         )
     codes = unlock_codes.load_unlock_codes(arguments.pki / cluster)

@@ -90,7 +90,9 @@ def _check_options(definition: CommandDefinition, names: Sequence[str]) -> None:
     for name in names:
         if name not in list_options(definition):
             commands = [other.command for other in COMMAND_DEFINITIONS.values() if name in list_options(other)]
-            raise UsageError(f"{definition.command} does not accept {name}", hint=f"accepted by {', '.join(commands)}")
+            raise UsageError(
+                f"{definition.command} does not accept {name}", hint=f"this option is accepted by {', '.join(commands)}"
+            )
     for name in names:
         if names.count(name) > 1:
             raise UsageError(f"{name} is given {names.count(name)} times", hint="specify the option only once")

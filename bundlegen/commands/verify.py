@@ -167,7 +167,9 @@ def _compare_with_history(store: Path, change_dir: Path, *, history_required: bo
             message = f"was built by bundlegen {build.bundlegen}; bundlegen {latest.bundlegen} has since regenerated it"
             yield VerifyFinding(str(change_dir), message, fatal=False)
         else:
-            yield VerifyFinding(checksums, f"differs from the file that was built, according to {path}")
+            yield VerifyFinding(
+                checksums, f"differs from the file that was built: its checksum does not match the one in {path}"
+            )
 
 
 def _parse_time(text: str) -> datetime:

@@ -140,7 +140,7 @@ def _require_bounded_yaml(content: bytes) -> None:
         elif isinstance(event, yaml.CollectionEndEvent):
             depth -= 1
         if depth > _MAX_YAML_DEPTH or isinstance(event, yaml.AliasEvent):
-            raise ValueError("not supported YAML: it contains an alias or is nested too deeply")
+            raise ValueError("a YAML file that contains an alias or is nested too deeply")
 
 
 def _walk_leaves(node: Any, path: tuple[str, ...]) -> Iterator[tuple[str, str]]:

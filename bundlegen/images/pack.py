@@ -47,12 +47,12 @@ def compress_archives(
             pieces.append(write_image_piece(build_image_entry(image), blocks, scratch / str(number)))
         except OSError as error:
             raise OutputError(
-                f"cannot pack {image.path}: {error.strerror}", hint="free some space and try again"
+                f"cannot pack {image.path}: {error.strerror}", hint="free up disk space and try again"
             ) from error
         except ValueError as error:
             raise OutputError(
                 f"cannot pack {image.path}: {error}",
-                hint="wait until no other process writes to the archive, then build again",
+                hint="make sure that no other process is writing to the archive, then build again",
             ) from error
         step("compressing images", number + 1, len(archives.files))
     return pieces

@@ -43,7 +43,7 @@ def parse_unlock_code(text: str) -> str:
     if len(plain) != _LENGTH + 1 or set(plain) - set(ALPHABET):
         raise ValueError("an unlock code consists of 27 letters and digits")
     if ALPHABET[_check_value(plain[:-1])] != plain[-1]:
-        raise ValueError("the unlock code contains a wrong or misplaced character")
+        raise ValueError("the unlock code contains an incorrect or misplaced character")
     return plain[:-1]
 
 

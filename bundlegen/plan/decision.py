@@ -244,7 +244,8 @@ def _require_no_unconfirmed_revert(history: History, latest: HistoryEntry, spec:
         return
     if not history.hosts_that_ran(latest):
         raise ConflictError(
-            f"the specification reverts {latest.name}, and no receipt shows whether a host has run that change",
+            f"the specification reverts {latest.name}, but without receipts, bundlegen cannot tell whether any host "
+            "has run that change",
             hint=format_unconfirmed_change_hint(spec.name, latest.name),
         )
 

@@ -179,7 +179,8 @@ def _require_same_request(recent: HistoryEntry, transition: Transition, *, is_ne
             hint=f"to build the next change, remove --replace; {format_withdraw_hint(recent.name)}",
         )
     raise ConflictError(
-        f"{recent.name} was built less than a day ago {difference}, and no receipt shows whether a host has run it",
+        f"{recent.name} was built less than a day ago {difference}, and without receipts, bundlegen cannot tell "
+        "whether any host has run it",
         hint=format_unconfirmed_change_hint(transition.cluster.name, recent.name),
     )
 

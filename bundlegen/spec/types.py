@@ -109,7 +109,7 @@ def reject_unnamed_host_fields(value: Any) -> None:
     name, address = addresses.parse_name_and_address(str(value)) or ("", "")
     if addresses.parse_ip(address) and name.lower() not in ("name", "address", "ip", "advertiseaddress"):
         raise InvalidValueError(
-            "must use the keys name and address", f"use {{name: {escape_for_message(name)}, address: {address}}}"
+            "must use the keys 'name' and 'address'", f"use {{name: {escape_for_message(name)}, address: {address}}}"
         )
 
 

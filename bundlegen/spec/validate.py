@@ -94,7 +94,7 @@ def validate_spec(
     problems = _drop_missing_if_misspelled(problems)
     if repaired.get("backup", "") is None:
         hint = "use backup: {} for daily snapshots, or remove the line"
-        problems.append(SpecFinding(("backup",), "has no value, so the hosts take no snapshots", hint, is_warning=True))
+        problems.append(SpecFinding(("backup",), "has no value, so no snapshots are scheduled", hint, is_warning=True))
     for rule in _RULES:
         problems.extend(
             finding

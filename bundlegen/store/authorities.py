@@ -158,7 +158,7 @@ def _load_ca(
     directory, is_external = _locate_ca(store, info, ca_fingerprint)
     if is_external:
         raise StoreError(
-            f"{store} needs the external CA {ca_fingerprint}, but the specification does not name it",
+            f"{store} needs the external CA {ca_fingerprint}, but the specification does not refer to it",
             hint=_EXTERNAL_CA_HINT,
         )
     return _load_generated_ca(directory, cluster, ca_fingerprint)
@@ -177,7 +177,7 @@ def _load_new_ca(cluster: Cluster, directory: Path) -> CertKeyPair | None:
     files, exists = cluster.pki.ca_files, os.path.lexists(directory)
     if files is None:
         if _is_external_ca_dir(directory):
-            raise _leftover_ca_error(directory, "an external CA that pki.ca no longer names")
+            raise _leftover_ca_error(directory, "an external CA that is no longer set in pki.ca")
         return _load_generated_ca(directory, cluster) if exists else None
     external = external_ca.load_external_ca(files)
     if exists and _read_ca_fingerprint(directory) != external.fingerprint:

@@ -59,7 +59,7 @@ def load_external_ca(files: CaFiles) -> CertKeyPair:
     key_pairs.raise_store_errors(errors)
     if not is_key_for_certificate(key, certificate):
         raise _unusable_file_error(
-            key_path, f"is not the key of {certificate_path}", "specify a matching certificate and key"
+            key_path, f"is not the private key for {certificate_path}", "specify a matching certificate and key"
         )
     if isinstance(key, rsa.RSAPrivateKey) and key.key_size < _MIN_RSA_BITS:
         raise _unusable_file_error(
@@ -78,8 +78,8 @@ def require_ca_valid_at(certificate: x509.Certificate, label: str, now: datetime
     if now < certificate.not_valid_before_utc:
         raise StoreError(
             f"the CA {label} is not valid before {format_timestamp(certificate.not_valid_before_utc)}",
-            hint=f"check this machine's clock, which reads {format_timestamp(now)}; if it is correct, the CA has "
-            "an incorrect start date; if no host uses the CA yet, move it and its store aside and start again",
+            hint=f"check this machine's clock, which reads {format_timestamp(now)}; if the clock is correct, the CA's "
+            "start date is wrong. If no host uses the CA yet, move the CA and its store aside and start again",
         )
 
 

@@ -148,7 +148,7 @@ class Store:
             labels = ", ".join(request.label for request in contents.missing[:4])
             hosts = " ".join(dict.fromkeys(str(request.host) for request in contents.missing))
             raise StoreError(
-                f"{self.path} no longer contains certificates that {name} was built with: {labels}",
+                f"{self.path} no longer contains certificates that were used to build {name}: {labels}",
                 hint=f"restore it from a backup, or issue new certificates: bundlegen renew SPEC {hosts}",
             )
         token = required.cluster.etcd.initial_cluster_token or contents.info.token

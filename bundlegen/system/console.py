@@ -59,7 +59,7 @@ class Console:
         except OSError as error:
             sys.stdout = None  # Otherwise Python reports the error again when it flushes the stream at exit.
             raise OutputError(
-                f"cannot write the result to standard output: {error.strerror}", hint="free some space and try again"
+                f"cannot write the result to standard output: {error.strerror}", hint="free up disk space and try again"
             ) from error
 
     def print_summary(self, text: str) -> None:

@@ -95,4 +95,4 @@ def check_api_server_files(
     expected_fingerprints = [ca.sha256_fingerprint for ca in reversed(record.cas)]
     starts_with_bundle_ca = certificate_pem(cas[0]) == first_bundle.content(CA_CERTIFICATE_PATH)
     if list(map(fingerprint, cas)) != expected_fingerprints or not starts_with_bundle_ca:
-        yield VerifyFinding(API_SERVER_CA_FILE, "does not contain exactly the active CAs")
+        yield VerifyFinding(API_SERVER_CA_FILE, "does not match the list of active CAs")

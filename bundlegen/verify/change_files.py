@@ -98,7 +98,7 @@ class ChangeFiles(NamedTuple):
             except OSError as error:
                 raise ValueError(f"refers to {name}, which cannot be read: {error.strerror}") from error
         if names and not self.just_written and digest.hexdigest() != checksum:
-            raise ValueError(f"refers to parts that do not concatenate to {original_name}")
+            raise ValueError(f"refers to parts that do not match {original_name} when concatenated")
         return tuple(parts)
 
 

@@ -185,7 +185,7 @@ def _check_documents(
         expected_record, registry.get_operation(expected_record.operation).render_narrative(expected_record)
     )
     if layout.RECORD_ANNEX in files.checksums.keys() - expected_files.keys():
-        yield VerifyFinding(layout.RECORD_ANNEX, f"is present, although {layout.RECORD_MARKDOWN} needs no annex")
+        yield VerifyFinding(layout.RECORD_ANNEX, f"is unexpected: {layout.RECORD_MARKDOWN} does not need an annex")
     for name, content in expected_files.items():
         if name not in files.checksums:
             yield VerifyFinding(name, f"is not listed in {layout.CHECKSUMS_FILE}")
@@ -213,7 +213,7 @@ def _rebuild_record(
     hosts = {plan.host: (bundle, plan) for bundle, plan in planned_bundles if plan.machine is not None}
     ordered = [hosts[host.name] for host in record.hosts if host.name in hosts]
     if not ordered or len(ordered) != len(record.hosts):
-        raise ValueError("has a different list of hosts than the bundles")
+        raise ValueError("does not list the same hosts as the bundles")
     reference, plan = next((bundle, plan) for bundle, plan in ordered if not is_host_removed(bundle.conf))
     creates_cluster = registry.get_operation(plan.position.operation).creates_cluster
     # Prefer a control plane's specification, because the one in a member's bundle omits the control planes.
@@ -225,7 +225,7 @@ def _rebuild_record(
         record = record.model_copy(update={"after": None, "differences": ()})
     members_before = " ".join(f"{member.name}={member.address}" for member in record.members_before)
     if members_before != reference.conf.get("MEMBERS_BEFORE", members_before):
-        raise ValueError("has a different list of previous members than the bundles")
+        raise ValueError("does not list the same previous members as the bundles")
     base = next(
         (
             _rebuild_bundle(files, bundle, base_plan, recorded_host=None)

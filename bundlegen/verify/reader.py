@@ -232,7 +232,9 @@ def _parse_piece_list(path: Path, stub: bytes) -> tuple[list[int], list[str]]:
     sizes = re.search(rb'\nfilesizes="(\d{1,13}(?: \d{1,13}){0,200})"\n', stub)
     checksums = re.search(rb'\nSHA="([0-9a-f]{64}(?: [0-9a-f]{64}){0,200})"\n', stub)
     if sizes is None or checksums is None or len(sizes[1].split()) != len(checksums[1].split()):
-        raise _damaged_error(path, "its self-extraction script lacks a valid list of payload sizes and checksums")
+        raise _damaged_error(
+            path, "its self-extraction script does not contain a valid list of payload sizes and checksums"
+        )
     return [int(size) for size in sizes[1].split()], checksums[1].decode().split()
 
 

@@ -91,8 +91,8 @@ def test_removing_ca_key_host_moves_key_to_next_host(cluster_dir: Path) -> None:
 def test_by_option_lets_remaining_member_remove_lost_host(cluster_dir: Path) -> None:
     write_hosts(cluster_dir, FIRST, THIRD)
     for args, message in (
-        (("--by", "infra1"), "--by infra1: not a member that stays in the cluster (choose one of: infra0, infra2)"),
-        (("--by", "x"), "--by x: not a member that stays in the cluster"),
+        (("--by", "infra1"), "--by infra1: not one of the remaining members (choose one of: infra0, infra2)"),
+        (("--by", "x"), "--by x: not one of the remaining members"),
     ):
         result = run(cluster_dir, "build", "cluster.yaml", *args)
         assert (result.returncode, message in result.stderr) == (2, True), result.stderr

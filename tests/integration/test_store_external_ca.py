@@ -158,7 +158,7 @@ INVALID_CAS = {
         key_pem(OTHER_KEY),
         "ca.crt is not a root CA: it was issued by CN=Example CA",
     ),
-    "other key": (CA_PEM, key_pem(OTHER_KEY), "ca.key is not the key of .*ca.crt"),
+    "other key": (CA_PEM, key_pem(OTHER_KEY), "ca.key is not the private key for .*ca.crt"),
     "base64 key": (CA_PEM, base64.b64encode(key_pem(CA_KEY)), "ca.key is base64-encoded"),
     "no key": (CA_PEM, b"nothing", "ca.key is not a PEM private key"),
     "certificate as key": (CA_PEM, CA_PEM, "ca.key is not a PEM private key"),

@@ -107,7 +107,11 @@ def test_every_option_changes_the_arguments(command: str) -> None:
         (["build", "a", "--re"], "unknown option --re", "--reason or --requester"),
         (["build", "a", "-x"], "unknown option -x", "--help"),
         (["build", "a", "-5"], "unknown option -5", "--help"),
-        (["build", "a", "--metrics", "x"], "build does not accept --metrics", "accepted by reconcile, status"),
+        (
+            ["build", "a", "--metrics", "x"],
+            "build does not accept --metrics",
+            "this option is accepted by reconcile, status",
+        ),
         (["build", "a", "--seal=yes"], "--seal takes no value, but got 'yes'", "write just --seal"),
         (["build", "a", "--jobs"], "--jobs needs a value", "--jobs N: number of keys to generate"),
         (["build", "a", "--output="], "the value of --output is empty", "--output DIR: output directory"),

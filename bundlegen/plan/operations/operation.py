@@ -224,6 +224,6 @@ def require_same_cluster(latest: HistoryEntry, spec: Cluster) -> None:
         hosts += ", …"
     raise ConflictError(
         f"the store for {spec.name} belongs to a cluster whose hosts ({hosts}) are not in this specification",
-        hint="give this cluster a different name, or select its own store with --pki; if the whole cluster has moved "
-        "to new hosts, run: bundlegen restore SPEC --snapshot FILE",
+        hint="give this cluster a different name, or use --pki to select the correct store; if the whole cluster "
+        "has moved to new hosts, run: bundlegen restore SPEC --snapshot FILE",
     )

@@ -84,7 +84,7 @@ def check_removing_host(operation: Operation, transition: Transition, by: str) -
         raise UsageError(f"--by {by}: {name} does not remove any member", hint="remove --by")
     if by not in transition.member_names:
         raise UsageError(
-            f"--by {by}: not a member that stays in the cluster",
+            f"--by {by}: not one of the remaining members",
             hint=f"choose one of: {', '.join(transition.member_names[:7])}",
         )
     existing = transition.existing_entry
