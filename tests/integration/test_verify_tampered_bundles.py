@@ -250,7 +250,7 @@ def test_modified_byte_in_a_rendered_file_is_detected(built_change: Path, host: 
     assert check_bundle_contents(bundle).faults == ()
     offsets = list_rendered_offsets(bundle)
     assert len(offsets) > 4500
-    assert len({name for name, _ in offsets}) == {HOST: 13, "base": 11}[host]
+    assert len({name for name, _ in offsets}) == {HOST: 17, "base": 15}[host]
     for name, offset in rng.sample(offsets, BYTE_SAMPLE_SIZE):
         assert check_bundle_contents(modify_byte(bundle, name, offset, rng)).faults, (name, offset)
 

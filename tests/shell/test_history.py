@@ -43,7 +43,7 @@ def test_configure_includes_skipped_patch_upgrade_but_not_minor_upgrade(host):
     for tag, code in (("3.5.26-0", 0), ("3.6.4-0", 11)):
         image = {"ETCD_IMAGE": f"registry.k8s.io/etcd:{tag}", "ETCD_IMAGE_EXACT": "yes"}
         host.set_stub("images", f"{image['ETCD_IMAGE']}\nregistry.k8s.io/pause:3.10\n")
-        host.expect_exit(code, configure_payload("4-configure", conf=image), "preflight")
+        host.expect_exit(code, configure_payload("4-configure", conf=image), "preflight", "--ignore", "edits")
 
 
 def test_skipped_ca_rotation_is_refused_even_if_history_is_ignored(host):
