@@ -35,7 +35,9 @@ SCENARIOS = {
     "rotate-ca in one round": ("three", lambda: rotate_ca_payload("now"), ("--accept-downtime",)),
 }
 
-RECORDS_VERDICT = re.compile(r"\b(?:pass_check\w*|fail_check|warn_check|record_verdict|check_image) ")
+RECORDS_VERDICT = re.compile(
+    r"\b(?:pass_check\w*|fail_check|warn_check|record_verdict|check_image|warn_about_unsafe_data_dir) "
+)
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS)
