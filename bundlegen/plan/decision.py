@@ -188,7 +188,7 @@ def _get_explicit_operation(name: str) -> Operation:
         hint = "edit the specification and run: bundlegen plan SPEC"
     else:
         hint = f"choose one of: {', '.join(other.name for other in registry.OPERATIONS if other.is_explicit)}"
-    raise UsageError(f"{name!r} is not an operation that can be requested explicitly", hint=hint)
+    raise UsageError(f"there is no command for the operation {name!r}", hint=hint)
 
 
 def _make_first_transition(history: History, spec: Cluster, request: Request) -> Transition:

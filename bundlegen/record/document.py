@@ -115,7 +115,7 @@ def _build_certificates(change: ChangeRecord) -> tuple[Block, ...]:
     advice = (
         f"Renew the certificates before {tables.format_date(expiry)} with `bundlegen renew cluster.yaml`. Import "
         f"`{layout.RECORD_CALENDAR}` into your calendar to get reminders {REMINDER_DAYS[0]} and {REMINDER_DAYS[1]} "
-        f"days before they expire ({reminder_dates})."
+        f"days before the certificates expire. The reminders are on {reminder_dates}."
     )
     if {member.name for member in change.member_endpoints} - {host.name for host in change.hosts}:
         advice += " Certificates on hosts outside this change may expire earlier. Check them with `bundlegen status`."

@@ -136,8 +136,8 @@ def _describe_prerequisites(change: ChangeRecord) -> Iterator[Block]:
         return
     yield Paragraph(
         "Each bundle checks which earlier changes have run on its host. If the host skipped a change, the bundle "
-        "also applies that change, where possible. Otherwise, it changes nothing, reports which bundle must run first, "
-        "and exits with status 11."
+        "also applies that change, where possible. If that is not possible, the bundle reports which bundle must run "
+        "first, changes nothing and exits with status 11."
     )
     rows = tuple((host.name, host.after or "none", host.required or "none") for host in hosts)
     yield Table("Earlier changes", ("Host", "Previous change", "Required change"), rows)

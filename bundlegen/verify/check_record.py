@@ -225,7 +225,7 @@ def _rebuild_record(
         record = record.model_copy(update={"after": None, "differences": ()})
     members_before = " ".join(f"{member.name}={member.address}" for member in record.members_before)
     if members_before != reference.conf.get("MEMBERS_BEFORE", members_before):
-        raise ValueError("does not list the same previous members as the bundles")
+        raise ValueError("disagrees with the bundles about which members the cluster had before this change")
     base = next(
         (
             _rebuild_bundle(files, bundle, base_plan, recorded_host=None)

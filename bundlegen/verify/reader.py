@@ -246,7 +246,7 @@ def _list_piece_archives(path: Path, number: int, names: AbstractSet[str]) -> li
     """
     archives = sorted(name.removeprefix(f"{layout.IMAGES_DIR}/") for name in names if layout.is_image_archive(name))
     if number == 1 and archives:
-        raise _damaged_error(path, "payload section 1 must not contain an image archive")
+        raise _damaged_error(path, "it has an image archive in the wrong place")
     if number > 1 and not len(names) == len(archives) == 1:
         raise _damaged_error(path, f"payload section {number} must contain one image archive and nothing else")
     return archives

@@ -50,7 +50,7 @@ parse_arguments() {
   while (($# > 0)); do
     case $1 in
       install | preflight | plan | health | join | rollback | uninstall | identify)
-        [[ -z ${verb} ]] || die_usage "only one verb is allowed, but both ${verb} and $1 were given"
+        [[ -z ${verb} ]] || die_usage "only one command is allowed, but both ${verb} and $1 were given"
         verb=$1
         if [[ ${verb} == join ]]; then
           require_option_value "$@"

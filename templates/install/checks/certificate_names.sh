@@ -50,5 +50,5 @@ check_certificate_names() {
       fail_check "${path} is valid for names that the bundle's certificate lacks:${lost_names}" "${hint}"
     fi
   done
-  pass_check_by_default certificate-names "this run does not drop any names from externally issued certificates"
+  pass_check_by_default certificate-names "no DNS name or IP address is lost from an existing certificate"
 }

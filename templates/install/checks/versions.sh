@@ -186,5 +186,5 @@ check_leader() {
     warn_check "this member is the leader, and these members have not been upgraded yet:${pending_members}" \
       "Upgrade the leader last, so that the leader changes only once."
   fi
-  pass_check_by_default leader "this member is the leader, and no other member still runs etcd ${local_version}"
+  pass_check_by_default leader "this member is the leader and the last one running etcd ${local_version}"
 }

@@ -56,7 +56,7 @@ parse_arguments() {
         ;;
       *)
         is_verb "$1" || die_usage "unknown verb \"$1\""
-        [[ -z ${verb} ]] || die_usage "only one verb is allowed, but both ${verb} and $1 were given"
+        [[ -z ${verb} ]] || die_usage "only one command is allowed, but both ${verb} and $1 were given"
         verb=$1
         if [[ ${verb} == etcdctl ]]; then
           ETCDCTL_ARGUMENTS=("${@:2}")
