@@ -8,7 +8,7 @@ import time
 import pytest
 
 from tests.support.parametrization import LONG
-from tests.support.shell.change_payloads import renew_payload
+from tests.support.shell.change_payloads import configure_payload, renew_payload
 from tests.support.shell.members import stop_local_member
 from tests.support.shell.payload import (
     CLUSTER_STATE_DIR,
@@ -38,10 +38,11 @@ def etcd_command_line(host):
 
 def test_rollback_exits_with_status_14_when_etcd_does_not_recover(host):
     host.ensure_installed(Payload())
-    host.expect_exit(0, NEWER)
+    change = configure_payload(etcd_argument="--snapshot-count=5000")
+    host.expect_exit(0, change)
     host.set_stub("breaks-for-ever", "")
     host.set_stub("etcd-mode", "broken")
-    host.expect_exit(14, NEWER, "rollback")
+    host.expect_exit(14, change, "rollback")
     assert b"10000" in host.path(POD_MANIFEST).read_bytes()
     receipt = json.loads(host.receipts()[-1].read_text())
     assert (receipt["outcome"], receipt["exitCode"]) == ("rolled-back", 14)
