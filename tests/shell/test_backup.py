@@ -101,6 +101,8 @@ def test_retention_ignores_unscheduled_snapshots(host):
     payload = with_backup(Payload())
     payload.conf["BACKUP_DIR"] = f"{CLUSTER_STATE_DIR}/snapshots"
     host.ensure_installed(payload)
+    # A scheduled snapshot on etcd's file system must leave more space free than the sandbox has by default.
+    assert host.execute("/usr/bin/mount", "-o", "remount,size=3g", "/var").returncode == 0
     assert host.run(f"{CLUSTER_STATE_DIR}/bundle", "snapshot").returncode == 0
     (manual_snapshot,) = host.path(f"{CLUSTER_STATE_DIR}/snapshots").iterdir()
     for day in (1, 2):
