@@ -1,19 +1,23 @@
-"""Templates for Packer, which bake ``base.run`` into images: one folder per builder. Pure.
+"""Packer templates that bake ``base.run`` into golden images, with one directory for each builder.
 
-They are written for Packer 1.6.6 and newer. What is special to versions, from HashiCorp's documentation and sources:
-``required_plugins`` came with 1.7 and is an error before, and from 1.10 on no builder but ``null`` is built in, so the
-plugins are declared in a folder apart; ``environment_vars`` is used because ``env`` came later, and ``cd_files``
-because ``cd_content`` did; functions are those of 1.6.6 (``hcl2template/functions.go``).
+The templates support Packer 1.6.6 and later. According to HashiCorp's documentation and sources:
+
+* ``required_plugins`` is an error before 1.7, but from 1.10 every builder except ``null`` needs it. The plugins are
+  therefore declared in a separate directory.
+* ``env`` and ``cd_content`` are newer than 1.6.6, so the templates use ``environment_vars`` and ``cd_files``.
+* Only functions that exist in 1.6.6 are used (``hcl2template/functions.go``).
 """
 
 from __future__ import annotations
 
+import hashlib
+import re
 from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from bundlegen import layout
-from bundlegen.system.jinja import environment
-from bundlegen.system.resources import template_text
+from bundlegen.system.jinja import get_jinja_environment
+from bundlegen.system.resources import read_template
 
 if TYPE_CHECKING:
     from bundlegen.spec.model import Cluster
@@ -22,27 +26,30 @@ _SCRIPTS: Final = ("bake.sh", "check.sh", "finish.sh", "wait.sh")
 
 
 class Builder(NamedTuple):
-    """One of Packer's builders, and in what its templates differ. ``ssh_username``: empty if it must be given.
+    """The settings that differ between the templates of Packer's builders.
 
-    ``plugin``: what ``packer init`` has to fetch, and its version; empty if every Packer has it built in.
+    Attributes:
+        ssh_username: The default SSH user, or an empty string if the user must provide one.
+        missing_ssh_key_help: A sentence that explains which SSH key is used if none is configured.
+        plugin: The source and version constraint for ``packer init``. Both are empty for a built-in builder.
     """
 
     name: str
     ssh_username: str
     ssh_timeout: str
-    without_key: str
+    missing_ssh_key_help: str
     plugin: tuple[str, str] = ("", "")
     scripts: tuple[str, ...] = _SCRIPTS
 
 
-_FROM_AGENT: Final = "Left empty: the keys of the SSH agent."
+_SSH_AGENT_HELP: Final = "If empty, the keys of the SSH agent are used."
 
 BUILDERS: Final = (
     Builder(
         name="qemu",
         ssh_username="debian",
         ssh_timeout="10m",
-        without_key="Left empty: the one in seed_folder.",
+        missing_ssh_key_help="If empty, the key in seed_folder is used.",
         plugin=("github.com/hashicorp/qemu", ">= 1.1.0"),
         scripts=(*_SCRIPTS, "seed.sh"),
     ),
@@ -50,34 +57,54 @@ BUILDERS: Final = (
         name="vsphere-iso",
         ssh_username="",
         ssh_timeout="30m",
-        without_key=_FROM_AGENT,
+        missing_ssh_key_help=_SSH_AGENT_HELP,
         plugin=("github.com/vmware/vsphere", ">= 1.4.2"),
     ),
     Builder(
         name="amazon-ebs",
         ssh_username="admin",
         ssh_timeout="10m",
-        without_key="Left empty: a temporary one that Packer makes.",
+        missing_ssh_key_help="If empty, Packer creates a temporary key.",
         plugin=("github.com/hashicorp/amazon", ">= 1.3.0"),
     ),
-    Builder(name="null", ssh_username="root", ssh_timeout="5m", without_key=_FROM_AGENT),
+    Builder(name="null", ssh_username="root", ssh_timeout="5m", missing_ssh_key_help=_SSH_AGENT_HELP),
 )
 
 
-def quoted(text: str) -> str:
-    """``text`` as a string of HCL, in which nothing is left that Packer would evaluate."""
+def quote_hcl(text: str) -> str:
+    """Quote text as an HCL string literal, escaping everything that Packer would evaluate."""
     escaped = text.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
     return '"' + escaped.replace("${", "$${").replace("%{", "%%{") + '"'
 
 
-def templates(cluster: Cluster) -> Mapping[str, str]:
-    """The text of every file for ``cluster``, by its path below ``out/<cluster>/packer/``, sorted."""
-    return dict(sorted(file for builder in BUILDERS for file in _builder(cluster, builder)))
+def render_packer_templates(cluster: Cluster) -> Mapping[str, str]:
+    """Render all Packer files, keyed and sorted by their path below ``out/<cluster>/packer/``."""
+    return dict(sorted(file for builder in BUILDERS for file in _render_builder(cluster, builder)))
 
 
-def _builder(cluster: Cluster, builder: Builder) -> Iterator[tuple[str, str]]:
-    made = environment()
-    made.filters["hcl"] = quoted
+def is_released_template(path: str, content: bytes, cluster: Cluster) -> bool:
+    """Return whether ``content`` is exactly what an earlier release generated at ``path`` for ``cluster``."""
+    line = f"{checksum_template(content, cluster.name, str(cluster.kubernetes_version))}  {path}"
+    return line in read_template("versions/packer-checksums.txt").splitlines()
+
+
+def checksum_template(content: bytes, cluster_name: str, kubernetes_version: str) -> str:
+    """Return the SHA-256 of a generated file, with placeholders where the templates insert values of the cluster."""
+    name, version = re.escape(cluster_name), re.escape(kubernetes_version)
+    inserted_values = (
+        rf'(base\.run of the cluster |image of the etcd cluster |bundlegen-cluster += "){name}(?=[ "])',
+        rf'(\n(?:  default|# image_name) += "){name}(?=-base")',
+        rf'( for Kubernetes |bundlegen-kubernetes += "){version}(?=")',
+    )
+    for pattern in inserted_values:
+        content = re.sub(pattern.encode(), rb"\1{}", content)
+    return hashlib.sha256(content).hexdigest()
+
+
+def _render_builder(cluster: Cluster, builder: Builder) -> Iterator[tuple[str, str]]:
+    """Yield the path and content of each file for one builder."""
+    environment = get_jinja_environment()
+    environment.filters["hcl"] = quote_hcl
     values = {
         "cluster": cluster,
         "builder": builder,
@@ -92,6 +119,6 @@ def _builder(cluster: Cluster, builder: Builder) -> Iterator[tuple[str, str]]:
     if any(builder.plugin):
         rendered["plugins/plugins.pkr.hcl"] = "plugins.pkr.hcl.j2"
     for path, name in rendered.items():
-        yield f"{builder.name}/{path}", made.get_template(f"packer/{name}").render(values)
+        yield f"{builder.name}/{path}", environment.get_template(f"packer/{name}").render(values)
     for script in builder.scripts:
-        yield f"{builder.name}/scripts/{script}", template_text(f"packer/scripts/{script}")
+        yield f"{builder.name}/scripts/{script}", read_template(f"packer/scripts/{script}")

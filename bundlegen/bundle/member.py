@@ -1,4 +1,4 @@
-"""What one etcd member and its kubelet are told: URLs, flags, images, probes, KubeletConfiguration. Pure."""
+"""The settings of an etcd member and its kubelet: URLs, flags, images and KubeletConfiguration. No I/O."""
 
 from __future__ import annotations
 
@@ -6,135 +6,149 @@ from collections.abc import Container, Iterable, Mapping
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypeAlias
 
-from bundlegen.addresses import bracketed, loopback_for
+from bundlegen.addresses import format_url_host, loopback_for
 from bundlegen.layout import PKI_DIR, STATIC_POD_DIR, snapshots_dir
 
 if TYPE_CHECKING:
-    from bundlegen.spec.model import Cluster, Host, Machine
+    from bundlegen.spec.model import AnyHostSpec, Cluster, HostSpec
 
 
 KUBEADM_METRICS_PORT: Final = 2381
-"""kubeadm's own default needs no extra argument (``app/constants/constants.go EtcdMetricsPort``)."""
+"""kubeadm's default metrics port, which needs no extra argument (``app/constants/constants.go EtcdMetricsPort``)."""
 
 
-def client_url(cluster: Cluster, host: Machine) -> str:
-    """The URL at which clients reach ``host``'s member."""
-    return f"https://{bracketed(host.address)}:{cluster.ports.client}"
+def client_url(cluster: Cluster, host: AnyHostSpec) -> str:
+    """Return the URL that clients use to reach the member on ``host``."""
+    return f"https://{format_url_host(host.address)}:{cluster.ports.client}"
 
 
-def client_urls(cluster: Cluster, host: Machine) -> str:
-    """``--listen-client-urls``. kubeadm's own clusters listen on loopback as well, and have that first."""
-    where = {
+def client_urls(cluster: Cluster, host: AnyHostSpec) -> str:
+    """Return the value of ``--listen-client-urls``. If loopback is included, it comes first, as in kubeadm."""
+    addresses_by_mode = {
         "address": [host.address],
         "loopback-too": [loopback_for(host.address), host.address],
-        "everywhere": ["::" if ":" in host.address else "0.0.0.0"],  # noqa: S104 - asked for, and over TLS
+        "everywhere": ["::" if ":" in host.address else "0.0.0.0"],  # noqa: S104 - explicitly configured; uses TLS
     }
-    return ",".join(f"https://{bracketed(address)}:{cluster.ports.client}" for address in where[cluster.etcd.listen_on])
+    addresses = addresses_by_mode[cluster.etcd.listen_on]
+    return ",".join(f"https://{format_url_host(address)}:{cluster.ports.client}" for address in addresses)
 
 
-def peer_url(cluster: Cluster, host: Machine) -> str:
-    """The URL at which other members reach ``host``'s member."""
-    return f"https://{bracketed(host.address)}:{cluster.ports.peer}"
+def peer_url(cluster: Cluster, host: AnyHostSpec) -> str:
+    """Return the URL that other members use to reach the member on ``host``."""
+    return f"https://{format_url_host(host.address)}:{cluster.ports.peer}"
 
 
-def metrics_url(cluster: Cluster, host: Machine) -> str:
-    """The plain HTTP URL for health and metrics, on the loopback address of the member's own family, as kubeadm."""
-    return f"http://{bracketed(loopback_for(host.address))}:{cluster.ports.metrics}"
+def metrics_url(cluster: Cluster, host: AnyHostSpec) -> str:
+    """Return the HTTP URL for health and metrics. As in kubeadm, it uses the loopback of the host's IP family."""
+    return f"http://{format_url_host(loopback_for(host.address))}:{cluster.ports.metrics}"
 
 
-def metrics_urls(cluster: Cluster, host: Machine) -> str:
-    """``--listen-metrics-urls``. The loopback one is first: kubeadm's probes ask the first (GetEtcdProbeEndpoint)."""
+def metrics_urls(cluster: Cluster, host: AnyHostSpec) -> str:
+    """Return the value of ``--listen-metrics-urls``.
+
+    The loopback URL comes first because kubeadm's probes use the first URL (GetEtcdProbeEndpoint).
+    """
     urls = [metrics_url(cluster, host)]
     if cluster.etcd.metrics_on == "address":
-        urls.append(f"http://{bracketed(host.address)}:{cluster.ports.metrics}")
+        urls.append(f"http://{format_url_host(host.address)}:{cluster.ports.metrics}")
     return ",".join(urls)
 
 
-def initial_cluster(cluster: Cluster, hosts: Iterable[Host] | None = None) -> str:
-    """The value of ``--initial-cluster``: each member and its peer URL, in order. ``hosts``: the members by then; None:
-    all."""
+def initial_cluster(cluster: Cluster, hosts: Iterable[HostSpec] | None = None) -> str:
+    """Return the value of ``--initial-cluster`` for ``hosts``, or for all members if ``hosts`` is None."""
     return ",".join(f"{host.name}={peer_url(cluster, host)}" for host in (cluster.hosts if hosts is None else hosts))
 
 
 def wal_dir(cluster: Cluster) -> str:
-    """The folder that ``wal-dir`` names; empty if it is the one that etcd would choose."""
-    named = PurePosixPath(cluster.etcd.extra_args.get("wal-dir", ""))
-    return "" if named in (PurePosixPath(), PurePosixPath(cluster.etcd.data_dir, "member/wal")) else str(named)
+    """Return the directory set by the ``wal-dir`` flag, or an empty string if etcd's default location is used."""
+    configured = PurePosixPath(cluster.etcd.extra_args.get("wal-dir", ""))
+    default = PurePosixPath(cluster.etcd.data_dir, "member/wal")
+    return "" if configured in (PurePosixPath(), default) else str(configured)
 
 
 def backup_dir(cluster: Cluster) -> str:
-    """The folder for snapshots that are taken by themselves; empty if there are none."""
+    """Return the directory for automatic snapshots, or an empty string if they are disabled."""
     if cluster.backup is None:
         return ""
     return cluster.backup.directory or snapshots_dir(cluster.name)
 
 
-ETCD_QUOTA: Final = 2 * 1024**3
-"""etcd's own quota-backend-bytes, which 0 stands for too (etcd server/storage/quota.go, DefaultQuotaBytes)."""
+DEFAULT_QUOTA_BYTES: Final = 2 * 1024**3
+"""The default of quota-backend-bytes, also selected by 0 (etcd server/storage/quota.go, DefaultQuotaBytes)."""
 
 
 def quota_bytes(cluster: Cluster) -> int:
-    """How large the database may grow, in bytes; at most 18 digits, which every shell can count with.
+    """Return the size limit of the etcd database in bytes, capped at 18 digits to fit shell arithmetic.
 
-    etcd reads the number as Go's ``flag.Int64`` does, with ``0x`` and the like. Its own default counts where there is
-    no limit (a negative number), and for what is no number, which etcd refuses.
+    Like Go's ``flag.Int64``, which etcd uses, this accepts prefixes such as ``0x``. It returns etcd's default for
+    zero, for a negative number (no limit), and for a value that is not a number (which etcd rejects).
     """
     try:
         quota = int(cluster.etcd.extra_args.get("quota-backend-bytes", "0"), 0)
     except ValueError:
-        return ETCD_QUOTA
-    return min(quota, 10**18 - 1) if quota > 0 else ETCD_QUOTA
+        return DEFAULT_QUOTA_BYTES
+    return min(quota, 10**18 - 1) if quota > 0 else DEFAULT_QUOTA_BYTES
 
 
-State: TypeAlias = Literal["new", "existing"]
+InitialClusterState: TypeAlias = Literal["new", "existing"]
 
 
-class FirstStart(NamedTuple):
-    """What a member is started with for the first time: ``--initial-cluster`` and ``--initial-cluster-state``.
+class BootstrapConfig(NamedTuple):
+    """The values of ``--initial-cluster`` and ``--initial-cluster-state`` for a member's first start.
 
-    etcd never reads them again once it has a log. Other values would only restart it, so later bundles keep them.
+    etcd ignores both flags once it has a WAL. Changing them would only cause a restart, so later bundles keep them.
     """
 
     initial_cluster: str
-    state: State = "new"
+    state: InitialClusterState = "new"
 
 
-def starts_of_joining_members(cluster: Cluster, present: Container[str]) -> dict[str, FirstStart]:
-    """By name, how members start that join a running cluster one after the other. ``present``: who is a member already.
+def build_join_bootstraps(cluster: Cluster, current_members: Container[str]) -> dict[str, BootstrapConfig]:
+    """Return the bootstrap settings, by host name, for new members that join a running cluster one at a time.
 
-    etcd compares ``--initial-cluster`` of a joining member with the list as it is then, itself included (etcd
-    server/etcdserver/api/membership, ValidateClusterAndAssignIDs).
+    etcd checks the ``--initial-cluster`` of a joining member against the member list at that moment, which includes
+    the joining member (etcd server/etcdserver/api/membership, ValidateClusterAndAssignIDs).
+
+    Args:
+        cluster: The cluster after all new members have joined.
+        current_members: The names of the hosts that are already members.
     """
-    there = [host for host in cluster.hosts if host.name in present]
-    found = {}
+    members = [host for host in cluster.hosts if host.name in current_members]
+    bootstraps = {}
     for host in cluster.hosts:
-        if host.name not in present:
-            there.append(host)
-            found[host.name] = FirstStart(initial_cluster(cluster, there), "existing")
-    return found
+        if host.name not in current_members:
+            members.append(host)
+            bootstraps[host.name] = BootstrapConfig(initial_cluster(cluster, members), "existing")
+    return bootstraps
 
 
-def start_of_new_cluster(cluster: Cluster) -> FirstStart:
-    """How the members start that a cluster begins with."""
-    return FirstStart(initial_cluster(cluster))
+def build_new_cluster_bootstrap(cluster: Cluster) -> BootstrapConfig:
+    """Return the bootstrap settings that all members of a new cluster share."""
+    return BootstrapConfig(initial_cluster(cluster))
 
 
-def image(cluster: Cluster) -> str:
-    """The etcd image by its whole name."""
+def etcd_image(cluster: Cluster) -> str:
+    """Return the full reference of the etcd image, including repository and tag."""
     return f"{cluster.etcd.image_repository or cluster.kubernetes.default_repository}/etcd:{cluster.etcd_tag}"
 
 
 def pause_image(cluster: Cluster) -> str:
-    """The sandbox image that kubeadm of this version names; what is used is the runtime's own setting."""
-    facts = cluster.kubernetes
-    return f"{facts.default_repository}/pause:{facts.pause_tag}"
+    """Return kubeadm's default sandbox image. The container runtime may be configured to use a different one."""
+    release = cluster.kubernetes
+    return f"{release.default_repository}/pause:{release.pause_tag}"
 
 
-def bundlegen_args(cluster: Cluster, host: Machine, token: str, first_start: FirstStart) -> dict[str, str]:
-    """The flags that bundlegen sets through kubeadm's extraArgs: the guide's seven, the token, other metrics URLs."""
+def build_managed_etcd_args(
+    cluster: Cluster, host: AnyHostSpec, token: str, bootstrap: BootstrapConfig
+) -> dict[str, str]:
+    """Return the etcd flags that bundlegen itself sets through kubeadm's extraArgs.
+
+    These are the seven flags from the Kubernetes guide to setting up etcd with kubeadm, the initial cluster token,
+    and the metrics URLs if they differ from kubeadm's default.
+    """
     args = {
-        "initial-cluster": first_start.initial_cluster,
-        "initial-cluster-state": first_start.state,
+        "initial-cluster": bootstrap.initial_cluster,
+        "initial-cluster-state": bootstrap.state,
         "name": host.name,
         "listen-peer-urls": peer_url(cluster, host),
         "listen-client-urls": client_urls(cluster, host),
@@ -147,13 +161,15 @@ def bundlegen_args(cluster: Cluster, host: Machine, token: str, first_start: Fir
     return args
 
 
-def kubeadm_args(cluster: Cluster, host: Machine, token: str, first_start: FirstStart) -> dict[str, str]:
-    """extraArgs for kubeadmcfg.yaml: bundlegen's own, then the specification's."""
-    return bundlegen_args(cluster, host, token, first_start) | cluster.etcd.extra_args
+def build_kubeadm_extra_args(
+    cluster: Cluster, host: AnyHostSpec, token: str, bootstrap: BootstrapConfig
+) -> dict[str, str]:
+    """Return extraArgs for kubeadmcfg.yaml: the flags that bundlegen sets, then those from the specification."""
+    return build_managed_etcd_args(cluster, host, token, bootstrap) | cluster.etcd.extra_args
 
 
-def flags(cluster: Cluster, host: Machine, token: str, first_start: FirstStart) -> dict[str, str]:
-    """Every flag etcd has in kubeadm's static Pod (``app/phases/etcd/local.go``), sorted by name."""
+def build_etcd_flags(cluster: Cluster, host: AnyHostSpec, token: str, bootstrap: BootstrapConfig) -> dict[str, str]:
+    """Return all etcd flags in the static Pod that kubeadm generates (``app/phases/etcd/local.go``), sorted."""
     defaults = {
         "cert-file": f"{PKI_DIR}/etcd/server.crt",
         "client-cert-auth": "true",
@@ -168,29 +184,30 @@ def flags(cluster: Cluster, host: Machine, token: str, first_start: FirstStart) 
         "trusted-ca-file": f"{PKI_DIR}/etcd/ca.crt",
         **cluster.kubernetes.consistency_flags(cluster.etcd_tag),
     }
-    return dict(sorted((defaults | kubeadm_args(cluster, host, token, first_start)).items()))
+    return dict(sorted((defaults | build_kubeadm_extra_args(cluster, host, token, bootstrap)).items()))
 
 
-def kubelet_configuration(cluster: Cluster) -> dict[str, Any]:
-    """KubeletConfiguration as a tree: the guide's fields, what this version adds, then extraConfig merged in."""
+def build_kubelet_configuration(cluster: Cluster) -> dict[str, Any]:
+    """Return the KubeletConfiguration for a kubelet without an API server, with kubelet.extraConfig merged in."""
     config: dict[str, Any] = {
         "apiVersion": "kubelet.config.k8s.io/v1beta1",
         "kind": "KubeletConfiguration",
-        # Without an API server the webhook defaults end the kubelet (kubernetes#68939).
+        # Without an API server, the default webhook settings make the kubelet exit (kubernetes#68939).
         "authentication": {"anonymous": {"enabled": False}, "webhook": {"enabled": False}},
         "authorization": {"mode": "AlwaysAllow"},
         "cgroupDriver": cluster.kubelet.cgroup_driver,
         "address": "127.0.0.1",
     }
-    if cluster.kubernetes.runtime_endpoint_is_a_field:
+    if cluster.kubernetes.has_runtime_endpoint_field:
         config["containerRuntimeEndpoint"] = cluster.kubelet.container_runtime_endpoint
     config["staticPodPath"] = STATIC_POD_DIR
-    return _merged(config, cluster.kubelet.extra_config)
+    return _deep_merge(config, cluster.kubelet.extra_config)
 
 
-def _merged(base: dict[str, Any], extra: Mapping[str, Any]) -> dict[str, Any]:
+def _deep_merge(base: dict[str, Any], extra: Mapping[str, Any]) -> dict[str, Any]:
+    """Return ``base`` with ``extra`` merged in recursively. Values in ``extra`` take precedence."""
     result = dict(base)
     for key, value in extra.items():
         old = result.get(key)
-        result[key] = _merged(old, value) if isinstance(old, dict) and isinstance(value, Mapping) else value
+        result[key] = _deep_merge(old, value) if isinstance(old, dict) and isinstance(value, Mapping) else value
     return result

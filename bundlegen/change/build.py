@@ -1,4 +1,4 @@
-"""The recipe: from a specification to a change folder, top to bottom."""
+"""The build of a change, from the specification to the published change directory."""
 
 from __future__ import annotations
 
@@ -9,184 +9,264 @@ from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from bundlegen import __version__, layout
+from bundlegen import layout
 from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.stub import make_stub
-from bundlegen.change import contents, inherited, start
-from bundlegen.change.bundle_plans import Carried, bundle_plans
-from bundlegen.change.contents import Step
-from bundlegen.change.entry import check_same, entry_of, same_but_time
-from bundlegen.change.folder import Staging, staging
-from bundlegen.change.plan import Plan
-from bundlegen.change.request import Settings, options_left_out
-from bundlegen.errors import ConflictError, StoreError
+from bundlegen.change import contents, leftovers, legacy_store, preparation, regeneration
+from bundlegen.change.bundles import BundleExtras, render_bundles
+from bundlegen.change.contents import ProgressCallback
+from bundlegen.change.directory import StagingDirectory, staging_directory
+from bundlegen.change.history_entry import is_same_except_time, make_history_entry, require_identical_rebuild
+from bundlegen.change.settings import BuildSettings
+from bundlegen.errors import StoreError
 from bundlegen.images import archive
 from bundlegen.pki import catalog
-from bundlegen.pki.catalog import CaChoice, CertificateNeeds
-from bundlegen.pki.entries import Change, Request
-from bundlegen.pki.history import History
-from bundlegen.pki.store import Issued, Store, survey_store
-from bundlegen.record import reading, running
-from bundlegen.record import schema as record
+from bundlegen.pki.catalog import CaSelection, RequiredCertificates
+from bundlegen.plan.model import Plan
+from bundlegen.plan.request import warn_about_omitted_options
+from bundlegen.record import bundle_commands, files
+from bundlegen.record.schema import ChangeRecord
+from bundlegen.store.entries import HistoryEntry, Request
+from bundlegen.store.history import History
+from bundlegen.store.store import IssuedCertificates, Store, preview_issuance
 from bundlegen.system import clock
-from bundlegen.system.files import file_sum
-from bundlegen.trust import sign
+from bundlegen.system.files import file_sha256
+from bundlegen.verify import signature
 
 
-class Built(NamedTuple):
-    """What a build made.
+class BuildResult(NamedTuple):
+    """The outcome of a build.
 
-    ``written``: False where the very same change was there already. ``kept``: the bundlegen that made the folder that
-    was left as it is; empty where this one makes the same. ``unproven``: the change before, if no receipt of a host
-    says that it was run.
+    Attributes:
+        directory: The change directory.
+        record: The change record.
+        issuance_messages: One message for each certificate that was issued.
+        warnings: The warnings to show the user.
+        written: False if the change directory already existed and was left unchanged.
+        plan: The plan of the change.
+        kept_from_version: The other version of bundlegen that built the existing directory, if any.
+        unconfirmed_previous_change: The name of the previous change, if no receipt shows that a host has run it.
     """
 
-    folder: Path
-    record: record.Change
-    issued: tuple[str, ...]
+    directory: Path
+    record: ChangeRecord
+    issuance_messages: tuple[str, ...]
     warnings: tuple[str, ...]
     written: bool
     plan: Plan
-    kept: str = ""
-    unproven: str = ""
+    kept_from_version: str = ""
+    unconfirmed_previous_change: str = ""
 
 
-def build(
+def build_change(
     spec: Path,
     request: Request,
-    settings: Settings,
-    step: Step = lambda _what, _done, _total: None,
-    before_asking: Callable[[], None] = lambda: None,
-    issued_now: Callable[[tuple[str, ...]], None] = lambda _sentences: None,
-) -> Built:
-    """Make the folder of the change that ``request`` and the specification at ``spec`` lead to.
+    settings: BuildSettings,
+    progress: ProgressCallback = lambda _label, _done, _total: None,
+    before_prompt: Callable[[], None] = lambda: None,
+    on_issued: Callable[[tuple[str, ...]], None] = lambda _messages: None,
+) -> BuildResult:
+    """Plan a change, issue its certificates, record it in the history and publish its directory.
 
-    ``before_asking`` is called before another program may ask the user something; ``issued_now`` is told what was
-    issued as soon as the store keeps it, whatever becomes of the build. Raises UsageError, SpecError, StoreError,
-    ConflictError, ToolError, OutputError, and VerificationError where what came out is not what it should be; nothing
-    half-made is left in any case. NothingDueError where what is asked for is not needed; nothing is written then.
+    A failed build leaves no partial change directory.
+
+    Args:
+        spec: The path of the specification.
+        request: What the user asked for.
+        settings: Where and how to build.
+        progress: Called to report progress.
+        before_prompt: Called before another program, such as ssh-keygen, may prompt on the terminal.
+        on_issued: Called with the issuance messages as soon as the store has saved the certificates, even if the
+            build fails later.
+
+    Raises:
+        BundlegenError: An input is invalid, the store or output conflicts with the change, a tool or a write failed,
+            or the result did not pass verification.
+        NothingDueError: ``--within`` selects no host. Nothing is written.
     """
-    loaded = start.read_specification(spec, request, settings)
+    loaded = preparation.load_spec_and_check_store(spec, request, settings)
     archives = archive.read_archives(loaded.images, spec)
     stub = make_stub()
-    moment = clock.issuing_time(however_far=settings.source_date)
+    now = clock.issuing_time(allow_skew=settings.source_date)
     with Store.open(settings.pki, loaded.cluster.name) as store:
-        history = store.history()
-        plan = start.make_plan(loaded, request, settings, store.path, history, moment)
-        folder = settings.output / plan.cluster.name / plan.name
-        newest = plan.earlier.newest
-        unproven = "" if newest is None or history.hosts_that_ran(newest) else newest.name
+        history = store.load_history()
+        leftovers.require_reusable_first_ca(store.path, loaded.cluster, history)
+        plan = preparation.prepare_plan(loaded, request, settings, store.path, history, now)
+        leftovers.require_unexpired_leftovers(store.path, plan, history, now)
+        directory = settings.output / plan.cluster.name / plan.name
+        previous_change = plan.prior_history.latest
+        unconfirmed = ""
+        if previous_change is not None and not history.hosts_that_ran(previous_change):
+            unconfirmed = previous_change.name
+
         warnings: tuple[str, ...] = ()
-        kept = _made_by_another_version(folder, plan, history, settings)
-        if history.missing:
-            kept, warnings = _inherited(folder, plan, store, settings, moment)
-        if kept:
+        kept_version = _find_version_to_keep(directory, plan, history, settings)
+        if history.is_legacy_store:
+            kept_version, warnings = _import_legacy_change(directory, plan, store, settings, now)
+        if kept_version:
             warnings = (*map(str, loaded.warnings), *warnings)
-            return Built(folder, reading.change(folder), (), warnings, False, plan, kept, unproven)
-        issued = _issued(plan, store, settings, moment, step)
-        issued_now(issued.new)
-        with staging(folder) as stage:
-            made, sums = contents.fill(stage, plan, issued, store, archives, stub, settings.previous, step)
+            record = files.load_change_record(directory)
+            return BuildResult(directory, record, (), warnings, False, plan, kept_version, unconfirmed)
+
+        issued = _add_leaving_hosts(_obtain_certificates(plan, store, history, settings, now, progress), plan, store)
+        on_issued(issued.issuance_messages)
+        existing = plan.existing_entry
+        # A bundle with a reissued certificate is not equivalent to any earlier one.
+        earlier_builds = () if issued.issuance_messages else regeneration.list_earlier_builds(existing, plan.request)
+        with staging_directory(directory) as staging:
+            record, checksums = contents.write_change_files(
+                staging, plan, issued, store, archives, stub, settings.previous, earlier_builds, progress
+            )
             if settings.sign_key is not None:
-                before_asking()
-                stage.write(layout.SIGNATURE, [_signature(sums, settings.sign_key, folder)])
-            entry = entry_of(plan, issued, made, sha256(sums), moment)
-            written = _put(stage, plan, entry, store, history, replace=settings.replace)
-    warnings = (*start.warnings(plan, loaded, archives), *issued.warnings, *running.refused_unsigned(made))
-    if plan.before is None and (refused := sign.not_accepted(settings.sign_key, plan.cluster.trust)):
-        warnings += (f"{refused}: they will refuse later changes that are signed with it",)
-    warnings += options_left_out(plan.request, newest)
-    return Built(folder, made, issued.new, warnings, written, plan, unproven=unproven)
+                before_prompt()
+                staging.write(layout.SIGNATURE_FILE, [_sign_checksums(checksums, settings.sign_key, directory)])
+            entry = make_history_entry(plan, plan.request, issued, record, sha256(checksums), now)
+            entry = entry.model_copy(update={"earlier_builds": earlier_builds})
+            if existing is not None and earlier_builds and regeneration.is_regeneration(existing, plan.request):
+                written = _record_and_publish_regenerated(staging, existing, entry, store, replace=settings.replace)
+                warnings += (regeneration.format_regeneration_warning(existing),)
+            else:
+                written = _record_and_publish(staging, plan, entry, store, history, replace=settings.replace)
 
-
-def _made_by_another_version(folder: Path, plan: Plan, history: History, settings: Settings) -> str:
-    """The version of bundlegen that made the folder, if it is there as it was made: this one makes other bytes."""
-    made = plan.made
-    if made is None or made.bundlegen == __version__ or settings.replace:
-        return ""
-    if made.request.ticket == plan.request.ticket and start.folder_is_as_made(folder.parent, made):
-        return made.bundlegen
-    raise ConflictError(
-        f"{made.name} was made by bundlegen {made.bundlegen}, and bundlegen {__version__} makes other bytes of it",
-        hint="use that version, or give --replace" if _may_become_another(made, history) else "use that version",
+    warnings = (
+        *preparation.collect_spec_warnings(plan, loaded, archives),
+        *issued.warnings,
+        *warnings,
+        *bundle_commands.list_unsigned_warnings(record),
+    )
+    if plan.previous_cluster is None and (
+        problem := signature.check_signing_key(settings.sign_key, plan.cluster.trust)
+    ):
+        warnings += (f"{problem}; the hosts will refuse later changes that are signed with this key",)
+    warnings += warn_about_omitted_options(plan.request, previous_change)
+    return BuildResult(
+        directory, record, issued.issuance_messages, warnings, written, plan, unconfirmed_previous_change=unconfirmed
     )
 
 
-def _inherited(
-    folder: Path, plan: Plan, store: Store, settings: Settings, moment: datetime
-) -> tuple[str, tuple[str, ...]]:
-    """Write down the change that bundlegen 0.1 made, whose folder stays as it is. Returns its version, and warnings.
+def _find_version_to_keep(directory: Path, plan: Plan, history: History, settings: BuildSettings) -> str:
+    """Return the other version of bundlegen that built ``directory``, or an empty string if this one should build it.
 
-    No version where its folder is gone. Raises ConflictError if the change was made of something else.
+    ``--replace`` does not overwrite intact bundles that a host is known to have run.
     """
-    found = inherited.first_record(folder, plan.cluster.name)
-    lacking = survey_store(settings.pki, CertificateNeeds(plan.cluster), moment, clock.now(), expired=True).new
-    inherited.check(store.path, lacking, found, asked=settings.change is not None)
-    if found is None:
+    existing = plan.existing_entry
+    if existing is None or (settings.replace and not history.hosts_that_ran(existing)):
+        return ""
+    return regeneration.find_other_version(directory, existing, plan.request)
+
+
+def _import_legacy_change(
+    directory: Path, plan: Plan, store: Store, settings: BuildSettings, now: datetime
+) -> tuple[str, tuple[str, ...]]:
+    """Add the change that bundlegen 0.1 built to the history, leaving its directory unchanged.
+
+    Returns:
+        The version that built the change, and any warnings. The version is empty if the directory no longer exists.
+
+    Raises:
+        ConflictError: The change was built from another specification.
+    """
+    record = legacy_store.load_first_record(directory, plan.cluster.name)
+    issuance = preview_issuance(settings.pki, RequiredCertificates(plan.cluster), now, clock.now(), expired=True)
+    legacy_store.require_original_spec(
+        store.path, issuance.issuance_messages, record, is_confirmed=settings.change is not None
+    )
+    if record is None:
         return "", ()
-    issued = store.load_issued(plan.certificates, plan.name, moment)
-    warnings = inherited.check_plans(folder, found, bundle_plans(plan, issued, Carried()))
-    as_made = replace(plan, request=inherited.request_of(found))
-    store.record(entry_of(as_made, issued, found, file_sum(folder / layout.SUMS), moment))
-    return found.versions["bundlegen"], issued.warnings + warnings
+    issued = store.load_issued(plan.required_certificates, plan.name, now)
+    warnings = legacy_store.require_matching_bundles(directory, record, render_bundles(plan, issued, BundleExtras()))
+    request = legacy_store.request_from_record(record)
+    checksums_digest = file_sha256(directory / layout.CHECKSUMS_FILE)
+    store.append_history(make_history_entry(plan, request, issued, record, checksums_digest, now))
+    return record.versions["bundlegen"], issued.warnings + warnings
 
 
-def _issued(plan: Plan, store: Store, settings: Settings, moment: datetime, step: Step) -> Issued:
-    """What the bundles need of the store; what it lacks is issued, unless the change was made before."""
-    if plan.made is not None and not settings.replace:
-        # Where nobody asks for this very change, one that has expired is of no use.
-        named = settings.change is not None
-        issued = store.load_issued(plan.certificates, plan.name, moment, expired=named)
-    else:
-        issued = store.issue_missing(
-            plan.certificates,
-            moment,
-            clock.now(),
-            jobs=settings.jobs,
-            progress=lambda done, total: step("making keys", done, total),
-        )
-    newest = plan.earlier.newest
-    if not plan.leaving_hosts or plan.before is None or newest is None:
+def _obtain_certificates(
+    plan: Plan, store: Store, history: History, settings: BuildSettings, now: datetime, progress: ProgressCallback
+) -> IssuedCertificates:
+    """Load the certificates of ``plan`` and issue the missing ones. A rebuild issues none unless it may be replaced."""
+    existing = plan.existing_entry
+    if existing is not None and not (settings.replace and _can_be_replaced(existing, history)):
+        # Expired certificates are useful only to a user who asks for this particular change with --change.
+        return store.load_issued(plan.required_certificates, plan.name, now, expired=settings.change is not None)
+    return store.issue_missing(
+        plan.required_certificates,
+        now,
+        clock.now(),
+        jobs=settings.jobs,
+        progress=lambda done, total: progress("generating keys", done, total),
+    )
+
+
+def _add_leaving_hosts(issued: IssuedCertificates, plan: Plan, store: Store) -> IssuedCertificates:
+    """Return ``issued`` with the existing certificates of the hosts that leave, which are not issued new ones.
+
+    Raises:
+        StoreError: The store no longer has those certificates.
+    """
+    previous_change, leaving_hosts = plan.prior_history.latest, plan.leaving_hosts
+    if not leaving_hosts or plan.previous_cluster is None or previous_change is None:
         return issued
-    # Nothing is issued for hosts that leave: they keep what they have.
-    kept = store.load_remaining(CertificateNeeds(plan.before, newest.issues, CaChoice(newest.cas)), issued.token)
-    for host in plan.leaving_hosts:
-        lost = [spec.name for spec in catalog.LEAF_SPECS if (host, spec.name) not in kept.leaves]
+    required = RequiredCertificates(plan.previous_cluster, previous_change.issues, CaSelection(previous_change.cas))
+    previous = store.load_remaining(required, issued.token)
+    for host in leaving_hosts:
+        lost = [spec.name for spec in catalog.LEAF_SPECS if (host, spec.name) not in previous.leaves]
         if lost:
             raise StoreError(
-                f"{store.path} no longer has the certificates of {host}: {', '.join(lost)}",
-                hint="restore them from a backup, or let another host take it out: --by HOST",
+                f"{store.path} no longer has the certificates for {host}: {', '.join(lost)}",
+                hint="restore them from a backup, or let another member remove the host: "
+                f"bundlegen build SPEC --by {plan.member_names[0]}",
             )
-    leaves = {key: pair for key, pair in kept.leaves.items() if key[0] in plan.leaving_hosts}
-    moments = {host: kept.issued_at[host] for host in plan.leaving_hosts}
-    return replace(issued, leaves={**issued.leaves, **leaves}, issued_at={**issued.issued_at, **moments})
+    leaves = {(host, name): pair for (host, name), pair in previous.leaves.items() if host in leaving_hosts}
+    issued_at = {host: previous.issued_at[host] for host in leaving_hosts}
+    return replace(issued, leaves={**issued.leaves, **leaves}, issued_at={**issued.issued_at, **issued_at})
 
 
-def _put(stage: Staging, plan: Plan, entry: Change, store: Store, history: History, *, replace: bool) -> bool:
-    """Write the change down, then let its folder appear. False: it was there already, byte for byte.
+def _record_and_publish(
+    staging: StagingDirectory, plan: Plan, entry: HistoryEntry, store: Store, history: History, *, replace: bool
+) -> bool:
+    """Append ``entry`` to the history, then publish the staged directory.
 
-    Killed in between, the next build finds the change in the history, makes the same bytes, and the folder appears.
+    If the process is killed in between, the next build finds the change in the history and publishes the same bytes.
+
+    Returns:
+        False if an identical directory already existed.
     """
-    made = plan.made
-    if made is not None:
-        check_same(history, made, entry, replace=replace)
-    elif history.entries and os.path.lexists(stage.final) and stage.check(replace=True):
-        raise start.older_store(stage.final.parent, store.path, [plan.name])
-    replaceable = made is None or same_but_time(made, entry) or _may_become_another(made, history)
-    fresh = stage.check(replace=replace, replaceable=replaceable)
-    if made is None or (replace and not same_but_time(made, entry)):
-        store.record(entry)
-    if fresh:
-        stage.move()
-    return fresh
+    existing = plan.existing_entry
+    if existing is not None:
+        require_identical_rebuild(history, existing, entry, replace=replace)
+    elif history.entries and os.path.lexists(staging.destination) and staging.needs_publishing(replace=True):
+        raise preparation.outdated_store_error(staging.destination.parent, store.path, [plan.name])
+    replaceable = existing is None or is_same_except_time(existing, entry) or _can_be_replaced(existing, history)
+    needs_publishing = staging.needs_publishing(replace=replace, replaceable=replaceable)
+    if existing is None or (replace and not is_same_except_time(existing, entry)):
+        store.append_history(entry)
+    if needs_publishing:
+        staging.publish()
+    return needs_publishing
 
 
-def _may_become_another(made: Change, history: History) -> bool:
-    """Whether --replace may make the change with other bytes: see :func:`bundlegen.change.entry.check_same`."""
-    return made == history.newest and not history.hosts_that_ran(made)
+def _record_and_publish_regenerated(
+    staging: StagingDirectory, original: HistoryEntry, entry: HistoryEntry, store: Store, *, replace: bool
+) -> bool:
+    """Do the same as :func:`_record_and_publish` for a change that another version built first."""
+    needs_publishing = staging.needs_publishing(replace=replace)
+    # The change keeps its age, which decides whether a repeated command such as renew creates another change.
+    store.append_history(entry.model_copy(update={"time": original.time}))
+    if needs_publishing:
+        staging.publish()
+    return needs_publishing
 
 
-def _signature(sums: bytes, key: Path, folder: Path) -> bytes:
-    """Kept where the change that is there has a good one: not every kind of key signs twice the same."""
-    same = file_sum(folder / layout.SUMS) == sha256(sums)
-    return (same and sign.kept(sums, folder / layout.SIGNATURE, key)) or sign.sign(sums, key)
+def _can_be_replaced(change: HistoryEntry, history: History) -> bool:
+    """Return whether ``--replace`` may give ``change`` different bundles: it is the latest, and has no receipts."""
+    return change == history.latest and not history.hosts_that_ran(change)
+
+
+def _sign_checksums(checksums: bytes, key: Path, directory: Path) -> bytes:
+    """Sign ``checksums``, reusing the signature in ``directory`` if it is valid. ECDSA signatures vary per run."""
+    if file_sha256(directory / layout.CHECKSUMS_FILE) == sha256(checksums):
+        existing = signature.read_valid_signature(checksums, directory / layout.SIGNATURE_FILE, key)
+        if existing:
+            return existing
+    return signature.sign_content(checksums, key)

@@ -1,39 +1,45 @@
-"""``bundlegen build``, and the operations that are asked for by name: make the change, and say what comes next."""
+"""The ``build`` command, which also implements ``renew``, ``replace``, ``adopt``, ``restore`` and ``rotate-ca``."""
 
 from __future__ import annotations
 
 import os
-import shlex
+from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import fields
 from typing import Literal, TypeAlias
 
 from typing_extensions import TypedDict
 
-from bundlegen import __version__, layout
-from bundlegen.addresses import RejectedError, bracketed
-from bundlegen.change import build as recipe
+from bundlegen import __version__
+from bundlegen.addresses import InvalidValueError
+from bundlegen.change import build as change_build
 from bundlegen.change import parts, snapshot
-from bundlegen.change.asked_hosts import NothingDueError
-from bundlegen.change.build import Built
-from bundlegen.change.request import Settings
+from bundlegen.change.build import BuildResult
+from bundlegen.change.settings import BuildSettings
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.hints import (
+    expand_placeholders,
+    format_command,
+    format_receipt_import_hint,
+    format_spec_command,
+)
+from bundlegen.commands.next_steps import format_next_steps
 from bundlegen.errors import EXIT_OK, UsageError
-from bundlegen.operations.table import named
-from bundlegen.pki import ledger
-from bundlegen.pki.entries import Request, Ticket
-from bundlegen.record import running
-from bundlegen.record.comparison import Edit
-from bundlegen.record.schema import Change
-from bundlegen.record.tables import day
-from bundlegen.spec import signers as allowed
-from bundlegen.spec.named_files import read_signers
+from bundlegen.plan.host_selection import NothingDueError
+from bundlegen.plan.operations.registry import get_operation
+from bundlegen.record.comparison import SpecEdit
+from bundlegen.record.schema import ChangeRecord
+from bundlegen.record.tables import format_date
+from bundlegen.spec.referenced_files import read_allowed_signers
+from bundlegen.spec.signers import validate_signer_name
+from bundlegen.store.entries import ReceiptEntry, Request, Ticket
+from bundlegen.store.ledger import IssuanceMessage
 from bundlegen.system.console import Console
-from bundlegen.system.text import plural, size, table
+from bundlegen.system.text import format_size, format_table
 
 
-class Made(TypedDict):
-    """A change that was made, or was there already."""
+class BuildOutput(TypedDict):
+    """A change that was built. ``written`` is false if its directory was already up to date."""
 
     format: Literal[1]
     folder: str
@@ -41,14 +47,14 @@ class Made(TypedDict):
     madeBy: str
     operation: str
     caRound: str
-    differences: list[Edit]
+    differences: list[SpecEdit]
     issued: list[str]
     warnings: list[str]
-    change: Change
+    change: ChangeRecord
 
 
-class NothingDue(TypedDict):
-    """No host needs what was asked for; ``nothingDue`` says why."""
+class NothingDueOutput(TypedDict):
+    """The result when no host needs the requested operation. ``nothingDue`` gives the reason."""
 
     format: Literal[1]
     operation: str
@@ -57,198 +63,257 @@ class NothingDue(TypedDict):
     nothingDue: str
 
 
-Answer: TypeAlias = Made | NothingDue
+JsonOutput: TypeAlias = BuildOutput | NothingDueOutput
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Build, and say what was built and what comes next. Raises what :func:`bundlegen.change.build.build` raises."""
+    """Build a change, then print what it contains and the steps for applying it."""
     operation = "" if arguments.command == "build" else arguments.command
-    if named(operation).restores_cluster and arguments.snapshot is None:
+    if get_operation(operation).restores_cluster and arguments.snapshot is None:
         raise UsageError(
-            f"{operation} needs --snapshot FILE",
-            hint=f"its bundles take that snapshot alone; of one that is on the hosts: --snapshot {snapshot.BY_SUM}SUM",
+            f"{operation} needs --snapshot FILE, because the bundles are built for one specific snapshot",
+            hint=f"if the snapshot is already on the hosts, use --snapshot {snapshot.DIGEST_PREFIX}CHECKSUM",
         )
-    request = request_of(arguments, operation)
+    request = build_request(arguments, operation)
+
+    def report_issuance(messages: tuple[str, ...]) -> None:
+        for line in _summarize_issuance(messages):
+            console.info(line)
+
     try:
-        return _make(arguments, request, console)
+        with closing(console.progress_bars()) as progress:
+            result = change_build.build_change(
+                arguments.spec, request, build_settings(arguments), progress, progress.close, report_issuance
+            )
     except NothingDueError as reason:
-        return say_nothing_due(reason, arguments, operation, console)
+        return report_nothing_due(reason, arguments, operation, console)
+    _report_result(result, arguments, console)
+    return EXIT_OK
 
 
-def say_nothing_due(reason: NothingDueError, arguments: Arguments, operation: str, console: Console) -> int:
-    """Say why there is nothing to do."""
+def report_nothing_due(reason: NothingDueError, arguments: Arguments, operation: str, console: Console) -> int:
+    """Print why no host needs ``operation``, and return the exit code 0."""
+    message = f"Nothing to {operation}: {reason}."
     if arguments.json:
-        answer: NothingDue = {
+        output: NothingDueOutput = {
             "format": 1,
             "operation": operation,
             "written": False,
             "new": False,
             "nothingDue": str(reason),
         }
-        console.data(answer)
+        console.print_json(output)
+    elif arguments.command == "plan":
+        console.print_result(message)
     else:
-        (console.result if arguments.command == "plan" else console.outcome)(f"Nothing to {operation}: {reason}.")
+        console.print_summary(message)
     return EXIT_OK
 
 
-def settings_of(arguments: Arguments) -> Settings:
-    """Where and how the change is made, which options of the same names say."""
-    return Settings(**{each.name: getattr(arguments, each.name) for each in fields(Settings)})
+def build_settings(arguments: Arguments) -> BuildSettings:
+    """Create the build settings from the options of the same names."""
+    return BuildSettings(**{field.name: getattr(arguments, field.name) for field in fields(BuildSettings)})
 
 
-def request_of(arguments: Arguments, operation: str) -> Request:
-    """What the command line asks for; ``operation``: empty for what the specification leads to. Raises UsageError."""
-    signer, signers = _demanded(arguments)
+def build_request(arguments: Arguments, operation: str) -> Request:
+    """Create the request for a change from the command line.
+
+    Args:
+        arguments: The command line.
+        operation: The explicitly requested operation, or "" to derive it from the specification.
+
+    Raises:
+        UsageError: An option has an invalid value, or a file that it names is unusable.
+    """
+    signer, signer_keys = _load_required_signer(arguments)
     return Request(
         operation=operation,
         hosts=arguments.hosts,
         within=None if arguments.within is None else int(arguments.within.total_seconds()),
         by=arguments.by,
         now=arguments.now,
-        snapshot="" if arguments.snapshot is None else snapshot.named(arguments.snapshot),
+        replace=arguments.replace,
+        snapshot="" if arguments.snapshot is None else snapshot.resolve_snapshot_digest(arguments.snapshot),
         seal=arguments.seal,
         base=arguments.base,
         shared_images=arguments.shared_images,
-        split=None if arguments.split is None else parts.size_of(arguments.split),
-        extension=parts.extension_of(arguments.extension),
+        split=None if arguments.split is None else parts.parse_split_size(arguments.split),
+        extension=parts.parse_extension(arguments.extension),
         signed=arguments.sign_key is not None,
         signer=signer,
-        signers=signers,
+        signers=signer_keys,
         ticket=Ticket(
             id=arguments.ticket, reason=arguments.reason, requester=arguments.requester, window=arguments.window
         ),
     )
 
 
-def _make(arguments: Arguments, request: Request, console: Console) -> int:
-    def tell(sentences: tuple[str, ...]) -> None:
-        for sentence in _issued(sentences):
-            console.remark(sentence)
+def _load_required_signer(arguments: Arguments) -> tuple[str, tuple[str, ...]]:
+    """Return the identity given with ``--require-signer`` and its lines from the allowed signers file.
 
-    with closing(console.progress_bars()) as steps:
-        built = recipe.build(arguments.spec, request, settings_of(arguments), steps, steps.close, tell)
-    for warning in built.warnings:
-        console.warn(warning)
-    if arguments.json:
-        console.data(_data(built))
-        return EXIT_OK
-    if built.kept:
-        console.remark(f"{built.folder} was made by bundlegen {built.kept}, and is left as it is")
-        console.outcome(f"{built.plan.name} of {built.plan.cluster.name} is in {built.folder}")
-        return EXIT_OK
-    if built.unproven:
-        console.remark(
-            f"no receipt says that a host has run {built.unproven}: its bundles come first, or take it back (withdraw)"
-        )
-    if request.operation and built.plan.made is not None:
-        console.remark(
-            f"{built.plan.name} was made within a day, and no receipt says that a host has run it: this is that "
-            "change again. For another one, take in a receipt (reconcile --pki) or take it back (withdraw)"
-        )
-    if not built.written:
-        console.remark(f"{built.folder} is there already, byte for byte; nothing was changed")
-    console.outcome("\n".join([*_what(built), *_built(built)]))
-    return EXIT_OK
+    Both are empty if neither option is given.
 
-
-def _demanded(arguments: Arguments) -> tuple[str, tuple[str, ...]]:
-    """Whose signature images are to demand, and the lines that say by which key. Raises UsageError."""
+    Raises:
+        UsageError: A related option is missing, or the identity or the file is invalid.
+    """
     name, file = arguments.require_signer, arguments.allowed_signers
     if not name and file is None:
         return "", ()
     if not name or file is None:
-        raise UsageError("--require-signer and --allowed-signers belong together", hint="give the name, and the file")
+        raise UsageError(
+            "--require-signer and --allowed-signers must be used together",
+            hint="specify both: --require-signer ID --allowed-signers FILE",
+        )
     if not arguments.base:
-        hint = "give --base; hosts demand a signature by `trust` in the specification"
-        raise UsageError("--require-signer is of images", hint=hint)
+        hint = "add --base for golden images; to require signatures on running hosts, set trust in the specification"
+        raise UsageError("--require-signer requires --base", hint=hint)
     try:
-        return allowed.check_signer(name), read_signers(file, name)
-    except RejectedError as error:
+        return validate_signer_name(name), read_allowed_signers(file, name)
+    except InvalidValueError as error:
         raise UsageError(f"--require-signer: {error.message}", hint=error.hint) from error
 
 
-def _data(built: Built) -> Made:
-    plan = built.plan
-    return {
-        "format": 1,
-        "folder": str(built.folder),
-        "written": built.written,
-        "madeBy": built.kept or __version__,
-        "operation": plan.operation.name,
-        "caRound": plan.ca_round,
-        "differences": [Edit(field=each.field, old=each.old, new=each.new).data() for each in plan.differences],
-        "issued": list(built.issued),
-        "warnings": list(built.warnings),
-        "change": built.record.data(),
-    }
+def _summarize_issuance(messages: Sequence[str]) -> list[str]:
+    """Return the lines that report new certificates: one line for all routine ones, and one for each of the others."""
+    routine_labels, other_lines = [], []
+    for message in messages:
+        if isinstance(message, IssuanceMessage) and message.is_routine:
+            routine_labels.append(message.label)
+        else:
+            other_lines.append(f"issued {message}")
+    if len(routine_labels) > 1:
+        return [f"issued {len(routine_labels)} certificates and their keys", *other_lines]
+    return [*(f"issued {label}" for label in routine_labels), *other_lines]
 
 
-def _what(built: Built) -> list[str]:
-    """What the change does, unless it is the first, which makes everything."""
-    plan = built.plan
-    newest = plan.earlier.newest
-    if newest is None:
+def _report_result(result: BuildResult, arguments: Arguments, console: Console) -> None:
+    """Print the warnings and the result of a build, as JSON or as a summary with the next steps."""
+    messages = (*result.warnings, *_warn_about_repeated_command(result, arguments))
+    warnings = [expand_placeholders(message, arguments) for message in messages]
+    for warning in warnings:
+        console.warn(warning)
+    if arguments.json:
+        console.print_json(_build_json_output(result, warnings))
+        return
+    if result.kept_from_version:
+        console.info(f"{result.directory} was built by bundlegen {result.kept_from_version} and was left unchanged")
+        console.print_summary(f"Change {result.plan.name} of {result.plan.cluster.name} is in {result.directory}")
+        return
+    for note in _list_history_notes(result, arguments):
+        console.info(note)
+    if not result.written:
+        console.info(f"{result.directory} is up to date; nothing was written")
+    lines = [
+        *_describe_change(result),
+        _format_bundle_table(result.record),
+        "",
+        f"The change is in {result.directory}{os.sep}",
+        *_describe_key_protection(result.record, arguments),
+        *format_next_steps(result, arguments.snapshot),
+    ]
+    console.print_summary("\n".join(lines))
+
+
+def _warn_about_repeated_command(result: BuildResult, arguments: Arguments) -> Iterator[str]:
+    """Yield a warning if the user may have meant a new change and got a rebuild, or the other way around."""
+    plan, previous = result.plan, result.plan.prior_history.latest
+    if plan.existing_entry is not None:
+        has_same_options = plan.request == plan.existing_entry.request
+        if arguments.replace and has_same_options and arguments.command not in ("build", "adopt"):
+            yield f"--replace rebuilt {plan.name} and created no new change; to build the next one, remove --replace"
+    elif previous is not None and arguments.replace:
+        yield f"--replace had no effect: this command does not repeat {previous.name}, so {plan.name} is a new change"
+
+
+def _list_history_notes(result: BuildResult, arguments: Arguments) -> Iterator[str]:
+    """Yield notes about changes that no imported receipt confirms.
+
+    Importing receipts is optional. If the store has none, the lack of one does not suggest that a change was not run,
+    so the notes never propose to withdraw it.
+    """
+    plan = result.plan
+    uses_receipts = any(isinstance(entry, ReceiptEntry) for entry in plan.prior_history.entries)
+    previous = result.unconfirmed_previous_change
+    if previous and plan.ca_round == "2" and plan.existing_entry is None:
+        yield (
+            f"{plan.name} is round 2 of the CA rotation, because round 1 has already been built\n"
+            f"If you meant to rebuild round 1, run: {format_spec_command(arguments, 'withdraw')} && "
+            f"{format_spec_command(arguments, 'rotate-ca', '--replace')}"
+        )
+    # A restore does not depend on any earlier change.
+    if previous and not plan.operation.restores_cluster:
+        note = f"if the hosts have not run the previous change ({previous}), run its bundles first"
+        if uses_receipts:
+            note += f"\nIf they have, {format_receipt_import_hint(result.directory.parent / previous, arguments.pki)}"
+        yield note
+    if arguments.command != "build" and plan.existing_entry is not None and not arguments.replace:
+        note = (
+            f"no new change was created, because {plan.name} is less than a day old and no receipt for it has been "
+            "imported\n"
+            "If the hosts have run it and you need another change, "
+            + format_receipt_import_hint(result.directory, arguments.pki)
+        )
+        if uses_receipts:
+            command = format_spec_command(arguments, "withdraw")
+            note += f"\nIf you are sure that no host has run it, you can withdraw it instead: {command}"
+        yield note
+
+
+def _describe_change(result: BuildResult) -> list[str]:
+    """Return the lines that say what a change does and which hosts it skips. The first change has none."""
+    plan = result.plan
+    previous = plan.prior_history.latest
+    if previous is None:
         return []
-    lines = [f"Change {plan.name} of {plan.cluster.name}, after {newest.name}:"]
-    if plan.operation.asked_by_name:
-        lines.append(f"  {plan.operation.name} {', '.join(host.name for host in built.record.hosts)}{_round(built)}")
-    lines += [f"  {each}" for each in plan.differences]
-    spared = [host.name for host in plan.cluster.machines if host.name not in plan.hosts]
-    if spared:
-        why = "nothing is asked for there" if plan.operation.asked_by_name else "nothing is different there"
-        lines.append(f"  no bundle for {', '.join(spared)}: {why}")
+    lines = [f"Change {plan.name} of {plan.cluster.name}, after {previous.name}:"]
+    if plan.operation.is_explicit:
+        host_names = ", ".join(host.name for host in result.record.hosts)
+        lines.append(f"  {plan.operation.name} {host_names}{format_ca_round(plan.ca_round)}")
+    lines += [f"  {difference}" for difference in plan.differences]
+    if skipped := [host.name for host in plan.cluster.all_hosts if host.name not in plan.hosts]:
+        reason = "not part of this operation" if plan.operation.is_explicit else "nothing changes there"
+        lines.append(f"  no bundle for {', '.join(skipped)}: {reason}")
     return [*lines, ""]
 
 
-def _round(built: Built) -> str:
-    which = built.plan.ca_round
-    return {"": "", "now": ", all at once"}.get(which, f", round {which} of 2")
+def format_ca_round(ca_round: str) -> str:
+    """Return a suffix that names the round of a CA rotation, such as ``, round 1 of 2``, or "" for other changes."""
+    return {"": "", "now": ", in a single round"}.get(ca_round, f", round {ca_round} of 2")
 
 
-def _built(built: Built) -> list[str]:
-    shared, hosts, base = built.record.images, built.record.hosts, built.record.base
-    rows = [(host.name, host.bundle, size(host.size), day(host.first_expiry)) for host in hosts]
-    if base is not None:
-        rows.append(("(images)", base.bundle, size(base.size), "-"))
-    if shared is not None:
-        rows.append(("(all)", shared.file, size(shared.size), "-"))
-    folder = str(built.folder)
-    lines = [
-        table(("HOST", "BUNDLE", "SIZE", "FIRST EXPIRY"), rows),
-        "",
-        f"All of it is in {folder}{os.sep}; {_secrecy(built)}",
-        "",
-        built.plan.operation.carry_note,
-        f"  (cd {shlex.quote(folder)} && sha256sum -c {layout.SUMS})",
+def _format_bundle_table(record: ChangeRecord) -> str:
+    """Format a table of a change's bundles and its shared images file."""
+    rows = [(host.name, host.bundle, format_size(host.size), format_date(host.first_expiry)) for host in record.hosts]
+    if record.base is not None:
+        rows.append(("(images)", record.base.bundle, format_size(record.base.size), "-"))
+    if record.images is not None:
+        rows.append(("(all)", record.images.file, format_size(record.images.size), "-"))
+    return format_table(("HOST", "BUNDLE", "SIZE", "FIRST EXPIRY"), rows)
+
+
+def _describe_key_protection(record: ChangeRecord, arguments: Arguments) -> list[str]:
+    """Return a warning that the bundles contain keys or, if they are sealed, the command that shows the codes."""
+    if not record.sealed:
+        return ["Each host's bundle contains private keys. Treat it as a secret."]
+    return [
+        "The private keys in the bundles are sealed. To show the unlock codes, run:",
+        f"  {format_command('unlock-codes', record.cluster, pki=arguments.pki)}",
     ]
-    confirmed = built.plan.operation.confirms.get(built.plan.ca_round, "")
-    shown = hosts[:_SHOWN_HOSTS]
-    commands = [running.run(built.record, host, confirmed if host.role == layout.MEMBER else "") for host in shown]
-    for host, command in zip(shown, commands, strict=True):
-        names = [host.bundle, *([shared.file] if shared else []), *running.signature_files(built.record, host)]
-        files = " ".join(shlex.quote(str(built.folder / name)) for name in names)
-        by_stick = f"# or carry {({1: 'it', 2: 'both'}).get(len(names), 'all')} on a stick"
-        lines.append(f"  scp {files} root@{bracketed(host.address)}:    {by_stick}")
-        lines.append(f"  on {host.name}:  {command.ljust(max(map(len, commands)))}    # as root")
-    if len(hosts) > _SHOWN_HOSTS:
-        lines.append(f"  … and so on for {plural(len(hosts) - _SHOWN_HOSTS, 'more host')}")
-    return lines
 
 
-def _secrecy(built: Built) -> str:
-    if built.record.sealed:
-        return f"its keys are sealed. For the codes: bundlegen unlock-codes {built.record.cluster}"
-    return "every bundle holds private keys: treat it as a secret."
-
-
-_SHOWN_HOSTS = 7
-_PLAINLY_NEW = tuple(f": {each}" for each in (ledger.REASON_NEW, ledger.REASON_RENEWED, ledger.REASON_OTHER_CA))
-
-
-def _issued(sentences: tuple[str, ...]) -> list[str]:
-    """What was issued: those with a reason each in its own words, those that were simply not there yet as a number."""
-    plain = [sentence for sentence in sentences if sentence.endswith(_PLAINLY_NEW)]
-    told = [f"issued {sentence}" for sentence in sentences if not sentence.endswith(_PLAINLY_NEW)]
-    if len(plain) <= 1:
-        return [f"issued {sentence.partition(': ')[0]}" for sentence in plain] + told
-    return [f"issued {len(plain)} certificates and their keys", *told]
+def _build_json_output(result: BuildResult, warnings: list[str]) -> BuildOutput:
+    plan = result.plan
+    return {
+        "format": 1,
+        "folder": str(result.directory),
+        "written": result.written,
+        "madeBy": result.kept_from_version or __version__,
+        "operation": plan.operation.name,
+        "caRound": plan.ca_round,
+        "differences": [
+            SpecEdit(field=edit.field, old=edit.old, new=edit.new).to_json_data() for edit in plan.differences
+        ],
+        "issued": list(result.issuance_messages),
+        "warnings": warnings,
+        "change": result.record.to_json_data(),
+    }

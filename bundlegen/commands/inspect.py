@@ -1,4 +1,4 @@
-"""``bundlegen inspect``: what is in a bundle."""
+"""The ``inspect`` command."""
 
 from __future__ import annotations
 
@@ -6,18 +6,18 @@ from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK, VerificationError
 from bundlegen.system import clock
 from bundlegen.system.console import Console
-from bundlegen.trust import bundle, check_bundle, show
+from bundlegen.verify import check_bundle, inspection, reader
 
-Answer = show.Answer
+JsonOutput = inspection.InspectOutput
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Show what is in a bundle, and what bundlegen did not make so: then the exit code is verify's. Raises
-    VerificationError for one that cannot be read."""
-    found = bundle.read(arguments.bundle, look_into_images=True)
-    now, examined = clock.now(), check_bundle.examine(found)
+    """Print the contents of a bundle. Return 6 if they differ from what bundlegen generates, else 0."""
+    bundle = reader.read_bundle(arguments.bundle, look_into_images=True)
+    now = clock.now()
+    check = check_bundle.check_bundle_contents(bundle)
     if arguments.json:
-        console.data(show.data(found, now, examined))
+        console.print_json(inspection.inspection_to_json(bundle, now, check))
     else:
-        console.result(show.text(found, now, examined))
-    return VerificationError.exit_code if examined.faults else EXIT_OK
+        console.print_result(inspection.format_inspection(bundle, now, check))
+    return VerificationError.exit_code if check.faults else EXIT_OK

@@ -1,4 +1,4 @@
-"""``bundlegen reconcile``: which host has run what, by the receipts."""
+"""The ``reconcile`` command."""
 
 from __future__ import annotations
 
@@ -6,76 +6,95 @@ from typing import Literal
 
 from typing_extensions import TypedDict
 
-from bundlegen.change.receipts import take_in
+from bundlegen.change.receipt_import import import_receipts
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.hints import expand_placeholders
 from bundlegen.errors import EXIT_OK, VerificationError
-from bundlegen.record import metrics, reading
-from bundlegen.record.receipts import LARGEST, Outcome, Reconciled, Refused, reconcile
-from bundlegen.record.schema import Change
+from bundlegen.record import files, metrics
+from bundlegen.record.receipts import (
+    MAX_RECEIPT_BYTES,
+    HostOutcome,
+    ReconcileResult,
+    RejectedReceipt,
+    reconcile_receipts,
+)
+from bundlegen.record.schema import ChangeRecord
 from bundlegen.system import clock
 from bundlegen.system.console import Console
-from bundlegen.system.text import one_line, plural, table
+from bundlegen.system.text import format_table, pluralize, sanitize_line
 
 
-class Answer(TypedDict):
-    """Which host has run the change, by its receipts; ``passedOver``: files that are none."""
+class ReconcileOutput(TypedDict):
+    """The state of each host according to the receipts. ``passedOver`` lists the files that are not receipts."""
 
     format: Literal[1]
     cluster: str
     change: str
     complete: bool
-    hosts: list[Outcome]
-    refused: list[Refused]
+    hosts: list[HostOutcome]
+    refused: list[RejectedReceipt]
     passedOver: list[str]
 
 
+JsonOutput = ReconcileOutput
+
+
 def run(arguments: Arguments, console: Console) -> int:
-    """Say which host has run the change, by the receipts; 0 if all have. With --pki, the store takes in the receipts
-    that count."""
-    change = reading.change(arguments.change_folder)
-    found = reconcile(change, reading.receipts(arguments.receipts, LARGEST), clock.now())
-    if found.others:
-        console.remark(f"passed over {plural(found.others, 'receipt')} of other changes of {change.cluster}")
-    for name in found.strays:
-        console.remark(f"{name} is no receipt, and is passed over")
+    """Report which hosts have run a change, and import the accepted receipts if ``--pki`` is given.
+
+    Returns:
+        0 if every host has run the change and no receipt was rejected, else 6.
+    """
+    change = files.load_change_record(arguments.change_dir)
+    result = reconcile_receipts(change, files.read_receipt_files(arguments.receipts, MAX_RECEIPT_BYTES), clock.now())
+    if result.other_change_count:
+        console.info(
+            f"skipped {pluralize(result.other_change_count, 'receipt')} from other changes in the cluster "
+            f"{change.cluster}"
+        )
+    for name in result.non_receipt_files:
+        console.info(f"skipped {name}: not a receipt")
     if arguments.metrics is not None:
-        reading.write_metrics(arguments.metrics, metrics.render(change, found))
+        files.write_metrics(arguments.metrics, metrics.render_reconcile_metrics(change, result))
     if arguments.pki_given:
-        taken = take_in(arguments.pki, change.cluster, change.change, found.counted)
-        if taken.warning:
-            console.warn(taken.warning)
-        console.remark(f"{taken.new} of {len(found.counted)} receipts are new to the store, which has them all now")
+        imported = import_receipts(arguments.pki, change.cluster, change.change, result.accepted)
+        if imported.warning:
+            console.warn(expand_placeholders(imported.warning, arguments))
+        known_count = len(result.accepted) - imported.imported_count
+        known_note = f"; the store already had {known_count}" if known_count else ""
+        console.info(f"imported {pluralize(imported.imported_count, 'new receipt')}{known_note}")
     if arguments.json:
-        console.data(_data(change, found))
+        console.print_json(_build_json_output(change, result))
     else:
-        console.result(_text(change, found))
-    return EXIT_OK if found.complete else VerificationError.exit_code
+        console.print_result(_format_report(change, result))
+    return EXIT_OK if result.is_complete else VerificationError.exit_code
 
 
-def _text(change: Change, found: Reconciled) -> str:
-    rows = [_row(each) for each in found.hosts]
-    lines = [table(("HOST", "STATE", "ENDED", "DAYS LEFT", "WHAT THE RECEIPT SAYS"), rows)]
-    if found.refused:
-        lines += ["", "Receipts that do not count:"]
-        lines += [one_line(f"  {each.fault}: {each.receipt} {each.why}") for each in found.refused]
-    done = sum(each.state == "installed" for each in found.hosts)
-    lines += ["", one_line(f"{done} of {len(found.hosts)} hosts run the change {change.change} of {change.cluster}.")]
-    return "\n".join(lines)
+def _format_report(change: ChangeRecord, result: ReconcileResult) -> str:
+    """Format a table of the hosts, the rejected receipts, and the number of hosts that have run the change."""
+    rows = [_format_host_row(outcome) for outcome in result.hosts]
+    lines = [format_table(("HOST", "STATE", "FINISHED", "EXPIRES IN (DAYS)", "DETAILS"), rows)]
+    if result.rejected:
+        lines += ["", "Rejected receipts:"]
+        for rejected in result.rejected:
+            lines.append(sanitize_line(f"  {rejected.fault}: {rejected.receipt} {rejected.why}"))
+    installed_count = sum(outcome.state == "installed" for outcome in result.hosts)
+    total = f"{installed_count} of {len(result.hosts)} hosts have run change {change.change} of {change.cluster}."
+    return "\n".join([*lines, "", sanitize_line(total)])
 
 
-def _row(outcome: Outcome) -> tuple[str, ...]:
-    ended = outcome.ended_at.strftime("%Y-%m-%d %H:%M") if outcome.ended_at else ""
-    days = str(outcome.days_to_first_expiry)
-    return (outcome.host, outcome.state, ended, days, outcome.words)
+def _format_host_row(outcome: HostOutcome) -> tuple[str, ...]:
+    finished = outcome.ended_at.strftime("%Y-%m-%d %H:%M") if outcome.ended_at else ""
+    return (outcome.host, outcome.state, finished, str(outcome.days_to_first_expiry), outcome.words)
 
 
-def _data(change: Change, found: Reconciled) -> Answer:
+def _build_json_output(change: ChangeRecord, result: ReconcileResult) -> ReconcileOutput:
     return {
         "format": 1,
         "cluster": change.cluster,
         "change": change.change,
-        "complete": found.complete,
-        "hosts": [each.data() for each in found.hosts],
-        "refused": [each.data() for each in found.refused],
-        "passedOver": list(found.strays),
+        "complete": result.is_complete,
+        "hosts": [outcome.to_json_data() for outcome in result.hosts],
+        "refused": [rejected.to_json_data() for rejected in result.rejected],
+        "passedOver": list(result.non_receipt_files),
     }

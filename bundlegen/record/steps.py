@@ -1,175 +1,81 @@
-"""The commands of the record, each just as it works, with what it says. Pure.
+"""Merging of per-host commands into steps, so that the record prints each step once with a table of hosts.
 
-The lines expected are the installer's own words (``templates/install``); an end-to-end test runs every command as
-printed on hosts and compares. ``…`` stands for what differs from run to run.
+Every command stays complete, with no placeholder to fill in, so that it can be pasted as it is.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final
 
-from bundlegen import layout
-from bundlegen.record import running
-from bundlegen.record.blocks import Block, Command, Paragraph, Points, Table, blocks_of
-from bundlegen.record.schema import Change, Host, Part
-from bundlegen.record.story import Story
-from bundlegen.record.words import listed
-from bundlegen.system import text
+from bundlegen.record.blocks import Block, BulletList, CommandBlock, ExpectedOutput, Paragraph, Table
+from bundlegen.record.formatting import join_with_and
 
-HERE = "in the folder that holds the bundle"
-_LISTED = 4
+HOST_LINE_COLUMN: Final = "Expected status line"
+HOST_LINE_PLACEHOLDER: Final = "<the status line from the table>"
 
 
-def on(hosts: Sequence[Host]) -> str:
-    """``On infra0``, ``On infra0, infra1 and infra2``: where a command is run, on one host after the other."""
-    return f"On {listed([host.name for host in hosts])}"
+def merge_host_commands(blocks: Iterable[Block]) -> Iterator[Block]:
+    """Replace each run of similar commands on different hosts with the blocks of one step.
 
-
-def sums_check(names: Sequence[str]) -> str:
-    """The command that compares just these files with SHA256SUMS.
-
-    It fails for one that is not listed, or not there under its name: with ``--ignore-missing`` sha256sum passes over
-    both.
+    The order of the commands is preserved. In the result, the ``where`` of a command is its entire heading.
     """
-    dotted = [name.replace(".", r"\.") for name in names]
-    return " && ".join(f"grep '  {name}$' {layout.SUMS} | sha256sum -c" for name in dotted)
+    step: list[CommandBlock] = []
+    for block in blocks:
+        if step and not (isinstance(block, CommandBlock) and _can_extend_step(step, block)):
+            yield from _lay_out_step(step)
+            step = []
+        if isinstance(block, CommandBlock) and block.host:
+            step.append(block)
+        else:
+            yield block
+    if step:
+        yield from _lay_out_step(step)
 
 
-def in_turn(hosts: Sequence[str]) -> str:
-    """What is to be said of hosts that are ready only when others have run their bundles."""
-    if not hosts:
-        return ""
-    return f"But the preflight of {listed(hosts)} passes only when the bundles before it have run: do it right then."
+def _can_extend_step(step: Sequence[CommandBlock], command: CommandBlock) -> bool:
+    """Return whether a command runs on a further host, in the same way and with at most one other line of output."""
+    first = step[0]
+    if not command.host or command.where != first.where or any(other.host == command.host for other in step):
+        return False
+    if len(command.expected_output) != len(first.expected_output):
+        return False
+    commands = [*step, command]
+    return len(_find_varying_lines(commands)) <= (1 if _can_use_table(commands) else 0)
 
 
-def next_host(host: Host) -> str:
-    """What a run says of the host that follows, while members are still missing."""
-    return f"If it is not installed yet, run {host.bundle} on {host.name} ({host.address}) next. …"
+def _find_varying_lines(commands: Sequence[CommandBlock]) -> list[int]:
+    """Return the indexes of the output lines that are not the same for all commands."""
+    outputs = (command.expected_output for command in commands)
+    return [index for index, variants in enumerate(zip(*outputs, strict=True)) if len(set(variants)) > 1]
 
 
-def before(change: Change, story: Story) -> tuple[Block, ...]:
-    """On every host that takes part, before the first bundle is run: is it ours, and would it install?"""
-    size = text.size(change.images.size) if change.images else ""
-    signer = running.signer_before(change) or change.signer
-    return (
-        *story.preparation,
-        *(_earlier(change) if story.preflight else ()),
-        *blocks_of("carry", change=change, late_checks=story.late_checks, images_size=size, signer=signer),
-        *(block for host in change.hosts for block in _checks(change, host, story)),
-    )
+def _can_use_table(commands: Sequence[CommandBlock]) -> bool:
+    # A Markdown table needs pipes escaped, and an escaped command could not be pasted from the raw file.
+    return all("|" not in command.text for command in commands)
 
 
-def _checks(change: Change, host: Host, story: Story) -> Iterator[Block]:
-    names = sorted([*([change.images.file] if change.images else []), host.bundle])
-    if host.parts:
-        yield _join(host.name, "bundle", host.bundle, host.parts)
-    if change.images and change.images.parts:
-        yield _join(host.name, "images", change.images.file, change.images.parts)
-    yield Command(
-        f"On {host.name}, {HERE}",
-        sums_check(names),
-        ("…", *(line for name in names for line in (f"{name}: OK", "…"))),
-    )
-    if story.preflight:
-        yield Command(
-            f"On {host.name}, as root, {HERE}",
-            running.run(change, host, f"preflight {_option(host, story)}".rstrip()),
-            ("…", "This host is ready for this bundle. Nothing was changed."),
-        )
-
-
-def _earlier(change: Change) -> Iterator[Block]:
-    """What must have run on the hosts; a receipt that is not at hand proves nothing either way."""
-    hosts = [host for host in change.hosts if host.after]
-    if not hosts:
+def _lay_out_step(step: Sequence[CommandBlock]) -> Iterator[Block]:
+    """Yield one command if it is identical on all hosts, or else a table or list of hosts and the common output."""
+    first = step[0]
+    varying_lines = _find_varying_lines(step)
+    if not varying_lines and all(command.text == first.text for command in step):
+        hosts = join_with_and([command.host for command in step])
+        pace = ", one host at a time" if len(step) > 1 else ""
+        yield CommandBlock(f"On {hosts}{pace}, {first.where}", first.text, first.expected_output)
         return
-    yield Paragraph(
-        "Each bundle looks on its host which changes ran there. It includes one that was skipped if it can, and "
-        "refuses, untouched, if another bundle must be run first (exit code 11). Made for hosts on which this ran:"
-    )
-    rows = tuple((host.name, host.after or "none", host.required or "none") for host in hosts)
-    yield Table("Changes before this one", ("Host", "Newest", "Must have run"), rows)
-    unknown = [host.name for host in hosts if not host.after_ran]
-    if unknown:
-        yield Paragraph(
-            f"No receipt says that it ran on {listed(unknown)}. `bundlegen reconcile` with `--pki` takes receipts into "
-            "the store."
-        )
 
-
-def execution(change: Change, story: Story) -> tuple[Block, ...]:
-    """The bundles, one host after the other, with what each run says."""
-    rows = tuple(
-        (str(number), host.name, f"`{host.address}`", f"`{host.bundle}`", story.on_host(host))
-        for number, host in enumerate(change.hosts, start=1)
-    )
-    kept = (
-        f"Quorum: {story.quorum_kept}",
-        "Running a bundle a second time changes nothing and restarts nothing.",
-        "A bundle refuses every machine but its own (exit code 10), and touches nothing there.",
-    )
-    return (
-        Paragraph(story.order),
-        Points(kept),
-        Table("Order of execution", ("Step", "Host", "Address", "Bundle", "What happens there"), rows),
-        *story.first,
-        *blocks_of(
-            "execution",
-            change=change,
-            here=HERE,
-            run=lambda host: running.run(change, host, _option(host, story)),
-            says=story.says,
-            healthy=healthy(change),
-        ),
-    )
-
-
-def _option(host: Host, story: Story) -> str:
-    """What the operator confirms with the bundles of members."""
-    return story.option if host.role == layout.MEMBER else ""
-
-
-def after(change: Change, story: Story) -> tuple[Block, ...]:
-    """Is it done?"""
-    staying = [host for host in change.member_hosts if host not in change.leaving_hosts]
-    if not staying:
-        return story.afterwards
-    return (
-        Paragraph("When the last bundle has run, every host must say this; the exit code is 0, or 14 if it is not so."),
-        Command(
-            f"{on(staying)}, as root",
-            f"{layout.HEALTH_COMMAND} --cluster --wait 60",
-            ("…", healthy(change)),
-        ),
-        *story.afterwards,
-    )
-
-
-def way_back(change: Change, story: Story) -> tuple[Block, ...]:
-    """How the change is taken back after success, in the reverse order."""
-    hosts = change.hosts[::-1]
-    before = {host.after: [each.name for each in hosts if each.after == host.after] for host in hosts}
-    blocks = blocks_of(
-        "way-back",
-        change=change,
-        story=story,
-        here=HERE,
-        undo=lambda host: running.undo(change, host),
-        same_everywhere=not change.signer or all(running.demands_signature(change, host) for host in hosts),
-        changes_before=before.items(),
-        listed=listed,
-    )
-    return (*blocks, Points(story.cannot_undo))
-
-
-def healthy(change: Change) -> str:
-    """What the health command says of a cluster that is well."""
-    return f"The cluster {change.cluster} is healthy: all members answer."
-
-
-def _join(host: str, what: str, name: str, parts: tuple[Part, ...]) -> Command:
-    names = " ".join(part.name for part in parts)
-    if len(parts) > _LISTED:
-        # the shell puts what fits into the order of the numbers
-        names = parts[0].name.replace(f"{name}.001", f"{name}.[0-9][0-9][0-9]")
-    return Command(f"On {host}, in the folder that holds the parts of the {what}", f"cat {names} > {name}", ())
+    heading = f"On each listed host, one at a time, {first.where}:"
+    output = list(first.expected_output)
+    if varying_lines:
+        (index,) = varying_lines
+        output[index] = HOST_LINE_PLACEHOLDER
+        rows = tuple((command.host, f"`{command.text}`", f"`{command.expected_output[index]}`") for command in step)
+        yield Table(heading, ("Host", "Command", HOST_LINE_COLUMN), rows)
+    elif _can_use_table(step):
+        yield Table(heading, ("Host", "Command"), tuple((command.host, f"`{command.text}`") for command in step))
+    else:
+        yield Paragraph(heading)
+        yield BulletList(tuple(f"{command.host}: `{command.text}`" for command in step))
+    if output:
+        yield ExpectedOutput(tuple(output))

@@ -1,26 +1,36 @@
-"""YAML as a plain tree, with the place of every field. Pure: text in, tree and findings out.
+"""A strict YAML parser that records the position of every field.
 
-Stricter than PyYAML: no tags, no duplicate keys, no merge keys, no aliases that multiply, and no plain scalar
-that YAML 1.1 and 1.2 read differently (``no``, ``010``, ``10:20``).
+Unlike PyYAML, it rejects tags, duplicate keys, excessive alias expansion, and unquoted scalars that YAML 1.1 and 1.2
+interpret differently (``no``, ``010``, ``10:20``). Merge keys (``<<``) follow https://yaml.org/type/merge.html.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
 from itertools import chain
 from typing import Any, Final
 
 import yaml
 
-from bundlegen.addresses import visible
-from bundlegen.spec.characters import Scalar, as_probably_meant, before_line, in_scalars, mistyped
-from bundlegen.spec.finding import FieldPath, Finding, Place
+from bundlegen.addresses import escape_for_message, quote_for_message
+from bundlegen.spec.confusables import (
+    ScalarSpan,
+    diagnose_yaml_typo,
+    find_confusables_outside_comments,
+    find_confusables_up_to_line,
+    normalize_confusables,
+)
+from bundlegen.spec.finding import FieldPath, LineColumn, SpecFinding
+from bundlegen.spec.yaml_indicators import build_unused_anchor_warning, diagnose_indicator_error, find_unused_anchors
 
 MAX_NODES: Final = 20_000
 MAX_DEPTH: Final = 50
-_STR: Final = "tag:yaml.org,2002:str"
+_STRING_TAG: Final = "tag:yaml.org,2002:str"
+_MAPPING_TAG: Final = "tag:yaml.org,2002:map"
+_SEQUENCE_TAG: Final = "tag:yaml.org,2002:seq"
+_MERGE_KEY: Final = "<<"
 
 _NUMBERS: Final[tuple[tuple[re.Pattern[str], Callable[[str], float]], ...]] = (
     (re.compile("[-+]?(?:0|[1-9][0-9]*)"), int),
@@ -43,180 +53,272 @@ _OTHER_NUMBER: Final = re.compile(
 )
 
 
-class UnreadableError(Exception):
-    """The text is not YAML, or not YAML that is safe to expand; ``findings`` say where and why."""
+class YamlParseError(Exception):
+    """The text is not valid YAML or is unsafe to expand. ``findings`` contains the details."""
 
-    def __init__(self, *findings: Finding) -> None:
+    def __init__(self, *findings: SpecFinding) -> None:
         super().__init__()
         self.findings = findings
 
 
 @dataclass
-class Tree:
-    """``data`` is what the text says; ``places`` and ``written``: where and how each field was written. ``unseen``:
-    misleading characters in and between names of fields; ``unseen_in_values``: in values."""
+class YamlTree:
+    """A parsed YAML document.
+
+    Attributes:
+        data: The document as plain data.
+        positions: The line and column of each field. A merged field has the position at which it is written.
+        raw_scalars: The source text of each unquoted scalar value.
+        findings: The problems that did not prevent parsing.
+        anchor_warnings: Warnings about unquoted values that start with an unused anchor.
+        unused_anchors: The names of the anchors on scalars that no alias refers to, by offset in the text.
+        confusables_in_keys: Findings about misleading characters in keys and between scalars.
+        confusables_in_values: Findings about misleading characters in values.
+        scalars: The extent of every scalar in the text.
+    """
 
     data: Any = None
-    places: dict[FieldPath, Place] = field(default_factory=dict)
-    written: dict[FieldPath, str] = field(default_factory=dict)
-    findings: list[Finding] = field(default_factory=list)
-    unseen: list[Finding] = field(default_factory=list)
-    unseen_in_values: list[Finding] = field(default_factory=list)
-    scalars: list[Scalar] = field(default_factory=list)
+    positions: dict[FieldPath, LineColumn] = field(default_factory=dict)
+    raw_scalars: dict[FieldPath, str] = field(default_factory=dict)
+    findings: list[SpecFinding] = field(default_factory=list)
+    anchor_warnings: list[SpecFinding] = field(default_factory=list)
+    unused_anchors: dict[int, str] = field(default_factory=dict)
+    confusables_in_keys: list[SpecFinding] = field(default_factory=list)
+    confusables_in_values: list[SpecFinding] = field(default_factory=list)
+    scalars: list[ScalarSpan] = field(default_factory=list)
 
-    def place(self, path: FieldPath) -> Place:
-        """Line and column of ``path``, or of the nearest thing around it that is there."""
-        while path and path not in self.places:
+    def get_position(self, path: FieldPath) -> LineColumn:
+        """Return the line and column of the field at ``path``, or of its nearest ancestor in the document."""
+        while path and path not in self.positions:
             path = path[:-1]
-        return self.places.get(path, (1, 1))
+        return self.positions.get(path, (1, 1))
 
 
-def parse(text: str) -> Tree:
-    """The tree of the one document in ``text``. Raises :class:`UnreadableError`."""
-    tree = Tree()
+def parse_yaml(text: str) -> YamlTree:
+    """Parse a single YAML document.
+
+    Raises:
+        YamlParseError: The text has a syntax error, is too large, or is nested too deeply.
+    """
+    tree = YamlTree()
     try:
         root = _compose(text)
-    except UnreadableError as error:
-        line, _ = error.findings[0].place or (1, 1)
-        raise UnreadableError(*(before_line(text, line) or mistyped(text, line) or error.findings)) from error
+    except YamlParseError as error:
+        raise YamlParseError(*_diagnose_parse_error(text, error)) from error
     if root is not None:
-        _refuse_bombs(root)
-        tree.places[()] = _place(root.start_mark)
-        tree.data = _convert(root, (), tree)
-        tree.unseen, tree.unseen_in_values = in_scalars(text, tree.scalars)
+        _check_alias_expansion(root)
+        tree.unused_anchors = find_unused_anchors(text)
+        tree.positions[()] = _to_position(root.start_mark)
+        tree.data = _convert_node(root, (), tree)
+        tree.confusables_in_keys, tree.confusables_in_values = find_confusables_outside_comments(text, tree.scalars)
     return tree
 
 
+def _diagnose_parse_error(text: str, error: YamlParseError) -> Sequence[SpecFinding]:
+    """Return the most likely cause of a parse error, or the error's own findings if none is recognized."""
+    line, _ = error.findings[0].position or (1, 1)
+    if confusables := find_confusables_up_to_line(text, line):
+        return confusables
+    cause = error.__cause__
+    if isinstance(cause, yaml.MarkedYAMLError) and (finding := diagnose_indicator_error(text, cause)):
+        return [finding]
+    return diagnose_yaml_typo(text, line) or error.findings
+
+
 def _compose(text: str) -> yaml.Node | None:
+    """Parse text into PyYAML's node graph, or None if it is empty. Raise YamlParseError on failure."""
     loader = yaml.CSafeLoader(text)
     try:
-        _refuse_depth(text)
+        _check_size_and_depth(text)
         return loader.get_single_node()
     except yaml.MarkedYAMLError as error:
-        raise _syntax(error) from error
+        raise _translate_syntax_error(error) from error
     except yaml.YAMLError as error:
-        message, end = f"is not YAML: {error}".splitlines()[0], (text.count("\n") + 1, 1)
-        raise UnreadableError(Finding((), message, "correct the text there", place=end)) from error
+        message, end = f"invalid YAML: {error}".splitlines()[0], (text.count("\n") + 1, 1)
+        raise YamlParseError(SpecFinding((), message, "correct the syntax", position=end)) from error
     finally:
         loader.dispose()
 
 
-def _refuse_depth(text: str) -> None:
-    """Stop before the composer, which recurses, meets a document nested without end."""
-    depth = nodes = 0
+def _check_size_and_depth(text: str) -> None:
+    """Raise YamlParseError if the document is too large, or too deep for PyYAML's recursive composer."""
+    depth = node_count = 0
     for event in yaml.parse(text, Loader=yaml.CSafeLoader):
         if isinstance(event, yaml.CollectionStartEvent):
             depth += 1
         elif isinstance(event, yaml.CollectionEndEvent):
             depth -= 1
-        nodes += isinstance(event, yaml.NodeEvent)
+        node_count += isinstance(event, yaml.NodeEvent)
         if depth > MAX_DEPTH:
-            raise _unreadable(f"is nested more than {MAX_DEPTH} levels deep", "no specification is", event.start_mark)
-        if nodes > MAX_NODES:
-            raise _unreadable(f"has more than {MAX_NODES} values", "no specification has", event.start_mark)
+            raise _error_at(
+                f"the document is nested more than {MAX_DEPTH} levels deep", "reduce the nesting", event.start_mark
+            )
+        if node_count > MAX_NODES:
+            raise _error_at(
+                f"the document has more than {MAX_NODES} values", "check that this is the right file", event.start_mark
+            )
 
 
-def _refuse_bombs(root: yaml.Node) -> None:
-    """Aliases may repeat a value, not multiply without end: count what they expand to, without expanding it."""
-    sizes: dict[int, int] = {}
+def _check_alias_expansion(root: yaml.Node) -> None:
+    """Raise YamlParseError if aliases form a cycle, or would expand to too many values or levels.
+
+    Nothing is expanded. A merged mapping counts in full, including its overridden fields.
+    """
+    extents: dict[int, tuple[int, int]] = {}
     open_nodes: set[int] = set()
 
-    def size(node: yaml.Node) -> int:
+    def measure(node: yaml.Node) -> tuple[int, int]:
+        """Return the number of values and the number of nesting levels that a node expands to."""
+        if id(node) in extents:
+            return extents[id(node)]
         if id(node) in open_nodes:
-            raise _unreadable("contains itself through an alias", "write the value out", node.start_mark)
-        if id(node) not in sizes:
-            open_nodes.add(id(node))
-            sizes[id(node)] = 1 + sum(size(child) for child in _children(node))
-            open_nodes.discard(id(node))
-        if sizes[id(node)] > MAX_NODES:
-            message = f"expands to more than {MAX_NODES} values through aliases"
-            raise _unreadable(message, "write the values out", node.start_mark)
-        return sizes[id(node)]
+            message = "an alias refers to a value that contains it"
+            raise _error_at(message, "replace the alias with a value", node.start_mark)
+        open_nodes.add(id(node))
+        children = [measure(child) for child in _get_children(node)]
+        open_nodes.discard(id(node))
+        size = 1 + sum(child_size for child_size, _ in children)
+        depth = max((child_depth + 1 for _, child_depth in children), default=0)
+        if size > MAX_NODES or depth > MAX_DEPTH:
+            limit = f"{MAX_NODES} values" if size > MAX_NODES else f"{MAX_DEPTH} levels of nesting"
+            raise _error_at(f"aliases expand to more than {limit}", "use fewer nested aliases", node.start_mark)
+        extents[id(node)] = size, depth
+        return size, depth
 
-    size(root)
+    measure(root)
 
 
-def _children(node: yaml.Node) -> Iterable[yaml.Node]:
+def _get_children(node: yaml.Node) -> Iterable[yaml.Node]:
     if isinstance(node, yaml.MappingNode):
         return chain.from_iterable(node.value)
     return node.value if isinstance(node, yaml.SequenceNode) else ()
 
 
-def _place(mark: Any) -> Place:
+def _to_position(mark: Any) -> LineColumn:
+    """Convert a PyYAML mark to a line and column that start at 1."""
     return (mark.line + 1, mark.column + 1)
 
 
-def _unreadable(message: str, hint: str, mark: Any) -> UnreadableError:
-    return UnreadableError(Finding((), message, hint, place=_place(mark) if mark else (1, 1)))
+def _error_at(message: str, hint: str, mark: Any) -> YamlParseError:
+    """Return a parse error located at a PyYAML mark, or at the start of the file if ``mark`` is None."""
+    return YamlParseError(SpecFinding((), message, hint, position=_to_position(mark) if mark else (1, 1)))
 
 
-def _syntax(error: yaml.MarkedYAMLError) -> UnreadableError:
-    problem = (error.problem or error.context or "it cannot be read").rstrip(".")
-    hint = "correct the text or the indentation, there or in the line above"
+def _translate_syntax_error(error: yaml.MarkedYAMLError) -> YamlParseError:
+    """Convert a PyYAML syntax error to a parse error with a hint."""
+    problem = (error.problem or error.context or "syntax error").rstrip(".")
+    hint = "check the syntax and indentation of this line and the previous one"
     if "expected a single document" in (error.context or ""):
-        problem, hint = "a second document begins", "one file describes one cluster: remove '---' and what follows"
+        problem, hint = (
+            "the file contains a second document",
+            "use one file per cluster; remove '---' and everything after it",
+        )
     elif "cannot start any token" in problem:
-        hint = "quote values that start with one of @ ` % and the like"
-    elif "undefined alias" in problem:
-        hint = 'quote values that start with "*"'
+        hint = "quote values that start with a special character such as @, ` or %"
     elif "mapping values are not allowed" in problem:
         hint = "quote values that contain ': ', and check the indentation"
-    return _unreadable(f"is not YAML: {problem}", hint, error.problem_mark or error.context_mark)
+    return _error_at(f"invalid YAML: {problem}", hint, error.problem_mark or error.context_mark)
 
 
-def _convert(node: yaml.Node, path: FieldPath, tree: Tree) -> Any:
-    tree.places.setdefault(path, _place(node.start_mark))
+def _convert_node(node: yaml.Node, path: FieldPath, tree: YamlTree) -> Any:
+    """Convert a node to plain data, and record its positions and findings in ``tree``."""
+    tree.positions.setdefault(path, _to_position(node.start_mark))
     if isinstance(node, yaml.MappingNode):
-        _check_tag(node, "tag:yaml.org,2002:map", path, tree)
-        return _mapping(node, path, tree)
+        _check_tag(node, _MAPPING_TAG, path, tree)
+        return _convert_mapping(node, path, tree)
     if isinstance(node, yaml.SequenceNode):
-        _check_tag(node, "tag:yaml.org,2002:seq", path, tree)
-        return [_convert(item, (*path, index), tree) for index, item in enumerate(node.value)]
-    assert isinstance(node, yaml.ScalarNode)  # noqa: S101 - the third and last kind of node
-    return _scalar(node, path, tree)
+        _check_tag(node, _SEQUENCE_TAG, path, tree)
+        return [_convert_node(item, (*path, index), tree) for index, item in enumerate(node.value)]
+    assert isinstance(node, yaml.ScalarNode)  # noqa: S101 - the only remaining node type
+    return _convert_scalar(node, path, tree)
 
 
-def _check_tag(node: yaml.Node, usual: str, path: FieldPath, tree: Tree) -> None:
-    if node.tag != usual:
-        shown = visible(node.tag.replace("tag:yaml.org,2002:", "!!"))
-        hint = "remove it: a specification is plain data, without tags"
-        tree.findings.append(Finding(path, f"has the tag {shown}", hint))
+def _check_tag(node: yaml.Node, default_tag: str, path: FieldPath, tree: YamlTree) -> None:
+    """Record a finding if the node has a tag other than ``default_tag``."""
+    if node.tag == default_tag:
+        return
+    tag = node.tag.replace("tag:yaml.org,2002:", "!!")
+    hint = "remove the tag"
+    if isinstance(node, yaml.ScalarNode) and not node.style:
+        hint += f"; if you meant a string, quote it: {quote_for_message(f'{tag} {node.value}'.rstrip())}"
+    message = f"YAML reads {escape_for_message(tag)} as a tag, and tags are not supported"
+    tree.findings.append(SpecFinding(path, message, hint))
 
 
-def _mapping(node: yaml.MappingNode, path: FieldPath, tree: Tree) -> dict[str, Any]:
+def _convert_mapping(node: yaml.MappingNode, path: FieldPath, tree: YamlTree) -> dict[str, Any]:
+    """Convert a mapping node to a dict that includes its merged fields."""
     data: dict[str, Any] = {}
-    for key_node, value_node in node.value:
-        key = _key(key_node, path, tree)
-        if key is None:
-            continue
-        where = (*path, key)
-        before, tree.places[where] = tree.places.get(where), _place(key_node.start_mark)
-        if key in data and before:
-            tree.findings.append(Finding(where, f"is there already, in line {before[0]}", "keep one of the two"))
-        else:
-            data[key] = _convert(value_node, where, tree)
+    for key, (key_node, value_node) in _collect_entries(node, path, tree).items():
+        tree.positions[(*path, key)] = _to_position(key_node.start_mark)
+        data[key] = _convert_node(value_node, (*path, key), tree)
     return data
 
 
-def _key(node: yaml.Node, path: FieldPath, tree: Tree) -> str | None:
-    """The name of a field; None where it is none."""
+def _collect_entries(node: yaml.MappingNode, path: FieldPath, tree: YamlTree) -> dict[str, tuple[yaml.Node, yaml.Node]]:
+    """Return the key node and value node of each field of a mapping, and record a finding for each duplicate key.
+
+    The mapping's own fields override merged ones, and an earlier merged mapping overrides a later one.
+    """
+    entries: dict[str, tuple[yaml.Node, yaml.Node]] = {}
+    for key_node, value_node in node.value:
+        key = _convert_key(key_node, path, tree)
+        if key is None:
+            continue
+        if key in entries:
+            first_line, _ = _to_position(entries[key][0].start_mark)
+            message = f"duplicate key, first defined on line {first_line}"
+            hint = "merge several mappings with <<: [*first, *second]" if key == _MERGE_KEY else "remove one of them"
+            tree.findings.append(SpecFinding((*path, key), message, hint, position=_to_position(key_node.start_mark)))
+        else:
+            entries[key] = (key_node, value_node)
+    if _MERGE_KEY in entries and _is_merge_key(entries[_MERGE_KEY][0]):
+        for source in _get_merge_sources(*entries.pop(_MERGE_KEY), path, tree):
+            for key, entry in _collect_entries(source, path, tree).items():
+                entries.setdefault(key, entry)
+    return entries
+
+
+def _is_merge_key(node: yaml.Node) -> bool:
+    """Return whether a key is an unquoted ``<<``."""
+    return isinstance(node, yaml.ScalarNode) and node.value == _MERGE_KEY and _is_plain(node)
+
+
+def _get_merge_sources(
+    key_node: yaml.Node, value_node: yaml.Node, path: FieldPath, tree: YamlTree
+) -> list[yaml.MappingNode]:
+    """Return the mappings that a merge key refers to, and record a finding if it refers to anything else."""
+    merge_path = (*path, _MERGE_KEY)
+    tree.positions[merge_path] = _to_position(key_node.start_mark)
+    candidates = [value_node]
+    if isinstance(value_node, yaml.SequenceNode):
+        _check_tag(value_node, _SEQUENCE_TAG, merge_path, tree)
+        candidates = value_node.value
+    sources = [candidate for candidate in candidates if isinstance(candidate, yaml.MappingNode)]
+    for source in sources:
+        _check_tag(source, _MAPPING_TAG, merge_path, tree)
+    if len(sources) < len(candidates):
+        hint = "refer to a mapping that has an anchor, as in <<: *defaults"
+        tree.findings.append(SpecFinding(merge_path, "must be a mapping or a list of mappings", hint))
+    return sources
+
+
+def _convert_key(node: yaml.Node, path: FieldPath, tree: YamlTree) -> str | None:
+    """Return a mapping key as a string. If it cannot be used, record a finding and return None."""
     if not isinstance(node, yaml.ScalarNode):
-        message = f"a list or mapping is used as the name of a field in line {node.start_mark.line + 1}"
-        _note_at(node, Finding((*path, "?"), message, "write name: value"), tree)
+        message = f"a list or mapping is used as a key on line {node.start_mark.line + 1}"
+        _add_finding_at(node, SpecFinding((*path, "?"), message, "use the form name: value"), tree)
         return None
-    key = as_probably_meant(str(node.value)) or str(node.value)
-    where = (*path, key)
-    tree.scalars.append((node.start_mark.index, node.end_mark.index, where, True))
-    if node.tag == "tag:yaml.org,2002:merge" and not node.style:
-        _note_at(node, Finding(where, "merging with << is not supported", "write the fields out"), tree)
-        return None
+    key = normalize_confusables(str(node.value)) or str(node.value)
+    key_path = (*path, key)
+    tree.scalars.append((node.start_mark.index, node.end_mark.index, key_path, True))
     if not _is_plain(node):
-        _check_tag(node, _STR, where, tree)
+        _check_tag(node, _STRING_TAG, key_path, tree)
     return key
 
 
-def _note_at(node: yaml.Node, finding: Finding, tree: Tree) -> None:
-    tree.places.setdefault(finding.path, _place(node.start_mark))
+def _add_finding_at(node: yaml.Node, finding: SpecFinding, tree: YamlTree) -> None:
+    """Record a finding at the position of ``node``."""
+    tree.positions.setdefault(finding.path, _to_position(node.start_mark))
     tree.findings.append(finding)
 
 
@@ -224,40 +326,44 @@ _RESOLVER: Final = yaml.resolver.Resolver()
 
 
 def _is_plain(node: yaml.ScalarNode) -> bool:
-    """Whether it is written without quotes, and its tag is the one that YAML gives it, not one written before it."""
+    """Return whether a scalar is unquoted and has the tag that YAML would give it implicitly."""
     resolve: Callable[[type[yaml.Node], str, tuple[bool, bool]], str] = _RESOLVER.resolve
-    # the C parser's style of a plain scalar is the empty text
+    # The C parser reports the style of a plain scalar as "" rather than None.
     return not node.style and resolve(yaml.ScalarNode, node.value, (True, False)) == node.tag
 
 
-def _scalar(node: yaml.ScalarNode, path: FieldPath, tree: Tree) -> Any:
+def _convert_scalar(node: yaml.ScalarNode, path: FieldPath, tree: YamlTree) -> Any:
+    """Convert a scalar node to a Python value, and record a finding if it is ambiguous."""
     text = str(node.value)
     tree.scalars.append((node.start_mark.index, node.end_mark.index, path, False))
     if not _is_plain(node):
-        _check_tag(node, _STR, path, tree)
+        _check_tag(node, _STRING_TAG, path, tree)
         return text
-    tree.written[path] = text
+    tree.raw_scalars[path] = text
+    if anchor := tree.unused_anchors.get(node.start_mark.index):
+        tree.anchor_warnings.append(build_unused_anchor_warning(path, anchor, text))
     if text in _NULLS:
         return None
     if text in _BOOLEANS:
         return _BOOLEANS[text]
-    for pattern, read in _NUMBERS:
+    for pattern, parse in _NUMBERS:
         if pattern.fullmatch(text) and len(text) <= 400:
-            return read(text)
-    if reading := _second_reading(text):
-        other = str(_YES_NO[text]).lower() if text in _YES_NO else "a plain decimal number"
-        hint = f'if it is text, quote it: "{text[:60]}"; if not, write {other}'
-        tree.findings.append(Finding(path, f"{visible(text)} is {reading}", hint))
+            return parse(text)
+    if ambiguity := _describe_ambiguity(text):
+        alternative = str(_YES_NO[text]).lower() if text in _YES_NO else "a plain decimal number"
+        hint = f'for a string, quote it: "{text[:60]}"; otherwise use {alternative}'
+        tree.findings.append(SpecFinding(path, f"{escape_for_message(text)} is ambiguous: {ambiguity}", hint))
     return text
 
 
-def _second_reading(text: str) -> str:
+def _describe_ambiguity(text: str) -> str:
+    """Describe how YAML parsers disagree about an unquoted scalar, or return "" if they agree."""
     if text in _YES_NO:
-        return f"{str(_YES_NO[text]).lower()} to some YAML readers and text to others"
+        return f"some YAML parsers read it as {str(_YES_NO[text]).lower()}, others as a string"
     if _SEXAGESIMAL.fullmatch(text):
-        return "a number to base 60 to some YAML readers and text to others"
+        return "some YAML parsers read it as a base-60 number, others as a string"
     if _OCTAL.fullmatch(text):
-        return "an octal number to some YAML readers and something else to others"
+        return "only some YAML parsers read it as an octal number"
     if _OTHER_NUMBER.fullmatch(text):
-        return "a number to some YAML readers and something else to others"
-    return "special to some YAML readers" if text in ("=", "<<") else ""
+        return "only some YAML parsers read it as a number"
+    return "it has a special meaning in some YAML parsers" if text in ("=", "<<") else ""

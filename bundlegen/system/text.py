@@ -1,70 +1,109 @@
-"""Small things about text for people: tables, sizes, moments, and what a terminal may show. Pure."""
+"""Text formatting: tables, sizes, timestamps, and the removal of characters that are unsafe on a terminal."""
 
 from __future__ import annotations
 
+import re
 import unicodedata
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Final
 
-_NARROWEST: Final = 10
-"""Columns: a day as ``2026-11-22`` is never cut."""
+_MIN_COLUMN_WIDTH: Final = 10
+"""The width below which a column is not truncated, so that a date such as ``2026-11-22`` always fits."""
+_COLUMN_GAP: Final = "  "
+_UNSAFE_CATEGORIES: Final = ("Zl", "Zp", "Cc", "Cf", "Cs", "Co", "Cn")
+"""Unicode categories: line and paragraph separators, control, format, surrogate, private use and unassigned."""
+_LINE_BREAKS: Final = re.compile(r"[\t-\r\x1c-\x1f\x85\u2028\u2029]+")
+_UNSAFE_IN_FREE_TEXT: Final = re.compile(
+    r"(\U0001f3f4[\U000e0061-\U000e007a]{3,6}\U000e007f)"  # A flag emoji is the only legitimate use of tag characters.
+    r"|[\x00-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff\ufeff\ufff9-\ufffb\U000e0000-\U000e007f]"
+)
+"""Control characters, bidirectional overrides, surrogates, byte order marks, annotations and tags."""
 
 
-def table(head: tuple[str, ...], rows: Sequence[tuple[str, ...]], width: int = 0) -> str:
-    """Columns as wide as their longest cell; a cell is one line. ``width``: how wide the table may be (0: any); then
-    the widest cells lose their ends, which three dots say."""
-    lines = [tuple(map(one_line, row)) for row in (head, *rows)]
+def format_table(header: tuple[str, ...], rows: Sequence[tuple[str, ...]], width: int = 0) -> str:
+    """Format a table with left-aligned columns. Each cell is sanitized and takes one line.
+
+    Args:
+        header: The column titles.
+        rows: The cells of each row.
+        width: The maximum width of the table, or 0 for no limit. The widest columns are truncated to fit.
+    """
+    lines = [tuple(map(sanitize_line, row)) for row in (header, *rows)]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
-    while width and sum(widths) + 2 * (len(widths) - 1) > width and max(widths) > _NARROWEST:
+    total_gap = len(_COLUMN_GAP) * (len(widths) - 1)
+    while width and sum(widths) + total_gap > width and max(widths) > _MIN_COLUMN_WIDTH:
         widths[widths.index(max(widths))] -= 1
-    return "\n".join("  ".join(map(_fitted, line, widths)).rstrip() for line in lines)
+    return "\n".join(_COLUMN_GAP.join(map(_fit_cell, line, widths)).rstrip() for line in lines)
 
 
-def _fitted(cell: str, width: int) -> str:
-    return cell.ljust(width) if len(cell) <= width else f"{cell[: width - 3]}..."
+def _fit_cell(cell: str, width: int) -> str:
+    """Pad or truncate ``cell`` to exactly ``width`` characters."""
+    return truncate_line(cell, width).ljust(width)
 
 
-def plural(count: int, noun: str) -> str:
-    """``1 host``, ``3 hosts``."""
+def truncate_line(text: str, width: int) -> str:
+    """Shorten ``text`` to at most ``width`` characters, ending it with ``...`` if anything was cut off."""
+    return text if len(text) <= width else f"{text[: width - 3]}..."
+
+
+def pluralize(count: int, noun: str) -> str:
+    """Format a count with its noun, such as ``1 host`` or ``3 hosts``."""
     return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
-def size(count: int) -> str:
-    """A number of bytes for people: ``27.1 KiB``."""
-    amount, unit = float(count), "B"
-    for larger in ("KiB", "MiB", "GiB"):
+def format_size(byte_count: int) -> str:
+    """Format a size in binary units, such as ``27.1 KiB``."""
+    amount, unit = float(byte_count), "B"
+    for larger_unit in ("KiB", "MiB", "GiB"):
         if amount < 1024:
             break
-        amount, unit = amount / 1024, larger
-    return f"{count} B" if unit == "B" else f"{amount:.1f} {unit}"
+        amount, unit = amount / 1024, larger_unit
+    return f"{byte_count} B" if unit == "B" else f"{amount:.1f} {unit}"
 
 
-def stamp(moment: datetime) -> str:
-    """How a moment is written for people and in the record: ``2026-11-22T20:06:27Z``."""
+def format_timestamp(moment: datetime) -> str:
+    """Format a time as RFC 3339 in UTC, such as ``2026-11-22T20:06:27Z``."""
     return moment.astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
-def printable(text: str) -> str:
-    """``text`` without what could steer a terminal: control characters, and those that reorder what is read."""
-    return "\n".join(one_line(line) for line in text.split("\n"))
+def sanitize_text(text: str) -> str:
+    """Replace characters that could control a terminal or reorder its text with ``?``. Newlines are kept."""
+    return "\n".join(sanitize_line(line) for line in text.split("\n"))
 
 
-def one_line(text: str) -> str:
-    """The same in one line, so that nothing that was read can look like a line of ours."""
-    if text.isprintable():  # as nearly every text is; this takes no time
+def sanitize_line(text: str) -> str:
+    """Replace control and formatting characters, including newlines, with ``?``, so that ``text`` stays one line."""
+    if text.isprintable():  # This fast path covers almost all text.
         return text
-    steering = ("Zl", "Zp", "Cc", "Cf", "Cs", "Co", "Cn")
-    return "".join("?" if unicodedata.category(each) in steering else each for each in text)
+    return "".join("?" if unicodedata.category(char) in _UNSAFE_CATEGORIES else char for char in text)
 
 
-def first_few(sentences: Sequence[str], most: int = 4) -> list[str]:
-    """At most so many of them; in the place of the others, how many more there are."""
-    if len(sentences) <= most:
-        return list(sentences)
-    return [*sentences[: most - 1], f"and {len(sentences) - most + 1} more"]
+def truncate_list(items: Sequence[str], limit: int = 4) -> list[str]:
+    """Return at most ``limit`` items. If there are more, the last one returned is ``and N more``."""
+    if len(items) <= limit:
+        return list(items)
+    return [*items[: limit - 1], f"and {len(items) - limit + 1} more"]
 
 
-def without_hidden(text: str) -> str:
-    """``text`` in one line, without what nobody sees: that may hide words, or change their order."""
-    return " ".join("".join(each for each in word if unicodedata.category(each)[0] != "C") for word in text.split())
+def clean_free_text(text: str) -> str:
+    """Return a user's text as one line, removing only the characters that could hide or reorder words.
+
+    Many scripts need invisible formatting characters: joiners in Persian, Indic scripts and emoji, zero-width spaces in
+    Thai and Khmer, and direction marks in Hebrew and Arabic. They are kept next to a visible non-ASCII character.
+    """
+    line = _UNSAFE_IN_FREE_TEXT.sub(lambda match: match[1] or "", _LINE_BREAKS.sub(" ", text))
+
+    def is_needed(index: int) -> bool:
+        if unicodedata.category(line[index]) != "Cf" or line[index] >= "\U000e0000":
+            return True
+        neighbors = line[max(index - 2, 0) : index + 3]
+        return any(not char.isascii() and unicodedata.category(char) != "Cf" for char in neighbors)
+
+    return "".join(char for index, char in enumerate(line) if is_needed(index)).strip(" ")
+
+
+def strip_invisible_characters(text: str) -> str:
+    """Collapse whitespace to single spaces and remove invisible characters, which could hide or reorder words."""
+    words = ("".join(char for char in word if unicodedata.category(char)[0] != "C") for word in text.split())
+    return " ".join(words)

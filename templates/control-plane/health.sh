@@ -1,88 +1,122 @@
 # shellcheck shell=bash
-# The health report: nobody else says when the pair expires, and whether the API server reaches etcd.
+# The `health` verb, which reports whether the API server can reach etcd and when its client certificate expires.
 
-SETTLED=yes # is the API server here as its files are?
+HAS_PENDING_STEP=no # Whether the API server must still be reconfigured or restarted to use the installed files.
 
+# Pairs of metric name and help text.
+readonly -a METRIC_DESCRIPTIONS=(
+  certificate_not_after_seconds 'Earliest expiry time of the certificates on this host, in seconds since the epoch.'
+  members_healthy 'Number of etcd members that respond to this host.'
+  api_server_ready 'Whether the API server on this host is ready and can reach etcd.'
+  checks_failed 'Number of health checks that failed.'
+)
+
+# Runs the health checks, prints the results, and exits with 0 or EXIT_UNHEALTHY.
+# With --wait, repeats the checks until they pass and no step is pending, or until the time is up.
+# Globals:
+#   Sets FILES_IN_PLACE.
 do_health() {
-  local start moment code
-  uptime start
+  local started_at now exit_code
+  get_uptime_seconds started_at
   FILES_IN_PLACE=yes
   while true; do
     clear_verdicts
-    health_files
-    health_expiry
-    health_etcd
-    health_api_server
-    code=$((FAILED > 0 ? EXIT_UNHEALTHY : 0))
-    uptime moment
-    if [[ ${code}${SETTLED} == 0yes ]] || ((moment - start >= WAIT)); then break; fi
+    report_installed_files
+    report_certificate_expiry
+    report_etcd_connectivity
+    report_api_server_readiness
+    exit_code=$((FAILED_CHECK_COUNT > 0 ? EXIT_UNHEALTHY : 0))
+    get_uptime_seconds now
+    if [[ ${exit_code} == 0 && ${HAS_PENDING_STEP} == no ]] || ((now - started_at >= WAIT)); then
+      break
+    fi
     sleep 2
   done
-  [[ -z ${METRICS_FILE} ]] || health_metrics
-  if [[ ${JSON} == yes ]]; then
-    tell health_json "${code}"
+  if [[ -n ${METRICS_FILE} ]]; then
+    write_health_metrics
+  fi
+  if [[ ${JSON_OUTPUT} == yes ]]; then
+    print_output_of print_health_json "${exit_code}"
   else
     print_verdicts
-    if ((code == 0)); then say "The API server's way to ${CONF[CLUSTER]} is healthy."; else say "This control plane is not healthy."; fi
+    if ((exit_code == 0)); then
+      log_info "The API server's connection to ${CONF[CLUSTER]} is healthy."
+    else
+      log_info "This control plane is not healthy."
+    fi
   fi
-  exit "${code}"
+  exit "${exit_code}"
 }
 
-health_etcd() {
-  local name silent=''
-  ask_versions
-  METRIC[members_healthy]=$((${#MEMBERS[@]} - ${#WHY_SILENT[@]}))
-  for name in "${!WHY_SILENT[@]}"; do
-    silent+=" ${name}: ${WHY_SILENT[${name}]};"
+# Records the `etcd` verdict: ok if all members accept this host's client certificate, failed if none does.
+# Globals:
+#   Sets METRIC_VALUES[members_healthy].
+report_etcd_connectivity() {
+  local name failures=''
+  query_member_versions
+  METRIC_VALUES[members_healthy]=$((${#MEMBERS[@]} - ${#MEMBER_ERRORS[@]}))
+  for name in "${!MEMBER_ERRORS[@]}"; do
+    failures+=" ${name}: ${MEMBER_ERRORS[${name}]};"
   done
-  if ((METRIC[members_healthy] == 0)); then
-    verdict etcd failed "no member of ${CONF[CLUSTER]} takes this host's pair:${silent%;}" "Ask a member's host for its health: ${CONF[HEALTH_COMMAND]}"
-  elif [[ -n ${silent} ]]; then
-    verdict etcd warning "no answer from${silent%;}" "Ask the hosts of these members for their health: ${CONF[HEALTH_COMMAND]}"
+  if ((METRIC_VALUES[members_healthy] == 0)); then
+    record_verdict etcd failed "cannot connect to any member of ${CONF[CLUSTER]}:${failures%;}" \
+      "Run this on one of the members: ${CONF[HEALTH_COMMAND]}"
+  elif [[ -n ${failures} ]]; then
+    record_verdict etcd warning "no response from${failures%;}" \
+      "Run this on each of these members: ${CONF[HEALTH_COMMAND]}"
   fi
-  fine etcd "every member takes this host's pair"
+  pass_check_by_default etcd "every member accepts this host's client certificate"
 }
 
-health_api_server() {
-  local command log="Its log says why: /var/log/pods/kube-system_kube-apiserver-*/"
-  METRIC[api_server_ready]=0 SETTLED=yes
-  if ! runs_api_server; then
-    verdict api-server warning "no API server is here yet" "This host's bundle says what comes next: run it again."
+# Records the `api-server` verdict: whether the API server is ready, reaches etcd, and uses the installed files.
+# Globals:
+#   Sets METRIC_VALUES[api_server_ready] and HAS_PENDING_STEP.
+report_api_server_readiness() {
+  local reconfigure_step log_hint="Check its log: tail -n 50 /var/log/pods/kube-system_kube-apiserver-*/*/*.log"
+  METRIC_VALUES[api_server_ready]=0
+  HAS_PENDING_STEP=no
+  if ! has_api_server_manifest; then
+    record_verdict api-server warning "this host has no API server yet" \
+      "To see the next step, run the bundle again: ${RUN} ${CONF[HOST]}.run"
     return 0
   fi
-  ask_api_server '/readyz?verbose' || true
+  api_server_request '/readyz?verbose' || true
   if [[ ${HTTP_BODY} == *'[-]etcd'* ]]; then
-    verdict api-server failed "the API server does not reach etcd" "${log}"
+    record_verdict api-server failed "the API server cannot reach etcd" "${log_hint}"
     return 0
   elif [[ ${HTTP_STATUS} != 200 ]]; then
-    verdict api-server failed "the API server is not ready${HTTP_STATUS:+: it answers with status }${HTTP_STATUS}" "${log}"
+    record_verdict api-server failed "the API server is not ready${HTTP_STATUS:+: HTTP status }${HTTP_STATUS}" \
+      "${log_hint}"
     return 0
   fi
-  METRIC[api_server_ready]=1
-  command=$(configure_command)
-  if [[ -n ${command} ]]; then
-    SETTLED=no
-    verdict api-server warning "the API server is ready, and does not know yet what this host's bundle has brought" "Next, here${command}"
-  elif restart_is_due; then
-    SETTLED=no
-    verdict api-server warning "the API server is ready, and does not know the CA that came since it was started" \
-      "Restart it, one control plane after the other: $(restart_command)"
+  METRIC_VALUES[api_server_ready]=1
+  reconfigure_step=$(print_reconfigure_step)
+  if [[ -n ${reconfigure_step} ]]; then
+    HAS_PENDING_STEP=yes
+    record_verdict api-server warning "the API server is ready, but is not using the installed configuration yet" \
+      "${reconfigure_step}"
+  elif is_api_server_restart_needed; then
+    HAS_PENDING_STEP=yes
+    record_verdict api-server warning "the API server is ready, but has not loaded the new etcd CA" \
+      "Restart it, on one control plane at a time: $(print_api_server_restart_command)"
   fi
-  fine api-server "the API server is ready, and reaches etcd"
+  pass_check_by_default api-server "the API server is ready and can reach etcd"
 }
 
-readonly -a METRIC_WORDS=(
-  certificate_not_after_seconds 'When the first certificate of this host expires.'
-  members_healthy 'How many members of the cluster answer this host.'
-  api_server_ready 'Whether the API server here is ready, and reaches etcd.'
-  checks_failed 'How many checks of the report have failed.'
-)
-
-count_metrics() {
-  METRIC[checks_failed]=${FAILED}
+# Computes the metrics that summarize all checks. Called by write_health_metrics.
+# Globals:
+#   Sets METRIC_VALUES[checks_failed].
+collect_summary_metrics() {
+  METRIC_VALUES[checks_failed]=${FAILED_CHECK_COUNT}
 }
 
-health_json() {
-  json '{"format": 1, "cluster": %s, "host": %s, ' "${CONF[CLUSTER]}" "${CONF[HOST]}"
-  printf '"exitCode": %d, "checks": ' "$1" && verdicts_json && printf '}\n'
+# Prints the health report as a JSON document.
+# Arguments:
+#   The exit code to report.
+print_health_json() {
+  local exit_code=$1
+  json_printf '{"format": 1, "cluster": %s, "host": %s, ' "${CONF[CLUSTER]}" "${CONF[HOST]}"
+  printf '"exitCode": %d, "checks": ' "${exit_code}"
+  verdicts_json
+  printf '}\n'
 }

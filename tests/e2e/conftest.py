@@ -1,4 +1,4 @@
-"""Fixtures of the end-to-end tests: hosts, bundles, and what plays Kubernetes."""
+"""Fixtures for the end-to-end tests: test hosts, built clusters and Kubernetes binaries."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.clusters import GUIDE_ADDRESSES, Cluster
 from tests.e2e.rig import binaries as rig_binaries
 from tests.e2e.rig import images, machine
 from tests.e2e.rig.binaries import Binaries
@@ -16,39 +15,40 @@ from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.kubernetes import UnavailableError
 from tests.e2e.rig.rootfs import rootfs
 from tests.e2e.rig.session import SETS_AT_ONCE, Session
-from tests.e2e.running import Running, start, start_one
+from tests.support.e2e.clusters import GUIDE_ADDRESSES, BuiltCluster
+from tests.support.e2e.running_cluster import RunningCluster, start_cluster, start_single_member
 
 BootHosts = Callable[..., list[Host]]
 
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers() -> int:
-    """What ``-n auto`` is here: tests wait for hosts more than for processors, and each worker has a set of them."""
+    """Set the worker count for ``-n auto``. Each worker has its own hosts and mostly waits for them."""
     return SETS_AT_ONCE
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """The file that takes longest begins: the others go on beside it."""
+    """Start the slowest module first, so that the others run in parallel with it."""
     items.sort(key=lambda item: item.path.name != "test_restore.py")
 
 
 @pytest.fixture(scope="session", autouse=True)
-def _machine() -> None:
-    """Before anything is made for hosts: skips if this machine can boot none."""
+def _require_test_host_support() -> None:
+    """Skip all tests if this machine cannot boot test hosts."""
     if reason := machine.reason_against():
         pytest.skip(reason)
 
 
 @pytest.fixture(scope="session")
 def session() -> Iterator[Session]:
-    """Where hosts are booted."""
-    with Session() as opened:
-        yield opened
+    """Open the namespaces in which test hosts boot."""
+    with Session() as test_session:
+        yield test_session
 
 
 @pytest.fixture(scope="session")
 def binaries() -> Binaries:
-    """The real kubelet and kubeadm; skips if they cannot be had."""
+    """Return the real kubelet and kubeadm, or skip if they are unavailable."""
     try:
         return rig_binaries.from_environment()
     except UnavailableError as reason:
@@ -57,19 +57,19 @@ def binaries() -> Binaries:
 
 @pytest.fixture(scope="session")
 def kubernetes_version(binaries: Binaries) -> str:
-    """The version every specification here asks for."""
+    """Return the Kubernetes version that the test specifications use."""
     return binaries.version
 
 
 @pytest.fixture(scope="session")
 def layers(binaries: Binaries) -> tuple[Path, ...]:
-    """The file systems a host is made of."""
+    """Return the overlay layers of a host's root file system."""
     return (binaries.layer(), rootfs())
 
 
 @pytest.fixture(scope="session")
 def archives(binaries: Binaries) -> tuple[Path, ...]:
-    """The images this Kubernetes version asks for, as docker-archives."""
+    """Return the etcd and pause images for this Kubernetes version, as Docker archives."""
     return (images.etcd_archive(binaries.etcd_image), images.pause_archive(binaries.pause_image))
 
 
@@ -79,10 +79,10 @@ def boot(
     layers: tuple[Path, ...],
     archives: tuple[Path, ...],
 ) -> Iterator[BootHosts]:
-    """Boot a cluster's hosts; they last until the module's end, or until the next call of this."""
+    """Return a function that boots a cluster's hosts. They run until its next call or the end of the module."""
     booted: list[Host] = []
 
-    def boot_hosts(cluster: Cluster, *, with_images: bool = True, over: Sequence[Path] = ()) -> list[Host]:
+    def boot_hosts(cluster: BuiltCluster, *, with_images: bool = True, over: Sequence[Path] = ()) -> list[Host]:
         session.discard(booted)
         booted.clear()
         prefix = 64 if ":" in cluster.hosts[0].address else 24
@@ -95,56 +95,62 @@ def boot(
 
 
 @pytest.fixture(scope="session")
-def make_cluster(tmp_path_factory: pytest.TempPathFactory, kubernetes_version: str) -> Callable[..., Cluster]:
-    """Write a specification and build its bundles; keyword arguments as in clusters.make."""
+def make_cluster(tmp_path_factory: pytest.TempPathFactory, kubernetes_version: str) -> Callable[..., BuiltCluster]:
+    """Return a function that builds a cluster. It takes the keyword arguments of ``BuiltCluster.make``."""
 
-    def make(name: str, **changes: Any) -> Cluster:
-        return Cluster.make(tmp_path_factory.mktemp(name), name, kubernetes_version, **changes)
+    def make(name: str, **changes: Any) -> BuiltCluster:
+        return BuiltCluster.make(tmp_path_factory.mktemp(name), name, kubernetes_version, **changes)
 
     return make
 
 
 @pytest.fixture(scope="session")
-def guide(make_cluster: Callable[..., Cluster]) -> Cluster:
-    """The guide's three hosts with all defaults."""
+def guide(make_cluster: Callable[..., BuiltCluster]) -> BuiltCluster:
+    """Build the three-host cluster from the kubeadm guide, with default settings."""
     return make_cluster("guide")
 
 
 @pytest.fixture(scope="session")
-def single(make_cluster: Callable[..., Cluster]) -> Cluster:
-    """One host, with keys that take no time: for tests that depend on neither."""
+def single(make_cluster: Callable[..., BuiltCluster]) -> BuiltCluster:
+    """Build a one-host cluster with ECDSA keys, which are fast to generate."""
     return make_cluster("single", addresses=["10.0.0.6"], pki={"encryptionAlgorithm": "ECDSA-P256"})
 
 
 @pytest.fixture(scope="module")
-def module_host(single: Cluster, boot: BootHosts) -> Host:
+def module_host(single: BuiltCluster, boot: BootHosts) -> Host:
     return boot(single)[0]
 
 
 @pytest.fixture(scope="module")
 def run_three(
-    make_cluster: Callable[..., Cluster], boot: BootHosts, session: Session, tmp_path_factory: pytest.TempPathFactory
-) -> Callable[..., Running]:
-    """Makes a cluster of three of this name, with keys that take no time, and has it run since its first day."""
-    keys = {"encryptionAlgorithm": "ECDSA-P256"}
-    return lambda name, **spec: start(
-        make_cluster(name, pki=keys, **spec), boot, session, tmp_path_factory.mktemp("client")
+    make_cluster: Callable[..., BuiltCluster],
+    boot: BootHosts,
+    session: Session,
+    tmp_path_factory: pytest.TempPathFactory,
+) -> Callable[..., RunningCluster]:
+    """Return a function that builds and starts a three-member cluster with the given name."""
+    pki = {"encryptionAlgorithm": "ECDSA-P256"}
+    return lambda name, **spec: start_cluster(
+        make_cluster(name, pki=pki, **spec), boot, session, tmp_path_factory.mktemp("client")
     )
 
 
 @pytest.fixture(scope="module")
 def run_one(
-    make_cluster: Callable[..., Cluster], boot: BootHosts, session: Session, tmp_path_factory: pytest.TempPathFactory
-) -> Callable[[str], Running]:
-    """The same with one member, and the bundles that add two; their hosts have booted."""
-    keys = {"encryptionAlgorithm": "ECDSA-P256"}
-    return lambda name: start_one(
-        make_cluster(name, addresses=GUIDE_ADDRESSES[:1], pki=keys), boot, session, tmp_path_factory.mktemp("client")
+    make_cluster: Callable[..., BuiltCluster],
+    boot: BootHosts,
+    session: Session,
+    tmp_path_factory: pytest.TempPathFactory,
+) -> Callable[[str], RunningCluster]:
+    """Return a function that starts a one-member cluster and builds the change that adds two members."""
+    pki = {"encryptionAlgorithm": "ECDSA-P256"}
+    return lambda name: start_single_member(
+        make_cluster(name, addresses=GUIDE_ADDRESSES[:1], pki=pki), boot, session, tmp_path_factory.mktemp("client")
     )
 
 
 @pytest.fixture
 def host(module_host: Host) -> Iterator[Host]:
-    """The one host, as new for every test; spoiled by it."""
+    """Provide the module's single host, and reset it after each test."""
     yield module_host
     module_host.reset()

@@ -1,132 +1,106 @@
-"""A cluster begins anew from a snapshot: on the same hosts, on one of them, and on others."""
+"""Restoring a cluster from a snapshot: on the same hosts, on one of them, and on new hosts.
+
+The tests share one cluster, and each depends on the previous ones.
+"""
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
-from tests import struck
-from tests.e2e.clusters import STICK, Cluster, Member, etcdctl, run_bundle
-from tests.e2e.clusters import carry as carry_bundle
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.writer import keys_of
-from tests.e2e.running import HEALTH, Running, install_all
-from tests.e2e.strikes import power
+from tests.support import fault_injection
+from tests.support.e2e.clusters import BuiltCluster, ClusterHost, copy_bundle_to_host, run_bundle
+from tests.support.e2e.fault_recovery import cut_power
+from tests.support.e2e.restore import (
+    PREFLIGHT_FAILED,
+    SNAPSHOT,
+    copy_snapshot_to_hosts,
+    read_all_keys,
+    read_member_ids,
+    read_revision,
+    run_etcdctl,
+    take_snapshot,
+)
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster, install_all
 
-PREFLIGHT_FAILED = 11
-SNAPSHOT = f"{STICK}/snap.db"
-FRESH = 2
+NEW_HOST_COUNT = 2
 
 
 @pytest.fixture(scope="module")
-def running(run_three: Callable[[str], Running]) -> Running:
+def running(run_three: Callable[[str], RunningCluster]) -> RunningCluster:
     return run_three("restored")
 
 
-def ask(running: Running, *words: str, index: int = 0) -> str:
-    host = list(running.hosts.values())[index]
-    return etcdctl(
-        running.session, running.cluster, *("--endpoints", running.cluster.endpoint(index), *words), keys_of=host
-    )
-
-
-def keys(running: Running, index: int = 0) -> dict[str, str]:
-    lines = ask(running, "get", "", "--prefix", index=index).splitlines()
-    return dict(zip(lines[::2], lines[1::2], strict=True))
-
-
-def members(running: Running) -> dict[str, int]:
-    told = json.loads(ask(running, "member", "list", "--write-out=json"))
-    return {each["name"]: each["ID"] for each in told["members"]}
-
-
-def revision(running: Running) -> int:
-    found: int = json.loads(ask(running, "get", "x", "--write-out=json"))["header"]["revision"]
-    return found
-
-
-def snapshot(running: Running, folder: Path, name: str = "infra1") -> Path:
-    """Taken on a host, and carried away."""
-    running.installed(name, "snapshot", "--output", "/root/s.db")
-    taken, file = running.hosts[name].path("/root/s.db"), folder / "snap.db"
-    file.write_bytes(taken.read_bytes())
-    taken.unlink()
-    return file
-
-
-def carry(hosts: dict[str, Host], file: Path) -> None:
-    for host in hosts.values():
-        host.exec(["mkdir", "-p", STICK])
-        host.put(file, SNAPSHOT)
-
-
 def lose_power_while_restoring(host: Host, bundle: Path) -> None:
-    ended = struck.run(host, ["sh", carry_bundle(host, bundle)], " snapshot restore ", power)
-    assert ended.struck, ended.said
+    result = fault_injection.run_with_fault(
+        host, ["sh", copy_bundle_to_host(host, bundle)], " snapshot restore ", cut_power
+    )
+    assert result.fault_injected, result.output
 
 
-def test_after_a_wrong_write(running: Running, tmp_path: Path) -> None:
-    """All of the snapshot is there, and nothing after it; members are others; nobody of before comes in."""
+def test_restore_returns_to_the_snapshot_with_new_member_ids(running: RunningCluster, tmp_path: Path) -> None:
     for number in range(5):
-        ask(running, "put", f"key{number:02}", f"value {number}")
-    before, old, reached = keys(running), members(running), revision(running)
-    file = snapshot(running, tmp_path)
-    ask(running, "del", "key0", "--prefix")
-    ask(running, "put", "wrong", "yes")
+        run_etcdctl(running, "put", f"key{number:02}", f"value {number}")
+    before, old_ids, last_revision = read_all_keys(running), read_member_ids(running), read_revision(running)
+    file = take_snapshot(running, tmp_path)
+    run_etcdctl(running, "del", "key0", "--prefix")
+    run_etcdctl(running, "put", "wrong", "yes")
     change = running.cluster.restore(file)
-    carry(running.hosts, file)
+    copy_snapshot_to_hosts(running.hosts, file)
     pids = running.pids()
     refused = running.run(change, "infra0", expect=PREFLIGHT_FAILED)
-    assert "these members of the old cluster still run: infra0 (" in refused.stderr
+    assert "these members of the old cluster are still running: infra0 (" in refused.stderr
     assert running.pids() == pids
     for name in ("infra0", "infra1"):
-        assert "etcd is stopped here, and its data is where it was." in running.run(change, name, "stop").stdout
+        assert (
+            "etcd has been stopped on this host. Its data has not been moved."
+            in running.run(change, name, "stop").stdout
+        )
     refused = running.run(change, "infra0", expect=PREFLIGHT_FAILED)
-    assert "these members of the old cluster still run: infra2 (" in refused.stderr
+    assert "these members of the old cluster are still running: infra2 (" in refused.stderr
     running.run(change, "infra2", "stop")
-    done = running.run(change, "infra0")
-    assert "1 of 3 members are restored so far; etcd serves when 2 do." in done.stdout, done.stdout
+    result = running.run(change, "infra0")
+    assert "1 of 3 members run with the restored data so far; etcd serves when 2 do." in result.stdout, result.stdout
     lose_power_while_restoring(running.hosts["infra1"], change.bundle("infra1"))
     for name in ("infra1", "infra2"):
-        done = running.run(change, name)
-        assert f"{name} begins with the snapshot" in done.stdout
+        result = running.run(change, name)
+        assert f"{name} was restored from the snapshot" in result.stdout
     for name, host in running.hosts.items():
         host.exec([HEALTH, "--cluster", "--wait", "60"])
         assert "Already installed; nothing changed." in running.run(change, name).stdout
     for index in range(3):
-        assert keys(running, index) == before
-    assert not set(members(running).values()) & set(old.values())
-    assert revision(running) > reached + 900_000_000
-    change.take_in(running.hosts)
+        assert read_all_keys(running, index) == before
+    assert not set(read_member_ids(running).values()) & set(old_ids.values())
+    assert read_revision(running) > last_revision + 900_000_000
+    change.import_receipts(running.hosts)
 
 
-@pytest.mark.long("test_renew.py and test_configure.py: a restored cluster is no different")
-def test_it_lives_on(running: Running) -> None:
-    """After the test above: later changes are made for the restored cluster."""
+@pytest.mark.long("test_renew.py and test_configure.py cover the same changes without a restore")
+def test_restored_cluster_accepts_later_changes(running: RunningCluster) -> None:
     change = running.cluster.renew("infra2")
-    assert "etcd shows the new certificates" in running.run(change, "infra2").stdout
-    change = running.change(**{"snapshot-count": "9999"})
+    assert "etcd presents the new certificates" in running.run(change, "infra2").stdout
+    change = running.build_with_etcd_flags(**{"snapshot-count": "9999"})
     for name in running.hosts:
         assert "healthy: all members answer" in running.run(change, name).stdout
 
 
-@pytest.mark.long("test_guard.py: data that is not this member's")
-def test_the_data_of_before_harms_nobody(running: Running) -> None:
-    """An old member that is started by mistake serves nobody, and the others go on."""
+@pytest.mark.long("test_guard.py covers another member's data")
+def test_member_does_not_start_on_its_data_from_before_the_restore(running: RunningCluster) -> None:
     host = running.hosts["infra2"]
-    (aside,) = host.exec(["bash", "-c", "echo /var/lib/etcd/member.bundlegen-*"]).stdout.split()
-    with running.writing() as writer:
+    (previous_data,) = host.exec(["bash", "-c", "echo /var/lib/etcd/member.bundlegen-*"]).stdout.split()
+    with running.background_writer() as writer:
         host.exec(["systemctl", "stop", "kubelet"])
         host.exec(["pkill", "-x", "etcd"])
         host.exec(["mv", "/var/lib/etcd/member", "/root/restored"])
-        host.exec(["mv", aside, "/var/lib/etcd/member"])
-        # the guard knows that this is another member's data
+        host.exec(["mv", previous_data, "/var/lib/etcd/member"])
+        # The guard detects that the data belongs to a different member.
         assert host.exec(["systemctl", "start", "kubelet"], check=False).returncode != 0
-        host.exec(["mv", "/var/lib/etcd/member", aside])
+        host.exec(["mv", "/var/lib/etcd/member", previous_data])
         host.exec(["mv", "/root/restored", "/var/lib/etcd/member"])
         host.exec(["systemctl", "reset-failed", "kubelet"], check=False)
         host.exec(["systemctl", "start", "kubelet"])
@@ -134,50 +108,52 @@ def test_the_data_of_before_harms_nobody(running: Running) -> None:
     assert writer.report.harm() == "", writer.report
 
 
-@pytest.mark.long("tests/integration/test_restore.py builds for other hosts")
-def test_onto_one_host_after_all_data_is_lost(running: Running) -> None:
-    """After the tests above. A power cut took two hosts for good, so that etcd on the third has had no leader since.
-
-    It has lost its disk as well by then, but not its snapshots.
-    """
-    before = keys(running)
-    left, *gone = running.hosts.values()
-    for host in (*gone, left):
+@pytest.mark.long("tests/integration/test_restore.py covers restoring to different hosts")
+def test_restore_to_one_host_after_all_data_is_lost(running: RunningCluster) -> None:
+    """Two hosts are lost, so the third has no leader. It takes a snapshot, and then loses its data too."""
+    before = read_all_keys(running)
+    survivor, *lost = running.hosts.values()
+    for host in (*lost, survivor):
         host.power_off()
-    left.boot()
-    left.exec(["bash", "-c", "until (exec 3<> /dev/tcp/127.0.0.1/2381) 2> /dev/null; do sleep 0.2; done"])
-    taken = running.installed("infra0", "snapshot")
-    assert "may lack the newest writes" in taken.stderr
-    (total,) = (line.split()[1] for line in taken.stdout.splitlines() if line.startswith("SHA-256:"))
-    left.exec(["systemctl", "stop", "kubelet"])
-    left.exec(["bash", "-c", "pkill -x etcd; while pgrep -x etcd; do sleep 0.2; done"])
-    left.exec(["rm", "-rf", "/var/lib/etcd/member"])
+    survivor.boot()
+    survivor.exec(["bash", "-c", "until (exec 3<> /dev/tcp/127.0.0.1/2381) 2> /dev/null; do sleep 0.2; done"])
+    snapshot_run = running.run_installed_script("infra0", "snapshot")
+    assert "may lack the most recent writes" in snapshot_run.stderr
+    (checksum,) = (line.split()[1] for line in snapshot_run.stdout.splitlines() if line.startswith("SHA-256:"))
+    survivor.exec(["systemctl", "stop", "kubelet"])
+    survivor.exec(["bash", "-c", "pkill -x etcd; while pgrep -x etcd; do sleep 0.2; done"])
+    survivor.exec(["rm", "-rf", "/var/lib/etcd/member"])
     cluster = replace(running.cluster, hosts=running.cluster.hosts[:1])
     cluster.edit(hosts=[{"name": "infra0", "address": cluster.hosts[0].address}])
-    change = cluster.restore(f"sha256:{total}")
+    change = cluster.restore(f"sha256:{checksum}")
     running.hosts["infra0"].exec(["rm", "-f", SNAPSHOT])
     run_bundle(running.hosts["infra0"], change.bundle("infra0"))
-    one = replace(running, cluster=cluster, hosts={"infra0": running.hosts["infra0"]})
+    single = replace(running, cluster=cluster, hosts={"infra0": running.hosts["infra0"]})
     keys_of(running.hosts["infra0"], running.credentials)
-    assert keys(one) == before
-    assert set(members(one)) == {"infra0"}
+    assert read_all_keys(single) == before
+    assert set(read_member_ids(single)) == {"infra0"}
     running.hosts["infra0"].exec([HEALTH, "--cluster", "--wait", "60"])
 
 
-@pytest.mark.long("tests/integration/test_restore.py builds for other hosts")
-def test_onto_fresh_hosts(running: Running, boot: Callable[[Cluster], list[Host]], tmp_path: Path) -> None:
-    """After the test above: other machines, and more of them. What was left is switched off for good."""
-    left = running.hosts["infra0"]
-    one = replace(running, cluster=replace(running.cluster, hosts=running.cluster.hosts[:1]), hosts={"infra0": left})
-    before, file = keys(one), snapshot(one, tmp_path, "infra0")
-    cluster = replace(running.cluster, hosts=tuple(Member(f"new{n}", f"10.0.0.{20 + n}") for n in range(FRESH)))
-    cluster.edit(hosts=[{"name": each.name, "address": each.address} for each in cluster.hosts])
+@pytest.mark.long("tests/integration/test_restore.py covers restoring to different hosts")
+def test_restore_to_new_hosts_keeps_all_keys(
+    running: RunningCluster, boot: Callable[[BuiltCluster], list[Host]], tmp_path: Path
+) -> None:
+    survivor = running.hosts["infra0"]
+    single = replace(
+        running, cluster=replace(running.cluster, hosts=running.cluster.hosts[:1]), hosts={"infra0": survivor}
+    )
+    before, file = read_all_keys(single), take_snapshot(single, tmp_path, "infra0")
+    cluster = replace(
+        running.cluster, hosts=tuple(ClusterHost(f"new{n}", f"10.0.0.{20 + n}") for n in range(NEW_HOST_COUNT))
+    )
+    cluster.edit(hosts=[{"name": member.name, "address": member.address} for member in cluster.hosts])
     change = cluster.restore(file)
     hosts = {host.name: host for host in boot(cluster)}
-    carry(hosts, file)
-    told = (change.out / "CHANGE.md").read_text()
-    assert f"bash /var/lib/bundlegen/{cluster.name}/bundle/install.sh uninstall" in told
+    copy_snapshot_to_hosts(hosts, file)
+    record = (change.change_dir / "CHANGE.md").read_text()
+    assert f"bash /var/lib/bundlegen/{cluster.name}/bundle/install.sh uninstall" in record
     install_all(change, hosts)
-    anew = replace(running, cluster=cluster, hosts=hosts)
-    assert [keys(anew, index) for index in range(FRESH)] == [before] * FRESH
-    assert set(members(anew)) == set(hosts)
+    restored = replace(running, cluster=cluster, hosts=hosts)
+    assert [read_all_keys(restored, index) for index in range(NEW_HOST_COUNT)] == [before] * NEW_HOST_COUNT
+    assert set(read_member_ids(restored)) == set(hosts)

@@ -1,4 +1,7 @@
-"""A cluster that runs goes over to another CA, in two rounds, while a client writes without a pause."""
+"""Rotating the CA of a running cluster under a continuous write load.
+
+The tests share one cluster, and each depends on the previous ones.
+"""
 
 from __future__ import annotations
 
@@ -6,131 +9,118 @@ import json
 import random
 from collections.abc import Callable
 from pathlib import Path
-from subprocess import CompletedProcess
 
 import pytest
 from cryptography import x509
 
-from tests.e2e.clusters import etcdctl
 from tests.e2e.rig.tree import difference
 from tests.e2e.rig.writer import keys_of
-from tests.e2e.running import HEALTH, READY, Running
+from tests.support.e2e.clusters import etcdctl
+from tests.support.e2e.running_cluster import CONTROL_PLANES_READY, HEALTH, RunningCluster
 
 PKI = "/etc/kubernetes/pki"
 PREFLIGHT_FAILED = 11
 
 
 @pytest.fixture(scope="module")
-def running(run_three: Callable[[str], Running]) -> Running:
+def running(run_three: Callable[[str], RunningCluster]) -> RunningCluster:
     return run_three("rotated")
 
 
-def is_refused(running: Running, credentials: Path, index: int) -> bool:
-    """Whether a client with these credentials gets no answer."""
-    client = [f"--cacert={credentials}/ca.crt", f"--cert={credentials}/client.crt", f"--key={credentials}/client.key"]
-    words = ["etcdctl", "--endpoints", running.cluster.endpoint(index), *client, "--command-timeout=5s", "get", "x"]
-    host = next(iter(running.hosts.values()))
-    done: CompletedProcess[str] = host.exec(words, check=False)
-    return done.returncode != 0
-
-
-def certificates(path: Path) -> list[x509.Certificate]:
+def read_certificates(path: Path) -> list[x509.Certificate]:
     return x509.load_pem_x509_certificates(path.read_bytes())
 
 
-def test_two_rounds(running: Running, tmp_path: Path) -> None:
-    """Round 2 waits for a host that was forgotten in round 1, and for the control planes. Nobody notices anything."""
-    (old,) = certificates(running.hosts["infra0"].path(f"{PKI}/etcd/ca.crt"))
-    past = keys_of(running.hosts["infra0"], running.hosts["infra0"].path("/root/past"))
+def test_two_round_rotation_causes_no_downtime(running: RunningCluster, tmp_path: Path) -> None:
+    """Round 2 refuses until every host has run round 1 and the control planes are confirmed."""
+    (old_ca,) = read_certificates(running.hosts["infra0"].path(f"{PKI}/etcd/ca.crt"))
+    old_credentials = keys_of(running.hosts["infra0"], tmp_path)
     first = running.cluster.rotate_ca()
     pids = running.pids()
     order = random.sample(sorted(running.hosts), 3)
     print(f"order of hosts: {order}")
-    with running.writing() as writer:
+    with running.background_writer() as writer:
         for name in order[:2]:
-            done = running.run(first, name)
-            assert "etcd shows the new certificates on ports 2379 and 2380, and accepts them" in done.stdout
-            assert "The cluster rotated is healthy: all members answer." in done.stdout
+            result = running.run(first, name)
+            assert "etcd presents the new certificates on ports 2379 and 2380, and accepts them" in result.stdout
+            assert "The cluster rotated is healthy: all members answer." in result.stdout
         second = running.cluster.rotate_ca()
         before = running.snapshot(order[0], times=True)
-        refused = running.run(second, order[0], READY, expect=PREFLIGHT_FAILED)
+        refused = running.run(second, order[0], CONTROL_PLANES_READY, expect=PREFLIGHT_FAILED)
         assert f" {order[2]} (" in refused.stderr
-        assert "shows one of another CA on port 2379" in refused.stderr
+        assert "presents a certificate from a different CA on port 2379" in refused.stderr
         assert order[1] not in refused.stderr
-        refused = running.run(second, order[2], READY, expect=PREFLIGHT_FAILED)
-        assert "2-rotate-ca must run on this host before 3-rotate-ca" in refused.stderr
+        refused = running.run(second, order[2], CONTROL_PLANES_READY, expect=PREFLIGHT_FAILED)
+        assert "2-rotate-ca must run on this host before change 3-rotate-ca" in refused.stderr
         assert difference(before, running.snapshot(order[0], times=True)) == []
         running.run(first, order[2])
         assert running.pids() == pids
         refused = running.run(second, order[0], expect=PREFLIGHT_FAILED)
-        assert "nobody has confirmed that control planes have their new pair" in refused.stderr
+        assert "first confirm that the control planes have new certificates" in refused.stderr
         assert "--control-planes-ready" in refused.stderr
-        running.give(first)
+        running.update_client_credentials(first)
         leader = running.leader()
-        for name in [*(each for each in order if each != leader), leader]:
+        for name in [*(other for other in order if other != leader), leader]:
             etcd = running.hosts[name].exec(["pgrep", "--exact", "etcd"]).stdout
-            done = running.run(second, name, READY)
-            # it reads its CA only when it starts
+            result = running.run(second, name, CONTROL_PLANES_READY)
+            # etcd reads its CA only at startup, so it must have been restarted.
             assert running.hosts[name].exec(["pgrep", "--exact", "etcd"]).stdout != etcd
-            assert "The cluster rotated is healthy: all members answer." in done.stdout
+            assert "The cluster rotated is healthy: all members answer." in result.stdout
     print(f"two rounds: {writer.report}")
     assert writer.report.harm() == "", writer.report
     for index, host in enumerate(running.hosts.values()):
-        (trusted,) = certificates(host.path(f"{PKI}/etcd/ca.crt"))
-        assert trusted.subject == old.subject
-        assert trusted != old
-        certificates(host.path(f"{PKI}/etcd/peer.crt"))[0].verify_directly_issued_by(trusted)
+        (trusted,) = read_certificates(host.path(f"{PKI}/etcd/ca.crt"))
+        assert trusted.subject == old_ca.subject
+        assert trusted != old_ca
+        read_certificates(host.path(f"{PKI}/etcd/peer.crt"))[0].verify_directly_issued_by(trusted)
         host.exec([HEALTH, "--cluster", "--wait", "60"])
-        assert is_refused(running, Path("/root/past"), index)
-    assert past.exists()
-    again = running.run(second, order[0], READY)
-    assert "Already installed; nothing changed." in again.stdout
+        assert running.accepts_client(index, running.credentials)
+        assert not running.accepts_client(index, old_credentials)
+    rerun = running.run(second, order[0], CONTROL_PLANES_READY)
+    assert "Already installed; nothing changed." in rerun.stdout
 
 
-@pytest.mark.long("tests/shell/test_rotate_ca.py: test_two_rounds_and_back, and the three ways back that are refused")
-def test_back_and_on(running: Running) -> None:
-    """After the test above. Round 2 is taken back on one host, which is well with the others; then it comes again."""
-    second = running.cluster.named("3-rotate-ca")
-    first = running.cluster.named("2-rotate-ca")
-    (new,) = certificates(running.hosts["infra1"].path(f"{PKI}/etcd/ca.crt"))
-    with running.writing() as writer:
+@pytest.mark.long("tests/shell/test_rotate_ca.py covers the rollback of both rounds")
+def test_round_two_can_be_rolled_back_on_one_host_but_round_one_cannot(running: RunningCluster) -> None:
+    second = running.cluster.with_change("3-rotate-ca")
+    first = running.cluster.with_change("2-rotate-ca")
+    (new,) = read_certificates(running.hosts["infra1"].path(f"{PKI}/etcd/ca.crt"))
+    with running.background_writer() as writer:
         running.run(second, "infra1", "rollback")
-        assert certificates(running.hosts["infra1"].path(f"{PKI}/etcd/ca.crt")) != [new]
+        assert read_certificates(running.hosts["infra1"].path(f"{PKI}/etcd/ca.crt")) != [new]
         running.hosts["infra1"].exec([HEALTH, "--cluster", "--wait", "60"])
         before = running.snapshot("infra1", times=True)
         refused = running.run(first, "infra1", "rollback", expect=PREFLIGHT_FAILED)
-        assert "these members do not accept them any more: infra0 infra2" in refused.stderr
+        assert "these members no longer accept: infra0 infra2" in refused.stderr
         assert difference(before, running.snapshot("infra1", times=True)) == []
-        running.run(second, "infra1", READY)
+        running.run(second, "infra1", CONTROL_PLANES_READY)
     assert writer.report.harm() == "", writer.report
 
 
-@pytest.mark.long("tests/shell/test_rotate_ca.py: a renewal drops it")
-def test_the_cross_certificate_goes_with_the_next_renewal(running: Running) -> None:
-    """After the tests above, as all receipts say so; and the record's own commands are those that work."""
-    running.cluster.named("3-rotate-ca").take_in(running.hosts)
+@pytest.mark.long("tests/shell/test_rotate_ca.py covers the renewal after a rotation")
+def test_next_renewal_removes_the_cross_certificate(running: RunningCluster) -> None:
+    running.cluster.with_change("3-rotate-ca").import_receipts(running.hosts)
     change = running.cluster.renew()
-    with running.writing() as writer:
+    with running.background_writer() as writer:
         for name in running.hosts:
             running.run(change, name)
     assert writer.report.harm() == "", writer.report
     for host in running.hosts.values():
-        assert len(certificates(host.path(f"{PKI}/etcd/server.crt"))) == 1
-    change.take_in(running.hosts)
-    told = etcdctl(running.session, running.cluster, "--endpoints", running.cluster.endpoints, "endpoint", "health",
+        assert len(read_certificates(host.path(f"{PKI}/etcd/server.crt"))) == 1
+    change.import_receipts(running.hosts)
+    output = etcdctl(running.session, running.cluster, "--endpoints", running.cluster.endpoints, "endpoint", "health",
                    "--write-out=json", keys_of=running.hosts["infra2"])  # fmt: skip
-    assert [each["health"] for each in json.loads(told)] == [True] * 3
+    assert [endpoint["health"] for endpoint in json.loads(output)] == [True] * 3
 
 
-@pytest.mark.long("tests/shell/test_rotate_ca.py: all at once")
-def test_at_once(running: Running) -> None:
-    """After the test above: the cluster is away, says so, and comes back with all that was in it."""
+@pytest.mark.long("tests/shell/test_rotate_ca.py covers an immediate rotation")
+def test_immediate_rotation_requires_accepting_downtime_and_keeps_the_data(running: RunningCluster) -> None:
     etcdctl(running.session, running.cluster, "--endpoints", running.cluster.endpoint(0), "put", "kept", "yes",
             keys_of=running.hosts["infra0"])  # fmt: skip
     change = running.cluster.rotate_ca("--now")
-    assert "DOES NOT SERVE WHILE THIS CHANGE IS CARRIED OUT" in (change.out / "CHANGE.md").read_text()
+    assert "THE CLUSTER IS UNAVAILABLE DURING THIS CHANGE" in (change.change_dir / "CHANGE.md").read_text()
     refused = running.run(change, "infra0", expect=PREFLIGHT_FAILED)
-    assert "nobody has confirmed that" in refused.stderr
+    assert "you have not accepted the downtime" in refused.stderr
     first = running.run(change, "infra2", "--accept-downtime")
     assert "1 of 3 members run with valid certificates so far; etcd serves when 2 do." in first.stdout, first.stdout
     for name in ("infra0", "infra1"):

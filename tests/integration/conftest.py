@@ -1,4 +1,4 @@
-"""A cluster that has lived, for tests of what comes next."""
+"""Fixtures that provide a cluster with three built changes, and a headless browser."""
 
 from __future__ import annotations
 
@@ -9,45 +9,47 @@ from typing import Any
 
 import pytest
 
-from tests import browser as browsers
-from tests.building import build_here, main
-from tests.changing import FLAG, edit, kept, with_name
+from tests.support import browser as browsers
+from tests.support.builds import build_cluster_in_process, call_main
+from tests.support.spec_changes import HEARTBEAT_200, edit_spec, hosts_with_extra_san, read_stable_files
 
 
 @pytest.fixture(scope="module")
-def lived(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A cluster that was created, configured, and configured on one host."""
-    folder = tmp_path_factory.mktemp("lived")
-    edit(folder)
-    build_here(folder)
-    edit(folder, **FLAG)
-    build_here(folder)
-    edit(folder, **FLAG, **with_name(1, "etcd1.example.net"))
-    build_here(folder)
-    return folder
+def configured_cluster(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Build create, 2-configure (all hosts) and 3-configure (infra1 only). Tests must not modify the directory."""
+    directory = tmp_path_factory.mktemp("lived")
+    edit_spec(directory)
+    build_cluster_in_process(directory)
+    edit_spec(directory, **HEARTBEAT_200)
+    build_cluster_in_process(directory)
+    edit_spec(directory, **HEARTBEAT_200, **hosts_with_extra_san(1, "etcd1.example.net"))
+    build_cluster_in_process(directory)
+    return directory
 
 
 @pytest.fixture
-def here(lived: Path, tmp_path: Path) -> Iterator[Path]:
-    yield Path(shutil.copytree(lived, tmp_path / "here"))
+def workdir(configured_cluster: Path, tmp_path: Path) -> Iterator[Path]:
+    """Provide a writable copy of the configured cluster, and check that no staging directory is left behind."""
+    yield Path(shutil.copytree(configured_cluster, tmp_path / "here"))
     assert not list(tmp_path.rglob(".unfinished-*"))
 
 
 @pytest.fixture
-def at(here: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.chdir(here)
-    return here
+def cwd(workdir: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Make the writable copy the current directory."""
+    monkeypatch.chdir(workdir)
+    return workdir
 
 
 @pytest.fixture
-def refused(at: Path, capsys: pytest.CaptureFixture[str]) -> Callable[..., str]:
-    """What a command says that fails, and leaves everything as it was."""
+def run_refused(cwd: Path, capsys: pytest.CaptureFixture[str]) -> Callable[..., str]:
+    """Provide a function that runs a command, checks its exit status and that no file changed, and returns stderr."""
 
-    def call(code: int, *words: str) -> str:
-        before = kept(at)
+    def call(code: int, *args: str) -> str:
+        before = read_stable_files(cwd)
         capsys.readouterr()
-        assert main(words) == code
-        assert kept(at) == before
+        assert call_main(args) == code
+        assert read_stable_files(cwd) == before
         return capsys.readouterr().err
 
     return call
@@ -55,5 +57,5 @@ def refused(at: Path, capsys: pytest.CaptureFixture[str]) -> Callable[..., str]:
 
 @pytest.fixture(scope="module")
 def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
-    with browsers.started(tmp_path_factory.mktemp("profile")) as driver:
+    with browsers.start_browser(tmp_path_factory.mktemp("profile")) as driver:
         yield driver

@@ -1,4 +1,4 @@
-"""The table of etcd's flags, held against what etcd's own help lists."""
+"""The table of etcd flags, compared with the output of `etcd --help`."""
 
 from __future__ import annotations
 
@@ -6,14 +6,20 @@ from pathlib import Path
 
 import pytest
 
-from bundlegen.bundle.member import bundlegen_args, start_of_new_cluster
-from bundlegen.kubernetes import MINORS, etcd_version
-from bundlegen.spec.check import parse
-from bundlegen.spec.etcd_flags import FLAGS, GATES, expected_form, gate_of, known_flags
+from bundlegen.bundle.member import build_managed_etcd_args, build_new_cluster_bootstrap
+from bundlegen.kubernetes import RELEASES_BY_MINOR, parse_etcd_version
+from bundlegen.spec.etcd_flags import (
+    FEATURE_GATES_BY_MINOR,
+    FLAGS,
+    describe_expected_format,
+    get_replacement_gate,
+    known_flags,
+)
+from bundlegen.spec.validate import parse_spec
 
 HELP = sorted((Path(__file__).parents[1] / "fixtures" / "etcd-flags").glob("*.txt"))
 UNLISTED = {"config-file", "version"}
-"""What etcd takes although its help has no entry of its own for it, in every version."""
+"""Flags that every version accepts but does not list in its help."""
 UNLISTED_IN = {
     "3.4.23": {
         "enable-grpc-gateway",
@@ -24,25 +30,25 @@ UNLISTED_IN = {
     "3.5.16": {"experimental-snapshot-catchup-entries"},
     "3.5.30": {"experimental-snapshot-catchup-entries"},
 }
-GONE = {"3.7.1": {"discovery", "discovery-proxy"}}
-"""What help still lists although etcd no longer takes it."""
+REMOVED = {"3.7.1": {"discovery", "discovery-proxy"}}
+"""Flags that the help still lists although etcd no longer accepts them."""
 
 
 @pytest.mark.parametrize("file", HELP, ids=[file.stem for file in HELP])
-def test_the_table_has_what_help_lists(file: Path) -> None:
+def test_table_matches_etcd_help(file: Path) -> None:
     major, minor, patch = map(int, file.stem.split("."))
     listed = set(file.read_text().split())
     known = known_flags((major, minor, patch))
-    assert listed - known == GONE.get(file.stem, set())
+    assert listed - known == REMOVED.get(file.stem, set())
     assert known - listed == UNLISTED | UNLISTED_IN.get(file.stem, set())
 
 
-def test_every_minor_has_been_looked_at() -> None:
+def test_every_etcd_minor_has_a_help_fixture() -> None:
     assert {file.stem.rpartition(".")[0] for file in HELP} == {"3.4", "3.5", "3.6", "3.7"}
 
 
 @pytest.mark.parametrize(
-    ("name", "version", "there"),
+    ("name", "version", "is_supported"),
     [
         ("listen-client-http-urls", (3, 5, 7), False),
         ("listen-client-http-urls", (3, 5, 8), True),
@@ -56,30 +62,31 @@ def test_every_minor_has_been_looked_at() -> None:
         ("snapshot-count", (3, 8, 0), False),
     ],
 )
-def test_patch_releases_and_minors(name: str, version: tuple[int, int, int], there: bool) -> None:
-    assert FLAGS[name].is_in(version) is there
+def test_flag_support_depends_on_minor_and_patch_version(
+    name: str, version: tuple[int, int, int], is_supported: bool
+) -> None:
+    assert FLAGS[name].is_supported_by(version) is is_supported
 
 
-@pytest.mark.parametrize("minor", sorted(MINORS))
-def test_what_kubeadm_and_bundlegen_set_is_known(minor: int) -> None:
-    """The etcd of each kubeadm knows the flags that it and bundlegen pass."""
-    for patch, tag in MINORS[minor].etcd_tags:
-        version = etcd_version(tag)
+@pytest.mark.parametrize("minor", sorted(RELEASES_BY_MINOR))
+def test_default_etcd_supports_the_flags_of_kubeadm_and_bundlegen(minor: int) -> None:
+    for patch, tag in RELEASES_BY_MINOR[minor].etcd_tags:
+        version = parse_etcd_version(tag)
         assert version is not None
         data = {
             "name": "a",
             "kubernetesVersion": f"v1.{minor}.{patch}",
             "hosts": [{"name": "h", "address": "10.0.0.1"}],
         }
-        cluster = parse(data)
-        own = bundlegen_args(cluster, cluster.hosts[0], "token", start_of_new_cluster(cluster))
-        assert {*cluster.kubernetes.consistency_flags(tag), *own} <= known_flags(version)
+        cluster = parse_spec(data)
+        managed_args = build_managed_etcd_args(cluster, cluster.hosts[0], "token", build_new_cluster_bootstrap(cluster))
+        assert {*cluster.kubernetes.consistency_flags(tag), *managed_args} <= known_flags(version)
 
 
-def test_gates_of_experimental_flags_are_gates() -> None:
-    gates = {gate_of(name) for name in FLAGS if gate_of(name)}
+def test_replacement_gates_exist_in_every_version_with_gates() -> None:
+    gates = {get_replacement_gate(name) for name in FLAGS if get_replacement_gate(name)}
     assert len(gates) == 6
-    assert all(gates <= known for known in GATES.values())
+    assert all(gates <= known for known in FEATURE_GATES_BY_MINOR.values())
 
 
 @pytest.mark.parametrize(
@@ -92,6 +99,6 @@ def test_gates_of_experimental_flags_are_gates() -> None:
         ("text", ("", "anything"), ()),
     ],
 )
-def test_values(kind: str, good: tuple[str, ...], bad: tuple[str, ...]) -> None:
-    assert [value for value in good if expected_form(kind, value)] == []  # type: ignore[arg-type]
-    assert [value for value in bad if not expected_form(kind, value)] == []  # type: ignore[arg-type]
+def test_flag_values_are_checked_by_type(kind: str, good: tuple[str, ...], bad: tuple[str, ...]) -> None:
+    assert [value for value in good if describe_expected_format(kind, value)] == []  # type: ignore[arg-type]
+    assert [value for value in bad if not describe_expected_format(kind, value)] == []  # type: ignore[arg-type]

@@ -1,138 +1,182 @@
 # shellcheck shell=bash
-# The machine: its rights, tools, clock, memory and disks.
+# Checks of a member's host: hostname, swap, OpenSSL, disk space and SELinux.
 
-check_root() {
-  ((EUID == 0)) || fail_check "not running as root" "Run it with sudo."
-}
-
-# What every Linux with systemd has, and a kubelet needs itself.
-readonly TOOLS=(awk cat chmod chown cp date df diff flock grep ip ln mkdir mktemp mount mv od openssl readlink rm rmdir sed sha1sum sha256sum sleep
-  sort ss stat sync tail timeout touch truncate uname unshare)
-readonly PACKAGES='coreutils, diffutils, gawk, grep, gzip, iproute2 (iproute), openssl, tar, util-linux, and for images containerd or podman'
-
-# NAME...: those that are not here, or are busybox's or toybox's, which do less.
-missing_tools() {
-  local tool small
-  for tool in "$@"; do
-    hash "${tool}" 2> /dev/null || printf ' %s' "${tool}"
-    for small in busybox toybox; do
-      ! hash "${tool}" "${small}" 2> /dev/null || [[ ! ${BASH_CMDS[${tool}]} -ef ${BASH_CMDS[${small}]} ]] || printf ' %s (%s)' "${tool}" "${small}"
-    done
-  done
-}
-
-# Those that read the bundle. With busybox's a good one looks damaged.
-need_programs() {
-  local missing
-  # /dev/fd leads to /proc
-  [[ -c /dev/null && -d /dev/fd ]] || refuse "/dev or /proc is empty here" \
-    "In a chroot, mount both first: mount --rbind /dev CHROOT/dev; mount -t proc proc CHROOT/proc"
-  missing=$(missing_tools cat readlink sha256sum stat)
-  [[ -z ${missing} ]] || refuse "these programs are missing, or do less than is needed:${missing}" "Install the package coreutils."
-}
-
-check_tools() {
-  local missing
-  local -a needed=("${TOOLS[@]}")
-  ((${#PIECES[@]} == 0)) || needed+=(dd gzip head tar)
-  # others import nothing
-  [[ ${#PIECES[@]} == 0 || -n ${ROOT} || ' renew adopt leave ' == *" ${TASK} "* ]] || needed+=("$(image_program)")
-  missing=$(missing_tools "${needed[@]}")
-  [[ -z ${missing} ]] || fail_check "these programs are missing, or do less than is needed:${missing}" "Install the packages ${PACKAGES}."
-}
-
-check_architecture() {
-  local machine
-  machine=$(uname -m)
-  [[ ${CONF[ARCHITECTURE]:-${machine}} == "${machine}" ]] \
-    || fail_check "this machine is ${machine}, the images in the bundle are for ${CONF[ARCHITECTURE]}" "Build the bundle with images for ${machine}."
-}
-
-check_systemd() {
-  { have systemctl && [[ -d /run/systemd/system ]]; } || fail_check "systemd does not run this machine" "It starts kubelet, and kubelet starts etcd."
-}
-
-# kubelet names a static Pod after its host, so the host's name must be a DNS name.
+# Checks that the hostname is a valid DNS name, and warns if it is not the name in the bundle.
+# kubelet appends the hostname to the name of a static Pod, and rejects the Pod if the result is not a DNS name.
 check_hostname() {
-  local name label='[a-z0-9]([a-z0-9-]*[a-z0-9])?'
+  local name boot_name label='[a-z0-9]([a-z0-9-]*[a-z0-9])?'
   name=$(host_name)
-  # DNS names have no case, and either may be the other with its domain
+  boot_name=$(read_first_line /etc/hostname)
+  # DNS names are case-insensitive, and either name may be the fully qualified form of the other.
   if is_live_system && [[ ! ${name,,} =~ ^${label}([.]${label})*$ ]]; then
-    fail_check "this host is called ${name:-nothing}, which is no DNS name, as kubelet demands" \
-      "hostnamectl set-hostname ${CONF[HOST]}"
+    fail_check "the hostname is ${name:-not set}, but kubelet requires a valid DNS name" \
+      "Change the hostname: hostnamectl set-hostname ${CONF[HOST]}"
+  elif is_live_system && [[ ${boot_name} == [!#]* && ! ${boot_name,,} =~ ^${label}([.]${label})*[.]?$ ]]; then
+    warn_check "the hostname would be ${boot_name} after a reboot, but kubelet requires a valid DNS name" \
+      "Change the hostname: hostnamectl set-hostname ${CONF[HOST]}"
   elif [[ -z ${name} || (${name,,}. != "${CONF[HOST]}".* && ${CONF[HOST]}. != "${name,,}".*) ]]; then
-    warn_check "this host is called ${name:-nothing}, the bundle is for ${CONF[HOST]}" "Its address is right."
+    warn_before_install "the hostname is ${name:-not set}, but the bundle is for ${CONF[HOST]}" \
+      "No action is needed if this is the right host: the installer identifies hosts by address, not by name."
   fi
+  pass_check_by_default hostname "the hostname is ${name}"
 }
 
+# Checks that swap is disabled, unless kubelet is configured to tolerate it.
 check_swap() {
-  # below the names of the columns
-  [[ ${CONF[KUBELET_FAIL_SWAP_ON]} != true || $(< /proc/swaps) != *$'\n'* ]] || fail_check "swap is on, and kubelet would refuse to start" \
-    "Switch it off (swapoff -a, and in /etc/fstab), or set kubelet.extraConfig failSwapOn: false and build again."
-}
-
-check_clock() {
-  local moment says
-  now moment
-  says="this host's clock says $(iso_time "${moment}")"
-  if ((moment < CONF[NOT_BEFORE])); then
-    fail_check "${says}, and the certificates begin at $(iso_time "${CONF[NOT_BEFORE]}"): the clock is behind" "Set it (timedatectl, chronyc)."
-  elif ((moment > CONF[NOT_AFTER])); then
-    fail_check "${says}, and the certificates ended at $(iso_time "${CONF[NOT_AFTER]}"): the clock is ahead, or the bundle too old" \
-      "Set the clock, or build new bundles."
-  elif ((moment < CONF[ISSUED_AT])); then
-    warn_check "${says}, and is behind the one that made the bundle" "Set it."
+  local source hint="Remove swap from /etc/fstab and run: swapoff -a"
+  hint+=$'\n'"To keep swap, set \`failSwapOn: false\` in kubelet.extraConfig and rebuild the bundle."
+  if [[ ${CONF[KUBELET_FAIL_SWAP_ON]} != true ]]; then
+    pass_check_by_default swap "kubelet is configured to tolerate swap"
+  elif [[ $(< /proc/swaps) == *$'\n'* ]]; then
+    # /proc/swaps has a header line, followed by one line for each active swap area.
+    fail_check "swap is enabled, so kubelet would refuse to start" "${hint}"
+  elif source=$(find_swap_at_boot); then
+    warn_check "${source} enables swap at the next boot, which would prevent kubelet from starting" \
+      "Remove that entry, then run: systemctl daemon-reload"
+  else
+    pass_check_by_default swap "swap is disabled"
   fi
-  fine clock "${says}"
 }
 
-# The host's policy may forbid the keys. openssl loads them before it connects to port 0, where nothing can listen.
+# Prints the file that activates swap at boot.
+# Returns: 1 if there is none, or if a swap unit is masked, which is a common way to override /etc/fstab.
+find_swap_at_boot() {
+  local unit device type options
+  for unit in /etc/systemd/system/{swap.target,*.swap}; do
+    if [[ ${unit} -ef /dev/null ]]; then
+      return 1
+    fi
+  done
+  for unit in /etc/systemd/system/*.{wants,requires}/*.swap; do
+    if [[ -f ${unit} ]]; then
+      printf '%s' "${unit}"
+      return 0
+    fi
+  done
+  [[ -r /etc/fstab ]] || return 1
+  while read -r device _ type options _ || [[ -n ${device} ]]; do
+    if [[ ${device} != '#'* && ${type} == swap && ,${options}, != *,noauto,* ]]; then
+      printf /etc/fstab
+      return 0
+    fi
+  done < /etc/fstab
+  return 1
+}
+
+# Checks that the host's crypto policy allows OpenSSL to use the bundle's certificates and keys.
 check_openssl() {
-  local text KEYS=bundle
-  text=$(connect_tls 127.0.0.1 0 2>&1 < /dev/null) || true
-  [[ ! ${text} =~ SSL\ routines:[A-Za-z_]*:([a-z ]{3,60}): ]] || fail_check "openssl does not take the bundle's certificates: ${BASH_REMATCH[1]}" \
-    "Its policy demands larger keys: set pki.encryptionAlgorithm to RSA-3072 or ECDSA-P256 and build again."
-}
-
-check_disk() {
-  local archive image=0 path size index folder short='' free quota=$((CONF[QUOTA_BYTES] / 1024))
-  local -a needs folders=() available
-  for archive in "${PIECES[@]}"; do
-    # images shrink to a third
-    image=$((image + ${PIECE_SIZE[${archive}]} * 3 / 1024))
-  done
-  # payload and kept files are well below a MiB, and one archive is copied at a time; etcd preallocates 64 MiB of log, twice
-  needs=("${CONF[PKI_DIR]} 4096" "${CONF[STATE_DIR]} $((8192 + image))" "$(image_store) $((image * 3))")
-  # the last one, so that `free` is about it after the loop
-  ! is_live_system || needs+=("${CONF[DATA_DIR]} 204800")
-  for path in "${needs[@]% *}"; do
-    existing_folder "${ROOT}${path}" folder
-    folders+=("${folder}")
-  done
-  mapfile -t available < <(df --block-size=1K --output=avail -- "${folders[@]}")
-  for index in "${!needs[@]}"; do
-    path=${needs[index]% *} size=${needs[index]#* }
-    number free "${available[index + 1]//[[:space:]]/}" || true
-    ((free >= size)) || short+=" ${path} ($((free / 1024)) MiB free, $(((size + 1023) / 1024)) MiB needed);"
-  done
-  if [[ -n ${short} ]]; then
-    fail_check "too little disk space for${short%;}" "Make room there."
-  elif is_live_system && ((quota -= $(database_kib), free < quota)); then
-    warn_check "only $((free / 1024)) MiB free for ${CONF[DATA_DIR]}" "etcd's database may grow by $((quota / 1024)) MiB (quota-backend-bytes)."
+  local output KEY_SOURCE=bundle
+  # OpenSSL loads the keys before it connects. Nothing can listen on port 0, so no connection is made.
+  output=$(connect_tls 127.0.0.1 0 2>&1 < /dev/null) || true
+  if [[ ${output} =~ SSL\ routines:[A-Za-z_]*:([a-z ]{3,60}): ]]; then
+    fail_check "OpenSSL rejects the bundle's certificates: ${BASH_REMATCH[1]}" \
+      "The crypto policy requires stronger keys. Set pki.encryptionAlgorithm to RSA-3072 or ECDSA-P256 and rebuild."
   fi
+  pass_check_by_default openssl "OpenSSL accepts the bundle's certificates"
 }
 
-# A quota that stays as it was is not judged.
+# Checks that there is enough disk space to install, and warns if the etcd database could not grow to its quota.
+check_disk() {
+  local archive images_kib=0 path existing_dir index required_kib free_kib growth_kib shortages=''
+  local -a paths sizes_kib existing_dirs=() df_lines
+  for archive in "${IMAGE_ARCHIVES[@]}"; do
+    # Compression reduces an image to about a third of its size.
+    images_kib=$((images_kib + ${ARCHIVE_SIZE[${archive}]} * 3 / 1024))
+  done
+  # The payload and the backups need well under 1 MiB, and image archives are copied one at a time.
+  paths=("${CONF[PKI_DIR]}" "${CONF[STATE_DIR]}" "$(image_store_dir)")
+  sizes_kib=(4096 "$((8192 + images_kib))" "$((images_kib * 3))")
+  if is_live_system; then
+    # etcd preallocates two WAL files of 64 MiB each.
+    # This entry must be last, because the quota warning below uses its value of free_kib.
+    paths+=("${CONF[DATA_DIR]}")
+    sizes_kib+=(204800)
+  fi
+
+  for path in "${paths[@]}"; do
+    find_nearest_existing_dir "${ROOT}${path}" existing_dir
+    existing_dirs+=("${existing_dir}")
+  done
+  mapfile -t df_lines < <(df --block-size=1K --output=avail -- "${existing_dirs[@]}")
+  for index in "${!paths[@]}"; do
+    required_kib=${sizes_kib[index]}
+    # The first line of df's output is a header.
+    parse_number free_kib "${df_lines[index + 1]//[[:space:]]/}" || true
+    if ((free_kib < required_kib)); then
+      shortages+=" ${paths[index]} ($((free_kib / 1024)) MiB free, $(((required_kib + 1023) / 1024)) MiB needed);"
+    fi
+  done
+
+  if [[ -n ${shortages} ]]; then
+    fail_check "not enough disk space for${shortages%;}" "Free up space on those file systems."
+  elif is_live_system; then
+    growth_kib=$((CONF[QUOTA_BYTES] / 1024 - $(database_kib)))
+    if ((free_kib < growth_kib)); then
+      warn_check "only $((free_kib / 1024)) MiB is free for ${CONF[DATA_DIR]}" \
+        "Add disk space: quota-backend-bytes lets the etcd database grow by another $((growth_kib / 1024)) MiB."
+    fi
+    pass_check_by_default disk "$((free_kib / 1024)) MiB is free for ${CONF[DATA_DIR]}"
+  fi
+  pass_check_by_default disk "there is enough disk space for the bundle's files"
+}
+
+# Checks that this bundle does not lower quota-backend-bytes below the current size of the database.
 check_quota() {
-  local used before="${CONF[QUOTA_BYTES]}" manifest=${ROOT}${POD_FILE} default=2147483648 # etcd's own
-  used=$(database_kib)
-  [[ ! -f ${manifest} ]] || number before "$(manifest_flags "${manifest}" | sed -n 's/^--quota-backend-bytes=//p')" "${default}" || true
-  [[ ${CONF[OPERATION]} == restore ]] || ((used <= CONF[QUOTA_BYTES] / 1024 || CONF[QUOTA_BYTES] >= before)) \
-    || fail_check "etcd's database has $((used / 1024)) MiB here, more than the new quota-backend-bytes: no member would accept writes" \
-      "Set a larger one and build again, or compact and defragment it first (etcdctl)."
+  local used_kib installed_quota="${CONF[QUOTA_BYTES]}" quota_flag manifest=${ROOT}${POD_MANIFEST}
+  local etcd_default_quota=2147483648
+  used_kib=$(database_kib)
+  if [[ -f ${manifest} ]]; then
+    quota_flag=$(manifest_flags "${manifest}" | sed -n 's/^--quota-backend-bytes=//p') || true
+    parse_number installed_quota "${quota_flag}" "${etcd_default_quota}" || true
+  fi
+  # A restore replaces the database, so the current size does not matter.
+  if [[ ${CONF[OPERATION]} != restore ]] \
+    && ((CONF[QUOTA_BYTES] < installed_quota && used_kib > CONF[QUOTA_BYTES] / 1024)); then
+    fail_check \
+      "the database ($((used_kib / 1024)) MiB) exceeds the new quota-backend-bytes, so etcd would reject all writes" \
+      "Set a larger quota and rebuild the bundle, or first reclaim space on each host: $(print_tool_command maintain)"
+  fi
+  pass_check_by_default quota \
+    "the database uses $((used_kib / 1024)) MiB, and the quota is $((CONF[QUOTA_BYTES] / 1048576)) MiB"
 }
 
+# Warns if SELinux would confine the etcd Pod and its directories lack the label for containers. Neither
+# container-selinux nor Fedora's policy gives containers access to /var/lib/etcd.
 check_selinux() {
-  [[ $(line_of /sys/fs/selinux/enforce) != 1 ]] || warn_check "SELinux is enforcing, and may keep etcd from its keys and its data" \
-    "Install container-selinux; \`ausearch -m avc\` shows what was refused."
+  local dir commands=''
+  if [[ $(read_first_line /sys/fs/selinux/enforce) != 1 ]]; then
+    pass_check_by_default selinux "SELinux is not enforcing"
+    return 0
+  fi
+  if ! may_runtime_confine_pod; then
+    pass_check_by_default selinux "SELinux is enforcing, but the container runtime does not confine the etcd Pod"
+    return 0
+  fi
+  for dir in "${CONF[DATA_DIR]}" "${CONF[PKI_DIR]}"; do
+    if [[ $(stat --format %C -- "${dir}" 2> /dev/null) != *:container_file_t:* ]]; then
+      commands+=$'\n'"semanage fcontext -a -t container_file_t '${dir}(/.*)?'"
+      commands+=" && mkdir -p -m 0700 ${dir} && restorecon -R ${dir}"
+    fi
+  done
+  if [[ -n ${commands} ]]; then
+    warn_check "SELinux is enforcing and the runtime may confine the etcd Pod, denying it access to its keys and data" \
+      "Unless your policy already allows that access, run:${commands}"
+  fi
+  pass_check_by_default selinux "etcd's directories have the SELinux label for containers"
+}
+
+# Tests whether the container runtime applies SELinux labels to the etcd Pod, or its settings are unknown.
+# By default, containerd labels no Pods, and CRI-O labels none that use the host's network.
+may_runtime_confine_pod() {
+  local line_count value
+  get_runtime_setting lines line_count
+  if [[ ${line_count:-0} == 0 ]]; then
+    return 0
+  elif is_runtime crio; then
+    get_runtime_setting hostnetwork_disable_selinux value
+    [[ ${value} == false ]]
+  else
+    get_runtime_setting enable_selinux value
+    [[ ${value} == true ]]
+  fi
 }

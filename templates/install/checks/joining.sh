@@ -1,99 +1,189 @@
 # shellcheck shell=bash
-# May a member come or go now? Each is asked itself: where one hangs, a change does harm, and etcd's strict-reconfig-check does not see that.
+# Checks that a member can safely join or leave the cluster.
+# Each member is probed directly. A membership change is dangerous while a member hangs, and etcd's own
+# strict-reconfig-check does not detect a hung member.
 
-readonly URL_SHAPE='https://[][0-9A-Za-z.:-]{1,260}'
+MEMBERSHIP_ERROR='' # The reason why the membership cannot be changed now.
+MEMBERSHIP_HINT=''  # The remedy for MEMBERSHIP_ERROR.
 
-VOTER=''        # the address of a member that serves and votes
-NOT_JOINABLE='' # why no member may come or go
-JOIN_HINT=''
-
-joins_with_this_change() {
+# Succeeds if this host was not a member, under its current name and address, before this change.
+is_joining_host() {
   [[ " ${CONF[MEMBERS_BEFORE]} " != *" ${CONF[HOST]}=${CONF[ADDRESS]} "* ]]
 }
 
-# "NAME=ADDRESS ..." NAME=ADDRESS...: do all of the latter serve, and does etcd list the former alone?
-members_agree() {
-  local by=' with --by HOST'
-  local -a expected
-  read -r -a expected <<< "$1"
+# Succeeds if the given members are healthy and etcd's member list contains the expected members and no others.
+# Arguments: the expected members as one string of NAME=ADDRESS words; then each member that must be healthy.
+# Globals: loads the member list. On failure, sets MEMBERSHIP_ERROR and MEMBERSHIP_HINT.
+can_change_membership() {
+  local expected=$1 first_member=${2-} unhealthy
+  local -a expected_members
   shift
-  VOTER=${1-}
-  VOTER=${VOTER#*=}
-  ask_settled_members "$@"
-  NOT_JOINABLE=$(unhealthy_members "$@")
-  if [[ -n ${NOT_JOINABLE} ]]; then
-    NOT_JOINABLE="all other members must serve, and not all do:${NOT_JOINABLE}"
-    JOIN_HINT=$(next_step "$@")
-    [[ ${CONF[OPERATION]} != replace || " ${MEMBER_STATE[*]} " == *' healthy '* ]] || JOIN_HINT=$(steps_without_quorum)
-    [[ ${TASK} != leave ]] || by=''
-    JOIN_HINT+=" If a host is lost for good: bundlegen withdraw SPEC, take it out of the specification, and build${by}."
-  elif ! read_member_list "${VOTER}" || [[ -z ${LIST_CLUSTER} ]]; then
-    NOT_JOINABLE="${1%%=*} does not tell its member list"
-    JOIN_HINT=${SEE_HEALTH}
-  elif ! compare_member_list "${expected[@]}" || { [[ ${TASK} != leave ]] && ((${#MISSING_MEMBERS[@]} > 0)); }; then
-    NOT_JOINABLE=${DIFFERENCE:-"etcd does not list these members, which this bundle expects: ${MISSING_MEMBERS[*]}"}
-    JOIN_HINT="If somebody is being added, let that end. If the members have changed since, build again; if ${CONF[HOST]} had left: bundlegen replace."
-    JOIN_HINT+=" If a host is gone: bundlegen withdraw SPEC, take this change out of the specification, and build with --by HOST."
+  read -r -a expected_members <<< "${expected}"
+
+  probe_members_after_election "$@"
+  unhealthy=$(describe_unhealthy_members "$@")
+  if [[ -n ${unhealthy} ]] && is_unhealthy_due_to_alarm "$@"; then
+    if ! can_replacement_clear_alarms; then
+      MEMBERSHIP_ERROR="etcd has an active alarm: $(describe_alarms)"
+      MEMBERSHIP_HINT=$(print_disarm_hint "${first_member}")
+      return 1
+    fi
+  elif [[ -n ${unhealthy} ]]; then
+    MEMBERSHIP_ERROR="all other members must be healthy, but some are not:${unhealthy}"
+    MEMBERSHIP_HINT=$(print_next_step "$@")
+    if [[ ${CONF[OPERATION]} == replace && " ${MEMBER_STATE[*]} " != *' healthy '* ]]; then
+      MEMBERSHIP_HINT=$(print_no_quorum_hint)
+    fi
+    MEMBERSHIP_HINT+=$'\n'"If a host is permanently lost, withdraw this change: $(print_withdraw_command)"
+    if [[ ${TASK} == leave ]]; then
+      MEMBERSHIP_HINT+=$'\n'"Then remove the lost host from the specification and run: bundlegen build cluster.yaml"
+    else
+      MEMBERSHIP_HINT+=$'\n'"Then revert this change in the specification and remove the lost host from it."
+      MEMBERSHIP_HINT+=$'\n'"Finally, $(print_remove_by_hint)"
+    fi
+    return 1
+  fi
+
+  if ! fetch_member_list "${first_member#*=}" || [[ -z ${MEMBER_LIST_CLUSTER_ID} ]]; then
+    MEMBERSHIP_ERROR="cannot read the member list from ${first_member%%=*}"
+    MEMBERSHIP_HINT=${CLUSTER_HEALTH_HINT}
+    return 1
+  fi
+
+  if ! compare_member_list "${expected_members[@]}"; then
+    MEMBERSHIP_ERROR=${MEMBER_LIST_MISMATCH}
+  elif [[ ${TASK} != leave ]] && ((${#MISSING_MEMBERS[@]} > 0)); then
+    MEMBERSHIP_ERROR="etcd does not list these members, which this bundle expects: ${MISSING_MEMBERS[*]}"
   else
     return 0
   fi
+  MEMBERSHIP_HINT="If a member is being added, wait until it has joined.
+If the membership has changed since this bundle was built, rebuild the bundle.
+If ${CONF[HOST]} has left the cluster, run: bundlegen replace cluster.yaml ${CONF[HOST]}
+If a host is permanently lost, withdraw this change: $(print_withdraw_command)
+Then revert this change in the specification and remove the lost host from it.
+Finally, $(print_remove_by_hint)"
   return 1
 }
 
-can_add_member() {
-  local member
-  local -a present=()
-  for member in "${OTHERS[@]}"; do
-    [[ ",${CONF[INITIAL_CLUSTER]}" != *",${member%%=*}=$(peer_url "${member#*=}")"* ]] || present+=("${member}")
-  done
-  members_agree "${present[*]}" "${present[@]}" || return 1
-  ask_alarm "${VOTER}" && return 0
-  NOT_JOINABLE="etcd must have no alarm, and ${present[0]%%=*} says: ${ALARM}"
-  JOIN_HINT=${SEE_HEALTH}
-  return 1
-}
-
-check_joining() {
-  local own KEYS=bundle
-  if ! can_add_member; then
-    fail_check "${NOT_JOINABLE}" "${JOIN_HINT}"
-  elif find_member_id "${OWN_URL}" own && [[ -n ${NAME_OF[${own}]-} ]] && ! interrupted && ! has_log; then
-    fail_lost_member etcd
-  fi
-}
-
-# WHO
-fail_lost_member() {
-  fail_check "$1 knows ${CONF[HOST]} as started, and its data is not here" "$(how_to_mend)"
-}
-
-# Who has started may never start anew under its old identity, and etcd refuses that only while enough others are up. They are asked as peers,
-# because clients get no answer without a leader.
-check_newcomer() {
-  local member name id KEYS=bundle hint="This bundle creates a cluster, and cannot add ${CONF[HOST]} to one that exists."
-  if [[ ${CONF[OPERATION]} == restore ]]; then
-    ! has_restored_data || return 0
-  else
-    ! has_log && ! read_written "${STATE}/member" || return 0
-  fi
-  [[ ${CONF[INITIAL_STATE]} != existing ]] || hint="If it was removed, move ${BESIDE[*]-} elsewhere, and this bundle adds it again."
-  ask_all "${CONF[PEER_PORT]}" GET /members '' "${OTHERS[@]}"
-  for member in "${OTHERS[@]}"; do
-    name=${member%%=*}
-    if [[ -z ${STATUS_FROM[${name}]} ]]; then
-      [[ ${CONF[OPERATION]} == restore ]] || ! listens_for_peers "${member#*=}" || fail_check "${name} runs, but refuses this bundle's certificate" \
-        "If the cluster has another CA by now, or the data of ${CONF[HOST]} is lost: bundlegen replace SPEC ${CONF[HOST]}"
-    # a member of before a restore says nothing of the cluster after it
-    elif [[ ${CONF[OPERATION]} == restore && ${CLUSTER_FROM[${name}]} != "$(founded_cluster_id)" ]] || ! take_member_list "${BODY_FROM[${name}]}"; then
-      continue
-    elif ! find_member_id "${OWN_URL}" id; then
-      fail_check "${name} belongs to a running cluster, which does not list ${CONF[HOST]}" "${hint}"
-    elif [[ ${HAS_SERVED} == *" ${id} "* ]]; then
-      [[ ${#BESIDE[@]} -gt 0 && ${id} == "${BESIDE_ID}" ]] || fail_lost_member "${name}"
-    elif ((${#BESIDE[@]} > 0)); then
-      fail_check "${name} has started without data, and does not know this member's data in ${BESIDE[*]}" \
-        "To begin without it, move it away. To keep it, bring back that of ${name} first."
+# Succeeds if the cluster is stable: the given members are healthy, etcd lists exactly them, and there is no alarm.
+# A replacement tolerates the alarms that it clears (see can_replacement_clear_alarms).
+# Members that join later in this change are left out. The local member may be listed without being given.
+# Arguments: the variable that receives the address of a healthy voting member; then the members as NAME=ADDRESS.
+# Globals: loads the member list. On failure, sets MEMBERSHIP_ERROR and MEMBERSHIP_HINT.
+is_cluster_stable() {
+  local address_var=$1 member first_member
+  local -a existing_members=()
+  shift
+  for member in "$@"; do
+    if [[ ",${CONF[INITIAL_CLUSTER]}" == *",${member%%=*}=$(peer_url "${member#*=}")"* ]]; then
+      existing_members+=("${member}")
     fi
-    ! has_fault newcomer || return 0
   done
+  can_change_membership "${existing_members[*]}" "${existing_members[@]}" || return 1
+  first_member=${existing_members[0]-}
+  if ! has_no_alarm "${first_member#*=}"; then
+    if [[ ${ALARM} == unknown ]] || ! fetch_alarms "${first_member#*=}" || ! can_replacement_clear_alarms; then
+      MEMBERSHIP_ERROR="the cluster must have no alarms, but the alarm status on ${first_member%%=*} is ${ALARM}"
+      MEMBERSHIP_HINT=${CLUSTER_HEALTH_HINT}
+      return 1
+    fi
+  fi
+  printf -v "${address_var}" '%s' "${first_member#*=}"
+}
+
+# Succeeds if the other members form a stable cluster (see is_cluster_stable), so that this host can be added.
+# Arguments: optionally, the variable that receives the address of a healthy voting member.
+# Globals: loads the member list. On failure, sets MEMBERSHIP_ERROR and MEMBERSHIP_HINT.
+can_add_member() {
+  local address_var=${1:-_}
+  is_cluster_stable "${address_var}" "${OTHER_MEMBERS[@]}"
+}
+
+# Checks that this host can join the cluster, and that it has not already joined and then lost its data.
+check_joining() {
+  local member_id KEY_SOURCE=bundle
+  if ! can_add_member; then
+    fail_check "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
+  elif find_member_id "${LOCAL_PEER_URL}" member_id && [[ -n ${MEMBER_NAME_BY_ID[${member_id}]-} ]]; then
+    # etcd lists a member's name only after that member has started.
+    if ! has_interrupted_transaction && ! has_wal; then
+      fail_lost_member etcd
+    fi
+  fi
+  pass_check_by_default joining "all other members are healthy, and the member list is as expected"
+}
+
+# Fails the current check because this host's member has already started but its data is missing.
+# Arguments: the source of that information, for the message: a member name or "etcd".
+fail_lost_member() {
+  local reporter=$1
+  fail_check "${reporter} reports that ${CONF[HOST]} has already started, but its data is not on this host" \
+    "$(data_loss_remedy)"
+}
+
+# Succeeds if this run starts the member for the first time, either from scratch or from a snapshot.
+is_first_start() {
+  if [[ ${CONF[OPERATION]} == restore ]]; then
+    if has_restored_data; then
+      return 1
+    fi
+  elif has_wal || read_member_record "${HOST_STATE_DIR}/member"; then
+    return 1
+  fi
+}
+
+# Checks that no other member knows this host's member from an earlier start, if this run bootstraps it.
+# A member must never start from scratch under an ID that it has used before, and etcd prevents that only while enough
+# other members are up.
+check_newcomer() {
+  local member KEY_SOURCE=bundle
+  if ! is_first_start; then
+    pass_check_by_default newcomer "skipped: this member is already initialized"
+    return 0
+  fi
+  # The peer port responds even if the cluster has no leader. The client port does not.
+  etcd_request_all "${CONF[PEER_PORT]}" GET /members '' "${OTHER_MEMBERS[@]}"
+  for member in "${OTHER_MEMBERS[@]}"; do
+    report_bootstrap_conflict "${member}"
+    if has_check_problem newcomer; then
+      return 0
+    fi
+  done
+  pass_check_by_default newcomer "${CONF[HOST]} can start without conflicting with any running member"
+}
+
+# Fails the current check if another member's response shows that this host's member must not be bootstrapped.
+# Must run after etcd_request_all has requested /members from the peer ports.
+# Arguments: the other member as NAME=ADDRESS.
+report_bootstrap_conflict() {
+  local name=${1%%=*} address=${1#*=} member_id hint
+  if [[ -z ${HTTP_STATUS_BY_MEMBER[${name}]} ]]; then
+    if [[ ${CONF[OPERATION]} != restore ]] && is_peer_port_open "${address}"; then
+      fail_check "${name} is running but rejects this bundle's certificate" \
+        "If the CA has changed or ${CONF[HOST]} has lost its data, run: bundlegen replace cluster.yaml ${CONF[HOST]}"
+    fi
+    return 0
+  fi
+  # A member of the old cluster knows nothing about the restored cluster.
+  if [[ ${CONF[OPERATION]} == restore && ${CLUSTER_ID_BY_MEMBER[${name}]} != "$(initial_cluster_id)" ]]; then
+    return 0
+  fi
+  parse_member_list "${HTTP_BODY_BY_MEMBER[${name}]}" || return 0
+
+  if ! find_member_id "${LOCAL_PEER_URL}" member_id; then
+    if [[ ${CONF[INITIAL_STATE]} == existing ]]; then
+      hint="If ${CONF[HOST]} was removed, move ${SET_ASIDE_DIRS[*]-} elsewhere and run this bundle to add it again."
+    else
+      hint="This bundle creates a new cluster. It cannot add ${CONF[HOST]} to an existing one."
+    fi
+    fail_check "${name} belongs to a running cluster that does not list ${CONF[HOST]} as a member" "${hint}"
+  elif [[ ${PUBLISHED_MEMBER_IDS} == *" ${member_id} "* ]]; then
+    if ((${#SET_ASIDE_DIRS[@]} == 0)) || [[ ${member_id} != "${SET_ASIDE_MEMBER_ID}" ]]; then
+      fail_lost_member "${name}"
+    fi
+  elif ((${#SET_ASIDE_DIRS[@]} > 0)); then
+    fail_check "${name} was started from scratch, but this member has earlier data in ${SET_ASIDE_DIRS[*]}" \
+      "To start from scratch here too, move that data elsewhere. To keep it, first restore the earlier data on ${name}."
+  fi
 }

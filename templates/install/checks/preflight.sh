@@ -1,101 +1,88 @@
 # shellcheck shell=bash
-# The preflight: every check of the task runs, and all failures are reported at once.
+# The preflight runner, which runs every check of the current task and reports all failures together.
 
-readonly NEVER_IGNORED=' root node ca data-dir member-data newcomer joining leaving gone replaceable unfinished quorum chains control-planes downtime snapshot stopped adoptable quota '
-
-# Those that look at files alone: with --root.
-readonly TREE_CHECKS=' root tools architecture hostname clock disk quota trust history configuration ca data-dir destinations node leftovers drop-ins unfinished control-planes downtime '
-
-# Those that use the keys of the bundle.
-readonly KEY_CHECKS=' openssl newcomer joining replaceable stopped '
-
-# NAME
-may_ignore() {
-  local kind=check
-  [[ ${VERB} != hygiene ]] || kind=hygiene
-  { [[ $1 != *_* ]] && declare -F "${kind}_${1//-/_}" > /dev/null; } \
-    || bad_usage "--ignore knows no check \"$1\"; \`${VERB/#install/preflight}\` lists them"
-  [[ ${NEVER_IGNORED} != *" $1 "* ]] || bad_usage "the check $1 protects this host from harm and cannot be ignored"
+# Exits with a usage error unless a name given to --ignore is an existing check that may be ignored.
+# Arguments: the name of the check.
+require_ignorable_check() {
+  local name=$1 prefix=check
+  if [[ ${VERB} == hygiene ]]; then
+    prefix=hygiene
+  fi
+  if [[ ${name} == *_* ]] || ! declare -F "${prefix}_${name//-/_}" > /dev/null; then
+    die_usage "--ignore: unknown check \"${name}\"; the \`${VERB/#install/preflight}\` command lists all checks"
+  fi
+  if has_check_property "${name}" mandatory; then
+    die_usage "the ${name} check protects this host or its cluster and cannot be ignored"
+  fi
 }
 
-preflight() {
+# Discards earlier verdicts, then runs the checks of the current task and records their verdicts without printing them.
+run_preflight() {
   local name
   clear_verdicts
   for name in ${CHECKS[${TASK}]}; do
-    is_live_system || [[ ${TREE_CHECKS} == *" ${name} "* ]] || continue
-    if [[ ${KEY_CHECKS} == *" ${name} "* ]] && ! has_bundle_keys; then
-      verdict "${name}" ok "looked at once the sealed keys are open"
+    if ! is_live_system && ! has_check_property "${name}" tree; then
+      continue
+    fi
+    if has_check_property "${name}" keys && ! has_bundle_keys; then
+      record_verdict "${name}" ok "deferred until the bundle's sealed keys are unlocked"
     else
       run_checks "${name}"
     fi
   done
 }
 
-# Sealed keys are opened when nothing objects, and then all is checked with them. Who leaves uses the host's.
-must_pass() {
-  preflight
-  if ((FAILED == 0)) && [[ ${TASK} != leave ]] && ! has_bundle_keys; then
-    open_keys
-    choose_replacement
-    preflight
+# Runs the preflight checks, prints their failures and warnings, and exits with EXIT_PREFLIGHT if any check fails.
+# If the checks pass while the keys are sealed, unlocks the keys and runs all checks again.
+require_preflight_pass() {
+  run_preflight
+  # A member that leaves the cluster uses the installed keys, so the bundle's keys can stay sealed.
+  if ((FAILED_CHECK_COUNT == 0)) && [[ ${TASK} != leave ]] && ! has_bundle_keys; then
+    unseal_keys
+    select_replace_task
+    run_preflight
   fi
-  print_trouble
-  ((FAILED == 0)) || refuse "the preflight failed" \
-    "Correct what the errors above say, and run this again; \`--ignore NAME\` makes a check only warn."
+  print_check_problems
+  if ((FAILED_CHECK_COUNT > 0)); then
+    refuse "the preflight failed" \
+      "Fix the errors above, then run the bundle again. \`--ignore NAME\` turns a failed check into a warning."
+  fi
 }
 
+# Implements the `preflight` verb: runs the checks, prints every verdict and exits without changing the host.
 do_preflight() {
-  find_pieces
-  choose_task
-  preflight
+  locate_image_archives
+  select_task
+  run_preflight
   report_preflight
 }
 
-preflight_json() {
-  json '{"format": 1, "cluster": %s, "host": %s, ' "${CONF[CLUSTER]}" "${CONF[HOST]}"
-  printf '"exitCode": %d, "checks": ' "$1" && verdicts_json && printf '}\n'
+# Prints the remedy for a host that lacks the bundle's address, as the second half of a sentence.
+print_address_change_hint() {
+  printf 'configure that address. If the address has changed, update the specification and run: '
+  printf 'bundlegen replace cluster.yaml %s' "${CONF[HOST]}"
 }
 
-report_preflight() {
-  local code=$((FAILED > 0 ? EXIT_PREFLIGHT : 0))
-  if [[ ${JSON} == yes ]]; then
-    tell preflight_json "${code}"
-  else
-    print_verdicts
-    if ((FAILED > 0)); then
-      say "This bundle would not install here. Nothing was changed."
-    else
-      say "This host is ready for this bundle. Nothing was changed."
+# Exits with EXIT_WRONG_HOST unless this bundle may roll back or uninstall the installation on this host.
+# It may if it is for the installed member, or if it has changed this host before. The address is not compared, because
+# the host may have lost it.
+require_matching_installation() {
+  local journal_dir
+  local -a journal_dirs
+  if [[ ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
+    return 0
+  fi
+  if is_same_member_installed && is_same_cluster_lineage; then
+    return 0
+  fi
+  mapfile -t journal_dirs < <(list_undoable_journals)
+  for journal_dir in "${journal_dirs[@]}"; do
+    if is_journal_of_this_bundle "${journal_dir}"; then
+      return 0
     fi
-  fi
-  exit "${code}"
-}
-
-must_be_right_host() {
-  local id why='' hint="Nothing was changed. Run this bundle on ${CONF[HOST]}, or this host's own bundle here."
-  id=$(machine_id)
-  if [[ -n ${CONF[MACHINE_ID]} && ${id} != "${CONF[MACHINE_ID]}" ]]; then
-    why="its machine-id is ${id:-missing}, the bundle is for ${CONF[MACHINE_ID]}"
-  elif is_live_system && ! has_address "${CONF[ADDRESS]}"; then
-    why="no interface here has its address ${CONF[ADDRESS]} (this host is called $(host_name))"
-    hint+=" If this is the right one, $(how_to_move)"
-  fi
-  [[ -z ${why} ]] || die "${EXIT_WRONG_HOST}" "this is not ${CONF[HOST]}: ${why}" "${hint}"
-}
-
-how_to_move() {
-  printf 'configure that address. If the host has a new one, write that into the specification, then: bundlegen replace cluster.yaml %s' "${CONF[HOST]}"
-}
-
-# What is installed is undone by its own bundles, or by one that did something here. The host may have lost its address.
-must_be_own() {
-  local folder
-  local -a folders
-  [[ -f ${STATE}/bundle/bundle.conf ]] && ! { own_member && own_store; } || return 0
-  mapfile -t folders < <(undoable)
-  for folder in "${folders[@]}"; do
-    ! made_by_this "${folder}" || return 0
   done
-  die "${EXIT_WRONG_HOST}" "what is installed here is not of this bundle's ${CONF[HOST]}, or its cluster was restored since" \
-    "Nothing was changed. Run this bundle on its own host. To undo what is installed here: ${INSTALLED} ${VERB}"
+  die "${EXIT_WRONG_HOST}" \
+    "this bundle was built for a different member (${CONF[HOST]}), or it predates a restore of the cluster" \
+    "Nothing was changed. Run this bundle on the host that it was built for." \
+    "To undo the installation on this host, run: ${INSTALLED_COMMAND} ${VERB}"
 }

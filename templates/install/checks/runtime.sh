@@ -1,153 +1,256 @@
 # shellcheck shell=bash
-# kubelet, kubeadm, the container runtime and its images.
+# Checks of kubelet, kubeadm, the container runtime and its images.
 
+# Checks that kubelet is installed and can be started at boot, and warns if its minor version is not the bundle's.
 check_kubelet() {
-  local text is wanted unit
-  unit=$(unit_property LoadState) || unit=unknown
-  kubelet_version text
-  read_minor_version "${CONF[KUBERNETES_VERSION]}" wanted
-  if ! read_minor_version "${text}" is; then
-    fail_check "there is no working ${CONF[KUBELET_BINARY]}" \
-      "Install kubelet ${CONF[KUBERNETES_VERSION]}, or set kubelet.binary to where it is and build again."
-  elif [[ ${unit} != @(loaded|masked) ]]; then
-    fail_check "systemd has no kubelet.service, or cannot read it" "Install the kubelet package."
-  elif [[ $(kubelet_state enabled) != @(enabled-runtime|disabled) ]] && ! starts_at_boot; then
-    fail_check "kubelet.service is $(kubelet_state enabled): it would not start when this host boots" "${ENABLE_IT}"
-  elif ((is != wanted)); then
-    warn_check "kubelet is ${text#Kubernetes }, the bundle was made for ${CONF[KUBERNETES_VERSION]}" "Install the same minor version."
+  local version installed_minor bundle_minor load_state
+  load_state=$(kubelet_unit_property LoadState) || load_state=unknown
+  kubelet_version version
+  read_minor_version "${CONF[KUBERNETES_VERSION]}" bundle_minor
+  if ! read_minor_version "${version}" installed_minor; then
+    fail_check "${CONF[KUBELET_BINARY]} is missing or does not run" \
+      "Install kubelet ${CONF[KUBERNETES_VERSION]}, or set kubelet.binary to its path and rebuild the bundle."
+  elif [[ ${load_state} != @(loaded|masked) ]]; then
+    fail_check "kubelet.service does not exist, or systemd cannot load it" "Install the kubelet package."
+  elif [[ $(kubelet_state enabled) != @(enabled-runtime|disabled) ]] && ! is_kubelet_enabled_at_boot; then
+    fail_check "kubelet.service is $(kubelet_state enabled), so it would not start at boot" "${ENABLE_KUBELET_HINT}"
+  elif ((installed_minor != bundle_minor)); then
+    warn_check "kubelet is ${version#Kubernetes }, but the bundle was built for ${CONF[KUBERNETES_VERSION]}" \
+      "Install kubelet 1.${bundle_minor}."
   fi
-  fine kubelet "${text}"
+  pass_check_by_default kubelet "kubelet ${version#Kubernetes } is installed"
 }
 
-# Since 1.27 the runtime is named in kubelet's configuration file.
+# Checks that the installed kubelet supports the container runtime flags in the bundle's systemd drop-in.
+# Since 1.27, kubelet reads the runtime endpoint from its configuration file. Older versions need a flag.
 check_kubelet_flags() {
-  local file flags version
-  kubelet_minor version || return 0
-  payload_file "${CONF[KUBELET_DROPIN]}" file
-  read_text "${file}" flags
-  if { ((version >= 27)) && [[ ${flags} == *' --container-runtime='* ]]; } || { ((version < 27)) && [[ ${flags} != *' --container-runtime-endpoint='* ]]; }; then
-    fail_check "kubelet 1.${version} does not take the flags for ${CONF[KUBERNETES_VERSION]}" "Install that one, or build the bundle for the installed version."
-  fi
-}
-
-# Without resolvConf kubelet starts no Pod; without the others it does not start.
-check_kubelet_files() {
-  local field path missing=''
-  for field in resolvConf=/etc/resolv.conf clientCAFile= tlsCertFile= tlsPrivateKeyFile=; do
-    kubelet_setting "${field%=*}" "${field#*=}" path
-    [[ -z ${path} || -n ${ENTRY_OF[${path}]+x} || -f ${path} && -r ${path} ]] || missing+=" ${path} (${field%=*});"
-  done
-  [[ -z ${missing} ]] || fail_check "kubelet's configuration names files that are missing:${missing%;}" \
-    "Make them (an empty resolvConf will do), or name others with kubelet.extraConfig and build again."
-}
-
-check_kubeadm() {
-  local version is=0 wanted config output
-  [[ ${CONF[MANIFEST_MODE]} == kubeadm ]] || return 0
-  kubeadm_version version
-  read_minor_version "${CONF[KUBERNETES_VERSION]}" wanted
-  payload_file "${CONF[KUBEADM_CONFIG]}" config
-  # it takes its own minor version and the one before
-  if ! read_minor_version "${version}" is || ((is != wanted && is != wanted + 1)); then
-    fail_check "kubeadm is ${version:-not installed}, and cannot be used for ${CONF[KUBERNETES_VERSION]}" \
-      "Install kubeadm 1.${wanted} or 1.$((wanted + 1)), or build with \`manifest: rendered\`, which needs none."
-  elif ((is >= 28)) && ! output=$(kubeadm config validate --config "${config}" 2>&1); then
-    fail_check "kubeadm ${version} does not accept ${CONF[KUBEADM_CONFIG]}: ${output//$'\n'/ }" "Build the bundle for the installed version."
-  fi
-  fine kubeadm "kubeadm ${version}"
-}
-
-check_runtime() {
-  local socket=${CONF[RUNTIME_ENDPOINT]#unix://} code=0
-  if have crictl; then
-    timeout 10 crictl --runtime-endpoint "${CONF[RUNTIME_ENDPOINT]}" version > /dev/null 2>&1 || code=1
-  elif runtime_is containerd && have ctr; then
-    timeout 10 ctr --address "${socket}" version > /dev/null 2>&1 || code=1
-  fi
-  [[ -S ${socket} && ${code} == 0 ]] || fail_check "the container runtime does not answer on ${socket}" \
-    "Install and start containerd or CRI-O, or set kubelet.containerRuntimeEndpoint and build again."
-}
-
-# VARIABLE: sets it to 1006 for 1.6; fails if it does not say.
-containerd_version() {
-  local text
-  first_line text "${RUNTIME_WORDS[0]-containerd}" --version
-  [[ ${text} =~ \ v?([0-9]{1,3})\.([0-9]{1,3})\.[0-9] ]] && printf -v "$1" '%d' "$((10#${BASH_REMATCH[1]} * 1000 + 10#${BASH_REMATCH[2]}))"
-}
-
-# kubelet 1.26 needs CRI v1, and so containerd 1.6 (kubernetes.io, CHANGELOG-1.26).
-check_cri() {
-  local disabled kubelet version
-  runtime_is containerd || return 0
-  runtime_setting disabled_plugins disabled
-  if [[ ${disabled} =~ \"cri\"|io\.containerd\.(grpc\.v1\.cri|cri\.v1) ]]; then
-    fail_check "containerd's configuration disables CRI, which kubelet needs" "Remove it from disabled_plugins in ${RUNTIME_FILE} and restart containerd."
-  elif kubelet_minor kubelet && ((kubelet >= 26)) && containerd_version version && ((version < 1006)); then
-    fail_check "containerd is older than 1.6, which kubelet 1.${kubelet} needs" "Install a newer one."
-  fi
-}
-
-check_cgroup_driver() {
-  local driver=unknown lines set name hint="It must be ${CONF[CGROUP_DRIVER]}, as kubelet's is."
-  runtime_setting lines lines
-  if [[ ${lines:-0} == 0 ]]; then
-    warn_check "the runtime does not tell its cgroup driver" "${hint}"
+  local drop_in flags minor is_supported=yes
+  if ! get_kubelet_minor_version minor; then
+    pass_check_by_default kubelet-flags "skipped: the kubelet version is unknown"
     return 0
-  elif runtime_is containerd; then
-    runtime_setting SystemdCgroup set
-    runtime_setting default_runtime_name name
-    [[ ${set} == true ]] && driver=systemd || driver=cgroupfs
-    hint+=" In ${RUNTIME_FILE}, that is SystemdCgroup (true or false) of the runtime ${name:-runc}; then restart containerd."
+  fi
+  get_payload_path "${CONF[KUBELET_DROPIN]}" drop_in
+  if [[ ! -f ${drop_in} ]]; then
+    pass_check_by_default kubelet-flags "skipped: ${CONF[KUBELET_DROPIN]} is missing"
+    return 0
+  fi
+  read_text "${drop_in}" flags
+  if ((minor >= 27)) && [[ ${flags} == *' --container-runtime='* ]]; then
+    is_supported=no
+  elif ((minor < 27)) && [[ ${flags} != *' --container-runtime-endpoint='* ]]; then
+    is_supported=no
+  fi
+  if [[ ${is_supported} == no ]]; then
+    fail_check "kubelet 1.${minor} does not work with the flags generated for ${CONF[KUBERNETES_VERSION]}" \
+      "Install kubelet ${CONF[KUBERNETES_VERSION]}, or rebuild the bundle for the installed version."
+  fi
+  pass_check_by_default kubelet-flags "kubelet 1.${minor} supports the bundle's container runtime flags"
+}
+
+# Checks that the files referenced by the kubelet configuration exist on the host or are in the bundle.
+# Without resolvConf, kubelet starts no Pods. Without any of the other files, kubelet itself does not start.
+check_kubelet_files() {
+  local field_and_default field path missing=''
+  for field_and_default in resolvConf=/etc/resolv.conf clientCAFile= tlsCertFile= tlsPrivateKeyFile=; do
+    field=${field_and_default%=*}
+    get_kubelet_setting "${field}" "${field_and_default#*=}" path
+    if [[ -z ${path} || -n ${ENTRY_INDEX[${path}]+x} ]]; then
+      continue
+    fi
+    if [[ ! -f ${path} || ! -r ${path} ]]; then
+      missing+=" ${path} (${field});"
+    fi
+  done
+  if [[ -n ${missing} ]]; then
+    fail_check "the kubelet configuration refers to missing files:${missing%;}" \
+      "Create them (the resolvConf file may be empty), or set other paths in kubelet.extraConfig and rebuild."
+  fi
+  pass_check_by_default kubelet-files "all files that the kubelet configuration refers to are available"
+}
+
+# Checks that kubeadm has a suitable version and accepts the bundle's configuration, if kubeadm generates the manifest.
+check_kubeadm() {
+  local version installed_minor=0 bundle_minor config output
+  if [[ ${CONF[MANIFEST_MODE]} != kubeadm ]]; then
+    pass_check_by_default kubeadm "kubeadm is not needed, because the bundle contains the Pod manifest"
+    return 0
+  fi
+  kubeadm_version version
+  read_minor_version "${CONF[KUBERNETES_VERSION]}" bundle_minor
+  get_payload_path "${CONF[KUBEADM_CONFIG]}" config
+  # kubeadm supports its own minor version of Kubernetes and the previous one.
+  if ! read_minor_version "${version}" installed_minor \
+    || ((installed_minor != bundle_minor && installed_minor != bundle_minor + 1)); then
+    fail_check \
+      "kubeadm is ${version:-not installed}, but version 1.${bundle_minor} or 1.$((bundle_minor + 1)) is required" \
+      "Install one of those versions, or rebuild the bundle with \`manifest: rendered\`, which does not need kubeadm."
+  elif ((installed_minor >= 36)) && [[ ${CONF[ETCD_IMAGE_EXACT]} != no && ${CONF[ETCD_IMAGE]##*:} == ?(v)3.5.* ]]; then
+    fail_check "kubeadm ${version} always passes --feature-gates, which etcd 3.5 does not support" \
+      "Install kubeadm 1.${bundle_minor}, or rebuild the bundle with \`manifest: rendered\`."
+  elif ((installed_minor >= 28)) && ! output=$(kubeadm config validate --config "${config}" 2>&1); then
+    fail_check "kubeadm ${version} does not accept ${CONF[KUBEADM_CONFIG]}: ${output//$'\n'/ }" \
+      "Rebuild the bundle for the installed version."
+  fi
+  pass_check_by_default kubeadm "kubeadm ${version} is installed"
+}
+
+# Checks that the container runtime's socket exists and, if crictl or ctr is installed, that the runtime responds.
+check_runtime() {
+  local socket=${CONF[RUNTIME_ENDPOINT]#unix://} status=0 timed_out=124
+  probe_runtime || status=$?
+  # An overloaded host can miss the time limit once although its runtime works.
+  if [[ -S ${socket} ]] && ((status == timed_out)); then
+    status=0
+    probe_runtime || status=$?
+  fi
+  if [[ -S ${socket} ]] && ((status == timed_out)); then
+    fail_check "the container runtime on ${socket} timed out twice, after 10 seconds each" \
+      "The host may be overloaded. Try again, or check the runtime's log: journalctl -u containerd -u crio -n 50"
+  elif [[ ! -S ${socket} ]] || ((status != 0)); then
+    fail_check "the container runtime does not respond on ${socket}" \
+      "Install and start containerd or CRI-O, or correct kubelet.containerRuntimeEndpoint and rebuild the bundle."
+  fi
+  pass_check_by_default runtime "found the container runtime at ${socket}"
+}
+
+# Asks the container runtime for its version. Succeeds without asking if neither crictl nor ctr is installed.
+# Returns: the tool's status, or 124 if it takes more than 10 seconds.
+probe_runtime() {
+  if has_command crictl; then
+    timeout 10 crictl --runtime-endpoint "${CONF[RUNTIME_ENDPOINT]}" version > /dev/null 2>&1
+  elif is_runtime containerd && has_command ctr; then
+    timeout 10 ctr --address "${CONF[RUNTIME_ENDPOINT]#unix://}" version > /dev/null 2>&1
+  fi
+}
+
+# Gets the containerd version as MAJOR * 1000 + MINOR: 1006 for containerd 1.6.
+# Arguments: the variable that receives the number.
+# Returns: 1 if containerd does not report a version.
+get_containerd_version() {
+  local version_var=$1 version_line
+  capture_first_line version_line "${RUNTIME_COMMAND[0]-containerd}" --version
+  [[ ${version_line} =~ \ v?([0-9]{1,3})\.([0-9]{1,3})\.[0-9] ]] || return 1
+  printf -v "${version_var}" '%d' "$((10#${BASH_REMATCH[1]} * 1000 + 10#${BASH_REMATCH[2]}))"
+}
+
+# Checks that containerd has its CRI plugin enabled and is recent enough for the installed kubelet.
+# kubelet 1.26 requires CRI v1, and therefore containerd 1.6 (kubernetes.io, CHANGELOG-1.26).
+check_cri() {
+  local disabled_plugins is_invalid kubelet_minor containerd_version
+  if ! is_runtime containerd; then
+    pass_check_by_default cri "skipped: the container runtime is not containerd"
+    return 0
+  fi
+  get_runtime_setting disabled_plugins disabled_plugins
+  if [[ ${disabled_plugins} =~ \"cri\"|io\.containerd\.(grpc\.v1\.cri|cri\.v1) ]]; then
+    fail_check "containerd's configuration disables CRI, which kubelet needs" \
+      "Remove the CRI plugin from disabled_plugins in ${RUNTIME_CONFIG_FILE}, then run: systemctl restart containerd"
+  elif get_kubelet_minor_version kubelet_minor && ((kubelet_minor >= 26)); then
+    if get_containerd_version containerd_version && ((containerd_version < 1006)); then
+      fail_check "kubelet 1.${kubelet_minor} requires containerd 1.6 or later, but an older version is installed" \
+        "Upgrade containerd."
+    fi
+  fi
+  get_runtime_setting dump_failed is_invalid
+  if [[ ${is_invalid} == true ]]; then
+    warn_check "containerd cannot load ${RUNTIME_CONFIG_FILE}, so it would not start again" \
+      "To see the error, run: ${RUNTIME_COMMAND[*]} config dump"
+  fi
+  pass_check_by_default cri "containerd's CRI plugin is not disabled"
+}
+
+# Checks that kubelet and the container runtime will use the same cgroup driver.
+check_cgroup_driver() {
+  local driver line_count systemd_cgroup runtime_name hint
+  hint="The runtime must use the same driver as kubelet (${CONF[CGROUP_DRIVER]})."
+  get_runtime_setting lines line_count
+  if [[ ${line_count:-0} == 0 ]]; then
+    warn_before_install "cannot determine the container runtime's cgroup driver" "${hint}"
+    pass_check_by_default cgroup-driver "skipped: the container runtime's cgroup driver is unknown"
+    return 0
+  fi
+  if is_runtime containerd; then
+    get_runtime_setting SystemdCgroup systemd_cgroup
+    get_runtime_setting default_runtime_name runtime_name
+    driver=cgroupfs
+    if [[ ${systemd_cgroup} == true ]]; then
+      driver=systemd
+    fi
+    hint+=" In ${RUNTIME_CONFIG_FILE}, set SystemdCgroup for the runtime ${runtime_name:-runc}"
+    hint+=" (true for systemd, false for cgroupfs), then run: systemctl restart containerd"
   else
-    runtime_setting cgroup_manager driver
-    driver=${driver:-systemd} hint+=" In /etc/crio, that is cgroup_manager; then restart crio."
+    get_runtime_setting cgroup_manager driver
+    driver=${driver:-systemd}
+    hint+=" Set cgroup_manager in the configuration in /etc/crio, then run: systemctl restart crio"
   fi
-  [[ ${driver} == "${CONF[CGROUP_DRIVER]}" ]] || runtime_tells_driver \
-    || fail_check "the runtime uses the cgroup driver ${driver}, kubelet would use ${CONF[CGROUP_DRIVER]}" "${hint}"
+  if [[ ${driver} != "${CONF[CGROUP_DRIVER]}" ]] && ! can_kubelet_detect_cgroup_driver; then
+    fail_check "the runtime uses the ${driver} cgroup driver, but kubelet would use ${CONF[CGROUP_DRIVER]}" "${hint}"
+  fi
+  pass_check_by_default cgroup-driver "kubelet and the container runtime both use the ${driver} cgroup driver"
 }
 
-# kubelet asks the runtime since 1.31, and containerd answers since 2.0.
-runtime_tells_driver() {
-  local kubelet version
-  kubelet_minor kubelet && ((kubelet >= 31)) && { runtime_is crio || { containerd_version version && ((version >= 2000)); }; }
+# Succeeds if kubelet takes its cgroup driver from the runtime instead of from its own configuration.
+# That requires kubelet 1.31 or later, and either CRI-O or containerd 2.0 or later.
+can_kubelet_detect_cgroup_driver() {
+  local kubelet_minor containerd_version
+  get_kubelet_minor_version kubelet_minor || return 1
+  ((kubelet_minor >= 31)) || return 1
+  if is_runtime crio; then
+    return 0
+  fi
+  get_containerd_version containerd_version && ((containerd_version >= 2000))
 }
 
+# Checks that kubelet will start with this host's cgroup version. Since 1.35, kubelet refuses cgroup v1 by default.
 check_cgroup_version() {
-  local version
-  kubelet_minor version || read_minor_version "${CONF[KUBERNETES_VERSION]}" version
-  [[ ${CONF[KUBELET_FAIL_CGROUP_V1]} != true || $(stat --file-system --format %T /sys/fs/cgroup) == cgroup2fs ]] || ((version < 35)) \
-    || fail_check "this host uses cgroup v1, and kubelet 1.${version} refuses to start there" \
-      "Boot with cgroup v2, or set kubelet.extraConfig failCgroupV1: false and build again."
-}
-
-image_program() {
-  if runtime_is crio; then printf podman; else printf ctr; fi
-}
-
-# IMAGE WHO-NEEDS-IT
-check_image() {
-  local found=0
-  runtime_has_image "$1" || found=$?
-  if ((found == 0)); then
-    fine "${CHECK}" "$1 is in the runtime"
-  elif carries_image "$1"; then
-    fine "${CHECK}" "$1 comes with this bundle"
-  elif ((found == 1)); then
-    fail_check "the runtime does not have $1, which $2" \
-      "Import it ($(import_command)), pull it, or carry it in the bundle (\`images\`)."
-  elif ! has_fault runtime; then
-    warn_check "neither crictl nor $(image_program) tells whether $1 is here, which $2" "Install one of them, or make sure that it has."
+  local kubelet_minor
+  if ! get_kubelet_minor_version kubelet_minor; then
+    read_minor_version "${CONF[KUBERNETES_VERSION]}" kubelet_minor
+  fi
+  if [[ ${CONF[KUBELET_FAIL_CGROUP_V1]} != true ]] || ((kubelet_minor < 35)); then
+    pass_check_by_default cgroup-version "kubelet 1.${kubelet_minor} supports both cgroup v1 and v2"
+  elif [[ $(stat --file-system --format %T /sys/fs/cgroup) == cgroup2fs ]]; then
+    pass_check_by_default cgroup-version "this host uses cgroup v2"
+  else
+    fail_check "this host uses cgroup v1, so kubelet 1.${kubelet_minor} would refuse to start" \
+      "Boot with cgroup v2, or set \`failCgroupV1: false\` in kubelet.extraConfig and rebuild the bundle."
   fi
 }
 
+# Records, for the current check, whether an image is in the container runtime or in the bundle.
+# Arguments: the image; a clause for messages that says what needs it, such as "the etcd Pod needs".
+check_image() {
+  local image=$1 purpose=$2 lookup_status=0
+  has_runtime_image "${image}" || lookup_status=$?
+  if ((lookup_status == 0)); then
+    pass_check_by_default "${CURRENT_CHECK}" "the container runtime has ${image}"
+  elif has_bundled_image "${image}"; then
+    pass_check_by_default "${CURRENT_CHECK}" "${image} is included in this bundle"
+  elif ((lookup_status == 1)); then
+    fail_check "the container runtime does not have ${image}, which ${purpose}" \
+      "Pull the image, add it to \`images\` in the specification and rebuild, or import it: $(import_command)"
+  elif ! has_check_problem runtime; then
+    warn_check "cannot determine whether the container runtime has ${image}, which ${purpose}" \
+      "Install crictl or $(get_image_tool), or check manually that the image is present."
+  else
+    pass_check_by_default "${CURRENT_CHECK}" "skipped: the container runtime does not respond"
+  fi
+}
+
+# Checks that the etcd image is in the container runtime or in the bundle.
 check_images() {
   local image
-  etcd_image image
+  get_etcd_image image
   check_image "${image}" "the etcd Pod needs"
 }
 
+# Checks that the runtime's sandbox (pause) image is in the container runtime or in the bundle.
 check_sandbox_image() {
   local image
   image=$(sandbox_image)
-  [[ -z ${image} ]] || check_image "${image}" "the runtime needs for every Pod"
+  if [[ -n ${image} ]]; then
+    check_image "${image}" "every Pod needs as its sandbox"
+  else
+    pass_check_by_default sandbox-image "skipped: the container runtime's sandbox image is unknown"
+  fi
 }

@@ -1,105 +1,190 @@
 # shellcheck shell=bash
-# May the new etcd follow what runs? Each member is asked, because the name of an image may say anything.
+# Preflight checks for an etcd upgrade. Versions come from the members themselves, because an image tag can be wrong.
 
-readonly VERSION_SHAPE='3\.(0|[1-9][0-9]{0,2})\.(0|[1-9][0-9]{0,3})'
-# By minor of etcd 3, the least patch release before it (source: bundlegen/operations/upgrade_path.py).
-declare -rA LEAST_BEFORE=([6]=26 [7]=11)
+# For each target minor version of etcd 3, the oldest patch release of the previous minor version that can be upgraded
+# to it (source: bundlegen/plan/operations/upgrade_path.py).
+declare -rA MIN_PATCH_BEFORE_UPGRADE=([6]=26 [7]=11)
 
-declare -A RUNS=() # NAME: the version of etcd that this member runs
-CLUSTER_RUNS=''    # the version that the cluster as a whole has reached
+declare -A MEMBER_VERSIONS=() # The etcd version of each member, by member name.
+ETCD_CLUSTER_VERSION=''       # The cluster version, which etcd raises only after all members are upgraded.
 
-# ADDRESS VARIABLE: sets CLUSTER_RUNS as well.
-ask_version() {
-  ask "$1" GET /version && read_json "${HTTP_BODY}" || return 1
-  [[ ${VALUE[etcdserver]-} =~ ^${VERSION_SHAPE}$ && ${VALUE[etcdcluster]-} =~ ^${VERSION_SHAPE}$ ]] || return 1
-  CLUSTER_RUNS=${VALUE[etcdcluster]}
-  printf -v "$2" '%s' "${VALUE[etcdserver]}"
+# Asks a member for its etcd version and for the cluster version.
+# Arguments: the member's address; the variable that receives the member's version.
+# Globals: sets ETCD_CLUSTER_VERSION.
+# Returns: 1 if the member does not report both versions.
+query_etcd_version() {
+  local address=$1 version_var=$2
+  etcd_request "${address}" GET /version || return 1
+  parse_json "${HTTP_BODY}" || return 1
+  [[ ${JSON_FIELDS[etcdserver]-} =~ ^${ETCD_VERSION_PATTERN}$ ]] || return 1
+  [[ ${JSON_FIELDS[etcdcluster]-} =~ ^${ETCD_VERSION_PATTERN}$ ]] || return 1
+  ETCD_CLUSTER_VERSION=${JSON_FIELDS[etcdcluster]}
+  printf -v "${version_var}" '%s' "${JSON_FIELDS[etcdserver]}"
 }
 
-# VERSION
-etcd_minor() {
-  local rest=${1#3.}
-  printf '%s' "${rest%%.*}"
+# Prints the minor number of an etcd version: 5 for 3.5.15.
+# Arguments: a version that matches ETCD_VERSION_PATTERN.
+get_etcd_minor() {
+  local minor_and_patch=${1#3.}
+  printf '%s' "${minor_and_patch%%.*}"
 }
 
-# IMAGE: the version in its tag.
-version_of_image() {
+# Prints the etcd version in an image tag: 3.5.15 for etcd:v3.5.15-0.
+# Arguments: an image reference, or only its tag.
+# Returns: 1 if the tag does not start with an etcd version.
+get_image_version() {
   local tag=${1##*:}
-  [[ ${tag#v} =~ ^(${VERSION_SHAPE}) ]] && printf '%s' "${BASH_REMATCH[1]}"
+  [[ ${tag#v} =~ ^(${ETCD_VERSION_PATTERN}) ]] || return 1
+  printf '%s' "${BASH_REMATCH[1]}"
 }
 
-placed_version() {
+# Prints the etcd version in the image tag of the installed Pod manifest.
+# Returns: 1 if there is no manifest, or its tag contains no version.
+get_installed_etcd_version() {
   local image
-  image=$(image_in "${POD_FILE}" 2> /dev/null) && version_of_image "${image}"
+  image=$(manifest_image "${POD_MANIFEST}" 2> /dev/null) || return 1
+  get_image_version "${image}"
 }
 
-# Would a bundle that is no upgrade make one that was skipped?
-brings_another_minor() {
-  local image placed wanted
-  is_live_system && [[ ${TASK} == @(configure|trust|trust_now) ]] && placed=$(placed_version) || return 1
-  etcd_image image
-  wanted=$(version_of_image "${image}") && [[ $(etcd_minor "${wanted}") != "$(etcd_minor "${placed}")" ]]
+# Succeeds if this bundle is not an upgrade but would change etcd's minor version, because the host skipped an upgrade.
+has_skipped_minor_upgrade() {
+  local image installed_version bundle_version
+  if ! is_live_system || [[ ${TASK} != @(configure|trust|trust_now) ]]; then
+    return 1
+  fi
+  installed_version=$(get_installed_etcd_version) || return 1
+  get_etcd_image image
+  bundle_version=$(get_image_version "${image}") || return 1
+  [[ $(get_etcd_minor "${bundle_version}") != "$(get_etcd_minor "${installed_version}")" ]]
 }
 
-# An interrupted run of this bundle has made these checks already.
-begins_upgrade() {
-  restarts_etcd && ! { interrupted && journal_has "${STATE}/transaction" version; }
+# Succeeds if this run restarts etcd and does not resume an interrupted upgrade that already passed the upgrade checks.
+is_starting_upgrade() {
+  is_etcd_restart_needed || return 1
+  if has_interrupted_transaction && has_journal_entry "${HOST_STATE_DIR}/transaction" version; then
+    return 1
+  fi
 }
 
-# Needs check_quorum.
+# Asks every member for its etcd version, unless the cluster has no quorum.
+# Arguments: the variable that receives the names of the members whose version is unknown, each after a space.
+# Globals: sets MEMBER_VERSIONS and ETCD_CLUSTER_VERSION.
+collect_member_versions() {
+  local unknown_var=$1 member name version names=''
+  MEMBER_VERSIONS=()
+  ETCD_CLUSTER_VERSION=''
+  if [[ ${QUORUM_STATE} != none ]]; then
+    for member in "${MEMBERS[@]}"; do
+      name=${member%%=*}
+      if query_etcd_version "${member#*=}" version; then
+        MEMBER_VERSIONS[${name}]=${version}
+      elif [[ ${name} == "${CONF[HOST]}" ]] && version=$(get_installed_etcd_version); then
+        # The local member may be down, because an upgraded kubelet does not start with the previous configuration.
+        MEMBER_VERSIONS[${name}]=${version}
+      elif [[ ${name} != "${CONF[HOST]}" ]] || ! has_interrupted_transaction; then
+        names+=" ${name}"
+      fi
+    done
+  fi
+  printf -v "${unknown_var}" '%s' "${names}"
+}
+
+# Checks that etcd supports an upgrade from the running versions to the bundle's version. Must run after check_quorum.
+# Globals: sets MEMBER_VERSIONS and ETCD_CLUSTER_VERSION.
 check_versions() {
-  local member name is patch cluster wanted tag=${CONF[ETCD_IMAGE]##*:} untold='' old=''
-  begins_upgrade || return 0
-  RUNS=() CLUSTER_RUNS=''
-  [[ ${QUORUM} == none ]] || for member in "${MEMBERS[@]}"; do
-    name=${member%%=*}
-    # this one may be away: a new kubelet does not start with its former configuration
-    if ask_version "${member#*=}" is || { [[ ${name} == "${CONF[HOST]}" ]] && is=$(placed_version); }; then
-      RUNS[${name}]=${is}
-    elif [[ ${name} != "${CONF[HOST]}" ]] || ! interrupted; then
-      untold+=" ${name}"
-    fi
-  done
-  if [[ -n ${untold} || -z ${CLUSTER_RUNS} ]]; then
-    fail_check "the cluster does not serve, or members do not say which etcd they run:${untold:- all}" "See why: ${CONF[HEALTH_COMMAND]} --cluster"
+  local tag=${CONF[ETCD_IMAGE]##*:} unknown_members outdated_members='' name
+  local cluster_minor target_version target_minor member_minor member_patch min_patch hint
+  if ! is_starting_upgrade; then
+    pass_check_by_default versions "skipped: this check applies only at the start of an upgrade"
     return 0
   fi
-  cluster=$(etcd_minor "${CLUSTER_RUNS}")
-  wanted=${cluster}
-  ! is=$(version_of_image "${tag}") || wanted=$(etcd_minor "${is}")
-  for name in "${!RUNS[@]}"; do
-    is=$(etcd_minor "${RUNS[${name}]}") patch=${RUNS[${name}]##*.}
-    ((wanted <= cluster || is != cluster || patch >= ${LEAST_BEFORE[${wanted}]:-0})) || old+=" ${name} runs ${RUNS[${name}]};"
-  done
-  if ((wanted < cluster || wanted > cluster + 1)); then
-    fail_check "the cluster is at etcd ${CLUSTER_RUNS}, and ${tag} may not follow" "etcd goes up by one minor version at a time, and never down."
-  elif [[ -n ${old} ]]; then
-    fail_check "etcd 3.${wanted} may follow only 3.${cluster}.${LEAST_BEFORE[${wanted}]} or later:${old%;}" "Upgrade all members to that first."
+  collect_member_versions unknown_members
+  if [[ -n ${unknown_members} || -z ${ETCD_CLUSTER_VERSION} ]]; then
+    fail_check "the cluster is unavailable, or these members do not report their version:${unknown_members:- all}" \
+      "To find the cause, run: ${CONF[HEALTH_COMMAND]} --cluster"
+    return 0
   fi
-  fine versions "the cluster is at etcd ${CLUSTER_RUNS}, and ${tag} may follow"
+
+  cluster_minor=$(get_etcd_minor "${ETCD_CLUSTER_VERSION}")
+  target_minor=${cluster_minor}
+  if target_version=$(get_image_version "${tag}"); then
+    target_minor=$(get_etcd_minor "${target_version}")
+  fi
+  min_patch=${MIN_PATCH_BEFORE_UPGRADE[${target_minor}]:-0}
+  for name in "${!MEMBER_VERSIONS[@]}"; do
+    member_minor=$(get_etcd_minor "${MEMBER_VERSIONS[${name}]}")
+    member_patch=${MEMBER_VERSIONS[${name}]##*.}
+    if ((target_minor > cluster_minor && member_minor == cluster_minor && member_patch < min_patch)); then
+      outdated_members+=" ${name} runs ${MEMBER_VERSIONS[${name}]};"
+    fi
+  done
+
+  if ((target_minor < cluster_minor || target_minor > cluster_minor + 1)); then
+    fail_check "cannot upgrade from cluster version ${ETCD_CLUSTER_VERSION} to etcd ${tag}" \
+      "Upgrade by one minor version at a time. Downgrades are not supported."
+  elif [[ -n ${outdated_members} ]]; then
+    hint="Upgrade all members to 3.${cluster_minor}.${min_patch} or a later patch release first:"$'\n'
+    hint+=$(print_steps_before_upgrade "set etcd.imageTag to that patch release")
+    fail_check \
+      "upgrading to etcd 3.${target_minor} requires 3.${cluster_minor}.${min_patch} or later:${outdated_members%;}" \
+      "${hint}"
+  fi
+  pass_check_by_default versions "cluster version ${ETCD_CLUSTER_VERSION} can be upgraded to etcd ${tag}"
 }
 
-# All members tell the same.
+# Checks that etcd has no active alarm and that no downgrade is in progress. Must run after check_quorum.
 check_alarms() {
-  local member address=${CONF[ADDRESS]}
-  begins_upgrade && [[ ${QUORUM} != none ]] || return 0
-  for member in "${OTHERS[@]}"; do
-    [[ ${MEMBER_STATE[${CONF[HOST]}]-} != silent || ${MEMBER_STATE[${member%%=*}]-} != healthy ]] || address=${member#*=}
-  done
-  if ! ask_alarm "${address}"; then
-    fail_check "etcd must have no alarm, and a member says: ${ALARM}" "Solve that first: see ${CONF[HEALTH_COMMAND]}."
-  elif ask_status "${address}" && [[ ${VALUE[downgradeinfo.enabled]-} == true ]]; then
-    fail_check "a downgrade of the cluster is under way" "Let it end, or cancel it: etcdctl downgrade cancel"
+  local member hint address=${CONF[ADDRESS]}
+  if ! is_starting_upgrade; then
+    pass_check_by_default alarms "skipped: this check applies only at the start of an upgrade"
+    return 0
+  elif [[ ${QUORUM_STATE} == none ]]; then
+    pass_check_by_default alarms "skipped: the cluster has no quorum"
+    return 0
   fi
+  # Alarms apply to the whole cluster, so any healthy member can answer if the local member does not respond.
+  for member in "${OTHER_MEMBERS[@]}"; do
+    if [[ ${MEMBER_STATE[${CONF[HOST]}]-} == silent && ${MEMBER_STATE[${member%%=*}]-} == healthy ]]; then
+      address=${member#*=}
+    fi
+  done
+  if ! has_no_alarm "${address}"; then
+    hint="Resolve the alarm first. For details, run: ${CONF[HEALTH_COMMAND]}"
+    if [[ ${ALARM} == NOSPACE ]]; then
+      hint+=$'\n'"To increase the quota before the upgrade:"$'\n'
+      hint+=$(print_steps_before_upgrade 'increase quota-backend-bytes in etcd.extraArgs')
+    fi
+    fail_check "all alarms must be cleared before an upgrade, but the alarm status is ${ALARM}" "${hint}"
+  elif fetch_etcd_status "${address}" && [[ ${JSON_FIELDS[downgradeinfo.enabled]-} == true ]]; then
+    fail_check "a cluster downgrade is in progress" \
+      "Wait for it to finish, or cancel it: $(print_tool_command etcdctl downgrade cancel)"
+  fi
+  pass_check_by_default alarms "etcd has no active alarms, and no downgrade is in progress"
 }
 
-# Needs check_versions.
+# Succeeds if the local member reports that it is the leader.
+is_local_member_leader() {
+  has_known_leader "${CONF[ADDRESS]}" && [[ ${JSON_FIELDS[leader]} == "${JSON_FIELDS[header.member_id]-}" ]]
+}
+
+# Warns if the local member is the leader and other members still await the upgrade. Must run after check_versions.
 check_leader() {
-  local name left=''
-  [[ -n ${RUNS[${CONF[HOST]}]-} ]] && knows_leader "${CONF[ADDRESS]}" && [[ ${VALUE[leader]} == "${VALUE[header.member_id]-}" ]] || return 0
-  for name in "${!RUNS[@]}"; do
-    [[ ${name} == "${CONF[HOST]}" || ${RUNS[${name}]} != "${RUNS[${CONF[HOST]}]}" ]] || left+=" ${name}"
+  local name pending_members='' local_version=${MEMBER_VERSIONS[${CONF[HOST]}]-}
+  if [[ -z ${local_version} ]]; then
+    pass_check_by_default leader "skipped: this member's etcd version is unknown"
+    return 0
+  elif ! is_local_member_leader; then
+    pass_check_by_default leader "this member is not the leader"
+    return 0
+  fi
+  for name in "${!MEMBER_VERSIONS[@]}"; do
+    if [[ ${name} != "${CONF[HOST]}" && ${MEMBER_VERSIONS[${name}]} == "${local_version}" ]]; then
+      pending_members+=" ${name}"
+    fi
   done
-  [[ -z ${left} ]] || warn_check "this member leads, and these have not been upgraded yet:${left}" \
-    "Upgrade this one last: then the leader changes only once."
+  if [[ -n ${pending_members} ]]; then
+    warn_check "this member is the leader, and these members have not been upgraded yet:${pending_members}" \
+      "Upgrade the leader last, so that the leader changes only once."
+  fi
+  pass_check_by_default leader "this member is the leader and the last one running etcd ${local_version}"
 }

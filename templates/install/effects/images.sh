@@ -1,94 +1,189 @@
 # shellcheck shell=bash
-# Images in the store of kubelet's runtime, and programs that run out of them.
+# Changes to the container runtime's image store.
 
-readonly CONTAINER=bundlegen-etcd
-
-# ARCHIVE: copied first to where only root can change it. Fails with 2 if it is not as it was made.
+# Verifies an image archive of the bundle and imports it into the container runtime.
+# The archive is first copied to a place where only root can write, so that it cannot change after verification.
+# Arguments: the archive's path in the payload.
+# Returns: 1 if the runtime rejects the archive, 2 if it cannot be copied or its checksum is wrong.
 import_archive() {
-  local copy=${STATE}/archive code=0
-  if ! read_archive "$1" > "${copy}" 2> /dev/null || [[ $(sha256 "${copy}") != "$(archive_sum "$1")" ]]; then
-    code=2
-  elif runtime_is crio; then
-    # podman writes what it reads from a pipe to a file first: not to memory
-    unpacked "$1" < "${copy}" | TMPDIR=/var/tmp podman load --quiet || code=1
+  local archive=$1 copy=${HOST_STATE_DIR}/archive status=0
+  if ! read_archive "${archive}" > "${copy}" 2> /dev/null; then
+    status=2
+  elif [[ $(sha256 "${copy}") != "$(archive_checksum "${archive}")" ]]; then
+    status=2
+  elif is_runtime crio; then
+    # podman buffers piped input in a temporary file, which should be on disk rather than in memory.
+    decompress_archive "${archive}" < "${copy}" | TMPDIR=/var/tmp podman load --quiet || status=1
   else
-    unpacked "$1" < "${copy}" | kube_ctr images import - || code=1
+    decompress_archive "${archive}" < "${copy}" | kube_ctr images import - || status=1
   fi
   rm -f -- "${copy}"
-  return "${code}"
+  return "${status}"
 }
 
-# What they say is about a runtime that reads no further, and would hide why.
-unpacked() {
-  if [[ -f ${HERE}/$1 ]]; then cat; else gzip -dc | tar -xOf -; fi 2> /dev/null
-}
-
-name_image() {
-  if runtime_is crio; then podman tag "$1" "$2"; else kube_ctr images tag --force "$1" "$2"; fi > /dev/null 2>&1
-}
-
-unname_image() {
-  if runtime_is crio; then podman image rm "$1"; else kube_ctr images remove --sync "$1"; fi > /dev/null 2>&1 || true
-}
-
-# NAME ["DIGEST KEPT"]: removes the name, or gives it back to the image that containerd calls KEPT meanwhile.
-undo_import() {
-  local digest kept
-  is_live_system || return 0
-  read -r digest kept <<< "${2-}"
-  if ! runtime_back; then
-    warn "the container runtime does not answer: the image name $1 stays as it is"
-  elif [[ -z ${digest} ]]; then
-    unname_image "$1"
-    ! image_digest "$1" > /dev/null || warn "the image $1 could not be removed from the runtime"
+# Converts an image archive on standard input to a plain image tarball on standard output.
+# Errors are discarded: if the runtime stops reading, "broken pipe" messages would hide the runtime's own error.
+# Arguments: the archive's path in the payload. An archive that is stored there as a file is passed through unchanged.
+decompress_archive() {
+  local archive=$1
+  if [[ -f ${PAYLOAD_DIR}/${archive} ]]; then
+    cat
   else
-    ! runtime_is crio || kept=${digest}
-    if [[ $(image_digest "$1") != "${digest}" ]] && ! name_image "${kept}" "$1"; then
-      warn "the image name $1 could not be given back to ${digest}, which had it before"
-    elif ! runtime_is crio; then
-      unname_image "${kept}"
+    gzip -dc | tar -xOf -
+  fi 2> /dev/null
+}
+
+# Gives an image an additional name, replacing any image that has that name.
+# Arguments: the existing image; the new name.
+tag_image() {
+  local image=$1 new_name=$2
+  if is_runtime crio; then
+    podman tag "${image}" "${new_name}" > /dev/null 2>&1
+  else
+    kube_ctr images tag --force "${image}" "${new_name}" > /dev/null 2>&1
+  fi
+}
+
+# Removes the given image name from the container runtime. Errors are ignored.
+untag_image() {
+  local name=$1
+  if is_runtime crio; then
+    podman image rm "${name}" > /dev/null 2>&1 || true
+  else
+    kube_ctr images remove --sync "${name}" > /dev/null 2>&1 || true
+  fi
+}
+
+# Reverses an image import by removing the name, or by returning it to the image that had it before.
+# Failures only print a warning.
+# Arguments: the image name; optionally "DIGEST BACKUP_NAME" of the previous image, as journaled in a "tag" entry.
+undo_import() {
+  local name=$1 previous_image=${2-} digest backup_name
+  is_live_system || return 0
+  read -r digest backup_name <<< "${previous_image}"
+  if ! wait_for_runtime; then
+    warn "the container runtime is not responding, so the import of ${name} was not rolled back"
+    return 0
+  fi
+  discard_unfinished_import || warn "cannot remove the images that an unfinished import left in the container runtime"
+  if [[ -z ${digest} ]]; then
+    untag_image "${name}"
+    if image_digest "${name}" > /dev/null; then
+      warn "cannot remove the image ${name} from the container runtime"
+    fi
+  else
+    # podman keeps an image that has lost its name, so only containerd needs a backup name.
+    if is_runtime crio; then
+      backup_name=${digest}
+    fi
+    if [[ $(image_digest "${name}") != "${digest}" ]] && ! tag_image "${backup_name}" "${name}"; then
+      warn "cannot restore the tag ${name} to its previous image (${digest})"
+    elif ! is_runtime crio; then
+      untag_image "${backup_name}"
     fi
   fi
 }
 
-# NAME: kubelet then leaves it when the disk fills up (containerd 1.6.22).
+# Pins the named image so that kubelet's garbage collection keeps it when the disk fills up.
+# This needs containerd 1.6.22 or later and does nothing with CRI-O. Errors are ignored.
 pin_image() {
-  runtime_is crio || kube_ctr images label "$(full_name "$1")" io.cri-containerd.pinned=pinned > /dev/null 2>&1 || true
-}
-
-# IMAGE none|host "FOLDER:rw|ro ..." WORD...: with this network and these folders.
-run_in_image() {
-  local folder
-  local -a options=()
-  if runtime_is crio; then
-    for folder in $3; do options+=(--volume "${folder%:*}:${folder}"); done
-    # a label of SELinux's would keep it from the folders
-    podman run --rm --name "${CONTAINER}" --pull never --network "$2" --security-opt label=disable "${options[@]}" --entrypoint "$4" "$1" "${@:5}"
-  else
-    for folder in $3; do options+=(--mount "type=bind,src=${folder%:*},dst=${folder%:*},options=rbind:${folder##*:}"); done
-    [[ $2 == none ]] || options+=(--net-host)
-    kube_ctr run --rm "${options[@]}" "$(full_name "$1")" "${CONTAINER}" "${@:4}"
+  local name=$1
+  if ! is_runtime crio; then
+    kube_ctr images label "$(normalize_image_name "${name}")" io.cri-containerd.pinned=pinned > /dev/null 2>&1 || true
   fi
 }
 
-# Or what a killed run has left running, which may still write.
-end_container() {
-  is_live_system || return 0
-  if runtime_is crio; then
-    podman rm --force --time 0 "${CONTAINER}" > /dev/null 2>&1 || true
+# Flushes the container runtime's image store to disk. Runtimes record an image as complete while its unpacked files are
+# still in the page cache, so a power cut would leave a "complete" image of empty files.
+# Returns: 1 if the flush fails.
+flush_image_store() {
+  local dir
+  local -a dirs=()
+  while read -r dir; do
+    if [[ ${dir} == /* && -d ${dir} ]]; then
+      dirs+=("${dir}")
+    fi
+  done < <(list_image_store_dirs)
+  if ((${#dirs[@]} > 0)); then
+    sync -f -- "${dirs[@]}"
   else
-    kube_ctr tasks delete --force "${CONTAINER}" > /dev/null 2>&1 || true
-    kube_ctr containers delete "${CONTAINER}" > /dev/null 2>&1 || true
-    # of a run that was killed before it had a container
-    kube_ctr snapshots remove "${CONTAINER}" > /dev/null 2>&1 || true
+    sync
   fi
 }
 
-# MANIFESTS CONFIGURATION: kubeadm writes to MANIFESTS, where kubelet looks, so a private folder is mounted there.
-run_kubeadm() {
-  rm -rf -- "${PRIVATE:?}/manifests"
-  mkdir -- "${PRIVATE}/manifests"
-  # shellcheck disable=SC2016 # for the bash in there
-  unshare --mount --propagation private -- bash -c 'mount --bind -- "$1" "$2" && exec kubeadm init phase etcd local --config "$3"' \
-    kubeadm "${PRIVATE}/manifests" "$@"
+# Prints the directories in which the running container runtime keeps images, one per line. They are configurable, and
+# may be on different file systems.
+list_image_store_dirs() {
+  if is_runtime crio; then
+    podman info --format '{{.Store.GraphRoot}}' 2> /dev/null || true
+  else
+    kube_ctr plugins list --detailed 2> /dev/null | sed -nE 's/^[[:blank:]]+root[[:blank:]]+//p' || true
+  fi
+}
+
+# Prints the IDs of containerd's expiring leases, one per line. An import or a pull holds such a lease while it runs.
+list_import_leases() {
+  local lease details
+  if is_runtime crio; then
+    return 0
+  fi
+  while read -r lease details; do
+    if [[ ${details} == *containerd.io/gc.expire=* ]]; then
+      printf '%s\n' "${lease}"
+    fi
+  done < <(kube_ctr leases list 2> /dev/null || true)
+}
+
+# Records on disk that an archive is about to be imported, with everything that discard_unfinished_import needs.
+# The record has one line "image ID NAME" per image that the import adds, "id ID" if the runtime does not have that
+# image under any name, and "lease ID" per lease that exists already.
+# Arguments: the archive's path in the payload.
+# Returns: 1 if the record cannot be written.
+mark_import_started() {
+  local archive=$1 image_id name lease record=''
+  while read -r image_id name; do
+    if ! has_runtime_image_with_id "${image_id}" "${name}"; then
+      record+="image ${image_id} ${name}"$'\n'
+    fi
+    if ! image_digest "${image_id}" > /dev/null; then
+      record+="id ${image_id}"$'\n'
+    fi
+  done < <(list_bundled_images "${archive}")
+  for lease in $(list_import_leases); do
+    record+="lease ${lease}"$'\n'
+  done
+  write_state_file "${HOST_STATE_DIR}/importing" "${record}"
+}
+
+# Deletes the record that mark_import_started wrote.
+clear_import_mark() {
+  rm -f -- "${HOST_STATE_DIR}/importing" && sync -- "${HOST_STATE_DIR}"
+}
+
+# Removes whatever an unfinished import added to the container runtime. Importing over it would not repair it, because
+# runtimes skip the layers that they have already unpacked. Does nothing if no import is unfinished.
+# Returns: 1 if the runtime does not respond or still has one of the images. The record is then kept.
+discard_unfinished_import() {
+  local record='' keyword image_id name lease
+  has_unfinished_import || return 0
+  wait_for_runtime || return 1
+  read_text "${HOST_STATE_DIR}/importing" record
+  # The lease of a killed import would protect its layers from garbage collection for a day.
+  for lease in $(list_import_leases); do
+    if [[ ${record} != *"lease ${lease}"$'\n'* ]]; then
+      kube_ctr leases delete --sync "${lease}" > /dev/null 2>&1 || return 1
+    fi
+  done
+  while read -r keyword image_id name; do
+    if [[ ${keyword} == id ]]; then
+      name=${image_id}
+    elif [[ ${keyword} != image ]] || ! has_runtime_image_with_id "${image_id}" "${name}"; then
+      continue
+    fi
+    untag_image "${name}"
+    if image_digest "${name}" > /dev/null; then
+      return 1
+    fi
+  done <<< "${record}"
+  clear_import_mark
 }

@@ -1,38 +1,118 @@
 # shellcheck shell=bash
-# Snapshots: new files, which go again if they do not become whole.
+# Creation and removal of snapshot files.
 
-UNFINISHED='' # the one that is being written
+PARTIAL_SNAPSHOT=''        # The temporary file or directory of an unfinished snapshot. It is deleted on exit.
+SAVED_SNAPSHOT_CHECKSUM='' # The SHA-256 of the snapshot that this run has saved.
 
-# FILE COMMAND...: what the command prints. It gets its name when it is whole.
+# Saves a command's output as a snapshot. The file gets its final name only after its checksum has been verified.
+# Arguments: the path of the new snapshot; the command and its arguments.
+# Globals: PARTIAL_SNAPSHOT
+# Returns: nonzero if the snapshot is incomplete or the path already exists.
 write_snapshot() {
-  UNFINISHED=${1%/*}/.${1##*/}.$$.$(machine_id)
-  at_exit remove_unfinished
-  # whoever else may write there cannot lead root elsewhere with a link, and umask is nothing to a folder with a default ACL
-  (set -o noclobber && exec > "${UNFINISHED}" && { chmod o= /dev/fd/1 2> /dev/null || true; } && "${@:2}") \
-    && is_whole "${UNFINISHED}" && sync -- "${UNFINISHED}" || return 1
-  mv -nT -- "${UNFINISHED}" "$1" && [[ ! -e ${UNFINISHED} ]] && sync -- "${1%/*}/"
+  local file=$1
+  shift
+  name_partial_snapshot "${file}"
+  (
+    # With noclobber, another user who can write to the directory cannot redirect the output through a symbolic link.
+    set -o noclobber
+    exec > "${PARTIAL_SNAPSHOT}" || exit 1
+    # A default ACL on the directory overrides the umask.
+    chmod o= /dev/fd/1 2> /dev/null || true
+    "$@"
+  ) || return 1
+  publish_snapshot "${PARTIAL_SNAPSHOT}" "${file}"
 }
 
-remove_unfinished() {
-  [[ -z ${UNFINISHED} ]] || rm -f -- "${UNFINISHED}"
+# Saves a snapshot with etcdctl. The file gets its final name only after its checksum has been verified.
+# Arguments: the path of the new snapshot.
+# Globals: PARTIAL_SNAPSHOT
+# Returns: 1 if the snapshot was not saved. A warning then gives etcdctl's reason.
+write_snapshot_with_etcdctl() {
+  local file=$1 log_file status=0
+  name_partial_snapshot "${file}"
+  # The container can write only to this new directory, so it cannot damage other snapshots.
+  mkdir -m 700 -- "${PARTIAL_SNAPSHOT}" 2> /dev/null || return 1
+  log_file=${PARTIAL_SNAPSHOT}/log
+  if run_etcdctl none "${PARTIAL_SNAPSHOT}" "--command-timeout=${SNAPSHOT_TIMEOUT_SECONDS}s" \
+    snapshot save "${PARTIAL_SNAPSHOT}/snapshot" > "${log_file}" 2>&1; then
+    publish_snapshot "${PARTIAL_SNAPSHOT}/snapshot" "${file}" || status=1
+  else
+    warn "etcdctl could not save the snapshot: $(tail -n 1 -- "${log_file}" | head -c 300)" \
+      "Trying etcd's HTTP gateway instead, which is slower."
+    status=1
+  fi
+  remove_partial_snapshot
+  return "${status}"
 }
 
-# FOLDER: of this machine; other hosts may share the folder.
-remove_killed_snapshots() {
-  local left id pid
-  id=$(machine_id)
-  for left in "$1"/.*.db.*."${id}"; do
-    pid=${left%."${id}"} pid=${pid##*.}
-    ! is_number "${pid}" || [[ ! -f ${left} || -L ${left} || -d /proc/${pid} ]] || rm -f -- "${left}"
+# Chooses the temporary name for a snapshot, and arranges for it to be deleted on exit.
+# Arguments: the path of the new snapshot.
+# Globals: sets PARTIAL_SNAPSHOT.
+name_partial_snapshot() {
+  local file=$1
+  PARTIAL_SNAPSHOT=${file%/*}/.${file##*/}.$$.$(machine_id)
+  at_exit remove_partial_snapshot
+}
+
+# Verifies a temporary snapshot file, flushes it to disk, and gives it its final name.
+# Arguments: the temporary file; the final path.
+# Globals: sets SAVED_SNAPSHOT_CHECKSUM.
+# Returns: nonzero if the snapshot is incomplete or the path already exists.
+publish_snapshot() {
+  local partial=$1 file=$2 checksum_fd status=0
+  # The checksum of the whole file is computed at the same time as the one that etcd embeds.
+  exec {checksum_fd}< <(openssl dgst -sha256 -r 2> /dev/null < "${partial}")
+  is_snapshot_intact "${partial}" && sync -- "${partial}" || status=1
+  read -r SAVED_SNAPSHOT_CHECKSUM _ <&"${checksum_fd}" || status=1
+  exec {checksum_fd}<&-
+  ((status == 0)) || return 1
+  mv -nT -- "${partial}" "${file}" || return 1
+  # mv -n may report success without moving anything if the target exists.
+  [[ ! -e ${partial} ]] || return 1
+  sync -- "${file%/*}/"
+}
+
+# Deletes the temporary file of this run's snapshot, if there is one.
+remove_partial_snapshot() {
+  if [[ -n ${PARTIAL_SNAPSHOT} ]]; then
+    rm -rf -- "${PARTIAL_SNAPSHOT}"
+  fi
+}
+
+# Deletes the temporary snapshot files that killed runs left in the given directory.
+# Only this machine's files are deleted, because several hosts may share the directory.
+remove_stale_partial_snapshots() {
+  local dir=$1 file this_machine pid
+  this_machine=$(machine_id)
+  for file in "${dir}"/.*.db.*."${this_machine}"; do
+    pid=${file%."${this_machine}"}
+    pid=${pid##*.}
+    if is_number "${pid}" && [[ -e ${file} && ! -L ${file} && ! -d /proc/${pid} ]]; then
+      rm -rf -- "${file}"
+    fi
   done
 }
 
-make_snapshot_folder() {
-  mkdir -p -- "$1"
+# Creates the given snapshot directory and its parents. The directory is not journaled, so a rollback keeps it.
+create_snapshot_dir() {
+  local dir=$1
+  mkdir -p -- "${dir}"
 }
 
+# Records next to the given snapshot that it belongs to this member.
+mark_snapshot_owner() {
+  local file=$1
+  (set -o noclobber && describe_snapshot_owner > "${file%/*}/.${file##*/}.owner") 2> /dev/null
+}
+
+# Deletes the given snapshot file and the record of its owner.
+# Returns: 1 if the file is not one of this host's scheduled snapshots.
 remove_old_snapshot() {
-  [[ $1 == "${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-"*-scheduled.db ]] || refuse_effect "to remove $1" || return 1
-  rm -f -- "$1"
-  log_effect "removed $1"
+  local file=$1
+  if [[ ${file} != "${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-"*-scheduled.db ]]; then
+    log_refused_effect "remove ${file}, which is not one of this host's scheduled snapshots"
+    return 1
+  fi
+  rm -f -- "${file}" "${file%/*}/.${file##*/}.owner"
+  log_effect "removed ${file}"
 }

@@ -1,27 +1,35 @@
 # shellcheck shell=bash
-# systemd's units and etcd's processes.
+# Control of systemd units.
 
-# UNIT WORD...: for kubelet and our own units alone.
+# Runs systemctl on kubelet.service or a bundlegen unit. Any other unit is refused.
+# Arguments: the unit; the systemctl command and its options.
+# Returns: 1 if the unit is refused or systemctl fails.
 control_unit() {
-  [[ $1 == @(kubelet.service|bundlegen-+([a-z]).@(service|timer)) ]] || refuse_effect "to change ${1:-no unit}" || return 1
-  systemctl "${@:2}" "$1" > /dev/null 2>&1 || return 1
-  log_effect "${*:2} $1"
+  local unit=$1
+  shift
+  if [[ ${unit} != @(kubelet.service|bundlegen-+([a-z]).@(service|timer)) ]]; then
+    log_refused_effect "control the systemd unit '${unit}'"
+    return 1
+  fi
+  systemctl "$@" "${unit}" > /dev/null 2>&1 || return 1
+  # systemctl does not flush the symbolic links that it creates or removes.
+  if [[ $1 == @(enable|disable) ]]; then
+    sync -f -- /etc/systemd/system || return 1
+  fi
+  log_effect "$* ${unit}"
 }
 
+# Makes systemd reload its unit files.
 reload_systemd() {
   systemctl daemon-reload
 }
 
-# PID: if it is this member's etcd. kubelet starts it again as long as there is its manifest.
-end_etcd_process() {
-  find_etcd
-  [[ " ${ETCD_PIDS[*]-} " == *" $1 "* ]] && kill -TERM "$1" 2> /dev/null || return 0
-  log_effect "asked etcd (process $1) to end"
-}
-
+# Stops and disables the systemd timers among the given file paths. Other paths and errors are ignored.
 disable_timers() {
   local path
   for path in "$@"; do
-    ! is_live_system || [[ ${path} != /etc/systemd/system/*.timer ]] || control_unit "${path##*/}" disable --now || true
+    if is_live_system && [[ ${path} == /etc/systemd/system/*.timer ]]; then
+      control_unit "${path##*/}" disable --now || true
+    fi
   done
 }

@@ -1,168 +1,178 @@
 # shellcheck shell=bash
-# etcd is asked over HTTP/1.0, whose answers are never chunked: with openssl, and at its metrics port with bash alone.
+# The read-only etcd client. It uses openssl for TLS, and HTTP/1.0 so that responses are never chunked.
+# Requests that change the cluster go through effects/etcd_client.sh.
 
-HTTP_STATUS='' # three digits, or empty: no answer
-HTTP_BODY=''
-HTTP_CLUSTER='' # the cluster of a member that was asked as a peer, in hexadecimal digits
-# For a single answer, a `local` of that name changes these.
-ASK_SECONDS=6
-ASK_BYTES=16384 # what is asked may be nothing of ours, and go on for ever
-KEYS=host       # whose keys are used: the host's, the bundle's, or those that undoing brings back (`earlier`)
+# The only requests that this client sends. etcd's gRPC gateway uses POST for reads as well as for writes.
+readonly READ_ONLY_REQUESTS=(
+  'GET /health'
+  'GET /members'
+  'GET /metrics'
+  'GET /version'
+  'POST /v3/cluster/member/list'
+  'POST /v3/kv/range'
+  'POST /v3/maintenance/alarm'
+  'POST /v3/maintenance/hashkv'
+  'POST /v3/maintenance/snapshot'
+  'POST /v3/maintenance/status'
+)
 
-# NAME VARIABLE: of this file in etcd's PKI folder
-key_file() {
-  local path=${CONF[PKI_DIR]}/etcd/$1
-  case ${KEYS} in
-    bundle) payload_file "${path}" "$2" ;;
-    earlier) printf -v "$2" '%s' "${EARLIER[${path}]:-${path}}" ;;
-    *) printf -v "$2" '%s' "${path}" ;;
-  esac
-}
+HTTP_STATUS=''     # the three-digit status of the last response; empty if there was no response
+HTTP_BODY=''       # the body of the last response
+HTTP_CLUSTER_ID='' # the cluster ID in a response from a peer port, in hexadecimal
 
-# Sealed keys count once they are open.
-has_bundle_keys() {
-  local KEYS=bundle file
-  key_file healthcheck-client.key file
-  [[ -f ${file} && -r ${file} ]]
-}
+# A caller can override each of the next three settings by declaring a local variable of the same name.
+REQUEST_TIMEOUT_SECONDS=6
+MAX_RESPONSE_BYTES=16384 # The server might not be etcd, and might never stop sending.
 
-# ADDRESS PORT [OPTION...]: replaces the shell, so call it in a subshell.
-connect_tls() {
-  local pair=healthcheck-client place ca certificate key text=''
-  local -a chain=()
-  [[ $2 != "${CONF[PEER_PORT]}" ]] || pair=peer
-  authority "$1" "$2" place
-  key_file ca.crt ca
-  key_file "${pair}.crt" certificate
-  key_file "${pair}.key" key
-  # of what is named as a certificate, openssl sends the first one alone
-  [[ ! -r ${certificate} ]] || read_text "${certificate}" text
-  [[ ${text} != *'-----BEGIN '*'-----BEGIN '* ]] || chain=(-cert_chain "${certificate}")
-  # what outlives this run must not keep its lock
-  exec timeout "${ASK_SECONDS}" openssl s_client -connect "${place}" -CAfile "${ca}" -cert "${certificate}" -key "${key}" \
-    "${chain[@]}" "${@:3}" 9>&-
-}
-
-# ADDRESS PORT METHOD PATH [JSON]: for a subshell, as connect_tls.
-send_request() {
-  local body=${5-} place request
-  authority "$1" "$2" place
-  # the newline that bash adds to what is sent is part of the body
-  printf -v request '%s %s HTTP/1.0\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s' \
-    "$3" "$4" "${place}" "$((${#body} + 1))" "${body}"
-  connect_tls "$1" "$2" -quiet -verify_return_error -verify_ip "$1" <<< "${request}" 2> /dev/null
-}
-
-# etcd keeps a peer's connection open for 5 s after its one line.
-read_reply() {
-  local line='' end='' count
-  HTTP_STATUS='' HTTP_BODY='' HTTP_CLUSTER=''
-  IFS= read -r -n 1000 line || true
-  [[ ${line} =~ ^HTTP/1\.[01]\ ([0-9]{3}) ]] || return 1
-  HTTP_STATUS=${BASH_REMATCH[1]}
-  for ((count = 0; count < 100; count++)); do
-    { IFS= read -r -n 1000 line && [[ ${line} != $'\r' ]]; } || break
-    [[ ! ${line,,} =~ ^x-etcd-cluster-id:\ ?([0-9a-f]{1,16}) ]] || HTTP_CLUSTER=${BASH_REMATCH[1]} end=$'\n'
+# Tests whether a request is listed in READ_ONLY_REQUESTS.
+# Arguments: method, path, JSON body (may be empty).
+is_read_only_request() {
+  local method=$1 path=$2 body=$3 allowed
+  # The same endpoint raises and clears alarms. Only the body selects the action.
+  if [[ ${path} == /v3/maintenance/alarm && ${body} != '{"action":"GET"}' ]]; then
+    return 1
+  fi
+  for allowed in "${READ_ONLY_REQUESTS[@]}"; do
+    if [[ "${method} ${path}" == "${allowed}" ]]; then
+      return 0
+    fi
   done
-  IFS= read -r -d "${end}" -n "${ASK_BYTES}" HTTP_BODY || true
+  return 1
 }
 
-# ADDRESS METHOD PATH [JSON]
-ask() {
-  read_reply < <(send_request "$1" "${CONF[CLIENT_PORT]}" "${@:2}")
-}
-
-# ADDRESS PATH JSON: fills VALUE; fails unless the status is 200.
-ask_json() {
-  ask "$1" POST "$2" "$3" && [[ ${HTTP_STATUS} == 200 ]] && read_json "${HTTP_BODY}"
-}
-
-# ADDRESS
-ask_status() {
-  ask_json "$1" /v3/maintenance/status '{}'
-}
-
-ALARM='' # `unknown` if the member does not say
-
-# ADDRESS: is there no alarm?
-ask_alarm() {
-  ALARM=unknown
-  ask_json "$1" /v3/maintenance/alarm '{"action":"GET"}' || return 1
-  [[ ! ${VALUE[alarms.0.alarm]-} =~ ^[A-Z]{0,20}$ ]] || ALARM=${VALUE[alarms.0.alarm]-}
-  [[ -z ${ALARM} ]]
-}
-
-# ADDRESS: for the member list, which peers get without a leader.
-ask_peer() {
-  read_reply < <(send_request "$1" "${CONF[PEER_PORT]}" GET /members)
-}
-
-declare -A STATUS_FROM=() BODY_FROM=() CLUSTER_FROM=() # by name: what ask_all was answered
-
-# PORT METHOD PATH JSON NAME=ADDRESS...: all at once.
-ask_all() {
-  local member fd
-  local -A streams=()
-  STATUS_FROM=() BODY_FROM=() CLUSTER_FROM=()
-  for member in "${@:5}"; do
-    exec {fd}< <(send_request "${member#*=}" "${@:1:4}")
-    streams[${member%%=*}]=${fd}
-  done
-  for member in "${!streams[@]}"; do
-    fd=${streams[${member}]}
-    read_reply <&"${fd}" || true
-    exec {fd}<&-
-    STATUS_FROM[${member}]=${HTTP_STATUS} BODY_FROM[${member}]=${HTTP_BODY} CLUSTER_FROM[${member}]=${HTTP_CLUSTER}
-  done
-}
-
-# ADDRESS: in openssl's words.
-why_no_answer() {
-  local said pattern=$'(verify error:[^\n]*|(ee|ca) key too small|[Cc]onnection refused|[Nn]o route to host|alert [^\n]*)'
-  said=$(connect_tls "$1" "${CONF[CLIENT_PORT]}" -quiet -verify_return_error -verify_ip "$1" 2>&1 > /dev/null <<< $'GET /health HTTP/1.0\r\n\r') || true
-  if [[ ${said} =~ ${pattern} ]]; then
-    printf '%s' "${BASH_REMATCH[1]}"
-  else
-    printf 'no answer within %s seconds' "${ASK_SECONDS}"
+# Exits with EXIT_FAILED unless a request is read-only. An exit from a subshell would look like a member that does not
+# respond, so a function that sends from a subshell must call this before starting it.
+# Arguments: method, path, optional JSON body.
+require_read_only_request() {
+  local method=$1 path=$2 body=${3-}
+  if ! is_read_only_request "${method}" "${path}" "${body}"; then
+    fail "internal error: the read-only etcd client refused to send ${method} ${path}" \
+      "This is a bug in bundlegen. Report it together with this message."
   fi
 }
 
-# ADDRESS PORT: valid or not.
-shown_certificate() {
-  connect_tls "$1" "$2" 2> /dev/null < /dev/null | openssl x509 2> /dev/null || true
+# Connects standard input and output to a TLS port, with the peer certificate for the peer port and the client
+# certificate for any other. Replaces the shell, so call it in a subshell.
+# Arguments: address, port, further options for `openssl s_client`.
+connect_tls() {
+  local address=$1 port=$2 key_pair=healthcheck-client host_port ca_file cert_file key_file cert_pem=''
+  local -a chain_option=()
+  if [[ ${port} == "${CONF[PEER_PORT]}" ]]; then
+    key_pair=peer
+  fi
+  format_host_port "${address}" "${port}" host_port
+  get_pki_file ca.crt ca_file
+  get_pki_file "${key_pair}.crt" cert_file
+  get_pki_file "${key_pair}.key" key_file
+  if [[ -r ${cert_file} ]]; then
+    read_text "${cert_file}" cert_pem
+  fi
+  # With -cert alone, openssl sends only the first certificate in the file.
+  if [[ ${cert_pem} == *'-----BEGIN '*'-----BEGIN '* ]]; then
+    chain_option=(-cert_chain "${cert_file}")
+  fi
+  # Descriptor 9 holds the installer's lock. Close it, because openssl may outlive this run.
+  exec timeout "${REQUEST_TIMEOUT_SECONDS}" openssl s_client -connect "${host_port}" -CAfile "${ca_file}" \
+    -cert "${cert_file}" -key "${key_file}" "${chain_option[@]}" "${@:3}" 9>&-
 }
 
-# ADDRESS PORT [OPTION...]: does this host trust the certificate there? Fails with 2 if there is none.
-shows_trusted() {
-  local text answered=$'\n *Verify return code: ([0-9]+)' # the first one: what the member itself says comes after it
-  text=$(connect_tls "$@" 2> /dev/null < /dev/null | head -c "${ASK_BYTES}" | tr -d '\0') || true
-  [[ ${text} == *'Server certificate'* ]] || return 2
-  [[ ${text} =~ ${answered} && ${BASH_REMATCH[1]} == 0 ]]
+# Builds an HTTP/1.0 request, to be sent as a here-string.
+# Arguments: result variable, address, port, method, path, JSON body.
+format_http_request() {
+  local _result=$1 _address=$2 _port=$3 _method=$4 _path=$5 _body=$6 _authority
+  format_host_port "${_address}" "${_port}" _authority
+  # Content-Length includes the newline that bash appends to a here-string.
+  printf -v "${_result}" \
+    '%s %s HTTP/1.0\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s' \
+    "${_method}" "${_path}" "${_authority}" "$((${#_body} + 1))" "${_body}"
 }
 
-# What is installed here may have had another port.
-metrics_url() {
-  installed_value METRICS_URL || printf '%s' "${CONF[METRICS_URL]}"
+# Sends a read-only request over TLS. Replaces the shell, so call it in a subshell.
+# Arguments: address, port, method, path, optional JSON body.
+# Outputs: the raw HTTP response.
+send_tls_request() {
+  local address=$1 port=$2 method=$3 path=$4 body=${5-} request
+  require_read_only_request "${method}" "${path}" "${body}"
+  format_http_request request "${address}" "${port}" "${method}" "${path}" "${body}"
+  connect_tls "${address}" "${port}" -quiet -verify_return_error -verify_ip "${address}" <<< "${request}" 2> /dev/null
 }
 
-# PATH: while etcd is down, any user could listen there.
-ask_metrics_port() {
-  local url address pid
-  url=$(metrics_url)
-  address=$(address_of_url "${url}")
-  HTTP_STATUS='' HTTP_BODY=''
-  read_sockets
-  find_listeners "${address}" "${url##*:}"
-  find_etcd
-  for pid in "${LISTENERS[@]}"; do
-    [[ " ${ETCD_PIDS[*]} " == *" ${pid} "* ]] || return 1
+# Parses an HTTP response from standard input, with limits on the size of the headers and the body.
+# Globals: sets HTTP_STATUS, HTTP_BODY and HTTP_CLUSTER_ID.
+# Returns: 1 if the input does not start with an HTTP status line.
+read_http_response() {
+  local line='' body_delimiter='' header_count
+  HTTP_STATUS='' HTTP_BODY='' HTTP_CLUSTER_ID=''
+  IFS= read -r -n 1000 line || true
+  [[ ${line} =~ ^HTTP/1\.[01]\ ([0-9]{3}) ]] || return 1
+  HTTP_STATUS=${BASH_REMATCH[1]}
+  for ((header_count = 0; header_count < 100; header_count++)); do
+    if ! IFS= read -r -n 1000 line || [[ ${line} == $'\r' ]]; then
+      break
+    fi
+    if [[ ${line,,} =~ ^x-etcd-cluster-id:\ ?([0-9a-f]{1,16}) ]]; then
+      HTTP_CLUSTER_ID=${BASH_REMATCH[1]}
+      # A peer port sends a one-line body and then keeps the connection open for 5 seconds. Do not wait for that.
+      body_delimiter=$'\n'
+    fi
   done
-  ((${#LISTENERS[@]} > 0)) && read_reply < <(request_plain "${address}" "${url##*:}" "$1")
+  IFS= read -r -d "${body_delimiter}" -n "${MAX_RESPONSE_BYTES}" HTTP_BODY || true
 }
 
-# ADDRESS PORT PATH: for a subshell, as connect_tls.
-request_plain() {
-  # shellcheck disable=SC2016  # the inner shell expands its own arguments
-  exec timeout "${ASK_SECONDS}" /bin/bash -p -c \
-    'exec 3<> "/dev/tcp/$1/$2" && printf "GET %s HTTP/1.0\r\nHost: localhost\r\n\r\n" "$3" >&3 && exec cat <&3' _ "$@" 2> /dev/null
+# The responses to the last etcd_request_all, by member name.
+declare -A HTTP_STATUS_BY_MEMBER=() HTTP_BODY_BY_MEMBER=() CLUSTER_ID_BY_MEMBER=()
+
+# Sends the same read-only request to several members in parallel.
+# Arguments: port, method, path, JSON body (may be empty), then NAME=ADDRESS for each member.
+# Globals: sets HTTP_STATUS_BY_MEMBER, HTTP_BODY_BY_MEMBER and CLUSTER_ID_BY_MEMBER.
+etcd_request_all() {
+  local port=$1 method=$2 path=$3 body=$4 member name fd
+  local -A fd_by_name=()
+  require_read_only_request "${method}" "${path}" "${body}"
+  HTTP_STATUS_BY_MEMBER=() HTTP_BODY_BY_MEMBER=() CLUSTER_ID_BY_MEMBER=()
+  for member in "${@:5}"; do
+    exec {fd}< <(send_tls_request "${member#*=}" "${port}" "${method}" "${path}" "${body}")
+    fd_by_name[${member%%=*}]=${fd}
+  done
+  for name in "${!fd_by_name[@]}"; do
+    fd=${fd_by_name[${name}]}
+    read_http_response <&"${fd}" || true
+    exec {fd}<&-
+    HTTP_STATUS_BY_MEMBER[${name}]=${HTTP_STATUS}
+    HTTP_BODY_BY_MEMBER[${name}]=${HTTP_BODY}
+    CLUSTER_ID_BY_MEMBER[${name}]=${HTTP_CLUSTER_ID}
+  done
+}
+
+# Connects to a member's client port and prints the reason that openssl gives for the failure.
+# Arguments: address.
+describe_connection_failure() {
+  local address=$1 errors
+  local pattern=$'(verify error:[^\n]*|(ee|ca) key too small|[Cc]onnection refused|[Nn]o route to host|alert [^\n]*)'
+  errors=$(connect_tls "${address}" "${CONF[CLIENT_PORT]}" -quiet -verify_return_error -verify_ip "${address}" \
+    2>&1 > /dev/null <<< $'GET /health HTTP/1.0\r\n\r') || true
+  if [[ ${errors} =~ ${pattern} ]]; then
+    printf '%s' "${BASH_REMATCH[1]}"
+  else
+    printf 'no response within %s seconds' "${REQUEST_TIMEOUT_SECONDS}"
+  fi
+}
+
+# Prints the certificate that a server presents, in PEM format, whether or not it is valid.
+# Arguments: address, port.
+# Outputs: nothing if the server presents no certificate.
+fetch_server_certificate() {
+  local address=$1 port=$2
+  connect_tls "${address}" "${port}" 2> /dev/null < /dev/null | openssl x509 2> /dev/null || true
+}
+
+# Tests whether a server presents a certificate that this host trusts.
+# Arguments: address, port, further options for `openssl s_client`.
+# Returns: 0 if the certificate is trusted, 1 if it is not, 2 if the server presents none.
+has_trusted_certificate() {
+  local output pattern=$'\n *Verify return code: ([0-9]+)'
+  output=$(connect_tls "$@" 2> /dev/null < /dev/null | head -c "${MAX_RESPONSE_BYTES}" | tr -d '\0') || true
+  [[ ${output} == *'Server certificate'* ]] || return 2
+  # Only the first match is openssl's own. Any later one is data that the server sent.
+  [[ ${output} =~ ${pattern} && ${BASH_REMATCH[1]} == 0 ]]
 }

@@ -1,98 +1,133 @@
 # shellcheck shell=bash
-# Container images, in the runtime and in the bundle.
+# Container images in the runtime and in the bundle.
 
-# WORD...: ctr, for what kubelet uses. Without the socket it would wait ten seconds.
+# Runs ctr in the containerd namespace that kubelet uses.
+# Arguments: passed to ctr.
+# Returns: ctr's status, or 1 at once if the socket is missing (ctr would wait ten seconds for it).
 kube_ctr() {
   local socket=${CONF[RUNTIME_ENDPOINT]#unix://}
   [[ -S ${socket} ]] && ctr --address "${socket}" --namespace k8s.io "$@"
 }
 
-image_store() {
-  if runtime_is crio; then printf /var/lib/containers; else printf /var/lib/containerd; fi
-}
-
-import_command() {
-  if runtime_is crio; then printf 'podman load --input FILE'; else printf 'ctr -n k8s.io images import FILE'; fi
-}
-
-# [ARCHIVE]: "ID NAME" of each image in it, or in any; images/LIST has "ID ARCHIVE NAME".
-carried_images() {
-  local id archive name
-  [[ -f ${HERE}/images/LIST ]] || return 0
-  while read -r id archive name; do
-    [[ -n ${1-} && images/${archive} != "$1" ]] || printf '%s %s\n' "${id}" "${name}"
-  done < "${HERE}/images/LIST"
-}
-
-# NAME: as runtimes keep it: what names no registry is Docker's.
-full_name() {
-  local registry=${1%%/*} rest=${1#*/}
-  if [[ $1 != */* || ${registry} != localhost && ${registry} != *[.:]* ]]; then
-    registry=docker.io rest=$1
-  fi
-  [[ ${registry} != docker.io || ${rest} == */* ]] || rest=library/${rest}
-  printf '%s/%s' "${registry}" "${rest}"
-}
-
-# NAME: is it in an archive of this bundle?
-carries_image() {
-  [[ $(carried_images)$'\n' == *" $(full_name "$1")"$'\n'* ]]
-}
-
-# NAME: fails if the runtime has nothing under this name.
-image_digest() {
-  local digest=''
-  if runtime_is crio; then
-    digest=sha256:$(podman image inspect --format '{{.Id}}' "$1" 2> /dev/null) || return 1
+# Prints the directory in which the container runtime stores images by default.
+image_store_dir() {
+  if is_runtime crio; then
+    printf /var/lib/containers
   else
-    # below the names of the columns
-    { read -r _ && read -r _ _ digest _; } < <(kube_ctr images list "name==$1" 2> /dev/null) || return 1
+    printf /var/lib/containerd
+  fi
+}
+
+# Prints the command that imports an image archive into the container runtime, for use in hints.
+import_command() {
+  if is_runtime crio; then
+    printf 'podman load --input FILE'
+  else
+    printf 'ctr -n k8s.io images import FILE'
+  fi
+}
+
+# Lists the images in the bundle, according to images/LIST.
+# Arguments: optional archive path, such as images/etcd.tar, to list only the images in that archive.
+# Outputs: one line "ID NAME" per image.
+list_bundled_images() {
+  local selected_archive=${1-} image_id archive name
+  [[ -f ${PAYLOAD_DIR}/images/LIST ]] || return 0
+  while read -r image_id archive name; do
+    if [[ -z ${selected_archive} || images/${archive} == "${selected_archive}" ]]; then
+      printf '%s %s\n' "${image_id}" "${name}"
+    fi
+  done < "${PAYLOAD_DIR}/images/LIST"
+}
+
+# Prints an image name in the fully qualified form that runtimes store. The default registry is Docker Hub.
+# Arguments: image name.
+normalize_image_name() {
+  local name=$1 registry=${1%%/*} repository=${1#*/}
+  if [[ ${name} != */* || (${registry} != localhost && ${registry} != *[.:]*) ]]; then
+    registry=docker.io
+    repository=${name}
+  fi
+  if [[ ${registry} == docker.io && ${repository} != */* ]]; then
+    repository=library/${repository}
+  fi
+  printf '%s/%s' "${registry}" "${repository}"
+}
+
+# Tests whether one of the bundle's archives contains an image.
+# Arguments: image name.
+has_bundled_image() {
+  local name=$1
+  [[ $(list_bundled_images)$'\n' == *" $(normalize_image_name "${name}")"$'\n'* ]]
+}
+
+# Prints the digest that the runtime has for an image: the image ID with CRI-O, the manifest digest with containerd.
+# Arguments: image name.
+# Returns: 1 if the runtime has no image with that name.
+image_digest() {
+  local name=$1 digest=''
+  if is_runtime crio; then
+    digest=sha256:$(podman image inspect --format '{{.Id}}' "${name}" 2> /dev/null) || return 1
+  else
+    # The first line holds the column headings.
+    { read -r _ && read -r _ _ digest _; } < <(kube_ctr images list "name==${name}" 2> /dev/null) || return 1
   fi
   [[ -n ${digest} ]] && printf '%s' "${digest}"
 }
 
-# ID NAME: a tag alone may have moved to another image.
-runtime_holds() {
-  local digest
-  digest=$(image_digest "$2") || return 1
-  if runtime_is crio; then [[ ${digest} == "$1" ]]; else has_id "${digest}" "$1"; fi
-}
-
-# NAME: 0 yes, 1 no, 2 nothing here can tell.
-runtime_has_image() {
-  local found
-  if have crictl; then
-    found=$(crictl --runtime-endpoint "${CONF[RUNTIME_ENDPOINT]}" --image-endpoint "${CONF[RUNTIME_ENDPOINT]}" \
-      images --quiet "$1" 2> /dev/null) || return 2
-  elif runtime_is crio; then
-    found=$(podman images --quiet "$1" 2> /dev/null) || return 2
+# Tests whether the runtime has an image with both this ID and this name. The name alone is not enough, because a tag
+# can be moved to another image.
+# Arguments: image ID, image name.
+has_runtime_image_with_id() {
+  local image_id=$1 name=$2 digest
+  digest=$(image_digest "${name}") || return 1
+  if is_runtime crio; then
+    [[ ${digest} == "${image_id}" ]]
   else
-    found=$(kube_ctr images list --quiet "name==$(full_name "$1")" 2> /dev/null) || return 2
+    has_image_id "${digest}" "${image_id}"
   fi
-  [[ -n ${found} ]]
 }
 
-MANIFEST_IMAGE=''
-
-# VARIABLE: what the manifest will name. kubeadm's patch release decides, unless the bundle says.
-etcd_image() {
-  local config listed
-  if [[ -z ${MANIFEST_IMAGE} ]]; then
-    MANIFEST_IMAGE=${CONF[ETCD_IMAGE]}
-    if [[ ${CONF[ETCD_IMAGE_EXACT]} == no ]] && have kubeadm; then
-      payload_file "${CONF[KUBEADM_CONFIG]}" config
-      listed=$(kubeadm config images list --config "${config}" 2> /dev/null) || true
-      [[ ! ${listed} =~ ([^[:space:]]+/etcd:[^[:space:]]+) ]] || MANIFEST_IMAGE=${BASH_REMATCH[1]}
-    fi
+# Tests whether the runtime has an image with the given name.
+# Arguments: image name.
+# Returns: 0 if it has, 1 if it has not, 2 if the runtime could not be queried.
+has_runtime_image() {
+  local name=$1 matches
+  if has_command crictl; then
+    matches=$(crictl --runtime-endpoint "${CONF[RUNTIME_ENDPOINT]}" --image-endpoint "${CONF[RUNTIME_ENDPOINT]}" \
+      images --quiet "${name}" 2> /dev/null) || return 2
+  elif is_runtime crio; then
+    matches=$(podman images --quiet "${name}" 2> /dev/null) || return 2
+  else
+    matches=$(kube_ctr images list --quiet "name==$(normalize_image_name "${name}")" 2> /dev/null) || return 2
   fi
-  printf -v "$1" '%s' "${MANIFEST_IMAGE}"
+  [[ -n ${matches} ]]
 }
 
-# What the runtime starts every Pod with.
-sandbox_image() {
-  local key image=''
-  for key in sandbox_image sandbox pause_image; do
-    [[ -n ${image} ]] || runtime_setting "${key}" image
-  done
-  printf '%s' "${image:-${CONF[PAUSE_IMAGE]}}"
+# Tests whether the bundle's runtime endpoint belongs to the given runtime.
+# Arguments: `containerd` or `crio`.
+is_runtime() {
+  local name=$1
+  [[ ${CONF[RUNTIME_ENDPOINT]} == *"${name}"* ]]
+}
+
+# Prints the name of the tool that imports and runs images: podman for CRI-O, otherwise ctr.
+get_image_tool() {
+  if is_runtime crio; then
+    printf podman
+  else
+    printf ctr
+  fi
+}
+
+# Tests whether an image import was started but not flushed to disk. Its images may be damaged.
+has_unfinished_import() {
+  [[ -f ${HOST_STATE_DIR}/importing ]]
+}
+
+# Tests whether an unfinished import includes the given image.
+# Arguments: image ID, image name.
+is_in_unfinished_import() {
+  local image_id=$1 name=$2
+  has_unfinished_import && grep -qxF -- "image ${image_id} ${name}" "${HOST_STATE_DIR}/importing"
 }

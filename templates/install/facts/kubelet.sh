@@ -1,73 +1,71 @@
 # shellcheck shell=bash
-# kubelet.service, as systemd has it in force; kubelet and kubeadm.
+# The state of kubelet.service in systemd.
 
-# NAME
-unit_property() {
-  local line
-  line=$(systemctl show -p "$1" kubelet.service 2> /dev/null) || return 1
+# Prints a systemd property of kubelet.service.
+# Arguments: property name.
+# Returns: 1 if systemctl fails.
+kubelet_unit_property() {
+  local property=$1 line
+  line=$(systemctl show -p "${property}" kubelet.service 2> /dev/null) || return 1
   printf '%s' "${line#*=}"
 }
 
-# enabled|active: The package restarts a kubelet without configuration for ever, so `activating` is normal then.
+# Prints the output of `systemctl is-enabled` or `systemctl is-active` for kubelet, or `none` if there is no output or
+# --root is in use. `activating` is normal before an install: a packaged kubelet restarts until it is configured.
+# Arguments: `enabled` or `active`.
 kubelet_state() {
-  local state=''
-  [[ -n ${ROOT} ]] || state=$(systemctl "is-$1" kubelet.service 2> /dev/null) || true
+  local aspect=$1 state=''
+  if [[ -z ${ROOT} ]]; then
+    state=$(systemctl "is-${aspect}" kubelet.service 2> /dev/null) || true
+  fi
   printf '%s' "${state:-none}"
 }
 
-# A unit without an [Install] section may still be wanted by another unit.
-starts_at_boot() {
+# Tests whether systemd starts kubelet at boot.
+is_kubelet_enabled_at_boot() {
   case $(kubelet_state enabled) in
     enabled) return 0 ;;
     static | linked | indirect | generated | alias)
-      [[ -n $(unit_property WantedBy || true) || -n $(unit_property RequiredBy || true) ]]
+      # A unit without an [Install] section still starts if another unit wants or requires it.
+      [[ -n $(kubelet_unit_property WantedBy || true) || -n $(kubelet_unit_property RequiredBy || true) ]]
       ;;
     *) return 1 ;;
   esac
 }
 
-readonly ENABLE_IT='systemctl unmask kubelet.service; systemctl enable kubelet.service
-If its unit has no [Install] section, add one first: WantedBy=multi-user.target'
+readonly ENABLE_KUBELET_HINT='Enable kubelet: systemctl unmask kubelet.service; systemctl enable kubelet.service
+If the unit file has no [Install] section, first add one that contains WantedBy=multi-user.target.'
 
-kubelet_uses_our_config() {
-  local command
-  command=$(unit_property ExecStart) || return 1
-  [[ ${command} == *--config[=\ ]"${CONF[KUBELET_CONFIG]}"[\ \;]* ]]
+# Tests whether systemd starts kubelet with the bundle's configuration file.
+is_kubelet_using_bundle_config() {
+  local exec_start
+  exec_start=$(kubelet_unit_property ExecStart) || return 1
+  [[ ${exec_start} == *--config[=\ ]"${CONF[KUBELET_CONFIG]}"[\ \;]* ]]
 }
 
-KUBELET_VERSION='' KUBEADM_VERSION='' # each is asked once
-
-# VARIABLE
-kubelet_version() {
-  [[ -n ${KUBELET_VERSION} ]] || first_line KUBELET_VERSION "${CONF[KUBELET_BINARY]}" --version
-  printf -v "$1" '%s' "${KUBELET_VERSION}"
-}
-
-# VARIABLE
-kubeadm_version() {
-  [[ -n ${KUBEADM_VERSION} ]] || first_line KUBEADM_VERSION kubeadm version -o short
-  printf -v "$1" '%s' "${KUBEADM_VERSION}"
-}
-
-# TEXT VARIABLE: the N of the first v1.N; fails without one.
-read_minor_version() {
-  [[ $1 =~ v1\.(0|[1-9][0-9]{0,3}) ]] && printf -v "$2" '%s' "${BASH_REMATCH[1]}"
-}
-
-# VARIABLE
-kubelet_minor() {
-  local text
-  kubelet_version text
-  read_minor_version "${text}" "$1"
-}
-
-# LINES
+# Prints the last lines of kubelet's log, or nothing if journalctl is not available.
+# Arguments: number of lines.
 kubelet_log() {
-  ! have journalctl || journalctl --unit kubelet.service --lines "$1" --no-pager --output cat 2> /dev/null || true
+  local line_count=$1
+  if has_command journalctl; then
+    journalctl --unit kubelet.service --lines "${line_count}" --no-pager --output cat 2> /dev/null || true
+  fi
 }
 
-kubelet_gives_up() {
+# Tests whether kubelet is down after systemd has restarted it at least five times since KUBELET_RESTART_BASELINE.
+is_kubelet_crash_looping() {
   local restarts
-  number restarts "$(unit_property NRestarts || true)" || return 1
-  ((restarts >= RESTARTS_BEFORE + 5)) && [[ $(kubelet_state active) != active ]]
+  parse_number restarts "$(kubelet_unit_property NRestarts || true)" || return 1
+  ((restarts >= KUBELET_RESTART_BASELINE + 5)) && [[ $(kubelet_state active) != active ]]
+}
+
+# Tests whether the running kubelet is not the installed binary, as after a package upgrade without a restart.
+# The new kubelet may then re-create the etcd container, because versions differ in how they hash its specification.
+is_kubelet_upgrade_pending() {
+  local pid executable
+  is_live_system || return 1
+  parse_number pid "$(kubelet_unit_property MainPID || true)" || return 1
+  executable=$(readlink -- "/proc/${pid}/exe" 2> /dev/null) || return 1
+  # The process has another name while a wrapper script runs. Linux appends " (deleted)" to a replaced file's name.
+  [[ ${executable##*/} == *kubelet* && ! /proc/${pid}/exe -ef ${CONF[KUBELET_BINARY]} ]]
 }

@@ -1,64 +1,85 @@
 # shellcheck shell=bash
-# Are the files as the bundle has placed them, and how long are the certificates valid?
+# Health checks of the installed files and of certificate expiry.
 
 readonly EXPIRY_WARNING_DAYS=30
 
-health_files() {
-  local index path mode kind change
-  local -A by_kind=()
-  look_at "${ENTRY_PATH[@]}"
+# Records the "files" verdict by comparing the installed files with the bundle. Only the worst problem is reported.
+report_installed_files() {
+  local index path mode change hint missing='' exposed='' reissued='' modified=''
+  cache_file_attributes "${ENTRY_PATH[@]}"
   for index in "${!ENTRY_PATH[@]}"; do
-    path=${ENTRY_PATH[index]} kind=changed
+    path=${ENTRY_PATH[index]}
     [[ ${path} == /* ]] || continue
-    looked_up "${path}" mode mode
+    get_file_attribute "${path}" mode mode
     if [[ ! -f ${path} ]]; then
-      kind=missing
+      missing+=" ${path}"
     elif [[ ${path} == *.key && ${mode} != ??00 ]]; then
-      kind=open
-    elif is_wanted "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
+      exposed+=" ${path}"
+    elif is_file_up_to_date "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
       continue
-    elif issued_here "${path}"; then
-      kind=issued
+    elif is_issued_by_cluster_ca "${path}"; then
+      reissued+=" ${path}"
+    else
+      modified+=" ${path}"
     fi
-    by_kind[${kind}]+=" ${path}"
   done
-  if [[ -n ${by_kind[missing]-} ]]; then
-    verdict files failed "missing:${by_kind[missing]}" "Run the bundle of ${CONF[CHANGE]} again: it puts them back."
-  elif [[ -n ${by_kind[open]-} ]]; then
-    verdict files failed "private keys that others can read:${by_kind[open]}" "Run the bundle again: it sets the modes."
-  elif [[ -n ${by_kind[changed]-} ]] && interrupted; then
-    read -r _ _ _ change <<< "$(journal_line "${STATE}/transaction" begin || true)"
-    verdict files warning "a run of ${change:-create} was interrupted, and has changed:${by_kind[changed]}" \
-      "Run that bundle again, or undo it with the same bundle: rollback"
-  elif [[ -n ${by_kind[changed]-} ]]; then
-    verdict files warning "changed since the install:${by_kind[changed]}" "If this was not on purpose, run the bundle again."
-  elif [[ -n ${by_kind[issued]-} ]]; then
-    verdict files warning "issued anew under this cluster's own CA:${by_kind[issued]}" \
-      "Nothing needs to be done: etcd uses them."
+  # A Pod manifest that kubeadm generated is not listed in MANIFEST, but has a record of its own.
+  if [[ -z ${ENTRY_INDEX[${POD_MANIFEST}]+x} && -f ${HOST_STATE_DIR}/manifest.record ]]; then
+    if [[ ! -f ${POD_MANIFEST} ]]; then
+      missing+=" ${POD_MANIFEST}"
+    elif ! is_managed_manifest; then
+      modified+=" ${POD_MANIFEST}"
+    fi
   fi
-  fine files "all files of the bundle are in place"
+  if [[ -n ${missing} ]]; then
+    record_verdict files failed "missing files:${missing}" \
+      "To restore them, run the bundle from change ${CONF[CHANGE]} again: ${RUN} ${CONF[HOST]}.run"
+  elif [[ -n ${exposed} ]]; then
+    record_verdict files failed "other users have access to these private keys:${exposed}" \
+      "To reset their permissions, run the bundle again: ${RUN} ${CONF[HOST]}.run"
+  elif [[ -n ${modified} ]] && has_interrupted_transaction; then
+    read -r _ _ _ change <<< "$(read_journal_entry "${HOST_STATE_DIR}/transaction" begin || true)"
+    record_verdict files warning "the install of ${change:-create} was interrupted after it modified:${modified}" \
+      "Run that bundle again to finish, or use it to roll back: ${RUN} ${CONF[HOST]}.run -- rollback"
+  elif [[ -n ${modified} ]]; then
+    hint="If this was not intended, run the bundle again: ${RUN} ${CONF[HOST]}.run"
+    hint+=$'\n'"The bundle will not overwrite an edit. It shows the difference and explains how to keep or discard it."
+    record_verdict files warning "modified since the install:${modified}" "${hint}"
+  elif [[ -n ${reissued} ]]; then
+    record_verdict files warning "these certificates were reissued outside bundlegen by this cluster's CA:${reissued}" \
+      "No action is needed; etcd uses these files."
+  fi
+  pass_check_by_default files "all of the bundle's files are in place"
 }
 
-health_expiry() {
-  local path line moment end first='' first_path='' when
-  now moment
+# Records the "expiry" verdict for the installed certificate that expires first.
+# Globals: METRIC_VALUES
+report_certificate_expiry() {
+  local path line now expires_at earliest_expiry='' earliest_path='' expiry_date
+  get_epoch_seconds now
   for path in "${ENTRY_PATH[@]}"; do
     [[ ${path} == *.crt && -f ${path} ]] || continue
-    if ! line=$(openssl x509 -noout -enddate -in "${path}" 2> /dev/null) || ! openssl_time "${line#notAfter=}" end; then
-      verdict expiry failed "${path} is not a certificate" "Run the bundle again: it puts the right one back."
+    if ! line=$(openssl x509 -noout -enddate -in "${path}" 2> /dev/null) \
+      || ! parse_openssl_time "${line#notAfter=}" expires_at; then
+      record_verdict expiry failed "${path} is not a valid certificate" \
+        "To restore it, run the bundle again: ${RUN} ${CONF[HOST]}.run"
       return 0
     fi
-    [[ -n ${first} ]] && ((end >= first)) || first=${end} first_path=${path}
+    if [[ -z ${earliest_expiry} ]] || ((expires_at < earliest_expiry)); then
+      earliest_expiry=${expires_at}
+      earliest_path=${path}
+    fi
   done
-  # where there is no certificate, health_files says so
-  [[ -n ${first} ]] || return 0
-  METRIC[certificate_not_after_seconds]=${first}
-  when=$(iso_time "${first}")
-  if ((first <= moment)); then
-    verdict expiry failed "${first_path} expired at ${when}" \
-      "Renew them: bundlegen renew SPEC. If this host's clock is wrong, set it."
-  elif ((first - moment < EXPIRY_WARNING_DAYS * 86400)); then
-    verdict expiry warning "${first_path} expires at ${when}" "Renew them before that: bundlegen renew SPEC"
+  # report_installed_files reports missing certificates.
+  [[ -n ${earliest_expiry} ]] || return 0
+  METRIC_VALUES[certificate_not_after_seconds]=${earliest_expiry}
+  expiry_date=$(iso_time "${earliest_expiry}")
+  if ((earliest_expiry <= now)); then
+    record_verdict expiry failed "${earliest_path} expired at ${expiry_date}" \
+      "Check this host's clock. If it is correct, renew the certificates: bundlegen renew cluster.yaml"
+  elif ((earliest_expiry - now < EXPIRY_WARNING_DAYS * 86400)); then
+    record_verdict expiry warning "${earliest_path} expires at ${expiry_date}" \
+      "Renew the certificates before then: bundlegen renew cluster.yaml"
   fi
-  fine expiry "the first certificate to expire does so at ${when}"
+  pass_check_by_default expiry "the earliest certificate expiry is ${expiry_date}"
 }

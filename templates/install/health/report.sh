@@ -1,164 +1,227 @@
 # shellcheck shell=bash
-# The health report, from files on this host to every member of the cluster.
+# The "health" verb, which checks everything from the files on this host to the other members of the cluster.
 
+# Implements the "health" verb: repeats the checks until they pass or --wait expires, prints the report, and exits.
 do_health() {
-  local code=0
-  retry "${WAIT:-0}" 2 is_reported_well || code=${EXIT_UNHEALTHY}
-  [[ -z ${METRICS_FILE} ]] || health_metrics
-  if [[ ${JSON} == yes ]]; then
-    tell health_json "${code}"
+  local exit_code=0
+  if [[ -n ${REPORT_FILE} ]]; then
+    require_usable_report_file
+  fi
+  retry "${WAIT:-0}" 2 run_health_checks || exit_code=${EXIT_UNHEALTHY}
+  if [[ -n ${METRICS_FILE} ]]; then
+    write_health_metrics
+  fi
+  if [[ ${JSON_OUTPUT} == yes ]]; then
+    print_output_of print_health_json "${exit_code}"
   else
     print_verdicts
-    say "$(level_text)"
+    log_info "$(print_health_summary)"
   fi
-  exit "${code}"
+  if [[ -n ${REPORT_FILE} ]]; then
+    save_support_report
+  fi
+  exit "${exit_code}"
 }
 
-is_reported_well() {
+# Runs all health checks once, replacing any earlier verdicts, and updates the member record.
+# Globals: METRIC_VALUES, NEXT_STEP_HINT, and those of probe_cluster_health
+# Returns: 0 if no check failed and, with --cluster, all members are healthy.
+run_health_checks() {
   clear_verdicts
-  METRIC=() NEXT_STEP=''
-  health_files
-  health_expiry
-  health_backup
-  health_kubelet
-  check_kept_images
-  run_checks boot
-  health_process
-  health_data
-  probe
-  is_outage || [[ ${LEVEL} == cluster ]] || NEXT_STEP=$(next_step "${VOTERS[@]}")
-  health_members
-  # with an alarm etcd says that it is unhealthy, and tells all the same
-  if [[ ${LEVEL} == @(member|cluster) || ${REASON} == *': ALARM '* ]]; then
-    health_list
-    health_alarms
-    health_leader
-    health_past
-    [[ ${ALL_MEMBERS} == no ]] || health_agreement
+  METRIC_VALUES=()
+  NEXT_STEP_HINT=''
+  run_host_health_checks
+  probe_cluster_health
+  if ! detect_outage && [[ ${HEALTH_LEVEL} != cluster ]]; then
+    NEXT_STEP_HINT=$(print_next_step "${VOTERS[@]}")
   fi
-  note_member
-  ((FAILED == 0)) && [[ ${ALL_MEMBERS} == no || ${LEVEL} == cluster ]]
+  report_member_health
+  report_diagnosis
+  report_reachability
+  # With an active alarm, etcd reports itself unhealthy but still responds to these requests.
+  if [[ ${HEALTH_LEVEL} == @(member|cluster) || ${ETCD_REPORTED_FAULT} == *'ALARM '* ]]; then
+    report_member_list
+    report_alarms
+    report_leader
+    report_capacity
+    report_revision_regression
+    if [[ ${REQUIRE_ALL_MEMBERS} == yes ]]; then
+      report_cluster_consistency
+    fi
+  fi
+  update_member_record
+  ((FAILED_CHECK_COUNT == 0)) && [[ ${REQUIRE_ALL_MEMBERS} == no || ${HEALTH_LEVEL} == cluster ]]
 }
 
-health_kubelet() {
-  local state
+# Records the "kubelet" verdict: whether kubelet is active, uses the bundle's configuration, and starts at boot.
+report_kubelet() {
+  local state version
   state=$(kubelet_state active)
+  kubelet_version version
   if [[ ${state} != active ]]; then
-    verdict kubelet failed "kubelet is ${state}" "See why: journalctl -u kubelet -n 50"
-  elif ! kubelet_uses_our_config; then
-    verdict kubelet failed "kubelet runs with another configuration than ${CONF[KUBELET_CONFIG]}" \
-      "Another drop-in overrides ours: systemctl cat kubelet"
-  elif ! starts_at_boot; then
-    verdict kubelet warning "kubelet would not start at boot: it is $(kubelet_state enabled)" "${ENABLE_IT}"
+    record_verdict kubelet failed "kubelet is ${state}" "Check its log: journalctl -u kubelet -n 50"
+  elif ! is_kubelet_using_bundle_config; then
+    record_verdict kubelet failed "kubelet is not using ${CONF[KUBELET_CONFIG]}" \
+      "Another drop-in overrides the one from bundlegen. To find it: systemctl cat kubelet"
+  elif ! is_kubelet_enabled_at_boot; then
+    record_verdict kubelet warning "kubelet will not start at boot: the unit is $(kubelet_state enabled)" \
+      "${ENABLE_KUBELET_HINT}"
+  elif [[ -z ${version} ]]; then
+    record_verdict kubelet warning "${CONF[KUBELET_BINARY]} is missing or does not run, so kubelet could not restart" \
+      "Install kubelet ${CONF[KUBERNETES_VERSION]}."
   fi
-  fine kubelet "kubelet runs with ${CONF[KUBELET_CONFIG]}"
+  pass_check_by_default kubelet "kubelet is running with ${CONF[KUBELET_CONFIG]}"
 }
 
-health_process() {
-  find_etcd
+# Records the "container" verdict: whether this member's etcd process is running.
+report_etcd_process() {
+  local run_command="${RUN} ${CONF[HOST]}.run"
+  find_etcd_processes
   if ((${#ETCD_PIDS[@]} > 0)); then
-    verdict container ok "etcd runs (process ${ETCD_PIDS[*]})"
-  elif is_stopped; then
-    verdict container failed "etcd was stopped here to be restored" \
-      "When all members are stopped: ${RUN} ${CONF[HOST]}.run. To go back: ${RUN} ${CONF[HOST]}.run -- rollback"
+    record_verdict container ok "etcd is running (process ${ETCD_PIDS[*]})"
+  elif is_stopped_for_restore; then
+    record_verdict container failed "etcd was stopped on this host for a restore" \
+      "When all members are stopped, run: ${run_command}"$'\n'"To cancel the restore, run: ${run_command} -- rollback"
   else
-    verdict container failed "no etcd runs with --name=${CONF[HOST]} --data-dir=${CONF[DATA_DIR]}" \
-      "See journalctl -u kubelet, and the logs in ${POD_LOGS}."
+    record_verdict container failed "no etcd is running with --name=${CONF[HOST]} --data-dir=${CONF[DATA_DIR]}" \
+      "Check the Pod logs in ${POD_LOGS} and the kubelet log: journalctl -u kubelet -n 50"
   fi
 }
 
-health_members() {
-  local place result=warning
-  authority "${CONF[ADDRESS]}" "${CONF[CLIENT_PORT]}" place
-  [[ ${ALL_MEMBERS} == no || ${LEVEL} == outage ]] || result=failed
-  case ${LEVEL} in
-    member | cluster) verdict member ok "this member serves at https://${place}" ;;
-    waiting) verdict member warning "${REASON}" "${NEXT_STEP}" ;;
+# Records the "member" and "members" verdicts from the result of probe_cluster_health.
+# Globals: NEXT_STEP_HINT (cleared in an outage, so that the recovery steps are printed only once)
+report_member_health() {
+  local endpoint summary severity=warning
+  format_host_port "${CONF[ADDRESS]}" "${CONF[CLIENT_PORT]}" endpoint
+  if [[ ${REQUIRE_ALL_MEMBERS} == yes && ${HEALTH_LEVEL} != outage ]]; then
+    severity=failed
+  fi
+  case ${HEALTH_LEVEL} in
+    member | cluster) record_verdict member ok "this member is serving at https://${endpoint}" ;;
+    waiting) record_verdict member warning "${HEALTH_REASON}" "${NEXT_STEP_HINT}" ;;
     outage)
-      verdict member failed "${REASON}" "${NEXT_STEP}"
-      NEXT_STEP=''
+      record_verdict member failed "${HEALTH_REASON}" "${NEXT_STEP_HINT}"
+      NEXT_STEP_HINT=''
       ;;
-    *) verdict member failed "${REASON}" "See the log in ${POD_LOGS}/kube-system_etcd-*/etcd/." ;;
+    *)
+      record_verdict member failed "${HEALTH_REASON}" "Check the etcd log in ${POD_LOGS}/kube-system_etcd-*/etcd/."
+      ;;
   esac
-  ((HEALTHY == ${#MEMBERS[@]})) || verdict members "${result}" \
-    "${HEALTHY} of ${#MEMBERS[@]} members are healthy:$(unhealthy_members "${MEMBERS[@]}")" "${NEXT_STEP}"
-  fine members "all members are healthy"
+  if ((HEALTHY_MEMBER_COUNT != ${#MEMBERS[@]})); then
+    summary="${HEALTHY_MEMBER_COUNT} of ${#MEMBERS[@]} members are healthy"
+    record_verdict members "${severity}" "${summary}:$(describe_unhealthy_members "${MEMBERS[@]}")" "${NEXT_STEP_HINT}"
+  fi
+  pass_check_by_default members "all members are healthy"
 }
 
-# A change that has run on other hosts only is no fault of this one.
-health_list() {
-  local own severity=warning
-  if ! read_member_list "${CONF[ADDRESS]}" local; then
-    verdict member-list warning "etcd's member list could not be read over HTTP" "etcdctl member list shows it."
-  elif ! find_member_id "${OWN_URL}" own; then
-    verdict member-list failed "etcd does not list this member" \
-      "If it was removed on purpose: ${INSTALLED} uninstall"
-  elif [[ ${KIND_OF[${own}]} == learner ]]; then
-    verdict member-list failed "this member has no vote yet" "Run ${CONF[HOST]}'s bundle again."
+# Records the "member-list" verdict by comparing etcd's member list with the members in the bundle.
+# Most differences are only warnings, because a change may have run on other hosts but not yet on this one.
+report_member_list() {
+  local local_id hint severity=warning
+  if ! fetch_member_list "${CONF[ADDRESS]}" local; then
+    record_verdict member-list warning "cannot read the etcd member list over HTTP$(describe_refusal)" \
+      "Read it with etcdctl instead: $(print_tool_command etcdctl member list)"
+  elif ! find_member_id "${LOCAL_PEER_URL}" local_id; then
+    record_verdict member-list failed "this member is not in the etcd member list" \
+      "If it was removed intentionally, run: ${INSTALLED_COMMAND} uninstall"
+  elif [[ ${MEMBER_ROLE_BY_ID[${local_id}]} == learner ]]; then
+    record_verdict member-list failed "this member is still a learner and cannot vote" \
+      "To promote it, run its bundle again: ${RUN} ${CONF[HOST]}.run"
   elif ! compare_member_list "${MEMBERS[@]}" && ((${#EXTRA_MEMBERS[@]} > 0)); then
-    # who has never started counts for the quorum all the same
-    [[ ${DIFFERENCE} != *'never started'* ]] || severity=failed
-    verdict member-list "${severity}" "${DIFFERENCE}" \
-      "Run this host's newest bundle. If no specification has that member: bundlegen build SPEC --by HOST"
+    # A member without a name has never started, but it still counts toward the quorum.
+    if [[ -z ${MEMBER_NAME_BY_ID[${EXTRA_MEMBERS[0]}]-} ]]; then
+      severity=failed
+    fi
+    hint="Run this host's newest bundle. If that member is no longer in the specification, remove it: "
+    hint+="bundlegen build cluster.yaml --by ${CONF[HOST]}"
+    hint+=$'\n'"If it was added without bundlegen and does not belong here, run: "
+    hint+=$(print_etcdctl_command "${CONF[ADDRESS]}" member remove "$(printf '%x' "${EXTRA_MEMBERS[0]}")")
+    record_verdict member-list "${severity}" "${MEMBER_LIST_MISMATCH}" "${hint}"
   elif ((${#MISSING_MEMBERS[@]} > 0)); then
-    verdict member-list warning "etcd does not list: ${MISSING_MEMBERS[*]}" \
-      "Run the bundle of a new host there, or else this host's newest one."
+    record_verdict member-list warning "missing from the etcd member list: ${MISSING_MEMBERS[*]}" \
+      "If a missing member is new, run its bundle. If it was removed, run the newest bundle on this host."
   fi
-  fine member-list "etcd lists the expected members"
+  pass_check_by_default member-list "etcd lists the expected members"
 }
 
-health_alarms() {
-  local hint='See https://etcd.io/docs'
-  ask_alarm "${CONF[ADDRESS]}" || true
+# Records the "alarms" verdict: whether etcd has an active alarm.
+# Globals: METRIC_VALUES
+report_alarms() {
+  local hint
+  has_no_alarm "${CONF[ADDRESS]}" || true
   if [[ ${ALARM} == unknown ]]; then
-    verdict alarms warning "this member does not tell its alarms"
+    record_verdict alarms warning "cannot read this member's alarms$(describe_refusal)"
     return 0
   fi
-  METRIC[alarms]=$((${#ALARM} > 0))
-  [[ ${ALARM} != NOSPACE ]] || hint='The database is full. Compact and defragment it, or set a larger quota-backend-bytes'
-  [[ ${ALARM} != CORRUPT ]] || hint="Members hold different data. Which? ${CONF[HEALTH_COMMAND]} --cluster"
-  [[ -z ${ALARM} ]] || verdict alarms failed "etcd has raised the alarm ${ALARM}" "${hint}. When that is solved: etcdctl alarm disarm"
-  fine alarms "no alarm"
-}
-
-health_leader() {
-  local version size
-  if ! knows_leader "${CONF[ADDRESS]}" || ! is_id "${VALUE[leader]}"; then
-    verdict leader warning "this member could not tell its leader"
+  if [[ -z ${ALARM} ]]; then
+    METRIC_VALUES[alarms]=0
+    pass_check_by_default alarms "no active alarms"
     return 0
   fi
-  METRIC[has_leader]=1
-  version=${VALUE[version]-unknown}
-  verdict leader ok "the cluster has a leader (member $(printf '%x' "${VALUE[leader]}")); etcd ${version:0:40}"
-  number size "${VALUE[dbsize]-}" || return 0
-  METRIC[database_bytes]=${size}
-  verdict database ok "the database holds $((size / 1024)) KiB"
+  METRIC_VALUES[alarms]=1
+  case ${ALARM} in
+    NOSPACE)
+      hint="The database is full. To reclaim space and clear the alarm, run this on every host: "
+      hint+=$(print_tool_command maintain)
+      ;;
+    CORRUPT) hint="The members hold different data. To see which ones differ, run: ${CONF[HEALTH_COMMAND]} --cluster" ;;
+    *) hint='See https://etcd.io/docs' ;;
+  esac
+  if [[ ${ALARM} != NOSPACE ]]; then
+    hint+=$'\n'$(print_disarm_hint "${CONF[HOST]}=${CONF[ADDRESS]}")
+  fi
+  record_verdict alarms failed "etcd has raised the alarm ${ALARM}" "${hint}"
 }
 
-health_json() {
-  local member comma=''
-  json '{"format": 1, "cluster": %s, "host": %s, "level": %s, ' "${CONF[CLUSTER]}" "${CONF[HOST]}" "${LEVEL/outage/down}"
-  printf '"exitCode": %d, "members": {' "$1"
-  for member in "${MEMBERS[@]%%=*}"; do
-    json "${comma}%s: %s" "${member}" "${MEMBER_STATE[${member}]}"
-    comma=', '
+# Records the "leader" verdict from this member's status, which also provides the size of the database.
+# Globals: METRIC_VALUES
+report_leader() {
+  local leader_id version
+  if ! has_known_leader "${CONF[ADDRESS]}" || ! is_uint64 "${JSON_FIELDS[leader]}"; then
+    record_verdict leader warning "this member did not report a leader$(describe_refusal)"
+    report_authentication_refusal
+    return 0
+  fi
+  METRIC_VALUES[has_leader]=1
+  printf -v leader_id '%x' "${JSON_FIELDS[leader]}"
+  version=${JSON_FIELDS[version]-unknown}
+  record_verdict leader ok "the cluster has a leader (member ${leader_id}); etcd ${version:0:40}"
+  METRIC_VALUES[database_bytes]=${JSON_FIELDS[dbsize]-}
+  METRIC_VALUES[database_in_use_bytes]=${JSON_FIELDS[dbsizeinuse]-}
+}
+
+# Prints the health report as a JSON document.
+# Arguments: the exit code to include.
+print_health_json() {
+  local exit_code=$1 name separator=''
+  # Format 1 has no level "outage", so it is reported as "down".
+  json_printf '{"format": 1, "cluster": %s, "host": %s, "level": %s, ' \
+    "${CONF[CLUSTER]}" "${CONF[HOST]}" "${HEALTH_LEVEL/outage/down}"
+  printf '"exitCode": %d, "members": {' "${exit_code}"
+  for name in "${MEMBERS[@]%%=*}"; do
+    json_printf "${separator}%s: %s" "${name}" "${MEMBER_STATE[${name}]}"
+    separator=', '
   done
   printf '}, "checks": ' && verdicts_json && printf '}\n'
 }
 
-# What probe has found, and what to do next.
-level_text() {
-  case ${LEVEL} in
-    diverged) printf 'DIVERGED: the members of %s do not hold the same data, or less than before; see above.' "${CONF[CLUSTER]}" ;;
+# Prints the last line of the health report: a summary of HEALTH_LEVEL, with the next step if there is one.
+# The manual tells operators to look for these lines, so their wording must not change.
+print_health_summary() {
+  case ${HEALTH_LEVEL} in
+    diverged)
+      printf 'DIVERGED: the members of %s do not hold the same data, or less than before; see above.' "${CONF[CLUSTER]}"
+      ;;
     cluster) printf 'The cluster %s is healthy: all members answer.' "${CONF[CLUSTER]}" ;;
     member)
-      printf 'This member is healthy; %d of %d members answer so far. %s' "${HEALTHY}" "${#MEMBERS[@]}" \
-        "${NEXT_STEP:-$(next_step "${VOTERS[@]}")}"
+      printf 'This member is healthy; %d of %d members answer so far. %s' "${HEALTHY_MEMBER_COUNT}" "${#MEMBERS[@]}" \
+        "${NEXT_STEP_HINT:-$(print_next_step "${VOTERS[@]}")}"
       ;;
     waiting)
-      printf '%d of %d members %s when %d do. %s' "${ABLE}" "${#VOTERS[@]}" "$(able_text)" "$((${#VOTERS[@]} / 2 + 1))" \
-        "${NEXT_STEP:-$(next_step "${VOTERS[@]}")}"
+      printf '%d of %d members %s when %d do. %s' "${AVAILABLE_VOTER_COUNT}" "${#VOTERS[@]}" \
+        "$(describe_available_voters)" "$((${#VOTERS[@]} / 2 + 1))" \
+        "${NEXT_STEP_HINT:-$(print_next_step "${VOTERS[@]}")}"
       ;;
-    *) printf 'This member is not healthy: %s' "${REASON}" ;;
+    *) printf 'This member is not healthy: %s' "${HEALTH_REASON}" ;;
   esac
 }

@@ -1,70 +1,147 @@
 # shellcheck shell=bash
-# Snapshots that a timer takes.
+# Scheduled snapshots: the preflight check, retention, and the health check.
 
 readonly SNAPSHOT_TIMER=bundlegen-snapshot.timer
-readonly MOUNT_IT='/etc/fstab has it: mount it, or remove its line from there.'
 
+# Prints the remedy for a backup directory whose file system, MISSING_MOUNT, is not mounted.
+print_missing_mount_hint() {
+  printf 'Remove it from /etc/fstab if it is no longer used, or mount it: mount %s' "${MISSING_MOUNT}"
+}
+
+# Checks that systemd accepts the backup schedule (preflight check "backup").
 check_backup() {
-  is_live_system && [[ -n ${CONF[BACKUP_SCHEDULE]} ]] || return 0
-  systemd-analyze calendar "${CONF[BACKUP_SCHEDULE]}" > /dev/null 2>&1 \
-    || fail_check "systemd does not understand backup.schedule" "Try it: systemd-analyze calendar '${CONF[BACKUP_SCHEDULE]}'"
-  fine backup "snapshots that stay in ${CONF[BACKUP_DIR]}: ${CONF[BACKUP_KEEP]}"
-}
-
-# Those of this host, the oldest first. A name that is later than now is of a wrong clock, and counts as old.
-scheduled_snapshots() {
-  local file moment own="${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-"
-  local -a past=() ahead=()
-  moment=$(timestamp)
-  for file in "${own}"*-scheduled.db; do
-    [[ -f ${file} && ! -L ${file} && ${file#"${own}"} =~ ^([0-9]{8}T[0-9]{6}Z)-scheduled\.db$ ]] || continue
-    if [[ ${BASH_REMATCH[1]} > ${moment} ]]; then ahead+=("${file}"); else past+=("${file}"); fi
-  done
-  ((${#past[@]} + ${#ahead[@]} == 0)) || printf '%s\n' "${ahead[@]}" "${past[@]}"
-}
-
-# Nothing goes before the new one is whole.
-take_scheduled() {
-  local -a all
-  [[ -n ${CONF[BACKUP_DIR]} ]] || bad_usage "--scheduled: the specification has no backup"
-  ! is_absent_mount "${CONF[BACKUP_DIR]}" || refuse "${ABSENT_MOUNT} is not mounted" "${MOUNT_IT}"
-  make_snapshot_folder "${CONF[BACKUP_DIR]}" || refuse "${CONF[BACKUP_DIR]} could not be made"
-  take_snapshot "${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-$(timestamp)-scheduled.db"
-  mapfile -t all < <(scheduled_snapshots)
-  while ((${#all[@]} > CONF[BACKUP_KEEP])); do
-    remove_old_snapshot "${all[0]}"
-    all=("${all[@]:1}")
-  done
-}
-
-backup_interval() {
-  local line first='' second='' pattern="^ *\\(in UTC\\): (.+)\$"
-  while IFS= read -r line; do
-    [[ ${line} =~ ${pattern} ]] || continue
-    first=${second} second=${BASH_REMATCH[1]}
-  done < <(LC_ALL=C TZ=Asia/Tokyo systemd-analyze calendar --iterations=2 "${CONF[BACKUP_SCHEDULE]}" 2> /dev/null || true)
-  [[ -n ${first} ]] || return 1
-  first=$(date -d "${first}" +%s 2> /dev/null) && second=$(date -d "${second}" +%s 2> /dev/null) || return 1
-  number first "${first}" && number second "${second}" && ((second > first)) || return 1
-  printf -v "$1" '%d' "$((second - first))"
-}
-
-health_backup() {
-  local newest interval moment age
-  [[ -n ${CONF[BACKUP_SCHEDULE]} ]] || return 0
-  newest=$(scheduled_snapshots | tail -n 1)
-  now moment
-  number age "$(stat -c %Y -- "${newest}" 2> /dev/null || true)" "${moment}" || true
-  age=$((moment - age))
-  backup_interval interval || interval=86400
-  if is_absent_mount "${CONF[BACKUP_DIR]}"; then
-    verdict backup warning "${ABSENT_MOUNT} is not mounted, so no snapshots are taken" "${MOUNT_IT}"
-  elif [[ -z ${newest} ]]; then
-    verdict backup warning "there is no snapshot in ${CONF[BACKUP_DIR]} yet" "Take one: bundlegen-snapshot --scheduled"
-  elif ((age < 0)); then
-    verdict backup warning "the clock was ahead when ${newest} was taken" "Take one now: bundlegen-snapshot --scheduled"
-  elif ((age > 2 * interval)); then
-    verdict backup warning "the newest snapshot is $((age / 3600)) h old" "See why: systemctl status bundlegen-snapshot"
+  if [[ -z ${CONF[BACKUP_SCHEDULE]} ]]; then
+    pass_check_by_default backup "no scheduled snapshots are configured"
+    return 0
   fi
-  fine backup "the newest snapshot is $((age / 60)) min old: ${newest}"
+  if ! is_live_system; then
+    pass_check_by_default backup "the backup schedule is not checked with --root"
+    return 0
+  fi
+  if ! systemd-analyze calendar "${CONF[BACKUP_SCHEDULE]}" > /dev/null 2>&1; then
+    fail_check "backup.schedule is not a valid systemd calendar expression" \
+      "To see the error, run: systemd-analyze calendar '${CONF[BACKUP_SCHEDULE]}'"
+  fi
+  pass_check_by_default backup "scheduled snapshots are saved in ${CONF[BACKUP_DIR]} (keeping ${CONF[BACKUP_KEEP]})"
+}
+
+# Prints the text that identifies this member as the owner of a snapshot. File names alone cannot, because two clusters
+# that share a directory may use the same cluster and host names.
+describe_snapshot_owner() {
+  printf '%s %s %s %s\n' "${CONF[CLUSTER]}" "${CONF[HOST]}" "${CONF[ADDRESS]}" "$(machine_id)"
+}
+
+# Tests whether other hosts may write to the backup directory. The default directory is private to this host.
+is_backup_dir_shareable() {
+  [[ ${CONF[BACKUP_DIR]} != "${HOST_STATE_DIR}/snapshots" ]]
+}
+
+# Tests whether the given snapshot has no recorded owner, as before bundlegen 0.4, and contains a member list without
+# this member. This reads the whole file.
+is_unmarked_foreign_snapshot() {
+  local file=$1
+  if ! is_backup_dir_shareable || [[ -s ${file%/*}/.${file##*/}.owner ]]; then
+    return 1
+  fi
+  ! grep -qF -e "\"peerURLs\":[\"${LOCAL_PEER_URL}\"" -- "${file}" && grep -qF -e '"peerURLs":[' -- "${file}"
+}
+
+# Prints the paths of this host's scheduled snapshots, one per line, oldest first.
+# A timestamp in the future comes from a wrong clock, so such snapshots are listed as the oldest.
+list_scheduled_snapshots() {
+  local file now owner_file owner this_owner='' prefix="${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-"
+  local -a past=() future=()
+  now=$(timestamp)
+  for file in "${prefix}"*-scheduled.db; do
+    [[ -f ${file} && ! -L ${file} && ${file#"${prefix}"} =~ ^([0-9]{8}T[0-9]{6}Z)-scheduled\.db$ ]] || continue
+    owner_file=${file%/*}/.${file##*/}.owner
+    if [[ -f ${owner_file} && -s ${owner_file} ]]; then
+      this_owner=${this_owner:-$(describe_snapshot_owner)}
+      read -r -n 1000 owner 2> /dev/null < "${owner_file}" || continue
+      [[ ${owner} == "${this_owner}" ]] || continue
+    fi
+    if [[ ${BASH_REMATCH[1]} > ${now} ]]; then
+      future+=("${file}")
+    else
+      past+=("${file}")
+    fi
+  done
+  if ((${#past[@]} + ${#future[@]} > 0)); then
+    printf '%s\n' "${future[@]}" "${past[@]}"
+  fi
+}
+
+# Takes a snapshot into the backup directory. Only after it succeeds, deletes the oldest ones beyond backup.keep.
+take_scheduled_snapshot() {
+  local file
+  local -a snapshots=()
+  if [[ -z ${CONF[BACKUP_DIR]} ]]; then
+    die_usage "--scheduled requires a backup section in the specification"
+  fi
+  if has_missing_mount "${CONF[BACKUP_DIR]}"; then
+    refuse "${MISSING_MOUNT} is not mounted" "$(print_missing_mount_hint)"
+  fi
+  create_snapshot_dir "${CONF[BACKUP_DIR]}" || refuse "cannot create the backup directory ${CONF[BACKUP_DIR]}"
+  file=${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-$(timestamp)-scheduled.db
+  take_snapshot "${file}"
+  if is_backup_dir_shareable; then
+    mark_snapshot_owner "${file}" || warn "cannot record the owner of ${file}"
+  fi
+  while IFS= read -r file; do
+    if ! is_unmarked_foreign_snapshot "${file}"; then
+      snapshots+=("${file}")
+    fi
+  done < <(list_scheduled_snapshots)
+  while ((${#snapshots[@]} > CONF[BACKUP_KEEP])); do
+    remove_old_snapshot "${snapshots[0]}"
+    snapshots=("${snapshots[@]:1}")
+  done
+}
+
+# Computes the number of seconds between the next two scheduled snapshots.
+# Arguments: the name of the variable that receives the result.
+# Returns: 1 if systemd-analyze cannot provide two times.
+get_backup_interval() {
+  local result_variable=$1 line first='' second='' pattern="^ *\\(in UTC\\): (.+)\$"
+  # systemd-analyze prints "(in UTC)" lines only if the local time zone is not UTC, so any other zone is selected.
+  while IFS= read -r line; do
+    if [[ ${line} =~ ${pattern} ]]; then
+      first=${second}
+      second=${BASH_REMATCH[1]}
+    fi
+  done < <(
+    LC_ALL=C TZ=Asia/Tokyo systemd-analyze calendar --iterations=2 "${CONF[BACKUP_SCHEDULE]}" 2> /dev/null || true
+  )
+  [[ -n ${first} ]] || return 1
+  first=$(date -d "${first}" +%s 2> /dev/null) || return 1
+  second=$(date -d "${second}" +%s 2> /dev/null) || return 1
+  parse_number first "${first}" || return 1
+  parse_number second "${second}" || return 1
+  ((second > first)) || return 1
+  printf -v "${result_variable}" '%d' "$((second - first))"
+}
+
+# Records the "backup" health verdict: a warning if the newest snapshot is missing or older than two intervals.
+report_backup_age() {
+  local newest interval now modified_at age
+  [[ -n ${CONF[BACKUP_SCHEDULE]} ]] || return 0
+  newest=$(list_scheduled_snapshots | tail -n 1)
+  get_epoch_seconds now
+  parse_number modified_at "$(stat -c %Y -- "${newest}" 2> /dev/null || true)" "${now}" || true
+  age=$((now - modified_at))
+  get_backup_interval interval || interval=86400
+  if has_missing_mount "${CONF[BACKUP_DIR]}"; then
+    record_verdict backup warning "${MISSING_MOUNT} is not mounted, so no snapshots are being taken" \
+      "$(print_missing_mount_hint)"
+  elif [[ -z ${newest} ]]; then
+    record_verdict backup warning "there is no snapshot in ${CONF[BACKUP_DIR]} yet" \
+      "Take one now: /usr/local/sbin/bundlegen-snapshot --scheduled"
+  elif ((age < 0)); then
+    record_verdict backup warning "${newest} is dated in the future; the clock was ahead when it was taken" \
+      "Take a new snapshot: /usr/local/sbin/bundlegen-snapshot --scheduled"
+  elif ((age > 2 * interval)); then
+    record_verdict backup warning "the newest snapshot is $((age / 3600)) h old" \
+      "Check the snapshot service: systemctl status bundlegen-snapshot"
+  fi
+  pass_check_by_default backup "the newest snapshot is $((age / 60)) min old: ${newest}"
 }

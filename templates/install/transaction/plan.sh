@@ -1,94 +1,102 @@
 # shellcheck shell=bash
-# The plan: what install would change on this host.
+# The "plan" verb, which shows what "install" would change on this host.
 
-PLANNED=0
-PLANNED_KUBELET=no # would a file change that kubelet reads when it starts?
+PLANNED_CHANGE_COUNT=0
 
-# What is told to etcd, or done with its data.
-declare -rA MEMBER_STEPS=(
+# The lines that the plan prints for the steps in TASK_STEPS that change etcd's member list or data.
+declare -rA MEMBER_STEP_DESCRIPTIONS=(
   [join_cluster]="add      this host to etcd's member list"
-  [remove_lost_member]="remove   the lost member of this host from etcd's member list"
-  [move_member]="change   the address of this host in etcd's member list"
-  [take_old_away]="move     what is left of the lost member's data aside"
-  [restore_data]="move     etcd's data aside, and begin with the snapshot"
+  [remove_lost_member]="remove   this host's lost member from etcd's member list"
+  [update_member_peer_url]="change   the address of this host in etcd's member list"
+  [retire_replaced_member_data]="move     the lost member's remaining data aside"
+  [restore_data]="move     etcd's data aside, and restore the snapshot"
 )
 
-planned() {
-  PLANNED=$((PLANNED + 1))
-  say "$1"
+# Prints the given line of the plan and counts it as one change.
+# Globals: PLANNED_CHANGE_COUNT
+print_planned_change() {
+  local line=$1
+  PLANNED_CHANGE_COUNT=$((PLANNED_CHANGE_COUNT + 1))
+  log_info "${line}"
 }
 
+# Implements the "plan" verb: prints the changes that an install would make, without making them.
 do_plan() {
-  local index step
-  choose_task
+  local index step kubelet_files_change=no
+  select_task
   if [[ ${TASK} == leave ]]; then
-    say "${CONF[HOST]} leaves ${CONF[CLUSTER]}: etcd stops, its data is moved aside, and bundlegen's files go."
+    log_info "${CONF[HOST]} would be removed from ${CONF[CLUSTER]}."
+    log_info "This would stop etcd, move its data aside, and delete the files that bundlegen installed."
     return 0
   fi
-  if already_installed; then
-    say "Nothing would change: this bundle is installed."
+  if is_already_installed; then
+    log_info "Nothing would change: this bundle is already installed."
     return 0
   fi
-  for ((index = 0; index < ${#MISSING[@]}; index += 4)); do
-    [[ ${MISSING[index]} == "${CONF[STATE_DIR]}"/* ]] || plan_file "${MISSING[@]:index:4}"
+  for ((index = 0; index < ${#MISSING_FILES[@]}; index += 4)); do
+    if [[ ${MISSING_FILES[index]} != "${CONF[STATE_DIR]}"/* ]]; then
+      plan_file "${MISSING_FILES[@]:index:4}" kubelet_files_change
+    fi
   done
   if is_live_system; then
-    [[ " ${STEPS[${TASK}]} " != *' start_kubelet '* ]] || plan_system
-    for step in ${STEPS[${TASK}]}; do
-      [[ -z ${MEMBER_STEPS[${step}]-} ]] || planned "${MEMBER_STEPS[${step}]}"
+    if [[ " ${TASK_STEPS[${TASK}]} " == *[[:space:]]start_kubelet[[:space:]]* ]]; then
+      plan_system_changes "${kubelet_files_change}"
+    fi
+    for step in ${TASK_STEPS[${TASK}]}; do
+      if [[ -n ${MEMBER_STEP_DESCRIPTIONS[${step}]-} ]]; then
+        print_planned_change "${MEMBER_STEP_DESCRIPTIONS[${step}]}"
+      fi
     done
-    [[ ${TASK} != renew ]] || ! has_members_to_remove || planned "remove   from etcd's member list: ${CONF[REMOVES]}"
+    if [[ ${TASK} == renew ]] && has_members_to_remove; then
+      print_planned_change "remove   from etcd's member list: ${CONF[REMOVES]}"
+    fi
   fi
-  say "Changes in all: ${PLANNED}. Nothing has been changed now."
+  log_info "Planned changes: ${PLANNED_CHANGE_COUNT}. Nothing was changed."
 }
 
+# Prints the planned change to one file, followed by a diff if its content changes.
+# Arguments: the path; the mode; the owner; the source file; the name of a variable that is set to "yes" if the change
+#   requires a kubelet restart.
 plan_file() {
-  local now=${ROOT}$1
-  effect_of "$1"
-  # the CA stays the same, and so does the static Pod
-  [[ ${TASK} != adopt || ${EFFECT} == kubelet ]] || EFFECT=none
-  if [[ ! -e ${now} ]]; then
-    planned "new      $1 ($2 $3)"
-  elif [[ $(sha256 "${now}") == "${ENTRY_SHA[${ENTRY_OF[$1]}]}" ]]; then
-    planned "mode     $1: $(stat -c '%04a %U:%G' -- "${now}") becomes $2 $3"
+  local path=$1 mode=$2 owner=$3 source=$4 restart_variable=$5 installed_file=${ROOT}$1 effect
+  lookup_restart_effect "${path}"
+  effect=${RESTART_EFFECT}
+  # An adoption keeps the CA and the static Pod, so it never restarts etcd.
+  if [[ ${TASK} == adopt && ${effect} != kubelet ]]; then
+    effect=none
+  fi
+  if [[ ! -e ${installed_file} ]]; then
+    print_planned_change "new      ${path} (${mode} ${owner})"
+  elif [[ $(sha256 "${installed_file}") == "${ENTRY_SHA[${ENTRY_INDEX[${path}]}]}" ]]; then
+    print_planned_change "mode     ${path}: $(stat -c '%04a %U:%G' -- "${installed_file}") becomes ${mode} ${owner}"
     return 0
   else
-    planned "replace  $1 ($2 $3); the old one is kept; ${EFFECT_WORDS[${EFFECT}]}"
+    print_planned_change "replace  ${path} (${mode} ${owner}); a backup is kept; ${EFFECT_WORDS[${effect}]}"
   fi
-  [[ ${EFFECT} != kubelet ]] || PLANNED_KUBELET=yes
-  tell text_diff "$1" "${now}" "$4"
-}
-
-# PATH FILE: of a certificate, and of a key's public half, the fingerprint.
-text_without_secrets() {
-  local text digest
-  if [[ ! -f $2 || $1 != *.@(key|crt) ]]; then
-    cat -- "$2" 2> /dev/null || true
-  elif text=$(openssl x509 -in "$2" -noout -subject -enddate -fingerprint -sha256 2> /dev/null); then
-    digest=${text##*=}
-    digest=${digest//:/}
-    text=${text%$'\n'*}
-    printf '%s; SHA-256 fingerprint %s' "${text//$'\n'/; }" "${digest,,}"
-  elif digest=$(openssl pkey -in "$2" -pubout -outform DER 2> /dev/null | sha256sum); then
-    printf 'private key; its public key has SHA-256 %s' "${digest%% *}"
-  else
-    printf 'neither a key nor a certificate'
+  if [[ ${effect} == kubelet ]]; then
+    printf -v "${restart_variable}" '%s' yes
   fi
+  print_output_of print_redacted_diff "${path}" "${installed_file}" "${source}"
 }
 
-text_diff() {
-  { diff --text --unified=0 -- <(text_without_secrets "$1" "$2") <(text_without_secrets "$1" "$3") || true; } \
-    | awk 'NR > 2 && /^[-+]/ { gsub(/[^[:print:]]/, "?"); print "         " substr($0, 1, 1) " " substr($0, 2) }'
-}
-
-plan_system() {
-  local archive
-  for archive in "${PIECES[@]}"; do
-    planned "import   ${archive} into the container runtime"
+# Prints the planned changes to container images, the static Pod manifest, the data directory and kubelet.
+# Arguments: yes if a file that kubelet reads at startup changes, otherwise no.
+plan_system_changes() {
+  local kubelet_files_change=$1 archive
+  for archive in "${IMAGE_ARCHIVES[@]}"; do
+    print_planned_change "import   ${archive} into the container runtime"
   done
-  [[ ${CONF[MANIFEST_MODE]} != kubeadm ]] || manifest_in_place \
-    || planned "run      kubeadm init phase etcd local --config ${CONF[KUBEADM_CONFIG]} (writes ${POD_FILE})"
-  [[ -d ${CONF[DATA_DIR]} ]] || planned "new      ${CONF[DATA_DIR]} (0700 root:root)"
-  starts_at_boot || planned "enable   kubelet (now: $(kubelet_state enabled))"
-  [[ ${PLANNED_KUBELET} == no && $(kubelet_state active) == active ]] || planned "restart  kubelet (now: $(kubelet_state active))"
+  if [[ ${CONF[MANIFEST_MODE]} == kubeadm ]] && ! manifest_is_current; then
+    print_planned_change \
+      "run      kubeadm init phase etcd local --config ${CONF[KUBEADM_CONFIG]} (writes ${POD_MANIFEST})"
+  fi
+  if [[ ! -d ${CONF[DATA_DIR]} ]]; then
+    print_planned_change "new      ${CONF[DATA_DIR]} (0700 root:root)"
+  fi
+  if ! is_kubelet_enabled_at_boot; then
+    print_planned_change "enable   kubelet (now: $(kubelet_state enabled))"
+  fi
+  if [[ ${kubelet_files_change} == yes || $(kubelet_state active) != active ]]; then
+    print_planned_change "restart  kubelet (now: $(kubelet_state active))"
+  fi
 }

@@ -1,147 +1,145 @@
 # shellcheck shell=bash
-# What journals say is read, and undone.
+# Rollback of journals on a member's host, which may involve restarting etcd.
+#
+# All lists of journal directories are ordered newest first.
 
-UNDO_TROUBLE=0             # how often undoing failed
-declare -A EARLIER=()      # path: the kept file that was there before the oldest journal, or `absent`
-UNDO_LINES=()              # what is still to be undone, the newest first
-CHANGES=()                 # those of the journals
-NOT_READ=''                # a damaged journal
-KUBELET_BEFORE='none none' # ENABLED ACTIVE
-UNITS_TOUCHED=no
-
-# FOLDER...: reads journals, the newest first. The oldest that knows a path decides what was there.
-read_earlier() {
-  local folder word rest path change
-  local -a lines places
-  EARLIER=() UNDO_LINES=() CHANGES=() NOT_READ='' KUBELET_BEFORE='none none' UNITS_TOUCHED=no
-  for folder in "$@"; do
-    [[ -f ${folder}/journal ]] || continue
-    lines=() places=()
-    while read -r word rest; do
-      if [[ -z ${word} || -z ${JOURNAL_SHAPES[${word}]+x} || ! ${rest} =~ ^${JOURNAL_SHAPES[${word}]}$ ]]; then
-        NOT_READ=${folder}/journal
-        continue
-      fi
-      case ${word} in
-        begin) change=${BASH_REMATCH[1]:- create} && CHANGES+=("${change# }") ;;
-        absent) EARLIER[${rest}]=absent ;;
-        file) EARLIER[${rest##* }]=${folder}/kept/${rest%% *} ;;
-        units) UNITS_TOUCHED=yes ;;
-        kubelet) KUBELET_BEFORE=${rest} ;;
-        *) ;;
-      esac
-      lines=("${word} ${rest}" "${lines[@]}")
-      for path in ${rest}; do
-        # a link itself may be taken away or moved, but nothing beyond it
-        [[ ${path} != /* ]] || places+=("${path%/*}")
-      done
-      [[ ${word} != @(emptydata|member) ]] || places+=("${rest}")
-    done < "${folder}/journal"
-    is_inside "${places[@]}" || NOT_READ=${folder}/journal
-    UNDO_LINES+=("${lines[@]}")
-  done
-}
-
-# MESSAGE [WHAT TO DO]: always fails.
-trouble() {
-  UNDO_TROUBLE=$((UNDO_TROUBLE + 1))
-  complain "while undoing: $1" "${@:2}"
-  return 1
-}
-
-same_file() {
-  local facts='%F %a %u %g %Y'
-  [[ $(stat -c "${facts}" -- "$1" 2> /dev/null) == "$(stat -c "${facts}" -- "$2" 2> /dev/null)" ]] || return 1
-  [[ -L $1 || $(sha256 "$1") == "$(sha256 "$2")" ]]
-}
-
-# FOLDER...: journals, newest first. When all are undone, they are discarded.
-undo_all() {
-  local folder
-  local -a undoing=()
-  for folder in "$@"; do
-    undoing+=("${folder}")
-    # a run was killed while it discarded all up to this one
-    [[ $(journal_line "${folder}" undone || printf no) == '' ]] || continue
-    discard_journals "${undoing[@]}" || return 1
-    undoing=()
-  done
-  ((${#undoing[@]} > 0)) || return 0
-  undo "${undoing[@]}" || return 1
-  # without the newer ones, an older journal could bring back what must not come back
-  ((${#undoing[@]} == 1)) || write_journal "${undoing[-1]}" undone || return 1
-  discard_journals "${undoing[@]}"
-}
-
-undo() {
-  local note=${!#}/restart line manifest placed kept ran=''
-  UNDO_TROUBLE=0
-  read_earlier "$@"
-  [[ -z ${NOT_READ} ]] || trouble "${NOT_READ} is damaged, and says what there was before" || return 1
-  end_container
-  expect_return "$@"
-  # as it was compared before an interrupted undoing put files back
-  [[ ! -f ${note} ]] || read -r AWAITED CA_CHANGES RUNTIME_CHANGES ran < "${note}"
-  # the Pod of before may run again already
-  [[ ${AWAITED} != pod || -z ${ran} ]] || ETCD_BEFORE=" ${ran} "
-  leave_first "$@" || return 1
-  kept=${EARLIER[${POD_FILE}]-}
-  [[ ${LEFT} == no ]] || kept=absent AWAITED=no CA_CHANGES=no
-  undoing_keeps_quorum || trouble "${QUORUM_TEXT}" "${QUORUM_HINT}" || return 1
-  ! journal_has "$1" undo || write_note "${note}" "${AWAITED} ${CA_CHANGES} ${RUNTIME_CHANGES}${ETCD_BEFORE}"$'\n' || true
-  # a static Pod that was not there, or had other data, goes first, while our kubelet can still stop it
-  if [[ ${kept} == absent || " ${UNDO_LINES[*]%% *} " == *' aside '* ]]; then
-    manifest=${EARLIER[${POD_FILE}]-${ROOT}${POD_FILE}}
-    [[ ${kept} != absent || ! -f ${manifest} || (${VERB} != uninstall && ${TASK} != leave) ]] || keep_copy "${manifest}" "${POD_FILE}" || return 1
-    placed=$(stat -c %Y -- "${ROOT}${POD_FILE}" 2> /dev/null || true)
-    EARLIER[${POD_FILE}]=absent
-    put_back "${POD_FILE}" || return 1
-    stop_etcd "${placed}" || trouble "etcd does not end" "Stop it by hand." || return 1
-    EARLIER[${POD_FILE}]=${kept:-absent}
+# Reverses all entries of the journals in the given directories, and restarts or stops etcd and kubelet as needed.
+# Call it in a condition: it continues after an entry fails, which requires errexit to be off.
+# Globals: ROLLBACK_ERROR_COUNT, and those of load_rollback_state and prepare_rollback_wait
+# Returns: 1 if any step fails.
+roll_back_journals() {
+  local newest_journal=$1 oldest_journal=${!#} original_manifest entry
+  ROLLBACK_ERROR_COUNT=0
+  load_rollback_state "$@"
+  if [[ -n ${DAMAGED_JOURNAL} ]]; then
+    report_rollback_error "${DAMAGED_JOURNAL} is damaged, so the previous state of this host is unknown"
+    return 1
+  fi
+  remove_helper_container
+  prepare_rollback_wait "$@"
+  load_restart_decision "${oldest_journal}"
+  leave_cluster_before_rollback "$@" || return 1
+  original_manifest=${ORIGINAL_FILES[${POD_MANIFEST}]-}
+  if [[ ${MEMBER_HAS_LEFT} == yes ]]; then
+    original_manifest=absent
+    EXPECTED_RESTART=no
+    CA_CHANGES=no
+  fi
+  if ! can_roll_back_with_quorum; then
+    report_rollback_error "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
+    return 1
+  fi
+  if has_journal_entry "${newest_journal}" undo; then
+    save_restart_decision "${oldest_journal}" || true
+  fi
+  # If the Pod did not exist before or had other data, stop it first, while kubelet is still configured to manage it.
+  if [[ ${original_manifest} == absent || " ${UNDO_LINES[*]%% *} " == *' aside '* ]]; then
+    remove_etcd_pod "${original_manifest}" || return 1
   fi
   while ((${#UNDO_LINES[@]} > 0)); do
-    line=${UNDO_LINES[0]} UNDO_LINES=("${UNDO_LINES[@]:1}")
-    [[ ${line##* } == "${POD_FILE}" ]] || undo_entry "${line%% *}" "${line#* }"
+    entry=${UNDO_LINES[0]}
+    UNDO_LINES=("${UNDO_LINES[@]:1}")
+    if [[ ${entry##* } != "${POD_MANIFEST}" ]]; then
+      undo_entry "${entry%% *}" "${entry#* }"
+    fi
   done
-  # last, because kubelet starts etcd at once
-  [[ -z ${kept} ]] || ((UNDO_TROUBLE > 0)) || put_back "${POD_FILE}"
-  [[ ${LEFT} == no ]] || leave_data "${!#}"
-  restart_for_ca
-  # with some files old and some new, a kubelet that runs is best left alone
-  ((UNDO_TROUBLE > 0)) || [[ ${UNITS_TOUCHED} == no ]] || restore_kubelet "${KUBELET_BEFORE% *}" "${KUBELET_BEFORE#* }"
-  start_snapshot_timer "$(installed_value BACKUP_SCHEDULE || true)"
-  ((UNDO_TROUBLE == 0))
+  # The manifest is restored last, because kubelet starts etcd as soon as it appears.
+  if [[ -n ${original_manifest} ]] && ((ROLLBACK_ERROR_COUNT == 0)); then
+    restore_original_file "${POD_MANIFEST}"
+  fi
+  if [[ ${MEMBER_HAS_LEFT} == yes ]]; then
+    move_removed_member_data_aside "${oldest_journal}"
+  fi
+  restart_etcd_for_new_ca
+  # After an error the files are a mix of old and new, so a running kubelet is best left alone.
+  if ((ROLLBACK_ERROR_COUNT == 0)) && [[ ${UNITS_TOUCHED} == yes ]]; then
+    restore_kubelet_state "${KUBELET_STATE_BEFORE% *}" "${KUBELET_STATE_BEFORE#* }"
+  fi
+  start_snapshot_timer "$(installed_conf_value BACKUP_SCHEDULE || true)"
+  ((ROLLBACK_ERROR_COUNT == 0))
 }
 
-# After expect_return: if etcd has to restart, does that leave the cluster its quorum?
-undoing_keeps_quorum() {
-  # exceptions as in must_serve_again
-  [[ ${AWAITED} != no && ${CONF[CA_ROUND]} != now && " ${CHANGES[*]} " != *'-restore '* ]] && ! expected_etcd_runs || return 0
+# Saves how etcd must restart in the given journal directory, for a run that resumes this rollback.
+# That run cannot work it out again, because some of the files will have been restored already.
+save_restart_decision() {
+  local dir=$1
+  write_state_file "${dir}/restart" "${EXPECTED_RESTART} ${CA_CHANGES} ${RUNTIME_CHANGES}${ETCD_BEFORE}"$'\n'
+}
+
+# Loads what save_restart_decision stored in the given journal directory during an interrupted rollback, if anything.
+# Globals: EXPECTED_RESTART, CA_CHANGES, RUNTIME_CHANGES, ETCD_BEFORE
+load_restart_decision() {
+  local dir=$1 saved_containers=''
+  [[ -f ${dir}/restart ]] || return 0
+  read -r EXPECTED_RESTART CA_CHANGES RUNTIME_CHANGES saved_containers < "${dir}/restart"
+  # The restored Pod may be running already, and must not be mistaken for the one that has to go.
+  if [[ ${EXPECTED_RESTART} == pod && -n ${saved_containers} ]]; then
+    ETCD_BEFORE=" ${saved_containers} "
+  fi
+}
+
+# Deletes the static Pod manifest and waits for etcd to stop, as the first step of a rollback.
+# Arguments: the manifest to restore later: its backup file, "absent", or an empty string if no journal lists it.
+# Globals: ORIGINAL_FILES
+# Returns: 1, after printing an error, on failure.
+remove_etcd_pod() {
+  local original_manifest=$1 manifest_to_save=${ORIGINAL_FILES[${POD_MANIFEST}]-${ROOT}${POD_MANIFEST}} manifest_mtime
+  # When an adopted member is uninstalled or removed, its original manifest is not restored, so keep a copy of it.
+  if [[ ${original_manifest} == absent && -f ${manifest_to_save} && (${VERB} == uninstall || ${TASK} == leave) ]]; then
+    save_edited_copy "${manifest_to_save}" "${POD_MANIFEST}" || return 1
+  fi
+  manifest_mtime=$(stat -c %Y -- "${ROOT}${POD_MANIFEST}" 2> /dev/null || true)
+  ORIGINAL_FILES[${POD_MANIFEST}]=absent
+  restore_original_file "${POD_MANIFEST}" || return 1
+  if ! stop_etcd "${manifest_mtime}"; then
+    report_rollback_error "etcd did not stop" "Stop the etcd process manually."
+    return 1
+  fi
+  ORIGINAL_FILES[${POD_MANIFEST}]=${original_manifest:-absent}
+}
+
+# Tests whether the cluster keeps its quorum during the rollback, and takes the restart lock if etcd has to restart.
+# Call prepare_rollback_wait first.
+# Globals: QUORUM_MESSAGE, QUORUM_HINT
+can_roll_back_with_quorum() {
+  if [[ ${EXPECTED_RESTART} == no ]] || ! needs_rollback_quorum_check || is_expected_etcd_running; then
+    return 0
+  fi
   lock_and_check_quorum
 }
 
-undo_failed() {
-  local why='' first="The first error: ${FAILURE:-interrupted}"
-  [[ ${CONF[OPERATION]} != restore ]] || why='no member of before is started again by itself'
-  if [[ -n ${why} ]] || why=$(why_version_ends "${JOURNAL}"); then
-    TRANSACTION=none
+# Rolls back the open transaction after an error or a signal, writes a receipt, and reports the result.
+# A restore, or an upgrade that cannot be reversed, is left in place so that the next run can resume it.
+# Globals: TRANSACTION_STATE
+roll_back_failed_install() {
+  local reason='' cause="First error: ${FIRST_ERROR:-interrupted}" run_command="${RUN} ${CONF[HOST]}.run"
+  if [[ ${CONF[OPERATION]} == restore ]]; then
+    reason='a failed restore never restarts the old member automatically'
+  fi
+  if [[ -n ${reason} ]] || reason=$(explain_rollback_version_conflict "${JOURNAL_DIR}"); then
+    TRANSACTION_STATE=none
     write_receipt "${EXIT_FAILED}" not-undone
-    complain "the install failed and is left as it is: ${why}" "${first}" "Run this bundle again: it goes on from here."
+    log_error "the install failed and was not rolled back: ${reason}" "${cause}" \
+      "To resume the install, run this bundle again: ${run_command}"
     return 0
   fi
-  say "Undoing what this run has changed ..."
-  # no install goes on with what is half undone
-  write_journal "${JOURNAL}" undo || true
-  if ! undo_all "${JOURNAL}"; then
-    complain "THE INSTALL FAILED, AND NOT ALL OF IT COULD BE UNDONE: see the messages above" "${first}" \
-      "Correct what they say, then run: ${RUN} ${CONF[HOST]}.run -- rollback"
+  log_info "Rolling back the changes made by this run ..."
+  # This entry keeps a later install from resuming a journal that has been partly rolled back.
+  write_journal "${JOURNAL_DIR}" undo || true
+  if ! roll_back_and_discard_journals "${JOURNAL_DIR}"; then
+    log_error "THE INSTALL FAILED, AND THE ROLLBACK IS INCOMPLETE" "${cause}" \
+      "Fix the errors above, then run: ${run_command} -- rollback"
     write_receipt "${EXIT_FAILED}" rollback-incomplete
     return 0
   fi
-  TRANSACTION=none
-  await_return
+  TRANSACTION_STATE=none
+  wait_for_etcd_after_rollback
   write_receipt "${EXIT_FAILED}" rolled-back
   remove_empty_state
-  complain "the install failed and was rolled back: this host is as it was before${NOT_BACK:+, BUT ETCD DOES NOT SERVE}" \
-    "${first}" ${NOT_BACK:+"Change no other host before this one is healthy: ${CONF[HEALTH_COMMAND]}"}
+  if [[ -n ${ROLLBACK_HEALTH_ERROR} ]]; then
+    log_error "the install failed and was rolled back, BUT ETCD IS NOT SERVING" "${cause}" \
+      "Do not change any other host until this one is healthy. To check, run: ${CONF[HEALTH_COMMAND]}"
+  else
+    log_error "the install failed and was rolled back: this host's previous configuration has been restored" "${cause}"
+  fi
 }

@@ -1,0 +1,225 @@
+"""The contents of one bundle, assembled in memory before anything is written."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import cache
+from typing import TYPE_CHECKING, Final
+
+from bundlegen import layout
+from bundlegen.bundle import allow_list, file_table
+from bundlegen.bundle.entry import BundleEntry, ImageFile, ImageSet, make_entry, render_manifest, sha256
+from bundlegen.bundle.file_declaration import FileDeclaration, FileDeclarationError, RenderContext
+from bundlegen.bundle.install_script import build_control_plane_script, build_image_script, build_install_script
+from bundlegen.bundle.metadata import BundleMetadata, ChangePosition
+from bundlegen.layout import Role
+from bundlegen.pki import catalog, sealing
+
+if TYPE_CHECKING:
+    from bundlegen.bundle.render import Renderer
+    from bundlegen.pki.issuance import CertKeyPair
+    from bundlegen.spec.canonical import CanonicalSpec
+    from bundlegen.spec.model import AnyHostSpec, Cluster
+
+# These descriptions appear in the change record, so verify has to use the same ones.
+SEALED_SUFFIX: Final = ", encrypted"
+IMAGE_DESCRIPTION: Final = "container image"
+IMAGE_LIST_DESCRIPTION: Final = "list of the images in each archive"
+IMAGE_PIECES_DESCRIPTION: Final = "index of the compressed image archives"
+
+
+@dataclass(frozen=True)
+class BundlePlan:
+    """The contents of one bundle.
+
+    ``plan`` lists it, ``build`` writes it, ``verify`` reconstructs it, and ``diff`` and the change record read it.
+
+    Attributes:
+        specification: The specification that the bundle is generated from.
+        machine: The host of the bundle, or None for the base bundle.
+        position: The position of the bundle in the history.
+        entries: Every file except MANIFEST, sorted by destination.
+    """
+
+    specification: CanonicalSpec
+    machine: AnyHostSpec | None
+    position: ChangePosition
+    entries: tuple[BundleEntry, ...]
+
+    @property
+    def host(self) -> str:
+        """The name of the host, or ``base`` for the base bundle."""
+        return layout.BASE_BUNDLE_NAME if self.machine is None else self.machine.name
+
+    @property
+    def kind(self) -> str:
+        """The value of KIND in bundle.conf."""
+        if self.machine is None:
+            return layout.KIND_BASE
+        return layout.KIND_HOST if self.machine.role == layout.ROLE_MEMBER else layout.ROLE_CONTROL_PLANE
+
+    @property
+    def installed_config_checksums(self) -> dict[str, str]:
+        """The SHA-256 of each installed file outside the PKI directory, by destination."""
+        pki_prefix = f"{layout.PKI_DIR}/"
+        return {
+            entry.destination: entry.sha256
+            for entry in self.entries
+            if entry.is_installed and not entry.destination.startswith(pki_prefix)
+        }
+
+    @property
+    def digest(self) -> str:
+        """The payload digest: the SHA-256 of MANIFEST, which lists the checksums of all other files."""
+        return sha256(render_manifest(self.entries))
+
+
+def plan_bundle(
+    machine: AnyHostSpec | None, renderer: Renderer, metadata: BundleMetadata, extra_entries: Iterable[BundleEntry] = ()
+) -> BundlePlan:
+    """Assemble the contents of one bundle.
+
+    Everything except ``extra_entries`` follows from the specification and ``metadata``, so ``verify`` can call this
+    function again and compare the result.
+
+    Args:
+        machine: The host, or None for the base bundle, which contains only what all members share.
+        renderer: The renderer of the cluster.
+        metadata: The facts to record in bundle.conf.
+        extra_entries: The keys, certificates and images.
+
+    Raises:
+        FileDeclarationError: A file has no restart effect, or is not on the installer's allow-list.
+    """
+    conf = renderer.render_bundle_conf(machine, metadata).encode()
+    conf_description = "settings shared by all hosts" if machine is None else "settings for this host"
+    specification = renderer.render_specification(machine)
+    entries = [
+        make_entry(layout.BUNDLE_CONF, conf, layout.MODE_SECRET, conf_description),
+        make_entry(layout.SPEC_FILE, specification, layout.MODE_SECRET, "specification used to generate the files"),
+        *extra_entries,
+    ]
+    role = layout.ROLE_MEMBER if machine is None else machine.role
+    if machine is None:
+        entries += _build_script_entries(role, with_image_script=True)
+        entries += _build_shared_entries(renderer, role, layout.BASE_DIR)
+    else:
+        is_new_member = role == layout.ROLE_MEMBER and machine.name not in dict(metadata.position.members_before)
+        entries += _build_script_entries(role, with_image_script=is_new_member)
+        entries += build_configuration_entries(machine, renderer)
+    entries.sort(key=lambda entry: entry.destination)
+    _require_installable(entries, renderer.cluster, role)
+    return BundlePlan(renderer.specification_text, machine, metadata.position, tuple(entries))
+
+
+def _require_installable(entries: Iterable[BundleEntry], cluster: Cluster, role: Role) -> None:
+    """Raise FileDeclarationError unless every installed file has a restart effect and an allowed destination."""
+    declared = {file.resolve_destination(cluster) for file in file_table.select_files(cluster, role)}
+    destinations = [entry.destination for entry in entries if entry.is_installed]
+    for destination in destinations:
+        if destination not in declared and destination not in file_table.PKI_RESTARTS:
+            raise FileDeclarationError(
+                f"{destination} has no restart effect",
+                hint="declare the file, with restart=Restart(...), in FILES in bundlegen/bundle/file_table.py",
+            )
+    allow_list.require_allowed_destinations(destinations, cluster)
+
+
+@cache
+def _build_script_entries(role: Role, *, with_image_script: bool) -> tuple[BundleEntry, ...]:
+    """Return the installer for ``role`` and, if requested, the script that prepares golden images."""
+    if role == layout.ROLE_CONTROL_PLANE:
+        description = "installer, identical for every control plane"
+        return (make_entry(layout.INSTALLER, build_control_plane_script(), layout.MODE_EXECUTABLE, description),)
+    description = "installer, identical in every bundle"
+    entries = [make_entry(layout.INSTALLER, build_install_script(), layout.MODE_EXECUTABLE, description)]
+    if with_image_script:
+        description = "installer functions for golden images"
+        entries.append(make_entry(layout.IMAGE_SCRIPT, build_image_script(), layout.MODE_PLAIN, description))
+    return tuple(entries)
+
+
+def build_image_entries(images: ImageSet) -> list[BundleEntry]:
+    """Return the entries for the image archives and their two index files.
+
+    The archives themselves are left out if they are in a shared images file.
+    """
+    if not images.files:
+        return []
+    archives = [] if images.file else [build_image_entry(image) for image in images.files]
+    return [
+        *archives,
+        make_entry(layout.IMAGE_LIST, images.index, layout.MODE_PLAIN, IMAGE_LIST_DESCRIPTION),
+        make_entry(layout.IMAGE_PIECES, images.pieces, layout.MODE_PLAIN, IMAGE_PIECES_DESCRIPTION),
+    ]
+
+
+def build_image_entry(image: ImageFile) -> BundleEntry:
+    """Return the entry for an image archive without loading the archive into memory."""
+    destination = f"{layout.IMAGES_DIR}/{image.name}"
+    return BundleEntry(destination, layout.MODE_PLAIN, image.sha256, image.size, IMAGE_DESCRIPTION, source=image.path)
+
+
+def build_configuration_entries(host: AnyHostSpec, renderer: Renderer) -> list[BundleEntry]:
+    """Render every file that ``file_table`` declares for ``host``."""
+    state_dir = layout.state_dir(renderer.cluster.name)
+    context = RenderContext(renderer, host.role, state_dir, host)
+    files = file_table.select_files(renderer.cluster, host.role)
+    per_host_entries = [_render_entry(file, context) for file in files if file.per_host]
+    return [*per_host_entries, *_build_shared_entries(renderer, host.role, state_dir)]
+
+
+def _build_shared_entries(renderer: Renderer, role: Role, state_dir: str) -> tuple[BundleEntry, ...]:
+    """Render the files that are identical on all hosts with ``role``. The result is cached in ``renderer``."""
+    cache_key = f"{role}:{state_dir}"
+    if cache_key not in renderer.shared_entries:
+        context = RenderContext(renderer, role, state_dir)
+        files = file_table.select_files(renderer.cluster, role)
+        renderer.shared_entries[cache_key] = tuple(_render_entry(file, context) for file in files if not file.per_host)
+    return renderer.shared_entries[cache_key]
+
+
+def _render_entry(file: FileDeclaration, context: RenderContext) -> BundleEntry:
+    destination = file.resolve_destination(context.renderer.cluster)
+    return make_entry(destination, file.render(context).encode(), file.mode, file.description)
+
+
+def build_pki_entries(
+    cluster: Cluster, host: AnyHostSpec, leaves: Mapping[str, CertKeyPair], cas: Sequence[CertKeyPair]
+) -> list[BundleEntry]:
+    """Return the entries for the certificates and keys that ``host`` needs.
+
+    Args:
+        cluster: The specification.
+        host: The host that receives the files.
+        leaves: The key pairs of the host, by catalog name.
+        cas: The active CAs. Members trust only the first; control planes trust all of them.
+    """
+    trusted_cas = cas[:1] if host.role == layout.ROLE_MEMBER else cas
+    entries = []
+    for file in catalog.host_pki_files(cluster, host):
+        pairs = trusted_cas if file.certificate == catalog.ETCD_CA else [leaves[file.certificate]]
+        content = pairs[0].key_pem if file.private else b"".join(pair.certificate_pem for pair in pairs)
+        path = layout.pki_path(file.path)
+        entries.append(make_entry(path, content, file.mode, file.description, private=file.private))
+    return entries
+
+
+def seal_private_entries(entries: Sequence[BundleEntry], unlock_code: str) -> list[BundleEntry]:
+    """Move the content of each private key into a separate entry that is encrypted with ``unlock_code``.
+
+    If ``unlock_code`` is empty, the entries are returned unchanged.
+    """
+    if not unlock_code:
+        return list(entries)
+    result = []
+    for entry in entries:
+        if entry.private and entry.content is not None:
+            ciphertext = sealing.seal(entry.content, unlock_code, entry.destination)
+            sealed_path = layout.sealed_path(entry.destination)
+            result.append(replace(entry, content=None))
+            result.append(make_entry(sealed_path, ciphertext, layout.MODE_SECRET, entry.description + SEALED_SUFFIX))
+        else:
+            result.append(entry)
+    return result

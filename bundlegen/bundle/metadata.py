@@ -1,0 +1,66 @@
+"""The metadata that a bundle records about itself in bundle.conf."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import NamedTuple
+
+from bundlegen import layout
+
+
+class ChangePosition(NamedTuple):
+    """The position of a host's bundle in the history of its cluster.
+
+    Attributes:
+        change: The name of the change.
+        number: The number of the change.
+        operation: The name of the operation.
+        after: The latest earlier change that had a bundle for this host.
+        required: The latest earlier change that the host must have run.
+        members_before: The name and address of each member before this change.
+        replaced: The host whose member is replaced.
+        removes: The members that this bundle removes, in order.
+        ca_round: The round of a CA rotation: ``1``, ``2`` or ``now``.
+        snapshot: The SHA-256 of the snapshot that the cluster is restored from.
+    """
+
+    change: str = layout.FIRST_CHANGE
+    number: int = 1
+    operation: str = layout.FIRST_CHANGE
+    after: str = ""
+    required: str = ""
+    members_before: tuple[tuple[str, str], ...] = ()
+    replaced: str = ""
+    removes: tuple[str, ...] = ()
+    ca_round: str = ""
+    snapshot: str = ""
+
+
+FIRST_POSITION = ChangePosition()
+"""The position of every bundle in the first change of a cluster."""
+
+
+class CertificateDates(NamedTuple):
+    """When the newest certificate of a host was issued, and the period in which all its certificates are valid."""
+
+    issued_at: datetime
+    not_before: datetime
+    not_after: datetime
+
+
+class BundleMetadata(NamedTuple):
+    """The facts about a bundle that do not follow from the specification.
+
+    Attributes:
+        position: The position of the bundle in the history.
+        dates: The dates of its certificates, or None if it has none, like the base bundle.
+        architecture: The architecture of its images as ``uname -m`` prints it, or empty for any.
+        images_file: The name of the shared images file, or empty if the bundle does not use one.
+        sealed: Whether its private keys are encrypted.
+    """
+
+    position: ChangePosition = FIRST_POSITION
+    dates: CertificateDates | None = None
+    architecture: str = ""
+    images_file: str = ""
+    sealed: bool = False

@@ -1,0 +1,186 @@
+"""The steps that ``plan`` and ``build`` share: load the specification, locate the store and call the planner.
+
+Sharing them ensures that ``build`` does what ``plan`` announced, and that both report the same errors.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from functools import partial
+from pathlib import Path
+
+from bundlegen import layout
+from bundlegen.change.directory import list_changes_since, require_output_outside_store
+from bundlegen.change.settings import BuildSettings
+from bundlegen.change.store_facts import load_store_facts
+from bundlegen.change.store_location import require_expected_store
+from bundlegen.errors import Problem, SpecError, StoreError, UsageError, VerificationError
+from bundlegen.images import archive, required
+from bundlegen.pki import entropy
+from bundlegen.plan.decision import decide_from_request
+from bundlegen.plan.facts import NO_FACTS
+from bundlegen.plan.model import Plan
+from bundlegen.plan.operations.registry import get_operation
+from bundlegen.plan.planner import plan_change
+from bundlegen.record import files
+from bundlegen.spec.advisories import list_version_warnings
+from bundlegen.spec.load import LoadedSpec, load_spec
+from bundlegen.store.entries import Request
+from bundlegen.store.history import History
+from bundlegen.store.store import load_current_spec
+from bundlegen.system import clock
+from bundlegen.verify import signature
+
+
+def load_spec_and_check_store(spec: Path, request: Request, settings: BuildSettings) -> LoadedSpec:
+    """Load the specification at ``spec`` and check the locations of its store and its output.
+
+    Raises:
+        SpecError: The specification is invalid.
+        StoreError: The store is not where it is expected, or has another CA.
+        UsageError: The output directory and the store overlap, or the clock is far behind.
+    """
+    is_adoption = get_operation(request.operation).adopts_cluster
+    loaded = load_spec(spec, running=partial(load_current_spec, settings.pki), is_adoption=is_adoption)
+    clock.require_usable_clock(loaded.cluster.pki.certificate_validity_period, allow_skew=settings.source_date)
+    require_expected_store(spec, loaded.cluster, settings.pki, settings.output, request, existing=settings.existing)
+    change_dir = settings.output / loaded.cluster.name / (settings.change or layout.FIRST_CHANGE)
+    require_output_outside_store(change_dir, settings.pki)
+    return loaded
+
+
+def prepare_plan(
+    loaded: LoadedSpec, request: Request, settings: BuildSettings, store: Path, history: History, now: datetime
+) -> Plan:
+    """Collect the planner's inputs, call it, and check the plan against the signing key and the output directory.
+
+    Raises:
+        BundlegenError: The change cannot be built; see :func:`bundlegen.plan.planner.plan_change`.
+        NothingDueError: ``--within`` selects no host.
+    """
+    cluster, locate = loaded.cluster, loaded.locate_field
+    cluster_output = settings.output / cluster.name
+    facts = NO_FACTS
+    if request.operation:
+        # The certificates to look for depend on the request, and an invalid request is reported before store errors.
+        decision = decide_from_request(history, cluster, locate, request)
+        facts = load_store_facts(decision, history, store, cluster_output, now)
+    # A store of bundlegen 0.1 has no change to rebuild. There, "--change create" vouches for the specification.
+    is_legacy_import = history.is_legacy_store and settings.change == layout.FIRST_CHANGE
+    plan = plan_change(
+        cluster,
+        request,
+        history,
+        locate=locate,
+        now=now,
+        random_token=entropy.generate_token(),
+        facts=facts,
+        rebuild=None if is_legacy_import else settings.change,
+    )
+    _check_output_options(plan.request, loaded)
+    _require_trusted_signing_key(plan, settings)
+    if settings.change is None and not plan.operation.adopts_cluster:
+        _require_current_store(plan, cluster_output, store, history)
+    return plan
+
+
+def _check_output_options(request: Request, loaded: LoadedSpec) -> None:
+    """Raise UsageError or SpecError if an option of ``request`` conflicts with the specification."""
+    if request.base:
+        _require_no_host_named_base(loaded)
+    if request.signer and loaded.cluster.trust is not None:
+        raise UsageError(
+            f"--require-signer: the trust section of {loaded.path} already sets the signer, which also applies to "
+            "golden images",
+            hint="remove --require-signer and --allowed-signers",
+        )
+    if request.shared_images and not loaded.images:
+        raise UsageError(
+            f"--shared-images: {loaded.path} lists no images",
+            hint="list the image archives under images, or remove the option",
+        )
+
+
+def _require_no_host_named_base(loaded: LoadedSpec) -> None:
+    """Raise SpecError if the bundle of a host would have the same file name as the base bundle."""
+    members = [(f"hosts[{index}]", host.name) for index, host in enumerate(loaded.cluster.hosts)]
+    planes = [(f"controlPlane.hosts[{index}]", host.name) for index, host in enumerate(loaded.cluster.control_planes)]
+    for field, name in (*members, *planes):
+        if name == layout.BASE_BUNDLE_NAME:
+            message = f"is {name!r}, but {layout.bundle_name(name)} is the name of the base bundle"
+            hint = "rename this host, or build without --base"
+            raise SpecError([Problem(str(loaded.path), f"{field}.name", message, hint)])
+
+
+def _require_trusted_signing_key(plan: Plan, settings: BuildSettings) -> None:
+    """Raise UsageError if the hosts would reject the signing key under the ``trust`` section they already have."""
+    if plan.previous_cluster is None:
+        return
+    if problem := signature.check_signing_key(settings.sign_key, plan.previous_cluster.trust):
+        hint = "sign with a trusted key; to switch keys, edit trust and sign that change with the current key"
+        raise UsageError(f"{problem}, so they would refuse this change", hint=hint)
+
+
+def _require_current_store(plan: Plan, cluster_output: Path, store: Path, history: History) -> None:
+    """Raise StoreError if the output directory has changes that are newer than the history.
+
+    A store from an older backup would reuse change numbers, and could bring back a CA that no host trusts any more.
+    """
+    unknown = list_changes_since(cluster_output, history.next_number)
+    if plan.name in unknown and _can_reproduce(plan, cluster_output / plan.name):
+        unknown.remove(plan.name)
+    if unknown:
+        raise outdated_store_error(cluster_output, store, unknown)
+
+
+def _can_reproduce(plan: Plan, change_dir: Path) -> bool:
+    """Return whether ``plan`` might produce the unrecorded change in ``change_dir``. New keys rule that out."""
+    if plan.operation.is_explicit or plan.operation.adds_members:
+        return False
+    try:
+        record = files.load_change_record(change_dir)
+    except (UsageError, VerificationError):
+        return True
+    recorded_edits = [(edit.field, edit.old, edit.new) for edit in record.differences]
+    return recorded_edits == [(edit.field, edit.old, edit.new) for edit in plan.differences]
+
+
+def outdated_store_error(cluster_output: Path, store: Path, unknown: Sequence[str]) -> StoreError:
+    """Return the error for a store whose history lacks the ``unknown`` changes in ``cluster_output``."""
+    return StoreError(
+        f"{store} is out of date: {cluster_output} contains changes that are missing from the store's history: "
+        f"{', '.join(unknown[:4])}",
+        hint="restore the store from its latest backup; if you have no backup, or if no host has run those changes, "
+        "move the change directories out of the output directory",
+    )
+
+
+def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.ImageArchives) -> tuple[str, ...]:
+    """Return the warnings about the inputs: the specification, the clock, missing images and edits without effect."""
+    warnings = [*map(str, loaded.warnings), *clock.list_clock_warnings()]
+    warnings += [f"{loaded.path}: {message}" for message in list_version_warnings(plan.cluster, clock.now().date())]
+    # Without any archive, the hosts are expected to have their images already, or to use a registry.
+    if archives.files:
+        missing_images = required.describe_missing_images(plan.cluster, archives.images)
+        warnings += [f"{loaded.path}: images: {message}" for message in missing_images]
+    if "crio" in plan.cluster.kubelet.container_runtime_endpoint:
+        warnings += [
+            f"{loaded.path}: images: podman cannot import {path} for CRI-O, because it is an OCI layout with several "
+            "images (use one archive per image, as downloaded by the commands that `bundlegen images` prints)"
+            for path in archives.multi_image_layouts
+        ]
+    # pki.ca only says where files are on the workstation, so an edit to it deserves no warning.
+    warnings += [
+        f"{edit} has no effect on any host; the current CA is kept"
+        for edit in plan.no_effect_differences
+        if edit.path[0] == "pki" and edit.path[:2] != ("pki", "ca")
+    ]
+    for edit in plan.no_effect_differences:
+        if edit.path[0] == "controlPlane":
+            host, _, _ = edit.old.partition("=")
+            warnings.append(
+                f"{host} is no longer a control plane, so no bundles are built for it; to clean it up, run this on the "
+                "host: kubeadm reset"
+            )
+    return tuple(warnings)

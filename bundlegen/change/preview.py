@@ -1,0 +1,139 @@
+"""The preview of a change for the ``plan`` command. Nothing is issued or written."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from datetime import datetime
+from pathlib import Path
+from typing import NamedTuple
+
+from bundlegen import __version__, layout
+from bundlegen.bundle import restart_effects
+from bundlegen.bundle.bundle_plan import BundlePlan
+from bundlegen.bundle.entry import BundleEntry
+from bundlegen.change import leftovers, legacy_store, preparation, regeneration
+from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
+from bundlegen.change.settings import BuildSettings
+from bundlegen.diff.bundles import list_replaced_files
+from bundlegen.diff.inputs import PlannedBundle
+from bundlegen.errors import ConflictError
+from bundlegen.images import archive, pack, required
+from bundlegen.plan.model import HostPlan, Plan
+from bundlegen.store import history_file
+from bundlegen.store.entries import Request
+from bundlegen.store.private_files import STORE_JSON, require_private_dir
+from bundlegen.store.store import preview_issuance
+from bundlegen.system import clock
+
+
+class ChangePreview(NamedTuple):
+    """A preview of the effects of a build.
+
+    Attributes:
+        plan: The plan of the change.
+        bundles: The bundles of the hosts, without the content of keys and certificates.
+        restarts: The services (``kubelet``, ``etcd``) that would restart, by host.
+        removed_files: The files of the previous change that would be removed, by host.
+        base: The base bundle, if it was requested.
+        issuance_messages: One message for each certificate that would be issued, or None if that is unknown because
+            only the history of the store is available.
+        warnings: The warnings that the build would print.
+    """
+
+    plan: Plan
+    bundles: tuple[BundlePlan, ...]
+    restarts: Mapping[str, tuple[str, ...]]
+    removed_files: Mapping[str, tuple[BundleEntry, ...]]
+    base: BundlePlan | None
+    issuance_messages: tuple[str, ...] | None
+    warnings: tuple[str, ...]
+
+
+def preview_change(spec: Path, request: Request, settings: BuildSettings) -> ChangePreview:
+    """Report what :func:`bundlegen.change.build.build_change` would do, and raise the same planning errors."""
+    loaded = preparation.load_spec_and_check_store(spec, request, settings)
+    archives = archive.read_archives(loaded.images, spec)
+    now = clock.issuing_time(allow_skew=settings.source_date)
+    store = settings.pki / loaded.cluster.name
+    if os.path.lexists(store):
+        require_private_dir(store)
+    history = history_file.load_history(store)
+    leftovers.require_reusable_first_ca(store, loaded.cluster, history)
+    plan = preparation.prepare_plan(loaded, request, settings, store, history, now)
+    leftovers.require_unexpired_leftovers(store, plan, history, now)
+    issuance_messages, store_warnings = _preview_certificates(plan, settings, store, now)
+    directory = settings.output / plan.cluster.name / plan.name
+    if history.is_legacy_store:
+        store_warnings += _warn_about_legacy_store(plan, store, directory, issuance_messages or ())
+    existing = plan.existing_entry
+    if existing is not None and existing.bundlegen != __version__ and not os.path.lexists(directory):
+        store_warnings += (regeneration.format_regeneration_warning(existing),)
+    member_images, control_plane_images = (
+        pack.build_image_set(
+            archives.select(required.select_archives_for_role(plan.cluster, role, archives.images_by_archive))
+        )
+        for role in (layout.ROLE_MEMBER, layout.ROLE_CONTROL_PLANE)
+    )
+    extras = BundleExtras(member_images, control_plane_images=control_plane_images)
+    bundles = tuple(render_bundles(plan, None, extras))
+    previous = {}
+    if plan.previous_cluster is not None:
+        previous = {old.host: old for old in render_previous_bundles(plan, plan.previous_cluster, None, extras)}
+    return ChangePreview(
+        plan=plan,
+        bundles=bundles,
+        restarts={bundle.host: _list_restarts(plan, previous.get(bundle.host), bundle) for bundle in bundles},
+        removed_files={name: _list_removed_files(previous.get(name), host) for name, host in plan.host_plans.items()},
+        base=render_base_bundle(plan, extras) if request.base else None,
+        issuance_messages=issuance_messages,
+        warnings=(*preparation.collect_spec_warnings(plan, loaded, archives), *store_warnings),
+    )
+
+
+def _preview_certificates(
+    plan: Plan, settings: BuildSettings, store: Path, now: datetime
+) -> tuple[tuple[str, ...] | None, tuple[str, ...]]:
+    """Return the issuance messages and the store's warnings.
+
+    The history has no secrets, so users may copy it without the rest of the store. The messages are None in that case.
+    """
+    if (plan.existing_entry or plan.prior_history.latest) and not os.path.lexists(store / STORE_JSON):
+        return None, (f"{store} contains only the history, so the certificates to issue cannot be determined",)
+    issuance = preview_issuance(settings.pki, plan.required_certificates, now, clock.now())
+    return issuance.issuance_messages, issuance.warnings
+
+
+def _warn_about_legacy_store(
+    plan: Plan, store: Path, directory: Path, issuance_messages: tuple[str, ...]
+) -> tuple[str, ...]:
+    """Return the reason why a build would refuse a store of bundlegen 0.1. In that version, ``plan`` succeeded."""
+    record = legacy_store.load_first_record(directory, plan.cluster.name)
+    try:
+        legacy_store.require_original_spec(store, issuance_messages, record, is_confirmed=False)
+    except ConflictError as error:
+        return tuple(f"the build would fail: {line}" for line in error.lines())
+    return ()
+
+
+def _list_removed_files(previous: BundlePlan | None, host_plan: HostPlan) -> tuple[BundleEntry, ...]:
+    """Return the files of the ``previous`` bundle that the change removes. A leaving host loses all of them."""
+    if previous is None:
+        return ()
+    kept = set()
+    if not host_plan.is_leaving:
+        # If the bundle no longer contains the static Pod manifest, kubeadm replaces it.
+        kept = {layout.STATIC_POD_MANIFEST, *(file.destination for file in host_plan.files)}
+    return tuple(entry for entry in previous.entries if entry.is_installed and entry.destination not in kept)
+
+
+def _list_restarts(plan: Plan, previous: BundlePlan | None, bundle: BundlePlan) -> tuple[str, ...]:
+    """Return the services that restart when ``bundle`` is installed after ``previous``."""
+    if bundle.kind == layout.ROLE_CONTROL_PLANE:
+        return ()
+    if plan.host_plans[bundle.host].is_leaving:
+        return ("etcd",)
+    if previous is None or bundle.host in plan.new_members:
+        return plan.operation.first_install_restarts
+    effects = [file.effect for file in list_replaced_files(PlannedBundle(previous), PlannedBundle(bundle))]
+    return restart_effects.list_restarted_services([*effects, *plan.operation.list_ca_restart_effects(plan)])

@@ -1,0 +1,101 @@
+"""Import of receipts into the history, so that later builds know which hosts have run a change."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable
+from pathlib import Path
+from typing import NamedTuple
+
+from pydantic import ValidationError
+
+from bundlegen import layout
+from bundlegen.errors import ConflictError, StoreError
+from bundlegen.record.receipts import HostReceipt, ReceiptFile
+from bundlegen.store.entries import HistoryEntry, ReceiptEntry
+from bundlegen.store.history import History
+from bundlegen.store.private_files import STORE_JSON
+from bundlegen.store.store import Store
+
+
+class ImportResult(NamedTuple):
+    """The number of receipts that were new to the store, and a warning if hosts ran a withdrawn change."""
+
+    imported_count: int
+    warning: str = ""
+
+
+def import_receipts(pki: Path, cluster: str, change: str, receipts: Iterable[ReceiptFile]) -> ImportResult:
+    """Add receipts to the history. The caller must have validated them against the record of ``change``.
+
+    A receipt of a later change, whose rollback also undid ``change``, is recorded under that later change. If a host
+    ran ``change`` although it was withdrawn, the change is reinstated unless another one has been built since.
+
+    Raises:
+        StoreError: The cluster has no store in ``pki``.
+        ConflictError: A receipt is invalid, or is for a bundle that was not built from this store.
+    """
+    path = pki / cluster
+    if not os.path.lexists(path / STORE_JSON):
+        raise StoreError(f"there is no store in {path}", hint="use --pki to select the directory that contains it")
+    with Store.open(pki, cluster) as store:
+        history = store.load_history()
+        imported_count = 0
+        for file in receipts:
+            receipt = file.receipt
+            receipt_number = layout.parse_change_number(receipt.change)
+            if receipt_number is None or not _is_known_bundle(history, receipt):
+                raise ConflictError(
+                    f"{path} has no record of the {receipt.change} bundle that {receipt.host} ran",
+                    hint="use --pki to select the store that built the change, or first run: bundlegen build SPEC",
+                )
+            if not history.has_receipt(receipt.receipt_digest):
+                store.append_history(_make_receipt_entry(receipt_number, file))
+                imported_count += 1
+        number = layout.parse_change_number(change)
+        return ImportResult(imported_count, _reinstate_if_run(store, number) if number else "")
+
+
+def _reinstate_if_run(store: Store, number: int) -> str:
+    """Reinstate change ``number`` if it was withdrawn, hosts have run it, and no later change exists.
+
+    Returns:
+        A warning if hosts ran the withdrawn change, or else an empty string.
+    """
+    history = store.load_history()
+    change, latest = history.find_by_number(number), history.latest
+    if change is None or change in history.changes:
+        return ""
+    hosts = history.hosts_that_ran(change)
+    if not hosts:
+        return ""
+    problem = f"{', '.join(hosts[:4])} ran {change.name}, which was withdrawn"
+    remedy = f"roll it back on each host (sh {layout.bundle_name(hosts[0])} -- rollback) and import the new receipts"
+    if latest is not None and latest.number > number:
+        return f"{problem}, and {latest.name} was built without it: {remedy}"
+    store.append_history(change)
+    return f"{problem}; the change has been reinstated. To discard it, {remedy}"
+
+
+def _make_receipt_entry(number: int, file: ReceiptFile) -> ReceiptEntry:
+    """Convert a receipt of change ``number`` to a history entry, or raise ConflictError if it has invalid values."""
+    receipt = file.receipt
+    undone = tuple(parsed for parsed in map(layout.parse_change_number, receipt.undone) if parsed is not None)
+    values = {**dict(receipt), "number": number, "undone": undone, "file_digest": file.file_digest}
+    try:
+        return ReceiptEntry.model_validate(values)
+    except ValidationError as error:
+        raise ConflictError(
+            f"a receipt from {receipt.host} contains invalid values", hint="run the command again without that receipt"
+        ) from error
+
+
+def _is_known_bundle(history: History, receipt: HostReceipt) -> bool:
+    """Return whether this store built the bundle of ``receipt``, even if it was later replaced or withdrawn."""
+    return any(
+        isinstance(entry, HistoryEntry)
+        and entry.name == receipt.change
+        and receipt.host in entry.hosts
+        and entry.hosts[receipt.host].payload_digest == receipt.payload_digest
+        for entry in history.entries
+    )

@@ -1,0 +1,290 @@
+"""The entry point of the planner."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import fields
+from datetime import datetime
+from typing import NamedTuple
+
+from bundlegen import layout
+from bundlegen.bundle import allow_list, file_table
+from bundlegen.bundle.member import BootstrapConfig
+from bundlegen.bundle.metadata import ChangePosition
+from bundlegen.errors import ConflictError
+from bundlegen.pki.catalog import CaSelection, RequiredCertificates
+from bundlegen.plan.decision import (
+    Decision,
+    FieldLocator,
+    decide_from_request,
+    decide_from_spec,
+    decide_rebuild,
+    find_recent_change,
+    find_repeated_change,
+    require_change,
+    require_replaceable,
+)
+from bundlegen.plan.facts import NO_FACTS, StoreFacts
+from bundlegen.plan.hints import format_unconfirmed_change_hint, format_withdraw_hint
+from bundlegen.plan.host_selection import list_changed_hosts, select_requested_hosts
+from bundlegen.plan.model import HostPlan, Plan
+from bundlegen.plan.operations import registry, remove
+from bundlegen.plan.recorded_spec import without_ca_key
+from bundlegen.plan.request import merge_with_recorded_request, reuse_recorded_request
+from bundlegen.plan.transition import Transition
+from bundlegen.spec.model import Cluster
+from bundlegen.store.entries import HistoryEntry, Request, StoredMember
+from bundlegen.store.history import History
+
+
+class _Scope(NamedTuple):
+    """The hosts that get a bundle, in order, and the certificate generations and CAs after the change."""
+
+    hosts: tuple[str, ...]
+    cert_generations: Mapping[str, int]
+    cas: tuple[str, ...]
+
+
+def plan_change(
+    spec: Cluster,
+    request: Request,
+    history: History,
+    *,
+    locate: FieldLocator,
+    now: datetime,
+    random_token: str,
+    facts: StoreFacts = NO_FACTS,
+    rebuild: str | None = None,
+) -> Plan:
+    """Plan a change. The result depends only on the arguments.
+
+    Args:
+        spec: The user's specification.
+        request: What the user asked for. Without an operation, the edits to ``spec`` determine it.
+        history: The changes and receipts recorded in the store.
+        locate: A function that finds a field in the specification file, for error messages.
+        now: The current time.
+        random_token: A new random string. ``restore`` uses it to make the cluster token unique.
+        facts: What the store holds. Only an explicitly requested operation needs this.
+        rebuild: The name of a change to rebuild (``--change``), or None to plan the next change.
+
+    Returns:
+        The complete plan. It is a rebuild of the latest change if no host would be affected, or if the request repeats
+        a recent one.
+
+    Raises:
+        SpecError: No single change can apply the edits to the specification.
+        UsageError: The request is invalid for this cluster.
+        ConflictError: The history does not allow the change.
+        NothingDueError: ``--within`` selects no host.
+        VerificationError: ``--within`` finds only certificates whose renewal has not been run.
+        FileDeclarationError: A file is not on the installer's allow-list.
+    """
+    replace, request = request.replace, request.model_copy(update={"replace": False})
+    if request.operation:
+        decision, scope = _plan_requested_operation(history, spec, locate, request, facts, now, replace=replace)
+    elif rebuild is None:
+        decision, scope = _plan_spec_edits(history, spec, locate, request)
+    else:
+        decision, scope = _plan_rebuild(history, require_change(history, rebuild), spec)
+
+    existing = decision.transition.existing_entry
+    if existing is not None and rebuild is None:
+        request = merge_with_recorded_request(request, existing.request)
+    elif existing is not None:
+        request = reuse_recorded_request(request, existing)
+    return _assemble_plan(decision, scope, request, random_token)
+
+
+def bootstrap_settings_by_member(members: Iterable[StoredMember]) -> dict[str, BootstrapConfig]:
+    """Return the settings that each member was first started with, by name."""
+    return {member.name: BootstrapConfig(member.initial_cluster, member.state) for member in members}
+
+
+def _plan_rebuild(history: History, change: HistoryEntry, spec: Cluster) -> tuple[Decision, _Scope]:
+    return decide_rebuild(history, change, spec), _get_recorded_scope(change)
+
+
+def _get_recorded_scope(change: HistoryEntry) -> _Scope:
+    return _Scope(tuple(change.hosts), change.issues, change.cas)
+
+
+def _plan_spec_edits(
+    history: History, spec: Cluster, locate: FieldLocator, request: Request
+) -> tuple[Decision, _Scope]:
+    """Plan the change that applies the edits to ``spec``, or a rebuild if they affect no host."""
+    decision = decide_from_spec(history, spec, locate, request)
+    if request.by:
+        if cleanup := remove.plan_cleanup(history, decision.transition, request):
+            decision = Decision(registry.REMOVE, cleanup)
+        remove.check_removing_host(decision.operation, decision.transition, request.by)
+    if (existing := decision.transition.existing_entry) is not None:
+        return decision, _get_recorded_scope(existing)
+
+    transition = decision.transition
+    unused = {name: transition.prior_history.next_cert_generation(name) for name in transition.all_host_names}
+    scope = _compute_scope(decision, (), unused)
+    if not scope.hosts and history.latest is not None:
+        return _plan_rebuild(history, history.latest, spec)
+    return decision, scope
+
+
+def _plan_requested_operation(
+    history: History,
+    spec: Cluster,
+    locate: FieldLocator,
+    request: Request,
+    facts: StoreFacts,
+    now: datetime,
+    *,
+    replace: bool,
+) -> tuple[Decision, _Scope]:
+    """Plan an explicitly requested operation, or a rebuild if the request repeats a recent change."""
+    decision = decide_from_request(history, spec, locate, request)
+    operation, transition = decision
+    hosts = select_requested_hosts(operation, transition, facts, now)
+
+    recent = find_repeated_change(history, request, now, replace=replace)
+    if recent is not None and recent.hosts.keys() >= set(hosts):
+        repeated = decide_rebuild(history, recent, spec)
+        if operation.is_repeat(repeated.transition, hosts, facts):
+            if replace:
+                require_replaceable(history, recent, now)
+            _require_same_request(recent, transition, is_new=recent == find_recent_change(history, operation.name, now))
+            return repeated, _get_recorded_scope(recent)
+
+    operation.check_ready(transition)
+    unused = {name: facts.unused_generations.get(name, max(1, history.next_cert_generation(name))) for name in hosts}
+    return decision, _compute_scope(decision, hosts, unused)
+
+
+def _require_same_request(recent: HistoryEntry, transition: Transition, *, is_new: bool) -> None:
+    """Raise ConflictError if the ``recent`` change was built from other inputs than ``transition``.
+
+    ``is_new`` is false if the change is more than a day old, so that only ``--replace`` has selected it.
+    """
+    request, recorded = transition.request, recent.request
+    # The plan command previews a restore without a snapshot.
+    if request.snapshot and request.snapshot != recorded.snapshot:
+        difference = "from another snapshot"
+    elif request.now != recorded.now:
+        difference = "with --now" if recorded.now else "without --now"
+    elif transition.differences:
+        difference = f"from a different specification ({transition.differences[0]})"
+    else:
+        return
+    if not is_new:
+        raise ConflictError(
+            f"--replace: the latest change, {recent.name}, was built {difference}",
+            hint=f"to build the next change, remove --replace; {format_withdraw_hint(recent.name)}",
+        )
+    raise ConflictError(
+        f"{recent.name} was built less than a day ago {difference}, and without receipts, bundlegen cannot tell "
+        "whether any host has run it",
+        hint=format_unconfirmed_change_hint(transition.cluster.name, recent.name),
+    )
+
+
+def _compute_scope(decision: Decision, requested: tuple[str, ...], unused: Mapping[str, int]) -> _Scope:
+    """Decide which hosts get a bundle and which certificates they use, for a new change.
+
+    Args:
+        decision: The operation and its transition.
+        requested: The hosts that an explicitly requested operation applies to.
+        unused: An unused certificate generation for each host that may get new keys.
+    """
+    operation, transition = decision
+    hosts = operation.list_first_hosts(transition, requested)
+    if transition.previous_cluster is not None and (transition.differences or not operation.is_explicit):
+        bootstraps = bootstrap_settings_by_member(operation.list_members_after(transition))
+        changed = list_changed_hosts(transition.previous_cluster, transition.cluster, bootstraps)
+        hosts += tuple(name for name in changed if name not in hosts)
+
+    previous_change = transition.prior_history.latest
+    previous_generations = {} if previous_change is None else previous_change.issues
+    generations = {name: previous_generations.get(name, 0) for name in transition.all_host_names}
+    # A control plane that was removed earlier may return, and its old certificates may have expired by then.
+    rekeyed = (*_list_added_control_planes(transition), *operation.list_rekeyed_hosts(transition, requested))
+    generations |= {name: unused[name] for name in rekeyed if name in unused}
+    return _Scope(hosts, generations, operation.list_cas_after(transition))
+
+
+def _list_added_control_planes(transition: Transition) -> tuple[str, ...]:
+    """Return the control planes that the change adds to an existing cluster."""
+    if transition.previous_cluster is None:
+        return ()
+    previous = {host.name for host in transition.previous_cluster.control_planes}
+    return tuple(host.name for host in transition.cluster.control_planes if host.name not in previous)
+
+
+def _assemble_plan(decision: Decision, scope: _Scope, request: Request, random_token: str) -> Plan:
+    """Create the plan. For a rebuild, ``request`` may have other output options than the recorded one."""
+    operation, transition = decision
+    previous_ca_still_trusted = scope.cas == transition.previous_cas and bool(
+        transition.prior_history.members_trusting_previous_ca
+    )
+    cas = CaSelection(scope.cas, transition.number, previous_ca_still_trusted)
+    members_before = operation.list_members_before(transition)
+    inherited = {field.name: getattr(transition, field.name) for field in fields(Transition) if field.name != "request"}
+    return Plan(
+        **inherited,
+        request=request,
+        operation=operation,
+        host_plans=_plan_hosts(decision, scope.hosts, members_before),
+        required_certificates=RequiredCertificates(
+            transition.cluster, scope.cert_generations, cas, frozenset(scope.hosts)
+        ),
+        members=operation.list_members_after(transition),
+        members_before=members_before,
+        possibly_running_former_members=operation.list_former_members(transition),
+        ca_round=operation.get_ca_round(transition),
+        token_suffix=operation.make_token_suffix(transition, random_token),
+    )
+
+
+def _plan_hosts(
+    decision: Decision, hosts: Sequence[str], members_before: tuple[tuple[str, str], ...]
+) -> dict[str, HostPlan]:
+    """List the files of each host in ``hosts``, and check them against the installer's allow-list."""
+    operation, transition = decision
+    clusters = [transition.cluster]
+    if transition.previous_cluster is not None:
+        clusters.insert(0, without_ca_key(transition.previous_cluster))
+    # The current specification comes last, so the previous one is used only for hosts that leave.
+    sources = {host.name: (cluster, host) for cluster in clusters for host in cluster.all_hosts}
+
+    host_plans = {}
+    for name in hosts:
+        cluster, host = sources[name]
+        files = file_table.list_installed_files(cluster, host)
+        allow_list.require_allowed_destinations([file.destination for file in files], cluster)
+        position = _locate_in_history(decision, name)
+        if host.role == layout.ROLE_MEMBER:
+            position = position._replace(required=_find_required_change(decision, name), members_before=members_before)
+            position = operation.adjust_position(position, transition, name, hosts)
+        is_leaving = cluster is not transition.cluster
+        host_plans[name] = HostPlan(host=host, is_leaving=is_leaving, position=position, files=files)
+    return host_plans
+
+
+def _locate_in_history(decision: Decision, host: str) -> ChangePosition:
+    """Return the fields of the position that members and control planes have in common."""
+    operation, transition = decision
+    previous_change = transition.prior_history.latest_change_for(host)
+    return ChangePosition(
+        change=layout.change_name(transition.number, operation.name),
+        number=transition.number,
+        operation=operation.name,
+        after="" if previous_change is None else previous_change.name,
+        ca_round=operation.get_ca_round(transition),
+    )
+
+
+def _find_required_change(decision: Decision, host: str) -> str:
+    """Return the name of the latest change that ``host`` must have run before this one, or an empty string."""
+
+    def can_be_skipped(name: str) -> bool:
+        return registry.get_operation(name).can_be_skipped or name in decision.operation.tolerates_skipped
+
+    required = decision.transition.prior_history.required_change_for(host, can_be_skipped)
+    return "" if required is None else required.name

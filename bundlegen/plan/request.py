@@ -1,0 +1,97 @@
+"""Requests for a change that was built before, and their form on the command line.
+
+A request has two kinds of field. The selection fields decide which change is built. The others are output options,
+which shape its files.
+"""
+
+from __future__ import annotations
+
+import shlex
+from typing import Any, Final
+
+from bundlegen.errors import UsageError
+from bundlegen.store.entries import HistoryEntry, Request
+from bundlegen.system.text import strip_invisible_characters
+
+_SELECTION_FIELDS: Final = ("operation", "hosts", "within", "by", "now", "snapshot")
+
+
+def merge_with_recorded_request(request: Request, recorded: Request) -> Request:
+    """Return ``request`` with the selection fields of ``recorded``, and with any ticket fields that it omits."""
+    # Releases up to 0.3 recorded the text without invisible characters, so the same option is still a repeat.
+    ticket_fields = {
+        name: text
+        for name, text in request.ticket
+        if text and strip_invisible_characters(text) != getattr(recorded.ticket, name)
+    }
+    ticket = recorded.ticket.model_copy(update=ticket_fields)
+    return request.model_copy(update={**_get_selection(recorded), "ticket": ticket})
+
+
+def reuse_recorded_request(request: Request, change: HistoryEntry) -> Request:
+    """Return the request that ``change`` was built from, for a rebuild with ``--change``.
+
+    Raises:
+        UsageError: ``request`` has options of its own, or differs in whether the change is signed.
+    """
+    recorded = change.request
+    if options := format_options(request.model_copy(update={"signed": False})):
+        raise UsageError(
+            f"--change {change.name} rebuilds the change with its original options", hint=f"remove {options}"
+        )
+    if recorded.signed and not request.signed:
+        raise UsageError(f"--change {change.name}: the change was signed", hint="add --sign-key KEY")
+    if request.signed and not recorded.signed:
+        raise UsageError(f"--change {change.name}: the change was not signed", hint="remove --sign-key")
+    return recorded
+
+
+def strip_change_selection(request: Request) -> Request:
+    """Return ``request`` with its selection fields reset to their defaults."""
+    return request.model_copy(update=_get_selection(Request()))
+
+
+def _get_selection(request: Request) -> dict[str, Any]:
+    return {name: getattr(request, name) for name in _SELECTION_FIELDS}
+
+
+def warn_about_omitted_options(request: Request, previous_change: HistoryEntry | None) -> tuple[str, ...]:
+    """Return a warning if ``request`` omits an output option, such as ``--seal``, that the previous change used."""
+    if previous_change is None:
+        return ()
+    omitted = {
+        name: value
+        for name, value in strip_change_selection(previous_change.request)
+        if name not in ("signers", "ticket") and value and not getattr(request, name)
+    }
+    if not omitted:
+        return ()
+    options = format_options(Request(**omitted))
+    if "signed" in omitted:
+        options += " KEY"  # --sign-key is always last, and the history does not record its value.
+    if "signer" in omitted:
+        options += " --allowed-signers FILE"
+    warning = (
+        f"{previous_change.name} was built with {options}, but this change was not. If that is a mistake and no host "
+        f"has run this change, repeat the command with --replace {options}"
+    )
+    return (warning,)
+
+
+def format_options(request: Request) -> str:
+    """Return the command-line options that correspond to ``request``. ``--sign-key`` appears without its value."""
+    options = [f"--{'ticket' if name == 'id' else name} {shlex.quote(text)}" for name, text in request.ticket if text]
+    values: dict[str, bool | int | str | None] = {
+        "--seal": request.seal,
+        "--base": request.base,
+        "--require-signer": request.signer,
+        "--shared-images": request.shared_images,
+        "--split": request.split,
+        "--extension": request.extension,
+        "--by": request.by,
+        "--now": request.now,
+        "--snapshot": request.snapshot and f"sha256:{request.snapshot}",
+        "--sign-key": request.signed,
+    }
+    options += [name if value is True else f"{name} {value}" for name, value in values.items() if value]
+    return " ".join(options)

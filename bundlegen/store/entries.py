@@ -1,0 +1,302 @@
+"""The entries of a cluster's history: changes, withdrawals and imported receipts.
+
+``changes.jsonl`` is append-only, holds one JSON object per line and contains no secrets. Rebuilding a change appends a
+line with the same number, which supersedes the earlier one.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterable, Mapping
+from functools import cache
+from typing import Annotated, Any, Final, Literal, TypeAlias, TypeVar
+
+from pydantic import AwareDatetime, Field, TypeAdapter
+
+from bundlegen import layout
+from bundlegen.store.compact_members import MAX_PLAIN_MEMBERS, TABLE_KEY, compact_members, expand_members
+from bundlegen.system.json_model import JsonModel
+
+HISTORY_FORMAT: Final = 2
+"""The format of a new change entry. Format 2 has specification fields that 0.2 would report as damage."""
+COMPACT_FORMAT: Final = max(3, HISTORY_FORMAT)
+"""The format in which a large cluster's change is written (see ``compact_members``). It exists only on disk."""
+FIRST_CHANGE_NUMBER: Final = 1
+
+Sha256: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
+HostName: TypeAlias = Annotated[str, Field(pattern=r"^[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?$")]
+Keyword: TypeAlias = Annotated[str, Field(pattern=r"^[a-z][a-z-]{0,63}$")]
+ChangeNumber: TypeAlias = Annotated[int, Field(ge=FIRST_CHANGE_NUMBER, le=1_000_000)]
+CertGeneration: TypeAlias = Annotated[int, Field(ge=0, le=1_000_000)]
+_Receipt = TypeVar("_Receipt")
+
+
+class StoredMember(JsonModel):
+    """A member and its bootstrap settings, which etcd reads only once and which therefore never change."""
+
+    name: HostName
+    address: str
+    initial_cluster: str
+    state: Literal["new", "existing"]
+
+
+class NamedAddress(JsonModel):
+    """The name and address of a member."""
+
+    name: HostName
+    address: str
+
+
+class BundleChecksums(JsonModel):
+    """The checksums of one host's bundle.
+
+    Attributes:
+        files: The SHA-256 checksum of each installed file except keys and certificates. They are recorded because
+            another version of bundlegen may render different bytes. Older entries have none.
+    """
+
+    payload_digest: Sha256
+    sha256: Sha256
+    files: dict[str, Sha256] = Field(default_factory=dict)
+
+
+class Ticket(JsonModel):
+    """Change ticket details, which the change record prints verbatim and which affect nothing else."""
+
+    id: str = ""
+    reason: str = ""
+    requester: str = ""
+    window: str = Field(default="", description="The maintenance window.")
+
+
+class Request(JsonModel):
+    """The command-line options of a change, recorded so that the change can be rebuilt.
+
+    Attributes:
+        operation: The explicitly requested operation. If empty, it follows from the specification.
+        hosts: The selected hosts. If empty, all hosts are selected.
+        within: Select only hosts with a certificate that expires within this many seconds.
+        by: The host that removes members whose machines no longer exist.
+        now: Whether to rotate the CA in a single round.
+        snapshot: The SHA-256 checksum of the snapshot to restore.
+        split: The maximum size of a bundle part, in bytes.
+        signer: The principal whose signature golden images require.
+        signers: The allowed_signers lines for that principal.
+        replace: Whether ``--replace`` was given. Only the planner reads this, and it is never recorded.
+    """
+
+    operation: str = ""
+    hosts: tuple[str, ...] = ()
+    within: int | None = None
+    by: str = ""
+    now: bool = False
+    snapshot: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
+    seal: bool = False
+    base: bool = False
+    shared_images: bool = False
+    split: int | None = None
+    extension: str = ""
+    signed: bool = False
+    signer: str = ""
+    signers: tuple[str, ...] = ()
+    ticket: Ticket = Field(default_factory=Ticket)
+    replace: bool = Field(default=False, exclude=True)
+
+
+class EarlierBuild(JsonModel):
+    """A build of a change by another version of bundlegen. The attributes are those of :class:`HistoryEntry`."""
+
+    bundlegen: str
+    request: Request = Field(alias="options")
+    hosts: dict[HostName, BundleChecksums] = Field(min_length=1)
+    sums: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
+
+
+class HistoryHeader(JsonModel):
+    """The first line of a history. It ensures that an empty file always means a lost history."""
+
+    entry: Literal["begun"] = "begun"
+    format: Literal[1] = 1
+
+
+class HistoryEntry(JsonModel):
+    """One change in the history.
+
+    Attributes:
+        cas: The fingerprints of the active CAs after the change. Hosts trust the first, and the last one signs.
+        issues: The certificate generation of each host.
+        hosts: The hosts that received a bundle, with its checksums.
+        token: The initial cluster token. If empty, the store's token applies.
+        sums: The SHA-256 checksum of the change's SHA256SUMS file.
+        earlier_builds: The builds that this one regenerates from the same keys and certificates, oldest first.
+    """
+
+    entry: Literal["change"] = "change"
+    format: Literal[1, 2] = 1
+    number: ChangeNumber
+    name: str
+    operation: Keyword
+    time: AwareDatetime
+    bundlegen: str
+    spec: dict[str, Any]
+    request: Request = Field(alias="options")
+    members_before: tuple[NamedAddress, ...]
+    members: tuple[StoredMember, ...] = Field(min_length=1)
+    cas: tuple[Sha256, ...] = Field(min_length=1)
+    issues: dict[HostName, CertGeneration]
+    hosts: dict[HostName, BundleChecksums] = Field(min_length=1)
+    token: str = ""
+    sums: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
+    earlier_builds: tuple[EarlierBuild, ...] = ()
+
+    @property
+    def control_planes(self) -> frozenset[str]:
+        """The names of the control planes in the change's specification."""
+        return frozenset(host["name"] for host in self.spec.get("controlPlane", {}).get("hosts", ()))
+
+    @property
+    def members_by_name(self) -> Mapping[str, StoredMember]:
+        """The members after the change, by name."""
+        return {member.name: member for member in self.members}
+
+    def has_any_member(self, members: Iterable[tuple[str, str]]) -> bool:
+        """Return whether any of the (name, address) pairs is a member.
+
+        This distinguishes clusters that have the same name.
+        """
+        return not {(member.name, member.address) for member in self.members}.isdisjoint(members)
+
+    @property
+    def new_members(self) -> frozenset[str]:
+        """The names of the members that the change added."""
+        return frozenset(member.name for member in self.members) - {previous.name for previous in self.members_before}
+
+
+class CompactMember(StoredMember):
+    """A member whose ``initialCluster`` is an index into the change's ``initialClusters`` table."""
+
+    initial_cluster: int  # type: ignore[assignment]
+
+
+class CompactHistoryEntry(HistoryEntry):
+    """A large cluster's change as it is written to the history.
+
+    A row of ``initialClusters`` holds the number of leading characters to take from the previous row's value, and the
+    text to append to them.
+    """
+
+    format: int = Field(ge=3, le=COMPACT_FORMAT)  # type: ignore[assignment]
+    members: tuple[CompactMember, ...] = Field(min_length=1)
+    initial_clusters: tuple[tuple[int, str], ...]
+
+
+class WithdrawalEntry(JsonModel):
+    """The withdrawal of a change."""
+
+    entry: Literal["withdrawn"] = "withdrawn"
+    format: Literal[1] = 1
+    number: ChangeNumber
+    time: AwareDatetime
+
+
+class ReceiptEntry(JsonModel):
+    """The result of running a bundle on a host, imported from a receipt.
+
+    Attributes:
+        undone: The changes that the run rolled back. Older entries omit this, which means the bundle's own change.
+        file_digest: The SHA-256 checksum of the receipt file. The next receipt has it as ``previous_receipt_digest``.
+    """
+
+    entry: Literal["receipt"] = "receipt"
+    format: Literal[1] = 1
+    number: ChangeNumber
+    host: HostName
+    payload_digest: Sha256
+    verb: Keyword
+    outcome: Keyword
+    exit_code: int
+    ended_at: AwareDatetime
+    receipt_digest: Sha256
+    undone: tuple[ChangeNumber, ...] = ()
+    file_digest: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
+    previous_receipt_digest: Sha256 | None = None
+
+    def is_evidence_for(self, number: int) -> bool:
+        """Return whether this run installed or rolled back change ``number``."""
+        return number in (self.number, *self.undone) and not is_no_op_run(self.verb, self.outcome)
+
+
+def is_no_op_run(verb: str, outcome: str) -> bool:
+    """Return whether a run left the installed change as it was.
+
+    That is the case if a failed install was rolled back, if etcd was only stopped, or if only a repair was rolled back.
+    """
+    return (verb, outcome) == ("install", "rolled-back") or outcome in ("stopped", "repair-undone")
+
+
+def order_receipts(
+    receipts: Iterable[_Receipt], link: Callable[[_Receipt], tuple[Any, str, str | None]]
+) -> list[_Receipt]:
+    """Sort receipts by time, but place each one after its predecessor in case the host's clock was ahead.
+
+    Args:
+        receipts: The receipts, in any order.
+        link: Returns a receipt's time, its checksum and the checksum of its predecessor.
+    """
+    dated = sorted(receipts, key=lambda receipt: link(receipt)[0])
+    # Maps the checksum of each receipt that is not placed yet to the receipts that are waiting for it.
+    followers: dict[str, list[_Receipt]] = {link(receipt)[1]: [] for receipt in dated}
+    ordered: list[_Receipt] = []
+    for receipt in dated:
+        previous = link(receipt)[2]
+        if previous in followers:
+            followers[previous].append(receipt)
+            continue
+        ready = [receipt]
+        while ready:
+            ordered.append(ready.pop(0))
+            ready = followers.pop(link(ordered[-1])[1], []) + ready
+    return ordered
+
+
+HistoryLine: TypeAlias = HistoryEntry | WithdrawalEntry | ReceiptEntry
+
+
+@cache
+def _line_adapter() -> TypeAdapter[HistoryLine | HistoryHeader]:
+    return TypeAdapter(Annotated[HistoryLine | HistoryHeader, Field(discriminator="entry")])
+
+
+def parse_history_line(line: bytes) -> HistoryLine | HistoryHeader | None:
+    """Parse one line of the history. Return None if it is invalid or a change's name and number disagree."""
+    try:
+        entry = _validate_line(line)
+    except (ValueError, RecursionError):
+        return None
+    if isinstance(entry, HistoryEntry) and entry.name != layout.change_name(entry.number, entry.operation):
+        return None
+    return entry
+
+
+def is_compact_entry(data: Any) -> bool:
+    """Return whether a JSON value claims to be a change in the compact encoding."""
+    return isinstance(data, dict) and data.get("format") in range(3, COMPACT_FORMAT + 1) and TABLE_KEY in data
+
+
+def _validate_line(line: bytes) -> HistoryLine | HistoryHeader:
+    """Parse a line in either encoding, or raise ValueError."""
+    if TABLE_KEY.encode() in line:
+        data = json.loads(line)
+        if is_compact_entry(data):
+            return _line_adapter().validate_python({**expand_members(data), "format": HISTORY_FORMAT})
+    return _line_adapter().validate_json(line)
+
+
+def serialize_history_line(entry: HistoryLine | HistoryHeader) -> dict[str, Any]:
+    """Convert an entry to the JSON object that is written to the history."""
+    data = entry.model_dump(mode="json", by_alias=True)
+    is_large = isinstance(entry, HistoryEntry) and len(entry.members) > MAX_PLAIN_MEMBERS
+    # An entry in an older format must be read back unchanged, because repeating it reinstates a withdrawn change.
+    if is_large and entry.format == HISTORY_FORMAT:
+        return {**compact_members(data), "format": COMPACT_FORMAT}
+    return data

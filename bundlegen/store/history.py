@@ -1,0 +1,232 @@
+"""Queries on a cluster's history: the active changes, and which hosts are known to have run them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import takewhile
+from typing import Final
+
+from bundlegen.store.entries import (
+    FIRST_CHANGE_NUMBER,
+    HistoryEntry,
+    HistoryLine,
+    NamedAddress,
+    ReceiptEntry,
+    WithdrawalEntry,
+    order_receipts,
+)
+
+_UNDONE: Final = frozenset({"rolled-back", "uninstalled"})
+
+
+@dataclass(frozen=True)
+class History:
+    """The entries of a cluster's history, in the order in which they were written.
+
+    Callers query it once per host or per change, so it builds an index for each such query on first use.
+
+    Attributes:
+        is_legacy_store: Whether the store has certificates but no history, as written by bundlegen 0.1.
+    """
+
+    entries: tuple[HistoryLine, ...] = ()
+    is_legacy_store: bool = False
+
+    @cached_property
+    def changes(self) -> tuple[HistoryEntry, ...]:
+        """The changes that have not been withdrawn, in numerical order."""
+        by_number: dict[int, HistoryEntry] = {}
+        for entry in self.entries:
+            if isinstance(entry, HistoryEntry):
+                by_number[entry.number] = entry
+            elif isinstance(entry, WithdrawalEntry):
+                by_number.pop(entry.number, None)
+        return tuple(by_number[number] for number in sorted(by_number))
+
+    @property
+    def latest(self) -> HistoryEntry | None:
+        """The newest active change, which defines the cluster's desired state, or None if there is none."""
+        return self.changes[-1] if self.changes else None
+
+    @cached_property
+    def next_number(self) -> int:
+        """The number of the next change. Numbers are never reused, even after a withdrawal."""
+        return max((entry.number for entry in self.entries), default=FIRST_CHANGE_NUMBER - 1) + 1
+
+    @property
+    def last_withdrawn(self) -> HistoryEntry | None:
+        """The most recently withdrawn change, or None if another change has been built since."""
+        for entry in reversed(self.entries):
+            if isinstance(entry, WithdrawalEntry):
+                withdrawn = self.find_by_number(entry.number)
+                return None if withdrawn in self.changes else withdrawn
+            # Regenerating a change must not make a repeated `withdraw` withdraw that change too.
+            if isinstance(entry, HistoryEntry) and not entry.earlier_builds:
+                break
+        return None
+
+    def find_by_number(self, number: int) -> HistoryEntry | None:
+        """Return the latest build of change ``number``, even if it was withdrawn."""
+        return self._latest_builds.get(number)
+
+    @cached_property
+    def _latest_builds(self) -> Mapping[int, HistoryEntry]:
+        return {entry.number: entry for entry in self.entries if isinstance(entry, HistoryEntry)}
+
+    def find_by_name(self, name: str) -> HistoryEntry | None:
+        """Return the active change with this name, or None."""
+        return next((change for change in self.changes if change.name == name), None)
+
+    def is_withdrawn(self, name: str) -> bool:
+        """Return whether a change with this name was withdrawn."""
+        withdrawn = (self.find_by_number(entry.number) for entry in self.entries if isinstance(entry, WithdrawalEntry))
+        return any(change is not None and change.name == name for change in withdrawn)
+
+    def before_change(self, number: int) -> History:
+        """Return the history, including receipts, as it was when change ``number`` was first built.
+
+        Every rebuild is planned from this history, so that receipts imported later cannot alter its files.
+        """
+        earlier = takewhile(lambda entry: not isinstance(entry, HistoryEntry) or entry.number != number, self.entries)
+        return History(tuple(entry for entry in earlier if entry.number < number))
+
+    def hosts_that_ran(self, change: HistoryEntry) -> tuple[str, ...]:
+        """Return the hosts whose receipts show that they ran the change and did not roll it back."""
+        last = {entry.host: entry for entry in self._evidence_by_change.get(change.number, ())}
+        return tuple(host for host in change.hosts if host in last and last[host].outcome not in _UNDONE)
+
+    @cached_property
+    def _evidence_by_change(self) -> Mapping[int, Sequence[ReceiptEntry]]:
+        """The receipts that installed or rolled back each change, in the order of the runs, not of their import."""
+        receipts = (entry for entry in self.entries if isinstance(entry, ReceiptEntry))
+        ordered = order_receipts(
+            receipts, lambda entry: (entry.ended_at, entry.file_digest, entry.previous_receipt_digest)
+        )
+        evidence: dict[int, list[ReceiptEntry]] = {}
+        for receipt in ordered:
+            for number in {receipt.number, *receipt.undone}:
+                if receipt.is_evidence_for(number):
+                    evidence.setdefault(number, []).append(receipt)
+        return evidence
+
+    @property
+    def possibly_running_members(self) -> tuple[NamedAddress, ...]:
+        """Former members that may still be running.
+
+        They were removed, or left behind by a restore, but no receipt confirms it.
+        """
+        return self._former_members(())
+
+    @property
+    def possibly_listed_members(self) -> tuple[NamedAddress, ...]:
+        """Members that etcd may still list although they are no longer in the specification.
+
+        These are the possibly running members, plus any members added by a change that was later withdrawn.
+        """
+        active_numbers = {change.number for change in self.changes}
+        numbers = {entry.number for entry in self.entries if isinstance(entry, WithdrawalEntry)} - active_numbers
+        withdrawn = [change for change in map(self.find_by_number, numbers) if change is not None]
+        return self._former_members([change for change in withdrawn if change.members_before])
+
+    def _former_members(self, withdrawn: Collection[HistoryEntry]) -> tuple[NamedAddress, ...]:
+        """Return former members whose removal is unconfirmed, including those that ``withdrawn`` changes added."""
+        candidates: dict[str, NamedAddress] = {}
+        withdrawn_numbers = {change.number for change in withdrawn}
+        for change in sorted((*self.changes, *withdrawn), key=lambda item: item.number):
+            if change.number in withdrawn_numbers:
+                new_members = change.new_members
+                candidates |= {
+                    item.name: NamedAddress(name=item.name, address=item.address)
+                    for item in change.members
+                    if item.name in new_members
+                }
+                continue
+            ran = set(self.hosts_that_ran(change))
+            for previous in change.members_before:
+                # A member is removed by its own bundle or by the --by host. A restore runs only after all old members
+                # have stopped.
+                if previous.name in ran or change.request.by in ran or (change.request.snapshot and ran):
+                    candidates.pop(previous.name, None)
+                else:
+                    candidates[previous.name] = previous
+            for member in change.members:
+                candidates.pop(member.name, None)
+        addresses = {member.address for member in self.changes[-1].members} if self.changes else set()
+        return tuple(previous for previous in candidates.values() if previous.address not in addresses)
+
+    @property
+    def members_trusting_previous_ca(self) -> tuple[str, ...]:
+        """Members that may still trust only the previous CA.
+
+        No receipt shows that they ran the second round of the CA rotation or a later change.
+        """
+        changes = self.changes
+        if not changes or len(changes[-1].cas) != 1:
+            return ()
+        since = [*takewhile(lambda change: change.cas == changes[-1].cas, reversed(changes))]
+        if len(since) == len(changes) or len(changes[-len(since) - 1].cas) == 1:
+            return ()
+        ran = {host for change in since for host in self.hosts_that_ran(change)}
+        return tuple(member.name for member in changes[-1].members if member.name not in ran)
+
+    def has_receipt(self, receipt_digest: str) -> bool:
+        """Return whether the receipt has already been imported."""
+        return receipt_digest in self._receipt_digests
+
+    @cached_property
+    def _receipt_digests(self) -> frozenset[str]:
+        return frozenset(entry.receipt_digest for entry in self.entries if isinstance(entry, ReceiptEntry))
+
+    def latest_change_for(self, host: str) -> HistoryEntry | None:
+        """Return the newest active change with a bundle for ``host``, or None if it is not in the cluster."""
+        return next(reversed(self._changes_by_host.get(host, ())), None)
+
+    def next_cert_generation(self, host: str) -> int:
+        """Return the host's next unused certificate generation, counting withdrawn changes too."""
+        return self._last_cert_generations.get(host, -1) + 1
+
+    @cached_property
+    def _last_cert_generations(self) -> Mapping[str, int]:
+        generations: dict[str, int] = {}
+        for entry in self.entries:
+            if isinstance(entry, HistoryEntry):
+                for host, generation in entry.issues.items():
+                    generations[host] = max(generation, generations.get(host, 0))
+        return generations
+
+    def required_change_for(self, host: str, can_be_skipped: Callable[[str], bool]) -> HistoryEntry | None:
+        """Return the newest change that ``host`` must have run because no later bundle includes it.
+
+        The change that added the host, or in which it removes other members, can never be skipped.
+
+        Args:
+            host: The name of a member.
+            can_be_skipped: Returns whether later bundles include the effect of the named operation.
+        """
+        needed = (
+            change
+            for change in reversed(self._changes_by_host.get(host, ()))
+            if host in self._new_members_by_change[change.number]
+            or host == change.request.by
+            or not can_be_skipped(change.operation)
+        )
+        return next(needed, None)
+
+    @cached_property
+    def _new_members_by_change(self) -> Mapping[int, frozenset[str]]:
+        return {change.number: change.new_members for change in self.changes}
+
+    @cached_property
+    def _changes_by_host(self) -> Mapping[str, Sequence[HistoryEntry]]:
+        """The active changes with a bundle for each current host, oldest first, since it last joined the cluster.
+
+        Membership decides when a host left, because the change that removed it may not have had a bundle for it.
+        """
+        by_host: dict[str, list[HistoryEntry]] = {}
+        for change in self.changes:
+            by_host = {host: by_host.get(host, []) for host in (*change.members_by_name, *change.control_planes)}
+            for host in change.hosts.keys() & by_host.keys():
+                by_host[host].append(change)
+        return by_host

@@ -1,0 +1,97 @@
+"""Reading and writing of ``changes.jsonl``, the history file in a store."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterable
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
+
+from bundlegen.errors import StoreError
+from bundlegen.store import key_pairs, ledger, store_json
+from bundlegen.store.consistency import find_inconsistency
+from bundlegen.store.entries import (
+    HISTORY_FORMAT,
+    HistoryEntry,
+    HistoryHeader,
+    HistoryLine,
+    is_compact_entry,
+    parse_history_line,
+    serialize_history_line,
+)
+from bundlegen.store.history import History
+from bundlegen.store.private_files import STORE_JSON, read_private_file, sync_filesystem, translate_os_errors
+
+HISTORY_FILE: Final = "changes.jsonl"
+_RESTORE_HINT: Final = "restore it from a backup"
+
+
+def load_history(store: Path) -> History:
+    """Load a store's history, ignoring an incomplete last line left by a crash.
+
+    Raises:
+        StoreError: The history is damaged or lost. Treating it as empty could bootstrap an existing cluster again.
+    """
+    path = store / HISTORY_FILE
+    try:
+        content = read_private_file(path)
+    except FileNotFoundError:
+        info = store_json.load_store_info(store / STORE_JSON, store.name)
+        if info is not None and info.has_history:
+            raise StoreError(
+                f"{path} is missing, but changes have been built for this cluster", hint=_RESTORE_HINT
+            ) from None
+        return History(is_legacy_store=key_pairs.has_leaf_certificates(store))
+    lines = ledger.split_json_lines(content)
+    if not lines and (key_pairs.has_leaf_certificates(store) or os.path.lexists(store / STORE_JSON)):
+        raise StoreError(f"{path} is empty, but changes have been built for this cluster", hint=_RESTORE_HINT)
+    entries = []
+    for number, line in enumerate(lines, start=1):
+        entry = parse_history_line(line)
+        if entry is None:
+            if _has_newer_format(line):
+                raise StoreError(f"{path}:{number} was written by a newer bundlegen", hint="upgrade bundlegen")
+            raise StoreError(f"{path}:{number} is damaged", hint=_RESTORE_HINT)
+        if isinstance(entry, HistoryEntry) and (problem := find_inconsistency(entry)):
+            raise StoreError(f"{path}:{number} is damaged: {problem}", hint=_RESTORE_HINT)
+        if not isinstance(entry, HistoryHeader):
+            entries.append(entry)
+    return History(tuple(entries))
+
+
+def begin_history(store: Path) -> None:
+    """Write the history's header line if it is missing. Call this before issuing any certificate."""
+    with suppress(FileNotFoundError):
+        if ledger.split_json_lines(read_private_file(store / HISTORY_FILE)):
+            return
+    append_history(store, [HistoryHeader()])
+
+
+def is_empty_history(path: Path) -> bool:
+    """Return whether a history file contains nothing but its header."""
+    lines = ledger.split_json_lines(path.read_bytes())
+    return all(isinstance(parse_history_line(line), HistoryHeader) for line in lines)
+
+
+def append_history(store: Path, entries: Iterable[HistoryLine | HistoryHeader]) -> None:
+    """Append entries to the history atomically and durably. The caller must hold the store's lock.
+
+    Raises:
+        OutputError: The disk is full.
+        StoreError: The file cannot be written for another reason.
+    """
+    path = store / HISTORY_FILE
+    ledger.append_json_lines(path, (serialize_history_line(entry) for entry in entries))
+    with translate_os_errors("write", path):
+        sync_filesystem(store)
+
+
+def _has_newer_format(line: bytes) -> bool:
+    try:
+        data = json.loads(line)
+    except (ValueError, RecursionError):
+        return False
+    number = data.get("format") if isinstance(data, dict) else None
+    return isinstance(number, int) and number > HISTORY_FORMAT and not is_compact_entry(data)

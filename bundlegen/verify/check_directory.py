@@ -1,0 +1,211 @@
+"""Verification of a change directory: checksums, each bundle, consistency between bundles, and the record."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from datetime import datetime
+from pathlib import Path
+from typing import Any, Final
+
+from bundlegen import layout
+from bundlegen.errors import VerificationError
+from bundlegen.spec import canonical
+from bundlegen.spec.canonical import CanonicalSpec
+from bundlegen.verify import check_bundle, check_record, key_audit, shared_images
+from bundlegen.verify.change_files import FILES_WITHOUT_CHECKSUM, ChangeFiles, VerifyFinding
+from bundlegen.verify.check_bundle import BundleCheckResult
+from bundlegen.verify.reader import Bundle, UnsupportedFormatError, read_bundle
+from bundlegen.verify.reconstruct import CA_CERTIFICATE_PATH
+
+_MAX_FILES: Final = 100_000
+
+
+def check_change_directory(
+    files: ChangeFiles, at: datetime, recompute_comparison: check_record.RecomputeComparison | None = None
+) -> Iterator[VerifyFinding]:
+    """Yield the errors and warnings for a change directory. The caller verifies the signature.
+
+    Args:
+        files: The change directory.
+        at: The time at which the certificates must be valid.
+        recompute_comparison: See ``check_record.check_change_record``.
+    """
+    yield from _check_unlisted_files(files)
+    results: list[BundleCheckResult] = []
+    first_seen: dict[str, tuple[Any, str]] = {}
+    specifications: dict[object, CanonicalSpec] = {}
+    unproven: tuple[str, ...] = ()
+    for name, expected in files.checksums.items():
+        if not os.path.lexists(files.directory / name):
+            yield VerifyFinding(name, f"is listed in {layout.CHECKSUMS_FILE} but is missing")
+        elif not files.has_valid_checksum(name):
+            yield VerifyFinding(name, f"was modified: it does not match its checksum in {layout.CHECKSUMS_FILE}")
+        elif name.endswith(layout.BUNDLE_SUFFIX):
+            known_sha256 = expected if files.just_written else ""
+            try:
+                bundle = read_bundle(
+                    files.directory / name, known_sha256=known_sha256, look_into_images=not files.just_written
+                )
+            except UnsupportedFormatError as error:
+                unproven = (error.message,)
+                continue
+            except VerificationError as error:
+                yield VerifyFinding(name, error.message)
+                continue
+            result = check_bundle.check_bundle_contents(bundle)
+            unproven = unproven or result.unproven
+            yield from collect_bundle_findings(result, at)
+            yield from _check_shared_values(result, first_seen)
+            results.append(_discard_file_contents(result, specifications))
+    if not any(name.endswith(layout.BUNDLE_SUFFIX) for name in files.checksums):
+        yield VerifyFinding(str(files.directory), "contains no bundles")
+    bundles = [result.bundle for result in results]
+    yield from _check_duplicates(bundles)
+    yield from _check_shared_image_file(files, bundles, check_content=not files.just_written and not unproven)
+    if unproven:
+        yield from (VerifyFinding(str(files.directory), message, fatal=False) for message in unproven)
+        yield from _check_legacy_signature_present(files)
+    else:
+        yield from check_record.check_change_record(
+            files, results, skip_documents=files.just_written, recompute_comparison=recompute_comparison
+        )
+
+
+def _discard_file_contents(result: BundleCheckResult, specifications: dict[object, CanonicalSpec]) -> BundleCheckResult:
+    """Return a copy of ``result`` without the data that later checks do not need, to limit memory use.
+
+    Only keys, certificates and the image list keep their content. Every specification lists all hosts, and the
+    specifications have already been compared, so ``specifications`` caches a single one per kind of bundle. The plan of
+    a faulty bundle is dropped.
+    """
+    kept_suffixes = (".crt", ".key", layout.IMAGE_LIST)
+    files = {name: content for name, content in result.bundle.files.items() if name.endswith(kept_suffixes)}
+    plan = None if result.faults else result.plan
+    if plan is not None:
+        spec = specifications.setdefault(
+            (plan.kind, check_record.is_host_removed(result.bundle.conf)), plan.specification
+        )
+        entries = tuple(replace(entry, content=None) for entry in plan.entries)
+        plan = replace(plan, specification=spec, entries=entries)
+    return result._replace(bundle=replace(result.bundle, files=files), plan=plan)
+
+
+def _check_legacy_signature_present(files: ChangeFiles) -> Iterator[VerifyFinding]:
+    """Report a missing signature. The record is read as plain JSON, because another version wrote it."""
+    with suppress(VerificationError, ValueError, RecursionError):
+        record = json.loads(files.read(layout.RECORD_JSON))
+        if isinstance(record, dict) and record.get("signed") is True:
+            yield from check_record.check_signature_present(files)
+
+
+def collect_bundle_findings(result: BundleCheckResult, at: datetime) -> Iterator[VerifyFinding]:
+    """Yield the errors and warnings for one checked bundle, including certificates that are not valid at ``at``."""
+    bundle, plan = result.bundle, result.plan
+    for message in (*result.faults, *check_bundle.check_certificate_dates(bundle, at)):
+        yield VerifyFinding(bundle.path.name, message)
+    if plan is not None and plan.specification.rule_violations:
+        yield VerifyFinding(
+            bundle.path.name, f"its {layout.SPEC_FILE} {plan.specification.rule_violations}", fatal=False
+        )
+    if bundle.path.name != layout.bundle_name(bundle.owner):
+        description = "the base bundle" if bundle.is_base else f"the bundle for {bundle.owner}"
+        yield VerifyFinding(bundle.path.name, f"has been renamed; the file is actually {description}", fatal=False)
+    if bundle.mode & 0o077 and bundle.conf["SEALED"] != "yes" and not bundle.is_base:
+        mode = f"{bundle.mode:04o}"
+        yield VerifyFinding(
+            bundle.path.name, f"contains private keys and is accessible to other users (mode {mode})", fatal=False
+        )
+
+
+def _check_unlisted_files(files: ChangeFiles) -> Iterator[VerifyFinding]:
+    """Report symbolic links, and files in the change directory that SHA256SUMS does not list."""
+    with os.scandir(files.directory) as entries:
+        for count, entry in enumerate(entries):
+            if count > _MAX_FILES:
+                yield VerifyFinding(str(files.directory), "contains too many files for a change directory")
+                return
+            if entry.is_dir(follow_symlinks=False) and any(
+                name.startswith(f"{entry.name}/") for name in files.checksums
+            ):
+                nested_names = {f"{entry.name}/{path.name}" for path in Path(entry.path).iterdir()}
+                yield from (
+                    VerifyFinding(name, f"is not listed in {layout.CHECKSUMS_FILE}")
+                    for name in nested_names - files.checksums.keys()
+                )
+            elif entry.name not in files.checksums and entry.name not in FILES_WITHOUT_CHECKSUM:
+                yield VerifyFinding(entry.name, f"is not listed in {layout.CHECKSUMS_FILE}")
+            elif entry.is_symlink():
+                yield VerifyFinding(entry.name, "is a symbolic link")
+
+
+def _check_duplicates(bundles: list[Bundle]) -> Iterator[VerifyFinding]:
+    """Report hosts with more than one bundle, and private keys that several hosts share."""
+    owners = [bundle.owner for bundle in bundles]
+    for owner in sorted({owner for owner in owners if owners.count(owner) > 1}):
+        yield VerifyFinding(owner, "has more than one bundle in this change")
+    for message in key_audit.find_shared_keys(
+        key_audit.index_private_keys([bundle for bundle in bundles if not bundle.is_base])
+    ):
+        yield VerifyFinding("private keys", message)
+
+
+def _check_shared_values(result: BundleCheckResult, first_seen: dict[str, tuple[Any, str]]) -> Iterator[VerifyFinding]:
+    """Report values that must be the same throughout a change but differ from an earlier bundle.
+
+    Args:
+        result: The bundle to check.
+        first_seen: The first value seen for each name, and the bundle that had it. This function adds to it.
+    """
+    bundle_name = result.bundle.path.name
+    for name, value in _list_shared_values(result):
+        expected, first_bundle = first_seen.setdefault(name, (value, bundle_name))
+        if value != expected:
+            yield VerifyFinding(bundle_name, f"{name} does not match {first_bundle}")
+
+
+def _list_shared_values(result: BundleCheckResult) -> Iterator[tuple[str, Any]]:
+    """Yield the name and value of everything in this bundle that must match the other bundles of the change."""
+    bundle, conf = result.bundle, result.bundle.conf
+    yield from ((name, conf[name]) for name in ("BUNDLEGEN_VERSION", "CLUSTER", "CHANGE", "KUBERNETES_VERSION"))
+    specification = {} if result.plan is None or result.faults else result.plan.specification.full_spec
+    if specification:
+        # With --require-signer, the base bundle may require a signature that the host bundles do not.
+        shared = canonical.filter_for_base(specification)
+        yield "specification", {field: value for field, value in shared.items() if field != "trust"}
+    if bundle.is_base:
+        return
+    # The bundle of a host that is being removed still lists the previous members.
+    removed_members = conf.get("REMOVES", "").split()
+    yield "MEMBERS", [item for item in conf["MEMBERS"].split() if item.partition("=")[0] not in removed_members]
+    # Compare only the first certificate, because control planes also receive the next CA in this file.
+    yield "CA", (bundle.content(CA_CERTIFICATE_PATH) or b"").partition(b"-----END")[0]
+    member_keys = () if bundle.is_control_plane else ("INITIAL_CLUSTER_TOKEN", "MEMBERS_BEFORE", "SNAPSHOT_SHA256")
+    yield from ((name, conf.get(name)) for name in ("SEALED", "CA_ROUND", *member_keys))
+    if not specification:
+        return
+    yield "trust", specification.get("trust")
+    yield "pki", {field: value for field, value in specification["pki"].items() if field != "caKeyHost"}
+    if not check_record.is_host_removed(conf):
+        yield "pki.caKeyHost", specification["pki"]["caKeyHost"]
+        yield "etcd.initialClusterToken", specification["etcd"].get("initialClusterToken")
+    if bundle.is_control_plane:
+        section = specification["controlPlane"]
+        yield "controlPlane", section | {"hosts": [(host["name"], host["address"]) for host in section["hosts"]]}
+
+
+def _check_shared_image_file(
+    files: ChangeFiles, bundles: list[Bundle], *, check_content: bool
+) -> Iterator[VerifyFinding]:
+    """Check that the shared image file is listed exactly when a bundle needs it, and that it matches the bundles."""
+    name = layout.SHARED_IMAGES_FILE
+    dependents = shared_images.select_bundles_with_shared_images(bundles)
+    if dependents and name not in files.checksums:
+        yield VerifyFinding(name, f"is not listed in {layout.CHECKSUMS_FILE}, but {dependents[0].path.name} needs it")
+    elif dependents and os.path.lexists(files.directory / name):
+        yield from shared_images.check_shared_images(files.directory / name, dependents, check_content=check_content)
+    elif name in files.checksums and not dependents:
+        yield VerifyFinding(name, "is not used by any bundle")

@@ -1,0 +1,123 @@
+"""The entry point of ``bundlegen verify``. Nothing in the bundles is executed."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from datetime import datetime
+from pathlib import Path
+
+from bundlegen import layout
+from bundlegen.errors import VerificationError
+from bundlegen.verify import check_bundle, check_directory, shared_images, signature
+from bundlegen.verify.change_files import ChangeFiles, UnreadableFileError, VerifyFinding, load_change_files
+from bundlegen.verify.check_record import RecomputeComparison
+from bundlegen.verify.reader import Bundle, UnsupportedFormatError, read_bundle
+from bundlegen.verify.reconstruct import CA_KEY_PATH
+
+
+def verify_path(
+    path: Path,
+    at: datetime,
+    *,
+    allowed: Path | None = None,
+    signer: str = "",
+    recompute_comparison: RecomputeComparison | None = None,
+) -> list[VerifyFinding]:
+    """Verify a bundle or change directory and return the findings. It is valid if none of them is fatal.
+
+    Args:
+        path: The bundle or change directory.
+        at: The time at which the certificates must be valid.
+        allowed: An allowed signers file. If given, a missing signature is an error.
+        signer: The identity in ``allowed`` that must have signed the change.
+        recompute_comparison: See ``check_record.check_change_record``.
+
+    Raises:
+        UsageError: The allowed signers file does not exist.
+        ToolError: The change is signed and ssh-keygen is not installed.
+    """
+    signature.require_allowed_signers_file(allowed)
+    try:
+        if path.is_dir():
+            return list(_verify_directory(path, at, allowed, signer, recompute_comparison))
+        return list(_verify_bundle(path, at, allowed, signer))
+    except OSError as error:
+        return [VerifyFinding(str(path), f"cannot be read: {error.strerror or error}")]
+
+
+def _verify_directory(
+    directory: Path, at: datetime, allowed: Path | None, signer: str, recompute_comparison: RecomputeComparison | None
+) -> Iterator[VerifyFinding]:
+    """Verify the signature and contents of a change directory."""
+    try:
+        files = load_change_files(directory)
+    except VerificationError as error:
+        yield VerifyFinding(str(directory), error.message)
+        return
+    yield from _verify_signature(files, allowed, signer)
+    yield from check_directory.check_change_directory(files, at, recompute_comparison)
+
+
+def _verify_bundle(path: Path, at: datetime, allowed: Path | None, signer: str) -> Iterator[VerifyFinding]:
+    """Verify one bundle, using the SHA256SUMS, signature and shared image file next to it if they exist."""
+    directory = path.absolute().parent
+    try:
+        if os.path.lexists(directory / layout.CHECKSUMS_FILE) or allowed is not None:
+            files = load_change_files(directory)
+            yield from _verify_signature(files, allowed, signer)
+            if path.name not in files.checksums:
+                yield VerifyFinding(path.name, f"is not listed in {layout.CHECKSUMS_FILE}")
+            elif not files.has_valid_checksum(path.name):
+                yield VerifyFinding(
+                    path.name, f"was modified: it does not match its checksum in {layout.CHECKSUMS_FILE}"
+                )
+                return
+        else:
+            yield VerifyFinding(
+                path.name,
+                f"cannot verify its origin: {layout.CHECKSUMS_FILE} is not in the same directory",
+                fatal=False,
+            )
+        bundle = read_bundle(path, look_into_images=True)
+    except VerificationError as error:
+        yield VerifyFinding(path.name, error.message, fatal=not isinstance(error, UnsupportedFormatError))
+        return
+    result = check_bundle.check_bundle_contents(bundle)
+    yield from check_directory.collect_bundle_findings(result, at)
+    yield from (VerifyFinding(path.name, message, fatal=False) for message in result.unproven)
+    if shared_images.select_bundles_with_shared_images([bundle]):
+        yield from _verify_shared_images(directory / layout.SHARED_IMAGES_FILE, bundle)
+    if CA_KEY_PATH in bundle.destinations:
+        yield VerifyFinding(path.name, "contains the CA private key", fatal=False)
+
+
+def _verify_shared_images(images_file: Path, bundle: Bundle) -> Iterator[VerifyFinding]:
+    """Verify the shared image file of a bundle. Its absence is only a warning, as it may be delivered separately."""
+    if os.path.lexists(images_file):
+        yield from shared_images.check_shared_images(images_file, [bundle])
+    else:
+        message = f"its images were not verified: {images_file.name} is not in the same directory"
+        yield VerifyFinding(bundle.path.name, message, fatal=False)
+
+
+def _verify_signature(files: ChangeFiles, allowed: Path | None, signer: str) -> Iterator[VerifyFinding]:
+    """Verify the signature of SHA256SUMS. A signature is required only if ``allowed`` is given."""
+    signature_file = files.directory / layout.SIGNATURE_FILE
+    if not os.path.lexists(signature_file):
+        if allowed is not None:
+            yield VerifyFinding(layout.SIGNATURE_FILE, f"is missing: {signer} has not signed this change")
+        return
+    try:
+        files.read(layout.SIGNATURE_FILE)
+    except UnreadableFileError as error:
+        yield VerifyFinding(layout.SIGNATURE_FILE, error.problem)
+        return
+    if problem := signature.check_signature(files.content, signature_file, allowed, signer):
+        yield VerifyFinding(layout.SIGNATURE_FILE, problem)
+    elif allowed is None:
+        yield VerifyFinding(
+            layout.SIGNATURE_FILE,
+            "is valid, but the signer was not checked; add --allowed-signers and --signer to check it",
+            fatal=False,
+        )

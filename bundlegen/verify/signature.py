@@ -1,0 +1,135 @@
+"""Signing of changes and verification of their signatures.
+
+Signatures use the OpenSSH format (``ssh-keygen -Y``), so hosts need no additional tool to verify them. The private key
+can be a file, a key in an SSH agent (specified by its ``.pub`` file), or a key on a FIDO token. ssh-keygen itself
+prompts for the passphrase or touch, so bundlegen never sees a passphrase.
+"""
+
+from __future__ import annotations
+
+import base64
+import os
+import tempfile
+from pathlib import Path
+from typing import Final
+
+from bundlegen.addresses import InvalidValueError
+from bundlegen.errors import ToolError, UsageError
+from bundlegen.spec import signers
+from bundlegen.spec.referenced_files import read_allowed_signers_content
+from bundlegen.spec.sections import Trust
+from bundlegen.spec.signers import SIGNATURE_NAMESPACE
+from bundlegen.system import process
+
+_SSH_KEYGEN: Final = "ssh-keygen"
+_PRIVATE_KEY_PREFIX: Final = b"-----BEGIN"
+_PRIVATE_KEY_MAGIC: Final = b"openssh-key-v1\0"
+_INSTALL_HINT: Final = "sudo apt-get install openssh-client"
+_FORWARDED_VARIABLES: Final = ("SSH_AUTH_SOCK", "SSH_ASKPASS", "SSH_ASKPASS_REQUIRE", "SSH_SK_PROVIDER", "DISPLAY")
+_KEY_HINT: Final = "--sign-key takes an SSH private key, or the .pub file of a key in your SSH agent"
+_SIGNING_FAILED_HINT: Final = f"see the output of ssh-keygen above; {_KEY_HINT}"
+
+
+def sign_content(content: bytes, key: Path) -> bytes:
+    """Sign ``content`` with an SSH key and return the ASCII-armored signature.
+
+    Raises:
+        UsageError: The key file does not exist.
+        ToolError: ssh-keygen is not installed, or signing failed.
+    """
+    if not key.is_file():
+        raise UsageError(f"--sign-key {key}: no such file", hint=_KEY_HINT)
+    env = {name: os.environ[name] for name in _FORWARDED_VARIABLES if name in os.environ}
+    ssh_keygen = process.find_executable(_SSH_KEYGEN, hint=_INSTALL_HINT)
+    argv = (ssh_keygen, "-q", "-Y", "sign", "-f", os.fspath(key), "-n", SIGNATURE_NAMESPACE)
+    return process.run(argv, env=env, stdin=content, hint=_SIGNING_FAILED_HINT, interactive=True).stdout
+
+
+def _read_public_key(key: Path) -> bytes:
+    """Return the public key for an SSH key file in SSH wire format, or empty bytes if it cannot be determined.
+
+    The ``.pub`` file is tried first, then the unencrypted header of the private key file.
+    """
+    for file in (key if key.suffix == ".pub" else key.with_name(f"{key.name}.pub"), key):
+        try:
+            content = file.read_bytes()
+            if not content.startswith(_PRIVATE_KEY_PREFIX):
+                return base64.b64decode(content.split()[1], validate=True)
+            # The magic is followed by three length-prefixed strings (cipher, KDF, KDF options), the number of keys,
+            # and the length-prefixed public key.
+            rest = base64.b64decode(b"".join(content.splitlines()[1:-1]))[len(_PRIVATE_KEY_MAGIC) :]
+            for _ in range(3):
+                rest = rest[4 + int.from_bytes(rest[:4]) :]
+            return rest[8 : 8 + int.from_bytes(rest[4:8])]
+        except (OSError, ValueError, IndexError):
+            continue
+    return b""
+
+
+def check_signing_key(key: Path | None, trust: Trust | None) -> str:
+    """Return an error message if hosts configured with ``trust`` would reject a signature made with ``key``.
+
+    Return an empty string if they would accept it, if either argument is None, or if the public key is unavailable.
+    """
+    public_key = b"" if key is None or trust is None else _read_public_key(key)
+    if trust is None or not public_key or signers.is_key_allowed(trust.signers, trust.signer, public_key):
+        return ""
+    return f"--sign-key {key} is not a key that the hosts trust for {trust.signer}"
+
+
+def read_valid_signature(content: bytes, signature: Path, key: Path) -> bytes:
+    """Return the existing signature if it is a valid signature of ``content`` by ``key``, else empty bytes."""
+    public_key = _read_public_key(key)
+    try:
+        armored = signature.read_bytes()
+        body = base64.b64decode(b"".join(armored.splitlines()[1:-1]))
+    except (OSError, ValueError, IndexError):
+        return b""
+    # A signature starts with "SSHSIG", a version and the length-prefixed public key (OpenSSH PROTOCOL.sshsig).
+    if not public_key or body[:10] != b"SSHSIG\0\0\0\1" or body[14 : 14 + len(public_key)] != public_key:
+        return b""
+    return b"" if check_signature(content, signature, None, "") else armored
+
+
+def check_signature(content: bytes, signature: Path, allowed: Path | None, signer: str) -> str:
+    """Return an error message if the signature of ``content`` is invalid, else an empty string.
+
+    Args:
+        content: The signed data.
+        signature: The signature file.
+        allowed: The allowed signers file. If None, a valid signature by any key is accepted.
+        signer: The identity in ``allowed`` that must have made the signature.
+
+    Raises:
+        ToolError: ssh-keygen is not installed.
+        UsageError: ``allowed`` is not a plain text file.
+    """
+    ssh_keygen = process.find_executable(_SSH_KEYGEN, hint=_INSTALL_HINT)
+    options = ("-n", SIGNATURE_NAMESPACE, "-s", os.fspath(signature))
+    try:
+        if allowed is None:
+            process.run((ssh_keygen, "-Y", "check-novalidate", *options), stdin=content)
+        else:
+            with tempfile.NamedTemporaryFile(prefix="bundlegen-signers.") as copy:
+                copy.write(_load_allowed_signers(allowed))
+                copy.flush()
+                process.run((ssh_keygen, "-Y", "verify", "-f", copy.name, "-I", signer, *options), stdin=content)
+    except ToolError:
+        if allowed is None:
+            return "is not a valid signature of SHA256SUMS"
+        return f"is not a valid signature by {signer}, according to {allowed}"
+    return ""
+
+
+def _load_allowed_signers(allowed: Path) -> bytes:
+    """Return the content of the ``--allowed-signers`` file in the form that ssh-keygen needs."""
+    try:
+        return signers.normalize_allowed_signers(read_allowed_signers_content(allowed))
+    except InvalidValueError as error:
+        raise UsageError(f"--allowed-signers: {error.message}", hint=error.hint) from error
+
+
+def require_allowed_signers_file(allowed: Path | None) -> None:
+    """Raise UsageError if an allowed signers file was specified but does not exist."""
+    if allowed is not None and not allowed.is_file():
+        raise UsageError(f"--allowed-signers {allowed}: no such file", hint="see ALLOWED SIGNERS in ssh-keygen(1)")

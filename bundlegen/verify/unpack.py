@@ -1,0 +1,283 @@
+"""In-memory unpacking of a bundle's pieces, treating the input as untrusted.
+
+Only what ``bundlegen.bundle.pieces`` writes is accepted. Malicious archives exploit features that a general-purpose
+reader supports: links, devices, sparse files, extended headers, unlimited gzip members and false sizes. Here, every tar
+header must be byte-identical to the one that bundlegen would write for that name and size, and the amount of
+decompressed data is limited.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import tarfile
+import zlib
+from collections.abc import Callable, Generator, Iterator
+from dataclasses import dataclass, field
+from typing import IO, Final, TypeAlias
+
+from bundlegen import layout
+from bundlegen.bundle import pieces
+from bundlegen.images.archive import read_images_from_blocks
+from bundlegen.images.contents import Image, ImageError
+
+_BLOCK_SIZE: Final = 1 << 20
+_MAX_NAME_LENGTH: Final = 4096
+_MAX_TAR_MEMBERS: Final = 4096
+_MAX_EXTRA_GZIP_MEMBERS: Final = 8
+_MAX_BUFFERED_BYTES: Final = 64 << 20
+_MAX_FILE_BYTES: Final = 8 << 20
+_UNPACK_ALLOWANCE_BYTES: Final = 256 << 20
+_MAX_COMPRESSION_RATIO: Final = 64
+
+ImageFileOpener: TypeAlias = Callable[[str], IO[bytes]]
+"""A callback that takes the payload path of an image archive and opens the file to write it to."""
+ImageScanResult: TypeAlias = tuple[Image, ...] | str
+"""The images in an archive, or an error message to be printed after the archive's name."""
+_gzip_member_cache: Final[dict[int, tuple[bytes, bytes]]] = {}
+"""The compressed and decompressed form of the leading gzip members, by position. The bundles of a change share them."""
+
+
+class PayloadError(ValueError):
+    """The payload was not written by bundlegen. The message lacks a subject, as in "is truncated". Callers add it."""
+
+
+@dataclass
+class PayloadContents:
+    """The accumulated contents of the pieces in one file.
+
+    Attributes:
+        size: The size of the compressed file, which limits how much data may be decompressed.
+        look_into_images: Whether to parse image archives and fill ``images``.
+        images: The scan result for each image archive, by payload path.
+        files: The content of every file except image archives, by payload path.
+        sizes: The size of every file, by payload path.
+        checksums: The SHA-256 of every file that was read completely, by payload path.
+        directories: The directories in the payload.
+        unpacked_bytes: The number of bytes decompressed so far.
+        buffered_bytes: The total size of ``files``.
+    """
+
+    size: int
+    look_into_images: bool = False
+    images: dict[str, ImageScanResult] = field(default_factory=dict)
+    files: dict[str, bytes] = field(default_factory=dict, repr=False)
+    sizes: dict[str, int] = field(default_factory=dict)
+    checksums: dict[str, str] = field(default_factory=dict)
+    directories: set[str] = field(default_factory=set)
+    unpacked_bytes: int = 0
+    buffered_bytes: int = 0
+
+    def count_unpacked(self, block: bytes) -> bytes:
+        """Add ``block`` to the decompressed total and return it. Raise PayloadError if the limit is exceeded."""
+        self.unpacked_bytes += len(block)
+        if self.unpacked_bytes > _UNPACK_ALLOWANCE_BYTES + _MAX_COMPRESSION_RATIO * self.size:
+            raise PayloadError("exceeds the decompression limit for a file of this size")
+        return block
+
+
+class PieceReader:
+    """A reader that decompresses one piece on demand and hashes the compressed data as it goes.
+
+    Args:
+        stream: The file, positioned at the start of the piece.
+        size: The compressed size of the piece.
+        file_digest: The running hash of the entire file, which this reader also updates.
+        contents: The accumulator that enforces the limit on decompressed data.
+
+    Attributes:
+        digest: The running hash of the compressed piece.
+    """
+
+    def __init__(self, stream: IO[bytes], size: int, file_digest: hashlib._Hash, contents: PayloadContents) -> None:
+        self._stream = stream
+        self._remaining = size
+        self._file_digest = file_digest
+        self._decompressed_blocks = self._inflate(contents)
+        self._buffer = b""
+        self._offset = 0  # Trimming the buffer after every small file would copy it each time.
+        self.digest = hashlib.sha256()
+
+    def take(self, count: int) -> bytes:
+        """Return the next ``count`` decompressed bytes, or fewer at the end. ``count`` should not exceed 1 MiB."""
+        while len(self._buffer) < self._offset + count and (block := next(self._decompressed_blocks, b"")):
+            self._buffer, self._offset = self._buffer[self._offset :] + block, 0
+        result = self._buffer[self._offset : self._offset + count]
+        self._offset += len(result)
+        return result
+
+    def drain(self) -> None:
+        """Read and hash the rest of the compressed piece without decompressing it."""
+        while self._read_compressed():
+            pass
+
+    def _read_compressed(self) -> bytes:
+        """Read and hash the next block of compressed data. Return empty bytes at the end of the piece."""
+        block = self._stream.read(min(_BLOCK_SIZE, self._remaining))
+        self._remaining -= len(block)
+        self.digest.update(block)
+        self._file_digest.update(block)
+        return block
+
+    def _inflate(self, contents: PayloadContents) -> Iterator[bytes]:
+        """Yield the decompressed blocks of all gzip members in the piece."""
+        number, unpacked_at_start = 0, contents.unpacked_bytes
+        data = self._read_compressed()
+        while data or not number:
+            number += 1
+            if (
+                number
+                > _MAX_EXTRA_GZIP_MEMBERS + (contents.unpacked_bytes - unpacked_at_start) // pieces.GZIP_MEMBER_SIZE
+            ):
+                raise PayloadError("has too many gzip members")
+            compressed, content = _gzip_member_cache.get(number, (b"", b""))
+            if compressed and data.startswith(compressed):
+                data = data[len(compressed) :]
+                yield contents.count_unpacked(content)
+            else:
+                data = yield from self._inflate_member(number, data, contents)
+            data = data or self._read_compressed()
+
+    def _inflate_member(self, number: int, start: bytes, contents: PayloadContents) -> Generator[bytes, None, bytes]:
+        """Yield the decompressed blocks of the gzip member that begins in ``start``, and return the unused input."""
+        data, inflater = start, zlib.decompressobj(31)
+        while not inflater.eof:
+            data = data or self._read_compressed()
+            if not data:
+                raise PayloadError("is truncated")
+            block = inflater.decompress(data, _BLOCK_SIZE)
+            if number <= len(pieces.SHARED_SCRIPTS) and data is start and inflater.unused_data:
+                _gzip_member_cache[number] = (data[: -len(inflater.unused_data)], block)
+            if block:
+                yield contents.count_unpacked(block)
+            data = inflater.unconsumed_tail
+        return inflater.unused_data
+
+
+def unpack_piece(
+    piece: PieceReader, contents: PayloadContents, *, headers_only: bool = False, save: ImageFileOpener | None = None
+) -> int:
+    """Add the files in a piece to ``contents`` and return their total size in bytes.
+
+    Args:
+        piece: The piece to read.
+        contents: The accumulator to update.
+        headers_only: Stop after the header of the first file, without reading its content.
+        save: If given, opens the files to which image archives are written.
+
+    Raises:
+        PayloadError: The piece contains anything that bundlegen does not write.
+    """
+    total = 0
+    try:
+        while header := _read_tar_header(piece):
+            name, size, is_directory = header
+            if len(contents.sizes) + len(contents.directories) >= _MAX_TAR_MEMBERS:
+                raise PayloadError("contains too many files")
+            if name in contents.sizes or name in contents.directories:
+                raise PayloadError(f"contains {name[:200]!r} twice")
+            if is_directory:
+                contents.directories.add(name)
+                continue
+            contents.sizes[name] = size
+            total += size
+            if headers_only:
+                return total
+            contents.checksums[name] = _read_file(piece, contents, name, size, save)
+            if any(piece.take(-size % tarfile.BLOCKSIZE)):
+                raise PayloadError("contains unexpected data between files")
+    except zlib.error as error:
+        raise PayloadError("cannot be decompressed") from error
+    return total
+
+
+def _read_tar_header(piece: PieceReader) -> tuple[str, int, bool] | None:
+    """Read and validate the next tar header. Return (path, size, is_directory), or None at the end of the archive."""
+    raw = piece.take(tarfile.BLOCKSIZE)
+    if len(raw) < tarfile.BLOCKSIZE:
+        raise PayloadError("is truncated")
+    if not any(raw):
+        if piece.take(tarfile.BLOCKSIZE) != bytes(tarfile.BLOCKSIZE) or piece.take(1):
+            raise PayloadError("contains data after the end of the archive")
+        return None
+    try:
+        file_header, name = raw, raw[:100].partition(b"\0")[0].decode("ascii")
+        if raw[156:157] == tarfile.GNUTYPE_LONGNAME:
+            size = tarfile.nti(raw[124:136])  # type: ignore[attr-defined]
+            if not 0 < size <= _MAX_NAME_LENGTH:
+                raise PayloadError("contains a file name that is too long")
+            long_name = piece.take(size + -size % tarfile.BLOCKSIZE)
+            name = long_name[: size - 1].decode("ascii")
+            file_header = piece.take(tarfile.BLOCKSIZE)
+            raw += long_name + file_header
+        size = tarfile.nti(file_header[124:136])  # type: ignore[attr-defined]
+    except (tarfile.HeaderError, UnicodeError) as error:
+        raise PayloadError("contains an invalid tar header") from error
+    is_directory = file_header[156:157] == tarfile.DIRTYPE
+    path = name.removeprefix("./").rstrip("/") if is_directory else name.removeprefix("./")
+    if (
+        not layout.is_safe_path(path)
+        or path.startswith("/")
+        or raw != pieces.build_tar_header(path, size, is_directory=is_directory)
+    ):
+        raise PayloadError(f"contains an entry that is not allowed in a bundle: {name[:200]!r}")
+    return path, size, is_directory
+
+
+def _read_file(
+    piece: PieceReader, contents: PayloadContents, name: str, size: int, save: ImageFileOpener | None
+) -> str:
+    """Consume the content of one file and return its SHA-256. An image archive is scanned, saved or only hashed."""
+    digest = hashlib.sha256()
+    blocks = _read_blocks(piece, size, digest)
+    if not layout.is_image_archive(name):
+        if size > _MAX_FILE_BYTES:
+            raise PayloadError(f"contains a file that is too large: {name[:200]}")
+        contents.buffered_bytes += size
+        if contents.buffered_bytes > _MAX_BUFFERED_BYTES:
+            raise PayloadError("is too large, even without its images")
+        contents.files[name] = b"".join(blocks)
+    elif contents.look_into_images:
+        contents.images[name] = _scan_image_archive(blocks)
+    elif save is not None:
+        with save(name) as target:
+            target.writelines(blocks)
+    for _ in blocks:
+        pass
+    return digest.hexdigest()
+
+
+def _read_blocks(piece: PieceReader, size: int, digest: hashlib._Hash) -> Iterator[bytes]:
+    """Yield the next ``size`` bytes of the piece in blocks, adding each block to ``digest``."""
+    while size:
+        block = piece.take(min(size, _BLOCK_SIZE))
+        if not block:
+            raise PayloadError("is truncated")
+        size -= len(block)
+        digest.update(block)
+        yield block
+
+
+def _scan_image_archive(blocks: Iterator[bytes]) -> ImageScanResult:
+    """Return the images in an image archive, or a message that explains why the archive is invalid.
+
+    The archive parser would blame the archive for an error in the surrounding payload. Such an error is therefore
+    held back and raised after the parser has finished.
+    """
+    payload_errors: list[Exception] = []
+
+    def defer_errors() -> Iterator[bytes]:
+        try:
+            yield from blocks
+        except (PayloadError, zlib.error) as error:
+            payload_errors.append(error)
+
+    stream = defer_errors()
+    try:
+        result: ImageScanResult = read_images_from_blocks(stream)
+    except ImageError as error:
+        result = error.message
+    for _ in stream:
+        pass
+    if payload_errors:
+        raise payload_errors[0]
+    return result

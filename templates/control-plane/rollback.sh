@@ -1,0 +1,90 @@
+# shellcheck shell=bash
+# Rollback on a control plane. It restores files and container images, and never has to wait for a local etcd.
+
+# Reverts the file and image changes in the given journals, continuing after errors.
+# Arguments:
+#   The journal directories, newest first.
+# Globals:
+#   Sets ROLLBACK_ERROR_COUNT.
+# Returns:
+#   1 if a journal is damaged or any step failed.
+roll_back_journals() {
+  local entry details
+  ROLLBACK_ERROR_COUNT=0
+  load_rollback_state "$@"
+  if [[ -n ${DAMAGED_JOURNAL} ]]; then
+    report_rollback_error "${DAMAGED_JOURNAL} is damaged, so the previous state is unknown" || return 1
+  fi
+  for entry in "${UNDO_LINES[@]}"; do
+    details=${entry#* }
+    case ${entry%% *} in
+      file | absent) restore_original_file "${details##* }" ;;
+      folder) remove_empty_dir "${details}" ;;
+      image) undo_import "${details}" ;;
+      tag) undo_import "${details%% *}" "${details#* }" ;;
+      *) ;; # Other entries are informational.
+    esac
+  done
+  reload_systemd || warn "systemctl daemon-reload failed"
+  ((ROLLBACK_ERROR_COUNT == 0))
+}
+
+# Rolls back an install that failed or was interrupted by a signal, reports the result, and writes a receipt.
+# The run then exits with EXIT_FAILED, whether or not the rollback succeeded.
+# Globals:
+#   Sets TRANSACTION_STATE.
+roll_back_failed_install() {
+  log_info "Rolling back the changes made by this run ..."
+  if roll_back_and_discard_journals "${JOURNAL_DIR}"; then
+    TRANSACTION_STATE=none
+    write_receipt "${EXIT_FAILED}" rolled-back
+    log_error "the install failed and was rolled back; this host is unchanged" \
+      "First error: ${FIRST_ERROR:-interrupted}"
+  else
+    log_error "THE INSTALL FAILED, AND THE ROLLBACK IS INCOMPLETE: see the errors above." \
+      "Fix the errors, then run: ${RUN} ${CONF[HOST]}.run -- rollback" \
+      "Backups of the original files are still in ${HOST_STATE_DIR}"
+    write_receipt "${EXIT_FAILED}" rollback-incomplete
+  fi
+  remove_empty_state
+}
+
+# Exits with EXIT_WRONG_HOST if another host's bundle is installed here. Runs before every rollback and uninstall.
+# The address is not checked, because the host may have lost it.
+require_matching_installation() {
+  if [[ -f ${HOST_STATE_DIR}/bundle/bundle.conf ]] && ! is_same_host_installed; then
+    die "${EXIT_WRONG_HOST}" \
+      "this bundle is for ${CONF[HOST]}, but $(installed_conf_value HOST || printf 'another host') is installed here" \
+      "Nothing was changed. Run this bundle on ${CONF[HOST]}."
+  fi
+}
+
+# Exits if a rollback would remove the API server's etcd credentials or restore an expired client certificate.
+# Arguments:
+#   The journal directories to roll back, newest first.
+require_safe_rollback() {
+  local path previous_cert
+  if (($# == 0)) || ! has_api_server_manifest; then
+    return 0
+  fi
+  load_rollback_state "$@"
+  for path in "${CONF[PKI_DIR]}/etcd/ca.crt" "${ETCD_CLIENT_CERT_PREFIX}".{crt,key}; do
+    if [[ ${ORIGINAL_FILES[${path}]-} == absent ]]; then
+      refuse "the API server on this host needs ${path}, which would be removed" \
+        "First remove this control plane from its Kubernetes cluster: kubectl delete node ${CONF[HOST]}" \
+        "Then run this command on this host: kubeadm reset"
+    fi
+  done
+  previous_cert=${ORIGINAL_FILES["${ETCD_CLIENT_CERT_PREFIX}.crt"]-}
+  if [[ -n ${previous_cert} ]] && ! openssl x509 -noout -checkend 0 -in "${previous_cert}" > /dev/null 2>&1; then
+    refuse "the previous client certificate has expired, so the API server would lose access to etcd" \
+      "Renew the certificate instead. On the workstation, run: bundlegen renew cluster.yaml ${CONF[HOST]}"
+  fi
+}
+
+# Exits if an uninstall would remove the API server's etcd credentials.
+# Arguments:
+#   The journal directories to roll back, newest first.
+require_safe_uninstall() {
+  require_safe_rollback "$@"
+}

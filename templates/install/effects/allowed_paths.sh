@@ -1,0 +1,66 @@
+# shellcheck shell=bash
+# The paths that the installer may change, and the log of its changes.
+#
+# All code that changes the host or the cluster is in effects/. These functions check their targets against the lists
+# below, whatever the bundle specifies.
+
+EFFECTS_DONE=() # The changes that this run has made, in order. The receipt lists them.
+
+# Prints a description of a completed change and records it for the receipt.
+# Globals: EFFECTS_DONE
+log_effect() {
+  local description=$1
+  EFFECTS_DONE+=("${description}")
+  log_info "  ${description}"
+}
+
+# Prints an error for a change that the installer must never make.
+# Arguments: the refused action as a verb phrase, such as "remove /etc/passwd".
+log_refused_effect() {
+  local action=$1
+  log_error "refusing to ${action}" "This is a bug in the bundle or in the installer. Please report it."
+}
+
+# Regular expressions for the only paths at which files may be written or removed.
+readonly ALLOWED_DESTINATIONS=(
+  # Certificates and keys.
+  '/etc/kubernetes/pki/.+'
+  # The kubeadm configuration and the static Pod manifest.
+  '/etc/kubernetes/kubeadmcfg\.yaml'
+  '/etc/kubernetes/manifests/etcd\.yaml'
+  # The kubelet configuration and drop-in.
+  '(/etc/kubernetes|/etc/kubelet|/var/lib/kubelet)/[^/]+\.(conf|ya?ml|json)'
+  '/etc/systemd/system/kubelet\.service\.d/[^/]+'
+  # The systemd units of bundlegen, and the links that enable units in a golden image.
+  '/etc/systemd/system/bundlegen-[^/]+\.(service|timer)'
+  '/etc/systemd/system/[^/]+\.(wants|requires)/(kubelet|bundlegen-firstboot)\.service'
+  # The allowed signers and the first-boot settings.
+  '/etc/bundlegen/[^/]+'
+  # The commands that bundlegen installs.
+  '/usr/local/s?bin/bundlegen-[^/]+'
+  # Installer state on a host and in a golden image.
+  '/var/lib/bundlegen/.+'
+  '/usr/local/lib/bundlegen/.+'
+)
+
+# Tests whether the installer may write or remove a file at the given absolute path.
+is_allowed_destination() {
+  local path=$1 pattern
+  [[ ${path} =~ ^${PATH_SHAPE}$ ]] || return 1
+  for pattern in "${ALLOWED_DESTINATIONS[@]}"; do
+    if [[ ${path} =~ ^${pattern}$ ]]; then
+      return 0
+    fi
+  done
+  return 1
+}
+
+# etcd data is never moved from or to these directories. The first pattern also covers their subdirectories.
+readonly SYSTEM_TREE_PATTERN='/(bin|boot|dev|etc|lib|lib32|lib64|libx32|proc|root|run|sbin|sys|usr)(/.*)?'
+readonly SYSTEM_DIR_PATTERN='/(home|media|mnt|opt|srv|tmp|var|var/lib|var/log)'
+
+# Tests whether the given absolute path may hold etcd data, that is, it is well-formed and not a system directory.
+is_allowed_data_path() {
+  local path=$1
+  [[ ${path} =~ ^${PATH_SHAPE}$ && ! ${path} =~ ^(${SYSTEM_TREE_PATTERN}|${SYSTEM_DIR_PATTERN})$ ]]
+}

@@ -1,0 +1,74 @@
+"""Extraction of the error message from the container log of etcd 3.4 to 3.6."""
+
+import json
+import subprocess
+from pathlib import Path
+
+import pytest
+
+FACTS = Path(__file__).parents[2] / "templates/install/facts"
+HELP = ["Usage:", "", "  etcd [OPTIONS]", "    Start an etcd server.", "  etcd gateway"]
+PREFIX = "2026-11-26T02:38:48.862342123Z stderr F "
+INFO = '{"level":"info","ts":"2026-11-26T02:38:49.5Z","caller":"embed/etcd.go:117","msg":"configuring peer listeners"}'
+PUBLISH = (
+    '{"level":"warn","ts":"x","msg":"stopped publish","local-member-id":"8e9e","error":"etcdserver: server stopped"}'
+)
+DEPRECATED = "[WARNING] Deprecated '--logger=capnslog' flag is set; use '--logger=zap' flag instead"
+
+COMPACTION = '2026-11-26 02:38:51.141727 C | etcdmain: error parsing CompactionRetention: time: invalid duration "abc"'
+PAGES = "panic: freepages: failed to get all reachable pages"
+
+
+def json_line(level, message, error=""):
+    fields = {"level": level, "ts": "2026-11-26T02:38:49.65Z", "caller": "etcdmain/etcd.go:204", "msg": message}
+    return json.dumps({**fields, **({"error": error, "stacktrace": "a\nb"} if error else {})}, separators=(",", ":"))
+
+
+CASES = {
+    "unknown flag": (["flag provided but not defined: -foo", *HELP], "flag provided but not defined: -foo"),
+    "wrong value": (
+        ['invalid value "abc" for flag -x: parse error', *HELP],
+        'invalid value "abc" for flag -x: parse error',
+    ),
+    "refused by 3.5": (
+        [INFO, json_line("warn", "failed to verify flags", 'open sink "/n/x.log": no such file')],
+        'failed to verify flags: open sink "/n/x.log": no such file',
+    ),
+    "most severe line": (
+        [PUBLISH, json_line("warn", "failed to start etcd", "bind"), json_line("fatal", "discovery failed", "bind")],
+        "discovery failed: bind",
+    ),
+    "raft panic": ([INFO, json_line("panic", "tocommit(9) is out of range")], "tocommit(9) is out of range"),
+    "Go panic": ([INFO, PAGES, "", "goroutine 1 [running]:"], PAGES),
+    "refused by 3.4": (
+        [DEPRECATED, "2026-11-26 02:38:51.1 I | etcdmain: maximum number of CPUs", COMPACTION],
+        COMPACTION,
+    ),
+    "unknown format": (["exec: no such file", ""], "exec: no such file"),
+    "terminal escape sequences": (["\x1b[2J\x1b]0;owned\x07 panic"], "?[2J?]0;owned? panic"),
+}
+
+
+def last_etcd_error(log):
+    script = 'set -Eeuo pipefail; LC_ALL=C; source "$2/json.sh"; source "$2/etcd.sh"; last_etcd_error "$1"'
+    result = subprocess.run(["/bin/bash", "-c", script, "_", str(log), str(FACTS)], capture_output=True, check=False)
+    return result.stdout.decode()
+
+
+@pytest.mark.parametrize("case", CASES)
+@pytest.mark.parametrize("prefix", [PREFIX, ""])
+def test_most_relevant_log_line_is_reported(tmp_path, case, prefix):
+    lines, expected = CASES[case]
+    log = tmp_path / "1.log"
+    log.write_text("".join(f"{prefix}{line}\n" for line in lines))
+    assert last_etcd_error(log) == expected
+
+
+def test_long_unterminated_log_line_is_truncated(tmp_path):
+    log = tmp_path / "0.log"
+    log.write_text(f"{PREFIX}panic: {'x' * 100_000}")
+    assert len(last_etcd_error(log)) == 400
+
+
+def test_missing_log_yields_no_message(tmp_path):
+    assert last_etcd_error(tmp_path / "0.log") == ""

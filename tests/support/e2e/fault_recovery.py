@@ -1,0 +1,82 @@
+"""Running a bundle to completion while injecting kills, power failures and network outages."""
+
+from __future__ import annotations
+
+import random
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from tests.e2e.rig.host import Host
+from tests.support import fault_injection
+from tests.support.e2e.clusters import copy_bundle_to_host
+
+PREFLIGHT_FAILED = 11
+MAX_REFUSALS, RETRY_SECONDS = 6, 5.0
+OUTAGE_SECONDS = 8.0  # Longer than etcd's request timeout.
+MAX_STRIDE = 20  # The maximum number of commands between two faults.
+
+InjectedFault = Callable[[Host], None]
+
+
+def kill_installer(host: Host) -> None:
+    """Kill the installer, and assert that the containers it leaves behind do not hold its lock."""
+    fault_injection.kill_run(host)
+    host.exec(["sh", "-c", "[ ! -e $0 ] || flock $0 true", "/run/bundlegen/lock"])
+
+
+def cut_power(host: Host) -> None:
+    """Power the host off abruptly and boot it again."""
+    host.power_off()
+    host.boot()
+
+
+def cut_network(host: Host) -> None:
+    """Take the host's network down for a while as the installer continues."""
+    host.exec(["ip", "link", "set", "host0", "down"])
+    fault_injection.resume_run(host)
+    time.sleep(OUTAGE_SECONDS)
+    # The default route disappeared with the link.
+    host.exec(["sh", "/etc/testhost/network"])
+
+
+INJECTED_FAULTS: tuple[InjectedFault, ...] = (kill_installer, cut_power, cut_network)
+
+
+def run_bundle_with_faults(
+    host: Host,
+    bundle: Path,
+    *args: str,
+    faults: Sequence[InjectedFault] = INJECTED_FAULTS,
+    check_host: Callable[[Host], object] = lambda _: None,
+) -> list[str]:
+    """Run a bundle repeatedly, injecting a fault later in each run, until a run succeeds.
+
+    Faults are also injected while the installer waits. A run that fails its preflight checks is retried a few times,
+    because a member may briefly have no leader. ``check_host`` is called after each fault.
+
+    Returns:
+        For each fault, its name and the command that the installer was about to run.
+
+    Raises:
+        AssertionError: A run failed without an injected fault.
+    """
+    argv = ["sh", copy_bundle_to_host(host, bundle), *(["--", *args] if args else [])]
+    fault_points, refusals, call_number = list[str](), 0, random.randint(1, MAX_STRIDE)
+    while True:
+        fault = faults[len(fault_points) % len(faults)]
+        result = fault_injection.run_with_fault(host, argv, call_number, fault, more=["sleep"])
+        assert "PRIVATE KEY" not in result.output
+        if result.fault_injected:
+            fault_points.append(f"{fault.__name__}: {result.calls[-1]}")
+            call_number += random.randint(1, MAX_STRIDE)
+            check_host(host)
+        elif result.returncode == PREFLIGHT_FAILED and refusals < MAX_REFUSALS:
+            refusals += 1
+            print(f"the preflight failed on {host.name}: {result.output}")
+            time.sleep(RETRY_SECONDS)
+        else:
+            assert result.returncode == 0, (
+                f"{host.name}, after {fault_points}: exit {result.returncode}\n{result.output}"
+            )
+            return fault_points
