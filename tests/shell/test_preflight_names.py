@@ -34,7 +34,8 @@ def run_preflight(host, payload):
     ],
 )
 def test_hostname_check_accepts_short_qualified_and_uppercase_forms(host, hostname, bundle_host, verdict):
-    host.execute("/bin/hostname", hostname)
+    # The hostname command would refuse the invalid name.
+    assert host.execute("/bin/sh", "-c", f"printf %s {hostname} > /proc/sys/kernel/hostname").returncode == 0
     outcome = run_preflight(host, Payload(host=bundle_host, members={bundle_host: "10.0.0.6"}))
     assert outcome == (11 if verdict == "failed" else 0, [] if verdict == "ok" else ["hostname"])
 

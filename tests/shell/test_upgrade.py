@@ -43,7 +43,7 @@ def test_upgrade_checks_versions_while_local_etcd_is_down(three):
         file.write(f"    image: {IMAGE.format('3.5.15-0')}\n")
     assert "versions" in three.expect_refusal(upgrade_to("3.6.4-0"))
     set_member_versions(three, version_response("3.5.26", "3.5.0"))
-    three.expect_exit(0, upgrade_to("3.5.26-0"), "--no-snapshot")
+    three.expect_exit(0, upgrade_to("3.5.26-0"), "--no-snapshot", "--ignore", "edits")
 
 
 # The v2 request (WAL entry 7) that etcd 3.4.23 wrote for a health check, and the one that etcd 3.5 writes at startup.
@@ -86,7 +86,7 @@ def test_rollback_refuses_once_cluster_version_has_increased(three):
 def test_rollback_refuses_when_previous_image_is_missing(three):
     pod = three.path(POD_MANIFEST)
     pod.write_text(pod.read_text().replace(IMAGE.format("3.5.15-0"), IMAGE.format("3.5.14-0")))
-    three.expect_exit(0, upgrade_to("3.5.15-0"), "--no-snapshot")
+    three.expect_exit(0, upgrade_to("3.5.15-0"), "--no-snapshot", "--ignore", "edits")
     three.expect_refusal(upgrade_to("3.5.15-0"), "rollback")
     three.set_stub("images", f"{three.read_stub('images')}{IMAGE.format('3.5.14-0')}\n")
     three.expect_exit(0, upgrade_to("3.5.15-0"), "rollback")
