@@ -1,4 +1,4 @@
-"""Container images for the hosts, made from Debian packages: no registry is ever asked."""
+"""Container images for the test hosts, built from Debian packages without any registry."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ from tests.e2e.rig import cache
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.rootfs import rootfs
 
-# Debian 13's etcd is 3.5.16: it has /livez and /readyz (3.5.11 and later), which the probes of Kubernetes 1.31 and
-# later ask for, and knows the flags of every kubeadm up to 1.33. Debian 12's 3.4 has neither.
-# BUNDLEGEN_E2E_ETCD_SUITE names another suite: what its etcd is, the image's name does not say.
+# Debian 13 has etcd 3.5.16. It serves /livez and /readyz (added in 3.5.11), which the probes of Kubernetes 1.31 and
+# later use, and accepts the flags of kubeadm up to 1.33. Debian 12's etcd 3.4 does neither. BUNDLEGEN_E2E_ETCD_SUITE
+# selects another suite. An image's tag does not reflect the etcd version in it.
 ETCD_SUITE = os.environ.get("BUNDLEGEN_E2E_ETCD_SUITE", "trixie")
 OLD_ETCD_SUITE = "bookworm"
 
@@ -30,12 +30,12 @@ ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
 
 
 def etcd_programs(suite: str = ETCD_SUITE) -> Path:
-    """A folder with Debian's etcd, etcdctl and the C library they need, as an image's root."""
+    """Return an image root directory with Debian's etcd, its tools and the C library."""
     return cache.made_once("etcd", [suite, Path(__file__).read_text()], lambda target: _extract_etcd(suite, target))
 
 
 def registry_program() -> Path:
-    """Debian's docker-registry; only unpacked, since its package would start a service on this machine."""
+    """Return Debian's docker-registry binary. Installing the package instead would start a service."""
     created = cache.made_once("registry", [REGISTRY_SUITE], _extract_registry)
     return created / "docker-registry"
 
@@ -47,34 +47,34 @@ def _extract_registry(target: Path) -> None:
 
 @contextmanager
 def extracted(target: Path, suite: str, packages: str) -> Iterator[Path]:
-    """The files of Debian packages and what they depend on, beside ``target``; nothing of them is run."""
+    """Extract Debian packages and their dependencies next to ``target``, without running their scripts."""
     root = target.with_suffix(".extracted")
     shutil.rmtree(root, ignore_errors=True)
-    # a mirror may be weeks behind sid
-    lagging = '--aptopt=Acquire::Check-Valid-Until "false"'
-    run(["mmdebstrap", "--variant=extract", lagging, f"--include={packages}", suite, root], timeout=600)
+    # A mirror may lag weeks behind sid.
+    allow_stale_mirror = '--aptopt=Acquire::Check-Valid-Until "false"'
+    run(["mmdebstrap", "--variant=extract", allow_stale_mirror, f"--include={packages}", suite, root], timeout=600)
     yield root
     shutil.rmtree(root)
 
 
 def _extract_etcd(suite: str, target: Path) -> None:
     with extracted(target, suite, "etcd-server,etcd-client") as root:
-        wanted = [root / "usr/bin" / name for name in ("etcd", "etcdctl", "etcdutl")]
+        sources = [root / "usr/bin" / name for name in ("etcd", "etcdctl", "etcdutl")]
         for pattern in ("libc.so.6", "libresolv.so.2", "libpthread.so.0", "ld-linux*.so.*"):
-            wanted += [path for top in ("usr", "lib", "lib64") for path in (root / top).rglob(pattern)]
-        for source in wanted:
+            sources += [path for top in ("usr", "lib", "lib64") for path in (root / top).rglob(pattern)]
+        for source in sources:
             if source.exists():
                 copy = target / source.relative_to(root)
                 copy.parent.mkdir(parents=True, exist_ok=True)
                 shutil.copy2(source, copy)
-    # Since Debian 13 the packages themselves have everything below /usr, and the links are another package's.
+    # Since Debian 13, packages install only under /usr, and a separate package provides these links.
     for name in ("bin", "lib", "lib64"):
         if not (target / name).exists() and (target / "usr" / name).exists():
             (target / name).symlink_to(f"usr/{name}")
 
 
-# kubeadm 1.34 and later write two flags as only etcd 3.6 knows them. Debian has no 3.6 yet; its 3.5 has the same flags
-# under their former names, so an image that is to pass for 3.6 starts through this.
+# kubeadm 1.34 and later use two flags by their etcd 3.6 names. Debian has only etcd 3.5, so an image that is tagged as
+# 3.6 starts through this wrapper, which translates the flags.
 TRANSLATE_FLAGS = b"""#!/usr/bin/busybox sh
 for word in "$@"; do
   shift
@@ -89,7 +89,7 @@ exec /usr/bin/etcd "$@"
 
 
 def etcd_archive(image: str, suite: str = ETCD_SUITE) -> Path:
-    """A docker-archive with Debian's etcd under the name that the Kubernetes version asks for."""
+    """Return a Docker archive with Debian's etcd, tagged as ``image``."""
     programs = etcd_programs(suite)
     added: dict[str, bytes] = {}
     if tuple(int(number) for number in image.rpartition(":")[2].split(".")[:2]) >= (3, 6):
@@ -104,7 +104,7 @@ def etcd_archive(image: str, suite: str = ETCD_SUITE) -> Path:
 
 
 def pause_archive(tag: str) -> Path:
-    """A docker-archive whose only file waits for ever: what holds a Pod's namespaces."""
+    """Return a Docker archive with a minimal pause binary, which holds a Pod's namespaces."""
     created = cache.made_once(
         "pause-image",
         [tag, platform.machine(), Path(__file__).read_text()],
@@ -114,13 +114,13 @@ def pause_archive(tag: str) -> Path:
 
 
 def control_plane_archive(tags: Sequence[str], programs: Path) -> Path:
-    """A docker-archive with these programs under all of these names: each Pod starts its own."""
+    """Return one Docker archive with all control plane binaries, tagged with each of ``tags``."""
     libraries = etcd_programs()
     recipe = [str(programs), str(libraries), list(tags), Path(__file__).read_text()]
 
     def make(target: Path) -> None:
         added = {f"usr/local/bin/{program.name}": program.read_bytes() for program in sorted(programs.iterdir())}
-        _write_archive(_tar_of(libraries, added), tags, target / "image.tar", [], processors=2)
+        _write_archive(_tar_of(libraries, added), tags, target / "image.tar", [], cpus=2)
 
     return cache.made_once("control-plane-image", recipe, make) / "image.tar"
 
@@ -155,10 +155,9 @@ def _pause_layer() -> bytes:
 
 
 def waiting_program(machine: str) -> bytes:
-    """A static ELF program that calls pause(2) in a loop, so that no compiler is needed for one instruction's worth.
+    """Return a static ELF executable that calls pause(2) in a loop. It is assembled here to avoid a compiler.
 
-    As process 1 of its PID namespace it takes no default action on SIGTERM; a runtime ends it with SIGKILL, at once
-    where the grace period is 0.
+    As process 1 of its PID namespace it ignores SIGTERM, so the runtime stops it with SIGKILL after the grace period.
     """
     code, elf_machine = {
         # mov eax, 34 (pause); syscall; jmp back
@@ -177,8 +176,8 @@ def waiting_program(machine: str) -> bytes:
     return header + segment + code
 
 
-def _write_archive(layer: bytes, tags: Sequence[str], target: Path, entrypoint: list[str], processors: int = 1) -> None:
-    environment = ["PATH=/usr/local/bin:/usr/bin:/bin", f"GOMAXPROCS={processors}"]
+def _write_archive(layer: bytes, tags: Sequence[str], target: Path, entrypoint: list[str], cpus: int = 1) -> None:
+    environment = ["PATH=/usr/local/bin:/usr/bin:/bin", f"GOMAXPROCS={cpus}"]
     config = {
         "architecture": ARCHITECTURES[platform.machine()],
         "os": "linux",

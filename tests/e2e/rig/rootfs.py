@@ -1,4 +1,4 @@
-"""The root file system that all test hosts share, read-only: Debian with systemd and containerd."""
+"""The read-only root file system that all test hosts share: Debian with systemd and containerd."""
 
 from __future__ import annotations
 
@@ -10,16 +10,16 @@ from tests.e2e.rig.commands import run
 
 FILES = Path(__file__).parent / "files"
 
-# What a host may be assumed to have, plus what real kubelets and kubeadms look for (iptables to socat). No curl, no
-# etcdctl, no crictl, no Python: the installer has to do without. busybox lends its sh, faketime another date. The SSH
-# server is off until a test starts it.
+# The packages that any host can be assumed to have, plus those that kubelet and kubeadm need (iptables to socat). curl,
+# etcdctl, crictl and Python are left out because the installer must not need them. Tests use busybox for its shell and
+# faketime to shift the clock. The SSH server is disabled until a test starts it.
 PACKAGES = (
     *("systemd", "systemd-sysv", "dbus", "iproute2", "procps", "kmod", "containerd", "runc", "openssl"),
     *("iptables", "ethtool", "conntrack", "socat"),
     *("busybox-static", "faketime", "openssh-server", "sudo"),
 )
 
-# They would start in the middle of a test, change files, or only slow the boot down.
+# These units would start during a test, modify files, or slow down the boot.
 MASKED = (
     "apt-daily.timer",
     "apt-daily-upgrade.timer",
@@ -39,9 +39,9 @@ MASKED = (
 
 
 def rootfs(suite: str = "bookworm") -> Path:
-    """The root file system's folder, made if need be (about 20 s)."""
-    own = {path.name: path.read_text() for path in sorted(FILES.iterdir())}
-    recipe = [suite, PACKAGES, MASKED, own, Path(__file__).read_text()]
+    """Return the directory of the root file system, building it if necessary (about 20 s)."""
+    static_files = {path.name: path.read_text() for path in sorted(FILES.iterdir())}
+    recipe = [suite, PACKAGES, MASKED, static_files, Path(__file__).read_text()]
     return cache.made_once("rootfs", recipe, lambda target: _make(suite, target))
 
 
@@ -66,7 +66,7 @@ def _make(suite: str, target: Path) -> None:
     journal.write_text("[Journal]\nStorage=volatile\n")
     (target / "etc/kubernetes").mkdir()
     (target / "etc/kubernetes/manifests").mkdir(mode=0o755)
-    _forget_ssh_keys(target)
+    _remove_ssh_host_keys(target)
 
 
 def _copy(name: str, directory: Path, mode: int = 0o644) -> None:
@@ -82,15 +82,15 @@ def _enable(target: Path, wanted_by: str, unit: str) -> None:
 
 
 def _mask_generators(target: Path) -> None:
-    """A dozen programs that look for disks and old scripts, at each boot and each `systemctl daemon-reload`."""
+    """Disable systemd's generators, which would run at every boot and every `systemctl daemon-reload`."""
     masks = target / "etc/systemd/system-generators"
     masks.mkdir(exist_ok=True)
     for generator in (target / "lib/systemd/system-generators").iterdir():
         (masks / generator.name).symlink_to("/dev/null")
 
 
-def _forget_ssh_keys(target: Path) -> None:
-    """Hosts with the same host keys would be clones that nobody cleaned; a test that wants the server makes some."""
+def _remove_ssh_host_keys(target: Path) -> None:
+    """Remove the SSH host keys, which all hosts would share, and disable the server."""
     for key in (target / "etc/ssh").glob("ssh_host_*"):
         key.unlink()
     for link in (target / "etc/systemd/system").rglob("ssh*.service"):
