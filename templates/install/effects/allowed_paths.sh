@@ -33,11 +33,15 @@ readonly ALLOWED_DESTINATIONS=(
   '/etc/systemd/system/kubelet\.service\.d/[^/]+'
   # The systemd units of bundlegen, and the links that enable units in a golden image.
   '/etc/systemd/system/bundlegen-[^/]+\.(service|timer)'
-  '/etc/systemd/system/[^/]+\.(wants|requires)/(kubelet|bundlegen-firstboot)\.service'
+  '/etc/systemd/system/[^/]+\.(wants|requires)/(kubelet|containerd|bundlegen-firstboot)\.service'
   # The allowed signers and the first-boot settings.
   '/etc/bundlegen/[^/]+'
   # The commands that bundlegen installs.
   '/usr/local/s?bin/bundlegen-[^/]+'
+  # The binaries that a bundle carries, with their systemd units and the wrappers that put them on the PATH.
+  '/opt/bundlegen/bin/[^/]+'
+  '/etc/systemd/system/(kubelet|containerd)\.service'
+  '/usr/local/bin/(ctr|kubeadm|kubectl)'
   # Installer state on a host and in a golden image.
   '/var/lib/bundlegen/.+'
   '/usr/local/lib/bundlegen/.+'
