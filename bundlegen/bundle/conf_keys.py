@@ -327,6 +327,16 @@ _SETUP_KEYS: Final = (
         diff_label="keys sealed",
         for_control_planes=True,
     ),
+    # The algorithm of the keys that the host generates itself (`pki.keys: host`). Empty if bundles carry the keys.
+    ConfKey(
+        "HOST_KEYS",
+        example="",
+        pattern="(RSA-(2048|3072|4096)|ECDSA-P(256|384))?",
+        base_value="",
+        diff_label="keys generated on host",
+        legacy_default="",
+        for_control_planes=True,
+    ),
     # The control planes, as name=address pairs. The first runs `kubeadm init`; the others join.
     ConfKey(
         "CONTROL_PLANES",

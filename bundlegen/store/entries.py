@@ -7,6 +7,7 @@ line with the same number, which supersedes the earlier one.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Callable, Iterable, Mapping
 from functools import cache
 from typing import Annotated, Any, Final, Literal, TypeAlias, TypeVar
@@ -20,8 +21,12 @@ from bundlegen.system.json_model import JsonModel
 HISTORY_FORMAT: Final = 2
 """The format of a new change entry. Format 2 has specification fields that 0.2 would report as damage."""
 COMPACT_FORMAT: Final = max(3, HISTORY_FORMAT)
-"""The format in which a large cluster's change is written (see ``compact_members``). It exists only on disk."""
+"""The format of a change that 0.3 cannot read: a large cluster's (see ``compact_members``), or one that uses a field in
+:data:`FORMAT_3_SPEC_FIELDS`. It exists only on disk."""
+FORMAT_3_SPEC_FIELDS: Final[tuple[tuple[str, ...], ...]] = (("pki", "keys"),)
+"""The paths of the specification fields that were added in 0.4. A recorded specification omits them if unset."""
 FIRST_CHANGE_NUMBER: Final = 1
+_FORMAT_3_MARKER: Final = re.compile(rb'"format"\s*:\s*3')
 
 Sha256: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
 HostName: TypeAlias = Annotated[str, Field(pattern=r"^[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?$")]
@@ -190,6 +195,12 @@ class CompactHistoryEntry(HistoryEntry):
     initial_clusters: tuple[tuple[int, str], ...]
 
 
+class ExtendedHistoryEntry(HistoryEntry):
+    """A change that uses a feature of 0.4, as it is written to the history."""
+
+    format: Literal[3]  # type: ignore[assignment]
+
+
 class WithdrawalEntry(JsonModel):
     """The withdrawal of a change."""
 
@@ -278,25 +289,41 @@ def parse_history_line(line: bytes) -> HistoryLine | HistoryHeader | None:
     return entry
 
 
-def is_compact_entry(data: Any) -> bool:
-    """Return whether a JSON value claims to be a change in the compact encoding."""
-    return isinstance(data, dict) and data.get("format") in range(3, COMPACT_FORMAT + 1) and TABLE_KEY in data
+def is_format_3_entry(data: Any) -> bool:
+    """Return whether a JSON value claims to be a change in format 3."""
+    return isinstance(data, dict) and data.get("format") == COMPACT_FORMAT and _needs_format_3(data)
+
+
+def _needs_format_3(data: Mapping[str, Any]) -> bool:
+    """Return whether the JSON object of a change has content that 0.3 would report as damage."""
+    return TABLE_KEY in data or any(_has_field(data, ("spec", *path)) for path in FORMAT_3_SPEC_FIELDS)
+
+
+def _has_field(data: Any, path: tuple[str, ...]) -> bool:
+    """Return whether the field at ``path`` exists. For a list, it has to exist in any item."""
+    if not path:
+        return True
+    if isinstance(data, list):
+        return any(_has_field(item, path) for item in data)
+    return isinstance(data, dict) and path[0] in data and _has_field(data[path[0]], path[1:])
 
 
 def _validate_line(line: bytes) -> HistoryLine | HistoryHeader:
-    """Parse a line in either encoding, or raise ValueError."""
-    if TABLE_KEY.encode() in line:
+    """Parse a line in any format, or raise ValueError."""
+    if _FORMAT_3_MARKER.search(line):
         data = json.loads(line)
-        if is_compact_entry(data):
-            return _line_adapter().validate_python({**expand_members(data), "format": HISTORY_FORMAT})
+        if is_format_3_entry(data):
+            plain = expand_members(data) if TABLE_KEY in data else data
+            return _line_adapter().validate_python({**plain, "format": HISTORY_FORMAT})
     return _line_adapter().validate_json(line)
 
 
 def serialize_history_line(entry: HistoryLine | HistoryHeader) -> dict[str, Any]:
     """Convert an entry to the JSON object that is written to the history."""
     data = entry.model_dump(mode="json", by_alias=True)
-    is_large = isinstance(entry, HistoryEntry) and len(entry.members) > MAX_PLAIN_MEMBERS
     # An entry in an older format must be read back unchanged, because repeating it reinstates a withdrawn change.
-    if is_large and entry.format == HISTORY_FORMAT:
-        return {**compact_members(data), "format": COMPACT_FORMAT}
-    return data
+    if not isinstance(entry, HistoryEntry) or entry.format != HISTORY_FORMAT:
+        return data
+    if len(entry.members) > MAX_PLAIN_MEMBERS:
+        data = compact_members(data)
+    return {**data, "format": COMPACT_FORMAT} if _needs_format_3(data) else data

@@ -17,7 +17,7 @@ from bundlegen.store.entries import (
     HistoryEntry,
     HistoryHeader,
     HistoryLine,
-    is_compact_entry,
+    is_format_3_entry,
     parse_history_line,
     serialize_history_line,
 )
@@ -94,4 +94,4 @@ def _has_newer_format(line: bytes) -> bool:
     except (ValueError, RecursionError):
         return False
     number = data.get("format") if isinstance(data, dict) else None
-    return isinstance(number, int) and number > HISTORY_FORMAT and not is_compact_entry(data)
+    return isinstance(number, int) and number > HISTORY_FORMAT and not is_format_3_entry(data)

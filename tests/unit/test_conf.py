@@ -102,6 +102,7 @@ def test_keys_missing_from_a_0_1_bundle_default_to_the_first_change() -> None:
     new = {key.name for key in conf.MEMBER_KEYS if key.legacy_default is not None}
     old = {name: value for name, value in build_conf(ChangePosition()).items() if name not in new}
     assert new == {
+        "HOST_KEYS",
         *("OPERATION", "CHANGE_NUMBER", "AFTER_CHANGE", "REQUIRED_CHANGE", "MEMBERS_BEFORE", "INITIAL_STATE"),
         *("LISTEN_ON", "METRICS_ON", "WAL_DIR", "QUOTA_BYTES", "REPLACED", "REMOVES", "CA_ROUND", "SNAPSHOT_SHA256"),
         *("BACKUP_SCHEDULE", "BACKUP_KEEP", "BACKUP_DIR"),
