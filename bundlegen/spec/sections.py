@@ -31,8 +31,9 @@ MAX_CONTROL_PLANES: Final = 100
 class SpecSection(BaseModel):
     """Base class for the sections of the specification. Unknown fields are errors, and null fields are ignored."""
 
+    # With defer_build, pydantic builds one validator for the whole specification instead of one for each section too.
     model_config = ConfigDict(
-        strict=True, frozen=True, extra="forbid", hide_input_in_errors=True, alias_generator=to_camel
+        strict=True, frozen=True, extra="forbid", hide_input_in_errors=True, alias_generator=to_camel, defer_build=True
     )
 
     # mypy cannot evaluate the alias generator and reports that on this line.
