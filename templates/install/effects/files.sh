@@ -31,7 +31,7 @@ create_directory() {
 # Returns: 1, after printing an error, if a destination is not allowed or the CA would change.
 write_files() {
   local index path mode owner source staged_file
-  local -a paths=() staged_files=() private_files=()
+  local -a paths=() staged_files=() modes=()
   for ((index = 1; index <= $#; index += 4)); do
     path=${!index}
     if ! is_allowed_destination "${path}"; then
@@ -57,16 +57,10 @@ write_files() {
     if [[ ${owner} != root:root || ! -G ${staged_file} || ${GROUPS[0]} != 0 ]]; then
       chown -- "${owner}" "${staged_file}"
     fi
-    if [[ ${mode} == 0600 ]]; then
-      private_files+=("${staged_file}")
-    else
-      chmod -- "${mode}" "${staged_file}"
-    fi
+    modes+=("${mode}")
   done
   # A default ACL on the directory overrides the umask, so 0600 is set explicitly too.
-  if ((${#private_files[@]} > 0)); then
-    chmod 0600 -- "${private_files[@]}"
-  fi
+  set_file_modes "${modes[*]}" "${staged_files[@]}"
   if [[ -n ${FILE_MTIME} ]]; then
     touch --date="@${FILE_MTIME}" -- "${staged_files[@]}"
   fi
@@ -79,6 +73,27 @@ write_files() {
   done
   sync -- "${staged_files[@]%/*}"
   restore_selinux_labels "${paths[@]/#/"${ROOT}"}"
+}
+
+# Sets the modes of many files, with one run of chmod for each distinct mode.
+# Arguments: the modes, separated by spaces; the files, in the same order.
+set_file_modes() {
+  local mode index
+  local -a modes files=("${@:2}") selected_files
+  local -A distinct_modes=()
+  read -r -a modes <<< "$1"
+  for mode in "${modes[@]}"; do
+    distinct_modes[${mode}]=yes
+  done
+  for mode in "${!distinct_modes[@]}"; do
+    selected_files=()
+    for index in "${!files[@]}"; do
+      if [[ ${modes[index]} == "${mode}" ]]; then
+        selected_files+=("${files[index]}")
+      fi
+    done
+    chmod -- "${mode}" "${selected_files[@]}"
+  done
 }
 
 # Deletes the given files, after disabling any timers among them and backing them up in the open journal.

@@ -34,7 +34,7 @@ record_checksums_before() {
 
 # Prints a JSON array of the changed files, each with its checksums before and after this run and its current mode.
 print_changed_files_json() {
-  local path separator='' mode checksum_after entry
+  local path separator='' mode checksum_after
   local -a paths=()
   if ((${#CHECKSUM_BEFORE[@]} > 0)); then
     mapfile -t paths < <(printf '%s\n' "${!CHECKSUM_BEFORE[@]}" | sort)
@@ -44,13 +44,25 @@ print_changed_files_json() {
   for path in "${paths[@]}"; do
     get_file_attribute "${ROOT}${path}" sha256 checksum_after
     get_file_attribute "${ROOT}${path}" mode mode
-    entry=$(json_printf '{"path": %s, "before": %s, "after": %s, "mode": %s}' \
-      "${path}" "${CHECKSUM_BEFORE[${path}]}" "${checksum_after}" "${mode}")
-    # Empty strings become null.
-    printf '%s\n    %s' "${separator}" "${entry//: \"\"/: null}"
+    json_printf "${separator}"'\n    {"path": %s' "${path}"
+    print_nullable_member before "${CHECKSUM_BEFORE[${path}]}"
+    print_nullable_member after "${checksum_after}"
+    print_nullable_member mode "${mode}"
+    printf '}'
     separator=','
   done
   printf ']'
+}
+
+# Prints a comma and a member of a JSON object. An empty value is printed as null.
+# Arguments: key, value.
+print_nullable_member() {
+  local key=$1 value=$2
+  if [[ -n ${value} ]]; then
+    json_printf ', %s: %s' "${key}" "${value}"
+  else
+    json_printf ', %s: null' "${key}"
+  fi
 }
 
 # Prints a JSON object with the versions of the tools on this host. Tools that report no version are left out.
