@@ -71,9 +71,10 @@ connect_tls() {
   if [[ ${cert_pem} == *'-----BEGIN '*'-----BEGIN '* ]]; then
     chain_option=(-cert_chain "${cert_file}")
   fi
+  # -partial_chain accepts an intermediate CA as the trust anchor, as etcd does.
   # Descriptor 9 holds the installer's lock. Close it, because openssl may outlive this run.
   exec timeout "${REQUEST_TIMEOUT_SECONDS}" openssl s_client -connect "${host_port}" -CAfile "${ca_file}" \
-    -cert "${cert_file}" -key "${key_file}" "${chain_option[@]}" "${@:3}" 9>&-
+    -partial_chain -cert "${cert_file}" -key "${key_file}" "${chain_option[@]}" "${@:3}" 9>&-
 }
 
 # Builds an HTTP/1.0 request, to be sent as a here-string.

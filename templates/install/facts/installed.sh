@@ -62,11 +62,19 @@ is_issued_by_cluster_ca() {
   local path=$1 cert_file=${ROOT}${1%.*}.crt
   [[ ${path} == "${CONF[PKI_DIR]}"/*.@(crt|key) ]] || return 1
   is_managed_file "${CA_FILE}" || return 1
-  openssl verify -no_check_time -CAfile "${ROOT}${CA_FILE}" "${cert_file}" > /dev/null 2>&1 || return 1
+  is_signed_by_ca "${ROOT}${CA_FILE}" "${cert_file}" || return 1
   if [[ ${path} == *.crt ]]; then
     return 0
   fi
   [[ $(openssl x509 -noout -pubkey -in "${cert_file}") == "$(openssl pkey -pubout -in "${ROOT}${path}" 2> /dev/null)" ]]
+}
+
+# Tests whether a CA signed a certificate, even if either has expired.
+# Arguments: the CA file, the certificate file.
+is_signed_by_ca() {
+  local ca_file=$1 cert_file=$2
+  # The CA may be an intermediate. Unlike -CAfile, -trusted ignores the system's CAs, which may include its root.
+  openssl verify -no_check_time -partial_chain -trusted "${ca_file}" "${cert_file}" > /dev/null 2>&1
 }
 
 # Tests whether the host's CA file contains the same certificates as the bundle's.

@@ -113,7 +113,7 @@ explain_rejected_previous_certificate() {
   [[ -f ${certificate} && -f ${key} ]] || return 1
   # All members reject an expired certificate regardless of the order of rollbacks, so expiry alone is not a reason.
   if ! openssl x509 -noout -checkend 0 -in "${certificate}" > /dev/null 2>&1 \
-    && openssl verify -no_check_time -CAfile "${CA_FILE}" "${certificate}" > /dev/null 2>&1; then
+    && is_signed_by_ca "${CA_FILE}" "${certificate}"; then
     return 1
   fi
   for member in "${OTHER_MEMBERS[@]}"; do
