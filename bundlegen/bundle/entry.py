@@ -44,12 +44,16 @@ class BundleEntry:
 
 
 class ImageFile(NamedTuple):
-    """A container image archive: ``name`` is its name below ``images/``, and ``path`` the file on the workstation."""
+    """A container image archive: ``name`` is its name below ``images/``, and ``path`` the file on the workstation.
+
+    ``prefix`` holds tar members that the bundle puts before those of the file. ``sha256`` and ``size`` include them.
+    """
 
     name: str
     path: Path
     sha256: str
     size: int
+    prefix: bytes = b""
 
 
 @dataclass(frozen=True)

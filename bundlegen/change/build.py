@@ -19,7 +19,6 @@ from bundlegen.change.directory import StagingDirectory, staging_directory
 from bundlegen.change.history_entry import is_same_except_time, make_history_entry, require_identical_rebuild
 from bundlegen.change.settings import BuildSettings
 from bundlegen.errors import StoreError
-from bundlegen.images import archive
 from bundlegen.pki import catalog
 from bundlegen.pki.catalog import CaSelection, RequiredCertificates
 from bundlegen.plan.model import Plan
@@ -85,7 +84,7 @@ def build_change(
         NothingDueError: ``--within`` selects no host. Nothing is written.
     """
     loaded = preparation.load_spec_and_check_store(spec, request, settings)
-    archives = archive.read_archives(loaded.images, spec)
+    archives = preparation.read_image_archives(loaded)
     stub = make_stub()
     now = clock.issuing_time(allow_skew=settings.source_date)
     with Store.open(settings.pki, loaded.cluster.name) as store:

@@ -156,6 +156,12 @@ def outdated_store_error(cluster_output: Path, store: Path, unknown: Sequence[st
     )
 
 
+def read_image_archives(loaded: LoadedSpec) -> archive.ImageArchives:
+    """Read the specification's image archives, in a form that the hosts' container runtime can import."""
+    uses_podman = "crio" in loaded.cluster.kubelet.container_runtime_endpoint
+    return archive.read_archives(loaded.images, loaded.path, for_podman=uses_podman)
+
+
 def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.ImageArchives) -> tuple[str, ...]:
     """Return the warnings about the inputs: the specification, the clock, missing images and edits without effect."""
     warnings = [*map(str, loaded.warnings), *clock.list_clock_warnings()]
@@ -164,12 +170,12 @@ def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.Imag
     if archives.files:
         missing_images = required.describe_missing_images(plan.cluster, archives.images)
         warnings += [f"{loaded.path}: images: {message}" for message in missing_images]
-    if "crio" in plan.cluster.kubelet.container_runtime_endpoint:
-        warnings += [
-            f"{loaded.path}: images: podman cannot import {path} for CRI-O, because it is an OCI layout with several "
-            "images (use one archive per image, as downloaded by the commands that `bundlegen images` prints)"
-            for path in archives.multi_image_layouts
-        ]
+    warnings += [
+        f"{loaded.path}: images: podman cannot import {path} for CRI-O, because it is an OCI layout with several "
+        "images that lack unique tags (use one archive per image, as downloaded by the commands that "
+        "`bundlegen images` prints)"
+        for path in archives.unfit_for_podman
+    ]
     # pki.ca only says where files are on the workstation, so an edit to it deserves no warning.
     warnings += [
         f"{edit} has no effect on any host; the current CA is kept"

@@ -18,7 +18,7 @@ from bundlegen.change.settings import BuildSettings
 from bundlegen.diff.bundles import list_replaced_files
 from bundlegen.diff.inputs import PlannedBundle
 from bundlegen.errors import ConflictError
-from bundlegen.images import archive, pack, required
+from bundlegen.images import pack, required
 from bundlegen.plan.model import HostPlan, Plan
 from bundlegen.store import history_file
 from bundlegen.store.entries import Request
@@ -53,7 +53,7 @@ class ChangePreview(NamedTuple):
 def preview_change(spec: Path, request: Request, settings: BuildSettings) -> ChangePreview:
     """Report what :func:`bundlegen.change.build.build_change` would do, and raise the same planning errors."""
     loaded = preparation.load_spec_and_check_store(spec, request, settings)
-    archives = archive.read_archives(loaded.images, spec)
+    archives = preparation.read_image_archives(loaded)
     now = clock.issuing_time(allow_skew=settings.source_date)
     store = settings.pki / loaded.cluster.name
     if os.path.lexists(store):

@@ -33,25 +33,26 @@ _DAMAGED: Final = "is truncated, damaged or not an image archive"
 
 
 class Archive(NamedTuple):
-    """An image archive and its images. ``size`` and ``sha256`` refer to the uncompressed tar file."""
+    """An image archive and its images. ``size`` and ``sha256`` refer to ``prefix`` and the uncompressed tar file."""
 
     path: Path
     size: int
     sha256: str
     images: tuple[Image, ...]
-    is_multi_image_layout: bool = False
+    prefix: bytes = b""
+    is_unfit_for_podman: bool = False
 
 
 @dataclass(frozen=True)
 class ImageArchives:
     """The image archives that bundles carry, and the images in each.
 
-    ``multi_image_layouts`` has the paths of the OCI layouts that list several images, which podman cannot import.
+    ``unfit_for_podman`` has the paths of the archives that podman would have to import, but cannot.
     """
 
     files: tuple[ImageFile, ...]
     images_by_archive: Mapping[str, tuple[Image, ...]]
-    multi_image_layouts: tuple[Path, ...] = ()
+    unfit_for_podman: tuple[Path, ...] = ()
 
     @property
     def images(self) -> tuple[Image, ...]:
@@ -62,17 +63,19 @@ class ImageArchives:
         """Return only the archives with the given names."""
         files = tuple(file for file in self.files if file.name in names)
         images_by_archive = {name: images for name, images in self.images_by_archive.items() if name in names}
-        layouts = tuple(file.path for file in files if file.path in self.multi_image_layouts)
-        return ImageArchives(files, images_by_archive, layouts)
+        unfit = tuple(file.path for file in files if file.path in self.unfit_for_podman)
+        return ImageArchives(files, images_by_archive, unfit)
 
 
-def read_tar_blocks(path: Path) -> Iterator[bytes]:
-    """Yield an archive or OCI layout directory as blocks of an uncompressed tar file.
+def read_tar_blocks(path: Path, prefix: bytes = b"") -> Iterator[bytes]:
+    """Yield an archive or OCI layout directory as blocks of an uncompressed tar file, after the members in ``prefix``.
 
     Raises:
         ImageError: The archive is damaged or uses an unsupported compression.
         OSError: The archive cannot be read.
     """
+    if prefix:
+        yield prefix
     try:
         yield from _decompress(path)
     except (EOFError, zlib.error, lzma.LZMAError) as error:
@@ -105,16 +108,28 @@ def _decompress(path: Path) -> Iterator[bytes]:
             yield from _read_blocks(raw)
 
 
-def read_archive(path: Path) -> Archive:
+def read_archive(path: Path, *, for_podman: bool = False) -> Archive:
     """Read an archive and verify the checksums of its content.
+
+    podman imports several images only from a Docker archive. With ``for_podman``, an OCI layout of several images
+    therefore gets a manifest.json as its prefix.
 
     Raises:
         ImageError: The archive is not a valid image archive.
         OSError: The archive cannot be read.
     """
     stream = _HashingStream(read_tar_blocks(path))
-    images, is_multi_image_layout = _read_images(stream)
-    return Archive(path, stream.size, stream.digest.hexdigest(), images, is_multi_image_layout)
+    images, entries = _read_images(stream)
+    if not for_podman or not contents.is_multi_image_layout(entries):
+        return Archive(path, stream.size, stream.digest.hexdigest(), images)
+    manifest = contents.render_docker_manifest(entries)
+    if manifest is None:
+        return Archive(path, stream.size, stream.digest.hexdigest(), images, is_unfit_for_podman=True)
+    padding = bytes(-len(manifest) % tarfile.BLOCKSIZE)
+    prefix = pieces.build_tar_header("manifest.json", len(manifest)) + manifest + padding
+    stream = _HashingStream(read_tar_blocks(path, prefix))
+    images, _ = _read_images(stream)
+    return Archive(path, stream.size, stream.digest.hexdigest(), images, prefix)
 
 
 def read_images_from_blocks(source: Iterator[bytes]) -> tuple[Image, ...]:
@@ -122,11 +137,11 @@ def read_images_from_blocks(source: Iterator[bytes]) -> tuple[Image, ...]:
     return _read_images(_HashingStream(source))[0]
 
 
-def _read_images(stream: _HashingStream) -> tuple[tuple[Image, ...], bool]:
+def _read_images(stream: _HashingStream) -> tuple[tuple[Image, ...], dict[str, ArchiveEntry]]:
     """Parse the images in a tar stream, and read the stream to its end so that its checksum is complete.
 
     Returns:
-        The images, and whether the archive is an OCI layout with several images.
+        The images, and the archive's files by path.
     """
     try:
         entries, links = _read_entries(stream)
@@ -138,10 +153,10 @@ def _read_images(stream: _HashingStream) -> tuple[tuple[Image, ...], bool]:
     images = contents.parse_images(entries, links)
     while stream.read(_BLOCK_SIZE):
         pass
-    return images, contents.is_multi_image_layout(entries)
+    return images, entries
 
 
-def read_archives(paths: Sequence[Path], spec: Path) -> ImageArchives:
+def read_archives(paths: Sequence[Path], spec: Path, *, for_podman: bool = False) -> ImageArchives:
     """Read and verify the image archives that the specification at ``spec`` lists.
 
     Raises:
@@ -151,7 +166,7 @@ def read_archives(paths: Sequence[Path], spec: Path) -> ImageArchives:
     problems = []
     for path in paths:
         try:
-            archive = read_archive(path)
+            archive = read_archive(path, for_podman=for_podman)
         except ImageError as error:
             problems.append(Problem(str(spec), "images", f"{path} {error.message}", error.hint))
         except OSError as error:
@@ -168,10 +183,11 @@ def read_archives(paths: Sequence[Path], spec: Path) -> ImageArchives:
         ) from error
     return ImageArchives(
         tuple(
-            ImageFile(name, archive.path, archive.sha256, archive.size) for name, archive in sorted(archives.items())
+            ImageFile(name, archive.path, archive.sha256, archive.size, archive.prefix)
+            for name, archive in sorted(archives.items())
         ),
         {name: archive.images for name, archive in archives.items()},
-        tuple(archive.path for archive in archives.values() if archive.is_multi_image_layout),
+        tuple(archive.path for archive in archives.values() if archive.is_unfit_for_podman),
     )
 
 

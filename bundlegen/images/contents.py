@@ -69,8 +69,7 @@ def parse_images(entries: Mapping[str, ArchiveEntry], links: Mapping[str, str]) 
         ImageError: The archive is incomplete, damaged or contains no Linux image.
     """
     if "oci-layout" in entries and "index.json" in entries:
-        images = tuple(_parse_oci_index(entries, _load_json_object(entries, "index.json"), (), _MAX_NESTING))
-        images = _add_repo_tags(images, entries)
+        images = _add_repo_tags(tuple(image for image, _ in _parse_oci_layout(entries)), entries)
     elif "manifest.json" in entries:
         images = tuple(_parse_docker_images(entries, links))
     else:
@@ -85,6 +84,26 @@ def is_multi_image_layout(entries: Mapping[str, ArchiveEntry]) -> bool:
     if "manifest.json" in entries:
         return False
     return len(_require_list(_load_json_object(entries, "index.json").get("manifests"))) > 1
+
+
+def render_docker_manifest(entries: Mapping[str, ArchiveEntry]) -> bytes | None:
+    """Render the manifest.json that makes a valid OCI layout a Docker archive too, as ``docker save`` writes it.
+
+    Returns:
+        None if manifest.json cannot represent the names: it has no digests, and each tag must belong to one image.
+    """
+    items = []
+    seen_names: set[str] = set()
+    for image, layers in _parse_oci_layout(entries):
+        # A name without a slash is a bare tag, which does not identify a repository.
+        names = {normalize_image_name(name) for name in image.names if "/" in name}
+        if not names or names & seen_names or any("@" in name for name in names):
+            return None
+        seen_names |= names
+        items.append(
+            {"Config": _blob_name({"digest": image.config_digest}), "RepoTags": sorted(names), "Layers": layers}
+        )
+    return json.dumps(items).encode()
 
 
 def _parse_docker_images(entries: Mapping[str, ArchiveEntry], links: Mapping[str, str]) -> Iterator[Image]:
@@ -106,10 +125,15 @@ def _parse_docker_images(entries: Mapping[str, ArchiveEntry], links: Mapping[str
         yield Image(names, f"sha256:{entries[config_name].sha256}", _read_architecture(config))
 
 
+def _parse_oci_layout(entries: Mapping[str, ArchiveEntry]) -> Iterator[tuple[Image, list[str]]]:
+    """Yield each image of an OCI layout with the paths of its layers."""
+    return _parse_oci_index(entries, _load_json_object(entries, "index.json"), (), _MAX_NESTING)
+
+
 def _parse_oci_index(
     entries: Mapping[str, ArchiveEntry], index: Mapping[str, Any], names: tuple[str, ...], depth: int
-) -> Iterator[Image]:
-    """Yield the images of an OCI index, following nested indexes up to ``depth`` levels."""
+) -> Iterator[tuple[Image, list[str]]]:
+    """Yield the images of an OCI index and their layers, following nested indexes up to ``depth`` levels."""
     if depth == 0:
         raise ImageError("has too many levels of nested indexes")
     present_count = 0
@@ -137,17 +161,18 @@ def _parse_oci_index(
 
 def _parse_oci_manifest(
     entries: Mapping[str, ArchiveEntry], manifest: Mapping[str, Any], names: tuple[str, ...]
-) -> Image:
-    """Return the image of an OCI manifest, verifying its configuration and layers."""
+) -> tuple[Image, list[str]]:
+    """Return the image of an OCI manifest and the paths of its layers, verifying the configuration and the layers."""
     descriptor = manifest.get("config")
     if not isinstance(descriptor, dict):
         raise ImageError("has a manifest without a configuration")
     config = _load_blob_object(entries, descriptor)
+    layers = []
     for layer in _require_list(manifest.get("layers")):
         if not isinstance(layer, dict):
             raise ImageError("has a malformed manifest")
-        _verify_blob(entries, layer)
-    return Image(names, str(descriptor["digest"]), _read_architecture(config))
+        layers.append(_verify_blob(entries, layer))
+    return Image(names, str(descriptor["digest"]), _read_architecture(config)), layers
 
 
 def _add_repo_tags(images: tuple[Image, ...], entries: Mapping[str, ArchiveEntry]) -> tuple[Image, ...]:

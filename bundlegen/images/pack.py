@@ -43,7 +43,7 @@ def compress_archives(
     for number, image in enumerate(archives.files):
         step("compressing images", number, len(archives.files))
         try:
-            blocks = archive.read_tar_blocks(image.path)
+            blocks = archive.read_tar_blocks(image.path, image.prefix)
             pieces.append(write_image_piece(build_image_entry(image), blocks, scratch / str(number)))
         except OSError as error:
             raise OutputError(

@@ -80,6 +80,13 @@ def make_oci_layout_files(
     return files
 
 
+def merge_oci_layouts(*layouts: Mapping[str, bytes]) -> dict[str, bytes]:
+    """Return the files of one OCI layout with the images of all ``layouts``."""
+    files = {name: content for layout in layouts for name, content in layout.items()}
+    manifests = [manifest for layout in layouts for manifest in json.loads(layout["index.json"])["manifests"]]
+    return files | {"index.json": json.dumps({"schemaVersion": 2, "manifests": manifests}).encode()}
+
+
 def write_image_archive(path: Path, files: Mapping[str, bytes]) -> Path:
     path.write_bytes(make_tar(files))
     return path
