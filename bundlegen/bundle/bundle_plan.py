@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
 # These descriptions appear in the change record, so verify has to use the same ones.
 SEALED_SUFFIX: Final = ", encrypted"
+FIPS_SEALED_SUFFIX: Final = ", encrypted for hosts in FIPS mode"
 IMAGE_DESCRIPTION: Final = "container image"
 IMAGE_LIST_DESCRIPTION: Final = "list of the images in each archive"
 IMAGE_PIECES_DESCRIPTION: Final = "index of the compressed image archives"
@@ -207,7 +208,7 @@ def build_pki_entries(
 
 
 def seal_private_entries(entries: Sequence[BundleEntry], unlock_code: str) -> list[BundleEntry]:
-    """Move the content of each private key into a separate entry that is encrypted with ``unlock_code``.
+    """Move the content of each private key into separate entries that are encrypted with ``unlock_code``.
 
     If ``unlock_code`` is empty, the entries are returned unchanged.
     """
@@ -216,10 +217,13 @@ def seal_private_entries(entries: Sequence[BundleEntry], unlock_code: str) -> li
     result = []
     for entry in entries:
         if entry.private and entry.content is not None:
-            ciphertext = sealing.seal(entry.content, unlock_code, entry.destination)
-            sealed_path = layout.sealed_path(entry.destination)
             result.append(replace(entry, content=None))
-            result.append(make_entry(sealed_path, ciphertext, layout.MODE_SECRET, entry.description + SEALED_SUFFIX))
+            for path, salt_size, suffix in (
+                (layout.sealed_path(entry.destination), sealing.SALT_SIZE, SEALED_SUFFIX),
+                (layout.fips_sealed_path(entry.destination), sealing.FIPS_SALT_SIZE, FIPS_SEALED_SUFFIX),
+            ):
+                ciphertext = sealing.seal(entry.content, unlock_code, entry.destination, salt_size)
+                result.append(make_entry(path, ciphertext, layout.MODE_SECRET, entry.description + suffix))
         else:
             result.append(entry)
     return result

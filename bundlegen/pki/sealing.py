@@ -6,6 +6,9 @@ character, in groups of three. It can be read aloud, and a typing error is detec
 The encryption is that of ``openssl enc -aes-256-cbc -pbkdf2 -iter 10000 -md sha256`` with the 26 characters as the
 password, so OpenSSL 1.1.1 and 3 can decrypt it on a host. It needs no authentication of its own, because MANIFEST
 contains the SHA-256 checksums of both the ciphertext and the plaintext.
+
+No single salt size works on every host. OpenSSL before 3.2 reads only 8 bytes, and OpenSSL 4 in FIPS mode requires at
+least 16 (NIST SP 800-132). A bundle therefore contains each key once with each size.
 """
 
 from __future__ import annotations
@@ -19,6 +22,8 @@ from cryptography.hazmat.primitives.padding import PKCS7
 
 ALPHABET: Final = "0123456789ABCDEFGHJKMNPQRSTVWXYZ"
 UNLOCK_CODE_BITS: Final = 130
+SALT_SIZE: Final = 8
+FIPS_SALT_SIZE: Final = 16
 _LENGTH: Final = UNLOCK_CODE_BITS // 5
 _GROUP: Final = 3
 _ITERATIONS: Final = 10000
@@ -47,13 +52,13 @@ def parse_unlock_code(text: str) -> str:
     return plain[:-1]
 
 
-def seal(content: bytes, unlock_code: str, name: str) -> bytes:
+def seal(content: bytes, unlock_code: str, name: str, salt_size: int = SALT_SIZE) -> bytes:
     """Encrypt ``content`` with an unlock code, deterministically.
 
     The salt is derived from the code, the file name and the content, so no two files share a key and IV.
     """
     secret = parse_unlock_code(unlock_code).encode()
-    salt = hmac.digest(secret, b"bundlegen seal\0" + name.encode() + b"\0" + content, "sha256")[:8]
+    salt = hmac.digest(secret, b"bundlegen seal\0" + name.encode() + b"\0" + content, "sha256")[:salt_size]
     derived = hashlib.pbkdf2_hmac("sha256", secret, salt, _ITERATIONS, 48)
     padder = PKCS7(128).padder()
     padded = padder.update(content) + padder.finalize()

@@ -11,7 +11,7 @@ from bundlegen import __version__, layout
 from bundlegen.bundle import conf
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
-from bundlegen.pki import catalog
+from bundlegen.pki import catalog, sealing
 from bundlegen.pki.issuance import key_algorithm
 from bundlegen.pki.validation import find_certificate_mismatches, has_same_subject_and_key
 from bundlegen.system.text import format_timestamp, pluralize
@@ -229,15 +229,22 @@ def _check_ca(ca: certs.ParsedCertificate, plan: BundlePlan, *, is_rotating: boo
         yield from find_certificate_mismatches(replace(catalog.ca_request(cluster), algorithm=algorithm), ca.x509, None)
 
 
+def _has_sealed_format(content: bytes, salt_size: int) -> bool:
+    """Return whether ``content`` consists of OpenSSL's header, a salt and whole cipher blocks."""
+    size = len(content) - len(_SEALED_MAGIC) - salt_size
+    return content.startswith(_SEALED_MAGIC) and size % _CIPHER_BLOCK_SIZE == 0 and 0 < size < _MAX_SEALED_BYTES
+
+
 def _check_private_key(bundle: Bundle, path: str, certificate: certs.ParsedCertificate) -> Iterator[str]:
     """Check that the private key at ``path`` matches ``certificate``. For a sealed key, check only the format."""
     if path in bundle.sealed:
-        ciphertext = bundle.files[layout.sealed_path(path)]
-        has_valid_length = (
-            len(ciphertext) % _CIPHER_BLOCK_SIZE == 0 and 2 * _CIPHER_BLOCK_SIZE <= len(ciphertext) <= _MAX_SEALED_BYTES
-        )
-        if not ciphertext.startswith(_SEALED_MAGIC) or not has_valid_length:
-            yield f"{layout.sealed_path(path)} is not a valid sealed key"
+        for sealed_path, salt_size in (
+            (layout.sealed_path(path), sealing.SALT_SIZE),
+            (layout.fips_sealed_path(path), sealing.FIPS_SALT_SIZE),
+        ):
+            # Releases before 0.4 wrote only the first form.
+            if sealed_path in bundle.files and not _has_sealed_format(bundle.files[sealed_path], salt_size):
+                yield f"{sealed_path} is not a valid sealed key"
         return
     content = bundle.content(path)
     if content is None:

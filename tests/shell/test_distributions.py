@@ -46,7 +46,7 @@ def test_hint_makes_read_only_usr_local_writable(host):
     assert "/opt/usr/local/bin /usr/local/bin none bind\n" in host.path("/etc/fstab").read_text()
 
 
-def test_openssl_that_refuses_the_salt_is_not_reported_as_a_wrong_code(host, tmp_path):
+def test_openssl_that_refuses_every_salt_is_not_reported_as_a_wrong_code(host, tmp_path):
     write_spec(tmp_path, make_spec_data(1, kubelet={"binary": "/usr/local/sbin/kubelet"}, manifest="rendered"))
     bundle = build_cluster_in_process(tmp_path, "--seal") / "infra0.run"
     host.path("/media/infra0.run").write_bytes(bundle.read_bytes())

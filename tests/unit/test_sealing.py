@@ -65,5 +65,6 @@ def test_sealing_is_deterministic_and_salted_by_all_inputs() -> None:
         sealing.seal(b"kez", code, "a"),
         sealing.seal(b"key", other, "a"),
     ]
+    assert len(sealing.seal(b"key", code, "a", sealing.FIPS_SALT_SIZE)) == len(sealed) + 8
     assert len({output[8:16] for output in outputs}) == 4
     assert all(output.startswith(b"Salted__") and len(output) == 32 for output in outputs)

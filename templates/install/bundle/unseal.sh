@@ -2,9 +2,11 @@
 # Decryption of sealed private keys into an in-memory directory. The unlock code is never passed in an argument of an
 # external command or in the environment.
 
-UNLOCK_FILE=''       # --unlock-file
-UNSEALED_KEYS_DIR='' # the directory of decrypted keys, with the same layout as the host
-UNLOCK_ERROR=''      # why the last unlock code was rejected
+UNLOCK_FILE=''         # --unlock-file
+UNSEALED_KEYS_DIR=''   # the directory of decrypted keys, with the same layout as the host
+UNLOCK_ERROR=''        # why the last unlock code was rejected
+SEALED_KEYS_DIR=sealed # the directory in the payload whose encrypted keys this host's openssl can read
+UNSEAL_OPTIONS=(-aes-256-cbc -pbkdf2 -iter 10000 -md sha256)
 
 readonly UNLOCK_CODE_ALPHABET=0123456789ABCDEFGHJKMNPQRSTVWXYZ
 readonly UNLOCK_CODE_LENGTH=27
@@ -23,7 +25,7 @@ is_sealed() {
 unseal_keys() {
   local code
   [[ ${CONF[SEALED]} == yes && ${FILES_IN_PLACE} == no ]] || return 0
-  require_unseal_support
+  select_sealed_keys
   create_private_dir
   UNSEALED_KEYS_DIR=${PRIVATE_TMP_DIR}/keys
   if [[ -n ${UNLOCK_FILE} ]]; then
@@ -35,16 +37,27 @@ unseal_keys() {
   decrypt_sealed_keys "${code}" || die_wrong_unlock_code
 }
 
-# Exits unless openssl can derive the key of a sealed file. Otherwise, the correct unlock code would look wrong.
-# The FIPS provider of OpenSSL 4 refuses the 8-byte salt, which is the only size that OpenSSL before 3.2 can read.
-require_unseal_support() {
-  local output
-  if ! output=$(openssl enc -d -aes-256-cbc -pbkdf2 -iter 10000 -md sha256 -pass "pass:${UNLOCK_CODE_ALPHABET}" \
-    -S 0123456789ABCDEF -P 2>&1 < /dev/null); then
-    refuse "openssl on this host cannot decrypt sealed keys: ${output%%$'\n'*}" \
-      "Sealing needs OpenSSL 1.1.1 or later, and does not work with OpenSSL 4 in FIPS mode." \
-      "Build the change again with --replace and without --seal, and protect the bundles in transit."
+# Selects the form of the sealed keys that openssl can decrypt, and exits if there is none. Otherwise, the correct
+# unlock code would look wrong. OpenSSL before 3.2 reads only 8-byte salts, and OpenSSL 4 in FIPS mode requires 16.
+# Globals: may change SEALED_KEYS_DIR and UNSEAL_OPTIONS.
+select_sealed_keys() {
+  local output salt=0123456789ABCDEF
+  if output=$(derive_sample_key -S "${salt}" 2>&1); then
+    return 0
   fi
+  if ! derive_sample_key -saltlen 16 -S "${salt}${salt}" > /dev/null 2>&1; then
+    refuse "openssl on this host cannot decrypt sealed keys: ${output%%$'\n'*}" \
+      "Install OpenSSL 1.1.1 or later." \
+      "Alternatively, build the change again with --replace and without --seal, and protect the bundles in transit."
+  fi
+  SEALED_KEYS_DIR=sealed/fips
+  UNSEAL_OPTIONS+=(-saltlen 16)
+}
+
+# Derives a key from a fixed, public passphrase, to test what openssl supports.
+# Arguments: the options that specify the salt.
+derive_sample_key() {
+  openssl enc -d "${UNSEAL_OPTIONS[@]}" -pass "pass:${UNLOCK_CODE_ALPHABET}" "$@" -P < /dev/null
 }
 
 # Finds the unlock code in standard input, which may be a table of the codes of all hosts. It uses the first line that
@@ -140,7 +153,7 @@ decrypt_sealed_keys() {
     path=${ENTRY_PATH[index]}
     is_sealed "${path}" || continue
     write_private_file "keys${path}" \
-      openssl enc -d -aes-256-cbc -pbkdf2 -iter 10000 -md sha256 -pass fd:3 -in "${PAYLOAD_DIR}/sealed${path}" \
+      openssl enc -d "${UNSEAL_OPTIONS[@]}" -pass fd:3 -in "${PAYLOAD_DIR}/${SEALED_KEYS_DIR}${path}" \
       3< <(printf '%s\n' "${passphrase}") 2> /dev/null || return 1
     [[ $(sha256 "${UNSEALED_KEYS_DIR}${path}") == "${ENTRY_SHA[index]}" ]] || return 1
   done
