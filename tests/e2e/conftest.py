@@ -9,11 +9,10 @@ from typing import Any
 import pytest
 
 from tests.e2e.rig import binaries as rig_binaries
-from tests.e2e.rig import images, machine
+from tests.e2e.rig import etcd_image, images, machine, systems
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.kubernetes import UnavailableError
-from tests.e2e.rig.rootfs import rootfs
 from tests.e2e.rig.session import SETS_AT_ONCE, Session
 from tests.support.e2e.clusters import GUIDE_ADDRESSES, BuiltCluster
 from tests.support.e2e.running_cluster import RunningCluster, start_cluster, start_single_member
@@ -64,13 +63,13 @@ def kubernetes_version(binaries: Binaries) -> str:
 @pytest.fixture(scope="session")
 def layers(binaries: Binaries) -> tuple[Path, ...]:
     """Return the overlay layers of a host's root file system."""
-    return (binaries.layer(), rootfs())
+    return (binaries.layer(), *systems.layers_from_environment())
 
 
 @pytest.fixture(scope="session")
 def archives(binaries: Binaries) -> tuple[Path, ...]:
     """Return the etcd and pause images for this Kubernetes version, as Docker archives."""
-    return (images.etcd_archive(binaries.etcd_image), images.pause_archive(binaries.pause_image))
+    return (etcd_image.archive(binaries.etcd_image), images.pause_archive(binaries.pause_image))
 
 
 @pytest.fixture(scope="module")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
 import re
 import resource
@@ -53,6 +54,7 @@ def test_killed_session_leaves_no_processes_and_is_swept(session: Session) -> No
 
 def test_reset_discards_all_changes(host: Host) -> None:
     pristine = host.snapshot(times=False)
+    debian_version = host.read("/etc/debian_version")
     host.write("/etc/mark", "here")
     host.path("/etc/debian_version").unlink()
     host.power_off()
@@ -61,7 +63,15 @@ def test_reset_discards_all_changes(host: Host) -> None:
     assert [line.split(":")[0] for line in changed] == ["/etc/debian_version", "/etc/mark"]
     host.reset()
     assert difference(pristine, host.snapshot(times=False)) == []
-    assert host.read("/etc/debian_version").startswith("12")
+    assert host.read("/etc/debian_version") == debian_version
+
+
+def test_host_boots_while_the_lock_of_its_previous_boot_is_still_held(host: Host) -> None:
+    host.power_off()
+    with host.shared_path("/").with_name(".#root.lck").open("w") as lock_file:
+        fcntl.lockf(lock_file, fcntl.LOCK_EX)
+        host.boot()
+    assert host.exec(["hostname"]).stdout == f"{host.name}\n"
 
 
 FREEZE_SCRIPT = """

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.rig import images
+from tests.e2e.rig import images, systems
 from tests.e2e.rig.binaries import Binaries, of_version
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host, HostSpec
@@ -21,17 +21,9 @@ from tests.support.e2e.running_cluster import HEALTH
 pytestmark = pytest.mark.long("rarely fails, because the installer uses few options of its tools")
 
 
-def uutils(target: Path) -> list[Path]:
-    """Return the layers of Debian 13 with the Rust coreutils, which Ubuntu uses since 25.10."""
-    target.mkdir()
-    with images.extracted(target / "packages", "trixie", "rust-coreutils") as root:
-        program = target / "usr/libexec/coreutils"
-        program.parent.mkdir(parents=True)
-        (root / "usr/bin/coreutils").rename(program)
-        names = [path.name for path in (root / "usr/lib/cargo/bin/coreutils").iterdir()]
-    names.remove("env")  # The rig starts every command on a host with GNU env.
-    _create_links(target / "usr/bin", "/usr/libexec/coreutils", names)
-    return [target, rootfs("trixie")]
+def uutils(_: Path) -> list[Path]:
+    """Return the layers of Debian 13 with its early uutils. test_host_systems.py covers a current version."""
+    return list(systems.layers("trixie+uutils"))
 
 
 def busybox(target: Path) -> list[Path]:

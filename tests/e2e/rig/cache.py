@@ -41,7 +41,7 @@ def made_once(kind: str, recipe: object, make: Callable[[Path], None]) -> Path:
     """
     digest = hashlib.sha256(json.dumps(recipe, sort_keys=True).encode()).hexdigest()[:16]
     entry = folder() / f"{kind}-{digest}"
-    with locked(kind):
+    with locked(entry.name):
         if not entry.exists():
             partial = folder() / f"{kind}-{digest}.partial"
             shutil.rmtree(partial, ignore_errors=True)
@@ -58,3 +58,4 @@ def _remove_unused(kind: str) -> None:
     for path in folder().glob(f"{kind}-{'?' * 16}/"):
         if path.stat().st_mtime < time.time() - UNUSED_AFTER:
             shutil.rmtree(path, ignore_errors=True)
+            path.with_suffix(".lock").unlink(missing_ok=True)

@@ -20,6 +20,7 @@ from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
 # These paths change whenever a host runs, and the installer does not write to them.
 RESTLESS = ("/var/log", "/var/lib/containerd", "/var/lib/kubelet", "/var/lib/systemd", "/var/tmp", "/etc/mtab")
 BOOT_PATIENCE = 180  # Seconds. A first boot may include installing a member.
+POWER_OFF_PATIENCE = 60  # Seconds. On a busy machine, killed processes are slow to exit.
 
 
 @dataclass(frozen=True)
@@ -96,7 +97,7 @@ class Host:
         self._container, self._leader = None, 0
         # The kernel removes a dead namespace's interfaces asynchronously, but the next boot needs the name.
         run([*self._keeper.enter(), "ip", "link", "delete", f"vb-{self.name}"], check=False)
-        cgroups.remove(self._groups)
+        cgroups.remove(self._groups, POWER_OFF_PATIENCE)
 
     def reset(self) -> None:
         """Discard the host's state and boot it again."""

@@ -61,6 +61,9 @@ class Container:
                 "PATH": SYSTEM_PATH,
                 "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1" if cgroups_are_v2() else "0",
                 "SYSTEMD_NSPAWN_API_VFS_WRITABLE": "yes",
+                # Each host has its own directory and waits for its previous boot to end. nspawn would refuse to start
+                # instead of waiting if the lock of a killed nspawn had not been released yet.
+                "SYSTEMD_NSPAWN_LOCK": "0",
             },
             preexec_fn=lambda: cgroups.enter(groups),
             start_new_session=True,

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from tests.e2e.rig import cache
 from tests.e2e.rig.commands import run
+from tests.e2e.rig.machine import cgroups_are_v2
 
 FILES = Path(__file__).parent / "files"
 
@@ -37,16 +38,29 @@ MASKED = (
     "systemd-update-utmp-runlevel.service",
 )
 
+# systemd 258 and later cannot boot with cgroup v1, and the hosts share this machine's cgroups. On a machine with cgroup
+# v1, newer suites therefore get Debian 13's systemd 257.
+SUITES_THAT_NEED_CGROUP_V2 = ("forky", "sid")
+SYSTEMD_PIN = r"Package: src:systemd\nPin: release n=trixie\nPin-Priority: 1001\n"
+USE_SYSTEMD_257 = (
+    "--setup-hook=sed -i -En '1{p; s/ [a-z]+ main$/ trixie main/p}' \"$1/etc/apt/sources.list\"",
+    f"--setup-hook=printf '{SYSTEMD_PIN}' > \"$1/etc/apt/preferences.d/systemd\"",
+)
+
 
 def rootfs(suite: str = "bookworm") -> Path:
     """Return the directory of the root file system, building it if necessary (about 20 s)."""
     static_files = {path.name: path.read_text() for path in sorted(FILES.iterdir())}
-    recipe = [suite, PACKAGES, MASKED, static_files, Path(__file__).read_text()]
-    return cache.made_once("rootfs", recipe, lambda target: _make(suite, target))
+    # A mirror may lag weeks behind testing and sid.
+    options = ["--variant=minbase", '--aptopt=Acquire::Check-Valid-Until "false"', f"--include={','.join(PACKAGES)}"]
+    if suite in SUITES_THAT_NEED_CGROUP_V2 and not cgroups_are_v2():
+        options += USE_SYSTEMD_257
+    recipe = [suite, options, MASKED, static_files, Path(__file__).read_text()]
+    return cache.made_once("rootfs", recipe, lambda target: _make(suite, options, target))
 
 
-def _make(suite: str, target: Path) -> None:
-    run(["mmdebstrap", "--variant=minbase", f"--include={','.join(PACKAGES)}", suite, target], timeout=600)
+def _make(suite: str, options: list[str], target: Path) -> None:
+    run(["mmdebstrap", *options, suite, target], timeout=1200)
     target.chmod(0o755)
     units = target / "usr/lib/systemd/system"
     _copy("kubelet.service", units)

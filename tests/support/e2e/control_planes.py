@@ -16,7 +16,7 @@ from typing import Any
 
 import pytest
 
-from tests.e2e.rig import images, kube_writer, kubernetes
+from tests.e2e.rig import etcd_image, images, kube_writer, kubernetes
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host, HostSpec
@@ -78,7 +78,7 @@ def control_plane_spec_fields(binaries: Binaries) -> dict[str, Any]:
 
 def member_images(binaries: Binaries) -> tuple[Path, ...]:
     """Return the image archives that are preloaded on the etcd hosts."""
-    return images.etcd_archive(binaries.etcd_image, ETCD_SUITE), images.pause_archive(binaries.pause_image)
+    return etcd_image.archive(binaries.etcd_image, ETCD_SUITE), images.pause_archive(binaries.pause_image)
 
 
 def boot_kubernetes_hosts(
