@@ -20,12 +20,13 @@ main() {
     ((EUID == 0)) || refuse "not running as root" "Run the same command with sudo."
     require_secure_state_dir
   fi
-  if [[ ${VERB} == @(install|preflight|plan) ]]; then
+  if [[ ${VERB} == @(install|preflight|plan|enroll) ]]; then
     if is_installed_copy; then
       die_usage "the installed copy of install.sh cannot run ${VERB}; run the bundle file instead"
     fi
     require_target_host
   fi
+  load_host_keys
   "do_${VERB}"
 }
 
@@ -35,6 +36,8 @@ main() {
 do_install() {
   take_lock
   recover_interrupted_run
+  # A rollback may have replaced an installed key.
+  load_host_keys
   collect_desired_files ''
   if ! has_missing_files; then
     import_and_pin_images
@@ -65,6 +68,7 @@ do_install() {
   place_files
   reload_systemd || warn "systemctl daemon-reload failed"
   commit_transaction
+  offer_next_keys
   write_receipt 0 installed
   close_transaction
   print_next_step
@@ -81,6 +85,11 @@ recover_interrupted_run() {
     # The subshell keeps the rollback's changes out of this run's receipt.
     (finish_pending_rollback) || exit
   elif has_journal_entry "${JOURNAL_DIR}" commit; then
+    # Without a receipt, the workstation would never learn this host's next keys.
+    if uses_host_keys && is_journal_of_this_bundle "${JOURNAL_DIR}"; then
+      offer_next_keys
+      write_receipt 0 installed
+    fi
     close_transaction
   elif has_interrupted_transaction; then
     log_info "An earlier run was interrupted. Rolling it back first."

@@ -5,9 +5,12 @@
 
 # Each check is implemented by the function check_NAME, with underscores in place of hyphens.
 readonly CHECKS=(root tools architecture systemd clock hostname member history api-server trust kubeadm kubelet runtime
-  system swap forwarding endpoint images etcd edits)
+  system swap forwarding endpoint images host-keys etcd edits)
 # These checks protect the host from damage, so --ignore does not accept them.
-readonly MANDATORY_CHECKS=' root member api-server '
+readonly MANDATORY_CHECKS=' root member api-server host-keys '
+# The checks of the `enroll` verb. The second group needs kubelet and the container runtime.
+readonly ENROLLMENT_CHECKS=(tools systemd clock hostname member swap forwarding endpoint)
+readonly ENROLLMENT_SOFTWARE_CHECKS=(kubeadm kubelet runtime system)
 
 # Exits with a usage error unless --ignore accepts a check.
 # Arguments:
@@ -279,7 +282,7 @@ check_etcd() {
   local version_pattern='"etcdserver":"([0-9]{1,3}(\.[0-9]{1,3}){2})'
   get_pki_file client.key key_file
   if [[ ! -f ${key_file} ]]; then
-    record_verdict etcd ok "deferred until the bundle's sealed keys are unlocked"
+    record_verdict etcd ok "$(describe_unavailable_keys)"
     return 0
   fi
   query_member_versions

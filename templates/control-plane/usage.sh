@@ -17,6 +17,7 @@ print_usage() {
     '  rollback     roll back this bundle, unless a newer change is installed' \
     '               (the installed copy of install.sh rolls back the newest change)' \
     '  uninstall    roll back every change that bundlegen made on this host' \
+    '  enroll       with "pki.keys: host", generate a new private key and write HOST.enroll.json' \
     '  identify     print which host this bundle is for; exit with 0 on that host and 10 on any other' \
     '' \
     'Options:' \
@@ -49,7 +50,7 @@ parse_arguments() {
   local verb=''
   while (($# > 0)); do
     case $1 in
-      install | preflight | plan | health | join | rollback | uninstall | identify)
+      install | preflight | plan | health | join | rollback | uninstall | enroll | identify)
         [[ -z ${verb} ]] || die_usage "only one command is allowed, but both ${verb} and $1 were given"
         verb=$1
         if [[ ${verb} == join ]]; then

@@ -22,6 +22,7 @@ main() {
 
   remove_stale_unpack_dirs
   enforce_verb_requirements
+  load_host_keys
   "do_${VERB}"
 }
 
@@ -122,6 +123,8 @@ finish_interrupted_run() {
   if find_pending_rollback; then
     # The subshell keeps the effects of that rollback out of this run's receipt.
     (trap release_restart_lock EXIT && finish_pending_rollback) || exit
+    # The rollback may have replaced an installed key.
+    load_host_keys
   elif has_journal_entry "${journal_dir}" commit && is_journal_of_this_bundle "${journal_dir}"; then
     JOURNAL_DIR=${journal_dir}
     require_intact_journals "${JOURNAL_DIR}"
@@ -132,6 +135,7 @@ finish_interrupted_run() {
 
 # Writes the receipt of a committed install and closes its transaction.
 record_install() {
+  offer_next_keys
   write_receipt 0 installed
   close_transaction
 }

@@ -11,7 +11,7 @@ Guards = dict[str, str]
 CONF_VALIDATION = {"load_conf": "if [[ ! ${CONF[${key}]} =~ ^${CONF_SHAPES[${key}]}$ ]]; then die_damaged_bundle"}
 """The guard of every key of bundle.conf whose pattern allows only digits."""
 
-_ENTRY_INDEX = {"load_manifest": "ENTRY_INDEX[${path}]=${#ENTRY_PATH[@]}"}
+_ENTRY_INDEX = dict.fromkeys(("load_manifest", "load_host_keys"), "ENTRY_INDEX[${path}]=${#ENTRY_PATH[@]}")
 _ARCHIVE_INDEX = {"load_archive_index": "[[ ${line} =~ ${pattern} ]] || die_damaged_bundle"}
 _MEMBER_RECORD = {"read_member_record": r"${line} =~ ^([A-Z_]+)=\'(0|[1-9][0-9]{0,19})\'$ ||"}
 _WAIT_OPTION = {"set_option_value": "if [[ ${given} =~ ^[0-9]{1,5}$ ]]; then value=$((10#${given}))"}

@@ -26,6 +26,7 @@ RENDERED = (
     "apply.sh",
     "control-plane.sh",
     "join-command.sh",
+    "select_host.sh",
 )
 
 
@@ -53,6 +54,7 @@ def rendered() -> dict[str, str]:
         "maintain-command.sh": Renderer(cluster, "token").render_template("maintain-command.sh.j2"),
         "control-plane.sh": install_script.build_control_plane_script().decode(),
         "join-command.sh": Renderer(cluster, "token").render_template("control-plane/join-command.sh.j2"),
+        "select_host.sh": resources.read_template("enroll/select_host.sh"),
     }
 
 
@@ -65,7 +67,7 @@ def test_every_shell_template_is_linted() -> None:
     commands = {f"{name}.j2" for name in ("apply.sh", "guard.sh", "health-command.sh", "snapshot-command.sh")}
     parts |= {f"control-plane/{name}" for name in install_script.CONTROL_PLANE_PARTS}
     commands |= {"control-plane/join-command.sh.j2", "etcdctl-command.sh.j2", "maintain-command.sh.j2"}
-    assert shell == parts | commands | {"stub/first.sh"} | packer
+    assert shell == parts | commands | {"stub/first.sh", "enroll/select_host.sh"} | packer
     assert packer
 
 

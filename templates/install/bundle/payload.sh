@@ -128,6 +128,10 @@ get_payload_path() {
   local _path=$1 _result=$2 _prefix=${PAYLOAD_DIR}/
   if [[ ${FILES_IN_PLACE} == yes && ${_path} == /* && ${_path} != "${POD_MANIFEST}" ]]; then
     _prefix=${ROOT}
+  elif [[ -n ${HOST_KEY_FILES[${_path}]+x} ]]; then
+    # For a key that this host does not have, use a path that cannot exist.
+    printf -v "${_result}" '%s' "${HOST_KEY_FILES[${_path}]:-/dev/null${_path}}"
+    return 0
   elif is_sealed "${_path}"; then
     # Before unsealing, use a path that cannot exist. An empty prefix would select the host's own key.
     _prefix=${UNSEALED_KEYS_DIR:-/dev/null}

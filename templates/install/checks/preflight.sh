@@ -25,7 +25,7 @@ run_preflight() {
       continue
     fi
     if has_check_property "${name}" keys && ! has_bundle_keys; then
-      record_verdict "${name}" ok "deferred until the bundle's sealed keys are unlocked"
+      record_verdict "${name}" ok "$(describe_unavailable_keys)"
     else
       run_checks "${name}"
     fi

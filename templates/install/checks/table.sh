@@ -44,6 +44,7 @@ root               -                           preflight mandatory tree
 systemd            -                           preflight
 architecture       -                           preflight tree
 openssl            -                           preflight keys
+host-keys          -                           preflight mandatory tree
 selinux            -                           preflight
 kubeadm            -                           preflight
 images             -                           preflight

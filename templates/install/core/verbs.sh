@@ -13,8 +13,8 @@
 #   live         The target is the running system, so --root is not allowed.
 #   image.sh     The bundle contains image.sh, which implements the verb.
 #
-# Three verbs add a requirement themselves. `snapshot` takes the lock with --scheduled, `firstboot` takes it when it
-# installs, and `identify` checks the host after it has printed its output.
+# Some verbs add a requirement themselves. `snapshot` takes the lock with --scheduled, `firstboot` and `enroll` take it
+# before they write, and `identify` checks the host after it has printed its output.
 declare -rA VERB_REQUIREMENTS=(
   [install]='   root  state-dir  host-bundle  right-host  payload  lock'
   [preflight]='                  host-bundle  right-host  payload'
@@ -26,6 +26,7 @@ declare -rA VERB_REQUIREMENTS=(
   [stop]='      root  state-dir  host-bundle  right-host  payload  lock  live  restore'
   [rollback]='  root  state-dir  host-bundle                       lock'
   [uninstall]=' root  state-dir  host-bundle                       lock'
+  [enroll]='    root  state-dir  host-bundle  right-host  payload        live'
   [identify]=''
   [bake]='      root  state-dir                           payload  lock        image.sh'
   [hygiene]='   root                                                           image.sh'

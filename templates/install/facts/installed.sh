@@ -49,7 +49,8 @@ is_managed_file() {
   if [[ -f ${HOST_STATE_DIR}/bundle/MANIFEST ]]; then
     read_text "${HOST_STATE_DIR}/bundle/MANIFEST" installed_manifest
   fi
-  if [[ ${installed_manifest} == *" ${checksum} ${path}"$'\n'* ]]; then
+  # MANIFEST does not list the keys that were generated on this host.
+  if [[ ${installed_manifest} == *" ${checksum} ${path}"$'\n'* ]] || is_saved_host_key "${ROOT}${path}"; then
     return 0
   fi
   [[ -n ${ENTRY_INDEX[${path}]+x} && ${ENTRY_SHA[${ENTRY_INDEX[${path}]}]} == "${checksum}" ]]

@@ -46,6 +46,10 @@ describe_firstboot_action() {
 # Also exits if a base bundle contains settings of a host.
 require_bakeable_system() {
   local key unit_path hint="An image must not contain an etcd member. Run the bake command on a fresh system."
+  if ((${#HOST_KEY_FILES[@]} > 0)); then
+    refuse "this bundle cannot be baked, because its private keys exist only on ${CONF[HOST]} (pki.keys: host)" \
+      "Bake base.run instead, then enroll each clone and run its own bundle there."
+  fi
   if [[ ${CONF[KIND]} != host ]]; then
     for key in HOST ADDRESS MEMBERS INITIAL_CLUSTER INITIAL_CLUSTER_TOKEN; do
       if [[ -n ${CONF[${key}]} ]]; then

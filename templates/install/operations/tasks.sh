@@ -20,7 +20,7 @@ TASK=''                # The current task: a key of CHECKS and, except for `leav
 IS_RETURNING_MEMBER=no # Whether this run reinstalls an uninstalled member with its existing data.
 
 # Groups of checks that several tasks share. Every task except `leave` runs BASIC_CHECKS.
-readonly BASIC_CHECKS='root tools systemd clock openssl'
+readonly BASIC_CHECKS='root tools systemd clock openssl host-keys'
 readonly MACHINE_CHECKS="${BASIC_CHECKS} architecture hostname kubelet kubeadm kubelet-flags kubelet-files kubelet-host
   runtime cri cgroup-driver cgroup-version swap"
 readonly DESTINATION_CHECKS='destinations node leftovers drop-ins unfinished selinux edits certificate-names'
@@ -44,6 +44,11 @@ declare -rA CHECKS=(
     unfinished selinux edits certificate-names gone"
   [leave]='root tools systemd history unfinished leaving'
 )
+
+# The checks of the `enroll` verb. The second group needs kubelet and the container runtime.
+readonly ENROLLMENT_CHECKS=(tools systemd clock hostname cgroup-version swap ports disk destinations node selinux)
+readonly ENROLLMENT_SOFTWARE_CHECKS=(kubelet kubeadm kubelet-flags kubelet-files kubelet-host runtime cri cgroup-driver
+  boot)
 
 # The Pod manifest is installed after all other files, because kubelet starts etcd as soon as the manifest appears.
 readonly RESTART_STEPS='install_pod_manifest start_kubelet restart_etcd_for_new_ca'

@@ -35,12 +35,12 @@ is_inside_root() {
 # Otherwise another user could forge a journal and make the installer change arbitrary files.
 require_secure_state_dir() {
   local record path expected
-  local private_dirs='@(|/transaction|/generations|/generations/+([!/])|/receipts|/undone|/edited|/bundle)'
+  local private_dirs='@(|/transaction|/generations|/generations/+([!/])|/receipts|/undone|/edited|/keys|/bundle)'
   local -a records
   # Each record is "UID MODE TYPE PATH".
   mapfile -d '' -t records < <(
     stat --printf '%u %a %F %n\0' -- "${HOST_STATE_DIR}" "${HOST_STATE_DIR}"/{,.[!.]}* \
-      "${HOST_STATE_DIR}"/{transaction,receipts,bundle}/{,.[!.]}* \
+      "${HOST_STATE_DIR}"/{transaction,receipts,bundle,keys}/{,.[!.]}* \
       "${HOST_STATE_DIR}"/generations/*{,/{,.[!.]}*} 2> /dev/null || true
   )
   # shellcheck disable=SC2053 # The unquoted right-hand sides are patterns.

@@ -155,6 +155,9 @@ print_receipt_body() {
   printf ',\n  "checks": ' && verdicts_json
   printf ',\n  "ignored": ' && json_list "${IGNORED_CHECKS[@]}"
   printf ',\n  "timings": {%s"end": 0},\n  "tools": ' "${PHASE_TIMINGS}" && print_tool_versions_json
+  if [[ -n ${NEXT_KEYS_JSON} && ${outcome} == installed ]]; then
+    printf ',\n  "nextKeys": %s' "${NEXT_KEYS_JSON}"
+  fi
   previous_member=$(json_printf '"previousReceiptDigest": %s' "${previous_digest}")
   printf ',\n  %s,\n' "${previous_member/%\"\"/null}"
 }

@@ -231,6 +231,7 @@ run_rollback() {
   if ((exit_code == 0)); then
     log_info "Done: this host is as it was before."
   fi
+  report_kept_host_keys
 }
 
 # Saves manually edited files, then adds an "undo" entry to the given journals, oldest first. Exits on failure.

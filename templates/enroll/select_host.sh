@@ -1,0 +1,127 @@
+#!/bin/bash -p
+# The script that enroll.run starts. It finds out which host this machine is, and runs the installer's `enroll` verb.
+#
+# hosts/NAME/ holds the payload of each host, without certificates and without install.sh, which would be the same in
+# every directory. The installer is member.sh or control-plane.sh.
+set -Eeuo pipefail
+shopt -s inherit_errexit
+
+readonly EXIT_USAGE=2 EXIT_WRONG_HOST=10 EXIT_PREFLIGHT=11
+readonly HELP='Usage: sh enroll.run [-- OPTIONS]
+
+Run this file as root on each host of the cluster. It checks the host, generates its private keys, and writes the
+public keys to HOST.enroll.json. Take that file to the workstation. The private keys never leave the host.
+
+Running it again is safe: it generates new keys, and keeps the earlier ones.
+
+Options:
+  --output DIR  Write the file to this directory instead of the current one.
+  --host NAME   Enroll this host. Needed only if the machine has the addresses of several hosts.
+  --help        Show this help.
+
+Exit status:
+  0   The file was written. Checks that failed must be fixed before the install.
+  2   Usage error.
+  10  This machine is not a host of the cluster.
+  11  The enrollment cannot start, for example because you are not root.
+  12  enroll.run is damaged.
+  13  The keys or the file could not be written.
+  15  Another run is in progress.'
+
+HOST=''       # --host, or the host that has this machine's address
+OUTPUT_DIR='' # --output, as an absolute path
+
+# Prints an error and a hint, and exits.
+# Arguments: exit status, message, hint.
+die() {
+  local status=$1 message=$2 hint=$3
+  printf 'error: %s\n       %s\n' "${message//[[:cntrl:]]/?}" "${hint}" >&2
+  exit "${status}"
+}
+
+# Prints a usage error and exits.
+# Arguments: message.
+die_usage() {
+  die "${EXIT_USAGE}" "$1" "To list the options, run: sh enroll.run -- --help"
+}
+
+# Parses the command line. Exits after printing the help or a usage error.
+# Arguments: the directory from which enroll.run was started; the command line.
+# Globals: sets HOST and OUTPUT_DIR.
+parse_arguments() {
+  local caller_dir=$1
+  shift
+  OUTPUT_DIR=${caller_dir}
+  while (($# > 0)); do
+    case $1 in
+      -- | enroll) ;;
+      --help | -h | help)
+        printf '%s\n' "${HELP}"
+        exit 0
+        ;;
+      --host)
+        [[ -n ${2-} ]] || die_usage "$1 requires a value"
+        [[ $2 =~ ^[a-z0-9][a-z0-9.-]*$ && -d hosts/$2 ]] || die_usage "--host: the cluster has no host named \"$2\""
+        HOST=$2
+        shift
+        ;;
+      --output)
+        [[ -n ${2-} ]] || die_usage "$1 requires a value"
+        OUTPUT_DIR=$2
+        if [[ $2 != /* ]]; then
+          OUTPUT_DIR=${caller_dir}/$2
+        fi
+        [[ -d ${OUTPUT_DIR} ]] || die_usage "--output: \"$2\" is not a directory"
+        shift
+        ;;
+      *) die_usage "unknown option \"$1\"" ;;
+    esac
+    shift
+  done
+}
+
+# Finds the host whose address is on an interface of this machine. Exits unless there is exactly one.
+# Globals: sets HOST.
+find_local_host() {
+  local dir address interfaces addresses=''
+  local -a matches=()
+  if ! hash ip 2> /dev/null; then
+    die "${EXIT_PREFLIGHT}" "cannot list this host's addresses because the ip command is not installed" \
+      "Install the package iproute2 (named iproute on some distributions)."
+  fi
+  for dir in hosts/*; do
+    address=$(sed -n "s/^ADDRESS='\([0-9a-f.:]*\)'\$/\1/p" -- "${dir}/bundle.conf")
+    addresses+=" ${dir#hosts/} (${address})"
+    if interfaces=$(ip -oneline address show to "${address}" 2> /dev/null) && [[ -n ${interfaces} ]]; then
+      matches+=("${dir#hosts/}")
+    fi
+  done
+  if ((${#matches[@]} == 0)); then
+    die "${EXIT_WRONG_HOST}" "this machine has the address of none of these hosts:${addresses}" \
+      "Configure its address, or add it to the specification and run: bundlegen enroll cluster.yaml"
+  elif ((${#matches[@]} > 1)); then
+    die "${EXIT_USAGE}" "this machine has the addresses of several hosts: ${matches[*]}" \
+      "Choose one, for example: sh enroll.run -- --host ${matches[0]}"
+  fi
+  HOST=${matches[0]}
+}
+
+# Completes the payload of this host and replaces this script with its installer.
+# Arguments: the command line.
+main() {
+  local caller_dir=${USER_PWD:-${PWD}} installer=member.sh
+  export PATH=/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/bin:/opt/bin LC_ALL=C
+  cd -P -- "${BASH_SOURCE[0]%/*}"
+  parse_arguments "${caller_dir}" "$@"
+  if [[ -z ${HOST} ]]; then
+    find_local_host
+  fi
+  if grep -q -x "KIND='control-plane'" -- "hosts/${HOST}/bundle.conf"; then
+    installer=control-plane.sh
+  fi
+  cp -- "${installer}" "hosts/${HOST}/install.sh"
+  # The installer writes the file to the directory from which it believes it was started.
+  USER_PWD=${OUTPUT_DIR} exec /bin/bash -p "${PWD}/hosts/${HOST}/install.sh" enroll
+}
+
+main "$@"

@@ -1,0 +1,44 @@
+# shellcheck shell=bash
+# The preflight check that this host has the private keys for the bundle's certificates.
+
+# Checks that load_host_keys has found every key that the bundle leaves to the host.
+check_host_keys() {
+  local pair path missing='' hint
+  for pair in "${KEY_PAIRS[@]}"; do
+    path=${CONF[PKI_DIR]}/${pair#*=}.key
+    if [[ -n ${HOST_KEY_FILES[${path}]+x} && -z ${HOST_KEY_FILES[${path}]} ]]; then
+      missing+=" ${pair%%=*}"
+    fi
+  done
+  if ((${#HOST_KEY_FILES[@]} == 0)); then
+    pass_check_by_default host-keys "the bundle contains its private keys"
+  elif ((EUID != 0)); then
+    pass_check_by_default host-keys "skipped: only root can read this host's private keys"
+  elif [[ -n ${missing} ]]; then
+    hint="The keys were generated on another machine, or ${CONF[STATE_DIR]}/keys was lost."
+    hint+=$'\n'"Generate new keys on this host: ${RUN} ${CONF[HOST]}.run -- enroll"
+    hint+=$'\n'"Then import them on the workstation: bundlegen enroll cluster.yaml ${CONF[HOST]}.enroll.json"
+    hint+=$'\n'"If no host has run this change, build it again with --replace. Otherwise, run:"
+    hint+=" bundlegen $(print_key_recovery_command) cluster.yaml ${CONF[HOST]}"
+    fail_check "this host does not have the private keys for these certificates:${missing}" "${hint}"
+  fi
+  pass_check_by_default host-keys "this host has the private key for each of the bundle's certificates"
+}
+
+# Prints the command that gives this host certificates for newly enrolled keys. A renewal needs an installed host.
+print_key_recovery_command() {
+  if [[ ${CONF[KIND]} == control-plane ]] || is_same_host_installed; then
+    printf renew
+  else
+    printf replace
+  fi
+}
+
+# Prints the verdict text of a check that cannot run because the bundle's private keys are not available.
+describe_unavailable_keys() {
+  if ((${#HOST_KEY_FILES[@]} > 0)); then
+    printf "skipped: this host's private keys are not available"
+  else
+    printf "deferred until the bundle's sealed keys are unlocked"
+  fi
+}

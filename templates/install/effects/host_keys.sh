@@ -1,0 +1,76 @@
+# shellcheck shell=bash
+# Generation and storage of this host's private keys, and the writing of its enrollment file.
+#
+# facts/host_keys.sh describes the key directory. A key is on disk under its final name before its public half appears
+# in any file, so an interrupted run can lose only keys that the workstation has never seen.
+
+KEY_ERROR='' # why a key could not be generated, saved or used
+
+# Generates a private key with the algorithm in bundle.conf, and adds it to the key directory.
+# Arguments: the variable that receives the key ID.
+# Globals: sets KEY_ERROR.
+# Returns: 1 on failure.
+generate_host_key() {
+  local _result=$1 _size=${CONF[HOST_KEYS]##*[-P]}
+  if [[ ${CONF[HOST_KEYS]} == RSA-* ]]; then
+    add_host_key "${_result}" openssl genpkey -algorithm RSA -pkeyopt "rsa_keygen_bits:${_size}"
+  else
+    # Go, and therefore etcd, rejects a key that spells out the parameters of its curve.
+    add_host_key "${_result}" \
+      openssl genpkey -algorithm EC -pkeyopt "ec_paramgen_curve:P-${_size}" -pkeyopt ec_param_enc:named_curve
+  fi
+}
+
+# Copies a private key into the key directory, unless it is there already.
+# Arguments: file, including any --root prefix.
+# Globals: sets KEY_ERROR.
+# Returns: 1 on failure.
+save_host_key() {
+  local file=$1
+  is_saved_host_key "${file}" || add_host_key _ cat -- "${file}"
+}
+
+# Adds the private key that a command prints to the key directory. Never replaces a file. Requires the host lock.
+# Arguments: the variable that receives the key ID; the command and its arguments.
+# Globals: sets KEY_ERROR.
+# Returns: 1 on failure.
+add_host_key() {
+  local _result=$1 _dir=${HOST_STATE_DIR}/keys _staged_file=${HOST_STATE_DIR}/keys/.new _key_id _errors=''
+  shift
+  # A default ACL on a parent directory overrides the umask, so the mode is set explicitly.
+  if _errors=$({ mkdir -p -- "${_dir}" && chmod 0700 -- "${HOST_STATE_DIR}" "${_dir}" \
+    && "$@" > "${_staged_file}" && chmod 0600 -- "${_staged_file}" && sync -- "${_staged_file}"; } 2>&1) \
+    && _key_id=$(print_key_id -in "${_staged_file}") \
+    && { [[ -e ${_dir}/${_key_id}.key ]] || mv -T -- "${_staged_file}" "${_dir}/${_key_id}.key"; } \
+    && sync -- "${_dir}" "${HOST_STATE_DIR}" "${HOST_STATE_DIR%/*}" "${HOST_STATE_DIR%/*/*}"; then
+    rm -f -- "${_staged_file}"
+    printf -v "${_result}" '%s' "${_key_id}"
+    return 0
+  fi
+  rm -f -- "${_staged_file}" 2> /dev/null || true
+  # openssl prints its progress as lines of dots, plus signs and asterisks.
+  _errors=$(grep -m 1 '[A-Za-z]' <<< "${_errors}") || _errors='the write failed'
+  KEY_ERROR="cannot create a private key in ${_dir}: ${_errors}"
+  return 1
+}
+
+# Atomically writes an enrollment file, which everyone may read, and flushes it to what may be a USB drive.
+# Arguments: file, content.
+# Returns: 1 on failure.
+write_enrollment_file() {
+  local file=$1 content=$2 staged_file=${1%/*}/.bundlegen-enroll.$$
+  if ! (
+    # noclobber does not write through a symbolic link that another user has planted.
+    set -o noclobber
+    umask 022
+    rm -f -- "${staged_file}" \
+      && printf '%s' "${content}" > "${staged_file}" \
+      && sync -- "${staged_file}" \
+      && mv -fT -- "${staged_file}" "${file}"
+  ) 2> /dev/null; then
+    rm -f -- "${staged_file}" 2> /dev/null || true
+    return 1
+  fi
+  # Not every file system can flush a directory.
+  sync -- "${file%/*}/" 2> /dev/null || true
+}
