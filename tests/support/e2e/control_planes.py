@@ -85,6 +85,16 @@ def boot_kubernetes_hosts(
     session: Session, cluster: BuiltCluster, layers: Sequence[Path], binaries: Binaries, directory: Path
 ) -> KubernetesCluster:
     """Boot all hosts and copy their bundles to them. ``directory`` becomes the layer that provides kubectl."""
+    kubernetes_cluster = boot_hosts(session, cluster, layers, binaries, directory)
+    for name, host in kubernetes_cluster.hosts.items():
+        copy_bundle_to_host(host, cluster.bundle(name))
+    return kubernetes_cluster
+
+
+def boot_hosts(
+    session: Session, cluster: BuiltCluster, layers: Sequence[Path], binaries: Binaries, directory: Path
+) -> KubernetesCluster:
+    """Boot all hosts. ``directory`` becomes the layer that provides kubectl."""
     kubectl, server_binaries = require_control_plane_binaries(binaries)
     (directory / "usr/bin").mkdir(parents=True)
     shutil.copy2(kubectl / "kubectl", directory / "usr/bin")
@@ -95,10 +105,7 @@ def boot_kubernetes_hosts(
     control_planes = [HostSpec(name, (f"{address}/24",)) for name, address in CONTROL_PLANE_ADDRESSES.items()]
     hosts = session.boot(members, layers, member_images(binaries))
     hosts += session.boot(control_planes, (directory, *layers), (archive,))
-    kubernetes_cluster = KubernetesCluster(cluster, {host.name: host for host in hosts}, session)
-    for host in hosts:
-        copy_bundle_to_host(host, cluster.bundle(host.name))
-    return kubernetes_cluster
+    return KubernetesCluster(cluster, {host.name: host for host in hosts}, session)
 
 
 def read_manual_commands() -> list[str]:
