@@ -12,8 +12,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from enum import Enum, auto
 from pathlib import Path
-from typing import Any, Final, Self
+from typing import Any, Self
 
 from cryptography import x509
 
@@ -25,10 +26,16 @@ from bundlegen.system.text import format_timestamp
 
 LedgerEntry = Mapping[str, Any]
 
-REASON_NEW: Final = "new"
-REASON_RENEWED: Final = "renewed"
-REASON_OTHER_CA: Final = "new, under another CA"
-REASON_LOST: Final = "is not in the store"
+
+class IssuanceCause(Enum):
+    """Why a certificate is issued."""
+
+    ROUTINE = auto()
+    """It is the first one, a renewal or part of a CA rotation."""
+    EDITED = auto()
+    """The specification now asks for a different certificate."""
+    LOST = auto()
+    """An identical certificate was issued before and is no longer in the store."""
 
 
 class IssuanceMessage(str):
@@ -37,27 +44,29 @@ class IssuanceMessage(str):
     Attributes:
         label: The host and the name of the certificate.
         reason: Why it is issued, as recorded in the ledger.
+        cause: The category of that reason.
     """
 
-    __slots__ = ("label", "reason")
+    __slots__ = ("cause", "label", "reason")
     label: str
     reason: str
+    cause: IssuanceCause
 
-    def __new__(cls, label: str, reason: str) -> Self:
+    def __new__(cls, label: str, reason: str, cause: IssuanceCause) -> Self:
         """Create the message from its parts."""
         message = super().__new__(cls, f"{label}: {reason}")
-        message.label, message.reason = label, reason
+        message.label, message.reason, message.cause = label, reason, cause
         return message
 
     @property
     def is_routine(self) -> bool:
         """Whether this is a first certificate, a renewal or part of a CA rotation, which needs no explanation."""
-        return self.reason in (REASON_NEW, REASON_RENEWED, REASON_OTHER_CA)
+        return self.cause is IssuanceCause.ROUTINE
 
     @property
     def is_lost(self) -> bool:
         """Whether an identical certificate was issued before and is no longer in the store."""
-        return self.reason.endswith(REASON_LOST)
+        return self.cause is IssuanceCause.LOST
 
 
 @dataclass(frozen=True)
@@ -179,10 +188,12 @@ def append_json_lines(path: Path, entries: Iterable[LedgerEntry]) -> None:
                 raise
 
 
-def explain_issuance(request: CertRequest, issuer: x509.Certificate | None, earlier: LedgerEntry | None) -> str:
-    """Return the reason for issuing a certificate, by comparing the request with the previous ledger entry."""
+def explain_issuance(
+    request: CertRequest, issuer: x509.Certificate | None, earlier: LedgerEntry | None
+) -> tuple[str, IssuanceCause]:
+    """Compare a request with the previous ledger entry, and return the reason for issuing it and its category."""
     if earlier is None:
-        return REASON_NEW
+        return "new", IssuanceCause.ROUTINE
     previous_label = f"the certificate issued {earlier['time']}"
     differences: list[str] = []
     if list(request.sans) != earlier.get("sans"):
@@ -195,18 +206,21 @@ def explain_issuance(request: CertRequest, issuer: x509.Certificate | None, earl
         ("key algorithm", request.algorithm, earlier.get("algorithm")),
         ("validity period", int(request.validity.total_seconds()), earlier.get("validity")),
         ("notBeforeMargin", int(request.backdate_margin.total_seconds()), earlier.get("margin")),
-        ("CA", fingerprint(issuer) if issuer else None, earlier.get("issuer")),
     )
     for label, current, previous in values:
         if current != previous:
             unit = " s" if isinstance(current, int) else ""
-            detail = "" if label == "CA" else f": {_format_value(current)}{unit}, was {_format_value(previous)}{unit}"
-            differences.append(f"{label} differs from {previous_label}{detail}")
-    if differences == [f"CA differs from {previous_label}"]:
-        return REASON_OTHER_CA
+            detail = f"{_format_value(current)}{unit}, was {_format_value(previous)}{unit}"
+            differences.append(f"{label} differs from {previous_label}: {detail}")
+    if (fingerprint(issuer) if issuer else None) != earlier.get("issuer"):
+        if not differences:
+            return "new, under another CA", IssuanceCause.ROUTINE
+        differences.append(f"CA differs from {previous_label}")
     if differences:
-        return f"new, {'; '.join(differences)}"
-    return f"new, {previous_label} {REASON_LOST}" if request.generation == earlier.get("issue", 0) else REASON_RENEWED
+        return f"new, {'; '.join(differences)}", IssuanceCause.EDITED
+    if request.generation == earlier.get("issue", 0):
+        return f"new, {previous_label} is not in the store", IssuanceCause.LOST
+    return "renewed", IssuanceCause.ROUTINE
 
 
 def _describe_san_changes(before: Iterable[str], after: Iterable[str]) -> str:
@@ -245,8 +259,8 @@ class LedgerUpdate:
 
     def note_missing(self, request: CertRequest, issuer: x509.Certificate | None) -> str:
         """Add a message for a certificate that must be issued, and return the reason."""
-        reason = explain_issuance(request, issuer, self._past.latest_entries.get((request.host, request.name)))
-        self.messages.append(IssuanceMessage(request.label, reason))
+        reason, cause = explain_issuance(request, issuer, self._past.latest_entries.get((request.host, request.name)))
+        self.messages.append(IssuanceMessage(request.label, reason, cause))
         return reason
 
     def note_issued(self, request: CertRequest, certificate: x509.Certificate, issuer: x509.Certificate | None) -> None:
