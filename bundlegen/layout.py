@@ -20,6 +20,7 @@ FILES: Final = "files"
 IMAGES_DIR: Final = "images"
 IMAGE_LIST: Final = f"{IMAGES_DIR}/LIST"
 IMAGE_PIECES: Final = f"{IMAGES_DIR}/PIECES"
+BINARY_PIECES: Final = "binaries/PIECES"
 SEALED_DIR: Final = "sealed"
 FIRSTBOOT_SERVICE: Final = "firstboot/bundlegen-firstboot.service"
 FIRSTBOOT_CONF: Final = "firstboot/firstboot.conf"
@@ -71,6 +72,21 @@ VERSION_DEPENDENT_FILES: Final = (
     MAINTAIN_TIMER,
 )
 """Files whose content depends on the bundlegen version as well as on the specification."""
+
+# On a host, only with the `binaries` section.
+BINARIES_DIR: Final = "/opt/bundlegen/bin"
+WRAPPERS_DIR: Final = "/usr/local/bin"
+CONTAINERD_CONFIG: Final = "/etc/bundlegen/containerd.toml"
+CONTAINERD_SERVICE: Final = "/etc/systemd/system/containerd.service"
+KUBELET_SERVICE: Final = "/etc/systemd/system/kubelet.service"
+KUBEADM_DROPIN: Final = f"{KUBELET_DROPIN_DIR}/10-kubeadm.conf"
+KUBERNETES_BINARIES: Final = ("kubelet", "kubeadm", "kubectl")
+BINARY_FIELDS: Final = {
+    **{name: name for name in KUBERNETES_BINARIES},
+    **dict.fromkeys(("containerd", "containerd-shim-runc-v2", "ctr"), "containerd"),
+    "runc": "runc",
+}
+"""For each binary, the field of the ``binaries`` section that names its release file."""
 
 STATE_ROOT: Final = "/var/lib/bundlegen"
 BASE_DIR: Final = "/usr/local/lib/bundlegen"
@@ -145,6 +161,17 @@ def snapshots_dir(cluster: str) -> str:
 def pki_path(relative: str) -> str:
     """Return the absolute path on a host of a PKI file such as ``etcd/server.key``."""
     return f"{PKI_DIR}/{relative}"
+
+
+def binary_path(name: str) -> str:
+    """Return the absolute path on a host of a binary that bundles carry, such as ``kubelet``."""
+    return f"{BINARIES_DIR}/{name}"
+
+
+def parse_binary_name(path: str) -> str:
+    """Return the name of the binary at a path in the payload, or "" if the path is not that of a binary."""
+    directory, _, name = path.rpartition("/")
+    return name if name in BINARY_FIELDS and directory == payload_path(BINARIES_DIR) else ""
 
 
 def payload_path(destination: str) -> str:

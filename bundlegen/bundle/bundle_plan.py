@@ -28,6 +28,7 @@ FIPS_SEALED_SUFFIX: Final = ", encrypted for hosts in FIPS mode"
 IMAGE_DESCRIPTION: Final = "container image"
 IMAGE_LIST_DESCRIPTION: Final = "list of the images in each archive"
 IMAGE_PIECES_DESCRIPTION: Final = "index of the compressed image archives"
+BINARY_PIECES_DESCRIPTION: Final = "index of the compressed binaries"
 
 
 @dataclass(frozen=True)
@@ -59,6 +60,16 @@ class BundlePlan:
         if self.machine is None:
             return layout.KIND_BASE
         return layout.KIND_HOST if self.machine.role == layout.ROLE_MEMBER else layout.ROLE_CONTROL_PLANE
+
+    @property
+    def role(self) -> Role:
+        """The role of the host. The base bundle is for members."""
+        return layout.ROLE_MEMBER if self.machine is None else self.machine.role
+
+    @property
+    def carries_binaries(self) -> bool:
+        """Whether the bundle contains the binaries, and not only their checksums."""
+        return any(entry.destination == layout.BINARY_PIECES for entry in self.entries)
 
     @property
     def installed_config_checksums(self) -> dict[str, str]:
@@ -162,6 +173,11 @@ def build_image_entry(image: ImageFile) -> BundleEntry:
     return BundleEntry(destination, layout.MODE_PLAIN, image.sha256, image.size, IMAGE_DESCRIPTION, source=image.path)
 
 
+def build_binary_index_entry(index: bytes) -> BundleEntry:
+    """Return the entry for binaries/PIECES, which only a bundle that carries the binaries has."""
+    return make_entry(layout.BINARY_PIECES, index, layout.MODE_PLAIN, BINARY_PIECES_DESCRIPTION)
+
+
 def build_configuration_entries(host: AnyHostSpec, renderer: Renderer) -> list[BundleEntry]:
     """Render every file that ``file_table`` declares for ``host``."""
     state_dir = layout.state_dir(renderer.cluster.name)
@@ -182,8 +198,14 @@ def _build_shared_entries(renderer: Renderer, role: Role, state_dir: str) -> tup
 
 
 def _render_entry(file: FileDeclaration, context: RenderContext) -> BundleEntry:
+    """Render a declared file. The entry of a binary has only its size and checksum."""
     destination = file.resolve_destination(context.renderer.cluster)
-    return make_entry(destination, file.render(context).encode(), file.mode, file.description)
+    if file.render is not None:
+        return make_entry(destination, file.render(context).encode(), file.mode, file.description)
+    executables = context.renderer.cluster.list_executables(context.role)
+    binary = next(binary for binary in executables if layout.binary_path(binary.name) == destination)
+    description = f"{file.description} {binary.version}".rstrip()
+    return BundleEntry(destination, file.mode, binary.sha256, binary.size, description)
 
 
 def build_pki_entries(

@@ -15,7 +15,8 @@ from bundlegen import layout
 class BundleEntry:
     """One file in the payload of a bundle.
 
-    A sealed key has neither ``content`` nor ``source``: its encrypted form is a separate entry.
+    A sealed key has neither ``content`` nor ``source``: its encrypted form is a separate entry. Nor has a binary,
+    which is compressed separately if the bundle carries it.
 
     Attributes:
         destination: The absolute path on the host, or a relative path for a file that stays in the payload.

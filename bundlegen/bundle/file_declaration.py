@@ -78,7 +78,7 @@ class FileDeclaration:
         description: A short phrase for ``plan`` and the change record.
         restart: The restart that a change to the file requires. It has no default, so that a new file cannot be
             reported as harmless by accident.
-        render: A function that returns the content.
+        render: A function that returns the content, or None for one of the binaries, which are not generated.
         per_host: Whether the content differs between hosts. Such a file is left out of the base bundle.
         roles: The roles of the hosts that receive the file.
         is_enabled: A predicate that tells whether a cluster needs the file.
@@ -89,7 +89,7 @@ class FileDeclaration:
     mode: int
     description: str
     restart: Restart
-    render: Callable[[RenderContext], str]
+    render: Callable[[RenderContext], str] | None
     per_host: bool = False
     roles: tuple[layout.Role, ...] = (layout.ROLE_MEMBER,)
     is_enabled: Callable[[Cluster], bool] = lambda _cluster: True

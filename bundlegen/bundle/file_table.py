@@ -17,6 +17,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final
 
 from bundlegen import layout
+from bundlegen.bundle import kubeadm
 from bundlegen.bundle.file_declaration import FileDeclaration, PlannedFile, RenderContext, Restart
 from bundlegen.pki import catalog
 
@@ -36,6 +37,8 @@ def from_template(name: str) -> Callable[[RenderContext], str]:
             values["host"] = context.host
         if context.role == layout.ROLE_CONTROL_PLANE:
             values["subject"] = "the API server"
+        if context.renderer.cluster.binaries is not None:
+            values["sandbox_image"] = kubeadm.get_sandbox_image(context.renderer.cluster, context.role)
         return context.renderer.render_template(name, **values)
 
     return render
@@ -58,7 +61,75 @@ def _requires_signatures(cluster: Cluster) -> bool:
     return cluster.trust is not None
 
 
+def _has_binaries(cluster: Cluster) -> bool:
+    return cluster.binaries is not None
+
+
+def _declare_binary(name: str, restart: Restart) -> FileDeclaration:
+    """Declare one of the binaries. ``select_files`` leaves it out for the hosts that do not need it."""
+    return FileDeclaration(
+        destination=layout.binary_path(name),
+        mode=layout.MODE_EXECUTABLE,
+        description=name,
+        restart=restart,
+        render=None,
+        roles=_ALL_ROLES,
+        is_enabled=_has_binaries,
+    )
+
+
+def _declare_wrapper(name: str, roles: tuple[layout.Role, ...]) -> FileDeclaration:
+    """Declare the script that makes one of the binaries available on the PATH."""
+    return FileDeclaration(
+        destination=f"{layout.WRAPPERS_DIR}/{name}",
+        mode=layout.MODE_EXECUTABLE,
+        description=f"{name} command",
+        restart=NOT_READ_BY_SERVICES,
+        render=lambda context: context.renderer.render_template("binaries/wrapper.sh.j2", name=name),
+        roles=roles,
+        is_enabled=_has_binaries,
+    )
+
+
+RESTARTS_RUNTIME: Final = Restart("etcd", "containerd and kubelet restart too, and must be able to start etcd")
+BINARY_FILES: Final[tuple[FileDeclaration, ...]] = (
+    *(_declare_binary(name, RESTARTS_RUNTIME) for name in ("kubelet", "containerd", "containerd-shim-runc-v2", "runc")),
+    _declare_binary("kubeadm", Restart("pod", "kubeadm generates the static Pod manifest", manifest_mode="kubeadm")),
+    _declare_binary("kubectl", NOT_READ_BY_SERVICES),
+    _declare_binary("ctr", NOT_READ_BY_SERVICES),
+    _declare_wrapper("ctr", _ALL_ROLES),
+    _declare_wrapper("kubeadm", (layout.ROLE_CONTROL_PLANE,)),
+    _declare_wrapper("kubectl", (layout.ROLE_CONTROL_PLANE,)),
+    *(
+        FileDeclaration(
+            destination=destination,
+            mode=layout.MODE_PLAIN,
+            description=description,
+            restart=RESTARTS_RUNTIME,
+            render=from_template(f"binaries/{destination.rpartition('/')[2]}.j2"),
+            roles=_ALL_ROLES,
+            is_enabled=_has_binaries,
+        )
+        for destination, description in (
+            (layout.CONTAINERD_CONFIG, "containerd configuration"),
+            (layout.CONTAINERD_SERVICE, "containerd service"),
+            (layout.KUBELET_SERVICE, "kubelet service"),
+        )
+    ),
+    FileDeclaration(
+        destination=layout.KUBEADM_DROPIN,
+        mode=layout.MODE_PLAIN,
+        description="kubeadm's drop-in for kubelet.service",
+        restart=Restart("none", "control plane bundles never restart a service"),
+        render=from_template("binaries/10-kubeadm.conf.j2"),
+        roles=(layout.ROLE_CONTROL_PLANE,),
+        is_enabled=_has_binaries,
+    ),
+)
+"""The files that the ``binaries`` section adds."""
+
 FILES: Final[tuple[FileDeclaration, ...]] = (
+    *BINARY_FILES,
     FileDeclaration(
         destination=layout.KUBELET_DROPIN,
         conf_key="KUBELET_DROPIN",
@@ -240,7 +311,9 @@ PKI_RESTARTS: Final[Mapping[str, Restart]] = _declare_pki_restarts()
 
 def select_files(cluster: Cluster, role: layout.Role) -> list[FileDeclaration]:
     """Return the declarations of the files that hosts with ``role`` receive in ``cluster``."""
-    return [file for file in FILES if role in file.roles and file.is_enabled(cluster)]
+    files = [file for file in FILES if role in file.roles and file.is_enabled(cluster)]
+    binaries = set(map(layout.binary_path, cluster.list_binary_names(role))) if cluster.binaries else set()
+    return [file for file in files if file.render is not None or file.destination in binaries]
 
 
 def list_installed_files(cluster: Cluster, host: AnyHostSpec) -> tuple[PlannedFile, ...]:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from bundlegen.addresses import API_SERVER_PORT, format_url_host
 from bundlegen.bundle import member
-from bundlegen.layout import pki_path
+from bundlegen.layout import ROLE_CONTROL_PLANE, Role, pki_path
 from bundlegen.pki import catalog
 
 if TYPE_CHECKING:
@@ -50,6 +50,11 @@ def build_cluster_configuration(cluster: Cluster, section: ControlPlane) -> dict
             }
         },
     }
+
+
+def get_sandbox_image(cluster: Cluster, role: Role) -> str:
+    """Return the pause image of the hosts with ``role``. Control planes may take it from another repository."""
+    return list_control_plane_images(cluster)[-1] if role == ROLE_CONTROL_PLANE else member.pause_image(cluster)
 
 
 def list_control_plane_images(cluster: Cluster) -> tuple[str, ...]:

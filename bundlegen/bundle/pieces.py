@@ -2,7 +2,7 @@
 
 A makeself archive can consist of several pieces, and a gzip stream of several members. bundlegen uses both features to
 compress shared content only once: install.sh and image.sh are the leading gzip members of every bundle's first piece,
-and each container image archive is a piece of its own.
+and each container image archive and each binary is a piece of its own.
 
 The output is reproducible. It depends only on the bundle plan and on zlib, never on the time, user or paths of the
 build machine.
@@ -19,7 +19,7 @@ import zlib
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from functools import lru_cache
+from functools import lru_cache, partial
 from pathlib import Path, PurePosixPath
 from typing import Final, NamedTuple
 
@@ -70,7 +70,7 @@ class PayloadPiece(NamedTuple):
 
 
 def build_configuration_piece(files: Sequence[BundleEntry]) -> PayloadPiece:
-    """Build the first piece of a bundle, which contains MANIFEST and every file except the image archives.
+    """Build the first piece of a bundle, which contains MANIFEST and all but the image archives and binaries.
 
     Args:
         files: All entries of the bundle, sorted by destination.
@@ -91,8 +91,10 @@ def build_configuration_piece(files: Sequence[BundleEntry]) -> PayloadPiece:
     return PayloadPiece(len(content), hashlib.sha256(content).hexdigest(), unpacked_size, content=content)
 
 
-def write_image_piece(image: BundleEntry, source: Iterable[bytes], target: Path) -> PayloadPiece:
-    """Compress one container image archive into the new file ``target`` and return the resulting piece.
+def write_image_piece(
+    image: BundleEntry, source: Iterable[bytes], target: Path, level: int = _COMPRESSION_LEVEL
+) -> PayloadPiece:
+    """Compress one container image archive or binary into the new file ``target`` and return the resulting piece.
 
     Chunks of ``GZIP_MEMBER_SIZE`` bytes are compressed in parallel. The output does not depend on the number of CPUs.
 
@@ -100,6 +102,7 @@ def write_image_piece(image: BundleEntry, source: Iterable[bytes], target: Path)
         image: The planned entry, with the expected size and checksum.
         source: The content of the image archive, in blocks.
         target: The file to create.
+        level: The compression level.
 
     Raises:
         OSError: The file cannot be written.
@@ -118,7 +121,8 @@ def write_image_piece(image: BundleEntry, source: Iterable[bytes], target: Path)
 
     digest = hashlib.sha256()
     with target.open("xb") as stream:
-        for compressed in _parallel_map(_compress_gzip_member, _rechunk(generate_tar(), GZIP_MEMBER_SIZE)):
+        compress = partial(_compress_gzip_member, level=level)
+        for compressed in _parallel_map(compress, _rechunk(generate_tar(), GZIP_MEMBER_SIZE)):
             digest.update(compressed)
             stream.write(compressed)
         size = stream.tell()
@@ -134,12 +138,24 @@ def render_image_index(pieces: Iterable[tuple[str, PayloadPiece]]) -> bytes:
     return "".join(lines).encode("ascii")
 
 
-def _compress_gzip_member(content: bytes) -> bytes:
+def render_binary_index(pieces: Iterable[tuple[str, PayloadPiece]], offset: int) -> bytes:
+    """Return the content of binaries/PIECES: the name, offset, size, checksum and unpacked size of each piece.
+
+    ``offset`` is the total size of the embedded image pieces, which come first.
+    """
+    lines = []
+    for name, piece in pieces:
+        lines.append(f"{name} {offset} {piece.size} {piece.sha256} {piece.unpacked_size}\n")
+        offset += piece.size
+    return "".join(lines).encode("ascii")
+
+
+def _compress_gzip_member(content: bytes, level: int = _COMPRESSION_LEVEL) -> bytes:
     """Compress data as one gzip member without a file name or timestamp.
 
     This calls zlib directly because the header that the gzip module writes varies between Python versions.
     """
-    compressor = zlib.compressobj(_COMPRESSION_LEVEL, zlib.DEFLATED, 31)
+    compressor = zlib.compressobj(level, zlib.DEFLATED, 31)
     return compressor.compress(content) + compressor.flush()
 
 

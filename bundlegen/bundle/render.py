@@ -76,6 +76,8 @@ class Renderer:
             "guard_command": layout.GUARD_COMMAND,
             "snapshot_command": layout.SNAPSHOT_COMMAND,
             "maintain_command": layout.MAINTAIN_COMMAND,
+            "binaries_dir": layout.BINARIES_DIR,
+            "containerd_config": layout.CONTAINERD_CONFIG,
             "log_functions": log_functions,
             "signer": cluster.trust and cluster.trust.signer,
             "allowed_signers": layout.ALLOWED_SIGNERS,

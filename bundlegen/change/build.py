@@ -84,7 +84,7 @@ def build_change(
         NothingDueError: ``--within`` selects no host. Nothing is written.
     """
     loaded = preparation.load_spec_and_check_store(spec, request, settings)
-    archives = preparation.read_image_archives(loaded)
+    loaded, archives = preparation.read_downloads(loaded)
     stub = make_stub()
     now = clock.issuing_time(allow_skew=settings.source_date)
     with Store.open(settings.pki, loaded.cluster.name) as store:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from bundlegen import layout
 from bundlegen.bundle.bundle_plan import (
     BundlePlan,
+    build_binary_index_entry,
     build_image_entries,
     build_pki_entries,
     plan_bundle,
@@ -34,11 +35,13 @@ class BundleExtras:
         images: The image archives for members.
         unlock_codes: The code that seals the keys of each host. Empty if the keys are not sealed.
         control_plane_images: The image archives for control planes.
+        binary_indexes: The content of binaries/PIECES for each role. Empty while the change is only being planned.
     """
 
     images: ImageSet = NO_IMAGES
     unlock_codes: Mapping[str, str] = field(default_factory=dict, repr=False)
     control_plane_images: ImageSet = NO_IMAGES
+    binary_indexes: Mapping[layout.Role, bytes] = field(default_factory=dict)
 
 
 def render_bundles(plan: Plan, issued: IssuedCertificates | None, extras: BundleExtras) -> Iterator[BundlePlan]:
@@ -53,7 +56,9 @@ def render_bundles(plan: Plan, issued: IssuedCertificates | None, extras: Bundle
         leaving_renderer = _make_previous_renderer(plan, without_ca_key(plan.previous_cluster), token)
     for host_plan in plan.host_plans.values():
         host_renderer = leaving_renderer if host_plan.is_leaving else renderer
-        yield _render_bundle(host_plan.host, host_renderer, issued, extras, host_plan.position)
+        yield _render_bundle(
+            host_plan.host, host_renderer, issued, extras, host_plan.position, with_binaries=host_plan.carries_binaries
+        )
 
 
 def render_previous_bundles(
@@ -82,7 +87,10 @@ def render_base_bundle(plan: Plan, extras: BundleExtras) -> BundlePlan:
         cluster = cluster.model_copy(update={"trust": Trust(signer=request.signer, signers=request.signers)})
     position = ChangePosition(plan.name, plan.number, plan.operation.name)
     metadata = BundleMetadata(position, None, images.architecture, images.file)
-    return plan_bundle(None, Renderer(cluster, ""), metadata, build_image_entries(images))
+    entries = build_image_entries(images)
+    if cluster.binaries is not None:
+        entries.append(build_binary_index_entry(extras.binary_indexes.get(layout.ROLE_MEMBER, b"")))
+    return plan_bundle(None, Renderer(cluster, ""), metadata, entries)
 
 
 def _make_previous_renderer(plan: Plan, cluster: Cluster, token: str) -> Renderer:
@@ -98,6 +106,8 @@ def _render_bundle(
     issued: IssuedCertificates | None,
     extras: BundleExtras,
     position: ChangePosition,
+    *,
+    with_binaries: bool = False,
 ) -> BundlePlan:
     """Return the bundle of ``host``, with its keys, certificates and images."""
     images = extras.images if host.role == layout.ROLE_MEMBER else extras.control_plane_images
@@ -119,4 +129,7 @@ def _render_bundle(
             not_after=min(certificate.not_after for certificate in certificates),
         )
     metadata = BundleMetadata(position, dates, images.architecture, images.file, sealed=bool(unlock_code))
-    return plan_bundle(host, renderer, metadata, (*pki_entries, *build_image_entries(images)))
+    entries = [*pki_entries, *build_image_entries(images)]
+    if with_binaries:
+        entries.append(build_binary_index_entry(extras.binary_indexes.get(host.role, b"")))
+    return plan_bundle(host, renderer, metadata, entries)

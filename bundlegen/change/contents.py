@@ -14,7 +14,7 @@ from bundlegen import __version__, layout
 from bundlegen.bundle import install_script
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import sha256
-from bundlegen.bundle.pieces import PayloadPiece, build_configuration_piece
+from bundlegen.bundle.pieces import PayloadPiece, build_configuration_piece, render_binary_index
 from bundlegen.bundle.stub import MakeselfStub, format_bundle_label
 from bundlegen.change import parts
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
@@ -114,7 +114,7 @@ def _write_bundles(
     stub: MakeselfStub,
     progress: ProgressCallback,
 ) -> _WrittenBundles:
-    """Compress the images, and write the host bundles, the base bundle and the shared images file."""
+    """Compress the images and binaries, and write the host bundles, the base bundle and the shared images file."""
     request = plan.request
     hosts, contents, base = [], [], None
     with staging.scratch_dir() as scratch:
@@ -129,19 +129,25 @@ def _write_bundles(
         shared_images = None
         if request.shared_images and member_pieces:
             shared_images = parts.write_shared_images(staging, member_pieces, request)
+        image_pieces: dict[layout.Role, list[PayloadPiece]] = {
+            layout.ROLE_MEMBER: [] if shared_images else member_pieces,
+            layout.ROLE_CONTROL_PLANE: control_plane_pieces,
+        }
+        binary_pieces = _compress_binaries(plan, scratch, progress)
         extras = BundleExtras(
             pack.build_image_set(member_archives, member_pieces, shared_images.file if shared_images else ""),
             unlock_codes.ensure_unlock_codes(store.path, plan.hosts) if request.seal else {},
             pack.build_image_set(control_plane_archives, control_plane_pieces),
+            binary_indexes={
+                role: render_binary_index(by_name.items(), sum(piece.size for piece in image_pieces[role]))
+                for role, by_name in binary_pieces.items()
+            },
         )
         base_bundles = [render_base_bundle(plan, extras)] if request.base else []
         total = len(plan.hosts) + len(base_bundles)
         for done, bundle in enumerate(chain(render_bundles(plan, issued, extras), base_bundles), start=1):
-            if bundle.kind == layout.ROLE_CONTROL_PLANE:
-                embedded_images = control_plane_pieces
-            else:
-                embedded_images = [] if shared_images else member_pieces
-            bundle_record = _write_bundle(staging, plan, bundle, stub, embedded_images)
+            binaries = binary_pieces[bundle.role].values() if bundle.carries_binaries else ()
+            bundle_record = _write_bundle(staging, plan, bundle, stub, [*image_pieces[bundle.role], *binaries])
             if bundle.machine is None:
                 base = bundle_record
             else:
@@ -152,11 +158,27 @@ def _write_bundles(
     return _WrittenBundles(hosts, base, shared_images, contents, extras)
 
 
+def _compress_binaries(
+    plan: Plan, scratch: Path, progress: ProgressCallback
+) -> dict[layout.Role, dict[str, PayloadPiece]]:
+    """Compress the binaries that the bundles carry, and return the pieces for each role, sorted by name."""
+    cluster, names = plan.cluster, plan.carried_binaries
+    if cluster.binaries is None or not names:
+        return {}
+    from bundlegen.binaries.pack import compress_binaries  # Imported lazily to keep startup fast.
+
+    pieces = compress_binaries(cluster.binaries, names, scratch, progress)
+    return {
+        role: {file.name: pieces[file.name] for file in cluster.list_executables(role) if file.name in pieces}
+        for role in (layout.ROLE_MEMBER, layout.ROLE_CONTROL_PLANE)
+    }
+
+
 def _write_bundle(
-    staging: StagingDirectory, plan: Plan, bundle: BundlePlan, stub: MakeselfStub, images: Sequence[PayloadPiece]
+    staging: StagingDirectory, plan: Plan, bundle: BundlePlan, stub: MakeselfStub, embedded: Sequence[PayloadPiece]
 ) -> RecordBundle:
     """Write one bundle and its split parts, if any, and return its entry for the change record."""
-    pieces = [build_configuration_piece(bundle.entries), *images]
+    pieces = [build_configuration_piece(bundle.entries), *embedded]
     host = "" if bundle.machine is None else bundle.host
     header = stub.render_header(format_bundle_label(plan.cluster.name, plan.name, host), pieces)
     blocks = chain([header], *(piece.blocks() for piece in pieces))

@@ -17,6 +17,7 @@ from bundlegen.change.store_facts import load_store_facts
 from bundlegen.change.store_location import require_expected_store
 from bundlegen.errors import Problem, SpecError, StoreError, UsageError, VerificationError
 from bundlegen.images import archive, required
+from bundlegen.images.contents import find_common_architecture
 from bundlegen.pki import entropy
 from bundlegen.plan.decision import decide_from_request
 from bundlegen.plan.facts import NO_FACTS
@@ -48,6 +49,22 @@ def load_spec_and_check_store(spec: Path, request: Request, settings: BuildSetti
     change_dir = settings.output / loaded.cluster.name / (settings.change or layout.FIRST_CHANGE)
     require_output_outside_store(change_dir, settings.pki)
     return loaded
+
+
+def read_downloads(loaded: LoadedSpec) -> tuple[LoadedSpec, archive.ImageArchives]:
+    """Read and check the image archives and the binaries. The returned specification identifies the binaries.
+
+    Raises:
+        SpecError: A file is invalid, or does not match the cluster or the other files.
+    """
+    uses_podman = "crio" in loaded.cluster.kubelet.container_runtime_endpoint
+    archives = archive.read_archives(loaded.images, loaded.path, for_podman=uses_podman)
+    if loaded.cluster.binaries is not None:
+        from bundlegen.binaries import sources  # Imported lazily to keep startup fast.
+
+        loaded = sources.identify_binaries(loaded, loaded.cluster.binaries)
+        sources.require_same_architecture(loaded, find_common_architecture(archives.images_by_archive))
+    return loaded, archives
 
 
 def prepare_plan(
@@ -154,12 +171,6 @@ def outdated_store_error(cluster_output: Path, store: Path, unknown: Sequence[st
         hint="restore the store from its latest backup; if you have no backup, or if no host has run those changes, "
         "move the change directories out of the output directory",
     )
-
-
-def read_image_archives(loaded: LoadedSpec) -> archive.ImageArchives:
-    """Read the specification's image archives, in a form that the hosts' container runtime can import."""
-    uses_podman = "crio" in loaded.cluster.kubelet.container_runtime_endpoint
-    return archive.read_archives(loaded.images, loaded.path, for_podman=uses_podman)
 
 
 def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.ImageArchives) -> tuple[str, ...]:

@@ -15,7 +15,7 @@ from bundlegen.bundle.entry import BundleEntry
 from bundlegen.change import leftovers, legacy_store, preparation, regeneration
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
 from bundlegen.change.settings import BuildSettings
-from bundlegen.diff.bundles import list_replaced_files
+from bundlegen.diff.bundles import list_replaced_files, list_restart_effects
 from bundlegen.diff.inputs import PlannedBundle
 from bundlegen.errors import ConflictError
 from bundlegen.images import pack, required
@@ -53,7 +53,7 @@ class ChangePreview(NamedTuple):
 def preview_change(spec: Path, request: Request, settings: BuildSettings) -> ChangePreview:
     """Report what :func:`bundlegen.change.build.build_change` would do, and raise the same planning errors."""
     loaded = preparation.load_spec_and_check_store(spec, request, settings)
-    archives = preparation.read_image_archives(loaded)
+    loaded, archives = preparation.read_downloads(loaded)
     now = clock.issuing_time(allow_skew=settings.source_date)
     store = settings.pki / loaded.cluster.name
     if os.path.lexists(store):
@@ -135,5 +135,5 @@ def _list_restarts(plan: Plan, previous: BundlePlan | None, bundle: BundlePlan) 
         return ("etcd",)
     if previous is None or bundle.host in plan.new_members:
         return plan.operation.first_install_restarts
-    effects = [file.effect for file in list_replaced_files(PlannedBundle(previous), PlannedBundle(bundle))]
+    effects = list_restart_effects(list_replaced_files(PlannedBundle(previous), PlannedBundle(bundle)))
     return restart_effects.list_restarted_services([*effects, *plan.operation.list_ca_restart_effects(plan)])

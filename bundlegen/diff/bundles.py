@@ -6,12 +6,12 @@ token is shown, because it protects against mixing up clusters and is not a cred
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.bundle import conf, restart_effects
+from bundlegen.bundle import conf, file_table, restart_effects
 from bundlegen.bundle.entry import sha256
 from bundlegen.diff.inputs import EXTRA_ARGS_PREFIX, POD_COMMAND_PREFIX, DiffInput, has_only_checksum, read_yaml_values
 from bundlegen.errors import VerificationError
@@ -23,7 +23,11 @@ from bundlegen.verify import certs
 
 _PAYLOAD_ONLY_SETTINGS: Final = (conf.DIFF_LABELS["IMAGES_FILE"], conf.DIFF_LABELS["ARCHITECTURE"])
 _DOCUMENT_KINDS: Final = ("InitConfiguration", "ClusterConfiguration", "KubeletConfiguration", "Pod")
+_RUNTIME_FILES: Final = frozenset(
+    file.destination for file in file_table.BINARY_FILES if file.restart == file_table.RESTARTS_RUNTIME
+)
 _ALWAYS_COMPARED_BY_CHECKSUM: Final = (
+    *(str(file.destination) for file in file_table.BINARY_FILES),
     layout.INSTALLER,
     layout.IMAGE_SCRIPT,
     layout.FIRSTBOOT_SERVICE,
@@ -75,8 +79,16 @@ def diff_bundles(old: DiffInput, new: DiffInput) -> ComparedHost:
         *_diff_shared_images(old, new),
     )
     files = list_replaced_files(old, new)
-    restarts = restart_effects.list_restarted_services(file.effect for file in files)
+    restarts = restart_effects.list_restarted_services(list_restart_effects(files))
     return ComparedHost(name=new.owner, changes=changes, restarts=restarts, files=files)
+
+
+def list_restart_effects(files: Sequence[ReplacedFile]) -> list[restart_effects.RestartEffect]:
+    """Return the effects of replacing ``files``. A new kubelet or container runtime also restarts kubelet."""
+    effects = [file.effect for file in files]
+    if any(file.path in _RUNTIME_FILES and file.effect != restart_effects.NO_RESTART for file in files):
+        effects.append("kubelet")
+    return effects
 
 
 def _difference(
@@ -214,7 +226,7 @@ def _diff_files(old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:
         # The move of the kubelet configuration is already reported as a setting.
         paths -= kubelet_configs
     for path in sorted(paths):
-        if path.startswith(f"{layout.SEALED_DIR}/") or path == layout.IMAGE_PIECES:
+        if path.startswith(f"{layout.SEALED_DIR}/") or path in (layout.IMAGE_PIECES, layout.BINARY_PIECES):
             continue
         before, after = old_lines.get(path), new_lines.get(path)
         if before is None or after is None:

@@ -224,7 +224,7 @@ class _HashingStream(io.RawIOBase):
         return result
 
 
-class _BoundedTarInfo(tarfile.TarInfo):
+class BoundedTarInfo(tarfile.TarInfo):
     """A tar header that rejects oversized extended headers, which tarfile would load into memory."""
 
     # Overriding frombuf is the documented way, but Python's security fixes (as in Debian's 3.11.2) bypass it.
@@ -249,7 +249,7 @@ def _read_entries(stream: _HashingStream) -> tuple[dict[str, ArchiveEntry], dict
     entries: dict[str, ArchiveEntry] = {}
     links: dict[str, str] = {}
     buffered = 0
-    with tarfile.open(fileobj=stream, mode="r|", bufsize=_BLOCK_SIZE, tarinfo=_BoundedTarInfo, errorlevel=1) as tar:
+    with tarfile.open(fileobj=stream, mode="r|", bufsize=_BLOCK_SIZE, tarinfo=BoundedTarInfo, errorlevel=1) as tar:
         while (member := tar.next()) is not None:
             tar.members = []  # type: ignore[attr-defined]
             if len(entries) + len(links) >= _MAX_ENTRIES:

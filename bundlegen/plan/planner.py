@@ -253,6 +253,13 @@ def _plan_hosts(
     # The current specification comes last, so the previous one is used only for hosts that leave.
     sources = {host.name: (cluster, host) for cluster in clusters for host in cluster.all_hosts}
 
+    needing_binaries: frozenset[str] = frozenset()
+    if transition.cluster.binaries is not None:
+        from bundlegen.plan.binaries import select_hosts_needing_binaries  # Imported lazily to keep startup fast.
+
+        roles = {name: sources[name][1].role for name in hosts if sources[name][0] is transition.cluster}
+        needing_binaries = select_hosts_needing_binaries(decision, roles)
+
     host_plans = {}
     for name in hosts:
         cluster, host = sources[name]
@@ -263,7 +270,9 @@ def _plan_hosts(
             position = position._replace(required=_find_required_change(decision, name), members_before=members_before)
             position = operation.adjust_position(position, transition, name, hosts)
         is_leaving = cluster is not transition.cluster
-        host_plans[name] = HostPlan(host=host, is_leaving=is_leaving, position=position, files=files)
+        host_plans[name] = HostPlan(
+            host=host, is_leaving=is_leaving, position=position, files=files, carries_binaries=name in needing_binaries
+        )
     return host_plans
 
 

@@ -15,8 +15,8 @@ from bundlegen.store.entries import HistoryEntry
 def load_recorded_cluster(change: HistoryEntry, spec: Cluster) -> Cluster:
     """Return the specification that ``change`` was built from.
 
-    The history does not record paths on the workstation, so the images and the files of an external CA are taken from
-    ``spec``.
+    The history does not record paths on the workstation, so the paths of the images, the binaries and an external CA
+    are taken from ``spec``.
 
     Raises:
         StoreError: The recorded specification is invalid.
@@ -29,7 +29,10 @@ def load_recorded_cluster(change: HistoryEntry, spec: Cluster) -> Cluster:
             hint="restore the store from a backup",
         ) from error
     pki = recorded.pki.model_copy(update={"ca": _locate_ca_files(recorded, spec)})
-    return recorded.model_copy(update={"images": spec.images, "pki": pki})
+    binaries = recorded.binaries
+    if binaries is not None and spec.binaries is not None:
+        binaries = binaries.model_copy(update=spec.binaries.select_paths(spec.binary_names))
+    return recorded.model_copy(update={"images": spec.images, "pki": pki, "binaries": binaries})
 
 
 def _locate_ca_files(recorded: Cluster, spec: Cluster) -> Ca | None:

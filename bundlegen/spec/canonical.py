@@ -1,7 +1,7 @@
 """The canonical form of a specification, as stored in bundles and in the history.
 
 Every field is written in model order, including defaults, so equivalent specifications produce identical bytes.
-Workstation paths (image archives and the files of an external CA) are omitted.
+Workstation paths (image archives, binaries and the files of an external CA) are omitted.
 """
 
 from __future__ import annotations
@@ -34,6 +34,14 @@ def spec_to_dict(cluster: Cluster) -> dict[str, Any]:
     resolved = cluster.model_copy(update={"pki": pki})
     data: dict[str, Any] = resolved.model_dump(mode="json", by_alias=True, exclude_none=True)
     del data["images"]
+    if cluster.binaries is not None:
+        # The name of each field stands in for its path.
+        installed = {file.name for file in cluster.binaries.executables}
+        data["binaries"] = {
+            field: value if field == "executables" else field
+            for field, value in data["binaries"].items()
+            if field in installed or field == "executables"
+        }
     if ca := data["pki"].get("ca"):
         ca.pop("previous", None)
         ca |= _EXTERNAL_CA_PLACEHOLDERS if cluster.pki.ca_files is not None else {}
@@ -194,6 +202,9 @@ def _build_spec(data: dict[str, Any]) -> CanonicalSpec:
     rule_violations = f"violates a validation rule: {summary}" if summary else ""
     if result.invalid_paths:
         raise ValueError(rule_violations)
+    binaries = result.cluster.binaries
+    if binaries is not None and not {file.name for file in binaries.executables} >= {*result.cluster.binary_names}:
+        raise ValueError("does not list all the binaries that the hosts need")
     return CanonicalSpec(result.cluster, rule_violations)
 
 

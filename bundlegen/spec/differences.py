@@ -48,6 +48,7 @@ KINDS: Final[tuple[tuple[FieldPath, DifferenceKind], ...]] = (
     (("trust",), "setting"),
     (("controlPlane",), "setting"),
     (("manifest",), "setting"),
+    (("binaries",), "version"),
     (("images",), "no effect"),
 )
 """The kind of difference for each field. The first matching path prefix wins. Hosts are compared separately.
@@ -93,6 +94,8 @@ def diff_specs(before: Cluster, after: Cluster) -> tuple[SpecDifference, ...]:
     for name in dict.fromkeys((*old, *new)):
         if name == "hosts":
             differences += _diff_members(before, after)
+        elif name == "binaries":
+            differences += _diff_binaries(before, after)
         elif name == "controlPlane":
             differences += _diff_control_planes(before, after)
         else:
@@ -149,6 +152,29 @@ def _diff_ca_key_host(before: Cluster, after: Cluster) -> Iterator[SpecDifferenc
         yield SpecDifference(
             ("pki", "caKeyHost"), old or NO_HOST, new or NO_HOST, classify_difference(("pki", "caKeyHost"))
         )
+
+
+def _diff_binaries(before: Cluster, after: Cluster) -> Iterator[SpecDifference]:
+    """Yield the binaries whose content differs. Their paths on the workstation do not matter.
+
+    A binary is added or removed only as a result of another edit, such as a new control plane, so that is not a
+    difference of its own. Running hosts cannot switch between packages and binaries, or to another architecture.
+    """
+    if before.binaries is None or after.binaries is None or before.binary_architecture != after.binary_architecture:
+        old_text, new_text = (
+            cluster.binary_architecture and f"binaries for {cluster.binary_architecture}" for cluster in (before, after)
+        )
+        yield SpecDifference(("binaries",), old_text, new_text, "fixed")
+        return
+    old_files = {file.name: file for file in before.binaries.executables}
+    changed: dict[str, SpecDifference] = {}
+    for new in after.binaries.executables:
+        old = old_files.get(new.name, new)
+        if old.sha256 != new.sha256:
+            field = layout.BINARY_FIELDS[new.name]
+            path = ("binaries", field)
+            changed.setdefault(field, SpecDifference(path, old.label, new.label, classify_difference(path)))
+    yield from changed.values()
 
 
 def _host_names(cluster: Cluster) -> tuple[str, ...]:

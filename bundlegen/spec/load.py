@@ -64,7 +64,7 @@ def load_spec(
 
     Args:
         path: The specification file.
-        with_images: Whether to find and check the image archives.
+        with_images: Whether to find and check the image archives and the binaries.
         running: Looks up the cluster's current specification. A rule violation is only a warning if the cluster
             already uses the value.
         is_adoption: Whether the cluster is being adopted. It then already uses its etcd flags, which each bundle
@@ -90,6 +90,10 @@ def load_spec(
     cluster, ca_problems = referenced_files.resolve_ca_files(result, directory)
     cluster, trust_problems = referenced_files.resolve_allowed_signers(cluster, directory)
 
+    cluster, binary_problems = (
+        referenced_files.resolve_binaries(result, cluster, directory) if with_images else (cluster, ())
+    )
+
     invalid_fields = [finding for finding in result.problems if not result.is_valid(finding.path)]
     violations = [
         *result.new_cluster_problems,
@@ -99,7 +103,7 @@ def load_spec(
     tolerated = _find_preexisting_violations(cluster, violations, running) if result.is_valid(("name",)) else {}
     if is_adoption:
         tolerated |= {item: None for item in result.new_cluster_problems if item.path[:2] == ("etcd", "extraArgs")}
-    findings = [*invalid_fields, *violations, *ca_problems, *trust_problems, *image_problems]
+    findings = [*invalid_fields, *violations, *ca_problems, *trust_problems, *binary_problems, *image_problems]
     if errors := [finding for finding in findings if finding not in tolerated]:
         raise SpecError(_locate_findings(_attribute_to_causes(errors, tree), tree, path))
     warnings = (*tree.anchor_warnings, *result.warnings, *tolerated)
@@ -107,7 +111,7 @@ def load_spec(
 
 
 def load_existing_spec(path: Path) -> LoadedSpec:
-    """Load the specification of an existing cluster, tolerating rule violations and missing image archives."""
+    """Load the specification of an existing cluster, tolerating rule violations and missing downloads."""
     return load_spec(path, with_images=False, running=canonical.spec_to_dict)
 
 
@@ -152,7 +156,7 @@ def _get_json_at(tree: Any, path: FieldPath) -> Any:
 
 def _is_local_path_field(path: FieldPath) -> bool:
     """Return whether the field contains a workstation path, in which any character is allowed."""
-    return path[:1] == ("images",) or path[:2] in (("pki", "ca"), ("trust", "allowedSigners"))
+    return path[:1] in (("images",), ("binaries",)) or path[:2] in (("pki", "ca"), ("trust", "allowedSigners"))
 
 
 def _attribute_to_causes(problems: list[SpecFinding], tree: YamlTree) -> Iterator[SpecFinding]:

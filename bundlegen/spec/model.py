@@ -12,14 +12,25 @@ from typing import ClassVar, Final, Literal, TypeAlias
 from pydantic import Field
 
 from bundlegen.kubernetes import RELEASES_BY_MINOR, SUPPORTED_VERSION_RANGE, KubernetesRelease
-from bundlegen.layout import ROLE_MEMBER
-from bundlegen.spec.sections import Backup, Ca, CaFiles, ControlPlane, ControlPlaneHost, HealthSpec, SpecSection, Trust
+from bundlegen.layout import BINARY_FIELDS, ROLE_CONTROL_PLANE, ROLE_MEMBER, Role, binary_path
+from bundlegen.spec.sections import (
+    Backup,
+    Binaries,
+    Ca,
+    CaFiles,
+    ControlPlane,
+    ControlPlaneHost,
+    HealthSpec,
+    SpecSection,
+    Trust,
+)
 from bundlegen.spec.types import (
     NO_HOST,
     CaKeyHost,
     ClusterName,
     ClusterToken,
     Duration,
+    Executable,
     FlagName,
     FlagValue,
     HostFile,
@@ -195,6 +206,7 @@ class Cluster(SpecSection):
         "`kubeadm`: each host runs `kubeadm init phase etcd local`. "
         "`rendered`: the bundle contains the manifest, and the hosts do not need kubeadm.",
     )
+    binaries: Binaries | None = Field(default=None, description=Binaries.__doc__)
     images: tuple[LocalPath, ...] = Field(
         default=(),
         strict=False,
@@ -226,6 +238,35 @@ class Cluster(SpecSection):
     def etcd_tag(self) -> str:
         """The etcd image tag: ``etcd.imageTag`` if set, otherwise kubeadm's default."""
         return self.etcd.image_tag or self.kubernetes.etcd_tag
+
+    @property
+    def kubelet_binary(self) -> str:
+        """The path of the kubelet on the hosts."""
+        return self.kubelet.binary if self.binaries is None else binary_path("kubelet")
+
+    @property
+    def binary_names(self) -> tuple[str, ...]:
+        """The names of the binaries that at least one host needs."""
+        return self.list_binary_names(ROLE_CONTROL_PLANE if self.control_planes else ROLE_MEMBER)
+
+    @property
+    def binary_architecture(self) -> str:
+        """The architecture of the binaries as ``uname -m`` prints it, or "" if the bundles install none."""
+        return next((file.architecture for file in self.list_executables(ROLE_MEMBER)), "")
+
+    def list_binary_names(self, role: Role) -> tuple[str, ...]:
+        """Return the names of the binaries that hosts with ``role`` need. Control planes need all of them."""
+        if role == ROLE_CONTROL_PLANE:
+            return tuple(BINARY_FIELDS)
+        unneeded = ("kubectl",) if self.manifest == "kubeadm" else ("kubectl", "kubeadm")
+        return tuple(name for name in BINARY_FIELDS if name not in unneeded)
+
+    def list_executables(self, role: Role) -> tuple[Executable, ...]:
+        """Return the binaries that bundles install on hosts with ``role``, sorted by name."""
+        if self.binaries is None:
+            return ()
+        names = self.list_binary_names(role)
+        return tuple(file for file in self.binaries.executables if file.name in names)
 
     @property
     def metrics_file(self) -> str | None:

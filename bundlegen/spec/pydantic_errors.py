@@ -20,6 +20,7 @@ _SYNONYMS: Final = {
     "kubernetesVersion": ("version", "k8sversion"),
     "hosts": ("nodes", "members", "machines"),
     "certificate": ("cert", "crt"),
+    "binaries": ("downloads", "packages"),
     "encryptionAlgorithm": ("algorithm",),
     "certificateValidityPeriod": ("validity",),
     "containerRuntimeEndpoint": ("crisocket",),
@@ -72,6 +73,8 @@ def _describe_error(
     match error_type:
         case "rejected":
             return str(context["message"]), str(context["hint"])
+        case "missing" if path[0] == "binaries":
+            return "is missing", "to download it and get the line to add, run the script from: bundlegen downloads SPEC"
         case "missing":
             example = "prod-etcd" if path == ("name",) else _EXAMPLES.get(field, "")
             return "is missing", _HOSTS_HINT if path == ("hosts",) else f"add {field}: {example}"

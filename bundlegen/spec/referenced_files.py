@@ -1,4 +1,4 @@
-"""Lookup and validation of the files that a specification refers to: CA files, allowed signers and images."""
+"""Lookup and validation of the files that a specification refers to: CAs, signers, binaries and images."""
 
 from __future__ import annotations
 
@@ -156,6 +156,29 @@ def _diagnose_file(file: Path) -> tuple[str, str] | None:
             hint = "check the path, which is relative to the specification"
         return f"{escaped_path} {message}", hint
     return (f"{escaped_path} is empty", "replace it with a valid file") if is_empty else None
+
+
+def resolve_binaries(
+    result: ValidationResult, cluster: Cluster, directory: Path
+) -> tuple[Cluster, tuple[SpecFinding, ...]]:
+    """Check that the needed files of the ``binaries`` section exist, and make their paths absolute.
+
+    Returns:
+        The updated cluster and the problems with the files.
+    """
+    binaries = cluster.binaries
+    if binaries is None:
+        return cluster, ()
+    paths = {field: directory / name for field, name in binaries.select_paths(cluster.binary_names).items()}
+    problems = [
+        SpecFinding(("binaries", field), *diagnosis)
+        for field, file in paths.items()
+        if result.is_valid(("binaries", field)) and (diagnosis := _diagnose_file(file))
+    ]
+    if binaries.executables:
+        problems.append(SpecFinding(("binaries", "executables"), "unknown field", "remove it"))
+    binaries = binaries.model_copy(update={field: str(file) for field, file in paths.items()})
+    return cluster.model_copy(update={"binaries": binaries}), tuple(problems)
 
 
 def resolve_image_archives(

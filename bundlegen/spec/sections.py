@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import cache
 from typing import Any, ClassVar, Final, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 from pydantic.alias_generators import to_camel
+from pydantic.json_schema import SkipJsonSchema
 
-from bundlegen.layout import ROLE_CONTROL_PLANE
+from bundlegen.layout import BINARY_FIELDS, ROLE_CONTROL_PLANE
 from bundlegen.spec.types import (
     ApiEndpoint,
     CalendarExpression,
+    Executables,
     Fingerprint,
     HostName,
     HostPath,
@@ -51,8 +53,8 @@ class SpecSection(BaseModel):
 
 @cache
 def field_names_by_alias(model: type[BaseModel]) -> Mapping[str, str]:
-    """Map the YAML names of a model's fields to their Python names."""
-    return {info.alias or name: name for name, info in model.model_fields.items()}
+    """Map the YAML names of a model's fields to their Python names. Fields that users cannot set are left out."""
+    return {info.alias or name: name for name, info in model.model_fields.items() if name != "executables"}
 
 
 class CaFiles(SpecSection):
@@ -119,6 +121,25 @@ class Trust(SpecSection):
         max_length=100,
         description="The lines of an allowed signers file, as an inline alternative to allowedSigners.",
     )
+
+
+class Binaries(SpecSection):
+    """The upstream release files to install on the hosts, which then need no packages. See `bundlegen downloads`."""
+
+    kubelet: LocalPath = Field(description="The kubelet binary, relative to the specification.")
+    kubeadm: LocalPath | None = Field(
+        default=None, description="The kubeadm binary. Not needed with `manifest: rendered` and no control planes."
+    )
+    kubectl: LocalPath | None = Field(default=None, description="The kubectl binary. Only control planes need it.")
+    containerd: LocalPath = Field(description="containerd's release archive (.tar.gz), relative to the specification.")
+    runc: LocalPath = Field(description="The runc binary, relative to the specification.")
+    # A build fills this in from the files. Bundles and the history record it instead of the paths.
+    executables: SkipJsonSchema[Executables] = ()
+
+    def select_paths(self, names: Iterable[str]) -> dict[str, str]:
+        """Return the paths of the release files that provide the binaries called ``names``, by field."""
+        fields = {BINARY_FIELDS[name] for name in names}
+        return {field: path for field, path in self if field in fields and path is not None}
 
 
 class ControlPlaneHost(SpecSection):

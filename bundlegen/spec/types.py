@@ -12,9 +12,9 @@ import math
 import re
 from collections.abc import Callable
 from datetime import timedelta
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, NamedTuple
 
-from pydantic import AfterValidator, BeforeValidator, PlainSerializer, WithJsonSchema
+from pydantic import AfterValidator, BeforeValidator, PlainSerializer, PlainValidator, WithJsonSchema
 from pydantic_core import PydanticCustomError
 
 from bundlegen import addresses, durations
@@ -28,6 +28,7 @@ from bundlegen.addresses import (
     validate_dns_name,
 )
 from bundlegen.kubernetes import RELEASES_BY_MINOR, SUPPORTED_VERSION_RANGE
+from bundlegen.layout import BINARY_FIELDS
 from bundlegen.spec import signers, systemd_calendar
 
 _PATH: Final = "/[A-Za-z0-9._+@/-]*"
@@ -39,6 +40,7 @@ _LABEL: Final = "[a-z0-9]([a-z0-9-]*[a-z0-9])?"
 _REGISTRY: Final = "[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?(:[0-9]{1,5})?"
 _REPOSITORY: Final = rf"{_REGISTRY}(/[a-z0-9]+((\.|_{{1,2}}|-+)[a-z0-9]+)*)*"
 _VERSION: Final = r"v?([0-9]{1,3})\.([0-9]{1,3})\.([0-9]{1,3})"
+_EXECUTABLE: Final = r"[a-z0-9-]+ (v[0-9]\.[0-9]{1,2}\.[0-9]{1,3})? [a-z0-9_]{1,16} [1-9][0-9]{0,9} [0-9a-f]{64}"
 _FINGERPRINT_COMMAND: Final = "openssl x509 -in ca.crt -noout -fingerprint -sha256"
 _EXAMPLE_SOCKET: Final = "unix:///run/containerd/containerd.sock"
 _SOCKET_PATH_MAX: Final = 107
@@ -177,6 +179,50 @@ def _validate_local_path(text: str) -> str:
     if not text.isprintable():
         raise invalid_value_error(text, "contains a control character", "rename the file")
     return text
+
+
+class Executable(NamedTuple):
+    """The identity of a binary that bundles install.
+
+    Attributes:
+        name: The file name on the host, such as ``kubelet``.
+        version: The version, such as ``v1.34.3``, or "" if the file does not reveal it.
+        architecture: The architecture, as ``uname -m`` prints it.
+        size: The size in bytes.
+        sha256: The checksum of the content.
+    """
+
+    name: str
+    version: str
+    architecture: str
+    size: int
+    sha256: str
+
+    @property
+    def label(self) -> str:
+        """The version and the start of the checksum, for messages."""
+        return f"{self.version or 'unknown version'} (SHA-256 {self.sha256[:12]})"
+
+
+def _parse_executables(value: Any) -> tuple[Executable, ...]:
+    """Parse the list of binaries in a canonical specification. It is sorted by name and has one architecture."""
+    error = InvalidValueError("is not a valid list of binaries", "remove this field; bundlegen fills it in")
+    try:
+        files = tuple(Executable(**item) for item in value)
+    except TypeError:
+        raise error from None
+    for file in files:
+        has_valid_types = tuple(map(type, file)) == (str, str, str, int, str)
+        if not has_valid_types or not _fullmatch(_EXECUTABLE, " ".join(map(str, file))):
+            raise error
+    names = [file.name for file in files]
+    if names != sorted(BINARY_FIELDS.keys() & names) or len({file.architecture for file in files}) > 1:
+        raise error
+    return files
+
+
+def _dump_executables(files: tuple[Executable, ...]) -> list[dict[str, Any]]:
+    return [file._asdict() for file in files]
 
 
 def _validate_runtime_endpoint(text: str) -> str:
@@ -335,6 +381,11 @@ ApiEndpoint = Annotated[str, *_string_annotations(addresses.canonical_endpoint, 
 MachineID = Annotated[str, *_string_annotations(_validate_machine_id, _MACHINE_ID, "0f4e1a5c9be64b0e8a3d3c1f7a2b4c6d")]
 HostPath = Annotated[str, *_string_annotations(_validate_host_path, _PATH)]
 HostFile = Annotated[str, *_string_annotations(_validate_host_file, _PATH.replace("*", "+"))]
+Executables = Annotated[
+    tuple[Executable, ...],
+    PlainValidator(_as_pydantic_validator(_parse_executables)),
+    PlainSerializer(_dump_executables),
+]
 LocalPath = Annotated[str, *_string_annotations(_validate_local_path, minLength=1)]
 RuntimeEndpoint = Annotated[str, *_string_annotations(_validate_runtime_endpoint, f"unix://{_PATH.replace('*', '+')}")]
 ImageRepository = Annotated[

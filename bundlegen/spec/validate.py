@@ -16,7 +16,7 @@ from pydantic import ValidationError
 
 from bundlegen.errors import Problem, SpecError
 from bundlegen.spec import rules_control_plane, rules_etcd, rules_hosts, rules_kubelet, rules_paths
-from bundlegen.spec.finding import FieldPath, SpecFinding
+from bundlegen.spec.finding import FieldPath, Rule, SpecFinding
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.pydantic_errors import translate_pydantic_error
 
@@ -95,7 +95,12 @@ def validate_spec(
     if repaired.get("backup", "") is None:
         hint = "use backup: {} for daily snapshots, or remove the line"
         problems.append(SpecFinding(("backup",), "has no value, so no snapshots are scheduled", hint, is_warning=True))
-    for rule in _RULES:
+    rules: tuple[Rule, ...] = _RULES
+    if cluster.binaries is not None:
+        from bundlegen.spec import rules_binaries  # Imported lazily to keep startup fast.
+
+        rules += rules_binaries.RULES
+    for rule in rules:
         problems.extend(
             finding
             for finding in rule(cluster)
@@ -147,6 +152,8 @@ def _replace_invalid_field(data: dict[str, Any], path: FieldPath) -> None:
             data["images"][position] = "placeholder"
         case ("controlPlane", *_):
             data.pop("controlPlane", None)
+        case ("binaries", "kubelet" | "containerd" | "runc" as field):
+            data["binaries"][field] = "placeholder"
         case ("pki", "ca", *_):
             data["pki"].pop("ca", None)
         case ("kubelet", "extraConfig", *_):

@@ -23,7 +23,10 @@ HISTORY_FORMAT: Final = 2
 COMPACT_FORMAT: Final = max(3, HISTORY_FORMAT)
 """The format of a change that 0.3 cannot read: a large cluster's (see ``compact_members``), or one that uses a field in
 :data:`FORMAT_3_SPEC_FIELDS`. It exists only on disk."""
-FORMAT_3_SPEC_FIELDS: Final[tuple[tuple[str, ...], ...]] = (("pki", "keys"),)
+FORMAT_3_SPEC_FIELDS: Final[tuple[tuple[str, ...], ...]] = (
+    ("binaries",),
+    ("pki", "keys"),
+)
 """The paths of the specification fields that were added in 0.4. A recorded specification omits them if unset."""
 FIRST_CHANGE_NUMBER: Final = 1
 _FORMAT_3_MARKER: Final = re.compile(rb'"format"\s*:\s*3')

@@ -67,6 +67,7 @@ def check_bundle_contents(bundle: Bundle) -> BundleCheckResult:
         return BundleCheckResult(bundle, None, (*faults, str(error)))
     faults += _check_files(bundle, plan)
     faults += _check_images(bundle)
+    faults += _check_binaries(bundle, plan)
     faults += _check_pki(bundle, plan)
     faults += _check_misplaced_keys(bundle)
     return BundleCheckResult(bundle, plan, tuple(faults))
@@ -159,6 +160,19 @@ def _check_images(bundle: Bundle) -> Iterator[str]:
     for name, result in sorted(bundle.images_by_archive.items()):
         if isinstance(result, str):
             yield f"{layout.IMAGES_DIR}/{name} {result}"
+
+
+def _check_binaries(bundle: Bundle, plan: BundlePlan) -> Iterator[str]:
+    """Check that a bundle carries all of its host's binaries or none, and that they are what it declares."""
+    expected = {file.name: file for file in plan.specification.cluster.list_executables(plan.role)}
+    if bundle.binaries or bundle.is_base or plan.position.operation == layout.FIRST_CHANGE:
+        for name in sorted(expected.keys() - bundle.binaries.keys()):
+            yield f"{layout.binary_path(name)} is missing from the payload"
+    for name, result in sorted(bundle.scanned_binaries.items()):
+        if isinstance(result, str):
+            yield f"{layout.binary_path(name)} {result}"
+        elif result != expected.get(name, result):
+            yield f"{layout.binary_path(name)} is not the file that {layout.SPEC_FILE} describes"
 
 
 def _check_pki(bundle: Bundle, plan: BundlePlan) -> Iterator[str]:

@@ -18,8 +18,9 @@ from typing import IO, Final, NamedTuple
 
 from bundlegen import layout
 from bundlegen.bundle.conf import apply_legacy_defaults, find_missing_keys
-from bundlegen.bundle.pieces import PayloadPiece
+from bundlegen.bundle.pieces import PayloadPiece, render_binary_index
 from bundlegen.errors import VerificationError
+from bundlegen.spec.types import Executable
 from bundlegen.system.files import open_regular_file
 from bundlegen.verify import image_index
 from bundlegen.verify.image_index import ImageIndexEntry
@@ -64,10 +65,12 @@ class Bundle:
         pieces: The sizes and checksums of the compressed pieces.
         images: The locations of the image archives, either in this bundle or in the shared image file.
         images_by_archive: The scan result for each embedded image archive. Empty unless a scan was requested.
+        binaries: The piece of each binary that the bundle carries, by name.
+        scanned_binaries: The identity of each of them, or an error message. Empty unless a scan was requested.
         conf: The values of bundle.conf.
         manifest: The lines of MANIFEST.
         digest: The checksum of MANIFEST.
-        files: The content of every file except image archives, by payload path.
+        files: The content of every file except image archives and binaries, by payload path.
         sizes: The size of every file, by payload path.
         sealed: The destinations of the files that are included only in encrypted form.
     """
@@ -80,6 +83,8 @@ class Bundle:
     pieces: tuple[PayloadPiece, ...]
     images: tuple[ImageIndexEntry, ...]
     images_by_archive: Mapping[str, ImageScanResult]
+    binaries: Mapping[str, PayloadPiece]
+    scanned_binaries: Mapping[str, Executable | str]
     conf: Mapping[str, str]
     manifest: tuple[ManifestLine, ...]
     digest: str
@@ -114,7 +119,7 @@ class Bundle:
         return frozenset(line.destination for line in self.manifest)
 
     def content(self, destination: str) -> bytes | None:
-        """Return the content of a file, or None if the file is absent, sealed, or an image archive."""
+        """Return the content of a file, or None if the file is absent, sealed, a binary or an image archive."""
         return self.files.get(layout.payload_path(destination))
 
 
@@ -160,7 +165,8 @@ def _parse_bundle(
     file_digest = hashlib.sha256(stub)
     contents = PayloadContents(status.st_size, look_into_images)
     pieces, position = [], stub_length
-    archives: list[str] = []
+    archives: list[tuple[str, PayloadPiece]] = []
+    binaries: dict[str, PayloadPiece] = {}
     for number, (size, expected) in enumerate(zip(sizes, checksums, strict=True), start=1):
         stream.seek(position)
         position += size
@@ -170,7 +176,13 @@ def _parse_bundle(
         pieces.append(
             PayloadPiece(size, expected, unpack_piece(reader, contents, headers_only=headers_only, save=save))
         )
-        archives += _list_piece_archives(path, number, contents.sizes.keys() - paths_before)
+        archive, binary = _identify_piece(path, number, contents.sizes.keys() - paths_before)
+        if binary:
+            binaries[binary] = pieces[-1]
+        elif archive and binaries:
+            raise _damaged_error(path, "it has an image archive in the wrong place")
+        elif archive:
+            archives.append((archive, pieces[-1]))
         if headers_only:
             continue
         reader.drain()
@@ -184,9 +196,12 @@ def _parse_bundle(
     sealed = _find_sealed_files(conf, manifest)
     _require_manifest_matches(path, manifest, sealed, contents)
     try:
-        images = image_index.parse_image_index(contents.files, conf, list(zip(archives, pieces[1:], strict=True)))
+        images = image_index.parse_image_index(contents.files, conf, archives)
     except ValueError as error:
         raise _damaged_error(path, str(error)) from error
+    binary_index = render_binary_index(binaries.items(), sum(piece.size for _, piece in archives))
+    if contents.files.get(layout.BINARY_PIECES) != (binary_index or None):
+        raise _damaged_error(path, f"{layout.BINARY_PIECES} does not match the embedded binaries")
     return Bundle(
         path=path,
         size=status.st_size,
@@ -198,6 +213,8 @@ def _parse_bundle(
         images_by_archive={
             name.removeprefix(f"{layout.IMAGES_DIR}/"): result for name, result in contents.images.items()
         },
+        binaries=binaries,
+        scanned_binaries=contents.binaries,
         conf=conf,
         manifest=manifest,
         digest=digest,
@@ -238,18 +255,21 @@ def _parse_piece_list(path: Path, stub: bytes) -> tuple[list[int], list[str]]:
     return [int(size) for size in sizes[1].split()], checksums[1].decode().split()
 
 
-def _list_piece_archives(path: Path, number: int, names: AbstractSet[str]) -> list[str]:
-    """Return the names of the image archives among the files of a piece.
+def _identify_piece(path: Path, number: int, names: AbstractSet[str]) -> tuple[str, str]:
+    """Return the name of the image archive and that of the binary in a piece. At least one of them is empty.
 
     Raises:
-        VerificationError: The first piece contains an image archive, or a later piece is not exactly one image archive.
+        VerificationError: The first piece contains either, or a later piece is not exactly one of the two.
     """
     archives = sorted(name.removeprefix(f"{layout.IMAGES_DIR}/") for name in names if layout.is_image_archive(name))
-    if number == 1 and archives:
-        raise _damaged_error(path, "it has an image archive in the wrong place")
-    if number > 1 and not len(names) == len(archives) == 1:
-        raise _damaged_error(path, f"payload section {number} must contain one image archive and nothing else")
-    return archives
+    binaries = list(filter(None, map(layout.parse_binary_name, names)))
+    if number == 1 and (archives or binaries):
+        raise _damaged_error(path, f"it has {'an image archive' if archives else 'a binary'} in the wrong place")
+    if number > 1 and not len(names) == len(archives) + len(binaries) == 1:
+        raise _damaged_error(
+            path, f"payload section {number} must contain one image archive or binary and nothing else"
+        )
+    return "".join(archives), "".join(binaries)
 
 
 def _load_conf(path: Path, content: bytes) -> dict[str, str]:
@@ -323,7 +343,8 @@ def _require_manifest_matches(
     """Raise VerificationError unless MANIFEST and the payload have the same files with the same checksums."""
     listed = {layout.payload_path(line.destination): line.sha256 for line in manifest if line.destination not in sealed}
     for name in sorted(listed.keys() | contents.sizes.keys()):
-        if name not in contents.sizes:
+        # MANIFEST lists the binaries even if the bundle does not carry them.
+        if name not in contents.sizes and not layout.parse_binary_name(name):
             raise _damaged_error(path, f"{name} is listed in {layout.MANIFEST} but is missing from the payload")
         if name not in listed:
             raise _damaged_error(path, f"{name} is not listed in {layout.MANIFEST}")

@@ -21,6 +21,7 @@ from bundlegen.bundle.bundle_plan import (
     IMAGE_PIECES_DESCRIPTION,
     SEALED_SUFFIX,
     BundlePlan,
+    build_binary_index_entry,
     plan_bundle,
 )
 from bundlegen.bundle.conf import parse_members
@@ -69,7 +70,9 @@ def reconstruct_bundle_plan(bundle: Bundle) -> BundlePlan:
     if isinstance(host, HostSpec) and not registry.get_operation(metadata.position.operation).creates_cluster:
         renderer = renderer.with_bootstrap_configs({host.name: _read_valid_bootstrap_config(bundle, cluster, host)})
     pki_entries = () if host is None else _copy_pki_entries(bundle, cluster, host)
-    copied_entries = (*pki_entries, *_build_image_entries(bundle, images_by_archive))
+    copied_entries = [*pki_entries, *_build_image_entries(bundle, images_by_archive)]
+    if bundle.binaries:
+        copied_entries.append(build_binary_index_entry(bundle.files[layout.BINARY_PIECES]))
     return replace(plan_bundle(host, renderer, metadata, copied_entries), specification=spec)
 
 

@@ -16,9 +16,11 @@ from dataclasses import dataclass, field
 from typing import IO, Final, TypeAlias
 
 from bundlegen import layout
+from bundlegen.addresses import InvalidValueError
 from bundlegen.bundle import pieces
 from bundlegen.images.archive import read_images_from_blocks
 from bundlegen.images.contents import Image, ImageError
+from bundlegen.spec.types import Executable
 
 _BLOCK_SIZE: Final = 1 << 20
 _MAX_NAME_LENGTH: Final = 4096
@@ -30,7 +32,7 @@ _UNPACK_ALLOWANCE_BYTES: Final = 256 << 20
 _MAX_COMPRESSION_RATIO: Final = 64
 
 ImageFileOpener: TypeAlias = Callable[[str], IO[bytes]]
-"""A callback that takes the payload path of an image archive and opens the file to write it to."""
+"""A callback that takes the payload path of an image archive or binary and opens the file to write it to."""
 ImageScanResult: TypeAlias = tuple[Image, ...] | str
 """The images in an archive, or an error message to be printed after the archive's name."""
 _gzip_member_cache: Final[dict[int, tuple[bytes, bytes]]] = {}
@@ -47,9 +49,10 @@ class PayloadContents:
 
     Attributes:
         size: The size of the compressed file, which limits how much data may be decompressed.
-        look_into_images: Whether to parse image archives and fill ``images``.
+        look_into_images: Whether to parse image archives and binaries, and fill ``images`` and ``binaries``.
         images: The scan result for each image archive, by payload path.
-        files: The content of every file except image archives, by payload path.
+        binaries: The identity of each binary, or an error message to be printed after its path, by name.
+        files: The content of every file except image archives and binaries, by payload path.
         sizes: The size of every file, by payload path.
         checksums: The SHA-256 of every file that was read completely, by payload path.
         directories: The directories in the payload.
@@ -60,6 +63,7 @@ class PayloadContents:
     size: int
     look_into_images: bool = False
     images: dict[str, ImageScanResult] = field(default_factory=dict)
+    binaries: dict[str, Executable | str] = field(default_factory=dict)
     files: dict[str, bytes] = field(default_factory=dict, repr=False)
     sizes: dict[str, int] = field(default_factory=dict)
     checksums: dict[str, str] = field(default_factory=dict)
@@ -162,7 +166,7 @@ def unpack_piece(
         piece: The piece to read.
         contents: The accumulator to update.
         headers_only: Stop after the header of the first file, without reading its content.
-        save: If given, opens the files to which image archives are written.
+        save: If given, opens the files to which image archives and binaries are written.
 
     Raises:
         PayloadError: The piece contains anything that bundlegen does not write.
@@ -226,16 +230,19 @@ def _read_tar_header(piece: PieceReader) -> tuple[str, int, bool] | None:
 def _read_file(
     piece: PieceReader, contents: PayloadContents, name: str, size: int, save: ImageFileOpener | None
 ) -> str:
-    """Consume the content of one file and return its SHA-256. An image archive is scanned, saved or only hashed."""
+    """Consume one file and return its SHA-256. An image archive or a binary is scanned, saved or only hashed."""
+    binary = layout.parse_binary_name(name)
     digest = hashlib.sha256()
     blocks = _read_blocks(piece, size, digest)
-    if not layout.is_image_archive(name):
+    if not binary and not layout.is_image_archive(name):
         if size > _MAX_FILE_BYTES:
             raise PayloadError(f"contains a file that is too large: {name[:200]}")
         contents.buffered_bytes += size
         if contents.buffered_bytes > _MAX_BUFFERED_BYTES:
             raise PayloadError("is too large, even without its images")
         contents.files[name] = b"".join(blocks)
+    elif contents.look_into_images and binary:
+        contents.binaries[binary] = _scan_binary(binary, blocks)
     elif contents.look_into_images:
         contents.images[name] = _scan_image_archive(blocks)
     elif save is not None:
@@ -255,6 +262,16 @@ def _read_blocks(piece: PieceReader, size: int, digest: hashlib._Hash) -> Iterat
         size -= len(block)
         digest.update(block)
         yield block
+
+
+def _scan_binary(name: str, blocks: Iterator[bytes]) -> Executable | str:
+    """Return the identity of a binary, or a message that explains why it is invalid."""
+    from bundlegen.binaries.elf import identify_executable  # Imported lazily to keep startup fast.
+
+    try:
+        return identify_executable(name, blocks)
+    except InvalidValueError as error:
+        return error.message
 
 
 def _scan_image_archive(blocks: Iterator[bytes]) -> ImageScanResult:

@@ -34,7 +34,12 @@ class Adopt(FoundingOperation):
         raise ConflictError(f"the store for {spec.name} already has a history: its latest change is {name}", hint=hint)
 
     def find_blockers(self, transition: Transition) -> Iterator[tuple[str, str]]:
-        """Require the CA that the running members trust."""
+        """Require the CA that the running members trust, and keep their kubelet and container runtime."""
+        if transition.cluster.binaries is not None:
+            yield (
+                "binaries is set, but the running members already have a kubelet and a container runtime",
+                "remove the binaries section; an adopted cluster keeps its packages",
+            )
         if transition.cluster.pki.ca_files is None:
             yield (
                 "pki.ca is not set, but the running members already trust a CA",

@@ -15,6 +15,7 @@ class Renew(Operation):
     can_be_skipped = True
     # Once all certificates have expired, a pending upgrade cannot run until they are renewed.
     tolerates_skipped = ("upgrade",)
+    installs_binaries = False
 
     def list_first_hosts(self, transition: Transition, requested: tuple[str, ...]) -> tuple[str, ...]:
         """Return the requested hosts."""

@@ -1,0 +1,1 @@
+"""The kubelet, kubeadm, kubectl, containerd and runc binaries that bundles can carry."""
