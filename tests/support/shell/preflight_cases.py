@@ -6,6 +6,7 @@ This table is the only place where tests assert the wording of these messages.
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from tests.support.shell.host_keys import with_host_keys
 from tests.support.shell.payload import CLUSTER_STATE_DIR, DAY, DROP_IN, PKI, POD_MANIFEST, Payload
 from tests.support.shell.sandbox import Sandbox
 
@@ -252,6 +253,7 @@ CASES = [
         _write_file(f"{DROP_IN_DIR}/99-local.conf", "[Service]\nExecStart=/bin/true\n"),
     ),
     Case("unfinished", "another bundle (change create) was interrupted", _leave_interrupted_journal),
+    Case("host-keys", "does not have the private keys", lambda _, payload: with_host_keys(payload)),
     Case("selinux", "SELinux is enforcing", _enforce_selinux, "warning"),
     Case("peers", "these hosts do not respond: infra1 (10.9.0.7)", _add_unreachable_peer, "warning"),
 ]
