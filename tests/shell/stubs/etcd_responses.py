@@ -24,3 +24,20 @@ DEFAULT_RESPONSES = {
     "/v3/maintenance/status": ("status", DEFAULT_STATUS),
     "/v3/maintenance/hashkv": ("hash", '{"header":{"revision":"42"},"hash":111,"compact_revision":"5"}'),
 }
+
+
+def convert_to_release(response, release):
+    """Return a parsed response of etcd 3.5 with the differences that were seen in etcd 3.6.14 and 3.7.1."""
+    minor = f"{release.rpartition('.')[0]}.0"
+    if "etcdserver" in response:
+        return {"etcdserver": release, "etcdcluster": minor, "storage": minor}
+    if "dbSize" in response:
+        added = {"storageVersion": minor, "dbSizeQuota": "2147483648", "downgradeInfo": {}}
+        return response | {"version": release} | added
+    if "hash" in response:
+        return response | {"hash_revision": "42"}
+    if "health" in response:
+        return {"health": response["health"], "reason": response.get("reason", "")}
+    if "code" in response:
+        return {"code": response["code"], "message": response["message"]}
+    return response

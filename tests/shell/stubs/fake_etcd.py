@@ -18,6 +18,7 @@ Files in /var/stub:
     refuse-VERB: One line per upcoming request: an error code and message, or `drop` to apply it without responding.
     auth: If it is not empty, the gateway refuses all requests, as it does after `etcdctl auth enable`.
     metrics: Additional lines for /metrics. The word INCREASING stands for a value that grows.
+    release: A version such as 3.6.14, whose response formats all members use instead of those of 3.5.
     stale: If it exists, certificates are no longer reloaded.
     mismatches: Gets one line for each connection that failed because a key did not match its certificate.
 """
@@ -35,7 +36,7 @@ import time
 
 import member_list  # type: ignore[import-not-found]  # A sibling module in the sandbox.
 import wal  # type: ignore[import-not-found]  # A sibling module in the sandbox.
-from etcd_responses import DEFAULT_RESPONSES, DEFAULT_VERSION, REASONS, UNKNOWN_FLAG_ERROR  # type: ignore[import-not-found]  # A sibling module in the sandbox.
+from etcd_responses import DEFAULT_RESPONSES, DEFAULT_VERSION, REASONS, UNKNOWN_FLAG_ERROR, convert_to_release  # type: ignore[import-not-found]  # A sibling module in the sandbox.
 
 AUTH_REFUSAL = "CommonName of client sending a request against gateway will be ignored and not used as expected\n"
 STUB = pathlib.Path("/var/stub")
@@ -64,6 +65,13 @@ def mode():
     return configured if configured != "elects" else "healthy" if member_list.has_quorum(members, address) else "mute"
 
 
+def in_release_format(body):
+    release_file = STUB / "release"
+    if not release_file.exists() or not body.startswith("{"):
+        return body
+    return json.dumps(convert_to_release(json.loads(body), release_file.read_text()), separators=(",", ":"))
+
+
 def active_alarms():
     """Return the cluster's alarms as [member ID, type] pairs."""
     file = STUB / "alarms"
@@ -82,7 +90,7 @@ def handle_alarm_request(request):
 
 def cluster_version():
     """Return the cluster version metric. As in etcd, a previous version remains with the value 0."""
-    match = re.search(r'"etcdcluster":"(3\.\d+)', setting("version") or DEFAULT_VERSION)
+    match = re.search(r'"etcdcluster":"(3\.\d+)', in_release_format(setting("version") or DEFAULT_VERSION))
     version = 'etcd_cluster_version{cluster_version="%s"} %d\n'
     return version % ("3.4", 0) + version % (match[1], 1) if match else ""
 
@@ -120,7 +128,7 @@ class Handler(socketserver.StreamRequestHandler):
         self.wfile.write("\r\n".join((f"HTTP/1.0 {status} {REASONS[status]}", *headers, "", "")).encode())
 
     def reply(self, status, body):
-        data = body.encode()
+        data = in_release_format(body).encode()
         self.begin(status, f"Content-Length: {len(data)}")
         self.wfile.write(data)
 
