@@ -18,4 +18,6 @@ ports:
 pki:
   caKeyHost: none
   encryptionAlgorithm: ECDSA-P256
+etcd:
+  imageTag: 3.6.14-0
 manifest: rendered

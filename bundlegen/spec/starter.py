@@ -14,6 +14,11 @@ from bundlegen.system.jinja import get_jinja_environment
 
 DEFAULT_CLUSTER_NAME: Final = "etcd"
 KUBERNETES_VERSION: Final = "v1.35.9"
+ETCD_TAG: Final = "3.6.14-0"
+"""An image without the advisories that affect kubeadm's default. It works with every supported Kubernetes version.
+
+Source: pull request 9771 in kubernetes/k8s.io published etcd 3.6.14 at registry.k8s.io.
+"""
 TEMPLATE: Final = "cluster.yaml.j2"
 
 
@@ -51,6 +56,7 @@ def render_starter_spec(arguments: Sequence[str], name: str | None = None) -> st
     return template.render(
         name=cluster_name,
         version=KUBERNETES_VERSION,
+        etcd_tag=ETCD_TAG,
         oldest_version=f"1.{OLDEST_MINOR}",
         newest_version=f"1.{NEWEST_MINOR}",
         hosts=result.cluster.hosts,

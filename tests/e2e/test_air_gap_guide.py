@@ -19,6 +19,7 @@ import pytest
 import yaml
 
 from bundlegen import __version__
+from bundlegen.spec.starter import ETCD_TAG
 from tests.e2e.rig import images, machine
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.host import Host
@@ -76,7 +77,7 @@ def registry_mirror(session: Session, archives: tuple[Path, ...], workdir: Path,
     argv = session.entering([images.registry_program(), "serve", str(workdir / "registry.yml")])
     with subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as registry:
         try:
-            for archive, image in zip(archives, (binaries.etcd_image, binaries.pause_image), strict=True):
+            for archive, image in zip(archives, (f"{UPSTREAM}/etcd:{ETCD_TAG}", binaries.pause_image), strict=True):
                 _push(session, archive, f"{REGISTRY}/{image.partition('/')[2]}")
             yield
         finally:

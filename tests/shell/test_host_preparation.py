@@ -1,10 +1,14 @@
-"""Host preparation commands from docs/getting-started.md and docs/air-gap.md, run exactly as printed."""
+"""Host preparation commands from the manual, run exactly as printed."""
 
+import configparser
 import json
+import re
 
-from bundlegen.kubernetes import RELEASES_BY_MINOR
-from bundlegen.spec.starter import KUBERNETES_VERSION
-from tests.support.manual import read_code_blocks
+import pytest
+
+from bundlegen.kubernetes import NEWEST_MINOR, RELEASES_BY_MINOR
+from bundlegen.spec.starter import ETCD_TAG, KUBERNETES_VERSION
+from tests.support.manual import PAGES, read_code_blocks
 from tests.support.shell.payload import Payload
 from tests.support.shell.preflight_cases import enable_swap
 
@@ -49,6 +53,31 @@ def test_new_host_passes_preflight_after_the_documented_commands(host):
     result = host.execute("/bin/bash", "-euc", printed, env={"PATH": "/usr/local/sbin:/usr/bin:/bin"})
     assert result.returncode == 0, result.stderr
     assert failed_checks(host) == set()
+    assert f"registry.k8s.io/etcd:{ETCD_TAG}" in host.read_stub("images").split()
+
+
+def test_signing_key_always_comes_from_the_newest_repository():
+    """When the key was last extended, the repositories without new releases kept the expired copy."""
+    text = "".join(page.read_text() for page in PAGES.values())
+    minors = re.findall(r"/v1\.(\d+)/(?:deb/Release|rpm/repodata/repomd\.xml)\.key", text)
+    assert set(minors) == {str(NEWEST_MINOR)}
+
+
+@pytest.mark.long("only stubs of dnf and firewalld are available")
+def test_distribution_commands_replace_the_key_and_add_the_rpm_repository(host):
+    logging_stubs = dict.fromkeys(("dnf", "firewall-cmd", "systemctl"), 'echo "${0##*/} $*" >> /var/stub/calls')
+    for name, text in (STUB_COMMANDS | logging_stubs).items():
+        host.write(f"/usr/local/sbin/{name}", f"#!/bin/bash\n{text}\n").chmod(0o755)
+    key = host.write("/etc/apt/keyrings/kubernetes.gpg", "expired")
+    host.path("/etc/yum.repos.d").mkdir()
+    printed = "".join(block.text for block in read_code_blocks("hosts.md") if block.kind == "sh online")
+    result = host.execute("/bin/bash", "-euc", printed, env={"PATH": "/usr/local/sbin:/usr/bin:/bin"})
+    assert result.returncode == 0, result.stderr
+    assert key.read_text() == "key\n"
+    repositories = configparser.ConfigParser()
+    repositories.read(host.path("/etc/yum.repos.d/kubernetes.repo"))
+    assert repositories["kubernetes"]["baseurl"].endswith(f"/v1.{DOCUMENTED_MINOR}/rpm/")
+    assert "--disableexcludes=kubernetes kubelet kubeadm\n" in host.read_stub("calls")
 
 
 def test_air_gap_commands_download_and_install_packages(host):

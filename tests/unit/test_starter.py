@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 import re
+from datetime import date
 from pathlib import Path
 
 import pytest
 
 from bundlegen.errors import UsageError
+from bundlegen.kubernetes import RELEASES_BY_MINOR
+from bundlegen.spec.advisories import list_version_warnings
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import Cluster
-from bundlegen.spec.starter import render_starter_spec
+from bundlegen.spec.starter import KUBERNETES_VERSION, render_starter_spec
 
 GUIDE = ["infra0=10.0.0.6", "infra1=10.0.0.7", "infra2=10.0.0.8"]
 
@@ -28,6 +31,17 @@ def test_starter_is_valid(tmp_path: Path) -> None:
         ("infra1", "10.0.0.7"),
         ("infra2", "10.0.0.8"),
     ]
+
+
+def test_starter_has_no_version_warnings_at_the_time_of_release(tmp_path: Path) -> None:
+    assert list_version_warnings(load_text(tmp_path, render_starter_spec(GUIDE)), date(2027, 1, 1)) == []
+
+
+def test_starter_is_valid_with_the_oldest_and_newest_kubernetes(tmp_path: Path) -> None:
+    """Users replace the version with that of their hosts, and keep the etcd tag."""
+    for minor in (min(RELEASES_BY_MINOR), max(RELEASES_BY_MINOR)):
+        text = render_starter_spec(GUIDE).replace(KUBERNETES_VERSION, f"v1.{minor}.1")
+        assert load_text(tmp_path, text).kubernetes.minor == minor
 
 
 def test_commented_out_values_equal_the_defaults(tmp_path: Path) -> None:
