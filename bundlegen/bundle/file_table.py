@@ -91,9 +91,12 @@ def _declare_wrapper(name: str, roles: tuple[layout.Role, ...]) -> FileDeclarati
     )
 
 
-RESTARTS_RUNTIME: Final = Restart("etcd", "containerd and kubelet restart too, and must be able to start etcd")
+_RESTARTS_RUNTIME: Final = Restart("etcd", "containerd and kubelet restart too, and must be able to start etcd")
 BINARY_FILES: Final[tuple[FileDeclaration, ...]] = (
-    *(_declare_binary(name, RESTARTS_RUNTIME) for name in ("kubelet", "containerd", "containerd-shim-runc-v2", "runc")),
+    *(
+        _declare_binary(name, _RESTARTS_RUNTIME)
+        for name in ("kubelet", "containerd", "containerd-shim-runc-v2", "runc")
+    ),
     _declare_binary("kubeadm", Restart("pod", "kubeadm generates the static Pod manifest", manifest_mode="kubeadm")),
     _declare_binary("kubectl", NOT_READ_BY_SERVICES),
     _declare_binary("ctr", NOT_READ_BY_SERVICES),
@@ -105,7 +108,7 @@ BINARY_FILES: Final[tuple[FileDeclaration, ...]] = (
             destination=destination,
             mode=layout.MODE_PLAIN,
             description=description,
-            restart=RESTARTS_RUNTIME,
+            restart=_RESTARTS_RUNTIME,
             render=from_template(f"binaries/{destination.rpartition('/')[2]}.j2"),
             roles=_ALL_ROLES,
             is_enabled=_has_binaries,
@@ -127,6 +130,8 @@ BINARY_FILES: Final[tuple[FileDeclaration, ...]] = (
     ),
 )
 """The files that the ``binaries`` section adds."""
+RUNTIME_FILES: Final = frozenset(str(file.destination) for file in BINARY_FILES if file.restart == _RESTARTS_RUNTIME)
+"""The destinations of those that take effect only when containerd and kubelet restart."""
 
 FILES: Final[tuple[FileDeclaration, ...]] = (
     *BINARY_FILES,

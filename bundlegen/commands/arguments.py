@@ -50,6 +50,7 @@ class Arguments(NamedTuple):
     pki: Path = DEFAULT_PKI
     file: Path | None = None
     name: str | None = None
+    arch: str = ""
     change: str | None = None
     previous: Path | None = None
     existing: bool = False

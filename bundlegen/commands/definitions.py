@@ -142,6 +142,15 @@ COMMAND_DEFINITIONS: Final = {
             ),
         ),
         CommandDefinition(
+            "downloads",
+            "SPEC",
+            "print a script that downloads the binaries and images",
+            "Run the script on a machine with internet access. It downloads kubelet, kubeadm, containerd, runc and the "
+            "container images, checks their checksums, and prints the lines to add to the specification. The bundles "
+            "then install everything that a bare host needs.",
+            ("--arch", "--quiet", "--verbose"),
+        ),
+        CommandDefinition(
             "images",
             "SPEC...",
             "print commands that download the required container images",

@@ -39,7 +39,7 @@ JsonOutput = ImagesOutput
 def run(arguments: Arguments, console: Console) -> int:
     """Print the commands that download a cluster's container images for this machine's architecture."""
     cluster = load_existing_spec(arguments.spec).cluster
-    architecture = _detect_architecture()
+    architecture = detect_architecture()
     downloads: list[ImageDownload] = [
         {
             "image": image,
@@ -67,7 +67,7 @@ def format_download_commands(downloads: Iterable[ImageDownload]) -> str:
     return "\n".join(["mkdir -p images", *commands])
 
 
-def _detect_architecture() -> str:
+def detect_architecture() -> str:
     """Return Go's name for this machine's CPU architecture, or ``amd64`` if it is not a supported one."""
     machine = platform.machine()
     return next((goarch for goarch, uname in contents.UNAME_MACHINE_BY_GOARCH.items() if uname == machine), "amd64")

@@ -59,6 +59,7 @@ OPTIONS: Final = {
     for option in (
         Option("--name", "NAME", "name of the cluster", "etcd"),
         Option("--file", "FILE", "write to this new file instead of standard output"),
+        Option("--arch", "ARCH", "CPU architecture of the hosts: amd64, arm64, ppc64le or s390x", "this machine's"),
         Option("--output", "DIR", "output directory for bundles", "out"),
         Option("--pki", "DIR", "directory of the PKI stores", "pki"),
         Option("--change", "NAME", "change to rebuild or withdraw, such as 2-configure"),

@@ -20,12 +20,10 @@ from bundlegen.record.comparison import ComparedHost, HostDifference, ReplacedFi
 from bundlegen.record.difference_subject import PRESENT, CertificateField, DifferenceSubject, SubjectKind, parse_subject
 from bundlegen.system.text import format_timestamp
 from bundlegen.verify import certs
+from bundlegen.verify.reader import list_declared_binaries
 
 _PAYLOAD_ONLY_SETTINGS: Final = (conf.DIFF_LABELS["IMAGES_FILE"], conf.DIFF_LABELS["ARCHITECTURE"])
 _DOCUMENT_KINDS: Final = ("InitConfiguration", "ClusterConfiguration", "KubeletConfiguration", "Pod")
-_RUNTIME_FILES: Final = frozenset(
-    file.destination for file in file_table.BINARY_FILES if file.restart == file_table.RESTARTS_RUNTIME
-)
 _ALWAYS_COMPARED_BY_CHECKSUM: Final = (
     *(str(file.destination) for file in file_table.BINARY_FILES),
     layout.INSTALLER,
@@ -71,6 +69,7 @@ def diff_bundles(old: DiffInput, new: DiffInput) -> ComparedHost:
     """
     changes = (
         *_diff_conf(old.conf, new.conf),
+        *_diff_binary_versions(old, new),
         *_diff_members(old.conf["MEMBERS"], new.conf["MEMBERS"]),
         *_diff_certificates(old, new),
         *(difference for document in _Document for difference in _diff_document(document, old, new)),
@@ -86,7 +85,7 @@ def diff_bundles(old: DiffInput, new: DiffInput) -> ComparedHost:
 def list_restart_effects(files: Sequence[ReplacedFile]) -> list[restart_effects.RestartEffect]:
     """Return the effects of replacing ``files``. A new kubelet or container runtime also restarts kubelet."""
     effects = [file.effect for file in files]
-    if any(file.path in _RUNTIME_FILES and file.effect != restart_effects.NO_RESTART for file in files):
+    if any(file.path in file_table.RUNTIME_FILES and file.effect != restart_effects.NO_RESTART for file in files):
         effects.append("kubelet")
     return effects
 
@@ -109,6 +108,16 @@ def _diff_conf(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[HostD
     for key, label in conf.DIFF_LABELS.items():
         if old.get(key, "") != new.get(key, ""):
             yield _difference(SubjectKind.SETTING, label, old.get(key, ""), new.get(key, ""))
+
+
+def _diff_binary_versions(old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:
+    """Report the binaries whose version changes. ``_diff_files`` reports their checksums."""
+    old_versions, new_versions = (
+        {file.name: file.version or "unknown" for file in list_declared_binaries(bundle.destinations, bundle.content)}
+        for bundle in (old, new)
+    )
+    for name, old_version, new_version in _diff_mappings(old_versions, new_versions):
+        yield _difference(SubjectKind.SETTING, f"{name} version", old_version, new_version)
 
 
 def _diff_members(old: str, new: str) -> Iterator[HostDifference]:

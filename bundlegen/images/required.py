@@ -68,10 +68,15 @@ def archive_file_name(image: str) -> str:
     return re.sub(r"[^A-Za-z0-9._-]", "_", image) + ".tar"
 
 
+def get_download_source(image: str) -> str:
+    """Return the name under which an image can be downloaded."""
+    # k8s.gcr.io has been frozen since April 2023. Its successor serves the same images.
+    return re.sub(r"^k8s\.gcr\.io/", "registry.k8s.io/", image)
+
+
 def build_fetch_command(image: str, architecture: str) -> tuple[str, ...]:
     """Return the skopeo command that saves an image for a Go architecture into ``images/``."""
-    # k8s.gcr.io has been frozen since April 2023. Its successor serves the same images.
-    source = re.sub(r"^k8s\.gcr\.io/", "registry.k8s.io/", image)
+    source = get_download_source(image)
     return (
         *("skopeo", "copy", "--override-os", "linux", "--override-arch", architecture),
         *(f"docker://{source}", f"docker-archive:images/{archive_file_name(image)}:{image}"),

@@ -164,6 +164,9 @@ def derive_record_fields(
         "hosts": tuple(hosts),
         "base": base,
         "images": images,
+        "binaries": tuple(
+            schema.RecordBinary(**file._asdict()) for file in (cluster.binaries.executables if cluster.binaries else ())
+        ),
     }
 
 

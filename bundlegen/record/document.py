@@ -152,4 +152,21 @@ def _build_versions(change: ChangeRecord) -> tuple[Block, ...]:
     )
     if change.images:
         note += f" Every bundle also needs `{change.images.file}` ({text.format_size(change.images.size)})."
-    return (Table("Software used in this change", ("Component", "Version"), rows), Paragraph(note))
+    table = Table("Software used in this change", ("Component", "Version"), rows)
+    return (table, Paragraph(note), *_build_binaries(change))
+
+
+def _build_binaries(change: ChangeRecord) -> Iterator[Block]:
+    """Yield the table of the binaries, if bundlegen installs them, and a note on which bundles contain them."""
+    if not change.binaries:
+        return
+    rows = tuple((f"`{file.name}`", file.version or "unknown", f"`{file.sha256}`") for file in change.binaries)
+    caption = f"Binaries in {layout.BINARIES_DIR} ({change.binaries[0].architecture})"
+    yield Table(caption, ("Binary", "Version", "SHA-256"), rows)
+    carriers = [host.name for host in change.hosts if host.carries_binaries]
+    if len(carriers) == len(change.hosts):
+        yield Paragraph("Every bundle contains the binaries that its host needs.")
+    elif carriers:
+        yield Paragraph(f"Only the bundles for these hosts contain the binaries: {', '.join(carriers)}.")
+    else:
+        yield Paragraph("The host bundles do not contain the binaries, because this change does not replace them.")

@@ -68,6 +68,16 @@ class RecordFile(RecordModel):
     what: str = Field(description="a description of the file")
 
 
+class RecordBinary(RecordModel):
+    """A binary that the bundles install, such as kubelet."""
+
+    name: str
+    version: str = Field(description="the version, such as v1.34.3; empty if the file does not reveal it")
+    architecture: str = Field(description="the architecture, as uname -m prints it")
+    size: int
+    sha256: Sha256Hex
+
+
 class RecordPart(RecordModel):
     """A numbered part or a renamed copy of a file, for ticket systems that restrict attachments."""
 
@@ -94,6 +104,11 @@ class RecordBundle(RecordModel):
     payload_digest: Sha256Hex = Field(description="SHA-256 of the bundle's MANIFEST, which identifies it in receipts")
     parts: tuple[RecordPart, ...] = Field(description="the parts in order; empty if the file is not split")
     files: tuple[RecordFile, ...]
+
+    @property
+    def carries_binaries(self) -> bool:
+        """Whether the bundle contains the binaries, and not only their checksums."""
+        return any(file.path == layout.BINARY_PIECES for file in self.files)
 
 
 class RecordHostAddress(RecordModel):
@@ -210,6 +225,9 @@ class ChangeRecord(RecordModel):
     )
     images: SharedImages | None = Field(
         default=None, description="the shared image archive; null if the bundles contain their images or have none"
+    )
+    binaries: tuple[RecordBinary, ...] = Field(
+        default=(), description="the binaries on the hosts after the change; empty if the hosts have their own"
     )
     compared_with: RecordComparison | None = Field(description="the differences from an earlier change, or null")
     versions: dict[str, str]

@@ -13,7 +13,8 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from bundlegen.errors import Problem
-from bundlegen.spec.types import NO_HOST
+from bundlegen.spec.sections import Binaries
+from bundlegen.spec.types import NO_HOST, Executable
 from bundlegen.spec.validate import validate_spec
 
 if TYPE_CHECKING:
@@ -69,6 +70,14 @@ def filter_for_base(full_spec: Mapping[str, Any]) -> dict[str, Any]:
     """
     etcd = {field: value for field, value in full_spec["etcd"].items() if field != "initialClusterToken"}
     return {field: value for field, value in full_spec.items() if field not in _HOST_SPECIFIC_FIELDS} | {"etcd": etcd}
+
+
+def read_executables(content: bytes) -> tuple[Executable, ...]:
+    """Return the binaries that the specification file of a bundle lists, or none if that list is invalid."""
+    try:
+        return Binaries.model_validate(_parse_json_object(content).get("binaries")).executables
+    except ValueError:
+        return ()
 
 
 def serialize_spec(data: Mapping[str, Any]) -> bytes:

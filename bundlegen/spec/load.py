@@ -104,6 +104,9 @@ def load_spec(
     if is_adoption:
         tolerated |= {item: None for item in result.new_cluster_problems if item.path[:2] == ("etcd", "extraArgs")}
     findings = [*invalid_fields, *violations, *ca_problems, *trust_problems, *binary_problems, *image_problems]
+    if not with_images:
+        # `bundlegen downloads` is the remedy for an incomplete section, so it must be able to load one.
+        findings = [finding for finding in findings if finding.path[:1] != ("binaries",)]
     if errors := [finding for finding in findings if finding not in tolerated]:
         raise SpecError(_locate_findings(_attribute_to_causes(errors, tree), tree, path))
     warnings = (*tree.anchor_warnings, *result.warnings, *tolerated)

@@ -14,7 +14,7 @@ from bundlegen.record.schema import PlacedCertificate, RecordCertificate
 from bundlegen.system.text import format_size, format_table, format_timestamp, pluralize, sanitize_line
 from bundlegen.verify import certs, known_scripts
 from bundlegen.verify.check_bundle import BundleCheckResult
-from bundlegen.verify.reader import Bundle, ManifestLine
+from bundlegen.verify.reader import Bundle, ManifestLine, list_declared_binaries
 
 # These placeholders appear as keyFingerprint in the JSON output, so they must not change.
 UNREADABLE = "not a private key that can be read"
@@ -31,6 +31,15 @@ class _Image(TypedDict):
     size: int
     sha256: str
     file: str | None
+
+
+class _Binary(TypedDict):
+    name: str
+    version: str | None
+    architecture: str
+    size: int
+    sha256: str
+    carried: bool
 
 
 class _File(TypedDict):
@@ -56,6 +65,7 @@ class InspectOutput(TypedDict):
     installer: _Installer
     conf: dict[str, str]
     images: list[_Image]
+    binaries: list[_Binary]
     files: list[_File]
     certificates: list[InspectedCertificate]
 
@@ -110,6 +120,17 @@ def inspection_to_json(bundle: Bundle, now: datetime, result: BundleCheckResult)
             }
             for image in bundle.images
         ],
+        "binaries": [
+            {
+                "name": file.name,
+                "version": file.version or None,
+                "architecture": file.architecture,
+                "size": file.size,
+                "sha256": file.sha256,
+                "carried": file.name in bundle.binaries,
+            }
+            for file in list_declared_binaries(bundle.destinations, bundle.content)
+        ],
         "files": [_describe_file(line, fingerprints.get(line.destination)) for line in bundle.manifest],
         "certificates": [
             InspectedCertificate(
@@ -147,6 +168,11 @@ def format_inspection(bundle: Bundle, now: datetime, result: BundleCheckResult) 
         *(
             f"image {image.archive}: {format_size(image.size)} compressed, {image_location}, SHA-256 {image.sha256}"
             for image in bundle.images
+        ),
+        *(
+            f"binary {file.name} {file.version or '(unknown version)'} for {file.architecture}: "
+            f"{format_size(file.size)}, {'embedded' if file.name in bundle.binaries else 'not embedded'}"
+            for file in list_declared_binaries(bundle.destinations, bundle.content)
         ),
         "",
         format_table(

@@ -10,7 +10,7 @@ import os
 import re
 import stat
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -20,6 +20,7 @@ from bundlegen import layout
 from bundlegen.bundle.conf import apply_legacy_defaults, find_missing_keys
 from bundlegen.bundle.pieces import PayloadPiece, render_binary_index
 from bundlegen.errors import VerificationError
+from bundlegen.spec.canonical import read_executables
 from bundlegen.spec.types import Executable
 from bundlegen.system.files import open_regular_file
 from bundlegen.verify import image_index
@@ -121,6 +122,16 @@ class Bundle:
     def content(self, destination: str) -> bytes | None:
         """Return the content of a file, or None if the file is absent, sealed, a binary or an image archive."""
         return self.files.get(layout.payload_path(destination))
+
+
+def list_declared_binaries(
+    destinations: AbstractSet[str], read_content: Callable[[str], bytes | None]
+) -> tuple[Executable, ...]:
+    """Return the binaries that a bundle installs, carried or not, as its embedded specification describes them."""
+    if layout.binary_path("kubelet") not in destinations:
+        return ()
+    files = read_executables(read_content(layout.SPEC_FILE) or b"")
+    return tuple(file for file in files if layout.binary_path(file.name) in destinations)
 
 
 def read_bundle(

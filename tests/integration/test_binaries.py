@@ -6,6 +6,7 @@ import gzip
 import hashlib
 import io
 import json
+import re
 import shutil
 import tarfile
 import tomllib
@@ -77,6 +78,21 @@ def test_create_and_base_carry_the_binaries_and_verify(created: Path, tmp_path: 
     assert (tmp_path / "base/files/opt/bundlegen/bin/kubelet").read_bytes() == KUBELET
 
 
+def test_record_and_inspect_list_each_binary_with_version_and_checksum(created: Path) -> None:
+    change, checksum = created / "out/prod/create", hashlib.sha256(KUBELET).hexdigest()
+    kubelet = {
+        "name": "kubelet",
+        "version": VERSION,
+        "architecture": "x86_64",
+        "size": len(KUBELET),
+        "sha256": checksum,
+    }
+    assert kubelet in json.loads((change / "change.json").read_text())["binaries"]
+    assert re.search(rf"`kubelet` +\| {VERSION} +\| `{checksum}`", (change / "CHANGE.md").read_text())
+    inspection = json.loads(run_bundlegen(change, "inspect", "infra0.run", "--json").stdout)
+    assert kubelet | {"carried": True} in inspection["binaries"]
+
+
 def test_history_has_format_3_and_no_workstation_paths(created: Path) -> None:
     line = (created / "pki/prod/changes.jsonl").read_text().splitlines()[-1]
     assert json.loads(line)["format"] == 3
@@ -118,7 +134,10 @@ def test_new_runc_is_an_upgrade_that_restarts_kubelet_and_etcd(site: Path) -> No
     assert list_carriers(build(site)) == ["infra0", "infra1", "infra2"]
     run_bundlegen(site, "verify", "cluster.yaml")
     diff = run_bundlegen(site, "diff", "out/prod/create/infra0.run", "out/prod/2-upgrade/infra0.run", expect=1)
-    assert "runc" in diff.stdout
+    assert re.search(r"runc version.*v1\.3\.4.*v1\.3\.5", diff.stdout)
+    record = (site / "out/prod/2-upgrade/CHANGE.md").read_text()
+    assert "containerd and kubelet restart" in record
+    assert "install the kubelet and kubeadm packages" not in record
 
     shutil.rmtree(site / "out/prod/create")
     assert "runc v1.3.4" in run_bundlegen(site, "build", "cluster.yaml", "--change", "create", expect=4).stderr

@@ -8,11 +8,12 @@ and its position in the order of execution, starting at 1.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final
 
 from bundlegen import layout
+from bundlegen.bundle.file_table import RUNTIME_FILES
 from bundlegen.bundle.kubeadm import API_SERVER_CLIENT_BASE_NAME
 from bundlegen.bundle.restart_effects import EFFECT_DESCRIPTIONS, RestartEffect
 from bundlegen.record import bundle_commands, runbook
@@ -127,6 +128,11 @@ def _build_comparison_variables(change: ChangeRecord) -> dict[str, Any]:
         names = (host.name for host in change.control_plane_hosts)
         return [name for name in names if any(file.path == path for file in replaced_files.get(name, ()))]
 
+    def list_hosts_with_new_runtime(hosts: Sequence[RecordHost]) -> list[str]:
+        """Return those of ``hosts`` that get a new kubelet or container runtime, or new settings for it."""
+        names = (host.name for host in hosts)
+        return [name for name in names if any(file.path in RUNTIME_FILES for file in replaced_files.get(name, ()))]
+
     previous_expiries = [
         difference.old
         for host in compared_hosts
@@ -136,6 +142,7 @@ def _build_comparison_variables(change: ChangeRecord) -> dict[str, Any]:
     return {
         "list_restart_effects": list_restart_effects,
         "list_hosts_with_effect": list_hosts_with_effect,
+        "list_hosts_with_new_runtime": list_hosts_with_new_runtime,
         "list_control_planes_replacing": list_control_planes_replacing,
         "hosts_without_restart": [host.name for host in change.hosts if not list_restart_effects(host)],
         "replaces_keys": any(file.path.endswith(".key") for files in replaced_files.values() for file in files),

@@ -1,0 +1,80 @@
+"""The script that ``bundlegen downloads`` prints, run against a local server with the layout of the upstream sites."""
+
+from __future__ import annotations
+
+import shutil
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+import yaml
+
+from tests.support.builds import build_cluster_in_process, make_spec_data, read_host_bundle
+from tests.support.cli import run_bundlegen
+from tests.support.download_server import DownloadServer, serve_downloads
+
+VERSION = "v1.31.4"
+KUBELET_PATH = f"/release/{VERSION}/bin/linux/amd64/kubelet"
+
+
+@pytest.fixture
+def server(tmp_path: Path) -> Iterator[DownloadServer]:
+    (tmp_path / "cluster.yaml").write_text(yaml.safe_dump(make_spec_data(hosts=1)))
+    with serve_downloads(tmp_path) as running:
+        running.publish_stand_ins(VERSION, containerd_version="1.7.28")
+        yield running
+
+
+def run_script(directory: Path, server: DownloadServer, **variables: str) -> subprocess.CompletedProcess[str]:
+    script = run_bundlegen(directory, "downloads", "cluster.yaml", "--arch", "x86_64").stdout
+    env = {"PATH": "/usr/bin:/bin", **server.environment, **variables}
+    return subprocess.run(["sh", "-c", script], cwd=directory, env=env, capture_output=True, text=True, check=False)
+
+
+def test_script_downloads_everything_that_a_build_needs(tmp_path: Path, server: DownloadServer) -> None:
+    result = run_script(tmp_path, server)
+    assert result.returncode == 0, result.stderr
+    with (tmp_path / "cluster.yaml").open("a") as spec:
+        spec.write(result.stdout)
+    assert "warning: cluster.yaml: images" not in run_bundlegen(tmp_path, "plan", "cluster.yaml").stderr
+    bundle = read_host_bundle(build_cluster_in_process(tmp_path))
+    assert (len(bundle.binaries), len(bundle.images)) == (6, 2)
+
+
+@pytest.mark.long("the first run is tested above")
+def test_second_run_keeps_correct_files_and_replaces_damaged_ones(tmp_path: Path, server: DownloadServer) -> None:
+    first = run_script(tmp_path, server)
+    runc = tmp_path / yaml.safe_load(first.stdout)["binaries"]["runc"]
+    content = runc.read_bytes()
+    runc.write_bytes(b"damaged")
+    assert run_script(tmp_path, server).stdout == first.stdout
+    assert runc.read_bytes() == content
+    assert server.requests.count(KUBELET_PATH) == 1
+
+
+@pytest.mark.parametrize(
+    ("path", "message"), [(KUBELET_PATH, "does not match its checksum"), (f"{KUBELET_PATH}.sha256", "has no checksum")]
+)
+def test_error_page_is_not_saved(tmp_path: Path, server: DownloadServer, path: str, message: str) -> None:
+    server.files[path] = b"<html>Sign in to the proxy</html>"
+    result = run_script(tmp_path, server)
+    assert (result.returncode, result.stdout) == (1, "")
+    assert message in result.stderr
+    assert list((tmp_path / "downloads/amd64").iterdir()) == []
+
+
+def test_unknown_version_is_reported(tmp_path: Path, server: DownloadServer) -> None:
+    result = run_script(tmp_path, server, RUNC_VERSION="v1.99.0")
+    assert (result.returncode, result.stdout) == (1, "")
+    assert "/download/v1.99.0/runc.sha256sum; check the version" in result.stderr
+
+
+def test_script_follows_the_specification_even_if_its_binaries_are_incomplete(tmp_path: Path) -> None:
+    spec = make_spec_data(binaries={"kubelet": "x"}, controlPlane={"hosts": [{"name": "cp0", "address": "10.0.0.21"}]})
+    (tmp_path / "cluster.yaml").write_text(yaml.safe_dump(spec))
+    script = run_bundlegen(tmp_path, "downloads", "cluster.yaml", "--arch", "arm64").stdout
+    assert all(word in script for word in ("\nARCH=arm64\n", "/kubectl.sha256", f"/kube-apiserver:{VERSION}"))
+    run_bundlegen(tmp_path, "downloads", "cluster.yaml", "--arch", "mips", expect=2)
+    if shellcheck := shutil.which("shellcheck"):
+        subprocess.run([shellcheck, "-"], input=script, text=True, check=True)
