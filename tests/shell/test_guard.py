@@ -120,3 +120,22 @@ def test_uninstall_and_rollback_move_separate_wal_dir_aside(host, verb):
     )
     assert moved_aside == ["member", "wal"]
     assert [path for path in host.path(DATA_DIR).iterdir() if ".bundlegen-" not in path.name] == []
+
+
+@pytest.mark.parametrize(
+    ("before", "after"),
+    [
+        ({"kubelet.crt": "", "kubelet.key": ""}, {}),
+        pytest.param({"kubelet.crt": ""}, {}, marks=LONG),
+        pytest.param({"kubelet.crt": "", "kubelet.key": "key"}, {"kubelet.key.incomplete": "key"}, marks=LONG),
+        pytest.param({"kubelet.crt": "crt", "kubelet.key": ""}, {"kubelet.crt.incomplete": "crt"}, marks=LONG),
+        pytest.param({"kubelet.crt": "crt", "kubelet.key": "key"}, None, marks=LONG),
+        pytest.param({"kubelet.key": "key"}, None, marks=LONG),
+    ],
+)
+def test_guard_clears_kubelet_certificate_only_if_a_file_is_empty(member, before, after):
+    for name, text in before.items():
+        member.write(f"/var/lib/kubelet/pki/{name}", text)
+    assert run_guard(member)[0] == 0
+    files = {file.name: file.read_text() for file in member.path("/var/lib/kubelet/pki").iterdir()}
+    assert files == (before if after is None else after)
