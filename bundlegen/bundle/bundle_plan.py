@@ -18,6 +18,7 @@ from bundlegen.pki import catalog, sealing
 
 if TYPE_CHECKING:
     from bundlegen.bundle.render import Renderer
+    from bundlegen.pki.authority import Authority
     from bundlegen.pki.issuance import CertKeyPair
     from bundlegen.spec.canonical import CanonicalSpec
     from bundlegen.spec.model import AnyHostSpec, Cluster
@@ -209,7 +210,7 @@ def _render_entry(file: FileDeclaration, context: RenderContext) -> BundleEntry:
 
 
 def build_pki_entries(
-    cluster: Cluster, host: AnyHostSpec, leaves: Mapping[str, CertKeyPair], cas: Sequence[CertKeyPair]
+    cluster: Cluster, host: AnyHostSpec, leaves: Mapping[str, CertKeyPair], cas: Sequence[Authority]
 ) -> list[BundleEntry]:
     """Return the entries for the certificates and keys that ``host`` needs.
 

@@ -148,7 +148,9 @@ _IDENTITY_KEYS: Final = (
     # The members that `remove` removes, in order. Set only in the bundles that remove them.
     ConfKey("REMOVES", example="", pattern=f"({NAME_PATTERN}( {NAME_PATTERN})*)?", base_value="", legacy_default=""),
     # The round of a CA rotation: `1`, `2`, or `now` for a single-step rotation. Otherwise empty.
-    ConfKey("CA_ROUND", example="", pattern="(1|2|now)?", base_value="", legacy_default="", for_control_planes=True),
+    ConfKey(
+        "CA_ROUND", example="", pattern="(1|2|now|renewal)?", base_value="", legacy_default="", for_control_planes=True
+    ),
     # The checksum of the snapshot that `restore` restores, if any.
     ConfKey("SNAPSHOT_SHA256", example="", pattern="([0-9a-f]{64})?", base_value="", legacy_default=""),
 )

@@ -20,7 +20,7 @@ class ChangePosition(NamedTuple):
         members_before: The name and address of each member before this change.
         replaced: The host whose member is replaced.
         removes: The members that this bundle removes, in order.
-        ca_round: The round of a CA rotation: ``1``, ``2`` or ``now``.
+        ca_round: The round of a CA rotation: ``1``, ``2``, ``now`` or ``renewal``.
         snapshot: The SHA-256 of the snapshot that the cluster is restored from.
     """
 

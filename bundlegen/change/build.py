@@ -12,7 +12,7 @@ from typing import NamedTuple
 from bundlegen import layout
 from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.stub import make_stub
-from bundlegen.change import contents, leftovers, legacy_store, preparation, regeneration
+from bundlegen.change import ca_keys, contents, leftovers, legacy_store, preparation, regeneration
 from bundlegen.change.bundles import BundleExtras, render_bundles
 from bundlegen.change.contents import ProgressCallback
 from bundlegen.change.directory import StagingDirectory, staging_directory
@@ -87,6 +87,7 @@ def build_change(
     loaded, archives = preparation.read_downloads(loaded)
     stub = make_stub()
     now = clock.issuing_time(allow_skew=settings.source_date)
+    ca_keys.request_first_passphrase(loaded.cluster, settings.pki / loaded.cluster.name)
     with Store.open(settings.pki, loaded.cluster.name) as store:
         history = store.load_history()
         leftovers.require_reusable_first_ca(store.path, loaded.cluster, history)
@@ -107,8 +108,10 @@ def build_change(
             record = files.load_change_record(directory)
             return BuildResult(directory, record, (), warnings, False, plan, kept_version, unconfirmed)
 
+        ca_keys.decrypt_bundled_keys(plan, loaded.cluster, store.path)
         issued = _add_leaving_hosts(_obtain_certificates(plan, store, history, settings, now, progress), plan, store)
         on_issued(issued.issuance_messages)
+        ca_keys.record_cas(plan, issued, store.path, history)
         existing = plan.existing_entry
         # A bundle with a reissued certificate is not equivalent to any earlier one.
         earlier_builds = () if issued.issuance_messages else regeneration.list_earlier_builds(existing, plan.request)

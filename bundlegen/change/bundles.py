@@ -122,7 +122,8 @@ def _render_bundle(
         leaves = {spec.name: issued.leaves[host.name, spec.name] for spec in catalog.leaf_specs(host)}
         cas = tuple(dict.fromkeys((issued.ca, issued.signer)))
         pki_entries = seal_private_entries(build_pki_entries(renderer.cluster, host, leaves, cas), unlock_code)
-        certificates = [describe_pem(pair.certificate_pem) for pair in (issued.ca, *leaves.values())]
+        pem_files = (issued.ca.certificate_pem, *(pair.certificate_pem for pair in leaves.values()))
+        certificates = [describe_pem(pem) for pem in pem_files]
         dates = CertificateDates(
             issued_at=issued.issued_at[host.name],
             not_before=max(certificate.not_before for certificate in certificates),

@@ -22,7 +22,7 @@ from bundlegen.pki.validation import parse_chain
 from bundlegen.plan.operations import registry
 from bundlegen.record.status import ClusterStatus, HostStatus
 from bundlegen.spec.model import AnyHostSpec, Cluster
-from bundlegen.store import authorities, history_file, key_pairs, ledger, store_json
+from bundlegen.store import authorities, generated_ca, history_file, key_pairs, ledger, store_json
 from bundlegen.store.discovery import is_store
 from bundlegen.store.entries import HistoryEntry, ReceiptEntry
 from bundlegen.store.history import History
@@ -189,7 +189,7 @@ def _read_ledger_statuses(store: Path) -> Iterator[HostStatus]:
 def _read_ca_expiry(path: Path) -> datetime:
     """Return the expiry of the CA at ``path``. Also raise StoreError if its key, which renewals need, is lost."""
     if path.name == key_pairs.CA_FILES[0]:
-        key_pairs.load_key_pair(path.parent, key_pairs.CA_FILES)
+        generated_ca.load_generated_ca(path.parent)
     return _read_expiry(path)
 
 

@@ -302,7 +302,7 @@ def _list_api_server_files(plan: Plan, issued: IssuedCertificates) -> Iterator[t
     These are the CA certificates and a client key pair. With ``--seal`` the private key is omitted, so that it leaves
     the workstation only in encrypted form.
     """
-    if plan.ca_round not in ("1", "now") or plan.cluster.control_planes:
+    if plan.ca_round not in ("1", "now", "renewal") or plan.cluster.control_planes:
         return
     client = issued.leaves[plan.hosts[0], catalog.APISERVER_ETCD_CLIENT]
     ca_certificates = b"".join(ca.certificate_pem for ca in dict.fromkeys((issued.ca, issued.signer)))

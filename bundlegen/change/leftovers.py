@@ -30,7 +30,8 @@ def require_reusable_first_ca(store: Path, cluster: Cluster, history: History) -
     if files is None:
         is_same_ca = not info.ca.is_external
     else:
-        is_same_ca = external_ca.load_external_ca(files).fingerprint == info.ca.fingerprint
+        external = external_ca.load_readable_ca(files, store)
+        is_same_ca = external is None or external.fingerprint == info.ca.fingerprint
     if not is_same_ca:
         destination = f"{store.parent.absolute()}.unused-{cluster.name}-{info.ca.fingerprint[:8]}"
         raise StoreError(

@@ -11,6 +11,7 @@ from functools import partial
 from pathlib import Path
 
 from bundlegen import layout
+from bundlegen.change import ca_keys
 from bundlegen.change.directory import list_changes_since, require_output_outside_store
 from bundlegen.change.settings import BuildSettings
 from bundlegen.change.store_facts import load_store_facts
@@ -76,7 +77,7 @@ def prepare_plan(
         BundlegenError: The change cannot be built; see :func:`bundlegen.plan.planner.plan_change`.
         NothingDueError: ``--within`` selects no host.
     """
-    cluster, locate = loaded.cluster, loaded.locate_field
+    cluster, locate = ca_keys.apply_default_key_host(loaded.cluster, store, history), loaded.locate_field
     cluster_output = settings.output / cluster.name
     facts = NO_FACTS
     if request.operation:

@@ -22,6 +22,7 @@ from bundlegen.images import pack, required
 from bundlegen.plan.model import HostPlan, Plan
 from bundlegen.store import history_file
 from bundlegen.store.entries import Request
+from bundlegen.store.passphrases import MissingPassphraseError
 from bundlegen.store.private_files import STORE_JSON, require_private_dir
 from bundlegen.store.store import preview_issuance
 from bundlegen.system import clock
@@ -96,11 +97,15 @@ def _preview_certificates(
 ) -> tuple[tuple[str, ...] | None, tuple[str, ...]]:
     """Return the issuance messages and the store's warnings.
 
-    The history has no secrets, so users may copy it without the rest of the store. The messages are None in that case.
+    The history has no secrets, so users may copy it without the rest of the store. The messages are None in that case,
+    and also if a new external CA is in an encrypted file.
     """
     if (plan.existing_entry or plan.prior_history.latest) and not os.path.lexists(store / STORE_JSON):
         return None, (f"{store} contains only the history, so the certificates to issue cannot be determined",)
-    issuance = preview_issuance(settings.pki, plan.required_certificates, now, clock.now())
+    try:
+        issuance = preview_issuance(settings.pki, plan.required_certificates, now, clock.now())
+    except MissingPassphraseError as error:
+        return None, (f"{error.message}, so this preview cannot take that CA into account ({error.hint})",)
     return issuance.issuance_messages, issuance.warnings
 
 

@@ -11,7 +11,7 @@ from bundlegen.pki.catalog import CaSelection, RequiredCertificates, host_cert_r
 from bundlegen.plan.decision import Decision, find_repeated_change
 from bundlegen.plan.facts import StoreFacts
 from bundlegen.spec.model import AnyHostSpec, Cluster
-from bundlegen.store import authorities, key_pairs
+from bundlegen.store import authorities, external_ca, key_pairs
 from bundlegen.store.history import History
 from bundlegen.store.inventory import StoreInventory, load_inventory
 
@@ -39,9 +39,16 @@ def load_store_facts(
     latest = settled_history.latest
     generations, cas = ({}, ()) if latest is None else (latest.issues, latest.cas)
     if operation.rotates_ca and len(cas) == 1:
-        authorities.require_different_ca(cluster, cas[0])
+        authorities.require_different_ca(store, cluster, cas[0])
     current_certificates = RequiredCertificates(_without_ca_pin(cluster), generations, CaSelection(cas))
     inventory = load_inventory(store, current_certificates, now, expired=True)
+
+    renews_ca = False
+    if operation.rotates_ca and len(cas) == 1 and not transition.request.now and inventory.signer is not None:
+        renews_ca = authorities.is_ca_renewed(store, cluster, inventory.signer)
+        # Once the CA has expired, there is no quorum left for a rolling restart to preserve.
+        if renews_ca:
+            external_ca.require_ca_valid_at(inventory.signer.certificate, "that hosts trust", now)
 
     statuses = None
     if transition.request.within is not None and latest is not None and inventory.info is not None:
@@ -56,6 +63,7 @@ def load_store_facts(
         },
         hosts_with_lost_certificates=frozenset(request.host for request in inventory.missing if request.host),
         host_statuses=statuses,
+        renews_ca=renews_ca,
         has_first_round_bundles=first_round is not None and has_original_bundles(cluster_output, first_round),
     )
 

@@ -62,6 +62,8 @@ class Arguments(NamedTuple):
     snapshot: str | None = None
     jobs: int | None = None
     replace: bool = False
+    ca_passphrase_file: Path | None = None
+    encrypt_ca_key: bool = False
     sign_key: Path | None = None
     require_signer: str = ""
     allowed_signers: Path | None = None

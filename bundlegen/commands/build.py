@@ -34,6 +34,7 @@ from bundlegen.spec.referenced_files import read_allowed_signers
 from bundlegen.spec.signers import validate_signer_name
 from bundlegen.store.entries import ReceiptEntry, Request, Ticket
 from bundlegen.store.ledger import IssuanceMessage
+from bundlegen.store.passphrases import use_passphrases
 from bundlegen.system.console import Console
 from bundlegen.system.text import format_size, format_table
 
@@ -81,7 +82,12 @@ def run(arguments: Arguments, console: Console) -> int:
             console.info(line)
 
     try:
-        with closing(console.progress_bars()) as progress:
+        with (
+            closing(console.progress_bars()) as progress,
+            use_passphrases(
+                arguments.ca_passphrase_file, encrypts_new_key=arguments.encrypt_ca_key, before_prompt=progress.close
+            ),
+        ):
             result = change_build.build_change(
                 arguments.spec, request, build_settings(arguments), progress, progress.close, report_issuance
             )
@@ -278,7 +284,8 @@ def _describe_change(result: BuildResult) -> list[str]:
 
 def format_ca_round(ca_round: str) -> str:
     """Return a suffix that names the round of a CA rotation, such as ``, round 1 of 2``, or "" for other changes."""
-    return {"": "", "now": ", in a single round"}.get(ca_round, f", round {ca_round} of 2")
+    suffixes = {"": "", "now": ", in a single round", "renewal": ", renewing the CA certificate in a single round"}
+    return suffixes.get(ca_round, f", round {ca_round} of 2")
 
 
 def _format_bundle_table(record: ChangeRecord) -> str:

@@ -40,6 +40,7 @@ _BUILD_OPTIONS: Final = (
     *_DIRECTORY_OPTIONS,
     *("--ticket", "--reason", "--requester", "--window"),
     *("--jobs", "--replace", "--sign-key", "--seal", "--shared-images", "--split", "--extension", "--source-date"),
+    "--ca-passphrase-file",
     *_REPORTING_OPTIONS,
 )
 """The options of every command that builds a change."""
@@ -66,6 +67,7 @@ COMMAND_DEFINITIONS: Final = {
             "specification and store always produce the same bytes.",
             (
                 *("--change", "--existing", "--by", "--previous", "--base", "--require-signer", "--allowed-signers"),
+                "--encrypt-ca-key",
                 *_BUILD_OPTIONS,
             ),
         ),
@@ -116,8 +118,9 @@ COMMAND_DEFINITIONS: Final = {
             "Run this command once per round. Round 1 creates a new CA and installs certificates that are valid "
             "under both the old and the new CA; nothing restarts. Round 2 makes the hosts trust only the new CA; "
             "etcd restarts on one host at a time. The change record explains how to update the control planes "
-            "between the rounds. To rebuild the latest round instead of building the next one, add --replace.",
-            ("--now", *_BUILD_OPTIONS),
+            "between the rounds. To rebuild the latest round instead of building the next one, add --replace. "
+            "If pki.ca holds a renewed certificate for the same key, one round without downtime is enough.",
+            ("--now", "--encrypt-ca-key", *_BUILD_OPTIONS),
             module="build",
         ),
         CommandDefinition(
@@ -138,6 +141,7 @@ COMMAND_DEFINITIONS: Final = {
             (
                 *_DIRECTORY_OPTIONS,
                 *("--files", "--exit-code", "--existing", "--by", "--within", "--base", "--source-date"),
+                "--ca-passphrase-file",
                 *_REPORTING_OPTIONS,
             ),
         ),
@@ -198,6 +202,15 @@ COMMAND_DEFINITIONS: Final = {
             "compatibility with version 0.1, --output is accepted as another name for --file.",
             ("--pki", "--file", "--quiet", "--verbose"),
             option_aliases=(("--output", "--file"),),
+        ),
+        CommandDefinition(
+            "encrypt-ca-key",
+            "CLUSTER",
+            "encrypt the CA key in the PKI store, or change its passphrase",
+            "Prompts for the new passphrase, and for the current one if there is one. With --ca-passphrase-file, the "
+            "first line is the new passphrase, and the second line is the current one. Afterward, commands that issue "
+            "certificates need the passphrase. For a new cluster, use bundlegen build --encrypt-ca-key instead.",
+            ("--pki", "--ca-passphrase-file", "--quiet", "--verbose"),
         ),
         CommandDefinition(
             "reconcile",

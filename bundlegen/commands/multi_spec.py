@@ -15,6 +15,7 @@ from bundlegen.commands.dispatch import run_and_report, run_command
 from bundlegen.commands.hints import format_spec_command
 from bundlegen.errors import EXIT_CHANGES, EXIT_OK, ToolError, UsageError
 from bundlegen.spec.load import read_cluster_name
+from bundlegen.store.passphrases import use_passphrases
 from bundlegen.system import workers
 from bundlegen.system.console import Console, ProgressBars, print_stderr
 from bundlegen.system.text import format_table, pluralize
@@ -77,10 +78,16 @@ def run(arguments: Arguments, console: Console) -> int:
     _reject_single_spec_arguments(arguments)
     _require_distinct_clusters(arguments.specs)
     job_count = arguments.jobs or workers.available_cpu_count()
-    # Signing may prompt for a passphrase, and prompts from several processes would interleave.
+    # Prompts from several processes would interleave, so signing runs in one, and CA passphrases come from a file.
     process_count = 1 if arguments.sign_key else min(job_count, len(arguments.specs))
     run_for_spec = partial(_run_for_spec, arguments._replace(json=True, jobs=max(1, job_count // process_count)))
-    with closing(console.progress_bars(threads=False)) as progress:
+    passphrases = use_passphrases(
+        arguments.ca_passphrase_file,
+        is_optional=arguments.command in ("plan", "images"),
+        may_prompt=False,
+        encrypts_new_key=arguments.encrypt_ca_key,
+    )
+    with passphrases, closing(console.progress_bars(threads=False)) as progress:
         outcomes = workers.run_in_processes(
             run_for_spec, arguments.specs, process_count, partial(progress, "specifications")
         )

@@ -76,6 +76,8 @@ OPTIONS: Final = {
         Option("--window", "TEXT", "maintenance window, for the change record"),
         Option("--jobs", "N", "number of keys to generate in parallel", "one per CPU"),
         Option("--seal", "", "encrypt the private keys in each bundle with that host's unlock code"),
+        Option("--ca-passphrase-file", "FILE", "read the passphrase of an encrypted CA key from FILE"),
+        Option("--encrypt-ca-key", "", "encrypt the key of a new CA in the PKI store with a passphrase"),
         Option("--sign-key", "KEY", "sign SHA256SUMS with this SSH private key; for a key in ssh-agent, give its .pub"),
         Option("--require-signer", "ID", "make golden images run only bundles signed by ID (requires --base)"),
         Option("--base", "", "also build base.run, the bundle for golden images, which contains no secrets"),

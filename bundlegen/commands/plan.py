@@ -19,6 +19,7 @@ from bundlegen.errors import EXIT_CHANGES, EXIT_OK, UsageError
 from bundlegen.plan.host_selection import NothingDueError
 from bundlegen.record.comparison import SpecEdit
 from bundlegen.record.schema import RecordHostAddress
+from bundlegen.store.passphrases import use_passphrases
 from bundlegen.system.console import Console
 
 
@@ -80,7 +81,8 @@ def run(arguments: Arguments, console: Console) -> int:
         raise UsageError("--within applies only to renew", hint=f"run: {command}")
     request = build_request(arguments, arguments.operation)
     try:
-        preview = preview_change(arguments.spec, request, build_settings(arguments))
+        with use_passphrases(arguments.ca_passphrase_file, is_optional=True):
+            preview = preview_change(arguments.spec, request, build_settings(arguments))
     except NothingDueError as reason:
         return report_nothing_due(reason, arguments, arguments.operation, console)
     warnings = [expand_placeholders(warning, arguments) for warning in preview.warnings]

@@ -74,7 +74,7 @@ class HealthOutput(PreflightOutput):
 FILE_SCHEMA_TYPES: Final[dict[str, Any]] = {
     "change": schema.ChangeRecord,
     "receipt": receipts.HostReceipt,
-    "history": entries.HistoryLine | entries.HistoryHeader | entries.CompactHistoryEntry | entries.ExtendedHistoryEntry,
+    "history": entries.HistoryLine | entries.HistoryNote | entries.CompactHistoryEntry | entries.ExtendedHistoryEntry,
     "hygiene": HygieneOutput,
     "preflight": PreflightOutput,
     "health": HealthOutput,

@@ -34,6 +34,11 @@ def generate_unlock_secret() -> int:
     return secrets.randbits(sealing.UNLOCK_CODE_BITS)
 
 
+def generate_nonce() -> bytes:
+    """Generate 16 random bytes for a salt or an initialization vector."""
+    return secrets.token_bytes(16)
+
+
 def generate_token() -> str:
     """Generate 16 random hexadecimal digits that make an initial cluster token unique."""
     return secrets.token_hex(_TOKEN_BYTES)

@@ -12,7 +12,7 @@ import json
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
-from typing import Final, TypeAlias, TypeVar
+from typing import Final, Protocol, TypeAlias, TypeVar
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
@@ -63,13 +63,25 @@ class CertKeyPair:
         return fingerprint(self.certificate)
 
 
+class Signer(Protocol):
+    """A CA that can sign certificates."""
+
+    @property
+    def certificate(self) -> x509.Certificate:
+        """The CA's certificate."""
+
+    @property
+    def key(self) -> PrivateKey:
+        """The CA's private key."""
+
+
 def issue_certificate(
     request: CertRequest,
     *,
     key: PrivateKey,
     serial: int,
     issued_at: datetime,
-    issuer: CertKeyPair | None = None,
+    issuer: Signer | None = None,
     subject_ca: x509.Certificate | None = None,
 ) -> x509.Certificate:
     """Build and sign the requested certificate.

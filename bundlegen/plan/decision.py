@@ -123,8 +123,15 @@ def decide_rebuild(history: History, change: HistoryEntry, spec: Cluster) -> Dec
         existing_entry=change,
         differences=() if previous is None else list_host_differences(previous, cluster),
         no_effect_differences=list_no_effect_differences(cluster, spec),
+        renews_ca=operation.rotates_ca and _is_ca_renewal(change, prior_history),
     )
     return Decision(operation, transition)
+
+
+def _is_ca_renewal(rotation: HistoryEntry, prior_history: History) -> bool:
+    """Return whether a recorded rotation was a renewal, which alone replaces the CA in one round without ``--now``."""
+    previous = prior_history.latest
+    return previous is not None and len(previous.cas) == len(rotation.cas) == 1 and not rotation.request.now
 
 
 def require_change(history: History, name: str) -> HistoryEntry:

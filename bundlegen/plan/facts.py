@@ -20,12 +20,14 @@ class StoreFacts:
         host_statuses: The expiry dates of each host. Only ``--within`` needs them; otherwise they are None.
         has_first_round_bundles: Whether the latest change is the first round of a CA rotation and its bundles are
             intact in the output directory.
+        renews_ca: Whether the new CA of a requested rotation is a renewed certificate for the active CA's key.
     """
 
     unused_generations: Mapping[str, int] = field(default_factory=dict)
     hosts_with_lost_certificates: frozenset[str] = frozenset()
     host_statuses: tuple[HostStatus, ...] | None = None
     has_first_round_bundles: bool = False
+    renews_ca: bool = False
 
 
 NO_FACTS: Final = StoreFacts()

@@ -47,7 +47,7 @@ class Plan(Transition):
             be running.
         possibly_running_former_members: The members that an earlier change removed, and that this change has to take
             into account because no receipt confirms their removal.
-        ca_round: The round of a CA rotation (``1``, ``2`` or ``now``), or empty for other operations.
+        ca_round: The round of a CA rotation (``1``, ``2``, ``now`` or ``renewal``), or empty for other operations.
         token_suffix: What a new restore appends to the store's cluster token. Empty for other changes.
     """
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import fields
+from dataclasses import replace as replace_fields
 from datetime import datetime
 from typing import NamedTuple
 
@@ -154,6 +155,7 @@ def _plan_requested_operation(
             return repeated, _get_recorded_scope(recent)
 
     operation.check_ready(transition)
+    decision = Decision(operation, replace_fields(transition, renews_ca=facts.renews_ca))
     unused = {name: facts.unused_generations.get(name, max(1, history.next_cert_generation(name))) for name in hosts}
     return decision, _compute_scope(decision, hosts, unused)
 

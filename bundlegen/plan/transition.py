@@ -24,6 +24,7 @@ class Transition:
         differences: The edits to the specification that affect a host.
         no_effect_differences: The edits that affect no host and are therefore ignored.
         new_members: The members that this change re-creates from scratch.
+        renews_ca: Whether the change replaces the CA certificate with a renewed one for the same key.
     """
 
     number: int
@@ -35,6 +36,7 @@ class Transition:
     differences: tuple[SpecDifference, ...] = ()
     no_effect_differences: tuple[SpecDifference, ...] = ()
     new_members: frozenset[str] = frozenset()
+    renews_ca: bool = False
 
     @property
     def all_host_names(self) -> tuple[str, ...]:

@@ -59,4 +59,4 @@ def _has_api_server_key_file(change: ChangeRecord) -> bool:
 
     This mirrors ``bundlegen.verify.ca_rotation.list_api_server_files``, which decides it from the bundles.
     """
-    return change.ca_round in ("1", "now") and not change.control_plane_hosts
+    return change.ca_round in ("1", "now", "renewal") and not change.control_plane_hosts

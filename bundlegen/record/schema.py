@@ -16,7 +16,7 @@ from bundlegen.record.comparison import RecordComparison, RecordModel, Sha256Hex
 from bundlegen.store.entries import Ticket
 from bundlegen.system.text import format_timestamp
 
-CaRound: TypeAlias = Literal["", "1", "2", "now"]
+CaRound: TypeAlias = Literal["", "1", "2", "now", "renewal"]
 Timestamp: TypeAlias = Annotated[
     AwareDatetime,
     PlainSerializer(format_timestamp, return_type=str, when_used="json"),
@@ -197,7 +197,8 @@ class ChangeRecord(RecordModel):
     )
     ca_round: CaRound = Field(
         default="",
-        description="the round of a CA rotation; now for a single-round rotation; empty if the CA is unchanged",
+        description="the round of a CA rotation; now for a single-round rotation; renewal for a renewed certificate "
+        "with the same key; empty if the CA is unchanged",
     )
     snapshot: str = Field(
         default="", pattern=r"^([0-9a-f]{64})?$", description="SHA-256 of the snapshot to restore, or empty"

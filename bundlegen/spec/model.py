@@ -97,7 +97,8 @@ class Pki(SpecSection):
     )
     ca_key_host: CaKeyHost | None = Field(
         default=None,
-        description="Host that receives the CA key. Default: the first host. Set `none` to keep the key off all hosts.",
+        description="Host that receives the CA key. Default: the first host, or `none` if the key is encrypted. "
+        "Set `none` to keep the key off all hosts.",
     )
     encryption_algorithm: EncryptionAlgorithm = Field(
         default="RSA-2048", description="Key algorithm and size, as in kubeadm's encryptionAlgorithm."
@@ -116,7 +117,7 @@ class Pki(SpecSection):
     @property
     def ca_files(self) -> CaFiles | None:
         """The certificate and key files of the external CA, or None if bundlegen creates the CA."""
-        if self.ca is None or self.ca.certificate is None or self.ca.key is None:
+        if self.ca is None or self.ca.certificate is None:
             return None
         # Skip validation. The paths are absolute by now, and parent directories may contain any character.
         return CaFiles.model_construct(certificate=self.ca.certificate, key=self.ca.key)

@@ -46,12 +46,14 @@ def resolve_ca_files(result: ValidationResult, directory: Path) -> tuple[Cluster
 
     def resolve(path: FieldPath, files: CaFiles) -> dict[str, str]:
         """Return the absolute paths of one CA's files, and add their problems to ``problems``."""
-        paths = {part: directory / name for part, name in files.model_dump().items()}
+        paths = {part: directory / name for part, name in files.model_dump(exclude_none=True).items()}
         findings = []
         for part, file in paths.items():
             if diagnosis := _diagnose_file(file):
                 findings.append(SpecFinding((*path, part), *diagnosis))
-        if not findings and _are_swapped(**paths):
+        if not findings and files.key is None and _is_pem_without_key(paths["certificate"]):
+            findings = [SpecFinding((*path, "key"), "is missing", "add key: ca.key")]
+        elif not findings and files.key is not None and _are_swapped(**paths):
             hint = f"use certificate: {files.key} and key: {files.certificate}"
             findings = [SpecFinding(path, "the certificate and key files are swapped", hint)]
         problems.extend(findings)
@@ -64,6 +66,11 @@ def resolve_ca_files(result: ValidationResult, directory: Path) -> tuple[Cluster
         ca = ca.model_copy(update={"previous": ca.previous.model_copy(update=previous_paths)})
     pki = cluster.pki.model_copy(update={"ca": ca})
     return cluster.model_copy(update={"pki": pki}), tuple(problems)
+
+
+def _is_pem_without_key(path: Path) -> bool:
+    """Return whether a file contains PEM certificates but no private key."""
+    return {match[1] for match in _PEM_HEADER.finditer(path.read_bytes())} == {b"CERTIFICATE"}
 
 
 def _are_swapped(certificate: Path, key: Path) -> bool:

@@ -189,22 +189,15 @@ def check_validity_periods(cluster: Cluster) -> Iterator[SpecFinding]:
 
 
 def check_ca_files(cluster: Cluster) -> Iterator[SpecFinding]:
-    """Report an empty ``pki.ca``, or an external CA without separate certificate and key files."""
+    """Report an empty ``pki.ca``, or a key without a certificate."""
     ca, path = cluster.pki.ca, ("pki", "ca")
     if ca is None:
         return
-    same_file = ("is the same file as the certificate", "store the certificate and the key in separate files")
     if ca.certificate is None and ca.key is None:
         if ca.fingerprint is None and ca.previous is None:
             yield SpecFinding(path, "is empty", "set certificate and key, set fingerprint, or remove the section")
-    elif ca.key is None:
-        yield SpecFinding((*path, "key"), "is missing", "add key: ca.key")
     elif ca.certificate is None:
         yield SpecFinding((*path, "certificate"), "is missing", "add certificate: ca.crt")
-    elif ca.certificate == ca.key:
-        yield SpecFinding((*path, "key"), *same_file)
-    if ca.previous is not None and ca.previous.certificate == ca.previous.key:
-        yield SpecFinding((*path, "previous", "key"), *same_file)
 
 
 def check_backup_schedule(cluster: Cluster) -> Iterator[SpecFinding]:

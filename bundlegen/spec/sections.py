@@ -60,20 +60,30 @@ def field_names_by_alias(model: type[BaseModel]) -> Mapping[str, str]:
 class CaFiles(SpecSection):
     """The certificate and key files of an external CA."""
 
-    certificate: LocalPath = Field(description="PEM file with the CA certificate, relative to the specification.")
-    key: LocalPath = Field(
-        description="PEM file with the CA's private key, which is used to sign the cross certificate."
+    certificate: LocalPath = Field(description="File with the CA certificate, relative to the specification.")
+    key: LocalPath | None = Field(
+        default=None,
+        description="File with the CA's private key, which signs the cross certificate. Default: the certificate file.",
     )
+
+    @property
+    def key_file(self) -> str:
+        """The path of the file that contains the key."""
+        return self.key or self.certificate
 
 
 class Ca(SpecSection):
     """The certificate authority. Use an external CA instead of a generated one, or pin the CA's fingerprint."""
 
     certificate: LocalPath | None = Field(
-        default=None, description="PEM file with the external CA's certificate, relative to the specification."
+        default=None,
+        description="File with the external CA's certificate (PEM, DER, PKCS #7 or PKCS #12), relative to the "
+        "specification. It may be an intermediate CA, and the file may contain its chain.",
     )
     key: LocalPath | None = Field(
-        default=None, description="PEM file with the external CA's private key, relative to the specification."
+        default=None,
+        description="File with the external CA's private key (PEM, DER or PKCS #12), which may be encrypted. "
+        "Default: the certificate file.",
     )
     fingerprint: Fingerprint | None = Field(
         default=None,

@@ -4,14 +4,13 @@ During a rotation two CAs are active: hosts trust the old one, and the new one s
 the new CA, leaf certificates are shipped with a cross certificate (RFC 4949), which is the new CA's name and key signed
 by the old CA. A host that trusts either CA therefore accepts them.
 
-An external CA stays in the files that the specification names. When a rotation introduces one, the store keeps only its
-certificate, to identify it, and the cross certificate.
+An external CA stays in the files that the specification names. The store keeps only its certificate, to identify it,
+and the cross certificate. A renewed certificate for the same key counts as another CA, but needs no cross certificate.
 """
 
 from __future__ import annotations
 
 import os
-import re
 import shlex
 from collections.abc import Collection
 from dataclasses import replace
@@ -21,16 +20,17 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from cryptography import x509
 
 from bundlegen.errors import StoreError
+from bundlegen.pki.authority import Authority
 from bundlegen.pki.catalog import NEW_CA, CaSelection, ca_request
-from bundlegen.pki.issuance import CertKeyPair, fingerprint, get_extension, issuer_key_identifier, key_algorithm
+from bundlegen.pki.issuance import PrivateKey, fingerprint, get_extension, issuer_key_identifier, key_algorithm
 from bundlegen.pki.validation import (
     find_certificate_mismatches,
     has_same_subject_and_key,
     is_signed_by,
     parse_certificate,
 )
-from bundlegen.store import external_ca, key_pairs
-from bundlegen.store.private_files import STORE_JSON, read_private_file, translate_os_errors
+from bundlegen.store import ca_copies, external_ca, generated_ca, key_pairs
+from bundlegen.store.private_files import STORE_JSON, read_private_file
 from bundlegen.store.store_json import StoreInfo
 
 if TYPE_CHECKING:
@@ -39,7 +39,6 @@ if TYPE_CHECKING:
 CROSS_CERT_FILE: Final = "cross.crt"
 EXTERNAL_CA_FILE: Final = "brought.crt"
 """The certificate of an external CA that a rotation introduced, stored in that rotation's CA directory."""
-_ROTATED_CA_DIR_PATTERN: Final = re.compile(rf"{key_pairs.CA_DIR}-[1-9][0-9]{{0,6}}", re.ASCII)
 _CA_CHANGED_HINT: Final = (
     "revert the edit to pki.ca, or change the CA with: bundlegen rotate-ca SPEC; for a separate cluster, use a "
     "different cluster name or --pki directory"
@@ -58,8 +57,8 @@ class ActiveCas(NamedTuple):
         cross: The cross certificate to ship with leaf certificates, if one is needed.
     """
 
-    trusted: CertKeyPair | None
-    signer: CertKeyPair | None
+    trusted: Authority | None
+    signer: Authority | None
     cross: x509.Certificate | None = None
 
 
@@ -100,17 +99,20 @@ def load_active_cas(store: Path, cluster: Cluster, info: StoreInfo | None, cas: 
 
 
 def ca_certificate_path(store: Path, info: StoreInfo, ca_fingerprint: str) -> Path | None:
-    """Return the path of a CA's certificate in the store, or None if it is an external initial CA."""
+    """Return the path of a CA's certificate in the store, or None if the store has no copy of it."""
     directory, is_external = _locate_ca(store, info, ca_fingerprint)
     if not is_external:
         return directory / key_pairs.CA_FILES[0]
-    return None if ca_fingerprint == info.ca.fingerprint else directory / EXTERNAL_CA_FILE
+    if ca_fingerprint == info.ca.fingerprint:
+        return ca_copies.find_copy(store, ca_fingerprint)
+    return directory / EXTERNAL_CA_FILE
 
 
-def require_different_ca(cluster: Cluster, active_fingerprint: str) -> None:
+def require_different_ca(store: Path, cluster: Cluster, active_fingerprint: str) -> None:
     """Raise StoreError if the external CA named as the new CA is the one that is already active."""
     files = cluster.pki.ca_files
-    if files is not None and external_ca.load_external_ca(files).fingerprint == active_fingerprint:
+    external = None if files is None else external_ca.load_readable_ca(files, store)
+    if files is not None and external is not None and external.fingerprint == active_fingerprint:
         raise StoreError(
             f"{files.certificate} is already the active CA",
             hint="set pki.ca to the new CA and pki.ca.previous to the active CA, or omit pki.ca.certificate and "
@@ -118,14 +120,28 @@ def require_different_ca(cluster: Cluster, active_fingerprint: str) -> None:
         )
 
 
+def is_ca_renewed(store: Path, cluster: Cluster, active: Authority) -> bool:
+    """Return whether ``pki.ca`` holds a renewed certificate for the ``active`` CA."""
+    files = cluster.pki.ca_files
+    external = None if files is None else external_ca.load_readable_ca(files, store)
+    return external is not None and external.is_renewal_of(active)
+
+
 def require_spec_matches_ca(store: Path, cluster: Cluster, info: StoreInfo, ca_fingerprint: str) -> None:
     """Raise StoreError unless ``pki.ca`` agrees with the signing CA, which only a rotation may change."""
     files = cluster.pki.ca_files
     if files is not None:
-        if external_ca.load_external_ca(files).fingerprint != ca_fingerprint:
-            message = f"{files.certificate} is not the active CA of {store}"
-            raise StoreError(message, hint=_CA_CHANGED_HINT)
-    elif _locate_ca(store, info, ca_fingerprint)[1]:
+        external = external_ca.load_readable_ca(files, store)
+        if external is None or external.fingerprint == ca_fingerprint:
+            return
+        active_path = ca_certificate_path(store, info, ca_fingerprint)
+        if active_path and external.is_renewal_of(Authority(_read_certificate(active_path), external.load_key)):
+            raise StoreError(
+                f"{files.certificate} is a renewed certificate for the active CA, and the hosts do not have it yet",
+                hint="to install it without downtime, run: bundlegen rotate-ca SPEC",
+            )
+        raise StoreError(f"{files.certificate} is not the active CA of {store}", hint=_CA_CHANGED_HINT)
+    if _locate_ca(store, info, ca_fingerprint)[1]:
         raise StoreError(f"{store} uses an external CA, but pki.ca does not specify a CA", hint=_CA_CHANGED_HINT)
 
 
@@ -147,21 +163,44 @@ def require_pinned_ca(cluster: Cluster, store: Path, fingerprints: Collection[st
 
 def _load_ca(
     store: Path, cluster: Cluster, info: StoreInfo | None, ca_fingerprint: str, number: int
-) -> CertKeyPair | None:
+) -> Authority | None:
     """Load the CA with the given fingerprint, or return None if change ``number`` has yet to create it."""
     if ca_fingerprint == NEW_CA:
         return _load_new_ca(cluster, rotated_ca_dir(store, number))
     for files in cluster.pki.all_ca_files:
-        external = external_ca.load_external_ca(files)
-        if external.fingerprint == ca_fingerprint:
+        external = external_ca.load_readable_ca(files, store)
+        if external is not None and external.fingerprint == ca_fingerprint:
             return external
     directory, is_external = _locate_ca(store, info, ca_fingerprint)
-    if is_external:
-        raise StoreError(
-            f"{store} needs the external CA {ca_fingerprint}, but the specification does not refer to it",
-            hint=_EXTERNAL_CA_HINT,
-        )
+    if is_external and info is not None:
+        return _load_copied_ca(store, cluster, info, ca_fingerprint)
     return _load_generated_ca(directory, cluster, ca_fingerprint)
+
+
+def _load_copied_ca(store: Path, cluster: Cluster, info: StoreInfo, ca_fingerprint: str) -> Authority:
+    """Load an external CA from the store's copy of its certificate, and its key from the specification's files.
+
+    This is needed if the files now contain a renewed certificate, or if ``plan`` cannot decrypt them.
+    """
+    missing_ca_error = StoreError(
+        f"{store} needs the external CA {ca_fingerprint}, but the specification does not refer to it",
+        hint=_EXTERNAL_CA_HINT,
+    )
+
+    def refuse_key() -> PrivateKey:
+        raise missing_ca_error
+
+    path = ca_certificate_path(store, info, ca_fingerprint)
+    if path is None:
+        raise missing_ca_error
+    copied = Authority(_read_certificate(path), refuse_key, is_external=True)
+    candidates = [external_ca.load_readable_ca(files, store) for files in cluster.pki.all_ca_files]
+    for external in candidates:
+        if external is not None and external.has_same_key(copied):
+            return replace(copied, load_key=external.load_key, is_encrypted=external.is_encrypted)
+    if None not in candidates:
+        raise missing_ca_error
+    return copied
 
 
 def _locate_ca(store: Path, info: StoreInfo | None, ca_fingerprint: str) -> tuple[Path, bool]:
@@ -172,14 +211,14 @@ def _locate_ca(store: Path, info: StoreInfo | None, ca_fingerprint: str) -> tupl
     return directory, _is_external_ca_dir(directory)
 
 
-def _load_new_ca(cluster: Cluster, directory: Path) -> CertKeyPair | None:
+def _load_new_ca(cluster: Cluster, directory: Path) -> Authority | None:
     """Load the CA that a change introduces in ``directory``, or return None if it has yet to be created."""
     files, exists = cluster.pki.ca_files, os.path.lexists(directory)
     if files is None:
         if _is_external_ca_dir(directory):
             raise _leftover_ca_error(directory, "an external CA that is no longer set in pki.ca")
         return _load_generated_ca(directory, cluster) if exists else None
-    external = external_ca.load_external_ca(files)
+    external = external_ca.load_external_ca(files, directory.parent)
     if exists and _read_ca_fingerprint(directory) != external.fingerprint:
         raise _leftover_ca_error(directory, f"a different CA from the one in {files.certificate}")
     return external
@@ -195,7 +234,7 @@ def _leftover_ca_error(directory: Path, description: str) -> StoreError:
     )
 
 
-def _require_cross_signable(signer: CertKeyPair | None, trusted: CertKeyPair) -> None:
+def _require_cross_signable(signer: Authority | None, trusted: Authority) -> None:
     """Raise StoreError if the trusted CA cannot issue a usable cross certificate for the new CA.
 
     RFC 5280 section 4.2.1.9 allows no CA below one with a path length of 0. Two CAs without key identifiers can only be
@@ -205,13 +244,15 @@ def _require_cross_signable(signer: CertKeyPair | None, trusted: CertKeyPair) ->
     if constraints is not None and constraints.path_length == 0:
         raise StoreError(
             "the active CA cannot sign a cross certificate, because its basicConstraints path length is 0",
-            hint="rotate in one round, which causes downtime: bundlegen rotate-ca SPEC --now",
+            hint="nothing was issued; a CA certificate that is renewed for the same key needs no downtime. A new key "
+            "needs a single round, in which etcd is down until a majority of the hosts have run their bundles, and "
+            "Kubernetes until the API servers have restarted: bundlegen rotate-ca SPEC --now",
         )
     if signer is None:
         return
-    if signer.key.public_key() == trusted.key.public_key():
-        message = "the CA in pki.ca has the same key as the active CA"
-        raise StoreError(message, hint="use a CA with a new key")
+    if signer.has_same_key(trusted):
+        message = "the CA in pki.ca has the same key as the active CA, but another subject or subject key identifier"
+        raise StoreError(message, hint="use a CA with a new key, or have the certificate renewed with both unchanged")
     has_same_subject = signer.certificate.subject == trusted.certificate.subject
     if has_same_subject and None in (issuer_key_identifier(ca.certificate) for ca in (signer, trusted)):
         raise StoreError(
@@ -227,8 +268,8 @@ def _is_external_ca_dir(directory: Path) -> bool:
 
 def _read_ca_fingerprint(directory: Path) -> str:
     """Return the fingerprint of the CA in ``directory``, checking that a generated CA still has its key."""
-    pair = None if _is_external_ca_dir(directory) else key_pairs.load_key_pair(directory, key_pairs.CA_FILES)
-    return fingerprint(_read_certificate(directory / EXTERNAL_CA_FILE)) if pair is None else pair.fingerprint
+    ca = None if _is_external_ca_dir(directory) else generated_ca.load_generated_ca(directory)
+    return fingerprint(_read_certificate(directory / EXTERNAL_CA_FILE)) if ca is None else ca.fingerprint
 
 
 def _read_certificate(path: Path) -> x509.Certificate:
@@ -239,16 +280,14 @@ def _read_certificate(path: Path) -> x509.Certificate:
 
 def _find_rotated_ca_dir(store: Path, ca_fingerprint: str) -> Path:
     """Return the directory of the rotated CA with the given fingerprint, searching the newest first."""
-    with translate_os_errors("read", store):
-        names = [entry.name for entry in store.iterdir() if _ROTATED_CA_DIR_PATTERN.fullmatch(entry.name)]
-    for name in sorted(names, key=lambda name: -int(name.rpartition("-")[2])):
-        if _read_ca_fingerprint(store / name) == ca_fingerprint:
-            return store / name
+    for directory in generated_ca.list_ca_dirs(store):
+        if directory.name != key_pairs.CA_DIR and _read_ca_fingerprint(directory) == ca_fingerprint:
+            return directory
     message = f"{store} does not contain this cluster's CA (fingerprint {ca_fingerprint})"
     raise StoreError(message, hint="restore it from a backup")
 
 
-def _load_initial_ca(store: Path, cluster: Cluster, info: StoreInfo | None) -> CertKeyPair | None:
+def _load_initial_ca(store: Path, cluster: Cluster, info: StoreInfo | None) -> Authority | None:
     """Load the store's initial CA, or return None if it has yet to be created."""
     if info is not None:
         require_spec_matches_ca(store, cluster, info, info.ca.fingerprint)
@@ -258,7 +297,7 @@ def _load_initial_ca(store: Path, cluster: Cluster, info: StoreInfo | None) -> C
     return _load_new_ca(cluster, store / key_pairs.CA_DIR)
 
 
-def _load_generated_ca(directory: Path, cluster: Cluster, ca_fingerprint: str = "") -> CertKeyPair:
+def _load_generated_ca(directory: Path, cluster: Cluster, ca_fingerprint: str = "") -> Authority:
     """Load and validate a CA that bundlegen generated in ``directory``.
 
     The CA is accepted even if ``pki.encryptionAlgorithm`` has changed since it was created.
@@ -266,18 +305,18 @@ def _load_generated_ca(directory: Path, cluster: Cluster, ca_fingerprint: str = 
     Raises:
         StoreError: The CA is missing or damaged, or does not have ``ca_fingerprint`` when one is given.
     """
-    pair, hint = key_pairs.load_key_pair(directory, key_pairs.CA_FILES), key_pairs.restore_hint(directory, None)
-    if pair is None:
+    ca, hint = generated_ca.load_generated_ca(directory), key_pairs.restore_hint(directory, None)
+    if ca is None:
         raise StoreError(f"{directory} is missing", hint=hint)
-    expected = replace(ca_request(cluster), algorithm=key_algorithm(pair.certificate.public_key()) or "none")
-    is_different = ca_fingerprint not in ("", pair.fingerprint)
+    expected = replace(ca_request(cluster), algorithm=key_algorithm(ca.certificate.public_key()) or "none")
+    is_different = ca_fingerprint not in ("", ca.fingerprint)
     problems = ["is not the CA that this store was created with"] if is_different else []
-    if problems := [*problems, *find_certificate_mismatches(expected, pair.certificate, None)]:
+    if problems := [*problems, *find_certificate_mismatches(expected, ca.certificate, None)]:
         raise StoreError(f"{directory / key_pairs.CA_FILES[0]} {'; '.join(problems)}", hint=hint)
-    return pair
+    return ca
 
 
-def _load_cross_certificate(directory: Path, signer: CertKeyPair, trusted: CertKeyPair | None) -> x509.Certificate:
+def _load_cross_certificate(directory: Path, signer: Authority, trusted: Authority | None) -> x509.Certificate:
     """Load the cross certificate, and check that it certifies ``signer`` and is signed by ``trusted``."""
     path = directory / CROSS_CERT_FILE
     certificate = _read_certificate(path)

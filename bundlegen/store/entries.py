@@ -36,6 +36,7 @@ HostName: TypeAlias = Annotated[str, Field(pattern=r"^[a-z0-9]([a-z0-9.-]{0,251}
 Keyword: TypeAlias = Annotated[str, Field(pattern=r"^[a-z][a-z-]{0,63}$")]
 ChangeNumber: TypeAlias = Annotated[int, Field(ge=FIRST_CHANGE_NUMBER, le=1_000_000)]
 CertGeneration: TypeAlias = Annotated[int, Field(ge=0, le=1_000_000)]
+Feature: TypeAlias = Literal["encrypted-ca-key", "intermediate-ca", "renewed-ca"]
 _Receipt = TypeVar("_Receipt")
 
 
@@ -125,6 +126,14 @@ class HistoryHeader(JsonModel):
 
     entry: Literal["begun"] = "begun"
     format: Literal[1] = 1
+
+
+class FeatureEntry(JsonModel):
+    """A note that the store uses a feature of 0.4. Its format makes earlier releases report the store as newer."""
+
+    entry: Literal["feature"] = "feature"
+    format: Literal[3] = 3
+    name: Feature
 
 
 class HistoryEntry(JsonModel):
@@ -274,14 +283,16 @@ def order_receipts(
 
 
 HistoryLine: TypeAlias = HistoryEntry | WithdrawalEntry | ReceiptEntry
+HistoryNote: TypeAlias = HistoryHeader | FeatureEntry
+"""A line that describes the store instead of a change."""
 
 
 @cache
-def _line_adapter() -> TypeAdapter[HistoryLine | HistoryHeader]:
-    return TypeAdapter(Annotated[HistoryLine | HistoryHeader, Field(discriminator="entry")])
+def _line_adapter() -> TypeAdapter[HistoryLine | HistoryNote]:
+    return TypeAdapter(Annotated[HistoryLine | HistoryNote, Field(discriminator="entry")])
 
 
-def parse_history_line(line: bytes) -> HistoryLine | HistoryHeader | None:
+def parse_history_line(line: bytes) -> HistoryLine | HistoryNote | None:
     """Parse one line of the history. Return None if it is invalid or a change's name and number disagree."""
     try:
         entry = _validate_line(line)
@@ -311,7 +322,7 @@ def _has_field(data: Any, path: tuple[str, ...]) -> bool:
     return isinstance(data, dict) and path[0] in data and _has_field(data[path[0]], path[1:])
 
 
-def _validate_line(line: bytes) -> HistoryLine | HistoryHeader:
+def _validate_line(line: bytes) -> HistoryLine | HistoryNote:
     """Parse a line in any format, or raise ValueError."""
     if _FORMAT_3_MARKER.search(line):
         data = json.loads(line)
@@ -321,7 +332,7 @@ def _validate_line(line: bytes) -> HistoryLine | HistoryHeader:
     return _line_adapter().validate_json(line)
 
 
-def serialize_history_line(entry: HistoryLine | HistoryHeader) -> dict[str, Any]:
+def serialize_history_line(entry: HistoryLine | HistoryNote) -> dict[str, Any]:
     """Convert an entry to the JSON object that is written to the history."""
     data = entry.model_dump(mode="json", by_alias=True)
     # An entry in an older format must be read back unchanged, because repeating it reinstates a withdrawn change.

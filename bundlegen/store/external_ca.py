@@ -1,71 +1,93 @@
-"""Loading and validation of an external CA. Its key is read in place and never copied into a store."""
+"""Loading of an external CA. Its key is read in place, decrypted only in memory and never copied into a store."""
 
 from __future__ import annotations
 
+import hashlib
 import os
 import shlex
 import stat
 from base64 import b64encode
-from contextlib import suppress
 from datetime import datetime
+from functools import lru_cache
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
-from cryptography.hazmat.primitives.asymmetric import ec, rsa
-from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
-from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from bundlegen.errors import StoreError
-from bundlegen.pki.issuance import CURVES, CertKeyPair, PrivateKey, get_extension
-from bundlegen.pki.validation import is_key_for_certificate, is_signed_by
-from bundlegen.store import key_pairs
+from bundlegen.pki.authority import Authority
+from bundlegen.pki.issuance import PrivateKey
+from bundlegen.store import ca_copies, key_pairs
+from bundlegen.store.passphrases import MissingPassphraseError, get_passphrases
 from bundlegen.store.private_files import insecure_mode_error, require_no_hard_links, translate_os_errors
 from bundlegen.system.file_types import diagnose_non_text
 from bundlegen.system.files import open_regular_file
 from bundlegen.system.text import format_timestamp
 
 if TYPE_CHECKING:
+    from bundlegen.pki.ca_formats import CaFileContent
     from bundlegen.spec.sections import CaFiles
 
-_MIN_RSA_BITS: Final = 2048
 _MAX_FILE_SIZE: Final = 1 << 20
-_UNSUPPORTED_KEY: Final = (
-    "has a key type that kubeadm does not support",
-    "use a CA with a plain RSA key (not RSA-PSS), or an ECDSA key on the named curve P-256 or P-384",
-)
 
 
-def load_external_ca(files: CaFiles) -> CertKeyPair:
+class _CaFile(NamedTuple):
+    """A file of an external CA, with the part of its content that is readable without a passphrase."""
+
+    path: Path
+    data: bytes
+    status: os.stat_result
+    content: CaFileContent
+
+
+def load_external_ca(files: CaFiles, store: Path) -> Authority:
     """Load and validate the CA in the files that the specification names.
 
-    Hosts receive both files in kubeadm's format, so the bundles do not depend on how the input files are formatted.
+    Hosts receive the CA in kubeadm's format and without its chain, so the bundles do not depend on the input format.
+    Encrypted files are decrypted now only if no earlier build has recorded their certificate in ``store``.
 
     Raises:
-        StoreError: A file is unusable.
+        MissingPassphraseError: The certificate cannot be determined without a passphrase, and none is available.
+        StoreError: A file is unusable, or the passphrase is wrong.
     """
-    certificate_path, key_path = Path(files.certificate), Path(files.key)
-    for path in (certificate_path, key_path):
-        if (store := key_pairs.find_enclosing_store(path)) is not None:
-            hint = "a store's CA belongs to one cluster; use a separate CA, or remove pki.ca"
-            raise _unusable_file_error(path, f"is inside the PKI store {store}", hint)
-    errors: list[StoreError] = []
-    with key_pairs.collect_store_errors(errors):
-        certificate = _load_ca_certificate(certificate_path)
-    with key_pairs.collect_store_errors(errors):
-        key = _load_ca_key(key_path)
-    key_pairs.raise_store_errors(errors)
-    if not is_key_for_certificate(key, certificate):
-        raise _unusable_file_error(
-            key_path, f"is not the private key for {certificate_path}", "specify a matching certificate and key"
-        )
-    if isinstance(key, rsa.RSAPrivateKey) and key.key_size < _MIN_RSA_BITS:
-        raise _unusable_file_error(
-            key_path, f"is a {key.key_size}-bit RSA key", f"use a key of at least {_MIN_RSA_BITS} bits"
-        )
-    return CertKeyPair(certificate, key)
+    certificate_file, key_file = _read_ca_files(files)
+    if not certificate_file.content.is_encrypted and not key_file.content.is_encrypted:
+        certificate, key = _select_key_pair(certificate_file, key_file)
+        return Authority(certificate, lambda: key, is_external=True)
+
+    digest = hashlib.sha256(certificate_file.data + key_file.data).hexdigest()
+    known_certificate = ca_copies.load_copy_for_files(store, digest) or _identify_certificate(
+        certificate_file, key_file
+    )
+
+    def load_key() -> PrivateKey:
+        actual_certificate, key = _select_key_pair(certificate_file, key_file)
+        if actual_certificate != known_certificate:
+            raise StoreError(
+                f"the copy of {certificate_file.path} in {store / ca_copies.COPIES_DIR} has another certificate",
+                hint=f"delete the copy: rm {shlex.quote(str(store / ca_copies.COPIES_DIR / digest))}.crt",
+            )
+        return key
+
+    return Authority(known_certificate, load_key, is_external=True, is_encrypted=True, files_digest=digest)
+
+
+def load_readable_ca(files: CaFiles, store: Path) -> Authority | None:
+    """Do the same as :func:`load_external_ca`, but return None if a command that never prompts lacks the passphrase."""
+    try:
+        return load_external_ca(files, store)
+    except MissingPassphraseError:
+        if get_passphrases().is_optional:
+            return None
+        raise
+
+
+def has_encrypted_file(files: CaFiles) -> bool:
+    """Return whether a file of the CA is encrypted. Unusable files are reported when the CA is loaded."""
+    try:
+        return any(_read_ca_file(Path(path)).content.is_encrypted for path in {files.certificate, files.key_file})
+    except StoreError:
+        return False
 
 
 def require_ca_valid_at(certificate: x509.Certificate, label: str, now: datetime) -> None:
@@ -87,103 +109,133 @@ def _unusable_file_error(path: Path, problem: str, hint: str) -> StoreError:
     return StoreError(f"{path} {problem}", hint=hint)
 
 
-def _load_ca_certificate(path: Path) -> x509.Certificate:
-    """Read a CA certificate, raising StoreError if etcd or kubeadm could not use it."""
-    content, _ = _read_pem_file(path)
-    try:
-        certificate, *more = x509.load_pem_x509_certificates(content)
-        _ = certificate.extensions
-        public = certificate.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
-    except Exception as error:  # cryptography raises more exception types than it documents.
-        hint = f"convert it with: openssl x509 -in {shlex.quote(str(path))} -out ca-plain.crt"
-        raise _unusable_file_error(path, "is not a PEM certificate", hint) from error
-    if more:
-        hint = "keep only the self-signed CA certificate, because etcd would trust every certificate in the file"
-        raise _unusable_file_error(path, f"contains {len(more) + 1} certificates", hint)
-    # RSA-PSS keys and explicit curve parameters are re-encoded differently, and Go supports neither.
-    if public not in certificate.tbs_certificate_bytes:
-        raise _unusable_file_error(path, *_UNSUPPORTED_KEY)
-    _require_usable_ca(certificate, path)
-    return certificate
+def _read_ca_files(files: CaFiles) -> tuple[_CaFile, _CaFile]:
+    """Read the certificate file and the key file, which may be the same, and report the problems of both."""
+    certificate_path, key_path = Path(files.certificate), Path(files.key_file)
+    for path in (certificate_path, key_path):
+        if (store := key_pairs.find_enclosing_store(path)) is not None:
+            hint = "a store's CA belongs to one cluster; use a separate CA, or remove pki.ca"
+            raise _unusable_file_error(path, f"is inside the PKI store {store}", hint)
+    errors: list[StoreError] = []
+    with key_pairs.collect_store_errors(errors):
+        certificate_file = _read_ca_file(certificate_path)
+        if not certificate_file.content.is_encrypted:
+            _require_certificates(certificate_file, certificate_file.content)
+    if certificate_path == key_path:
+        key_pairs.raise_store_errors(errors)
+    with key_pairs.collect_store_errors(errors):
+        key_file = _read_ca_file(key_path)
+        if not key_file.content.is_encrypted:
+            _require_keys(key_file, key_file.content)
+            _require_private_file(key_file)
+    key_pairs.raise_store_errors(errors)
+    return certificate_file, key_file
 
 
-def _require_usable_ca(certificate: x509.Certificate, path: Path) -> None:
-    """Raise StoreError unless the certificate is a root CA that may issue all of etcd's certificates."""
-    constraints = get_extension(certificate, x509.BasicConstraints)
-    if constraints is None or not constraints.ca:
-        raise _unusable_file_error(path, "is not a CA (no basicConstraints CA:TRUE)", "specify a CA certificate")
-    if not certificate.subject.rdns:
-        raise _unusable_file_error(
-            path, "has no subject", "use a CA with a subject, because certificates identify their issuer by its subject"
-        )
-    usage = get_extension(certificate, x509.KeyUsage)
-    if usage is not None and not usage.key_cert_sign:
-        raise _unusable_file_error(
-            path, "is not allowed to sign certificates (keyUsage without keyCertSign)", "use a CA with keyCertSign"
-        )
-    purposes = {*(get_extension(certificate, x509.ExtendedKeyUsage) or [ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE])}
-    both = {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH}
-    if ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE not in purposes and not both <= purposes:
-        message = "cannot issue server and client certificates (extendedKeyUsage without serverAuth or clientAuth)"
-        raise _unusable_file_error(path, message, "use a CA without extendedKeyUsage")
-    if get_extension(certificate, x509.NameConstraints) is not None:
-        hint = "the client certificates cannot satisfy these constraints; use a CA without name constraints"
-        raise _unusable_file_error(path, "has name constraints (nameConstraints)", hint)
-    if certificate.serial_number < 0:
-        raise _unusable_file_error(
-            path,
-            "has a negative serial number",
-            "newer etcd versions reject such certificates; use a CA with a positive serial number",
-        )
-    if not _is_self_signed(certificate):
-        hint = "use a self-signed CA that is dedicated to this cluster"
-        issuer = certificate.issuer.rfc4514_string() or "another CA"
-        raise _unusable_file_error(path, f"is not a root CA: it was issued by {issuer}", hint)
-
-
-def _is_self_signed(certificate: x509.Certificate) -> bool:
-    """Return whether the certificate is self-signed. SHA-1 is accepted, as hosts ignore a root's signature."""
-    key = certificate.public_key()
-    with suppress(InvalidSignature, UnsupportedAlgorithm):
-        if isinstance(key, rsa.RSAPublicKey) and (algorithm := certificate.signature_hash_algorithm):
-            key.verify(certificate.signature, certificate.tbs_certificate_bytes, PKCS1v15(), algorithm)
-            return certificate.issuer == certificate.subject
-    return is_signed_by(certificate, certificate)
-
-
-def _load_ca_key(path: Path) -> PrivateKey:
-    """Read a CA key, raising StoreError if it is exposed to other users, encrypted or unsupported."""
-    content, status = _read_pem_file(path)
-    mode = stat.S_IMODE(status.st_mode)
-    if mode & 0o027:
-        raise insecure_mode_error(path, mode, f"chmod 0600 {shlex.quote(str(path))}")
-    require_no_hard_links(path, status)
-    command = f"(umask 077; openssl pkey -in {shlex.quote(str(path))} -out ca-plain.key)"
-    try:
-        key = load_pem_private_key(content, password=None)
-    except TypeError:
-        raise _unusable_file_error(path, "is encrypted", f"decrypt it in a private directory: {command}") from None
-    except (ValueError, UnsupportedAlgorithm):
-        raise _unusable_file_error(
-            path, "is not a PEM private key", f"convert it in a private directory: {command}"
-        ) from None
-    if isinstance(key, rsa.RSAPrivateKey):
-        return key
-    if isinstance(key, ec.EllipticCurvePrivateKey) and isinstance(key.curve, tuple(CURVES.values())):
-        return key
-    raise _unusable_file_error(path, *_UNSUPPORTED_KEY)
-
-
-def _read_pem_file(path: Path) -> tuple[bytes, os.stat_result]:
-    """Return the content and status of a file, raising StoreError if it clearly is not PEM text."""
+def _read_ca_file(path: Path) -> _CaFile:
     with translate_os_errors("read", path), open_regular_file(path) as stream:
         status = os.fstat(stream.fileno())
         if status.st_size > _MAX_FILE_SIZE:
-            raise _unusable_file_error(path, "is too large to be a PEM file", "specify the CA's PEM file")
-        content = stream.read(_MAX_FILE_SIZE)
-    if diagnosis := diagnose_non_text(content):
-        raise _unusable_file_error(path, *diagnosis)
-    if content.startswith(b64encode(b"-----B")):
-        hint = f"decode it in a private directory: (umask 077; base64 -d {shlex.quote(str(path))} > ca-plain.pem)"
-        raise _unusable_file_error(path, "is base64-encoded, as in a Kubernetes Secret", hint)
-    return content, status
+            raise _unusable_file_error(path, "is too large to be a certificate or key", "specify the CA's file")
+        data = stream.read(_MAX_FILE_SIZE)
+    return _CaFile(path, data, status, _parse_without_passphrase(data))
+
+
+@lru_cache(maxsize=4)
+def _parse_without_passphrase(data: bytes) -> CaFileContent:
+    """Parse a CA file. The result is cached, because a build loads its CA often and checking an RSA key is slow."""
+    from bundlegen.pki.ca_formats import parse_ca_file
+
+    return parse_ca_file(data)
+
+
+def _parse_with_passphrase(data: bytes, passphrase: bytes) -> CaFileContent | None:
+    """Parse an encrypted CA file, or return None if the passphrase is wrong."""
+    from bundlegen.pki.ca_formats import parse_ca_file
+
+    content = parse_ca_file(data, passphrase)
+    return None if content.is_encrypted else content
+
+
+def _decrypt_file(file: _CaFile) -> CaFileContent:
+    """Return the complete content of a file, decrypting it if necessary."""
+    if not file.content.is_encrypted:
+        return file.content
+    content, _ = get_passphrases().decrypt(file.path, file.data, _parse_with_passphrase)
+    return content
+
+
+def _identify_certificate(certificate_file: _CaFile, key_file: _CaFile) -> x509.Certificate:
+    """Return the CA certificate in encrypted files. ``plan`` can do without the passphrase if there is only one."""
+    try:
+        return _select_key_pair(certificate_file, key_file)[0]
+    except MissingPassphraseError:
+        if not get_passphrases().is_optional or len(certificate_file.content.certificates) != 1:
+            raise
+    _require_usable_certificate(certificate_file.path, certificate_file.content.certificates[0])
+    return certificate_file.content.certificates[0]
+
+
+def _select_key_pair(certificate_file: _CaFile, key_file: _CaFile) -> tuple[x509.Certificate, PrivateKey]:
+    """Return the key and the certificate that matches it. If several certificates do, the last to expire is used."""
+    from bundlegen.pki import ca_requirements
+
+    key_content, certificate_content = _decrypt_file(key_file), _decrypt_file(certificate_file)
+    _require_certificates(certificate_file, certificate_content)
+    _require_keys(key_file, key_content)
+    certificates = certificate_content.certificates
+    pairs = [
+        (certificate, key)
+        for certificate in certificates
+        for key in key_content.keys
+        if ca_requirements.is_certificate_for_key(certificate, key)
+    ]
+    if not pairs:
+        if len(certificates) == 1:
+            _require_usable_certificate(certificate_file.path, certificates[0])
+        subject = "any certificate in " if len(certificates) > 1 else ""
+        problem = f"is not the private key for {subject}{certificate_file.path}"
+        raise _unusable_file_error(key_file.path, problem, "specify a matching certificate and key")
+    certificate, key = max(pairs, key=lambda pair: pair[0].not_valid_after_utc)
+    _require_usable_certificate(certificate_file.path, certificate)
+    try:
+        return certificate, ca_requirements.require_usable_key(key)
+    except ca_requirements.UnusableCaError as error:
+        raise _unusable_file_error(key_file.path, error.problem, error.hint) from None
+
+
+def _require_usable_certificate(path: Path, certificate: x509.Certificate) -> None:
+    from bundlegen.pki import ca_requirements
+
+    try:
+        ca_requirements.require_usable_certificate(certificate)
+    except ca_requirements.UnusableCaError as error:
+        raise _unusable_file_error(path, error.problem, error.hint) from None
+
+
+def _require_certificates(file: _CaFile, content: CaFileContent) -> None:
+    if not content.certificates:
+        hint = "specify a certificate in PEM, DER, PKCS #7 or PKCS #12 format"
+        raise _unusable_file_error(file.path, *(_diagnose_encoding(file) or ("contains no certificate", hint)))
+
+
+def _require_keys(file: _CaFile, content: CaFileContent) -> None:
+    if not content.keys:
+        hint = "set key to the CA's RSA or ECDSA key, in PEM, DER or PKCS #12 format"
+        raise _unusable_file_error(file.path, *(_diagnose_encoding(file) or ("contains no usable private key", hint)))
+
+
+def _diagnose_encoding(file: _CaFile) -> tuple[str, str] | None:
+    """Return the problem and the remedy if a file is wrapped in another format, such as a ZIP archive or base64."""
+    if file.data.startswith((b64encode(b"-----B"), b"MII")):
+        command = f"(umask 077; base64 -d {shlex.quote(str(file.path))} > ca-decoded)"
+        return "is base64-encoded, as in a Kubernetes Secret", f"decode it in a private directory: {command}"
+    return diagnose_non_text(file.data)
+
+
+def _require_private_file(file: _CaFile) -> None:
+    """Raise StoreError if other users could read the unencrypted key in ``file``."""
+    mode = stat.S_IMODE(file.status.st_mode)
+    if mode & 0o027:
+        raise insecure_mode_error(file.path, mode, f"chmod 0600 {shlex.quote(str(file.path))}")
+    require_no_hard_links(file.path, file.status)

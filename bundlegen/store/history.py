@@ -10,6 +10,7 @@ from typing import Final
 
 from bundlegen.store.entries import (
     FIRST_CHANGE_NUMBER,
+    Feature,
     HistoryEntry,
     HistoryLine,
     NamedAddress,
@@ -29,10 +30,12 @@ class History:
 
     Attributes:
         is_legacy_store: Whether the store has certificates but no history, as written by bundlegen 0.1.
+        features: The features that the store uses or has used, and that earlier releases lack.
     """
 
     entries: tuple[HistoryLine, ...] = ()
     is_legacy_store: bool = False
+    features: frozenset[Feature] = frozenset()
 
     @cached_property
     def changes(self) -> tuple[HistoryEntry, ...]:

@@ -14,9 +14,11 @@ from bundlegen.store import key_pairs, ledger, store_json
 from bundlegen.store.consistency import find_inconsistency
 from bundlegen.store.entries import (
     HISTORY_FORMAT,
+    FeatureEntry,
     HistoryEntry,
     HistoryHeader,
     HistoryLine,
+    HistoryNote,
     is_format_3_entry,
     parse_history_line,
     serialize_history_line,
@@ -47,7 +49,7 @@ def load_history(store: Path) -> History:
     lines = ledger.split_json_lines(content)
     if not lines and (key_pairs.has_leaf_certificates(store) or os.path.lexists(store / STORE_JSON)):
         raise StoreError(f"{path} is empty, but changes have been built for this cluster", hint=_RESTORE_HINT)
-    entries = []
+    entries, features = [], set()
     for number, line in enumerate(lines, start=1):
         entry = parse_history_line(line)
         if entry is None:
@@ -56,9 +58,11 @@ def load_history(store: Path) -> History:
             raise StoreError(f"{path}:{number} is damaged", hint=_RESTORE_HINT)
         if isinstance(entry, HistoryEntry) and (problem := find_inconsistency(entry)):
             raise StoreError(f"{path}:{number} is damaged: {problem}", hint=_RESTORE_HINT)
-        if not isinstance(entry, HistoryHeader):
+        if isinstance(entry, FeatureEntry):
+            features.add(entry.name)
+        elif not isinstance(entry, HistoryHeader):
             entries.append(entry)
-    return History(tuple(entries))
+    return History(tuple(entries), features=frozenset(features))
 
 
 def begin_history(store: Path) -> None:
@@ -75,7 +79,7 @@ def is_empty_history(path: Path) -> bool:
     return all(isinstance(parse_history_line(line), HistoryHeader) for line in lines)
 
 
-def append_history(store: Path, entries: Iterable[HistoryLine | HistoryHeader]) -> None:
+def append_history(store: Path, entries: Iterable[HistoryLine | HistoryNote]) -> None:
     """Append entries to the history atomically and durably. The caller must hold the store's lock.
 
     Raises:

@@ -12,8 +12,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from cryptography import x509
 
 from bundlegen.errors import StoreError
+from bundlegen.pki.authority import Authority
 from bundlegen.pki.catalog import ETCD_CA, CertRequest, RequiredCertificates, ca_request
-from bundlegen.pki.issuance import CertKeyPair, key_algorithm
+from bundlegen.pki.certinfo import describe_certificate
+from bundlegen.pki.issuance import CertKeyPair, get_extension, key_algorithm
 from bundlegen.store import authorities, external_ca, key_pairs, ledger, store_json
 from bundlegen.store.ledger import LedgerContents
 from bundlegen.store.private_files import LEDGER_FILE, STORE_JSON
@@ -43,8 +45,8 @@ class StoreInventory(NamedTuple):
     info: StoreInfo | None
     ledger_contents: LedgerContents
     warnings: tuple[str, ...]
-    trusted: CertKeyPair | None
-    signer: CertKeyPair | None
+    trusted: Authority | None
+    signer: Authority | None
     cross: x509.Certificate | None = None
     existing_pairs: Mapping[CertRequest, CertKeyPair] = MappingProxyType({})
     ca_is_new: bool = False
@@ -108,6 +110,7 @@ def load_inventory(
         warnings=(
             *ledger_contents.warnings,
             *_ca_warnings(cluster, signer, info),
+            *(_warn_about_intermediate_ca(signer) if info is None or cas.new_ca_number else ()),
             *_expiry_warnings(pairs, signer, now),
         ),
         cross=cross if cross is not None and now < cross.not_valid_after_utc else None,
@@ -124,7 +127,7 @@ def _expired_error(directory: Path, request: CertRequest, pair: CertKeyPair) -> 
     )
 
 
-def _ca_warnings(cluster: Cluster, signer: CertKeyPair, info: StoreInfo | None) -> list[str]:
+def _ca_warnings(cluster: Cluster, signer: Authority, info: StoreInfo | None) -> list[str]:
     """Return warnings for CA settings in the specification that the existing CA does not match."""
     if cluster.pki.ca_files is not None:
         return []
@@ -144,7 +147,25 @@ def _ca_warnings(cluster: Cluster, signer: CertKeyPair, info: StoreInfo | None) 
     return warnings
 
 
-def _expiry_warnings(pairs: Mapping[CertRequest, CertKeyPair], signer: CertKeyPair, now: datetime) -> list[str]:
+def _warn_about_intermediate_ca(ca: Authority) -> list[str]:
+    """Return the warnings for a change that introduces ``ca``, if it is an intermediate CA."""
+    if not ca.is_intermediate:
+        return []
+    access_warning = (
+        f"{describe_certificate(ca.certificate).subject} is an intermediate CA; every certificate that it issues has "
+        "full access to etcd, so it must be dedicated to this cluster"
+    )
+    warnings = [access_warning]
+    constraints = get_extension(ca.certificate, x509.BasicConstraints)
+    if constraints is not None and constraints.path_length == 0:
+        warnings.append(
+            "the CA has a path length of 0, so a later rotation to a new CA key will cause downtime; renewing its "
+            "certificate for the same key will not"
+        )
+    return warnings
+
+
+def _expiry_warnings(pairs: Mapping[CertRequest, CertKeyPair], signer: Authority, now: datetime) -> list[str]:
     """Return warnings for certificates that expire soon, have expired or are not valid yet."""
     warnings = []
     expiries = sorted((pair.certificate.not_valid_after_utc, request.label) for request, pair in pairs.items())

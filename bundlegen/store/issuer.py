@@ -15,6 +15,7 @@ from cryptography.x509.oid import NameOID
 
 from bundlegen.errors import UsageError
 from bundlegen.pki import entropy
+from bundlegen.pki.authority import Authority
 from bundlegen.pki.catalog import CertRequest, ca_request, cross_request
 from bundlegen.pki.issuance import (
     RSA_BITS,
@@ -25,7 +26,7 @@ from bundlegen.pki.issuance import (
     key_algorithm,
     validity_window,
 )
-from bundlegen.store import authorities, key_pairs
+from bundlegen.store import authorities, generated_ca, key_pairs
 from bundlegen.store.inventory import StoreInventory
 from bundlegen.store.ledger import LedgerUpdate
 from bundlegen.store.private_files import STORE_JSON, StagedFiles
@@ -106,7 +107,7 @@ class CertificateIssuer(NamedTuple):
 
     def issue_certificates(
         self, missing: MissingCertificates, jobs: int | None, progress: IssuanceProgress
-    ) -> tuple[CertKeyPair, StoreInfo, dict[CertRequest, CertKeyPair]]:
+    ) -> tuple[Authority, StoreInfo, dict[CertRequest, CertKeyPair]]:
         """Issue the missing certificates and stage their files, without committing them.
 
         Returns:
@@ -128,7 +129,7 @@ class CertificateIssuer(NamedTuple):
 
     def _ensure_signer(
         self, missing: MissingCertificates, keys: Iterator[PrivateKey]
-    ) -> tuple[CertKeyPair, x509.Certificate | None]:
+    ) -> tuple[Authority, x509.Certificate | None]:
         """Return the signing CA and its cross certificate, creating and staging whichever is missing."""
         inventory, cluster, number = (
             self.inventory,
@@ -137,11 +138,13 @@ class CertificateIssuer(NamedTuple):
         )
         directory = authorities.rotated_ca_dir(self.path, number) if number else self.path / key_pairs.CA_DIR
         request = ca_request(cluster, number)
-        signer = inventory.signer or self._issue_pair(request, next(keys), None)
         is_external = cluster.pki.ca_files is not None
-        cross, content = inventory.cross, {}
-        if inventory.signer is None:
-            content = key_pairs.serialize_key_pair(signer, key_pairs.CA_FILES)
+        signer, cross, content = inventory.signer, inventory.cross, {}
+        if signer is None:
+            passphrase = generated_ca.select_new_ca_passphrase(self.path)
+            pair = self._issue_pair(request, next(keys), None)
+            signer = generated_ca.make_generated_ca(pair.certificate, pair.key, is_encrypted=passphrase is not None)
+            content = generated_ca.serialize_ca(pair.certificate, pair.key, passphrase)
         elif inventory.ca_is_new:
             content = {authorities.EXTERNAL_CA_FILE: certificate_pem(signer.certificate)}
         elif not is_external:
@@ -158,7 +161,7 @@ class CertificateIssuer(NamedTuple):
         return signer, cross
 
     def _issue_leaf(
-        self, request: CertRequest, key: PrivateKey, issuer: CertKeyPair, cross: x509.Certificate | None
+        self, request: CertRequest, key: PrivateKey, issuer: Authority, cross: x509.Certificate | None
     ) -> CertKeyPair:
         """Issue and stage a leaf key pair, appending ``cross`` to its certificate file if given."""
         issued = replace(self._issue_pair(request, key, issuer), chain=() if cross is None else (cross,))
@@ -170,7 +173,7 @@ class CertificateIssuer(NamedTuple):
         self,
         request: CertRequest,
         key: PrivateKey,
-        issuer: CertKeyPair | None,
+        issuer: Authority | None,
         subject_ca: x509.Certificate | None = None,
     ) -> CertKeyPair:
         """Issue one certificate with a random serial number, and note it for the ledger."""
@@ -181,7 +184,7 @@ class CertificateIssuer(NamedTuple):
         self.ledger.note_issued(request, certificate, None if issuer is None else issuer.certificate)
         return CertKeyPair(certificate, key)
 
-    def _create_store_info(self, signer: CertKeyPair) -> StoreInfo:
+    def _create_store_info(self, signer: Authority) -> StoreInfo:
         """Return the metadata of a new store, with a random initial cluster token."""
         cluster = self.inventory.required.cluster
         ca = InitialCa(source="external", fingerprint=signer.fingerprint)

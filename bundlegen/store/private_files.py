@@ -199,6 +199,20 @@ class StagedFiles:
             sync_filesystem(self._root)
 
 
+def replace_private_file(path: Path, content: bytes) -> None:
+    """Create or replace a file atomically and durably. The caller must hold the store's lock."""
+    staged = path.with_name(f".{path.name}.new")
+    with translate_os_errors("write", path):
+        try:
+            staged.unlink(missing_ok=True)
+            _write_new(str(staged), content)
+            sync_filesystem(path.parent)
+            staged.replace(path)
+        finally:
+            staged.unlink(missing_ok=True)
+        sync_filesystem(path.parent)
+
+
 def remove_staged_files(root: Path) -> None:
     """Remove the staging directory left by an earlier run. The caller must hold the store's lock."""
     with translate_os_errors("remove", root / StagedFiles.STAGING_DIR), suppress(FileNotFoundError):

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from bundlegen.errors import StoreError
+from bundlegen.pki.authority import Authority
 from bundlegen.pki.catalog import CertRequest, RequiredCertificates
 from bundlegen.pki.issuance import CertKeyPair
 from bundlegen.pki.validation import issue_time
@@ -57,8 +58,8 @@ class IssuedCertificates:
         warnings: Warnings about the store and its certificates.
     """
 
-    ca: CertKeyPair
-    signer: CertKeyPair
+    ca: Authority
+    signer: Authority
     leaves: Mapping[tuple[str, str], CertKeyPair]
     token: str = field(repr=False)
     issued_at: Mapping[str, datetime]
@@ -184,7 +185,7 @@ class Store:
 
 
 def _collect_issued(
-    ca: CertKeyPair, signer: CertKeyPair, pairs: Mapping[CertRequest, CertKeyPair], token: str
+    ca: Authority, signer: Authority, pairs: Mapping[CertRequest, CertKeyPair], token: str
 ) -> IssuedCertificates:
     """Index key pairs by host and certificate name, and find each host's latest time of issuance."""
     leaves = {(str(request.host), request.name): pair for request, pair in pairs.items()}

@@ -1,4 +1,4 @@
-"""The store's metadata file, ``store.json``, which is written once when the initial CA is chosen."""
+"""The store's metadata file, ``store.json``, which is written when the initial CA is chosen."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ from bundlegen.store.private_files import read_private_file
 from bundlegen.system.json_model import JsonModel
 
 STORE_FORMAT: Final = 1
+FEATURES_FORMAT: Final = 2
+"""The format of a store that uses a CA feature of 0.4 (see ``features``). The fields are the same."""
 
 
 class InitialCa(JsonModel):
@@ -31,7 +33,7 @@ class InitialCa(JsonModel):
 class StoreInfo(JsonModel):
     """The content of ``store.json``. ``has_history`` is false in stores created by bundlegen 0.1."""
 
-    format: Literal[1] = STORE_FORMAT
+    format: Literal[1, 2] = STORE_FORMAT
     cluster: str
     created: str
     token: str = Field(alias="initialClusterToken")
@@ -52,7 +54,7 @@ def load_store_info(path: Path, cluster: str) -> StoreInfo | None:
     try:
         content = json.loads(read_private_file(path))
         number = content.get("format") if isinstance(content, dict) else None
-        if isinstance(number, int) and number > STORE_FORMAT:
+        if isinstance(number, int) and number > FEATURES_FORMAT:
             raise StoreError(f"{path} was written by a newer bundlegen (format {number})", hint="upgrade bundlegen")
         info = StoreInfo.model_validate(content, strict=True)
     except FileNotFoundError:

@@ -41,11 +41,8 @@ def list_active_cas(bundle: Bundle, record: ChangeRecord) -> list[RecordCertific
         return [RecordCertificate.from_cert_info(trusted.info)]
     recorded_ca = record.cas[0] if record.cas else record.ca
     cross = describe_pem(certificate_pem(client.chain[0]))
-    is_consistent = (
-        recorded_ca.ca
-        and recorded_ca.subject == recorded_ca.issuer == cross.subject
-        and recorded_ca.algorithm == cross.algorithm
-    )
+    # The cross certificate does not name the issuer of the new CA, which may be an intermediate.
+    is_consistent = recorded_ca.ca and recorded_ca.subject == cross.subject and recorded_ca.algorithm == cross.algorithm
     signing_ca = recorded_ca if is_consistent else RecordCertificate.from_cert_info(cross)
     return [signing_ca, RecordCertificate.from_cert_info(trusted.info)]
 
@@ -56,7 +53,7 @@ def list_api_server_files(bundles: Sequence[Bundle]) -> tuple[str, ...]:
     They are needed only if the change introduces a new CA and has no control plane bundles. A sealed change omits the
     private key.
     """
-    introduces_ca = any(bundle.conf["CA_ROUND"] in ("1", "now") for bundle in bundles)
+    introduces_ca = any(bundle.conf["CA_ROUND"] in ("1", "now", "renewal") for bundle in bundles)
     if not introduces_ca or any(bundle.is_control_plane for bundle in bundles):
         return ()
     if any(bundle.conf["SEALED"] == "yes" for bundle in bundles):

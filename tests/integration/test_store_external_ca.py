@@ -125,16 +125,20 @@ SERVER_AUTH_ONLY = x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH])
 NAME_CONSTRAINTS = x509.NameConstraints([x509.DNSName("example.net")], None)
 
 INVALID_CAS = {
-    "no certificate": (b"nothing", key_pem(CA_KEY), "ca.crt is not a PEM certificate"),
-    "empty certificate": (b"", key_pem(CA_KEY), "ca.crt is not a PEM certificate"),
-    "DER": (
-        x509.load_pem_x509_certificate(CA_PEM).public_bytes(Encoding.DER),
+    "no certificate": (b"nothing", key_pem(CA_KEY), "ca.crt contains no certificate"),
+    "empty certificate": (b"", key_pem(CA_KEY), "ca.crt contains no certificate"),
+    "truncated DER": (
+        x509.load_pem_x509_certificate(CA_PEM).public_bytes(Encoding.DER)[:-1],
         key_pem(CA_KEY),
-        "ca.crt is not a PEM certificate",
+        "ca.crt contains no certificate",
     ),
     "UTF-16": (CA_PEM.decode().encode("utf-16"), key_pem(CA_KEY), "ca.crt is UTF-16, not UTF-8"),
     "base64 certificate": (base64.b64encode(CA_PEM), key_pem(CA_KEY), "ca.crt is base64-encoded"),
-    "chain": (CA_PEM + make_certificate(OTHER_KEY, CA_EXTENSIONS), key_pem(CA_KEY), "ca.crt contains 2 certificates"),
+    "chain without the key's certificate": (
+        CA_PEM + make_certificate(P521_KEY, CA_EXTENSIONS),
+        key_pem(OTHER_KEY),
+        "ca.key is not the private key for any certificate in .*ca.crt",
+    ),
     "not a CA": (make_certificate(CA_KEY, LEAF_EXTENSIONS), key_pem(CA_KEY), "ca.crt is not a CA"),
     "no constraints": (make_certificate(CA_KEY, []), key_pem(CA_KEY), "ca.crt is not a CA"),
     "may not sign": (
@@ -153,16 +157,16 @@ INVALID_CAS = {
         "has name constraints",
     ),
     "no subject": (make_certificate(CA_KEY, CA_EXTENSIONS, name=""), key_pem(CA_KEY), "ca.crt has no subject"),
-    "intermediate": (
-        make_certificate(OTHER_KEY, CA_EXTENSIONS, ROOT_CA, "Sub"),
+    "leaf with its chain": (
+        make_certificate(OTHER_KEY, LEAF_EXTENSIONS, ROOT_CA, "Leaf") + CA_PEM,
         key_pem(OTHER_KEY),
-        "ca.crt is not a root CA: it was issued by CN=Example CA",
+        "ca.crt is not a CA",
     ),
     "other key": (CA_PEM, key_pem(OTHER_KEY), "ca.key is not the private key for .*ca.crt"),
     "base64 key": (CA_PEM, base64.b64encode(key_pem(CA_KEY)), "ca.key is base64-encoded"),
-    "no key": (CA_PEM, b"nothing", "ca.key is not a PEM private key"),
-    "certificate as key": (CA_PEM, CA_PEM, "ca.key is not a PEM private key"),
-    "encrypted": (CA_PEM, encode_pkcs8(CA_KEY, b"secret"), "ca.key is encrypted"),
+    "no key": (CA_PEM, b"nothing", "ca.key contains no usable private key"),
+    "certificate as key": (CA_PEM, CA_PEM, "ca.key contains no usable private key"),
+    "encrypted chain": (CA_PEM * 2, encode_pkcs8(CA_KEY, b"secret"), "ca.key is encrypted"),
     "RSA-1024": (
         make_certificate(RSA_1024_KEY, CA_EXTENSIONS),
         encode_pkcs8(RSA_1024_KEY),
@@ -192,8 +196,8 @@ def test_invalid_ca_is_refused_with_a_hint(case: str, issue_with_ca: Callable[..
 
 
 def test_certificate_and_key_errors_are_reported_together(issue_with_ca: Callable[..., Any]) -> None:
-    with pytest.raises(StoreError, match=r"ca\.crt is not a PEM certificate; .*ca\.key is encrypted"):
-        issue_with_ca(b"nothing", encode_pkcs8(CA_KEY, b"secret"))
+    with pytest.raises(StoreError, match=r"ca\.crt contains no certificate; .*ca\.key contains no usable private key"):
+        issue_with_ca(b"nothing", b"nothing")
 
 
 def build_with_ca(directory: Path) -> subprocess.CompletedProcess[str]:

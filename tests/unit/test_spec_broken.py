@@ -53,8 +53,9 @@ def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Return a directory with the files that the cases refer to."""
     root = tmp_path_factory.mktemp("specs")
     (root / "other").mkdir()
-    for name in ("own.pem", "image.tar", "other/image.tar", "bad name.tar"):
+    for name in ("image.tar", "other/image.tar", "bad name.tar"):
         (root / name).write_text("x")
+    (root / "own.pem").write_text("-----BEGIN CERTIFICATE-----\n")
     (root / "empty.pem").write_text("")
     line = "ops@example.net ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIM/XSPCdk9ehMZSpfTVKEw0GSNCZ1rDYxXbsxuJvVfR/\n"
     (root / "allowed").write_text(line)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from bundlegen.plan.operations.operation import ONE_AT_A_TIME, Operation
+from bundlegen.spec.differences import SpecDifference
+from bundlegen.spec.types import NO_HOST
 
 
 class Configure(Operation):
@@ -12,3 +14,9 @@ class Configure(Operation):
     run_instructions = f"Run the bundles {ONE_AT_A_TIME}:"
     triggered_by = "setting"
     can_be_skipped = True
+
+    def suggest_remedy(self, difference: SpecDifference) -> str:
+        """Explain how to keep the CA key on its host, because encrypting the key changes the default."""
+        if (difference.path, difference.new) == (("pki", "caKeyHost"), NO_HOST):
+            return f"none is the default for an encrypted CA key; to keep the key there, set it to {difference.old}"
+        return ""

@@ -14,14 +14,17 @@ from bundlegen.plan.facts import StoreFacts
 from bundlegen.plan.hints import format_import_hint
 from bundlegen.plan.operations.operation import ONE_AT_A_TIME, Operation
 from bundlegen.plan.transition import Transition
+from bundlegen.spec.differences import SpecDifference
 from bundlegen.spec.model import Cluster
+from bundlegen.spec.types import NO_HOST
 
 
 class RotateCa(Operation):
     """The replacement of the CA.
 
     In round 1, hosts get certificates from the new CA, which the old CA cross-signs. In round 2, they switch to
-    trusting only the new CA. ``--now`` does both at once, with downtime.
+    trusting only the new CA. ``--now`` does both at once, with downtime. A renewed certificate for the same key takes
+    a single round without downtime, because hosts with either certificate accept each other.
     """
 
     name = "rotate-ca"
@@ -52,6 +55,10 @@ class RotateCa(Operation):
             f"{format_import_hint(transition.cluster.name, second_round.name)}",
         )
 
+    def list_rejected_differences(self, transition: Transition) -> Sequence[SpecDifference]:
+        """Allow taking the CA key off its host, which is the default if the key of the new CA is encrypted."""
+        return [edit for edit in transition.differences if (edit.path, edit.new) != (("pki", "caKeyHost"), NO_HOST)]
+
     def carry_over_cluster(self, previous: Cluster, spec: Cluster) -> Cluster:
         """Take ``pki.ca`` from the user's specification, because it describes the new CA."""
         pki = previous.pki.model_copy(update={"ca": spec.pki.ca})
@@ -62,7 +69,7 @@ class RotateCa(Operation):
         return transition.all_host_names
 
     def list_rekeyed_hosts(self, transition: Transition, requested: tuple[str, ...]) -> tuple[str, ...]:
-        """Return all hosts if ``--now`` creates a CA.
+        """Return all hosts if a single round introduces a CA.
 
         Those certificates have no cross certificate. A generation of their own keeps a rotation in two rounds from
         ever finding them in the store.
@@ -74,12 +81,14 @@ class RotateCa(Operation):
         previous_cas = transition.previous_cas
         if len(previous_cas) > 1:
             return previous_cas[1:]
-        return (NEW_CA,) if transition.request.now else (*previous_cas, NEW_CA)
+        return (NEW_CA,) if transition.request.now or transition.renews_ca else (*previous_cas, NEW_CA)
 
     def get_ca_round(self, transition: Transition) -> str:
-        """Return ``1``, ``2`` or ``now``."""
+        """Return ``1``, ``2``, ``now`` or ``renewal``."""
         if transition.request.now:
             return "now"
+        if transition.renews_ca:
+            return "renewal"
         return "2" if len(transition.previous_cas) > 1 else "1"
 
     def list_ca_restart_effects(self, transition: Transition) -> tuple[RestartEffect, ...]:

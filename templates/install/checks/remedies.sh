@@ -125,7 +125,10 @@ print_expired_rotation_remedy() {
     printf 'The renewal takes the place of round 1, so run it like this: %s --ignore history' "${run_new_bundle}"
     return 0
   fi
-  if [[ ${CONF[CA_ROUND]} == 2 ]]; then
+  if [[ ${CONF[CA_ROUND]} == renewal ]]; then
+    printf '%s && bundlegen rotate-ca cluster.yaml\n' "$(print_withdraw_command)"
+    printf 'If the installed certificates have expired too, do this instead, with downtime: '
+  elif [[ ${CONF[CA_ROUND]} == 2 ]]; then
     printf '%s && bundlegen renew cluster.yaml\n' "$(print_withdraw_command)"
     printf 'Run those bundles on all hosts. Then build round 2 again: bundlegen rotate-ca cluster.yaml\n'
     printf 'If any host has already run round 2, replace the CA in one round instead, with downtime: '

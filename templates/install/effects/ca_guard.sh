@@ -6,7 +6,7 @@
 # Returns: 1, after printing an error, if the CA would change.
 require_unchanged_ca() {
   local new_ca_file=$1
-  if [[ ${CONF[CA_ROUND]} == @(2|now) || ${CONF[OPERATION]} == @(add|replace|restore) ]]; then
+  if [[ ${CONF[CA_ROUND]} == @(2|now|renewal) || ${CONF[OPERATION]} == @(add|replace|restore) ]]; then
     return 0
   fi
   if has_wal && is_managed_file "${CA_FILE}" && ! is_same_ca "${ROOT}${CA_FILE}" "${new_ca_file}"; then

@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # The rotate-ca operation. In round 1, each host gets certificates from the new CA. In round 2, each host trusts only
-# the new CA and restarts etcd. An emergency rotation does both in one round.
+# the new CA and restarts etcd. An emergency rotation does both in one round. A CA certificate that was renewed for
+# the same key needs only round 2, because the members' certificates are already valid under it.
 
 PLANES_READY=no # Whether --control-planes-ready was given.
 DOWNTIME=no     # Whether --accept-downtime was given.
@@ -47,6 +48,10 @@ check_chains() {
 # Checks that the operator has confirmed, with --control-planes-ready, that the control planes have new certificates.
 check_control_planes() {
   local hint
+  if [[ ${CONF[CA_ROUND]} == renewal ]]; then
+    pass_check_by_default control-planes "the CA keeps its key, so the control planes' certificates remain valid"
+    return 0
+  fi
   if [[ ${PLANES_READY} != yes ]]; then
     hint="Install the files in control-plane/ of change ${CONF[REQUIRED_CHANGE]} on the control planes, as described in"
     hint+=" its CHANGE.md. Then confirm by running: ${RUN} ${CONF[HOST]}.run -- --control-planes-ready"

@@ -6,7 +6,7 @@
 #   create     Install a member of a new cluster, or reinstall a member whose data is still on the host.
 #   configure  Change the configuration of a member.
 #   upgrade    Change the etcd version of a member.
-#   trust      Trust only the new CA (round 2 of a CA rotation).
+#   trust      Trust only the new CA (round 2 of a CA rotation), or its renewed certificate.
 #   trust_now  Replace the CA and the certificates in one round, with downtime.
 #   join       Add a new member to a running cluster.
 #   replace    Remove a lost member and join in its place.
@@ -103,7 +103,7 @@ derive_task_from_bundle() {
       fi
       ;;
     rotate-ca:1) TASK=renew ;;
-    rotate-ca:2) TASK=trust ;;
+    rotate-ca:2 | rotate-ca:renewal) TASK=trust ;;
     rotate-ca:now) TASK=trust_now ;;
     *) die_damaged_bundle "this installer does not support the operation \"${CONF[OPERATION]}\"" ;;
   esac

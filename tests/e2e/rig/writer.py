@@ -135,6 +135,8 @@ class Client:
         if stamps != self._stamps:
             authority, certificate, key = self._files
             self._tls_context = ssl.create_default_context(cafile=authority)
+            # Like Go, accept an intermediate CA as the trust anchor.
+            self._tls_context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
             self._tls_context.load_cert_chain(certificate, key)
             self._stamps = stamps
         return self._tls_context

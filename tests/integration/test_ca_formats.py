@@ -1,0 +1,117 @@
+"""External CAs in the file formats that OpenSSL writes, with and without a passphrase."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from pathlib import Path
+
+import pytest
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
+from tests.support.builds import read_tree
+from tests.support.ca_builds import read_pki_file, run_ok, run_refused, write_pki_spec
+from tests.support.company_pki import PASSPHRASE, ROOT_CA, WITH_PASSPHRASE, make_ca, write_pkcs12, write_private_file
+from tests.support.pki import load_fixture_key
+
+CA = make_ca("etcd CA", ROOT_CA)
+RSA_CA = make_ca("etcd CA", ROOT_CA, key=load_fixture_key("ca"))
+_EXPORT = "openssl pkcs12 -export -in ca.pem -inkey key.pem -certfile root.pem -out crt"
+_CHAIN = "openssl crl2pkcs7 -nocrl -certfile root.pem -certfile ca.pem"
+_PASS = "-passout file:passphrase"
+# For each format: the commands that write the files "crt" and, if it is separate, "key".
+FORMATS = {
+    "PEM chain": "cat root.pem ca.pem > crt; cp key.pem key",
+    "one PEM file": "cat key.pem ca.pem root.pem > crt",
+    "PEM with CRLF": r"cat ca.pem key.pem | sed 's/$/\r/' > crt",
+    "DER": "openssl x509 -in ca.pem -outform DER -out crt; openssl pkey -in key.pem -outform DER -out key",
+    "PKCS #7 PEM": f"{_CHAIN} -out crt; cp key.pem key",
+    "PKCS #7 DER": f"{_CHAIN} -outform DER -out crt; cp key.pem key",
+    "PKCS #7 from Windows": f"{_CHAIN} | sed s/PKCS7/CERTIFICATE/ > crt; cp key.pem key",
+    "PKCS #12 with an empty passphrase": f"{_EXPORT} -passout pass:",
+    "encrypted PKCS #12": f"{_EXPORT} {_PASS}",
+    "encrypted PKCS #12 with 3DES": f"{_EXPORT} {_PASS} -keypbe PBE-SHA1-3DES -certpbe PBE-SHA1-3DES -macalg sha1",
+    "encrypted PKCS #12 as the key": f"{_EXPORT} {_PASS}; mv crt key; cp ca.pem crt",
+    "encrypted PKCS #8": f"cat root.pem ca.pem > crt; openssl pkey -in key.pem -aes256 {_PASS} -out key",
+    "encrypted PKCS #8 DER": f"cp ca.pem crt; openssl pkcs8 -topk8 -in key.pem {_PASS} -outform DER -out key",
+    "encrypted traditional PEM": f"cp ca.pem crt; openssl ec -in key.pem -aes128 {_PASS} >> crt",
+}
+
+
+@pytest.fixture
+def workdir(tmp_path: Path) -> Path:
+    write_private_file(tmp_path / "passphrase", f"{PASSPHRASE}\n")
+    return tmp_path
+
+
+@pytest.mark.parametrize("name", FORMATS)
+def test_hosts_get_only_the_matching_certificate_and_no_key_that_was_encrypted(name: str, workdir: Path) -> None:
+    for file, content in (("ca", CA.certificate_pem), ("key", CA.key_pem), ("root", ROOT_CA.certificate_pem)):
+        write_private_file(workdir / f"{file}.pem", content)
+    subprocess.run(["sh", "-ec", f"umask 077; {FORMATS[name]}"], cwd=workdir, check=True, capture_output=True)
+    write_pki_spec(workdir, ca={"certificate": "crt", **({"key": "key"} if (workdir / "key").exists() else {})})
+    is_encrypted = name.startswith("encrypted")
+
+    run_ok(workdir, "build", "cluster.yaml", *(WITH_PASSPHRASE if is_encrypted else ()))
+
+    assert read_pki_file(workdir, "create", "etcd/ca.crt") == CA.certificate_pem
+    assert read_pki_file(workdir, "create", "etcd/ca.key") == (None if is_encrypted else CA.key_pem)
+
+
+def test_decrypted_key_is_never_written_and_only_issuing_needs_the_passphrase(workdir: Path) -> None:
+    write_pki_spec(workdir, ca=write_pkcs12(workdir / "ca.pfx", RSA_CA))
+    assert "New certificates:  unknown" in run_ok(workdir, "plan", "cluster.yaml")
+    assert "New certificates:  12" in run_ok(workdir, "plan", "cluster.yaml", *WITH_PASSPHRASE)
+    output = run_ok(workdir, "build", "cluster.yaml", *WITH_PASSPHRASE)
+
+    assert "New certificates:  12" in run_ok(workdir, "plan", "cluster.yaml", "renew")
+    assert json.loads(run_ok(workdir, "status", "--json"))["clusters"]
+    run_ok(workdir, "verify", "cluster.yaml")
+    assert "up to date" in run_ok(workdir, "build", "cluster.yaml")
+    assert "--ca-passphrase-file" in run_refused(workdir, 4, "renew", "cluster.yaml")
+    output += run_ok(workdir, "renew", "cluster.yaml", *WITH_PASSPHRASE)
+
+    der = RSA_CA.key.private_bytes(Encoding.DER, PrivateFormat.TraditionalOpenSSL, NoEncryption())
+    secrets = (RSA_CA.key_pem.splitlines()[12], der[600:640], PASSPHRASE.encode())
+    written = [*read_tree(workdir / "pki").values(), *read_tree(workdir / "out").values(), output.encode()]
+    assert not any(secret in content for secret in secrets for content in written)
+    assert "ca.key" not in run_ok(workdir, "audit", "out")
+
+
+def test_encrypted_key_goes_to_an_explicitly_named_host(workdir: Path) -> None:
+    write_pki_spec(workdir, ca=write_pkcs12(workdir / "ca.pfx", CA), caKeyHost="infra1")
+    run_ok(workdir, "build", "cluster.yaml", *WITH_PASSPHRASE)
+    keys = [read_pki_file(workdir, "create", "etcd/ca.key", f"infra{index}") for index in range(3)]
+    assert keys == [None, CA.key_pem, None]
+
+
+def test_wrong_passphrase_changes_nothing(workdir: Path) -> None:
+    write_pki_spec(workdir, ca=write_pkcs12(workdir / "ca.pfx", CA))
+    write_private_file(workdir / "wrong", "incorrect horse\n")
+    wrong = ("cluster.yaml", "--ca-passphrase-file", "wrong")
+    assert "wrong passphrase for" in run_refused(workdir, 4, "build", *wrong)
+    assert not (workdir / "pki").exists()
+    run_ok(workdir, "build", "cluster.yaml", *WITH_PASSPHRASE)
+    for command in ("build", "renew"):
+        message = run_refused(workdir, 4, command, *wrong)
+        assert "ca.pfx; nothing was changed" in message
+        assert "horse" not in message
+
+
+@pytest.mark.parametrize(
+    ("content", "mode", "exit_code", "message"),
+    [
+        (None, 0, 2, "cannot read the file"),
+        (b"\n", 0o600, 2, "is empty"),
+        ("passphrase".encode("utf-16"), 0o600, 2, "UTF-8"),
+        (b"passphrase", 0o644, 4, "chmod 0600"),
+    ],
+)
+def test_unusable_passphrase_file_is_refused(
+    content: bytes | None, mode: int, exit_code: int, message: str, tmp_path: Path
+) -> None:
+    write_pki_spec(tmp_path, ca=write_pkcs12(tmp_path / "ca.pfx", CA))
+    if content is not None:
+        (tmp_path / "passphrase").write_bytes(content)
+        (tmp_path / "passphrase").chmod(mode)
+    assert message in run_refused(tmp_path, exit_code, "build", "cluster.yaml", *WITH_PASSPHRASE)

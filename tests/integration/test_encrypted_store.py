@@ -1,0 +1,171 @@
+"""Stores whose CA key is encrypted with a passphrase."""
+
+from __future__ import annotations
+
+import os
+import pty
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from bundlegen.pki import key_encryption
+from tests.older import RELEASE_COMMITS, OldRelease
+from tests.support.builds import BUNDLEGEN_ARGV, make_environment, make_spec_data, read_tree, write_spec
+from tests.support.ca_builds import read_pki_file, run_ok, run_refused, write_pki_spec
+from tests.support.company_pki import PASSPHRASE, ROOT_CA, WITH_PASSPHRASE, make_ca, write_pem, write_private_file
+from tests.support.spec_changes import import_fake_receipts
+
+ENCRYPT = ("encrypt-ca-key", "prod", *WITH_PASSPHRASE)
+CREATE_ENCRYPTED = ("build", "cluster.yaml", "--encrypt-ca-key", *WITH_PASSPHRASE)
+
+
+@pytest.fixture
+def workdir(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """Return a directory with a specification and a passphrase file. Key derivation is fast in this process."""
+    monkeypatch.setattr(key_encryption, "ITERATIONS", 1000)
+    write_pki_spec(tmp_path)
+    write_private_file(tmp_path / "passphrase", f"{PASSPHRASE}\n")
+    write_private_file(tmp_path / "other", "another passphrase\n")
+    return tmp_path
+
+
+def decrypt_with_openssl(directory: Path, ca_dir: str = "ca", passphrase_file: str = "passphrase") -> bytes:
+    """Return a CA key in the format in which an unencrypted store has it."""
+    path = directory / "pki/prod" / ca_dir / "ca.key"
+    assert b"BEGIN ENCRYPTED PRIVATE KEY" in path.read_bytes()
+    command = ["openssl", "ec", "-in", str(path), "-passin", f"file:{passphrase_file}"]
+    return subprocess.run(command, cwd=directory, check=True, capture_output=True).stdout
+
+
+def test_new_store_needs_the_passphrase_only_to_issue(workdir: Path) -> None:
+    run_ok(workdir, *CREATE_ENCRYPTED)
+    key = decrypt_with_openssl(workdir)
+    assert not any(key.splitlines()[1] in content for content in read_tree(workdir).values())
+    assert read_pki_file(workdir, "create", "etcd/ca.key") is None
+
+    import_fake_receipts(workdir, "create", 0)
+    for command in ("plan cluster.yaml renew", "plan cluster.yaml rotate-ca", "verify cluster.yaml", "status"):
+        run_ok(workdir, *command.split())
+    assert "up to date" in run_ok(workdir, "build", "cluster.yaml")
+    assert "no passphrase was given" in run_refused(workdir, 4, "renew", "cluster.yaml")
+    for command in ("renew cluster.yaml", "rotate-ca cluster.yaml", "encrypt-ca-key prod"):
+        assert "nothing was changed" in run_refused(workdir, 4, *command.split(), "--ca-passphrase-file", "other")
+    run_ok(workdir, "renew", "cluster.yaml", *WITH_PASSPHRASE)
+
+
+def test_existing_store_keeps_its_key_and_the_next_change_removes_the_copy_on_the_host(workdir: Path) -> None:
+    run_ok(workdir, "build", "cluster.yaml")
+    key = (workdir / "pki/prod/ca/ca.key").read_bytes()
+    assert "infra0 and its bundles have an unencrypted copy" in run_ok(workdir, *ENCRYPT)
+    assert decrypt_with_openssl(workdir) == key
+
+    assert "set it to infra0" in run_refused(workdir, 3, "renew", "cluster.yaml", *WITH_PASSPHRASE)
+    rebuild = ("build", "cluster.yaml", "--change", "create", *WITH_PASSPHRASE)
+    assert "set pki.caKeyHost: infra0" in run_refused(workdir, 2, *rebuild)
+    assert "pki.caKeyHost" in run_ok(workdir, "build", "cluster.yaml", *WITH_PASSPHRASE)
+    assert read_pki_file(workdir, "2-configure", "etcd/ca.key") is None
+    write_pki_spec(workdir, caKeyHost="infra0")
+    assert "up to date" in run_ok(workdir, *rebuild)
+
+
+def test_rotated_ca_is_encrypted_too_and_the_passphrase_can_be_changed(workdir: Path) -> None:
+    run_ok(workdir, *CREATE_ENCRYPTED)
+    run_ok(workdir, "rotate-ca", "cluster.yaml", *WITH_PASSPHRASE)
+    keys = [decrypt_with_openssl(workdir, name) for name in ("ca", "ca-2")]
+    write_private_file(workdir / "both", f"another passphrase\n{PASSPHRASE}\n")
+    run_ok(workdir, "encrypt-ca-key", "prod", "--ca-passphrase-file", "both")
+    assert [decrypt_with_openssl(workdir, name, "other") for name in ("ca", "ca-2")] == keys
+
+
+def test_lost_passphrase_is_overcome_by_an_immediate_rotation(workdir: Path) -> None:
+    run_ok(workdir, *CREATE_ENCRYPTED)
+    other = ("--ca-passphrase-file", "other")
+    run_ok(workdir, "rotate-ca", "cluster.yaml", "--now", "--encrypt-ca-key", *other)
+    run_ok(workdir, "renew", "cluster.yaml", *other)
+    assert "ca/ca.key belongs to a retired CA" in run_ok(workdir, "encrypt-ca-key", "prod", *other)
+
+
+def test_damaged_key_is_reported_as_damage_without_the_passphrase(workdir: Path) -> None:
+    run_ok(workdir, *CREATE_ENCRYPTED)
+    path = workdir / "pki/prod/ca/ca.key"
+    lines = path.read_bytes().splitlines(keepends=True)
+    path.write_bytes(b"".join([*lines[:4], lines[4].swapcase(), *lines[5:]]))
+    assert "restore pki/prod/ca from a backup" in run_refused(workdir, 4, "plan", "cluster.yaml")
+
+
+def test_options_that_would_leave_the_key_unencrypted_are_refused(workdir: Path) -> None:
+    assert "add --encrypt-ca-key" in run_refused(workdir, 2, "build", "cluster.yaml", *WITH_PASSPHRASE)
+    assert "--ca-passphrase-file" in run_refused(workdir, 2, "build", "cluster.yaml", "--encrypt-ca-key")
+    assert "there is no store" in run_refused(workdir, 4, *ENCRYPT)
+    run_ok(workdir, "build", "cluster.yaml")
+    assert "bundlegen encrypt-ca-key prod" in run_refused(workdir, 2, *CREATE_ENCRYPTED)
+    write_private_file(workdir / "passphrase", "short")
+    assert "too short" in run_refused(workdir, 2, *ENCRYPT)
+
+
+def run_on_terminal(directory: Path, args: list[str], answers: list[str]) -> tuple[int, str]:
+    """Run bundlegen on a pseudo-terminal, answer each passphrase prompt, and return the exit code and the output."""
+    terminal, child_terminal = pty.openpty()
+    with subprocess.Popen(
+        ["setsid", "--ctty", "--wait", *BUNDLEGEN_ARGV, *args],
+        cwd=directory,
+        env=make_environment(),
+        stdin=child_terminal,
+        stdout=child_terminal,
+        stderr=child_terminal,
+    ) as process:
+        os.close(child_terminal)
+        output, remaining = b"", iter(answers)
+        try:
+            while chunk := os.read(terminal, 4096):
+                output += chunk
+                if output.endswith(b": ") and b"assphrase" in output.splitlines()[-1]:
+                    os.write(terminal, f"{next(remaining)}\n".encode())
+        except OSError:
+            pass  # Linux reports the end of a pseudo-terminal's output as EIO.
+        finally:
+            os.close(terminal)
+    return process.returncode, output.decode()
+
+
+@pytest.mark.long("starts five processes; the other tests cover everything but the prompts")
+def test_passphrase_is_prompted_for_without_echo(workdir: Path) -> None:
+    create = ["build", "cluster.yaml", "--encrypt-ca-key"]
+    assert run_on_terminal(workdir, create, [PASSPHRASE, "a mistyped one"])[0] == 2
+    assert not (workdir / "pki").exists()
+    assert run_on_terminal(workdir, create, [PASSPHRASE] * 2)[0] == 0
+    decrypt_with_openssl(workdir)
+    assert run_on_terminal(workdir, ["plan", "cluster.yaml", "renew"], [])[0] == 0
+    assert run_on_terminal(workdir, ["renew", "cluster.yaml"], ["wrong", "", "wrong"])[0] == 4
+    exit_code, output = run_on_terminal(workdir, ["renew", "cluster.yaml"], ["wrong", PASSPHRASE])
+    assert (exit_code, "horse" in output) == (0, False)
+
+
+@pytest.mark.long("starts a process and workers")
+def test_several_specifications_share_a_passphrase_from_a_pipe(workdir: Path) -> None:
+    specs = [write_spec(workdir, make_spec_data(1, name=name), f"{name}.yaml").name for name in ("one", "two", "six")]
+    for command in (["build", "--encrypt-ca-key"], ["renew"]):
+        argv = [*BUNDLEGEN_ARGV, *command, *specs, "--ca-passphrase-file", "/dev/stdin"]
+        subprocess.run(argv, cwd=workdir, env=make_environment(), input=PASSPHRASE.encode(), check=True)
+    assert b"ENCRYPTED" in (workdir / "pki/six/ca/ca.key").read_bytes()
+
+
+@pytest.mark.long("runs the earlier releases")
+@pytest.mark.parametrize("version", RELEASE_COMMITS)
+@pytest.mark.parametrize("feature", ["encrypted key", "intermediate CA"])
+def test_store_of_an_earlier_release_takes_the_feature_and_is_then_called_newer(
+    version: str, feature: str, workdir: Path, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    release = OldRelease(tmp_path_factory.mktemp("release"), version)
+    assert release.run(["build", "cluster.yaml"], workdir).returncode == 0
+    run_ok(workdir, "build", "cluster.yaml")
+    if feature == "encrypted key":
+        run_ok(workdir, *ENCRYPT)
+        run_ok(workdir, "build", "cluster.yaml", *WITH_PASSPHRASE)
+    else:
+        write_pki_spec(workdir, ca=write_pem(workdir / "ca.pem", make_ca("etcd CA", ROOT_CA)))
+        run_ok(workdir, "rotate-ca", "cluster.yaml")
+        write_pki_spec(workdir)
+    result = release.run(["build", "cluster.yaml"], workdir)
+    assert (result.returncode, "newer bundlegen" in result.stderr) == (4, True), result.stderr
