@@ -55,6 +55,10 @@ MAINTAIN_SERVICE: Final = "/etc/systemd/system/bundlegen-maintain.service"
 MAINTAIN_TIMER: Final = "/etc/systemd/system/bundlegen-maintain.timer"
 APPLY_COMMAND: Final = "/usr/local/sbin/bundlegen-apply"
 ALLOWED_SIGNERS: Final = "/etc/bundlegen/allowed_signers"
+PROFILE_SYSCTL_FILE: Final = "/etc/sysctl.d/zz-bundlegen-kubelet.conf"
+"""Installed only with ``profile: cis``. The installer recognizes the profile by this file."""
+PROFILE_KUBELET_CONFIG: Final = "/etc/kubernetes/kubelet-config.yaml"
+"""The default of ``kubelet.configFile`` with ``profile: cis``: the first path that kube-bench tries."""
 VERSION_DEPENDENT_FILES: Final = (
     KUBELET_DROPIN,
     GUARD_COMMAND,

@@ -202,7 +202,8 @@ def _render_entry(file: FileDeclaration, context: RenderContext) -> BundleEntry:
     """Render a declared file. The entry of a binary has only its size and checksum."""
     destination = file.resolve_destination(context.renderer.cluster)
     if file.render is not None:
-        return make_entry(destination, file.render(context).encode(), file.mode, file.description)
+        mode = file.resolve_mode(context.renderer.cluster, context.role)
+        return make_entry(destination, file.render(context).encode(), mode, file.description)
     executables = context.renderer.cluster.list_executables(context.role)
     binary = next(binary for binary in executables if layout.binary_path(binary.name) == destination)
     description = f"{file.description} {binary.version}".rstrip()

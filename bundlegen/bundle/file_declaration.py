@@ -75,6 +75,7 @@ class FileDeclaration:
         destination: The absolute path on the host, or a relative path for a file that stays in the payload. If the
             specification chooses the path, a function that returns it; ``conf_key`` is then required.
         mode: The permission bits.
+        is_private_with_profile: Whether members get the file with mode 0600 if the cluster has a hardening profile.
         description: A short phrase for ``plan`` and the change record.
         restart: The restart that a change to the file requires. It has no default, so that a new file cannot be
             reported as harmless by accident.
@@ -90,6 +91,7 @@ class FileDeclaration:
     description: str
     restart: Restart
     render: Callable[[RenderContext], str] | None
+    is_private_with_profile: bool = False
     per_host: bool = False
     roles: tuple[layout.Role, ...] = (layout.ROLE_MEMBER,)
     is_enabled: Callable[[Cluster], bool] = lambda _cluster: True
@@ -111,6 +113,12 @@ class FileDeclaration:
     def resolve_destination(self, cluster: Cluster) -> str:
         """Return the path of the file on the hosts of ``cluster``."""
         return self.destination(cluster) if callable(self.destination) else self.destination
+
+    def resolve_mode(self, cluster: Cluster, role: layout.Role) -> int:
+        """Return the permission bits of the file on the hosts of ``cluster`` that have ``role``."""
+        if self.is_private_with_profile and cluster.profile is not None and role == layout.ROLE_MEMBER:
+            return layout.MODE_SECRET
+        return self.mode
 
 
 class PlannedFile(NamedTuple):

@@ -107,6 +107,7 @@ BINARY_FILES: Final[tuple[FileDeclaration, ...]] = (
         FileDeclaration(
             destination=destination,
             mode=layout.MODE_PLAIN,
+            is_private_with_profile=destination == layout.KUBELET_SERVICE,
             description=description,
             restart=_RESTARTS_RUNTIME,
             render=from_template(f"binaries/{destination.rpartition('/')[2]}.j2"),
@@ -139,6 +140,7 @@ FILES: Final[tuple[FileDeclaration, ...]] = (
         destination=layout.KUBELET_DROPIN,
         conf_key="KUBELET_DROPIN",
         mode=layout.MODE_PLAIN,
+        is_private_with_profile=True,
         description="drop-in for kubelet.service",
         restart=Restart("kubelet", "this file sets the kubelet command line"),
         render=from_template("kubelet/20-etcd-service-manager.conf.j2"),
@@ -147,9 +149,18 @@ FILES: Final[tuple[FileDeclaration, ...]] = (
         destination=lambda cluster: cluster.kubelet.config_file,
         conf_key="KUBELET_CONFIG",
         mode=layout.MODE_PLAIN,
+        is_private_with_profile=True,
         description="kubelet configuration",
         restart=Restart("kubelet", "kubelet reads its configuration at startup"),
         render=from_template("kubelet/kubelet.conf.j2"),
+    ),
+    FileDeclaration(
+        destination=layout.PROFILE_SYSCTL_FILE,
+        mode=layout.MODE_PLAIN,
+        description="kernel parameters that kubelet requires",
+        restart=Restart("kubelet", "kubelet checks the kernel parameters at startup"),
+        render=from_template("kubelet/sysctl.conf.j2"),
+        is_enabled=lambda cluster: cluster.profile is not None,
     ),
     FileDeclaration(
         destination=layout.STATIC_POD_MANIFEST,
@@ -324,7 +335,7 @@ def select_files(cluster: Cluster, role: layout.Role) -> list[FileDeclaration]:
 def list_installed_files(cluster: Cluster, host: AnyHostSpec) -> tuple[PlannedFile, ...]:
     """Return every file that the bundle of ``host`` installs, sorted by destination. Nothing is rendered."""
     files = [
-        (file.resolve_destination(cluster), file.mode, file.description, file.restart)
+        (file.resolve_destination(cluster), file.resolve_mode(cluster, host.role), file.description, file.restart)
         for file in select_files(cluster, host.role)
     ]
     for pki_file in catalog.host_pki_files(cluster, host):

@@ -165,7 +165,12 @@ def build_kubeadm_extra_args(
     cluster: Cluster, host: AnyHostSpec, token: str, bootstrap: BootstrapConfig
 ) -> dict[str, str]:
     """Return extraArgs for kubeadmcfg.yaml: the flags that bundlegen sets, then those from the specification."""
-    return build_managed_etcd_args(cluster, host, token, bootstrap) | cluster.etcd.extra_args
+    args = build_managed_etcd_args(cluster, host, token, bootstrap)
+    if cluster.profile is not None:
+        from bundlegen.spec import cis_profile
+
+        args |= cis_profile.build_etcd_args(cluster)
+    return args | cluster.etcd.extra_args
 
 
 def build_etcd_flags(cluster: Cluster, host: AnyHostSpec, token: str, bootstrap: BootstrapConfig) -> dict[str, str]:
@@ -201,6 +206,10 @@ def build_kubelet_configuration(cluster: Cluster) -> dict[str, Any]:
     if cluster.kubernetes.has_runtime_endpoint_field:
         config["containerRuntimeEndpoint"] = cluster.kubelet.container_runtime_endpoint
     config["staticPodPath"] = STATIC_POD_DIR
+    if cluster.profile is not None:
+        from bundlegen.spec import cis_profile
+
+        config = _deep_merge(config, cis_profile.build_kubelet_settings(cluster))
     return _deep_merge(config, cluster.kubelet.extra_config)
 
 

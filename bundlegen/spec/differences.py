@@ -49,6 +49,7 @@ KINDS: Final[tuple[tuple[FieldPath, DifferenceKind], ...]] = (
     (("controlPlane",), "setting"),
     (("manifest",), "setting"),
     (("binaries",), "version"),
+    (("profile",), "setting"),
     (("images",), "no effect"),
 )
 """The kind of difference for each field. The first matching path prefix wins. Hosts are compared separately.

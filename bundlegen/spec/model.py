@@ -7,12 +7,12 @@ Use :func:`bundlegen.spec.validate.validate_spec` to construct them. It also app
 from __future__ import annotations
 
 from datetime import timedelta
-from typing import ClassVar, Final, Literal, TypeAlias
+from typing import Any, ClassVar, Final, Literal, TypeAlias
 
-from pydantic import Field
+from pydantic import Field, model_validator
 
 from bundlegen.kubernetes import RELEASES_BY_MINOR, SUPPORTED_VERSION_RANGE, KubernetesRelease
-from bundlegen.layout import BINARY_FIELDS, ROLE_CONTROL_PLANE, ROLE_MEMBER, Role, binary_path
+from bundlegen.layout import BINARY_FIELDS, PROFILE_KUBELET_CONFIG, ROLE_CONTROL_PLANE, ROLE_MEMBER, Role, binary_path
 from bundlegen.spec.sections import (
     Backup,
     Binaries,
@@ -208,12 +208,27 @@ class Cluster(SpecSection):
         "`rendered`: the bundle contains the manifest, and the hosts do not need kubeadm.",
     )
     binaries: Binaries | None = Field(default=None, description=Binaries.__doc__)
+    profile: Literal["cis"] | None = Field(
+        default=None,
+        description="Set to `cis` to harden the etcd hosts for the CIS Kubernetes Benchmark and the DISA STIG.",
+    )
     images: tuple[LocalPath, ...] = Field(
         default=(),
         strict=False,
         max_length=100,
         description="OCI or Docker image archives to import on the hosts. Globs, relative to the specification.",
     )
+
+    @model_validator(mode="before")
+    @classmethod
+    def _apply_profile_defaults(cls, data: Any) -> Any:
+        """With a profile, move the default kubelet configuration to a path at which compliance scanners find it."""
+        if not isinstance(data, dict) or data.get("profile") != "cis":
+            return data
+        kubelet = {} if data.get("kubelet") is None else data["kubelet"]
+        if not isinstance(kubelet, dict) or kubelet.get("configFile") is not None:
+            return data
+        return {**data, "kubelet": {**kubelet, "configFile": PROFILE_KUBELET_CONFIG}}
 
     @property
     def control_planes(self) -> tuple[ControlPlaneHost, ...]:

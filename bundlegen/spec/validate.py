@@ -100,6 +100,10 @@ def validate_spec(
         from bundlegen.spec import rules_binaries  # Imported lazily to keep startup fast.
 
         rules += rules_binaries.RULES
+    if cluster.profile is not None:
+        from bundlegen.spec import cis_profile
+
+        rules += (cis_profile.check_overrides,)
     for rule in rules:
         problems.extend(
             finding

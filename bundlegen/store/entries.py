@@ -26,6 +26,7 @@ COMPACT_FORMAT: Final = max(3, HISTORY_FORMAT)
 FORMAT_3_SPEC_FIELDS: Final[tuple[tuple[str, ...], ...]] = (
     ("binaries",),
     ("pki", "keys"),
+    ("profile",),
 )
 """The paths of the specification fields that were added in 0.4. A recorded specification omits them if unset."""
 FIRST_CHANGE_NUMBER: Final = 1

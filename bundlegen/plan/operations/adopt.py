@@ -34,11 +34,16 @@ class Adopt(FoundingOperation):
         raise ConflictError(f"the store for {spec.name} already has a history: its latest change is {name}", hint=hint)
 
     def find_blockers(self, transition: Transition) -> Iterator[tuple[str, str]]:
-        """Require the CA that the running members trust, and keep their kubelet and container runtime."""
+        """Require the CA that the running members trust, and keep their binaries and etcd flags."""
         if transition.cluster.binaries is not None:
             yield (
                 "binaries is set, but the running members already have a kubelet and a container runtime",
                 "remove the binaries section; an adopted cluster keeps its packages",
+            )
+        if transition.cluster.profile is not None:
+            yield (
+                "profile: cis changes etcd's flags, but adopt does not restart etcd",
+                "remove profile for the adoption; afterward, add it again and run: bundlegen build SPEC",
             )
         if transition.cluster.pki.ca_files is None:
             yield (

@@ -48,6 +48,10 @@ is_sysctl_persistent() {
 report_kernel_setting_problems() {
   local setting name proc_file current_value protect_defaults incorrect='' transient='' hint
   get_kubelet_setting protectKernelDefaults false protect_defaults
+  # With the profile, the install sets the parameters in kubelet's place, so they only have to be writable.
+  if has_cis_profile && [[ ${VERB} != health ]]; then
+    protect_defaults=false
+  fi
   for setting in "${KERNEL_SETTINGS[@]}"; do
     name=${setting%=*}
     proc_file=/proc/sys/${name//.//}

@@ -57,6 +57,10 @@ check_kubelet_files() {
     if [[ -z ${path} || -n ${ENTRY_INDEX[${path}]+x} ]]; then
       continue
     fi
+    # The profile refers to etcd's own key, which MANIFEST does not list if it is sealed or generated on the host.
+    if has_cis_profile && [[ ${path} == "${CONF[PKI_DIR]}"/etcd/@(ca.crt|server.crt|server.key) ]]; then
+      continue
+    fi
     if [[ ! -f ${path} || ! -r ${path} ]]; then
       missing+=" ${path} (${field});"
     fi

@@ -37,6 +37,7 @@ boot               report_boot                 preflight
 disk               report_disk_space           preflight tree
 data-dir           report_data_dir             preflight mandatory tree
 data-mount         report_data_mount           preflight mandatory tree
+profile            report_profile              preflight advisory
 container          report_etcd_process
 ports              report_ports                preflight advisory
 data               health_data

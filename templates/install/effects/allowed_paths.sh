@@ -31,6 +31,8 @@ readonly ALLOWED_DESTINATIONS=(
   # The kubelet configuration and drop-in.
   '(/etc/kubernetes|/etc/kubelet|/var/lib/kubelet)/[^/]+\.(conf|ya?ml|json)'
   '/etc/systemd/system/kubelet\.service\.d/[^/]+'
+  # The kernel parameters for `profile: cis`.
+  '/etc/sysctl\.d/zz-bundlegen-kubelet\.conf'
   # The systemd units of bundlegen, and the links that enable units in a golden image.
   '/etc/systemd/system/bundlegen-[^/]+\.(service|timer)'
   '/etc/systemd/system/[^/]+\.(wants|requires)/(kubelet|containerd|bundlegen-firstboot)\.service'

@@ -14,6 +14,7 @@ undo_entry() {
     emptylog) move_new_data_aside "${fields}" ;;
     aside) undo_move_aside "${fields% *}" "${fields#* }" ;;
     moved) undo_peer_url_change "${fields% *}" "${fields#* }" ;;
+    access) undo_access_change "${fields}" ;;
     image) undo_import "${fields}" ;;
     tag) undo_import "${fields%% *}" "${fields#* }" ;;
     *) ;; # The other entries only record information.

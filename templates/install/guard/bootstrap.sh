@@ -55,6 +55,10 @@ bootstrap_wal() {
   fi
   wait "${etcd_job}" || true
   chown_initial_wal
+  # A separate WAL directory has only now been created.
+  if [[ -n ${CONF[WAL_DIR]} ]]; then
+    apply_profile
+  fi
   update_member_record
 }
 

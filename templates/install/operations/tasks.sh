@@ -25,7 +25,7 @@ readonly MACHINE_CHECKS="${BASIC_CHECKS} architecture hostname kubelet kubeadm k
   runtime cri cgroup-driver cgroup-version swap"
 readonly DESTINATION_CHECKS='destinations node leftovers drop-ins unfinished selinux edits certificate-names'
 readonly HOST_CHECKS="${MACHINE_CHECKS} ports source images sandbox-image image-file boot disk quota backup trust
-  history data-dir data-mount ${DESTINATION_CHECKS}"
+  history data-dir data-mount profile ${DESTINATION_CHECKS}"
 readonly MEMBER_CHECKS="${HOST_CHECKS} member-data peers"
 
 # The preflight checks of each task, in order. The check `a-b` is implemented by the function check_a_b.
@@ -51,7 +51,7 @@ readonly ENROLLMENT_SOFTWARE_CHECKS=(kubelet kubeadm kubelet-flags kubelet-files
   boot)
 
 # The Pod manifest is installed after all other files, because kubelet starts etcd as soon as the manifest appears.
-readonly RESTART_STEPS='install_pod_manifest start_kubelet restart_etcd_for_new_ca'
+readonly RESTART_STEPS='apply_profile install_pod_manifest start_kubelet restart_etcd_for_new_ca'
 
 # The install steps of each task, in order. Each step is a function. `trust` also checks the quorum before it installs
 # any file, because from then on any restart of etcd loads the new CA.
@@ -63,10 +63,10 @@ declare -rA TASK_STEPS=(
   [trust]="take_pre_change_snapshot require_safe_restart place_files import_images reload_units require_safe_restart
     ${RESTART_STEPS}"
   [trust_now]="place_files import_images reload_units ${RESTART_STEPS}"
-  [join]='place_files import_images create_data_dir reload_units join_cluster install_pod_manifest start_kubelet
-    promote_to_voter'
-  [replace]='place_files import_images retire_replaced_member_data create_data_dir reload_units remove_lost_member
-    clear_lost_member_alarms join_cluster install_pod_manifest start_kubelet promote_to_voter'
+  [join]='place_files import_images create_data_dir reload_units apply_profile join_cluster install_pod_manifest
+    start_kubelet promote_to_voter'
+  [replace]='place_files import_images retire_replaced_member_data create_data_dir reload_units apply_profile
+    remove_lost_member clear_lost_member_alarms join_cluster install_pod_manifest start_kubelet promote_to_voter'
   [move]="place_files import_images reload_units update_member_peer_url ${RESTART_STEPS}"
   [restore]="require_old_cluster_stopped place_files import_images restore_data reload_units require_safe_restart
     ${RESTART_STEPS}"
@@ -160,6 +160,9 @@ is_already_installed() {
   is_kubelet_enabled_at_boot || return 1
   [[ $(kubelet_state active) == active ]] || return 1
   is_kubelet_using_bundle_config || return 1
+  if has_profile_drift; then
+    return 1
+  fi
   if [[ ${TASK} == restore ]]; then
     has_restored_data
   fi

@@ -37,6 +37,8 @@ declare -rA JOURNAL_PATTERNS=(
   [aside]="${PATH_SHAPE} ${PATH_SHAPE}"
   # The run created this working directory for a restore.
   [work]="${PATH_SHAPE}"
+  # The owner or mode of a path was changed: the previous UID:GID, the previous mode, and the path.
+  [access]="[0-9]{1,10}:[0-9]{1,10} [0-7]{1,4} ${PATH_SHAPE}"
   # The run imported this image.
   [image]="${IMAGE_NAME_PATTERN}"
   # An import took a name from another image: the name, the digest of that image, and its backup name.

@@ -41,6 +41,7 @@ do_plan() {
   if is_live_system; then
     if [[ " ${TASK_STEPS[${TASK}]} " == *[[:space:]]start_kubelet[[:space:]]* ]]; then
       plan_system_changes "${kubelet_files_change}"
+      plan_profile_changes
     fi
     for step in ${TASK_STEPS[${TASK}]}; do
       if [[ -n ${MEMBER_STEP_DESCRIPTIONS[${step}]-} ]]; then

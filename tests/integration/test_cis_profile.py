@@ -1,0 +1,38 @@
+"""Building changes with ``profile: cis``."""
+
+import json
+
+import pytest
+
+from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+
+pytestmark = pytest.mark.long("tests/unit/test_cis_profile.py covers the generated files")
+
+ACCOUNT_NOTICE = "creates the system user"
+
+
+def build(directory, **fields):
+    write_spec(directory, make_spec_data(controlPlane={"hosts": [{"name": "cp0", "address": "10.0.0.20"}]}, **fields))
+    result = run_cli_in_process(directory, "build", "cluster.yaml")
+    assert result.returncode == 0, result.stderr
+
+
+def test_profile_is_removed_and_added_by_changes_for_the_members_only(tmp_path):
+    build(tmp_path, profile="cis")
+    build(tmp_path)
+    # Without another edit, this would be an exact revert, which needs receipts.
+    build(tmp_path, profile="cis", backup={})
+    changes = [tmp_path / "out/prod" / name for name in ("create", "2-configure", "3-configure")]
+    assert [ACCOUNT_NOTICE in (change / "change.txt").read_text() for change in changes] == [True, False, True]
+    assert [(change / "cp0.run").exists() for change in changes] == [True, False, False]
+    assert [run_cli_in_process(tmp_path, "verify", str(change)).returncode for change in changes] == [0, 0, 0]
+    entries = map(json.loads, (tmp_path / "pki/prod/changes.jsonl").read_text().splitlines())
+    assert [entry["format"] for entry in entries if entry["entry"] == "change"] == [3, 2, 3]
+
+
+def test_adopt_refuses_the_profile(tmp_path):
+    write_spec(tmp_path, make_spec_data(profile="cis"))
+    result = run_cli_in_process(tmp_path, "adopt", "cluster.yaml")
+    assert result.returncode != 0
+    assert "remove profile for the adoption" in result.stderr
+    assert not (tmp_path / "out").exists()
