@@ -1,0 +1,60 @@
+"""The cost of bundling the real kubelet, kubeadm, containerd and runc, compared with compressing and copying them."""
+
+from __future__ import annotations
+
+import shutil
+import statistics
+import subprocess
+from pathlib import Path
+
+from tests.bench.images import write_copies
+from tests.bench.timing import Cost, cost, peak_memory, timed
+from tests.e2e.rig import binaries, machine
+from tests.e2e.rig.kubernetes import UnavailableError
+from tests.e2e.rig.rootfs import rootfs
+from tests.support.builds import BUNDLEGEN_ARGV, make_spec_data, write_spec
+
+RUNS = 3
+FEW_HOSTS, MANY_HOSTS = 3, 13
+CONTAINERD_FILES = ("bin/containerd", "bin/containerd-shim-runc-v2", "bin/ctr")
+BUILD = (*BUNDLEGEN_ARGV, "build", "cluster.yaml")
+
+
+def main(work: Path, runs: int = RUNS) -> None:
+    """Print the time and memory of a build, and the cost of each further host."""
+    try:
+        programs = binaries.from_environment()
+        if reason := machine.reason_against():
+            raise UnavailableError(reason)
+    except UnavailableError as reason:
+        print(f"a build with binaries: not measured: {reason}")
+        return
+    directory = work / "binaries"
+    directory.mkdir()
+    archive = directory / "containerd.tar.gz"
+    subprocess.run(["tar", "-czf", archive, "-C", rootfs() / "usr", *CONTAINERD_FILES], check=True)
+    files = {"kubelet": programs.kubelet, "kubeadm": programs.kubeadm, "runc": rootfs() / "usr/sbin/runc"}
+    section = {name: str(path) for name, path in (files | {"containerd": archive}).items()}
+
+    def prepare(hosts: int) -> Path:
+        for name in ("out", "pki"):
+            shutil.rmtree(directory / name, ignore_errors=True)
+        write_spec(directory, make_spec_data(hosts, kubernetesVersion=programs.version, binaries=section))
+        return directory
+
+    few, many, copies = [], [], []
+    further_hosts = MANY_HOSTS - FEW_HOSTS
+    for _ in range(runs):
+        few.append(cost(BUILD, prepare(FEW_HOSTS)))
+        many.append(cost(BUILD, prepare(MANY_HOSTS)))
+        bundle = (directory / "out/prod/create/infra0.run").rename(directory / "out/image.gz")
+        size = bundle.stat().st_size
+        copies.append(timed(lambda: write_copies(directory / "out", further_hosts)) / further_hosts)
+    small, large = (Cost(*map(statistics.median, zip(*samples, strict=True))) for samples in (few, many))
+    print(f"{FEW_HOSTS} hosts with binaries, in bundles of {size >> 20} MiB: {small.wall:.1f} s, CPU {small.cpu:.1f} s")
+    print(
+        f"  each further host adds {(large.wall - small.wall) / further_hosts:.3f} s, CPU "
+        f"{(large.cpu - small.cpu) / further_hosts:.3f} s; one manual copy takes {statistics.median(copies):.3f} s"
+    )
+    print(f"  peak memory {peak_memory(BUILD, prepare(FEW_HOSTS)):.0f} MiB (goal 200)", flush=True)
+    shutil.rmtree(directory)
