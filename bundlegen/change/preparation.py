@@ -182,6 +182,11 @@ def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.Imag
     if archives.files:
         missing_images = required.describe_missing_images(plan.cluster, archives.images)
         warnings += [f"{loaded.path}: images: {message}" for message in missing_images]
+    elif any(host.carries_binaries and not host.position.after for host in plan.host_plans.values()):
+        warnings.append(
+            f"{loaded.path}: images: a host without a container runtime needs the images in its bundle; to download "
+            "them, run the script from: bundlegen downloads SPEC"
+        )
     warnings += [
         f"{loaded.path}: images: podman cannot import {path} for CRI-O, because it is an OCI layout with several "
         "images that lack unique tags (use one archive per image, as downloaded by the commands that "

@@ -16,6 +16,9 @@ from typing import Any
 import pytest
 
 from bundlegen import layout
+from bundlegen.bundle.entry import BundleEntry, make_entry
+from bundlegen.bundle.pieces import build_configuration_piece
+from bundlegen.bundle.stub import format_bundle_label, make_stub
 from bundlegen.verify.reader import read_bundle
 from tests.support import image_archives
 from tests.support.binaries import AARCH64, make_containerd_files, make_executable, make_tar_gz, write_release_files
@@ -108,19 +111,29 @@ def test_moving_the_downloads_is_not_a_change(site: Path) -> None:
     assert read_tree(site / "out") == before
 
 
-def test_only_bundles_that_need_the_binaries_carry_them(site: Path) -> None:
+def test_renew_does_not_carry_the_binaries(site: Path) -> None:
     run_bundlegen(site, "renew", "cluster.yaml")
     assert list_carriers(site / "out/prod/2-renew") == []
+
+
+@pytest.mark.long("fast tests cover create, renew, upgrade and a new control plane")
+def test_only_bundles_that_need_the_binaries_carry_them(site: Path) -> None:
     edit_spec(site, hosts=make_spec_data(hosts=4)["hosts"])
     assert list_carriers(build(site)) == ["infra3"]
     run_bundlegen(site, "replace", "cluster.yaml", "infra1")
-    assert list_carriers(site / "out/prod/4-replace") == ["infra1"]
+    assert list_carriers(site / "out/prod/3-replace") == ["infra1"]
     edit_spec(site, kubelet={"cgroupDriver": "cgroupfs"})
     change = build(site)
     assert list_carriers(change) == []
     config = tomllib.loads(read_host_bundle(change).content(layout.CONTAINERD_CONFIG).decode())
     runtime = config["plugins"]["io.containerd.grpc.v1.cri"]["containerd"]["runtimes"]["runc"]
     assert runtime["options"] == {"SystemdCgroup": False}
+    run_bundlegen(site, "rotate-ca", "cluster.yaml", "--now")
+    assert list_carriers(site / "out/prod/5-rotate-ca") == []
+    edit_spec(site, hosts=make_spec_data()["hosts"])
+    assert list_carriers(build(site)) == []
+    run_bundlegen(site, "restore", "cluster.yaml", "--snapshot", f"sha256:{'0' * 64}", "--seal", "--shared-images")
+    assert list_carriers(site / "out/prod/7-restore") == ["infra0", "infra1", "infra2"]
     run_bundlegen(site, "verify", *map(str, site.glob("out/prod/*")))
 
 
@@ -165,9 +178,41 @@ def test_bundle_that_stands_in_for_a_skipped_change_carries_its_binaries(tmp_pat
     assert "kubeadm" in read_host_bundle(build(tmp_path)).binaries
 
 
-def test_binaries_cannot_be_removed_from_an_existing_cluster(site: Path) -> None:
+def test_binaries_can_be_removed_only_by_withdrawing_the_first_change(site: Path) -> None:
     edit_spec(site, binaries=None)
-    assert "cannot be changed on an existing cluster" in run_bundlegen(site, "build", "cluster.yaml", expect=3).stderr
+    assert "bundlegen withdraw cluster.yaml" in run_bundlegen(site, "build", "cluster.yaml", expect=3).stderr
+    run_bundlegen(site, "withdraw", "cluster.yaml")
+    assert list_carriers(build(site)) == []
+
+
+def test_new_host_without_images_causes_a_warning(tmp_path: Path) -> None:
+    write_spec(tmp_path, make_spec_data(binaries=write_release_files(tmp_path, VERSION)))
+    assert "needs the images in its bundle" in run_bundlegen(tmp_path, "plan", "cluster.yaml").stderr
+
+
+@pytest.mark.long("each case runs makeself")
+@pytest.mark.parametrize(
+    ("file", "old", "new", "fault"),
+    [
+        (layout.SPEC_FILE, b'"v1.3.4"', b'"v1.3.9"', "runc is not the file that cluster.json describes"),
+        (layout.SPEC_FILE, b'"name": "ctr"', b'"name": "../sh"', "is not a valid list of binaries"),
+        (layout.BINARY_PIECES, b"kubelet ", b"kubectl ", "does not match the embedded binaries"),
+    ],
+)
+def test_verify_detects_false_claims_about_binaries(site: Path, file: str, old: bytes, new: bytes, fault: str) -> None:
+    bundle = read_host_bundle(site / "out/prod/create")
+    entries = [
+        make_entry(line.destination, content.replace(old, new) if line.destination == file else content, line.mode, "")
+        if (content := bundle.content(line.destination)) is not None
+        else BundleEntry(line.destination, line.mode, line.sha256, 0, "")
+        for line in bundle.manifest
+    ]
+    pieces = [build_configuration_piece(entries), *bundle.pieces[1:]]
+    header = make_stub().render_header(format_bundle_label("prod", "create", "infra0"), pieces)
+    rest = bundle.path.read_bytes()[len(bundle.stub) + bundle.pieces[0].size :]
+    (site / "altered.run").write_bytes(header + pieces[0].content + rest)
+    result = run_bundlegen(site, "verify", "altered.run", expect=6)
+    assert fault in result.stdout + result.stderr
 
 
 BAD_FILES = {
