@@ -20,7 +20,7 @@ from bundlegen.diff.inputs import PlannedBundle
 from bundlegen.errors import ConflictError
 from bundlegen.images import pack, required
 from bundlegen.plan.model import HostPlan, Plan
-from bundlegen.store import history_file
+from bundlegen.store import external_ca, history_file
 from bundlegen.store.entries import Request
 from bundlegen.store.passphrases import MissingPassphraseError
 from bundlegen.store.private_files import STORE_JSON, require_private_dir
@@ -98,11 +98,13 @@ def _preview_certificates(
     """Return the issuance messages and the store's warnings.
 
     The history has no secrets, so users may copy it without the rest of the store. The messages are None in that case,
-    and also if a new external CA is in an encrypted file.
+    and also if an external CA is in an encrypted file that no build has read yet.
     """
     if (plan.existing_entry or plan.prior_history.latest) and not os.path.lexists(store / STORE_JSON):
         return None, (f"{store} contains only the history, so the certificates to issue cannot be determined",)
     try:
+        if plan.cluster.pki.ca_files is not None:
+            external_ca.load_external_ca(plan.cluster.pki.ca_files, store)
         issuance = preview_issuance(settings.pki, plan.required_certificates, now, clock.now())
     except MissingPassphraseError as error:
         return None, (f"{error.message}, so this preview cannot take that CA into account ({error.hint})",)

@@ -7,11 +7,14 @@ from pathlib import Path
 
 from bundlegen.change.cluster_status import load_host_statuses
 from bundlegen.change.directory import has_original_bundles
+from bundlegen.errors import ConflictError
 from bundlegen.pki.catalog import CaSelection, RequiredCertificates, host_cert_requests
 from bundlegen.plan.decision import Decision, find_repeated_change
 from bundlegen.plan.facts import StoreFacts
+from bundlegen.plan.hints import format_unconfirmed_change_hint
 from bundlegen.spec.model import AnyHostSpec, Cluster
 from bundlegen.store import authorities, external_ca, key_pairs
+from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
 from bundlegen.store.inventory import StoreInventory, load_inventory
 
@@ -30,10 +33,13 @@ def load_store_facts(
 
     Raises:
         StoreError: The store is damaged, or the new CA of a rotation is the active one.
+        ConflictError: A rotation to another CA was built recently and is unconfirmed.
     """
     operation, transition = decision
     cluster, replace = transition.cluster, transition.request.replace
     recent = find_repeated_change(history, transition.request, now, replace=replace)
+    if recent is not None and operation.rotates_ca and len(recent.cas) == 1 and not replace:
+        _require_same_new_ca(recent, cluster, store)
     # The certificates of a recent, unconfirmed change are probably not installed on any host yet.
     settled_history = history if recent is None else history.before_change(recent.number)
     latest = settled_history.latest
@@ -66,6 +72,18 @@ def load_store_facts(
         renews_ca=renews_ca,
         has_first_round_bundles=first_round is not None and has_original_bundles(cluster_output, first_round),
     )
+
+
+def _require_same_new_ca(recent: HistoryEntry, cluster: Cluster, store: Path) -> None:
+    """Raise ConflictError if a request that would only rebuild the ``recent`` rotation names another external CA."""
+    files = cluster.pki.ca_files
+    external = None if files is None else external_ca.load_readable_ca(files, store)
+    if external is not None and external.fingerprint not in recent.cas:
+        raise ConflictError(
+            f"{recent.name} was built less than a day ago for another CA, and without receipts, bundlegen cannot tell "
+            "whether any host has run it",
+            hint=format_unconfirmed_change_hint(cluster.name, recent.name),
+        )
 
 
 def _without_ca_pin(cluster: Cluster) -> Cluster:

@@ -16,7 +16,7 @@ from typing import Final, NamedTuple
 
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
-from cryptography.hazmat.primitives.serialization import load_der_private_key, load_pem_private_key, pkcs7, pkcs12
+from cryptography.hazmat.primitives.serialization import load_der_private_key, load_pem_private_key
 
 _PEM_BLOCK: Final = re.compile(rb"-----BEGIN ([A-Z0-9 #]+)-----((?:(?!-----).)*)-----END \1-----", re.DOTALL)
 _CERTIFICATE_LABELS: Final = (b"CERTIFICATE", b"X509 CERTIFICATE", b"PKCS7", b"PKCS #7 SIGNED DATA")
@@ -72,6 +72,9 @@ def _parse_der_certificates(content: bytes) -> tuple[x509.Certificate, ...]:
     """Parse one DER certificate or a PKCS #7 chain. Return nothing for any other content."""
     with suppress(Exception):
         return (x509.load_der_x509_certificate(content),)
+    # This module is slow to import, and most CAs do not need it.
+    from cryptography.hazmat.primitives.serialization import pkcs7
+
     with suppress(Exception):
         return tuple(pkcs7.load_der_pkcs7_certificates(content))
     return ()
@@ -91,6 +94,8 @@ def _parse_key(load_key: Callable[[bytes | None], PrivateKeyTypes], passphrase: 
 
 def _parse_pkcs12(content: bytes, passphrase: bytes | None) -> CaFileContent:
     """Parse a PKCS #12 file. One that has an empty passphrase counts as unencrypted."""
+    from cryptography.hazmat.primitives.serialization import pkcs12
+
     with suppress(Exception):
         key, certificate, chain = pkcs12.load_key_and_certificates(content, passphrase)
         return CaFileContent(tuple(filter(None, (certificate, *chain))), () if key is None else (key,))

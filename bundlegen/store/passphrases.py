@@ -95,6 +95,7 @@ class Passphrases:
         hint = "run the command again with the correct one"
         if self.file is not None:
             hint = f"correct {self.file}; if the command needs several passphrases, put each on its own line"
+        hint += "; if the passphrase is correct, the file is damaged or uses an unsupported cipher"
         raise StoreError(f"wrong passphrase for {path}; nothing was changed", hint=hint)
 
     def choose_new(self) -> bytes:

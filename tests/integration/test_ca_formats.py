@@ -38,13 +38,19 @@ FORMATS = {
 }
 
 
+SAMPLE_FORMATS = ("DER", "PKCS #7 from Windows", "encrypted PKCS #8")
+LONG_FORMAT = pytest.mark.long("the sample and the other tests in this file reach every parser")
+
+
 @pytest.fixture
 def workdir(tmp_path: Path) -> Path:
     write_private_file(tmp_path / "passphrase", f"{PASSPHRASE}\n")
     return tmp_path
 
 
-@pytest.mark.parametrize("name", FORMATS)
+@pytest.mark.parametrize(
+    "name", [pytest.param(name, marks=() if name in SAMPLE_FORMATS else LONG_FORMAT) for name in FORMATS]
+)
 def test_hosts_get_only_the_matching_certificate_and_no_key_that_was_encrypted(name: str, workdir: Path) -> None:
     for file, content in (("ca", CA.certificate_pem), ("key", CA.key_pem), ("root", ROOT_CA.certificate_pem)):
         write_private_file(workdir / f"{file}.pem", content)
@@ -76,6 +82,15 @@ def test_decrypted_key_is_never_written_and_only_issuing_needs_the_passphrase(wo
     written = [*read_tree(workdir / "pki").values(), *read_tree(workdir / "out").values(), output.encode()]
     assert not any(secret in content for secret in secrets for content in written)
     assert "ca.key" not in run_ok(workdir, "audit", "out")
+
+
+def test_plan_warns_that_it_cannot_read_a_replaced_file(workdir: Path) -> None:
+    write_pki_spec(workdir, ca=write_pkcs12(workdir / "ca.pfx", CA))
+    run_ok(workdir, "build", "cluster.yaml", *WITH_PASSPHRASE)
+    write_pkcs12(workdir / "ca.pfx", RSA_CA)
+    for operation in ((), ("renew",)):
+        assert "cannot take that CA into account" in run_ok(workdir, "plan", "cluster.yaml", *operation)
+    assert "not the active CA" in run_refused(workdir, 4, "plan", "cluster.yaml", *WITH_PASSPHRASE)
 
 
 def test_encrypted_key_goes_to_an_explicitly_named_host(workdir: Path) -> None:

@@ -100,7 +100,9 @@ def test_path_length_zero_refuses_two_rounds_before_issuing_and_allows_one(tmp_p
     assert read_chain(tmp_path, "2-rotate-ca", "etcd/ca.crt") == [CA.certificate]
 
 
-@pytest.mark.parametrize("is_encrypted", [False, True])
+@pytest.mark.parametrize(
+    "is_encrypted", [pytest.param(False, marks=pytest.mark.long("the other case covers all but the CA key")), True]
+)
 def test_renewed_certificate_is_installed_in_one_round(tmp_path: Path, *, is_encrypted: bool) -> None:
     write_ca, options = (write_pkcs12, WITH_PASSPHRASE) if is_encrypted else (write_pem, ())
     create_cluster(tmp_path, *options, ca=write_ca(tmp_path / "ca", LAST_CA))
@@ -121,6 +123,15 @@ def test_renewed_certificate_is_installed_in_one_round(tmp_path: Path, *, is_enc
     for change in ("create", "2-rotate-ca"):
         assert_valid_and_reproducible(tmp_path, change)
     assert "3-renew" in run_ok(tmp_path, "renew", "cluster.yaml", *options)
+
+
+def test_rotation_to_another_ca_is_refused_while_a_renewal_is_unconfirmed(tmp_path: Path) -> None:
+    previous = write_pem(tmp_path / "ca.pem", LAST_CA)
+    create_cluster(tmp_path, ca=previous)
+    write_pem(tmp_path / "ca.pem", RENEWED_CA)
+    run_ok(tmp_path, "rotate-ca", "cluster.yaml")
+    write_pki_spec(tmp_path, ca={**write_pem(tmp_path / "new.pem", CA), "previous": previous})
+    assert "bundlegen reconcile out/prod/2-rotate-ca" in run_refused(tmp_path, 4, "rotate-ca", "cluster.yaml")
 
 
 def test_renewal_after_the_ca_expired_requires_accepting_downtime(tmp_path: Path) -> None:
