@@ -125,12 +125,8 @@ def _check_headers(head: bytes, size: int) -> str:
             for number in range(segment_count)
         ]
         ends = [offset + length for offset, length in segments]
+        # The sections themselves are ignored, as the kernel ignores them. patchelf can leave invalid ones behind.
         ends.append(sections_at + section_size * section_count)
-        # Go's linker puts the section table at the start, and debug data after the last segment.
-        if ends[-1] <= len(head):
-            for number in range(section_count):
-                kind, offset, length = struct.unpack_from(f"{order}4xI16xQQ", head, sections_at + number * section_size)
-                ends.append(0 if kind == 8 else offset + length)  # SHT_NOBITS takes no space in the file.
     except (struct.error, OverflowError) as error:
         raise InvalidValueError("is truncated or damaged: its ELF headers are incomplete", DOWNLOAD_HINT) from error
     if max(ends) > size:
