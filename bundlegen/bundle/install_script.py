@@ -44,9 +44,11 @@ CONTROL_PLANE_PARTS: Final = (
 """The files in ``templates/control-plane``, in script order."""
 
 SHARED_PARTS: Final = (
+    "bundle/binaries.sh",
     "bundle/image_archives.sh",
     "bundle/payload.sh",
     "bundle/unseal.sh",
+    "checks/binaries.sh",
     "checks/edits.sh",
     "checks/host_keys.sh",
     "checks/platform.sh",
@@ -58,6 +60,7 @@ SHARED_PARTS: Final = (
     "core/run.sh",
     "core/verdicts.sh",
     "effects/allowed_paths.sh",
+    "effects/binaries.sh",
     "effects/files.sh",
     "effects/host_keys.sh",
     "effects/images.sh",
@@ -75,6 +78,7 @@ SHARED_PARTS: Final = (
     "facts/tool_versions.sh",
     "health/files.sh",
     "health/metrics.sh",
+    "host/containerd.sh",
     "host/enroll.sh",
     "host/image_import.sh",
     "host/key_offer.sh",

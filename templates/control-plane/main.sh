@@ -15,6 +15,7 @@ main() {
   load_bundle
   verify_payload
   load_archive_index
+  load_binary_index
   remove_stale_unpack_dirs
   if [[ ${VERB} != @(preflight|plan|identify) ]]; then
     ((EUID == 0)) || refuse "not running as root" "Run the same command with sudo."
@@ -40,6 +41,7 @@ do_install() {
   load_host_keys
   collect_desired_files ''
   if ! has_missing_files; then
+    start_containerd
     import_and_pin_images
     log_info "Already installed; nothing changed. Receipt: $(newest_receipt)"
     print_next_step
@@ -60,19 +62,42 @@ do_install() {
   TRANSACTION_STATE=open
   ROLLBACK_HANDLER=roll_back_failed_install
 
-  begin_phase images
-  import_and_pin_images
-
-  begin_phase files
-  save_discarded_edits
-  place_files
-  reload_systemd || warn "systemctl daemon-reload failed"
+  install_images_and_files
   commit_transaction
   offer_next_keys
   write_receipt 0 installed
   close_transaction
   print_next_step
+  print_service_restart_step
   log_info "Installed. Ask for its health at any time: ${CONF[HEALTH_COMMAND]}"
+}
+
+# Imports the images and installs the files. The files come first if they include the container runtime.
+install_images_and_files() {
+  if has_managed_binaries; then
+    begin_phase files
+    save_discarded_edits
+    journal_runtime_dirs
+    place_files
+    start_containerd
+    control_unit kubelet.service enable --no-reload || fail "cannot enable kubelet" "Run: systemctl enable kubelet"
+    begin_phase images
+    import_and_pin_images
+  else
+    begin_phase images
+    import_and_pin_images
+    begin_phase files
+    save_discarded_edits
+    place_files
+    reload_systemd || warn "systemctl daemon-reload failed"
+  fi
+}
+
+# Starts containerd if the bundle provides it. A running one is left for the operator to restart. Exits on failure.
+start_containerd() {
+  if has_managed_binaries; then
+    run_containerd start
+  fi
 }
 
 # Cleans up after a run that was killed.

@@ -18,6 +18,13 @@ print_next_step() {
   fi
 }
 
+# Prints the command that restarts the services whose files this run has replaced, or nothing if there are none.
+print_service_restart_step() {
+  if [[ ${IS_UPDATE} == yes ]] && { has_journaled_containerd_file || has_journaled_kubelet_binary; }; then
+    log_info "Last, to use the new binaries, run this command on this host: systemctl restart containerd kubelet"
+  fi
+}
+
 # Prints how to make this host a control plane: with `kubeadm init`, or by joining an existing control plane.
 print_bootstrap_step() {
   local running_host first_host=${CONF[CONTROL_PLANES]%%=*}

@@ -4,10 +4,10 @@
 # They report within seconds what would make kubeadm fail later, and they refuse installs that would damage the host.
 
 # Each check is implemented by the function check_NAME, with underscores in place of hyphens.
-readonly CHECKS=(root tools architecture systemd clock hostname member history api-server trust kubeadm kubelet runtime
-  system swap forwarding endpoint images host-keys etcd edits)
+readonly CHECKS=(root tools architecture systemd clock hostname member history api-server trust binaries kubeadm kubelet
+  runtime system swap forwarding endpoint images host-keys etcd edits)
 # These checks protect the host from damage, so --ignore does not accept them.
-readonly MANDATORY_CHECKS=' root member api-server host-keys '
+readonly MANDATORY_CHECKS=' root member api-server binaries host-keys '
 # The checks of the `enroll` verb. The second group needs kubelet and the container runtime.
 readonly ENROLLMENT_CHECKS=(tools systemd clock hostname member swap forwarding endpoint)
 readonly ENROLLMENT_SOFTWARE_CHECKS=(kubeadm kubelet runtime system)
@@ -132,7 +132,10 @@ check_kubeadm() {
   local install_hint="Install kubeadm ${CONF[KUBERNETES_VERSION]}."
   local config_hint="Correct controlPlane.clusterConfiguration in the specification and build again."
   read_minor_version "${CONF[KUBERNETES_VERSION]}" target_minor
-  if ! has_command kubeadm; then
+  if has_unusable_binaries; then
+    record_verdict kubeadm ok "skipped: see the result of the binaries check"
+    return 0
+  elif ! has_command kubeadm; then
     record_verdict kubeadm failed "kubeadm is not installed" "${install_hint}"
     return 0
   fi
@@ -160,7 +163,9 @@ check_kubelet() {
   local version_output installed_minor target_minor hint="Install kubelet ${CONF[KUBERNETES_VERSION]}."
   read_minor_version "${CONF[KUBERNETES_VERSION]}" target_minor
   kubelet_version version_output
-  if ! read_minor_version "${version_output}" installed_minor; then
+  if has_unusable_binaries; then
+    record_verdict kubelet ok "skipped: see the result of the binaries check"
+  elif ! read_minor_version "${version_output}" installed_minor; then
     record_verdict kubelet failed "${CONF[KUBELET_BINARY]} is missing or does not run" "${hint}"
   elif ((installed_minor > target_minor)); then
     record_verdict kubelet failed \
@@ -172,7 +177,9 @@ check_kubelet() {
 
 # Checks that the container runtime's socket exists.
 check_runtime() {
-  if [[ -S ${CONF[RUNTIME_ENDPOINT]#unix://} ]]; then
+  if has_managed_binaries; then
+    record_verdict runtime ok "the bundle provides containerd"
+  elif [[ -S ${CONF[RUNTIME_ENDPOINT]#unix://} ]]; then
     record_verdict runtime ok "the container runtime socket is at ${CONF[RUNTIME_ENDPOINT]}"
   else
     record_verdict runtime failed "there is no container runtime socket at ${CONF[RUNTIME_ENDPOINT]}" \

@@ -15,17 +15,25 @@ roll_back_journals() {
   if [[ -n ${DAMAGED_JOURNAL} ]]; then
     report_rollback_error "${DAMAGED_JOURNAL} is damaged, so the previous state is unknown" || return 1
   fi
+  if is_runtime_removed_by_rollback; then
+    shut_down_runtime || return 1
+  fi
   for entry in "${UNDO_LINES[@]}"; do
     details=${entry#* }
     case ${entry%% *} in
       file | absent) restore_original_file "${details##* }" ;;
       folder) remove_empty_dir "${details}" ;;
+      runtime) clear_runtime_state_dir "${details}" ;;
       image) undo_import "${details}" ;;
       tag) undo_import "${details%% *}" "${details#* }" ;;
       *) ;; # Other entries are informational.
     esac
   done
   reload_systemd || warn "systemctl daemon-reload failed"
+  remove_unpacked_binaries
+  if [[ -f ${ORIGINAL_FILES["${BINARY_DIR}/kubelet"]-} || -f ${ORIGINAL_FILES["${BINARY_DIR}/containerd"]-} ]]; then
+    log_info "To use the previous binaries, run this command on this host: systemctl restart containerd kubelet"
+  fi
   ((ROLLBACK_ERROR_COUNT == 0))
 }
 

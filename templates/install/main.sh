@@ -19,6 +19,7 @@ main() {
   load_verb_code
   require_valid_ignore_options
   load_archive_index
+  load_binary_index
 
   remove_stale_unpack_dirs
   enforce_verb_requirements

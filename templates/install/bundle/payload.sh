@@ -126,7 +126,10 @@ FILES_IN_PLACE=no # yes if the files are already at their destinations, as in an
 # Arguments: the path in MANIFEST, result variable.
 get_payload_path() {
   local _path=$1 _result=$2 _prefix=${PAYLOAD_DIR}/
-  if [[ ${FILES_IN_PLACE} == yes && ${_path} == /* && ${_path} != "${POD_MANIFEST}" ]]; then
+  if is_binary_path "${_path}"; then
+    get_binary_source "${_path}" "${_result}"
+    return 0
+  elif [[ ${FILES_IN_PLACE} == yes && ${_path} == /* && ${_path} != "${POD_MANIFEST}" ]]; then
     _prefix=${ROOT}
   elif [[ -n ${HOST_KEY_FILES[${_path}]+x} ]]; then
     # For a key that this host does not have, use a path that cannot exist.
@@ -197,8 +200,9 @@ verify_payload() {
 # Arguments: the path in MANIFEST.
 can_be_absent_from_payload() {
   local path=$1
-  # Image archives may be stored outside the payload, and a sealed key is present only in encrypted form.
-  if [[ ${path} == images/* && ${path} != images/@(LIST|PIECES) ]] || is_sealed "${path}"; then
+  # Image archives and binaries may be stored outside the payload, and a sealed key is present only in encrypted form.
+  if [[ ${path} == images/* && ${path} != images/@(LIST|PIECES) ]] \
+    || is_binary_path "${path}" || is_sealed "${path}"; then
     return 0
   fi
   is_installed_copy && [[ ${path} != @(install.sh|bundle.conf) ]]

@@ -20,6 +20,10 @@ check_edits() {
   # MISSING_FILES has four elements per file: path, mode, owner and source.
   for ((index = 0; index < ${#MISSING_FILES[@]}; index += 4)); do
     path=${MISSING_FILES[index]}
+    # check_binaries has already reported these.
+    if is_binary_path "${path}" && has_unusable_binaries; then
+      continue
+    fi
     if [[ ${path} != @("${CONF[STATE_DIR]}"|"${CONF[PKI_DIR]}")/* && -f ${ROOT}${path} ]] \
       && ! has_known_content "${path}"; then
       report_overwritten_file "${path}" "${MISSING_FILES[index + 3]}"

@@ -53,8 +53,8 @@ check_tools() {
   local -a tools=("${REQUIRED_TOOLS[@]}")
   if ((${#IMAGE_ARCHIVES[@]} > 0)); then
     tools+=(dd gzip head tar)
-    # Images are not imported with --root, or by these tasks.
-    if [[ -z ${ROOT} && ${TASK} != @(renew|adopt|leave) ]]; then
+    # Images are not imported with --root, or by these tasks. The bundle's own binaries include the tool.
+    if [[ -z ${ROOT} && ${TASK} != @(renew|adopt|leave) ]] && ! has_managed_binaries; then
       tools+=("$(get_image_tool)")
     fi
   fi
@@ -66,13 +66,17 @@ check_tools() {
   pass_check_by_default tools "all ${#tools[@]} required tools are installed"
 }
 
-# Checks that the bundled images, if any, were built for this host's CPU architecture.
+# Checks that the bundled images and binaries, if any, were built for this host's CPU architecture.
 check_architecture() {
-  local architecture
+  local architecture contents=images
   architecture=$(uname -m)
   if [[ -n ${CONF[ARCHITECTURE]-} && ${CONF[ARCHITECTURE]} != "${architecture}" ]]; then
-    fail_check "this host's architecture is ${architecture}, but the bundled images are for ${CONF[ARCHITECTURE]}" \
-      "Rebuild the bundle with images for ${architecture}."
+    if has_managed_binaries; then
+      contents='binaries and images'
+    fi
+    fail_check \
+      "this host's architecture is ${architecture}, but the bundled ${contents} are for ${CONF[ARCHITECTURE]}" \
+      "Rebuild the bundle with ${contents} for ${architecture}."
   fi
   pass_check_by_default architecture "this host's architecture is ${architecture}"
 }

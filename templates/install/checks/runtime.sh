@@ -10,6 +10,8 @@ check_kubelet() {
   if ! read_minor_version "${version}" installed_minor; then
     fail_check "${CONF[KUBELET_BINARY]} is missing or does not run" \
       "Install kubelet ${CONF[KUBERNETES_VERSION]}, or set kubelet.binary to its path and rebuild the bundle."
+  elif has_managed_binaries && [[ ${load_state} != @(loaded|masked) ]]; then
+    pass_check_by_default kubelet "the bundle provides kubelet ${version#Kubernetes }"
   elif [[ ${load_state} != @(loaded|masked) ]]; then
     fail_check "kubelet.service does not exist, or systemd cannot load it" "Install the kubelet package."
   elif [[ $(kubelet_state enabled) != @(enabled-runtime|disabled) ]] && ! is_kubelet_enabled_at_boot; then
@@ -100,7 +102,15 @@ check_kubeadm() {
 
 # Checks that the container runtime's socket exists and, if crictl or ctr is installed, that the runtime responds.
 check_runtime() {
-  local socket=${CONF[RUNTIME_ENDPOINT]#unix://} status=0 timed_out=124
+  local socket=${CONF[RUNTIME_ENDPOINT]#unix://} status=0 timed_out=124 hint
+  hint="Install and start containerd or CRI-O, or correct kubelet.containerRuntimeEndpoint and rebuild the bundle."
+  if has_managed_binaries; then
+    if [[ ${VERB} != health ]]; then
+      pass_check_by_default runtime "the bundle provides containerd and starts it"
+      return 0
+    fi
+    hint="Start it: systemctl restart containerd"
+  fi
   probe_runtime || status=$?
   # An overloaded host can miss the time limit once although its runtime works.
   if [[ -S ${socket} ]] && ((status == timed_out)); then
@@ -111,8 +121,7 @@ check_runtime() {
     fail_check "the container runtime on ${socket} timed out twice, after 10 seconds each" \
       "The host may be overloaded. Try again, or check the runtime's log: journalctl -u containerd -u crio -n 50"
   elif [[ ! -S ${socket} ]] || ((status != 0)); then
-    fail_check "the container runtime does not respond on ${socket}" \
-      "Install and start containerd or CRI-O, or correct kubelet.containerRuntimeEndpoint and rebuild the bundle."
+    fail_check "the container runtime does not respond on ${socket}" "${hint}"
   fi
   pass_check_by_default runtime "found the container runtime at ${socket}"
 }
@@ -230,6 +239,9 @@ check_image() {
     pass_check_by_default "${CURRENT_CHECK}" "the container runtime has ${image}"
   elif has_bundled_image "${image}"; then
     pass_check_by_default "${CURRENT_CHECK}" "${image} is included in this bundle"
+  elif ((lookup_status == 1)) && has_managed_binaries && [[ ! -e ${CONTAINERD_UNIT} ]]; then
+    fail_check "this bundle does not include ${image}, which ${purpose}" \
+      "Add it to \`images\` in the specification and rebuild. To download it: bundlegen downloads cluster.yaml"
   elif ((lookup_status == 1)); then
     fail_check "the container runtime does not have ${image}, which ${purpose}" \
       "Pull the image, add it to \`images\` in the specification and rebuild, or import it: $(import_command)"

@@ -11,6 +11,7 @@
 #     mandatory   It protects data or the cluster, so --ignore does not accept it.
 #     tree        It needs only a directory tree, not a running system. With --root, only these checks run.
 #     keys        It uses the bundle's private keys, so it is skipped while they are sealed.
+#     binaries    It runs kubelet, kubeadm or ctr, so it is skipped if the bundle's binaries cannot be used.
 #     advisory    bundlegen-health reports a failure as a warning, because the problem does not affect a running etcd.
 #
 # The health checks that query etcd depend on each other, and are listed in run_health_checks instead.
@@ -18,13 +19,13 @@ readonly CHECK_TABLE='
 files              report_installed_files
 expiry             report_certificate_expiry
 backup             report_backup_age           preflight
-kubelet            report_kubelet              preflight
-kubelet-flags      check_kubelet_flags         preflight advisory
+kubelet            report_kubelet              preflight binaries
+kubelet-flags      check_kubelet_flags         preflight advisory binaries
 kubelet-files      check_kubelet_files         preflight advisory
 kubelet-host       check_kubelet_host          preflight advisory
 drop-ins           check_drop_ins              preflight advisory tree
 runtime            check_runtime               preflight advisory
-cri                check_cri                   preflight advisory
+cri                check_cri                   preflight advisory binaries
 cgroup-driver      check_cgroup_driver         preflight advisory
 cgroup-version     check_cgroup_version        preflight advisory
 swap               check_swap                  preflight advisory
@@ -47,9 +48,10 @@ architecture       -                           preflight tree
 openssl            -                           preflight keys
 host-keys          -                           preflight mandatory tree
 selinux            -                           preflight
-kubeadm            -                           preflight
-images             -                           preflight
-sandbox-image      -                           preflight
+binaries           -                           preflight mandatory tree
+kubeadm            -                           preflight binaries
+images             -                           preflight binaries
+sandbox-image      -                           preflight binaries
 image-file         -                           preflight
 destinations       -                           preflight tree
 node               -                           preflight mandatory tree
@@ -78,7 +80,7 @@ chains             -                           preflight mandatory
 control-planes     -                           preflight mandatory tree
 downtime           -                           preflight mandatory tree
 adoptable          -                           preflight mandatory
-restorer           -                           preflight
+restorer           -                           preflight binaries
 snapshot           -                           preflight mandatory
 stopped            -                           preflight mandatory keys
 '

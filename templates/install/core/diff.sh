@@ -1,11 +1,16 @@
 # shellcheck shell=bash
 # Differences between two versions of a file, without key material.
 
-# Prints a file's content, or for a certificate or private key only a one-line summary with its fingerprint.
+# Prints a file's content, or for a binary, certificate or private key only a one-line summary with its fingerprint.
 # Arguments: the destination path, whose extension determines the file type; the file to read.
 print_redacted_file() {
   local path=$1 file=$2 details fingerprint
-  if [[ ! -f ${file} || ${path} != *.@(key|crt) ]]; then
+  if is_binary_path "${path}"; then
+    if [[ -f ${file} ]]; then
+      get_binary_checksum "${file}" fingerprint
+      printf 'binary with SHA-256 %s\n' "${fingerprint}"
+    fi
+  elif [[ ! -f ${file} || ${path} != *.@(key|crt) ]]; then
     cat -- "${file}" 2> /dev/null || true
   elif details=$(openssl x509 -in "${file}" -noout -subject -enddate -fingerprint -sha256 2> /dev/null); then
     fingerprint=${details##*=}

@@ -9,17 +9,24 @@ declare -A FILE_ATTRIBUTES=()
 # Globals: replaces the contents of FILE_ATTRIBUTES.
 cache_file_attributes() {
   local record path
-  local -a files=() records=()
+  local -a files=() small_files=() records=()
   local -A checksums=()
   FILE_ATTRIBUTES=()
   for path in "$@"; do
-    if [[ -f ${path} && ! -L ${path} ]]; then
-      files+=("${path}")
+    [[ -f ${path} && ! -L ${path} ]] || continue
+    files+=("${path}")
+    if [[ ${path} == *"${BINARY_DIR}"/* ]]; then
+      get_binary_checksum "${path}" record
+      checksums[${path}]=${record}
+    else
+      small_files+=("${path}")
     fi
   done
   ((${#files[@]} > 0)) || return 0
   # The records end with NUL because a file name may contain any other character.
-  mapfile -d '' -t records < <(sha256sum --zero -- "${files[@]}" 2> /dev/null || true)
+  if ((${#small_files[@]} > 0)); then
+    mapfile -d '' -t records < <(sha256sum --zero -- "${small_files[@]}" 2> /dev/null || true)
+  fi
   for record in "${records[@]}"; do
     checksums[${record:66}]=${record:0:64}
   done

@@ -52,7 +52,11 @@ write_files() {
       require_unchanged_ca "${source}" || return 1
     fi
     # The umask is 077, so only root can read the file until it gets its final owner and mode.
-    cat -- "${source}" > "${staged_file}"
+    if is_binary_path "${path}" && [[ ${source} == "${UNPACKED_BINARIES_DIR}/${path##*/}" ]]; then
+      mv -fT -- "${source}" "${staged_file}"
+    else
+      cat -- "${source}" > "${staged_file}"
+    fi
     # A new file is normally root:root already, but a setgid directory gives it another group.
     if [[ ${owner} != root:root || ! -G ${staged_file} || ${GROUPS[0]} != 0 ]]; then
       chown -- "${owner}" "${staged_file}"

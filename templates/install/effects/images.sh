@@ -59,7 +59,9 @@ untag_image() {
 # Arguments: the image name; optionally "DIGEST BACKUP_NAME" of the previous image, as journaled in a "tag" entry.
 undo_import() {
   local name=$1 previous_image=${2-} digest backup_name
-  is_live_system || return 0
+  if ! is_live_system || is_runtime_removed_by_rollback; then
+    return 0
+  fi
   read -r digest backup_name <<< "${previous_image}"
   if ! wait_for_runtime; then
     warn "the container runtime is not responding, so the import of ${name} was not rolled back"

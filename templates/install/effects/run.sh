@@ -86,10 +86,10 @@ write_private_file() {
   "$@" > "${file}"
 }
 
-# Deletes the temporary directories of earlier runs that were killed, because they may contain private keys.
+# Deletes the temporary directories of earlier runs that were killed, because they may contain private keys or binaries.
 remove_stale_unpack_dirs() {
   local dir pid
-  for dir in {/run,/dev/shm,/tmp,"${CALLER_TMPDIR:-/tmp}"}/bundlegen-unpack.*; do
+  for dir in {/run,/dev/shm,/tmp,"${CALLER_TMPDIR:-/tmp}","${ROOT}"{,/opt,/opt/bundlegen}}/bundlegen-unpack.*; do
     [[ -d ${dir} && ! -L ${dir} && -O ${dir} ]] || continue
     if [[ ${PAYLOAD_DIR} -ef ${dir} || ${PAYLOAD_DIR} == "${dir}"/* ]]; then
       continue

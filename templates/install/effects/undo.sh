@@ -8,6 +8,7 @@ undo_entry() {
   case ${keyword} in
     file | absent) restore_original_file "${fields##* }" ;;
     folder) remove_empty_dir "${fields}" ;;
+    runtime) clear_runtime_state_dir "${fields}" ;;
     work) remove_restore_work_dir "${fields}" ;;
     data) undo_data_dir_creation "${fields}" ;;
     emptydata | member) move_new_data_aside "${fields}/member" ;;

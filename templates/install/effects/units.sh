@@ -1,13 +1,16 @@
 # shellcheck shell=bash
 # Control of systemd units.
 
-# Runs systemctl on kubelet.service or a bundlegen unit. Any other unit is refused.
+# Runs systemctl on kubelet.service, a bundlegen unit, or the containerd of a bundle. Any other unit is refused.
 # Arguments: the unit; the systemctl command and its options.
 # Returns: 1 if the unit is refused or systemctl fails.
 control_unit() {
-  local unit=$1
+  local unit=$1 runtime_unit=kubelet.service
   shift
-  if [[ ${unit} != @(kubelet.service|bundlegen-+([a-z]).@(service|timer)) ]]; then
+  if has_managed_binaries; then
+    runtime_unit=containerd.service
+  fi
+  if [[ ${unit} != @(kubelet.service|"${runtime_unit}"|bundlegen-+([a-z]).@(service|timer)) ]]; then
     log_refused_effect "control the systemd unit '${unit}'"
     return 1
   fi

@@ -93,7 +93,9 @@ has_runtime_image_with_id() {
 # Returns: 0 if it has, 1 if it has not, 2 if the runtime could not be queried.
 has_runtime_image() {
   local name=$1 matches
-  if has_command crictl; then
+  if has_managed_binaries && [[ ! -e ${CONTAINERD_UNIT} ]]; then
+    return 1
+  elif has_command crictl; then
     matches=$(crictl --runtime-endpoint "${CONF[RUNTIME_ENDPOINT]}" --image-endpoint "${CONF[RUNTIME_ENDPOINT]}" \
       images --quiet "${name}" 2> /dev/null) || return 2
   elif is_runtime crio; then

@@ -80,6 +80,11 @@ find_containerd_command() {
   local socket=${CONF[RUNTIME_ENDPOINT]#unix://} resolved_socket line pid=''
   local -a argv=()
   is_runtime containerd || return 0
+  if has_managed_binaries; then
+    RUNTIME_COMMAND=(containerd)
+    RUNTIME_CONFIG_FILE=${CONTAINERD_CONFIG}
+    return 0
+  fi
   resolved_socket=$(readlink -f -- "${socket}") || resolved_socket=${socket}
   while IFS= read -r line; do
     [[ ${line} == *" ${socket} "* || ${line} == *" ${resolved_socket} "* ]] || continue
@@ -106,7 +111,11 @@ find_containerd_command() {
 # first. If containerd rejects its configuration file, the output has the extra key `dump_failed`.
 dump_runtime_config() {
   local config
-  if is_runtime crio; then
+  if has_managed_binaries; then
+    # The bundle's file has every setting that the installer reads. The installer's copy on the host has no payload.
+    get_payload_path "${CONTAINERD_CONFIG}" config
+    cat -- "${config}" 2> /dev/null || cat -- "${CONTAINERD_CONFIG}" 2> /dev/null || true
+  elif is_runtime crio; then
     # CRI-O prints its default values as comments.
     crio config 2> /dev/null | sed -E 's/^# (cgroup_manager|pause_image) = /\1 = /' || true
   elif ((${#RUNTIME_COMMAND[@]} > 0)); then

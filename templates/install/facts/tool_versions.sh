@@ -8,9 +8,12 @@ KUBEADM_VERSION='' # the cached result of kubeadm_version
 # Arguments: result variable.
 # Globals: sets KUBELET_VERSION.
 kubelet_version() {
-  local _result=$1
+  local _result=$1 _binary=${CONF[KUBELET_BINARY]}
   if [[ -z ${KUBELET_VERSION} ]]; then
-    capture_first_line KUBELET_VERSION "${CONF[KUBELET_BINARY]}" --version
+    if has_managed_binaries; then
+      get_binary_source "${CONF[KUBELET_BINARY]}" _binary
+    fi
+    capture_first_line KUBELET_VERSION "${_binary}" --version
   fi
   printf -v "${_result}" '%s' "${KUBELET_VERSION}"
 }

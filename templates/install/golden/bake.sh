@@ -19,6 +19,7 @@ readonly BAKED_IMAGES_ARCHIVE=${GOLDEN_IMAGE_DIR}/images.tar.gz
 do_bake() {
   require_bakeable_system
   require_container_images
+  require_binaries
   unseal_keys
   log_info "Baking ${CONF[HOST]:-the shared files} of ${CONF[CLUSTER]} into ${ROOT%/.}/ ..."
   FILE_MTIME=${BAKED_MTIME}
@@ -28,6 +29,10 @@ do_bake() {
   bake_container_images
   enable_unit_offline "${FIRSTBOOT_UNIT##*/}"
   enable_unit_offline kubelet.service
+  if has_managed_binaries; then
+    enable_unit_offline containerd.service
+    remove_unpacked_binaries
+  fi
   finish_bake_transaction
   log_info "The image is complete. On first boot, bundlegen-firstboot.service $(describe_firstboot_action)."
   log_info "Baked. Nothing was started."
@@ -68,6 +73,14 @@ require_bakeable_system() {
   if [[ $(readlink -m -- "${ROOT}${unit_path}") == /dev/null ]]; then
     refuse "kubelet is masked on this system" "Unmask it: rm ${ROOT%/.}${unit_path}"
   fi
+}
+
+# Unpacks the bundle's binaries, if it has any. Exits if the image has a kubelet or containerd of its own.
+require_binaries() {
+  clear_verdicts
+  run_checks binaries
+  print_check_problems
+  ((FAILED_CHECK_COUNT == 0)) || refuse "the bundle's binaries cannot be installed in this image"
 }
 
 # Prints the PIDs of the etcd processes that use the bundle's data directory, separated by spaces.

@@ -6,12 +6,17 @@ readonly EXPIRY_WARNING_DAYS=30
 # Records the "files" verdict by comparing the installed files with the bundle. Only the worst problem is reported.
 report_installed_files() {
   local index path mode change hint missing='' exposed='' reissued='' modified=''
+  local -a broken_binaries=()
   cache_file_attributes "${ENTRY_PATH[@]}"
   for index in "${!ENTRY_PATH[@]}"; do
     path=${ENTRY_PATH[index]}
     [[ ${path} == /* ]] || continue
     get_file_attribute "${path}" mode mode
-    if [[ ! -f ${path} ]]; then
+    if is_binary_path "${path}" && ! has_interrupted_transaction; then
+      if ! has_file_attributes "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
+        broken_binaries+=("${path}")
+      fi
+    elif [[ ! -f ${path} ]]; then
       missing+=" ${path}"
     elif [[ ${path} == *.key && ${mode} != ??00 ]]; then
       exposed+=" ${path}"
@@ -31,7 +36,10 @@ report_installed_files() {
       modified+=" ${POD_MANIFEST}"
     fi
   fi
-  if [[ -n ${missing} ]]; then
+  if ((${#broken_binaries[@]} > 0)); then
+    record_verdict files failed "these binaries are missing or were modified: ${broken_binaries[*]}" \
+      "$(print_binary_repair_hint "${broken_binaries[@]}")"
+  elif [[ -n ${missing} ]]; then
     record_verdict files failed "missing files:${missing}" \
       "To restore them, run the bundle from change ${CONF[CHANGE]} again: ${RUN} ${CONF[HOST]}.run"
   elif [[ -n ${exposed} ]]; then

@@ -42,6 +42,10 @@ detect_expected_restart() {
   if ! is_live_system || [[ ${original_manifest} == absent ]]; then
     return 0
   fi
+  # Before the first manifest is written, there is no etcd that new binaries could affect.
+  if has_managed_binaries && [[ -z ${original_manifest} && ! -e ${POD_MANIFEST} ]]; then
+    return 0
+  fi
   if ! is_same_runtime "${ORIGINAL_FILES[${conf_file}]-}" "${conf_file}"; then
     EXPECTED_RESTART=container
     RUNTIME_CHANGES=yes

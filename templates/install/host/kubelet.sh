@@ -81,10 +81,13 @@ wait_for_upgraded_kubelet() {
   done
 }
 
-# Tests whether the open transaction has touched a file that EFFECTS marks as restarting kubelet.
+# Tests whether the open transaction has touched kubelet itself, or a file that EFFECTS marks as restarting it.
 # Globals: RESTART_EFFECT
 has_journaled_kubelet_file() {
   local item
+  if has_journaled_kubelet_binary; then
+    return 0
+  fi
   for item in "${!JOURNALED_ITEMS[@]}"; do
     lookup_restart_effect "${item}"
     if [[ ${RESTART_EFFECT} == kubelet ]] && is_journaled "${item}"; then
@@ -150,7 +153,7 @@ wait_for_old_pod_exit() {
 # Globals: EXPECTED_RESTART, KUBELET_RESTART_BASELINE
 restore_kubelet_state() {
   local enabled_state=$1 active_state=$2 was_running=no
-  if ! is_live_system || [[ ${enabled_state} == none ]]; then
+  if ! is_live_system || [[ ${enabled_state} == @(none|not-found) ]] || is_runtime_removed_by_rollback; then
     return 0
   fi
   # A kubelet without a configuration restarts continuously, which systemd reports as "activating".

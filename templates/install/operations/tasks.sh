@@ -21,8 +21,8 @@ IS_RETURNING_MEMBER=no # Whether this run reinstalls an uninstalled member with 
 
 # Groups of checks that several tasks share. Every task except `leave` runs BASIC_CHECKS.
 readonly BASIC_CHECKS='root tools systemd clock openssl host-keys'
-readonly MACHINE_CHECKS="${BASIC_CHECKS} architecture hostname kubelet kubeadm kubelet-flags kubelet-files kubelet-host
-  runtime cri cgroup-driver cgroup-version swap"
+readonly MACHINE_CHECKS="${BASIC_CHECKS} architecture hostname binaries kubelet kubeadm kubelet-flags kubelet-files
+  kubelet-host runtime cri cgroup-driver cgroup-version swap"
 readonly DESTINATION_CHECKS='destinations node leftovers drop-ins unfinished selinux edits certificate-names'
 readonly HOST_CHECKS="${MACHINE_CHECKS} ports source images sandbox-image image-file boot disk quota backup trust
   history data-dir data-mount profile ${DESTINATION_CHECKS}"
@@ -50,25 +50,28 @@ readonly ENROLLMENT_CHECKS=(tools systemd clock hostname cgroup-version swap por
 readonly ENROLLMENT_SOFTWARE_CHECKS=(kubelet kubeadm kubelet-flags kubelet-files kubelet-host runtime cri cgroup-driver
   boot)
 
+# The files come before the images, because they may include the container runtime.
+readonly FILE_STEPS='prepare_for_binaries place_files start_containerd import_images'
+
 # The Pod manifest is installed after all other files, because kubelet starts etcd as soon as the manifest appears.
 readonly RESTART_STEPS='apply_profile install_pod_manifest start_kubelet restart_etcd_for_new_ca'
 
 # The install steps of each task, in order. Each step is a function. `trust` also checks the quorum before it installs
 # any file, because from then on any restart of etcd loads the new CA.
 declare -rA TASK_STEPS=(
-  [create]="place_files import_images create_data_dir move_data_back reload_units require_safe_restart ${RESTART_STEPS}"
-  [configure]="place_files import_images create_data_dir reload_units require_safe_restart ${RESTART_STEPS}"
-  [upgrade]="take_pre_change_snapshot place_files import_images reload_units require_safe_restart
+  [create]="${FILE_STEPS} create_data_dir move_data_back reload_units require_safe_restart ${RESTART_STEPS}"
+  [configure]="${FILE_STEPS} create_data_dir reload_units require_safe_restart ${RESTART_STEPS}"
+  [upgrade]="take_pre_change_snapshot ${FILE_STEPS} reload_units require_safe_restart
     record_previous_etcd_version ${RESTART_STEPS}"
-  [trust]="take_pre_change_snapshot require_safe_restart place_files import_images reload_units require_safe_restart
+  [trust]="take_pre_change_snapshot require_safe_restart ${FILE_STEPS} reload_units require_safe_restart
     ${RESTART_STEPS}"
-  [trust_now]="place_files import_images reload_units ${RESTART_STEPS}"
-  [join]='place_files import_images create_data_dir reload_units apply_profile join_cluster install_pod_manifest
-    start_kubelet promote_to_voter'
-  [replace]='place_files import_images retire_replaced_member_data create_data_dir reload_units apply_profile
-    remove_lost_member clear_lost_member_alarms join_cluster install_pod_manifest start_kubelet promote_to_voter'
-  [move]="place_files import_images reload_units update_member_peer_url ${RESTART_STEPS}"
-  [restore]="require_old_cluster_stopped place_files import_images restore_data reload_units require_safe_restart
+  [trust_now]="${FILE_STEPS} reload_units ${RESTART_STEPS}"
+  [join]="${FILE_STEPS} create_data_dir reload_units apply_profile join_cluster install_pod_manifest
+    start_kubelet promote_to_voter"
+  [replace]="${FILE_STEPS} retire_replaced_member_data create_data_dir reload_units apply_profile
+    remove_lost_member clear_lost_member_alarms join_cluster install_pod_manifest start_kubelet promote_to_voter"
+  [move]="${FILE_STEPS} reload_units update_member_peer_url ${RESTART_STEPS}"
+  [restore]="require_old_cluster_stopped ${FILE_STEPS} restore_data reload_units require_safe_restart
     ${RESTART_STEPS}"
   [adopt]='place_files reload_units adopt_pod_manifest start_kubelet'
   [renew]='place_files reload_bundlegen_units remove_unreachable_members'
@@ -129,7 +132,7 @@ is_installed_by_task() {
   [[ ${TASK} == @(renew|adopt) ]] || return 0
   lookup_restart_effect "${path}"
   if [[ ${TASK} == renew ]]; then
-    [[ ${RESTART_EFFECT} == none ]]
+    [[ ${RESTART_EFFECT} == none ]] && ! is_binary_path "${path}"
   elif [[ ${path} == "${CONF[PKI_DIR]}"/etcd/ca.* ]]; then
     # The CA stays the same, but it is rewritten in the exact format that later changes expect.
     is_live_system
@@ -157,6 +160,9 @@ is_already_installed() {
     adopt) is_managed_manifest || return 1 ;;
     *) manifest_is_current || return 1 ;;
   esac
+  if has_managed_binaries; then
+    is_containerd_active_and_enabled || return 1
+  fi
   is_kubelet_enabled_at_boot || return 1
   [[ $(kubelet_state active) == active ]] || return 1
   is_kubelet_using_bundle_config || return 1

@@ -39,6 +39,8 @@ declare -rA JOURNAL_PATTERNS=(
   [work]="${PATH_SHAPE}"
   # The owner or mode of a path was changed: the previous UID:GID, the previous mode, and the path.
   [access]="[0-9]{1,10}:[0-9]{1,10} [0-7]{1,4} ${PATH_SHAPE}"
+  # This directory was absent or empty before the bundle's containerd and kubelet first started. A rollback empties it.
+  [runtime]="${PATH_SHAPE}"
   # The run imported this image.
   [image]="${IMAGE_NAME_PATTERN}"
   # An import took a name from another image: the name, the digest of that image, and its backup name.

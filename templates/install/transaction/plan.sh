@@ -74,10 +74,12 @@ plan_file() {
   else
     print_planned_change "replace  ${path} (${mode} ${owner}); a backup is kept; ${EFFECT_WORDS[${effect}]}"
   fi
-  if [[ ${effect} == kubelet ]]; then
+  if [[ ${effect} == kubelet || ${path} == @("${BINARY_DIR}/kubelet"|"${KUBELET_UNIT}") ]]; then
     printf -v "${restart_variable}" '%s' yes
   fi
-  print_output_of print_redacted_diff "${path}" "${installed_file}" "${source}"
+  if ! is_binary_path "${path}"; then
+    print_output_of print_redacted_diff "${path}" "${installed_file}" "${source}"
+  fi
 }
 
 # Prints the planned changes to container images, the static Pod manifest, the data directory and kubelet.

@@ -36,6 +36,9 @@ roll_back_journals() {
   if [[ ${original_manifest} == absent || " ${UNDO_LINES[*]%% *} " == *' aside '* ]]; then
     remove_etcd_pod "${original_manifest}" || return 1
   fi
+  if is_runtime_removed_by_rollback; then
+    shut_down_runtime || return 1
+  fi
   while ((${#UNDO_LINES[@]} > 0)); do
     entry=${UNDO_LINES[0]}
     UNDO_LINES=("${UNDO_LINES[@]:1}")
@@ -43,6 +46,9 @@ roll_back_journals() {
       undo_entry "${entry%% *}" "${entry#* }"
     fi
   done
+  if ((ROLLBACK_ERROR_COUNT == 0)); then
+    reload_restored_runtime
+  fi
   # The manifest is restored last, because kubelet starts etcd as soon as it appears.
   if [[ -n ${original_manifest} ]] && ((ROLLBACK_ERROR_COUNT == 0)); then
     restore_original_file "${POD_MANIFEST}"

@@ -1,0 +1,183 @@
+# shellcheck shell=bash
+# The preflight check of the binaries that a bundle provides.
+
+readonly BINARY_SPACE_MARGIN_KIB=8192
+
+# Checks that the host has no kubelet or containerd of its own, and that the bundle's binaries are available and run.
+# It unpacks those that are not installed yet, so that later checks can run them.
+# Globals: those of find_outdated_binaries and unpack_binaries.
+check_binaries() {
+  if ! has_managed_binaries; then
+    pass_check_by_default binaries "this bundle uses the host's own kubelet and container runtime"
+    return 0
+  elif ((EUID != 0)); then
+    warn_check "only root can unpack and test the binaries" "Run the same command with sudo."
+    return 0
+  fi
+  report_foreign_runtime
+  find_outdated_binaries
+  report_uncarried_binaries
+  if ! has_unusable_binaries && [[ -z ${UNPACKED_BINARIES_DIR} ]] && ((${#OUTDATED_BINARIES[@]} > 0)); then
+    report_binary_space_shortage
+    if ! has_unusable_binaries; then
+      unpack_and_verify_binaries
+    fi
+  fi
+  if is_live_system && ! has_unusable_binaries; then
+    report_broken_binaries
+  fi
+  pass_check_by_default binaries "the bundle provides kubelet and containerd in ${BINARY_DIR}"
+}
+
+# Tests whether check_binaries has found that the binaries cannot be run. Checks that need them are then skipped.
+has_unusable_binaries() {
+  local index
+  has_managed_binaries || return 1
+  ((EUID == 0)) || return 0
+  for index in "${!CHECK_NAME[@]}"; do
+    if [[ ${CHECK_NAME[index]} == binaries && ${CHECK_VERDICT[index]} == failed ]]; then
+      return 0
+    fi
+  done
+  return 1
+}
+
+# Tests whether a file on the host was written by bundlegen. Call load_installation_history first.
+# Arguments: absolute path, without the --root prefix.
+is_written_by_bundlegen() {
+  local path=$1
+  [[ -f ${ROOT}${path} ]] || return 1
+  [[ ${INSTALLATION_HISTORY} == *" ${path}"$'\n'* ]] || has_known_content "${path}"
+}
+
+# Fails the current check if the host has a kubelet or containerd that bundlegen did not install, or another file in the
+# place of a wrapper. Packages that were added after the install only cause a warning, because they are not used.
+report_foreign_runtime() {
+  local path hint own_files='' socket=${CONF[RUNTIME_ENDPOINT]#unix://}
+  local -a candidates=({/usr/local,/usr,}/{bin,sbin}/{kubelet,containerd} /opt/bin/{kubelet,containerd}
+    {/etc,/run,/usr/local/lib,/usr/lib,/lib}/systemd/system/{kubelet,containerd}.service)
+  load_installation_history
+  for path in "${candidates[@]}"; do
+    [[ -e ${ROOT}${path} || -L ${ROOT}${path} ]] || continue
+    # /bin, /sbin and /lib are usually links into /usr.
+    if [[ ! ${ROOT}${path} -ef ${ROOT}/usr${path} ]] && ! is_written_by_bundlegen "${path}"; then
+      own_files+=" ${path}"
+    fi
+  done
+  if is_written_by_bundlegen "${CONTAINERD_UNIT}"; then
+    if [[ -n ${own_files} ]]; then
+      warn_check "this host also has a kubelet or containerd that bundlegen did not install:${own_files}" \
+        "Remove those packages. Upgrading them would restart the services without a quorum check."
+    fi
+    return 0
+  fi
+  if is_live_system && [[ -z ${own_files} && -S ${socket} ]]; then
+    own_files=" ${socket}"
+  fi
+  if [[ -n ${own_files} ]]; then
+    hint="To keep them, remove \`binaries\` from the specification and build the cluster again."
+    hint+=$'\n'"To use the bundle's binaries instead, uninstall those packages, reboot, and run this bundle again."
+    fail_check "this host has its own kubelet or containerd:${own_files}" "${hint}"
+    return 0
+  fi
+  for path in "${ENTRY_PATH[@]}"; do
+    if [[ ${path} == /usr/local/bin/@(ctr|kubeadm|kubectl) && (-e ${ROOT}${path} || -L ${ROOT}${path}) ]] \
+      && ! is_written_by_bundlegen "${path}"; then
+      fail_check "${path} was not installed by bundlegen, and this bundle would overwrite it" \
+        "Move it out of the way: mv ${ROOT%/.}${path} ${ROOT%/.}${path}.orig"
+    fi
+  done
+}
+
+# Fails the current check if a binary has to be installed but is not in this bundle. Call find_outdated_binaries first.
+report_uncarried_binaries() {
+  local path
+  local -a paths=()
+  for path in "${OUTDATED_BINARIES[@]}"; do
+    if ! is_binary_carried "${path}"; then
+      paths+=("${path}")
+    fi
+  done
+  if ((${#paths[@]} > 0)); then
+    fail_check "these binaries are missing or differ, and this bundle does not carry them: ${paths[*]}" \
+      "$(print_binary_repair_hint "${paths[@]}")"
+  fi
+}
+
+# Fails the current check unless the outdated binaries can be unpacked, and those that they replace can be backed up.
+report_binary_space_shortage() {
+  local path binary_dir state_dir new_kib=0 backup_kib=0 size_bytes
+  for path in "${OUTDATED_BINARIES[@]}"; do
+    if parse_number size_bytes "${BINARY_SIZE[${path}]}"; then
+      new_kib=$((new_kib + size_bytes / 1024))
+    fi
+    if parse_number size_bytes "$(stat --format %s -- "${ROOT}${path}" 2> /dev/null || true)"; then
+      backup_kib=$((backup_kib + size_bytes / 1024))
+    fi
+  done
+  find_nearest_existing_dir "${ROOT}${BINARY_DIR}" binary_dir
+  find_nearest_existing_dir "${HOST_STATE_DIR}" state_dir
+  if [[ $(stat --format %d -- "${binary_dir}") == "$(stat --format %d -- "${state_dir}")" ]]; then
+    report_space_shortage "${binary_dir}" "$((new_kib + backup_kib))"
+  else
+    report_space_shortage "${binary_dir}" "${new_kib}"
+    report_space_shortage "${state_dir}" "${backup_kib}"
+  fi
+}
+
+# Fails the current check if a directory's file system has too little free space for binaries.
+# Arguments: the directory; the size of the binaries in KiB.
+report_space_shortage() {
+  local dir=$1 size_kib required_kib free_kib
+  local -a df_lines
+  parse_number size_kib "$2" || return 0
+  required_kib=$((size_kib + BINARY_SPACE_MARGIN_KIB))
+  mapfile -t df_lines < <(df --block-size=1K --output=avail -- "${dir}")
+  if parse_number free_kib "${df_lines[1]//[[:space:]]/}" && ((free_kib < required_kib)); then
+    fail_check "the binaries need $((required_kib / 1024)) MiB in ${dir}, but only $((free_kib / 1024)) MiB is free" \
+      "Free up space on that file system."
+  fi
+}
+
+# Unpacks the outdated binaries. Fails the current check if they cannot be written, and exits if one is damaged.
+unpack_and_verify_binaries() {
+  local path source checksum missing_tools
+  missing_tools=$(list_missing_tools dd gzip tar)
+  if [[ -n ${missing_tools} ]]; then
+    fail_check "the binaries cannot be unpacked without these tools:${missing_tools}" \
+      "Install the packages coreutils, gzip and tar."
+    return 0
+  fi
+  if ! unpack_binaries "${OUTDATED_BINARIES[@]}"; then
+    fail_check "cannot create a directory for the binaries in /opt" "Make /opt writable: mount -o remount,rw /opt"
+    return 0
+  fi
+  for path in "${OUTDATED_BINARIES[@]}"; do
+    get_binary_source "${path}" source
+    get_binary_checksum "${source}" checksum
+    if [[ ${checksum} != "${ENTRY_SHA[${ENTRY_INDEX[${path}]}]}" ]]; then
+      die_damaged_bundle "its copy of ${path##*/} does not match MANIFEST"
+    fi
+  done
+}
+
+# Fails the current check if one of the binaries that are about to be installed does not run on this host.
+report_broken_binaries() {
+  local path source output hint
+  for path in "${OUTDATED_BINARIES[@]}"; do
+    get_binary_source "${path}" source
+    if output=$(run_binary_version "${source}" 2>&1); then
+      continue
+    fi
+    case ${output} in
+      *'Permission denied'* | *'not permitted'*)
+        hint="If /opt is mounted with noexec, remove that option from /etc/fstab and run: mount -o remount,exec /opt"
+        hint+=$'\n'"If fapolicyd is running, add a rule that allows the files in /opt/bundlegen*/."
+        ;;
+      *) hint="Build again with the statically linked release for $(uname -m): bundlegen downloads cluster.yaml" ;;
+    esac
+    output=${output%%$'\n'*}
+    fail_check "the bundle's ${path##*/} does not run on this host: ${output##*"${source}: "}" "${hint}"
+    return 0
+  done
+}

@@ -1,0 +1,47 @@
+# shellcheck shell=bash
+# The steps of a member's install and rollback that concern the binaries in its bundle. Without them, they do nothing.
+
+# Prepares for replacing binaries. Takes the restart lock first, because a service that happens to restart would use
+# the new files at once. Exits if that would endanger the quorum.
+prepare_for_binaries() {
+  has_managed_binaries || return 0
+  if [[ ${TASK} == @(create|configure|upgrade) ]] && ((${#OUTDATED_BINARIES[@]} > 0)); then
+    require_safe_restart
+  fi
+  journal_append units
+  journal_runtime_dirs
+}
+
+# Makes sure that containerd runs with the installed files. Exits on failure.
+start_containerd() {
+  has_managed_binaries || return 0
+  if has_journaled_containerd_file; then
+    run_containerd restart
+  else
+    run_containerd start
+  fi
+}
+
+# Makes systemd and containerd use the files that a rollback has restored. A failure only prints a warning.
+# Call it before the Pod manifest is restored, so that kubelet does not lose containerd while it replaces the Pod.
+reload_restored_runtime() {
+  local path
+  has_managed_binaries || return 0
+  remove_unpacked_binaries
+  is_live_system || return 0
+  reload_systemd || warn "systemctl daemon-reload failed"
+  if is_runtime_removed_by_rollback; then
+    return 0
+  fi
+  # The kubelet that is being replaced must not be the one that starts etcd again. restore_kubelet_state starts it.
+  if [[ ${CA_CHANGES} == yes && ${UNITS_TOUCHED} == yes && -n ${ORIGINAL_FILES["${BINARY_DIR}/kubelet"]-} ]]; then
+    control_unit kubelet.service stop || true
+  fi
+  for path in "${BINARY_DIR}/containerd" "${CONTAINERD_CONFIG}" "${CONTAINERD_UNIT}"; do
+    [[ -n ${ORIGINAL_FILES[${path}]-} ]] || continue
+    if ! control_unit containerd.service restart; then
+      warn "containerd did not start with its previous files" "Check its log: journalctl -u containerd -n 50"
+    fi
+    return 0
+  done
+}
