@@ -124,6 +124,11 @@ BASE_BUNDLE_NAME: Final = "base"
 """The name that stands in for a host name for the base bundle, as in ``base.run``."""
 
 # In out/<cluster>/, beside the changes.
+ENROLL_DIR: Final = "enroll"
+ENROLL_SCRIPT: Final = "enroll.run"
+ENROLL_LABEL: Final = "key enrollment for etcd"
+"""The start of the makeself label of enroll.run, which distinguishes it from the bundle of a host called enroll."""
+ENROLLMENT_SUFFIX: Final = ".enroll.json"
 PACKER_DIR: Final = "packer"
 PACKER_EXAMPLE: Final = "example.pkrvars.hcl"
 

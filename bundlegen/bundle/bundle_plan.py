@@ -19,7 +19,7 @@ from bundlegen.pki import catalog, sealing
 if TYPE_CHECKING:
     from bundlegen.bundle.render import Renderer
     from bundlegen.pki.authority import Authority
-    from bundlegen.pki.issuance import CertKeyPair
+    from bundlegen.pki.issuance import Leaf
     from bundlegen.spec.canonical import CanonicalSpec
     from bundlegen.spec.model import AnyHostSpec, Cluster
 
@@ -211,7 +211,7 @@ def _render_entry(file: FileDeclaration, context: RenderContext) -> BundleEntry:
 
 
 def build_pki_entries(
-    cluster: Cluster, host: AnyHostSpec, leaves: Mapping[str, CertKeyPair], cas: Sequence[Authority]
+    cluster: Cluster, host: AnyHostSpec, leaves: Mapping[str, Leaf], cas: Sequence[Authority]
 ) -> list[BundleEntry]:
     """Return the entries for the certificates and keys that ``host`` needs.
 

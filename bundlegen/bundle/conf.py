@@ -108,7 +108,7 @@ def build_host_conf(
         "HEALTH_COMMAND": layout.HEALTH_COMMAND,
         "JOIN_COMMAND": layout.JOIN_COMMAND,
         "SEALED": "yes" if metadata.sealed else "no",
-        "HOST_KEYS": "",
+        "HOST_KEYS": cluster.pki.encryption_algorithm if cluster.pki.has_host_keys else "",
     }
     return {key.name: values[key.name] for key in _get_expected_keys(values)}
 

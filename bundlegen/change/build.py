@@ -132,6 +132,7 @@ def build_change(
 
     warnings = (
         *preparation.collect_spec_warnings(plan, loaded, archives),
+        *preparation.collect_key_warnings(plan, history),
         *issued.warnings,
         *warnings,
         *bundle_commands.list_unsigned_warnings(record),
@@ -140,7 +141,7 @@ def build_change(
         problem := signature.check_signing_key(settings.sign_key, plan.cluster.trust)
     ):
         warnings += (f"{problem}; the hosts will refuse later changes that are signed with this key",)
-    warnings += warn_about_omitted_options(plan.request, previous_change)
+    warnings += warn_about_omitted_options(plan.request, previous_change, can_seal=not plan.cluster.pki.has_host_keys)
     return BuildResult(
         directory, record, issued.issuance_messages, warnings, written, plan, unconfirmed_previous_change=unconfirmed
     )
@@ -191,12 +192,13 @@ def _obtain_certificates(
     if existing is not None and not (settings.replace and _can_be_replaced(existing, history)):
         # Expired certificates are useful only to a user who asks for this particular change with --change.
         return store.load_issued(plan.required_certificates, plan.name, now, expired=settings.change is not None)
+    label = "issuing certificates" if plan.cluster.pki.has_host_keys else "generating keys"
     return store.issue_missing(
         plan.required_certificates,
         now,
         clock.now(),
         jobs=settings.jobs,
-        progress=lambda done, total: progress("generating keys", done, total),
+        progress=lambda done, total: progress(label, done, total),
     )
 
 
@@ -209,7 +211,12 @@ def _add_leaving_hosts(issued: IssuedCertificates, plan: Plan, store: Store) -> 
     previous_change, leaving_hosts = plan.prior_history.latest, plan.leaving_hosts
     if not leaving_hosts or plan.previous_cluster is None or previous_change is None:
         return issued
-    required = RequiredCertificates(plan.previous_cluster, previous_change.issues, CaSelection(previous_change.cas))
+    required = RequiredCertificates(
+        plan.previous_cluster,
+        previous_change.issues,
+        CaSelection(previous_change.cas),
+        public_keys=previous_change.public_keys,
+    )
     previous = store.load_remaining(required, issued.token)
     for host in leaving_hosts:
         lost = [spec.name for spec in catalog.LEAF_SPECS if (host, spec.name) not in previous.leaves]

@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from pydantic import ValidationError
 
@@ -120,7 +120,22 @@ def load_host_statuses(store: Path, info: StoreInfo, history: History, latest: H
             first_expiry=expiry,
             certificate=certificate,
             bundle_expiry=bundle_expiry,
+            **_describe_host_keys(host.name, history, latest),
         )
+
+
+def _describe_host_keys(host: str, history: History, latest: HistoryEntry) -> dict[str, Any]:
+    """Return the fields of a host's status that describe the keys that it generates itself, if it does."""
+    if host not in latest.public_keys:
+        return {}
+    from bundlegen.pki.host_keys import fingerprint_key_set
+    from bundlegen.plan.host_keys import list_host_keys
+
+    upcoming = list_host_keys(host, history, history.key_offers_by_host.get(host, ())).upcoming
+    return {
+        "key_fingerprint": fingerprint_key_set(latest.public_keys[host]),
+        "next_key_fingerprint": None if upcoming is None else fingerprint_key_set(upcoming),
+    }
 
 
 def _find_confirmed_changes(history: History) -> dict[str, HistoryEntry]:
@@ -153,7 +168,9 @@ def _read_certificate_expiries(
 ) -> Iterator[tuple[datetime, str]]:
     """Yield the expiry and name of each certificate that ``change`` gave ``host``."""
     issuers = tuple(dict.fromkeys((*reversed(change.cas), info.ca.fingerprint)))
-    for request in host_cert_requests(cluster, host, change.issues.get(host.name, 0)):
+    for request in host_cert_requests(
+        cluster, host, change.issues.get(host.name, 0), change.public_keys.get(host.name, {})
+    ):
         digests = [request_digest(request, issuer) for issuer in issuers]
         candidates = [key_pairs.leaf_dir_for_digest(store, host.name, request.name, digest) for digest in digests]
         directory = next((path for path in candidates if os.path.lexists(path)), None)

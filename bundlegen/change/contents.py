@@ -195,7 +195,11 @@ def _build_host_record(plan: Plan, bundle: BundlePlan, bundle_record: RecordBund
     }
     previous_change = plan.prior_history.latest_change_for(bundle.host)
     is_confirmed = previous_change is not None and bundle.host in plan.prior_history.hosts_that_ran(previous_change)
-    return builder.build_host_record(bundle, bundle_record, certificates, after_ran=is_confirmed)
+    contents = {entry.destination: entry.content for entry in bundle.entries}
+    key_fingerprint = builder.fingerprint_host_keys(bundle, contents.get)
+    return builder.build_host_record(
+        bundle, bundle_record, certificates, after_ran=is_confirmed, key_fingerprint=key_fingerprint
+    )
 
 
 def _add_earlier_digests(host: RecordHost, builds: Sequence[EarlierBuild]) -> RecordHost:
@@ -260,7 +264,12 @@ def _compare_with_history(
     if previous_change is None:
         return None
     codes = unlock_codes.ensure_unlock_codes(store.path, plan.hosts) if previous_change.request.seal else {}
-    certificates = RequiredCertificates(previous_cluster, previous_change.issues, CaSelection(previous_change.cas))
+    certificates = RequiredCertificates(
+        previous_cluster,
+        previous_change.issues,
+        CaSelection(previous_change.cas),
+        public_keys=previous_change.public_keys,
+    )
     previous_issued = store.load_remaining(certificates, issued.token)
     extras = replace(written.extras, unlock_codes=codes)
     previous_bundles = {
@@ -300,7 +309,7 @@ def _list_api_server_files(plan: Plan, issued: IssuedCertificates) -> Iterator[t
     """Yield the name, content and mode of the files that API servers without a bundle need for a new CA.
 
     These are the CA certificates and a client key pair. With ``--seal`` the private key is omitted, so that it leaves
-    the workstation only in encrypted form.
+    the workstation only in encrypted form. It is also omitted if only its host has it.
     """
     if plan.ca_round not in ("1", "now", "renewal") or plan.cluster.control_planes:
         return
@@ -308,5 +317,5 @@ def _list_api_server_files(plan: Plan, issued: IssuedCertificates) -> Iterator[t
     ca_certificates = b"".join(ca.certificate_pem for ca in dict.fromkeys((issued.ca, issued.signer)))
     yield ca_rotation.API_SERVER_CA_FILE, ca_certificates, layout.MODE_PLAIN
     yield ca_rotation.API_SERVER_CERT_FILE, client.certificate_pem, layout.MODE_PLAIN
-    if not plan.request.seal:
+    if not plan.request.seal and not plan.cluster.pki.has_host_keys:
         yield ca_rotation.API_SERVER_KEY_FILE, client.key_pem, layout.MODE_SECRET

@@ -36,6 +36,7 @@ def make_history_entry(
         token="" if token == issued.token else token,
         hosts={host.name: _collect_checksums(host) for host in record.hosts},
         sums=checksums_digest,
+        public_keys={host: dict(keys) for host, keys in plan.required_certificates.public_keys.items()},
     )
 
 

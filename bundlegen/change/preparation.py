@@ -6,6 +6,7 @@ Sharing them ensures that ``build`` does what ``plan`` announced, and that both 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -84,6 +85,10 @@ def prepare_plan(
         # The certificates to look for depend on the request, and an invalid request is reported before store errors.
         decision = decide_from_request(history, cluster, locate, request)
         facts = load_store_facts(decision, history, store, cluster_output, now)
+    if cluster.pki.has_host_keys:
+        from bundlegen.change.workstation_keys import load_workstation_keys
+
+        facts = replace(facts, workstation_keys=load_workstation_keys(store, cluster, history))
     # A store of bundlegen 0.1 has no change to rebuild. There, "--change create" vouches for the specification.
     is_legacy_import = history.is_legacy_store and settings.change == layout.FIRST_CHANGE
     plan = plan_change(
@@ -97,6 +102,8 @@ def prepare_plan(
         rebuild=None if is_legacy_import else settings.change,
     )
     _check_output_options(plan.request, loaded)
+    if plan.request.seal and plan.cluster.pki.has_host_keys:
+        raise UsageError("--seal: the bundles contain no private keys, because pki.keys is host", hint="remove --seal")
     _require_trusted_signing_key(plan, settings)
     if settings.change is None and not plan.operation.adopts_cluster:
         _require_current_store(plan, cluster_output, store, history)
@@ -172,6 +179,15 @@ def outdated_store_error(cluster_output: Path, store: Path, unknown: Sequence[st
         hint="restore the store from its latest backup; if you have no backup, or if no host has run those changes, "
         "move the change directories out of the output directory",
     )
+
+
+def collect_key_warnings(plan: Plan, history: History) -> tuple[str, ...]:
+    """Return the warnings about the keys that ``plan`` certifies, if hosts generate their own keys."""
+    if not plan.cluster.pki.has_host_keys:
+        return ()
+    from bundlegen.plan.host_keys import list_key_warnings
+
+    return tuple(list_key_warnings(plan, history))
 
 
 def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.ImageArchives) -> tuple[str, ...]:

@@ -19,6 +19,7 @@ from bundlegen.diff.bundles import list_replaced_files, list_restart_effects
 from bundlegen.diff.inputs import PlannedBundle
 from bundlegen.errors import ConflictError
 from bundlegen.images import pack, required
+from bundlegen.pki.catalog import is_leaf_key
 from bundlegen.plan.model import HostPlan, Plan
 from bundlegen.store import external_ca, history_file
 from bundlegen.store.entries import Request
@@ -88,7 +89,11 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
         removed_files={name: _list_removed_files(previous.get(name), host) for name, host in plan.host_plans.items()},
         base=render_base_bundle(plan, extras) if request.base else None,
         issuance_messages=issuance_messages,
-        warnings=(*preparation.collect_spec_warnings(plan, loaded, archives), *store_warnings),
+        warnings=(
+            *preparation.collect_spec_warnings(plan, loaded, archives),
+            *preparation.collect_key_warnings(plan, history),
+            *store_warnings,
+        ),
     )
 
 
@@ -131,6 +136,8 @@ def _list_removed_files(previous: BundlePlan | None, host_plan: HostPlan) -> tup
     if not host_plan.is_leaving:
         # If the bundle no longer contains the static Pod manifest, kubeadm replaces it.
         kept = {layout.STATIC_POD_MANIFEST, *(file.destination for file in host_plan.files)}
+        # A host that generates its own keys keeps them, although its bundles no longer contain them.
+        kept |= {entry.destination for entry in previous.entries if is_leaf_key(entry.destination)}
     return tuple(entry for entry in previous.entries if entry.is_installed and entry.destination not in kept)
 
 

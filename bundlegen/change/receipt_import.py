@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
+from types import MappingProxyType
 from typing import NamedTuple
 
 from pydantic import ValidationError
@@ -12,6 +13,7 @@ from pydantic import ValidationError
 from bundlegen import layout
 from bundlegen.errors import ConflictError, StoreError
 from bundlegen.record.receipts import HostReceipt, ReceiptFile
+from bundlegen.store import history_file
 from bundlegen.store.entries import HistoryEntry, ReceiptEntry
 from bundlegen.store.history import History
 from bundlegen.store.private_files import STORE_JSON
@@ -19,10 +21,19 @@ from bundlegen.store.store import Store
 
 
 class ImportResult(NamedTuple):
-    """The number of receipts that were new to the store, and a warning if hosts ran a withdrawn change."""
+    """The outcome of importing receipts.
+
+    Attributes:
+        imported_count: The number of receipts that were new to the store.
+        warning: A warning if hosts ran a withdrawn change.
+        refusals: Why receipts with invalid next keys were not imported, by the digest of the receipt file.
+        notes: Messages about the next keys that were imported or skipped.
+    """
 
     imported_count: int
     warning: str = ""
+    refusals: Mapping[str, str] = MappingProxyType({})
+    notes: tuple[str, ...] = ()
 
 
 def import_receipts(pki: Path, cluster: str, change: str, receipts: Iterable[ReceiptFile]) -> ImportResult:
@@ -40,20 +51,33 @@ def import_receipts(pki: Path, cluster: str, change: str, receipts: Iterable[Rec
         raise StoreError(f"there is no store in {path}", hint="use --pki to select the directory that contains it")
     with Store.open(pki, cluster) as store:
         history = store.load_history()
+        runs = [(file, _require_known_bundle(history, file.receipt, path)) for file in receipts]
+        refusals, notes = _import_next_keys(path, history, runs)
         imported_count = 0
-        for file in receipts:
-            receipt = file.receipt
-            receipt_number = layout.parse_change_number(receipt.change)
-            if receipt_number is None or not _is_known_bundle(history, receipt):
-                raise ConflictError(
-                    f"{path} has no record of the {receipt.change} bundle that {receipt.host} ran",
-                    hint="use --pki to select the store that built the change, or first run: bundlegen build SPEC",
-                )
-            if not history.has_receipt(receipt.receipt_digest):
-                store.append_history(_make_receipt_entry(receipt_number, file))
+        for file, build in runs:
+            if file.file_digest not in refusals and not history.has_receipt(file.receipt.receipt_digest):
+                store.append_history(_make_receipt_entry(build.number, file))
                 imported_count += 1
         number = layout.parse_change_number(change)
-        return ImportResult(imported_count, _reinstate_if_run(store, number) if number else "")
+        return ImportResult(imported_count, _reinstate_if_run(store, number) if number else "", refusals, notes)
+
+
+def _import_next_keys(
+    store: Path, history: History, runs: Sequence[tuple[ReceiptFile, HistoryEntry]]
+) -> tuple[Mapping[str, str], tuple[str, ...]]:
+    """Add the valid next keys in the receipts to the history, and return the refusals and notes of an ImportResult."""
+    if not any(file.receipt.next_keys for file, _ in runs):
+        return {}, ()
+    from bundlegen.change.next_keys import check_next_keys
+    from bundlegen.pki.host_keys import fingerprint_key_set
+
+    checked = check_next_keys(store, history, runs)
+    if checked.entries:
+        history_file.append_history(store, checked.entries)
+    notes = (
+        f"imported the next keys of {entry.host}: {fingerprint_key_set(entry.public_keys)}" for entry in checked.entries
+    )
+    return checked.refusals, (*notes, *checked.notes)
 
 
 def _reinstate_if_run(store: Store, number: int) -> str:
@@ -90,12 +114,21 @@ def _make_receipt_entry(number: int, file: ReceiptFile) -> ReceiptEntry:
         ) from error
 
 
-def _is_known_bundle(history: History, receipt: HostReceipt) -> bool:
-    """Return whether this store built the bundle of ``receipt``, even if it was later replaced or withdrawn."""
-    return any(
-        isinstance(entry, HistoryEntry)
-        and entry.name == receipt.change
-        and receipt.host in entry.hosts
-        and entry.hosts[receipt.host].payload_digest == receipt.payload_digest
-        for entry in history.entries
+def _require_known_bundle(history: History, receipt: HostReceipt, store: Path) -> HistoryEntry:
+    """Return the build that produced the bundle of ``receipt``, even if it was later replaced or withdrawn.
+
+    Raises:
+        ConflictError: This store did not build the bundle.
+    """
+    for entry in history.entries:
+        if (
+            isinstance(entry, HistoryEntry)
+            and entry.name == receipt.change
+            and receipt.host in entry.hosts
+            and entry.hosts[receipt.host].payload_digest == receipt.payload_digest
+        ):
+            return entry
+    raise ConflictError(
+        f"{store} has no record of the {receipt.change} bundle that {receipt.host} ran",
+        hint="use --pki to select the store that built the change, or first run: bundlegen build SPEC",
     )

@@ -8,7 +8,7 @@ from pathlib import Path
 from bundlegen.change.cluster_status import load_host_statuses
 from bundlegen.change.directory import has_original_bundles
 from bundlegen.errors import ConflictError
-from bundlegen.pki.catalog import CaSelection, RequiredCertificates, host_cert_requests
+from bundlegen.pki.catalog import APISERVER_ETCD_CLIENT, CaSelection, RequiredCertificates, host_cert_requests
 from bundlegen.plan.decision import Decision, find_repeated_change
 from bundlegen.plan.facts import StoreFacts
 from bundlegen.plan.hints import format_unconfirmed_change_hint
@@ -43,10 +43,12 @@ def load_store_facts(
     # The certificates of a recent, unconfirmed change are probably not installed on any host yet.
     settled_history = history if recent is None else history.before_change(recent.number)
     latest = settled_history.latest
-    generations, cas = ({}, ()) if latest is None else (latest.issues, latest.cas)
+    generations, cas, public_keys = ({}, (), {}) if latest is None else (latest.issues, latest.cas, latest.public_keys)
     if operation.rotates_ca and len(cas) == 1:
         authorities.require_different_ca(store, cluster, cas[0])
-    current_certificates = RequiredCertificates(_without_ca_pin(cluster), generations, CaSelection(cas))
+    current_certificates = RequiredCertificates(
+        _without_ca_pin(cluster), generations, CaSelection(cas), public_keys=public_keys
+    )
     inventory = load_inventory(store, current_certificates, now, expired=True)
 
     renews_ca = False
@@ -100,6 +102,11 @@ def _find_unused_generation(
     A build that was killed before it recorded its change leaves certificates behind, which may be old by now.
     """
     generation = max(1, history.next_cert_generation(host.name))
+    if cluster.pki.has_host_keys:
+        # The location of such a certificate depends on its key, so only the ledger can tell.
+        entry = inventory.ledger_contents.latest_entries.get((host.name, APISERVER_ETCD_CLIENT), {})
+        last_generation = entry.get("issue")
+        return max(generation, last_generation + 1) if isinstance(last_generation, int) else generation
     while inventory.signer is not None and any(
         key_pairs.leaf_dir(store, request, inventory.signer.certificate).exists()
         for request in host_cert_requests(cluster, host, generation)

@@ -188,7 +188,8 @@ def _summarize_issuance(messages: Sequence[str]) -> list[str]:
         else:
             other_lines.append(f"issued {message}")
     if len(routine_labels) > 1:
-        return [f"issued {len(routine_labels)} certificates and their keys", *other_lines]
+        has_host_keys = any(isinstance(message, IssuanceMessage) and not message.has_new_key for message in messages)
+        return [f"issued {len(routine_labels)} certificates{'' if has_host_keys else ' and their keys'}", *other_lines]
     return [*(f"issued {label}" for label in routine_labels), *other_lines]
 
 
@@ -295,11 +296,17 @@ def _format_bundle_table(record: ChangeRecord) -> str:
         rows.append(("(images)", record.base.bundle, format_size(record.base.size), "-"))
     if record.images is not None:
         rows.append(("(all)", record.images.file, format_size(record.images.size), "-"))
-    return format_table(("HOST", "BUNDLE", "SIZE", "FIRST EXPIRY"), rows)
+    header = ("HOST", "BUNDLE", "SIZE", "FIRST EXPIRY")
+    if not record.has_host_keys:
+        return format_table(header, rows)
+    fingerprints = {host.name: host.key_fingerprint for host in record.hosts}
+    return format_table((*header, "KEY FINGERPRINT"), [(*row, fingerprints.get(row[0], "-")) for row in rows])
 
 
 def _describe_key_protection(record: ChangeRecord, arguments: Arguments) -> list[str]:
-    """Return a warning that the bundles contain keys or, if they are sealed, the command that shows the codes."""
+    """Return whether the bundles contain keys and, if they are sealed, the command that shows the codes."""
+    if record.has_host_keys:
+        return ["The bundles contain no secrets: the private keys are on the hosts."]
     if not record.sealed:
         return ["Each host's bundle contains private keys. Treat it as a secret."]
     return [

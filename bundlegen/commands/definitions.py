@@ -58,6 +58,16 @@ COMMAND_DEFINITIONS: Final = {
             option_aliases=(("--output", "--file"),),
         ),
         CommandDefinition(
+            "enroll",
+            "SPEC [PATH...]",
+            "collect the public keys of hosts that generate their own keys",
+            "For a specification with pki.keys: host. Without PATH, writes out/<cluster>/enroll/enroll.run, which "
+            "generates private keys on a host and writes their public halves to HOST.enroll.json. With PATH, imports "
+            "these files, or the directories that contain them, and prints fingerprints to compare with those that "
+            "the hosts printed. If any file is refused, imports nothing and exits with status 6.",
+            (*_DIRECTORY_OPTIONS, "--sign-key", *_REPORTING_OPTIONS),
+        ),
+        CommandDefinition(
             "build",
             "SPEC...",
             "build the next change: bundles and a change record",
@@ -183,7 +193,11 @@ COMMAND_DEFINITIONS: Final = {
             paired_options=("--allowed-signers", "--signer"),
         ),
         CommandDefinition(
-            "audit", "DIR", "list the private keys in every bundle under a directory", "", ("--json", "--verbose")
+            "audit",
+            "DIR",
+            "list the private keys in every bundle under a directory",
+            "For a cluster with pki.keys: host, proves that the bundles contain no secrets.",
+            ("--json", "--verbose"),
         ),
         CommandDefinition(
             "diff",
@@ -218,7 +232,8 @@ COMMAND_DEFINITIONS: Final = {
             "check the hosts' receipts against a change",
             "Reports which hosts have run the change. Exits with status 6 unless every host has run its bundle and "
             "no receipt is rejected. With --pki, also imports the accepted receipts into the store, so that later "
-            "commands know which hosts have run the change.",
+            "commands know which hosts have run the change. With pki.keys: host, this includes the "
+            "hosts' next keys.",
             ("--pki", "--metrics", "--json", "--verbose"),
         ),
         CommandDefinition(

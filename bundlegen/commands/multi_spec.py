@@ -159,7 +159,9 @@ def _print_results(results: Sequence[SpecResult[Any]], arguments: Arguments, con
         console.print_result(table)
     else:
         console.print_summary(table)
-        console.info("the bundles contain private keys; CHANGE.md in each directory explains how to run them")
+        origins = {result["answer"]["change"]["keyOrigin"] for result in results if "folder" in result["answer"]}
+        contents = "no secrets" if origins == {"host"} else "private keys"
+        console.info(f"the bundles contain {contents}; CHANGE.md in each directory explains how to run them")
 
 
 def _format_row(result: SpecResult[Any]) -> tuple[str, ...]:

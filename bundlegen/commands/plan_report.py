@@ -58,6 +58,11 @@ def _format_summary(preview: ChangePreview, *, detailed: bool) -> list[str]:
         f"etcd image:        {member.etcd_image(cluster)}",
         f"Ports:             {ports.client} (client), {ports.peer} (peer), {ports.metrics} (metrics)",
         f"New certificates:  {'unknown' if issuance is None else len(issuance)}",
+        *(
+            ["Private keys:      stay on the hosts; the bundles contain no secrets"]
+            if cluster.pki.has_host_keys
+            else []
+        ),
     ]
 
 

@@ -46,7 +46,8 @@ def run(arguments: Arguments, console: Console) -> int:
         0 if every host has run the change and no receipt was rejected, else 6.
     """
     change = files.load_change_record(arguments.change_dir)
-    result = reconcile_receipts(change, files.read_receipt_files(arguments.receipts, MAX_RECEIPT_BYTES), clock.now())
+    receipt_files = list(files.read_receipt_files(arguments.receipts, MAX_RECEIPT_BYTES))
+    result = reconcile_receipts(change, receipt_files, clock.now())
     if result.other_change_count:
         console.info(
             f"skipped {pluralize(result.other_change_count, 'receipt')} from other changes in the cluster "
@@ -54,20 +55,31 @@ def run(arguments: Arguments, console: Console) -> int:
         )
     for name in result.non_receipt_files:
         console.info(f"skipped {name}: not a receipt")
-    if arguments.metrics is not None:
-        files.write_metrics(arguments.metrics, metrics.render_reconcile_metrics(change, result))
+    _write_metrics(change, result, arguments)
     if arguments.pki_given:
         imported = import_receipts(arguments.pki, change.cluster, change.change, result.accepted)
         if imported.warning:
             console.warn(expand_placeholders(imported.warning, arguments))
+        if imported.refusals:
+            result = reconcile_receipts(change, receipt_files, clock.now(), imported.refusals)
+            _write_metrics(change, result, arguments)
+        for note in imported.notes:
+            console.info(note)
         known_count = len(result.accepted) - imported.imported_count
         known_note = f"; the store already had {known_count}" if known_count else ""
         console.info(f"imported {pluralize(imported.imported_count, 'new receipt')}{known_note}")
+    elif any(file.receipt.next_keys for file in result.accepted):
+        console.info("the receipts contain the hosts' next keys; to verify and import them, add --pki DIR")
     if arguments.json:
         console.print_json(_build_json_output(change, result))
     else:
         console.print_result(_format_report(change, result))
     return EXIT_OK if result.is_complete else VerificationError.exit_code
+
+
+def _write_metrics(change: ChangeRecord, result: ReconcileResult, arguments: Arguments) -> None:
+    if arguments.metrics is not None:
+        files.write_metrics(arguments.metrics, metrics.render_reconcile_metrics(change, result))
 
 
 def _format_report(change: ChangeRecord, result: ReconcileResult) -> str:

@@ -131,6 +131,8 @@ def format_status(
         if hosts and not cluster.problem:
             rows = [_format_host_row(host, now) for host in cluster.hosts]
             lines += ["", sanitize_line(f"{cluster.name}:"), format_table(_HOST_COLUMNS, rows, width)]
+            if key_rows := [_format_key_row(host) for host in cluster.hosts if host.key_fingerprint]:
+                lines += ["", format_table(("HOST", "KEYS", "NEXT KEYS"), key_rows, width)]
     advice = [
         sanitize_line(f"{cluster.name}: {action}")
         for cluster in clusters
@@ -201,6 +203,11 @@ def _format_host_row(host: HostStatus, now: datetime) -> tuple[str, ...]:
         _format_date(host.first_expiry),
         _format_days_left(host.first_expiry, now),
     )
+
+
+def _format_key_row(host: HostStatus) -> tuple[str, ...]:
+    """Return the cells for a host that generates its own keys."""
+    return (host.host, host.key_fingerprint or _UNKNOWN, host.next_key_fingerprint or "not imported")
 
 
 def _format_date(moment: datetime | None) -> str:

@@ -234,6 +234,9 @@ def _diff_files(old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:
     if len(kubelet_configs) > 1:
         # The move of the kubelet configuration is already reported as a setting.
         paths -= kubelet_configs
+    if old.conf.get("HOST_KEYS") or new.conf.get("HOST_KEYS"):
+        # The host has these files even though the bundle does not. A new key shows as a field of its certificate.
+        paths = {path for path in paths if not catalog.is_leaf_key(path)}
     for path in sorted(paths):
         if path.startswith(f"{layout.SEALED_DIR}/") or path in (layout.IMAGE_PIECES, layout.BINARY_PIECES):
             continue

@@ -10,10 +10,10 @@ from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from types import MappingProxyType
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 from bundlegen.addresses import parse_ip
-from bundlegen.layout import MODE_CERTIFICATE, MODE_KEY, ROLE_CONTROL_PLANE, ROLE_MEMBER
+from bundlegen.layout import MODE_CERTIFICATE, MODE_KEY, ROLE_CONTROL_PLANE, ROLE_MEMBER, pki_path
 
 if TYPE_CHECKING:
     from bundlegen.spec.model import AnyHostSpec, Cluster
@@ -32,6 +32,10 @@ CA_NAME: Final = "etcd-ca"
 MASTERS: Final = "system:masters"
 LAST_MINOR_WITH_MASTERS: Final = 28
 """kubeadm stopped putting O=system:masters into the two client certificates in 1.29 (kubernetes#119859, #120521)."""
+
+KeySet: TypeAlias = Mapping[str, str]
+"""The public keys of one host by certificate name, each as a DER SubjectPublicKeyInfo in Base64."""
+NO_KEYS: Final[KeySet] = MappingProxyType({})
 
 
 class CertSpec(NamedTuple):
@@ -125,7 +129,7 @@ def leaf_specs(host: AnyHostSpec) -> tuple[CertSpec, ...]:
 
 @dataclass(frozen=True)
 class CertRequest:
-    """The content of a certificate, apart from its key, serial number, issuer and time of issuance.
+    """The content of a certificate, apart from its serial number, issuer and time of issuance.
 
     Attributes:
         backdate_margin: How long before the time of issuance the certificate becomes valid.
@@ -133,6 +137,7 @@ class CertRequest:
         host: The host name, or None for a CA.
         dns_names: The DNS subject alternative names, in certificate order.
         ip_addresses: The IP subject alternative names, in certificate order.
+        public_key: The host's own key to certify, encoded as in a :data:`KeySet`. If empty, the store generates one.
     """
 
     name: str
@@ -148,6 +153,7 @@ class CertRequest:
     dns_names: tuple[str, ...] = ()
     ip_addresses: tuple[str, ...] = ()
     is_ca: bool = False
+    public_key: str = ""
 
     @property
     def label(self) -> str:
@@ -227,12 +233,14 @@ class RequiredCertificates(NamedTuple):
         cas: The CAs to use.
         hosts: The hosts that get a bundle, or None for all. Nothing is issued for other hosts, and their certificates
             may have expired.
+        public_keys: The keys to certify by host name, if hosts generate their own keys.
     """
 
     cluster: Cluster
     cert_generations: Mapping[str, int] = MappingProxyType({})
     cas: CaSelection = INITIAL_CA
     hosts: Container[str] | None = None
+    public_keys: Mapping[str, KeySet] = MappingProxyType({})
 
     def has_bundle(self, request: CertRequest) -> bool:
         """Return whether the host of this certificate request gets a bundle."""
@@ -245,7 +253,9 @@ class RequiredCertificates(NamedTuple):
         return tuple(
             request
             for host in hosts
-            for request in host_cert_requests(self.cluster, host, self.cert_generations.get(host.name, 0))
+            for request in host_cert_requests(
+                self.cluster, host, self.cert_generations.get(host.name, 0), self.public_keys.get(host.name, NO_KEYS)
+            )
         )
 
 
@@ -267,7 +277,9 @@ def cross_request(cluster: Cluster, generation: int, validity: timedelta) -> Cer
     return replace(ca_request(cluster, generation), name=CROSS, validity=validity)
 
 
-def host_cert_requests(cluster: Cluster, host: AnyHostSpec, generation: int = 0) -> tuple[CertRequest, ...]:
+def host_cert_requests(
+    cluster: Cluster, host: AnyHostSpec, generation: int = 0, public_keys: KeySet = NO_KEYS
+) -> tuple[CertRequest, ...]:
     """Return the requests for one generation of a host's leaf certificates, in catalog order."""
     # A control plane gets only a client certificate. kubeadm issues its serving certificate.
     extra_sans = host.extra_sans if host.role == ROLE_MEMBER else ()
@@ -287,6 +299,7 @@ def host_cert_requests(cluster: Cluster, host: AnyHostSpec, generation: int = 0)
             usages=spec.usages,
             dns_names=dns_names if spec.host_sans else (),
             ip_addresses=ip_addresses if spec.host_sans else (),
+            public_key=public_keys.get(spec.name, ""),
         )
         for spec in leaf_specs(host)
     )
@@ -308,11 +321,17 @@ def host_pki_files(cluster: Cluster, host: AnyHostSpec) -> tuple[PkiFile, ...]:
     """Return the files of a host's PKI directory, sorted by path.
 
     A member gets the nine files listed in the Kubernetes guide, plus the CA key if it is the CA key host. A control
-    plane gets only the three files that kubeadm requires.
+    plane gets only the three files that kubeadm requires. Keys that the host generates itself are not listed.
     """
     files = []
     for spec in (candidate for candidate in CATALOG if host.role in candidate.roles):
         files.append(PkiFile(f"{spec.base_name}.crt", spec.name, private=False))
-        if not spec.is_ca or host.name == cluster.ca_key_host:
+        has_key = host.name == cluster.ca_key_host if spec.is_ca else not cluster.pki.has_host_keys
+        if has_key:
             files.append(PkiFile(f"{spec.base_name}.key", spec.name, private=True))
     return tuple(sorted(files))
+
+
+def is_leaf_key(destination: str) -> bool:
+    """Return whether ``destination`` is the path on a host of the private key for a leaf certificate."""
+    return any(destination == pki_path(f"{spec.base_name}.key") for spec in LEAF_SPECS)

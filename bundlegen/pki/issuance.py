@@ -12,7 +12,7 @@ import json
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from ipaddress import ip_address
-from typing import Final, Protocol, TypeAlias, TypeVar
+from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
@@ -75,10 +75,31 @@ class Signer(Protocol):
         """The CA's private key."""
 
 
+class HostCertificate(NamedTuple):
+    """A certificate whose private key is only on its host. ``chain`` is as in :class:`CertKeyPair`."""
+
+    certificate: x509.Certificate
+    chain: tuple[x509.Certificate, ...] = ()
+
+    @property
+    def certificate_pem(self) -> bytes:
+        """The certificate followed by its chain, in PEM format."""
+        return b"".join(map(certificate_pem, (self.certificate, *self.chain)))
+
+    @property
+    def key_pem(self) -> bytes:
+        """Raise LookupError, because the workstation does not have the private key."""
+        raise LookupError("the private key of this certificate is only on its host")
+
+
+Leaf: TypeAlias = CertKeyPair | HostCertificate
+"""A host's certificate, with its private key if the store generated that."""
+
+
 def issue_certificate(
     request: CertRequest,
     *,
-    key: PrivateKey,
+    key: PrivateKey | PublicKey,
     serial: int,
     issued_at: datetime,
     issuer: Signer | None = None,
@@ -88,7 +109,7 @@ def issue_certificate(
 
     Args:
         request: The content of the certificate.
-        key: The private key whose public half is certified.
+        key: The key to certify. A self-signed certificate needs the private key.
         serial: The serial number.
         issued_at: The time from which the validity period is counted.
         issuer: The signing CA, or None for a self-signed certificate.
@@ -98,17 +119,18 @@ def issue_certificate(
         StoreError: The certificate would outlive its issuer, or its dates cannot be encoded.
     """
     not_before, not_after = validity_window(request, issued_at, issuer.certificate if issuer else None)
+    public_key = key.public_key() if isinstance(key, PrivateKey) else key
     subject = subject_ca.subject if subject_ca else subject_name(request)
     builder = (
         x509.CertificateBuilder()
         .subject_name(subject)
         .issuer_name(issuer.certificate.subject if issuer else subject)
-        .public_key(key.public_key())
+        .public_key(public_key)
         .serial_number(serial)
         .not_valid_before(not_before)
         .not_valid_after(not_after)
     )
-    for extension, critical in build_extensions(request, key.public_key(), issuer.certificate if issuer else None):
+    for extension, critical in build_extensions(request, public_key, issuer.certificate if issuer else None):
         final_extension: x509.ExtensionType | None = extension
         if subject_ca and isinstance(extension, x509.SubjectKeyIdentifier):
             identifier = issuer_key_identifier(subject_ca)
@@ -116,6 +138,8 @@ def issue_certificate(
         if final_extension is not None:
             builder = builder.add_extension(final_extension, critical)
     signer = issuer.key if issuer else key
+    if not isinstance(signer, PrivateKey):
+        raise TypeError("a self-signed certificate needs its private key")
     return builder.sign(signer, signature_hash(signer))
 
 
@@ -168,6 +192,8 @@ def request_digest(request: CertRequest, issuer: str = "") -> str:
     # Generation 0 is left out so that the digests in stores of bundlegen 0.1 stay valid.
     if request.generation:
         fields["issue"] = request.generation
+    if request.public_key:
+        fields["key"] = request.public_key
     return hashlib.sha256(json.dumps(fields, sort_keys=True, separators=(",", ":")).encode()).hexdigest()
 
 

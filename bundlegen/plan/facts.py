@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Final
 
+from bundlegen.pki.catalog import KeySet
 from bundlegen.record.status import HostStatus
 
 
@@ -21,6 +22,8 @@ class StoreFacts:
         has_first_round_bundles: Whether the latest change is the first round of a CA rotation and its bundles are
             intact in the output directory.
         renews_ca: Whether the new CA of a requested rotation is a renewed certificate for the active CA's key.
+        workstation_keys: For a cluster that switches to ``pki.keys: host``, the public keys that the hosts have now.
+            None if they are unknown because only the history is available. Any change may need this fact.
     """
 
     unused_generations: Mapping[str, int] = field(default_factory=dict)
@@ -28,6 +31,7 @@ class StoreFacts:
     host_statuses: tuple[HostStatus, ...] | None = None
     has_first_round_bundles: bool = False
     renews_ca: bool = False
+    workstation_keys: Mapping[str, KeySet] | None = None
 
 
 NO_FACTS: Final = StoreFacts()

@@ -13,7 +13,7 @@ from bundlegen.bundle import allow_list, file_table
 from bundlegen.bundle.member import BootstrapConfig
 from bundlegen.bundle.metadata import ChangePosition
 from bundlegen.errors import ConflictError
-from bundlegen.pki.catalog import CaSelection, RequiredCertificates
+from bundlegen.pki.catalog import CaSelection, KeySet, RequiredCertificates
 from bundlegen.plan.decision import (
     Decision,
     FieldLocator,
@@ -94,12 +94,30 @@ def plan_change(
         request = merge_with_recorded_request(request, existing.request)
     elif existing is not None:
         request = reuse_recorded_request(request, existing)
-    return _assemble_plan(decision, scope, request, random_token)
+    public_keys = _select_public_keys(decision, scope, history, facts, replace=replace)
+    return _assemble_plan(decision, scope, request, random_token, public_keys)
 
 
 def bootstrap_settings_by_member(members: Iterable[StoredMember]) -> dict[str, BootstrapConfig]:
     """Return the settings that each member was first started with, by name."""
     return {member.name: BootstrapConfig(member.initial_cluster, member.state) for member in members}
+
+
+def _select_public_keys(
+    decision: Decision, scope: _Scope, history: History, facts: StoreFacts, *, replace: bool
+) -> Mapping[str, KeySet]:
+    """Return the keys to certify for each host, or nothing if the workstation generates the keys.
+
+    A rebuild keeps its keys. With ``--replace``, it uses those imported since, unless a host is known to have run it.
+    """
+    existing = decision.transition.existing_entry
+    if not decision.transition.cluster.pki.has_host_keys:
+        return {}
+    if existing is not None and not (replace and existing == history.latest and not history.hosts_that_ran(existing)):
+        return existing.public_keys
+    from bundlegen.plan import host_keys
+
+    return host_keys.select_public_keys(decision, scope.hosts, scope.cert_generations, history, facts.workstation_keys)
 
 
 def _plan_rebuild(history: History, change: HistoryEntry, spec: Cluster) -> tuple[Decision, _Scope]:
@@ -207,6 +225,10 @@ def _compute_scope(decision: Decision, requested: tuple[str, ...], unused: Mappi
     generations = {name: previous_generations.get(name, 0) for name in transition.all_host_names}
     # A control plane that was removed earlier may return, and its old certificates may have expired by then.
     rekeyed = (*_list_added_control_planes(transition), *operation.list_rekeyed_hosts(transition, requested))
+    previous = transition.previous_cluster
+    if previous is not None and previous.pki.has_host_keys and not transition.cluster.pki.has_host_keys:
+        # The store may still have key pairs from before the hosts generated their own keys.
+        rekeyed = hosts
     generations |= {name: unused[name] for name in rekeyed if name in unused}
     return _Scope(hosts, generations, operation.list_cas_after(transition))
 
@@ -219,7 +241,9 @@ def _list_added_control_planes(transition: Transition) -> tuple[str, ...]:
     return tuple(host.name for host in transition.cluster.control_planes if host.name not in previous)
 
 
-def _assemble_plan(decision: Decision, scope: _Scope, request: Request, random_token: str) -> Plan:
+def _assemble_plan(
+    decision: Decision, scope: _Scope, request: Request, random_token: str, public_keys: Mapping[str, KeySet]
+) -> Plan:
     """Create the plan. For a rebuild, ``request`` may have other output options than the recorded one."""
     operation, transition = decision
     previous_ca_still_trusted = scope.cas == transition.previous_cas and bool(
@@ -234,7 +258,7 @@ def _assemble_plan(decision: Decision, scope: _Scope, request: Request, random_t
         operation=operation,
         host_plans=_plan_hosts(decision, scope.hosts, members_before),
         required_certificates=RequiredCertificates(
-            transition.cluster, scope.cert_generations, cas, frozenset(scope.hosts)
+            transition.cluster, scope.cert_generations, cas, frozenset(scope.hosts), public_keys
         ),
         members=operation.list_members_after(transition),
         members_before=members_before,

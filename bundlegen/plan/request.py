@@ -55,7 +55,9 @@ def _get_selection(request: Request) -> dict[str, Any]:
     return {name: getattr(request, name) for name in _SELECTION_FIELDS}
 
 
-def warn_about_omitted_options(request: Request, previous_change: HistoryEntry | None) -> tuple[str, ...]:
+def warn_about_omitted_options(
+    request: Request, previous_change: HistoryEntry | None, *, can_seal: bool = True
+) -> tuple[str, ...]:
     """Return a warning if ``request`` omits an output option, such as ``--seal``, that the previous change used."""
     if previous_change is None:
         return ()
@@ -64,6 +66,8 @@ def warn_about_omitted_options(request: Request, previous_change: HistoryEntry |
         for name, value in strip_change_selection(previous_change.request)
         if name not in ("signers", "ticket") and value and not getattr(request, name)
     }
+    if not can_seal:
+        omitted.pop("seal", None)
     if not omitted:
         return ()
     options = format_options(Request(**omitted))

@@ -5,7 +5,7 @@ The record contains no secrets, and nothing about the time or place of the build
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
@@ -52,7 +52,12 @@ def build_bundle_record(
 
 
 def build_host_record(
-    plan: BundlePlan, bundle: schema.RecordBundle, certificates: Mapping[str, CertInfo], *, after_ran: bool
+    plan: BundlePlan,
+    bundle: schema.RecordBundle,
+    certificates: Mapping[str, CertInfo],
+    *,
+    after_ran: bool,
+    key_fingerprint: str = "",
 ) -> schema.RecordHost:
     """Describe a host and its bundle.
 
@@ -61,6 +66,7 @@ def build_host_record(
         bundle: The description of the built bundle.
         certificates: The bundle's certificates, by destination path.
         after_ran: Whether the store has a receipt for the host's previous change.
+        key_fingerprint: The result of :func:`fingerprint_host_keys`.
 
     Raises:
         ValueError: The plan is that of the base bundle. The message is written to follow the record's file name.
@@ -84,7 +90,20 @@ def build_host_record(
         after=position.after or None,
         required=position.required or None,
         after_ran=after_ran,
+        key_fingerprint=key_fingerprint,
     )
+
+
+def fingerprint_host_keys(plan: BundlePlan, read_file: Callable[[str], bytes | None]) -> str:
+    """Return the fingerprint of the keys that a bundle certifies, or an empty string unless its host generated them.
+
+    ``read_file`` returns the content of a file in the bundle, given its destination.
+    """
+    if plan.machine is None or not plan.specification.cluster.pki.has_host_keys:
+        return ""
+    from bundlegen.pki import host_keys
+
+    return host_keys.fingerprint_key_set(host_keys.read_certified_keys(plan.machine.role, read_file))
 
 
 def build_member_records(
@@ -152,6 +171,7 @@ def derive_record_fields(
         "data_dir": cluster.etcd.data_dir,
         "issued_at": issued_at,
         "sealed": sealed,
+        "key_origin": cluster.pki.key_origin,
         "ca": cas[0],
         "cas": tuple(cas),
         "ca_round": position.ca_round,

@@ -14,6 +14,8 @@ _MAX_NAMED_BUNDLES = 7
 
 def summarize_private_keys(change: ChangeRecord) -> str:
     """Describe which files of the change directory contain private keys, and whether the keys are encrypted."""
+    if change.has_host_keys:
+        return "None. The bundles contain no secrets, only certificates for keys that are already on the hosts."
     bundles = [f"`{host.bundle}`" for host in change.hosts]
     if len(bundles) == 1:
         subject = f"{bundles[0]} contains"
@@ -51,6 +53,9 @@ def build_secrets_blocks(change: ChangeRecord) -> tuple[Block, ...]:
     rules = render_blocks(
         "secrets", change=change, private_keys=summarize_private_keys(change), ca_key=summarize_ca_key(change)
     )
+    if change.has_host_keys:
+        fingerprints = tuple((host.name, f"`{host.key_fingerprint}`") for host in change.hosts)
+        return (*rules, Table("Certified keys", ("Host", "Key fingerprint"), fingerprints))
     return (*rules, Table("Private keys per bundle", ("Bundle", "Keys", "Files"), tuple(rows), bulky=True))
 
 

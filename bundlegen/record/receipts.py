@@ -10,7 +10,7 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Final, Literal, NamedTuple, TypeAlias
@@ -39,6 +39,21 @@ class ChangedFile(JsonModel):
     mode: str | None
 
 
+class HostKey(JsonModel):
+    """A public key that a host has generated for the certificate ``name``."""
+
+    name: str
+    public_key: str = Field(description="the DER SubjectPublicKeyInfo, in Base64")
+    proof: str = Field(default="", description="the proof of possession: a signature made with this key, in Base64")
+
+
+class NextKeys(JsonModel):
+    """The keys that a host has generated for its next certificates."""
+
+    offered_keys: tuple[HostKey, ...] = Field(alias="keys", max_length=16)
+    signature: str = Field(default="", description="a signature made with the host's current key, in Base64")
+
+
 class HostReceipt(JsonModel):
     """A host's report of one installer run (written by templates/install/transaction/receipt.sh)."""
 
@@ -57,6 +72,7 @@ class HostReceipt(JsonModel):
     machine_id: str
     undone: tuple[str, ...] = Field(default=(), description="the changes that this run rolled back, newest first")
     changed: tuple[ChangedFile, ...]
+    next_keys: NextKeys | None = None
     previous_receipt_digest: Sha256Hex | None
     receipt_digest: Sha256Hex = Field(description="SHA-256 of all lines before this field")
 
@@ -127,13 +143,16 @@ class _SeenReceipts:
     names_by_predecessor: dict[tuple[str, str, str | None], str] = field(default_factory=dict)
 
 
-def reconcile_receipts(change: ChangeRecord, files: Iterable[tuple[str, bytes]], now: datetime) -> ReconcileResult:
+def reconcile_receipts(
+    change: ChangeRecord, files: Iterable[tuple[str, bytes]], now: datetime, refusals: Mapping[str, str] | None = None
+) -> ReconcileResult:
     """Check receipts against a change and determine the state of each host.
 
     Args:
         change: The change that the receipts should confirm.
         files: The input files as ``(name, content)``.
         now: The current time, used to count the days until certificates expire.
+        refusals: Reasons to reject receipts that only the store can know, by the digest of the receipt file.
     """
     rejected: list[RejectedReceipt] = []
     parsed: list[ReceiptFile] = []
@@ -157,6 +176,8 @@ def reconcile_receipts(change: ChangeRecord, files: Iterable[tuple[str, bytes]],
             continue
         faults = _find_duplicate(file, seen) if is_other_change else _find_faults(change, hosts, file, seen)
         fault = next(faults, None)
+        if fault is None and refusals and file.file_digest in refusals:
+            fault = "altered", refusals[file.file_digest]
         if fault:
             rejected.append(RejectedReceipt(receipt=file.name, fault=fault[0], why=fault[1]))
         else:

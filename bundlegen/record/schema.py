@@ -155,6 +155,9 @@ class RecordHost(RecordBundle, _WithExpiry, RecordEndpoint):
         description="the payload digests of the equivalent bundles that other versions of bundlegen built for this "
         "change; their receipts are valid too",
     )
+    key_fingerprint: str = Field(
+        default="", description="the fingerprint of the certified keys if the host generated them, or empty"
+    )
 
 
 class RecordPorts(RecordModel):
@@ -191,6 +194,9 @@ class ChangeRecord(RecordModel):
     issued_at: Timestamp = Field(description="when the newest certificate was issued")
     signed: bool = Field(description="whether SHA256SUMS has a signature in SHA256SUMS.sig")
     sealed: bool = Field(description="whether the private keys in the bundles are encrypted")
+    key_origin: Literal["workstation", "host"] = Field(
+        default="workstation", description="the value of pki.keys; with host, no bundle contains a private key"
+    )
     ca: RecordCertificate = Field(description="the CA that signed the certificates in these bundles")
     cas: tuple[RecordCertificate, ...] = Field(
         default=(), description="the active CAs: the signing CA first, the CA that hosts trust last; if empty, see ca"
@@ -244,6 +250,11 @@ class ChangeRecord(RecordModel):
             *(part for bundle in bundles for part in bundle.parts),
             *(part for archive in images for part in archive.parts),
         )
+
+    @property
+    def has_host_keys(self) -> bool:
+        """Whether the hosts generate their own private keys."""
+        return self.key_origin == "host"
 
     @property
     def member_endpoints(self) -> tuple[RecordEndpoint, ...]:

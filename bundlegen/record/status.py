@@ -22,6 +22,8 @@ class HostStatus(RecordModel):
             has run or, without receipts, those of the latest change.
         certificate: The certificate that expires first.
         bundle_expiry: The earliest certificate expiry in the host's latest bundle, if the host still runs an older one.
+        key_fingerprint: With ``pki.keys: host``, the fingerprint of the keys that the host's latest bundle certifies.
+        next_key_fingerprint: The fingerprint of the new keys that a renewal would certify, if the store has any.
     """
 
     host: str
@@ -33,6 +35,8 @@ class HostStatus(RecordModel):
     first_expiry: Timestamp
     certificate: str
     bundle_expiry: Timestamp | None = None
+    key_fingerprint: str | None = None
+    next_key_fingerprint: str | None = None
 
     def has_pending_renewal(self, until: datetime) -> bool:
         """Return whether a certificate expires by ``until`` and a bundle that has not run yet would renew it."""

@@ -48,6 +48,7 @@ from bundlegen.spec.types import (
 )
 
 MAX_HOSTS: Final = 1000
+KeyOrigin = Literal["workstation", "host"]
 EncryptionAlgorithm = Literal["RSA-2048", "RSA-3072", "RSA-4096", "ECDSA-P256", "ECDSA-P384"]
 
 
@@ -91,6 +92,12 @@ class Ports(SpecSection):
 class Pki(SpecSection):
     """Certificates and keys."""
 
+    key_origin: KeyOrigin = Field(
+        default="workstation",
+        alias="keys",
+        description="Where private keys are generated. `workstation`: in the PKI store, and bundles contain them. "
+        "`host`: on each host, which they never leave. See `bundlegen enroll`.",
+    )
     ca: Ca | None = Field(
         default=None,
         description="An external etcd CA, or a pinned CA fingerprint. Default: a CA generated in the PKI store.",
@@ -113,6 +120,11 @@ class Pki(SpecSection):
         default=timedelta(minutes=5),
         description="How far to backdate certificates, to allow for host clocks that are behind. At most 24h.",
     )
+
+    @property
+    def has_host_keys(self) -> bool:
+        """Whether the hosts generate their own private keys."""
+        return self.key_origin == "host"
 
     @property
     def ca_files(self) -> CaFiles | None:
@@ -293,6 +305,6 @@ class Cluster(SpecSection):
     @property
     def ca_key_host(self) -> str | None:
         """The name of the host whose bundle contains the CA key, or None if no bundle contains it."""
-        if self.pki.ca_key_host == NO_HOST:
+        if self.pki.has_host_keys or self.pki.ca_key_host == NO_HOST:
             return None
         return self.pki.ca_key_host or self.hosts[0].name

@@ -145,10 +145,13 @@ def check_port_conflicts(cluster: Cluster) -> Iterator[SpecFinding]:
 
 
 def check_ca_key_host(cluster: Cluster) -> Iterator[SpecFinding]:
-    """Report a ``caKeyHost`` that is neither a member's name nor ``none``."""
+    """Report a ``caKeyHost`` that is neither a member's name nor ``none``, or that conflicts with ``keys``."""
     names = [host.name for host in cluster.hosts]
     key_host = cluster.pki.ca_key_host
-    if key_host is not None and key_host not in (*names, NO_HOST):
+    if cluster.pki.has_host_keys and key_host not in (None, NO_HOST):
+        message = "names a host, but no bundle contains a private key if pki.keys is host"
+        yield SpecFinding(("pki", "caKeyHost"), message, "remove pki.caKeyHost", (("pki", "keys"),))
+    elif key_host is not None and key_host not in (*names, NO_HOST):
         fallback = f"use a name from hosts, such as {names[0]}, or `none` to keep the CA key off all hosts"
         hint = did_you_mean(key_host, [*names, NO_HOST], fallback)
         depends_on: tuple[FieldPath, ...] = (("hosts",), *(("hosts", index, "name") for index in range(len(names))))

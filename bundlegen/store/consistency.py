@@ -40,6 +40,10 @@ def _check_host_lists(change: HistoryEntry) -> str:
     if spec_members and sorted(spec_members) != sorted(members):
         return "members and spec.hosts list different hosts"
     known_hosts = {*members, *control_planes, *(member.name for member in change.members_before)}
+    pki = change.spec.get("pki")
+    has_host_keys = isinstance(pki, dict) and pki.get("keys") == "host"
+    if change.public_keys.keys() != ({*members, *control_planes} if has_host_keys else set()):
+        return "publicKeys and spec list different hosts"
     if unknown_hosts := change.hosts.keys() - known_hosts:
         return f"it has a bundle for {min(unknown_hosts)}, which is not a host of the cluster"
     return ""

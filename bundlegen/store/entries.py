@@ -1,4 +1,4 @@
-"""The entries of a cluster's history: changes, withdrawals and imported receipts.
+"""The entries of a cluster's history: changes, withdrawals, imported receipts and public keys.
 
 ``changes.jsonl`` is append-only, holds one JSON object per line and contains no secrets. Rebuilding a change appends a
 line with the same number, which supersedes the earlier one.
@@ -38,6 +38,9 @@ Keyword: TypeAlias = Annotated[str, Field(pattern=r"^[a-z][a-z-]{0,63}$")]
 ChangeNumber: TypeAlias = Annotated[int, Field(ge=FIRST_CHANGE_NUMBER, le=1_000_000)]
 CertGeneration: TypeAlias = Annotated[int, Field(ge=0, le=1_000_000)]
 Feature: TypeAlias = Literal["encrypted-ca-key", "intermediate-ca", "renewed-ca"]
+StoredKeySet: TypeAlias = Annotated[
+    dict[Keyword, Annotated[str, Field(pattern=r"^[A-Za-z0-9+/=]+$")]], Field(min_length=1)
+]
 _Receipt = TypeVar("_Receipt")
 
 
@@ -147,6 +150,7 @@ class HistoryEntry(JsonModel):
         token: The initial cluster token. If empty, the store's token applies.
         sums: The SHA-256 checksum of the change's SHA256SUMS file.
         earlier_builds: The builds that this one regenerates from the same keys and certificates, oldest first.
+        public_keys: The certified keys of each host, if hosts generate their own keys. Otherwise it is omitted.
     """
 
     entry: Literal["change"] = "change"
@@ -166,6 +170,7 @@ class HistoryEntry(JsonModel):
     token: str = ""
     sums: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
     earlier_builds: tuple[EarlierBuild, ...] = ()
+    public_keys: dict[HostName, StoredKeySet] = Field(default_factory=dict)
 
     @property
     def control_planes(self) -> frozenset[str]:
@@ -250,6 +255,23 @@ class ReceiptEntry(JsonModel):
         return number in (self.number, *self.undone) and not is_no_op_run(self.verb, self.outcome)
 
 
+class HostKeysEntry(JsonModel):
+    """Public keys that a host has generated and offered for certification.
+
+    Attributes:
+        time: When they were imported.
+        public_keys: The keys by certificate name, each as a DER SubjectPublicKeyInfo in Base64.
+        signed_by: For the next keys in a receipt, the host's public key that signed them. Empty for an enrollment.
+    """
+
+    entry: Literal["keys"] = "keys"
+    format: Literal[3] = 3
+    host: HostName
+    time: AwareDatetime
+    public_keys: StoredKeySet
+    signed_by: str = ""
+
+
 def is_no_op_run(verb: str, outcome: str) -> bool:
     """Return whether a run left the installed change as it was.
 
@@ -284,7 +306,7 @@ def order_receipts(
 
 
 HistoryLine: TypeAlias = HistoryEntry | WithdrawalEntry | ReceiptEntry
-HistoryNote: TypeAlias = HistoryHeader | FeatureEntry
+HistoryNote: TypeAlias = HistoryHeader | HostKeysEntry | FeatureEntry
 """A line that describes the store instead of a change."""
 
 
@@ -336,6 +358,8 @@ def _validate_line(line: bytes) -> HistoryLine | HistoryNote:
 def serialize_history_line(entry: HistoryLine | HistoryNote) -> dict[str, Any]:
     """Convert an entry to the JSON object that is written to the history."""
     data = entry.model_dump(mode="json", by_alias=True)
+    if isinstance(entry, HistoryEntry) and not entry.public_keys:
+        del data["publicKeys"]
     # An entry in an older format must be read back unchanged, because repeating it reinstates a withdrawn change.
     if not isinstance(entry, HistoryEntry) or entry.format != HISTORY_FORMAT:
         return data

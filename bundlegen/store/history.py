@@ -13,6 +13,7 @@ from bundlegen.store.entries import (
     Feature,
     HistoryEntry,
     HistoryLine,
+    HostKeysEntry,
     NamedAddress,
     ReceiptEntry,
     WithdrawalEntry,
@@ -31,11 +32,13 @@ class History:
     Attributes:
         is_legacy_store: Whether the store has certificates but no history, as written by bundlegen 0.1.
         features: The features that the store uses or has used, and that earlier releases lack.
+        key_offers: The public keys that hosts have offered, in the order of their import. They belong to no change.
     """
 
     entries: tuple[HistoryLine, ...] = ()
     is_legacy_store: bool = False
     features: frozenset[Feature] = frozenset()
+    key_offers: tuple[HostKeysEntry, ...] = ()
 
     @cached_property
     def changes(self) -> tuple[HistoryEntry, ...]:
@@ -173,6 +176,14 @@ class History:
             return ()
         ran = {host for change in since for host in self.hosts_that_ran(change)}
         return tuple(member.name for member in changes[-1].members if member.name not in ran)
+
+    @cached_property
+    def key_offers_by_host(self) -> Mapping[str, Sequence[HostKeysEntry]]:
+        """The items of ``key_offers`` by host name."""
+        offers: dict[str, list[HostKeysEntry]] = {}
+        for offer in self.key_offers:
+            offers.setdefault(offer.host, []).append(offer)
+        return offers
 
     def has_receipt(self, receipt_digest: str) -> bool:
         """Return whether the receipt has already been imported."""

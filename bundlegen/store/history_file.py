@@ -19,6 +19,7 @@ from bundlegen.store.entries import (
     HistoryHeader,
     HistoryLine,
     HistoryNote,
+    HostKeysEntry,
     is_format_3_entry,
     parse_history_line,
     serialize_history_line,
@@ -49,7 +50,7 @@ def load_history(store: Path) -> History:
     lines = ledger.split_json_lines(content)
     if not lines and (key_pairs.has_leaf_certificates(store) or os.path.lexists(store / STORE_JSON)):
         raise StoreError(f"{path} is empty, but changes have been built for this cluster", hint=_RESTORE_HINT)
-    entries, features = [], set()
+    entries, features, key_offers = [], set(), []
     for number, line in enumerate(lines, start=1):
         entry = parse_history_line(line)
         if entry is None:
@@ -60,9 +61,11 @@ def load_history(store: Path) -> History:
             raise StoreError(f"{path}:{number} is damaged: {problem}", hint=_RESTORE_HINT)
         if isinstance(entry, FeatureEntry):
             features.add(entry.name)
+        elif isinstance(entry, HostKeysEntry):
+            key_offers.append(entry)
         elif not isinstance(entry, HistoryHeader):
             entries.append(entry)
-    return History(tuple(entries), features=frozenset(features))
+    return History(tuple(entries), features=frozenset(features), key_offers=tuple(key_offers))
 
 
 def begin_history(store: Path) -> None:
@@ -74,9 +77,9 @@ def begin_history(store: Path) -> None:
 
 
 def is_empty_history(path: Path) -> bool:
-    """Return whether a history file contains nothing but its header."""
+    """Return whether a history file contains nothing but its header and enrolled keys."""
     lines = ledger.split_json_lines(path.read_bytes())
-    return all(isinstance(parse_history_line(line), HistoryHeader) for line in lines)
+    return all(isinstance(parse_history_line(line), HistoryHeader | HostKeysEntry) for line in lines)
 
 
 def append_history(store: Path, entries: Iterable[HistoryLine | HistoryNote]) -> None:

@@ -15,7 +15,7 @@ from bundlegen.errors import StoreError
 from bundlegen.pki.authority import Authority
 from bundlegen.pki.catalog import ETCD_CA, CertRequest, RequiredCertificates, ca_request
 from bundlegen.pki.certinfo import describe_certificate
-from bundlegen.pki.issuance import CertKeyPair, get_extension, key_algorithm
+from bundlegen.pki.issuance import Leaf, get_extension, key_algorithm
 from bundlegen.store import authorities, external_ca, key_pairs, ledger, store_json
 from bundlegen.store.ledger import LedgerContents
 from bundlegen.store.private_files import LEDGER_FILE, STORE_JSON
@@ -48,7 +48,7 @@ class StoreInventory(NamedTuple):
     trusted: Authority | None
     signer: Authority | None
     cross: x509.Certificate | None = None
-    existing_pairs: Mapping[CertRequest, CertKeyPair] = MappingProxyType({})
+    existing_pairs: Mapping[CertRequest, Leaf] = MappingProxyType({})
     ca_is_new: bool = False
 
     @property
@@ -119,7 +119,7 @@ def load_inventory(
     )
 
 
-def _expired_error(directory: Path, request: CertRequest, pair: CertKeyPair) -> StoreError:
+def _expired_error(directory: Path, request: CertRequest, pair: Leaf) -> StoreError:
     expiry = format_timestamp(pair.certificate.not_valid_after_utc)
     return StoreError(
         f"{directory / key_pairs.LEAF_FILES[0]} ({request.label}) expired on {expiry}",
@@ -165,7 +165,7 @@ def _warn_about_intermediate_ca(ca: Authority) -> list[str]:
     return warnings
 
 
-def _expiry_warnings(pairs: Mapping[CertRequest, CertKeyPair], signer: Authority, now: datetime) -> list[str]:
+def _expiry_warnings(pairs: Mapping[CertRequest, Leaf], signer: Authority, now: datetime) -> list[str]:
     """Return warnings for certificates that expire soon, have expired or are not valid yet."""
     warnings = []
     expiries = sorted((pair.certificate.not_valid_after_utc, request.label) for request, pair in pairs.items())

@@ -13,13 +13,15 @@ from typing import NamedTuple, TypeAlias
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from bundlegen.errors import UsageError
+from bundlegen.errors import StoreError, UsageError
 from bundlegen.pki import entropy
 from bundlegen.pki.authority import Authority
 from bundlegen.pki.catalog import CertRequest, ca_request, cross_request
 from bundlegen.pki.issuance import (
     RSA_BITS,
     CertKeyPair,
+    HostCertificate,
+    Leaf,
     PrivateKey,
     certificate_pem,
     issue_certificate,
@@ -107,21 +109,26 @@ class CertificateIssuer(NamedTuple):
 
     def issue_certificates(
         self, missing: MissingCertificates, jobs: int | None, progress: IssuanceProgress
-    ) -> tuple[Authority, StoreInfo, dict[CertRequest, CertKeyPair]]:
+    ) -> tuple[Authority, StoreInfo, dict[CertRequest, Leaf]]:
         """Issue the missing certificates and stage their files, without committing them.
 
         Returns:
             The signing CA, the store's metadata and the new leaf key pairs.
         """
-        inventory, issued = self.inventory, dict[CertRequest, CertKeyPair]()
-        algorithms = [item.algorithm for item in (missing.ca, *missing.leaves) if item is not None]
+        inventory, issued = self.inventory, dict[CertRequest, Leaf]()
+        algorithms = [
+            item.algorithm for item in (missing.ca, *missing.leaves) if item is not None and not item.public_key
+        ]
         with closing(generate_keys(algorithms, jobs)) as keys:
             signer, cross = self._ensure_signer(missing, keys)
             info = inventory.info or self._create_store_info(signer)
             if inventory.info is None:
                 self.new_files.add_file(self.path / STORE_JSON, info.to_json())
-            for request, key in zip(missing.leaves, keys, strict=False):
-                issued[request] = self._issue_leaf(request, key, signer, cross)
+            for request in missing.leaves:
+                if request.public_key:
+                    issued[request] = self._certify_host_key(request, signer, cross)
+                else:
+                    issued[request] = self._issue_leaf(request, next(keys), signer, cross)
                 progress(len(issued), len(missing.leaves))
         for request, pair in inventory.existing_pairs.items():
             self.ledger.note_existing(request, pair.certificate, signer.certificate)
@@ -167,6 +174,25 @@ class CertificateIssuer(NamedTuple):
         issued = replace(self._issue_pair(request, key, issuer), chain=() if cross is None else (cross,))
         directory = key_pairs.leaf_dir(self.path, request, issuer.certificate)
         self.new_files.add_directory(directory, key_pairs.serialize_key_pair(issued, key_pairs.LEAF_FILES))
+        return issued
+
+    def _certify_host_key(
+        self, request: CertRequest, issuer: Authority, cross: x509.Certificate | None
+    ) -> HostCertificate:
+        """Issue and stage a certificate for the public key in ``request``, followed by ``cross`` if given."""
+        from bundlegen.pki.host_keys import decode_public_key
+
+        try:
+            key = decode_public_key(request.public_key)
+        except ValueError as error:
+            message = f"the public key for {request.label} in the history of {self.path} is damaged"
+            raise StoreError(message, hint="restore the store from a backup") from error
+        serial = entropy.generate_serial()
+        certificate = issue_certificate(request, key=key, serial=serial, issued_at=self.now, issuer=issuer)
+        self.ledger.note_issued(request, certificate, issuer.certificate)
+        issued = HostCertificate(certificate, () if cross is None else (cross,))
+        directory = key_pairs.leaf_dir(self.path, request, issuer.certificate)
+        self.new_files.add_directory(directory, {key_pairs.LEAF_FILES[0]: issued.certificate_pem})
         return issued
 
     def _issue_pair(

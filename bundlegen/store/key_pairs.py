@@ -13,7 +13,7 @@ from cryptography import x509
 
 from bundlegen.errors import StoreError
 from bundlegen.pki.catalog import CertRequest
-from bundlegen.pki.issuance import CertKeyPair, fingerprint, request_digest
+from bundlegen.pki.issuance import CertKeyPair, HostCertificate, Leaf, fingerprint, request_digest
 from bundlegen.pki.validation import (
     DamagedPemError,
     find_certificate_mismatches,
@@ -95,7 +95,7 @@ def has_leaf_certificates(store: Path) -> bool:
 
 def load_leaf_pairs(
     store: Path, requests: Sequence[CertRequest], issuer: x509.Certificate, errors: list[StoreError]
-) -> dict[CertRequest, CertKeyPair]:
+) -> dict[CertRequest, Leaf]:
     """Load the stored key pairs that match the requests, and append any damage to ``errors``."""
     pairs = {}
     for directory in sorted({store / HOSTS_DIR, *(store / HOSTS_DIR / str(request.host) for request in requests)}):
@@ -103,10 +103,27 @@ def load_leaf_pairs(
             require_private_dir(directory)
     for request in requests:
         with collect_store_errors(errors):
-            pair = load_key_pair(leaf_dir(store, request, issuer), LEAF_FILES, request, issuer)
+            pair = _load_leaf(leaf_dir(store, request, issuer), request, issuer)
             if pair is not None:
                 pairs[request] = pair
     return pairs
+
+
+def _load_leaf(directory: Path, request: CertRequest, issuer: x509.Certificate) -> Leaf | None:
+    """Load a leaf certificate and, unless its host generated the key, its private key. Return None if it is absent."""
+    if not request.public_key:
+        return load_key_pair(directory, LEAF_FILES, request, issuer)
+    if not os.path.lexists(directory):
+        return None
+    from bundlegen.pki.host_keys import extract_public_key
+
+    require_private_dir(directory)
+    with translate_damage_errors(directory / LEAF_FILES[0], restore_hint(directory, request)):
+        content = read_private_file(directory / LEAF_FILES[0])
+        certificate, chain = _parse_certificate_file(content, request, issuer)
+        if extract_public_key(content) != request.public_key:
+            raise DamagedPemError(f"does not certify the key of {request.host}")
+    return HostCertificate(certificate, chain)
 
 
 def restore_hint(directory: Path, request: CertRequest | None) -> str:
@@ -164,14 +181,22 @@ def load_key_pair(
     finally:
         os.close(descriptor)
     with translate_damage_errors(directory / names[0], hint):
-        certificate, *chain = parse_chain(contents[0])
-        problems = find_certificate_mismatches(request, certificate, issuer) if request else ()
-        if len(chain) > 1 or any(issuer is None or not has_same_subject_and_key(link, issuer) for link in chain):
-            problems += ("contains an additional certificate that does not belong to its CA",)
-        if problems:
-            raise DamagedPemError("; ".join(problems))
+        certificate, chain = _parse_certificate_file(contents[0], request, issuer)
     with translate_damage_errors(directory / names[1], hint):
         key = parse_private_key(contents[1])
         if not is_key_for_certificate(key, certificate):
             raise DamagedPemError(f"does not match {names[0]} in the same directory")
-    return CertKeyPair(certificate, key, tuple(chain))
+    return CertKeyPair(certificate, key, chain)
+
+
+def _parse_certificate_file(
+    content: bytes, request: CertRequest | None, issuer: x509.Certificate | None
+) -> tuple[x509.Certificate, tuple[x509.Certificate, ...]]:
+    """Return the certificate and its chain. Raise DamagedPemError unless they match ``request`` and ``issuer``."""
+    certificate, *chain = parse_chain(content)
+    problems = find_certificate_mismatches(request, certificate, issuer) if request else ()
+    if len(chain) > 1 or any(issuer is None or not has_same_subject_and_key(link, issuer) for link in chain):
+        problems += ("contains an additional certificate that does not belong to its CA",)
+    if problems:
+        raise DamagedPemError("; ".join(problems))
+    return certificate, tuple(chain)

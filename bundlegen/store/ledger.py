@@ -45,17 +45,19 @@ class IssuanceMessage(str):
         label: The host and the name of the certificate.
         reason: Why it is issued, as recorded in the ledger.
         cause: The category of that reason.
+        has_new_key: Whether the store also generates a key, as opposed to certifying a host's own key.
     """
 
-    __slots__ = ("cause", "label", "reason")
+    __slots__ = ("cause", "has_new_key", "label", "reason")
     label: str
     reason: str
     cause: IssuanceCause
+    has_new_key: bool
 
-    def __new__(cls, label: str, reason: str, cause: IssuanceCause) -> Self:
+    def __new__(cls, label: str, reason: str, cause: IssuanceCause, *, has_new_key: bool = True) -> Self:
         """Create the message from its parts."""
         message = super().__new__(cls, f"{label}: {reason}")
-        message.label, message.reason, message.cause = label, reason, cause
+        message.label, message.reason, message.cause, message.has_new_key = label, reason, cause, has_new_key
         return message
 
     @property
@@ -104,6 +106,7 @@ def make_ledger_entry(
         "validity": int(request.validity.total_seconds()),
         "margin": int(request.backdate_margin.total_seconds()),
         **({"issue": request.generation} if request.generation else {}),
+        **({"publicKey": request.public_key} if request.public_key else {}),
         "issuer": fingerprint(issuer) if issuer else None,
         "fingerprint": fingerprint(certificate),
         "request": request_digest(request, fingerprint(issuer) if issuer else ""),
@@ -218,7 +221,7 @@ def explain_issuance(
         differences.append(f"CA differs from {previous_label}")
     if differences:
         return f"new, {'; '.join(differences)}", IssuanceCause.EDITED
-    if request.generation == earlier.get("issue", 0):
+    if request.generation == earlier.get("issue", 0) and request.public_key == earlier.get("publicKey", ""):
         return f"new, {previous_label} is not in the store", IssuanceCause.LOST
     return "renewed", IssuanceCause.ROUTINE
 
@@ -260,7 +263,7 @@ class LedgerUpdate:
     def note_missing(self, request: CertRequest, issuer: x509.Certificate | None) -> str:
         """Add a message for a certificate that must be issued, and return the reason."""
         reason, cause = explain_issuance(request, issuer, self._past.latest_entries.get((request.host, request.name)))
-        self.messages.append(IssuanceMessage(request.label, reason, cause))
+        self.messages.append(IssuanceMessage(request.label, reason, cause, has_new_key=not request.public_key))
         return reason
 
     def note_issued(self, request: CertRequest, certificate: x509.Certificate, issuer: x509.Certificate | None) -> None:

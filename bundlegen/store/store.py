@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from bundlegen.errors import StoreError
 from bundlegen.pki.authority import Authority
 from bundlegen.pki.catalog import CertRequest, RequiredCertificates
-from bundlegen.pki.issuance import CertKeyPair
+from bundlegen.pki.issuance import Leaf
 from bundlegen.pki.validation import issue_time
 from bundlegen.spec import canonical
 from bundlegen.store import authorities, history_file, inventory, key_pairs, store_json
@@ -60,7 +60,7 @@ class IssuedCertificates:
 
     ca: Authority
     signer: Authority
-    leaves: Mapping[tuple[str, str], CertKeyPair]
+    leaves: Mapping[tuple[str, str], Leaf]
     token: str = field(repr=False)
     issued_at: Mapping[str, datetime]
     issuance_messages: tuple[str, ...] = ()
@@ -185,7 +185,7 @@ class Store:
 
 
 def _collect_issued(
-    ca: Authority, signer: Authority, pairs: Mapping[CertRequest, CertKeyPair], token: str
+    ca: Authority, signer: Authority, pairs: Mapping[CertRequest, Leaf], token: str
 ) -> IssuedCertificates:
     """Index key pairs by host and certificate name, and find each host's latest time of issuance."""
     leaves = {(str(request.host), request.name): pair for request, pair in pairs.items()}

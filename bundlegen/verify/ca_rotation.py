@@ -50,13 +50,13 @@ def list_active_cas(bundle: Bundle, record: ChangeRecord) -> list[RecordCertific
 def list_api_server_files(bundles: Sequence[Bundle]) -> tuple[str, ...]:
     """Return the names of the files that the change directory must provide for API servers.
 
-    They are needed only if the change introduces a new CA and has no control plane bundles. A sealed change omits the
-    private key.
+    They are needed only if the change introduces a new CA and has no control plane bundles. A change omits the
+    private key if it is sealed, or if hosts generate their own keys.
     """
     introduces_ca = any(bundle.conf["CA_ROUND"] in ("1", "now", "renewal") for bundle in bundles)
     if not introduces_ca or any(bundle.is_control_plane for bundle in bundles):
         return ()
-    if any(bundle.conf["SEALED"] == "yes" for bundle in bundles):
+    if any(bundle.conf["SEALED"] == "yes" or bundle.has_host_keys for bundle in bundles):
         return (API_SERVER_CA_FILE, API_SERVER_CERT_FILE)
     return (API_SERVER_CA_FILE, API_SERVER_CERT_FILE, API_SERVER_KEY_FILE)
 

@@ -114,7 +114,7 @@ def collect_bundle_findings(result: BundleCheckResult, at: datetime) -> Iterator
     if bundle.path.name != layout.bundle_name(bundle.owner):
         description = "the base bundle" if bundle.is_base else f"the bundle for {bundle.owner}"
         yield VerifyFinding(bundle.path.name, f"has been renamed; the file is actually {description}", fatal=False)
-    if bundle.mode & 0o077 and bundle.conf["SEALED"] != "yes" and not bundle.is_base:
+    if bundle.mode & 0o077 and bundle.conf["SEALED"] != "yes" and not bundle.is_base and not bundle.has_host_keys:
         mode = f"{bundle.mode:04o}"
         yield VerifyFinding(
             bundle.path.name, f"contains private keys and is accessible to other users (mode {mode})", fatal=False

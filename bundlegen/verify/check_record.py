@@ -303,7 +303,11 @@ def _rebuild_host(
     certificates = {path: certs.parse_certificate(bundle.content(path) or b"").info for path in paths}
     bundle_record = _rebuild_bundle(files, bundle, plan, recorded_host=recorded_host)
     host = builder.build_host_record(
-        plan, bundle_record, certificates, after_ran=recorded_host.after_ran and not creates_cluster
+        plan,
+        bundle_record,
+        certificates,
+        after_ran=recorded_host.after_ran and not creates_cluster,
+        key_fingerprint=builder.fingerprint_host_keys(plan, bundle.content),
     )
     # Only the store knows the earlier bundles.
     return host.model_copy(update={"earlier_payload_digests": recorded_host.earlier_payload_digests})

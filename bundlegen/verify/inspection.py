@@ -200,11 +200,22 @@ def _format_pki(bundle: Bundle, now: datetime) -> list[str]:
             ("CERTIFICATE", "SHA-256 FINGERPRINT"), [(path, info.fingerprint) for path, info in certificates.items()]
         ),
         "",
-        format_table(
-            ("PRIVATE KEY", "PUBLIC KEY FINGERPRINT"),
-            list(fingerprints.items()),
-        ),
+        _format_private_keys(bundle, fingerprints),
     ]
+
+
+def _format_private_keys(bundle: Bundle, fingerprints: dict[str, str]) -> str:
+    """Return the table of private keys or, if only the host has them, the fingerprint that it printed for them."""
+    if fingerprints or not bundle.has_host_keys:
+        return format_table(("PRIVATE KEY", "PUBLIC KEY FINGERPRINT"), list(fingerprints.items()))
+    from bundlegen.pki import host_keys
+
+    role: layout.Role = layout.ROLE_CONTROL_PLANE if bundle.is_control_plane else layout.ROLE_MEMBER
+    try:
+        fingerprint = host_keys.fingerprint_key_set(host_keys.read_certified_keys(role, bundle.content))
+    except ValueError:
+        return "The bundle contains no private keys."
+    return f"The bundle contains no private keys. Key fingerprint of {bundle.owner}: {fingerprint}"
 
 
 def _format_script_status(bundle: Bundle, made_by: str) -> list[str]:

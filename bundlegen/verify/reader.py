@@ -44,6 +44,17 @@ class UnsupportedFormatError(VerificationError):
     """The bundle has a format that only another version of bundlegen can read."""
 
 
+class EnrollScriptError(VerificationError):
+    """The file is enroll.run instead of a bundle. ``has_private_key`` tells whether a PEM private key was added."""
+
+    def __init__(self, path: Path, *, has_private_key: bool) -> None:
+        super().__init__(
+            f"{path} is not a bundle: it generates keys on hosts",
+            hint=f"to check it, run this in its directory: sha256sum -c {layout.CHECKSUMS_FILE}",
+        )
+        self.has_private_key = has_private_key
+
+
 class ManifestLine(NamedTuple):
     """One line of MANIFEST."""
 
@@ -102,6 +113,11 @@ class Bundle:
     def is_control_plane(self) -> bool:
         """Whether this is the bundle of a control plane."""
         return self.conf["KIND"] == layout.ROLE_CONTROL_PLANE
+
+    @property
+    def has_host_keys(self) -> bool:
+        """Whether the bundle declares that its host generates its own keys, so that it should contain none."""
+        return bool(self.conf.get("HOST_KEYS"))
 
     @property
     def owner(self) -> str:
@@ -199,6 +215,10 @@ def _parse_bundle(
         reader.drain()
         if reader.digest.hexdigest() != expected:
             raise _damaged_error(path, f"payload section {number} does not match its checksum")
+    if f'\nlabel="{layout.ENROLL_LABEL} '.encode() in stub and layout.BUNDLE_CONF not in contents.files:
+        raise EnrollScriptError(
+            path, has_private_key=any(b"PRIVATE KEY-----" in data for data in contents.files.values())
+        )
     manifest_text = contents.files.pop(layout.MANIFEST, b"")
     digest = contents.checksums.pop(layout.MANIFEST, "")
     contents.sizes.pop(layout.MANIFEST, None)

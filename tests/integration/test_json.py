@@ -39,6 +39,7 @@ CASES = (
     ("rotate-ca cluster.yaml", 0, "rotate-ca broken.yaml", 3),
     ("withdraw cluster.yaml", 0, "withdraw cluster.yaml --pki nowhere", 4),
     (f"restore cluster.yaml --snapshot sha256:{'5' * 64}", 0, "restore cluster.yaml", 2),
+    ("enroll host-keys.yaml", 0, "enroll host-keys.yaml cluster.yaml", 6),
     ("adopt by-hand.yaml", 0, "adopt cluster.yaml", 4),
 )
 
@@ -53,6 +54,7 @@ def get_validator(name: str) -> jsonschema.Draft202012Validator:
 def test_output_of_every_command_matches_its_schema(tmp_path: Path) -> None:
     write_spec(tmp_path, make_spec_data(2))
     write_spec(tmp_path, make_spec_data(2, name="other"), "other.yaml")
+    write_spec(tmp_path, make_spec_data(name="own-keys", pki={"keys": "host"}), "host-keys.yaml")
     (tmp_path / "broken.yaml").write_text("name: broken\nkubernetesVersion: v1.31.4\nhosts: [{name: infra0}]\n")
     ca = pki.make_external_ca(pki.load_fixture_key("ecdsa"), "ours", None)
     (tmp_path / "ca.crt").write_bytes(ca.certificate_pem)

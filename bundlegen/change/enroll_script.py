@@ -1,0 +1,70 @@
+"""The build of ``enroll.run``, which generates keys on the hosts of a cluster with ``pki.keys: host``.
+
+It is one self-extracting archive for all hosts. It contains the installers and, for each host, the files of its first
+bundle except for certificates and images, so that the preflight checks can run.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from datetime import datetime
+from itertools import chain
+from pathlib import Path
+
+from bundlegen import layout
+from bundlegen.bundle import install_script
+from bundlegen.bundle.bundle_plan import plan_bundle
+from bundlegen.bundle.entry import BundleEntry, make_entry, render_manifest
+from bundlegen.bundle.metadata import BundleMetadata, CertificateDates
+from bundlegen.bundle.pieces import build_configuration_piece
+from bundlegen.bundle.render import Renderer
+from bundlegen.bundle.stub import make_stub
+from bundlegen.change.directory import staging_directory
+from bundlegen.record.builder import render_checksums
+from bundlegen.spec.model import Cluster
+from bundlegen.system.files import translate_write_errors
+from bundlegen.system.resources import read_template
+from bundlegen.verify import signature
+
+
+def write_enroll_script(cluster: Cluster, directory: Path, now: datetime, sign_key: Path | None) -> str:
+    """Write ``enroll.run``, its checksum and optionally a signature to ``directory``, and return the checksum.
+
+    Earlier versions of these files are replaced. Other files in the directory are kept.
+    """
+    piece = build_configuration_piece(sorted(_list_entries(cluster, now), key=lambda entry: entry.destination))
+    header = make_stub().render_header(f"{layout.ENROLL_LABEL} {cluster.name}", [piece])
+    with staging_directory(directory) as staging:
+        _, checksum = staging.write(layout.ENROLL_SCRIPT, chain([header], piece.blocks()), layout.MODE_EXECUTABLE)
+        checksums = render_checksums(staging.checksums)
+        staging.write(layout.CHECKSUMS_FILE, [checksums])
+        if sign_key is None:
+            with translate_write_errors(directory), suppress(FileNotFoundError, NotADirectoryError):
+                (directory / layout.SIGNATURE_FILE).unlink()
+        else:
+            staging.write(layout.SIGNATURE_FILE, [signature.sign_content(checksums, sign_key)])
+        staging.publish_files(replace=True, replaceable=list(staging.checksums))
+    return checksum
+
+
+def _list_entries(cluster: Cluster, now: datetime) -> Iterator[BundleEntry]:
+    """Yield the files of the payload."""
+    files = {
+        layout.INSTALLER: read_template("enroll/select_host.sh").encode(),
+        "member.sh": install_script.build_install_script(),
+    }
+    if cluster.control_planes:
+        files["control-plane.sh"] = install_script.build_control_plane_script()
+    # The cluster token has not been generated yet, and the checks do not depend on it.
+    renderer = Renderer(cluster, cluster.etcd.initial_cluster_token or f"{cluster.name}-enrollment")
+    dates = CertificateDates(now, now - cluster.pki.not_before_margin, now + cluster.pki.certificate_validity_period)
+    for host in cluster.all_hosts:
+        bundle = plan_bundle(host, renderer, BundleMetadata(dates=dates))
+        entries = [entry for entry in bundle.entries if entry.destination != layout.IMAGE_SCRIPT]
+        files[f"hosts/{host.name}/{layout.MANIFEST}"] = render_manifest(entries)
+        for entry in entries:
+            # select_host.sh copies the installer into the host's directory.
+            if entry.content is not None and entry.destination != layout.INSTALLER:
+                files[f"hosts/{host.name}/{layout.payload_path(entry.destination)}"] = entry.content
+    return (make_entry(name, content, layout.MODE_PLAIN, "") for name, content in files.items())

@@ -1,0 +1,170 @@
+"""Import of the files that ``enroll.run`` writes on the hosts. They are untrusted input."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from typing import Final, Literal, NamedTuple
+
+from pydantic import Field, ValidationError
+
+from bundlegen import layout
+from bundlegen.errors import ConflictError, Problem, VerificationError
+from bundlegen.pki import host_keys
+from bundlegen.pki.catalog import KeySet
+from bundlegen.pki.host_keys import OfferedKey, OfferError, OfferSubject
+from bundlegen.plan.host_keys import find_newest_enrollment
+from bundlegen.record.receipts import HostKey
+from bundlegen.spec.model import AnyHostSpec, Cluster
+from bundlegen.store import history_file
+from bundlegen.store.entries import HostKeysEntry
+from bundlegen.store.known_keys import KnownKeys
+from bundlegen.store.store import Store
+from bundlegen.system import clock
+from bundlegen.system.json_model import JsonModel
+from bundlegen.system.text import sanitize_line
+
+MAX_ENROLLMENT_BYTES: Final = 64 << 10
+_COPY_HINT: Final = "copy the file from the host again, without renaming or editing it"
+_NEW_KEYS_HINT: Final = f"leave the file out or, for new keys, run this on the host as root: sh {layout.ENROLL_SCRIPT}"
+
+
+class Enrollment(JsonModel):
+    """The public keys that a host has generated (HOST.enroll.json). Only cluster, host and keys are signed."""
+
+    format: Literal[1]
+    kind: Literal["enrollment"]
+    cluster: str
+    host: str
+    machine_id: str = ""
+    offered_keys: tuple[HostKey, ...] = Field(alias="keys", max_length=16)
+
+
+class EnrolledHost(NamedTuple):
+    """The result of importing one host's file. ``is_new`` is false if the store already had this enrollment."""
+
+    host: str
+    file: str
+    public_keys: KeySet
+    is_new: bool = True
+
+
+def import_enrollments(pki: Path, cluster: Cluster, files: Iterable[tuple[str, bytes]]) -> tuple[EnrolledHost, ...]:
+    """Validate enrollment files, given as ``(name, content)``, and add their public keys to the history.
+
+    Nothing is imported unless every file is valid.
+
+    Raises:
+        VerificationError: A file was refused. The error has one problem for each such file.
+        ConflictError: The store has no history that the keys could be added to.
+    """
+    hosts = {host.name: host for host in cluster.all_hosts}
+    offers: dict[str, EnrolledHost] = {}
+    problems = []
+    for name, content in files:
+        try:
+            offer = _validate_file(name, content, cluster, hosts)
+        except _RefusedFileError as error:
+            problems.append(_make_problem(name, error.message, error.hint))
+            continue
+        first = offers.setdefault(offer.host, offer)
+        if first.public_keys != offer.public_keys:
+            message = f"has other keys for {offer.host} than {first.file}"
+            problems.append(_make_problem(name, message, "leave out the file that is outdated"))
+    _raise_problems(problems)
+
+    with Store.open(pki, cluster.name) as store:
+        history = store.load_history()
+        if history.is_legacy_store:
+            raise ConflictError(
+                f"{store.path} was created by bundlegen 0.1, which kept no history",
+                hint="build once with the original specification, without pki.keys: bundlegen build SPEC",
+            )
+        results = tuple(
+            offer._replace(
+                is_new=find_newest_enrollment(history.key_offers_by_host.get(offer.host, ())) != offer.public_keys
+            )
+            for offer in (offers[name] for name in hosts if name in offers)
+        )
+        _raise_problems(_find_reused_keys([offer for offer in results if offer.is_new], KnownKeys(store.path, history)))
+        entries = [
+            HostKeysEntry(host=result.host, time=clock.now(), public_keys=dict(result.public_keys))
+            for result in results
+            if result.is_new
+        ]
+        if entries:
+            history_file.append_history(store.path, entries)
+    return results
+
+
+class _RefusedFileError(VerificationError):
+    """One file was refused. The message is worded to follow its name."""
+
+
+def _validate_file(name: str, content: bytes, cluster: Cluster, hosts: dict[str, AnyHostSpec]) -> EnrolledHost:
+    """Return the public keys in an enrollment file, or raise _RefusedFileError."""
+    enrollment = _parse_enrollment(content)
+    if enrollment.cluster != cluster.name:
+        raise _RefusedFileError(
+            f"belongs to the cluster {enrollment.cluster[:64]!r}, not to {cluster.name}",
+            hint="import it with the specification of that cluster",
+        )
+    host = hosts.get(enrollment.host)
+    if host is None:
+        raise _RefusedFileError(
+            f"is from {enrollment.host[:64]!r}, which is not a host in the specification",
+            hint="add the host to the specification, or leave the file out",
+        )
+    named_host = Path(name).name.removesuffix(layout.ENROLLMENT_SUFFIX)
+    if named_host != host.name and (named_host in hosts or name.endswith(layout.ENROLLMENT_SUFFIX)):
+        raise _RefusedFileError(f"is named after {named_host}, but contains the keys of {host.name}", hint=_COPY_HINT)
+    if host.machine_id not in (None, enrollment.machine_id):
+        raise _RefusedFileError(
+            f"is from a machine with the ID {enrollment.machine_id[:64]!r}, but the machineID of {host.name} is "
+            f"{host.machine_id}",
+            hint=f"run {layout.ENROLL_SCRIPT} on that machine, or correct machineID in the specification",
+        )
+    subject = OfferSubject(
+        cluster.name, host.name, host.role, cluster.pki.encryption_algorithm, host_keys.ENROLLMENT_CONTEXT
+    )
+    try:
+        offer = [OfferedKey(key.name, key.public_key, key.proof) for key in enrollment.offered_keys]
+        return EnrolledHost(host.name, name, host_keys.validate_offer(subject, offer))
+    except OfferError as error:
+        hint = f"write a new {layout.ENROLL_SCRIPT} and run it on {host.name}: bundlegen enroll SPEC"
+        raise _RefusedFileError(str(error), hint=hint) from error
+
+
+def _parse_enrollment(content: bytes) -> Enrollment:
+    if len(content) > MAX_ENROLLMENT_BYTES:
+        raise _RefusedFileError("is too large for an enrollment file", hint=_COPY_HINT)
+    try:
+        return Enrollment.model_validate_json(content.decode("utf-8-sig"))
+    except (UnicodeDecodeError, ValidationError) as error:
+        if b'"receiptDigest"' in content:
+            hint = "import receipts with: bundlegen reconcile CHANGE RECEIPT --pki PKI"
+            raise _RefusedFileError("is a receipt, not an enrollment file", hint=hint) from error
+        raise _RefusedFileError("is incomplete or not an enrollment file", hint=_COPY_HINT) from error
+
+
+def _find_reused_keys(offers: Iterable[EnrolledHost], known: KnownKeys) -> list[Problem]:
+    """Return a problem for each offer with a key that the store has seen, or that an earlier offer has."""
+    problems = []
+    for offer in offers:
+        try:
+            known.require_unused(offer.public_keys)
+        except OfferError as error:
+            problems.append(_make_problem(offer.file, str(error), _NEW_KEYS_HINT))
+        else:
+            known.add(offer.host, offer.public_keys)
+    return problems
+
+
+def _make_problem(file: str, message: str, hint: str) -> Problem:
+    return Problem("", "", sanitize_line(f"{file} {message}"), hint)
+
+
+def _raise_problems(problems: Sequence[Problem]) -> None:
+    if problems:
+        summary = Problem("", "", "no keys were imported")
+        raise VerificationError("enrollment files were refused", problems=[*problems, summary])

@@ -1,0 +1,215 @@
+"""The ``enroll`` command."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Iterator, Sequence
+from functools import partial
+from pathlib import Path
+from typing import Final, Literal
+
+from typing_extensions import TypedDict
+
+from bundlegen import layout
+from bundlegen.addresses import format_url_host
+from bundlegen.change import enrollment_import
+from bundlegen.change.directory import require_output_outside_store
+from bundlegen.change.enroll_script import write_enroll_script
+from bundlegen.change.preparation import read_downloads
+from bundlegen.change.store_location import require_expected_store
+from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.hints import format_spec_command, quote_path
+from bundlegen.errors import EXIT_OK, Problem, SpecError, UsageError
+from bundlegen.pki.host_keys import fingerprint_key_set
+from bundlegen.plan.host_keys import list_host_keys
+from bundlegen.spec.load import load_spec
+from bundlegen.spec.model import AnyHostSpec, Cluster
+from bundlegen.store import history_file
+from bundlegen.store.entries import Request
+from bundlegen.store.history import History
+from bundlegen.store.store import load_current_spec
+from bundlegen.system import clock
+from bundlegen.system.console import Console
+from bundlegen.system.files import open_regular_file
+from bundlegen.system.text import format_table, pluralize, truncate_list
+
+_STATE_DESCRIPTIONS: Final = {
+    "missing": "not enrolled",
+    "enrolled": "enrolled, no certificates yet",
+    "certified": "has certificates",
+}
+
+
+class EnrollHostOutput(TypedDict):
+    """The keys of one host. ``imported`` is true if this run added them to the store."""
+
+    name: str
+    state: Literal["missing", "enrolled", "certified"]
+    fingerprint: str | None
+    imported: bool
+
+
+class EnrollOutput(TypedDict):
+    """The enrollment state of a cluster. ``script`` and its ``sha256`` are null if files were imported instead."""
+
+    format: Literal[1]
+    cluster: str
+    script: str | None
+    sha256: str | None
+    hosts: list[EnrollHostOutput]
+
+
+JsonOutput = EnrollOutput
+
+
+def run(arguments: Arguments, console: Console) -> int:
+    """Write ``enroll.run`` or, if files are given, import the public keys that hosts wrote with it."""
+    if arguments.paths and arguments.sign_key is not None:
+        raise UsageError(f"--sign-key signs {layout.ENROLL_SCRIPT}, but this command imports files", hint="remove it")
+    cluster = _load_cluster(arguments)
+    directory = arguments.output / cluster.name / layout.ENROLL_DIR
+    checksum, imported = None, set()
+    if arguments.paths:
+        results = enrollment_import.import_enrollments(arguments.pki, cluster, list(_read_files(arguments.paths)))
+        imported = {result.host for result in results if result.is_new}
+        known_note = f"; the store already had {len(results) - len(imported)}" if len(results) > len(imported) else ""
+        console.info(f"imported {pluralize(len(imported), 'new enrollment')}{known_note}")
+    else:
+        require_output_outside_store(directory, arguments.pki)
+        checksum = write_enroll_script(cluster, directory, clock.now(), arguments.sign_key)
+
+    history = history_file.load_history(arguments.pki / cluster.name)
+    hosts = [_describe_host(host.name, history, imported=host.name in imported) for host in cluster.all_hosts]
+    if arguments.json:
+        script = None if checksum is None else str(directory / layout.ENROLL_SCRIPT)
+        output: EnrollOutput = {
+            "format": 1,
+            "cluster": cluster.name,
+            "script": script,
+            "sha256": checksum,
+            "hosts": hosts,
+        }
+        console.print_json(output)
+    elif checksum is None:
+        console.print_summary("\n".join([_format_hosts(hosts), "", *_list_build_steps(hosts, history, arguments)]))
+    else:
+        missing = [spec for spec, host in zip(cluster.all_hosts, hosts, strict=True) if host["state"] == "missing"]
+        steps = _list_enrollment_steps(missing, directory, checksum, arguments)
+        console.print_summary("\n".join([_format_hosts(hosts), "", *steps]))
+    return EXIT_OK
+
+
+def _load_cluster(arguments: Arguments) -> Cluster:
+    """Load the specification, and check that it uses host keys and that its store is where it is expected."""
+    # The cluster may be adopted next. If it is not, the build applies the stricter rules.
+    load = partial(load_spec, arguments.spec, running=partial(load_current_spec, arguments.pki), is_adoption=True)
+    loaded = load(with_images=False)
+    if loaded.cluster.binaries is not None and not arguments.paths:
+        # enroll.run does not carry the binaries, but it checks that the host has their architecture.
+        loaded, _ = read_downloads(load(with_images=True))
+    cluster = loaded.cluster
+    if not cluster.pki.has_host_keys:
+        message = "is not host, so the workstation generates the keys and hosts do not enroll"
+        hint = "to generate the keys on the hosts, set pki.keys to host"
+        raise SpecError([Problem(loaded.locate_field(("pki", "keys")), "pki.keys", message, hint)])
+    request = Request(operation="" if cluster.pki.ca_files is None else "adopt")
+    require_expected_store(
+        arguments.spec, cluster, arguments.pki, arguments.output, request, existing=False, any_ca=True
+    )
+    return cluster
+
+
+def _read_files(paths: Sequence[Path]) -> Iterator[tuple[str, bytes]]:
+    """Yield the name and content of each file in ``paths``, and of the enrollment files in each directory."""
+    hint = f"specify the HOST{layout.ENROLLMENT_SUFFIX} files from the hosts, or a directory that contains them"
+    for path in paths:
+        files = [path]
+        try:
+            if path.is_dir():
+                # Some operating systems put a hidden file next to every file on a USB drive.
+                files = sorted(path.glob(f"**/[!.]*{layout.ENROLLMENT_SUFFIX}"))
+            if not files:
+                raise UsageError(f"no enrollment files found in {path} or its subdirectories", hint=hint)
+            for file in files:
+                with open_regular_file(file) as stream:
+                    yield str(file), stream.read(enrollment_import.MAX_ENROLLMENT_BYTES + 1)
+        except OSError as error:
+            raise UsageError(f"cannot read {error.filename or path}: {error.strerror}", hint=hint) from error
+
+
+def _describe_host(name: str, history: History, *, imported: bool) -> EnrollHostOutput:
+    keys = list_host_keys(name, history, history.key_offers_by_host.get(name, ()))
+    if keys.enrolled:
+        return {
+            "name": name,
+            "state": "enrolled",
+            "fingerprint": fingerprint_key_set(keys.enrolled),
+            "imported": imported,
+        }
+    if keys.current:
+        return {
+            "name": name,
+            "state": "certified",
+            "fingerprint": fingerprint_key_set(keys.current),
+            "imported": imported,
+        }
+    return {"name": name, "state": "missing", "fingerprint": None, "imported": False}
+
+
+def _format_hosts(hosts: Sequence[EnrollHostOutput]) -> str:
+    rows = [(host["name"], host["fingerprint"] or "-", _STATE_DESCRIPTIONS[host["state"]]) for host in hosts]
+    return format_table(("HOST", "KEY FINGERPRINT", "STATE"), rows)
+
+
+def _list_enrollment_steps(
+    hosts: Sequence[AnyHostSpec], directory: Path, checksum: str, arguments: Arguments
+) -> list[str]:
+    """Return the steps that enroll ``hosts``. Every indented line is a command."""
+    script = directory / layout.ENROLL_SCRIPT
+    remotes = [f"root@{format_url_host(host.address)}:" for host in hosts]
+    targets = "each host that is not enrolled" if hosts else "each host that needs new keys, such as a replaced machine"
+    return [
+        f"Wrote {script}. It is the same for all hosts and contains no secrets.",
+        f"SHA-256: {checksum}",
+        "",
+        f"1. Copy it to {targets}, with scp or on a USB drive{':' if hosts else '.'}",
+        *(f"  scp {quote_path(script)} {shlex.quote(remote)}" for remote in remotes),
+        "",
+        "2. Run it on each of these hosts as root, and write down the key fingerprint that it prints:",
+        f"  sh {layout.ENROLL_SCRIPT}",
+        "",
+        f"3. Copy HOST{layout.ENROLLMENT_SUFFIX} from each of these hosts to {directory}{os.sep}{':' if hosts else ''}",
+        *(
+            f"  scp {shlex.quote(f'{remote}{host.name}{layout.ENROLLMENT_SUFFIX}')} {quote_path(directory)}"
+            for host, remote in zip(hosts, remotes, strict=True)
+        ),
+        "",
+        "4. Import the files, and compare the fingerprints:",
+        f"  {format_spec_command(arguments, 'enroll', quote_path(directory))}",
+    ]
+
+
+def _list_build_steps(hosts: Sequence[EnrollHostOutput], history: History, arguments: Arguments) -> list[str]:
+    """Return what to do after an import. Every indented line is a command."""
+    lines = [
+        f"Compare each fingerprint with the one that {layout.ENROLL_SCRIPT} printed on that host.",
+        "If they differ, this is not the file that the host wrote: do not build, and enroll that host again.",
+    ]
+    existing = {host["name"] for host in hosts if history.latest_change_for(host["name"]) is not None}
+    missing = [host["name"] for host in hosts if host["state"] == "missing" and host["name"] not in existing]
+    enrolled = [host["name"] for host in hosts if host["state"] == "enrolled"]
+    if missing:
+        return [*lines, "", f"These hosts still have to enroll: {', '.join(truncate_list(missing, 7))}"]
+    if history.latest is not None and history.latest.public_keys and (again := [n for n in enrolled if n in existing]):
+        lines += ["", "To certify the new keys of hosts that keep running, run:"]
+        lines.append(f"  {format_spec_command(arguments, 'renew', *again)}")
+        if members := [name for name in again if name in history.latest.members_by_name]:
+            lines.append("If a member's machine was replaced or its address has changed, run this instead:")
+            lines.append(f"  {format_spec_command(arguments, 'replace', members[0])}")
+        enrolled = [name for name in enrolled if name not in existing]
+    if enrolled:
+        lines += ["", "Then build the bundles:", f"  {format_spec_command(arguments, 'build')}"]
+    if enrolled and history.latest is None:
+        lines.append("To take over a cluster that is already running, use adopt instead of build.")
+    return lines

@@ -1,0 +1,170 @@
+"""The ``enroll`` command, and the refusal of enrollment files and receipts that must not obtain a certificate."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+import pytest
+from cryptography.hazmat.primitives.asymmetric import rsa
+
+from bundlegen.pki.validation import parse_private_key
+from tests.support import enrollment
+from tests.support.binaries import write_release_files
+from tests.support.builds import make_spec_data, read_tree
+from tests.support.enrolled_cluster import MEMBERS, EnrolledCluster, create_cluster
+from tests.support.enrollment import generate_keys, make_enrollment
+
+
+@pytest.fixture(scope="module")
+def created(tmp_path_factory: pytest.TempPathFactory) -> EnrolledCluster:
+    return create_cluster(tmp_path_factory.mktemp("enroll"))
+
+
+@pytest.fixture
+def cluster(created: EnrolledCluster, tmp_path: Path) -> EnrolledCluster:
+    return created.copy(tmp_path / "here")
+
+
+def read_history(cluster: EnrolledCluster) -> bytes:
+    return (cluster.directory / "pki/prod/changes.jsonl").read_bytes()
+
+
+def test_script_is_written_without_a_store_and_has_every_host(tmp_path: Path) -> None:
+    cluster = EnrolledCluster(tmp_path)
+    cluster.write_spec(controlPlane={"hosts": [{"name": "cp0", "address": "10.0.0.21"}]})
+    output = json.loads(cluster.run("enroll", "cluster.yaml", "--json").stdout)
+    assert [host["state"] for host in output["hosts"]] == ["missing"] * 4
+    assert not (tmp_path / "pki").exists()
+    subprocess.run(["sh", output["script"], "--quiet", "--noexec", "--target", "x"], cwd=tmp_path, check=True)
+    files = read_tree(tmp_path / "x")
+    assert {"install.sh", "member.sh", "control-plane.sh", "hosts/cp0/MANIFEST"} <= files.keys()
+    assert b"HOST_KEYS='ECDSA-P256'" in files["hosts/infra2/bundle.conf"]
+    assert not [name for name in files if name.endswith((".key", ".crt"))]
+
+    cluster.enroll(*MEMBERS, "cp0")
+    cluster.build()
+    assert json.loads(cluster.run("audit", "out", "--json").stdout)["good"]
+
+
+@pytest.mark.long("each feature has its own tests")
+def test_cluster_with_binaries_enrolls_and_is_proven_to_have_no_secret(tmp_path: Path) -> None:
+    cluster = EnrolledCluster(tmp_path)
+    cluster.write_spec(binaries=write_release_files(tmp_path, "v1.31.4"))
+    cluster.run("enroll", "cluster.yaml")
+    cluster.enroll(*MEMBERS)
+    cluster.build("build", "--base")
+    assert len(json.loads(cluster.run("audit", "out", "--json").stdout)["withoutSecrets"]) == 4
+
+
+def test_cluster_with_workstation_keys_cannot_enroll(tmp_path: Path) -> None:
+    cluster = EnrolledCluster(tmp_path)
+    cluster.write_spec(pki=make_spec_data()["pki"])
+    assert "pki.keys" in cluster.run("enroll", "cluster.yaml", expect=3).stderr
+
+
+def test_repeated_import_changes_nothing_and_prints_the_fingerprints(cluster: EnrolledCluster) -> None:
+    before = read_history(cluster)
+    output = cluster.run("enroll", "cluster.yaml", "drive").stdout
+    assert all(enrollment.fingerprint_keys(cluster.generated[host][0]) in output for host in MEMBERS)
+    assert read_history(cluster) == before
+
+
+def edit_first_key(**fields: Any) -> dict[str, Any]:
+    """Return an enrollment of infra1 in which fields of one key are replaced, or removed if they are None."""
+    data = make_enrollment("infra1", generate_keys("infra1"))
+    data["keys"][0] = {name: value for name, value in (data["keys"][0] | fields).items() if value is not None}
+    return data
+
+
+def with_server_key(key: Any) -> dict[str, Any]:
+    return make_enrollment("infra1", {**generate_keys("infra1"), "etcd-server": key})
+
+
+def read_ca_key(cluster: EnrolledCluster) -> Any:
+    return parse_private_key((cluster.directory / "pki/prod/ca/ca.key").read_bytes())
+
+
+REFUSED_FILES: dict[str, tuple[Callable[[EnrolledCluster], Any], str]] = {
+    "renamed file": (lambda _: make_enrollment("infra2", generate_keys("infra2")), "contains the keys of infra2"),
+    "edited host": (lambda _: make_enrollment("infra2", generate_keys("infra2")) | {"host": "infra1"}, "invalid proof"),
+    "other cluster": (lambda _: make_enrollment("infra1", generate_keys("infra1"), "test"), "cluster 'test'"),
+    "unknown host": (lambda _: make_enrollment("x\x1b", generate_keys("x")), "not a host in the specification"),
+    "other host's key": (lambda cluster: with_server_key(cluster.generated["infra2"][0]["etcd-peer"]), "seen before"),
+    "own old key": (lambda cluster: with_server_key(cluster.generated["infra1"][0]["etcd-server"]), "seen before"),
+    "CA key": (lambda cluster: with_server_key(read_ca_key(cluster)), "seen before"),
+    "short key": (lambda _: with_server_key(rsa.generate_private_key(65537, 1024)), "weak key"),
+    "other algorithm": (lambda _: make_enrollment("infra1", generate_keys("infra1", "ECDSA-P384")), "ECDSA-P384"),
+    "no proof": (lambda _: edit_first_key(proof=None), "no proof of possession"),
+    "garbled proof": (lambda _: edit_first_key(proof="\u00e9"), "invalid proof"),
+    "garbled key": (lambda _: edit_first_key(publicKey="AAAA"), "invalid or unsupported public key"),
+    "missing key": (lambda _: make_enrollment("infra1", generate_keys("cp")), "exactly one key for each"),
+    "not an object": (lambda _: [], "not an enrollment file"),
+}
+
+
+@pytest.mark.parametrize("case", REFUSED_FILES)
+def test_bad_file_is_refused_by_name_and_nothing_is_imported(cluster: EnrolledCluster, case: str) -> None:
+    make_content, message = REFUSED_FILES[case]
+    before = read_history(cluster)
+    enrollment.write_enrollment(cluster.directory / "new", "infra0", generate_keys("infra0"))
+    (cluster.directory / "new/infra1.enroll.json").write_text(json.dumps(make_content(cluster)))
+    error, _ = json.loads(cluster.run("enroll", "cluster.yaml", "new", "--json", expect=6).stdout)["errors"]
+    assert error["message"].startswith("new/infra1.enroll.json ")
+    assert message in error["message"]
+    assert read_history(cluster) == before
+
+
+def test_superseded_enrollment_is_refused(cluster: EnrolledCluster) -> None:
+    cluster.enroll("infra1")
+    enrollment.write_enrollment(cluster.directory / "old", "infra1", cluster.generated["infra1"][0])
+    assert "seen before" in cluster.run("enroll", "cluster.yaml", "old", expect=6).stderr
+
+
+def test_names_in_an_enrollment_do_not_reach_the_certificate(cluster: EnrolledCluster) -> None:
+    data = make_enrollment("infra1", cluster.generate("infra1")) | {"address": "10.6.6.6", "sans": ["DNS:evil"]}
+    (cluster.directory / "file.json").write_text(json.dumps(data))
+    cluster.run("enroll", "cluster.yaml", "file.json")
+    change, _ = cluster.build("renew", "infra1")
+    [host] = json.loads((change / "change.json").read_text())["hosts"]
+    names = {name for certificate in host["certificates"] if not certificate["ca"] for name in certificate["sans"]}
+    assert names == {"DNS:infra1", "DNS:localhost", "IP:10.0.0.7", "IP:127.0.0.1", "IP:::1"}
+
+
+@pytest.mark.parametrize(
+    ("signer", "offered", "message"),
+    [
+        ("new", "new", "not signed by the current key of infra1"),
+        ("infra2", "new", "not signed by the current key of infra1"),
+        ("infra1", "infra2", "seen before"),
+        ("infra1", "infra1", "seen before"),
+    ],
+)
+def test_receipt_with_bad_next_keys_is_rejected(
+    cluster: EnrolledCluster, signer: str, offered: str, message: str
+) -> None:
+    keys = {"new": generate_keys("infra1"), **{host: sets[0] for host, sets in cluster.generated.items()}}
+    change, before = cluster.directory / "out/prod/create", read_history(cluster)
+    enrollment.write_receipt(cluster.directory / "receipt.json", change, "infra1", keys[signer], keys[offered])
+    output = json.loads(
+        cluster.run("reconcile", str(change), "receipt.json", "--pki", "pki", "--json", expect=6).stdout
+    )
+    [refused] = output["refused"]
+    assert (refused["receipt"], output["hosts"][1]["state"]) == ("receipt.json", "missing")
+    assert message in refused["why"]
+    assert read_history(cluster) == before
+
+
+def test_retired_key_cannot_sign_next_keys(cluster: EnrolledCluster) -> None:
+    first = cluster.directory / "out/prod/create"
+    cluster.install(first, "infra1")
+    renewal, _ = cluster.build("renew", "infra1")
+    retired = cluster.generated["infra1"][0]
+    for change in (first, renewal):
+        enrollment.write_receipt(cluster.directory / "forged.json", change, "infra1", retired, generate_keys("infra1"))
+        cluster.run("reconcile", str(change), "forged.json", "--pki", "pki", expect=6)
+    status = json.loads(cluster.run("status", "--json").stdout)["clusters"][0]["hosts"][1]
+    assert status["nextKeyFingerprint"] is None
