@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from bundlegen.bundle import install_script
+from bundlegen.bundle import conf, install_script
 
 FUNCTION = re.compile(r"^(\w+)\(\) \{$", re.MULTILINE)
 COMMAND_WORD = re.compile(r"(?:^|[|&;({)])\s*(?:(?:!|if|then|elif|else|while|until|do)\s+)*([a-z]\w*)", re.MULTILINE)
@@ -76,3 +76,16 @@ def test_control_plane_has_no_code_that_changes_the_cluster(script: str) -> None
     forbidden = FUNCTION.findall(parts["effects/members.sh"] + parts["effects/etcd_client.sh"])
     assert forbidden
     assert set(forbidden).isdisjoint(FUNCTION.findall(script))
+
+
+def test_shared_code_reads_only_the_settings_that_a_control_plane_has(script: str) -> None:
+    """An unset key ends the run, because the installer uses ``set -u``."""
+    keys = {key.name for key in conf.CONTROL_PLANE_KEYS}
+    readers = {
+        name
+        for name, body in re.findall(r"^(\w+)\(\) \{\n(.*?)^\}$", script, re.MULTILINE | re.DOTALL)
+        if not keys.issuperset(re.findall(r"CONF\[([A-Z0-9_]+)\](?!:?[-+])", body))
+    }
+    code = strip_comments(script)
+    # A function that only members call occurs once, in its definition.
+    assert [name for name in readers if len(re.findall(rf"\b{name}\b", code)) > 1] == []

@@ -108,11 +108,12 @@ archive_journal() {
 # Deletes the given journal directories after they have been rolled back.
 # Returns: 1, after printing an error, if a directory cannot be deleted.
 discard_journals() {
-  local dir
+  # A control plane has no data directory.
+  local dir data_dir=${CONF[DATA_DIR]-}
   local -a existing_dirs=()
   # The restored files may be on other file systems, and must reach the disk before their journal is gone.
   # The sync of uutils coreutils flushes nothing if one of its operands is missing.
-  for dir in "${ROOT}"{/etc,/usr,/var/lib,"${CONF[DATA_DIR]}","${CONF[DATA_DIR]%/*}/","${LOCAL_WAL_DIR%/*}/"}; do
+  for dir in "${ROOT}"{/etc,/usr,/var/lib,"${data_dir}","${data_dir%/*}/","${LOCAL_WAL_DIR%/*}/"}; do
     if [[ -d ${dir} ]]; then
       existing_dirs+=("${dir}")
     fi
