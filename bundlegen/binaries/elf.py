@@ -9,7 +9,6 @@ from collections.abc import Iterable
 from typing import Final
 
 from bundlegen.addresses import InvalidValueError, escape_for_message
-from bundlegen.layout import KUBERNETES_BINARIES
 from bundlegen.spec.types import Executable
 from bundlegen.system.file_types import detect_compression
 
@@ -36,11 +35,13 @@ _FOREIGN_FORMATS: Final = (
 )
 
 # All of these projects set their version with the Go linker's -X option, which stores the value as a separate string
-# that ends in NUL. Other Go strings have no terminator. The patterns start with a literal, which makes the search fast.
-_VERSION_SUFFIX: Final = rb"(\d{1,2}\.\d{1,3})(?:[-+~][\w.+~-]{1,60})?\0"
-_KUBERNETES_VERSION: Final = re.compile(rb"v(1)\." + _VERSION_SUFFIX)
-_CONTAINERD_VERSION: Final = re.compile(rb"\.(?<=[\0v]([12])\.)" + _VERSION_SUFFIX)
-_RUNC_VERSION: Final = re.compile(rb"\.(?<=[\0v](1)\.)" + _VERSION_SUFFIX)
+# that ends in NUL. Names such as "crypto/internal/entropy/v1.0.0" end in NUL too, so the version must not follow text.
+# The pattern starts at the first dot, because a leading literal makes the search fast.
+_LINKED_VERSION: Final = re.compile(
+    rb"\.(?:(?<=[^!-~]v[12]\.)|(?<=[^!-~][12]\.))\d{1,2}\.\d{1,3}(?=(?:[-+~][\w.+~-]{1,60})?\0)"
+    # Without that option, containerd keeps the default from its version/version.go.
+    rb"|\.(?<=[12]\.)\d{1,2}\.\d{1,3}(?=\+unknown)"
+)
 # The import path of the main package follows this marker (Go's cmd/go/internal/modload/build.go, infoStart).
 _MAIN_PACKAGE: Final = re.compile(
     re.escape(bytes.fromhex("3077af0c9274080241e1c107e6d618e6")) + rb"path\t[\w./-]{1,120}/([\w.-]{1,60})\n"
@@ -56,12 +57,9 @@ def identify_executable(name: str, blocks: Iterable[bytes]) -> Executable:
         InvalidValueError: The content is not a complete Linux executable, or is a different program. The message is
             worded to follow the file name.
     """
-    pattern = (
-        _KUBERNETES_VERSION if name in KUBERNETES_BINARIES else _RUNC_VERSION if name == "runc" else _CONTAINERD_VERSION
-    )
     digest, size = hashlib.sha256(), 0
     head = tail = program = b""
-    versions: set[tuple[bytes, bytes]] = set()
+    versions: set[bytes] = set()
     for block in blocks:
         head += block[: _HEAD_BYTES - len(head)]
         if not _ELF_MAGIC.startswith(head[: len(_ELF_MAGIC)]):
@@ -73,13 +71,13 @@ def identify_executable(name: str, blocks: Iterable[bytes]) -> Executable:
         window = tail + block
         tail = window[-_OVERLAP_BYTES:]
         if len(versions) < _MAX_VERSIONS:
-            versions.update(pattern.findall(window))
+            versions.update(window[match.start() - 1 : match.end()] for match in _LINKED_VERSION.finditer(window))
         if not program and (match := _MAIN_PACKAGE.search(window)):
             program = match[1]
     architecture = _check_headers(head, size)
     if program and program.decode() != name:
         raise InvalidValueError(f"is {program.decode()}, not {name}", "correct the path")
-    version = (b"v%b.%b" % versions.pop()).decode() if len(versions) == 1 else ""
+    version = f"v{versions.pop().decode()}" if len(versions) == 1 else ""
     return Executable(name, version, architecture, size, digest.hexdigest())
 
 
