@@ -258,7 +258,8 @@ COMMAND_DEFINITIONS: Final = {
             "[NAME]",
             "print the JSON Schema of the specification or of an output",
             "Without NAME, prints the schema of the specification, for use in editors. NAME can be change (for "
-            "change.json), receipt, or history (for a line of changes.jsonl). For the --json output on a host, use "
+            "change.json), receipt, enrollment, or history (for a line of changes.jsonl). For the --json output on "
+            "a host, use "
             "preflight, health or hygiene. For the --json output of a command, use the command's name, such as plan.",
             ("--verbose",),
         ),

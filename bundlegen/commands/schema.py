@@ -8,6 +8,7 @@ from typing import Any, Final, Literal, NotRequired
 from pydantic import TypeAdapter
 from typing_extensions import TypedDict
 
+from bundlegen.change.enrollment_import import Enrollment
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_options
 from bundlegen.commands.multi_spec import MultiSpecOutput
@@ -74,6 +75,7 @@ class HealthOutput(PreflightOutput):
 FILE_SCHEMA_TYPES: Final[dict[str, Any]] = {
     "change": schema.ChangeRecord,
     "receipt": receipts.HostReceipt,
+    "enrollment": Enrollment,
     "history": entries.HistoryLine | entries.HistoryNote | entries.CompactHistoryEntry | entries.ExtendedHistoryEntry,
     "hygiene": HygieneOutput,
     "preflight": PreflightOutput,

@@ -50,7 +50,7 @@ class EnrollScriptError(VerificationError):
     def __init__(self, path: Path, *, has_private_key: bool) -> None:
         super().__init__(
             f"{path} is not a bundle: it generates keys on hosts",
-            hint=f"to check it, run this in its directory: sha256sum -c {layout.CHECKSUMS_FILE}",
+            hint=f"to unpack it, run: sh {layout.ENROLL_SCRIPT} --noexec --target DIR",
         )
         self.has_private_key = has_private_key
 

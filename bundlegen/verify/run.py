@@ -12,7 +12,7 @@ from bundlegen.errors import VerificationError
 from bundlegen.verify import check_bundle, check_directory, shared_images, signature
 from bundlegen.verify.change_files import ChangeFiles, UnreadableFileError, VerifyFinding, load_change_files
 from bundlegen.verify.check_record import RecomputeComparison
-from bundlegen.verify.reader import Bundle, UnsupportedFormatError, read_bundle
+from bundlegen.verify.reader import Bundle, EnrollScriptError, UnsupportedFormatError, read_bundle
 from bundlegen.verify.reconstruct import CA_KEY_PATH
 
 
@@ -80,6 +80,11 @@ def _verify_bundle(path: Path, at: datetime, allowed: Path | None, signer: str) 
                 fatal=False,
             )
         bundle = read_bundle(path, look_into_images=True)
+    except EnrollScriptError as error:
+        if error.has_private_key:
+            yield VerifyFinding(path.name, "contains an unexpected private key")
+        yield VerifyFinding(path.name, "is not a bundle, so only its checksums and signature were checked", fatal=False)
+        return
     except VerificationError as error:
         yield VerifyFinding(path.name, error.message, fatal=not isinstance(error, UnsupportedFormatError))
         return

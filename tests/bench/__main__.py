@@ -16,7 +16,7 @@ import time
 from pathlib import Path
 
 from bundlegen.verify import reader
-from tests.bench import binaries, growth, hosts, images, installer, one_file, sites, snapshots, stores
+from tests.bench import binaries, enrolled_sites, growth, hosts, images, installer, one_file, sites, snapshots, stores
 from tests.bench.timing import Cost, cost, peak_memory, run, spread, timed
 from tests.support.builds import BUNDLEGEN_ARGV, make_spec_data, write_spec
 
@@ -43,6 +43,7 @@ def main() -> int:
         stores.main(work)
         growth.main(work)
         sites.main(work)
+        enrolled_sites.main(work)
         one_file.main(work)
         measure_memory(work / "memory", hosts=300)
         images.main(work)

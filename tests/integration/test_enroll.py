@@ -39,6 +39,7 @@ def test_script_is_written_without_a_store_and_has_every_host(tmp_path: Path) ->
     output = json.loads(cluster.run("enroll", "cluster.yaml", "--json").stdout)
     assert [host["state"] for host in output["hosts"]] == ["missing"] * 4
     assert not (tmp_path / "pki").exists()
+    assert "not a bundle" in cluster.run("verify", output["script"]).stderr
     subprocess.run(["sh", output["script"], "--quiet", "--noexec", "--target", "x"], cwd=tmp_path, check=True)
     files = read_tree(tmp_path / "x")
     assert {"install.sh", "member.sh", "control-plane.sh", "hosts/cp0/MANIFEST"} <= files.keys()

@@ -24,7 +24,11 @@ def test_every_documented_command_is_run_by_a_test() -> None:
     kinds = {name: {block.kind for block in manual.read_code_blocks(name)} for name in manual.PAGES}
     assert set().union(*kinds.values()) <= manual.BLOCK_KINDS
     assert {name for name, page_kinds in kinds.items() if "sh host" in page_kinds} == (
-        manual.SANDBOX_PAGES | manual.E2E_PAGES | manual.CONTROL_PLANE_PAGES | manual.PRINTED_STEP_PAGES
+        manual.SANDBOX_PAGES
+        | manual.E2E_PAGES
+        | manual.CONTROL_PLANE_PAGES
+        | manual.PRINTED_STEP_PAGES
+        | {manual.HOST_KEY_PAGE}
     )
     known = set().union(*manual.COMMANDS_BY_CONTEXT.values())
     documented = {command for name in manual.PAGES for command in manual.read_inline_commands(name)}

@@ -21,6 +21,7 @@ _FENCE = re.compile(r"^( *)```(\S*) ?(.*?)\n(.*?)^\1```$\n?", re.MULTILINE | re.
 SANDBOX_PAGES = {"change-record.md", "getting-started.md", "golden-images.md", "health.md", "security.md"}
 E2E_PAGES = {"README.md", "air-gap.md", "health.md", "preflight.md", "recovery.md"}  # tests/e2e/test_air_gap_guide.py
 CONTROL_PLANE_PAGES = {"control-plane.md"}  # tests/e2e/test_control_plane.py
+HOST_KEY_PAGE = "host-keys.md"  # tests/shell/test_host_keys_page.py also runs its workstation blocks.
 # tests/integration/test_manual.py compares these blocks with the steps that bundlegen prints.
 PRINTED_STEP_PAGES = {"operations.md"}
 
