@@ -140,6 +140,9 @@ check_kubeadm() {
     return 0
   fi
   kubeadm_version installed_version
+  if report_version_timeout kubeadm kubeadm; then
+    return 0
+  fi
   get_payload_path "${CONF[KUBEADM_CONFIG]}" config_file
   # kubeadm supports its own minor version and the previous one.
   if ! read_minor_version "${installed_version}" installed_minor \
@@ -147,7 +150,9 @@ check_kubeadm() {
     record_verdict kubeadm failed \
       "kubeadm ${installed_version:-(unknown version)} does not support Kubernetes ${CONF[KUBERNETES_VERSION]}" \
       "${install_hint}"
-  elif ((installed_minor >= 28)) && ! validation=$(kubeadm config validate --config "${config_file}" 2>&1); then
+  elif ((installed_minor >= 28)) \
+    && ! validation=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config validate \
+      --config "${config_file}" 2>&1); then
     record_verdict kubeadm failed \
       "kubeadm ${installed_version} rejects ${CONF[KUBEADM_CONFIG]}: ${validation}" "${config_hint}"
   elif [[ ${validation} == *'unknown field'* ]]; then
@@ -165,6 +170,8 @@ check_kubelet() {
   kubelet_version version_output
   if has_unusable_binaries; then
     record_verdict kubelet ok "skipped: see the result of the binaries check"
+  elif report_version_timeout kubelet "${CONF[KUBELET_BINARY]}"; then
+    return 0
   elif ! read_minor_version "${version_output}" installed_minor; then
     record_verdict kubelet failed "${CONF[KUBELET_BINARY]} is missing or does not run" "${hint}"
   elif ((installed_minor > target_minor)); then
@@ -272,7 +279,8 @@ check_images() {
     if ((status == 1)) && ! has_bundled_image "${image}"; then
       missing_images+=" ${image}"
     fi
-  done < <(kubeadm config images list --config "${config_file}" 2> /dev/null || true)
+  done < <(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config images list --config "${config_file}" \
+    2> /dev/null || true)
   if [[ -n ${missing_images} ]] && ! has_api_server_manifest; then
     local hint="kubeadm will pull them. If no registry is reachable, add them to \`images\` in the specification"
     hint+=" and build again, or import them: $(import_command)"

@@ -89,3 +89,16 @@ def test_replaced_host_rejoins_with_the_data(running: RunningCluster) -> None:
     assert "infra1 is a voting member" in result.stdout
     running.hosts["infra1"].exec([HEALTH, "--cluster", "--wait", "90"])
     assert run_etcdctl(running, 1, "get", KEY, "--print-value-only", "--consistency=s") == f"{VALUE}\n"
+
+
+def test_hung_containerd_is_reported_as_a_timeout(running: RunningCluster) -> None:
+    """The installer relies on ctr's --timeout option, and on the last of several taking effect."""
+    host = running.hosts["infra0"]
+    change = running.build_with_etcd_flags(**{"snapshot-count": "5000"})
+    host.exec(["pkill", "-STOP", "--exact", "containerd"])
+    try:
+        result = host.exec(["ctr", "--timeout", "120s", "--timeout", "1s", "images", "list"], check=False, timeout=60)
+        assert result.returncode == 1
+        assert "timed out twice" in running.run(change, "infra0", "preflight", expect=11).stderr
+    finally:
+        host.exec(["pkill", "-CONT", "--exact", "containerd"])

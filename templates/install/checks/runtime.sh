@@ -1,11 +1,16 @@
 # shellcheck shell=bash
 # Checks of kubelet, kubeadm, the container runtime and its images.
 
+HAS_RUNTIME_TIMED_OUT=no # whether check_runtime found the container runtime hung
+
 # Checks that kubelet is installed and can be started at boot, and warns if its minor version is not the bundle's.
 check_kubelet() {
   local version installed_minor bundle_minor load_state
   load_state=$(kubelet_unit_property LoadState) || load_state=unknown
   kubelet_version version
+  if report_version_timeout kubelet "${CONF[KUBELET_BINARY]}"; then
+    return 0
+  fi
   read_minor_version "${CONF[KUBERNETES_VERSION]}" bundle_minor
   if ! read_minor_version "${version}" installed_minor; then
     fail_check "${CONF[KUBELET_BINARY]} is missing or does not run" \
@@ -82,6 +87,9 @@ check_kubeadm() {
     return 0
   fi
   kubeadm_version version
+  if report_version_timeout kubeadm kubeadm; then
+    return 0
+  fi
   read_minor_version "${CONF[KUBERNETES_VERSION]}" bundle_minor
   get_payload_path "${CONF[KUBEADM_CONFIG]}" config
   # kubeadm supports its own minor version of Kubernetes and the previous one.
@@ -93,7 +101,8 @@ check_kubeadm() {
   elif ((installed_minor >= 36)) && [[ ${CONF[ETCD_IMAGE_EXACT]} != no && ${CONF[ETCD_IMAGE]##*:} == ?(v)3.5.* ]]; then
     fail_check "kubeadm ${version} always passes --feature-gates, which etcd 3.5 does not support" \
       "Install kubeadm 1.${bundle_minor}, or rebuild the bundle with \`manifest: rendered\`."
-  elif ((installed_minor >= 28)) && ! output=$(kubeadm config validate --config "${config}" 2>&1); then
+  elif ((installed_minor >= 28)) \
+    && ! output=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config validate --config "${config}" 2>&1); then
     fail_check "kubeadm ${version} does not accept ${CONF[KUBEADM_CONFIG]}: ${output//$'\n'/ }" \
       "Rebuild the bundle for the installed version."
   fi
@@ -101,8 +110,9 @@ check_kubeadm() {
 }
 
 # Checks that the container runtime's socket exists and, if crictl or ctr is installed, that the runtime responds.
+# Globals: sets HAS_RUNTIME_TIMED_OUT.
 check_runtime() {
-  local socket=${CONF[RUNTIME_ENDPOINT]#unix://} status=0 timed_out=124 hint
+  local socket=${CONF[RUNTIME_ENDPOINT]#unix://} status=0 hint
   hint="Install and start containerd or CRI-O, or correct kubelet.containerRuntimeEndpoint and rebuild the bundle."
   if has_managed_binaries; then
     if [[ ${VERB} != health ]]; then
@@ -113,11 +123,12 @@ check_runtime() {
   fi
   probe_runtime || status=$?
   # An overloaded host can miss the time limit once although its runtime works.
-  if [[ -S ${socket} ]] && ((status == timed_out)); then
+  if [[ -S ${socket} ]] && ((status == TIMEOUT_STATUS)); then
     status=0
     probe_runtime || status=$?
   fi
-  if [[ -S ${socket} ]] && ((status == timed_out)); then
+  if [[ -S ${socket} ]] && ((status == TIMEOUT_STATUS)); then
+    HAS_RUNTIME_TIMED_OUT=yes
     fail_check "the container runtime on ${socket} timed out twice, after 10 seconds each" \
       "The host may be overloaded. Try again, or check the runtime's log: journalctl -u containerd -u crio -n 50"
   elif [[ ! -S ${socket} ]] || ((status != 0)); then
@@ -141,7 +152,7 @@ probe_runtime() {
 # Returns: 1 if containerd does not report a version.
 get_containerd_version() {
   local version_var=$1 version_line
-  capture_first_line version_line "${RUNTIME_COMMAND[0]-containerd}" --version
+  read_tool_version version_line "${RUNTIME_COMMAND[0]-containerd}" --version
   [[ ${version_line} =~ \ v?([0-9]{1,3})\.([0-9]{1,3})\.[0-9] ]] || return 1
   printf -v "${version_var}" '%d' "$((10#${BASH_REMATCH[1]} * 1000 + 10#${BASH_REMATCH[2]}))"
 }
@@ -234,7 +245,11 @@ check_cgroup_version() {
 # Arguments: the image; a clause for messages that says what needs it, such as "the etcd Pod needs".
 check_image() {
   local image=$1 purpose=$2 lookup_status=0
-  has_runtime_image "${image}" || lookup_status=$?
+  if [[ ${HAS_RUNTIME_TIMED_OUT} == yes ]]; then
+    lookup_status=2
+  else
+    has_runtime_image "${image}" || lookup_status=$?
+  fi
   if ((lookup_status == 0)); then
     pass_check_by_default "${CURRENT_CHECK}" "the container runtime has ${image}"
   elif has_bundled_image "${image}"; then
@@ -244,7 +259,7 @@ check_image() {
       "Add it to \`images\` in the specification and rebuild. To download it: bundlegen downloads cluster.yaml"
   elif ((lookup_status == 1)); then
     fail_check "the container runtime does not have ${image}, which ${purpose}" \
-      "Pull the image, add it to \`images\` in the specification and rebuild, or import it: $(import_command)"
+      "Add it to \`images\` and rebuild, import it with \`$(import_command)\`, or pull it: $(pull_command "${image}")"
   elif ! has_check_problem runtime; then
     warn_check "cannot determine whether the container runtime has ${image}, which ${purpose}" \
       "Install crictl or $(get_image_tool), or check manually that the image is present."

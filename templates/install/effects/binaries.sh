@@ -44,10 +44,10 @@ remove_unpacked_binaries() {
 run_binary_version() {
   local file=$1
   case ${file##*/} in
-    kubeadm) "${file}" version -o short ;;
-    kubectl) "${file}" version --client ;;
-    containerd-shim-*) "${file}" -v ;;
-    *) "${file}" --version ;;
+    kubeadm) run_with_time_limit "${COMMAND_TIME_LIMIT}" "${file}" version -o short ;;
+    kubectl) run_with_time_limit "${COMMAND_TIME_LIMIT}" "${file}" version --client ;;
+    containerd-shim-*) run_with_time_limit "${COMMAND_TIME_LIMIT}" "${file}" -v ;;
+    *) run_with_time_limit "${COMMAND_TIME_LIMIT}" "${file}" --version ;;
   esac
 }
 

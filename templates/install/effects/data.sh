@@ -44,7 +44,7 @@ move_data() {
     return 1
   fi
   mv -T -- "${ROOT}${source}" "${ROOT}${target}" || return 1
-  sync -- "${ROOT}${source%/*}/" "${ROOT}${target%/*}/" || return 1
+  flush_paths "${ROOT}${source%/*}/" "${ROOT}${target%/*}/" || return 1
   if [[ ${target} == *.bundlegen-[0-9]* ]]; then
     MOVED_ASIDE+=("${target}")
     log_effect "moved the etcd data to ${ROOT}${target}; delete it when you no longer need it"
@@ -81,7 +81,7 @@ chown_initial_wal() {
 # Writes the given text to the origin marker, a file in the member's data that names the change that created the data.
 write_origin_marker() {
   local origin=$1 file=${ROOT}${CONF[DATA_DIR]}/member/${ORIGIN_MARKER}
-  printf '%s\n' "${origin}" > "${file}" && sync -- "${file}" "${file%/*}"
+  printf '%s\n' "${origin}" > "${file}" && flush_paths "${file}" "${file%/*}"
 }
 
 # Deletes the origin marker from the member's data.
@@ -117,7 +117,7 @@ place_restored_data() {
     # A separate WAL directory may be on another disk, so each file is copied first and then renamed atomically.
     for wal_file in "${data_dir}"/member/wal/*.wal; do
       cp -- "${wal_file}" "${wal_dir}/.restored"
-      sync -- "${wal_dir}/.restored"
+      flush_paths "${wal_dir}/.restored"
       mv -fT -- "${wal_dir}/.restored" "${wal_dir}/${wal_file##*/}"
     done
     rm -rf -- "${data_dir}/member/wal"

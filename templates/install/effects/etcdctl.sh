@@ -90,8 +90,9 @@ start_etcdctl_container() {
     for mount in "${bind_mounts[@]}"; do
       options+=(--mount "type=bind,src=${mount%:*},dst=${mount%:*},options=rbind:${mount##*:}")
     done
-    kube_ctr run "${options[@]}" --read-only --net-host "$(normalize_image_name "${image}")" "${ETCDCTL_CONTAINER}" \
-      etcdctl "$@"
+    # etcdctl has its own time limits, and `watch` runs until it is interrupted.
+    kube_ctr --timeout 0 run "${options[@]}" --read-only --net-host "$(normalize_image_name "${image}")" \
+      "${ETCDCTL_CONTAINER}" etcdctl "$@"
   fi
 }
 
@@ -99,7 +100,7 @@ start_etcdctl_container() {
 remove_etcdctl_containers() {
   local names name pid
   if is_runtime crio; then
-    names=$(podman ps --all --format '{{.Names}}' 2> /dev/null) || true
+    names=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" podman ps --all --format '{{.Names}}' 2> /dev/null) || true
   else
     # A run that was killed before the container was created leaves only its file system snapshot.
     names=$(kube_ctr snapshots list 2> /dev/null) || true

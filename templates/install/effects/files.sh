@@ -68,14 +68,14 @@ write_files() {
   if [[ -n ${FILE_MTIME} ]]; then
     touch --date="@${FILE_MTIME}" -- "${staged_files[@]}"
   fi
-  sync -- "${staged_files[@]}"
+  flush_paths "${staged_files[@]}"
   for index in "${!paths[@]}"; do
     mv -fT -- "${staged_files[index]}" "${ROOT}${paths[index]}"
     if [[ ${paths[index]} != "${CONF[STATE_DIR]}"/* ]]; then
       log_effect "placed ${paths[index]}"
     fi
   done
-  sync -- "${staged_files[@]%/*}"
+  flush_paths "${staged_files[@]%/*}"
   restore_selinux_labels "${paths[@]/#/"${ROOT}"}"
 }
 
@@ -114,7 +114,7 @@ remove_files() {
   disable_timers "$@"
   back_up_files "$@"
   rm -f -- "${@/#/"${ROOT}"}"
-  sync -- "${parent_dirs[@]/#/"${ROOT}"}"
+  flush_paths "${parent_dirs[@]/#/"${ROOT}"}"
   log_effect "removed $*; backups for a rollback are in ${HOST_STATE_DIR}"
 }
 
@@ -134,7 +134,7 @@ restore_original_file() {
     rm -f -- "${file}" || report_rollback_error "cannot remove ${path}"
   elif ! is_same_file "${file}" "${backup}"; then
     if cp --archive --no-target-directory -- "${backup}" "${staged_file}" \
-      && sync -- "${staged_file}" \
+      && flush_paths "${staged_file}" \
       && mv -fT -- "${staged_file}" "${file}"; then
       return 0
     fi
@@ -161,7 +161,7 @@ save_edited_copy() {
   while [[ -e ${copy} ]]; do
     copy+=+
   done
-  if mkdir -p -- "${copy%/*}" && cp --archive -- "${file}" "${copy}" && sync -- "${copy}"; then
+  if mkdir -p -- "${copy%/*}" && cp --archive -- "${file}" "${copy}" && flush_paths "${copy}"; then
     log_effect "saved a copy of ${path}, which was written or edited outside bundlegen, as ${copy}"
   else
     log_error "cannot save a copy of ${path}" "Free up disk space in ${HOST_STATE_DIR}."
@@ -196,9 +196,9 @@ write_state_file() {
       umask 022
     fi
     printf '%s' "${content}" > "${staged_file}" \
-      && sync -- "${staged_file}" \
+      && flush_paths "${staged_file}" \
       && mv -fT -- "${staged_file}" "${file}" \
-      && sync -- "${dir}/"
+      && flush_paths "${dir}/"
   ) 2> /dev/null; then
     rm -f -- "${staged_file}"
     return 1

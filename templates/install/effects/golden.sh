@@ -42,7 +42,7 @@ write_link() {
   ln -s -- "${target}" "${staged_link}"
   touch --no-dereference --date="@${FILE_MTIME}" -- "${staged_link}"
   mv -fT -- "${staged_link}" "${ROOT}${path}"
-  sync -- "${ROOT}${path%/*}"
+  flush_paths "${ROOT}${path%/*}"
   log_effect "enabled ${path##*/}"
 }
 

@@ -15,8 +15,8 @@ run_in_image() {
       options+=(--volume "${mount%:*}:${mount}")
     done
     # An SELinux label would deny the container access to the mounted directories.
-    podman run --rm --name "${HELPER_CONTAINER}" --pull never --network "${network}" --security-opt label=disable \
-      "${options[@]}" --entrypoint "${command}" "${image}" "$@"
+    run_with_time_limit "${TRANSFER_TIME_LIMIT}" podman run --rm --name "${HELPER_CONTAINER}" --pull never \
+      --network "${network}" --security-opt label=disable "${options[@]}" --entrypoint "${command}" "${image}" "$@"
   else
     for mount in ${mounts}; do
       options+=(--mount "type=bind,src=${mount%:*},dst=${mount%:*},options=rbind:${mount##*:}")
@@ -24,7 +24,8 @@ run_in_image() {
     if [[ ${network} != none ]]; then
       options+=(--net-host)
     fi
-    kube_ctr run --rm "${options[@]}" "$(normalize_image_name "${image}")" "${HELPER_CONTAINER}" "${command}" "$@"
+    kube_ctr --timeout "${TRANSFER_TIME_LIMIT}s" run --rm "${options[@]}" "$(normalize_image_name "${image}")" \
+      "${HELPER_CONTAINER}" "${command}" "$@"
   fi
 }
 
@@ -57,7 +58,7 @@ run_kubeadm() {
   rm -rf -- "${output_dir}"
   mkdir -- "${output_dir}"
   # shellcheck disable=SC2016 # The inner shell expands these arguments.
-  unshare --mount --propagation private -- \
+  run_with_time_limit "${COMMAND_TIME_LIMIT}" unshare --mount --propagation private -- \
     bash -c 'mount --bind -- "$1" "$2" && exec kubeadm init phase etcd local --config "$3"' \
     kubeadm "${output_dir}" "${manifest_dir}" "${config_file}"
 }

@@ -39,10 +39,10 @@ add_host_key() {
   shift
   # A default ACL on a parent directory overrides the umask, so the mode is set explicitly.
   if _errors=$({ mkdir -p -- "${_dir}" && chmod 0700 -- "${HOST_STATE_DIR}" "${_dir}" \
-    && "$@" > "${_staged_file}" && chmod 0600 -- "${_staged_file}" && sync -- "${_staged_file}"; } 2>&1) \
+    && "$@" > "${_staged_file}" && chmod 0600 -- "${_staged_file}" && flush_paths "${_staged_file}"; } 2>&1) \
     && _key_id=$(print_key_id -in "${_staged_file}") \
     && { [[ -e ${_dir}/${_key_id}.key ]] || mv -T -- "${_staged_file}" "${_dir}/${_key_id}.key"; } \
-    && sync -- "${_dir}" "${HOST_STATE_DIR}" "${HOST_STATE_DIR%/*}" "${HOST_STATE_DIR%/*/*}"; then
+    && flush_paths "${_dir}" "${HOST_STATE_DIR}" "${HOST_STATE_DIR%/*}" "${HOST_STATE_DIR%/*/*}"; then
     rm -f -- "${_staged_file}"
     printf -v "${_result}" '%s' "${_key_id}"
     return 0
@@ -65,12 +65,12 @@ write_enrollment_file() {
     umask 022
     rm -f -- "${staged_file}" \
       && printf '%s' "${content}" > "${staged_file}" \
-      && sync -- "${staged_file}" \
+      && flush_paths "${staged_file}" \
       && mv -fT -- "${staged_file}" "${file}"
   ) 2> /dev/null; then
     rm -f -- "${staged_file}" 2> /dev/null || true
     return 1
   fi
   # Not every file system can flush a directory.
-  sync -- "${file%/*}/" 2> /dev/null || true
+  flush_paths "${file%/*}/" 2> /dev/null || true
 }

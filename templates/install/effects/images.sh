@@ -13,9 +13,11 @@ import_archive() {
     status=2
   elif is_runtime crio; then
     # podman buffers piped input in a temporary file, which should be on disk rather than in memory.
-    decompress_archive "${archive}" < "${copy}" | TMPDIR=/var/tmp podman load --quiet || status=1
+    decompress_archive "${archive}" < "${copy}" \
+      | TMPDIR=/var/tmp run_with_time_limit "${TRANSFER_TIME_LIMIT}" podman load --quiet || status=1
   else
-    decompress_archive "${archive}" < "${copy}" | kube_ctr images import - || status=1
+    decompress_archive "${archive}" < "${copy}" \
+      | kube_ctr --timeout "${TRANSFER_TIME_LIMIT}s" images import - || status=1
   fi
   rm -f -- "${copy}"
   return "${status}"
@@ -38,7 +40,7 @@ decompress_archive() {
 tag_image() {
   local image=$1 new_name=$2
   if is_runtime crio; then
-    podman tag "${image}" "${new_name}" > /dev/null 2>&1
+    run_with_time_limit "${COMMAND_TIME_LIMIT}" podman tag "${image}" "${new_name}" > /dev/null 2>&1
   else
     kube_ctr images tag --force "${image}" "${new_name}" > /dev/null 2>&1
   fi
@@ -48,7 +50,7 @@ tag_image() {
 untag_image() {
   local name=$1
   if is_runtime crio; then
-    podman image rm "${name}" > /dev/null 2>&1 || true
+    run_with_time_limit "${COMMAND_TIME_LIMIT}" podman image rm "${name}" > /dev/null 2>&1 || true
   else
     kube_ctr images remove --sync "${name}" > /dev/null 2>&1 || true
   fi
@@ -117,7 +119,7 @@ flush_image_store() {
 # may be on different file systems.
 list_image_store_dirs() {
   if is_runtime crio; then
-    podman info --format '{{.Store.GraphRoot}}' 2> /dev/null || true
+    run_with_time_limit "${COMMAND_TIME_LIMIT}" podman info --format '{{.Store.GraphRoot}}' 2> /dev/null || true
   else
     kube_ctr plugins list --detailed 2> /dev/null | sed -nE 's/^[[:blank:]]+root[[:blank:]]+//p' || true
   fi
@@ -159,7 +161,7 @@ mark_import_started() {
 
 # Deletes the record that mark_import_started wrote.
 clear_import_mark() {
-  rm -f -- "${HOST_STATE_DIR}/importing" && sync -- "${HOST_STATE_DIR}"
+  rm -f -- "${HOST_STATE_DIR}/importing" && flush_paths "${HOST_STATE_DIR}"
 }
 
 # Removes whatever an unfinished import added to the container runtime. Importing over it would not repair it, because

@@ -14,7 +14,7 @@ write_journal() {
     log_refused_effect "write a journal in ${dir}"
     return 1
   fi
-  if printf '%s\n' "$@" >> "${dir}/journal" && sync -- "${dir}/journal"; then
+  if printf '%s\n' "$@" >> "${dir}/journal" && flush_paths "${dir}/journal"; then
     return 0
   fi
   log_error "cannot write to ${dir}/journal" "Free up disk space, or make the file system writable."
@@ -39,7 +39,7 @@ truncate_torn_journal_line() {
   local journal=$1/journal text='' torn_line
   read_text "${journal}" text
   torn_line=${text##*$'\n'}
-  truncate --size="$((${#text} - ${#torn_line}))" -- "${journal}" && sync -- "${journal}"
+  truncate --size="$((${#text} - ${#torn_line}))" -- "${journal}" && flush_paths "${journal}"
 }
 
 # Starts a new journal in JOURNAL_DIR with the given "begin" entry.
@@ -49,7 +49,7 @@ create_journal() {
   mkdir -p -- "${JOURNAL_DIR}/kept"
   rm -f -- "${JOURNAL_DIR}/journal"
   write_journal "${JOURNAL_DIR}" "${first_entry}"
-  sync -- "${JOURNAL_DIR}" "${HOST_STATE_DIR}" "${HOST_STATE_DIR%/*}"
+  flush_paths "${JOURNAL_DIR}" "${HOST_STATE_DIR}" "${HOST_STATE_DIR%/*}"
 }
 
 # Saves the current state of the given paths in the open journal: a copy of each file, or the fact that it is absent.
@@ -90,7 +90,7 @@ back_up_files() {
     entries+=("file ${number} ${mode:-0777} ${checksum:-link} ${path}")
   done
   if ((${#backups[@]} > 0)); then
-    sync -- "${backups[@]}" "${JOURNAL_DIR}/kept"
+    flush_paths "${backups[@]}" "${JOURNAL_DIR}/kept"
   fi
   if ((${#entries[@]} > 0)); then
     write_journal "${JOURNAL_DIR}" "${entries[@]}"
@@ -102,7 +102,7 @@ archive_journal() {
   local generation_dir=$1
   mkdir -p -- "${HOST_STATE_DIR}/generations" || return 1
   mv -T -- "${HOST_STATE_DIR}/transaction" "${generation_dir}" || return 1
-  sync -- "${HOST_STATE_DIR}" "${HOST_STATE_DIR}/generations"
+  flush_paths "${HOST_STATE_DIR}" "${HOST_STATE_DIR}/generations"
 }
 
 # Deletes the given journal directories after they have been rolled back.
@@ -121,7 +121,7 @@ discard_journals() {
   sync -f -- "${existing_dirs[@]}" 2> /dev/null || true
   for dir in "$@"; do
     # The rename is atomic, so an interruption cannot leave a partly deleted journal.
-    if mv -T -- "${dir}" "${HOST_STATE_DIR}/undone" && sync -- "${HOST_STATE_DIR}" && remove_state_leftovers; then
+    if mv -T -- "${dir}" "${HOST_STATE_DIR}/undone" && flush_paths "${HOST_STATE_DIR}" && remove_state_leftovers; then
       continue
     fi
     report_rollback_error "cannot remove ${dir}"

@@ -67,5 +67,5 @@ set_access() {
     return 1
   fi
   # Without the leading zeros, chmod would keep the setgid bit of a directory.
-  chown -- "${owner}" "${ROOT}${path}" && chmod -- "00${mode}" "${ROOT}${path}" && sync -- "${ROOT}${path}"
+  chown -- "${owner}" "${ROOT}${path}" && chmod -- "00${mode}" "${ROOT}${path}" && flush_paths "${ROOT}${path}"
 }

@@ -62,14 +62,14 @@ publish_snapshot() {
   local partial=$1 file=$2 checksum_fd status=0
   # The checksum of the whole file is computed at the same time as the one that etcd embeds.
   exec {checksum_fd}< <(openssl dgst -sha256 -r 2> /dev/null < "${partial}")
-  is_snapshot_intact "${partial}" && sync -- "${partial}" || status=1
+  is_snapshot_intact "${partial}" && flush_paths "${partial}" || status=1
   read -r SAVED_SNAPSHOT_CHECKSUM _ <&"${checksum_fd}" || status=1
   exec {checksum_fd}<&-
   ((status == 0)) || return 1
   mv -nT -- "${partial}" "${file}" || return 1
   # mv -n may report success without moving anything if the target exists.
   [[ ! -e ${partial} ]] || return 1
-  sync -- "${file%/*}/"
+  flush_paths "${file%/*}/"
 }
 
 # Deletes the temporary file of this run's snapshot, if there is one.

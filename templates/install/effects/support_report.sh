@@ -8,7 +8,7 @@ write_support_report() {
   local file=$1 staged_file=${1%/*}/.bundlegen-report.${BASHPID}
   # noclobber does not write through a symbolic link that another user has planted.
   if (set -o noclobber && cat > "${staged_file}") 2> /dev/null \
-    && sync -- "${staged_file}" \
+    && flush_paths "${staged_file}" \
     && can_write_support_report "${file}" \
     && mv -fT -- "${staged_file}" "${file}"; then
     return 0

@@ -2,11 +2,11 @@
 # Container images in the runtime and in the bundle.
 
 # Runs ctr in the containerd namespace that kubelet uses.
-# Arguments: passed to ctr.
+# Arguments: passed to ctr. A leading --timeout option replaces the default time limit, and 0 disables it.
 # Returns: ctr's status, or 1 at once if the socket is missing (ctr would wait ten seconds for it).
 kube_ctr() {
   local socket=${CONF[RUNTIME_ENDPOINT]#unix://}
-  [[ -S ${socket} ]] && ctr --address "${socket}" --namespace k8s.io "$@"
+  [[ -S ${socket} ]] && ctr --timeout "${COMMAND_TIME_LIMIT}s" --address "${socket}" --namespace k8s.io "$@"
 }
 
 # Prints the directory in which the container runtime stores images by default.
@@ -24,6 +24,16 @@ import_command() {
     printf 'podman load --input FILE'
   else
     printf 'ctr -n k8s.io images import FILE'
+  fi
+}
+
+# Prints the command that pulls the given image into the container runtime, for use in hints.
+pull_command() {
+  local name=$1
+  if is_runtime crio; then
+    printf 'podman pull %s' "${name}"
+  else
+    printf 'ctr -n k8s.io images pull %s' "$(normalize_image_name "${name}")"
   fi
 }
 
@@ -63,14 +73,20 @@ has_bundled_image() {
 
 # Prints the digest that the runtime has for an image: the image ID with CRI-O, the manifest digest with containerd.
 # Arguments: image name.
-# Returns: 1 if the runtime has no image with that name.
+# Returns: 1 if the runtime has no image with that name, 2 if the runtime did not respond.
 image_digest() {
-  local name=$1 digest=''
+  local name=$1 digest='' status=0
   if is_runtime crio; then
-    digest=sha256:$(podman image inspect --format '{{.Id}}' "${name}" 2> /dev/null) || return 1
+    digest=sha256:$(run_with_time_limit "${COMMAND_TIME_LIMIT}" podman image inspect --format '{{.Id}}' "${name}" \
+      2> /dev/null) || status=$?
+    ((status != TIMEOUT_STATUS)) || return 2
+    ((status == 0)) || return 1
   else
     # The first line holds the column headings.
-    { read -r _ && read -r _ _ digest _; } < <(kube_ctr images list "name==${name}" 2> /dev/null) || return 1
+    {
+      read -r _ || return 2
+      read -r _ _ digest _ || return 1
+    } < <(kube_ctr images list "name==${name}" 2> /dev/null)
   fi
   [[ -n ${digest} ]] && printf '%s' "${digest}"
 }
@@ -99,7 +115,7 @@ has_runtime_image() {
     matches=$(crictl --runtime-endpoint "${CONF[RUNTIME_ENDPOINT]}" --image-endpoint "${CONF[RUNTIME_ENDPOINT]}" \
       images --quiet "${name}" 2> /dev/null) || return 2
   elif is_runtime crio; then
-    matches=$(podman images --quiet "${name}" 2> /dev/null) || return 2
+    matches=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" podman images --quiet "${name}" 2> /dev/null) || return 2
   else
     matches=$(kube_ctr images list --quiet "name==$(normalize_image_name "${name}")" 2> /dev/null) || return 2
   fi

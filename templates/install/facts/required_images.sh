@@ -13,7 +13,8 @@ get_etcd_image() {
     CACHED_ETCD_IMAGE=${CONF[ETCD_IMAGE]}
     if [[ ${CONF[ETCD_IMAGE_EXACT]} == no ]] && has_command kubeadm; then
       get_payload_path "${CONF[KUBEADM_CONFIG]}" _config_file
-      _kubeadm_images=$(kubeadm config images list --config "${_config_file}" 2> /dev/null) || true
+      _kubeadm_images=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config images list \
+        --config "${_config_file}" 2> /dev/null) || true
       if [[ ${_kubeadm_images} =~ ([^[:space:]]+/etcd:[^[:space:]]+) ]]; then
         CACHED_ETCD_IMAGE=${BASH_REMATCH[1]}
       fi

@@ -117,9 +117,10 @@ dump_runtime_config() {
     cat -- "${config}" 2> /dev/null || cat -- "${CONTAINERD_CONFIG}" 2> /dev/null || true
   elif is_runtime crio; then
     # CRI-O prints its default values as comments.
-    crio config 2> /dev/null | sed -E 's/^# (cgroup_manager|pause_image) = /\1 = /' || true
+    run_with_time_limit "${COMMAND_TIME_LIMIT}" crio config 2> /dev/null \
+      | sed -E 's/^# (cgroup_manager|pause_image) = /\1 = /' || true
   elif ((${#RUNTIME_COMMAND[@]} > 0)); then
-    if ! config=$("${RUNTIME_COMMAND[@]}" config dump 2> /dev/null); then
+    if ! config=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" "${RUNTIME_COMMAND[@]}" config dump 2> /dev/null); then
       config=''
       if [[ -f ${RUNTIME_CONFIG_FILE} && -r ${RUNTIME_CONFIG_FILE} ]] && has_command "${RUNTIME_COMMAND[0]}"; then
         config='dump_failed = true'

@@ -4,6 +4,37 @@
 KUBELET_VERSION='' # the cached result of kubelet_version
 KUBEADM_VERSION='' # the cached result of kubeadm_version
 
+declare -A TIMED_OUT_TOOLS=() # the file names of the tools that did not print their version in time
+
+# Gets the first line that a version command prints. It is empty if the tool cannot be run, or if it times out twice.
+# Arguments: result variable, the command and its arguments.
+# Globals: adds to TIMED_OUT_TOOLS.
+read_tool_version() {
+  local _result=$1 _name=${2##*/} _output='' _status _attempt
+  shift
+  if [[ -z ${TIMED_OUT_TOOLS[${_name}]+x} ]]; then
+    for _attempt in first last; do
+      _status=0
+      _output=$(run_with_time_limit "${VERSION_TIME_LIMIT}" "$@" 2> /dev/null) || _status=$?
+      ((_status == TIMEOUT_STATUS)) || break
+      if [[ ${_attempt} == last ]]; then
+        TIMED_OUT_TOOLS[${_name}]=yes
+      fi
+    done
+  fi
+  printf -v "${_result}" '%s' "${_output%%$'\n'*}"
+}
+
+# Tests whether a tool's version command has timed out in this run, and if so fails a preflight check.
+# Arguments: the check's name, the tool's name or path.
+# Returns: 1 if it has not timed out.
+report_version_timeout() {
+  local check=$1 tool=$2
+  [[ -n ${TIMED_OUT_TOOLS[${tool##*/}]+x} ]] || return 1
+  record_verdict "${check}" "${FAILURE_VERDICT}" "${tool} timed out twice, after ${VERSION_TIME_LIMIT} seconds each" \
+    "The host may be overloaded, or its disk may be failing. Try again, or check the kernel log: journalctl -k -n 50"
+}
+
 # Gets the output of `kubelet --version`, which is empty if kubelet cannot be run.
 # Arguments: result variable.
 # Globals: sets KUBELET_VERSION.
@@ -13,7 +44,7 @@ kubelet_version() {
     if has_managed_binaries; then
       get_binary_source "${CONF[KUBELET_BINARY]}" _binary
     fi
-    capture_first_line KUBELET_VERSION "${_binary}" --version
+    read_tool_version KUBELET_VERSION "${_binary}" --version
   fi
   printf -v "${_result}" '%s' "${KUBELET_VERSION}"
 }
@@ -24,7 +55,7 @@ kubelet_version() {
 kubeadm_version() {
   local _result=$1
   if [[ -z ${KUBEADM_VERSION} ]]; then
-    capture_first_line KUBEADM_VERSION kubeadm version -o short
+    read_tool_version KUBEADM_VERSION kubeadm version -o short
   fi
   printf -v "${_result}" '%s' "${KUBEADM_VERSION}"
 }

@@ -68,9 +68,9 @@ print_report_versions() {
   kubeadm_version version
   printf 'kubeadm: %s\n' "${version:-not installed}"
   if is_runtime crio; then
-    capture_first_line version crio --version
+    read_tool_version version crio --version
   else
-    capture_first_line version "${RUNTIME_COMMAND[0]-containerd}" --version
+    read_tool_version version "${RUNTIME_COMMAND[0]-containerd}" --version
   fi
   printf 'container runtime: %s\n' "${version:-not installed}"
   capture_first_line version systemctl --version

@@ -81,11 +81,20 @@ import_and_verify_archive() {
 # Journals how to reverse the import of one image, and preserves any other image that currently has its name.
 # Arguments: the image ID; the image name.
 journal_image_import() {
-  local image_id=$1 name=$2 reference previous_digest backup_name
+  local image_id=$1 name=$2 reference previous_digest backup_name status
   [[ ${TRANSACTION_STATE} == open ]] || return 0
   # The ID is journaled too: containerd's CRI plugin adds it as a second name, and podman keeps an unnamed image.
   for reference in "${image_id}" "${name}"; do
-    if ! is_journaled "${reference}" && ! image_digest "${reference}" > /dev/null; then
+    if is_journaled "${reference}"; then
+      continue
+    fi
+    status=0
+    image_digest "${reference}" > /dev/null || status=$?
+    # If a failed query counted as a missing image, a rollback would remove an image that was there before.
+    if ((status == 2)); then
+      fail "the container runtime did not respond to a query for the image ${reference}" \
+        "Check the container runtime's log: journalctl -u containerd -u crio -n 50"
+    elif ((status == 1)); then
       journal_append image "${reference}"
     fi
   done
@@ -112,11 +121,15 @@ RUNTIME_RETRIES_LEFT=40 # Shared by all calls of wait_for_runtime, so that one r
 # Globals: RUNTIME_RETRIES_LEFT
 # Returns: 1 if containerd does not respond in time, or ctr is not installed.
 wait_for_runtime() {
+  local started_at now
   if is_runtime crio; then
     return 0
   fi
+  get_uptime_seconds started_at
   until kube_ctr images list --quiet > /dev/null 2>&1; do
-    if ((RUNTIME_RETRIES_LEFT-- <= 0)) || ! has_command ctr; then
+    # A containerd that hangs makes each attempt last until its time limit.
+    get_uptime_seconds now
+    if ((RUNTIME_RETRIES_LEFT-- <= 0 || now - started_at > COMMAND_TIME_LIMIT)) || ! has_command ctr; then
       return 1
     fi
     sleep 0.5
