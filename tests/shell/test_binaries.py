@@ -155,6 +155,17 @@ def test_changed_binary_fails_health_and_the_printed_remedy_restores_it(member):
 
 
 @pytest.mark.long("a rare problem")
+def test_rerun_of_the_bundle_that_carries_them_repairs_binaries(member):
+    before = describe_host(member)
+    member.path(f"{BINARY_DIR}/ctr").unlink()
+    member.path(f"{BINARY_DIR}/kubelet").chmod(0o644)
+    member.write(f"{BINARY_DIR}/runc", "#!/bin/sh\n# tampered\n")
+    assert "infra0.run -- --ignore edits" in member.execute(HEALTH).stdout
+    member.expect_exit(0, with_binaries(Payload(members=THREE_MEMBERS)), "--ignore", "edits")
+    assert describe_host(member) == before
+
+
+@pytest.mark.long("a rare problem")
 def test_rerun_starts_a_stopped_containerd(member):
     before, pid = describe_host(member), member.read_stub("etcd-pid")
     member.execute("/usr/local/sbin/systemctl", "stop", "containerd.service")

@@ -44,7 +44,7 @@ load_binary_index() {
   done < "${PAYLOAD_DIR}/binaries/PIECES"
 }
 
-# Finds the binaries that are missing on the host or whose content differs from MANIFEST.
+# Finds the binaries that are missing on the host, are not executable, or differ from MANIFEST.
 # Globals: sets OUTDATED_BINARIES; replaces the contents of FILE_ATTRIBUTES.
 find_outdated_binaries() {
   local path checksum
@@ -58,7 +58,7 @@ find_outdated_binaries() {
   cache_file_attributes "${paths[@]/#/"${ROOT}"}"
   for path in "${paths[@]}"; do
     get_file_attribute "${ROOT}${path}" sha256 checksum
-    if [[ ${checksum} != "${ENTRY_SHA[${ENTRY_INDEX[${path}]}]}" ]]; then
+    if [[ ${checksum} != "${ENTRY_SHA[${ENTRY_INDEX[${path}]}]}" ]] || { is_live_system && [[ ! -x ${path} ]]; }; then
       OUTDATED_BINARIES+=("${path}")
     fi
   done
