@@ -158,7 +158,7 @@ def test_store_of_an_earlier_release_takes_the_feature_and_is_then_called_newer(
     version: str, feature: str, workdir: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
     release = OldRelease(tmp_path_factory.mktemp("release"), version)
-    assert release.run(["build", "cluster.yaml"], workdir).returncode == 0
+    release.run(["build", "cluster.yaml"], workdir)
     run_ok(workdir, "build", "cluster.yaml")
     if feature == "encrypted key":
         run_ok(workdir, *ENCRYPT)
@@ -167,5 +167,5 @@ def test_store_of_an_earlier_release_takes_the_feature_and_is_then_called_newer(
         write_pki_spec(workdir, ca=write_pem(workdir / "ca.pem", make_ca("etcd CA", ROOT_CA)))
         run_ok(workdir, "rotate-ca", "cluster.yaml")
         write_pki_spec(workdir)
-    result = release.run(["build", "cluster.yaml"], workdir)
+    (result,) = release.run_all([(workdir, ["build", "cluster.yaml"])])
     assert (result.returncode, "newer bundlegen" in result.stderr) == (4, True), result.stderr
