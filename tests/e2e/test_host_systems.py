@@ -99,6 +99,6 @@ def test_hung_containerd_is_reported_as_a_timeout(running: RunningCluster) -> No
     try:
         result = host.exec(["ctr", "--timeout", "120s", "--timeout", "1s", "images", "list"], check=False, timeout=60)
         assert result.returncode == 1
-        assert "timed out twice" in running.run(change, "infra0", "preflight", expect=11).stderr
+        assert "timed out twice" in running.run(change, "infra0", "preflight", expect=11).stdout
     finally:
         host.exec(["pkill", "-CONT", "--exact", "containerd"])
