@@ -1,9 +1,8 @@
-"""Every command in docs/air-gap.md, from downloading the images to a healthy cluster.
+"""Every command in docs/air-gap.md, from downloading the binaries and images to a healthy cluster on bare hosts.
 
-The connected machine is this one, with a local registry in the test's network namespace that skopeo uses as a mirror.
-A wrapper around this checkout replaces the standalone binary, which the packaging tests cover. The hosts already have
-their packages; tests/shell/test_host_preparation.py covers that step. Finally, the members run the host commands from
-the other pages in ``manual.E2E_PAGES``.
+The connected machine is this one. The test's network namespace has a registry that skopeo uses as a mirror, and a web
+server with the release files. A wrapper around this checkout replaces the standalone binary, which the packaging tests
+cover. Finally, the members run the host commands from the other pages in ``manual.E2E_PAGES``.
 """
 
 from __future__ import annotations
@@ -11,8 +10,9 @@ from __future__ import annotations
 import re
 import shlex
 import subprocess
+import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -22,18 +22,22 @@ from bundlegen import __version__
 from bundlegen.spec.starter import ETCD_TAG
 from tests.e2e.rig import images, machine
 from tests.e2e.rig.binaries import Binaries
-from tests.e2e.rig.host import Host
+from tests.e2e.rig.rootfs import rootfs
 from tests.e2e.rig.session import Session
 from tests.support import manual
 from tests.support.builds import BUNDLEGEN_ARGV
+from tests.support.download_server import list_release_pages
+from tests.support.e2e.bare_hosts import boot_bare_hosts, containerd_archive
 from tests.support.e2e.clusters import BuiltCluster, ClusterHost, copy_bundle_to_host
 
-pytestmark = pytest.mark.long("test_air_gap.py also covers installation from bundled images")
+pytestmark = pytest.mark.long("test_air_gap.py and the tests of bare hosts cover the installation")
 
 
 GUIDE = Path(__file__).parents[2] / "docs" / "air-gap.md"
 BINARY_NAME = f"bundlegen-{__version__}-linux-x86_64"
 UPSTREAM, REGISTRY = "registry.k8s.io", "127.0.0.1:5000"
+MIRROR_PORT = 5001
+CONTAINERD_VERSION = "1.6.20"
 
 
 def read_section_blocks(section: str) -> list[str]:
@@ -84,6 +88,26 @@ def registry_mirror(session: Session, archives: tuple[Path, ...], workdir: Path,
             registry.kill()
 
 
+@pytest.fixture(scope="module")
+def release_mirror(session: Session, workdir: Path, binaries: Binaries) -> Iterator[None]:
+    """Serve the release files under their upstream paths."""
+    paths = {"kubelet": binaries.kubelet, "kubeadm": binaries.kubeadm, "runc": rootfs() / "usr/sbin/runc"}
+    files = {name: path.read_bytes() for name, path in (paths | {"containerd": containerd_archive()}).items()}
+    for url, content in list_release_pages(files, binaries.version, CONTAINERD_VERSION).items():
+        page = workdir / f"mirror{url}"
+        page.parent.mkdir(parents=True, exist_ok=True)
+        page.write_bytes(content)
+    argv = session.entering(
+        [sys.executable, "-m", "http.server", "-b", "127.0.0.1", "-d", workdir / "mirror", str(MIRROR_PORT)]
+    )
+    with subprocess.Popen(argv, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as server:
+        try:
+            session.run(["curl", "-fs", "--retry", "6", "--retry-connrefused", f"http://127.0.0.1:{MIRROR_PORT}/"])
+            yield
+        finally:
+            server.kill()
+
+
 def _push(session: Session, archive: Path, image: str) -> None:
     for attempt in range(20):
         argv = ["skopeo", "copy", "--dest-tls-verify=false", f"docker-archive:{archive}", f"docker://{image}"]
@@ -96,36 +120,35 @@ def _push(session: Session, archive: Path, image: str) -> None:
 
 
 def run_script(session: Session, workdir: Path, script: str) -> str:
-    """Run a script in the working directory, in a network namespace that can reach only the local registry."""
+    """Run a script in the working directory, in a network namespace that can reach only the local servers."""
     environment = {"HOME": str(workdir), "PATH": f"{workdir}:/usr/sbin:/usr/bin:/sbin:/bin", "LC_ALL": "C.UTF-8"}
+    environment |= dict.fromkeys(("KUBERNETES_URL", "GITHUB_URL"), f"http://127.0.0.1:{MIRROR_PORT}")
+    environment["CONTAINERD_VERSION"] = CONTAINERD_VERSION
     return session.run(["sh", "-euc", f"cd {shlex.quote(str(workdir))}\n{script}"], env=environment).stdout
 
 
-@pytest.mark.usefixtures("registry_mirror")
+@pytest.mark.usefixtures("registry_mirror", "release_mirror")
 def test_air_gap_guide_produces_a_healthy_cluster(
-    session: Session, workdir: Path, boot: Callable[..., list[Host]], kubernetes_version: str
+    session: Session, workdir: Path, kubernetes_version: str, request: pytest.FixtureRequest
 ) -> None:
-    _, first, printed = read_section_blocks("1")
-    init_output = run_script(session, workdir, first.replace("bundlegen images cluster.yaml", ""))
-    assert init_output == ""
-    assert run_script(session, workdir, "bundlegen images cluster.yaml") == printed
+    init_command, download_commands = read_section_blocks("1")
+    assert run_script(session, workdir, init_command) == ""
     set_kubernetes_version(workdir / "cluster.yaml", kubernetes_version)
-    run_script(session, workdir, run_script(session, workdir, "bundlegen images cluster.yaml"))
+    run_script(session, workdir, download_commands)
 
     run_script(session, workdir, f"sha256sum {BINARY_NAME} > SHA256SUMS")
     (setup_commands,) = read_section_blocks("2")
     assert run_script(session, workdir, setup_commands) == f"{BINARY_NAME}: OK\nbundlegen {__version__}\n"
 
-    addition, build_commands = read_section_blocks("3")[:2]
-    with (workdir / "cluster.yaml").open("a") as file:
-        file.write(addition)
+    (build_commands,) = read_section_blocks("3")
     assert run_script(session, workdir, build_commands).endswith("out/etcd/create: good\n")
 
     spec = yaml.safe_load((workdir / "cluster.yaml").read_text())
     members = tuple(ClusterHost(host["name"], host["address"]) for host in spec["hosts"])
     cluster = BuiltCluster(spec["name"], workdir, members, 2379)
-    _, install_commands = read_section_blocks("4")
-    hosts = boot(cluster, with_images=False)
+    (install_commands,) = read_section_blocks("4")
+    hosts = list(boot_bare_hosts(session, [(host.name, host.address) for host in members]).values())
+    request.addfinalizer(lambda: session.discard(hosts))
     for host in hosts:
         bundle_path = copy_bundle_to_host(host, cluster.bundle(host.name))
         for line in install_commands.replace("infra0", host.name).splitlines():

@@ -20,6 +20,7 @@ import pytest
 import yaml
 
 from bundlegen.commands import definitions
+from bundlegen.spec.starter import ETCD_TAG, KUBERNETES_VERSION
 from tests.support import records
 from tests.support.builds import (
     BUNDLEGEN_ARGV,
@@ -29,12 +30,15 @@ from tests.support.builds import (
     run_cli_in_process,
     write_spec,
 )
+from tests.support.download_server import serve_downloads
 from tests.support.manual import HOST_KEY_PAGE, PAGES, PRINTED_STEP_PAGES, inline_commands_for, read_code_blocks
 
 # These pages start without a specification, or with one that is not built yet. All others start with a running cluster.
 PAGES_WITHOUT_SPEC = {"README.md", "getting-started.md", "pipeline.md"}
 PAGES_WITH_UNBUILT_SPEC = {"security.md", "golden-images.md"}
 E2E_ONLY_PAGES = {"air-gap.md"}  # It downloads images, so tests/e2e/test_air_gap_guide.py runs it.
+
+ENVIRONMENT_FILE = "environment.json"  # The variables that point the download script at a local server.
 
 # Receipts must be dated after the certificates were issued.
 RECEIPT_TIMES: dict[str, Any] = {"startedAt": "2099-01-01T00:00:00Z", "endedAt": "2099-01-01T00:01:00Z"}
@@ -60,7 +64,7 @@ def list_inline_commands(name: str) -> list[str]:
 
 
 @pytest.fixture(scope="module")
-def workstation(tmp_path_factory: pytest.TempPathFactory) -> Path:
+def workstation(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """Create a directory with the tools and files that the pages assume, but no cluster."""
     directory = tmp_path_factory.mktemp("workstation")
     programs = {
@@ -79,7 +83,12 @@ def workstation(tmp_path_factory: pytest.TempPathFactory) -> Path:
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
     (directory / "allowed_signers").write_text(f"ops@example.net {key.with_suffix('.pub').read_text()}")
     (directory / "snapshot.db").write_bytes(b"page" * 1024 + hashlib.sha256(b"page" * 1024).digest())
-    return directory
+    with serve_downloads(directory) as server:
+        server.publish_stand_ins(make_spec_data()["kubernetesVersion"], containerd_version="1.7.28")
+        server.publish_stand_ins(KUBERNETES_VERSION, containerd_version="2.2.1")
+        server.publish_image("etcd", ETCD_TAG)
+        (directory / ENVIRONMENT_FILE).write_text(json.dumps(server.environment))
+        yield directory
 
 
 @pytest.fixture(scope="module")
@@ -143,6 +152,18 @@ def test_control_plane_page_matches_change_record(running_cluster: Path, tmp_pat
     assert [command for command in commands if command not in record] == []
 
 
+@pytest.mark.long("the commands themselves run in the test above")
+def test_quoted_output_matches_a_new_specification(workstation: Path, tmp_path: Path) -> None:
+    directory = shutil.copytree(workstation, tmp_path / "here")
+    init, download, plan = [text for kind, text in read_code_blocks("getting-started.md") if kind == "sh"][:3]
+    run_commands(directory, init)
+    quoted = {text for name in PAGES for kind, text in read_code_blocks(name) if kind == "text"}
+    assert run_cli_in_process(directory, "images", "cluster.yaml").stdout in quoted
+    run_commands(directory, download)
+    assert (directory / "cluster.yaml").read_text().rpartition("\n\n")[2] in quoted
+    assert run_cli_in_process(directory, *plan.split()[1:]).stdout in quoted
+
+
 def list_pipeline_commands(job: Any) -> Iterator[str]:
     """Yield the commands of a GitLab CI or GitHub Actions pipeline."""
     if isinstance(job, dict):
@@ -161,7 +182,8 @@ def run_commands(directory: Path, text: str) -> str:
                 break
     else:
         overrides = {"HOME": str(directory), "PATH": f"{directory}/bin:/usr/bin:/bin", "GITHUB_STEP_SUMMARY": "summary"}
-        env = make_environment(**overrides, CHECKPOINT_DISABLE="1")
+        mirrors = json.loads((directory / ENVIRONMENT_FILE).read_text())
+        env = make_environment(**(mirrors | overrides), CHECKPOINT_DISABLE="1")
         result = subprocess.run(
             ["bash", "-euc", text], cwd=directory, env=env, capture_output=True, text=True, check=False
         )

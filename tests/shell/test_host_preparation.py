@@ -32,13 +32,17 @@ STUB_COMMANDS = {
 }
 
 
+def read_online_blocks(section):
+    return [block.text for block in read_code_blocks("packages.md", section) if block.kind == "sh online"]
+
+
 def failed_checks(host):
     report = json.loads(host.install(Payload(mode="kubeadm"), "preflight", "--json").stdout)
     return {check["name"] for check in report["checks"] if check["verdict"] == "failed"}
 
 
 def test_new_host_passes_preflight_after_the_documented_commands(host):
-    printed = "".join(block.text for block in read_code_blocks("getting-started.md") if block.kind == "sh online")
+    printed = "".join(read_online_blocks("Debian and Ubuntu"))
     # The sandbox has an older Kubernetes version than the page, so substitute its pause image as the page instructs.
     printed = printed.replace(f"pause:{RELEASES_BY_MINOR[DOCUMENTED_MINOR].pause_tag}/", "pause:3.10/")
     for name, text in STUB_COMMANDS.items():
@@ -70,7 +74,7 @@ def test_distribution_commands_replace_the_key_and_add_the_rpm_repository(host):
         host.write(f"/usr/local/sbin/{name}", f"#!/bin/bash\n{text}\n").chmod(0o755)
     key = host.write("/etc/apt/keyrings/kubernetes.gpg", "expired")
     host.path("/etc/yum.repos.d").mkdir()
-    printed = "".join(block.text for block in read_code_blocks("hosts.md") if block.kind == "sh online")
+    printed = "".join(read_online_blocks("An expired signing key") + read_online_blocks("The RHEL family"))
     result = host.execute("/bin/bash", "-euc", printed, env={"PATH": "/usr/local/sbin:/usr/bin:/bin"})
     assert result.returncode == 0, result.stderr
     assert key.read_text() == "key\n"
@@ -93,9 +97,7 @@ def test_air_gap_commands_download_and_install_packages(host):
         done
         """,
     ).chmod(0o755)
-    download, install, _ = (
-        block.text for block in read_code_blocks("air-gap.md") if block.kind in ("sh online", "sh host")
-    )
+    download, install = read_online_blocks("Hosts without internet access")
     env = {"PATH": "/usr/local/sbin:/usr/bin:/bin"}
     result = host.execute("/bin/bash", "-euc", f"cd /media\n{download}\n{install}", env=env)
     assert result.returncode == 0, result.stderr

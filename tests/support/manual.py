@@ -45,9 +45,12 @@ class Block(NamedTuple):
     text: str
 
 
-def read_code_blocks(name: str) -> Iterator[Block]:
-    """Yield the fenced blocks of a page in order."""
-    for indent, language, qualifier, text in _FENCE.findall(PAGES[name].read_text(encoding="utf-8")):
+def read_code_blocks(name: str, section: str = "") -> Iterator[Block]:
+    """Yield the fenced blocks of a page in order, or only those below the second-level heading ``section``."""
+    page = PAGES[name].read_text(encoding="utf-8")
+    if section:
+        page = page.split(f"\n## {section}\n")[1].partition("\n## ")[0]
+    for indent, language, qualifier, text in _FENCE.findall(page):
         yield Block(f"{language} {qualifier}".strip(), re.sub(f"^{indent}", "", text, flags=re.MULTILINE))
 
 
