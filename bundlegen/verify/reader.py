@@ -197,8 +197,8 @@ def _parse_bundle(
     for number, (size, expected) in enumerate(zip(sizes, checksums, strict=True), start=1):
         stream.seek(position)
         position += size
-        reader = PieceReader(stream, size, file_digest, contents)
         headers_only = bool(known_sha256) and number > 1
+        reader = PieceReader(stream, size, file_digest, contents, headers_only=headers_only)
         paths_before = set(contents.sizes)
         pieces.append(
             PayloadPiece(size, expected, unpack_piece(reader, contents, headers_only=headers_only, save=save))

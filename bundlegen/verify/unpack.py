@@ -23,6 +23,7 @@ from bundlegen.images.contents import Image, ImageError
 from bundlegen.spec.types import Executable
 
 _BLOCK_SIZE: Final = 1 << 20
+_HEADER_READ_SIZE: Final = 4096
 _MAX_NAME_LENGTH: Final = 4096
 _MAX_TAR_MEMBERS: Final = 4096
 _MAX_EXTRA_GZIP_MEMBERS: Final = 8
@@ -87,12 +88,22 @@ class PieceReader:
         size: The compressed size of the piece.
         file_digest: The running hash of the entire file, which this reader also updates.
         contents: The accumulator that enforces the limit on decompressed data.
+        headers_only: Whether only the first tar header will be read, so that reading ahead would be wasted.
 
     Attributes:
         digest: The running hash of the compressed piece.
     """
 
-    def __init__(self, stream: IO[bytes], size: int, file_digest: hashlib._Hash, contents: PayloadContents) -> None:
+    def __init__(
+        self,
+        stream: IO[bytes],
+        size: int,
+        file_digest: hashlib._Hash,
+        contents: PayloadContents,
+        *,
+        headers_only: bool = False,
+    ) -> None:
+        self._read_size = _HEADER_READ_SIZE if headers_only else _BLOCK_SIZE
         self._stream = stream
         self._remaining = size
         self._file_digest = file_digest
@@ -116,7 +127,7 @@ class PieceReader:
 
     def _read_compressed(self) -> bytes:
         """Read and hash the next block of compressed data. Return empty bytes at the end of the piece."""
-        block = self._stream.read(min(_BLOCK_SIZE, self._remaining))
+        block = self._stream.read(min(self._read_size, self._remaining))
         self._remaining -= len(block)
         self.digest.update(block)
         self._file_digest.update(block)

@@ -7,8 +7,7 @@ import statistics
 import subprocess
 from pathlib import Path
 
-from tests.bench.images import write_copies
-from tests.bench.timing import Cost, cost, peak_memory, timed
+from tests.bench.timing import Cost, cost, peak_memory
 from tests.e2e.rig import binaries, machine
 from tests.e2e.rig.kubernetes import UnavailableError
 from tests.e2e.rig.rootfs import rootfs
@@ -17,6 +16,7 @@ from tests.support.builds import BUNDLEGEN_ARGV, make_spec_data, write_spec
 RUNS = 3
 FEW_HOSTS, MANY_HOSTS = 3, 13
 CONTAINERD_FILES = ("bin/containerd", "bin/containerd-shim-runc-v2", "bin/ctr")
+COPY = 'for number in $(seq "$1"); do cp --reflink=never bundle "copy${number}"; sync "copy${number}"; done'
 BUILD = (*BUNDLEGEN_ARGV, "build", "cluster.yaml")
 
 
@@ -47,14 +47,15 @@ def main(work: Path, runs: int = RUNS) -> None:
     for _ in range(runs):
         few.append(cost(BUILD, prepare(FEW_HOSTS)))
         many.append(cost(BUILD, prepare(MANY_HOSTS)))
-        bundle = (directory / "out/prod/create/infra0.run").rename(directory / "out/image.gz")
+        bundle = (directory / "out/prod/create/infra0.run").rename(directory / "out/bundle")
         size = bundle.stat().st_size
-        copies.append(timed(lambda: write_copies(directory / "out", further_hosts)) / further_hosts)
-    small, large = (Cost(*map(statistics.median, zip(*samples, strict=True))) for samples in (few, many))
+        copies.append(cost(["sh", "-ec", COPY, "copy", str(further_hosts)], directory / "out"))
+    small, large, manual = (Cost(*map(statistics.median, zip(*costs, strict=True))) for costs in (few, many, copies))
     print(f"{FEW_HOSTS} hosts with binaries, in bundles of {size >> 20} MiB: {small.wall:.1f} s, CPU {small.cpu:.1f} s")
     print(
         f"  each further host adds {(large.wall - small.wall) / further_hosts:.3f} s, CPU "
-        f"{(large.cpu - small.cpu) / further_hosts:.3f} s; one manual copy takes {statistics.median(copies):.3f} s"
+        f"{(large.cpu - small.cpu) / further_hosts:.3f} s; one manual copy takes "
+        f"{manual.wall / further_hosts:.3f} s, CPU {manual.cpu / further_hosts:.3f} s"
     )
     print(f"  peak memory {peak_memory(BUILD, prepare(FEW_HOSTS)):.0f} MiB (goal 200)", flush=True)
     shutil.rmtree(directory)
