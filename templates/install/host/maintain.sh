@@ -2,6 +2,7 @@
 # The "maintain" verb, which is installed as bundlegen-maintain. It reclaims space in the local member's database.
 
 readonly MAINTENANCE_WAIT_SECONDS=900   # The default for --wait: how long to wait for other members' maintenance.
+readonly MAX_UNCONTESTED_ATTEMPTS=30    # How often to try for the lock while no other member claims it.
 readonly NEARLY_FULL_PERCENT=80         # From this share of the quota, the history is compacted.
 readonly DISARM_BELOW_PERCENT=90        # NOSPACE is cleared once every database is below this share of the quota.
 readonly WORTHWHILE_UNUSED_PERCENT=45   # With --scheduled, at least this share of the database must be unused,
@@ -114,16 +115,23 @@ require_maintainable_member() {
   printf -v "${_result}" '%s' "${_own_id}"
 }
 
-# Acquires the maintenance lock, or exits with EXIT_LOCKED when --wait expires.
+# Acquires the maintenance lock. Exits with EXIT_LOCKED when --wait expires, and with EXIT_UNHEALTHY if etcd keeps
+# failing the requests.
 # Arguments: the local member's ID.
 wait_for_maintenance_lock() {
-  local own_id=$1 started_at now attempt announced_holder='' holder hint='' limit
+  local own_id=$1 started_at now attempt announced_holder='' holder hint='' limit uncontested_attempts=0
   parse_number limit "${WAIT}" "${MAINTENANCE_WAIT_SECONDS}" || true
   get_uptime_seconds started_at
   # The first attempt only makes the claim.
   for ((attempt = 0; ; attempt++)); do
     if try_maintenance_lock "${own_id}"; then
       return 0
+    fi
+    uncontested_attempts=$((uncontested_attempts + 1))
+    if [[ -n ${MAINTENANCE_HOLDER} ]]; then
+      uncontested_attempts=0
+    elif ((uncontested_attempts >= MAX_UNCONTESTED_ATTEMPTS)); then
+      die_maintenance_failed "grant the maintenance lock"
     fi
     if [[ -n ${MAINTENANCE_HOLDER} && ${MAINTENANCE_HOLDER} != "${announced_holder}" ]]; then
       announced_holder=${MAINTENANCE_HOLDER}
