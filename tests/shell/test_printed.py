@@ -61,6 +61,8 @@ def test_inline_commands_succeed(host, tmp_path):
     commands = (
         re.sub("|".join(PLACEHOLDERS), lambda name: PLACEHOLDERS[name[0]], command)
         for command in inline_commands_for("host", *LIVE_HOST_PAGES)
+        # The fake etcd cannot grant the maintenance lock. tests/e2e/test_maintain.py runs this verb.
+        if not command.endswith("-- maintain")
     )
     for command in dict.fromkeys(["sh infra0.run", *commands]):
         run_command(host, command)

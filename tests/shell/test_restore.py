@@ -157,9 +157,10 @@ def test_restart_of_restored_member_requires_quorum_of_the_new_cluster(host):
     pod.write_text(pod.read_text().replace("--snapshot-count=10000", "--snapshot-count=5"))
     host.wait_until(lambda: host.read_stub("etcd-pid") not in ("", pid) and host.is_listening("10.0.0.6", 2379))
     host.set_stub("infra1/mode", "waiting")
-    assert "quorum" in host.expect_refusal(restore_payload(VALID_SNAPSHOT, before=before), "--snapshot", snapshot)
+    arguments = ("--snapshot", snapshot, "--ignore", "edits")
+    assert "quorum" in host.expect_refusal(restore_payload(VALID_SNAPSHOT, before=before), *arguments)
     host.set_stub("infra1/mode", "healthy")
-    run_restore(host, "--snapshot", snapshot, before=before)
+    run_restore(host, *arguments, before=before)
     assert "--snapshot-count=10000" in pod.read_text()
 
 
