@@ -6,7 +6,7 @@
 # POD/CONTAINER (see find_etcd_processes). The lists below begin and end with a space.
 
 EXPECTED_RESTART=no          # How etcd must restart: no, container (in the same Pod), or pod (in a new Pod).
-CA_CHANGES=no                # Whether the installer must restart etcd so that it rereads its CA or a similar file.
+MUST_STOP_ETCD=no            # Whether etcd must be stopped, so that it restarts with a new CA, file or runtime.
 RUNTIME_CHANGES=no           # Whether kubelet switches to a different container runtime.
 ETCD_BEFORE=' '              # The etcd containers that were running before this install or rollback.
 ORIGINAL_ETCD_CONTAINERS=' ' # In a rollback, those that were running before the change that is rolled back.
@@ -32,12 +32,12 @@ record_running_etcd() {
 
 # Determines whether etcd must restart, by comparing the installed files with their backups in ORIGINAL_FILES.
 # Call load_rollback_state first.
-# Globals: EXPECTED_RESTART, CA_CHANGES, RUNTIME_CHANGES
+# Globals: EXPECTED_RESTART, MUST_STOP_ETCD, RUNTIME_CHANGES
 detect_expected_restart() {
   local conf_file=${CONF[STATE_DIR]}/bundle/bundle.conf
   local original_manifest=${ORIGINAL_FILES[${POD_MANIFEST}]-} original_ca=${ORIGINAL_FILES[${CA_FILE}]-}
   EXPECTED_RESTART=no
-  CA_CHANGES=no
+  MUST_STOP_ETCD=no
   RUNTIME_CHANGES=no
   if ! is_live_system || [[ ${original_manifest} == absent ]]; then
     return 0
@@ -52,12 +52,12 @@ detect_expected_restart() {
   fi
   if { [[ -f ${original_ca} ]] && ! is_same_ca "${original_ca}" "${CA_FILE}"; } || has_changed_etcd_file; then
     EXPECTED_RESTART=container
-    CA_CHANGES=yes
+    MUST_STOP_ETCD=yes
   fi
   if [[ -f ${original_manifest} ]] && ! is_same_pod "${original_manifest}" "${POD_MANIFEST}"; then
     # A new Pod rereads all files anyway, so no separate restart is needed.
     EXPECTED_RESTART=pod
-    CA_CHANGES=no
+    MUST_STOP_ETCD=no
   fi
 }
 

@@ -250,9 +250,9 @@ stop_kubelet_and_etcd() {
 # Terminates etcd if its CA or another file that it reads at startup has changed. kubelet restarts it immediately.
 # During a rollback, an etcd that has run since before the change already has the right files and is left running.
 # Globals: ETCD_BEFORE
-restart_etcd_for_new_ca() {
+restart_etcd_if_needed() {
   local index
-  [[ ${CA_CHANGES} == yes ]] || return 0
+  [[ ${MUST_STOP_ETCD} == yes ]] || return 0
   find_etcd_processes
   ETCD_BEFORE+="${ETCD_CONTAINERS[*]} "
   for index in "${!ETCD_PIDS[@]}"; do

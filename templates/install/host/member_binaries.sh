@@ -34,7 +34,7 @@ reload_restored_runtime() {
     return 0
   fi
   # The kubelet that is being replaced must not be the one that starts etcd again. restore_kubelet_state starts it.
-  if [[ ${CA_CHANGES} == yes && ${UNITS_TOUCHED} == yes && -n ${ORIGINAL_FILES["${BINARY_DIR}/kubelet"]-} ]]; then
+  if [[ ${MUST_STOP_ETCD} == yes && ${UNITS_TOUCHED} == yes && -n ${ORIGINAL_FILES["${BINARY_DIR}/kubelet"]-} ]]; then
     control_unit kubelet.service stop || true
   fi
   for path in "${BINARY_DIR}/containerd" "${CONTAINERD_CONFIG}" "${CONTAINERD_UNIT}"; do

@@ -23,7 +23,7 @@ roll_back_journals() {
   if [[ ${MEMBER_HAS_LEFT} == yes ]]; then
     original_manifest=absent
     EXPECTED_RESTART=no
-    CA_CHANGES=no
+    MUST_STOP_ETCD=no
   fi
   if ! can_roll_back_with_quorum; then
     report_rollback_error "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
@@ -56,7 +56,7 @@ roll_back_journals() {
   if [[ ${MEMBER_HAS_LEFT} == yes ]]; then
     move_removed_member_data_aside "${oldest_journal}"
   fi
-  restart_etcd_for_new_ca
+  restart_etcd_if_needed
   # After an error the files are a mix of old and new, so a running kubelet is best left alone.
   if ((ROLLBACK_ERROR_COUNT == 0)) && [[ ${UNITS_TOUCHED} == yes ]]; then
     restore_kubelet_state "${KUBELET_STATE_BEFORE% *}" "${KUBELET_STATE_BEFORE#* }"
@@ -69,15 +69,15 @@ roll_back_journals() {
 # That run cannot work it out again, because some of the files will have been restored already.
 save_restart_decision() {
   local dir=$1
-  write_state_file "${dir}/restart" "${EXPECTED_RESTART} ${CA_CHANGES} ${RUNTIME_CHANGES}${ETCD_BEFORE}"$'\n'
+  write_state_file "${dir}/restart" "${EXPECTED_RESTART} ${MUST_STOP_ETCD} ${RUNTIME_CHANGES}${ETCD_BEFORE}"$'\n'
 }
 
 # Loads what save_restart_decision stored in the given journal directory during an interrupted rollback, if anything.
-# Globals: EXPECTED_RESTART, CA_CHANGES, RUNTIME_CHANGES, ETCD_BEFORE
+# Globals: EXPECTED_RESTART, MUST_STOP_ETCD, RUNTIME_CHANGES, ETCD_BEFORE
 load_restart_decision() {
   local dir=$1 saved_containers=''
   [[ -f ${dir}/restart ]] || return 0
-  read -r EXPECTED_RESTART CA_CHANGES RUNTIME_CHANGES saved_containers < "${dir}/restart"
+  read -r EXPECTED_RESTART MUST_STOP_ETCD RUNTIME_CHANGES saved_containers < "${dir}/restart"
   # The restored Pod may be running already, and must not be mistaken for the one that has to go.
   if [[ ${EXPECTED_RESTART} == pod && -n ${saved_containers} ]]; then
     ETCD_BEFORE=" ${saved_containers} "
