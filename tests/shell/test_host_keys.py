@@ -6,6 +6,7 @@ import shutil
 import pytest
 
 from tests.support.parametrization import LONG
+from tests.support.shell.bare_host import make_bare, with_binaries
 from tests.support.shell.change_payloads import (
     THREE_MEMBERS,
     adopt_payload,
@@ -23,6 +24,7 @@ from tests.support.shell.host_keys import (
     with_host_keys,
 )
 from tests.support.shell.host_state_cache import HostCheckpoint
+from tests.support.shell.operation_scenarios import OPERATION_SCENARIOS
 from tests.support.shell.payload import CLUSTER_STATE_DIR, PKI, Payload
 
 
@@ -151,6 +153,27 @@ def test_adoption_installs_enrolled_keys_and_a_rollback_restores_the_original_on
     assert read_installed_keys(by_hand) == enrolled_keys
     by_hand.expect_exit(0, adoption, "rollback")
     assert read_installed_keys(by_hand) == original_keys
+
+
+@LONG
+@pytest.mark.parametrize("operation", ["add", "replace"])
+def test_new_member_starts_with_its_enrolled_keys(host, operation):
+    prepare, args, _ = OPERATION_SCENARIOS[operation]
+    payload = with_host_keys(prepare(host))
+    enrolled_keys = enroll(host, payload)
+    host.expect_exit(0, with_host_keys(payload, enrolled_keys), *args)
+    assert read_installed_keys(host) == enrolled_keys
+    assert len(read_next_keys(host)) == 4
+
+
+@LONG
+def test_bare_host_enrolls_before_it_has_kubelet_and_containerd(host):
+    make_bare(host)
+    enrollment = with_host_keys(with_binaries(Payload(), carried=False))
+    assert "not ready" not in host.install(enrollment, "enroll", env={"USER_PWD": "/media"}).stderr
+    enrolled_keys = enroll(host, enrollment)
+    host.expect_exit(0, with_host_keys(with_binaries(Payload()), enrolled_keys))
+    assert read_installed_keys(host) == enrolled_keys
 
 
 @LONG
