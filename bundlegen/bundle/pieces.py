@@ -20,7 +20,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from functools import lru_cache, partial
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import Final, NamedTuple
 
 from bundlegen import layout
@@ -208,5 +208,5 @@ def build_tar_header(name: str, size: int, *, is_directory: bool = False) -> byt
 
 def _list_directories(entries: list[BundleEntry]) -> list[str]:
     """Return the sorted payload directories that contain the entries, including intermediate directories."""
-    paths = (PurePosixPath(layout.payload_path(entry.destination)) for entry in entries)
-    return sorted({str(directory) for path in paths for directory in path.parents} - {"."})
+    paths = (layout.payload_path(entry.destination).split("/") for entry in entries)
+    return sorted({"/".join(parts[:depth]) for parts in paths for depth in range(1, len(parts))})

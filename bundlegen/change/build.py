@@ -6,12 +6,13 @@ import os
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import datetime
+from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
 from bundlegen import layout
 from bundlegen.bundle.entry import sha256
-from bundlegen.bundle.stub import make_stub
+from bundlegen.bundle.stub import MakeselfStub, make_stub
 from bundlegen.change import ca_keys, contents, leftovers, legacy_store, preparation, regeneration
 from bundlegen.change.bundles import BundleExtras, render_bundles
 from bundlegen.change.contents import ProgressCallback
@@ -85,7 +86,7 @@ def build_change(
     """
     loaded = preparation.load_spec_and_check_store(spec, request, settings)
     loaded, archives = preparation.read_downloads(loaded)
-    stub = make_stub()
+    stub = _make_shared_stub()
     now = clock.issuing_time(allow_skew=settings.source_date)
     ca_keys.request_first_passphrase(loaded.cluster, settings.pki / loaded.cluster.name)
     with Store.open(settings.pki, loaded.cluster.name) as store:
@@ -145,6 +146,12 @@ def build_change(
     return BuildResult(
         directory, record, issued.issuance_messages, warnings, written, plan, unconfirmed_previous_change=unconfirmed
     )
+
+
+@cache
+def _make_shared_stub() -> MakeselfStub:
+    """Run makeself only once for all specifications of a command. The stub does not depend on the cluster."""
+    return make_stub()
 
 
 def _find_version_to_keep(directory: Path, plan: Plan, history: History, settings: BuildSettings) -> str:
