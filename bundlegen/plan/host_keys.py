@@ -192,6 +192,7 @@ def list_key_warnings(plan: Plan, history: History) -> Iterator[str]:
     if unused := [name for name in unused if name not in rekeyed]:
         yield (
             f"{plan.name} does not use the keys that {_format_names(unused)} enrolled most recently. If no host has "
-            "run a change that creates or renews their certificates, repeat its command with --replace. Otherwise, "
-            f"run: bundlegen renew SPEC {' '.join(unused)}"
+            "run a change that creates or renews their certificates, repeat its command with --replace\n"
+            "Otherwise, for a member that has lost its data, run: bundlegen replace SPEC HOST\n"
+            "For any other host, run: bundlegen renew SPEC HOST"
         )

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import json
 import shutil
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
 from bundlegen.pki.entropy import generate_key
 from bundlegen.pki.validation import parse_private_key
-from tests.support import enrollment
+from tests.support import company_pki, enrollment
 from tests.support.builds import make_spec_data, read_host_bundle, read_tree
 from tests.support.bundle_tampering import BundleEdit, plant_file, replace_in_file
 from tests.support.bundle_verification import repack_bundle
@@ -215,6 +217,44 @@ def test_adopt_certifies_enrolled_keys(tmp_path: Path) -> None:
     cluster.write_spec(pki={**HOST_KEYS, "ca": {"certificate": "ca.crt", "key": "ca.key"}})
     cluster.enroll(*MEMBERS)
     assert list_certified(cluster, cluster.build("adopt")[0]) == [0, 0, 0]
+
+
+@SLOW
+def test_encrypted_intermediate_ca_and_profile_need_the_passphrase_only_to_build(tmp_path: Path) -> None:
+    cluster = EnrolledCluster(tmp_path)
+    ca = company_pki.write_pkcs12(tmp_path / "ca.pfx", company_pki.make_ca("etcd CA", company_pki.ROOT_CA))
+    company_pki.write_private_file(tmp_path / "passphrase", company_pki.PASSPHRASE.encode())
+    cluster.write_spec(pki={**HOST_KEYS, "ca": ca}, profile="cis")
+    cluster.run("enroll", "cluster.yaml")
+    cluster.enroll(*MEMBERS)
+    change, _ = cluster.build("build", "--ca-passphrase-file", "passphrase")
+    cluster.install(change, *MEMBERS)
+    cluster.enroll("infra2")
+    assert list_certified(cluster, cluster.build("renew", "--ca-passphrase-file", "passphrase")[0]) == [1, 1, 2]
+    assert not any(b"PRIVATE KEY-----" in data for data in read_tree(tmp_path).values())
+    cluster.run("audit", "out")
+
+
+@SLOW
+def test_plan_and_verify_work_with_only_the_history(cluster: EnrolledCluster) -> None:
+    cluster.install(get_first_change(cluster), *MEMBERS)
+    for name in ("ca", "hosts"):
+        shutil.rmtree(cluster.directory / "pki/prod" / name)
+    for name in ("store.json", "issued.jsonl"):
+        (cluster.directory / "pki/prod" / name).unlink()
+    cluster.run("verify", "cluster.yaml")
+    cluster.write_spec(etcd={"extraArgs": {"heartbeat-interval": "200"}})
+    assert json.loads(cluster.run("plan", "cluster.yaml", "--json").stdout)["change"] == "2-configure"
+
+
+@SLOW
+def test_renew_after_expiry_needs_no_receipt(cluster: EnrolledCluster) -> None:
+    with patch("bundlegen.system.clock.now", return_value=datetime.now(UTC) + timedelta(days=730)):
+        cluster.run("verify", "cluster.yaml", expect=6)
+        change, warnings = cluster.build("renew")
+        cluster.run("verify", "cluster.yaml")
+    assert list_certified(cluster, change) == [0, 0, 0]
+    assert "current keys of infra0, infra1, infra2 again" in warnings
 
 
 def test_existing_cluster_switches_without_an_enrollment_and_back(tmp_path: Path) -> None:
