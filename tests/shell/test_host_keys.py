@@ -177,6 +177,13 @@ def test_bare_host_enrolls_before_it_has_kubelet_and_containerd(host):
 
 
 @LONG
+def test_enrollment_does_not_report_the_ports_of_the_running_member(member):
+    """enroll.run is built without the store, so it has another cluster token."""
+    result = member.install(with_host_keys(Payload(token="enrollment")), "enroll", env={"USER_PWD": "/media"})
+    assert (result.returncode, result.stderr) == (0, "")
+
+
+@LONG
 def test_enrollment_reports_failed_checks_and_still_writes_the_file(host):
     host.path("/proc/swaps").write_text("Filename Type Size Used Priority\n/dev/zram0 partition 1 0 100\n")
     result = host.install(with_host_keys(Payload()), "enroll", env={"USER_PWD": "/media"})

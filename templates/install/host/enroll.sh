@@ -28,8 +28,14 @@ do_enroll() {
 
 # Runs the preflight checks that depend neither on certificates nor on the other hosts.
 run_enrollment_checks() {
+  local name
   clear_verdicts
-  run_checks "${ENROLLMENT_CHECKS[@]}"
+  for name in "${ENROLLMENT_CHECKS[@]}"; do
+    # A host that already runs etcd may enroll too. enroll.run cannot tell whether that etcd belongs to this cluster.
+    if [[ ${name} != ports || ! -e ${POD_MANIFEST} ]]; then
+      run_checks "${name}"
+    fi
+  done
   # With `binaries` in the specification, the host gets kubelet and the container runtime from its bundle.
   if [[ ${CONF[KUBELET_BINARY]} != /opt/bundlegen/* ]]; then
     run_checks "${ENROLLMENT_SOFTWARE_CHECKS[@]}"
