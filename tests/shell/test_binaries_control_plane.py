@@ -1,0 +1,72 @@
+"""Bundles that bring kubelet and containerd to a bare control plane."""
+
+import hashlib
+import re
+
+import pytest
+
+from bundlegen.bundle.conf import CONTROL_PLANE_KEYS
+from bundlegen.bundle.install_script import build_control_plane_script
+from tests.support.shell.bare_host import BINARY_DIR, describe_host, make_bare, with_binaries
+from tests.support.shell.payload import DROP_IN, GUARD, KUBELET_CONFIG, Payload
+
+pytestmark = pytest.mark.long("test_binaries.py covers the code that members and control planes share")
+
+IGNORED = ("--ignore", "etcd", "--ignore", "forwarding")
+
+
+class ControlPlanePayload(Payload):
+    """A member's payload with the installer and the settings of a control plane."""
+
+    def write(self, directory, *, whole=False):
+        super().write(directory, whole=whole)
+        script, manifest = build_control_plane_script(), directory / "MANIFEST"
+        (directory / "install.sh").write_bytes(script)
+        line = f"{hashlib.sha256(script).hexdigest()} install.sh"
+        manifest.write_text(re.sub(r"\S+ install\.sh", line, manifest.read_text()))
+        return directory
+
+
+def control_plane_payload(conf=None, **edits):
+    payload = with_binaries(ControlPlanePayload(mode="kubeadm", with_image_script=False, conf=conf or {}), **edits)
+    for path in (DROP_IN, KUBELET_CONFIG, GUARD):
+        del payload.files[path]
+    payload.conf = {key.name: payload.conf.get(key.name, key.example) for key in CONTROL_PLANE_KEYS}
+    payload.conf |= {"KIND": "control-plane", "CONTROL_PLANES": "infra0=10.0.0.6"}
+    return payload
+
+
+def test_install_upgrade_rollback_and_uninstall(host):
+    make_bare(host)
+    payload, bare_state = control_plane_payload(), describe_host(host)
+    assert "kubeadm init" in host.expect_exit(0, payload, *IGNORED)
+    installed_state, containerd = describe_host(host), host.read_stub("containerd-running")
+    assert containerd
+    assert "registry.k8s.io/pause:3.10" in host.read_stub("images")
+    assert host.read_stub("enabled") == "enabled\n"
+
+    change = control_plane_payload({"CHANGE": "2-upgrade", "CHANGE_NUMBER": "2"}, containerd="# newer\n")
+    assert "systemctl restart containerd kubelet" in host.expect_exit(0, change, *IGNORED)
+    assert host.path(f"{BINARY_DIR}/containerd").read_text().endswith("# newer\n")
+    assert host.read_stub("containerd-running") == containerd
+    host.expect_exit(0, change, "rollback")
+    assert describe_host(host) == installed_state
+
+    host.expect_exit(0, payload, "uninstall")
+    assert describe_host(host) == bare_state
+
+
+def test_control_plane_with_its_own_kubelet_is_refused(host):
+    make_bare(host)
+    host.write("/usr/local/bin/kubelet")
+    assert host.expect_refusal(control_plane_payload(), *IGNORED) == {"binaries"}
+
+
+def test_killed_install_is_completed_by_the_next_run(host):
+    make_bare(host)
+    payload, bare_state = control_plane_payload(), describe_host(host)
+    assert host.run_with_fault(host.unpack(payload), *IGNORED, at="systemctl start containerd").fault_injected
+    host.expect_exit(0, payload, *IGNORED)
+    assert host.read_stub("containerd-running")
+    host.expect_exit(0, payload, "uninstall")
+    assert describe_host(host) == bare_state
