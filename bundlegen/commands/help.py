@@ -51,7 +51,7 @@ def render_main_help(version: str) -> str:
     """Render the text that ``bundlegen --help`` prints: the commands, general notes and the exit codes."""
     lines = [*_wrap(f"bundlegen {version}: {PROGRAM_SUMMARY}."), "", "Usage:"]
     lines += ["  bundlegen COMMAND ...", "  bundlegen COMMAND --help", "  bundlegen --version", "", "Commands:"]
-    lines += [f"  {name:<14}{definition.summary}" for name, definition in COMMAND_DEFINITIONS.items()]
+    lines += [f"  {name:<16}{definition.summary}" for name, definition in COMMAND_DEFINITIONS.items()]
     lines += [
         "",
         "Results go to standard output. Progress and messages go to standard error.",
