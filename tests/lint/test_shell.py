@@ -7,6 +7,7 @@ import re
 
 import pytest
 
+from bundlegen.binaries.downloads import render_download_script
 from bundlegen.bundle import install_script
 from bundlegen.bundle.render import Renderer
 from bundlegen.spec import load
@@ -67,6 +68,7 @@ def test_every_shell_template_is_linted() -> None:
     commands = {f"{name}.j2" for name in ("apply.sh", "guard.sh", "health-command.sh", "snapshot-command.sh")}
     parts |= {f"control-plane/{name}" for name in install_script.CONTROL_PLANE_PARTS}
     commands |= {"control-plane/join-command.sh.j2", "etcdctl-command.sh.j2", "maintain-command.sh.j2"}
+    commands |= {"binaries/download.sh.j2", "binaries/wrapper.sh.j2"}
     assert shell == parts | commands | {"stub/first.sh", "enroll/select_host.sh"} | packer
     assert packer
 
@@ -86,6 +88,14 @@ def test_stub_prologue_is_posix_shell() -> None:
     text = resources.read_template("stub/first.sh")
     check([*SHELLCHECK, "-"], stdin=text)
     check([*SHFMT, "-ln", "posix"], stdin=text)
+
+
+def test_download_script_and_wrapper_are_posix_shell() -> None:
+    cluster = load.load_spec(ROOT / "examples/three-hosts.yaml").cluster
+    wrapper = Renderer(cluster, "token").render_template("binaries/wrapper.sh.j2", name="ctr")
+    for text in (render_download_script(cluster, "amd64"), wrapper):
+        check([*SHELLCHECK, "-"], stdin=text)
+        check([*SHFMT, "-ln", "posix"], stdin=text)
 
 
 @pytest.mark.parametrize("name", RENDERED)
