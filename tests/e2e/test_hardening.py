@@ -10,9 +10,12 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.conftest import BootHosts
-from tests.e2e.rig.host import Host
-from tests.support.e2e.clusters import BuiltCluster, run_bundle
+from bundlegen.layout import PROFILE_SYSCTL_FILE
+from tests.e2e.rig.binaries import Binaries
+from tests.e2e.rig.host import Host, HostSpec
+from tests.e2e.rig.session import Session
+from tests.support.e2e.bare_hosts import bare_layers, release_spec_fields
+from tests.support.e2e.clusters import BuiltCluster, run_bundle, run_bundlegen
 from tests.support.e2e.image_baking import assert_is_member, bake_host, power_cycle, put_firstboot_bundles
 from tests.support.e2e.restore import copy_snapshot_to_hosts, read_all_keys, run_etcdctl, take_snapshot
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster, install_all
@@ -43,7 +46,7 @@ def assert_compliant_and_healthy(host: Host) -> None:
     ids=["defaults", "rendered manifest and separate WAL"],
 )
 def test_new_host_passes_every_rule_that_the_manual_calls_passed(
-    make_cluster: Callable[..., BuiltCluster], boot: BootHosts, spec: dict[str, object]
+    make_cluster: Callable[..., BuiltCluster], boot: Callable[..., list[Host]], spec: dict[str, object]
 ) -> None:
     assert {rule for rule, result in read_documented_results().items() if result == "Pass"} == EVALUATED_RULES
     cluster = make_cluster("hardened", addresses=["10.0.0.6"], profile="cis", backup={}, **spec)
@@ -69,7 +72,7 @@ def test_new_host_passes_every_rule_that_the_manual_calls_passed(
 
 
 def test_new_host_from_a_golden_image_passes_every_rule(
-    make_cluster: Callable[..., BuiltCluster], boot: BootHosts
+    make_cluster: Callable[..., BuiltCluster], boot: Callable[..., list[Host]]
 ) -> None:
     cluster = make_cluster("cloned", addresses=["10.0.0.6"], profile="cis", build_options=["--base"])
     (host,) = boot(cluster)
@@ -78,6 +81,29 @@ def test_new_host_from_a_golden_image_passes_every_rule(
     power_cycle(host)
     assert_is_member(host)
     assert_compliant_and_healthy(host)
+
+
+def test_new_host_with_carried_binaries_and_its_own_keys_passes_every_rule(
+    make_cluster: Callable[..., BuiltCluster], session: Session, binaries: Binaries, tmp_path: Path
+) -> None:
+    fields = {"profile": "cis", "pki": {"keys": "host"}, **release_spec_fields(binaries, tmp_path)}
+    # The host needs an address of its own, because the host of the previous test may still be running.
+    cluster = make_cluster("combined", addresses=["10.0.0.9"], built_by=lambda *_: None, **fields)
+    (host,) = session.boot([HostSpec("combined", ("10.0.0.9/24",))], bare_layers())
+    try:
+        run_bundlegen(["enroll", "cluster.yaml"], cluster.directory)
+        (script,) = cluster.directory.glob("out/*/*/enroll.run")
+        assert "not ready" not in run_bundle(host, script, "--output", "/root").stderr
+        enrollment = tmp_path / "infra0.enroll.json"
+        enrollment.write_text(host.read(f"/root/{enrollment.name}"))
+        run_bundlegen(["enroll", "cluster.yaml", str(enrollment)], cluster.directory)
+        run_bundlegen(["build", "cluster.yaml"], cluster.directory)
+        run_bundle(host, cluster.bundle(0))
+        assert_compliant_and_healthy(host)
+        run_bundle(host, cluster.bundle(0), "uninstall", "--yes")
+        assert not host.path(PROFILE_SYSCTL_FILE).exists()
+    finally:
+        session.discard([host])
 
 
 @pytest.fixture(scope="module")
