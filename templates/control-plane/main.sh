@@ -80,7 +80,7 @@ install_images_and_files() {
     journal_runtime_dirs
     place_files
     start_containerd
-    control_unit kubelet.service enable --no-reload || fail "cannot enable kubelet" "Run: systemctl enable kubelet"
+    enable_managed_kubelet
     begin_phase images
     import_and_pin_images
   else
@@ -100,6 +100,11 @@ start_containerd() {
   fi
 }
 
+# Makes the bundle's kubelet start at boot. Exits on failure.
+enable_managed_kubelet() {
+  control_unit kubelet.service enable --no-reload || fail "cannot enable kubelet" "Run: systemctl enable kubelet"
+}
+
 # Cleans up after a run that was killed.
 # A pending rollback is finished, a committed transaction is closed, and an uncommitted one is rolled back.
 # Globals:
@@ -117,12 +122,37 @@ recover_interrupted_run() {
     fi
     close_transaction
   elif has_interrupted_transaction; then
-    log_info "An earlier run was interrupted. Rolling it back first."
     truncate_torn_journal_line "${JOURNAL_DIR}"
+    load_rollback_state "${JOURNAL_DIR}"
+    if is_runtime_removed_by_rollback && has_api_server_manifest; then
+      finish_first_install
+      return 0
+    fi
+    log_info "An earlier run was interrupted. Rolling it back first."
     if ! roll_back_and_discard_journals "${JOURNAL_DIR}"; then
       fail "the interrupted run could not be rolled back" "Fix the errors above, then run the bundle again."
     fi
   fi
+}
+
+# Completes an interrupted first install on a host where kubeadm has run since. Rolling it back would stop every Pod and
+# delete kubelet's credentials. Exits on failure.
+finish_first_install() {
+  log_info "An earlier run was interrupted. Finishing it first, because this host has become a control plane since."
+  start_containerd
+  enable_managed_kubelet
+  import_and_pin_images
+  write_journal "${JOURNAL_DIR}" commit || exit "${EXIT_FAILED}"
+  collect_desired_files ''
+  if is_journal_of_this_bundle "${JOURNAL_DIR}" && ! has_missing_files; then
+    # The subshell keeps the journaled paths out of any transaction that follows.
+    (
+      load_journaled_items
+      offer_next_keys
+      write_receipt 0 installed
+    )
+  fi
+  close_transaction
 }
 
 # Imports the bundled images that the container runtime lacks, and pins all of them against garbage collection.

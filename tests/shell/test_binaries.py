@@ -10,6 +10,7 @@ from tests.support.parametrization import LONG
 from tests.support.shell.bare_host import BINARY_DIR, CONTAINERD_UNIT, describe_host, make_bare, with_binaries
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, renew_payload
 from tests.support.shell.members import LOCAL_MEMBER, kill_peers, member_list_json
+from tests.support.shell.operation_scenarios import prepare_add
 from tests.support.shell.payload import HEALTH, BasePayload, Payload
 
 NEW_VERSIONS = {"kubelet": "# newer\n", "containerd": "# newer\n"}
@@ -163,6 +164,39 @@ def test_rerun_of_the_bundle_that_carries_them_repairs_binaries(member):
     assert "infra0.run -- --ignore edits" in member.execute(HEALTH).stdout
     member.expect_exit(0, with_binaries(Payload(members=THREE_MEMBERS)), "--ignore", "edits")
     assert describe_host(member) == before
+
+
+@pytest.mark.long("a rare problem")
+def test_rerun_on_an_added_member_repairs_a_binary_only_with_a_spare_member(host):
+    payload = with_binaries(prepare_add(host))
+    make_bare(host)
+    host.expect_exit(0, payload)
+    before, options = describe_host(host), ("--ignore", "edits", "--wait", "10")
+    host.write(f"{BINARY_DIR}/runc", "#!/bin/sh\n# tampered\n")
+    host.expect_exit(0, payload, *options)
+    assert describe_host(host) == before
+    host.write(f"{BINARY_DIR}/runc", "#!/bin/sh\n# tampered\n")
+    kill_peers(host, "infra1")
+    assert "quorum" in host.expect_refusal(payload, *options)
+
+
+@pytest.mark.long("a rare problem")
+def test_deleted_containerd_unit_is_repaired_and_the_rollback_of_the_repair_keeps_kubelet(member):
+    payload, before = with_binaries(Payload(members=THREE_MEMBERS)), describe_host(member)
+    member.path(CONTAINERD_UNIT).unlink()
+    member.expect_exit(0, payload)
+    assert describe_host(member) == before
+    member.expect_exit(0, payload, "rollback")
+    assert (member.read_stub("enabled"), member.read_stub("active")) == ("enabled\n", "active\n")
+
+
+@pytest.mark.long("it matters only after a power cut")
+def test_rollback_flushes_the_file_system_of_the_binaries(member):
+    change = binary_change(ctr="# newer\n")
+    member.expect_exit(0, change)
+    member.write("/usr/local/sbin/sync", '#!/bin/sh\necho "$*" >> /var/stub/flushes\n').chmod(0o755)
+    member.expect_exit(0, change, "rollback")
+    assert re.search(rf"^-f -- .* {BINARY_DIR}( |$)", member.read_stub("flushes"), re.MULTILINE)
 
 
 @pytest.mark.long("a rare problem")

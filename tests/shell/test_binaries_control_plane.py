@@ -70,3 +70,17 @@ def test_killed_install_is_completed_by_the_next_run(host):
     assert host.read_stub("containerd-running")
     host.expect_exit(0, payload, "uninstall")
     assert describe_host(host) == bare_state
+
+
+def test_killed_install_is_not_rolled_back_after_kubeadm_has_run(host):
+    make_bare(host)
+    payload = control_plane_payload()
+    assert host.run_with_fault(host.unpack(payload), *IGNORED, at="systemctl enable --no-reload kubelet").fault_injected
+    key = host.write("/var/lib/kubelet/pki/kubelet-client-current.pem", "written by kubelet\n")
+    host.write("/etc/kubernetes/manifests/kube-apiserver.yaml", "    - --etcd-servers=https://10.0.0.6:2379\n")
+    result = host.install(payload, *IGNORED)
+    assert key.exists()
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert host.read_stub("enabled") == "enabled\n"
+    assert "registry.k8s.io/pause:3.10" in host.read_stub("images")
+    assert len(host.receipts()) == 1

@@ -50,6 +50,13 @@ is_written_by_bundlegen() {
   [[ ${INSTALLATION_HISTORY} == *" ${path}"$'\n'* ]] || has_known_content "${path}"
 }
 
+# Tests whether a file that bundlegen installed has since been deleted. Call load_installation_history first.
+# Arguments: absolute path, without the --root prefix.
+is_installed_file_missing() {
+  local path=$1
+  [[ ! -e ${ROOT}${path} && ! -L ${ROOT}${path} && ${INSTALLATION_HISTORY} == *" ${path}"$'\n'* ]]
+}
+
 # Fails the current check if the host has a kubelet or containerd that bundlegen did not install, or another file in the
 # place of a wrapper. Packages that were added after the install only cause a warning, because they are not used.
 report_foreign_runtime() {
@@ -64,7 +71,7 @@ report_foreign_runtime() {
       own_files+=" ${path}"
     fi
   done
-  if is_written_by_bundlegen "${CONTAINERD_UNIT}"; then
+  if is_written_by_bundlegen "${CONTAINERD_UNIT}" || is_installed_file_missing "${CONTAINERD_UNIT}"; then
     if [[ -n ${own_files} ]]; then
       warn_check "this host also has a kubelet or containerd that bundlegen did not install:${own_files}" \
         "Remove those packages. Upgrading them would restart the services without a quorum check."

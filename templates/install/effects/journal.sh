@@ -110,10 +110,14 @@ archive_journal() {
 discard_journals() {
   # A control plane has no data directory.
   local dir data_dir=${CONF[DATA_DIR]-}
-  local -a existing_dirs=()
+  local -a existing_dirs=() runtime_dirs=()
+  if has_managed_binaries; then
+    runtime_dirs=("${ROOT}/opt" "${ROOT}${BINARY_DIR}")
+  fi
   # The restored files may be on other file systems, and must reach the disk before their journal is gone.
   # The sync of uutils coreutils flushes nothing if one of its operands is missing.
-  for dir in "${ROOT}"{/etc,/usr,/var/lib,"${data_dir}","${data_dir%/*}/","${LOCAL_WAL_DIR%/*}/"}; do
+  for dir in "${ROOT}"{/etc,/usr,/var/lib,"${data_dir}","${data_dir%/*}/","${LOCAL_WAL_DIR%/*}/"} \
+    "${runtime_dirs[@]}"; do
     if [[ -d ${dir} ]]; then
       existing_dirs+=("${dir}")
     fi

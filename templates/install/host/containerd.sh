@@ -11,7 +11,8 @@ readonly RUNTIME_PLUGIN_DIRS=(
 journal_runtime_dirs() {
   local dir
   local -a entries=()
-  if ! has_managed_binaries || [[ -e ${CONTAINERD_UNIT} ]] || has_journal_entry "${JOURNAL_DIR}" runtime; then
+  if ! has_managed_binaries || [[ -e ${CONTAINERD_UNIT} || -e ${HOST_STATE_DIR}/bundle/MANIFEST ]] \
+    || has_journal_entry "${JOURNAL_DIR}" runtime; then
     return 0
   fi
   for dir in "${RUNTIME_PLUGIN_DIRS[@]}" "${RUNTIME_STATE_DIRS[@]}"; do
@@ -63,8 +64,10 @@ run_containerd() {
 }
 
 # Tests whether the loaded journals installed containerd, so that their rollback leaves the host without a runtime.
+# A later run that only put back a deleted unit file does not count.
 is_runtime_removed_by_rollback() {
-  is_live_system && [[ ${ORIGINAL_FILES[${CONTAINERD_UNIT}]-} == absent ]]
+  is_live_system && [[ ${ORIGINAL_FILES[${CONTAINERD_UNIT}]-} == absent ]] \
+    && [[ ${ORIGINAL_FILES["${CONF[STATE_DIR]}/bundle/MANIFEST"]-} == absent ]]
 }
 
 # Stops and disables kubelet, its containers and containerd, before a rollback removes their files.

@@ -120,6 +120,9 @@ select_task() {
   if can_reinstate_member; then
     IS_RETURNING_MEMBER=yes
     TASK=create
+  elif [[ ${TASK} == join ]] && has_managed_binaries && is_live_system && has_wal && is_replacement_complete; then
+    # Repairing a binary restarts etcd, and `join` has neither that step nor the quorum check.
+    TASK=configure
   fi
   select_replace_task
 }
