@@ -141,10 +141,13 @@ def _describe_choice_error(path: FieldPath, value: Any, raw_text: str) -> tuple[
     """Return the message and hint for a value that is not one of the field's choices."""
     model = _get_section_model(path[:-1])
     info = model.model_fields[field_names_by_alias(model)[str(path[-1])]]
-    choices = [str(choice) for choice in get_args(info.annotation)]
+    # An optional field is a union of a Literal and None.
+    arguments = [argument for argument in get_args(info.annotation) if argument is not type(None)]
+    choices = [str(choice) for argument in arguments for choice in get_args(argument) or (argument,)]
     suggestion = find_closest_match(value, choices) if isinstance(value, str) else ""
     text = quote_for_message(value) if isinstance(value, str) else raw_text or _describe_type(value)
-    hint = f"did you mean {suggestion}?" if suggestion else f"default: {info.default}"
+    fallback = "correct it, or remove the line" if info.default is None else f"default: {info.default}"
+    hint = f"did you mean {suggestion}?" if suggestion else fallback
     return f"{text} is not one of {', '.join(choices)}", hint
 
 

@@ -102,3 +102,9 @@ def test_compliant_overrides_take_precedence() -> None:
 def test_adding_the_profile_changes_only_settings() -> None:
     differences = diff_specs(parse_spec(minimal_spec_data()), parse_spec(minimal_spec_data(profile="cis")))
     assert {item.field: item.kind for item in differences} == {"kubelet.configFile": "setting", "profile": "setting"}
+
+
+@pytest.mark.parametrize(("value", "hint"), [("CIS", "did you mean cis?"), ("stig", "correct it, or remove the line")])
+def test_unknown_profile_is_rejected_with_the_valid_name(value: str, hint: str) -> None:
+    (problem,) = validate_spec(minimal_spec_data(profile=value)).problems
+    assert (problem.message, problem.hint) == (f'"{value}" is not one of cis', hint)
