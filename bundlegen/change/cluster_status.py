@@ -23,7 +23,7 @@ from bundlegen.plan.operations import registry
 from bundlegen.record.status import ClusterStatus, HostStatus
 from bundlegen.spec.model import AnyHostSpec, Cluster
 from bundlegen.store import authorities, generated_ca, history_file, key_pairs, ledger, store_json
-from bundlegen.store.discovery import is_store
+from bundlegen.store.discovery import has_enrollments, is_store
 from bundlegen.store.entries import HistoryEntry, ReceiptEntry
 from bundlegen.store.history import History
 from bundlegen.store.private_files import LEDGER_FILE, STORE_JSON, read_private_file, require_private_dir
@@ -49,6 +49,8 @@ def _read_status(store: Path, name: str) -> ClusterStatus:
         raise StoreError(f"there is no store in {store}", hint="use --pki to select the directory that contains it")
     require_private_dir(store)
     if not is_store(store):
+        if has_enrollments(store):
+            return ClusterStatus(name, first_change_command="build")
         raise StoreError(f"{store} has no changes yet", hint="build the first change: bundlegen build SPEC")
     history = history_file.load_history(store)
     info = store_json.load_store_info(store / STORE_JSON, name)

@@ -136,6 +136,9 @@ def _validate_file(name: str, content: bytes, cluster: Cluster, hosts: dict[str,
 
 
 def _parse_enrollment(content: bytes) -> Enrollment:
+    if content.startswith(b"#!"):
+        hint = f"run {layout.ENROLL_SCRIPT} on each host, and import the HOST{layout.ENROLLMENT_SUFFIX} that it writes"
+        raise _RefusedFileError("is a script, not an enrollment file", hint=hint)
     if len(content) > MAX_ENROLLMENT_BYTES:
         raise _RefusedFileError("is too large for an enrollment file", hint=_COPY_HINT)
     try:

@@ -207,6 +207,9 @@ def _list_build_steps(hosts: Sequence[EnrollHostOutput], history: History, argum
         if members := [name for name in again if name in history.latest.members_by_name]:
             lines.append("If a member's machine was replaced or its address has changed, run this instead:")
             lines.append(f"  {format_spec_command(arguments, 'replace', members[0])}")
+        if history.latest.operation == "create" and not history.hosts_that_ran(history.latest):
+            lines.append("If the cluster is not installed yet, rebuild its bundles instead:")
+            lines.append(f"  {format_spec_command(arguments, 'build', '--replace')}")
         enrolled = [name for name in enrolled if name not in existing]
     if enrolled:
         lines += ["", "Then build the bundles:", f"  {format_spec_command(arguments, 'build')}"]

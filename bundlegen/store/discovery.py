@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
+from bundlegen.errors import StoreError
 from bundlegen.store import history_file, key_pairs
 from bundlegen.store.private_files import LEDGER_FILE, STORE_JSON, require_secure_pki_root, translate_os_errors
 
@@ -22,7 +23,7 @@ def list_stores(pki: Path) -> tuple[tuple[str, ...], tuple[str, ...]]:
     with translate_os_errors("read", pki):
         names = sorted(path.name for path in pki.iterdir())
     require_secure_pki_root(pki)
-    stores = tuple(name for name in names if is_store(pki / name))
+    stores = tuple(name for name in names if is_store(pki / name) or has_enrollments(pki / name))
     return stores, tuple(name for name in names if name not in stores)
 
 
@@ -39,4 +40,12 @@ def is_store(path: Path) -> bool:
     except PermissionError:
         return True
     except OSError:
+        return False
+
+
+def has_enrollments(path: Path) -> bool:
+    """Return whether ``path`` has a readable history with the public keys of at least one host."""
+    try:
+        return path.is_dir() and bool(history_file.load_history(path).key_offers)
+    except (OSError, StoreError):
         return False

@@ -169,3 +169,35 @@ def test_retired_key_cannot_sign_next_keys(cluster: EnrolledCluster) -> None:
         cluster.run("reconcile", str(change), "forged.json", "--pki", "pki", expect=6)
     status = json.loads(cluster.run("status", "--json").stdout)["clusters"][0]["hosts"][1]
     assert status["nextKeyFingerprint"] is None
+
+
+def test_status_of_a_cluster_with_only_enrollments_recommends_the_first_build(tmp_path: Path) -> None:
+    cluster = EnrolledCluster(tmp_path)
+    cluster.write_spec()
+    cluster.enroll("infra0")
+    for names in ((), ("prod",)):
+        result = cluster.run("status", *names)
+        assert "prod: the cluster has no changes yet" in result.stdout
+        assert "bundlegen build SPEC" in result.stdout
+        assert result.stderr == ""
+
+
+def test_importing_the_script_is_refused_with_the_missing_step(cluster: EnrolledCluster) -> None:
+    cluster.run("enroll", "cluster.yaml")
+    error = cluster.run("enroll", "cluster.yaml", "out/prod/enroll/enroll.run", expect=6).stderr
+    assert "is a script, not an enrollment file (run enroll.run on each host" in error
+
+
+def test_second_enrollment_before_the_first_install_recommends_a_rebuild(tmp_path: Path) -> None:
+    cluster = EnrolledCluster(tmp_path)
+    cluster.write_spec()
+    cluster.enroll(*MEMBERS)
+    cluster.build()
+    cluster.enroll("infra0")
+    assert "  bundlegen build cluster.yaml --replace\n" in cluster.run("enroll", "cluster.yaml", "drive").stdout
+    change, _ = cluster.build("build", "--replace")
+    assert cluster.find_certified(change, "infra0") == 1
+
+    cluster.install(change, *MEMBERS)
+    cluster.enroll("infra0")
+    assert "--replace" not in cluster.run("enroll", "cluster.yaml", "drive/infra0.enroll.json").stdout
