@@ -27,6 +27,12 @@ def run(arguments: Arguments, console: Console) -> int:
             + format_command("build", "cluster.yaml", pki=arguments.pki)
         )
     lines = [f"Encrypted {path}" for path in result.encrypted]
-    lines.append("Back up the store again. Earlier backups are not protected by the new passphrase.")
+    if result.is_passphrase_unchanged:
+        console.warn(
+            "the CA key already had this passphrase. To change it with a passphrase file, put the new passphrase on "
+            "the first line and the current one on the second"
+        )
+    else:
+        lines.append("Back up the store again. Earlier backups are not protected by the new passphrase.")
     console.print_summary("\n".join(lines))
     return EXIT_OK

@@ -26,11 +26,13 @@ class EncryptionResult(NamedTuple):
         encrypted: The key files that now have the new passphrase.
         skipped: The key files of retired CAs that keep an earlier passphrase, because it was not given.
         latest_change: The latest change of the cluster, if any.
+        is_passphrase_unchanged: Whether the keys of the active CAs already had the new passphrase.
     """
 
     encrypted: tuple[Path, ...]
     skipped: tuple[Path, ...]
     latest_change: HistoryEntry | None
+    is_passphrase_unchanged: bool
 
 
 def encrypt_ca_keys(pki: Path, name: str) -> EncryptionResult:
@@ -63,6 +65,10 @@ def encrypt_ca_keys(pki: Path, name: str) -> EncryptionResult:
             if not ca.is_encrypted or history.latest is None or ca.fingerprint in history.latest.cas
         }
         passphrase = get_passphrases().choose_new()
+        is_unchanged = bool(keys) and all(
+            cas[directory].is_encrypted and generated_ca.decrypt_ca_key(directory)[1] == passphrase
+            for directory in keys
+        )
         # A retired CA is often one whose passphrase was lost, so it must not block the others.
         for directory in cas.keys() - keys.keys():
             with suppress(StoreError):
@@ -75,7 +81,7 @@ def encrypt_ca_keys(pki: Path, name: str) -> EncryptionResult:
         for path, content in contents.items():
             replace_private_file(path, content)
     skipped = tuple(directory / KEY_FILE for directory in cas if directory not in keys)
-    return EncryptionResult(tuple(contents), skipped, history.latest)
+    return EncryptionResult(tuple(contents), skipped, history.latest, is_unchanged)
 
 
 def _load_generated_cas(store: Path) -> dict[Path, Authority]:

@@ -78,6 +78,15 @@ def test_rotated_ca_is_encrypted_too_and_the_passphrase_can_be_changed(workdir: 
     assert [decrypt_with_openssl(workdir, name, "other") for name in ("ca", "ca-2")] == keys
 
 
+def test_passphrase_file_in_the_wrong_order_warns_that_the_passphrase_is_unchanged(workdir: Path) -> None:
+    run_ok(workdir, *CREATE_ENCRYPTED)
+    command = ("encrypt-ca-key", "prod", "--ca-passphrase-file")
+    write_private_file(workdir / "reversed", f"{PASSPHRASE}\nanother passphrase\n")
+    assert "already had this passphrase" in run_ok(workdir, *command, "reversed")
+    write_private_file(workdir / "both", f"another passphrase\n{PASSPHRASE}\n")
+    assert "already had this passphrase" not in run_ok(workdir, *command, "both")
+
+
 def test_lost_passphrase_is_overcome_by_an_immediate_rotation(workdir: Path) -> None:
     run_ok(workdir, *CREATE_ENCRYPTED)
     other = ("--ca-passphrase-file", "other")
