@@ -18,6 +18,8 @@ def run(arguments: Arguments, console: Console) -> int:
     else:
         write_new_file(arguments.file, text)
         console.info(f"wrote {arguments.file}; next: {format_command('build', quote_path(arguments.file))}")
+        downloads = format_command("downloads", quote_path(arguments.file))
+        console.info(f"if the hosts have no kubelet and containerd, first run the script from: {downloads}")
     if arguments.name is None:
         console.info(f"the cluster is named {DEFAULT_CLUSTER_NAME}; use --name to give each cluster a unique name")
     return EXIT_OK

@@ -52,7 +52,11 @@ def test_init_accepts_output_option_of_release_0_1(capsys: pytest.CaptureFixture
 
 def test_init_refuses_existing_or_unwritable_file(capsys: pytest.CaptureFixture[str], tmp_path: Path) -> None:
     assert call_main(["init", *HOSTS, "--file", "cluster.yaml", "--name", "prod-etcd"]) == 0
-    assert capsys.readouterr().err == "bundlegen: wrote cluster.yaml; next: bundlegen build cluster.yaml\n"
+    assert capsys.readouterr().err == (
+        "bundlegen: wrote cluster.yaml; next: bundlegen build cluster.yaml\n"
+        "bundlegen: if the hosts have no kubelet and containerd, first run the script from: "
+        "bundlegen downloads cluster.yaml\n"
+    )
     text = (tmp_path / "cluster.yaml").read_text()
     assert "\nname: prod-etcd\n" in text
     assert call_main(["init", *HOSTS, "--file", "cluster.yaml"]) == 4
