@@ -2,7 +2,7 @@
 .DEFAULT_GOAL := help
 PYTEST := .venv/bin/python -m pytest
 
-.PHONY: help setup demo test test-long test-fresh e2e bench lint fmt wheel dist dist-oldest clean
+.PHONY: help setup demo test test-long test-vm test-fresh e2e bench lint fmt wheel dist dist-oldest clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "make %-11s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -18,11 +18,15 @@ test: ## run all tests except those marked long
 	@.ci/setup test
 	@.ci/test
 
-test-long: ## run all tests, then the end-to-end tests with older Kubernetes versions (before a release)
+test-long: ## run all tests but test-vm, then the end-to-end tests with older Kubernetes versions (before a release)
 	@.ci/setup test
 	@.ci/test --long
 	BUNDLEGEN_E2E_KUBERNETES_VERSION=v1.31.4 $(MAKE) e2e
 	BUNDLEGEN_E2E_KUBERNETES_VERSION=v1.22.4 $(MAKE) e2e
+
+test-vm: ## run the tests on a real kernel in QEMU (needs root; slow without KVM)
+	@.ci/setup vm
+	$(PYTEST) --exitfirst --verbose --durations=0 -o faulthandler_timeout=0 tests/vm
 
 test-fresh: ## run make demo and make test in minimal Debian 12 and 13 systems (needs root; takes an hour)
 	@.ci/fresh
