@@ -294,3 +294,15 @@ def test_killed_upgrade_is_rolled_back_or_resumed(member):
         kill_at(member, change, step, "rollback")
     member.expect_exit(0, change, "rollback")
     assert describe_host(member) == before
+
+
+@pytest.mark.long("a rare problem")
+def test_uninstalled_member_returns_with_a_bundle_without_binaries_after_the_printed_remedy(member):
+    renewal = with_binaries(renew_payload(members=THREE_MEMBERS), carried=False)
+    member.expect_exit(0, renewal)
+    member.execute("/bin/cp", "-r", BINARY_DIR, "/root/copies")
+    member.expect_exit(0, renewal, "uninstall")
+    for remedy in re.findall(r"echo .*", member.expect_exit(11, renewal)):
+        assert member.execute("/bin/sh", "-c", f"cd /root/copies && {remedy}").returncode == 0
+    member.expect_exit(0, renewal)
+    assert is_running_installed_containerd(member)

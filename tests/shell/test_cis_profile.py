@@ -103,3 +103,14 @@ def test_conflicting_kernel_parameter_fails_preflight_until_the_hint_is_followed
     assert host.execute("/bin/bash", "-c", check["hint"].partition(": ")[2]).returncode == 0
     assert host.path("/etc/sysctl.conf").read_text() == "kernel.panic_on_oops = 1\n#kernel.panic = 60\n"
     host.expect_exit(0, with_profile(Payload()), "preflight")
+
+
+@pytest.mark.long("a rare configuration")
+def test_preflight_without_root_skips_an_unreadable_sysctl_file(host):
+    host.write("/etc/sysctl.conf", "").chmod(0o600)
+    directory = host.unpack(with_profile(Payload()))
+    host.execute("/bin/chown", "-R", "nobody", directory)
+    as_nobody = ("/usr/bin/setpriv", "--reuid=nobody", "--clear-groups", "/bin/bash", "-p", f"{directory}/install.sh")
+    result = host.execute(*as_nobody, "preflight", "--json")
+    assert result.returncode == 11, result.stderr
+    assert read_profile_verdicts(result)

@@ -62,7 +62,8 @@ warn_about_etcd_login() {
 report_conflicting_kernel_parameters() {
   local file line name setting
   for file in /{etc,run,usr/local/lib,usr/lib}/sysctl.d/*.conf /etc/sysctl.conf; do
-    [[ -f ${file} && (${file} == /etc/sysctl.conf || ${file##*/} > ${PROFILE_SYSCTL_FILE##*/}) ]] || continue
+    [[ -f ${file} && -r ${file} ]] || continue
+    [[ ${file} == /etc/sysctl.conf || ${file##*/} > ${PROFILE_SYSCTL_FILE##*/} ]] || continue
     while IFS= read -r line || [[ -n ${line} ]]; do
       line=${line//[[:space:]]/}
       line=${line#-}
