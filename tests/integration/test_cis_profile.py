@@ -36,3 +36,12 @@ def test_adopt_refuses_the_profile(tmp_path):
     assert result.returncode != 0
     assert "remove profile for the adoption" in result.stderr
     assert not (tmp_path / "out").exists()
+
+
+def test_record_does_not_say_that_etcd_keeps_running_when_the_profile_restarts_it(tmp_path):
+    build(tmp_path)
+    build(tmp_path, profile="cis")
+    lines = (tmp_path / "out/prod/2-configure/CHANGE.md").read_text().splitlines()
+    (restarts,) = (line for line in lines if line.startswith("| Restarts |"))
+    assert "infra2: kubelet restarts. On infra0, infra1 and infra2: etcd restarts in a new Pod" in restarts
+    assert not [line for line in lines if "etcd keeps running" in line and "etcd restarts" in line]
