@@ -16,7 +16,19 @@ import time
 from pathlib import Path
 
 from bundlegen.verify import reader
-from tests.bench import binaries, enrolled_sites, growth, hosts, images, installer, one_file, sites, snapshots, stores
+from tests.bench import (
+    bare_host,
+    binaries,
+    enrolled_sites,
+    growth,
+    hosts,
+    images,
+    installer,
+    one_file,
+    sites,
+    snapshots,
+    stores,
+)
 from tests.bench.timing import Cost, cost, peak_memory, run, spread, timed
 from tests.support.builds import BUNDLEGEN_ARGV, make_spec_data, write_spec
 
@@ -50,6 +62,7 @@ def main() -> int:
         binaries.main(work)
         installer.main(work)
         hosts.main(work)
+        bare_host.main(work)
         snapshots.main(work)
         measure_phases()
     return 0
