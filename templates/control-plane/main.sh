@@ -117,8 +117,7 @@ recover_interrupted_run() {
   elif has_journal_entry "${JOURNAL_DIR}" commit; then
     # Without a receipt, the workstation would never learn this host's next keys.
     if uses_host_keys && is_journal_of_this_bundle "${JOURNAL_DIR}"; then
-      offer_next_keys
-      write_receipt 0 installed
+      write_missing_receipt
     fi
     close_transaction
   elif has_interrupted_transaction; then
@@ -145,14 +144,19 @@ finish_first_install() {
   write_journal "${JOURNAL_DIR}" commit || exit "${EXIT_FAILED}"
   collect_desired_files ''
   if is_journal_of_this_bundle "${JOURNAL_DIR}" && ! has_missing_files; then
-    # The subshell keeps the journaled paths out of any transaction that follows.
-    (
-      load_journaled_items
-      offer_next_keys
-      write_receipt 0 installed
-    )
+    write_missing_receipt
   fi
   close_transaction
+}
+
+# Writes the receipt of the committed install in JOURNAL_DIR, which an earlier run did not get to.
+write_missing_receipt() {
+  # The subshell keeps the journaled paths out of any transaction that follows.
+  (
+    load_journaled_items
+    offer_next_keys
+    write_receipt 0 installed
+  )
 }
 
 # Imports the bundled images that the container runtime lacks, and pins all of them against garbage collection.

@@ -306,3 +306,11 @@ def test_uninstalled_member_returns_with_a_bundle_without_binaries_after_the_pri
         assert member.execute("/bin/sh", "-c", f"cd /root/copies && {remedy}").returncode == 0
     member.expect_exit(0, renewal)
     assert is_running_installed_containerd(member)
+
+
+@pytest.mark.long("/opt is rarely writable by other users")
+def test_install_refuses_a_binary_directory_of_another_user(bare):
+    bare.write(f"{BINARY_DIR}/stat", "#!/bin/sh\n: > /var/stub/planted\n").chmod(0o755)
+    bare.execute("/bin/chown", "-R", "1000", BINARY_DIR)
+    assert f"{BINARY_DIR} does not belong to root" in bare.expect_exit(11, with_binaries(Payload()))
+    assert not bare.path("/var/stub/planted").exists()

@@ -32,6 +32,7 @@ load_binary_index() {
   local line path pattern='^([a-z0-9-]+) (0|[1-9][0-9]{0,14}) ([1-9][0-9]{0,14}) [0-9a-f]{64} ([1-9][0-9]{0,14})$'
   has_managed_binaries || return 0
   if is_live_system; then
+    require_root_owned_binary_dir
     PATH=${BINARY_DIR}:${PATH}
   fi
   [[ -f ${PAYLOAD_DIR}/binaries/PIECES ]] || return 0
@@ -42,6 +43,18 @@ load_binary_index() {
     BINARY_PIECE_SIZE[${path}]=${BASH_REMATCH[3]}
     BINARY_SIZE[${path}]=${BASH_REMATCH[4]}
   done < "${PAYLOAD_DIR}/binaries/PIECES"
+}
+
+# Exits if another user owns the directory of the binaries, because root would run any command that is planted there.
+require_root_owned_binary_dir() {
+  local dir
+  ((EUID == 0)) || return 0
+  for dir in "${BINARY_DIR%/*}" "${BINARY_DIR}"; do
+    if [[ -e ${dir} && ! -O ${dir} ]]; then
+      refuse "${dir} does not belong to root" \
+        "Find out who created or changed it. If you trust its contents, run: chown -R root: ${dir}"
+    fi
+  done
 }
 
 # Finds the binaries that are missing on the host, are not executable, or differ from MANIFEST.

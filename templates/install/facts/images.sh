@@ -79,7 +79,10 @@ image_digest() {
   if is_runtime crio; then
     digest=sha256:$(run_with_time_limit "${COMMAND_TIME_LIMIT}" podman image inspect --format '{{.Id}}' "${name}" \
       2> /dev/null) || status=$?
-    ((status != TIMEOUT_STATUS)) || return 2
+    # A podman that ignores SIGTERM at its time limit is killed, which gives a status above 128.
+    if ((status == TIMEOUT_STATUS || status > 128)); then
+      return 2
+    fi
     ((status == 0)) || return 1
   else
     # The first line holds the column headings.
