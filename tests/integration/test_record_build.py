@@ -19,7 +19,7 @@ from bundlegen.record.files import load_change_record as read_change
 from bundlegen.record.runbook import format_checksum_command
 from tests.support.cli import run_bundlegen
 
-PART_SIZE = 20_000
+PART_SIZE = 50_000
 HOSTS = ("infra0", "infra1", "infra2")
 DOCUMENTS = {"CHANGE.md", "change.html", "change.json", "change.txt", "renewal.ics"}
 
@@ -37,7 +37,7 @@ def directory(tmp_path_factory: pytest.TempPathFactory) -> Path:
     directory = tmp_path_factory.mktemp("everything")
     write_cluster_spec(directory)
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", directory / "key"], check=True)
-    options = ("--sign-key", "key", "--seal", "--split", "20K", "--extension", "txt")
+    options = ("--sign-key", "key", "--seal", "--split", "50K", "--extension", "txt")
     run_bundlegen(directory, "build", "cluster.yaml", *options)
     return directory
 

@@ -36,7 +36,8 @@ SCENARIOS = {
 }
 
 RECORDS_VERDICT = re.compile(
-    r"\b(?:pass_check\w*|fail_check|warn_check|record_verdict|check_image|warn_about_unsafe_data_dir)[ ;]"
+    r"\b(?:pass_check\w*|fail_check|warn_check|record_verdict|check_image|warn_about_unsafe_data_dir"
+    r"|report_version_timeout)[ ;]"
 )
 
 
