@@ -28,7 +28,14 @@ def test_check_table_matches_the_checks_of_the_tasks():
     used_by_tasks = [name for name in implemented if re.search(rf"[ '\"\n]{name}[ '\"\n]", tasks)]
     assert sorted(row[0] for row in rows if "preflight" in row[2:]) == sorted(used_by_tasks)
     assert [row[1] for row in rows if row[1] != "-" and f"\n{row[1]}() {{" not in script] == []
-    assert {word for row in rows for word in row[2:]} == {"preflight", "mandatory", "tree", "keys", "advisory"}
+    assert {word for row in rows for word in row[2:]} == {
+        "preflight",
+        "mandatory",
+        "tree",
+        "keys",
+        "binaries",
+        "advisory",
+    }
 
 
 def test_host_drift_is_reported_as_warnings(member):
