@@ -65,8 +65,9 @@ archive_checksum() {
 is_matching_images_file() {
   local file=$1 base_offset=${2-0} archive checksum
   for archive in "${IMAGE_ARCHIVES[@]}"; do
-    checksum=$(read_compressed_archive "${file}" "${base_offset}" "${archive}" 2> /dev/null | sha256sum) || return 1
-    [[ ${checksum%% *} == "${ARCHIVE_SHA[${archive}]}" ]] || return 1
+    checksum=$(read_compressed_archive "${file}" "${base_offset}" "${archive}" 2> /dev/null | print_stream_checksum) \
+      || return 1
+    [[ ${checksum} == "${ARCHIVE_SHA[${archive}]}" ]] || return 1
   done
 }
 

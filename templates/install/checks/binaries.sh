@@ -159,6 +159,7 @@ unpack_and_verify_binaries() {
     fail_check "cannot create a directory for the binaries in /opt" "Make /opt writable: mount -o remount,rw /opt"
     return 0
   fi
+  cache_binary_checksums "${UNPACKED_BINARIES_DIR}"/*
   for path in "${OUTDATED_BINARIES[@]}"; do
     get_binary_source "${path}" source
     get_binary_checksum "${source}" checksum
@@ -169,11 +170,13 @@ unpack_and_verify_binaries() {
 }
 
 # Fails the current check if one of the binaries that are about to be installed does not run on this host.
+# Globals: those of cache_tool_version.
 report_broken_binaries() {
   local path source output hint
   for path in "${OUTDATED_BINARIES[@]}"; do
     get_binary_source "${path}" source
     if output=$(run_binary_version "${source}" 2>&1); then
+      cache_tool_version "${path##*/}" "${output}"
       continue
     fi
     case ${output} in

@@ -74,6 +74,19 @@ sha256() {
   printf '%s' "${line:0:64}"
 }
 
+# Prints the SHA-256 checksum of standard input in hexadecimal. For large inputs, openssl is several times as fast as
+# most builds of sha256sum, because it uses the CPU's SHA instructions.
+# Returns: 1 if the input cannot be read.
+print_stream_checksum() {
+  local line
+  if has_command openssl; then
+    line=$(openssl dgst -sha256 -r 2> /dev/null) || return 1
+  else
+    line=$(sha256sum 2> /dev/null) || return 1
+  fi
+  printf '%s' "${line:0:64}"
+}
+
 # Finds the nearest existing directory at or above a path. The result ends with a slash.
 # Arguments: path, result variable.
 find_nearest_existing_dir() {

@@ -9,7 +9,7 @@ import_archive() {
   local archive=$1 copy=${HOST_STATE_DIR}/archive status=0
   if ! read_archive "${archive}" > "${copy}" 2> /dev/null; then
     status=2
-  elif [[ $(sha256 "${copy}") != "$(archive_checksum "${archive}")" ]]; then
+  elif [[ $(print_stream_checksum < "${copy}") != "$(archive_checksum "${archive}")" ]]; then
     status=2
   elif is_runtime crio; then
     # podman buffers piped input in a temporary file, which should be on disk rather than in memory.

@@ -35,6 +35,19 @@ report_version_timeout() {
     "The host may be overloaded, or its disk may be failing. Try again, or check the kernel log: journalctl -k -n 50"
 }
 
+# Keeps the output of kubelet's or kubeadm's version command, so that it need not run again. Ignores any other output.
+# Arguments: the tool's name, its output.
+# Globals: sets KUBELET_VERSION or KUBEADM_VERSION.
+cache_tool_version() {
+  local name=$1 output=$2
+  [[ ${output} != *$'\n'* ]] || return 0
+  case ${name}:${output} in
+    'kubelet:Kubernetes v'*) KUBELET_VERSION=${output} ;;
+    kubeadm:v*) KUBEADM_VERSION=${output} ;;
+    *) ;;
+  esac
+}
+
 # Gets the output of `kubelet --version`, which is empty if kubelet cannot be run.
 # Arguments: result variable.
 # Globals: sets KUBELET_VERSION.
