@@ -28,7 +28,7 @@ LedgerEntry = Mapping[str, Any]
 
 
 class IssuanceCause(Enum):
-    """Why a certificate is issued."""
+    """The category of the reason for issuing a certificate."""
 
     ROUTINE = auto()
     """It is the first one, a renewal or part of a CA rotation."""

@@ -44,6 +44,7 @@ def growing(run_one: Callable[[str], RunningCluster]) -> GrowingCluster:
     return GrowingCluster(running.cluster, running.hosts, running.session, running.credentials)
 
 
+@pytest.mark.long("test_host_keys.py adds a member under the same write load")
 def test_members_join_in_order_without_lost_writes(growing: GrowingCluster) -> None:
     """A bundle refuses to run out of order, and resumes after it is killed."""
     assert growing.cluster.change_name == "2-add"

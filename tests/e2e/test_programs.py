@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from itertools import takewhile
 
 from tests.e2e.rig import images, kubernetes
 from tests.e2e.rig.binaries import Binaries
@@ -22,6 +23,8 @@ def test_real_binaries_recognize_the_documented_commands(binaries: Binaries) -> 
     for command in manual.inline_commands_for("known"):
         program, *words = shlex.split(command)
         output = run([paths[program], *words, *([] if words[0].startswith("-") else ["--help"])]).stdout
+        # The tools reject an unknown option, even together with --help.
         # kubectl commands continue with resource names, which the usage line omits.
-        known = " ".join([program, *words[: 1 if program == "kubectl" else None]])
+        subcommand = list(takewhile(lambda word: not word.startswith("-"), words))
+        known = " ".join([program, *subcommand[: 1 if program == "kubectl" else None]])
         assert words[0].startswith("-") or f"\n  {known} " in output, f"{command}\n{output}"

@@ -1,4 +1,4 @@
-"""Small stand-ins for the release files of kubelet, kubeadm, kubectl, containerd and runc."""
+"""Small stubs for the release files of kubelet, kubeadm, kubectl, containerd and runc."""
 
 from __future__ import annotations
 

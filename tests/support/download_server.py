@@ -62,7 +62,7 @@ class DownloadServer(ThreadingHTTPServer):
         settings.write_text(f'[[registry]]\nprefix = "registry.k8s.io"\nlocation = "{address}"\ninsecure = true\n')
 
     def publish_stand_ins(self, version: str, containerd_version: str) -> None:
-        """Serve small stand-ins for the binaries and images that the members of a Kubernetes version need."""
+        """Serve small stubs for the binaries and images that the members of a Kubernetes version need."""
         files = {name: make_executable(name, version) for name in ("kubelet", "kubeadm", "kubectl")}
         files["containerd"] = make_tar_gz(make_containerd_files(f"v{containerd_version}"))
         files["runc"] = make_executable("runc", "1.3.4")

@@ -21,7 +21,7 @@ generate_host_key() {
   fi
 }
 
-# Copies a private key into the key directory, unless it is there already.
+# Copies a private key into the key directory, unless it is already saved.
 # Arguments: file, including any --root prefix.
 # Globals: sets KEY_ERROR.
 # Returns: 1 on failure.
