@@ -49,7 +49,7 @@ _MAIN_PACKAGE: Final = re.compile(
 
 
 def identify_executable(name: str, blocks: Iterable[bytes]) -> Executable:
-    """Read the binary that is to be installed as ``name``, and return its version, architecture and checksum.
+    """Read the binary that will be installed as ``name``, and return its version, architecture and checksum.
 
     The version is empty unless the file reveals exactly one.
 

@@ -62,7 +62,7 @@ def load_store_facts(
     if transition.request.within is not None and latest is not None and inventory.info is not None:
         statuses = tuple(load_host_statuses(store, inventory.info, settled_history, latest))
     first_round = recent if recent is not None and operation.rotates_ca and len(recent.cas) > 1 else None
-    # With --replace, the first round is to be rebuilt, so its existing bundles do not count.
+    # With --replace, the first round will be rebuilt, so its existing bundles do not count.
     if replace:
         first_round = None
     return StoreFacts(
