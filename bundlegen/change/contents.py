@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 import zlib
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import replace
 from itertools import chain
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
@@ -17,20 +16,16 @@ from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.pieces import PayloadPiece, build_configuration_piece, render_binary_index
 from bundlegen.bundle.stub import MakeselfStub, format_bundle_label
 from bundlegen.change import parts
-from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
+from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles
 from bundlegen.change.directory import StagingDirectory
-from bundlegen.diff import compare
-from bundlegen.diff.bundles import diff_bundles
-from bundlegen.diff.inputs import PlannedBundle
 from bundlegen.errors import VerificationError
 from bundlegen.images import archive, pack, required
 from bundlegen.pki import catalog
-from bundlegen.pki.catalog import CaSelection, RequiredCertificates
 from bundlegen.pki.certinfo import describe_pem
 from bundlegen.plan.model import Plan
 from bundlegen.plan.planner import bootstrap_settings_by_member
 from bundlegen.record import builder, render
-from bundlegen.record.comparison import RecordComparison, SpecEdit
+from bundlegen.record.comparison import SpecEdit
 from bundlegen.record.schema import (
     ChangeRecord,
     RecordBundle,
@@ -39,7 +34,7 @@ from bundlegen.record.schema import (
     RecordMember,
     SharedImages,
 )
-from bundlegen.spec.model import Cluster, HostSpec
+from bundlegen.spec.model import HostSpec
 from bundlegen.store import unlock_codes
 from bundlegen.store.entries import EarlierBuild
 from bundlegen.store.store import IssuedCertificates, Store
@@ -89,10 +84,17 @@ def write_change_files(
     written = written._replace(hosts=[_add_earlier_digests(host, earlier_builds) for host in written.hosts])
     record = _build_record(plan, issued, written, stub)
     comparison = None
+    # Most first changes have nothing to compare with, so these modules are imported lazily.
     if plan.previous_cluster is not None:
-        comparison = _compare_with_history(plan, plan.previous_cluster, written, record, issued, store)
+        from bundlegen.change.history_comparison import compare_with_history
+
+        comparison = compare_with_history(
+            plan, plan.previous_cluster, written.contents, written.extras, record, issued, store
+        )
     elif previous_dir is not None:
-        comparison = compare.compare_with_previous_change(previous_dir, staging.path)
+        from bundlegen.diff.compare import compare_with_previous_change
+
+        comparison = compare_with_previous_change(previous_dir, staging.path)
     record = record.model_copy(update={"compared_with": comparison})
 
     for name, content in render.render_record_files(record, plan.operation.render_narrative(record)).items():
@@ -249,49 +251,6 @@ def _build_previous_member_records(plan: Plan) -> tuple[RecordMember, ...]:
     former = (HostSpec(name=host.name, address=host.address) for host in plan.possibly_running_former_members)
     cluster = cluster.model_copy(update={"hosts": (*cluster.hosts, *former)})
     return builder.build_member_records(cluster, bootstrap_settings_by_member(plan.members))
-
-
-def _compare_with_history(
-    plan: Plan,
-    previous_cluster: Cluster,
-    written: _WrittenBundles,
-    record: ChangeRecord,
-    issued: IssuedCertificates,
-    store: Store,
-) -> RecordComparison | None:
-    """Compare each bundle with that of the previous change, which is rebuilt from the store and not read from disk."""
-    previous_change = plan.prior_history.latest
-    if previous_change is None:
-        return None
-    codes = unlock_codes.ensure_unlock_codes(store.path, plan.hosts) if previous_change.request.seal else {}
-    certificates = RequiredCertificates(
-        previous_cluster,
-        previous_change.issues,
-        CaSelection(previous_change.cas),
-        public_keys=previous_change.public_keys,
-    )
-    previous_issued = store.load_remaining(certificates, issued.token)
-    extras = replace(written.extras, unlock_codes=codes)
-    previous_bundles = {
-        bundle.host: _with_recorded_checksums(plan, bundle)
-        for bundle in render_previous_bundles(plan, previous_cluster, previous_issued, extras)
-    }
-    hosts = tuple(
-        diff_bundles(previous_bundles[bundle.host], PlannedBundle(bundle))
-        for bundle in written.contents
-        if bundle.host in previous_bundles
-    )
-    return compare.build_record_comparison(
-        record, hosts, before=previous_change.name, sha256=previous_change.sums or None
-    )
-
-
-def _with_recorded_checksums(plan: Plan, bundle: BundlePlan) -> PlannedBundle:
-    """Attach the file checksums from the history to a rebuilt bundle, which another version may have built first."""
-    change = plan.prior_history.latest_change_for(bundle.host)
-    if change is None or bundle.host not in change.hosts:
-        return PlannedBundle(bundle)
-    return PlannedBundle(bundle, change.bundlegen, change.hosts[bundle.host].files)
 
 
 def _verify_staged_change(staging: StagingDirectory, record: ChangeRecord) -> None:

@@ -30,8 +30,10 @@ def parse_command_line(words: Sequence[str]) -> ParsedCommandLine | None:
         return None
     from docopt import DocoptExit, DocoptLanguageError, docopt
 
+    metavars = _list_option_metavars(definition)
+    values: dict[str, Any] = {name: None if metavar else False for name, metavar in metavars.items()}
     try:
-        values = dict(docopt(_render_grammar(definition), argv=argv, default_help=False))
+        values |= docopt(_render_grammar(definition, metavars, argv), argv=argv, default_help=False)
     except (DocoptExit, DocoptLanguageError):  # docopt raises the latter for an ambiguous abbreviation.
         return None
     if not _meets_additional_rules(definition, values, argv):
@@ -61,12 +63,21 @@ def _find_command(argv: Sequence[str]) -> CommandDefinition | None:
     return None
 
 
-def _render_grammar(definition: CommandDefinition) -> str:
-    """Render a command's docopt grammar. It omits the help text, in which docopt could mistake prose for options."""
+def _list_option_metavars(definition: CommandDefinition) -> dict[str, str]:
+    """Map each option of a command, including aliases, to the name of its value. That name is empty for a flag."""
     metavars = {name: OPTIONS[name].metavar for name in list_options(definition)}
-    metavars |= {alias: OPTIONS[name].metavar for alias, name in definition.option_aliases}
-    options = [f"  {name} {metavar}".rstrip() for name, metavar in metavars.items()]
-    return "\n".join([f"Usage: bundlegen {format_usage(definition)}", "", "Options:", *options, ""])
+    return metavars | {alias: OPTIONS[name].metavar for alias, name in definition.option_aliases}
+
+
+def _render_grammar(definition: CommandDefinition, metavars: Mapping[str, str], argv: Sequence[str]) -> str:
+    """Render a command's docopt grammar. It omits the help text, in which docopt could mistake prose for options.
+
+    It also omits the options that cannot match ``argv``, because docopt's time grows with the square of their number.
+    """
+    usage = format_usage(definition)
+    words = {word.partition("=")[0] for word in argv}
+    options = [f"  {name} {metavar}".rstrip() for name, metavar in metavars.items() if name in words or name in usage]
+    return "\n".join([f"Usage: bundlegen {usage}", "", "Options:", *options, ""])
 
 
 def _meets_additional_rules(definition: CommandDefinition, values: Mapping[str, Any], argv: Sequence[str]) -> bool:

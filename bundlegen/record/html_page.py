@@ -57,6 +57,7 @@ def _escape_with_breaks(text: str) -> str:
     return "".join(_escape_word(word) for word in _WHITESPACE.split(text))
 
 
+@lru_cache(maxsize=_CACHE_SIZE)
 def _escape_word(word: str) -> str:
     """Escape a word. If it is long, let it break after punctuation, or at fixed intervals where it has none."""
     if len(word) <= _MAX_UNBROKEN_WORD:
