@@ -20,6 +20,7 @@ FILES: Final = "files"
 IMAGES_DIR: Final = "images"
 IMAGE_LIST: Final = f"{IMAGES_DIR}/LIST"
 IMAGE_PIECES: Final = f"{IMAGES_DIR}/PIECES"
+BINARY_PIECES: Final = "binaries/PIECES"
 SEALED_DIR: Final = "sealed"
 FIRSTBOOT_SERVICE: Final = "firstboot/bundlegen-firstboot.service"
 FIRSTBOOT_CONF: Final = "firstboot/firstboot.conf"
@@ -54,6 +55,10 @@ MAINTAIN_SERVICE: Final = "/etc/systemd/system/bundlegen-maintain.service"
 MAINTAIN_TIMER: Final = "/etc/systemd/system/bundlegen-maintain.timer"
 APPLY_COMMAND: Final = "/usr/local/sbin/bundlegen-apply"
 ALLOWED_SIGNERS: Final = "/etc/bundlegen/allowed_signers"
+PROFILE_SYSCTL_FILE: Final = "/etc/sysctl.d/zz-bundlegen-kubelet.conf"
+"""Installed only with ``profile: cis``. The installer recognizes the profile by this file."""
+PROFILE_KUBELET_CONFIG: Final = "/etc/kubernetes/kubelet-config.yaml"
+"""The default of ``kubelet.configFile`` with ``profile: cis``: the first path that kube-bench tries."""
 VERSION_DEPENDENT_FILES: Final = (
     KUBELET_DROPIN,
     GUARD_COMMAND,
@@ -71,6 +76,21 @@ VERSION_DEPENDENT_FILES: Final = (
     MAINTAIN_TIMER,
 )
 """Files whose content depends on the bundlegen version as well as on the specification."""
+
+# On a host, only with the `binaries` section.
+BINARIES_DIR: Final = "/opt/bundlegen/bin"
+WRAPPERS_DIR: Final = "/usr/local/bin"
+CONTAINERD_CONFIG: Final = "/etc/bundlegen/containerd.toml"
+CONTAINERD_SERVICE: Final = "/etc/systemd/system/containerd.service"
+KUBELET_SERVICE: Final = "/etc/systemd/system/kubelet.service"
+KUBEADM_DROPIN: Final = f"{KUBELET_DROPIN_DIR}/10-kubeadm.conf"
+KUBERNETES_BINARIES: Final = ("kubelet", "kubeadm", "kubectl")
+BINARY_FIELDS: Final = {
+    **{name: name for name in KUBERNETES_BINARIES},
+    **dict.fromkeys(("containerd", "containerd-shim-runc-v2", "ctr"), "containerd"),
+    "runc": "runc",
+}
+"""For each binary, the field of the ``binaries`` section that names its release file."""
 
 STATE_ROOT: Final = "/var/lib/bundlegen"
 BASE_DIR: Final = "/usr/local/lib/bundlegen"
@@ -104,6 +124,11 @@ BASE_BUNDLE_NAME: Final = "base"
 """The name that stands in for a host name for the base bundle, as in ``base.run``."""
 
 # In out/<cluster>/, beside the changes.
+ENROLL_DIR: Final = "enroll"
+ENROLL_SCRIPT: Final = "enroll.run"
+ENROLL_LABEL: Final = "key enrollment for etcd"
+"""The start of the makeself label of enroll.run, which distinguishes it from the bundle of a host called enroll."""
+ENROLLMENT_SUFFIX: Final = ".enroll.json"
 PACKER_DIR: Final = "packer"
 PACKER_EXAMPLE: Final = "example.pkrvars.hcl"
 
@@ -147,6 +172,17 @@ def pki_path(relative: str) -> str:
     return f"{PKI_DIR}/{relative}"
 
 
+def binary_path(name: str) -> str:
+    """Return the absolute path on a host of a binary that bundles carry, such as ``kubelet``."""
+    return f"{BINARIES_DIR}/{name}"
+
+
+def parse_binary_name(path: str) -> str:
+    """Return the name of the binary at a path in the payload, or "" if the path is not that of a binary."""
+    directory, _, name = path.rpartition("/")
+    return name if name in BINARY_FIELDS and directory == payload_path(BINARIES_DIR) else ""
+
+
 def payload_path(destination: str) -> str:
     """Return a file's path in the payload. Files that are installed on the host are below ``files/``."""
     return f"{FILES}{destination}" if destination.startswith("/") else destination
@@ -155,6 +191,11 @@ def payload_path(destination: str) -> str:
 def sealed_path(destination: str) -> str:
     """Return the path in the payload of a file's encrypted form."""
     return f"{SEALED_DIR}{destination}"
+
+
+def fips_sealed_path(destination: str) -> str:
+    """Return the path in the payload of a file's second encrypted form, whose salt is long enough for FIPS mode."""
+    return f"{SEALED_DIR}/fips{destination}"
 
 
 def is_image_archive(destination: str) -> bool:

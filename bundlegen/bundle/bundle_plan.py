@@ -18,15 +18,18 @@ from bundlegen.pki import catalog, sealing
 
 if TYPE_CHECKING:
     from bundlegen.bundle.render import Renderer
-    from bundlegen.pki.issuance import CertKeyPair
+    from bundlegen.pki.authority import Authority
+    from bundlegen.pki.issuance import Leaf
     from bundlegen.spec.canonical import CanonicalSpec
     from bundlegen.spec.model import AnyHostSpec, Cluster
 
 # These descriptions appear in the change record, so verify has to use the same ones.
 SEALED_SUFFIX: Final = ", encrypted"
+FIPS_SEALED_SUFFIX: Final = ", encrypted for hosts in FIPS mode"
 IMAGE_DESCRIPTION: Final = "container image"
 IMAGE_LIST_DESCRIPTION: Final = "list of the images in each archive"
 IMAGE_PIECES_DESCRIPTION: Final = "index of the compressed image archives"
+BINARY_PIECES_DESCRIPTION: Final = "index of the compressed binaries"
 
 
 @dataclass(frozen=True)
@@ -58,6 +61,16 @@ class BundlePlan:
         if self.machine is None:
             return layout.KIND_BASE
         return layout.KIND_HOST if self.machine.role == layout.ROLE_MEMBER else layout.ROLE_CONTROL_PLANE
+
+    @property
+    def role(self) -> Role:
+        """The role of the host. The base bundle is for members."""
+        return layout.ROLE_MEMBER if self.machine is None else self.machine.role
+
+    @property
+    def carries_binaries(self) -> bool:
+        """Whether the bundle contains the binaries, and not only their checksums."""
+        return any(entry.destination == layout.BINARY_PIECES for entry in self.entries)
 
     @property
     def installed_config_checksums(self) -> dict[str, str]:
@@ -161,6 +174,11 @@ def build_image_entry(image: ImageFile) -> BundleEntry:
     return BundleEntry(destination, layout.MODE_PLAIN, image.sha256, image.size, IMAGE_DESCRIPTION, source=image.path)
 
 
+def build_binary_index_entry(index: bytes) -> BundleEntry:
+    """Return the entry for binaries/PIECES, which only a bundle that carries the binaries has."""
+    return make_entry(layout.BINARY_PIECES, index, layout.MODE_PLAIN, BINARY_PIECES_DESCRIPTION)
+
+
 def build_configuration_entries(host: AnyHostSpec, renderer: Renderer) -> list[BundleEntry]:
     """Render every file that ``file_table`` declares for ``host``."""
     state_dir = layout.state_dir(renderer.cluster.name)
@@ -181,12 +199,19 @@ def _build_shared_entries(renderer: Renderer, role: Role, state_dir: str) -> tup
 
 
 def _render_entry(file: FileDeclaration, context: RenderContext) -> BundleEntry:
+    """Render a declared file. The entry of a binary has only its size and checksum."""
     destination = file.resolve_destination(context.renderer.cluster)
-    return make_entry(destination, file.render(context).encode(), file.mode, file.description)
+    if file.render is not None:
+        mode = file.resolve_mode(context.renderer.cluster, context.role)
+        return make_entry(destination, file.render(context).encode(), mode, file.description)
+    executables = context.renderer.cluster.list_executables(context.role)
+    binary = next(binary for binary in executables if layout.binary_path(binary.name) == destination)
+    description = f"{file.description} {binary.version}".rstrip()
+    return BundleEntry(destination, file.mode, binary.sha256, binary.size, description)
 
 
 def build_pki_entries(
-    cluster: Cluster, host: AnyHostSpec, leaves: Mapping[str, CertKeyPair], cas: Sequence[CertKeyPair]
+    cluster: Cluster, host: AnyHostSpec, leaves: Mapping[str, Leaf], cas: Sequence[Authority]
 ) -> list[BundleEntry]:
     """Return the entries for the certificates and keys that ``host`` needs.
 
@@ -207,7 +232,7 @@ def build_pki_entries(
 
 
 def seal_private_entries(entries: Sequence[BundleEntry], unlock_code: str) -> list[BundleEntry]:
-    """Move the content of each private key into a separate entry that is encrypted with ``unlock_code``.
+    """Move the content of each private key into separate entries that are encrypted with ``unlock_code``.
 
     If ``unlock_code`` is empty, the entries are returned unchanged.
     """
@@ -216,10 +241,13 @@ def seal_private_entries(entries: Sequence[BundleEntry], unlock_code: str) -> li
     result = []
     for entry in entries:
         if entry.private and entry.content is not None:
-            ciphertext = sealing.seal(entry.content, unlock_code, entry.destination)
-            sealed_path = layout.sealed_path(entry.destination)
             result.append(replace(entry, content=None))
-            result.append(make_entry(sealed_path, ciphertext, layout.MODE_SECRET, entry.description + SEALED_SUFFIX))
+            for path, salt_size, suffix in (
+                (layout.sealed_path(entry.destination), sealing.SALT_SIZE, SEALED_SUFFIX),
+                (layout.fips_sealed_path(entry.destination), sealing.FIPS_SALT_SIZE, FIPS_SEALED_SUFFIX),
+            ):
+                ciphertext = sealing.seal(entry.content, unlock_code, entry.destination, salt_size)
+                result.append(make_entry(path, ciphertext, layout.MODE_SECRET, entry.description + suffix))
         else:
             result.append(entry)
     return result

@@ -62,7 +62,7 @@ def build_host_conf(
         "HOST": host.name,
         "ADDRESS": host.address,
         "MACHINE_ID": host.machine_id or "",
-        "ARCHITECTURE": metadata.architecture,
+        "ARCHITECTURE": cluster.binary_architecture or metadata.architecture,
         "KUBERNETES_VERSION": cluster.kubernetes_version,
         "MANIFEST_MODE": cluster.manifest,
         **(host_lists or format_host_lists(cluster)),
@@ -90,7 +90,7 @@ def build_host_conf(
         "PKI_DIR": layout.PKI_DIR,
         "KUBEADM_CONFIG": layout.KUBEADM_CONFIG,
         "STATIC_POD_MANIFEST": layout.STATIC_POD_MANIFEST,
-        "KUBELET_BINARY": cluster.kubelet.binary,
+        "KUBELET_BINARY": cluster.kubelet_binary,
         "KUBELET_CONFIG": cluster.kubelet.config_file,
         "KUBELET_DROPIN": layout.KUBELET_DROPIN,
         "KUBELET_FAIL_CGROUP_V1": str(bool(kubelet_config.get("failCgroupV1", release.fails_on_cgroup_v1))).lower(),
@@ -108,6 +108,7 @@ def build_host_conf(
         "HEALTH_COMMAND": layout.HEALTH_COMMAND,
         "JOIN_COMMAND": layout.JOIN_COMMAND,
         "SEALED": "yes" if metadata.sealed else "no",
+        "HOST_KEYS": cluster.pki.encryption_algorithm if cluster.pki.has_host_keys else "",
     }
     return {key.name: values[key.name] for key in _get_expected_keys(values)}
 

@@ -15,7 +15,8 @@ from bundlegen import layout
 class BundleEntry:
     """One file in the payload of a bundle.
 
-    A sealed key has neither ``content`` nor ``source``: its encrypted form is a separate entry.
+    A sealed key has neither ``content`` nor ``source``: its encrypted form is a separate entry. Nor has a binary,
+    which is compressed separately if the bundle carries it.
 
     Attributes:
         destination: The absolute path on the host, or a relative path for a file that stays in the payload.
@@ -44,12 +45,16 @@ class BundleEntry:
 
 
 class ImageFile(NamedTuple):
-    """A container image archive: ``name`` is its name below ``images/``, and ``path`` the file on the workstation."""
+    """A container image archive: ``name`` is its name below ``images/``, and ``path`` the file on the workstation.
+
+    ``prefix`` holds tar members that the bundle puts before those of the file. ``sha256`` and ``size`` include them.
+    """
 
     name: str
     path: Path
     sha256: str
     size: int
+    prefix: bytes = b""
 
 
 @dataclass(frozen=True)

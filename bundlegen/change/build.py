@@ -6,20 +6,20 @@ import os
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import datetime
+from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
 from bundlegen import layout
 from bundlegen.bundle.entry import sha256
-from bundlegen.bundle.stub import make_stub
-from bundlegen.change import contents, leftovers, legacy_store, preparation, regeneration
+from bundlegen.bundle.stub import MakeselfStub, make_stub
+from bundlegen.change import ca_keys, contents, leftovers, legacy_store, preparation, regeneration
 from bundlegen.change.bundles import BundleExtras, render_bundles
 from bundlegen.change.contents import ProgressCallback
 from bundlegen.change.directory import StagingDirectory, staging_directory
 from bundlegen.change.history_entry import is_same_except_time, make_history_entry, require_identical_rebuild
 from bundlegen.change.settings import BuildSettings
 from bundlegen.errors import StoreError
-from bundlegen.images import archive
 from bundlegen.pki import catalog
 from bundlegen.pki.catalog import CaSelection, RequiredCertificates
 from bundlegen.plan.model import Plan
@@ -85,9 +85,10 @@ def build_change(
         NothingDueError: ``--within`` selects no host. Nothing is written.
     """
     loaded = preparation.load_spec_and_check_store(spec, request, settings)
-    archives = archive.read_archives(loaded.images, spec)
-    stub = make_stub()
+    loaded, archives = preparation.read_downloads(loaded)
+    stub = _make_shared_stub()
     now = clock.issuing_time(allow_skew=settings.source_date)
+    ca_keys.request_first_passphrase(loaded.cluster, settings.pki / loaded.cluster.name)
     with Store.open(settings.pki, loaded.cluster.name) as store:
         history = store.load_history()
         leftovers.require_reusable_first_ca(store.path, loaded.cluster, history)
@@ -108,8 +109,10 @@ def build_change(
             record = files.load_change_record(directory)
             return BuildResult(directory, record, (), warnings, False, plan, kept_version, unconfirmed)
 
+        ca_keys.decrypt_bundled_keys(plan, loaded.cluster, store.path)
         issued = _add_leaving_hosts(_obtain_certificates(plan, store, history, settings, now, progress), plan, store)
         on_issued(issued.issuance_messages)
+        ca_keys.record_cas(plan, issued, store.path, history)
         existing = plan.existing_entry
         # A bundle with a reissued certificate is not equivalent to any earlier one.
         earlier_builds = () if issued.issuance_messages else regeneration.list_earlier_builds(existing, plan.request)
@@ -130,6 +133,7 @@ def build_change(
 
     warnings = (
         *preparation.collect_spec_warnings(plan, loaded, archives),
+        *preparation.collect_key_warnings(plan, history),
         *issued.warnings,
         *warnings,
         *bundle_commands.list_unsigned_warnings(record),
@@ -138,10 +142,16 @@ def build_change(
         problem := signature.check_signing_key(settings.sign_key, plan.cluster.trust)
     ):
         warnings += (f"{problem}; the hosts will refuse later changes that are signed with this key",)
-    warnings += warn_about_omitted_options(plan.request, previous_change)
+    warnings += warn_about_omitted_options(plan.request, previous_change, can_seal=not plan.cluster.pki.has_host_keys)
     return BuildResult(
         directory, record, issued.issuance_messages, warnings, written, plan, unconfirmed_previous_change=unconfirmed
     )
+
+
+@cache
+def _make_shared_stub() -> MakeselfStub:
+    """Run makeself only once for all specifications of a command. The stub does not depend on the cluster."""
+    return make_stub()
 
 
 def _find_version_to_keep(directory: Path, plan: Plan, history: History, settings: BuildSettings) -> str:
@@ -189,12 +199,13 @@ def _obtain_certificates(
     if existing is not None and not (settings.replace and _can_be_replaced(existing, history)):
         # Expired certificates are useful only to a user who asks for this particular change with --change.
         return store.load_issued(plan.required_certificates, plan.name, now, expired=settings.change is not None)
+    label = "issuing certificates" if plan.cluster.pki.has_host_keys else "generating keys"
     return store.issue_missing(
         plan.required_certificates,
         now,
         clock.now(),
         jobs=settings.jobs,
-        progress=lambda done, total: progress("generating keys", done, total),
+        progress=lambda done, total: progress(label, done, total),
     )
 
 
@@ -207,7 +218,12 @@ def _add_leaving_hosts(issued: IssuedCertificates, plan: Plan, store: Store) -> 
     previous_change, leaving_hosts = plan.prior_history.latest, plan.leaving_hosts
     if not leaving_hosts or plan.previous_cluster is None or previous_change is None:
         return issued
-    required = RequiredCertificates(plan.previous_cluster, previous_change.issues, CaSelection(previous_change.cas))
+    required = RequiredCertificates(
+        plan.previous_cluster,
+        previous_change.issues,
+        CaSelection(previous_change.cas),
+        public_keys=previous_change.public_keys,
+    )
     previous = store.load_remaining(required, issued.token)
     for host in leaving_hosts:
         lost = [spec.name for spec in catalog.LEAF_SPECS if (host, spec.name) not in previous.leaves]

@@ -11,7 +11,7 @@ import re
 from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from pydantic import ValidationError
 
@@ -22,8 +22,8 @@ from bundlegen.pki.validation import parse_chain
 from bundlegen.plan.operations import registry
 from bundlegen.record.status import ClusterStatus, HostStatus
 from bundlegen.spec.model import AnyHostSpec, Cluster
-from bundlegen.store import authorities, history_file, key_pairs, ledger, store_json
-from bundlegen.store.discovery import is_store
+from bundlegen.store import authorities, generated_ca, history_file, key_pairs, ledger, store_json
+from bundlegen.store.discovery import has_enrollments, is_store
 from bundlegen.store.entries import HistoryEntry, ReceiptEntry
 from bundlegen.store.history import History
 from bundlegen.store.private_files import LEDGER_FILE, STORE_JSON, read_private_file, require_private_dir
@@ -49,6 +49,8 @@ def _read_status(store: Path, name: str) -> ClusterStatus:
         raise StoreError(f"there is no store in {store}", hint="use --pki to select the directory that contains it")
     require_private_dir(store)
     if not is_store(store):
+        if has_enrollments(store):
+            return ClusterStatus(name, first_change_command="build")
         raise StoreError(f"{store} has no changes yet", hint="build the first change: bundlegen build SPEC")
     history = history_file.load_history(store)
     info = store_json.load_store_info(store / STORE_JSON, name)
@@ -120,7 +122,22 @@ def load_host_statuses(store: Path, info: StoreInfo, history: History, latest: H
             first_expiry=expiry,
             certificate=certificate,
             bundle_expiry=bundle_expiry,
+            **_describe_host_keys(host.name, history, latest),
         )
+
+
+def _describe_host_keys(host: str, history: History, latest: HistoryEntry) -> dict[str, Any]:
+    """Return the fields of a host's status that describe the keys that it generates itself, if it does."""
+    if host not in latest.public_keys:
+        return {}
+    from bundlegen.pki.host_keys import fingerprint_key_set
+    from bundlegen.plan.host_keys import list_host_keys
+
+    upcoming = list_host_keys(host, history, history.key_offers_by_host.get(host, ())).upcoming
+    return {
+        "key_fingerprint": fingerprint_key_set(latest.public_keys[host]),
+        "next_key_fingerprint": None if upcoming is None else fingerprint_key_set(upcoming),
+    }
 
 
 def _find_confirmed_changes(history: History) -> dict[str, HistoryEntry]:
@@ -153,7 +170,9 @@ def _read_certificate_expiries(
 ) -> Iterator[tuple[datetime, str]]:
     """Yield the expiry and name of each certificate that ``change`` gave ``host``."""
     issuers = tuple(dict.fromkeys((*reversed(change.cas), info.ca.fingerprint)))
-    for request in host_cert_requests(cluster, host, change.issues.get(host.name, 0)):
+    for request in host_cert_requests(
+        cluster, host, change.issues.get(host.name, 0), change.public_keys.get(host.name, {})
+    ):
         digests = [request_digest(request, issuer) for issuer in issuers]
         candidates = [key_pairs.leaf_dir_for_digest(store, host.name, request.name, digest) for digest in digests]
         directory = next((path for path in candidates if os.path.lexists(path)), None)
@@ -189,7 +208,7 @@ def _read_ledger_statuses(store: Path) -> Iterator[HostStatus]:
 def _read_ca_expiry(path: Path) -> datetime:
     """Return the expiry of the CA at ``path``. Also raise StoreError if its key, which renewals need, is lost."""
     if path.name == key_pairs.CA_FILES[0]:
-        key_pairs.load_key_pair(path.parent, key_pairs.CA_FILES)
+        generated_ca.load_generated_ca(path.parent)
     return _read_expiry(path)
 
 

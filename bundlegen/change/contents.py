@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 import zlib
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import replace
 from itertools import chain
 from pathlib import Path
 from typing import NamedTuple, TypeAlias
@@ -14,23 +13,19 @@ from bundlegen import __version__, layout
 from bundlegen.bundle import install_script
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import sha256
-from bundlegen.bundle.pieces import PayloadPiece, build_configuration_piece
+from bundlegen.bundle.pieces import PayloadPiece, build_configuration_piece, render_binary_index
 from bundlegen.bundle.stub import MakeselfStub, format_bundle_label
 from bundlegen.change import parts
-from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
+from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles
 from bundlegen.change.directory import StagingDirectory
-from bundlegen.diff import compare
-from bundlegen.diff.bundles import diff_bundles
-from bundlegen.diff.inputs import PlannedBundle
 from bundlegen.errors import VerificationError
 from bundlegen.images import archive, pack, required
 from bundlegen.pki import catalog
-from bundlegen.pki.catalog import CaSelection, RequiredCertificates
 from bundlegen.pki.certinfo import describe_pem
 from bundlegen.plan.model import Plan
 from bundlegen.plan.planner import bootstrap_settings_by_member
 from bundlegen.record import builder, render
-from bundlegen.record.comparison import RecordComparison, SpecEdit
+from bundlegen.record.comparison import SpecEdit
 from bundlegen.record.schema import (
     ChangeRecord,
     RecordBundle,
@@ -39,7 +34,7 @@ from bundlegen.record.schema import (
     RecordMember,
     SharedImages,
 )
-from bundlegen.spec.model import Cluster, HostSpec
+from bundlegen.spec.model import HostSpec
 from bundlegen.store import unlock_codes
 from bundlegen.store.entries import EarlierBuild
 from bundlegen.store.store import IssuedCertificates, Store
@@ -89,10 +84,17 @@ def write_change_files(
     written = written._replace(hosts=[_add_earlier_digests(host, earlier_builds) for host in written.hosts])
     record = _build_record(plan, issued, written, stub)
     comparison = None
+    # Most first changes have nothing to compare with, so these modules are imported lazily.
     if plan.previous_cluster is not None:
-        comparison = _compare_with_history(plan, plan.previous_cluster, written, record, issued, store)
+        from bundlegen.change.history_comparison import compare_with_history
+
+        comparison = compare_with_history(
+            plan, plan.previous_cluster, written.contents, written.extras, record, issued, store
+        )
     elif previous_dir is not None:
-        comparison = compare.compare_with_previous_change(previous_dir, staging.path)
+        from bundlegen.diff.compare import compare_with_previous_change
+
+        comparison = compare_with_previous_change(previous_dir, staging.path)
     record = record.model_copy(update={"compared_with": comparison})
 
     for name, content in render.render_record_files(record, plan.operation.render_narrative(record)).items():
@@ -114,7 +116,7 @@ def _write_bundles(
     stub: MakeselfStub,
     progress: ProgressCallback,
 ) -> _WrittenBundles:
-    """Compress the images, and write the host bundles, the base bundle and the shared images file."""
+    """Compress the images and binaries, and write the host bundles, the base bundle and the shared images file."""
     request = plan.request
     hosts, contents, base = [], [], None
     with staging.scratch_dir() as scratch:
@@ -129,19 +131,25 @@ def _write_bundles(
         shared_images = None
         if request.shared_images and member_pieces:
             shared_images = parts.write_shared_images(staging, member_pieces, request)
+        image_pieces: dict[layout.Role, list[PayloadPiece]] = {
+            layout.ROLE_MEMBER: [] if shared_images else member_pieces,
+            layout.ROLE_CONTROL_PLANE: control_plane_pieces,
+        }
+        binary_pieces = _compress_binaries(plan, scratch, progress)
         extras = BundleExtras(
             pack.build_image_set(member_archives, member_pieces, shared_images.file if shared_images else ""),
             unlock_codes.ensure_unlock_codes(store.path, plan.hosts) if request.seal else {},
             pack.build_image_set(control_plane_archives, control_plane_pieces),
+            binary_indexes={
+                role: render_binary_index(by_name.items(), sum(piece.size for piece in image_pieces[role]))
+                for role, by_name in binary_pieces.items()
+            },
         )
         base_bundles = [render_base_bundle(plan, extras)] if request.base else []
         total = len(plan.hosts) + len(base_bundles)
         for done, bundle in enumerate(chain(render_bundles(plan, issued, extras), base_bundles), start=1):
-            if bundle.kind == layout.ROLE_CONTROL_PLANE:
-                embedded_images = control_plane_pieces
-            else:
-                embedded_images = [] if shared_images else member_pieces
-            bundle_record = _write_bundle(staging, plan, bundle, stub, embedded_images)
+            binaries = binary_pieces[bundle.role].values() if bundle.carries_binaries else ()
+            bundle_record = _write_bundle(staging, plan, bundle, stub, [*image_pieces[bundle.role], *binaries])
             if bundle.machine is None:
                 base = bundle_record
             else:
@@ -152,11 +160,27 @@ def _write_bundles(
     return _WrittenBundles(hosts, base, shared_images, contents, extras)
 
 
+def _compress_binaries(
+    plan: Plan, scratch: Path, progress: ProgressCallback
+) -> dict[layout.Role, dict[str, PayloadPiece]]:
+    """Compress the binaries that the bundles carry, and return the pieces for each role, sorted by name."""
+    cluster, names = plan.cluster, plan.carried_binaries
+    if cluster.binaries is None or not names:
+        return {}
+    from bundlegen.binaries.pack import compress_binaries  # Imported lazily to keep startup fast.
+
+    pieces = compress_binaries(cluster.binaries, names, scratch, progress)
+    return {
+        role: {file.name: pieces[file.name] for file in cluster.list_executables(role) if file.name in pieces}
+        for role in (layout.ROLE_MEMBER, layout.ROLE_CONTROL_PLANE)
+    }
+
+
 def _write_bundle(
-    staging: StagingDirectory, plan: Plan, bundle: BundlePlan, stub: MakeselfStub, images: Sequence[PayloadPiece]
+    staging: StagingDirectory, plan: Plan, bundle: BundlePlan, stub: MakeselfStub, embedded: Sequence[PayloadPiece]
 ) -> RecordBundle:
     """Write one bundle and its split parts, if any, and return its entry for the change record."""
-    pieces = [build_configuration_piece(bundle.entries), *images]
+    pieces = [build_configuration_piece(bundle.entries), *embedded]
     host = "" if bundle.machine is None else bundle.host
     header = stub.render_header(format_bundle_label(plan.cluster.name, plan.name, host), pieces)
     blocks = chain([header], *(piece.blocks() for piece in pieces))
@@ -173,7 +197,11 @@ def _build_host_record(plan: Plan, bundle: BundlePlan, bundle_record: RecordBund
     }
     previous_change = plan.prior_history.latest_change_for(bundle.host)
     is_confirmed = previous_change is not None and bundle.host in plan.prior_history.hosts_that_ran(previous_change)
-    return builder.build_host_record(bundle, bundle_record, certificates, after_ran=is_confirmed)
+    contents = {entry.destination: entry.content for entry in bundle.entries}
+    key_fingerprint = builder.fingerprint_host_keys(bundle, contents.get)
+    return builder.build_host_record(
+        bundle, bundle_record, certificates, after_ran=is_confirmed, key_fingerprint=key_fingerprint
+    )
 
 
 def _add_earlier_digests(host: RecordHost, builds: Sequence[EarlierBuild]) -> RecordHost:
@@ -225,44 +253,6 @@ def _build_previous_member_records(plan: Plan) -> tuple[RecordMember, ...]:
     return builder.build_member_records(cluster, bootstrap_settings_by_member(plan.members))
 
 
-def _compare_with_history(
-    plan: Plan,
-    previous_cluster: Cluster,
-    written: _WrittenBundles,
-    record: ChangeRecord,
-    issued: IssuedCertificates,
-    store: Store,
-) -> RecordComparison | None:
-    """Compare each bundle with that of the previous change, which is rebuilt from the store and not read from disk."""
-    previous_change = plan.prior_history.latest
-    if previous_change is None:
-        return None
-    codes = unlock_codes.ensure_unlock_codes(store.path, plan.hosts) if previous_change.request.seal else {}
-    certificates = RequiredCertificates(previous_cluster, previous_change.issues, CaSelection(previous_change.cas))
-    previous_issued = store.load_remaining(certificates, issued.token)
-    extras = replace(written.extras, unlock_codes=codes)
-    previous_bundles = {
-        bundle.host: _with_recorded_checksums(plan, bundle)
-        for bundle in render_previous_bundles(plan, previous_cluster, previous_issued, extras)
-    }
-    hosts = tuple(
-        diff_bundles(previous_bundles[bundle.host], PlannedBundle(bundle))
-        for bundle in written.contents
-        if bundle.host in previous_bundles
-    )
-    return compare.build_record_comparison(
-        record, hosts, before=previous_change.name, sha256=previous_change.sums or None
-    )
-
-
-def _with_recorded_checksums(plan: Plan, bundle: BundlePlan) -> PlannedBundle:
-    """Attach the file checksums from the history to a rebuilt bundle, which another version may have built first."""
-    change = plan.prior_history.latest_change_for(bundle.host)
-    if change is None or bundle.host not in change.hosts:
-        return PlannedBundle(bundle)
-    return PlannedBundle(bundle, change.bundlegen, change.hosts[bundle.host].files)
-
-
 def _verify_staged_change(staging: StagingDirectory, record: ChangeRecord) -> None:
     """Raise VerificationError if ``bundlegen verify`` would reject the staged change."""
     valid_from = max(certificate.not_before for host in record.hosts for certificate in host.certificates)
@@ -278,13 +268,13 @@ def _list_api_server_files(plan: Plan, issued: IssuedCertificates) -> Iterator[t
     """Yield the name, content and mode of the files that API servers without a bundle need for a new CA.
 
     These are the CA certificates and a client key pair. With ``--seal`` the private key is omitted, so that it leaves
-    the workstation only in encrypted form.
+    the workstation only in encrypted form. It is also omitted if only its host has it.
     """
-    if plan.ca_round not in ("1", "now") or plan.cluster.control_planes:
+    if plan.ca_round not in ("1", "now", "renewal") or plan.cluster.control_planes:
         return
     client = issued.leaves[plan.hosts[0], catalog.APISERVER_ETCD_CLIENT]
     ca_certificates = b"".join(ca.certificate_pem for ca in dict.fromkeys((issued.ca, issued.signer)))
     yield ca_rotation.API_SERVER_CA_FILE, ca_certificates, layout.MODE_PLAIN
     yield ca_rotation.API_SERVER_CERT_FILE, client.certificate_pem, layout.MODE_PLAIN
-    if not plan.request.seal:
+    if not plan.request.seal and not plan.cluster.pki.has_host_keys:
         yield ca_rotation.API_SERVER_KEY_FILE, client.key_pem, layout.MODE_SECRET

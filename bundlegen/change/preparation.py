@@ -6,17 +6,20 @@ Sharing them ensures that ``build`` does what ``plan`` announced, and that both 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from datetime import datetime
 from functools import partial
 from pathlib import Path
 
 from bundlegen import layout
+from bundlegen.change import ca_keys
 from bundlegen.change.directory import list_changes_since, require_output_outside_store
 from bundlegen.change.settings import BuildSettings
 from bundlegen.change.store_facts import load_store_facts
 from bundlegen.change.store_location import require_expected_store
 from bundlegen.errors import Problem, SpecError, StoreError, UsageError, VerificationError
 from bundlegen.images import archive, required
+from bundlegen.images.contents import find_common_architecture
 from bundlegen.pki import entropy
 from bundlegen.plan.decision import decide_from_request
 from bundlegen.plan.facts import NO_FACTS
@@ -50,6 +53,22 @@ def load_spec_and_check_store(spec: Path, request: Request, settings: BuildSetti
     return loaded
 
 
+def read_downloads(loaded: LoadedSpec) -> tuple[LoadedSpec, archive.ImageArchives]:
+    """Read and check the image archives and the binaries. The returned specification identifies the binaries.
+
+    Raises:
+        SpecError: A file is invalid, or does not match the cluster or the other files.
+    """
+    uses_podman = "crio" in loaded.cluster.kubelet.container_runtime_endpoint
+    archives = archive.read_archives(loaded.images, loaded.path, for_podman=uses_podman)
+    if loaded.cluster.binaries is not None:
+        from bundlegen.binaries import sources  # Imported lazily to keep startup fast.
+
+        loaded = sources.identify_binaries(loaded, loaded.cluster.binaries)
+        sources.require_same_architecture(loaded, find_common_architecture(archives.images_by_archive))
+    return loaded, archives
+
+
 def prepare_plan(
     loaded: LoadedSpec, request: Request, settings: BuildSettings, store: Path, history: History, now: datetime
 ) -> Plan:
@@ -59,13 +78,17 @@ def prepare_plan(
         BundlegenError: The change cannot be built; see :func:`bundlegen.plan.planner.plan_change`.
         NothingDueError: ``--within`` selects no host.
     """
-    cluster, locate = loaded.cluster, loaded.locate_field
+    cluster, locate = ca_keys.apply_default_key_host(loaded.cluster, store, history), loaded.locate_field
     cluster_output = settings.output / cluster.name
     facts = NO_FACTS
     if request.operation:
         # The certificates to look for depend on the request, and an invalid request is reported before store errors.
         decision = decide_from_request(history, cluster, locate, request)
         facts = load_store_facts(decision, history, store, cluster_output, now)
+    if cluster.pki.has_host_keys:
+        from bundlegen.change.workstation_keys import load_workstation_keys
+
+        facts = replace(facts, workstation_keys=load_workstation_keys(store, cluster, history))
     # A store of bundlegen 0.1 has no change to rebuild. There, "--change create" vouches for the specification.
     is_legacy_import = history.is_legacy_store and settings.change == layout.FIRST_CHANGE
     plan = plan_change(
@@ -79,6 +102,8 @@ def prepare_plan(
         rebuild=None if is_legacy_import else settings.change,
     )
     _check_output_options(plan.request, loaded)
+    if plan.request.seal and plan.cluster.pki.has_host_keys:
+        raise UsageError("--seal: the bundles contain no private keys, because pki.keys is host", hint="remove --seal")
     _require_trusted_signing_key(plan, settings)
     if settings.change is None and not plan.operation.adopts_cluster:
         _require_current_store(plan, cluster_output, store, history)
@@ -156,6 +181,15 @@ def outdated_store_error(cluster_output: Path, store: Path, unknown: Sequence[st
     )
 
 
+def collect_key_warnings(plan: Plan, history: History) -> tuple[str, ...]:
+    """Return the warnings about the keys that ``plan`` certifies, if hosts generate their own keys."""
+    if not plan.cluster.pki.has_host_keys:
+        return ()
+    from bundlegen.plan.host_keys import list_key_warnings
+
+    return tuple(list_key_warnings(plan, history))
+
+
 def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.ImageArchives) -> tuple[str, ...]:
     """Return the warnings about the inputs: the specification, the clock, missing images and edits without effect."""
     warnings = [*map(str, loaded.warnings), *clock.list_clock_warnings()]
@@ -164,12 +198,17 @@ def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.Imag
     if archives.files:
         missing_images = required.describe_missing_images(plan.cluster, archives.images)
         warnings += [f"{loaded.path}: images: {message}" for message in missing_images]
-    if "crio" in plan.cluster.kubelet.container_runtime_endpoint:
-        warnings += [
-            f"{loaded.path}: images: podman cannot import {path} for CRI-O, because it is an OCI layout with several "
-            "images (use one archive per image, as downloaded by the commands that `bundlegen images` prints)"
-            for path in archives.multi_image_layouts
-        ]
+    elif any(host.carries_binaries and not host.position.after for host in plan.host_plans.values()):
+        warnings.append(
+            f"{loaded.path}: images: a host without a container runtime needs the images in its bundle; to download "
+            "them, run the script from: bundlegen downloads SPEC"
+        )
+    warnings += [
+        f"{loaded.path}: images: podman cannot import {path} for CRI-O, because it is an OCI layout with several "
+        "images that lack unique tags (use one archive per image, as downloaded by the commands that "
+        "`bundlegen images` prints)"
+        for path in archives.unfit_for_podman
+    ]
     # pki.ca only says where files are on the workstation, so an edit to it deserves no warning.
     warnings += [
         f"{edit} has no effect on any host; the current CA is kept"

@@ -15,13 +15,15 @@ from bundlegen.bundle.entry import BundleEntry
 from bundlegen.change import leftovers, legacy_store, preparation, regeneration
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
 from bundlegen.change.settings import BuildSettings
-from bundlegen.diff.bundles import list_replaced_files
+from bundlegen.diff.bundles import list_replaced_files, list_restart_effects
 from bundlegen.diff.inputs import PlannedBundle
 from bundlegen.errors import ConflictError
-from bundlegen.images import archive, pack, required
+from bundlegen.images import pack, required
+from bundlegen.pki.catalog import is_leaf_key
 from bundlegen.plan.model import HostPlan, Plan
-from bundlegen.store import history_file
+from bundlegen.store import external_ca, history_file
 from bundlegen.store.entries import Request
+from bundlegen.store.passphrases import MissingPassphraseError
 from bundlegen.store.private_files import STORE_JSON, require_private_dir
 from bundlegen.store.store import preview_issuance
 from bundlegen.system import clock
@@ -53,7 +55,7 @@ class ChangePreview(NamedTuple):
 def preview_change(spec: Path, request: Request, settings: BuildSettings) -> ChangePreview:
     """Report what :func:`bundlegen.change.build.build_change` would do, and raise the same planning errors."""
     loaded = preparation.load_spec_and_check_store(spec, request, settings)
-    archives = archive.read_archives(loaded.images, spec)
+    loaded, archives = preparation.read_downloads(loaded)
     now = clock.issuing_time(allow_skew=settings.source_date)
     store = settings.pki / loaded.cluster.name
     if os.path.lexists(store):
@@ -87,7 +89,11 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
         removed_files={name: _list_removed_files(previous.get(name), host) for name, host in plan.host_plans.items()},
         base=render_base_bundle(plan, extras) if request.base else None,
         issuance_messages=issuance_messages,
-        warnings=(*preparation.collect_spec_warnings(plan, loaded, archives), *store_warnings),
+        warnings=(
+            *preparation.collect_spec_warnings(plan, loaded, archives),
+            *preparation.collect_key_warnings(plan, history),
+            *store_warnings,
+        ),
     )
 
 
@@ -96,11 +102,17 @@ def _preview_certificates(
 ) -> tuple[tuple[str, ...] | None, tuple[str, ...]]:
     """Return the issuance messages and the store's warnings.
 
-    The history has no secrets, so users may copy it without the rest of the store. The messages are None in that case.
+    The history has no secrets, so users may copy it without the rest of the store. The messages are None in that case,
+    and also if an external CA is in an encrypted file that no build has read yet.
     """
     if (plan.existing_entry or plan.prior_history.latest) and not os.path.lexists(store / STORE_JSON):
         return None, (f"{store} contains only the history, so the certificates to issue cannot be determined",)
-    issuance = preview_issuance(settings.pki, plan.required_certificates, now, clock.now())
+    try:
+        if plan.cluster.pki.ca_files is not None:
+            external_ca.load_external_ca(plan.cluster.pki.ca_files, store)
+        issuance = preview_issuance(settings.pki, plan.required_certificates, now, clock.now())
+    except MissingPassphraseError as error:
+        return None, (f"{error.message}, so this preview cannot take that CA into account ({error.hint})",)
     return issuance.issuance_messages, issuance.warnings
 
 
@@ -124,6 +136,8 @@ def _list_removed_files(previous: BundlePlan | None, host_plan: HostPlan) -> tup
     if not host_plan.is_leaving:
         # If the bundle no longer contains the static Pod manifest, kubeadm replaces it.
         kept = {layout.STATIC_POD_MANIFEST, *(file.destination for file in host_plan.files)}
+        # A host that generates its own keys keeps them, although its bundles no longer contain them.
+        kept |= {entry.destination for entry in previous.entries if is_leaf_key(entry.destination)}
     return tuple(entry for entry in previous.entries if entry.is_installed and entry.destination not in kept)
 
 
@@ -135,5 +149,5 @@ def _list_restarts(plan: Plan, previous: BundlePlan | None, bundle: BundlePlan) 
         return ("etcd",)
     if previous is None or bundle.host in plan.new_members:
         return plan.operation.first_install_restarts
-    effects = [file.effect for file in list_replaced_files(PlannedBundle(previous), PlannedBundle(bundle))]
+    effects = list_restart_effects(list_replaced_files(PlannedBundle(previous), PlannedBundle(bundle)))
     return restart_effects.list_restarted_services([*effects, *plan.operation.list_ca_restart_effects(plan)])

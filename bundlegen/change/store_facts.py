@@ -7,11 +7,14 @@ from pathlib import Path
 
 from bundlegen.change.cluster_status import load_host_statuses
 from bundlegen.change.directory import has_original_bundles
-from bundlegen.pki.catalog import CaSelection, RequiredCertificates, host_cert_requests
+from bundlegen.errors import ConflictError
+from bundlegen.pki.catalog import APISERVER_ETCD_CLIENT, CaSelection, RequiredCertificates, host_cert_requests
 from bundlegen.plan.decision import Decision, find_repeated_change
 from bundlegen.plan.facts import StoreFacts
+from bundlegen.plan.hints import format_unconfirmed_change_hint
 from bundlegen.spec.model import AnyHostSpec, Cluster
-from bundlegen.store import authorities, key_pairs
+from bundlegen.store import authorities, external_ca, key_pairs
+from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
 from bundlegen.store.inventory import StoreInventory, load_inventory
 
@@ -30,24 +33,36 @@ def load_store_facts(
 
     Raises:
         StoreError: The store is damaged, or the new CA of a rotation is the active one.
+        ConflictError: A rotation to another CA was built recently and is unconfirmed.
     """
     operation, transition = decision
     cluster, replace = transition.cluster, transition.request.replace
     recent = find_repeated_change(history, transition.request, now, replace=replace)
+    if recent is not None and operation.rotates_ca and len(recent.cas) == 1 and not replace:
+        _require_same_new_ca(recent, cluster, store)
     # The certificates of a recent, unconfirmed change are probably not installed on any host yet.
     settled_history = history if recent is None else history.before_change(recent.number)
     latest = settled_history.latest
-    generations, cas = ({}, ()) if latest is None else (latest.issues, latest.cas)
+    generations, cas, public_keys = ({}, (), {}) if latest is None else (latest.issues, latest.cas, latest.public_keys)
     if operation.rotates_ca and len(cas) == 1:
-        authorities.require_different_ca(cluster, cas[0])
-    current_certificates = RequiredCertificates(_without_ca_pin(cluster), generations, CaSelection(cas))
+        authorities.require_different_ca(store, cluster, cas[0])
+    current_certificates = RequiredCertificates(
+        _without_ca_pin(cluster), generations, CaSelection(cas), public_keys=public_keys
+    )
     inventory = load_inventory(store, current_certificates, now, expired=True)
+
+    renews_ca = False
+    if operation.rotates_ca and len(cas) == 1 and not transition.request.now and inventory.signer is not None:
+        renews_ca = authorities.is_ca_renewed(store, cluster, inventory.signer)
+        # Once the CA has expired, there is no quorum left for a rolling restart to preserve.
+        if renews_ca:
+            external_ca.require_ca_valid_at(inventory.signer.certificate, "that hosts trust", now)
 
     statuses = None
     if transition.request.within is not None and latest is not None and inventory.info is not None:
         statuses = tuple(load_host_statuses(store, inventory.info, settled_history, latest))
     first_round = recent if recent is not None and operation.rotates_ca and len(recent.cas) > 1 else None
-    # With --replace, the first round is to be rebuilt, so its existing bundles do not count.
+    # With --replace, the first round will be rebuilt, so its existing bundles do not count.
     if replace:
         first_round = None
     return StoreFacts(
@@ -56,8 +71,21 @@ def load_store_facts(
         },
         hosts_with_lost_certificates=frozenset(request.host for request in inventory.missing if request.host),
         host_statuses=statuses,
+        renews_ca=renews_ca,
         has_first_round_bundles=first_round is not None and has_original_bundles(cluster_output, first_round),
     )
+
+
+def _require_same_new_ca(recent: HistoryEntry, cluster: Cluster, store: Path) -> None:
+    """Raise ConflictError if a request that would only rebuild the ``recent`` rotation names another external CA."""
+    files = cluster.pki.ca_files
+    external = None if files is None else external_ca.load_readable_ca(files, store)
+    if external is not None and external.fingerprint not in recent.cas:
+        raise ConflictError(
+            f"{recent.name} was built less than a day ago for another CA, and without receipts, bundlegen cannot tell "
+            "whether any host has run it",
+            hint=format_unconfirmed_change_hint(cluster.name, recent.name),
+        )
 
 
 def _without_ca_pin(cluster: Cluster) -> Cluster:
@@ -74,6 +102,11 @@ def _find_unused_generation(
     A build that was killed before it recorded its change leaves certificates behind, which may be old by now.
     """
     generation = max(1, history.next_cert_generation(host.name))
+    if cluster.pki.has_host_keys:
+        # The location of such a certificate depends on its key, so only the ledger can tell.
+        entry = inventory.ledger_contents.latest_entries.get((host.name, APISERVER_ETCD_CLIENT), {})
+        last_generation = entry.get("issue")
+        return max(generation, last_generation + 1) if isinstance(last_generation, int) else generation
     while inventory.signer is not None and any(
         key_pairs.leaf_dir(store, request, inventory.signer.certificate).exists()
         for request in host_cert_requests(cluster, host, generation)

@@ -34,6 +34,7 @@ from bundlegen.spec.referenced_files import read_allowed_signers
 from bundlegen.spec.signers import validate_signer_name
 from bundlegen.store.entries import ReceiptEntry, Request, Ticket
 from bundlegen.store.ledger import IssuanceMessage
+from bundlegen.store.passphrases import use_passphrases
 from bundlegen.system.console import Console
 from bundlegen.system.text import format_size, format_table
 
@@ -81,7 +82,12 @@ def run(arguments: Arguments, console: Console) -> int:
             console.info(line)
 
     try:
-        with closing(console.progress_bars()) as progress:
+        with (
+            closing(console.progress_bars()) as progress,
+            use_passphrases(
+                arguments.ca_passphrase_file, encrypts_new_key=arguments.encrypt_ca_key, before_prompt=progress.close
+            ),
+        ):
             result = change_build.build_change(
                 arguments.spec, request, build_settings(arguments), progress, progress.close, report_issuance
             )
@@ -182,7 +188,8 @@ def _summarize_issuance(messages: Sequence[str]) -> list[str]:
         else:
             other_lines.append(f"issued {message}")
     if len(routine_labels) > 1:
-        return [f"issued {len(routine_labels)} certificates and their keys", *other_lines]
+        has_host_keys = any(isinstance(message, IssuanceMessage) and not message.has_new_key for message in messages)
+        return [f"issued {len(routine_labels)} certificates{'' if has_host_keys else ' and their keys'}", *other_lines]
     return [*(f"issued {label}" for label in routine_labels), *other_lines]
 
 
@@ -278,7 +285,8 @@ def _describe_change(result: BuildResult) -> list[str]:
 
 def format_ca_round(ca_round: str) -> str:
     """Return a suffix that names the round of a CA rotation, such as ``, round 1 of 2``, or "" for other changes."""
-    return {"": "", "now": ", in a single round"}.get(ca_round, f", round {ca_round} of 2")
+    suffixes = {"": "", "now": ", in a single round", "renewal": ", renewing the CA certificate in a single round"}
+    return suffixes.get(ca_round, f", round {ca_round} of 2")
 
 
 def _format_bundle_table(record: ChangeRecord) -> str:
@@ -288,11 +296,17 @@ def _format_bundle_table(record: ChangeRecord) -> str:
         rows.append(("(images)", record.base.bundle, format_size(record.base.size), "-"))
     if record.images is not None:
         rows.append(("(all)", record.images.file, format_size(record.images.size), "-"))
-    return format_table(("HOST", "BUNDLE", "SIZE", "FIRST EXPIRY"), rows)
+    header = ("HOST", "BUNDLE", "SIZE", "FIRST EXPIRY")
+    if not record.has_host_keys:
+        return format_table(header, rows)
+    fingerprints = {host.name: host.key_fingerprint for host in record.hosts}
+    return format_table((*header, "KEY FINGERPRINT"), [(*row, fingerprints.get(row[0], "-")) for row in rows])
 
 
 def _describe_key_protection(record: ChangeRecord, arguments: Arguments) -> list[str]:
-    """Return a warning that the bundles contain keys or, if they are sealed, the command that shows the codes."""
+    """Return whether the bundles contain keys and, if they are sealed, the command that shows the codes."""
+    if record.has_host_keys:
+        return ["The bundles contain no secrets: the private keys are on the hosts."]
     if not record.sealed:
         return ["Each host's bundle contains private keys. Treat it as a secret."]
     return [

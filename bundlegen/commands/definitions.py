@@ -40,6 +40,7 @@ _BUILD_OPTIONS: Final = (
     *_DIRECTORY_OPTIONS,
     *("--ticket", "--reason", "--requester", "--window"),
     *("--jobs", "--replace", "--sign-key", "--seal", "--shared-images", "--split", "--extension", "--source-date"),
+    "--ca-passphrase-file",
     *_REPORTING_OPTIONS,
 )
 """The options of every command that builds a change."""
@@ -57,6 +58,16 @@ COMMAND_DEFINITIONS: Final = {
             option_aliases=(("--output", "--file"),),
         ),
         CommandDefinition(
+            "enroll",
+            "SPEC [PATH...]",
+            "collect the public keys of hosts that generate their own keys",
+            "For a specification with pki.keys: host. Without PATH, writes out/<cluster>/enroll/enroll.run, which "
+            "generates private keys on a host and writes their public halves to HOST.enroll.json. With PATH, imports "
+            "these files, or the directories that contain them, and prints fingerprints to compare with those that "
+            "the hosts printed. If any file is refused, imports nothing and exits with status 6.",
+            (*_DIRECTORY_OPTIONS, "--sign-key", *_REPORTING_OPTIONS),
+        ),
+        CommandDefinition(
             "build",
             "SPEC...",
             "build the next change: bundles and a change record",
@@ -66,6 +77,7 @@ COMMAND_DEFINITIONS: Final = {
             "specification and store always produce the same bytes.",
             (
                 *("--change", "--existing", "--by", "--previous", "--base", "--require-signer", "--allowed-signers"),
+                "--encrypt-ca-key",
                 *_BUILD_OPTIONS,
             ),
         ),
@@ -116,8 +128,9 @@ COMMAND_DEFINITIONS: Final = {
             "Run this command once per round. Round 1 creates a new CA and installs certificates that are valid "
             "under both the old and the new CA; nothing restarts. Round 2 makes the hosts trust only the new CA; "
             "etcd restarts on one host at a time. The change record explains how to update the control planes "
-            "between the rounds. To rebuild the latest round instead of building the next one, add --replace.",
-            ("--now", *_BUILD_OPTIONS),
+            "between the rounds. To rebuild the latest round instead of building the next one, add --replace. "
+            "If pki.ca holds a renewed certificate for the same key, one round without downtime is enough.",
+            ("--now", "--encrypt-ca-key", *_BUILD_OPTIONS),
             module="build",
         ),
         CommandDefinition(
@@ -138,8 +151,18 @@ COMMAND_DEFINITIONS: Final = {
             (
                 *_DIRECTORY_OPTIONS,
                 *("--files", "--exit-code", "--existing", "--by", "--within", "--base", "--source-date"),
+                "--ca-passphrase-file",
                 *_REPORTING_OPTIONS,
             ),
+        ),
+        CommandDefinition(
+            "downloads",
+            "SPEC",
+            "print a script that downloads the binaries and images",
+            "Run the script on a machine with internet access. It downloads kubelet, kubeadm, containerd, runc and the "
+            "container images, checks their checksums, and prints the lines to add to the specification. The bundles "
+            "then install everything that a bare host needs.",
+            ("--arch", "--quiet", "--verbose"),
         ),
         CommandDefinition(
             "images",
@@ -170,7 +193,11 @@ COMMAND_DEFINITIONS: Final = {
             paired_options=("--allowed-signers", "--signer"),
         ),
         CommandDefinition(
-            "audit", "DIR", "list the private keys in every bundle under a directory", "", ("--json", "--verbose")
+            "audit",
+            "DIR",
+            "list the private keys in every bundle under a directory",
+            "For a cluster with pki.keys: host, proves that the bundles contain no secrets.",
+            ("--json", "--verbose"),
         ),
         CommandDefinition(
             "diff",
@@ -191,12 +218,22 @@ COMMAND_DEFINITIONS: Final = {
             option_aliases=(("--output", "--file"),),
         ),
         CommandDefinition(
+            "encrypt-ca-key",
+            "CLUSTER",
+            "encrypt the CA key in the PKI store, or change its passphrase",
+            "Prompts for the new passphrase, and for the current one if there is one. With --ca-passphrase-file, the "
+            "first line is the new passphrase, and the second line is the current one. Afterward, commands that issue "
+            "certificates need the passphrase. For a new cluster, use bundlegen build --encrypt-ca-key instead.",
+            ("--pki", "--ca-passphrase-file", "--quiet", "--verbose"),
+        ),
+        CommandDefinition(
             "reconcile",
             "CHANGE RECEIPT...",
             "check the hosts' receipts against a change",
             "Reports which hosts have run the change. Exits with status 6 unless every host has run its bundle and "
             "no receipt is rejected. With --pki, also imports the accepted receipts into the store, so that later "
-            "commands know which hosts have run the change.",
+            "commands know which hosts have run the change. With pki.keys: host, this includes the "
+            "hosts' next keys.",
             ("--pki", "--metrics", "--json", "--verbose"),
         ),
         CommandDefinition(
@@ -221,7 +258,8 @@ COMMAND_DEFINITIONS: Final = {
             "[NAME]",
             "print the JSON Schema of the specification or of an output",
             "Without NAME, prints the schema of the specification, for use in editors. NAME can be change (for "
-            "change.json), receipt, or history (for a line of changes.jsonl). For the --json output on a host, use "
+            "change.json), receipt, enrollment, or history (for a line of changes.jsonl). For the --json output on "
+            "a host, use "
             "preflight, health or hygiene. For the --json output of a command, use the command's name, such as plan.",
             ("--verbose",),
         ),

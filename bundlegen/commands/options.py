@@ -59,6 +59,7 @@ OPTIONS: Final = {
     for option in (
         Option("--name", "NAME", "name of the cluster", "etcd"),
         Option("--file", "FILE", "write to this new file instead of standard output"),
+        Option("--arch", "ARCH", "CPU architecture of the hosts: amd64, arm64, ppc64le or s390x", "this machine's"),
         Option("--output", "DIR", "output directory for bundles", "out"),
         Option("--pki", "DIR", "directory of the PKI stores", "pki"),
         Option("--change", "NAME", "change to rebuild or withdraw, such as 2-configure"),
@@ -75,6 +76,8 @@ OPTIONS: Final = {
         Option("--window", "TEXT", "maintenance window, for the change record"),
         Option("--jobs", "N", "number of keys to generate in parallel", "one per CPU"),
         Option("--seal", "", "encrypt the private keys in each bundle with that host's unlock code"),
+        Option("--ca-passphrase-file", "FILE", "read the CA key's passphrase from FILE"),
+        Option("--encrypt-ca-key", "", "encrypt the key of a new CA with a passphrase"),
         Option("--sign-key", "KEY", "sign SHA256SUMS with this SSH private key; for a key in ssh-agent, give its .pub"),
         Option("--require-signer", "ID", "make golden images run only bundles signed by ID (requires --base)"),
         Option("--base", "", "also build base.run, the bundle for golden images, which contains no secrets"),

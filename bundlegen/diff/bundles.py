@@ -6,12 +6,12 @@ token is shown, because it protects against mixing up clusters and is not a cred
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.bundle import conf, restart_effects
+from bundlegen.bundle import conf, file_table, restart_effects
 from bundlegen.bundle.entry import sha256
 from bundlegen.diff.inputs import EXTRA_ARGS_PREFIX, POD_COMMAND_PREFIX, DiffInput, has_only_checksum, read_yaml_values
 from bundlegen.errors import VerificationError
@@ -20,10 +20,12 @@ from bundlegen.record.comparison import ComparedHost, HostDifference, ReplacedFi
 from bundlegen.record.difference_subject import PRESENT, CertificateField, DifferenceSubject, SubjectKind, parse_subject
 from bundlegen.system.text import format_timestamp
 from bundlegen.verify import certs
+from bundlegen.verify.reader import list_declared_binaries
 
 _PAYLOAD_ONLY_SETTINGS: Final = (conf.DIFF_LABELS["IMAGES_FILE"], conf.DIFF_LABELS["ARCHITECTURE"])
 _DOCUMENT_KINDS: Final = ("InitConfiguration", "ClusterConfiguration", "KubeletConfiguration", "Pod")
 _ALWAYS_COMPARED_BY_CHECKSUM: Final = (
+    *(str(file.destination) for file in file_table.BINARY_FILES),
     layout.INSTALLER,
     layout.IMAGE_SCRIPT,
     layout.FIRSTBOOT_SERVICE,
@@ -67,6 +69,7 @@ def diff_bundles(old: DiffInput, new: DiffInput) -> ComparedHost:
     """
     changes = (
         *_diff_conf(old.conf, new.conf),
+        *_diff_binary_versions(old, new),
         *_diff_members(old.conf["MEMBERS"], new.conf["MEMBERS"]),
         *_diff_certificates(old, new),
         *(difference for document in _Document for difference in _diff_document(document, old, new)),
@@ -75,8 +78,16 @@ def diff_bundles(old: DiffInput, new: DiffInput) -> ComparedHost:
         *_diff_shared_images(old, new),
     )
     files = list_replaced_files(old, new)
-    restarts = restart_effects.list_restarted_services(file.effect for file in files)
+    restarts = restart_effects.list_restarted_services(list_restart_effects(files))
     return ComparedHost(name=new.owner, changes=changes, restarts=restarts, files=files)
+
+
+def list_restart_effects(files: Sequence[ReplacedFile]) -> list[restart_effects.RestartEffect]:
+    """Return the effects of replacing ``files``. A new kubelet or container runtime also restarts kubelet."""
+    effects = [file.effect for file in files]
+    if any(file.path in file_table.RUNTIME_FILES and file.effect != restart_effects.NO_RESTART for file in files):
+        effects.append("kubelet")
+    return effects
 
 
 def _difference(
@@ -97,6 +108,16 @@ def _diff_conf(old: Mapping[str, str], new: Mapping[str, str]) -> Iterator[HostD
     for key, label in conf.DIFF_LABELS.items():
         if old.get(key, "") != new.get(key, ""):
             yield _difference(SubjectKind.SETTING, label, old.get(key, ""), new.get(key, ""))
+
+
+def _diff_binary_versions(old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:
+    """Report the binaries whose version changes. ``_diff_files`` reports their checksums."""
+    old_versions, new_versions = (
+        {file.name: file.version or "unknown" for file in list_declared_binaries(bundle.destinations, bundle.content)}
+        for bundle in (old, new)
+    )
+    for name, old_version, new_version in _diff_mappings(old_versions, new_versions):
+        yield _difference(SubjectKind.SETTING, f"{name} version", old_version, new_version)
 
 
 def _diff_members(old: str, new: str) -> Iterator[HostDifference]:
@@ -213,8 +234,11 @@ def _diff_files(old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:
     if len(kubelet_configs) > 1:
         # The move of the kubelet configuration is already reported as a setting.
         paths -= kubelet_configs
+    if old.conf.get("HOST_KEYS") or new.conf.get("HOST_KEYS"):
+        # The host has these files even though the bundle does not. A new key shows as a field of its certificate.
+        paths = {path for path in paths if not catalog.is_leaf_key(path)}
     for path in sorted(paths):
-        if path.startswith(f"{layout.SEALED_DIR}/") or path == layout.IMAGE_PIECES:
+        if path.startswith(f"{layout.SEALED_DIR}/") or path in (layout.IMAGE_PIECES, layout.BINARY_PIECES):
             continue
         before, after = old_lines.get(path), new_lines.get(path)
         if before is None or after is None:

@@ -8,7 +8,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from bundlegen import __version__
 from bundlegen.errors import ConflictError, Problem, SpecError, StoreError, UsageError
-from bundlegen.plan.hints import format_unconfirmed_change_hint
+from bundlegen.plan.hints import format_unconfirmed_change_hint, format_withdraw_hint
 from bundlegen.plan.operations import registry
 from bundlegen.plan.operations.operation import Operation, require_same_cluster
 from bundlegen.plan.recorded_spec import (
@@ -123,8 +123,15 @@ def decide_rebuild(history: History, change: HistoryEntry, spec: Cluster) -> Dec
         existing_entry=change,
         differences=() if previous is None else list_host_differences(previous, cluster),
         no_effect_differences=list_no_effect_differences(cluster, spec),
+        renews_ca=operation.rotates_ca and _is_ca_renewal(change, prior_history),
     )
     return Decision(operation, transition)
+
+
+def _is_ca_renewal(rotation: HistoryEntry, prior_history: History) -> bool:
+    """Return whether a recorded rotation was a renewal, which alone replaces the CA in one round without ``--now``."""
+    previous = prior_history.latest
+    return previous is not None and len(previous.cas) == len(rotation.cas) == 1 and not rotation.request.now
 
 
 def require_change(history: History, name: str) -> HistoryEntry:
@@ -276,6 +283,8 @@ def _describe_differences(
         if difference.kind == "fixed":
             message = f"differs from {latest.name}: {values}, but cannot be changed on an existing cluster"
             hint = "revert the edit"
+            if difference.path == ("binaries",) and latest.operation == registry.CREATE.name:
+                hint += f"; or, {format_withdraw_hint(latest.name)}"
         else:
             [operation] = registry.operations_for_differences([difference])
             message = f"differs from {latest.name} ({operation.name}): {values}"

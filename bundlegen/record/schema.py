@@ -16,7 +16,7 @@ from bundlegen.record.comparison import RecordComparison, RecordModel, Sha256Hex
 from bundlegen.store.entries import Ticket
 from bundlegen.system.text import format_timestamp
 
-CaRound: TypeAlias = Literal["", "1", "2", "now"]
+CaRound: TypeAlias = Literal["", "1", "2", "now", "renewal"]
 Timestamp: TypeAlias = Annotated[
     AwareDatetime,
     PlainSerializer(format_timestamp, return_type=str, when_used="json"),
@@ -68,6 +68,16 @@ class RecordFile(RecordModel):
     what: str = Field(description="a description of the file")
 
 
+class RecordBinary(RecordModel):
+    """A binary that the bundles install, such as kubelet."""
+
+    name: str
+    version: str = Field(description="the version, such as v1.34.3; empty if the file does not reveal it")
+    architecture: str = Field(description="the architecture, as uname -m prints it")
+    size: int
+    sha256: Sha256Hex
+
+
 class RecordPart(RecordModel):
     """A numbered part or a renamed copy of a file, for ticket systems that restrict attachments."""
 
@@ -94,6 +104,11 @@ class RecordBundle(RecordModel):
     payload_digest: Sha256Hex = Field(description="SHA-256 of the bundle's MANIFEST, which identifies it in receipts")
     parts: tuple[RecordPart, ...] = Field(description="the parts in order; empty if the file is not split")
     files: tuple[RecordFile, ...]
+
+    @property
+    def carries_binaries(self) -> bool:
+        """Whether the bundle contains the binaries, and not only their checksums."""
+        return any(file.path == layout.BINARY_PIECES for file in self.files)
 
 
 class RecordHostAddress(RecordModel):
@@ -140,6 +155,9 @@ class RecordHost(RecordBundle, _WithExpiry, RecordEndpoint):
         description="the payload digests of the equivalent bundles that other versions of bundlegen built for this "
         "change; their receipts are valid too",
     )
+    key_fingerprint: str = Field(
+        default="", description="the fingerprint of the certified keys if the host generated them, or empty"
+    )
 
 
 class RecordPorts(RecordModel):
@@ -176,13 +194,17 @@ class ChangeRecord(RecordModel):
     issued_at: Timestamp = Field(description="when the newest certificate was issued")
     signed: bool = Field(description="whether SHA256SUMS has a signature in SHA256SUMS.sig")
     sealed: bool = Field(description="whether the private keys in the bundles are encrypted")
+    key_origin: Literal["workstation", "host"] = Field(
+        default="workstation", description="the value of pki.keys; with host, no bundle contains a private key"
+    )
     ca: RecordCertificate = Field(description="the CA that signed the certificates in these bundles")
     cas: tuple[RecordCertificate, ...] = Field(
         default=(), description="the active CAs: the signing CA first, the CA that hosts trust last; if empty, see ca"
     )
     ca_round: CaRound = Field(
         default="",
-        description="the round of a CA rotation; now for a single-round rotation; empty if the CA is unchanged",
+        description="the round of a CA rotation; now for a single-round rotation; renewal for a renewed certificate "
+        "with the same key; empty if the CA is unchanged",
     )
     snapshot: str = Field(
         default="", pattern=r"^([0-9a-f]{64})?$", description="SHA-256 of the snapshot to restore, or empty"
@@ -211,6 +233,9 @@ class ChangeRecord(RecordModel):
     images: SharedImages | None = Field(
         default=None, description="the shared image archive; null if the bundles contain their images or have none"
     )
+    binaries: tuple[RecordBinary, ...] = Field(
+        default=(), description="the binaries on the hosts after the change; empty if the hosts have their own"
+    )
     compared_with: RecordComparison | None = Field(description="the differences from an earlier change, or null")
     versions: dict[str, str]
 
@@ -225,6 +250,11 @@ class ChangeRecord(RecordModel):
             *(part for bundle in bundles for part in bundle.parts),
             *(part for archive in images for part in archive.parts),
         )
+
+    @property
+    def has_host_keys(self) -> bool:
+        """Whether the hosts generate their own private keys."""
+        return self.key_origin == "host"
 
     @property
     def member_endpoints(self) -> tuple[RecordEndpoint, ...]:

@@ -1,7 +1,7 @@
 """The canonical form of a specification, as stored in bundles and in the history.
 
 Every field is written in model order, including defaults, so equivalent specifications produce identical bytes.
-Workstation paths (image archives and the files of an external CA) are omitted.
+Workstation paths (image archives, binaries and the files of an external CA) are omitted.
 """
 
 from __future__ import annotations
@@ -13,7 +13,8 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from bundlegen.errors import Problem
-from bundlegen.spec.types import NO_HOST
+from bundlegen.spec.sections import Binaries
+from bundlegen.spec.types import NO_HOST, Executable
 from bundlegen.spec.validate import validate_spec
 
 if TYPE_CHECKING:
@@ -34,6 +35,17 @@ def spec_to_dict(cluster: Cluster) -> dict[str, Any]:
     resolved = cluster.model_copy(update={"pki": pki})
     data: dict[str, Any] = resolved.model_dump(mode="json", by_alias=True, exclude_none=True)
     del data["images"]
+    if cluster.binaries is not None:
+        # The name of each field stands in for its path.
+        installed = {file.name for file in cluster.binaries.executables}
+        data["binaries"] = {
+            field: value if field == "executables" else field
+            for field, value in data["binaries"].items()
+            if field in installed or field == "executables"
+        }
+    if not cluster.pki.has_host_keys:
+        # Earlier releases do not know this field, and must still be able to read the history.
+        del data["pki"]["keys"]
     if ca := data["pki"].get("ca"):
         ca.pop("previous", None)
         ca |= _EXTERNAL_CA_PLACEHOLDERS if cluster.pki.ca_files is not None else {}
@@ -61,6 +73,14 @@ def filter_for_base(full_spec: Mapping[str, Any]) -> dict[str, Any]:
     """
     etcd = {field: value for field, value in full_spec["etcd"].items() if field != "initialClusterToken"}
     return {field: value for field, value in full_spec.items() if field not in _HOST_SPECIFIC_FIELDS} | {"etcd": etcd}
+
+
+def read_executables(content: bytes) -> tuple[Executable, ...]:
+    """Return the binaries that the specification file of a bundle lists, or none if that list is invalid."""
+    try:
+        return Binaries.model_validate(_parse_json_object(content).get("binaries")).executables
+    except ValueError:
+        return ()
 
 
 def serialize_spec(data: Mapping[str, Any]) -> bytes:
@@ -194,6 +214,9 @@ def _build_spec(data: dict[str, Any]) -> CanonicalSpec:
     rule_violations = f"violates a validation rule: {summary}" if summary else ""
     if result.invalid_paths:
         raise ValueError(rule_violations)
+    binaries = result.cluster.binaries
+    if binaries is not None and not {file.name for file in binaries.executables} >= {*result.cluster.binary_names}:
+        raise ValueError("does not list all the binaries that the hosts need")
     return CanonicalSpec(result.cluster, rule_violations)
 
 

@@ -7,19 +7,30 @@ Use :func:`bundlegen.spec.validate.validate_spec` to construct them. It also app
 from __future__ import annotations
 
 from datetime import timedelta
-from typing import ClassVar, Final, Literal, TypeAlias
+from typing import Any, ClassVar, Final, Literal, TypeAlias
 
-from pydantic import Field
+from pydantic import Field, model_validator
 
 from bundlegen.kubernetes import RELEASES_BY_MINOR, SUPPORTED_VERSION_RANGE, KubernetesRelease
-from bundlegen.layout import ROLE_MEMBER
-from bundlegen.spec.sections import Backup, Ca, CaFiles, ControlPlane, ControlPlaneHost, HealthSpec, SpecSection, Trust
+from bundlegen.layout import BINARY_FIELDS, PROFILE_KUBELET_CONFIG, ROLE_CONTROL_PLANE, ROLE_MEMBER, Role, binary_path
+from bundlegen.spec.sections import (
+    Backup,
+    Binaries,
+    Ca,
+    CaFiles,
+    ControlPlane,
+    ControlPlaneHost,
+    HealthSpec,
+    SpecSection,
+    Trust,
+)
 from bundlegen.spec.types import (
     NO_HOST,
     CaKeyHost,
     ClusterName,
     ClusterToken,
     Duration,
+    Executable,
     FlagName,
     FlagValue,
     HostFile,
@@ -37,6 +48,7 @@ from bundlegen.spec.types import (
 )
 
 MAX_HOSTS: Final = 1000
+KeyOrigin = Literal["workstation", "host"]
 EncryptionAlgorithm = Literal["RSA-2048", "RSA-3072", "RSA-4096", "ECDSA-P256", "ECDSA-P384"]
 
 
@@ -80,13 +92,20 @@ class Ports(SpecSection):
 class Pki(SpecSection):
     """Certificates and keys."""
 
+    key_origin: KeyOrigin = Field(
+        default="workstation",
+        alias="keys",
+        description="Where private keys are generated. `workstation`: in the PKI store, and bundles contain them. "
+        "`host`: on each host, which they never leave. See `bundlegen enroll`.",
+    )
     ca: Ca | None = Field(
         default=None,
         description="An external etcd CA, or a pinned CA fingerprint. Default: a CA generated in the PKI store.",
     )
     ca_key_host: CaKeyHost | None = Field(
         default=None,
-        description="Host that receives the CA key. Default: the first host. Set `none` to keep the key off all hosts.",
+        description="Host that receives the CA key. Default: the first host, or `none` if the key is encrypted. "
+        "Set `none` to keep the key off all hosts.",
     )
     encryption_algorithm: EncryptionAlgorithm = Field(
         default="RSA-2048", description="Key algorithm and size, as in kubeadm's encryptionAlgorithm."
@@ -103,9 +122,14 @@ class Pki(SpecSection):
     )
 
     @property
+    def has_host_keys(self) -> bool:
+        """Whether the hosts generate their own private keys."""
+        return self.key_origin == "host"
+
+    @property
     def ca_files(self) -> CaFiles | None:
         """The certificate and key files of the external CA, or None if bundlegen creates the CA."""
-        if self.ca is None or self.ca.certificate is None or self.ca.key is None:
+        if self.ca is None or self.ca.certificate is None:
             return None
         # Skip validation. The paths are absolute by now, and parent directories may contain any character.
         return CaFiles.model_construct(certificate=self.ca.certificate, key=self.ca.key)
@@ -195,12 +219,28 @@ class Cluster(SpecSection):
         "`kubeadm`: each host runs `kubeadm init phase etcd local`. "
         "`rendered`: the bundle contains the manifest, and the hosts do not need kubeadm.",
     )
+    binaries: Binaries | None = Field(default=None, description=Binaries.__doc__)
+    profile: Literal["cis"] | None = Field(
+        default=None,
+        description="Set to `cis` to harden the etcd hosts for the CIS Kubernetes Benchmark and the DISA STIG.",
+    )
     images: tuple[LocalPath, ...] = Field(
         default=(),
         strict=False,
         max_length=100,
         description="OCI or Docker image archives to import on the hosts. Globs, relative to the specification.",
     )
+
+    @model_validator(mode="before")
+    @classmethod
+    def _apply_profile_defaults(cls, data: Any) -> Any:
+        """With a profile, move the default kubelet configuration to a path at which compliance scanners find it."""
+        if not isinstance(data, dict) or data.get("profile") != "cis":
+            return data
+        kubelet = {} if data.get("kubelet") is None else data["kubelet"]
+        if not isinstance(kubelet, dict) or kubelet.get("configFile") is not None:
+            return data
+        return {**data, "kubelet": {**kubelet, "configFile": PROFILE_KUBELET_CONFIG}}
 
     @property
     def control_planes(self) -> tuple[ControlPlaneHost, ...]:
@@ -228,6 +268,35 @@ class Cluster(SpecSection):
         return self.etcd.image_tag or self.kubernetes.etcd_tag
 
     @property
+    def kubelet_binary(self) -> str:
+        """The path of the kubelet on the hosts."""
+        return self.kubelet.binary if self.binaries is None else binary_path("kubelet")
+
+    @property
+    def binary_names(self) -> tuple[str, ...]:
+        """The names of the binaries that at least one host needs."""
+        return self.list_binary_names(ROLE_CONTROL_PLANE if self.control_planes else ROLE_MEMBER)
+
+    @property
+    def binary_architecture(self) -> str:
+        """The architecture of the binaries as ``uname -m`` prints it, or "" if the bundles install none."""
+        return next((file.architecture for file in self.list_executables(ROLE_MEMBER)), "")
+
+    def list_binary_names(self, role: Role) -> tuple[str, ...]:
+        """Return the names of the binaries that hosts with ``role`` need. Control planes need all of them."""
+        if role == ROLE_CONTROL_PLANE:
+            return tuple(BINARY_FIELDS)
+        unneeded = ("kubectl",) if self.manifest == "kubeadm" else ("kubectl", "kubeadm")
+        return tuple(name for name in BINARY_FIELDS if name not in unneeded)
+
+    def list_executables(self, role: Role) -> tuple[Executable, ...]:
+        """Return the binaries that bundles install on hosts with ``role``, sorted by name."""
+        if self.binaries is None:
+            return ()
+        names = self.list_binary_names(role)
+        return tuple(file for file in self.binaries.executables if file.name in names)
+
+    @property
     def metrics_file(self) -> str | None:
         """The path of the node-exporter metrics file that the health timer writes, or None if it is disabled."""
         directory = None if self.health is None else self.health.metrics_directory
@@ -236,6 +305,6 @@ class Cluster(SpecSection):
     @property
     def ca_key_host(self) -> str | None:
         """The name of the host whose bundle contains the CA key, or None if no bundle contains it."""
-        if self.pki.ca_key_host == NO_HOST:
+        if self.pki.has_host_keys or self.pki.ca_key_host == NO_HOST:
             return None
         return self.pki.ca_key_host or self.hosts[0].name

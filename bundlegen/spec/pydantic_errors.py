@@ -20,6 +20,7 @@ _SYNONYMS: Final = {
     "kubernetesVersion": ("version", "k8sversion"),
     "hosts": ("nodes", "members", "machines"),
     "certificate": ("cert", "crt"),
+    "binaries": ("downloads", "packages"),
     "encryptionAlgorithm": ("algorithm",),
     "certificateValidityPeriod": ("validity",),
     "containerRuntimeEndpoint": ("crisocket",),
@@ -72,6 +73,8 @@ def _describe_error(
     match error_type:
         case "rejected":
             return str(context["message"]), str(context["hint"])
+        case "missing" if path[0] == "binaries":
+            return "is missing", "to download it and get the line to add, run the script from: bundlegen downloads SPEC"
         case "missing":
             example = "prod-etcd" if path == ("name",) else _EXAMPLES.get(field, "")
             return "is missing", _HOSTS_HINT if path == ("hosts",) else f"add {field}: {example}"
@@ -138,10 +141,13 @@ def _describe_choice_error(path: FieldPath, value: Any, raw_text: str) -> tuple[
     """Return the message and hint for a value that is not one of the field's choices."""
     model = _get_section_model(path[:-1])
     info = model.model_fields[field_names_by_alias(model)[str(path[-1])]]
-    choices = [str(choice) for choice in get_args(info.annotation)]
+    # An optional field is a union of a Literal and None.
+    arguments = [argument for argument in get_args(info.annotation) if argument is not type(None)]
+    choices = [str(choice) for argument in arguments for choice in get_args(argument) or (argument,)]
     suggestion = find_closest_match(value, choices) if isinstance(value, str) else ""
     text = quote_for_message(value) if isinstance(value, str) else raw_text or _describe_type(value)
-    hint = f"did you mean {suggestion}?" if suggestion else f"default: {info.default}"
+    fallback = "correct it, or remove the line" if info.default is None else f"default: {info.default}"
+    hint = f"did you mean {suggestion}?" if suggestion else fallback
     return f"{text} is not one of {', '.join(choices)}", hint
 
 

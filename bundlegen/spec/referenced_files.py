@@ -1,4 +1,4 @@
-"""Lookup and validation of the files that a specification refers to: CA files, allowed signers and images."""
+"""Lookup and validation of the files that a specification refers to: CAs, signers, binaries and images."""
 
 from __future__ import annotations
 
@@ -46,12 +46,14 @@ def resolve_ca_files(result: ValidationResult, directory: Path) -> tuple[Cluster
 
     def resolve(path: FieldPath, files: CaFiles) -> dict[str, str]:
         """Return the absolute paths of one CA's files, and add their problems to ``problems``."""
-        paths = {part: directory / name for part, name in files.model_dump().items()}
+        paths = {part: directory / name for part, name in files.model_dump(exclude_none=True).items()}
         findings = []
         for part, file in paths.items():
             if diagnosis := _diagnose_file(file):
                 findings.append(SpecFinding((*path, part), *diagnosis))
-        if not findings and _are_swapped(**paths):
+        if not findings and files.key is None and _is_pem_without_key(paths["certificate"]):
+            findings = [SpecFinding((*path, "key"), "is missing", "add key: ca.key")]
+        elif not findings and files.key is not None and _are_swapped(**paths):
             hint = f"use certificate: {files.key} and key: {files.certificate}"
             findings = [SpecFinding(path, "the certificate and key files are swapped", hint)]
         problems.extend(findings)
@@ -64,6 +66,11 @@ def resolve_ca_files(result: ValidationResult, directory: Path) -> tuple[Cluster
         ca = ca.model_copy(update={"previous": ca.previous.model_copy(update=previous_paths)})
     pki = cluster.pki.model_copy(update={"ca": ca})
     return cluster.model_copy(update={"pki": pki}), tuple(problems)
+
+
+def _is_pem_without_key(path: Path) -> bool:
+    """Return whether a file contains PEM certificates but no private key."""
+    return {match[1] for match in _PEM_HEADER.finditer(path.read_bytes())} == {b"CERTIFICATE"}
 
 
 def _are_swapped(certificate: Path, key: Path) -> bool:
@@ -156,6 +163,29 @@ def _diagnose_file(file: Path) -> tuple[str, str] | None:
             hint = "check the path, which is relative to the specification"
         return f"{escaped_path} {message}", hint
     return (f"{escaped_path} is empty", "replace it with a valid file") if is_empty else None
+
+
+def resolve_binaries(
+    result: ValidationResult, cluster: Cluster, directory: Path
+) -> tuple[Cluster, tuple[SpecFinding, ...]]:
+    """Check that the needed files of the ``binaries`` section exist, and make their paths absolute.
+
+    Returns:
+        The updated cluster and the problems with the files.
+    """
+    binaries = cluster.binaries
+    if binaries is None:
+        return cluster, ()
+    paths = {field: directory / name for field, name in binaries.select_paths(cluster.binary_names).items()}
+    problems = [
+        SpecFinding(("binaries", field), *diagnosis)
+        for field, file in paths.items()
+        if result.is_valid(("binaries", field)) and (diagnosis := _diagnose_file(file))
+    ]
+    if binaries.executables:
+        problems.append(SpecFinding(("binaries", "executables"), "unknown field", "remove it"))
+    binaries = binaries.model_copy(update={field: str(file) for field, file in paths.items()})
+    return cluster.model_copy(update={"binaries": binaries}), tuple(problems)
 
 
 def resolve_image_archives(

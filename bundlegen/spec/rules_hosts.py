@@ -145,10 +145,13 @@ def check_port_conflicts(cluster: Cluster) -> Iterator[SpecFinding]:
 
 
 def check_ca_key_host(cluster: Cluster) -> Iterator[SpecFinding]:
-    """Report a ``caKeyHost`` that is neither a member's name nor ``none``."""
+    """Report a ``caKeyHost`` that is neither a member's name nor ``none``, or that conflicts with ``keys``."""
     names = [host.name for host in cluster.hosts]
     key_host = cluster.pki.ca_key_host
-    if key_host is not None and key_host not in (*names, NO_HOST):
+    if cluster.pki.has_host_keys and key_host not in (None, NO_HOST):
+        message = "names a host, but no bundle contains a private key if pki.keys is host"
+        yield SpecFinding(("pki", "caKeyHost"), message, "remove pki.caKeyHost", (("pki", "keys"),))
+    elif key_host is not None and key_host not in (*names, NO_HOST):
         fallback = f"use a name from hosts, such as {names[0]}, or `none` to keep the CA key off all hosts"
         hint = did_you_mean(key_host, [*names, NO_HOST], fallback)
         depends_on: tuple[FieldPath, ...] = (("hosts",), *(("hosts", index, "name") for index in range(len(names))))
@@ -189,22 +192,15 @@ def check_validity_periods(cluster: Cluster) -> Iterator[SpecFinding]:
 
 
 def check_ca_files(cluster: Cluster) -> Iterator[SpecFinding]:
-    """Report an empty ``pki.ca``, or an external CA without separate certificate and key files."""
+    """Report an empty ``pki.ca``, or a key without a certificate."""
     ca, path = cluster.pki.ca, ("pki", "ca")
     if ca is None:
         return
-    same_file = ("is the same file as the certificate", "store the certificate and the key in separate files")
     if ca.certificate is None and ca.key is None:
         if ca.fingerprint is None and ca.previous is None:
             yield SpecFinding(path, "is empty", "set certificate and key, set fingerprint, or remove the section")
-    elif ca.key is None:
-        yield SpecFinding((*path, "key"), "is missing", "add key: ca.key")
     elif ca.certificate is None:
         yield SpecFinding((*path, "certificate"), "is missing", "add certificate: ca.crt")
-    elif ca.certificate == ca.key:
-        yield SpecFinding((*path, "key"), *same_file)
-    if ca.previous is not None and ca.previous.certificate == ca.previous.key:
-        yield SpecFinding((*path, "previous", "key"), *same_file)
 
 
 def check_backup_schedule(cluster: Cluster) -> Iterator[SpecFinding]:

@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import cache
 from typing import Any, ClassVar, Final, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 from pydantic.alias_generators import to_camel
+from pydantic.json_schema import SkipJsonSchema
 
-from bundlegen.layout import ROLE_CONTROL_PLANE
+from bundlegen.layout import BINARY_FIELDS, ROLE_CONTROL_PLANE
 from bundlegen.spec.types import (
     ApiEndpoint,
     CalendarExpression,
+    Executables,
     Fingerprint,
     HostName,
     HostPath,
@@ -31,8 +33,9 @@ MAX_CONTROL_PLANES: Final = 100
 class SpecSection(BaseModel):
     """Base class for the sections of the specification. Unknown fields are errors, and null fields are ignored."""
 
+    # With defer_build, pydantic builds one validator for the whole specification instead of one for each section too.
     model_config = ConfigDict(
-        strict=True, frozen=True, extra="forbid", hide_input_in_errors=True, alias_generator=to_camel
+        strict=True, frozen=True, extra="forbid", hide_input_in_errors=True, alias_generator=to_camel, defer_build=True
     )
 
     # mypy cannot evaluate the alias generator and reports that on this line.
@@ -50,27 +53,37 @@ class SpecSection(BaseModel):
 
 @cache
 def field_names_by_alias(model: type[BaseModel]) -> Mapping[str, str]:
-    """Map the YAML names of a model's fields to their Python names."""
-    return {info.alias or name: name for name, info in model.model_fields.items()}
+    """Map the YAML names of a model's fields to their Python names. Fields that users cannot set are left out."""
+    return {info.alias or name: name for name, info in model.model_fields.items() if name != "executables"}
 
 
 class CaFiles(SpecSection):
     """The certificate and key files of an external CA."""
 
-    certificate: LocalPath = Field(description="PEM file with the CA certificate, relative to the specification.")
-    key: LocalPath = Field(
-        description="PEM file with the CA's private key, which is used to sign the cross certificate."
+    certificate: LocalPath = Field(description="File with the CA certificate, relative to the specification.")
+    key: LocalPath | None = Field(
+        default=None,
+        description="File with the CA's private key, which signs the cross certificate. Default: the certificate file.",
     )
+
+    @property
+    def key_file(self) -> str:
+        """The path of the file that contains the key."""
+        return self.key or self.certificate
 
 
 class Ca(SpecSection):
     """The certificate authority. Use an external CA instead of a generated one, or pin the CA's fingerprint."""
 
     certificate: LocalPath | None = Field(
-        default=None, description="PEM file with the external CA's certificate, relative to the specification."
+        default=None,
+        description="File with the external CA's certificate (PEM, DER, PKCS #7 or PKCS #12), relative to the "
+        "specification. It may be an intermediate CA, and the file may contain its chain.",
     )
     key: LocalPath | None = Field(
-        default=None, description="PEM file with the external CA's private key, relative to the specification."
+        default=None,
+        description="File with the external CA's private key (PEM, DER or PKCS #12), which may be encrypted. "
+        "Default: the certificate file.",
     )
     fingerprint: Fingerprint | None = Field(
         default=None,
@@ -118,6 +131,25 @@ class Trust(SpecSection):
         max_length=100,
         description="The lines of an allowed signers file, as an inline alternative to allowedSigners.",
     )
+
+
+class Binaries(SpecSection):
+    """The upstream release files to install on the hosts, which then need no packages. See `bundlegen downloads`."""
+
+    kubelet: LocalPath = Field(description="The kubelet binary, relative to the specification.")
+    kubeadm: LocalPath | None = Field(
+        default=None, description="The kubeadm binary. Not needed with `manifest: rendered` and no control planes."
+    )
+    kubectl: LocalPath | None = Field(default=None, description="The kubectl binary. Only control planes need it.")
+    containerd: LocalPath = Field(description="containerd's release archive (.tar.gz), relative to the specification.")
+    runc: LocalPath = Field(description="The runc binary, relative to the specification.")
+    # A build fills this in from the files. Bundles and the history record it instead of the paths.
+    executables: SkipJsonSchema[Executables] = ()
+
+    def select_paths(self, names: Iterable[str]) -> dict[str, str]:
+        """Return the paths of the release files that provide the binaries called ``names``, by field."""
+        fields = {BINARY_FIELDS[name] for name in names}
+        return {field: path for field, path in self if field in fields and path is not None}
 
 
 class ControlPlaneHost(SpecSection):

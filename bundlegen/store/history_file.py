@@ -14,10 +14,13 @@ from bundlegen.store import key_pairs, ledger, store_json
 from bundlegen.store.consistency import find_inconsistency
 from bundlegen.store.entries import (
     HISTORY_FORMAT,
+    FeatureEntry,
     HistoryEntry,
     HistoryHeader,
     HistoryLine,
-    is_compact_entry,
+    HistoryNote,
+    HostKeysEntry,
+    is_format_3_entry,
     parse_history_line,
     serialize_history_line,
 )
@@ -47,7 +50,7 @@ def load_history(store: Path) -> History:
     lines = ledger.split_json_lines(content)
     if not lines and (key_pairs.has_leaf_certificates(store) or os.path.lexists(store / STORE_JSON)):
         raise StoreError(f"{path} is empty, but changes have been built for this cluster", hint=_RESTORE_HINT)
-    entries = []
+    entries, features, key_offers = [], set(), []
     for number, line in enumerate(lines, start=1):
         entry = parse_history_line(line)
         if entry is None:
@@ -56,9 +59,13 @@ def load_history(store: Path) -> History:
             raise StoreError(f"{path}:{number} is damaged", hint=_RESTORE_HINT)
         if isinstance(entry, HistoryEntry) and (problem := find_inconsistency(entry)):
             raise StoreError(f"{path}:{number} is damaged: {problem}", hint=_RESTORE_HINT)
-        if not isinstance(entry, HistoryHeader):
+        if isinstance(entry, FeatureEntry):
+            features.add(entry.name)
+        elif isinstance(entry, HostKeysEntry):
+            key_offers.append(entry)
+        elif not isinstance(entry, HistoryHeader):
             entries.append(entry)
-    return History(tuple(entries))
+    return History(tuple(entries), features=frozenset(features), key_offers=tuple(key_offers))
 
 
 def begin_history(store: Path) -> None:
@@ -70,12 +77,12 @@ def begin_history(store: Path) -> None:
 
 
 def is_empty_history(path: Path) -> bool:
-    """Return whether a history file contains nothing but its header."""
+    """Return whether a history file contains nothing but its header and enrolled keys."""
     lines = ledger.split_json_lines(path.read_bytes())
-    return all(isinstance(parse_history_line(line), HistoryHeader) for line in lines)
+    return all(isinstance(parse_history_line(line), HistoryHeader | HostKeysEntry) for line in lines)
 
 
-def append_history(store: Path, entries: Iterable[HistoryLine | HistoryHeader]) -> None:
+def append_history(store: Path, entries: Iterable[HistoryLine | HistoryNote]) -> None:
     """Append entries to the history atomically and durably. The caller must hold the store's lock.
 
     Raises:
@@ -94,4 +101,4 @@ def _has_newer_format(line: bytes) -> bool:
     except (ValueError, RecursionError):
         return False
     number = data.get("format") if isinstance(data, dict) else None
-    return isinstance(number, int) and number > HISTORY_FORMAT and not is_compact_entry(data)
+    return isinstance(number, int) and number > HISTORY_FORMAT and not is_format_3_entry(data)

@@ -13,19 +13,22 @@ from typing import NamedTuple, TypeAlias
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from bundlegen.errors import UsageError
+from bundlegen.errors import StoreError, UsageError
 from bundlegen.pki import entropy
+from bundlegen.pki.authority import Authority
 from bundlegen.pki.catalog import CertRequest, ca_request, cross_request
 from bundlegen.pki.issuance import (
     RSA_BITS,
     CertKeyPair,
+    HostCertificate,
+    Leaf,
     PrivateKey,
     certificate_pem,
     issue_certificate,
     key_algorithm,
     validity_window,
 )
-from bundlegen.store import authorities, key_pairs
+from bundlegen.store import authorities, generated_ca, key_pairs
 from bundlegen.store.inventory import StoreInventory
 from bundlegen.store.ledger import LedgerUpdate
 from bundlegen.store.private_files import STORE_JSON, StagedFiles
@@ -106,21 +109,26 @@ class CertificateIssuer(NamedTuple):
 
     def issue_certificates(
         self, missing: MissingCertificates, jobs: int | None, progress: IssuanceProgress
-    ) -> tuple[CertKeyPair, StoreInfo, dict[CertRequest, CertKeyPair]]:
+    ) -> tuple[Authority, StoreInfo, dict[CertRequest, Leaf]]:
         """Issue the missing certificates and stage their files, without committing them.
 
         Returns:
             The signing CA, the store's metadata and the new leaf key pairs.
         """
-        inventory, issued = self.inventory, dict[CertRequest, CertKeyPair]()
-        algorithms = [item.algorithm for item in (missing.ca, *missing.leaves) if item is not None]
+        inventory, issued = self.inventory, dict[CertRequest, Leaf]()
+        algorithms = [
+            item.algorithm for item in (missing.ca, *missing.leaves) if item is not None and not item.public_key
+        ]
         with closing(generate_keys(algorithms, jobs)) as keys:
             signer, cross = self._ensure_signer(missing, keys)
             info = inventory.info or self._create_store_info(signer)
             if inventory.info is None:
                 self.new_files.add_file(self.path / STORE_JSON, info.to_json())
-            for request, key in zip(missing.leaves, keys, strict=False):
-                issued[request] = self._issue_leaf(request, key, signer, cross)
+            for request in missing.leaves:
+                if request.public_key:
+                    issued[request] = self._certify_host_key(request, signer, cross)
+                else:
+                    issued[request] = self._issue_leaf(request, next(keys), signer, cross)
                 progress(len(issued), len(missing.leaves))
         for request, pair in inventory.existing_pairs.items():
             self.ledger.note_existing(request, pair.certificate, signer.certificate)
@@ -128,7 +136,7 @@ class CertificateIssuer(NamedTuple):
 
     def _ensure_signer(
         self, missing: MissingCertificates, keys: Iterator[PrivateKey]
-    ) -> tuple[CertKeyPair, x509.Certificate | None]:
+    ) -> tuple[Authority, x509.Certificate | None]:
         """Return the signing CA and its cross certificate, creating and staging whichever is missing."""
         inventory, cluster, number = (
             self.inventory,
@@ -137,11 +145,13 @@ class CertificateIssuer(NamedTuple):
         )
         directory = authorities.rotated_ca_dir(self.path, number) if number else self.path / key_pairs.CA_DIR
         request = ca_request(cluster, number)
-        signer = inventory.signer or self._issue_pair(request, next(keys), None)
         is_external = cluster.pki.ca_files is not None
-        cross, content = inventory.cross, {}
-        if inventory.signer is None:
-            content = key_pairs.serialize_key_pair(signer, key_pairs.CA_FILES)
+        signer, cross, content = inventory.signer, inventory.cross, {}
+        if signer is None:
+            passphrase = generated_ca.select_new_ca_passphrase(self.path)
+            pair = self._issue_pair(request, next(keys), None)
+            signer = generated_ca.make_generated_ca(pair.certificate, pair.key, is_encrypted=passphrase is not None)
+            content = generated_ca.serialize_ca(pair.certificate, pair.key, passphrase)
         elif inventory.ca_is_new:
             content = {authorities.EXTERNAL_CA_FILE: certificate_pem(signer.certificate)}
         elif not is_external:
@@ -158,7 +168,7 @@ class CertificateIssuer(NamedTuple):
         return signer, cross
 
     def _issue_leaf(
-        self, request: CertRequest, key: PrivateKey, issuer: CertKeyPair, cross: x509.Certificate | None
+        self, request: CertRequest, key: PrivateKey, issuer: Authority, cross: x509.Certificate | None
     ) -> CertKeyPair:
         """Issue and stage a leaf key pair, appending ``cross`` to its certificate file if given."""
         issued = replace(self._issue_pair(request, key, issuer), chain=() if cross is None else (cross,))
@@ -166,11 +176,30 @@ class CertificateIssuer(NamedTuple):
         self.new_files.add_directory(directory, key_pairs.serialize_key_pair(issued, key_pairs.LEAF_FILES))
         return issued
 
+    def _certify_host_key(
+        self, request: CertRequest, issuer: Authority, cross: x509.Certificate | None
+    ) -> HostCertificate:
+        """Issue and stage a certificate for the public key in ``request``, followed by ``cross`` if given."""
+        from bundlegen.pki.host_keys import decode_public_key
+
+        try:
+            key = decode_public_key(request.public_key)
+        except ValueError as error:
+            message = f"the public key for {request.label} in the history of {self.path} is damaged"
+            raise StoreError(message, hint="restore the store from a backup") from error
+        serial = entropy.generate_serial()
+        certificate = issue_certificate(request, key=key, serial=serial, issued_at=self.now, issuer=issuer)
+        self.ledger.note_issued(request, certificate, issuer.certificate)
+        issued = HostCertificate(certificate, () if cross is None else (cross,))
+        directory = key_pairs.leaf_dir(self.path, request, issuer.certificate)
+        self.new_files.add_directory(directory, {key_pairs.LEAF_FILES[0]: issued.certificate_pem})
+        return issued
+
     def _issue_pair(
         self,
         request: CertRequest,
         key: PrivateKey,
-        issuer: CertKeyPair | None,
+        issuer: Authority | None,
         subject_ca: x509.Certificate | None = None,
     ) -> CertKeyPair:
         """Issue one certificate with a random serial number, and note it for the ledger."""
@@ -181,7 +210,7 @@ class CertificateIssuer(NamedTuple):
         self.ledger.note_issued(request, certificate, None if issuer is None else issuer.certificate)
         return CertKeyPair(certificate, key)
 
-    def _create_store_info(self, signer: CertKeyPair) -> StoreInfo:
+    def _create_store_info(self, signer: Authority) -> StoreInfo:
         """Return the metadata of a new store, with a random initial cluster token."""
         cluster = self.inventory.required.cluster
         ca = InitialCa(source="external", fingerprint=signer.fingerprint)

@@ -11,7 +11,7 @@ from bundlegen import __version__, layout
 from bundlegen.bundle import conf
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
-from bundlegen.pki import catalog
+from bundlegen.pki import catalog, sealing
 from bundlegen.pki.issuance import key_algorithm
 from bundlegen.pki.validation import find_certificate_mismatches, has_same_subject_and_key
 from bundlegen.system.text import format_timestamp, pluralize
@@ -67,6 +67,7 @@ def check_bundle_contents(bundle: Bundle) -> BundleCheckResult:
         return BundleCheckResult(bundle, None, (*faults, str(error)))
     faults += _check_files(bundle, plan)
     faults += _check_images(bundle)
+    faults += _check_binaries(bundle, plan)
     faults += _check_pki(bundle, plan)
     faults += _check_misplaced_keys(bundle)
     return BundleCheckResult(bundle, plan, tuple(faults))
@@ -161,6 +162,19 @@ def _check_images(bundle: Bundle) -> Iterator[str]:
             yield f"{layout.IMAGES_DIR}/{name} {result}"
 
 
+def _check_binaries(bundle: Bundle, plan: BundlePlan) -> Iterator[str]:
+    """Check that a bundle carries all of its host's binaries or none, and that they are what it declares."""
+    expected = {file.name: file for file in plan.specification.cluster.list_executables(plan.role)}
+    if bundle.binaries or bundle.is_base or plan.position.operation == layout.FIRST_CHANGE:
+        for name in sorted(expected.keys() - bundle.binaries.keys()):
+            yield f"{layout.binary_path(name)} is missing from the payload"
+    for name, result in sorted(bundle.scanned_binaries.items()):
+        if isinstance(result, str):
+            yield f"{layout.binary_path(name)} {result}"
+        elif result != expected.get(name, result):
+            yield f"{layout.binary_path(name)} is not the file that {layout.SPEC_FILE} describes"
+
+
 def _check_pki(bundle: Bundle, plan: BundlePlan) -> Iterator[str]:
     """Check the CA, every certificate and its chain, and that each private key matches its certificate."""
     parsed: dict[str, certs.ParsedCertificate] = {}
@@ -229,15 +243,22 @@ def _check_ca(ca: certs.ParsedCertificate, plan: BundlePlan, *, is_rotating: boo
         yield from find_certificate_mismatches(replace(catalog.ca_request(cluster), algorithm=algorithm), ca.x509, None)
 
 
+def _has_sealed_format(content: bytes, salt_size: int) -> bool:
+    """Return whether ``content`` consists of OpenSSL's header, a salt and whole cipher blocks."""
+    size = len(content) - len(_SEALED_MAGIC) - salt_size
+    return content.startswith(_SEALED_MAGIC) and size % _CIPHER_BLOCK_SIZE == 0 and 0 < size < _MAX_SEALED_BYTES
+
+
 def _check_private_key(bundle: Bundle, path: str, certificate: certs.ParsedCertificate) -> Iterator[str]:
     """Check that the private key at ``path`` matches ``certificate``. For a sealed key, check only the format."""
     if path in bundle.sealed:
-        ciphertext = bundle.files[layout.sealed_path(path)]
-        has_valid_length = (
-            len(ciphertext) % _CIPHER_BLOCK_SIZE == 0 and 2 * _CIPHER_BLOCK_SIZE <= len(ciphertext) <= _MAX_SEALED_BYTES
-        )
-        if not ciphertext.startswith(_SEALED_MAGIC) or not has_valid_length:
-            yield f"{layout.sealed_path(path)} is not a valid sealed key"
+        for sealed_path, salt_size in (
+            (layout.sealed_path(path), sealing.SALT_SIZE),
+            (layout.fips_sealed_path(path), sealing.FIPS_SALT_SIZE),
+        ):
+            # Releases before 0.4 wrote only the first form.
+            if sealed_path in bundle.files and not _has_sealed_format(bundle.files[sealed_path], salt_size):
+                yield f"{sealed_path} is not a valid sealed key"
         return
     content = bundle.content(path)
     if content is None:

@@ -15,11 +15,13 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.bundle.bundle_plan import (
+    FIPS_SEALED_SUFFIX,
     IMAGE_DESCRIPTION,
     IMAGE_LIST_DESCRIPTION,
     IMAGE_PIECES_DESCRIPTION,
     SEALED_SUFFIX,
     BundlePlan,
+    build_binary_index_entry,
     plan_bundle,
 )
 from bundlegen.bundle.conf import parse_members
@@ -68,7 +70,9 @@ def reconstruct_bundle_plan(bundle: Bundle) -> BundlePlan:
     if isinstance(host, HostSpec) and not registry.get_operation(metadata.position.operation).creates_cluster:
         renderer = renderer.with_bootstrap_configs({host.name: _read_valid_bootstrap_config(bundle, cluster, host)})
     pki_entries = () if host is None else _copy_pki_entries(bundle, cluster, host)
-    copied_entries = (*pki_entries, *_build_image_entries(bundle, images_by_archive))
+    copied_entries = [*pki_entries, *_build_image_entries(bundle, images_by_archive)]
+    if bundle.binaries:
+        copied_entries.append(build_binary_index_entry(bundle.files[layout.BINARY_PIECES]))
     return replace(plan_bundle(host, renderer, metadata, copied_entries), specification=spec)
 
 
@@ -221,6 +225,8 @@ def _copy_pki_entries(bundle: Bundle, cluster: Cluster, host: AnyHostSpec) -> It
         yield _copy_entry(bundle, path, file.mode, file.description, private=file.private)
         if is_sealed and file.private:
             yield _copy_entry(bundle, layout.sealed_path(path), layout.MODE_SECRET, file.description + SEALED_SUFFIX)
+            fips_path = layout.fips_sealed_path(path)
+            yield _copy_entry(bundle, fips_path, layout.MODE_SECRET, file.description + FIPS_SEALED_SUFFIX)
 
 
 def _build_image_entries(bundle: Bundle, images_by_archive: Mapping[str, tuple[Image, ...]]) -> Iterator[BundleEntry]:

@@ -15,17 +15,19 @@ main() {
   load_bundle
   verify_payload
   load_archive_index
+  load_binary_index
   remove_stale_unpack_dirs
   if [[ ${VERB} != @(preflight|plan|identify) ]]; then
     ((EUID == 0)) || refuse "not running as root" "Run the same command with sudo."
     require_secure_state_dir
   fi
-  if [[ ${VERB} == @(install|preflight|plan) ]]; then
+  if [[ ${VERB} == @(install|preflight|plan|enroll) ]]; then
     if is_installed_copy; then
       die_usage "the installed copy of install.sh cannot run ${VERB}; run the bundle file instead"
     fi
     require_target_host
   fi
+  load_host_keys
   "do_${VERB}"
 }
 
@@ -35,8 +37,11 @@ main() {
 do_install() {
   take_lock
   recover_interrupted_run
+  # A rollback may have replaced an installed key.
+  load_host_keys
   collect_desired_files ''
   if ! has_missing_files; then
+    start_containerd
     import_and_pin_images
     log_info "Already installed; nothing changed. Receipt: $(newest_receipt)"
     print_next_step
@@ -57,18 +62,47 @@ do_install() {
   TRANSACTION_STATE=open
   ROLLBACK_HANDLER=roll_back_failed_install
 
-  begin_phase images
-  import_and_pin_images
-
-  begin_phase files
-  save_discarded_edits
-  place_files
-  reload_systemd || warn "systemctl daemon-reload failed"
+  install_images_and_files
   commit_transaction
+  offer_next_keys
   write_receipt 0 installed
   close_transaction
   print_next_step
+  print_service_restart_step
   log_info "Installed. Ask for its health at any time: ${CONF[HEALTH_COMMAND]}"
+}
+
+# Imports the images and installs the files. The files come first if they include the container runtime.
+install_images_and_files() {
+  if has_managed_binaries; then
+    begin_phase files
+    save_discarded_edits
+    journal_runtime_dirs
+    place_files
+    start_containerd
+    enable_managed_kubelet
+    begin_phase images
+    import_and_pin_images
+  else
+    begin_phase images
+    import_and_pin_images
+    begin_phase files
+    save_discarded_edits
+    place_files
+    reload_systemd || warn "systemctl daemon-reload failed"
+  fi
+}
+
+# Starts containerd if the bundle provides it. A running one is left for the operator to restart. Exits on failure.
+start_containerd() {
+  if has_managed_binaries; then
+    run_containerd start
+  fi
+}
+
+# Makes the bundle's kubelet start at boot. Exits on failure.
+enable_managed_kubelet() {
+  control_unit kubelet.service enable --no-reload || fail "cannot enable kubelet" "Run: systemctl enable kubelet"
 }
 
 # Cleans up after a run that was killed.
@@ -81,14 +115,48 @@ recover_interrupted_run() {
     # The subshell keeps the rollback's changes out of this run's receipt.
     (finish_pending_rollback) || exit
   elif has_journal_entry "${JOURNAL_DIR}" commit; then
+    # Without a receipt, the workstation would never learn this host's next keys.
+    if uses_host_keys && is_journal_of_this_bundle "${JOURNAL_DIR}"; then
+      write_missing_receipt
+    fi
     close_transaction
   elif has_interrupted_transaction; then
-    log_info "An earlier run was interrupted. Rolling it back first."
     truncate_torn_journal_line "${JOURNAL_DIR}"
+    load_rollback_state "${JOURNAL_DIR}"
+    if is_runtime_removed_by_rollback && has_api_server_manifest; then
+      finish_first_install
+      return 0
+    fi
+    log_info "An earlier run was interrupted. Rolling it back first."
     if ! roll_back_and_discard_journals "${JOURNAL_DIR}"; then
       fail "the interrupted run could not be rolled back" "Fix the errors above, then run the bundle again."
     fi
   fi
+}
+
+# Completes an interrupted first install on a host where kubeadm has run since. Rolling it back would stop every Pod and
+# delete kubelet's credentials. Exits on failure.
+finish_first_install() {
+  log_info "An earlier run was interrupted. Finishing it first, because this host has become a control plane since."
+  start_containerd
+  enable_managed_kubelet
+  import_and_pin_images
+  write_journal "${JOURNAL_DIR}" commit || exit "${EXIT_FAILED}"
+  collect_desired_files ''
+  if is_journal_of_this_bundle "${JOURNAL_DIR}" && ! has_missing_files; then
+    write_missing_receipt
+  fi
+  close_transaction
+}
+
+# Writes the receipt of the committed install in JOURNAL_DIR, which an earlier run did not get to.
+write_missing_receipt() {
+  # The subshell keeps the journaled paths out of any transaction that follows.
+  (
+    load_journaled_items
+    offer_next_keys
+    write_receipt 0 installed
+  )
 }
 
 # Imports the bundled images that the container runtime lacks, and pins all of them against garbage collection.

@@ -4,10 +4,13 @@
 # They report within seconds what would make kubeadm fail later, and they refuse installs that would damage the host.
 
 # Each check is implemented by the function check_NAME, with underscores in place of hyphens.
-readonly CHECKS=(root tools architecture systemd clock hostname member history api-server trust kubeadm kubelet runtime
-  system swap forwarding endpoint images etcd edits)
+readonly CHECKS=(root tools architecture systemd clock hostname member history api-server trust binaries kubeadm kubelet
+  runtime system swap forwarding endpoint images host-keys etcd edits)
 # These checks protect the host from damage, so --ignore does not accept them.
-readonly MANDATORY_CHECKS=' root member api-server '
+readonly MANDATORY_CHECKS=' root member api-server binaries host-keys '
+# The checks of the `enroll` verb. The second group needs kubelet and the container runtime.
+readonly ENROLLMENT_CHECKS=(tools systemd clock hostname member swap forwarding endpoint)
+readonly ENROLLMENT_SOFTWARE_CHECKS=(kubeadm kubelet runtime system)
 
 # Exits with a usage error unless --ignore accepts a check.
 # Arguments:
@@ -129,11 +132,17 @@ check_kubeadm() {
   local install_hint="Install kubeadm ${CONF[KUBERNETES_VERSION]}."
   local config_hint="Correct controlPlane.clusterConfiguration in the specification and build again."
   read_minor_version "${CONF[KUBERNETES_VERSION]}" target_minor
-  if ! has_command kubeadm; then
+  if has_unusable_binaries; then
+    record_verdict kubeadm ok "skipped: see the result of the binaries check"
+    return 0
+  elif ! has_command kubeadm; then
     record_verdict kubeadm failed "kubeadm is not installed" "${install_hint}"
     return 0
   fi
   kubeadm_version installed_version
+  if report_version_timeout kubeadm kubeadm; then
+    return 0
+  fi
   get_payload_path "${CONF[KUBEADM_CONFIG]}" config_file
   # kubeadm supports its own minor version and the previous one.
   if ! read_minor_version "${installed_version}" installed_minor \
@@ -141,7 +150,9 @@ check_kubeadm() {
     record_verdict kubeadm failed \
       "kubeadm ${installed_version:-(unknown version)} does not support Kubernetes ${CONF[KUBERNETES_VERSION]}" \
       "${install_hint}"
-  elif ((installed_minor >= 28)) && ! validation=$(kubeadm config validate --config "${config_file}" 2>&1); then
+  elif ((installed_minor >= 28)) \
+    && ! validation=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config validate \
+      --config "${config_file}" 2>&1); then
     record_verdict kubeadm failed \
       "kubeadm ${installed_version} rejects ${CONF[KUBEADM_CONFIG]}: ${validation}" "${config_hint}"
   elif [[ ${validation} == *'unknown field'* ]]; then
@@ -157,7 +168,11 @@ check_kubelet() {
   local version_output installed_minor target_minor hint="Install kubelet ${CONF[KUBERNETES_VERSION]}."
   read_minor_version "${CONF[KUBERNETES_VERSION]}" target_minor
   kubelet_version version_output
-  if ! read_minor_version "${version_output}" installed_minor; then
+  if has_unusable_binaries; then
+    record_verdict kubelet ok "skipped: see the result of the binaries check"
+  elif report_version_timeout kubelet "${CONF[KUBELET_BINARY]}"; then
+    return 0
+  elif ! read_minor_version "${version_output}" installed_minor; then
     record_verdict kubelet failed "${CONF[KUBELET_BINARY]} is missing or does not run" "${hint}"
   elif ((installed_minor > target_minor)); then
     record_verdict kubelet failed \
@@ -169,7 +184,9 @@ check_kubelet() {
 
 # Checks that the container runtime's socket exists.
 check_runtime() {
-  if [[ -S ${CONF[RUNTIME_ENDPOINT]#unix://} ]]; then
+  if has_managed_binaries; then
+    record_verdict runtime ok "the bundle provides containerd"
+  elif [[ -S ${CONF[RUNTIME_ENDPOINT]#unix://} ]]; then
     record_verdict runtime ok "the container runtime socket is at ${CONF[RUNTIME_ENDPOINT]}"
   else
     record_verdict runtime failed "there is no container runtime socket at ${CONF[RUNTIME_ENDPOINT]}" \
@@ -262,7 +279,8 @@ check_images() {
     if ((status == 1)) && ! has_bundled_image "${image}"; then
       missing_images+=" ${image}"
     fi
-  done < <(kubeadm config images list --config "${config_file}" 2> /dev/null || true)
+  done < <(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config images list --config "${config_file}" \
+    2> /dev/null || true)
   if [[ -n ${missing_images} ]] && ! has_api_server_manifest; then
     local hint="kubeadm will pull them. If no registry is reachable, add them to \`images\` in the specification"
     hint+=" and build again, or import them: $(import_command)"
@@ -279,7 +297,7 @@ check_etcd() {
   local version_pattern='"etcdserver":"([0-9]{1,3}(\.[0-9]{1,3}){2})'
   get_pki_file client.key key_file
   if [[ ! -f ${key_file} ]]; then
-    record_verdict etcd ok "deferred until the bundle's sealed keys are unlocked"
+    record_verdict etcd ok "$(describe_unavailable_keys)"
     return 0
   fi
   query_member_versions

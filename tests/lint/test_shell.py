@@ -7,6 +7,7 @@ import re
 
 import pytest
 
+from bundlegen.binaries.downloads import render_download_script
 from bundlegen.bundle import install_script
 from bundlegen.bundle.render import Renderer
 from bundlegen.spec import load
@@ -26,6 +27,7 @@ RENDERED = (
     "apply.sh",
     "control-plane.sh",
     "join-command.sh",
+    "select_host.sh",
 )
 
 
@@ -53,6 +55,7 @@ def rendered() -> dict[str, str]:
         "maintain-command.sh": Renderer(cluster, "token").render_template("maintain-command.sh.j2"),
         "control-plane.sh": install_script.build_control_plane_script().decode(),
         "join-command.sh": Renderer(cluster, "token").render_template("control-plane/join-command.sh.j2"),
+        "select_host.sh": resources.read_template("enroll/select_host.sh"),
     }
 
 
@@ -65,7 +68,8 @@ def test_every_shell_template_is_linted() -> None:
     commands = {f"{name}.j2" for name in ("apply.sh", "guard.sh", "health-command.sh", "snapshot-command.sh")}
     parts |= {f"control-plane/{name}" for name in install_script.CONTROL_PLANE_PARTS}
     commands |= {"control-plane/join-command.sh.j2", "etcdctl-command.sh.j2", "maintain-command.sh.j2"}
-    assert shell == parts | commands | {"stub/first.sh"} | packer
+    commands |= {"binaries/download.sh.j2", "binaries/wrapper.sh.j2"}
+    assert shell == parts | commands | {"stub/first.sh", "enroll/select_host.sh"} | packer
     assert packer
 
 
@@ -84,6 +88,14 @@ def test_stub_prologue_is_posix_shell() -> None:
     text = resources.read_template("stub/first.sh")
     check([*SHELLCHECK, "-"], stdin=text)
     check([*SHFMT, "-ln", "posix"], stdin=text)
+
+
+def test_download_script_and_wrapper_are_posix_shell() -> None:
+    cluster = load.load_spec(ROOT / "examples/three-hosts.yaml").cluster
+    wrapper = Renderer(cluster, "token").render_template("binaries/wrapper.sh.j2", name="ctr")
+    for text in (render_download_script(cluster, "amd64"), wrapper):
+        check([*SHELLCHECK, "-"], stdin=text)
+        check([*SHFMT, "-ln", "posix"], stdin=text)
 
 
 @pytest.mark.parametrize("name", RENDERED)

@@ -9,17 +9,24 @@ declare -A FILE_ATTRIBUTES=()
 # Globals: replaces the contents of FILE_ATTRIBUTES.
 cache_file_attributes() {
   local record path
-  local -a files=() records=()
+  local -a files=() small_files=() records=()
   local -A checksums=()
   FILE_ATTRIBUTES=()
   for path in "$@"; do
-    if [[ -f ${path} && ! -L ${path} ]]; then
-      files+=("${path}")
+    [[ -f ${path} && ! -L ${path} ]] || continue
+    files+=("${path}")
+    if [[ ${path} == *"${BINARY_DIR}"/* ]]; then
+      get_binary_checksum "${path}" record
+      checksums[${path}]=${record}
+    else
+      small_files+=("${path}")
     fi
   done
   ((${#files[@]} > 0)) || return 0
   # The records end with NUL because a file name may contain any other character.
-  mapfile -d '' -t records < <(sha256sum --zero -- "${files[@]}" 2> /dev/null || true)
+  if ((${#small_files[@]} > 0)); then
+    mapfile -d '' -t records < <(sha256sum --zero -- "${small_files[@]}" 2> /dev/null || true)
+  fi
   for record in "${records[@]}"; do
     checksums[${record:66}]=${record:0:64}
   done
@@ -64,6 +71,19 @@ sha256() {
   line=$(sha256sum -- "${file}" 2> /dev/null) || return 1
   # coreutils starts the line with a backslash if it had to escape the file name.
   line=${line#\\}
+  printf '%s' "${line:0:64}"
+}
+
+# Prints the SHA-256 checksum of standard input in hexadecimal. For large inputs, openssl is several times as fast as
+# most builds of sha256sum, because it uses the CPU's SHA instructions.
+# Returns: 1 if the input cannot be read.
+print_stream_checksum() {
+  local line
+  if has_command openssl; then
+    line=$(openssl dgst -sha256 -r 2> /dev/null) || return 1
+  else
+    line=$(sha256sum 2> /dev/null) || return 1
+  fi
   printf '%s' "${line:0:64}"
 }
 

@@ -31,7 +31,7 @@ create_directory() {
 # Returns: 1, after printing an error, if a destination is not allowed or the CA would change.
 write_files() {
   local index path mode owner source staged_file
-  local -a paths=() staged_files=() private_files=()
+  local -a paths=() staged_files=() modes=()
   for ((index = 1; index <= $#; index += 4)); do
     path=${!index}
     if ! is_allowed_destination "${path}"; then
@@ -52,33 +52,52 @@ write_files() {
       require_unchanged_ca "${source}" || return 1
     fi
     # The umask is 077, so only root can read the file until it gets its final owner and mode.
-    cat -- "${source}" > "${staged_file}"
+    if is_binary_path "${path}" && [[ ${source} == "${UNPACKED_BINARIES_DIR}/${path##*/}" ]]; then
+      mv -fT -- "${source}" "${staged_file}"
+    else
+      cat -- "${source}" > "${staged_file}"
+    fi
     # A new file is normally root:root already, but a setgid directory gives it another group.
     if [[ ${owner} != root:root || ! -G ${staged_file} || ${GROUPS[0]} != 0 ]]; then
       chown -- "${owner}" "${staged_file}"
     fi
-    if [[ ${mode} == 0600 ]]; then
-      private_files+=("${staged_file}")
-    else
-      chmod -- "${mode}" "${staged_file}"
-    fi
+    modes+=("${mode}")
   done
   # A default ACL on the directory overrides the umask, so 0600 is set explicitly too.
-  if ((${#private_files[@]} > 0)); then
-    chmod 0600 -- "${private_files[@]}"
-  fi
+  set_file_modes "${modes[*]}" "${staged_files[@]}"
   if [[ -n ${FILE_MTIME} ]]; then
     touch --date="@${FILE_MTIME}" -- "${staged_files[@]}"
   fi
-  sync -- "${staged_files[@]}"
+  flush_paths "${staged_files[@]}"
   for index in "${!paths[@]}"; do
     mv -fT -- "${staged_files[index]}" "${ROOT}${paths[index]}"
     if [[ ${paths[index]} != "${CONF[STATE_DIR]}"/* ]]; then
       log_effect "placed ${paths[index]}"
     fi
   done
-  sync -- "${staged_files[@]%/*}"
+  flush_paths "${staged_files[@]%/*}"
   restore_selinux_labels "${paths[@]/#/"${ROOT}"}"
+}
+
+# Sets the modes of many files, with one run of chmod for each distinct mode.
+# Arguments: the modes, separated by spaces; the files, in the same order.
+set_file_modes() {
+  local mode index
+  local -a modes files=("${@:2}") selected_files
+  local -A distinct_modes=()
+  read -r -a modes <<< "$1"
+  for mode in "${modes[@]}"; do
+    distinct_modes[${mode}]=yes
+  done
+  for mode in "${!distinct_modes[@]}"; do
+    selected_files=()
+    for index in "${!files[@]}"; do
+      if [[ ${modes[index]} == "${mode}" ]]; then
+        selected_files+=("${files[index]}")
+      fi
+    done
+    chmod -- "${mode}" "${selected_files[@]}"
+  done
 }
 
 # Deletes the given files, after disabling any timers among them and backing them up in the open journal.
@@ -95,7 +114,7 @@ remove_files() {
   disable_timers "$@"
   back_up_files "$@"
   rm -f -- "${@/#/"${ROOT}"}"
-  sync -- "${parent_dirs[@]/#/"${ROOT}"}"
+  flush_paths "${parent_dirs[@]/#/"${ROOT}"}"
   log_effect "removed $*; backups for a rollback are in ${HOST_STATE_DIR}"
 }
 
@@ -115,7 +134,7 @@ restore_original_file() {
     rm -f -- "${file}" || report_rollback_error "cannot remove ${path}"
   elif ! is_same_file "${file}" "${backup}"; then
     if cp --archive --no-target-directory -- "${backup}" "${staged_file}" \
-      && sync -- "${staged_file}" \
+      && flush_paths "${staged_file}" \
       && mv -fT -- "${staged_file}" "${file}"; then
       return 0
     fi
@@ -142,7 +161,7 @@ save_edited_copy() {
   while [[ -e ${copy} ]]; do
     copy+=+
   done
-  if mkdir -p -- "${copy%/*}" && cp --archive -- "${file}" "${copy}" && sync -- "${copy}"; then
+  if mkdir -p -- "${copy%/*}" && cp --archive -- "${file}" "${copy}" && flush_paths "${copy}"; then
     log_effect "saved a copy of ${path}, which was written or edited outside bundlegen, as ${copy}"
   else
     log_error "cannot save a copy of ${path}" "Free up disk space in ${HOST_STATE_DIR}."
@@ -177,9 +196,9 @@ write_state_file() {
       umask 022
     fi
     printf '%s' "${content}" > "${staged_file}" \
-      && sync -- "${staged_file}" \
+      && flush_paths "${staged_file}" \
       && mv -fT -- "${staged_file}" "${file}" \
-      && sync -- "${dir}/"
+      && flush_paths "${dir}/"
   ) 2> /dev/null; then
     rm -f -- "${staged_file}"
     return 1

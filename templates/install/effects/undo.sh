@@ -8,12 +8,14 @@ undo_entry() {
   case ${keyword} in
     file | absent) restore_original_file "${fields##* }" ;;
     folder) remove_empty_dir "${fields}" ;;
+    runtime) clear_runtime_state_dir "${fields}" ;;
     work) remove_restore_work_dir "${fields}" ;;
     data) undo_data_dir_creation "${fields}" ;;
     emptydata | member) move_new_data_aside "${fields}/member" ;;
     emptylog) move_new_data_aside "${fields}" ;;
     aside) undo_move_aside "${fields% *}" "${fields#* }" ;;
     moved) undo_peer_url_change "${fields% *}" "${fields#* }" ;;
+    access) undo_access_change "${fields}" ;;
     image) undo_import "${fields}" ;;
     tag) undo_import "${fields%% *}" "${fields#* }" ;;
     *) ;; # The other entries only record information.

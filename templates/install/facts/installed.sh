@@ -49,7 +49,8 @@ is_managed_file() {
   if [[ -f ${HOST_STATE_DIR}/bundle/MANIFEST ]]; then
     read_text "${HOST_STATE_DIR}/bundle/MANIFEST" installed_manifest
   fi
-  if [[ ${installed_manifest} == *" ${checksum} ${path}"$'\n'* ]]; then
+  # MANIFEST does not list the keys that were generated on this host.
+  if [[ ${installed_manifest} == *" ${checksum} ${path}"$'\n'* ]] || is_saved_host_key "${ROOT}${path}"; then
     return 0
   fi
   [[ -n ${ENTRY_INDEX[${path}]+x} && ${ENTRY_SHA[${ENTRY_INDEX[${path}]}]} == "${checksum}" ]]
@@ -62,11 +63,19 @@ is_issued_by_cluster_ca() {
   local path=$1 cert_file=${ROOT}${1%.*}.crt
   [[ ${path} == "${CONF[PKI_DIR]}"/*.@(crt|key) ]] || return 1
   is_managed_file "${CA_FILE}" || return 1
-  openssl verify -no_check_time -CAfile "${ROOT}${CA_FILE}" "${cert_file}" > /dev/null 2>&1 || return 1
+  is_signed_by_ca "${ROOT}${CA_FILE}" "${cert_file}" || return 1
   if [[ ${path} == *.crt ]]; then
     return 0
   fi
   [[ $(openssl x509 -noout -pubkey -in "${cert_file}") == "$(openssl pkey -pubout -in "${ROOT}${path}" 2> /dev/null)" ]]
+}
+
+# Tests whether a CA signed a certificate, even if either has expired.
+# Arguments: the CA file, the certificate file.
+is_signed_by_ca() {
+  local ca_file=$1 cert_file=$2
+  # The CA may be an intermediate. Unlike -CAfile, -trusted ignores the system's CAs, which may include its root.
+  openssl verify -no_check_time -partial_chain -trusted "${ca_file}" "${cert_file}" > /dev/null 2>&1
 }
 
 # Tests whether the host's CA file contains the same certificates as the bundle's.

@@ -81,10 +81,13 @@ wait_for_upgraded_kubelet() {
   done
 }
 
-# Tests whether the open transaction has touched a file that EFFECTS marks as restarting kubelet.
+# Tests whether the open transaction has touched kubelet itself, or a file that EFFECTS marks as restarting it.
 # Globals: RESTART_EFFECT
 has_journaled_kubelet_file() {
   local item
+  if has_journaled_kubelet_binary; then
+    return 0
+  fi
   for item in "${!JOURNALED_ITEMS[@]}"; do
     lookup_restart_effect "${item}"
     if [[ ${RESTART_EFFECT} == kubelet ]] && is_journaled "${item}"; then
@@ -150,7 +153,7 @@ wait_for_old_pod_exit() {
 # Globals: EXPECTED_RESTART, KUBELET_RESTART_BASELINE
 restore_kubelet_state() {
   local enabled_state=$1 active_state=$2 was_running=no
-  if ! is_live_system || [[ ${enabled_state} == none ]]; then
+  if ! is_live_system || [[ ${enabled_state} == @(none|not-found) ]] || is_runtime_removed_by_rollback; then
     return 0
   fi
   # A kubelet without a configuration restarts continuously, which systemd reports as "activating".
@@ -247,9 +250,9 @@ stop_kubelet_and_etcd() {
 # Terminates etcd if its CA or another file that it reads at startup has changed. kubelet restarts it immediately.
 # During a rollback, an etcd that has run since before the change already has the right files and is left running.
 # Globals: ETCD_BEFORE
-restart_etcd_for_new_ca() {
+restart_etcd_if_needed() {
   local index
-  [[ ${CA_CHANGES} == yes ]] || return 0
+  [[ ${MUST_STOP_ETCD} == yes ]] || return 0
   find_etcd_processes
   ETCD_BEFORE+="${ETCD_CONTAINERS[*]} "
   for index in "${!ETCD_PIDS[@]}"; do

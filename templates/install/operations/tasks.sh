@@ -6,7 +6,7 @@
 #   create     Install a member of a new cluster, or reinstall a member whose data is still on the host.
 #   configure  Change the configuration of a member.
 #   upgrade    Change the etcd version of a member.
-#   trust      Trust only the new CA (round 2 of a CA rotation).
+#   trust      Trust only the new CA (round 2 of a CA rotation), or its renewed certificate.
 #   trust_now  Replace the CA and the certificates in one round, with downtime.
 #   join       Add a new member to a running cluster.
 #   replace    Remove a lost member and join in its place.
@@ -20,12 +20,12 @@ TASK=''                # The current task: a key of CHECKS and, except for `leav
 IS_RETURNING_MEMBER=no # Whether this run reinstalls an uninstalled member with its existing data.
 
 # Groups of checks that several tasks share. Every task except `leave` runs BASIC_CHECKS.
-readonly BASIC_CHECKS='root tools systemd clock openssl'
-readonly MACHINE_CHECKS="${BASIC_CHECKS} architecture hostname kubelet kubeadm kubelet-flags kubelet-files kubelet-host
-  runtime cri cgroup-driver cgroup-version swap"
+readonly BASIC_CHECKS='root tools systemd clock openssl host-keys'
+readonly MACHINE_CHECKS="${BASIC_CHECKS} architecture hostname binaries kubelet kubeadm kubelet-flags kubelet-files
+  kubelet-host runtime cri cgroup-driver cgroup-version swap"
 readonly DESTINATION_CHECKS='destinations node leftovers drop-ins unfinished selinux edits certificate-names'
 readonly HOST_CHECKS="${MACHINE_CHECKS} ports source images sandbox-image image-file boot disk quota backup trust
-  history data-dir data-mount ${DESTINATION_CHECKS}"
+  history data-dir data-mount profile ${DESTINATION_CHECKS}"
 readonly MEMBER_CHECKS="${HOST_CHECKS} member-data peers"
 
 # The preflight checks of each task, in order. The check `a-b` is implemented by the function check_a_b.
@@ -45,25 +45,33 @@ declare -rA CHECKS=(
   [leave]='root tools systemd history unfinished leaving'
 )
 
+# The checks of the `enroll` verb. The second group needs kubelet and the container runtime.
+readonly ENROLLMENT_CHECKS=(tools systemd clock hostname cgroup-version swap ports disk destinations node selinux)
+readonly ENROLLMENT_SOFTWARE_CHECKS=(kubelet kubeadm kubelet-flags kubelet-files kubelet-host runtime cri cgroup-driver
+  boot)
+
+# The files come before the images, because they may include the container runtime.
+readonly FILE_STEPS='prepare_for_binaries place_files start_containerd import_images'
+
 # The Pod manifest is installed after all other files, because kubelet starts etcd as soon as the manifest appears.
-readonly RESTART_STEPS='install_pod_manifest start_kubelet restart_etcd_for_new_ca'
+readonly RESTART_STEPS='apply_profile install_pod_manifest start_kubelet restart_etcd_if_needed'
 
 # The install steps of each task, in order. Each step is a function. `trust` also checks the quorum before it installs
 # any file, because from then on any restart of etcd loads the new CA.
 declare -rA TASK_STEPS=(
-  [create]="place_files import_images create_data_dir move_data_back reload_units require_safe_restart ${RESTART_STEPS}"
-  [configure]="place_files import_images create_data_dir reload_units require_safe_restart ${RESTART_STEPS}"
-  [upgrade]="take_pre_change_snapshot place_files import_images reload_units require_safe_restart
+  [create]="${FILE_STEPS} create_data_dir move_data_back reload_units require_safe_restart ${RESTART_STEPS}"
+  [configure]="${FILE_STEPS} create_data_dir reload_units require_safe_restart ${RESTART_STEPS}"
+  [upgrade]="take_pre_change_snapshot ${FILE_STEPS} reload_units require_safe_restart
     record_previous_etcd_version ${RESTART_STEPS}"
-  [trust]="take_pre_change_snapshot require_safe_restart place_files import_images reload_units require_safe_restart
+  [trust]="take_pre_change_snapshot require_safe_restart ${FILE_STEPS} reload_units require_safe_restart
     ${RESTART_STEPS}"
-  [trust_now]="place_files import_images reload_units ${RESTART_STEPS}"
-  [join]='place_files import_images create_data_dir reload_units join_cluster install_pod_manifest start_kubelet
-    promote_to_voter'
-  [replace]='place_files import_images retire_replaced_member_data create_data_dir reload_units remove_lost_member
-    clear_lost_member_alarms join_cluster install_pod_manifest start_kubelet promote_to_voter'
-  [move]="place_files import_images reload_units update_member_peer_url ${RESTART_STEPS}"
-  [restore]="require_old_cluster_stopped place_files import_images restore_data reload_units require_safe_restart
+  [trust_now]="${FILE_STEPS} reload_units ${RESTART_STEPS}"
+  [join]="${FILE_STEPS} create_data_dir reload_units apply_profile join_cluster install_pod_manifest
+    start_kubelet promote_to_voter"
+  [replace]="${FILE_STEPS} retire_replaced_member_data create_data_dir reload_units apply_profile
+    remove_lost_member clear_lost_member_alarms join_cluster install_pod_manifest start_kubelet promote_to_voter"
+  [move]="${FILE_STEPS} reload_units update_member_peer_url ${RESTART_STEPS}"
+  [restore]="require_old_cluster_stopped ${FILE_STEPS} restore_data reload_units require_safe_restart
     ${RESTART_STEPS}"
   [adopt]='place_files reload_units adopt_pod_manifest start_kubelet'
   [renew]='place_files reload_bundlegen_units remove_unreachable_members'
@@ -98,7 +106,7 @@ derive_task_from_bundle() {
       fi
       ;;
     rotate-ca:1) TASK=renew ;;
-    rotate-ca:2) TASK=trust ;;
+    rotate-ca:2 | rotate-ca:renewal) TASK=trust ;;
     rotate-ca:now) TASK=trust_now ;;
     *) die_damaged_bundle "this installer does not support the operation \"${CONF[OPERATION]}\"" ;;
   esac
@@ -112,6 +120,9 @@ select_task() {
   if can_reinstate_member; then
     IS_RETURNING_MEMBER=yes
     TASK=create
+  elif [[ ${TASK} == join ]] && has_managed_binaries && is_live_system && has_wal && is_replacement_complete; then
+    # Repairing a binary restarts etcd, and `join` has neither that step nor the quorum check.
+    TASK=configure
   fi
   select_replace_task
 }
@@ -124,7 +135,7 @@ is_installed_by_task() {
   [[ ${TASK} == @(renew|adopt) ]] || return 0
   lookup_restart_effect "${path}"
   if [[ ${TASK} == renew ]]; then
-    [[ ${RESTART_EFFECT} == none ]]
+    [[ ${RESTART_EFFECT} == none ]] && ! is_binary_path "${path}"
   elif [[ ${path} == "${CONF[PKI_DIR]}"/etcd/ca.* ]]; then
     # The CA stays the same, but it is rewritten in the exact format that later changes expect.
     is_live_system
@@ -152,9 +163,15 @@ is_already_installed() {
     adopt) is_managed_manifest || return 1 ;;
     *) manifest_is_current || return 1 ;;
   esac
+  if has_managed_binaries; then
+    is_containerd_active_and_enabled || return 1
+  fi
   is_kubelet_enabled_at_boot || return 1
   [[ $(kubelet_state active) == active ]] || return 1
   is_kubelet_using_bundle_config || return 1
+  if has_profile_drift; then
+    return 1
+  fi
   if [[ ${TASK} == restore ]]; then
     has_restored_data
   fi

@@ -20,6 +20,7 @@ from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
 # These paths change whenever a host runs, and the installer does not write to them.
 RESTLESS = ("/var/log", "/var/lib/containerd", "/var/lib/kubelet", "/var/lib/systemd", "/var/tmp", "/etc/mtab")
 BOOT_PATIENCE = 180  # Seconds. A first boot may include installing a member.
+POWER_OFF_PATIENCE = 60  # Seconds. On a busy machine, killed processes are slow to exit.
 
 
 @dataclass(frozen=True)
@@ -67,7 +68,7 @@ class Host:
     # Power
 
     def boot(self) -> None:
-        """Boot the host, and wait until systemd has reached multi-user.target and containerd responds."""
+        """Boot the host, and wait until systemd has reached multi-user.target and any enabled containerd responds."""
         assert self._container is None, f"{self.name} is up"
         self._mount()
         self._groups = cgroups.host(self._session_groups, self.name)
@@ -96,7 +97,7 @@ class Host:
         self._container, self._leader = None, 0
         # The kernel removes a dead namespace's interfaces asynchronously, but the next boot needs the name.
         run([*self._keeper.enter(), "ip", "link", "delete", f"vb-{self.name}"], check=False)
-        cgroups.remove(self._groups)
+        cgroups.remove(self._groups, POWER_OFF_PATIENCE)
 
     def reset(self) -> None:
         """Discard the host's state and boot it again."""
@@ -235,7 +236,8 @@ class Host:
 
     def _wait_until_up(self) -> None:
         deadline = time.monotonic() + BOOT_PATIENCE
-        up = ["sh", "-c", "systemctl is-active --quiet multi-user.target && ctr version > /dev/null"]
+        runtime_is_up = "! systemctl is-enabled --quiet containerd || ctr version > /dev/null"
+        up = ["sh", "-c", f"systemctl is-active --quiet multi-user.target && {{ {runtime_is_up}; }}"]
         while time.monotonic() < deadline:
             if self.exec(up, check=False).returncode == 0:
                 return
