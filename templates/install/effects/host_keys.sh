@@ -30,6 +30,31 @@ save_host_key() {
   is_saved_host_key "${file}" || add_host_key _ cat -- "${file}"
 }
 
+# Writes the private key that a command prints to a file that only root can read, and flushes it to disk.
+# Arguments: the file; the command and its arguments.
+# Returns: 1 on failure.
+stage_host_key() {
+  local file=$1 dir=${1%/*}
+  shift
+  mkdir -p -- "${dir}" || return 1
+  # A default ACL on a parent directory overrides the umask, so the modes are set explicitly.
+  chmod 0700 -- "${HOST_STATE_DIR}" "${dir}" || return 1
+  "$@" > "${file}" || return 1
+  chmod 0600 -- "${file}" || return 1
+  flush_paths "${file}"
+}
+
+# Renames a staged key to its final name, unless that key exists already, and flushes the directories above it.
+# Arguments: the staged file; the final file.
+# Returns: 1 on failure.
+commit_host_key() {
+  local staged_file=$1 file=$2
+  if [[ ! -e ${file} ]]; then
+    mv -T -- "${staged_file}" "${file}" || return 1
+  fi
+  flush_paths "${file%/*}" "${HOST_STATE_DIR}" "${HOST_STATE_DIR%/*}" "${HOST_STATE_DIR%/*/*}"
+}
+
 # Adds the private key that a command prints to the key directory. Never replaces a file. Requires the host lock.
 # Arguments: the variable that receives the key ID; the command and its arguments.
 # Globals: sets KEY_ERROR.
@@ -37,12 +62,9 @@ save_host_key() {
 add_host_key() {
   local _result=$1 _dir=${HOST_STATE_DIR}/keys _staged_file=${HOST_STATE_DIR}/keys/.new _key_id _errors=''
   shift
-  # A default ACL on a parent directory overrides the umask, so the mode is set explicitly.
-  if _errors=$({ mkdir -p -- "${_dir}" && chmod 0700 -- "${HOST_STATE_DIR}" "${_dir}" \
-    && "$@" > "${_staged_file}" && chmod 0600 -- "${_staged_file}" && flush_paths "${_staged_file}"; } 2>&1) \
+  if _errors=$(stage_host_key "${_staged_file}" "$@" 2>&1) \
     && _key_id=$(print_key_id -in "${_staged_file}") \
-    && { [[ -e ${_dir}/${_key_id}.key ]] || mv -T -- "${_staged_file}" "${_dir}/${_key_id}.key"; } \
-    && flush_paths "${_dir}" "${HOST_STATE_DIR}" "${HOST_STATE_DIR%/*}" "${HOST_STATE_DIR%/*/*}"; then
+    && commit_host_key "${_staged_file}" "${_dir}/${_key_id}.key"; then
     rm -f -- "${_staged_file}"
     printf -v "${_result}" '%s' "${_key_id}"
     return 0
