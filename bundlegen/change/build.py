@@ -13,7 +13,7 @@ from typing import NamedTuple
 from bundlegen import layout
 from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.stub import MakeselfStub, make_stub
-from bundlegen.change import ca_keys, contents, leftovers, legacy_store, preparation, regeneration
+from bundlegen.change import ca_keys, contents, leftovers, preparation, regeneration
 from bundlegen.change.bundles import BundleExtras, render_bundles
 from bundlegen.change.contents import ProgressCallback
 from bundlegen.change.directory import StagingDirectory, staging_directory
@@ -176,6 +176,8 @@ def _import_legacy_change(
     Raises:
         ConflictError: The change was built from another specification.
     """
+    from bundlegen.change import legacy_store  # Imported lazily to keep startup fast.
+
     record = legacy_store.load_first_record(directory, plan.cluster.name)
     issuance = preview_issuance(settings.pki, RequiredCertificates(plan.cluster), now, clock.now(), expired=True)
     legacy_store.require_original_spec(

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import replace
 from datetime import datetime
@@ -230,6 +229,8 @@ def generate_keys(algorithms: Sequence[str], jobs: int | None = None) -> Generat
     if workers <= 1 or not RSA_BITS.keys() & set(algorithms):
         yield from map(entropy.generate_key, algorithms)
         return
+    from concurrent.futures import ThreadPoolExecutor  # Imported lazily to keep startup fast.
+
     pool = ThreadPoolExecutor(workers, thread_name_prefix="key")
     try:
         yield from pool.map(entropy.generate_key, algorithms)

@@ -6,32 +6,32 @@ No other module knows where the templates are stored. A template name is a slash
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Iterator
 from functools import lru_cache
-from importlib.resources import files
-from importlib.resources.abc import Traversable
 from pathlib import Path
+from typing import Final
 
 from bundlegen.errors import BundlegenError
 
-_REINSTALL_HINT = "this installation is broken; reinstall bundlegen"
+_PACKAGE_DIR: Final = Path(__file__).parent.parent
+_REINSTALL_HINT: Final = "this installation is broken; reinstall bundlegen"
 
 
 @lru_cache(maxsize=1)
-def templates_dir() -> Traversable:
+def templates_dir() -> Path:
     """Return the directory that contains the templates.
 
     Raises:
         BundlegenError: The directory is missing from this installation.
     """
-    package = files("bundlegen")
-    packaged_dir = package / "templates"
+    packaged_dir = _PACKAGE_DIR / "templates"
     if packaged_dir.is_dir():
         return packaged_dir
     # The standalone binary is never a checkout, and looking elsewhere would only hide a packaging mistake.
     if not getattr(sys, "frozen", False):
-        checkout = Path(str(package)).parent
+        checkout = _PACKAGE_DIR.parent
         if (checkout / "setup.cfg").is_file() and (checkout / "templates").is_dir():
             return checkout / "templates"
     raise BundlegenError(f"bundlegen's templates are missing: {packaged_dir}", hint=_REINSTALL_HINT)
@@ -39,7 +39,7 @@ def templates_dir() -> Traversable:
 
 def list_templates() -> tuple[str, ...]:
     """Return the sorted names of all templates."""
-    return tuple(sorted(_walk_files(templates_dir(), "")))
+    return tuple(sorted(_walk_files(str(templates_dir()), "")))
 
 
 def read_template(name: str) -> str:
@@ -50,7 +50,9 @@ def read_template(name: str) -> str:
     """
     directory = templates_dir()
     try:
-        return directory.joinpath(*name.split("/")).read_bytes().decode("utf-8")
+        # A build reads some 170 templates, and pathlib would take longer for each than the read itself.
+        with open(f"{directory}/{name}", "rb", buffering=0) as file:  # noqa: PTH123
+            return file.read().decode("utf-8")
     except (FileNotFoundError, NotADirectoryError, IsADirectoryError) as error:
         message = f"bundlegen's template {name} is missing from {directory}"
         raise BundlegenError(message, hint=_REINSTALL_HINT) from error
@@ -69,16 +71,17 @@ def find_bundled_tool_dir(program: str) -> Path | None:
     """
     if not getattr(sys, "frozen", False):
         return None
-    directory = Path(str(files("bundlegen"))) / program
+    directory = _PACKAGE_DIR / program
     if not directory.is_dir():
         raise BundlegenError(f"the embedded copy of {program} is missing: {directory}", hint=_REINSTALL_HINT)
     return directory
 
 
-def _walk_files(directory: Traversable, prefix: str) -> Iterator[str]:
+def _walk_files(directory: str, prefix: str) -> Iterator[str]:
     """Yield the relative path of every file below ``directory``, with ``prefix`` prepended."""
-    for entry in directory.iterdir():
-        if not entry.is_dir():
-            yield prefix + entry.name
-        elif entry.name != "__pycache__":  # Python creates this if somebody imports a module from templates/.
-            yield from _walk_files(entry, f"{prefix}{entry.name}/")
+    with os.scandir(directory) as entries:
+        for entry in entries:
+            if not entry.is_dir():
+                yield prefix + entry.name
+            elif entry.name != "__pycache__":  # Python creates this if somebody imports a module from templates/.
+                yield from _walk_files(entry.path, f"{prefix}{entry.name}/")
