@@ -16,7 +16,7 @@ from tests.e2e.rig.session import Session
 from tests.support.e2e.bare_hosts import BINARY_DIR, boot_bare_hosts, release_spec_fields
 from tests.support.e2e.clusters import BuiltCluster, copy_bundle_to_host
 
-RUNS = 3
+RUNS = 7  # etcd waits a random time of up to two seconds before it elects a leader.
 GOAL = 1.5
 DOWNLOADS = "/root/downloads"
 # The steps of the containerd and kubeadm install guides. Certificates, units and configuration are taken ready-made.

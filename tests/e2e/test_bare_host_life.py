@@ -30,7 +30,7 @@ PKI = {"encryptionAlgorithm": "ECDSA-P256"}
 KUBELET_RENAME = f".kubelet.bundlegen {BINARY_DIR}/kubelet"
 INSTALL_STEPS = (
     "chmod 0755 -- /opt/bundlegen-unpack", KUBELET_RENAME, "systemctl enable --no-reload containerd",
-    "systemctl restart containerd", "systemctl enable kubelet",
+    "systemctl restart containerd", "systemctl enable --no-reload kubelet",
 )  # fmt: skip
 UPGRADE_STEPS = (KUBELET_RENAME, "systemctl restart kubelet")
 UNINSTALL_STEPS = (

@@ -21,6 +21,7 @@ SETTERS = (
     "get_containerd_version",
     "get_epoch_seconds",
     "get_kubelet_minor_version",
+    "get_kubelet_restart_count",
     "get_uptime_seconds",
     "parse_number",
     "parse_openssl_time",

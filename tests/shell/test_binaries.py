@@ -11,7 +11,7 @@ from tests.support.shell.bare_host import BINARY_DIR, CONTAINERD_UNIT, describe_
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, renew_payload
 from tests.support.shell.members import LOCAL_MEMBER, kill_peers, member_list_json
 from tests.support.shell.operation_scenarios import prepare_add
-from tests.support.shell.payload import HEALTH, BasePayload, Payload
+from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, BasePayload, Payload
 
 NEW_VERSIONS = {"kubelet": "# newer\n", "containerd": "# newer\n"}
 
@@ -231,7 +231,7 @@ def test_bake_installs_and_enables_the_binaries_without_starting_them(bare):
 INSTALL_STEPS = (
     "chmod 0755 -- /opt/bundlegen-unpack", "mkdir -m 0755 -- /opt/bundlegen", f"{BINARY_DIR}/.ctr.bundlegen",
     f".kubelet.bundlegen {BINARY_DIR}/kubelet", "systemctl enable --no-reload containerd",
-    "systemctl restart containerd", "systemctl enable kubelet",
+    "systemctl restart containerd", "systemctl enable --no-reload kubelet",
 )  # fmt: skip
 UNINSTALL_STEPS = (
     "systemctl disable kubelet", "systemctl stop containerd", "systemctl disable containerd",
@@ -314,3 +314,35 @@ def test_install_refuses_a_binary_directory_of_another_user(bare):
     bare.execute("/bin/chown", "-R", "1000", BINARY_DIR)
     assert f"{BINARY_DIR} does not belong to root" in bare.expect_exit(11, with_binaries(Payload()))
     assert not bare.path("/var/stub/planted").exists()
+
+
+def run_with_decompressed_archive_replaced(host, content):
+    """Install, and replace the archive that was decompressed in advance just before containerd starts."""
+    copy = host.path(f"{CLUSTER_STATE_DIR}/archive")
+
+    def replace_copy(_host):
+        # Unlinking detaches the background job, in case it is still writing.
+        copy.unlink()
+        copy.write_bytes(content)
+
+    directory = host.unpack(with_binaries(Payload()))
+    return host.run_with_fault(directory, at="systemctl restart containerd", strike=replace_copy)
+
+
+@pytest.mark.long("test_images_swapped.py covers the verification of archives")
+def test_damaged_decompressed_archive_is_replaced_by_the_one_in_the_bundle(bare):
+    forged = Payload()
+    forged.add_image("images/etcd.tar", "registry.k8s.io/forged:1")
+    result = run_with_decompressed_archive_replaced(bare, forged.files["images/etcd.tar"][1])
+    assert (result.fault_injected, result.returncode) == (True, 0), result.output
+    assert bare.read_stub("imported") == "registry.k8s.io/etcd:3.5.15-0 registry.k8s.io/pause:3.10\n"
+    assert not bare.path(f"{CLUSTER_STATE_DIR}/archive").exists()
+
+
+@pytest.mark.long("the host must have had containerd before")
+def test_decompressed_archive_is_deleted_if_the_image_store_already_has_its_images(bare):
+    names = ("registry.k8s.io/etcd:3.5.15-0", "registry.k8s.io/pause:3.10")
+    bare.set_stub("images", "".join(f"{name}\n" for name in names))
+    bare.expect_exit(0, with_binaries(Payload()))
+    assert bare.read_stub("imported") == ""
+    assert not bare.path(f"{CLUSTER_STATE_DIR}/archive").exists()

@@ -97,11 +97,11 @@ def test_private_keys_are_never_readable_by_other_users(host):
     assert len(creations) == len(modes) == 5
     assert all("/." in line and ".bundlegen" in line for line in creations)
     assert [line for line in modes if not re.search(r", 0600[,)]", line)] == []
-    # Every process that creates a key inherits its umask from the script, and does not change it.
-    main = next(line.split()[0] for line in lines if "umask(077)" in line)
-    assert [line for line in lines if line.startswith(f"{main} ") and "umask(" in line][-1].split("(")[1][:3] == "077"
-    creator_pids = {line.split()[0] for line in creations}
-    assert [line for line in lines if "umask(" in line and line.split()[0] in creator_pids] == []
+    # The script sets its umask before it creates a key, and no process that creates one chooses another.
+    umask_call = next(line for line in lines if "umask(077)" in line)
+    assert lines.index(umask_call) < lines.index(creations[0])
+    pids = {line.split()[0] for line in (umask_call, *creations)}
+    assert [line for line in lines if "umask(" in line and line.split()[0] in pids] == [umask_call]
 
 
 def test_root_option_changes_only_the_given_directory_tree(tmp_path, host):

@@ -118,6 +118,7 @@ report_binary_space_shortage() {
     if parse_number size_bytes "${BINARY_SIZE[${path}]}"; then
       new_kib=$((new_kib + size_bytes / 1024))
     fi
+    [[ -e ${ROOT}${path} ]] || continue
     if parse_number size_bytes "$(stat --format %s -- "${ROOT}${path}" 2> /dev/null || true)"; then
       backup_kib=$((backup_kib + size_bytes / 1024))
     fi

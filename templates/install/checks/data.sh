@@ -49,7 +49,8 @@ check_data_dir() {
 # Returns: 1 if there is nothing to warn about.
 warn_about_unsafe_data_dir() {
   local data_dir=${CONF[DATA_DIR]} mode
-  if mode=$(stat -L -c %a -- "${ROOT}${data_dir}" 2> /dev/null) && [[ ${mode} != *00 ]]; then
+  if [[ -e ${ROOT}${data_dir} ]] && mode=$(stat -L -c %a -- "${ROOT}${data_dir}" 2> /dev/null) \
+    && [[ ${mode} != *00 ]]; then
     warn_check "${data_dir} is accessible to other users (mode 0${mode})" "Restrict access: chmod 0700 ${data_dir}"
   elif is_live_system && [[ $(list_data_filesystem_types) =~ ${UNSAFE_FILESYSTEM_PATTERN} ]]; then
     warn_check "${data_dir} is on a file system (${BASH_REMATCH[1]}) that is unsafe for etcd data" \

@@ -26,7 +26,7 @@ run_preflight() {
     fi
     if has_check_property "${name}" keys && ! has_bundle_keys; then
       record_verdict "${name}" ok "$(describe_unavailable_keys)"
-    elif has_unusable_binaries && has_check_property "${name}" binaries; then
+    elif has_check_property "${name}" binaries && has_unusable_binaries; then
       record_verdict "${name}" ok "skipped: see the result of the binaries check"
     else
       run_checks "${name}"

@@ -6,7 +6,7 @@ HAS_RUNTIME_TIMED_OUT=no # whether check_runtime found the container runtime hun
 # Checks that kubelet is installed and can be started at boot, and warns if its minor version is not the bundle's.
 check_kubelet() {
   local version installed_minor bundle_minor load_state
-  load_state=$(kubelet_unit_property LoadState) || load_state=unknown
+  get_kubelet_property LoadState load_state
   kubelet_version version
   if report_version_timeout kubelet "${CONF[KUBELET_BINARY]}"; then
     return 0
@@ -151,8 +151,12 @@ probe_runtime() {
 # Arguments: the variable that receives the number.
 # Returns: 1 if containerd does not report a version.
 get_containerd_version() {
-  local version_var=$1 version_line
-  read_tool_version version_line "${RUNTIME_COMMAND[0]-containerd}" --version
+  local version_var=$1 binary=${RUNTIME_COMMAND[0]-containerd} version_line
+  if [[ ${binary} == containerd ]]; then
+    containerd_version version_line
+  else
+    read_tool_version version_line "${binary}" --version
+  fi
   [[ ${version_line} =~ \ v?([0-9]{1,3})\.([0-9]{1,3})\.[0-9] ]] || return 1
   printf -v "${version_var}" '%d' "$((10#${BASH_REMATCH[1]} * 1000 + 10#${BASH_REMATCH[2]}))"
 }

@@ -143,6 +143,11 @@ json_printf() {
   local format=$1 value
   local -a strings=()
   for value in "${@:2}"; do
+    # Most values are names, paths and checksums, which need no escaping.
+    if [[ ${value} != *[![:alnum:]\ ./:_-]* ]]; then
+      strings+=("\"${value}\"")
+      continue
+    fi
     value=${value//\\/\\\\}
     value=${value//\"/\\\"}
     value=${value//$'\n'/\\n}

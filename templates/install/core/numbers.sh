@@ -6,7 +6,8 @@
 # Arguments: text.
 is_number() {
   local text=$1
-  [[ ${text} =~ ^(0|[1-9][0-9]{0,17})$ ]]
+  # These patterns are much faster than a regular expression, which bash compiles on every use.
+  [[ ${text} == [0-9]* && ${text} != *[!0-9]* && ${text} != 0?* ]] && ((${#text} <= 18))
 }
 
 # Stores text in a variable if it is a number, and a default value otherwise.

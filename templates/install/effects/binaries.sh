@@ -9,7 +9,7 @@ readonly RUNTIME_STATE_DIRS=(/run/containerd /var/lib/containerd /var/lib/kubele
 # Unpacks binaries into a temporary directory, in parallel, and puts it first on the PATH. The caller must verify them.
 # The directory is on the file system of their destination, so that installing them is only a rename.
 # Arguments: the binaries' destinations.
-# Globals: UNPACKED_BINARIES_DIR, PATH, KUBELET_VERSION, KUBEADM_VERSION
+# Globals: UNPACKED_BINARIES_DIR, PATH, and those of forget_tool_versions
 # Returns: 1 if the directory cannot be created.
 unpack_binaries() {
   local path parent
@@ -28,16 +28,17 @@ unpack_binaries() {
     # Without this option, bash would keep looking for a binary here after it has been installed.
     shopt -s checkhash
   fi
-  KUBELET_VERSION='' KUBEADM_VERSION=''
+  forget_tool_versions
 }
 
 # Deletes the binaries that were unpacked but not installed.
-# Globals: UNPACKED_BINARIES_DIR, KUBELET_VERSION, KUBEADM_VERSION
+# Globals: UNPACKED_BINARIES_DIR, and those of forget_tool_versions
 remove_unpacked_binaries() {
   if [[ -n ${UNPACKED_BINARIES_DIR} ]]; then
     rm -rf -- "${UNPACKED_BINARIES_DIR}"
   fi
-  UNPACKED_BINARIES_DIR='' KUBELET_VERSION='' KUBEADM_VERSION=''
+  UNPACKED_BINARIES_DIR=''
+  forget_tool_versions
 }
 
 # Runs the given binary with the arguments that make it print its version.

@@ -91,7 +91,8 @@ start_etcdctl_container() {
       options+=(--mount "type=bind,src=${mount%:*},dst=${mount%:*},options=rbind:${mount##*:}")
     done
     # etcdctl has its own time limits, and `watch` runs until it is interrupted.
-    kube_ctr --timeout 0 run "${options[@]}" --read-only --net-host "$(normalize_image_name "${image}")" \
+    get_full_image_name "${image}" image
+    kube_ctr --timeout 0 run "${options[@]}" --read-only --net-host "${image}" \
       "${ETCDCTL_CONTAINER}" etcdctl "$@"
   fi
 }

@@ -44,7 +44,7 @@ write_files() {
     staged_files+=("${ROOT}${path%/*}/.${path##*/}.bundlegen")
   done
   back_up_files "${paths[@]}"
-  rm -f -- "${staged_files[@]}"
+  remove_if_present -f "${staged_files[@]}"
   for staged_file in "${staged_files[@]}"; do
     path=$1 mode=$2 owner=$3 source=$4
     shift 4
@@ -55,7 +55,7 @@ write_files() {
     if is_binary_path "${path}" && [[ ${source} == "${UNPACKED_BINARIES_DIR}/${path##*/}" ]]; then
       mv -fT -- "${source}" "${staged_file}"
     else
-      cat -- "${source}" > "${staged_file}"
+      print_file "${source}" > "${staged_file}"
     fi
     # A new file is normally root:root already, but a setgid directory gives it another group.
     if [[ ${owner} != root:root || ! -G ${staged_file} || ${GROUPS[0]} != 0 ]]; then
@@ -142,6 +142,19 @@ restore_original_file() {
     report_rollback_error "cannot restore ${path}" \
       "Its backup is ${backup}. Free up disk space, then run: ${RUN} ${CONF[HOST]}.run -- rollback"
   fi
+}
+
+# Runs rm, but saves starting it if none of the paths exists.
+# Arguments: the options for rm, as one word; the paths, including any --root prefix.
+remove_if_present() {
+  local rm_options=$1 path
+  shift
+  for path in "$@"; do
+    if [[ -e ${path} || -L ${path} ]]; then
+      rm "${rm_options}" -- "$@" || return 1
+      return 0
+    fi
+  done
 }
 
 # Removes the given directory if it exists and is empty.

@@ -24,7 +24,8 @@ run_in_image() {
     if [[ ${network} != none ]]; then
       options+=(--net-host)
     fi
-    kube_ctr --timeout "${TRANSFER_TIME_LIMIT}s" run --rm "${options[@]}" "$(normalize_image_name "${image}")" \
+    get_full_image_name "${image}" image
+    kube_ctr --timeout "${TRANSFER_TIME_LIMIT}s" run --rm "${options[@]}" "${image}" \
       "${HELPER_CONTAINER}" "${command}" "$@"
   fi
 }
@@ -55,7 +56,7 @@ remove_container() {
 # Arguments: kubelet's manifest directory; the kubeadm configuration file.
 run_kubeadm() {
   local manifest_dir=$1 config_file=$2 output_dir=${PRIVATE_TMP_DIR:?}/manifests
-  rm -rf -- "${output_dir}"
+  remove_if_present -rf "${output_dir}"
   mkdir -- "${output_dir}"
   # shellcheck disable=SC2016 # The inner shell expands these arguments.
   run_with_time_limit "${COMMAND_TIME_LIMIT}" unshare --mount --propagation private -- \

@@ -47,7 +47,7 @@ create_journal() {
   local first_entry=$1
   # The umask is 077, so only root can access these directories.
   mkdir -p -- "${JOURNAL_DIR}/kept"
-  rm -f -- "${JOURNAL_DIR}/journal"
+  remove_if_present -f "${JOURNAL_DIR}/journal"
   write_journal "${JOURNAL_DIR}" "${first_entry}"
   flush_paths "${JOURNAL_DIR}" "${HOST_STATE_DIR}" "${HOST_STATE_DIR%/*}"
 }
@@ -135,7 +135,7 @@ discard_journals() {
 
 # Deletes a discarded journal and the temporary copy of an image archive from the state directory.
 remove_state_leftovers() {
-  rm -rf -- "${HOST_STATE_DIR}"/{undone,archive}
+  remove_if_present -rf "${HOST_STATE_DIR}"/{undone,archive}
 }
 
 # Deletes temporary state files, then removes the state directory and its subdirectories if they are empty.

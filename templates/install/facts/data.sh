@@ -38,8 +38,10 @@ describe_data_loss() {
 
 # Prints the size of etcd's database file in KiB, or 0 if the file does not exist.
 database_kib() {
-  local size
-  parse_number size "$(stat -c %s -- "${CONF[DATA_DIR]}/member/snap/db" 2> /dev/null || true)" || true
+  local file=${CONF[DATA_DIR]}/member/snap/db size=0
+  if [[ -f ${file} ]]; then
+    parse_number size "$(stat -c %s -- "${file}" 2> /dev/null || true)" || true
+  fi
   printf '%d' "$((size / 1024))"
 }
 

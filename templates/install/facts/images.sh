@@ -33,7 +33,8 @@ pull_command() {
   if is_runtime crio; then
     printf 'podman pull %s' "${name}"
   else
-    printf 'ctr -n k8s.io images pull %s' "$(normalize_image_name "${name}")"
+    get_full_image_name "${name}" name
+    printf 'ctr -n k8s.io images pull %s' "${name}"
   fi
 }
 
@@ -50,25 +51,26 @@ list_bundled_images() {
   done < "${PAYLOAD_DIR}/images/LIST"
 }
 
-# Prints an image name in the fully qualified form that runtimes store. The default registry is Docker Hub.
-# Arguments: image name.
-normalize_image_name() {
-  local name=$1 registry=${1%%/*} repository=${1#*/}
-  if [[ ${name} != */* || (${registry} != localhost && ${registry} != *[.:]*) ]]; then
-    registry=docker.io
-    repository=${name}
+# Gets an image name in the fully qualified form that runtimes store. The default registry is Docker Hub.
+# Arguments: image name, result variable.
+get_full_image_name() {
+  local _name=$1 _result=$2 _registry=${1%%/*} _repository=${1#*/}
+  if [[ ${_name} != */* || (${_registry} != localhost && ${_registry} != *[.:]*) ]]; then
+    _registry=docker.io
+    _repository=${_name}
   fi
-  if [[ ${registry} == docker.io && ${repository} != */* ]]; then
-    repository=library/${repository}
+  if [[ ${_registry} == docker.io && ${_repository} != */* ]]; then
+    _repository=library/${_repository}
   fi
-  printf '%s/%s' "${registry}" "${repository}"
+  printf -v "${_result}" '%s/%s' "${_registry}" "${_repository}"
 }
 
 # Tests whether one of the bundle's archives contains an image.
 # Arguments: image name.
 has_bundled_image() {
   local name=$1
-  [[ $(list_bundled_images)$'\n' == *" $(normalize_image_name "${name}")"$'\n'* ]]
+  get_full_image_name "${name}" name
+  [[ $(list_bundled_images)$'\n' == *" ${name}"$'\n'* ]]
 }
 
 # Prints the digest that the runtime has for an image: the image ID with CRI-O, the manifest digest with containerd.
@@ -120,7 +122,8 @@ has_runtime_image() {
   elif is_runtime crio; then
     matches=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" podman images --quiet "${name}" 2> /dev/null) || return 2
   else
-    matches=$(kube_ctr images list --quiet "name==$(normalize_image_name "${name}")" 2> /dev/null) || return 2
+    get_full_image_name "${name}" name
+    matches=$(kube_ctr images list --quiet "name==${name}" 2> /dev/null) || return 2
   fi
   [[ -n ${matches} ]]
 }

@@ -1,36 +1,69 @@
 # shellcheck shell=bash
 # The state of kubelet.service in systemd.
 
-# Prints a systemd property of kubelet.service.
-# Arguments: property name.
-# Returns: 1 if systemctl fails.
-kubelet_unit_property() {
-  local property=$1 line
-  line=$(systemctl show -p "${property}" kubelet.service 2> /dev/null) || return 1
-  printf '%s' "${line#*=}"
+# Gets a systemd property of kubelet.service. The result is empty if systemctl fails.
+# Arguments: property name, result variable.
+get_kubelet_property() {
+  local _property=$1 _result=$2 _line
+  _line=$(exec systemctl show -p "${_property}" kubelet.service 2> /dev/null) || _line=''
+  printf -v "${_result}" '%s' "${_line#*=}"
 }
 
-# Prints the output of `systemctl is-enabled` or `systemctl is-active` for kubelet, or `none` if there is no output or
+# Prints a systemd property of kubelet.service, or nothing if systemctl fails.
+# Arguments: property name.
+kubelet_unit_property() {
+  local property=$1 value
+  get_kubelet_property "${property}" value
+  printf '%s' "${value}"
+}
+
+# Gets the output of `systemctl is-enabled` or `systemctl is-active` for kubelet, or `none` if there is no output or
 # --root is in use. `activating` is normal before an install: a packaged kubelet restarts until it is configured.
+# Arguments: `enabled` or `active`; result variable.
+get_kubelet_state() {
+  local _aspect=$1 _result=$2 _state=''
+  if [[ -z ${ROOT} ]]; then
+    _state=$(exec systemctl "is-${_aspect}" kubelet.service 2> /dev/null) || true
+  fi
+  printf -v "${_result}" '%s' "${_state:-none}"
+}
+
+# Prints the result of get_kubelet_state, for use in messages.
 # Arguments: `enabled` or `active`.
 kubelet_state() {
-  local aspect=$1 state=''
-  if [[ -z ${ROOT} ]]; then
-    state=$(systemctl "is-${aspect}" kubelet.service 2> /dev/null) || true
-  fi
-  printf '%s' "${state:-none}"
+  local aspect=$1 state
+  get_kubelet_state "${aspect}" state
+  printf '%s' "${state}"
+}
+
+# Tests whether kubelet.service is running.
+is_kubelet_active() {
+  local state
+  get_kubelet_state active state
+  [[ ${state} == active ]]
 }
 
 # Tests whether systemd starts kubelet at boot.
 is_kubelet_enabled_at_boot() {
-  case $(kubelet_state enabled) in
+  local state
+  get_kubelet_state enabled state
+  case ${state} in
     enabled) return 0 ;;
     static | linked | indirect | generated | alias)
       # A unit without an [Install] section still starts if another unit wants or requires it.
-      [[ -n $(kubelet_unit_property WantedBy || true) || -n $(kubelet_unit_property RequiredBy || true) ]]
+      [[ -n $(kubelet_unit_property WantedBy) || -n $(kubelet_unit_property RequiredBy) ]]
       ;;
     *) return 1 ;;
   esac
+}
+
+# Gets the number of times that systemd has restarted kubelet. The result is 0 if the number is unknown.
+# Arguments: result variable.
+# Returns: 1 if the number is unknown.
+get_kubelet_restart_count() {
+  local _count_result=$1 _text
+  get_kubelet_property NRestarts _text
+  parse_number "${_count_result}" "${_text}"
 }
 
 readonly ENABLE_KUBELET_HINT='Enable kubelet: systemctl unmask kubelet.service; systemctl enable kubelet.service
@@ -39,7 +72,7 @@ If the unit file has no [Install] section, first add one that contains WantedBy=
 # Tests whether systemd starts kubelet with the bundle's configuration file.
 is_kubelet_using_bundle_config() {
   local exec_start
-  exec_start=$(kubelet_unit_property ExecStart) || return 1
+  get_kubelet_property ExecStart exec_start
   [[ ${exec_start} == *--config[=\ ]"${CONF[KUBELET_CONFIG]}"[\ \;]* ]]
 }
 
@@ -55,8 +88,8 @@ kubelet_log() {
 # Tests whether kubelet is down after systemd has restarted it at least five times since KUBELET_RESTART_BASELINE.
 is_kubelet_crash_looping() {
   local restarts
-  parse_number restarts "$(kubelet_unit_property NRestarts || true)" || return 1
-  ((restarts >= KUBELET_RESTART_BASELINE + 5)) && [[ $(kubelet_state active) != active ]]
+  get_kubelet_restart_count restarts || return 1
+  ((restarts >= KUBELET_RESTART_BASELINE + 5)) && ! is_kubelet_active
 }
 
 # Tests whether the running kubelet is not the installed binary, as after a package upgrade without a restart.
@@ -64,7 +97,7 @@ is_kubelet_crash_looping() {
 is_kubelet_upgrade_pending() {
   local pid executable
   is_live_system || return 1
-  parse_number pid "$(kubelet_unit_property MainPID || true)" || return 1
+  parse_number pid "$(kubelet_unit_property MainPID)" || return 1
   executable=$(readlink -- "/proc/${pid}/exe" 2> /dev/null) || return 1
   # The process has another name while a wrapper script runs. Linux appends " (deleted)" to a replaced file's name.
   [[ ${executable##*/} == *kubelet* && ! /proc/${pid}/exe -ef ${CONF[KUBELET_BINARY]} ]]

@@ -1,8 +1,9 @@
 # shellcheck shell=bash
-# The versions of kubelet and kubeadm.
+# The versions of kubelet, kubeadm and containerd.
 
-KUBELET_VERSION='' # the cached result of kubelet_version
-KUBEADM_VERSION='' # the cached result of kubeadm_version
+KUBELET_VERSION=''    # the cached result of kubelet_version
+KUBEADM_VERSION=''    # the cached result of kubeadm_version
+CONTAINERD_VERSION='' # the cached result of containerd_version
 
 declare -A TIMED_OUT_TOOLS=() # the file names of the tools that did not print their version in time
 
@@ -35,17 +36,25 @@ report_version_timeout() {
     "The host may be overloaded, or its disk may be failing. Try again, or check the kernel log: journalctl -k -n 50"
 }
 
-# Keeps the output of kubelet's or kubeadm's version command, so that it need not run again. Ignores any other output.
+# Keeps the output of the version command of kubelet, kubeadm or containerd, so that it need not run again. Ignores any
+# other output.
 # Arguments: the tool's name, its output.
-# Globals: sets KUBELET_VERSION or KUBEADM_VERSION.
+# Globals: sets KUBELET_VERSION, KUBEADM_VERSION or CONTAINERD_VERSION.
 cache_tool_version() {
   local name=$1 output=$2
   [[ ${output} != *$'\n'* ]] || return 0
   case ${name}:${output} in
     'kubelet:Kubernetes v'*) KUBELET_VERSION=${output} ;;
     kubeadm:v*) KUBEADM_VERSION=${output} ;;
+    'containerd:containerd '*) CONTAINERD_VERSION=${output} ;;
     *) ;;
   esac
+}
+
+# Forgets the cached versions. Call it when the binaries on the PATH change.
+# Globals: clears KUBELET_VERSION, KUBEADM_VERSION and CONTAINERD_VERSION.
+forget_tool_versions() {
+  KUBELET_VERSION='' KUBEADM_VERSION='' CONTAINERD_VERSION=''
 }
 
 # Gets the output of `kubelet --version`, which is empty if kubelet cannot be run.
@@ -71,6 +80,17 @@ kubeadm_version() {
     read_tool_version KUBEADM_VERSION kubeadm version -o short
   fi
   printf -v "${_result}" '%s' "${KUBEADM_VERSION}"
+}
+
+# Gets the output of `containerd --version` for the containerd on the PATH, which is empty if it cannot be run.
+# Arguments: result variable.
+# Globals: sets CONTAINERD_VERSION.
+containerd_version() {
+  local _result=$1
+  if [[ -z ${CONTAINERD_VERSION} ]]; then
+    read_tool_version CONTAINERD_VERSION containerd --version
+  fi
+  printf -v "${_result}" '%s' "${CONTAINERD_VERSION}"
 }
 
 # Extracts the Kubernetes minor version from text: the N of the first `v1.N`.

@@ -86,13 +86,14 @@ MISSING_MOUNT='' # the mount point that has_missing_mount found
 has_missing_mount() {
   local path=$1 device mount_point
   MISSING_MOUNT=''
+  [[ -f /etc/fstab && -r /etc/fstab ]] || return 1
   while read -r device mount_point _; do
     [[ ${device} != '#'* && ${mount_point} == /?* && ${path}/ == "${mount_point%/}"/* ]] || continue
     if ! is_mounted "${mount_point%/}"; then
       MISSING_MOUNT=${mount_point%/}
       return 0
     fi
-  done < <(cat /etc/fstab 2> /dev/null || true)
+  done < /etc/fstab
   return 1
 }
 

@@ -34,10 +34,7 @@ bootstrap_wal() {
       flags+=("${flag}")
     fi
   done < <(manifest_flags "${manifest}")
-  # kubelet takes about a second to start. Start it now to save that time, provided that it has no etcd to run yet.
-  if [[ ! -e ${POD_MANIFEST} && ! -e ${HOST_STATE_DIR}/member && -z ${ETCD_BEFORE// /} ]]; then
-    start_kubelet
-  fi
+  start_idle_kubelet
   # A member that joins an existing cluster must reach its peers.
   if [[ ${CONF[INITIAL_STATE]} != new ]]; then
     network=host

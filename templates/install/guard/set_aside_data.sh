@@ -118,6 +118,7 @@ find_set_aside_data() {
     done
   fi
   for dir in "${wal_dirs[@]}"; do
+    [[ -d ${dir} ]] || continue
     related_dirs=("${dir%/wal}" "${member_dirs[@]}")
     wal_file=$(first_wal_file '' "${dir}") || continue
     read_wal_identity "${wal_file}" || continue

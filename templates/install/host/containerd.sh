@@ -45,18 +45,18 @@ is_containerd_active_and_enabled() {
   [[ $(systemctl show -p ActiveState -p UnitFileState containerd.service 2> /dev/null) =~ =active.*=enabled$ ]]
 }
 
-# Enables containerd and waits until it responds. Restarting it does not affect running containers. Exits on failure.
+# Enables containerd, reloads systemd, and waits until containerd responds. Restarting containerd does not affect
+# running containers. Exits on failure.
 # Arguments: `start`, or `restart` to load changed files.
 run_containerd() {
   local action=$1
-  reload_systemd || fail "systemctl daemon-reload failed" "See the messages above."
   if [[ ${action} == start ]] && is_containerd_active_and_enabled; then
-    return 0
-  fi
-  # --no-reload saves a second reload. The link matters only at the next boot.
-  if ! control_unit containerd.service enable --no-reload; then
+    action=none
+  elif ! control_unit containerd.service enable --no-reload; then
     fail "cannot enable containerd" "To see the reason, run: systemctl enable containerd.service"
   fi
+  reload_systemd || fail "systemctl daemon-reload failed" "See the messages above."
+  [[ ${action} != none ]] || return 0
   if ! control_unit containerd.service "${action}" || ! wait_for_runtime; then
     fail "containerd did not start" "Last lines of the containerd log:" \
       "$(journalctl --unit containerd.service --lines 5 --no-pager --output cat 2> /dev/null || true)"

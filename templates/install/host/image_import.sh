@@ -53,6 +53,7 @@ import_and_verify_archive() {
   if ! mark_import_started "${archive}"; then
     fail "cannot write ${HOST_STATE_DIR}/importing" "Free up disk space, or make the file system writable."
   fi
+  wait_for_archive_prefetch
   output=$(import_archive "${archive}" 2>&1) || status=$?
   if ((status != 0)); then
     discard_unfinished_import || true

@@ -3,13 +3,16 @@
 
 KUBELET_RESTART_BASELINE=0 # systemd's restart count for kubelet when this run last started it.
 HAS_RESTARTED_KUBELET=no   # Whether this run has restarted kubelet.
+HAS_RELOADED_UNITS=no      # Whether start_containerd has made systemd load the units that this run installed.
 
 # Reloads systemd, checks that kubelet will use the bundle's configuration, and starts the snapshot timer.
 # Exits if the reload or the check fails.
 reload_units() {
   is_live_system || return 0
   journal_append units
-  reload_systemd || fail "systemctl daemon-reload failed" "See the messages above."
+  if [[ ${HAS_RELOADED_UNITS} == no ]]; then
+    reload_systemd || fail "systemctl daemon-reload failed" "See the messages above."
+  fi
   if ! is_kubelet_using_bundle_config; then
     fail "kubelet would not start with the bundle's configuration; its command is $(kubelet_unit_property ExecStart)" \
       "A drop-in that sorts after ${CONF[KUBELET_DROPIN]##*/} overrides ExecStart. To find it: systemctl cat kubelet"
@@ -64,7 +67,20 @@ start_kubelet() {
   if [[ ${needs_restart} == yes && ${EXPECTED_RESTART} == no ]] && is_kubelet_upgrade_pending; then
     restart_kubelet
     wait_for_upgraded_kubelet
-  elif [[ ${needs_restart} == yes || $(kubelet_state active) != active ]]; then
+  elif [[ ${needs_restart} == yes ]] || ! is_kubelet_active; then
+    restart_kubelet
+  fi
+}
+
+# Starts kubelet ahead of its Pod manifest, because kubelet takes about a second to start. Does nothing if kubelet may
+# have an etcd to run already. Exits on failure.
+# Globals: those of restart_kubelet
+start_idle_kubelet() {
+  if [[ -e ${POD_MANIFEST} || -e ${HOST_STATE_DIR}/member || -n ${ETCD_BEFORE// /} ]]; then
+    return 0
+  fi
+  enable_kubelet
+  if has_journaled_kubelet_file || ! is_kubelet_active; then
     restart_kubelet
   fi
 }
@@ -118,7 +134,7 @@ restart_kubelet() {
   if ! control_unit kubelet.service "${options[@]}" restart; then
     fail "kubelet did not start" "Last lines of the kubelet log:" "$(kubelet_log 5)"
   fi
-  parse_number KUBELET_RESTART_BASELINE "$(kubelet_unit_property NRestarts || true)" || true
+  get_kubelet_restart_count KUBELET_RESTART_BASELINE || true
   HAS_RESTARTED_KUBELET=yes
 }
 
@@ -134,7 +150,7 @@ wait_for_old_pod_exit() {
     fi
     cgroup_name=${container%/*}
     # If kubelet is not running, nothing else stops the Pod. Stop etcd directly, and wait only for its container.
-    if [[ $(kubelet_state active) != active ]]; then
+    if ! is_kubelet_active; then
       cgroup_name=${container#*/}
       for index in "${!ETCD_PIDS[@]}"; do
         if [[ ${ETCD_CONTAINERS[index]-} == "${container}" ]]; then
@@ -180,7 +196,7 @@ restore_kubelet_state() {
       || log_error "etcd did not stop in the container runtime that is being replaced" "Stop the etcd process manually."
   fi
   # The start below does not block, and systemd keeps reporting the old restart count until kubelet has started.
-  parse_number KUBELET_RESTART_BASELINE "$(kubelet_unit_property NRestarts || true)" || true
+  get_kubelet_restart_count KUBELET_RESTART_BASELINE || true
   control_unit kubelet.service start --no-block || log_error "cannot start kubelet" "Run: systemctl start kubelet"
 }
 
@@ -211,7 +227,7 @@ is_etcd_still_starting() {
   get_epoch_seconds now
   parse_number written_at "${manifest_mtime}" || return 1
   ((now - written_at < POD_START_WINDOW_SECONDS)) || return 1
-  [[ $(kubelet_state active) == active ]] && wait_for_etcd_process running 10
+  is_kubelet_active && wait_for_etcd_process running 10
 }
 
 # Waits for etcd to stop after its manifest was removed. If kubelet does not stop it, stops kubelet and etcd directly.
@@ -225,7 +241,7 @@ stop_etcd() {
     return 0
   fi
   log_info "  waiting for etcd to stop"
-  if [[ $(kubelet_state active) == active ]] && wait_for_etcd_process stopped 90; then
+  if is_kubelet_active && wait_for_etcd_process stopped 90; then
     return 0
   fi
   # Record that kubelet is being stopped, so that a rollback starts it again.

@@ -10,16 +10,26 @@ prepare_for_binaries() {
   fi
   journal_append units
   journal_runtime_dirs
+  # A new containerd has no images yet, so the first archive will be needed.
+  if [[ ! -e ${CONTAINERD_UNIT} ]] && ((${#IMAGE_ARCHIVES[@]} > 0)); then
+    start_archive_prefetch "${IMAGE_ARCHIVES[0]}"
+  fi
 }
 
 # Makes sure that containerd runs with the installed files. Exits on failure.
+# Globals: sets HAS_RELOADED_UNITS.
 start_containerd() {
   has_managed_binaries || return 0
+  # Enable a new kubelet now, so that one reload of systemd covers both units. enable_kubelet reports a failure later.
+  if is_journaled "${KUBELET_UNIT}"; then
+    control_unit kubelet.service enable --no-reload || true
+  fi
   if has_journaled_containerd_file; then
     run_containerd restart
   else
     run_containerd start
   fi
+  HAS_RELOADED_UNITS=yes
 }
 
 # Makes systemd and containerd use the files that a rollback has restored. A failure only prints a warning.

@@ -54,7 +54,7 @@ list_etcd_directories() {
 list_other_kubelet_unit_files() {
   local path
   local -a paths
-  read -r -a paths <<< "$(kubelet_unit_property FragmentPath || true) $(kubelet_unit_property DropInPaths || true)"
+  read -r -a paths <<< "$(kubelet_unit_property FragmentPath) $(kubelet_unit_property DropInPaths)"
   for path in "${paths[@]}"; do
     if is_kubelet_unit_file "${path}" && [[ -f ${path} && ! -L ${path} && -w ${path} ]] \
       && [[ -z ${ENTRY_INDEX[${path}]+x} ]]; then

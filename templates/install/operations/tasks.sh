@@ -167,7 +167,7 @@ is_already_installed() {
     is_containerd_active_and_enabled || return 1
   fi
   is_kubelet_enabled_at_boot || return 1
-  [[ $(kubelet_state active) == active ]] || return 1
+  is_kubelet_active || return 1
   is_kubelet_using_bundle_config || return 1
   if has_profile_drift; then
     return 1
