@@ -19,6 +19,15 @@ from tests.support.e2e.running_cluster import RunningCluster, start_cluster, sta
 
 BootHosts = Callable[..., list[Host]]
 
+FIRST_MODULES = (
+    # These have only long tests, and are the slowest of all.
+    *("life_ca", "life", "birth", "life_kubernetes", "inherited", "life_host_keys", "bare_host_life"),
+    # xdist queues the modules that are left over on the first workers, so those workers get the quickest ones.
+    *("programs", "undo", "remove", "configure"),
+    *("restore", "host_keys", "bare_host", "control_plane", "air_gap", "rotate_ca", "cluster"),
+)
+"""An order in which all workers finish at about the same time."""
+
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers() -> int:
@@ -27,8 +36,9 @@ def pytest_xdist_auto_num_workers() -> int:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Start the slowest module first, so that the others run in parallel with it."""
-    items.sort(key=lambda item: item.path.name != "test_restore.py")
+    """Start the modules of FIRST_MODULES first, in that order."""
+    rank = {f"test_{name}.py": index for index, name in enumerate(FIRST_MODULES)}
+    items.sort(key=lambda item: rank.get(item.path.name, len(rank)))
 
 
 @pytest.fixture(scope="session", autouse=True)

@@ -6,6 +6,7 @@ import re
 import pytest
 
 from bundlegen.bundle import install_script
+from tests.support.parametrization import mark_long_except_sample
 from tests.support.shell.change_payloads import (
     THREE_MEMBERS,
     add_payload,
@@ -41,7 +42,7 @@ RECORDS_VERDICT = re.compile(
 )
 
 
-@pytest.mark.parametrize("scenario", SCENARIOS)
+@pytest.mark.parametrize("scenario", mark_long_except_sample(SCENARIOS, 3))
 def test_preflight_prints_no_empty_verdict(request, scenario):
     fixture, build_payload, options = SCENARIOS[scenario]
     result = request.getfixturevalue(fixture).install(build_payload(), "preflight", "--json", *options)

@@ -41,6 +41,7 @@ def member(host):
     return host
 
 
+@pytest.mark.long("tests/e2e/test_host_keys.py renews with offered keys on a real host")
 def test_renewal_installs_the_keys_that_the_previous_receipt_offered(host):
     create, enrolled_keys = create_with_enrolled_keys(host)
     host.expect_exit(0, create)

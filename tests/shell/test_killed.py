@@ -223,7 +223,7 @@ def install_ca_and_kill(host):
     fault_injection.kill_run(host)
 
 
-@pytest.mark.parametrize("fault", ["killed", "interrupted"])
+@pytest.mark.parametrize("fault", ["killed", pytest.param("interrupted", marks=LONG)])
 def test_rollback_is_deferred_while_it_would_lose_quorum(three, fault):
     """A peer fails after the local member has restarted. Once the peer is back, the next run completes the rollback."""
     before, old, directory = (

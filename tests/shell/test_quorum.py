@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from tests.support.parametrization import LONG
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload
 from tests.support.shell.payload import CLUSTER_STATE_DIR, KUBELET_CONFIG, Payload
 
@@ -48,7 +49,7 @@ def test_restart_with_one_of_five_members_down_requires_ignore(host):
     assert json.loads(host.receipts()[-1].read_text())["ignored"] == ["other-members"]
 
 
-@pytest.mark.parametrize("runtime", ["containerd", "another"])
+@pytest.mark.parametrize("runtime", ["containerd", pytest.param("another", marks=LONG)])
 def test_install_rolls_back_without_restart_when_member_fails_after_preflight(three, runtime):
     """The quorum is checked again immediately before the restart."""
     three.path("/run/another").mkdir()

@@ -189,7 +189,7 @@ def test_uninstall_moves_data_aside_within_a_disk_that_was_mounted_later(host):
 
 @pytest.mark.parametrize("before", ["", "infra0=10.0.0.6"])
 @pytest.mark.parametrize(("removes", "ca_round"), [("", "1"), ("infra0", "2"), ("infra1", "now")])
-def test_every_task_lists_only_defined_checks_and_steps(before, removes, ca_round):
+def test_every_task_lists_only_defined_checks_and_steps(tmp_path, before, removes, ca_round):
     script = f"""
         CONF=([HOST]=infra0 [ADDRESS]=10.0.0.6 [MEMBERS_BEFORE]='{before}' [REMOVES]='{removes}'
           [REPLACED]='{removes}' [INITIAL_STATE]=existing)
@@ -205,8 +205,9 @@ def test_every_task_lists_only_defined_checks_and_steps(before, removes, ca_roun
         for name in ${TASK_STEPS[*]}; do declare -F "${name}" > /dev/null || echo "${name}"; done
         echo end
         """.replace("ROUND_VALUE", ca_round)
-    script = fast_install_script().removesuffix('\nmain "$@"\n') + script
-    result = subprocess.run(["/bin/bash", "-s"], input=script, capture_output=True, text=True, check=False)
+    program = tmp_path / "program"
+    program.write_text(fast_install_script().removesuffix('\nmain "$@"\n') + script)
+    result = subprocess.run(["/bin/bash", program], capture_output=True, text=True, check=False)
     assert (result.stdout, result.stderr) == ("end\n", "")
 
 
