@@ -25,6 +25,7 @@ from tests.bench import (
     images,
     installer,
     one_file,
+    previous_release,
     sites,
     snapshots,
     stores,
@@ -61,6 +62,7 @@ def main() -> int:
         images.main(work)
         binaries.main(work)
         installer.main(work)
+        previous_release.main(work)
         hosts.main(work)
         bare_host.main(work)
         snapshots.main(work)

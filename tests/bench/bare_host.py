@@ -7,14 +7,13 @@ import statistics
 from functools import partial
 from pathlib import Path
 
+from tests.bench import real_host
 from tests.bench.hosts import SERVES
 from tests.bench.timing import spread, timed
-from tests.e2e.rig import binaries, machine
 from tests.e2e.rig.host import Host
-from tests.e2e.rig.kubernetes import UnavailableError
 from tests.e2e.rig.session import Session
 from tests.support.e2e.bare_hosts import BINARY_DIR, boot_bare_hosts, release_spec_fields
-from tests.support.e2e.clusters import BuiltCluster, copy_bundle_to_host
+from tests.support.e2e.clusters import copy_bundle_to_host
 
 RUNS = 7  # etcd waits a random time of up to two seconds before it elects a leader.
 GOAL = 1.5
@@ -39,22 +38,17 @@ until serves; do sleep 0.1; done
 
 def main(work: Path) -> None:
     """Print the median of both installs, and their ratio."""
-    try:
-        programs = binaries.from_environment()
-        if reason := machine.reason_against():
-            raise UnavailableError(reason)
-    except UnavailableError as reason:
-        print(f"a bare host: not measured: {reason}")
+    programs = real_host.find_binaries("a bare host")
+    if programs is None:
         return
     directory = work / "bare-host"
     directory.mkdir()
     fields = release_spec_fields(programs, directory)
-    pki = {"encryptionAlgorithm": "ECDSA-P256"}
-    cluster = BuiltCluster.make(directory, "bench", programs.version, ["10.0.0.6"], pki=pki, **fields)
+    cluster = real_host.build_single_member(directory, programs, **fields)
     release_files = [Path(path) for path in (*fields["binaries"].values(), *fields["images"])]
     ours, theirs = [], []
     with Session() as session:
-        host = boot_bare_hosts(session, [("infra0", "10.0.0.6")])["infra0"]
+        host = boot_bare_hosts(session, [("infra0", real_host.ADDRESS)])["infra0"]
         for _ in range(RUNS):
             prepare_manual_install(host, cluster.bundle(0), release_files)
             theirs.append(timed(partial(host.exec, ["bash", "-c", INSTALL], cwd=DOWNLOADS, timeout=400)))

@@ -10,13 +10,11 @@ import subprocess
 from collections.abc import Callable
 from pathlib import Path
 
+from tests.bench import real_host
 from tests.bench.timing import spread, timed
-from tests.e2e.rig import binaries, images, machine
-from tests.e2e.rig.host import Host, HostSpec
-from tests.e2e.rig.kubernetes import UnavailableError
-from tests.e2e.rig.rootfs import rootfs
+from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
-from tests.support.e2e.clusters import BuiltCluster, copy_bundle_to_host, run_bundle
+from tests.support.e2e.clusters import copy_bundle_to_host, run_bundle
 
 RUNS = 3
 MANIFEST = "/etc/kubernetes/manifests/etcd.yaml"
@@ -59,23 +57,14 @@ echo "$((longest / 1000))"
 
 def main(work: Path) -> None:
     """Print the median of each measurement."""
-    try:
-        programs = binaries.from_environment()
-        if reason := machine.reason_against():
-            raise UnavailableError(reason)
-    except UnavailableError as reason:
-        print(f"a real host: not measured: {reason}")
+    programs = real_host.find_binaries("a real host")
+    if programs is None:
         return
-    directory = work / "hosts"
-    directory.mkdir()
-    cluster = BuiltCluster.make(
-        directory, "bench", programs.version, ["10.0.0.6"], pki={"encryptionAlgorithm": "ECDSA-P256"}
-    )
-    archives = [images.etcd_archive(programs.etcd_image), images.pause_archive(programs.pause_image)]
+    cluster = real_host.build_single_member(work / "hosts", programs)
     ours: dict[str, list[float]] = {"a first install": [], "member downtime during a flag change": []}
     theirs: dict[str, list[float]] = {label: [] for label in ours}
     with Session() as session:
-        (host,) = session.boot([HostSpec("infra0", ("10.0.0.6/24",))], (programs.layer(), rootfs()), archives)
+        host = real_host.boot_prepared_host(session, programs)
         for number in range(RUNS):
             count = str(20000 + number)
             change = cluster.edit_and_build(etcd={"extraArgs": {"snapshot-count": count}})

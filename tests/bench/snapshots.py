@@ -10,13 +10,12 @@ import statistics
 import subprocess
 from pathlib import Path
 
+from tests.bench import real_host
 from tests.bench.timing import spread, timed
-from tests.e2e.rig import binaries, images, machine
-from tests.e2e.rig.host import Host, HostSpec
-from tests.e2e.rig.kubernetes import UnavailableError
-from tests.e2e.rig.rootfs import rootfs
+from tests.e2e.rig import images
+from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
-from tests.support.e2e.clusters import BuiltCluster, run_bundle
+from tests.support.e2e.clusters import run_bundle
 
 RUNS = 3
 OURS = ["bash", "/var/lib/bundlegen/bench/bundle/install.sh", "snapshot", "--output", "/root/bench.db"]
@@ -39,24 +38,15 @@ echo "${peak}"
 
 def main(work: Path) -> None:
     """Print the median times, their ratio, and the peak memory."""
-    try:
-        programs = binaries.from_environment()
-        if reason := machine.reason_against():
-            raise UnavailableError(reason)
-    except UnavailableError as reason:
-        print(f"a snapshot: not measured: {reason}")
+    programs = real_host.find_binaries("a snapshot")
+    if programs is None:
         return
     size_mib = int(os.environ.get("BUNDLEGEN_BENCH_SNAPSHOT_MIB", "1024"))
-    directory = work / "snapshots"
-    directory.mkdir()
-    cluster = BuiltCluster.make(
-        directory, "bench", programs.version, ["10.0.0.6"], pki={"encryptionAlgorithm": "ECDSA-P256"}
-    )
-    archives = [images.etcd_archive(programs.etcd_image), images.pause_archive(programs.pause_image)]
+    cluster = real_host.build_single_member(work / "snapshots", programs)
     ours: list[float] = []
     theirs: list[float] = []
     with Session() as session:
-        (host,) = session.boot([HostSpec("infra0", ("10.0.0.6/24",))], (programs.layer(), rootfs()), archives)
+        host = real_host.boot_prepared_host(session, programs)
         run_bundle(host, cluster.bundle(0))
         pki = host.shared_path("/etc/kubernetes/pki/etcd")
         client = f"{images.etcd_programs()}/usr/bin/etcdctl --endpoints {cluster.endpoint(0)} --cacert {pki}/ca.crt"

@@ -1,0 +1,42 @@
+"""The set-up that the benchmarks on a real test host share."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any
+
+from tests.e2e.rig import binaries, images, machine
+from tests.e2e.rig.binaries import Binaries
+from tests.e2e.rig.host import Host, HostSpec
+from tests.e2e.rig.kubernetes import UnavailableError
+from tests.e2e.rig.rootfs import rootfs
+from tests.e2e.rig.session import Session
+from tests.support.e2e.clusters import BuiltCluster
+
+ADDRESS = "10.0.0.6"
+
+
+def find_binaries(benchmark: str) -> Binaries | None:
+    """Return kubelet and kubeadm. If this machine cannot run test hosts, print why and return None."""
+    try:
+        programs = binaries.from_environment()
+        if reason := machine.reason_against():
+            raise UnavailableError(reason)
+    except UnavailableError as reason:
+        print(f"{benchmark}: not measured: {reason}")
+        return None
+    return programs
+
+
+def build_single_member(directory: Path, programs: Binaries, **fields: Any) -> BuiltCluster:
+    """Build a cluster with one member, and with these additional fields in its specification."""
+    directory.mkdir(exist_ok=True)
+    pki = {"encryptionAlgorithm": "ECDSA-P256"}
+    return BuiltCluster.make(directory, "bench", programs.version, [ADDRESS], pki=pki, **fields)
+
+
+def boot_prepared_host(session: Session, programs: Binaries) -> Host:
+    """Boot the member's host, with kubelet, containerd and the images already installed."""
+    archives = [images.etcd_archive(programs.etcd_image), images.pause_archive(programs.pause_image)]
+    (host,) = session.boot([HostSpec("infra0", (f"{ADDRESS}/24",))], (programs.layer(), rootfs()), archives)
+    return host
