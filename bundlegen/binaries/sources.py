@@ -101,9 +101,10 @@ def _find_mismatches(cluster: Cluster, executables: list[Executable]) -> Iterato
 
 
 def _explain_unusable_containerd(version: str, kubernetes_minor: int) -> str:
-    """Return why the kubelet cannot use this version of containerd, or "" if it can or the version is unknown.
+    """Return why this version of containerd is too old for bundlegen or too new for the kubelet, or "" if neither.
 
-    The two must share a version of the CRI (containerd's RELEASES.md, "Kubernetes Support").
+    An unknown version is accepted. containerd and the kubelet must share a version of the CRI (containerd's
+    RELEASES.md, "Kubernetes Support").
     """
     numbers = tuple(map(int, version.removeprefix("v").split("."))) if version else ()
     if numbers and numbers < (1, 6):

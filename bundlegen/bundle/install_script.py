@@ -65,6 +65,7 @@ SHARED_PARTS: Final = (
     "effects/files.sh",
     "effects/flush.sh",
     "effects/host_keys.sh",
+    "effects/image_prefetch.sh",
     "effects/images.sh",
     "effects/journal.sh",
     "effects/run.sh",

@@ -12,7 +12,9 @@ from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload
 from tests.support.shell.members import LOCAL_MEMBER, kill_peers, member_list_json
 from tests.support.shell.operation_scenarios import prepare_add
 from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, BasePayload, Payload
+from tests.support.shell.sandbox import BUNDLE_PATH
 
+IMPORTED_NAMES = "registry.k8s.io/etcd:3.5.15-0 registry.k8s.io/pause:3.10\n"
 NEW_VERSIONS = {"kubelet": "# newer\n", "containerd": "# newer\n"}
 
 
@@ -316,6 +318,37 @@ def test_install_refuses_a_binary_directory_of_another_user(bare):
     assert not bare.path("/var/stub/planted").exists()
 
 
+@pytest.fixture
+def roomy(bare):
+    """Return a bare host with enough disk space to decompress an image archive in advance."""
+    bare.execute("/bin/mount", "-o", "remount,size=3g", "/var")
+    return bare
+
+
+@pytest.mark.long("tests/e2e/test_bare_host.py imports an archive that was decompressed in advance")
+def test_archive_is_not_read_again_after_it_was_decompressed_in_advance(roomy):
+    def empty_the_bundle(_host):
+        roomy.wait_until(lambda: roomy.path(f"{CLUSTER_STATE_DIR}/archive").stat().st_size > 0)
+        roomy.path(BUNDLE_PATH).write_bytes(b"")
+
+    directory = roomy.unpack(with_binaries(Payload()))
+    result = roomy.run_with_fault(directory, at="systemctl restart containerd", strike=empty_the_bundle)
+    assert (result.fault_injected, result.returncode) == (True, 0), result.output
+    assert roomy.read_stub("imported") == IMPORTED_NAMES
+
+
+def test_bare_host_takes_its_images_from_a_shared_images_file(roomy):
+    payload = with_binaries(Payload(conf={"IMAGES_FILE": "images.tar.gz"}))
+    roomy.expect_exit(0, payload)
+    assert roomy.read_stub("imported") == IMPORTED_NAMES
+
+
+@pytest.mark.long("it only affects speed")
+def test_archive_is_not_decompressed_in_advance_when_disk_space_is_short(bare):
+    kill_at(bare, with_binaries(Payload()), "systemctl restart containerd", "install")
+    assert not bare.path(f"{CLUSTER_STATE_DIR}/archive").exists()
+
+
 def run_with_decompressed_archive_replaced(host, content):
     """Install, and replace the archive that was decompressed in advance just before containerd starts."""
     copy = host.path(f"{CLUSTER_STATE_DIR}/archive")
@@ -330,19 +363,19 @@ def run_with_decompressed_archive_replaced(host, content):
 
 
 @pytest.mark.long("test_images_swapped.py covers the verification of archives")
-def test_damaged_decompressed_archive_is_replaced_by_the_one_in_the_bundle(bare):
+def test_damaged_decompressed_archive_is_replaced_by_the_one_in_the_bundle(roomy):
     forged = Payload()
     forged.add_image("images/etcd.tar", "registry.k8s.io/forged:1")
-    result = run_with_decompressed_archive_replaced(bare, forged.files["images/etcd.tar"][1])
+    result = run_with_decompressed_archive_replaced(roomy, forged.files["images/etcd.tar"][1])
     assert (result.fault_injected, result.returncode) == (True, 0), result.output
-    assert bare.read_stub("imported") == "registry.k8s.io/etcd:3.5.15-0 registry.k8s.io/pause:3.10\n"
-    assert not bare.path(f"{CLUSTER_STATE_DIR}/archive").exists()
+    assert roomy.read_stub("imported") == IMPORTED_NAMES
+    assert not roomy.path(f"{CLUSTER_STATE_DIR}/archive").exists()
 
 
 @pytest.mark.long("the host must have had containerd before")
-def test_decompressed_archive_is_deleted_if_the_image_store_already_has_its_images(bare):
+def test_decompressed_archive_is_deleted_if_the_image_store_already_has_its_images(roomy):
     names = ("registry.k8s.io/etcd:3.5.15-0", "registry.k8s.io/pause:3.10")
-    bare.set_stub("images", "".join(f"{name}\n" for name in names))
-    bare.expect_exit(0, with_binaries(Payload()))
-    assert bare.read_stub("imported") == ""
-    assert not bare.path(f"{CLUSTER_STATE_DIR}/archive").exists()
+    roomy.set_stub("images", "".join(f"{name}\n" for name in names))
+    roomy.expect_exit(0, with_binaries(Payload()))
+    assert roomy.read_stub("imported") == ""
+    assert not roomy.path(f"{CLUSTER_STATE_DIR}/archive").exists()

@@ -63,24 +63,6 @@ read_text() {
   IFS= read -r -d '' "${_result}" < "${_file}" || true
 }
 
-readonly MAX_BUILTIN_COPY_BYTES=16384
-
-# Prints a file, like cat. Small text files are printed without starting a process, which is most of the cost of a copy.
-# Private keys always go through cat, so that they never enter this shell's memory or its output buffer.
-# Arguments: file.
-# Returns: nonzero if reading or writing fails.
-print_file() {
-  local file=$1 content=''
-  # `read` succeeds if it stops early, at a NUL or at the limit. After a read error, it leaves the variable empty.
-  if [[ -f ${file} && ${file} != *.key ]] \
-    && ! IFS= read -r -d '' -n "${MAX_BUILTIN_COPY_BYTES}" content 2> /dev/null < "${file}" \
-    && [[ -n ${content} && ${content} != *[![:print:][:space:]]* ]]; then
-    printf '%s' "${content}"
-  else
-    cat -- "${file}"
-  fi
-}
-
 # Prints the SHA-256 checksum of a file in hexadecimal.
 # Arguments: file.
 # Returns: 1 if the file cannot be read.

@@ -9,7 +9,7 @@ CALLER_TMPDIR=''       # the caller's TMPDIR, where killed runs may have left un
 BUNDLE_FILE=''         # the path of the bundle, if its self-extracting stub started this script
 BUNDLE_IMAGES_OFFSET=0 # the byte offset of the image archives in that file
 
-# Replaces the caller's environment with a fixed one, after saving the few values that the installer needs.
+# Replaces the caller's environment and umask with fixed ones, after saving the few values that the installer needs.
 # Globals: sets CALLER_PWD, CALLER_TMPDIR, BUNDLE_FILE and BUNDLE_IMAGES_OFFSET.
 clean_environment() {
   local name

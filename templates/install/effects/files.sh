@@ -55,7 +55,7 @@ write_files() {
     if is_binary_path "${path}" && [[ ${source} == "${UNPACKED_BINARIES_DIR}/${path##*/}" ]]; then
       mv -fT -- "${source}" "${staged_file}"
     else
-      print_file "${source}" > "${staged_file}"
+      copy_file_content "${source}" "${staged_file}"
     fi
     # A new file is normally root:root already, but a setgid directory gives it another group.
     if [[ ${owner} != root:root || ! -G ${staged_file} || ${GROUPS[0]} != 0 ]]; then
@@ -77,6 +77,24 @@ write_files() {
   done
   flush_paths "${staged_files[@]%/*}"
   restore_selinux_labels "${paths[@]/#/"${ROOT}"}"
+}
+
+readonly MAX_BUILTIN_COPY_BYTES=16384
+
+# Copies the content of a file or a pipe. A small text file is copied without starting a process, which would be most of
+# the cost. Private keys always go through cat, so that they never enter this shell's memory or its output buffer.
+# Arguments: the source; the destination, including any --root prefix.
+# Returns: nonzero if reading or writing fails.
+copy_file_content() {
+  local source=$1 destination=$2 content=''
+  # `read` succeeds if it stops early, at a NUL or at the limit. After a read error, it leaves the variable empty.
+  if [[ -f ${source} && ${source} != *.key ]] \
+    && ! IFS= read -r -d '' -n "${MAX_BUILTIN_COPY_BYTES}" content < "${source}" \
+    && [[ -n ${content} && ${content} != *[![:print:][:space:]]* ]]; then
+    printf '%s' "${content}" > "${destination}"
+  else
+    cat -- "${source}" > "${destination}"
+  fi
 }
 
 # Sets the modes of many files, with one run of chmod for each distinct mode.
@@ -144,7 +162,7 @@ restore_original_file() {
   fi
 }
 
-# Runs rm, but saves starting it if none of the paths exists.
+# Runs rm only if one of the paths exists, which often saves a process.
 # Arguments: the options for rm, as one word; the paths, including any --root prefix.
 remove_if_present() {
   local rm_options=$1 path

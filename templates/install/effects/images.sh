@@ -1,45 +1,6 @@
 # shellcheck shell=bash
 # Changes to the container runtime's image store.
 
-PREFETCHED_ARCHIVE='' # The archive that start_archive_prefetch decompresses.
-PREFETCH_JOB=''       # The process ID of that job, until it has been waited for.
-
-# Starts to decompress an image archive in the background, while the install is busy with other steps. If that fails,
-# import_archive reads the archive in the usual way.
-# Arguments: the archive's path in the payload.
-# Globals: sets PREFETCHED_ARCHIVE and PREFETCH_JOB.
-start_archive_prefetch() {
-  local archive=$1
-  at_exit discard_prefetched_archive
-  { read_archive "${archive}" | decompress_archive "${archive}" || true; } \
-    2> /dev/null > "${HOST_STATE_DIR}/archive" 9>&- &
-  PREFETCH_JOB=$!
-  PREFETCHED_ARCHIVE=${archive}
-}
-
-# Waits until the job of start_archive_prefetch has ended, if there is one.
-# Globals: PREFETCH_JOB
-wait_for_archive_prefetch() {
-  if [[ -n ${PREFETCH_JOB} ]]; then
-    wait "${PREFETCH_JOB}" || true
-  fi
-  PREFETCH_JOB=''
-}
-
-# Deletes the decompressed archive if the run did not import it.
-discard_prefetched_archive() {
-  wait_for_archive_prefetch
-  remove_if_present -f "${HOST_STATE_DIR}/archive"
-}
-
-# Tests whether the state directory holds a complete, decompressed copy of an archive.
-# Arguments: the archive's path in the payload.
-has_prefetched_archive() {
-  local archive=$1 copy=${HOST_STATE_DIR}/archive
-  [[ ${archive} == "${PREFETCHED_ARCHIVE}" && -f ${copy} ]] || return 1
-  [[ $(print_stream_checksum < "${copy}") == "${ENTRY_SHA[${ENTRY_INDEX[${archive}]}]}" ]]
-}
-
 # Verifies an image archive of the bundle and imports it into the container runtime.
 # The archive is first copied to a place where only root can write, so that it cannot change after verification.
 # Arguments: the archive's path in the payload.

@@ -45,18 +45,29 @@ is_containerd_active_and_enabled() {
   [[ $(systemctl show -p ActiveState -p UnitFileState containerd.service 2> /dev/null) =~ =active.*=enabled$ ]]
 }
 
+# Enables containerd at boot, without reloading systemd. Exits on failure.
+enable_containerd() {
+  if ! control_unit containerd.service enable --no-reload; then
+    fail "cannot enable containerd" "To see the reason, run: systemctl enable containerd.service"
+  fi
+}
+
 # Enables containerd, reloads systemd, and waits until containerd responds. Restarting containerd does not affect
 # running containers. Exits on failure.
 # Arguments: `start`, or `restart` to load changed files.
 run_containerd() {
   local action=$1
-  if [[ ${action} == start ]] && is_containerd_active_and_enabled; then
-    action=none
-  elif ! control_unit containerd.service enable --no-reload; then
-    fail "cannot enable containerd" "To see the reason, run: systemctl enable containerd.service"
+  if [[ ${action} == restart ]]; then
+    enable_containerd
   fi
   reload_systemd || fail "systemctl daemon-reload failed" "See the messages above."
-  [[ ${action} != none ]] || return 0
+  if [[ ${action} == start ]]; then
+    # systemd may report an outdated state until it has been reloaded.
+    if is_containerd_active_and_enabled; then
+      return 0
+    fi
+    enable_containerd
+  fi
   if ! control_unit containerd.service "${action}" || ! wait_for_runtime; then
     fail "containerd did not start" "Last lines of the containerd log:" \
       "$(journalctl --unit containerd.service --lines 5 --no-pager --output cat 2> /dev/null || true)"

@@ -47,7 +47,8 @@ prepare_key_offer() {
 }
 
 # Saves the installed keys in the key directory, and prepares the offer for the receipt of a committed install.
-# A failure is only a warning, because the workstation can certify the installed keys again.
+# Does nothing unless the host generates its own keys. A failure is only a warning, because the workstation can certify
+# the installed keys again.
 # Globals: sets NEXT_KEYS_JSON.
 offer_next_keys() {
   uses_host_keys || return 0

@@ -5,8 +5,8 @@ KUBELET_RESTART_BASELINE=0 # systemd's restart count for kubelet when this run l
 HAS_RESTARTED_KUBELET=no   # Whether this run has restarted kubelet.
 HAS_RELOADED_UNITS=no      # Whether start_containerd has made systemd load the units that this run installed.
 
-# Reloads systemd, checks that kubelet will use the bundle's configuration, and starts the snapshot timer.
-# Exits if the reload or the check fails.
+# Reloads systemd unless start_containerd has done so, checks that kubelet will use the bundle's configuration, and
+# starts the snapshot timer. Exits if the reload or the check fails.
 reload_units() {
   is_live_system || return 0
   journal_append units
@@ -72,8 +72,8 @@ start_kubelet() {
   fi
 }
 
-# Starts kubelet ahead of its Pod manifest, because kubelet takes about a second to start. Does nothing if kubelet may
-# have an etcd to run already. Exits on failure.
+# Starts kubelet ahead of its Pod manifest, because kubelet takes about a second to start. Does nothing if the host
+# already has a manifest, a member record or a running etcd. Exits on failure.
 # Globals: those of restart_kubelet
 start_idle_kubelet() {
   if [[ -e ${POD_MANIFEST} || -e ${HOST_STATE_DIR}/member || -n ${ETCD_BEFORE// /} ]]; then

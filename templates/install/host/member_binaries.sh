@@ -3,6 +3,7 @@
 
 # Prepares for replacing binaries. Takes the restart lock first, because a service that happens to restart would use
 # the new files at once. Exits if that would endanger the quorum.
+# Globals: those of start_archive_prefetch, which it calls on a bare host.
 prepare_for_binaries() {
   has_managed_binaries || return 0
   if [[ ${TASK} == @(create|configure|upgrade) ]] && ((${#OUTDATED_BINARIES[@]} > 0)); then
@@ -21,7 +22,7 @@ prepare_for_binaries() {
 start_containerd() {
   has_managed_binaries || return 0
   # Enable a new kubelet now, so that one reload of systemd covers both units. enable_kubelet reports a failure later.
-  if is_journaled "${KUBELET_UNIT}"; then
+  if [[ ${JOURNALED_ITEMS[${KUBELET_UNIT}]-} == absent ]]; then
     control_unit kubelet.service enable --no-reload || true
   fi
   if has_journaled_containerd_file; then

@@ -121,7 +121,8 @@ retire_replaced_member_data() {
   fi
 }
 
-# Stops etcd, moves its data and WAL aside and removes the member record, to make room for a different member's data.
+# Removes the Pod manifest to stop etcd, moves its data and WAL aside, and removes the member record. This makes room
+# for a different member's data.
 move_data_aside() {
   local directory
   # Without the manifest, kubelet cannot start etcd while the data is being moved.

@@ -53,7 +53,7 @@ def with_binaries(payload, *, carried=True, **edits):
     index = ""
     for name, stub in binaries.items():
         path, content = f"{BINARY_DIR}/{name}", stub + edits.get(name, "").encode()
-        piece, offset = _pack(path, content), sum(map(len, payload.pieces.values()))
+        piece, offset = _pack(path, content), len(payload.embedded_bytes)
         index += f"{name} {offset} {len(piece)} {hashlib.sha256(piece).hexdigest()} {len(content)}\n"
         payload.files[path] = ("0755", content)
         payload.pieces[path] = piece if carried else b""

@@ -238,6 +238,17 @@ class Payload:
             offset += len(piece)
         self.files["images/PIECES"] = ("0644", "".join(lines).encode())
 
+    @property
+    def shared_pieces(self):
+        """The pieces that are in IMAGES_FILE rather than in the bundle. Binaries are always in the bundle."""
+        is_shared = bool(self.conf["IMAGES_FILE"])
+        return {path: piece for path, piece in self.pieces.items() if is_shared and path.startswith("images/")}
+
+    @property
+    def embedded_bytes(self):
+        """The pieces that follow the installer in the bundle file."""
+        return b"".join(piece for path, piece in self.pieces.items() if path not in self.shared_pieces)
+
     def write(self, directory, *, whole=False):
         """Write the payload to a directory and return that directory.
 
@@ -249,7 +260,7 @@ class Payload:
         if self.with_image_script:
             scripts["image.sh"] = build_image_script()
         for path, (mode, data) in (self.files | {name: ("0644", data) for name, data in scripts.items()}).items():
-            if self.conf["IMAGES_FILE"] and path in self.pieces:
+            if path in self.shared_pieces:
                 continue
             if whole or path not in self.pieces:
                 file = directory / ("files" + path if path.startswith("/") else path)

@@ -180,11 +180,9 @@ class Sandbox:
         """Write the file that holds the image archives, and return the variables that the extraction stub would set."""
         if not payload.pieces:
             return {}
-        pieces = b"".join(payload.pieces.values())
         if name := payload.conf["IMAGES_FILE"]:
-            self.path(BUNDLE_PATH).with_name(name).write_bytes(pieces)
-            pieces = b""
-        self.path(BUNDLE_PATH).write_bytes(b"stub" + pieces)
+            self.path(BUNDLE_PATH).with_name(name).write_bytes(b"".join(payload.shared_pieces.values()))
+        self.path(BUNDLE_PATH).write_bytes(b"stub" + payload.embedded_bytes)
         return {"BUNDLEGEN_FILE": BUNDLE_PATH, "BUNDLEGEN_IMAGES_AT": "4"}
 
     def install(
