@@ -142,7 +142,8 @@ def build_change(
         problem := signature.check_signing_key(settings.sign_key, plan.cluster.trust)
     ):
         warnings += (f"{problem}; the hosts will refuse later changes that are signed with this key",)
-    warnings += warn_about_omitted_options(plan.request, previous_change, can_seal=not plan.cluster.pki.has_host_keys)
+    can_seal = not plan.cluster.pki.has_host_keys
+    warnings += warn_about_omitted_options(plan.request, previous_change, existing, can_seal=can_seal)
     return BuildResult(
         directory, record, issued.issuance_messages, warnings, written, plan, unconfirmed_previous_change=unconfirmed
     )

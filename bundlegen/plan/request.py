@@ -56,30 +56,43 @@ def _get_selection(request: Request) -> dict[str, Any]:
 
 
 def warn_about_omitted_options(
-    request: Request, previous_change: HistoryEntry | None, *, can_seal: bool = True
+    request: Request, previous_change: HistoryEntry | None, replaced_build: HistoryEntry | None, *, can_seal: bool
 ) -> tuple[str, ...]:
-    """Return a warning if ``request`` omits an output option, such as ``--seal``, that the previous change used."""
-    if previous_change is None:
+    """Return a warning if ``request`` omits an output option, such as ``--seal``, that an earlier build used.
+
+    Args:
+        request: The options of this build.
+        previous_change: The change before this one, if any.
+        replaced_build: The earlier build of this same change that this build replaces, if any.
+        can_seal: Whether ``--seal`` is available for this cluster.
+    """
+    if replaced_build and (options := _format_omitted_options(request, replaced_build.request, can_seal=can_seal)):
+        problem = f"the replaced build of {replaced_build.name} used {options}, but this build did not"
+    elif previous_change and (options := _format_omitted_options(request, previous_change.request, can_seal=can_seal)):
+        problem = f"{previous_change.name} was built with {options}, but this change was not"
+    else:
         return ()
+    remedy = f"If that is a mistake and no host has run this change, repeat the command with --replace {options}"
+    return (f"{problem}. {remedy}",)
+
+
+def _format_omitted_options(request: Request, earlier_request: Request, *, can_seal: bool) -> str:
+    """Return the output options that ``earlier_request`` has and ``request`` lacks, or "" if there are none."""
     omitted = {
         name: value
-        for name, value in strip_change_selection(previous_change.request)
+        for name, value in strip_change_selection(earlier_request)
         if name not in ("signers", "ticket") and value and not getattr(request, name)
     }
     if not can_seal:
         omitted.pop("seal", None)
     if not omitted:
-        return ()
+        return ""
     options = format_options(Request(**omitted))
     if "signed" in omitted:
         options += " KEY"  # --sign-key is always last, and the history does not record its value.
     if "signer" in omitted:
         options += " --allowed-signers FILE"
-    warning = (
-        f"{previous_change.name} was built with {options}, but this change was not. If that is a mistake and no host "
-        f"has run this change, repeat the command with --replace {options}"
-    )
-    return (warning,)
+    return options
 
 
 def format_options(request: Request) -> str:

@@ -79,3 +79,12 @@ def test_plain_repeat_announces_round_2_and_how_to_return_to_round_1(cluster):
     run(cluster, "withdraw")
     run(cluster, "rotate-ca --replace --seal")
     assert list_changes(cluster) == ["2-rotate-ca", "create"]
+
+
+def test_replace_warns_about_an_option_that_only_the_replaced_build_had(cluster):
+    assert "the replaced build" not in run(cluster, "build --base --replace").stderr
+    warning = run(cluster, "build --replace --ticket CHG1").stderr
+    assert "the replaced build of create used --base, but this build did not" in warning
+    assert warning.count("repeat the command with --replace --base") == 1
+    assert "the replaced build" not in run(cluster, "build --ticket CHG1 --replace --base").stderr
+    assert (cluster / "out/prod/create/base.run").exists()
