@@ -191,13 +191,14 @@ def collect_key_warnings(plan: Plan, history: History) -> tuple[str, ...]:
 
 
 def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.ImageArchives) -> tuple[str, ...]:
-    """Return the warnings about the inputs: the specification, the clock, missing images and edits without effect."""
+    """Return the warnings about the inputs: the specification, the clock, the downloads and edits without effect."""
     warnings = [*map(str, loaded.warnings), *clock.list_clock_warnings()]
     warnings += [f"{loaded.path}: {message}" for message in list_version_warnings(plan.cluster, clock.now().date())]
     # Without any archive, the hosts are expected to have their images already, or to use a registry.
     if archives.files:
         missing_images = required.describe_missing_images(plan.cluster, archives.images)
-        warnings += [f"{loaded.path}: images: {message}" for message in missing_images]
+        remedy = "; to download it, run the script from: bundlegen downloads SPEC" if plan.cluster.binaries else ""
+        warnings += [f"{loaded.path}: images: {message}{remedy}" for message in missing_images]
     elif any(host.carries_binaries and not host.position.after for host in plan.host_plans.values()):
         warnings.append(
             f"{loaded.path}: images: a host without a container runtime needs the images in its bundle; to download "
@@ -209,6 +210,11 @@ def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.Imag
         "`bundlegen images` prints)"
         for path in archives.unfit_for_podman
     ]
+    if plan.cluster.binaries is not None and plan.previous_cluster is not None:
+        from bundlegen.plan.binaries import list_downgrade_warnings  # Imported lazily to keep startup fast.
+
+        downgrades = list_downgrade_warnings(plan.previous_cluster, plan.cluster)
+        warnings += [f"{loaded.path}: {message}" for message in downgrades]
     # pki.ca only says where files are on the workstation, so an edit to it deserves no warning.
     warnings += [
         f"{edit} has no effect on any host; the current CA is kept"

@@ -24,6 +24,7 @@ from bundlegen.system.files import open_regular_file
 _MAX_IMAGES: Final = 100
 _PEM_HEADER: Final = re.compile(rb"-----BEGIN (?:[A-Z]+ )?(PRIVATE KEY|CERTIFICATE)-----")
 _PEM_SEARCH_BYTES: Final = 65536
+_NOT_FOUND_HINT: Final = "check the path, which is relative to the specification"
 _NOT_FOUND_ERRNOS: Final = (errno.ENOENT, errno.ENOTDIR)
 INIT_HINT: Final = "to learn how to create a specification, run: bundlegen init --help"
 
@@ -151,7 +152,7 @@ def read_allowed_signers_content(file: Path) -> bytes:
     return content
 
 
-def _diagnose_file(file: Path) -> tuple[str, str] | None:
+def _diagnose_file(file: Path, not_found_hint: str = _NOT_FOUND_HINT) -> tuple[str, str] | None:
     """Return a message and hint if ``file`` is not a readable, nonempty regular file. Otherwise return None."""
     escaped_path = escape_for_message(str(file), 200)
     try:
@@ -160,7 +161,7 @@ def _diagnose_file(file: Path) -> tuple[str, str] | None:
     except (OSError, ValueError) as error:
         message, hint = explain_read_error(error)
         if getattr(error, "errno", None) in _NOT_FOUND_ERRNOS:
-            hint = "check the path, which is relative to the specification"
+            hint = not_found_hint
         return f"{escaped_path} {message}", hint
     return (f"{escaped_path} is empty", "replace it with a valid file") if is_empty else None
 
@@ -177,10 +178,11 @@ def resolve_binaries(
     if binaries is None:
         return cluster, ()
     paths = {field: directory / name for field, name in binaries.select_paths(cluster.binary_names).items()}
+    not_found_hint = f"{_NOT_FOUND_HINT}; to download the file, run the script from: bundlegen downloads SPEC"
     problems = [
         SpecFinding(("binaries", field), *diagnosis)
         for field, file in paths.items()
-        if result.is_valid(("binaries", field)) and (diagnosis := _diagnose_file(file))
+        if result.is_valid(("binaries", field)) and (diagnosis := _diagnose_file(file, not_found_hint))
     ]
     if binaries.executables:
         problems.append(SpecFinding(("binaries", "executables"), "unknown field", "remove it"))

@@ -157,6 +157,21 @@ def test_new_runc_is_an_upgrade_that_restarts_kubelet_and_etcd(site: Path) -> No
     assert not (site / "out/prod/create").exists()
 
 
+@pytest.mark.parametrize(("version", "is_downgrade"), [("1.2.9", True), ("1.10.0", False)])
+def test_only_an_older_runc_causes_a_downgrade_warning(site: Path, version: str, is_downgrade: bool) -> None:
+    (site / "downloads/runc").write_bytes(make_executable("runc", version))
+    warnings = run_bundlegen(site, "plan", "cluster.yaml").stderr
+    remedy = "set RUNC_VERSION=1.3.4 and run the script from: bundlegen downloads cluster.yaml"
+    assert ("downgrades runc" in warnings, remedy in warnings) == (is_downgrade, is_downgrade)
+
+
+def test_messages_about_missing_downloads_name_the_download_command(site: Path) -> None:
+    remedy = "run the script from: bundlegen downloads cluster.yaml"
+    assert re.search(f"but the archives contain .*{remedy}", run_bundlegen(site, "plan", "cluster.yaml").stderr)
+    (site / "downloads/runc").unlink()
+    assert remedy in run_bundlegen(site, "plan", "cluster.yaml", expect=3).stderr
+
+
 def test_new_control_plane_gets_kubectl_and_its_own_sandbox_image(site: Path) -> None:
     edit_spec(site, controlPlane=CONTROL_PLANE | {"clusterConfiguration": {"imageRepository": "mirror.example"}})
     change = build(site)
