@@ -49,10 +49,20 @@ def _require_test_host_support() -> None:
 
 
 @pytest.fixture(scope="session")
-def session() -> Iterator[Session]:
-    """Open the namespaces in which test hosts boot."""
+def worker_session() -> Iterator[Session]:
+    """Open the namespaces in which this worker's test hosts boot."""
     with Session() as test_session:
         yield test_session
+
+
+@pytest.fixture(scope="module")
+def session(worker_session: Session) -> Iterator[Session]:
+    """Provide the worker's session, and discard the hosts that remain at the end of the module.
+
+    They would otherwise use CPU time, and keep the next module from booting hosts with the same names.
+    """
+    yield worker_session
+    worker_session.discard(worker_session.hosts)
 
 
 @pytest.fixture(scope="session")
