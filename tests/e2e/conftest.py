@@ -19,6 +19,15 @@ from tests.support.e2e.running_cluster import RunningCluster, start_cluster, sta
 
 BootHosts = Callable[..., list[Host]]
 
+FIRST_MODULES = (
+    # These have only long tests, and are the slowest of all.
+    *("life_ca", "life", "birth", "life_kubernetes", "inherited", "life_host_keys", "bare_host_life"),
+    # xdist queues the modules that are left over on the first workers, so those workers get the quickest ones.
+    *("programs", "undo", "remove", "configure"),
+    *("restore", "host_keys", "bare_host", "control_plane", "air_gap", "rotate_ca", "cluster"),
+)
+"""An order in which all workers finish at about the same time."""
+
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers() -> int:
@@ -27,8 +36,9 @@ def pytest_xdist_auto_num_workers() -> int:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Start the slowest module first, so that the others run in parallel with it."""
-    items.sort(key=lambda item: item.path.name != "test_restore.py")
+    """Start the modules of FIRST_MODULES first, in that order."""
+    rank = {f"test_{name}.py": index for index, name in enumerate(FIRST_MODULES)}
+    items.sort(key=lambda item: rank.get(item.path.name, len(rank)))
 
 
 @pytest.fixture(scope="session", autouse=True)
@@ -39,10 +49,20 @@ def _require_test_host_support() -> None:
 
 
 @pytest.fixture(scope="session")
-def session() -> Iterator[Session]:
-    """Open the namespaces in which test hosts boot."""
+def worker_session() -> Iterator[Session]:
+    """Open the namespaces in which this worker's test hosts boot."""
     with Session() as test_session:
         yield test_session
+
+
+@pytest.fixture(scope="module")
+def session(worker_session: Session) -> Iterator[Session]:
+    """Provide the worker's session, and discard the hosts that remain at the end of the module.
+
+    They would otherwise use CPU time, and keep the next module from booting hosts with the same names.
+    """
+    yield worker_session
+    worker_session.discard(worker_session.hosts)
 
 
 @pytest.fixture(scope="session")

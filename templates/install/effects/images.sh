@@ -7,7 +7,9 @@
 # Returns: 1 if the runtime rejects the archive, 2 if it cannot be copied or its checksum is wrong.
 import_archive() {
   local archive=$1 copy=${HOST_STATE_DIR}/archive status=0
-  if ! read_archive "${archive}" > "${copy}" 2> /dev/null; then
+  if has_prefetched_archive "${archive}"; then
+    kube_ctr --timeout "${TRANSFER_TIME_LIMIT}s" images import - < "${copy}" || status=1
+  elif ! read_archive "${archive}" > "${copy}" 2> /dev/null; then
     status=2
   elif [[ $(print_stream_checksum < "${copy}") != "$(archive_checksum "${archive}")" ]]; then
     status=2
@@ -93,7 +95,8 @@ undo_import() {
 pin_image() {
   local name=$1
   if ! is_runtime crio; then
-    kube_ctr images label "$(normalize_image_name "${name}")" io.cri-containerd.pinned=pinned > /dev/null 2>&1 || true
+    get_full_image_name "${name}" name
+    kube_ctr images label "${name}" io.cri-containerd.pinned=pinned > /dev/null 2>&1 || true
   fi
 }
 
