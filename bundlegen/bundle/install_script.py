@@ -12,7 +12,6 @@ The scripts contain no host-specific data, so each one is identical in every bun
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterable, Mapping
 from functools import cache
 from typing import Final
@@ -126,8 +125,10 @@ def join_script_parts(names: Iterable[str], parts: Mapping[str, str]) -> str:
             raise ValueError(f"{name} does not begin with {_SHELLCHECK_DIRECTIVE.strip()!r}")
         if "\r" in text or not text.endswith("\n"):
             raise ValueError(f"{name} must use LF line endings and end with a newline")
-        text = re.sub(rf"\A{_SHELLCHECK_DIRECTIVE}# ", f"# {name}: ", text)
-        texts.append(text.removeprefix(_SHELLCHECK_DIRECTIVE).strip("\n") + "\n")
+        body = text.removeprefix(_SHELLCHECK_DIRECTIVE)
+        if body.startswith("# "):
+            body = f"# {name}: {body.removeprefix('# ')}"
+        texts.append(body.strip("\n") + "\n")
     return "\n".join(texts)
 
 

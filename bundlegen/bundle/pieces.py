@@ -34,7 +34,7 @@ GZIP_MEMBER_SIZE: Final = 4 << 20
 SHARED_SCRIPTS: Final = (layout.INSTALLER, layout.IMAGE_SCRIPT)
 """The scripts at the start of the payload. Each is a separate gzip member, so that bundles can share it."""
 
-_SHARED_COMPRESSION_LEVEL: Final = 4  # Level 5 takes a third longer for the installer and saves only 3 %.
+_SHARED_COMPRESSION_LEVEL: Final = 2  # Level 4 takes half as long again for the installer, and saves only 23 kB.
 _COMPRESSION_LEVEL: Final = 6  # Level 9 takes four times as long and barely shrinks the per-host files.
 _MAX_THREADS: Final = 8
 _BLOCK_SIZE: Final = 1 << 20

@@ -5,7 +5,6 @@ from __future__ import annotations
 import gc
 import os
 import sys
-import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from importlib import import_module
@@ -49,15 +48,22 @@ def run_and_report(work: Callable[[], int], console: Console, *, verbose: bool) 
     except BundlegenError as error:
         raise_if_interrupted()
         if verbose:
-            console.print_stderr(traceback.format_exc())
+            _print_traceback(console)
         console.print_errors(error.exit_code, error.problems)
         return error.exit_code
     except Exception:  # noqa: BLE001 - this is the top-level handler, and every other exception is a bug
         raise_if_interrupted()
-        console.print_stderr(traceback.format_exc())
+        _print_traceback(console)
         hint = "please report it with the command that you ran and the traceback above, which contains no keys"
         console.print_errors(EXIT_BUG, [Problem("", "", f"this is a bug in bundlegen {__version__}", hint)])
         return EXIT_BUG
+
+
+def _print_traceback(console: Console) -> None:
+    """Print the traceback of the exception that is being handled."""
+    import traceback  # Imported lazily to keep startup fast.
+
+    console.print_stderr(traceback.format_exc())
 
 
 def run_command(arguments: Arguments, console: Console) -> int:

@@ -22,8 +22,9 @@ from tests.support.builds import ROOT, make_spec_data, write_spec
 
 VERSION = "0.3.0"
 GOAL = 1.05
-BUILD_RUNS = 31
-INSTALL_RUNS = 15
+# Single runs vary by far more than the goal allows.
+BUILD_RUNS = 60
+INSTALL_RUNS = 30
 BUILD_PROGRAM = """
 import sys
 sys.path.insert(0, sys.argv[1])
@@ -59,9 +60,15 @@ def main(work: Path) -> None:
 
 def compare(label: str, measure: Callable[[Path], float], release: Path, runs: int) -> None:
     """Measure the release and the checkout in turns, and print the median of the ratios of neighboring runs."""
-    pairs = [(measure(release), measure(ROOT)) for _ in range(runs)]
-    before, now = [pair[0] for pair in pairs], [pair[1] for pair in pairs]
-    ratio = statistics.median(ours / theirs for theirs, ours in pairs)
+    before: list[float] = []
+    now: list[float] = []
+    turns = [(release, before), (ROOT, now)]
+    for _ in range(runs):
+        for tree, times in turns:
+            times.append(measure(tree))
+        # Neither version always goes first.
+        turns.reverse()
+    ratio = statistics.median(ours / theirs for theirs, ours in zip(before, now, strict=True))
     print(
         f"  {label}: {statistics.median(now):.2f} s ({spread(now)}); "
         f"{VERSION} {statistics.median(before):.2f} s ({spread(before)}); ratio {ratio:.3f}",
