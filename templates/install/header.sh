@@ -11,6 +11,8 @@
 # To avoid starting a subshell, many functions return a value by assigning it to a "result variable" whose name the
 # caller passes. Their own local variables start with an underscore so that they cannot hide the caller's variable.
 #
+# `$(exec COMMAND)` saves a process: while a trap is set, bash would fork the subshell again to run the command.
+#
 # Predicates are called in conditions, where errexit is deliberately inactive, so these warnings do not apply:
 # shellcheck disable=SC2310,SC2311,SC2312
 set -Eeuo pipefail

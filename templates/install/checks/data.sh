@@ -49,7 +49,7 @@ check_data_dir() {
 # Returns: 1 if there is nothing to warn about.
 warn_about_unsafe_data_dir() {
   local data_dir=${CONF[DATA_DIR]} mode
-  if [[ -e ${ROOT}${data_dir} ]] && mode=$(stat -L -c %a -- "${ROOT}${data_dir}" 2> /dev/null) \
+  if [[ -e ${ROOT}${data_dir} ]] && mode=$(exec stat -L -c %a -- "${ROOT}${data_dir}" 2> /dev/null) \
     && [[ ${mode} != *00 ]]; then
     warn_check "${data_dir} is accessible to other users (mode 0${mode})" "Restrict access: chmod 0700 ${data_dir}"
   elif is_live_system && [[ $(list_data_filesystem_types) =~ ${UNSAFE_FILESYSTEM_PATTERN} ]]; then
@@ -140,7 +140,7 @@ compare_wal_with_member_list() {
 get_mount_info() {
   local directory=$1 columns=$2 existing_dir mounts
   find_nearest_existing_dir "${directory}" existing_dir
-  mounts=$(findmnt --noheadings --output "${columns}" --target "${existing_dir}" 2> /dev/null) || return 0
+  mounts=$(exec findmnt --noheadings --output "${columns}" --target "${existing_dir}" 2> /dev/null) || return 0
   # If several file systems are mounted at the same place, the last one is visible.
   printf '%s\n' "${mounts##*$'\n'}"
 }

@@ -5,8 +5,9 @@ HAS_RUNTIME_TIMED_OUT=no # whether check_runtime found the container runtime hun
 
 # Checks that kubelet is installed and can be started at boot, and warns if its minor version is not the bundle's.
 check_kubelet() {
-  local version installed_minor bundle_minor load_state
+  local version installed_minor bundle_minor load_state enabled_state
   get_kubelet_property LoadState load_state
+  get_kubelet_state enabled enabled_state
   kubelet_version version
   if report_version_timeout kubelet "${CONF[KUBELET_BINARY]}"; then
     return 0
@@ -19,8 +20,8 @@ check_kubelet() {
     pass_check_by_default kubelet "the bundle provides kubelet ${version#Kubernetes }"
   elif [[ ${load_state} != @(loaded|masked) ]]; then
     fail_check "kubelet.service does not exist, or systemd cannot load it" "Install the kubelet package."
-  elif [[ $(kubelet_state enabled) != @(enabled-runtime|disabled) ]] && ! is_kubelet_enabled_at_boot; then
-    fail_check "kubelet.service is $(kubelet_state enabled), so it would not start at boot" "${ENABLE_KUBELET_HINT}"
+  elif [[ ${enabled_state} != @(enabled|enabled-runtime|disabled) ]] && ! is_kubelet_enabled_at_boot; then
+    fail_check "kubelet.service is ${enabled_state}, so it would not start at boot" "${ENABLE_KUBELET_HINT}"
   elif ((installed_minor != bundle_minor)); then
     warn_check "kubelet is ${version#Kubernetes }, but the bundle was built for ${CONF[KUBERNETES_VERSION]}" \
       "Install kubelet 1.${bundle_minor}."

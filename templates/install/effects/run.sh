@@ -59,8 +59,8 @@ create_private_dir() {
   fi
   at_exit remove_private_dir
   for parent in /dev/shm /run; do
-    [[ -w ${parent} && $(stat -f -c %T -- "${parent}" 2> /dev/null) == @(tmpfs|ramfs) ]] || continue
-    if PRIVATE_TMP_DIR=$(mktemp -d "${parent}/bundlegen-unpack.$$.XXXXXXXX"); then
+    [[ -w ${parent} && $(exec stat -f -c %T -- "${parent}" 2> /dev/null) == @(tmpfs|ramfs) ]] || continue
+    if PRIVATE_TMP_DIR=$(exec mktemp -d "${parent}/bundlegen-unpack.$$.XXXXXXXX"); then
       return 0
     fi
   done

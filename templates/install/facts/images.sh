@@ -73,27 +73,34 @@ has_bundled_image() {
   [[ $(list_bundled_images)$'\n' == *" ${name}"$'\n'* ]]
 }
 
-# Prints the digest that the runtime has for an image: the image ID with CRI-O, the manifest digest with containerd.
-# Arguments: image name.
+# Gets the digest that the runtime has for an image: the image ID with CRI-O, the manifest digest with containerd.
+# Arguments: image name, result variable.
 # Returns: 1 if the runtime has no image with that name, 2 if the runtime did not respond.
-image_digest() {
-  local name=$1 digest='' status=0
+get_image_digest() {
+  local _name=$1 _result=$2 _digest='' _status=0
   if is_runtime crio; then
-    digest=sha256:$(run_with_time_limit "${COMMAND_TIME_LIMIT}" podman image inspect --format '{{.Id}}' "${name}" \
-      2> /dev/null) || status=$?
+    _digest=sha256:$(run_with_time_limit "${COMMAND_TIME_LIMIT}" podman image inspect --format '{{.Id}}' "${_name}" \
+      2> /dev/null) || _status=$?
     # A podman that ignores SIGTERM at its time limit is killed, which gives a status above 128.
-    if ((status == TIMEOUT_STATUS || status > 128)); then
+    if ((_status == TIMEOUT_STATUS || _status > 128)); then
       return 2
     fi
-    ((status == 0)) || return 1
+    ((_status == 0)) || return 1
   else
     # The first line holds the column headings.
     {
       read -r _ || return 2
-      read -r _ _ digest _ || return 1
-    } < <(kube_ctr images list "name==${name}" 2> /dev/null)
+      read -r _ _ _digest _ || return 1
+    } < <(kube_ctr images list "name==${_name}" 2> /dev/null)
   fi
-  [[ -n ${digest} ]] && printf '%s' "${digest}"
+  [[ -n ${_digest} ]] && printf -v "${_result}" '%s' "${_digest}"
+}
+
+# Prints the result of get_image_digest, and returns its status.
+# Arguments: image name.
+image_digest() {
+  local name=$1 digest
+  get_image_digest "${name}" digest && printf '%s' "${digest}"
 }
 
 # Tests whether the runtime has an image with both this ID and this name. The name alone is not enough, because a tag
@@ -101,7 +108,7 @@ image_digest() {
 # Arguments: image ID, image name.
 has_runtime_image_with_id() {
   local image_id=$1 name=$2 digest
-  digest=$(image_digest "${name}") || return 1
+  get_image_digest "${name}" digest || return 1
   if is_runtime crio; then
     [[ ${digest} == "${image_id}" ]]
   else

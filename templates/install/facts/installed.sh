@@ -19,6 +19,7 @@ installed_conf_value() {
 
 # Tests whether the installed bundle has the same cluster name and host name as this bundle.
 is_same_host_installed() {
+  [[ -f ${HOST_STATE_DIR}/bundle/bundle.conf ]] || return 1
   [[ $(installed_conf_value CLUSTER) == "${CONF[CLUSTER]}" && $(installed_conf_value HOST) == "${CONF[HOST]}" ]]
 }
 

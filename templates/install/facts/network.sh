@@ -62,7 +62,7 @@ find_listeners() {
 is_port_open() {
   local address=$1 port=$2 error
   # shellcheck disable=SC2016 # The inner shell expands its own arguments.
-  if error=$(timeout 3 /bin/bash -p -c 'exec 3<> "/dev/tcp/$1/$2"' _ "${address}" "${port}" 2>&1); then
+  if error=$(exec timeout 3 /bin/bash -p -c 'exec 3<> "/dev/tcp/$1/$2"' _ "${address}" "${port}" 2>&1); then
     return 0
   elif [[ ${error} == *refused* ]]; then
     return 1

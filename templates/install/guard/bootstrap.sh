@@ -12,7 +12,7 @@ has_bootstrapped_wal() {
   if [[ ${CONF[INITIAL_STATE]} == existing ]]; then
     return 0
   fi
-  [[ $(od -An -v -tx1 -j "${MAX_WAL_HEADER_BYTES}" -N 64 -- "${wal_file}") == *[1-9a-f]* ]]
+  [[ $(exec od -An -v -tx1 -j "${MAX_WAL_HEADER_BYTES}" -N 64 -- "${wal_file}") == *[1-9a-f]* ]]
 }
 
 # Creates the member's WAL by running etcd in a temporary container, and writes the member record. Does nothing if the

@@ -128,7 +128,7 @@ enable_kubelet() {
 restart_kubelet() {
   local -a options=()
   # kubelet is ordered after the first-boot unit, so the two would otherwise wait for each other.
-  if [[ $(systemctl is-active "${FIRSTBOOT_UNIT##*/}" 2> /dev/null) == activating ]]; then
+  if [[ $(exec systemctl is-active "${FIRSTBOOT_UNIT##*/}" 2> /dev/null) == activating ]]; then
     options+=(--job-mode=ignore-dependencies)
   fi
   if ! control_unit kubelet.service "${options[@]}" restart; then

@@ -11,8 +11,8 @@ find_path_outside_root() {
   if [[ -z ${ROOT} || ${ROOT} == /. ]] || (($# == 0)); then
     return 1
   fi
-  real_root=$(readlink -e -- "${ROOT}")
-  mapfile -d '' -t real_paths < <(readlink -z -m -- "${@/#/"${ROOT}"}")
+  real_root=$(exec readlink -e -- "${ROOT}")
+  mapfile -d '' -t real_paths < <(exec readlink -z -m -- "${@/#/"${ROOT}"}")
   for path in "$@"; do
     if [[ ${real_paths[index]-}/ != "${real_root%/}"/* ]]; then
       printf -v "${result_variable}" '%s' \
