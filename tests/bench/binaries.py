@@ -7,9 +7,8 @@ import statistics
 import subprocess
 from pathlib import Path
 
+from tests.bench import real_host
 from tests.bench.timing import Cost, cost, peak_memory
-from tests.e2e.rig import binaries, machine
-from tests.e2e.rig.kubernetes import UnavailableError
 from tests.e2e.rig.rootfs import rootfs
 from tests.support.builds import BUNDLEGEN_ARGV, make_spec_data, write_spec
 
@@ -22,12 +21,8 @@ BUILD = (*BUNDLEGEN_ARGV, "build", "cluster.yaml")
 
 def main(work: Path, runs: int = RUNS) -> None:
     """Print the time and memory of a build, and the cost of each further host."""
-    try:
-        programs = binaries.from_environment()
-        if reason := machine.reason_against():
-            raise UnavailableError(reason)
-    except UnavailableError as reason:
-        print(f"a build with binaries: not measured: {reason}")
+    programs = real_host.find_binaries("a build with binaries")
+    if programs is None:
         return
     directory = work / "binaries"
     directory.mkdir()
