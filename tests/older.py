@@ -59,7 +59,7 @@ class OldRelease:
             skip_or_fail_in_ci(f"version {version} is not in this clone's history: {result.stderr.decode().strip()}")
         directory.mkdir(exist_ok=True)
         subprocess.run(["tar", "--extract", f"--directory={directory}"], input=result.stdout, check=True)
-        self._environment = make_environment(PYTHONPATH=str(directory), PYTHONDONTWRITEBYTECODE="1")
+        self._environment = make_environment(PYTHONPATH=str(directory))
         assert self.run(["--version"], directory).stdout == f"bundlegen {version}\n"
 
     def run(self, arguments: Sequence[str], directory: Path) -> ReleaseRunResult:

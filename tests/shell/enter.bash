@@ -51,9 +51,11 @@ mount --all --fstab "$table"
 ((${#links[@]} == 0)) || cp -a "${links[@]}" "$root"
 ((${#lib_links[@]} == 0)) || cp -a "${lib_links[@]}" "$root/usr/local/lib"
 # Copy the stubs, so that a test can remove one.
-mkdir -p "$root"/{root,sys/fs/cgroup,var/stub/bin}
+mkdir -p "$root"/{etc/alternatives,root,sys/fs/cgroup,var/stub/bin}
 cp -rp "$stubs"/* "$root/var/stub/bin/"
-cp -a /etc/passwd /etc/group /etc/ld.so.cache /etc/alternatives "$root/etc/"
+cp -a /etc/passwd /etc/group /etc/ld.so.cache "$root/etc/"
+# The installer needs only awk. A machine can have hundreds of other alternatives, and the tests walk /etc often.
+[[ ! -L /etc/alternatives/awk ]] || cp -a /etc/alternatives/awk "$root/etc/alternatives/"
 mkdir -p "$root"/etc/{kubernetes,containerd,network,systemd/system} "$root"/var/lib "$root"/run/{systemd/system,containerd}
 : > "$root/etc/resolv.conf"
 echo "address $address" > "$root/etc/network/interfaces"

@@ -237,19 +237,30 @@ class Server(socketserver.ThreadingTCPServer):
 
 
 CA_AT_STARTUP = (PKI / "ca.crt").read_text() if (PKI / "ca.crt").exists() else ""
+LAST_CONTEXTS = {}
 
 
 def context(pair):
-    """Create a TLS context from the certificate and key that are on disk now.
+    """Return a TLS context for the certificate and key that are on disk now.
 
     Like etcd, the local member reads its CA only once. Peers reread it, so that tests can change it.
     Without a peer certificate, the server certificate is used.
     """
     if not (PKI / f"{pair}.crt").exists():
         pair = "server"
+    files = (PKI / f"{pair}.crt", PKI / f"{pair}.key")
+    ca = (PKI / "ca.crt").read_text() if PEER_DIR else CA_AT_STARTUP
+    contents = [ca, *(file.read_bytes() for file in files)]
+    # Creating a context takes longer than a handshake, so the last one is reused while the files stay the same.
+    if pair not in LAST_CONTEXTS or LAST_CONTEXTS[pair][0] != contents:
+        LAST_CONTEXTS[pair] = contents, create_context(*files, ca)
+    return LAST_CONTEXTS[pair][1]
+
+
+def create_context(certificate_file, key_file, ca):
     tls_context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    tls_context.load_cert_chain(PKI / f"{pair}.crt", PKI / f"{pair}.key")
-    tls_context.load_verify_locations(cadata=(PKI / "ca.crt").read_text() if PEER_DIR else CA_AT_STARTUP)
+    tls_context.load_cert_chain(certificate_file, key_file)
+    tls_context.load_verify_locations(cadata=ca)
     tls_context.verify_mode = ssl.CERT_REQUIRED
     return tls_context
 

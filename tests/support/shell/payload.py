@@ -61,6 +61,13 @@ def render_guard():
     return text.replace("{{ log_functions }}", functions).encode()
 
 
+@cache
+def render_health_unit(unit):
+    """Return the `service` or the `timer` unit of the health check."""
+    source = (REPOSITORY / f"templates/bundlegen-health.{unit}.j2").read_text()
+    return Template(source, keep_trailing_newline=True).render(health_command=HEALTH, metrics="", often=False).encode()
+
+
 class FakeCA:
     """A test CA. It uses ECDSA keys because they are fast to generate."""
 
@@ -190,11 +197,7 @@ class Payload:
         self.files[HEALTH] = ("0755", health.encode())
         self.files[GUARD] = ("0755", render_guard())
         for unit in ("service", "timer"):
-            template = Template(
-                (REPOSITORY / f"templates/bundlegen-health.{unit}.j2").read_text(), keep_trailing_newline=True
-            )
-            text = template.render(health_command=HEALTH, metrics="", often=False)
-            self.files[f"/etc/systemd/system/bundlegen-health.{unit}"] = ("0644", text.encode())
+            self.files[f"/etc/systemd/system/bundlegen-health.{unit}"] = ("0644", render_health_unit(unit))
         if self.mode == "rendered":
             self.files[POD_MANIFEST] = ("0600", pod.encode())
         self.files |= first_boot_files(CLUSTER_STATE_DIR)
