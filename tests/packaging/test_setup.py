@@ -63,7 +63,8 @@ class Machine:
 
     def read_pip_calls(self) -> list[str]:
         log = self.project / "pip.log"
-        return log.read_text(encoding="utf-8").splitlines() if log.exists() else []
+        calls = log.read_text(encoding="utf-8").splitlines() if log.exists() else []
+        return [call for call in calls if call.startswith("-m pip ")]
 
 
 def write_script(path: Path, script: str) -> None:
