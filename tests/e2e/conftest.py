@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
@@ -22,17 +23,20 @@ BootHosts = Callable[..., list[Host]]
 FIRST_MODULES = (
     # These have only long tests, and are the slowest of all.
     *("life_ca", "life", "birth", "life_kubernetes", "inherited", "life_host_keys", "bare_host_life"),
-    # xdist queues the modules that are left over on the first workers, so those workers get the quickest ones.
-    *("programs", "undo", "remove", "configure"),
-    *("restore", "host_keys", "bare_host", "control_plane", "air_gap", "rotate_ca", "cluster"),
+    # The modules of the default run, slowest first.
+    *("restore", "rotate_ca", "host_keys", "control_plane", "bare_host", "remove", "configure", "undo"),
 )
 """An order in which all workers finish at about the same time."""
 
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_auto_num_workers() -> int:
-    """Set the worker count for ``-n auto``. Each worker has its own hosts and mostly waits for them."""
-    return SETS_AT_ONCE
+    """Set the worker count for ``-n auto``.
+
+    A worker often waits for its hosts, so there is one more than there are CPUs. Further workers would slow the run
+    down, because hosts use CPU time even while they are idle.
+    """
+    return min(len(os.sched_getaffinity(0)) + 1, SETS_AT_ONCE)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
