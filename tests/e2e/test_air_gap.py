@@ -11,6 +11,8 @@ from bundlegen.pki import sealing
 from tests.e2e.rig.host import Host
 from tests.support.e2e.clusters import GUIDE_ADDRESSES, BuiltCluster, copy_bundle_to_host, run_bundle, run_bundlegen
 
+pytestmark = pytest.mark.long("test_bare_host.py imports images, and test_control_plane.py unseals keys")
+
 USAGE = 2
 PREFLIGHT_FAILED = 11
 CODE_FILE = "/root/code"
@@ -88,7 +90,6 @@ def test_rerun_recovers_a_host_that_rebooted_without_its_images(cluster: BuiltCl
     host.exec(["/usr/local/sbin/bundlegen-health", "--cluster", "--wait", "60"])
 
 
-@pytest.mark.long("tests/integration/test_shared_images.py covers the shared images file")
 def test_shared_images_are_imported_from_the_file_next_to_the_bundle(
     make_cluster: Callable[..., BuiltCluster], image_glob: str, boot: Callable[..., list[Host]]
 ) -> None:

@@ -30,7 +30,7 @@ from tests.support.download_server import list_release_pages
 from tests.support.e2e.bare_hosts import boot_bare_hosts, containerd_archive
 from tests.support.e2e.clusters import BuiltCluster, ClusterHost, copy_bundle_to_host
 
-pytestmark = pytest.mark.long("test_air_gap.py and the tests of bare hosts cover the installation")
+pytestmark = pytest.mark.long("test_bare_host.py covers the installation")
 
 
 GUIDE = Path(__file__).parents[2] / "docs" / "air-gap.md"

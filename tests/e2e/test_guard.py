@@ -166,7 +166,7 @@ def test_etcd_does_not_start_on_another_members_disk(seeded: SeededCluster) -> N
     seeded.assert_consistent()
 
 
-@pytest.mark.long("test_air_gap.py and test_undo.py also reboot hosts")
+@pytest.mark.long("test_bare_host.py and test_undo.py also reboot hosts")
 def test_guard_allows_reboots_and_kubelet_restarts(seeded: SeededCluster) -> None:
     host = seeded.hosts[0]
     host.power_off()

@@ -115,7 +115,7 @@ def test_rollback_after_a_power_failure_restores_the_host(single: BuiltCluster, 
     assert difference(_contents(before), _contents(_tree(host))) == []
 
 
-@pytest.mark.long("tests/shell/test_killed.py covers the rollback after a signal")
+@pytest.mark.long("tests/shell/test_run_failures.py covers the rollback after a signal")
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_a_signal_while_waiting_rolls_back(number: signal.Signals, single: BuiltCluster, host: Host) -> None:
     """The signal arrives in the seconds that kubelet needs to start the Pod."""

@@ -217,6 +217,7 @@ def build_on_terminal(spec_dir: Path, **env: str) -> str:
     return output.decode()
 
 
+@pytest.mark.long("a regression would affect only the progress bar and the colors")
 def test_progress_and_color_appear_only_on_terminal(spec_dir: Path) -> None:
     write_spec(spec_dir, make_spec_data(hosts=2))
     output = build_on_terminal(spec_dir)

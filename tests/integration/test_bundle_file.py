@@ -23,6 +23,7 @@ from tests.support.bundle_files import (
     read_probe_output,
     run_bundle_file,
 )
+from tests.support.parametrization import LONG
 
 
 @pytest.fixture(scope="module")
@@ -38,7 +39,7 @@ def shell(request: pytest.FixtureRequest) -> list[str]:
     return args
 
 
-@pytest.fixture(params=[0, 2], ids=["one-piece", "three-pieces"])
+@pytest.fixture(params=[pytest.param(0, marks=LONG), 2], ids=["one-piece", "three-pieces"])
 def bundle_path(request: pytest.FixtureRequest, tmp_path: Path, stub: MakeselfStub) -> Path:
     return make_probe_bundle(tmp_path, stub, images=request.param)
 

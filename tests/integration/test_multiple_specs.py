@@ -10,6 +10,8 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+import pytest
+
 from tests.support.builds import BUNDLEGEN_ARGV, make_environment, make_spec_data, read_tree, run_cli, write_spec
 from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
 
@@ -37,6 +39,7 @@ def test_invalid_spec_does_not_stop_the_others(tmp_path: Path) -> None:
     assert result.returncode == 3
 
 
+@pytest.mark.long("a regression would affect only the progress bar")
 def test_terminal_shows_one_progress_bar_for_all_specs(tmp_path: Path) -> None:
     args = [
         "script",
@@ -60,6 +63,7 @@ def test_duplicate_cluster_name_exits_2_and_writes_nothing(tmp_path: Path) -> No
     assert not (tmp_path / "pki").exists()
 
 
+@pytest.mark.long("test_build_failures.py covers a signal during a single build")
 def test_interrupted_run_leaves_intact_changes_and_can_be_resumed(tmp_path: Path) -> None:
     """Only the parent process receives the signal."""
     specs = write_specs(tmp_path, [f"c{number}" for number in range(14)])

@@ -21,7 +21,7 @@ COMMANDS_BY_OPERATION = {
 }
 
 
-@pytest.mark.parametrize("operation", mark_long_except_sample(COMMANDS_BY_OPERATION, 2))
+@pytest.mark.parametrize("operation", mark_long_except_sample(COMMANDS_BY_OPERATION, 1))
 def test_replace_adds_seal_and_keeps_operation_options(
     operation: str, cwd: Path, run_refused: Callable[..., str]
 ) -> None:

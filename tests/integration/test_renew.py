@@ -182,6 +182,7 @@ def test_expired_ca_allows_only_single_round_rotation(workdir: Path) -> None:
     assert result.returncode == 0, result.stderr
 
 
+@pytest.mark.long("test_legacy_store.py covers stores of version 0.1, and this module covers expiry")
 def test_expired_legacy_store_can_be_renewed_after_first_build(tmp_path: Path) -> None:
     write_spec(tmp_path, make_spec_data())
     OldRelease(tmp_path / "older").run(["build", "cluster.yaml"], tmp_path)

@@ -148,7 +148,6 @@ def list_leaked_key_dirs() -> set[Path]:
     return {path for path in directories if not Path("/proc", re.split("[.-]", path.name)[2]).exists()}
 
 
-@pytest.mark.long("e2e/test_air_gap.py installs sealed bundles")
 @needs_root
 def test_sealed_bundle_installs_the_same_files_as_an_unsealed_one(workdir: Path, tmp_path: Path) -> None:
     before = list_leaked_key_dirs()

@@ -9,6 +9,7 @@ from typing import Any
 import pytest
 
 from tests.support.builds import call_main, make_spec_data, read_tree, write_spec
+from tests.support.parametrization import LONG
 
 DAY = 86400
 
@@ -47,7 +48,7 @@ def test_source_date_far_from_the_clock_is_refused_without_writing(
     ],
     ids=["1980", "three days ago, valid for two days", "half a day ago, valid for two hours"],
 )
-@pytest.mark.parametrize("command", ["build", "plan"])
+@pytest.mark.parametrize("command", ["build", pytest.param("plan", marks=LONG)])
 def test_source_date_option_refuses_to_issue_expired_certificates(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,

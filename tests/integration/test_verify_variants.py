@@ -23,6 +23,7 @@ from tests.support.bundle_verification import (
     repack_bundle,
     replace_bundle,
 )
+from tests.support.parametrization import LONG
 
 SINGLE_HOST = SPEC["hosts"][:1]
 VARIANTS: dict[str, dict[str, Any]] = {
@@ -38,7 +39,7 @@ VARIANTS: dict[str, dict[str, Any]] = {
 
 
 @pytest.mark.parametrize("variant", VARIANTS)
-@pytest.mark.parametrize("seal", [False, True])
+@pytest.mark.parametrize("seal", [pytest.param(False, marks=LONG), True])
 def test_every_cluster_variant_verifies_and_extracts(tmp_path: Path, variant: str, seal: bool) -> None:
     image = image_archives.write_image_archive(
         tmp_path / "etcd.tar", image_archives.make_docker_archive_files(content=image_archives.make_layer(size=700_000))

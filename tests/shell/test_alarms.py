@@ -18,9 +18,8 @@ ALONE = {"members": {"infra0": "10.0.0.6"}, "before": {"infra0": "10.0.0.6"}}
 RESTORED_MEMBER_ID = "1"
 
 
-@pytest.mark.parametrize(
-    "alarms", [f"{LOCAL_MEMBER_ID} CORRUPT\n", pytest.param(f"{FORMER_MEMBER_ID} CORRUPT\n", marks=LONG)]
-)
+@pytest.mark.long("alarms are rare, and the restore test covers clearing one")
+@pytest.mark.parametrize("alarms", [f"{LOCAL_MEMBER_ID} CORRUPT\n", f"{FORMER_MEMBER_ID} CORRUPT\n"])
 def test_replace_clears_alarm_of_replaced_or_former_member(beside_two, alarms):
     beside_two.set_stub("members", member_list_json(LOCAL_MEMBER))
     beside_two.set_stub("alarms", alarms)

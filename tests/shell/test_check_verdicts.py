@@ -42,7 +42,7 @@ RECORDS_VERDICT = re.compile(
 )
 
 
-@pytest.mark.parametrize("scenario", mark_long_except_sample(SCENARIOS, 3))
+@pytest.mark.parametrize("scenario", mark_long_except_sample(SCENARIOS, 1))
 def test_preflight_prints_no_empty_verdict(request, scenario):
     fixture, build_payload, options = SCENARIOS[scenario]
     result = request.getfixturevalue(fixture).install(build_payload(), "preflight", "--json", *options)

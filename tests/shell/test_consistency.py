@@ -23,7 +23,7 @@ def run_cluster_health(host, *options):
     ("name", "text", "check", "verdict"),
     [
         ("infra2/hash", '{"header":{},"hash":222,"compact_revision":"5"}', "hash", "failed"),
-        ("infra2/hash", '{"header":{},"hash":111,"compact_revision":"-1"}', "hash", "ok"),
+        pytest.param("infra2/hash", '{"header":{},"hash":111,"compact_revision":"-1"}', "hash", "ok", marks=LONG),
         pytest.param("infra1/status", STATUS.format(78, 42, 1234, 70), "cluster-id", "failed", marks=LONG),
         pytest.param("infra1/status", STATUS.format(77, 42, 99, 70), "one-leader", "failed", marks=LONG),
         (

@@ -4,6 +4,7 @@ import pytest
 
 from bundlegen.bundle import file_table, restart_effects
 from bundlegen.bundle.file_declaration import FileDeclaration, Restart
+from tests.support.parametrization import LONG
 from tests.support.shell import payload as payload_module
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload
 from tests.support.shell.members import kill_peers
@@ -45,6 +46,7 @@ def restarts_etcd(host, payload, *arguments):
     return host.read_stub("etcd-pid") != pid
 
 
+@pytest.mark.long("the next test shows that the declared restart is recognized")
 def test_etcd_restarts_when_file_is_added_changed_or_rolled_back(three, declare):
     declare("etcd")
     assert restarts_etcd(three, make_payload(b"one"))
@@ -60,7 +62,7 @@ def test_file_that_restarts_etcd_is_refused_without_quorum(three, declare):
     assert "quorum" in three.expect_refusal(make_payload(b"one"))
 
 
-@pytest.mark.parametrize(("effect", "restarts_kubelet"), [("none", False), ("kubelet", True)])
+@pytest.mark.parametrize(("effect", "restarts_kubelet"), [pytest.param("none", False, marks=LONG), ("kubelet", True)])
 def test_other_effects_leave_etcd_running(three, declare, effect, restarts_kubelet):
     declare(effect)
     three.set_stub("calls", "")

@@ -60,6 +60,7 @@ def test_healthy_cluster_passes_without_calling_optional_tools(member):
     assert member.read_stub("optional-tool-calls") == ""
 
 
+@pytest.mark.long("it waits for a timeout, and tests/e2e/test_cluster.py installs a member whose peers are down")
 def test_unreachable_peers_are_warning_unless_cluster_is_checked(host):
     host.ensure_installed(Payload(members=THREE_MEMBERS))
     code, document, verdicts = run_health(host)
@@ -153,6 +154,7 @@ def test_help_has_man_page_sections(member):
         assert f"\n{heading}\n" in f"\n{result.stdout}"
 
 
+@pytest.mark.long("a regression would only leave a timer behind, or disable one")
 def test_health_timer_is_not_enabled_and_uninstall_removes_it(member):
     unit = member.path("/etc/systemd/system/bundlegen-health.timer")
     assert "OnCalendar=daily" in unit.read_text()
@@ -224,6 +226,7 @@ def test_metrics_file_replaces_symlink_and_leaves_no_temporary_file(member):
     assert sorted(path.name for path in directory.iterdir()) == [".etcd.prom.swp", "elsewhere", "etcd.prom"]
 
 
+@pytest.mark.long("a regression would only turn a warning into a failure")
 def test_unwritable_metrics_file_is_warning(member):
     code, _, verdicts = run_health(member, "--metrics", "/nowhere/etcd.prom")
     assert (code, verdicts["metrics"]) == (0, "warning")

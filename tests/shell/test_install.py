@@ -29,6 +29,7 @@ def test_install_writes_files_with_modes_and_starts_kubelet(host, mode):
     assert host.kubelet_state().split("\n")[:2] == ["enabled", "active"]
 
 
+@pytest.mark.long("it waits for a timeout, and tests/e2e/test_cluster.py covers a second run")
 def test_second_install_on_unhealthy_member_fails_without_changes(host):
     directory = host.unpack(Payload())
     assert host.run(directory).returncode == 0

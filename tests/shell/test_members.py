@@ -150,6 +150,7 @@ def remove_payload_after_skipped_move(name, address):
     return remove_payload(name, conf={"MEMBERS_BEFORE": before})
 
 
+@pytest.mark.long("two members rarely match the same host")
 def test_remove_refuses_when_member_is_ambiguous(member):
     """A different member now has the expected address."""
     member.set_stub("members", member_list_json(LOCAL_MEMBER, UNKNOWN_MEMBER))
@@ -166,6 +167,7 @@ def test_plan_of_add_lists_data_directory_and_kubelet(newcomer):
     assert "restart  kubelet" in plan
 
 
+@pytest.mark.long("a regression would affect only the output of plan")
 def test_plan_names_member_to_remove(member):
     """Removing another host's member changes no file, but the plan must still show it."""
     kill_peers(member, "infra2")

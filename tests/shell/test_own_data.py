@@ -107,6 +107,7 @@ def test_data_dir_check_warns_about_volatile_and_network_filesystems(host, fs_ty
     assert preflight_verdict(host, Payload()) == expected
 
 
+@pytest.mark.long("few hosts have a mount point at member/wal")
 def test_wal_mount_point_is_refused_until_hint_is_followed(host):
     """A restore or a rollback could not move a mount point aside."""
     host.path(f"{WAL}").mkdir(parents=True)
@@ -122,6 +123,7 @@ def test_wal_mount_point_is_refused_until_hint_is_followed(host):
     host.expect_exit(0, payload, "rollback")
 
 
+@pytest.mark.long("test_guard.py covers the rollback with a separate WAL directory")
 def test_rollback_moves_separate_wal_directory_aside_with_the_data(host):
     """Otherwise etcd would start with a WAL but without its database."""
     payload = Payload(etcd_argument="--wal-dir=/srv/wal", conf={"WAL_DIR": "/srv/wal"})
@@ -160,6 +162,7 @@ def test_reinstall_leaves_data_aside_if_member_never_served(beside_two):
     assert not beside_two.path(DATA_MARKER).exists()
 
 
+@pytest.mark.long("other tests in this module cover a single directory that was set aside")
 def test_install_refuses_when_several_directories_were_set_aside(three):
     install(three, "rollback")
     three.execute(

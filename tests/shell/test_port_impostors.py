@@ -6,7 +6,6 @@ import time
 
 import pytest
 
-from tests.support.parametrization import mark_long_except_sample
 from tests.support.shell.payload import HEALTH, Payload
 
 THREE = {"infra0": "10.0.0.6", "infra1": "10.0.0.7", "infra2": "10.0.0.8"}
@@ -78,7 +77,8 @@ IMPOSTORS = {
 }  # fmt: skip
 
 
-@pytest.mark.parametrize("impostor", mark_long_except_sample(IMPOSTORS, 1))
+@pytest.mark.long("it waits for a timeout, and the `ports` check refuses an impostor that is already running")
+@pytest.mark.parametrize("impostor", IMPOSTORS)
 def test_install_fails_when_an_impostor_answers_on_the_metrics_port(host, impostor):
     """Ignoring the `ports` check simulates an impostor that takes the port after preflight."""
     start_impostor(host, *IMPOSTORS[impostor])
@@ -89,7 +89,7 @@ def test_install_fails_when_an_impostor_answers_on_the_metrics_port(host, impost
     assert not host.path("/tmp/PWNED").exists()
 
 
-@pytest.mark.long("the install test covers the same probe")
+@pytest.mark.long("the `ports` check refuses an impostor before the install")
 @pytest.mark.parametrize("impostor", ["reports healthy", "sends an endless response"])
 def test_health_fails_when_an_impostor_answers_on_the_metrics_port(host, impostor):
     host.set_stub("etcd-mode", "waiting")

@@ -22,6 +22,7 @@ def check_results(host, payload, check):
     return [(entry["verdict"], entry["text"], entry["hint"]) for entry in checks if entry["name"] == check]
 
 
+@pytest.mark.long("few hosts set protectKernelDefaults")
 def test_protect_kernel_defaults_requires_persistent_sysctl_settings(host):
     for name, value in KERNEL.items():
         stub = name.replace("/", ".")
@@ -76,6 +77,7 @@ def test_certificates_renewed_by_kubeadm_are_accepted_only_from_the_cluster_ca(h
     assert json.loads(host.execute(HEALTH, "--json").stdout)["checks"][0]["verdict"] == "ok"
 
 
+@pytest.mark.long("it waits for timeouts, and a regression would affect only a hint")
 def test_health_prints_working_snapshot_command_when_quorum_is_lost(host):
     payload = Payload(members=THREE_MEMBERS)
     host.ensure_installed(payload)

@@ -104,6 +104,7 @@ def test_renew_succeeds_on_member_with_an_alarm(member):
     assert is_certificate_served(member, 2379, "etcd/server")
 
 
+@pytest.mark.long("it waits for a timeout, and another test in this module covers a renewal that rolls back")
 def test_renew_rolls_back_when_etcd_rejects_the_new_client_certificate(member):
     before, payload = member.tree(), renew_payload()
     for suffix in ("crt", "key"):

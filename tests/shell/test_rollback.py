@@ -81,6 +81,7 @@ def test_killed_rollback_of_two_changes_resumes_to_its_original_target(member):
     assert member.tree() == first
 
 
+@pytest.mark.long("a regression would affect only the prompt")
 @pytest.mark.parametrize(("answer", "code"), [("yes", 0), ("", 2)])
 def test_rollback_to_earlier_change_asks_for_confirmation_on_a_terminal(member, answer, code):
     member.ensure_installed(configure_payload())
@@ -109,6 +110,7 @@ def test_rollback_of_a_repair_keeps_the_member_installed(member):
     assert (receipt["outcome"], receipt["undone"]) == ("repair-undone", [])
 
 
+@pytest.mark.long("a regression would only make a second rollback necessary")
 def test_rollback_reverts_a_change_together_with_its_repair(member):
     """One rollback is enough, even if the bundle has run twice."""
     pod = member.path(POD_MANIFEST).read_bytes()

@@ -36,6 +36,7 @@ def etcd_command_line(host):
     return host.execute("/bin/cat", f"/proc/{host.read_stub('etcd-pid').strip()}/cmdline").stdout.replace("\0", " ")
 
 
+@pytest.mark.long("it waits for a timeout, and a regression would affect only the exit status")
 def test_rollback_exits_with_status_14_when_etcd_does_not_recover(host):
     host.ensure_installed(Payload())
     change = configure_payload(etcd_argument="--snapshot-count=5000")
@@ -108,6 +109,7 @@ def test_etcd_exits_are_counted_from_container_logs(member):
     assert result.stdout == "0223 ended"
 
 
+@pytest.mark.long("it covers a rare race, and test_killed.py covers the rollback after a kill")
 def test_rollback_leaves_no_data_when_etcd_starts_after_manifest_is_removed(host):
     """Data left by that etcd would later be mistaken for the data of a member."""
     host.set_stub("starts-late", "")
@@ -213,7 +215,7 @@ def test_every_task_lists_only_defined_checks_and_steps(tmp_path, before, remove
 
 @pytest.mark.parametrize(
     "line",
-    ["undone /x", "absent relative", *(pytest.param(value, marks=LONG) for value in ("rm -rf /", "commit now", ""))],
+    ["absent relative", *(pytest.param(value, marks=LONG) for value in ("undone /x", "rm -rf /", "commit now", ""))],
 )
 def test_uninstall_refuses_journal_with_an_invalid_line(host, line):
     host.ensure_installed(Payload())

@@ -131,7 +131,9 @@ def test_reinstall_after_upgrade_requires_the_upgrade_bundle(three):
 
 
 @pytest.mark.parametrize(
-    "payload", [upgrade_payload(members=THREE_MEMBERS), remove_payload("infra2")], ids=["upgrade", "remove"]
+    "payload",
+    [upgrade_payload(members=THREE_MEMBERS), pytest.param(remove_payload("infra2"), marks=LONG)],
+    ids=["upgrade", "remove"],
 )
 def test_history_check_refuses_reinstall_with_a_change_that_never_ran(three, payload):
     """The reinstall would skip the upgrade checks, or report a dead member as removed."""

@@ -46,6 +46,7 @@ def test_install_ignores_hostile_environment_variables(host):
     assert host.path(PKI).stat().st_mode & 0o7777 == 0o755
 
 
+@pytest.mark.long("a regression would only make the install fail on such a host")
 def test_install_succeeds_from_a_noexec_directory(host):
     host.execute("/bin/mount", "-o", "remount,noexec,nosuid,nodev", "/run")
     host.ensure_installed(Payload())

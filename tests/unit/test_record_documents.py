@@ -17,6 +17,7 @@ from bundlegen.record.schema import ChangeRecord
 from bundlegen.store.entries import Ticket
 from tests.support import records
 from tests.support.document_facts import parse_html_blocks, parse_markdown_blocks
+from tests.support.parametrization import LONG
 from tests.support.records import make_narrative, render_record_documents
 
 SIZES = (1, 3, 5, 7)
@@ -97,7 +98,7 @@ def test_annex_exists_only_when_the_record_exceeds_the_ticket_limit(record: dict
     assert ("The long tables of this section are in `CHANGE-annex.md`" in text) == ("CHANGE-annex.md" in files)
 
 
-@pytest.mark.parametrize(("count", "commands_move"), [(40, False), (200, True)])
+@pytest.mark.parametrize(("count", "commands_move"), [(40, False), pytest.param(200, True, marks=LONG)])
 def test_markdown_fits_a_ticket_for_any_number_of_hosts(count: int, commands_move: bool) -> None:
     """If moving tables is not enough, the longest sections move to the annex and leave a reference."""
     hosts = [
