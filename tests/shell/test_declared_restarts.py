@@ -46,7 +46,7 @@ def restarts_etcd(host, payload, *arguments):
     return host.read_stub("etcd-pid") != pid
 
 
-@pytest.mark.long("the next test shows that the declared restart is recognized")
+@pytest.mark.long("test_file_that_restarts_etcd_is_refused_without_quorum covers the same declaration")
 def test_etcd_restarts_when_file_is_added_changed_or_rolled_back(three, declare):
     declare("etcd")
     assert restarts_etcd(three, make_payload(b"one"))

@@ -19,7 +19,7 @@ exec {SYSTEMCTL}.real "$@"
 """
 
 
-@pytest.mark.long("it takes both an outdated image and an interrupted first boot to get here")
+@pytest.mark.long("an outdated image and an interrupted first boot rarely coincide")
 def test_interrupted_install_resumes_when_the_image_has_an_older_verifier(host, stub, keys):
     base = with_required_signer(BasePayload(), keys)
     mode, new_verifier = base.files[layout.APPLY_COMMAND]

@@ -81,7 +81,7 @@ def test_killed_rollback_of_two_changes_resumes_to_its_original_target(member):
     assert member.tree() == first
 
 
-@pytest.mark.long("a regression would affect only the prompt")
+@pytest.mark.long("only interactive rollbacks ask for confirmation")
 @pytest.mark.parametrize(("answer", "code"), [("yes", 0), ("", 2)])
 def test_rollback_to_earlier_change_asks_for_confirmation_on_a_terminal(member, answer, code):
     member.ensure_installed(configure_payload())

@@ -36,7 +36,7 @@ def etcd_command_line(host):
     return host.execute("/bin/cat", f"/proc/{host.read_stub('etcd-pid').strip()}/cmdline").stdout.replace("\0", " ")
 
 
-@pytest.mark.long("it waits for a timeout, and a regression would affect only the exit status")
+@pytest.mark.long("it waits for a timeout, and etcd rarely fails with its previous configuration")
 def test_rollback_exits_with_status_14_when_etcd_does_not_recover(host):
     host.ensure_installed(Payload())
     change = configure_payload(etcd_argument="--snapshot-count=5000")

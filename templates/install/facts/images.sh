@@ -73,7 +73,7 @@ has_bundled_image() {
   [[ $(list_bundled_images)$'\n' == *" ${name}"$'\n'* ]]
 }
 
-# Gets the digest that the runtime has for an image: the image ID with CRI-O, the manifest digest with containerd.
+# Looks up an image's digest in the container runtime. CRI-O reports the image ID, and containerd the manifest digest.
 # Arguments: image name, result variable.
 # Returns: 1 if the runtime has no image with that name, 2 if the runtime did not respond.
 get_image_digest() {
@@ -96,8 +96,9 @@ get_image_digest() {
   [[ -n ${_digest} ]] && printf -v "${_result}" '%s' "${_digest}"
 }
 
-# Prints the result of get_image_digest, and returns its status.
+# Prints the digest of an image in the container runtime.
 # Arguments: image name.
+# Returns: the same statuses as get_image_digest.
 image_digest() {
   local name=$1 digest
   get_image_digest "${name}" digest && printf '%s' "${digest}"
