@@ -1,4 +1,4 @@
-"""Adoption of a manually installed member without restarting etcd, and undoing an adoption."""
+"""Adoption of a manually installed member without restarting etcd, and its rollback."""
 
 import pytest
 

@@ -121,7 +121,7 @@ def test_finished_upgrade_is_reversed_by_the_restore_that_rollback_advises(site)
     assert OLD_TAG in site.manifest()
     assert host.path("/var/lib/etcd/member/snap/db").read_bytes() == DATABASE
 
-    # Undoing both changes would start the previous etcd on the upgraded data.
+    # Rolling back both changes would start the previous etcd on the upgraded data.
     assert "cluster version is already 3.6.0" in site.run("3-restore", "rollback", "--to", "create", "--yes", expect=11)
     site.run("3-restore", "rollback")
     assert NEW_TAG in site.manifest()

@@ -36,7 +36,7 @@ class Restore(FoundingOperation):
     def list_rejected_differences(self, transition: Transition) -> Sequence[SpecDifference]:
         """Accept edits to the member list, the cluster token and the versions.
 
-        A snapshot from before an upgrade is the only way back to the previous etcd. That version may not support the
+        Only a snapshot from before an upgrade allows a rollback to the previous etcd. That version may not support the
         current flags, so they can change together with it.
         """
         rejected = [edit for edit in transition.differences if not is_member_identity(edit)]

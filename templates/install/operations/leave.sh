@@ -140,7 +140,7 @@ remove_unreachable_members() {
   journal_append out
 }
 
-# Prints the journal directory of the change that added the local member, if undoing the changes must remove the member.
+# Prints the journal directory of the change that added the local member, if the rollback must remove the member.
 # Arguments: the journal directories of the changes to undo, newest first.
 # Returns: 1 if the member should stay in the cluster or has already left.
 find_join_journal() {
