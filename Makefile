@@ -2,7 +2,7 @@
 .DEFAULT_GOAL := help
 PYTEST := .venv/bin/python -m pytest
 
-.PHONY: help setup demo test test-long test-vm test-fresh e2e bench lint fmt wheel dist dist-oldest clean
+.PHONY: help setup demo test test-long test-vm test-fresh e2e bench lint fmt wheel dist dist-oldest release clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "make %-11s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -66,6 +66,10 @@ dist-oldest: ## build dist/ in Debian 11 for older systems, and test it in Debia
 	@.ci/setup test
 	.ci/dist-oldest
 	.ci/try-bare dist/bundlegen-*-linux-$$(uname -m) bullseye bookworm
+
+release: ## record HEAD as the release of this version, and start the next one: make release NEXT=X.Y.Z
+	@.ci/setup demo
+	.venv/bin/python .ci/release.py $(NEXT)
 
 clean: ## remove build and test artifacts, but never bundles, a PKI store or .venv
 	rm -rf build dist out/dist bundlegen.egg-info .hypothesis .mypy_cache .pytest_cache .ruff_cache

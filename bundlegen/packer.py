@@ -16,6 +16,7 @@ from collections.abc import Iterator, Mapping
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from bundlegen import layout
+from bundlegen.releases import load_release_facts
 from bundlegen.system.jinja import get_jinja_environment
 from bundlegen.system.resources import read_template
 
@@ -84,8 +85,8 @@ def render_packer_templates(cluster: Cluster) -> Mapping[str, str]:
 
 def is_released_template(path: str, content: bytes, cluster: Cluster) -> bool:
     """Return whether ``content`` is exactly what an earlier release generated at ``path`` for ``cluster``."""
-    line = f"{checksum_template(content, cluster.name, str(cluster.kubernetes_version))}  {path}"
-    return line in read_template("versions/packer-checksums.txt").splitlines()
+    checksum = checksum_template(content, cluster.name, str(cluster.kubernetes_version))
+    return any((fact.checksum, fact.name) == (checksum, path) for fact in load_release_facts("packer"))
 
 
 def checksum_template(content: bytes, cluster_name: str, kubernetes_version: str) -> str:

@@ -9,14 +9,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from bundlegen.releases import load_release_facts
 from tests.support.builds import ROOT, TIMEOUT, make_environment
 from tests.support.prerequisites import require_command, skip_or_fail_in_ci
 
-RELEASE_COMMITS: Final = {
-    "0.1.0": "dab68988be6c3ac1eb7348e8378e9172266b6114",
-    "0.2.0": "a60128e7f9fc4d6bd9c58d047d0da664895cafbc",
-    "0.3.0": "3e2547699afdef507dc10bc7b04c264874c21a3b",
-}
+RELEASE_COMMITS: Final = {fact.version: fact.checksum for fact in load_release_facts("commit")}
 PARTS = ("bundlegen", "templates", "setup.cfg")  # A release finds its templates next to setup.cfg.
 _BATCH_RUNNER: Final = """
 import contextlib, functools, importlib, io, json, os, sys

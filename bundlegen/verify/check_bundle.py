@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import datetime
 from typing import Final, NamedTuple
 
-from bundlegen import __version__, layout
+from bundlegen import __version__, layout, releases
 from bundlegen.bundle import conf
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
@@ -87,7 +87,7 @@ def _check_scripts(bundle: Bundle) -> Iterator[str]:
 
 def _check_other_version(bundle: Bundle, version: str) -> Iterator[str]:
     """Check the private keys of a bundle from another version, and also its scripts if that is a known release."""
-    if version in known_scripts.RELEASED_INSTALLERS.values():
+    if version in releases.list_released_versions():
         yield from _check_scripts(bundle)
     yield from _check_misplaced_keys(bundle)
     for line in bundle.manifest:

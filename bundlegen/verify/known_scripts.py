@@ -4,20 +4,11 @@ from __future__ import annotations
 
 import hashlib
 from functools import lru_cache
-from typing import Final
 
-from bundlegen import __version__, layout
+from bundlegen import __version__, layout, releases
 from bundlegen.bundle import install_script, stub
 from bundlegen.bundle.stub import detect_makeself_version
 from bundlegen.verify.reader import Bundle
-
-RELEASED_INSTALLERS: Final = {
-    "4d2091cd63a28314a035e7dcba0a444c3eefda9b73cfb2b3e5025cd4c64cd470": "0.1.0",
-    "42e8c1f829bb1239168cf73fda733d7d68b7c214535be3673346da9539f0bdac": "0.2.0",
-    "c6e09c11d84a3bb78a0e644de56f1d973b2e42637cc92d23e8e9aa156be514a9": "0.3.0",
-    "35310de852f1c7ac1f1bf0dd865f8f58e078bb4dbd47526f37e3edf28fcc0591": "0.3.0",  # for control planes
-}
-"""The version of each earlier release, by the checksum of its install.sh."""
 
 
 def check_stub(bundle: Bundle) -> str:
@@ -66,10 +57,11 @@ def get_manifest_checksum(bundle: Bundle, destination: str) -> str:
 def detect_installer_version(bundle: Bundle) -> str:
     """Return the bundlegen version that the bundle's install.sh belongs to, or an empty string if it is unknown.
 
-    Two versions can have the same installer. The current version is then returned only if the bundle declares it.
+    Several versions can have the same installer. The one that the bundle declares is then preferred.
     """
     checksum = get_manifest_checksum(bundle, layout.INSTALLER)
-    is_current = checksum == current_installer_sha256(bundle.conf["KIND"])
-    if is_current and bundle.conf["BUNDLEGEN_VERSION"] == __version__:
-        return __version__
-    return RELEASED_INSTALLERS.get(checksum, __version__ if is_current else "")
+    versions = releases.list_installer_releases(checksum)
+    if checksum == current_installer_sha256(bundle.conf["KIND"]):
+        versions += (__version__,)
+    declared_version = bundle.conf["BUNDLEGEN_VERSION"]
+    return declared_version if declared_version in versions else next(iter(versions), "")

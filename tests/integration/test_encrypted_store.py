@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from bundlegen.pki import key_encryption
-from tests.older import RELEASE_COMMITS, OldRelease
+from tests.older import OldRelease
 from tests.support.builds import BUNDLEGEN_ARGV, make_environment, make_spec_data, read_tree, write_spec
 from tests.support.ca_builds import read_pki_file, run_ok, run_refused, write_pki_spec
 from tests.support.company_pki import PASSPHRASE, ROOT_CA, WITH_PASSPHRASE, make_ca, write_pem, write_private_file
@@ -161,7 +161,7 @@ def test_several_specifications_share_a_passphrase_from_a_pipe(workdir: Path) ->
 
 
 @pytest.mark.long("runs the earlier releases")
-@pytest.mark.parametrize("version", RELEASE_COMMITS)
+@pytest.mark.parametrize("version", ["0.1.0", "0.2.0", "0.3.0"])
 @pytest.mark.parametrize("feature", ["encrypted key", "intermediate CA"])
 def test_store_of_an_earlier_release_takes_the_feature_and_is_then_called_newer(
     version: str, feature: str, workdir: Path, tmp_path_factory: pytest.TempPathFactory

@@ -50,12 +50,11 @@ def list_fixed_files(record):
 
 @pytest.fixture(scope="module")
 def released_cluster(tmp_path_factory):
-    """A store, a first change and Packer templates of the latest release."""
+    """A store and a first change of the latest release."""
     root = tmp_path_factory.mktemp("released")
     (directory := root / "cluster").mkdir()
     write_spec(directory, make_spec_data(2, backup={"keep": 2}))
-    commands = [(directory, [command, "cluster.yaml"]) for command in ("build", "packer")]
-    assert [result.returncode for result in OldRelease(root / "old", LATEST_RELEASE).run_all(commands)] == [0, 0]
+    OldRelease(root / "old", LATEST_RELEASE).run(["build", "cluster.yaml"], directory)
     return directory
 
 
@@ -152,7 +151,11 @@ def test_plan_warns_that_build_refuses_a_v0_1_store_without_its_change(tmp_path)
     assert remedy in run(tmp_path, "build cluster.yaml", 4).stderr
 
 
-def test_packer_updates_released_templates_only_if_they_are_unedited(cluster):
+def test_packer_updates_released_templates_only_if_they_are_unedited(tmp_path):
+    (cluster := tmp_path / "cluster").mkdir()
+    write_spec(cluster, make_spec_data(2))
+    # The templates of this release differ from the current ones.
+    OldRelease(tmp_path / "old", "0.3.0").run(["packer", "cluster.yaml"], cluster)
     template = cluster / "out/prod/packer/qemu/bundlegen.pkr.hcl"
     original = template.read_text()
     template.write_text(original.replace('"prod-base"', '"mine-base"'))
@@ -163,7 +166,7 @@ def test_packer_updates_released_templates_only_if_they_are_unedited(cluster):
     assert read_tree(cluster / "out/prod/packer") == read_tree(cluster / "fresh/prod/packer")
 
 
-@pytest.mark.long("test_packer_updates_released_templates_only_if_they_are_unedited covers the latest release")
+@pytest.mark.long("test_packer_updates_released_templates_only_if_they_are_unedited covers one release")
 @pytest.mark.parametrize("version", RELEASE_COMMITS)
 def test_packer_recognizes_the_templates_of_every_release(tmp_path, version):
     write_spec(tmp_path, make_spec_data(name="qemu", kubernetesVersion="v1.33.1"))

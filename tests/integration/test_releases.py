@@ -87,6 +87,13 @@ ONLY_IN_RELEASE: Final[dict[str, dict[str, dict[str, Any]]]] = {
         },
         "signed": {"trust": {"signer": SIGNER, "allowedSigners": "signers"}},
     },
+    "0.4.0": {
+        "control planes": {
+            "controlPlane": {"hosts": [{"name": "cp0", "address": "10.0.0.21"}], "endpoint": "k8s.example.com"},
+            "profile": "cis",
+        },
+        "signed": {"trust": {"signer": SIGNER, "allowedSigners": "signers"}},
+    },
 }
 """The specifications that are built with one release only, in addition to ``SPECIFICATIONS``."""
 COMMON_COMMANDS: Final = (
@@ -146,6 +153,15 @@ RELEASE_COMMANDS: Final = {
         "completion bash",
         "manual",
     ),
+    "0.4.0": (
+        "downloads cluster.yaml --arch arm64",
+        "plan cluster.yaml --exit-code --json",
+        "verify cluster.yaml --pki pki --json",
+        *OPERATION_COMMANDS,
+        "plan cluster.yaml other.yaml --exit-code --json",
+        "enroll cluster.yaml --json",
+        "schema history",
+    ),
 }
 """The commands that are specific to a release. They run in this order, on the plain cluster."""
 
@@ -158,14 +174,19 @@ SAMPLE_KINDS: Final = {
 """The specifications that are tested without the ``long`` marker."""
 
 
+def get_release_entry(table: dict[str, Any], version: str) -> Any:
+    """Return the entry of a release. A release without an entry of its own is tested like the last one in the table."""
+    return table.get(version, [*table.values()][-1])
+
+
 @pytest.mark.parametrize("version", RELEASE_COMMITS)
 @pytest.mark.parametrize("sample_only", [True, pytest.param(False, marks=LONG)])
 def test_clusters_and_commands_of_release_keep_working(version: str, sample_only: bool, tmp_path: Path) -> None:
     """Building with the old release dominates the run time, so one test covers many commands."""
     release, clusters = OldRelease(tmp_path / "older", version), tmp_path / "clusters"
     clusters.mkdir()
-    known = {**SPECIFICATIONS, **ONLY_IN_RELEASE[version]}
-    kinds = {kind: known[kind] for kind in SAMPLE_KINDS[version]} if sample_only else known
+    known = {**SPECIFICATIONS, **get_release_entry(ONLY_IN_RELEASE, version)}
+    kinds = {kind: known[kind] for kind in get_release_entry(SAMPLE_KINDS, version)} if sample_only else known
     for kind, fields in kinds.items():
         prepare_directory(clusters / kind, fields)
     builds = [(clusters / kind, expand_command("build cluster.yaml --quiet OPTIONS", kind)) for kind in kinds]
@@ -177,7 +198,7 @@ def test_clusters_and_commands_of_release_keep_working(version: str, sample_only
         assert (clusters / "changed/out/prod/2-configure").is_dir()
     old_copy, new_copy = (Path(shutil.copytree(clusters, tmp_path / name)) for name in ("old", "new"))
     commands = [(kind, expand_command(args, kind)) for kind in kinds for args in COMMON_COMMANDS]
-    commands += [("plain", args.split()) for args in RELEASE_COMMANDS[version]]
+    commands += [("plain", args.split()) for args in get_release_entry(RELEASE_COMMANDS, version)]
     before = release.run_all([(old_copy / kind, args) for kind, args in commands])
     regressions = [
         (kind, " ".join(args), regression)

@@ -1,4 +1,4 @@
-"""Compatibility of the type names in the published JSON Schemas with release 0.3."""
+"""Compatibility of the type names in the published JSON Schemas with the latest release."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from typing import Any
 
 from bundlegen.commands.schema import FILE_SCHEMA_TYPES, JSON_COMMANDS
 from bundlegen.commands.schema_names import PUBLISHED_NAMES
-from tests.older import OldRelease
+from tests.older import RELEASE_COMMITS, OldRelease
 from tests.support.builds import ROOT
 from tests.support.cli import run_bundlegen
 
@@ -25,12 +25,13 @@ def count_class_names() -> Counter[str]:
     return Counter(node.name for tree in trees for node in tree.body if isinstance(node, ast.ClassDef))
 
 
-def test_schemas_keep_the_names_of_release_0_3(tmp_path: Path) -> None:
+def test_schemas_keep_the_names_of_the_latest_release(tmp_path: Path) -> None:
     commands = [["schema"], *(["schema", name] for name in (*FILE_SCHEMA_TYPES, *JSON_COMMANDS))]
-    old_results = OldRelease(tmp_path / "old", "0.3.0").run_all([(tmp_path, arguments) for arguments in commands])
-    # A schema that was added after 0.3 has no names to keep.
+    latest_release = OldRelease(tmp_path / "old", [*RELEASE_COMMITS][-1])
+    old_results = latest_release.run_all([(tmp_path, arguments) for arguments in commands])
+    # A schema that was added since that release has no names to keep.
     published = [(arguments, old) for arguments, old in zip(commands, old_results, strict=True) if old.returncode == 0]
-    assert len(published) == 23
+    assert len(published) >= 23
     for arguments, old_result in published:
         old = json.loads(old_result.stdout)
         new = json.loads(run_bundlegen(tmp_path, *arguments).stdout)

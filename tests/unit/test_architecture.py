@@ -32,7 +32,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "bundle": ("bundle", "bundle.*"),
     "store": ("store", "store.*"),
     "pki": ("pki", "pki.*"),
-    "spec": ("spec", "spec.*", "kubernetes"),
+    "spec": ("spec", "spec.*", "kubernetes", "releases"),
     "system": ("system", "system.*"),
     "base": ("bundlegen", "addresses", "durations", "errors", "layout"),
 }
