@@ -101,6 +101,14 @@ class StoreError(ConflictError):
     """The PKI store or its history is damaged, inaccessible, locked by another run, or conflicts with the request."""
 
 
+class NewerStoreError(StoreError):
+    """A part of the store can be read only by a newer bundlegen."""
+
+    def __init__(self, subject: str, evidence: str = "") -> None:
+        details = f": {evidence}" if evidence else ""
+        super().__init__(f"{subject} was written by a newer bundlegen{details}", hint="upgrade bundlegen")
+
+
 class ToolError(BundlegenError):
     """An external tool is missing, failed, or was killed."""
 

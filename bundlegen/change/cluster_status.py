@@ -13,13 +13,12 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, Final
 
-from pydantic import ValidationError
-
-from bundlegen.errors import StoreError
+from bundlegen.errors import NewerStoreError, StoreError
 from bundlegen.pki.catalog import host_cert_requests
 from bundlegen.pki.issuance import request_digest
 from bundlegen.pki.validation import parse_chain
 from bundlegen.plan.operations import registry
+from bundlegen.plan.recorded_spec import parse_recorded_spec
 from bundlegen.record.status import ClusterStatus, HostStatus
 from bundlegen.spec.model import AnyHostSpec, Cluster
 from bundlegen.store import authorities, generated_ca, history_file, key_pairs, ledger, store_json
@@ -38,7 +37,7 @@ def load_cluster_status(pki: Path, name: str) -> ClusterStatus:
     try:
         return _read_status(pki / name, name)
     except StoreError as error:
-        return ClusterStatus(name, problem=error.lines()[0])
+        return ClusterStatus(name, problem=error.lines()[0], is_newer=isinstance(error, NewerStoreError))
     except RecursionError:
         return ClusterStatus(name, problem=f"{pki / name} contains a file that is nested too deeply ({_RESTORE_HINT})")
 
@@ -76,7 +75,7 @@ def _read_status(store: Path, name: str) -> ClusterStatus:
         hosts_that_ran=history.hosts_that_ran(latest),
         ca_expiry=ca_expiry,
         hosts=tuple(load_host_statuses(store, info, history, latest)),
-        validity=_parse_recorded_spec(store, latest).pki.certificate_validity_period,
+        validity=parse_recorded_spec(latest).pki.certificate_validity_period,
     )
 
 
@@ -91,7 +90,7 @@ def load_host_statuses(store: Path, info: StoreInfo, history: History, latest: H
     def find_first_expiry(change: HistoryEntry, name: str) -> tuple[datetime, str]:
         """Return the expiry and name of the first certificate to expire among those that ``change`` gave a host."""
         if change.number not in clusters:
-            recorded = _parse_recorded_spec(store, change)
+            recorded = parse_recorded_spec(change)
             clusters[change.number] = recorded, {host.name: host for host in recorded.all_hosts}
         cluster, hosts = clusters[change.number]
         host = hosts.get(name)
@@ -105,7 +104,7 @@ def load_host_statuses(store: Path, info: StoreInfo, history: History, latest: H
         for entry in history.entries
         if isinstance(entry, ReceiptEntry) and entry.is_evidence_for(entry.number)
     }
-    for host in _parse_recorded_spec(store, latest).all_hosts:
+    for host in parse_recorded_spec(latest).all_hosts:
         confirmed = confirmed_changes.get(host.name)
         last_built = history.latest_change_for(host.name)
         expiry, certificate = find_first_expiry(confirmed or latest, host.name)
@@ -149,13 +148,6 @@ def _find_confirmed_changes(history: History) -> dict[str, HistoryEntry]:
         current_hosts = {*change.members_by_name, *change.control_planes}
         confirmed = {host: entry for host, entry in confirmed.items() if host in current_hosts}
     return confirmed
-
-
-def _parse_recorded_spec(store: Path, change: HistoryEntry) -> Cluster:
-    try:
-        return Cluster.model_validate(change.spec)
-    except ValidationError as error:
-        raise _damaged_spec_error(store, change) from error
 
 
 def _damaged_spec_error(store: Path, change: HistoryEntry) -> StoreError:

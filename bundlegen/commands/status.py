@@ -181,7 +181,7 @@ def _recommend_actions(cluster: ClusterStatus, now: datetime, until: datetime, p
 def _format_cluster_row(cluster: ClusterStatus, now: datetime) -> tuple[str, ...]:
     """Return a cluster's cells for the table of clusters."""
     if cluster.problem:
-        return (cluster.name, "damaged", *([_UNKNOWN] * 5))
+        return (cluster.name, "newer" if cluster.is_newer else "damaged", *([_UNKNOWN] * 5))
     return (
         cluster.name,
         cluster.latest_change or _UNKNOWN,

@@ -4,12 +4,32 @@ from __future__ import annotations
 
 from pydantic import ValidationError
 
-from bundlegen.errors import StoreError
+from bundlegen.errors import NewerStoreError, StoreError
 from bundlegen.spec.differences import SpecDifference, diff_specs
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.sections import Ca
 from bundlegen.spec.types import NO_HOST
 from bundlegen.store.entries import HistoryEntry
+from bundlegen.store.formats import is_newer_version
+
+
+def parse_recorded_spec(change: HistoryEntry) -> Cluster:
+    """Return the specification of ``change`` as it is recorded, without any paths on the workstation.
+
+    Raises:
+        StoreError: It is newer or damaged.
+    """
+    try:
+        return Cluster.model_validate(change.spec)
+    except ValidationError as error:
+        subject = f"the specification recorded for {change.name}"
+        unknown_fields = [item["loc"] for item in error.errors() if item["type"] == "extra_forbidden"]
+        if unknown_fields:
+            field = ".".join(map(str, unknown_fields[0]))
+            raise NewerStoreError(subject, f"it has the unknown field {field!r}") from error
+        if is_newer_version(change.bundlegen):
+            raise NewerStoreError(subject) from error
+        raise StoreError(f"{subject} is damaged", hint="restore the store from a backup") from error
 
 
 def load_recorded_cluster(change: HistoryEntry, spec: Cluster) -> Cluster:
@@ -19,15 +39,9 @@ def load_recorded_cluster(change: HistoryEntry, spec: Cluster) -> Cluster:
     are taken from ``spec``.
 
     Raises:
-        StoreError: The recorded specification is invalid.
+        StoreError: The recorded specification is newer or damaged.
     """
-    try:
-        recorded = Cluster.model_validate(change.spec)
-    except ValidationError as error:
-        raise StoreError(
-            f"the specification recorded for {change.name} is damaged",
-            hint="restore the store from a backup",
-        ) from error
+    recorded = parse_recorded_spec(change)
     pki = recorded.pki.model_copy(update={"ca": _locate_ca_files(recorded, spec)})
     binaries = recorded.binaries
     if binaries is not None and spec.binaries is not None:

@@ -7,30 +7,20 @@ line with the same number, which supersedes the earlier one.
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Callable, Iterable, Mapping
 from functools import cache
-from typing import Annotated, Any, Final, Literal, TypeAlias, TypeVar
+from typing import Annotated, Any, Final, Literal, TypeAlias, TypeVar, get_args
 
 from pydantic import AwareDatetime, Field, TypeAdapter
 
 from bundlegen import layout
+from bundlegen.store import formats
 from bundlegen.store.compact_members import MAX_PLAIN_MEMBERS, TABLE_KEY, compact_members, expand_members
 from bundlegen.system.json_model import JsonModel
 
-HISTORY_FORMAT: Final = 2
-"""The format of a new change entry. Format 2 has specification fields that 0.2 would report as damage."""
-COMPACT_FORMAT: Final = max(3, HISTORY_FORMAT)
-"""The format of a change that 0.3 cannot read: a large cluster's (see ``compact_members``), or one that uses a field in
-:data:`FORMAT_3_SPEC_FIELDS`. It exists only on disk."""
-FORMAT_3_SPEC_FIELDS: Final[tuple[tuple[str, ...], ...]] = (
-    ("binaries",),
-    ("pki", "keys"),
-    ("profile",),
-)
-"""The paths of the specification fields that were added in 0.4. A recorded specification omits them if unset."""
+HISTORY_FORMAT: Final = formats.BASE_FORMAT
+"""The format of a new change in memory. On disk it is raised as far as the content requires; see ``formats``."""
 FIRST_CHANGE_NUMBER: Final = 1
-_FORMAT_3_MARKER: Final = re.compile(rb'"format"\s*:\s*3')
 
 Sha256: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
 HostName: TypeAlias = Annotated[str, Field(pattern=r"^[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?$")]
@@ -133,10 +123,10 @@ class HistoryHeader(JsonModel):
 
 
 class FeatureEntry(JsonModel):
-    """A note that the store uses a feature of 0.4. Its format makes earlier releases report the store as newer."""
+    """A note that the store uses a feature that earlier releases lack. Its format makes them report it as newer."""
 
     entry: Literal["feature"] = "feature"
-    format: Literal[3] = 3
+    format: Literal[3, 4] = 3
     name: Feature
 
 
@@ -208,15 +198,15 @@ class CompactHistoryEntry(HistoryEntry):
     text to append to them.
     """
 
-    format: int = Field(ge=3, le=COMPACT_FORMAT)  # type: ignore[assignment]
+    format: int = Field(ge=3, le=formats.LATEST_FORMAT)  # type: ignore[assignment]
     members: tuple[CompactMember, ...] = Field(min_length=1)
     initial_clusters: tuple[tuple[int, str], ...]
 
 
 class ExtendedHistoryEntry(HistoryEntry):
-    """A change that uses a feature of 0.4, as it is written to the history."""
+    """A change that uses an addition of format 3 or later, as it is written to the history."""
 
-    format: Literal[3]  # type: ignore[assignment]
+    format: int = Field(ge=3, le=formats.LATEST_FORMAT)  # type: ignore[assignment]
 
 
 class WithdrawalEntry(JsonModel):
@@ -237,7 +227,7 @@ class ReceiptEntry(JsonModel):
     """
 
     entry: Literal["receipt"] = "receipt"
-    format: Literal[1] = 1
+    format: Literal[1, 4] = 1
     number: ChangeNumber
     host: HostName
     payload_digest: Sha256
@@ -265,7 +255,7 @@ class HostKeysEntry(JsonModel):
     """
 
     entry: Literal["keys"] = "keys"
-    format: Literal[3] = 3
+    format: Literal[3, 4] = 3
     host: HostName
     time: AwareDatetime
     public_keys: StoredKeySet
@@ -326,43 +316,48 @@ def parse_history_line(line: bytes) -> HistoryLine | HistoryNote | None:
     return entry
 
 
-def is_format_3_entry(data: Any) -> bool:
-    """Return whether a JSON value claims to be a change in format 3."""
-    return isinstance(data, dict) and data.get("format") == COMPACT_FORMAT and _needs_format_3(data)
+def is_newer_line(line: bytes) -> bool:
+    """Return whether a newer bundlegen wrote a line that this version cannot use.
 
-
-def _needs_format_3(data: Mapping[str, Any]) -> bool:
-    """Return whether the JSON object of a change has content that 0.3 would report as damage."""
-    return TABLE_KEY in data or any(_has_field(data, ("spec", *path)) for path in FORMAT_3_SPEC_FIELDS)
-
-
-def _has_field(data: Any, path: tuple[str, ...]) -> bool:
-    """Return whether the field at ``path`` exists. For a list, it has to exist in any item."""
-    if not path:
-        return True
-    if isinstance(data, list):
-        return any(_has_field(item, path) for item in data)
-    return isinstance(data, dict) and path[0] in data and _has_field(data[path[0]], path[1:])
+    The evidence is its format number, its version, or a kind of entry or a feature that this version does not know.
+    """
+    try:
+        data = json.loads(line)
+        if not isinstance(data, dict):
+            return False
+        if formats.has_unknown_format(data) or formats.is_newer_version(data.get("bundlegen")):
+            return True
+    except (ValueError, RecursionError):
+        return False
+    kind, name = data.get("entry"), data.get("name")
+    if kind == "feature":
+        return isinstance(name, str) and name not in get_args(Feature)
+    known_kinds = [model.model_fields["entry"].default for model in get_args(HistoryLine | HistoryNote)]
+    return isinstance(kind, str) and kind not in known_kinds
 
 
 def _validate_line(line: bytes) -> HistoryLine | HistoryNote:
-    """Parse a line in any format, or raise ValueError."""
-    if _FORMAT_3_MARKER.search(line):
-        data = json.loads(line)
-        if is_format_3_entry(data):
-            plain = expand_members(data) if TABLE_KEY in data else data
-            return _line_adapter().validate_python({**plain, "format": HISTORY_FORMAT})
-    return _line_adapter().validate_json(line)
+    """Parse a line in any known format, or raise ValueError."""
+    data = json.loads(line)
+    if not isinstance(data, dict) or formats.has_unknown_format(data):
+        raise ValueError("not a JSON object in a known format")
+    if data.get("format") not in tuple(formats.ADDITIONS):
+        return _line_adapter().validate_json(line)
+    # The raised format exists only on disk, so that an entry equals itself after it was written and read.
+    del data["format"]
+    if data["entry"] == "change":
+        data = {**(expand_members(data) if TABLE_KEY in data else data), "format": HISTORY_FORMAT}
+    return _line_adapter().validate_python(data)
 
 
 def serialize_history_line(entry: HistoryLine | HistoryNote) -> dict[str, Any]:
-    """Convert an entry to the JSON object that is written to the history."""
+    """Convert an entry to the JSON object that is written to the history, in the lowest format that covers it."""
     data = entry.model_dump(mode="json", by_alias=True)
-    if isinstance(entry, HistoryEntry) and not entry.public_keys:
-        del data["publicKeys"]
-    # An entry in an older format must be read back unchanged, because repeating it reinstates a withdrawn change.
-    if not isinstance(entry, HistoryEntry) or entry.format != HISTORY_FORMAT:
-        return data
-    if len(entry.members) > MAX_PLAIN_MEMBERS:
-        data = compact_members(data)
-    return {**data, "format": COMPACT_FORMAT} if _needs_format_3(data) else data
+    formats.drop_unused_additions(data)
+    if isinstance(entry, HistoryEntry):
+        # An entry in an older format must be read back unchanged, because repeating it reinstates a withdrawn change.
+        if entry.format != HISTORY_FORMAT:
+            return data
+        if len(entry.members) > MAX_PLAIN_MEMBERS:
+            data = compact_members(data)
+    return {**data, "format": max(entry.format, formats.find_required_format(data))}

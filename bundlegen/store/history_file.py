@@ -2,25 +2,23 @@
 
 from __future__ import annotations
 
-import json
 import os
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from bundlegen.errors import StoreError
+from bundlegen.errors import NewerStoreError, StoreError
 from bundlegen.store import key_pairs, ledger, store_json
 from bundlegen.store.consistency import find_inconsistency
 from bundlegen.store.entries import (
-    HISTORY_FORMAT,
     FeatureEntry,
     HistoryEntry,
     HistoryHeader,
     HistoryLine,
     HistoryNote,
     HostKeysEntry,
-    is_format_3_entry,
+    is_newer_line,
     parse_history_line,
     serialize_history_line,
 )
@@ -35,7 +33,7 @@ def load_history(store: Path) -> History:
     """Load a store's history, ignoring an incomplete last line left by a crash.
 
     Raises:
-        StoreError: The history is damaged or lost. Treating it as empty could bootstrap an existing cluster again.
+        StoreError: The history is newer, damaged or lost. Treating it as empty could bootstrap the cluster again.
     """
     path = store / HISTORY_FILE
     try:
@@ -53,12 +51,12 @@ def load_history(store: Path) -> History:
     entries, features, key_offers = [], set(), []
     for number, line in enumerate(lines, start=1):
         entry = parse_history_line(line)
-        if entry is None:
-            if _has_newer_format(line):
-                raise StoreError(f"{path}:{number} was written by a newer bundlegen", hint="upgrade bundlegen")
-            raise StoreError(f"{path}:{number} is damaged", hint=_RESTORE_HINT)
-        if isinstance(entry, HistoryEntry) and (problem := find_inconsistency(entry)):
-            raise StoreError(f"{path}:{number} is damaged: {problem}", hint=_RESTORE_HINT)
+        problem = find_inconsistency(entry) if isinstance(entry, HistoryEntry) else ""
+        if entry is None or problem:
+            if is_newer_line(line):
+                raise NewerStoreError(f"{path}:{number}")
+            details = f": {problem}" if problem else ""
+            raise StoreError(f"{path}:{number} is damaged{details}", hint=_RESTORE_HINT)
         if isinstance(entry, FeatureEntry):
             features.add(entry.name)
         elif isinstance(entry, HostKeysEntry):
@@ -93,12 +91,3 @@ def append_history(store: Path, entries: Iterable[HistoryLine | HistoryNote]) ->
     ledger.append_json_lines(path, (serialize_history_line(entry) for entry in entries))
     with translate_os_errors("write", path):
         sync_filesystem(store)
-
-
-def _has_newer_format(line: bytes) -> bool:
-    try:
-        data = json.loads(line)
-    except (ValueError, RecursionError):
-        return False
-    number = data.get("format") if isinstance(data, dict) else None
-    return isinstance(number, int) and number > HISTORY_FORMAT and not is_format_3_entry(data)

@@ -8,7 +8,7 @@ from typing import Final, Literal
 
 from pydantic import Field
 
-from bundlegen.errors import StoreError
+from bundlegen.errors import NewerStoreError, StoreError
 from bundlegen.store.private_files import read_private_file
 from bundlegen.system.json_model import JsonModel
 
@@ -55,7 +55,7 @@ def load_store_info(path: Path, cluster: str) -> StoreInfo | None:
         content = json.loads(read_private_file(path))
         number = content.get("format") if isinstance(content, dict) else None
         if isinstance(number, int) and number > FEATURES_FORMAT:
-            raise StoreError(f"{path} was written by a newer bundlegen (format {number})", hint="upgrade bundlegen")
+            raise NewerStoreError(str(path), f"it has format {number}")
         info = StoreInfo.model_validate(content, strict=True)
     except FileNotFoundError:
         return None

@@ -1,0 +1,62 @@
+"""Tests that the latest release reports a store that uses something new as newer, and reads all other stores."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+
+from bundlegen.spec.schema import build_json_schema
+from bundlegen.store import formats
+from tests.older import RELEASE_COMMITS, OldRelease
+from tests.support.cli import run_bundlegen
+
+SPEC = """\
+name: c
+kubernetesVersion: v1.35.9
+profile: cis
+pki: {encryptionAlgorithm: ECDSA-P256}
+hosts: [{name: a, address: 10.0.0.6}]
+"""
+
+
+@pytest.fixture(scope="module")
+def release(tmp_path_factory: pytest.TempPathFactory) -> OldRelease:
+    return OldRelease(tmp_path_factory.mktemp("release"), [*RELEASE_COMMITS][-1])
+
+
+def list_field_paths(node, definitions, prefix):
+    """Yield the path of every field that a JSON Schema describes, in the notation of ``formats.ADDITIONS``."""
+    if "$ref" in node:
+        node = definitions[node["$ref"].rpartition("/")[2]]
+    for child in (*node.get("anyOf", ()), *([node["items"]] if "items" in node else ())):
+        yield from list_field_paths(child, definitions, prefix)
+    for name, child in node.get("properties", {}).items():
+        yield f"{prefix}.{name}"
+        yield from list_field_paths(child, definitions, f"{prefix}.{name}")
+
+
+def test_every_new_specification_field_is_listed_under_the_latest_format(release: OldRelease, tmp_path: Path) -> None:
+    old, new = json.loads(release.run(["schema"], tmp_path).stdout), build_json_schema()
+    old_paths, new_paths = ({*list_field_paths(schema, schema["$defs"], "change.spec")} for schema in (old, new))
+    assert "change.spec.hosts.machineID" in old_paths
+    listed = tuple(f"{path}." for path in formats.ADDITIONS[formats.LATEST_FORMAT])
+    assert [path for path in sorted(new_paths - old_paths) if not f"{path}.".startswith(listed)] == []
+
+
+def test_store_is_readable_by_the_release_until_it_uses_the_latest_format(release: OldRelease, tmp_path: Path) -> None:
+    (tmp_path / "c.yaml").write_text(SPEC)
+    run_bundlegen(tmp_path, "build", "c.yaml")
+    release.run(["plan", "c.yaml", "renew"], tmp_path)
+
+    history = tmp_path / "pki/c/changes.jsonl"
+    header, change = map(json.loads, history.read_text().splitlines())
+    change["spec"]["etcd"]["futureField"] = "x"
+    history.write_text(f"{json.dumps(header)}\n{json.dumps(change | {'format': formats.LATEST_FORMAT})}\n")
+    commands = (["build", "c.yaml"], ["renew", "c.yaml"], ["withdraw", "c.yaml"], ["status"])
+    for result in release.run_all([(tmp_path, command) for command in commands]):
+        assert (result.returncode, "newer bundlegen" in result.stderr) == (4, True), result.stderr
+
+    status = run_bundlegen(tmp_path, "status", expect=4)
+    assert ("newer bundlegen" in status.stdout, "damaged" in status.stdout) == (True, False)
