@@ -1,4 +1,4 @@
-"""The Prometheus alert rules in the manual."""
+"""The Prometheus alert rules in examples/."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ import pytest
 import yaml
 
 from bundlegen.bundle import install_script
-from tests.support.manual import read_code_blocks
+from tests.support.builds import ROOT
 
-(RULES,) = (block.text for block in read_code_blocks("health.md") if block.kind == "yaml other")
+RULES = (ROOT / "examples/alert-rules.yml").read_text(encoding="utf-8")
 HEALTHY_VALUES = {
     "member_serves": "1x200",
     "checks_failed": "0x200",

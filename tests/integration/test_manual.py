@@ -31,11 +31,11 @@ from tests.support.builds import (
     write_spec,
 )
 from tests.support.download_server import serve_downloads
-from tests.support.manual import HOST_KEY_PAGE, PAGES, PRINTED_STEP_PAGES, inline_commands_for, read_code_blocks
+from tests.support.manual import HOST_KEY_PAGE, PAGES, inline_commands_for, read_code_blocks
 
 # These pages start without a specification, or with one that is not built yet. All others start with a running cluster.
 PAGES_WITHOUT_SPEC = {"README.md", "getting-started.md", "pipeline.md"}
-PAGES_WITH_UNBUILT_SPEC = {"security.md", "golden-images.md"}
+PAGES_WITH_UNBUILT_SPEC = {"signing.md", "golden-images.md"}
 E2E_ONLY_PAGES = {"air-gap.md"}  # It downloads images, so tests/e2e/test_air_gap_guide.py runs it.
 
 ENVIRONMENT_FILE = "environment.json"  # The variables that point the download script at a local server.
@@ -96,7 +96,8 @@ def running_cluster(workstation: Path, tmp_path_factory: pytest.TempPathFactory)
     """Add a built cluster with imported receipts, and the specification of a cluster to adopt."""
     directory = tmp_path_factory.mktemp("running") / "here"
     shutil.copytree(workstation, directory)
-    write_spec(directory, make_spec_data(name="prod-etcd"))
+    tutorial_versions = {"kubernetesVersion": KUBERNETES_VERSION, "etcd": {"imageTag": ETCD_TAG}}
+    write_spec(directory, make_spec_data(name="prod-etcd", **tutorial_versions))
     build_cluster_in_process(directory)
     record = json.loads((directory / "out/prod-etcd/create/change.json").read_text())
     (directory / "receipts").mkdir()
@@ -124,19 +125,17 @@ def test_workstation_commands_of_page_succeed(
     if name in PAGES_WITH_UNBUILT_SPEC:
         write_spec(directory, make_spec_data(name="prod-etcd"))
     page = list(read_code_blocks(name))
-    lines = {line for kind, text in page if kind == "sh" for line in text.splitlines()}
     output = ""
     for kind, text in page:
         if kind == "yaml":
             merge_into_spec(directory / "cluster.yaml", text)
         elif kind == "sh":
             output = run_commands(directory, text)
-        elif kind == "sh host" and name in PRINTED_STEP_PAGES:
+        elif kind == "sh printed":
             # The block must be one of the steps that the preceding workstation command printed.
             assert textwrap.indent(text, "  ") in output
         elif kind == "yaml other":
-            for command in set(list_pipeline_commands(yaml.safe_load(text))) - lines:
-                run_commands(directory, command)
+            run_pipeline(directory, list(list_pipeline_commands(yaml.safe_load(text))))
     for command in list_inline_commands(name):
         run_commands(directory, command)
 
@@ -167,10 +166,20 @@ def test_quoted_output_matches_a_new_specification(workstation: Path, tmp_path: 
 def list_pipeline_commands(job: Any) -> Iterator[str]:
     """Yield the commands of a GitLab CI or GitHub Actions pipeline."""
     if isinstance(job, dict):
-        yield from job.get("script", [])
+        yield from (*job.get("before_script", []), *job.get("script", []))
         yield from filter(None, [job.get("run")])
     for part in job.values() if isinstance(job, dict) else job if isinstance(job, list) else ():
         yield from list_pipeline_commands(part)
+
+
+def run_pipeline(directory: Path, commands: list[str]) -> None:
+    """Run the commands of a pipeline, which has to fetch out/ from the artifact storage."""
+    if not commands:
+        return
+    shutil.copytree(directory / "out", directory / "artifacts/out", dirs_exist_ok=True)
+    shutil.rmtree(directory / "out")
+    for command in commands:
+        run_commands(directory, command)
 
 
 def run_commands(directory: Path, text: str) -> str:
@@ -183,7 +192,7 @@ def run_commands(directory: Path, text: str) -> str:
     else:
         overrides = {"HOME": str(directory), "PATH": f"{directory}/bin:/usr/bin:/bin", "GITHUB_STEP_SUMMARY": "summary"}
         mirrors = json.loads((directory / ENVIRONMENT_FILE).read_text())
-        env = make_environment(**(mirrors | overrides), CHECKPOINT_DISABLE="1")
+        env = make_environment(**(mirrors | overrides), CHECKPOINT_DISABLE="1", ARTIFACTS="artifacts")
         result = subprocess.run(
             ["bash", "-euc", text], cwd=directory, env=env, capture_output=True, text=True, check=False
         )

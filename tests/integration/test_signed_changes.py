@@ -35,7 +35,7 @@ from tests.support.bundle_verification import (
 from tests.support.parametrization import mark_long_except_sample
 from tests.support.spec_changes import import_fake_receipts
 
-MANUAL = Path(__file__).parents[2] / "docs/security.md"
+MANUAL = Path(__file__).parents[2] / "docs/signing.md"
 SIGNER = "ops@example.net"
 
 
@@ -167,7 +167,7 @@ def test_encrypted_key_prompts_for_its_passphrase_on_the_terminal(tmp_path: Path
 
 
 def read_documented_commands() -> str:
-    """Return the commands in docs/security.md that check a signature on a host."""
+    """Return the commands in docs/signing.md that check a signature on a host."""
     blocks = re.findall(r"^```sh host\n(.*?)^```$", MANUAL.read_text(encoding="utf-8"), re.MULTILINE | re.DOTALL)
     (signature_block,) = (block for block in blocks if "ssh-keygen" in block)
     return signature_block

@@ -24,11 +24,7 @@ def test_every_documented_command_is_run_by_a_test() -> None:
     kinds = {name: {block.kind for block in manual.read_code_blocks(name)} for name in manual.PAGES}
     assert set().union(*kinds.values()) <= manual.BLOCK_KINDS
     assert {name for name, page_kinds in kinds.items() if "sh host" in page_kinds} == (
-        manual.SANDBOX_PAGES
-        | manual.E2E_PAGES
-        | manual.CONTROL_PLANE_PAGES
-        | manual.PRINTED_STEP_PAGES
-        | {manual.HOST_KEY_PAGE}
+        manual.SANDBOX_PAGES | manual.E2E_PAGES | manual.CONTROL_PLANE_PAGES | {manual.HOST_KEY_PAGE}
     )
     known = set().union(*manual.COMMANDS_BY_CONTEXT.values())
     documented = {command for name in manual.PAGES for command in manual.read_inline_commands(name)}
@@ -65,7 +61,8 @@ def list_anchors(page: Path) -> set[str]:
 
 def test_every_preflight_check_is_documented() -> None:
     script = install_script.build_install_script().decode()
-    rows = re.findall(r"^\| (`[^|]+) \|", text_of(Path("docs/preflight.md")), re.MULTILINE)
+    preflight_section = text_of(Path("docs/checks.md")).partition("\n## Health checks\n")[0]
+    rows = re.findall(r"^\| (`[^|]+) \|", preflight_section, re.MULTILINE)
     documented = {name for row in rows for name in re.findall(r"`([a-z0-9-]+)`", row)}
     documented_mandatory = {name for row in rows if "**!**" in row for name in re.findall(r"`([a-z0-9-]+)`", row)}
     assert documented_mandatory == set(re.findall(r"^([a-z0-9-]+) +\S+ +preflight mandatory\b", script, re.MULTILINE))

@@ -15,6 +15,7 @@ TOP_LEVEL = {
     ".gitattributes",
     ".gitignore",
     ".shellcheckrc",
+    "CONTRIBUTING.md",
     "LICENSE",
     "Makefile",
     "README.md",
@@ -57,7 +58,7 @@ def test_no_file_contains_leftovers(kind: str) -> None:
 
 
 def test_paths_in_the_development_guide_exist() -> None:
-    text = text_of(Path("docs/development.md"))
+    text = text_of(Path("CONTRIBUTING.md"))
     text = text[text.index("## Where to look") : text.index("## House rules")]
     cells = [row.split("|")[2] for row in text.splitlines() if row.startswith("| ")]
     named = [name for cell in cells for name in re.findall(r"`([^`]*[./][^`]*)`", cell)]

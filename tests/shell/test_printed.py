@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from tests.support.builds import build_cluster_in_process, make_spec_data, run_cli_in_process, write_spec
-from tests.support.manual import PAGES, SANDBOX_PAGES, inline_commands_for, read_code_blocks
+from tests.support.manual import NEW_MEMBER_PAGES, PAGES, SANDBOX_PAGES, inline_commands_for, read_code_blocks
 from tests.support.shell.etcd_responses import snapshot_response
 from tests.support.shell.signing import SIGNER
 
@@ -43,12 +43,9 @@ def read_host_blocks(page):
 def test_commands_for_a_new_member_succeed(host, tmp_path):
     build_onto_usb_drive(host, tmp_path / "here")
     host.set_stub("snapshot", snapshot_response())
-    for command in (
-        *read_host_blocks("getting-started.md"),
-        *read_host_blocks("health.md"),
-        *read_host_blocks("change-record.md"),
-    ):
-        run_command(host, command)
+    for page in NEW_MEMBER_PAGES:
+        for command in read_host_blocks(page):
+            run_command(host, command)
 
 
 @pytest.mark.long("the tests of each verb cover the same commands")
@@ -74,7 +71,7 @@ def test_inline_commands_succeed(host, tmp_path):
 
 @pytest.mark.long("e2e/test_control_plane.py runs similar commands from the change record")
 def test_commands_for_signed_and_sealed_bundles_succeed(host, keys, tmp_path):
-    verify, apply, unseal = read_host_blocks("security.md")
+    verify, apply, unseal = read_host_blocks("signing.md")
     (tmp_path / "allowed_signers").write_bytes(keys.allowed)
     trust = {"signer": SIGNER, "allowedSigners": "../allowed_signers"}
     build_onto_usb_drive(host, tmp_path / "signed", "--sign-key", str(keys.good), trust=trust)

@@ -1,4 +1,4 @@
-"""The rules that docs/hardening.md marks as passed, each as a check of a running host.
+"""The rules that docs/cis-stig-assessment.md marks as passed, each as a check of a running host.
 
 The checks read the command lines of the running processes and the files that those name, as kube-bench and InSpec do.
 """
@@ -26,8 +26,8 @@ STRONG_CIPHER_SUITE = re.compile(
 
 
 def read_documented_results() -> dict[str, str]:
-    """Return the result of each row in the rule tables of docs/hardening.md, by the row's first cell."""
-    text = (ROOT / "docs" / "hardening.md").read_text("utf-8")
+    """Return the result of each row in the rule tables of docs/cis-stig-assessment.md, by the row's first cell."""
+    text = (ROOT / "docs" / "cis-stig-assessment.md").read_text("utf-8")
     rows = re.findall(r"^\| ((?:V-)?\d[^|]*) \| [^|]+ \| ([^|]+) \| [^|]+ \|$", text, re.MULTILINE)
     assert len(rows) == len(dict(rows)), "a rule is listed twice"
     return dict(rows)

@@ -1,8 +1,9 @@
 """The pages of the manual and the commands on them, all of which are run by tests.
 
 The info string of a fenced block specifies its kind: ``sh`` runs on the workstation, ``sh host`` on a host,
-``sh online`` on a host with network access, and ``sh checkout`` in a clone of bundlegen. ``yaml`` is a fragment of
-cluster.yaml that replaces the fields of the same names.
+``sh online`` on a host with network access, and ``sh checkout`` in a clone of bundlegen. ``sh printed`` is a step on a
+host that the preceding workstation command prints; tests/integration/test_manual.py compares the two. ``yaml`` is a
+fragment of cluster.yaml that replaces the fields of the same names.
 """
 
 from __future__ import annotations
@@ -13,17 +14,19 @@ from typing import NamedTuple
 
 from tests.support.builds import ROOT
 
-PAGES = {page.name: page for page in (ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")))}
-BLOCK_KINDS = {"sh", "sh host", "sh online", "sh checkout", "yaml", "yaml other", "text"}
+PAGES = {
+    page.name: page for page in (ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").glob("*.md")))
+}
+BLOCK_KINDS = {"sh", "sh host", "sh printed", "sh online", "sh checkout", "yaml", "yaml other", "text"}
 _FENCE = re.compile(r"^( *)```(\S*) ?(.*?)\n(.*?)^\1```$\n?", re.MULTILINE | re.DOTALL)
 
 # The tests that run each page's host blocks. tests/shell/test_printed.py runs those of SANDBOX_PAGES.
-SANDBOX_PAGES = {"change-record.md", "getting-started.md", "golden-images.md", "health.md", "security.md"}
-E2E_PAGES = {"README.md", "air-gap.md", "health.md", "preflight.md", "recovery.md"}  # tests/e2e/test_air_gap_guide.py
+NEW_MEMBER_PAGES = ("getting-started.md", "monitoring.md", "backups.md", "change-record.md")  # In order, on one host.
+SANDBOX_PAGES = {*NEW_MEMBER_PAGES, "golden-images.md", "signing.md"}
+# tests/e2e/test_air_gap_guide.py
+E2E_PAGES = {"README.md", "air-gap.md", "backups.md", "checks.md", "monitoring.md", "recovery.md", "routine-care.md"}
 CONTROL_PLANE_PAGES = {"control-plane.md"}  # tests/e2e/test_control_plane.py
 HOST_KEY_PAGE = "host-keys.md"  # tests/shell/test_host_keys_page.py also runs its workstation blocks.
-# tests/integration/test_manual.py compares these blocks with the steps that bundlegen prints.
-PRINTED_STEP_PAGES = {"operations.md"}
 
 # The contexts in which inline commands are tested, with the commands that belong to each.
 COMMANDS_BY_CONTEXT = {

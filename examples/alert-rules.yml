@@ -1,0 +1,60 @@
+# Prometheus alert rules for the metrics of bundlegen-health and "bundlegen status". See docs/monitoring.md.
+groups:
+  - name: bundlegen
+    rules:
+      - alert: EtcdMemberNotServing
+        expr: bundlegen_health_member_serves == 0
+        labels: {severity: critical}
+        annotations:
+          summary: "etcd on {{ $labels.host }} is not serving requests. Run bundlegen-health there."
+      - alert: EtcdHealthCheckFailed
+        expr: bundlegen_health_checks_failed > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A health check failed on {{ $labels.host }}. Run bundlegen-health there."
+      - alert: EtcdHealthCheckWarning
+        expr: bundlegen_health_checks_warned > 0
+        for: 2h
+        labels: {severity: warning}
+        annotations:
+          summary: "A health check warns on {{ $labels.host }}. Run bundlegen-health there."
+      - alert: EtcdDatabaseNearQuota
+        expr: bundlegen_health_database_bytes / bundlegen_health_quota_bytes >= 0.8
+        labels: {severity: warning}
+        annotations:
+          summary: "The database on {{ $labels.host }} is at {{ $value | humanizePercentage }} of its quota."
+      - alert: EtcdDatabaseFragmented
+        expr: >-
+          bundlegen_health_database_bytes - bundlegen_health_database_in_use_bytes >= 100 * 2^20
+          and bundlegen_health_database_in_use_bytes / bundlegen_health_database_bytes <= 0.55
+        for: 2h
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $value | humanize1024 }}B of the database on {{ $labels.host }} can be reclaimed."
+      - alert: EtcdDataDiskNearlyFull
+        expr: bundlegen_health_data_disk_free_bytes < bundlegen_health_database_bytes + 256 * 2^20
+        labels: {severity: warning}
+        annotations:
+          summary: "Only {{ $value | humanize1024 }}B is free for etcd on {{ $labels.host }}."
+      - alert: EtcdDiskSlow
+        expr: >-
+          increase(bundlegen_health_wal_slow_fsyncs_total[3h]) / increase(bundlegen_health_wal_fsyncs_total[3h]) > 0.1
+          and increase(bundlegen_health_wal_slow_fsyncs_total[3h]) >= 50
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the WAL fsyncs on {{ $labels.host }} take over 32 ms."
+      - alert: EtcdCertificateExpiresSoon
+        expr: bundlegen_health_certificate_not_after_seconds - time() < 30 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate on {{ $labels.host }} expires within 30 days. Run bundlegen renew."
+      - alert: EtcdStoreCertificateExpiresSoon
+        expr: bundlegen_store_certificate_not_after_seconds - time() < 30 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.cluster }} expires within 30 days. Run bundlegen status."
+      - alert: EtcdHealthMetricsStale
+        expr: time() - node_textfile_mtime_seconds{file=~".*bundlegen.*"} > 3 * 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "The health metrics of {{ $labels.instance }} are stale. Check bundlegen-health.timer."
