@@ -9,7 +9,10 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
+from bundlegen.change import etcd_database
 from bundlegen.errors import UsageError
+from bundlegen.kubernetes import parse_etcd_version
+from bundlegen.spec.load import load_existing_spec
 from bundlegen.system import file_types
 
 DIGEST_PREFIX: Final = "sha256:"
@@ -18,18 +21,21 @@ _CHECKSUM_SIZE: Final = 32
 _SECTOR_SIZE: Final = 512
 _BLOCK_SIZE: Final = 1 << 20
 _DIGEST_PATTERN: Final = re.compile("[0-9a-f]{64}")
+_TAKE_SNAPSHOT_HINT: Final = (
+    "take a snapshot on a host that has the data, even if etcd is stopped: sh HOST.run -- snapshot"
+)
 
 
-def resolve_snapshot_digest(argument: str) -> str:
+def resolve_snapshot_digest(argument: str, spec: Path) -> str:
     """Return the hexadecimal SHA-256 of the snapshot that ``--snapshot`` names.
 
     ``argument`` is either a local file, or ``sha256:`` followed by the checksum of a snapshot that is on the hosts.
 
     Raises:
-        UsageError: The checksum is malformed, or the file is not an intact snapshot.
+        UsageError: The checksum is malformed, or the file is not an intact snapshot that the etcd of ``spec`` can read.
     """
     if not argument.startswith(DIGEST_PREFIX):
-        return compute_snapshot_digest(Path(argument))
+        return _check_snapshot_file(Path(argument), spec)
     digest = argument.removeprefix(DIGEST_PREFIX).lower()
     if not _DIGEST_PATTERN.fullmatch(digest):
         raise UsageError(
@@ -39,13 +45,13 @@ def resolve_snapshot_digest(argument: str) -> str:
     return digest
 
 
-def compute_snapshot_digest(path: Path) -> str:
-    """Check that ``path`` is an intact snapshot, and return the hexadecimal SHA-256 of the file.
+def _check_snapshot_file(path: Path, spec: Path) -> str:
+    """Check that ``path`` is a usable snapshot, and return the hexadecimal SHA-256 of the file.
 
     A snapshot consists of etcd's database pages, followed by their SHA-256 (etcd, etcdutl/snapshot/v3_snapshot.go).
 
     Raises:
-        UsageError: The file is unreadable, compressed, incomplete, or not a snapshot.
+        UsageError: The file is unreadable, compressed, incomplete, not a snapshot, or from a newer etcd.
     """
     try:
         with path.open("rb") as stream:
@@ -58,6 +64,7 @@ def compute_snapshot_digest(path: Path) -> str:
                 digest.update(block)
                 remaining -= len(block)
             trailer = stream.read(_CHECKSUM_SIZE + 1)
+            is_database, version = etcd_database.is_database(stream), etcd_database.read_cluster_version(stream)
     except OSError as error:
         raise UsageError(f"--snapshot {path}: {error.strerror}", hint="specify a readable file") from error
     if compression is not None:
@@ -66,12 +73,33 @@ def compute_snapshot_digest(path: Path) -> str:
             f"--snapshot {path}: the file is {description}",
             hint=f"decompress it first: {command} {shlex.quote(str(path))}",
         )
+    if is_database and size % _SECTOR_SIZE == 0:
+        raise UsageError(
+            f"--snapshot {path}: this is etcd's database file (member/snap/db) or an incomplete copy of a snapshot; it "
+            "has no checksum, and a database file lacks the writes that are only in the WAL",
+            hint=f"{_TAKE_SNAPSHOT_HINT}; for data in another location, add --data-dir DIR",
+        )
     has_valid_size = size > _CHECKSUM_SIZE and size % _SECTOR_SIZE == _CHECKSUM_SIZE
     if not has_valid_size or remaining or trailer != digest.digest():
         raise UsageError(
             f"--snapshot {path}: not an intact snapshot; the checksum at the end of the file is missing or incorrect",
-            hint="a copy of etcd's data files is not a snapshot; take a snapshot with `sh HOST.run -- snapshot` or "
-            "`etcdctl snapshot save FILE`",
+            hint=f"copy the file again, or {_TAKE_SNAPSHOT_HINT}",
         )
+    if version is not None:
+        _require_readable_version(path, version, spec)
     digest.update(trailer)
     return digest.hexdigest()
+
+
+def _require_readable_version(path: Path, version: tuple[int, int], spec: Path) -> None:
+    """Raise UsageError if the etcd of ``spec`` is older than the ``version`` that wrote the snapshot."""
+    tag = load_existing_spec(spec).cluster.etcd_tag
+    target = parse_etcd_version(tag)
+    if target is not None and target[:2] < version:
+        minor = ".".join(map(str, version))
+        raise UsageError(
+            f"--snapshot {path}: the snapshot is from etcd {minor}, but {spec} has etcd {tag}, which cannot run on the "
+            "data of a newer version",
+            hint="use a snapshot from before the upgrade, or set kubernetesVersion and etcd.imageTag to the values "
+            f"with which the cluster ran etcd {minor}",
+        )

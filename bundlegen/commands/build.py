@@ -132,6 +132,7 @@ def build_request(arguments: Arguments, operation: str) -> Request:
         UsageError: An option has an invalid value, or a file that it names is unusable.
     """
     signer, signer_keys = _load_required_signer(arguments)
+    digest = "" if arguments.snapshot is None else snapshot.resolve_snapshot_digest(arguments.snapshot, arguments.spec)
     return Request(
         operation=operation,
         hosts=arguments.hosts,
@@ -139,7 +140,7 @@ def build_request(arguments: Arguments, operation: str) -> Request:
         by=arguments.by,
         now=arguments.now,
         replace=arguments.replace,
-        snapshot="" if arguments.snapshot is None else snapshot.resolve_snapshot_digest(arguments.snapshot),
+        snapshot=digest,
         seal=arguments.seal,
         base=arguments.base,
         shared_images=arguments.shared_images,

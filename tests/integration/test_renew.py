@@ -204,3 +204,16 @@ def test_invalid_renew_arguments_are_refused(cwd: Path, run_refused: Callable[..
     assert "renew needs SPEC" in run_refused(2, "renew")
     assert "elsewhere/prod" in run_refused(4, "renew", "cluster.yaml", "--pki", "elsewhere")
     assert call_main(["withdraw", "cluster.yaml"]) == 0
+
+
+def test_renew_accepts_the_new_machine_id_of_a_reinstalled_host(tmp_path: Path) -> None:
+    hosts = make_spec_data()["hosts"]
+    hosts[1]["machineID"] = "a" * 32
+    edit_spec(tmp_path, hosts=hosts)
+    build(tmp_path)
+    hosts[1]["machineID"] = "b" * 32
+    edit_spec(tmp_path, hosts=hosts)
+    run_renew(tmp_path, "infra1")
+    change = tmp_path / "out/prod/2-renew"
+    assert read_host_bundle(change, "infra1").conf["MACHINE_ID"] == "b" * 32
+    assert call_main(["verify", str(change)]) == 0

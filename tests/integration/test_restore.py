@@ -15,6 +15,7 @@ import yaml
 
 from tests.support.builds import call_main, read_host_bundle, read_tree
 from tests.support.builds import run_cli_in_process as run
+from tests.support.etcd_database import make_database, make_snapshot
 from tests.support.spec_changes import (
     HEARTBEAT_300,
     edit_spec,
@@ -144,6 +145,20 @@ def test_missing_or_invalid_snapshot_exits_2(cwd: Path, run_refused: Callable[..
         f"sha256:{SNAPSHOT_SHA256}\n",
     ):
         run_refused(2, "restore", "cluster.yaml", "--snapshot", text)
+
+
+def test_raw_database_file_is_named_as_the_cause(cwd: Path, run_refused: Callable[..., str]) -> None:
+    (cwd / "x.db").write_bytes(make_database())
+    message = run_refused(2, "restore", "cluster.yaml", "--snapshot", "x.db")
+    assert "member/snap/db" in message
+    assert "-- snapshot" in message
+
+
+def test_snapshot_of_a_newer_etcd_is_refused(cwd: Path, run_refused: Callable[..., str]) -> None:
+    (cwd / "snap.db").write_bytes(make_snapshot("3.6.0"))
+    assert "from etcd 3.6" in run_refused(2, "restore", "cluster.yaml", "--snapshot", "snap.db")
+    (cwd / "snap.db").write_bytes(make_snapshot("3.5.0"))
+    restore(cwd)
 
 
 def test_restore_by_checksum_differs_from_restore_by_file_only_in_token(snapshot_dir: Path, tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from bundlegen.change.snapshot import compute_snapshot_digest
+from bundlegen.change.snapshot import resolve_snapshot_digest
 from bundlegen.errors import SpecError, UsageError
 from bundlegen.spec.load import load_spec
 
@@ -31,7 +31,7 @@ def test_compressed_or_archived_snapshot_error_names_the_format(tmp_path: Path, 
     else:
         packed.write_bytes({"gzip": gzip, "xz": lzma, "bzip2": bz2}[file_format].compress(plain.read_bytes()))
     with pytest.raises(UsageError, match=file_format):
-        compute_snapshot_digest(packed)
+        resolve_snapshot_digest(str(packed), tmp_path / "cluster.yaml")
 
 
 def test_swapped_certificate_and_key_are_reported_as_one_problem(tmp_path: Path) -> None:

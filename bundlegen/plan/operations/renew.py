@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from bundlegen.plan.operations.operation import Operation
 from bundlegen.plan.transition import Transition
+from bundlegen.spec.differences import SpecDifference
 
 
 class Renew(Operation):
@@ -16,6 +19,12 @@ class Renew(Operation):
     # Once all certificates have expired, a pending upgrade cannot run until they are renewed.
     tolerates_skipped = ("upgrade",)
     installs_binaries = False
+
+    def list_rejected_differences(self, transition: Transition) -> Sequence[SpecDifference]:
+        """Accept new machine IDs, because a renewal brings back a host whose system was reinstalled."""
+        if all(edit.path[-1] == "machineID" for edit in transition.differences):
+            return ()
+        return transition.differences
 
     def list_first_hosts(self, transition: Transition, requested: tuple[str, ...]) -> tuple[str, ...]:
         """Return the requested hosts."""
