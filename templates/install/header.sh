@@ -5,13 +5,23 @@
 # to it, which are parsed but never executed: bundle.conf holds the settings, and MANIFEST lists the mode, owner,
 # SHA-256 checksum and destination of each file.
 #
-# The script is assembled from parts, and each part starts with a comment that names it. Only the parts in effects/
-# change the host or the cluster. The other parts collect facts and make decisions. Start reading at `main`, below.
+# The script is assembled from parts, and each part starts with a comment that names it. Start reading at `main`, below.
+# The parts' directories are layers. A function calls only functions of its own layer or of a later one in this list:
+#
+#   golden/      The verbs for golden images. They are in image.sh.
+#   verbs/       The command line, and one file per verb.
+#   operations/  The tasks of each operation, and their rollback.
+#   steps/       The steps that tasks and verbs are made of.
+#   effects/     Every change to the host or the cluster.
+#   health/      The checks of a running member.
+#   checks/      The preflight checks.
+#   scratch/     Files in memory and containers that end with the run.
+#   facts/       Questions to the host and to etcd.
+#   bundle/      The settings and contents of this bundle.
+#   core/        Messages, numbers, files and time limits.
 #
 # To avoid starting a subshell, many functions return a value by assigning it to a "result variable" whose name the
 # caller passes. Their own local variables start with an underscore so that they cannot hide the caller's variable.
-#
-# `$(exec COMMAND)` saves a process: while a trap is set, bash would fork the subshell again to run the command.
 #
 # Predicates are called in conditions, where errexit is deliberately inactive, so these warnings do not apply:
 # shellcheck disable=SC2310,SC2311,SC2312

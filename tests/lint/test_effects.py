@@ -1,7 +1,8 @@
 """Lint that only templates/install/effects/ changes the host or the cluster.
 
-Elsewhere, commands may be called only with read-only arguments, output may go only to a terminal, a file descriptor or
-/dev/null, and only etcd's read-only endpoints may be requested.
+scratch/ may write to memory and run temporary containers. Elsewhere, commands may be called only with read-only
+arguments, output may go only to a terminal, a file descriptor or /dev/null, and only etcd's read-only endpoints
+may be requested.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ import pytest
 from bundlegen.bundle import install_script
 from tests.lint.syntax import Call, list_builtins, list_functions, list_optional_commands, parse_calls
 
+WRITING_LAYERS = ("effects/", "scratch/")
 ANYTHING, NOTHING = r"(?s).*", "(?!)"
 REQUIRED_COMMANDS = {
     **dict.fromkeys(("cat", "df", "diff", "grep", "od", "readlink", "sha1sum", "sha256sum", "sleep"), ANYTHING),
@@ -146,7 +148,7 @@ def calls() -> list[Call]:
 
 def test_code_outside_effects_is_read_only(calls: list[Call]) -> None:
     assert len(calls) > 3000
-    assert [call for call in calls if not call.part.startswith("effects/") and may_change_state(call)] == []
+    assert [call for call in calls if not call.part.startswith(WRITING_LAYERS) and may_change_state(call)] == []
 
 
 def test_every_called_command_is_defined_or_listed(calls: list[Call]) -> None:

@@ -1,4 +1,4 @@
-"""Run-time check, with strace, that only commands started from effects/ change the host.
+"""Run-time check, with strace, that only commands started from effects/ or scratch/ write anything.
 
 The shell itself writes only through redirections, which tests/lint/test_effects.py checks.
 """
@@ -24,9 +24,9 @@ SCRIPTS = payload.fast_install_script(), install_script.build_image_script().dec
 
 @cache
 def mark_effect_functions(text):
-    """Return the script with every function from effects/ exporting a marker variable to its child processes."""
+    """Return the script with every function from effects/ and scratch/ exporting a marker to its child processes."""
     for part, source in install_script.load_script_parts().items():
-        if part.startswith("effects/"):
+        if part.startswith(("effects/", "scratch/")):
             for name in re.findall(r"^(\w+)\(\) \{$", source, re.MULTILINE):
                 text = text.replace(f"\n{name}() {{\n", f"\n{name}() {{\n  local -x {EFFECT_MARKER}={name}\n")
     assert text.count(EFFECT_MARKER) > 5

@@ -12,7 +12,7 @@ SCRIPT = """set -Eeuo pipefail
 declare -A CONF=([PKI_DIR]=/pki [CLIENT_PORT]=2379 [PEER_PORT]=2380)
 OPENSSL_OUTPUT=$1
 source "$2/facts/client.sh"
-source "$2/operations/rotate-ca.sh"
+source "$2/checks/rotate-ca.sh"
 connect_tls() { printf '%b' "${OPENSSL_OUTPUT}"; }
 if has_certificates_from_ca /pki/etcd/ca.crt 10.0.0.7 problem; then echo new; else echo "${problem}"; fi
 """

@@ -50,7 +50,7 @@ def test_carried_kubelet_unit_is_private_only_on_members() -> None:
 def test_sysctl_file_and_installer_agree() -> None:
     (settings,) = re.findall(r"KERNEL_SETTINGS=\((.*?)\)", read_template("install/checks/boot.sh"), re.DOTALL)
     assert re.findall(r"^\w.*", read_template("kubelet/sysctl.conf.j2"), re.MULTILINE) == settings.split()
-    assert f"PROFILE_SYSCTL_FILE={layout.PROFILE_SYSCTL_FILE}\n" in read_template("install/host/profile.sh")
+    assert f"PROFILE_SYSCTL_FILE={layout.PROFILE_SYSCTL_FILE}\n" in read_template("install/facts/profile.sh")
 
 
 def test_cipher_suites_are_omitted_if_only_tls_1_3_is_enabled() -> None:

@@ -108,45 +108,6 @@ get_binary_source() {
   fi
 }
 
-declare -A BINARY_CHECKSUMS=() # maps a file's device, inode, size and modification time to its checksum
-
-# Prints the key of a file in BINARY_CHECKSUMS.
-print_binary_identity() {
-  local file=$1
-  stat --format '%d %i %s %y' -- "${file}" 2> /dev/null || printf missing
-}
-
-# Computes the checksums of the given binaries in parallel.
-# Globals: adds to BINARY_CHECKSUMS.
-cache_binary_checksums() {
-  local file identity fd checksum
-  local -A fd_by_identity=()
-  for file in "$@"; do
-    identity=$(print_binary_identity "${file}")
-    exec {fd}< <(print_stream_checksum 2> /dev/null < "${file}" || true)
-    fd_by_identity[${identity}]=${fd}
-  done
-  for identity in "${!fd_by_identity[@]}"; do
-    fd=${fd_by_identity[${identity}]}
-    read -r checksum <&"${fd}" || true
-    exec {fd}<&-
-    BINARY_CHECKSUMS[${identity}]=${checksum}
-  done
-}
-
-# Gets the SHA-256 checksum of a binary, or an empty string if it cannot be read. The binaries have hundreds of
-# megabytes, so each is read only once per run.
-# Arguments: file, result variable.
-# Globals: adds to BINARY_CHECKSUMS.
-get_binary_checksum() {
-  local _file=$1 _result=$2 _identity
-  _identity=$(print_binary_identity "${_file}")
-  if [[ -z ${BINARY_CHECKSUMS[${_identity}]-} ]]; then
-    cache_binary_checksums "${_file}"
-  fi
-  printf -v "${_result}" '%s' "${BINARY_CHECKSUMS[${_identity}]-}"
-}
-
 # Prints how to get the correct versions of binaries back onto this host.
 # Arguments: the binaries' destinations.
 print_binary_repair_hint() {

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Loading and verification of the payload. bundle.conf and MANIFEST are parsed as data and never executed.
+# Loading of the payload. bundle.conf and MANIFEST are parsed as data and never executed.
 
 declare -A CONF=() # the settings from bundle.conf
 
@@ -47,21 +47,6 @@ locate_bundle_file() {
   if [[ ${_manifest} == *' install.sh'$'\n'* ]]; then
     printf -v "${_result}" '%s' "${_staged}"
   fi
-}
-
-# Tests whether an install or a rollback is running or was killed, and so may have replaced only some of the files of
-# the installer's copy on the host.
-is_installed_copy_in_transition() {
-  local dir
-  if has_interrupted_transaction; then
-    return 0
-  fi
-  for dir in "${HOST_STATE_DIR}"/generations/*; do
-    if has_journal_entry "${dir}" undo; then
-      return 0
-    fi
-  done
-  return 1
 }
 
 # Reports that the bundle is damaged and exits with EXIT_DAMAGED.
@@ -149,65 +134,6 @@ is_installed_copy() {
   [[ ${PAYLOAD_DIR} -ef ${HOST_STATE_DIR}/bundle || ${PAYLOAD_DIR} == *"${CONF[STATE_DIR]}/bundle" ]]
 }
 
-# Verifies the payload against MANIFEST. Exits with a list of all files that are unlisted, altered, missing or
-# wrongly unsealed.
-# Globals: replaces the contents of FILE_ATTRIBUTES.
-verify_payload() {
-  local path file checksum
-  local -a files problems=()
-  if is_installed_copy; then
-    # The directory may still hold files from an image's first boot, which a later change's MANIFEST does not list.
-    files=("${PAYLOAD_DIR}"/{install.sh,bundle.conf})
-  else
-    shopt -s globstar dotglob nullglob
-    files=("${PAYLOAD_DIR}"/**)
-    shopt -u globstar dotglob nullglob
-  fi
-  cache_file_attributes "${files[@]}"
-  for file in "${files[@]}"; do
-    path=${file#"${PAYLOAD_DIR}/"}
-    if [[ -z ${path} || ${path} == MANIFEST || (-d ${file} && ! -L ${file}) ]]; then
-      continue
-    fi
-    if [[ ${path} == files/* ]]; then
-      path=${path#files}
-    fi
-    get_file_attribute "${file}" sha256 checksum
-    if [[ -z ${ENTRY_INDEX[${path}]+x} ]]; then
-      problems+=("${path} is not listed in MANIFEST")
-    elif [[ ${checksum} != "${ENTRY_SHA[${ENTRY_INDEX[${path}]}]}" ]]; then
-      problems+=("${path} was altered")
-    fi
-  done
-  for path in "${ENTRY_PATH[@]}"; do
-    if [[ ${CONF[SEALED]} != no && ${path} == /*.key ]] && ! is_sealed "${path}"; then
-      problems+=("${path} is not sealed")
-    fi
-    get_payload_path "${path}" file
-    if [[ ! -f ${file} ]] && ! can_be_absent_from_payload "${path}"; then
-      problems+=("${path} is missing")
-    fi
-  done
-  ((${#problems[@]} > 0)) || return 0
-  # The copy is needed most after a killed run, to roll it back without the bundle.
-  if is_installed_copy && is_installed_copy_in_transition; then
-    return 0
-  fi
-  die_damaged_bundle "its files do not match MANIFEST" "${problems[@]}"
-}
-
-# Tests whether a MANIFEST entry may legitimately have no file in the payload directory.
-# Arguments: the path in MANIFEST.
-can_be_absent_from_payload() {
-  local path=$1
-  # Image archives and binaries may be stored outside the payload, and a sealed key is present only in encrypted form.
-  if [[ ${path} == images/* && ${path} != images/@(LIST|PIECES) ]] \
-    || is_binary_path "${path}" || is_sealed "${path}"; then
-    return 0
-  fi
-  is_installed_copy && [[ ${path} != @(install.sh|bundle.conf) ]]
-}
-
 # Verifies and loads image.sh, which implements the verbs for golden images. Exits if the bundle does not contain it.
 source_image_script() {
   if [[ -z ${ENTRY_INDEX[image.sh]+x} || ! -f ${PAYLOAD_DIR}/image.sh ]]; then
@@ -218,4 +144,11 @@ source_image_script() {
   fi
   # shellcheck source=/dev/null
   source "${PAYLOAD_DIR}/image.sh"
+}
+
+# Tests whether the bundle contains a file only in encrypted form.
+# Arguments: the path in MANIFEST.
+is_sealed() {
+  local path=$1
+  [[ ${CONF[SEALED]} == yes && ${path} == /* && -n ${ENTRY_INDEX[sealed${path}]+x} ]]
 }

@@ -148,7 +148,7 @@ check_boot() {
     warn_check "${mount_point} holds the etcd data but would not be mounted at boot" "${hint}"
   fi
 
-  address_info=$(exec ip -oneline address show to "${address}" 2> /dev/null) || address_info=none
+  address_info=$(ip -oneline address show to "${address}" 2> /dev/null) || address_info=none
   if [[ -z ${address_info} ]]; then
     fail_check "no network interface has this member's address, ${address}" "To fix this, $(print_address_change_hint)"
   elif [[ ${address} != *:* ]]; then

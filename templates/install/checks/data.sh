@@ -49,7 +49,7 @@ check_data_dir() {
 # Returns: 1 if there is nothing to warn about.
 warn_about_unsafe_data_dir() {
   local data_dir=${CONF[DATA_DIR]} mode
-  if [[ -e ${ROOT}${data_dir} ]] && mode=$(exec stat -L -c %a -- "${ROOT}${data_dir}" 2> /dev/null) \
+  if [[ -e ${ROOT}${data_dir} ]] && mode=$(stat -L -c %a -- "${ROOT}${data_dir}" 2> /dev/null) \
     && [[ ${mode} != *00 ]]; then
     warn_check "${data_dir} is accessible to other users (mode 0${mode})" "Restrict access: chmod 0700 ${data_dir}"
   elif is_live_system && [[ $(list_data_filesystem_types) =~ ${UNSAFE_FILESYSTEM_PATTERN} ]]; then
@@ -93,54 +93,13 @@ is_existing_member() {
   fi
 }
 
-IS_OWN_WAL=''         # The cached result of is_own_wal: yes, no, or empty before the first call.
-FOREIGN_WAL_REASON='' # Cached with it: the evidence that the WAL belongs to a different member, if there is any.
-
-# Succeeds if the IDs in the local WAL are those of this bundle's member. Does not rely on an existing installation.
-# Globals: caches the result in IS_OWN_WAL and FOREIGN_WAL_REASON.
-is_own_wal() {
-  if [[ -z ${IS_OWN_WAL} ]]; then
-    IS_OWN_WAL=no
-    read_local_wal_identity || return 1
-    if compare_wal_with_member_list FOREIGN_WAL_REASON; then
-      if [[ -z ${FOREIGN_WAL_REASON} ]]; then
-        IS_OWN_WAL=yes
-      fi
-    elif is_local_member_wal "${ROOT}${CONF[DATA_DIR]}/member"; then
-      # No other member responded, but the ID of an initial member can be computed from its address and the token.
-      IS_OWN_WAL=yes
-    fi
-  fi
-  [[ ${IS_OWN_WAL} == yes ]]
-}
-
-# Compares the IDs in the local WAL with the member list of the first other member that responds.
-# Must run after read_local_wal_identity.
-# Arguments: the variable that receives a description of the mismatch. It is left unchanged if the IDs match.
-# Returns: 1 if no other member could be asked.
-compare_wal_with_member_list() {
-  local mismatch_var=$1 member member_id='' KEY_SOURCE=bundle
-  if ! is_live_system || ! has_bundle_keys; then
-    return 1
-  fi
-  for member in "${OTHER_MEMBERS[@]}"; do
-    fetch_member_list "${member#*=}" local || continue
-    find_member_id "${LOCAL_PEER_URL}" member_id || true
-    if [[ ${MEMBER_LIST_CLUSTER_ID} != "${WAL_CLUSTER_ID}" || ${member_id} != "${WAL_MEMBER_ID}" ]]; then
-      printf -v "${mismatch_var}" 'its IDs do not match the member list of %s' "${member%%=*}"
-    fi
-    return 0
-  done
-  return 1
-}
-
 # Prints findmnt columns for the file system that contains a directory, or will contain it once it is created.
 # Arguments: the directory; a comma-separated list of findmnt columns.
 # Outputs: one line, or nothing if findmnt fails.
 get_mount_info() {
   local directory=$1 columns=$2 existing_dir mounts
   find_nearest_existing_dir "${directory}" existing_dir
-  mounts=$(exec findmnt --noheadings --output "${columns}" --target "${existing_dir}" 2> /dev/null) || return 0
+  mounts=$(findmnt --noheadings --output "${columns}" --target "${existing_dir}" 2> /dev/null) || return 0
   # If several file systems are mounted at the same place, the last one is visible.
   printf '%s\n' "${mounts##*$'\n'}"
 }

@@ -109,11 +109,3 @@ report_overwritten_file() {
   fi
   fail_check "${path} was edited after it was installed, and this bundle would overwrite it" "${hint}"
 }
-
-# Saves a copy of each file that is overwritten because of `--ignore edits`. Exits on failure.
-save_discarded_edits() {
-  local path
-  for path in "${EDITED_FILES[@]}"; do
-    save_edited_copy "${ROOT}${path}" "${path}" || exit "${EXIT_FAILED}"
-  done
-}

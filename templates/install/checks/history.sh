@@ -2,7 +2,6 @@
 # The preflight check that changes are installed in the right order.
 
 INCLUDED_SKIPPED_CHANGE='' # An earlier change that never ran on this host and that this run includes.
-LAST_UNINSTALLED_CHANGE='' # On a host that was uninstalled, the change that was installed last.
 
 # Prints the sequence number of a change: 1 for `create`, 3 for `3-renew`.
 # Arguments: the name of the change.
@@ -10,24 +9,6 @@ get_change_number() {
   local number=${1%%-*}
   number=${number/create/1}
   printf '%d' "${number}"
-}
-
-# Finds the change that was last uninstalled from this host, by reading the receipts that `uninstall` leaves behind.
-# Globals: sets LAST_UNINSTALLED_CHANGE, to an empty string if there is no such change.
-find_last_uninstalled_change() {
-  local receipt text issued_at
-  LAST_UNINSTALLED_CHANGE=''
-  printf -v issued_at '%(%Y%m%dT%H%M%SZ)T' "${CONF[ISSUED_AT]}"
-  while IFS= read -r receipt; do
-    # A receipt that is older than this bundle may belong to a previous cluster with the same name.
-    [[ ${receipt##*/} == *-"${CONF[HOST]}"-* && ${receipt##*/} > ${issued_at} ]] || continue
-    read_text "${receipt}" text
-    if [[ ${text} == *'"outcome": "removed"'* && ${text} =~ \"change\":\ \"${CHANGE_SHAPE}\" ]]; then
-      LAST_UNINSTALLED_CHANGE=${BASH_REMATCH[1]}
-    elif [[ ${text} =~ \"undone\":\ \[\"${CHANGE_SHAPE}\" ]]; then
-      LAST_UNINSTALLED_CHANGE=${BASH_REMATCH[1]}
-    fi
-  done < <(list_receipts)
 }
 
 # Succeeds if an earlier run moved any etcd data aside on this host, regardless of which member the data belongs to.

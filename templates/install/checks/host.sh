@@ -97,7 +97,7 @@ check_disk() {
     find_nearest_existing_dir "${ROOT}${path}" existing_dir
     existing_dirs+=("${existing_dir}")
   done
-  mapfile -t df_lines < <(exec df --block-size=1K --output=avail -- "${existing_dirs[@]}")
+  mapfile -t df_lines < <(df --block-size=1K --output=avail -- "${existing_dirs[@]}")
   for index in "${!paths[@]}"; do
     required_kib=${sizes_kib[index]}
     # The first line of df's output is a header.
@@ -153,7 +153,7 @@ check_selinux() {
     return 0
   fi
   for dir in "${CONF[DATA_DIR]}" "${CONF[PKI_DIR]}"; do
-    if [[ $(exec stat --format %C -- "${dir}" 2> /dev/null) != *:container_file_t:* ]]; then
+    if [[ $(stat --format %C -- "${dir}" 2> /dev/null) != *:container_file_t:* ]]; then
       commands+=$'\n'"semanage fcontext -a -t container_file_t '${dir}(/.*)?'"
       commands+=" && mkdir -p -m 0700 ${dir} && restorecon -R ${dir}"
     fi

@@ -6,10 +6,7 @@
 MEMBERSHIP_ERROR='' # The reason why the membership cannot be changed now.
 MEMBERSHIP_HINT=''  # The remedy for MEMBERSHIP_ERROR.
 
-# Succeeds if this host was not a member, under its current name and address, before this change.
-is_joining_host() {
-  [[ " ${CONF[MEMBERS_BEFORE]} " != *" ${CONF[HOST]}=${CONF[ADDRESS]} "* ]]
-}
+readonly CLUSTER_HEALTH_HINT="To find the cause, run this on another member: /usr/local/sbin/bundlegen-health --cluster"
 
 # Succeeds if the given members are healthy and etcd's member list contains the expected members and no others.
 # Arguments: the expected members as one string of NAME=ADDRESS words; then each member that must be healthy.
@@ -186,4 +183,29 @@ report_bootstrap_conflict() {
     fail_check "${name} was started from scratch, but this member has earlier data in ${SET_ASIDE_DIRS[*]}" \
       "To start from scratch here too, move that data elsewhere. To keep it, first restore the earlier data on ${name}."
   fi
+}
+
+# Succeeds if this run replaces a member, and every fetched alarm was caused by that member or by a former one.
+# The member list must be loaded.
+can_replacement_clear_alarms() {
+  local alarm lost_id=none
+  [[ ${TASK} == replace ]] || return 1
+  find_lost_member lost_id || true
+  for alarm in "${ACTIVE_ALARMS[@]}"; do
+    if [[ ${alarm%%:*} != "${lost_id}" ]] && ! is_alarm_of_former_member "${alarm}"; then
+      return 1
+    fi
+  done
+}
+
+# Succeeds if all given members have a leader, and the cluster has an alarm. Must run after probe_members.
+# An alarm makes every member report itself as unhealthy, although the membership can still be changed.
+# Arguments: the members, each as NAME=ADDRESS.
+# Globals: on success, has set ACTIVE_ALARMS and loaded the member list.
+is_unhealthy_due_to_alarm() {
+  local member first_member=${1-}
+  for member in "$@"; do
+    is_member_voting "${member}" || return 1
+  done
+  fetch_alarms "${first_member#*=}" && ((${#ACTIVE_ALARMS[@]} > 0)) && fetch_member_list "${first_member#*=}"
 }

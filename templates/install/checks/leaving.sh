@@ -155,3 +155,15 @@ print_manual_removal_hint() {
   printf 'Find the ID of the correct member: %s\n' "$(print_tool_command etcdctl member list)"
   printf 'Remove it, and then run this bundle again: %s' "$(print_tool_command etcdctl member remove ID)"
 }
+
+# Succeeds if this bundle removes members and has not done so in an earlier run.
+# A bundle removes them only once, because a later change may have added them again.
+has_members_to_remove() {
+  local journal_dir
+  [[ -n ${CONF[REMOVES]} ]] || return 1
+  while read -r journal_dir; do
+    if is_journal_of_this_bundle "${journal_dir}" && has_journal_entry "${journal_dir}" out; then
+      return 1
+    fi
+  done < <(list_generations)
+}

@@ -76,13 +76,13 @@ check_source() {
   local member route source_address certificate result mismatches=''
   get_payload_path "${CONF[PKI_DIR]}/etcd/peer.crt" certificate
   for member in "${OTHER_MEMBERS[@]}"; do
-    route=$(exec ip -oneline route get "${member#*=}" 2> /dev/null) || continue
+    route=$(ip -oneline route get "${member#*=}" 2> /dev/null) || continue
     [[ ${route} =~ \ src\ ([0-9a-f.:]+) ]] || continue
     source_address=${BASH_REMATCH[1]}
     if [[ ${source_address} == "${CONF[ADDRESS]}" || ${source_address} == "${member#*=}" ]]; then
       continue
     fi
-    result=$(exec openssl x509 -noout -checkip "${source_address}" -in "${certificate}" 2> /dev/null) || true
+    result=$(openssl x509 -noout -checkip "${source_address}" -in "${certificate}" 2> /dev/null) || true
     if [[ ${result} == *'NOT match'* ]]; then
       mismatches+=" ${member%%=*} (from ${source_address});"
     fi

@@ -41,12 +41,6 @@ report_profile() {
   pass_check_by_default profile "the owners and modes match profile: cis"
 }
 
-# Prints the commands that create the etcd group and user.
-print_etcd_account_hint() {
-  printf 'Create the account: groupadd --force --system %s; useradd %s %s' \
-    "${ETCD_ACCOUNT}" "${USERADD_OPTIONS[*]}" "${ETCD_ACCOUNT}"
-}
-
 # Warns if somebody could log in as the user that owns etcd's data.
 warn_about_etcd_login() {
   local entry

@@ -95,26 +95,6 @@ check_other_members() {
   pass_check_by_default other-members "none of the other members are unhealthy or awaiting promotion"
 }
 
-# If this run restarts etcd, takes the restart lock and exits with EXIT_FAILED if the restart would endanger the quorum.
-require_safe_restart() {
-  if is_etcd_restart_needed && ! lock_and_check_quorum; then
-    die "${EXIT_FAILED}" "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
-  fi
-}
-
-# Takes the cluster-wide restart lock and assesses the quorum. Call it immediately before etcd restarts.
-# Globals: sets the same variables as assess_quorum.
-# Returns: 1 if the restart would break the quorum, or if the members cannot be probed.
-lock_and_check_quorum() {
-  take_restart_lock
-  assess_quorum
-  if [[ ${QUORUM_STATE} == unknown ]]; then
-    # An interrupted rollback may have left a certificate and a key that do not match, so try the backed-up key pair.
-    KEY_SOURCE=earlier assess_quorum
-  fi
-  [[ ${QUORUM_STATE} != @(lost|unknown) ]]
-}
-
 # Succeeds if a member counts toward the quorum. Must run after probe_members.
 # An alarm makes every member report itself as unhealthy, but a member that knows the leader still votes.
 # Arguments: the member as NAME=ADDRESS.

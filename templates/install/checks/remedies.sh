@@ -137,3 +137,9 @@ print_expired_rotation_remedy() {
   printf 'That takes the place of this change, so run it like this: %s --accept-downtime --ignore history' \
     "${run_new_bundle}"
 }
+
+# Prints the remedy for a host that lacks the bundle's address, as the second half of a sentence.
+print_address_change_hint() {
+  printf 'configure that address. If the address has changed, update the specification and run: '
+  printf 'bundlegen replace cluster.yaml %s' "${CONF[HOST]}"
+}

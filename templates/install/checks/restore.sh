@@ -1,35 +1,8 @@
 # shellcheck shell=bash
 # Checks for a restore. The cluster ID distinguishes members of the old cluster from members of the restored cluster.
 
-# Succeeds if a data directory contains data of the cluster that this bundle restores.
-# Arguments: optionally, the data directory and the WAL directory. They default to those of this host's member.
-has_restored_data() {
-  local data_dir=${1-${CONF[DATA_DIR]}} wal_dir=${2-${CONF[WAL_DIR]}} wal_file restored_cluster_id
-  [[ -s ${data_dir}/member/snap/db ]] || return 1
-  wal_file=$(first_wal_file "${data_dir}" "${wal_dir}") || return 1
-  read_wal_identity "${wal_file}" || return 1
-  restored_cluster_id=$(initial_cluster_id) || return 1
-  [[ $(printf '%x' "${WAL_CLUSTER_ID}") == "${restored_cluster_id}" ]]
-}
-
-# Succeeds if this host's member record shows that the member has already started in the restored cluster.
-has_restored_member_started() {
-  read_member_record "${HOST_STATE_DIR}/member" || return 1
-  [[ $(printf '%x' "${MEMBER_RECORD[CLUSTER_ID]:-0}") == "$(initial_cluster_id)" ]]
-}
-
-# Prints the cluster ID of the member that runs at an address.
-# Arguments: the address.
-# Outputs: the ID in hexadecimal, `unknown` if the member does not report it, or nothing if no member runs there.
-get_cluster_id_at() {
-  local address=$1 KEY_SOURCE=${KEY_SOURCE}
-  if has_bundle_keys; then
-    KEY_SOURCE=bundle
-  fi
-  is_peer_port_open "${address}" || return 0
-  fetch_peer_member_list "${address}" || true
-  printf '%s' "${HTTP_CLUSTER_ID:-unknown}"
-}
+SNAPSHOT_OPTION='' # The value of --snapshot.
+SNAPSHOT_FILE=''   # The snapshot that check_snapshot found.
 
 # Prints the members that are running but do not belong to the restored cluster, each as " NAME (ADDRESS)".
 list_running_old_members() {
@@ -80,12 +53,52 @@ check_stopped() {
   pass_check_by_default stopped "no member of the old cluster is responding"
 }
 
-# Exits with EXIT_FAILED if a member of the old cluster is running. Repeats check_stopped just before the restore.
-require_old_cluster_stopped() {
-  local running_members
-  running_members=$(list_running_old_members)
-  if [[ -n ${running_members} ]]; then
-    fail "these members of the old cluster have started again:${running_members}" \
-      "$(print_stop_hints "${running_members}")"
+# Checks that ctr or podman is installed if this run needs to execute a binary from the etcd image.
+# A restore needs that, and so does the first start of a member.
+check_restorer() {
+  local tool
+  tool=$(get_image_tool)
+  if has_command "${tool}"; then
+    pass_check_by_default restorer "${tool} is installed"
+  elif [[ ${CONF[OPERATION]} != restore ]] && has_wal; then
+    pass_check_by_default restorer "${tool} is not needed, because this member is already initialized"
+  else
+    fail_check "${tool} is not installed, but it is needed to run the tools in the etcd image" "Install ${tool}."
   fi
+}
+
+# Checks that the snapshot with the bundle's checksum is on this host. Must run after check_data_dir.
+# Without --snapshot, searches the bundle's directory, the working directory and the host's snapshot directories.
+# Globals: sets SNAPSHOT_FILE.
+check_snapshot() {
+  local candidate mismatches=''
+  local -a candidates=()
+  if has_restored_data || ((${#SET_ASIDE_DIRS[@]} > 0)); then
+    pass_check_by_default snapshot "this member has already been restored from the snapshot"
+    return 0
+  fi
+  if [[ -n ${SNAPSHOT_OPTION} ]]; then
+    candidates=("${SNAPSHOT_OPTION}")
+  else
+    if [[ -n ${BUNDLE_FILE} ]]; then
+      candidates=("${BUNDLE_FILE%/*}"/*.db)
+    fi
+    candidates+=("${CALLER_PWD%/}"/*.db "${HOST_STATE_DIR}"/snapshots/*.db)
+    if [[ -n ${CONF[BACKUP_DIR]} ]]; then
+      candidates+=("${CONF[BACKUP_DIR]}"/*.db)
+    fi
+  fi
+  for candidate in "${candidates[@]}"; do
+    [[ -f ${candidate} ]] || continue
+    sanitize_line "${candidate}"
+    if [[ $(sha256 "${candidate}") == "${CONF[SNAPSHOT_SHA256]}" ]]; then
+      SNAPSHOT_FILE=${candidate}
+      pass_check_by_default snapshot "${SANITIZED_LINE} is the snapshot that this bundle restores"
+      return 0
+    fi
+    mismatches+=" ${SANITIZED_LINE}"
+  done
+  mismatches=${mismatches:+; these files do not match:${mismatches}}
+  fail_check "cannot find the snapshot (SHA-256 ${CONF[SNAPSHOT_SHA256]})${mismatches}" \
+    "Put it next to the bundle with a name that ends in .db, or run: ${RUN} ${CONF[HOST]}.run -- --snapshot FILE"
 }

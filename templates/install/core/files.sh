@@ -4,6 +4,8 @@
 # Maps a path to "MODE OWNER SHA256". Symbolic links, missing files and unreadable files have no entry.
 declare -A FILE_ATTRIBUTES=()
 
+declare -A BINARY_CHECKSUMS=() # maps a file's device, inode, size and modification time to its checksum
+
 # Reads the mode, owner and checksum of many files with a single run of sha256sum and of stat.
 # Arguments: the files.
 # Globals: replaces the contents of FILE_ATTRIBUTES.
@@ -25,12 +27,12 @@ cache_file_attributes() {
   ((${#files[@]} > 0)) || return 0
   # The records end with NUL because a file name may contain any other character.
   if ((${#small_files[@]} > 0)); then
-    mapfile -d '' -t records < <(exec sha256sum --zero -- "${small_files[@]}" 2> /dev/null)
+    mapfile -d '' -t records < <(sha256sum --zero -- "${small_files[@]}" 2> /dev/null)
   fi
   for record in "${records[@]}"; do
     checksums[${record:66}]=${record:0:64}
   done
-  mapfile -d '' -t records < <(exec stat --printf '%04a %U:%G %n\0' -- "${files[@]}" 2> /dev/null)
+  mapfile -d '' -t records < <(stat --printf '%04a %U:%G %n\0' -- "${files[@]}" 2> /dev/null)
   for record in "${records[@]}"; do
     path=${record#* * }
     if [[ -n ${checksums[${path}]-} ]]; then
@@ -68,7 +70,7 @@ read_text() {
 # Returns: 1 if the file cannot be read.
 sha256() {
   local file=$1 line
-  line=$(exec sha256sum -- "${file}" 2> /dev/null) || return 1
+  line=$(sha256sum -- "${file}" 2> /dev/null) || return 1
   # coreutils starts the line with a backslash if it had to escape the file name.
   line=${line#\\}
   printf '%s' "${line:0:64}"
@@ -80,9 +82,9 @@ sha256() {
 print_stream_checksum() {
   local line
   if has_command openssl; then
-    line=$(exec openssl dgst -sha256 -r 2> /dev/null) || return 1
+    line=$(openssl dgst -sha256 -r 2> /dev/null) || return 1
   else
-    line=$(exec sha256sum 2> /dev/null) || return 1
+    line=$(sha256sum 2> /dev/null) || return 1
   fi
   printf '%s' "${line:0:64}"
 }
@@ -95,4 +97,49 @@ find_nearest_existing_dir() {
     _dir=${_dir%/*}
   done
   printf -v "${_result}" '%s/' "${_dir}"
+}
+
+# Tests whether two files have the same type, mode, owner, modification time and, unless they are links, content.
+is_same_file() {
+  local first=$1 second=$2 format='%F %a %u %g %Y'
+  [[ $(stat -c "${format}" -- "${first}" 2> /dev/null) == "$(stat -c "${format}" -- "${second}" 2> /dev/null)" ]] \
+    || return 1
+  [[ -L ${first} || $(sha256 "${first}") == "$(sha256 "${second}")" ]]
+}
+
+# Prints the key of a file in BINARY_CHECKSUMS.
+print_binary_identity() {
+  local file=$1
+  stat --format '%d %i %s %y' -- "${file}" 2> /dev/null || printf missing
+}
+
+# Computes the checksums of the given binaries in parallel.
+# Globals: adds to BINARY_CHECKSUMS.
+cache_binary_checksums() {
+  local file identity fd checksum
+  local -A fd_by_identity=()
+  for file in "$@"; do
+    identity=$(print_binary_identity "${file}")
+    exec {fd}< <(print_stream_checksum 2> /dev/null < "${file}" || true)
+    fd_by_identity[${identity}]=${fd}
+  done
+  for identity in "${!fd_by_identity[@]}"; do
+    fd=${fd_by_identity[${identity}]}
+    read -r checksum <&"${fd}" || true
+    exec {fd}<&-
+    BINARY_CHECKSUMS[${identity}]=${checksum}
+  done
+}
+
+# Gets the SHA-256 checksum of a binary, or an empty string if it cannot be read. The binaries have hundreds of
+# megabytes, so each is read only once per run.
+# Arguments: file, result variable.
+# Globals: adds to BINARY_CHECKSUMS.
+get_binary_checksum() {
+  local _file=$1 _result=$2 _identity
+  _identity=$(print_binary_identity "${_file}")
+  if [[ -z ${BINARY_CHECKSUMS[${_identity}]-} ]]; then
+    cache_binary_checksums "${_file}"
+  fi
+  printf -v "${_result}" '%s' "${BINARY_CHECKSUMS[${_identity}]-}"
 }

@@ -119,3 +119,8 @@ on_signal() {
   local signal=$1
   die "$((128 + signal))" "interrupted by signal ${signal}"
 }
+
+# Tests whether the installer operates on the running system, as opposed to a directory tree given with --root.
+is_live_system() {
+  [[ -z ${ROOT} ]]
+}

@@ -6,6 +6,8 @@
 
 EFFECTS_DONE=() # The changes that this run has made, in order. The receipt lists them.
 
+ROLLBACK_ERROR_COUNT=0 # How many steps of the current rollback have failed.
+
 # Prints a description of a completed change and records it for the receipt.
 # Globals: EFFECTS_DONE
 log_effect() {
@@ -69,4 +71,16 @@ readonly SYSTEM_DIR_PATTERN='/(home|media|mnt|opt|srv|tmp|var|var/lib|var/log)'
 is_allowed_data_path() {
   local path=$1
   [[ ${path} =~ ^${PATH_SHAPE}$ && ! ${path} =~ ^(${SYSTEM_TREE_PATTERN}|${SYSTEM_DIR_PATTERN})$ ]]
+}
+
+# Prints and counts an error that occurred during a rollback.
+# Arguments: the message; optional hints.
+# Globals: ROLLBACK_ERROR_COUNT
+# Returns: always 1.
+report_rollback_error() {
+  local message=$1
+  shift
+  ROLLBACK_ERROR_COUNT=$((ROLLBACK_ERROR_COUNT + 1))
+  log_error "during rollback: ${message}" "$@"
+  return 1
 }

@@ -31,7 +31,7 @@ create_directory() {
 # Returns: 1, after printing an error, if a destination is not allowed or the CA would change.
 write_files() {
   local index path mode owner source staged_file
-  local -a paths=() staged_files=() modes=()
+  local -a paths=() staged_files=()
   for ((index = 1; index <= $#; index += 4)); do
     path=${!index}
     if ! is_allowed_destination "${path}"; then
@@ -44,7 +44,7 @@ write_files() {
     staged_files+=("${ROOT}${path%/*}/.${path##*/}.bundlegen")
   done
   back_up_files "${paths[@]}"
-  remove_if_present -f "${staged_files[@]}"
+  rm -f -- "${staged_files[@]}"
   for staged_file in "${staged_files[@]}"; do
     path=$1 mode=$2 owner=$3 source=$4
     shift 4
@@ -55,16 +55,13 @@ write_files() {
     if is_binary_path "${path}" && [[ ${source} == "${UNPACKED_BINARIES_DIR}/${path##*/}" ]]; then
       mv -fT -- "${source}" "${staged_file}"
     else
-      copy_file_content "${source}" "${staged_file}"
+      cat -- "${source}" > "${staged_file}"
     fi
-    # A new file is normally root:root already, but a setgid directory gives it another group.
-    if [[ ${owner} != root:root || ! -G ${staged_file} || ${GROUPS[0]} != 0 ]]; then
-      chown -- "${owner}" "${staged_file}"
-    fi
-    modes+=("${mode}")
+    chown -- "${owner}" "${staged_file}"
+    # A default ACL on the directory overrides the umask, so 0600 is set explicitly too.
+    chmod -- "${mode}" "${staged_file}"
   done
-  # A default ACL on the directory overrides the umask, so 0600 is set explicitly too.
-  set_file_modes "${modes[*]}" "${staged_files[@]}"
+
   if [[ -n ${FILE_MTIME} ]]; then
     touch --date="@${FILE_MTIME}" -- "${staged_files[@]}"
   fi
@@ -77,45 +74,6 @@ write_files() {
   done
   flush_paths "${staged_files[@]%/*}"
   restore_selinux_labels "${paths[@]/#/"${ROOT}"}"
-}
-
-readonly MAX_BUILTIN_COPY_BYTES=16384
-
-# Copies the content of a file or a pipe. A small text file is copied without starting a process, which would be most of
-# the cost. Private keys always go through cat, so that they never enter this shell's memory or its output buffer.
-# Arguments: the source; the destination, including any --root prefix.
-# Returns: nonzero if reading or writing fails.
-copy_file_content() {
-  local source=$1 destination=$2 content=''
-  # `read` succeeds if it stops early, at a NUL or at the limit. After a read error, it leaves the variable empty.
-  if [[ -f ${source} && ${source} != *.key ]] \
-    && ! IFS= read -r -d '' -n "${MAX_BUILTIN_COPY_BYTES}" content < "${source}" \
-    && [[ -n ${content} && ${content} != *[![:print:][:space:]]* ]]; then
-    printf '%s' "${content}" > "${destination}"
-  else
-    cat -- "${source}" > "${destination}"
-  fi
-}
-
-# Sets the modes of many files, with one run of chmod for each distinct mode.
-# Arguments: the modes, separated by spaces; the files, in the same order.
-set_file_modes() {
-  local mode index
-  local -a modes files=("${@:2}") selected_files
-  local -A distinct_modes=()
-  read -r -a modes <<< "$1"
-  for mode in "${modes[@]}"; do
-    distinct_modes[${mode}]=yes
-  done
-  for mode in "${!distinct_modes[@]}"; do
-    selected_files=()
-    for index in "${!files[@]}"; do
-      if [[ ${modes[index]} == "${mode}" ]]; then
-        selected_files+=("${files[index]}")
-      fi
-    done
-    chmod -- "${mode}" "${selected_files[@]}"
-  done
 }
 
 # Deletes the given files, after disabling any timers among them and backing them up in the open journal.
@@ -160,19 +118,6 @@ restore_original_file() {
     report_rollback_error "cannot restore ${path}" \
       "Its backup is ${backup}. Free up disk space, then run: ${RUN} ${CONF[HOST]}.run -- rollback"
   fi
-}
-
-# Runs rm only if one of the paths exists, which often saves a process.
-# Arguments: the options for rm, as one word; the paths, including any --root prefix.
-remove_if_present() {
-  local rm_options=$1 path
-  shift
-  for path in "$@"; do
-    if [[ -e ${path} || -L ${path} ]]; then
-      rm "${rm_options}" -- "$@" || return 1
-      return 0
-    fi
-  done
 }
 
 # Removes the given directory if it exists and is empty.

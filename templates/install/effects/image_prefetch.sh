@@ -44,7 +44,7 @@ wait_for_archive_prefetch() {
 # Deletes the decompressed copy if the run did not import it. A job that is still running does not hold the host lock,
 # so it is left to finish writing to the deleted file.
 discard_prefetched_archive() {
-  remove_if_present -f "${HOST_STATE_DIR}/archive"
+  rm -f -- "${HOST_STATE_DIR}/archive"
 }
 
 # Tests whether the state directory holds a complete, decompressed copy of an archive.

@@ -1,8 +1,7 @@
 # shellcheck shell=bash
 # Writing, archiving and discarding journals.
 #
-# Everything needed to reverse a step is flushed to disk before the step is made. transaction/journal.sh describes the
-# format.
+# Everything needed to reverse a step is flushed to disk before the step is made. facts/journal.sh describes the format.
 
 # Appends entries to a journal and flushes it to disk.
 # Arguments: the journal's directory; one argument per entry.
@@ -47,7 +46,7 @@ create_journal() {
   local first_entry=$1
   # The umask is 077, so only root can access these directories.
   mkdir -p -- "${JOURNAL_DIR}/kept"
-  remove_if_present -f "${JOURNAL_DIR}/journal"
+  rm -f -- "${JOURNAL_DIR}/journal"
   write_journal "${JOURNAL_DIR}" "${first_entry}"
   flush_paths "${JOURNAL_DIR}" "${HOST_STATE_DIR}" "${HOST_STATE_DIR%/*}"
 }
@@ -135,7 +134,7 @@ discard_journals() {
 
 # Deletes a discarded journal and the temporary copy of an image archive from the state directory.
 remove_state_leftovers() {
-  remove_if_present -rf "${HOST_STATE_DIR}"/{undone,archive}
+  rm -rf -- "${HOST_STATE_DIR}"/{undone,archive}
 }
 
 # Deletes temporary state files, then removes the state directory and its subdirectories if they are empty.

@@ -79,3 +79,25 @@ initial_cluster_id() {
   [[ ${digest} =~ ^[0-9a-f]{40} ]] || return 1
   printf '%x' "0x${digest:0:16}"
 }
+
+# Succeeds if a data directory contains data of the cluster that this bundle restores.
+# Arguments: optionally, the data directory and the WAL directory. They default to those of this host's member.
+has_restored_data() {
+  local data_dir=${1-${CONF[DATA_DIR]}} wal_dir=${2-${CONF[WAL_DIR]}} wal_file restored_cluster_id
+  [[ -s ${data_dir}/member/snap/db ]] || return 1
+  wal_file=$(first_wal_file "${data_dir}" "${wal_dir}") || return 1
+  read_wal_identity "${wal_file}" || return 1
+  restored_cluster_id=$(initial_cluster_id) || return 1
+  [[ $(printf '%x' "${WAL_CLUSTER_ID}") == "${restored_cluster_id}" ]]
+}
+
+# Succeeds if this host's member record shows that the member has already started in the restored cluster.
+has_restored_member_started() {
+  read_member_record "${HOST_STATE_DIR}/member" || return 1
+  [[ $(printf '%x' "${MEMBER_RECORD[CLUSTER_ID]:-0}") == "$(initial_cluster_id)" ]]
+}
+
+# Succeeds if `stop` has stopped etcd on this host and the restore has not been completed yet.
+is_stopped_for_restore() {
+  has_journal_entry "${HOST_STATE_DIR}/transaction" stopped
+}

@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # Container images in the runtime and in the bundle.
 
+RUNTIME_RETRIES_LEFT=40 # Shared by all calls of wait_for_runtime, so that one run waits 20 seconds in total.
+
 # Runs ctr in the containerd namespace that kubelet uses.
 # Arguments: passed to ctr. A leading --timeout option replaces the default time limit, and 0 disables it.
 # Returns: ctr's status, or 1 at once if the socket is missing (ctr would wait ten seconds for it).
@@ -162,4 +164,49 @@ has_unfinished_import() {
 is_in_unfinished_import() {
   local image_id=$1 name=$2
   has_unfinished_import && grep -qxF -- "image ${image_id} ${name}" "${HOST_STATE_DIR}/importing"
+}
+
+# Tests whether the container runtime has every named image of the given archive, and none is from an unfinished import.
+has_archive_images() {
+  local archive=$1 image_id name
+  while read -r image_id name; do
+    if is_in_unfinished_import "${image_id}" "${name}"; then
+      return 1
+    fi
+  done < <(list_bundled_images "${archive}")
+  has_archive_image_names "${archive}"
+}
+
+# Tests whether the container runtime lists every named image of the given archive.
+# An archive may list one name for several architectures; any one of those images is enough.
+has_archive_image_names() {
+  local archive=$1 image_id name
+  local -A is_present=()
+  while read -r image_id name; do
+    if [[ ${is_present[${name}]-no} == yes ]] || has_runtime_image_with_id "${image_id}" "${name}"; then
+      is_present[${name}]=yes
+    else
+      is_present[${name}]=no
+    fi
+  done < <(list_bundled_images "${archive}")
+  [[ ${is_present[*]} == *yes* && ${is_present[*]} != *no* ]]
+}
+
+# Waits until containerd responds, for example while systemd restarts it after a crash. CRI-O is not waited for.
+# Globals: RUNTIME_RETRIES_LEFT
+# Returns: 1 if containerd does not respond in time, or ctr is not installed.
+wait_for_runtime() {
+  local started_at now
+  if is_runtime crio; then
+    return 0
+  fi
+  get_uptime_seconds started_at
+  until kube_ctr images list --quiet > /dev/null 2>&1; do
+    # A containerd that hangs makes each attempt last until its time limit.
+    get_uptime_seconds now
+    if ((RUNTIME_RETRIES_LEFT-- <= 0 || now - started_at > COMMAND_TIME_LIMIT)) || ! has_command ctr; then
+      return 1
+    fi
+    sleep 0.5
+  done
 }

@@ -1,11 +1,6 @@
 # shellcheck shell=bash
 # The bundle that is already installed on this host, and how it relates to this bundle.
 
-# Tests whether the installer operates on the running system, as opposed to a directory tree given with --root.
-is_live_system() {
-  [[ -z ${ROOT} ]]
-}
-
 # Prints a value from the installed bundle.conf, after validating it.
 # Arguments: key, optional path of another bundle.conf to read instead.
 # Returns: 1 if the file or the key is missing, or the value is invalid.

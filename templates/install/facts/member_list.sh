@@ -171,3 +171,35 @@ count_serving_voters() {
   done
   printf '%d' "${count}"
 }
+
+# Prints the peer URL that this host's member had before this change.
+# Prefers the entry with this host's name in the loaded member list to the address in bundle.conf, because an earlier
+# `replace` may have been built but never run.
+get_previous_peer_url() {
+  local member_id url
+  for member_id in "${MEMBER_IDS[@]}"; do
+    url=${PEER_URL_BY_ID[${member_id}]}
+    if [[ ${MEMBER_NAME_BY_ID[${member_id}]-} == "${CONF[HOST]}" && ${url} != @("${LOCAL_PEER_URL}"|nowhere) ]]; then
+      printf '%s' "${url}"
+      return 0
+    fi
+  done
+  peer_url "$(member_address "${CONF[HOST]}" "${CONF[MEMBERS_BEFORE]}")"
+}
+
+# Finds the member that this change replaces in the loaded member list.
+# Arguments: the variable that receives the member's ID.
+# Returns: 1 if the member is no longer listed. An entry that an interrupted run of this bundle added does not count.
+find_lost_member() {
+  local id_var=$1 listed_id removed_id transaction_dir=${HOST_STATE_DIR}/transaction
+  if ! find_member_id "$(get_previous_peer_url)" listed_id && ! find_member_id "${LOCAL_PEER_URL}" listed_id; then
+    return 1
+  fi
+  if has_journal_entry "${transaction_dir}" joins; then
+    return 1
+  fi
+  if removed_id=$(read_journal_entry "${transaction_dir}" gone) && [[ ${removed_id} != "${listed_id}" ]]; then
+    return 1
+  fi
+  printf -v "${id_var}" '%s' "${listed_id}"
+}

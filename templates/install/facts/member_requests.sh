@@ -4,6 +4,9 @@
 
 KEY_SOURCE=host # which keys to use: `host`, `bundle`, or `earlier` (those that a rollback would restore)
 
+STATUS_REVISION='' # the local member's revision, from fetch_local_status
+STATUS_INDEX=''    # its Raft index
+
 # Gets the path of a file from etcd's PKI directory, in the location that KEY_SOURCE selects.
 # Arguments: file name, result variable.
 get_pki_file() {
@@ -112,4 +115,27 @@ send_plain_request() {
   exec timeout "${REQUEST_TIMEOUT_SECONDS}" /bin/bash -p -c \
     'exec 3<> "/dev/tcp/$1/$2" && printf "GET %s HTTP/1.0\r\nHost: localhost\r\n\r\n" "$3" >&3 && exec cat <&3' \
     _ "${address}" "${port}" "${path}" 2> /dev/null
+}
+
+# Fetches the local member's current revision and Raft index.
+# Globals: sets STATUS_REVISION and STATUS_INDEX.
+# Returns: 1 without a valid response.
+fetch_local_status() {
+  fetch_etcd_status "${CONF[ADDRESS]}" || return 1
+  STATUS_REVISION=${JSON_FIELDS[header.revision]-}
+  STATUS_INDEX=${JSON_FIELDS[raftindex]-}
+  is_uint64 "${STATUS_REVISION}" && is_uint64 "${STATUS_INDEX}"
+}
+
+# Prints the cluster ID of the member that runs at an address.
+# Arguments: the address.
+# Outputs: the ID in hexadecimal, `unknown` if the member does not report it, or nothing if no member runs there.
+get_cluster_id_at() {
+  local address=$1 KEY_SOURCE=${KEY_SOURCE}
+  if has_bundle_keys; then
+    KEY_SOURCE=bundle
+  fi
+  is_peer_port_open "${address}" || return 0
+  fetch_peer_member_list "${address}" || true
+  printf '%s' "${HTTP_CLUSTER_ID:-unknown}"
 }

@@ -91,13 +91,3 @@ has_known_leader() {
   local address=$1
   fetch_etcd_status "${address}" && [[ ${JSON_FIELDS[leader]-0} =~ ^[1-9] ]]
 }
-
-# Prints the address in a URL, without the brackets around an IPv6 address.
-# Arguments: a URL of the form SCHEME://ADDRESS:PORT.
-address_of_url() {
-  local url=$1 address
-  address=${url#*://}
-  address=${address%:*}
-  address=${address#[}
-  printf '%s' "${address%]}"
-}

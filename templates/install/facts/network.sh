@@ -1,16 +1,6 @@
 # shellcheck shell=bash
 # This machine's name, ID, addresses and listening sockets.
 
-# Joins an address and a port as in a URL, with brackets around an IPv6 address.
-# Arguments: address, port, result variable.
-format_host_port() {
-  local _host=$1 _port=$2 _result=$3
-  if [[ ${_host} == *:* ]]; then
-    _host="[${_host}]"
-  fi
-  printf -v "${_result}" '%s:%s' "${_host}" "${_port}"
-}
-
 # Tests whether an interface of this machine has the given IP address. Exits if `ip` is not installed.
 # Arguments: address.
 has_address() {
@@ -38,7 +28,7 @@ read_sockets() {
     fi
     address=${host_port%:*}
     SOCKETS+=("${address%\%*} ${host_port##*:} ${pid}")
-  done < <(exec ss -H -l -t -n -p 2> /dev/null)
+  done < <(ss -H -l -t -n -p 2> /dev/null)
 }
 
 # Finds the processes that listen on a port, either on the given address or on all addresses. Call read_sockets first.
@@ -62,7 +52,7 @@ find_listeners() {
 is_port_open() {
   local address=$1 port=$2 error
   # shellcheck disable=SC2016 # The inner shell expands its own arguments.
-  if error=$(exec timeout 3 /bin/bash -p -c 'exec 3<> "/dev/tcp/$1/$2"' _ "${address}" "${port}" 2>&1); then
+  if error=$(timeout 3 /bin/bash -p -c 'exec 3<> "/dev/tcp/$1/$2"' _ "${address}" "${port}" 2>&1); then
     return 0
   elif [[ ${error} == *refused* ]]; then
     return 1

@@ -63,3 +63,26 @@ normalize_pod_manifest() {
   awk '!/^ *(#.*)?$/ && !/^ *[A-Za-z]+: *(null|[{][}])$/ { gsub(/["\047]/, ""); print }' "${manifest}" \
     2> /dev/null || true
 }
+
+# Prints a Pod manifest with --initial-cluster reduced to this member and --initial-cluster-state set to `existing`.
+# etcd ignores both flags when it has a WAL. Without a WAL, these values prevent it from starting.
+# Arguments: manifest file.
+# Returns: 1 if this host is not in the initial cluster, or if it did not find exactly two flags to replace.
+render_restart_manifest() {
+  local manifest=$1 line local_entry replaced_count=0
+  local initial_cluster=",${CONF[INITIAL_CLUSTER]}," flag_prefix="^( *- [\"']?--initial-cluster)"
+  [[ ${initial_cluster} == *",${CONF[HOST]}="* ]] || return 1
+  local_entry=${CONF[HOST]}=${initial_cluster#*",${CONF[HOST]}="}
+  local_entry=${local_entry%%,*}
+  while IFS= read -r line || [[ -n ${line} ]]; do
+    if [[ ${line} =~ ${flag_prefix}=[^\"\']+([\"\']?)$ ]]; then
+      line=${BASH_REMATCH[1]}=${local_entry}${BASH_REMATCH[2]}
+      replaced_count=$((replaced_count + 1))
+    elif [[ ${line} =~ ${flag_prefix}-state=[a-z]+([\"\']?)$ ]]; then
+      line=${BASH_REMATCH[1]}-state=existing${BASH_REMATCH[2]}
+      replaced_count=$((replaced_count + 1))
+    fi
+    printf '%s\n' "${line}"
+  done < "${manifest}"
+  ((replaced_count == 2))
+}

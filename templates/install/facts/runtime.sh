@@ -85,14 +85,14 @@ find_containerd_command() {
     RUNTIME_CONFIG_FILE=${CONTAINERD_CONFIG}
     return 0
   fi
-  resolved_socket=$(exec readlink -f -- "${socket}") || resolved_socket=${socket}
+  resolved_socket=$(readlink -f -- "${socket}") || resolved_socket=${socket}
   while IFS= read -r line; do
     [[ ${line} == *" ${socket} "* || ${line} == *" ${resolved_socket} "* ]] || continue
     # Match the process name, because systemd may hold the socket too.
     if [[ ${line} =~ \"containerd\",pid=([1-9][0-9]{0,9}), ]]; then
       pid=${BASH_REMATCH[1]}
     fi
-  done < <(exec ss -H -l -x -p 2> /dev/null)
+  done < <(ss -H -l -x -p 2> /dev/null)
   if [[ -n ${pid} ]] && mapfile -d '' -t argv 2> /dev/null < "/proc/${pid}/cmdline" && ((${#argv[@]} > 0)); then
     RUNTIME_COMMAND=(containerd)
     if [[ ${argv[0]} == /* && -x ${argv[0]} ]]; then

@@ -48,7 +48,7 @@ read_wal_identity() {
   local varint='(( [89a-f][0-9a-f]){0,9} [0-7][0-9a-f])' frame_header='( [0-9a-f]{2}){8}'
   local -a bytes=()
   WAL_MEMBER_ID='' WAL_CLUSTER_ID=''
-  read -r -d '' -a bytes < <(exec od -An -v -tx1 -N 128 -- "${file}" 2> /dev/null) || true
+  read -r -d '' -a bytes < <(od -An -v -tx1 -N 128 -- "${file}" 2> /dev/null) || true
   hex_dump=" ${bytes[*]-}"
   # A WAL file starts with a checksum frame, followed by a metadata frame that holds the two IDs. Each frame has an
   # 8-byte header with its length and padding, and then a record (etcd server/wal/wal.go, encoder.go; raftpb.Record;

@@ -130,3 +130,16 @@ report_disk_space() {
   done
   pass_check_by_default disk "${data_free_mib} MiB is free for ${CONF[DATA_DIR]}"
 }
+
+# Implements the health check `data`: the WAL must exist and belong to the recorded member.
+health_data() {
+  local reason
+  if reason=$(describe_data_loss); then
+    record_verdict data failed "etcd must not start here: ${reason}" "$(data_loss_remedy)"
+  elif has_wal; then
+    record_verdict data ok "etcd's WAL is present"
+  else
+    record_verdict data failed "etcd has no WAL in ${LOCAL_WAL_DIR}" \
+      "Check that the data disk is mounted: findmnt ${CONF[DATA_DIR]}"
+  fi
+}

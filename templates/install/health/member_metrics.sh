@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The metrics that a member's health report provides. health/metrics.sh writes them.
+# The metrics that a member's health report provides. steps/metrics.sh writes them.
 
 # Pairs of metric name and help text, in output order.
 readonly -a METRIC_DESCRIPTIONS=(

@@ -39,13 +39,6 @@ report_reachability() {
   fi
 }
 
-# Prints what to do if this member has no leader while other members are serving.
-print_cut_off_hint() {
-  printf 'The cluster still has a quorum. Do not restore it, and do not replace this member.\n'
-  printf 'Open TCP port %d between this host and the other members, in both directions. ' "${CONF[PEER_PORT]}"
-  printf 'If it is open, look for rejected certificates in %s/kube-system_etcd-*/etcd/.' "${POD_LOGS}"
-}
-
 # Prints the hexadecimal IDs of the members that send Raft messages to a healthy member, separated by spaces.
 # It compares two samples of a counter, because etcd_network_active_peers keeps listing a peer that has gone silent.
 list_connected_peer_ids() {

@@ -1,57 +1,5 @@
 # shellcheck shell=bash
-# The "health" verb, which checks everything from the files on this host to the other members of the cluster.
-
-# Implements the "health" verb: repeats the checks until they pass or --wait expires, prints the report, and exits.
-do_health() {
-  local exit_code=0
-  if [[ -n ${REPORT_FILE} ]]; then
-    require_usable_report_file
-  fi
-  retry "${WAIT:-0}" 2 run_health_checks || exit_code=${EXIT_UNHEALTHY}
-  if [[ -n ${METRICS_FILE} ]]; then
-    write_health_metrics
-  fi
-  if [[ ${JSON_OUTPUT} == yes ]]; then
-    print_output_of print_health_json "${exit_code}"
-  else
-    print_verdicts
-    log_info "$(print_health_summary)"
-  fi
-  if [[ -n ${REPORT_FILE} ]]; then
-    save_support_report
-  fi
-  exit "${exit_code}"
-}
-
-# Runs all health checks once, replacing any earlier verdicts, and updates the member record.
-# Globals: METRIC_VALUES, NEXT_STEP_HINT, and those of probe_cluster_health
-# Returns: 0 if no check failed and, with --cluster, all members are healthy.
-run_health_checks() {
-  clear_verdicts
-  METRIC_VALUES=()
-  NEXT_STEP_HINT=''
-  run_host_health_checks
-  probe_cluster_health
-  if ! detect_outage && [[ ${HEALTH_LEVEL} != cluster ]]; then
-    NEXT_STEP_HINT=$(print_next_step "${VOTERS[@]}")
-  fi
-  report_member_health
-  report_diagnosis
-  report_reachability
-  # With an active alarm, etcd reports itself unhealthy but still responds to these requests.
-  if [[ ${HEALTH_LEVEL} == @(member|cluster) || ${ETCD_REPORTED_FAULT} == *'ALARM '* ]]; then
-    report_member_list
-    report_alarms
-    report_leader
-    report_capacity
-    report_revision_regression
-    if [[ ${REQUIRE_ALL_MEMBERS} == yes ]]; then
-      report_cluster_consistency
-    fi
-  fi
-  update_member_record
-  ((FAILED_CHECK_COUNT == 0)) && [[ ${REQUIRE_ALL_MEMBERS} == no || ${HEALTH_LEVEL} == cluster ]]
-}
+# The health checks of kubelet and of the running member, and the summary of a health report.
 
 # Records the "kubelet" verdict: whether kubelet is active, uses the bundle's configuration, and starts at boot.
 report_kubelet() {
@@ -224,4 +172,26 @@ print_health_summary() {
       ;;
     *) printf 'This member is not healthy: %s' "${HEALTH_REASON}" ;;
   esac
+}
+
+# Runs the checks that CHECK_TABLE selects for bundlegen-health.
+# Globals: sets CURRENT_CHECK.
+run_host_health_checks() {
+  local row handler FAILURE_VERDICT
+  local -a rows columns
+  # The checks must judge the files on this host, not those in a bundle, and no images are about to be imported.
+  local FILES_IN_PLACE=yes
+  local -a IMAGE_ARCHIVES=()
+  mapfile -t rows <<< "${CHECK_TABLE}"
+  for row in "${rows[@]}"; do
+    [[ -n ${row} && ${row} != *' - '* ]] || continue
+    read -r -a columns <<< "${row}"
+    CURRENT_CHECK=${columns[0]}
+    handler=${columns[1]}
+    FAILURE_VERDICT=failed
+    if [[ "${row} " == *' advisory '* ]]; then
+      FAILURE_VERDICT=warning
+    fi
+    "${handler}"
+  done
 }

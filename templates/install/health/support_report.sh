@@ -1,35 +1,7 @@
 # shellcheck shell=bash
 # The support report of `health --report`: one text file without secrets, to be carried out of an air gap.
 
-readonly SUPPORT_REPORT_TITLE='bundlegen support report'
 readonly REPORT_LOG_LINES=300 REPORT_RECEIPT_COUNT=10
-
-# Exits with a usage error unless REPORT_FILE can be created, or is an earlier report that may be replaced.
-require_usable_report_file() {
-  if [[ ! -d ${REPORT_FILE%/*}/ ]]; then
-    die_usage "--report: the directory ${REPORT_FILE%/*} does not exist"
-  fi
-  if ! can_write_support_report "${REPORT_FILE}"; then
-    die_usage "--report: ${REPORT_FILE} already exists and is not a support report; choose another file name"
-  fi
-}
-
-# Tests whether a path is unused or holds an earlier support report.
-# Arguments: the path.
-can_write_support_report() {
-  local file=$1
-  [[ ! -L ${file} ]] || return 1
-  [[ ! -e ${file} || (-f ${file} && $(head -c 100 -- "${file}" | tr -d '\0') == "${SUPPORT_REPORT_TITLE}"$'\n'*) ]]
-}
-
-# Writes the support report to REPORT_FILE. Exits with EXIT_FAILED if it cannot be written.
-save_support_report() {
-  if ! print_support_report 2>&1 | redact_support_report | write_support_report "${REPORT_FILE}"; then
-    fail "cannot write ${REPORT_FILE}" \
-      "Choose a file system that is writable and has free space: ${CONF[HEALTH_COMMAND]} --report /run/etcd-report.txt"
-  fi
-  log_info "Wrote ${REPORT_FILE}. It contains host names and addresses, but no private keys and no data from etcd."
-}
 
 # Prints the heading of a section of the report.
 # Arguments: the title.

@@ -3,31 +3,6 @@
 
 MEMBER_HAS_LEFT=no # Whether the local member has left the cluster, in which case a rollback must not start etcd.
 
-readonly CLUSTER_HEALTH_HINT="To find the cause, run this on another member: /usr/local/sbin/bundlegen-health --cluster"
-
-# Finds this host's member in the loaded member list: by the ID in its WAL or, if there is no WAL, by its peer URL.
-# Arguments: the variable that receives the member's ID.
-# Returns: 1 if the member is not listed.
-find_own_member_id() {
-  local own_id_var=$1
-  if read_local_wal_identity; then
-    [[ " ${MEMBER_IDS[*]} " == *" ${WAL_MEMBER_ID} "* ]] || return 1
-    printf -v "${own_id_var}" '%s' "${WAL_MEMBER_ID}"
-  else
-    find_member_id "${LOCAL_PEER_URL}" "${own_id_var}"
-  fi
-}
-
-# Tries to transfer leadership if the local member is the leader, so that writes need not wait for an election.
-# Arguments: the local member's ID; the address of the member that should become the leader.
-hand_over_leadership() {
-  local member_id=$1 successor_address=$2 successor_id
-  fetch_etcd_status "${CONF[ADDRESS]}" || return 0
-  [[ ${JSON_FIELDS[leader]-} == "${member_id}" ]] || return 0
-  find_member_id "$(peer_url "${successor_address}")" successor_id || return 0
-  transfer_leadership "${CONF[ADDRESS]}" "${member_id}" "${successor_id}" || true
-}
-
 # Removes this host's member from the cluster, unless the remaining members would have no quorum.
 # Succeeds if the member has already been removed.
 # Arguments: the variable that receives an error message; optionally, a journal directory to record the removal in.
@@ -119,18 +94,6 @@ remove_other_leaving_members() {
       log_info "  ${name} is no longer a member"
     done
   done
-}
-
-# Succeeds if this bundle removes members and has not done so in an earlier run.
-# A bundle removes them only once, because a later change may have added them again.
-has_members_to_remove() {
-  local journal_dir
-  [[ -n ${CONF[REMOVES]} ]] || return 1
-  while read -r journal_dir; do
-    if is_journal_of_this_bundle "${journal_dir}" && has_journal_entry "${journal_dir}" out; then
-      return 1
-    fi
-  done < <(list_generations)
 }
 
 # Removes the lost members that this host removes on their behalf (`build --by`), and records that in the journal.

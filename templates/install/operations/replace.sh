@@ -2,38 +2,6 @@
 # The replace operation. A member that has lost its WAL must never start again, so a new member takes its place.
 # A member that still has its data and only changes its address keeps its ID (the `move` task).
 
-# Prints the peer URL that this host's member had before this change.
-# Prefers the entry with this host's name in the loaded member list to the address in bundle.conf, because an earlier
-# `replace` may have been built but never run.
-get_previous_peer_url() {
-  local member_id url
-  for member_id in "${MEMBER_IDS[@]}"; do
-    url=${PEER_URL_BY_ID[${member_id}]}
-    if [[ ${MEMBER_NAME_BY_ID[${member_id}]-} == "${CONF[HOST]}" && ${url} != @("${LOCAL_PEER_URL}"|nowhere) ]]; then
-      printf '%s' "${url}"
-      return 0
-    fi
-  done
-  peer_url "$(member_address "${CONF[HOST]}" "${CONF[MEMBERS_BEFORE]}")"
-}
-
-# Finds the member that this change replaces in the loaded member list.
-# Arguments: the variable that receives the member's ID.
-# Returns: 1 if the member is no longer listed. An entry that an interrupted run of this bundle added does not count.
-find_lost_member() {
-  local id_var=$1 listed_id removed_id transaction_dir=${HOST_STATE_DIR}/transaction
-  if ! find_member_id "$(get_previous_peer_url)" listed_id && ! find_member_id "${LOCAL_PEER_URL}" listed_id; then
-    return 1
-  fi
-  if has_journal_entry "${transaction_dir}" joins; then
-    return 1
-  fi
-  if removed_id=$(read_journal_entry "${transaction_dir}" gone) && [[ ${removed_id} != "${listed_id}" ]]; then
-    return 1
-  fi
-  printf -v "${id_var}" '%s' "${listed_id}"
-}
-
 # Changes the task from `replace` to `configure` or `move` if this host has data that should be kept.
 # Detecting a move needs the bundle's keys, so this is called again after sealed keys are unlocked.
 # Globals: may set TASK.
@@ -72,43 +40,6 @@ has_member_moved() {
   ! has_journal_entry "${HOST_STATE_DIR}/transaction" gone
 }
 
-# Checks that all other members are healthy, and that the member to replace or move is not running anywhere else.
-check_replaceable() {
-  local previous_address is_responding=no hint KEY_SOURCE=bundle
-  if ! can_add_member; then
-    fail_check "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
-    return 0
-  fi
-  previous_address=$(address_of_url "$(get_previous_peer_url)")
-  if is_member_responding "${previous_address}"; then
-    is_responding=yes
-  fi
-  if [[ ${TASK} == move ]]; then
-    # The disk may be a copy. Two members with the same ID can lose writes that the cluster has acknowledged.
-    if [[ ${is_responding} == yes ]] && ! is_local_etcd_at "${previous_address}"; then
-      hint="To replace that member with this host, move ${CONF[DATA_DIR]}/member on this host elsewhere,"
-      hint+=" and run this on ${previous_address}: systemctl stop kubelet; pkill -x etcd"
-      fail_check \
-        "${CONF[HOST]} still responds at its previous address (${previous_address}), so the data here is a copy" \
-        "${hint}"
-    fi
-    pass_check_by_default replaceable "${CONF[HOST]} still has its data, so it keeps its member ID at the new address"
-  elif ! find_lost_member _; then
-    record_verdict replaceable ok "the lost member has already been removed from the cluster"
-  elif [[ ${is_responding} == yes ]]; then
-    fail_check "${CONF[HOST]} (${previous_address}) still responds, so it is not considered lost" \
-      "If its data is corrupt, stop it first by running this on its host: systemctl stop kubelet; pkill -x etcd"
-  fi
-  pass_check_by_default replaceable "${CONF[HOST]} is not responding, and all other members are healthy"
-}
-
-# Succeeds if etcd is running on this host and the host has the given address.
-# Arguments: the address.
-is_local_etcd_at() {
-  local address=$1
-  [[ -n $(list_etcd_pids) ]] && has_address "${address}"
-}
-
 # Stops the member that is being replaced and moves its remaining data aside.
 # Does nothing if an interrupted run has already changed the membership, because the data may be the new member's.
 retire_replaced_member_data() {
@@ -119,24 +50,6 @@ retire_replaced_member_data() {
   if is_live_system; then
     record_running_etcd
   fi
-}
-
-# Removes the Pod manifest to stop etcd, moves its data and WAL aside, and removes the member record. This makes room
-# for a different member's data.
-move_data_aside() {
-  local directory
-  # Without the manifest, kubelet cannot start etcd while the data is being moved.
-  if [[ -e ${ROOT}${POD_MANIFEST} ]]; then
-    remove_files "${POD_MANIFEST}"
-  fi
-  stop_etcd_or_fail
-  for directory in "${CONF[DATA_DIR]}/member" ${CONF[WAL_DIR]:+"${CONF[WAL_DIR]}"}; do
-    move_directory_aside "${directory}" noted
-  done
-  if [[ -e ${HOST_STATE_DIR}/member ]]; then
-    back_up_files "${CONF[STATE_DIR]}/member"
-  fi
-  remove_member_record
 }
 
 # Removes the member that is being replaced from the cluster, if it is still listed.

@@ -5,107 +5,6 @@
 # The restored revision is raised by this much so that watchers notice the restore (etcd.io, Disaster recovery).
 readonly REVISION_BUMP=1000000000
 
-SNAPSHOT_OPTION='' # The value of --snapshot.
-SNAPSHOT_FILE=''   # The snapshot that check_snapshot found.
-
-# Succeeds if `stop` has stopped etcd on this host and the restore has not been completed yet.
-is_stopped_for_restore() {
-  has_journal_entry "${HOST_STATE_DIR}/transaction" stopped
-}
-
-# Implements the `stop` verb: removes the Pod manifest and stops etcd in preparation for a restore.
-# The journal stays open and the restore continues it, so that one rollback undoes both.
-# Globals: sets TRANSACTION_STATE.
-do_stop() {
-  local rollback_command="${RUN} ${CONF[HOST]}.run -- rollback"
-  [[ ${CONF[OPERATION]} == restore ]] || die_usage "stop is only available in bundles built by \`bundlegen restore\`"
-  take_lock
-  finish_interrupted_run
-  if has_restored_data; then
-    refuse "this member has already been restored from the snapshot" \
-      "To return to the previous data, roll back every host. On this host, run: ${rollback_command}"
-  fi
-  if [[ -z $(list_etcd_pids) && ! -e ${POD_MANIFEST} ]]; then
-    log_info "etcd is not running on this host, and there is no Pod manifest that would start it."
-  else
-    # Do not stop a member that could not be restored afterward.
-    clear_verdicts
-    run_checks host-keys history unfinished binaries restorer images data-dir edits
-    print_check_problems
-    ((FAILED_CHECK_COUNT == 0)) || refuse "etcd was not stopped, because the restore would fail on this host"
-    log_info "Stopping ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
-    begin_transaction roll_back_failed_install
-    save_discarded_edits
-    if ! is_stopped_for_restore; then
-      journal_append stopped
-    fi
-    if [[ -e ${POD_MANIFEST} ]]; then
-      remove_files "${POD_MANIFEST}"
-    fi
-    # Disable the automatic rollback on exit. From here on, only the `rollback` verb starts the old member again.
-    TRANSACTION_STATE=none
-    stop_etcd_or_fail
-    write_receipt 0 stopped
-  fi
-  log_info "etcd has been stopped on this host. Its data has not been moved."
-  log_info "When all members are stopped, run each bundle again without \`stop\`. To cancel, run: ${rollback_command}"
-}
-
-# Stops the local etcd, and exits with EXIT_FAILED if it keeps running.
-stop_etcd_or_fail() {
-  stop_etcd || fail "etcd did not stop" "Stop it manually, then run this bundle again."
-}
-
-# Checks that ctr or podman is installed if this run needs to execute a binary from the etcd image.
-# A restore needs that, and so does the first start of a member.
-check_restorer() {
-  local tool
-  tool=$(get_image_tool)
-  if has_command "${tool}"; then
-    pass_check_by_default restorer "${tool} is installed"
-  elif [[ ${CONF[OPERATION]} != restore ]] && has_wal; then
-    pass_check_by_default restorer "${tool} is not needed, because this member is already initialized"
-  else
-    fail_check "${tool} is not installed, but it is needed to run the tools in the etcd image" "Install ${tool}."
-  fi
-}
-
-# Checks that the snapshot with the bundle's checksum is on this host. Must run after check_data_dir.
-# Without --snapshot, searches the bundle's directory, the working directory and the host's snapshot directories.
-# Globals: sets SNAPSHOT_FILE.
-check_snapshot() {
-  local candidate mismatches=''
-  local -a candidates=()
-  if has_restored_data || ((${#SET_ASIDE_DIRS[@]} > 0)); then
-    pass_check_by_default snapshot "this member has already been restored from the snapshot"
-    return 0
-  fi
-  if [[ -n ${SNAPSHOT_OPTION} ]]; then
-    candidates=("${SNAPSHOT_OPTION}")
-  else
-    if [[ -n ${BUNDLE_FILE} ]]; then
-      candidates=("${BUNDLE_FILE%/*}"/*.db)
-    fi
-    candidates+=("${CALLER_PWD%/}"/*.db "${HOST_STATE_DIR}"/snapshots/*.db)
-    if [[ -n ${CONF[BACKUP_DIR]} ]]; then
-      candidates+=("${CONF[BACKUP_DIR]}"/*.db)
-    fi
-  fi
-  for candidate in "${candidates[@]}"; do
-    [[ -f ${candidate} ]] || continue
-    sanitize_line "${candidate}"
-    if [[ $(sha256 "${candidate}") == "${CONF[SNAPSHOT_SHA256]}" ]]; then
-      SNAPSHOT_FILE=${candidate}
-      pass_check_by_default snapshot "${SANITIZED_LINE} is the snapshot that this bundle restores"
-      return 0
-    fi
-    mismatches+=" ${SANITIZED_LINE}"
-  done
-  mismatches=${mismatches:+; these files do not match:${mismatches}}
-  fail_check "cannot find the snapshot (SHA-256 ${CONF[SNAPSHOT_SHA256]})${mismatches}" \
-    "Put it next to the bundle with a name that ends in .db, or run: ${RUN} ${CONF[HOST]}.run -- --snapshot FILE"
-}
-
 # Restores WORK_DIR/snapshot.db into WORK_DIR/data, using etcdutl from the etcd image or, up to etcd 3.5, etcdctl.
 # Exits with EXIT_FAILED if the restore fails.
 # Arguments: the work directory.
@@ -186,4 +85,14 @@ restore_data() {
   create_data_dir
   place_restored_data "${work_dir}"
   log_info "  ${CONF[HOST]} was restored from the snapshot"
+}
+
+# Exits with EXIT_FAILED if a member of the old cluster is running. Repeats check_stopped just before the restore.
+require_old_cluster_stopped() {
+  local running_members
+  running_members=$(list_running_old_members)
+  if [[ -n ${running_members} ]]; then
+    fail "these members of the old cluster have started again:${running_members}" \
+      "$(print_stop_hints "${running_members}")"
+  fi
 }

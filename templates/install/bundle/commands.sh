@@ -1,0 +1,24 @@
+# shellcheck shell=bash
+# The commands through which the operator runs bundles and tools on this host.
+
+readonly APPLY_COMMAND_PATH=/usr/local/sbin/bundlegen-apply
+readonly ALLOWED_SIGNERS=/etc/bundlegen/allowed_signers
+
+RUN='sh' # The command that runs a bundle on this host, for use in hints: sh or bundlegen-apply.
+
+# Tests whether this bundle installs bundlegen-apply, which requires later bundles to be signed.
+demands_signature() {
+  [[ -n ${ENTRY_INDEX[${APPLY_COMMAND_PATH}]-} ]]
+}
+
+# Prints the command that runs a tool on this host. It has a full path, because sudo's PATH may lack /usr/local/sbin.
+# Before a bundle has installed the tool, the bundle itself provides it.
+# Arguments: `etcdctl` or `maintain`; the tool's arguments.
+print_tool_command() {
+  local tool=$1 command=/usr/local/sbin/bundlegen-$1
+  shift
+  if ! is_installed_copy && [[ ! -x ${command} ]]; then
+    command="${RUN} ${CONF[HOST]}.run -- ${tool}"
+  fi
+  printf '%s' "${command}${*:+ $*}"
+}

@@ -1,0 +1,74 @@
+# shellcheck shell=bash
+# The preflight and health checks of scheduled snapshots.
+
+readonly SNAPSHOT_TIMER=bundlegen-snapshot.timer
+
+# Prints the remedy for a backup directory whose file system, MISSING_MOUNT, is not mounted.
+print_missing_mount_hint() {
+  printf 'Remove it from /etc/fstab if it is no longer used, or mount it: mount %s' "${MISSING_MOUNT}"
+}
+
+# Checks that systemd accepts the backup schedule (preflight check "backup").
+check_backup() {
+  if [[ -z ${CONF[BACKUP_SCHEDULE]} ]]; then
+    pass_check_by_default backup "no scheduled snapshots are configured"
+    return 0
+  fi
+  if ! is_live_system; then
+    pass_check_by_default backup "the backup schedule is not checked with --root"
+    return 0
+  fi
+  if ! systemd-analyze calendar "${CONF[BACKUP_SCHEDULE]}" > /dev/null 2>&1; then
+    fail_check "backup.schedule is not a valid systemd calendar expression" \
+      "To see the error, run: systemd-analyze calendar '${CONF[BACKUP_SCHEDULE]}'"
+  fi
+  pass_check_by_default backup "scheduled snapshots are saved in ${CONF[BACKUP_DIR]} (keeping ${CONF[BACKUP_KEEP]})"
+}
+
+# Computes the number of seconds between the next two scheduled snapshots.
+# Arguments: the name of the variable that receives the result.
+# Returns: 1 if systemd-analyze cannot provide two times.
+get_backup_interval() {
+  local result_variable=$1 line first='' second='' pattern="^ *\\(in UTC\\): (.+)\$"
+  # systemd-analyze prints "(in UTC)" lines only if the local time zone is not UTC, so any other zone is selected.
+  while IFS= read -r line; do
+    if [[ ${line} =~ ${pattern} ]]; then
+      first=${second}
+      second=${BASH_REMATCH[1]}
+    fi
+  done < <(
+    LC_ALL=C TZ=Asia/Tokyo systemd-analyze calendar --iterations=2 "${CONF[BACKUP_SCHEDULE]}" 2> /dev/null || true
+  )
+  [[ -n ${first} ]] || return 1
+  first=$(date -d "${first}" +%s 2> /dev/null) || return 1
+  second=$(date -d "${second}" +%s 2> /dev/null) || return 1
+  parse_number first "${first}" || return 1
+  parse_number second "${second}" || return 1
+  ((second > first)) || return 1
+  printf -v "${result_variable}" '%d' "$((second - first))"
+}
+
+# Records the "backup" health verdict: a warning if the newest snapshot is missing or older than two intervals.
+report_backup_age() {
+  local newest interval now modified_at age
+  [[ -n ${CONF[BACKUP_SCHEDULE]} ]] || return 0
+  newest=$(list_scheduled_snapshots | tail -n 1)
+  get_epoch_seconds now
+  parse_number modified_at "$(stat -c %Y -- "${newest}" 2> /dev/null || true)" "${now}" || true
+  age=$((now - modified_at))
+  get_backup_interval interval || interval=86400
+  if has_missing_mount "${CONF[BACKUP_DIR]}"; then
+    record_verdict backup warning "${MISSING_MOUNT} is not mounted, so no snapshots are being taken" \
+      "$(print_missing_mount_hint)"
+  elif [[ -z ${newest} ]]; then
+    record_verdict backup warning "there is no snapshot in ${CONF[BACKUP_DIR]} yet" \
+      "Take one now: /usr/local/sbin/bundlegen-snapshot --scheduled"
+  elif ((age < 0)); then
+    record_verdict backup warning "${newest} is dated in the future; the clock was ahead when it was taken" \
+      "Take a new snapshot: /usr/local/sbin/bundlegen-snapshot --scheduled"
+  elif ((age > 2 * interval)); then
+    record_verdict backup warning "the newest snapshot is $((age / 3600)) h old" \
+      "Check the snapshot service: systemctl status bundlegen-snapshot"
+  fi
+  pass_check_by_default backup "the newest snapshot is $((age / 60)) min old: ${newest}"
+}

@@ -1,0 +1,39 @@
+# shellcheck shell=bash
+# The preflight check of a member that is replaced or moves to another address.
+
+# Checks that all other members are healthy, and that the member to replace or move is not running anywhere else.
+check_replaceable() {
+  local previous_address is_responding=no hint KEY_SOURCE=bundle
+  if ! can_add_member; then
+    fail_check "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
+    return 0
+  fi
+  previous_address=$(address_of_url "$(get_previous_peer_url)")
+  if is_member_responding "${previous_address}"; then
+    is_responding=yes
+  fi
+  if [[ ${TASK} == move ]]; then
+    # The disk may be a copy. Two members with the same ID can lose writes that the cluster has acknowledged.
+    if [[ ${is_responding} == yes ]] && ! is_local_etcd_at "${previous_address}"; then
+      hint="To replace that member with this host, move ${CONF[DATA_DIR]}/member on this host elsewhere,"
+      hint+=" and run this on ${previous_address}: systemctl stop kubelet; pkill -x etcd"
+      fail_check \
+        "${CONF[HOST]} still responds at its previous address (${previous_address}), so the data here is a copy" \
+        "${hint}"
+    fi
+    pass_check_by_default replaceable "${CONF[HOST]} still has its data, so it keeps its member ID at the new address"
+  elif ! find_lost_member _; then
+    record_verdict replaceable ok "the lost member has already been removed from the cluster"
+  elif [[ ${is_responding} == yes ]]; then
+    fail_check "${CONF[HOST]} (${previous_address}) still responds, so it is not considered lost" \
+      "If its data is corrupt, stop it first by running this on its host: systemctl stop kubelet; pkill -x etcd"
+  fi
+  pass_check_by_default replaceable "${CONF[HOST]} is not responding, and all other members are healthy"
+}
+
+# Succeeds if etcd is running on this host and the host has the given address.
+# Arguments: the address.
+is_local_etcd_at() {
+  local address=$1
+  [[ -n $(list_etcd_pids) ]] && has_address "${address}"
+}

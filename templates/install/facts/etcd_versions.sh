@@ -1,0 +1,42 @@
+# shellcheck shell=bash
+# The etcd versions of members and of images.
+
+ETCD_CLUSTER_VERSION='' # The cluster version, which etcd raises only after all members are upgraded.
+
+# Asks a member for its etcd version and for the cluster version.
+# Arguments: the member's address; the variable that receives the member's version.
+# Globals: sets ETCD_CLUSTER_VERSION.
+# Returns: 1 if the member does not report both versions.
+query_etcd_version() {
+  local address=$1 version_var=$2
+  etcd_request "${address}" GET /version || return 1
+  parse_json "${HTTP_BODY}" || return 1
+  [[ ${JSON_FIELDS[etcdserver]-} =~ ^${ETCD_VERSION_PATTERN}$ ]] || return 1
+  [[ ${JSON_FIELDS[etcdcluster]-} =~ ^${ETCD_VERSION_PATTERN}$ ]] || return 1
+  ETCD_CLUSTER_VERSION=${JSON_FIELDS[etcdcluster]}
+  printf -v "${version_var}" '%s' "${JSON_FIELDS[etcdserver]}"
+}
+
+# Prints the minor number of an etcd version: 5 for 3.5.15.
+# Arguments: a version that matches ETCD_VERSION_PATTERN.
+get_etcd_minor() {
+  local minor_and_patch=${1#3.}
+  printf '%s' "${minor_and_patch%%.*}"
+}
+
+# Prints the etcd version in an image tag: 3.5.15 for etcd:v3.5.15-0.
+# Arguments: an image reference, or only its tag.
+# Returns: 1 if the tag does not start with an etcd version.
+get_image_version() {
+  local tag=${1##*:}
+  [[ ${tag#v} =~ ^(${ETCD_VERSION_PATTERN}) ]] || return 1
+  printf '%s' "${BASH_REMATCH[1]}"
+}
+
+# Prints the etcd version in the image tag of the installed Pod manifest.
+# Returns: 1 if there is no manifest, or its tag contains no version.
+get_installed_etcd_version() {
+  local image
+  image=$(manifest_image "${POD_MANIFEST}" 2> /dev/null) || return 1
+  get_image_version "${image}"
+}

@@ -1,0 +1,168 @@
+# shellcheck shell=bash
+# Tracking of etcd restarts.
+#
+# Until kubelet stops the old etcd, that process keeps answering health checks as if nothing had changed. These
+# functions tell the old process from the new one, and detect a new one that keeps crashing. A process is identified as
+# POD/CONTAINER (see find_etcd_processes). The lists below begin and end with a space.
+
+EXPECTED_RESTART=no          # How etcd must restart: no, container (in the same Pod), or pod (in a new Pod).
+MUST_STOP_ETCD=no            # Whether etcd must be stopped, so that it restarts with a new CA, file or runtime.
+RUNTIME_CHANGES=no           # Whether kubelet switches to a different container runtime.
+ETCD_BEFORE=' '              # The etcd containers that were running before this install or rollback.
+ORIGINAL_ETCD_CONTAINERS=' ' # In a rollback, those that were running before the change that is rolled back.
+ETCD_LOG_FILES=()            # The etcd container logs seen so far. There is one per start.
+OLD_ETCD_LOG_COUNT=0         # How many of those logs existed when counting began.
+ETCD_EXIT_COUNT=0            # How many times etcd has exited since then.
+
+# Determines whether etcd must restart, by comparing the installed files with their backups in ORIGINAL_FILES.
+# Call load_rollback_state first.
+# Globals: EXPECTED_RESTART, MUST_STOP_ETCD, RUNTIME_CHANGES
+detect_expected_restart() {
+  local conf_file=${CONF[STATE_DIR]}/bundle/bundle.conf
+  local original_manifest=${ORIGINAL_FILES[${POD_MANIFEST}]-} original_ca=${ORIGINAL_FILES[${CA_FILE}]-}
+  EXPECTED_RESTART=no
+  MUST_STOP_ETCD=no
+  RUNTIME_CHANGES=no
+  if ! is_live_system || [[ ${original_manifest} == absent ]]; then
+    return 0
+  fi
+  # Before the first manifest is written, there is no etcd that new binaries could affect.
+  if has_managed_binaries && [[ -z ${original_manifest} && ! -e ${POD_MANIFEST} ]]; then
+    return 0
+  fi
+  if ! is_same_runtime "${ORIGINAL_FILES[${conf_file}]-}" "${conf_file}"; then
+    EXPECTED_RESTART=container
+    RUNTIME_CHANGES=yes
+  fi
+  if { [[ -f ${original_ca} ]] && ! is_same_ca "${original_ca}" "${CA_FILE}"; } || has_changed_etcd_file; then
+    EXPECTED_RESTART=container
+    MUST_STOP_ETCD=yes
+  fi
+  if [[ -f ${original_manifest} ]] && ! is_same_pod "${original_manifest}" "${POD_MANIFEST}"; then
+    # A new Pod rereads all files anyway, so no separate restart is needed.
+    EXPECTED_RESTART=pod
+    MUST_STOP_ETCD=no
+  fi
+}
+
+# Tests whether a file that EFFECTS marks as restarting etcd was added or differs from its backup in ORIGINAL_FILES.
+# The CA and the sources of the static Pod are left out, because detect_expected_restart compares them by meaning.
+# Removed files are left out, because the quorum check does not expect them to restart etcd.
+# Globals: RESTART_EFFECT
+has_changed_etcd_file() {
+  local path backup
+  for path in "${!ORIGINAL_FILES[@]}"; do
+    case ${path} in
+      "${CA_FILE}" | "${POD_MANIFEST}" | "${CONF[KUBEADM_CONFIG]}") continue ;;
+      *) ;;
+    esac
+    lookup_restart_effect "${path}"
+    [[ ${RESTART_EFFECT} == @(etcd|pod) && -f ${path} ]] || continue
+    backup=${ORIGINAL_FILES[${path}]}
+    if [[ ${backup} == absent || $(sha256 "${backup}") != "$(sha256 "${path}")" ]]; then
+      return 0
+    fi
+  done
+  return 1
+}
+
+# Determines whether a rollback restarts etcd, and records the running containers. Call load_rollback_state first.
+# Arguments: the directories of the journals to roll back, newest first.
+# Globals: ETCD_BEFORE, ORIGINAL_ETCD_CONTAINERS, ROLLBACK_HEALTH_ERROR, and those of detect_expected_restart
+prepare_rollback_wait() {
+  local oldest_journal=${!#}
+  ROLLBACK_HEALTH_ERROR=''
+  detect_expected_restart
+  find_etcd_processes
+  ETCD_BEFORE=" ${ETCD_CONTAINERS[*]} "
+  ORIGINAL_ETCD_CONTAINERS=' '
+  if [[ -f ${oldest_journal}/etcd ]]; then
+    read_text "${oldest_journal}/etcd" ORIGINAL_ETCD_CONTAINERS
+  fi
+}
+
+# Tests whether the given POD/CONTAINER runs the intended etcd, rather than an old one that is about to be replaced.
+is_expected_etcd_container() {
+  local container=$1 list_entry
+  case ${EXPECTED_RESTART} in
+    no) return 0 ;;
+    pod) list_entry=" ${container%/*}/" ;;
+    *) list_entry=" ${container} " ;;
+  esac
+  # kubelet derives the Pod's UID from its manifest, so a rollback brings back the original Pod.
+  [[ ${ORIGINAL_ETCD_CONTAINERS} == *"${list_entry}"* || ${ETCD_BEFORE} != *"${list_entry}"* ]]
+}
+
+# Tests whether the intended etcd is running and no old etcd is left that could answer in its place.
+is_expected_etcd_running() {
+  local container
+  find_etcd_processes
+  for container in "${ETCD_CONTAINERS[@]}"; do
+    is_expected_etcd_container "${container}" || return 1
+  done
+  ((${#ETCD_PIDS[@]} > 0))
+}
+
+# Makes count_etcd_exits ignore all etcd containers that have started so far.
+# Globals: ETCD_LOG_FILES, OLD_ETCD_LOG_COUNT, ETCD_EXIT_COUNT
+reset_etcd_exit_count() {
+  ETCD_LOG_FILES=()
+  OLD_ETCD_LOG_COUNT=0
+  count_etcd_exits
+  OLD_ETCD_LOG_COUNT=${#ETCD_LOG_FILES[@]}
+}
+
+# Counts how many times etcd has exited since reset_etcd_exit_count, using the number of container logs.
+# Globals: ETCD_EXIT_COUNT, ETCD_LOG_FILES
+count_etcd_exits() {
+  local log_file
+  for log_file in "${POD_LOGS}"/kube-system_etcd-*/etcd/*.log; do
+    # An empty log may belong to an etcd that is just starting.
+    if [[ -s ${log_file} && " ${ETCD_LOG_FILES[*]} " != *" ${log_file} "* ]]; then
+      ETCD_LOG_FILES+=("${log_file}")
+    fi
+  done
+  find_etcd_processes
+  ETCD_EXIT_COUNT=$((${#ETCD_LOG_FILES[@]} - OLD_ETCD_LOG_COUNT))
+  if ((${#ETCD_PIDS[@]} > 0)); then
+    ETCD_EXIT_COUNT=$((ETCD_EXIT_COUNT - 1))
+  fi
+}
+
+# Tests whether etcd or kubelet has failed in a way that waiting cannot fix.
+# Globals: HEALTH_REASON (the explanation, if so)
+has_fatal_etcd_error() {
+  local last_error='' replace_hint="replace the member: bundlegen replace cluster.yaml ${CONF[HOST]}"
+  count_etcd_exits
+  if ((ETCD_EXIT_COUNT > 0)); then
+    last_error=$(last_etcd_error "${ETCD_LOG_FILES[-1]}") || last_error='its log contains no error message'
+  fi
+  # These patterns are messages of etcd and openssl.
+  case "${HEALTH_REASON} ${last_error}" in
+    *'certificate has expired'*)
+      HEALTH_REASON="a certificate has expired (${HEALTH_REASON}); renew it: bundlegen renew cluster.yaml"
+      ;;
+    *'already been bootstrapped'*)
+      HEALTH_REASON="${CONF[HOST]} has already started in this cluster, but its data is missing; ${replace_hint}"
+      ;;
+    *'permanently removed'*)
+      HEALTH_REASON="${CONF[HOST]} was removed from the cluster; ${replace_hint}"
+      ;;
+    *'cluster ID mismatch'*)
+      HEALTH_REASON='the data on this host belongs to a different cluster (cluster ID mismatch)'
+      ;;
+    *'cannot fetch cluster info'*)
+      HEALTH_REASON="this member has no data; mount its data disk, or ${replace_hint}"
+      ;;
+    *)
+      # kubelet 1.22 starts a changed Pod while the old one still holds the ports, and retries a few seconds later.
+      if ((ETCD_EXIT_COUNT >= 2)) && [[ ${last_error} != *[Aa]'ddress already in use'* ]]; then
+        HEALTH_REASON="etcd keeps crashing: ${last_error}"
+      elif is_kubelet_crash_looping; then
+        HEALTH_REASON="kubelet keeps failing: $(kubelet_log 3)"
+      else
+        return 1
+      fi
+      ;;
+  esac
+}

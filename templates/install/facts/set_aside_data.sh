@@ -1,0 +1,169 @@
+# shellcheck shell=bash
+# Recognition and reuse of this member's data after an uninstall moved it aside, or when only the data is left on the
+# host. A member that restarted without its data would forget writes that it has acknowledged.
+
+SET_ASIDE_DIRS=()      # the directories to which this member's data was moved, without the --root prefix
+SET_ASIDE_MEMBER_ID='' # the member ID in that data
+
+# The ID of an initial member can be computed from the bundle, but the ID of a member that joined later cannot. An
+# uninstall therefore leaves this file in the data. It names the cluster token and the change that created the member.
+readonly ORIGIN_MARKER=bundlegen-birth
+
+LAST_UNINSTALLED_CHANGE='' # On a host that was uninstalled, the change that was installed last.
+
+# Tests whether one of the directories has an origin marker that names this bundle's cluster and change. If this change
+# was the last one to be uninstalled here, a marker for any change of the cluster is accepted.
+# Arguments: directories.
+has_matching_origin_marker() {
+  local dir marker
+  for dir in "$@"; do
+    [[ -f ${dir}/${ORIGIN_MARKER} ]] || continue
+    read_text "${dir}/${ORIGIN_MARKER}" marker
+    if [[ ${marker} == "${CONF[INITIAL_CLUSTER_TOKEN]} ${CONF[CHANGE]}"$'\n' ]]; then
+      return 0
+    fi
+    if [[ ${LAST_UNINSTALLED_CHANGE} == "${CONF[CHANGE]}" && ${marker} == "${CONF[INITIAL_CLUSTER_TOKEN]} "* ]]; then
+      return 0
+    fi
+  done
+  return 1
+}
+
+# Tests whether the last WAL that was read belongs to this bundle's member, judging by its IDs or by an origin marker.
+# Arguments: the directories in which to look for the marker.
+is_local_member_wal() {
+  local expected_id
+  if get_initial_member_id expected_id \
+    && [[ ${WAL_MEMBER_ID} == "${expected_id}" && $(printf '%x' "${WAL_CLUSTER_ID}") == "$(initial_cluster_id)" ]]; then
+    return 0
+  fi
+  has_matching_origin_marker "$@"
+}
+
+# Tests whether this bundle may reinstall a member on a host that has the member's data but no installation. Fails for
+# `create` and `restore` bundles, which handle that case in their normal steps.
+# Globals: may set LAST_UNINSTALLED_CHANGE and SET_ASIDE_DIRS.
+can_reinstate_member() {
+  [[ ${CONF[OPERATION]} != @(create|restore) && ${TASK} != leave && -z $(list_generations) ]] || return 1
+  # A manually installed member that still has its manifest is adopted instead.
+  if [[ ${TASK} == adopt && -e ${ROOT}${POD_MANIFEST} ]]; then
+    return 1
+  fi
+  # If this change removes a member, a receipt must show that the removal was completed.
+  if [[ -n ${CONF[REMOVES]} ]] && ! has_install_receipt_for_this_change; then
+    return 1
+  fi
+  find_last_uninstalled_change
+  if has_wal; then
+    is_own_wal || return 1
+  else
+    has_set_aside_data || return 1
+  fi
+  if [[ ${LAST_UNINSTALLED_CHANGE} == "${CONF[CHANGE]}" ]] \
+    || has_matching_origin_marker "${ROOT}${CONF[DATA_DIR]}/member" "${SET_ASIDE_DIRS[@]/#/"${ROOT}"}"; then
+    return 0
+  fi
+  # What remains is a replaced system disk: the data is in place, but nothing records which change ran here last.
+  if ! has_wal || [[ -n ${LAST_UNINSTALLED_CHANGE} ]]; then
+    return 1
+  fi
+  case ${TASK} in
+    configure | renew) return 0 ;;
+    upgrade) is_cluster_at_bundle_version ;;
+    *) return 1 ;;
+  esac
+}
+
+# Tests whether a receipt on this host shows that this bundle's change was installed.
+has_install_receipt_for_this_change() {
+  grep -q -s -z "\"change\": \"${CONF[CHANGE]}\".*\"outcome\": \"installed\"" -- "${HOST_STATE_DIR}"/receipts/*.json
+}
+
+# Tests whether the cluster already runs the minor version of this bundle's etcd, according to the first other member
+# that responds. Also succeeds if that cannot be determined, because etcd checks compatibility itself when it starts.
+is_cluster_at_bundle_version() {
+  local member version bundle_version KEY_SOURCE=bundle
+  bundle_version=$(get_image_version "${CONF[ETCD_IMAGE]}") || return 0
+  for member in "${OTHER_MEMBERS[@]}"; do
+    query_etcd_version "${member#*=}" version || continue
+    [[ $(get_etcd_minor "${bundle_version}") == "$(get_etcd_minor "${ETCD_CLUSTER_VERSION}")" ]]
+    return
+  done
+}
+
+# Searches the directories that were moved aside for data with which this member has served.
+# Globals: sets SET_ASIDE_DIRS and SET_ASIDE_MEMBER_ID.
+# Returns: 1 if there is none.
+find_set_aside_data() {
+  local data_dir=${ROOT}${CONF[DATA_DIR]} separate_wal_dir=${CONF[WAL_DIR]:+${ROOT}${CONF[WAL_DIR]}} dir wal_file
+  local -a wal_dirs member_dirs=() related_dirs
+  SET_ASIDE_DIRS=()
+  wal_dirs=("${data_dir}"/member.bundlegen-*/wal "${data_dir}".bundlegen-*/member{,.bundlegen-*}/wal)
+  if [[ -n ${separate_wal_dir} ]]; then
+    # A separate WAL directory was moved either on its own or together with the data directory that contains it.
+    wal_dirs=("${separate_wal_dir}".bundlegen-* "${data_dir}".bundlegen-*/"${separate_wal_dir#"${data_dir}"/}")
+    for dir in "${data_dir}"/member.bundlegen-* "${data_dir}".bundlegen-*/member; do
+      if [[ -d ${dir} ]]; then
+        member_dirs+=("${dir}")
+      fi
+    done
+  fi
+  for dir in "${wal_dirs[@]}"; do
+    [[ -d ${dir} ]] || continue
+    related_dirs=("${dir%/wal}" "${member_dirs[@]}")
+    wal_file=$(first_wal_file '' "${dir}") || continue
+    read_wal_identity "${wal_file}" || continue
+    is_local_member_wal "${related_dirs[@]}" || continue
+    # A member stores its client URLs as soon as it serves. Data without them contains no acknowledged write.
+    grep -r -q -a -F clientURLs -- "${related_dirs[@]}" 2> /dev/null || continue
+    SET_ASIDE_DIRS+=("${related_dirs[@]}")
+    SET_ASIDE_MEMBER_ID=${WAL_MEMBER_ID}
+  done
+  SET_ASIDE_DIRS=("${SET_ASIDE_DIRS[@]#"${ROOT}"}")
+  ((${#SET_ASIDE_DIRS[@]} > 0))
+}
+
+# Tests whether this member's data is absent from the data directory but exists in a directory that was moved aside.
+# Globals: sets SET_ASIDE_DIRS and SET_ASIDE_MEMBER_ID.
+has_set_aside_data() {
+  SET_ASIDE_DIRS=()
+  # Before a restore, the data directory still holds the old cluster's WAL, so only restored data counts as present.
+  if [[ ${CONF[OPERATION]} == restore ]]; then
+    if has_restored_data; then
+      return 1
+    fi
+  elif has_wal; then
+    return 1
+  fi
+  find_set_aside_data
+}
+
+# Tests whether the installer can move the set-aside data back by itself. An operator must do it if there are several
+# candidates, if the WAL has a separate directory, or if the data is on another file system.
+can_move_data_back() {
+  local target_dir=${ROOT}${CONF[DATA_DIR]}
+  if [[ ! -d ${target_dir} ]]; then
+    target_dir=${target_dir%/*}
+  fi
+  ((${#SET_ASIDE_DIRS[@]} == 1)) || return 1
+  [[ -z ${CONF[WAL_DIR]} && ${SET_ASIDE_DIRS[0]} =~ ^${PATH_SHAPE}$ ]] || return 1
+  [[ $(stat -c %d -- "${ROOT}${SET_ASIDE_DIRS[0]}") == "$(stat -L -c %d -- "${target_dir}")" ]]
+}
+
+# Finds the change that was last uninstalled from this host, by reading the receipts that `uninstall` leaves behind.
+# Globals: sets LAST_UNINSTALLED_CHANGE, to an empty string if there is no such change.
+find_last_uninstalled_change() {
+  local receipt text issued_at
+  LAST_UNINSTALLED_CHANGE=''
+  printf -v issued_at '%(%Y%m%dT%H%M%SZ)T' "${CONF[ISSUED_AT]}"
+  while IFS= read -r receipt; do
+    # A receipt that is older than this bundle may belong to a previous cluster with the same name.
+    [[ ${receipt##*/} == *-"${CONF[HOST]}"-* && ${receipt##*/} > ${issued_at} ]] || continue
+    read_text "${receipt}" text
+    if [[ ${text} == *'"outcome": "removed"'* && ${text} =~ \"change\":\ \"${CHANGE_SHAPE}\" ]]; then
+      LAST_UNINSTALLED_CHANGE=${BASH_REMATCH[1]}
+    elif [[ ${text} =~ \"undone\":\ \[\"${CHANGE_SHAPE}\" ]]; then
+      LAST_UNINSTALLED_CHANGE=${BASH_REMATCH[1]}
+    fi
+  done < <(list_receipts)
+}

@@ -1,0 +1,52 @@
+# shellcheck shell=bash
+# The preflight runner, which runs every check of the current task and reports all failures together.
+
+# Exits with a usage error unless a name given to --ignore is an existing check that may be ignored.
+# Arguments: the name of the check.
+require_ignorable_check() {
+  local name=$1 prefix=check
+  if [[ ${VERB} == hygiene ]]; then
+    prefix=hygiene
+  fi
+  if [[ ${name} == *_* ]] || ! declare -F "${prefix}_${name//-/_}" > /dev/null; then
+    die_usage "--ignore: unknown check \"${name}\"; the \`${VERB/#install/preflight}\` command lists all checks"
+  fi
+  if has_check_property "${name}" mandatory; then
+    die_usage "the ${name} check protects this host or its cluster and cannot be ignored"
+  fi
+}
+
+# Discards earlier verdicts, then runs the checks of the current task and records their verdicts without printing them.
+run_preflight() {
+  local name
+  clear_verdicts
+  for name in ${CHECKS[${TASK}]}; do
+    if ! is_live_system && ! has_check_property "${name}" tree; then
+      continue
+    fi
+    if has_check_property "${name}" keys && ! has_bundle_keys; then
+      record_verdict "${name}" ok "$(describe_unavailable_keys)"
+    elif has_check_property "${name}" binaries && has_unusable_binaries; then
+      record_verdict "${name}" ok "skipped: see the result of the binaries check"
+    else
+      run_checks "${name}"
+    fi
+  done
+}
+
+# Runs the preflight checks, prints their failures and warnings, and exits with EXIT_PREFLIGHT if any check fails.
+# If the checks pass while the keys are sealed, unlocks the keys and runs all checks again.
+require_preflight_pass() {
+  run_preflight
+  # A member that leaves the cluster uses the installed keys, so the bundle's keys can stay sealed.
+  if ((FAILED_CHECK_COUNT == 0)) && [[ ${TASK} != leave ]] && ! has_bundle_keys; then
+    unseal_keys
+    select_replace_task
+    run_preflight
+  fi
+  print_check_problems
+  if ((FAILED_CHECK_COUNT > 0)); then
+    refuse "the preflight failed" \
+      "Fix the errors above, then run the bundle again. \`--ignore NAME\` turns a failed check into a warning."
+  fi
+}

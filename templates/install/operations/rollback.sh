@@ -1,0 +1,159 @@
+# shellcheck shell=bash
+# The part of a rollback that members and control planes share, and the resumption of one that was interrupted.
+#
+# All lists of journal directories are ordered newest first.
+
+ROLLED_BACK_CHANGES=() # The changes that this run rolls back. The receipt lists them.
+ALL_JOURNALS=()        # The directories of all journals on this host.
+PENDING_JOURNALS=()    # The directories of the journals whose rollback was interrupted.
+PENDING_VERB=none      # The verb that was interrupted: rollback or uninstall.
+ROLLBACK_TARGET=''     # --to: the newest change to keep.
+ASSUME_YES=no          # --yes: do not ask for confirmation.
+
+# Asks on the terminal whether to continue, and exits with EXIT_USAGE unless the answer is "yes".
+ask_for_confirmation() {
+  local answer=''
+  printf 'Type yes to continue: ' > /dev/tty
+  IFS= read -r answer < /dev/tty || true
+  [[ ${answer} == yes ]] || die "${EXIT_USAGE}" "the ${VERB} was not confirmed; nothing was changed"
+}
+
+# Tests whether an earlier rollback or uninstall was interrupted.
+# Globals: ALL_JOURNALS, PENDING_JOURNALS, PENDING_VERB
+find_pending_rollback() {
+  local dir verb
+  local -a newer_dirs=()
+  PENDING_JOURNALS=()
+  PENDING_VERB=rollback
+  mapfile -t ALL_JOURNALS < <(list_undoable_journals)
+  for dir in "${ALL_JOURNALS[@]}"; do
+    newer_dirs+=("${dir}")
+    verb=$(read_journal_entry "${dir}" undo) || continue
+    # The oldest journal is marked first, and its mark also stands for all newer ones.
+    PENDING_JOURNALS=("${newer_dirs[@]}")
+    if [[ ${verb} == uninstall ]]; then
+      PENDING_VERB=uninstall
+    fi
+  done
+  if [[ ${PENDING_VERB} == uninstall ]]; then
+    PENDING_JOURNALS=("${ALL_JOURNALS[@]}")
+  fi
+  ((${#PENDING_JOURNALS[@]} > 0))
+}
+
+# Completes the interrupted rollback or uninstall that find_pending_rollback has found.
+# It continues with the original verb, because an uninstall keeps some members in the cluster that a rollback removes.
+# Globals: VERB
+finish_pending_rollback() {
+  local outcome=rolled-back
+  VERB=${PENDING_VERB}
+  log_info "An earlier ${VERB} was interrupted; finishing it first."
+  if [[ ${VERB} == uninstall ]]; then
+    outcome=uninstalled
+  elif has_left_cluster "${PENDING_JOURNALS[-1]}" && ! has_journal_entry "${PENDING_JOURNALS[-1]}" joins; then
+    # The member was being removed. The bundle that removes it writes the receipt when it continues.
+    outcome=''
+  fi
+  run_rollback "${outcome}" '' "${PENDING_JOURNALS[@]}"
+}
+
+# Rolls back journals, waits for etcd, and writes a receipt. Exits with EXIT_FAILED if the rollback is incomplete.
+# Arguments: the outcome for the receipt, or an empty string for no receipt; the message to print if there are no
+#   journals; the directories of the journals.
+# Globals: ROLLED_BACK_CHANGES, ROLLBACK_HEALTH_ERROR
+run_rollback() {
+  local outcome=$1 nothing_to_do_message=$2 exit_code=0
+  shift 2
+  if (($# == 0)); then
+    remove_empty_state
+    log_info "${nothing_to_do_message}"
+    return 0
+  fi
+  require_intact_journals "$@"
+  # When only repairs are rolled back, their change remains installed.
+  if [[ ${outcome} != repair-undone ]]; then
+    ROLLED_BACK_CHANGES=("${JOURNALED_CHANGES[@]}")
+  fi
+  record_checksums_before "${!ORIGINAL_FILES[@]}"
+  trap '' HUP INT TERM
+  mark_rollback_started "$@"
+  if ! roll_back_and_discard_journals "$@"; then
+    # The verb is "install" when the bundle removes this host's member, which uninstalls it.
+    write_receipt "${EXIT_FAILED}" "${VERB/#install/uninstall}-incomplete"
+    fail "the rollback is incomplete" "Fix the errors above, then run this command again."
+  fi
+  wait_for_etcd_after_rollback
+  if [[ -n ${ROLLBACK_HEALTH_ERROR} ]]; then
+    exit_code=${EXIT_UNHEALTHY}
+  fi
+  if [[ -n ${outcome} ]]; then
+    write_receipt "${exit_code}" "${outcome}"
+  fi
+  remove_empty_state
+  if ((exit_code == 0)); then
+    log_info "Done: this host is as it was before."
+  fi
+  report_kept_host_keys
+}
+
+# Saves manually edited files, then adds an "undo" entry to the given journals, oldest first. Exits on failure.
+# If this run is interrupted, the entry makes the next run finish the rollback first.
+mark_rollback_started() {
+  local dir entry=undo
+  local -a unmarked_dirs=()
+  for dir in "$@"; do
+    if ! has_journal_entry "${dir}" undo; then
+      unmarked_dirs=("${dir}" "${unmarked_dirs[@]}")
+    fi
+  done
+  # The files of an interrupted install cannot be told apart from manual edits.
+  if ((${#unmarked_dirs[@]} > 0)) && ! has_interrupted_transaction; then
+    save_edited_files
+  fi
+  if [[ ${VERB} == uninstall ]]; then
+    entry='undo uninstall'
+  fi
+  for dir in "${unmarked_dirs[@]}"; do
+    if ! truncate_torn_journal_line "${dir}" || ! write_journal "${dir}" "${entry}"; then
+      exit "${EXIT_FAILED}"
+    fi
+  done
+}
+
+# Saves a copy of each manually edited file that the rollback will replace or delete. Exits on failure.
+save_edited_files() {
+  local path
+  for path in "${!ORIGINAL_FILES[@]}"; do
+    [[ -f ${ROOT}${path} && ! -L ${ROOT}${path} && ${path} != "${CONF[STATE_DIR]}"/* ]] || continue
+    if is_managed_file "${path}" || is_same_file "${ROOT}${path}" "${ORIGINAL_FILES[${path}]}"; then
+      continue
+    fi
+    if [[ ${path} == "${POD_MANIFEST}" ]] && is_managed_manifest; then
+      continue
+    fi
+    save_edited_copy "${ROOT}${path}" "${path}" || exit "${EXIT_FAILED}"
+  done
+}
+
+# Rolls back the journals in the given directories, and deletes them if that succeeds.
+# Returns: 1 if a step fails.
+roll_back_and_discard_journals() {
+  local dir fields
+  local -a remaining_dirs=()
+  for dir in "$@"; do
+    remaining_dirs+=("${dir}")
+    # An earlier run rolled back all journals up to this one, and was killed while it was deleting them.
+    if fields=$(read_journal_entry "${dir}" undone) && [[ -z ${fields} ]]; then
+      discard_journals "${remaining_dirs[@]}" || return 1
+      remaining_dirs=()
+    fi
+  done
+  ((${#remaining_dirs[@]} > 0)) || return 0
+  roll_back_journals "${remaining_dirs[@]}" || return 1
+  # Journals are deleted one at a time. Rolling back an older one again without the newer ones could restore the wrong
+  # state, so the oldest is marked as done first.
+  if ((${#remaining_dirs[@]} > 1)); then
+    write_journal "${remaining_dirs[-1]}" undone || return 1
+  fi
+  discard_journals "${remaining_dirs[@]}"
+}

@@ -1,0 +1,151 @@
+# shellcheck shell=bash
+# Safety checks before a rollback or an uninstall.
+#
+# The previous etcd must be able to run, and the cluster must keep its quorum while this member restarts.
+
+NO_ETCD=no # --no-etcd: do not bring back an etcd that ran here before bundlegen.
+
+# Exits if rolling back would leave this member unable to run or cost the cluster its quorum.
+# Takes the restart lock if etcd has to restart.
+# Arguments: the directories of the journals to roll back, newest first.
+require_safe_rollback() {
+  local problem peer_certificate=${CONF[PKI_DIR]}/etcd/peer.crt previous_certificate
+  (($# > 0)) || return 0
+  load_rollback_state "$@"
+  if [[ ${ORIGINAL_FILES[${POD_MANIFEST}]-} == absent ]]; then
+    warn_if_quorum_will_be_lost "$@"
+    return 0
+  fi
+  require_same_data_after_rollback
+  if problem=$(explain_rollback_version_conflict "$@"); then
+    refuse "${problem}" "$(print_steps_to_restore_previous_version)"
+  fi
+  if problem=$(explain_rollback_trust_failure "$@"); then
+    refuse "${problem}" "First roll back the later changes on the other hosts."
+  fi
+  prepare_rollback_wait "$@"
+  if [[ ${EXPECTED_RESTART} != no && -n $(list_etcd_pids) ]]; then
+    require_previous_etcd_image
+    if needs_rollback_quorum_check; then
+      lock_and_check_quorum || refuse "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
+    fi
+  elif [[ ${UNITS_TOUCHED} == yes && -n $(list_etcd_pids) ]] && is_kubelet_upgrade_pending; then
+    lock_and_check_quorum || refuse "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
+  fi
+  previous_certificate=${ORIGINAL_FILES[${peer_certificate}]-}
+  if [[ -f ${previous_certificate} ]] \
+    && ! openssl x509 -noout -checkend 0 -in "${previous_certificate}" > /dev/null 2>&1; then
+    warn "the previous certificates have expired, so this member will be unreachable after the rollback"
+  fi
+}
+
+# Exits if the container runtime no longer has the image of the previous etcd Pod, as after a post-upgrade cleanup.
+# The check is skipped if the rollback switches to another runtime. Call prepare_rollback_wait first.
+require_previous_etcd_image() {
+  local image status=0
+  [[ ${EXPECTED_RESTART} == pod && ${RUNTIME_CHANGES} != yes ]] || return 0
+  image=$(manifest_image "${ORIGINAL_FILES[${POD_MANIFEST}]}")
+  [[ -n ${image} ]] || return 0
+  has_runtime_image "${image}" || status=$?
+  if ((status == 1)); then
+    refuse "the previous etcd image, ${image}, is no longer in the container runtime" "Import it: $(import_command)"
+  fi
+}
+
+# Tests whether a rollback of the loaded journals must preserve the quorum.
+# It cannot after an immediate CA rotation, since members with different CAs reject each other, or after a restore,
+# since the rollback shuts the restored cluster down.
+needs_rollback_quorum_check() {
+  [[ ${CONF[CA_ROUND]} != now && " ${JOURNALED_CHANGES[*]} " != *'-restore '* ]]
+}
+
+# Warns if stopping this member for good leaves the cluster without a quorum. On a terminal, an uninstall also asks
+# for confirmation unless --yes was given. This is not an error, because it is also how a whole cluster is shut down.
+# Arguments: the directories of the journals to roll back, newest first.
+warn_if_quorum_will_be_lost() {
+  # A member that joined later is removed from the member list first, which lowers the quorum.
+  if ! is_live_system || [[ -z $(list_etcd_pids) ]] || find_join_journal "$@" > /dev/null; then
+    return 0
+  fi
+  assess_quorum
+  if [[ ${QUORUM_STATE} == lost || (${QUORUM_STATE} == small && ${#VOTERS[@]} == 2) ]]; then
+    warn "without this member, the cluster has no quorum and cannot accept writes" \
+      "To bring this member back, run its bundle again: ${RUN} ${CONF[HOST]}.run"
+    if [[ ${VERB} == uninstall && -t 0 && ${ASSUME_YES} == no ]]; then
+      ask_for_confirmation
+    fi
+  fi
+}
+
+# Exits if an uninstall would be unsafe, in particular if an adopted etcd would start again with outdated data.
+# With --no-etcd, journals instead that no etcd is to run here.
+# Arguments: the directories of all journals, newest first.
+require_safe_uninstall() {
+  local oldest_journal reason
+  (($# > 0)) || return 0
+  oldest_journal=${!#}
+  require_intact_journals "$@"
+  if [[ ${ORIGINAL_FILES[${POD_MANIFEST}]-} != absent ]]; then
+    if [[ ${NO_ETCD} == yes ]]; then
+      warn_if_quorum_will_be_lost "$@"
+      # A run that resumes this uninstall must see the decision. The oldest journal is the last to be discarded.
+      if ! record_data_origin "${oldest_journal}" || ! write_journal "${oldest_journal}" left; then
+        exit "${EXIT_FAILED}"
+      fi
+      return 0
+    fi
+    if reason=$(describe_stale_data); then
+      refuse "the etcd that ran here before bundlegen would start with outdated data: ${reason}" \
+        "To uninstall without starting that etcd, run: ${INSTALLED_COMMAND} uninstall --no-etcd" \
+        "To return to that data instead, first roll back the restore on all hosts."
+    fi
+  fi
+  require_safe_rollback "$@"
+}
+
+# Prints why this host's original etcd data is outdated: the cluster has been restored or re-created since.
+# Call load_rollback_state first.
+# Returns: 1 if there is no sign of that.
+describe_stale_data() {
+  local member cluster_id local_cluster_id
+  if [[ " ${JOURNALED_CHANGES[*]} " =~ \ ([0-9]+-restore)\  ]]; then
+    printf 'the cluster was restored from a snapshot in %s' "${BASH_REMATCH[1]}"
+    return 0
+  fi
+  if ! is_live_system || ! read_local_wal_identity; then
+    return 1
+  fi
+  printf -v local_cluster_id '%x' "${WAL_CLUSTER_ID}"
+  for member in "${OTHER_MEMBERS[@]}"; do
+    cluster_id=$(get_cluster_id_at "${member#*=}")
+    if [[ -n ${cluster_id} && ${cluster_id} != unknown && ${cluster_id} != "${local_cluster_id}" ]]; then
+      printf '%s now belongs to a different cluster' "${member%%=*}"
+      return 0
+    fi
+  done
+  return 1
+}
+
+# Exits with EXIT_WRONG_HOST unless this bundle may roll back or uninstall the installation on this host.
+# It may if it is for the installed member, or if it has changed this host before. The address is not compared, because
+# the host may have lost it.
+require_matching_installation() {
+  local journal_dir
+  local -a journal_dirs
+  if [[ ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
+    return 0
+  fi
+  if is_same_member_installed && is_same_cluster_lineage; then
+    return 0
+  fi
+  mapfile -t journal_dirs < <(list_undoable_journals)
+  for journal_dir in "${journal_dirs[@]}"; do
+    if is_journal_of_this_bundle "${journal_dir}"; then
+      return 0
+    fi
+  done
+  die "${EXIT_WRONG_HOST}" \
+    "this bundle was built for a different member (${CONF[HOST]}), or it predates a restore of the cluster" \
+    "Nothing was changed. Run this bundle on the host that it was built for." \
+    "To undo the installation on this host, run: ${INSTALLED_COMMAND} ${VERB}"
+}

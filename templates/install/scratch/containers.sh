@@ -1,0 +1,17 @@
+# shellcheck shell=bash
+# Temporary containers.
+
+# Stops and deletes the named container. Errors are ignored.
+remove_container() {
+  local name=$1
+  if is_runtime crio; then
+    # `rm` alone would allow ten seconds for a graceful stop, and it has no --time option before podman 4.0.
+    timeout 30 podman kill "${name}" > /dev/null 2>&1 || true
+    timeout 30 podman rm --force "${name}" > /dev/null 2>&1 || true
+  else
+    kube_ctr tasks delete --force "${name}" > /dev/null 2>&1 || true
+    kube_ctr containers delete "${name}" > /dev/null 2>&1 || true
+    # A run that was killed before the container was created leaves only its file system snapshot.
+    kube_ctr snapshots remove "${name}" > /dev/null 2>&1 || true
+  fi
+}

@@ -1,0 +1,43 @@
+# shellcheck shell=bash
+# The steps that move a member's data aside and back.
+
+# Writes the origin marker into the data directory, provided that the data belongs to the recorded member.
+# Arguments: the journal directory of the change that created the member.
+# Globals: sets the variables that read_journal_header sets.
+record_data_origin() {
+  local journal_dir=$1
+  [[ -d ${ROOT}${CONF[DATA_DIR]}/member && -f ${HOST_STATE_DIR}/member ]] || return 0
+  [[ -z $(describe_data_loss || true) ]] || return 0
+  read_journal_header "${journal_dir}"
+  write_origin_marker "${CONF[INITIAL_CLUSTER_TOKEN]} ${CHANGE}"
+}
+
+# Removes the Pod manifest to stop etcd, moves its data and WAL aside, and removes the member record. This makes room
+# for a different member's data.
+move_data_aside() {
+  local directory
+  # Without the manifest, kubelet cannot start etcd while the data is being moved.
+  if [[ -e ${ROOT}${POD_MANIFEST} ]]; then
+    remove_files "${POD_MANIFEST}"
+  fi
+  stop_etcd_or_fail
+  for directory in "${CONF[DATA_DIR]}/member" ${CONF[WAL_DIR]:+"${CONF[WAL_DIR]}"}; do
+    move_directory_aside "${directory}" noted
+  done
+  if [[ -e ${HOST_STATE_DIR}/member ]]; then
+    back_up_files "${CONF[STATE_DIR]}/member"
+  fi
+  remove_member_record
+}
+
+# Moves the set-aside data, if any was found, back into the data directory and records the move in the journal.
+move_data_back() {
+  local source_dir=${SET_ASIDE_DIRS[0]-} target_dir=${CONF[DATA_DIR]}/member
+  [[ -n ${source_dir} ]] || return 0
+  # An etcd that refused to start leaves a `member` directory without a WAL.
+  move_directory_aside "${target_dir}"
+  journal_append aside "${source_dir}" "${target_dir}"
+  move_data "${source_dir}" "${target_dir}"
+  remove_empty_dir "${source_dir%/*}"
+  log_effect "moved this member's previous data from ${source_dir} back to ${target_dir}"
+}

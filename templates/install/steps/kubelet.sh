@@ -1,0 +1,284 @@
+# shellcheck shell=bash
+# Starting and stopping kubelet and the etcd that it runs. These steps are skipped with --root.
+
+KUBELET_RESTART_BASELINE=0 # systemd's restart count for kubelet when this run last started it.
+HAS_RESTARTED_KUBELET=no   # Whether this run has restarted kubelet.
+HAS_RELOADED_UNITS=no      # Whether start_containerd has made systemd load the units that this run installed.
+
+# Reloads systemd unless start_containerd has done so, checks that kubelet will use the bundle's configuration, and
+# starts the snapshot timer. Exits if the reload or the check fails.
+reload_units() {
+  is_live_system || return 0
+  journal_append units
+  if [[ ${HAS_RELOADED_UNITS} == no ]]; then
+    reload_systemd || fail "systemctl daemon-reload failed" "See the messages above."
+  fi
+  if ! is_kubelet_using_bundle_config; then
+    fail "kubelet would not start with the bundle's configuration; its command is $(kubelet_unit_property ExecStart)" \
+      "A drop-in that sorts after ${CONF[KUBELET_DROPIN]##*/} overrides ExecStart. To find it: systemctl cat kubelet"
+  fi
+  start_snapshot_timer "${CONF[BACKUP_SCHEDULE]}"
+}
+
+# Reloads systemd if this run changed a bundlegen unit, and starts the snapshot timer. kubelet is not affected.
+reload_bundlegen_units() {
+  is_live_system || return 0
+  if [[ " ${!JOURNALED_ITEMS[*]} " == *' /etc/systemd/system/bundlegen-'* ]]; then
+    reload_systemd || warn "systemctl daemon-reload failed"
+  fi
+  start_snapshot_timer "${CONF[BACKUP_SCHEDULE]}"
+}
+
+# Enables and restarts the snapshot timer, unless the given backup schedule is empty. A failure only prints a warning.
+start_snapshot_timer() {
+  local schedule=$1
+  if ! is_live_system || [[ -z ${schedule} ]]; then
+    return 0
+  fi
+  if ! control_unit "${SNAPSHOT_TIMER}" enable --now || ! control_unit "${SNAPSHOT_TIMER}" restart; then
+    warn "cannot start ${SNAPSHOT_TIMER}, so no scheduled snapshots will be taken" \
+      "Check the timer: systemctl status ${SNAPSHOT_TIMER}"
+  fi
+}
+
+# Enables kubelet and makes sure that it runs with the installed files. Exits on failure.
+# A running kubelet is restarted only if its configuration changed, or to start a changed etcd Pod without delay.
+# Globals: HAS_RESTARTED_KUBELET, KUBELET_RESTART_BASELINE, and those of detect_expected_restart
+start_kubelet() {
+  local needs_restart=no kubelet_minor=0
+  is_live_system || return 0
+  enable_kubelet
+  load_rollback_state "${JOURNAL_DIR}"
+  detect_expected_restart
+  if [[ ${RUNTIME_CHANGES} == yes ]]; then
+    stop_kubelet_and_etcd \
+      || fail "etcd did not stop in the previous container runtime" "Stop the etcd process manually."
+  elif [[ ${EXPECTED_RESTART} == pod ]]; then
+    wait_for_old_pod_exit
+    # After 1.22, kubelet waits 10 to 15 seconds before it starts the new Pod, unless it is restarted
+    # (pkg/kubelet/pod_workers.go, backOffPeriod).
+    if get_kubelet_minor_version kubelet_minor && ((kubelet_minor > 22)); then
+      needs_restart=yes
+    fi
+  fi
+  if [[ ${HAS_RESTARTED_KUBELET} == no ]] && has_journaled_kubelet_file; then
+    needs_restart=yes
+  fi
+  if [[ ${needs_restart} == yes && ${EXPECTED_RESTART} == no ]] && is_kubelet_upgrade_pending; then
+    restart_kubelet
+    wait_for_upgraded_kubelet
+  elif [[ ${needs_restart} == yes ]] || ! is_kubelet_active; then
+    restart_kubelet
+  fi
+}
+
+# Starts kubelet ahead of its Pod manifest, because kubelet takes about a second to start. Does nothing if the host
+# already has a manifest, a member record or a running etcd. Exits on failure.
+# Globals: those of restart_kubelet
+start_idle_kubelet() {
+  if [[ -e ${POD_MANIFEST} || -e ${HOST_STATE_DIR}/member || -n ${ETCD_BEFORE// /} ]]; then
+    return 0
+  fi
+  enable_kubelet
+  if has_journaled_kubelet_file || ! is_kubelet_active; then
+    restart_kubelet
+  fi
+}
+
+# Waits up to about 20 seconds to see whether a kubelet of another version stops the running etcd container.
+# Otherwise, the old container would pass the health check, and the restart lock would be released too early.
+wait_for_upgraded_kubelet() {
+  local running_pids polls_left=40
+  running_pids=$(list_etcd_pids)
+  [[ -n ${running_pids} ]] || return 0
+  log_info "  kubelet was upgraded since it last started; waiting to see whether it restarts etcd"
+  while [[ $(list_etcd_pids) == "${running_pids}" ]] && ((polls_left-- > 0)); do
+    sleep 0.5
+  done
+}
+
+# Tests whether the open transaction has touched kubelet itself, or a file that EFFECTS marks as restarting it.
+# Globals: RESTART_EFFECT
+has_journaled_kubelet_file() {
+  local item
+  if has_journaled_kubelet_binary; then
+    return 0
+  fi
+  for item in "${!JOURNALED_ITEMS[@]}"; do
+    lookup_restart_effect "${item}"
+    if [[ ${RESTART_EFFECT} == kubelet ]] && is_journaled "${item}"; then
+      return 0
+    fi
+  done
+  return 1
+}
+
+# Enables kubelet at boot, unless it is already enabled. Exits on failure.
+enable_kubelet() {
+  if is_kubelet_enabled_at_boot; then
+    return 0
+  fi
+  if ! control_unit kubelet.service enable || ! is_kubelet_enabled_at_boot; then
+    fail "cannot enable kubelet: the unit is $(kubelet_state enabled)" "${ENABLE_KUBELET_HINT}"
+  fi
+}
+
+# Restarts kubelet. Exits on failure.
+# Globals: HAS_RESTARTED_KUBELET, KUBELET_RESTART_BASELINE
+restart_kubelet() {
+  local -a options=()
+  # kubelet is ordered after the first-boot unit, so the two would otherwise wait for each other.
+  if [[ $(systemctl is-active "${FIRSTBOOT_UNIT##*/}" 2> /dev/null) == activating ]]; then
+    options+=(--job-mode=ignore-dependencies)
+  fi
+  if ! control_unit kubelet.service "${options[@]}" restart; then
+    fail "kubelet did not start" "Last lines of the kubelet log:" "$(kubelet_log 5)"
+  fi
+  get_kubelet_restart_count KUBELET_RESTART_BASELINE || true
+  HAS_RESTARTED_KUBELET=yes
+}
+
+# Waits up to about 60 seconds for the processes of the replaced etcd Pod to exit.
+# A restarted kubelet does not know about the old Pod and would start the new one next to it.
+wait_for_old_pod_exit() {
+  local container index cgroup_name polls_left=600
+  find_etcd_processes
+  for container in ${ETCD_BEFORE}; do
+    # Skip an etcd outside a Pod, and one that keeps running because a rollback finished before kubelet saw a change.
+    if [[ ${container} == /* ]] || is_expected_etcd_container "${container}"; then
+      continue
+    fi
+    cgroup_name=${container%/*}
+    # If kubelet is not running, nothing else stops the Pod. Stop etcd directly, and wait only for its container.
+    if ! is_kubelet_active; then
+      cgroup_name=${container#*/}
+      for index in "${!ETCD_PIDS[@]}"; do
+        if [[ ${ETCD_CONTAINERS[index]-} == "${container}" ]]; then
+          terminate_etcd_process "${ETCD_PIDS[index]}"
+        fi
+      done
+    fi
+    while grep -qsF -- "${cgroup_name}" /proc/[0-9]*/cgroup && ((polls_left-- > 0)); do
+      sleep 0.1
+    done
+  done
+}
+
+# Returns kubelet.service to its journaled state during a rollback. Errors are printed, and the rollback continues.
+# Arguments: the previous output of `systemctl is-enabled` ("none" if unknown); that of `systemctl is-active`.
+# Globals: EXPECTED_RESTART, KUBELET_RESTART_BASELINE
+restore_kubelet_state() {
+  local enabled_state=$1 active_state=$2 was_running=no
+  if ! is_live_system || [[ ${enabled_state} == @(none|not-found) ]] || is_runtime_removed_by_rollback; then
+    return 0
+  fi
+  # A kubelet without a configuration restarts continuously, which systemd reports as "activating".
+  if [[ ${active_state} == @(active|activating|reloading) ]]; then
+    was_running=yes
+  fi
+  reload_systemd || log_error "systemctl daemon-reload failed" "Run it manually: systemctl daemon-reload"
+  if [[ ${enabled_state} == disabled && $(kubelet_state enabled) == enabled ]]; then
+    control_unit kubelet.service disable || log_error "cannot disable kubelet" "Run: systemctl disable kubelet"
+  fi
+  if [[ ${was_running} == yes && ${EXPECTED_RESTART} == pod && ${RUNTIME_CHANGES} == no ]]; then
+    wait_for_old_pod_exit
+  fi
+  # Stop kubelet synchronously, so that a run that follows immediately finds its ports free.
+  control_unit kubelet.service stop || log_error "cannot stop kubelet" "Run: systemctl stop kubelet"
+  if [[ ${was_running} == no ]]; then
+    control_unit kubelet.service reset-failed || true
+    # Without kubelet, no etcd will start.
+    EXPECTED_RESTART=no
+    return 0
+  fi
+  if [[ ${RUNTIME_CHANGES} == yes ]] && ! is_expected_etcd_running; then
+    stop_kubelet_and_etcd \
+      || log_error "etcd did not stop in the container runtime that is being replaced" "Stop the etcd process manually."
+  fi
+  # The start below does not block, and systemd keeps reporting the old restart count until kubelet has started.
+  get_kubelet_restart_count KUBELET_RESTART_BASELINE || true
+  control_unit kubelet.service start --no-block || log_error "cannot start kubelet" "Run: systemctl start kubelet"
+}
+
+# Waits until this member's etcd process is running, or until it has stopped.
+# Arguments: running or stopped; the timeout in seconds.
+# Returns: 1 on timeout.
+wait_for_etcd_process() {
+  local wanted_state=$1 polls_left=$(($2 * 5)) state
+  while true; do
+    state=running
+    if [[ -z $(list_etcd_pids) ]]; then
+      state=stopped
+    fi
+    if [[ ${state} == "${wanted_state}" ]]; then
+      return 0
+    fi
+    ((polls_left-- > 0)) || return 1
+    sleep 0.2
+  done
+}
+
+readonly POD_START_WINDOW_SECONDS=60 # kubelet starts a new Pod within this time, or not at all.
+
+# Tests whether kubelet still starts etcd from a recently written manifest that was just removed. Waits up to 10 s.
+# Arguments: the manifest's modification time in seconds since 1970, or an empty string if there was no manifest.
+is_etcd_still_starting() {
+  local manifest_mtime=$1 now written_at
+  get_epoch_seconds now
+  parse_number written_at "${manifest_mtime}" || return 1
+  ((now - written_at < POD_START_WINDOW_SECONDS)) || return 1
+  is_kubelet_active && wait_for_etcd_process running 10
+}
+
+# Waits for etcd to stop after its manifest was removed. If kubelet does not stop it, stops kubelet and etcd directly.
+# Arguments: optionally the modification time of the removed manifest, in seconds since 1970.
+# Globals: UNITS_TOUCHED
+# Returns: 1 if etcd is still running. The caller must not move its data in that case.
+stop_etcd() {
+  local manifest_mtime=${1-}
+  is_live_system || return 0
+  if [[ -z $(list_etcd_pids) ]] && ! is_etcd_still_starting "${manifest_mtime}"; then
+    return 0
+  fi
+  log_info "  waiting for etcd to stop"
+  if is_kubelet_active && wait_for_etcd_process stopped 90; then
+    return 0
+  fi
+  # Record that kubelet is being stopped, so that a rollback starts it again.
+  UNITS_TOUCHED=yes
+  if has_interrupted_transaction; then
+    write_journal "${HOST_STATE_DIR}/transaction" units || true
+  fi
+  stop_kubelet_and_etcd
+}
+
+# Stops kubelet, sends SIGTERM to etcd, and waits for etcd to exit.
+# Returns: 1 if etcd is still running after 30 seconds.
+stop_kubelet_and_etcd() {
+  local pid
+  control_unit kubelet.service stop || true
+  for pid in $(list_etcd_pids); do
+    terminate_etcd_process "${pid}"
+  done
+  wait_for_etcd_process stopped 30
+}
+
+# Terminates etcd if its CA or another file that it reads at startup has changed. kubelet restarts it immediately.
+# During a rollback, an etcd that has run since before the change already has the right files and is left running.
+# Globals: ETCD_BEFORE
+restart_etcd_if_needed() {
+  local index
+  [[ ${MUST_STOP_ETCD} == yes ]] || return 0
+  find_etcd_processes
+  ETCD_BEFORE+="${ETCD_CONTAINERS[*]} "
+  for index in "${!ETCD_PIDS[@]}"; do
+    if [[ ${ORIGINAL_ETCD_CONTAINERS} != *" ${ETCD_CONTAINERS[index]-} "* ]]; then
+      terminate_etcd_process "${ETCD_PIDS[index]-}"
+    fi
+  done
+}
+
+# Stops the local etcd, and exits with EXIT_FAILED if it keeps running.
+stop_etcd_or_fail() {
+  stop_etcd || fail "etcd did not stop" "Stop it manually, then run this bundle again."
+}

@@ -1,0 +1,178 @@
+# shellcheck shell=bash
+# Snapshots of this member's database, in the format of `etcdctl snapshot save`. They do not need a quorum.
+
+readonly SNAPSHOT_TIMEOUT_SECONDS=3600
+readonly SNAPSHOT_RESERVE_KIB=262144        # Disk space that must remain free after a snapshot.
+readonly WAL_RESERVE_KIB=393216             # etcd keeps five WAL files of 64 MB and preallocates a sixth.
+readonly SNAPSHOT_MEMORY_KIB=65536          # The memory limit for parsing the stream. Each line holds a 32 KiB chunk.
+readonly ETCDCTL_SNAPSHOT_MIN_BYTES=8388608 # Below this size, starting a container takes longer than it saves.
+
+SCHEDULED=no # --scheduled
+
+# Takes a snapshot before a change that restarts or removes this member.
+# It is skipped with --no-snapshot, and if the member is not serving.
+take_pre_change_snapshot() {
+  is_live_system || return 0
+  if [[ ${TASK} != leave ]] && ! is_etcd_restart_needed; then
+    return 0
+  fi
+  if [[ ${TAKE_SNAPSHOT} == no ]]; then
+    log_info "  skipped the snapshot (--no-snapshot)"
+  elif ! probe_installed_member; then
+    warn "skipped the snapshot because this member is not serving requests"
+  else
+    take_snapshot ''
+  fi
+}
+
+# Prints the alternatives to a snapshot that has failed.
+print_snapshot_alternatives() {
+  printf 'To write the snapshot to another disk, change to a directory on that disk and run: %s\n' \
+    "${INSTALLED_COMMAND} snapshot --output \"\$PWD/${CONF[CLUSTER]}.db\""
+  if [[ ${SCHEDULED} == yes ]]; then
+    printf 'If space is short, set backup.directory to another disk, or lower backup.keep and delete old snapshots.\n'
+  elif [[ ${VERB} == install ]]; then
+    printf 'To install without taking a snapshot, run: %s\n' "${RUN} ${CONF[HOST]}.run -- install --no-snapshot"
+  fi
+}
+
+# Saves a snapshot of this member and prints its path, size and checksum. Exits on failure.
+# Arguments: the file to create, or an empty string for a timestamped file in the state directory.
+take_snapshot() {
+  local file=$1 dir usable_kib size method
+  if [[ -z ${file} ]]; then
+    file=${HOST_STATE_DIR}/snapshots/${CONF[CLUSTER]}-${CONF[HOST]}-$(timestamp).db
+    create_snapshot_dir "${file%/*}"
+  fi
+  dir=${file%/*}/
+  if [[ ! -d ${dir} ]]; then
+    refuse "the directory ${dir} does not exist" "Create it, or choose another file with --output."
+  fi
+  if [[ -e ${file} || -L ${file} ]]; then
+    refuse "${file} already exists" "Choose another file with --output."
+  fi
+  remove_stale_partial_snapshots "${dir%/}"
+  require_snapshot_space "${dir}" usable_kib
+  choose_snapshot_method method
+  log_info "Taking a snapshot of ${CONF[HOST]} ..."
+  if ! save_snapshot "${method}" "${file}" "$((usable_kib * 1024))"; then
+    die "${EXIT_UNHEALTHY}" "the snapshot is incomplete; ${file} was not written" \
+      "Check the health of etcd: ${CONF[HEALTH_COMMAND]}" "$(print_snapshot_alternatives)"
+  fi
+  parse_number size "$(stat -c %s -- "${file}")" || true
+  log_info "Snapshot: ${file} ($((size / 1024)) KiB)"
+  log_info "SHA-256:  ${SAVED_SNAPSHOT_CHECKSUM}"
+}
+
+# Chooses how to read the database, and warns if the member has no leader. The methods are:
+#   etcdctl  Uses gRPC. It is the fastest for a large database, and the only one that works with authentication.
+#   gateway  Uses etcd's HTTP gateway. It needs no container, so it is faster for a small database.
+#   file     Copies the database file, because an etcd that has had no leader since it started serves no clients.
+# Arguments: result variable.
+choose_snapshot_method() {
+  local _result=$1 _method=gateway _has_leader=yes _bytes _probe_status=0 _http_status
+  has_known_leader "${CONF[ADDRESS]}" || _has_leader=no
+  _http_status=${HTTP_STATUS}
+  if [[ ${_http_status} == 200 ]]; then
+    parse_number _bytes "${JSON_FIELDS[dbsize]-}" || true
+    if ((_bytes >= ETCDCTL_SNAPSHOT_MIN_BYTES)); then
+      _method=etcdctl
+    fi
+  else
+    probe_installed_member || _probe_status=$?
+    if [[ -n ${_http_status} ]]; then
+      # etcd is running, but the gateway refuses requests.
+      _method=etcdctl
+      if ((_probe_status != 1)); then
+        _has_leader=yes
+      fi
+    elif ((_probe_status == 1)); then
+      _method='file'
+    fi
+  fi
+  if [[ ${_has_leader} == no ]]; then
+    warn "this member has no leader, so the snapshot may lack the most recent writes" \
+      "If another member is healthy, take the snapshot on that host instead."
+  fi
+  printf -v "${_result}" '%s' "${_method}"
+}
+
+# Saves a snapshot. If etcdctl fails, for example because the container runtime is down, the gateway is tried next.
+# Arguments: a method from choose_snapshot_method; the file to create; the maximum number of bytes to stream.
+# Returns: nonzero if no complete snapshot was saved.
+save_snapshot() {
+  local method=$1 file=$2 max_bytes=$3
+  if [[ ${method} == file ]]; then
+    write_snapshot "${file}" stream_database_file "${max_bytes}"
+  elif [[ ${method} != etcdctl ]] || ! write_snapshot_with_etcdctl "${file}"; then
+    write_snapshot "${file}" stream_snapshot "${max_bytes}"
+  fi
+}
+
+# Exits unless a directory has enough free space for a snapshot plus SNAPSHOT_RESERVE_KIB.
+# A scheduled snapshot on etcd's own file system must also leave room for etcd.
+# Arguments: the directory; the name of the variable that receives the space that the snapshot may use, in KiB.
+require_snapshot_space() {
+  local dir=$1 result_variable=$2 database_bytes=0 needed_kib free_kib problem reserve_kib=${SNAPSHOT_RESERVE_KIB}
+  local growth_kib
+  local -a df_lines
+  if fetch_etcd_status "${CONF[ADDRESS]}"; then
+    parse_number database_bytes "${JSON_FIELDS[dbsize]-}" || true
+  fi
+  needed_kib=$((database_bytes / 1024))
+  if ((needed_kib == 0)); then
+    needed_kib=$(database_kib)
+  fi
+  mapfile -t df_lines < <(df --block-size=1K --output=avail -- "${dir}")
+  parse_number free_kib "${df_lines[1]//[[:space:]]/}" || true
+  if [[ ${SCHEDULED} == yes ]] && is_on_etcd_file_system "${dir}"; then
+    # The database can still double, up to its quota, and a defragmentation can still write its copy.
+    growth_kib=$((CONF[QUOTA_BYTES] / 1024 - needed_kib))
+    growth_kib=$((growth_kib < 0 ? 0 : growth_kib < needed_kib ? growth_kib : needed_kib))
+    reserve_kib=$((reserve_kib + WAL_RESERVE_KIB + growth_kib + needed_kib))
+  fi
+  free_kib=$((free_kib - reserve_kib))
+  if ((free_kib <= needed_kib)); then
+    problem="not enough space in ${dir}: the snapshot needs $((needed_kib / 1024 + 1)) MiB,"
+    problem+=" and another $((reserve_kib / 1024)) MiB must remain free"
+    refuse "${problem}" "$(print_snapshot_alternatives)"
+  fi
+  printf -v "${result_variable}" '%d' "${free_kib}"
+}
+
+# Tests whether the given directory is on the same file system as etcd's data directory or WAL.
+is_on_etcd_file_system() {
+  local dir=$1 device etcd_devices
+  device=$(stat -L -c %d -- "${dir}") || return 1
+  etcd_devices=$(stat -L -c ' %d ' -- "${CONF[DATA_DIR]}" "${LOCAL_WAL_DIR}" 2> /dev/null) || true
+  [[ ${etcd_devices} == *" ${device} "* ]]
+}
+
+# Writes a snapshot from etcd's maintenance API to standard output.
+# etcd sends one JSON object per line, each with a base64-encoded chunk in its "blob" field.
+# Arguments: the maximum number of bytes to write.
+stream_snapshot() {
+  local max_bytes=$1
+  local REQUEST_TIMEOUT_SECONDS=${SNAPSHOT_TIMEOUT_SECONDS}
+  # The exit status of openssl is ignored; awk decides whether the response is valid.
+  { (send_tls_request "${CONF[ADDRESS]}" "${CONF[CLIENT_PORT]}" POST /v3/maintenance/snapshot '{}') || true; } \
+    | (ulimit -v "${SNAPSHOT_MEMORY_KIB}" && LC_ALL=C exec awk -F '"' '
+        NR == 1 && $0 !~ /^HTTP\/1\.[01] 200/ { exit 1 }
+        $2 == "result" {
+          for (i = 3; i < NF - 1; i++) if ($i == "blob" && $(i + 1) ~ /^ *: *$/) { print $(i + 2); break }
+          next
+        }
+        in_body || NR > 100 { exit 1 }
+        /^\r?$/ { in_body = 1 }' 2> /dev/null) \
+    | base64 -d 2> /dev/null \
+    | head -c "${max_bytes}"
+}
+
+# Writes a snapshot made from the database file to standard output: the file, followed by its binary SHA-256.
+# This is consistent only while etcd has no leader, because it does not write to the database then.
+# Arguments: the maximum number of bytes to write.
+stream_database_file() {
+  local max_bytes=$1 file=${CONF[DATA_DIR]}/member/snap/db escaped_checksum
+  escaped_checksum=$(sha256 "${file}" | sed -E 's/../\\x&/g') || return 1
+  { cat -- "${file}" && printf '%b' "${escaped_checksum}"; } | head -c "${max_bytes}"
+}

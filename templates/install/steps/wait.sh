@@ -1,0 +1,95 @@
+# shellcheck shell=bash
+# Waiting for etcd to become healthy after an install or a rollback.
+
+LAST_FATAL_CHECK=''      # The value of RETRY_ELAPSED_SECONDS at the last call of has_fatal_etcd_error.
+ROLLBACK_HEALTH_ERROR='' # Why etcd is not serving after a rollback. Empty if it is.
+
+readonly PEER_DISCOVERY_SECONDS=30 # How long running members may take to connect to each other.
+readonly ROLLBACK_WAIT_SECONDS=180 # Long enough for kubelet to start the previous Pod after a crash loop.
+
+# Waits up to SECONDS_TO_WAIT for etcd to reach a health level. A member that is serving at the timeout also passes.
+# Arguments: the minimum level, waiting or member (see has_reached_health_level).
+# Returns: 1 if etcd is not healthy; HEALTH_REASON explains why.
+wait_for_etcd_health() {
+  local minimum_level=$1
+  retry "${SECONDS_TO_WAIT}" 0.2 has_reached_health_level "${minimum_level}" || [[ ${HEALTH_LEVEL} == member ]]
+}
+
+# Probes etcd once and tests whether it is healthy enough to stop waiting.
+# Arguments: the minimum level: "member" if this member must be serving, or "waiting" if it may lack a leader while
+#   too few members are running to elect one.
+# Globals: those of probe_cluster_health
+# Returns: 0 if so, 1 to keep waiting, 2 if etcd cannot become healthy.
+has_reached_health_level() {
+  local minimum_level=$1
+  HEALTH_LEVEL=down
+  HEALTH_REASON='kubelet has not started etcd yet'
+  ETCD_REPORTED_FAULT=''
+  if is_expected_etcd_running; then
+    probe_cluster_health served
+  fi
+  case ${HEALTH_LEVEL} in
+    cluster) return 0 ;;
+    member)
+      if ((RETRY_ELAPSED_SECONDS >= PEER_DISCOVERY_SECONDS)); then
+        return 0
+      fi
+      # Wait only for members that are running but not healthy yet. The healthy count includes this member.
+      (($(count_other_members_where can_form_quorum_with "${MEMBERS[@]}") < HEALTHY_MEMBER_COUNT))
+      ;;
+    waiting)
+      if [[ ${minimum_level} != member ]] && ((AVAILABLE_VOTER_COUNT <= ${#VOTERS[@]} / 2)); then
+        return 0
+      fi
+      HEALTH_REASON+="; enough members are running"
+      return 1
+      ;;
+    *)
+      if [[ ${VERB} == install && ${TASK} == restore && ${ETCD_REPORTED_FAULT} == 'ALARM '* ]]; then
+        handle_alarms_after_restore
+      fi
+      # A database that was already full before this run is not a failure of this run.
+      if [[ ${DATABASE_WAS_FULL} == yes && ${ETCD_REPORTED_FAULT} == "${NOSPACE_FAULT}" ]]; then
+        return 0
+      fi
+      # Reading the logs is expensive, so look for a fatal error at most once per second.
+      if [[ ${LAST_FATAL_CHECK} != "${RETRY_ELAPSED_SECONDS}" ]]; then
+        LAST_FATAL_CHECK=${RETRY_ELAPSED_SECONDS}
+        if has_fatal_etcd_error; then
+          return 2
+        fi
+      fi
+      return 1
+      ;;
+  esac
+}
+
+# Fails the install because etcd is not healthy, printing HEALTH_REASON and the end of the kubelet log.
+# Arguments: optional hints.
+fail_unhealthy() {
+  if [[ ${ETCD_REPORTED_FAULT} == 'ALARM '* ]]; then
+    set -- "$@" "$(print_disarm_hint "${CONF[HOST]}=${CONF[ADDRESS]}")"
+  fi
+  fail "etcd did not become healthy: ${HEALTH_REASON}" "$@" "Last lines of the kubelet log:" "$(kubelet_log 8)"
+}
+
+# Waits for etcd to become healthy again, if the rollback restarted it (see prepare_rollback_wait).
+# Globals: ROLLBACK_HEALTH_ERROR
+wait_for_etcd_after_rollback() {
+  local bundle_members=${CONF[MEMBERS]}
+  local SECONDS_TO_WAIT=$((SECONDS_TO_WAIT > ROLLBACK_WAIT_SECONDS ? SECONDS_TO_WAIT : ROLLBACK_WAIT_SECONDS))
+  [[ ${EXPECTED_RESTART} != no ]] || return 0
+  # The cluster may have had different members before the change, for example before a restore.
+  set_members "$(installed_conf_value MEMBERS || printf '%s' "${bundle_members}")"
+  # On a slow machine, the failed etcd may have crashed several times while the files were being restored.
+  reset_etcd_exit_count
+  log_info "Waiting up to ${SECONDS_TO_WAIT} s for etcd to start with its previous configuration ..."
+  if wait_for_etcd_health waiting; then
+    log_info "etcd is running with its previous configuration. $(print_health_summary)"
+  else
+    ROLLBACK_HEALTH_ERROR=${HEALTH_REASON}
+    log_error "etcd is not healthy after the rollback: ${HEALTH_REASON}" \
+      "Check again in a few minutes: ${CONF[HEALTH_COMMAND]}"
+  fi
+  set_members "${bundle_members}"
+}

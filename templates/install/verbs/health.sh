@@ -1,0 +1,73 @@
+# shellcheck shell=bash
+# The "health" verb, which checks everything from the files on this host to the other members of the cluster.
+
+# Implements the "health" verb: repeats the checks until they pass or --wait expires, prints the report, and exits.
+do_health() {
+  local exit_code=0
+  if [[ -n ${REPORT_FILE} ]]; then
+    require_usable_report_file
+  fi
+  retry "${WAIT:-0}" 2 run_health_checks || exit_code=${EXIT_UNHEALTHY}
+  if [[ -n ${METRICS_FILE} ]]; then
+    write_health_metrics
+  fi
+  if [[ ${JSON_OUTPUT} == yes ]]; then
+    print_output_of print_health_json "${exit_code}"
+  else
+    print_verdicts
+    log_info "$(print_health_summary)"
+  fi
+  if [[ -n ${REPORT_FILE} ]]; then
+    save_support_report
+  fi
+  exit "${exit_code}"
+}
+
+# Runs all health checks once, replacing any earlier verdicts, and updates the member record.
+# Globals: METRIC_VALUES, NEXT_STEP_HINT, and those of probe_cluster_health
+# Returns: 0 if no check failed and, with --cluster, all members are healthy.
+run_health_checks() {
+  clear_verdicts
+  METRIC_VALUES=()
+  NEXT_STEP_HINT=''
+  run_host_health_checks
+  probe_cluster_health
+  if ! detect_outage && [[ ${HEALTH_LEVEL} != cluster ]]; then
+    NEXT_STEP_HINT=$(print_next_step "${VOTERS[@]}")
+  fi
+  report_member_health
+  report_diagnosis
+  report_reachability
+  # With an active alarm, etcd reports itself unhealthy but still responds to these requests.
+  if [[ ${HEALTH_LEVEL} == @(member|cluster) || ${ETCD_REPORTED_FAULT} == *'ALARM '* ]]; then
+    report_member_list
+    report_alarms
+    report_leader
+    report_capacity
+    report_revision_regression
+    if [[ ${REQUIRE_ALL_MEMBERS} == yes ]]; then
+      report_cluster_consistency
+    fi
+  fi
+  update_member_record
+  ((FAILED_CHECK_COUNT == 0)) && [[ ${REQUIRE_ALL_MEMBERS} == no || ${HEALTH_LEVEL} == cluster ]]
+}
+
+# Exits with a usage error unless REPORT_FILE can be created, or is an earlier report that may be replaced.
+require_usable_report_file() {
+  if [[ ! -d ${REPORT_FILE%/*}/ ]]; then
+    die_usage "--report: the directory ${REPORT_FILE%/*} does not exist"
+  fi
+  if ! can_write_support_report "${REPORT_FILE}"; then
+    die_usage "--report: ${REPORT_FILE} already exists and is not a support report; choose another file name"
+  fi
+}
+
+# Writes the support report to REPORT_FILE. Exits with EXIT_FAILED if it cannot be written.
+save_support_report() {
+  if ! print_support_report 2>&1 | redact_support_report | write_support_report "${REPORT_FILE}"; then
+    fail "cannot write ${REPORT_FILE}" \
+      "Choose a file system that is writable and has free space: ${CONF[HEALTH_COMMAND]} --report /run/etcd-report.txt"
+  fi
+  log_info "Wrote ${REPORT_FILE}. It contains host names and addresses, but no private keys and no data from etcd."
+}

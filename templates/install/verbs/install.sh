@@ -1,0 +1,140 @@
+# shellcheck shell=bash
+# The "install" verb.
+
+# Implements `install`: applies the bundle to this host in a transaction, which is rolled back on failure. The tables in
+# operations/tasks.sh list the checks and the steps of each task.
+do_install() {
+  local required_health=waiting
+  # `firstboot` also calls this function, and does not hold the lock yet.
+  take_lock
+  finish_interrupted_run
+  select_task
+  if [[ ${TASK} == leave ]]; then
+    remove_this_member
+    return 0
+  fi
+  if is_already_installed; then
+    reimport_missing_images
+    report_existing_install
+    return 0
+  fi
+
+  begin_phase preflight
+  locate_image_archives
+  require_preflight_pass
+  # A member that is serving now must be serving again afterward. Any other may still be waiting for its peers.
+  if is_live_system && probe_installed_member; then
+    required_health=member
+  fi
+
+  begin_phase place
+  begin_install_transaction
+  save_discarded_edits
+  run_task_steps
+
+  begin_phase health
+  wait_for_task_health "${required_health}"
+  update_member_record
+  label_selinux_tree "${CONF[STATE_DIR]%/*}"
+  install_deferred_apply_command
+  commit_transaction
+  record_install
+  report_new_install
+}
+
+# Announces the install and opens its transaction.
+begin_install_transaction() {
+  log_info "Installing ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
+  if [[ -n ${INCLUDED_SKIPPED_CHANGE} ]]; then
+    log_info "  Change ${INCLUDED_SKIPPED_CHANGE} was skipped on this host, so this run also applies it."
+  fi
+  begin_transaction roll_back_failed_install
+  # An earlier run removed the old member. Record that as done, so that the new member at that address is not removed.
+  if [[ ${IS_RETURNING_MEMBER} != no && -n ${CONF[REMOVES]} ]]; then
+    journal_append out
+  fi
+}
+
+# Runs the steps of the selected task in order. With --root, steps that need a running system are skipped.
+run_task_steps() {
+  local step
+  for step in ${TASK_STEPS[${TASK}]}; do
+    if [[ ${step} == import_images ]]; then
+      begin_phase images
+    fi
+    if is_live_system || [[ ${OFFLINE_ROOT_STEPS} == *" ${step} "* ]]; then
+      "${step}"
+    fi
+    if [[ ${step} == import_images ]]; then
+      begin_phase start
+    fi
+  done
+}
+
+# Completes what a killed run left unfinished: a rollback of any bundle, or the receipt of this bundle's committed
+# install.
+# Globals: sets JOURNAL_DIR in the second case.
+finish_interrupted_run() {
+  local journal_dir=${HOST_STATE_DIR}/transaction
+  if find_pending_rollback; then
+    # The subshell keeps the effects of that rollback out of this run's receipt.
+    (trap release_restart_lock EXIT && finish_pending_rollback) || exit
+    # The rollback may have replaced an installed key.
+    load_host_keys
+  elif has_journal_entry "${journal_dir}" commit && is_journal_of_this_bundle "${journal_dir}"; then
+    JOURNAL_DIR=${journal_dir}
+    require_intact_journals "${JOURNAL_DIR}"
+    load_journaled_items
+    record_install
+  fi
+}
+
+# Writes the receipt of a committed install and closes its transaction.
+record_install() {
+  offer_next_keys
+  write_receipt 0 installed
+  close_transaction
+}
+
+# Prints the result of a completed install. Exits if the member's revision is lower than it was before.
+report_new_install() {
+  if is_live_system; then
+    require_no_revision_regression
+    log_info "$(print_health_summary)"
+    log_info "Installed. Ask for its health at any time: ${CONF[HEALTH_COMMAND]}"
+  else
+    log_info "Installed the files under ${ROOT}. Nothing was started."
+  fi
+}
+
+# Reports that the bundle is already installed, after checking that the member is healthy. Restarts nothing and writes
+# no receipt.
+report_existing_install() {
+  if is_live_system; then
+    require_healthy_installed_member
+    if [[ ! -f ${HOST_STATE_DIR}/member ]]; then
+      update_member_record
+    fi
+    require_no_revision_regression
+    log_info "$(print_health_summary)"
+    clear_verdicts
+    check_kept_images
+    run_checks boot
+    print_check_problems
+  fi
+  log_info "Already installed; ${REPAIR_SUMMARY:-nothing changed}. Receipt: $(newest_receipt)"
+}
+
+# Exits with EXIT_UNHEALTHY if the certificate expiry check fails or the installed member is not healthy.
+require_healthy_installed_member() {
+  clear_verdicts
+  report_certificate_expiry
+  print_check_problems
+  ((FAILED_CHECK_COUNT == 0)) || exit "${EXIT_UNHEALTHY}"
+  record_running_etcd
+  if ! wait_for_etcd_health waiting || detect_outage; then
+    die "${EXIT_UNHEALTHY}" \
+      "the bundle is already installed and nothing was changed, but etcd is unhealthy: ${HEALTH_REASON}" \
+      "${NEXT_STEP_HINT:-For details, run: ${CONF[HEALTH_COMMAND]}}"
+  fi
+}

@@ -1,0 +1,76 @@
+"""Lint that the installer's directories are layers, whose functions call only their own layer or a lower one.
+
+``checks/``, ``health/`` and ``facts/`` are below ``effects/``. Together with test_effects.py, this shows that they
+change neither the host nor the cluster.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+import pytest
+
+from bundlegen.bundle import install_script
+from tests.lint.syntax import list_functions, parse_calls
+from tests.support.prerequisites import require_command
+
+PARTS = install_script.load_script_parts()
+LAYERS = ("main.sh", *re.findall(r"^#   (\w+)/ ", PARTS["header.sh"], re.MULTILINE))
+"""The layers from the top down, as the script's header lists them for its readers."""
+
+PENDING_UPWARD_CALLS = {
+    ("unpack_and_verify_binaries", "unpack_binaries"),
+    ("report_broken_binaries", "run_binary_version"),
+}
+"""The calls with which check_binaries still unpacks into /opt."""
+
+
+def get_layer(part: str) -> int:
+    return LAYERS.index(part.partition("/")[0])
+
+
+def find_upward_calls(parts: Mapping[str, str]) -> set[tuple[str, str]]:
+    """Return each caller with the function of a higher layer that it calls or passes as a callback.
+
+    An argument counts as a callback only if it contains an underscore, because names such as ``fail`` are also words.
+    """
+    layers = {name: get_layer(part) for part, text in parts.items() for name in list_functions(text)}
+    return {
+        (call.function, word)
+        for part, text in parts.items()
+        for call in parse_calls(text, part)
+        for position, word in enumerate(call.words)
+        if word in layers and (position == 0 or "_" in word) and layers[word] < get_layer(part)
+    }
+
+
+@pytest.fixture(autouse=True)
+def require_shfmt() -> None:
+    require_command("shfmt")
+
+
+def test_header_lists_every_directory() -> None:
+    assert {part.partition("/")[0] for part in PARTS if "/" in part} == set(LAYERS[1:])
+
+
+def test_layers_that_must_change_nothing_are_below_effects() -> None:
+    assert {"health", "checks", "facts"} <= set(LAYERS[LAYERS.index("effects") :])
+
+
+def test_functions_call_only_their_own_layer_or_a_lower_one() -> None:
+    assert find_upward_calls(PARTS) <= PENDING_UPWARD_CALLS
+
+
+def test_preflight_checks_are_defined_in_checks() -> None:
+    """run_checks calls them by a computed name, so a check in a higher layer could change the host unnoticed."""
+    parts = {part for part, text in PARTS.items() if any(name.startswith("check_") for name in list_functions(text))}
+    assert {part for part in parts if not part.startswith("checks/")} == set()
+
+
+@pytest.mark.parametrize(
+    "line", ["write_file", "if ! write_file; then :; fi", 'echo "$(write_file)"', "retry 1 1 write_file"]
+)
+def test_upward_call_is_detected(line: str) -> None:
+    parts = {"checks/a.sh": f"check_a() {{\n  {line}\n}}\n", "effects/b.sh": "write_file() {\n  check_a\n}\n"}
+    assert find_upward_calls(parts) == {("check_a", "write_file")}
