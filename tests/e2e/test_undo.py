@@ -89,7 +89,16 @@ def test_install_succeeds_when_rerun_after_a_power_failure(seconds: float, singl
     host.exec([HEALTH, "--cluster", "--wait", "60"])
     result = run_bundle(host, single.bundle(0))
     assert "nothing changed" in result.stdout
+    _assert_kernel_parameters_stay_on_the_host(host)
     _assert_etcd_does_not_start_without_its_disk(host)
+
+
+def _assert_kernel_parameters_stay_on_the_host(host: Host) -> None:
+    """kubelet has set its parameters, and nothing that the host can write is a parameter of this machine."""
+    assert host.read("/proc/sys/kernel/panic").strip() == "10"
+    find_writable = ["find", "/proc/sys", "-path", "/proc/sys/net", "-prune", "-o", "-type", "f", "-writable", "-print"]
+    writable = host.exec(find_writable).stdout.split()
+    assert set(host.exec(["stat", "--file-system", "--format=%T", *writable]).stdout.split()) == {"tmpfs"}
 
 
 def _assert_etcd_does_not_start_without_its_disk(host: Host) -> None:

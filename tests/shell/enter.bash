@@ -75,6 +75,13 @@ cat > "$table" << EOF
 $root/var/stub/bin $root/usr/local/sbin none bind
 $root/var/stub/swaps $root/proc/swaps none bind
 EOF
+# The installer sets these parameters for `profile: cis`. They must not reach this machine's kernel.
+for setting in vm/overcommit_memory=0 vm/panic_on_oom=0 kernel/panic=0 kernel/panic_on_oops=0 \
+  kernel/keys/root_maxkeys=1000000 kernel/keys/root_maxbytes=25000000; do
+  parameter=${setting%=*}
+  echo "${setting#*=}" > "${root%/*}/${parameter##*/}"
+  echo "${root%/*}/${parameter##*/} $root/proc/sys/$parameter none bind,nofail" >> "$table"
+done
 mount --all --fstab "$table"
 echo "$name" > /proc/sys/kernel/hostname
 prefix_length=24 address_flags=''

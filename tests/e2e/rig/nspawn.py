@@ -46,6 +46,7 @@ class Container:
             f"--machine={name}",
             f"--uuid={machine_id}",
             "--capability=all",
+            "--drop-capability=CAP_SYS_MODULE,CAP_SYS_TIME",  # Kernel modules and the clock are this machine's.
             SYSTEM_CALLS,
             f"--network-bridge={BRIDGE}",
             *(f"--bind={source}:{target}" for source, target in binds.items()),
@@ -60,7 +61,8 @@ class Container:
             env={
                 "PATH": SYSTEM_PATH,
                 "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY": "1" if cgroups_are_v2() else "0",
-                "SYSTEMD_NSPAWN_API_VFS_WRITABLE": "yes",
+                # Only /proc/sys/net belongs to the host alone. The rest of /proc/sys and /sys is this machine's.
+                "SYSTEMD_NSPAWN_API_VFS_WRITABLE": "network",
                 # Each host has its own directory and waits for its previous boot to end. nspawn would refuse to start
                 # instead of waiting if the lock of a killed nspawn had not been released yet.
                 "SYSTEMD_NSPAWN_LOCK": "0",
