@@ -57,7 +57,7 @@ class BundlegenError(Exception):
     Attributes:
         exit_code: The status that bundlegen exits with.
         message: What is wrong and where, in lowercase and without a final period.
-        hint: How to fix it. :mod:`bundlegen.commands.hints` describes the placeholders that a hint may contain.
+        hint: How to fix it. A suggested command is a :class:`bundlegen.system.invocation.Command`.
         problems: The problems to print, one per line. By default, one problem made of ``message`` and ``hint``.
     """
 

@@ -11,9 +11,10 @@ from typing import Final
 from bundlegen.addresses import InvalidValueError, escape_for_message
 from bundlegen.spec.types import Executable
 from bundlegen.system.file_types import detect_compression
+from bundlegen.system.invocation import SPEC, Command
 
 MAX_BINARY_BYTES: Final = 1 << 30
-DOWNLOAD_HINT: Final = "download it again with the script that this command prints: bundlegen downloads SPEC"
+
 
 _ELF_MAGIC: Final = b"\x7fELF"
 _ELF_CLASS_64: Final = 2
@@ -63,11 +64,11 @@ def identify_executable(name: str, blocks: Iterable[bytes]) -> Executable:
     for block in blocks:
         head += block[: _HEAD_BYTES - len(head)]
         if not _ELF_MAGIC.startswith(head[: len(_ELF_MAGIC)]):
-            raise InvalidValueError(f"is {describe_content(head)}, not a Linux executable", DOWNLOAD_HINT)
+            raise InvalidValueError(f"is {describe_content(head)}, not a Linux executable", format_download_hint())
         digest.update(block)
         size += len(block)
         if size > MAX_BINARY_BYTES:
-            raise InvalidValueError(f"is larger than {MAX_BINARY_BYTES >> 30} GiB", DOWNLOAD_HINT)
+            raise InvalidValueError(f"is larger than {MAX_BINARY_BYTES >> 30} GiB", format_download_hint())
         window = tail + block
         tail = window[-_OVERLAP_BYTES:]
         if len(versions) < _MAX_VERSIONS:
@@ -79,6 +80,11 @@ def identify_executable(name: str, blocks: Iterable[bytes]) -> Executable:
         raise InvalidValueError(f"is {program.decode()}, not {name}", "correct the path")
     version = f"v{versions.pop().decode()}" if len(versions) == 1 else ""
     return Executable(name, version, architecture, size, digest.hexdigest())
+
+
+def format_download_hint() -> str:
+    """Return the remedy for a release file that is unusable."""
+    return f"download it again with the script that this command prints: {Command('downloads', SPEC)}"
 
 
 def describe_content(head: bytes) -> str:
@@ -116,7 +122,7 @@ def _check_headers(head: bytes, size: int) -> str:
                 "is for an unsupported architecture", "download the file for amd64, arm64, ppc64le or s390x"
             )
         if abi not in _LINUX_ABIS or file_type not in _EXECUTABLE_TYPES:
-            raise InvalidValueError("is an ELF file, but not a Linux executable", DOWNLOAD_HINT)
+            raise InvalidValueError("is an ELF file, but not a Linux executable", format_download_hint())
         segment_size, segment_count, section_size, section_count = struct.unpack_from(f"{order}4H", head, 54)
         segments = [
             struct.unpack_from(f"{order}8xQ16xQ", head, segments_at + number * segment_size)
@@ -126,7 +132,9 @@ def _check_headers(head: bytes, size: int) -> str:
         # The sections themselves are ignored, as the kernel ignores them. patchelf can leave invalid ones behind.
         ends.append(sections_at + section_size * section_count)
     except (struct.error, OverflowError) as error:
-        raise InvalidValueError("is truncated or damaged: its ELF headers are incomplete", DOWNLOAD_HINT) from error
+        raise InvalidValueError(
+            "is truncated or damaged: its ELF headers are incomplete", format_download_hint()
+        ) from error
     if max(ends) > size:
-        raise InvalidValueError(f"is truncated: it has {size} of at least {max(ends)} bytes", DOWNLOAD_HINT)
+        raise InvalidValueError(f"is truncated: it has {size} of at least {max(ends)} bytes", format_download_hint())
     return architecture

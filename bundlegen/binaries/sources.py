@@ -23,6 +23,7 @@ from bundlegen.spec.model import Cluster
 from bundlegen.spec.sections import Binaries
 from bundlegen.spec.types import Executable
 from bundlegen.system.files import open_regular_file
+from bundlegen.system.invocation import SPEC, Command
 
 _BLOCK_SIZE: Final = 1 << 20
 _MAX_ARCHIVE_ENTRIES: Final = 1000
@@ -73,7 +74,7 @@ def _identify_release_file(field: str, path: str) -> list[Executable] | InvalidV
         return error
     except (EOFError, zlib.error, gzip.BadGzipFile, tarfile.TarError, ImageError, ValueError, RecursionError):
         # tarfile raises ValueError for malformed numbers and RecursionError for endless chains of headers.
-        return InvalidValueError("is truncated or damaged", elf.DOWNLOAD_HINT)
+        return InvalidValueError("is truncated or damaged", elf.format_download_hint())
     except OSError as error:
         return InvalidValueError(f"cannot be read: {error.strerror}", "check the disk")
     return executables
@@ -85,7 +86,7 @@ def _find_mismatches(cluster: Cluster, executables: list[Executable]) -> Iterato
     reference = max(executables, key=lambda file: architectures.count(file.architecture), default=None)
     names_by_checksum: dict[str, str] = {}
     for file in executables:
-        hint = "download matching files with the script that this command prints: bundlegen downloads SPEC"
+        hint = f"download matching files with the script that this command prints: {Command('downloads', SPEC)}"
         twin = names_by_checksum.setdefault(file.sha256, file.name)
         if reference is not None and file.architecture != reference.architecture:
             message = f"is for {file.architecture}, but {reference.name} is for {reference.architecture}"
@@ -130,7 +131,7 @@ def read_release_file(field: str, path: Path) -> Iterator[tuple[str, Iterator[by
         head = stream.read(tarfile.BLOCKSIZE)
         if not head.startswith(_GZIP_MAGIC):
             raise InvalidValueError(
-                f"is {elf.describe_content(head)}, not containerd's .tar.gz release archive", elf.DOWNLOAD_HINT
+                f"is {elf.describe_content(head)}, not containerd's .tar.gz release archive", elf.format_download_hint()
             )
         stream.seek(0)
         with gzip.GzipFile(fileobj=stream) as unpacked:
@@ -149,28 +150,30 @@ def _read_containerd_archive(stream: gzip.GzipFile) -> Iterator[tuple[str, Itera
             path = PurePosixPath(member.name)
             if path.is_absolute() or ".." in path.parts:
                 raise InvalidValueError(
-                    f"contains a path that escapes the archive: {quote_for_message(member.name)}", elf.DOWNLOAD_HINT
+                    f"contains a path that escapes the archive: {quote_for_message(member.name)}",
+                    elf.format_download_hint(),
                 )
             if count > _MAX_ARCHIVE_ENTRIES:
-                raise InvalidValueError(f"contains more than {_MAX_ARCHIVE_ENTRIES} files", elf.DOWNLOAD_HINT)
+                raise InvalidValueError(f"contains more than {_MAX_ARCHIVE_ENTRIES} files", elf.format_download_hint())
             _require_bounded_size(member.offset_data + member.size)
             if str(path) not in wanted:
                 continue
             if str(path) not in missing:
-                raise InvalidValueError(f"contains {path} twice", elf.DOWNLOAD_HINT)
+                raise InvalidValueError(f"contains {path} twice", elf.format_download_hint())
             content = archive.extractfile(member) if member.isfile() else None
             if content is None:
-                raise InvalidValueError(f"contains a {path} that is not a regular file", elf.DOWNLOAD_HINT)
+                raise InvalidValueError(f"contains a {path} that is not a regular file", elf.format_download_hint())
             yield missing.pop(str(path)), _read_blocks(content)
     if missing:
         raise InvalidValueError(
-            f"is not a release archive of containerd for Linux: it has no {', '.join(missing)}", elf.DOWNLOAD_HINT
+            f"is not a release archive of containerd for Linux: it has no {', '.join(missing)}",
+            elf.format_download_hint(),
         )
 
 
 def _require_bounded_size(size: int) -> None:
     if size > _MAX_UNPACKED_BYTES:
-        raise InvalidValueError(f"unpacks to more than {_MAX_UNPACKED_BYTES >> 30} GiB", elf.DOWNLOAD_HINT)
+        raise InvalidValueError(f"unpacks to more than {_MAX_UNPACKED_BYTES >> 30} GiB", elf.format_download_hint())
 
 
 def _read_blocks(stream: IO[bytes]) -> Iterator[bytes]:
@@ -182,5 +185,5 @@ def require_same_architecture(loaded: LoadedSpec, image_architecture: str) -> No
     architecture = loaded.cluster.binary_architecture
     if image_architecture not in ("", architecture):
         message = f"the images are for {image_architecture}, but the binaries are for {architecture}"
-        hint = "download both with the script that this command prints: bundlegen downloads SPEC --arch ARCH"
+        hint = f"download both with the script that this command prints: {Command('downloads', SPEC, '--arch', 'ARCH')}"
         raise SpecError([Problem(loaded.locate_field(("images",)), "images", message, hint)])

@@ -31,6 +31,7 @@ from bundlegen.store.history import History
 from bundlegen.store.store import IssuedCertificates, Store, preview_issuance
 from bundlegen.system import clock
 from bundlegen.system.files import file_sha256
+from bundlegen.system.invocation import SPEC, Command
 from bundlegen.verify import signature
 
 
@@ -234,7 +235,7 @@ def _add_leaving_hosts(issued: IssuedCertificates, plan: Plan, store: Store) -> 
             raise StoreError(
                 f"{store.path} no longer has the certificates for {host}: {', '.join(lost)}",
                 hint="restore them from a backup, or let another member remove the host: "
-                f"bundlegen build SPEC --by {plan.member_names[0]}",
+                f"{Command('build', SPEC, '--by', plan.member_names[0])}",
             )
     leaves = {(host, name): pair for (host, name), pair in previous.leaves.items() if host in leaving_hosts}
     issued_at = {host: previous.issued_at[host] for host in leaving_hosts}

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shlex
 from pathlib import Path
 
 from bundlegen.errors import UsageError
@@ -18,6 +17,7 @@ from bundlegen.store.history import History
 from bundlegen.store.passphrases import get_passphrases
 from bundlegen.store.private_files import STORE_JSON
 from bundlegen.store.store import IssuedCertificates
+from bundlegen.system.invocation import Command
 
 
 def apply_default_key_host(spec: Cluster, store: Path, history: History) -> Cluster:
@@ -82,8 +82,7 @@ def decrypt_bundled_keys(plan: Plan, spec: Cluster, store: Path) -> None:
     if signer is not None and passphrases.encrypts_new_key and not signer.is_encrypted:
         raise UsageError(
             f"--encrypt-ca-key applies only to a new CA, but {store} already has one",
-            hint=f"to encrypt its key, run: bundlegen encrypt-ca-key {spec.name} "
-            f"--pki {shlex.quote(str(store.parent))}",
+            hint=f"to encrypt its key, run: {Command('encrypt-ca-key', spec.name)}",
         )
     needed = [signer] if passphrases.file is not None else []
     key_host = plan.cluster.ca_key_host

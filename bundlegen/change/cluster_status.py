@@ -27,6 +27,7 @@ from bundlegen.store.entries import HistoryEntry, ReceiptEntry
 from bundlegen.store.history import History
 from bundlegen.store.private_files import LEDGER_FILE, STORE_JSON, read_private_file, require_private_dir
 from bundlegen.store.store_json import StoreInfo
+from bundlegen.system.invocation import SPEC, Command
 
 _DIGEST_PATTERN: Final = re.compile(r"[0-9a-f]{64}")
 _RESTORE_HINT: Final = "restore it from a backup"
@@ -50,7 +51,7 @@ def _read_status(store: Path, name: str) -> ClusterStatus:
     if not is_store(store):
         if has_enrollments(store):
             return ClusterStatus(name, first_change_command="build")
-        raise StoreError(f"{store} has no changes yet", hint="build the first change: bundlegen build SPEC")
+        raise StoreError(f"{store} has no changes yet", hint=f"build the first change: {Command('build', SPEC)}")
     history = history_file.load_history(store)
     info = store_json.load_store_info(store / STORE_JSON, name)
     if info is None:

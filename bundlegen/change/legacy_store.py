@@ -18,16 +18,13 @@ from bundlegen.record import files
 from bundlegen.record.schema import ChangeRecord, RecordHost
 from bundlegen.store.entries import Request
 from bundlegen.store.ledger import IssuanceMessage
+from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import truncate_list
 from bundlegen.verify.reader import read_bundle
 
 _MAX_HOSTS_SHOWN: Final = 4
 _CONF_ONLY_FIELDS: Final = {"KUBELET_BINARY": "kubelet.binary", "MACHINE_ID": "machineID"}
 """The fields that can be compared only through bundle.conf, by key. The kubelet drop-in differs between versions."""
-_REVERT_HINT: Final = (
-    "revert the specification to the version that created the cluster, and build once before editing it: "
-    "bundlegen build SPEC"
-)
 
 
 def load_first_record(directory: Path, cluster: str) -> ChangeRecord | None:
@@ -75,19 +72,19 @@ def require_original_spec(
     if edited:
         raise ConflictError(
             f"{context}, and this specification needs different certificates: {'; '.join(truncate_list(edited))}",
-            hint=_REVERT_HINT,
+            hint=_format_revert_hint(),
         )
     if issuance_messages and record is not None:
         raise ConflictError(
             f"{store} is missing certificates: {'; '.join(truncate_list(list(issuance_messages)))}",
-            hint="put the certificates back or restore the store from a backup, then run: bundlegen build SPEC; "
-            "you can then issue new certificates with: bundlegen renew SPEC",
+            hint=f"put the certificates back or restore the store from a backup, then run: {Command('build', SPEC)}; "
+            f"you can then issue new certificates with: {Command('renew', SPEC)}",
         )
     if record is None and not is_confirmed:
         raise ConflictError(
             f"{context}, and its change directory is not in the output directory",
             hint="if you have not edited the specification, run: "
-            f"bundlegen build SPEC --change {layout.FIRST_CHANGE}; "
+            f"{Command('build', SPEC, '--change', layout.FIRST_CHANGE)}; "
             "if there were later changes, restore changes.jsonl from a backup",
         )
 
@@ -117,12 +114,19 @@ def require_matching_bundles(directory: Path, record: ChangeRecord, bundles: Ite
         raise ConflictError(
             f"the specification differs from the one used to build {record.change} "
             f"with bundlegen {record.versions['bundlegen']}: {'; '.join(truncate_list(mismatches))}",
-            hint=_REVERT_HINT,
+            hint=_format_revert_hint(),
         )
     if unreadable:
         hosts = ", ".join(unreadable[:_MAX_HOSTS_SHOWN])
         return (f"{record.change}: cannot check kubelet.binary and machineID of {hosts}: the bundle is missing",)
     return ()
+
+
+def _format_revert_hint() -> str:
+    return (
+        "revert the specification to the version that created the cluster, and build once before editing it: "
+        f"{Command('build', SPEC)}"
+    )
 
 
 def _is_lost(message: str) -> bool:

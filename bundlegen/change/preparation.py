@@ -33,6 +33,7 @@ from bundlegen.store.entries import Request
 from bundlegen.store.history import History
 from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
+from bundlegen.system.invocation import SPEC, Command
 from bundlegen.verify import signature
 
 
@@ -197,17 +198,17 @@ def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.Imag
     # Without any archive, the hosts are expected to have their images already, or to use a registry.
     if archives.files:
         missing_images = required.describe_missing_images(plan.cluster, archives.images)
-        remedy = "; to download it, run the script from: bundlegen downloads SPEC" if plan.cluster.binaries else ""
+        remedy = f"; to download it, run the script from: {Command('downloads', SPEC)}" if plan.cluster.binaries else ""
         warnings += [f"{loaded.path}: images: {message}{remedy}" for message in missing_images]
     elif any(host.carries_binaries and not host.position.after for host in plan.host_plans.values()):
         warnings.append(
             f"{loaded.path}: images: a host without a container runtime needs the images in its bundle; to download "
-            "them, run the script from: bundlegen downloads SPEC"
+            f"them, run the script from: {Command('downloads', SPEC)}"
         )
     warnings += [
         f"{loaded.path}: images: podman cannot import {path} for CRI-O, because it is an OCI layout with several "
         "images that lack unique tags (use one archive per image, as downloaded by the commands that "
-        "`bundlegen images` prints)"
+        f"`{Command('images', SPEC)}` prints)"
         for path in archives.unfit_for_podman
     ]
     if plan.cluster.binaries is not None and plan.previous_cluster is not None:

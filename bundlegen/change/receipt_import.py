@@ -18,6 +18,7 @@ from bundlegen.store.entries import HistoryEntry, ReceiptEntry
 from bundlegen.store.history import History
 from bundlegen.store.private_files import STORE_JSON
 from bundlegen.store.store import Store
+from bundlegen.system.invocation import SPEC, Command
 
 
 class ImportResult(NamedTuple):
@@ -130,5 +131,5 @@ def _require_known_bundle(history: History, receipt: HostReceipt, store: Path) -
             return entry
     raise ConflictError(
         f"{store} has no record of the {receipt.change} bundle that {receipt.host} ran",
-        hint="use --pki to select the store that built the change, or first run: bundlegen build SPEC",
+        hint=f"use --pki to select the store that built the change, or first run: {Command('build', SPEC)}",
     )

@@ -6,7 +6,6 @@ Building with the wrong ``--pki`` would create a new store with a new CA, which 
 from __future__ import annotations
 
 import os
-import shlex
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
@@ -17,10 +16,9 @@ from bundlegen.plan.operations import registry
 from bundlegen.spec.model import Cluster
 from bundlegen.store import discovery, history_file, key_pairs
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER, Request
+from bundlegen.store.private_files import STORE_JSON
 from bundlegen.store.store import require_store_exists, require_unchanged_ca
-
-DEFAULT_PKI_DIR: Final = Path("pki")
-DEFAULT_OUTPUT_DIR: Final = Path("out")
+from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI, SPEC, Command, quote_path
 
 _NOTHING_ISSUED: Final = "no certificates were issued, because no host would trust a new CA"
 
@@ -49,12 +47,20 @@ def require_expected_store(
         _require_no_store_nearby(cluster, pki, nearby)
         # Output next to a remaining store belongs to another cluster with the same name.
         orphaned_outputs = [
-            directory / DEFAULT_OUTPUT_DIR
+            directory / DEFAULT_OUTPUT
             for directory in nearby
-            if not os.path.lexists(directory / DEFAULT_PKI_DIR / cluster.name)
+            if not os.path.lexists(directory / DEFAULT_PKI / cluster.name)
         ]
         _require_no_earlier_changes(cluster, pki, (output, *orphaned_outputs))
-    require_store_exists(pki, cluster, existing=existing or (operation.is_known and not operation.adopts_cluster))
+    must_exist = existing or (operation.is_known and not operation.adopts_cluster)
+    if must_exist and not os.path.lexists(pki / cluster.name / STORE_JSON):
+        hint = "use --pki to select this cluster's store, or change to the directory in which you built it"
+        if operation.restores_cluster:
+            hint += (
+                "; to restore a snapshot into a new cluster, run only the restore bundles, after creating a store "
+                f"with: {Command('build', SPEC)}"
+            )
+        raise StoreError(f"there is no store in {pki / cluster.name}", hint=hint)
     if not any_ca and not operation.rotates_ca:
         require_unchanged_ca(pki, cluster)
 
@@ -75,7 +81,7 @@ def _list_nearby_directories(spec: Path) -> Iterator[Path]:
 def _require_no_store_nearby(cluster: Cluster, pki: Path, nearby: Iterable[Path]) -> None:
     """Raise StoreError if one of the ``nearby`` directories has a store of ``cluster`` in the default location."""
     for directory in nearby:
-        other_pki = directory / DEFAULT_PKI_DIR
+        other_pki = directory / DEFAULT_PKI
         # Skip the expected location, where a concurrent build may just have created the store.
         if other_pki.resolve() == pki.resolve():
             continue
@@ -84,7 +90,7 @@ def _require_no_store_nearby(cluster: Cluster, pki: Path, nearby: Iterable[Path]
             raise StoreError(
                 f"there is no store in {pki / cluster.name}, but there is one in {os.path.relpath(store)}; "
                 f"{_NOTHING_ISSUED}",
-                hint=f"to use it, add --pki {shlex.quote(os.path.relpath(other_pki))}; if this is another cluster, "
+                hint=f"to use it, add --pki {quote_path(os.path.relpath(other_pki))}; if this is another cluster, "
                 "give it a different name",
             )
 
@@ -105,7 +111,7 @@ def _require_no_earlier_changes(cluster: Cluster, pki: Path, outputs: Iterable[P
                 f"{_NOTHING_ISSUED}",
                 hint="restore the store from a backup, or select it with --pki DIR; if the store is lost, "
                 "keep those bundles, recover the CA with bundlegen extract BUNDLE DIR, set pki.ca and run: "
-                f"bundlegen adopt SPEC; if no host has run the bundles, move {location} away and build again",
+                f"{Command('adopt', SPEC)}; if no host has run the bundles, move {location} away and build again",
             )
 
 

@@ -17,6 +17,7 @@ from bundlegen.store.entries import HistoryEntry, Request, WithdrawalEntry
 from bundlegen.store.history import History
 from bundlegen.store.store import Store, load_current_spec
 from bundlegen.system import clock
+from bundlegen.system.invocation import SPEC, Command
 
 
 class WithdrawalResult(NamedTuple):
@@ -76,7 +77,7 @@ def _select_change(history: History, name: str | None) -> tuple[HistoryEntry, bo
     if withdrawn is not None and name in (None, withdrawn.name):
         return withdrawn, True
     if latest is None:
-        raise UsageError("there is no change to withdraw", hint="to build one, run: bundlegen build SPEC")
+        raise UsageError("there is no change to withdraw", hint=f"to build one, run: {Command('build', SPEC)}")
     if name not in (None, latest.name):
         raise UsageError(
             f"--change {name}: the latest change is {latest.name}", hint="only the latest change can be withdrawn"

@@ -14,11 +14,10 @@ from bundlegen.addresses import InvalidValueError
 from bundlegen.commands.options import OPTIONS, PATH_METAVARS
 from bundlegen.durations import parse_duration
 from bundlegen.errors import UsageError
+from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI
 from bundlegen.system.text import clean_free_text
 
 SPEC_SUFFIXES: Final = (".yaml", ".yml")
-DEFAULT_OUTPUT: Final = Path("out")
-DEFAULT_PKI: Final = Path("pki")
 _MAX_RECORD_TEXT_LENGTH: Final = 500
 
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import gc
 import os
 import sys
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+import traceback
+from collections.abc import Callable
+from contextlib import suppress
 from importlib import import_module
 from pathlib import Path
 from typing import Final
@@ -14,7 +14,7 @@ from typing import Final
 from bundlegen import __version__
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS
-from bundlegen.commands.hints import expand_placeholders, quote_path
+from bundlegen.commands.hints import capture_invocation, expand_placeholders
 from bundlegen.errors import (
     EXIT_BUG,
     BundlegenError,
@@ -26,12 +26,11 @@ from bundlegen.errors import (
     VerificationError,
 )
 from bundlegen.system.console import Console
+from bundlegen.system.invocation import quote_path, use_invocation
 from bundlegen.system.signals import raise_if_interrupted
 
 _VERIFYING_COMMANDS: Final = ("audit", "diff", "extract", "inspect", "verify")
 """The commands for which an unreadable file counts as a failed verification."""
-_GC_THRESHOLDS: Final = (200_000, 20, 50)
-"""With Python's default thresholds, a build for 300 hosts spends a tenth of its time on garbage collection."""
 
 
 def run_and_report(work: Callable[[], int], console: Console, *, verbose: bool) -> int:
@@ -61,8 +60,6 @@ def run_and_report(work: Callable[[], int], console: Console, *, verbose: bool) 
 
 def _print_traceback(console: Console) -> None:
     """Print the traceback of the exception that is being handled."""
-    import traceback  # Imported lazily to keep startup fast.
-
     console.print_stderr(traceback.format_exc())
 
 
@@ -79,8 +76,8 @@ def run_command(arguments: Arguments, console: Console) -> int:
         _require_linux(arguments.command)
     if len(arguments.specs) > 1:
         module_name = "bundlegen.commands.multi_spec"
-    with _reduce_garbage_collection():
-        module = import_module(module_name)
+    module = import_module(module_name)
+    with use_invocation(capture_invocation(arguments)):
         try:
             exit_code: int = module.run(arguments, console)
         except BundlegenError as error:
@@ -107,19 +104,6 @@ def _require_linux(command: str) -> None:
             f"bundlegen {command} needs Linux, but this system is {sys.platform}",
             hint="run it on a Linux machine, or in a Linux virtual machine or container",
         )
-
-
-@contextmanager
-def _reduce_garbage_collection() -> Iterator[None]:
-    """Collect garbage less often, since a command is short-lived and keeps most of its objects until it ends."""
-    previous_thresholds = gc.get_threshold()
-    gc.freeze()
-    gc.set_threshold(*_GC_THRESHOLDS)
-    try:
-        yield
-    finally:
-        gc.set_threshold(*previous_thresholds)
-        gc.freeze()  # This keeps Python's final collection at exit from scanning these objects.
 
 
 def _translate_os_error(error: OSError, arguments: Arguments) -> BundlegenError | None:

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.hints import format_command, quote_path
 from bundlegen.errors import EXIT_OK
 from bundlegen.spec.starter import DEFAULT_CLUSTER_NAME, render_starter_spec
 from bundlegen.system.console import Console
 from bundlegen.system.files import write_new_file
+from bundlegen.system.invocation import Command
 
 
 def run(arguments: Arguments, console: Console) -> int:
@@ -17,8 +17,8 @@ def run(arguments: Arguments, console: Console) -> int:
         console.print_result(text.rstrip("\n"))
     else:
         write_new_file(arguments.file, text)
-        console.info(f"wrote {arguments.file}; next: {format_command('build', quote_path(arguments.file))}")
-        downloads = format_command("downloads", quote_path(arguments.file))
+        console.info(f"wrote {arguments.file}; next: {Command('build', arguments.file)}")
+        downloads = Command("downloads", arguments.file)
         console.info(f"if the hosts have no kubelet and containerd, first run the script from: {downloads}")
     if arguments.name is None:
         console.info(f"the cluster is named {DEFAULT_CLUSTER_NAME}; use --name to give each cluster a unique name")

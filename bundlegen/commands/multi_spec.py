@@ -12,12 +12,12 @@ from typing_extensions import TypedDict
 
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.dispatch import run_and_report, run_command
-from bundlegen.commands.hints import format_spec_command
 from bundlegen.errors import EXIT_CHANGES, EXIT_OK, ToolError, UsageError
 from bundlegen.spec.load import read_cluster_name
 from bundlegen.store.passphrases import use_passphrases
 from bundlegen.system import workers
 from bundlegen.system.console import Console, ProgressBars, print_stderr
+from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import format_table, pluralize
 
 _Output = TypeVar("_Output")
@@ -106,10 +106,10 @@ def _reject_single_spec_arguments(arguments: Arguments) -> None:
     """Raise UsageError if the command line names hosts or has ``--files``, which need a single specification."""
     words = [arguments.operation] if arguments.operation else []
     if arguments.hosts:
-        command = format_spec_command(arguments, arguments.command, *words, *arguments.hosts)
+        command = Command(arguments.command, SPEC, *words, *arguments.hosts)
         raise UsageError("host names can be used only with a single specification", hint=f"for example: {command}")
     if arguments.files:
-        command = format_spec_command(arguments, arguments.command, *words, "--files")
+        command = Command(arguments.command, SPEC, *words, "--files")
         raise UsageError("--files can be used only with a single specification", hint=f"for example: {command}")
 
 

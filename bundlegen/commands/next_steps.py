@@ -15,9 +15,9 @@ from bundlegen import layout
 from bundlegen.addresses import format_url_host
 from bundlegen.change.build import BuildResult
 from bundlegen.change.snapshot import DIGEST_PREFIX
-from bundlegen.commands.hints import quote_path
 from bundlegen.record import bundle_commands
 from bundlegen.record.schema import ChangeRecord, RecordHost
+from bundlegen.system.invocation import quote_path
 
 _API_SERVER_MANIFEST: Final = "kube-apiserver.yaml"
 _PARKING_DIR: Final = "/etc/kubernetes"

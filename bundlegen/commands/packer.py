@@ -10,12 +10,12 @@ from typing_extensions import TypedDict
 from bundlegen import layout, packer
 from bundlegen.change.directory import require_output_outside_store, staging_directory
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.hints import expand_placeholders, format_spec_command, quote_path
 from bundlegen.errors import EXIT_OK
 from bundlegen.spec.load import load_existing_spec
 from bundlegen.spec.model import Cluster
 from bundlegen.system.console import Console
 from bundlegen.system.files import open_regular_file
+from bundlegen.system.invocation import SPEC, Command, quote_path
 
 _VARIABLES_FILE: Final = "mine.pkrvars.hcl"
 _MAX_TEMPLATE_BYTES: Final = 1 << 20
@@ -37,7 +37,7 @@ def run(arguments: Arguments, console: Console) -> int:
     """Write a cluster's Packer templates and print how to use them. Other files in their directory are kept."""
     loaded = load_existing_spec(arguments.spec)
     for warning in loaded.warnings:
-        console.warn(expand_placeholders(str(warning), arguments))
+        console.warn(str(warning))
     directory = arguments.output / loaded.cluster.name / layout.PACKER_DIR
     require_output_outside_store(directory, arguments.pki)
     files = packer.render_packer_templates(loaded.cluster)
@@ -52,7 +52,7 @@ def run(arguments: Arguments, console: Console) -> int:
         return EXIT_OK
     if not written:
         console.info(f"{directory} is up to date; nothing was written")
-    console.print_summary("\n".join(_format_next_steps(directory, arguments)))
+    console.print_summary("\n".join(_format_next_steps(directory)))
     return EXIT_OK
 
 
@@ -65,7 +65,7 @@ def _is_unedited(directory: Path, name: str, cluster: Cluster) -> bool:
         return False
 
 
-def _format_next_steps(directory: Path, arguments: Arguments) -> list[str]:
+def _format_next_steps(directory: Path) -> list[str]:
     """Return the instructions for building an image with the qemu builder. Every indented line is a command."""
     builders = ", ".join(builder.name for builder in packer.BUILDERS)
     return [
@@ -73,7 +73,7 @@ def _format_next_steps(directory: Path, arguments: Arguments) -> list[str]:
         "These steps are for qemu. For another builder, use its subdirectory and skip seed.sh.",
         "",
         "1. Build the base bundle:",
-        f"  {format_spec_command(arguments, 'build', '--base')}",
+        f"  {Command('build', SPEC, '--base')}",
         "",
         "2. Create a temporary SSH key for the build, and a file for your variables:",
         f"  cd {quote_path(directory / 'qemu')}",

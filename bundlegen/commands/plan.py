@@ -12,7 +12,6 @@ from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.change.preview import ChangePreview, preview_change
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.build import NothingDueOutput, build_request, build_settings, report_nothing_due
-from bundlegen.commands.hints import expand_placeholders, format_spec_command
 from bundlegen.commands.plan_report import format_plan
 from bundlegen.durations import format_duration
 from bundlegen.errors import EXIT_CHANGES, EXIT_OK, UsageError
@@ -21,6 +20,7 @@ from bundlegen.record.comparison import SpecEdit
 from bundlegen.record.schema import RecordHostAddress
 from bundlegen.store.passphrases import use_passphrases
 from bundlegen.system.console import Console
+from bundlegen.system.invocation import SPEC, Command
 
 
 class PlanFileOutput(TypedDict):
@@ -77,7 +77,7 @@ def run(arguments: Arguments, console: Console) -> int:
         8 if ``--exit-code`` is given and there is a new change, else 0.
     """
     if not arguments.operation and arguments.within is not None:
-        command = format_spec_command(arguments, "plan", "renew", "--within", format_duration(arguments.within))
+        command = Command("plan", SPEC, "renew", "--within", format_duration(arguments.within))
         raise UsageError("--within applies only to renew", hint=f"run: {command}")
     request = build_request(arguments, arguments.operation)
     try:
@@ -85,7 +85,7 @@ def run(arguments: Arguments, console: Console) -> int:
             preview = preview_change(arguments.spec, request, build_settings(arguments))
     except NothingDueError as reason:
         return report_nothing_due(reason, arguments, arguments.operation, console)
-    warnings = [expand_placeholders(warning, arguments) for warning in preview.warnings]
+    warnings = list(preview.warnings)
     for warning in warnings:
         console.warn(warning)
     if arguments.json:

@@ -12,14 +12,15 @@ from typing import Final, Literal
 from typing_extensions import TypedDict
 
 from bundlegen.change import cluster_status
-from bundlegen.commands.arguments import DEFAULT_OUTPUT, DEFAULT_PKI, Arguments
-from bundlegen.commands.hints import expand_placeholders, format_command, format_receipt_import_hint
+from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK, StoreError, VerificationError
+from bundlegen.plan.hints import format_import_hint
 from bundlegen.record import files, metrics
 from bundlegen.record.status import ClusterStatus, HostStatus, days_left, sort_by_urgency
 from bundlegen.store import discovery
 from bundlegen.system import clock
 from bundlegen.system.console import Console
+from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import format_table, format_timestamp, sanitize_line, truncate_list
 
 _DEFAULT_WITHIN: Final = timedelta(days=30)
@@ -70,10 +71,7 @@ def run(arguments: Arguments, console: Console) -> int:
     now = clock.now()
     until = now + (arguments.within if arguments.within is not None else _DEFAULT_WITHIN)
     names = dict.fromkeys(arguments.clusters or _discover_clusters(arguments.pki, console))
-    statuses = (cluster_status.load_cluster_status(arguments.pki, name) for name in names)
-    clusters = sort_by_urgency(
-        status._replace(problem=expand_placeholders(status.problem, arguments)) for status in statuses
-    )
+    clusters = sort_by_urgency(cluster_status.load_cluster_status(arguments.pki, name) for name in names)
     if arguments.metrics is not None:
         files.write_metrics(arguments.metrics, metrics.render_status_metrics(clusters))
     if arguments.json:
@@ -86,9 +84,7 @@ def run(arguments: Arguments, console: Console) -> int:
     else:
         is_terminal = sys.stdout is not None and sys.stdout.isatty()
         width = shutil.get_terminal_size().columns if is_terminal else 0
-        console.print_result(
-            format_status(clusters, now, until, hosts=bool(arguments.clusters), width=width, pki=arguments.pki)
-        )
+        console.print_result(format_status(clusters, now, until, hosts=bool(arguments.clusters), width=width))
     if unreadable := [cluster for cluster in clusters if cluster.problem]:
         more = f" (and {len(unreadable) - 1} more, see above)" if len(unreadable) > 1 else ""
         raise StoreError(f"{unreadable[0].name}: {unreadable[0].problem}{more}")
@@ -107,15 +103,7 @@ def _discover_clusters(pki: Path, console: Console) -> Sequence[str]:
     return names
 
 
-def format_status(
-    clusters: Sequence[ClusterStatus],
-    now: datetime,
-    until: datetime,
-    *,
-    hosts: bool,
-    width: int,
-    pki: Path = DEFAULT_PKI,
-) -> str:
+def format_status(clusters: Sequence[ClusterStatus], now: datetime, until: datetime, *, hosts: bool, width: int) -> str:
     """Format the table of clusters, followed by the recommended actions.
 
     Args:
@@ -124,7 +112,6 @@ def format_status(
         until: Certificates that expire by this time are due for renewal.
         hosts: Add a table of hosts for each cluster.
         width: The maximum width of the tables, or 0 for no limit.
-        pki: The directory of the PKI stores, for use in the recommended commands.
     """
     lines = [format_table(_CLUSTER_COLUMNS, [_format_cluster_row(cluster, now) for cluster in clusters], width)]
     for cluster in clusters:
@@ -136,19 +123,17 @@ def format_status(
     advice = [
         sanitize_line(f"{cluster.name}: {action}")
         for cluster in clusters
-        for action in _recommend_actions(cluster, now, until, pki)
+        for action in _recommend_actions(cluster, now, until)
     ]
     return "\n".join([*lines, "", *advice] if advice else lines)
 
 
-def _recommend_actions(cluster: ClusterStatus, now: datetime, until: datetime, pki: Path) -> Iterator[str]:
+def _recommend_actions(cluster: ClusterStatus, now: datetime, until: datetime) -> Iterator[str]:
     """Yield one line for each thing that the operator should do about a cluster."""
 
     def suggest(command: str, *words: str) -> str:
         # The store does not record where the specification is, and a guess could name another cluster's.
-        return (
-            f"run this, where SPEC is the cluster's specification: {format_command(command, 'SPEC', *words, pki=pki)}"
-        )
+        return f"run this, where SPEC is the cluster's specification: {Command(command, SPEC, *words)}"
 
     if cluster.problem:
         yield f"the status is unavailable: {cluster.problem}"
@@ -172,7 +157,7 @@ def _recommend_actions(cluster: ClusterStatus, now: datetime, until: datetime, p
 
     for change in dict.fromkeys(str(host.bundle) for host in pending_hosts):
         names = ", ".join(truncate_list([host.host for host in pending_hosts if host.bundle == change]))
-        import_hint = format_receipt_import_hint(DEFAULT_OUTPUT / cluster.name / change, pki)
+        import_hint = format_import_hint(cluster.name, change)
         yield f"change {change} has new certificates for {names}; run its bundles, then {import_hint}"
     if cluster.hosts and not cluster.latest_change:
         yield "the store was created by bundlegen 0.1 and has no history; the next build creates the history"

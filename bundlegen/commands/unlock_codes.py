@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import shlex
 import sys
 
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.hints import format_command
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.layout import MODE_SECRET
 from bundlegen.store import unlock_codes
 from bundlegen.system.console import Console
 from bundlegen.system.files import write_new_file
+from bundlegen.system.invocation import Command
 from bundlegen.system.text import format_table
 
 
@@ -23,7 +22,7 @@ def run(arguments: Arguments, console: Console) -> int:
     """
     cluster = arguments.clusters[0]
     if arguments.file is None and not sys.stdout.isatty():
-        command = format_command("unlock-codes", shlex.quote(cluster), "--file", "unlock-codes.txt", pki=arguments.pki)
+        command = Command("unlock-codes", cluster, "--file", "unlock-codes.txt")
         raise UsageError(
             "cannot print unlock codes: standard output is not a terminal",
             hint=f"to write them to a private file, run: {command}",

@@ -16,6 +16,7 @@ from bundlegen.commands.options import OPERANDS, OPTIONS, OPTIONS_ALLOWING_EMPTY
 from bundlegen.commands.parser import resolve_separator
 from bundlegen.errors import UsageError
 from bundlegen.spec.finding import did_you_mean
+from bundlegen.system.invocation import SPEC, Command
 
 _BUNDLE_VERBS: Final = ("health", "install", "preflight", "rollback", "snapshot", "stop", "uninstall")
 """Verbs of a bundle that users mistake for commands of bundlegen."""
@@ -47,7 +48,7 @@ def resolve_command(operands: Sequence[str]) -> str:
     if name in _BUNDLE_VERBS:
         hint = f"run this on the host, with its bundle: sh HOST.run -- {name}"
     elif get_operation(name).is_known:
-        hint = "bundlegen chooses the operation from your edits; edit the specification, then run: bundlegen build SPEC"
+        hint = f"the operation follows from your edits; edit the specification, then run: {Command('build', SPEC)}"
     else:
         hint = did_you_mean(name, COMMAND_DEFINITIONS, _LIST_COMMANDS_HINT)
     raise UsageError(f"unknown command {name!r}", hint=hint)

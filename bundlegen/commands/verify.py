@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
@@ -21,6 +22,7 @@ from bundlegen.store import history_file
 from bundlegen.system import clock, workers
 from bundlegen.system.console import Console
 from bundlegen.system.files import file_sha256
+from bundlegen.system.invocation import get_invocation, use_invocation
 from bundlegen.system.text import format_timestamp, sanitize_line
 from bundlegen.verify.change_files import VerifyFinding
 from bundlegen.verify.run import verify_path
@@ -126,7 +128,8 @@ def _find_latest_change(spec: Path, output: Path) -> Path:
     Raises:
         SpecError: The specification is invalid, or the cluster has no change directory.
     """
-    cluster_dir = output / load_existing_spec(spec).cluster.name
+    with use_invocation(replace(get_invocation(), spec=spec)):
+        cluster_dir = output / load_existing_spec(spec).cluster.name
     if names := list_changes_since(cluster_dir, 1):
         return cluster_dir / names[-1]
     hint = "use --output to specify the output directory that contains the change"

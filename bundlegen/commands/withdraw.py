@@ -8,10 +8,10 @@ from typing_extensions import TypedDict
 
 from bundlegen.change.withdraw import withdraw_change
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.hints import format_spec_command, quote_path
 from bundlegen.errors import EXIT_OK
 from bundlegen.plan.operations import registry
 from bundlegen.system.console import Console
+from bundlegen.system.invocation import SPEC, Command, quote_path
 
 
 class WithdrawOutput(TypedDict):
@@ -63,13 +63,13 @@ def run(arguments: Arguments, console: Console) -> int:
     if latest is None:
         was_adoption = registry.get_operation(result.change.operation).adopts_cluster
         goal, command = ("adopt the cluster", "adopt") if was_adoption else ("create the cluster", "build")
-        lines += [f"No changes remain. To {goal}, run:", f"  {format_spec_command(arguments, command)}"]
+        lines += [f"No changes remain. To {goal}, run:", f"  {Command(command, SPEC)}"]
     else:
         lines.append(f"The latest change is {latest}.")
         if result.already_withdrawn:
             lines += [
                 f"If any host has run {latest}, keep it. Otherwise, you can withdraw it too:",
-                f"  {format_spec_command(arguments, 'withdraw', '--change', latest)}",
+                f"  {Command('withdraw', SPEC, '--change', latest)}",
             ]
     console.print_summary("\n".join(lines))
     return EXIT_OK

@@ -22,6 +22,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from bundlegen.errors import StoreError
 from bundlegen.pki.catalog import CLIENT_AUTH, SERVER_AUTH, CertRequest
+from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import format_timestamp
 
 PrivateKey: TypeAlias = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey
@@ -165,7 +166,7 @@ def validity_window(
         not_before = max(not_before, issuer.not_valid_before_utc)
         if not_after > issuer.not_valid_after_utc:
             hours = (issuer.not_valid_after_utc - start) // timedelta(hours=1)
-            hint = "use a CA that is valid for longer; to replace an existing cluster's CA: bundlegen rotate-ca SPEC"
+            hint = f"use a CA that is valid for longer; to replace a cluster's CA, run: {Command('rotate-ca', SPEC)}"
             if hours > 0:
                 hint = f"set pki.certificateValidityPeriod to at most {hours}h, or {hint}"
             raise StoreError(

@@ -12,6 +12,7 @@ from bundlegen.plan.operations import registry
 from bundlegen.plan.recorded_spec import load_recorded_cluster
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.types import Executable
+from bundlegen.system.invocation import SPEC, Command
 
 _VERSION_VARIABLES: Final = {"containerd": "CONTAINERD_VERSION", "runc": "RUNC_VERSION"}
 """The binaries whose versions the download script takes from environment variables."""
@@ -67,7 +68,7 @@ def list_downgrade_warnings(previous: Cluster, cluster: Cluster) -> Iterator[str
             yield (
                 f"binaries.{file.name}: this change downgrades {file.name} from {old} to {new}; to keep {old}, set "
                 f"{_VERSION_VARIABLES[file.name]}={old.removeprefix('v')} and run the script from: "
-                "bundlegen downloads SPEC"
+                f"{Command('downloads', SPEC)}"
             )
 
 

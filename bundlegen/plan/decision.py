@@ -8,7 +8,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from bundlegen import __version__
 from bundlegen.errors import ConflictError, Problem, SpecError, StoreError, UsageError
-from bundlegen.plan.hints import format_unconfirmed_change_hint, format_withdraw_hint
+from bundlegen.plan.hints import format_unconfirmed_change_hint, format_withdraw_hint, make_rebuild_command
 from bundlegen.plan.operations import registry
 from bundlegen.plan.operations.operation import Operation, require_same_cluster
 from bundlegen.plan.recorded_spec import (
@@ -23,6 +23,7 @@ from bundlegen.spec.finding import FieldPath
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
+from bundlegen.system.invocation import SPEC, Command
 
 FieldLocator: TypeAlias = Callable[[FieldPath], str]
 """A function that returns ``file:line`` for a field of the specification, or only the file for an empty path."""
@@ -182,7 +183,7 @@ def require_replaceable(history: History, change: HistoryEntry, now: datetime) -
     raise ConflictError(
         f"--replace: cannot replace the latest change, {change.name}, because {reason}",
         hint="to build the next change, remove --replace; to write the same bundles again, run: "
-        f"bundlegen build SPEC --change {change.name}",
+        f"{make_rebuild_command(change)}",
     )
 
 
@@ -192,7 +193,7 @@ def _get_explicit_operation(name: str) -> Operation:
     if operation.is_explicit:
         return operation
     if operation.is_known:
-        hint = "edit the specification and run: bundlegen plan SPEC"
+        hint = f"edit the specification and run: {Command('plan', SPEC)}"
     else:
         hint = f"choose one of: {', '.join(other.name for other in registry.OPERATIONS if other.is_explicit)}"
     raise UsageError(f"there is no command for the operation {name!r}", hint=hint)

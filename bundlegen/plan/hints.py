@@ -1,14 +1,34 @@
-"""Remedies that several error messages share.
-
-The command layer replaces SPEC, OUTPUT and PKI with the user's paths.
-"""
+"""Remedies that several messages share."""
 
 from __future__ import annotations
+
+from bundlegen.store.entries import HistoryEntry
+from bundlegen.system.invocation import SPEC, Command, get_invocation
+
+
+def make_import_command(cluster: str, change: str) -> Command:
+    """Return the command that imports the receipts of ``change`` from the directory ``receipts``."""
+    invocation = get_invocation()
+    # reconcile imports receipts only if --pki is given, so the option is needed even for the default directory.
+    return Command("reconcile", invocation.output / cluster / change, "receipts", "--pki", invocation.pki)
+
+
+def make_withdraw_command(change: str) -> Command:
+    """Return the command that withdraws ``change``. Without the name, it could repeat an earlier withdrawal instead."""
+    return Command("withdraw", SPEC, "--change", change)
+
+
+def make_rebuild_command(change: HistoryEntry) -> Command:
+    """Return the command that writes ``change`` again. It takes a signing key only if the change was signed."""
+    if not change.request.signed:
+        return Command("build", SPEC, "--change", change.name, without=("--sign-key",))
+    key_words = () if "--sign-key" in get_invocation().options else ("--sign-key", "KEY")
+    return Command("build", SPEC, "--change", change.name, *key_words)
 
 
 def format_import_hint(cluster: str, change: str) -> str:
     """Return the instructions for importing the receipts of ``change``."""
-    return f"copy the receipts to receipts/ and run: bundlegen reconcile OUTPUT/{cluster}/{change} receipts --pki PKI"
+    return f"copy the hosts' receipts to receipts/ and run: {make_import_command(cluster, change)}"
 
 
 def format_withdraw_hint(change: str) -> str:
@@ -17,7 +37,7 @@ def format_withdraw_hint(change: str) -> str:
     A missing receipt does not prove that a change was not run, because importing receipts is optional. The advice must
     therefore always carry this condition.
     """
-    return f"if you are sure that no host has run it, withdraw {change}: bundlegen withdraw SPEC"
+    return f"if you are sure that no host has run it, withdraw {change}: {make_withdraw_command(change)}"
 
 
 def format_unconfirmed_change_hint(cluster: str, change: str) -> str:

@@ -24,6 +24,7 @@ from bundlegen.plan.model import Plan
 from bundlegen.plan.transition import Transition
 from bundlegen.store.entries import HostKeysEntry
 from bundlegen.store.history import History
+from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import truncate_list
 
 
@@ -155,7 +156,7 @@ def _make_enrollment_error(hosts: Sequence[str], algorithm: str) -> ConflictErro
     return ConflictError(
         f"this change needs new {algorithm} keys from {_format_names(hosts)}, because pki.keys is host, but the store "
         "has no unused enrollment for them",
-        hint="to enroll the hosts, run this and follow the printed steps: bundlegen enroll SPEC",
+        hint=f"to enroll the hosts, run this and follow the printed steps: {Command('enroll', SPEC)}",
     )
 
 
@@ -186,13 +187,13 @@ def list_key_warnings(plan: Plan, history: History) -> Iterator[str]:
     if plan.operation.restores_cluster and is_replaceable and unchanged:
         yield (
             f"{plan.name} expects {_format_names(unchanged)} to still have their private keys. If a machine or its "
-            "disk was replaced, enroll it with bundlegen enroll SPEC, then repeat this command with --replace"
+            f"disk was replaced, enroll it with {Command('enroll', SPEC)}, then repeat this command with --replace"
         )
     unused = [name for name, keys in known.items() if keys.enrolled not in (None, public_keys[name])]
     if unused := [name for name in unused if name not in rekeyed]:
         yield (
             f"{plan.name} does not use the keys that {_format_names(unused)} enrolled most recently. If no host has "
             "run a change that creates or renews their certificates, repeat its command with --replace\n"
-            "Otherwise, for a member that has lost its data, run: bundlegen replace SPEC HOST\n"
-            "For any other host, run: bundlegen renew SPEC HOST"
+            f"Otherwise, for a member that has lost its data, run: {Command('replace', SPEC, 'HOST')}\n"
+            f"For any other host, run: {Command('renew', SPEC, 'HOST')}"
         )

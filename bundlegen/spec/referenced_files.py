@@ -20,6 +20,7 @@ from bundlegen.spec.validate import ValidationResult
 from bundlegen.system import clock
 from bundlegen.system.file_types import diagnose_non_text
 from bundlegen.system.files import open_regular_file
+from bundlegen.system.invocation import SPEC, Command
 
 _MAX_IMAGES: Final = 100
 _PEM_HEADER: Final = re.compile(rb"-----BEGIN (?:[A-Z]+ )?(PRIVATE KEY|CERTIFICATE)-----")
@@ -178,7 +179,7 @@ def resolve_binaries(
     if binaries is None:
         return cluster, ()
     paths = {field: directory / name for field, name in binaries.select_paths(cluster.binary_names).items()}
-    not_found_hint = f"{_NOT_FOUND_HINT}; to download the file, run the script from: bundlegen downloads SPEC"
+    not_found_hint = f"{_NOT_FOUND_HINT}; to download the file, run the script from: {Command('downloads', SPEC)}"
     problems = [
         SpecFinding(("binaries", field), *diagnosis)
         for field, file in paths.items()

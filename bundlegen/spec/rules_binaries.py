@@ -9,8 +9,7 @@ from typing import Final
 from bundlegen import layout
 from bundlegen.spec.finding import FieldPath, Rule, SpecFinding
 from bundlegen.spec.model import Cluster, Kubelet
-
-_DOWNLOAD_HINT: Final = "to download it and get the line to add, run the script from: bundlegen downloads SPEC"
+from bundlegen.system.invocation import SPEC, Command
 
 
 def check_required_binaries(cluster: Cluster) -> Iterator[SpecFinding]:
@@ -21,7 +20,8 @@ def check_required_binaries(cluster: Cluster) -> Iterator[SpecFinding]:
     reason = "control planes need it" if cluster.control_planes else "the hosts need it unless manifest is rendered"
     for name in ("kubeadm", "kubectl"):
         if name in cluster.binary_names and name not in paths:
-            yield SpecFinding(("binaries", name), f"is missing, but {reason}", _DOWNLOAD_HINT, (("manifest",),))
+            hint = f"to download it and get the line to add, run the script from: {Command('downloads', SPEC)}"
+            yield SpecFinding(("binaries", name), f"is missing, but {reason}", hint, (("manifest",),))
 
 
 def check_kubelet_settings(cluster: Cluster) -> Iterator[SpecFinding]:

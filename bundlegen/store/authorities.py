@@ -32,6 +32,7 @@ from bundlegen.pki.validation import (
 from bundlegen.store import ca_copies, external_ca, generated_ca, key_pairs
 from bundlegen.store.private_files import STORE_JSON, read_private_file
 from bundlegen.store.store_json import StoreInfo
+from bundlegen.system.invocation import SPEC, Command
 
 if TYPE_CHECKING:
     from bundlegen.spec.model import Cluster
@@ -39,10 +40,6 @@ if TYPE_CHECKING:
 CROSS_CERT_FILE: Final = "cross.crt"
 EXTERNAL_CA_FILE: Final = "brought.crt"
 """The certificate of an external CA that a rotation introduced, stored in that rotation's CA directory."""
-_CA_CHANGED_HINT: Final = (
-    "revert the edit to pki.ca, or change the CA with: bundlegen rotate-ca SPEC; for a separate cluster, use a "
-    "different cluster name or --pki directory"
-)
 _EXTERNAL_CA_HINT: Final = (
     "set pki.ca to its certificate and key, or set pki.ca.previous if a CA rotation is replacing it"
 )
@@ -138,11 +135,13 @@ def require_spec_matches_ca(store: Path, cluster: Cluster, info: StoreInfo, ca_f
         if active_path and external.is_renewal_of(Authority(_read_certificate(active_path), external.load_key)):
             raise StoreError(
                 f"{files.certificate} is a renewed certificate for the active CA, and the hosts do not have it yet",
-                hint="to install it without downtime, run: bundlegen rotate-ca SPEC",
+                hint=f"to install it without downtime, run: {Command('rotate-ca', SPEC)}",
             )
-        raise StoreError(f"{files.certificate} is not the active CA of {store}", hint=_CA_CHANGED_HINT)
+        raise StoreError(f"{files.certificate} is not the active CA of {store}", hint=_format_ca_changed_hint())
     if _locate_ca(store, info, ca_fingerprint)[1]:
-        raise StoreError(f"{store} uses an external CA, but pki.ca does not specify a CA", hint=_CA_CHANGED_HINT)
+        raise StoreError(
+            f"{store} uses an external CA, but pki.ca does not specify a CA", hint=_format_ca_changed_hint()
+        )
 
 
 def require_pinned_ca(cluster: Cluster, store: Path, fingerprints: Collection[str]) -> None:
@@ -246,7 +245,7 @@ def _require_cross_signable(signer: Authority | None, trusted: Authority) -> Non
             "the active CA cannot sign a cross certificate, because its basicConstraints path length is 0",
             hint="nothing was issued; a CA certificate that is renewed for the same key needs no downtime. A new key "
             "needs a single round, in which etcd is down until a majority of the hosts have run their bundles, and "
-            "Kubernetes until the API servers have restarted: bundlegen rotate-ca SPEC --now",
+            f"Kubernetes until the API servers have restarted: {Command('rotate-ca', SPEC, '--now')}",
         )
     if signer is None:
         return
@@ -270,6 +269,13 @@ def _read_ca_fingerprint(directory: Path) -> str:
     """Return the fingerprint of the CA in ``directory``, checking that a generated CA still has its key."""
     ca = None if _is_external_ca_dir(directory) else generated_ca.load_generated_ca(directory)
     return fingerprint(_read_certificate(directory / EXTERNAL_CA_FILE)) if ca is None else ca.fingerprint
+
+
+def _format_ca_changed_hint() -> str:
+    return (
+        f"revert the edit to pki.ca, or change the CA with: {Command('rotate-ca', SPEC)}; for a separate cluster, "
+        "use a different cluster name or --pki directory"
+    )
 
 
 def _read_certificate(path: Path) -> x509.Certificate:

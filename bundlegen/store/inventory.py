@@ -20,6 +20,7 @@ from bundlegen.store import authorities, external_ca, key_pairs, ledger, store_j
 from bundlegen.store.ledger import LedgerContents
 from bundlegen.store.private_files import LEDGER_FILE, STORE_JSON
 from bundlegen.store.store_json import StoreInfo
+from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import format_timestamp
 
 if TYPE_CHECKING:
@@ -123,7 +124,7 @@ def _expired_error(directory: Path, request: CertRequest, pair: Leaf) -> StoreEr
     expiry = format_timestamp(pair.certificate.not_valid_after_utc)
     return StoreError(
         f"{directory / key_pairs.LEAF_FILES[0]} ({request.label}) expired on {expiry}",
-        hint="revert any pending edits to the specification, then run: bundlegen renew SPEC",
+        hint=f"revert any pending edits to the specification, then run: {Command('renew', SPEC)}",
     )
 
 

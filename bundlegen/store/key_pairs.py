@@ -29,6 +29,7 @@ from bundlegen.store.private_files import (
     require_private_dir,
     translate_os_errors,
 )
+from bundlegen.system.invocation import SPEC, Command
 
 LOCK_FILE: Final = ".lock"
 CA_DIR: Final = "ca"
@@ -132,7 +133,7 @@ def restore_hint(directory: Path, request: CertRequest | None) -> str:
         return (
             f"restore {directory} from a backup; without its CA, the cluster cannot add members or renew certificates"
         )
-    renew_command = f"bundlegen renew SPEC {request.host}"
+    renew_command = Command("renew", SPEC, str(request.host))
     return f"restore {directory} from a backup, or move it out of the store and issue a new key pair: {renew_command}"
 
 

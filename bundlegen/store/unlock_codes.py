@@ -50,7 +50,7 @@ def load_unlock_codes(store: Path) -> dict[str, str]:
     """
     directory = store / UNLOCK_DIR
     if not os.path.lexists(directory):
-        raise StoreError(f"{store} has no unlock codes", hint="create them with: bundlegen build SPEC --seal")
+        raise StoreError(f"{store} has no unlock codes", hint="add --seal to the command that builds the next change")
     require_private_dir(store)
     require_private_dir(directory)
     with translate_os_errors("read", directory):

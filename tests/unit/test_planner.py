@@ -240,7 +240,7 @@ def test_restore_token_depends_only_on_the_arguments() -> None:
 def test_revert_without_receipts_suggests_import_before_withdraw() -> None:
     hint = get_planning_error(History((CREATE_ENTRY, SECOND)), make_decision_cluster()).hint
     order = (
-        "bundlegen reconcile OUTPUT/prod/2-configure receipts --pki PKI",
+        "bundlegen reconcile out/prod/2-configure receipts --pki pki",
         "if you are sure that no host",
         "withdraw SPEC",
     )

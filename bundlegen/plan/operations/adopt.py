@@ -11,6 +11,7 @@ from bundlegen.plan.operations.operation import FoundingOperation
 from bundlegen.plan.transition import Transition
 from bundlegen.spec.model import Cluster
 from bundlegen.store.history import History
+from bundlegen.system.invocation import SPEC, Command
 
 
 class Adopt(FoundingOperation):
@@ -27,7 +28,7 @@ class Adopt(FoundingOperation):
         latest = history.latest
         if latest is None and not history.is_legacy_store:
             return
-        hint = "adopt needs an empty store; to build the next change, run: bundlegen build SPEC"
+        hint = f"adopt needs an empty store; to build the next change, run: {Command('build', SPEC)}"
         if latest is not None and latest.operation == self.name and not history.hosts_that_ran(latest):
             hint = f"adopt can be repeated after a withdrawal; {format_withdraw_hint(latest.name)}"
         name = layout.FIRST_CHANGE if latest is None else latest.name
@@ -43,7 +44,7 @@ class Adopt(FoundingOperation):
         if transition.cluster.profile is not None:
             yield (
                 "profile: cis changes etcd's flags, but adopt does not restart etcd",
-                "remove profile for the adoption; afterward, add it again and run: bundlegen build SPEC",
+                f"remove profile for the adoption; afterward, add it again and run: {Command('build', SPEC)}",
             )
         if transition.cluster.pki.ca_files is None:
             yield (

@@ -9,6 +9,7 @@ from bundlegen.plan.operations.operation import FoundingOperation
 from bundlegen.plan.transition import Transition
 from bundlegen.spec.model import Cluster
 from bundlegen.store.history import History
+from bundlegen.system.invocation import SPEC, Command
 
 
 class Create(FoundingOperation):
@@ -24,7 +25,8 @@ class Create(FoundingOperation):
         if withdrawn is not None and withdrawn.operation == Adopt.name:
             raise ConflictError(
                 f"{spec.name} is an existing cluster: the withdrawn change {withdrawn.name} was meant to adopt it",
-                hint="to adopt it, run: bundlegen adopt SPEC; to create a new cluster, select another store with --pki",
+                hint=f"to adopt it, run: {Command('adopt', SPEC)}; "
+                "to create a new cluster, select another store with --pki",
             )
 
     def list_first_hosts(self, transition: Transition, requested: tuple[str, ...]) -> tuple[str, ...]:

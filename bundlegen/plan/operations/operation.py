@@ -21,6 +21,7 @@ from bundlegen.spec.finding import did_you_mean
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import HistoryEntry, NamedAddress, Request, StoredMember
 from bundlegen.store.history import History
+from bundlegen.system.invocation import SPEC, Command
 
 ONE_AT_A_TIME: Final = "one host at a time, and continue only after exit status 0"
 
@@ -83,10 +84,10 @@ class Operation:
             return history.latest
         if history.is_legacy_store:
             reason = "was created by bundlegen 0.1, which kept no history"
-            hint = "build once with the unedited specification: bundlegen build SPEC"
+            hint = f"build once with the unedited specification: {Command('build', SPEC)}"
         else:
             reason = "has no changes yet"
-            hint = "build the first change: bundlegen build SPEC"
+            hint = f"build the first change: {Command('build', SPEC)}"
         raise ConflictError(f"cannot run {self.name}: the store for {spec.name} {reason}", hint=hint)
 
     def check_host_count(self, request: Request) -> None:
@@ -227,5 +228,5 @@ def require_same_cluster(latest: HistoryEntry, spec: Cluster) -> None:
     raise ConflictError(
         f"the store for {spec.name} belongs to a cluster whose hosts ({hosts}) are not in this specification",
         hint="give this cluster a different name, or use --pki to select the correct store; if the whole cluster "
-        "has moved to new hosts, run: bundlegen restore SPEC --snapshot FILE",
+        f"has moved to new hosts, run: {Command('restore', SPEC, '--snapshot', 'FILE')}",
     )

@@ -12,6 +12,7 @@ from bundlegen.plan.transition import Transition
 from bundlegen.spec.differences import SpecDifference
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import Request
+from bundlegen.system.invocation import SPEC, Command
 
 
 class Replace(Operation):
@@ -26,7 +27,7 @@ class Replace(Operation):
     def check_host_count(self, request: Request) -> None:
         """Require exactly one host."""
         if len(request.hosts) != 1:
-            raise UsageError("replace takes exactly one host", hint="run: bundlegen replace SPEC HOST")
+            raise UsageError("replace takes exactly one host", hint=f"run: {Command('replace', SPEC, 'HOST')}")
 
     def check_hosts(self, request: Request, cluster: Cluster) -> None:
         """Require a member, and at least one other member from which it can copy the data."""
@@ -34,13 +35,13 @@ class Replace(Operation):
         if any(host.name == name for host in cluster.control_planes):
             raise UsageError(
                 f"{name} is a control plane, not a member of {cluster.name}",
-                hint=f"run its latest bundle on the host again; for new keys, run: bundlegen renew SPEC {name}",
+                hint=f"run its latest bundle on the host again; for new keys, run: {Command('renew', SPEC, name)}",
             )
         super().check_hosts(request, cluster)
         if len(cluster.hosts) == 1:
             raise UsageError(
                 f"replace copies the data from other members, but {cluster.name} has only one member",
-                hint="restore it from a snapshot: bundlegen restore SPEC --snapshot FILE",
+                hint=f"restore it from a snapshot: {Command('restore', SPEC, '--snapshot', 'FILE')}",
             )
 
     def list_rejected_differences(self, transition: Transition) -> Sequence[SpecDifference]:
@@ -53,7 +54,7 @@ class Replace(Operation):
     def suggest_remedy(self, difference: SpecDifference) -> str:
         """Suggest ``replace`` for a changed address. A member cannot be renamed."""
         if difference.host:
-            return f"if the host has moved to this address, run: bundlegen replace SPEC {difference.host}"
+            return f"if the host has moved to this address, run: {Command('replace', SPEC, difference.host)}"
         return "a member cannot be renamed: revert the edit, or remove the host and add it again in two changes"
 
     def is_repeat(self, recent: Transition, hosts: Sequence[str], facts: StoreFacts) -> bool:

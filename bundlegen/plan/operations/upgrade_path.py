@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
 from bundlegen import kubernetes
+from bundlegen.system.invocation import SPEC, Command
 
 if TYPE_CHECKING:
     from bundlegen.spec.model import Cluster
@@ -43,7 +44,7 @@ def find_upgrade_blockers(before: Cluster, after: Cluster, alternative: str = ""
         message = f"etcd would be downgraded ({tags}), which is not supported"
         hint = (
             f"keep etcd.imageTag: {before.etcd_tag}; to undo an upgrade, follow the rollback plan in its record, or "
-            "restore a snapshot that was taken before it: bundlegen restore SPEC --snapshot FILE"
+            f"restore a snapshot that was taken before it: {Command('restore', SPEC, '--snapshot', 'FILE')}"
         )
     elif new_major != major or new_minor > minor + 1:
         message = f"etcd would skip a minor version ({tags}) and fail to start"
