@@ -24,6 +24,7 @@ from tests.bench import (
     hosts,
     images,
     installer,
+    leader_stops,
     one_file,
     previous_release,
     sites,
@@ -66,6 +67,7 @@ def main() -> int:
         hosts.main(work)
         bare_host.main(work)
         snapshots.main(work)
+        leader_stops.main(work)
         measure_phases()
     return 0
 

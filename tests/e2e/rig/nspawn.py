@@ -84,11 +84,17 @@ class Container:
             time.sleep(0.02)
         return 0
 
+    def has_exited(self) -> bool:
+        """Return whether the host has shut down. nspawn also exits when the host reboots."""
+        return self._process.poll() is not None
+
     def kill(self) -> None:
         """Kill the host's init, and with it every process in its PID namespace.
 
         The host's directory is in use until nsenter has exited too, so this waits for it.
         """
+        if self.has_exited():
+            return
         for pid in [*self._grandchildren(), *children(self._process.pid)] or [self._process.pid]:
             try:
                 os.kill(pid, signal.SIGKILL)

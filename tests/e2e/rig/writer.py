@@ -23,6 +23,7 @@ import uuid
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field
+from itertools import pairwise
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -51,6 +52,13 @@ class Report:
     """The longest wait for a tick's first acknowledgment, in seconds."""
     refused: dict[str, dict[str, int]] = field(default_factory=dict)
     """The number of failed writes, by endpoint and reason."""
+    longest_gap: float = 0
+    """The longest time between two acknowledgments, in seconds. It is at least about one tick."""
+
+    @property
+    def failed(self) -> int:
+        """The number of writes that were not acknowledged."""
+        return sum(count for reasons in self.refused.values() for count in reasons.values())
 
     def harm(self) -> str:
         """Describe the lost writes and the downtime. Return an empty string if there were none."""
@@ -78,9 +86,9 @@ class Writer:
 
     report: Report
 
-    def __init__(self, session: Session, endpoints: Sequence[str], credentials: Path) -> None:
+    def __init__(self, session: Session, endpoints: Sequence[str], credentials: Path, tick: float = TICK) -> None:
         """Start the writer. ``endpoints`` are URLs, and ``credentials`` is a directory with the CREDENTIALS files."""
-        argv = [sys.executable, "-m", __name__, str(credentials), *endpoints]
+        argv = [sys.executable, "-m", __name__, str(credentials), str(tick), *endpoints]
         self._process = subprocess.Popen(
             session.entering(argv),
             stdin=subprocess.PIPE,
@@ -170,6 +178,7 @@ class Diary:
         self._prefix = f"writer/{uuid.uuid4().hex}/"
         self._acknowledged: dict[str, str] = {}
         self._latencies: dict[int, float] = {}
+        self._acknowledged_at: list[float] = []
         self._refused: dict[str, Counter[str]] = {}
         self._ticks = 0
 
@@ -187,6 +196,7 @@ class Diary:
                 self._refused.setdefault(endpoint, Counter())[reason] += 1
             else:
                 self._acknowledged[key] = value
+                self._acknowledged_at.append(time.monotonic())
                 self._latencies.setdefault(number, time.monotonic() - start)
 
         await asyncio.gather(*(put(index, endpoint) for index, endpoint in enumerate(self.endpoints)))
@@ -200,7 +210,8 @@ class Diary:
         idle = [number for number in range(self._ticks) if number not in self._latencies]
         refused = {endpoint: dict(reasons) for endpoint, reasons in self._refused.items()}
         slowest = round(max(self._latencies.values(), default=0), 3)
-        return Report(self._ticks, len(self._acknowledged), sorted(lost), idle, slowest, refused)
+        gap = round(max((later - earlier for earlier, later in pairwise(self._acknowledged_at)), default=0), 3)
+        return Report(self._ticks, len(self._acknowledged), sorted(lost), idle, slowest, refused, gap)
 
     async def _read(self, endpoint: str) -> dict[str, str]:
         stored: dict[str, str] = {}
@@ -230,7 +241,7 @@ def _message(answer: str) -> str:
         return answer[:100]
 
 
-async def _write(credentials: Path, endpoints: Sequence[str]) -> None:
+async def _write(credentials: Path, tick: float, endpoints: Sequence[str]) -> None:
     """Write until standard input is closed. Each line of input replaces the list of endpoints."""
     diary = Diary(Client(credentials), endpoints)
     await diary.tick()
@@ -247,11 +258,11 @@ async def _write(credentials: Path, endpoints: Sequence[str]) -> None:
         task = asyncio.create_task(diary.tick())
         running.add(task)
         task.add_done_callback(running.discard)
-        due += TICK
+        due += tick
         await asyncio.sleep(max(0.0, due - time.monotonic()))
     await asyncio.gather(*running)
     print(f"report {json.dumps(asdict(await diary.report()))}", flush=True)
 
 
 if __name__ == "__main__":
-    asyncio.run(_write(Path(sys.argv[1]), sys.argv[2:]))
+    asyncio.run(_write(Path(sys.argv[1]), float(sys.argv[2]), sys.argv[3:]))
