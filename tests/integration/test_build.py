@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import shutil
 import stat
 import subprocess
 from pathlib import Path
@@ -17,6 +16,7 @@ from bundlegen.kubernetes import NEWEST_MINOR
 from tests.support.builds import build_cluster_in_process as build
 from tests.support.builds import make_spec_data, read_host_bundle, read_tree, write_spec
 from tests.support.builds import run_cli_in_process as run
+from tests.support.prerequisites import require_command
 
 KEYS_AND_CERTIFICATES = (
     "apiserver-etcd-client.crt", "apiserver-etcd-client.key", "etcd/ca.crt", "etcd/healthcheck-client.crt",
@@ -103,13 +103,11 @@ def test_each_version_and_manifest_mode_builds_and_verifies(tmp_path: Path, mino
 
 def test_build_opens_no_network_socket(tmp_path: Path) -> None:
     """Unix sockets are allowed because tar uses one for name service lookups."""
-    strace = shutil.which("strace")
-    if strace is None:
-        pytest.skip("strace is not installed")
+    require_command("strace")
     write_spec(tmp_path, make_spec_data())
     trace = tmp_path / "trace"
     result = run(
-        tmp_path, "build", "cluster.yaml", before=[strace, "-f", "-qq", "-o", str(trace), "-e", "trace=%net,execve"]
+        tmp_path, "build", "cluster.yaml", before=["strace", "-f", "-qq", "-o", str(trace), "-e", "trace=%net,execve"]
     )
     assert result.returncode == 0, result.stderr
     lines = trace.read_text().splitlines()
@@ -119,16 +117,14 @@ def test_build_opens_no_network_socket(tmp_path: Path) -> None:
 
 
 def test_build_passes_no_secret_as_process_argument(tmp_path: Path) -> None:
-    strace = shutil.which("strace")
-    if strace is None:
-        pytest.skip("strace is not installed")
+    require_command("strace")
     write_spec(tmp_path, make_spec_data())
     trace = tmp_path / "trace"
     run(
         tmp_path,
         "build",
         "cluster.yaml",
-        before=[strace, "-f", "-qq", "-s", "4096", "-o", str(trace), "-e", "trace=execve"],
+        before=["strace", "-f", "-qq", "-s", "4096", "-o", str(trace), "-e", "trace=execve"],
     )
     text = trace.read_text()
     assert "PRIVATE" not in text

@@ -12,6 +12,7 @@ import pytest
 from bundlegen.bundle.stub import MakeselfStub, make_stub
 from bundlegen.verify import reader
 from tests.support.bundle_files import SHELLS, make_probe_bundle, read_probe_output, run_bundle_file
+from tests.support.prerequisites import require_command
 
 pytestmark = pytest.mark.long("test_bundle_file.py covers the same stub")
 
@@ -32,8 +33,7 @@ def stub() -> MakeselfStub:
 @pytest.fixture(params=SHELLS)
 def shell(request: pytest.FixtureRequest) -> list[str]:
     args = SHELLS[request.param]
-    if shutil.which(args[0]) is None:
-        pytest.skip(f"{args[0]} is not installed")
+    require_command(args[0])
     return args
 
 

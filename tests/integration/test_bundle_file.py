@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 import os
 import re
-import shutil
 from pathlib import Path
 
 import pytest
@@ -24,6 +23,7 @@ from tests.support.bundle_files import (
     run_bundle_file,
 )
 from tests.support.parametrization import LONG
+from tests.support.prerequisites import require_command
 
 
 @pytest.fixture(scope="module")
@@ -34,8 +34,7 @@ def stub() -> MakeselfStub:
 @pytest.fixture(params=SHELLS)
 def shell(request: pytest.FixtureRequest) -> list[str]:
     args = SHELLS[request.param]
-    if shutil.which(args[0]) is None:
-        pytest.skip(f"{args[0]} is not installed")
+    require_command(args[0])
     return args
 
 

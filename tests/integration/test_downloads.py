@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shutil
 import subprocess
 from collections.abc import Iterator
@@ -28,7 +29,7 @@ def server(tmp_path: Path) -> Iterator[DownloadServer]:
 
 def run_script(directory: Path, server: DownloadServer, **variables: str) -> subprocess.CompletedProcess[str]:
     script = run_bundlegen(directory, "downloads", "cluster.yaml", "--arch", "x86_64").stdout
-    env = {"PATH": "/usr/bin:/bin", **server.environment, **variables}
+    env = {"PATH": os.environ["PATH"], **server.environment, **variables}
     return subprocess.run(["sh", "-c", script], cwd=directory, env=env, capture_output=True, text=True, check=False)
 
 

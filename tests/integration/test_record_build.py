@@ -18,6 +18,7 @@ from bundlegen.record.blocks import CommandBlock
 from bundlegen.record.files import load_change_record as read_change
 from bundlegen.record.runbook import format_checksum_command
 from tests.support.cli import run_bundlegen
+from tests.support.prerequisites import require_command
 
 PART_SIZE = 50_000
 HOSTS = ("infra0", "infra1", "infra2")
@@ -145,8 +146,7 @@ def test_invalid_split_or_extension_exits_2(args: tuple[str, ...], message: str,
 
 @pytest.mark.parametrize("shell", ["sh", "bash", "busybox sh"])
 def test_checksum_command_fails_for_unlisted_altered_or_missing_file(tmp_path: Path, shell: str) -> None:
-    if shutil.which(shell.split()[0]) is None:
-        pytest.skip(f"{shell} is not installed")
+    require_command(shell.split()[0])
     command = format_checksum_command(["images.tar.gz", "infra0.a-b.run"])
 
     def check() -> int:

@@ -33,6 +33,7 @@ from tests.support.bundle_verification import (
     replace_bundle,
     rewrite_checksums,
 )
+from tests.support.prerequisites import require_command
 
 PKI = "/etc/kubernetes/pki"
 
@@ -198,8 +199,8 @@ def test_change_of_another_version_is_still_checked_for_integrity_and_shared_key
     assert fatal_findings(change)
 
 
-@pytest.mark.skipif(shutil.which("strace") is None, reason="strace is not installed")
 def test_verify_extract_and_diff_execute_no_subprocess(change: Path, tmp_path: Path) -> None:
+    require_command("strace")
     bundle, log = change / "infra0.run", tmp_path / "strace"
     bundle.write_bytes(repack_bundle(bundle, replace_in_file(layout.INSTALLER, b"\n", b"\ntouch /tmp/executed\n")))
     for arguments in (

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 import sys
 from collections.abc import Sequence
@@ -11,6 +10,8 @@ from functools import cache
 from pathlib import Path
 
 import pytest
+
+from tests.support.prerequisites import require_command
 
 ROOT = Path(__file__).parents[2]
 
@@ -58,8 +59,7 @@ def python_tool(module: str) -> tuple[str, ...]:
 
 def check(argv: Sequence[str], *, stdin: str | None = None, env: dict[str, str] | None = None) -> None:
     """Run a linter and fail with its output. Skip the test if the linter is not installed."""
-    if shutil.which(argv[0]) is None:
-        pytest.skip(f"{argv[0]} is not installed")
+    require_command(argv[0])
     result = subprocess.run(
         argv, cwd=ROOT, input=stdin, capture_output=True, text=True, check=False, env={**os.environ, **(env or {})}
     )

@@ -17,26 +17,11 @@ from pathlib import Path
 import pytest
 
 from tests.lint.tree import ROOT
+from tests.support.declared_programs import read_declarations
 
 BASIC_TOOLS = ("bash", "cat", "chmod", "dirname", "env", "flock", "mkdir", "rm", "sed", "sha256sum")
 INPUTS = (".ci/setup", "setup.cfg", "pyproject.toml", ".ci/pins/run.txt", ".ci/pins/test.txt")
-TEST_TOOLS = (
-    "ip",
-    "busybox",
-    "objdump",
-    "packer",
-    "shellcheck",
-    "shfmt",
-    "strace",
-    "chromium",
-    "chromedriver",
-    "pdftotext",
-    "openssl",
-    "zsh",
-    "fish",
-    "mandoc",
-    "ssh-keygen",
-)
+TEST_TOOLS = {command for _, commands in read_declarations([ROOT / "tests/packages.txt"]) for command in commands}
 
 APT_CACHE_WITH_CANDIDATE = 'echo "  Candidate: 1.2-3"'
 
@@ -77,7 +62,7 @@ def write_script(path: Path, script: str) -> None:
 def machine(tmp_path: Path) -> Machine:
     """Return a minimal system with Python and a stub .venv, but without makeself."""
     system = Machine(tmp_path / "a checkout", tmp_path / "bin")
-    for name in INPUTS:
+    for name in (*INPUTS, "tests/packages.txt"):
         target = system.project / name
         target.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / name, target)
@@ -102,7 +87,7 @@ def test_missing_test_tools_are_listed_and_setup_continues(machine: Machine) -> 
     machine.command("makeself")
     result = machine.setup("dev")
     assert result.returncode == 0
-    for package in ("shellcheck", "shfmt", "strace", "chromium-driver", "openssl", "openssh-client"):
+    for package in ("curl", "shellcheck", "shfmt", "strace", "chromium-driver", "openssl", "openssh-client"):
         assert f" {package}" in result.stderr
     assert "tests that need them are skipped" in result.stderr
 
@@ -112,7 +97,7 @@ def test_root_installs_only_the_missing_packages(machine: Machine) -> None:
     log = machine.project / "apt.log"
     machine.command("apt-get", f'printf "%s\\n" "$*" >> "{log}"\nPATH=/usr/bin\n[[ $* != *update* ]] || exit 100')
     machine.command("apt-cache", APT_CACHE_WITH_CANDIDATE)
-    for name in TEST_TOOLS[:-1]:
+    for name in TEST_TOOLS - {"makeself", "ssh-keygen", "promtool"}:
         machine.command(name)
     result = machine.setup("dev", CI="true")
     assert result.returncode == 0, result.stderr

@@ -6,6 +6,7 @@ import subprocess
 
 import pytest
 
+from tests.support.prerequisites import require_command
 from tests.support.shell.image_baking import MULTI_USER_WANTS, make_root_tree, run_bake, snapshot_tree
 from tests.support.shell.payload import (
     CLUSTER_STATE_DIR,
@@ -115,8 +116,7 @@ def test_second_bake_changes_nothing(root, tmp_path):
 
 
 def test_bake_starts_no_service_and_opens_no_connection(root, tmp_path):
-    if shutil.which("strace") is None:
-        pytest.skip("strace is not installed")
+    require_command("strace")
     work, log = tmp_path / "work", tmp_path / "trace"
     payload = BasePayload().write(work)
     args = [

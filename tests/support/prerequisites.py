@@ -10,6 +10,8 @@ from typing import NoReturn
 
 import pytest
 
+from tests.support.declared_programs import read_declarations
+
 # Prefix for a command that a test interrupts. Under nohup and some CI runners, it would inherit these as ignored.
 DEFAULT_SIGNALS_PREFIX = ("/usr/bin/env", "--default-signal=HUP,INT,TERM")
 
@@ -22,8 +24,10 @@ def skip_or_fail_in_ci(reason: str) -> NoReturn:
 
 
 def require_command(name: str) -> None:
-    """Skip the test, or fail it in CI, if the command is not installed."""
+    """Skip the test if the command is not installed. Fail in CI, and if the set-up does not install the command."""
     if shutil.which(name) is None:
+        if not any(name in commands for _, commands in read_declarations()):
+            pytest.fail(f"{name} is not declared: add its package to tests/packages.txt", pytrace=False)
         skip_or_fail_in_ci(f"{name} is not installed")
 
 
