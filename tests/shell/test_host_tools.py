@@ -1,6 +1,7 @@
 """The `etcdctl` verb, snapshots through etcdctl, and scheduled snapshots on a shared disk or in a shared directory."""
 
 import hashlib
+import re
 
 import pytest
 
@@ -31,6 +32,36 @@ def test_etcdctl_gets_defaults_and_arguments_and_returns_its_status(member):
     local, remote = member.read_stub("restorer-calls").splitlines()
     assert local.endswith("healthcheck-client.key --endpoints=https://10.0.0.6:2379 unknown --json --help")
     assert remote.endswith("healthcheck-client.key --endpoints=https://10.0.0.7:2379 get x")
+
+
+def test_etcdctl_tells_the_snapshot_file_from_the_values_of_options(member):
+    member.path("/var/stub/etcdctl-snapshot").write_bytes(VALID_SNAPSHOT)
+    member.write(f"{BACKUP_DIR}/own.crt")
+    environment = {"USER_PWD": BACKUP_DIR}
+    arguments = "--command-timeout 60s --cert own.crt --endpoints https://10.0.0.7:2379 --debug snapshot save x.db"
+    assert member.run(f"{CLUSTER_STATE_DIR}/bundle", "etcdctl", *arguments.split(), env=environment).returncode == 0
+    assert member.path(f"{BACKUP_DIR}/x.db").exists()
+    assert f"src={BACKUP_DIR}/own.crt,dst={BACKUP_DIR}/own.crt,options=rbind:ro" in member.read_stub("ctr-calls")
+    for words in ("snapshot status -w table {}x.db", "snapshot --dial-timeout 5s status -wjson -- {}x.db --hex"):
+        member.run(f"{CLUSTER_STATE_DIR}/bundle", "etcdctl", *words.format("").split(), env=environment)
+        assert member.read_stub("restorer-calls").endswith(f":2379 {words.format(f'{BACKUP_DIR}/')}\n")
+
+
+def test_snapshot_status_uses_etcdutl_since_etcd_3_6(member):
+    manifest = member.path("/etc/kubernetes/manifests/etcd.yaml")
+    manifest.write_text(re.sub(r"image: \S+", "image: registry.k8s.io/etcd:3.6.5-0", manifest.read_text()))
+    member.set_stub("images", "registry.k8s.io/etcd:3.6.5-0\n")
+    run(member, "etcdctl", "snapshot", "status", "-w", "table", f"{BACKUP_DIR}/x.db")
+    assert member.read_stub("restorer-calls") == f"etcdutl snapshot status {BACKUP_DIR}/x.db --write-out=table\n"
+
+
+def test_etcdctl_never_fails_without_a_message(member):
+    member.set_stub("fail-ctr", "")
+    result = run(member, "etcdctl", "get", "x")
+    assert (result.returncode, "exited with status 1" in result.stderr) == (1, True)
+    member.path("/run/containerd/containerd.sock").unlink()
+    result = run(member, "etcdctl", "get", "x")
+    assert (result.returncode, "systemctl start containerd" in result.stderr) == (11, True)
 
 
 @pytest.mark.long("tests/e2e/test_maintain.py saves a snapshot with the real etcdctl")

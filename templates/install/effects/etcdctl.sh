@@ -7,32 +7,48 @@
 readonly ETCDCTL_CONTAINER_PREFIX=bundlegen-etcdctl-
 readonly ETCDCTL_CONTAINER=${ETCDCTL_CONTAINER_PREFIX}$$
 
+ETCDCTL_READ_ONLY_FILES=() # Further files that the container may read, such as the user's own certificates.
+
 # Runs etcdctl with this host's client certificate, and with the local member as the default endpoint.
-# The container's file system is read-only, so that a file cannot be saved there by mistake and then get lost.
 # Arguments: `none`, `pipe` or `terminal` for etcdctl's standard input; a directory that etcdctl may write to, or an
 #   empty string; the arguments for etcdctl.
 # Returns: etcdctl's exit status, or that of the container runtime if it cannot start etcdctl.
 run_etcdctl() {
-  local input=$1 writable_dir=$2 pki_dir=${CONF[PKI_DIR]}/etcd endpoint status=0
+  local input=$1 writable_dir=$2 pki_dir=${CONF[PKI_DIR]}/etcd endpoint word has_endpoints=no
   local -a defaults=(
     "--cacert=${pki_dir}/ca.crt" "--cert=${pki_dir}/healthcheck-client.crt" "--key=${pki_dir}/healthcheck-client.key"
   )
   shift 2
   # etcdctl combines repeated --endpoints options instead of using the last one.
-  if [[ " $* " != *' --endpoints'[=\ ]* ]]; then
+  for word in "$@"; do
+    case ${word} in
+      --endpoints | --endpoints=*) has_endpoints=yes ;;
+      --) break ;;
+      *) ;;
+    esac
+  done
+  if [[ ${has_endpoints} == no ]]; then
     format_host_port "${CONF[ADDRESS]}" "${CONF[CLIENT_PORT]}" endpoint
     defaults+=("--endpoints=https://${endpoint}")
   fi
+  run_etcd_tool "${input}" "${writable_dir}" etcdctl "${defaults[@]}" "$@"
+}
+
+# Runs a binary of the etcd image.
+# The container's file system is read-only, so that a file cannot be saved there by mistake and then get lost.
+# Arguments: the same as run_etcdctl, but with the name of the binary before its arguments.
+run_etcd_tool() {
+  local status=0
   remove_etcdctl_containers
   at_exit remove_etcdctl_containers
   # Bash handles a signal during `wait`, but not while a command runs in the foreground.
-  connect_etcdctl_streams "${input}" "${writable_dir}" "${defaults[@]}" "$@" <&0 9>&- &
+  connect_etcdctl_streams "$@" <&0 9>&- &
   wait "$!" || status=$?
   return "${status}"
 }
 
 # Runs the container with the requested kind of standard input.
-# Arguments: the same as run_etcdctl.
+# Arguments: the same as run_etcd_tool.
 connect_etcdctl_streams() {
   local input=$1
   if [[ ${input} == terminal ]]; then
@@ -63,11 +79,11 @@ forward_etcdctl_input() {
 }
 
 # Starts the container and waits for it to exit.
-# Arguments: the same as run_etcdctl.
+# Arguments: the same as run_etcd_tool.
 start_etcdctl_container() {
-  local input=$1 writable_dir=$2 image='' mount
-  local -a options=(--rm) bind_mounts=("${CONF[PKI_DIR]}/etcd:ro")
-  shift 2
+  local input=$1 writable_dir=$2 tool=$3 image='' mount
+  local -a options=(--rm) bind_mounts=("${CONF[PKI_DIR]}/etcd:ro" "${ETCDCTL_READ_ONLY_FILES[@]/%/:ro}")
+  shift 3
   if [[ -f ${POD_MANIFEST} ]]; then
     capture_first_line image manifest_image "${POD_MANIFEST}"
   fi
@@ -85,7 +101,7 @@ start_etcdctl_container() {
       options+=(--volume "${mount%:*}:${mount}")
     done
     podman run "${options[@]}" --interactive --read-only --read-only-tmpfs=false --name "${ETCDCTL_CONTAINER}" \
-      --pull never --network host --security-opt label=disable --entrypoint etcdctl "${image}" "$@"
+      --pull never --network host --security-opt label=disable --entrypoint "${tool}" "${image}" "$@"
   else
     for mount in "${bind_mounts[@]}"; do
       options+=(--mount "type=bind,src=${mount%:*},dst=${mount%:*},options=rbind:${mount##*:}")
@@ -93,7 +109,7 @@ start_etcdctl_container() {
     # etcdctl has its own time limits, and `watch` runs until it is interrupted.
     get_full_image_name "${image}" image
     kube_ctr --timeout 0 run "${options[@]}" --read-only --net-host "${image}" \
-      "${ETCDCTL_CONTAINER}" etcdctl "$@"
+      "${ETCDCTL_CONTAINER}" "${tool}" "$@"
   fi
 }
 
