@@ -23,14 +23,13 @@ get_pki_file() {
 # Globals:
 #   Sets HTTP_STATUS_BY_MEMBER, HTTP_BODY_BY_MEMBER and MEMBER_ERRORS.
 query_member_versions() {
-  local member name reason fd
+  local name reason fd
   local -A fd_by_member=()
   MEMBER_ERRORS=()
   etcd_request_all "${CONF[CLIENT_PORT]}" GET /version '' "${MEMBERS[@]}"
-  for member in "${MEMBERS[@]}"; do
-    name=${member%%=*}
+  for name in "${MEMBERS[@]}"; do
     if [[ ${HTTP_STATUS_BY_MEMBER[${name}]} != 200 ]]; then
-      exec {fd}< <(describe_connection_failure "${member#*=}")
+      exec {fd}< <(describe_connection_failure "${MEMBER_ADDRESS[${name}]}")
       fd_by_member[${name}]=${fd}
     fi
   done
@@ -46,7 +45,7 @@ query_member_versions() {
 list_member_client_urls() {
   local member endpoint
   for member in "${MEMBERS[@]}"; do
-    format_host_port "${member#*=}" "${CONF[CLIENT_PORT]}" endpoint
+    format_host_port "${MEMBER_ADDRESS[${member}]}" "${CONF[CLIENT_PORT]}" endpoint
     printf 'https://%s\n' "${endpoint}"
   done
 }

@@ -26,3 +26,6 @@ METRICS_FILE=''   # health --metrics: the file to write for node-exporter.
 JOINING_HOST=''   # join: the name of the control plane that is to join.
 IGNORED_CHECKS=() # --ignore: the checks whose failures become warnings.
 PAYLOAD_DIR=''    # The directory that contains this script and the rest of the payload.
+
+CONTROL_PLANES=()                   # The names of the control planes. The first one initializes the cluster.
+declare -A CONTROL_PLANE_ADDRESS=() # Their addresses, by name.

@@ -3,12 +3,7 @@
 
 # Uploads the cluster's shared certificates, creates a token, and prints the `kubeadm join` command for JOINING_HOST.
 do_join() {
-  local control_plane address='' upload_output join_command
-  for control_plane in ${CONF[CONTROL_PLANES]}; do
-    if [[ ${control_plane%%=*} == "${JOINING_HOST}" ]]; then
-      address=${control_plane#*=}
-    fi
-  done
+  local address=${CONTROL_PLANE_ADDRESS[${JOINING_HOST:--}]-} upload_output join_command
   if [[ -z ${address} ]]; then
     die "${EXIT_USAGE}" \
       "${JOINING_HOST} is not a control plane of ${CONF[CLUSTER]}; the control planes are: ${CONF[CONTROL_PLANES]}" \

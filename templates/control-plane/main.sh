@@ -5,7 +5,7 @@
 # Arguments:
 #   The command line.
 # Globals:
-#   Sets RUN_STARTED_AT and PAYLOAD_DIR.
+#   Sets RUN_STARTED_AT, PAYLOAD_DIR, CONTROL_PLANES and CONTROL_PLANE_ADDRESS.
 main() {
   begin_run
   get_epoch_seconds RUN_STARTED_AT
@@ -13,6 +13,7 @@ main() {
   parse_arguments "$@"
   require_basic_tools
   load_bundle
+  parse_host_list "${CONF[CONTROL_PLANES]}" CONTROL_PLANES CONTROL_PLANE_ADDRESS
   verify_payload
   load_archive_index
   load_binary_index

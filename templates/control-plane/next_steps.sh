@@ -27,7 +27,7 @@ print_service_restart_step() {
 
 # Prints how to make this host a control plane: with `kubeadm init`, or by joining an existing control plane.
 print_bootstrap_step() {
-  local running_host first_host=${CONF[CONTROL_PLANES]%%=*}
+  local running_host first_host=${CONTROL_PLANES[0]}
   local init_command="kubeadm init --config ${CONF[KUBEADM_CONFIG]} --upload-certs"
   local join_command="${CONF[JOIN_COMMAND]} ${CONF[HOST]}"
   running_host=$(find_running_control_plane)
@@ -49,7 +49,7 @@ print_bootstrap_step() {
 # Prints the instruction for applying a changed kubeadm configuration, or nothing if it is already in effect.
 # All control planes share one configuration. The first control plane uploads it, and the others then download it.
 print_reconfigure_step() {
-  local config=${CONF[KUBEADM_CONFIG]} first_host=${CONF[CONTROL_PLANES]%%=*} current_version command
+  local config=${CONF[KUBEADM_CONFIG]} first_host=${CONTROL_PLANES[0]} current_version command
   current_version=$(sed -n 's/^ *image: .*kube-apiserver:\(v[0-9.]*\).*/\1/p' -- "${API_SERVER_MANIFEST}")
   if is_kubeadm_config_applied "${current_version}"; then
     return 0
@@ -86,10 +86,10 @@ is_kubeadm_config_applied() {
 
 # Prints the name of the first other control plane whose API server port is open, or nothing if there is none.
 find_running_control_plane() {
-  local control_plane
-  for control_plane in ${CONF[CONTROL_PLANES]}; do
-    if [[ ${control_plane%%=*} != "${CONF[HOST]}" ]] && is_port_open "${control_plane#*=}" "${API_SERVER_PORT}"; then
-      printf '%s' "${control_plane%%=*}"
+  local name
+  for name in "${CONTROL_PLANES[@]}"; do
+    if [[ ${name} != "${CONF[HOST]}" ]] && is_port_open "${CONTROL_PLANE_ADDRESS[${name}]}" "${API_SERVER_PORT}"; then
+      printf '%s' "${name}"
       return 0
     fi
   done

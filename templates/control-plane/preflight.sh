@@ -111,7 +111,7 @@ check_api_server() {
     return 0
   fi
   for member in "${MEMBERS[@]}"; do
-    format_host_port "${member#*=}" "${CONF[CLIENT_PORT]}" endpoint
+    format_host_port "${MEMBER_ADDRESS[${member}]}" "${CONF[CLIENT_PORT]}" endpoint
     if [[ $'\n'$(get_api_server_etcd_endpoints)$'\n' == *$'\n'"https://${endpoint}"$'\n'* ]]; then
       uses_this_cluster=yes
     fi
@@ -252,15 +252,16 @@ check_forwarding() {
 # Checks that the DNS name in controlPlaneEndpoint resolves, unless this host is already a control plane.
 # If it does not resolve, `kubeadm init` waits for minutes and then leaves a partly initialized control plane.
 check_endpoint() {
-  local config_file dns_name first_entry=${CONF[CONTROL_PLANES]%% *}
+  local config_file dns_name first_host=${CONTROL_PLANES[0]}
+  local first_address=${CONTROL_PLANE_ADDRESS[${first_host}]}
   get_payload_path "${CONF[KUBEADM_CONFIG]}" config_file
   dns_name=$(sed -n 's/^controlPlaneEndpoint: "\{0,1\}\([a-z0-9.-]*[a-z][a-z0-9.-]*\):.*/\1/p' -- "${config_file}")
   if [[ -z ${dns_name} ]] || has_api_server_manifest \
     || timeout "${REQUEST_TIMEOUT_SECONDS}" getent hosts "${dns_name}" > /dev/null; then
-    record_verdict endpoint ok "nodes reach the API servers at ${dns_name:-the address of ${first_entry%%=*}}"
+    record_verdict endpoint ok "nodes reach the API servers at ${dns_name:-the address of ${first_host}}"
   else
     record_verdict endpoint failed "${dns_name} does not resolve, but all nodes need it to reach the API servers" \
-      "Add it to DNS, or run this on every node: echo '${first_entry#*=} ${dns_name}' >> /etc/hosts"
+      "Add it to DNS, or run this on every node: echo '${first_address} ${dns_name}' >> /etc/hosts"
   fi
 }
 
@@ -293,7 +294,7 @@ check_images() {
 # Checks that every etcd member responds, accepts the bundle's client certificate, and is new enough for kubeadm.
 # `kubeadm init` fails if even one member does not respond.
 check_etcd() {
-  local member name reason key_file unreachable='' rejecting='' outdated='' response_count=0 severity=failed
+  local name reason key_file unreachable='' rejecting='' outdated='' response_count=0 severity=failed
   local version_pattern='"etcdserver":"([0-9]{1,3}(\.[0-9]{1,3}){2})'
   get_pki_file client.key key_file
   if [[ ! -f ${key_file} ]]; then
@@ -301,8 +302,7 @@ check_etcd() {
     return 0
   fi
   query_member_versions
-  for member in "${MEMBERS[@]}"; do
-    name=${member%%=*}
+  for name in "${MEMBERS[@]}"; do
     reason=${MEMBER_ERRORS[${name}]-}
     if [[ -z ${reason} ]]; then
       response_count=$((response_count + 1))

@@ -32,7 +32,7 @@ main() {
 load_member_settings() {
   LOCAL_WAL_DIR=${CONF[WAL_DIR]:-${CONF[DATA_DIR]}/member/wal}
   [[ ${CONF[KIND]} == host ]] || return 0
-  if [[ " ${CONF[MEMBERS]} " != *" ${CONF[HOST]}=${CONF[ADDRESS]} "* ]]; then
+  if [[ ${MEMBER_ADDRESS[${CONF[HOST]}]-} != "${CONF[ADDRESS]}" ]]; then
     die_damaged_bundle "MEMBERS in bundle.conf does not include this host"
   fi
   derive_task_from_bundle

@@ -65,6 +65,7 @@ LOCAL_GUARDS: dict[tuple[str, str], Guards] = {
         "read_wal_identity": "varint='(( [89a-f][0-9a-f]){0,9} [0-7][0-9a-f])'",
         "find_last_v2_request": "-a bytes < <(od -An -v -tx1 ",
     },
+    ("describe_member_reachability", "member_id"): _MEMBER_ID,
     ("explain_version_too_old", "get_etcd_minor()"): _ETCD_VERSION
     | {"explain_rollback_version_conflict": "[[ ${previous_version} =~ ^${ETCD_VERSION_PATTERN}$ ]] || continue"},
     ("find_former_member_id", "candidate_id"): _MEMBER_ID,

@@ -68,6 +68,12 @@ def test_preflight_checks_are_defined_in_checks() -> None:
     assert {part for part in parts if not part.startswith("checks/")} == set()
 
 
+def test_only_one_file_parses_the_member_lists() -> None:
+    """All other code looks members up in its tables."""
+    pattern = re.compile(r"\$\{\w*(member|MEMBERS\[.\]|VOTERS\[.\])(%%=\*|#\*=)|CONF\[MEMBERS_BEFORE\]")
+    assert [part for part, text in PARTS.items() if pattern.search(text)] == ["bundle/members.sh"]
+
+
 @pytest.mark.parametrize(
     "line", ["write_file", "if ! write_file; then :; fi", 'echo "$(write_file)"', "retry 1 1 write_file"]
 )

@@ -14,6 +14,7 @@ HARNESS = r"""
 source <(sed '$d' "$1")
 SENT_FILE=$2
 CONF=([CLIENT_PORT]=2379 [PEER_PORT]=2380)
+set_member infra0 infra0 192.0.2.1
 connect_tls() {
   cat >> "${SENT_FILE}"
   printf 'HTTP/1.0 200 OK\r\n\r\n{}'
@@ -26,7 +27,7 @@ echo continued
 ADDRESS = "192.0.2.1"
 SENDERS = {
     "etcd_request": lambda *request: ("etcd_request", ADDRESS, *request),
-    "etcd_request_all": lambda *request: ("etcd_request_all", "2379", *request, f"infra0={ADDRESS}"),
+    "etcd_request_all": lambda *request: ("etcd_request_all", "2379", *request, "infra0"),
     "send_tls_request": lambda *request: ("send_tls_request", ADDRESS, "2379", *request),
 }
 

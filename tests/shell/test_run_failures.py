@@ -194,7 +194,8 @@ def test_uninstall_moves_data_aside_within_a_disk_that_was_mounted_later(host):
 def test_every_task_lists_only_defined_checks_and_steps(tmp_path, before, removes, ca_round):
     script = f"""
         CONF=([HOST]=infra0 [ADDRESS]=10.0.0.6 [MEMBERS_BEFORE]='{before}' [REMOVES]='{removes}'
-          [REPLACED]='{removes}' [INITIAL_STATE]=existing)
+          [REPLACED]='{removes}' [INITIAL_STATE]=existing [PEER_PORT]=2380)
+        load_members infra0=10.0.0.6
     """
     script += """
         for name in create configure renew upgrade add remove replace restore adopt rotate-ca; do

@@ -1,24 +1,84 @@
 # shellcheck shell=bash
-# The names and addresses of the members in the bundle.
+# The members that this run knows. Only this file takes the NAME=ADDRESS lists of bundle.conf apart.
+#
+# Functions pass a member as its key in the tables below. The key of each of MEMBERS is its name. The same name can have
+# another address before this change or in etcd's member list. That is a separate member with the key NAME@ADDRESS, so
+# look up MEMBER_NAME to print a member that is not from MEMBERS.
 
-MEMBERS=()        # NAME=ADDRESS for each member, in the bundle's order
-OTHER_MEMBERS=()  # the same list without this host
-LOCAL_PEER_URL='' # the peer URL of this host's member, in the form that etcd lists
+declare -A MEMBER_NAME=() MEMBER_ADDRESS=() MEMBER_PEER_URL=()
 
-# Sets the members that this run works with.
-# Arguments: one string of space-separated NAME=ADDRESS pairs.
-# Globals: sets CONF[MEMBERS], MEMBERS, OTHER_MEMBERS and LOCAL_PEER_URL.
-set_members() {
-  local member_list=$1 member
-  CONF[MEMBERS]=${member_list}
+MEMBERS=()          # the members after this change, in the bundle's order
+OTHER_MEMBERS=()    # the same list without this host
+PREVIOUS_MEMBERS=() # the members before this change; empty for a new cluster
+LOCAL_PEER_URL=''   # the peer URL of this host's member, in the form that etcd lists
+
+declare -A PREVIOUS_ADDRESS=() # by name, the address of each of PREVIOUS_MEMBERS
+declare -A INITIAL_PEER_URL=() # by name, the members in the --initial-cluster flag of this host's first start
+
+# Parses a list of NAME=VALUE entries that are separated by spaces or commas.
+# Arguments: the list; the array that receives the names in order; the associative array that receives the values.
+parse_host_list() {
+  local -n _names=$2 _values=$3
+  local _entry
+  local -a _entries
+  IFS=', ' read -r -a _entries <<< "$1"
+  _names=() _values=()
+  for _entry in "${_entries[@]}"; do
+    _names+=("${_entry%%=*}")
+    _values["${_entry%%=*}"]=${_entry#*=}
+  done
+}
+
+# Fills the tables and lists of members.
+# Arguments: the value of MEMBERS in this or the installed bundle.conf.
+# Globals: sets all variables of this file.
+load_members() {
+  local member_list=$1 name member
+  local -a names
+  local -A addresses=()
   LOCAL_PEER_URL=$(peer_url "${CONF[ADDRESS]}")
-  read -r -a MEMBERS <<< "${member_list}"
-  OTHER_MEMBERS=()
-  for member in "${MEMBERS[@]}"; do
-    if [[ ${member%%=*} != "${CONF[HOST]}" ]]; then
-      OTHER_MEMBERS+=("${member}")
+  OTHER_MEMBERS=() PREVIOUS_MEMBERS=()
+  parse_host_list "${member_list}" MEMBERS addresses
+  for name in "${MEMBERS[@]}"; do
+    set_member "${name}" "${name}" "${addresses[${name}]}"
+    if [[ ${name} != "${CONF[HOST]}" ]]; then
+      OTHER_MEMBERS+=("${name}")
     fi
   done
+  # A control plane's bundle has neither of these lists.
+  parse_host_list "${CONF[INITIAL_CLUSTER]-}" names INITIAL_PEER_URL
+  parse_host_list "${CONF[MEMBERS_BEFORE]-}" names PREVIOUS_ADDRESS
+  for name in "${names[@]}"; do
+    register_member "${name}" "${PREVIOUS_ADDRESS[${name}]}" member
+    PREVIOUS_MEMBERS+=("${member}")
+  done
+}
+
+# Gets the key of the member with a name and an address, after adding it to the tables if it is new.
+# Arguments: name, address, result variable.
+register_member() {
+  local _name=$1 _address=$2 _result=$3 _key=$1
+  if [[ ${MEMBER_ADDRESS[${_name}]-${_address}} != "${_address}" ]]; then
+    _key=${_name}@${_address}
+  fi
+  set_member "${_key}" "${_name}" "${_address}"
+  printf -v "${_result}" '%s' "${_key}"
+}
+
+# Stores one member in the tables.
+# Arguments: key, name, address.
+set_member() {
+  local member=$1 name=$2 address=$3
+  MEMBER_NAME[${member}]=${name}
+  MEMBER_ADDRESS[${member}]=${address}
+  MEMBER_PEER_URL[${member}]=$(peer_url "${address}")
+}
+
+# Prints a member as "NAME (ADDRESS)", for use in messages.
+# Arguments: member.
+format_member() {
+  local member=$1
+  printf '%s (%s)' "${MEMBER_NAME[${member}]}" "${MEMBER_ADDRESS[${member}]}"
 }
 
 # Prints the peer URL for an address.
@@ -27,15 +87,4 @@ peer_url() {
   local address=$1 host_port
   format_host_port "${address}" "${CONF[PEER_PORT]}" host_port
   printf 'https://%s' "${host_port}"
-}
-
-# Prints the address of the named member, or nothing if it is not in the list.
-# Arguments: member name, one string of space-separated NAME=ADDRESS pairs.
-member_address() {
-  local name=$1 member_list=$2 member
-  for member in ${member_list}; do
-    if [[ ${member%%=*} == "${name}" ]]; then
-      printf '%s' "${member#*=}"
-    fi
-  done
 }

@@ -166,7 +166,7 @@ compare_etcd_image() {
 
 # Fails the current check unless all members in the specification are healthy and etcd lists exactly those members.
 compare_adopted_members() {
-  local member name member_id KEY_SOURCE=bundle
+  local member member_id KEY_SOURCE=bundle
   if ! has_bundle_keys; then
     pass_check_by_default adoptable "the local etcd matches; members will be checked once the keys are unlocked"
   elif has_interrupted_transaction && is_journal_of_this_bundle "${HOST_STATE_DIR}/transaction"; then
@@ -176,10 +176,9 @@ compare_adopted_members() {
     fail_adoption_check "${MEMBERSHIP_ERROR}"
   else
     for member in "${MEMBERS[@]}"; do
-      name=${member%%=*}
-      if ! find_member_id "$(peer_url "${member#*=}")" member_id \
-        || [[ ${MEMBER_NAME_BY_ID[${member_id}]-} != "${name}" ]]; then
-        fail_adoption_check "etcd does not list ${name} at ${member#*=}"
+      if ! find_member_id "${MEMBER_PEER_URL[${member}]}" member_id \
+        || [[ ${MEMBER_NAME_BY_ID[${member_id}]-} != "${member}" ]]; then
+        fail_adoption_check "etcd does not list ${member} at ${MEMBER_ADDRESS[${member}]}"
       fi
     done
   fi

@@ -9,7 +9,7 @@ MEMBERSHIP_HINT=''  # The remedy for MEMBERSHIP_ERROR.
 readonly CLUSTER_HEALTH_HINT="To find the cause, run this on another member: /usr/local/sbin/bundlegen-health --cluster"
 
 # Succeeds if the given members are healthy and etcd's member list contains the expected members and no others.
-# Arguments: the expected members as one string of NAME=ADDRESS words; then each member that must be healthy.
+# Arguments: the expected members, as one string; then each member that must be healthy.
 # Globals: loads the member list. On failure, sets MEMBERSHIP_ERROR and MEMBERSHIP_HINT.
 can_change_membership() {
   local expected=$1 first_member=${2-} unhealthy
@@ -41,8 +41,13 @@ can_change_membership() {
     return 1
   fi
 
-  if ! fetch_member_list "${first_member#*=}" || [[ -z ${MEMBER_LIST_CLUSTER_ID} ]]; then
-    MEMBERSHIP_ERROR="cannot read the member list from ${first_member%%=*}"
+  if [[ -z ${first_member} ]]; then
+    MEMBERSHIP_ERROR='there is no other member'
+    MEMBERSHIP_HINT=$(print_no_quorum_hint)
+    return 1
+  fi
+  if ! fetch_member_list "${MEMBER_ADDRESS[${first_member}]}" || [[ -z ${MEMBER_LIST_CLUSTER_ID} ]]; then
+    MEMBERSHIP_ERROR="cannot read the member list from ${MEMBER_NAME[${first_member}]}"
     MEMBERSHIP_HINT=${CLUSTER_HEALTH_HINT}
     return 1
   fi
@@ -66,27 +71,28 @@ Finally, $(print_remove_by_hint)"
 # Succeeds if the cluster is stable: the given members are healthy, etcd lists exactly them, and there is no alarm.
 # A replacement tolerates the alarms that it clears (see can_replacement_clear_alarms).
 # Members that join later in this change are left out. The local member may be listed without being given.
-# Arguments: the variable that receives the address of a healthy voting member; then the members as NAME=ADDRESS.
+# Arguments: the variable that receives the address of a healthy voting member; then the members.
 # Globals: loads the member list. On failure, sets MEMBERSHIP_ERROR and MEMBERSHIP_HINT.
 is_cluster_stable() {
-  local address_var=$1 member first_member
+  local address_var=$1 member first_member address
   local -a existing_members=()
   shift
   for member in "$@"; do
-    if [[ ",${CONF[INITIAL_CLUSTER]}" == *",${member%%=*}=$(peer_url "${member#*=}")"* ]]; then
+    if [[ ${INITIAL_PEER_URL[${member}]-} == "${MEMBER_PEER_URL[${member}]}" ]]; then
       existing_members+=("${member}")
     fi
   done
   can_change_membership "${existing_members[*]}" "${existing_members[@]}" || return 1
-  first_member=${existing_members[0]-}
-  if ! has_no_alarm "${first_member#*=}"; then
-    if [[ ${ALARM} == unknown ]] || ! fetch_alarms "${first_member#*=}" || ! can_replacement_clear_alarms; then
-      MEMBERSHIP_ERROR="the cluster must have no alarms, but the alarm status on ${first_member%%=*} is ${ALARM}"
+  first_member=${existing_members[0]}
+  address=${MEMBER_ADDRESS[${first_member}]}
+  if ! has_no_alarm "${address}"; then
+    if [[ ${ALARM} == unknown ]] || ! fetch_alarms "${address}" || ! can_replacement_clear_alarms; then
+      MEMBERSHIP_ERROR="the cluster must have no alarms, but the alarm status on ${first_member} is ${ALARM}"
       MEMBERSHIP_HINT=${CLUSTER_HEALTH_HINT}
       return 1
     fi
   fi
-  printf -v "${address_var}" '%s' "${first_member#*=}"
+  printf -v "${address_var}" '%s' "${address}"
 }
 
 # Succeeds if the other members form a stable cluster (see is_cluster_stable), so that this host can be added.
@@ -152,9 +158,9 @@ check_newcomer() {
 
 # Fails the current check if another member's response shows that this host's member must not be bootstrapped.
 # Must run after etcd_request_all has requested /members from the peer ports.
-# Arguments: the other member as NAME=ADDRESS.
+# Arguments: one of OTHER_MEMBERS.
 report_bootstrap_conflict() {
-  local name=${1%%=*} address=${1#*=} member_id hint
+  local name=$1 address=${MEMBER_ADDRESS[$1]} member_id hint
   if [[ -z ${HTTP_STATUS_BY_MEMBER[${name}]} ]]; then
     if [[ ${CONF[OPERATION]} != restore ]] && is_peer_port_open "${address}"; then
       fail_check "${name} is running but rejects this bundle's certificate" \
@@ -200,12 +206,12 @@ can_replacement_clear_alarms() {
 
 # Succeeds if all given members have a leader, and the cluster has an alarm. Must run after probe_members.
 # An alarm makes every member report itself as unhealthy, although the membership can still be changed.
-# Arguments: the members, each as NAME=ADDRESS.
+# Arguments: the members.
 # Globals: on success, has set ACTIVE_ALARMS and loaded the member list.
 is_unhealthy_due_to_alarm() {
-  local member first_member=${1-}
+  local member address=${MEMBER_ADDRESS[$1]}
   for member in "$@"; do
     is_member_voting "${member}" || return 1
   done
-  fetch_alarms "${first_member#*=}" && ((${#ACTIVE_ALARMS[@]} > 0)) && fetch_member_list "${first_member#*=}"
+  fetch_alarms "${address}" && ((${#ACTIVE_ALARMS[@]} > 0)) && fetch_member_list "${address}"
 }

@@ -11,7 +11,7 @@ readonly NO_MEMBER_LIST_ERROR='cannot read the member list from any healthy memb
 # Returns: 1 if two entries match.
 find_former_member_id() {
   local name=$1 id_var=$2 former_url candidate_id matched_id=''
-  former_url=$(peer_url "$(member_address "${name}" "${CONF[MEMBERS_BEFORE]}")")
+  former_url=$(peer_url "${PREVIOUS_ADDRESS[${name}]-}")
   for candidate_id in "${MEMBER_IDS[@]}"; do
     if [[ ${MEMBER_NAME_BY_ID[${candidate_id}]-} != "${name}" ]] \
       && [[ ${PEER_URL_BY_ID[${candidate_id}]} != "${former_url}" ]]; then
@@ -33,11 +33,9 @@ find_former_member_id() {
 
 # Succeeds if a member at an address responds to a health request, whether or not it is healthy.
 # Arguments: the address.
-# Globals: overwrites MEMBER_STATE.
 is_member_responding() {
   local address=$1
-  probe_members "target=${address}"
-  [[ ${MEMBER_STATE[target]} != silent ]]
+  etcd_request "${address}" GET /health
 }
 
 # Sorts the members that this change removes into reachable and unreachable ones. Skips members that are not listed.
@@ -84,15 +82,15 @@ has_foreign_member() {
 check_leaving() {
   local member name member_id reachable_members leaving_names=" ${CONF[REMOVES]} "
   local -a remaining_members=()
-  for member in ${CONF[MEMBERS_BEFORE]}; do
-    if [[ ${leaving_names} != *" ${member%%=*} "* ]]; then
+  for member in "${PREVIOUS_MEMBERS[@]}"; do
+    if [[ ${leaving_names} != *" ${MEMBER_NAME[${member}]} "* ]]; then
       remaining_members+=("${member}")
     fi
   done
   if has_foreign_member; then
     fail_check "the etcd on this host was not installed as member ${CONF[HOST]} of this cluster" \
       "Run this bundle on ${CONF[HOST]}, after the bundle from change ${CONF[AFTER_CHANGE]:-create}."
-  elif ! can_change_membership "${CONF[MEMBERS_BEFORE]}" "${remaining_members[@]}"; then
+  elif ! can_change_membership "${PREVIOUS_MEMBERS[*]}" "${remaining_members[@]}"; then
     fail_check "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
   elif ! classify_leaving_members "$(list_other_leaving_hosts)" reachable_members; then
     fail_check "${MEMBER_CHANGE_ERROR}" "$(print_manual_removal_hint)"
@@ -112,7 +110,7 @@ check_leaving() {
 }
 
 # Loads the member list from the first of the given members that is healthy and returns it.
-# Arguments: the variable that receives that member's address (`_` to discard it); then the members as NAME=ADDRESS.
+# Arguments: the variable that receives that member's address (`_` to discard it); then the members.
 # Globals: sets MEMBER_STATE and loads the member list.
 # Returns: 1 if no member returns the list.
 read_member_list_from_any() {
@@ -120,8 +118,8 @@ read_member_list_from_any() {
   shift
   probe_members "$@"
   for member in "$@"; do
-    if [[ ${MEMBER_STATE[${member%%=*}]} == healthy ]] && fetch_member_list "${member#*=}"; then
-      printf -v "${address_var}" '%s' "${member#*=}"
+    if [[ ${MEMBER_STATE[${member}]} == healthy ]] && fetch_member_list "${MEMBER_ADDRESS[${member}]}"; then
+      printf -v "${address_var}" '%s' "${MEMBER_ADDRESS[${member}]}"
       return 0
     fi
   done
@@ -130,14 +128,14 @@ read_member_list_from_any() {
 
 # Checks that the members that this host removes on their behalf (`build --by`) are no longer reachable.
 check_gone() {
-  local reachable_members local_member=${CONF[HOST]}=${CONF[ADDRESS]}
+  local reachable_members
   if ! has_members_to_remove; then
     pass_check_by_default gone "this run does not remove any members"
     return 0
   fi
   if ! read_member_list_from_any _ "${MEMBERS[@]}"; then
-    if is_unhealthy_due_to_alarm "${local_member}"; then
-      fail_check "etcd has an active alarm: $(describe_alarms)" "$(print_disarm_hint "${local_member}")"
+    if is_unhealthy_due_to_alarm "${CONF[HOST]}"; then
+      fail_check "etcd has an active alarm: $(describe_alarms)" "$(print_disarm_hint "${CONF[HOST]}")"
     else
       fail_check "${NO_MEMBER_LIST_ERROR}" "$(print_no_quorum_hint)"
     fi

@@ -76,15 +76,15 @@ check_source() {
   local member route source_address certificate result mismatches=''
   get_payload_path "${CONF[PKI_DIR]}/etcd/peer.crt" certificate
   for member in "${OTHER_MEMBERS[@]}"; do
-    route=$(ip -oneline route get "${member#*=}" 2> /dev/null) || continue
+    route=$(ip -oneline route get "${MEMBER_ADDRESS[${member}]}" 2> /dev/null) || continue
     [[ ${route} =~ \ src\ ([0-9a-f.:]+) ]] || continue
     source_address=${BASH_REMATCH[1]}
-    if [[ ${source_address} == "${CONF[ADDRESS]}" || ${source_address} == "${member#*=}" ]]; then
+    if [[ ${source_address} == "${CONF[ADDRESS]}" || ${source_address} == "${MEMBER_ADDRESS[${member}]}" ]]; then
       continue
     fi
     result=$(openssl x509 -noout -checkip "${source_address}" -in "${certificate}" 2> /dev/null) || true
     if [[ ${result} == *'NOT match'* ]]; then
-      mismatches+=" ${member%%=*} (from ${source_address});"
+      mismatches+=" ${member} (from ${source_address});"
     fi
   done
   if [[ -n ${mismatches} ]]; then
@@ -100,10 +100,10 @@ check_peers() {
   local member port_status unreachable=''
   for member in "${OTHER_MEMBERS[@]}"; do
     port_status=0
-    is_peer_port_open "${member#*=}" || port_status=$?
+    is_peer_port_open "${MEMBER_ADDRESS[${member}]}" || port_status=$?
     # Status 1 is a refused connection: the host is reachable, but its etcd is not running yet.
     if ((port_status >= 2)); then
-      unreachable+=" ${member%%=*} (${member#*=})"
+      unreachable+=" $(format_member "${member}")"
     fi
   done
   if [[ -n ${unreachable} ]]; then

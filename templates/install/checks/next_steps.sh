@@ -35,10 +35,10 @@ print_outage_steps() {
     return 0
   fi
   for member in "${VOTERS[@]}"; do
-    if [[ ${member%%=*} == "${CONF[HOST]}" ]] || is_peer_port_open "${member#*=}"; then
-      reachable+=("${member%%=*}")
+    if [[ ${MEMBER_NAME[${member}]} == "${CONF[HOST]}" ]] || is_peer_port_open "${MEMBER_ADDRESS[${member}]}"; then
+      reachable+=("${MEMBER_NAME[${member}]}")
     else
-      unreachable+=" ${member%%=*} (${member#*=})"
+      unreachable+=" $(format_member "${member}")"
     fi
   done
   if ((${#reachable[@]} >= quorum)); then
@@ -55,7 +55,8 @@ print_outage_steps() {
   for name in "${reachable[@]}"; do
     printf '3. On %s, with its new bundle: %s %s.run -- stop\n' "${name}" "${RUN}" "${name}"
   done
-  for name in "${VOTERS[@]%%=*}"; do
+  for member in "${VOTERS[@]}"; do
+    name=${MEMBER_NAME[${member}]}
     printf '4. On %s, with %s next to its new bundle: %s %s.run\n' "${name}" "${snapshot}" "${RUN}" "${name}"
   done
 }
@@ -63,10 +64,14 @@ print_outage_steps() {
 # Prints what to do when the membership cannot be changed because the cluster has no quorum.
 print_no_quorum_hint() {
   local member
-  for member in ${CONF[MEMBERS_BEFORE]:-${CONF[MEMBERS]}}; do
-    if [[ ${member%%=*} != "${CONF[HOST]}" ]] && is_peer_port_open "${member#*=}"; then
-      printf 'Too few members are running to change the membership. For recovery steps, run this on %s (%s): %s' \
-        "${member%%=*}" "${member#*=}" "${CONF[HEALTH_COMMAND]}"
+  local -a members=("${PREVIOUS_MEMBERS[@]}")
+  if ((${#members[@]} == 0)); then
+    members=("${MEMBERS[@]}")
+  fi
+  for member in "${members[@]}"; do
+    if [[ ${MEMBER_NAME[${member}]} != "${CONF[HOST]}" ]] && is_peer_port_open "${MEMBER_ADDRESS[${member}]}"; then
+      printf 'Too few members are running to change the membership. For recovery steps, run this on %s: %s' \
+        "$(format_member "${member}")" "${CONF[HEALTH_COMMAND]}"
       return 0
     fi
   done
@@ -75,25 +80,25 @@ print_no_quorum_hint() {
 }
 
 # Prints what to do about the first member that does not respond. Call probe_members first.
-# Arguments: the members, each as NAME=ADDRESS.
+# Arguments: the members.
 print_next_step() {
   local member name address member_id running_members='' PUBLISHED_MEMBER_IDS=' '
   local firewall_hint="open TCP ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]} in its firewall"
   # The member list shows which members have started before. Any healthy member can provide it.
   for member in "$@"; do
-    if [[ ${MEMBER_STATE[${member%%=*}]-} == healthy ]] && fetch_member_list "${member#*=}" local; then
+    if [[ ${MEMBER_STATE[${member}]-} == healthy ]] && fetch_member_list "${MEMBER_ADDRESS[${member}]}" local; then
       break
     fi
   done
   for member in "$@"; do
-    name=${member%%=*} address=${member#*=}
-    [[ ${name} != "${CONF[HOST]}" && ${MEMBER_STATE[${name}]-silent} == silent ]] || continue
+    name=${MEMBER_NAME[${member}]} address=${MEMBER_ADDRESS[${member}]}
+    [[ ${name} != "${CONF[HOST]}" && ${MEMBER_STATE[${member}]-silent} == silent ]] || continue
     if is_peer_port_open "${address}"; then
       running_members+=" ${name}"
       has_untrusted_peer_certificate "${address}" || continue
       printf 'The certificates of %s (%s) have expired or are from a different CA. ' "${name}" "${address}"
       printf 'Next, run the newest bundle on that host.'
-    elif find_member_id "$(peer_url "${address}")" member_id \
+    elif find_member_id "${MEMBER_PEER_URL[${member}]}" member_id \
       && [[ ${PUBLISHED_MEMBER_IDS} == *" ${member_id} "* ]]; then
       printf 'Start %s (%s), and %s. ' "${name}" "${address}" "${firewall_hint}"
       printf 'If it was uninstalled, run its last bundle again. '

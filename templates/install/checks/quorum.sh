@@ -97,12 +97,12 @@ check_other_members() {
 
 # Succeeds if a member counts toward the quorum. Must run after probe_members.
 # An alarm makes every member report itself as unhealthy, but a member that knows the leader still votes.
-# Arguments: the member as NAME=ADDRESS.
+# Arguments: the member.
 is_member_voting() {
   local member=$1
-  case ${MEMBER_STATE[${member%%=*}]} in
+  case ${MEMBER_STATE[${member}]} in
     healthy) return 0 ;;
-    unhealthy) has_known_leader "${member#*=}" ;;
+    unhealthy) has_known_leader "${MEMBER_ADDRESS[${member}]}" ;;
     *) return 1 ;;
   esac
 }
@@ -111,14 +111,12 @@ is_member_voting() {
 # Globals: sets QUORUM_STATE, QUORUM_MESSAGE, QUORUM_HINT, UNHEALTHY_VOTERS, VOTERS and MEMBER_STATE.
 assess_quorum() {
   local member state vote voter_count quorum other_votes=0 local_votes=0 local_status=0
-  local -a expected_members
-  if [[ ${CONF[OPERATION]} == restore ]]; then
-    # After a restore, count only the members of the new cluster.
-    expected_members=("${MEMBERS[@]}")
+  # After a restore, count only the members of the new cluster.
+  if [[ ${CONF[OPERATION]} == restore ]] || ((${#PREVIOUS_MEMBERS[@]} == 0)); then
+    find_voters "${MEMBERS[@]}"
   else
-    read -r -a expected_members <<< "${CONF[MEMBERS_BEFORE]:-${CONF[MEMBERS]}}"
+    find_voters "${PREVIOUS_MEMBERS[@]}"
   fi
-  find_voters "${expected_members[@]}"
   voter_count=${#VOTERS[@]}
   quorum=$((voter_count / 2 + 1))
   UNHEALTHY_VOTERS=''
@@ -127,12 +125,12 @@ assess_quorum() {
   probe_installed_member || local_status=$?
 
   for member in "${VOTERS[@]}"; do
-    state=${MEMBER_STATE[${member%%=*}]}
+    state=${MEMBER_STATE[${member}]}
     vote=0
     if is_member_voting "${member}"; then
       vote=1
     fi
-    if [[ ${member#*=} == "${CONF[ADDRESS]}" ]]; then
+    if [[ ${MEMBER_ADDRESS[${member}]} == "${CONF[ADDRESS]}" ]]; then
       local_votes=$((local_votes + vote))
       continue
     fi
@@ -142,7 +140,7 @@ assess_quorum() {
       continue
     fi
     if [[ ${state} != healthy ]]; then
-      UNHEALTHY_VOTERS+=" ${member%%=*} (${member#*=}) is ${state};"
+      UNHEALTHY_VOTERS+=" $(format_member "${member}") is ${state};"
     fi
   done
   UNHEALTHY_VOTERS=${UNHEALTHY_VOTERS%;}

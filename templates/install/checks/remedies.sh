@@ -10,9 +10,8 @@ print_withdraw_command() {
 # Prints the end of a sentence with the command that has a healthy member remove the members of lost hosts.
 # It names such a member if the last probe found one that this change does not remove.
 print_remove_by_hint() {
-  local member name
-  for member in "${OTHER_MEMBERS[@]}"; do
-    name=${member%%=*}
+  local name
+  for name in "${OTHER_MEMBERS[@]}"; do
     if [[ ${MEMBER_STATE[${name}]-} == healthy && " ${CONF[REMOVES]} " != *" ${name} "* ]]; then
       printf 'run: bundlegen build cluster.yaml --by %s' "${name}"
       return 0
@@ -25,9 +24,8 @@ print_remove_by_hint() {
 # The upgrade has to be withdrawn, because hosts refuse a later change until they have run it.
 # Arguments: the edit to the specification for the other change, as an imperative clause.
 print_steps_before_upgrade() {
-  local edit=$1 member name version
-  for member in "${OTHER_MEMBERS[@]}"; do
-    name=${member%%=*}
+  local edit=$1 name version
+  for name in "${OTHER_MEMBERS[@]}"; do
     version=${MEMBER_VERSIONS[${name}]-${ETCD_CLUSTER_VERSION}}
     if [[ $(get_etcd_minor "${version}") != "$(get_etcd_minor "${ETCD_CLUSTER_VERSION}")" ]]; then
       printf -- '- Roll back %s, which is already upgraded. On that host, run: %s\n' \

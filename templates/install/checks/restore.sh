@@ -11,15 +11,15 @@ list_running_old_members() {
   if [[ -n $(list_etcd_pids) ]] && ! has_restored_data; then
     printf ' %s (this host)' "${CONF[HOST]}"
   fi
-  for member in ${CONF[MEMBERS_BEFORE]} ${CONF[MEMBERS]}; do
-    address=${member#*=}
+  for member in "${PREVIOUS_MEMBERS[@]}" "${MEMBERS[@]}"; do
+    address=${MEMBER_ADDRESS[${member}]}
     if [[ ${probed_addresses} == *" ${address} "* ]]; then
       continue
     fi
     probed_addresses+="${address} "
     cluster_id=$(get_cluster_id_at "${address}")
     if [[ -n ${cluster_id} && ${cluster_id} != "${restored_cluster_id}" ]]; then
-      printf ' %s (%s)' "${member%%=*}" "${address}"
+      printf ' %s (%s)' "${MEMBER_NAME[${member}]}" "${address}"
     fi
   done
 }
@@ -29,14 +29,14 @@ list_running_old_members() {
 print_stop_hints() {
   local running_members=${1/"(this host)"/"(${CONF[ADDRESS]})"} member
   # A host that is part of the restored cluster comes first, because it has a bundle.
-  for member in ${CONF[MEMBERS]} ${CONF[MEMBERS_BEFORE]}; do
-    [[ ${running_members} == *"(${member#*=})"* ]] || continue
-    running_members=${running_members//"(${member#*=})"/}
-    if [[ " ${CONF[MEMBERS]} " == *" ${member} "* ]]; then
-      printf 'On %s, run: %s %s.run -- stop\n' "${member%%=*}" "${RUN}" "${member%%=*}"
+  for member in "${MEMBERS[@]}" "${PREVIOUS_MEMBERS[@]}"; do
+    [[ ${running_members} == *"(${MEMBER_ADDRESS[${member}]})"* ]] || continue
+    running_members=${running_members//"(${MEMBER_ADDRESS[${member}]})"/}
+    if [[ " ${MEMBERS[*]} " == *" ${member} "* ]]; then
+      printf 'On %s, run: %s %s.run -- stop\n' "${member}" "${RUN}" "${member}"
     else
-      printf 'On %s (%s), which has no bundle in this change, run: %s uninstall --no-etcd\n' \
-        "${member%%=*}" "${member#*=}" "${INSTALLED_COMMAND}"
+      printf 'On %s, which has no bundle in this change, run: %s uninstall --no-etcd\n' \
+        "$(format_member "${member}")" "${INSTALLED_COMMAND}"
     fi
   done
 }

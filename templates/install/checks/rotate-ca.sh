@@ -29,13 +29,13 @@ check_chains() {
   get_payload_path "${CA_FILE}" new_ca
   for member in "${MEMBERS[@]}"; do
     chain_status=0
-    has_certificates_from_ca "${new_ca}" "${member#*=}" problem || chain_status=$?
+    has_certificates_from_ca "${new_ca}" "${MEMBER_ADDRESS[${member}]}" problem || chain_status=$?
     # The local member may be down, because this run installs its certificates and restarts it anyway.
-    if ((chain_status == 2)) && [[ ${member%%=*} == "${CONF[HOST]}" ]]; then
+    if ((chain_status == 2)) && [[ ${member} == "${CONF[HOST]}" ]]; then
       continue
     fi
     if ((chain_status != 0)); then
-      unready_members+=" ${member%%=*} (${member#*=}) ${problem};"
+      unready_members+=" $(format_member "${member}") ${problem};"
     fi
   done
   if [[ -n ${unready_members} ]]; then
@@ -100,9 +100,9 @@ explain_untrusted_members() {
   local previous_ca=$1 member chain_status untrusted=''
   for member in "${OTHER_MEMBERS[@]}"; do
     chain_status=0
-    has_certificates_from_ca "${previous_ca}" "${member#*=}" || chain_status=$?
+    has_certificates_from_ca "${previous_ca}" "${MEMBER_ADDRESS[${member}]}" || chain_status=$?
     if ((chain_status == 1)); then
-      untrusted+=" ${member%%=*}"
+      untrusted+=" ${member}"
     fi
   done
   [[ -n ${untrusted} ]] || return 1
@@ -122,8 +122,9 @@ explain_rejected_previous_certificate() {
     return 1
   fi
   for member in "${OTHER_MEMBERS[@]}"; do
-    if etcd_request "${member#*=}" GET /health && ! KEY_SOURCE=earlier etcd_request "${member#*=}" GET /health; then
-      rejecting+=" ${member%%=*}"
+    if etcd_request "${MEMBER_ADDRESS[${member}]}" GET /health \
+      && ! KEY_SOURCE=earlier etcd_request "${MEMBER_ADDRESS[${member}]}" GET /health; then
+      rejecting+=" ${member}"
     fi
   done
   [[ -n ${rejecting} ]] || return 1

@@ -92,7 +92,7 @@ explain_rollback_version_conflict() {
       return 0
     fi
     for member in "${MEMBERS[@]}"; do
-      query_etcd_version "${member#*=}" _ || continue
+      query_etcd_version "${MEMBER_ADDRESS[${member}]}" _ || continue
       if explain_version_too_old "${previous_version}"; then
         return 0
       fi

@@ -31,13 +31,12 @@ is_starting_upgrade() {
 # Arguments: the variable that receives the names of the members whose version is unknown, each after a space.
 # Globals: sets MEMBER_VERSIONS and ETCD_CLUSTER_VERSION.
 collect_member_versions() {
-  local unknown_var=$1 member name version names=''
+  local unknown_var=$1 name version names=''
   MEMBER_VERSIONS=()
   ETCD_CLUSTER_VERSION=''
   if [[ ${QUORUM_STATE} != none ]]; then
-    for member in "${MEMBERS[@]}"; do
-      name=${member%%=*}
-      if query_etcd_version "${member#*=}" version; then
+    for name in "${MEMBERS[@]}"; do
+      if query_etcd_version "${MEMBER_ADDRESS[${name}]}" version; then
         MEMBER_VERSIONS[${name}]=${version}
       elif [[ ${name} == "${CONF[HOST]}" ]] && version=$(get_installed_etcd_version); then
         # The local member may be down, because an upgraded kubelet does not start with the previous configuration.
@@ -105,8 +104,8 @@ check_alarms() {
   fi
   # Alarms apply to the whole cluster, so any healthy member can answer if the local member does not respond.
   for member in "${OTHER_MEMBERS[@]}"; do
-    if [[ ${MEMBER_STATE[${CONF[HOST]}]-} == silent && ${MEMBER_STATE[${member%%=*}]-} == healthy ]]; then
-      address=${member#*=}
+    if [[ ${MEMBER_STATE[${CONF[HOST]}]-} == silent && ${MEMBER_STATE[${member}]-} == healthy ]]; then
+      address=${MEMBER_ADDRESS[${member}]}
     fi
   done
   if ! has_no_alarm "${address}"; then

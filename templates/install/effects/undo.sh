@@ -87,11 +87,12 @@ undo_move_aside() {
 # Arguments: the member ID; the previous peer URL.
 undo_peer_url_change() {
   local member_id=$1 previous_url=$2 member
+  local request="{\"ID\":\"${member_id}\",\"peerURLs\":[\"${previous_url}\"]}"
   if ! is_live_system || [[ ${MEMBER_HAS_LEFT} != no || ${ORIGINAL_FILES[${POD_MANIFEST}]-} == absent ]]; then
     return 0
   fi
   for member in "${OTHER_MEMBERS[@]}"; do
-    if request_member_change "${member#*=}" update "{\"ID\":\"${member_id}\",\"peerURLs\":[\"${previous_url}\"]}"; then
+    if request_member_change "${MEMBER_ADDRESS[${member}]}" update "${request}"; then
       return 0
     fi
   done

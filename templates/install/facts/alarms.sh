@@ -60,9 +60,9 @@ print_etcdctl_command() {
 }
 
 # Prints how to clear all alarms.
-# Arguments: a running member as NAME=ADDRESS.
+# Arguments: a running member.
 print_disarm_hint() {
   local member=$1
   printf 'After fixing the cause, clear the alarm by running this on %s: %s' \
-    "${member%%=*}" "$(print_etcdctl_command "${member#*=}" alarm disarm)"
+    "${MEMBER_NAME[${member}]}" "$(print_etcdctl_command "${MEMBER_ADDRESS[${member}]}" alarm disarm)"
 }

@@ -120,28 +120,28 @@ read_http_response() {
   IFS= read -r -d "${body_delimiter}" -n "${MAX_RESPONSE_BYTES}" HTTP_BODY || true
 }
 
-# The responses to the last etcd_request_all, by member name.
+# The responses to the last etcd_request_all, by member.
 declare -A HTTP_STATUS_BY_MEMBER=() HTTP_BODY_BY_MEMBER=() CLUSTER_ID_BY_MEMBER=()
 
 # Sends the same read-only request to several members in parallel.
-# Arguments: port, method, path, JSON body (may be empty), then NAME=ADDRESS for each member.
+# Arguments: port, method, path, JSON body (may be empty), then the members.
 # Globals: sets HTTP_STATUS_BY_MEMBER, HTTP_BODY_BY_MEMBER and CLUSTER_ID_BY_MEMBER.
 etcd_request_all() {
-  local port=$1 method=$2 path=$3 body=$4 member name fd
-  local -A fd_by_name=()
+  local port=$1 method=$2 path=$3 body=$4 member fd
+  local -A fd_by_member=()
   require_read_only_request "${method}" "${path}" "${body}"
   HTTP_STATUS_BY_MEMBER=() HTTP_BODY_BY_MEMBER=() CLUSTER_ID_BY_MEMBER=()
   for member in "${@:5}"; do
-    exec {fd}< <(send_tls_request "${member#*=}" "${port}" "${method}" "${path}" "${body}")
-    fd_by_name[${member%%=*}]=${fd}
+    exec {fd}< <(send_tls_request "${MEMBER_ADDRESS[${member}]}" "${port}" "${method}" "${path}" "${body}")
+    fd_by_member[${member}]=${fd}
   done
-  for name in "${!fd_by_name[@]}"; do
-    fd=${fd_by_name[${name}]}
+  for member in "${!fd_by_member[@]}"; do
+    fd=${fd_by_member[${member}]}
     read_http_response <&"${fd}" || true
     exec {fd}<&-
-    HTTP_STATUS_BY_MEMBER[${name}]=${HTTP_STATUS}
-    HTTP_BODY_BY_MEMBER[${name}]=${HTTP_BODY}
-    CLUSTER_ID_BY_MEMBER[${name}]=${HTTP_CLUSTER_ID}
+    HTTP_STATUS_BY_MEMBER[${member}]=${HTTP_STATUS}
+    HTTP_BODY_BY_MEMBER[${member}]=${HTTP_BODY}
+    CLUSTER_ID_BY_MEMBER[${member}]=${HTTP_CLUSTER_ID}
   done
 }
 

@@ -69,10 +69,10 @@ get_initial_member_id() {
 # api/membership, genID).
 # Returns: 1 if the hash could not be computed.
 initial_cluster_id() {
-  local member sorted_ids digest
+  local url sorted_ids digest
   sorted_ids=$(
-    for member in ${CONF[INITIAL_CLUSTER]//,/ }; do
-      compute_member_id "${member#*=}" && printf '\n'
+    for url in "${INITIAL_PEER_URL[@]}"; do
+      compute_member_id "${url}" && printf '\n'
     done | LC_ALL=C sort
   )
   digest=$(printf '%b' "$(sed -E 's/../\\x&/g' <<< "${sorted_ids//$'\n'/}")" | sha1sum)

@@ -90,7 +90,7 @@ LEARNERS=''             # descriptions of the learners on other hosts, each prec
 MEMBER_LIST_MISMATCH='' # a message about the first unexpected member, or else about the learners
 
 # Compares the last fetched member list with the expected members. This host's member is always allowed in the list.
-# Arguments: NAME=ADDRESS for each expected member.
+# Arguments: the expected members.
 # Globals: sets EXTRA_MEMBERS, MISSING_MEMBERS, LEARNERS and MEMBER_LIST_MISMATCH.
 # Returns: 1 if the list has an unexpected member or a learner on another host. Missing members do not cause a failure.
 compare_member_list() {
@@ -103,10 +103,10 @@ compare_member_list() {
   expected_aliases=${local_aliases}
   EXTRA_MEMBERS=() MISSING_MEMBERS=() LEARNERS='' MEMBER_LIST_MISMATCH=''
   for member in "$@"; do
-    url=$(peer_url "${member#*=}")
-    expected_aliases+="${url} ${member%%=*} "
+    url=${MEMBER_PEER_URL[${member}]}
+    expected_aliases+="${url} ${MEMBER_NAME[${member}]} "
     if ! find_member_id "${url}" id; then
-      MISSING_MEMBERS+=("${member%%=*}")
+      MISSING_MEMBERS+=("${MEMBER_NAME[${member}]}")
     fi
   done
   for id in "${MEMBER_IDS[@]}"; do
@@ -127,30 +127,35 @@ compare_member_list() {
   [[ -z ${MEMBER_LIST_MISMATCH} ]]
 }
 
-VOTERS=() # NAME=ADDRESS for each voting member
+VOTERS=() # the voting members
 
 # Determines the current voting members from etcd, because membership may have changed since the bundle was built.
 # The given members come first, in the order in which their bundles are run. If no member returns a list, all the
 # given members count as voters.
-# Arguments: NAME=ADDRESS for each member that the bundle names.
-# Globals: sets VOTERS and the same variables as parse_member_list.
+# Arguments: the members that the bundle names.
+# Globals: sets VOTERS and the same variables as parse_member_list. Registers the voters that were not given.
 find_voters() {
-  local member id address
+  local member id address voter_addresses=' '
   VOTERS=()
-  for member in "${CONF[HOST]}=${CONF[ADDRESS]}" "$@"; do
-    if fetch_member_list "${member#*=}" peers; then
-      break
-    fi
-  done
+  if ! fetch_member_list "${CONF[ADDRESS]}" peers; then
+    for member in "$@"; do
+      if fetch_member_list "${MEMBER_ADDRESS[${member}]}" peers; then
+        break
+      fi
+    done
+  fi
   for member in "$@"; do
-    if find_member_id "$(peer_url "${member#*=}")" id && [[ ${MEMBER_ROLE_BY_ID[${id}]} == voter ]]; then
+    if find_member_id "${MEMBER_PEER_URL[${member}]}" id && [[ ${MEMBER_ROLE_BY_ID[${id}]} == voter ]]; then
       VOTERS+=("${member}")
+      voter_addresses+="${MEMBER_ADDRESS[${member}]} "
     fi
   done
   for id in "${MEMBER_IDS[@]}"; do
     address=$(address_of_url "${PEER_URL_BY_ID[${id}]}")
-    if [[ ${MEMBER_ROLE_BY_ID[${id}]} == voter && " ${VOTERS[*]} " != *"=${address} "* ]]; then
-      VOTERS+=("${MEMBER_NAME_BY_ID[${id}]-${address}}=${address}")
+    if [[ ${MEMBER_ROLE_BY_ID[${id}]} == voter && ${voter_addresses} != *" ${address} "* ]]; then
+      register_member "${MEMBER_NAME_BY_ID[${id}]-${address}}" "${address}" member
+      VOTERS+=("${member}")
+      voter_addresses+="${address} "
     fi
   done
   if ((${#VOTERS[@]} == 0)); then
@@ -184,7 +189,7 @@ get_previous_peer_url() {
       return 0
     fi
   done
-  peer_url "$(member_address "${CONF[HOST]}" "${CONF[MEMBERS_BEFORE]}")"
+  peer_url "${PREVIOUS_ADDRESS[${CONF[HOST]}]-}"
 }
 
 # Finds the member that this change replaces in the loaded member list.

@@ -2,12 +2,13 @@
 # The health of the members in the bundle.
 
 # Prints the number of members, other than this host, for which a predicate succeeds. The calls run in parallel.
-# Arguments: a function that takes an address, then NAME=ADDRESS for each member.
+# Arguments: a function that takes an address, then the members.
 count_other_members_where() {
   local predicate=$1 member marks
   marks=$(
     for member in "${@:2}"; do
-      if [[ ${member%%=*} != "${CONF[HOST]}" ]] && "${predicate}" "${member#*=}" > /dev/null; then
+      if [[ ${MEMBER_NAME[${member}]} != "${CONF[HOST]}" ]] \
+        && "${predicate}" "${MEMBER_ADDRESS[${member}]}" > /dev/null; then
         printf x
       fi &
     done
@@ -23,25 +24,25 @@ is_peer_port_open() {
   is_port_open "${address}" "${CONF[PEER_PORT]}"
 }
 
-declare -A MEMBER_STATE=() # by member name: `healthy`, `unhealthy`, or `silent` (no response)
+declare -A MEMBER_STATE=() # by member: `healthy`, `unhealthy`, or `silent` (no response)
 HEALTHY_MEMBER_COUNT=0
 
 # Queries the /health endpoint of every given member in parallel. Each one is queried directly, because a hung member
 # can still look healthy to the others.
-# Arguments: NAME=ADDRESS for each member.
+# Arguments: the members.
 # Globals: sets MEMBER_STATE and HEALTHY_MEMBER_COUNT.
 probe_members() {
-  local name
+  local member
   MEMBER_STATE=() HEALTHY_MEMBER_COUNT=0
   etcd_request_all "${CONF[CLIENT_PORT]}" GET /health '' "$@"
-  for name in "${!HTTP_STATUS_BY_MEMBER[@]}"; do
-    if [[ -z ${HTTP_STATUS_BY_MEMBER[${name}]} ]]; then
-      MEMBER_STATE[${name}]=silent
-    elif is_healthy_reply "${HTTP_STATUS_BY_MEMBER[${name}]}" "${HTTP_BODY_BY_MEMBER[${name}]}"; then
-      MEMBER_STATE[${name}]=healthy
+  for member in "${!HTTP_STATUS_BY_MEMBER[@]}"; do
+    if [[ -z ${HTTP_STATUS_BY_MEMBER[${member}]} ]]; then
+      MEMBER_STATE[${member}]=silent
+    elif is_healthy_reply "${HTTP_STATUS_BY_MEMBER[${member}]}" "${HTTP_BODY_BY_MEMBER[${member}]}"; then
+      MEMBER_STATE[${member}]=healthy
       HEALTHY_MEMBER_COUNT=$((HEALTHY_MEMBER_COUNT + 1))
     else
-      MEMBER_STATE[${name}]=unhealthy
+      MEMBER_STATE[${member}]=unhealthy
     fi
   done
 }
@@ -55,7 +56,7 @@ is_healthy_reply() {
 
 # Probes the members up to five times, a second apart, while any reports itself unhealthy. This gives a leader
 # election time to finish.
-# Arguments: NAME=ADDRESS for each member.
+# Arguments: the members.
 # Globals: sets MEMBER_STATE and HEALTHY_MEMBER_COUNT.
 probe_members_after_election() {
   local attempt
@@ -69,16 +70,16 @@ probe_members_after_election() {
 }
 
 # Prints the name, address and state of each member that was not healthy in the last probe.
-# Arguments: NAME=ADDRESS for each member.
+# Arguments: the members.
 # Outputs: a semicolon-separated list that starts with a space, or nothing if all members are healthy.
 describe_unhealthy_members() {
   local member state description=''
   for member in "$@"; do
-    state=${MEMBER_STATE[${member%%=*}]-silent}
+    state=${MEMBER_STATE[${member}]-silent}
     if [[ ${state} == silent ]]; then
-      description+=" ${member%%=*} (${member#*=}) does not respond;"
+      description+=" $(format_member "${member}") does not respond;"
     elif [[ ${state} != healthy ]]; then
-      description+=" ${member%%=*} (${member#*=}) is ${state};"
+      description+=" $(format_member "${member}") is ${state};"
     fi
   done
   printf '%s' "${description%;}"

@@ -32,10 +32,10 @@ compare_wal_with_member_list() {
     return 1
   fi
   for member in "${OTHER_MEMBERS[@]}"; do
-    fetch_member_list "${member#*=}" local || continue
+    fetch_member_list "${MEMBER_ADDRESS[${member}]}" local || continue
     find_member_id "${LOCAL_PEER_URL}" member_id || true
     if [[ ${MEMBER_LIST_CLUSTER_ID} != "${WAL_CLUSTER_ID}" || ${member_id} != "${WAL_MEMBER_ID}" ]]; then
-      printf -v "${mismatch_var}" 'its IDs do not match the member list of %s' "${member%%=*}"
+      printf -v "${mismatch_var}" 'its IDs do not match the member list of %s' "${member}"
     fi
     return 0
   done

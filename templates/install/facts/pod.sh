@@ -70,10 +70,9 @@ normalize_pod_manifest() {
 # Returns: 1 if this host is not in the initial cluster, or if it did not find exactly two flags to replace.
 render_restart_manifest() {
   local manifest=$1 line local_entry replaced_count=0
-  local initial_cluster=",${CONF[INITIAL_CLUSTER]}," flag_prefix="^( *- [\"']?--initial-cluster)"
-  [[ ${initial_cluster} == *",${CONF[HOST]}="* ]] || return 1
-  local_entry=${CONF[HOST]}=${initial_cluster#*",${CONF[HOST]}="}
-  local_entry=${local_entry%%,*}
+  local flag_prefix="^( *- [\"']?--initial-cluster)"
+  [[ -n ${INITIAL_PEER_URL[${CONF[HOST]}]-} ]] || return 1
+  local_entry=${CONF[HOST]}=${INITIAL_PEER_URL[${CONF[HOST]}]}
   while IFS= read -r line || [[ -n ${line} ]]; do
     if [[ ${line} =~ ${flag_prefix}=[^\"\']+([\"\']?)$ ]]; then
       line=${BASH_REMATCH[1]}=${local_entry}${BASH_REMATCH[2]}

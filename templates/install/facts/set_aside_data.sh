@@ -85,7 +85,7 @@ is_cluster_at_bundle_version() {
   local member version bundle_version KEY_SOURCE=bundle
   bundle_version=$(get_image_version "${CONF[ETCD_IMAGE]}") || return 0
   for member in "${OTHER_MEMBERS[@]}"; do
-    query_etcd_version "${member#*=}" version || continue
+    query_etcd_version "${MEMBER_ADDRESS[${member}]}" version || continue
     [[ $(get_etcd_minor "${bundle_version}") == "$(get_etcd_minor "${ETCD_CLUSTER_VERSION}")" ]]
     return
   done

@@ -37,7 +37,7 @@ derive_task_from_bundle() {
 
 # Succeeds if this host was not a member, under its current name and address, before this change.
 is_joining_host() {
-  [[ " ${CONF[MEMBERS_BEFORE]} " != *" ${CONF[HOST]}=${CONF[ADDRESS]} "* ]]
+  [[ ${PREVIOUS_ADDRESS[${CONF[HOST]}]-} != "${CONF[ADDRESS]}" ]]
 }
 
 # Succeeds if the current task installs a given file of the bundle.

@@ -20,7 +20,7 @@ parse_member_status() {
 # Arguments: the name of the variable that receives the revision, or an empty string if no member reported one.
 get_lowest_revision() {
   local result_variable=$1 name member_revision lowest=''
-  for name in "${MEMBERS[@]%%=*}"; do
+  for name in "${MEMBERS[@]}"; do
     parse_member_status "${name}" || continue
     member_revision=${JSON_FIELDS[header.revision]-}
     is_uint64 "${member_revision}" || continue
@@ -91,7 +91,7 @@ report_cluster_consistency() {
   for attempt in 1 2 3; do
     fetch_member_statuses
     members_by_leader=() members_by_cluster=()
-    for name in "${MEMBERS[@]%%=*}"; do
+    for name in "${MEMBERS[@]}"; do
       if parse_member_status "${name}"; then
         members_by_cluster[${JSON_FIELDS[header.cluster_id]}]+=" ${name}"
         members_by_leader[${JSON_FIELDS[leader]-0}]+=" ${name}"
@@ -160,7 +160,7 @@ report_data_hashes() {
     [[ -n ${revision} ]] || return 0
     etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/maintenance/hashkv "{\"revision\":\"${revision}\"}" "${MEMBERS[@]}"
     members_without_hash='' members_by_hash=() compact_revisions=()
-    for name in "${MEMBERS[@]%%=*}"; do
+    for name in "${MEMBERS[@]}"; do
       if parse_hash_response "${HTTP_BODY_BY_MEMBER[${name}]}"; then
         compact_revision=${JSON_FIELDS[compact_revision]-0}
         members_by_hash[${JSON_FIELDS[hash]-0}]+=" ${name}"

@@ -18,7 +18,7 @@ report_reachability() {
   connected_ids=" $(list_connected_peer_ids) "
   # A host that is switched off delays its probe until the timeout, so probe in parallel.
   for member in "${OTHER_MEMBERS[@]}"; do
-    if [[ ${MEMBER_STATE[${member%%=*}]} != healthy ]]; then
+    if [[ ${MEMBER_STATE[${member}]} != healthy ]]; then
       exec {fd}< <(describe_member_reachability "${member}" "${connected_ids}")
       fds+=("${fd}")
     fi
@@ -44,11 +44,11 @@ report_reachability() {
 list_connected_peer_ids() {
   local member
   for member in "${MEMBERS[@]}"; do
-    [[ ${MEMBER_STATE[${member%%=*}]} == healthy ]] || continue
+    [[ ${MEMBER_STATE[${member}]} == healthy ]] || continue
     {
-      (send_tls_request "${member#*=}" "${CONF[CLIENT_PORT]}" GET /metrics) || true
+      (send_tls_request "${MEMBER_ADDRESS[${member}]}" "${CONF[CLIENT_PORT]}" GET /metrics) || true
       sleep 1
-      send_tls_request "${member#*=}" "${CONF[CLIENT_PORT]}" GET /metrics
+      send_tls_request "${MEMBER_ADDRESS[${member}]}" "${CONF[CLIENT_PORT]}" GET /metrics
     } | awk '/^etcd_network_peer_received_bytes_total[{]From="[0-9a-f]+"[}] / {
       split($1, parts, "\"")
       if ($1 in first && first[$1] != $2) printf "%s ", parts[2]
@@ -58,9 +58,9 @@ list_connected_peer_ids() {
 }
 
 # Prints one line that says whether a member is down or cut off, or nothing if that is not its problem.
-# Arguments: the member as NAME=ADDRESS; the output of list_connected_peer_ids, with a space at both ends.
+# Arguments: one of OTHER_MEMBERS; the output of list_connected_peer_ids, with a space at both ends.
 describe_member_reachability() {
-  local name=${1%%=*} address=${1#*=} connected_ids=$2 member_id hex_id=unknown port_status=0
+  local name=$1 address=${MEMBER_ADDRESS[$1]} connected_ids=$2 member_id hex_id=unknown port_status=0
   if [[ ${MEMBER_STATE[${name}]} == unhealthy ]]; then
     if [[ ${HEALTH_LEVEL} == member ]] && etcd_request "${address}" GET /health \
       && [[ ${HTTP_BODY} == *'NO LEADER'* ]]; then
@@ -68,7 +68,7 @@ describe_member_reachability() {
     fi
     return 0
   fi
-  if find_member_id "$(peer_url "${address}")" member_id && is_uint64 "${member_id}"; then
+  if find_member_id "${MEMBER_PEER_URL[${name}]}" member_id && is_uint64 "${member_id}"; then
     printf -v hex_id '%x' "${member_id}"
   fi
   if [[ ${connected_ids} == *" ${hex_id} "* ]]; then

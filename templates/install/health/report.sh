@@ -116,7 +116,7 @@ report_alarms() {
     *) hint='See https://etcd.io/docs' ;;
   esac
   if [[ ${ALARM} != NOSPACE ]]; then
-    hint+=$'\n'$(print_disarm_hint "${CONF[HOST]}=${CONF[ADDRESS]}")
+    hint+=$'\n'$(print_disarm_hint "${CONF[HOST]}")
   fi
   record_verdict alarms failed "etcd has raised the alarm ${ALARM}" "${hint}"
 }
@@ -146,7 +146,7 @@ print_health_json() {
   json_printf '{"format": 1, "cluster": %s, "host": %s, "level": %s, ' \
     "${CONF[CLUSTER]}" "${CONF[HOST]}" "${HEALTH_LEVEL/outage/down}"
   printf '"exitCode": %d, "members": {' "${exit_code}"
-  for name in "${MEMBERS[@]%%=*}"; do
+  for name in "${MEMBERS[@]}"; do
     json_printf "${separator}%s: %s" "${name}" "${MEMBER_STATE[${name}]}"
     separator=', '
   done

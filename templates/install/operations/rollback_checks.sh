@@ -117,9 +117,9 @@ describe_stale_data() {
   fi
   printf -v local_cluster_id '%x' "${WAL_CLUSTER_ID}"
   for member in "${OTHER_MEMBERS[@]}"; do
-    cluster_id=$(get_cluster_id_at "${member#*=}")
+    cluster_id=$(get_cluster_id_at "${MEMBER_ADDRESS[${member}]}")
     if [[ -n ${cluster_id} && ${cluster_id} != unknown && ${cluster_id} != "${local_cluster_id}" ]]; then
-      printf '%s now belongs to a different cluster' "${member%%=*}"
+      printf '%s now belongs to a different cluster' "${member}"
       return 0
     fi
   done

@@ -68,7 +68,7 @@ has_reached_health_level() {
 # Arguments: optional hints.
 fail_unhealthy() {
   if [[ ${ETCD_REPORTED_FAULT} == 'ALARM '* ]]; then
-    set -- "$@" "$(print_disarm_hint "${CONF[HOST]}=${CONF[ADDRESS]}")"
+    set -- "$@" "$(print_disarm_hint "${CONF[HOST]}")"
   fi
   fail "etcd did not become healthy: ${HEALTH_REASON}" "$@" "Last lines of the kubelet log:" "$(kubelet_log 8)"
 }
@@ -76,11 +76,10 @@ fail_unhealthy() {
 # Waits for etcd to become healthy again, if the rollback restarted it (see prepare_rollback_wait).
 # Globals: ROLLBACK_HEALTH_ERROR
 wait_for_etcd_after_rollback() {
-  local bundle_members=${CONF[MEMBERS]}
   local SECONDS_TO_WAIT=$((SECONDS_TO_WAIT > ROLLBACK_WAIT_SECONDS ? SECONDS_TO_WAIT : ROLLBACK_WAIT_SECONDS))
   [[ ${EXPECTED_RESTART} != no ]] || return 0
   # The cluster may have had different members before the change, for example before a restore.
-  set_members "$(installed_conf_value MEMBERS || printf '%s' "${bundle_members}")"
+  load_members "$(installed_conf_value MEMBERS || printf '%s' "${CONF[MEMBERS]}")"
   # On a slow machine, the failed etcd may have crashed several times while the files were being restored.
   reset_etcd_exit_count
   log_info "Waiting up to ${SECONDS_TO_WAIT} s for etcd to start with its previous configuration ..."
@@ -91,5 +90,5 @@ wait_for_etcd_after_rollback() {
     log_error "etcd is not healthy after the rollback: ${HEALTH_REASON}" \
       "Check again in a few minutes: ${CONF[HEALTH_COMMAND]}"
   fi
-  set_members "${bundle_members}"
+  load_members "${CONF[MEMBERS]}"
 }

@@ -195,8 +195,9 @@ defragment_local_member() {
   local own_id=$1 member size_before=${MEASURED_FILE_BYTES}
   require_defragmentation_space
   for member in "${VOTERS[@]}"; do
-    if [[ ${QUORUM_STATE} == kept && ${member#*=} != "${CONF[ADDRESS]}" ]] && is_member_voting "${member}"; then
-      hand_over_leadership "${own_id}" "${member#*=}"
+    if [[ ${QUORUM_STATE} == kept && ${MEMBER_ADDRESS[${member}]} != "${CONF[ADDRESS]}" ]] \
+      && is_member_voting "${member}"; then
+      hand_over_leadership "${own_id}" "${MEMBER_ADDRESS[${member}]}"
       break
     fi
   done
@@ -236,8 +237,8 @@ clear_nospace_if_room() {
       "Alternatively, delete keys that you no longer need. Then run: $(print_tool_command maintain)"
   fi
   for member in "${VOTERS[@]}"; do
-    if measure_database "${member#*=}" && ! has_room_below_quota; then
-      full_members+=" ${member%%=*}"
+    if measure_database "${MEMBER_ADDRESS[${member}]}" && ! has_room_below_quota; then
+      full_members+=" ${MEMBER_NAME[${member}]}"
     fi
   done
   if [[ -n ${full_members} ]]; then
