@@ -2,7 +2,7 @@
 .DEFAULT_GOAL := help
 PYTEST := .venv/bin/python -m pytest
 
-.PHONY: help setup demo test test-long test-vm test-fresh e2e bench lint fmt wheel dist dist-oldest release clean
+.PHONY: help setup demo test test-long test-vm test-fresh e2e bench lint fmt docs wheel dist dist-oldest release clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / {printf "make %-11s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -47,6 +47,10 @@ fmt: ## format the Python and shell code
 	@.ci/setup dev
 	.venv/bin/ruff check --fix-only --quiet . && .venv/bin/ruff format .
 	shfmt -l -w .ci templates/install tests
+
+docs: ## regenerate docs/command-reference.md from the help texts
+	@.ci/setup dev
+	.venv/bin/python -m tests.support.command_reference
 
 wheel: ## build a reproducible wheel in out/dist/
 	@.ci/setup dev

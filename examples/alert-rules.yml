@@ -1,5 +1,26 @@
-# Prometheus alert rules for the metrics of bundlegen-health and "bundlegen status". See docs/monitoring.md.
+# Prometheus alert rules for the metrics of etcd, bundlegen-health and "bundlegen status". See docs/monitoring.md.
 groups:
+  - name: etcd
+    rules:
+      - alert: EtcdMemberDown
+        expr: up{job="etcd"} == 0
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "etcd on {{ $labels.instance }} does not respond. Run bundlegen-health there."
+      - alert: EtcdNoLeader
+        expr: etcd_server_has_leader{job="etcd"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "etcd on {{ $labels.instance }} has no leader. Run bundlegen-health there."
+      # A rolling restart of five members can cause up to five elections.
+      - alert: EtcdFrequentElections
+        expr: increase(etcd_server_leader_changes_seen_total{job="etcd"}[1h]) > 6
+        labels: {severity: warning}
+        annotations:
+          summary: "etcd on {{ $labels.instance }} keeps seeing new leaders. Check the disks and the network."
+  # These rules assume that the health timer runs hourly.
   - name: bundlegen
     rules:
       - alert: EtcdMemberNotServing

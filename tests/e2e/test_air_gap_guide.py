@@ -7,6 +7,7 @@ cover. Finally, the members run the host commands from the other pages in ``manu
 
 from __future__ import annotations
 
+import json
 import re
 import shlex
 import subprocess
@@ -22,6 +23,7 @@ from bundlegen import __version__
 from bundlegen.spec.starter import ETCD_TAG
 from tests.e2e.rig import images, machine
 from tests.e2e.rig.binaries import Binaries
+from tests.e2e.rig.host import Host
 from tests.e2e.rig.rootfs import rootfs
 from tests.e2e.rig.session import Session
 from tests.support import manual
@@ -137,7 +139,7 @@ def test_air_gap_guide_produces_a_healthy_cluster(
     run_script(session, workdir, download_commands)
 
     run_script(session, workdir, f"sha256sum {BINARY_NAME} > SHA256SUMS")
-    (setup_commands,) = read_section_blocks("2")
+    (setup_commands,) = (block.text for block in manual.read_code_blocks(manual.INSTALL_PAGE, "As a single file"))
     assert run_script(session, workdir, setup_commands) == f"{BINARY_NAME}: OK\nbundlegen {__version__}\n"
 
     (build_commands,) = read_section_blocks("3")
@@ -163,6 +165,19 @@ def test_air_gap_guide_produces_a_healthy_cluster(
                 host = hosts["infra1" in text]
                 commands = text.replace("prod-etcd", cluster.name)
                 host.exec(["bash", "-euc", f"cd {shlex.quote(str(Path(bundle_path).parent))}\n{commands}"], timeout=400)
+    leader_host, follower_id = find_leader_and_follower(hosts)
+    for command in manual.inline_commands_for("etcdctl"):
+        leader_host.exec(["bash", "-euc", command.replace(" ID", f" {follower_id:x}")])
+
+
+def find_leader_and_follower(hosts: list[Host]) -> tuple[Host, int]:
+    """Return the leader's host and the member ID of a follower."""
+    by_role = {}
+    for host in hosts:
+        (endpoint,) = json.loads(host.exec(["bundlegen-etcdctl", "endpoint", "status", "--write-out", "json"]).stdout)
+        member_id = endpoint["Status"]["header"]["member_id"]
+        by_role["leader" if member_id == endpoint["Status"]["leader"] else "follower"] = (host, member_id)
+    return by_role["leader"][0], by_role["follower"][1]
 
 
 def set_kubernetes_version(spec: Path, version: str) -> None:

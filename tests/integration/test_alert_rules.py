@@ -12,6 +12,7 @@ import yaml
 
 from bundlegen.bundle import install_script
 from tests.support.builds import ROOT
+from tests.support.manual import read_code_blocks
 
 RULES = (ROOT / "examples/alert-rules.yml").read_text(encoding="utf-8")
 HEALTHY_VALUES = {
@@ -25,6 +26,15 @@ HEALTHY_VALUES = {
     "wal_fsyncs_total": "0+1000x200",
     "wal_slow_fsyncs_total": "0+10x200",
 }
+HEALTHY_ETCD_VALUES = {
+    "up": "1x200",
+    "etcd_server_has_leader": "1x200",
+    "etcd_server_leader_changes_seen_total": "1x200",
+}
+
+
+def format_series(name: str) -> str:
+    return f'{name}{{job="etcd"}}' if name in HEALTHY_ETCD_VALUES else f"bundlegen_health_{name}"
 
 
 def test_rules_use_only_metrics_that_health_writes() -> None:
@@ -36,6 +46,9 @@ def test_rules_use_only_metrics_that_health_writes() -> None:
 def test_promtool_accepts_the_rules_and_each_fault_fires_its_alert(tmp_path: Path) -> None:
     faults = {
         None: {},
+        "EtcdMemberDown": {"up": "0x200"},
+        "EtcdNoLeader": {"etcd_server_has_leader": "0x200"},
+        "EtcdFrequentElections": {"etcd_server_leader_changes_seen_total": "0+1x200"},
         "EtcdMemberNotServing": {"member_serves": "0x200"},
         "EtcdHealthCheckFailed": {"checks_failed": "1x200"},
         "EtcdHealthCheckWarning": {"checks_warned": "1x200"},
@@ -47,8 +60,8 @@ def test_promtool_accepts_the_rules_and_each_fault_fires_its_alert(tmp_path: Pat
     tests = [
         {
             "input_series": [
-                {"series": f"bundlegen_health_{name}", "values": values}
-                for name, values in (HEALTHY_VALUES | fault).items()
+                {"series": format_series(name), "values": values}
+                for name, values in (HEALTHY_VALUES | HEALTHY_ETCD_VALUES | fault).items()
             ],
             "promql_expr_test": [
                 {
@@ -61,8 +74,10 @@ def test_promtool_accepts_the_rules_and_each_fault_fires_its_alert(tmp_path: Pat
         }
         for alert, fault in faults.items()
     ]
-    (tmp_path / "rules.yml").write_text(RULES)
-    (tmp_path / "tests.yml").write_text(yaml.safe_dump({"rule_files": ["rules.yml"], "tests": tests}))
-    for arguments in (("check", "rules", "rules.yml"), ("test", "rules", "tests.yml")):
+    (tmp_path / "alert-rules.yml").write_text(RULES)
+    (configuration,) = (block.text for block in read_code_blocks("monitoring.md") if "scrape_configs" in block.text)
+    (tmp_path / "prometheus.yml").write_text(configuration)
+    (tmp_path / "tests.yml").write_text(yaml.safe_dump({"rule_files": ["alert-rules.yml"], "tests": tests}))
+    for arguments in (("check", "config", "prometheus.yml"), ("test", "rules", "tests.yml")):
         result = subprocess.run(["promtool", *arguments], cwd=tmp_path, capture_output=True, text=True, check=False)
         assert result.returncode == 0, result.stdout + result.stderr

@@ -31,7 +31,7 @@ from tests.support.builds import (
     write_spec,
 )
 from tests.support.download_server import serve_downloads
-from tests.support.manual import HOST_KEY_PAGE, PAGES, inline_commands_for, read_code_blocks
+from tests.support.manual import HOST_KEY_PAGES, INSTALL_PAGE, PAGES, inline_commands_for, read_code_blocks
 
 # These pages start without a specification, or with one that is not built yet. All others start with a running cluster.
 PAGES_WITHOUT_SPEC = {"README.md", "getting-started.md", "pipeline.md"}
@@ -45,7 +45,7 @@ RECEIPT_TIMES: dict[str, Any] = {"startedAt": "2099-01-01T00:00:00Z", "endedAt":
 
 
 def has_commands(name: str) -> bool:
-    return name not in (*E2E_ONLY_PAGES, HOST_KEY_PAGE) and (
+    return name not in (*E2E_ONLY_PAGES, *HOST_KEY_PAGES, INSTALL_PAGE) and (
         any(block.kind == "sh" for block in read_code_blocks(name)) or bool(list_inline_commands(name))
     )
 

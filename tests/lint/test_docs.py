@@ -5,10 +5,13 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+import pytest
+
 from bundlegen import errors
 from bundlegen.bundle import install_script
+from bundlegen.commands.options import OPTIONS
 from tests.lint.tree import ROOT, project_files, text_of
-from tests.support import manual
+from tests.support import command_reference, manual
 
 README = Path("README.md")
 PAGES = [file for file in project_files() if file.suffix == ".md" and file.parts[0] == "docs"]
@@ -24,12 +27,27 @@ def test_every_documented_command_is_run_by_a_test() -> None:
     kinds = {name: {block.kind for block in manual.read_code_blocks(name)} for name in manual.PAGES}
     assert set().union(*kinds.values()) <= manual.BLOCK_KINDS
     assert {name for name, page_kinds in kinds.items() if "sh host" in page_kinds} == (
-        manual.SANDBOX_PAGES | manual.E2E_PAGES | manual.CONTROL_PLANE_PAGES | {manual.HOST_KEY_PAGE}
+        manual.SANDBOX_PAGES | manual.E2E_PAGES | manual.CONTROL_PLANE_PAGES | {*manual.HOST_KEY_PAGES}
     )
     known = set().union(*manual.COMMANDS_BY_CONTEXT.values())
     documented = {command for name in manual.PAGES for command in manual.read_inline_commands(name)}
     assert len(documented) > 50
     assert {command for command in documented if command.split()[0] not in known} == set()
+
+
+def test_generated_command_reference_has_every_option_and_verb() -> None:
+    page = command_reference.render_page()
+    script = install_script.build_install_script().decode()
+    (verb_table,) = re.findall(r"^declare -rA VERB_REQUIREMENTS=\(.*?^\)", script, re.MULTILINE | re.DOTALL)
+    verbs = re.findall(r"^  \[([a-z-]+)\]=", verb_table, re.MULTILINE)
+    assert "install" in verbs
+    assert [verb for verb in verbs if f"\n  {verb} " not in page] == []
+    assert [name for name in OPTIONS if f"\n| `{name}" not in page] == []
+
+
+@pytest.mark.long("the page is regenerated before a release, so that changes to the options do not conflict in it")
+def test_command_reference_is_current() -> None:
+    assert command_reference.PAGE.read_text(encoding="utf-8") == command_reference.render_page(), "run: make docs"
 
 
 def test_relative_links_and_anchors_exist() -> None:

@@ -1,47 +1,82 @@
-"""The commands of docs/host-keys.md, run in order on a workstation directory and a sandboxed host."""
+"""The commands of the pages that enroll hosts, run in order on a workstation directory and a sandboxed host."""
 
 import json
 import shlex
 import shutil
+import subprocess
 
 import pytest
 import yaml
 
-from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
-from tests.support.manual import HOST_KEY_PAGE, read_code_blocks
+from tests.support.builds import BUNDLEGEN_ARGV, make_environment, make_spec_data, write_spec
+from tests.support.manual import HOST_KEY_PAGES, read_code_blocks
 
 USB_DIR = "/media/stick"
+SANDBOX_FIELDS = {"kubelet": {"binary": "/usr/local/sbin/kubelet"}, "manifest": "rendered"}
+
+
+def run_on_workstation(workstation, drive, commands):
+    """Run the commands, and copy the newest files for the host to its drive."""
+    script = f'bundlegen() {{ {shlex.join(BUNDLEGEN_ARGV)} "$@"; }}\n{commands}'
+    env = make_environment(HOME=str(workstation))
+    result = subprocess.run(
+        ["bash", "-euc", script], cwd=workstation, env=env, capture_output=True, text=True, check=False
+    )
+    assert result.returncode == 0, f"{commands}\n{result.stdout}{result.stderr}"
+    files = (
+        path for name in ("allowed_signers", "out/*/*/*.run", "out/*/*/SHA256SUMS*") for path in workstation.glob(name)
+    )
+    for file in sorted(files, key=lambda path: path.stat().st_mtime_ns):
+        shutil.copy(file, drive)
+
+
+def run_on_host(host, workstation, commands):
+    """Run the commands, copy the host's enrollment file and receipts to the workstation, and return the output."""
+    env = {"PATH": "/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin"}
+    result = host.execute("/bin/bash", "-euc", f"cd {USB_DIR}\n{commands}", env=env)
+    assert result.returncode == 0, f"{commands}\n{result.stdout}{result.stderr}"
+    for destination in (workstation, workstation / "out/prod-etcd/enroll"):
+        shutil.copy(host.path(USB_DIR) / "infra0.enroll.json", destination)
+    if (receipts := host.path("/var/lib/bundlegen/prod-etcd/receipts")).exists():
+        shutil.copytree(receipts, workstation / "receipts", dirs_exist_ok=True)
+    return result.stdout + result.stderr
+
+
+def follow_page(page, host, workstation):
+    """Run all commands of a page, and return the host's output."""
+    assert page in HOST_KEY_PAGES
+    host.path("/var/run").symlink_to("/run")
+    drive = host.path(USB_DIR)
+    drive.mkdir(parents=True, exist_ok=True)
+    workstation.mkdir(exist_ok=True)
+    host_output = ""
+    for kind, text in read_code_blocks(page):
+        if kind == "yaml":
+            write_spec(workstation, make_spec_data(1, name="prod-etcd", **SANDBOX_FIELDS, **yaml.safe_load(text)))
+        elif kind == "sh":
+            run_on_workstation(workstation, drive, text)
+        elif kind == "sh host":
+            host_output += run_on_host(host, workstation, text)
+    return host_output
 
 
 @pytest.mark.long("integration/test_host_keys.py and test_host_keys.py cover each side")
-def test_commands_of_the_page_succeed(host, tmp_path):
-    host.path("/var/run").symlink_to("/run")
-    drive, workstation = host.path(USB_DIR), tmp_path / "workstation"
-    drive.mkdir(parents=True, exist_ok=True)
-    workstation.mkdir()
-    host_output = ""
-    for kind, text in read_code_blocks(HOST_KEY_PAGE):
-        if kind == "yaml":
-            sandbox_fields = {"kubelet": {"binary": "/usr/local/sbin/kubelet"}, "manifest": "rendered"}
-            write_spec(workstation, make_spec_data(1, name="prod-etcd", **sandbox_fields, **yaml.safe_load(text)))
-        elif kind == "sh":
-            result = run_cli_in_process(workstation, *shlex.split(text)[1:])
-            assert result.returncode == 0, f"{text}\n{result.stdout}{result.stderr}"
-            for bundle in sorted(workstation.glob("out/*/*/*.run"), key=lambda path: path.stat().st_mtime_ns):
-                shutil.copy(bundle, drive)
-        elif kind == "sh host":
-            env = {"PATH": "/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin"}
-            result = host.execute("/bin/bash", "-euc", f"cd {USB_DIR}\n{text}", env=env)
-            assert result.returncode == 0, f"{text}\n{result.stdout}{result.stderr}"
-            host_output += result.stdout + result.stderr
-            for destination in (workstation, workstation / "out/prod-etcd/enroll"):
-                shutil.copy(drive / "infra0.enroll.json", destination)
-            if (receipts := host.path("/var/lib/bundlegen/prod-etcd/receipts")).exists():
-                shutil.copytree(receipts, workstation / "receipts", dirs_exist_ok=True)
-
+def test_host_keys_page_certifies_the_keys_that_the_host_printed(host, tmp_path):
+    workstation = tmp_path / "workstation"
+    host_output = follow_page("host-keys.md", host, workstation)
     first, renewed = (
         json.loads((workstation / "out/prod-etcd" / change / "change.json").read_text())["hosts"][0]["keyFingerprint"]
         for change in ("create", "2-renew")
     )
     assert f"Key fingerprint: {first}" in host_output
     assert f"Next key fingerprint: {renewed}" in host_output
+
+
+def test_production_page_leaves_no_unencrypted_key_on_the_workstation(host, tmp_path):
+    workstation = tmp_path / "workstation"
+    (workstation / ".ssh").mkdir(parents=True)
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", workstation / ".ssh/id_ed25519"], check=True)
+    follow_page("production.md", host, workstation)
+    (ca_key,) = workstation.glob("pki/**/*.key")
+    assert "BEGIN ENCRYPTED PRIVATE KEY" in ca_key.read_text()
+    assert host.path("/usr/local/sbin/bundlegen-apply").exists()

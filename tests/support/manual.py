@@ -26,7 +26,9 @@ SANDBOX_PAGES = {*NEW_MEMBER_PAGES, "golden-images.md", "signing.md"}
 # tests/e2e/test_air_gap_guide.py
 E2E_PAGES = {"README.md", "air-gap.md", "backups.md", "checks.md", "monitoring.md", "recovery.md", "routine-care.md"}
 CONTROL_PLANE_PAGES = {"control-plane.md"}  # tests/e2e/test_control_plane.py
-HOST_KEY_PAGE = "host-keys.md"  # tests/shell/test_host_keys_page.py also runs its workstation blocks.
+# tests/shell/test_host_keys_page.py also runs the workstation blocks of these pages.
+HOST_KEY_PAGES = ("host-keys.md", "production.md")
+INSTALL_PAGE = "install.md"  # tests/packaging/test_install_page.py, and the air gap test for the single file.
 
 # The contexts in which inline commands are tested, with the commands that belong to each.
 COMMANDS_BY_CONTEXT = {
@@ -35,6 +37,7 @@ COMMANDS_BY_CONTEXT = {
     "host": {"bash", "bundlegen-health", "containerd", "findmnt", "journalctl", "sh", "swapoff", "systemctl"},
     "checkout": {".venv/bin/pytest", "PYTHON=python3.12", "make"},  # tests/packaging/test_checkout.py
     "known": {"etcdutl", "kubeadm", "kubectl", "kubelet"},  # tests/e2e/test_programs.py
+    "etcdctl": {"bundlegen-etcdctl"},  # tests/e2e/test_air_gap_guide.py
     "archive": {"tar"},  # tests/integration/test_shared_images.py
     "seal": {"openssl"},  # tests/integration/test_sealed_changes.py
 }

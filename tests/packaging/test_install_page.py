@@ -1,0 +1,55 @@
+"""The ways to install bundlegen with pip that docs/install.md describes, run as printed."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import bundlegen
+from tests.support.manual import INSTALL_PAGE, read_code_blocks
+from tests.support.packaging import copy_project
+
+pytestmark = pytest.mark.long("downloads the dependencies from the package index; test_wheel.py installs the wheel")
+
+DOCUMENTED_URL = "https://git.example.net/bundlegen.git"
+
+
+def run_section(section: str, home: Path, **variables: str) -> str:
+    """Run the workstation commands of a section in ``home``, and return the last line of the output."""
+    script = "".join(text for kind, text in read_code_blocks(INSTALL_PAGE, section) if kind == "sh")
+    path = f"{sys.base_prefix}/bin:{os.defpath}"
+    # Only the shell gets another home directory, so that pip still finds the user's settings for the package index.
+    result = subprocess.run(
+        ["bash", "-euc", script.replace("$HOME", str(home))],
+        cwd=home,
+        env={**os.environ, "PATH": path, **variables},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert result.returncode == 0, result.stdout + result.stderr
+    return result.stdout.splitlines()[-1]
+
+
+@pytest.mark.parametrize("section", ["From a wheel", "From wheels, without internet access"])
+def test_installation_from_the_wheel_provides_the_command(section: str, wheel: Path, tmp_path: Path) -> None:
+    shutil.copy(wheel, tmp_path)
+    assert run_section(section, tmp_path) == f"bundlegen {bundlegen.__version__}"
+
+
+def test_installation_from_a_git_url_provides_the_command(tmp_path: Path) -> None:
+    project = copy_project(tmp_path / "repository")
+    identity = ("-c", "user.name=Test", "-c", "user.email=test@example.net")
+    for arguments in (("init", "-q"), ("add", "--", ":!.venv"), (*identity, "commit", "-qm", "Import")):
+        subprocess.run(["git", *arguments], cwd=project, check=True)
+    redirect = {
+        "GIT_CONFIG_COUNT": "1",
+        "GIT_CONFIG_KEY_0": f"url.{project.as_uri()}.insteadOf",
+        "GIT_CONFIG_VALUE_0": DOCUMENTED_URL,
+    }
+    assert run_section("From a Git URL", tmp_path, **redirect) == f"bundlegen {bundlegen.__version__}"
