@@ -5,8 +5,54 @@ A host that requires signatures runs bundles with its installed apply command, b
 
 from __future__ import annotations
 
+import shlex
+from collections.abc import Sequence
+from typing import Final
+
 from bundlegen import layout
 from bundlegen.record.schema import ChangeRecord, RecordHost
+from bundlegen.spec.sections import Trust
+from bundlegen.spec.signers import SIGNATURE_NAMESPACE, has_signer
+
+SIGNERS_FILE: Final = "/root/allowed_signers"
+"""The trusted keys on a host without the apply command. A file next to the bundle could be replaced along with it."""
+
+
+def format_bundle_command(bundle: str, arguments: str = "", *, signer: str = "", has_verifier: bool = False) -> str:
+    """Return the command that runs a self-extracting file on a host, in the directory that contains it.
+
+    Args:
+        bundle: The file name, such as ``infra0.run`` or ``enroll.run``.
+        arguments: The verb and options for the installer.
+        signer: The identity whose signature to verify first, if the site has one. The command then needs the file
+            that :func:`format_signers_command` writes.
+        has_verifier: Whether the host has the apply command, which verifies the signature by itself.
+    """
+    suffix = f" -- {arguments}" if arguments else ""
+    if has_verifier:
+        return f"{layout.APPLY_COMMAND} {bundle}{suffix}"
+    if not signer:
+        return f"sh {bundle}{suffix}"
+    verification = (
+        f"ssh-keygen -Y verify -f {SIGNERS_FILE} -I {shlex.quote(signer)} -n {SIGNATURE_NAMESPACE} "
+        f"-s {layout.SIGNATURE_FILE} < {layout.CHECKSUMS_FILE}"
+    )
+    return f"{verification} && {format_checksum_command([bundle])} && sh {bundle}{suffix}"
+
+
+def format_signers_command(trust: Trust) -> str:
+    """Return the command that writes the signer's public keys to :data:`SIGNERS_FILE` on a host."""
+    lines = (shlex.quote(line) for line in trust.signers if has_signer([line], trust.signer))
+    return f"printf '%s\\n' {' '.join(lines)} > {SIGNERS_FILE}"
+
+
+def format_checksum_command(names: Sequence[str]) -> str:
+    """Return a command that verifies exactly the named files against SHA256SUMS.
+
+    The command fails if a file is missing or not listed. ``sha256sum --ignore-missing`` would skip both cases.
+    """
+    patterns = [name.replace(".", r"\.") for name in names]
+    return " && ".join(f"grep '  {pattern}$' {layout.CHECKSUMS_FILE} | sha256sum -c" for pattern in patterns)
 
 
 def format_run_command(change: ChangeRecord, host: RecordHost, arguments: str = "") -> str:
@@ -59,5 +105,4 @@ def get_previous_signer(change: ChangeRecord) -> str:
 
 
 def _format_command(host: RecordHost, arguments: str, *, verify_signature: bool) -> str:
-    runner = layout.APPLY_COMMAND if verify_signature else "sh"
-    return f"{runner} {host.bundle} -- {arguments}" if arguments else f"{runner} {host.bundle}"
+    return format_bundle_command(host.bundle, arguments, has_verifier=verify_signature)

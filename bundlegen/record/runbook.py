@@ -32,15 +32,6 @@ _MAX_NAMED_PARTS = 4
 """Above this number, the command that joins parts uses a glob instead of naming them."""
 
 
-def format_checksum_command(names: Sequence[str]) -> str:
-    """Return a command that verifies exactly the named files against SHA256SUMS.
-
-    The command fails if a file is missing or not listed. ``sha256sum --ignore-missing`` would skip both cases.
-    """
-    patterns = [name.replace(".", r"\.") for name in names]
-    return " && ".join(f"grep '  {pattern}$' {layout.CHECKSUMS_FILE} | sha256sum -c" for pattern in patterns)
-
-
 def format_healthy_message(change: ChangeRecord) -> str:
     """Return the summary line that the health command prints for a healthy cluster."""
     return f"The cluster {change.cluster} is healthy: all members answer."
@@ -180,7 +171,7 @@ def _build_checksum_step(change: ChangeRecord) -> Iterator[Block]:
     expected_output = (f"{WILDCARD}{layout.BUNDLE_SUFFIX}: OK", *(f"{name}: OK" for name in shared_files))
     yield Paragraph("Verify the checksums.")
     for host in change.hosts:
-        command = format_checksum_command([host.bundle, *shared_files])
+        command = bundle_commands.format_checksum_command([host.bundle, *shared_files])
         yield CommandBlock(IN_BUNDLE_DIRECTORY, command, expected_output, host.name)
 
 
