@@ -21,10 +21,18 @@ from bundlegen.store.entries import HostKeysEntry
 from bundlegen.store.known_keys import KnownKeys
 from bundlegen.store.store import Store
 from bundlegen.system import clock
+from bundlegen.system.input_files import InputKind
 from bundlegen.system.json_model import JsonModel
 from bundlegen.system.text import sanitize_line
 
 MAX_ENROLLMENT_BYTES: Final = 64 << 10
+ENROLLMENT_FILES: Final = InputKind(
+    "enrollment files",
+    layout.ENROLLMENT_SUFFIX,
+    '"enrollment"',
+    MAX_ENROLLMENT_BYTES,
+    f"specify the HOST{layout.ENROLLMENT_SUFFIX} files from the hosts, or a directory that contains them",
+)
 _COPY_HINT: Final = "copy the file from the host again, without renaming or editing it"
 _NEW_KEYS_HINT: Final = f"leave the file out or, for new keys, run this on the host as root: sh {layout.ENROLL_SCRIPT}"
 
@@ -115,7 +123,7 @@ def _validate_file(name: str, content: bytes, cluster: Cluster, hosts: dict[str,
             f"is from {enrollment.host[:64]!r}, which is not a host in the specification",
             hint="add the host to the specification, or leave the file out",
         )
-    named_host = Path(name).name.removesuffix(layout.ENROLLMENT_SUFFIX)
+    named_host = Path(name).name.lower().partition(layout.ENROLLMENT_SUFFIX)[0]
     if named_host != host.name and (named_host in hosts or name.endswith(layout.ENROLLMENT_SUFFIX)):
         raise _RefusedFileError(f"is named after {named_host}, but contains the keys of {host.name}", hint=_COPY_HINT)
     if host.machine_id not in (None, enrollment.machine_id):

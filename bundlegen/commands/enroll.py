@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 from typing import Final, Literal
@@ -31,7 +31,7 @@ from bundlegen.store.history import History
 from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
 from bundlegen.system.console import Console
-from bundlegen.system.files import open_regular_file
+from bundlegen.system.input_files import find_input_files
 from bundlegen.system.text import format_table, pluralize, truncate_list
 
 _STATE_DESCRIPTIONS: Final = {
@@ -71,7 +71,7 @@ def run(arguments: Arguments, console: Console) -> int:
     directory = arguments.output / cluster.name / layout.ENROLL_DIR
     checksum, imported = None, set()
     if arguments.paths:
-        results = enrollment_import.import_enrollments(arguments.pki, cluster, list(_read_files(arguments.paths)))
+        results = enrollment_import.import_enrollments(arguments.pki, cluster, _read_files(arguments.paths, console))
         imported = {result.host for result in results if result.is_new}
         known_note = f"; the store already had {len(results) - len(imported)}" if len(results) > len(imported) else ""
         console.info(f"imported {pluralize(len(imported), 'new enrollment')}{known_note}")
@@ -120,22 +120,13 @@ def _load_cluster(arguments: Arguments) -> Cluster:
     return cluster
 
 
-def _read_files(paths: Sequence[Path]) -> Iterator[tuple[str, bytes]]:
-    """Yield the name and content of each file in ``paths``, and of the enrollment files in each directory."""
-    hint = f"specify the HOST{layout.ENROLLMENT_SUFFIX} files from the hosts, or a directory that contains them"
-    for path in paths:
-        files = [path]
-        try:
-            if path.is_dir():
-                # Some operating systems put a hidden file next to every file on a USB drive.
-                files = sorted(path.glob(f"**/[!.]*{layout.ENROLLMENT_SUFFIX}"))
-            if not files:
-                raise UsageError(f"no enrollment files found in {path} or its subdirectories", hint=hint)
-            for file in files:
-                with open_regular_file(file) as stream:
-                    yield str(file), stream.read(enrollment_import.MAX_ENROLLMENT_BYTES + 1)
-        except OSError as error:
-            raise UsageError(f"cannot read {error.filename or path}: {error.strerror}", hint=hint) from error
+def _read_files(paths: Sequence[Path], console: Console) -> list[tuple[str, bytes]]:
+    """Return the name and content of each enrollment file in ``paths``, and name the files that are skipped."""
+    files, skipped = find_input_files(paths, enrollment_import.ENROLLMENT_FILES)
+    for name in skipped:
+        if Path(name).name not in (layout.ENROLL_SCRIPT, layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE):
+            console.info(f"skipped {name}: not an enrollment file")
+    return files
 
 
 def _describe_host(name: str, history: History, *, imported: bool) -> EnrollHostOutput:

@@ -46,14 +46,15 @@ def run(arguments: Arguments, console: Console) -> int:
         0 if every host has run the change and no receipt was rejected, else 6.
     """
     change = files.load_change_record(arguments.change_dir)
-    receipt_files = list(files.read_receipt_files(arguments.receipts, MAX_RECEIPT_BYTES))
+    receipt_files, skipped = files.read_receipt_files(arguments.receipts, MAX_RECEIPT_BYTES)
     result = reconcile_receipts(change, receipt_files, clock.now())
     if result.other_change_count:
         console.info(
             f"skipped {pluralize(result.other_change_count, 'receipt')} from other changes in the cluster "
             f"{change.cluster}"
         )
-    for name in result.non_receipt_files:
+    skipped += result.non_receipt_files
+    for name in skipped:
         console.info(f"skipped {name}: not a receipt")
     _write_metrics(change, result, arguments)
     if arguments.pki_given:
@@ -71,7 +72,7 @@ def run(arguments: Arguments, console: Console) -> int:
     elif any(file.receipt.next_keys for file in result.accepted):
         console.info("the receipts contain the hosts' next keys; to verify and import them, add --pki DIR")
     if arguments.json:
-        console.print_json(_build_json_output(change, result))
+        console.print_json(_build_json_output(change, result, skipped))
     else:
         console.print_result(_format_report(change, result))
     return EXIT_OK if result.is_complete else VerificationError.exit_code
@@ -100,7 +101,7 @@ def _format_host_row(outcome: HostOutcome) -> tuple[str, ...]:
     return (outcome.host, outcome.state, finished, str(outcome.days_to_first_expiry), outcome.words)
 
 
-def _build_json_output(change: ChangeRecord, result: ReconcileResult) -> ReconcileOutput:
+def _build_json_output(change: ChangeRecord, result: ReconcileResult, skipped: list[str]) -> ReconcileOutput:
     return {
         "format": 1,
         "cluster": change.cluster,
@@ -108,5 +109,5 @@ def _build_json_output(change: ChangeRecord, result: ReconcileResult) -> Reconci
         "complete": result.is_complete,
         "hosts": [outcome.to_json_data() for outcome in result.hosts],
         "refused": [rejected.to_json_data() for rejected in result.rejected],
-        "passedOver": list(result.non_receipt_files),
+        "passedOver": skipped,
     }

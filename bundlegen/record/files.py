@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -15,6 +15,7 @@ from bundlegen import layout
 from bundlegen.errors import OutputError, UsageError, VerificationError
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.system.files import open_regular_file
+from bundlegen.system.input_files import InputFiles, InputKind, find_input_files
 
 MAX_RECORD_BYTES: Final = 512 << 20
 """Enough for the max_bytes allowed cluster. The size grows quadratically, as each member lists all the others."""
@@ -47,52 +48,10 @@ def load_change_record(path: Path) -> ChangeRecord:
     raise VerificationError(f"{file} is too large to be a change record")
 
 
-def read_receipt_files(paths: Iterable[Path], max_bytes: int) -> Iterator[tuple[str, bytes]]:
-    """Yield ``(file name, content)`` for each receipt file, searching directories recursively.
-
-    Args:
-        paths: Receipt files, or directories that contain them.
-        max_bytes: The size limit. At most one byte more is read, so that the caller can detect an oversized file.
-
-    Raises:
-        UsageError: A path cannot be read, or a directory contains no receipts.
-    """
-    for path in paths:
-        files = list(_find_receipt_files(path)) if path.is_dir() else [path]
-        if not files:
-            raise UsageError(
-                f"no receipts found in {path} or its subdirectories", hint="receipt file names end in .json"
-            )
-        for file in files:
-            yield str(file), _read_limited(file, max_bytes)
-
-
-def _find_receipt_files(directory: Path) -> Iterator[Path]:
-    """Yield the ``.json`` files below a directory in sorted order, without following links to directories.
-
-    Hidden files are skipped, because some operating systems create one next to every file.
-    """
-
-    def raise_read_error(error: OSError) -> None:
-        raise _make_read_error(Path(error.filename), error) from error
-
-    for parent, subdirectories, names in os.walk(directory, onerror=raise_read_error):
-        subdirectories.sort()
-        yield from (Path(parent) / name for name in sorted(names) if name.endswith(".json") and name[0] != ".")
-
-
-def _read_limited(file: Path, max_bytes: int) -> bytes:
-    try:
-        with open_regular_file(file) as stream:
-            return stream.read(max_bytes + 1)
-    except OSError as error:
-        raise _make_read_error(file, error) from error
-
-
-def _make_read_error(file: Path, error: OSError) -> UsageError:
-    return UsageError(
-        f"cannot read {file}: {error.strerror}", hint="specify receipt files or a directory that contains them"
-    )
+def read_receipt_files(paths: Iterable[Path], max_bytes: int) -> InputFiles:
+    """Read receipts, searching directories recursively. See :func:`find_input_files`."""
+    hint = "specify receipt files or a directory that contains them"
+    return find_input_files(paths, InputKind("receipts", ".json", '"startedAt"', max_bytes, hint))
 
 
 def write_metrics(path: Path, text: str) -> None:

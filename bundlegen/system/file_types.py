@@ -1,8 +1,9 @@
-"""File type detection by magic number, used to explain why an input file cannot be read."""
+"""File type detection by magic number, and the decoding of text as other systems save it."""
 
 from __future__ import annotations
 
 import codecs
+import re
 from typing import Final
 
 _COMPRESSED_FORMATS: Final = (
@@ -60,6 +61,20 @@ def diagnose_non_text(content: bytes) -> tuple[str, str] | None:
     if encoding := _detect_wide_encoding(content):
         return f"is {encoding}, not UTF-8", f"save it as UTF-8, or convert it with iconv -f {encoding} -t UTF-8"
     return None
+
+
+def decode_text(content: bytes) -> str:
+    """Decode UTF-8, UTF-16 or UTF-32, without a byte order mark or padding, and with LF as the line ending.
+
+    Invalid bytes become U+FFFD, so the caller's own validation decides whether the text is usable.
+    """
+    encoding = "UTF-8"
+    # NUL bytes at the end are padding, which must not make the text look like UTF-16.
+    if wide_encoding := _detect_wide_encoding(content.rstrip(b"\0")):
+        is_big_endian = content.startswith((b"\0", codecs.BOM_UTF16_BE))
+        encoding = f"{wide_encoding}-{'BE' if is_big_endian else 'LE'}"
+    text = content.decode(encoding, "replace").lstrip("\ufeff").rstrip("\0\x1a")
+    return re.sub(r"\r\r?\n|\r", "\n", text)
 
 
 def _detect_wide_encoding(content: bytes) -> str | None:

@@ -60,6 +60,7 @@ IO_MODULES = (
     "system.clock",
     "system.console",
     "system.files",
+    "system.input_files",
     "system.process",
     "system.signals",
     "system.workers",
