@@ -18,10 +18,15 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.serialization import load_der_private_key, load_pem_private_key
 
+from bundlegen.system.file_types import decode_text
+
 _PEM_BLOCK: Final = re.compile(rb"-----BEGIN ([A-Z0-9 #]+)-----((?:(?!-----).)*)-----END \1-----", re.DOTALL)
 _CERTIFICATE_LABELS: Final = (b"CERTIFICATE", b"X509 CERTIFICATE", b"PKCS7", b"PKCS #7 SIGNED DATA")
 _PKCS12_START: Final = re.compile(rb"\x30.{1,5}\x02\x01\x03\x30.{1,5}\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07", re.S)
 """Version 3, followed by a PKCS #7 content type (RFC 7292, section 4)."""
+_PKCS12_KEY_BAG: Final = re.compile(rb"\x06\x0b\x2a\x86\x48\x86\xf7\x0d\x01\x0c\x0a\x01[\x01\x02]")
+"""The type of a keyBag or a pkcs8ShroudedKeyBag (RFC 7292, section 4.2)."""
+_PEM_HEADER: Final = re.compile(rb"(?:Proc-Type|DEK-Info): *[!-~]+")
 
 
 class CaFileContent(NamedTuple):
@@ -31,11 +36,15 @@ class CaFileContent(NamedTuple):
         certificates: The certificates. Those in an encrypted PKCS #12 file are missing.
         keys: The private keys that are not encrypted.
         is_encrypted: Whether a passphrase is needed to read the rest.
+        has_unread_key: Whether this is a PKCS #12 file with more than one key. Only the first can be read.
+        has_damaged_block: Whether a certificate or key in a PEM file is incomplete or malformed.
     """
 
     certificates: tuple[x509.Certificate, ...] = ()
     keys: tuple[PrivateKeyTypes, ...] = ()
     is_encrypted: bool = False
+    has_unread_key: bool = False
+    has_damaged_block: bool = False
 
 
 def parse_ca_file(content: bytes, passphrase: bytes | None = None) -> CaFileContent:
@@ -48,24 +57,39 @@ def parse_ca_file(content: bytes, passphrase: bytes | None = None) -> CaFileCont
         warnings.simplefilter("ignore")
         if _PKCS12_START.match(content):
             return _parse_pkcs12(content, passphrase)
-        if blocks := list(_PEM_BLOCK.finditer(content)):
-            return _parse_pem_blocks(blocks, passphrase)
+        if _PEM_BLOCK.search(text := decode_text(content).encode()):
+            return _parse_pem(text, passphrase)
         key_content = _parse_key(partial(load_der_private_key, content), passphrase)
         return key_content._replace(certificates=_parse_der_certificates(content))
 
 
-def _parse_pem_blocks(blocks: list[re.Match[bytes]], passphrase: bytes | None) -> CaFileContent:
+def _parse_pem(text: bytes, passphrase: bytes | None) -> CaFileContent:
     certificates: list[x509.Certificate] = []
     key_contents = []
-    for block in blocks:
-        if block[1].endswith(b"PRIVATE KEY"):
-            key_contents.append(_parse_key(partial(load_pem_private_key, block[0]), passphrase))
+    blocks = _PEM_BLOCK.findall(text)
+    is_damaged = len(blocks) != text.count(b"-----BEGIN ")
+    for label, body in blocks:
+        if label.endswith(b"PRIVATE KEY"):
+            key_content = _parse_key(partial(load_pem_private_key, _rewrap_block(label, body)), passphrase)
+            key_contents.append(key_content)
+            is_damaged |= not (key_content.keys or key_content.is_encrypted)
         # Active Directory Certificate Services labels a PKCS #7 chain CERTIFICATE, so the label does not tell which.
-        elif block[1] in _CERTIFICATE_LABELS:
+        elif label in _CERTIFICATE_LABELS:
+            count_before = len(certificates)
             with suppress(ValueError):
-                certificates += _parse_der_certificates(b64decode(block[2]))
+                certificates += _parse_der_certificates(b64decode(body))
+            is_damaged |= len(certificates) == count_before
     keys = tuple(key for key_content in key_contents for key in key_content.keys)
-    return CaFileContent(tuple(certificates), keys, any(key_content.is_encrypted for key_content in key_contents))
+    is_encrypted = any(key_content.is_encrypted for key_content in key_contents)
+    return CaFileContent(tuple(certificates), keys, is_encrypted, has_damaged_block=is_damaged)
+
+
+def _rewrap_block(label: bytes, body: bytes) -> bytes:
+    """Return a PEM block without the indentation, quoting and changed line breaks of a ticket or an e-mail."""
+    headers = b"".join(header + b"\n" for header in _PEM_HEADER.findall(body))
+    encoded = re.sub(rb"[^A-Za-z0-9+/=]", b"", _PEM_HEADER.sub(b"", body))
+    lines = b"".join(encoded[start : start + 64] + b"\n" for start in range(0, len(encoded), 64))
+    return b"-----BEGIN %s-----\n%s%s-----END %s-----\n" % (label, headers and headers + b"\n", lines, label)
 
 
 def _parse_der_certificates(content: bytes) -> tuple[x509.Certificate, ...]:
@@ -98,5 +122,19 @@ def _parse_pkcs12(content: bytes, passphrase: bytes | None) -> CaFileContent:
 
     with suppress(Exception):
         key, certificate, chain = pkcs12.load_key_and_certificates(content, passphrase)
-        return CaFileContent(tuple(filter(None, (certificate, *chain))), () if key is None else (key,))
+        # Keys inside an encrypted part of the file cannot be counted, but a second generation of the CA implies one.
+        has_unread_key = len(_PKCS12_KEY_BAG.findall(content)) > 1 or (
+            certificate is not None and any(_is_successor(other, certificate) for other in chain)
+        )
+        certificates = tuple(filter(None, (certificate, *chain)))
+        return CaFileContent(certificates, () if key is None else (key,), has_unread_key=has_unread_key)
     return CaFileContent(is_encrypted=True)
+
+
+def _is_successor(certificate: x509.Certificate, ca: x509.Certificate) -> bool:
+    """Return whether a certificate has the subject of ``ca``, another key and a later expiry."""
+    return (
+        certificate.subject == ca.subject
+        and certificate.not_valid_after_utc > ca.not_valid_after_utc
+        and certificate.public_key() != ca.public_key()
+    )

@@ -13,6 +13,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
 
 from bundlegen.pki.authority import is_self_signed
 from bundlegen.pki.issuance import CURVES, PrivateKey, get_extension
+from bundlegen.pki.name_constraints import find_type_unknown_to_go
 
 _MIN_RSA_BITS: Final = 2048
 _UNSUPPORTED_KEY: Final = (
@@ -28,6 +29,7 @@ _EXTENSIONS_KNOWN_TO_GO: Final = frozenset(
         ExtensionOID.CRL_DISTRIBUTION_POINTS,
         ExtensionOID.EXTENDED_KEY_USAGE,
         ExtensionOID.KEY_USAGE,
+        ExtensionOID.NAME_CONSTRAINTS,
         ExtensionOID.SUBJECT_ALTERNATIVE_NAME,
         ExtensionOID.SUBJECT_KEY_IDENTIFIER,
     }
@@ -80,6 +82,7 @@ def require_usable_certificate(certificate: x509.Certificate) -> None:
     if public not in certificate.tbs_certificate_bytes:
         raise UnusableCaError(*_UNSUPPORTED_KEY)
     _require_permission_to_issue(certificate)
+    _require_usable_name_constraints(certificate)
     if not certificate.subject.rdns:
         hint = "use a CA with a subject, because certificates identify their issuer by its subject"
         raise UnusableCaError("has no subject", hint)
@@ -103,12 +106,20 @@ def _require_permission_to_issue(certificate: x509.Certificate) -> None:
     if ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE not in purposes and not both <= purposes:
         problem = "cannot issue server and client certificates (extendedKeyUsage without serverAuth or clientAuth)"
         raise UnusableCaError(problem, "use a CA without extendedKeyUsage")
-    if get_extension(certificate, x509.NameConstraints) is not None:
-        hint = "the client certificates cannot satisfy these constraints; use a CA without name constraints"
-        raise UnusableCaError("has name constraints (nameConstraints)", hint)
+
+
+def _require_usable_name_constraints(certificate: x509.Certificate) -> None:
+    for extension in certificate.extensions:
+        is_enforced = extension.critical and isinstance(extension.value, x509.NameConstraints)
+        if is_enforced and (name_type := find_type_unknown_to_go(extension.value)):
+            raise UnusableCaError(
+                f"has a critical name constraint of the type {name_type}, which etcd and the API server reject",
+                f"ask the issuer for a certificate without {name_type} constraints",
+            )
 
 
 def _require_usable_intermediate(certificate: x509.Certificate) -> None:
+    """Raise UnusableCaError for a critical extension that Go does not know, or a signature that OpenSSL rejects."""
     for extension in certificate.extensions:
         if extension.critical and extension.oid not in _EXTENSIONS_KNOWN_TO_GO:
             raise UnusableCaError(

@@ -64,7 +64,11 @@ def encrypt_ca_keys(pki: Path, name: str) -> EncryptionResult:
             for directory, ca in cas.items()
             if not ca.is_encrypted or history.latest is None or ca.fingerprint in history.latest.cas
         }
-        passphrase = get_passphrases().choose_new()
+        if get_passphrases().first_line_has_opened_key:
+            # A repeated command keeps the passphrase, although the old one on the second line no longer opens a key.
+            passphrase = get_passphrases().choose_new(lambda _passphrase: True)
+        else:
+            passphrase = generated_ca.choose_new_passphrase(store.path)
         is_unchanged = bool(keys) and all(
             cas[directory].is_encrypted and generated_ca.decrypt_ca_key(directory)[1] == passphrase
             for directory in keys

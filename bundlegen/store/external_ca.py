@@ -7,6 +7,7 @@ import os
 import shlex
 import stat
 from base64 import b64encode
+from collections.abc import Iterable, Sequence
 from datetime import datetime
 from functools import lru_cache
 from pathlib import Path
@@ -16,19 +17,23 @@ from cryptography import x509
 
 from bundlegen.errors import StoreError
 from bundlegen.pki.authority import Authority
-from bundlegen.pki.issuance import PrivateKey
+from bundlegen.pki.catalog import CertRequest
+from bundlegen.pki.issuance import PrivateKey, fingerprint, get_extension
+from bundlegen.pki.name_constraints import list_violations
 from bundlegen.store import ca_copies, key_pairs
+from bundlegen.store.history_file import load_history
 from bundlegen.store.passphrases import MissingPassphraseError, get_passphrases
 from bundlegen.store.private_files import insecure_mode_error, require_no_hard_links, translate_os_errors
 from bundlegen.system.file_types import diagnose_non_text
 from bundlegen.system.files import open_regular_file
-from bundlegen.system.text import format_timestamp
+from bundlegen.system.text import format_timestamp, truncate_list
 
 if TYPE_CHECKING:
     from bundlegen.pki.ca_formats import CaFileContent
     from bundlegen.spec.sections import CaFiles
 
 _MAX_FILE_SIZE: Final = 1 << 20
+_MAX_LISTED_NAMES: Final = 40
 
 
 class _CaFile(NamedTuple):
@@ -52,16 +57,16 @@ def load_external_ca(files: CaFiles, store: Path) -> Authority:
     """
     certificate_file, key_file = _read_ca_files(files)
     if not certificate_file.content.is_encrypted and not key_file.content.is_encrypted:
-        certificate, key = _select_key_pair(certificate_file, key_file)
+        certificate, key = _select_key_pair(certificate_file, key_file, store)
         return Authority(certificate, lambda: key, is_external=True)
 
     digest = hashlib.sha256(certificate_file.data + key_file.data).hexdigest()
     known_certificate = ca_copies.load_copy_for_files(store, digest) or _identify_certificate(
-        certificate_file, key_file
+        certificate_file, key_file, store
     )
 
     def load_key() -> PrivateKey:
-        actual_certificate, key = _select_key_pair(certificate_file, key_file)
+        actual_certificate, key = _select_key_pair(certificate_file, key_file, store)
         if actual_certificate != known_certificate:
             raise StoreError(
                 f"the copy of {certificate_file.path} in {store / ca_copies.COPIES_DIR} has another certificate",
@@ -88,6 +93,29 @@ def has_encrypted_file(files: CaFiles) -> bool:
         return any(_read_ca_file(Path(path)).content.is_encrypted for path in {files.certificate, files.key_file})
     except StoreError:
         return False
+
+
+def is_opened_by(files: CaFiles, passphrase: bytes) -> bool:
+    """Return whether ``passphrase`` decrypts a file of the CA."""
+    ca_files = (_read_ca_file(Path(path)) for path in {files.certificate, files.key_file})
+    return any(file.content.is_encrypted and _parse_with_passphrase(file.data, passphrase) for file in ca_files)
+
+
+def require_permitted_names(ca: Authority, requests: Iterable[CertRequest]) -> None:
+    """Raise StoreError if the CA has name constraints that the requested certificates would violate."""
+    constraints = get_extension(ca.certificate, x509.NameConstraints)
+    violations = [] if constraints is None else list_violations(constraints, requests)
+    if not violations:
+        return
+    names = ", ".join(truncate_list(list(dict.fromkeys(item.name for item in violations)), _MAX_LISTED_NAMES))
+    lines = ["ask your PKI team for a CA certificate with these changes to its name constraints:"]
+    edits = dict.fromkeys(f"{'remove' if item.is_excluded else 'add'} {item.constraint}" for item in violations)
+    lines += truncate_list(list(edits), _MAX_LISTED_NAMES)
+    lines.append("A domain or network that contains several of these names works too")
+    raise StoreError(
+        f"the name constraints of the CA {ca.certificate.subject.rfc4514_string()} do not allow {names}",
+        hint="\n".join(lines),
+    )
 
 
 def require_ca_valid_at(certificate: x509.Certificate, label: str, now: datetime) -> None:
@@ -165,10 +193,10 @@ def _decrypt_file(file: _CaFile) -> CaFileContent:
     return content
 
 
-def _identify_certificate(certificate_file: _CaFile, key_file: _CaFile) -> x509.Certificate:
+def _identify_certificate(certificate_file: _CaFile, key_file: _CaFile, store: Path) -> x509.Certificate:
     """Return the CA certificate in encrypted files. ``plan`` can do without the passphrase if there is only one."""
     try:
-        return _select_key_pair(certificate_file, key_file)[0]
+        return _select_key_pair(certificate_file, key_file, store)[0]
     except MissingPassphraseError:
         if not get_passphrases().is_optional or len(certificate_file.content.certificates) != 1:
             raise
@@ -176,7 +204,7 @@ def _identify_certificate(certificate_file: _CaFile, key_file: _CaFile) -> x509.
     return certificate_file.content.certificates[0]
 
 
-def _select_key_pair(certificate_file: _CaFile, key_file: _CaFile) -> tuple[x509.Certificate, PrivateKey]:
+def _select_key_pair(certificate_file: _CaFile, key_file: _CaFile, store: Path) -> tuple[x509.Certificate, PrivateKey]:
     """Return the key and the certificate that matches it. If several certificates do, the last to expire is used."""
     from bundlegen.pki import ca_requirements
 
@@ -197,11 +225,50 @@ def _select_key_pair(certificate_file: _CaFile, key_file: _CaFile) -> tuple[x509
         problem = f"is not the private key for {subject}{certificate_file.path}"
         raise _unusable_file_error(key_file.path, problem, "specify a matching certificate and key")
     certificate, key = max(pairs, key=lambda pair: pair[0].not_valid_after_utc)
+    ambiguity = _find_ambiguity(certificate_file.path, certificate_content, key_file.path, key_content, pairs)
+    # Earlier releases did not ask, and a cluster must keep the CA that they chose.
+    if ambiguity is not None and not _is_in_use(store, certificate):
+        raise ambiguity
     _require_usable_certificate(certificate_file.path, certificate)
     try:
         return certificate, ca_requirements.require_usable_key(key)
     except ca_requirements.UnusableCaError as error:
         raise _unusable_file_error(key_file.path, error.problem, error.hint) from None
+
+
+def _find_ambiguity(
+    certificate_path: Path,
+    certificate_content: CaFileContent,
+    key_path: Path,
+    key_content: CaFileContent,
+    pairs: Sequence[tuple[x509.Certificate, object]],
+) -> StoreError | None:
+    """Return an error if the files may hold another CA than the last of ``pairs`` to expire, or else None."""
+    for path, content in ((certificate_path, certificate_content), (key_path, key_content)):
+        if content.has_damaged_block:
+            hint = "copy the file again, or remove that block if it is not this CA"
+            return _unusable_file_error(path, "contains an incomplete or damaged PEM block", hint)
+    # A certificate file with one certificate says which key is meant.
+    if key_content.has_unread_key and len(certificate_content.certificates) > 1:
+        return _unusable_file_error(
+            key_path,
+            "contains more than one private key or generation of the CA, so it is unclear which to use",
+            "export only the CA for etcd, or convert the file to PEM, from which the last to expire is used: "
+            f"(umask 077; openssl pkcs12 -in {shlex.quote(str(key_path))} -out etcd-ca.pem)",
+        )
+    subjects = sorted({certificate.subject.rfc4514_string() for certificate, _ in pairs})
+    if len(subjects) > 1:
+        problem = f"has keys for more than one certificate in {certificate_path}: {'; '.join(truncate_list(subjects))}"
+        hint = (
+            "set pki.ca.certificate to a file with only the certificate of the CA for etcd, and pki.ca.key to its key"
+        )
+        return _unusable_file_error(key_path, problem, hint)
+    return None
+
+
+def _is_in_use(store: Path, certificate: x509.Certificate) -> bool:
+    """Return whether a change of the cluster uses this CA."""
+    return any(fingerprint(certificate) in change.cas for change in load_history(store).changes)
 
 
 def _require_usable_certificate(path: Path, certificate: x509.Certificate) -> None:

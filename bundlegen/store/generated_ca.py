@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from cryptography import x509
 
@@ -13,9 +14,12 @@ from bundlegen.pki import entropy
 from bundlegen.pki.authority import Authority
 from bundlegen.pki.issuance import PrivateKey, certificate_pem, key_pem
 from bundlegen.pki.validation import is_key_for_certificate, parse_certificate
-from bundlegen.store import key_pairs
-from bundlegen.store.passphrases import get_passphrases
+from bundlegen.store import external_ca, key_pairs
+from bundlegen.store.passphrases import get_passphrases, require_secret_passphrase
 from bundlegen.store.private_files import read_private_file, require_private_dir
+
+if TYPE_CHECKING:
+    from bundlegen.spec.sections import CaFiles
 
 CERTIFICATE_FILE, KEY_FILE = key_pairs.CA_FILES
 _CA_DIR_PATTERN: Final = re.compile(rf"{key_pairs.CA_DIR}(?:-([1-9][0-9]{{0,6}}))?", re.ASCII)
@@ -77,16 +81,28 @@ def decrypt_ca_key(directory: Path, *, may_prompt: bool = True) -> tuple[Private
     return get_passphrases().decrypt(path, read_private_file(path), decrypt_key, may_prompt=may_prompt)
 
 
-def select_new_ca_passphrase(store: Path) -> bytes | None:
+def choose_new_passphrase(store: Path, external_cas: Sequence[CaFiles] = ()) -> bytes:
+    """Return the user's new passphrase. A passphrase file may also list those of the store's and these external CAs."""
+    from bundlegen.pki.key_encryption import decrypt_key
+
+    def opens_existing_key(passphrase: bytes) -> bool:
+        keys = filter(None, map(_read_encrypted_key, list_ca_dirs(store)))
+        return any(decrypt_key(content, passphrase) for content in keys) or any(
+            external_ca.is_opened_by(files, passphrase) for files in external_cas
+        )
+
+    return get_passphrases().choose_new(opens_existing_key)
+
+
+def select_new_ca_passphrase(store: Path, external_cas: Sequence[CaFiles]) -> bytes | None:
     """Return the passphrase for the key of a new CA, or None if the store's CA keys are not encrypted.
 
     Unless the user asks for a new passphrase, the current one is used. Decrypting a key with it rules out a typo.
     """
-    passphrases = get_passphrases()
-    if passphrases.encrypts_new_key:
-        return passphrases.choose_new()
+    if get_passphrases().encrypts_new_key:
+        return choose_new_passphrase(store, external_cas)
     directory = find_encrypted_ca_dir(store)
-    return None if directory is None else decrypt_ca_key(directory)[1]
+    return None if directory is None else require_secret_passphrase(directory / KEY_FILE, decrypt_ca_key(directory)[1])
 
 
 def serialize_ca(certificate: x509.Certificate, key: PrivateKey, passphrase: bytes | None) -> dict[str, bytes]:

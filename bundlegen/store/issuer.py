@@ -23,11 +23,12 @@ from bundlegen.pki.issuance import (
     Leaf,
     PrivateKey,
     certificate_pem,
+    get_extension,
     issue_certificate,
     key_algorithm,
     validity_window,
 )
-from bundlegen.store import authorities, generated_ca, key_pairs
+from bundlegen.store import authorities, external_ca, generated_ca, key_pairs
 from bundlegen.store.inventory import StoreInventory
 from bundlegen.store.ledger import LedgerUpdate
 from bundlegen.store.private_files import STORE_JSON, StagedFiles
@@ -48,7 +49,7 @@ class MissingCertificates(NamedTuple):
 
 
 def find_missing_certificates(inventory: StoreInventory, now: datetime, today: datetime) -> MissingCertificates:
-    """Determine which certificates must be issued, and check that their dates would be usable.
+    """Determine which certificates must be issued, and check that their dates and names would be usable.
 
     Args:
         inventory: The current content of the store.
@@ -57,7 +58,7 @@ def find_missing_certificates(inventory: StoreInventory, now: datetime, today: d
 
     Raises:
         UsageError: A certificate would already be expired.
-        StoreError: A certificate would outlive its CA.
+        StoreError: A certificate would outlive its CA, or violate its name constraints.
     """
     cluster, cas = inventory.required.cluster, inventory.required.cas
     ca = ca_request(cluster, cas.new_ca_number) if inventory.signer is None else None
@@ -70,6 +71,9 @@ def find_missing_certificates(inventory: StoreInventory, now: datetime, today: d
             )
     for request in inventory.missing:
         validity_window(request, now, None if inventory.signer is None else inventory.signer.certificate)
+    # During a rotation, hosts verify the new CA's certificates with the previous CA.
+    for authority in dict.fromkeys(filter(None, (inventory.signer, inventory.trusted))):
+        external_ca.require_permitted_names(authority, inventory.missing)
     needs_cross = cas.new_ca_number and inventory.cross is None and inventory.trusted not in (None, inventory.signer)
     return MissingCertificates(ca, _cross_request(inventory, now) if needs_cross else None, inventory.missing)
 
@@ -85,6 +89,9 @@ def _cross_request(inventory: StoreInventory, now: datetime) -> CertRequest:
         name = str(names[0].value) if names else external.subject.rfc4514_string()
         algorithm = key_algorithm(external.public_key()) or request.algorithm
         request = replace(request, common_name=name, dns_names=(), algorithm=algorithm)
+    if get_extension(cas[0], x509.NameConstraints) is not None:
+        # The constraints apply to the cross certificate too, and nothing needs the DNS name that kubeadm gives a CA.
+        request = replace(request, dns_names=())
     remaining = min(item.not_valid_after_utc for item in cas) - now.replace(microsecond=0)
     return replace(request, validity=min(request.validity, remaining))
 
@@ -147,7 +154,7 @@ class CertificateIssuer(NamedTuple):
         is_external = cluster.pki.ca_files is not None
         signer, cross, content = inventory.signer, inventory.cross, {}
         if signer is None:
-            passphrase = generated_ca.select_new_ca_passphrase(self.path)
+            passphrase = generated_ca.select_new_ca_passphrase(self.path, cluster.pki.all_ca_files)
             pair = self._issue_pair(request, next(keys), None)
             signer = generated_ca.make_generated_ca(pair.certificate, pair.key, is_encrypted=passphrase is not None)
             content = generated_ca.serialize_ca(pair.certificate, pair.key, passphrase)

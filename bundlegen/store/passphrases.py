@@ -5,10 +5,7 @@ A command that may need one runs inside :func:`use_passphrases`. Any other comma
 
 from __future__ import annotations
 
-import codecs
 import os
-import shlex
-import stat
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -17,13 +14,15 @@ from pathlib import Path
 from typing import Any, Final, TypeVar
 
 from bundlegen.errors import StoreError, UsageError
-from bundlegen.store.private_files import insecure_mode_error
+from bundlegen.store import passphrase_file
+from bundlegen.store.passphrase_file import FILE_HINT
 
 MIN_LENGTH: Final = 8
-_OPTION: Final = "--ca-passphrase-file"
-_MAX_FILE_SIZE: Final = 1 << 16
 _MAX_PROMPTS: Final = 3
-_FILE_HINT: Final = f"put the passphrase in a file with mode 0600 and add {_OPTION} FILE"
+_CHANGE_HINT: Final = (
+    "To change the passphrase of a key in the store, write a new one on the first line of the passphrase file, keep "
+    "only the current one below it, and run bundlegen encrypt-ca-key"
+)
 _Secret = TypeVar("_Secret")
 
 
@@ -60,7 +59,9 @@ class Passphrases:
         self.encrypts_new_key = encrypts_new_key
         self._may_prompt = may_prompt and not is_optional and file is None
         self._before_prompt = before_prompt
-        self._known = [] if file is None else _read_passphrase_file(file)
+        self._lines = [] if file is None else passphrase_file.read_passphrase_file(file)
+        self._known = [reading for line in self._lines for reading in line.readings]
+        self._warnings: list[str] = []
         self._new_passphrase = b""
         self._decrypted: dict[bytes, tuple[Any, bytes]] = {}
 
@@ -86,11 +87,15 @@ class Passphrases:
             return self._decrypted[content]
         can_prompt = may_prompt and self._can_prompt()
         if self.file is None and not can_prompt and not self._known:
-            raise MissingPassphraseError(f"{path} is encrypted, and no passphrase was given", hint=_FILE_HINT)
+            raise MissingPassphraseError(f"{path} is encrypted, and no passphrase was given", hint=FILE_HINT)
         for passphrase in self._list_candidates(path, _MAX_PROMPTS if can_prompt else 0):
             if (secret := attempt(content, passphrase)) is not None:
                 self._known = [*dict.fromkeys((*self._known, passphrase))]
                 self._decrypted[content] = secret, passphrase
+                if name := passphrase_file.describe_non_secret(passphrase):
+                    self._warnings.append(
+                        f"the passphrase of {path} looks like {name}, so it may be easy to guess. {_CHANGE_HINT}"
+                    )
                 return secret, passphrase
         hint = "run the command again with the correct one"
         if self.file is not None:
@@ -98,20 +103,29 @@ class Passphrases:
         hint += "; if the passphrase is correct, the file is damaged or uses an unsupported cipher"
         raise StoreError(f"wrong passphrase for {path}; nothing was changed", hint=hint)
 
-    def choose_new(self) -> bytes:
+    def pop_warnings(self) -> tuple[str, ...]:
+        """Return the warnings about the passphrases that have opened a key since the last call."""
+        warnings, self._warnings = tuple(self._warnings), []
+        return warnings
+
+    def choose_new(self, opens_existing_key: Callable[[bytes], bool] = lambda _passphrase: False) -> bytes:
         """Return the passphrase to encrypt a key with: the first line of the file, or one that the user types twice.
 
+        Args:
+            opens_existing_key: Returns whether a passphrase belongs to one of the cluster's keys. That is the only
+                reason for the file to have another line.
+
         Raises:
-            UsageError: No passphrase is available, or it is too short or was mistyped.
+            UsageError: No passphrase is available, or it is ambiguous, too short or was mistyped.
         """
         if self._new_passphrase:
             return self._new_passphrase
         if self.file is not None:
-            passphrase = self._known[0]
+            passphrase = self._require_unambiguous_first_line(opens_existing_key)
         elif self._can_prompt():
             passphrase = self._prompt("New passphrase for the CA key: ")
         else:
-            raise UsageError("cannot prompt for a passphrase to encrypt the CA key with", hint=_FILE_HINT)
+            raise UsageError("cannot prompt for a passphrase to encrypt the CA key with", hint=FILE_HINT)
         if len(passphrase.decode(errors="replace")) < MIN_LENGTH:
             raise UsageError(
                 "the new passphrase is too short; nothing was changed", hint=f"use at least {MIN_LENGTH} characters"
@@ -121,6 +135,27 @@ class Passphrases:
         self._new_passphrase = passphrase
         self._known = [*dict.fromkeys((*self._known, passphrase))]
         return passphrase
+
+    @property
+    def first_line_has_opened_key(self) -> bool:
+        """Whether the first line of the file is a passphrase that is already in use."""
+        return any(passphrase == line.content for line in self._lines[:1] for _, passphrase in self._decrypted.values())
+
+    def _require_unambiguous_first_line(self, opens_existing_key: Callable[[bytes], bool]) -> bytes:
+        first, *others = [line for line in self._lines if line.content.strip()] or self._lines
+        others = [line for line in others if line.content != first.content]
+        hint = "save the file as plain text in UTF-8, with nothing but the new passphrase on its first line"
+        if problem := next(passphrase_file.list_ambiguities(first.content, has_more_lines=bool(others)), ""):
+            raise UsageError(f"the first line of {self.file} {problem}; nothing was changed", hint=hint)
+        used = {passphrase for _, passphrase in self._decrypted.values()}
+        for line in others:
+            if used.isdisjoint(line.readings) and not any(map(opens_existing_key, line.readings)):
+                raise UsageError(
+                    f"{self.file} has more than one line, and line {line.number} opens no key of this cluster, so it "
+                    "is unclear which line is the new passphrase; nothing was changed",
+                    hint=f"{hint}; keep another line only if it is the passphrase of an existing key",
+                )
+        return first.content
 
     def _list_candidates(self, path: Path, prompt_count: int) -> Iterator[bytes]:
         yield from self._known
@@ -139,7 +174,7 @@ class Passphrases:
         try:
             return os.fsencode(getpass.getpass(text))
         except (EOFError, UnicodeDecodeError):
-            raise UsageError("could not read a passphrase from the terminal", hint=_FILE_HINT) from None
+            raise UsageError("could not read a passphrase from the terminal", hint=FILE_HINT) from None
 
 
 _CURRENT: Final[ContextVar[Passphrases | None]] = ContextVar("passphrases", default=None)
@@ -163,20 +198,12 @@ def use_passphrases(file: Path | None, **options: Any) -> Iterator[None]:
         _CURRENT.reset(token)
 
 
-def _read_passphrase_file(path: Path) -> list[bytes]:
-    """Return the nonempty lines of a passphrase file, without their line endings."""
-    try:
-        with path.open("rb") as stream:
-            mode = os.fstat(stream.fileno()).st_mode
-            content = stream.read(_MAX_FILE_SIZE + 1)
-    except OSError as error:
-        # The value is not repeated, in case the user passed the passphrase itself.
-        raise UsageError(f"{_OPTION}: cannot read the file: {str(error.strerror).lower()}", hint=_FILE_HINT) from None
-    if stat.S_ISREG(mode) and mode & stat.S_IROTH:
-        raise insecure_mode_error(path, stat.S_IMODE(mode), f"chmod 0600 {shlex.quote(str(path))}")
-    if len(content) > _MAX_FILE_SIZE or b"\0" in content:
-        raise UsageError(f"{_OPTION}: {path} is not a short text file", hint="save the passphrase as UTF-8 text")
-    passphrases = [line for line in content.removeprefix(codecs.BOM_UTF8).splitlines() if line]
-    if not passphrases:
-        raise UsageError(f"{_OPTION}: {path} is empty", hint="write the passphrase on its first line")
-    return passphrases
+def require_secret_passphrase(path: Path, passphrase: bytes) -> bytes:
+    """Return the passphrase of the key in ``path`` for use with a new key, or raise UsageError if it is no secret."""
+    if name := passphrase_file.describe_non_secret(passphrase):
+        raise UsageError(
+            f"the new CA key would get the passphrase of {path}, which looks like {name}; nothing was changed",
+            hint="write a new passphrase on the first line of the passphrase file, keep only the current one below it, "
+            "and add --encrypt-ca-key",
+        )
+    return passphrase

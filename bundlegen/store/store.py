@@ -26,6 +26,7 @@ from bundlegen.store.entries import HistoryLine
 from bundlegen.store.history import History
 from bundlegen.store.issuer import CertificateIssuer, IssuanceProgress, find_missing_certificates
 from bundlegen.store.ledger import LedgerUpdate, append_json_lines
+from bundlegen.store.passphrases import get_passphrases
 from bundlegen.store.private_files import (
     LEDGER_FILE,
     PRIVATE_DIR_MODE,
@@ -134,7 +135,8 @@ class Store:
         issued = _collect_issued(
             contents.trusted or signer, signer, leaves, required.cluster.etcd.initial_cluster_token or info.token
         )
-        return replace(issued, issuance_messages=tuple(ledger.messages), warnings=contents.warnings)
+        warnings = (*contents.warnings, *get_passphrases().pop_warnings())
+        return replace(issued, issuance_messages=tuple(ledger.messages), warnings=warnings)
 
     def load_issued(
         self, required: RequiredCertificates, name: str, now: datetime, *, expired: bool = True

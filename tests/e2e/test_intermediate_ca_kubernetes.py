@@ -1,11 +1,13 @@
-"""Kubernetes on an etcd cluster whose only trust anchor is an intermediate CA from an encrypted PKCS #12 file."""
+"""Kubernetes on an etcd cluster whose only trust anchor is a name-constrained intermediate CA in a PKCS #12 file."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from ipaddress import ip_network
 from pathlib import Path
 
 import pytest
+from cryptography import x509
 
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.session import Session
@@ -17,8 +19,13 @@ from tests.support.e2e.running_cluster import HEALTH
 pytestmark = pytest.mark.long("tests/integration/test_intermediate_ca.py covers the builds")
 
 PKI = "/etc/kubernetes/pki/etcd"
-CA = make_ca("etcd CA", ROOT_CA, days=400)
-RENEWED_CA = make_ca("etcd CA", ROOT_CA, key=CA.key)
+PERMITTED_NAMES = [
+    *map(x509.DNSName, ("infra0", "localhost")),
+    *(x509.IPAddress(ip_network(network)) for network in ("10.0.0.0/24", "127.0.0.1", "::1")),
+]
+CONSTRAINTS = ((x509.NameConstraints(PERMITTED_NAMES, [x509.DNSName("example.net")]), True),)
+CA = make_ca("etcd CA", ROOT_CA, days=400, extensions=CONSTRAINTS)
+RENEWED_CA = make_ca("etcd CA", ROOT_CA, key=CA.key, extensions=CONSTRAINTS)
 
 
 def build_under_intermediate(arguments: Sequence[str], directory: Path) -> None:

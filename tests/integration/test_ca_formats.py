@@ -4,13 +4,19 @@ from __future__ import annotations
 
 import json
 import subprocess
+from collections.abc import Callable
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
-from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, NoEncryption, PrivateFormat
 
+from bundlegen.pki.ca_formats import parse_ca_file
+from bundlegen.pki.issuance import CertKeyPair
+from bundlegen.store import external_ca
 from tests.support.builds import read_tree
 from tests.support.ca_builds import read_pki_file, run_ok, run_refused, write_pki_spec
+from tests.support.cli import run_bundlegen
 from tests.support.company_pki import PASSPHRASE, ROOT_CA, WITH_PASSPHRASE, make_ca, write_pkcs12, write_private_file
 from tests.support.pki import load_fixture_key
 
@@ -62,6 +68,73 @@ def test_hosts_get_only_the_matching_certificate_and_no_key_that_was_encrypted(n
 
     assert read_pki_file(workdir, "create", "etcd/ca.crt") == CA.certificate_pem
     assert read_pki_file(workdir, "create", "etcd/ca.key") == (None if is_encrypted else CA.key_pem)
+
+
+@pytest.mark.parametrize(
+    "save",
+    [
+        lambda text: text.replace("\n", "\r\n").encode("utf-16"),
+        lambda text: text.replace("\n", "\r").encode("utf-8-sig"),
+        lambda text: text.replace("\n", " \n\n    ").encode(),
+        lambda text: text.replace("\n", "\n>\xa0").encode(),
+        lambda text: text.replace("\n", " ").encode(),
+    ],
+    ids=["UTF-16", "CR", "indented", "quoted in an e-mail", "on one line"],
+)
+def test_pem_is_read_as_editors_and_ticket_systems_save_it(save: Callable[[str], bytes]) -> None:
+    encrypted = CA.key.private_bytes(Encoding.PEM, PrivateFormat.TraditionalOpenSSL, BestAvailableEncryption(b"secret"))
+    for key in (CA.key_pem, encrypted):
+        content = parse_ca_file(save((CA.certificate_pem + key).decode()), b"secret")
+        assert content.certificates == (CA.certificate,)
+        assert [item.public_key() for item in content.keys] == [CA.key.public_key()]
+        assert not content.has_damaged_block
+
+
+def encode_pkcs12_with_keys(*cas: CertKeyPair) -> bytes:
+    """Assemble an unencrypted file (RFC 7292), because OpenSSL cannot export more than one key."""
+
+    def encode(tag: int, content: bytes) -> bytes:
+        size = len(content)
+        length = bytes([size]) if size < 128 else bytes([0x81, size]) if size < 256 else b"\x82" + size.to_bytes(2)
+        return bytes([tag]) + length + content
+
+    def encode_typed(oid_end: str, value: bytes) -> bytes:
+        return encode(0x30, encode(6, bytes.fromhex(f"2a864886f70d01{oid_end}")) + encode(0xA0, value))
+
+    bags = b"".join(
+        encode_typed("0c0a0101", ca.key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption()))
+        + encode_typed("0c0a0103", encode_typed("091601", encode(4, ca.certificate.public_bytes(Encoding.DER))))
+        for ca in cas
+    )
+    contents = encode(0x30, encode_typed("0701", encode(4, encode(0x30, bags))))
+    return encode(0x30, encode(2, b"\3") + encode_typed("0701", encode(4, contents)))
+
+
+@pytest.mark.parametrize("name", ["etcd CA", "another CA"])
+def test_pkcs12_with_two_keys_is_refused_and_its_hint_leads_to_the_later_ca(name: str, workdir: Path) -> None:
+    later_ca = make_ca(name, ROOT_CA, days=2000)
+    write_private_file(workdir / "ca.p12", encode_pkcs12_with_keys(CA, later_ca))
+    write_pki_spec(workdir, ca={"certificate": "ca.p12"})
+    message = run_bundlegen(workdir, "build", "cluster.yaml", expect=4).stderr
+    assert "more than one private key" in message
+
+    command = message[message.index("(umask") :].partition(")")[0] + " -nodes -passin pass:)"
+    subprocess.run(["sh", "-c", command], cwd=workdir, check=True, capture_output=True)
+    write_pki_spec(workdir, ca={"certificate": "etcd-ca.pem"})
+    if name == "another CA":
+        assert "has keys for more than one certificate" in run_refused(workdir, 4, "build", "cluster.yaml")
+    else:
+        run_ok(workdir, "build", "cluster.yaml")
+        assert read_pki_file(workdir, "create", "etcd/ca.crt") == later_ca.certificate_pem
+
+
+def test_cluster_keeps_the_ca_that_it_got_from_an_ambiguous_file(workdir: Path) -> None:
+    write_private_file(workdir / "ca.p12", encode_pkcs12_with_keys(CA, make_ca("etcd CA", ROOT_CA, days=2000)))
+    write_pki_spec(workdir, ca={"certificate": "ca.p12"})
+    with patch.object(external_ca, "_find_ambiguity", return_value=None):
+        run_ok(workdir, "build", "cluster.yaml")
+    run_ok(workdir, "renew", "cluster.yaml")
+    assert read_pki_file(workdir, "2-renew", "etcd/ca.crt") == CA.certificate_pem
 
 
 def test_decrypted_key_is_never_written_and_only_issuing_needs_the_passphrase(workdir: Path) -> None:
@@ -118,7 +191,7 @@ def test_wrong_passphrase_changes_nothing(workdir: Path) -> None:
     [
         (None, 0, 2, "cannot read the file"),
         (b"\n", 0o600, 2, "is empty"),
-        ("passphrase".encode("utf-16"), 0o600, 2, "UTF-8"),
+        ("passphrase".encode("utf-16-le"), 0o600, 2, "UTF-8"),
         (b"passphrase", 0o644, 4, "chmod 0600"),
     ],
 )

@@ -132,7 +132,7 @@ INVALID_CAS = {
         key_pem(CA_KEY),
         "ca.crt contains no certificate",
     ),
-    "UTF-16": (CA_PEM.decode().encode("utf-16"), key_pem(CA_KEY), "ca.crt is UTF-16, not UTF-8"),
+    "damaged block": (CA_PEM + CA_PEM[:300], key_pem(CA_KEY), "ca.crt contains an incomplete or damaged PEM block"),
     "base64 certificate": (base64.b64encode(CA_PEM), key_pem(CA_KEY), "ca.crt is base64-encoded"),
     "chain without the key's certificate": (
         CA_PEM + make_certificate(P521_KEY, CA_EXTENSIONS),
@@ -154,7 +154,7 @@ INVALID_CAS = {
     "name constraints": (
         make_certificate(CA_KEY, [*CA_EXTENSIONS, (NAME_CONSTRAINTS, True)]),
         key_pem(CA_KEY),
-        "has name constraints",
+        "name constraints .* do not allow DNS:infra0",
     ),
     "no subject": (make_certificate(CA_KEY, CA_EXTENSIONS, name=""), key_pem(CA_KEY), "ca.crt has no subject"),
     "leaf with its chain": (

@@ -1,0 +1,122 @@
+"""The passphrase file: one passphrase per line, as an editor, a shell or a password manager saved it.
+
+Any line may open a key, because trying one does no harm. Only an unambiguous line may encrypt a key.
+"""
+
+from __future__ import annotations
+
+import codecs
+import os
+import re
+import shlex
+import stat
+import unicodedata
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from bundlegen.errors import UsageError
+from bundlegen.store.private_files import insecure_mode_error
+from bundlegen.system.file_types import decode_text, diagnose_non_text
+
+OPTION: Final = "--ca-passphrase-file"
+VARIABLE: Final = "BUNDLEGEN_CA_PASSPHRASE_FILE"
+FILE_HINT: Final = f"put the passphrase in a file with mode 0600 and add {OPTION} FILE"
+_MAX_FILE_SIZE: Final = 1 << 16
+_QUOTES: Final = "\"'`\u2018\u2019\u201c\u201d"
+_NON_SECRETS: Final = (
+    (r"(#+|//|;+|--|rem)\s.*|#!/.*", "a comment"),
+    (r"\{\\rtf.*", "the start of an RTF document"),
+    (r"%PDF-.*", "the start of a PDF"),
+    (r"<(!doctype|html|\?xml|objs)\b.*", "the start of an HTML or XML document"),
+    (r"-----BEGIN .*|\$ANSIBLE_VAULT;.*|age-encryption\.org/.*", "the header of a key or an encrypted file"),
+    (r"version https://git-lfs\..*", "a Git LFS pointer"),
+    (r"System\.Security\.SecureString", "the name of a PowerShell type"),
+    (r"[\w -]*pass(phrase|word)( (for|of) [\w -]+)?:", "a heading"),
+)
+"""Patterns of lines that tools or conventions produce, and that anyone could therefore guess."""
+_LABEL: Final = re.compile(r"[\w -]*pass(phrase|word)\w*\s*(=|:\s)\s*(?=\S)", re.IGNORECASE)
+_TITLE: Final = re.compile(r"^(#|//|;)|\bpass(phrase|word) (for|of)\b|:$", re.IGNORECASE)
+
+
+class PassphraseLine(NamedTuple):
+    """A nonempty line of the file, without its line ending, and its number."""
+
+    number: int
+    content: bytes
+
+    @property
+    def readings(self) -> tuple[bytes, ...]:
+        """The passphrases that the line may stand for: itself, and itself without what an editor or a shell added."""
+        try:
+            text = self.content.decode()
+        except UnicodeDecodeError:
+            text = self.content.decode("cp1252", "replace")
+        trimmed = "".join(char for char in text if unicodedata.category(char) not in ("Cc", "Cf")).strip()
+        if len(trimmed) > 2 and trimmed[0] in _QUOTES and trimmed[-1] in _QUOTES:
+            trimmed = trimmed[1:-1]
+        forms = (self.content, trimmed.encode(), unicodedata.normalize("NFC", trimmed).encode())
+        return tuple(filter(None, dict.fromkeys(forms)))
+
+
+def is_from_environment(path: Path) -> bool:
+    """Return whether the environment names this passphrase file."""
+    return VARIABLE in os.environ and path == Path(os.path.expanduser(os.environ[VARIABLE]))  # noqa: PTH111
+
+
+def read_passphrase_file(path: Path) -> list[PassphraseLine]:
+    """Return the nonempty lines of a passphrase file.
+
+    Raises:
+        UsageError: The file is unreadable, empty or not text.
+        StoreError: Other users can read the file.
+    """
+    source = VARIABLE if is_from_environment(path) else OPTION
+    try:
+        with path.open("rb") as stream:
+            mode = os.fstat(stream.fileno()).st_mode
+            content = stream.read(_MAX_FILE_SIZE + 1)
+    except OSError as error:
+        # The value is not repeated, in case the user passed the passphrase itself.
+        raise UsageError(f"{source}: cannot read the file: {str(error.strerror).lower()}", hint=FILE_HINT) from None
+    if stat.S_ISREG(mode) and mode & stat.S_IROTH:
+        raise insecure_mode_error(path, stat.S_IMODE(mode), f"chmod 0600 {shlex.quote(str(path))}")
+    is_too_long = len(content) > _MAX_FILE_SIZE
+    # Windows PowerShell writes UTF-16. Random bytes can start with the same mark, but have no NUL if they ever worked.
+    if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) and b"\0" in content:
+        content = decode_text(content).encode()
+    if is_too_long or b"\0" in content:
+        problem, hint = diagnose_non_text(content) or ("is not a short text file", "save the passphrase as UTF-8 text")
+        raise UsageError(f"{source}: {path} {problem}", hint=hint)
+    lines = enumerate(content.removeprefix(codecs.BOM_UTF8).splitlines(), start=1)
+    passphrases = [PassphraseLine(number, line) for number, line in lines if line]
+    if not passphrases:
+        raise UsageError(f"{source}: {path} is empty", hint="write the passphrase on its first line")
+    return passphrases
+
+
+def describe_non_secret(passphrase: bytes) -> str:
+    """Return what a line is if it is evidently not a secret, such as "a comment", or else an empty string."""
+    text = passphrase.decode(errors="replace").strip()
+    return next((name for pattern, name in _NON_SECRETS if re.fullmatch(pattern, text, re.IGNORECASE)), "")
+
+
+def list_ambiguities(line: bytes, *, has_more_lines: bool) -> Iterator[str]:
+    """Yield the reasons why the first line may not be the passphrase that the user means. They never quote it."""
+    if name := describe_non_secret(line):
+        yield f"looks like {name}"
+    try:
+        text = line.decode()
+    except UnicodeDecodeError:
+        yield "is not UTF-8 text"
+        return
+    if has_more_lines and _TITLE.search(text):
+        yield "looks like a comment or a heading"
+    if text != text.strip():
+        yield "starts or ends with white space"
+    if not text.isprintable() or "\ufffd" in text:
+        yield "contains a tab, a nonbreaking space or an invisible character"
+    if text[0] in _QUOTES and text[-1] in _QUOTES:
+        yield "is enclosed in quotation marks"
+    if _LABEL.match(text):
+        yield "starts with a label or a variable name"
