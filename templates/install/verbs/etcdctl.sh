@@ -30,7 +30,7 @@ do_etcdctl() {
   fi
   if [[ -n ${snapshot_dir} && ${ETCDCTL_WORDS[1]} == status ]] && ! has_etcdctl_snapshot_status; then
     run_etcd_tool none "${snapshot_dir}" etcdutl snapshot status "${ETCDCTL_ARGUMENTS[ETCDCTL_POSITIONS[2]]}" \
-      "--write-out=${ETCDCTL_OPTIONS[--write-out]:-${ETCDCTL_OPTIONS[-w]:-simple}}" || status=$?
+      "--write-out=${ETCDCTL_OPTIONS['--write-out']:-${ETCDCTL_OPTIONS[-w]:-simple}}" || status=$?
   else
     run_etcdctl "${input}" "${snapshot_dir}" "${ETCDCTL_ARGUMENTS[@]}" || status=$?
   fi
@@ -94,7 +94,7 @@ needs_standard_input() {
   if [[ ${ETCDCTL_OPTIONS[--user]-:} != *:* && -z ${ETCDCTL_OPTIONS[--password]-} ]]; then
     return 0
   fi
-  [[ ${ETCDCTL_WORDS[0]-} == put && ${#ETCDCTL_WORDS[@]} -lt 3 && -z ${ETCDCTL_OPTIONS[--ignore-value]+x} ]]
+  [[ ${ETCDCTL_WORDS[0]-} == put && ${#ETCDCTL_WORDS[@]} -lt 3 && -z ${ETCDCTL_OPTIONS['--ignore-value']+x} ]]
 }
 
 # Tests whether the installed etcdctl has `snapshot status`. Since 3.6, it prints its help and succeeds instead.
