@@ -15,8 +15,8 @@ import pytest
 from bundlegen.plan.operations.registry import CREATE
 from bundlegen.record import document
 from bundlegen.record.blocks import CommandBlock
+from bundlegen.record.bundle_commands import format_checksum_command
 from bundlegen.record.files import load_change_record as read_change
-from bundlegen.record.runbook import format_checksum_command
 from tests.support.cli import run_bundlegen
 from tests.support.prerequisites import require_command
 
