@@ -19,7 +19,7 @@ _BATCH_RUNNER: Final = """
 import contextlib, functools, importlib, io, json, os, sys
 from bundlegen.cli import main
 for name in ("bundlegen.archive", "bundlegen.change.build"):
-    with contextlib.suppress(ImportError):  # The module depends on the release.
+    with contextlib.suppress(ImportError, AttributeError):  # The module depends on the release.
         module = importlib.import_module(name)
         module.make_stub = functools.cache(module.make_stub)  # The stub is the same for every build.
 results = []

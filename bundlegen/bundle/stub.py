@@ -1,7 +1,7 @@
 """The makeself stub: the shell script at the start of every bundle.
 
 Running makeself for each host would compress the same installer repeatedly, write private keys to disk, and depend on
-the installed tar and gzip. Instead, makeself runs once per build, on a directory that contains one empty file. Its stub
+the installed tar and gzip. Instead, makeself runs only once, on a directory that contains one empty file. Its stub
 is adapted into a template, and :meth:`MakeselfStub.render_header` fills in each bundle's sizes and checksums.
 
 :mod:`bundlegen.bundle.pieces` writes the payload in makeself's format, so ``--check``, ``--list`` and ``--noexec
@@ -12,9 +12,11 @@ offset of the container images in the bundle file.
 from __future__ import annotations
 
 import hashlib
+import os
 import re
 import tempfile
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -23,8 +25,7 @@ from bundlegen.bundle.stub_edits import STUB_EDITS
 from bundlegen.errors import ToolError
 from bundlegen.system import process, resources
 
-KNOWN_STUBS: Final = {
-    # Releases before 0.4. Keep these, so that existing bundles still verify.
+_FORMER_STUBS: Final = {
     "bb5dd02d2e9782986c9d7dc35894f3675b5198ce56ac7a89e134f17dbd4905e1": "2.4.5",
     "fe501526702bf8cde90272ef8de417d9c7863a965142b487968bee993341c255": "2.5.0",
     "2bd8c03adddcbc023b1c02dad570cbe08c4df5b776d7d772c335a62836c3e8a8": "2.4.5",
@@ -32,23 +33,29 @@ KNOWN_STUBS: Final = {
     "5fe7c368eb35a150dcfc31bbab5e8212ef3e1ee65daeaec23650d08c7c7bceaa": "2.5.0",  # 2.6.0 reports itself as 2.5.0.
     "b1df2537424a7198c83360963922a5fa4d2a0098c7ebdc14219a3ea129912b9d": "2.7.0",
     "081b2605ed9b98fb915baade62b349a6bc112ee9b1d98555e4ba9b46bc7a8526": "2.7.1",
-    # Since 0.4.
+}
+"""The templates of earlier releases. Their bundles still verify, but the current installer needs a current stub."""
+
+_CURRENT_STUBS: Final = {
     "c54cffcc251e3c67bb0ff8e13a0b41f90d43316ce91e6624e1e6a37e75ce643a": "2.4.5",
     "533b361e11ce3b9ec10a8401db47c6f5a27975206cc2a1e91dc8eafdf6ba3b1e": "2.5.0",
     "002bac0469a4cfe5633a43700f41f6b96afd1113a5b32fa9a4955dd28353d994": "2.5.0",  # 2.6.0 reports itself as 2.5.0.
     "bb183ead61f20fd601d32b22370e55954dcd007d6a8e75b4973e215d7a60cbb0": "2.7.0",
     "c8f79909b902dea5c91b3a63936ef2591bc0426d35998de1388e5f996df6b391": "2.7.1",
 }
-"""The makeself version for the SHA-256 of each template that :func:`adapt_makeself_stub` produces or once produced.
+"""The makeself version for the SHA-256 of each template that :func:`adapt_makeself_stub` produces.
 
-After a change to the stub, add a checksum for every supported makeself version.
+After a change to the stub, move these to ``_FORMER_STUBS`` and add a checksum for every supported makeself version.
 """
+
+KNOWN_STUBS: Final = _FORMER_STUBS | _CURRENT_STUBS
 
 # With -p, bash ignores BASH_ENV and functions in the environment. The script is an argument, so it does not have to be
 # executable and can run from a noexec file system.
 _STARTUP_COMMAND: Final = ("/bin/bash", "-p", "./install.sh")
 
 _MAKESELF: Final = "makeself"
+_UPSTREAM_MAKESELF: Final = "makeself.sh"
 _MAKESELF_HEADER: Final = "makeself-header.sh"
 _INSTALL_HINT: Final = "on Debian or Ubuntu, run: sudo apt-get install makeself"
 
@@ -88,10 +95,12 @@ class MakeselfStub(NamedTuple):
     Attributes:
         version: The version of makeself that generated the stub.
         template: The stub, with ``@NAME@`` placeholders for the values that differ between bundles.
+        original: The stub as makeself wrote it, if it is available.
     """
 
     version: str
     template: str
+    original: str = ""
 
     def render_header(self, label: str, pieces: Sequence[PayloadPiece]) -> bytes:
         """Return the stub for one bundle, with its label, sizes and checksums filled in.
@@ -161,16 +170,48 @@ def make_stub() -> MakeselfStub:
         work_dir = Path(temp_dir)
         (work_dir / _INPUT_DIR).mkdir()
         (work_dir / _INPUT_DIR / "install.sh").touch()
-        process.run((*_prepare_makeself_command(work_dir), *_makeself_arguments()), cwd=work_dir, hint=_INSTALL_HINT)
-        stub = adapt_makeself_stub((work_dir / _OUTPUT_FILE).read_bytes())
+        *preferred_commands, last_command = _prepare_makeself_commands(work_dir)
+        for command in preferred_commands:
+            with suppress(ToolError):
+                return _run_makeself(command, work_dir)
+        return _run_makeself(last_command, work_dir)
+
+
+def _run_makeself(command: tuple[str, ...], work_dir: Path) -> MakeselfStub:
+    process.run((*command, *_makeself_arguments()), cwd=work_dir, hint=_INSTALL_HINT)
+    try:
+        archive = (work_dir / _OUTPUT_FILE).read_bytes()
+    except FileNotFoundError as error:
+        raise _unsupported_makeself("it wrote no archive") from error
+    stub = adapt_makeself_stub(archive)
     if not detect_makeself_version(stub.template):
         raise _unsupported_makeself(f"it reports version {stub.version}")
     return stub
 
 
+def reuse_stub(content: bytes) -> MakeselfStub | None:
+    """Return the stub at the start of untrusted ``content``, or None unless a supported makeself would produce it now.
+
+    Args:
+        content: A stub as makeself wrote it, a template, or the start of a bundle.
+    """
+    try:
+        stub = MakeselfStub("", recover_stub_template(_extract_stub(content).encode()))
+        if _checksum_template(stub.template) not in _CURRENT_STUBS:
+            stub = adapt_makeself_stub(content)
+    except ToolError:
+        return None
+    version = _CURRENT_STUBS.get(_checksum_template(stub.template))
+    return stub._replace(version=version) if version else None
+
+
+def _checksum_template(template: str) -> str:
+    return hashlib.sha256(template.encode()).hexdigest()
+
+
 def detect_makeself_version(template: str) -> str:
     """Return the makeself version of a known stub template, or an empty string if the template is unknown."""
-    return KNOWN_STUBS.get(hashlib.sha256(template.encode()).hexdigest(), "")
+    return KNOWN_STUBS.get(_checksum_template(template), "")
 
 
 def _makeself_arguments() -> tuple[str, ...]:
@@ -181,15 +222,25 @@ def _makeself_arguments() -> tuple[str, ...]:
     )
 
 
-def _prepare_makeself_command(work_dir: Path) -> tuple[str, ...]:
-    """Return the command that starts makeself in ``work_dir``.
+def _prepare_makeself_commands(work_dir: Path) -> list[tuple[str, ...]]:
+    """Return the commands that start a makeself in ``work_dir``, in the order in which to try them.
 
-    The single-file executable includes its own makeself, which is copied to ``work_dir``. Otherwise the installed
-    makeself is used.
+    The single-file executable includes its own makeself, which is copied to ``work_dir``. Otherwise the installed ones
+    are used.
+
+    Raises:
+        ToolError: No makeself is installed.
     """
     bundled_dir = resources.find_bundled_tool_dir(_MAKESELF)
     if bundled_dir is None:
-        return (process.find_executable(_MAKESELF, hint=_INSTALL_HINT),)
+        commands: list[tuple[str, ...]] = []
+        for name in (_MAKESELF, _UPSTREAM_MAKESELF):
+            with suppress(ToolError):
+                # Upstream's script looks for its header next to itself, so it cannot be started through a link.
+                commands.append((os.path.realpath(process.find_executable(name, hint=_INSTALL_HINT)),))
+        if not commands:
+            raise ToolError(f"the required tool {_MAKESELF} is missing", hint=_INSTALL_HINT)
+        return commands
     # The script contains the absolute path at which the distribution's package installs the header.
     script = (bundled_dir / _MAKESELF).read_text()
     script, count = re.subn(r"^HEADER=.*$", f"HEADER=./{_MAKESELF_HEADER}", script, flags=re.MULTILINE)
@@ -197,7 +248,7 @@ def _prepare_makeself_command(work_dir: Path) -> tuple[str, ...]:
         raise _unsupported_makeself(f"it sets HEADER {count} times")
     (work_dir / _MAKESELF).write_text(script)
     (work_dir / _MAKESELF_HEADER).write_bytes((bundled_dir / _MAKESELF_HEADER).read_bytes())
-    return ("/bin/sh", f"./{_MAKESELF}")
+    return [("/bin/sh", f"./{_MAKESELF}")]
 
 
 def adapt_makeself_stub(archive: bytes) -> MakeselfStub:
@@ -206,14 +257,14 @@ def adapt_makeself_stub(archive: bytes) -> MakeselfStub:
     Raises:
         ToolError: The stub does not have the expected structure.
     """
-    text = _extract_stub(archive)
+    original = text = _extract_stub(archive)
     version = re.search(r"generated using Makeself (\S+)", text)
     if version is None:
         raise _unsupported_makeself("its stub has no version number")
+    # The recorded command line starts with makeself's own path, which differs between machines.
+    text = re.sub(r'^(\s*echo Build command was: )".*(?= \\\\$)', r'\1"makeself', text, flags=re.MULTILINE)
     if "@" in re.sub(r'\$@|"\$@"', "", text):
         raise _unsupported_makeself("its stub contains an @, which bundlegen reserves for placeholders")
-    # The recorded command line includes makeself's own path, which differs between machines.
-    text = re.sub(r'^(\s*echo Build command was: )"[^"\s]*makeself ', r'\1"makeself ', text, flags=re.MULTILINE)
     for edit in STUB_EDITS:
         text = _substitute_once(text, edit.pattern, edit.replacement, edit.purpose)
     for name, pattern in _ASSIGNMENT_PLACEHOLDERS:
@@ -225,13 +276,13 @@ def adapt_makeself_stub(archive: bytes) -> MakeselfStub:
     # The stub finds the payload by skipping its own lines.
     line_count = text.count("\n")
     text = _substitute_once(text, r'^skip="\d+"$', f'skip="{line_count}"', "update the line count")
-    return MakeselfStub(version[1], text)
+    return MakeselfStub(version[1], text, original)
 
 
 def _extract_stub(archive: bytes) -> str:
     """Return the shell script at the start of a makeself archive."""
     lines = archive.split(b"\n", _MAX_STUB_LINES)
-    line_count = re.search(rb'\nskip="(\d+)"\n', archive)
+    line_count = re.search(rb'\nskip="(\d{1,5})"\n', archive)
     if line_count is None or int(line_count[1]) >= len(lines):
         raise _unsupported_makeself("its stub has no valid line count")
     return b"\n".join(lines[: int(line_count[1])]).decode("ascii", "replace") + "\n"
@@ -259,6 +310,9 @@ def _substitute_once(text: str, pattern: str, replacement: str, purpose: str) ->
 
 def _unsupported_makeself(reason: str) -> ToolError:
     """Return the error for a makeself whose stub bundlegen cannot use."""
-    supported_versions = ", ".join(sorted({*KNOWN_STUBS.values()}))
-    message = f"this version of makeself is not supported ({reason})"
-    return ToolError(message, hint=f"install one of these versions of makeself: {supported_versions}")
+    supported_versions = ", ".join(sorted({*_CURRENT_STUBS.values()}))
+    return ToolError(
+        f"this version of makeself is not supported ({reason})",
+        hint=f"install one of these versions of makeself, or add the directory of its {_UPSTREAM_MAKESELF} to PATH: "
+        f"{supported_versions}",
+    )

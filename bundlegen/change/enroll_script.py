@@ -19,7 +19,7 @@ from bundlegen.bundle.entry import BundleEntry, make_entry, render_manifest
 from bundlegen.bundle.metadata import BundleMetadata, CertificateDates
 from bundlegen.bundle.pieces import build_configuration_piece
 from bundlegen.bundle.render import Renderer
-from bundlegen.bundle.stub import make_stub
+from bundlegen.bundle.stub import MakeselfStub
 from bundlegen.change.directory import staging_directory
 from bundlegen.record.builder import render_checksums
 from bundlegen.spec.model import Cluster
@@ -28,13 +28,15 @@ from bundlegen.system.resources import read_template
 from bundlegen.verify import signature
 
 
-def write_enroll_script(cluster: Cluster, directory: Path, now: datetime, sign_key: Path | None) -> str:
+def write_enroll_script(
+    cluster: Cluster, directory: Path, stub: MakeselfStub, now: datetime, sign_key: Path | None
+) -> str:
     """Write ``enroll.run``, its checksum and optionally a signature to ``directory``, and return the checksum.
 
     Earlier versions of these files are replaced. Other files in the directory are kept.
     """
     piece = build_configuration_piece(sorted(_list_entries(cluster, now), key=lambda entry: entry.destination))
-    header = make_stub().render_header(f"{layout.ENROLL_LABEL} {cluster.name}", [piece])
+    header = stub.render_header(f"{layout.ENROLL_LABEL} {cluster.name}", [piece])
     with staging_directory(directory) as staging:
         _, checksum = staging.write(layout.ENROLL_SCRIPT, chain([header], piece.blocks()), layout.MODE_EXECUTABLE)
         checksums = render_checksums(staging.checksums)

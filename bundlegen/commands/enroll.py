@@ -17,6 +17,7 @@ from bundlegen.change import enrollment_import
 from bundlegen.change.directory import require_output_outside_store
 from bundlegen.change.enroll_script import write_enroll_script
 from bundlegen.change.preparation import read_downloads
+from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.change.store_location import require_expected_store
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.hints import format_spec_command, quote_path
@@ -77,7 +78,8 @@ def run(arguments: Arguments, console: Console) -> int:
         console.info(f"imported {pluralize(len(imported), 'new enrollment')}{known_note}")
     else:
         require_output_outside_store(directory, arguments.pki)
-        checksum = write_enroll_script(cluster, directory, clock.now(), arguments.sign_key)
+        stub = obtain_stub(arguments.pki / cluster.name, directory.parent)
+        checksum = write_enroll_script(cluster, directory, stub, clock.now(), arguments.sign_key)
 
     history = history_file.load_history(arguments.pki / cluster.name)
     hosts = [_describe_host(host.name, history, imported=host.name in imported) for host in cluster.all_hosts]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import functools
 import io
 import json
 import os
@@ -16,7 +15,6 @@ from typing import Any
 from unittest.mock import patch
 
 from bundlegen import cli
-from bundlegen.bundle.stub import make_stub
 from bundlegen.store import history_file
 from bundlegen.verify import reader
 from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
@@ -27,10 +25,6 @@ STANDALONE_BINARY = os.environ.get("BUNDLEGEN_PROGRAM")
 BUNDLED_MAKESELF_REASON = "the standalone binary includes its own makeself"
 BUNDLEGEN_ARGV = [STANDALONE_BINARY] if STANDALONE_BINARY else [sys.executable, "-m", "bundlegen"]
 TIMEOUT = 120
-
-
-# makeself takes a third of a build's time and always produces the same stub, so its result is cached.
-_cached_stub = patch("bundlegen.change.build.make_stub", functools.cache(make_stub))
 
 
 def make_environment(**changes: str) -> dict[str, str]:
@@ -88,7 +82,6 @@ def _run_isolated(directory: Path, args: Sequence[str], env: Mapping[str, str]) 
     with (
         contextlib.chdir(directory),
         patch.dict(os.environ, env, clear=True),
-        _cached_stub,
         contextlib.redirect_stdout(out),
         contextlib.redirect_stderr(err),
     ):
@@ -100,8 +93,7 @@ def _run_isolated(directory: Path, args: Sequence[str], env: Mapping[str, str]) 
 def call_main(args: Sequence[str]) -> int:
     """Run bundlegen in the current directory, without capturing its output, and return the exit status."""
     if not STANDALONE_BINARY:
-        with _cached_stub:
-            return cli.main(list(args))
+        return cli.main(list(args))
     result = subprocess.run(
         [STANDALONE_BINARY, *args],
         stdin=subprocess.DEVNULL,
