@@ -25,6 +25,7 @@ SETTERS = (
     "get_uptime_seconds",
     "parse_number",
     "parse_openssl_time",
+    "read_file_integer",
     "read_minor_version",
 )
 """Functions that either store a number in the named variable or leave it unchanged, for any input."""

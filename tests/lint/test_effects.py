@@ -33,7 +33,7 @@ REQUIRED_COMMANDS = {
 
 OPTIONAL_COMMANDS = {
     **dict.fromkeys(("base64", "blkid", "findmnt", "getent", "head", "tr"), ANYTHING),
-    **dict.fromkeys(("groupadd", "restorecon", "setfiles", "sh", "umount", "useradd", "xargs"), NOTHING),
+    **dict.fromkeys(("groupadd", "nsenter", "restorecon", "setfiles", "sh", "umount", "useradd", "xargs"), NOTHING),
     "/bin/bash": r"-p -c exec 3<> \"/dev/tcp/.*",
     "containerd": "--version",
     "crictl": r".* (images|version)\b.*",

@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.support.etcd_database import make_snapshot
 from tests.support.parametrization import LONG
 from tests.support.shell.change_payloads import THREE_MEMBERS, restore_payload
 from tests.support.shell.etcd_responses import DATABASE, VALID_SNAPSHOT
@@ -178,3 +179,12 @@ def test_restore_fails_when_an_old_member_starts_after_preflight(three):
     )
     assert (result.fault_injected, result.returncode) == (True, 13), result.output
     assert next(three.path(f"{MEMBER_DIR}/wal").iterdir()).read_bytes() == wal
+
+
+def test_stop_refuses_a_snapshot_of_a_newer_etcd(three):
+    """The workstation cannot tell if it is given only the snapshot's checksum."""
+    newer, same = make_snapshot("3.6.0"), make_snapshot("3.5.0")
+    assert three.expect_refusal(restore_payload(newer), "stop", "--snapshot", put_snapshot(three, newer)) == {
+        "snapshot"
+    }
+    three.expect_exit(0, restore_payload(same), "stop", "--snapshot", put_snapshot(three, same))

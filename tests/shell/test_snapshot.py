@@ -7,6 +7,7 @@ import pytest
 
 from tests.support.parametrization import mark_long_except_sample
 from tests.support.shell.etcd_responses import DATABASE, VALID_SNAPSHOT, snapshot_response
+from tests.support.shell.members import stop_local_member
 from tests.support.shell.payload import CLUSTER_STATE_DIR, Payload
 
 
@@ -41,6 +42,26 @@ def test_snapshot_reads_database_file_when_restarted_member_has_no_leader(member
     result = take_snapshot(member)
     assert result.returncode == 0, result.stderr
     assert member.path("/srv/x.db").read_bytes() == VALID_SNAPSHOT
+
+
+def test_snapshot_of_installed_member_without_data_ignores_data_that_was_set_aside(member):
+    """The data disk may only be unmounted, so that the other data is outdated."""
+    stop_local_member(member)
+    member.path("/var/lib/etcd/member").rename(member.path("/var/lib/etcd/member.bundlegen-20260101T000000Z"))
+    member.write("/var/lib/etcd/member.bundlegen-20260101T000000Z/snap/db", "outdated")
+    result = take_snapshot(member)
+    assert (result.returncode, "--data-dir" in result.stderr) == (11, True), result.stderr
+
+
+def test_snapshot_of_damaged_data_leaves_no_file(member):
+    stop_local_member(member)
+    member.write("/var/lib/etcd/member/snap/db", "damaged")
+    assert take_snapshot(member).returncode == 14
+    assert list(member.path("/srv").iterdir()) == []
+
+
+def test_snapshot_refuses_the_bundle_of_another_host(member):
+    member.expect_exit(10, Payload(host="infra1", members={"infra1": "10.0.0.7"}), "snapshot")
 
 
 def change_one_byte(text):

@@ -93,12 +93,31 @@ check_snapshot() {
     sanitize_line "${candidate}"
     if [[ $(sha256 "${candidate}") == "${CONF[SNAPSHOT_SHA256]}" ]]; then
       SNAPSHOT_FILE=${candidate}
-      pass_check_by_default snapshot "${SANITIZED_LINE} is the snapshot that this bundle restores"
+      report_snapshot_version "${candidate}" "${SANITIZED_LINE}"
       return 0
     fi
     mismatches+=" ${SANITIZED_LINE}"
   done
+  if [[ ${VERB} == stop ]]; then
+    pass_check_by_default snapshot "the snapshot is needed only after all members have stopped"
+    return 0
+  fi
   mismatches=${mismatches:+; these files do not match:${mismatches}}
   fail_check "cannot find the snapshot (SHA-256 ${CONF[SNAPSHOT_SHA256]})${mismatches}" \
     "Put it next to the bundle with a name that ends in .db, or run: ${RUN} ${CONF[HOST]}.run -- --snapshot FILE"
+}
+
+# Fails the current check if a snapshot is from a newer minor version than the bundle's etcd, and passes it otherwise.
+# Arguments: the snapshot file; its name for messages.
+report_snapshot_version() {
+  local file=$1 name=$2 image version bundle_version snapshot_minor bundle_minor hint
+  get_etcd_image image
+  if version=$(print_database_version "${file}") && bundle_version=$(get_image_version "${image}") \
+    && parse_number snapshot_minor "$(get_etcd_minor "${version}")" \
+    && parse_number bundle_minor "$(get_etcd_minor "${bundle_version}")" && ((snapshot_minor > bundle_minor)); then
+    hint="Withdraw this change: $(print_withdraw_command)"$'\n'
+    hint+="Then build it with a snapshot from before the upgrade, or with etcd ${version%.*} in the specification."
+    fail_check "${name} is from etcd ${version%.*}, and etcd ${bundle_version} cannot run on its data" "${hint}"
+  fi
+  pass_check_by_default snapshot "${name} is the snapshot that this bundle restores"
 }

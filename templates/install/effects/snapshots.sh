@@ -31,7 +31,7 @@ write_snapshot_with_etcdctl() {
   local file=$1 log_file status=0
   name_partial_snapshot "${file}"
   # The container can write only to this new directory, so it cannot damage other snapshots.
-  mkdir -m 700 -- "${PARTIAL_SNAPSHOT}" 2> /dev/null || return 1
+  create_partial_snapshot_dir || return 1
   log_file=${PARTIAL_SNAPSHOT}/log
   if run_etcdctl none "${PARTIAL_SNAPSHOT}" "--command-timeout=${SNAPSHOT_TIMEOUT_SECONDS}s" \
     snapshot save "${PARTIAL_SNAPSHOT}/snapshot" > "${log_file}" 2>&1; then
@@ -52,6 +52,11 @@ name_partial_snapshot() {
   local file=$1
   PARTIAL_SNAPSHOT=${file%/*}/.${file##*/}.$$.$(machine_id)
   at_exit remove_partial_snapshot
+}
+
+# Creates a private directory under the temporary name that name_partial_snapshot has chosen.
+create_partial_snapshot_dir() {
+  mkdir -m 700 -- "${PARTIAL_SNAPSHOT}" 2> /dev/null
 }
 
 # Verifies a temporary snapshot file, flushes it to disk, and gives it its final name.

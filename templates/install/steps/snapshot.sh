@@ -27,8 +27,13 @@ take_pre_change_snapshot() {
 
 # Prints the alternatives to a snapshot that has failed.
 print_snapshot_alternatives() {
+  local command=${INSTALLED_COMMAND}
+  # The installer's copy on the host may be missing, or too old to work without etcd.
+  if [[ ${VERB} == snapshot && -n ${BUNDLE_FILE} ]]; then
+    printf -v command '%s %q --' "${RUN}" "${BUNDLE_FILE}"
+  fi
   printf 'To write the snapshot to another disk, change to a directory on that disk and run: %s\n' \
-    "${INSTALLED_COMMAND} snapshot --output \"\$PWD/${CONF[CLUSTER]}.db\""
+    "${command} snapshot --output \"\$PWD/${CONF[CLUSTER]}.db\"${DATA_DIR_OPTION:+ --data-dir ${DATA_DIR_OPTION@Q}}"
   if [[ ${SCHEDULED} == yes ]]; then
     printf 'If space is short, set backup.directory to another disk, or lower backup.keep and delete old snapshots.\n'
   elif [[ ${VERB} == install ]]; then
@@ -39,26 +44,40 @@ print_snapshot_alternatives() {
 # Saves a snapshot of this member and prints its path, size and checksum. Exits on failure.
 # Arguments: the file to create, or an empty string for a timestamped file in the state directory.
 take_snapshot() {
-  local file=$1 dir usable_kib size method
-  if [[ -z ${file} ]]; then
-    file=${HOST_STATE_DIR}/snapshots/${CONF[CLUSTER]}-${CONF[HOST]}-$(timestamp).db
-    create_snapshot_dir "${file%/*}"
-  fi
-  dir=${file%/*}/
-  if [[ ! -d ${dir} ]]; then
-    refuse "the directory ${dir} does not exist" "Create it, or choose another file with --output."
-  fi
-  if [[ -e ${file} || -L ${file} ]]; then
-    refuse "${file} already exists" "Choose another file with --output."
-  fi
-  remove_stale_partial_snapshots "${dir%/}"
-  require_snapshot_space "${dir}" usable_kib
+  local file usable_kib method
+  choose_snapshot_file "$1" file
+  require_snapshot_space "${file%/*}/" usable_kib
   choose_snapshot_method method
   log_info "Taking a snapshot of ${CONF[HOST]} ..."
   if ! save_snapshot "${method}" "${file}" "$((usable_kib * 1024))"; then
     die "${EXIT_UNHEALTHY}" "the snapshot is incomplete; ${file} was not written" \
       "Check the health of etcd: ${CONF[HEALTH_COMMAND]}" "$(print_snapshot_alternatives)"
   fi
+  report_snapshot "${file}"
+}
+
+# Chooses the file for a new snapshot and prepares its directory. Exits if the file exists or the directory does not.
+# Arguments: the requested file, or an empty string for a timestamped file in the state directory; result variable.
+choose_snapshot_file() {
+  local _file=$1 _result=$2
+  if [[ -z ${_file} ]]; then
+    _file=${HOST_STATE_DIR}/snapshots/${CONF[CLUSTER]}-${CONF[HOST]}-$(timestamp).db
+    create_snapshot_dir "${_file%/*}"
+  fi
+  if [[ ! -d ${_file%/*}/ ]]; then
+    refuse "the directory ${_file%/*}/ does not exist" "Create it, or choose another file with --output."
+  fi
+  if [[ -e ${_file} || -L ${_file} ]]; then
+    refuse "${_file} already exists" "Choose another file with --output."
+  fi
+  remove_stale_partial_snapshots "${_file%/*}"
+  printf -v "${_result}" '%s' "${_file}"
+}
+
+# Prints the path, size and checksum of the snapshot that this run has saved.
+# Arguments: its file.
+report_snapshot() {
+  local file=$1 size
   parse_number size "$(stat -c %s -- "${file}")" || true
   log_info "Snapshot: ${file} ($((size / 1024)) KiB)"
   log_info "SHA-256:  ${SAVED_SNAPSHOT_CHECKSUM}"
@@ -111,15 +130,16 @@ save_snapshot() {
 
 # Exits unless a directory has enough free space for a snapshot plus SNAPSHOT_RESERVE_KIB.
 # A scheduled snapshot on etcd's own file system must also leave room for etcd.
-# Arguments: the directory; the name of the variable that receives the space that the snapshot may use, in KiB.
+# Arguments: the directory; the name of the variable that receives the space that the snapshot may use, in KiB;
+#   optionally the space that it needs in KiB, which is otherwise the size of the member's database.
 require_snapshot_space() {
   local dir=$1 result_variable=$2 database_bytes=0 needed_kib free_kib problem reserve_kib=${SNAPSHOT_RESERVE_KIB}
   local growth_kib
   local -a df_lines
-  if fetch_etcd_status "${CONF[ADDRESS]}"; then
+  if ! parse_number needed_kib "${3-}" && fetch_etcd_status "${CONF[ADDRESS]}"; then
     parse_number database_bytes "${JSON_FIELDS[dbsize]-}" || true
+    needed_kib=$((database_bytes / 1024))
   fi
-  needed_kib=$((database_bytes / 1024))
   if ((needed_kib == 0)); then
     needed_kib=$(database_kib)
   fi

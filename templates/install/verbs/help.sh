@@ -10,7 +10,7 @@ Verbs:
   preflight    Run the preflight checks without changing anything.
   plan         Show what install would change, without changing anything.
   health       Check the member and its cluster. Also installed as bundlegen-health.
-  snapshot     Save a snapshot of this member in the format of etcdctl. Works without a quorum.
+  snapshot     Save a snapshot of this member in the format of etcdctl. Works while etcd is down.
   etcdctl      Run etcdctl with all remaining arguments. Also installed as bundlegen-etcdctl.
   maintain     Reclaim space in the database. Also installed as bundlegen-maintain.
   stop         Stop etcd on this host, as the first step of a restore.
@@ -56,6 +56,7 @@ Options for health:
 Options for snapshot:
   --output PATH.db        Write the snapshot to this new file. The default is a timestamped file in
                           /var/lib/bundlegen/CLUSTER/snapshots.
+  --data-dir DIR          Save the etcd data in DIR (an absolute path) instead of this member.
   --scheduled             Write the snapshot to the directory set under "backup" in the
                           specification, and delete the oldest scheduled snapshots there.
 

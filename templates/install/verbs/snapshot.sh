@@ -3,14 +3,64 @@
 
 # Implements the "snapshot" verb: takes a manual snapshot, or a scheduled one with --scheduled.
 do_snapshot() {
-  require_target_host
-  [[ -d ${HOST_STATE_DIR} ]] || refuse "no member of ${CONF[CLUSTER]} is installed on this host"
   if [[ ${SCHEDULED} == yes ]]; then
+    require_target_host
+    [[ -d ${HOST_STATE_DIR} ]] || refuse "no member of ${CONF[CLUSTER]} is installed on this host"
     take_lock
     take_scheduled_snapshot
-  else
+  elif [[ -z ${DATA_DIR_OPTION} ]] && is_serving_snapshots; then
     take_snapshot "${SNAPSHOT_OUTPUT}"
+  else
+    take_snapshot_without_etcd
   fi
+}
+
+# Tests whether this host's member has a leader and accepts this host's client certificate.
+is_serving_snapshots() {
+  local status=0
+  has_address "${CONF[ADDRESS]}" || return 1
+  has_known_leader "${CONF[ADDRESS]}" && return 0
+  # With authentication, the gateway responds with an error, but etcdctl works.
+  [[ -n ${HTTP_STATUS} && ${HTTP_STATUS} != 200 ]] || return 1
+  probe_local_member || status=$?
+  ((status != 1))
+}
+
+# Takes a snapshot from the data on disk. If that fails while etcd is running, saves what etcd has applied instead.
+take_snapshot_without_etcd() {
+  local file installed_host
+  if [[ -z ${DATA_DIR_OPTION} ]] && installed_host=$(installed_conf_value HOST) \
+    && [[ ${installed_host} != "${CONF[HOST]}" ]]; then
+    die "${EXIT_WRONG_HOST}" "this is not ${CONF[HOST]}: ${installed_host} is installed here" \
+      "To save its data with this bundle, add: --data-dir ${CONF[DATA_DIR]}"
+  fi
+  if ! find_snapshot_source; then
+    if is_running_member_requested; then
+      take_snapshot "${SNAPSHOT_OUTPUT}"
+      return 0
+    fi
+    [[ -n ${DATA_DIR_OPTION} ]] || require_target_host
+    refuse "found no etcd database with a WAL in ${DATA_DIR_OPTION:-${CONF[DATA_DIR]}}" \
+      "Mount the data disk. If the data is elsewhere, name the directory that contains member/ with --data-dir."
+  fi
+  choose_snapshot_file "${SNAPSHOT_OUTPUT}" file
+  require_snapshot_space "${file%/*}/" _ "$(print_snapshot_source_kib)"
+  if save_snapshot_from_data "${file}"; then
+    warn "this member is not serving, so the snapshot lacks any writes that the cluster has accepted without it" \
+      "If another member is healthy, take the snapshot on that host instead."
+    report_snapshot "${file}"
+  elif is_running_member_requested; then
+    remove_partial_snapshot
+    warn "cannot include the writes that are only in the WAL: ${DATA_SNAPSHOT_ERROR}" "${DATA_SNAPSHOT_HINT}"
+    take_snapshot "${file}"
+  else
+    die "${EXIT_UNHEALTHY}" "${DATA_SNAPSHOT_ERROR}; ${file} was not written" "${DATA_SNAPSHOT_HINT}"
+  fi
+}
+
+# Tests whether the snapshot is to be of this host's member, and its etcd is running at its address.
+is_running_member_requested() {
+  [[ -z ${DATA_DIR_OPTION} && -n $(list_etcd_pids) ]] && has_address "${CONF[ADDRESS]}"
 }
 
 # Takes a snapshot into the backup directory. Only after it succeeds, deletes the oldest ones beyond backup.keep.

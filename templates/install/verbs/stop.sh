@@ -18,7 +18,7 @@ do_stop() {
   else
     # Do not stop a member that could not be restored afterward.
     clear_verdicts
-    run_checks host-keys history unfinished binaries restorer images data-dir edits
+    run_checks host-keys history unfinished binaries restorer images data-dir snapshot edits
     print_check_problems
     ((FAILED_CHECK_COUNT == 0)) || refuse "etcd was not stopped, because the restore would fail on this host"
     log_info "Stopping ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."

@@ -13,14 +13,14 @@
 #   live         The target is the running system, so --root is not allowed.
 #   image.sh     The bundle contains image.sh, which implements the verb.
 #
-# Some verbs add a requirement themselves. `snapshot` takes the lock with --scheduled, `firstboot` and `enroll` take it
-# before they write, and `identify` checks the host after it has printed its output.
+# Some verbs add a requirement themselves. `snapshot --scheduled` requires the right host, `snapshot`, `firstboot` and
+# `enroll` take the lock when they need it, and `identify` checks the host after it has printed its output.
 declare -rA VERB_REQUIREMENTS=(
   [install]='   root  state-dir  host-bundle  right-host  payload  lock'
   [preflight]='                  host-bundle  right-host  payload'
   [plan]='      root  state-dir  host-bundle  right-host  payload'
   [health]='    root  state-dir  host-bundle                             live'
-  [snapshot]='  root  state-dir  host-bundle  right-host                 live'
+  [snapshot]='  root  state-dir  host-bundle                             live'
   [etcdctl]='   root  state-dir  host-bundle                             live'
   [maintain]='  root  state-dir  host-bundle  right-host           lock  live'
   [stop]='      root  state-dir  host-bundle  right-host  payload  lock  live  restore'

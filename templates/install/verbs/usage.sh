@@ -18,11 +18,12 @@ readonly OPTION_TABLE=(
   '--metrics PATH.prom|METRICS_FILE|health'
   '--report OUTPUT|REPORT_FILE|health'
   '--output PATH.db|SNAPSHOT_OUTPUT|snapshot'
+  '--data-dir DIR|DATA_DIR_OPTION|snapshot'
   '--scheduled|SCHEDULED=yes|snapshot maintain'
   '--no-snapshot|TAKE_SNAPSHOT=no|install'
   '--control-planes-ready|PLANES_READY=yes|install preflight plan'
   '--accept-downtime|DOWNTIME=yes|install preflight plan maintain'
-  '--snapshot FILE|SNAPSHOT_OPTION|install preflight plan'
+  '--snapshot FILE|SNAPSHOT_OPTION|install preflight plan stop'
   '--images FILE|IMAGES_OPTION|all'
   '--json|JSON_OUTPUT=yes|health preflight hygiene'
   '--unlock-file FILE|UNLOCK_FILE|all'
@@ -115,6 +116,9 @@ require_options_of_verb() {
 require_compatible_options() {
   if [[ ${SCHEDULED} == yes && -n ${SNAPSHOT_OUTPUT} ]]; then
     die_usage "--scheduled cannot be combined with --output, because it chooses the file name itself"
+  fi
+  if [[ ${SCHEDULED} == yes && -n ${DATA_DIR_OPTION} ]]; then
+    die_usage "--scheduled cannot be combined with --data-dir, because it saves only the running member"
   fi
   if [[ ${ASSUME_YES} == yes && ${VERB} == rollback && -z ${ROLLBACK_TARGET} ]]; then
     die_usage "--yes can only be used with rollback --to and with uninstall"

@@ -1,0 +1,99 @@
+# shellcheck shell=bash
+# Lookup of single values in etcd's database file or in a snapshot, without a running etcd.
+#
+# The file is a B+tree of pages (etcd-io/bbolt, internal/common/page.go, meta.go and bucket.go). A page has a header of
+# 16 bytes, followed by elements of 16 bytes that give the position of each key relative to the element.
+
+readonly DATABASE_MAGIC=3977042669 # 0xED0CDAED
+
+# Reads an unsigned integer from a file.
+# Arguments: result variable, file, offset, size in bytes.
+# Returns: 1 if the file ends before it, or if it is implausibly large.
+read_file_integer() {
+  local _result=$1 _file=$2 _offset=$3 _size=$4 _text
+  _text=$(od -An -v "-tu${_size}" -j "${_offset}" -N "${_size}" -- "${_file}" 2> /dev/null) || return 1
+  parse_number "${_result}" "${_text//[[:space:]]/}"
+}
+
+# Prints a part of a file, at most 4 KiB, without NUL bytes.
+# Arguments: file, offset, size in bytes.
+print_file_part() {
+  local file=$1 offset=$2 size
+  parse_number size "$3" || return 1
+  dd if="${file}" iflag=skip_bytes,count_bytes skip="${offset}" count="$((size > 4096 ? 4096 : size))" status=none \
+    2> /dev/null | tr -d '\0'
+}
+
+# Tests whether a file starts like an etcd database.
+is_database_file() {
+  local file=$1 magic
+  read_file_integer magic "${file}" 16 4 && [[ ${magic} == "${DATABASE_MAGIC}" ]]
+}
+
+# Searches one tree of the database for a key.
+# Arguments: file, page size, the offset of the tree's root page, key.
+# Outputs: the offset and the size of the key's value.
+# Returns: 1 if there is no such key, or the tree is damaged.
+find_database_key() {
+  local file=$1 key=$4 page_size page depth flags count index element distance key_size value_size child
+  parse_number page_size "$2" && parse_number page "$3" || return 1
+  for ((depth = 0; depth < 8; depth++)); do
+    read_file_integer flags "${file}" "$((page + 8))" 2 || return 1
+    read_file_integer count "${file}" "$((page + 10))" 2 || return 1
+    element=$((page + 16))
+    for ((index = 0; index < count && index < 256; index++, element += 16)); do
+      if ((flags == 1)); then
+        # In a branch page, the last element whose key is not greater leads to the page to search next.
+        read_file_integer distance "${file}" "${element}" 4 || return 1
+        read_file_integer key_size "${file}" "$((element + 4))" 4 || return 1
+        if [[ $(print_file_part "${file}" "$((element + distance))" "${key_size}") > ${key} ]]; then
+          break
+        fi
+        read_file_integer child "${file}" "$((element + 8))" 8 || return 1
+        page=$((child * page_size))
+      else
+        read_file_integer distance "${file}" "$((element + 4))" 4 || return 1
+        read_file_integer key_size "${file}" "$((element + 8))" 4 || return 1
+        if [[ $(print_file_part "${file}" "$((element + distance))" "${key_size}") == "${key}" ]]; then
+          read_file_integer value_size "${file}" "$((element + 12))" 4 || return 1
+          printf '%d %d' "$((element + distance + key_size))" "${value_size}"
+          return 0
+        fi
+      fi
+    done
+    ((flags == 1 && index > 0)) || return 1
+  done
+  return 1
+}
+
+# Prints a text value from the database.
+# Arguments: file, bucket, key.
+# Returns: 1 if the file is not a database or has no such value.
+print_database_value() {
+  local file=$1 bucket=$2 key=$3 page_size first_transaction second_transaction meta=0 root location page
+  is_database_file "${file}" || return 1
+  read_file_integer page_size "${file}" 24 4 || return 1
+  # The first two pages each name a root page. The one with the later transaction is current.
+  read_file_integer first_transaction "${file}" 64 8 || return 1
+  read_file_integer second_transaction "${file}" "$((page_size + 64))" 8 || return 1
+  if ((second_transaction > first_transaction)); then
+    meta=$((page_size))
+  fi
+  read_file_integer root "${file}" "$((meta + 32))" 8 || return 1
+  location=$(find_database_key "${file}" "${page_size}" "$((root * page_size))" "${bucket}") || return 1
+  # A bucket's header names its root page, or is followed by its only page.
+  parse_number page "${location% *}" || return 1
+  read_file_integer root "${file}" "${page}" 8 || return 1
+  page=$((root == 0 ? page + 16 : root * page_size))
+  location=$(find_database_key "${file}" "${page_size}" "${page}" "${key}") || return 1
+  print_file_part "${file}" "${location% *}" "${location#* }"
+}
+
+# Prints the version of the cluster that wrote a database or snapshot, such as 3.5.0.
+# Arguments: file.
+# Returns: 1 if it cannot be read.
+print_database_version() {
+  local file=$1 version
+  version=$(print_database_value "${file}" cluster clusterVersion) || return 1
+  [[ ${version} =~ ^${ETCD_VERSION_PATTERN}$ ]] && printf '%s' "${version}"
+}

@@ -1,0 +1,71 @@
+# shellcheck shell=bash
+# The data from which a snapshot is made if etcd cannot provide one.
+
+DATA_DIR_OPTION='' # snapshot --data-dir
+SOURCE_DIR=''      # the `member` directory that find_snapshot_source found
+SOURCE_WAL_DIR=''  # its WAL directory
+
+# Finds the data to save: that of --data-dir, the member's own, or else the data that was in use before an uninstall.
+# Globals: sets SOURCE_DIR and SOURCE_WAL_DIR.
+# Returns: 1 if there is none.
+find_snapshot_source() {
+  local data_dir dir newest=''
+  if [[ -n ${DATA_DIR_OPTION} ]]; then
+    select_snapshot_source "${DATA_DIR_OPTION}/member" || select_snapshot_source "${DATA_DIR_OPTION}"
+    return
+  fi
+  data_dir=$(find_relocated_data_dir) || data_dir=${CONF[DATA_DIR]}
+  if select_snapshot_source "${data_dir}/member"; then
+    return 0
+  fi
+  # If an installed member's data is missing, its disk may not be mounted, and any other data is outdated.
+  if [[ -f ${HOST_STATE_DIR}/member ]]; then
+    return 1
+  fi
+  for dir in "${data_dir}"/member.bundlegen-* "${data_dir}".bundlegen-*/member{,.bundlegen-*}; do
+    if [[ -z ${newest} || ${dir}/snap/db -nt ${newest}/snap/db ]] && select_snapshot_source "${dir}"; then
+      newest=${dir}
+    fi
+  done
+  [[ -n ${newest} ]]
+}
+
+# Selects a `member` directory as the source if it has a database and a WAL.
+# Arguments: the directory, which may have been moved aside.
+# Globals: on success, sets SOURCE_DIR and SOURCE_WAL_DIR.
+select_snapshot_source() {
+  local dir=$1 wal_dir separate=${CONF[WAL_DIR]}
+  local -a wal_dirs=("${dir}/wal")
+  [[ -s ${dir}/snap/db ]] || return 1
+  if [[ ${separate} == "${CONF[DATA_DIR]}"/* ]]; then
+    separate=${dir%/*}${separate#"${CONF[DATA_DIR]}"}
+  fi
+  if [[ -n ${separate} && ${dir##*/} == member ]]; then
+    wal_dirs+=("${separate}")
+  elif [[ -n ${separate} ]]; then
+    # A separate WAL directory is moved aside right after its `member` directory, so its timestamp is the next one.
+    for wal_dir in "${separate}".bundlegen-*; do
+      if [[ ! ${wal_dir##*.bundlegen-} < ${dir##*.bundlegen-} ]]; then
+        wal_dirs+=("${wal_dir}")
+      fi
+    done
+  fi
+  for wal_dir in "${wal_dirs[@]}"; do
+    if first_wal_file '' "${wal_dir}" > /dev/null; then
+      SOURCE_DIR=${dir}
+      SOURCE_WAL_DIR=${wal_dir}
+      return 0
+    fi
+  done
+  return 1
+}
+
+# Prints the size of the source's database and WAL in KiB. Call find_snapshot_source first.
+print_snapshot_source_kib() {
+  local text size total=0
+  while read -r text; do
+    parse_number size "${text}" || true
+    total=$((total + size / 1024))
+  done < <(stat -c %s -- "${SOURCE_DIR}"/snap/*db "${SOURCE_WAL_DIR}"/*.wal 2> /dev/null)
+  printf '%d' "${total}"
+}

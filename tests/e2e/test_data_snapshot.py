@@ -1,0 +1,123 @@
+"""Snapshots of the data that a crashed follower left behind, on a host without an installation."""
+
+from __future__ import annotations
+
+import base64
+import json
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
+
+import pytest
+
+from bundlegen.change.etcd_database import read_cluster_version
+from tests.e2e.rig import images
+from tests.e2e.rig.host import Host
+from tests.e2e.rig.session import Session
+from tests.support.e2e.clusters import BuiltCluster, run_bundle
+from tests.support.e2e.running_cluster import wait_until
+
+KEYS = {"first", "second", "last"}
+NAMES = ("1", "2", "3")
+
+
+def run_etcdctl(session: Session, name: str, *arguments: str) -> subprocess.CompletedProcess[str]:
+    etcdctl = images.etcd_programs() / "usr/bin/etcdctl"
+    return session.run([etcdctl, f"--endpoints=127.0.0.{name}:2379", "--write-out=json", *arguments], check=False)
+
+
+@contextmanager
+def run_until_crash(session: Session, directory: Path, *names: str) -> Iterator[None]:
+    """Run a plain etcd cluster on the session's loopback interface, and end it with SIGKILL."""
+    members = ",".join(f"{name}=http://127.0.0.{name}:2380" for name in names)
+    processes = []
+    try:
+        for name in names:
+            flags = [f"--name={name}", f"--data-dir={directory / name}", f"--initial-cluster={members}"]
+            flags += [f"--{kind}-peer-urls=http://127.0.0.{name}:2380" for kind in ("listen", "initial-advertise")]
+            flags += [f"--{kind}-client-urls=http://127.0.0.{name}:2379" for kind in ("listen", "advertise")]
+            argv = session.entering([images.etcd_programs() / "usr/bin/etcd", *flags])
+            processes.append(subprocess.Popen(argv, stderr=subprocess.DEVNULL, process_group=0))
+        wait_until(lambda: all(run_etcdctl(session, name, "get", "x").returncode == 0 for name in names))
+        yield
+    finally:
+        # etcd is a child of the process that enters the session.
+        for process in processes:
+            os.killpg(process.pid, signal.SIGKILL)
+        for process in processes:
+            process.wait()
+
+
+@pytest.fixture(scope="module")
+def crashed_member(session: Session, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return a `member` directory whose database has none of KEYS, and whose commit index precedes the last one."""
+    directory = tmp_path_factory.mktemp("crash")
+    with run_until_crash(session, directory, *NAMES):
+        status = json.loads(run_etcdctl(session, "1", "endpoint", "status").stdout)[0]["Status"]
+        follower = "2" if status["leader"] == status["header"]["member_id"] else "1"
+        member = directory / follower / "member"
+        wait_until(lambda: b"clusterVersion" in (member / "snap/db").read_bytes())
+        database = (member / "snap/db").read_bytes()
+        for key in ("first", "second", "last"):
+            assert run_etcdctl(session, follower, "put", key, "x").returncode == 0
+    (member / "snap/db").write_bytes(database)
+    return member
+
+
+@pytest.fixture(scope="module")
+def cluster(make_cluster: Callable[..., BuiltCluster], archives: tuple[Path, ...]) -> BuiltCluster:
+    pki = {"encryptionAlgorithm": "ECDSA-P256"}
+    return make_cluster("saved", addresses=["10.0.0.6"], pki=pki, images=[str(archives[0])])
+
+
+@pytest.fixture(scope="module")
+def module_host(cluster: BuiltCluster, boot: Callable[..., list[Host]]) -> Host:
+    return boot(cluster)[0]
+
+
+def read_keys(session: Session, snapshot: Path) -> set[str]:
+    """Restore a snapshot with etcd's own tool, and return its keys."""
+    url = "http://127.0.0.1:2380"
+    options = ["--name=1", f"--initial-cluster=1={url}", f"--initial-advertise-peer-urls={url}"]
+    etcdutl = images.etcd_programs() / "usr/bin/etcdutl"
+    session.run([etcdutl, "snapshot", "restore", snapshot, f"--data-dir={snapshot.parent}/1", *options])
+    with run_until_crash(session, snapshot.parent, "1"):
+        response = json.loads(run_etcdctl(session, "1", "get", "", "--prefix").stdout)
+    return {base64.b64decode(item["key"]).decode() for item in response["kvs"]}
+
+
+@pytest.mark.parametrize(
+    ("location", "preparation"),
+    [
+        ("/var/lib/etcd/member", "ip address delete 10.0.0.6/24 dev host0"),
+        ("/var/lib/etcd.bundlegen-20260101T000000Z/member", "systemctl stop containerd"),
+    ],
+    ids=["address-changed", "uninstalled-without-runtime"],
+)
+def test_snapshot_has_every_write_in_the_wal(
+    host: Host,
+    session: Session,
+    cluster: BuiltCluster,
+    crashed_member: Path,
+    tmp_path: Path,
+    location: str,
+    preparation: str,
+) -> None:
+    shutil.copytree(crashed_member, host.path(location))
+    host.exec(["sh", "-ec", f"mkdir /root/saved; {preparation}"])
+    describe_data = ["sh", "-ec", f"ls -lR --full-time {location}; cksum {location}/*/*"]
+    before = host.exec(describe_data).stdout
+
+    run_bundle(host, cluster.bundle(0), "snapshot", "--output", "/root/saved/s.db")
+
+    assert host.exec(describe_data).stdout == before
+    assert host.exec(["ls", "-A", "/root/saved"]).stdout == "s.db\n"
+    assert host.exec(["pgrep", "-x", "etcd"], check=False).returncode == 1
+    snapshot = Path(shutil.copy(host.path("/root/saved/s.db"), tmp_path))
+    assert read_keys(session, snapshot) == KEYS
+    with snapshot.open("rb") as stream:
+        assert read_cluster_version(stream) is not None
