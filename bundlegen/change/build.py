@@ -2,33 +2,32 @@
 
 from __future__ import annotations
 
-import os
-from collections.abc import Callable
-from dataclasses import replace
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
 from datetime import datetime
-from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
 from bundlegen import layout
 from bundlegen.bundle.entry import sha256
-from bundlegen.bundle.stub import MakeselfStub, make_stub
-from bundlegen.change import ca_keys, contents, leftovers, preparation, regeneration
-from bundlegen.change.bundles import BundleExtras, render_bundles
+from bundlegen.bundle.stub import MakeselfStub
+from bundlegen.change import ca_keys, contents, preparation, regeneration, saved_stub
 from bundlegen.change.contents import ProgressCallback
-from bundlegen.change.directory import StagingDirectory, staging_directory
-from bundlegen.change.history_entry import is_same_except_time, make_history_entry, require_identical_rebuild
+from bundlegen.change.directory import staging_directory
+from bundlegen.change.history_entry import make_history_entry
+from bundlegen.change.publication import publish_change
 from bundlegen.change.settings import BuildSettings
 from bundlegen.errors import StoreError
+from bundlegen.images.archive import ImageArchives
 from bundlegen.pki import catalog
 from bundlegen.pki.catalog import CaSelection, RequiredCertificates
 from bundlegen.plan.model import Plan
 from bundlegen.plan.request import warn_about_omitted_options
 from bundlegen.record import bundle_commands, files
 from bundlegen.record.schema import ChangeRecord
-from bundlegen.store.entries import HistoryEntry, Request
+from bundlegen.store.entries import Request
 from bundlegen.store.history import History
-from bundlegen.store.store import IssuedCertificates, Store, preview_issuance
+from bundlegen.store.store import IssuedCertificates, Store
 from bundlegen.system import clock
 from bundlegen.system.files import file_sha256
 from bundlegen.system.invocation import SPEC, Command
@@ -36,7 +35,7 @@ from bundlegen.verify import signature
 
 
 class BuildResult(NamedTuple):
-    """The outcome of a build.
+    """The result of a build.
 
     Attributes:
         directory: The change directory.
@@ -45,7 +44,6 @@ class BuildResult(NamedTuple):
         warnings: The warnings to show the user.
         written: False if the change directory already existed and was left unchanged.
         plan: The plan of the change.
-        kept_from_version: The other version of bundlegen that built the existing directory, if any.
         unconfirmed_previous_change: The name of the previous change, if no receipt shows that a host has run it.
     """
 
@@ -55,8 +53,28 @@ class BuildResult(NamedTuple):
     warnings: tuple[str, ...]
     written: bool
     plan: Plan
-    kept_from_version: str = ""
     unconfirmed_previous_change: str = ""
+
+
+@dataclass(frozen=True, kw_only=True)
+class _Build:
+    """A planned build, with the locked store, the other inputs and the callbacks of :func:`build_change`."""
+
+    plan: Plan
+    store: Store
+    history: History
+    settings: BuildSettings
+    archives: ImageArchives
+    stub: MakeselfStub
+    now: datetime
+    progress: ProgressCallback
+    before_prompt: Callable[[], None]
+    on_issued: Callable[[tuple[str, ...]], None]
+
+    @property
+    def directory(self) -> Path:
+        """The change directory."""
+        return self.settings.output / self.plan.cluster.name / self.plan.name
 
 
 def build_change(
@@ -87,129 +105,104 @@ def build_change(
     """
     loaded = preparation.load_spec_and_check_store(spec, request, settings)
     loaded, archives = preparation.read_downloads(loaded)
-    stub = _make_shared_stub()
+    stub = saved_stub.obtain_stub(settings.pki / loaded.cluster.name, settings.output / loaded.cluster.name)
     now = clock.issuing_time(allow_skew=settings.source_date)
     ca_keys.request_first_passphrase(loaded.cluster, settings.pki / loaded.cluster.name)
     with Store.open(settings.pki, loaded.cluster.name) as store:
-        history = store.load_history()
-        leftovers.require_reusable_first_ca(store.path, loaded.cluster, history)
-        plan = preparation.prepare_plan(loaded, request, settings, store.path, history, now)
-        leftovers.require_unexpired_leftovers(store.path, plan, history, now)
-        directory = settings.output / plan.cluster.name / plan.name
-        previous_change = plan.prior_history.latest
-        unconfirmed = ""
-        if previous_change is not None and not history.hosts_that_ran(previous_change):
-            unconfirmed = previous_change.name
-
-        warnings: tuple[str, ...] = ()
-        kept_version = _find_version_to_keep(directory, plan, history, settings)
-        if history.is_legacy_store:
-            kept_version, warnings = _import_legacy_change(directory, plan, store, settings, now)
-        if kept_version:
-            warnings = (*map(str, loaded.warnings), *warnings)
-            record = files.load_change_record(directory)
-            return BuildResult(directory, record, (), warnings, False, plan, kept_version, unconfirmed)
-
+        stored_history = store.load_history()
+        history, migration_warnings = preparation.migrate_if_legacy(loaded, request, settings, stored_history, now)
+        plan = preparation.prepare_plan(
+            loaded, archives, request, settings, history, now, was_legacy_store=stored_history.is_legacy_store
+        )
         ca_keys.decrypt_bundled_keys(plan, loaded.cluster, store.path)
-        issued = _add_leaving_hosts(_obtain_certificates(plan, store, history, settings, now, progress), plan, store)
-        on_issued(issued.issuance_messages)
-        ca_keys.record_cas(plan, issued, store.path, history)
-        existing = plan.existing_entry
-        # A bundle with a reissued certificate is not equivalent to any earlier one.
-        earlier_builds = () if issued.issuance_messages else regeneration.list_earlier_builds(existing, plan.request)
-        with staging_directory(directory) as staging:
-            record, checksums = contents.write_change_files(
-                staging, plan, issued, store, archives, stub, settings.previous, earlier_builds, progress
-            )
-            if settings.sign_key is not None:
-                before_prompt()
-                staging.write(layout.SIGNATURE_FILE, [_sign_checksums(checksums, settings.sign_key, directory)])
-            entry = make_history_entry(plan, plan.request, issued, record, sha256(checksums), now)
-            entry = entry.model_copy(update={"earlier_builds": earlier_builds})
-            if existing is not None and earlier_builds and regeneration.is_regeneration(existing, plan.request):
-                written = _record_and_publish_regenerated(staging, existing, entry, store, replace=settings.replace)
-                warnings += (regeneration.format_regeneration_warning(existing),)
-            else:
-                written = _record_and_publish(staging, plan, entry, store, history, replace=settings.replace)
+        if stored_history.is_legacy_store and history.latest is not None:
+            store.append_history(history.latest)
+        build = _Build(
+            plan=plan,
+            store=store,
+            history=history,
+            settings=settings,
+            archives=archives,
+            stub=stub,
+            now=now,
+            progress=progress,
+            before_prompt=before_prompt,
+            on_issued=on_issued,
+        )
+        result = _keep_directory(build) if plan.outcome.name == "keep" else _write_directory(build)
 
-    warnings = (
-        *preparation.collect_spec_warnings(plan, loaded, archives),
-        *preparation.collect_key_warnings(plan, history),
-        *issued.warnings,
-        *warnings,
-        *bundle_commands.list_unsigned_warnings(record),
+    if plan.outcome.name == "keep":
+        input_warnings = tuple(map(str, loaded.warnings))
+    else:
+        input_warnings = preparation.collect_spec_warnings(plan, loaded, archives)
+    previous_change = plan.prior_history.latest
+    is_confirmed = previous_change is None or history.hosts_that_ran(previous_change)
+    return result._replace(
+        warnings=tuple(dict.fromkeys((*input_warnings, *migration_warnings, *result.warnings))),
+        unconfirmed_previous_change="" if previous_change is None or is_confirmed else previous_change.name,
     )
+
+
+def _keep_directory(build: _Build) -> BuildResult:
+    """Leave the directory that another version wrote as it is."""
+    return BuildResult(build.directory, files.load_change_record(build.directory), (), (), False, build.plan)
+
+
+def _write_directory(build: _Build) -> BuildResult:
+    """Obtain the certificates, stage and verify the change, and then record and publish it as its outcome says."""
+    plan, store, settings, existing = build.plan, build.store, build.settings, build.plan.existing_entry
+    issued = _add_leaving_hosts(_obtain_certificates(build), plan, store)
+    build.on_issued(issued.issuance_messages)
+    ca_keys.record_cas(plan, issued, store.path, build.history)
+    # A bundle with a reissued certificate is not equivalent to any earlier one.
+    earlier_builds = () if issued.issuance_messages else regeneration.list_earlier_builds(existing, plan.request)
+    saved_stub.save_stub(store.path, build.stub)
+    with staging_directory(build.directory) as staging:
+        record, checksums = contents.write_change_files(
+            staging, plan, issued, store, build.archives, build.stub, settings.previous, earlier_builds, build.progress
+        )
+        if settings.sign_key is not None:
+            build.before_prompt()
+            staging.write(layout.SIGNATURE_FILE, [_sign_checksums(checksums, settings.sign_key, build.directory)])
+        entry = make_history_entry(plan, plan.request, issued, record, sha256(checksums), build.now)
+        entry = entry.model_copy(update={"earlier_builds": earlier_builds})
+        written = publish_change(staging, plan, entry, store, build.history, replace=settings.replace)
+
+    warnings = [*preparation.collect_key_warnings(plan, build.history), *issued.warnings]
+    if existing is not None and earlier_builds and regeneration.is_regeneration(existing, plan.request):
+        warnings.append(regeneration.format_regeneration_warning(existing))
+    warnings += _list_option_warnings(build, record)
+    return BuildResult(build.directory, record, issued.issuance_messages, tuple(warnings), written, plan)
+
+
+def _list_option_warnings(build: _Build, record: ChangeRecord) -> Iterator[str]:
+    """Yield the warnings about a missing or untrusted signature, and about options that earlier builds had."""
+    plan = build.plan
+    yield from bundle_commands.list_unsigned_warnings(record)
     if plan.previous_cluster is None and (
-        problem := signature.check_signing_key(settings.sign_key, plan.cluster.trust)
+        problem := signature.check_signing_key(build.settings.sign_key, plan.cluster.trust)
     ):
-        warnings += (f"{problem}; the hosts will refuse later changes that are signed with this key",)
+        yield f"{problem}; the hosts will refuse later changes that are signed with this key"
     can_seal = not plan.cluster.pki.has_host_keys
-    warnings += warn_about_omitted_options(plan.request, previous_change, existing, can_seal=can_seal)
-    return BuildResult(
-        directory, record, issued.issuance_messages, warnings, written, plan, unconfirmed_previous_change=unconfirmed
+    yield from warn_about_omitted_options(
+        plan.request, plan.prior_history.latest, plan.existing_entry, can_seal=can_seal
     )
 
 
-@cache
-def _make_shared_stub() -> MakeselfStub:
-    """Run makeself only once for all specifications of a command. The stub does not depend on the cluster."""
-    return make_stub()
-
-
-def _find_version_to_keep(directory: Path, plan: Plan, history: History, settings: BuildSettings) -> str:
-    """Return the other version of bundlegen that built ``directory``, or an empty string if this one should build it.
-
-    ``--replace`` does not overwrite intact bundles that a host is known to have run.
-    """
-    existing = plan.existing_entry
-    if existing is None or (settings.replace and not history.hosts_that_ran(existing)):
-        return ""
-    return regeneration.find_other_version(directory, existing, plan.request)
-
-
-def _import_legacy_change(
-    directory: Path, plan: Plan, store: Store, settings: BuildSettings, now: datetime
-) -> tuple[str, tuple[str, ...]]:
-    """Add the change that bundlegen 0.1 built to the history, leaving its directory unchanged.
-
-    Returns:
-        The version that built the change, and any warnings. The version is empty if the directory no longer exists.
-
-    Raises:
-        ConflictError: The change was built from another specification.
-    """
-    from bundlegen.change import legacy_store  # Imported lazily to keep startup fast.
-
-    record = legacy_store.load_first_record(directory, plan.cluster.name)
-    issuance = preview_issuance(settings.pki, RequiredCertificates(plan.cluster), now, clock.now(), expired=True)
-    legacy_store.require_original_spec(
-        store.path, issuance.issuance_messages, record, is_confirmed=settings.change is not None
-    )
-    if record is None:
-        return "", ()
-    issued = store.load_issued(plan.required_certificates, plan.name, now)
-    warnings = legacy_store.require_matching_bundles(directory, record, render_bundles(plan, issued, BundleExtras()))
-    request = legacy_store.request_from_record(record)
-    checksums_digest = file_sha256(directory / layout.CHECKSUMS_FILE)
-    store.append_history(make_history_entry(plan, request, issued, record, checksums_digest, now))
-    return record.versions["bundlegen"], issued.warnings + warnings
-
-
-def _obtain_certificates(
-    plan: Plan, store: Store, history: History, settings: BuildSettings, now: datetime, progress: ProgressCallback
-) -> IssuedCertificates:
-    """Load the certificates of ``plan`` and issue the missing ones. A rebuild issues none unless it may be replaced."""
-    existing = plan.existing_entry
-    if existing is not None and not (settings.replace and _can_be_replaced(existing, history)):
+def _obtain_certificates(build: _Build) -> IssuedCertificates:
+    """Load the certificates of the change, and issue the missing ones if its outcome allows that."""
+    plan, settings = build.plan, build.settings
+    if not plan.outcome.may_issue:
         # Expired certificates are useful only to a user who asks for this particular change with --change.
-        return store.load_issued(plan.required_certificates, plan.name, now, expired=settings.change is not None)
+        is_selected = settings.change is not None
+        return build.store.load_issued(plan.required_certificates, plan.name, build.now, expired=is_selected)
     label = "issuing certificates" if plan.cluster.pki.has_host_keys else "generating keys"
-    return store.issue_missing(
+    return build.store.issue_missing(
         plan.required_certificates,
-        now,
+        build.now,
         clock.now(),
         jobs=settings.jobs,
-        progress=lambda done, total: progress(label, done, total),
+        progress=lambda done, total: build.progress(label, done, total),
     )
 
 
@@ -240,47 +233,6 @@ def _add_leaving_hosts(issued: IssuedCertificates, plan: Plan, store: Store) -> 
     leaves = {(host, name): pair for (host, name), pair in previous.leaves.items() if host in leaving_hosts}
     issued_at = {host: previous.issued_at[host] for host in leaving_hosts}
     return replace(issued, leaves={**issued.leaves, **leaves}, issued_at={**issued.issued_at, **issued_at})
-
-
-def _record_and_publish(
-    staging: StagingDirectory, plan: Plan, entry: HistoryEntry, store: Store, history: History, *, replace: bool
-) -> bool:
-    """Append ``entry`` to the history, then publish the staged directory.
-
-    If the process is killed in between, the next build finds the change in the history and publishes the same bytes.
-
-    Returns:
-        False if an identical directory already existed.
-    """
-    existing = plan.existing_entry
-    if existing is not None:
-        require_identical_rebuild(history, existing, entry, replace=replace)
-    elif history.entries and os.path.lexists(staging.destination) and staging.needs_publishing(replace=True):
-        raise preparation.outdated_store_error(staging.destination.parent, store.path, [plan.name])
-    replaceable = existing is None or is_same_except_time(existing, entry) or _can_be_replaced(existing, history)
-    needs_publishing = staging.needs_publishing(replace=replace, replaceable=replaceable)
-    if existing is None or (replace and not is_same_except_time(existing, entry)):
-        store.append_history(entry)
-    if needs_publishing:
-        staging.publish()
-    return needs_publishing
-
-
-def _record_and_publish_regenerated(
-    staging: StagingDirectory, original: HistoryEntry, entry: HistoryEntry, store: Store, *, replace: bool
-) -> bool:
-    """Do the same as :func:`_record_and_publish` for a change that another version built first."""
-    needs_publishing = staging.needs_publishing(replace=replace)
-    # The change keeps its age, which decides whether a repeated command such as renew creates another change.
-    store.append_history(entry.model_copy(update={"time": original.time}))
-    if needs_publishing:
-        staging.publish()
-    return needs_publishing
-
-
-def _can_be_replaced(change: HistoryEntry, history: History) -> bool:
-    """Return whether ``--replace`` may give ``change`` different bundles: it is the latest, and has no receipts."""
-    return change == history.latest and not history.hosts_that_ran(change)
 
 
 def _sign_checksums(checksums: bytes, key: Path, directory: Path) -> bytes:

@@ -6,7 +6,6 @@ import os
 from pathlib import Path
 
 from bundlegen.errors import UsageError
-from bundlegen.pki.catalog import CaSelection
 from bundlegen.plan.model import Plan
 from bundlegen.plan.recorded_spec import without_ca_key
 from bundlegen.spec.model import Cluster
@@ -86,17 +85,13 @@ def decrypt_bundled_keys(plan: Plan, spec: Cluster, store: Path) -> None:
         )
     needed = [signer] if passphrases.file is not None else []
     key_host = plan.cluster.ca_key_host
-    if key_host in plan.hosts:
+    if key_host in plan.hosts and plan.outcome.name != "keep":
         if trusted is not None and trusted.is_encrypted and spec.pki.ca_key_host in (None, NO_HOST):
             raise UsageError(
                 f"the bundle of {key_host} in {plan.name} contains the CA key, which is now encrypted",
                 hint=f"to rebuild it with the decrypted key, set pki.caKeyHost: {key_host}",
             )
         needed.append(trusted)
-    # The change record compares each bundle with its predecessor, which is rendered again for that purpose.
-    previous, previous_change = plan.previous_cluster, plan.prior_history.latest
-    if previous is not None and previous_change is not None and previous.ca_key_host in plan.hosts:
-        needed.append(authorities.load_active_cas(store, previous, info, CaSelection(previous_change.cas)).trusted)
     for ca in filter(None, needed):
         ca.load_key()
 

@@ -1,4 +1,8 @@
-"""Comparison of a new change with the previous one in the store's history, for the change record."""
+"""Comparison of a new change with the previous one in the store's history, for the change record.
+
+It needs the recorded specification, checksums and certificates, but never the key of an earlier CA, whose passphrase
+may be lost.
+"""
 
 from __future__ import annotations
 
@@ -10,6 +14,7 @@ from bundlegen.change.bundles import BundleExtras, render_previous_bundles
 from bundlegen.diff import compare
 from bundlegen.diff.bundles import diff_bundles
 from bundlegen.diff.inputs import PlannedBundle
+from bundlegen.pki.authority import Authority
 from bundlegen.pki.catalog import CaSelection, RequiredCertificates
 from bundlegen.plan.model import Plan
 from bundlegen.record.comparison import RecordComparison
@@ -17,6 +22,15 @@ from bundlegen.record.schema import ChangeRecord
 from bundlegen.spec.model import Cluster
 from bundlegen.store import unlock_codes
 from bundlegen.store.store import IssuedCertificates, Store
+
+
+class _CaWithoutKey(Authority):
+    """A CA whose key is represented by text that equals no real key."""
+
+    @property
+    def key_pem(self) -> bytes:
+        """A placeholder for the key."""
+        return b"the key of another CA\n"
 
 
 def compare_with_history(
@@ -40,6 +54,13 @@ def compare_with_history(
         public_keys=previous_change.public_keys,
     )
     previous_issued = store.load_remaining(certificates, issued.token)
+    if plan.cluster.ca_key_host in plan.hosts and issued.ca.has_same_key(previous_issued.ca):
+        # A new bundle contains the same key, so it is already loaded, and the comparison must find it unchanged.
+        previous_ca = Authority(previous_issued.ca.certificate, lambda: issued.ca.key)
+    else:
+        previous_ca = _CaWithoutKey(previous_issued.ca.certificate, previous_issued.ca.load_key)
+    previous_signer = previous_ca if previous_issued.signer == previous_issued.ca else previous_issued.signer
+    previous_issued = replace(previous_issued, ca=previous_ca, signer=previous_signer)
     previous_extras = replace(extras, unlock_codes=codes)
     previous_bundles = {
         bundle.host: _with_recorded_checksums(plan, bundle)

@@ -21,7 +21,7 @@ from bundlegen.store.private_files import STORE_JSON
 
 def require_reusable_first_ca(store: Path, cluster: Cluster, history: History) -> None:
     """Raise StoreError if a store without changes has another CA than ``cluster``. There is nothing to rotate."""
-    if history.latest is not None or history.is_legacy_store:
+    if history.latest is not None:
         return
     info = store_json.load_store_info(store / STORE_JSON, cluster.name)
     if info is None:
@@ -43,7 +43,7 @@ def require_reusable_first_ca(store: Path, cluster: Cluster, history: History) -
 
 def require_unexpired_leftovers(store: Path, plan: Plan, history: History, now: datetime) -> None:
     """Raise StoreError if ``plan`` would reuse expired certificates of a new host, which ``renew`` cannot replace."""
-    if plan.existing_entry is not None or history.is_legacy_store or not (store / STORE_JSON).exists():
+    if plan.outcome.name != "new" or not (store / STORE_JSON).exists():
         return
     new_hosts = {
         host

@@ -1,4 +1,4 @@
-"""Support for stores of bundlegen 0.1, which have certificates but no history.
+"""The migration of stores of bundlegen 0.1, which have certificates but no history.
 
 Such a store has been used for one change, ``create``, whose specification was not recorded. The next build assumes that
 it was the current specification, unless the certificates in the store or the change directory contradict that.
@@ -7,17 +7,29 @@ it was the current specification, unless the certificates in the store or the ch
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import datetime
 from pathlib import Path
 from typing import Final
 
 from bundlegen import layout
 from bundlegen.bundle.bundle_plan import BundlePlan
+from bundlegen.change.bundles import BundleExtras, render_bundles
+from bundlegen.change.history_entry import make_history_entry
+from bundlegen.change.settings import BuildSettings
 from bundlegen.diff.inputs import PlannedBundle
 from bundlegen.errors import ConflictError, UsageError, VerificationError
+from bundlegen.pki.catalog import RequiredCertificates
+from bundlegen.plan.decision import FieldLocator
+from bundlegen.plan.planner import plan_change
 from bundlegen.record import files
 from bundlegen.record.schema import ChangeRecord, RecordHost
+from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import Request
+from bundlegen.store.history import History
 from bundlegen.store.ledger import IssuanceMessage
+from bundlegen.store.store import Store, preview_issuance
+from bundlegen.system import clock
+from bundlegen.system.files import file_sha256
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import truncate_list
 from bundlegen.verify.reader import read_bundle
@@ -27,7 +39,33 @@ _CONF_ONLY_FIELDS: Final = {"KUBELET_BINARY": "kubelet.binary", "MACHINE_ID": "m
 """The fields that can be compared only through bundle.conf, by key. The kubelet drop-in differs between versions."""
 
 
-def load_first_record(directory: Path, cluster: str) -> ChangeRecord | None:
+def migrate_history(
+    cluster: Cluster, locate: FieldLocator, request: Request, settings: BuildSettings, now: datetime
+) -> tuple[History, tuple[str, ...]]:
+    """Return the history that a store of bundlegen 0.1 should have, and any warnings. Nothing is written.
+
+    The history is empty if the change directory is gone and the user vouches for the specification with ``--change
+    create``. The next change is then ``create`` again, with the certificates that are in the store.
+
+    Raises:
+        ConflictError: The first change was built from another specification, or nothing shows that it was not.
+    """
+    store, directory = Store(settings.pki / cluster.name), settings.output / cluster.name / layout.FIRST_CHANGE
+    record = _load_first_record(directory, cluster.name)
+    issuance = preview_issuance(settings.pki, RequiredCertificates(cluster), now, clock.now(), expired=True)
+    is_confirmed = settings.change == layout.FIRST_CHANGE
+    _require_original_spec(store.path, issuance.issuance_messages, record, is_confirmed=is_confirmed)
+    if record is None:
+        return History(), ()
+    plan = plan_change(cluster, Request(), History(), locate=locate, now=now, random_token="")
+    issued = store.load_issued(plan.required_certificates, plan.name, now)
+    warnings = _require_matching_bundles(directory, record, render_bundles(plan, issued, BundleExtras()))
+    checksums_digest = file_sha256(directory / layout.CHECKSUMS_FILE)
+    entry = make_history_entry(plan, _recover_request(record, request.split), issued, record, checksums_digest, now)
+    return History((entry,)), issued.warnings + warnings
+
+
+def _load_first_record(directory: Path, cluster: str) -> ChangeRecord | None:
     """Return the record in ``directory``, or None unless it is a valid record of the first change of ``cluster``."""
     try:
         record = files.load_change_record(directory)
@@ -36,7 +74,7 @@ def load_first_record(directory: Path, cluster: str) -> ChangeRecord | None:
     return record if record.cluster == cluster and record.change == layout.FIRST_CHANGE else None
 
 
-def request_from_record(record: ChangeRecord) -> Request:
+def _recover_request(record: ChangeRecord, requested_split: int | None) -> Request:
     """Recover the output options of a change from its record. A rebuild without ``--seal`` would expose its keys."""
     split, extension = None, ""
     host = record.hosts[0]
@@ -45,6 +83,13 @@ def request_from_record(record: ChangeRecord) -> Request:
         number, _, extension = part.name.removeprefix(f"{host.bundle}.").partition(".")
         split = part.size if number.isdecimal() else None
         extension = extension if split else number
+        # Bundles in a single part do not reveal the limit, so the user's is right if all of them are within it.
+        if (
+            split
+            and requested_split
+            and all(len(item.parts) == 1 and item.size <= requested_split for item in record.hosts)
+        ):
+            split = requested_split
     return Request(
         seal=record.sealed,
         signed=record.signed,
@@ -55,7 +100,7 @@ def request_from_record(record: ChangeRecord) -> Request:
     )
 
 
-def require_original_spec(
+def _require_original_spec(
     store: Path, issuance_messages: Sequence[str], record: ChangeRecord | None, *, is_confirmed: bool
 ) -> None:
     """Raise ConflictError unless the current specification can be the one that ``create`` was built from.
@@ -89,7 +134,7 @@ def require_original_spec(
         )
 
 
-def require_matching_bundles(directory: Path, record: ChangeRecord, bundles: Iterable[BundlePlan]) -> tuple[str, ...]:
+def _require_matching_bundles(directory: Path, record: ChangeRecord, bundles: Iterable[BundlePlan]) -> tuple[str, ...]:
     """Compare the change in ``directory`` with ``bundles``, which were rendered from the current specification.
 
     Returns:

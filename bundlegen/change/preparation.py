@@ -12,19 +12,22 @@ from functools import partial
 from pathlib import Path
 
 from bundlegen import layout
-from bundlegen.change import ca_keys
+from bundlegen.change import ca_keys, leftovers, legacy_store, regeneration
 from bundlegen.change.directory import list_changes_since, require_output_outside_store
 from bundlegen.change.settings import BuildSettings
 from bundlegen.change.store_facts import load_store_facts
 from bundlegen.change.store_location import require_expected_store
+from bundlegen.change.workstation_keys import load_workstation_keys
 from bundlegen.errors import Problem, SpecError, StoreError, UsageError, VerificationError
 from bundlegen.images import archive, required
 from bundlegen.images.contents import find_common_architecture
 from bundlegen.pki import entropy
 from bundlegen.plan.decision import decide_from_request
 from bundlegen.plan.facts import NO_FACTS
+from bundlegen.plan.host_keys import list_key_warnings
 from bundlegen.plan.model import Plan
 from bundlegen.plan.operations.registry import get_operation
+from bundlegen.plan.outcome import Outcome
 from bundlegen.plan.planner import plan_change
 from bundlegen.record import files
 from bundlegen.spec.advisories import list_version_warnings
@@ -70,15 +73,38 @@ def read_downloads(loaded: LoadedSpec) -> tuple[LoadedSpec, archive.ImageArchive
     return loaded, archives
 
 
+def migrate_if_legacy(
+    loaded: LoadedSpec, request: Request, settings: BuildSettings, history: History, now: datetime
+) -> tuple[History, tuple[str, ...]]:
+    """Return the history to plan from, and any warnings. It differs from ``history`` for a store of bundlegen 0.1.
+
+    Raises:
+        ConflictError: That store cannot be migrated with this specification.
+    """
+    if not history.is_legacy_store or get_operation(request.operation).adopts_cluster:
+        return history, ()
+    return legacy_store.migrate_history(loaded.cluster, loaded.locate_field, request, settings, now)
+
+
 def prepare_plan(
-    loaded: LoadedSpec, request: Request, settings: BuildSettings, store: Path, history: History, now: datetime
+    loaded: LoadedSpec,
+    archives: archive.ImageArchives,
+    request: Request,
+    settings: BuildSettings,
+    history: History,
+    now: datetime,
+    *,
+    was_legacy_store: bool,
 ) -> Plan:
-    """Collect the planner's inputs, call it, and check the plan against the signing key and the output directory.
+    """Collect the planner's inputs, call it, and check the plan against the store, the signing key and the output.
 
     Raises:
         BundlegenError: The change cannot be built; see :func:`bundlegen.plan.planner.plan_change`.
         NothingDueError: ``--within`` selects no host.
     """
+    store = settings.pki / loaded.cluster.name
+    if not was_legacy_store:
+        leftovers.require_reusable_first_ca(store, loaded.cluster, history)
     cluster, locate = ca_keys.apply_default_key_host(loaded.cluster, store, history), loaded.locate_field
     cluster_output = settings.output / cluster.name
     facts = NO_FACTS
@@ -87,11 +113,9 @@ def prepare_plan(
         decision = decide_from_request(history, cluster, locate, request)
         facts = load_store_facts(decision, history, store, cluster_output, now)
     if cluster.pki.has_host_keys:
-        from bundlegen.change.workstation_keys import load_workstation_keys
-
         facts = replace(facts, workstation_keys=load_workstation_keys(store, cluster, history))
-    # A store of bundlegen 0.1 has no change to rebuild. There, "--change create" vouches for the specification.
-    is_legacy_import = history.is_legacy_store and settings.change == layout.FIRST_CHANGE
+    # If the migration found no change to record, "--change create" has only vouched for the specification.
+    rebuild = None if was_legacy_store and history.latest is None else settings.change
     plan = plan_change(
         cluster,
         request,
@@ -100,7 +124,7 @@ def prepare_plan(
         now=now,
         random_token=entropy.generate_token(),
         facts=facts,
-        rebuild=None if is_legacy_import else settings.change,
+        rebuild=rebuild,
     )
     _check_output_options(plan.request, loaded)
     if plan.request.seal and plan.cluster.pki.has_host_keys:
@@ -108,6 +132,12 @@ def prepare_plan(
     _require_trusted_signing_key(plan, settings)
     if settings.change is None and not plan.operation.adopts_cluster:
         _require_current_store(plan, cluster_output, store, history)
+    if not was_legacy_store:
+        leftovers.require_unexpired_leftovers(store, plan, history, now)
+    if plan.outcome.may_issue:
+        return plan
+    if version := regeneration.find_version_to_keep(cluster_output / plan.name, plan, archives, settings):
+        return replace(plan, outcome=Outcome("keep", f"the directory that bundlegen {version} built is intact"))
     return plan
 
 
@@ -186,8 +216,6 @@ def collect_key_warnings(plan: Plan, history: History) -> tuple[str, ...]:
     """Return the warnings about the keys that ``plan`` certifies, if hosts generate their own keys."""
     if not plan.cluster.pki.has_host_keys:
         return ()
-    from bundlegen.plan.host_keys import list_key_warnings
-
     return tuple(list_key_warnings(plan, history))
 
 

@@ -8,11 +8,11 @@ from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from bundlegen import __version__, layout
+from bundlegen import layout
 from bundlegen.bundle import restart_effects
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
-from bundlegen.change import leftovers, legacy_store, preparation, regeneration
+from bundlegen.change import preparation, regeneration
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
 from bundlegen.change.settings import BuildSettings
 from bundlegen.diff.bundles import list_replaced_files, list_restart_effects
@@ -60,17 +60,21 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
     store = settings.pki / loaded.cluster.name
     if os.path.lexists(store):
         require_private_dir(store)
-    history = history_file.load_history(store)
-    leftovers.require_reusable_first_ca(store, loaded.cluster, history)
-    plan = preparation.prepare_plan(loaded, request, settings, store, history, now)
-    leftovers.require_unexpired_leftovers(store, plan, history, now)
-    issuance_messages, store_warnings = _preview_certificates(plan, settings, store, now)
-    directory = settings.output / plan.cluster.name / plan.name
-    if history.is_legacy_store:
-        store_warnings += _warn_about_legacy_store(plan, store, directory, issuance_messages or ())
-    existing = plan.existing_entry
-    if existing is not None and existing.bundlegen != __version__ and not os.path.lexists(directory):
-        store_warnings += (regeneration.format_regeneration_warning(existing),)
+    stored_history = history_file.load_history(store)
+    try:
+        history, store_warnings = preparation.migrate_if_legacy(loaded, request, settings, stored_history, now)
+    except ConflictError as error:
+        if request.operation:
+            raise
+        # In bundlegen 0.1, plan succeeded whatever the store held.
+        history, store_warnings = stored_history, tuple(f"the build would fail: {line}" for line in error.lines())
+    plan = preparation.prepare_plan(
+        loaded, archives, request, settings, history, now, was_legacy_store=stored_history.is_legacy_store
+    )
+    issuance_messages, certificate_warnings = _preview_certificates(plan, settings, store, now)
+    store_warnings = tuple(dict.fromkeys((*store_warnings, *certificate_warnings)))
+    if plan.outcome.name == "regenerate" and plan.existing_entry is not None:
+        store_warnings += (regeneration.format_regeneration_warning(plan.existing_entry),)
     member_images, control_plane_images = (
         pack.build_image_set(
             archives.select(required.select_archives_for_role(plan.cluster, role, archives.images_by_archive))
@@ -114,18 +118,6 @@ def _preview_certificates(
     except MissingPassphraseError as error:
         return None, (f"{error.message}, so this preview cannot take that CA into account ({error.hint})",)
     return issuance.issuance_messages, issuance.warnings
-
-
-def _warn_about_legacy_store(
-    plan: Plan, store: Path, directory: Path, issuance_messages: tuple[str, ...]
-) -> tuple[str, ...]:
-    """Return the reason why a build would refuse a store of bundlegen 0.1. In that version, ``plan`` succeeded."""
-    record = legacy_store.load_first_record(directory, plan.cluster.name)
-    try:
-        legacy_store.require_original_spec(store, issuance_messages, record, is_confirmed=False)
-    except ConflictError as error:
-        return tuple(f"the build would fail: {line}" for line in error.lines())
-    return ()
 
 
 def _list_removed_files(previous: BundlePlan | None, host_plan: HostPlan) -> tuple[BundleEntry, ...]:

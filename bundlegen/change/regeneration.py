@@ -11,26 +11,84 @@ from pathlib import Path
 
 from bundlegen import __version__, layout
 from bundlegen.change.directory import has_bundles
+from bundlegen.change.settings import BuildSettings
+from bundlegen.images.archive import ImageArchives
+from bundlegen.images.contents import render_image_list
+from bundlegen.images.required import select_archives_for_role
+from bundlegen.plan.model import Plan
+from bundlegen.plan.request import strip_change_selection
+from bundlegen.record.files import load_change_record
 from bundlegen.store.entries import EarlierBuild, HistoryEntry, Request
 from bundlegen.system.files import file_sha256
+from bundlegen.verify.reader import read_bundle
+from bundlegen.verify.signature import read_valid_signature
 
 
-def find_other_version(directory: Path, change: HistoryEntry, request: Request) -> str:
-    """Return the other version whose bundles of ``change`` are in ``directory``, if they satisfy ``request``.
+def find_version_to_keep(directory: Path, plan: Plan, archives: ImageArchives, settings: BuildSettings) -> str:
+    """Return the other version whose bundles are in ``directory``, if they have everything that the user asks for.
 
     Returns:
-        An empty string if the directory is missing or incomplete, if this version built it, or if it lacks something
-        that ``request`` asks for.
+        An empty string if the directory is missing or incomplete, if this version built it, or if keeping it would
+        ignore an option or an image.
     """
+    change = plan.existing_entry
+    if change is None:
+        return ""
     for build in (*change.earlier_builds, describe_build(change)):
-        if build.bundlegen != __version__ and _satisfies(build.request, request) and has_bundles(directory, build):
-            return build.bundlegen
+        if (
+            build.bundlegen != __version__
+            and _has_options(build.request, plan.request)
+            and has_bundles(directory, build)
+        ):
+            is_complete = (
+                _has_images(directory, plan, archives)
+                and _is_signed_by(directory, settings.sign_key)
+                and (plan.previous_cluster is not None or _is_compared_with(directory, settings.previous))
+            )
+            return build.bundlegen if is_complete else ""
     return ""
 
 
-def _satisfies(recorded: Request, request: Request) -> bool:
-    lacks_option = any(getattr(request, name) and not getattr(recorded, name) for name in ("seal", "base", "signed"))
-    return recorded.ticket == request.ticket and not lacks_option
+def _has_options(recorded: Request, request: Request) -> bool:
+    """Return whether ``recorded`` has each output option of ``request``, with the same value. It may have others."""
+    return all(value == getattr(recorded, name) for name, value in strip_change_selection(request) if value)
+
+
+def _has_images(directory: Path, plan: Plan, archives: ImageArchives) -> bool:
+    """Return whether the bundles in ``directory`` list every image of ``archives`` that their hosts need."""
+    if not archives.files:
+        return True
+    host_by_role = {host_plan.host.role: name for name, host_plan in plan.host_plans.items()}
+    for role, host in host_by_role.items():
+        needed = archives.select(select_archives_for_role(plan.cluster, role, archives.images_by_archive))
+        listed = read_bundle(directory / layout.bundle_name(host)).content(layout.IMAGE_LIST) or b""
+        if not _parse_images(render_image_list(needed.images_by_archive)) <= _parse_images(listed):
+            return False
+    return True
+
+
+def _parse_images(image_list: bytes) -> set[tuple[bytes, bytes]]:
+    """Return the ID and the name of each image in images/LIST. The name of its archive does not matter."""
+    return {(line.partition(b" ")[0], line.rpartition(b" ")[2]) for line in image_list.splitlines()}
+
+
+def _is_signed_by(directory: Path, key: Path | None) -> bool:
+    """Return whether ``directory`` has a valid signature by ``key``, or no key is given."""
+    if key is None:
+        return True
+    try:
+        checksums = (directory / layout.CHECKSUMS_FILE).read_bytes()
+    except FileNotFoundError:
+        return False
+    return bool(read_valid_signature(checksums, directory / layout.SIGNATURE_FILE, key))
+
+
+def _is_compared_with(directory: Path, previous: Path | None) -> bool:
+    """Return whether the record in ``directory`` has a comparison with ``previous``, or none is requested."""
+    if previous is None:
+        return True
+    comparison = load_change_record(directory).compared_with
+    return comparison is not None and comparison.sha256 in (None, file_sha256(previous / layout.CHECKSUMS_FILE))
 
 
 def is_regeneration(change: HistoryEntry, request: Request) -> bool:

@@ -37,7 +37,7 @@ def load_store_facts(
     """
     operation, transition = decision
     cluster, replace = transition.cluster, transition.request.replace
-    recent = find_repeated_change(history, transition.request, now, replace=replace)
+    recent = find_repeated_change(history, transition.request, now)
     if recent is not None and operation.rotates_ca and len(recent.cas) == 1 and not replace:
         _require_same_new_ca(recent, cluster, store)
     # The certificates of a recent, unconfirmed change are probably not installed on any host yet.

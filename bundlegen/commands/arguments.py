@@ -39,8 +39,8 @@ class Arguments(NamedTuple):
     receipts: tuple[Path, ...] = ()
     bundle: Path = Path()
     directory: Path = Path()
-    old: Path = Path()
-    new: Path = Path()
+    old_path: Path = Path()
+    new_path: Path = Path()
     change_dir: Path = Path()
     schema: str = ""
     shell: str = ""
@@ -61,6 +61,7 @@ class Arguments(NamedTuple):
     snapshot: str | None = None
     jobs: int | None = None
     replace: bool = False
+    new: bool = False
     ca_passphrase_file: Path | None = None
     encrypt_ca_key: bool = False
     sign_key: Path | None = None
@@ -95,8 +96,8 @@ _OPERAND_FIELDS: Final = {
     "RECEIPT": ("receipts", Path),
     "BUNDLE": ("bundle", Path),
     "DIR": ("directory", Path),
-    "OLD": ("old", Path),
-    "NEW": ("new", Path),
+    "OLD": ("old_path", Path),
+    "NEW": ("new_path", Path),
     "CHANGE": ("change_dir", Path),
     "NAME": ("schema", str),
     "SHELL": ("shell", str),

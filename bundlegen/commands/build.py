@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import closing
 from dataclasses import fields
@@ -10,32 +11,31 @@ from typing import Literal, TypeAlias
 
 from typing_extensions import TypedDict
 
-from bundlegen import __version__
 from bundlegen.addresses import InvalidValueError
 from bundlegen.change import build as change_build
 from bundlegen.change import parts, snapshot
 from bundlegen.change.build import BuildResult
 from bundlegen.change.settings import BuildSettings
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.hints import (
-    expand_placeholders,
-    format_command,
-    format_receipt_import_hint,
-    format_spec_command,
-)
 from bundlegen.commands.next_steps import format_next_steps
 from bundlegen.errors import EXIT_OK, UsageError
+from bundlegen.plan.decision import REPLACE_PERIOD
+from bundlegen.plan.hints import format_import_hint, make_rebuild_command, make_withdraw_command
 from bundlegen.plan.host_selection import NothingDueError
 from bundlegen.plan.operations.registry import get_operation
+from bundlegen.plan.outcome import OutcomeName
+from bundlegen.plan.request import format_options
 from bundlegen.record.comparison import SpecEdit
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.tables import format_date
 from bundlegen.spec.referenced_files import read_allowed_signers
 from bundlegen.spec.signers import validate_signer_name
-from bundlegen.store.entries import ReceiptEntry, Request, Ticket
+from bundlegen.store.entries import HistoryEntry, ReceiptEntry, Request, Ticket
 from bundlegen.store.ledger import IssuanceMessage
 from bundlegen.store.passphrases import use_passphrases
+from bundlegen.system import clock
 from bundlegen.system.console import Console
+from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import format_size, format_table
 
 
@@ -45,6 +45,8 @@ class BuildOutput(TypedDict):
     format: Literal[1]
     folder: str
     written: bool
+    outcome: OutcomeName
+    outcomeReason: str
     madeBy: str
     operation: str
     caRound: str
@@ -131,6 +133,10 @@ def build_request(arguments: Arguments, operation: str) -> Request:
     Raises:
         UsageError: An option has an invalid value, or a file that it names is unusable.
     """
+    if arguments.new and arguments.replace:
+        raise UsageError(
+            "--new builds another change, but --replace rebuilds the latest one", hint="remove one of them"
+        )
     signer, signer_keys = _load_required_signer(arguments)
     digest = "" if arguments.snapshot is None else snapshot.resolve_snapshot_digest(arguments.snapshot, arguments.spec)
     return Request(
@@ -140,6 +146,7 @@ def build_request(arguments: Arguments, operation: str) -> Request:
         by=arguments.by,
         now=arguments.now,
         replace=arguments.replace,
+        new=arguments.new,
         snapshot=digest,
         seal=arguments.seal,
         base=arguments.base,
@@ -196,15 +203,16 @@ def _summarize_issuance(messages: Sequence[str]) -> list[str]:
 
 def _report_result(result: BuildResult, arguments: Arguments, console: Console) -> None:
     """Print the warnings and the result of a build, as JSON or as a summary with the next steps."""
-    messages = (*result.warnings, *_warn_about_repeated_command(result, arguments))
-    warnings = [expand_placeholders(message, arguments) for message in messages]
+    warnings = [*result.warnings, *_warn_about_repeated_command(result, arguments)]
     for warning in warnings:
         console.warn(warning)
     if arguments.json:
         console.print_json(_build_json_output(result, warnings))
         return
-    if result.kept_from_version:
-        console.info(f"{result.directory} was built by bundlegen {result.kept_from_version} and was left unchanged")
+    if result.plan.outcome.name == "keep":
+        version = result.record.versions["bundlegen"]
+        console.info(f"{result.directory} was built by bundlegen {version} and was left unchanged")
+        console.info(f"outcome: {result.plan.outcome}")
         console.print_summary(f"Change {result.plan.name} of {result.plan.cluster.name} is in {result.directory}")
         return
     for note in _list_history_notes(result, arguments):
@@ -215,8 +223,9 @@ def _report_result(result: BuildResult, arguments: Arguments, console: Console) 
         *_describe_change(result),
         _format_bundle_table(result.record),
         "",
+        f"Outcome: {result.plan.outcome}",
         f"The change is in {result.directory}{os.sep}",
-        *_describe_key_protection(result.record, arguments),
+        *_describe_key_protection(result.record),
         *format_next_steps(result, arguments.snapshot),
     ]
     console.print_summary("\n".join(lines))
@@ -242,29 +251,41 @@ def _list_history_notes(result: BuildResult, arguments: Arguments) -> Iterator[s
     plan = result.plan
     uses_receipts = any(isinstance(entry, ReceiptEntry) for entry in plan.prior_history.entries)
     previous = result.unconfirmed_previous_change
-    if previous and plan.ca_round == "2" and plan.existing_entry is None:
+    previous_change = plan.prior_history.latest
+    is_new_second_round = plan.ca_round == "2" and plan.outcome.name == "new" and not arguments.new
+    # Round 1 can be rebuilt only while it is the latest change once round 2 is withdrawn.
+    if previous and is_new_second_round and previous_change and previous_change.operation == plan.operation.name:
         yield (
             f"{plan.name} is round 2 of the CA rotation, because round 1 has already been built\n"
-            f"If you meant to rebuild round 1, run: {format_spec_command(arguments, 'withdraw')} && "
-            f"{format_spec_command(arguments, 'rotate-ca', '--replace')}"
+            f"If you meant to rebuild round 1, run: {make_withdraw_command(plan.name)} && "
+            f"{_make_replace_command(previous_change)}"
         )
     # A restore does not depend on any earlier change.
     if previous and not plan.operation.restores_cluster:
         note = f"if the hosts have not run the previous change ({previous}), run its bundles first"
         if uses_receipts:
-            note += f"\nIf they have, {format_receipt_import_hint(result.directory.parent / previous, arguments.pki)}"
+            note += f"\nIf they have, {format_import_hint(plan.cluster.name, previous)}"
         yield note
-    if arguments.command != "build" and plan.existing_entry is not None and not arguments.replace:
+    if arguments.command != "build" and plan.outcome.name != "new" and not arguments.replace:
         note = (
             f"no new change was created, because {plan.name} is less than a day old and no receipt for it has been "
             "imported\n"
             "If the hosts have run it and you need another change, "
-            + format_receipt_import_hint(result.directory, arguments.pki)
+            + format_import_hint(plan.cluster.name, plan.name)
+            + ("" if plan.operation.adopts_cluster else "\nWithout the receipts, repeat the command with --new")
         )
         if uses_receipts:
-            command = format_spec_command(arguments, "withdraw")
+            command = make_withdraw_command(plan.name)
             note += f"\nIf you are sure that no host has run it, you can withdraw it instead: {command}"
         yield note
+
+
+def _make_replace_command(change: HistoryEntry) -> Command:
+    """Return the command that builds ``change`` again with its own options, or that rewrites it if it is too old."""
+    if clock.now() - change.time > REPLACE_PERIOD:
+        return make_rebuild_command(change)
+    options = format_options(change.request.model_copy(update={"signed": False}))
+    return Command(change.operation, SPEC, "--replace", *shlex.split(options))
 
 
 def _describe_change(result: BuildResult) -> list[str]:
@@ -304,7 +325,7 @@ def _format_bundle_table(record: ChangeRecord) -> str:
     return format_table((*header, "KEY FINGERPRINT"), [(*row, fingerprints.get(row[0], "-")) for row in rows])
 
 
-def _describe_key_protection(record: ChangeRecord, arguments: Arguments) -> list[str]:
+def _describe_key_protection(record: ChangeRecord) -> list[str]:
     """Return whether the bundles contain keys and, if they are sealed, the command that shows the codes."""
     if record.has_host_keys:
         return ["The bundles contain no secrets: the private keys are on the hosts."]
@@ -312,7 +333,7 @@ def _describe_key_protection(record: ChangeRecord, arguments: Arguments) -> list
         return ["Each host's bundle contains private keys. Treat it as a secret."]
     return [
         "The private keys in the bundles are sealed. To show the unlock codes, run:",
-        f"  {format_command('unlock-codes', record.cluster, pki=arguments.pki)}",
+        f"  {Command('unlock-codes', record.cluster)}",
     ]
 
 
@@ -322,7 +343,9 @@ def _build_json_output(result: BuildResult, warnings: list[str]) -> BuildOutput:
         "format": 1,
         "folder": str(result.directory),
         "written": result.written,
-        "madeBy": result.kept_from_version or __version__,
+        "outcome": plan.outcome.name,
+        "outcomeReason": plan.outcome.reason,
+        "madeBy": result.record.versions["bundlegen"],
         "operation": plan.operation.name,
         "caRound": plan.ca_round,
         "differences": [

@@ -16,6 +16,7 @@ class CommandDefinition(NamedTuple):
         options: The options that the command accepts, other than ``paired_options``.
         paired_options: Two options that must be given together or not at all.
         option_aliases: Pairs of an option name from an earlier release and the current name.
+        summarized_options: Further options, which the help only names because other commands describe them.
         module: The module that implements the command, if it is not named after the command.
     """
 
@@ -26,6 +27,7 @@ class CommandDefinition(NamedTuple):
     options: tuple[str, ...] = ()
     paired_options: tuple[str, ...] = ()
     option_aliases: tuple[tuple[str, str], ...] = ()
+    summarized_options: tuple[str, ...] = ()
     module: str = ""
 
     @property
@@ -88,7 +90,7 @@ COMMAND_DEFINITIONS: Final = {
             "Builds a bundle for each host that you name, or for all hosts by default. The bundles can run in any "
             "order and restart nothing. With --within, nothing is written unless a certificate is due. If you have "
             "also edited the specification, run bundlegen build first.",
-            ("--within", *_BUILD_OPTIONS),
+            ("--within", "--new", *_BUILD_OPTIONS),
             module="build",
         ),
         CommandDefinition(
@@ -98,7 +100,7 @@ COMMAND_DEFINITIONS: Final = {
             "Issues new keys for the host and builds a bundle that removes the failed member and adds a new one, "
             "initially as a learner. If the host still has its data and only its address changed, the existing "
             "member is kept. Nothing restarts on the other hosts.",
-            _BUILD_OPTIONS,
+            ("--new", *_BUILD_OPTIONS),
             module="build",
         ),
         CommandDefinition(
@@ -118,7 +120,7 @@ COMMAND_DEFINITIONS: Final = {
             "Builds bundles that you use to stop all members, move their data aside and start a new cluster from "
             "the snapshot given with --snapshot. Copy the snapshot to each host along with its bundle. The "
             "specification may list different hosts than before. All writes made after the snapshot are lost.",
-            ("--snapshot", *_BUILD_OPTIONS),
+            ("--snapshot", "--new", *_BUILD_OPTIONS),
             module="build",
         ),
         CommandDefinition(
@@ -130,7 +132,7 @@ COMMAND_DEFINITIONS: Final = {
             "etcd restarts on one host at a time. The change record explains how to update the control planes "
             "between the rounds. To rebuild the latest round instead of building the next one, add --replace. "
             "If pki.ca holds a renewed certificate for the same key, one round without downtime is enough.",
-            ("--now", "--encrypt-ca-key", *_BUILD_OPTIONS),
+            ("--now", "--new", "--encrypt-ca-key", *_BUILD_OPTIONS),
             module="build",
         ),
         CommandDefinition(
@@ -147,12 +149,17 @@ COMMAND_DEFINITIONS: Final = {
             "SPEC... [OPERATION [HOST...]]",
             "preview the next change without writing anything",
             "Prints a summary: what changed in the specification, which hosts get a bundle, what restarts on them, "
-            "and how many certificates would be issued. Add --files for the full details.",
+            "and how many certificates would be issued. Add --files for the full details. Given the options of "
+            "the command that it previews, it names the same outcome as that command.",
             (
                 *_DIRECTORY_OPTIONS,
                 *("--files", "--exit-code", "--existing", "--by", "--within", "--base", "--source-date"),
                 "--ca-passphrase-file",
                 *_REPORTING_OPTIONS,
+            ),
+            summarized_options=(
+                *("--change", "--now", "--snapshot", "--new", "--previous", "--require-signer", "--allowed-signers"),
+                *_BUILD_OPTIONS,
             ),
         ),
         CommandDefinition(
@@ -280,7 +287,7 @@ COMMAND_DEFINITIONS: Final = {
 
 def list_options(definition: CommandDefinition) -> tuple[str, ...]:
     """Return the names of all options that a command accepts, excluding aliases."""
-    return (*definition.paired_options, *definition.options)
+    return tuple(dict.fromkeys((*definition.paired_options, *definition.options, *definition.summarized_options)))
 
 
 def list_operands(definition: CommandDefinition) -> tuple[str, ...]:

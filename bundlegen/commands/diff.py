@@ -15,7 +15,7 @@ JsonOutput = compare.DiffOutput
 
 def run(arguments: Arguments, console: Console) -> int:
     """Print the differences between two bundles or two changes. Return 1 if there are any, else 0."""
-    comparison = compare.compare_paths(arguments.old, arguments.new)
+    comparison = compare.compare_paths(arguments.old_path, arguments.new_path)
     if arguments.json:
         console.print_json(compare.diff_to_json(comparison))
     else:

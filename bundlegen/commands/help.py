@@ -6,7 +6,7 @@ import textwrap
 from collections.abc import Iterable
 from typing import Final
 
-from bundlegen.commands.definitions import COMMAND_DEFINITIONS, CommandDefinition, list_operands, list_options
+from bundlegen.commands.definitions import COMMAND_DEFINITIONS, CommandDefinition, list_operands
 from bundlegen.commands.options import OPERANDS, OPTIONS
 
 _WIDTH: Final = 80
@@ -33,10 +33,10 @@ def render_command_help(command: str) -> str:
     lines += ["Usage:", f"  bundlegen {format_usage(definition)}", ""]
     if operands := list_operands(definition):
         lines += [*_format_rows((name, OPERANDS[name]) for name in operands), ""]
-    lines += [
-        "Options:",
-        *_format_rows((OPTIONS[name].syntax, OPTIONS[name].help_text) for name in list_options(definition)),
-    ]
+    described = (*definition.paired_options, *definition.options)
+    lines += ["Options:", *_format_rows((OPTIONS[name].syntax, OPTIONS[name].help_text) for name in described)]
+    if others := [name for name in definition.summarized_options if name not in described]:
+        lines += ["", *_wrap(f"Also accepted: {', '.join(others)}.")]
     if definition.description:
         lines += ["", *_wrap(definition.description)]
     return "\n".join(lines)

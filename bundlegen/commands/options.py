@@ -87,6 +87,7 @@ OPTIONS: Final = {
         Option("--previous", "DIR", "change directory to compare the first change with"),
         Option("--source-date", "", "date new certificates by SOURCE_DATE_EPOCH, even if it is over a day from now"),
         Option("--replace", "", "rebuild the latest change and overwrite its output, unless a host has run it"),
+        Option("--new", "", "build a new change, even if the command repeats one that is less than a day old"),
         Option("--at", "DATE", "check certificate validity at DATE", "now"),
         Option("--allowed-signers", "FILE", "file of trusted signing keys; see ssh-keygen(1)"),
         Option("--signer", "ID", "require a valid signature by ID, an identity in the allowed signers file"),

@@ -12,10 +12,12 @@ from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.change.preview import ChangePreview, preview_change
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.build import NothingDueOutput, build_request, build_settings, report_nothing_due
+from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_options
 from bundlegen.commands.plan_report import format_plan
 from bundlegen.durations import format_duration
 from bundlegen.errors import EXIT_CHANGES, EXIT_OK, UsageError
 from bundlegen.plan.host_selection import NothingDueError
+from bundlegen.plan.outcome import OutcomeName
 from bundlegen.record.comparison import SpecEdit
 from bundlegen.record.schema import RecordHostAddress
 from bundlegen.store.passphrases import use_passphrases
@@ -58,6 +60,8 @@ class PlanOutput(TypedDict):
     change: str
     operation: str
     new: bool
+    outcome: OutcomeName
+    outcomeReason: str
     differences: list[SpecEdit]
     members: list[RecordHostAddress]
     etcdImage: str
@@ -79,6 +83,7 @@ def run(arguments: Arguments, console: Console) -> int:
     if not arguments.operation and arguments.within is not None:
         command = Command("plan", SPEC, "renew", "--within", format_duration(arguments.within))
         raise UsageError("--within applies only to renew", hint=f"run: {command}")
+    _require_applicable_options(arguments)
     request = build_request(arguments, arguments.operation)
     try:
         with use_passphrases(arguments.ca_passphrase_file, is_optional=True):
@@ -90,9 +95,23 @@ def run(arguments: Arguments, console: Console) -> int:
         console.warn(warning)
     if arguments.json:
         console.print_json(_build_json_output(preview, warnings))
-    else:
+    elif preview.plan.outcome.name == "new":
         console.print_result(format_plan(preview, detailed=arguments.files))
-    return EXIT_CHANGES if arguments.exit_code and preview.plan.existing_entry is None else EXIT_OK
+    else:
+        console.info(f"outcome: {preview.plan.outcome}")
+        if arguments.change or arguments.replace:
+            console.print_result(f"No new change: the command selects {preview.plan.name}.")
+        else:
+            console.print_result(f"No changes: nothing differs from the latest change, {preview.plan.name}.")
+    return EXIT_CHANGES if arguments.exit_code and preview.plan.outcome.name == "new" else EXIT_OK
+
+
+def _require_applicable_options(arguments: Arguments) -> None:
+    """Raise UsageError for an option that selects a change, but that the previewed command does not have."""
+    previewed = COMMAND_DEFINITIONS.get(arguments.operation or "build")
+    for option in ("--change", "--now", "--snapshot", "--new", "--previous"):
+        if previewed and getattr(arguments, option.removeprefix("--")) and option not in list_options(previewed):
+            raise UsageError(f"{previewed.command} does not accept {option}", hint=f"remove {option}")
 
 
 def _build_bundle_json(bundle: BundlePlan) -> PlanBundleOutput:
@@ -112,7 +131,9 @@ def _build_json_output(preview: ChangePreview, warnings: list[str]) -> PlanOutpu
         "cluster": plan.cluster.name,
         "change": plan.name,
         "operation": plan.operation.name,
-        "new": plan.existing_entry is None,
+        "new": plan.outcome.name == "new",
+        "outcome": plan.outcome.name,
+        "outcomeReason": plan.outcome.reason,
         "differences": [
             SpecEdit(field=edit.field, old=edit.old, new=edit.new).to_json_data() for edit in plan.differences
         ],

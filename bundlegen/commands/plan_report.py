@@ -21,16 +21,13 @@ _MAX_SUMMARY_DIFFERENCES: Final = 8
 
 
 def format_plan(preview: ChangePreview, *, detailed: bool) -> str:
-    """Format a planned change, or a single sentence if there is no new change.
+    """Format a new change.
 
     Args:
         preview: The planned change.
         detailed: Also list every file and certificate. Otherwise, long lines and a long list of differences are
             truncated, so that the summary for three hosts fits in 24 lines and 100 columns.
     """
-    plan = preview.plan
-    if plan.existing_entry is not None:
-        return f"No changes: nothing differs from the latest change, {plan.name}."
     lines = _format_summary(preview, detailed=detailed)
     if detailed:
         return "\n".join([*lines, *_format_details(preview)])
@@ -54,6 +51,7 @@ def _format_summary(preview: ChangePreview, *, detailed: bool) -> list[str]:
         "",
         *_format_host_table(preview, 0 if detailed else _SUMMARY_WIDTH).splitlines(),
         "",
+        f"Outcome:           {plan.outcome}",
         f"Members:           {', '.join(host.name for host in cluster.hosts)}",
         f"etcd image:        {member.etcd_image(cluster)}",
         f"Ports:             {ports.client} (client), {ports.peer} (peer), {ports.metrics} (metrics)",

@@ -157,14 +157,16 @@ def find_recent_change(history: History, operation: str, now: datetime) -> Histo
     return latest if abs(now - latest.time) < REPEAT_PERIOD else None
 
 
-def find_repeated_change(history: History, request: Request, now: datetime, *, replace: bool) -> HistoryEntry | None:
+def find_repeated_change(history: History, request: Request, now: datetime) -> HistoryEntry | None:
     """Return the latest change if ``request`` may be a repetition of the command that built it.
 
     With ``--replace``, that does not depend on its age or its receipts. ``--within`` is exempt, because it asks for
-    whatever is due now.
+    whatever is due now. With ``--new``, nothing is a repetition.
     """
+    if request.new:
+        return None
     latest = history.latest
-    if replace and request.within is None and latest is not None and latest.operation == request.operation:
+    if request.replace and request.within is None and latest is not None and latest.operation == request.operation:
         return latest
     return find_recent_change(history, request.operation, now)
 

@@ -10,6 +10,7 @@ from bundlegen.bundle.file_declaration import PlannedFile
 from bundlegen.bundle.metadata import ChangePosition
 from bundlegen.pki.catalog import RequiredCertificates
 from bundlegen.plan.operations.operation import Operation
+from bundlegen.plan.outcome import Outcome
 from bundlegen.plan.transition import Transition
 from bundlegen.spec.model import AnyHostSpec
 from bundlegen.store.entries import NamedAddress, StoredMember
@@ -40,6 +41,7 @@ class Plan(Transition):
 
     Attributes:
         operation: The kind of change.
+        outcome: What the build does: whether the change is new, and otherwise what becomes of the earlier build.
         host_plans: The plan for each host with a bundle, by name, in the order in which the bundles are run.
         required_certificates: The certificates that the bundles need. The store issues those that it does not have.
         members: The members after the change, with their bootstrap settings.
@@ -52,6 +54,7 @@ class Plan(Transition):
     """
 
     operation: Operation
+    outcome: Outcome
     host_plans: Mapping[str, HostPlan]
     required_certificates: RequiredCertificates
     members: tuple[StoredMember, ...]

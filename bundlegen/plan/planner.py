@@ -14,6 +14,7 @@ from bundlegen.bundle.member import BootstrapConfig
 from bundlegen.bundle.metadata import ChangePosition
 from bundlegen.errors import ConflictError
 from bundlegen.pki.catalog import CaSelection, KeySet, RequiredCertificates
+from bundlegen.plan import host_keys
 from bundlegen.plan.decision import (
     Decision,
     FieldLocator,
@@ -30,6 +31,7 @@ from bundlegen.plan.hints import format_unconfirmed_change_hint, format_withdraw
 from bundlegen.plan.host_selection import list_changed_hosts, select_requested_hosts
 from bundlegen.plan.model import HostPlan, Plan
 from bundlegen.plan.operations import registry, remove
+from bundlegen.plan.outcome import Outcome, choose_outcome
 from bundlegen.plan.recorded_spec import without_ca_key
 from bundlegen.plan.request import merge_with_recorded_request, reuse_recorded_request
 from bundlegen.plan.transition import Transition
@@ -81,21 +83,42 @@ def plan_change(
         VerificationError: ``--within`` finds only certificates whose renewal has not been run.
         FileDeclarationError: A file is not on the installer's allow-list.
     """
-    replace, request = request.replace, request.model_copy(update={"replace": False})
+    replace = request.replace
+    # These two options only select the outcome, so they are not part of the change.
+    recordable = request.model_copy(update={"replace": False, "new": False})
     if request.operation:
-        decision, scope = _plan_requested_operation(history, spec, locate, request, facts, now, replace=replace)
+        decision, scope = _plan_requested_operation(history, spec, locate, request, facts, now)
     elif rebuild is None:
-        decision, scope = _plan_spec_edits(history, spec, locate, request)
+        decision, scope = _plan_spec_edits(history, spec, locate, recordable)
     else:
         decision, scope = _plan_rebuild(history, require_change(history, rebuild), spec)
 
     existing = decision.transition.existing_entry
+    outcome = choose_outcome(existing, history, _describe_cause(decision, request, rebuild), replace=replace)
     if existing is not None and rebuild is None:
-        request = merge_with_recorded_request(request, existing.request)
+        recordable = merge_with_recorded_request(recordable, existing.request)
     elif existing is not None:
-        request = reuse_recorded_request(request, existing)
-    public_keys = _select_public_keys(decision, scope, history, facts, replace=replace)
-    return _assemble_plan(decision, scope, request, random_token, public_keys)
+        recordable = reuse_recorded_request(recordable, existing)
+    public_keys = _select_public_keys(decision, scope, history, facts, outcome)
+    return _assemble_plan(decision, outcome, scope, recordable, random_token, public_keys)
+
+
+def _describe_cause(decision: Decision, request: Request, rebuild: str | None) -> str:
+    """Return why the command leads to a new change, or to the existing one that ``decision`` rebuilds."""
+    existing, previous_change = decision.transition.existing_entry, decision.transition.prior_history.latest
+    if existing is not None:
+        if rebuild is not None:
+            return f"--change selects {existing.name}"
+        if request.operation:
+            return f"{existing.name} is less than a day old and has no receipts"
+        return "no edit to the specification affects a host"
+    if previous_change is None:
+        return "the cluster has no changes yet"
+    if request.operation:
+        return "--new was given" if request.new else f"{request.operation} does not repeat a recent change"
+    if not decision.transition.differences:
+        return f"{request.by} has to remove a former member"
+    return f"the specification differs from {previous_change.name}"
 
 
 def bootstrap_settings_by_member(members: Iterable[StoredMember]) -> dict[str, BootstrapConfig]:
@@ -104,19 +127,17 @@ def bootstrap_settings_by_member(members: Iterable[StoredMember]) -> dict[str, B
 
 
 def _select_public_keys(
-    decision: Decision, scope: _Scope, history: History, facts: StoreFacts, *, replace: bool
+    decision: Decision, scope: _Scope, history: History, facts: StoreFacts, outcome: Outcome
 ) -> Mapping[str, KeySet]:
     """Return the keys to certify for each host, or nothing if the workstation generates the keys.
 
-    A rebuild keeps its keys. With ``--replace``, it uses those imported since, unless a host is known to have run it.
+    A rebuild keeps its keys. Only the outcome ``replace`` uses those that were imported since.
     """
     existing = decision.transition.existing_entry
     if not decision.transition.cluster.pki.has_host_keys:
         return {}
-    if existing is not None and not (replace and existing == history.latest and not history.hosts_that_ran(existing)):
+    if existing is not None and not outcome.may_issue:
         return existing.public_keys
-    from bundlegen.plan import host_keys
-
     return host_keys.select_public_keys(decision, scope.hosts, scope.cert_generations, history, facts.workstation_keys)
 
 
@@ -155,19 +176,17 @@ def _plan_requested_operation(
     request: Request,
     facts: StoreFacts,
     now: datetime,
-    *,
-    replace: bool,
 ) -> tuple[Decision, _Scope]:
     """Plan an explicitly requested operation, or a rebuild if the request repeats a recent change."""
     decision = decide_from_request(history, spec, locate, request)
     operation, transition = decision
     hosts = select_requested_hosts(operation, transition, facts, now)
 
-    recent = find_repeated_change(history, request, now, replace=replace)
+    recent = find_repeated_change(history, request, now)
     if recent is not None and recent.hosts.keys() >= set(hosts):
         repeated = decide_rebuild(history, recent, spec)
         if operation.is_repeat(repeated.transition, hosts, facts):
-            if replace:
+            if request.replace:
                 require_replaceable(history, recent, now)
             _require_same_request(recent, transition, is_new=recent == find_recent_change(history, operation.name, now))
             return repeated, _get_recorded_scope(recent)
@@ -242,7 +261,12 @@ def _list_added_control_planes(transition: Transition) -> tuple[str, ...]:
 
 
 def _assemble_plan(
-    decision: Decision, scope: _Scope, request: Request, random_token: str, public_keys: Mapping[str, KeySet]
+    decision: Decision,
+    outcome: Outcome,
+    scope: _Scope,
+    request: Request,
+    random_token: str,
+    public_keys: Mapping[str, KeySet],
 ) -> Plan:
     """Create the plan. For a rebuild, ``request`` may have other output options than the recorded one."""
     operation, transition = decision
@@ -256,6 +280,7 @@ def _assemble_plan(
         **inherited,
         request=request,
         operation=operation,
+        outcome=outcome,
         host_plans=_plan_hosts(decision, scope.hosts, members_before),
         required_certificates=RequiredCertificates(
             transition.cluster, scope.cert_generations, cas, frozenset(scope.hosts), public_keys

@@ -86,6 +86,7 @@ class Request(JsonModel):
         signer: The principal whose signature golden images require.
         signers: The allowed_signers lines for that principal.
         replace: Whether ``--replace`` was given. Only the planner reads this, and it is never recorded.
+        new: Whether ``--new`` was given. It is never recorded either.
     """
 
     operation: str = ""
@@ -104,6 +105,7 @@ class Request(JsonModel):
     signers: tuple[str, ...] = ()
     ticket: Ticket = Field(default_factory=Ticket)
     replace: bool = Field(default=False, exclude=True)
+    new: bool = Field(default=False, exclude=True)
 
 
 class EarlierBuild(JsonModel):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import resource
 import subprocess
 from pathlib import Path
@@ -41,6 +42,7 @@ def test_command_help_fits_one_page_and_lists_its_options(
     assert len(lines) <= 50
     assert lines[0].startswith(f"bundlegen {command}: ")
     shown = [line.split()[0] for line in lines if line.startswith("  --")]
+    shown += re.findall(r"--[a-z-]+", " ".join(lines).partition("Also accepted:")[2].partition(".")[0])
     assert shown == list(definitions.list_options(COMMAND_DEFINITIONS[command]))
 
 

@@ -2,17 +2,21 @@
 
 import json
 import shutil
+import subprocess
 from datetime import UTC, datetime
 
 import pytest
 
 from bundlegen import __version__, layout
 from bundlegen.system.text import format_timestamp
+from bundlegen.verify.reader import read_bundle
 from tests.older import RELEASE_COMMITS, OldRelease
-from tests.support import records
+from tests.support import image_archives, records
 from tests.support.builds import make_spec_data, read_tree, run_cli_in_process, write_spec
 
 LATEST_RELEASE = [*RELEASE_COMMITS][-1]
+ETCD_IMAGE = "registry.k8s.io/etcd:3.5.15-0"
+ONE_RELEASE = pytest.mark.long("the same test runs daily for one release")
 CREATE = "out/prod/create"
 
 
@@ -149,6 +153,39 @@ def test_plan_warns_that_build_refuses_a_v0_1_store_without_its_change(tmp_path)
     remedy = "bundlegen build cluster.yaml --change create"
     assert remedy in run(tmp_path, "plan cluster.yaml").stderr
     assert remedy in run(tmp_path, "build cluster.yaml", 4).stderr
+
+
+@pytest.mark.parametrize(
+    "version", ["0.3.0", *(pytest.param(v, marks=ONE_RELEASE) for v in RELEASE_COMMITS if v != "0.3.0")]
+)
+def test_option_or_image_that_a_kept_directory_lacks_fails_until_it_is_replaced(tmp_path, version):
+    def write_image(seed):
+        files = image_archives.make_docker_archive_files(ETCD_IMAGE, content=image_archives.make_layer(seed))
+        image_archives.write_image_archive(tmp_path / "etcd.tar", files)
+
+    write_image("first")
+    write_spec(tmp_path, make_spec_data(1, images=["etcd.tar"]))
+    for key in ("key", "other"):
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], cwd=tmp_path, check=True)
+    (tmp_path / "signers").write_text(f"ops {(tmp_path / 'key.pub').read_text()}")
+    original = "cluster.yaml --base --split 9M --sign-key key"
+    OldRelease(tmp_path / "old", version).run(["build", *original.split()], tmp_path)
+    before = read_tree(tmp_path / "out")
+    for command in ("plan", "build"):
+        for arguments in (original, "cluster.yaml"):
+            assert run_json(tmp_path, f"{command} {arguments}")["outcome"] == "keep"
+
+    signer = "--require-signer ops --allowed-signers signers"
+    edits = [f"{original} {option}" for option in (signer, "--extension txt", "--shared-images", "--seal")]
+    for arguments in (*edits, original.replace("9M", "50K"), original.replace("key key", "key other")):
+        run(tmp_path, f"build {arguments}", 4)
+    run(tmp_path, f"build {original} --encrypt-ca-key", 2)
+    write_image("second")
+    run(tmp_path, f"build {original}", 4)
+    assert read_tree(tmp_path / "out") == before
+
+    assert run_json(tmp_path, f"build {original} {signer} --replace")["outcome"] == "replace"
+    assert b"ops" in read_bundle(tmp_path / CREATE / "base.run").content(layout.SPEC_FILE)
 
 
 def test_packer_updates_released_templates_only_if_they_are_unedited(tmp_path):

@@ -52,7 +52,7 @@ def test_omitted_options_have_their_defaults() -> None:
 
 def test_operands_are_assigned_to_their_fields() -> None:
     parsed = parse("diff", "old", "new")
-    assert (parsed.old, parsed.new) == (Path("old"), Path("new"))
+    assert (parsed.old_path, parsed.new_path) == (Path("old"), Path("new"))
     assert parse("init", "a=10.0.0.1", "b=10.0.0.2").host_addresses == ("a=10.0.0.1", "b=10.0.0.2")
     assert parse("verify", "one", "two").paths == (Path("one"), Path("two"))
     assert parse("reconcile", "change", "r", "s").receipts == (Path("r"), Path("s"))

@@ -82,13 +82,10 @@ class Operation:
         """Return the latest change, or raise ConflictError if the history is empty."""
         if history.latest is not None:
             return history.latest
-        if history.is_legacy_store:
-            reason = "was created by bundlegen 0.1, which kept no history"
-            hint = f"build once with the unedited specification: {Command('build', SPEC)}"
-        else:
-            reason = "has no changes yet"
-            hint = f"build the first change: {Command('build', SPEC)}"
-        raise ConflictError(f"cannot run {self.name}: the store for {spec.name} {reason}", hint=hint)
+        raise ConflictError(
+            f"cannot run {self.name}: the store for {spec.name} has no changes yet",
+            hint=f"build the first change: {Command('build', SPEC)}",
+        )
 
     def check_host_count(self, request: Request) -> None:
         """Raise UsageError if ``request`` names the wrong number of hosts."""

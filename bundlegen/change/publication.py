@@ -1,0 +1,86 @@
+"""The last step of a build: what each outcome adds to the history, and when it may overwrite a directory."""
+
+from __future__ import annotations
+
+import os
+
+from bundlegen.change import regeneration
+from bundlegen.change.directory import StagingDirectory
+from bundlegen.change.history_entry import is_same_except_time, require_identical_rebuild
+from bundlegen.change.preparation import outdated_store_error
+from bundlegen.plan.model import Plan
+from bundlegen.plan.outcome import can_be_replaced
+from bundlegen.store.entries import HistoryEntry
+from bundlegen.store.history import History
+from bundlegen.store.store import Store
+
+
+def publish_change(
+    staging: StagingDirectory, plan: Plan, entry: HistoryEntry, store: Store, history: History, *, replace: bool
+) -> bool:
+    """Append ``entry`` to the history unless it has it already, then publish the staged directory.
+
+    If the process is killed in between, the next build finds the change in the history and publishes the same bytes.
+
+    Returns:
+        False if an identical directory already existed.
+
+    Raises:
+        ConflictError: The outcome does not allow the result to differ from the history or from an existing directory.
+    """
+    existing = plan.existing_entry
+    new_entry: HistoryEntry | None
+    if existing is None:
+        _require_no_unrecorded_change(staging, store, history)
+        new_entry = entry
+    elif plan.outcome.name == "replace":
+        new_entry = _replace(existing, entry)
+    elif plan.outcome.name == "regenerate":
+        new_entry = _regenerate(existing, entry, history, replace=replace)
+    else:
+        new_entry = _reproduce(existing, entry, history, replace=replace)
+    # The error for a differing directory suggests --replace only if that would succeed.
+    replaceable = (
+        existing is None
+        or new_entry is not None
+        or is_same_except_time(existing, entry)
+        or can_be_replaced(existing, history)
+    )
+    needs_publishing = staging.needs_publishing(replace=replace, replaceable=replaceable)
+    if new_entry is not None:
+        store.append_history(new_entry)
+    if needs_publishing:
+        staging.publish()
+    return needs_publishing
+
+
+def _require_no_unrecorded_change(staging: StagingDirectory, store: Store, history: History) -> None:
+    """Raise StoreError if another change has the name of a new one, which shows that the store is an old copy."""
+    directory = staging.destination
+    if history.entries and os.path.lexists(directory) and staging.needs_publishing(replace=True):
+        raise outdated_store_error(directory.parent, store.path, [directory.name])
+
+
+def _replace(existing: HistoryEntry, entry: HistoryEntry) -> HistoryEntry | None:
+    """Return the entry that supersedes ``existing``, or None if the build turned out to be the same."""
+    if entry.earlier_builds and regeneration.is_regeneration(existing, entry.request):
+        return _keep_age(existing, entry)
+    return None if is_same_except_time(existing, entry) else entry
+
+
+def _regenerate(existing: HistoryEntry, entry: HistoryEntry, history: History, *, replace: bool) -> HistoryEntry | None:
+    """Return the entry of the regenerated change. Other options than the original ones make it a conflict."""
+    if regeneration.is_regeneration(existing, entry.request):
+        return _keep_age(existing, entry)
+    return _reproduce(existing, entry, history, replace=replace)
+
+
+def _reproduce(existing: HistoryEntry, entry: HistoryEntry, history: History, *, replace: bool) -> HistoryEntry | None:
+    """Require the original bundles. Return an entry only if ``--replace`` has changed the files around them."""
+    require_identical_rebuild(history, existing, entry, replace=replace)
+    return entry if replace and not is_same_except_time(existing, entry) else None
+
+
+def _keep_age(existing: HistoryEntry, entry: HistoryEntry) -> HistoryEntry:
+    """Return ``entry`` with the original time, which decides whether a repeated command creates another change."""
+    return entry.model_copy(update={"time": existing.time})
