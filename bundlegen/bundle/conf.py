@@ -97,6 +97,8 @@ def build_host_conf(
         "KUBELET_FAIL_SWAP_ON": str(bool(kubelet_config.get("failSwapOn", True))).lower(),
         "CGROUP_DRIVER": cluster.kubelet.cgroup_driver,
         "RUNTIME_ENDPOINT": cluster.kubelet.container_runtime_endpoint,
+        "CONTAINERD_ROOT": cluster.image_store.root,
+        "CONTAINERD_SNAPSHOTTER": cluster.image_store.snapshotter,
         "ETCD_IMAGE": member.etcd_image(cluster),
         "ETCD_IMAGE_EXACT": "yes" if is_image_pinned else "no",
         "LEAST_ETCD": ".".join(map(str, release.min_external_etcd_version)),

@@ -283,6 +283,22 @@ _SETUP_KEYS: Final = (
         diff_label="runtime endpoint",
         for_control_planes=True,
     ),
+    # The root directory of the containerd that the bundle provides.
+    ConfKey(
+        "CONTAINERD_ROOT",
+        example="/var/lib/containerd",
+        pattern=PATH_PATTERN,
+        legacy_default="/var/lib/containerd",
+        for_control_planes=True,
+    ),
+    # The snapshotter of that containerd.
+    ConfKey(
+        "CONTAINERD_SNAPSHOTTER",
+        example="overlayfs",
+        pattern="(overlayfs|native)",
+        legacy_default="overlayfs",
+        for_control_planes=True,
+    ),
     # The expected etcd image.
     ConfKey(
         "ETCD_IMAGE",

@@ -49,6 +49,7 @@ KINDS: Final[tuple[tuple[FieldPath, DifferenceKind], ...]] = (
     (("controlPlane",), "setting"),
     (("manifest",), "setting"),
     (("binaries",), "version"),
+    (("containerd",), "fixed"),
     (("profile",), "setting"),
     (("images",), "no effect"),
 )
@@ -58,7 +59,8 @@ KINDS: Final[tuple[tuple[FieldPath, DifferenceKind], ...]] = (
 every build looks up the images again.
 
 ``fixed``: the data directories, the client and peer ports, and the token are set when a member is bootstrapped.
-Changing them would start the member with an empty data directory or cut it off from the cluster.
+Changing them would start the member with an empty data directory or cut it off from the cluster. A containerd with
+another image store would lose track of the running containers.
 """
 
 
@@ -122,6 +124,7 @@ def _to_comparable_dict(cluster: Cluster) -> dict[str, Any]:
     """
     tree: dict[str, Any] = cluster.model_dump(mode="json", by_alias=True, exclude_none=True)
     tree["pki"].pop("caKeyHost", None)
+    tree["containerd"] = cluster.image_store.model_dump(mode="json")
     if tree.get("health") == {}:
         del tree["health"]
     if tree.get("backup", {}).get("directory") == layout.snapshots_dir(cluster.name):

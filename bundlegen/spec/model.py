@@ -18,6 +18,7 @@ from bundlegen.spec.sections import (
     Binaries,
     Ca,
     CaFiles,
+    Containerd,
     ControlPlane,
     ControlPlaneHost,
     HealthSpec,
@@ -220,6 +221,7 @@ class Cluster(SpecSection):
         "`rendered`: the bundle contains the manifest, and the hosts do not need kubeadm.",
     )
     binaries: Binaries | None = Field(default=None, description=Binaries.__doc__)
+    containerd: Containerd | None = Field(default=None, description=Containerd.__doc__)
     profile: Literal["cis"] | None = Field(
         default=None,
         description="Set to `cis` to harden the etcd hosts for the CIS Kubernetes Benchmark and the DISA STIG.",
@@ -271,6 +273,11 @@ class Cluster(SpecSection):
     def kubelet_binary(self) -> str:
         """The path of the kubelet on the hosts."""
         return self.kubelet.binary if self.binaries is None else binary_path("kubelet")
+
+    @property
+    def image_store(self) -> Containerd:
+        """The ``containerd`` section, or its defaults."""
+        return self.containerd or Containerd()
 
     @property
     def binary_names(self) -> tuple[str, ...]:

@@ -161,6 +161,34 @@ def check_backup_dir(cluster: Cluster) -> Iterator[SpecFinding]:
         yield from _check_dedicated_dir(("backup", "directory"), host_path, "snapshots", conflict, hint, cluster)
 
 
+def check_containerd_root(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Require ``containerd.root``, which an uninstall empties, to be a dedicated directory."""
+    if cluster.containerd is None:
+        return
+    if cluster.binaries is None:
+        hint = "remove this section, and configure the hosts' own containerd in /etc/containerd/config.toml"
+        yield SpecFinding(
+            ("containerd",), "applies only to the containerd that binaries installs", hint, (("binaries",),)
+        )
+        return
+    root = cluster.containerd.root
+    forbidden = (*_VOLATILE_DIRS, *_SYSTEM_DIRS, *_OTHER_SOFTWARE_DIRS, *_RESERVED_DIRS, "/opt/bundlegen")
+    conflict = _describe_forbidden_dir(
+        root, [directory for directory in forbidden if directory != "/var/lib/containerd"], "which is not for images"
+    )
+    others = (
+        cluster.etcd.data_dir,
+        cluster.etcd.extra_args.get("wal-dir"),
+        cluster.backup and cluster.backup.directory,
+        cluster.health and cluster.health.metrics_directory,
+    )
+    for other in filter(None, others):
+        if _find_containing_dir(other, (root,)) or _find_containing_dir(root, (other,)):
+            conflict = conflict or f"{root} overlaps {other}"
+    hint = "use a dedicated directory, such as /srv/containerd"
+    yield from _check_dedicated_dir(("containerd", "root"), root, "images", conflict, hint, cluster)
+
+
 def _check_dedicated_dir(
     path: FieldPath, host_path: str, purpose: str, conflict: str, hint: str, cluster: Cluster
 ) -> Iterator[SpecFinding]:
@@ -188,4 +216,5 @@ RULES: Final[tuple[Rule, ...]] = (
     check_data_dir,
     check_metrics_dir,
     check_backup_dir,
+    check_containerd_root,
 )

@@ -152,6 +152,16 @@ class Binaries(SpecSection):
         return {field: path for field, path in self if field in fields and path is not None}
 
 
+class Containerd(SpecSection):
+    """The image store of the containerd that the `binaries` section installs."""
+
+    root: HostPath = Field(default="/var/lib/containerd", description="containerd's root directory on the hosts.")
+    snapshotter: Literal["overlayfs", "native"] = Field(
+        default="overlayfs",
+        description="How images are unpacked. `native` copies each layer, and works on file systems without overlayfs.",
+    )
+
+
 class ControlPlaneHost(SpecSection):
     """A host that runs a Kubernetes API server."""
 

@@ -27,7 +27,7 @@ ADDITIONS: Final[Mapping[int, Sequence[str]]] = {
         "keys",
     ),
     # Added in 0.5.
-    4: (),
+    4: ("change.spec.containerd",),
 }
 """What each format added. Never extend a format that has been released: start the next one.
 

@@ -23,6 +23,9 @@ do_health() {
     clear_verdicts
     report_installed_files
     report_certificate_expiry
+    if has_managed_binaries; then
+      report_containers
+    fi
     report_etcd_connectivity
     report_api_server_readiness
     exit_code=$((FAILED_CHECK_COUNT > 0 ? EXIT_UNHEALTHY : 0))

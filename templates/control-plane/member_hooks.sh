@@ -35,3 +35,8 @@ require_unchanged_ca() {
 print_expired_bundle_remedy() {
   printf 'bundlegen renew cluster.yaml'
 }
+
+# Prints the sandbox image of the bundled containerd, which every Pod on this host needs.
+list_pod_images() {
+  sed -nE 's/^ *sandbox_[a-z]+ = "(.*)"$/\1/p' -- "${CONTAINERD_CONFIG}" 2> /dev/null || true
+}

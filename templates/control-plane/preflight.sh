@@ -5,7 +5,7 @@
 
 # Each check is implemented by the function check_NAME, with underscores in place of hyphens.
 readonly CHECKS=(root tools architecture systemd clock hostname member history api-server trust binaries kubeadm kubelet
-  runtime system swap forwarding endpoint images host-keys etcd edits)
+  runtime image-store system swap forwarding endpoint images host-keys etcd edits)
 # These checks protect the host from damage, so --ignore does not accept them.
 readonly MANDATORY_CHECKS=' root member api-server binaries host-keys '
 # The checks of the `enroll` verb. The second group needs kubelet and the container runtime.

@@ -12,6 +12,10 @@ readonly KUBELET_UNIT=/etc/systemd/system/kubelet.service
 # The position, compressed size and unpacked size of each carried binary, by destination.
 declare -A BINARY_OFFSET=() BINARY_PIECE_SIZE=() BINARY_SIZE=()
 
+# The directories that containerd and kubelet fill. They are the only ones that a rollback deletes with their contents.
+# load_binary_index adds containerd's root directory.
+RUNTIME_STATE_DIRS=(/run/containerd /var/lib/kubelet /var/log/containers /var/log/pods)
+
 OUTDATED_BINARIES=() # the result of find_outdated_binaries
 
 # Tests whether bundlegen provides kubelet and containerd on this host, whether or not this bundle carries them.
@@ -31,6 +35,7 @@ is_binary_path() {
 load_binary_index() {
   local line path pattern='^([a-z0-9-]+) (0|[1-9][0-9]{0,14}) ([1-9][0-9]{0,14}) [0-9a-f]{64} ([1-9][0-9]{0,14})$'
   has_managed_binaries || return 0
+  RUNTIME_STATE_DIRS+=("${CONF[CONTAINERD_ROOT]}")
   if is_live_system; then
     require_root_owned_binary_dir
     PATH=${BINARY_DIR}:${PATH}

@@ -81,7 +81,10 @@ report_foreign_runtime() {
   if is_live_system && [[ -z ${own_files} && -S ${socket} ]]; then
     own_files=" ${socket}"
   fi
-  if [[ -n ${own_files} ]]; then
+  if [[ -n ${own_files} && "${own_files} " != *bin/@(kubelet|containerd)' '* ]]; then
+    report_package_leftovers "${own_files}"
+    return 0
+  elif [[ -n ${own_files} ]]; then
     hint="To keep them, remove \`binaries\` from the specification and build the cluster again."
     hint+=$'\n'"To use the bundle's binaries instead, uninstall those packages, reboot, and run this bundle again."
     fail_check "this host has its own kubelet or containerd:${own_files}" "${hint}"
@@ -94,6 +97,21 @@ report_foreign_runtime() {
         "Move it out of the way: mv ${ROOT%/.}${path} ${ROOT%/.}${path}.orig"
     fi
   done
+}
+
+# Fails the current check because a removed package has left a unit file, a mask or a socket, but no binary.
+# Arguments: the paths, each preceded by a space.
+report_package_leftovers() {
+  local paths=$1 hint
+  if [[ ${paths} == *.sock ]]; then
+    hint="Reboot, which also stops the containers of the previous runtime, and run this bundle again."
+  else
+    hint="Purge the package, or remove them: rm${paths// / ${ROOT%/.}}"
+    if is_live_system; then
+      hint+=" && systemctl daemon-reload"
+    fi
+  fi
+  fail_check "a kubelet or containerd that is no longer installed has left these files:${paths}" "${hint}"
 }
 
 # Fails the current check if a binary has to be installed but is not in this bundle. Call find_outdated_binaries first.

@@ -121,6 +121,10 @@ check_runtime() {
       return 0
     fi
     hint="Start it: systemctl restart containerd"
+    find_database_damage
+    if [[ ${IS_STORE_DAMAGED} == yes ]]; then
+      hint="A restart will not help. See the containers check."
+    fi
   fi
   probe_runtime || status=$?
   # An overloaded host can miss the time limit once although its runtime works.

@@ -25,6 +25,7 @@ kubelet-files      check_kubelet_files         preflight advisory
 kubelet-host       check_kubelet_host          preflight advisory
 drop-ins           check_drop_ins              preflight advisory tree
 runtime            check_runtime               preflight advisory
+containers         report_containers
 cri                check_cri                   preflight advisory binaries
 cgroup-driver      check_cgroup_driver         preflight advisory
 cgroup-version     check_cgroup_version        preflight advisory
@@ -49,6 +50,7 @@ openssl            -                           preflight keys
 host-keys          -                           preflight mandatory tree
 selinux            -                           preflight
 binaries           -                           preflight mandatory tree
+image-store        -                           preflight
 kubeadm            -                           preflight binaries
 images             -                           preflight binaries
 sandbox-image      -                           preflight binaries

@@ -3,9 +3,6 @@
 
 UNPACKED_BINARIES_DIR='' # This run's temporary directory for binaries.
 
-# The directories that containerd and kubelet fill. They are the only ones that a rollback deletes with their contents.
-readonly RUNTIME_STATE_DIRS=(/run/containerd /var/lib/containerd /var/lib/kubelet /var/log/containers /var/log/pods)
-
 # Unpacks binaries into a temporary directory, in parallel, and puts it first on the PATH. The caller must verify them.
 # The directory is on the file system of their destination, so that installing them is only a rename.
 # Arguments: the binaries' destinations.
@@ -55,7 +52,7 @@ run_binary_version() {
 # Stops and deletes all of kubelet's containers. They would otherwise outlive containerd. Errors are ignored.
 remove_pod_containers() {
   local container mount_point
-  for container in $(kube_ctr containers list --quiet 2> /dev/null || true); do
+  for container in $(list_containers || true); do
     kube_ctr tasks delete --force "${container}" > /dev/null 2>&1 || true
     kube_ctr containers delete "${container}" > /dev/null 2>&1 || true
   done
@@ -84,7 +81,7 @@ clear_runtime_state_dir() {
     return 0
   fi
   rm -rf --one-file-system -- "${dir:?}"/{,.[!.]}* || warn "cannot delete everything in ${dir}"
-  if [[ ${dir} == /var/lib/containerd ]]; then
+  if [[ ${dir} == "${CONF[CONTAINERD_ROOT]}" ]]; then
     clear_import_mark || true
   fi
 }

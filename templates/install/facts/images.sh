@@ -8,7 +8,9 @@ RUNTIME_RETRIES_LEFT=40 # Shared by all calls of wait_for_runtime, so that one r
 # Returns: ctr's status, or 1 at once if the socket is missing (ctr would wait ten seconds for it).
 kube_ctr() {
   local socket=${CONF[RUNTIME_ENDPOINT]#unix://}
-  [[ -S ${socket} ]] && ctr --timeout "${COMMAND_TIME_LIMIT}s" --address "${socket}" --namespace k8s.io "$@"
+  [[ -S ${socket} ]] || return 1
+  CONTAINERD_SNAPSHOTTER=${CONF[CONTAINERD_SNAPSHOTTER]} \
+    ctr --timeout "${COMMAND_TIME_LIMIT}s" --address "${socket}" --namespace k8s.io "$@"
 }
 
 # Prints the directory in which the container runtime stores images by default.
@@ -16,7 +18,7 @@ image_store_dir() {
   if is_runtime crio; then
     printf /var/lib/containers
   else
-    printf /var/lib/containerd
+    printf '%s' "${CONF[CONTAINERD_ROOT]}"
   fi
 }
 

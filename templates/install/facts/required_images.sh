@@ -33,3 +33,11 @@ sandbox_image() {
   done
   printf '%s' "${image:-${CONF[PAUSE_IMAGE]}}"
 }
+
+# Prints the images that the installed etcd Pod needs for its next start, one per line.
+list_pod_images() {
+  printf '%s\n' "$(sandbox_image)"
+  if [[ -f ${POD_MANIFEST} ]]; then
+    manifest_image "${POD_MANIFEST}"
+  fi
+}

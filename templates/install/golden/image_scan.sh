@@ -107,7 +107,7 @@ find_in_image() {
       scan_roots+=("${mount_point}")
     done < <(list_disk_mounts_below "${path}")
   done
-  for path in "${SKIPPED_DIRS[@]}"; do
+  for path in "${SKIPPED_DIRS[@]}" "${CONF[CONTAINERD_ROOT]}"; do
     pruned+=(-o -path "${ROOT}${path}" -o -path "${path}")
   done
   if ((${#scan_roots[@]} > 0)); then

@@ -73,7 +73,7 @@ print_report_host_state() {
   manifest_flags "${POD_MANIFEST}"
 }
 
-# Prints the most recent lines of etcd's container logs and of the kubelet log.
+# Prints the most recent lines of etcd's container logs, and of the logs of kubelet and the container runtime.
 print_report_logs() {
   local log_file
   for log_file in "${POD_LOGS}"/kube-system_etcd-*/etcd/*.log; do
@@ -89,6 +89,11 @@ print_report_logs() {
   print_report_heading 'kubelet log'
   if has_command journalctl; then
     journalctl --unit kubelet.service --lines "${REPORT_LOG_LINES}" --no-pager --output short-iso
+    print_report_heading 'Container runtime log'
+    # The frames of a stack trace would displace the panic before them.
+    journalctl --unit containerd.service --unit crio.service --lines "$((REPORT_LOG_LINES * 10))" --no-pager \
+      --output short-iso | grep -vE '\]: +(/|goroutine [0-9]|created by |[A-Za-z][^ ]*[(].*[)]$|[^ ]+[.](go|s):[0-9])' \
+      | tail -n "${REPORT_LOG_LINES}"
   fi
 }
 

@@ -19,7 +19,7 @@
 # Groups of checks that several tasks share. Every task except `leave` runs BASIC_CHECKS.
 readonly BASIC_CHECKS='root tools systemd clock openssl host-keys'
 readonly MACHINE_CHECKS="${BASIC_CHECKS} architecture hostname binaries kubelet kubeadm kubelet-flags kubelet-files
-  kubelet-host runtime cri cgroup-driver cgroup-version swap"
+  kubelet-host runtime image-store cri cgroup-driver cgroup-version swap"
 readonly DESTINATION_CHECKS='destinations node leftovers drop-ins unfinished selinux edits certificate-names'
 readonly HOST_CHECKS="${MACHINE_CHECKS} ports source images sandbox-image image-file boot disk quota backup trust
   history data-dir data-mount profile ${DESTINATION_CHECKS}"

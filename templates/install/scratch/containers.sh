@@ -15,3 +15,9 @@ remove_container() {
     kube_ctr snapshots remove "${name}" > /dev/null 2>&1 || true
   fi
 }
+
+# Prints the IDs of all containers in containerd, one per line.
+# Returns: 1 if containerd does not respond.
+list_containers() {
+  kube_ctr containers list --quiet 2> /dev/null
+}

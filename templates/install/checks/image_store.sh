@@ -1,0 +1,133 @@
+# shellcheck shell=bash
+# Checks that containerd's image store works: on its file system before the install, and for the next start afterward.
+
+# The messages of containerd, bbolt and runc about a damaged database, and about missing or damaged layers.
+readonly DATABASE_DAMAGE_PATTERN='bbolt|meta(data)?\.db|invalid database|checksum error'
+readonly LAYER_DAMAGE_PATTERN='no such file|not found|does not exist|not a directory|with status (1|12[67]|13[259])$'
+
+RUNTIME_FAULT=''    # why containerd cannot start a container; empty if it can, or if that is unknown
+IS_STORE_DAMAGED=no # whether that is because its database or its unpacked layers are damaged
+
+# Checks that the containerd of this bundle will be able to unpack images in its root directory.
+check_image_store() {
+  local root=${CONF[CONTAINERD_ROOT]} reason hint
+  if ! has_managed_binaries; then
+    pass_check_by_default image-store "skipped: this bundle uses the host's own container runtime"
+  elif ((EUID != 0)); then
+    pass_check_by_default image-store "skipped: only root can test ${root}"
+  elif [[ -d ${root}/io.containerd.content.v1.content/blobs ]]; then
+    pass_check_by_default image-store "containerd already keeps images in ${root}"
+  elif ! reason=$(can_hold_image_store); then
+    hint="Mount an ext4 or XFS file system on ${root}. For a new cluster, you can instead withdraw the change,"
+    hint+=" set containerd.root or \`containerd.snapshotter: native\` in the specification, and build again."
+    fail_check "containerd cannot keep images on the file system of ${root}: ${reason}" "${hint}"
+  fi
+  pass_check_by_default image-store "the ${CONF[CONTAINERD_SNAPSHOTTER]} snapshotter works in ${root}"
+}
+
+# Finds out whether containerd can start the containers of a Pod, by trying. Images that it lacks are left out.
+# Globals: sets RUNTIME_FAULT and IS_STORE_DAMAGED.
+find_runtime_fault() {
+  local image output
+  RUNTIME_FAULT='' IS_STORE_DAMAGED=no
+  if ! output=$(list_containers); then
+    find_database_damage
+    return 0
+  fi
+  # After its database was deleted, containerd starts without knowing the containers that are still running.
+  if [[ -z ${output} ]] && has_managed_binaries && has_running_pod_sandbox; then
+    RUNTIME_FAULT="containerd has lost track of its running containers; its database in $(image_store_dir) was replaced"
+    IS_STORE_DAMAGED=yes
+    return 0
+  fi
+  for image in $(list_pod_images); do
+    if ! has_runtime_image "${image}" || output=$(try_pod_image "${image}"); then
+      continue
+    fi
+    # A single failure can be due to load.
+    if output=$(try_pod_image "${image}"); then
+      continue
+    fi
+    RUNTIME_FAULT="containerd cannot start a container from ${image}: ${output}"
+    if [[ ${output} =~ ${LAYER_DAMAGE_PATTERN}|${DATABASE_DAMAGE_PATTERN} ]]; then
+      IS_STORE_DAMAGED=yes
+    fi
+    return 0
+  done
+}
+
+# Starts a temporary container from the etcd image or the sandbox image. See try_container.
+try_pod_image() {
+  local image=$1
+  if [[ ${image} == */etcd:* ]]; then
+    try_container "${image}" etcd --version
+  else
+    try_container "${image}"
+  fi
+}
+
+# Looks for a damaged database in the log of the last start of a containerd that does not respond.
+# Globals: sets RUNTIME_FAULT and IS_STORE_DAMAGED if there is one.
+find_database_damage() {
+  local line first_panic='' evidence=''
+  while IFS= read -r line; do
+    if [[ ${line} == *'starting containerd'* ]]; then
+      first_panic='' evidence=''
+    elif [[ ${line} == @(panic:|fatal error:)* ]]; then
+      first_panic=${first_panic:-${line}}
+    elif [[ ${line} =~ ${DATABASE_DAMAGE_PATTERN} && (-n ${first_panic} || ${line} == *@(failed|error=)*) ]] \
+      && [[ ${line} != *@(no space left|read-only file system|timeout)* ]]; then
+      evidence=${first_panic:-${line}}
+    fi
+  done < <(journalctl --unit containerd.service --boot --lines 2000 --no-pager --output cat 2> /dev/null || true)
+  if [[ -n ${evidence} ]]; then
+    RUNTIME_FAULT="containerd does not start, because its database in $(image_store_dir) is damaged: ${evidence:0:200}"
+    IS_STORE_DAMAGED=yes
+  fi
+}
+
+# Tests whether containerd's runtime directory has a container whose process is still running.
+has_running_pod_sandbox() {
+  local file pid
+  for file in /run/containerd/io.containerd.runtime.v2.task/k8s.io/*/init.pid; do
+    pid=''
+    if [[ -f ${file} ]]; then
+      read_text "${file}" pid
+    fi
+    if is_number "${pid}" && [[ -d /proc/${pid} ]]; then
+      return 0
+    fi
+  done
+  return 1
+}
+
+# Records the "containers" verdict: whether containerd could start this host's Pods again.
+report_containers() {
+  local hint="Check its log: journalctl -u containerd -n 50"
+  if ((EUID != 0)) || ! is_runtime containerd || ! has_command ctr; then
+    pass_check_by_default containers "skipped: this check needs root, containerd and ctr"
+    return 0
+  fi
+  find_runtime_fault
+  if [[ ${IS_STORE_DAMAGED} == yes ]]; then
+    record_verdict containers failed "${RUNTIME_FAULT}" "$(print_store_repair_hint)"
+  elif [[ -n ${RUNTIME_FAULT} ]]; then
+    record_verdict containers warning "${RUNTIME_FAULT}" "${hint}"
+  elif ! kube_ctr images list --quiet > /dev/null 2>&1; then
+    record_verdict containers ok "skipped: containerd does not respond"
+  fi
+  pass_check_by_default containers "containerd can start containers"
+}
+
+# Prints how to replace a damaged image store.
+print_store_repair_hint() {
+  if has_managed_binaries; then
+    printf 'To re-create the image store, run the bundle from change %s again: %s %s.run\n' \
+      "${CONF[CHANGE]}" "${RUN}" "${CONF[HOST]}"
+    printf "That restarts this host's containers and does not touch etcd's data."
+  else
+    printf 'Check that the other members are healthy. Then stop kubelet and containerd, move the contents of %s' \
+      "$(image_store_dir)"
+    printf ' elsewhere, reboot, and run the bundle again to import its images: %s %s.run' "${RUN}" "${CONF[HOST]}"
+  fi
+}
