@@ -1,6 +1,8 @@
 # Run `make help` to list the targets.
 .DEFAULT_GOAL := help
 PYTEST := .venv/bin/python -m pytest
+# The tests can run only the programs that .ci/setup installs.
+DECLARED_ONLY := .venv/bin/python -m tests.support.declared_programs
 
 .PHONY: help setup demo test test-long test-vm test-fresh e2e bench lint fmt docs wheel dist dist-oldest release clean
 
@@ -33,7 +35,7 @@ test-fresh: ## run make demo and make test in minimal Debian 12 and 13 systems (
 
 e2e: ## run the end-to-end tests on real test hosts (needs root)
 	@.ci/setup test
-	$(PYTEST) -n auto --dist loadfile --no-loadscope-reorder -m 'not long' tests/e2e
+	$(DECLARED_ONLY) $(PYTEST) -n auto --dist loadfile --no-loadscope-reorder -m 'not long' tests/e2e
 
 bench: ## run the benchmarks
 	@.ci/setup dev
@@ -41,7 +43,7 @@ bench: ## run the benchmarks
 
 lint: ## run ruff, mypy, shellcheck, shfmt and the project's own lint tests
 	@.ci/setup dev
-	$(PYTEST) tests/lint
+	$(DECLARED_ONLY) $(PYTEST) tests/lint
 
 fmt: ## format the Python and shell code
 	@.ci/setup dev

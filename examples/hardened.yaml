@@ -35,7 +35,7 @@ kubelet:
     systemReserved: {cpu: 200m, memory: 256Mi}
 etcd:
   imageRepository: registry.example.net:5000/kubernetes
-  imageTag: 3.6.14-0
+  imageTag: 3.6.16-0
   dataDir: /data/etcd
   extraArgs:
     quota-backend-bytes: "8589934592"

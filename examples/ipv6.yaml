@@ -19,5 +19,5 @@ pki:
   caKeyHost: none
   encryptionAlgorithm: ECDSA-P256
 etcd:
-  imageTag: 3.6.14-0
+  imageTag: 3.6.16-0
 manifest: rendered

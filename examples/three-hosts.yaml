@@ -10,4 +10,4 @@ hosts:
   - name: infra2
     address: 10.0.0.8
 etcd:
-  imageTag: 3.6.14-0  # kubeadm's default etcd has a known vulnerability.
+  imageTag: 3.6.16-0  # kubeadm's default etcd has a known vulnerability.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from typing import TYPE_CHECKING, Final
 
-from bundlegen import layout
+from bundlegen import layout, upstream
 from bundlegen.images import required
 from bundlegen.system.jinja import get_jinja_environment
 
@@ -14,15 +14,6 @@ if TYPE_CHECKING:
 
 ARCHITECTURES: Final = ("amd64", "arm64", "ppc64le", "s390x")
 """The architectures for which Kubernetes, containerd and runc all publish releases, by their names in Go."""
-
-RUNC_VERSION: Final = "1.3.4"
-_CONTAINERD_VERSIONS: Final = ((36, "2.3.5"), (35, "2.2.1"), (32, "2.1.5"), (0, "1.7.28"))
-"""The containerd release for each Kubernetes minor version and later ones (its RELEASES.md, "Kubernetes Support")."""
-
-
-def select_containerd_version(cluster: Cluster) -> str:
-    """Return the version of containerd that the script downloads by default."""
-    return next(version for minor, version in _CONTAINERD_VERSIONS if cluster.minor >= minor)
 
 
 def render_download_script(cluster: Cluster, architecture: str) -> str:
@@ -40,7 +31,7 @@ def render_download_script(cluster: Cluster, architecture: str) -> str:
         cluster=cluster,
         architecture=architecture,
         kubernetes_binaries=[name for name in layout.KUBERNETES_BINARIES if name in cluster.binary_names],
-        containerd_version=select_containerd_version(cluster),
-        runc_version=RUNC_VERSION,
+        containerd_version=upstream.get_default_version("containerd", cluster.minor),
+        runc_version=upstream.get_default_version("runc", cluster.minor),
         images=images,
     )

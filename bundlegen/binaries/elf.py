@@ -35,8 +35,10 @@ _FOREIGN_FORMATS: Final = (
     (b"#!", "a script"),
 )
 
-# All of these projects set their version with the Go linker's -X option, which stores the value as a separate string
-# that ends in NUL. Names such as "crypto/internal/entropy/v1.0.0" end in NUL too, so the version must not follow text.
+# These projects set their version with the Go linker's -X option, which stores the value as a separate string that
+# ends in NUL. Names such as "crypto/internal/entropy/v1.0.0" end in NUL too, so the version must not follow text. From
+# 1.3.0, runc sets only its commit in this way. That starts with the tag in upstream's builds, as in v1.3.4-0-gd6d73eb8.
+# Other builds of runc have an unknown version, and get no warnings about it.
 # The pattern starts at the first dot, because a leading literal makes the search fast.
 _LINKED_VERSION: Final = re.compile(
     rb"\.(?:(?<=[^!-~]v[12]\.)|(?<=[^!-~][12]\.))\d{1,2}\.\d{1,3}(?=(?:[-+~][\w.+~-]{1,60})?\0)"

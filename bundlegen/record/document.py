@@ -12,7 +12,7 @@ from datetime import timedelta
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.record import diagrams, diff_section, private_keys, runbook, tables
+from bundlegen.record import diagrams, diff_section, private_keys, runbook, tables, versions
 from bundlegen.record.blocks import Block, BulletList, Document, DocumentSection, Paragraph, Table, render_blocks
 from bundlegen.record.formatting import make_verbatim
 from bundlegen.record.narrative import Narrative
@@ -65,6 +65,7 @@ def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, .
         ("Duration", duration),
         ("Hosts", ", ".join(host.name for host in change.hosts)),
         ("Risk", narrative.risk),
+        ("Version warnings", versions.summarize_version_warnings(change)),
         ("Downtime", narrative.downtime),
         ("Restarts", narrative.restarts),
         ("Control planes", narrative.control_plane_requirements),
@@ -153,7 +154,7 @@ def _build_versions(change: ChangeRecord) -> tuple[Block, ...]:
     if change.images:
         note += f" Every bundle also needs `{change.images.file}` ({text.format_size(change.images.size)})."
     table = Table("Software used in this change", ("Component", "Version"), rows)
-    return (table, Paragraph(note), *_build_binaries(change))
+    return (table, Paragraph(note), *_build_binaries(change), *versions.build_support_blocks(change))
 
 
 def _build_binaries(change: ChangeRecord) -> Iterator[Block]:

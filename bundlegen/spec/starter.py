@@ -11,14 +11,11 @@ from bundlegen.kubernetes import NEWEST_MINOR, OLDEST_MINOR
 from bundlegen.spec.finding import FieldPath
 from bundlegen.spec.validate import validate_spec
 from bundlegen.system.jinja import get_jinja_environment
+from bundlegen.upstream import get_default_version
 
 DEFAULT_CLUSTER_NAME: Final = "etcd"
-KUBERNETES_VERSION: Final = "v1.35.9"
-ETCD_TAG: Final = "3.6.14-0"
-"""An image without the advisories that affect kubeadm's default. It works with every supported Kubernetes version.
-
-Source: pull request 9771 in kubernetes/k8s.io published etcd 3.6.14 at registry.k8s.io.
-"""
+KUBERNETES_VERSION: Final = get_default_version("kubernetes")
+ETCD_TAG: Final = get_default_version("etcd")
 TEMPLATE: Final = "cluster.yaml.j2"
 
 

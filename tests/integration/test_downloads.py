@@ -23,7 +23,7 @@ KUBELET_PATH = f"/release/{VERSION}/bin/linux/amd64/kubelet"
 def server(tmp_path: Path) -> Iterator[DownloadServer]:
     (tmp_path / "cluster.yaml").write_text(yaml.safe_dump(make_spec_data(hosts=1)))
     with serve_downloads(tmp_path) as running:
-        running.publish_stand_ins(VERSION, containerd_version="1.7.28")
+        running.publish_stand_ins(VERSION)
         yield running
 
 

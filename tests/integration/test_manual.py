@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import os
 import re
 import shlex
 import shutil
@@ -84,8 +85,8 @@ def workstation(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     (directory / "allowed_signers").write_text(f"ops@example.net {key.with_suffix('.pub').read_text()}")
     (directory / "snapshot.db").write_bytes(b"page" * 1024 + hashlib.sha256(b"page" * 1024).digest())
     with serve_downloads(directory) as server:
-        server.publish_stand_ins(make_spec_data()["kubernetesVersion"], containerd_version="1.7.28")
-        server.publish_stand_ins(KUBERNETES_VERSION, containerd_version="2.2.1")
+        server.publish_stand_ins(make_spec_data()["kubernetesVersion"])
+        server.publish_stand_ins(KUBERNETES_VERSION)
         server.publish_image("etcd", ETCD_TAG)
         (directory / ENVIRONMENT_FILE).write_text(json.dumps(server.environment))
         yield directory
@@ -190,7 +191,11 @@ def run_commands(directory: Path, text: str) -> str:
             if result.returncode:
                 break
     else:
-        overrides = {"HOME": str(directory), "PATH": f"{directory}/bin:/usr/bin:/bin", "GITHUB_STEP_SUMMARY": "summary"}
+        overrides = {
+            "HOME": str(directory),
+            "PATH": f"{directory}/bin:{os.environ['PATH']}",
+            "GITHUB_STEP_SUMMARY": "summary",
+        }
         mirrors = json.loads((directory / ENVIRONMENT_FILE).read_text())
         env = make_environment(**(mirrors | overrides), CHECKPOINT_DISABLE="1", ARTIFACTS="artifacts")
         result = subprocess.run(

@@ -13,8 +13,11 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from bundlegen.kubernetes import RELEASES_BY_MINOR
+from bundlegen.upstream import get_default_version
 from tests.support.binaries import make_containerd_files, make_executable, make_tar_gz
 
+CONTAINERD_VERSION = get_default_version("containerd")
+RUNC_VERSION = get_default_version("runc")
 _MANIFEST_TYPE = "application/vnd.docker.distribution.manifest.v2+json"
 
 
@@ -23,7 +26,7 @@ def _sha256(content: bytes) -> str:
 
 
 def list_release_pages(
-    files: Mapping[str, bytes], kubernetes_version: str, containerd_version: str, runc_version: str = "1.3.4"
+    files: Mapping[str, bytes], kubernetes_version: str, containerd_version: str
 ) -> dict[str, bytes]:
     """Return the release files for amd64 and their checksum files, by URL path and in the upstream formats."""
     pages = {}
@@ -38,7 +41,7 @@ def list_release_pages(
         f"{_sha256(files['runc'])}  runc.amd64\n{'2' * 64}  runc.arm64\n"
         f"-----BEGIN PGP SIGNATURE-----\n\n{'A' * 64}\n-----END PGP SIGNATURE-----\n"
     )
-    path = f"/opencontainers/runc/releases/download/v{runc_version}"
+    path = f"/opencontainers/runc/releases/download/v{RUNC_VERSION}"
     return pages | {f"{path}/runc.amd64": files["runc"], f"{path}/runc.sha256sum": checksums.encode()}
 
 
@@ -61,11 +64,11 @@ class DownloadServer(ThreadingHTTPServer):
         settings.parent.mkdir(parents=True, exist_ok=True)
         settings.write_text(f'[[registry]]\nprefix = "registry.k8s.io"\nlocation = "{address}"\ninsecure = true\n')
 
-    def publish_stand_ins(self, version: str, containerd_version: str) -> None:
+    def publish_stand_ins(self, version: str, containerd_version: str = CONTAINERD_VERSION) -> None:
         """Serve small stubs for the binaries and images that the members of a Kubernetes version need."""
         files = {name: make_executable(name, version) for name in ("kubelet", "kubeadm", "kubectl")}
         files["containerd"] = make_tar_gz(make_containerd_files(f"v{containerd_version}"))
-        files["runc"] = make_executable("runc", "1.3.4")
+        files["runc"] = make_executable("runc", RUNC_VERSION)
         self.files |= list_release_pages(files, version, containerd_version)
         _, minor, patch = version.split(".")
         release = RELEASES_BY_MINOR[int(minor)]._replace(patch=int(patch))

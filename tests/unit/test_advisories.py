@@ -4,9 +4,9 @@ from datetime import date
 
 import pytest
 
-from bundlegen import RELEASE_DATE
+from bundlegen import RELEASE_DATE, upstream
 from bundlegen.kubernetes import RELEASES_BY_MINOR
-from bundlegen.spec.advisories import list_version_warnings, load_end_of_life_dates
+from bundlegen.spec.advisories import check_versions, list_version_warnings
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.starter import KUBERNETES_VERSION
 from bundlegen.spec.validate import parse_spec
@@ -19,7 +19,7 @@ def list_warnings(version, tag, today):
 
 
 def test_every_supported_version_has_an_end_of_life_date():
-    assert load_end_of_life_dates().keys() == RELEASES_BY_MINOR.keys()
+    assert list(upstream.load_end_of_life_dates("kubernetes")) == [f"1.{minor}" for minor in RELEASES_BY_MINOR]
 
 
 def test_warning_starts_on_the_day_after_end_of_life():
@@ -57,4 +57,70 @@ def test_advisory_names_the_fix_in_the_same_minor_version(tag, fix):
 def test_init_and_examples_use_versions_that_were_maintained_at_release():
     minors = {load_spec(path).cluster.kubernetes.minor for path in (ROOT / "examples").glob("*.yaml")}
     minors.add(int(KUBERNETES_VERSION.split(".")[1]))
-    assert min(load_end_of_life_dates()[minor] for minor in minors) > date.fromisoformat(RELEASE_DATE)
+    last_days = upstream.load_end_of_life_dates("kubernetes")
+    assert min(last_days[f"1.{minor}"] for minor in minors) > date.fromisoformat(RELEASE_DATE)
+
+
+def check_binary(component, version, *, previous="", kubernetes="v1.35.9", today="2026-12-26"):
+    versions = {"kubernetes": kubernetes, component: version}
+    warnings = check_versions(versions, date.fromisoformat(today), {component: previous})
+    return [warning.message for warning in warnings if warning.component == component]
+
+
+@pytest.mark.parametrize("component", ["etcd", "containerd", "runc"])
+def test_default_version_had_no_warning_at_release(component):
+    assert check_binary(component, upstream.get_default_version(component), today=RELEASE_DATE) == []
+
+
+@pytest.mark.parametrize(
+    ("component", "version", "fragments"),
+    [
+        ("containerd", "v2.2.1", ["end of life on 2026-11-06", "CVE-2026-53488"]),
+        ("containerd", "v2.1.9", ["upgrade to 2.2.10 first"]),
+        ("containerd", "v2.3.1", ["use containerd 2.3.2 or"]),
+        ("containerd", "v1.6.20", ["end of life", "use containerd 1.7.33 or"]),
+        ("containerd", "v3.0.0", []),
+        ("containerd", "", []),
+        ("runc", "v1.3.4", ["end of life on 2026-10-31"]),
+        ("runc", "v1.2.7", ["end of life", "CVE-2025-31133"]),
+    ],
+)
+def test_old_binary_gets_a_warning_for_each_problem(component, version, fragments):
+    for fragment, warning in zip(fragments, check_binary(component, version), strict=True):
+        assert fragment in warning
+
+
+def test_warning_does_not_suggest_an_unusable_or_outdated_default():
+    assert "upgrade Kubernetes, then" in check_binary("containerd", "v1.7.34", kubernetes="v1.22.17")[0]
+    assert "upgrade bundlegen, then" in check_binary("runc", "v1.5.2", today="2040-01-01")[0]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "remedy"),
+    [
+        ("v1.7.28", "v2.3.7", ""),
+        ("v1.7.28", "v2.0.11", ""),
+        ("v2.2.1", "v2.3.7", ""),
+        ("v2.3.7", "v2.1.9", ""),
+        ("", "v2.3.7", ""),
+        ("v1.7.28", "v2.1.5", "upgrade to 2.3.7 instead"),
+        ("v2.1.5", "v2.3.7", "upgrade to 2.2.10 first"),
+        ("v2.3.7", "v2.5.0", "upgrade one minor version at a time"),
+    ],
+)
+def test_upgrade_that_skips_a_release_of_containerd_gets_a_warning(old, new, remedy):
+    warnings = [warning for warning in check_binary("containerd", new, previous=old) if "does not support" in warning]
+    assert [remedy in warning for warning in warnings] == ([True] if remedy else [])
+
+
+@pytest.mark.parametrize("version", ["v1.6.20", "v1.7.28", "v2.0.4", "v2.1.5", "v2.2.1", "v2.3.5"])
+def test_next_versions_lead_to_the_default_in_supported_steps(version):
+    for _ in range(3):
+        previous, version = version, upstream.select_next_version("containerd", 35, version)
+        assert upstream.is_supported_upgrade("containerd", previous, version)
+    assert version == upstream.get_default_version("containerd")
+
+
+def test_next_version_keeps_a_newer_version_and_suits_the_oldest_kubelet():
+    assert upstream.select_next_version("runc", 35, "v1.99.0") == "1.99.0"
+    assert upstream.select_next_version("containerd", 22).startswith("1.7.")

@@ -32,7 +32,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "bundle": ("bundle", "bundle.*"),
     "store": ("store", "store.*"),
     "pki": ("pki", "pki.*"),
-    "spec": ("spec", "spec.*", "kubernetes", "releases"),
+    "spec": ("spec", "spec.*", "kubernetes", "releases", "upstream"),
     "system": ("system", "system.*"),
     "base": ("bundlegen", "addresses", "durations", "errors", "layout"),
 }
