@@ -222,7 +222,8 @@ def collect_key_warnings(plan: Plan, history: History) -> tuple[str, ...]:
 def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.ImageArchives) -> tuple[str, ...]:
     """Return the warnings about the inputs: the specification, the clock, the downloads and edits without effect."""
     warnings = [*map(str, loaded.warnings), *clock.list_clock_warnings()]
-    warnings += [f"{loaded.path}: {message}" for message in list_version_warnings(plan.cluster, clock.now().date())]
+    version_warnings = list_version_warnings(plan.cluster, clock.now().date(), plan.previous_cluster)
+    warnings += [f"{loaded.path}: {message}" for message in version_warnings]
     # Without any archive, the hosts are expected to have their images already, or to use a registry.
     if archives.files:
         missing_images = required.describe_missing_images(plan.cluster, archives.images)

@@ -1,7 +1,8 @@
-"""End-of-life and security advisory warnings in the output of `plan` and `build`."""
+"""Version warnings in the output of `plan` and `build`, and in the change record."""
 
 import json
 
+from tests.support.binaries import make_containerd_files, make_tar_gz, write_release_files
 from tests.support.builds import make_spec_data, write_spec
 from tests.support.cli import run_bundlegen
 
@@ -14,3 +15,21 @@ def test_old_versions_are_reported_without_failing_the_build(tmp_path):
         ]
         assert "end of life on 2025-11-11" in end_of_life
         assert "GHSA-6vch-q96h-7gc3" in advisory
+
+
+def test_record_shows_old_binaries_and_an_unsupported_upgrade(tmp_path):
+    write_spec(tmp_path, make_spec_data(1, binaries=write_release_files(tmp_path, "v1.31.4")))
+    warnings = run_bundlegen(tmp_path, "build", "cluster.yaml").stderr
+    for text in (
+        warnings,
+        *((tmp_path / "out/prod/create" / name).read_text() for name in ("CHANGE.md", "change.txt")),
+    ):
+        assert "containerd 2.1.5 is affected by CVE-2026-53488" in text
+        assert "GHSA-6vch-q96h-7gc3" in text
+        assert "runc 1.3 " in text
+
+    (tmp_path / "downloads/containerd").write_bytes(make_tar_gz(make_containerd_files("v2.3.7")))
+    warnings = run_bundlegen(tmp_path, "build", "cluster.yaml").stderr
+    for text in (warnings, (tmp_path / "out/prod/2-upgrade/CHANGE.md").read_text()):
+        assert "does not support an upgrade from 2.1.5 to 2.3.7 (upgrade to 2.2.10 first)" in text
+        assert "CVE-2026-53488" not in text
