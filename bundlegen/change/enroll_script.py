@@ -2,6 +2,9 @@
 
 It is one self-extracting archive for all hosts. It contains the installers and, for each host, the files of its first
 bundle except for certificates and images, so that the preflight checks can run.
+
+Those files list all members, so storing them as they are would take quadratic space. Instead, the archive has every
+distinct line once, and for each host the ranges of lines that make up its files. select_host.sh assembles them.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ from contextlib import suppress
 from datetime import datetime
 from itertools import chain
 from pathlib import Path
+from typing import Final
 
 from bundlegen import layout
 from bundlegen.bundle import install_script
@@ -26,6 +30,8 @@ from bundlegen.spec.model import Cluster
 from bundlegen.system.files import translate_write_errors
 from bundlegen.system.resources import read_template
 from bundlegen.verify import signature
+
+_UNUSED_FILES: Final = (layout.IMAGE_SCRIPT, layout.SPEC_FILE)
 
 
 def write_enroll_script(
@@ -61,12 +67,31 @@ def _list_entries(cluster: Cluster, now: datetime) -> Iterator[BundleEntry]:
     # The cluster token has not been generated yet, and the checks do not depend on it.
     renderer = Renderer(cluster, cluster.etcd.initial_cluster_token or f"{cluster.name}-enrollment")
     dates = CertificateDates(now, now - cluster.pki.not_before_margin, now + cluster.pki.certificate_validity_period)
+    line_numbers: dict[bytes, int] = {}
     for host in cluster.all_hosts:
         bundle = plan_bundle(host, renderer, BundleMetadata(dates=dates))
-        entries = [entry for entry in bundle.entries if entry.destination != layout.IMAGE_SCRIPT]
-        files[f"hosts/{host.name}/{layout.MANIFEST}"] = render_manifest(entries)
-        for entry in entries:
-            # select_host.sh copies the installer into the host's directory.
-            if entry.content is not None and entry.destination != layout.INSTALLER:
-                files[f"hosts/{host.name}/{layout.payload_path(entry.destination)}"] = entry.content
+        entries = [entry for entry in bundle.entries if entry.destination not in _UNUSED_FILES]
+        contents = {layout.MANIFEST: render_manifest(entries)}
+        # select_host.sh copies the installer into the host's directory.
+        contents |= {
+            layout.payload_path(entry.destination): entry.content
+            for entry in entries
+            if entry.content is not None and entry.destination != layout.INSTALLER
+        }
+        recipes = (f"{name} {_encode_line_ranges(content, line_numbers)}\n" for name, content in contents.items())
+        files[f"hosts/{host.name}"] = "".join(recipes).encode()
+    files["lines"] = b"".join(line + b"\0" for line in line_numbers)
+    files["addresses"] = "".join(f"{host.name} {host.address}\n" for host in cluster.all_hosts).encode()
     return (make_entry(name, content, layout.MODE_PLAIN, "") for name, content in files.items())
+
+
+def _encode_line_ranges(content: bytes, line_numbers: dict[bytes, int]) -> str:
+    """Return ``content`` as ranges of numbered lines, such as ``0:12 40:1``, and add its new lines to the numbers."""
+    ranges: list[list[int]] = []
+    for line in content.splitlines(keepends=True):
+        number = line_numbers.setdefault(line, len(line_numbers))
+        if ranges and sum(ranges[-1]) == number:
+            ranges[-1][1] += 1
+        else:
+            ranges.append([number, 1])
+    return " ".join(f"{start}:{count}" for start, count in ranges)

@@ -33,6 +33,7 @@ from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
 from bundlegen.system.console import Console
 from bundlegen.system.input_files import find_input_files
+from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import format_table, pluralize, truncate_list
 
 _STATE_DESCRIPTIONS: Final = {
@@ -97,7 +98,7 @@ def run(arguments: Arguments, console: Console) -> int:
         console.print_summary("\n".join([_format_hosts(hosts), "", *_list_build_steps(hosts, history, arguments)]))
     else:
         missing = [spec for spec, host in zip(cluster.all_hosts, hosts, strict=True) if host["state"] == "missing"]
-        steps = _list_enrollment_steps(missing, directory, checksum, arguments)
+        steps = _list_enrollment_steps(missing, directory, checksum)
         console.print_summary("\n".join([_format_hosts(hosts), "", *steps]))
     return EXIT_OK
 
@@ -155,9 +156,7 @@ def _format_hosts(hosts: Sequence[EnrollHostOutput]) -> str:
     return format_table(("HOST", "KEY FINGERPRINT", "STATE"), rows)
 
 
-def _list_enrollment_steps(
-    hosts: Sequence[AnyHostSpec], directory: Path, checksum: str, arguments: Arguments
-) -> list[str]:
+def _list_enrollment_steps(hosts: Sequence[AnyHostSpec], directory: Path, checksum: str) -> list[str]:
     """Return the steps that enroll ``hosts``. Every indented line is a command."""
     script = directory / layout.ENROLL_SCRIPT
     remotes = [f"root@{format_url_host(host.address)}:" for host in hosts]
@@ -179,7 +178,7 @@ def _list_enrollment_steps(
         ),
         "",
         "4. Import the files, and compare the fingerprints:",
-        f"  {format_spec_command(arguments, 'enroll', quote_path(directory))}",
+        f"  {Command('enroll', SPEC, directory, without=('--sign-key',))}",
     ]
 
 

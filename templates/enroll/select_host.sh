@@ -1,8 +1,11 @@
 #!/bin/bash -p
 # The script that enroll.run starts. It finds out which host this machine is, and runs the installer's `enroll` verb.
 #
-# hosts/NAME/ holds the payload of each host, without certificates and without install.sh, which would be the same in
-# every directory. The installer is member.sh or control-plane.sh.
+# The archive has these files:
+#   addresses   One line for each host: its name and its address.
+#   lines       The distinct lines of all hosts' payload files, each followed by a NUL byte.
+#   hosts/NAME  One line for each file of that host's payload: its path, and its content as START:COUNT ranges of lines.
+#   member.sh, control-plane.sh   The installers.
 set -Eeuo pipefail
 shopt -s inherit_errexit
 
@@ -61,7 +64,7 @@ parse_arguments() {
         ;;
       --host)
         [[ -n ${2-} ]] || die_usage "$1 requires a value"
-        [[ $2 =~ ^[a-z0-9][a-z0-9.-]*$ && -d hosts/$2 ]] || die_usage "--host: the cluster has no host named \"$2\""
+        [[ $2 =~ ^[a-z0-9][a-z0-9.-]*$ && -f hosts/$2 ]] || die_usage "--host: the cluster has no host named \"$2\""
         HOST=$2
         shift
         ;;
@@ -83,19 +86,18 @@ parse_arguments() {
 # Finds the host whose address is on an interface of this machine. Exits unless there is exactly one.
 # Globals: sets HOST.
 find_local_host() {
-  local dir address interfaces addresses=''
+  local name address interfaces addresses=''
   local -a matches=()
   if ! hash ip 2> /dev/null; then
     die "${EXIT_PREFLIGHT}" "cannot list this host's addresses because the ip command is not installed" \
       "Install the package iproute2 (named iproute on some distributions)."
   fi
-  for dir in hosts/*; do
-    address=$(sed -n "s/^ADDRESS='\([0-9a-f.:]*\)'\$/\1/p" -- "${dir}/bundle.conf")
-    addresses+=" ${dir#hosts/} (${address})"
+  while read -r name address; do
+    addresses+=" ${name} (${address})"
     if interfaces=$(ip -oneline address show to "${address}" 2> /dev/null) && [[ -n ${interfaces} ]]; then
-      matches+=("${dir#hosts/}")
+      matches+=("${name}")
     fi
-  done
+  done < addresses
   if ((${#matches[@]} == 0)); then
     die "${EXIT_WRONG_HOST}" "this machine has the address of none of these hosts:${addresses}" \
       "Configure its address, or add it to the specification and run: bundlegen enroll cluster.yaml"
@@ -104,6 +106,20 @@ find_local_host() {
       "Choose one, for example: sh enroll.run -- --host ${matches[0]}"
   fi
   HOST=${matches[0]}
+}
+
+# Writes the payload files of HOST, except for the installer, to the directory `payload`.
+assemble_payload() {
+  local path ranges range
+  local -a lines
+  mapfile -t -d '' lines < lines
+  while read -r path ranges; do
+    path=payload/${path}
+    mkdir -p -- "${path%/*}"
+    for range in ${ranges}; do
+      printf '%s' "${lines[@]:${range%:*}:${range#*:}}"
+    done > "${path}"
+  done < "hosts/${HOST}"
 }
 
 # Completes the payload of this host and replaces this script with its installer.
@@ -116,12 +132,14 @@ main() {
   if [[ -z ${HOST} ]]; then
     find_local_host
   fi
-  if grep -q -x "KIND='control-plane'" -- "hosts/${HOST}/bundle.conf"; then
+  umask 077
+  assemble_payload
+  if grep -q -x "KIND='control-plane'" payload/bundle.conf; then
     installer=control-plane.sh
   fi
-  cp -- "${installer}" "hosts/${HOST}/install.sh"
+  cp -- "${installer}" payload/install.sh
   # The installer writes the file to the directory from which it believes it was started.
-  USER_PWD=${OUTPUT_DIR} exec /bin/bash -p "${PWD}/hosts/${HOST}/install.sh" enroll
+  USER_PWD=${OUTPUT_DIR} exec /bin/bash -p "${PWD}/payload/install.sh" enroll
 }
 
 main "$@"

@@ -42,13 +42,22 @@ def test_script_is_written_without_a_store_and_has_every_host(tmp_path: Path) ->
     assert "not a bundle" in cluster.run("verify", output["script"]).stderr
     subprocess.run(["sh", output["script"], "--quiet", "--noexec", "--target", "x"], cwd=tmp_path, check=True)
     files = read_tree(tmp_path / "x")
-    assert {"install.sh", "member.sh", "control-plane.sh", "hosts/cp0/MANIFEST"} <= files.keys()
-    assert b"HOST_KEYS='ECDSA-P256'" in files["hosts/infra2/bundle.conf"]
+    assert {"install.sh", "member.sh", "control-plane.sh", "hosts/cp0", "hosts/infra2"} <= files.keys()
+    assert b"HOST_KEYS='ECDSA-P256'" in files["lines"]
     assert not [name for name in files if name.endswith((".key", ".crt"))]
 
     cluster.enroll(*MEMBERS, "cp0")
     cluster.build()
     assert json.loads(cluster.run("audit", "out", "--json").stdout)["good"]
+
+
+def test_each_further_host_adds_the_same_amount_to_the_script(tmp_path: Path) -> None:
+    cluster, sizes = EnrolledCluster(tmp_path), []
+    for count in (10, 110, 210):
+        cluster.write_spec(count)
+        script = tmp_path / json.loads(cluster.run("enroll", "cluster.yaml", "--json").stdout)["script"]
+        sizes.append(script.stat().st_size)
+    assert sizes[2] - sizes[1] < 1.2 * (sizes[1] - sizes[0])
 
 
 @pytest.mark.long("each feature has its own tests")
