@@ -10,7 +10,7 @@ from bundlegen.plan.model import Plan
 from bundlegen.plan.recorded_spec import without_ca_key
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.types import NO_HOST
-from bundlegen.store import authorities, ca_copies, external_ca, features, generated_ca, store_json
+from bundlegen.store import authorities, ca_copies, external_ca, features, generated_ca, passphrase_file, store_json
 from bundlegen.store.entries import Feature
 from bundlegen.store.history import History
 from bundlegen.store.passphrases import get_passphrases
@@ -50,6 +50,11 @@ def request_first_passphrase(spec: Cluster, store: Path) -> None:
             external_ca.load_external_ca(files, store)
     elif passphrases.encrypts_new_key:
         passphrases.choose_new()
+    elif passphrases.file is not None and passphrase_file.is_from_environment(passphrases.file):
+        passphrases.add_warning(
+            f"{passphrase_file.VARIABLE} is set, but the new CA key is not encrypted without --encrypt-ca-key. To "
+            f"encrypt it now, run: {Command('encrypt-ca-key', spec.name)}"
+        )
     elif passphrases.file is not None:
         raise UsageError(
             f"--ca-passphrase-file was given, but the new CA key of {spec.name} would not be encrypted",

@@ -14,6 +14,7 @@ from bundlegen.addresses import InvalidValueError
 from bundlegen.commands.options import OPTIONS, PATH_METAVARS
 from bundlegen.durations import parse_duration
 from bundlegen.errors import UsageError
+from bundlegen.system.files import get_path_variable
 from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI
 from bundlegen.system.text import clean_free_text
 
@@ -69,6 +70,7 @@ class Arguments(NamedTuple):
     allowed_signers: Path | None = None
     signer: str = ""
     at: str = ""
+    full: bool = False
     seal: bool = False
     base: bool = False
     shared_images: bool = False
@@ -112,6 +114,7 @@ def build_arguments(values: Mapping[str, Any], command: str) -> Arguments:
         UsageError: An option's value or a cluster name is invalid.
     """
     given = {name: value for name, value in values.items() if value not in (None, False, [])}
+    given = {**_read_environment_defaults(values), **given}
     # In "SPEC... [OPERATION [HOST...]]", docopt assigns every operand to SPEC.
     spec_words = _to_tuple(given.get("SPEC"))
     spec_count = _count_leading_specs(spec_words) if "HOST" in values else len(spec_words)
@@ -138,6 +141,15 @@ def build_arguments(values: Mapping[str, Any], command: str) -> Arguments:
         pki_given="--pki" in given,
         **fields,
     )
+
+
+def _read_environment_defaults(values: Mapping[str, Any]) -> dict[str, str]:
+    """Return the values that the environment supplies for the options in docopt's result."""
+    variables = {name: option.variable for name, option in OPTIONS.items() if option.variable and name in values}
+    # With PATH, enroll imports files and signs nothing.
+    if values.get("PATH"):
+        variables.pop("--sign-key", None)
+    return {name: path for name, variable in variables.items() if (path := get_path_variable(variable))}
 
 
 def _to_tuple(value: Any) -> tuple[str, ...]:

@@ -196,7 +196,7 @@ COMMAND_DEFINITIONS: Final = {
             "bundlegen generates. Exits with status 6 if a check fails. Given a specification, checks that "
             "cluster's latest change in the output directory, and compares it with the history in the PKI store if "
             "that is available.",
-            ("--at", *_DIRECTORY_OPTIONS, *_REPORTING_OPTIONS),
+            ("--at", "--full", *_DIRECTORY_OPTIONS, *_REPORTING_OPTIONS),
             paired_options=("--allowed-signers", "--signer"),
         ),
         CommandDefinition(

@@ -13,12 +13,14 @@ class Option(NamedTuple):
         metavar: The placeholder for the value, or "" if the option is a flag.
         description: The help text.
         default: The default value, as shown in the help. :class:`Arguments` supplies the actual default.
+        variable: The environment variable that supplies the value if the option is not given.
     """
 
     name: str
     metavar: str
     description: str
     default: str = ""
+    variable: str = ""
 
     @property
     def syntax(self) -> str:
@@ -28,7 +30,8 @@ class Option(NamedTuple):
     @property
     def help_text(self) -> str:
         """The description followed by the default, if there is one."""
-        return f"{self.description} (default: {self.default})" if self.default else self.description
+        default = f"${self.variable}" if self.variable else self.default
+        return f"{self.description} (default: {default})" if default else self.description
 
 
 PATH_METAVARS: Final = ("DIR", "FILE", "KEY")
@@ -76,9 +79,19 @@ OPTIONS: Final = {
         Option("--window", "TEXT", "maintenance window, for the change record"),
         Option("--jobs", "N", "number of keys to generate in parallel", "one per CPU"),
         Option("--seal", "", "encrypt the private keys in each bundle with that host's unlock code"),
-        Option("--ca-passphrase-file", "FILE", "read the CA key's passphrase from FILE"),
+        Option(
+            "--ca-passphrase-file",
+            "FILE",
+            "read the CA key's passphrase from FILE",
+            variable="BUNDLEGEN_CA_PASSPHRASE_FILE",
+        ),
         Option("--encrypt-ca-key", "", "encrypt the key of a new CA with a passphrase"),
-        Option("--sign-key", "KEY", "sign SHA256SUMS with this SSH private key; for a key in ssh-agent, give its .pub"),
+        Option(
+            "--sign-key",
+            "KEY",
+            "sign SHA256SUMS with this SSH private key; for a key in ssh-agent, give its .pub",
+            variable="BUNDLEGEN_SIGN_KEY",
+        ),
         Option("--require-signer", "ID", "make golden images run only bundles signed by ID (requires --base)"),
         Option("--base", "", "also build base.run, the bundle for golden images, which contains no secrets"),
         Option("--shared-images", "", "put the container images in one shared file instead of in every bundle"),
@@ -89,6 +102,7 @@ OPTIONS: Final = {
         Option("--replace", "", "rebuild the latest change and overwrite its output, unless a host has run it"),
         Option("--new", "", "build a new change, even if the command repeats one that is less than a day old"),
         Option("--at", "DATE", "check certificate validity at DATE", "now"),
+        Option("--full", "", "fail if any content cannot be checked, as in a change from another version"),
         Option("--allowed-signers", "FILE", "file of trusted signing keys; see ssh-keygen(1)"),
         Option("--signer", "ID", "require a valid signature by ID, an identity in the allowed signers file"),
         Option("--metrics", "FILE", "write metrics for node-exporter's textfile collector"),

@@ -37,10 +37,14 @@ class FindingOutput(TypedDict):
 
 
 class PathVerification(TypedDict):
-    """The result for one bundle or change directory. ``good`` is true if no finding is fatal."""
+    """The result for one bundle or change directory. ``good`` is true if no finding is fatal.
+
+    ``partial`` is true if some content was not checked, as in a bundle from another version of bundlegen.
+    """
 
     path: str
     good: bool
+    partial: bool
     findings: list[FindingOutput]
 
 
@@ -49,6 +53,7 @@ class VerifyOutput(TypedDict):
 
     format: Literal[1]
     good: bool
+    partial: bool
     at: str
     results: list[PathVerification]
 
@@ -72,7 +77,13 @@ def run(arguments: Arguments, console: Console) -> int:
     ]
     all_good = all(result["good"] for result in results)
     if arguments.json:
-        output: VerifyOutput = {"format": 1, "good": all_good, "at": format_timestamp(at), "results": results}
+        output: VerifyOutput = {
+            "format": 1,
+            "good": all_good,
+            "partial": any(result["partial"] for result in results),
+            "at": format_timestamp(at),
+            "results": results,
+        }
         console.print_json(output)
     else:
         for result in results:
@@ -113,9 +124,13 @@ def _verify_operand(arguments: Arguments, at: datetime, path: Path) -> PathVerif
             signer=arguments.signer,
             recompute_comparison=recompute_record_comparison,
         )
+    is_partial = any(finding.is_partial for finding in findings)
+    if is_partial and arguments.full:
+        findings.append(VerifyFinding(str(path), "was checked only in part, but --full requires a complete check"))
     return {
         "path": str(path),
         "good": not any(finding.fatal for finding in findings),
+        "partial": is_partial,
         "findings": [
             {"where": finding.where, "sentence": finding.sentence, "fatal": finding.fatal} for finding in findings
         ],

@@ -42,7 +42,9 @@ def reuse_recorded_request(request: Request, change: HistoryEntry) -> Request:
     if recorded.signed and not request.signed:
         raise UsageError(f"--change {change.name}: the change was signed", hint="add --sign-key KEY")
     if request.signed and not recorded.signed:
-        raise UsageError(f"--change {change.name}: the change was not signed", hint="remove --sign-key")
+        raise UsageError(
+            f"--change {change.name}: the change was not signed", hint="remove --sign-key, or unset BUNDLEGEN_SIGN_KEY"
+        )
     return recorded
 
 

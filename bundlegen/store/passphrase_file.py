@@ -18,6 +18,7 @@ from typing import Final, NamedTuple
 from bundlegen.errors import UsageError
 from bundlegen.store.private_files import insecure_mode_error
 from bundlegen.system.file_types import decode_text, diagnose_non_text
+from bundlegen.system.files import get_path_variable
 
 OPTION: Final = "--ca-passphrase-file"
 VARIABLE: Final = "BUNDLEGEN_CA_PASSPHRASE_FILE"
@@ -61,7 +62,7 @@ class PassphraseLine(NamedTuple):
 
 def is_from_environment(path: Path) -> bool:
     """Return whether the environment names this passphrase file."""
-    return VARIABLE in os.environ and path == Path(os.path.expanduser(os.environ[VARIABLE]))  # noqa: PTH111
+    return path == Path(get_path_variable(VARIABLE))
 
 
 def read_passphrase_file(path: Path) -> list[PassphraseLine]:

@@ -93,7 +93,7 @@ class Passphrases:
                 self._known = [*dict.fromkeys((*self._known, passphrase))]
                 self._decrypted[content] = secret, passphrase
                 if name := passphrase_file.describe_non_secret(passphrase):
-                    self._warnings.append(
+                    self.add_warning(
                         f"the passphrase of {path} looks like {name}, so it may be easy to guess. {_CHANGE_HINT}"
                     )
                 return secret, passphrase
@@ -103,8 +103,12 @@ class Passphrases:
         hint += "; if the passphrase is correct, the file is damaged or uses an unsupported cipher"
         raise StoreError(f"wrong passphrase for {path}; nothing was changed", hint=hint)
 
+    def add_warning(self, message: str) -> None:
+        """Keep a warning for the result of the build."""
+        self._warnings.append(message)
+
     def pop_warnings(self) -> tuple[str, ...]:
-        """Return the warnings about the passphrases that have opened a key since the last call."""
+        """Return the warnings that have arisen since the last call."""
         warnings, self._warnings = tuple(self._warnings), []
         return warnings
 

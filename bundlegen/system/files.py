@@ -88,3 +88,8 @@ def file_sha256(path: Path) -> str:
         return ""
     with path.open("rb") as stream:
         return file_digest(stream, "sha256").hexdigest()
+
+
+def get_path_variable(name: str) -> str:
+    """Return the path in an environment variable, or "". A leading ``~`` is expanded, as CI systems do not do that."""
+    return os.path.expanduser(os.environ.get(name, ""))  # noqa: PTH111 - Path would turn "" into "."

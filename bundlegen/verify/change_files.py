@@ -28,14 +28,21 @@ class VerifyFinding(NamedTuple):
         where: The name of the affected bundle, file or directory.
         sentence: The message.
         fatal: True for an error, which fails verification. False for a warning.
+        is_partial: Whether the warning means that some content was not checked.
     """
 
     where: str
     sentence: str
     fatal: bool = True
+    is_partial: bool = False
 
     def __str__(self) -> str:
         return f"{self.where}: {self.sentence}"
+
+
+def warn_about_partial_check(where: str, sentence: str) -> VerifyFinding:
+    """Return a warning that some content was not checked."""
+    return VerifyFinding(where, sentence, fatal=False, is_partial=True)
 
 
 class UnreadableFileError(VerificationError):

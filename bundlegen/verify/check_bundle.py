@@ -14,6 +14,7 @@ from bundlegen.bundle.entry import BundleEntry
 from bundlegen.pki import catalog, sealing
 from bundlegen.pki.issuance import key_algorithm
 from bundlegen.pki.validation import find_certificate_mismatches, has_same_subject_and_key
+from bundlegen.store.formats import is_newer_version
 from bundlegen.system.text import format_timestamp, pluralize
 from bundlegen.verify import certs, known_scripts
 from bundlegen.verify.reader import Bundle, ManifestLine, parse_bundle_conf
@@ -45,9 +46,8 @@ class BundleCheckResult(NamedTuple):
         """A warning if another version built the bundle, because only that version can reconstruct it."""
         if not self.made_by:
             return ()
-        return (
-            f"was built by bundlegen {self.made_by}; it is intact, but only that version can fully verify its files",
-        )
+        intact = "" if self.faults else "it is intact, but "
+        return (f"was built by bundlegen {self.made_by}; {intact}only that version can fully verify its files",)
 
 
 def check_bundle_contents(bundle: Bundle) -> BundleCheckResult:
@@ -89,6 +89,9 @@ def _check_other_version(bundle: Bundle, version: str) -> Iterator[str]:
     """Check the private keys of a bundle from another version, and also its scripts if that is a known release."""
     if version in releases.list_released_versions():
         yield from _check_scripts(bundle)
+    elif not is_newer_version(version):
+        # Otherwise, an edited bundle could avoid the check of its scripts by naming any version.
+        yield f"declares bundlegen {version[:40]}, which was never released"
     yield from _check_misplaced_keys(bundle)
     for line in bundle.manifest:
         path = f"{line.destination.removesuffix('.key')}.crt"

@@ -16,7 +16,7 @@ from bundlegen.errors import VerificationError
 from bundlegen.spec import canonical
 from bundlegen.spec.canonical import CanonicalSpec
 from bundlegen.verify import check_bundle, check_record, key_audit, shared_images
-from bundlegen.verify.change_files import FILES_WITHOUT_CHECKSUM, ChangeFiles, VerifyFinding
+from bundlegen.verify.change_files import FILES_WITHOUT_CHECKSUM, ChangeFiles, VerifyFinding, warn_about_partial_check
 from bundlegen.verify.check_bundle import BundleCheckResult
 from bundlegen.verify.reader import Bundle, UnsupportedFormatError, read_bundle
 from bundlegen.verify.reconstruct import CA_CERTIFICATE_PATH
@@ -39,6 +39,7 @@ def check_change_directory(
     first_seen: dict[str, tuple[Any, str]] = {}
     specifications: dict[object, CanonicalSpec] = {}
     unproven: tuple[str, ...] = ()
+    unreadable = ""
     for name, expected in files.checksums.items():
         if not os.path.lexists(files.directory / name):
             yield VerifyFinding(name, f"is listed in {layout.CHECKSUMS_FILE} but is missing")
@@ -51,7 +52,7 @@ def check_change_directory(
                     files.directory / name, known_sha256=known_sha256, look_into_images=not files.just_written
                 )
             except UnsupportedFormatError as error:
-                unproven = (error.message,)
+                unproven, unreadable = (error.message,), name
                 continue
             except VerificationError as error:
                 yield VerifyFinding(name, error.message)
@@ -63,11 +64,14 @@ def check_change_directory(
             results.append(_discard_file_contents(result, specifications))
     if not any(name.endswith(layout.BUNDLE_SUFFIX) for name in files.checksums):
         yield VerifyFinding(str(files.directory), "contains no bundles")
+    if unreadable and results:
+        # Otherwise, adding one such file would turn off the check of the record.
+        yield VerifyFinding(unreadable, f"has another format than {results[0].bundle.path.name}")
     bundles = [result.bundle for result in results]
     yield from _check_duplicates(bundles)
     yield from _check_shared_image_file(files, bundles, check_content=not files.just_written and not unproven)
     if unproven:
-        yield from (VerifyFinding(str(files.directory), message, fatal=False) for message in unproven)
+        yield from (warn_about_partial_check(str(files.directory), message) for message in unproven)
         yield from _check_legacy_signature_present(files)
     else:
         yield from check_record.check_change_record(

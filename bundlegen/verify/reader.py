@@ -22,6 +22,7 @@ from bundlegen.bundle.pieces import PayloadPiece, render_binary_index
 from bundlegen.errors import VerificationError
 from bundlegen.spec.canonical import read_executables
 from bundlegen.spec.types import Executable
+from bundlegen.store.formats import is_newer_version
 from bundlegen.system.files import open_regular_file
 from bundlegen.verify import image_index
 from bundlegen.verify.image_index import ImageIndexEntry
@@ -41,7 +42,7 @@ _CONF_LINE: Final = re.compile(r"([A-Z][A-Z0-9_]*)='([^'\\\x00-\x1f\x7f]*)'")
 
 
 class UnsupportedFormatError(VerificationError):
-    """The bundle has a format that only another version of bundlegen can read."""
+    """The bundle has a format that only a newer version of bundlegen can read."""
 
 
 class EnrollScriptError(VerificationError):
@@ -311,6 +312,8 @@ def _load_conf(path: Path, content: bytes) -> dict[str, str]:
         raise _damaged_error(path, str(error)) from error
     if values.get("FORMAT") != layout.BUNDLE_FORMAT:
         bundle_format = values.get("FORMAT", "unknown")[:20]
+        if not is_newer_version(values.get("BUNDLEGEN_VERSION")):
+            raise _damaged_error(path, f"it declares format {bundle_format}, which no release of bundlegen has written")
         raise UnsupportedFormatError(
             f"{path} has format {bundle_format}, but this version of bundlegen reads format {layout.BUNDLE_FORMAT}",
             hint="use the version of bundlegen that built it",

@@ -10,7 +10,13 @@ from pathlib import Path
 from bundlegen import layout
 from bundlegen.errors import VerificationError
 from bundlegen.verify import check_bundle, check_directory, shared_images, signature
-from bundlegen.verify.change_files import ChangeFiles, UnreadableFileError, VerifyFinding, load_change_files
+from bundlegen.verify.change_files import (
+    ChangeFiles,
+    UnreadableFileError,
+    VerifyFinding,
+    load_change_files,
+    warn_about_partial_check,
+)
 from bundlegen.verify.check_record import RecomputeComparison
 from bundlegen.verify.reader import Bundle, EnrollScriptError, UnsupportedFormatError, read_bundle
 from bundlegen.verify.reconstruct import CA_KEY_PATH
@@ -83,14 +89,19 @@ def _verify_bundle(path: Path, at: datetime, allowed: Path | None, signer: str) 
     except EnrollScriptError as error:
         if error.has_private_key:
             yield VerifyFinding(path.name, "contains an unexpected private key")
-        yield VerifyFinding(path.name, "is not a bundle, so only its checksums and signature were checked", fatal=False)
+        if layout.ENROLL_SCRIPT not in path.name.lower():
+            yield VerifyFinding(path.name, f"is not a bundle, but a renamed {layout.ENROLL_SCRIPT}")
+        yield warn_about_partial_check(path.name, "is not a bundle, so only its checksums and signature were checked")
+        return
+    except UnsupportedFormatError as error:
+        yield warn_about_partial_check(path.name, error.message)
         return
     except VerificationError as error:
-        yield VerifyFinding(path.name, error.message, fatal=not isinstance(error, UnsupportedFormatError))
+        yield VerifyFinding(path.name, error.message)
         return
     result = check_bundle.check_bundle_contents(bundle)
     yield from check_directory.collect_bundle_findings(result, at)
-    yield from (VerifyFinding(path.name, message, fatal=False) for message in result.unproven)
+    yield from (warn_about_partial_check(path.name, message) for message in result.unproven)
     if shared_images.select_bundles_with_shared_images([bundle]):
         yield from _verify_shared_images(directory / layout.SHARED_IMAGES_FILE, bundle)
     if CA_KEY_PATH in bundle.destinations:
@@ -103,7 +114,7 @@ def _verify_shared_images(images_file: Path, bundle: Bundle) -> Iterator[VerifyF
         yield from shared_images.check_shared_images(images_file, [bundle])
     else:
         message = f"its images were not verified: {images_file.name} is not in the same directory"
-        yield VerifyFinding(bundle.path.name, message, fatal=False)
+        yield warn_about_partial_check(bundle.path.name, message)
 
 
 def _verify_signature(files: ChangeFiles, allowed: Path | None, signer: str) -> Iterator[VerifyFinding]:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import shutil
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from bundlegen.pki import key_encryption
 from bundlegen.store import generated_ca
+from tests.support.builds import make_environment, run_cli
 from tests.support.ca_builds import run_ok, run_refused, write_pki_spec
 from tests.support.company_pki import ROOT_CA, WITH_PASSPHRASE, make_ca, write_pkcs12, write_private_file
 
@@ -114,3 +116,15 @@ def test_second_line_may_be_the_passphrase_of_the_previous_external_ca(workdir: 
     write_pki_spec(workdir, ca={"previous": files})
     run_ok(workdir, *ROTATE)
     assert is_encrypted_with(workdir, SECRET, "ca-2")
+
+
+def test_environment_supplies_the_passphrase_file_and_the_signing_key(workdir: Path) -> None:
+    write_private_file(workdir / "passphrase", SECRET)
+    write_private_file(workdir / "wrong", "another-secret")
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", workdir / "key"], check=True)
+    env = make_environment(HOME=str(workdir), BUNDLEGEN_CA_PASSPHRASE_FILE="~/passphrase", BUNDLEGEN_SIGN_KEY="key")
+    assert "is not encrypted without --encrypt-ca-key" in run_cli(workdir, "build", "cluster.yaml", env=env).stderr
+    assert (workdir / "out/prod/create/SHA256SUMS.sig").exists()
+    assert run_cli(workdir, "encrypt-ca-key", "prod", env=env).returncode == 0
+    assert is_encrypted_with(workdir, SECRET)
+    assert run_cli(workdir, "renew", "cluster.yaml", "--ca-passphrase-file", "wrong", env=env).returncode == 4

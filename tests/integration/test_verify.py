@@ -189,7 +189,8 @@ def test_audit_reports_a_key_that_is_in_two_bundles(
 def test_change_of_another_version_is_still_checked_for_integrity_and_shared_keys(
     change: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bundlegen.verify.check_bundle.__version__", "7.0")
+    monkeypatch.setattr("bundlegen.verify.check_bundle.__version__", "0.0.1")
+    monkeypatch.setattr("bundlegen.store.formats.__version__", "0.0.1")
     assert fatal_findings(change) == []
     assert call_main(["inspect", str(change / "infra0.run")]) == 0
     edits = (copy_from_bundle(f"{SERVER}.{suffix}", f"{SERVER}.{suffix}")(change) for suffix in ("crt", "key"))

@@ -22,6 +22,7 @@ from bundlegen.cli import main
 from bundlegen.verify.check_bundle import check_bundle_contents
 from bundlegen.verify.reader import Bundle, read_bundle
 from tests.support import image_archives
+from tests.support.builds import run_cli_in_process
 from tests.support.bundle_tampering import (
     BundleEdit,
     combine_edits,
@@ -320,7 +321,37 @@ def test_extra_file_in_the_images_directory_is_rejected(change: Path) -> None:
 
 def test_bundle_of_another_version_passes_inspect_but_fails_in_a_mixed_change(change: Path) -> None:
     path = change / f"{HOST}.run"
-    path.write_bytes(repack_bundle(path, set_conf_values(BUNDLEGEN_VERSION="7.0")))
+    path.write_bytes(repack_bundle(path, set_conf_values(BUNDLEGEN_VERSION="7.0.0")))
     rewrite_checksums(change)
     assert main(["inspect", str(path)]) == 0
     assert path.name in fatal_locations(change)  # All bundles of a change must come from the same version.
+
+
+@pytest.mark.parametrize(
+    ("values", "is_good"),
+    [
+        ({"BUNDLEGEN_VERSION": "0.3.1"}, False),
+        ({"BUNDLEGEN_VERSION": "0.4.0"}, False),
+        ({"BUNDLEGEN_VERSION": "latest"}, False),
+        ({"FORMAT": "2"}, False),
+        ({"BUNDLEGEN_VERSION": "7.0.0"}, True),
+        ({"BUNDLEGEN_VERSION": "7.0.0", "FORMAT": "2"}, True),
+    ],
+)
+def test_edited_installer_passes_only_as_a_newer_version_and_only_in_part(
+    values: dict[str, str], is_good: bool, change: Path
+) -> None:
+    path = change / f"{HOST}.run"
+    edit = combine_edits(replace_in_file(layout.INSTALLER, b"\n", b"\n# added\n"), set_conf_values(**values))
+    path.write_bytes(repack_bundle(path, edit))
+    rewrite_checksums(change)
+    output = json.loads(run_cli_in_process(change, "verify", path.name, "--json").stdout)
+    assert output["good"] == is_good
+    assert output["partial"] or not is_good
+    assert main(["verify", str(path), "--full"]) == 6
+    assert fatal_findings(change)
+
+
+def test_change_of_this_version_is_checked_in_full(change: Path) -> None:
+    output = json.loads(run_cli_in_process(change, "verify", ".", "--full", "--json").stdout)
+    assert (output["good"], output["partial"], output["results"][0]["partial"]) == (True, False, False)
