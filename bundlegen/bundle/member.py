@@ -75,19 +75,23 @@ def backup_dir(cluster: Cluster) -> str:
 
 DEFAULT_QUOTA_BYTES: Final = 2 * 1024**3
 """The default of quota-backend-bytes, also selected by 0 (etcd server/storage/quota.go, DefaultQuotaBytes)."""
+NO_QUOTA_BYTES: Final = 10**18 - 1
 
 
 def quota_bytes(cluster: Cluster) -> int:
     """Return the size limit of the etcd database in bytes, capped at 18 digits to fit shell arithmetic.
 
-    Like Go's ``flag.Int64``, which etcd uses, this accepts prefixes such as ``0x``. It returns etcd's default for
-    zero, for a negative number (no limit), and for a value that is not a number (which etcd rejects).
+    Like Go's ``flag.Int64``, which etcd uses, this accepts prefixes such as ``0x``. A negative number means no
+    limit, and returns the cap. It returns etcd's default for zero, and for a value that is not a number (which etcd
+    rejects).
     """
     try:
         quota = int(cluster.etcd.extra_args.get("quota-backend-bytes", "0"), 0)
     except ValueError:
         return DEFAULT_QUOTA_BYTES
-    return min(quota, 10**18 - 1) if quota > 0 else DEFAULT_QUOTA_BYTES
+    if quota < 0:
+        return NO_QUOTA_BYTES
+    return min(quota, NO_QUOTA_BYTES) or DEFAULT_QUOTA_BYTES
 
 
 InitialClusterState: TypeAlias = Literal["new", "existing"]

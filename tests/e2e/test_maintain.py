@@ -171,5 +171,7 @@ def test_snapshot_works_and_maintenance_names_the_reason_with_authentication(run
     assert running.run_installed_script("infra0", "snapshot").stderr == ""
     refusal = sudo(host, MAINTAIN, 11).stderr
     assert "authentication" in refusal
+    sudo(host, f"head -c 900000 /dev/zero | tr '\\0' a > value; for i in 1 2 3 4; do {ETCDCTL} put k < value; done")
     for command in re.findall(rf"{ETCDCTL} .*", refusal):
         sudo(host, command)
+    assert read_status(host)["dbSize"] < 3_000_000

@@ -47,7 +47,6 @@ GLOBAL_GUARDS: dict[str, Guards] = {
 LOCAL_GUARDS: dict[tuple[str, str], Guards] = {
     ("add_desired_file", "index"): _ENTRY_INDEX | {"add_desired_file": "index=${ENTRY_INDEX[$1]}"},
     ("check_disk", "required_kib"): {"check_disk": 'sizes_kib=(4096 "$((8192 + images_kib))" "$((images_kib * 3))")'},
-    ("check_quota", "installed_quota"): {"check_quota": 'parse_number installed_quota "${quota_flag}"'},
     # This $1 is a field in an awk program, which the shell does not evaluate.
     ("list_connected_peer_ids", "$1"): {"list_connected_peer_ids": "| awk '"},
     ("check_v2_requests", "BASH_REMATCH"): {"check_v2_requests": r"=~ ^[0-9a-f]{16}-([0-9a-f]{16})\.snap$ ]] ||"},

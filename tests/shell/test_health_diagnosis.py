@@ -71,6 +71,16 @@ def test_member_without_leader_is_told_from_dead_member(three):
     assert "infra2 refuses connections" in network
 
 
+def test_member_whose_reads_time_out_is_cut_off_and_not_dead(three):
+    three.set_stub("infra1/mode", "lagging")
+    assert "infra1 is running, but its reads time out" in read_health_report(three).messages["network"]
+    three.set_stub("etcd-mode", "lagging")
+    report = read_health_report(three)
+    assert (report.exit_code, report.problems["network"]) == (14, "failed")
+    assert "MTU" in report.messages["network"]
+    assert "etcd is running" in report.messages["member"]
+
+
 @pytest.mark.long("it needs the same fake cluster as test_member_without_leader_is_told_from_dead_member")
 def test_cut_off_member_is_not_told_to_restore(three):
     set_member_list(three)

@@ -2,13 +2,14 @@
 
 import json
 import re
+import time
 
 import pytest
 
 from bundlegen.bundle import install_script
 from tests.support.parametrization import LONG
 from tests.support.shell.health_report import read_health_report
-from tests.support.shell.payload import Payload
+from tests.support.shell.payload import HEALTH, Payload
 
 MIB = 1 << 20
 
@@ -147,3 +148,30 @@ def test_early_warnings_have_metrics(member):
 def test_early_warning_thresholds(member, state, expected):
     set_etcd_state(member, **state)
     assert read_health_report(member).problems == dict.fromkeys(expected, "warning")
+
+
+def test_last_line_calls_nothing_healthy_unless_the_exit_status_is_0(three):
+    def run_health(*arguments):
+        result = three.execute(HEALTH, "--no-hash", *arguments)
+        return result.returncode, result.stdout.splitlines()[-1].partition(":")[0]
+
+    three.set_stub("active", "inactive")
+    assert run_health("--cluster", "--report", "/run/report.txt") == (14, "This member is not healthy")
+    three.set_stub("active", "active")
+    three.set_stub("infra1/mode", "waiting")
+    assert run_health("--cluster") == (14, "The cluster test is not healthy")
+
+
+@pytest.mark.parametrize(
+    ("roles", "problems"),
+    [
+        ("1 1-{now}", {"maintenance": "warning"}),
+        pytest.param("2 2-{now} 99", {}, marks=LONG),
+        pytest.param("2 2-1700000000", {"maintenance": "warning"}, marks=LONG),
+        pytest.param("2", {"maintenance": "warning"}, marks=LONG),
+    ],
+)
+def test_abandoned_maintenance_lock_is_reported(three, roles, problems):
+    names = roles.format(now=int(time.time())).split()
+    three.set_stub("roles", " ".join(f"bundlegen-maintain-{name}" for name in names))
+    assert read_health_report(three).problems == problems

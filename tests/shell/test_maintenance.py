@@ -1,6 +1,7 @@
 """The lock and the thresholds of `bundlegen-maintain`. tests/e2e/test_maintain.py runs it against real members."""
 
 import subprocess
+import time
 
 import pytest
 
@@ -29,8 +30,17 @@ etcd_write_json() {
       ;;
   esac
 }
+etcd_post_json() { etcd_write_json "$@"; }
+shopt -s nullglob
 """
 MIB = 1 << 20
+MEMBER = f"""
+    CONF[HOST]=infra0 MEASURED_QUOTA_BYTES={2048 * MIB}
+    require_maintainable_member() {{ printf -v "$1" 1; }}
+    take_restart_lock() {{ :; }}
+    assess_quorum() {{ :; }}
+    defragment_local_member() {{ echo defragmenting; }}
+"""
 
 
 @pytest.fixture
@@ -63,6 +73,87 @@ def test_claim_blocks_only_if_it_belongs_to_a_current_member(start, tmp_path, ho
     (tmp_path / f"bundlegen-maintain-{holder}").touch()
     actual, output = finish(start("WAIT=0; wait_for_maintenance_lock 2"))
     assert (actual, f"role delete bundlegen-maintain-{holder}" in output) == (status, status != 0)
+
+
+@pytest.mark.parametrize(("age", "status"), [(60, 15), (4000, 0), (-4000, 0)])
+def test_claim_expires_after_an_hour(start, tmp_path, age, status):
+    for name in ("3", f"3-{int(time.time()) - age}"):
+        (tmp_path / f"bundlegen-maintain-{name}").touch()
+    assert finish(start("WAIT=0; wait_for_maintenance_lock 2"))[0] == status
+    assert len(list(tmp_path.glob("bundlegen-maintain-3*"))) == (2 if status else 0)
+
+
+@pytest.mark.parametrize("version", ["3.5.30", "3.5.16"])
+def test_timer_releases_its_own_claim_and_dates_one_of_version_0_4(start, tmp_path, version):
+    for name in ("1", f"1-{int(time.time())}", "3"):
+        (tmp_path / f"bundlegen-maintain-{name}").touch()
+    assert finish(start(f"{MEMBER} SCHEDULED=yes MEASURED_VERSION={version}; do_maintain"))[0] == 0
+    claim, date = sorted(path.name for path in tmp_path.glob("bundlegen-*"))
+    assert (claim, date[:-10]) == ("bundlegen-maintain-3", "bundlegen-maintain-3-")
+
+
+@pytest.mark.parametrize(
+    ("version", "is_risky"),
+    [("3.4.37", True), ("3.5.9", True), ("3.5.22", True), ("3.5.23", False), ("3.6.4", True), ("3.6.14", False)],
+)
+def test_etcd_that_can_corrupt_its_database_is_defragmented_only_by_hand(start, version, is_risky):
+    script = f"{MEMBER} MEASURED_VERSION={version} MEASURED_FILE_BYTES={400 * MIB}; do_maintain"
+    for scheduled in ("yes", "no"):
+        status, output = finish(start(f"SCHEDULED={scheduled}; {script}"))
+        assert (status, "warning: " in output) == (0, is_risky)
+        assert ("defragmenting" in output) == (scheduled == "no" or not is_risky)
+
+
+def test_nospace_stays_active_while_a_member_does_not_respond(start):
+    script = f"""{MEMBER}
+        VOTERS=(a b) MEMBER_NAME=([a]=a [b]=infra1) MEMBER_ADDRESS=([a]=up [b]=$1)
+        measure_database() {{ [[ $1 == up ]]; }}
+        fetch_alarms() {{ ACTIVE_ALARMS=(1:NOSPACE); }}
+        disarm_alarm() {{ echo disarming; }}
+        clear_nospace_if_room
+    """
+    assert finish(start(f"set -- up; {script}")) == (0, "disarming\n")
+    status, output = finish(start(f"set -- down; {script}"))
+    assert (status, "infra1" in output, "disarming" in output) == (14, True, False)
+
+
+@pytest.mark.parametrize(
+    ("metric", "flag", "quota"),
+    [
+        ("8.589934592e+09", "1000", 8 << 30),
+        ("-1", "1000", 10**18 - 1),
+        ("", "1073741824", 1 << 30),
+        ("", "0x309", 777),
+        ("", "-1", 10**18 - 1),
+        ("", "0", 2 << 30),
+        ("", "", 777),
+    ],
+)
+def test_quota_comes_from_etcd_then_the_manifest_then_the_bundle(start, tmp_path, metric, flag, quota):
+    if flag:
+        (tmp_path / "etcd.yaml").write_text(f"    - command:\n    - etcd\n    - --quota-backend-bytes={flag}\n")
+    script = f"""
+        CONF+=([CLIENT_PORT]=2379 [QUOTA_BYTES]=777) POD_MANIFEST=etcd.yaml
+        send_tls_request() {{ [[ -n "{metric}" ]] && echo etcd_server_quota_backend_bytes {metric}; }}
+        read_quota 192.0.2.1
+    """
+    assert finish(start(script)) == (0, str(quota))
+
+
+def test_leadership_goes_to_the_voter_with_the_longest_log(start):
+    script = """
+        CONF[CLIENT_PORT]=2379 OTHER_MEMBERS=(silent learner lagging best other-leader)
+        fetch_etcd_status() { JSON_FIELDS=([leader]=1 [header.member_id]=${OWN_ID}); }
+        status() { printf '{"header":{"member_id":"%s"},"raftIndex":"%s","leader":"%s","isLearner":%s}' "$@"; }
+        etcd_request_all() {
+          HTTP_BODY_BY_MEMBER=([silent]='' [learner]=$(status 2 900 1 true) [lagging]=$(status 3 99 1 false)
+            [best]=$(status 4 100 1 false) [other-leader]=$(status 5 900 7 false))
+        }
+        transfer_leadership() { echo "$1"; }
+        OWN_ID=1 hand_over_leadership
+        OWN_ID=6 hand_over_leadership
+    """
+    assert finish(start(script)) == (0, "4\n")
 
 
 def test_lock_is_kept_while_a_defragmentation_may_still_run(start, tmp_path):

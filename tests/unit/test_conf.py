@@ -69,7 +69,7 @@ def test_conf_records_the_position_in_the_history() -> None:
         ("8589934592", 8 * 1024**3),
         ("0x40000000", 1024**3),
         ("0", 2 * 1024**3),
-        ("-1", 2 * 1024**3),
+        ("-1", 10**18 - 1),
         ("9223372036854775807", 10**18 - 1),
         ("8GB", 2 * 1024**3),
     ],
@@ -105,7 +105,7 @@ def test_keys_missing_from_a_0_1_bundle_default_to_the_first_change() -> None:
         "HOST_KEYS",
         *("OPERATION", "CHANGE_NUMBER", "AFTER_CHANGE", "REQUIRED_CHANGE", "MEMBERS_BEFORE", "INITIAL_STATE"),
         *("LISTEN_ON", "METRICS_ON", "WAL_DIR", "QUOTA_BYTES", "REPLACED", "REMOVES", "CA_ROUND", "SNAPSHOT_SHA256"),
-        *("BACKUP_SCHEDULE", "BACKUP_KEEP", "BACKUP_DIR"),
+        *("BACKUP_SCHEDULE", "BACKUP_KEEP", "BACKUP_DIR", "CONTAINERD_ROOT", "CONTAINERD_SNAPSHOTTER"),
     }
     # A bundle of the current version gets no defaults.
     assert conf.find_missing_keys(conf.apply_legacy_defaults(old)) == tuple(sorted(new))

@@ -111,7 +111,7 @@ check_disk() {
     fail_check "not enough disk space for${shortages%;}" "Free up space on those file systems."
   elif is_live_system; then
     growth_kib=$((CONF[QUOTA_BYTES] / 1024 - $(database_kib)))
-    if ((free_kib < growth_kib)); then
+    if ((free_kib < growth_kib && CONF[QUOTA_BYTES] != NO_QUOTA_BYTES)); then
       warn_check "only $((free_kib / 1024)) MiB is free for ${CONF[DATA_DIR]}" \
         "Add disk space: quota-backend-bytes lets the etcd database grow by another $((growth_kib / 1024)) MiB."
     fi
@@ -122,13 +122,9 @@ check_disk() {
 
 # Checks that this bundle does not lower quota-backend-bytes below the current size of the database.
 check_quota() {
-  local used_kib installed_quota="${CONF[QUOTA_BYTES]}" quota_flag manifest=${ROOT}${POD_MANIFEST}
-  local etcd_default_quota=2147483648
+  local used_kib installed_quota
   used_kib=$(database_kib)
-  if [[ -f ${manifest} ]]; then
-    quota_flag=$(manifest_flags "${manifest}" | sed -n 's/^--quota-backend-bytes=//p') || true
-    parse_number installed_quota "${quota_flag}" "${etcd_default_quota}" || true
-  fi
+  parse_number installed_quota "$(read_quota)" || true
   # A restore replaces the database, so the current size does not matter.
   if [[ ${CONF[OPERATION]} != restore ]] \
     && ((CONF[QUOTA_BYTES] < installed_quota && used_kib > CONF[QUOTA_BYTES] / 1024)); then
@@ -137,7 +133,7 @@ check_quota() {
       "Set a larger quota and rebuild the bundle, or first reclaim space on each host: $(print_tool_command maintain)"
   fi
   pass_check_by_default quota \
-    "the database uses $((used_kib / 1024)) MiB, and the quota is $((CONF[QUOTA_BYTES] / 1048576)) MiB"
+    "the database uses $((used_kib / 1024)) MiB, and the quota is $(describe_quota "${CONF[QUOTA_BYTES]}")"
 }
 
 # Warns if SELinux would confine the etcd Pod and its directories lack the label for containers. Neither

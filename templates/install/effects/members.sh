@@ -55,21 +55,14 @@ remove_member() {
   return 1
 }
 
-# Asks the leader to hand over leadership, and waits until another member leads.
-# Arguments: the leader's address; the leader's member ID; the member ID of the preferred successor.
-# Returns: 1 if no other member has become the leader in time.
+# Asks the local member to hand over its leadership. etcd responds when the successor leads.
+# Arguments: the successor's member ID.
+# Returns: 1 if etcd did not confirm the request.
 transfer_leadership() {
-  local address=$1 leader_id=$2 successor_id=$3 attempt
-  local REQUEST_TIMEOUT_SECONDS=${MEMBER_CHANGE_TIMEOUT_SECONDS}
-  etcd_write_json "${address}" /v3/maintenance/transfer-leadership "{\"targetID\":\"${successor_id}\"}" || true
-  for ((attempt = 0; attempt < MEMBER_CHANGE_TIMEOUT_SECONDS; attempt++)); do
-    if has_known_leader "${address}" && [[ ${JSON_FIELDS[leader]} != "${leader_id}" ]]; then
-      log_effect "transferred leadership to another member"
-      return 0
-    fi
-    sleep 1
-  done
-  return 1
+  local successor_id=$1
+  etcd_write_json "${CONF[ADDRESS]}" /v3/maintenance/transfer-leadership "{\"targetID\":\"${successor_id}\"}" \
+    || return 1
+  log_effect "transferred leadership to another member"
 }
 
 readonly RESTART_LOCK_WAIT_SECONDS=120 # How long a run waits for another host to release the lock.

@@ -8,6 +8,7 @@ readonly READ_ONLY_REQUESTS=(
   'GET /members'
   'GET /metrics'
   'GET /version'
+  'POST /v3/auth/role/list'
   'POST /v3/cluster/member/list'
   'POST /v3/kv/range'
   'POST /v3/maintenance/alarm'

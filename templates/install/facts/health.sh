@@ -16,6 +16,7 @@ AVAILABLE_VOTER_COUNT=0 # At level "waiting": how many of VOTERS are available t
 DATABASE_WAS_FULL=no    # Whether the NOSPACE alarm was already active before this run changed anything.
 
 readonly NOSPACE_FAULT='ALARM NOSPACE'
+readonly READ_TIMEOUT_FAULT='READ TIMEOUT' # etcd runs and knows a leader, but cannot complete a read.
 
 # Queries the local member's health on its metrics port.
 # Globals: HEALTH_REASON, ETCD_REPORTED_FAULT
@@ -24,30 +25,35 @@ probe_local_member() {
   local MAX_RESPONSE_BYTES=1048576 fault
   ETCD_REPORTED_FAULT=''
   if ! request_metrics_port /health; then
-    HEALTH_REASON="etcd is not responding on $(metrics_url)"
-    return 3
-  fi
-  if is_healthy_reply "${HTTP_STATUS}" "${HTTP_BODY}"; then
+    fault=${READ_TIMEOUT_FAULT}
+  elif is_healthy_reply "${HTTP_STATUS}" "${HTTP_BODY}"; then
     HEALTH_REASON='etcd is serving'
     return 0
+  elif [[ ${HTTP_BODY} == *@(RANGE|QGET)' ERROR'*@('timed out'|'deadline exceeded')* ]]; then
+    fault=${READ_TIMEOUT_FAULT}
+  else
+    fault="HTTP status ${HTTP_STATUS}"
+    if parse_json "${HTTP_BODY}"; then
+      fault=${JSON_FIELDS[reason]:-${fault}}
+    fi
   fi
-  fault="HTTP status ${HTTP_STATUS}"
-  if parse_json "${HTTP_BODY}"; then
-    fault=${JSON_FIELDS[reason]:-${fault}}
+  # /health waits for the leader, but /metrics does not. It also shows a missing leader, which 3.4 gives no reason for.
+  if [[ ${fault} != *'NO LEADER'* ]]; then
+    request_metrics_port /metrics || true
   fi
-  # etcd 3.4 gives no reason, but all versions have the metric.
-  if [[ ${fault} == *'NO LEADER'* ]] || has_no_leader_metric; then
+  if [[ ${fault} == "${READ_TIMEOUT_FAULT}" && -z ${HTTP_STATUS} ]]; then
+    HEALTH_REASON="etcd is not responding on $(metrics_url)"
+    return 3
+  elif [[ ${fault} == *'NO LEADER'* || ${HTTP_BODY} == *$'\n''etcd_server_has_leader 0'* ]]; then
     HEALTH_REASON='etcd is running and waiting for other members to elect a leader'
     return 1
   fi
   ETCD_REPORTED_FAULT=${fault}
   HEALTH_REASON="etcd reports: ${fault}"
+  if [[ ${fault} == "${READ_TIMEOUT_FAULT}" ]]; then
+    HEALTH_REASON='etcd is running, but its reads time out'
+  fi
   return 2
-}
-
-# Tests whether the local member's metrics show that it has no leader.
-has_no_leader_metric() {
-  request_metrics_port /metrics && [[ ${HTTP_BODY} == *$'\n''etcd_server_has_leader 0'* ]]
 }
 
 # Probes the local member before a change, and records whether its database is already full.

@@ -1,10 +1,5 @@
 # shellcheck shell=bash
-# Early warnings from etcd's own metrics: the size of the database, reclaimable space, and the speed of the disk.
-
-readonly QUOTA_WARNING_PERCENT=80
-
-# OpenShift defragments at the same thresholds.
-readonly RECLAIMABLE_WARNING_PERCENT=45 RECLAIMABLE_WARNING_BYTES=104857600
+# Early warnings from etcd: the size of the database, reclaimable space, the maintenance lock, and the disk's speed.
 
 # etcd recommends that 99% of WAL fsyncs take less than 10 ms, but many healthy hosts miss that under load. So the
 # check warns only if most fsyncs are slow, or if over 1% stall, which is when etcd's own alert rules fire. The minimum
@@ -14,7 +9,7 @@ readonly MIN_SLOW_FSYNCS=50 MIN_STALLED_FSYNCS=20
 declare -A ETCD_METRICS=() # The values from read_etcd_metrics. Unknown values are absent.
 
 # Reads the local member's metrics. Call probe_local_member first, which verifies that etcd owns the metrics port.
-# Globals: sets ETCD_METRICS, with the keys size, in_use and quota (in bytes), fsyncs, slow_fsyncs (over 32 ms) and
+# Globals: sets ETCD_METRICS, with the keys size and in_use (in bytes), fsyncs, slow_fsyncs (over 32 ms) and
 #   stalled_fsyncs (over 512 ms).
 read_etcd_metrics() {
   local url key value
@@ -30,7 +25,6 @@ read_etcd_metrics() {
       function emit(key, value) { printf "%s %.0f\n", key, value }
       $1 == "etcd_mvcc_db_total_size_in_bytes" { emit("size", $2) }
       $1 == "etcd_mvcc_db_total_size_in_use_in_bytes" { emit("in_use", $2) }
-      $1 == "etcd_server_quota_backend_bytes" && $2 > 0 { emit("quota", $2) }
       $1 == "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.032\"}" { fast = $2 }
       $1 == "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.512\"}" { unstalled = $2 }
       $1 == "etcd_disk_wal_fsync_duration_seconds_count" && fast != "" && unstalled != "" {
@@ -50,8 +44,7 @@ report_capacity() {
   # The metrics are available even if etcd refuses the status request.
   parse_number size "${METRIC_VALUES[database_bytes]:-${ETCD_METRICS[size]-}}" || return 0
   METRIC_VALUES[database_bytes]=${size}
-  # The running etcd has another quota than the bundle if its manifest was edited or adopted.
-  parse_number quota "${ETCD_METRICS[quota]-${CONF[QUOTA_BYTES]}}" || return 0
+  parse_number quota "$(read_quota "${CONF[ADDRESS]}")" || return 0
   METRIC_VALUES[quota_bytes]=${quota}
   if parse_number in_use "${METRIC_VALUES[database_in_use_bytes]:-${ETCD_METRICS[in_use]-}}"; then
     METRIC_VALUES[database_in_use_bytes]=${in_use}
@@ -68,7 +61,7 @@ report_database_size() {
   local size quota hint
   parse_number size "$1" || return 0
   parse_number quota "$2" || return 0
-  if ((quota > 0 && size >= quota * QUOTA_WARNING_PERCENT / 100)); then
+  if is_nearly_full "${size}" "${quota}"; then
     hint="At 100%, etcd rejects all writes. $(print_reclaim_hint)"$'\n'
     hint+='If that frees too little, raise quota-backend-bytes in etcd.extraArgs and run: bundlegen build cluster.yaml'
     record_verdict database warning \
@@ -84,7 +77,7 @@ report_fragmentation() {
   parse_number size "$1" || return 0
   parse_number in_use "$2" || return 0
   reclaimable=$((size > in_use ? size - in_use : 0))
-  if ((reclaimable >= RECLAIMABLE_WARNING_BYTES && reclaimable >= size * RECLAIMABLE_WARNING_PERCENT / 100)); then
+  if is_fragmented "${size}" "${in_use}"; then
     record_verdict fragmentation warning \
       "$((reclaimable / 1048576)) MiB of the $((size / 1048576)) MiB database is unused and can be reclaimed" \
       "$(print_reclaim_hint)"
@@ -95,6 +88,26 @@ report_fragmentation() {
 # Prints how to reclaim the unused space in this member's database.
 print_reclaim_hint() {
   printf 'To reclaim space, run this on every host: %s' "$(print_tool_command maintain)"
+}
+
+# Records the "maintenance" verdict if a killed bundlegen-maintain has left its lock behind. Call report_member_list
+# first.
+report_maintenance_lock() {
+  local id name
+  fetch_maintenance_claims || return 0
+  for id in "${MAINTENANCE_CLAIMANTS[@]}"; do
+    # The claim of a former member blocks nobody.
+    name=${MEMBER_NAME_BY_ID[${id}]-}
+    [[ -n ${name} ]] || continue
+    if [[ ${name} == "${CONF[HOST]}" ]] && is_run_in_progress; then
+      record_verdict maintenance ok "bundlegen-maintain is running on this host"
+    elif [[ ${name} != "${CONF[HOST]}" ]] && has_recent_maintenance_date "${id}"; then
+      record_verdict maintenance ok "${name} has held the maintenance lock for less than an hour"
+    else
+      record_verdict maintenance warning "an interrupted bundlegen-maintain on ${name} has left its lock behind" \
+        "To release it, run this on ${name}: $(print_tool_command maintain --scheduled)"
+    fi
+  done
 }
 
 # Records the "disk-latency" verdict from the WAL fsyncs since etcd started. Call read_etcd_metrics first.

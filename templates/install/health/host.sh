@@ -83,7 +83,7 @@ report_data_mount() {
 # Only the first problem is reported, because the directories usually share a file system.
 # Globals: METRIC_VALUES
 report_disk_space() {
-  local path existing_dir index size_kib free_kib inodes free_inodes used_kib problem hint data_free_mib=0
+  local path existing_dir index size_kib free_kib inodes free_inodes used_kib quota problem hint data_free_mib=0
   local -a columns df_lines existing_dirs=()
   local -a paths=("${CONF[DATA_DIR]}" "${LOCAL_WAL_DIR}" /var/lib/kubelet "$(image_store_dir)" "${POD_LOGS}")
   for path in "${paths[@]}"; do
@@ -97,6 +97,7 @@ report_disk_space() {
     return 0
   fi
   parse_number used_kib "$(database_kib)" || true
+  parse_number quota "$(read_quota)" || true
 
   for index in "${!paths[@]}"; do
     read -r -a columns <<< "${df_lines[index + 1]}"
@@ -121,7 +122,7 @@ report_disk_space() {
       warn_check "${problem}, so kubelet may be unable to restart etcd" "${hint}"
     elif ((index == 0 && free_kib < DISK_RESERVE_KIB + used_kib)); then
       warn_check "${problem}, which is too little for etcd to defragment or receive its database" "${hint}"
-    elif ((index == 0 && free_kib < size_kib / 5 && free_kib < CONF[QUOTA_BYTES] / 1024 - used_kib)); then
+    elif ((index == 0 && free_kib < size_kib / 5 && free_kib < quota / 1024 - used_kib)); then
       warn_check "${problem}, so the disk would be full before the database reaches its quota" "${hint}"
     else
       continue

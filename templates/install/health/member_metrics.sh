@@ -33,7 +33,10 @@ collect_summary_metrics() {
   METRIC_VALUES[member_serves]=0
   METRIC_VALUES[members_healthy]=${HEALTHY_MEMBER_COUNT}
   METRIC_VALUES[members]=${#MEMBERS[@]}
-  METRIC_VALUES[quota_bytes]=${METRIC_VALUES[quota_bytes]-${CONF[QUOTA_BYTES]}}
+  METRIC_VALUES[quota_bytes]=${METRIC_VALUES[quota_bytes]-$(read_quota)}
+  if [[ ${METRIC_VALUES[quota_bytes]} == "${NO_QUOTA_BYTES}" ]]; then
+    METRIC_VALUES[quota_bytes]=''
+  fi
   METRIC_VALUES[checks_failed]=${FAILED_CHECK_COUNT}
   case ${HEALTH_LEVEL} in
     member | cluster | diverged) METRIC_VALUES[member_serves]=1 ;;

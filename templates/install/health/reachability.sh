@@ -6,8 +6,13 @@ report_reachability() {
   local member line fd connected_ids findings='' hint=''
   local -a fds=()
   if [[ ${HEALTH_LEVEL} == outage ]] && ((HEALTHY_MEMBER_COUNT > ${#VOTERS[@]} / 2)); then
-    # The "member" verdict already has the remedy.
-    record_verdict network failed "this member is cut off: it has no leader, but the other members are serving"
+    record_verdict network failed "this member is cut off: it has no leader, but the other members are serving" \
+      "$(print_packet_size_hint)"
+    return 0
+  fi
+  if [[ ${ETCD_REPORTED_FAULT} == "${READ_TIMEOUT_FAULT}" ]] && ((${#OTHER_MEMBERS[@]} > 0)); then
+    record_verdict network failed "this member is running, but is cut off from the leader's data and cannot catch up" \
+      "$(print_packet_size_hint)"$'\n'"If the network is intact, look for a stalled disk: journalctl -k -n 50"
     return 0
   fi
   if [[ ${HEALTH_LEVEL} != @(member|outage) ]]; then
@@ -31,12 +36,18 @@ report_reachability() {
   done
   if [[ ${findings} == *'cut off'* ]]; then
     hint="A member that is cut off needs no repair. Open TCP ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]} "
-    hint+="between all members, in both directions."$'\n'
+    hint+="between all members, in both directions."$'\n'"$(print_packet_size_hint)"$'\n'
   fi
   if [[ -n ${findings} ]]; then
     hint+="Before you replace a member or restore the cluster, run this on each of those hosts: ${CONF[HEALTH_COMMAND]}"
     record_verdict network warning "${findings%; }" "${hint}"
   fi
+}
+
+# Prints how to find a wrong MTU, which lets connections and heartbeats through but stops the replication of data.
+print_packet_size_hint() {
+  printf 'If small packets pass, the network may be losing large ones. Check that all hosts, and the switches and '
+  printf 'tunnels between them, allow the MTU that this command shows: ip link show'
 }
 
 # Prints the hexadecimal IDs of the members that send Raft messages to a healthy member, separated by spaces.
@@ -68,6 +79,11 @@ describe_member_reachability() {
     fi
     return 0
   fi
+  # Unlike /health, /version does not wait for the leader.
+  if etcd_request "${address}" GET /version; then
+    printf '%s is running, but its reads time out, so it is cut off from the leader or its disk has stalled\n' "${name}"
+    return 0
+  fi
   if find_member_id "${MEMBER_PEER_URL[${name}]}" member_id && is_uint64 "${member_id}"; then
     printf -v hex_id '%x' "${member_id}"
   fi
@@ -77,7 +93,7 @@ describe_member_reachability() {
   fi
   is_peer_port_open "${address}" || port_status=$?
   case ${port_status} in
-    0) printf '%s is running, but does not answer requests\n' "${name}" ;;
+    0) printf '%s accepts connections but no requests, so etcd hangs or is cut off by lost packets\n' "${name}" ;;
     1) printf '%s refuses connections, so its host is up but etcd is down or behind a firewall\n' "${name}" ;;
     *) printf '%s does not answer at all, so its host is either down or cut off\n' "${name}" ;;
   esac

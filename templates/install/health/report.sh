@@ -153,7 +153,35 @@ print_health_json() {
   printf '}, "checks": ' && verdicts_json && printf '}\n'
 }
 
-# Prints the last line of the health report: a summary of HEALTH_LEVEL, with the next step if there is one.
+# Tests whether no check has failed and, with --cluster, all members are healthy. This decides the exit status.
+has_passed_health_checks() {
+  ((FAILED_CHECK_COUNT == 0)) && [[ ${REQUIRE_ALL_MEMBERS} == no || ${HEALTH_LEVEL} == cluster ]]
+}
+
+# Prints the names of the failed checks, separated by commas.
+list_failed_checks() {
+  local index names=''
+  for index in "${!CHECK_NAME[@]}"; do
+    if [[ ${CHECK_VERDICT[index]} == failed && ${names}, != *", ${CHECK_NAME[index]},"* ]]; then
+      names+=", ${CHECK_NAME[index]}"
+    fi
+  done
+  printf '%s' "${names#, }"
+}
+
+# Prints the last line of the health report, which calls nothing healthy unless the exit status is 0.
+print_health_result() {
+  if has_passed_health_checks || [[ ${HEALTH_LEVEL} != @(cluster|member|waiting) ]]; then
+    print_health_summary
+  elif [[ ${REQUIRE_ALL_MEMBERS} == yes && ${HEALTH_LEVEL} != cluster ]]; then
+    printf 'The cluster %s is not healthy: %d of %d members are serving. %s' \
+      "${CONF[CLUSTER]}" "${HEALTHY_MEMBER_COUNT}" "${#MEMBERS[@]}" "${NEXT_STEP_HINT}"
+  else
+    printf 'This member is not healthy: these checks failed: %s' "$(list_failed_checks)"
+  fi
+}
+
+# Prints a summary of HEALTH_LEVEL, with the next step if there is one.
 # The manual tells operators to look for these lines, so their wording must not change.
 print_health_summary() {
   case ${HEALTH_LEVEL} in

@@ -18,7 +18,7 @@ print_support_report() {
     "${CONF[HOST]}" "${CONF[ADDRESS]}" "${CONF[CLUSTER]}" "${CONF[CHANGE]}" "$(iso_time "${now}")"
   print_report_heading Health
   print_verdicts
-  printf '%s\n' "$(print_health_summary)"
+  printf '%s\n' "$(print_health_result)"
   print_report_versions
   print_report_host_state
   print_report_logs

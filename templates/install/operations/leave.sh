@@ -16,7 +16,7 @@ leave_cluster() {
     if [[ ${MEMBER_ROLE_BY_ID[${member_id}]} == voter ]] && ((healthy_voters < (VOTER_COUNT - 1) / 2 + 1)); then
       problem="without ${CONF[HOST]} the cluster would lose its quorum (other healthy members: ${healthy_voters})"
     else
-      hand_over_leadership "${member_id}" "${healthy_address}"
+      hand_over_leadership
       if ! remove_member "${healthy_address}" "${member_id}"; then
         problem="could not remove ${CONF[HOST]} from the cluster: ${MEMBER_CHANGE_ERROR}"
       fi

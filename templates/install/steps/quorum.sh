@@ -8,7 +8,8 @@ require_safe_restart() {
   fi
 }
 
-# Takes the cluster-wide restart lock and assesses the quorum. Call it immediately before etcd restarts.
+# Takes the cluster-wide restart lock, assesses the quorum, and hands over leadership if the others can serve alone.
+# Call it immediately before etcd restarts.
 # Globals: sets the same variables as assess_quorum.
 # Returns: 1 if the restart would break the quorum, or if the members cannot be probed.
 lock_and_check_quorum() {
@@ -18,15 +19,30 @@ lock_and_check_quorum() {
     # An interrupted rollback may have left a certificate and a key that do not match, so try the backed-up key pair.
     KEY_SOURCE=earlier assess_quorum
   fi
+  if [[ ${QUORUM_STATE} == kept ]]; then
+    hand_over_leadership
+  fi
   [[ ${QUORUM_STATE} != @(lost|unknown) ]]
 }
 
-# Tries to transfer leadership if the local member is the leader, so that writes need not wait for an election.
-# Arguments: the local member's ID; the address of the member that should become the leader.
+# Transfers leadership if the local member is the leader, so that writes need not wait for an election when it stops.
+# The successor is the voter with the longest Raft log, because the cluster accepts no writes while it catches up.
+# A failure is ignored, and takes at most REQUEST_TIMEOUT_SECONDS for each of the three requests.
 hand_over_leadership() {
-  local member_id=$1 successor_address=$2 successor_id
+  local member leader_id id index successor_id='' highest_index=0
   fetch_etcd_status "${CONF[ADDRESS]}" || return 0
-  [[ ${JSON_FIELDS[leader]-} == "${member_id}" ]] || return 0
-  find_member_id "$(peer_url "${successor_address}")" successor_id || return 0
-  transfer_leadership "${CONF[ADDRESS]}" "${member_id}" "${successor_id}" || true
+  leader_id=${JSON_FIELDS[leader]-}
+  [[ -n ${leader_id} && ${leader_id} == "${JSON_FIELDS[header.member_id]-}" ]] || return 0
+  etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/maintenance/status '{}' "${OTHER_MEMBERS[@]}"
+  for member in "${OTHER_MEMBERS[@]}"; do
+    parse_json "${HTTP_BODY_BY_MEMBER[${member}]}" || continue
+    [[ ${JSON_FIELDS[leader]-} == "${leader_id}" && ${JSON_FIELDS[islearner]-} != true ]] || continue
+    id=${JSON_FIELDS[header.member_id]-} index=${JSON_FIELDS[raftindex]-}
+    if is_uint64 "${id}" && is_uint64 "${index}" && is_greater_decimal "${index}" "${highest_index}"; then
+      successor_id=${id} highest_index=${index}
+    fi
+  done
+  if [[ -n ${successor_id} ]]; then
+    transfer_leadership "${successor_id}" || true
+  fi
 }

@@ -134,7 +134,7 @@ save_snapshot() {
 #   optionally the space that it needs in KiB, which is otherwise the size of the member's database.
 require_snapshot_space() {
   local dir=$1 result_variable=$2 database_bytes=0 needed_kib free_kib problem reserve_kib=${SNAPSHOT_RESERVE_KIB}
-  local growth_kib
+  local growth_kib quota
   local -a df_lines
   if ! parse_number needed_kib "${3-}" && fetch_etcd_status "${CONF[ADDRESS]}"; then
     parse_number database_bytes "${JSON_FIELDS[dbsize]-}" || true
@@ -147,7 +147,8 @@ require_snapshot_space() {
   parse_number free_kib "${df_lines[1]//[[:space:]]/}" || true
   if [[ ${SCHEDULED} == yes ]] && is_on_etcd_file_system "${dir}"; then
     # The database can still double, up to its quota, and a defragmentation can still write its copy.
-    growth_kib=$((CONF[QUOTA_BYTES] / 1024 - needed_kib))
+    parse_number quota "$(read_quota)" || true
+    growth_kib=$((quota / 1024 - needed_kib))
     growth_kib=$((growth_kib < 0 ? 0 : growth_kib < needed_kib ? growth_kib : needed_kib))
     reserve_kib=$((reserve_kib + WAL_RESERVE_KIB + growth_kib + needed_kib))
   fi

@@ -15,10 +15,12 @@ do_health() {
     print_output_of print_health_json "${exit_code}"
   else
     print_verdicts
-    log_info "$(print_health_summary)"
   fi
   if [[ -n ${REPORT_FILE} ]]; then
     save_support_report
+  fi
+  if [[ ${JSON_OUTPUT} != yes ]]; then
+    log_info "$(print_health_result)"
   fi
   exit "${exit_code}"
 }
@@ -44,13 +46,14 @@ run_health_checks() {
     report_alarms
     report_leader
     report_capacity
+    report_maintenance_lock
     report_revision_regression
     if [[ ${REQUIRE_ALL_MEMBERS} == yes ]]; then
       report_cluster_consistency
     fi
   fi
   update_member_record
-  ((FAILED_CHECK_COUNT == 0)) && [[ ${REQUIRE_ALL_MEMBERS} == no || ${HEALTH_LEVEL} == cluster ]]
+  has_passed_health_checks
 }
 
 # Exits with a usage error unless REPORT_FILE can be created, or is an earlier report that may be replaced.

@@ -3,10 +3,7 @@
 
 readonly MAINTENANCE_WAIT_SECONDS=900   # The default for --wait: how long to wait for other members' maintenance.
 readonly MAX_UNCONTESTED_ATTEMPTS=30    # How often to try for the lock while no other member claims it.
-readonly NEARLY_FULL_PERCENT=80         # From this share of the quota, the history is compacted.
 readonly DISARM_BELOW_PERCENT=90        # NOSPACE is cleared once every database is below this share of the quota.
-readonly WORTHWHILE_UNUSED_PERCENT=45   # With --scheduled, at least this share of the database must be unused,
-readonly WORTHWHILE_UNUSED_MIB=100      # and at least this much space.
 readonly DEFRAGMENTATION_RESERVE_MIB=64 # Space for one more WAL file.
 
 # A member's database, as set by measure_database.
@@ -14,11 +11,22 @@ MEASURED_FILE_BYTES=0
 MEASURED_USED_BYTES=0
 MEASURED_QUOTA_BYTES=0
 MEASURED_REVISION=0
+MEASURED_VERSION=''
 
 # Implements the "maintain" verb: compacts if needed, defragments the local member, and clears NOSPACE if there is room.
 do_maintain() {
   local own_id
   require_maintainable_member own_id
+  release_abandoned_claims "${own_id}"
+  if is_defragmentation_risky; then
+    warn "in rare cases, a defragmentation corrupts the database of etcd ${MEASURED_VERSION%%-*}" \
+      "Upgrade to etcd 3.5.23, 3.6.5 or later by setting etcd.imageTag in cluster.yaml."
+    if [[ ${SCHEDULED} == yes ]]; then
+      log_info "Skipped the scheduled run. To take a snapshot and then accept the risk, run:"
+      log_info "  ${INSTALLED_COMMAND} snapshot && $(print_tool_command maintain)"
+      return 0
+    fi
+  fi
   if [[ ${SCHEDULED} == yes ]] && ! needs_compaction && ! is_defragmentation_worthwhile; then
     log_info "Nothing to do: $(describe_database)."
     return 0
@@ -38,7 +46,7 @@ do_maintain() {
     measure_database "${CONF[ADDRESS]}" || die_maintenance_failed "report its status"
   fi
   if [[ ${SCHEDULED} == no ]] || has_nospace_alarm || is_defragmentation_worthwhile; then
-    defragment_local_member "${own_id}"
+    defragment_local_member
   fi
   if has_nospace_alarm; then
     clear_nospace_if_room
@@ -56,17 +64,21 @@ measure_database() {
   parse_number MEASURED_FILE_BYTES "${JSON_FIELDS[dbsize]-}" || return 1
   parse_number MEASURED_USED_BYTES "${JSON_FIELDS[dbsizeinuse]-}" "${MEASURED_FILE_BYTES}" || true
   parse_number MEASURED_REVISION "${JSON_FIELDS[header.revision]-}" || true
-  # etcd reports its quota since 3.6.
-  parse_number MEASURED_QUOTA_BYTES "${JSON_FIELDS[dbsizequota]-}" || true
-  if ((MEASURED_QUOTA_BYTES == 0)); then
-    parse_number MEASURED_QUOTA_BYTES "$(installed_conf_value QUOTA_BYTES || true)" "${CONF[QUOTA_BYTES]}" || true
-  fi
+  MEASURED_VERSION=${JSON_FIELDS[version]-}
+  parse_number MEASURED_QUOTA_BYTES "$(read_quota "${address}")"
 }
 
 # Prints the sizes of the measured database.
 describe_database() {
-  printf 'the database takes up %d MiB of its %d MiB quota, and %d MiB is in use' \
-    "$((MEASURED_FILE_BYTES / 1048576))" "$((MEASURED_QUOTA_BYTES / 1048576))" "$((MEASURED_USED_BYTES / 1048576))"
+  printf 'the database takes up %d MiB, of which %d MiB is in use, and its quota is %s' \
+    "$((MEASURED_FILE_BYTES / 1048576))" "$((MEASURED_USED_BYTES / 1048576))" \
+    "$(describe_quota "${MEASURED_QUOTA_BYTES}")"
+}
+
+# Tests whether the measured member runs an etcd that can corrupt its database if it receives a snapshot from the
+# leader during a defragmentation. This was fixed in 3.5.23 and 3.6.5 (etcd, CHANGELOG-3.5.md and CHANGELOG-3.6.md).
+is_defragmentation_risky() {
+  [[ ${MEASURED_VERSION%%-*} == @(3.[0-4].+([0-9])|3.5.@([0-9]|1[0-9]|2[0-2])|3.6.[0-4]) ]]
 }
 
 # Tests whether the fetched alarms include NOSPACE.
@@ -77,16 +89,15 @@ has_nospace_alarm() {
 # Tests whether the history must be compacted. Normally that is left to the API server, because clients that still
 # watch an older revision have to list their keys again.
 needs_compaction() {
-  has_nospace_alarm || ((MEASURED_USED_BYTES >= NEARLY_FULL_PERCENT * (MEASURED_QUOTA_BYTES / 100)))
+  has_nospace_alarm || is_nearly_full "${MEASURED_USED_BYTES}" "${MEASURED_QUOTA_BYTES}"
 }
 
 # Tests whether defragmenting the measured database gains enough to justify pausing the member.
 is_defragmentation_worthwhile() {
-  local unused=$((MEASURED_FILE_BYTES - MEASURED_USED_BYTES))
-  if ((MEASURED_FILE_BYTES >= NEARLY_FULL_PERCENT * (MEASURED_QUOTA_BYTES / 100))); then
-    ((unused >= MEASURED_QUOTA_BYTES / 10))
+  if is_nearly_full "${MEASURED_FILE_BYTES}" "${MEASURED_QUOTA_BYTES}"; then
+    ((MEASURED_FILE_BYTES - MEASURED_USED_BYTES >= MEASURED_QUOTA_BYTES / 10))
   else
-    ((unused >= WORTHWHILE_UNUSED_MIB * 1048576 && unused >= WORTHWHILE_UNUSED_PERCENT * (MEASURED_FILE_BYTES / 100)))
+    is_fragmented "${MEASURED_FILE_BYTES}" "${MEASURED_USED_BYTES}"
   fi
 }
 
@@ -98,9 +109,7 @@ require_maintainable_member() {
   if ! has_known_leader "${CONF[ADDRESS]}"; then
     # With authentication, etcd's HTTP gateway rejects every client certificate that has a common name.
     if [[ ${HTTP_BODY} == *@(CommonName|'user name'|'permission denied')* ]]; then
-      refuse "etcd has authentication enabled, which this command does not support" \
-        "Run this on one member at a time: $(print_tool_command etcdctl defrag --command-timeout=15m)" \
-        "Then, if the database was full, run: $(print_tool_command etcdctl alarm disarm)"
+      refuse "etcd has authentication enabled, which this command does not support" "$(print_manual_maintenance)"
     fi
     refuse "this member does not respond or has no leader" "${_hint}"
   fi
@@ -113,6 +122,19 @@ require_maintainable_member() {
   done
   measure_database "${CONF[ADDRESS]}" || refuse "cannot read the size of the database" "${_hint}"
   printf -v "${_result}" '%s' "${_own_id}"
+}
+
+# Prints the etcdctl commands that do the work of this verb, one step per line.
+print_manual_maintenance() {
+  local etcdctl
+  etcdctl=$(print_tool_command etcdctl)
+  printf 'If the database is full or nearly full, first discard its history. Run this on one member: '
+  # shellcheck disable=SC2016 # The operator's shell expands this.
+  printf '%s compact --physical --command-timeout=15m "$(%s endpoint status -w fields | sed -n %s)"\n' \
+    "${etcdctl}" "${etcdctl}" "'s/^\"Revision\" : //p'"
+  printf 'Run this on one member at a time, while all others are running: %s defrag --command-timeout=15m\n' \
+    "${etcdctl}"
+  printf 'After the last member, if the database was full, run: %s alarm disarm' "${etcdctl}"
 }
 
 # Acquires the maintenance lock. Exits with EXIT_LOCKED when --wait expires, and with EXIT_UNHEALTHY if etcd keeps
@@ -136,7 +158,7 @@ wait_for_maintenance_lock() {
     if [[ -n ${MAINTENANCE_HOLDER} && ${MAINTENANCE_HOLDER} != "${announced_holder}" ]]; then
       announced_holder=${MAINTENANCE_HOLDER}
       holder=${MEMBER_NAME_BY_ID[${MAINTENANCE_HOLDER}]-another host}
-      hint="If bundlegen-maintain was killed on ${holder}, run it there again, or release its lock: "
+      hint="If bundlegen-maintain was killed on ${holder}, wait for up to an hour, or release its lock: "
       hint+=$(print_tool_command etcdctl role delete "${MAINTENANCE_CLAIM_PREFIX}${MAINTENANCE_HOLDER}")
       log_info "Waiting up to ${limit} s for maintenance on ${holder} to finish ..."
       log_info "  ${hint}"
@@ -190,17 +212,12 @@ die_maintenance_failed() {
 }
 
 # Hands over leadership, defragments the local member, and waits until it has caught up with the cluster.
-# Arguments: the local member's ID.
 defragment_local_member() {
-  local own_id=$1 member size_before=${MEASURED_FILE_BYTES}
+  local size_before=${MEASURED_FILE_BYTES}
   require_defragmentation_space
-  for member in "${VOTERS[@]}"; do
-    if [[ ${QUORUM_STATE} == kept && ${MEMBER_ADDRESS[${member}]} != "${CONF[ADDRESS]}" ]] \
-      && is_member_voting "${member}"; then
-      hand_over_leadership "${own_id}" "${MEMBER_ADDRESS[${member}]}"
-      break
-    fi
-  done
+  if [[ ${QUORUM_STATE} == kept ]]; then
+    hand_over_leadership
+  fi
   defragment_database || die_maintenance_failed "defragment the database"
   # A linearizable read returns only after the member has applied everything that was committed during its pause.
   retry 120 1 etcd_post_json "${CONF[ADDRESS]}" /v3/kv/range '{"key":"AA==","count_only":true}' \
@@ -227,24 +244,34 @@ has_room_below_quota() {
   ((MEASURED_FILE_BYTES < DISARM_BELOW_PERCENT * (MEASURED_QUOTA_BYTES / 100)))
 }
 
-# Clears the NOSPACE alarms if every member that responds has room, or else names the members that remain.
-# Exits with EXIT_UNHEALTHY if the local database is still too large.
+# Clears the NOSPACE alarms if every member has room, or else names the members that remain.
+# Exits with EXIT_UNHEALTHY if the local database is still too large, or if only members that do not respond remain.
 clear_nospace_if_room() {
-  local member alarm full_members=''
+  local member alarm full_members='' silent_members=''
   if ! has_room_below_quota; then
     die "${EXIT_UNHEALTHY}" "the NOSPACE alarm is still active because $(describe_database)" \
       "Increase quota-backend-bytes under etcd.extraArgs in cluster.yaml, build, and run the bundles." \
       "Alternatively, delete keys that you no longer need. Then run: $(print_tool_command maintain)"
   fi
   for member in "${VOTERS[@]}"; do
-    if measure_database "${MEMBER_ADDRESS[${member}]}" && ! has_room_below_quota; then
+    if ! measure_database "${MEMBER_ADDRESS[${member}]}"; then
+      silent_members+=" ${MEMBER_NAME[${member}]}"
+    elif ! has_room_below_quota; then
       full_members+=" ${MEMBER_NAME[${member}]}"
     fi
   done
   if [[ -n ${full_members} ]]; then
-    log_info "The NOSPACE alarm will stay active until space is also reclaimed on these members:${full_members}"
+    log_info "The NOSPACE alarm will stay active until space is also reclaimed on:${full_members}${silent_members}"
     log_info "Run this on each of them: $(print_tool_command maintain)"
     return 0
+  fi
+  if [[ -n ${silent_members} ]]; then
+    # A member that returns with a full database raises the alarm again, which stops all writes without warning.
+    die "${EXIT_UNHEALTHY}" \
+      "the NOSPACE alarm is still active, because these members do not respond and may be full:${silent_members}" \
+      "Start them, and run this on each: $(print_tool_command maintain)" \
+      "To allow writes now, run: $(print_tool_command etcdctl alarm disarm)" \
+      "Writes may then stop again when such a member returns, until you run the first command on it."
   fi
   # More members may have raised the alarm since it was read.
   fetch_alarms "${CONF[ADDRESS]}" || die_maintenance_failed "report its alarms"

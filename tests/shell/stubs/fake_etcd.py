@@ -9,6 +9,7 @@ Files in /var/stub:
         waiting: There is no leader.
         mute: There has been no leader since the start, so client handshakes fail.
         silent: Health requests from clients get no response.
+        lagging: There is a leader, but health requests end without a response, as after a timeout.
         alarm: The NOSPACE alarm is active.
         broken: The process exits at startup.
         wrong-count: The member list has an extra member.
@@ -17,6 +18,7 @@ Files in /var/stub:
     members: The member list, which membership requests update.
     refuse-VERB: One line per upcoming request: an error code and message, or `drop` to apply it without responding.
     auth: If it is not empty, the gateway refuses all requests, as it does after `etcdctl auth enable`.
+    roles: The names in the role list.
     metrics: Additional lines for /metrics. The word INCREASING stands for a value that grows.
     release: A version such as 3.6.14, whose response formats all members use instead of those of 3.5.
     stale: If it exists, certificates are no longer reloaded.
@@ -147,6 +149,8 @@ class Handler(socketserver.StreamRequestHandler):
             if mode() == "silent" and isinstance(self.connection, ssl.SSLSocket):
                 (STUB / "asked").touch()
                 time.sleep(60)
+            elif mode() == "lagging":
+                return
             elif mode() in ("waiting", "mute"):
                 self.reply(503, '{"health":"false","reason":"RAFT NO LEADER"}')
             elif mode() == "alarm":
@@ -170,6 +174,8 @@ class Handler(socketserver.StreamRequestHandler):
     def post(self, body):
         if setting("auth"):
             self.reply(400, AUTH_REFUSAL)
+        elif self.path == "/v3/auth/role/list" and setting("roles"):
+            self.reply(200, json.dumps({"roles": setting("roles").split()}))
         elif self.path == "/v3/cluster/member/list":
             # A peer returns the member list only if the test has provided one.
             self.reply(*((200, members()) if not PEER_DIR or (STUB / "members").exists() else (503, "")))
