@@ -24,7 +24,11 @@ main() {
   remove_stale_unpack_dirs
   enforce_verb_requirements
   load_host_keys
-  "do_${VERB}"
+  if is_local_uninstall; then
+    uninstall_locally
+  else
+    "do_${VERB}"
+  fi
 }
 
 # Derives the local member's settings from bundle.conf, including the task that the bundle has for this host.

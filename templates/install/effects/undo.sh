@@ -86,11 +86,13 @@ undo_move_aside() {
 # Does nothing if no member will run on this host after the rollback.
 # Arguments: the member ID; the previous peer URL.
 undo_peer_url_change() {
-  local member_id=$1 previous_url=$2 member
+  local member_id=$1 previous_url=$2 member MOVED_FROM_ADDRESS
   local request="{\"ID\":\"${member_id}\",\"peerURLs\":[\"${previous_url}\"]}"
   if ! is_live_system || [[ ${MEMBER_HAS_LEFT} != no || ${ORIGINAL_FILES[${POD_MANIFEST}]-} == absent ]]; then
     return 0
   fi
+  # The host may be back at its previous address already. A copy cannot use that, because a rollback refuses it.
+  MOVED_FROM_ADDRESS=$(address_of_url "${previous_url}")
   for member in "${OTHER_MEMBERS[@]}"; do
     if request_member_change "${MEMBER_ADDRESS[${member}]}" update "${request}"; then
       return 0

@@ -13,7 +13,10 @@ leave_cluster() {
     problem="cannot remove ${CONF[HOST]} from the cluster, because no other member is healthy"
   elif find_own_member_id member_id; then
     healthy_voters=$(count_serving_voters "${CONF[HOST]}")
-    if [[ ${MEMBER_ROLE_BY_ID[${member_id}]} == voter ]] && ((healthy_voters < (VOTER_COUNT - 1) / 2 + 1)); then
+    # A bundle that removes the member was built for that purpose, and has already checked the address.
+    if [[ ${VERB} != install ]] && is_listed_elsewhere "${member_id}"; then
+      problem="etcd lists ${CONF[HOST]} at ${PEER_URL_BY_ID[${member_id}]}, so this machine may be a copy of it"
+    elif [[ ${MEMBER_ROLE_BY_ID[${member_id}]} == voter ]] && ((healthy_voters < (VOTER_COUNT - 1) / 2 + 1)); then
       problem="without ${CONF[HOST]} the cluster would lose its quorum (other healthy members: ${healthy_voters})"
     else
       hand_over_leadership
@@ -143,7 +146,7 @@ leave_cluster_before_rollback() {
   fi
   if join_journal_dir=$(find_join_journal "$@") && ! leave_cluster leave_error "${join_journal_dir}"; then
     if [[ ${VERB} == uninstall ]]; then
-      hint="If the cluster is still in use, remove ${CONF[HOST]} from the specification."
+      hint="If the cluster is still in use and ${CONF[HOST]} runs nowhere else, remove it from the specification."
       hint+=" Then $(print_remove_by_hint)"
       warn "${leave_error}; uninstalling anyway" "${hint}"
     else

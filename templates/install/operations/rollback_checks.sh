@@ -127,13 +127,17 @@ describe_stale_data() {
 }
 
 # Exits with EXIT_WRONG_HOST unless this bundle may roll back or uninstall the installation on this host.
-# It may if it is for the installed member, or if it has changed this host before. The address is not compared, because
-# the host may have lost it.
+# It may if it is for the installed member, or if it has changed this host before. The host may have lost its address,
+# but the member must not be running elsewhere.
 require_matching_installation() {
   local journal_dir
   local -a journal_dirs
   if [[ ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
     return 0
+  fi
+  if is_copy_of_running_member; then
+    die "${EXIT_WRONG_HOST}" "this machine is a copy of ${CONF[HOST]}, which is running at ${CONF[ADDRESS]}" \
+      "Nothing was changed. To clear this machine for another use, run: ${RUN} ${CONF[HOST]}.run -- uninstall --local"
   fi
   if is_same_member_installed && is_same_cluster_lineage; then
     return 0

@@ -19,6 +19,10 @@ do_etcdctl() {
   local input=none snapshot_dir='' status=0
   require_etcdctl_prerequisites
   parse_etcdctl_arguments
+  if [[ -z ${ETCDCTL_OPTIONS['--endpoints']+x} ]] && is_copy_of_running_member; then
+    die "${EXIT_WRONG_HOST}" "this machine is a copy of ${CONF[HOST]}, which is running at ${CONF[ADDRESS]}" \
+      "To send the command to that member anyway, name it with --endpoints."
+  fi
   if needs_standard_input; then
     input=pipe
     if [[ -t 0 && -t 1 ]]; then

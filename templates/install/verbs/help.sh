@@ -67,6 +67,8 @@ Options for rollback and uninstall:
                           a terminal if the cluster would lose its quorum.
   --no-etcd               Leave no etcd on this host, not even one that ran here before bundlegen
                           (uninstall only).
+  --local                 Clear this machine without changing the cluster, and move any etcd data
+                          aside. Use it for a clone or for outdated data (uninstall only).
 
 Options for bake and hygiene:
   --check                 Make bake run the hygiene check instead of installing anything.

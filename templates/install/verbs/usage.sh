@@ -12,6 +12,7 @@ readonly OPTION_TABLE=(
   '--to CHANGE|ROLLBACK_TARGET|rollback'
   '--yes|ASSUME_YES=yes|rollback uninstall'
   '--no-etcd|NO_ETCD=yes|uninstall'
+  '--local|UNINSTALL_LOCALLY=yes|uninstall'
   '--wait SECONDS|WAIT|all'
   '--cluster|REQUIRE_ALL_MEMBERS=yes|health'
   '--no-hash|COMPARE_HASHES=no|health'
@@ -126,8 +127,8 @@ require_compatible_options() {
   if [[ -n ${ROOT} ]] && verb_requires live; then
     die_usage "${VERB} works only on the running system and cannot be combined with --root"
   fi
-  if [[ -n ${ROOT} && ${NO_ETCD} == yes ]]; then
-    die_usage "--no-etcd works only on the running system and cannot be combined with --root"
+  if [[ -n ${ROOT} && (${NO_ETCD} == yes || ${UNINSTALL_LOCALLY} == yes) ]]; then
+    die_usage "--no-etcd and --local work only on the running system and cannot be combined with --root"
   fi
 }
 
