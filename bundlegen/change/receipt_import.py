@@ -37,11 +37,11 @@ class ImportResult(NamedTuple):
     notes: tuple[str, ...] = ()
 
 
-def import_receipts(pki: Path, cluster: str, change: str, receipts: Iterable[ReceiptFile]) -> ImportResult:
-    """Add receipts to the history. The caller must have validated them against the record of ``change``.
+def import_receipts(pki: Path, cluster: str, changes: Iterable[str], receipts: Iterable[ReceiptFile]) -> ImportResult:
+    """Add receipts to the history. The caller must have validated them against the records of ``changes``.
 
-    A receipt of a later change, whose rollback also undid ``change``, is recorded under that later change. If a host
-    ran ``change`` although it was withdrawn, the change is reinstated unless another one has been built since.
+    A receipt of a later change, whose rollback also undid one of them, is recorded under that later change. If a host
+    ran one of them although it was withdrawn, the change is reinstated unless another one has been built since.
 
     Raises:
         StoreError: The cluster has no store in ``pki``.
@@ -59,8 +59,9 @@ def import_receipts(pki: Path, cluster: str, change: str, receipts: Iterable[Rec
             if file.file_digest not in refusals and not history.has_receipt(file.receipt.receipt_digest):
                 store.append_history(_make_receipt_entry(build.number, file))
                 imported_count += 1
-        number = layout.parse_change_number(change)
-        return ImportResult(imported_count, _reinstate_if_run(store, number) if number else "", refusals, notes)
+        numbers = filter(None, map(layout.parse_change_number, changes))
+        warnings = [_reinstate_if_run(store, number) for number in numbers]
+        return ImportResult(imported_count, "; ".join(filter(None, warnings)), refusals, notes)
 
 
 def _import_next_keys(

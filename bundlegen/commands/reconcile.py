@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from pathlib import Path
 from typing import Literal
 
 from typing_extensions import TypedDict
@@ -21,11 +22,16 @@ from bundlegen.record.receipts import (
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.system import clock
 from bundlegen.system.console import Console
+from bundlegen.system.invocation import quote_path
 from bundlegen.system.text import format_table, pluralize, sanitize_line
 
 
 class ReconcileOutput(TypedDict):
-    """The state of each host according to the receipts. ``passedOver`` lists the files that are not receipts."""
+    """The state of each host according to the receipts. ``passedOver`` lists the files that are not receipts.
+
+    For a cluster's output directory, ``change`` is the latest change, and ``earlierChanges`` has the hosts of each
+    earlier change that has a receipt.
+    """
 
     format: Literal[1]
     cluster: str
@@ -34,6 +40,7 @@ class ReconcileOutput(TypedDict):
     hosts: list[HostOutcome]
     refused: list[RejectedReceipt]
     passedOver: list[str]
+    earlierChanges: dict[str, list[HostOutcome]]
 
 
 JsonOutput = ReconcileOutput
@@ -45,24 +52,22 @@ def run(arguments: Arguments, console: Console) -> int:
     Returns:
         0 if every host has run the change and no receipt was rejected, else 6.
     """
-    change = files.load_change_record(arguments.change_dir)
+    *earlier, change = files.load_change_records(arguments.change_dir)
     receipt_files, skipped = files.read_receipt_files(arguments.receipts, MAX_RECEIPT_BYTES)
-    result = reconcile_receipts(change, receipt_files, clock.now())
+    result = reconcile_receipts(change, receipt_files, clock.now(), earlier_changes=earlier)
     if result.other_change_count:
-        console.info(
-            f"skipped {pluralize(result.other_change_count, 'receipt')} from other changes in the cluster "
-            f"{change.cluster}"
-        )
+        console.info(_describe_skipped_receipts(change, result, arguments.change_dir))
     skipped += result.non_receipt_files
     for name in skipped:
         console.info(f"skipped {name}: not a receipt")
     _write_metrics(change, result, arguments)
     if arguments.pki_given:
-        imported = import_receipts(arguments.pki, change.cluster, change.change, result.accepted)
+        changes = [*result.earlier_hosts, change.change]
+        imported = import_receipts(arguments.pki, change.cluster, changes, result.accepted)
         if imported.warning:
             console.warn(expand_placeholders(imported.warning, arguments))
         if imported.refusals:
-            result = reconcile_receipts(change, receipt_files, clock.now(), imported.refusals)
+            result = reconcile_receipts(change, receipt_files, clock.now(), imported.refusals, earlier)
             _write_metrics(change, result, arguments)
         for note in imported.notes:
             console.info(note)
@@ -78,6 +83,14 @@ def run(arguments: Arguments, console: Console) -> int:
     return EXIT_OK if result.is_complete else VerificationError.exit_code
 
 
+def _describe_skipped_receipts(change: ChangeRecord, result: ReconcileResult, path: Path) -> str:
+    count = pluralize(result.other_change_count, "receipt")
+    message = f"skipped {count} from other changes in the cluster {change.cluster}"
+    if path.name == change.change:
+        message += f"; to include them, specify {quote_path(path.parent)} instead of {quote_path(path)}"
+    return message
+
+
 def _write_metrics(change: ChangeRecord, result: ReconcileResult, arguments: Arguments) -> None:
     if arguments.metrics is not None:
         files.write_metrics(arguments.metrics, metrics.render_reconcile_metrics(change, result))
@@ -91,9 +104,12 @@ def _format_report(change: ChangeRecord, result: ReconcileResult) -> str:
         lines += ["", "Rejected receipts:"]
         for rejected in result.rejected:
             lines.append(sanitize_line(f"  {rejected.fault}: {rejected.receipt} {rejected.why}"))
-    installed_count = sum(outcome.state == "installed" for outcome in result.hosts)
-    total = f"{installed_count} of {len(result.hosts)} hosts have run change {change.change} of {change.cluster}."
-    return "\n".join([*lines, "", sanitize_line(total)])
+    lines.append("")
+    for name, hosts in {**result.earlier_hosts, change.change: result.hosts}.items():
+        installed_count = sum(outcome.state == "installed" for outcome in hosts)
+        total = f"{installed_count} of {len(hosts)} hosts have run change {name} of {change.cluster}."
+        lines.append(sanitize_line(total))
+    return "\n".join(lines)
 
 
 def _format_host_row(outcome: HostOutcome) -> tuple[str, ...]:
@@ -110,4 +126,7 @@ def _build_json_output(change: ChangeRecord, result: ReconcileResult, skipped: l
         "hosts": [outcome.to_json_data() for outcome in result.hosts],
         "refused": [rejected.to_json_data() for rejected in result.rejected],
         "passedOver": skipped,
+        "earlierChanges": {
+            name: [outcome.to_json_data() for outcome in hosts] for name, hosts in result.earlier_hosts.items()
+        },
     }

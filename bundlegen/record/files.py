@@ -48,6 +48,24 @@ def load_change_record(path: Path) -> ChangeRecord:
     raise VerificationError(f"{file} is too large to be a change record")
 
 
+def load_change_records(path: Path) -> list[ChangeRecord]:
+    """Load the record of one change, or of all changes in a cluster's output directory, oldest first.
+
+    Raises:
+        UsageError: A file cannot be read.
+        VerificationError: A file is not a valid change record, or the changes are not of one cluster.
+    """
+    if os.path.lexists(path / layout.RECORD_JSON):
+        return [load_change_record(path)]
+    files = [file for file in path.glob(f"*/{layout.RECORD_JSON}") if layout.parse_change_number(file.parent.name)]
+    records = sorted(map(load_change_record, sorted(files) or [path]), key=lambda record: record.number)
+    if len(clusters := sorted({record.cluster for record in records})) > 1:
+        raise VerificationError(
+            f"{path} contains changes of several clusters: {', '.join(clusters)}", hint="specify one change directory"
+        )
+    return records
+
+
 def read_receipt_files(paths: Iterable[Path], max_bytes: int) -> InputFiles:
     """Read receipts, searching directories recursively. See :func:`find_input_files`."""
     hint = "specify receipt files or a directory that contains them"

@@ -13,6 +13,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
+from types import MappingProxyType
 from typing import Final, Literal, NamedTuple, TypeAlias
 
 from pydantic import Field, ValidationError
@@ -120,6 +121,7 @@ class ReconcileResult(NamedTuple):
         other_change_count: The number of receipts for other changes of the cluster. These are expected, because a host
             keeps all its receipts in one directory.
         non_receipt_files: The input files that are not receipts.
+        earlier_hosts: The state of each host, by the name of each earlier change that has a receipt.
     """
 
     hosts: tuple[HostOutcome, ...]
@@ -127,6 +129,7 @@ class ReconcileResult(NamedTuple):
     accepted: tuple[ReceiptFile, ...] = ()
     other_change_count: int = 0
     non_receipt_files: tuple[str, ...] = ()
+    earlier_hosts: Mapping[str, tuple[HostOutcome, ...]] = MappingProxyType({})
 
     @property
     def is_complete(self) -> bool:
@@ -143,8 +146,31 @@ class _SeenReceipts:
     names_by_predecessor: dict[tuple[str, str, str | None], str] = field(default_factory=dict)
 
 
+@dataclass
+class _ChangeCheck:
+    """One change with its hosts by name, and the receipts that ran it or rolled it back."""
+
+    change: ChangeRecord
+    hosts: dict[str, RecordHost]
+    accepted: list[ReceiptFile] = field(default_factory=list)
+    seen: _SeenReceipts = field(default_factory=_SeenReceipts)
+
+    def find_fault(self, file: ReceiptFile) -> tuple[Fault, str] | None:
+        """Return the first reason to reject a receipt. That of a later change can only be checked for duplicates."""
+        if file.receipt.cluster == self.change.cluster and file.receipt.change != self.change.change:
+            return next(_find_duplicate(file, self.seen), None)
+        return next(_find_faults(self.change, self.hosts, file, self.seen), None)
+
+    def determine_outcomes(self, known_digests: Collection[str], now: datetime) -> tuple[HostOutcome, ...]:
+        return tuple(_determine_outcome(host, self.accepted, known_digests, now) for host in self.change.hosts)
+
+
 def reconcile_receipts(
-    change: ChangeRecord, files: Iterable[tuple[str, bytes]], now: datetime, refusals: Mapping[str, str] | None = None
+    change: ChangeRecord,
+    files: Iterable[tuple[str, bytes]],
+    now: datetime,
+    refusals: Mapping[str, str] | None = None,
+    earlier_changes: Sequence[ChangeRecord] = (),
 ) -> ReconcileResult:
     """Check receipts against a change and determine the state of each host.
 
@@ -153,6 +179,7 @@ def reconcile_receipts(
         files: The input files as ``(name, content)``.
         now: The current time, used to count the days until certificates expire.
         refusals: Reasons to reject receipts that only the store can know, by the digest of the receipt file.
+        earlier_changes: Other changes of the cluster, whose receipts are checked too instead of being skipped.
     """
     rejected: list[RejectedReceipt] = []
     parsed: list[ReceiptFile] = []
@@ -165,26 +192,38 @@ def reconcile_receipts(
             rejected.append(result)
         else:
             parsed.append(result)
-    hosts = {host.name: host for host in change.hosts}
-    seen = _SeenReceipts()
+    checks = {
+        record.change: _ChangeCheck(record, {host.name: host for host in record.hosts})
+        for record in (*earlier_changes, change)
+    }
     accepted: list[ReceiptFile] = []
     other_changes: list[ReceiptFile] = []
     for file in order_receipts(parsed, _get_chain_link):
-        is_other_change = file.receipt.cluster == change.cluster and file.receipt.change != change.change
-        if is_other_change and change.change not in file.receipt.undone:
+        is_own_cluster = file.receipt.cluster == change.cluster
+        names = dict.fromkeys((file.receipt.change, *file.receipt.undone) if is_own_cluster else (change.change,))
+        affected = [checks[name] for name in names if name in checks]
+        if not affected:
             other_changes.append(file)
             continue
-        faults = _find_duplicate(file, seen) if is_other_change else _find_faults(change, hosts, file, seen)
-        fault = next(faults, None)
+        fault = affected[0].find_fault(file)
         if fault is None and refusals and file.file_digest in refusals:
             fault = "altered", refusals[file.file_digest]
         if fault:
             rejected.append(RejectedReceipt(receipt=file.name, fault=fault[0], why=fault[1]))
-        else:
-            accepted.append(file)
+            continue
+        accepted.append(file)
+        for check in affected:
+            check.accepted.append(file)
     known_digests = frozenset(file.file_digest for file in (*accepted, *other_changes))
-    outcomes = tuple(_determine_outcome(host, accepted, known_digests, now) for host in change.hosts)
-    return ReconcileResult(outcomes, tuple(rejected), tuple(accepted), len(other_changes), tuple(unrelated))
+    outcomes = {name: check.determine_outcomes(known_digests, now) for name, check in checks.items()}
+    return ReconcileResult(
+        hosts=outcomes.pop(change.change),
+        rejected=tuple(rejected),
+        accepted=tuple(accepted),
+        other_change_count=len(other_changes),
+        non_receipt_files=tuple(unrelated),
+        earlier_hosts={name: hosts for name, hosts in outcomes.items() if checks[name].accepted},
+    )
 
 
 def _get_chain_link(file: ReceiptFile) -> tuple[tuple[datetime, datetime], str, str | None]:

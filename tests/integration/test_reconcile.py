@@ -12,6 +12,7 @@ import pytest
 
 from tests.support import records
 from tests.support.cli import run_bundlegen
+from tests.support.spec_changes import HEARTBEAT_200, HEARTBEAT_300, edit_spec, read_history_entries
 
 
 @pytest.fixture
@@ -100,3 +101,27 @@ def test_unusable_path_is_reported_with_exit_status(
     (directory / "empty/below").mkdir(parents=True)
     os.mkfifo(directory / "pipe.json")
     assert message in run_bundlegen(directory, "reconcile", *args, expect=code).stderr
+
+
+def test_receipts_of_many_changes_are_checked_and_imported_in_one_call(tmp_path: Path) -> None:
+    (tmp_path / "receipts").mkdir()
+    edits = {"create": {}, "2-configure": HEARTBEAT_200, "3-configure": HEARTBEAT_300}
+    for day, (name, fields) in enumerate(edits.items(), start=1):
+        edit_spec(tmp_path, **fields)
+        run_bundlegen(tmp_path, "build", "cluster.yaml")
+        record = json.loads((tmp_path / "out/prod" / name / "change.json").read_text())
+        times = dict.fromkeys(("startedAt", "endedAt"), f"2099-01-0{day}T00:00:00Z")
+        for index in range(2 if name == "2-configure" else 3):
+            (tmp_path / f"receipts/{name}-{index}.json").write_bytes(records.make_receipt_json(record, index, **times))
+    assert "specify out/prod instead" in run_bundlegen(tmp_path, "reconcile", "out/prod/create", "receipts").stderr
+
+    # A host may skip a change, so only the latest one decides the exit status.
+    report = json.loads(run_bundlegen(tmp_path, "reconcile", "out/prod", "receipts", "--pki", "pki", "--json").stdout)
+    assert (report["change"], list(report["earlierChanges"])) == ("3-configure", ["create", "2-configure"])
+    assert [host["state"] for host in report["earlierChanges"]["2-configure"]] == ["installed", "installed", "missing"]
+    assert [entry["number"] for entry in read_history_entries(tmp_path, "receipt")] == [1, 1, 1, 2, 2, 3, 3, 3]
+
+    path = tmp_path / "receipts/create-0.json"
+    path.write_bytes(records.make_receipt_json(record | {"change": "create"}, 0))
+    report = json.loads(run_bundlegen(tmp_path, "reconcile", "out/prod", "receipts", "--json", expect=6).stdout)
+    assert [(item["receipt"], item["fault"]) for item in report["refused"]] == [("receipts/create-0.json", "foreign")]
