@@ -35,6 +35,7 @@ ROLE_CONTROL_PLANE: Final = "control-plane"
 
 # On a host.
 OWNER: Final = "root:root"
+KUBERNETES_DIR: Final = "/etc/kubernetes"
 PKI_DIR: Final = "/etc/kubernetes/pki"
 KUBEADM_CONFIG: Final = "/etc/kubernetes/kubeadmcfg.yaml"
 STATIC_POD_DIR: Final = "/etc/kubernetes/manifests"

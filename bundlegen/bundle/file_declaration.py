@@ -17,11 +17,14 @@ RestartEffect: TypeAlias = Literal["none", "kubelet", "etcd", "pod"]
 """What the installer restarts when a file changes.
 
 ``none``: nothing. ``kubelet``: kubelet, while etcd keeps running. ``etcd``: the etcd container, in the same Pod.
-``pod``: the whole Pod, which kubelet replaces when the static Pod manifest changes.
+``pod``: the whole Pod, which kubelet replaces when the static Pod manifest changes. With ``manifest: kubeadm``, the
+files with this effect are the only ones in /etc/kubernetes that kubeadm can read, and a change to any of them generates
+the manifest again.
 """
 
 RESTART_HINT: Final = (
-    'add restart=Restart("none", "kubelet" or "etcd", REASON) to its declaration in bundlegen/bundle/file_table.py'
+    'add restart=Restart("none", "kubelet", "etcd" or "pod", REASON) to its declaration in '
+    "bundlegen/bundle/file_table.py"
 )
 
 
@@ -36,11 +39,14 @@ class Restart(NamedTuple):
         effect: What is restarted.
         reason: Why that restart is needed, or why none is. ``diff`` and the change record print it.
         manifest_mode: If set, the restart is needed only when the specification's ``manifest`` has this value.
+        with_runtime: Whether containerd and kubelet restart first, and the Pod is re-created although its manifest is
+            the same. The effect is then ``pod``.
     """
 
     effect: RestartEffect
     reason: str
     manifest_mode: str | None = None
+    with_runtime: bool = False
 
 
 class RenderContext(NamedTuple):
@@ -108,6 +114,12 @@ class FileDeclaration:
             raise FileDeclarationError(
                 f"the installer cannot find the destination of {self.description!r}",
                 hint="write the path to bundle.conf and add conf_key=KEY to the declaration",
+            )
+        is_pod_input = self.restart.effect == "pod" and not self.restart.with_runtime and self.render is not None
+        if is_pod_input and not str(self.destination).startswith(f"{layout.KUBERNETES_DIR}/"):
+            raise FileDeclarationError(
+                f"{self.description!r} has the restart effect pod, but is not in {layout.KUBERNETES_DIR}",
+                hint='move it there if kubeadm reads it, or use the effect "etcd" if etcd does',
             )
 
     def resolve_destination(self, cluster: Cluster) -> str:

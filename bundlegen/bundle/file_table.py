@@ -8,6 +8,8 @@ The restart effects rest on these facts:
 
 * The UID of a static Pod is a hash of its manifest, so a changed manifest is a new Pod
   (kubernetes/pkg/kubelet/config/common.go). kubelet starts it 10 to 15 seconds after it has stopped the old one.
+* containerd runs one shim process per Pod sandbox, which outlives restarts of containerd and of the Pod's containers
+  (containerd core/runtime/v2/README.md).
 * etcd reads its leaf certificates at each TLS handshake, but its CA only at startup (etcd/client/pkg/transport).
 """
 
@@ -91,7 +93,9 @@ def _declare_wrapper(name: str, roles: tuple[layout.Role, ...]) -> FileDeclarati
     )
 
 
-_RESTARTS_RUNTIME: Final = Restart("etcd", "containerd and kubelet restart too, and must be able to start etcd")
+_RESTARTS_RUNTIME: Final = Restart(
+    "pod", "containerd and kubelet restart too, and must be able to start etcd", with_runtime=True
+)
 BINARY_FILES: Final[tuple[FileDeclaration, ...]] = (
     *(
         _declare_binary(name, _RESTARTS_RUNTIME)
@@ -131,8 +135,6 @@ BINARY_FILES: Final[tuple[FileDeclaration, ...]] = (
     ),
 )
 """The files that the ``binaries`` section adds."""
-RUNTIME_FILES: Final = frozenset(str(file.destination) for file in BINARY_FILES if file.restart == _RESTARTS_RUNTIME)
-"""The destinations of those that take effect only when containerd and kubelet restart."""
 
 FILES: Final[tuple[FileDeclaration, ...]] = (
     *BINARY_FILES,
@@ -307,6 +309,9 @@ FILES: Final[tuple[FileDeclaration, ...]] = (
     ),
 )
 """Every file that is generated from the specification."""
+
+RUNTIME_FILES: Final = frozenset(str(file.destination) for file in FILES if file.restart.with_runtime)
+"""The destinations of the files that take effect only when containerd and kubelet restart."""
 
 
 def _declare_pki_restarts() -> dict[str, Restart]:

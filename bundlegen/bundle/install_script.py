@@ -48,6 +48,7 @@ SHARED_PARTS: Final = (
     "bundle/image_archives.sh",
     "bundle/members.sh",
     "bundle/payload.sh",
+    "bundle/restart_effects.sh",
     "checks/binaries.sh",
     "checks/edits.sh",
     "checks/host_keys.sh",
@@ -183,6 +184,7 @@ def build_control_plane_script() -> bytes:
     sections = (
         join_script_parts(CONTROL_PLANE_PARTS, own_parts),
         conf.render_conf_shell_table(conf.CONTROL_PLANE_KEYS),
+        restart_effects.render_effects_shell_table(),
         join_script_parts(SHARED_PARTS, load_script_parts()),
         CALL,
     )

@@ -34,6 +34,8 @@ EFFECT_DESCRIPTIONS: Final[dict[RestartEffect, str]] = {
 """The text that users see for each effect."""
 
 _ANY_PATH: Final = "*"
+_SHELL_RUNTIME_EFFECT: Final = "runtime"
+"""The installer's name for the effect ``pod`` of a rule that has ``with_runtime``."""
 
 
 class EffectRule(NamedTuple):
@@ -44,12 +46,14 @@ class EffectRule(NamedTuple):
         effect: What is restarted when the file changes.
         why: The reason for that effect.
         manifest_mode: If set, the rule applies only when MANIFEST_MODE in bundle.conf has this value.
+        with_runtime: Whether containerd and kubelet restart too.
     """
 
     path: str
     effect: RestartEffect
     why: str
     manifest_mode: str | None = None
+    with_runtime: bool = False
 
     def matches(self, path: str, conf: Mapping[str, str]) -> bool:
         """Return whether this rule applies to ``path`` on the host whose bundle.conf is ``conf``."""
@@ -92,8 +96,12 @@ def render_effects_shell_table() -> str:
     for rule in load_effect_rules():
         if rule.effect != NO_RESTART or rule.path == _ANY_PATH:
             condition = f"MANIFEST_MODE={rule.manifest_mode}" if rule.manifest_mode else "-"
-            rows += f"  '{rule.path} {rule.effect} {condition}'\n"
-    descriptions = "".join(f"  [{effect}]='{text}'\n" for effect, text in EFFECT_DESCRIPTIONS.items())
+            rows += f"  '{rule.path} {_SHELL_RUNTIME_EFFECT if rule.with_runtime else rule.effect} {condition}'\n"
+    texts = {
+        **EFFECT_DESCRIPTIONS,
+        _SHELL_RUNTIME_EFFECT: f"containerd and kubelet restart; {EFFECT_DESCRIPTIONS['pod']}",
+    }
+    descriptions = "".join(f"  [{effect}]='{text}'\n" for effect, text in texts.items())
     return (
         "# What is restarted when a file changes. Each row has a path (@KEY is the value of KEY in\n"
         "# bundle.conf), an effect, and a condition on bundle.conf (- for none). The first matching row applies.\n"

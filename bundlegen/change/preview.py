@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
@@ -35,7 +35,8 @@ class ChangePreview(NamedTuple):
     Attributes:
         plan: The plan of the change.
         bundles: The bundles of the hosts, without the content of keys and certificates.
-        restarts: The services (``kubelet``, ``etcd``) that would restart, by host.
+        restarts: The services (``kubelet``, ``etcd``) that would start or restart, by host.
+        starting_hosts: The members that have no running etcd before the change, so that their services start.
         removed_files: The files of the previous change that would be removed, by host.
         base: The base bundle, if it was requested.
         issuance_messages: One message for each certificate that would be issued, or None if that is unknown because
@@ -46,6 +47,7 @@ class ChangePreview(NamedTuple):
     plan: Plan
     bundles: tuple[BundlePlan, ...]
     restarts: Mapping[str, tuple[str, ...]]
+    starting_hosts: frozenset[str]
     removed_files: Mapping[str, tuple[BundleEntry, ...]]
     base: BundlePlan | None
     issuance_messages: tuple[str, ...] | None
@@ -90,6 +92,7 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
         plan=plan,
         bundles=bundles,
         restarts={bundle.host: _list_restarts(plan, previous.get(bundle.host), bundle) for bundle in bundles},
+        starting_hosts=frozenset(name for name in plan.host_plans if _starts_etcd(plan, name, previous)),
         removed_files={name: _list_removed_files(previous.get(name), host) for name, host in plan.host_plans.items()},
         base=render_base_bundle(plan, extras) if request.base else None,
         issuance_messages=issuance_messages,
@@ -131,6 +134,13 @@ def _list_removed_files(previous: BundlePlan | None, host_plan: HostPlan) -> tup
         # A host that generates its own keys keeps them, although its bundles no longer contain them.
         kept |= {entry.destination for entry in previous.entries if is_leaf_key(entry.destination)}
     return tuple(entry for entry in previous.entries if entry.is_installed and entry.destination not in kept)
+
+
+def _starts_etcd(plan: Plan, host: str, previous_hosts: Container[str]) -> bool:
+    """Return whether ``host`` gets a new member, unlike one that is adopted or that a restore stops first."""
+    if plan.operation.name == "replace":
+        return host in plan.new_members
+    return host not in previous_hosts and "etcd" in plan.operation.first_install_restarts
 
 
 def _list_restarts(plan: Plan, previous: BundlePlan | None, bundle: BundlePlan) -> tuple[str, ...]:

@@ -82,7 +82,7 @@ def _describe_effect(preview: ChangePreview, bundle: BundlePlan) -> str:
     """Describe in a few words what a bundle restarts and removes on its host."""
     if preview.plan.host_plans[bundle.host].is_leaving and bundle.kind != layout.ROLE_CONTROL_PLANE:
         effect = "leaves the cluster and stops etcd"
-    elif preview.plan.operation.name == layout.FIRST_CHANGE and preview.restarts[bundle.host]:
+    elif bundle.host in preview.starting_hosts and preview.restarts[bundle.host]:
         effect = f"starts {' and '.join(preview.restarts[bundle.host])}"
     else:
         effect = f"restarts {' and '.join(preview.restarts[bundle.host]) or 'nothing'}"

@@ -306,7 +306,10 @@ def list_replaced_files(old: DiffInput, new: DiffInput) -> tuple[ReplacedFile, .
 
 
 def _find_replaced_files(old: DiffInput, new: DiffInput) -> Iterator[ReplacedFile]:
-    """Yield the installed files whose checksum changes, and the manifest if kubeadm takes over generating it."""
+    """Yield the installed files whose checksum changes, and the manifest if kubeadm generates it for another reason.
+
+    That happens when kubeadm takes over from a rendered manifest, and when one of its inputs is removed.
+    """
     old_checksums = {line.destination: line.sha256 for line in old.manifest}
     for line in new.manifest:
         path = line.destination
@@ -327,7 +330,10 @@ def _find_replaced_files(old: DiffInput, new: DiffInput) -> Iterator[ReplacedFil
             )
         else:
             yield ReplacedFile(path=path, effect=rule.effect, why=rule.why)
-    if new.conf.get("MANIFEST_MODE") == "kubeadm" and old.conf.get("MANIFEST_MODE") != "kubeadm":
+    removed_paths = old_checksums.keys() - {line.destination for line in new.manifest}
+    if new.conf.get("MANIFEST_MODE") == "kubeadm" and any(
+        restart_effects.find_effect_rule(path, new.conf).effect == "pod" for path in removed_paths
+    ):
         rule = restart_effects.find_effect_rule(layout.STATIC_POD_MANIFEST, new.conf)
         yield ReplacedFile(path=layout.STATIC_POD_MANIFEST, effect=rule.effect, why=rule.why)
 

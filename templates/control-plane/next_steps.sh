@@ -20,7 +20,7 @@ print_next_step() {
 
 # Prints the command that restarts the services whose files this run has replaced, or nothing if there are none.
 print_service_restart_step() {
-  if [[ ${IS_UPDATE} == yes ]] && { has_journaled_containerd_file || has_journaled_kubelet_binary; }; then
+  if [[ ${IS_UPDATE} == yes ]] && has_journaled_runtime_file; then
     log_info "Last, to use the new binaries, run this command on this host: systemctl restart containerd kubelet"
   fi
 }

@@ -31,7 +31,7 @@ roll_back_journals() {
   done
   reload_systemd || warn "systemctl daemon-reload failed"
   remove_unpacked_binaries
-  if [[ -f ${ORIGINAL_FILES["${BINARY_DIR}/kubelet"]-} || -f ${ORIGINAL_FILES["${BINARY_DIR}/containerd"]-} ]]; then
+  if has_restart_effect runtime "${!ORIGINAL_FILES[@]}" && ! is_runtime_removed_by_rollback; then
     log_info "To use the previous binaries, run this command on this host: systemctl restart containerd kubelet"
   fi
   ((ROLLBACK_ERROR_COUNT == 0))

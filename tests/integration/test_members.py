@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from pathlib import Path
 
@@ -67,6 +68,16 @@ def test_added_hosts_join_one_at_a_time_without_ca_key(cluster_dir: Path) -> Non
     assert {bundle.conf["MEMBERS"].count("=") for bundle in bundles.values()} == {5}
     assert (cluster_dir / "out/prod/2-add/CHANGE.md").read_text()
     assert_valid_and_reproducible(cluster_dir, "2-add")
+
+
+def test_plan_starts_the_services_of_an_added_or_replaced_host(cluster_dir: Path) -> None:
+    def list_effects(*args: str) -> dict[str, str]:
+        rows = re.findall(r"^(infra\d) +\S+ +\d+ +(.*)$", build(cluster_dir, "plan", *args), re.MULTILINE)
+        return {host: effect for host, effect in rows if effect != "restarts nothing"}
+
+    assert list_effects("replace", "infra1") == {"infra1": "starts kubelet and etcd"}
+    write_hosts(cluster_dir, FIRST, SECOND, THIRD, FOURTH)
+    assert list_effects() == {"infra3": "starts kubelet and etcd"}
 
 
 def test_removing_ca_key_host_moves_key_to_next_host(cluster_dir: Path) -> None:

@@ -13,6 +13,8 @@ from bundlegen.bundle.bundle_plan import plan_bundle
 from bundlegen.bundle.entry import make_entry
 from bundlegen.bundle.file_declaration import FileDeclaration, FileDeclarationError, Restart
 from bundlegen.bundle.metadata import BundleMetadata
+from bundlegen.diff.bundles import list_replaced_files
+from bundlegen.diff.inputs import PlannedBundle
 from bundlegen.errors import SpecError
 from bundlegen.store.history import History
 from tests.support.change_planning import plan_next_change
@@ -57,6 +59,30 @@ def test_variable_destination_without_conf_key_is_rejected() -> None:
     with pytest.raises(FileDeclarationError) as caught:
         declare(lambda _cluster: ALLOWED, restart=RESTART_ETCD)
     assert "conf_key" in caught.value.hint
+
+
+def test_input_of_kubeadm_outside_its_directory_is_rejected() -> None:
+    with pytest.raises(FileDeclarationError, match="is not in /etc/kubernetes"):
+        declare(NOT_ALLOWED, restart=Restart("pod", "kubeadm reads it"))
+
+
+@pytest.mark.parametrize(("old", "new"), [(None, "a"), ("a", "b"), ("a", None)], ids=["added", "changed", "removed"])
+def test_any_change_to_an_input_of_kubeadm_restarts_the_pod(add_file: Any, old: str | None, new: str | None) -> None:
+    add_file(
+        FileDeclaration(
+            destination=ALLOWED,
+            mode=layout.MODE_PLAIN,
+            description="a patch",
+            restart=Restart("pod", "kubeadm reads it", manifest_mode="kubeadm"),
+            render=lambda context: str(context.renderer.cluster.metrics_file),
+            is_enabled=lambda cluster: cluster.metrics_file is not None,
+        )
+    )
+    clusters = (
+        make_plan_cluster(health={"metricsDirectory": f"/var/lib/{name}"} if name else {}) for name in (old, new)
+    )
+    files = list_replaced_files(*(PlannedBundle(plan_member_bundle(cluster)) for cluster in clusters))
+    assert {file.effect for file in files} - {"none"} == {"pod"}
 
 
 def test_undeclared_entry_is_rejected() -> None:

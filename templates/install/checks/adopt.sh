@@ -18,8 +18,13 @@ check_adoptable() {
       "Start etcd first, or correct the address or port in the specification."
     return 0
   fi
+  # kubeadm would create a missing data directory, and a check must not change the host.
+  if [[ ! -d ${CONF[DATA_DIR]} ]]; then
+    fail_adoption_check "--data-dir is ${CONF[DATA_DIR]} in the specification, but that directory does not exist"
+    return 0
+  fi
   create_private_dir
-  expected_manifest=${PRIVATE_TMP_DIR}/manifests/${POD_MANIFEST##*/}
+  expected_manifest=$(generated_manifest_path)
   if ! kubeadm_error=$(generate_pod_manifest); then
     sanitize_line "${kubeadm_error}"
     fail_check "kubeadm could not generate the Pod manifest for the comparison: ${SANITIZED_LINE}"

@@ -33,7 +33,7 @@ preview_pod_manifest() {
   fi
   create_private_dir
   if generate_pod_manifest > /dev/null \
-    && write_private_file preview render_restart_manifest "${PRIVATE_TMP_DIR}/manifests/${POD_MANIFEST##*/}"; then
+    && write_private_file preview render_restart_manifest "$(generated_manifest_path)"; then
     printf -v "${_result}" '%s' "${PRIVATE_TMP_DIR}/preview"
   fi
 }

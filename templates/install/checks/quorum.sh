@@ -30,7 +30,7 @@ is_etcd_restart_needed() {
 # Succeeds if this host has a member and the bundle changes something that takes effect only when etcd restarts.
 # Globals: overwrites DESIRED_FILES and MISSING_FILES.
 would_install_restart_etcd() {
-  local path restarting_effects=' etcd pod '
+  local path restarting_effects=${ETCD_RESTART_EFFECTS}
   is_live_system || return 1
   # A stopped member with a WAL counts as running, because kubelet may be about to start it.
   if [[ -z $(list_etcd_pids) ]] && ! has_wal; then
@@ -48,12 +48,11 @@ would_install_restart_etcd() {
     return 0
   fi
   if is_kubelet_upgrade_pending; then
-    restarting_effects+='kubelet '
+    restarting_effects+=' kubelet'
   fi
   DESIRED_FILES=()
   for path in "${ENTRY_PATH[@]}"; do
-    lookup_restart_effect "${path}"
-    if [[ ${path} == /* && ${restarting_effects} == *" ${RESTART_EFFECT} "* ]]; then
+    if has_restart_effect "${restarting_effects}" "${path}"; then
       add_desired_file "${path}"
     fi
   done

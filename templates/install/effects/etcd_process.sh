@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Termination of the local etcd process.
+# Termination of the local etcd process and its Pod sandbox.
 
 # Sends SIGTERM to the given process ID if it belongs to this member's etcd.
 # kubelet restarts etcd as long as the static Pod manifest exists.
@@ -9,4 +9,21 @@ terminate_etcd_process() {
   if [[ " ${ETCD_PIDS[*]-} " == *" ${pid} "* ]] && kill -TERM "${pid}" 2> /dev/null; then
     log_effect "sent SIGTERM to etcd (process ${pid})"
   fi
+}
+
+# Stops the sandbox of the etcd Pod in the bundle's containerd, so that kubelet starts the next etcd in a new one. A
+# restart of containerd or of the etcd container alone would keep the sandbox, and with it the previous shim process.
+# This does not signal etcd. A failure only prints a warning.
+stop_etcd_sandbox() {
+  local sandbox filter='labels."io.cri-containerd.kind"==sandbox,labels."io.kubernetes.pod.name"~="^etcd-"'
+  local running_tasks
+  running_tasks=$(kube_ctr tasks list --quiet 2> /dev/null) || true
+  for sandbox in $(kube_ctr containers list --quiet "${filter}" 2> /dev/null || true); do
+    [[ ${running_tasks} == *"${sandbox}"* ]] || continue
+    if kube_ctr tasks kill --signal SIGKILL "${sandbox}" > /dev/null 2>&1; then
+      log_effect "stopped the sandbox of the etcd Pod"
+    else
+      warn "cannot stop the sandbox of the etcd Pod, so etcd keeps the previous containerd shim until the next reboot"
+    fi
+  done
 }

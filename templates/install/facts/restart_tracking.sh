@@ -46,9 +46,8 @@ detect_expected_restart() {
 }
 
 # Tests whether a file that EFFECTS marks as restarting etcd was added or differs from its backup in ORIGINAL_FILES.
-# The CA and the sources of the static Pod are left out, because detect_expected_restart compares them by meaning.
+# detect_expected_restart compares the CA, the manifest and the kubeadm configuration by meaning, so they are left out.
 # Removed files are left out, because the quorum check does not expect them to restart etcd.
-# Globals: RESTART_EFFECT
 has_changed_etcd_file() {
   local path backup
   for path in "${!ORIGINAL_FILES[@]}"; do
@@ -56,8 +55,9 @@ has_changed_etcd_file() {
       "${CA_FILE}" | "${POD_MANIFEST}" | "${CONF[KUBEADM_CONFIG]}") continue ;;
       *) ;;
     esac
-    lookup_restart_effect "${path}"
-    [[ ${RESTART_EFFECT} == @(etcd|pod) && -f ${path} ]] || continue
+    if [[ ! -f ${path} ]] || ! has_restart_effect "${ETCD_RESTART_EFFECTS}" "${path}"; then
+      continue
+    fi
     backup=${ORIGINAL_FILES[${path}]}
     if [[ ${backup} == absent || $(sha256 "${backup}") != "$(sha256 "${path}")" ]]; then
       return 0

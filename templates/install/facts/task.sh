@@ -46,14 +46,13 @@ is_joining_host() {
 is_installed_by_task() {
   local path=$1
   [[ ${TASK} == @(renew|adopt) ]] || return 0
-  lookup_restart_effect "${path}"
   if [[ ${TASK} == renew ]]; then
-    [[ ${RESTART_EFFECT} == none ]] && ! is_binary_path "${path}"
+    has_restart_effect none "${path}" && ! is_binary_path "${path}"
   elif [[ ${path} == "${CONF[PKI_DIR]}"/etcd/ca.* ]]; then
     # The CA stays the same, but it is rewritten in the exact format that later changes expect.
     is_live_system
   else
-    [[ ${RESTART_EFFECT} != @(etcd|pod) || ${path} == "${CONF[KUBEADM_CONFIG]}" ]]
+    [[ ${path} == "${CONF[KUBEADM_CONFIG]}" ]] || ! has_restart_effect "${ETCD_RESTART_EFFECTS}" "${path}"
   fi
 }
 

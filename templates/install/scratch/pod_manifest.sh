@@ -1,28 +1,40 @@
 # shellcheck shell=bash
-# Generation of the static Pod manifest in the private directory.
+# Generation of the static Pod manifest in the private directory, where kubelet does not see it.
 
-# Writes the bootstrap manifest to PRIVATE_TMP_DIR/manifests, where kubelet does not see it.
-# Outputs: kubeadm's messages, if kubeadm is used.
-generate_pod_manifest() {
-  local source
-  if [[ ${CONF[MANIFEST_MODE]} == rendered ]]; then
-    get_payload_path "${POD_MANIFEST}" source
-    write_private_file "manifests/${POD_MANIFEST##*/}" cat -- "${source}"
-  else
-    get_payload_path "${CONF[KUBEADM_CONFIG]}" source
-    run_kubeadm "${POD_MANIFEST%/*}" "${source}" 2>&1
-  fi
+readonly KUBERNETES_DIR=/etc/kubernetes
+
+# Prints the path at which generate_pod_manifest writes the manifest. Call create_private_dir first.
+generated_manifest_path() {
+  printf '%s%s' "${PRIVATE_TMP_DIR:?}" "${POD_MANIFEST}"
 }
 
-# Runs `kubeadm init phase etcd local` so that it writes the static Pod manifest to PRIVATE_TMP_DIR/manifests.
-# kubeadm writes to the directory that kubelet watches, so the private directory is mounted over it for kubeadm only.
-# Arguments: kubelet's manifest directory; the kubeadm configuration file.
+# Writes the bootstrap manifest to the private directory.
+# Outputs: kubeadm's messages, if kubeadm is used.
+generate_pod_manifest() {
+  local path
+  rm -rf -- "${PRIVATE_TMP_DIR:?}${KUBERNETES_DIR}"
+  if [[ ${CONF[MANIFEST_MODE]} == rendered ]]; then
+    copy_to_private_dir "${POD_MANIFEST}"
+    return
+  fi
+  for path in $(list_kubeadm_inputs); do
+    copy_to_private_dir "${path}" || return 1
+  done
+  run_kubeadm 2>&1
+}
+
+# Copies a file of the bundle to its destination path below the private directory.
+copy_to_private_dir() {
+  local path=$1 source
+  get_payload_path "${path}" source
+  write_private_file "${path#/}" cat -- "${source}"
+}
+
+# Runs `kubeadm init phase etcd local` with the private copy of /etc/kubernetes mounted over the real one. kubeadm thus
+# reads only this bundle's inputs, even before they are installed, and cannot write to kubelet's manifest directory.
 run_kubeadm() {
-  local manifest_dir=$1 config_file=$2 output_dir=${PRIVATE_TMP_DIR:?}/manifests
-  rm -rf -- "${output_dir}"
-  mkdir -- "${output_dir}"
   # shellcheck disable=SC2016 # The inner shell expands these arguments.
   run_with_time_limit "${COMMAND_TIME_LIMIT}" unshare --mount --propagation private -- \
     bash -c 'mount --bind -- "$1" "$2" && exec kubeadm init phase etcd local --config "$3"' \
-    kubeadm "${output_dir}" "${manifest_dir}" "${config_file}"
+    kubeadm "${PRIVATE_TMP_DIR}${KUBERNETES_DIR}" "${KUBERNETES_DIR}" "${CONF[KUBEADM_CONFIG]}"
 }

@@ -30,14 +30,9 @@ journal_runtime_dirs() {
   fi
 }
 
-# Tests whether the open transaction has replaced a file that containerd reads at startup.
-has_journaled_containerd_file() {
-  is_journaled "${BINARY_DIR}/containerd" || is_journaled "${CONTAINERD_CONFIG}" || is_journaled "${CONTAINERD_UNIT}"
-}
-
-# Tests whether the open transaction has replaced kubelet's binary or unit.
-has_journaled_kubelet_binary() {
-  is_journaled "${BINARY_DIR}/kubelet" || is_journaled "${KUBELET_UNIT}"
+# Tests whether the open transaction has replaced a file of containerd or kubelet.
+has_journaled_runtime_file() {
+  has_restart_effect runtime "${!JOURNALED_ITEMS[@]}"
 }
 
 # Tests whether containerd is running and starts at boot.

@@ -97,20 +97,9 @@ wait_for_upgraded_kubelet() {
   done
 }
 
-# Tests whether the open transaction has touched kubelet itself, or a file that EFFECTS marks as restarting it.
-# Globals: RESTART_EFFECT
+# Tests whether the open transaction has touched a file that restarts kubelet.
 has_journaled_kubelet_file() {
-  local item
-  if has_journaled_kubelet_binary; then
-    return 0
-  fi
-  for item in "${!JOURNALED_ITEMS[@]}"; do
-    lookup_restart_effect "${item}"
-    if [[ ${RESTART_EFFECT} == kubelet ]] && is_journaled "${item}"; then
-      return 0
-    fi
-  done
-  return 1
+  has_restart_effect 'kubelet runtime' "${!JOURNALED_ITEMS[@]}"
 }
 
 # Enables kubelet at boot, unless it is already enabled. Exits on failure.
@@ -263,18 +252,26 @@ stop_kubelet_and_etcd() {
   wait_for_etcd_process stopped 30
 }
 
-# Terminates etcd if its CA or another file that it reads at startup has changed. kubelet restarts it immediately.
-# During a rollback, an etcd that has run since before the change already has the right files and is left running.
+# Terminates etcd if its CA, its runtime or another file that it reads at startup has changed. kubelet restarts it
+# immediately. During a rollback, an etcd that has run since before the change already has the right files and is left
+# running. Call load_rollback_state first.
 # Globals: ETCD_BEFORE
 restart_etcd_if_needed() {
-  local index
+  local index pid
+  local -a outdated_pids=()
   [[ ${MUST_STOP_ETCD} == yes ]] || return 0
   find_etcd_processes
   ETCD_BEFORE+="${ETCD_CONTAINERS[*]} "
   for index in "${!ETCD_PIDS[@]}"; do
-    if [[ ${ORIGINAL_ETCD_CONTAINERS} != *" ${ETCD_CONTAINERS[index]-} "* ]]; then
-      terminate_etcd_process "${ETCD_PIDS[index]-}"
+    if [[ ${ORIGINAL_ETCD_CONTAINERS} != *" ${ETCD_CONTAINERS[index]} "* ]]; then
+      outdated_pids+=("${ETCD_PIDS[index]}")
     fi
+  done
+  if ((${#outdated_pids[@]} == ${#ETCD_PIDS[@]})) && has_restart_effect runtime "${!ORIGINAL_FILES[@]}"; then
+    stop_etcd_sandbox
+  fi
+  for pid in "${outdated_pids[@]}"; do
+    terminate_etcd_process "${pid}"
   done
 }
 

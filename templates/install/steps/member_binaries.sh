@@ -25,7 +25,7 @@ start_containerd() {
   if [[ ${JOURNALED_ITEMS[${KUBELET_UNIT}]-} == absent ]]; then
     control_unit kubelet.service enable --no-reload || true
   fi
-  if has_journaled_containerd_file; then
+  if has_journaled_runtime_file; then
     run_containerd restart
   else
     run_containerd start
@@ -36,23 +36,18 @@ start_containerd() {
 # Makes systemd and containerd use the files that a rollback has restored. A failure only prints a warning.
 # Call it before the Pod manifest is restored, so that kubelet does not lose containerd while it replaces the Pod.
 reload_restored_runtime() {
-  local path
   has_managed_binaries || return 0
   remove_unpacked_binaries
   is_live_system || return 0
   reload_systemd || warn "systemctl daemon-reload failed"
-  if is_runtime_removed_by_rollback; then
+  if is_runtime_removed_by_rollback || ! has_restart_effect runtime "${!ORIGINAL_FILES[@]}"; then
     return 0
   fi
   # The kubelet that is being replaced must not be the one that starts etcd again. restore_kubelet_state starts it.
-  if [[ ${MUST_STOP_ETCD} == yes && ${UNITS_TOUCHED} == yes && -n ${ORIGINAL_FILES["${BINARY_DIR}/kubelet"]-} ]]; then
+  if [[ ${MUST_STOP_ETCD} == yes && ${UNITS_TOUCHED} == yes ]]; then
     control_unit kubelet.service stop || true
   fi
-  for path in "${BINARY_DIR}/containerd" "${CONTAINERD_CONFIG}" "${CONTAINERD_UNIT}"; do
-    [[ -n ${ORIGINAL_FILES[${path}]-} ]] || continue
-    if ! control_unit containerd.service restart; then
-      warn "containerd did not start with its previous files" "Check its log: journalctl -u containerd -n 50"
-    fi
-    return 0
-  done
+  if ! control_unit containerd.service restart || ! wait_for_runtime; then
+    warn "containerd did not start with its previous files" "Check its log: journalctl -u containerd -n 50"
+  fi
 }

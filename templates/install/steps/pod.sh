@@ -23,7 +23,7 @@ install_pod_manifest() {
     return 0
   fi
   create_private_dir
-  bootstrap_manifest=${PRIVATE_TMP_DIR}/manifests/${POD_MANIFEST##*/}
+  bootstrap_manifest=$(generated_manifest_path)
   restart_manifest=${PRIVATE_TMP_DIR}/manifest
   output=$(generate_pod_manifest) || fail "kubeadm init phase etcd local failed: ${output}"
   read_text "${bootstrap_manifest}" text

@@ -2,6 +2,7 @@
 # The "plan" verb, which shows what "install" would change on this host.
 
 PLANNED_CHANGE_COUNT=0
+PLANNED_FILES=() # The paths that would be written.
 
 # The lines that the plan prints for the steps in TASK_STEPS that change etcd's member list or data.
 declare -rA MEMBER_STEP_DESCRIPTIONS=(
@@ -22,7 +23,7 @@ print_planned_change() {
 
 # Implements the "plan" verb: prints the changes that an install would make, without making them.
 do_plan() {
-  local index step kubelet_files_change=no
+  local index step
   select_task
   if [[ ${TASK} == leave ]]; then
     log_info "${CONF[HOST]} would be removed from ${CONF[CLUSTER]}."
@@ -35,12 +36,12 @@ do_plan() {
   fi
   for ((index = 0; index < ${#MISSING_FILES[@]}; index += 4)); do
     if [[ ${MISSING_FILES[index]} != "${CONF[STATE_DIR]}"/* ]]; then
-      plan_file "${MISSING_FILES[@]:index:4}" kubelet_files_change
+      plan_file "${MISSING_FILES[@]:index:4}"
     fi
   done
   if is_live_system; then
     if [[ " ${TASK_STEPS[${TASK}]} " == *[[:space:]]start_kubelet[[:space:]]* ]]; then
-      plan_system_changes "${kubelet_files_change}"
+      plan_system_changes
       plan_profile_changes
     fi
     for step in ${TASK_STEPS[${TASK}]}; do
@@ -56,10 +57,11 @@ do_plan() {
 }
 
 # Prints the planned change to one file, followed by a diff if its content changes.
-# Arguments: the path; the mode; the owner; the source file; the name of a variable that is set to "yes" if the change
-#   requires a kubelet restart.
+# Arguments: the path; the mode; the owner; the source file.
+# Globals: appends to PLANNED_FILES.
 plan_file() {
-  local path=$1 mode=$2 owner=$3 source=$4 restart_variable=$5 installed_file=${ROOT}$1 effect
+  local path=$1 mode=$2 owner=$3 source=$4 installed_file=${ROOT}$1 effect
+  PLANNED_FILES+=("${path}")
   lookup_restart_effect "${path}"
   effect=${RESTART_EFFECT}
   # An adoption keeps the CA and the static Pod, so it never restarts etcd.
@@ -74,22 +76,19 @@ plan_file() {
   else
     print_planned_change "replace  ${path} (${mode} ${owner}); a backup is kept; ${EFFECT_WORDS[${effect}]}"
   fi
-  if [[ ${effect} == kubelet || ${path} == @("${BINARY_DIR}/kubelet"|"${KUBELET_UNIT}") ]]; then
-    printf -v "${restart_variable}" '%s' yes
-  fi
   if ! is_binary_path "${path}"; then
     print_output_of print_redacted_diff "${path}" "${installed_file}" "${source}"
   fi
 }
 
-# Prints the planned changes to container images, the static Pod manifest, the data directory and kubelet.
-# Arguments: yes if a file that kubelet reads at startup changes, otherwise no.
+# Prints the planned changes to container images, the static Pod manifest, the data directory and the services.
 plan_system_changes() {
-  local kubelet_files_change=$1 archive
+  local archive
   for archive in "${IMAGE_ARCHIVES[@]}"; do
     print_planned_change "import   ${archive} into the container runtime"
   done
-  if [[ ${CONF[MANIFEST_MODE]} == kubeadm ]] && ! manifest_is_current; then
+  if [[ ${CONF[MANIFEST_MODE]} == kubeadm && ${TASK} != adopt ]] \
+    && { has_restart_effect pod "${PLANNED_FILES[@]}" || ! manifest_is_current; }; then
     print_planned_change \
       "run      kubeadm init phase etcd local --config ${CONF[KUBEADM_CONFIG]} (writes ${POD_MANIFEST})"
   fi
@@ -99,8 +98,23 @@ plan_system_changes() {
   if ! is_kubelet_enabled_at_boot; then
     print_planned_change "enable   kubelet (now: $(kubelet_state enabled))"
   fi
-  if [[ ${kubelet_files_change} == yes || $(kubelet_state active) != active ]]; then
-    print_planned_change "restart  kubelet (now: $(kubelet_state active))"
+  if has_restart_effect runtime "${PLANNED_FILES[@]}"; then
+    plan_service_restart containerd
+  fi
+  if has_restart_effect 'kubelet runtime' "${PLANNED_FILES[@]}" || ! is_kubelet_active; then
+    plan_service_restart kubelet
+  fi
+}
+
+# Prints the planned restart of a service, or its start if it is not running.
+# Arguments: the name of the service.
+plan_service_restart() {
+  local service=$1 state
+  state=$(systemctl is-active "${service}.service" 2> /dev/null) || true
+  if [[ ${state} == @(active|activating|reloading) ]]; then
+    print_planned_change "restart  ${service} (now: ${state})"
+  else
+    print_planned_change "start    ${service} (now: ${state:-none})"
   fi
 }
 
