@@ -26,6 +26,8 @@ _PKCS12_START: Final = re.compile(rb"\x30.{1,5}\x02\x01\x03\x30.{1,5}\x06\x09\x2
 """Version 3, followed by a PKCS #7 content type (RFC 7292, section 4)."""
 _PKCS12_KEY_BAG: Final = re.compile(rb"\x06\x0b\x2a\x86\x48\x86\xf7\x0d\x01\x0c\x0a\x01[\x01\x02]")
 """The type of a keyBag or a pkcs8ShroudedKeyBag (RFC 7292, section 4.2)."""
+_PKCS12_LEGACY_CIPHER: Final = re.compile(rb"\x06\x0a\x2a\x86\x48\x86\xf7\x0d\x01\x0c\x01[\x01\x02\x05\x06]")
+"""The password-based encryption schemes with RC4 or RC2 (RFC 7292, appendix C)."""
 _PEM_HEADER: Final = re.compile(rb"(?:Proc-Type|DEK-Info): *[!-~]+")
 
 
@@ -61,6 +63,19 @@ def parse_ca_file(content: bytes, passphrase: bytes | None = None) -> CaFileCont
             return _parse_pem(text, passphrase)
         key_content = _parse_key(partial(load_der_private_key, content), passphrase)
         return key_content._replace(certificates=_parse_der_certificates(content))
+
+
+def needs_legacy_provider(content: bytes) -> bool:
+    """Return whether no passphrase can decrypt a file, because it uses RC2 or RC4 and OpenSSL has neither loaded."""
+    if not _PKCS12_LEGACY_CIPHER.search(content):
+        return False
+    from cryptography.hazmat.decrepit.ciphers.algorithms import RC2
+    from cryptography.hazmat.primitives.ciphers import Cipher, modes
+
+    with suppress(Exception):
+        Cipher(RC2(bytes(16)), modes.CBC(bytes(8))).decryptor()
+        return False
+    return True
 
 
 def _parse_pem(text: bytes, passphrase: bytes | None) -> CaFileContent:

@@ -189,6 +189,15 @@ def _decrypt_file(file: _CaFile) -> CaFileContent:
     """Return the complete content of a file, decrypting it if necessary."""
     if not file.content.is_encrypted:
         return file.content
+    from bundlegen.pki.ca_formats import needs_legacy_provider
+
+    if needs_legacy_provider(file.data):
+        raise _unusable_file_error(
+            file.path,
+            "is encrypted with RC2 or RC4, which need OpenSSL's legacy provider, and bundlegen has not loaded it",
+            "unset CRYPTOGRAPHY_OPENSSL_NO_LEGACY if it is set, or convert the file and specify the result in pki.ca: "
+            f"(umask 077; openssl pkcs12 -legacy -in {shlex.quote(str(file.path))} -out etcd-ca.pem)",
+        )
     content, _ = get_passphrases().decrypt(file.path, file.data, _parse_with_passphrase)
     return content
 

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.serialization import BestAvailableEncryption
 from bundlegen.pki.ca_formats import parse_ca_file
 from bundlegen.pki.issuance import CertKeyPair
 from bundlegen.store import external_ca
-from tests.support.builds import read_tree
+from tests.support.builds import make_environment, read_tree, run_cli
 from tests.support.ca_builds import read_pki_file, run_ok, run_refused, write_pki_spec
 from tests.support.cli import run_bundlegen
 from tests.support.company_pki import PASSPHRASE, ROOT_CA, WITH_PASSPHRASE, make_ca, write_pkcs12, write_private_file
@@ -203,3 +203,20 @@ def test_unusable_passphrase_file_is_refused(
         (tmp_path / "passphrase").write_bytes(content)
         (tmp_path / "passphrase").chmod(mode)
     assert message in run_refused(tmp_path, exit_code, "build", "cluster.yaml", *WITH_PASSPHRASE)
+
+
+def test_rc2_file_without_the_legacy_provider_names_the_cause_and_its_hint_works(workdir: Path) -> None:
+    for file, content in (("ca", CA.certificate_pem), ("key", CA.key_pem), ("root", ROOT_CA.certificate_pem)):
+        write_private_file(workdir / f"{file}.pem", content)
+    subprocess.run(["sh", "-ec", f"umask 077; {_EXPORT} -legacy {_PASS}"], cwd=workdir, check=True)
+    write_pki_spec(workdir, ca={"certificate": "crt"})
+    run_ok(workdir, "plan", "cluster.yaml", *WITH_PASSPHRASE)
+
+    environment = make_environment(CRYPTOGRAPHY_OPENSSL_NO_LEGACY="1")
+    result = run_cli(workdir, "build", "cluster.yaml", *WITH_PASSPHRASE, env=environment)
+    assert (result.returncode, "encrypted with RC2" in result.stderr) == (4, True), result.stderr
+
+    command = result.stderr[result.stderr.index("(umask") :].partition(")")[0] + " -nodes -passin file:passphrase)"
+    subprocess.run(["sh", "-c", command], cwd=workdir, check=True, capture_output=True)
+    write_pki_spec(workdir, ca={"certificate": "etcd-ca.pem"})
+    assert run_cli(workdir, "build", "cluster.yaml", env=environment).returncode == 0
