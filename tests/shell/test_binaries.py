@@ -45,7 +45,9 @@ def is_running_installed_containerd(host):
 
 def test_bare_host_becomes_a_member_and_is_bare_again_after_uninstall(bare):
     payload, before = with_binaries(Payload(mode="kubeadm")), describe_host(bare)
+    bare.set_stub("deprecation", "")
     bare.expect_exit(0, payload)
+    assert bare.read_stub("deprecation") == ""
     assert is_running_installed_containerd(bare)
     assert [path.name for path in bare.path("/opt").glob("bundlegen*")] == ["bundlegen"]
     bare.expect_exit(0, payload, "uninstall")
@@ -379,3 +381,19 @@ def test_decompressed_archive_is_deleted_if_the_image_store_already_has_its_imag
     roomy.expect_exit(0, with_binaries(Payload()))
     assert roomy.read_stub("imported") == ""
     assert not roomy.path(f"{CLUSTER_STATE_DIR}/archive").exists()
+
+
+def test_fapolicyd_causes_a_warning_until_its_hint_is_followed(bare):
+    def list_warnings():
+        result = bare.install(with_binaries(Payload(mode="kubeadm")), "preflight", "--json")
+        checks = json.loads(result.stdout)["checks"]
+        return [check for check in checks if (check["name"], check["verdict"]) == ("binaries", "warning")]
+
+    bare.set_stub("fapolicyd", "active\n")
+    bare.path("/etc/fapolicyd/rules.d").mkdir(parents=True)
+    fagenrules = "#!/bin/sh\ncat /etc/fapolicyd/rules.d/*.rules > /etc/fapolicyd/compiled.rules\n"
+    bare.write("/usr/local/sbin/fagenrules", fagenrules).chmod(0o755)
+    (warning,) = list_warnings()
+    command = warning["hint"].partition("run: ")[2]
+    assert bare.execute("/bin/sh", "-c", command, env={"PATH": "/usr/local/sbin:/usr/bin"}).returncode == 0
+    assert list_warnings() == []

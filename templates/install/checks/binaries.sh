@@ -25,6 +25,7 @@ check_binaries() {
   fi
   if is_live_system && ! has_unusable_binaries; then
     report_broken_binaries
+    report_missing_fapolicyd_rules
   fi
   pass_check_by_default binaries "the bundle provides kubelet and containerd in ${BINARY_DIR}"
 }
@@ -201,7 +202,6 @@ report_broken_binaries() {
     case ${output} in
       *'Permission denied'* | *'not permitted'*)
         hint="If /opt is mounted with noexec, remove that option from /etc/fstab and run: mount -o remount,exec /opt"
-        hint+=$'\n'"If fapolicyd is running, add a rule that allows the files in /opt/bundlegen*/."
         ;;
       *) hint="Build again with the statically linked release for $(uname -m): bundlegen downloads cluster.yaml" ;;
     esac
@@ -209,4 +209,22 @@ report_broken_binaries() {
     fail_check "the bundle's ${path##*/} does not run on this host: ${output##*"${source}: "}" "${hint}"
     return 0
   done
+}
+
+# Warns if fapolicyd may block the binaries that are about to be installed. Its default rules let root's trusted
+# programs, such as bash and systemd, run anything, so they pass report_broken_binaries. containerd is not trusted, and
+# may not run its shim (rules.d/20-dracut.rules and 90-deny-execute.rules in linux-application-whitelisting/fapolicyd).
+report_missing_fapolicyd_rules() {
+  local hint
+  if ((${#OUTDATED_BINARIES[@]} == 0)) || [[ $(systemctl is-active fapolicyd.service 2> /dev/null) != active ]]; then
+    return 0
+  fi
+  if grep -qsE '^allow.* dir=/opt/bundlegen' /etc/fapolicyd/{compiled,fapolicyd}.rules; then
+    return 0
+  fi
+  # A dir is a prefix, so the first one also covers the temporary directory of the unpacked binaries.
+  hint="printf 'allow perm=any all : dir=%s\\n' /opt/bundlegen /run/containerd/ ${CONF[CONTAINERD_ROOT]}/"
+  hint+=" > /etc/fapolicyd/rules.d/80-bundlegen.rules && fagenrules --load && systemctl restart fapolicyd"
+  warn_check "fapolicyd is running and has no rule for ${BINARY_DIR}, so containerd may be unable to start etcd" \
+    "Unless your policy already allows that, run: ${hint}"
 }

@@ -9,7 +9,8 @@ RUNTIME_RETRIES_LEFT=40 # Shared by all calls of wait_for_runtime, so that one r
 kube_ctr() {
   local socket=${CONF[RUNTIME_ENDPOINT]#unix://}
   [[ -S ${socket} ]] || return 1
-  CONTAINERD_SNAPSHOTTER=${CONF[CONTAINERD_SNAPSHOTTER]} \
+  # From containerd 2.2, ctr would print a deprecation warning on every call on a host with cgroup v1.
+  CONTAINERD_SUPPRESS_DEPRECATION_WARNINGS=true CONTAINERD_SNAPSHOTTER=${CONF[CONTAINERD_SNAPSHOTTER]} \
     ctr --timeout "${COMMAND_TIME_LIMIT}s" --address "${socket}" --namespace k8s.io "$@"
 }
 
