@@ -157,6 +157,8 @@ def _write_directory(build: _Build) -> BuildResult:
     # A bundle with a reissued certificate is not equivalent to any earlier one.
     earlier_builds = () if issued.issuance_messages else regeneration.list_earlier_builds(existing, plan.request)
     saved_stub.save_stub(store.path, build.stub)
+    signature_file = build.directory / layout.SIGNATURE_FILE
+    had_signature = signature_file.exists()
     with staging_directory(build.directory) as staging:
         record, checksums = contents.write_change_files(
             staging, plan, issued, store, build.archives, build.stub, settings.previous, earlier_builds, build.progress
@@ -171,6 +173,8 @@ def _write_directory(build: _Build) -> BuildResult:
     warnings = [*preparation.collect_key_warnings(plan, build.history), *issued.warnings]
     if existing is not None and earlier_builds and regeneration.is_regeneration(existing, plan.request):
         warnings.append(regeneration.format_regeneration_warning(existing))
+    if had_signature and not signature_file.exists():
+        warnings.append(f"deleted {signature_file}, because it was the signature of the replaced build")
     warnings += _list_option_warnings(build, record)
     return BuildResult(build.directory, record, issued.issuance_messages, tuple(warnings), written, plan)
 
@@ -179,10 +183,10 @@ def _list_option_warnings(build: _Build, record: ChangeRecord) -> Iterator[str]:
     """Yield the warnings about a missing or untrusted signature, and about options that earlier builds had."""
     plan = build.plan
     yield from bundle_commands.list_unsigned_warnings(record)
-    if plan.previous_cluster is None and (
+    if (plan.previous_cluster is None or plan.previous_cluster.trust is None) and (
         problem := signature.check_signing_key(build.settings.sign_key, plan.cluster.trust)
     ):
-        yield f"{problem}; the hosts will refuse later changes that are signed with this key"
+        yield f"{problem}; the hosts will refuse changes that are signed with this key"
     can_seal = not plan.cluster.pki.has_host_keys
     yield from warn_about_omitted_options(
         plan.request, plan.prior_history.latest, plan.existing_entry, can_seal=can_seal

@@ -22,6 +22,7 @@ from bundlegen.errors import VerificationError
 from bundlegen.images import archive, pack, required
 from bundlegen.pki import catalog
 from bundlegen.pki.certinfo import describe_pem
+from bundlegen.plan.host_keys import classify_key_reuse
 from bundlegen.plan.model import Plan
 from bundlegen.plan.planner import bootstrap_settings_by_member
 from bundlegen.record import builder, render
@@ -199,8 +200,15 @@ def _build_host_record(plan: Plan, bundle: BundlePlan, bundle_record: RecordBund
     is_confirmed = previous_change is not None and bundle.host in plan.prior_history.hosts_that_ran(previous_change)
     contents = {entry.destination: entry.content for entry in bundle.entries}
     key_fingerprint = builder.fingerprint_host_keys(bundle, contents.get)
-    return builder.build_host_record(
+    host = builder.build_host_record(
         bundle, bundle_record, certificates, after_ran=is_confirmed, key_fingerprint=key_fingerprint
+    )
+    history, keys = plan.prior_history, plan.required_certificates.public_keys.get(bundle.host)
+    return host.model_copy(
+        update={
+            "key_reuse": classify_key_reuse(bundle.host, keys, history),
+            "has_verifier": history.has_installed_verifier(bundle.host),
+        }
     )
 
 

@@ -1,4 +1,7 @@
-"""Import of the files that ``enroll.run`` writes on the hosts. They are untrusted input."""
+"""Import of the files that ``enroll.run`` writes on the hosts. They are untrusted input.
+
+Reports of stolen keys are recorded here too, because they end enrollments.
+"""
 
 from __future__ import annotations
 
@@ -13,15 +16,17 @@ from bundlegen.errors import ConflictError, Problem, VerificationError
 from bundlegen.pki import host_keys
 from bundlegen.pki.catalog import KeySet
 from bundlegen.pki.host_keys import OfferedKey, OfferError, OfferSubject
-from bundlegen.plan.host_keys import find_newest_enrollment
+from bundlegen.plan.host_keys import find_valid_enrollment
 from bundlegen.record.receipts import HostKey
 from bundlegen.spec.model import AnyHostSpec, Cluster
 from bundlegen.store import history_file
-from bundlegen.store.entries import HostKeysEntry
+from bundlegen.store.entries import HostKeysEntry, StolenKeysEntry
+from bundlegen.store.history import History
 from bundlegen.store.known_keys import KnownKeys
 from bundlegen.store.store import Store
 from bundlegen.system import clock
 from bundlegen.system.input_files import InputKind
+from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.json_model import JsonModel
 from bundlegen.system.text import sanitize_line
 
@@ -34,7 +39,7 @@ ENROLLMENT_FILES: Final = InputKind(
     f"specify the HOST{layout.ENROLLMENT_SUFFIX} files from the hosts, or a directory that contains them",
 )
 _COPY_HINT: Final = "copy the file from the host again, without renaming or editing it"
-_NEW_KEYS_HINT: Final = f"leave the file out or, for new keys, run this on the host as root: sh {layout.ENROLL_SCRIPT}"
+_NEW_KEYS_HINT: Final = f"leave the file out or, for new keys, run {layout.ENROLL_SCRIPT} on the host again"
 
 
 class Enrollment(JsonModel):
@@ -89,9 +94,7 @@ def import_enrollments(pki: Path, cluster: Cluster, files: Iterable[tuple[str, b
                 hint="build once with the original specification, without pki.keys: bundlegen build SPEC",
             )
         results = tuple(
-            offer._replace(
-                is_new=find_newest_enrollment(history.key_offers_by_host.get(offer.host, ())) != offer.public_keys
-            )
+            offer._replace(is_new=not _is_current_enrollment(offer, history))
             for offer in (offers[name] for name in hosts if name in offers)
         )
         _raise_problems(_find_reused_keys([offer for offer in results if offer.is_new], KnownKeys(store.path, history)))
@@ -103,6 +106,30 @@ def import_enrollments(pki: Path, cluster: Cluster, files: Iterable[tuple[str, b
         if entries:
             history_file.append_history(store.path, entries)
     return results
+
+
+def record_stolen_keys(pki: Path, cluster: str, hosts: Sequence[str]) -> None:
+    """Note in the history that someone else may have every key that the store knows for ``hosts``.
+
+    Raises:
+        ConflictError: The store knows no keys of a host. Nothing is recorded then.
+    """
+    history = history_file.load_history(pki / cluster)
+    known = {*history.key_offers_by_host, *(host for change in history.changes for host in change.public_keys)}
+    if unknown := [host for host in hosts if host not in known]:
+        raise ConflictError(
+            sanitize_line(f"--stolen: the store has no public keys of {', '.join(unknown)}; nothing was changed"),
+            hint="check the names; if you have just set pki.keys to host, first build that change: "
+            f"{Command('build', SPEC)}",
+        )
+    with Store.open(pki, cluster) as store:
+        history_file.append_history(store.path, [StolenKeysEntry(host=host, time=clock.now()) for host in hosts])
+
+
+def _is_current_enrollment(offer: EnrolledHost, history: History) -> bool:
+    """Return whether the store already has this enrollment. One that has ended is refused as seen before instead."""
+    enrollment = find_valid_enrollment(history, history.key_offers_by_host.get(offer.host, ()))
+    return enrollment is not None and enrollment.public_keys == offer.public_keys
 
 
 class _RefusedFileError(VerificationError):

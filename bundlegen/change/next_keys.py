@@ -56,7 +56,9 @@ def check_next_keys(
         # Importing this receipt reinstates its change if that was withdrawn and is the newest one.
         latest = history.latest if history.latest is not None and history.latest.number > change.number else change
         current_keys = latest.public_keys.get(entry.host, {})
-        if entry.signed_by == host_keys.get_signing_key(current_keys):
+        if entry.signed_by in history.stolen_keys:
+            notes.append(f"skipped the next keys in {file.name}: the key that signed them was reported as stolen")
+        elif entry.signed_by == host_keys.get_signing_key(current_keys):
             offers.add(_identify_offer(entry))
             known.add(entry.host, entry.public_keys)
             entries.append(entry)

@@ -12,6 +12,7 @@ from bundlegen.change.directory import has_original_bundles, remove_directory, r
 from bundlegen.change.store_location import require_expected_store
 from bundlegen.errors import ConflictError, UsageError
 from bundlegen.plan.hints import format_import_hint
+from bundlegen.record.bundle_commands import format_bundle_command
 from bundlegen.spec.load import load_spec
 from bundlegen.store.entries import HistoryEntry, Request, WithdrawalEntry
 from bundlegen.store.history import History
@@ -57,10 +58,12 @@ def withdraw_change(spec: Path, output: Path, pki: Path, name: str | None) -> Wi
         change, already_withdrawn = _select_change(history, name)
         if not already_withdrawn:
             if hosts := history.hosts_that_ran(change):
+                bundle = layout.bundle_name(hosts[0])
+                command = format_bundle_command(bundle, "rollback", has_verifier=bool(change.spec.get("trust")))
                 raise ConflictError(
                     f"cannot withdraw {change.name}: receipts show that {', '.join(hosts[:4])} ran it",
-                    hint=f"build a new change instead; or roll back each host (sh {layout.bundle_name(hosts[0])} -- "
-                    f"rollback), then {format_import_hint(cluster.name, change.name)}",
+                    hint=f"build a new change instead; or roll back each host ({command}), then "
+                    f"{format_import_hint(cluster.name, change.name)}",
                 )
             store.append_history(WithdrawalEntry(number=change.number, time=clock.now()))
         directory = output / cluster.name / change.name

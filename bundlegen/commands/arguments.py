@@ -59,6 +59,7 @@ class Arguments(NamedTuple):
     within: timedelta | None = None
     by: str = ""
     now: bool = False
+    stolen: str = ""
     snapshot: str | None = None
     jobs: int | None = None
     replace: bool = False

@@ -67,7 +67,7 @@ COMMAND_DEFINITIONS: Final = {
             "generates private keys on a host and writes their public halves to HOST.enroll.json. With PATH, imports "
             "these files, or the directories that contain them, and prints fingerprints to compare with those that "
             "the hosts printed. If any file is refused, imports nothing and exits with status 6.",
-            (*_DIRECTORY_OPTIONS, "--sign-key", *_REPORTING_OPTIONS),
+            (*_DIRECTORY_OPTIONS, "--stolen", "--sign-key", *_REPORTING_OPTIONS),
         ),
         CommandDefinition(
             "build",

@@ -24,8 +24,10 @@ from bundlegen.commands.hints import format_spec_command, quote_path
 from bundlegen.errors import EXIT_OK, Problem, SpecError, UsageError
 from bundlegen.pki.host_keys import fingerprint_key_set
 from bundlegen.plan.host_keys import list_host_keys
+from bundlegen.record import bundle_commands
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import AnyHostSpec, Cluster
+from bundlegen.spec.sections import Trust
 from bundlegen.store import history_file
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History
@@ -35,6 +37,7 @@ from bundlegen.system.console import Console
 from bundlegen.system.input_files import find_input_files
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import format_table, pluralize, truncate_list
+from bundlegen.verify.signature import check_signing_key
 
 _STATE_DESCRIPTIONS: Final = {
     "missing": "not enrolled",
@@ -69,6 +72,8 @@ def run(arguments: Arguments, console: Console) -> int:
     """Write ``enroll.run`` or, if files are given, import the public keys that hosts wrote with it."""
     if arguments.paths and arguments.sign_key is not None:
         raise UsageError(f"--sign-key signs {layout.ENROLL_SCRIPT}, but this command imports files", hint="remove it")
+    if arguments.paths and arguments.stolen:
+        raise UsageError("--stolen cannot be used when importing files", hint="report the theft first, without PATH")
     cluster = _load_cluster(arguments)
     directory = arguments.output / cluster.name / layout.ENROLL_DIR
     checksum, imported = None, set()
@@ -80,7 +85,15 @@ def run(arguments: Arguments, console: Console) -> int:
     else:
         require_output_outside_store(directory, arguments.pki)
         stub = obtain_stub(arguments.pki / cluster.name, directory.parent)
+        if stolen := list(dict.fromkeys(arguments.stolen.replace(",", " ").split())):
+            enrollment_import.record_stolen_keys(arguments.pki, cluster.name, stolen)
+            console.info(f"marked the keys of {', '.join(stolen)} as stolen; they work until you rotate the CA")
+        had_signature = (directory / layout.SIGNATURE_FILE).exists()
         checksum = write_enroll_script(cluster, directory, stub, clock.now(), arguments.sign_key)
+        if arguments.sign_key is None and had_signature:
+            console.warn(f"deleted {directory / layout.SIGNATURE_FILE}, which was for the previous script")
+        if problem := _find_signature_problem(cluster, arguments.sign_key):
+            console.warn(problem)
 
     history = history_file.load_history(arguments.pki / cluster.name)
     hosts = [_describe_host(host.name, history, imported=host.name in imported) for host in cluster.all_hosts]
@@ -98,7 +111,7 @@ def run(arguments: Arguments, console: Console) -> int:
         console.print_summary("\n".join([_format_hosts(hosts), "", *_list_build_steps(hosts, history, arguments)]))
     else:
         missing = [spec for spec, host in zip(cluster.all_hosts, hosts, strict=True) if host["state"] == "missing"]
-        steps = _list_enrollment_steps(missing, directory, checksum)
+        steps = _list_enrollment_steps(missing, directory, checksum, cluster.trust)
         console.print_summary("\n".join([_format_hosts(hosts), "", *steps]))
     return EXIT_OK
 
@@ -123,6 +136,16 @@ def _load_cluster(arguments: Arguments) -> Cluster:
     return cluster
 
 
+def _find_signature_problem(cluster: Cluster, sign_key: Path | None) -> str:
+    """Return why the hosts could not verify the script although the site uses signatures, or an empty string."""
+    if cluster.trust is not None and sign_key is None:
+        return (
+            f"{layout.ENROLL_SCRIPT} is not signed, but the specification requires a signature from "
+            f"{cluster.trust.signer}; run: {Command('enroll', SPEC, '--sign-key', 'KEY')}"
+        )
+    return check_signing_key(sign_key, cluster.trust)
+
+
 def _read_files(paths: Sequence[Path], console: Console) -> list[tuple[str, bytes]]:
     """Return the name and content of each enrollment file in ``paths``, and name the files that are skipped."""
     files, skipped = find_input_files(paths, enrollment_import.ENROLLMENT_FILES)
@@ -141,7 +164,7 @@ def _describe_host(name: str, history: History, *, imported: bool) -> EnrollHost
             "fingerprint": fingerprint_key_set(keys.enrolled),
             "imported": imported,
         }
-    if keys.current:
+    if keys.current and not history.is_stolen(keys.current):
         return {
             "name": name,
             "state": "certified",
@@ -156,20 +179,30 @@ def _format_hosts(hosts: Sequence[EnrollHostOutput]) -> str:
     return format_table(("HOST", "KEY FINGERPRINT", "STATE"), rows)
 
 
-def _list_enrollment_steps(hosts: Sequence[AnyHostSpec], directory: Path, checksum: str) -> list[str]:
+def _list_enrollment_steps(
+    hosts: Sequence[AnyHostSpec], directory: Path, checksum: str, trust: Trust | None
+) -> list[str]:
     """Return the steps that enroll ``hosts``. Every indented line is a command."""
     script = directory / layout.ENROLL_SCRIPT
     remotes = [f"root@{format_url_host(host.address)}:" for host in hosts]
     targets = "each host that is not enrolled" if hosts else "each host that needs new keys, such as a replaced machine"
+    files = [script]
+    subject, signature_steps = "it", []
+    if trust is not None:
+        subject = "it, its checksum and its signature"
+        files += [directory / layout.CHECKSUMS_FILE, directory / layout.SIGNATURE_FILE]
+        signature_steps = [f"  {bundle_commands.format_signers_command(trust)}"]
+    command = bundle_commands.format_bundle_command(layout.ENROLL_SCRIPT, signer=trust.signer if trust else "")
     return [
         f"Wrote {script}. It is the same for all hosts and contains no secrets.",
         f"SHA-256: {checksum}",
         "",
-        f"1. Copy it to {targets}, with scp or on a USB drive{':' if hosts else '.'}",
-        *(f"  scp {quote_path(script)} {shlex.quote(remote)}" for remote in remotes),
+        f"1. Copy {subject} to {targets}, with scp or on a USB drive{':' if hosts else '.'}",
+        *(f"  scp {' '.join(map(quote_path, files))} {shlex.quote(remote)}" for remote in remotes),
         "",
         "2. Run it on each of these hosts as root, and write down the key fingerprint that it prints:",
-        f"  sh {layout.ENROLL_SCRIPT}",
+        *signature_steps,
+        f"  {command}",
         "",
         f"3. Copy HOST{layout.ENROLLMENT_SUFFIX} from each of these hosts to {directory}{os.sep}{':' if hosts else ''}",
         *(
@@ -202,6 +235,9 @@ def _list_build_steps(hosts: Sequence[EnrollHostOutput], history: History, argum
         if history.latest.operation == "create" and not history.hosts_that_ran(history.latest):
             lines.append("If the cluster is not installed yet, rebuild its bundles instead:")
             lines.append(f"  {format_spec_command(arguments, 'build', '--replace')}")
+        if any(history.is_stolen(keys) for keys in history.latest.public_keys.values()):
+            lines.append("The stolen keys work until you rotate the CA, which also certifies the new keys:")
+            lines.append(f"  {Command('rotate-ca', SPEC)}")
         enrolled = [name for name in enrolled if name not in existing]
     if enrolled:
         lines += ["", "Then build the bundles:", f"  {format_spec_command(arguments, 'build')}"]

@@ -45,6 +45,15 @@ def _list_steps(result: BuildResult, snapshot: str | None) -> Iterator[list[str]
         "Copy the files to the hosts, with scp or on a USB drive:",
         *(_format_scp(_list_host_files(record, host, result.directory), host) for host in record.hosts),
     ]
+    unprepared_hosts = [host.name for host in record.hosts if not bundle_commands.is_signature_required(record, host)]
+    previous_cluster = result.plan.previous_cluster
+    trust = (previous_cluster and previous_cluster.trust) or result.plan.cluster.trust
+    if trust is not None and unprepared_hosts:
+        yield [
+            "Write the trusted signing keys on the hosts that cannot verify a signature by themselves yet.",
+            f"Or copy your allowed signers file to {bundle_commands.SIGNERS_FILE}, separately from the bundles.",
+            *_format_host_commands(", ".join(unprepared_hosts), bundle_commands.format_signers_command(trust)),
+        ]
     if operation.restores_cluster:
         yield _build_snapshot_step(record, snapshot)
         yield _build_api_server_stop_step(record)

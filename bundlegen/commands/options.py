@@ -72,6 +72,7 @@ OPTIONS: Final = {
         Option("--files", "", "also list every file and certificate"),
         Option("--by", "HOST", "run the member removal on HOST; use this if the hosts being removed are down"),
         Option("--now", "", "rotate in one round, with downtime; use this if the CA is compromised or has expired"),
+        Option("--stolen", "HOSTS", "never certify the known keys of these hosts again; separate names with commas"),
         Option("--snapshot", "FILE", "snapshot to restore, or sha256:CHECKSUM for a snapshot that is on the hosts"),
         Option("--ticket", "ID", "ticket number, for the change record"),
         Option("--reason", "TEXT", "reason for the change, for the change record"),

@@ -1,6 +1,7 @@
 """The command lines that run a bundle on its host.
 
 A host that requires signatures runs bundles with its installed apply command, because ``sh`` does not verify them.
+Until it has that command, the line verifies the signature with ssh-keygen before it starts ``sh``.
 """
 
 from __future__ import annotations
@@ -57,7 +58,8 @@ def format_checksum_command(names: Sequence[str]) -> str:
 
 def format_run_command(change: ChangeRecord, host: RecordHost, arguments: str = "") -> str:
     """Return the command that runs the host's bundle, passing ``arguments`` (a verb or options) to the installer."""
-    return _format_command(host, arguments, verify_signature=is_signature_required(change, host))
+    has_verifier = is_signature_required(change, host)
+    return format_bundle_command(host.bundle, arguments, signer=get_signer(change), has_verifier=has_verifier)
 
 
 def format_rollback_command(change: ChangeRecord, host: RecordHost) -> str:
@@ -65,7 +67,7 @@ def format_rollback_command(change: ChangeRecord, host: RecordHost) -> str:
 
     A rollback runs after the install, so the signer that this change configures applies.
     """
-    return _format_command(host, "rollback", verify_signature=bool(change.signer))
+    return format_bundle_command(host.bundle, "rollback", has_verifier=bool(change.signer))
 
 
 def is_signature_required(change: ChangeRecord, host: RecordHost) -> bool:
@@ -79,24 +81,24 @@ def is_signature_required(change: ChangeRecord, host: RecordHost) -> bool:
     if not get_previous_signer(change):
         return False
     if host.role == layout.ROLE_CONTROL_PLANE:
-        return host.after_ran
+        return host.has_verifier
     if host.required is not None:
         return True
     previous_members = {(member.name, member.address) for member in change.members_before}
     return bool(change.snapshot) and (host.name, host.address) in previous_members
 
 
-def list_signature_files(change: ChangeRecord, host: RecordHost) -> tuple[str, ...]:
-    """Return the files that the host needs next to its bundle to verify the signature, if it requires one."""
-    return (layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE) if is_signature_required(change, host) else ()
-
-
 def list_unsigned_warnings(change: ChangeRecord) -> tuple[str, ...]:
-    """Return a warning if the change is unsigned although a host requires a signature."""
-    if change.signed or not any(is_signature_required(change, host) for host in change.hosts):
+    """Return a warning if the change is unsigned although its hosts or its golden images require a signature."""
+    base_files = change.base.files if change.base else ()
+    if signer := get_signer(change):
+        requirement = f"the hosts require a signature from {signer}"
+    elif any(file.path == layout.ALLOWED_SIGNERS for file in base_files):
+        requirement = "its golden images require a signature"
+    else:
         return ()
-    problem = f"this change is not signed, but the hosts require a signature from {get_previous_signer(change)}"
-    return (f"{problem}; run the same command again with --sign-key KEY --replace",)
+    problem = f"this change is not signed, but {requirement}"
+    return () if change.signed else (f"{problem}; run the same command again with --sign-key KEY --replace",)
 
 
 def get_previous_signer(change: ChangeRecord) -> str:
@@ -104,5 +106,6 @@ def get_previous_signer(change: ChangeRecord) -> str:
     return next((edit.old for edit in change.differences if edit.field == "trust.signer"), change.signer)
 
 
-def _format_command(host: RecordHost, arguments: str, *, verify_signature: bool) -> str:
-    return format_bundle_command(host.bundle, arguments, has_verifier=verify_signature)
+def get_signer(change: ChangeRecord) -> str:
+    """Return the identity that must sign this change, or an empty string if the site does not use signatures."""
+    return get_previous_signer(change) or change.signer

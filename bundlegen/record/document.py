@@ -12,7 +12,7 @@ from datetime import timedelta
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.record import diagrams, diff_section, private_keys, runbook, tables, versions
+from bundlegen.record import bundle_commands, diagrams, diff_section, private_keys, runbook, tables, versions
 from bundlegen.record.blocks import Block, BulletList, Document, DocumentSection, Paragraph, Table, render_blocks
 from bundlegen.record.formatting import make_verbatim
 from bundlegen.record.narrative import Narrative
@@ -70,6 +70,7 @@ def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, .
         ("Restarts", narrative.restarts),
         ("Control planes", narrative.control_plane_requirements),
         ("Private keys", private_keys.summarize_private_keys(change)),
+        ("Key reuse", private_keys.summarize_key_reuse(change)),
         ("CA key", private_keys.summarize_ca_key(change)),
         *_list_fingerprint_rows(change),
         ("Verification", verification),
@@ -126,7 +127,9 @@ def _build_certificates(change: ChangeRecord) -> tuple[Block, ...]:
 def _build_base_section(change: ChangeRecord) -> Iterator[DocumentSection]:
     """Yield the section on golden images if the change has a base bundle."""
     if change.base is not None:
-        blocks = render_blocks("base", bundle=change.base, images=change.images)
+        signer = bundle_commands.get_signer(change)
+        command = bundle_commands.format_bundle_command(change.base.bundle, "bake", signer=signer)
+        blocks = render_blocks("base", bundle=change.base, images=change.images, signer=signer, bake_command=command)
         caption = f"Files in {change.base.bundle} ({text.format_size(change.base.size)})"
         table = tables.build_file_table(caption, change.base.files)
         yield DocumentSection("base", "Base bundle for golden images", (*blocks, table))

@@ -33,6 +33,22 @@ def summarize_private_keys(change: ChangeRecord) -> str:
     return f"{summary} Treat these files as secrets."
 
 
+def summarize_key_reuse(change: ChangeRecord) -> str:
+    """Describe which hosts keep keys that they had before. Return an empty string if no key is reused."""
+    sentences = []
+    for reuse, origin in (
+        ("workstation", "which were generated on the workstation and are in the PKI store and in earlier bundles"),
+        ("host", "which an earlier change also certified"),
+    ):
+        names = [host.name for host in change.hosts if host.key_reuse == reuse]
+        if names:
+            hosts = "all hosts in this change" if len(names) == len(change.hosts) > 1 else join_with_and(names)
+            sentences.append(f"The certificates of {hosts} are for their current keys, {origin}.")
+    if sentences and change.ca_round:
+        sentences.append("Anyone who has a copy of these keys can use them under the new CA.")
+    return " ".join(sentences)
+
+
 def summarize_ca_key(change: ChangeRecord) -> str:
     """Describe which bundle contains the private key of the etcd CA, if any."""
     for host in change.hosts:

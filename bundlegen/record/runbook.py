@@ -46,7 +46,8 @@ def build_precheck_blocks(change: ChangeRecord, narrative: Narrative) -> tuple[B
         "transfer",
         change=change,
         images_size=text.format_size(change.images.size) if change.images else "",
-        signer=bundle_commands.get_previous_signer(change) or change.signer,
+        signer=bundle_commands.get_signer(change),
+        signers_file=bundle_commands.SIGNERS_FILE,
     )
     blocks += _build_join_steps(change)
     blocks += _build_checksum_step(change)

@@ -16,6 +16,7 @@ from bundlegen.record.comparison import RecordComparison, RecordModel, Sha256Hex
 from bundlegen.store.entries import Ticket
 from bundlegen.system.text import format_timestamp
 
+KeyReuse: TypeAlias = Literal["", "host", "workstation"]
 CaRound: TypeAlias = Literal["", "1", "2", "now", "renewal"]
 Timestamp: TypeAlias = Annotated[
     AwareDatetime,
@@ -157,6 +158,14 @@ class RecordHost(RecordBundle, _WithExpiry, RecordEndpoint):
     )
     key_fingerprint: str = Field(
         default="", description="the fingerprint of the certified keys if the host generated them, or empty"
+    )
+    key_reuse: KeyReuse = Field(
+        default="",
+        description="with pki.keys: host, host if an earlier change certified the same keys, workstation if they were "
+        "generated there and were in earlier bundles, or empty if they are new",
+    )
+    has_verifier: bool = Field(
+        default=False, description="whether a receipt shows that the host has the command that verifies signatures"
     )
 
 

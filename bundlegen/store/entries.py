@@ -12,6 +12,7 @@ from functools import cache
 from typing import Annotated, Any, Final, Literal, TypeAlias, TypeVar, get_args
 
 from pydantic import AwareDatetime, Field, TypeAdapter
+from pydantic.json_schema import SkipJsonSchema
 
 from bundlegen import layout
 from bundlegen.store import formats
@@ -254,6 +255,7 @@ class HostKeysEntry(JsonModel):
         time: When they were imported.
         public_keys: The keys by certificate name, each as a DER SubjectPublicKeyInfo in Base64.
         signed_by: For the next keys in a receipt, the host's public key that signed them. Empty for an enrollment.
+        after_change: The highest change number above this line. It follows from the position, and is never recorded.
     """
 
     entry: Literal["keys"] = "keys"
@@ -262,6 +264,16 @@ class HostKeysEntry(JsonModel):
     time: AwareDatetime
     public_keys: StoredKeySet
     signed_by: str = ""
+    after_change: SkipJsonSchema[int] = Field(default=0, exclude=True)
+
+
+class StolenKeysEntry(JsonModel):
+    """A note that someone else may have every key of a host that appears above this line."""
+
+    entry: Literal["stolen"] = "stolen"
+    format: Literal[4] = 4
+    host: HostName
+    time: AwareDatetime
 
 
 def is_no_op_run(verb: str, outcome: str) -> bool:
@@ -298,7 +310,7 @@ def order_receipts(
 
 
 HistoryLine: TypeAlias = HistoryEntry | WithdrawalEntry | ReceiptEntry
-HistoryNote: TypeAlias = HistoryHeader | HostKeysEntry | FeatureEntry
+HistoryNote: TypeAlias = HistoryHeader | HostKeysEntry | StolenKeysEntry | FeatureEntry
 """A line that describes the store instead of a change."""
 
 

@@ -27,7 +27,10 @@ ADDITIONS: Final[Mapping[int, Sequence[str]]] = {
         "keys",
     ),
     # Added in 0.5.
-    4: ("change.spec.containerd",),
+    4: (
+        "change.spec.containerd",
+        "stolen",
+    ),
 }
 """What each format added. Never extend a format that has been released: start the next one.
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from itertools import takewhile
+from itertools import pairwise, takewhile
 from typing import Final
 
 from bundlegen.store.entries import (
@@ -33,12 +33,14 @@ class History:
         is_legacy_store: Whether the store has certificates but no history, as written by bundlegen 0.1.
         features: The features that the store uses or has used, and that earlier releases lack.
         key_offers: The public keys that hosts have offered, in the order of their import. They belong to no change.
+        stolen_keys: The public keys whose private halves someone else may have.
     """
 
     entries: tuple[HistoryLine, ...] = ()
     is_legacy_store: bool = False
     features: frozenset[Feature] = frozenset()
     key_offers: tuple[HostKeysEntry, ...] = ()
+    stolen_keys: frozenset[str] = frozenset()
 
     @cached_property
     def changes(self) -> tuple[HistoryEntry, ...]:
@@ -93,10 +95,12 @@ class History:
     def before_change(self, number: int) -> History:
         """Return the history, including receipts, as it was when change ``number`` was first built.
 
-        Every rebuild is planned from this history, so that receipts imported later cannot alter its files.
+        Every rebuild is planned from this history, so that receipts imported later cannot alter its files. What
+        is known about keys belongs to no change, and is kept.
         """
         earlier = takewhile(lambda entry: not isinstance(entry, HistoryEntry) or entry.number != number, self.entries)
-        return History(tuple(entry for entry in earlier if entry.number < number))
+        entries = tuple(entry for entry in earlier if entry.number < number)
+        return History(entries, key_offers=self.key_offers, stolen_keys=self.stolen_keys)
 
     def hosts_that_ran(self, change: HistoryEntry) -> tuple[str, ...]:
         """Return the hosts whose receipts show that they ran the change and did not roll it back."""
@@ -184,6 +188,26 @@ class History:
         for offer in self.key_offers:
             offers.setdefault(offer.host, []).append(offer)
         return offers
+
+    def is_stolen(self, keys: Mapping[str, str]) -> bool:
+        """Return whether a host's set of public keys has been reported as stolen."""
+        return not self.stolen_keys.isdisjoint(keys.values())
+
+    def is_offer_valid(self, offer: HostKeysEntry) -> bool:
+        """Return whether the host has not left the cluster since it offered these keys, and no thief can have them."""
+        is_compromised = self.is_stolen(offer.public_keys) or offer.signed_by in self.stolen_keys
+        return not is_compromised and offer.after_change >= self._last_removals.get(offer.host, 0)
+
+    @cached_property
+    def _last_removals(self) -> Mapping[str, int]:
+        """The number of the latest change that removed each host."""
+        hosts = [(change.number, {*change.members_by_name, *change.control_planes}) for change in self.changes]
+        return {host: number for (_, before), (number, after) in pairwise(hosts) for host in before - after}
+
+    def has_installed_verifier(self, host: str) -> bool:
+        """Return whether a receipt shows that ``host`` has run a change with ``trust``, which has applied since."""
+        changes = takewhile(lambda change: change.spec.get("trust"), reversed(self._changes_by_host.get(host, ())))
+        return any(host in self.hosts_that_ran(change) for change in changes)
 
     def has_receipt(self, receipt_digest: str) -> bool:
         """Return whether the receipt has already been imported."""

@@ -18,6 +18,7 @@ from bundlegen.store.entries import (
     HistoryLine,
     HistoryNote,
     HostKeysEntry,
+    StolenKeysEntry,
     is_newer_line,
     parse_history_line,
     serialize_history_line,
@@ -48,7 +49,9 @@ def load_history(store: Path) -> History:
     lines = ledger.split_json_lines(content)
     if not lines and (key_pairs.has_leaf_certificates(store) or os.path.lexists(store / STORE_JSON)):
         raise StoreError(f"{path} is empty, but changes have been built for this cluster", hint=_RESTORE_HINT)
-    entries, features, key_offers = [], set(), []
+    entries: list[HistoryLine] = []
+    key_offers: list[HostKeysEntry] = []
+    features, stolen_keys, last_number = set(), set[str](), 0
     for number, line in enumerate(lines, start=1):
         entry = parse_history_line(line)
         problem = find_inconsistency(entry) if isinstance(entry, HistoryEntry) else ""
@@ -60,10 +63,22 @@ def load_history(store: Path) -> History:
         if isinstance(entry, FeatureEntry):
             features.add(entry.name)
         elif isinstance(entry, HostKeysEntry):
-            key_offers.append(entry)
+            key_offers.append(entry.model_copy(update={"after_change": last_number}))
+        elif isinstance(entry, StolenKeysEntry):
+            stolen_keys |= _list_host_keys(entry.host, entries, key_offers)
         elif not isinstance(entry, HistoryHeader):
             entries.append(entry)
-    return History(tuple(entries), features=frozenset(features), key_offers=tuple(key_offers))
+            last_number = max(last_number, entry.number)
+    return History(
+        tuple(entries), features=frozenset(features), key_offers=tuple(key_offers), stolen_keys=frozenset(stolen_keys)
+    )
+
+
+def _list_host_keys(host: str, entries: Iterable[HistoryLine], offers: Iterable[HostKeysEntry]) -> set[str]:
+    """Return every public key that ``host`` has offered, or that a change has certified for it."""
+    key_sets = [offer.public_keys for offer in offers if offer.host == host]
+    key_sets += [entry.public_keys.get(host, {}) for entry in entries if isinstance(entry, HistoryEntry)]
+    return {key for keys in key_sets for key in keys.values()}
 
 
 def begin_history(store: Path) -> None:
@@ -77,7 +92,7 @@ def begin_history(store: Path) -> None:
 def is_empty_history(path: Path) -> bool:
     """Return whether a history file contains nothing but its header and enrolled keys."""
     lines = ledger.split_json_lines(path.read_bytes())
-    return all(isinstance(parse_history_line(line), HistoryHeader | HostKeysEntry) for line in lines)
+    return all(isinstance(parse_history_line(line), HistoryHeader | HostKeysEntry | StolenKeysEntry) for line in lines)
 
 
 def append_history(store: Path, entries: Iterable[HistoryLine | HistoryNote]) -> None:

@@ -57,7 +57,7 @@ def check_change_record(
         files: The change directory.
         results: The results of checking its bundles.
         skip_documents: Whether the caller has just rendered the documents from this record. If the record is correct,
-            they are then not rendered expected_record.
+            they are then not rendered again.
         recompute_comparison: The function that compares this change with the previous one. Without it, the record's
             comparison is reported as unverified.
     """
@@ -309,8 +309,9 @@ def _rebuild_host(
         after_ran=recorded_host.after_ran and not creates_cluster,
         key_fingerprint=builder.fingerprint_host_keys(plan, bundle.content),
     )
-    # Only the store knows the earlier bundles.
-    return host.model_copy(update={"earlier_payload_digests": recorded_host.earlier_payload_digests})
+    # Only the store knows the earlier bundles, keys and receipts.
+    fields = ("earlier_payload_digests", *(() if creates_cluster else ("key_reuse", "has_verifier")))
+    return host.model_copy(update={name: getattr(recorded_host, name) for name in fields})
 
 
 def _rebuild_bundle(

@@ -131,16 +131,6 @@ def test_replace_option_certifies_keys_of_a_host_that_enrolled_again(cluster: En
 
 
 @SLOW
-def test_replace_accepts_an_enrollment_that_only_an_unconfirmed_renewal_used(cluster: EnrolledCluster) -> None:
-    cluster.enroll("infra1")
-    cluster.build("renew")
-    change, _ = cluster.build("replace", "infra1")
-    assert cluster.find_certified(change, "infra1") == 1
-    cluster.install(change, "infra1")
-    cluster.run("replace", "cluster.yaml", "infra1", expect=4)
-
-
-@SLOW
 def test_configure_keeps_the_keys_and_removed_host_must_enroll_again(cluster: EnrolledCluster) -> None:
     cluster.install(get_first_change(cluster), *MEMBERS)
     cluster.write_spec(pki={**HOST_KEYS, "certificateValidityPeriod": "4000h"})
@@ -152,7 +142,7 @@ def test_configure_keeps_the_keys_and_removed_host_must_enroll_again(cluster: En
     enrollment.write_receipt(cluster.directory / "left.json", change, "infra2")
     cluster.run("reconcile", str(change), "left.json", "--pki", "pki", expect=6)
     cluster.write_spec(pki={**HOST_KEYS, "certificateValidityPeriod": "4000h"})
-    cluster.run("enroll", "cluster.yaml", "drive")
+    cluster.run("enroll", "cluster.yaml", "drive", expect=6)
     assert "infra2" in cluster.run("build", "cluster.yaml", expect=4).stderr
 
 

@@ -13,6 +13,8 @@ import pytest
 import yaml
 
 from bundlegen import layout
+from bundlegen.record.bundle_commands import SIGNERS_FILE
+from tests.support import enrollment
 from tests.support.builds import call_main, make_spec_data, read_host_bundle, read_tree, write_spec
 from tests.support.builds import run_cli_in_process as run
 from tests.support.bundle_verification import put_entry, repack_bundle, replace_bundle
@@ -64,7 +66,7 @@ def test_trust_section_installs_signers_on_hosts_and_images(directory: Path) -> 
 def test_steps_use_apply_command_once_it_is_installed(directory: Path) -> None:
     write_trust_spec(directory)
     result = run(directory, "build", "cluster.yaml", "--sign-key", "key")
-    assert "On infra0, as root:\n  sh infra0.run\n" in result.stdout
+    assert "On infra0, as root:\n  ssh-keygen -Y verify " in result.stdout
     write_spec(directory, {**yaml.safe_load((directory / "cluster.yaml").read_text()), "ports": {"metrics": 2399}})
     result = run(directory, "build", "cluster.yaml")
     assert SIGNER in result.stderr
@@ -81,20 +83,20 @@ def test_steps_use_apply_command_once_it_is_installed(directory: Path) -> None:
     assert_signed_change_is_reproducible(change, directory)
 
 
-def test_steps_use_sh_on_replaced_or_moved_host(directory: Path) -> None:
+def test_steps_use_ssh_keygen_on_replaced_or_moved_host(directory: Path) -> None:
     write_trust_spec(directory)
     assert run(directory, "build", "cluster.yaml", "--sign-key", "key").returncode == 0
     result = run(directory, "replace", "cluster.yaml", "infra1", "--sign-key", "key")
-    assert "On infra1, as root:\n  sh infra1.run\n" in result.stdout, result.stderr
+    assert "On infra1, as root:\n  ssh-keygen -Y verify " in result.stdout, result.stderr
     database = bytes(4096)
     (directory / "snap.db").write_bytes(database + hashlib.sha256(database).digest())
     moved = (directory / "cluster.yaml").read_text().replace("10.0.0.6", "10.0.0.16")
     (directory / "cluster.yaml").write_text(moved)
     result = run(directory, "restore", "cluster.yaml", "--snapshot", "snap.db", "--sign-key", "key")
-    assert "On infra0, as root:\n  sh infra0.run\n" in result.stdout, result.stderr
+    assert "On infra0, as root:\n  ssh-keygen -Y verify " in result.stdout, result.stderr
     assert f"On infra1, as root:\n  {layout.APPLY_COMMAND} infra1.run\n" in result.stdout
     text = (directory / "out/prod/3-restore/CHANGE.md").read_text()
-    assert f"| infra1 | `{layout.APPLY_COMMAND} infra1.run -- stop` |" in text
+    assert f"infra1: `{layout.APPLY_COMMAND} infra1.run -- stop`" in text
 
 
 @pytest.mark.parametrize(
@@ -158,3 +160,44 @@ def test_build_refuses_key_that_hosts_do_not_trust(directory: Path, has_public_k
     result = run(directory, "build", "cluster.yaml", "--sign-key", "wrong")
     assert (result.returncode, SIGNER in result.stderr) == (2, True)
     assert run(directory, "build", "cluster.yaml", "--sign-key", "key").returncode == 0
+
+
+def run_host_steps(output: str, files: Path, home: Path) -> bool:
+    """Paste the printed commands for infra0 into a shell in ``files``, and return whether they start the bundle."""
+    commands = re.findall(r"^  (printf .*|ssh-keygen .* sh (?:infra0|enroll)\.run)$", output, re.MULTILINE)
+    script = "\n".join(["sh() { echo started; }", *commands]).replace(SIGNERS_FILE, str(home / "signers"))
+    result = subprocess.run(["bash", "-c", script], cwd=files, capture_output=True, text=True, check=False)
+    return result.stdout.endswith("started\n")
+
+
+@pytest.mark.parametrize(("command", "name"), [("build", "create/infra0.run"), ("enroll", "enroll/enroll.run")])
+def test_printed_steps_of_a_new_host_start_only_a_signed_and_intact_file(
+    command: str, name: str, directory: Path
+) -> None:
+    pki = {"encryptionAlgorithm": "ECDSA-P256", "keys": "host" if command == "enroll" else "workstation"}
+    write_spec(directory, make_spec_data(1, pki=pki, trust={"signer": SIGNER, "allowedSigners": "allowed"}))
+    file = directory / "out/prod" / name
+    output = run(directory, command, "cluster.yaml", "--sign-key", "key").stdout
+    assert "SHA256SUMS.sig root@10.0.0.6:" in output
+    assert "--sign-key" not in output
+    assert run_host_steps(output, file.parent, directory)
+    file.write_bytes(file.read_bytes() + b"x")
+    assert not run_host_steps(output, file.parent, directory)
+
+    unsigned = run(directory, command, "cluster.yaml", *(["--replace"] if command == "build" else []))
+    assert "is not signed" in unsigned.stderr
+    assert re.search("deleted .*SHA256SUMS.sig", unsigned.stderr)
+    assert not run_host_steps(unsigned.stdout, file.parent, directory)
+
+
+def test_no_command_starts_a_bundle_unverified_and_any_receipt_shows_the_apply_command(directory: Path) -> None:
+    spec = make_spec_data(1, trust={"signer": SIGNER, "allowedSigners": "allowed"})
+    write_spec(directory, {**spec, "controlPlane": {"hosts": [{"name": "cp0", "address": "10.0.0.21"}]}})
+    outputs = [run(directory, "build", "cluster.yaml", "--base", "--sign-key", "key").stdout]
+    outputs.append(run(directory, "renew", "cluster.yaml", "--sign-key", "key").stdout)
+    enrollment.write_receipt(directory / "cp0.json", directory / "out/prod/create", "cp0")
+    run(directory, "reconcile", "out/prod/create", "cp0.json", "--pki", "pki")
+    outputs.append(run(directory, "rotate-ca", "cluster.yaml", "--sign-key", "key").stdout)
+    assert [f"{layout.APPLY_COMMAND} cp0.run" in output for output in outputs] == [False, False, True]
+    for text in (*outputs, *(path.read_text() for path in directory.glob("out/prod/*/CHANGE.md"))):
+        assert not re.search(r"(?<!\| sha256sum -c &&)[ `\n]sh \S+\.run", text)

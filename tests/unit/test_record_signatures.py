@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 import pytest
@@ -16,23 +17,23 @@ TRUST = {
     "signer": SIGNER,
     "signers": [f"{SIGNER} ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIM/XSPCdk9ehMZSpfTVKEw0GSNCZ1rDYxXbsxuJvVfR/"],
 }
-APPLY, SH = layout.APPLY_COMMAND, "sh"
+APPLY, SH, SSH_KEYGEN = layout.APPLY_COMMAND, "sh", "ssh-keygen"
 SIGNER_ADDED = {"field": "trust.signer", "old": "", "new": SIGNER}
 SIGNER_REMOVED = {"field": "trust.signer", "old": SIGNER, "new": ""}
 
 
 def list_runners(record: dict[str, Any]) -> dict[str, str]:
-    """Map the arguments of each infra0.run command in the record to the tool that runs it."""
+    """Map the arguments of each infra0.run command in the record to the first tool in its line."""
     record_document = document.build_document(ChangeRecord.model_validate(record), records.make_narrative(record))
-    command_lines = [command.text.split() for command in record_document.commands()]
-    return {" ".join(rest): runner for runner, bundle, *rest in command_lines if bundle == "infra0.run"}
+    matches = (re.fullmatch(r"(\S+).* infra0\.run ?(.*)", command.text) for command in record_document.commands())
+    return {match[2]: match[1] for match in matches if match}
 
 
 @pytest.mark.parametrize(
     ("trust", "edits", "install_runner", "rollback_runner"),
     [
         (TRUST, [], APPLY, APPLY),
-        (TRUST, [SIGNER_ADDED], SH, APPLY),
+        (TRUST, [SIGNER_ADDED], SSH_KEYGEN, APPLY),
         (None, [SIGNER_REMOVED], APPLY, SH),
         (None, [], SH, SH),
     ],
@@ -45,13 +46,15 @@ def test_runner_follows_the_signer_before_and_after_the_change(
     assert list_runners(record) == {"-- preflight": install_runner, "": install_runner, "-- rollback": rollback_runner}
     text = records.join_markdown_documents(records.render_record_documents(record))
     assert (f"These hosts require a signature from {SIGNER}." in text) == (APPLY in (install_runner, rollback_runner))
-    assert ("On a host that has not run this change" in text) == ((install_runner, rollback_runner) != (SH, APPLY))
+    assert ("On a host that has not run this change" in text) == (
+        (install_runner, rollback_runner) != (SSH_KEYGEN, APPLY)
+    )
 
 
-def test_new_host_installs_with_sh_and_rolls_back_with_the_apply_command() -> None:
+def test_new_host_verifies_with_ssh_keygen_and_rolls_back_with_the_apply_command() -> None:
     """A new host has no tool to verify a signature until its first bundle has run."""
     record = records.make_record_data(records.make_record_cluster(trust=TRUST))
-    assert list_runners(record) == {"-- preflight": SH, "": SH, "-- rollback": APPLY}
+    assert list_runners(record) == {"-- preflight": SSH_KEYGEN, "": SSH_KEYGEN, "-- rollback": APPLY}
 
 
 def test_record_warns_when_a_required_signature_is_missing() -> None:
