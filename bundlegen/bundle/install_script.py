@@ -37,6 +37,7 @@ CONTROL_PLANE_PARTS: Final = (
     "next_steps.sh",
     "join.sh",
     "health.sh",
+    "report.sh",
     "rollback.sh",
     "member_hooks.sh",
 )
@@ -74,6 +75,7 @@ SHARED_PARTS: Final = (
     "effects/images.sh",
     "effects/journal.sh",
     "effects/run.sh",
+    "effects/support_report.sh",
     "effects/units.sh",
     "facts/client.sh",
     "facts/desired_files.sh",
@@ -88,8 +90,11 @@ SHARED_PARTS: Final = (
     "facts/path_safety.sh",
     "facts/receipts.sh",
     "facts/rollback_state.sh",
+    "facts/support_report.sh",
     "facts/tool_versions.sh",
     "health/files.sh",
+    "health/report_facts.sh",
+    "health/support_report.sh",
     "operations/rollback.sh",
     "scratch/containers.sh",
     "scratch/image_store.sh",
@@ -103,6 +108,7 @@ SHARED_PARTS: Final = (
     "steps/receipt.sh",
     "steps/transaction.sh",
     "verbs/enroll.sh",
+    "verbs/report.sh",
     "verbs/rollback.sh",
 )
 """The files in ``templates/install`` that the control plane's installer also includes, in script order.

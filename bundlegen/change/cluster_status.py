@@ -88,7 +88,7 @@ def load_host_statuses(store: Path, info: StoreInfo, history: History, latest: H
     """
     clusters: dict[int, tuple[Cluster, dict[str, AnyHostSpec]]] = {}
 
-    def find_first_expiry(change: HistoryEntry, name: str) -> tuple[datetime, str]:
+    def find_host_expiry(change: HistoryEntry, name: str) -> tuple[datetime, str]:
         """Return the expiry and name of the first certificate to expire among those that ``change`` gave a host."""
         if change.number not in clusters:
             recorded = parse_recorded_spec(change)
@@ -97,7 +97,7 @@ def load_host_statuses(store: Path, info: StoreInfo, history: History, latest: H
         host = hosts.get(name)
         if host is None:
             raise _damaged_spec_error(store, change)
-        return min(_read_certificate_expiries(store, info, change, cluster, host))
+        return find_first_expiry(store, info, change, cluster, host)
 
     confirmed_changes = _find_confirmed_changes(history)
     run_times = {
@@ -108,10 +108,10 @@ def load_host_statuses(store: Path, info: StoreInfo, history: History, latest: H
     for host in parse_recorded_spec(latest).all_hosts:
         confirmed = confirmed_changes.get(host.name)
         last_built = history.latest_change_for(host.name)
-        expiry, certificate = find_first_expiry(confirmed or latest, host.name)
+        expiry, certificate = find_host_expiry(confirmed or latest, host.name)
         bundle_expiry = None
         if confirmed and last_built and last_built.number != confirmed.number:
-            bundle_expiry, _ = find_first_expiry(last_built, host.name)
+            bundle_expiry, _ = find_host_expiry(last_built, host.name)
         yield HostStatus(
             host=host.name,
             role=host.role,
@@ -156,6 +156,13 @@ def _damaged_spec_error(store: Path, change: HistoryEntry) -> StoreError:
         f"{store / history_file.HISTORY_FILE}: the specification recorded for {change.name} is damaged",
         hint=_RESTORE_HINT,
     )
+
+
+def find_first_expiry(
+    store: Path, info: StoreInfo, change: HistoryEntry, cluster: Cluster, host: AnyHostSpec
+) -> tuple[datetime, str]:
+    """Return the expiry and name of the first certificate to expire among those that ``change`` gave ``host``."""
+    return min(_read_certificate_expiries(store, info, change, cluster, host))
 
 
 def _read_certificate_expiries(

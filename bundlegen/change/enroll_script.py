@@ -1,7 +1,7 @@
-"""The build of ``enroll.run``, which generates keys on the hosts of a cluster with ``pki.keys: host``.
+"""The build of ``enroll.run``, which generates keys on a host, and of ``report.run``, which describes any machine.
 
-It is one self-extracting archive for all hosts. It contains the installers and, for each host, the files of its first
-bundle except for certificates and images, so that the preflight checks can run.
+Each is one self-extracting archive for all hosts. It contains the installers and, for each host, the files of its
+first bundle except for certificates and images, so that the preflight checks can run.
 
 Those files list all members, so storing them as they are would take quadratic space. Instead, the archive has every
 distinct line once, and for each host the ranges of lines that make up its files. select_host.sh assembles them.
@@ -14,7 +14,7 @@ from contextlib import suppress
 from datetime import datetime
 from itertools import chain
 from pathlib import Path
-from typing import Final
+from typing import Final, Literal
 
 from bundlegen import layout
 from bundlegen.bundle import install_script
@@ -32,19 +32,29 @@ from bundlegen.system.resources import read_template
 from bundlegen.verify import signature
 
 _UNUSED_FILES: Final = (layout.IMAGE_SCRIPT, layout.SPEC_FILE)
+_SCRIPTS: Final = {
+    "enroll": (layout.ENROLL_SCRIPT, layout.ENROLL_LABEL),
+    "report": (layout.REPORT_SCRIPT, layout.REPORT_LABEL),
+}
 
 
 def write_enroll_script(
-    cluster: Cluster, directory: Path, stub: MakeselfStub, now: datetime, sign_key: Path | None
+    cluster: Cluster,
+    directory: Path,
+    stub: MakeselfStub,
+    now: datetime,
+    sign_key: Path | None,
+    verb: Literal["enroll", "report"] = "enroll",
 ) -> str:
-    """Write ``enroll.run``, its checksum and optionally a signature to ``directory``, and return the checksum.
+    """Write the script for ``verb``, its checksum and optionally a signature, and return the checksum.
 
     Earlier versions of these files are replaced. Other files in the directory are kept.
     """
-    piece = build_configuration_piece(sorted(_list_entries(cluster, now), key=lambda entry: entry.destination))
-    header = stub.render_header(f"{layout.ENROLL_LABEL} {cluster.name}", [piece])
+    name, label = _SCRIPTS[verb]
+    piece = build_configuration_piece(sorted(_list_entries(cluster, now, verb), key=lambda entry: entry.destination))
+    header = stub.render_header(f"{label} {cluster.name}", [piece])
     with staging_directory(directory) as staging:
-        _, checksum = staging.write(layout.ENROLL_SCRIPT, chain([header], piece.blocks()), layout.MODE_EXECUTABLE)
+        _, checksum = staging.write(name, chain([header], piece.blocks()), layout.MODE_EXECUTABLE)
         checksums = render_checksums(staging.checksums)
         staging.write(layout.CHECKSUMS_FILE, [checksums])
         if sign_key is None:
@@ -56,10 +66,12 @@ def write_enroll_script(
     return checksum
 
 
-def _list_entries(cluster: Cluster, now: datetime) -> Iterator[BundleEntry]:
+def _list_entries(cluster: Cluster, now: datetime, verb: str) -> Iterator[BundleEntry]:
     """Yield the files of the payload."""
     files = {
         layout.INSTALLER: read_template("enroll/select_host.sh").encode(),
+        "verb": f"{verb}\n".encode(),
+        "state-dir": f"{layout.state_dir(cluster.name)}\n".encode(),
         "member.sh": install_script.build_install_script(),
     }
     if cluster.control_planes:

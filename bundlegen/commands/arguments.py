@@ -38,6 +38,7 @@ class Arguments(NamedTuple):
     host_addresses: tuple[str, ...] = ()
     paths: tuple[Path, ...] = ()
     receipts: tuple[Path, ...] = ()
+    reports: tuple[Path, ...] = ()
     bundle: Path = Path()
     directory: Path = Path()
     old_path: Path = Path()
@@ -61,6 +62,8 @@ class Arguments(NamedTuple):
     now: bool = False
     stolen: str = ""
     snapshot: str | None = None
+    lost: tuple[str, ...] = ()
+    lost_passphrase: bool = False
     jobs: int | None = None
     replace: bool = False
     new: bool = False
@@ -97,6 +100,7 @@ _OPERAND_FIELDS: Final = {
     "NAME=ADDRESS": ("host_addresses", str),
     "PATH": ("paths", Path),
     "RECEIPT": ("receipts", Path),
+    "REPORT": ("reports", Path),
     "BUNDLE": ("bundle", Path),
     "DIR": ("directory", Path),
     "OLD": ("old_path", Path),
@@ -214,6 +218,7 @@ def _parse_jobs(text: str) -> int:
 
 _VALUE_PARSERS: Final[dict[str, Callable[[str], Any]]] = {
     "--jobs": _parse_jobs,
+    "--lost": tuple,
     "--within": _parse_within,
     "--snapshot": str,  # The value can be a checksum instead of a path.
     **{name: partial(_parse_record_text, name) for name in ("--ticket", "--reason", "--requester", "--window")},

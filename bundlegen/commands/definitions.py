@@ -136,6 +136,26 @@ COMMAND_DEFINITIONS: Final = {
             module="build",
         ),
         CommandDefinition(
+            "report",
+            "SPEC",
+            "write the script that describes a machine for diagnose",
+            "Writes out/<cluster>/report/report.run. On any machine, that script writes HOST.report.txt. With "
+            "pki.keys: host, it also enrolls the machine. This command needs neither the store nor the downloads.",
+            (*_DIRECTORY_OPTIONS, "--sign-key", *_REPORTING_OPTIONS),
+        ),
+        CommandDefinition(
+            "diagnose",
+            "SPEC [REPORT...] [--lost HOST]...",
+            "find out what is wrong with a cluster, and print the steps that recover it",
+            "Reads the specification, the store and the hosts' reports, and changes nothing. If it needs more reports, "
+            "it prints how to get them. --sign-key and --ca-passphrase-file are only passed on to the printed "
+            "commands. Exits with status 0 if the cluster is healthy, and with status 6 otherwise.",
+            (
+                *("--lost", "--lost-passphrase", "--snapshot", *_DIRECTORY_OPTIONS),
+                *("--sign-key", "--ca-passphrase-file", *_REPORTING_OPTIONS),
+            ),
+        ),
+        CommandDefinition(
             "withdraw",
             "SPEC",
             "cancel the latest change, if no host has run it",
@@ -265,9 +285,9 @@ COMMAND_DEFINITIONS: Final = {
             "[NAME]",
             "print the JSON Schema of the specification or of an output",
             "Without NAME, prints the schema of the specification, for use in editors. NAME can be change (for "
-            "change.json), receipt, enrollment, or history (for a line of changes.jsonl). For the --json output on "
-            "a host, use "
-            "preflight, health or hygiene. For the --json output of a command, use the command's name, such as plan.",
+            "change.json), receipt, enrollment, facts (in a report), or history (for a line of changes.jsonl). For the "
+            "--json output on a host, use preflight, health or hygiene. For the --json output of a command, use the "
+            "command's name, such as plan.",
             ("--verbose",),
         ),
         CommandDefinition(

@@ -40,6 +40,9 @@ PATH_METAVARS: Final = ("DIR", "FILE", "KEY")
 OPTIONS_ALLOWING_EMPTY_VALUE: Final = ("--name",)
 """Options whose value the command validates itself, with a more specific message."""
 
+REPEATABLE_OPTIONS: Final = ("--lost",)
+"""Options that may be given several times. The usage of their command lists them, followed by an ellipsis."""
+
 OPERANDS: Final = {
     "NAME=ADDRESS": "a host's name and IP address, such as infra0=10.0.0.6",
     "SPEC": "the specification file, such as cluster.yaml",
@@ -53,6 +56,7 @@ OPERANDS: Final = {
     "CLUSTER": "the cluster name from the specification",
     "CHANGE": "a change directory, or its change.json",
     "RECEIPT": "a receipt, or a directory to search for receipts",
+    "REPORT": "a report from a host, or a directory to search for reports",
     "NAME": "the schema to print (default: the specification's)",
     "SHELL": "bash, zsh or fish",
 }
@@ -74,6 +78,8 @@ OPTIONS: Final = {
         Option("--now", "", "rotate in one round, with downtime; use this if the CA is compromised or has expired"),
         Option("--stolen", "HOSTS", "never certify the known keys of these hosts again; separate names with commas"),
         Option("--snapshot", "FILE", "snapshot to restore, or sha256:CHECKSUM for a snapshot that is on the hosts"),
+        Option("--lost", "HOST", "treat this host's machine or data as permanently lost; can be repeated"),
+        Option("--lost-passphrase", "", "treat the passphrase of the CA key as lost"),
         Option("--ticket", "ID", "ticket number, for the change record"),
         Option("--reason", "TEXT", "reason for the change, for the change record"),
         Option("--requester", "WHO", "who requested the change, for the change record"),

@@ -82,7 +82,7 @@ def _render_grammar(definition: CommandDefinition, metavars: Mapping[str, str], 
 
 def _meets_additional_rules(definition: CommandDefinition, values: Mapping[str, Any], argv: Sequence[str]) -> bool:
     """Return whether docopt's result also satisfies the rules that its grammar cannot express."""
-    given = {name for name, value in values.items() if name.startswith("--") and value not in (None, False)}
+    given = {name for name, value in values.items() if name.startswith("--") and value not in (None, False, [])}
     # docopt accepts abbreviations, but a script that uses one could change its meaning when an option is added.
     if not given <= {word.partition("=")[0] for word in argv}:
         return False

@@ -15,6 +15,7 @@ from bundlegen.commands.multi_spec import MultiSpecOutput
 from bundlegen.commands.schema_names import apply_published_names
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.record import receipts, schema
+from bundlegen.recovery.report import Report
 from bundlegen.spec.finding import did_you_mean
 from bundlegen.spec.schema import build_json_schema
 from bundlegen.store import entries
@@ -76,6 +77,7 @@ FILE_SCHEMA_TYPES: Final[dict[str, Any]] = {
     "change": schema.ChangeRecord,
     "receipt": receipts.HostReceipt,
     "enrollment": Enrollment,
+    "facts": Report,
     "history": entries.HistoryLine | entries.HistoryNote | entries.CompactHistoryEntry | entries.ExtendedHistoryEntry,
     "hygiene": HygieneOutput,
     "preflight": PreflightOutput,

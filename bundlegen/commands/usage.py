@@ -12,7 +12,7 @@ from bundlegen.commands.definitions import (
     list_options,
     list_required_operands,
 )
-from bundlegen.commands.options import OPERANDS, OPTIONS, OPTIONS_ALLOWING_EMPTY_VALUE
+from bundlegen.commands.options import OPERANDS, OPTIONS, OPTIONS_ALLOWING_EMPTY_VALUE, REPEATABLE_OPTIONS
 from bundlegen.commands.parser import resolve_separator
 from bundlegen.errors import UsageError
 from bundlegen.spec.finding import did_you_mean
@@ -95,7 +95,7 @@ def _check_options(definition: CommandDefinition, names: Sequence[str]) -> None:
                 f"{definition.command} does not accept {name}", hint=f"this option is accepted by {', '.join(commands)}"
             )
     for name in names:
-        if names.count(name) > 1:
+        if names.count(name) > 1 and name not in REPEATABLE_OPTIONS:
             raise UsageError(f"{name} is given {names.count(name)} times", hint="specify the option only once")
     missing = [name for name in definition.paired_options if name not in names]
     if len(missing) == 1:

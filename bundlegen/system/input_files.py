@@ -16,7 +16,7 @@ _HEAD_BYTES: Final = 4096
 
 
 class InputKind(NamedTuple):
-    """A kind of JSON file that hosts write.
+    """A kind of text file that hosts write.
 
     Attributes:
         plural: What the files are called in messages.
@@ -24,6 +24,7 @@ class InputKind(NamedTuple):
         marker: Text near the start of the file that identifies it under any other name.
         max_bytes: The size limit. One byte more is read, so that the caller can detect an oversized file.
         hint: The remedy if no file can be read.
+        first_text: What every such file starts with.
     """
 
     plural: str
@@ -31,6 +32,7 @@ class InputKind(NamedTuple):
     marker: str
     max_bytes: int
     hint: str
+    first_text: str = "{"
 
 
 class InputFiles(NamedTuple):
@@ -61,7 +63,7 @@ def find_input_files(paths: Iterable[Path], kind: InputKind) -> InputFiles:
             for file in _walk(path, others.append):
                 if file.name.endswith(kind.suffix):
                     files.append((str(file), _read_json_text(file, kind.max_bytes)))
-                elif _has_marker(file, kind.marker):
+                elif _has_marker(file, kind):
                     renamed.append(file)
                 else:
                     others.append(str(file))
@@ -96,13 +98,13 @@ def _walk(directory: Path, on_unreadable: Callable[[str], None]) -> Iterator[Pat
         yield from (Path(parent) / name for name in sorted(names) if not name.startswith("."))
 
 
-def _has_marker(file: Path, marker: str) -> bool:
-    """Return whether a file starts like a JSON object with ``marker`` in it. An unreadable file does not."""
+def _has_marker(file: Path, kind: InputKind) -> bool:
+    """Return whether a file starts like one of the given kind. An unreadable file does not."""
     try:
         head = decode_text(_read_start(file, _HEAD_BYTES))
     except OSError:
         return False
-    return head.lstrip().startswith("{") and marker in head
+    return head.lstrip().startswith(kind.first_text) and kind.marker in head
 
 
 def _read_json_text(file: Path, max_bytes: int) -> bytes:

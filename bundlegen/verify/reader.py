@@ -46,13 +46,14 @@ class UnsupportedFormatError(VerificationError):
 
 
 class EnrollScriptError(VerificationError):
-    """The file is enroll.run instead of a bundle. ``has_private_key`` tells whether a PEM private key was added."""
+    """The file is ``script``, not a bundle. ``has_private_key`` tells whether a PEM private key was added to it."""
 
-    def __init__(self, path: Path, *, has_private_key: bool) -> None:
+    def __init__(self, path: Path, script: str, *, has_private_key: bool) -> None:
         super().__init__(
-            f"{path} is not a bundle: it generates keys on hosts",
-            hint=f"to unpack it, run: sh {layout.ENROLL_SCRIPT} --noexec --target DIR",
+            f"{path} is not a bundle, but the script {script}, which is the same for all hosts",
+            hint=f"to unpack it, run: sh {script} --noexec --target DIR",
         )
+        self.script = script
         self.has_private_key = has_private_key
 
 
@@ -216,10 +217,10 @@ def _parse_bundle(
         reader.drain()
         if reader.digest.hexdigest() != expected:
             raise _damaged_error(path, f"payload section {number} does not match its checksum")
-    if f'\nlabel="{layout.ENROLL_LABEL} '.encode() in stub and layout.BUNDLE_CONF not in contents.files:
-        raise EnrollScriptError(
-            path, has_private_key=any(b"PRIVATE KEY-----" in data for data in contents.files.values())
-        )
+    for label, script in ((layout.ENROLL_LABEL, layout.ENROLL_SCRIPT), (layout.REPORT_LABEL, layout.REPORT_SCRIPT)):
+        if f'\nlabel="{label} '.encode() in stub and layout.BUNDLE_CONF not in contents.files:
+            has_private_key = any(b"PRIVATE KEY-----" in data for data in contents.files.values())
+            raise EnrollScriptError(path, script, has_private_key=has_private_key)
     manifest_text = contents.files.pop(layout.MANIFEST, b"")
     digest = contents.checksums.pop(layout.MANIFEST, "")
     contents.sizes.pop(layout.MANIFEST, None)

@@ -89,8 +89,8 @@ def _verify_bundle(path: Path, at: datetime, allowed: Path | None, signer: str) 
     except EnrollScriptError as error:
         if error.has_private_key:
             yield VerifyFinding(path.name, "contains an unexpected private key")
-        if layout.ENROLL_SCRIPT not in path.name.lower():
-            yield VerifyFinding(path.name, f"is not a bundle, but a renamed {layout.ENROLL_SCRIPT}")
+        if error.script not in path.name.lower():
+            yield VerifyFinding(path.name, f"is not a bundle, but a renamed {error.script}")
         yield warn_about_partial_check(path.name, "is not a bundle, so only its checksums and signature were checked")
         return
     except UnsupportedFormatError as error:

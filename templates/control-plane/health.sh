@@ -17,6 +17,9 @@ readonly -a METRIC_DESCRIPTIONS=(
 #   Sets FILES_IN_PLACE.
 do_health() {
   local started_at now exit_code
+  if [[ -n ${REPORT_FILE} ]]; then
+    require_usable_report_file
+  fi
   get_uptime_seconds started_at
   FILES_IN_PLACE=yes
   while true; do
@@ -37,6 +40,9 @@ do_health() {
   done
   if [[ -n ${METRICS_FILE} ]]; then
     write_health_metrics
+  fi
+  if [[ -n ${REPORT_FILE} ]]; then
+    save_support_report "${CONF[HOST]}" "$(JSON_OUTPUT=no print_verdicts)"
   fi
   if [[ ${JSON_OUTPUT} == yes ]]; then
     print_output_of print_health_json "${exit_code}"

@@ -18,12 +18,14 @@ print_usage() {
     '               (the installed copy of install.sh rolls back the newest change)' \
     '  uninstall    roll back every change that bundlegen made on this host' \
     '  enroll       with "pki.keys: host", generate a new private key and write HOST.enroll.json' \
+    '  report       write HOST.report.txt for bundlegen diagnose, and enroll if the hosts generate their keys' \
     '  identify     print which host this bundle is for; exit with 0 on that host and 10 on any other' \
     '' \
     'Options:' \
     '  --ignore NAME       treat a failure of check NAME as a warning (repeatable; recorded in the receipt)' \
     '  --wait SECONDS      health: retry until healthy, for at most SECONDS' \
     '  --metrics FILE      health: also write node-exporter metrics to FILE (an absolute path ending in .prom)' \
+    '  --report FILE       health: also write a report without secrets to FILE' \
     '  --json              health, preflight: print one JSON document on standard output' \
     '  --to CHANGE         rollback: return to the state after CHANGE; shows the impact and asks to confirm' \
     '  --yes               rollback --to: do not ask for confirmation' \
@@ -50,7 +52,7 @@ parse_arguments() {
   local verb=''
   while (($# > 0)); do
     case $1 in
-      install | preflight | plan | health | join | rollback | uninstall | enroll | identify)
+      install | preflight | plan | health | join | rollback | uninstall | enroll | report | identify)
         [[ -z ${verb} ]] || die_usage "only one command is allowed, but both ${verb} and $1 were given"
         verb=$1
         if [[ ${verb} == join ]]; then
@@ -59,7 +61,7 @@ parse_arguments() {
           shift
         fi
         ;;
-      --ignore | --wait | --metrics | --unlock-file | --to)
+      --ignore | --wait | --metrics | --report | --unlock-file | --to)
         require_option_value "$@"
         store_option_value "$1" "$2"
         shift
@@ -83,7 +85,7 @@ parse_arguments() {
 # Arguments:
 #   The option and its value.
 # Globals:
-#   Sets IGNORED_CHECKS, WAIT, METRICS_FILE, UNLOCK_FILE or ROLLBACK_TARGET.
+#   Sets IGNORED_CHECKS, WAIT, METRICS_FILE, REPORT_FILE, UNLOCK_FILE or ROLLBACK_TARGET.
 store_option_value() {
   local option=$1 value=$2
   case ${option} in
@@ -100,6 +102,13 @@ store_option_value() {
         die_usage "--metrics requires an absolute path that ends in .prom, not \"${value}\""
       fi
       METRICS_FILE=${value}
+      ;;
+    --report)
+      [[ -n ${value} && ${value} != -* && ${value} != */ ]] || die_usage "--report requires the name of a file to write"
+      REPORT_FILE=${value}
+      if [[ ${value} != /* ]]; then
+        REPORT_FILE=${CALLER_PWD}/${value}
+      fi
       ;;
     --unlock-file)
       UNLOCK_FILE=${value}
@@ -125,8 +134,8 @@ require_options_match_verb() {
   if [[ ${JSON_OUTPUT} == yes && ${VERB} != @(health|preflight) ]]; then
     die_usage "--json can only be used with health and preflight"
   fi
-  if [[ ${VERB} != health ]] && [[ ${WAIT} != 0 || -n ${METRICS_FILE} ]]; then
-    die_usage "--wait and --metrics can only be used with health"
+  if [[ ${VERB} != health ]] && [[ ${WAIT} != 0 || -n ${METRICS_FILE} || -n ${REPORT_FILE} ]]; then
+    die_usage "--wait, --metrics and --report can only be used with health"
   fi
   if [[ -n ${ROLLBACK_TARGET} && ${VERB} != rollback ]]; then
     die_usage "--to can only be used with rollback"

@@ -1,7 +1,9 @@
 #!/bin/bash -p
-# The script that enroll.run starts. It finds out which host this machine is, and runs the installer's `enroll` verb.
+# The script that enroll.run and report.run start. It finds out which host this machine is, and runs the installer.
 #
 # The archive has these files:
+#   verb        The installer's verb to run: `enroll` or `report`.
+#   state-dir   The state directory of the cluster.
 #   addresses   One line for each host: its name and its address.
 #   lines       The distinct lines of all hosts' payload files, each followed by a NUL byte.
 #   hosts/NAME  One line for each file of that host's payload: its path, and its content as START:COUNT ranges of lines.
@@ -10,7 +12,8 @@ set -Eeuo pipefail
 shopt -s inherit_errexit
 
 readonly EXIT_USAGE=2 EXIT_WRONG_HOST=10 EXIT_PREFLIGHT=11
-readonly HELP='Usage: sh enroll.run [-- OPTIONS]
+declare -rA HELP=(
+  [enroll]='Usage: sh enroll.run [-- OPTIONS]
 
 Run this file as root on each host of the cluster. It checks the host, generates its private keys, and writes the
 public keys to HOST.enroll.json. Take that file to the workstation. The private keys never leave the host.
@@ -30,7 +33,27 @@ Exit status:
   12  enroll.run is damaged.
   13  The keys or the file could not be written.
   15  Another run is in progress.'
+  [report]='Usage: sh report.run [-- OPTIONS]
 
+Run this file as root on any machine: a member, a control plane, a copy of one, or a new machine. It writes
+HOST.report.txt, which contains no secrets. Take that file to the workstation, and pass it to bundlegen diagnose.
+
+It restarts nothing. If the hosts generate their own keys, it also enrolls the machine, as enroll.run does.
+
+Options:
+  --output DIR  Write the files to this directory instead of the current one.
+  --host NAME   Report as this host. Needed only if the machine has neither its address nor its installation.
+  --help        Show this help.
+
+Exit status:
+  0   The report was written, whatever it shows.
+  2   Usage error.
+  11  The report cannot be started, for example because you are not root.
+  12  report.run is damaged.
+  13  The report could not be written.'
+)
+
+VERB=''       # the content of the file `verb`
 HOST=''       # --host, or the host that has this machine's address
 OUTPUT_DIR='' # --output, as an absolute path
 
@@ -45,11 +68,11 @@ die() {
 # Prints a usage error and exits.
 # Arguments: message.
 die_usage() {
-  die "${EXIT_USAGE}" "$1" "To list the options, run: sh enroll.run -- --help"
+  die "${EXIT_USAGE}" "$1" "To list the options, run: sh ${VERB}.run -- --help"
 }
 
 # Parses the command line. Exits after printing the help or a usage error.
-# Arguments: the directory from which enroll.run was started; the command line.
+# Arguments: the directory from which the script was started; the command line.
 # Globals: sets HOST and OUTPUT_DIR.
 parse_arguments() {
   local caller_dir=$1
@@ -57,9 +80,9 @@ parse_arguments() {
   OUTPUT_DIR=${caller_dir}
   while (($# > 0)); do
     case $1 in
-      -- | enroll) ;;
+      -- | "${VERB}") ;;
       --help | -h | help)
-        printf '%s\n' "${HELP}"
+        printf '%s\n' "${HELP[${VERB}]}"
         exit 0
         ;;
       --host)
@@ -84,7 +107,8 @@ parse_arguments() {
 }
 
 # Finds the host whose address is on an interface of this machine. Exits unless there is exactly one.
-# Globals: sets HOST.
+# Only a report can do without, because the machine may have lost its address.
+# Globals: sets HOST, which stays empty in that case.
 find_local_host() {
   local name address interfaces addresses=''
   local -a matches=()
@@ -98,14 +122,29 @@ find_local_host() {
       matches+=("${name}")
     fi
   done < addresses
-  if ((${#matches[@]} == 0)); then
+  if ((${#matches[@]} == 0)) && [[ ${VERB} == report ]]; then
+    return 0
+  elif ((${#matches[@]} == 0)); then
     die "${EXIT_WRONG_HOST}" "this machine has the address of none of these hosts:${addresses}" \
       "Configure its address, or add it to the specification and run: bundlegen enroll cluster.yaml"
   elif ((${#matches[@]} > 1)); then
     die "${EXIT_USAGE}" "this machine has the addresses of several hosts: ${matches[*]}" \
-      "Choose one, for example: sh enroll.run -- --host ${matches[0]}"
+      "Choose one, for example: sh ${VERB}.run -- --host ${matches[0]}"
   fi
   HOST=${matches[0]}
+}
+
+# Chooses the host for a machine that has no host's address: the installed one, or else any member, whose settings
+# locate the data. In that case, it marks the payload as unidentified.
+# Globals: sets HOST.
+choose_host_without_address() {
+  local state_dir
+  read -r state_dir < state-dir
+  HOST=$(sed -n "s/^HOST='\([a-z0-9][a-z0-9.-]*\)'\$/\1/p" -- "${state_dir}/bundle/bundle.conf" 2> /dev/null) || true
+  if [[ ! -f hosts/${HOST} ]]; then
+    read -r HOST _ < addresses
+    : > payload/unidentified
+  fi
 }
 
 # Writes the payload files of HOST, except for the installer, to the directory `payload`.
@@ -128,18 +167,25 @@ main() {
   local caller_dir=${USER_PWD:-${PWD}} installer=member.sh
   export PATH=/usr/local/sbin:/usr/sbin:/usr/bin:/sbin:/bin:/usr/local/bin:/opt/bin LC_ALL=C
   cd -P -- "${BASH_SOURCE[0]%/*}"
+  read -r VERB < verb
   parse_arguments "${caller_dir}" "$@"
-  if [[ -z ${HOST} ]]; then
+  umask 077
+  mkdir payload
+  if [[ -n ${HOST} ]]; then
+    : > payload/named
+  else
     find_local_host
   fi
-  umask 077
+  if [[ -z ${HOST} ]]; then
+    choose_host_without_address
+  fi
   assemble_payload
   if grep -q -x "KIND='control-plane'" payload/bundle.conf; then
     installer=control-plane.sh
   fi
   cp -- "${installer}" payload/install.sh
   # The installer writes the file to the directory from which it believes it was started.
-  USER_PWD=${OUTPUT_DIR} exec /bin/bash -p "${PWD}/payload/install.sh" enroll
+  USER_PWD=${OUTPUT_DIR} exec /bin/bash -p "${PWD}/payload/install.sh" "${VERB}"
 }
 
 main "$@"

@@ -57,6 +57,7 @@ WRAPPERS = {
     "timeout": 2,
     "xargs": 2,
     "capture_first_line": 2,
+    "print_json_boolean": 1,
     "print_output_of": 1,
     "read_tool_version": 2,
     "retry": 3,
@@ -80,7 +81,7 @@ READ_ONLY_ETCD_PATHS = {
 DYNAMIC_CALLERS = {
     "count_other_members_where", "do_hygiene", "run_task_steps", "capture_first_line", "main", "on_exit",
     "retry", "run_checks", "run_host_health_checks", "dump_runtime_config", "print_output_of",
-    "read_tool_version", "run_with_time_limit",
+    "print_json_boolean", "read_tool_version", "run_with_time_limit",
 }  # fmt: skip
 """Functions that may call a command named by a variable: an installer function or the runtime's binary."""
 

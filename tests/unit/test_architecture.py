@@ -22,6 +22,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "cli": ("__main__", "cli"),
     "commands": ("commands", "commands.*"),
     "change": ("change", "change.*"),
+    "recovery": ("recovery", "recovery.*"),
     "diff": ("diff", "diff.*"),
     "verify": ("verify", "verify.*"),
     "plan": ("plan", "plan.*"),

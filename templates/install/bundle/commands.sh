@@ -22,3 +22,13 @@ print_tool_command() {
   fi
   printf '%s' "${command}${*:+ $*}"
 }
+
+# Prints how to get a diagnosis. Every hint whose remedy depends on other hosts or on the store ends with this.
+print_diagnose_hint() {
+  local command="${RUN} ${CONF[HOST]}.run -- report"
+  if is_installed_copy; then
+    command="${INSTALLED_COMMAND} report"
+  fi
+  printf 'To find out what to do, write a report on this host: %s\n' "${command}"
+  printf 'Then take it to the workstation, and run: bundlegen diagnose cluster.yaml REPORT'
+}

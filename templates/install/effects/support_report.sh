@@ -16,3 +16,10 @@ write_support_report() {
   rm -f -- "${staged_file}" 2> /dev/null
   return 1
 }
+
+# Runs the health check of the installed bundle, which may be of an earlier release. That updates the member record.
+# Arguments: the installed copy of the installer.
+run_installed_health_check() {
+  local installer=$1
+  /bin/bash -p "${installer}" health 2>&1 < /dev/null 9>&-
+}

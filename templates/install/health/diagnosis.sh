@@ -80,82 +80,56 @@ report_diagnosis() {
   fi
 }
 
-# Prints the cause of a fatal etcd error and its remedy. Causes outside the data come first, because their messages
-# also name the WAL or the database.
+# Prints the cause of a fatal etcd error: full-disk, disk, access, conflict, flag, data or other.
+# Causes outside the data come first, because their messages also name the WAL or the database.
 # Arguments: the error message.
-print_crash_remedy() {
-  local error=${1,,} restart='Then restart etcd without waiting for the back-off: systemctl restart kubelet'
-  local run_bundle="${RUN} ${CONF[HOST]}.run"
-  case ${error} in
-    *'no space left'* | *'disk quota exceeded'*)
-      printf 'The disk is full. Free up space, but do not delete anything in %s/member.\n%s' "${CONF[DATA_DIR]}" \
-        "${restart}"
+classify_etcd_error() {
+  case ${1,,} in
+    *'no space left'* | *'disk quota exceeded'*) printf full-disk ;;
+    *'read-only file system'* | *'input/output error'*) printf disk ;;
+    *'permission denied'* | *'operation not permitted'*) printf access ;;
+    *'address already in use'* | *'file already locked'*) printf conflict ;;
+    *'flag provided but not defined'* | 'invalid value'* | *'failed to verify flags'*) printf flag ;;
+    *'cannot assign requested address'* | *x509* | *'tls:'* | *"${CONF[PKI_DIR],,}"/* | *downgrade*) printf other ;;
+    *'permanently removed'* | *'cluster id mismatch'* | *tocommit* | *'fatal error: fault'*) printf data ;;
+    *bolt* | *page* | *database* | *backend* | *wal:* | *walpb* | *' wal'* | *snap* | *crc* | *checksum* | *corrupt*)
+      printf data
       ;;
-    *'read-only file system'* | *'input/output error'*)
-      printf 'The disk has failed or is read-only. Check the kernel log: journalctl -k -p err -n 50\n'
-      printf 'If the data is lost: %s' "$(print_lost_data_remedy)"
-      ;;
-    *'permission denied'* | *'operation not permitted'*)
-      printf 'etcd cannot access that file. Check its mode, its attributes (lsattr) and SELinux (ausearch -m avc).\n'
-      printf '%s' "${restart}"
-      ;;
-    *'address already in use'* | *'file already locked'*)
-      printf 'Another process is using an etcd port or the data directory. Find and stop that process: ss -ltnp\n%s' \
-        "${restart}"
-      ;;
-    *'cannot assign requested address'*)
-      printf 'This host no longer has the address %s. To fix this, %s' "${CONF[ADDRESS]}" "$(print_address_change_hint)"
-      ;;
-    *'flag provided but not defined'* | 'invalid value'* | *'failed to verify flags'*)
-      printf 'etcd rejects a flag in %s. Undo the edit, or roll back the last change: %s rollback' \
-        "${POD_MANIFEST}" "${INSTALLED_COMMAND}"
-      ;;
-    *x509* | *'tls:'* | *"${CONF[PKI_DIR],,}"/*)
-      printf 'etcd cannot use a certificate or key. To reinstall them, run the bundle again: %s' "${run_bundle}"
-      ;;
-    *downgrade*)
-      printf 'The data is from a newer etcd. To reinstall the specified version, run the newest bundle: %s' \
-        "${run_bundle}"
-      ;;
-    *'permanently removed'*)
-      printf 'This member was removed from the cluster. If that was intended, run: %s uninstall\nOtherwise: %s' \
-        "${INSTALLED_COMMAND}" "$(print_lost_data_remedy)"
-      ;;
-    *'already been bootstrapped'* | *'cannot fetch cluster info'* | *'cluster id mismatch'*)
-      printf 'The data on this member is missing or belongs to another cluster. Check that its disk is mounted.\n'
-      printf 'If the data is lost: %s' "$(print_lost_data_remedy)"
-      ;;
-    *tocommit* | *'raft log corrupted'*)
-      printf 'This member has lost writes that it had acknowledged, which happens if a disk or VM is rolled back.\n'
-      print_lost_data_remedy
-      ;;
-    *bolt* | *page* | *database* | *backend* | *wal:* | *walpb* | *' wal'* | *snap* | *crc* | *checksum* | *corrupt* | \
-      *'fatal error: fault'*)
-      printf 'The database or WAL on this member is damaged. Restarting will not repair it.\n'
-      print_lost_data_remedy
-      ;;
-    *)
-      printf 'Read the full log in %s/kube-system_etcd-*/etcd/. A panic at every start usually means damaged data.\n' \
-        "${POD_LOGS}"
-      printf 'In that case: %s' "$(print_lost_data_remedy)"
-      ;;
+    *) printf other ;;
   esac
 }
 
-# Prints how to recover a member whose data is unusable. Call probe_cluster_health first.
-print_lost_data_remedy() {
-  if ((HEALTHY_MEMBER_COUNT > ${#MEMBERS[@]} / 2)); then
-    printf 'The other members have all the data, so replace this one. On the workstation, run: '
-    printf 'bundlegen replace cluster.yaml %s' "${CONF[HOST]}"
-  elif ((${#OTHER_MEMBERS[@]} == 0)); then
-    printf 'This is the only member, so restore the newest snapshot. On the workstation, run: '
-    printf 'bundlegen restore cluster.yaml --snapshot FILE'
-  else
-    printf 'Too few other members are healthy to replace this one. For the recovery steps, run %s on them.\n' \
-      "${CONF[HEALTH_COMMAND]}"
-    printf 'Once they have a quorum, run this on the workstation: bundlegen replace cluster.yaml %s\n' "${CONF[HOST]}"
-    printf 'If no member has intact data, run: bundlegen restore cluster.yaml --snapshot FILE'
-  fi
+# Prints the remedy for a fatal etcd error if its cause is on this host, and otherwise how to get a diagnosis.
+# Arguments: the error message.
+print_crash_remedy() {
+  local restart='Then restart etcd without waiting for the back-off: systemctl restart kubelet'
+  case $(classify_etcd_error "$1") in
+    full-disk)
+      printf 'The disk is full. Free up space, but do not delete anything in %s/member.\n%s' "${CONF[DATA_DIR]}" \
+        "${restart}"
+      ;;
+    disk)
+      printf 'The disk has failed or is read-only. Check the kernel log: journalctl -k -p err -n 50\n'
+      print_diagnose_hint
+      ;;
+    access)
+      printf 'etcd cannot access that file. Check its mode, its attributes (lsattr) and SELinux (ausearch -m avc).\n'
+      printf '%s' "${restart}"
+      ;;
+    conflict)
+      printf 'Another process is using an etcd port or the data directory. Find and stop that process: ss -ltnp\n%s' \
+        "${restart}"
+      ;;
+    flag)
+      printf 'etcd rejects a flag in %s. Undo the edit, or roll back the last change: %s rollback' \
+        "${POD_MANIFEST}" "${INSTALLED_COMMAND}"
+      ;;
+    data)
+      printf 'This member cannot use its data again. Restarting will not repair it.\n'
+      print_diagnose_hint
+      ;;
+    *) print_diagnose_hint ;;
+  esac
 }
 
 # Prints why the last request failed, as a suffix for a message.

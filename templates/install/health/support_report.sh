@@ -1,7 +1,9 @@
 # shellcheck shell=bash
-# The support report of `health --report`: one text file without secrets, to be carried out of an air gap.
+# The report about a machine: one text file without secrets, to be carried out of an air gap.
+#
+# Each installer provides print_role_facts, print_role_sections and has_role_images for its kind of host.
 
-readonly REPORT_LOG_LINES=300 REPORT_RECEIPT_COUNT=10
+readonly REPORT_LOG_LINES=300 REPORT_RECEIPT_COUNT=10 REPORT_MAX_TEXT_BYTES=4194304
 
 # Prints the heading of a section of the report.
 # Arguments: the title.
@@ -9,20 +11,26 @@ print_report_heading() {
   printf '\n===== %s =====\n' "$1"
 }
 
-# Prints the report before redaction. It is called in a condition, so a command that fails only adds its error message.
+# Prints the report. It is called in a condition, so a command that fails only adds its error message.
+# Arguments: the host that the machine is taken for, or an empty string; the output of the health check.
 print_support_report() {
-  local JSON_OUTPUT=no now
+  local host=$1 health JSON_OUTPUT=no now
+  health=$(redact_support_report <<< "$2")
   get_epoch_seconds now
   printf '%s\n' "${SUPPORT_REPORT_TITLE}"
-  printf 'Host %s (%s) of the cluster %s, change %s, at %s\n' \
-    "${CONF[HOST]}" "${CONF[ADDRESS]}" "${CONF[CLUSTER]}" "${CONF[CHANGE]}" "$(iso_time "${now}")"
-  print_report_heading Health
-  print_verdicts
-  printf '%s\n' "$(print_health_result)"
-  print_report_versions
-  print_report_host_state
-  print_report_logs
-  print_report_receipts
+  printf 'Host %s of the cluster %s, at %s\n' "${host:-unknown}" "${CONF[CLUSTER]}" "$(iso_time "${now}")"
+  # Cutting off a line would damage the JSON, so the facts redact each text that they quote instead.
+  print_report_heading Facts
+  (print_report_facts "${host}" "${health}") 2> /dev/null
+  {
+    print_report_heading Health
+    printf '%s\n' "${health}"
+    print_report_versions
+    print_report_host_state
+    print_role_sections
+    print_report_logs
+    print_report_receipts
+  } 2>&1 | redact_support_report
   print_report_heading 'End of report'
 }
 
@@ -32,9 +40,6 @@ print_report_versions() {
   print_report_heading Versions
   printf 'bundlegen: %s\n' "${CONF[BUNDLEGEN_VERSION]}"
   printf 'Kubernetes version in the specification: %s\n' "${CONF[KUBERNETES_VERSION]}"
-  printf 'etcd image: %s\n' "$(manifest_image "${POD_MANIFEST}")"
-  query_etcd_version "${CONF[ADDRESS]}" version || version='does not respond'
-  printf 'etcd: %s\n' "${version}"
   kubelet_version version
   printf 'kubelet: %s\n' "${version:-not installed}"
   kubeadm_version version
@@ -42,7 +47,7 @@ print_report_versions() {
   if is_runtime crio; then
     read_tool_version version crio --version
   else
-    read_tool_version version "${RUNTIME_COMMAND[0]-containerd}" --version
+    read_tool_version version containerd --version
   fi
   printf 'container runtime: %s\n' "${version:-not installed}"
   capture_first_line version systemctl --version
@@ -52,7 +57,7 @@ print_report_versions() {
   grep -s '^PRETTY_NAME=' /etc/os-release
 }
 
-# Prints the systemd units, mounts, disk space, memory, listening ports and etcd flags of this host.
+# Prints the systemd units, mounts, disk space, memory and listening ports of this host.
 print_report_host_state() {
   print_report_heading Units
   # Environment is left out, because it may contain credentials.
@@ -69,26 +74,15 @@ print_report_host_state() {
   cat /proc/loadavg
   print_report_heading 'Listening ports'
   ss -l -t -n -p
-  print_report_heading 'etcd flags'
-  manifest_flags "${POD_MANIFEST}"
 }
 
-# Prints the most recent lines of etcd's container logs, and of the logs of kubelet and the container runtime.
+# Prints the most recent lines of the logs of kubelet and the container runtime.
 print_report_logs() {
-  local log_file
-  for log_file in "${POD_LOGS}"/kube-system_etcd-*/etcd/*.log; do
-    [[ -f ${log_file} ]] || continue
-    print_report_heading "etcd log ${log_file}"
-    # The runtime splits a long line into parts that it tags with P. The later parts cannot be redacted reliably. The
-    # frames of a stack trace are left out so that they do not displace the error before them.
-    awk '
-      { is_continuation = was_partial; was_partial = $3 == "P" }
-      is_continuation || /^[^ ]+ stderr F (\t|goroutine [0-9]|created by |$|[A-Za-z][^ ]*[(].*[)]$)/ { next }
-      { print }' "${log_file}" | tail -n "${REPORT_LOG_LINES}"
-  done
   print_report_heading 'kubelet log'
   if has_command journalctl; then
-    journalctl --unit kubelet.service --lines "${REPORT_LOG_LINES}" --no-pager --output short-iso
+    # The Kubernetes guide keeps kubelet.conf among the drop-ins, so systemd complains about each line at every reload.
+    journalctl --unit kubelet.service --lines "$((REPORT_LOG_LINES * 10))" --no-pager --output short-iso \
+      | grep -vE 'systemd\[1\]: .*/kubelet\.conf:[0-9]+: ' | tail -n "${REPORT_LOG_LINES}"
     print_report_heading 'Container runtime log'
     # The frames of a stack trace would displace the panic before them.
     journalctl --unit containerd.service --unit crio.service --lines "$((REPORT_LOG_LINES * 10))" --no-pager \
@@ -106,11 +100,12 @@ print_report_receipts() {
   done < <(list_receipts | tail -n "${REPORT_RECEIPT_COUNT}")
 }
 
-# Copies standard input to standard output without secrets, etcd's keys and values, or control characters.
+# Copies standard input to standard output without secrets, etcd's keys and values, or control characters, and
+# up to a limit on the size.
 # etcd quotes slow and failed requests in its log, in formats that vary between versions. So a line is cut off at the
 # first sign of a request, rather than parsed. The brackets in the PEM marker keep key scanners from matching this file.
 redact_support_report() {
-  tr -c '[:print:]\t\n' '?' | awk '
+  tr -c '[:print:]\t\n' '?' | awk -v bytes_left="${REPORT_MAX_TEXT_BYTES}" '
     BEGIN {
       request = "\"(request|request content|response|detail|steps|key|keys|value|range-end|range_end)\":"
       request = request "|(request|range|trace[[][0-9]+[]]) [\"\047]|(key|value|range_begin|range_end):[^ ]"
@@ -125,6 +120,7 @@ redact_support_report() {
         $0 = substr($0, 1, RSTART - 1) "[rest of line removed]"
       if (match(tolower($0), /(password|passwd|secret|auth-token|bearer)["=: ]+[^"=: ]/))
         $0 = substr($0, 1, RSTART - 1) "[rest of line removed]"
-      print substr($0, 1, 2000)
+      $0 = substr($0, 1, 2000)
+      if ((bytes_left -= length($0) + 1) >= 0) print
     }'
 }

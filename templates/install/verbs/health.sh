@@ -17,7 +17,7 @@ do_health() {
     print_verdicts
   fi
   if [[ -n ${REPORT_FILE} ]]; then
-    save_support_report
+    save_support_report "${CONF[HOST]}" "$(JSON_OUTPUT=no print_verdicts && print_health_result)"
   fi
   if [[ ${JSON_OUTPUT} != yes ]]; then
     log_info "$(print_health_result)"
@@ -54,23 +54,4 @@ run_health_checks() {
   fi
   update_member_record
   has_passed_health_checks
-}
-
-# Exits with a usage error unless REPORT_FILE can be created, or is an earlier report that may be replaced.
-require_usable_report_file() {
-  if [[ ! -d ${REPORT_FILE%/*}/ ]]; then
-    die_usage "--report: the directory ${REPORT_FILE%/*} does not exist"
-  fi
-  if ! can_write_support_report "${REPORT_FILE}"; then
-    die_usage "--report: ${REPORT_FILE} already exists and is not a support report; choose another file name"
-  fi
-}
-
-# Writes the support report to REPORT_FILE. Exits with EXIT_FAILED if it cannot be written.
-save_support_report() {
-  if ! print_support_report 2>&1 | redact_support_report | write_support_report "${REPORT_FILE}"; then
-    fail "cannot write ${REPORT_FILE}" \
-      "Choose a file system that is writable and has free space: ${CONF[HEALTH_COMMAND]} --report /run/etcd-report.txt"
-  fi
-  log_info "Wrote ${REPORT_FILE}. It contains host names and addresses, but no private keys and no data from etcd."
 }

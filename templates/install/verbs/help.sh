@@ -17,6 +17,8 @@ Verbs:
   rollback     Roll back the change made by this bundle, unless a later change is installed.
                The copy of the installer on the host rolls back the most recent change.
   uninstall    Roll back all changes. The etcd data is moved aside, never deleted.
+  report       Write HOST.report.txt for bundlegen diagnose in the current directory. Works on any
+               machine. With "pki.keys: host", it also does what enroll does.
   enroll       With "pki.keys: host", generate new private keys on this host, and write the public
                keys to HOST.enroll.json in the current directory.
   identify     Show which host this bundle is for. Exits with 0 on that host and 10 on any other.

@@ -27,6 +27,7 @@ declare -rA VERB_REQUIREMENTS=(
   [rollback]='  root  state-dir  host-bundle                       lock'
   [uninstall]=' root  state-dir  host-bundle                       lock'
   [enroll]='    root  state-dir  host-bundle  right-host  payload        live'
+  [report]='    root  state-dir  host-bundle                             live'
   [identify]=''
   [bake]='      root  state-dir                           payload  lock        image.sh'
   [hygiene]='   root                                                           image.sh'

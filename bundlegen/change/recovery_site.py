@@ -1,0 +1,213 @@
+"""Reading of everything that the recovery planner needs to know about the workstation. Nothing is written or locked."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import os
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from datetime import datetime
+from pathlib import Path
+from typing import Final, NoReturn
+
+from bundlegen import layout
+from bundlegen.change.cluster_status import find_first_expiry
+from bundlegen.errors import StoreError
+from bundlegen.pki.authority import Authority
+from bundlegen.pki.catalog import KeySet
+from bundlegen.pki.validation import parse_certificate
+from bundlegen.plan.decision import decide_rebuild
+from bundlegen.plan.host_keys import list_host_keys
+from bundlegen.plan.operations.operation import is_member_identity
+from bundlegen.plan.recorded_spec import keep_ca_key_host, list_host_differences, load_recorded_cluster
+from bundlegen.recovery.site import Bundle, CaState, Change, Site, SourceText, compute_cluster_id
+from bundlegen.spec.differences import SpecDifference
+from bundlegen.spec.load import LoadedSpec
+from bundlegen.spec.model import Cluster
+from bundlegen.store import authorities, external_ca, history_file, key_pairs, store_json
+from bundlegen.store.entries import HistoryEntry, Request
+from bundlegen.store.history import History
+from bundlegen.store.private_files import STORE_JSON, read_private_file, require_private_dir
+from bundlegen.store.store_json import StoreInfo
+from bundlegen.system.invocation import SPEC, Command
+
+_RELEASES_WITHOUT_RECOVERY: Final = ("0.1.", "0.2.", "0.3.", "0.4.")
+
+
+def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Site:
+    """Return the state of the specification, the store and the output directory.
+
+    Raises:
+        StoreError: The store is damaged or inaccessible, or was written by bundlegen 0.1.
+    """
+    cluster = loaded.cluster
+    store = pki / cluster.name
+    has_store = os.path.lexists(store)
+    if has_store:
+        require_private_dir(store)
+    history = history_file.load_history(store)
+    if history.is_legacy_store:
+        raise StoreError(
+            f"{store} was written by bundlegen 0.1, and has no history",
+            hint=f"to add the history without changing any bundle, run: {Command('build', SPEC)}",
+        )
+    external = _load_external_ca(cluster, store)
+    site = Site(
+        cluster=cluster,
+        spec=loaded.path,
+        store=store,
+        output=output / cluster.name,
+        now=now,
+        has_store=has_store,
+        external_ca="" if external is None else external.fingerprint,
+        ca_state=_judge_ca(cluster, None, external, now),
+        sources=dict(_locate_members(loaded)),
+    )
+    info, latest = store_json.load_store_info(store / STORE_JSON, cluster.name), history.latest
+    if latest is None:
+        return site
+    if info is None:
+        raise StoreError(f"{store / STORE_JSON} is missing", hint="restore it from a backup")
+
+    recorded = load_recorded_cluster(latest, cluster)
+    edits = list_host_differences(recorded, keep_ca_key_host(recorded, _with_recorded_binaries(cluster, recorded)))
+    cas = {ca: authorities.ca_certificate_path(store, info, ca) for change in history.changes for ca in change.cas}
+    withdrawn = (history.find_by_number(number) for number in range(1, history.next_number))
+    return replace(
+        site,
+        changes=tuple(_describe_changes(site, info, history)),
+        next_number=history.next_number,
+        withdrawn=frozenset(change.name for change in withdrawn if change and change not in history.changes),
+        ca_state=_judge_ca(cluster, _read_ca(cas[latest.cas[-1]]), external, now, is_rotating=len(latest.cas) > 1),
+        ca_dirs={ca: path.parent if path and path.name == key_pairs.CA_FILES[0] else None for ca, path in cas.items()},
+        unbuilt_edits=_list_edited_fields(edits),
+        enrolled_key_ids=_list_enrolled_key_ids(cluster, history),
+        carried_options=_list_carried_options(latest.request),
+    )
+
+
+def compute_key_ids(keys: KeySet) -> frozenset[str]:
+    """Return the IDs by which hosts name their keys: the checksums of the public keys."""
+    return frozenset(hashlib.sha256(base64.b64decode(key)).hexdigest() for key in keys.values())
+
+
+def _describe_changes(site: Site, info: StoreInfo, history: History) -> Iterator[Change]:
+    cluster_id = ""
+    for entry in history.changes:
+        operation, transition = decide_rebuild(history, entry, site.cluster)
+        if entry.operation in ("create", "restore"):
+            cluster_id = compute_cluster_id(entry.members[0].initial_cluster, entry.token or info.token)
+        cluster, hosts = transition.cluster, {host.name: host for host in transition.cluster.all_hosts}
+        yield Change(
+            number=entry.number,
+            operation=entry.operation,
+            bundles={
+                name: Bundle(
+                    expiry=find_first_expiry(site.store, info, entry, cluster, hosts[name])[0]
+                    if name in hosts
+                    else None,
+                    key_ids=compute_key_ids(entry.public_keys.get(name, {})),
+                    exists=(site.output / entry.name / layout.bundle_name(name)).is_file(),
+                    can_recover=not entry.bundlegen.startswith(_RELEASES_WITHOUT_RECOVERY),
+                )
+                for name in entry.hosts
+            },
+            members={member.name: member.address for member in entry.members},
+            cluster_id=cluster_id,
+            ca_round=operation.get_ca_round(transition),
+            joining=_list_joining_members(entry),
+            has_receipt=bool(history.hosts_that_ran(entry)),
+            edited_fields=_list_edited_fields(transition.differences),
+        )
+
+
+def _list_joining_members(entry: HistoryEntry) -> frozenset[str]:
+    if entry.operation == "replace":
+        return frozenset(entry.request.hosts)
+    return entry.new_members if entry.operation in ("create", "add") else frozenset()
+
+
+def _list_edited_fields(differences: tuple[SpecDifference, ...]) -> tuple[str, ...]:
+    """Return the fields of the edits that the planner cannot undo by itself."""
+    return tuple(
+        edit.field for edit in differences if not is_member_identity(edit) and edit.path != ("pki", "caKeyHost")
+    )
+
+
+def _with_recorded_binaries(cluster: Cluster, recorded: Cluster) -> Cluster:
+    """Return ``cluster`` with the recorded binaries, because the files are not read and may be lost."""
+    return (
+        cluster.model_copy(update={"binaries": recorded.binaries})
+        if cluster.binaries and recorded.binaries
+        else cluster
+    )
+
+
+def _list_enrolled_key_ids(cluster: Cluster, history: History) -> Mapping[str, frozenset[str]]:
+    offers = history.key_offers_by_host
+    inventories = {
+        host.name: list_host_keys(host.name, history, offers.get(host.name, ())) for host in cluster.all_hosts
+    }
+    return {name: compute_key_ids(keys.enrolled) for name, keys in inventories.items() if keys.enrolled}
+
+
+def _list_carried_options(request: Request) -> tuple[str, ...]:
+    return ("--seal",) if request.seal else ()
+
+
+def _load_external_ca(cluster: Cluster, store: Path) -> Authority | None:
+    """Return the CA in ``pki.ca``, or None if there is none or it cannot be read without its passphrase."""
+    files = cluster.pki.ca_files
+    if files is not None:
+        # A wrong passphrase must not prevent the diagnosis of its loss.
+        with suppress(StoreError):
+            return external_ca.load_readable_ca(files, store)
+    return None
+
+
+def _read_ca(path: Path | None) -> Authority | None:
+    if path is None:
+        return None
+    with key_pairs.translate_damage_errors(path, "restore it from a backup"):
+        return Authority(parse_certificate(read_private_file(path)), _refuse_key)
+
+
+def _refuse_key() -> NoReturn:
+    raise StoreError("a diagnosis never reads the CA key")
+
+
+def _judge_ca(
+    cluster: Cluster, active: Authority | None, external: Authority | None, now: datetime, *, is_rotating: bool = False
+) -> CaState:
+    """Compare the store's CA with the one in ``pki.ca``, and with the lifetime of new certificates."""
+    signer = external or active
+    if signer is not None and signer.certificate.not_valid_after_utc < now + cluster.pki.certificate_validity_period:
+        return CaState.ENDING
+    if active is None or external is None or external == active or is_rotating:
+        return CaState.VALID
+    is_renewal = external.is_renewal_of(active) and active.certificate.not_valid_after_utc > now
+    return CaState.RENEWED if is_renewal else CaState.REPLACED
+
+
+def _locate_members(loaded: LoadedSpec) -> Iterator[tuple[tuple[str, str], SourceText]]:
+    """Yield the position of each value that can be edited by its line number, and of each item on lines of its own."""
+    lines = loaded.path.read_bytes().decode(errors="replace").split("\n")
+    line_numbers: dict[object, set[int]] = {}
+    for path, (line, _) in loaded.tree.positions.items():
+        if path[:1] == ("hosts",) and len(path) > 1:
+            line_numbers.setdefault(path[1], set()).add(line)
+    for index, host in enumerate(loaded.cluster.hosts):
+        first, last = min(line_numbers[index]), max(line_numbers[index])
+        text = "\n".join(lines[first - 1 : last])
+        is_balanced = text.count("{") == text.count("}") and text.count("[") == text.count("]")
+        if text.lstrip().startswith("- ") and is_balanced and not set("&*") & set(text):
+            yield (host.name, ""), SourceText(first, last)
+        for field in ("address", "machineID"):
+            value, (line, _) = (
+                loaded.tree.data["hosts"][index].get(field),
+                loaded.tree.get_position(("hosts", index, field)),
+            )
+            if isinstance(value, str) and line <= len(lines) and value in lines[line - 1]:
+                yield (host.name, field), SourceText(line, line, value)

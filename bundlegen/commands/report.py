@@ -1,0 +1,71 @@
+"""The ``report`` command."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Literal
+
+from typing_extensions import TypedDict
+
+from bundlegen import layout
+from bundlegen.change.directory import require_output_outside_store
+from bundlegen.change.enroll_script import write_enroll_script
+from bundlegen.change.saved_stub import obtain_stub
+from bundlegen.commands.arguments import Arguments
+from bundlegen.errors import EXIT_OK
+from bundlegen.record.bundle_commands import format_bundle_command, format_signers_command
+from bundlegen.spec.load import load_spec
+from bundlegen.store.store import load_current_spec
+from bundlegen.system import clock
+from bundlegen.system.console import Console
+from bundlegen.system.invocation import SPEC, Command
+
+
+class ReportOutput(TypedDict):
+    """The script that writes a report on any machine, and its checksum."""
+
+    format: Literal[1]
+    cluster: str
+    script: str
+    sha256: str
+
+
+JsonOutput = ReportOutput
+
+
+def run(arguments: Arguments, console: Console) -> int:
+    """Write ``report.run``. It needs neither the store nor the downloads, because they may be what is lost."""
+    running = partial(load_current_spec, arguments.pki)
+    cluster = load_spec(arguments.spec, with_images=False, running=running, is_adoption=True).cluster
+    directory = arguments.output / cluster.name / layout.REPORT_DIR
+    require_output_outside_store(directory, arguments.pki)
+    stub = obtain_stub(arguments.pki / cluster.name, directory.parent)
+    checksum = write_enroll_script(cluster, directory, stub, clock.now(), arguments.sign_key, verb="report")
+    script = directory / layout.REPORT_SCRIPT
+    if arguments.json:
+        output: ReportOutput = {"format": 1, "cluster": cluster.name, "script": str(script), "sha256": checksum}
+        console.print_json(output)
+        return EXIT_OK
+
+    trust = cluster.trust if arguments.sign_key is not None else None
+    files = f"it, {layout.CHECKSUMS_FILE} and {layout.SIGNATURE_FILE}" if trust else "it"
+    results = f"HOST{layout.REPORT_SUFFIX}"
+    if cluster.pki.has_host_keys:
+        results += f" and HOST{layout.ENROLLMENT_SUFFIX}"
+    lines = [
+        f"Wrote {script}. It is the same for all machines and contains no secrets.",
+        f"SHA-256: {checksum}",
+        "",
+        f"1. Copy {files} to every member and control plane that you can reach, and to each new machine.",
+        "",
+        "2. Run it there as root:",
+        *([f"  {format_signers_command(trust)}"] if trust else []),
+        f"  {format_bundle_command(layout.REPORT_SCRIPT, signer=trust.signer if trust else '')}",
+        "",
+        f"3. Copy {results} from each machine to {directory}/.",
+        "",
+        "4. Diagnose the cluster. Add --lost HOST for each host whose machine is gone:",
+        f"  {Command('diagnose', SPEC, directory)}",
+    ]
+    console.print_summary("\n".join(lines))
+    return EXIT_OK

@@ -1,0 +1,188 @@
+"""The steps that give the workstation a working store, and the hosts bundles with valid certificates."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from bundlegen import layout
+from bundlegen.recovery.result import Fetch
+from bundlegen.recovery.runbook import Machine, Runbook
+from bundlegen.recovery.site import CaState
+from bundlegen.recovery.timeline import has_expired_certificates
+from bundlegen.system.invocation import quote_path
+
+_CA_FILES: Final = ("ca.crt", "ca.key")
+
+
+def rebuild_store(runbook: Runbook) -> None:
+    """Adopt the cluster into a new store, with its current CA if the key of that CA can be found."""
+    site, change = runbook.site, runbook.survey.timeline.current
+    machines = runbook.machines
+    suffix = f"outdated-{site.now:%Y%m%dT%H%M%SZ}"
+    for directory in (site.store, site.output):
+        old, new = quote_path(directory), quote_path(f"{directory}.{suffix}")
+        if directory == site.output or site.has_store:
+            runbook.add_workstation_step(
+                f"Move {directory} aside, because it does not match the hosts. If you find a backup of the store that "
+                "has the hosts' latest change, restore that instead and run diagnose again.",
+                f"test ! -e {old} || mv {old} {new}",
+                "No output.",
+            )
+    keeps_ca = _provide_current_ca(runbook, machines, Path(f"{site.store}.{suffix}"))
+    runbook.require_downloads()
+    runbook.prepare_spec(change.members)
+    runbook.enroll(machines)
+    build = partial(runbook.build_change, members=change.members)
+    # The bundles of an adoption need a healthy cluster, but those that follow work in any state.
+    first = "adopt" if keeps_ca else "create"
+    build("Start a new store. Do not run these bundles.", [first if keeps_ca else "build"], operation=first, hosts=())
+    if keeps_ca:
+        build("Build bundles with new certificates.", ["renew"], operation="renew", hosts=change.bundles)
+    else:
+        words = ["rotate-ca", "--now"]
+        build("Replace the hosts' CA in one round.", words, operation="rotate-ca", hosts=change.bundles, ca_round="now")
+
+
+def _provide_current_ca(runbook: Runbook, machines: Sequence[Machine], old_store: Path) -> bool:
+    """Add the steps that put the hosts' CA into the new store. Return False if the hosts need a new CA."""
+    site = runbook.site
+    installed = [
+        (machine, machine.report.installed) for machine in machines if machine.report and machine.report.installed
+    ]
+    fingerprints = {installation.ca_fingerprint for _, installation in installed} - {""}
+    horizon = site.now + site.cluster.pki.certificate_validity_period
+    is_usable = len(fingerprints) == 1 and all(
+        datetime.fromtimestamp(min(installation.ca_not_after, 2**34), UTC) > horizon
+        for _, installation in installed
+        if installation.ca_not_after
+    )
+    if site.cluster.pki.ca_files is not None:
+        _ask_for_external_ca(runbook)
+        return (is_usable or not fingerprints) and (not site.external_ca or fingerprints <= {site.external_ca})
+    if not is_usable:
+        return False
+    ca_dir = site.store / "ca"
+    create = f"(umask 077 && mkdir -p {quote_path(ca_dir)})"
+    old_dir = site.ca_dirs.get(next(iter(fingerprints)))
+    if old_dir is not None and not site.is_passphrase_lost:
+        sources = " ".join(quote_path(old_store / old_dir.name / name) for name in _CA_FILES)
+        command = f"{create} && cp -p {sources} {quote_path(ca_dir)}"
+        runbook.add_workstation_step("Copy the CA to the new store.", command, "No output.")
+        return True
+    key_host = next((machine for machine, installation in installed if installation.has_ca_key), None)
+    if key_host is None:
+        return False
+    runbook.add_workstation_step("Create the directory for the CA.", create, "No output.")
+    paths = [layout.pki_path(f"etcd/{name}") for name in _CA_FILES]
+    runbook.add_host_step(
+        key_host,
+        "Take the CA and its private key to the workstation. The key is a secret.",
+        f"ls {' '.join(paths)}",
+        "Both files exist.",
+        fetch=[Fetch(path, ca_dir / name) for path, name in zip(paths, _CA_FILES, strict=True)],
+    )
+    files = " ".join(quote_path(ca_dir / name) for name in _CA_FILES)
+    runbook.add_workstation_step("Make both files private.", f"chmod 600 {files}", "No output.")
+    return True
+
+
+def needs_new_bundle(runbook: Runbook, machine: Machine) -> bool:
+    """Return whether the newest bundle of a host cannot bring its machine back."""
+    name = machine.target.name
+    change = runbook.find_newest_change(name)
+    if change is None or not runbook.survey.has_usable_bundle(change, name, machine.report):
+        return True
+    # The machine may have run a change that was withdrawn afterward.
+    if machine.change_number > change.number and machine.report is not None:
+        return True
+    return name in change.members and not change.bundles[name].can_recover
+
+
+def has_expired(runbook: Runbook, machine: Machine) -> bool:
+    """Return whether a certificate on the machine has expired."""
+    return machine.report is not None and has_expired_certificates(machine.report, runbook.site.now)
+
+
+def provide_certificates(runbook: Runbook, machines: Sequence[Machine], *, issues_later: bool) -> None:
+    """Build a change with valid certificates for ``machines``, replacing the CA first if it cannot issue any.
+
+    Args:
+        runbook: The steps so far.
+        machines: The machines that need a new bundle.
+        issues_later: Whether a later step needs the CA, so that it must be usable even if ``machines`` is empty.
+    """
+    site = runbook.site
+    if runbook.survey.timeline.needs_adoption:
+        return
+    has_lost_key = site.is_passphrase_lost and site.cluster.pki.ca_files is None
+    if machines or issues_later or site.is_passphrase_lost:
+        _ask_for_external_ca(runbook)
+    members = runbook.changes[-1].members
+    if has_lost_key or (site.ca_state is not CaState.VALID and (machines or issues_later)):
+        runbook.prepare_spec(members)
+        everyone = runbook.machines
+        exposed = [machine for machine in everyone if machine.target.name in site.exposed_hosts]
+        runbook.enroll([*_list_keyless(runbook, machines, exposed), *exposed])
+        is_renewal = site.ca_state is CaState.RENEWED and not has_lost_key
+        runbook.build_change(
+            "Issue certificates under the renewed CA." if is_renewal else "Replace the CA in one round.",
+            ["rotate-ca", *([] if is_renewal else ["--now"]), *(["--encrypt-ca-key"] if has_lost_key else [])],
+            operation="rotate-ca",
+            hosts=[machine.target.name for machine in everyone],
+            members=members,
+            ca_round="renewal" if is_renewal else "now",
+        )
+    elif machines:
+        runbook.prepare_spec(members)
+        runbook.enroll(_list_keyless(runbook, machines))
+        names = [machine.target.name for machine in machines]
+        is_everyone = len(names) == len(runbook.machines)
+        runbook.build_change(
+            "Build bundles with new certificates.",
+            ["renew", *([] if is_everyone else names)],
+            operation="renew",
+            hosts=names,
+            members=members,
+        )
+
+
+def lacks_keys(runbook: Runbook, machine: Machine) -> bool:
+    """Return whether the next change would certify keys that the machine does not hold."""
+    name, timeline = machine.target.name, runbook.survey.timeline
+    if machine.has_used_enrollment:
+        return False
+    change = timeline.find_newest_change(name)
+    if change is None or machine.report is None:
+        return change is None or name in runbook.survey.lost
+    return not runbook.site.enrolled_key_ids.get(name, change.bundles[name].key_ids) <= machine.report.key_ids
+
+
+def _list_keyless(runbook: Runbook, machines: Sequence[Machine], excluded: Sequence[Machine] = ()) -> list[Machine]:
+    return [machine for machine in machines if lacks_keys(runbook, machine) and machine not in excluded]
+
+
+def _ask_for_external_ca(runbook: Runbook) -> None:
+    """Add the step that only the issuer of an external CA can help with, if the CA cannot be used."""
+    site = runbook.site
+    files = site.cluster.pki.ca_files
+    if files is None:
+        return
+    if site.is_passphrase_lost:
+        runbook.add_workstation_step(
+            "Have the issuer of the CA export its key again with a new passphrase, and replace the files that pki.ca "
+            "names. If the key cannot be recovered, move pki.ca to pki.ca.previous, name a new CA in pki.ca, and run "
+            "diagnose again without --lost-passphrase.",
+            None,
+            "You know the passphrase of the CA key.",
+        )
+    if site.ca_state is CaState.ENDING:
+        runbook.add_workstation_step(
+            f"Have the CA certificate renewed, and replace {files.certificate}. It has expired, or would expire before "
+            "new certificates do.",
+            None,
+            "The file holds a CA certificate that outlasts pki.certificateValidityPeriod.",
+        )

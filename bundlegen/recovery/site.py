@@ -1,0 +1,151 @@
+"""What the workstation knows about a cluster: the planner's input besides the reports."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from enum import Enum, auto
+from pathlib import Path
+from typing import NamedTuple
+
+from bundlegen import layout
+from bundlegen.spec.model import Cluster
+
+
+class Bundle(NamedTuple):
+    """One host's bundle of a change.
+
+    Attributes:
+        expiry: When its first certificate expires, or None for a bundle that has yet to be built.
+        key_ids: The IDs of the private keys that the host must hold. Empty if the bundle carries its keys.
+        exists: Whether the file is in the output directory.
+        can_recover: Whether its installer can revive, clear and snapshot a member that is down, as of bundlegen 0.5.
+    """
+
+    expiry: datetime | None = None
+    key_ids: frozenset[str] = frozenset()
+    exists: bool = True
+    can_recover: bool = True
+
+
+@dataclass(frozen=True, kw_only=True)
+class Change:
+    """A change in the history, or one that the recovery will build.
+
+    Attributes:
+        bundles: The bundles by host, in the order in which they run.
+        members: The addresses of the members after the change, by name.
+        cluster_id: The ID that etcd has after the change, in hexadecimal. Empty for an adopted cluster.
+        ca_round: For a CA rotation, ``1``, ``2``, ``now`` or ``renewal``.
+        joining: The members that the change adds or replaces.
+        has_receipt: Whether an imported receipt shows that a host has run it.
+        edited_fields: The fields of the specification that it changes, apart from the identity of a member.
+    """
+
+    number: int
+    operation: str
+    bundles: Mapping[str, Bundle]
+    members: Mapping[str, str]
+    cluster_id: str = ""
+    ca_round: str = ""
+    joining: frozenset[str] = frozenset()
+    has_receipt: bool = False
+    edited_fields: tuple[str, ...] = ()
+
+    @property
+    def name(self) -> str:
+        """The name of the change directory."""
+        return layout.change_name(self.number, self.operation)
+
+
+class CaState(Enum):
+    """Whether the active CA can issue certificates."""
+
+    VALID = auto()
+    RENEWED = auto()
+    """``pki.ca`` holds a renewed certificate for the same key, and the previous one has not expired."""
+    REPLACED = auto()
+    """``pki.ca`` holds another CA, or a renewed certificate for one that has expired."""
+    ENDING = auto()
+    """It has expired, or would expire before a new certificate."""
+
+
+class SourceText(NamedTuple):
+    """Where something is written in the specification file. ``text`` is empty for a range of whole lines."""
+
+    first_line: int
+    last_line: int
+    text: str = ""
+
+
+class EnrollmentFile(NamedTuple):
+    """An enrollment file on the workstation, with the host and the IDs of the keys that it names."""
+
+    path: Path
+    host: str
+    key_ids: frozenset[str]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Site:
+    """The specification, the store and the output directory of a cluster.
+
+    Attributes:
+        cluster: The specification as it is written now.
+        spec: The path of the specification file.
+        store: The path of the store, which may not exist.
+        output: The directory that contains the change directories.
+        changes: The active changes, oldest first. Empty if the store is lost.
+        next_number: The number that the next change gets.
+        withdrawn: The names of the withdrawn changes.
+        has_store: Whether anything exists at the path of the store.
+        ca_dirs: The fingerprint of every CA that the store knows, and its directory if the store has its key.
+        external_ca: The fingerprint of the CA in ``pki.ca``, if there is one and it can be read.
+        unbuilt_edits: The edits to the specification since the latest change, apart from the identity of a member.
+        enrolled_key_ids: The key IDs of each host's enrollment that no change has used yet.
+        exposed_hosts: The hosts whose current keys were in a bundle, so that a new CA must not certify them.
+        carried_options: The options of the latest change that a new change should have too, such as ``--seal``.
+        sources: The position of each member's list item (``""``), ``address`` and ``machineID``, by host and field.
+        can_write_payload: Whether the workstation still has the binaries and images, in any form.
+        report_paths: The reports and directories on the command line.
+        enrollment_files: The unused enrollment files that came with the reports.
+        snapshot: The snapshot that the operator has offered.
+        is_passphrase_lost: Whether the operator has declared the passphrase of the CA key lost.
+    """
+
+    cluster: Cluster
+    spec: Path
+    store: Path
+    output: Path
+    now: datetime
+    changes: tuple[Change, ...] = ()
+    next_number: int = 1
+    withdrawn: frozenset[str] = frozenset()
+    has_store: bool = True
+    ca_state: CaState = CaState.VALID
+    ca_dirs: Mapping[str, Path | None] = field(default_factory=dict)
+    external_ca: str = ""
+    unbuilt_edits: tuple[str, ...] = ()
+    enrolled_key_ids: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    exposed_hosts: frozenset[str] = frozenset()
+    carried_options: tuple[str, ...] = ()
+    sources: Mapping[tuple[str, str], SourceText] = field(default_factory=dict)
+    can_write_payload: bool = True
+    report_paths: tuple[Path, ...] = ()
+    enrollment_files: tuple[EnrollmentFile, ...] = ()
+    snapshot: Path | None = None
+    is_passphrase_lost: bool = False
+
+    @property
+    def has_payload(self) -> bool:
+        """Whether bundlegen provides the hosts' binaries or images."""
+        return self.cluster.binaries is not None or bool(self.cluster.images)
+
+
+def compute_cluster_id(initial_cluster: str, token: str) -> str:
+    """Return the ID that etcd gives to a new cluster, in hexadecimal (etcd api/membership, computeMemberID, genID)."""
+    urls = (member.partition("=")[2] for member in initial_cluster.split(","))
+    member_ids = sorted(hashlib.sha1(f"{url}{token}".encode(), usedforsecurity=False).digest()[:8] for url in urls)
+    return f"{int.from_bytes(hashlib.sha1(b''.join(member_ids), usedforsecurity=False).digest()[:8]):x}"

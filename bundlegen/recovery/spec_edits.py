@@ -1,0 +1,55 @@
+"""The steps that edit the specification, so that the next change has exactly the intended members."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+from bundlegen.recovery.result import Step
+from bundlegen.recovery.site import Site
+from bundlegen.system.invocation import quote_path
+
+
+class SpecEditor:
+    """The state of the specification file during a recovery. No edit changes the number of a line."""
+
+    def __init__(self, site: Site) -> None:
+        self._site = site
+        self._values = {(host.name, "address"): host.address for host in site.cluster.hosts}
+        self._values |= {(host.name, "machineID"): host.machine_id for host in site.cluster.hosts if host.machine_id}
+        self._texts = {key: source.text for key, source in site.sources.items()}
+        self._listed = dict.fromkeys(host.name for host in site.cluster.hosts)
+
+    def set_members(self, members: Mapping[str, str]) -> Iterator[Step]:
+        """Yield the steps after which ``hosts`` lists exactly these members, with these addresses."""
+        for name in [name for name in self._listed if name not in members]:
+            del self._listed[name]
+            yield self._edit((name, ""), "s/^/#/", f"Comment out {name} under hosts")
+        for name, address in members.items():
+            if name not in self._listed:
+                self._listed[name] = None
+                self._values.setdefault((name, "address"), address)
+                yield self._edit((name, ""), "s/^#//", f"Put {name} ({self._values[name, 'address']}) back under hosts")
+            yield from self.set_value(name, "address", address)
+
+    def set_value(self, host: str, field: str, value: str) -> Iterator[Step]:
+        """Yield the step that changes a field of a member, unless it has that value already or is not set."""
+        key = (host, field)
+        if self._values.get(key, value) == value:
+            return
+        pattern = self._texts.get(key, "").replace(".", r"\.")
+        self._values[key] = self._texts[key] = value
+        yield self._edit(key, rf"s/\b{pattern}\b/{value}/", f"Set the {field} of {host} to {value}")
+
+    def _edit(self, key: tuple[str, str], substitution: str, description: str) -> Step:
+        """Return an edit with sed, or one without a command if the layout of the file does not allow that."""
+        source, command = self._site.sources.get(key), None
+        if source is not None:
+            is_one_line = source.first_line == source.last_line
+            lines = f"{source.first_line}" if is_one_line else f"{source.first_line},{source.last_line}"
+            command = f"sed -i '{lines}{substitution}' {quote_path(self._site.spec)}"
+        return Step(
+            place="workstation",
+            description=f"{description} in {self._site.spec}.",
+            command=command,
+            expected="The file is changed." if command is None else "No output.",
+        )

@@ -1,0 +1,102 @@
+"""The comparison of the store's history with the changes that the hosts have run."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from datetime import datetime
+from typing import NamedTuple
+
+from bundlegen.recovery.report import ListedMember, Report
+from bundlegen.recovery.site import Bundle, Change, Site
+
+
+class Timeline(NamedTuple):
+    """The changes that describe the cluster.
+
+    Attributes:
+        started: The changes up to the newest one that any host has started. Never empty.
+        unstarted: The later changes. They must be withdrawn before another change is built.
+        needs_adoption: Whether the store does not describe the cluster. ``started`` is then the adoption to build.
+    """
+
+    started: tuple[Change, ...]
+    unstarted: tuple[Change, ...] = ()
+    needs_adoption: bool = False
+
+    @property
+    def current(self) -> Change:
+        """The change whose state the recovery restores."""
+        return self.started[-1]
+
+    def find_newest_change(self, host: str) -> Change | None:
+        """Return the newest started change that has a bundle for ``host``."""
+        return next((change for change in reversed(self.started) if host in change.bundles), None)
+
+
+def build_timeline(site: Site, reports: Sequence[Report], lost: Collection[str]) -> Timeline:
+    """Find out how far the cluster has followed the history."""
+    if not site.changes or _is_store_outdated(site, reports):
+        return Timeline((_plan_adoption(site, reports),), needs_adoption=True)
+    count = 1
+    for index, change in enumerate(site.changes[1:], start=1):
+        is_next = index == count
+        if _has_started(change, site.changes[index - 1], reports) or (
+            is_next and _is_remedy(change, site, reports, lost)
+        ):
+            count = index + 1
+    return Timeline(site.changes[:count], site.changes[count:])
+
+
+def find_member_list(reports: Sequence[Report]) -> tuple[ListedMember, ...]:
+    """Return etcd's member list, preferably from a member that has a leader. It is empty if no member runs."""
+    best = max(reports, key=lambda report: (bool(report.etcd.members), report.etcd.has_leader), default=None)
+    return () if best is None else best.etcd.members
+
+
+def has_expired_certificates(report: Report, now: datetime) -> bool:
+    """Return whether a certificate that is installed on the machine has expired."""
+    return report.installed is not None and 0 < report.installed.not_after <= now.timestamp()
+
+
+def _is_store_outdated(site: Site, reports: Sequence[Report]) -> bool:
+    """Return whether a host has a change that the store lacks, or no host trusts any of the store's CAs."""
+    installations = [report.installed for report in reports if report.installed is not None]
+    known_changes = {change.name for change in site.changes} | site.withdrawn
+    if any(installed.change not in known_changes for installed in installations):
+        return True
+    cas = {installed.ca_fingerprint for installed in installations} - {""}
+    return bool(cas) and cas.isdisjoint(site.ca_dirs)
+
+
+def _plan_adoption(site: Site, reports: Sequence[Report]) -> Change:
+    """Return the change that adopts the members at the addresses that etcd knows them by."""
+    installed = {report.installed.host: report.installed.address for report in reports if report.installed is not None}
+    members = {host.name: installed.get(host.name, host.address) for host in site.cluster.hosts}
+    bundles = {host.name: Bundle() for host in site.cluster.all_hosts}
+    return Change(number=1, operation="adopt", bundles=bundles, members=members)
+
+
+def _has_started(change: Change, previous: Change, reports: Sequence[Report]) -> bool:
+    """Return whether a receipt, a report or etcd's member list shows that a host has begun to run ``change``."""
+    if change.has_receipt:
+        return True
+    if change.operation == "restore":
+        # Stopping a member for a restore changes no data, so it does not count.
+        return any(report.data is not None and report.data.cluster_id == change.cluster_id for report in reports)
+    for report in reports:
+        if change.name in (report.interrupted_change, report.installed and report.installed.change):
+            return True
+    listed = {member.address for member in find_member_list(reports)}
+    before, after = set(previous.members.values()), set(change.members.values())
+    return bool(listed) and bool((after - before) & listed or (before - after) - listed)
+
+
+def _is_remedy(change: Change, site: Site, reports: Sequence[Report], lost: Collection[str]) -> bool:
+    """Return whether a change that no host has run was built for the failure at hand, so that it should be kept."""
+    if change.operation == "renew" or change.ca_round in ("now", "renewal"):
+        return any(has_expired_certificates(report, site.now) for report in reports)
+    if change.operation != "replace":
+        return False
+    (host,) = change.joining
+    has_no_data = any(change.members[host] in report.machine.addresses and not report.data for report in reports)
+    return host in lost or has_no_data

@@ -1,0 +1,182 @@
+# shellcheck shell=bash
+# The parts of a report that only an etcd host has: its data, its etcd process, and its view of the other members.
+
+readonly REPORT_SNAPSHOT_COUNT=5
+
+# Prints the fields of the facts that describe etcd, each followed by a comma. Call it in a subshell.
+# Globals: changes CONF and the member tables to those of the installed bundle, which the running etcd was started with.
+print_role_facts() {
+  local key value
+  for key in HOST ADDRESS MEMBERS BACKUP_DIR; do
+    if value=$(installed_conf_value "${key}"); then
+      CONF[${key}]=${value}
+    fi
+  done
+  load_members "${CONF[MEMBERS]}"
+  has_missing_mount "${CONF[DATA_DIR]}" || has_missing_mount "${LOCAL_WAL_DIR}" || true
+  json_printf '"missingMount": %s,\n' "${MISSING_MOUNT}"
+  printf '"data": %s,\n' "$(print_data_facts || printf null)"
+  if read_member_record "${HOST_STATE_DIR}/member"; then
+    printf '"recordedData": {"memberId": "%x", "clusterId": "%x"},\n' \
+      "${MEMBER_RECORD[MEMBER_ID]-0}" "${MEMBER_RECORD[CLUSTER_ID]-0}"
+  fi
+  printf '"etcd": %s,\n' "$(print_etcd_facts)"
+  printf '"peers": [\n%s\n],\n' "$(list_peer_facts | join_json_items)"
+  printf '"snapshots": [\n%s\n],\n' "$(list_snapshot_facts | join_json_items)"
+}
+
+# Tests whether the container runtime has the etcd image that the member runs.
+has_role_images() {
+  local image=''
+  if [[ -f ${POD_MANIFEST} ]]; then
+    capture_first_line image manifest_image "${POD_MANIFEST}"
+  fi
+  has_runtime_image "${image:-${CONF[ETCD_IMAGE]}}"
+}
+
+# Prints the identity and the position of the data on disk as a JSON object.
+# Returns: 1, without any output, if there is no data.
+print_data_facts() {
+  local term index size quota
+  find_snapshot_source && read_wal_identity "$(first_wal_file '' "${SOURCE_WAL_DIR}")" || return 1
+  read -r term index <<< "$(print_wal_position "${SOURCE_WAL_DIR}" || true)"
+  parse_number size "$(stat -c %s -- "${SOURCE_DIR}/snap/db")" || true
+  parse_number quota "$(read_quota)" || true
+  printf '{"memberId": "%x", "clusterId": "%x", "term": %d, "index": %d,\n' \
+    "${WAL_MEMBER_ID}" "${WAL_CLUSTER_ID}" "${term:-0}" "${index:-0}"
+  printf '  "isSetAside": %s, "databaseBytes": %d, "quotaBytes": %d}' \
+    "$(print_json_boolean is_set_aside_dir "${SOURCE_DIR}")" "${size}" "${quota}"
+}
+
+# Tests whether the installer has moved a directory aside.
+is_set_aside_dir() {
+  [[ $1 == *.bundlegen-* ]]
+}
+
+# Prints the state of the local etcd process as a JSON object.
+print_etcd_facts() {
+  local MAX_RESPONSE_BYTES=1048576 status=0 has_leader=false error='' id alarm
+  probe_local_member || status=$?
+  if ((status == 3)); then
+    error=$(find_fatal_etcd_error | redact_support_report) || true
+  elif request_metrics_port /metrics && [[ ${HTTP_BODY} == *$'\netcd_server_has_leader 1'* ]]; then
+    has_leader=true
+  fi
+  printf '{"isRunning": %s, "hasLeader": %s,\n' "$(print_json_boolean test "${#ETCD_PIDS[@]}" -gt 0)" "${has_leader}"
+  json_printf '  "fatalError": %s,\n' "${error}"
+  printf '  "isDataDamaged": %s,\n' "$(print_json_boolean test "$(classify_etcd_error "${error}")" = data)"
+  # A copy of a member would get the answers of its original.
+  if ((status != 3)) && has_address "${CONF[ADDRESS]}"; then
+    fetch_member_list "${CONF[ADDRESS]}" peers || MEMBER_IDS=()
+    # The metrics port needs no certificate, so it names the alarm even after they have expired.
+    if [[ ${has_leader} == true ]] && ! fetch_alarms "${CONF[ADDRESS]}" && [[ ${ETCD_REPORTED_FAULT} == "${NOSPACE_FAULT}" ]]; then
+      ACTIVE_ALARMS=(0:NOSPACE)
+    fi
+  else
+    MEMBER_IDS=()
+  fi
+  printf '  "members": [\n%s\n], "alarms": [%s]}' "$(
+    for id in "${MEMBER_IDS[@]}"; do
+      print_listed_member_facts "${id}"
+    done | join_json_items
+  )" "$(
+    for alarm in "${ACTIVE_ALARMS[@]}"; do
+      printf '{"type": "%s", "memberId": "%x"}\n' "${alarm#*:}" "${alarm%%:*}"
+    done | join_json_items
+  )"
+}
+
+# Prints an entry of the loaded member list as one line of JSON, or nothing if its peer URL has no IP address.
+# Arguments: the member ID.
+print_listed_member_facts() {
+  local id=$1 address has_started=false is_learner=false
+  address=$(address_of_url "${PEER_URL_BY_ID[${id}]}")
+  [[ ${address} =~ ^([0-9.]+|[0-9a-f.]*:[0-9a-f.:]+)$ ]] || return 0
+  if [[ ${PUBLISHED_MEMBER_IDS} == *" ${id} "* ]]; then
+    has_started=true
+  fi
+  if [[ ${MEMBER_ROLE_BY_ID[${id}]} == learner ]]; then
+    is_learner=true
+  fi
+  printf '{"id": "%x", "address": "%s", "hasStarted": %s, "isLearner": %s}\n' \
+    "${id}" "${address}" "${has_started}" "${is_learner}"
+}
+
+# Prints one line of JSON for each member: whether this machine reaches it, and the hash of its data.
+list_peer_facts() {
+  local member reachable
+  local -A hashes=()
+  reachable=$(
+    for member in "${MEMBERS[@]}"; do
+      if is_peer_port_open "${MEMBER_ADDRESS[${member}]}"; then
+        printf ' %s ' "${member}"
+      fi &
+    done
+  )
+  MEMBER_STATE=()
+  if [[ -n ${reachable} ]]; then
+    probe_members "${MEMBERS[@]}"
+    if [[ ${COMPARE_HASHES} != no ]]; then
+      read_comparable_hashes hashes
+    fi
+  fi
+  for member in "${MEMBERS[@]}"; do
+    printf '{"address": "%s", "isReachable": %s, "isHealthy": %s, "hash": "%s"}\n' "${MEMBER_ADDRESS[${member}]}" \
+      "$(print_json_boolean grep -F " ${member} " <<< "${reachable}")" \
+      "$(print_json_boolean test "${MEMBER_STATE[${member}]-}" = healthy)" "${hashes[${member}]-}"
+  done
+}
+
+# Reads the members' hashes at one revision. Reads none if they have compacted to different revisions.
+# Arguments: the associative array that receives each hash in hexadecimal, by member.
+read_comparable_hashes() {
+  local -n _hashes=$1
+  local member revision
+  local -A compact_revisions=()
+  fetch_member_statuses
+  get_lowest_revision revision
+  [[ -n ${revision} ]] || return 0
+  etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/maintenance/hashkv "{\"revision\":\"${revision}\"}" "${MEMBERS[@]}"
+  for member in "${MEMBERS[@]}"; do
+    if parse_hash_response "${HTTP_BODY_BY_MEMBER[${member}]}"; then
+      _hashes["${member}"]=$(printf '%x' "${JSON_FIELDS[hash]-0}")
+      compact_revisions[${JSON_FIELDS[compact_revision]-0}]=yes
+    fi
+  done
+  if ((${#compact_revisions[@]} > 1)); then
+    _hashes=()
+  fi
+}
+
+# Prints one line of JSON for each of the newest snapshots on this machine.
+list_snapshot_facts() {
+  local file modified_at
+  for file in "${HOST_STATE_DIR}"/snapshots/*.db ${CONF[BACKUP_DIR]:+"${CONF[BACKUP_DIR]}"/*.db}; do
+    # Other clusters may share the backup directory.
+    if [[ -s ${file} && ${file} =~ ^${PATH_SHAPE}$ && ${file##*/} == "${CONF[CLUSTER]}-${CONF[HOST]}-"* ]]; then
+      parse_number modified_at "$(stat -c %Y -- "${file}")" || continue
+      printf '{"takenAt": %11d, "path": "%s"}\n' "${modified_at}" "${file}"
+    fi
+  done | sort -u | tail -n "${REPORT_SNAPSHOT_COUNT}"
+}
+
+# Prints the sections of the report that describe etcd.
+print_role_sections() {
+  local version log_file
+  print_report_heading etcd
+  printf 'etcd image: %s\n' "$(manifest_image "${POD_MANIFEST}")"
+  query_etcd_version "${CONF[ADDRESS]}" version || version='does not respond'
+  printf 'etcd: %s\n' "${version}"
+  print_report_heading 'etcd flags'
+  manifest_flags "${POD_MANIFEST}"
+  for log_file in "${POD_LOGS}"/kube-system_etcd-*/etcd/*.log; do
+    [[ -f ${log_file} ]] || continue
+    print_report_heading "etcd log ${log_file}"
+    # The runtime splits a long line into parts that it tags with P. The later parts cannot be redacted reliably. The
+    # frames of a stack trace are left out so that they do not displace the error before them.
+    awk '
+      { is_continuation = was_partial; was_partial = $3 == "P" }
+      is_continuation || /^[^ ]+ stderr F (\t|goroutine [0-9]|created by |$|[A-Za-z][^ ]*[(].*[)]$)/ { next }
+      { print }' "${log_file}" | tail -n "${REPORT_LOG_LINES}"
+  done
+}

@@ -1,0 +1,117 @@
+# shellcheck shell=bash
+# The machine-readable part of a report, which `bundlegen diagnose` reads. It holds facts, and no advice of its own.
+#
+# These functions must work on a blank machine and on a host that any release has installed.
+
+# Prints the facts as a JSON object.
+# Arguments: the host that the machine is taken for, or an empty string; the redacted output of the health check.
+print_report_facts() {
+  local host=$1 health=$2 now interrupted=''
+  local -a addresses
+  get_epoch_seconds now
+  mapfile -t addresses < <(ip -oneline address show scope global | awk '{ split($4, parts, "/"); print parts[1] }')
+  if has_interrupted_transaction && ! has_journal_entry "${HOST_STATE_DIR}/transaction" commit; then
+    read -r _ _ _ interrupted <<< "$(read_journal_entry "${HOST_STATE_DIR}/transaction" begin)"
+    # Release 0.1 had only one change and did not record its name.
+    interrupted=${interrupted:-create}
+  fi
+  json_printf '{\n"format": 1,\n"bundlegenVersion": %s,\n"cluster": %s,\n"host": %s,\n"createdAt": %s,\n' \
+    "${CONF[BUNDLEGEN_VERSION]}" "${CONF[CLUSTER]}" "${host}" "$(iso_time "${now}")"
+  json_printf '"machine": {"id": %s, "hostname": %s, "addresses": ' "$(machine_id | tr -dc 0-9a-f)" "$(host_name)"
+  printf '%s},\n' "$(json_list "${addresses[@]}")"
+  json_printf '"interruptedChange": %s,\n' "${interrupted}"
+  printf '"installed": %s,\n' "$(print_installation_facts || printf null)"
+  printf '"isKubeletActive": %s,\n' "$(print_json_boolean systemctl is-active --quiet kubelet.service)"
+  printf '"hasPayload": %s,\n' "$(print_json_boolean has_installed_payload)"
+  printf '"keyIds": [\n%s\n],\n' "$(list_held_key_ids | sort -u | sed -E 's/.+/"&"/' | join_json_items)"
+  print_role_facts
+  printf '"checks": [\n%s\n]\n}\n' "$(list_check_facts <<< "${health}" | join_json_items)"
+}
+
+# Prints `true` if a command succeeds, and otherwise `false`.
+print_json_boolean() {
+  if "$@" > /dev/null; then
+    printf true
+  else
+    printf false
+  fi
+}
+
+# Copies standard input to standard output, with a comma after each line but the last.
+join_json_items() {
+  awk '{ printf "%s%s", separator, $0; separator = ",\n" }'
+}
+
+# Prints the installed bundle and its certificates as a JSON object.
+# Returns: 1, without any output, if no bundle of this cluster is installed.
+print_installation_facts() {
+  local host address change not_before fingerprint file expiry earliest=0 pki_dir=${CONF[PKI_DIR]}
+  host=$(installed_conf_value HOST) && address=$(installed_conf_value ADDRESS) || return 1
+  change=$(installed_conf_value CHANGE) || change=create
+  parse_number not_before "$(installed_conf_value NOT_BEFORE)" || true
+  fingerprint=$(openssl x509 -in "${CA_FILE}" -outform DER | sha256sum) || fingerprint=''
+  for file in "${pki_dir}"/etcd/{ca,server,peer,healthcheck-client}.crt "${pki_dir}/apiserver-etcd-client.crt"; do
+    parse_number expiry "$(print_certificate_expiry "${file}")" || continue
+    earliest=$((earliest == 0 || expiry < earliest ? expiry : earliest))
+  done
+  parse_number expiry "$(print_certificate_expiry "${CA_FILE}")" || true
+  json_printf '{"host": %s, "address": %s, "change": %s,\n  "caFingerprint": %s,\n' \
+    "${host}" "${address}" "${change}" "${fingerprint%% *}"
+  printf '  "caNotAfter": %d, "notBefore": %d, "notAfter": %d, "hasCaKey": %s, "hasVerifier": %s}' \
+    "${expiry}" "${not_before}" "${earliest}" "$(print_json_boolean test -s "${pki_dir}/etcd/ca.key")" \
+    "$(print_json_boolean test -x "${APPLY_COMMAND_PATH}")"
+}
+
+# Prints when a certificate expires, in seconds since the epoch, or nothing if it cannot be read.
+# Arguments: the file.
+print_certificate_expiry() {
+  local file=$1 line expiry
+  if line=$(openssl x509 -noout -enddate -in "${file}") && parse_openssl_time "${line#notAfter=}" expiry; then
+    printf '%d' "${expiry}"
+  fi
+}
+
+# Tests whether a bundle is installed, and the machine has the binaries and the images that it needs.
+has_installed_payload() {
+  local path manifest=${HOST_STATE_DIR}/bundle/MANIFEST
+  [[ -f ${manifest} ]] || return 1
+  while read -r _ _ _ path; do
+    if is_binary_path "${path}" && [[ ! -x ${path} ]]; then
+      return 1
+    fi
+  done < "${manifest}"
+  has_role_images
+}
+
+# Prints the IDs of the private keys that this machine holds, one per line. An ID is a checksum of the public key.
+list_held_key_ids() {
+  local file
+  for file in "${HOST_STATE_DIR}"/keys/*.key; do
+    if [[ -s ${file} && ${file##*/} =~ ^([0-9a-f]{64})\.key$ ]]; then
+      printf '%s\n' "${BASH_REMATCH[1]}"
+    fi
+  done
+  for file in "${CONF[PKI_DIR]}"/etcd/{server,peer,healthcheck-client}.key "${CONF[PKI_DIR]}/apiserver-etcd-client.key"; do
+    if [[ -f ${file} ]] && print_key_id -in "${file}"; then
+      printf '\n'
+    fi
+  done
+}
+
+# Converts the table that bundlegen-health prints to one JSON object per problem. All releases print the same table.
+list_check_facts() {
+  local line name='' verdict text hint=''
+  while IFS= read -r line; do
+    if [[ ${line} =~ ^\ {20,}(.+)$ ]]; then
+      hint+=${hint:+ }${BASH_REMATCH[1]}
+      continue
+    fi
+    if [[ -n ${name} ]]; then
+      json_printf '{"name": %s, "verdict": %s, "text": %s, "hint": %s}\n' "${name}" "${verdict}" "${text}" "${hint}"
+    fi
+    name='' hint=''
+    if [[ ${line} =~ ^\ \ (warning|failed)\ +([a-z0-9-]+)\ +(.*)$ ]]; then
+      verdict=${BASH_REMATCH[1]} name=${BASH_REMATCH[2]} text=${BASH_REMATCH[3]}
+    fi
+  done < <(cat && printf '\n')
+}

@@ -1,0 +1,51 @@
+# shellcheck shell=bash
+# The `report` verb, which describes any machine for `bundlegen diagnose`, and the writing of a report.
+
+REPORT_FILE='' # health --report: the report to write
+
+# Implements `report`. If the hosts generate their keys, it also enrolls the machine, which saves a second visit.
+# Globals: sets REPORT_FILE.
+do_report() {
+  local host=${CONF[HOST]} name=${CONF[HOST]} installer=${HOST_STATE_DIR}/bundle/install.sh health
+  # report.run creates the file `unidentified` if it cannot tell which host the machine is, and `named` for --host.
+  if [[ -e ${PAYLOAD_DIR}/unidentified ]]; then
+    host='' name=unknown
+  fi
+  # A copy of a member must not overwrite the report of its original on a USB drive.
+  if [[ ! -e ${PAYLOAD_DIR}/named ]] && ! has_address "${CONF[ADDRESS]}"; then
+    name+=-at-$(ip -oneline address show scope global | awk 'NR == 1 { split($4, parts, "/"); print parts[1] }')
+  fi
+  REPORT_FILE=${REPORT_FILE:-${CALLER_PWD%/}/${name//:/-}.report.txt}
+  require_usable_report_file
+  if uses_host_keys && [[ -n ${host} ]] && ! is_installed_copy; then
+    (do_enroll) || warn "this machine was not enrolled" "The report is written anyway."
+  fi
+  health="No bundle of ${CONF[CLUSTER]} is installed."
+  if [[ -f ${installer} ]]; then
+    log_info "Checking the health of this host ..."
+    health=$(run_installed_health_check "${installer}") || true
+  fi
+  save_support_report "${host}" "${health}"
+  log_info "Take it to the workstation, and run: bundlegen diagnose cluster.yaml ${REPORT_FILE##*/}"
+}
+
+# Exits with a usage error unless REPORT_FILE can be created, or is an earlier report that may be replaced.
+require_usable_report_file() {
+  if [[ ! -d ${REPORT_FILE%/*}/ ]]; then
+    die_usage "--report: the directory ${REPORT_FILE%/*} does not exist"
+  fi
+  if ! can_write_support_report "${REPORT_FILE}"; then
+    die_usage "--report: ${REPORT_FILE} already exists and is not a support report; choose another file name"
+  fi
+}
+
+# Writes the report to REPORT_FILE. Exits with EXIT_FAILED if it cannot be written.
+# Arguments: the host that the machine is taken for, or an empty string; the output of the health check.
+save_support_report() {
+  local host=$1 health=$2
+  if ! print_support_report "${host}" "${health}" | write_support_report "${REPORT_FILE}"; then
+    fail "cannot write ${REPORT_FILE}" \
+      "Choose a file system that is writable and has free space, such as /run."
+  fi
+  log_info "Wrote ${REPORT_FILE}. It contains host names and addresses, but no private keys and no data from etcd."
+}
