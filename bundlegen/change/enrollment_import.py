@@ -26,7 +26,7 @@ from bundlegen.store.known_keys import KnownKeys
 from bundlegen.store.store import Store
 from bundlegen.system import clock
 from bundlegen.system.input_files import InputKind
-from bundlegen.system.invocation import SPEC, Command
+from bundlegen.system.invocation import SPEC, Command, get_invocation
 from bundlegen.system.json_model import JsonModel
 from bundlegen.system.text import sanitize_line
 
@@ -91,7 +91,7 @@ def import_enrollments(pki: Path, cluster: Cluster, files: Iterable[tuple[str, b
         if history.is_legacy_store:
             raise ConflictError(
                 f"{store.path} was created by bundlegen 0.1, which kept no history",
-                hint="build once with the original specification, without pki.keys: bundlegen build SPEC",
+                hint=f"build once with the original specification, without pki.keys: {Command('build', SPEC)}",
             )
         results = tuple(
             offer._replace(is_new=not _is_current_enrollment(offer, history))
@@ -166,7 +166,7 @@ def _validate_file(name: str, content: bytes, cluster: Cluster, hosts: dict[str,
         offer = [OfferedKey(key.name, key.public_key, key.proof) for key in enrollment.offered_keys]
         return EnrolledHost(host.name, name, host_keys.validate_offer(subject, offer))
     except OfferError as error:
-        hint = f"write a new {layout.ENROLL_SCRIPT} and run it on {host.name}: bundlegen enroll SPEC"
+        hint = f"write a new {layout.ENROLL_SCRIPT} and run it on {host.name}: {Command('enroll', SPEC)}"
         raise _RefusedFileError(str(error), hint=hint) from error
 
 
@@ -180,7 +180,7 @@ def _parse_enrollment(content: bytes) -> Enrollment:
         return Enrollment.model_validate_json(content.decode("utf-8-sig"))
     except (UnicodeDecodeError, ValidationError) as error:
         if b'"receiptDigest"' in content:
-            hint = "import receipts with: bundlegen reconcile CHANGE RECEIPT --pki PKI"
+            hint = f"import receipts with: {Command('reconcile', 'CHANGE', 'RECEIPT', '--pki', get_invocation().pki)}"
             raise _RefusedFileError("is a receipt, not an enrollment file", hint=hint) from error
         raise _RefusedFileError("is incomplete or not an enrollment file", hint=_COPY_HINT) from error
 

@@ -17,6 +17,7 @@ class CommandDefinition(NamedTuple):
         paired_options: Two options that must be given together or not at all.
         option_aliases: Pairs of an option name from an earlier release and the current name.
         summarized_options: Further options, which the help only names because other commands describe them.
+        operand_help: Pairs of an operand and its description, where that differs from the general one.
         module: The module that implements the command, if it is not named after the command.
     """
 
@@ -28,6 +29,7 @@ class CommandDefinition(NamedTuple):
     paired_options: tuple[str, ...] = ()
     option_aliases: tuple[tuple[str, str], ...] = ()
     summarized_options: tuple[str, ...] = ()
+    operand_help: tuple[tuple[str, str], ...] = ()
     module: str = ""
 
     @property
@@ -68,6 +70,7 @@ COMMAND_DEFINITIONS: Final = {
             "these files, or the directories that contain them, and prints fingerprints to compare with those that "
             "the hosts printed. If any file is refused, imports nothing and exits with status 6.",
             (*_DIRECTORY_OPTIONS, "--stolen", "--sign-key", *_REPORTING_OPTIONS),
+            operand_help=(("PATH", "an enrollment file, or a directory that contains them"),),
         ),
         CommandDefinition(
             "build",
@@ -207,6 +210,7 @@ COMMAND_DEFINITIONS: Final = {
             "unpack a bundle into a new directory without running it",
             "",
             ("--quiet", "--verbose"),
+            operand_help=(("DIR", "the directory to create"),),
         ),
         CommandDefinition(
             "verify",

@@ -14,7 +14,7 @@ from typing import Final
 from bundlegen import __version__
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS
-from bundlegen.commands.hints import capture_invocation, expand_placeholders
+from bundlegen.commands.hints import capture_invocation
 from bundlegen.errors import (
     EXIT_BUG,
     BundlegenError,
@@ -67,8 +67,7 @@ def run_command(arguments: Arguments, console: Console) -> int:
     """Import the module of the requested command, run it, and return its exit code.
 
     Raises:
-        BundlegenError: The command failed or could not access a file. The commands that the error suggests contain the
-            user's own paths.
+        BundlegenError: The command failed or could not access a file.
     """
     module_name = COMMAND_DEFINITIONS[arguments.command].module_name
     # On Windows, the modules of the other commands cannot be imported either.
@@ -80,15 +79,6 @@ def run_command(arguments: Arguments, console: Console) -> int:
     with use_invocation(capture_invocation(arguments)):
         try:
             exit_code: int = module.run(arguments, console)
-        except BundlegenError as error:
-            error.problems = tuple(
-                problem._replace(
-                    message=expand_placeholders(problem.message, arguments),
-                    hint=expand_placeholders(problem.hint, arguments),
-                )
-                for problem in error.problems
-            )
-            raise
         except OSError as error:
             translated = _translate_os_error(error, arguments)
             if translated is None:

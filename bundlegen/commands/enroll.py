@@ -20,7 +20,6 @@ from bundlegen.change.preparation import read_downloads
 from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.change.store_location import require_expected_store
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.hints import format_spec_command, quote_path
 from bundlegen.errors import EXIT_OK, Problem, SpecError, UsageError
 from bundlegen.pki.host_keys import fingerprint_key_set
 from bundlegen.plan.host_keys import list_host_keys
@@ -35,7 +34,7 @@ from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
 from bundlegen.system.console import Console
 from bundlegen.system.input_files import find_input_files
-from bundlegen.system.invocation import SPEC, Command
+from bundlegen.system.invocation import SPEC, Command, quote_path
 from bundlegen.system.text import format_table, pluralize, truncate_list
 from bundlegen.verify.signature import check_signing_key
 
@@ -108,7 +107,7 @@ def run(arguments: Arguments, console: Console) -> int:
         }
         console.print_json(output)
     elif checksum is None:
-        console.print_summary("\n".join([_format_hosts(hosts), "", *_list_build_steps(hosts, history, arguments)]))
+        console.print_summary("\n".join([_format_hosts(hosts), "", *_list_build_steps(hosts, history)]))
     else:
         missing = [spec for spec, host in zip(cluster.all_hosts, hosts, strict=True) if host["state"] == "missing"]
         steps = _list_enrollment_steps(missing, directory, checksum, cluster.trust)
@@ -215,7 +214,7 @@ def _list_enrollment_steps(
     ]
 
 
-def _list_build_steps(hosts: Sequence[EnrollHostOutput], history: History, arguments: Arguments) -> list[str]:
+def _list_build_steps(hosts: Sequence[EnrollHostOutput], history: History) -> list[str]:
     """Return what to do after an import. Every indented line is a command."""
     lines = [
         f"Compare each fingerprint with the one that {layout.ENROLL_SCRIPT} printed on that host.",
@@ -228,19 +227,19 @@ def _list_build_steps(hosts: Sequence[EnrollHostOutput], history: History, argum
         return [*lines, "", f"These hosts still have to enroll: {', '.join(truncate_list(missing, 7))}"]
     if history.latest is not None and history.latest.public_keys and (again := [n for n in enrolled if n in existing]):
         lines += ["", "To certify the new keys of hosts that keep running, run:"]
-        lines.append(f"  {format_spec_command(arguments, 'renew', *again)}")
+        lines.append(f"  {Command('renew', SPEC, *again)}")
         if members := [name for name in again if name in history.latest.members_by_name]:
             lines.append("If a member's machine was replaced or its address has changed, run this instead:")
-            lines.append(f"  {format_spec_command(arguments, 'replace', members[0])}")
+            lines.append(f"  {Command('replace', SPEC, members[0])}")
         if history.latest.operation == "create" and not history.hosts_that_ran(history.latest):
             lines.append("If the cluster is not installed yet, rebuild its bundles instead:")
-            lines.append(f"  {format_spec_command(arguments, 'build', '--replace')}")
+            lines.append(f"  {Command('build', SPEC, '--replace')}")
         if any(history.is_stolen(keys) for keys in history.latest.public_keys.values()):
             lines.append("The stolen keys work until you rotate the CA, which also certifies the new keys:")
             lines.append(f"  {Command('rotate-ca', SPEC)}")
         enrolled = [name for name in enrolled if name not in existing]
     if enrolled:
-        lines += ["", "Then build the bundles:", f"  {format_spec_command(arguments, 'build')}"]
+        lines += ["", "Then build the bundles:", f"  {Command('build', SPEC)}"]
     if enrolled and history.latest is None:
         lines.append("To take over a cluster that is already running, use adopt instead of build.")
     return lines

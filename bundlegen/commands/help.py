@@ -32,7 +32,8 @@ def render_command_help(command: str) -> str:
     lines = [*_wrap(f"bundlegen {command}: {definition.summary}."), ""]
     lines += ["Usage:", f"  bundlegen {format_usage(definition)}", ""]
     if operands := list_operands(definition):
-        lines += [*_format_rows((name, OPERANDS[name]) for name in operands), ""]
+        descriptions = OPERANDS | dict(definition.operand_help)
+        lines += [*_format_rows((name, descriptions[name]) for name in operands), ""]
     described = (*definition.paired_options, *definition.options)
     lines += ["Options:", *_format_rows((OPTIONS[name].syntax, OPTIONS[name].help_text) for name in described)]
     if others := [name for name in definition.summarized_options if name not in described]:

@@ -9,7 +9,6 @@ from typing_extensions import TypedDict
 
 from bundlegen.change.receipt_import import import_receipts
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.hints import expand_placeholders
 from bundlegen.errors import EXIT_OK, VerificationError
 from bundlegen.record import files, metrics
 from bundlegen.record.receipts import (
@@ -65,7 +64,7 @@ def run(arguments: Arguments, console: Console) -> int:
         changes = [*result.earlier_hosts, change.change]
         imported = import_receipts(arguments.pki, change.cluster, changes, result.accepted)
         if imported.warning:
-            console.warn(expand_placeholders(imported.warning, arguments))
+            console.warn(imported.warning)
         if imported.refusals:
             result = reconcile_receipts(change, receipt_files, clock.now(), imported.refusals, earlier)
             _write_metrics(change, result, arguments)

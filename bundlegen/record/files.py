@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import tempfile
 from collections.abc import Iterable
@@ -14,8 +15,10 @@ from pydantic import ValidationError
 from bundlegen import layout
 from bundlegen.errors import OutputError, UsageError, VerificationError
 from bundlegen.record.schema import ChangeRecord
+from bundlegen.store.formats import is_newer_version
 from bundlegen.system.files import open_regular_file
 from bundlegen.system.input_files import InputFiles, InputKind, find_input_files
+from bundlegen.system.invocation import DEFAULT_OUTPUT, SPEC, Command
 
 MAX_RECORD_BYTES: Final = 512 << 20
 """Enough for the max_bytes allowed cluster. The size grows quadratically, as each member lists all the others."""
@@ -36,16 +39,26 @@ def load_change_record(path: Path) -> ChangeRecord:
     except OSError as error:
         hint = f"specify a change directory or its {layout.RECORD_JSON}"
         if layout.parse_change_number(path.name) is not None and not os.path.lexists(path):
-            hint += f"; if it was deleted, write it again with: bundlegen build SPEC --change {path.name}"
+            output_words = () if path.parent.parent == DEFAULT_OUTPUT else ("--output", path.parent.parent)
+            command = Command("build", SPEC, "--change", path.name, *output_words)
+            hint += f"; if it was deleted, write it again with: {command}"
         raise UsageError(f"cannot read {file}: {error.strerror}", hint=hint) from error
     try:
         if len(content) <= MAX_RECORD_BYTES:
             return ChangeRecord.model_validate_json(content)
     except ValidationError as error:
-        first_error = error.errors()[0]
-        location = ".".join(map(str, first_error["loc"]))
-        raise VerificationError(f"{file} is not a valid change record: {location}: {first_error['msg']}") from error
+        raise VerificationError(f"{file} {describe_invalid_record(content, error)}") from error
     raise VerificationError(f"{file} is too large to be a change record")
+
+
+def describe_invalid_record(content: bytes, error: ValidationError) -> str:
+    """Return why ``content`` cannot be read as a change record, worded to follow the name of the file."""
+    with suppress(ValueError, RecursionError, LookupError, TypeError):
+        if is_newer_version(json.loads(content)["versions"]["bundlegen"]):
+            return "was written by a newer bundlegen, and this version cannot read it (upgrade bundlegen)"
+    first_error = error.errors()[0]
+    location = ".".join(map(str, first_error["loc"])) or "top level"
+    return f"is not a valid change record: {location}: {first_error['msg']}"
 
 
 def load_change_records(path: Path) -> list[ChangeRecord]:

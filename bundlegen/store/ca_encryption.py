@@ -17,6 +17,7 @@ from bundlegen.store.history_file import load_history
 from bundlegen.store.passphrases import get_passphrases
 from bundlegen.store.private_files import STORE_JSON, replace_private_file
 from bundlegen.store.store import Store
+from bundlegen.system.invocation import SPEC, Command
 
 
 class EncryptionResult(NamedTuple):
@@ -49,14 +50,14 @@ def encrypt_ca_keys(pki: Path, name: str) -> EncryptionResult:
         raise StoreError(
             f"there is no store in {pki / name}",
             hint="use --pki to select the directory that contains it; for a new cluster, run: "
-            "bundlegen build cluster.yaml --encrypt-ca-key",
+            f"{Command('build', SPEC, '--encrypt-ca-key')}",
         )
     with Store.open(pki, name) as store:
         history = load_history(store.path)
         if history.is_legacy_store:
             raise StoreError(
                 f"{store.path} was created by bundlegen 0.1, which kept no history",
-                hint="first build once with the unedited specification: bundlegen build cluster.yaml",
+                hint=f"first build once with the unedited specification: {Command('build', SPEC)}",
             )
         cas = _load_generated_cas(store.path)
         keys = {

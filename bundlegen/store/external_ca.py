@@ -16,7 +16,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from cryptography import x509
 
 from bundlegen.errors import StoreError
+from bundlegen.pki import ca_requirements
 from bundlegen.pki.authority import Authority
+from bundlegen.pki.ca_formats import needs_legacy_provider, parse_ca_file
 from bundlegen.pki.catalog import CertRequest
 from bundlegen.pki.issuance import PrivateKey, fingerprint, get_extension
 from bundlegen.pki.name_constraints import list_violations
@@ -26,6 +28,7 @@ from bundlegen.store.passphrases import MissingPassphraseError, get_passphrases
 from bundlegen.store.private_files import insecure_mode_error, require_no_hard_links, translate_os_errors
 from bundlegen.system.file_types import diagnose_non_text
 from bundlegen.system.files import open_regular_file
+from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import format_timestamp, truncate_list
 
 if TYPE_CHECKING:
@@ -123,7 +126,8 @@ def require_ca_valid_at(certificate: x509.Certificate, label: str, now: datetime
     if now > certificate.not_valid_after_utc:
         raise StoreError(
             f"the CA {label} expired on {format_timestamp(certificate.not_valid_after_utc)}",
-            hint="hosts no longer trust it; replace the CA of an existing cluster with: bundlegen rotate-ca SPEC --now",
+            hint="hosts no longer trust it; replace the CA of an existing cluster with: "
+            f"{Command('rotate-ca', SPEC, '--now')}",
         )
     if now < certificate.not_valid_before_utc:
         raise StoreError(
@@ -172,15 +176,11 @@ def _read_ca_file(path: Path) -> _CaFile:
 @lru_cache(maxsize=4)
 def _parse_without_passphrase(data: bytes) -> CaFileContent:
     """Parse a CA file. The result is cached, because a build loads its CA often and checking an RSA key is slow."""
-    from bundlegen.pki.ca_formats import parse_ca_file
-
     return parse_ca_file(data)
 
 
 def _parse_with_passphrase(data: bytes, passphrase: bytes) -> CaFileContent | None:
     """Parse an encrypted CA file, or return None if the passphrase is wrong."""
-    from bundlegen.pki.ca_formats import parse_ca_file
-
     content = parse_ca_file(data, passphrase)
     return None if content.is_encrypted else content
 
@@ -189,8 +189,6 @@ def _decrypt_file(file: _CaFile) -> CaFileContent:
     """Return the complete content of a file, decrypting it if necessary."""
     if not file.content.is_encrypted:
         return file.content
-    from bundlegen.pki.ca_formats import needs_legacy_provider
-
     if needs_legacy_provider(file.data):
         raise _unusable_file_error(
             file.path,
@@ -215,8 +213,6 @@ def _identify_certificate(certificate_file: _CaFile, key_file: _CaFile, store: P
 
 def _select_key_pair(certificate_file: _CaFile, key_file: _CaFile, store: Path) -> tuple[x509.Certificate, PrivateKey]:
     """Return the key and the certificate that matches it. If several certificates do, the last to expire is used."""
-    from bundlegen.pki import ca_requirements
-
     key_content, certificate_content = _decrypt_file(key_file), _decrypt_file(certificate_file)
     _require_certificates(certificate_file, certificate_content)
     _require_keys(key_file, key_content)
@@ -281,8 +277,6 @@ def _is_in_use(store: Path, certificate: x509.Certificate) -> bool:
 
 
 def _require_usable_certificate(path: Path, certificate: x509.Certificate) -> None:
-    from bundlegen.pki import ca_requirements
-
     try:
         ca_requirements.require_usable_certificate(certificate)
     except ca_requirements.UnusableCaError as error:

@@ -40,6 +40,7 @@ from bundlegen.store.private_files import (
     require_secure_pki_root,
     translate_os_errors,
 )
+from bundlegen.system.invocation import SPEC, Command
 
 if TYPE_CHECKING:
     from bundlegen.spec.model import Cluster
@@ -149,10 +150,10 @@ class Store:
         contents = inventory.load_inventory(self.path, required, now, expired=expired)
         if contents.signer is None or contents.trusted is None or contents.info is None or contents.missing:
             labels = ", ".join(request.label for request in contents.missing[:4])
-            hosts = " ".join(dict.fromkeys(str(request.host) for request in contents.missing))
+            hosts = dict.fromkeys(str(request.host) for request in contents.missing)
             raise StoreError(
                 f"{self.path} no longer contains certificates that were used to build {name}: {labels}",
-                hint=f"restore it from a backup, or issue new certificates: bundlegen renew SPEC {hosts}",
+                hint=f"restore it from a backup, or issue new certificates: {Command('renew', SPEC, *hosts)}",
             )
         token = required.cluster.etcd.initial_cluster_token or contents.info.token
         return replace(
@@ -228,8 +229,7 @@ def require_store_exists(pki_root: Path, cluster: Cluster, *, existing: bool) ->
     if info is None and existing:
         raise StoreError(
             f"there is no store in {path}",
-            hint="use --pki to select this cluster's store; to restore a snapshot into a new cluster, first create a "
-            "store with bundlegen build SPEC and then run only the restore bundles",
+            hint="use --pki to select this cluster's store",
         )
 
 

@@ -25,6 +25,7 @@ from bundlegen.errors import UsageError, VerificationError
 from bundlegen.plan.operations import registry
 from bundlegen.record import builder, render, schema
 from bundlegen.record.comparison import RecordComparison
+from bundlegen.record.files import describe_invalid_record
 from bundlegen.record.schema import ChangeRecord, RecordHost
 from bundlegen.system.files import file_sha256
 from bundlegen.system.text import truncate_list
@@ -73,9 +74,7 @@ def check_change_record(
         yield VerifyFinding(layout.RECORD_JSON, error.problem)
         return
     except ValidationError as error:
-        first_error = error.errors()[0]
-        location = ".".join(map(str, first_error["loc"])) or "top level"
-        yield VerifyFinding(layout.RECORD_JSON, f"is not a valid change record: {location}: {first_error['msg']}")
+        yield VerifyFinding(layout.RECORD_JSON, describe_invalid_record(content, error))
         return
     if not files.just_written and record.signed:
         yield from check_signature_present(files)

@@ -60,3 +60,9 @@ def test_store_is_readable_by_the_release_until_it_uses_the_latest_format(releas
 
     status = run_bundlegen(tmp_path, "status", expect=4)
     assert ("newer bundlegen" in status.stdout, "damaged" in status.stdout) == (True, False)
+
+
+@pytest.mark.parametrize(("version", "verdict"), [("9.0.0", "newer bundlegen"), ("0.4.0", "not a valid change record")])
+def test_record_with_an_unknown_field_is_newer_if_its_version_is(tmp_path: Path, version: str, verdict: str) -> None:
+    (tmp_path / "change.json").write_text(json.dumps({"futureField": 1, "versions": {"bundlegen": version}}))
+    assert verdict in run_bundlegen(tmp_path, "reconcile", "change.json", "receipts", expect=6).stderr

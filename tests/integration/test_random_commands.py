@@ -15,6 +15,7 @@ import pytest
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS
 from bundlegen.store.history_file import load_history
 from tests.support.parametrization import LONG
+from tests.support.records import serialize_receipt
 from tests.support.site_choices import list_pairwise_sites
 from tests.support.sites import OUTPUT, PKI, Site
 
@@ -103,12 +104,14 @@ class Operator:
     def follow_hint(self, hint: str, arguments: list[str], original) -> None:
         """Run a hint in a copy. It must succeed, must not be printed again, and must overcome an error."""
         site = self.site.copy(self.site.directory.parent.parent / "copy/site")
+        is_rollback = "roll back each host" in original.stderr
         for command in hint.split(" && "):
             words = [PLACEHOLDERS.get(word, word) for word in shlex.split(command)[1:]]
             if words[0] == "reconcile":
-                self.write_receipts(site, Path(words[1]).name)
+                self.write_receipts(site, Path(words[1]).name, is_rollback=is_rollback)
             result = site.type(*words)
-            assert result.returncode == 0, f"{command}: {result.stderr}"
+            # After a rollback, reconcile imports the receipts, and reports that the hosts have not run the change.
+            assert result.returncode == (6 if is_rollback else 0), f"{command}: {result.stderr}"
             assert hint not in result.stdout + result.stderr
         if words[0] == "enroll":
             site.enroll()
@@ -116,12 +119,16 @@ class Operator:
             assert site.type(*arguments).stderr != original.stderr
         shutil.rmtree(site.directory.parent)
 
-    def write_receipts(self, site: Site, change: str) -> None:
+    def write_receipts(self, site: Site, change: str, *, is_rollback: bool) -> None:
         """Act as the hosts, after writing the change directory again if it was deleted."""
         if not (site.directory / OUTPUT / "prod" / change).exists():
             ready = site.complete("build", "--change", change)
             assert site.type(*(word for word in ready if word != "--seal")).returncode == 0
         site.write_receipts(change)
+        for path in (site.directory / "receipts").iterdir() if is_rollback else ():
+            receipt = json.loads(path.read_text()) | {"verb": "rollback", "outcome": "rolled-back"}
+            kept = {key: value for key, value in receipt.items() if key not in ("nextKeys", "receiptDigest")}
+            path.write_bytes(serialize_receipt(kept))
 
 
 @pytest.mark.parametrize("seed", [0, 1, *(pytest.param(seed, marks=LONG) for seed in range(2, 3 * len(SITES)))])

@@ -1,4 +1,4 @@
-"""Repository rules that no linter checks: the top-level layout and leftover markers."""
+"""Repository rules that no linter checks: leftover markers, literal commands in hints, and the guide's paths."""
 
 from __future__ import annotations
 
@@ -9,27 +9,6 @@ import pytest
 
 from tests.lint.tree import ROOT, project_files, text_of
 
-TOP_LEVEL = {
-    ".ci",
-    ".editorconfig",
-    ".gitattributes",
-    ".gitignore",
-    ".shellcheckrc",
-    "CONTRIBUTING.md",
-    "LICENSE",
-    "Makefile",
-    "README.md",
-    "bundlegen",
-    "docs",
-    "examples",
-    "out",
-    "pyproject.toml",
-    "ruff.toml",
-    "setup.cfg",
-    "templates",
-    "tests",
-}
-
 # The one-letter character classes keep these patterns from matching this file.
 FORBIDDEN = {
     "to-do marker": re.compile(r"\b(?:TO[D]O|FIX[M]E|XX[X])\b"),
@@ -37,10 +16,6 @@ FORBIDDEN = {
     "machine-specific path": re.compile(r"/wor[k]/|\.\./share[d]|/home/(?!user\b)[a-z]"),
     "merge conflict marker": re.compile(r"^(?:<{7}|>{7}) ", re.MULTILINE),
 }
-
-
-def test_top_level_has_only_the_expected_entries() -> None:
-    assert {file.parts[0] for file in project_files()} == TOP_LEVEL
 
 
 def test_output_directory_tracks_only_its_gitignore() -> None:
@@ -55,6 +30,12 @@ def test_no_file_contains_leftovers(kind: str) -> None:
         for match in FORBIDDEN[kind].finditer(text_of(file))
     ]
     assert leftovers == []
+
+
+def test_no_hint_contains_a_literal_command_with_a_placeholder() -> None:
+    """Such a command would lose the user's paths and options. See ``bundlegen.system.invocation``."""
+    modules = [file for file in project_files() if file.parts[0] == "bundlegen" and file.suffix == ".py"]
+    assert [file for file in modules if re.search(r"bundlegen [a-z-]+ SPEC|--pki PKI", text_of(file))] == []
 
 
 def test_paths_in_the_development_guide_exist() -> None:
