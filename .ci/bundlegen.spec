@@ -24,7 +24,7 @@ analysis = Analysis(
     # These are optional imports for features that bundlegen does not use. Everything that is packed is unpacked at
     # each start, so it costs time as well as space.
     excludes=[
-        *("asyncio", "curses", "distutils", "ftplib", "http", "multiprocessing", "pydoc", "sqlite3", "ssl"),
+        *("asyncio", "curses", "distutils", "ftplib", "http", "pydoc", "sqlite3", "ssl"),
         *("tkinter", "unittest", "urllib.request", "xml", "xmlrpc"),
         *("attr", "hypothesis", "markdown_it", "mypy", "pip", "pygments", "pytest", "setuptools"),
     ],

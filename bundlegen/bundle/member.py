@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, Literal, NamedTuple, TypeAlias
 
 from bundlegen.addresses import format_url_host, loopback_for
 from bundlegen.layout import PKI_DIR, STATIC_POD_DIR, snapshots_dir
+from bundlegen.spec import cis_profile
 
 if TYPE_CHECKING:
     from bundlegen.spec.model import AnyHostSpec, Cluster, HostSpec
@@ -171,8 +172,6 @@ def build_kubeadm_extra_args(
     """Return extraArgs for kubeadmcfg.yaml: the flags that bundlegen sets, then those from the specification."""
     args = build_managed_etcd_args(cluster, host, token, bootstrap)
     if cluster.profile is not None:
-        from bundlegen.spec import cis_profile
-
         args |= cis_profile.build_etcd_args(cluster)
     return args | cluster.etcd.extra_args
 
@@ -211,8 +210,6 @@ def build_kubelet_configuration(cluster: Cluster) -> dict[str, Any]:
         config["containerRuntimeEndpoint"] = cluster.kubelet.container_runtime_endpoint
     config["staticPodPath"] = STATIC_POD_DIR
     if cluster.profile is not None:
-        from bundlegen.spec import cis_profile
-
         config = _deep_merge(config, cis_profile.build_kubelet_settings(cluster))
     return _deep_merge(config, cluster.kubelet.extra_config)
 

@@ -18,6 +18,7 @@ import tarfile
 import zlib
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from functools import lru_cache, partial
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -172,8 +173,6 @@ def _rechunk(blocks: Iterable[bytes], size: int) -> Iterator[bytes]:
 
 def _parallel_map(function: Callable[[bytes], bytes], items: Iterable[bytes]) -> Iterator[bytes]:
     """Apply ``function`` to each item in a thread pool and yield the results in order, with bounded read-ahead."""
-    from concurrent.futures import Future, ThreadPoolExecutor  # Imported lazily to keep startup fast.
-
     threads = min(os.cpu_count() or 1, _MAX_THREADS)
     running: deque[Future[bytes]] = deque()
     with ThreadPoolExecutor(threads) as pool:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
 from bundlegen import __version__, layout
+from bundlegen.binaries.pack import compress_binaries
 from bundlegen.bundle import install_script
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import sha256
@@ -18,6 +19,8 @@ from bundlegen.bundle.stub import MakeselfStub, format_bundle_label
 from bundlegen.change import parts
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles
 from bundlegen.change.directory import StagingDirectory
+from bundlegen.change.history_comparison import compare_with_history
+from bundlegen.diff.compare import compare_with_previous_change
 from bundlegen.errors import VerificationError
 from bundlegen.images import archive, pack, required
 from bundlegen.pki import catalog
@@ -87,14 +90,10 @@ def write_change_files(
     comparison = None
     # Most first changes have nothing to compare with, so these modules are imported lazily.
     if plan.previous_cluster is not None:
-        from bundlegen.change.history_comparison import compare_with_history
-
         comparison = compare_with_history(
             plan, plan.previous_cluster, written.contents, written.extras, record, issued, store
         )
     elif previous_dir is not None:
-        from bundlegen.diff.compare import compare_with_previous_change
-
         comparison = compare_with_previous_change(previous_dir, staging.path)
     record = record.model_copy(update={"compared_with": comparison})
 
@@ -168,8 +167,6 @@ def _compress_binaries(
     cluster, names = plan.cluster, plan.carried_binaries
     if cluster.binaries is None or not names:
         return {}
-    from bundlegen.binaries.pack import compress_binaries  # Imported lazily to keep startup fast.
-
     pieces = compress_binaries(cluster.binaries, names, scratch, progress)
     return {
         role: {file.name: pieces[file.name] for file in cluster.list_executables(role) if file.name in pieces}

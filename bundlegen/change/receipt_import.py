@@ -11,7 +11,9 @@ from typing import NamedTuple
 from pydantic import ValidationError
 
 from bundlegen import layout
+from bundlegen.change.next_keys import check_next_keys
 from bundlegen.errors import ConflictError, StoreError
+from bundlegen.pki.host_keys import fingerprint_key_set
 from bundlegen.record.receipts import HostReceipt, ReceiptFile
 from bundlegen.store import history_file
 from bundlegen.store.entries import HistoryEntry, ReceiptEntry
@@ -70,9 +72,6 @@ def _import_next_keys(
     """Add the valid next keys in the receipts to the history, and return the refusals and notes of an ImportResult."""
     if not any(file.receipt.next_keys for file, _ in runs):
         return {}, ()
-    from bundlegen.change.next_keys import check_next_keys
-    from bundlegen.pki.host_keys import fingerprint_key_set
-
     checked = check_next_keys(store, history, runs)
     if checked.entries:
         history_file.append_history(store, checked.entries)

@@ -12,6 +12,7 @@ from typing_extensions import TypedDict
 
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.dispatch import run_and_report, run_command
+from bundlegen.commands.images import format_download_commands
 from bundlegen.errors import EXIT_CHANGES, EXIT_OK, ToolError, UsageError
 from bundlegen.spec.load import read_cluster_name
 from bundlegen.store.passphrases import use_passphrases
@@ -149,8 +150,6 @@ def _print_results(results: Sequence[SpecResult[Any]], arguments: Arguments, con
         console.print_json({"format": 1, "sites": results})
         return
     if arguments.command == "images":
-        from bundlegen.commands.images import format_download_commands
-
         downloads = (download for result in results for download in result["answer"].get("images", ()))
         console.print_result(format_download_commands(downloads))
         return

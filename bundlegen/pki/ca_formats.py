@@ -15,8 +15,10 @@ from functools import partial
 from typing import Final, NamedTuple
 
 from cryptography import x509
+from cryptography.hazmat.decrepit.ciphers.algorithms import RC2
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
-from cryptography.hazmat.primitives.serialization import load_der_private_key, load_pem_private_key
+from cryptography.hazmat.primitives.ciphers import Cipher, modes
+from cryptography.hazmat.primitives.serialization import load_der_private_key, load_pem_private_key, pkcs7, pkcs12
 
 from bundlegen.system.file_types import decode_text
 
@@ -69,9 +71,6 @@ def needs_legacy_provider(content: bytes) -> bool:
     """Return whether no passphrase can decrypt a file, because it uses RC2 or RC4 and OpenSSL has neither loaded."""
     if not _PKCS12_LEGACY_CIPHER.search(content):
         return False
-    from cryptography.hazmat.decrepit.ciphers.algorithms import RC2
-    from cryptography.hazmat.primitives.ciphers import Cipher, modes
-
     with suppress(Exception):
         Cipher(RC2(bytes(16)), modes.CBC(bytes(8))).decryptor()
         return False
@@ -112,8 +111,6 @@ def _parse_der_certificates(content: bytes) -> tuple[x509.Certificate, ...]:
     with suppress(Exception):
         return (x509.load_der_x509_certificate(content),)
     # This module is slow to import, and most CAs do not need it.
-    from cryptography.hazmat.primitives.serialization import pkcs7
-
     with suppress(Exception):
         return tuple(pkcs7.load_der_pkcs7_certificates(content))
     return ()
@@ -133,8 +130,6 @@ def _parse_key(load_key: Callable[[bytes | None], PrivateKeyTypes], passphrase: 
 
 def _parse_pkcs12(content: bytes, passphrase: bytes | None) -> CaFileContent:
     """Parse a PKCS #12 file. One that has an empty passphrase counts as unencrypted."""
-    from cryptography.hazmat.primitives.serialization import pkcs12
-
     with suppress(Exception):
         key, certificate, chain = pkcs12.load_key_and_certificates(content, passphrase)
         # Keys inside an encrypted part of the file cannot be counted, but a second generation of the CA implies one.

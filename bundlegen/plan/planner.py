@@ -15,6 +15,7 @@ from bundlegen.bundle.metadata import ChangePosition
 from bundlegen.errors import ConflictError
 from bundlegen.pki.catalog import CaSelection, KeySet, RequiredCertificates
 from bundlegen.plan import host_keys
+from bundlegen.plan.binaries import select_hosts_needing_binaries
 from bundlegen.plan.decision import (
     Decision,
     FieldLocator,
@@ -306,8 +307,6 @@ def _plan_hosts(
 
     needing_binaries: frozenset[str] = frozenset()
     if transition.cluster.binaries is not None:
-        from bundlegen.plan.binaries import select_hosts_needing_binaries  # Imported lazily to keep startup fast.
-
         roles = {name: sources[name][1].role for name in hosts if sources[name][0] is transition.cluster}
         needing_binaries = select_hosts_needing_binaries(decision, roles)
 

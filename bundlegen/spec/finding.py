@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Iterator
+from difflib import get_close_matches
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
@@ -66,8 +67,6 @@ def find_closest_match(word: str, candidates: Iterable[str]) -> str:
     by_normalized_name = {_normalize(candidate): candidate for candidate in candidates}
     if _normalize(word) in by_normalized_name:
         return by_normalized_name[_normalize(word)]
-    from difflib import get_close_matches  # Imported lazily because only error paths need it.
-
     matches = get_close_matches(_normalize(word[:64]), by_normalized_name, n=1, cutoff=0.75)
     return by_normalized_name[matches[0]] if matches else ""
 

@@ -15,7 +15,15 @@ from typing import Any, Final, NamedTuple
 from pydantic import ValidationError
 
 from bundlegen.errors import Problem, SpecError
-from bundlegen.spec import rules_control_plane, rules_etcd, rules_hosts, rules_kubelet, rules_paths
+from bundlegen.spec import (
+    cis_profile,
+    rules_binaries,
+    rules_control_plane,
+    rules_etcd,
+    rules_hosts,
+    rules_kubelet,
+    rules_paths,
+)
 from bundlegen.spec.finding import FieldPath, Rule, SpecFinding
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.pydantic_errors import translate_pydantic_error
@@ -97,12 +105,8 @@ def validate_spec(
         problems.append(SpecFinding(("backup",), "has no value, so no snapshots are scheduled", hint, is_warning=True))
     rules: tuple[Rule, ...] = _RULES
     if cluster.binaries is not None:
-        from bundlegen.spec import rules_binaries  # Imported lazily to keep startup fast.
-
         rules += rules_binaries.RULES
     if cluster.profile is not None:
-        from bundlegen.spec import cis_profile
-
         rules += (cis_profile.check_overrides,)
     for rule in rules:
         problems.extend(

@@ -13,6 +13,7 @@ from bundlegen.errors import StoreError
 from bundlegen.pki import entropy
 from bundlegen.pki.authority import Authority
 from bundlegen.pki.issuance import PrivateKey, certificate_pem, key_pem
+from bundlegen.pki.key_encryption import decrypt_key, encrypt_key, require_intact_key
 from bundlegen.pki.validation import is_key_for_certificate, parse_certificate
 from bundlegen.store import external_ca, key_pairs
 from bundlegen.store.passphrases import get_passphrases, require_secret_passphrase
@@ -49,8 +50,6 @@ def load_generated_ca(directory: Path) -> Authority | None:
         pair = key_pairs.load_key_pair(directory, key_pairs.CA_FILES)
         return None if pair is None else make_generated_ca(pair.certificate, pair.key)
 
-    from bundlegen.pki.key_encryption import require_intact_key
-
     require_private_dir(directory)
     hint = key_pairs.restore_hint(directory, None)
     with key_pairs.translate_damage_errors(directory / CERTIFICATE_FILE, hint):
@@ -75,15 +74,12 @@ def make_generated_ca(certificate: x509.Certificate, key: PrivateKey, *, is_encr
 
 def decrypt_ca_key(directory: Path, *, may_prompt: bool = True) -> tuple[PrivateKey, bytes]:
     """Return the encrypted key in ``directory`` and its passphrase. Raise StoreError without the right passphrase."""
-    from bundlegen.pki.key_encryption import decrypt_key
-
     path = directory / KEY_FILE
     return get_passphrases().decrypt(path, read_private_file(path), decrypt_key, may_prompt=may_prompt)
 
 
 def choose_new_passphrase(store: Path, external_cas: Sequence[CaFiles] = ()) -> bytes:
     """Return the user's new passphrase. A passphrase file may also list those of the store's and these external CAs."""
-    from bundlegen.pki.key_encryption import decrypt_key
 
     def opens_existing_key(passphrase: bytes) -> bool:
         keys = filter(None, map(_read_encrypted_key, list_ca_dirs(store)))
@@ -109,8 +105,6 @@ def serialize_ca(certificate: x509.Certificate, key: PrivateKey, passphrase: byt
     """Return the content of a CA's files by name, with the key encrypted if there is a passphrase."""
     if passphrase is None:
         return {CERTIFICATE_FILE: certificate_pem(certificate), KEY_FILE: key_pem(key)}
-
-    from bundlegen.pki.key_encryption import decrypt_key, encrypt_key
 
     content = encrypt_key(key, certificate, passphrase, salt=entropy.generate_nonce(), iv=entropy.generate_nonce())
     # This file becomes the only copy of the key, so prove that it can be read back.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Generator, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import replace
 from datetime import datetime
@@ -16,6 +17,7 @@ from bundlegen.errors import StoreError, UsageError
 from bundlegen.pki import entropy
 from bundlegen.pki.authority import Authority
 from bundlegen.pki.catalog import CertRequest, ca_request, cross_request
+from bundlegen.pki.host_keys import decode_public_key
 from bundlegen.pki.issuance import (
     RSA_BITS,
     CertKeyPair,
@@ -186,8 +188,6 @@ class CertificateIssuer(NamedTuple):
         self, request: CertRequest, issuer: Authority, cross: x509.Certificate | None
     ) -> HostCertificate:
         """Issue and stage a certificate for the public key in ``request``, followed by ``cross`` if given."""
-        from bundlegen.pki.host_keys import decode_public_key
-
         try:
             key = decode_public_key(request.public_key)
         except ValueError as error:
@@ -236,8 +236,6 @@ def generate_keys(algorithms: Sequence[str], jobs: int | None = None) -> Generat
     if workers <= 1 or not RSA_BITS.keys() & set(algorithms):
         yield from map(entropy.generate_key, algorithms)
         return
-    from concurrent.futures import ThreadPoolExecutor  # Imported lazily to keep startup fast.
-
     pool = ThreadPoolExecutor(workers, thread_name_prefix="key")
     try:
         yield from pool.map(entropy.generate_key, algorithms)

@@ -13,6 +13,7 @@ from cryptography import x509
 
 from bundlegen.errors import StoreError
 from bundlegen.pki.catalog import CertRequest
+from bundlegen.pki.host_keys import extract_public_key
 from bundlegen.pki.issuance import CertKeyPair, HostCertificate, Leaf, fingerprint, request_digest
 from bundlegen.pki.validation import (
     DamagedPemError,
@@ -116,8 +117,6 @@ def _load_leaf(directory: Path, request: CertRequest, issuer: x509.Certificate) 
         return load_key_pair(directory, LEAF_FILES, request, issuer)
     if not os.path.lexists(directory):
         return None
-    from bundlegen.pki.host_keys import extract_public_key
-
     require_private_dir(directory)
     with translate_damage_errors(directory / LEAF_FILES[0], restore_hint(directory, request)):
         content = read_private_file(directory / LEAF_FILES[0])

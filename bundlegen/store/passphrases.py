@@ -5,6 +5,7 @@ A command that may need one runs inside :func:`use_passphrases`. Any other comma
 
 from __future__ import annotations
 
+import getpass
 import os
 import sys
 from collections.abc import Callable, Iterator
@@ -172,8 +173,6 @@ class Passphrases:
 
     def _prompt(self, text: str) -> bytes:
         """Read a passphrase from the terminal without echoing it."""
-        import getpass
-
         self._before_prompt()
         try:
             return os.fsencode(getpass.getpass(text))

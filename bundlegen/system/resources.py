@@ -6,7 +6,6 @@ No other module knows where the templates are stored. A template name is a slash
 
 from __future__ import annotations
 
-import os
 import sys
 from collections.abc import Iterator
 from functools import lru_cache
@@ -39,7 +38,10 @@ def templates_dir() -> Path:
 
 def list_templates() -> tuple[str, ...]:
     """Return the sorted names of all templates."""
-    return tuple(sorted(_walk_files(str(templates_dir()), "")))
+    directory = templates_dir()
+    # Python creates __pycache__ if somebody imports a module from templates/.
+    files = (path for path in directory.rglob("*") if path.is_file() and "__pycache__" not in path.parts)
+    return tuple(sorted(path.relative_to(directory).as_posix() for path in files))
 
 
 def read_template(name: str) -> str:
@@ -50,9 +52,7 @@ def read_template(name: str) -> str:
     """
     directory = templates_dir()
     try:
-        # A build reads some 170 templates, and pathlib would take longer for each than the read itself.
-        with open(f"{directory}/{name}", "rb", buffering=0) as file:  # noqa: PTH123
-            return file.read().decode("utf-8")
+        return (directory / name).read_bytes().decode("utf-8")
     except (FileNotFoundError, NotADirectoryError, IsADirectoryError) as error:
         message = f"bundlegen's template {name} is missing from {directory}"
         raise BundlegenError(message, hint=_REINSTALL_HINT) from error
@@ -75,13 +75,3 @@ def find_bundled_tool_dir(program: str) -> Path | None:
     if not directory.is_dir():
         raise BundlegenError(f"the embedded copy of {program} is missing: {directory}", hint=_REINSTALL_HINT)
     return directory
-
-
-def _walk_files(directory: str, prefix: str) -> Iterator[str]:
-    """Yield the relative path of every file below ``directory``, with ``prefix`` prepended."""
-    with os.scandir(directory) as entries:
-        for entry in entries:
-            if not entry.is_dir():
-                yield prefix + entry.name
-            elif entry.name != "__pycache__":  # Python creates this if somebody imports a module from templates/.
-                yield from _walk_files(entry.path, f"{prefix}{entry.name}/")

@@ -9,6 +9,7 @@ from typing_extensions import TypedDict
 
 from bundlegen import layout
 from bundlegen.errors import VerificationError
+from bundlegen.pki import host_keys
 from bundlegen.pki.certinfo import CertInfo
 from bundlegen.record.schema import PlacedCertificate, RecordCertificate
 from bundlegen.system.text import format_size, format_table, format_timestamp, pluralize, sanitize_line
@@ -208,8 +209,6 @@ def _format_private_keys(bundle: Bundle, fingerprints: dict[str, str]) -> str:
     """Return the table of private keys or, if only the host has them, the fingerprint that it printed for them."""
     if fingerprints or not bundle.has_host_keys:
         return format_table(("PRIVATE KEY", "PUBLIC KEY FINGERPRINT"), list(fingerprints.items()))
-    from bundlegen.pki import host_keys
-
     role: layout.Role = layout.ROLE_CONTROL_PLANE if bundle.is_control_plane else layout.ROLE_MEMBER
     try:
         fingerprint = host_keys.fingerprint_key_set(host_keys.read_certified_keys(role, bundle.content))

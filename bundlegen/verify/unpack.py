@@ -17,6 +17,7 @@ from typing import IO, Final, TypeAlias
 
 from bundlegen import layout
 from bundlegen.addresses import InvalidValueError
+from bundlegen.binaries.elf import identify_executable
 from bundlegen.bundle import pieces
 from bundlegen.images.archive import read_images_from_blocks
 from bundlegen.images.contents import Image, ImageError
@@ -277,8 +278,6 @@ def _read_blocks(piece: PieceReader, size: int, digest: hashlib._Hash) -> Iterat
 
 def _scan_binary(name: str, blocks: Iterator[bytes]) -> Executable | str:
     """Return the identity of a binary, or a message that explains why it is invalid."""
-    from bundlegen.binaries.elf import identify_executable  # Imported lazily to keep startup fast.
-
     try:
         return identify_executable(name, blocks)
     except InvalidValueError as error:

@@ -23,10 +23,8 @@ from tests.bench import (
     growth,
     hosts,
     images,
-    installer,
     leader_stops,
     one_file,
-    previous_release,
     sites,
     snapshots,
     stores,
@@ -35,15 +33,6 @@ from tests.bench.timing import Cost, cost, peak_memory, run, spread, timed
 from tests.support.builds import BUNDLEGEN_ARGV, make_spec_data, write_spec
 
 BY_HAND = Path(__file__).parent / "byhand.sh"
-PHASES = (
-    (
-        "startup and imports",
-        "import bundlegen.cli, bundlegen.commands.build",
-    ),
-    ("one RSA-2048 key", "from bundlegen.pki import entropy; entropy.generate_key('RSA-2048')"),
-    ("one ECDSA-P256 key", "from bundlegen.pki import entropy; entropy.generate_key('ECDSA-P256')"),
-    ("makeself's stub", "from bundlegen.bundle import stub; stub.make_stub()"),
-)
 
 
 def main() -> int:
@@ -62,13 +51,10 @@ def main() -> int:
         measure_memory(work / "memory", hosts=300)
         images.main(work)
         binaries.main(work)
-        installer.main(work)
-        previous_release.main(work)
         hosts.main(work)
         bare_host.main(work)
         snapshots.main(work)
         leader_stops.main(work)
-        measure_phases()
     return 0
 
 
@@ -138,17 +124,6 @@ def measure_memory(work: Path, *, hosts: int) -> None:
     peak = peak_memory([*BUNDLEGEN_ARGV, "build", "cluster.yaml"], work)
     took = time.perf_counter() - before
     print(f"{hosts} hosts, ECDSA-P256: peak memory {peak:.0f} MiB (goal 200), {took:.2f} s")
-
-
-def measure_phases() -> None:
-    """Print the time of each phase of a build, excluding its imports."""
-    print("individual phases:")
-    for label, statement in PHASES:
-        imports, _, work = statement.partition(";")
-        program = f"import time\n{'' if work else 't=time.perf_counter()'}\n{imports}\n"
-        program += f"{'t=time.perf_counter()' if work else ''}\n{work.strip()}\nprint(time.perf_counter()-t)"
-        times = [float(run([sys.executable, "-c", program], Path.cwd())) for _ in range(9)]
-        print(f"  {label}: {statistics.median(times) * 1000:.1f} ms")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Parallel execution in forked workers, each of which handles a batch of items."""
+"""Parallel execution in forked workers."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import signal
 from bundlegen.system.workers import run_in_processes
 
 
-def test_failed_worker_loses_only_its_current_item() -> None:
+def test_failed_worker_loses_only_its_own_item() -> None:
     def work(item: int) -> str:
         if item == 2:
             os.kill(os.getpid(), signal.SIGKILL)

@@ -9,7 +9,6 @@ from functools import cache
 import pytest
 
 from bundlegen.bundle import install_script
-from tests.bench.processes import ENDED, TRACE, calls_in
 from tests.support.prerequisites import require_command
 from tests.support.shell import payload
 from tests.support.shell.operation_scenarios import OPERATION_SCENARIOS
@@ -18,6 +17,9 @@ MUTATING_SYSCALLS = (
     "rename,renameat,renameat2,unlink,unlinkat,mkdir,mkdirat,rmdir,symlink,symlinkat,link,linkat,chmod,fchmod,fchmodat,"
     "chown,fchown,fchownat,lchown,truncate,ftruncate,mount,umount2,kill,utimensat,setxattr,openat,open"
 )
+TRACE = "/var/stub/trace"
+# kubelet and etcd outlive the installer and would keep strace running, so this wrapper terminates it.
+ENDED = '"$@" > /var/stub/out 2> /var/stub/err; echo $? > /var/stub/rc; kill -TERM "$PPID"'
 EFFECT_MARKER = "BUNDLEGEN_EFFECT"
 SCRIPTS = payload.fast_install_script(), install_script.build_image_script().decode()
 
@@ -31,6 +33,21 @@ def mark_effect_functions(text):
                 text = text.replace(f"\n{name}() {{\n", f"\n{name}() {{\n  local -x {EFFECT_MARKER}={name}\n")
     assert text.count(EFFECT_MARKER) > 5
     return text
+
+
+def calls_in(trace: str) -> list[tuple[str, str]]:
+    """Return the PID and system call of each line, joining calls that strace split across two lines."""
+    calls, unfinished = [], {}
+    for line in trace.splitlines():
+        process, _, call = line.partition(" ")
+        call = call.strip()
+        if call.endswith("<unfinished ...>"):
+            unfinished[process] = call.removesuffix("<unfinished ...>")
+        elif resumed := re.match(r"<\.\.\. \w+ resumed>(.*)", call):
+            calls.append((process, unfinished.pop(process, "") + resumed[1]))
+        else:
+            calls.append((process, call))
+    return calls
 
 
 def find_unmarked_changes(trace):

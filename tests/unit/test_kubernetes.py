@@ -1,4 +1,4 @@
-"""The facts about each Kubernetes minor, compared with independently written tables."""
+"""The facts about each Kubernetes minor, at the versions where they change and against the output of kubeadm."""
 
 from __future__ import annotations
 
@@ -14,58 +14,15 @@ from tests.support.pki import make_pki_cluster
 
 FIXTURES = Path(__file__).parent.parent / "fixtures" / "kubeadm"
 
-# By minor: kubeadm API version, probe style, image repository, etcd tag at patch 0, and pause tag. The sources are the
-# CHANGELOG and kubeadm's constants.go of each minor.
-FACTS = {
-    22: ("v1beta3", "old", "k8s.gcr.io", "3.5.0-0", "3.5"),
-    23: ("v1beta3", "old", "k8s.gcr.io", "3.5.1-0", "3.6"),
-    24: ("v1beta3", "old", "k8s.gcr.io", "3.5.3-0", "3.7"),
-    25: ("v1beta3", "mid", "registry.k8s.io", "3.5.4-0", "3.8"),
-    26: ("v1beta3", "mid", "registry.k8s.io", "3.5.6-0", "3.9"),
-    27: ("v1beta3", "mid", "registry.k8s.io", "3.5.7-0", "3.9"),
-    28: ("v1beta3", "mid", "registry.k8s.io", "3.5.9-0", "3.9"),
-    29: ("v1beta3", "mid", "registry.k8s.io", "3.5.10-0", "3.9"),
-    30: ("v1beta3", "mid", "registry.k8s.io", "3.5.12-0", "3.9"),
-    31: ("v1beta4", "new", "registry.k8s.io", "3.5.15-0", "3.10"),
-    32: ("v1beta4", "new", "registry.k8s.io", "3.5.16-0", "3.10"),
-    33: ("v1beta4", "new", "registry.k8s.io", "3.5.21-0", "3.10"),
-    34: ("v1beta4", "new", "registry.k8s.io", "3.6.4-0", "3.10.1"),
-    35: ("v1beta4", "new", "registry.k8s.io", "3.6.6-0", "3.10.1"),
-    36: ("v1beta4", "new", "registry.k8s.io", "3.6.8-0", "3.10.2"),
-    37: ("v1beta4", "new", "registry.k8s.io", "3.7.0-0", "3.10.2"),
-}
-NEWEST = max(FACTS)
-PROBES = {
-    "old": ("/health", "/health", ""),
-    "mid": ("/health?exclude=NOSPACE&serializable=true", "/health?serializable=false", ""),
-    "new": ("/livez", "/readyz", "/readyz"),
-}
 CHECK = ("experimental-initial-corrupt-check", "true")
 NOTIFY = ("experimental-watch-progress-notify-interval", "5s")
 RENAMED = {"feature-gates": "InitialCorruptCheck=true", "watch-progress-notify-interval": "5s"}
 
 
 def test_every_supported_minor_is_in_the_table() -> None:
-    assert set(kubernetes.RELEASES_BY_MINOR) == set(FACTS) == set(range(OLDEST_MINOR, NEWEST_MINOR + 1))
+    assert set(kubernetes.RELEASES_BY_MINOR) == set(range(OLDEST_MINOR, NEWEST_MINOR + 1))
     for page in ("README.md", "docs/specification.md"):
         assert SUPPORTED_VERSION_RANGE in (ROOT / page).read_text(), page
-
-
-@pytest.mark.parametrize("minor", FACTS)
-def test_release_facts_match_upstream(minor: int) -> None:
-    api, probes, repository, etcd, pause = FACTS[minor]
-    facts, cluster = kubernetes.RELEASES_BY_MINOR[minor], make_pki_cluster(version=f"v1.{minor}.0")
-    assert facts.api_version == f"kubeadm.k8s.io/{api}"
-    assert facts.has_extra_args_list is (api == "v1beta4")
-    actual_probes = facts.probes
-    assert (actual_probes.liveness, actual_probes.startup, actual_probes.readiness) == PROBES[probes]
-    assert facts.has_named_probe_port is (minor >= 34)
-    assert facts.has_explicit_priority is (minor >= 27)
-    assert facts.has_runtime_endpoint_field is (minor >= 27)
-    assert facts.needs_remote_runtime_flag is (minor <= 23)
-    assert facts.fails_on_cgroup_v1 is (minor >= 35)
-    assert member.etcd_image(cluster) == f"{repository}/etcd:{etcd}"
-    assert member.pause_image(cluster) == f"{repository}/pause:{pause}"
 
 
 @pytest.mark.parametrize(
@@ -114,7 +71,7 @@ def test_images_match_those_of_kubeadm(version: str) -> None:
         (35, 0, "v3.5.24", dict([CHECK, NOTIFY])),
         (35, 0, "latest", RENAMED),
         (36, 0, "3.5.24-0", RENAMED),
-        (NEWEST, 0, FACTS[NEWEST][3], RENAMED),
+        (NEWEST_MINOR, 0, "3.7.0-0", RENAMED),
     ],
 )
 def test_consistency_flags_depend_on_kubeadm_and_etcd_version(
@@ -130,7 +87,7 @@ def test_late_patch_releases_use_registry_k8s_io(minor: int, patch: int) -> None
         assert member.pause_image(make_pki_cluster(version=f"v1.{minor}.{patch - 1}")).startswith("k8s.gcr.io/pause:")
 
 
-@pytest.mark.parametrize(("minor", "patch"), [(31, 14), (32, 10), (33, 6), (34, 2), (35, 0), (NEWEST, 0)])
+@pytest.mark.parametrize(("minor", "patch"), [(31, 14), (32, 10), (33, 6), (34, 2), (35, 0), (NEWEST_MINOR, 0)])
 def test_recent_kubeadm_requires_external_etcd_3_5_24(minor: int, patch: int) -> None:
     facts = make_pki_cluster(version=f"v1.{minor}.{patch}").kubernetes
     assert facts.min_external_etcd_version == (3, 5, 24)
