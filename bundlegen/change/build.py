@@ -171,6 +171,7 @@ def _write_directory(build: _Build) -> BuildResult:
         written = publish_change(staging, plan, entry, store, build.history, replace=settings.replace)
 
     warnings = [*preparation.collect_key_warnings(plan, build.history), *issued.warnings]
+    warnings += ca_keys.list_rotation_warnings(plan, issued.signer, store.path, build.history)
     if existing is not None and earlier_builds and regeneration.is_regeneration(existing, plan.request):
         warnings.append(regeneration.format_regeneration_warning(existing))
     if had_signature and not signature_file.exists():

@@ -3,20 +3,23 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Iterator
 from pathlib import Path
 
-from bundlegen.errors import UsageError
+from bundlegen.errors import StoreError, UsageError
+from bundlegen.pki.authority import Authority
+from bundlegen.pki.validation import parse_certificate
 from bundlegen.plan.model import Plan
 from bundlegen.plan.recorded_spec import without_ca_key
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.types import NO_HOST
 from bundlegen.store import authorities, ca_copies, external_ca, features, generated_ca, passphrase_file, store_json
-from bundlegen.store.entries import Feature
+from bundlegen.store.entries import Feature, HistoryEntry
 from bundlegen.store.history import History
 from bundlegen.store.passphrases import get_passphrases
-from bundlegen.store.private_files import STORE_JSON
+from bundlegen.store.private_files import STORE_JSON, read_private_file
 from bundlegen.store.store import IssuedCertificates
-from bundlegen.system.invocation import Command
+from bundlegen.system.invocation import SPEC, Command
 
 
 def apply_default_key_host(spec: Cluster, store: Path, history: History) -> Cluster:
@@ -41,7 +44,7 @@ def request_first_passphrase(spec: Cluster, store: Path) -> None:
         StoreError: The passphrase of an external CA is wrong or missing.
         UsageError: The options do not fit the specification, or the new passphrase is unusable.
     """
-    if os.path.lexists(store / STORE_JSON):
+    if os.path.lexists(store / STORE_JSON) or generated_ca.find_encrypted_ca_dir(store) is not None:
         return
     passphrases, files = get_passphrases(), spec.pki.ca_files
     if files is not None:
@@ -97,8 +100,46 @@ def decrypt_bundled_keys(plan: Plan, spec: Cluster, store: Path) -> None:
                 hint=f"to rebuild it with the decrypted key, set pki.caKeyHost: {key_host}",
             )
         needed.append(trusted)
-    for ca in filter(None, needed):
-        ca.load_key()
+    try:
+        for ca in filter(None, needed):
+            ca.load_key()
+    except StoreError as error:
+        if not (plan.ca_round == "now" and passphrases.encrypts_new_key):
+            raise
+        raise StoreError(error.message, hint=_explain_lost_passphrase(plan)) from error
+
+
+def _explain_lost_passphrase(plan: Plan) -> str:
+    """Return the way to a new CA if ``rotate-ca --now`` only completes or repeats a rotation to an existing one."""
+    new_rotation = Command("rotate-ca", SPEC, "--now", "--new", "--encrypt-ca-key")
+    if plan.existing_entry is not None:
+        return f"this command only repeats {plan.name}. If its passphrase is lost, run: {new_rotation}"
+    second_round = Command("rotate-ca", SPEC, without=(passphrase_file.OPTION,))
+    key_host_step = "set pki.caKeyHost to none, then " if plan.cluster.ca_key_host else ""
+    return (
+        "this command only completes the rotation that has begun. If the passphrase is lost, "
+        f"{key_host_step}build and run round 2, with {passphrase_file.VARIABLE} unset: {second_round}\n"
+        f"Then replace the CA: {new_rotation}"
+    )
+
+
+def list_rotation_warnings(plan: Plan, new_ca: Authority, store: Path, history: History) -> Iterator[str]:
+    """Yield a warning if a rotation leads to a CA that has issued certificates before, which a thief may have."""
+    if plan.ca_round == "now" and len(plan.previous_cas) > 1:
+        yield (
+            f"{plan.name} completes the rotation that has begun, and keeps the CA and the keys of its first round. "
+            "After a theft, run its bundles and then rotate the CA again"
+        )
+    elif plan.ca_round in ("1", "now") and new_ca.is_external:
+        earlier = (entry for entry in history.entries if isinstance(entry, HistoryEntry) and entry.number < plan.number)
+        fingerprints = {fingerprint for change in earlier for fingerprint in change.cas}
+        paths = filter(None, (ca_copies.find_copy(store, fingerprint) for fingerprint in fingerprints))
+        keys = (parse_certificate(read_private_file(path)).public_key() for path in paths)
+        if new_ca.fingerprint in fingerprints or new_ca.certificate.public_key() in keys:
+            yield (
+                "the CA in pki.ca has the key of a CA that this cluster has used before, so the certificates that it "
+                "issued then will work. After a theft, use a CA with a new key"
+            )
 
 
 def record_cas(plan: Plan, issued: IssuedCertificates, store: Path, history: History) -> None:

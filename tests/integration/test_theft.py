@@ -15,6 +15,8 @@ from bundlegen.pki import host_keys
 from bundlegen.pki.validation import is_signed_by, parse_private_key
 from tests.support import enrollment
 from tests.support.builds import read_host_bundle, read_tree
+from tests.support.ca_builds import run_ok, write_pki_spec
+from tests.support.company_pki import ROOT_CA, make_ca, write_pem
 from tests.support.enrolled_cluster import HOST_KEYS, MEMBERS, EnrolledCluster
 
 HOSTS = (*MEMBERS, "cp0")
@@ -237,3 +239,17 @@ def test_theft_of_an_unknown_host_changes_nothing(site: Site) -> None:
     before = read_tree(site.cluster.directory)
     assert "infra9" in site.cluster.run("enroll", "cluster.yaml", "--stolen", "infra0,infra9", expect=4).stderr
     assert read_tree(site.cluster.directory) == before
+
+
+def test_rotation_that_keeps_or_revives_a_ca_key_warns(tmp_path: Path) -> None:
+    first_ca = make_ca("etcd CA", ROOT_CA)
+    first = write_pem(tmp_path / "first.pem", first_ca)
+    write_pki_spec(tmp_path, ca=first)
+    run_ok(tmp_path, "build", "cluster.yaml")
+    second = write_pem(tmp_path / "second.pem", make_ca("second CA", ROOT_CA))
+    write_pki_spec(tmp_path, ca={**second, "previous": first})
+    assert "After a theft" not in run_ok(tmp_path, "rotate-ca", "cluster.yaml")
+    assert "keeps the CA and the keys of its first round" in run_ok(tmp_path, "rotate-ca", "cluster.yaml", "--now")
+    renewed = write_pem(tmp_path / "renewed.pem", make_ca("etcd CA", ROOT_CA, key=first_ca.key))
+    write_pki_spec(tmp_path, ca={**renewed, "previous": second})
+    assert "has used before" in run_ok(tmp_path, "rotate-ca", "cluster.yaml", "--now", "--new")
