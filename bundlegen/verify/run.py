@@ -61,8 +61,18 @@ def _verify_directory(
     except VerificationError as error:
         yield VerifyFinding(str(directory), error.message)
         return
+    if _is_enroll_directory(files):
+        yield from _verify_bundle(directory / layout.ENROLL_SCRIPT, at, allowed, signer)
+        return
     yield from _verify_signature(files, allowed, signer)
     yield from check_directory.check_change_directory(files, at, recompute_comparison)
+
+
+def _is_enroll_directory(files: ChangeFiles) -> bool:
+    """Return whether ``enroll`` wrote the directory. It must neither be named like a change nor contain a bundle."""
+    scripts = {path.name for path in files.directory.glob(f"*{layout.BUNDLE_SUFFIX}")}
+    is_named_like_change = layout.parse_change_number(files.directory.resolve().name) is not None
+    return files.checksums.keys() == scripts == {layout.ENROLL_SCRIPT} and not is_named_like_change
 
 
 def _verify_bundle(path: Path, at: datetime, allowed: Path | None, signer: str) -> Iterator[VerifyFinding]:

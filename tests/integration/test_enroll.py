@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import re
+import shutil
 import subprocess
 from collections.abc import Callable
 from pathlib import Path
@@ -49,6 +51,24 @@ def test_script_is_written_without_a_store_and_has_every_host(tmp_path: Path) ->
     cluster.enroll(*MEMBERS, "cp0")
     cluster.build()
     assert json.loads(cluster.run("audit", "out", "--json").stdout)["good"]
+
+
+def test_directory_of_the_script_verifies_unless_it_poses_as_a_change(tmp_path: Path) -> None:
+    cluster, directory = EnrolledCluster(tmp_path), tmp_path / "out/prod/enroll"
+    cluster.write_spec(1)
+    cluster.run("enroll", "cluster.yaml")
+    assert "enroll.run: is not a bundle" in cluster.run("verify", str(directory)).stderr
+    cluster.run("verify", str(shutil.copytree(directory, tmp_path / "2-renew")), expect=6)
+    (directory / "infra0.run").touch()
+    cluster.run("verify", str(directory), expect=6)
+    (directory / "infra0.run").unlink()
+    with (directory / "enroll.run").open("a") as script:
+        script.write("\n")
+    assert "was modified" in cluster.run("verify", str(directory), expect=6).stdout
+
+
+def test_help_describes_the_operand_as_an_enrollment_file(tmp_path: Path) -> None:
+    assert re.search(r"PATH +an enrollment file", EnrolledCluster(tmp_path).run("enroll", "--help").stdout)
 
 
 def test_each_further_host_adds_the_same_amount_to_the_script(tmp_path: Path) -> None:
