@@ -15,8 +15,10 @@ from typing import Any, Final
 
 from bundlegen.errors import NewerStoreError, StoreError
 from bundlegen.pki.catalog import host_cert_requests
+from bundlegen.pki.host_keys import fingerprint_key_set
 from bundlegen.pki.issuance import request_digest
 from bundlegen.pki.validation import parse_chain
+from bundlegen.plan.host_keys import list_host_keys
 from bundlegen.plan.operations import registry
 from bundlegen.plan.recorded_spec import parse_recorded_spec
 from bundlegen.record.status import ClusterStatus, HostStatus
@@ -130,9 +132,6 @@ def _describe_host_keys(host: str, history: History, latest: HistoryEntry) -> di
     """Return the fields of a host's status that describe the keys that it generates itself, if it does."""
     if host not in latest.public_keys:
         return {}
-    from bundlegen.pki.host_keys import fingerprint_key_set
-    from bundlegen.plan.host_keys import list_host_keys
-
     upcoming = list_host_keys(host, history, history.key_offers_by_host.get(host, ())).upcoming
     return {
         "key_fingerprint": fingerprint_key_set(latest.public_keys[host]),

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
+from docopt import DocoptExit, DocoptLanguageError, docopt
+
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS, CommandDefinition, list_options
 from bundlegen.commands.help import format_usage
 from bundlegen.commands.options import OPTIONS, OPTIONS_ALLOWING_EMPTY_VALUE
@@ -28,12 +30,9 @@ def parse_command_line(words: Sequence[str]) -> ParsedCommandLine | None:
     definition = _find_command(argv)
     if definition is None:
         return None
-    from docopt import DocoptExit, DocoptLanguageError, docopt
-
     metavars = _list_option_metavars(definition)
-    values: dict[str, Any] = {name: None if metavar else False for name, metavar in metavars.items()}
     try:
-        values |= docopt(_render_grammar(definition, metavars, argv), argv=argv, default_help=False)
+        values = dict(docopt(_render_grammar(definition, metavars), argv=argv, default_help=False))
     except (DocoptExit, DocoptLanguageError):  # docopt raises the latter for an ambiguous abbreviation.
         return None
     if not _meets_additional_rules(definition, values, argv):
@@ -69,15 +68,10 @@ def _list_option_metavars(definition: CommandDefinition) -> dict[str, str]:
     return metavars | {alias: OPTIONS[name].metavar for alias, name in definition.option_aliases}
 
 
-def _render_grammar(definition: CommandDefinition, metavars: Mapping[str, str], argv: Sequence[str]) -> str:
-    """Render a command's docopt grammar. It omits the help text, in which docopt could mistake prose for options.
-
-    It also omits the options that cannot match ``argv``, because docopt's time grows with the square of their number.
-    """
-    usage = format_usage(definition)
-    words = {word.partition("=")[0] for word in argv}
-    options = [f"  {name} {metavar}".rstrip() for name, metavar in metavars.items() if name in words or name in usage]
-    return "\n".join([f"Usage: bundlegen {usage}", "", "Options:", *options, ""])
+def _render_grammar(definition: CommandDefinition, metavars: Mapping[str, str]) -> str:
+    """Render a command's docopt grammar. It omits the help text, in which docopt could mistake prose for options."""
+    options = [f"  {name} {metavar}".rstrip() for name, metavar in metavars.items()]
+    return "\n".join([f"Usage: bundlegen {format_usage(definition)}", "", "Options:", *options, ""])
 
 
 def _meets_additional_rules(definition: CommandDefinition, values: Mapping[str, Any], argv: Sequence[str]) -> bool:

@@ -43,7 +43,7 @@ def resolve_command(operands: Sequence[str]) -> str:
     name = operands[0]
     if name in COMMAND_DEFINITIONS:
         return name
-    from bundlegen.plan.operations.registry import get_operation
+    from bundlegen.plan.operations.registry import get_operation  # Imported here to keep --help instant.
 
     if name in _BUNDLE_VERBS:
         hint = f"run this on the host, with its bundle: sh HOST.run -- {name}"

@@ -59,8 +59,13 @@ class Operator:
         """Run a command, and follow the hints until it succeeds. Return its JSON output."""
         options = list(options)
         for _ in range(MAX_HINTS):
+            operation = () if command == "build" else (command,)
+            planned = self.run("plan", "cluster.yaml", *operation, *options, "--json")
             result = self.run(command, "cluster.yaml", *options, "--json")
             if result.returncode == 0:
+                assert json.loads(planned.stdout)["outcome"] == json.loads(result.stdout)["outcome"], "\n".join(
+                    self.log
+                )
                 return json.loads(result.stdout)
             self.follow_hint(result.stderr, options)
         pytest.fail("the hints lead nowhere:\n" + "\n".join(self.log))
