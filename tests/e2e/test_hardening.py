@@ -19,7 +19,13 @@ from tests.support.e2e.clusters import BuiltCluster, run_bundle, run_bundlegen
 from tests.support.e2e.image_baking import assert_is_member, bake_host, power_cycle, put_firstboot_bundles
 from tests.support.e2e.restore import copy_snapshot_to_hosts, read_all_keys, run_etcdctl, take_snapshot
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster, install_all
-from tests.support.hardening_rules import EVALUATED_RULES, Scan, find_failed_rules, read_documented_results
+from tests.support.hardening_rules import (
+    EVALUATED_RULES,
+    Scan,
+    assert_kube_bench_agrees_with_the_manual,
+    find_failed_rules,
+    read_documented_results,
+)
 
 pytestmark = pytest.mark.long("test_cis_profile.py in tests/unit and tests/shell cover the settings and the installer")
 
@@ -53,6 +59,7 @@ def test_new_host_passes_every_rule_that_the_manual_calls_passed(
     (host,) = boot(cluster)
     run_bundle(host, cluster.bundle(0))
     assert_compliant_and_healthy(host)
+    assert_kube_bench_agrees_with_the_manual(host)
     assert "Already installed" in run_bundle(host, cluster.bundle(0)).stdout
 
     connect = "openssl s_client -connect 10.0.0.6:2379 -tls1_2 -cert peer.crt -key peer.key -cipher {} < /dev/null"
@@ -100,6 +107,7 @@ def test_new_host_with_carried_binaries_and_its_own_keys_passes_every_rule(
         run_bundlegen(["build", "cluster.yaml"], cluster.directory)
         run_bundle(host, cluster.bundle(0))
         assert_compliant_and_healthy(host)
+        assert_kube_bench_agrees_with_the_manual(host)
         run_bundle(host, cluster.bundle(0), "uninstall", "--yes")
         assert not host.path(PROFILE_SYSCTL_FILE).exists()
     finally:

@@ -5,7 +5,9 @@ The checks read the command lines of the running processes and the files that th
 
 from __future__ import annotations
 
+import os
 import re
+import shutil
 from collections.abc import Callable
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
@@ -163,3 +165,15 @@ def find_failed_rules(host: Host) -> set[str]:
     """Evaluate every rule on a host, and return those that it fails."""
     scan = Scan(host)
     return {rule for rules, check in _CHECKS.items() if not check(scan) for rule in rules.split()}
+
+
+def assert_kube_bench_agrees_with_the_manual(host: Host) -> None:
+    """Run the manual's scan if BUNDLEGEN_E2E_KUBE_BENCH is set. Debian does not package kube-bench."""
+    if not (release_dir := os.environ.get("BUNDLEGEN_E2E_KUBE_BENCH")):
+        return
+    shutil.copytree(release_dir, host.path("/root/scan"))
+    host.put(ROOT / "examples/kube-bench.yml", "/root/scan/")
+    (command,) = re.findall(r"^\./kube-bench [^`]+", (ROOT / "docs/cis-stig-assessment.md").read_text("utf-8"), re.M)
+    output = host.exec(["sh", "-c", command], cwd="/root/scan").stdout
+    reported = {rule: state for state, rule in re.findall(r"^\[(PASS|FAIL|WARN)\] (\S+)", output, re.MULTILINE)}
+    assert reported == {rule: "PASS" for rule in EVALUATED_RULES if not rule.startswith("V-")} | {"4.2.2": "FAIL"}
