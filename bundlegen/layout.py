@@ -54,6 +54,7 @@ ETCDCTL_COMMAND: Final = "/usr/local/sbin/bundlegen-etcdctl"
 MAINTAIN_COMMAND: Final = "/usr/local/sbin/bundlegen-maintain"
 MAINTAIN_SERVICE: Final = "/etc/systemd/system/bundlegen-maintain.service"
 MAINTAIN_TIMER: Final = "/etc/systemd/system/bundlegen-maintain.timer"
+SHUTDOWN_SERVICE: Final = "/etc/systemd/system/bundlegen-shutdown.service"
 APPLY_COMMAND: Final = "/usr/local/sbin/bundlegen-apply"
 ALLOWED_SIGNERS: Final = "/etc/bundlegen/allowed_signers"
 PROFILE_SYSCTL_FILE: Final = "/etc/sysctl.d/zz-bundlegen-kubelet.conf"
@@ -75,6 +76,7 @@ VERSION_DEPENDENT_FILES: Final = (
     MAINTAIN_COMMAND,
     MAINTAIN_SERVICE,
     MAINTAIN_TIMER,
+    SHUTDOWN_SERVICE,
 )
 """Files whose content depends on the bundlegen version as well as on the specification."""
 

@@ -73,6 +73,8 @@ def build_host_conf(
         "SNAPSHOT_SHA256": position.snapshot,
         "BACKUP_SCHEDULE": cluster.backup.schedule if cluster.backup else "",
         "BACKUP_KEEP": str(cluster.backup.keep) if cluster.backup else "0",
+        "AFTER_SNAPSHOT": (cluster.backup and cluster.backup.after_snapshot) or "",
+        "AFTER_SNAPSHOT_SECONDS": str(cluster.backup.after_snapshot_seconds if cluster.backup else 0),
         "BACKUP_DIR": member.backup_dir(cluster),
         "CLIENT_PORT": str(cluster.ports.client),
         "PEER_PORT": str(cluster.ports.peer),

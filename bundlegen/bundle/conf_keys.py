@@ -176,6 +176,22 @@ _SETUP_KEYS: Final = (
         diff_label="snapshots in",
         legacy_default="",
     ),
+    # The site's program that runs after each automatic snapshot, if any.
+    ConfKey(
+        "AFTER_SNAPSHOT",
+        example="",
+        pattern=f"({PATH_PATTERN})?",
+        diff_label="program after snapshots",
+        legacy_default="",
+    ),
+    # The time limit of that program. It is 0 if there is no program.
+    ConfKey(
+        "AFTER_SNAPSHOT_SECONDS",
+        example="0",
+        pattern=_NUMBER,
+        diff_label="time limit after snapshots",
+        legacy_default="0",
+    ),
     # The etcd client port.
     ConfKey("CLIENT_PORT", example="2379", pattern=_PORT, diff_label="client port", for_control_planes=True),
     # The etcd peer port.

@@ -252,6 +252,13 @@ FILES: Final[tuple[FileDeclaration, ...]] = (
         render=from_template("bundlegen-maintain.timer.j2"),
     ),
     FileDeclaration(
+        destination=layout.SHUTDOWN_SERVICE,
+        mode=layout.MODE_PLAIN,
+        description="service that hands over leadership at shutdown",
+        restart=NOT_READ_BY_SERVICES,
+        render=from_template("bundlegen-shutdown.service.j2"),
+    ),
+    FileDeclaration(
         destination=layout.SNAPSHOT_COMMAND,
         mode=layout.MODE_EXECUTABLE,
         description="snapshot command",

@@ -180,6 +180,7 @@ def derive_record_fields(
             schema.RecordHostAddress(name=host.name, address=host.address) for host in cluster.control_planes
         ),
         "signer": "" if cluster.trust is None else cluster.trust.signer,
+        "after_snapshot": (cluster.backup and cluster.backup.after_snapshot) or "",
         "installer": schema.RecordInstaller(file=layout.INSTALLER, sha256=installer_sha256),
         "hosts": tuple(hosts),
         "base": base,

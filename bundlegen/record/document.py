@@ -72,6 +72,7 @@ def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, .
         ("Private keys", private_keys.summarize_private_keys(change)),
         ("Key reuse", private_keys.summarize_key_reuse(change)),
         ("CA key", private_keys.summarize_ca_key(change)),
+        ("Runs as root after snapshots", make_verbatim(change.after_snapshot)),
         *_list_fingerprint_rows(change),
         ("Verification", verification),
         ("Rollback plan", rollback_plan),

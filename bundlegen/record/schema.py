@@ -245,6 +245,9 @@ class ChangeRecord(RecordModel):
     binaries: tuple[RecordBinary, ...] = Field(
         default=(), description="the binaries on the hosts after the change; empty if the hosts have their own"
     )
+    after_snapshot: str = Field(
+        default="", description="the program that the members run as root after each scheduled snapshot, or empty"
+    )
     compared_with: RecordComparison | None = Field(description="the differences from an earlier change, or null")
     versions: dict[str, str]
 

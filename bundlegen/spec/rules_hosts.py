@@ -210,6 +210,17 @@ def check_backup_schedule(cluster: Cluster) -> Iterator[SpecFinding]:
         yield SpecFinding(("backup", "schedule"), message, hint, blocks_only_new_clusters=True)
 
 
+def check_after_snapshot(cluster: Cluster) -> Iterator[SpecFinding]:
+    """Report a time limit for ``backup.afterSnapshot`` that is out of range, or that has no program to apply to."""
+    if cluster.backup is None or (limit := cluster.backup.after_snapshot_timeout) is None:
+        return
+    path = ("backup", "afterSnapshotTimeout")
+    if cluster.backup.after_snapshot is None:
+        yield SpecFinding(path, "has no effect without afterSnapshot", "set afterSnapshot, or remove this field")
+    elif not timedelta(0) < limit <= timedelta(hours=24):
+        yield SpecFinding(path, f"{format_duration(limit)} is out of range", "use 1s to 24h")
+
+
 def check_trusted_signer(cluster: Cluster) -> Iterator[SpecFinding]:
     """Report a ``trust`` section without exactly one list of signers, or whose inline list omits the signer."""
     trust = cluster.trust
@@ -237,5 +248,6 @@ RULES: Final[tuple[Rule, ...]] = (
     check_ca_key_host,
     check_validity_periods,
     check_backup_schedule,
+    check_after_snapshot,
     check_trusted_signer,
 )

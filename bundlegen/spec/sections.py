@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from datetime import timedelta
 from functools import cache
 from typing import Any, ClassVar, Final, Literal
 
@@ -14,6 +15,7 @@ from bundlegen.layout import BINARY_FIELDS, ROLE_CONTROL_PLANE
 from bundlegen.spec.types import (
     ApiEndpoint,
     CalendarExpression,
+    Duration,
     Executables,
     Fingerprint,
     HostName,
@@ -115,6 +117,20 @@ class Backup(SpecSection):
         default=None,
         description="Snapshot directory on the hosts. Default: `snapshots` in bundlegen's state directory.",
     )
+    after_snapshot: HostPath | None = Field(
+        default=None,
+        description="Program on the hosts that root runs after each scheduled snapshot, with its path and SHA-256.",
+    )
+    after_snapshot_timeout: Duration | None = Field(
+        default=None, description="Time limit for the afterSnapshot program. Default: 1h. At most 24h."
+    )
+
+    @property
+    def after_snapshot_seconds(self) -> int:
+        """The time limit for the program, or 0 if there is no program."""
+        if self.after_snapshot is None:
+            return 0
+        return int((self.after_snapshot_timeout or timedelta(hours=1)).total_seconds())
 
 
 class Trust(SpecSection):

@@ -28,6 +28,8 @@ ADDITIONS: Final[Mapping[int, Sequence[str]]] = {
     ),
     # Added in 0.5.
     4: (
+        "change.spec.backup.afterSnapshot",
+        "change.spec.backup.afterSnapshotTimeout",
         "change.spec.containerd",
         "stolen",
     ),

@@ -33,3 +33,14 @@ def test_backup_section_adds_snapshot_timer_in_configure_change(workdir: Path) -
     assert result.returncode == 4
     assert run(workdir, "withdraw", "cluster.yaml").returncode == 0
     assert not SNAPSHOT_FILES & read_host_bundle(workdir / "out/prod/3-configure", "infra1").destinations
+
+
+def test_record_shows_the_program_that_runs_as_root(tmp_path: Path) -> None:
+    edit_spec(tmp_path, backup={"afterSnapshot": "/usr/local/sbin/copy", "afterSnapshotTimeout": "5m"})
+    assert run(tmp_path, "build", "cluster.yaml").returncode == 0
+    change = tmp_path / "out/prod/create"
+    conf = read_host_bundle(change).conf
+    assert (conf["AFTER_SNAPSHOT"], conf["AFTER_SNAPSHOT_SECONDS"]) == ("/usr/local/sbin/copy", "300")
+    for name in ("change.json", "CHANGE.md", "change.txt"):
+        assert "/usr/local/sbin/copy" in (change / name).read_text()
+    assert call_main(["verify", str(change)]) == 0

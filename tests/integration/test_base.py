@@ -35,6 +35,7 @@ SHARED_FILE_MODES = {
     layout.MAINTAIN_COMMAND: 0o755,
     layout.MAINTAIN_SERVICE: 0o644,
     layout.MAINTAIN_TIMER: 0o644,
+    layout.SHUTDOWN_SERVICE: 0o644,
 }
 
 

@@ -46,7 +46,7 @@ OPTIONAL_COMMANDS = {
     "kubeadm": r"(config (validate|images list)|version) .*",
     "podman": r"(image (inspect|exists)|images) .*",
     "ssh-keygen": "-Y check-novalidate .*",
-    "systemctl": r"(show|is-active|--version)\b.*|is-\$ kubelet\.service",
+    "systemctl": r"(show|is-active|is-system-running|--version)\b.*|is-\$ kubelet\.service",
     "systemd-analyze": "calendar .*",
     "tar": r"(-xOf|-tvf) -",
 }
@@ -71,6 +71,7 @@ READ_ONLY_CTR_COMMANDS = {("images", "list"), ("content", "get")}
 READ_ONLY_ETCD_PATHS = {
     "/health",
     "/version",
+    "/v3/auth/role/list",
     "/v3/cluster/member/list",
     "/v3/kv/range",
     "/v3/maintenance/alarm",

@@ -2,10 +2,14 @@
 
 import json
 import os
+import re
 import time
 
 import pytest
 
+from tests.support.manual import read_code_blocks
+from tests.support.parametrization import LONG
+from tests.support.prerequisites import require_command
 from tests.support.shell.change_payloads import configure_payload, renew_payload
 from tests.support.shell.etcd_responses import VALID_SNAPSHOT, snapshot_response
 from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, Payload
@@ -188,3 +192,75 @@ def test_timer_does_not_delete_snapshot_after_etcd_stopped_for_restore(member):
     run_restore(member, "stop", conf=BACKUP_CONF)
     assert member.execute(SNAPSHOT_COMMAND, "--scheduled").returncode == 14
     run_restore(member, conf=BACKUP_CONF)
+
+
+PROGRAM = "/srv/bin/copy"
+
+
+def install_with_program(host, text, seconds=60):
+    host.set_stub("snapshot", snapshot_response())
+    host.write(PROGRAM, text).chmod(0o755)
+    for directory in ("/srv", "/srv/bin"):
+        host.path(directory).chmod(0o755)
+    payload = with_backup(Payload())
+    payload.conf |= {"AFTER_SNAPSHOT": PROGRAM, "AFTER_SNAPSHOT_SECONDS": str(seconds)}
+    host.expect_exit(0, payload)
+    return payload
+
+
+def test_example_of_the_manual_copies_an_encrypted_snapshot_and_health_warns_while_it_fails(host):
+    require_command("age")
+    copy, decrypt = (block.text for block in read_code_blocks("backups.md") if block.kind == "sh script")
+    install_with_program(host, copy)
+    setup = "age-keygen -o /srv/backup-key.txt && age-keygen -y /srv/backup-key.txt > /etc/etcd-backup-recipients"
+    assert host.execute("/bin/sh", "-c", f"mkdir -p /mnt/offsite && {setup}").returncode == 0
+    assert host.execute(SNAPSHOT_COMMAND, "--scheduled").returncode == 13
+    assert (len(list_snapshots(host)), get_backup_verdict(host)) == (1, "warning")
+
+    host.execute("/bin/sh", "-c", "mount -t tmpfs offsite /mnt/offsite && sleep 1")
+    assert host.execute(SNAPSHOT_COMMAND, "--scheduled").returncode == 0
+    assert get_backup_verdict(host) == "ok"
+    name = list_snapshots(host)[-1]
+    assert VALID_SNAPSHOT[-32:] not in host.path(f"/mnt/offsite/{name}.age").read_bytes()
+    result = host.execute("/bin/sh", "-ec", f"cd /srv; cp /mnt/offsite/* .; name={name}\n{decrypt}")
+    assert (result.returncode, host.path(f"/srv/{name}").read_bytes()) == (0, VALID_SNAPSHOT), result.stderr
+
+
+@pytest.mark.parametrize(
+    "command",
+    [
+        "chmod g+w /srv/bin",
+        pytest.param(f"chown 1000 {PROGRAM}", marks=LONG),
+        pytest.param(f"chmod o+w {PROGRAM}", marks=LONG),
+        pytest.param(
+            f"mkdir -m 777 /srv/open && mv {PROGRAM} /srv/real && ln -s /srv/real /srv/open/link"
+            f" && ln -s ../open/link {PROGRAM}",
+            marks=LONG,
+        ),
+    ],
+)
+def test_program_that_others_can_modify_is_not_run(host, command):
+    payload = install_with_program(host, "#!/bin/sh\ntouch /srv/ran\n")
+    assert host.execute("/bin/sh", "-c", command).returncode == 0
+    result = host.execute(SNAPSHOT_COMMAND, "--scheduled")
+    assert (result.returncode, len(list_snapshots(host)), host.path("/srv/ran").exists()) == (13, 1, False)
+    assert re.search(r"failed +backup ", host.expect_exit(11, payload, "preflight"))
+    host.execute("/bin/sh", "-c", f"{re.search('chown root .*', result.stderr)[0]}; sleep 1")
+    assert (host.execute(SNAPSHOT_COMMAND, "--scheduled").returncode, host.path("/srv/ran").exists()) == (0, True)
+
+
+@pytest.mark.long("waits for the time limit")
+def test_program_and_its_children_are_stopped_at_the_time_limit(host):
+    text = "#!/bin/sh\ntest -e /run/bundlegen/lock && exit 5\n/bin/sleep 600 &\necho $! > /srv/child\nwait\n"
+    install_with_program(host, text, seconds=2)
+    result = host.execute(SNAPSHOT_COMMAND, "--scheduled", timeout=100)
+    assert (result.returncode, "within 2 s" in result.stderr) == (13, True)
+    assert not host.execute("/bin/sh", "-c", "cat /proc/$(cat /srv/child)/cmdline").stdout
+    assert get_backup_verdict(host) == "warning"
+
+
+@pytest.mark.long("a variant of a failed run")
+def test_health_warns_after_a_run_that_was_killed(host):
+    install_with_program(host, "#!/bin/bash\nread -r _ _ _ run _ < /proc/$PPID/stat\nkill -9 $run\n")
+    host.execute(SNAPSHOT_COMMAND, "--scheduled")
+    assert get_backup_verdict(host) == "warning"

@@ -105,6 +105,7 @@ def test_keys_missing_from_a_0_1_bundle_default_to_the_first_change() -> None:
         "HOST_KEYS",
         *("OPERATION", "CHANGE_NUMBER", "AFTER_CHANGE", "REQUIRED_CHANGE", "MEMBERS_BEFORE", "INITIAL_STATE"),
         *("LISTEN_ON", "METRICS_ON", "WAL_DIR", "QUOTA_BYTES", "REPLACED", "REMOVES", "CA_ROUND", "SNAPSHOT_SHA256"),
+        *("AFTER_SNAPSHOT", "AFTER_SNAPSHOT_SECONDS"),
         *("BACKUP_SCHEDULE", "BACKUP_KEEP", "BACKUP_DIR", "CONTAINERD_ROOT", "CONTAINERD_SNAPSHOTTER"),
     }
     # A bundle of the current version gets no defaults.

@@ -8,8 +8,27 @@ print_missing_mount_hint() {
   printf 'Remove it from /etc/fstab if it is no longer used, or mount it: mount %s' "${MISSING_MOUNT}"
 }
 
-# Checks that systemd accepts the backup schedule (preflight check "backup").
+# Prints the remedy for a program of backup.afterSnapshot that cannot run or has failed.
+print_after_snapshot_hint() {
+  local path
+  if path=$(find_modifiable_component "${CONF[AFTER_SNAPSHOT]}"); then
+    printf 'Move the program to a directory that only root can modify. Or review it, and run: '
+    printf 'chown root %q && chmod go-w %q\n' "${path}" "${path}"
+  elif [[ ! -f ${CONF[AFTER_SNAPSHOT]} || ! -x ${CONF[AFTER_SNAPSHOT]} ]]; then
+    printf 'Install the program with the mode 0755, on a file system without the option noexec.\n'
+  else
+    printf 'To see the output of scheduled runs: journalctl -u bundlegen-snapshot -n 50\n'
+  fi
+}
+
+# Prints how to run the program of backup.afterSnapshot again.
+print_snapshot_retry_hint() {
+  printf 'To try again with a new snapshot, run: /usr/local/sbin/bundlegen-snapshot --scheduled'
+}
+
+# Checks that systemd accepts the backup schedule, and that root can trust the program of backup.afterSnapshot.
 check_backup() {
+  local problem
   if [[ -z ${CONF[BACKUP_SCHEDULE]} ]]; then
     pass_check_by_default backup "no scheduled snapshots are configured"
     return 0
@@ -21,6 +40,14 @@ check_backup() {
   if ! systemd-analyze calendar "${CONF[BACKUP_SCHEDULE]}" > /dev/null 2>&1; then
     fail_check "backup.schedule is not a valid systemd calendar expression" \
       "To see the error, run: systemd-analyze calendar '${CONF[BACKUP_SCHEDULE]}'"
+  fi
+  if [[ -n ${CONF[AFTER_SNAPSHOT]} ]] && problem=$(describe_unusable_program "${CONF[AFTER_SNAPSHOT]}"); then
+    # A missing program must not hold up a recovery on new machines.
+    if [[ -e ${CONF[AFTER_SNAPSHOT]} ]]; then
+      fail_check "${CONF[AFTER_SNAPSHOT]} ${problem}" "$(print_after_snapshot_hint)"
+    else
+      warn_check "${CONF[AFTER_SNAPSHOT]} ${problem}" "$(print_after_snapshot_hint)"
+    fi
   fi
   pass_check_by_default backup "scheduled snapshots are saved in ${CONF[BACKUP_DIR]} (keeping ${CONF[BACKUP_KEEP]})"
 }
@@ -48,9 +75,10 @@ get_backup_interval() {
   printf -v "${result_variable}" '%d' "$((second - first))"
 }
 
-# Records the "backup" health verdict: a warning if the newest snapshot is missing or older than two intervals.
+# Records the "backup" health verdict: a warning if the newest snapshot is missing, is older than two intervals, or
+# was not copied away.
 report_backup_age() {
-  local newest interval now modified_at age
+  local newest interval now modified_at age problem
   [[ -n ${CONF[BACKUP_SCHEDULE]} ]] || return 0
   newest=$(list_scheduled_snapshots | tail -n 1)
   get_epoch_seconds now
@@ -69,6 +97,11 @@ report_backup_age() {
   elif ((age > 2 * interval)); then
     record_verdict backup warning "the newest snapshot is $((age / 3600)) h old" \
       "Check the snapshot service: systemctl status bundlegen-snapshot"
+  fi
+  if [[ -n ${CONF[AFTER_SNAPSHOT]} ]] \
+    && problem=$(describe_unusable_program "${CONF[AFTER_SNAPSHOT]}" || read_after_snapshot_failure); then
+    record_verdict backup warning "${CONF[AFTER_SNAPSHOT]} ${problem}" \
+      "$(print_after_snapshot_hint)"$'\n'"$(print_snapshot_retry_hint)"
   fi
   pass_check_by_default backup "the newest snapshot is $((age / 60)) min old: ${newest}"
 }

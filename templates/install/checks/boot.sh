@@ -69,8 +69,8 @@ report_kernel_setting_problems() {
   if [[ -n ${incorrect} ]]; then
     fail_check "kubelet would not start without these kernel parameters:${incorrect}" "${hint}"
   elif [[ -n ${transient} ]]; then
-    warn_check "kubelet would not start after a reboot, because /etc/sysctl.d lacks these parameters:${transient}" \
-      "${hint}"
+    warn_about_next_start \
+      "kubelet would not start after a reboot, because /etc/sysctl.d lacks these parameters:${transient}" "${hint}"
   fi
 }
 
@@ -128,15 +128,35 @@ is_address_in_network_config() {
     /run/{systemd/network,NetworkManager} /proc/cmdline
 }
 
+# Prints the systemd unit of the container runtime.
+print_runtime_unit() {
+  if is_runtime crio; then
+    printf crio.service
+  else
+    printf containerd.service
+  fi
+}
+
+# Warns that the member's address is not a static one. This host cannot see a reservation on a DHCP server, so with
+# --before-reboot the verdict has a name of its own, which the operator can ignore without ignoring the whole check.
+report_transient_address() {
+  local CURRENT_CHECK=${CURRENT_CHECK}
+  local hint="Add it to the network configuration as a static address, unless your own tooling assigns it at boot."
+  if [[ ${NEXT_START_VERDICT} == failed ]]; then
+    CURRENT_CHECK=address
+    hint+=$'\n'"In that case, add the option: --ignore address"
+  fi
+  warn_about_next_start \
+    "the address ${CONF[ADDRESS]} may be lost after a reboot: it is a DHCP lease or was assigned manually" "${hint}"
+}
+
 # Warns if the container runtime, the data directory's mount or the member's address would not survive a reboot.
 # Fails if the address is already missing.
 check_boot() {
-  local runtime_unit=containerd.service mount_point filesystem address_info hint address=${CONF[ADDRESS]}
-  if is_runtime crio; then
-    runtime_unit=crio.service
-  fi
+  local runtime_unit mount_point filesystem address_info hint address=${CONF[ADDRESS]}
+  runtime_unit=$(print_runtime_unit)
   if is_active_only_until_reboot "${runtime_unit}"; then
-    warn_check "${runtime_unit} would not start at boot" \
+    warn_about_next_start "${runtime_unit} would not start at boot" \
       "Enable it: systemctl enable ${runtime_unit}"$'\n'"If it is masked, first run: systemctl unmask ${runtime_unit}"
   fi
 
@@ -145,7 +165,7 @@ check_boot() {
     hint="Add it to /etc/fstab:"
     hint+=" echo \"UUID=\$(findmnt -no UUID ${mount_point}) ${mount_point} ${filesystem} defaults 0 2\" >> /etc/fstab;"
     hint+=" systemctl daemon-reload"
-    warn_check "${mount_point} holds the etcd data but would not be mounted at boot" "${hint}"
+    warn_about_next_start "${mount_point} holds the etcd data but would not be mounted at boot" "${hint}"
   fi
 
   address_info=$(ip -oneline address show to "${address}" 2> /dev/null) || address_info=none
@@ -153,8 +173,7 @@ check_boot() {
     fail_check "no network interface has this member's address, ${address}" "To fix this, $(print_address_change_hint)"
   elif [[ ${address} != *:* ]]; then
     if [[ ${address_info} == *' dynamic '* ]] || ! is_address_in_network_config "${address}"; then
-      warn_check "the address ${address} may be lost after a reboot: it is a DHCP lease or was assigned manually" \
-        "Add it to the network configuration as a static address, unless your own tooling assigns it at boot."
+      report_transient_address
     fi
   fi
   pass_check_by_default boot "the container runtime, data disk and address should survive a reboot"
@@ -168,7 +187,8 @@ check_kept_images() {
     lookup_status=0
     has_runtime_image "${image}" || lookup_status=$?
     if ((lookup_status == 1)); then
-      record_verdict boot warning "the container runtime no longer has the image ${image}, so etcd could not restart" \
+      record_verdict boot "${NEXT_START_VERDICT}" \
+        "the container runtime no longer has the image ${image}, so etcd could not restart" \
         "Run ${CONF[HOST]}.run again, or import the image: $(import_command)"
     fi
   done

@@ -48,13 +48,17 @@ check_data_dir() {
 # Warns if other users can access the data directory, or if its file system is volatile or remote.
 # Returns: 1 if there is nothing to warn about.
 warn_about_unsafe_data_dir() {
-  local data_dir=${CONF[DATA_DIR]} mode
-  if [[ -e ${ROOT}${data_dir} ]] && mode=$(stat -L -c %a -- "${ROOT}${data_dir}" 2> /dev/null) \
+  local data_dir=${CONF[DATA_DIR]} mode types='' hint="Mount a local disk there, or choose another etcd.dataDir."
+  if is_live_system; then
+    types=$(list_data_filesystem_types)
+  fi
+  if [[ ${types} =~ tmpfs|ramfs ]]; then
+    warn_about_next_start "${data_dir} is on a file system (${BASH_REMATCH[0]}) that is unsafe for etcd data" "${hint}"
+  elif [[ -e ${ROOT}${data_dir} ]] && mode=$(stat -L -c %a -- "${ROOT}${data_dir}" 2> /dev/null) \
     && [[ ${mode} != *00 ]]; then
     warn_check "${data_dir} is accessible to other users (mode 0${mode})" "Restrict access: chmod 0700 ${data_dir}"
-  elif is_live_system && [[ $(list_data_filesystem_types) =~ ${UNSAFE_FILESYSTEM_PATTERN} ]]; then
-    warn_check "${data_dir} is on a file system (${BASH_REMATCH[1]}) that is unsafe for etcd data" \
-      "Mount a local disk there, or choose another etcd.dataDir."
+  elif [[ ${types} =~ ${UNSAFE_FILESYSTEM_PATTERN} ]]; then
+    warn_check "${data_dir} is on a file system (${BASH_REMATCH[1]}) that is unsafe for etcd data" "${hint}"
   else
     return 1
   fi

@@ -12,7 +12,7 @@ check_hostname() {
     fail_check "the hostname is ${name:-not set}, but kubelet requires a valid DNS name" \
       "Change the hostname: hostnamectl set-hostname ${CONF[HOST]}"
   elif is_live_system && [[ ${boot_name} == [!#]* && ! ${boot_name,,} =~ ^${label}([.]${label})*[.]?$ ]]; then
-    warn_check "the hostname would be ${boot_name} after a reboot, but kubelet requires a valid DNS name" \
+    warn_about_next_start "the hostname would be ${boot_name} after a reboot, but kubelet requires a valid DNS name" \
       "Change the hostname: hostnamectl set-hostname ${CONF[HOST]}"
   elif [[ -z ${name} || (${name,,}. != "${CONF[HOST]}".* && ${CONF[HOST]}. != "${name,,}".*) ]]; then
     warn_before_install "the hostname is ${name:-not set}, but the bundle is for ${CONF[HOST]}" \
@@ -31,7 +31,7 @@ check_swap() {
     # /proc/swaps has a header line, followed by one line for each active swap area.
     fail_check "swap is enabled, so kubelet would refuse to start" "${hint}"
   elif source=$(find_swap_at_boot); then
-    warn_check "${source} enables swap at the next boot, which would prevent kubelet from starting" \
+    warn_about_next_start "${source} enables swap at the next boot, which would prevent kubelet from starting" \
       "Remove that entry, then run: systemctl daemon-reload"
   else
     pass_check_by_default swap "swap is disabled"

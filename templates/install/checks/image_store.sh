@@ -112,7 +112,7 @@ report_containers() {
   if [[ ${IS_STORE_DAMAGED} == yes ]]; then
     record_verdict containers failed "${RUNTIME_FAULT}" "$(print_store_repair_hint)"
   elif [[ -n ${RUNTIME_FAULT} ]]; then
-    record_verdict containers warning "${RUNTIME_FAULT}" "${hint}"
+    record_verdict containers "${NEXT_START_VERDICT}" "${RUNTIME_FAULT}" "${hint}"
   elif ! kube_ctr images list --quiet > /dev/null 2>&1; then
     record_verdict containers ok "skipped: containerd does not respond"
   fi

@@ -88,7 +88,7 @@ check_source() {
     fi
   done
   if [[ -n ${mismatches} ]]; then
-    warn_check \
+    warn_about_next_start \
       "these members would reject this host, because its source address is not in its certificate:${mismatches%;}" \
       "Set the source of those routes to ${CONF[ADDRESS]}, or add their current source to extraSANs and rebuild."
   fi

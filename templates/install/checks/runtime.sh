@@ -186,7 +186,7 @@ check_cri() {
   fi
   get_runtime_setting dump_failed is_invalid
   if [[ ${is_invalid} == true ]]; then
-    warn_check "containerd cannot load ${RUNTIME_CONFIG_FILE}, so it would not start again" \
+    warn_about_next_start "containerd cannot load ${RUNTIME_CONFIG_FILE}, so it would not start again" \
       "To see the error, run: ${RUNTIME_COMMAND[*]} config dump"
   fi
   pass_check_by_default cri "containerd's CRI plugin is not disabled"

@@ -4,6 +4,9 @@
 CURRENT_CHECK=''       # the name of the check that is running
 FAILURE_VERDICT=failed # the verdict that fail_check records; a caller can override it with a local variable
 
+# The verdict for a problem that shows only at the next start. --before-reboot sets it to `failed`.
+NEXT_START_VERDICT=warning
+
 # These parallel arrays have one element per verdict. A check may record several verdicts.
 CHECK_NAME=() CHECK_VERDICT=() CHECK_TEXT=() CHECK_HINT=()
 FAILED_CHECK_COUNT=0     # the number of `failed` verdicts
@@ -58,6 +61,12 @@ fail_check() {
 # Arguments: message, optional hint.
 warn_check() {
   record_verdict "${CURRENT_CHECK}" warning "$@"
+}
+
+# Records for the running check that etcd, kubelet or the host would not start again.
+# Arguments: message, optional hint.
+warn_about_next_start() {
+  record_verdict "${CURRENT_CHECK}" "${NEXT_START_VERDICT}" "$@"
 }
 
 # Tests whether a check has recorded a warning or a failure.

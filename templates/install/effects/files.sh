@@ -87,7 +87,7 @@ remove_files() {
       return 1
     fi
   done
-  disable_timers "$@"
+  disable_units "$@"
   back_up_files "$@"
   rm -f -- "${@/#/"${ROOT}"}"
   flush_paths "${parent_dirs[@]/#/"${ROOT}"}"
@@ -106,7 +106,7 @@ restore_original_file() {
   fi
   rm -rf -- "${staged_file}"
   if [[ ${backup} == absent ]]; then
-    disable_timers "${path}"
+    disable_units "${path}"
     rm -f -- "${file}" || report_rollback_error "cannot remove ${path}"
   elif ! is_same_file "${file}" "${backup}"; then
     if cp --archive --no-target-directory -- "${backup}" "${staged_file}" \

@@ -39,8 +39,11 @@ take_lock() {
   die "${EXIT_LOCKED}" "cannot write the lock file ${lock_file}" "Make sure that ${ROOT}/run is writable."
 }
 
-# Deletes the lock file and the directories that take_lock created for it.
+# Deletes the lock file and the directories that take_lock created for it. Calling this function again has no effect.
+# Globals: HOLDS_HOST_LOCK
 release_lock() {
+  [[ ${HOLDS_HOST_LOCK} == yes ]] || return 0
+  HOLDS_HOST_LOCK=no
   rm -f -- "${ROOT}/run/bundlegen/lock"
   rmdir -- "${ROOT}/run/bundlegen" 2> /dev/null || true
   if [[ ${CREATED_RUN_DIR} == yes ]]; then

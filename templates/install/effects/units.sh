@@ -1,6 +1,8 @@
 # shellcheck shell=bash
 # Control of systemd units.
 
+readonly SHUTDOWN_UNIT=bundlegen-shutdown.service
+
 # Runs systemctl on kubelet.service, a bundlegen unit, or the containerd of a bundle. Any other unit is refused.
 # Arguments: the unit; the systemctl command and its options.
 # Returns: 1 if the unit is refused or systemctl fails.
@@ -27,11 +29,11 @@ reload_systemd() {
   systemctl daemon-reload
 }
 
-# Stops and disables the systemd timers among the given file paths. Other paths and errors are ignored.
-disable_timers() {
+# Stops and disables the timers and the shutdown unit among the given file paths. Other paths and errors are ignored.
+disable_units() {
   local path
   for path in "$@"; do
-    if is_live_system && [[ ${path} == /etc/systemd/system/*.timer ]]; then
+    if is_live_system && [[ ${path} == /etc/systemd/system/@(*.timer|"${SHUTDOWN_UNIT}") ]]; then
       control_unit "${path##*/}" disable --now || true
     fi
   done

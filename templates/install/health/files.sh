@@ -47,12 +47,13 @@ report_installed_files() {
       "To reset their permissions, run the bundle again: ${RUN} ${CONF[HOST]}.run"
   elif [[ -n ${modified} ]] && has_interrupted_transaction; then
     read -r _ _ _ change <<< "$(read_journal_entry "${HOST_STATE_DIR}/transaction" begin || true)"
-    record_verdict files warning "the install of ${change:-create} was interrupted after it modified:${modified}" \
+    record_verdict files "${NEXT_START_VERDICT}" \
+      "the install of ${change:-create} was interrupted after it modified:${modified}" \
       "Run that bundle again to finish, or use it to roll back: ${RUN} ${CONF[HOST]}.run -- rollback"
   elif [[ -n ${modified} ]]; then
     hint="If this was not intended, run the bundle again: ${RUN} ${CONF[HOST]}.run"
     hint+=$'\n'"The bundle will not overwrite an edit. It shows the difference and explains how to keep or discard it."
-    record_verdict files warning "modified since the install:${modified}" "${hint}"
+    record_verdict files "${NEXT_START_VERDICT}" "modified since the install:${modified}" "${hint}"
   elif [[ -n ${reissued} ]]; then
     record_verdict files warning "these certificates were reissued outside bundlegen by this cluster's CA:${reissued}" \
       "No action is needed; etcd uses these files."

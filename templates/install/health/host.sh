@@ -9,6 +9,7 @@ readonly INODE_RESERVE=100
 # Records the "boot" verdict: whether the images, the runtime, the data disk and the address would survive a reboot.
 report_boot() {
   check_kept_images
+  report_configured_mounts
   check_boot
 }
 
@@ -53,7 +54,7 @@ report_data_dir() {
   local directory
   for directory in "${CONF[DATA_DIR]}" "${LOCAL_WAL_DIR}"; do
     if has_missing_mount "${directory}"; then
-      warn_check "${MISSING_MOUNT} is listed in /etc/fstab but is not mounted" \
+      warn_about_next_start "${MISSING_MOUNT} is listed in /etc/fstab but is not mounted" \
         "If that disk holds this member's data, mount it: mount ${MISSING_MOUNT}
 Otherwise, remove it from /etc/fstab, because it would hide ${directory} after a reboot."
       return 0
@@ -73,7 +74,8 @@ report_data_mount() {
   if ! has_check_problem files; then
     pass_check_by_default data-mount "the Pod manifest is unmodified"
   elif data_dir=$(find_relocated_data_dir); then
-    warn_check "${POD_MANIFEST} keeps etcd's data in ${data_dir}, but the specification says ${CONF[DATA_DIR]}" \
+    warn_about_next_start \
+      "${POD_MANIFEST} keeps etcd's data in ${data_dir}, but the specification says ${CONF[DATA_DIR]}" \
       "$(print_relocated_data_hint "${data_dir}")"
   fi
   pass_check_by_default data-mount "no Pod manifest points etcd to a data directory other than ${CONF[DATA_DIR]}"
@@ -116,10 +118,10 @@ report_disk_space() {
     if ((index < 2 && free_kib < WAL_SEGMENT_KIB)); then
       fail_check "the disk is full: ${problem}, and etcd exits if it cannot allocate 64 MiB" "${hint}"
     elif ((inodes > 0 && free_inodes < INODE_RESERVE)); then
-      warn_check "only ${free_inodes} inodes are free for ${paths[index]}" \
+      warn_about_next_start "only ${free_inodes} inodes are free for ${paths[index]}" \
         "Delete unneeded files on that file system, but not in ${CONF[DATA_DIR]}/member or ${LOCAL_WAL_DIR}."
     elif ((free_kib < SYSTEM_RESERVE_KIB)); then
-      warn_check "${problem}, so kubelet may be unable to restart etcd" "${hint}"
+      warn_about_next_start "${problem}, so kubelet may be unable to restart etcd" "${hint}"
     elif ((index == 0 && free_kib < DISK_RESERVE_KIB + used_kib)); then
       warn_check "${problem}, which is too little for etcd to defragment or receive its database" "${hint}"
     elif ((index == 0 && free_kib < size_kib / 5 && free_kib < quota / 1024 - used_kib)); then

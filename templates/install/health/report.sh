@@ -12,10 +12,12 @@ report_kubelet() {
     record_verdict kubelet failed "kubelet is not using ${CONF[KUBELET_CONFIG]}" \
       "Another drop-in overrides the one from bundlegen. To find it: systemctl cat kubelet"
   elif ! is_kubelet_enabled_at_boot; then
-    record_verdict kubelet warning "kubelet will not start at boot: the unit is $(kubelet_state enabled)" \
+    record_verdict kubelet "${NEXT_START_VERDICT}" \
+      "kubelet will not start at boot: the unit is $(kubelet_state enabled)" \
       "${ENABLE_KUBELET_HINT}"
   elif [[ -z ${version} ]]; then
-    record_verdict kubelet warning "${CONF[KUBELET_BINARY]} is missing or does not run, so kubelet could not restart" \
+    record_verdict kubelet "${NEXT_START_VERDICT}" \
+      "${CONF[KUBELET_BINARY]} is missing or does not run, so kubelet could not restart" \
       "Install kubelet ${CONF[KUBERNETES_VERSION]}."
   fi
   pass_check_by_default kubelet "kubelet is running with ${CONF[KUBELET_CONFIG]}"
@@ -171,7 +173,9 @@ list_failed_checks() {
 
 # Prints the last line of the health report, which calls nothing healthy unless the exit status is 0.
 print_health_result() {
-  if has_passed_health_checks || [[ ${HEALTH_LEVEL} != @(cluster|member|waiting) ]]; then
+  if [[ ${NEXT_START_VERDICT} == failed ]]; then
+    print_reboot_result
+  elif has_passed_health_checks || [[ ${HEALTH_LEVEL} != @(cluster|member|waiting) ]]; then
     print_health_summary
   elif [[ ${REQUIRE_ALL_MEMBERS} == yes && ${HEALTH_LEVEL} != cluster ]]; then
     printf 'The cluster %s is not healthy: %d of %d members are serving. %s' \
@@ -218,7 +222,7 @@ run_host_health_checks() {
     handler=${columns[1]}
     FAILURE_VERDICT=failed
     if [[ "${row} " == *' advisory '* ]]; then
-      FAILURE_VERDICT=warning
+      FAILURE_VERDICT=${NEXT_START_VERDICT}
     fi
     "${handler}"
   done

@@ -8,6 +8,10 @@ require_ignorable_check() {
   if [[ ${VERB} == hygiene ]]; then
     prefix=hygiene
   fi
+  # These report what may or may not stop the next start, and have no preflight check.
+  if [[ ${VERB} == health && ${name} == @(address|containers|files|units) ]]; then
+    return 0
+  fi
   if [[ ${name} == *_* ]] || ! declare -F "${prefix}_${name//-/_}" > /dev/null; then
     die_usage "--ignore: unknown check \"${name}\"; the \`${VERB/#install/preflight}\` command lists all checks"
   fi

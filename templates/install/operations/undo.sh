@@ -61,7 +61,7 @@ roll_back_journals() {
   if ((ROLLBACK_ERROR_COUNT == 0)) && [[ ${UNITS_TOUCHED} == yes ]]; then
     restore_kubelet_state "${KUBELET_STATE_BEFORE% *}" "${KUBELET_STATE_BEFORE#* }"
   fi
-  start_snapshot_timer "$(installed_conf_value BACKUP_SCHEDULE || true)"
+  start_bundlegen_units "$(installed_conf_value BACKUP_SCHEDULE || true)"
   ((ROLLBACK_ERROR_COUNT == 0))
 }
 

@@ -6,7 +6,7 @@ HAS_RESTARTED_KUBELET=no   # Whether this run has restarted kubelet.
 HAS_RELOADED_UNITS=no      # Whether start_containerd has made systemd load the units that this run installed.
 
 # Reloads systemd unless start_containerd has done so, checks that kubelet will use the bundle's configuration, and
-# starts the snapshot timer. Exits if the reload or the check fails.
+# starts bundlegen's units. Exits if the reload or the check fails.
 reload_units() {
   is_live_system || return 0
   journal_append units
@@ -17,24 +17,30 @@ reload_units() {
     fail "kubelet would not start with the bundle's configuration; its command is $(kubelet_unit_property ExecStart)" \
       "A drop-in that sorts after ${CONF[KUBELET_DROPIN]##*/} overrides ExecStart. To find it: systemctl cat kubelet"
   fi
-  start_snapshot_timer "${CONF[BACKUP_SCHEDULE]}"
+  start_bundlegen_units "${CONF[BACKUP_SCHEDULE]}"
 }
 
-# Reloads systemd if this run changed a bundlegen unit, and starts the snapshot timer. kubelet is not affected.
+# Reloads systemd if this run changed a bundlegen unit, and starts bundlegen's units. kubelet is not affected.
 reload_bundlegen_units() {
   is_live_system || return 0
   if [[ " ${!JOURNALED_ITEMS[*]} " == *' /etc/systemd/system/bundlegen-'* ]]; then
     reload_systemd || warn "systemctl daemon-reload failed"
   fi
-  start_snapshot_timer "${CONF[BACKUP_SCHEDULE]}"
+  start_bundlegen_units "${CONF[BACKUP_SCHEDULE]}"
 }
 
-# Enables and restarts the snapshot timer, unless the given backup schedule is empty. A failure only prints a warning.
-start_snapshot_timer() {
+# Enables and starts the shutdown unit if it is installed, and the snapshot timer unless the given backup schedule is
+# empty. A failure only prints a warning.
+start_bundlegen_units() {
   local schedule=$1
-  if ! is_live_system || [[ -z ${schedule} ]]; then
-    return 0
+  is_live_system || return 0
+  # The unit acts when it is stopped, so it must be active. Its start may have to wait for the network.
+  if [[ -f /etc/systemd/system/${SHUTDOWN_UNIT} ]] \
+    && ! control_unit "${SHUTDOWN_UNIT}" enable --now --no-block --no-reload; then
+    warn "cannot start ${SHUTDOWN_UNIT}, so a shutdown of this host may cost a leader election" \
+      "Enable it: systemctl enable --now ${SHUTDOWN_UNIT}"
   fi
+  [[ -n ${schedule} ]] || return 0
   if ! control_unit "${SNAPSHOT_TIMER}" enable --now || ! control_unit "${SNAPSHOT_TIMER}" restart; then
     warn "cannot start ${SNAPSHOT_TIMER}, so no scheduled snapshots will be taken" \
       "Check the timer: systemctl status ${SNAPSHOT_TIMER}"

@@ -4,6 +4,9 @@
 # Implements the "health" verb: repeats the checks until they pass or --wait expires, prints the report, and exits.
 do_health() {
   local exit_code=0
+  if [[ ${NEXT_START_VERDICT} == failed ]]; then
+    REQUIRE_ALL_MEMBERS=yes
+  fi
   if [[ -n ${REPORT_FILE} ]]; then
     require_usable_report_file
   fi
@@ -51,6 +54,9 @@ run_health_checks() {
     if [[ ${REQUIRE_ALL_MEMBERS} == yes ]]; then
       report_cluster_consistency
     fi
+  fi
+  if [[ ${NEXT_START_VERDICT} == failed ]]; then
+    report_reboot_readiness
   fi
   update_member_record
   has_passed_health_checks

@@ -13,6 +13,7 @@ Verbs:
   snapshot     Save a snapshot of this member in the format of etcdctl. Works while etcd is down.
   etcdctl      Run etcdctl with all remaining arguments. Also installed as bundlegen-etcdctl.
   maintain     Reclaim space in the database. Also installed as bundlegen-maintain.
+  shutdown     Hand over leadership and stop etcd. Run by bundlegen-shutdown.service.
   stop         Stop etcd on this host, as the first step of a restore.
   rollback     Roll back the change made by this bundle, unless a later change is installed.
                The copy of the installer on the host rolls back the most recent change.
@@ -50,6 +51,7 @@ Options for install, preflight and plan:
   --no-snapshot           Skip the snapshot that some changes take first (install only).
 
 Options for health:
+  --before-reboot         Require that this host would come back, and that the cluster can spare it.
   --cluster               Require that every member responds and that all members agree.
   --no-hash               With --cluster, do not compare the data of the members.
   --metrics PATH.prom     Also write the results to a metrics file for node-exporter.
@@ -98,6 +100,11 @@ DESCRIPTION
 
 OPTIONS
   --wait SECONDS          Wait up to this long for etcd to become healthy (default: 0).
+  --before-reboot         Succeed only if this host would come back from a reboot, and the other
+                          members keep the quorum meanwhile. Implies --cluster, and turns the
+                          warnings about the next start into failures.
+  --accept-downtime       With --before-reboot, accept that a cluster of one or two members is
+                          unavailable during the reboot.
   --cluster               Require that every member responds and that all members agree.
   --no-hash               With --cluster, do not compare the data of the members.
   --metrics PATH.prom     Also write the results to a metrics file for node-exporter.
@@ -109,7 +116,7 @@ EXIT STATUS
   0   Healthy. Without --cluster, this includes a running member that is waiting for its peers.
   2   Usage error.
   13  The support report could not be written.
-  14  Unhealthy.
+  14  Unhealthy or, with --before-reboot, not ready to reboot.
 
 FILES
   /var/lib/bundlegen/CLUSTER/bundle/
@@ -136,7 +143,7 @@ EXIT STATUS
   0   Success, or nothing to do.
   2   Usage error.
   11  Maintenance is not safe now.
-  14  A request failed, or the database is still too large.
+  14  A request failed, the database is still too large, or a member that may be full is down.
   15  Another run is in progress, on this host or on another.'
 
 # Prints the help text for a verb. Only `health` and `maintain` have texts of their own.

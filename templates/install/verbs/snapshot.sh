@@ -65,7 +65,7 @@ is_running_member_requested() {
 
 # Takes a snapshot into the backup directory. Only after it succeeds, deletes the oldest ones beyond backup.keep.
 take_scheduled_snapshot() {
-  local file
+  local file new_file
   local -a snapshots=()
   if [[ -z ${CONF[BACKUP_DIR]} ]]; then
     die_usage "--scheduled requires a backup section in the specification"
@@ -74,10 +74,10 @@ take_scheduled_snapshot() {
     refuse "${MISSING_MOUNT} is not mounted" "$(print_missing_mount_hint)"
   fi
   create_snapshot_dir "${CONF[BACKUP_DIR]}" || refuse "cannot create the backup directory ${CONF[BACKUP_DIR]}"
-  file=${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-$(timestamp)-scheduled.db
-  take_snapshot "${file}"
+  new_file=${CONF[BACKUP_DIR]}/${CONF[CLUSTER]}-${CONF[HOST]}-$(timestamp)-scheduled.db
+  take_snapshot "${new_file}"
   if is_backup_dir_shareable; then
-    mark_snapshot_owner "${file}" || warn "cannot record the owner of ${file}"
+    mark_snapshot_owner "${new_file}" || warn "cannot record the owner of ${new_file}"
   fi
   while IFS= read -r file; do
     if ! is_unmarked_foreign_snapshot "${file}"; then
@@ -88,4 +88,20 @@ take_scheduled_snapshot() {
     remove_old_snapshot "${snapshots[0]}"
     snapshots=("${snapshots[@]:1}")
   done
+  if [[ -n ${CONF[AFTER_SNAPSHOT]} ]]; then
+    copy_snapshot_away "${new_file}"
+  fi
+}
+
+# Runs the program of backup.afterSnapshot on the snapshot that was just saved. Exits with EXIT_FAILED if that fails.
+# Arguments: the snapshot.
+copy_snapshot_away() {
+  local file=$1
+  # A slow transfer must not keep bundles and maintenance waiting.
+  release_lock
+  log_info "Running ${CONF[AFTER_SNAPSHOT]} ..."
+  if ! run_after_snapshot_program "${file}" "${SAVED_SNAPSHOT_CHECKSUM}"; then
+    fail "${CONF[AFTER_SNAPSHOT]} ${AFTER_SNAPSHOT_ERROR}; the snapshot was kept" \
+      "$(print_after_snapshot_hint)" "$(print_snapshot_retry_hint)"
+  fi
 }

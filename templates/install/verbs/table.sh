@@ -23,6 +23,7 @@ declare -rA VERB_REQUIREMENTS=(
   [snapshot]='  root  state-dir  host-bundle                             live'
   [etcdctl]='   root  state-dir  host-bundle                             live'
   [maintain]='  root  state-dir  host-bundle  right-host           lock  live'
+  [shutdown]='  root  state-dir  host-bundle                             live'
   [stop]='      root  state-dir  host-bundle  right-host  payload  lock  live  restore'
   [rollback]='  root  state-dir  host-bundle                       lock'
   [uninstall]=' root  state-dir  host-bundle                       lock'

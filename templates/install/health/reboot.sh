@@ -1,0 +1,123 @@
+# shellcheck shell=bash
+# Health checks of the next boot, beyond those that also run before an install.
+
+# Records "boot" problems for the mounts that the next boot would make differently.
+report_configured_mounts() {
+  local file device mount_point options reload='Then run: systemctl daemon-reload'
+  local -a writable=("${CONF[DATA_DIR]}" "${LOCAL_WAL_DIR}" /var/lib/kubelet "$(image_store_dir)" "${POD_LOGS}")
+  local -a executable=("${CONF[KUBELET_BINARY]}" "${CONF[HEALTH_COMMAND]}" "$(image_store_dir)")
+  while read -r file device mount_point options; do
+    mount_point=${mount_point%/}
+    if ! is_mounted "${mount_point:-/}" && contains_any_path "${mount_point}" "${writable[@]:0:2}"; then
+      # The "data-dir" check reports this.
+      continue
+    elif has_mount_restriction "${options}" noauto; then
+      if is_mounted "${mount_point}" && contains_any_path "${mount_point}" "${writable[@]}" "${executable[@]}"; then
+        warn_about_next_start "${mount_point} would not be mounted at boot, because ${file} has the option noauto" \
+          "Remove that option. ${reload}"
+      fi
+    elif is_mount_device_missing "${device}" "${mount_point:-/}" \
+      && { [[ ,${options}, != *,@(nofail|x-systemd.automount),* ]] \
+        || contains_any_path "${mount_point}" "${writable[@]}" "${executable[@]}"; }; then
+      warn_about_next_start "${mount_point} would fail to mount at boot, because ${device} does not exist" \
+        "Correct or remove the entry in ${file}. ${reload}"
+    elif ! is_mounted "${mount_point:-/}"; then
+      if contains_any_path "${mount_point}" "${writable[@]}" "${executable[@]}"; then
+        warn_about_next_start "${mount_point} is not mounted, and would hide files that etcd needs after a reboot" \
+          "Mount it, or remove the entry from ${file}. ${reload}"
+      fi
+    else
+      report_new_mount_restriction "${file}" "${mount_point:-/}" "${options}" ro "${writable[@]}"
+      report_new_mount_restriction "${file}" "${mount_point:-/}" "${options}" noexec "${executable[@]}"
+    fi
+  done < <(list_configured_mounts)
+}
+
+# Tests whether a directory is or contains one of some paths, as written or with their symbolic links resolved.
+# Arguments: the directory, without a trailing slash; the paths.
+contains_any_path() {
+  local directory=$1 path
+  for path in "${@:2}"; do
+    if [[ ${path}/ == "${directory}"/* || $(readlink -m -- "${path}")/ == "${directory}"/* ]]; then
+      return 0
+    fi
+  done
+  return 1
+}
+
+# Records a "boot" problem if a mount would get a restriction that it does not have now, and holds one of some paths.
+# The other checks find out by trying whether the restrictions that are in effect do any harm.
+# Arguments: the file that configures the mount; the mount point; its options; `ro` or `noexec`; the paths.
+report_new_mount_restriction() {
+  local file=$1 mount_point=$2 options=$3 restriction=$4 path target current_options
+  has_mount_restriction "${options}" "${restriction}" || return 0
+  for path in "${@:5}"; do
+    read -r target current_options < <(get_mount_info "${path}" TARGET,OPTIONS) || continue
+    if [[ ${target} == "${mount_point}" ]] && ! has_mount_restriction "${current_options}" "${restriction}"; then
+      warn_about_next_start "${mount_point} holds ${path}, but would be mounted ${restriction} after a reboot" \
+        "Remove that option from ${file}. Then run: systemctl daemon-reload"
+      return 0
+    fi
+  done
+}
+
+# Records the verdicts that only --before-reboot needs. Call it after all other checks.
+report_reboot_readiness() {
+  local CURRENT_CHECK=units FAILURE_VERDICT=failed
+  report_unit_problems kubelet.service
+  report_unit_problems "$(print_runtime_unit)"
+  pass_check_by_default units "the binaries of kubelet and the container runtime run"
+  CURRENT_CHECK=quorum
+  report_quorum_during_reboot
+}
+
+# Fails the running check unless systemd has loaded a unit's current files, and the binary that it starts runs.
+# Arguments: the unit.
+report_unit_problems() {
+  local unit=$1 version
+  if [[ $(systemctl show -p NeedDaemonReload "${unit}" 2> /dev/null || true) == *=yes ]]; then
+    fail_check "the files of ${unit} have changed on disk, so the next start cannot be judged" \
+      "Load them, and then check again: systemctl daemon-reload"
+  elif [[ $(systemctl show -p ExecStart "${unit}" 2> /dev/null || true) =~ argv\[\]=(/[^ ]+) ]]; then
+    capture_first_line version run_with_time_limit "${VERSION_TIME_LIMIT}" "${BASH_REMATCH[1]}" --version
+    if [[ -z ${version} ]]; then
+      fail_check "${unit} would not start, because ${BASH_REMATCH[1]} does not run" \
+        "To see the error, run: ${BASH_REMATCH[1]} --version"
+    fi
+  fi
+}
+
+# Fails the running check unless the other members keep serving while this host is down.
+report_quorum_during_reboot() {
+  # assess_quorum probes etcd's list of voters, which must not replace the results for the members of the bundle.
+  local HEALTH_REASON ETCD_REPORTED_FAULT HEALTHY_MEMBER_COUNT id
+  local -A MEMBER_STATE=()
+  local -a VOTERS=()
+  assess_quorum
+  if [[ ${QUORUM_STATE} == small && ${DOWNTIME} != yes ]]; then
+    fail_check "a ${#VOTERS[@]}-member cluster is unavailable while this host reboots" \
+      "To accept that, run: ${CONF[HEALTH_COMMAND]} --before-reboot --accept-downtime"
+  elif [[ ${QUORUM_STATE} == none ]]; then
+    fail_check "the cluster has no quorum:${UNHEALTHY_VOTERS}"
+  elif [[ ${QUORUM_STATE} == @(lost|unknown) ]]; then
+    fail_check "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
+  elif is_run_in_progress; then
+    fail_check "a bundle, a snapshot or maintenance is running on this host" "Wait for it to finish."
+  fi
+  for id in "${MAINTENANCE_CLAIMANTS[@]}"; do
+    if [[ ${MEMBER_NAME_BY_ID[${id}]-${CONF[HOST]}} != "${CONF[HOST]}" ]] && has_recent_maintenance_date "${id}"; then
+      fail_check "${MEMBER_NAME_BY_ID[${id}]} holds the maintenance lock, and may pause to defragment" \
+        "Wait for it to finish. If it was interrupted, run this there: $(print_tool_command maintain --scheduled)"
+    fi
+  done
+  pass_check_by_default quorum "${QUORUM_MESSAGE}"
+}
+
+# Prints the last line of the report for --before-reboot.
+print_reboot_result() {
+  if has_passed_health_checks; then
+    printf 'This host is ready to reboot.'
+  else
+    printf 'Do not reboot this host: these checks failed: %s' "$(list_failed_checks)"
+  fi
+}

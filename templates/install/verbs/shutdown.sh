@@ -1,0 +1,23 @@
+# shellcheck shell=bash
+# The "shutdown" verb, which bundlegen-shutdown.service runs when systemd stops it.
+
+# Implements the "shutdown" verb: hands over leadership and stops etcd while the network is still up.
+# Nothing else stops a static Pod until the end of a shutdown. The unit's time limit bounds the whole run.
+do_shutdown() {
+  local pid REQUEST_TIMEOUT_SECONDS=1
+  # The unit also stops when it is restarted or uninstalled.
+  if [[ $(systemctl is-system-running 2> /dev/null || true) != stopping ]]; then
+    log_info "The system is not shutting down, so etcd keeps running."
+    return 0
+  fi
+  [[ -n $(list_etcd_pids) ]] || return 0
+  # etcd hands over by itself when it stops, but only after it has waited for its clients to disconnect.
+  if has_address "${CONF[ADDRESS]}"; then
+    hand_over_leadership
+  fi
+  # Clients that see their connections close switch to another member at once, instead of waiting for a timeout.
+  for pid in $(list_etcd_pids); do
+    terminate_etcd_process "${pid}"
+  done
+  wait_for_etcd_process stopped 2 || true
+}

@@ -1,0 +1,111 @@
+"""The playbook in examples/, run by the real Ansible over SSH against three members under a writer."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+import time
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.rig.host import Host
+from tests.e2e.rig.python import python_layer
+from tests.e2e.rig.session import Session
+from tests.support.ansible import make_playbook_argv, write_inventory
+from tests.support.e2e.clusters import BuiltCluster, run_bundlegen
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster, start_cluster
+from tests.support.e2e.shutdown import stop_network_at_shutdown
+
+pytestmark = pytest.mark.long("takes minutes; tests/integration/test_playbook.py covers the order and the refusals")
+
+ADMIN = "admin"
+
+
+@pytest.fixture(scope="module")
+def running(
+    make_cluster: Callable[..., BuiltCluster],
+    boot: Callable[..., list[Host]],
+    session: Session,
+    tmp_path_factory: pytest.TempPathFactory,
+) -> RunningCluster:
+    cluster = make_cluster("site", pki={"encryptionAlgorithm": "ECDSA-P256"})
+    started = start_cluster(cluster, partial(boot, over=[python_layer()]), session, tmp_path_factory.mktemp("client"))
+    key = cluster.directory / "ssh-key"
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
+    for host in started.hosts.values():
+        start_ssh_server(host, key.with_suffix(".pub"))
+        stop_network_at_shutdown(host)
+    options = "-F /dev/null -o StrictHostKeyChecking=accept-new -o UserKnownHostsFile=known_hosts"
+    login = f"ansible_user={ADMIN} ansible_ssh_private_key_file={key} ansible_ssh_common_args='{options}'"
+    write_inventory(cluster.directory, {host.name: f"ansible_host={host.address} {login}" for host in cluster.hosts})
+    return started
+
+
+def start_ssh_server(host: Host, public_key: Path) -> None:
+    """Let an administrator with sudo log in, now and after a reboot."""
+    host.exec(["ssh-keygen", "-A"])
+    host.exec(["useradd", "--create-home", "--shell", "/bin/bash", ADMIN])
+    host.write(f"/etc/sudoers.d/{ADMIN}", f"{ADMIN} ALL=(ALL) NOPASSWD: ALL\n", 0o440)
+    host.write(f"/home/{ADMIN}/.ssh/authorized_keys", public_key.read_text())
+    host.exec(["systemctl", "enable", "--now", "ssh"])
+
+
+def run_playbook(running: RunningCluster, *arguments: str, succeeds: bool) -> tuple[str, list[str]]:
+    """Run the playbook, and return its output and the hosts that rebooted, in order."""
+    log, rebooted = running.cluster.directory / "ansible.log", []
+    argv = running.session.entering(make_playbook_argv(running.cluster.directory, *arguments))
+    with log.open("w") as output:
+        process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+    while process.poll() is None:
+        for host in running.hosts.values():
+            if host.has_shut_down():
+                host.power_off()
+                host.boot()
+                rebooted.append(host.name)
+        time.sleep(0.2)
+    assert (process.returncode == 0) == succeeds, log.read_text()
+    return log.read_text(), rebooted
+
+
+def list_hosts_with_flag(running: RunningCluster, flag: str) -> list[str]:
+    return [name for name in running.hosts if flag in running.etcd_flags(name)]
+
+
+def test_rollout_stops_at_a_broken_host_and_continues_after_the_repair(running: RunningCluster) -> None:
+    directory, broken = running.cluster.directory, running.hosts["infra1"]
+    change = running.build_with_etcd_flags(**{"max-txn-ops": "200"})
+    arguments = ("-e", f"change={change.change_dir.relative_to(directory)}")
+    with running.background_writer() as writer:
+        broken.exec(["chmod", "-x", "/usr/bin/kubelet"])
+        run_playbook(running, *arguments, succeeds=False)
+        assert list_hosts_with_flag(running, "--max-txn-ops=200") == ["infra0"]
+        broken.exec(["chmod", "+x", "/usr/bin/kubelet"])
+        output, _ = run_playbook(running, *arguments, succeeds=True)
+    print(f"rollout: {writer.report}")
+    assert writer.report.harm() == ""
+    assert list_hosts_with_flag(running, "--max-txn-ops=200") == list(running.hosts)
+    assert not any(host.path("/root/bundlegen-change").exists() for host in running.hosts.values())
+    run_bundlegen(output.partition("Import the receipts: bundlegen ")[2].partition('"')[0].split(), directory)
+    (status,) = json.loads(run_bundlegen(["status", "site", "--json"], directory).stdout)["clusters"]
+    assert [host["ran"] for host in status["hosts"]] == [change.change_name] * 3
+
+
+def test_reboot_stops_before_a_host_that_would_not_come_back(running: RunningCluster) -> None:
+    broken = running.hosts["infra1"]
+    broken.exec(["systemctl", "disable", "kubelet"])
+    output, rebooted = run_playbook(running, "--tags", "reboot", succeeds=False)
+    assert rebooted == ["infra0"]
+    assert "kubelet will not start at boot" in output
+    broken.exec(["systemctl", "enable", "kubelet"])
+    broken.exec([HEALTH, "--before-reboot"])
+
+
+def test_reboot_of_all_hosts_loses_no_write(running: RunningCluster) -> None:
+    with running.background_writer() as writer:
+        _, rebooted = run_playbook(running, "--tags", "reboot", succeeds=True)
+    print(f"reboots: {writer.report}")
+    assert rebooted == list(running.hosts)
+    assert writer.report.harm() == ""
