@@ -207,8 +207,9 @@ def outdated_store_error(cluster_output: Path, store: Path, unknown: Sequence[st
     return StoreError(
         f"{store} is out of date: {cluster_output} contains changes that are missing from the store's history: "
         f"{', '.join(unknown[:4])}",
-        hint="restore the store from its latest backup; if you have no backup, or if no host has run those changes, "
-        "move the change directories out of the output directory",
+        hint="restore the store from its latest backup; if no host has run those changes, move the change directories "
+        f"out of the output directory; otherwise move {store} and {cluster_output} elsewhere, give a new store the "
+        f"current CA, and run: {Command('adopt', SPEC)}",
     )
 
 
@@ -256,6 +257,6 @@ def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.Imag
             host, _, _ = edit.old.partition("=")
             warnings.append(
                 f"{host} is no longer a control plane, so no bundles are built for it; to clean it up, run this on the "
-                "host: kubeadm reset"
+                f"host and follow its hints: bash {layout.state_dir(plan.cluster.name)}/bundle/install.sh uninstall"
             )
     return tuple(warnings)

@@ -120,7 +120,7 @@ check_api_server() {
   if [[ ${uses_this_cluster} == no && ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
     record_verdict api-server failed \
       "the API server on this host uses a different etcd cluster: $(get_api_server_etcd_endpoints | tr '\n' ' ')" \
-      "Check that this is the right host. To remove it from its current Kubernetes cluster, run: kubeadm reset"
+      "Check that this is the right host. A bundle does not move an API server to another etcd cluster."
   else
     record_verdict api-server ok "the API server on this host uses this etcd cluster"
   fi

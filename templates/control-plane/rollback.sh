@@ -80,7 +80,7 @@ require_safe_rollback() {
     if [[ ${ORIGINAL_FILES[${path}]-} == absent ]]; then
       refuse "the API server on this host needs ${path}, which would be removed" \
         "First remove this control plane from its Kubernetes cluster: kubectl delete node ${CONF[HOST]}" \
-        "Then run this command on this host: kubeadm reset"
+        "$(print_reset_hint)"
     fi
   done
   previous_cert=${ORIGINAL_FILES["${ETCD_CLIENT_CERT_PREFIX}.crt"]-}
@@ -95,4 +95,15 @@ require_safe_rollback() {
 #   The journal directories to roll back, newest first.
 require_safe_uninstall() {
   require_safe_rollback "$@"
+}
+
+# Prints how to remove Kubernetes from this host. `kubeadm reset` empties the data directory that a local etcd's
+# manifest names, or else /var/lib/etcd (kubernetes cmd/kubeadm/app/cmd/phases/reset/removeetcdmember.go).
+print_reset_hint() {
+  if [[ -e ${CONF[STATIC_POD_MANIFEST]} ]] || compgen -G '/var/lib/etcd/member*' > /dev/null; then
+    printf 'Then stop the API server: mv %s /etc/kubernetes/\n' "${API_SERVER_MANIFEST}"
+    printf 'Do not reset this host with kubeadm, because that would delete the etcd data on it.'
+  else
+    printf 'Then run this command on this host: kubeadm reset'
+  fi
 }

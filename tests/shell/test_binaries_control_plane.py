@@ -84,3 +84,20 @@ def test_killed_install_is_not_rolled_back_after_kubeadm_has_run(host):
     assert host.read_stub("enabled") == "enabled\n"
     assert "registry.k8s.io/pause:3.10" in host.read_stub("images")
     assert len(host.receipts()) == 1
+
+
+def test_no_hint_advises_kubeadm_reset_on_a_host_with_etcd_data(host):
+    make_bare(host)
+    payload, manifest = control_plane_payload(), "/etc/kubernetes/manifests/kube-apiserver.yaml"
+    host.write(manifest, "    - --etcd-servers=https://127.0.0.1:2379\n")
+    refusal = host.expect_exit(11, payload, *IGNORED)
+    assert ("api-server: " in refusal, "kubeadm reset" in refusal) == (True, False)
+
+    host.write(manifest, "    - --etcd-servers=https://10.0.0.6:2379\n")
+    host.expect_exit(0, payload, *IGNORED)
+    assert "kubeadm reset" in host.expect_exit(11, payload, "uninstall")
+    host.write("/var/lib/etcd/member/snap/db")
+    assert "kubeadm reset" not in host.expect_exit(11, payload, "uninstall")
+    host.path(manifest).unlink()
+    host.expect_exit(0, payload, "uninstall")
+    assert host.path("/var/lib/etcd/member/snap/db").exists()
