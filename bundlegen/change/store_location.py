@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen.change.directory import list_changes_since
-from bundlegen.errors import StoreError
+from bundlegen.errors import Problem, SpecError, StoreError
 from bundlegen.plan.operations import registry
 from bundlegen.spec.model import Cluster
 from bundlegen.store import discovery, history_file, key_pairs
@@ -52,6 +52,8 @@ def require_expected_store(
             if not os.path.lexists(directory / DEFAULT_PKI / cluster.name)
         ]
         _require_no_earlier_changes(cluster, pki, (output, *orphaned_outputs))
+    if operation.adopts_cluster:
+        _require_ca_to_adopt(spec, cluster, pki / cluster.name)
     must_exist = existing or (operation.is_known and not operation.adopts_cluster)
     if must_exist and not os.path.lexists(pki / cluster.name / STORE_JSON):
         hint = "use --pki to select this cluster's store, or change to the directory in which you built it"
@@ -63,6 +65,17 @@ def require_expected_store(
         raise StoreError(f"there is no store in {pki / cluster.name}", hint=hint)
     if not any_ca and not operation.rotates_ca:
         require_unchanged_ca(pki, cluster)
+
+
+def _require_ca_to_adopt(spec: Path, cluster: Cluster, store: Path) -> None:
+    """Raise SpecError unless the specification or the store has a CA. The running members would not trust a new one."""
+    ca_dir = store / key_pairs.CA_DIR
+    if cluster.pki.ca_files is None and not os.path.lexists(ca_dir) and not os.path.lexists(store / STORE_JSON):
+        hint = (
+            "set pki.ca.certificate and pki.ca.key to copies of the cluster's etcd/ca.crt and etcd/ca.key; to rebuild "
+            f"a lost store whose CA bundlegen generated, put both files into {quote_path(ca_dir)} instead"
+        )
+        raise SpecError([Problem(str(spec), "", "pki.ca is not set, but the running members already trust a CA", hint)])
 
 
 def _list_nearby_directories(spec: Path) -> Iterator[Path]:
@@ -110,7 +123,7 @@ def _require_no_earlier_changes(cluster: Cluster, pki: Path, outputs: Iterable[P
                 f"there is no store in {pki / cluster.name}, but {location} contains {', '.join(changes[:4])}; "
                 f"{_NOTHING_ISSUED}",
                 hint="restore the store from a backup, or select it with --pki DIR; if the store is lost, "
-                "keep those bundles, recover the CA with bundlegen extract BUNDLE DIR, set pki.ca and run: "
+                "move those bundles elsewhere, recover the CA with bundlegen extract BUNDLE DIR, set pki.ca and run: "
                 f"{Command('adopt', SPEC)}; if no host has run the bundles, move {location} away and build again",
             )
 

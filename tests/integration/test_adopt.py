@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support import image_archives
+from tests.support.binaries import write_release_files
 from tests.support.builds import (
     build_cluster_in_process,
     call_main,
@@ -17,6 +19,7 @@ from tests.support.builds import (
     write_spec,
 )
 from tests.support.builds import run_cli_in_process as run
+from tests.support.enrolled_cluster import MEMBERS, EnrolledCluster
 from tests.support.spec_changes import HEARTBEAT_200, read_history_entries
 
 
@@ -100,3 +103,27 @@ def test_adopt_refuses_existing_history_or_missing_ca(adoption_dir: Path, tmp_pa
     assert not (adoption_dir / "out").exists()
     result = run(adoption_dir, "renew", "cluster.yaml")
     assert result.returncode == 4
+
+
+def test_lost_store_is_rebuilt_from_its_encrypted_ca_with_all_features(tmp_path: Path) -> None:
+    site = EnrolledCluster(tmp_path)
+    (tmp_path / "etcd.tar").write_bytes(image_archives.make_tar(image_archives.make_docker_archive_files()))
+    (tmp_path / "passphrase").write_text("correct horse battery staple\n")
+    (tmp_path / "passphrase").chmod(0o600)
+    passphrase = ("--ca-passphrase-file", "passphrase")
+    binaries = write_release_files(tmp_path, make_spec_data()["kubernetesVersion"])
+    site.write_spec(profile="cis", binaries=binaries, images=["etcd.tar"])
+    site.enroll(*MEMBERS)
+    created, _ = site.build("build", "--encrypt-ca-key", *passphrase)
+    ca = read_host_bundle(created).content("/etc/kubernetes/pki/etcd/ca.crt")
+
+    for name in ("pki", "out"):
+        (tmp_path / name / "prod").rename(tmp_path / f"outdated-{name}")
+    (tmp_path / "pki/prod").mkdir(mode=0o700)
+    shutil.copytree(tmp_path / "outdated-pki/ca", tmp_path / "pki/prod/ca")
+    site.enroll(*MEMBERS)
+    for command in ("adopt", "renew"):
+        change, _ = site.build(command, *passphrase)
+        assert read_host_bundle(change).content("/etc/kubernetes/pki/etcd/ca.crt") == ca
+        assert call_main(["verify", str(change)]) == 0
+    assert b"ENCRYPTED" in (tmp_path / "pki/prod/ca/ca.key").read_bytes()

@@ -30,14 +30,6 @@ def test_profile_is_removed_and_added_by_changes_for_the_members_only(tmp_path):
     assert [entry["format"] for entry in entries if entry["entry"] == "change"] == [3, 2, 3]
 
 
-def test_adopt_refuses_the_profile(tmp_path):
-    write_spec(tmp_path, make_spec_data(profile="cis"))
-    result = run_cli_in_process(tmp_path, "adopt", "cluster.yaml")
-    assert result.returncode != 0
-    assert "remove profile for the adoption" in result.stderr
-    assert not (tmp_path / "out").exists()
-
-
 def test_record_does_not_say_that_etcd_keeps_running_when_the_profile_restarts_it(tmp_path):
     build(tmp_path)
     build(tmp_path, profile="cis")

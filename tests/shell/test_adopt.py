@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.parametrization import LONG
+from tests.support.shell.bare_host import make_bare, with_binaries
 from tests.support.shell.change_payloads import (
     THREE_MEMBERS,
     adopt_payload,
@@ -235,3 +236,15 @@ def test_uninstall_with_no_etcd_does_not_restart_original_member(by_hand, case):
         by_hand.set_stub("etcd-mode", "waiting")
         by_hand.expect_exit(0, adopt_payload())
         assert by_hand.path(DATA_MARKER).exists()
+
+
+def test_adopt_into_new_store_keeps_the_binaries_and_etcd_running(beside_two):
+    make_bare(beside_two)
+    beside_two.expect_exit(0, with_binaries(Payload(members=THREE_MEMBERS)))
+    beside_two.set_stub("members", member_list_json(LOCAL_MEMBER))
+    pid = beside_two.read_stub("etcd-pid")
+    other_version = with_binaries(adopt_payload(token="new"), containerd="# newer\n")
+    assert "adoptable: " in beside_two.expect_exit(11, other_version, "--ignore", "history")
+    beside_two.expect_exit(0, with_binaries(adopt_payload(token="new")), "--ignore", "history")
+    assert beside_two.read_stub("etcd-pid") == pid
+    assert beside_two.execute(HEALTH).returncode == 0

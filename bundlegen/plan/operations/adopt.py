@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-
 from bundlegen import layout
 from bundlegen.errors import ConflictError
 from bundlegen.plan.hints import format_withdraw_hint
@@ -33,24 +31,6 @@ class Adopt(FoundingOperation):
             hint = f"adopt can be repeated after a withdrawal; {format_withdraw_hint(latest.name)}"
         name = layout.FIRST_CHANGE if latest is None else latest.name
         raise ConflictError(f"the store for {spec.name} already has a history: its latest change is {name}", hint=hint)
-
-    def find_blockers(self, transition: Transition) -> Iterator[tuple[str, str]]:
-        """Require the CA that the running members trust, and keep their binaries and etcd flags."""
-        if transition.cluster.binaries is not None:
-            yield (
-                "binaries is set, but the running members already have a kubelet and a container runtime",
-                "remove the binaries section; an adopted cluster keeps its packages",
-            )
-        if transition.cluster.profile is not None:
-            yield (
-                "profile: cis changes etcd's flags, but adopt does not restart etcd",
-                f"remove profile for the adoption; afterward, add it again and run: {Command('build', SPEC)}",
-            )
-        if transition.cluster.pki.ca_files is None:
-            yield (
-                "pki.ca is not set, but the running members already trust a CA",
-                "set pki.ca.certificate and pki.ca.key to copies of the cluster's etcd/ca.crt and etcd/ca.key",
-            )
 
     def list_first_hosts(self, transition: Transition, requested: tuple[str, ...]) -> tuple[str, ...]:
         """Return all hosts."""

@@ -36,6 +36,7 @@ check_adoptable() {
     compare_data_mounts "${pid}"
   fi
   compare_etcd_image "${expected_manifest}"
+  compare_adopted_binaries
   if ! has_bundle_ca_installed; then
     fail_adoption_check "${CA_FILE} does not contain the CA specified in pki.ca, or contains additional certificates"
   fi
@@ -167,6 +168,17 @@ compare_etcd_image() {
     fail_adoption_check \
       "the image is ${installed_image:-unknown} in the Pod manifest, but ${expected_image} in the specification"
   fi
+}
+
+# Fails the current check if the specification has `binaries` and the host runs other ones. Replacing them could restart
+# etcd.
+compare_adopted_binaries() {
+  local path
+  has_managed_binaries || return 0
+  find_outdated_binaries
+  for path in "${OUTDATED_BINARIES[@]}"; do
+    fail_adoption_check "${path} is missing, or is not the version that the specification names under binaries"
+  done
 }
 
 # Fails the current check unless all members in the specification are healthy and etcd lists exactly those members.
