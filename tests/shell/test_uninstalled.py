@@ -132,7 +132,10 @@ def test_reinstall_after_upgrade_requires_the_upgrade_bundle(three):
 
 @pytest.mark.parametrize(
     "payload",
-    [upgrade_payload(members=THREE_MEMBERS), pytest.param(remove_payload("infra2"), marks=LONG)],
+    [
+        upgrade_payload(members=THREE_MEMBERS, image="registry.k8s.io/etcd:3.6.11-0"),
+        pytest.param(remove_payload("infra2"), marks=LONG),
+    ],
     ids=["upgrade", "remove"],
 )
 def test_history_check_refuses_reinstall_with_a_change_that_never_ran(three, payload):

@@ -11,6 +11,16 @@ get_change_number() {
   printf '%d' "${number}"
 }
 
+# Succeeds if the installed change is older than the given one.
+# Arguments: the name of a change, or an empty string.
+has_missed_change() {
+  local change=$1 installed installed_number number
+  [[ -n ${change} ]] || return 1
+  installed=$(installed_conf_value CHANGE) || installed=create
+  parse_number installed_number "$(get_change_number "${installed}")" || return 1
+  parse_number number "$(get_change_number "${change}")" && ((installed_number < number))
+}
+
 # Succeeds if an earlier run moved any etcd data aside on this host, regardless of which member the data belongs to.
 has_any_set_aside_data() {
   local data_dir=${ROOT}${CONF[DATA_DIR]}
@@ -65,8 +75,12 @@ check_history() {
     hint+=" ${RUN} ${CONF[HOST]}.run -- --ignore history"
     fail_check "this bundle is for change ${change}, but change ${installed} from a different PKI store is installed" \
       "${hint}"
-  elif [[ -n ${required} ]] && ((installed_number < $(get_change_number "${required}"))); then
+  elif [[ -n ${required} && ${IS_REVIVING} == no ]] && ((installed_number < $(get_change_number "${required}"))); then
     hint="Run ${CONF[HOST]}.run from change ${required} first."
+    if [[ -n ${installed} && ${required} != *-@(restore|replace|add) ]]; then
+      hint+=$'\n'"If that bundle is lost or has expired, and all other members are healthy, stop this member and run"
+      hint+=" this bundle again: systemctl stop kubelet; pkill -x etcd"
+    fi
     if [[ ${previous} == "${required}" ]]; then
       hint+=$'\n'$(print_steps_to_correct_change "${required}" "${installed}")
     fi

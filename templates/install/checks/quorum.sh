@@ -79,6 +79,9 @@ check_other_members() {
   if ! is_etcd_restart_needed; then
     pass_check_by_default other-members "skipped: this run does not restart etcd"
     return 0
+  elif [[ ${IS_REVIVING} == yes || ${IS_RETURNING_MEMBER} == yes ]] && [[ -z $(list_etcd_pids) ]]; then
+    pass_check_by_default other-members "skipped: this member is down, so starting it can only help"
+    return 0
   elif [[ ${QUORUM_STATE} != @(kept|small) ]]; then
     pass_check_by_default other-members "skipped: see the result of the quorum check"
     return 0

@@ -13,6 +13,8 @@ check_ca() {
     pass_check_by_default ca "no CA is installed yet"
   elif has_bundle_ca_installed; then
     pass_check_by_default ca "the installed CA is the same as the bundle's CA"
+  elif [[ ${IS_REVIVING} == yes ]] && is_same_member_installed && has_missed_change "${CONF[REQUIRED_CHANGE]}"; then
+    pass_check_by_default ca "this member has missed a CA rotation, and gets the new CA"
   elif has_wal; then
     hint="Make sure that this bundle was built from the cluster's PKI store."
     hint+=$'\n'"If this host skipped a CA rotation, run the rotate-ca bundle first."
@@ -26,21 +28,10 @@ check_ca() {
 
 # Checks that the etcd and kubelet configuration files, which a renewal does not install, already match the bundle.
 # A difference is a failure if this host skipped a change, and a warning otherwise. Must run after check_history.
-# Globals: overwrites DESIRED_FILES and MISSING_FILES. On failure, clears INCLUDED_SKIPPED_CHANGE.
+# Globals: on failure, clears INCLUDED_SKIPPED_CHANGE.
 check_configuration() {
-  local path index outdated_files=''
-  local hint
-  DESIRED_FILES=()
-  for path in "${ENTRY_PATH[@]}"; do
-    if [[ ${path} == /* && ${path} != "${CONF[PKI_DIR]}"/* ]] && ! is_installed_by_task "${path}"; then
-      add_desired_file "${path}"
-    fi
-  done
-  has_missing_files || true
-  # MISSING_FILES has four elements for each file, of which the first is the path.
-  for ((index = 0; index < ${#MISSING_FILES[@]}; index += 4)); do
-    outdated_files+=" ${MISSING_FILES[index]}"
-  done
+  local outdated_files hint
+  outdated_files=$(list_outdated_configuration)
   if [[ -n ${outdated_files} && -n ${INCLUDED_SKIPPED_CHANGE} ]]; then
     hint="Run the bundle from that change first. If you cannot, renew only the keys and certificates:"
     hint+=" ${RUN} ${CONF[HOST]}.run -- --ignore configuration"
@@ -52,4 +43,21 @@ check_configuration() {
     warn_check "these files differ from the bundle and will not be updated:${outdated_files}"
   fi
   pass_check_by_default configuration "the installed etcd and kubelet configuration matches the bundle"
+}
+
+# Prints the files that a renewal does not install and that differ from the bundle, each after a space.
+# Globals: overwrites DESIRED_FILES and MISSING_FILES, so call it in a subshell.
+list_outdated_configuration() {
+  local path index
+  DESIRED_FILES=()
+  for path in "${ENTRY_PATH[@]}"; do
+    if [[ ${path} == /* && ${path} != "${CONF[PKI_DIR]}"/* ]] && ! is_installed_by_task "${path}"; then
+      add_desired_file "${path}"
+    fi
+  done
+  has_missing_files || true
+  # MISSING_FILES has four elements for each file, of which the first is the path.
+  for ((index = 0; index < ${#MISSING_FILES[@]}; index += 4)); do
+    printf ' %s' "${MISSING_FILES[index]}"
+  done
 }

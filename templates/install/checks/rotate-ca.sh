@@ -25,13 +25,23 @@ has_certificates_from_ca() {
 
 # Checks that all members present certificates from the new CA, so that this host can stop trusting the previous CA.
 check_chains() {
-  local member new_ca chain_status problem unready_members=''
+  local member new_ca chain_status problem unready_members='' hint local_status=0
+  if [[ ${CONF[CA_ROUND]} == renewal ]]; then
+    probe_local_member || local_status=$?
+  fi
+  # The members' certificates may have expired while the CA's new one was on order. It has the same key.
+  if ((local_status == 1 || local_status == 3)); then
+    pass_check_by_default chains "skipped: this member is not serving, and the CA keeps its key"
+    return 0
+  fi
   get_payload_path "${CA_FILE}" new_ca
   for member in "${MEMBERS[@]}"; do
     chain_status=0
     has_certificates_from_ca "${new_ca}" "${MEMBER_ADDRESS[${member}]}" problem || chain_status=$?
-    # The local member may be down, because this run installs its certificates and restarts it anyway.
-    if ((chain_status == 2)) && [[ ${member} == "${CONF[HOST]}" ]]; then
+    # The local member may be down, because this run installs its certificates and restarts it anyway. Then so may
+    # the others, which get their new certificates in the same way.
+    if [[ ${member} == "${CONF[HOST]}" && ${IS_REVIVING} == yes ]] \
+      || { ((chain_status == 2)) && [[ ${member} == "${CONF[HOST]}" || ${IS_REVIVING} == yes ]]; }; then
       continue
     fi
     if ((chain_status != 0)); then
@@ -39,8 +49,13 @@ check_chains() {
     fi
   done
   if [[ -n ${unready_members} ]]; then
-    fail_check "not all members use certificates from the new CA yet:${unready_members%;}" \
-      "Install change ${CONF[REQUIRED_CHANGE]} on those hosts first. If it is installed, run: ${CONF[HEALTH_COMMAND]}"
+    hint="Install change ${CONF[REQUIRED_CHANGE]} on those hosts first."
+    hint+=" If it is installed, run: ${CONF[HEALTH_COMMAND]}"
+    if [[ ${CONF[CA_ROUND]} == renewal ]]; then
+      hint+=$'\n'"If their certificates have expired, run this on every member, with downtime:"
+      hint+=" ${RUN} ${CONF[HOST]}.run -- --accept-downtime"
+    fi
+    fail_check "not all members use certificates from the new CA yet:${unready_members%;}" "${hint}"
   fi
   pass_check_by_default chains "all members present certificates from the new CA on both ports"
 }

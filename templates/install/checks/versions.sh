@@ -45,6 +45,10 @@ collect_member_versions() {
         names+=" ${name}"
       fi
     done
+  elif [[ ${IS_REVIVING} == yes ]] && version=$(get_installed_etcd_version); then
+    # No member can be asked, but this one's data has the cluster version.
+    MEMBER_VERSIONS[${CONF[HOST]}]=${version}
+    ETCD_CLUSTER_VERSION=$(print_database_version "${CONF[DATA_DIR]}/member/snap/db") || true
   fi
   printf -v "${unknown_var}" '%s' "${names}"
 }

@@ -9,6 +9,10 @@ require_unchanged_ca() {
   if [[ ${CONF[CA_ROUND]} == @(2|now|renewal) || ${CONF[OPERATION]} == @(add|replace|restore) ]]; then
     return 0
   fi
+  # check_ca has established that the member has missed a rotation.
+  if [[ ${IS_REVIVING} == yes ]]; then
+    return 0
+  fi
   if has_wal && is_managed_file "${CA_FILE}" && ! is_same_ca "${ROOT}${CA_FILE}" "${new_ca_file}"; then
     log_refused_effect "replace the CA in ${CA_FILE} outside of a CA rotation"
     return 1

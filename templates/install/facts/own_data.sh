@@ -1,25 +1,48 @@
 # shellcheck shell=bash
 # Whether the data on this host belongs to this bundle's member.
 
-IS_OWN_WAL=''         # The cached result of is_own_wal: yes, no, or empty before the first call.
+IS_OWN_WAL=''         # The cached result of is_own_wal: yes, no, or empty while it is undecided.
 FOREIGN_WAL_REASON='' # Cached with it: the evidence that the WAL belongs to a different member, if there is any.
 
 # Succeeds if the IDs in the local WAL are those of this bundle's member. Does not rely on an existing installation.
-# Globals: caches the result in IS_OWN_WAL and FOREIGN_WAL_REASON.
+# Globals: caches the result in IS_OWN_WAL and FOREIGN_WAL_REASON, once the keys for asking other members are unsealed.
 is_own_wal() {
-  if [[ -z ${IS_OWN_WAL} ]]; then
-    IS_OWN_WAL=no
-    read_local_wal_identity || return 1
+  local result=${IS_OWN_WAL:-no} dir=${ROOT}${CONF[DATA_DIR]}/member
+  if [[ -z ${IS_OWN_WAL} ]] && read_local_wal_identity; then
     if compare_wal_with_member_list FOREIGN_WAL_REASON; then
       if [[ -z ${FOREIGN_WAL_REASON} ]]; then
-        IS_OWN_WAL=yes
+        result=yes
       fi
-    elif is_local_member_wal "${ROOT}${CONF[DATA_DIR]}/member"; then
-      # No other member responded, but the ID of an initial member can be computed from its address and the token.
-      IS_OWN_WAL=yes
+    elif is_local_member_wal "${dir}"; then
+      result=yes
+    elif ! is_member_id_predictable && is_member_named_in_database "${dir}"; then
+      result=yes
     fi
   fi
-  [[ ${IS_OWN_WAL} == yes ]]
+  if has_bundle_keys; then
+    IS_OWN_WAL=${result}
+  fi
+  [[ ${result} == yes ]]
+}
+
+# Tests whether the member's ID must follow from the bundle's cluster token. It does not if the member joined later,
+# and it need not after the first change, because the cluster may have been adopted.
+is_member_id_predictable() {
+  [[ ${CONF[INITIAL_STATE]} == new ]] || return 1
+  [[ ${CONF[OPERATION]} == create ]] || is_restored_cluster
+}
+
+# Tests whether a database gives the member of the last WAL that was read this host's name and peer URL.
+# Arguments: the `member` directory.
+is_member_named_in_database() {
+  local dir=$1 entry
+  entry=$(print_database_value "${dir}/snap/db" members "$(printf '%x' "${WAL_MEMBER_ID}")") || return 1
+  [[ ${entry} == *"\"name\":\"${CONF[HOST]}\""* && ${entry} == *"\"peerURLs\":[\"${LOCAL_PEER_URL}\"]"* ]]
+}
+
+# Tests whether this bundle's cluster was created by a restore, which adds a suffix to the cluster token.
+is_restored_cluster() {
+  [[ ${CONF[OPERATION]} == restore || ${CONF[INITIAL_CLUSTER_TOKEN]} =~ -[0-9]+-[0-9a-f]{8,}$ ]]
 }
 
 # Compares the IDs in the local WAL with the member list of the first other member that responds.

@@ -11,22 +11,29 @@ readonly ORIGIN_MARKER=bundlegen-birth
 
 LAST_UNINSTALLED_CHANGE='' # On a host that was uninstalled, the change that was installed last.
 
-# Tests whether one of the directories has an origin marker that names this bundle's cluster and change. If this change
-# was the last one to be uninstalled here, a marker for any change of the cluster is accepted.
+# Tests whether one of the directories has an origin marker for this bundle's member. A marker for another change of the
+# cluster counts if this change was the last one to be uninstalled here, or if the data is that of an existing member
+# with this host's name. Call read_wal_identity first.
 # Arguments: directories.
 has_matching_origin_marker() {
   local dir marker
   for dir in "$@"; do
     [[ -f ${dir}/${ORIGIN_MARKER} ]] || continue
     read_text "${dir}/${ORIGIN_MARKER}" marker
-    if [[ ${marker} == "${CONF[INITIAL_CLUSTER_TOKEN]} ${CONF[CHANGE]}"$'\n' ]]; then
+    [[ ${marker} == "${CONF[INITIAL_CLUSTER_TOKEN]} "* ]] || continue
+    if [[ ${marker#* } == "${CONF[CHANGE]}"$'\n' || ${LAST_UNINSTALLED_CHANGE} == "${CONF[CHANGE]}" ]]; then
       return 0
     fi
-    if [[ ${LAST_UNINSTALLED_CHANGE} == "${CONF[CHANGE]}" && ${marker} == "${CONF[INITIAL_CLUSTER_TOKEN]} "* ]]; then
+    if ! is_member_created_by_bundle && is_member_named_in_database "${dir}"; then
       return 0
     fi
   done
   return 1
+}
+
+# Tests whether this bundle's change adds, replaces or restores this host's member.
+is_member_created_by_bundle() {
+  [[ ${CONF[OPERATION]} == restore || ${CONF[REPLACED]} == "${CONF[HOST]}" ]] || is_joining_host
 }
 
 # Tests whether the last WAL that was read belongs to this bundle's member, judging by its IDs or by an origin marker.
@@ -44,6 +51,7 @@ is_local_member_wal() {
 # `create` and `restore` bundles, which handle that case in their normal steps.
 # Globals: may set LAST_UNINSTALLED_CHANGE and SET_ASIDE_DIRS.
 can_reinstate_member() {
+  local uninstalled_number
   [[ ${CONF[OPERATION]} != @(create|restore) && ${TASK} != leave && -z $(list_generations) ]] || return 1
   # A manually installed member that still has its manifest is adopted instead.
   if [[ ${TASK} == adopt && -e ${ROOT}${POD_MANIFEST} ]]; then
@@ -59,18 +67,19 @@ can_reinstate_member() {
   else
     has_set_aside_data || return 1
   fi
-  if [[ ${LAST_UNINSTALLED_CHANGE} == "${CONF[CHANGE]}" ]] \
-    || has_matching_origin_marker "${ROOT}${CONF[DATA_DIR]}/member" "${SET_ASIDE_DIRS[@]/#/"${ROOT}"}"; then
+  if [[ ${LAST_UNINSTALLED_CHANGE} == "${CONF[CHANGE]}" ]]; then
     return 0
   fi
-  # What remains is a replaced system disk: the data is in place, but nothing records which change ran here last.
-  if ! has_wal || [[ -n ${LAST_UNINSTALLED_CHANGE} ]]; then
+  if parse_number uninstalled_number "${LAST_UNINSTALLED_CHANGE%%-*}" \
+    && ((uninstalled_number > CONF[CHANGE_NUMBER])); then
     return 1
   fi
+  # This change may never have run here. The data may then be what it replaces, or too old for its etcd version.
   case ${TASK} in
-    configure | renew) return 0 ;;
+    replace | adopt) has_matching_origin_marker "${ROOT}${CONF[DATA_DIR]}/member" "${SET_ASIDE_DIRS[@]/#/"${ROOT}"}" ;;
+    join) ! has_journal_entry "${HOST_STATE_DIR}/transaction" joins ;;
     upgrade) is_cluster_at_bundle_version ;;
-    *) return 1 ;;
+    *) return 0 ;;
   esac
 }
 

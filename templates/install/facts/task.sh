@@ -3,6 +3,7 @@
 
 TASK=''                # The current task: a key of CHECKS and, except for `leave`, of TASK_STEPS.
 IS_RETURNING_MEMBER=no # Whether this run reinstalls an uninstalled member with its existing data.
+IS_REVIVING=no         # Whether this run starts an installed member that is not serving; see operations/revival.sh.
 
 # Determines this host's task from bundle.conf alone. Exits with EXIT_DAMAGED if the operation is unknown.
 # Globals: sets TASK.
@@ -64,7 +65,7 @@ can_form_quorum_with() {
   if [[ ${TASK} == restore ]]; then
     # The local WAL belongs to the restored cluster or, after a rollback, to the old cluster.
     read_local_wal_identity && [[ $(get_cluster_id_at "${address}") == "$(printf '%x' "${WAL_CLUSTER_ID}")" ]]
-  elif [[ ${TASK} == @(renew|adopt) || ${CONF[CA_ROUND]} == now ]]; then
+  elif may_peers_have_outdated_certificates; then
     has_trusted_certificate "${address}" "${CONF[PEER_PORT]}"
   else
     is_peer_port_open "${address}"
@@ -75,9 +76,15 @@ can_form_quorum_with() {
 describe_available_voters() {
   if [[ ${TASK} == restore ]] && has_restored_data; then
     printf 'run with the restored data so far; etcd serves'
-  elif [[ ${TASK} == @(renew|adopt) || ${CONF[CA_ROUND]} == now ]]; then
+  elif may_peers_have_outdated_certificates; then
     printf 'run with valid certificates so far; etcd serves'
   else
     printf 'run so far; etcd starts to serve'
   fi
+}
+
+# Succeeds if this run can be one of several that bring valid certificates to members that cannot talk to each other.
+may_peers_have_outdated_certificates() {
+  [[ ${TASK} == @(renew|adopt) || ${CONF[CA_ROUND]} == @(now|renewal) ]] \
+    || [[ ${IS_REVIVING} == yes || ${IS_RETURNING_MEMBER} == yes ]]
 }

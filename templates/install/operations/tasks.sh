@@ -70,7 +70,7 @@ declare -rA TASK_STEPS=(
   [move]="${FILE_STEPS} reload_units update_member_peer_url ${RESTART_STEPS}"
   [restore]="require_old_cluster_stopped ${FILE_STEPS} restore_data reload_units require_safe_restart
     ${RESTART_STEPS}"
-  [adopt]='place_files reload_units adopt_pod_manifest start_kubelet'
+  [adopt]='place_files reload_units apply_profile adopt_pod_manifest start_kubelet'
   [renew]='place_files reload_bundlegen_units remove_unreachable_members'
 )
 
@@ -79,7 +79,7 @@ readonly OFFLINE_ROOT_STEPS=" place_files create_data_dir move_data_back retire_
   install_pod_manifest "
 
 # Determines this host's task from bundle.conf and from the current state of the host.
-# Globals: sets TASK and IS_RETURNING_MEMBER.
+# Globals: sets TASK, IS_RETURNING_MEMBER and IS_REVIVING.
 select_task() {
   derive_task_from_bundle
   IS_RETURNING_MEMBER=no
@@ -90,6 +90,11 @@ select_task() {
     # Repairing a binary restarts etcd, and `join` has neither that step nor the quorum check.
     TASK=configure
   fi
+  if [[ ${TASK} == trust && ${CONF[CA_ROUND]} == renewal && ${DOWNTIME} == yes ]]; then
+    # With expired certificates, the members may still serve old connections, but their quorum cannot be checked.
+    TASK=trust_now
+  fi
+  select_revival_task
   select_replace_task
 }
 

@@ -49,6 +49,11 @@ begin_install_transaction() {
     log_info "  Change ${INCLUDED_SKIPPED_CHANGE} was skipped on this host, so this run also applies it."
   fi
   begin_transaction roll_back_failed_install
+  if [[ ${IS_REVIVING} == yes ]]; then
+    log_info "  This member is not serving, so this run installs all of its files and starts it."
+    # A run that resumes this one recognizes the revival by this entry.
+    journal_append units
+  fi
   # An earlier run removed the old member. Record that as done, so that the new member at that address is not removed.
   if [[ ${IS_RETURNING_MEMBER} != no && -n ${CONF[REMOVES]} ]]; then
     journal_append out
