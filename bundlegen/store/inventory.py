@@ -88,7 +88,9 @@ def load_inventory(
         external_ca.require_ca_valid_at(trusted.certificate, "that hosts trust", now)
     ledger_contents = ledger.load_ledger(store / LEDGER_FILE)
     is_ledger_empty = not ledger_contents.fingerprints and not ledger_contents.warnings
-    if is_ledger_empty and (os.path.lexists(store / key_pairs.CA_DIR) or key_pairs.has_leaf_certificates(store)):
+    # A CA in an otherwise empty store was put there to rebuild a lost store.
+    has_issued_ca = info is not None and os.path.lexists(store / key_pairs.CA_DIR)
+    if is_ledger_empty and (has_issued_ca or key_pairs.has_leaf_certificates(store)):
         # Ledger entries are written before their certificates, so a crash cannot cause this.
         message = f"{store / LEDGER_FILE} is empty or missing, but the store contains certificates"
         raise StoreError(message, hint="restore it from a backup")
