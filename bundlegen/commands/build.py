@@ -232,8 +232,10 @@ def _report_result(result: BuildResult, arguments: Arguments, console: Console) 
 
 
 def _warn_about_repeated_command(result: BuildResult, arguments: Arguments) -> Iterator[str]:
-    """Yield a warning if the user may have meant a new change and got a rebuild, or the other way around."""
+    """Yield a warning if the user may have meant another change, or another comparison, than the result has."""
     plan, previous = result.plan, result.plan.prior_history.latest
+    if arguments.previous is not None and previous is not None and arguments.previous.name != previous.name:
+        yield f"--previous had no effect: {plan.name} is compared with its predecessor, {previous.name}"
     if plan.existing_entry is not None:
         has_same_options = plan.request == plan.existing_entry.request
         if arguments.replace and has_same_options and arguments.command not in ("build", "adopt"):

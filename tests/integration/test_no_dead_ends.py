@@ -63,10 +63,9 @@ class Operator:
             planned = self.run("plan", "cluster.yaml", *operation, *options, "--json")
             result = self.run(command, "cluster.yaml", *options, "--json")
             if result.returncode == 0:
-                assert json.loads(planned.stdout)["outcome"] == json.loads(result.stdout)["outcome"], "\n".join(
-                    self.log
-                )
-                return json.loads(result.stdout)
+                output = json.loads(result.stdout)
+                assert json.loads(planned.stdout)["outcome"] == output["outcome"], "\n".join(self.log)
+                return output
             self.follow_hint(result.stderr, options)
         pytest.fail("the hints lead nowhere:\n" + "\n".join(self.log))
 

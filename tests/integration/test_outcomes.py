@@ -47,6 +47,13 @@ def test_repeated_command_has_the_documented_outcome(site: Path) -> None:
     run_bundlegen(site, "plan", "cluster.yaml", "--now", expect=2)
 
 
+def test_previous_option_warns_if_a_later_change_is_compared_with_another_one(site: Path) -> None:
+    write_spec(site, make_spec_data(1, **HEARTBEAT_200))
+    for directory, is_ignored in (("out/prod/create", False), ("elsewhere", True)):
+        result = run_bundlegen(site, "build", "cluster.yaml", "--previous", directory)
+        assert ("--previous had no effect" in result.stderr) == is_ignored
+
+
 def test_hint_rebuilds_round_1_with_its_options_after_an_earlier_withdrawal(site: Path) -> None:
     build(site, "rotate-ca", "--seal")
     for _ in range(2):
