@@ -12,6 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from bundlegen import layout
+from bundlegen.binaries import sources
 from bundlegen.change import ca_keys, leftovers, legacy_store, regeneration
 from bundlegen.change.directory import list_changes_since, require_output_outside_store
 from bundlegen.change.settings import BuildSettings
@@ -22,6 +23,7 @@ from bundlegen.errors import Problem, SpecError, StoreError, UsageError, Verific
 from bundlegen.images import archive, required
 from bundlegen.images.contents import find_common_architecture
 from bundlegen.pki import entropy
+from bundlegen.plan.binaries import list_downgrade_warnings
 from bundlegen.plan.decision import decide_from_request
 from bundlegen.plan.facts import NO_FACTS
 from bundlegen.plan.host_keys import list_key_warnings
@@ -66,8 +68,6 @@ def read_downloads(loaded: LoadedSpec) -> tuple[LoadedSpec, archive.ImageArchive
     uses_podman = "crio" in loaded.cluster.kubelet.container_runtime_endpoint
     archives = archive.read_archives(loaded.images, loaded.path, for_podman=uses_podman)
     if loaded.cluster.binaries is not None:
-        from bundlegen.binaries import sources  # Imported lazily to keep startup fast.
-
         loaded = sources.identify_binaries(loaded, loaded.cluster.binaries)
         sources.require_same_architecture(loaded, find_common_architecture(archives.images_by_archive))
     return loaded, archives
@@ -242,8 +242,6 @@ def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.Imag
         for path in archives.unfit_for_podman
     ]
     if plan.cluster.binaries is not None and plan.previous_cluster is not None:
-        from bundlegen.plan.binaries import list_downgrade_warnings  # Imported lazily to keep startup fast.
-
         downgrades = list_downgrade_warnings(plan.previous_cluster, plan.cluster)
         warnings += [f"{loaded.path}: {message}" for message in downgrades]
     # pki.ca only says where files are on the workstation, so an edit to it deserves no warning.

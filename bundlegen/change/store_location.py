@@ -17,7 +17,7 @@ from bundlegen.spec.model import Cluster
 from bundlegen.store import discovery, history_file, key_pairs
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER, Request
 from bundlegen.store.private_files import STORE_JSON
-from bundlegen.store.store import require_store_exists, require_unchanged_ca
+from bundlegen.store.store import require_pinned_ca_in_store, require_unchanged_ca
 from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI, SPEC, Command, quote_path
 
 _NOTHING_ISSUED: Final = "no certificates were issued, because no host would trust a new CA"
@@ -40,7 +40,7 @@ def require_expected_store(
         existing: Whether the store must exist in any case.
         any_ca: Whether to accept a store whose CA is not the external CA of the specification.
     """
-    require_store_exists(pki, cluster, existing=False)
+    require_pinned_ca_in_store(pki, cluster)
     operation = registry.get_operation(request.operation)
     if not operation.adopts_cluster and not discovery.is_store(pki / cluster.name):
         nearby = tuple(_list_nearby_directories(spec))

@@ -16,6 +16,7 @@ from bundlegen.addresses import API_SERVER_PORT, format_url_host
 from bundlegen.bundle import member
 from bundlegen.bundle.member import BootstrapConfig
 from bundlegen.bundle.metadata import ChangePosition
+from bundlegen.pki import host_keys
 from bundlegen.pki.certinfo import CertInfo
 from bundlegen.record import schema
 from bundlegen.spec.sections import ControlPlaneHost
@@ -101,8 +102,6 @@ def fingerprint_host_keys(plan: BundlePlan, read_file: Callable[[str], bytes | N
     """
     if plan.machine is None or not plan.specification.cluster.pki.has_host_keys:
         return ""
-    from bundlegen.pki import host_keys
-
     return host_keys.fingerprint_key_set(host_keys.read_certified_keys(plan.machine.role, read_file))
 
 

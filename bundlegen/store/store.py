@@ -218,19 +218,14 @@ def load_current_spec(pki_root: Path, cluster: Cluster) -> Mapping[str, Any]:
     return {} if history.latest is None else history.latest.spec
 
 
-def require_store_exists(pki_root: Path, cluster: Cluster, *, existing: bool) -> None:
-    """Raise StoreError if the cluster's store is missing although ``existing`` or a pinned CA requires it."""
+def require_pinned_ca_in_store(pki_root: Path, cluster: Cluster) -> None:
+    """Raise StoreError if the specification pins a CA that the store lacks, or if the store is missing then."""
     path = pki_root / cluster.name
     info = store_json.load_store_info(path / STORE_JSON, cluster.name)
     if info is not None or cluster.pki.ca_files is None:
         latest = None if info is None else history_file.load_history(path).latest
         known = () if info is None else (info.ca.fingerprint,)
         authorities.require_pinned_ca(cluster, path, known if latest is None else latest.cas)
-    if info is None and existing:
-        raise StoreError(
-            f"there is no store in {path}",
-            hint="use --pki to select this cluster's store",
-        )
 
 
 def require_unchanged_ca(pki_root: Path, cluster: Cluster) -> None:
