@@ -1,6 +1,5 @@
 """The first boot of an image whose bundlegen-apply differs from the one in the host's bundle."""
 
-import pytest
 
 from bundlegen import layout
 from tests.support.shell.first_boot import FIRSTBOOT_DIR, BakedHost
@@ -19,7 +18,6 @@ exec {SYSTEMCTL}.real "$@"
 """
 
 
-@pytest.mark.long("an outdated image and an interrupted first boot rarely coincide")
 def test_interrupted_install_resumes_when_the_image_has_an_older_verifier(host, stub, keys):
     base = with_required_signer(BasePayload(), keys)
     mode, new_verifier = base.files[layout.APPLY_COMMAND]

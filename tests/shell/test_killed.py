@@ -165,7 +165,6 @@ def test_rollback_discards_torn_journal_line(host):
     assert host.path("/etc/kubernetes/pki/etcd/undo").read_text() == "somebody's\n"
 
 
-@pytest.mark.long("files are rarely edited between a killed run and the next one")
 def test_resumed_run_does_not_overwrite_earlier_backups(host):
     """The resumed run backs up one more file, which was edited between the runs."""
     host.ensure_installed(Payload())
@@ -178,7 +177,6 @@ def test_resumed_run_does_not_overwrite_earlier_backups(host):
     assert record.read_text() == before
 
 
-@pytest.mark.long("tests/e2e/test_undo.py covers a power failure during an install")
 def test_resumed_install_recreates_torn_initial_wal(host):
     """etcd can never start from a WAL that lacks the member entries."""
     directory = host.unpack(Payload())
@@ -204,7 +202,6 @@ def test_unpack_directories_of_dead_runs_are_removed(host):
     assert host.path("/etc/kubernetes").is_dir()
 
 
-@pytest.mark.long("the rollback of a CA rotation is rarely killed")
 def test_resumed_rollback_restarts_etcd_when_previous_ca_is_already_restored(three):
     """The running etcd still has the CA file that it loaded at startup."""
     three.ensure_installed(rotate_ca_payload("1"))
@@ -255,7 +252,6 @@ def test_rollback_is_deferred_while_it_would_lose_quorum(three, fault):
     assert three.tree() == before
 
 
-@pytest.mark.long("it affects only changes that an older installer applied")
 def test_resumed_rollback_needs_no_quorum_when_previous_etcd_is_running(three):
     """Older installers did not record which etcd was running before their change."""
     change = configure_payload(members=THREE_MEMBERS)
@@ -281,7 +277,6 @@ def test_plan_after_killed_install_lists_remaining_changes(host):
     assert POD_MANIFEST in host.run(directory, "plan").stdout
 
 
-@pytest.mark.long("a killed rollback on an adopted member rarely coincides with a failed peer")
 def test_uninstall_after_killed_rollback_still_checks_quorum(by_hand):
     """Uninstall would restart etcd with its manifest from before `adopt`, while the quorum depends on this member."""
     change = configure_payload(after="1-adopt", required="1-adopt", members=THREE_MEMBERS, issue=1)

@@ -162,7 +162,6 @@ def test_reinstall_leaves_data_aside_if_member_never_served(beside_two):
     assert not beside_two.path(DATA_MARKER).exists()
 
 
-@pytest.mark.long("other tests in this module cover a single directory that was set aside")
 def test_install_refuses_when_several_directories_were_set_aside(three):
     install(three, "rollback")
     three.execute(

@@ -114,7 +114,6 @@ def test_rollback_starts_kubelet_that_stop_had_to_shut_down(three):
     assert three.read_stub("active") == "active\n"
 
 
-@pytest.mark.long("test_rollback_starts_kubelet_that_stop_had_to_shut_down covers a rollback after a stop")
 def test_rollback_restores_manifest_when_etcd_was_stopped_manually(three):
     """Without `stop`, the manifest is still in place when the data is replaced."""
     before, snapshot = snapshot_host_files(three), put_snapshot(three)

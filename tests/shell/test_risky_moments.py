@@ -9,8 +9,6 @@ from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload
 from tests.support.shell.members import kill_peers
 from tests.support.shell.payload import CLUSTER_STATE_DIR, KUBELET_CONFIG, POD_MANIFEST, Payload
 
-pytestmark = pytest.mark.long("rare timing; test_killed.py and test_quorum.py cover the common cases")
-
 COPY_DIR = f"{CLUSTER_STATE_DIR}/bundle"
 
 
@@ -74,6 +72,7 @@ def test_rollback_to_killed_at_its_start_is_finished_completely(host):
     assert host.tree() == before
 
 
+@pytest.mark.long("only an interactive uninstall asks for confirmation")
 @pytest.mark.parametrize(("options", "answer", "exit_code"), [((), "no", 2), ((), "yes", 0), (("--yes",), "", 0)])
 def test_uninstall_on_a_terminal_asks_before_it_gives_up_the_quorum(three, options, answer, exit_code):
     kill_peers(three, "infra1")

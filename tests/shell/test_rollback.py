@@ -67,7 +67,6 @@ def test_installed_copy_rolls_back_latest_change_or_to_an_earlier_one(member):
     assert (receipt["outcome"], receipt["undone"]) == ("rolled-back", ["2-configure"])
 
 
-@pytest.mark.long("test_killed.py covers killed rollbacks")
 def test_killed_rollback_of_two_changes_resumes_to_its_original_target(member):
     first = member.tree()
     member.ensure_installed(configure_payload("2-configure"))

@@ -36,7 +36,6 @@ def etcd_command_line(host):
     return host.execute("/bin/cat", f"/proc/{host.read_stub('etcd-pid').strip()}/cmdline").stdout.replace("\0", " ")
 
 
-@pytest.mark.long("it waits for a timeout, and etcd rarely fails with its previous configuration")
 def test_rollback_exits_with_status_14_when_etcd_does_not_recover(host):
     host.ensure_installed(Payload())
     change = configure_payload(etcd_argument="--snapshot-count=5000")
@@ -109,7 +108,6 @@ def test_etcd_exits_are_counted_from_container_logs(member):
     assert result.stdout == "0223 ended"
 
 
-@pytest.mark.long("it covers a rare race, and test_killed.py covers the rollback after a kill")
 def test_rollback_leaves_no_data_when_etcd_starts_after_manifest_is_removed(host):
     """Data left by that etcd would later be mistaken for the data of a member."""
     host.set_stub("starts-late", "")
