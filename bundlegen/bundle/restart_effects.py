@@ -97,11 +97,9 @@ def render_effects_shell_table() -> str:
         if rule.effect != NO_RESTART or rule.path == _ANY_PATH:
             condition = f"MANIFEST_MODE={rule.manifest_mode}" if rule.manifest_mode else "-"
             rows += f"  '{rule.path} {_SHELL_RUNTIME_EFFECT if rule.with_runtime else rule.effect} {condition}'\n"
-    texts = {
-        **EFFECT_DESCRIPTIONS,
-        _SHELL_RUNTIME_EFFECT: f"containerd and kubelet restart; {EFFECT_DESCRIPTIONS['pod']}",
-    }
-    descriptions = "".join(f"  [{effect}]='{text}'\n" for effect, text in texts.items())
+    runtime_text = f"containerd and kubelet restart; {EFFECT_DESCRIPTIONS['pod']}"
+    texts = (*EFFECT_DESCRIPTIONS.items(), (_SHELL_RUNTIME_EFFECT, runtime_text))
+    descriptions = "".join(f"  [{effect}]='{text}'\n" for effect, text in texts)
     return (
         "# What is restarted when a file changes. Each row has a path (@KEY is the value of KEY in\n"
         "# bundle.conf), an effect, and a condition on bundle.conf (- for none). The first matching row applies.\n"

@@ -50,7 +50,7 @@ get_api_server_etcd_endpoints() {
 # The API server reads the CA file only at startup, but reads its client certificate for every connection. No restart
 # is needed while the file contains two CAs, because the previous CA is still valid.
 is_api_server_restart_needed() {
-  local ca_file=${CONF[PKI_DIR]}/etcd/ca.crt ca_pem pid process_stat uptime now started_at
+  local ca_file=${CONF[PKI_DIR]}/etcd/ca.crt ca_pem pid process_stat uptime now start_ticks modified_at
   local -a stat_fields
   read_text "${ca_file}" ca_pem
   if [[ ${ca_pem} == *'-----BEGIN '*'-----BEGIN '* ]]; then
@@ -63,6 +63,7 @@ is_api_server_restart_needed() {
   read -r -a stat_fields <<< "${process_stat##*) }"
   get_uptime_seconds uptime
   get_epoch_seconds now
-  started_at=$((now - uptime + stat_fields[19] / 100))
-  (($(stat -c %Y -- "${ca_file}") > started_at))
+  parse_number start_ticks "${stat_fields[19]-}" || return 1
+  parse_number modified_at "$(stat -c %Y -- "${ca_file}")" || return 1
+  ((modified_at > now - uptime + start_ticks / 100))
 }

@@ -94,8 +94,9 @@ store_option_value() {
       IGNORED_CHECKS+=("${value}")
       ;;
     --wait)
-      [[ ${value} =~ ^[0-9]{1,5}$ ]] || die_usage "--wait requires a number of seconds, not \"${value}\""
-      WAIT=$((10#${value}))
+      if ((${#value} > 5)) || ! parse_padded_number WAIT "${value}"; then
+        die_usage "--wait requires a number of seconds, not \"${value}\""
+      fi
       ;;
     --metrics)
       if [[ ${value} != /?*.prom || ${value} == *[!A-Za-z0-9/._@+-]* || ${value}/ == */../* ]]; then

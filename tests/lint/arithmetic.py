@@ -1,146 +1,167 @@
-"""Text analysis that finds the values which a bash script evaluates as numbers."""
+"""Analysis of shfmt's syntax tree that finds the arithmetic operands which might not be numbers."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
-from functools import cache
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
 
-NAME = r"[A-Za-z_]\w*"
-CONVERSION = re.compile(r"%[-0 ]*\d*(?:\.\d+)?([a-zA-Z(])")
-WORD = re.compile(r"""(?:"(?:[^"\\]|\\.|\$\((?:[^()]|\([^()]*\))*\))*"|'[^']*'|[^\s"';&|]+)+""")
+from tests.lint.syntax import Node, flatten_word, parse_tree, walk
 
+BUILTIN_NUMBERS = {"BASH_SUBSHELL", "BASHPID", "EUID", "#", "?", "$"}
+NUMBER_SETTERS = {
+    "get_backup_interval",
+    "get_containerd_version",
+    "get_epoch_seconds",
+    "get_kubelet_minor_version",
+    "get_kubelet_restart_count",
+    "get_uptime_seconds",
+    "parse_number",
+    "parse_openssl_time",
+    "parse_padded_number",
+    "read_file_integer",
+    "read_minor_version",
+    "require_snapshot_space",
+}
+"""Functions that either store a number in the named variable or leave it unchanged, for any input."""
 
-@cache
-def parse_functions(script: str) -> dict[str, str]:
-    """Return the body of each function, with comment lines removed and continuation lines joined."""
-    functions = re.findall(rf"^({NAME})\(\) \{{\n(.*?)^\}}$", script, re.MULTILINE | re.DOTALL)
-    return {name: re.sub(r"^\s*#.*$", "", body.replace("\\\n", ""), flags=re.MULTILINE) for name, body in functions}
-
-
-def list_associative_arrays(script: str) -> set[str]:
-    """Return the names of the associative arrays. Bash does not evaluate their subscripts."""
-    declarations = re.findall(r"^ *(?:declare|local) -\w*A (.*)", script, re.MULTILINE)
-    without_values = (re.sub(r"=\([^)]*\)?| #.*", "", line) for line in declarations)
-    return {name for line in without_values for name in line.split() if re.fullmatch(NAME, name)} | {"BASH_CMDS"}
-
-
-def find_expressions(body: str, associative: set[str]) -> Iterator[tuple[int, str]]:
-    """Yield the offset and text of each ``((...))``, ``-eq`` operand, substring offset, index and ``%d`` argument."""
-    unquoted = re.sub(r"'[^'\n]*'", lambda match: "'" + "_" * (len(match[0]) - 2) + "'", body)
-    code = _remove_subscripts(unquoted, associative)
-    for match in re.finditer(r"\(\((?!_+')", code):
-        yield match.start(), code[match.end() : _find_closing_parentheses(code, match.end())]
-    for match in re.finditer(r"(\S+) -(?:eq|ne|lt|le|gt|ge) (\S+)", code):
-        yield match.start(), f"{match[1]} {match[2]}"
-    for match in re.finditer(rf"\$\{{(?:{NAME}|\d)(?:\[[^]]*\])?:(?![-+=?])((?:[^{{}}]|\$\{{[^{{}}]*\}})*)\}}", code):
-        yield match.start(), match[1]
-    for match in re.finditer(rf"(?<![\w#!.])({NAME})\[([^][@*]+)\]", code):
-        if match[1] not in associative:
-            yield match.start(), match[2]
-    for match in re.finditer(r"\bprintf (?:-v \S+ )?(.*)", _remove_subscripts(body, associative)):
-        yield from ((match.start(), word) for word in _find_numeric_printf_arguments(match[1]))
+NUMERIC_FORMAT = re.compile(r"%[du]|\d+")
+NUMERIC_COMPARISON = re.compile(rb"-(eq|ne|lt|le|gt|ge)")
+UNKNOWN_TEXT: Node = {"Parts": [{"Type": "Unknown"}]}
+NUMBER: Node = {"Parts": []}
 
 
-def _remove_subscripts(text: str, associative: set[str]) -> str:
-    """Rewrite ``${CONF[KEY]}`` to ``${CONF.KEY}``, and any other element of an associative array to ``${CONF}``."""
-    for name in associative:
-        text = re.sub(rf"(?<!\w){name}\[([A-Z_]+)\]", rf"{name}.\1", text)
-    previous = ""
-    while text != previous:
-        previous = text
-        text = re.sub(rf"\$\{{({'|'.join(associative)})\[[^][]*\](?:-[^{{}}]*)?\}}", r"${\1}", text)
-    return text
-
-
-def _find_numeric_printf_arguments(arguments: str) -> Iterator[str]:
-    words = WORD.findall(re.split(r" (?:>|\|\||&&|\||2>) ", arguments)[0])
-    if not words:
-        return
-    for conversion, word in zip(CONVERSION.findall(words[0].replace("%%", "")), words[1:], strict=False):
-        if conversion in "dixXuo":
-            yield word.strip("\"'")
-
-
-def _find_closing_parentheses(text: str, offset: int) -> int:
-    depth = 2
-    while depth and offset < len(text):
-        depth += {"(": 1, ")": -1}.get(text[offset], 0)
-        offset += 1
-    return offset - 2
-
-
-def find_operands(expression: str) -> Iterator[str]:
-    """Yield the variables of an expression, and its function calls as ``name()``. Lengths are always numeric."""
-    rest = re.sub(r"\$\{#[^}]*\}+|\b\d+#|\b0x(?=\$)", " ", expression)
-    for function in re.findall(rf"\$\(({NAME})[^()]*(?:\([^()]*\))?\)", rest):
-        yield f"{function}()"
-    rest = re.sub(rf"\$\({NAME}[^()]*(?:\([^()]*\))?\)", " ", rest)
-    for match in re.finditer(rf"\$\{{?(\d|#|\?)|({NAME}(?:\.[A-Z_]+)?)", rest):
-        yield f"${match[1]}" if match[1] else match[2]
-
-
-def is_only_assigned_numbers(name: str, code: str, numeric: set[str], setters: tuple[str, ...]) -> bool:
-    """Return whether ``code`` sets a variable, and only to literals, arithmetic results, lengths or indexes.
+class Script:
+    """The values that a script assigns to each variable, and the expressions that it evaluates as numbers.
 
     Args:
-        name: The variable.
-        code: The shell code that may set it.
-        numeric: Other operands that are known to be numbers.
-        setters: Functions that store a number in the variable that they are passed.
+        texts: The script's source files.
+        numeric_settings: The keys of CONF whose values are validated as numbers when bundle.conf is loaded.
     """
-    values = re.findall(rf"(?<![\w$\{{\[-]){name}\+?=(\$\(\([^\n]*?\)\)|\$\([^)]*\)|\"[^\"]*\"|[^\s;)]*)", code)
-    if re.search(rf"\bread (?:-\S+ )*(?:{NAME} )*{name}\b|\bmapfile [^\n<]*\b{name}\b|printf -v {name}\b", code):
-        return False
-    loops = re.findall(rf"\bfor {name} in ([^;\n]*)", code)
-    command_start = r"(?:^\s*|&& |\|\| |; |if |! |\{ )"
-    has_setter = re.search(rf"{command_start}(?:{'|'.join(setters)}) (?:[^\n;|&]* )?{name}\b", code, re.MULTILINE)
-    is_counter = re.search(rf"\(\({name}(?:\+\+|--| [-+]?= )", code)
-    if not (values or loops or has_setter or is_counter):
-        return False
-    variables = "|".join(re.escape(operand) for operand in numeric if not operand.endswith("()")) or "-"
-    functions = "|".join(operand[:-2] for operand in numeric if operand.endswith("()")) or "-"
-    number = rf"-?\d*|\$\(\(.*\)\)|\"?\$\{{#[^}}]*\}}\"?|\$[?#]|\$\{{(?:{variables})\}}|\$\((?:{functions})[^()]*\)"
-    return all(re.fullmatch(number, value) for value in values) and all(
-        re.fullmatch(rf"[\d ]+|\"\$\{{!{NAME}\[@\]\}}\"", loop.strip()) for loop in loops
-    )
+
+    def __init__(self, texts: Iterable[str], numeric_settings: Iterable[str] = ()) -> None:
+        self._numeric_settings = set(numeric_settings)
+        self._values: dict[tuple[str, str], list[tuple[str, Node]]] = defaultdict(list)
+        self._associative = {"BASH_CMDS"}
+        self._printf_formats: dict[str, set[str]] = defaultdict(set)
+        self._nodes = [(text.encode(), *item) for text in texts for item in walk(parse_tree(text))]
+        for _, function, node in self._nodes:
+            self._record_assignments(function, node)
+
+    def find_unsafe_operands(self) -> set[tuple[str, str]]:
+        """Return the function and the source text of each operand that is not certain to be a number."""
+        return {
+            (function, source[word["Pos"]["Offset"] : word["End"]["Offset"]].decode())
+            for source, function, node in self._nodes
+            for expression in self._list_expressions(source, node)
+            for word in _list_operands(expression)
+            if not self._is_numeric(function, word, is_operand=True)
+        }
+
+    def _record_assignments(self, function: str, node: Node) -> None:
+        def record(name: str, value: Node) -> None:
+            self._values[_get_scope(function, name), name].append((function, value))
+
+        words = [flatten_word(word) for word in node.get("Args", ()) if "Parts" in word]
+        assignments = node.get("Assigns", ())
+        if node.get("Type") == "DeclClause":
+            assignments = [argument for argument in node["Args"] if "Name" in argument]
+            options = "".join(flatten_word(argument["Value"]) for argument in node["Args"] if "Name" not in argument)
+            # The installer's namerefs with a variable subscript all refer to associative arrays.
+            if re.match(r"-\w*[An]", options):
+                self._associative |= {assignment["Name"]["Value"] for assignment in assignments}
+        for assignment in assignments:
+            for element in assignment["Array"].get("Elems", ()) if "Array" in assignment else [assignment]:
+                record(assignment["Name"]["Value"], element.get("Value", NUMBER))
+        # The rows of OPTION_TABLE name the variables that receive the command line's text.
+        if node.get("Type") == "SglQuoted" and (row := re.match(r"--[^|]+\|(\w+)\|", node.get("Value", ""))):
+            record(row[1], UNKNOWN_TEXT)
+        if node.get("Type") == "WordIter":
+            for item in node.get("Items", [UNKNOWN_TEXT]):
+                record(node["Name"]["Value"], item)
+        if words[:1] == ["printf"] and words[1] != "-v":
+            self._printf_formats[function].add(words[1])
+        # A command that is given the name of a variable, such as read, may store anything in it.
+        sets_number = words and words[0] in NUMBER_SETTERS
+        if sets_number or (words[:2] == ["printf", "-v"] and NUMERIC_FORMAT.fullmatch(words[3])):
+            for word in words[1:]:
+                record(word.partition("[")[0], NUMBER)
+        else:
+            for word in words[1:]:
+                record(word.partition("[")[0], UNKNOWN_TEXT)
+
+    def _list_expressions(self, source: bytes, node: Node) -> Iterator[Node]:
+        """Yield the arithmetic expressions that are direct children of ``node``."""
+        match node.get("Type"):
+            case "ArithmCmd" | "ArithmExp":
+                yield node["X"]
+            case "CStyleLoop":
+                yield from (node[name] for name in ("Init", "Cond", "Post") if name in node)
+            case "BinaryTest" if NUMERIC_COMPARISON.match(source, node["OpPos"]["Offset"]):
+                yield from (node["X"], node["Y"])
+        yield from node.get("Slice", {}).values()
+        array = node.get("Param") or node.get("Name")
+        if "Index" in node and array and array["Value"] not in self._associative:
+            yield node["Index"]
+
+    def _is_numeric(
+        self, function: str, word: Node, *, is_operand: bool = False, pending: frozenset = frozenset()
+    ) -> bool:
+        """Return whether a word expands to digits. In an operand, a bare name stands for that variable."""
+        for part in word.get("Parts", ()):
+            match part["Type"]:
+                case "Lit" if is_operand and re.fullmatch(r"[A-Za-z_]\w*", part["Value"]):
+                    is_numeric = self._is_numeric_variable(function, part["Value"], pending)
+                case "Lit" | "SglQuoted":
+                    is_numeric = is_operand or bool(re.fullmatch(r"-?\d*", part.get("Value", "")))
+                case "DblQuoted":
+                    is_numeric = self._is_numeric(function, part, is_operand=is_operand, pending=pending)
+                case "ParamExp":
+                    is_numeric = self._is_numeric_expansion(function, part, pending)
+                case "CmdSubst":
+                    is_numeric = all(self._prints_number(statement["Cmd"]) for statement in part["Stmts"])
+                case kind:
+                    is_numeric = kind == "ArithmExp"
+            if not is_numeric:
+                return False
+        return True
+
+    def _prints_number(self, command: Node) -> bool:
+        """Return whether a command is a function in which every printf has a numeric format."""
+        formats = self._printf_formats[flatten_word(command.get("Args", [UNKNOWN_TEXT])[0])]
+        return bool(formats) and all(map(NUMERIC_FORMAT.fullmatch, formats))
+
+    def _is_numeric_expansion(self, function: str, part: Node, pending: frozenset) -> bool:
+        name = part["Param"]["Value"]
+        if part.get("Length"):
+            return True
+        if part.get("Excl"):  # ${!array[@]} lists the indexes.
+            return "Index" in part and name not in self._associative
+        if name == "CONF":
+            return flatten_word(part["Index"]) in self._numeric_settings
+        default = part.get("Exp", {}).get("Word", NUMBER)
+        return (
+            "Repl" not in part
+            and self._is_numeric_variable(function, name, pending)
+            and self._is_numeric(function, default, pending=pending)
+        )
+
+    def _is_numeric_variable(self, function: str, name: str, pending: frozenset) -> bool:
+        variable = (_get_scope(function, name), name)
+        if name in BUILTIN_NUMBERS or variable in pending:
+            return True
+        values = self._values.get(variable, ())
+        return bool(values) and all(self._is_numeric(*value, pending=pending | {variable}) for value in values)
 
 
-def _prints_only_numbers(body: str) -> bool:
-    formats = re.findall(r"\bprintf (?!-v)(\S+)", body)
-    return bool(formats) and all(re.fullmatch(r"'%d'|\d+", word) for word in formats)
+def _get_scope(function: str, name: str) -> str:
+    """Return the function that a variable belongs to. Upper-case names are global."""
+    return "" if name.isupper() else function
 
 
-def is_validated_before(name: str, body: str, offset: int) -> bool:
-    """Return whether a function passes a plain variable to ``is_number`` or ``is_uint64`` before ``offset``."""
-    return bool(re.search(rf'\bis_(?:number|uint64) "\$\{{?{re.escape(name.lstrip("$"))}\b(?!\[)', body[:offset]))
-
-
-def list_numeric_operands(script: str, builtin: set[str], setters: tuple[str, ...]) -> set[str]:
-    """Return the constants, global counters and functions that yield a number wherever they are used."""
-    constants = "\n".join(re.findall(r"^readonly [A-Z].*", script, re.MULTILINE))
-    numeric = set(re.findall(r"(?<= )([A-Z_]+)=\d+\b", constants)) | builtin
-    numeric |= {f"{name}()" for name, body in parse_functions(script).items() if _prints_only_numbers(body)}
-    global_names = set(re.findall(r"^([A-Z_]+)=", script, re.MULTILINE))
-    chunks = script.split("\n}\n")
-
-    def code_using(name: str) -> str:
-        # Searching the whole script for every name would take seconds.
-        return "\n}\n".join(chunk for chunk in chunks if name in chunk)
-
-    return numeric | {
-        name for name in global_names if is_only_assigned_numbers(name, code_using(name), numeric, setters)
-    }
-
-
-def list_writers(script: str, operand: str) -> set[str]:
-    """Return the functions that may set a global: ``NAME``, any element of it, or the element ``NAME.KEY``."""
-    name, _, key = operand.partition(".")
-    subscript = rf"\[(?:{key}|\$[^=\n]*)\]" if key else r"\[[^=\n]*\]"
-    assignment = rf"(?<![\w{{]){name}(?:{subscript})?\+?=(?!\(\)|''(?:\s|$))"
-    by_name = rf"\b(?:read|mapfile)\b[^\n<]* {name}\b|printf -v \"?{name}\b"
-    return {
-        function
-        for function, body in parse_functions(script).items()
-        if name in body and re.search(f"{assignment}|{by_name}", body)
-    }
+def _list_operands(expression: Node) -> Iterator[Node]:
+    if "Parts" in expression:
+        yield expression
+    for side in ("X", "Y"):
+        if side in expression:
+            yield from _list_operands(expression[side])

@@ -1,4 +1,4 @@
-"""The commands of a shell script, as parsed by shfmt."""
+"""The syntax tree and the commands of a shell script, as parsed by shfmt."""
 
 from __future__ import annotations
 
@@ -7,7 +7,9 @@ import re
 import subprocess
 from collections.abc import Iterable, Iterator
 from functools import cache
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeAlias
+
+Node: TypeAlias = dict[str, Any]
 
 POSITIONS = {"Pos", "End"}
 
@@ -20,7 +22,7 @@ class Call(NamedTuple):
     words: tuple[str, ...]
 
 
-def _flatten_word(word: dict[str, Any]) -> str:
+def flatten_word(word: Node) -> str:
     """Return the literal text of a word, with ``$`` in place of each expansion."""
     text = ""
     for part in word["Parts"]:
@@ -28,14 +30,21 @@ def _flatten_word(word: dict[str, Any]) -> str:
             case "Lit" | "SglQuoted":
                 text += part.get("Value", "")
             case "DblQuoted":
-                text += re.sub(r'\\([\\"$`])', r"\1", _flatten_word({"Parts": part.get("Parts", [])}))
+                text += re.sub(r'\\([\\"$`])', r"\1", flatten_word({"Parts": part.get("Parts", [])}))
             case _:
                 text += "$"
     return text
 
 
-def _walk_calls(tree: Any, part: str, source: bytes) -> Iterator[Call]:
-    pending = [(tree, "")]
+@cache
+def parse_tree(text: str) -> Node:
+    result = subprocess.run(["shfmt", "--to-json", "-ln", "bash"], input=text.encode(), capture_output=True, check=True)
+    return json.loads(result.stdout)
+
+
+def walk(tree: Node) -> Iterator[tuple[str, Node]]:
+    """Yield every node with the name of the function that contains it, which is empty at the top level."""
+    pending: list[tuple[Any, str]] = [(tree, "")]
     while pending:
         node, function = pending.pop()
         if isinstance(node, list):
@@ -43,12 +52,7 @@ def _walk_calls(tree: Any, part: str, source: bytes) -> Iterator[Call]:
             continue
         if node.get("Type") == "FuncDecl":
             function = node["Name"]["Value"]
-        if node.get("Type") == "CallExpr" and node.get("Args"):
-            yield Call(part, function, tuple(_flatten_word(word) for word in node["Args"]))
-        for redirection in node.get("Redirs", ()):
-            operator = source[redirection["OpPos"]["Offset"] :][:2]
-            if operator[:1] in b">&" or operator == b"<>":
-                yield Call(part, function, (">", _flatten_word(redirection["Word"])))
+        yield function, node
         # Positions make up most of the tree, so skipping them saves time.
         pending += [
             (child, function)
@@ -58,8 +62,15 @@ def _walk_calls(tree: Any, part: str, source: bytes) -> Iterator[Call]:
 
 
 def parse_calls(text: str, part: str = "part") -> list[Call]:
-    result = subprocess.run(["shfmt", "--to-json", "-ln", "bash"], input=text.encode(), capture_output=True, check=True)
-    return list(_walk_calls(json.loads(result.stdout), part, text.encode()))
+    calls, source = [], text.encode()
+    for function, node in walk(parse_tree(text)):
+        if node.get("Type") == "CallExpr" and node.get("Args"):
+            calls.append(Call(part, function, tuple(flatten_word(word) for word in node["Args"])))
+        for redirection in node.get("Redirs", ()):
+            operator = source[redirection["OpPos"]["Offset"] :][:2]
+            if operator[:1] in b">&" or operator == b"<>":
+                calls.append(Call(part, function, (">", flatten_word(redirection["Word"]))))
+    return calls
 
 
 @cache

@@ -17,14 +17,17 @@ MISMATCHED_IMAGES_FILES=() # the files in those locations that do not match this
 # in the installer's copy on the host.
 # Globals: fills IMAGE_ARCHIVES, ARCHIVE_OFFSET, ARCHIVE_SIZE and ARCHIVE_SHA.
 load_archive_index() {
-  local line archive pattern='^([A-Za-z0-9._@+-]+) (0|[1-9][0-9]{0,14}) ([1-9][0-9]{0,14}) ([0-9a-f]{64})$'
+  local line archive offset size
+  local pattern='^([A-Za-z0-9._@+-]+) (0|[1-9][0-9]{0,14}) ([1-9][0-9]{0,14}) ([0-9a-f]{64})$'
   [[ -f ${PAYLOAD_DIR}/images/PIECES ]] || return 0
   while IFS= read -r line || [[ -n ${line} ]]; do
     [[ ${line} =~ ${pattern} ]] || die_damaged_bundle "images/PIECES contains a malformed line"
     archive=images/${BASH_REMATCH[1]}
     IMAGE_ARCHIVES+=("${archive}")
-    ARCHIVE_OFFSET[${archive}]=${BASH_REMATCH[2]}
-    ARCHIVE_SIZE[${archive}]=${BASH_REMATCH[3]}
+    parse_number offset "${BASH_REMATCH[2]}"
+    ARCHIVE_OFFSET[${archive}]=${offset}
+    parse_number size "${BASH_REMATCH[3]}"
+    ARCHIVE_SIZE[${archive}]=${size}
     ARCHIVE_SHA[${archive}]=${BASH_REMATCH[4]}
   done < "${PAYLOAD_DIR}/images/PIECES"
 }
@@ -32,7 +35,8 @@ load_archive_index() {
 # Writes the compressed bytes of one archive to standard output.
 # Arguments: the file that contains the archives, the byte offset of the first archive in it, archive path.
 read_compressed_archive() {
-  local file=$1 base_offset=$2 archive=$3
+  local file=$1 base_offset archive=$3
+  parse_number base_offset "$2" || return 1
   dd if="${file}" bs=1M iflag=skip_bytes,count_bytes,fullblock \
     skip="$((base_offset + ${ARCHIVE_OFFSET[${archive}]}))" count="${ARCHIVE_SIZE[${archive}]}" status=none
 }

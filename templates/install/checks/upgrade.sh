@@ -5,7 +5,8 @@
 # etcd 3.6 cannot replay the v2 requests that 3.4 wrote. etcd 3.7 cannot replay any, including those that 3.5 wrote
 # (etcd server/etcdserver/apply_v2.go, server/etcdserver/server.go). Must run after check_versions.
 check_v2_requests() {
-  local target_version target_minor writer_minor request_pattern snap_file request_index hint snapshot_index=0
+  local target_version target_minor writer_minor request_pattern hint
+  local snap_file file_index request_index snapshot_index=0
   if ! is_starting_upgrade; then
     pass_check_by_default v2-requests "skipped: this run does not start an upgrade"
     return 0
@@ -30,11 +31,12 @@ check_v2_requests() {
   # etcd replays only the entries after its newest Raft snapshot. Snapshot files are named TERM-INDEX.snap.
   for snap_file in "${CONF[DATA_DIR]}"/member/snap/*.snap; do
     [[ ${snap_file##*/} =~ ^[0-9a-f]{16}-([0-9a-f]{16})\.snap$ ]] || continue
-    if ((16#${BASH_REMATCH[1]} > snapshot_index)); then
-      snapshot_index=$((16#${BASH_REMATCH[1]}))
+    printf -v file_index '%u' "0x${BASH_REMATCH[1]}"
+    if ((file_index > snapshot_index)); then
+      snapshot_index=${file_index}
     fi
   done
-  if find_last_v2_request request_index "${request_pattern}" && ((request_index > snapshot_index)); then
+  if parse_number request_index "$(find_last_v2_request "${request_pattern}")" && ((request_index > snapshot_index)); then
     hint="etcd stops replaying them after its next Raft snapshot, by default within 10000 writes."
     hint+=" Either wait and run this bundle again, or force a Raft snapshot:"$'\n'
     hint+=$(print_steps_before_upgrade 'add snapshot-count: "10" to etcd.extraArgs')
@@ -45,18 +47,18 @@ check_v2_requests() {
   pass_check_by_default v2-requests "the WAL has no v2 requests that prevent etcd 3.${target_minor} from starting"
 }
 
-# Finds the Raft index of the last v2 request in the local WAL that matches a pattern.
-# Arguments: the variable that receives the index; an extended regular expression for the request's method field.
-# Returns: 1 if there is no such request.
+# Prints the Raft index of the last v2 request in the local WAL that matches a pattern.
+# Arguments: an extended regular expression for the request's method field.
+# Outputs: nothing if there is no such request.
 find_last_v2_request() {
-  local index_var=$1 request_pattern=$2 wal_file offset last_index=''
+  local request_pattern=$1 wal_file offset_text offset last_index=''
   local -a bytes
   # User data can match too, so the preceding bytes must be the start of a raftpb.Entry: type, term, index and data.
   local varint='( [89a-f][0-9a-f]){0,9} [0-7][0-9a-f]'
   local entry_header=" 08 00 10${varint} 18(${varint}) 22( [0-9a-f]{2}){1,2} 08${varint}\$"
   for wal_file in "${LOCAL_WAL_DIR}"/*.wal; do
-    while IFS=: read -r offset _; do
-      parse_number offset "${offset}" || true
+    while IFS=: read -r offset_text _; do
+      parse_number offset "${offset_text}" || true
       ((offset >= 48)) || continue
       read -r -d '' -a bytes < <(od -An -v -tx1 -j "$((offset - 48))" -N 48 -- "${wal_file}") || true
       if [[ " ${bytes[*]}" =~ ${entry_header} ]]; then
@@ -64,8 +66,7 @@ find_last_v2_request() {
       fi
     done < <(LC_ALL=C grep -aboE "${request_pattern}" "${wal_file}" 2> /dev/null | tail -n 9)
   done
-  [[ -n ${last_index} ]] || return 1
-  printf -v "${index_var}" '%s' "${last_index}"
+  printf '%s' "${last_index}"
 }
 
 # Prints why a rollback is unsafe if it would bring back an etcd version that is older than the cluster version.

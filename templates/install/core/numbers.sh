@@ -23,6 +23,17 @@ parse_number() {
   fi
 }
 
+# Stores text in a variable if it is a number that may have leading zeros, and 0 otherwise.
+# Arguments: result variable, text.
+# Returns: 1 if the text is not such a number.
+parse_padded_number() {
+  local _result=$1 _text=$2
+  while [[ ${_text} == 0?* ]]; do
+    _text=${_text#0}
+  done
+  parse_number "${_result}" "${_text}"
+}
+
 # Tests whether text is an unsigned 64-bit integer, as etcd's IDs, revisions and Raft indexes are. Such a value can be
 # too large for bash arithmetic.
 # Arguments: text.

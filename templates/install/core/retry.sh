@@ -8,7 +8,8 @@ RETRY_ELAPSED_SECONDS=0 # How long retry has been running, for use by the comman
 # Globals: RETRY_ELAPSED_SECONDS
 # Returns: the status of the last attempt.
 retry() {
-  local timeout_seconds=$1 pause_seconds=$2 started_at now status last_progress=0
+  local timeout_seconds pause_seconds=$2 started_at now status last_progress=0
+  parse_number timeout_seconds "$1" || true
   shift 2
   get_uptime_seconds started_at
   while true; do

@@ -116,7 +116,8 @@ on_error() {
 # Handles a signal: exits with status 128 plus the signal number.
 # Arguments: signal number.
 on_signal() {
-  local signal=$1
+  local signal
+  parse_number signal "$1" || true
   die "$((128 + signal))" "interrupted by signal ${signal}"
 }
 

@@ -124,7 +124,7 @@ commit_wal_of_copy() {
 encode_varint() {
   local number=$1 value
   is_uint64 "${number}" || return 1
-  value=$((number))
+  printf -v value '%u' "${number}"
   # Bash's integers are signed. The mask clears the copies of the sign bit that the shift brings in.
   while ((value < 0 || value > 127)); do
     printf '\\x%02x' "$((value & 127 | 128))"

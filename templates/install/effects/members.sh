@@ -80,7 +80,7 @@ take_restart_lock() {
   fi
   # The lease ID is derived from the host name, so that a run can revoke the lease of an earlier run that was killed.
   host_hash=$(sha1sum <<< "${CONF[HOST]}")
-  RESTART_LEASE_ID=$((0x${host_hash:0:15}))
+  printf -v RESTART_LEASE_ID '%d' "0x${host_hash:0:15}"
   release_restart_lock
   if [[ -z ${HTTP_STATUS} ]]; then
     return 0

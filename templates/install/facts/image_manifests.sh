@@ -13,8 +13,9 @@ readonly ARCHITECTURES=(
 # this machine's architecture must resolve to that ID, and there must be at least one.
 # Arguments: digest, image ID, optional limit on the nesting depth (3).
 has_image_id() {
-  local digest=$1 image_id=$2 depth=${3:-3} manifest='' index architecture machine child
+  local digest=$1 image_id=$2 depth manifest='' index architecture machine child
   local -a children=()
+  parse_number depth "${3:-3}" || return 1
   ((depth > 0)) || return 1
   IFS= read -r -d '' -n "${MAX_IMAGE_MANIFEST_BYTES}" manifest \
     < <(kube_ctr content get "${digest}" 2> /dev/null) || true

@@ -9,7 +9,7 @@ count_other_members_where() {
     for member in "${@:2}"; do
       if [[ ${MEMBER_NAME[${member}]} != "${CONF[HOST]}" ]] \
         && "${predicate}" "${MEMBER_ADDRESS[${member}]}" > /dev/null; then
-        printf x
+        printf 1
       fi &
     done
   )

@@ -70,9 +70,10 @@ is_wal_of_other_member() {
 # Prints the decimal value of a Protocol Buffers varint, which has seven bits per byte, least significant first.
 # Arguments: one string of space-separated hexadecimal bytes.
 decode_varint() {
-  local hex_bytes=$1 byte value=0 shift=0
-  for byte in ${hex_bytes}; do
-    value=$((value | (16#${byte} & 127) << shift))
+  local hex_bytes=$1 hex_byte byte value=0 shift=0
+  for hex_byte in ${hex_bytes}; do
+    printf -v byte '%d' "0x${hex_byte}"
+    value=$((value | (byte & 127) << shift))
     shift=$((shift + 7))
   done
   printf '%u' "${value}"

@@ -63,7 +63,8 @@ wait_for_host_address() {
 # Arguments:
 #   The time at which the certificates become valid, in seconds since the epoch.
 wait_for_clock() {
-  local valid_from=$1 started_at now announced=no
+  local valid_from started_at now announced=no
+  parse_number valid_from "$1" || true
   get_uptime_seconds started_at
   get_epoch_seconds now
   until ((now >= valid_from)) || has_firstboot_wait_expired "${started_at}"; do

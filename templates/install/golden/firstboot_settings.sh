@@ -68,7 +68,9 @@ set_firstboot_setting() {
 # Arguments:
 #   The system uptime at the start of the wait, in seconds.
 has_firstboot_wait_expired() {
-  local started_at=$1 now
+  local started_at now limit
+  parse_number started_at "$1" || true
   get_uptime_seconds now
-  [[ ${FIRSTBOOT_CONFIG[WAIT]} != forever ]] && ((now - started_at >= 10#${FIRSTBOOT_CONFIG[WAIT]}))
+  # The only other value is `forever`.
+  parse_padded_number limit "${FIRSTBOOT_CONFIG[WAIT]}" && ((now - started_at >= limit))
 }

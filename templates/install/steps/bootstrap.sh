@@ -69,7 +69,8 @@ has_job_exited() {
 # and exits with etcd's last error.
 # Arguments: the process ID of the background job, the uptime in seconds at which it started.
 wait_for_bootstrapped_wal() {
-  local etcd_job=$1 started_at=$2 now reason
+  local etcd_job=$1 started_at now reason
+  parse_number started_at "$2" || true
   until has_bootstrapped_wal; do
     get_uptime_seconds now
     if [[ ! -d /proc/${etcd_job} ]] || ((now - started_at >= SECONDS_TO_WAIT)); then

@@ -13,10 +13,11 @@ commit_transaction() {
 # Archives the committed journal as the next generation. On failure, prints a warning; the next run tries again.
 # Globals: TRANSACTION_STATE
 close_transaction() {
-  local newest generation_dir
+  local newest number generation_dir
   newest=$(list_generations)
   newest=${newest%%$'\n'*}
-  printf -v generation_dir '%s/generations/%04d' "${HOST_STATE_DIR}" $((10#0${newest##*/} + 1))
+  parse_padded_number number "${newest##*/}" || true
+  printf -v generation_dir '%s/generations/%04d' "${HOST_STATE_DIR}" "$((number + 1))"
   TRANSACTION_STATE=none
   if ! archive_journal "${generation_dir}"; then
     warn "cannot rename ${HOST_STATE_DIR}/transaction" "Make its file system writable, then run this bundle again."

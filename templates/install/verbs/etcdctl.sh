@@ -16,7 +16,7 @@ readonly ETCDCTL_VALUE_OPTIONS="${ETCDCTL_FILE_OPTIONS} --auth-jwt-token --comma
 
 # Implements the "etcdctl" verb: runs the etcdctl of the etcd image, and exits with its status.
 do_etcdctl() {
-  local input=none snapshot_dir='' status=0
+  local input=none snapshot_dir='' exit_code=0
   require_etcdctl_prerequisites
   parse_etcdctl_arguments
   if [[ -z ${ETCDCTL_OPTIONS['--endpoints']+x} ]] && is_copy_of_running_member; then
@@ -34,12 +34,12 @@ do_etcdctl() {
   fi
   if [[ -n ${snapshot_dir} && ${ETCDCTL_WORDS[1]} == status ]] && ! has_etcdctl_snapshot_status; then
     run_etcd_tool none "${snapshot_dir}" etcdutl snapshot status "${ETCDCTL_ARGUMENTS[ETCDCTL_POSITIONS[2]]}" \
-      "--write-out=${ETCDCTL_OPTIONS['--write-out']:-${ETCDCTL_OPTIONS[-w]:-simple}}" || status=$?
+      "--write-out=${ETCDCTL_OPTIONS['--write-out']:-${ETCDCTL_OPTIONS[-w]:-simple}}" || exit_code=$?
   else
-    run_etcdctl "${input}" "${snapshot_dir}" "${ETCDCTL_ARGUMENTS[@]}" || status=$?
+    run_etcdctl "${input}" "${snapshot_dir}" "${ETCDCTL_ARGUMENTS[@]}" || exit_code=$?
   fi
   # A container that is killed prints nothing.
-  ((status == 0)) || die "${status}" "etcdctl or its container exited with status ${status}"
+  ((exit_code == 0)) || die "${exit_code}" "etcdctl or its container exited with status ${exit_code}"
 }
 
 # Exits unless this host has a running container runtime and a client certificate.
