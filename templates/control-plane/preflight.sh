@@ -92,7 +92,8 @@ check_history() {
       return 0
     fi
   done
-  if ! installed_change=$(installed_conf_value CHANGE) || ! installed_number=$(installed_conf_value CHANGE_NUMBER); then
+  if ! installed_change=$(installed_conf_value CHANGE) \
+    || ! parse_number installed_number "$(installed_conf_value CHANGE_NUMBER)"; then
     record_verdict history ok "no change is installed yet"
   elif ((installed_number > CONF[CHANGE_NUMBER])); then
     record_verdict history failed \
@@ -339,14 +340,16 @@ check_etcd() {
 # Arguments:
 #   Two versions of the form MAJOR.MINOR.PATCH.
 is_older_version() {
-  local version=$1 other_version=$2 index
+  local version=$1 other_version=$2 index number other_number
   local -a numbers other_numbers
   IFS=. read -r -a numbers <<< "${version}"
   IFS=. read -r -a other_numbers <<< "${other_version}"
   for index in 0 1 2; do
-    if ((10#${numbers[index]} != 10#${other_numbers[index]})); then
+    parse_padded_number number "${numbers[index]}" || true
+    parse_padded_number other_number "${other_numbers[index]}" || true
+    if ((number != other_number)); then
       break
     fi
   done
-  ((10#${numbers[index]} < 10#${other_numbers[index]}))
+  ((number < other_number))
 }

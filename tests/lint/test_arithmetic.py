@@ -22,13 +22,6 @@ NUMERIC_SETTINGS = re.findall(r'^  \[(\w+)\]="(?:\(0\|)?\[1-9\]\[0-9\]\{[0-9,]+\
 PARSERS = "core/numbers.sh"
 """The file that turns text into numbers. It is the only one that may evaluate text, after matching it to a pattern."""
 
-PENDING = {
-    "check_history", "is_older_version", "get_backup_interval", "get_containerd_version", "check_v2_requests",
-    "explain_version_too_old", "check_versions", "wait_for_bootstrapped_wal", "wait_for_etcd_process",
-    "wait_for_etcd_after_rollback", "set_option_value",
-}  # fmt: skip
-"""Functions that still validate their operands in another way."""
-
 
 @pytest.fixture(autouse=True)
 def require_shfmt() -> None:
@@ -37,13 +30,13 @@ def require_shfmt() -> None:
 
 def test_every_operand_in_the_members_installer_is_a_number() -> None:
     texts = [text for name, text in PARTS.items() if name != PARSERS]
-    assert {use for use in Script(texts, NUMERIC_SETTINGS).find_unsafe_operands() if use[0] not in PENDING} == set()
+    assert Script(texts, NUMERIC_SETTINGS).find_unsafe_operands() == set()
 
 
 def test_every_operand_in_the_control_planes_installer_is_a_number() -> None:
     shared = [PARTS[name] for name in ("keys", *install_script.SHARED_PARTS) if name != PARSERS]
     script = Script([*CONTROL_PLANE_PARTS, *shared], NUMERIC_SETTINGS)
-    assert {use for use in script.find_unsafe_operands() if use[0] not in PENDING} == set()
+    assert script.find_unsafe_operands() == set()
 
 
 def is_accepted(*lines: str) -> bool:

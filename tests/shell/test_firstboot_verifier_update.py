@@ -1,6 +1,5 @@
 """The first boot of an image whose bundlegen-apply differs from the one in the host's bundle."""
 
-
 from bundlegen import layout
 from tests.support.shell.first_boot import FIRSTBOOT_DIR, BakedHost
 from tests.support.shell.payload import BasePayload

@@ -56,7 +56,8 @@ check_backup() {
 # Arguments: the name of the variable that receives the result.
 # Returns: 1 if systemd-analyze cannot provide two times.
 get_backup_interval() {
-  local result_variable=$1 line first='' second='' pattern="^ *\\(in UTC\\): (.+)\$"
+  local result_variable=$1 line first='' second='' first_seconds second_seconds
+  local pattern="^ *\\(in UTC\\): (.+)\$"
   # systemd-analyze prints "(in UTC)" lines only if the local time zone is not UTC, so any other zone is selected.
   while IFS= read -r line; do
     if [[ ${line} =~ ${pattern} ]]; then
@@ -67,12 +68,10 @@ get_backup_interval() {
     LC_ALL=C TZ=Asia/Tokyo systemd-analyze calendar --iterations=2 "${CONF[BACKUP_SCHEDULE]}" 2> /dev/null || true
   )
   [[ -n ${first} ]] || return 1
-  first=$(date -d "${first}" +%s 2> /dev/null) || return 1
-  second=$(date -d "${second}" +%s 2> /dev/null) || return 1
-  parse_number first "${first}" || return 1
-  parse_number second "${second}" || return 1
-  ((second > first)) || return 1
-  printf -v "${result_variable}" '%d' "$((second - first))"
+  parse_number first_seconds "$(date -d "${first}" +%s 2> /dev/null)" || return 1
+  parse_number second_seconds "$(date -d "${second}" +%s 2> /dev/null)" || return 1
+  ((second_seconds > first_seconds)) || return 1
+  printf -v "${result_variable}" '%d' "$((second_seconds - first_seconds))"
 }
 
 # Records the "backup" health verdict: a warning if the newest snapshot is missing, is older than two intervals, or

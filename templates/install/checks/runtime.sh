@@ -156,14 +156,16 @@ probe_runtime() {
 # Arguments: the variable that receives the number.
 # Returns: 1 if containerd does not report a version.
 get_containerd_version() {
-  local version_var=$1 binary=${RUNTIME_COMMAND[0]-containerd} version_line
+  local version_var=$1 binary=${RUNTIME_COMMAND[0]-containerd} version_line major minor
   if [[ ${binary} == containerd ]]; then
     containerd_version version_line
   else
     read_tool_version version_line "${binary}" --version
   fi
   [[ ${version_line} =~ \ v?([0-9]{1,3})\.([0-9]{1,3})\.[0-9] ]] || return 1
-  printf -v "${version_var}" '%d' "$((10#${BASH_REMATCH[1]} * 1000 + 10#${BASH_REMATCH[2]}))"
+  parse_padded_number major "${BASH_REMATCH[1]}"
+  parse_padded_number minor "${BASH_REMATCH[2]}"
+  printf -v "${version_var}" '%d' "$((major * 1000 + minor))"
 }
 
 # Checks that containerd has its CRI plugin enabled and is recent enough for the installed kubelet.

@@ -77,7 +77,7 @@ check_versions() {
   min_patch=${MIN_PATCH_BEFORE_UPGRADE[${target_minor}]:-0}
   for name in "${!MEMBER_VERSIONS[@]}"; do
     member_minor=$(get_etcd_minor "${MEMBER_VERSIONS[${name}]}")
-    member_patch=${MEMBER_VERSIONS[${name}]##*.}
+    parse_number member_patch "${MEMBER_VERSIONS[${name}]##*.}" || true
     if ((target_minor > cluster_minor && member_minor == cluster_minor && member_patch < min_patch)); then
       outdated_members+=" ${name} runs ${MEMBER_VERSIONS[${name}]};"
     fi

@@ -20,8 +20,9 @@ query_etcd_version() {
 # Prints the minor number of an etcd version: 5 for 3.5.15.
 # Arguments: a version that matches ETCD_VERSION_PATTERN.
 get_etcd_minor() {
-  local minor_and_patch=${1#3.}
-  printf '%s' "${minor_and_patch%%.*}"
+  local minor_and_patch=${1#3.} minor
+  parse_number minor "${minor_and_patch%%.*}" || true
+  printf '%d' "${minor}"
 }
 
 # Prints the etcd version in an image tag: 3.5.15 for etcd:v3.5.15-0.

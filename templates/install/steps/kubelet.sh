@@ -199,7 +199,9 @@ restore_kubelet_state() {
 # Arguments: running or stopped; the timeout in seconds.
 # Returns: 1 on timeout.
 wait_for_etcd_process() {
-  local wanted_state=$1 polls_left=$(($2 * 5)) state
+  local wanted_state=$1 seconds polls_left state
+  parse_number seconds "$2" || true
+  polls_left=$((seconds * 5))
   while true; do
     state=running
     if [[ -z $(list_etcd_pids) ]]; then

@@ -80,7 +80,7 @@ parse_arguments() {
   require_options_of_verb "${given_rows[@]}"
   require_compatible_options
 
-  SECONDS_TO_WAIT=${WAIT:-${SECONDS_TO_WAIT}}
+  parse_number SECONDS_TO_WAIT "${WAIT}" "${SECONDS_TO_WAIT}" || true
   # An image builder's own file system is treated like a --root tree, so that nothing is started on it.
   if [[ ${VERB} == @(bake|hygiene) ]]; then
     ROOT=${ROOT:-/.}
@@ -141,7 +141,7 @@ set_option_value() {
   case ${kind} in
     SECONDS)
       if [[ ${given} =~ ^[0-9]{1,5}$ ]]; then
-        value=$((10#${given}))
+        parse_padded_number value "${given}"
       else
         valid_form='a number of seconds'
       fi
