@@ -28,7 +28,7 @@ from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import AnyHostSpec, Cluster
 from bundlegen.spec.sections import Trust
 from bundlegen.store import history_file
-from bundlegen.store.entries import Request
+from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
 from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
@@ -226,11 +226,10 @@ def _list_build_steps(hosts: Sequence[EnrollHostOutput], history: History) -> li
     if missing:
         return [*lines, "", f"These hosts still have to enroll: {', '.join(truncate_list(missing, 7))}"]
     if history.latest is not None and history.latest.public_keys and (again := [n for n in enrolled if n in existing]):
-        lines += ["", "To certify the new keys of hosts that keep running, run:"]
+        lines += ["", "To certify the new keys of control planes, and of members that still have their data, run:"]
         lines.append(f"  {Command('renew', SPEC, *again)}")
         if members := [name for name in again if name in history.latest.members_by_name]:
-            lines.append("If a member's machine was replaced or its address has changed, run this instead:")
-            lines.append(f"  {Command('replace', SPEC, members[0])}")
+            lines += _list_recovery_steps(members, history.latest, history)
         if history.latest.operation == "create" and not history.hosts_that_ran(history.latest):
             lines.append("If the cluster is not installed yet, rebuild its bundles instead:")
             lines.append(f"  {Command('build', SPEC, '--replace')}")
@@ -243,3 +242,18 @@ def _list_build_steps(hosts: Sequence[EnrollHostOutput], history: History) -> li
     if enrolled and history.latest is None:
         lines.append("To take over a cluster that is already running, use adopt instead of build.")
     return lines
+
+
+def _list_recovery_steps(members: Sequence[str], latest: HistoryEntry, history: History) -> list[str]:
+    """Return the alternatives to a renewal for members that have enrolled again."""
+    lines = []
+    finished = history.hosts_that_ran(latest)
+    if latest.operation == "restore" and not set(members) <= set(finished):
+        # A rebuild keeps the cluster token, which spares the hosts that ran the restore. A receipt rules it out.
+        option = "--new" if finished else "--replace"
+        lines.append(f"If the cluster of {latest.name} has no quorum yet, build the restore again instead:")
+        lines.append(f"  {Command('restore', SPEC, '--snapshot', f'sha256:{latest.request.snapshot}', option)}")
+    elif len(members) == 1 and len(latest.members_by_name) > 1:
+        lines.append(f"If {members[0]} has a new machine or address, and all other members are healthy, run instead:")
+        lines.append(f"  {Command('replace', SPEC, members[0])}")
+    return [*lines, "After any other failure, find out what to build:", f"  {Command('diagnose', SPEC)}"]

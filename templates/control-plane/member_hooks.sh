@@ -31,9 +31,10 @@ require_unchanged_ca() {
   return 0
 }
 
-# Prints the command that replaces a bundle whose certificates have expired.
-print_expired_bundle_remedy() {
-  printf 'bundlegen renew cluster.yaml'
+# Prints how to get a certificate for the key that this host has just enrolled.
+print_new_keys_hint() {
+  printf 'If no host has run this change, build it again with --replace. '
+  printf 'Otherwise, run: bundlegen renew cluster.yaml %s' "${CONF[HOST]}"
 }
 
 # Prints the sandbox image of the bundled containerd, which every Pod on this host needs.

@@ -73,7 +73,7 @@ def test_renewal_restores_quorum_after_all_certificates_expired(
         host = running.hosts[name]
         _restart_etcd(host)
     output = running.hosts["infra0"].exec([HEALTH], check=False).stdout
-    assert "renew the certificates: bundlegen renew cluster.yaml" in output
+    assert "If it is correct, write a report for `bundlegen diagnose`" in output
     pids = running.pids()
     change = running.cluster.renew()
     assert "The certificates have already expired." in (change.change_dir / "CHANGE.md").read_text()

@@ -181,7 +181,7 @@ def test_two_dead_members_must_be_removed_and_added_again(pool: HostPool) -> Non
         pool.hosts["infra3"].reset()
         refused = run_bundle(pool.hosts["infra3"], early.bundle("infra3"), expect=PREFLIGHT_FAILED)
         assert "infra4 (10.0.0.10) does not respond" in refused.stderr
-        assert "bundlegen build cluster.yaml --by infra0" in refused.stderr
+        assert "bundlegen diagnose" in refused.stderr
         run_bundlegen(["withdraw", "cluster.yaml"], pool.cluster.directory)
         pool.set_spec_hosts({name: ADDRESSES[name] for name in remaining})
         pool.cluster = pool.cluster.build_next("--by", "infra0")

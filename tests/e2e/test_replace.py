@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
@@ -49,7 +48,7 @@ def test_member_with_a_lost_disk_is_replaced_despite_a_kill(running: RunningClus
     with running.background_writer() as writer:
         lost.exec(["sh", "-c", f"rm -rf {DATA}/member; kill -9 $(pgrep -x etcd)"])
         health = lost.exec([HEALTH], check=False)
-        assert re.search(r"bundlegen replace \S+ infra1", health.stdout)
+        assert "bundlegen diagnose" in health.stdout
         remote_path = lost.put(change.bundle("infra1"), "/root/stick/")
         script = (
             f"sh {remote_path} > /root/output 2>&1 & "

@@ -19,6 +19,7 @@ from tests.support.binaries import write_release_files
 from tests.support.builds import make_spec_data, read_tree
 from tests.support.enrolled_cluster import MEMBERS, EnrolledCluster, create_cluster
 from tests.support.enrollment import generate_keys, make_enrollment
+from tests.support.shell.etcd_responses import VALID_SNAPSHOT
 
 
 @pytest.fixture(scope="module")
@@ -230,3 +231,30 @@ def test_second_enrollment_before_the_first_install_recommends_a_rebuild(tmp_pat
     cluster.install(change, *MEMBERS)
     cluster.enroll("infra0")
     assert "--replace" not in cluster.run("enroll", "cluster.yaml", "drive/infra0.enroll.json").stdout
+
+
+@pytest.mark.parametrize(("receipts", "change_name"), [((), "2-restore"), (("infra0",), "3-restore")])
+def test_enrollment_during_a_restore_prints_the_restore_that_certifies_the_keys(
+    cluster: EnrolledCluster, receipts: tuple[str, ...], change_name: str
+) -> None:
+    (cluster.directory / "snap.db").write_bytes(VALID_SNAPSHOT)
+    change, _ = cluster.build("restore", "--snapshot", "snap.db")
+    if receipts:
+        cluster.install(change, *receipts)
+    cluster.enroll("infra1")
+    output = cluster.run("enroll", "cluster.yaml", "drive/infra1.enroll.json").stdout
+    assert re.findall(r"^  bundlegen (\w+)", output, re.MULTILINE) == ["renew", "restore", "diagnose"]
+    (options,) = re.findall(r"bundlegen restore cluster.yaml (.*)", output)
+    change, _ = cluster.build("restore", *options.split())
+    assert (change.name, cluster.find_certified(change, "infra1")) == (change_name, 1)
+
+
+def test_only_member_is_sent_to_diagnose_instead_of_being_replaced(tmp_path: Path) -> None:
+    cluster = EnrolledCluster(tmp_path)
+    cluster.write_spec(1)
+    cluster.enroll("infra0")
+    cluster.install(cluster.build()[0], "infra0")
+    cluster.enroll("infra0")
+    output = cluster.run("enroll", "cluster.yaml", "drive").stdout
+    assert re.findall(r"^  bundlegen (\w+)", output, re.MULTILINE) == ["renew", "diagnose"]
+    assert "bundlegen diagnose cluster.yaml" in cluster.run("replace", "cluster.yaml", "infra0", expect=2).stderr

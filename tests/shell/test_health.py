@@ -144,7 +144,7 @@ def test_expiring_certificate_warns_and_expired_one_fails(host, days, verdict):
         result = host.execute(HEALTH, "--json")
     check = next(check for check in json.loads(result.stdout)["checks"] if check["name"] == "expiry")
     assert check["verdict"] == verdict
-    assert "bundlegen renew cluster.yaml" in check["hint"]
+    assert ("bundlegen diagnose" if verdict == "failed" else "bundlegen renew cluster.yaml") in check["hint"]
 
 
 def test_help_has_man_page_sections(member):

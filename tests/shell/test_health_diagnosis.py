@@ -6,7 +6,7 @@ from tests.support.parametrization import LONG
 from tests.support.shell.health_report import read_health_report, stop_etcd, write_etcd_log
 from tests.support.shell.payload import Payload
 
-REPLACE = "bundlegen replace cluster.yaml infra0"
+DIAGNOSE = "bundlegen diagnose"
 DAMAGED = "panic: freepages: failed to get all reachable pages (page 2: invalid type: unknown<7878>)"
 
 
@@ -22,10 +22,10 @@ def set_member_list(host):
 @pytest.mark.parametrize(
     ("line", "quote", "remedy"),
     [
-        (DAMAGED, DAMAGED, REPLACE),
+        (DAMAGED, DAMAGED, DIAGNOSE),
         pytest.param(
             '{"level":"panic","msg":"tocommit(95) is out of range [lastIndex(12)]."}',
-            "tocommit(95) is out of range", "rolled back", marks=LONG,
+            "tocommit(95) is out of range", DIAGNOSE, marks=LONG,
         ),
         pytest.param(
             '{"level":"fatal","msg":"failed to create WAL","error":"no space left on device"}',
@@ -34,7 +34,7 @@ def set_member_list(host):
         pytest.param("flag provided but not defined: -x", "not defined: -x", "install.sh rollback", marks=LONG),
         pytest.param(
             '{"level":"warn","msg":"server error","error":"the member has been permanently removed from the cluster"}',
-            "permanently removed", "install.sh uninstall", marks=LONG,
+            "permanently removed", DIAGNOSE, marks=LONG,
         ),
     ],
 )  # fmt: skip
@@ -45,19 +45,17 @@ def test_crash_is_quoted_with_its_remedy(three, line, quote, remedy):
     assert (report.exit_code, report.problems["diagnosis"]) == (14, "failed")
     assert quote in report.messages["diagnosis"]
     assert remedy in report.messages["diagnosis"]
-    assert (REPLACE in report.messages["diagnosis"]) == (remedy not in ("The disk is full", "install.sh rollback"))
+    assert (DIAGNOSE in report.messages["diagnosis"]) == (remedy == DIAGNOSE)
     assert "Wait a moment" not in "".join(report.messages.values())
 
 
 @pytest.mark.long("a variation of test_crash_is_quoted_with_its_remedy")
-def test_only_member_is_told_to_restore_and_only_after_a_fatal_error(host):
+def test_log_is_quoted_only_after_a_fatal_error(host):
     host.ensure_installed(Payload())
     write_etcd_log(host, DAMAGED)
     assert read_health_report(host).problems == {}
     stop_etcd(host)
-    diagnosis = read_health_report(host).messages["diagnosis"]
-    assert "bundlegen restore" in diagnosis
-    assert REPLACE not in diagnosis
+    assert DAMAGED in read_health_report(host).messages["diagnosis"]
     write_etcd_log(host, '{"level":"error","msg":"not fatal"}')
     assert "diagnosis" not in read_health_report(host).problems
 

@@ -1,6 +1,7 @@
 """Private keys that are generated on the host: enrollment, installation, next keys, and interruptions."""
 
 import json
+import re
 import shutil
 
 import pytest
@@ -92,6 +93,22 @@ def test_bundle_for_keys_of_another_machine_is_refused(host):
     assert "infra0.run -- enroll" in host.expect_exit(11, payload, "preflight")
     host.expect_exit(2, payload, "--ignore", "host-keys")
     assert "cannot be baked" in host.expect_exit(11, payload, "bake")
+
+
+@LONG
+def test_hint_for_missing_keys_depends_on_the_data_that_the_host_has(host):
+    def list_advised_commands(payload):
+        hint = host.expect_exit(11, with_host_keys(payload)).partition("host-keys: ")[2].partition("error: ")[0]
+        return re.findall(r"bundlegen ([a-z]+)", hint)
+
+    assert list_advised_commands(Payload()) == ["enroll", "diagnose"]
+    assert list_advised_commands(restore_payload(b"snapshot")) == ["enroll", "restore", "diagnose"]
+    host.expect_exit(0, create_with_enrolled_keys(host)[0])
+    host.execute("/bin/sh", "-c", "systemctl stop kubelet; kill $(cat /var/stub/etcd-pid)")
+    for directory in (CLUSTER_STATE_DIR, "/etc/kubernetes"):
+        shutil.rmtree(host.path(directory))
+    assert list_advised_commands(Payload()) == ["enroll", "renew"]
+    assert list_advised_commands(restore_payload(b"snapshot")) == ["enroll", "restore", "diagnose"]
 
 
 @LONG

@@ -8,9 +8,10 @@ import pytest
 
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, replace_payload
-from tests.support.shell.etcd_responses import DATABASE, VALID_SNAPSHOT, snapshot_response
-from tests.support.shell.members import LOCAL_MEMBER, PEER_NAMES, member_list_json, read_membership_requests
-from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, KUBELET_CONFIG, PKI, Payload, get_leaf_pair
+from tests.support.shell.etcd_responses import DATABASE, VALID_SNAPSHOT
+from tests.support.shell.hints import find_report_command, follow_diagnose_hint
+from tests.support.shell.members import LOCAL_MEMBER, PEER_NAMES, kill_peers, member_list_json, read_membership_requests
+from tests.support.shell.payload import CLUSTER_STATE_DIR, GUARD, HEALTH, KUBELET_CONFIG, PKI, Payload, get_leaf_pair
 
 ETCD, PAUSE = "registry.k8s.io/etcd:3.5.15-0", "registry.k8s.io/pause:3.10"
 KERNEL = {"vm/overcommit_memory": 1, "kernel/panic": 10, "kernel/panic_on_oops": 1, "vm/panic_on_oom": 0}
@@ -78,7 +79,7 @@ def test_certificates_renewed_by_kubeadm_are_accepted_only_from_the_cluster_ca(h
 
 
 @pytest.mark.long("it waits for timeouts, and a regression would affect only a hint")
-def test_health_prints_working_snapshot_command_when_quorum_is_lost(host):
+def test_health_prints_working_report_command_when_quorum_is_lost(host):
     payload = Payload(members=THREE_MEMBERS)
     host.ensure_installed(payload)
     host.set_stub("etcd-mode", "waiting")
@@ -87,13 +88,27 @@ def test_health_prints_working_snapshot_command_when_quorum_is_lost(host):
     report = json.loads(result.stdout)
     assert (result.returncode, report["level"]) == (14, "down")
     [hint] = [entry["hint"] for entry in report["checks"] if entry["name"] == "member"]
-    reinstall = host.install(payload)
-    assert (reinstall.returncode, "snapshot --output" in reinstall.stderr) == (14, True)
-    [step] = [line.partition("On this host: ")[2] for line in hint.splitlines() if "snapshot --output" in line]
-    host.set_stub("snapshot", snapshot_response())
-    host.path("/root").mkdir(exist_ok=True)
-    assert host.execute("/bin/bash", "-c", step).returncode == 0
-    assert host.path("/root/test.db").exists()
+    assert find_report_command(host.expect_exit(14, payload)) == "sh infra0.run -- report"
+    assert follow_diagnose_hint(host, hint).etcd.is_running
+
+
+def test_last_line_of_health_is_one_line_that_leads_to_diagnose(three):
+    three.set_stub("members", member_list_json(LOCAL_MEMBER))
+    kill_peers(three, "infra1")
+    for options, exit_code, start in (((), 0, "This member is healthy; 2 of 3"), (("--cluster",), 14, "The cluster")):
+        result = three.execute(HEALTH, *options)
+        last_line = result.stdout.splitlines()[-1]
+        assert (result.returncode, last_line.startswith(start)) == (exit_code, True), result.stdout
+        assert find_report_command(last_line) == f"bash {CLUSTER_STATE_DIR}/bundle/install.sh report"
+
+
+@pytest.mark.long("tests only a hint")
+def test_guard_prints_working_report_command_when_the_data_is_lost(host):
+    host.ensure_installed(Payload())
+    shutil.rmtree(host.path("/var/lib/etcd/member"))
+    result = host.execute("/bin/bash", "-p", GUARD)
+    assert result.returncode == 1
+    assert follow_diagnose_hint(host, result.stderr).data is None
 
 
 def test_health_identifies_unnamed_members_by_address(host):
@@ -109,14 +124,14 @@ def test_health_identifies_unnamed_members_by_address(host):
 
 
 @pytest.mark.parametrize("payload", [Payload(members=THREE_MEMBERS), replace_payload()], ids=["create", "replace"])
-def test_install_without_data_or_quorum_refers_to_a_running_member(host, payload):
+def test_install_without_data_or_quorum_refers_to_diagnose(host, payload):
     host.start_peer("infra1", THREE_MEMBERS["infra1"])
     host.set_stub("infra1/mode", "waiting")
     host.set_stub("members", member_list_json(LOCAL_MEMBER))
     assert not host.path(CLUSTER_STATE_DIR).exists()
     result = host.install(payload)
     assert result.returncode == 11
-    assert f"run this on infra1 (10.0.0.7): {HEALTH}" in result.stderr
+    assert find_report_command(result.stderr) == "sh infra0.run -- report"
 
 
 def change_firewall_rules(host, verb, *ports):
@@ -147,14 +162,14 @@ def test_install_and_health_name_the_ports_that_firewalls_block(beside_two):
 
 
 @pytest.mark.long("tests only a hint")
-def test_changed_address_suggests_replace_which_updates_the_peer_url(three):
+def test_changed_address_refers_to_diagnose_and_replace_updates_the_peer_url(three):
     three.set_stub("members", member_list_json(LOCAL_MEMBER))
     new_members = THREE_MEMBERS | {"infra0": "10.0.0.16"}
     add_addresses = "; ".join(f"ip address add {address}/32 dev lo" for address in new_members.values())
     assert three.execute("/bin/sh", "-ec", f"ip address flush dev lo scope global; {add_addresses}").returncode == 0
     for result, code in ((three.execute(HEALTH), 14), (three.install(Payload(members=THREE_MEMBERS)), 10)):
         output = result.stdout + result.stderr
-        assert (result.returncode, "bundlegen replace cluster.yaml infra0" in output) == (code, True), output
+        assert (result.returncode, "If the address has changed, write a report" in output) == (code, True), output
     before = " ".join(f"{name}={address}" for name, address in THREE_MEMBERS.items())
     result = three.install(replace_payload(members=new_members, conf={"MEMBERS_BEFORE": before}))
     assert (result.returncode, read_membership_requests(three)) == (0, ["update"]), result.stderr

@@ -3,16 +3,12 @@
 import re
 import shlex
 import shutil
-from datetime import timedelta
 
 import pytest
 
-from bundlegen.system import clock
-from bundlegen.system.resources import list_templates, read_template
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
-from tests.support.shell.change_payloads import THREE_MEMBERS, add_payload, configure_payload, upgrade_payload
-from tests.support.shell.etcd_responses import DATABASE, VALID_SNAPSHOT, snapshot_response, version_response
-from tests.support.shell.members import kill_peers, member_list_json
+from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, upgrade_payload
+from tests.support.shell.etcd_responses import DATABASE, snapshot_response, version_response
 from tests.support.shell.payload import CLUSTER_STATE_DIR, POD_MANIFEST
 from tests.support.shell.restore import put_snapshot, run_restore
 
@@ -153,38 +149,6 @@ def test_correction_hint_ends_with_the_command_for_the_required_change(host, req
     assert find_commands(hint)[-1] == command
 
 
-@pytest.mark.long("builds four changes")
-def test_expired_restore_bundle_is_replaced_by_the_printed_commands(site, monkeypatch):
-    site.edit(OLD_TAG)
-    for path in (site.directory / "snap.db", site.host.path("/media/snap.db")):
-        path.write_bytes(VALID_SNAPSHOT)
-    long_ago = clock.now() - timedelta(days=400)
-    with monkeypatch.context() as patch:
-        patch.setattr(clock, "now", lambda: long_ago)
-        patch.setattr(clock, "_RELEASE_TIME", long_ago)
-        site.type("bundlegen build cluster.yaml")
-        site.type("bundlegen restore cluster.yaml --snapshot snap.db")
-    for command in find_commands(site.run("2-restore", expect=11)):
-        site.type(command.replace("FILE", "snap.db"))
-    site.run("4-restore")
-
-
-@pytest.mark.long("tests only a hint")
-def test_add_blocked_by_a_lost_host_names_a_healthy_member(beside_two, tmp_path):
-    beside_two.set_stub("members", member_list_json())
-    kill_peers(beside_two, "infra1")
-    *_, withdraw, remove = find_commands(beside_two.expect_exit(11, add_payload()))
-    site = Site(beside_two, tmp_path / "workstation")
-    hosts = make_spec_data()["hosts"]
-    for members in (hosts[1:], hosts):
-        write_spec(site.directory, make_spec_data(hosts=0) | {"hosts": members})
-        site.type("bundlegen build cluster.yaml")
-    site.type(withdraw)
-    write_spec(site.directory, make_spec_data(hosts=0) | {"hosts": hosts[2:]})
-    site.type(remove)
-    assert [path.name for path in site.directory.glob("out/prod/3-remove/*.run")] == ["infra2.run"]
-
-
 @pytest.mark.long("tests only a hint")
 def test_restore_prints_a_stop_command_for_each_running_member(three):
     members = {name: THREE_MEMBERS[name] for name in ("infra0", "infra1")}
@@ -194,9 +158,3 @@ def test_restore_prints_a_stop_command_for_each_running_member(three):
         ("infra1", "sh infra1.run -- stop"),
         ("infra2", f"bash {CLUSTER_STATE_DIR}/bundle/install.sh uninstall --no-etcd"),
     ]
-
-
-def test_host_scripts_call_the_specification_cluster_yaml():
-    scripts = [name for name in list_templates() if name.endswith((".sh", ".sh.j2"))]
-    assert "guard.sh.j2" in scripts
-    assert [name for name in scripts if re.search(r"bundlegen [a-z-]+ SPEC", read_template(name))] == []

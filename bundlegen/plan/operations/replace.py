@@ -41,7 +41,7 @@ class Replace(Operation):
         if len(cluster.hosts) == 1:
             raise UsageError(
                 f"replace copies the data from other members, but {cluster.name} has only one member",
-                hint=f"restore it from a snapshot: {Command('restore', SPEC, '--snapshot', 'FILE')}",
+                hint=f"to find out how to recover it, run: {Command('diagnose', SPEC)}",
             )
 
     def list_rejected_differences(self, transition: Transition) -> Sequence[SpecDifference]:

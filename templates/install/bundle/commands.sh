@@ -23,12 +23,13 @@ print_tool_command() {
   printf '%s' "${command}${*:+ $*}"
 }
 
-# Prints how to get a diagnosis. Every hint whose remedy depends on other hosts or on the store ends with this.
+# Prints one sentence on how to get a diagnosis. Every hint whose remedy depends on other hosts or on the store ends
+# with this. The report verb then prints the command for the workstation.
+# Arguments: optionally, the words that start the sentence.
 print_diagnose_hint() {
-  local command="${RUN} ${CONF[HOST]}.run -- report"
+  local opening=${1:-To find out what to do} command="${RUN} ${CONF[HOST]}.run -- report"
   if is_installed_copy; then
     command="${INSTALLED_COMMAND} report"
   fi
-  printf 'To find out what to do, write a report on this host: %s\n' "${command}"
-  printf 'Then take it to the workstation, and run: bundlegen diagnose cluster.yaml REPORT'
+  printf '%s' "${opening}, write a report for \`bundlegen diagnose\`: ${command}"
 }

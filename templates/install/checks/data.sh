@@ -14,7 +14,7 @@ check_data_dir() {
     fail_check "${data_dir} is not a directory, or is a broken symbolic link" \
       "If it is a link, mount the file system that it points to. Otherwise, move it elsewhere."
   elif data_loss=$(describe_data_loss) && ! is_replacing_member_data; then
-    fail_check "${data_loss}" "$(data_loss_remedy)"
+    fail_check "${data_loss}" "$(print_data_loss_hint)"
   elif is_live_system && has_missing_mount "${data_dir}"; then
     fail_check "${MISSING_MOUNT} is listed in /etc/fstab but is not mounted" \
       "Remove it from /etc/fstab, or mount it: mount ${MISSING_MOUNT}"
@@ -119,7 +119,8 @@ list_data_filesystem_types() {
 # Checks that the member has a WAL, for tasks that change an existing member.
 check_member_data() {
   if ! has_wal; then
-    fail_check "this bundle changes an existing member, but there is no WAL in ${LOCAL_WAL_DIR}" "$(data_loss_remedy)"
+    fail_check "this bundle changes an existing member, but there is no WAL in ${LOCAL_WAL_DIR}" \
+      "$(print_data_loss_hint)"
   fi
   pass_check_by_default member-data "found the member's WAL in ${LOCAL_WAL_DIR}"
 }

@@ -18,20 +18,10 @@ check_host_keys() {
     hint="The keys were generated on another machine, or ${CONF[STATE_DIR]}/keys was lost."
     hint+=$'\n'"Generate new keys on this host: ${RUN} ${CONF[HOST]}.run -- enroll"
     hint+=$'\n'"Then import them on the workstation: bundlegen enroll cluster.yaml ${CONF[HOST]}.enroll.json"
-    hint+=$'\n'"If no host has run this change, build it again with --replace. Otherwise, run:"
-    hint+=" bundlegen $(print_key_recovery_command) cluster.yaml ${CONF[HOST]}"
+    hint+=$'\n'$(print_new_keys_hint)
     fail_check "this host does not have the private keys for these certificates:${missing}" "${hint}"
   fi
   pass_check_by_default host-keys "this host has the private key for each of the bundle's certificates"
-}
-
-# Prints the command that gives this host certificates for newly enrolled keys. A renewal needs an installed host.
-print_key_recovery_command() {
-  if [[ ${CONF[KIND]} == control-plane ]] || is_same_host_installed; then
-    printf renew
-  else
-    printf replace
-  fi
 }
 
 # Prints the verdict text of a check that cannot run because the bundle's private keys are not available.

@@ -6,8 +6,6 @@
 MEMBERSHIP_ERROR='' # The reason why the membership cannot be changed now.
 MEMBERSHIP_HINT=''  # The remedy for MEMBERSHIP_ERROR.
 
-readonly CLUSTER_HEALTH_HINT="To find the cause, run this on another member: /usr/local/sbin/bundlegen-health --cluster"
-
 # Succeeds if the given members are healthy and etcd's member list contains the expected members and no others.
 # Arguments: the expected members, as one string; then each member that must be healthy.
 # Globals: loads the member list. On failure, sets MEMBERSHIP_ERROR and MEMBERSHIP_HINT.
@@ -27,28 +25,21 @@ can_change_membership() {
     fi
   elif [[ -n ${unhealthy} ]]; then
     MEMBERSHIP_ERROR="all other members must be healthy, but some are not:${unhealthy}"
-    MEMBERSHIP_HINT=$(print_next_step "$@")
-    if [[ ${CONF[OPERATION]} == replace && " ${MEMBER_STATE[*]} " != *' healthy '* ]]; then
-      MEMBERSHIP_HINT=$(print_no_quorum_hint)
-    fi
-    MEMBERSHIP_HINT+=$'\n'"If a host is permanently lost, withdraw this change: $(print_withdraw_command)"
-    if [[ ${TASK} == leave ]]; then
-      MEMBERSHIP_HINT+=$'\n'"Then remove the lost host from the specification and run: bundlegen build cluster.yaml"
-    else
-      MEMBERSHIP_HINT+=$'\n'"Then revert this change in the specification and remove the lost host from it."
-      MEMBERSHIP_HINT+=$'\n'"Finally, $(print_remove_by_hint)"
+    MEMBERSHIP_HINT=$(print_diagnose_hint)
+    if [[ " ${MEMBER_STATE[*]} " == *' healthy '* ]]; then
+      MEMBERSHIP_HINT=$(print_next_step "$@")
     fi
     return 1
   fi
 
   if [[ -z ${first_member} ]]; then
     MEMBERSHIP_ERROR='there is no other member'
-    MEMBERSHIP_HINT=$(print_no_quorum_hint)
+    MEMBERSHIP_HINT=$(print_diagnose_hint)
     return 1
   fi
   if ! fetch_member_list "${MEMBER_ADDRESS[${first_member}]}" || [[ -z ${MEMBER_LIST_CLUSTER_ID} ]]; then
     MEMBERSHIP_ERROR="cannot read the member list from ${MEMBER_NAME[${first_member}]}"
-    MEMBERSHIP_HINT=${CLUSTER_HEALTH_HINT}
+    MEMBERSHIP_HINT=$(print_diagnose_hint)
     return 1
   fi
 
@@ -61,10 +52,7 @@ can_change_membership() {
   fi
   MEMBERSHIP_HINT="If a member is being added, wait until it has joined.
 If the membership has changed since this bundle was built, rebuild the bundle.
-If ${CONF[HOST]} has left the cluster, run: bundlegen replace cluster.yaml ${CONF[HOST]}
-If a host is permanently lost, withdraw this change: $(print_withdraw_command)
-Then revert this change in the specification and remove the lost host from it.
-Finally, $(print_remove_by_hint)"
+$(print_diagnose_hint Otherwise)"
   return 1
 }
 
@@ -88,7 +76,7 @@ is_cluster_stable() {
   if ! has_no_alarm "${address}"; then
     if [[ ${ALARM} == unknown ]] || ! fetch_alarms "${address}" || ! can_replacement_clear_alarms; then
       MEMBERSHIP_ERROR="the cluster must have no alarms, but the alarm status on ${first_member} is ${ALARM}"
-      MEMBERSHIP_HINT=${CLUSTER_HEALTH_HINT}
+      MEMBERSHIP_HINT=$(print_diagnose_hint)
       return 1
     fi
   fi
@@ -122,7 +110,7 @@ check_joining() {
 fail_lost_member() {
   local reporter=$1
   fail_check "${reporter} reports that ${CONF[HOST]} has already started, but its data is not on this host" \
-    "$(data_loss_remedy)"
+    "$(print_data_loss_hint)"
 }
 
 # Succeeds if this run starts the member for the first time, either from scratch or from a snapshot.
@@ -163,8 +151,7 @@ report_bootstrap_conflict() {
   local name=$1 address=${MEMBER_ADDRESS[$1]} member_id hint
   if [[ -z ${HTTP_STATUS_BY_MEMBER[${name}]} ]]; then
     if [[ ${CONF[OPERATION]} != restore ]] && is_peer_port_open "${address}"; then
-      fail_check "${name} is running but rejects this bundle's certificate" \
-        "If the CA has changed or ${CONF[HOST]} has lost its data, run: bundlegen replace cluster.yaml ${CONF[HOST]}"
+      fail_check "${name} is running but rejects this bundle's certificate" "$(print_diagnose_hint)"
     fi
     return 0
   fi
@@ -179,6 +166,7 @@ report_bootstrap_conflict() {
       hint="If ${CONF[HOST]} was removed, move ${SET_ASIDE_DIRS[*]-} elsewhere and run this bundle to add it again."
     else
       hint="This bundle creates a new cluster. It cannot add ${CONF[HOST]} to an existing one."
+      hint+=$'\n'$(print_diagnose_hint)
     fi
     fail_check "${name} belongs to a running cluster that does not list ${CONF[HOST]} as a member" "${hint}"
   elif [[ ${PUBLISHED_MEMBER_IDS} == *" ${member_id} "* ]]; then

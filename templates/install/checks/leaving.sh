@@ -137,7 +137,7 @@ check_gone() {
     if is_unhealthy_due_to_alarm "${CONF[HOST]}"; then
       fail_check "etcd has an active alarm: $(describe_alarms)" "$(print_disarm_hint "${CONF[HOST]}")"
     else
-      fail_check "${NO_MEMBER_LIST_ERROR}" "$(print_no_quorum_hint)"
+      fail_check "${NO_MEMBER_LIST_ERROR}" "$(print_diagnose_hint)"
     fi
   elif ! classify_leaving_members "$(list_other_leaving_hosts)" reachable_members; then
     fail_check "${MEMBER_CHANGE_ERROR}" "$(print_manual_removal_hint)"

@@ -92,15 +92,20 @@ check_systemd() {
 
 # Checks that the system time is within the certificates' validity period, and warns if it precedes the build time.
 check_clock() {
-  local now summary
+  local now summary hint
   get_epoch_seconds now
   summary="the system time is $(iso_time "${now}")"
   if ((now < CONF[NOT_BEFORE])); then
     fail_check "${summary}, but the certificates are not valid before $(iso_time "${CONF[NOT_BEFORE]}")" \
       "The clock is behind. Correct it with timedatectl or chronyc."
   elif ((now > CONF[NOT_AFTER])); then
+    hint='If the clock is ahead, correct it.'
+    if [[ ${CONF[OPERATION]} == create ]] && ! is_same_host_installed; then
+      hint+=$'\n'"If the cluster has never run, move its PKI store and its bundles elsewhere, and run: "
+      hint+='bundlegen build cluster.yaml'
+    fi
     fail_check "${summary}, but the certificates expired at $(iso_time "${CONF[NOT_AFTER]}")" \
-      "If the clock is ahead, correct it. Otherwise, build new bundles: $(print_expired_bundle_remedy)"
+      "${hint}"$'\n'"$(print_diagnose_hint Otherwise)"
   elif ((now < CONF[ISSUED_AT])); then
     warn_check "${summary}, which is before the bundle was built" "Correct the clock with timedatectl or chronyc."
   fi

@@ -89,7 +89,7 @@ check_other_members() {
   compare_member_list "${MEMBERS[@]}" || true
   if [[ -n ${UNHEALTHY_VOTERS} ]]; then
     fail_check "not all other members are healthy:${UNHEALTHY_VOTERS}" \
-      "Repair those members first. For details, run this on their hosts: /usr/local/sbin/bundlegen-health"
+      "Repair those members first. $(print_diagnose_hint)"
   fi
   if [[ -n ${LEARNERS} ]]; then
     fail_check "these members are still learners:${LEARNERS}" "Wait until they have been promoted to voting members."
@@ -153,7 +153,7 @@ assess_quorum() {
   elif ((other_votes + local_votes >= quorum && voter_count > 2)); then
     QUORUM_STATE=lost
     QUORUM_MESSAGE="without this member the cluster would lose its quorum:${UNHEALTHY_VOTERS}"
-    QUORUM_HINT="Repair those members first. For details, run this on their hosts: /usr/local/sbin/bundlegen-health"
+    QUORUM_HINT="Repair those members first. $(print_diagnose_hint)"
   elif ((other_votes + local_votes >= quorum || (voter_count < 3 && local_status == 0))); then
     QUORUM_STATE=small
     QUORUM_MESSAGE="a ${voter_count}-member cluster is unavailable while etcd restarts on this host"

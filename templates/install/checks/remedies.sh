@@ -1,5 +1,7 @@
 # shellcheck shell=bash
 # Remedies that involve the workstation. A host cannot know the path of the specification, so they all use cluster.yaml.
+#
+# These are for changes that a working cluster refuses. How to recover from a failure is left to `bundlegen diagnose`.
 
 # Prints the command that withdraws a change. It names the change, so that it cannot withdraw a newer one by mistake.
 # Arguments: optionally, the name of the change. The default is this bundle's change.
@@ -53,7 +55,11 @@ print_steps_to_correct_change() {
       printf 'Finally, run: bundlegen %s cluster.yaml' "${command}"
       ;;
     # A restore or a replacement requires no earlier change, so nothing has to be withdrawn.
-    restore) printf '%s, build it again: bundlegen restore cluster.yaml --snapshot FILE' "${condition}" ;;
+    restore)
+      printf '%s, and no host has run it, build it again: ' "${condition}"
+      printf 'bundlegen restore cluster.yaml --snapshot FILE\n'
+      print_diagnose_hint Otherwise
+      ;;
     add | replace)
       if [[ -z ${installed} ]]; then
         printf '%s, run: bundlegen replace cluster.yaml %s' "${condition}" "${CONF[HOST]}"
@@ -73,71 +79,21 @@ print_steps_to_restore_previous_version() {
   printf -- '- Follow the CHANGE.md of that change.'
 }
 
-# Prints the commands that replace a bundle whose certificates have expired.
-# A renewal alone helps only an existing member, because it requires the change that creates the member.
-# For the same reason, it does not help a host that has yet to run a CA rotation.
-print_expired_bundle_remedy() {
+# Prints how to get certificates for the keys that this host has just enrolled.
+print_new_keys_hint() {
   if [[ ${TASK} == restore ]] && ! has_restored_data; then
-    printf 'bundlegen renew cluster.yaml && bundlegen restore cluster.yaml --snapshot FILE'
-  elif [[ ${TASK} == @(replace|move) ]] || { [[ ${TASK} == join ]] && ! has_wal; }; then
-    printf 'bundlegen replace cluster.yaml %s' "${CONF[HOST]}"
-  elif [[ ${TASK} == create ]] && ! has_wal && ! has_any_set_aside_data; then
-    printf 'bundlegen replace cluster.yaml %s\n' "${CONF[HOST]}"
-    printf 'If the cluster has never run, move its PKI store and its bundles elsewhere instead, and run: '
-    printf 'bundlegen build cluster.yaml'
-  elif is_uninstalled_member; then
-    printf 'bundlegen replace cluster.yaml %s\n' "${CONF[HOST]}"
-    printf 'That copies the data from the other members. If they have no quorum, or there are none, run this instead: '
-    printf 'bundlegen renew cluster.yaml && bundlegen restore cluster.yaml --snapshot FILE'
-  elif is_ca_rotation_pending; then
-    print_expired_rotation_remedy
+    printf '%s\n' "If the restored cluster has no quorum yet, run \`bundlegen restore\` again, as the import shows."
+    print_diagnose_hint Otherwise
+  elif [[ ${TASK} != @(replace|move) ]] && has_wal && ! has_foreign_data; then
+    printf 'This member keeps its data. To certify the new keys, run: bundlegen renew cluster.yaml %s' "${CONF[HOST]}"
   else
-    printf 'bundlegen renew cluster.yaml'
+    printf 'If no host has run this change, build it again with --replace.\n'
+    print_diagnose_hint Otherwise
   fi
-}
-
-# Succeeds if a member was uninstalled from this host, and this bundle does not adopt another one.
-# Globals: may set LAST_UNINSTALLED_CHANGE.
-is_uninstalled_member() {
-  if [[ ${TASK} == adopt ]] || is_same_host_installed; then
-    return 1
-  fi
-  find_last_uninstalled_change
-  [[ -n ${LAST_UNINSTALLED_CHANGE} ]] || ! has_wal
-}
-
-# Succeeds if this bundle belongs to a CA rotation that the installed member has not run yet.
-is_ca_rotation_pending() {
-  local installed
-  [[ ${CONF[OPERATION]} == rotate-ca ]] || return 1
-  installed=$(installed_conf_value CHANGE) || installed=create
-  (($(get_change_number "${installed}") < CONF[CHANGE_NUMBER]))
-}
-
-# Prints the steps that finish a CA rotation whose bundles have expired.
-print_expired_rotation_remedy() {
-  local run_new_bundle="${RUN} ${CONF[HOST]}.run --"
-  # Round 1 only installs certificates from the new CA, and so does any renewal that follows it.
-  if [[ ${CONF[CA_ROUND]} == 1 ]]; then
-    printf 'bundlegen renew cluster.yaml\n'
-    printf 'The renewal takes the place of round 1, so run it like this: %s --ignore history' "${run_new_bundle}"
-    return 0
-  fi
-  if [[ ${CONF[CA_ROUND]} == renewal ]]; then
-    printf '%s && bundlegen rotate-ca cluster.yaml\n' "$(print_withdraw_command)"
-    printf 'If the installed certificates have expired too, do this instead, with downtime: '
-  elif [[ ${CONF[CA_ROUND]} == 2 ]]; then
-    printf '%s && bundlegen renew cluster.yaml\n' "$(print_withdraw_command)"
-    printf 'Run those bundles on all hosts. Then build round 2 again: bundlegen rotate-ca cluster.yaml\n'
-    printf 'If any host has already run round 2, replace the CA in one round instead, with downtime: '
-  fi
-  printf 'bundlegen rotate-ca cluster.yaml --now\n'
-  printf 'That takes the place of this change, so run it like this: %s --accept-downtime --ignore history' \
-    "${run_new_bundle}"
 }
 
 # Prints the remedy for a host that lacks the bundle's address, as the second half of a sentence.
 print_address_change_hint() {
-  printf 'configure that address. If the address has changed, update the specification and run: '
-  printf 'bundlegen replace cluster.yaml %s' "${CONF[HOST]}"
+  printf 'configure that address.\n'
+  print_diagnose_hint 'If the address has changed'
 }

@@ -18,7 +18,7 @@ check_ca() {
   elif has_wal; then
     hint="Make sure that this bundle was built from the cluster's PKI store."
     hint+=$'\n'"If this host skipped a CA rotation, run the rotate-ca bundle first."
-    hint+=" If that bundle is lost, run: bundlegen replace cluster.yaml ${CONF[HOST]}"
+    hint+=$'\n'$(print_diagnose_hint 'If that bundle is lost')
     fail_check "the installed CA differs from the bundle's CA, so the other members would not trust this member" \
       "${hint}"
   else

@@ -132,28 +132,22 @@ count_etcd_exits() {
 # Tests whether etcd or kubelet has failed in a way that waiting cannot fix.
 # Globals: HEALTH_REASON (the explanation, if so)
 has_fatal_etcd_error() {
-  local last_error='' replace_hint="replace the member: bundlegen replace cluster.yaml ${CONF[HOST]}"
+  local last_error=''
   count_etcd_exits
   if ((ETCD_EXIT_COUNT > 0)); then
     last_error=$(last_etcd_error "${ETCD_LOG_FILES[-1]}") || last_error='its log contains no error message'
   fi
   # These patterns are messages of etcd and openssl.
   case "${HEALTH_REASON} ${last_error}" in
-    *'certificate has expired'*)
-      HEALTH_REASON="a certificate has expired (${HEALTH_REASON}); renew it: bundlegen renew cluster.yaml"
-      ;;
+    *'certificate has expired'*) HEALTH_REASON="a certificate has expired (${HEALTH_REASON})" ;;
     *'already been bootstrapped'*)
-      HEALTH_REASON="${CONF[HOST]} has already started in this cluster, but its data is missing; ${replace_hint}"
+      HEALTH_REASON="${CONF[HOST]} has already started in this cluster, but its data is missing"
       ;;
-    *'permanently removed'*)
-      HEALTH_REASON="${CONF[HOST]} was removed from the cluster; ${replace_hint}"
-      ;;
+    *'permanently removed'*) HEALTH_REASON="${CONF[HOST]} was removed from the cluster" ;;
     *'cluster ID mismatch'*)
       HEALTH_REASON='the data on this host belongs to a different cluster (cluster ID mismatch)'
       ;;
-    *'cannot fetch cluster info'*)
-      HEALTH_REASON="this member has no data; mount its data disk, or ${replace_hint}"
-      ;;
+    *'cannot fetch cluster info'*) HEALTH_REASON='this member has no data; check that its data disk is mounted' ;;
     *)
       # kubelet 1.22 starts a changed Pod while the old one still holds the ports, and retries a few seconds later.
       if ((ETCD_EXIT_COUNT >= 2)) && [[ ${last_error} != *[Aa]'ddress already in use'* ]]; then
@@ -163,6 +157,8 @@ has_fatal_etcd_error() {
       else
         return 1
       fi
+      return 0
       ;;
   esac
+  HEALTH_REASON+=". $(print_diagnose_hint)"
 }

@@ -45,11 +45,9 @@ format_member_groups() {
 # Arguments: the name of the check; the description of the problem.
 # Globals: HEALTH_LEVEL
 record_divergence() {
-  local check=$1 problem=$2 hint
+  local check=$1 problem=$2
   HEALTH_LEVEL=diverged
-  hint="Do not change anything yet. First take a snapshot on every member: ${INSTALLED_COMMAND} snapshot"$'\n'
-  hint+="Determine which member has the correct data. Then replace the others: bundlegen replace cluster.yaml HOST"
-  record_verdict "${check}" failed "${problem}" "${hint}"
+  record_verdict "${check}" failed "${problem}" "Do not change anything yet. $(print_diagnose_hint)"
 }
 
 # Records the "past" verdict, which fails if this member's revision or Raft index is lower than last recorded.
@@ -139,7 +137,7 @@ report_voters() {
   fi
   if [[ -n ${inactive_members} ]]; then
     record_verdict voters failed "not all members are active voting members:${inactive_members%;}" \
-      "Run the bundle again on each of these hosts."
+      "Run the bundle again on each of these hosts. $(print_diagnose_hint 'If the problem remains')"
   fi
   pass_check_by_default voters "all members have started and can vote"
 }

@@ -85,7 +85,7 @@ report_certificate_expiry() {
   expiry_date=$(iso_time "${earliest_expiry}")
   if ((earliest_expiry <= now)); then
     record_verdict expiry failed "${earliest_path} expired at ${expiry_date}" \
-      "Check this host's clock. If it is correct, renew the certificates: bundlegen renew cluster.yaml"
+      "Check this host's clock. $(print_diagnose_hint 'If it is correct')"
   elif ((earliest_expiry - now < EXPIRY_WARNING_DAYS * 86400)); then
     record_verdict expiry warning "${earliest_path} expires at ${expiry_date}" \
       "Renew the certificates before then: bundlegen renew cluster.yaml"

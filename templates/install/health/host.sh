@@ -138,7 +138,7 @@ report_disk_space() {
 health_data() {
   local reason
   if reason=$(describe_data_loss); then
-    record_verdict data failed "etcd must not start here: ${reason}" "$(data_loss_remedy)"
+    record_verdict data failed "etcd must not start here: ${reason}" "$(print_data_loss_hint)"
   elif has_wal; then
     record_verdict data ok "etcd's WAL is present"
   else

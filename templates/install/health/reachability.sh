@@ -36,10 +36,9 @@ report_reachability() {
   done
   if [[ ${findings} == *'cut off'* ]]; then
     hint="A member that is cut off needs no repair. Open TCP ports ${CONF[CLIENT_PORT]} and ${CONF[PEER_PORT]} "
-    hint+="between all members, in both directions."$'\n'"$(print_packet_size_hint)"$'\n'
+    hint+="between all members, in both directions."$'\n'"$(print_packet_size_hint)"
   fi
   if [[ -n ${findings} ]]; then
-    hint+="Before you replace a member or restore the cluster, run this on each of those hosts: ${CONF[HEALTH_COMMAND]}"
     record_verdict network warning "${findings%; }" "${hint}"
   fi
 }

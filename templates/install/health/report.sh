@@ -39,7 +39,7 @@ report_etcd_process() {
 }
 
 # Records the "member" and "members" verdicts from the result of probe_cluster_health.
-# Globals: NEXT_STEP_HINT (cleared in an outage, so that the recovery steps are printed only once)
+# Globals: NEXT_STEP_HINT (cleared if this member has failed, so that it is printed only once)
 report_member_health() {
   local endpoint summary severity=warning
   format_host_port "${CONF[ADDRESS]}" "${CONF[CLIENT_PORT]}" endpoint
@@ -49,12 +49,9 @@ report_member_health() {
   case ${HEALTH_LEVEL} in
     member | cluster) record_verdict member ok "this member is serving at https://${endpoint}" ;;
     waiting) record_verdict member warning "${HEALTH_REASON}" "${NEXT_STEP_HINT}" ;;
-    outage)
+    *)
       record_verdict member failed "${HEALTH_REASON}" "${NEXT_STEP_HINT}"
       NEXT_STEP_HINT=''
-      ;;
-    *)
-      record_verdict member failed "${HEALTH_REASON}" "Check the etcd log in ${POD_LOGS}/kube-system_etcd-*/etcd/."
       ;;
   esac
   if ((HEALTHY_MEMBER_COUNT != ${#MEMBERS[@]})); then
@@ -73,7 +70,7 @@ report_member_list() {
       "Read it with etcdctl instead: $(print_tool_command etcdctl member list)"
   elif ! find_member_id "${LOCAL_PEER_URL}" local_id; then
     record_verdict member-list failed "this member is not in the etcd member list" \
-      "If it was removed intentionally, run: ${INSTALLED_COMMAND} uninstall"
+      "If it was removed intentionally, run: ${INSTALLED_COMMAND} uninstall"$'\n'"$(print_diagnose_hint Otherwise)"
   elif [[ ${MEMBER_ROLE_BY_ID[${local_id}]} == learner ]]; then
     record_verdict member-list failed "this member is still a learner and cannot vote" \
       "To promote it, run its bundle again: ${RUN} ${CONF[HOST]}.run"
@@ -82,10 +79,9 @@ report_member_list() {
     if [[ -z ${MEMBER_NAME_BY_ID[${EXTRA_MEMBERS[0]}]-} ]]; then
       severity=failed
     fi
-    hint="Run this host's newest bundle. If that member is no longer in the specification, remove it: "
-    hint+="bundlegen build cluster.yaml --by ${CONF[HOST]}"
-    hint+=$'\n'"If it was added without bundlegen and does not belong here, run: "
+    hint="If that member was added without bundlegen and does not belong here, run: "
     hint+=$(print_etcdctl_command "${CONF[ADDRESS]}" member remove "$(printf '%x' "${EXTRA_MEMBERS[0]}")")
+    hint+=$'\n'$(print_diagnose_hint "Otherwise, run this host's newest bundle. If the problem remains")
     record_verdict member-list "${severity}" "${MEMBER_LIST_MISMATCH}" "${hint}"
   elif ((${#MISSING_MEMBERS[@]} > 0)); then
     record_verdict member-list warning "missing from the etcd member list: ${MISSING_MEMBERS[*]}" \
@@ -114,7 +110,7 @@ report_alarms() {
       hint="The database is full. To reclaim space and clear the alarm, run this on every host: "
       hint+=$(print_tool_command maintain)
       ;;
-    CORRUPT) hint="The members hold different data. To see which ones differ, run: ${CONF[HEALTH_COMMAND]} --cluster" ;;
+    CORRUPT) hint="The members hold different data. $(print_diagnose_hint)" ;;
     *) hint='See https://etcd.io/docs' ;;
   esac
   if [[ ${ALARM} != NOSPACE ]]; then

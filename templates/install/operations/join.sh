@@ -48,7 +48,7 @@ join_cluster() {
 
 # Exits with EXIT_FAILED, reporting MEMBER_CHANGE_ERROR as the reason why this host was not added.
 fail_join() {
-  fail "could not add ${CONF[HOST]} to the cluster: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
+  fail "could not add ${CONF[HOST]} to the cluster: ${MEMBER_CHANGE_ERROR}" "$(print_diagnose_hint)"
 }
 
 # Waits for the local learner to catch up and promotes it to a voting member. Exits with EXIT_FAILED on timeout.

@@ -82,7 +82,7 @@ remove_other_leaving_members() {
   local name healthy_address reachable_members unreachable_ids member_id
   for name in $(list_other_leaving_hosts); do
     if ! read_member_list_from_any healthy_address "${MEMBERS[@]}"; then
-      fail "${NO_MEMBER_LIST_ERROR}" "$(print_no_quorum_hint)"
+      fail "${NO_MEMBER_LIST_ERROR}" "$(print_diagnose_hint)"
     fi
     if ! classify_leaving_members "${name}" reachable_members unreachable_ids; then
       fail "${MEMBER_CHANGE_ERROR}" "$(print_manual_removal_hint)"
@@ -92,7 +92,7 @@ remove_other_leaving_members() {
     fi
     for member_id in ${unreachable_ids}; do
       if ! remove_member "${healthy_address}" "${member_id}"; then
-        fail "could not remove ${name} from the cluster: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
+        fail "could not remove ${name} from the cluster: ${MEMBER_CHANGE_ERROR}" "$(print_diagnose_hint)"
       fi
       log_info "  ${name} is no longer a member"
     done

@@ -62,7 +62,7 @@ remove_lost_member() {
     journal_append gone "${member_id}"
   fi
   if ! remove_member "${voter_address}" "${member_id}"; then
-    fail "could not remove the lost member from the cluster: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
+    fail "could not remove the lost member from the cluster: ${MEMBER_CHANGE_ERROR}" "$(print_diagnose_hint)"
   fi
   log_info "  the lost member ${CONF[HOST]} was removed from the cluster"
 }
@@ -95,7 +95,7 @@ update_member_peer_url() {
   if ! request_member_change "${voter_address}" update "${request}"; then
     # The update may have been applied even though the request failed.
     if ! fetch_member_list "${voter_address}" || ! find_member_id "${LOCAL_PEER_URL}" member_id; then
-      fail "could not update the peer URL of ${CONF[HOST]}: ${MEMBER_CHANGE_ERROR}" "${CLUSTER_HEALTH_HINT}"
+      fail "could not update the peer URL of ${CONF[HOST]}: ${MEMBER_CHANGE_ERROR}" "$(print_diagnose_hint)"
     fi
   fi
   log_info "  the peer URL of ${CONF[HOST]} is now ${LOCAL_PEER_URL}"

@@ -1,0 +1,20 @@
+"""Following the hint that points to ``bundlegen diagnose``."""
+
+import re
+
+from bundlegen.recovery.report import Report, parse_report
+
+
+def find_report_command(output: str) -> str:
+    """Return the command that writes a report, from the first such hint in the output of a host script."""
+    match = re.search(r"write a report for `bundlegen diagnose`: (.*)", output)
+    assert match, output
+    return match[1]
+
+
+def follow_diagnose_hint(host, output: str) -> Report:
+    """Run the hint's command in /media, where the bundles are, and return the facts of the report that it writes."""
+    result = host.execute("/bin/bash", "-c", f"cd /media && {find_report_command(output)}")
+    assert result.returncode == 0, result.stdout + result.stderr
+    (file,) = host.path("/media").glob("*.report.txt")
+    return parse_report(file.read_text(), file.name, "")
