@@ -28,6 +28,7 @@ from bundlegen.change.directory import staging_directory
 from bundlegen.record.builder import render_checksums
 from bundlegen.spec.model import Cluster
 from bundlegen.system.files import translate_write_errors
+from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.resources import read_template
 from bundlegen.verify import signature
 
@@ -64,6 +65,21 @@ def write_enroll_script(
             staging.write(layout.SIGNATURE_FILE, [signature.sign_content(checksums, sign_key)])
         staging.publish_files(replace=True, replaceable=list(staging.checksums))
     return checksum
+
+
+def list_signature_warnings(
+    cluster: Cluster, directory: Path, sign_key: Path | None, verb: Literal["enroll", "report"]
+) -> list[str]:
+    """Return warnings if the hosts could not verify the script, or a signature is lost. Call this before writing it."""
+    warnings = [signature.check_signing_key(sign_key, cluster.trust)]
+    if sign_key is None and (directory / layout.SIGNATURE_FILE).exists():
+        warnings.append(f"deleted {directory / layout.SIGNATURE_FILE}, which was for the previous script")
+    if sign_key is None and cluster.trust is not None:
+        warnings.append(
+            f"{_SCRIPTS[verb][0]} is not signed, but the specification requires a signature from "
+            f"{cluster.trust.signer}; run: {Command(verb, SPEC, '--sign-key', 'KEY')}"
+        )
+    return list(filter(None, warnings))
 
 
 def _list_entries(cluster: Cluster, now: datetime, verb: str) -> Iterator[BundleEntry]:

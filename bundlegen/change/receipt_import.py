@@ -14,6 +14,7 @@ from bundlegen import layout
 from bundlegen.change.next_keys import check_next_keys
 from bundlegen.errors import ConflictError, StoreError
 from bundlegen.pki.host_keys import fingerprint_key_set
+from bundlegen.record.bundle_commands import format_bundle_command
 from bundlegen.record.receipts import HostReceipt, ReceiptFile
 from bundlegen.store import history_file
 from bundlegen.store.entries import HistoryEntry, ReceiptEntry
@@ -95,7 +96,9 @@ def _reinstate_if_run(store: Store, number: int) -> str:
     if not hosts:
         return ""
     problem = f"{', '.join(hosts[:4])} ran {change.name}, which was withdrawn"
-    remedy = f"roll it back on each host (sh {layout.bundle_name(hosts[0])} -- rollback) and import the new receipts"
+    bundle = layout.bundle_name(hosts[0])
+    command = format_bundle_command(bundle, "rollback", has_verifier=bool(change.spec.get("trust")))
+    remedy = f"roll it back on each host ({command}) and import the new receipts"
     if latest is not None and latest.number > number:
         return f"{problem}, and {latest.name} was built without it: {remedy}"
     store.append_history(change)

@@ -15,7 +15,7 @@ from bundlegen import layout
 from bundlegen.addresses import format_url_host
 from bundlegen.change import enrollment_import
 from bundlegen.change.directory import require_output_outside_store
-from bundlegen.change.enroll_script import write_enroll_script
+from bundlegen.change.enroll_script import list_signature_warnings, write_enroll_script
 from bundlegen.change.preparation import read_downloads
 from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.change.store_location import require_expected_store
@@ -36,7 +36,6 @@ from bundlegen.system.console import Console
 from bundlegen.system.input_files import find_input_files
 from bundlegen.system.invocation import SPEC, Command, quote_path
 from bundlegen.system.text import format_table, pluralize, truncate_list
-from bundlegen.verify.signature import check_signing_key
 
 _STATE_DESCRIPTIONS: Final = {
     "missing": "not enrolled",
@@ -87,12 +86,10 @@ def run(arguments: Arguments, console: Console) -> int:
         if stolen := list(dict.fromkeys(arguments.stolen.replace(",", " ").split())):
             enrollment_import.record_stolen_keys(arguments.pki, cluster.name, stolen)
             console.info(f"marked the keys of {', '.join(stolen)} as stolen; they work until you rotate the CA")
-        had_signature = (directory / layout.SIGNATURE_FILE).exists()
+        warnings = list_signature_warnings(cluster, directory, arguments.sign_key, "enroll")
         checksum = write_enroll_script(cluster, directory, stub, clock.now(), arguments.sign_key)
-        if arguments.sign_key is None and had_signature:
-            console.warn(f"deleted {directory / layout.SIGNATURE_FILE}, which was for the previous script")
-        if problem := _find_signature_problem(cluster, arguments.sign_key):
-            console.warn(problem)
+        for warning in warnings:
+            console.warn(warning)
 
     history = history_file.load_history(arguments.pki / cluster.name)
     hosts = [_describe_host(host.name, history, imported=host.name in imported) for host in cluster.all_hosts]
@@ -133,16 +130,6 @@ def _load_cluster(arguments: Arguments) -> Cluster:
         arguments.spec, cluster, arguments.pki, arguments.output, request, existing=False, any_ca=True
     )
     return cluster
-
-
-def _find_signature_problem(cluster: Cluster, sign_key: Path | None) -> str:
-    """Return why the hosts could not verify the script although the site uses signatures, or an empty string."""
-    if cluster.trust is not None and sign_key is None:
-        return (
-            f"{layout.ENROLL_SCRIPT} is not signed, but the specification requires a signature from "
-            f"{cluster.trust.signer}; run: {Command('enroll', SPEC, '--sign-key', 'KEY')}"
-        )
-    return check_signing_key(sign_key, cluster.trust)
 
 
 def _read_files(paths: Sequence[Path], console: Console) -> list[tuple[str, bytes]]:

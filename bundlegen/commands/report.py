@@ -9,7 +9,7 @@ from typing_extensions import TypedDict
 
 from bundlegen import layout
 from bundlegen.change.directory import require_output_outside_store
-from bundlegen.change.enroll_script import write_enroll_script
+from bundlegen.change.enroll_script import list_signature_warnings, write_enroll_script
 from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK
@@ -40,14 +40,17 @@ def run(arguments: Arguments, console: Console) -> int:
     directory = arguments.output / cluster.name / layout.REPORT_DIR
     require_output_outside_store(directory, arguments.pki)
     stub = obtain_stub(arguments.pki / cluster.name, directory.parent)
+    warnings = list_signature_warnings(cluster, directory, arguments.sign_key, "report")
     checksum = write_enroll_script(cluster, directory, stub, clock.now(), arguments.sign_key, verb="report")
+    for warning in warnings:
+        console.warn(warning)
     script = directory / layout.REPORT_SCRIPT
     if arguments.json:
         output: ReportOutput = {"format": 1, "cluster": cluster.name, "script": str(script), "sha256": checksum}
         console.print_json(output)
         return EXIT_OK
 
-    trust = cluster.trust if arguments.sign_key is not None else None
+    trust = cluster.trust
     files = f"it, {layout.CHECKSUMS_FILE} and {layout.SIGNATURE_FILE}" if trust else "it"
     results = f"HOST{layout.REPORT_SUFFIX}"
     if cluster.pki.has_host_keys:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -13,6 +14,8 @@ from bundlegen.system.files import open_regular_file
 from bundlegen.system.text import truncate_list
 
 _HEAD_BYTES: Final = 4096
+_CODE_FENCE: Final = re.compile(r"```(json)?|\{code(:json)?\}|\{noformat\}")
+"""The lines around a code block in Markdown and in Jira."""
 
 
 class InputKind(NamedTuple):
@@ -101,20 +104,25 @@ def _walk(directory: Path, on_unreadable: Callable[[str], None]) -> Iterator[Pat
 def _has_marker(file: Path, kind: InputKind) -> bool:
     """Return whether a file starts like one of the given kind. An unreadable file does not."""
     try:
-        head = decode_text(_read_start(file, _HEAD_BYTES))
+        head = _restore_json_text(_read_start(file, _HEAD_BYTES)).decode()
     except OSError:
         return False
     return head.lstrip().startswith(kind.first_text) and kind.marker in head
 
 
 def _read_json_text(file: Path, max_bytes: int) -> bytes:
-    """Return a file as its host wrote it, undoing changes to the encoding and the white space around the lines."""
+    """Return a file as its host wrote it, unless it is too large."""
     content = _read_start(file, max_bytes + 1)
-    if len(content) > max_bytes:
-        return content
+    return content if len(content) > max_bytes else _restore_json_text(content)
+
+
+def _restore_json_text(content: bytes) -> bytes:
+    """Undo changes to the encoding, to the white space around the lines, and the markup of a code block."""
     lines = (line.rstrip() for line in decode_text(content).split("\n"))
     # Web pages indent with nonbreaking spaces.
-    return "".join(f"{line.lstrip().rjust(len(line))}\n" for line in lines if line).encode()
+    return "".join(
+        f"{line.lstrip().rjust(len(line))}\n" for line in lines if line and not _CODE_FENCE.fullmatch(line)
+    ).encode()
 
 
 def _read_start(file: Path, size: int) -> bytes:

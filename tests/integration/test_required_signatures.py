@@ -164,13 +164,16 @@ def test_build_refuses_key_that_hosts_do_not_trust(directory: Path, has_public_k
 
 def run_host_steps(output: str, files: Path, home: Path) -> bool:
     """Paste the printed commands for infra0 into a shell in ``files``, and return whether they start the bundle."""
-    commands = re.findall(r"^  (printf .*|ssh-keygen .* sh (?:infra0|enroll)\.run)$", output, re.MULTILINE)
+    commands = re.findall(r"^  (printf .*|ssh-keygen .* sh (?:infra0|enroll|report)\.run)$", output, re.MULTILINE)
     script = "\n".join(["sh() { echo started; }", *commands]).replace(SIGNERS_FILE, str(home / "signers"))
     result = subprocess.run(["bash", "-c", script], cwd=files, capture_output=True, text=True, check=False)
     return result.stdout.endswith("started\n")
 
 
-@pytest.mark.parametrize(("command", "name"), [("build", "create/infra0.run"), ("enroll", "enroll/enroll.run")])
+@pytest.mark.parametrize(
+    ("command", "name"),
+    [("build", "create/infra0.run"), ("enroll", "enroll/enroll.run"), ("report", "report/report.run")],
+)
 def test_printed_steps_of_a_new_host_start_only_a_signed_and_intact_file(
     command: str, name: str, directory: Path
 ) -> None:
@@ -178,8 +181,8 @@ def test_printed_steps_of_a_new_host_start_only_a_signed_and_intact_file(
     write_spec(directory, make_spec_data(1, pki=pki, trust={"signer": SIGNER, "allowedSigners": "allowed"}))
     file = directory / "out/prod" / name
     output = run(directory, command, "cluster.yaml", "--sign-key", "key").stdout
-    assert "SHA256SUMS.sig root@10.0.0.6:" in output
-    assert "--sign-key" not in output
+    assert re.search(r"SHA256SUMS.sig (root@10.0.0.6:|to every member)", output)
+    assert not re.search("bundlegen enroll .*--sign-key", output)
     assert run_host_steps(output, file.parent, directory)
     file.write_bytes(file.read_bytes() + b"x")
     assert not run_host_steps(output, file.parent, directory)

@@ -109,7 +109,7 @@ begin_bake_transaction() {
     read -r verb digest _ <<< "$(read_journal_entry "${HOST_STATE_DIR}/transaction" begin)"
     if [[ ${verb} != bake ]]; then
       refuse "an earlier ${verb} was interrupted on this system" \
-        "Finish it first, or roll it back: sh ${CONF[HOST]}.run -- rollback"
+        "Finish it first, or roll it back: ${RUN} ${CONF[HOST]}.run -- rollback"
     fi
     if [[ ${digest} != "${PAYLOAD_DIGEST}" ]]; then
       log_info "Another bundle was interrupted while preparing this image. Rolling it back first."
