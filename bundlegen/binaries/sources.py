@@ -39,9 +39,29 @@ def identify_binaries(loaded: LoadedSpec, binaries: Binaries) -> LoadedSpec:
     """
     paths = binaries.select_paths(loaded.cluster.binary_names)
     with ThreadPoolExecutor() as pool:
-        results = dict(zip(paths, pool.map(_identify_release_file, paths, paths.values()), strict=True))
+        results = dict(zip(paths, pool.map(identify_release_file, paths, paths.values()), strict=True))
     errors = {field: result for field, result in results.items() if isinstance(result, InvalidValueError)}
     executables = sorted(file for result in results.values() if isinstance(result, list) for file in result)
+    _require_valid_files(loaded, paths, executables, errors)
+    return with_executables(loaded, binaries, tuple(executables))
+
+
+def with_executables(loaded: LoadedSpec, binaries: Binaries, executables: tuple[Executable, ...]) -> LoadedSpec:
+    """Return the specification with ``binaries.executables`` filled in."""
+    identified = binaries.model_copy(update={"executables": executables})
+    return replace(loaded, cluster=loaded.cluster.model_copy(update={"binaries": identified}))
+
+
+def require_matching_binaries(loaded: LoadedSpec) -> None:
+    """Raise SpecError if binaries that were identified earlier do not suit the current specification."""
+    if (binaries := loaded.cluster.binaries) is not None:
+        _require_valid_files(loaded, binaries.select_paths(loaded.cluster.binary_names), [*binaries.executables], {})
+
+
+def _require_valid_files(
+    loaded: LoadedSpec, paths: dict[str, str], executables: list[Executable], errors: dict[str, InvalidValueError]
+) -> None:
+    """Raise SpecError for the ``errors`` by field, and for executables that do not match the cluster or each other."""
     for name, error in _find_mismatches(loaded.cluster, executables):
         errors.setdefault(layout.BINARY_FIELDS[name], error)
     if errors:
@@ -55,11 +75,9 @@ def identify_binaries(loaded: LoadedSpec, binaries: Binaries) -> LoadedSpec:
             for field in paths
             if field in errors
         )
-    identified = binaries.model_copy(update={"executables": tuple(executables)})
-    return replace(loaded, cluster=loaded.cluster.model_copy(update={"binaries": identified}))
 
 
-def _identify_release_file(field: str, path: str) -> list[Executable] | InvalidValueError:
+def identify_release_file(field: str, path: str) -> list[Executable] | InvalidValueError:
     """Return the executables in the release file of one field, or the reason why the file is invalid."""
     executables = []
     try:

@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Final
 
 from bundlegen import layout
 from bundlegen.bundle import allow_list, file_table
-from bundlegen.bundle.entry import BundleEntry, ImageFile, ImageSet, make_entry, render_manifest, sha256
+from bundlegen.bundle.entry import BundleEntry, make_entry, render_manifest, sha256
 from bundlegen.bundle.file_declaration import FileDeclaration, FileDeclarationError, RenderContext
 from bundlegen.bundle.install_script import build_control_plane_script, build_image_script, build_install_script
+from bundlegen.bundle.items import PayloadItem, render_items
 from bundlegen.bundle.metadata import BundleMetadata, ChangePosition
 from bundlegen.layout import Role
 from bundlegen.pki import catalog, sealing
@@ -26,10 +27,6 @@ if TYPE_CHECKING:
 # These descriptions appear in the change record, so verify has to use the same ones.
 SEALED_SUFFIX: Final = ", encrypted"
 FIPS_SEALED_SUFFIX: Final = ", encrypted for hosts in FIPS mode"
-IMAGE_DESCRIPTION: Final = "container image"
-IMAGE_LIST_DESCRIPTION: Final = "list of the images in each archive"
-IMAGE_PIECES_DESCRIPTION: Final = "index of the compressed image archives"
-BINARY_PIECES_DESCRIPTION: Final = "index of the compressed binaries"
 
 
 @dataclass(frozen=True)
@@ -43,12 +40,14 @@ class BundlePlan:
         machine: The host of the bundle, or None for the base bundle.
         position: The position of the bundle in the history.
         entries: Every file except MANIFEST, sorted by destination.
+        items: The binaries and image archives that the bundle names, whether or not it embeds them.
     """
 
     specification: CanonicalSpec
     machine: AnyHostSpec | None
     position: ChangePosition
     entries: tuple[BundleEntry, ...]
+    items: tuple[PayloadItem, ...] = ()
 
     @property
     def host(self) -> str:
@@ -66,11 +65,6 @@ class BundlePlan:
     def role(self) -> Role:
         """The role of the host. The base bundle is for members."""
         return layout.ROLE_MEMBER if self.machine is None else self.machine.role
-
-    @property
-    def carries_binaries(self) -> bool:
-        """Whether the bundle contains the binaries, and not only their checksums."""
-        return any(entry.destination == layout.BINARY_PIECES for entry in self.entries)
 
     @property
     def installed_config_checksums(self) -> dict[str, str]:
@@ -113,6 +107,9 @@ def plan_bundle(
         make_entry(layout.SPEC_FILE, specification, layout.MODE_SECRET, "specification used to generate the files"),
         *extra_entries,
     ]
+    if metadata.items:
+        description = "checksums of the binaries and images that the host needs"
+        entries.append(make_entry(layout.ITEMS, render_items(metadata.items), layout.MODE_PLAIN, description))
     role = layout.ROLE_MEMBER if machine is None else machine.role
     if machine is None:
         entries += _build_script_entries(role, with_image_script=True)
@@ -123,7 +120,7 @@ def plan_bundle(
         entries += build_configuration_entries(machine, renderer)
     entries.sort(key=lambda entry: entry.destination)
     _require_installable(entries, renderer.cluster, role)
-    return BundlePlan(renderer.specification_text, machine, metadata.position, tuple(entries))
+    return BundlePlan(renderer.specification_text, machine, metadata.position, tuple(entries), metadata.items)
 
 
 def _require_installable(entries: Iterable[BundleEntry], cluster: Cluster, role: Role) -> None:
@@ -151,32 +148,6 @@ def _build_script_entries(role: Role, *, with_image_script: bool) -> tuple[Bundl
         description = "installer functions for golden images"
         entries.append(make_entry(layout.IMAGE_SCRIPT, build_image_script(), layout.MODE_PLAIN, description))
     return tuple(entries)
-
-
-def build_image_entries(images: ImageSet) -> list[BundleEntry]:
-    """Return the entries for the image archives and their two index files.
-
-    The archives themselves are left out if they are in a shared images file.
-    """
-    if not images.files:
-        return []
-    archives = [] if images.file else [build_image_entry(image) for image in images.files]
-    return [
-        *archives,
-        make_entry(layout.IMAGE_LIST, images.index, layout.MODE_PLAIN, IMAGE_LIST_DESCRIPTION),
-        make_entry(layout.IMAGE_PIECES, images.pieces, layout.MODE_PLAIN, IMAGE_PIECES_DESCRIPTION),
-    ]
-
-
-def build_image_entry(image: ImageFile) -> BundleEntry:
-    """Return the entry for an image archive without loading the archive into memory."""
-    destination = f"{layout.IMAGES_DIR}/{image.name}"
-    return BundleEntry(destination, layout.MODE_PLAIN, image.sha256, image.size, IMAGE_DESCRIPTION, source=image.path)
-
-
-def build_binary_index_entry(index: bytes) -> BundleEntry:
-    """Return the entry for binaries/PIECES, which only a bundle that carries the binaries has."""
-    return make_entry(layout.BINARY_PIECES, index, layout.MODE_PLAIN, BINARY_PIECES_DESCRIPTION)
 
 
 def build_configuration_entries(host: AnyHostSpec, renderer: Renderer) -> list[BundleEntry]:

@@ -6,7 +6,7 @@ import hashlib
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from bundlegen import layout
 
@@ -55,28 +55,6 @@ class ImageFile(NamedTuple):
     sha256: str
     size: int
     prefix: bytes = b""
-
-
-@dataclass(frozen=True)
-class ImageSet:
-    """The container image archives for the hosts of one role.
-
-    Attributes:
-        files: The archives, sorted by name.
-        index: The content of images/LIST.
-        pieces: The content of images/PIECES.
-        architecture: The architecture of the images as ``uname -m`` prints it, or empty for any.
-        file: The name of the shared images file, or empty if each bundle embeds the archives.
-    """
-
-    files: tuple[ImageFile, ...] = ()
-    index: bytes = b""
-    pieces: bytes = b""
-    architecture: str = ""
-    file: str = ""
-
-
-NO_IMAGES: Final = ImageSet()
 
 
 def sha256(content: bytes) -> str:

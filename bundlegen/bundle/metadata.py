@@ -6,6 +6,7 @@ from datetime import datetime
 from typing import NamedTuple
 
 from bundlegen import layout
+from bundlegen.bundle.items import PayloadItem
 
 
 class ChangePosition(NamedTuple):
@@ -57,6 +58,7 @@ class BundleMetadata(NamedTuple):
         architecture: The architecture of its images as ``uname -m`` prints it, or empty for any.
         images_file: The name of the shared images file, or empty if the bundle does not use one.
         sealed: Whether its private keys are encrypted.
+        items: The binaries and image archives that it names.
     """
 
     position: ChangePosition = FIRST_POSITION
@@ -64,3 +66,4 @@ class BundleMetadata(NamedTuple):
     architecture: str = ""
     images_file: str = ""
     sealed: bool = False
+    items: tuple[PayloadItem, ...] = ()

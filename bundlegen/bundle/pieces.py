@@ -51,6 +51,7 @@ class PayloadPiece(NamedTuple):
         unpacked_size: The total size of the files in the archive, in bytes.
         content: The compressed data, if it is held in memory.
         path: The file that contains the compressed data, if it is on disk.
+        offset: The position of the compressed data in that file.
     """
 
     size: int
@@ -58,6 +59,7 @@ class PayloadPiece(NamedTuple):
     unpacked_size: int
     content: bytes | None = None
     path: Path | None = None
+    offset: int = 0
 
     def blocks(self) -> Iterator[bytes]:
         """Yield the compressed data. A piece on disk is read in blocks of 1 MiB."""
@@ -65,7 +67,10 @@ class PayloadPiece(NamedTuple):
             yield self.content
         elif self.path is not None:
             with self.path.open("rb") as stream:
-                while block := stream.read(_BLOCK_SIZE):
+                stream.seek(self.offset)
+                remaining = self.size
+                while block := stream.read(min(remaining, _BLOCK_SIZE)):
+                    remaining -= len(block)
                     yield block
 
 
@@ -89,6 +94,12 @@ def build_configuration_piece(files: Sequence[BundleEntry]) -> PayloadPiece:
     content += gzip.compress(body.getvalue(), _COMPRESSION_LEVEL, mtime=0)
     unpacked_size = sum(entry.size for entry in entries) + manifest.size
     return PayloadPiece(len(content), hashlib.sha256(content).hexdigest(), unpacked_size, content=content)
+
+
+def build_file_piece(name: str, content: bytes) -> PayloadPiece:
+    """Build a piece that contains one small file."""
+    compressed = _compress_gzip_member(_build_tar_member(name, content) + _TAR_END_MARKER)
+    return PayloadPiece(len(compressed), hashlib.sha256(compressed).hexdigest(), len(content), content=compressed)
 
 
 def write_image_piece(

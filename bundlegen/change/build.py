@@ -15,10 +15,10 @@ from bundlegen.change import ca_keys, contents, preparation, regeneration, saved
 from bundlegen.change.contents import ProgressCallback
 from bundlegen.change.directory import staging_directory
 from bundlegen.change.history_entry import make_history_entry
+from bundlegen.change.payload import ChangePayload, prepare_payload
 from bundlegen.change.publication import publish_change
 from bundlegen.change.settings import BuildSettings
 from bundlegen.errors import StoreError
-from bundlegen.images.archive import ImageArchives
 from bundlegen.pki import catalog
 from bundlegen.pki.catalog import CaSelection, RequiredCertificates
 from bundlegen.plan.model import Plan
@@ -64,7 +64,7 @@ class _Build:
     store: Store
     history: History
     settings: BuildSettings
-    archives: ImageArchives
+    payload: ChangePayload
     stub: MakeselfStub
     now: datetime
     progress: ProgressCallback
@@ -104,7 +104,8 @@ def build_change(
         NothingDueError: ``--within`` selects no host. Nothing is written.
     """
     loaded = preparation.load_spec_and_check_store(spec, request, settings)
-    loaded, archives = preparation.read_downloads(loaded)
+    downloads = preparation.load_downloads(loaded, request, settings)
+    loaded = downloads.spec
     stub = saved_stub.obtain_stub(settings.pki / loaded.cluster.name, settings.output / loaded.cluster.name)
     now = clock.issuing_time(allow_skew=settings.source_date)
     ca_keys.request_first_passphrase(loaded.cluster, settings.pki / loaded.cluster.name)
@@ -112,8 +113,9 @@ def build_change(
         stored_history = store.load_history()
         history, migration_warnings = preparation.migrate_if_legacy(loaded, request, settings, stored_history, now)
         plan = preparation.prepare_plan(
-            loaded, archives, request, settings, history, now, was_legacy_store=stored_history.is_legacy_store
+            downloads, request, settings, history, now, was_legacy_store=stored_history.is_legacy_store
         )
+        payload = prepare_payload(plan, downloads, is_exact_rebuild=settings.change is not None)
         ca_keys.decrypt_bundled_keys(plan, loaded.cluster, store.path)
         if stored_history.is_legacy_store and history.latest is not None:
             store.append_history(history.latest)
@@ -122,7 +124,7 @@ def build_change(
             store=store,
             history=history,
             settings=settings,
-            archives=archives,
+            payload=payload,
             stub=stub,
             now=now,
             progress=progress,
@@ -134,7 +136,7 @@ def build_change(
     if plan.outcome.name == "keep":
         input_warnings = tuple(map(str, loaded.warnings))
     else:
-        input_warnings = preparation.collect_spec_warnings(plan, loaded, archives)
+        input_warnings = preparation.collect_spec_warnings(plan, loaded, payload)
     previous_change = plan.prior_history.latest
     is_confirmed = previous_change is None or history.hosts_that_ran(previous_change)
     return result._replace(
@@ -160,14 +162,14 @@ def _write_directory(build: _Build) -> BuildResult:
     signature_file = build.directory / layout.SIGNATURE_FILE
     had_signature = signature_file.exists()
     with staging_directory(build.directory) as staging:
-        record, checksums = contents.write_change_files(
-            staging, plan, issued, store, build.archives, build.stub, settings.previous, earlier_builds, build.progress
+        record, checksums, payload = contents.write_change_files(
+            staging, plan, issued, store, build.payload, build.stub, settings.previous, earlier_builds, build.progress
         )
         if settings.sign_key is not None:
             build.before_prompt()
             staging.write(layout.SIGNATURE_FILE, [_sign_checksums(checksums, settings.sign_key, build.directory)])
         entry = make_history_entry(plan, plan.request, issued, record, sha256(checksums), build.now)
-        entry = entry.model_copy(update={"earlier_builds": earlier_builds})
+        entry = entry.model_copy(update={"earlier_builds": earlier_builds, "payload": payload})
         written = publish_change(staging, plan, entry, store, build.history, replace=settings.replace)
 
     warnings = [*preparation.collect_key_warnings(plan, build.history), *issued.warnings]
@@ -176,6 +178,12 @@ def _write_directory(build: _Build) -> BuildResult:
         warnings.append(regeneration.format_regeneration_warning(existing))
     if had_signature and not signature_file.exists():
         warnings.append(f"deleted {signature_file}, because it was the signature of the replaced build")
+    needs_payload_file = record.payload is not None and any(host.needs_shared_file for host in record.hosts)
+    if needs_payload_file and not (build.directory / layout.PAYLOAD_FILE).exists():
+        warnings.append(
+            f"{layout.PAYLOAD_FILE} was not written, because the downloads are missing; give the hosts your stored "
+            "copy of that file, base.run, or an earlier bundle that embeds the binaries and images"
+        )
     warnings += _list_option_warnings(build, record)
     return BuildResult(build.directory, record, issued.issuance_messages, tuple(warnings), written, plan)
 

@@ -8,15 +8,15 @@ from dataclasses import dataclass, field
 from bundlegen import layout
 from bundlegen.bundle.bundle_plan import (
     BundlePlan,
-    build_binary_index_entry,
-    build_image_entries,
     build_pki_entries,
     plan_bundle,
     seal_private_entries,
 )
-from bundlegen.bundle.entry import NO_IMAGES, BundleEntry, ImageSet
+from bundlegen.bundle.entry import BundleEntry
 from bundlegen.bundle.metadata import BundleMetadata, CertificateDates, ChangePosition
+from bundlegen.bundle.payload import build_carrier_entries
 from bundlegen.bundle.render import Renderer
+from bundlegen.change.payload import ChangePayload
 from bundlegen.pki import catalog
 from bundlegen.pki.certinfo import describe_pem
 from bundlegen.plan.model import Plan
@@ -32,16 +32,12 @@ class BundleExtras:
     """The inputs of bundles that come from neither the plan nor the certificates.
 
     Attributes:
-        images: The image archives for members.
+        payload: The binaries and image archives, or None for bundles that name none.
         unlock_codes: The code that seals the keys of each host. Empty if the keys are not sealed.
-        control_plane_images: The image archives for control planes.
-        binary_indexes: The content of binaries/PIECES for each role. Empty while the change is only being planned.
     """
 
-    images: ImageSet = NO_IMAGES
+    payload: ChangePayload | None = None
     unlock_codes: Mapping[str, str] = field(default_factory=dict, repr=False)
-    control_plane_images: ImageSet = NO_IMAGES
-    binary_indexes: Mapping[layout.Role, bytes] = field(default_factory=dict)
 
 
 def render_bundles(plan: Plan, issued: IssuedCertificates | None, extras: BundleExtras) -> Iterator[BundlePlan]:
@@ -56,9 +52,7 @@ def render_bundles(plan: Plan, issued: IssuedCertificates | None, extras: Bundle
         leaving_renderer = _make_previous_renderer(plan, without_ca_key(plan.previous_cluster), token)
     for host_plan in plan.host_plans.values():
         host_renderer = leaving_renderer if host_plan.is_leaving else renderer
-        yield _render_bundle(
-            host_plan.host, host_renderer, issued, extras, host_plan.position, with_binaries=host_plan.carries_binaries
-        )
+        yield _render_bundle(host_plan.host, host_renderer, issued, extras, host_plan.position)
 
 
 def render_previous_bundles(
@@ -82,14 +76,11 @@ def render_previous_bundles(
 
 def render_base_bundle(plan: Plan, extras: BundleExtras) -> BundlePlan:
     """Return the base bundle for golden images, with the signer that ``--require-signer`` names, if any."""
-    cluster, request, images = plan.cluster, plan.request, extras.images
+    cluster, request = plan.cluster, plan.request
     if request.signer:
         cluster = cluster.model_copy(update={"trust": Trust(signer=request.signer, signers=request.signers)})
     position = ChangePosition(plan.name, plan.number, plan.operation.name)
-    metadata = BundleMetadata(position, None, images.architecture, images.file)
-    entries = build_image_entries(images)
-    if cluster.binaries is not None:
-        entries.append(build_binary_index_entry(extras.binary_indexes.get(layout.ROLE_MEMBER, b"")))
+    metadata, entries = _add_payload(BundleMetadata(position), extras.payload, None)
     return plan_bundle(None, Renderer(cluster, ""), metadata, entries)
 
 
@@ -106,11 +97,8 @@ def _render_bundle(
     issued: IssuedCertificates | None,
     extras: BundleExtras,
     position: ChangePosition,
-    *,
-    with_binaries: bool = False,
 ) -> BundlePlan:
     """Return the bundle of ``host``, with its keys, certificates and images."""
-    images = extras.images if host.role == layout.ROLE_MEMBER else extras.control_plane_images
     unlock_code = extras.unlock_codes.get(host.name, "")
     if issued is None:
         dates = None
@@ -129,8 +117,19 @@ def _render_bundle(
             not_before=max(certificate.not_before for certificate in certificates),
             not_after=min(certificate.not_after for certificate in certificates),
         )
-    metadata = BundleMetadata(position, dates, images.architecture, images.file, sealed=bool(unlock_code))
-    entries = [*pki_entries, *build_image_entries(images)]
-    if with_binaries:
-        entries.append(build_binary_index_entry(extras.binary_indexes.get(host.role, b"")))
-    return plan_bundle(host, renderer, metadata, entries)
+    metadata, entries = _add_payload(BundleMetadata(position, dates, sealed=bool(unlock_code)), extras.payload, host)
+    return plan_bundle(host, renderer, metadata, [*pki_entries, *entries])
+
+
+def _add_payload(
+    metadata: BundleMetadata, payload: ChangePayload | None, host: AnyHostSpec | None
+) -> tuple[BundleMetadata, list[BundleEntry]]:
+    """Return ``metadata`` with the items of ``host`` or of the base bundle, and the entries for what it carries."""
+    if payload is None:
+        return metadata, []
+    items = payload.plan.base if host is None else payload.plan.by_host[host.name]
+    images_file = payload.get_images_file(items, layout.ROLE_MEMBER if host is None else host.role)
+    entries = build_carrier_entries(items, payload.pieces, has_images_file=bool(images_file))
+    return metadata._replace(
+        architecture=payload.get_architecture(items), images_file=images_file, items=items
+    ), entries

@@ -10,19 +10,18 @@ from pathlib import Path
 from typing import NamedTuple, TypeAlias
 
 from bundlegen import __version__, layout
-from bundlegen.binaries.pack import compress_binaries
 from bundlegen.bundle import install_script
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import sha256
-from bundlegen.bundle.pieces import PayloadPiece, build_configuration_piece, render_binary_index
+from bundlegen.bundle.pieces import PayloadPiece, build_configuration_piece
 from bundlegen.bundle.stub import MakeselfStub, format_bundle_label
 from bundlegen.change import parts
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles
 from bundlegen.change.directory import StagingDirectory
 from bundlegen.change.history_comparison import compare_with_history
+from bundlegen.change.payload import ChangePayload, pack_payload
 from bundlegen.diff.compare import compare_with_previous_change
 from bundlegen.errors import VerificationError
-from bundlegen.images import archive, pack, required
 from bundlegen.pki import catalog
 from bundlegen.pki.certinfo import describe_pem
 from bundlegen.plan.host_keys import classify_key_reuse
@@ -36,11 +35,13 @@ from bundlegen.record.schema import (
     RecordCertificate,
     RecordHost,
     RecordMember,
+    RecordPayloadFile,
     SharedImages,
 )
 from bundlegen.spec.model import HostSpec
 from bundlegen.store import unlock_codes
 from bundlegen.store.entries import EarlierBuild
+from bundlegen.store.payload import StoredPayload
 from bundlegen.store.store import IssuedCertificates, Store
 from bundlegen.system.text import truncate_list
 from bundlegen.verify import ca_rotation
@@ -59,6 +60,7 @@ class _WrittenBundles(NamedTuple):
     shared_images: SharedImages | None
     contents: list[BundlePlan]
     extras: BundleExtras
+    payload: ChangePayload
 
 
 def write_change_files(
@@ -66,25 +68,25 @@ def write_change_files(
     plan: Plan,
     issued: IssuedCertificates,
     store: Store,
-    archives: archive.ImageArchives,
+    payload: ChangePayload,
     stub: MakeselfStub,
     previous_dir: Path | None,
     earlier_builds: Sequence[EarlierBuild],
     progress: ProgressCallback,
-) -> tuple[ChangeRecord, bytes]:
+) -> tuple[ChangeRecord, bytes, StoredPayload | None]:
     """Write every file of the change except the signature to ``staging``, and verify the result.
 
     ``previous_dir`` is a change directory that the record of a first change is compared with (``--previous``).
     ``earlier_builds`` are the builds by other versions that this one regenerates.
 
     Returns:
-        The change record and the content of SHA256SUMS.
+        The change record, the content of SHA256SUMS, and the payload for the history.
 
     Raises:
         OutputError: A file could not be written.
         VerificationError: The result did not pass verification.
     """
-    written = _write_bundles(staging, plan, issued, store, archives, stub, progress)
+    written = _write_bundles(staging, plan, issued, store, payload, stub, progress)
     written = written._replace(hosts=[_add_earlier_digests(host, earlier_builds) for host in written.hosts])
     record = _build_record(plan, issued, written, stub)
     comparison = None
@@ -104,7 +106,7 @@ def write_change_files(
     checksums = builder.render_checksums(staging.checksums)
     staging.write(layout.CHECKSUMS_FILE, [checksums])
     _verify_staged_change(staging, record)
-    return record, checksums
+    return record, checksums, written.payload.to_stored()
 
 
 def _write_bundles(
@@ -112,44 +114,25 @@ def _write_bundles(
     plan: Plan,
     issued: IssuedCertificates,
     store: Store,
-    archives: archive.ImageArchives,
+    payload: ChangePayload,
     stub: MakeselfStub,
     progress: ProgressCallback,
 ) -> _WrittenBundles:
-    """Compress the images and binaries, and write the host bundles, the base bundle and the shared images file."""
+    """Compress the images and binaries, and write the host bundles, the base bundle and the shared files."""
     request = plan.request
     hosts, contents, base = [], [], None
     with staging.scratch_dir() as scratch:
-        compressed = pack.compress_archives(archives, scratch, progress)
-        pieces = dict(zip((file.name for file in archives.files), compressed, strict=True))
-        member_archives, control_plane_archives = (
-            archives.select(required.select_archives_for_role(plan.cluster, role, archives.images_by_archive))
-            for role in (layout.ROLE_MEMBER, layout.ROLE_CONTROL_PLANE)
-        )
-        member_pieces = [pieces[file.name] for file in member_archives.files]
-        control_plane_pieces = [pieces[file.name] for file in control_plane_archives.files]
+        payload = pack_payload(staging, plan, payload, scratch, progress)
         shared_images = None
-        if request.shared_images and member_pieces:
-            shared_images = parts.write_shared_images(staging, member_pieces, request)
-        image_pieces: dict[layout.Role, list[PayloadPiece]] = {
-            layout.ROLE_MEMBER: [] if shared_images else member_pieces,
-            layout.ROLE_CONTROL_PLANE: control_plane_pieces,
-        }
-        binary_pieces = _compress_binaries(plan, scratch, progress)
-        extras = BundleExtras(
-            pack.build_image_set(member_archives, member_pieces, shared_images.file if shared_images else ""),
-            unlock_codes.ensure_unlock_codes(store.path, plan.hosts) if request.seal else {},
-            pack.build_image_set(control_plane_archives, control_plane_pieces),
-            binary_indexes={
-                role: render_binary_index(by_name.items(), sum(piece.size for piece in image_pieces[role]))
-                for role, by_name in binary_pieces.items()
-            },
-        )
+        if payload.shared_images:
+            shared_pieces = [payload.pieces[item.path] for item in payload.shared_images]
+            shared_images = parts.write_shared_images(staging, shared_pieces, request)
+        extras = BundleExtras(payload, unlock_codes.ensure_unlock_codes(store.path, plan.hosts) if request.seal else {})
         base_bundles = [render_base_bundle(plan, extras)] if request.base else []
         total = len(plan.hosts) + len(base_bundles)
         for done, bundle in enumerate(chain(render_bundles(plan, issued, extras), base_bundles), start=1):
-            binaries = binary_pieces[bundle.role].values() if bundle.carries_binaries else ()
-            bundle_record = _write_bundle(staging, plan, bundle, stub, [*image_pieces[bundle.role], *binaries])
+            embedded = [payload.pieces[item.path] for item in bundle.items if item.place == "bundle"]
+            bundle_record = _write_bundle(staging, plan, bundle, stub, embedded)
             if bundle.machine is None:
                 base = bundle_record
             else:
@@ -157,21 +140,7 @@ def _write_bundles(
                 if plan.previous_cluster is not None:
                     contents.append(bundle)
             progress("packing bundles", done, total)
-    return _WrittenBundles(hosts, base, shared_images, contents, extras)
-
-
-def _compress_binaries(
-    plan: Plan, scratch: Path, progress: ProgressCallback
-) -> dict[layout.Role, dict[str, PayloadPiece]]:
-    """Compress the binaries that the bundles carry, and return the pieces for each role, sorted by name."""
-    cluster, names = plan.cluster, plan.carried_binaries
-    if cluster.binaries is None or not names:
-        return {}
-    pieces = compress_binaries(cluster.binaries, names, scratch, progress)
-    return {
-        role: {file.name: pieces[file.name] for file in cluster.list_executables(role) if file.name in pieces}
-        for role in (layout.ROLE_MEMBER, layout.ROLE_CONTROL_PLANE)
-    }
+    return _WrittenBundles(hosts, base, shared_images, contents, extras, payload)
 
 
 def _write_bundle(
@@ -237,6 +206,7 @@ def _build_record(plan: Plan, issued: IssuedCertificates, written: _WrittenBundl
         differences=tuple(SpecEdit(field=edit.field, old=edit.old, new=edit.new) for edit in plan.differences),
         ticket=plan.request.ticket,
         signed=plan.request.signed,
+        payload=_describe_payload_file(written.payload) if plan.request.thin else None,
         compared_with=None,
         versions={
             "bundlegen": __version__,
@@ -245,6 +215,12 @@ def _build_record(plan: Plan, issued: IssuedCertificates, written: _WrittenBundl
             "zlib": zlib.ZLIB_RUNTIME_VERSION,
         },
     )
+
+
+def _describe_payload_file(payload: ChangePayload) -> RecordPayloadFile:
+    if payload.file is None:
+        return RecordPayloadFile(file=layout.PAYLOAD_FILE, size=None, sha256=None)
+    return RecordPayloadFile(file=layout.PAYLOAD_FILE, size=payload.file.size, sha256=payload.file.sha256)
 
 
 def _build_previous_member_records(plan: Plan) -> tuple[RecordMember, ...]:

@@ -12,16 +12,15 @@ from functools import partial
 from pathlib import Path
 
 from bundlegen import layout
-from bundlegen.binaries import sources
 from bundlegen.change import ca_keys, leftovers, legacy_store, regeneration
 from bundlegen.change.directory import list_changes_since, require_output_outside_store
+from bundlegen.change.downloads import Downloads, read_downloads
+from bundlegen.change.payload import ChangePayload, list_payload_warnings
 from bundlegen.change.settings import BuildSettings
 from bundlegen.change.store_facts import load_store_facts
 from bundlegen.change.store_location import require_expected_store
 from bundlegen.change.workstation_keys import load_workstation_keys
 from bundlegen.errors import Problem, SpecError, StoreError, UsageError, VerificationError
-from bundlegen.images import archive, required
-from bundlegen.images.contents import find_common_architecture
 from bundlegen.pki import entropy
 from bundlegen.plan.binaries import list_downgrade_warnings
 from bundlegen.plan.decision import decide_from_request
@@ -34,6 +33,7 @@ from bundlegen.plan.planner import plan_change
 from bundlegen.record import files
 from bundlegen.spec.advisories import list_version_warnings
 from bundlegen.spec.load import LoadedSpec, load_spec
+from bundlegen.store import history_file
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History
 from bundlegen.store.store import load_current_spec
@@ -51,7 +51,9 @@ def load_spec_and_check_store(spec: Path, request: Request, settings: BuildSetti
         UsageError: The output directory and the store overlap, or the clock is far behind.
     """
     is_adoption = get_operation(request.operation).adopts_cluster
-    loaded = load_spec(spec, running=partial(load_current_spec, settings.pki), is_adoption=is_adoption)
+    loaded = load_spec(
+        spec, running=partial(load_current_spec, settings.pki), is_adoption=is_adoption, defer_download_problems=True
+    )
     clock.require_usable_clock(loaded.cluster.pki.certificate_validity_period, allow_skew=settings.source_date)
     require_expected_store(spec, loaded.cluster, settings.pki, settings.output, request, existing=settings.existing)
     change_dir = settings.output / loaded.cluster.name / (settings.change or layout.FIRST_CHANGE)
@@ -59,18 +61,18 @@ def load_spec_and_check_store(spec: Path, request: Request, settings: BuildSetti
     return loaded
 
 
-def read_downloads(loaded: LoadedSpec) -> tuple[LoadedSpec, archive.ImageArchives]:
-    """Read and check the image archives and the binaries. The returned specification identifies the binaries.
+def load_downloads(loaded: LoadedSpec, request: Request, settings: BuildSettings) -> Downloads:
+    """Identify the binaries and image archives. The history stands in for lost files, unless they might be an edit.
 
     Raises:
-        SpecError: A file is invalid, or does not match the cluster or the other files.
+        SpecError: A file is missing or invalid, or does not match the cluster or the other files.
     """
-    uses_podman = "crio" in loaded.cluster.kubelet.container_runtime_endpoint
-    archives = archive.read_archives(loaded.images, loaded.path, for_podman=uses_podman)
-    if loaded.cluster.binaries is not None:
-        loaded = sources.identify_binaries(loaded, loaded.cluster.binaries)
-        sources.require_same_architecture(loaded, find_common_architecture(archives.images_by_archive))
-    return loaded, archives
+    cluster, change = loaded.cluster, None
+    if cluster.binaries is not None or cluster.images:
+        history = history_file.load_history(settings.pki / cluster.name)
+        change = next((entry for entry in history.changes if entry.name == settings.change), history.latest)
+    are_optional = bool(request.operation or request.thin or request.by or settings.change)
+    return read_downloads(loaded, change, settings.output / cluster.name, are_optional=are_optional)
 
 
 def migrate_if_legacy(
@@ -87,8 +89,7 @@ def migrate_if_legacy(
 
 
 def prepare_plan(
-    loaded: LoadedSpec,
-    archives: archive.ImageArchives,
+    downloads: Downloads,
     request: Request,
     settings: BuildSettings,
     history: History,
@@ -102,6 +103,7 @@ def prepare_plan(
         BundlegenError: The change cannot be built; see :func:`bundlegen.plan.planner.plan_change`.
         NothingDueError: ``--within`` selects no host.
     """
+    loaded = downloads.spec
     store = settings.pki / loaded.cluster.name
     if not was_legacy_store:
         leftovers.require_reusable_first_ca(store, loaded.cluster, history)
@@ -136,7 +138,9 @@ def prepare_plan(
         leftovers.require_unexpired_leftovers(store, plan, history, now)
     if plan.outcome.may_issue:
         return plan
-    if version := regeneration.find_version_to_keep(cluster_output / plan.name, plan, archives, settings):
+    if version := regeneration.find_version_to_keep(
+        cluster_output / plan.name, plan, downloads.archives or (), settings
+    ):
         return replace(plan, outcome=Outcome("keep", f"the directory that bundlegen {version} built is intact"))
     return plan
 
@@ -150,11 +154,6 @@ def _check_output_options(request: Request, loaded: LoadedSpec) -> None:
             f"--require-signer: the trust section of {loaded.path} already sets the signer, which also applies to "
             "golden images",
             hint="remove --require-signer and --allowed-signers",
-        )
-    if request.shared_images and not loaded.images:
-        raise UsageError(
-            f"--shared-images: {loaded.path} lists no images",
-            hint="list the image archives under images, or remove the option",
         )
 
 
@@ -220,27 +219,12 @@ def collect_key_warnings(plan: Plan, history: History) -> tuple[str, ...]:
     return tuple(list_key_warnings(plan, history))
 
 
-def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, archives: archive.ImageArchives) -> tuple[str, ...]:
+def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, payload: ChangePayload) -> tuple[str, ...]:
     """Return the warnings about the inputs: the specification, the clock, the downloads and edits without effect."""
     warnings = [*map(str, loaded.warnings), *clock.list_clock_warnings()]
     version_warnings = list_version_warnings(plan.cluster, clock.now().date(), plan.previous_cluster)
     warnings += [f"{loaded.path}: {message}" for message in version_warnings]
-    # Without any archive, the hosts are expected to have their images already, or to use a registry.
-    if archives.files:
-        missing_images = required.describe_missing_images(plan.cluster, archives.images)
-        remedy = f"; to download it, run the script from: {Command('downloads', SPEC)}" if plan.cluster.binaries else ""
-        warnings += [f"{loaded.path}: images: {message}{remedy}" for message in missing_images]
-    elif any(host.carries_binaries and not host.position.after for host in plan.host_plans.values()):
-        warnings.append(
-            f"{loaded.path}: images: a host without a container runtime needs the images in its bundle; to download "
-            f"them, run the script from: {Command('downloads', SPEC)}"
-        )
-    warnings += [
-        f"{loaded.path}: images: podman cannot import {path} for CRI-O, because it is an OCI layout with several "
-        "images that lack unique tags (use one archive per image, as downloaded by the commands that "
-        f"`{Command('images', SPEC)}` prints)"
-        for path in archives.unfit_for_podman
-    ]
+    warnings += list_payload_warnings(plan, payload)
     if plan.cluster.binaries is not None and plan.previous_cluster is not None:
         downgrades = list_downgrade_warnings(plan.previous_cluster, plan.cluster)
         warnings += [f"{loaded.path}: {message}" for message in downgrades]

@@ -14,11 +14,11 @@ from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
 from bundlegen.change import preparation, regeneration
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
+from bundlegen.change.payload import prepare_payload
 from bundlegen.change.settings import BuildSettings
 from bundlegen.diff.bundles import list_replaced_files, list_restart_effects
 from bundlegen.diff.inputs import PlannedBundle
 from bundlegen.errors import ConflictError
-from bundlegen.images import pack, required
 from bundlegen.pki.catalog import is_leaf_key
 from bundlegen.plan.model import HostPlan, Plan
 from bundlegen.store import external_ca, history_file
@@ -57,7 +57,8 @@ class ChangePreview(NamedTuple):
 def preview_change(spec: Path, request: Request, settings: BuildSettings) -> ChangePreview:
     """Report what :func:`bundlegen.change.build.build_change` would do, and raise the same planning errors."""
     loaded = preparation.load_spec_and_check_store(spec, request, settings)
-    loaded, archives = preparation.read_downloads(loaded)
+    downloads = preparation.load_downloads(loaded, request, settings)
+    loaded = downloads.spec
     now = clock.issuing_time(allow_skew=settings.source_date)
     store = settings.pki / loaded.cluster.name
     if os.path.lexists(store):
@@ -71,19 +72,14 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
         # In bundlegen 0.1, plan succeeded whatever the store held.
         history, store_warnings = stored_history, tuple(f"the build would fail: {line}" for line in error.lines())
     plan = preparation.prepare_plan(
-        loaded, archives, request, settings, history, now, was_legacy_store=stored_history.is_legacy_store
+        downloads, request, settings, history, now, was_legacy_store=stored_history.is_legacy_store
     )
+    payload = prepare_payload(plan, downloads, is_exact_rebuild=settings.change is not None)
     issuance_messages, certificate_warnings = _preview_certificates(plan, settings, store, now)
     store_warnings = tuple(dict.fromkeys((*store_warnings, *certificate_warnings)))
     if plan.outcome.name == "regenerate" and plan.existing_entry is not None:
         store_warnings += (regeneration.format_regeneration_warning(plan.existing_entry),)
-    member_images, control_plane_images = (
-        pack.build_image_set(
-            archives.select(required.select_archives_for_role(plan.cluster, role, archives.images_by_archive))
-        )
-        for role in (layout.ROLE_MEMBER, layout.ROLE_CONTROL_PLANE)
-    )
-    extras = BundleExtras(member_images, control_plane_images=control_plane_images)
+    extras = BundleExtras(payload)
     bundles = tuple(render_bundles(plan, None, extras))
     previous = {}
     if plan.previous_cluster is not None:
@@ -97,7 +93,7 @@ def preview_change(spec: Path, request: Request, settings: BuildSettings) -> Cha
         base=render_base_bundle(plan, extras) if request.base else None,
         issuance_messages=issuance_messages,
         warnings=(
-            *preparation.collect_spec_warnings(plan, loaded, archives),
+            *preparation.collect_spec_warnings(plan, loaded, payload),
             *preparation.collect_key_warnings(plan, history),
             *store_warnings,
         ),

@@ -14,6 +14,7 @@ from typing import Final, NoReturn
 
 from bundlegen import layout
 from bundlegen.change.cluster_status import find_first_expiry
+from bundlegen.change.payload_file import can_export_payload_file
 from bundlegen.errors import StoreError
 from bundlegen.pki.authority import Authority
 from bundlegen.pki.catalog import KeySet
@@ -79,6 +80,7 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
         site,
         changes=tuple(_describe_changes(site, info, history)),
         next_number=history.next_number,
+        can_write_payload=can_export_payload_file(loaded.path, pki, latest, site.output),
         withdrawn=frozenset(change.name for change in withdrawn if change and change not in history.changes),
         ca_state=_judge_ca(cluster, _read_ca(cas[latest.cas[-1]]), external, now, is_rotating=len(latest.cas) > 1),
         ca_dirs={ca: path.parent if path and path.name == key_pairs.CA_FILES[0] else None for ca, path in cas.items()},

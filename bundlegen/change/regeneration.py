@@ -7,24 +7,26 @@ record then list the earlier builds too, because hosts may have run those.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from pathlib import Path
 
 from bundlegen import __version__, layout
 from bundlegen.change.directory import has_bundles
 from bundlegen.change.settings import BuildSettings
-from bundlegen.images.archive import ImageArchives
-from bundlegen.images.contents import render_image_list
-from bundlegen.images.required import select_archives_for_role
 from bundlegen.plan.model import Plan
+from bundlegen.plan.payload import list_items
 from bundlegen.plan.request import strip_change_selection
 from bundlegen.record.files import load_change_record
 from bundlegen.store.entries import EarlierBuild, HistoryEntry, Request
+from bundlegen.store.payload import StoredArchive
 from bundlegen.system.files import file_sha256
-from bundlegen.verify.reader import read_bundle
+from bundlegen.verify.reader import Bundle, read_bundle
 from bundlegen.verify.signature import read_valid_signature
 
 
-def find_version_to_keep(directory: Path, plan: Plan, archives: ImageArchives, settings: BuildSettings) -> str:
+def find_version_to_keep(
+    directory: Path, plan: Plan, archives: Sequence[StoredArchive], settings: BuildSettings
+) -> str:
     """Return the other version whose bundles are in ``directory``, if they have everything that the user asks for.
 
     Returns:
@@ -54,22 +56,23 @@ def _has_options(recorded: Request, request: Request) -> bool:
     return all(value == getattr(recorded, name) for name, value in strip_change_selection(request) if value)
 
 
-def _has_images(directory: Path, plan: Plan, archives: ImageArchives) -> bool:
+def _has_images(directory: Path, plan: Plan, archives: Sequence[StoredArchive]) -> bool:
     """Return whether the bundles in ``directory`` list every image of ``archives`` that their hosts need."""
-    if not archives.files:
+    if not archives:
         return True
     host_by_role = {host_plan.host.role: name for name, host_plan in plan.host_plans.items()}
     for role, host in host_by_role.items():
-        needed = archives.select(select_archives_for_role(plan.cluster, role, archives.images_by_archive))
-        listed = read_bundle(directory / layout.bundle_name(host)).content(layout.IMAGE_LIST) or b""
-        if not _parse_images(render_image_list(needed.images_by_archive)) <= _parse_images(listed):
+        needed = {image for item in list_items(plan.cluster, archives, role) for image in item.images}
+        if not needed <= _list_named_images(read_bundle(directory / layout.bundle_name(host))):
             return False
     return True
 
 
-def _parse_images(image_list: bytes) -> set[tuple[bytes, bytes]]:
-    """Return the ID and the name of each image in images/LIST. The name of its archive does not matter."""
-    return {(line.partition(b" ")[0], line.rpartition(b" ")[2]) for line in image_list.splitlines()}
+def _list_named_images(bundle: Bundle) -> set[tuple[str, str]]:
+    """Return the ID and the name of each image in ITEMS or, before 0.5, in images/LIST."""
+    lines = (bundle.content(layout.IMAGE_LIST) or b"").decode().splitlines()
+    listed = {(line.partition(" ")[0], line.rpartition(" ")[2]) for line in lines}
+    return listed | {image for item in bundle.items for image in item.images}
 
 
 def _is_signed_by(directory: Path, key: Path | None) -> bool:
@@ -102,7 +105,8 @@ def is_regeneration(change: HistoryEntry, request: Request) -> bool:
 
 def _has_same_bundle_options(first: Request, second: Request) -> bool:
     """Return whether both requests agree on the options that affect the content of a host's bundle."""
-    return (first.seal, first.shared_images) == (second.seal, second.shared_images)
+    names = ("seal", "shared_images", "thin", "embed_payload")
+    return all(getattr(first, name) == getattr(second, name) for name in names)
 
 
 def list_earlier_builds(change: HistoryEntry | None, request: Request) -> tuple[EarlierBuild, ...]:

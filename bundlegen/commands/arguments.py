@@ -78,6 +78,8 @@ class Arguments(NamedTuple):
     seal: bool = False
     base: bool = False
     shared_images: bool = False
+    thin: bool = False
+    embed_payload: bool = False
     split: str | None = None
     extension: str = ""
     source_date: bool = False

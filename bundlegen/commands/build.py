@@ -137,6 +137,10 @@ def build_request(arguments: Arguments, operation: str) -> Request:
         raise UsageError(
             "--new builds another change, but --replace rebuilds the latest one", hint="remove one of them"
         )
+    if arguments.thin + arguments.embed_payload + arguments.shared_images > 1:
+        raise UsageError(
+            "--thin, --embed-payload and --shared-images each decide where the images go", hint="keep only one of them"
+        )
     signer, signer_keys = _load_required_signer(arguments)
     digest = "" if arguments.snapshot is None else snapshot.resolve_snapshot_digest(arguments.snapshot, arguments.spec)
     return Request(
@@ -151,6 +155,8 @@ def build_request(arguments: Arguments, operation: str) -> Request:
         seal=arguments.seal,
         base=arguments.base,
         shared_images=arguments.shared_images,
+        thin=arguments.thin,
+        embed_payload=arguments.embed_payload,
         split=None if arguments.split is None else parts.parse_split_size(arguments.split),
         extension=parts.parse_extension(arguments.extension),
         signed=arguments.sign_key is not None,
@@ -314,12 +320,15 @@ def format_ca_round(ca_round: str) -> str:
 
 
 def _format_bundle_table(record: ChangeRecord) -> str:
-    """Format a table of a change's bundles and its shared images file."""
+    """Format a table of a change's bundles and its shared files."""
     rows = [(host.name, host.bundle, format_size(host.size), format_date(host.first_expiry)) for host in record.hosts]
     if record.base is not None:
         rows.append(("(images)", record.base.bundle, format_size(record.base.size), "-"))
     if record.images is not None:
         rows.append(("(all)", record.images.file, format_size(record.images.size), "-"))
+    if record.payload is not None:
+        size = "-" if record.payload.size is None else format_size(record.payload.size)
+        rows.append(("(shared)", record.payload.file, size, "-"))
     header = ("HOST", "BUNDLE", "SIZE", "FIRST EXPIRY")
     if not record.has_host_keys:
         return format_table(header, rows)

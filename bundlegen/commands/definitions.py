@@ -44,6 +44,7 @@ _BUILD_OPTIONS: Final = (
     *_DIRECTORY_OPTIONS,
     *("--ticket", "--reason", "--requester", "--window"),
     *("--jobs", "--replace", "--sign-key", "--seal", "--shared-images", "--split", "--extension", "--source-date"),
+    *("--thin", "--embed-payload"),
     "--ca-passphrase-file",
     *_REPORTING_OPTIONS,
 )
@@ -192,7 +193,16 @@ COMMAND_DEFINITIONS: Final = {
             "Run the script on a machine with internet access. It downloads kubelet, kubeadm, containerd, runc and the "
             "container images, checks their checksums, and prints the lines to add to the specification. The bundles "
             "then install everything that a bare host needs.",
-            ("--arch", "--quiet", "--verbose"),
+            ("--arch", "--pki", "--quiet", "--verbose"),
+        ),
+        CommandDefinition(
+            "payload",
+            "SPEC",
+            "write the shared file with the binaries and images",
+            "Writes OUTPUT/CLUSTER/payload.tar.gz for the latest change, without building a new one. Any bundle of "
+            "that change can take what its host lacks from this file, which contains no secrets. The items come from "
+            "the downloads or, if those are gone, from earlier changes in the output directory.",
+            (*_DIRECTORY_OPTIONS, "--change", *_REPORTING_OPTIONS),
         ),
         CommandDefinition(
             "images",

@@ -15,8 +15,8 @@ from bundlegen import layout
 from bundlegen.addresses import format_url_host
 from bundlegen.change import enrollment_import
 from bundlegen.change.directory import require_output_outside_store
+from bundlegen.change.downloads import read_downloads
 from bundlegen.change.enroll_script import list_signature_warnings, write_enroll_script
-from bundlegen.change.preparation import read_downloads
 from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.change.store_location import require_expected_store
 from bundlegen.commands.arguments import Arguments
@@ -119,7 +119,11 @@ def _load_cluster(arguments: Arguments) -> Cluster:
     loaded = load(with_images=False)
     if loaded.cluster.binaries is not None and not arguments.paths:
         # enroll.run does not carry the binaries, but it checks that the host has their architecture.
-        loaded, _ = read_downloads(load(with_images=True))
+        latest_change = history_file.load_history(arguments.pki / loaded.cluster.name).latest
+        cluster_output = arguments.output / loaded.cluster.name
+        loaded = read_downloads(
+            load(defer_download_problems=True), latest_change, cluster_output, are_optional=True
+        ).spec
     cluster = loaded.cluster
     if not cluster.pki.has_host_keys:
         message = "is not host, so the workstation generates the keys and hosts do not enroll"

@@ -71,10 +71,12 @@ def _list_steps(result: BuildResult, snapshot: str | None) -> Iterator[list[str]
 
 
 def _list_host_files(record: ChangeRecord, host: RecordHost, directory: Path) -> list[Path]:
-    """Return the files that a host needs: its bundle, the shared images, the checksums and their signature."""
+    """Return the files that a host needs: its bundle, any shared file, the checksums and their signature."""
     names = [host.bundle]
     if record.images is not None:
         names.append(record.images.file)
+    if record.payload is not None and host.needs_shared_file and (directory / record.payload.file).exists():
+        names.append(record.payload.file)
     names.append(layout.CHECKSUMS_FILE)
     if record.signed:
         names.append(layout.SIGNATURE_FILE)

@@ -13,6 +13,7 @@ from typing import Final
 from bundlegen import layout
 from bundlegen.bundle import conf, file_table, restart_effects
 from bundlegen.bundle.entry import sha256
+from bundlegen.bundle.items import parse_items
 from bundlegen.diff.inputs import EXTRA_ARGS_PREFIX, POD_COMMAND_PREFIX, DiffInput, has_only_checksum, read_yaml_values
 from bundlegen.errors import VerificationError
 from bundlegen.pki import catalog
@@ -20,8 +21,9 @@ from bundlegen.record.comparison import ComparedHost, HostDifference, ReplacedFi
 from bundlegen.record.difference_subject import PRESENT, CertificateField, DifferenceSubject, SubjectKind, parse_subject
 from bundlegen.system.text import format_timestamp
 from bundlegen.verify import certs
-from bundlegen.verify.reader import list_declared_binaries
+from bundlegen.verify.reader import ManifestLine, list_declared_binaries
 
+_INDEX_FILES: Final = (layout.ITEMS, layout.IMAGE_LIST, layout.IMAGE_PIECES, layout.BINARY_PIECES)
 _PAYLOAD_ONLY_SETTINGS: Final = (conf.DIFF_LABELS["IMAGES_FILE"], conf.DIFF_LABELS["ARCHITECTURE"])
 _DOCUMENT_KINDS: Final = ("InitConfiguration", "ClusterConfiguration", "KubeletConfiguration", "Pod")
 _ALWAYS_COMPARED_BY_CHECKSUM: Final = (
@@ -226,8 +228,7 @@ def _read_dropin_lines(bundle: DiffInput) -> list[str]:
 
 def _diff_files(old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:
     """Report added and removed files, new modes and owners, and new checksums of files that have no detailed diff."""
-    old_lines = {line.destination: line for line in old.manifest}
-    new_lines = {line.destination: line for line in new.manifest}
+    old_lines, new_lines = _list_manifest_lines(old), _list_manifest_lines(new)
     compared_by_checksum = _list_files_compared_by_checksum(old, new)
     paths = old_lines.keys() | new_lines.keys()
     kubelet_configs = {_Document.KUBELET.destination(bundle) for bundle in (old, new)}
@@ -238,7 +239,7 @@ def _diff_files(old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:
         # The host has these files even though the bundle does not. A new key shows as a field of its certificate.
         paths = {path for path in paths if not catalog.is_leaf_key(path)}
     for path in sorted(paths):
-        if path.startswith(f"{layout.SEALED_DIR}/") or path in (layout.IMAGE_PIECES, layout.BINARY_PIECES):
+        if path.startswith(f"{layout.SEALED_DIR}/") or path in _INDEX_FILES:
             continue
         before, after = old_lines.get(path), new_lines.get(path)
         if before is None or after is None:
@@ -250,6 +251,13 @@ def _diff_files(old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:
             path in compared_by_checksum or path.startswith(f"{layout.IMAGES_DIR}/")
         ):
             yield _difference(SubjectKind.FILE, path, before.sha256, after.sha256)
+
+
+def _list_manifest_lines(bundle: DiffInput) -> dict[str, ManifestLine]:
+    """Return the lines of MANIFEST by destination, with the archives that the bundle only names."""
+    items = () if bundle.conf["IMAGES_FILE"] else parse_items(bundle.content(layout.ITEMS) or b"")
+    named = (ManifestLine(layout.MODE_PLAIN, layout.OWNER, item.sha256, item.path) for item in items)
+    return {line.destination: line for line in (*named, *bundle.manifest)}
 
 
 def _diff_shared_images(old: DiffInput, new: DiffInput) -> Iterator[HostDifference]:

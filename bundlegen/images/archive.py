@@ -54,18 +54,6 @@ class ImageArchives:
     images_by_archive: Mapping[str, tuple[Image, ...]]
     unfit_for_podman: tuple[Path, ...] = ()
 
-    @property
-    def images(self) -> tuple[Image, ...]:
-        """The images of all archives."""
-        return tuple(image for images in self.images_by_archive.values() for image in images)
-
-    def select(self, names: Container[str]) -> ImageArchives:
-        """Return only the archives with the given names."""
-        files = tuple(file for file in self.files if file.name in names)
-        images_by_archive = {name: images for name, images in self.images_by_archive.items() if name in names}
-        unfit = tuple(file.path for file in files if file.path in self.unfit_for_podman)
-        return ImageArchives(files, images_by_archive, unfit)
-
 
 def read_tar_blocks(path: Path, prefix: bytes = b"") -> Iterator[bytes]:
     """Yield an archive or OCI layout directory as blocks of an uncompressed tar file, after the members in ``prefix``.

@@ -298,14 +298,18 @@ def escape_name(name: object) -> str:
     return ascii(str(name)[:120])[1:-1]
 
 
+def list_image_references(images: Sequence[Image]) -> tuple[tuple[str, str], ...]:
+    """Return the sorted pairs of image ID and name by which a runtime can be asked for ``images``."""
+    pairs = {(image.config_digest, name) for image in images for name in image.names if _LISTABLE_NAME.fullmatch(name)}
+    return tuple(sorted(pairs))
+
+
 def render_image_list(images_by_archive: Mapping[str, Sequence[Image]]) -> bytes:
     """Render ``images/LIST``: a sorted line with image ID, archive and name for each image name."""
     lines = {
-        f"{image.config_digest} {name} {reference}\n"
+        f"{image_id} {name} {reference}\n"
         for name, images in images_by_archive.items()
-        for image in images
-        for reference in image.names
-        if _LISTABLE_NAME.fullmatch(reference)
+        for image_id, reference in list_image_references(images)
     }
     return "".join(sorted(lines)).encode("ascii")
 

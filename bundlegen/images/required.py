@@ -42,8 +42,8 @@ def select_archives_for_role(
     return frozenset(name for name, images in images_by_archive.items() if not is_foreign(images))
 
 
-def describe_missing_images(cluster: Cluster, images: Sequence[Image]) -> list[str]:
-    """Return a message for each required image that is not among ``images``.
+def list_expected_images(cluster: Cluster, images: Sequence[Image]) -> tuple[str, ...]:
+    """Return the images that should be among ``images``.
 
     If no control plane image is present at all, control planes are assumed to get their images from another source.
     """
@@ -51,14 +51,18 @@ def describe_missing_images(cluster: Cluster, images: Sequence[Image]) -> list[s
     control_plane_images = {normalize_image_name(name) for name in needed_images(cluster, ROLE_CONTROL_PLANE)} - set(
         map(normalize_image_name, needed_images(cluster))
     )
+    return list_required_images(cluster) if control_plane_images & names else needed_images(cluster)
+
+
+def describe_missing_images(expected: Sequence[str], images: Sequence[Image]) -> list[str]:
+    """Return a message for each of the ``expected`` names that is not among ``images``."""
+    names = {name for image in images for name in image.names}
     messages = []
-    for required in map(
-        normalize_image_name, list_required_images(cluster) if control_plane_images & names else needed_images(cluster)
-    ):
+    for required in map(normalize_image_name, expected):
         if required not in names:
             base_name = required.rpartition("/")[2].partition(":")[0]
             similar = sorted(name for name in names if name.rpartition("/")[2].partition(":")[0] == base_name)
-            available = ", ".join(escape_name(name) for name in similar or sorted(names)) or "images without names"
+            available = ", ".join(escape_name(name) for name in similar or sorted(names)) or "no named image"
             messages.append(f"the hosts need {required}, but the archives contain {available}")
     return messages
 

@@ -25,14 +25,12 @@ class HostPlan:
         is_leaving: Whether the host leaves the cluster. Its bundle is then generated from the previous specification.
         position: The position of its bundle in the history.
         files: Every file that its bundle installs, with destination, mode and restart effect.
-        carries_binaries: Whether its bundle contains the binaries, and not only their checksums.
     """
 
     host: AnyHostSpec
     is_leaving: bool
     position: ChangePosition
     files: tuple[PlannedFile, ...]
-    carries_binaries: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -77,14 +75,6 @@ class Plan(Transition):
     def leaving_hosts(self) -> tuple[str, ...]:
         """The hosts whose bundle removes them from the cluster."""
         return tuple(name for name, host_plan in self.host_plans.items() if host_plan.is_leaving)
-
-    @property
-    def carried_binaries(self) -> frozenset[str]:
-        """The names of the binaries that at least one bundle contains, including the base bundle."""
-        roles = {host_plan.host.role for host_plan in self.host_plans.values() if host_plan.carries_binaries}
-        if self.request.base:
-            roles.add(layout.ROLE_MEMBER)
-        return frozenset(file.name for role in roles for file in self.cluster.list_executables(role))
 
     @property
     def cert_generations(self) -> Mapping[str, int]:

@@ -15,7 +15,6 @@ from bundlegen.bundle.metadata import ChangePosition
 from bundlegen.errors import ConflictError
 from bundlegen.pki.catalog import CaSelection, KeySet, RequiredCertificates
 from bundlegen.plan import host_keys
-from bundlegen.plan.binaries import select_hosts_needing_binaries
 from bundlegen.plan.decision import (
     Decision,
     FieldLocator,
@@ -305,11 +304,6 @@ def _plan_hosts(
     # The current specification comes last, so the previous one is used only for hosts that leave.
     sources = {host.name: (cluster, host) for cluster in clusters for host in cluster.all_hosts}
 
-    needing_binaries: frozenset[str] = frozenset()
-    if transition.cluster.binaries is not None:
-        roles = {name: sources[name][1].role for name in hosts if sources[name][0] is transition.cluster}
-        needing_binaries = select_hosts_needing_binaries(decision, roles)
-
     host_plans = {}
     for name in hosts:
         cluster, host = sources[name]
@@ -320,9 +314,7 @@ def _plan_hosts(
             position = position._replace(required=_find_required_change(decision, name), members_before=members_before)
             position = operation.adjust_position(position, transition, name, hosts)
         is_leaving = cluster is not transition.cluster
-        host_plans[name] = HostPlan(
-            host=host, is_leaving=is_leaving, position=position, files=files, carries_binaries=name in needing_binaries
-        )
+        host_plans[name] = HostPlan(host=host, is_leaving=is_leaving, position=position, files=files)
     return host_plans
 
 

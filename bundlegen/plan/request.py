@@ -83,7 +83,7 @@ def _format_omitted_options(request: Request, earlier_request: Request, *, can_s
     omitted = {
         name: value
         for name, value in strip_change_selection(earlier_request)
-        if name not in ("signers", "ticket") and value and not getattr(request, name)
+        if name not in ("signers", "ticket", "thin") and value and not getattr(request, name)
     }
     if not can_seal:
         omitted.pop("seal", None)
@@ -105,6 +105,8 @@ def format_options(request: Request) -> str:
         "--base": request.base,
         "--require-signer": request.signer,
         "--shared-images": request.shared_images,
+        "--thin": request.thin,
+        "--embed-payload": request.embed_payload,
         "--split": request.split,
         "--extension": request.extension,
         "--by": request.by,

@@ -16,6 +16,8 @@ from bundlegen.addresses import API_SERVER_PORT, format_url_host
 from bundlegen.bundle import member
 from bundlegen.bundle.member import BootstrapConfig
 from bundlegen.bundle.metadata import ChangePosition
+from bundlegen.images.contents import normalize_image_name
+from bundlegen.images.required import needed_images
 from bundlegen.pki import host_keys
 from bundlegen.pki.certinfo import CertInfo
 from bundlegen.record import schema
@@ -49,7 +51,21 @@ def build_bundle_record(
             )
             for entry in plan.entries
         ),
+        items=tuple(
+            schema.RecordItem(name=item.name, size=item.size, sha256=item.sha256, place=item.place)
+            for item in plan.items
+        ),
+        missing_images=list_missing_images(plan),
     )
+
+
+def list_missing_images(plan: BundlePlan) -> tuple[str, ...]:
+    """Return the images that a member without a container runtime needs, but that its bundle does not name."""
+    cluster = plan.specification.cluster
+    if cluster.binaries is None or plan.role != layout.ROLE_MEMBER or not plan.items:
+        return ()
+    names = {name for item in plan.items for _, name in item.images}
+    return tuple(name for name in needed_images(cluster) if normalize_image_name(name) not in names)
 
 
 def build_host_record(

@@ -158,20 +158,44 @@ def _build_versions(change: ChangeRecord) -> tuple[Block, ...]:
     if change.images:
         note += f" Every bundle also needs `{change.images.file}` ({text.format_size(change.images.size)})."
     table = Table("Software used in this change", ("Component", "Version"), rows)
-    return (table, Paragraph(note), *_build_binaries(change), *versions.build_support_blocks(change))
+    return (
+        table,
+        Paragraph(note),
+        *_build_binaries(change),
+        *_build_payload_notes(change),
+        *versions.build_support_blocks(change),
+    )
 
 
 def _build_binaries(change: ChangeRecord) -> Iterator[Block]:
-    """Yield the table of the binaries, if bundlegen installs them, and a note on which bundles contain them."""
+    """Yield the table of the binaries, if bundlegen installs them."""
     if not change.binaries:
         return
     rows = tuple((f"`{file.name}`", file.version or "unknown", f"`{file.sha256}`") for file in change.binaries)
     caption = f"Binaries in {layout.BINARIES_DIR} ({change.binaries[0].architecture})"
     yield Table(caption, ("Binary", "Version", "SHA-256"), rows)
-    carriers = [host.name for host in change.hosts if host.carries_binaries]
-    if len(carriers) == len(change.hosts):
-        yield Paragraph("Every bundle contains the binaries that its host needs.")
-    elif carriers:
-        yield Paragraph(f"Only the bundles for these hosts contain the binaries: {', '.join(carriers)}.")
-    else:
-        yield Paragraph("The host bundles do not contain the binaries, because this change does not replace them.")
+
+
+def _build_payload_notes(change: ChangeRecord) -> Iterator[Block]:
+    """Yield the notes on where the hosts get their binaries and images."""
+    if not any(host.items for host in change.hosts):
+        return
+    embedded = {
+        host.name: ", ".join(f"`{item.name}`" for item in host.items if item.place == "bundle") for host in change.hosts
+    }
+    for names in filter(None, dict.fromkeys(embedded.values())):
+        hosts = [host for host, host_names in embedded.items() if host_names == names]
+        subject = "Every bundle embeds" if len(hosts) == len(embedded) else f"The bundles of {', '.join(hosts)} embed"
+        yield Paragraph(f"{subject} {names}.")
+    if change.payload is not None and change.payload.size is not None:
+        yield Paragraph(
+            f"The host bundles are thin. The binaries and images are in `{change.payload.file}` "
+            f"({text.format_size(change.payload.size)}, SHA-256 `{change.payload.sha256}`), which contains no secrets."
+        )
+    elif not any(embedded.values()):
+        yield Paragraph("The host bundles name their binaries and images by checksum, and embed none of them.")
+    if missing := dict.fromkeys(f"`{name}`" for host in change.hosts for name in host.missing_images):
+        yield Paragraph(
+            f"These images are missing from the payload: {', '.join(missing)}. A host that does not have them already "
+            "cannot start etcd."
+        )

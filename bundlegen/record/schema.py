@@ -10,6 +10,7 @@ from typing import Annotated, Literal, TypeAlias
 from pydantic import AwareDatetime, Field, PlainSerializer
 
 from bundlegen import layout
+from bundlegen.bundle.items import Place
 from bundlegen.bundle.member import InitialClusterState
 from bundlegen.pki.certinfo import CertInfo
 from bundlegen.record.comparison import RecordComparison, RecordModel, Sha256Hex, SpecEdit
@@ -96,6 +97,23 @@ class SharedImages(RecordModel):
     parts: tuple[RecordPart, ...] = Field(description="the parts in order; empty if the file is not split")
 
 
+class RecordPayloadFile(RecordModel):
+    """The file with all binaries and images, which thin bundles take them from. SHA256SUMS does not list it."""
+
+    file: str
+    size: int | None = Field(description="null if the workstation has never had all the items at once")
+    sha256: Sha256Hex | None
+
+
+class RecordItem(RecordModel):
+    """A binary or an image archive that a bundle names."""
+
+    name: str
+    size: int = Field(description="the uncompressed size")
+    sha256: Sha256Hex = Field(description="SHA-256 of the uncompressed content")
+    place: Place = Field(description="where the host should find it: in the bundle, in a shared file, or on the host")
+
+
 class RecordBundle(RecordModel):
     """A bundle file and its contents."""
 
@@ -105,11 +123,20 @@ class RecordBundle(RecordModel):
     payload_digest: Sha256Hex = Field(description="SHA-256 of the bundle's MANIFEST, which identifies it in receipts")
     parts: tuple[RecordPart, ...] = Field(description="the parts in order; empty if the file is not split")
     files: tuple[RecordFile, ...]
+    items: tuple[RecordItem, ...] = Field(default=(), description="the binaries and images that the host needs")
+    missing_images: tuple[str, ...] = Field(
+        default=(), description="the images that a host without a container runtime needs, but that no item contains"
+    )
 
     @property
     def carries_binaries(self) -> bool:
-        """Whether the bundle contains the binaries, and not only their checksums."""
-        return any(file.path == layout.BINARY_PIECES for file in self.files)
+        """Whether the bundle brings new binaries to its host, embedded or from the shared payload file."""
+        return any(item.name in layout.BINARY_FIELDS and item.place != "host" for item in self.items)
+
+    @property
+    def needs_shared_file(self) -> bool:
+        """Whether the bundle expects an item in a shared file."""
+        return any(item.place == "file" for item in self.items)
 
 
 class RecordHostAddress(RecordModel):
@@ -241,6 +268,9 @@ class ChangeRecord(RecordModel):
     )
     images: SharedImages | None = Field(
         default=None, description="the shared image archive; null if the bundles contain their images or have none"
+    )
+    payload: RecordPayloadFile | None = Field(
+        default=None, description="the shared payload file if the change was built with --thin, or null"
     )
     binaries: tuple[RecordBinary, ...] = Field(
         default=(), description="the binaries on the hosts after the change; empty if the hosts have their own"

@@ -40,6 +40,7 @@ class LoadedSpec:
         path: The specification file.
         images: The image archives that the ``images`` patterns match.
         tree: The parsed YAML, with the position of each field.
+        download_problems: The missing and unreadable binaries and image archives, if the caller reports them.
     """
 
     cluster: Cluster
@@ -47,6 +48,7 @@ class LoadedSpec:
     path: Path
     images: tuple[Path, ...] = ()
     tree: YamlTree = field(default_factory=YamlTree, repr=False, compare=False)
+    download_problems: tuple[Problem, ...] = ()
 
     def locate_field(self, path: FieldPath) -> str:
         """Return ``FILE:LINE`` for the field at ``path``, or only ``FILE`` if the path is empty."""
@@ -58,7 +60,12 @@ CurrentSpecLookup: TypeAlias = Callable[[Cluster], Mapping[str, Any]]
 
 
 def load_spec(
-    path: Path, *, with_images: bool = True, running: CurrentSpecLookup = lambda _cluster: {}, is_adoption: bool = False
+    path: Path,
+    *,
+    with_images: bool = True,
+    running: CurrentSpecLookup = lambda _cluster: {},
+    is_adoption: bool = False,
+    defer_download_problems: bool = False,
 ) -> LoadedSpec:
     """Load and validate a specification file.
 
@@ -69,6 +76,7 @@ def load_spec(
             already uses the value.
         is_adoption: Whether the cluster is being adopted. It then already uses its etcd flags, which each bundle
             verifies against the running member.
+        defer_download_problems: Whether to return the problems with binaries and images, if there are no others.
 
     Raises:
         SpecError: The specification is invalid. The error lists every problem, in file order.
@@ -107,10 +115,13 @@ def load_spec(
     if not with_images:
         # `bundlegen downloads` is the remedy for an incomplete section, so it must be able to load one.
         findings = [finding for finding in findings if finding.path[:1] != ("binaries",)]
-    if errors := [finding for finding in findings if finding not in tolerated]:
-        raise SpecError(_locate_findings(_attribute_to_causes(errors, tree), tree, path))
+    errors = [finding for finding in findings if finding not in tolerated]
+    problems = tuple(_locate_findings(_attribute_to_causes(errors, tree), tree, path))
+    deferred = {*binary_problems, *image_problems} if defer_download_problems else set()
+    if not deferred.issuperset(errors):
+        raise SpecError(problems)
     warnings = (*tree.anchor_warnings, *result.warnings, *tolerated)
-    return LoadedSpec(cluster, tuple(_locate_findings(warnings, tree, path)), path, images, tree)
+    return LoadedSpec(cluster, tuple(_locate_findings(warnings, tree, path)), path, images, tree, problems)
 
 
 def load_existing_spec(path: Path) -> LoadedSpec:

@@ -12,7 +12,6 @@ from bundlegen.spec.confusables import diagnose_yaml_typo
 from bundlegen.spec.finding import FieldPath, SpecFinding, find_closest_match, format_field_path
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.sections import field_names_by_alias
-from bundlegen.system.invocation import SPEC, Command
 
 _SYNONYMS: Final = {
     "address": ("ip", "advertiseaddress"),
@@ -74,9 +73,6 @@ def _describe_error(
     match error_type:
         case "rejected":
             return str(context["message"]), str(context["hint"])
-        case "missing" if path[0] == "binaries":
-            command = Command("downloads", SPEC)
-            return "is missing", f"to download it and get the line to add, run the script from: {command}"
         case "missing":
             example = "prod-etcd" if path == ("name",) else _EXAMPLES.get(field, "")
             return "is missing", _HOSTS_HINT if path == ("hosts",) else f"add {field}: {example}"

@@ -178,6 +178,7 @@ def resolve_binaries(
     binaries = cluster.binaries
     if binaries is None:
         return cluster, ()
+    binaries = binaries.with_downloaded_paths(cluster.kubernetes_version)
     paths = {field: directory / name for field, name in binaries.select_paths(cluster.binary_names).items()}
     not_found_hint = f"{_NOT_FOUND_HINT}; to download the file, run the script from: {Command('downloads', SPEC)}"
     problems = [

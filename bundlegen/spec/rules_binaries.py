@@ -13,15 +13,31 @@ from bundlegen.system.invocation import SPEC, Command
 
 
 def check_required_binaries(cluster: Cluster) -> Iterator[SpecFinding]:
-    """Require kubeadm and kubectl if a host needs them."""
-    if cluster.binaries is None:
+    """Require a path for each binary that a host needs, or ``directory`` with what selects the files in it."""
+    binaries = cluster.binaries
+    if binaries is None:
         return
-    paths = cluster.binaries.select_paths(cluster.binary_names)
+    hint = f"to download it and get the line to add, run the script from: {Command('downloads', SPEC)}"
+    selectors = {
+        "architecture": (binaries.architecture, None),
+        "containerdVersion": (binaries.containerd_version, binaries.containerd),
+        "runcVersion": (binaries.runc_version, binaries.runc),
+    }
+    depends_on: tuple[FieldPath, ...] = (("binaries", "directory"),)
+    for field, (value, path) in selectors.items():
+        if binaries.directory is not None and value is None and path is None:
+            yield SpecFinding(("binaries", field), "is missing, but directory needs it", hint)
+        elif value is not None and (binaries.directory is None or path is not None):
+            message = "has no effect without directory" if binaries.directory is None else "conflicts with a path"
+            yield SpecFinding(("binaries", field), message, "remove this line", depends_on)
+    if binaries.directory is not None:
+        return
+    paths = binaries.select_paths(cluster.binary_names)
     reason = "control planes need it" if cluster.control_planes else "the hosts need it unless manifest is rendered"
-    for name in ("kubeadm", "kubectl"):
+    for name in ("kubelet", "kubeadm", "kubectl", "containerd", "runc"):
         if name in cluster.binary_names and name not in paths:
-            hint = f"to download it and get the line to add, run the script from: {Command('downloads', SPEC)}"
-            yield SpecFinding(("binaries", name), f"is missing, but {reason}", hint, (("manifest",),))
+            message = f"is missing, but {reason}" if name in ("kubeadm", "kubectl") else "is missing"
+            yield SpecFinding(("binaries", name), message, hint, (("manifest",), *depends_on))
 
 
 def check_kubelet_settings(cluster: Cluster) -> Iterator[SpecFinding]:

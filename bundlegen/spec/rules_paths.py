@@ -179,8 +179,8 @@ def check_containerd_root(cluster: Cluster) -> Iterator[SpecFinding]:
     others = (
         cluster.etcd.data_dir,
         cluster.etcd.extra_args.get("wal-dir"),
-        cluster.backup and cluster.backup.directory,
-        cluster.health and cluster.health.metrics_directory,
+        None if cluster.backup is None else cluster.backup.directory,
+        None if cluster.health is None else cluster.health.metrics_directory,
     )
     for other in filter(None, others):
         if _find_containing_dir(other, (root,)) or _find_containing_dir(root, (other,)):

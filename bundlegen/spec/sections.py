@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
 from functools import cache
-from typing import Any, ClassVar, Final, Literal
+from typing import Any, ClassVar, Final, Literal, TypeAlias
 
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 from pydantic.alias_generators import to_camel
 from pydantic.json_schema import SkipJsonSchema
 
-from bundlegen.layout import BINARY_FIELDS, ROLE_CONTROL_PLANE
+from bundlegen.layout import BINARY_FIELDS, KUBERNETES_BINARIES, ROLE_CONTROL_PLANE
 from bundlegen.spec.types import (
     ApiEndpoint,
     CalendarExpression,
@@ -24,12 +24,15 @@ from bundlegen.spec.types import (
     LocalPath,
     MachineID,
     MemberAddress,
+    ReleaseVersion,
     SignerLine,
     SignerName,
     reject_unnamed_host_fields,
 )
 
 MAX_CONTROL_PLANES: Final = 100
+Architecture: TypeAlias = Literal["amd64", "arm64", "ppc64le", "s390x"]
+"""The architectures for which Kubernetes, containerd and runc all publish releases, by their names in Go."""
 
 
 class SpecSection(BaseModel):
@@ -152,15 +155,35 @@ class Trust(SpecSection):
 class Binaries(SpecSection):
     """The upstream release files to install on the hosts, which then need no packages. See `bundlegen downloads`."""
 
-    kubelet: LocalPath = Field(description="The kubelet binary, relative to the specification.")
+    directory: LocalPath | None = Field(
+        default=None,
+        description="The directory that the download script fills, relative to the specification. The binaries and "
+        "images are found in it by their versions, so that no other path is needed.",
+    )
+    architecture: Architecture | None = Field(default=None, description="The CPU architecture of the hosts.")
+    containerd_version: ReleaseVersion | None = Field(default=None, description="The version of containerd.")
+    runc_version: ReleaseVersion | None = Field(default=None, description="The version of runc.")
+    kubelet: LocalPath | None = Field(default=None, description="The kubelet binary, relative to the specification.")
     kubeadm: LocalPath | None = Field(
         default=None, description="The kubeadm binary. Not needed with `manifest: rendered` and no control planes."
     )
     kubectl: LocalPath | None = Field(default=None, description="The kubectl binary. Only control planes need it.")
-    containerd: LocalPath = Field(description="containerd's release archive (.tar.gz), relative to the specification.")
-    runc: LocalPath = Field(description="The runc binary, relative to the specification.")
+    containerd: LocalPath | None = Field(default=None, description="containerd's release archive (.tar.gz).")
+    runc: LocalPath | None = Field(default=None, description="The runc binary.")
     # A build fills this in from the files. Bundles and the history record it instead of the paths.
     executables: SkipJsonSchema[Executables] = ()
+
+    def with_downloaded_paths(self, kubernetes_version: str) -> Binaries:
+        """Return the section with the download script's file in ``directory`` for each path that is not set."""
+        if self.directory is None or self.architecture is None:
+            return self
+        names = {name: f"{name}-{kubernetes_version}" for name in KUBERNETES_BINARIES}
+        if self.containerd_version is not None:
+            names["containerd"] = f"containerd-static-{self.containerd_version}-linux-{self.architecture}.tar.gz"
+        if self.runc_version is not None:
+            names["runc"] = f"runc-v{self.runc_version}"
+        paths = {field: f"{self.directory}/{self.architecture}/{name}" for field, name in names.items()}
+        return self.model_copy(update={field: path for field, path in paths.items() if getattr(self, field) is None})
 
     def select_paths(self, names: Iterable[str]) -> dict[str, str]:
         """Return the paths of the release files that provide the binaries called ``names``, by field."""

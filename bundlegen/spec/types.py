@@ -225,6 +225,16 @@ def _dump_executables(files: tuple[Executable, ...]) -> list[dict[str, Any]]:
     return [file._asdict() for file in files]
 
 
+_RELEASE_VERSION: Final = r"[0-9]{1,3}\.[0-9]{1,3}\.[0-9]{1,3}(-[0-9A-Za-z.]{1,20})?"
+
+
+def _validate_release_version(text: str) -> str:
+    """Return the version of a release of containerd or runc, without a leading ``v``."""
+    if not _fullmatch(f"v?{_RELEASE_VERSION}", text):
+        raise invalid_value_error(text, "is not the version of a release", "use three numbers, such as 2.2.1")
+    return text.removeprefix("v")
+
+
 def _validate_runtime_endpoint(text: str) -> str:
     """Validate the ``unix://`` URL of a container runtime's socket."""
     path = text.removeprefix("unix://")
@@ -387,6 +397,7 @@ Executables = Annotated[
     PlainSerializer(_dump_executables),
 ]
 LocalPath = Annotated[str, *_string_annotations(_validate_local_path, minLength=1)]
+ReleaseVersion = Annotated[str, *_string_annotations(_validate_release_version, f"v?{_RELEASE_VERSION}", "2.2.1")]
 RuntimeEndpoint = Annotated[str, *_string_annotations(_validate_runtime_endpoint, f"unix://{_PATH.replace('*', '+')}")]
 ImageRepository = Annotated[
     str, *_string_annotations(validate_image_repository, "", "registry.example.net:5000/mirror")

@@ -17,6 +17,7 @@ from pydantic.json_schema import SkipJsonSchema
 from bundlegen import layout
 from bundlegen.store import formats
 from bundlegen.store.compact_members import MAX_PLAIN_MEMBERS, TABLE_KEY, compact_members, expand_members
+from bundlegen.store.payload import StoredPayload
 from bundlegen.system.json_model import JsonModel
 
 HISTORY_FORMAT: Final = formats.BASE_FORMAT
@@ -99,6 +100,8 @@ class Request(JsonModel):
     seal: bool = False
     base: bool = False
     shared_images: bool = False
+    thin: bool = False
+    embed_payload: bool = False
     split: int | None = None
     extension: str = ""
     signed: bool = False
@@ -144,6 +147,7 @@ class HistoryEntry(JsonModel):
         sums: The SHA-256 checksum of the change's SHA256SUMS file.
         earlier_builds: The builds that this one regenerates from the same keys and certificates, oldest first.
         public_keys: The certified keys of each host, if hosts generate their own keys. Otherwise it is omitted.
+        payload: The image archives, and what each bundle embeds. Omitted without binaries and images, and before 0.5.
     """
 
     entry: Literal["change"] = "change"
@@ -164,6 +168,7 @@ class HistoryEntry(JsonModel):
     sums: str = Field(default="", pattern=r"^([0-9a-f]{64})?$")
     earlier_builds: tuple[EarlierBuild, ...] = ()
     public_keys: dict[HostName, StoredKeySet] = Field(default_factory=dict)
+    payload: StoredPayload | None = None
 
     @property
     def control_planes(self) -> frozenset[str]:
@@ -369,6 +374,9 @@ def serialize_history_line(entry: HistoryLine | HistoryNote) -> dict[str, Any]:
     data = entry.model_dump(mode="json", by_alias=True)
     formats.drop_unused_additions(data)
     if isinstance(entry, HistoryEntry):
+        # Earlier releases can ignore this field, so it does not raise the format.
+        if entry.payload is None:
+            del data["payload"]
         # An entry in an older format must be read back unchanged, because repeating it reinstates a withdrawn change.
         if entry.format != HISTORY_FORMAT:
             return data

@@ -28,8 +28,16 @@ ADDITIONS: Final[Mapping[int, Sequence[str]]] = {
     ),
     # Added in 0.5.
     4: (
+        "change.earlierBuilds.options.embedPayload",
+        "change.earlierBuilds.options.thin",
+        "change.options.embedPayload",
+        "change.options.thin",
         "change.spec.backup.afterSnapshot",
         "change.spec.backup.afterSnapshotTimeout",
+        "change.spec.binaries.architecture",
+        "change.spec.binaries.containerdVersion",
+        "change.spec.binaries.directory",
+        "change.spec.binaries.runcVersion",
         "change.spec.containerd",
         "stolen",
     ),

@@ -18,7 +18,7 @@ from bundlegen.system.files import file_sha256, open_regular_file
 _CHECKSUM_LINE: Final = re.compile(r"([0-9a-f]{64})  ((?:[a-z][a-z-]*/)?[A-Za-z0-9_+@][A-Za-z0-9._+@-]*)", re.ASCII)
 _PART_SUFFIX: Final = r"(\.[0-9]{3})?(\.[A-Za-z0-9]{1,16})?"
 _BLOCK_SIZE: Final = 1 << 20
-FILES_WITHOUT_CHECKSUM: Final = (layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE)
+FILES_WITHOUT_CHECKSUM: Final = (layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE, layout.PAYLOAD_FILE)
 
 
 class VerifyFinding(NamedTuple):

@@ -166,11 +166,11 @@ def _check_images(bundle: Bundle) -> Iterator[str]:
 
 
 def _check_binaries(bundle: Bundle, plan: BundlePlan) -> Iterator[str]:
-    """Check that a bundle carries all of its host's binaries or none, and that they are what it declares."""
+    """Check that a bundle has the binaries that it declares as embedded, and that they are what it declares."""
     expected = {file.name: file for file in plan.specification.cluster.list_executables(plan.role)}
-    if bundle.binaries or bundle.is_base or plan.position.operation == layout.FIRST_CHANGE:
-        for name in sorted(expected.keys() - bundle.binaries.keys()):
-            yield f"{layout.binary_path(name)} is missing from the payload"
+    for item in plan.items:
+        if item.is_binary and item.place == "bundle" and item.name not in bundle.binaries:
+            yield f"{item.path} is missing from the payload"
     for name, result in sorted(bundle.scanned_binaries.items()):
         if isinstance(result, str):
             yield f"{layout.binary_path(name)} {result}"

@@ -13,9 +13,10 @@ from typing import Any, Final
 
 from bundlegen import layout
 from bundlegen.errors import VerificationError
+from bundlegen.record.builder import list_missing_images
 from bundlegen.spec import canonical
 from bundlegen.spec.canonical import CanonicalSpec
-from bundlegen.verify import check_bundle, check_record, key_audit, shared_images
+from bundlegen.verify import check_bundle, check_record, key_audit, payload_file, shared_images
 from bundlegen.verify.change_files import FILES_WITHOUT_CHECKSUM, ChangeFiles, VerifyFinding, warn_about_partial_check
 from bundlegen.verify.check_bundle import BundleCheckResult
 from bundlegen.verify.reader import Bundle, UnsupportedFormatError, read_bundle
@@ -70,6 +71,8 @@ def check_change_directory(
     bundles = [result.bundle for result in results]
     yield from _check_duplicates(bundles)
     yield from _check_shared_image_file(files, bundles, check_content=not files.just_written and not unproven)
+    if not files.just_written and not unproven:
+        yield from payload_file.check_payload_file(files.directory, bundles)
     if unproven:
         yield from (warn_about_partial_check(str(files.directory), message) for message in unproven)
         yield from _check_legacy_signature_present(files)
@@ -115,6 +118,9 @@ def collect_bundle_findings(result: BundleCheckResult, at: datetime) -> Iterator
         yield VerifyFinding(
             bundle.path.name, f"its {layout.SPEC_FILE} {plan.specification.rule_violations}", fatal=False
         )
+    if plan is not None and (missing := list_missing_images(plan)):
+        message = f"cannot set up a bare host, because these images are missing: {', '.join(missing)}"
+        yield VerifyFinding(bundle.path.name, message, fatal=False)
     if bundle.path.name != layout.bundle_name(bundle.owner):
         description = "the base bundle" if bundle.is_base else f"the bundle for {bundle.owner}"
         yield VerifyFinding(bundle.path.name, f"has been renamed; the file is actually {description}", fatal=False)

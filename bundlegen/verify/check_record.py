@@ -101,6 +101,7 @@ def check_change_record(
     is_identical = builder.serialize_record(expected_record) == content
     mismatches = [] if is_identical else list(_compare_records(record, expected_record))
     yield from mismatches
+    yield from _check_payload_file_checksum(files, bundles, record)
     yield from ca_rotation.check_api_server_files(files, bundles, record)
     if not (skip_documents and is_identical):
         yield from _check_documents(files, expected_record, None if mismatches else content)
@@ -108,6 +109,20 @@ def check_change_record(
     if refers_to_previous and not files.just_written and expected_record.compared_with is record.compared_with:
         message = "cannot verify the comparison with the previous change: it is not in the same parent directory"
         yield VerifyFinding(layout.RECORD_JSON, message, fatal=False)
+
+
+def _check_payload_file_checksum(
+    files: ChangeFiles, bundles: Sequence[Bundle], record: ChangeRecord
+) -> Iterator[VerifyFinding]:
+    """Check that the record of thin bundles names the shared payload file, and that a file at hand is that one."""
+    path = files.directory / layout.PAYLOAD_FILE
+    if record.payload is None:
+        if any(bundle.is_thin for bundle in bundles):
+            yield VerifyFinding(layout.RECORD_JSON, f"does not name {path.name}, although a bundle needs it")
+    elif record.payload.file != path.name:
+        yield VerifyFinding(layout.RECORD_JSON, f"names another shared payload file than {path.name}")
+    elif not files.just_written and os.path.lexists(path) and record.payload.sha256 not in (None, file_sha256(path)):
+        yield VerifyFinding(path.name, f"does not match its checksum in {layout.RECORD_JSON}")
 
 
 def _compare_records(record: ChangeRecord, expected_record: ChangeRecord) -> Iterator[VerifyFinding]:

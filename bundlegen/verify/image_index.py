@@ -39,7 +39,7 @@ def parse_image_index(
     Raises:
         ValueError: An index is malformed, or these sources contradict each other.
     """
-    entries = _parse_pieces_file(files.get(layout.IMAGE_PIECES))
+    entries = parse_pieces_file(files.get(layout.IMAGE_PIECES))
     if (layout.IMAGE_PIECES in files) != (layout.IMAGE_LIST in files):
         raise ValueError(f"either {layout.IMAGE_PIECES} or {layout.IMAGE_LIST} is missing")
     listed_archives = _parse_listed_archives(files.get(layout.IMAGE_LIST, b""))
@@ -57,7 +57,7 @@ def parse_image_index(
     return entries
 
 
-def _parse_pieces_file(content: bytes | None) -> tuple[ImageIndexEntry, ...]:
+def parse_pieces_file(content: bytes | None) -> tuple[ImageIndexEntry, ...]:
     """Parse images/PIECES. Raise ValueError for a malformed line, a wrong offset or a duplicate archive."""
     entries: list[ImageIndexEntry] = []
     offset = 0

@@ -8,6 +8,7 @@ from typing import Literal, NotRequired
 from typing_extensions import TypedDict
 
 from bundlegen import layout
+from bundlegen.bundle.items import Place
 from bundlegen.errors import VerificationError
 from bundlegen.pki import host_keys
 from bundlegen.pki.certinfo import CertInfo
@@ -43,6 +44,14 @@ class _Binary(TypedDict):
     carried: bool
 
 
+class _Item(TypedDict):
+    name: str
+    size: int
+    sha256: str
+    place: Place
+    images: list[str]
+
+
 class _File(TypedDict):
     path: str
     placed: bool
@@ -67,6 +76,7 @@ class InspectOutput(TypedDict):
     conf: dict[str, str]
     images: list[_Image]
     binaries: list[_Binary]
+    items: list[_Item]
     files: list[_File]
     certificates: list[InspectedCertificate]
 
@@ -132,6 +142,16 @@ def inspection_to_json(bundle: Bundle, now: datetime, result: BundleCheckResult)
             }
             for file in list_declared_binaries(bundle.destinations, bundle.content)
         ],
+        "items": [
+            {
+                "name": item.name,
+                "size": item.size,
+                "sha256": item.sha256,
+                "place": item.place,
+                "images": [name for _, name in item.images],
+            }
+            for item in bundle.items
+        ],
         "files": [_describe_file(line, fingerprints.get(line.destination)) for line in bundle.manifest],
         "certificates": [
             InspectedCertificate(
@@ -169,6 +189,11 @@ def format_inspection(bundle: Bundle, now: datetime, result: BundleCheckResult) 
         *(
             f"image {image.archive}: {format_size(image.size)} compressed, {image_location}, SHA-256 {image.sha256}"
             for image in bundle.images
+        ),
+        *(
+            f"image {item.name}: {format_size(item.size)}, not embedded, SHA-256 {item.sha256}"
+            for item in bundle.items
+            if not item.is_binary and item.place != "bundle" and not conf["IMAGES_FILE"]
         ),
         *(
             f"binary {file.name} {file.version or '(unknown version)'} for {file.architecture}: "

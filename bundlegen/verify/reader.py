@@ -18,6 +18,7 @@ from typing import IO, Final, NamedTuple
 
 from bundlegen import layout
 from bundlegen.bundle.conf import apply_legacy_defaults, find_missing_keys
+from bundlegen.bundle.items import PayloadItem, parse_items
 from bundlegen.bundle.pieces import PayloadPiece, render_binary_index
 from bundlegen.errors import VerificationError
 from bundlegen.spec.canonical import read_executables
@@ -79,6 +80,7 @@ class Bundle:
         pieces: The sizes and checksums of the compressed pieces.
         images: The locations of the image archives, either in this bundle or in the shared image file.
         images_by_archive: The scan result for each embedded image archive. Empty unless a scan was requested.
+        items: The binaries and image archives that the bundle names. Empty before 0.5.
         binaries: The piece of each binary that the bundle carries, by name.
         scanned_binaries: The identity of each of them, or an error message. Empty unless a scan was requested.
         conf: The values of bundle.conf.
@@ -97,6 +99,7 @@ class Bundle:
     pieces: tuple[PayloadPiece, ...]
     images: tuple[ImageIndexEntry, ...]
     images_by_archive: Mapping[str, ImageScanResult]
+    items: tuple[PayloadItem, ...]
     binaries: Mapping[str, PayloadPiece]
     scanned_binaries: Mapping[str, Executable | str]
     conf: Mapping[str, str]
@@ -120,6 +123,11 @@ class Bundle:
     def has_host_keys(self) -> bool:
         """Whether the bundle declares that its host generates its own keys, so that it should contain none."""
         return bool(self.conf.get("HOST_KEYS"))
+
+    @property
+    def is_thin(self) -> bool:
+        """Whether the bundle expects an item in the shared payload file."""
+        return not self.conf["IMAGES_FILE"] and any(item.place == "file" for item in self.items)
 
     @property
     def owner(self) -> str:
@@ -230,6 +238,7 @@ def _parse_bundle(
     _require_manifest_matches(path, manifest, sealed, contents)
     try:
         images = image_index.parse_image_index(contents.files, conf, archives)
+        items = parse_items(contents.files.get(layout.ITEMS, b""))
     except ValueError as error:
         raise _damaged_error(path, str(error)) from error
     binary_index = render_binary_index(binaries.items(), sum(piece.size for _, piece in archives))
@@ -246,6 +255,7 @@ def _parse_bundle(
         images_by_archive={
             name.removeprefix(f"{layout.IMAGES_DIR}/"): result for name, result in contents.images.items()
         },
+        items=items,
         binaries=binaries,
         scanned_binaries=contents.binaries,
         conf=conf,

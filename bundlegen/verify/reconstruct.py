@@ -16,18 +16,17 @@ from typing import Final
 from bundlegen import layout
 from bundlegen.bundle.bundle_plan import (
     FIPS_SEALED_SUFFIX,
-    IMAGE_DESCRIPTION,
-    IMAGE_LIST_DESCRIPTION,
-    IMAGE_PIECES_DESCRIPTION,
     SEALED_SUFFIX,
     BundlePlan,
-    build_binary_index_entry,
     plan_bundle,
 )
 from bundlegen.bundle.conf import parse_members
-from bundlegen.bundle.entry import BundleEntry, make_entry
+from bundlegen.bundle.entry import BundleEntry
+from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.member import BootstrapConfig, peer_url
 from bundlegen.bundle.metadata import BundleMetadata, CertificateDates, ChangePosition
+from bundlegen.bundle.payload import build_carrier_entries
+from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.bundle.render import Renderer
 from bundlegen.images import contents
 from bundlegen.images.contents import Image
@@ -59,20 +58,20 @@ def reconstruct_bundle_plan(bundle: Bundle) -> BundlePlan:
     spec, host = _parse_embedded_spec(bundle)
     cluster = spec.cluster
     images_by_archive = _get_scanned_images(bundle)
+    items = _reconstruct_items(bundle, cluster, layout.ROLE_MEMBER if host is None else host.role)
     metadata = BundleMetadata(
         _read_change_position(bundle, cluster),
         None if host is None else _read_certificate_dates(bundle, cluster, host),
         contents.find_common_architecture(images_by_archive) if images_by_archive else bundle.conf["ARCHITECTURE"],
         bundle.conf["IMAGES_FILE"],
         sealed=bundle.conf["SEALED"] == "yes",
+        items=items,
     )
     renderer = _get_renderer(spec, "" if bundle.is_control_plane else _read_cluster_token(bundle, cluster))
     if isinstance(host, HostSpec) and not registry.get_operation(metadata.position.operation).creates_cluster:
         renderer = renderer.with_bootstrap_configs({host.name: _read_valid_bootstrap_config(bundle, cluster, host)})
     pki_entries = () if host is None else _copy_pki_entries(bundle, cluster, host)
-    copied_entries = [*pki_entries, *_build_image_entries(bundle, images_by_archive)]
-    if bundle.binaries:
-        copied_entries.append(build_binary_index_entry(bundle.files[layout.BINARY_PIECES]))
+    copied_entries = [*pki_entries, *_build_carrier_entries(bundle, items)]
     return replace(plan_bundle(host, renderer, metadata, copied_entries), specification=spec)
 
 
@@ -229,25 +228,34 @@ def _copy_pki_entries(bundle: Bundle, cluster: Cluster, host: AnyHostSpec) -> It
             yield _copy_entry(bundle, fips_path, layout.MODE_SECRET, file.description + FIPS_SEALED_SUFFIX)
 
 
-def _build_image_entries(bundle: Bundle, images_by_archive: Mapping[str, tuple[Image, ...]]) -> Iterator[BundleEntry]:
-    """Yield the entries for the image archives and their indexes, regenerating images/LIST if the images are known."""
-    if not bundle.images:
-        return
-    if not bundle.conf["IMAGES_FILE"]:
-        for image in bundle.images:
-            yield _copy_entry(bundle, f"{layout.IMAGES_DIR}/{image.archive}", layout.MODE_PLAIN, IMAGE_DESCRIPTION)
-    if images_by_archive:
-        image_list = contents.render_image_list(images_by_archive)
-        yield make_entry(layout.IMAGE_LIST, image_list, layout.MODE_PLAIN, IMAGE_LIST_DESCRIPTION)
-    else:
-        yield _copy_entry(bundle, layout.IMAGE_LIST, layout.MODE_PLAIN, IMAGE_LIST_DESCRIPTION)
-    yield _copy_entry(bundle, layout.IMAGE_PIECES, layout.MODE_PLAIN, IMAGE_PIECES_DESCRIPTION)
+def _reconstruct_items(bundle: Bundle, cluster: Cluster, role: layout.Role) -> tuple[PayloadItem, ...]:
+    """Return the bundle's items, with the binaries of its specification and the images that were found in archives."""
+    archives = [item for item in bundle.items if not item.is_binary]
+    for number, item in enumerate(archives):
+        if isinstance(images := bundle.images_by_archive.get(item.name), tuple):
+            size = bundle.sizes[item.path]
+            archives[number] = item._replace(size=size, images=contents.list_image_references(images))
+    named = {item.path: item for item in bundle.items}
+    is_leaving = bundle.conf["HOST"] in bundle.conf.get("REMOVES", "").split()
+    binaries = []
+    for file in () if is_leaving else cluster.list_executables(role):
+        item = PayloadItem(layout.binary_path(file.name), file.sha256, file.size)
+        claim = named.get(item.path, item)
+        binaries.append(item._replace(place=claim.place, supplier=claim.supplier))
+    return (*archives, *binaries)
+
+
+def _build_carrier_entries(bundle: Bundle, items: tuple[PayloadItem, ...]) -> list[BundleEntry]:
+    """Return the entries for the pieces that should come with the bundle, given the pieces that do."""
+    pieces = {layout.binary_path(name): piece for name, piece in bundle.binaries.items()}
+    pieces |= {f"{layout.IMAGES_DIR}/{file.archive}": PayloadPiece(file.size, file.sha256, 0) for file in bundle.images}
+    return build_carrier_entries(items, pieces, has_images_file=bool(bundle.conf["IMAGES_FILE"]))
 
 
 def _get_scanned_images(bundle: Bundle) -> dict[str, tuple[Image, ...]]:
-    """Return the images in each embedded archive, or an empty dict unless every archive was scanned and is valid."""
+    """Return the images in each archive, or an empty dict unless every archive is embedded, scanned and valid."""
     valid = {archive: result for archive, result in bundle.images_by_archive.items() if not isinstance(result, str)}
-    return valid if len(valid) == len(bundle.images) else {}
+    return valid if len(valid) == sum(not item.is_binary for item in bundle.items) else {}
 
 
 def _copy_entry(bundle: Bundle, destination: str, mode: int, description: str, *, private: bool = False) -> BundleEntry:

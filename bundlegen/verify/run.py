@@ -9,7 +9,7 @@ from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.errors import VerificationError
-from bundlegen.verify import check_bundle, check_directory, shared_images, signature
+from bundlegen.verify import check_bundle, check_directory, payload_file, shared_images, signature
 from bundlegen.verify.change_files import (
     ChangeFiles,
     UnreadableFileError,
@@ -114,6 +114,8 @@ def _verify_bundle(path: Path, at: datetime, allowed: Path | None, signer: str) 
     yield from (warn_about_partial_check(path.name, message) for message in result.unproven)
     if shared_images.select_bundles_with_shared_images([bundle]):
         yield from _verify_shared_images(directory / layout.SHARED_IMAGES_FILE, bundle)
+    if bundle.is_thin:
+        yield from payload_file.check_payload_file(directory, [bundle])
     if CA_KEY_PATH in bundle.destinations:
         yield VerifyFinding(path.name, "contains the CA private key", fatal=False)
 

@@ -15,8 +15,8 @@ main() {
   load_bundle
   parse_host_list "${CONF[CONTROL_PLANES]}" CONTROL_PLANES CONTROL_PLANE_ADDRESS
   verify_payload
-  load_archive_index
-  load_binary_index
+  load_items
+  load_binary_settings
   remove_stale_unpack_dirs
   if [[ ${VERB} != @(preflight|plan|identify) ]]; then
     ((EUID == 0)) || refuse "not running as root" "Run the same command with sudo."
@@ -42,15 +42,15 @@ do_install() {
   load_host_keys
   collect_desired_files ''
   if ! has_missing_files; then
+    repair_image_store
     start_containerd
-    import_and_pin_images
-    log_info "Already installed; nothing changed. Receipt: $(newest_receipt)"
+    import_images
+    log_info "Already installed; ${REPAIR_SUMMARY:-nothing changed}. Receipt: $(newest_receipt)"
     print_next_step
     return 0
   fi
 
   begin_phase preflight
-  locate_image_archives
   unseal_keys
   require_preflight_pass
 
@@ -83,10 +83,10 @@ install_images_and_files() {
     start_containerd
     enable_managed_kubelet
     begin_phase images
-    import_and_pin_images
+    import_images
   else
     begin_phase images
-    import_and_pin_images
+    import_images
     begin_phase files
     save_discarded_edits
     place_files
@@ -141,7 +141,7 @@ finish_first_install() {
   log_info "An earlier run was interrupted. Finishing it first, because this host has become a control plane since."
   start_containerd
   enable_managed_kubelet
-  import_and_pin_images
+  import_images
   write_journal "${JOURNAL_DIR}" commit || exit "${EXIT_FAILED}"
   collect_desired_files ''
   if is_journal_of_this_bundle "${JOURNAL_DIR}" && ! has_missing_files; then
@@ -161,14 +161,12 @@ write_missing_receipt() {
 }
 
 # Imports the bundled images that the container runtime lacks, and pins all of them against garbage collection.
-import_and_pin_images() {
+import_images() {
   local image
   if ((${#IMAGE_ARCHIVES[@]} == 0)); then
     return 0
   fi
-  if [[ -z ${ARCHIVE_SOURCE_FILE} ]]; then
-    locate_image_archives
-  fi
+  locate_image_archives
   import_archives
   while read -r _ image; do
     pin_image "${image}"

@@ -41,3 +41,16 @@ print_new_keys_hint() {
 list_pod_images() {
   sed -nE 's/^ *sandbox_[a-z]+ = "(.*)"$/\1/p' -- "${CONTAINERD_CONFIG}" 2> /dev/null || true
 }
+
+# Stops kubelet for repair_image_store, which then kills the Pods.
+# Arguments: the state of kubelet, for mark_store_reset.
+stop_pods_for_repair() {
+  local kubelet_activity=$1
+  mark_store_reset "${kubelet_activity}" || refuse "cannot write to ${CONF[CONTAINERD_ROOT]}"
+  control_unit kubelet.service stop || fail "cannot stop kubelet" "Reboot this host, then run the bundle again."
+}
+
+# Tells the operator how to wait for the Pods that kubelet starts after repair_image_store.
+wait_for_pods_after_repair() {
+  log_info "kubelet is starting the Pods again. To wait for the API server, run: ${CONF[HEALTH_COMMAND]} --wait 300"
+}

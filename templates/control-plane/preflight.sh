@@ -5,7 +5,7 @@
 
 # Each check is implemented by the function check_NAME, with underscores in place of hyphens.
 readonly CHECKS=(root tools architecture systemd clock hostname member history api-server trust binaries kubeadm kubelet
-  runtime image-store system swap forwarding endpoint images host-keys etcd edits)
+  runtime image-store system swap forwarding endpoint images image-file host-keys etcd edits)
 # These checks protect the host from damage, so --ignore does not accept them.
 readonly MANDATORY_CHECKS=' root member api-server binaries host-keys '
 # The checks of the `enroll` verb. The second group needs kubelet and the container runtime.
@@ -27,13 +27,13 @@ require_ignorable_check() {
 
 # Runs all preflight checks and records their verdicts.
 run_preflight() {
+  gather_payload
   clear_verdicts
   run_checks "${CHECKS[@]}"
 }
 
 # Runs all preflight checks, prints the results, and exits with EXIT_PREFLIGHT if any failed, or else with 0.
 do_preflight() {
-  locate_image_archives
   run_preflight
   report_preflight
 }

@@ -29,6 +29,7 @@ print_usage() {
     '  --json              health, preflight: print one JSON document on standard output' \
     '  --to CHANGE         rollback: return to the state after CHANGE; shows the impact and asks to confirm' \
     '  --yes               rollback --to: do not ask for confirmation' \
+    '  --payload FILE      take missing binaries and images from FILE: payload.tar.gz or another bundle' \
     '  --unlock-file FILE  read the unlock code from FILE instead of standard input or the terminal' \
     '  --help              show this help' \
     '' \
@@ -61,7 +62,7 @@ parse_arguments() {
           shift
         fi
         ;;
-      --ignore | --wait | --metrics | --report | --unlock-file | --to)
+      --ignore | --wait | --metrics | --payload | --report | --unlock-file | --to)
         require_option_value "$@"
         store_option_value "$1" "$2"
         shift
@@ -85,7 +86,7 @@ parse_arguments() {
 # Arguments:
 #   The option and its value.
 # Globals:
-#   Sets IGNORED_CHECKS, WAIT, METRICS_FILE, REPORT_FILE, UNLOCK_FILE or ROLLBACK_TARGET.
+#   Sets IGNORED_CHECKS, WAIT, METRICS_FILE, PAYLOAD_OPTION, REPORT_FILE, UNLOCK_FILE or ROLLBACK_TARGET.
 store_option_value() {
   local option=$1 value=$2
   case ${option} in
@@ -103,6 +104,15 @@ store_option_value() {
         die_usage "--metrics requires an absolute path that ends in .prom, not \"${value}\""
       fi
       METRICS_FILE=${value}
+      ;;
+    --payload)
+      PAYLOAD_OPTION=${value}
+      if [[ ${value} != /* ]]; then
+        PAYLOAD_OPTION=${CALLER_PWD}/${value}
+      fi
+      if [[ ! -f ${PAYLOAD_OPTION} || ! -r ${PAYLOAD_OPTION} ]]; then
+        die_usage "--payload requires a readable file, not \"${value}\""
+      fi
       ;;
     --report)
       [[ -n ${value} && ${value} != -* && ${value} != */ ]] || die_usage "--report requires the name of a file to write"

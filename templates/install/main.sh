@@ -18,8 +18,8 @@ main() {
   verify_payload
   load_verb_code
   require_valid_ignore_options
-  load_archive_index
-  load_binary_index
+  load_items
+  load_binary_settings
 
   remove_stale_unpack_dirs
   enforce_verb_requirements

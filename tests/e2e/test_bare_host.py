@@ -1,23 +1,35 @@
-"""Hosts without a container runtime, kubelet, kubeadm or a registry, which get everything from one file each."""
+"""Hosts without a container runtime, kubelet, kubeadm or a registry, which are set up from thin bundles."""
 
 from __future__ import annotations
 
+import json
+import subprocess
 from collections.abc import Callable, Iterator
 from functools import partial
+from pathlib import Path
 
 import pytest
 
-from bundlegen.verify import reader
+from bundlegen.layout import PAYLOAD_FILE
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.session import Session, at_once
 from tests.e2e.rig.writer import keys_of
 from tests.support.e2e.bare_hosts import BINARY_DIR, boot_bare_hosts, release_spec_fields
-from tests.support.e2e.clusters import BuiltCluster
+from tests.support.e2e.clusters import BuiltCluster, copy_bundle_to_host
 from tests.support.e2e.image_baking import power_cycle
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster, install_all
 
 ETCDCTL = "/usr/local/sbin/bundlegen-etcdctl"
-UNHEALTHY = 14
+REFUSED, UNHEALTHY = 11, 14
+DATABASE = "io.containerd.metadata.v1.bolt/meta.db"
+STORE_DAMAGE = {
+    "deleted layers": "rm -rf io.containerd.snapshotter.v1.overlayfs/snapshots/*",
+    "zeroed database": f"systemctl stop containerd; size=$(stat -c %s {DATABASE}); truncate -s 8192 {DATABASE}; "
+    f"truncate -s $size {DATABASE}; systemctl start containerd; sleep 3",
+    "garbled snapshot database": "systemctl stop containerd; "
+    "head -c 65536 /dev/urandom > io.containerd.snapshotter.v1.overlayfs/metadata.db; "
+    "systemctl start containerd; sleep 3",
+}
 
 
 @pytest.fixture(scope="module")
@@ -28,10 +40,12 @@ def running(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Iterator[RunningCluster]:
     fields = release_spec_fields(binaries, tmp_path_factory.mktemp("downloads"))
-    cluster = make_cluster("bare", pki={"encryptionAlgorithm": "ECDSA-P256"}, **fields)
+    cluster = make_cluster("bare", pki={"encryptionAlgorithm": "ECDSA-P256"}, build_options=["--thin"], **fields)
     hosts = boot_bare_hosts(session, [(host.name, host.address) for host in cluster.hosts])
     lookup = ["bash", "-c", "type -P containerd ctr runc kubelet kubeadm"]
     assert hosts["infra0"].exec(lookup, check=False).stdout == ""
+    for host in hosts.values():
+        copy_bundle_to_host(host, cluster.change_dir / PAYLOAD_FILE)
     install_all(cluster, hosts)
     yield RunningCluster(cluster, hosts, session, keys_of(hosts["infra0"], tmp_path_factory.mktemp("client")))
     session.discard(list(hosts.values()))
@@ -53,13 +67,60 @@ def test_health_fails_while_a_binary_is_missing(running: RunningCluster) -> None
     assert f"{BINARY_DIR}/kubeadm" in result.stdout
 
 
-@pytest.mark.long("test_maintain.py covers the command on hosts with packages")
-def test_maintenance_and_renewal_restart_nothing(running: RunningCluster) -> None:
+@pytest.fixture(scope="module")
+def renewal(running: RunningCluster) -> BuiltCluster:
+    """Renew all certificates, with bundles that embed nothing."""
     pids, change = running.pids(), running.cluster.renew()
+    for name in running.hosts:
+        assert change.bundle(name).stat().st_size < 512 << 10
+        running.run(change, name)
+    assert running.pids() == pids
+    return change
+
+
+def test_reinstalled_host_returns_with_its_renewal_bundle_and_the_shared_file(
+    running: RunningCluster, renewal: BuiltCluster, tmp_path: Path
+) -> None:
+    name = running.hosts_leader_last()[0]
+    host, data_disk = running.hosts[name], tmp_path / "data.tar"
+    with running.background_writer() as writer:
+        host.exec(["sh", "-c", "systemctl stop kubelet; kill -KILL $(pgrep --exact etcd)"])
+        subprocess.run(["tar", "-C", host.path("/var/lib"), "-cf", data_disk, "etcd"], check=True)
+        host.reset()
+        host.exec(["tar", "-C", "/var/lib", "-xf", host.put(data_disk)])
+        assert (
+            f"bundlegen payload cluster.yaml --change {renewal.change_name}"
+            in running.run(renewal, name, expect=REFUSED).stderr
+        )
+        copy_bundle_to_host(host, running.cluster.change_dir / PAYLOAD_FILE)
+        running.run(renewal, name)
+        host.exec([HEALTH, "--cluster", "--wait", "60"])
+    assert writer.report.harm() == "", writer.report
+
+
+@pytest.mark.long("tests/shell/test_payload.py covers the repair")
+@pytest.mark.parametrize("damage", STORE_DAMAGE.values(), ids=STORE_DAMAGE)
+def test_damaged_image_store_fails_health_and_is_repaired(
+    running: RunningCluster, renewal: BuiltCluster, damage: str
+) -> None:
+    name = running.hosts_leader_last()[0]
+    host = running.hosts[name]
+    with running.background_writer() as writer:
+        host.exec(["bash", "-c", f"cd /var/lib/containerd && {damage}"])
+        report = host.exec([HEALTH, "--json"], check=False).stdout
+        assert {check["name"]: check["verdict"] for check in json.loads(report)["checks"]}["containers"] == "failed", (
+            report
+        )
+        assert "the image store was replaced" in running.run(renewal, name).stdout
+        host.exec([HEALTH, "--cluster", "--wait", "60"])
+    assert writer.report.harm() == "", writer.report
+    assert len(host.exec(["pgrep", "--full", "containerd-shim"]).stdout.split()) == 1
+
+
+@pytest.mark.long("test_maintain.py covers the command on hosts with packages")
+def test_maintenance_restarts_nothing(running: RunningCluster) -> None:
+    pids = running.pids()
     running.hosts["infra0"].exec(["/usr/local/sbin/bundlegen-maintain"])
-    assert "binaries/PIECES" not in reader.read_bundle(change.bundle(0)).files
-    running.run(change, "infra0")
-    running.hosts["infra0"].exec([HEALTH])
     assert running.pids() == pids
 
 

@@ -45,8 +45,9 @@ def list_carriers(change: Path) -> list[str]:
 @pytest.fixture(scope="module")
 def created(tmp_path_factory: pytest.TempPathFactory) -> Path:
     directory = tmp_path_factory.mktemp("binaries")
-    (directory / "etcd.tar").write_bytes(image_archives.make_tar(image_archives.make_docker_archive_files()))
-    write_spec(directory, make_spec_data(binaries=write_release_files(directory, VERSION), images=["etcd.tar"]))
+    for name, image in (("etcd", image_archives.ETCD), ("pause", image_archives.PAUSE)):
+        image_archives.write_image_archive(directory / f"{name}.tar", image_archives.make_docker_archive_files(image))
+    write_spec(directory, make_spec_data(binaries=write_release_files(directory, VERSION), images=["*.tar"]))
     build(directory, "--base")
     return directory
 
@@ -153,7 +154,7 @@ def test_new_runc_is_an_upgrade_that_restarts_kubelet_and_etcd(site: Path) -> No
     assert "install the kubelet and kubeadm packages" not in record
 
     shutil.rmtree(site / "out/prod/create")
-    assert "runc v1.3.4" in run_bundlegen(site, "build", "cluster.yaml", "--change", "create", expect=4).stderr
+    assert "needs the runc" in run_bundlegen(site, "build", "cluster.yaml", "--change", "create", expect=4).stderr
     assert not (site / "out/prod/create").exists()
 
 
@@ -167,6 +168,7 @@ def test_only_an_older_runc_causes_a_downgrade_warning(site: Path, version: str,
 
 def test_messages_about_missing_downloads_name_the_download_command(site: Path) -> None:
     remedy = "run the script from: bundlegen downloads cluster.yaml"
+    edit_spec(site, etcd={"imageTag": "3.5.16-0"})
     assert re.search(f"but the archives contain .*{remedy}", run_bundlegen(site, "plan", "cluster.yaml").stderr)
     (site / "downloads/runc").unlink()
     assert remedy in run_bundlegen(site, "plan", "cluster.yaml", expect=3).stderr

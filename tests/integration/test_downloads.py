@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from tests.support.builds import build_cluster_in_process, make_spec_data, read_host_bundle
+from tests.support.binaries import AARCH64, make_executable, write_release_files
+from tests.support.builds import build_cluster_in_process, make_spec_data, read_host_bundle, write_spec
 from tests.support.cli import run_bundlegen
 from tests.support.download_server import DownloadServer, serve_downloads
 
@@ -43,10 +44,38 @@ def test_script_downloads_everything_that_a_build_needs(tmp_path: Path, server: 
     assert (len(bundle.binaries), len(bundle.images)) == (6, 2)
 
 
+def test_upgrade_needs_only_the_new_version_and_survives_windows_line_endings(
+    tmp_path: Path, server: DownloadServer
+) -> None:
+    spec = tmp_path / "cluster.yaml"
+    spec.write_text(spec.read_text() + run_script(tmp_path, server).stdout)
+    build_cluster_in_process(tmp_path)
+    server.publish_stand_ins("v1.31.5")
+    spec.write_text(edited := spec.read_text().replace(VERSION, "v1.31.5"))
+    script = run_bundlegen(tmp_path, "downloads", "cluster.yaml").stdout
+    (tmp_path / "download.sh").write_bytes(script.replace("\n", "\r\n").encode())
+    env = {"PATH": os.environ["PATH"], **server.environment}
+    subprocess.run(["sh", "-c", "sh download.sh >> cluster.yaml"], cwd=tmp_path, env=env, check=True)
+    assert spec.read_text() == edited
+    assert set(read_host_bundle(build_cluster_in_process(tmp_path)).binaries) == {"kubelet", "kubeadm"}
+
+
+@pytest.mark.parametrize("is_built", [False, True])
+def test_script_for_paths_keeps_the_architecture_and_a_newer_runc(tmp_path: Path, is_built: bool) -> None:
+    binaries = write_release_files(tmp_path, VERSION, AARCH64) | {"runc": "downloads/runc-v1.99.0"}
+    (tmp_path / binaries["runc"]).write_bytes(make_executable("runc", "1.99.0", AARCH64))
+    write_spec(tmp_path, make_spec_data(binaries=binaries))
+    if is_built:
+        build_cluster_in_process(tmp_path)
+        shutil.rmtree(tmp_path / "downloads")
+    script = run_bundlegen(tmp_path, "downloads", "cluster.yaml").stdout
+    assert all(text in script for text in ("\nARCH=arm64\n", "RUNC_VERSION:=1.99.0", "\nimages:\n"))
+
+
 @pytest.mark.long("the first run is tested above")
 def test_second_run_keeps_correct_files_and_replaces_damaged_ones(tmp_path: Path, server: DownloadServer) -> None:
     first = run_script(tmp_path, server)
-    runc = tmp_path / yaml.safe_load(first.stdout)["binaries"]["runc"]
+    (runc,) = tmp_path.glob("downloads/amd64/runc-*")
     content = runc.read_bytes()
     runc.write_bytes(b"damaged")
     assert run_script(tmp_path, server).stdout == first.stdout

@@ -13,6 +13,7 @@ import pytest
 from bundlegen.commands.schema import FILE_SCHEMA_TYPES, JSON_COMMANDS, build_output_schema
 from tests.support import pki, records
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.image_archives import make_docker_archive_files, write_image_archive
 
 # Each row has a valid command, its exit status, a failing command and its exit status. The rows share one directory
 # and depend on their order.
@@ -23,6 +24,7 @@ CASES = (
     ("build cluster.yaml", 0, "build cluster.yaml --sael", 2),
     ("build cluster.yaml other.yaml", 0, "build cluster.yaml broken.yaml other.yaml", 3),
     ("plan cluster.yaml other.yaml renew --within 1d", 0, "plan cluster.yaml broken.yaml", 3),
+    ("payload images.yaml", 0, "payload cluster.yaml", 2),
     ("packer cluster.yaml", 0, "packer broken.yaml", 3),
     ("inspect out/prod/create/infra0.run", 0, "inspect cluster.yaml", 6),
     ("verify out/prod/create other.yaml", 0, "verify out/prod/create --signer x", 2),
@@ -55,6 +57,8 @@ def test_output_of_every_command_matches_its_schema(tmp_path: Path) -> None:
     write_spec(tmp_path, make_spec_data(2))
     write_spec(tmp_path, make_spec_data(2, name="other"), "other.yaml")
     write_spec(tmp_path, make_spec_data(name="own-keys", pki={"keys": "host"}), "host-keys.yaml")
+    write_image_archive(tmp_path / "etcd.tar", make_docker_archive_files())
+    write_spec(tmp_path, make_spec_data(name="images", images=["etcd.tar"]), "images.yaml")
     (tmp_path / "broken.yaml").write_text("name: broken\nkubernetesVersion: v1.31.4\nhosts: [{name: infra0}]\n")
     ca = pki.make_external_ca(pki.load_fixture_key("ecdsa"), "ours", None)
     (tmp_path / "ca.crt").write_bytes(ca.certificate_pem)

@@ -41,11 +41,13 @@ def test_replace_adds_seal_and_keeps_operation_options(
         assert read_tree(cwd / "out/prod" / name) == expected
 
 
-def test_rebuild_refuses_when_images_were_removed_from_spec(cwd: Path, run_refused: Callable[..., str]) -> None:
+def test_rebuild_needs_the_change_name_after_images_were_removed_from_spec(
+    cwd: Path, run_refused: Callable[..., str]
+) -> None:
     """Users often remove the images from the specification once every host has them."""
     write_image_archive(cwd / "etcd.tar", make_docker_archive_files())
     edit_spec(cwd, images=["etcd.tar"])
     assert call_main(["build", "cluster.yaml"]) == 0
     edit_spec(cwd)
-    for args in ((), ("--change", "4-configure")):
-        run_refused(4, "build", "cluster.yaml", *args)
+    run_refused(4, "build", "cluster.yaml")
+    assert call_main(["build", "cluster.yaml", "--change", "4-configure"]) == 0

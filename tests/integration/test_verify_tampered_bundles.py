@@ -46,7 +46,7 @@ from tests.support.bundle_verification import (
 
 BYTE_SAMPLE_SIZE = 120
 """The number of randomly chosen bytes to modify, one at a time."""
-NOT_RENDERED = (layout.INSTALLER, layout.IMAGE_SCRIPT, layout.IMAGE_PIECES)
+NOT_RENDERED = (layout.ITEMS, layout.INSTALLER, layout.IMAGE_SCRIPT, layout.IMAGE_PIECES)
 DETAILED_SPEC = SPEC | {
     "hosts": [SPEC["hosts"][0], SPEC["hosts"][1] | {"extraSANs": ["etcd.example.net"], "machineID": "ab" * 16}],
     "manifest": "rendered",
@@ -251,7 +251,7 @@ def test_modified_byte_in_a_rendered_file_is_detected(built_change: Path, host: 
     assert check_bundle_contents(bundle).faults == ()
     offsets = list_rendered_offsets(bundle)
     assert len(offsets) > 4500
-    assert len({name for name, _ in offsets}) == {HOST: 17, "base": 15}[host]
+    assert len({name for name, _ in offsets}) == {HOST: 18, "base": 16}[host]
     for name, offset in rng.sample(offsets, BYTE_SAMPLE_SIZE):
         assert check_bundle_contents(modify_byte(bundle, name, offset, rng)).faults, (name, offset)
 

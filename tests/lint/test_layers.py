@@ -19,12 +19,6 @@ PARTS = install_script.load_script_parts()
 LAYERS = ("main.sh", *re.findall(r"^#   (\w+)/ ", PARTS["header.sh"], re.MULTILINE))
 """The layers from the top down, as the script's header lists them for its readers."""
 
-PENDING_UPWARD_CALLS = {
-    ("unpack_and_verify_binaries", "unpack_binaries"),
-    ("report_broken_binaries", "run_binary_version"),
-}
-"""The calls with which check_binaries still unpacks into /opt."""
-
 
 def get_layer(part: str) -> int:
     return LAYERS.index(part.partition("/")[0])
@@ -59,7 +53,7 @@ def test_layers_that_must_change_nothing_are_below_effects() -> None:
 
 
 def test_functions_call_only_their_own_layer_or_a_lower_one() -> None:
-    assert find_upward_calls(PARTS) <= PENDING_UPWARD_CALLS
+    assert find_upward_calls(PARTS) == set()
 
 
 def test_preflight_checks_are_defined_in_checks() -> None:

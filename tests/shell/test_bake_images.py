@@ -21,8 +21,7 @@ def with_images(payload):
 def test_first_boot_imports_images_baked_from_host_bundle(host):
     result = host.run(host.unpack(with_images(Payload())), "bake")
     assert result.returncode == 0, result.stderr
-    copy = host.path(f"{CLUSTER_STATE_DIR}/bundle/images")
-    assert sorted(path.name for path in copy.iterdir()) == ["LIST", "PIECES"]
+    assert host.path(f"{CLUSTER_STATE_DIR}/bundle/ITEMS").exists()
     host.path("/media/infra0.run").unlink()
     host.set_stub("images", "")
     host.set_stub("enabled", "enabled\n")

@@ -8,11 +8,10 @@ import pytest
 
 from tests.support.parametrization import LONG
 from tests.support.shell.bare_host import BINARY_DIR, CONTAINERD_UNIT, describe_host, make_bare, with_binaries
-from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, renew_payload
+from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload
 from tests.support.shell.members import LOCAL_MEMBER, kill_peers, member_list_json
 from tests.support.shell.operation_scenarios import prepare_add
-from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, BasePayload, Payload
-from tests.support.shell.sandbox import BUNDLE_PATH
+from tests.support.shell.payload import HEALTH, BasePayload, Payload
 
 IMPORTED_NAMES = "registry.k8s.io/etcd:3.5.15-0 registry.k8s.io/pause:3.10\n"
 NEW_VERSIONS = {"kubelet": "# newer\n", "containerd": "# newer\n"}
@@ -90,7 +89,7 @@ def test_unsuitable_file_system_is_refused(bare, options, text):
 def test_damaged_binary_is_never_run_or_installed(bare):
     payload, before = with_binaries(Payload(), runc="touch /run/ran\n"), describe_host(bare)
     payload.files[f"{BINARY_DIR}/runc"] = ("0755", b"#!/bin/sh\n")
-    assert "runc does not match" in bare.expect_exit(12, payload)
+    assert "its copy of runc does not match" in bare.expect_exit(12, payload)
     assert describe_host(bare) == before
     assert not bare.path("/run/ran").exists()
 
@@ -98,7 +97,7 @@ def test_damaged_binary_is_never_run_or_installed(bare):
 @pytest.mark.long("a rare problem")
 def test_bare_host_is_refused_without_the_images(bare):
     payload = with_binaries(Payload())
-    payload.files["images/LIST"] = ("0644", b"")
+    payload.images["images/etcd.tar"] = ()
     assert bare.expect_refusal(payload) == {"images", "sandbox-image"}
 
 
@@ -141,22 +140,6 @@ def test_upgrade_is_rolled_back_if_containerd_does_not_start(member):
     member.expect_exit(13, binary_change(containerd="# crashes\n"))
     member.wait_until(lambda: describe_host(member) == before)
     assert member.read_stub("etcd-pid") == pid
-
-
-@pytest.mark.long("tests/e2e/test_bare_host.py covers a missing binary")
-def test_changed_binary_fails_health_and_the_printed_remedy_restores_it(member):
-    runc = member.path(f"{BINARY_DIR}/runc")
-    member.write("/root/runc", runc.read_text())
-    runc.write_text("#!/bin/sh\n# tampered\n")
-    member.expect_exit(0, with_binaries(renew_payload(members=THREE_MEMBERS), carried=False))
-    change = with_binaries(configure_payload("3-configure", members=THREE_MEMBERS, issue=2), carried=False)
-    assert member.expect_refusal(change) == {"binaries"}
-    result = member.execute(HEALTH)
-    assert result.returncode == 14
-    (remedy,) = re.findall(r"echo .*", result.stdout + result.stderr)
-    assert member.execute("/bin/sh", "-c", f"cd /root && {remedy}").returncode == 0
-    assert member.execute(HEALTH).returncode == 0
-    member.expect_exit(0, change)
 
 
 @pytest.mark.long("a rare problem")
@@ -300,18 +283,6 @@ def test_killed_upgrade_is_rolled_back_or_resumed(member):
     assert describe_host(member) == before
 
 
-@pytest.mark.long("a rare problem")
-def test_uninstalled_member_returns_with_a_bundle_without_binaries_after_the_printed_remedy(member):
-    renewal = with_binaries(renew_payload(members=THREE_MEMBERS), carried=False)
-    member.expect_exit(0, renewal)
-    member.execute("/bin/cp", "-r", BINARY_DIR, "/root/copies")
-    member.expect_exit(0, renewal, "uninstall")
-    for remedy in re.findall(r"echo .*", member.expect_exit(11, renewal)):
-        assert member.execute("/bin/sh", "-c", f"cd /root/copies && {remedy}").returncode == 0
-    member.expect_exit(0, renewal)
-    assert is_running_installed_containerd(member)
-
-
 @pytest.mark.long("/opt is rarely writable by other users")
 def test_install_refuses_a_binary_directory_of_another_user(bare):
     bare.write(f"{BINARY_DIR}/stat", "#!/bin/sh\n: > /var/stub/planted\n").chmod(0o755)
@@ -320,67 +291,9 @@ def test_install_refuses_a_binary_directory_of_another_user(bare):
     assert not bare.path("/var/stub/planted").exists()
 
 
-@pytest.fixture
-def roomy(bare):
-    """Return a bare host with enough disk space to decompress an image archive in advance."""
-    bare.execute("/bin/mount", "-o", "remount,size=3g", "/var")
-    return bare
-
-
-@pytest.mark.long("tests/e2e/test_bare_host.py imports an archive that was decompressed in advance")
-def test_archive_is_not_read_again_after_it_was_decompressed_in_advance(roomy):
-    def empty_the_bundle(_host):
-        roomy.wait_until(lambda: roomy.path(f"{CLUSTER_STATE_DIR}/archive").stat().st_size > 0)
-        roomy.path(BUNDLE_PATH).write_bytes(b"")
-
-    directory = roomy.unpack(with_binaries(Payload()))
-    result = roomy.run_with_fault(directory, at="systemctl restart containerd", strike=empty_the_bundle)
-    assert (result.fault_injected, result.returncode) == (True, 0), result.output
-    assert roomy.read_stub("imported") == IMPORTED_NAMES
-
-
-def test_bare_host_takes_its_images_from_a_shared_images_file(roomy):
-    payload = with_binaries(Payload(conf={"IMAGES_FILE": "images.tar.gz"}))
-    roomy.expect_exit(0, payload)
-    assert roomy.read_stub("imported") == IMPORTED_NAMES
-
-
-@pytest.mark.long("it only affects speed")
-def test_archive_is_not_decompressed_in_advance_when_disk_space_is_short(bare):
-    kill_at(bare, with_binaries(Payload()), "systemctl restart containerd", "install")
-    assert not bare.path(f"{CLUSTER_STATE_DIR}/archive").exists()
-
-
-def run_with_decompressed_archive_replaced(host, content):
-    """Install, and replace the archive that was decompressed in advance just before containerd starts."""
-    copy = host.path(f"{CLUSTER_STATE_DIR}/archive")
-
-    def replace_copy(_host):
-        # Unlinking detaches the background job, in case it is still writing.
-        copy.unlink()
-        copy.write_bytes(content)
-
-    directory = host.unpack(with_binaries(Payload()))
-    return host.run_with_fault(directory, at="systemctl restart containerd", strike=replace_copy)
-
-
-@pytest.mark.long("test_images_swapped.py covers the verification of archives")
-def test_damaged_decompressed_archive_is_replaced_by_the_one_in_the_bundle(roomy):
-    forged = Payload()
-    forged.add_image("images/etcd.tar", "registry.k8s.io/forged:1")
-    result = run_with_decompressed_archive_replaced(roomy, forged.files["images/etcd.tar"][1])
-    assert (result.fault_injected, result.returncode) == (True, 0), result.output
-    assert roomy.read_stub("imported") == IMPORTED_NAMES
-    assert not roomy.path(f"{CLUSTER_STATE_DIR}/archive").exists()
-
-
-@pytest.mark.long("the host must have had containerd before")
-def test_decompressed_archive_is_deleted_if_the_image_store_already_has_its_images(roomy):
-    names = ("registry.k8s.io/etcd:3.5.15-0", "registry.k8s.io/pause:3.10")
-    roomy.set_stub("images", "".join(f"{name}\n" for name in names))
-    roomy.expect_exit(0, with_binaries(Payload()))
-    assert roomy.read_stub("imported") == ""
-    assert not roomy.path(f"{CLUSTER_STATE_DIR}/archive").exists()
+def test_bare_host_takes_its_images_from_a_shared_images_file(bare):
+    bare.expect_exit(0, with_binaries(Payload(conf={"IMAGES_FILE": "images.tar.gz"})))
+    assert bare.read_stub("imported") == IMPORTED_NAMES
 
 
 def test_fapolicyd_causes_a_warning_until_its_hint_is_followed(bare):

@@ -120,7 +120,7 @@ def test_unpacked_payload_verifies_and_imports_images_without_bundle(host, paylo
 @pytest.mark.parametrize(
     ("verb", "damage"),
     [
-        *(("install", damage) for damage in ("altered", "missing", "moved", "wrong offset", "invalid offset")),
+        *(("install", damage) for damage in ("altered", "missing", "moved", "wrong sizes", "invalid sizes")),
         ("preflight", "truncated"),
     ],
 )
@@ -138,10 +138,10 @@ def test_damaged_image_is_refused_before_any_change(host, payload, verb, damage)
             file.unlink()
         case "moved":
             host.stub_env = {}
-        case "wrong offset":
-            host.stub_env["BUNDLEGEN_IMAGES_AT"] = "5"
+        case "wrong sizes":
+            file.write_bytes(content.replace(b'"\nrest', b'0"\nrest'))
         case _:
-            host.stub_env["BUNDLEGEN_IMAGES_AT"] = "a[$(touch /root/run)]"
+            file.write_bytes(content.replace(b'"\nrest', b' a[$(touch /root/run)]"\nrest'))
     assert host.run(directory, verb).returncode == 12
     assert host.tree(times=True) == before
     assert not host.path("/root/run").exists()
@@ -194,7 +194,7 @@ def test_damaged_or_missing_images_file_is_not_imported(host, external_images_di
 def test_images_option_rejects_wrong_file(host, external_images_dir, payload):
     assert host.run(external_images_dir, "--images", "/etc/passwd").returncode == 11
     assert host.run(external_images_dir, "--images", "/nowhere").returncode == 2
-    host.expect_exit(2, payload, "--images", "/etc/passwd")  # This bundle embeds its images.
+    host.expect_exit(0, payload, "--images", "/etc/passwd")  # This bundle embeds its images.
 
 
 @pytest.mark.long("most hosts use containerd")

@@ -52,6 +52,7 @@ IO_MODULES = (
     "binaries.sources",
     "images.archive",
     "images.pack",
+    "bundle.payload",
     "bundle.pieces",
     "bundle.stub",
     "store.*",
@@ -68,7 +69,7 @@ IO_MODULES = (
 )
 
 # Modules that match IO_MODULES but must be pure, because the planner uses them.
-PURE_EXCEPTIONS = ("store.compact_members", "store.entries", "store.formats", "store.history")
+PURE_EXCEPTIONS = ("store.compact_members", "store.entries", "store.formats", "store.history", "store.payload")
 
 # Packaged templates are as constant as the code, so reading them through this module does not count as I/O.
 RESOURCE_READER = "system.resources"

@@ -40,7 +40,7 @@ class Operation:
         always_uses_spec: Whether the bundles are generated from the user's specification even if no edit affects a
             host. Otherwise the recorded specification is kept in that case.
         can_follow_other_changes: Whether it makes sense to advise applying pending edits before this operation.
-        installs_binaries: Whether its bundles bring the binaries on a host up to date.
+        installs_payload: Whether its bundles bring the binaries and images on a host up to date.
         confirmation_options: The option that the operator must pass to each bundle, by CA rotation round.
         first_install_restarts: The services that restart on a member that had no bundle before.
         creates_cluster: Whether there is no cluster before the change.
@@ -61,7 +61,7 @@ class Operation:
     tolerates_skipped: tuple[str, ...] = ()
     always_uses_spec: bool = False
     can_follow_other_changes: bool = True
-    installs_binaries: bool = True
+    installs_payload: bool = True
     confirmation_options: Mapping[str, str] = MappingProxyType({})
     first_install_restarts: tuple[str, ...] = ("kubelet", "etcd")
 

@@ -18,7 +18,7 @@ class Renew(Operation):
     can_be_skipped = True
     # Once all certificates have expired, a pending upgrade cannot run until they are renewed.
     tolerates_skipped = ("upgrade",)
-    installs_binaries = False
+    installs_payload = False
 
     def list_rejected_differences(self, transition: Transition) -> Sequence[SpecDifference]:
         """Accept new machine IDs, because a renewal brings back a host whose system was reinstalled."""

@@ -32,6 +32,7 @@ class RotateCa(Operation):
     is_explicit = True
     confirmation_options = MappingProxyType({"2": "--control-planes-ready", "now": "--accept-downtime"})
     rotates_ca = True
+    installs_payload = False
 
     def is_repeat(self, recent: Transition, hosts: Sequence[str], facts: StoreFacts) -> bool:
         """Treat the request as one for round 2 if round 1 was built completely."""

@@ -4,8 +4,8 @@
 readonly BINARY_SPACE_MARGIN_KIB=8192
 
 # Checks that the host has no kubelet or containerd of its own, and that the bundle's binaries are available and run.
-# It unpacks those that are not installed yet, so that later checks can run them.
-# Globals: those of find_outdated_binaries and unpack_binaries.
+# Call gather_payload first, which unpacks those that are not installed yet.
+# Globals: those of find_outdated_binaries.
 check_binaries() {
   if ! has_managed_binaries; then
     pass_check_by_default binaries "this bundle uses the host's own kubelet and container runtime"
@@ -16,12 +16,8 @@ check_binaries() {
   fi
   report_foreign_runtime
   find_outdated_binaries
-  report_uncarried_binaries
   if ! has_unusable_binaries && [[ -z ${UNPACKED_BINARIES_DIR} ]] && ((${#OUTDATED_BINARIES[@]} > 0)); then
-    report_binary_space_shortage
-    if ! has_unusable_binaries; then
-      unpack_and_verify_binaries
-    fi
+    report_unavailable_binaries
   fi
   if is_live_system && ! has_unusable_binaries; then
     report_broken_binaries
@@ -115,26 +111,31 @@ report_package_leftovers() {
   fail_check "a kubelet or containerd that is no longer installed has left these files:${paths}" "${hint}"
 }
 
-# Fails the current check if a binary has to be installed but is not in this bundle. Call find_outdated_binaries first.
-report_uncarried_binaries() {
-  local path
-  local -a paths=()
-  for path in "${OUTDATED_BINARIES[@]}"; do
-    if ! is_binary_carried "${path}"; then
-      paths+=("${path}")
-    fi
-  done
-  if ((${#paths[@]} > 0)); then
-    fail_check "these binaries are missing or differ, and this bundle does not carry them: ${paths[*]}" \
-      "$(print_binary_repair_hint "${paths[@]}")"
+# Fails the current check with the reason why gather_payload has not unpacked the outdated binaries.
+report_unavailable_binaries() {
+  local missing_tools shortage
+  local -a missing
+  missing_tools=$(list_missing_tools dd gzip head tar)
+  mapfile -t missing < <(list_unlocated_items "${OUTDATED_BINARIES[@]}")
+  shortage=$(describe_binary_space_shortage)
+  if [[ -n ${missing_tools} ]]; then
+    fail_check "the binaries cannot be unpacked without these tools:${missing_tools}" \
+      "Install the packages coreutils, gzip and tar."
+  elif ((${#missing[@]} > 0)); then
+    fail_check "these binaries are neither on this host nor in this bundle: ${missing[*]##*/}$(describe_item_search)" \
+      "$(print_payload_hint "${missing[@]}")"
+  elif [[ -n ${shortage} ]]; then
+    fail_check "the binaries need ${shortage}" "Free up space on that file system."
+  else
+    fail_check "cannot create a directory for the binaries in /opt" "Make /opt writable: mount -o remount,rw /opt"
   fi
 }
 
-# Fails the current check unless the outdated binaries can be unpacked, and those that they replace can be backed up.
-report_binary_space_shortage() {
-  local path binary_dir state_dir new_kib=0 backup_kib=0 size_bytes
+# Prints the shortage, if any, of space for unpacking the outdated binaries and backing up those that they replace.
+describe_binary_space_shortage() {
+  local path binary_dir state_dir new_kib=0 backup_kib=0 size_bytes shortage
   for path in "${OUTDATED_BINARIES[@]}"; do
-    if parse_number size_bytes "${BINARY_SIZE[${path}]}"; then
+    if parse_number size_bytes "${ITEM_SIZE[${path}]}"; then
       new_kib=$((new_kib + size_bytes / 1024))
     fi
     [[ -e ${ROOT}${path} ]] || continue
@@ -145,48 +146,24 @@ report_binary_space_shortage() {
   find_nearest_existing_dir "${ROOT}${BINARY_DIR}" binary_dir
   find_nearest_existing_dir "${HOST_STATE_DIR}" state_dir
   if [[ $(stat --format %d -- "${binary_dir}") == "$(stat --format %d -- "${state_dir}")" ]]; then
-    report_space_shortage "${binary_dir}" "$((new_kib + backup_kib))"
+    describe_space_shortage "${binary_dir}" "$((new_kib + backup_kib))"
   else
-    report_space_shortage "${binary_dir}" "${new_kib}"
-    report_space_shortage "${state_dir}" "${backup_kib}"
+    shortage=$(describe_space_shortage "${binary_dir}" "${new_kib}")
+    printf '%s' "${shortage:-$(describe_space_shortage "${state_dir}" "${backup_kib}")}"
   fi
 }
 
-# Fails the current check if a directory's file system has too little free space for binaries.
-# Arguments: the directory; the size of the binaries in KiB.
-report_space_shortage() {
+# Prints the space that is needed and free in a directory, if that is too little.
+# Arguments: the directory; the size of the new files in KiB.
+describe_space_shortage() {
   local dir=$1 size_kib required_kib free_kib
   local -a df_lines
   parse_number size_kib "$2" || return 0
   required_kib=$((size_kib + BINARY_SPACE_MARGIN_KIB))
   mapfile -t df_lines < <(df --block-size=1K --output=avail -- "${dir}")
   if parse_number free_kib "${df_lines[1]//[[:space:]]/}" && ((free_kib < required_kib)); then
-    fail_check "the binaries need $((required_kib / 1024)) MiB in ${dir}, but only $((free_kib / 1024)) MiB is free" \
-      "Free up space on that file system."
+    printf '%d MiB in %s, but only %d MiB is free' "$((required_kib / 1024))" "${dir}" "$((free_kib / 1024))"
   fi
-}
-
-# Unpacks the outdated binaries. Fails the current check if they cannot be written, and exits if one is damaged.
-unpack_and_verify_binaries() {
-  local path source checksum missing_tools
-  missing_tools=$(list_missing_tools dd gzip tar)
-  if [[ -n ${missing_tools} ]]; then
-    fail_check "the binaries cannot be unpacked without these tools:${missing_tools}" \
-      "Install the packages coreutils, gzip and tar."
-    return 0
-  fi
-  if ! unpack_binaries "${OUTDATED_BINARIES[@]}"; then
-    fail_check "cannot create a directory for the binaries in /opt" "Make /opt writable: mount -o remount,rw /opt"
-    return 0
-  fi
-  cache_binary_checksums "${UNPACKED_BINARIES_DIR}"/*
-  for path in "${OUTDATED_BINARIES[@]}"; do
-    get_binary_source "${path}" source
-    get_binary_checksum "${source}" checksum
-    if [[ ${checksum} != "${ENTRY_SHA[${ENTRY_INDEX[${path}]}]}" ]]; then
-      die_damaged_bundle "its copy of ${path##*/} does not match MANIFEST"
-    fi
-  done
 }
 
 # Fails the current check if one of the binaries that are about to be installed does not run on this host.

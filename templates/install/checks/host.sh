@@ -77,11 +77,12 @@ check_openssl() {
 
 # Checks that there is enough disk space to install, and warns if the etcd database could not grow to its quota.
 check_disk() {
-  local archive images_kib=0 path existing_dir index required_kib free_kib growth_kib shortages=''
+  local archive size_bytes images_kib=0 path existing_dir index required_kib free_kib growth_kib shortages=''
   local -a paths sizes_kib existing_dirs=() df_lines
   for archive in "${IMAGE_ARCHIVES[@]}"; do
-    # Compression reduces an image to about a third of its size.
-    images_kib=$((images_kib + ${ARCHIVE_SIZE[${archive}]} * 3 / 1024))
+    if [[ -n ${ITEM_SOURCE[${archive}]-} ]] && parse_number size_bytes "${ITEM_SIZE[${archive}]}"; then
+      images_kib=$((images_kib + size_bytes / 1024))
+    fi
   done
   # The payload and the backups need well under 1 MiB, and image archives are copied one at a time.
   paths=("${CONF[PKI_DIR]}" "${CONF[STATE_DIR]}" "$(image_store_dir)")

@@ -66,12 +66,12 @@ try_pod_image() {
   fi
 }
 
-# Looks for a damaged database in the log of the last start of a containerd that does not respond.
+# Looks for a damaged database in what containerd has logged since its last successful start.
 # Globals: sets RUNTIME_FAULT and IS_STORE_DAMAGED if there is one.
 find_database_damage() {
   local line first_panic='' evidence=''
   while IFS= read -r line; do
-    if [[ ${line} == *'starting containerd'* ]]; then
+    if [[ ${line} == *'containerd successfully booted'* ]]; then
       first_panic='' evidence=''
     elif [[ ${line} == @(panic:|fatal error:)* ]]; then
       first_panic=${first_panic:-${line}}

@@ -4,21 +4,19 @@
 readonly EXIT_USAGE=2 EXIT_WRONG_HOST=10 EXIT_PREFLIGHT=11 EXIT_DAMAGED=12
 readonly EXIT_FAILED=13 EXIT_UNHEALTHY=14 EXIT_LOCKED=15
 
-CALLER_PWD=''          # the directory from which the bundle was started
-CALLER_TMPDIR=''       # the caller's TMPDIR, where killed runs may have left unpacked bundles
-BUNDLE_FILE=''         # the path of the bundle, if its self-extracting stub started this script
-BUNDLE_IMAGES_OFFSET=0 # the byte offset of the image archives in that file
+CALLER_PWD=''    # the directory from which the bundle was started
+CALLER_TMPDIR='' # the caller's TMPDIR, where killed runs may have left unpacked bundles
+BUNDLE_FILE=''   # the path of the bundle, if its self-extracting stub started this script
 
 # Replaces the caller's environment and umask with fixed ones, after saving the few values that the installer needs.
-# Globals: sets CALLER_PWD, CALLER_TMPDIR, BUNDLE_FILE and BUNDLE_IMAGES_OFFSET.
+# Globals: sets CALLER_PWD, CALLER_TMPDIR and BUNDLE_FILE.
 clean_environment() {
   local name
   CALLER_PWD=${USER_PWD:-${PWD}}
   CALLER_TMPDIR=${TMPDIR-}
-  # The stub sets these two variables, but so could anyone else. Data read from the file is verified before use.
-  if [[ ${BUNDLEGEN_FILE-} == /* && ${BUNDLEGEN_IMAGES_AT-} =~ ^(0|[1-9][0-9]{0,14})$ ]]; then
+  # The stub sets this variable, but so could anyone else. Data read from the file is verified before use.
+  if [[ ${BUNDLEGEN_FILE-} == /* ]]; then
     BUNDLE_FILE=${BUNDLEGEN_FILE}
-    BUNDLE_IMAGES_OFFSET=${BUNDLEGEN_IMAGES_AT}
   fi
   for name in $(compgen -e); do
     if [[ ${name} != TERM ]]; then

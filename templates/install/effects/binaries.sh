@@ -1,12 +1,10 @@
 # shellcheck shell=bash
 # Unpacking of the bundle's binaries, and removal of the state that containerd and kubelet create.
 
-UNPACKED_BINARIES_DIR='' # This run's temporary directory for binaries.
-
-# Unpacks binaries into a temporary directory, in parallel, and puts it first on the PATH. The caller must verify them.
+# Unpacks binaries into a temporary directory, in parallel. The caller must verify them.
 # The directory is on the file system of their destination, so that installing them is only a rename.
 # Arguments: the binaries' destinations.
-# Globals: UNPACKED_BINARIES_DIR, PATH, and those of forget_tool_versions
+# Globals: UNPACKED_BINARIES_DIR
 # Returns: 1 if the directory cannot be created.
 unpack_binaries() {
   local path parent
@@ -15,11 +13,16 @@ unpack_binaries() {
   at_exit remove_unpacked_binaries
   UNPACKED_BINARIES_DIR=$(mktemp -d "${parent}bundlegen-unpack.$$.XXXXXXXX" 2> /dev/null) || return 1
   for path in "$@"; do
-    read_binary "${path}" > "${UNPACKED_BINARIES_DIR}/${path##*/}" 2> /dev/null 9>&- &
+    read_item "${path}" > "${UNPACKED_BINARIES_DIR}/${path##*/}" 2> /dev/null 9>&- &
     jobs+=("$!")
   done
   wait "${jobs[@]}" || true
-  chmod 0755 -- "${UNPACKED_BINARIES_DIR}"/* || return 1
+}
+
+# Makes the unpacked binaries executable and puts them first on the PATH. Call it only after verifying them.
+# Globals: PATH, and those of forget_tool_versions
+activate_unpacked_binaries() {
+  chmod 0755 -- "${UNPACKED_BINARIES_DIR}"/*
   if is_live_system; then
     PATH=${UNPACKED_BINARIES_DIR}:${PATH}
     # Without this option, bash would keep looking for a binary here after it has been installed.
@@ -36,17 +39,6 @@ remove_unpacked_binaries() {
   fi
   UNPACKED_BINARIES_DIR=''
   forget_tool_versions
-}
-
-# Runs the given binary with the arguments that make it print its version.
-run_binary_version() {
-  local file=$1
-  case ${file##*/} in
-    kubeadm) run_with_time_limit "${COMMAND_TIME_LIMIT}" "${file}" version -o short ;;
-    kubectl) run_with_time_limit "${COMMAND_TIME_LIMIT}" "${file}" version --client ;;
-    containerd-shim-*) run_with_time_limit "${COMMAND_TIME_LIMIT}" "${file}" -v ;;
-    *) run_with_time_limit "${COMMAND_TIME_LIMIT}" "${file}" --version ;;
-  esac
 }
 
 # Stops and deletes all of kubelet's containers. They would otherwise outlive containerd. Errors are ignored.

@@ -1,40 +1,22 @@
 # shellcheck shell=bash
 # Changes to the container runtime's image store.
 
-# Verifies an image archive of the bundle and imports it into the container runtime.
+# Verifies a located image archive and imports it into the container runtime.
 # The archive is first copied to a place where only root can write, so that it cannot change after verification.
-# Arguments: the archive's path in the payload.
+# Arguments: the archive's path in ITEMS.
 # Returns: 1 if the runtime rejects the archive, 2 if it cannot be copied or its checksum is wrong.
 import_archive() {
   local archive=$1 copy=${HOST_STATE_DIR}/archive status=0
-  if has_prefetched_archive "${archive}"; then
-    kube_ctr --timeout "${TRANSFER_TIME_LIMIT}s" images import - < "${copy}" || status=1
-  elif ! read_archive "${archive}" > "${copy}" 2> /dev/null; then
-    status=2
-  elif [[ $(print_stream_checksum < "${copy}") != "$(archive_checksum "${archive}")" ]]; then
+  if ! read_item "${archive}" > "${copy}" 2> /dev/null || ! is_copy_of_item "${copy}" "${archive}"; then
     status=2
   elif is_runtime crio; then
-    # podman buffers piped input in a temporary file, which should be on disk rather than in memory.
-    decompress_archive "${archive}" < "${copy}" \
-      | TMPDIR=/var/tmp run_with_time_limit "${TRANSFER_TIME_LIMIT}" podman load --quiet || status=1
+    # podman buffers its standard input in a temporary file, which should be on disk rather than in memory.
+    TMPDIR=/var/tmp run_with_time_limit "${TRANSFER_TIME_LIMIT}" podman load --quiet < "${copy}" || status=1
   else
-    decompress_archive "${archive}" < "${copy}" \
-      | kube_ctr --timeout "${TRANSFER_TIME_LIMIT}s" images import - || status=1
+    kube_ctr --timeout "${TRANSFER_TIME_LIMIT}s" images import - < "${copy}" || status=1
   fi
   rm -f -- "${copy}"
   return "${status}"
-}
-
-# Converts an image archive on standard input to a plain image tarball on standard output.
-# Errors are discarded: if the runtime stops reading, "broken pipe" messages would hide the runtime's own error.
-# Arguments: the archive's path in the payload. An archive that is stored there as a file is passed through unchanged.
-decompress_archive() {
-  local archive=$1
-  if [[ -f ${PAYLOAD_DIR}/${archive} ]]; then
-    cat
-  else
-    gzip -dc | tar -xOf -
-  fi 2> /dev/null
 }
 
 # Gives an image an additional name, replacing any image that has that name.

@@ -9,9 +9,9 @@ unpack_image() {
   local -A file_by_digest=()
   rm -rf -- "${work_dir}"
   mkdir -p -- "${work_dir}/blobs" || return 1
-  read_archive "${archive}" > "${work_dir}/archive" 2> /dev/null || return 1
-  [[ $(print_stream_checksum < "${work_dir}/archive") == "$(archive_checksum "${archive}")" ]] || return 1
-  decompress_archive "${archive}" < "${work_dir}/archive" | tar -xf - -C "${work_dir}/blobs" || return 1
+  read_item "${archive}" > "${work_dir}/archive" 2> /dev/null || return 1
+  is_copy_of_item "${work_dir}/archive" "${archive}" || return 1
+  tar -xf "${work_dir}/archive" -C "${work_dir}/blobs" || return 1
 
   # In Docker archives and OCI layouts alike, the image ID is the checksum of the configuration, which lists the
   # checksums of the uncompressed layers (opencontainers/image-spec, config.md).

@@ -43,17 +43,18 @@ pull_command() {
   fi
 }
 
-# Lists the images in the bundle, according to images/LIST.
+# Lists the images that the bundle names.
 # Arguments: optional archive path, such as images/etcd.tar, to list only the images in that archive.
 # Outputs: one line "ID NAME" per image.
 list_bundled_images() {
-  local selected_archive=${1-} image_id archive name
-  [[ -f ${PAYLOAD_DIR}/images/LIST ]] || return 0
-  while read -r image_id archive name; do
-    if [[ -z ${selected_archive} || images/${archive} == "${selected_archive}" ]]; then
-      printf '%s %s\n' "${image_id}" "${name}"
+  local selected_archive=${1-} archive
+  local -a words
+  for archive in "${IMAGE_ARCHIVES[@]}"; do
+    if [[ ${archive} == "${selected_archive:-${archive}}" && -n ${ITEM_IMAGES[${archive}]} ]]; then
+      read -r -a words <<< "${ITEM_IMAGES[${archive}]}"
+      printf '%s %s\n' "${words[@]}"
     fi
-  done < "${PAYLOAD_DIR}/images/LIST"
+  done
 }
 
 # Gets an image name in the fully qualified form that runtimes store. The default registry is Docker Hub.
@@ -70,12 +71,47 @@ get_full_image_name() {
   printf -v "${_result}" '%s/%s' "${_registry}" "${_repository}"
 }
 
-# Tests whether one of the bundle's archives contains an image.
+# Prints the path of the first archive that contains an image.
+# Arguments: image name.
+# Returns: 1 if the bundle names no such archive.
+find_archive_of_image() {
+  local name=$1 archive
+  get_full_image_name "${name}" name
+  for archive in "${IMAGE_ARCHIVES[@]}"; do
+    if [[ "${ITEM_IMAGES[${archive}]} " == *" ${name} "* ]]; then
+      printf '%s' "${archive}"
+      return 0
+    fi
+  done
+  return 1
+}
+
+# Tests whether an install would import an image, or else fail the check `image-file` because of it.
 # Arguments: image name.
 has_bundled_image() {
-  local name=$1
-  get_full_image_name "${name}" name
-  [[ $(list_bundled_images)$'\n' == *" ${name}"$'\n'* ]]
+  local name=$1 archive
+  archive=$(find_archive_of_image "${name}") || return 1
+  [[ -n ${ITEM_SOURCE[${archive}]-} ]] || is_archive_required "${archive}"
+}
+
+# Tests whether an install must not go ahead without an archive. kubelet deletes unused images, so an archive that an
+# earlier change has delivered is required only by a new runtime, or if etcd could not start without it.
+# Arguments: archive path.
+is_archive_required() {
+  local archive=$1 name status
+  if has_archive_images "${archive}"; then
+    return 1
+  elif [[ ${ITEM_PLACE[${archive}]} != host ]] || { has_managed_binaries && [[ ! -e ${CONTAINERD_UNIT} ]]; }; then
+    return 0
+  fi
+  for name in ${CONF[ETCD_IMAGE]-} ${CONF[PAUSE_IMAGE]-}; do
+    status=0
+    has_runtime_image "${name}" || status=$?
+    if ((status == 1)) && [[ $(find_archive_of_image "${name}") == "${archive}" ]]; then
+      return 0
+    fi
+  done
+  return 1
 }
 
 # Looks up an image's digest in the container runtime. CRI-O reports the image ID, and containerd the manifest digest.

@@ -77,6 +77,7 @@ require_bakeable_system() {
 
 # Unpacks the bundle's binaries, if it has any. Exits if the image has a kubelet or containerd of its own.
 require_binaries() {
+  stage_binaries
   clear_verdicts
   run_checks binaries
   print_check_problems
@@ -122,7 +123,7 @@ begin_bake_transaction() {
 }
 
 # Installs the first-boot unit, its default settings (unless the image already has settings) and image.sh.
-# For a host's bundle, also stores the Pod manifest and the container image index for the install at first boot.
+# For a host's bundle, also stores the Pod manifest and ITEMS for the install at first boot.
 install_firstboot_files() {
   local entry
   install_golden_image_file firstboot/bundlegen-firstboot.service "${FIRSTBOOT_UNIT}" 0644
@@ -133,7 +134,7 @@ install_firstboot_files() {
   if [[ ${CONF[KIND]} != host ]]; then
     return 0
   fi
-  for entry in "${POD_MANIFEST}" images/LIST images/PIECES; do
+  for entry in "${POD_MANIFEST}" ITEMS; do
     if [[ -n ${ENTRY_INDEX[${entry}]+x} ]]; then
       install_golden_image_file "${entry}" "${CONF[STATE_DIR]}/bundle/${entry/#\//files/}" 0600
     fi
@@ -154,28 +155,35 @@ install_golden_image_file() {
 
 # Returns 0 if the bundle has container images that the golden image does not contain yet.
 has_unbaked_container_images() {
-  ((${#IMAGE_ARCHIVES[@]} > 0)) && ! is_matching_images_file "${ROOT}${BAKED_IMAGES_ARCHIVE}"
+  # This search must not affect where the archives are copied from.
+  local -A ITEM_SOURCE=() ITEM_PIECE=()
+  local -a MISMATCHED_FILES=()
+  if [[ -f ${ROOT}${BAKED_IMAGES_ARCHIVE} ]]; then
+    locate_items_in_file "${ROOT}${BAKED_IMAGES_ARCHIVE}" "${IMAGE_ARCHIVES[@]}"
+  fi
+  [[ -n $(list_unlocated_items "${IMAGE_ARCHIVES[@]}") ]]
 }
 
 # Exits unless the bundle's container images are already baked or are available in compressed form.
 require_container_images() {
+  local archive
+  local -a missing
   if ! has_unbaked_container_images; then
     return 0
   fi
-  locate_image_archives
-  if [[ -n ${ARCHIVE_SOURCE_FILE} ]]; then
-    return 0
+  locate_items "${IMAGE_ARCHIVES[@]}"
+  require_embedded_items "${IMAGE_ARCHIVES[@]}"
+  mapfile -t missing < <(list_unlocated_items "${IMAGE_ARCHIVES[@]}")
+  if ((${#missing[@]} > 0)); then
+    refuse "cannot find these image archives: ${missing[*]#images/}$(describe_item_search)" \
+      "$(print_payload_hint "${missing[@]}")"
   fi
-  if ((${#MISMATCHED_IMAGES_FILES[@]} > 0)); then
-    refuse "${MISMATCHED_IMAGES_FILES[*]} is damaged, or contains the container images of a different change" \
-      "Copy this change's ${CONF[IMAGES_FILE]} again and compare its SHA-256 with SHA256SUMS."
-  fi
-  if [[ -n ${CONF[IMAGES_FILE]} ]]; then
-    refuse "this change's ${CONF[IMAGES_FILE]} was not found (searched: ${ARCHIVE_SEARCH_PATHS[*]})" \
-      "Copy it to the bundle's directory, or pass its path with --images FILE."
-  fi
-  die "${EXIT_USAGE}" "cannot copy container images from an unpacked bundle; nothing was changed" \
-    "Run the bundle file instead: sh ${CONF[HOST]:-base}.run -- bake"
+  for archive in "${IMAGE_ARCHIVES[@]}"; do
+    if [[ -z ${ITEM_PIECE[${archive}]-} ]]; then
+      die "${EXIT_USAGE}" "cannot copy container images from an unpacked bundle; nothing was changed" \
+        "Run the bundle file instead: sh ${CONF[HOST]:-base}.run -- bake"
+    fi
+  done
 }
 
 # Copies the bundle's container images to BAKED_IMAGES_ARCHIVE, unless they are already there.
@@ -184,15 +192,24 @@ bake_container_images() {
   if ! has_unbaked_container_images; then
     return 0
   fi
-  write_files "${BAKED_IMAGES_ARCHIVE}" 0644 root:root <(
-    for archive in "${IMAGE_ARCHIVES[@]}"; do
-      read_archive "${archive}"
-    done
-  )
-  if ! is_matching_images_file "${ROOT}${BAKED_IMAGES_ARCHIVE}"; then
-    fail "the container images could not be copied from ${ARCHIVE_SOURCE_FILE}" \
+  write_files "${BAKED_IMAGES_ARCHIVE}" 0644 root:root <(read_image_pieces)
+  if has_unbaked_container_images; then
+    fail "the container images could not be copied from ${ITEM_SOURCE[${IMAGE_ARCHIVES[0]}]}" \
       "Check that the source drive is readable and that the image has enough free space."
   fi
+}
+
+# Writes the pieces of the located image archives to standard output. A shared images file counts as one piece.
+read_image_pieces() {
+  local archive file piece
+  local -A is_written=()
+  for archive in "${IMAGE_ARCHIVES[@]}"; do
+    file=${ITEM_SOURCE[${archive}]} piece=${ITEM_PIECE[${archive}]}
+    if [[ -z ${is_written["${piece} ${file}"]-} ]]; then
+      read_bytes "${file}" "${piece% *}" "${piece#* }"
+    fi
+    is_written["${piece} ${file}"]=yes
+  done
 }
 
 # Prints the path of a systemd unit file, relative to the image's root.

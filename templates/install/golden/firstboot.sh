@@ -25,7 +25,7 @@ do_firstboot() {
 # Finishes the install on an image that was baked from a host's bundle, unless that has already happened.
 # Only the static Pod manifest is still missing, and the normal install adds it.
 # Globals:
-#   Sets FILES_IN_PLACE and CONF[IMAGES_FILE]. Changes VERB for the duration of the install.
+#   Sets FILES_IN_PLACE. Changes VERB for the duration of the install.
 finish_baked_host_install() {
   if [[ -d ${HOST_STATE_DIR}/generations ]] && ! has_interrupted_transaction; then
     log_info "This machine is already a member: ${CONF[HOST]} of ${CONF[CLUSTER]}."
@@ -40,10 +40,6 @@ finish_baked_host_install() {
     discard_journals "${HOST_STATE_DIR}/transaction"
   fi
   FILES_IN_PLACE=yes
-  # A golden image stores container images in a separate file, even if they were embedded in the bundle.
-  if ((${#IMAGE_ARCHIVES[@]} > 0)); then
-    CONF[IMAGES_FILE]=${BAKED_IMAGES_ARCHIVE##*/}
-  fi
   VERB=install
   do_install
   VERB=firstboot
@@ -82,15 +78,14 @@ wait_for_clock() {
 require_intact_baked_files() {
   local path index checksum
   local -a problems=()
-  cache_file_attributes "${ENTRY_PATH[@]/#/"${ROOT}"}" "${PAYLOAD_DIR}/images/LIST" "${PAYLOAD_DIR}/images/PIECES" \
-    "${PAYLOAD_DIR}/files${POD_MANIFEST}"
+  cache_file_attributes "${ENTRY_PATH[@]/#/"${ROOT}"}" "${PAYLOAD_DIR}/ITEMS" "${PAYLOAD_DIR}/files${POD_MANIFEST}"
   for index in "${!ENTRY_PATH[@]}"; do
     path=${ENTRY_PATH[index]}
     if [[ ${path} == /* && ${path} != "${POD_MANIFEST}" ]]; then
       if ! has_file_attributes "${path}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${ENTRY_SHA[index]}"; then
         problems+=("${path} is missing or was modified")
       fi
-    elif [[ ${path} == /* || ${path} == images/@(LIST|PIECES) ]]; then
+    elif [[ ${path} == /* || ${path} == ITEMS ]]; then
       # These files are stored next to the installer rather than at their destinations.
       get_payload_path "${path}" path
       get_file_attribute "${path}" sha256 checksum

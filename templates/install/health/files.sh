@@ -38,7 +38,7 @@ report_installed_files() {
   fi
   if ((${#broken_binaries[@]} > 0)); then
     record_verdict files failed "these binaries are missing or were modified: ${broken_binaries[*]}" \
-      "$(print_binary_repair_hint "${broken_binaries[@]}")"
+      "$(print_binary_repair_hint)"
   elif [[ -n ${missing} ]]; then
     record_verdict files failed "missing files:${missing}" \
       "To restore them, run the bundle from change ${CONF[CHANGE]} again: ${RUN} ${CONF[HOST]}.run"

@@ -23,6 +23,9 @@ require_ignorable_check() {
 # Discards earlier verdicts, then runs the checks of the current task and records their verdicts without printing them.
 run_preflight() {
   local name
+  if [[ ${CHECKS[${TASK}]} == *' binaries '* ]]; then
+    gather_payload
+  fi
   clear_verdicts
   for name in ${CHECKS[${TASK}]}; do
     if ! is_live_system && ! has_check_property "${name}" tree; then

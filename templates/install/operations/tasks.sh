@@ -89,6 +89,8 @@ select_task() {
   elif [[ ${TASK} == join ]] && has_managed_binaries && is_live_system && has_wal && is_replacement_complete; then
     # Repairing a binary restarts etcd, and `join` has neither that step nor the quorum check.
     TASK=configure
+  elif [[ ${TASK} == renew ]] && has_runtime_to_restore; then
+    TASK=configure
   fi
   if [[ ${TASK} == trust && ${CONF[CA_ROUND]} == renewal && ${DOWNTIME} == yes ]]; then
     # With expired certificates, the members may still serve old connections, but their quorum cannot be checked.
@@ -96,6 +98,25 @@ select_task() {
   fi
   select_revival_task
   select_replace_task
+}
+
+# Succeeds if this bundle is the installed one, and a file of the runtime is lost or containerd is not running.
+# `renew` leaves those alone, so a second run of such a bundle becomes a repair, with the quorum check.
+has_runtime_to_restore() {
+  local path
+  if ! has_managed_binaries || ! is_live_system || has_interrupted_transaction \
+    || [[ $(sha256 "${HOST_STATE_DIR}/bundle/MANIFEST") != "${PAYLOAD_DIGEST}" ]]; then
+    return 1
+  fi
+  # A host that has skipped an upgrade with --ignore must not get it without the checks of an upgrade.
+  if [[ ${CONF[ETCD_IMAGE]##*:} != "$(manifest_image "${POD_MANIFEST}" 2> /dev/null | sed -E 's/.*://')" ]]; then
+    return 1
+  fi
+  for path in "${CONTAINERD_UNIT}" "${CONTAINERD_CONFIG}" "${KUBELET_UNIT}"; do
+    [[ -f ${path} ]] || return 0
+  done
+  find_outdated_binaries
+  ((${#OUTDATED_BINARIES[@]} > 0)) || ! is_containerd_active_and_enabled
 }
 
 # Succeeds if this bundle is completely installed, so that running it would change nothing.

@@ -47,11 +47,13 @@ apply_wal_with_any_image() {
       break
     fi
   done
-  locate_image_archives
   for archive in "${IMAGE_ARCHIVES[@]}"; do
     while read -r image_id name; do
       [[ ${name} == "${bundle_image}" ]] || continue
-      if ! unpack_image "${archive}" "${image_id}" "${work_dir}" "${work_dir}/root"; then
+      locate_items "${archive}"
+      if [[ -z ${ITEM_SOURCE[${archive}]-} ]]; then
+        DATA_SNAPSHOT_HINT=$(print_payload_hint "${archive}")
+      elif ! unpack_image "${archive}" "${image_id}" "${work_dir}" "${work_dir}/root"; then
         DATA_SNAPSHOT_ERROR="cannot unpack ${name} in ${work_dir%/*}/"
         DATA_SNAPSHOT_HINT='Choose a directory on a Linux file system with more free space for --output.'
       elif apply_wal_of_copy "${work_dir}" ''; then

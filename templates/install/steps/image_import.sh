@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Import of the bundled container images. Imports are journaled, so that a rollback reverses them.
 
-# Imports each image archive of the bundle, unless the container runtime already has its images. An import that an
+# Imports each located image archive, unless the container runtime already has its images. An import that an
 # earlier run did not finish is done again. Exits on failure.
 import_archives() {
   local archive
@@ -11,15 +11,20 @@ import_archives() {
       "Check the container runtime's log: journalctl -u containerd -u crio -n 50"
   fi
   for archive in "${IMAGE_ARCHIVES[@]}"; do
-    if ! has_archive_images "${archive}"; then
+    if has_archive_images "${archive}"; then
+      continue
+    elif [[ -n ${ITEM_SOURCE[${archive}]-} ]]; then
       import_and_verify_archive "${archive}"
+    elif is_archive_required "${archive}" && [[ ! -e ${CONF[CONTAINERD_ROOT]}/${STORE_RESET_MARK} ]]; then
+      fail "cannot find the image archive ${archive#images/}$(describe_item_search)" \
+        "$(print_payload_hint "${archive}")"
     fi
   done
 }
 
 # Journals and imports the given image archive, then checks that the runtime has its images. Exits on failure.
 import_and_verify_archive() {
-  local archive=$1 image_id name output origin status=0
+  local archive=$1 image_id name output status=0
   local hint="Check the container runtime's log: journalctl -u containerd -u crio -n 50"
   while read -r image_id name; do
     journal_image_import "${image_id}" "${name}"
@@ -27,19 +32,19 @@ import_and_verify_archive() {
   if ! mark_import_started "${archive}"; then
     fail "cannot write ${HOST_STATE_DIR}/importing" "Free up disk space, or make the file system writable."
   fi
-  wait_for_archive_prefetch
   output=$(import_archive "${archive}" 2>&1) || status=$?
   if ((status != 0)); then
     discard_unfinished_import || true
   fi
   if ((status == 2)); then
-    origin=${ARCHIVE_SOURCE_FILE:-${CONF[IMAGES_FILE]:-the bundle}}
-    fail "cannot read an intact copy of ${archive} from ${origin}" \
+    fail "cannot read an intact copy of ${archive} from ${ITEM_SOURCE[${archive}]}" \
       "Either the drive that holds it is faulty, or ${HOST_STATE_DIR} is full." \
-      "Check the free space, copy the bundle to a local disk, and run it from there."
+      "Check the free space, copy that file to a local disk, and run the bundle again."
   fi
   if [[ ${output} == *'no space left'* ]]; then
     hint="Free up disk space in the image store, usually $(image_store_dir)."
+  elif [[ ${output} == *@(overlay|failed to mount|snapshotter)* ]]; then
+    hint="Check that the runtime's snapshotter, usually overlayfs, works on the file system of $(image_store_dir)."
   fi
   if ((status != 0)); then
     fail "the container runtime failed to import ${archive}: ${output##*$'\n'}" "${hint}"

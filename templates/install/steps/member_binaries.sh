@@ -3,7 +3,6 @@
 
 # Prepares for replacing binaries. Takes the restart lock first, because a service that happens to restart would use
 # the new files at once. Exits if that would endanger the quorum.
-# Globals: those of start_archive_prefetch, which it calls on a bare host.
 prepare_for_binaries() {
   has_managed_binaries || return 0
   if [[ ${TASK} == @(create|configure|upgrade) ]] && ((${#OUTDATED_BINARIES[@]} > 0)); then
@@ -11,10 +10,6 @@ prepare_for_binaries() {
   fi
   journal_append units
   journal_runtime_dirs
-  # A new containerd has no images yet, so the first archive will be needed.
-  if [[ ! -e ${CONTAINERD_UNIT} ]] && ((${#IMAGE_ARCHIVES[@]} > 0)); then
-    start_archive_prefetch "${IMAGE_ARCHIVES[0]}"
-  fi
 }
 
 # Makes sure that containerd runs with the installed files. Exits on failure.

@@ -1,8 +1,6 @@
 # shellcheck shell=bash
 # The steps of a member's install that provide its container images.
 
-REPAIR_SUMMARY='' # What a repeated run of an installed bundle has repaired, for its final message.
-
 # Imports the bundle's missing images, and pins the etcd and sandbox images. Does nothing with --root.
 import_images() {
   local image
@@ -27,12 +25,44 @@ reimport_missing_images() {
     fi
   done < <(list_bundled_images)
   [[ -n ${missing_images} ]] || return 0
-  log_info "These images are missing from the container runtime:${missing_images}"
   locate_image_archives
   clear_verdicts
   run_checks image-file
   print_check_problems
   ((FAILED_CHECK_COUNT == 0)) || exit "${EXIT_PREFLIGHT}"
+  for name in ${missing_images}; do
+    if has_bundled_image "${name}"; then
+      log_info "The image ${name} is missing from the container runtime."
+      REPAIR_SUMMARY='the missing images were imported again'
+    fi
+  done
   import_images
-  REPAIR_SUMMARY='the missing images were imported again'
+}
+
+# Repairs the image store of an installed member, unless this bundle is older than the installed one.
+repair_member_image_store() {
+  local installed_number bundle_number
+  if has_managed_binaries && is_same_member_installed && ! has_interrupted_transaction \
+    && parse_number installed_number "$(installed_conf_value CHANGE_NUMBER)" \
+    && parse_number bundle_number "${CONF[CHANGE_NUMBER]}" && ((bundle_number >= installed_number)); then
+    repair_image_store
+  fi
+}
+
+# Stops kubelet and etcd for repair_image_store. Exits if that would endanger the quorum.
+# Arguments: the state of kubelet, for mark_store_reset.
+stop_pods_for_repair() {
+  local kubelet_activity=$1
+  if [[ -n $(list_etcd_pids) ]] && ! lock_and_check_quorum; then
+    refuse "the repair restarts etcd, but ${QUORUM_MESSAGE}" "${QUORUM_HINT}"
+  fi
+  mark_store_reset "${kubelet_activity}" || refuse "cannot write to ${CONF[CONTAINERD_ROOT]}"
+  stop_kubelet_and_etcd || fail "etcd did not stop" "Reboot this host, then run the bundle again."
+}
+
+# Waits for etcd after repair_image_store has started kubelet. The rest of the run reports an unhealthy member.
+wait_for_pods_after_repair() {
+  log_info "Waiting for etcd (at most ${SECONDS_TO_WAIT} s) ..."
+  reset_etcd_exit_count
+  wait_for_etcd_health waiting || true
 }

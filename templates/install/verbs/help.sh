@@ -32,8 +32,10 @@ Verbs for golden images:
 General options:
   --ignore NAME           Treat a failure of the check NAME as a warning. May be repeated.
   --wait SECONDS          How long to wait for etcd (default: 300 for install, 0 for health).
-  --images FILE           Path of images.tar.gz. By default, it is searched for next to the bundle,
-                          in the current directory and in /usr/local/lib/bundlegen.
+  --payload FILE          Take missing binaries and images from FILE: payload.tar.gz, base.run or another bundle.
+                          Such files are also found next to the bundle, in the current directory and in
+                          /usr/local/lib/bundlegen.
+  --images FILE           Like --payload, but search no directories.
   --unlock-file FILE      Read the unlock code for sealed keys from FILE instead of standard input
                           or the terminal.
   --root DIR              Operate on the directory tree DIR (an absolute path) instead of the

@@ -13,6 +13,7 @@ do_install() {
     remove_this_member
     return 0
   fi
+  repair_member_image_store
   if is_already_installed; then
     reimport_missing_images
     report_existing_install
@@ -20,7 +21,6 @@ do_install() {
   fi
 
   begin_phase preflight
-  locate_image_archives
   require_preflight_pass
   # A member that is serving now must be serving again afterward. Any other may still be waiting for its peers.
   if is_live_system && probe_installed_member; then
@@ -132,14 +132,14 @@ report_existing_install() {
 
 # Exits with EXIT_UNHEALTHY if the certificate expiry check fails or the installed member is not healthy.
 require_healthy_installed_member() {
+  local message="the bundle is already installed and ${REPAIR_SUMMARY:-nothing was changed}, but etcd is unhealthy"
   clear_verdicts
   report_certificate_expiry
   print_check_problems
   ((FAILED_CHECK_COUNT == 0)) || exit "${EXIT_UNHEALTHY}"
   record_running_etcd
   if ! wait_for_etcd_health waiting || detect_outage; then
-    die "${EXIT_UNHEALTHY}" \
-      "the bundle is already installed and nothing was changed, but etcd is unhealthy: ${HEALTH_REASON}" \
+    die "${EXIT_UNHEALTHY}" "${message}: ${HEALTH_REASON}" \
       "${NEXT_STEP_HINT:-For details, run: ${CONF[HEALTH_COMMAND]}}"
   fi
 }

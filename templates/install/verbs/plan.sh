@@ -85,7 +85,9 @@ plan_file() {
 plan_system_changes() {
   local archive
   for archive in "${IMAGE_ARCHIVES[@]}"; do
-    print_planned_change "import   ${archive} into the container runtime"
+    if [[ ${ITEM_PLACE[${archive}]} != host ]] || ! has_archive_images "${archive}"; then
+      print_planned_change "import   ${archive} into the container runtime"
+    fi
   done
   if [[ ${CONF[MANIFEST_MODE]} == kubeadm && ${TASK} != adopt ]] \
     && { has_restart_effect pod "${PLANNED_FILES[@]}" || ! manifest_is_current; }; then

@@ -3,7 +3,6 @@
 
 # Implements the `preflight` verb: runs the checks, prints every verdict and exits without changing the host.
 do_preflight() {
-  locate_image_archives
   select_task
   run_preflight
   report_preflight

@@ -26,6 +26,7 @@ readonly OPTION_TABLE=(
   '--control-planes-ready|PLANES_READY=yes|install preflight plan'
   '--accept-downtime|DOWNTIME=yes|install preflight plan maintain health'
   '--snapshot FILE|SNAPSHOT_OPTION|install preflight plan stop'
+  '--payload FILE|PAYLOAD_OPTION|all'
   '--images FILE|IMAGES_OPTION|all'
   '--json|JSON_OUTPUT=yes|health preflight hygiene'
   '--unlock-file FILE|UNLOCK_FILE|all'

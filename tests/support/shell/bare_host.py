@@ -1,7 +1,6 @@
 """A sandbox without kubelet and containerd, and payloads that carry the stubs as their binaries."""
 
 import gzip
-import hashlib
 import io
 import shutil
 import tarfile
@@ -43,22 +42,19 @@ def with_binaries(payload, *, carried=True, **edits):
 
     Args:
         payload: The payload to modify.
-        carried: Whether the bundle contains the binaries, rather than only listing them.
+        carried: Whether the bundle embeds the binaries and images, rather than only naming them.
         **edits: Text to append to a binary, by name.
     """
     binaries = {name: (SHELL_TESTS_DIR / "stubs" / name).read_bytes() for name in STUB_NAMES}
     binaries["ctr"] = binaries["ctr"].replace(b"*' version')", b"--version | *' version')")
     binaries["runc"] = b"#!/bin/sh\n"
     payload.add_image("images/etcd.tar", "registry.k8s.io/etcd:3.5.15-0", "registry.k8s.io/pause:3.10")
-    index = ""
     for name, stub in binaries.items():
         path, content = f"{BINARY_DIR}/{name}", stub + edits.get(name, "").encode()
-        piece, offset = _pack(path, content), len(payload.embedded_bytes)
-        index += f"{name} {offset} {len(piece)} {hashlib.sha256(piece).hexdigest()} {len(content)}\n"
         payload.files[path] = ("0755", content)
-        payload.pieces[path] = piece if carried else b""
-    if carried:
-        payload.files["binaries/PIECES"] = ("0644", index.encode())
+        payload.pieces[path] = _pack(path, content)
+    if not carried:
+        payload.places = dict.fromkeys(payload.pieces, "host")
     mode, drop_in = payload.files[DROP_IN]
     payload.files |= {
         DROP_IN: (mode, drop_in.replace(b"/usr/local/sbin/kubelet", f"{BINARY_DIR}/kubelet".encode())),

@@ -23,6 +23,7 @@ from jinja2 import Template
 
 from bundlegen.bundle.conf import MEMBER_KEYS
 from bundlegen.bundle.install_script import build_image_script, build_install_script
+from bundlegen.bundle.items import PayloadItem, render_items
 
 REPOSITORY = Path(__file__).parents[3]
 PKI = "/etc/kubernetes/pki"
@@ -147,7 +148,11 @@ class Payload:
     days: float = 365
     issue: int = 0
     pieces: dict[str, bytes] = field(default_factory=dict)
-    """Compressed image archives by path. They travel in the bundle, or in IMAGES_FILE if that is set."""
+    """Compressed binaries and image archives by path. Archives travel in IMAGES_FILE if that is set."""
+    images: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """The names of the images in each archive, by path."""
+    places: dict[str, str] = field(default_factory=dict)
+    """``file`` or ``host`` for each item that the bundle only names, by path."""
 
     with_image_script: bool = True
 
@@ -229,41 +234,43 @@ class Payload:
             member.size = len(stream.getvalue())
             tar.addfile(member, io.BytesIO(stream.getvalue()))
         self.pieces[path] = piece.getvalue()
-        self._index()
-        listed = self.files.get("images/LIST", ("", b""))[1].decode().splitlines(keepends=True)
-        listed += [f"{image_id(name)} {path.removeprefix('images/')} {name}\n" for name in names]
-        self.files["images/LIST"] = ("0644", "".join(sorted(listed)).encode())
+        self.images[path] = names
 
-    def _index(self):
-        lines, offset = [], 0
-        for path, piece in self.pieces.items():
-            lines.append(f"{path.removeprefix('images/')} {offset} {len(piece)} {hashlib.sha256(piece).hexdigest()}\n")
-            offset += len(piece)
-        self.files["images/PIECES"] = ("0644", "".join(lines).encode())
+    def get_place(self, path):
+        is_shared = self.conf["IMAGES_FILE"] and path.startswith("images/")
+        return self.places.get(path, "file" if is_shared else "bundle")
 
     @property
     def shared_pieces(self):
-        """The pieces that are in IMAGES_FILE rather than in the bundle. Binaries are always in the bundle."""
-        is_shared = bool(self.conf["IMAGES_FILE"])
-        return {path: piece for path, piece in self.pieces.items() if is_shared and path.startswith("images/")}
+        """The pieces that are in IMAGES_FILE rather than in the bundle."""
+        return {path: self.pieces[path] for path in self.images if self.conf["IMAGES_FILE"]}
 
-    @property
-    def embedded_bytes(self):
-        """The pieces that follow the installer in the bundle file."""
-        return b"".join(piece for path, piece in self.pieces.items() if path not in self.shared_pieces)
+    def make_bundle_file(self, *, everything=False):
+        """Return a bundle file with the embedded pieces, or with all of them. Its stub only lists their sizes."""
+        pieces = [piece for path, piece in self.pieces.items() if everything or self.get_place(path) == "bundle"]
+        sizes = " ".join(str(len(piece)) for piece in (b"rest", *pieces))
+        return f'#!/bin/sh\nfilesizes="{sizes}"\n'.encode() + b"rest" + b"".join(pieces)
+
+    def _list_items(self):
+        for path in self.pieces:
+            data = self.files[path][1]
+            images = tuple((image_id(name), name) for name in self.images.get(path, ()))
+            yield PayloadItem(path, hashlib.sha256(data).hexdigest(), len(data), images, self.get_place(path))
 
     def write(self, directory, *, whole=False):
         """Write the payload to a directory and return that directory.
 
-        Image archives are written only if ``whole`` is true. If IMAGES_FILE is set, MANIFEST omits them too.
+        Image archives are written only if ``whole`` is true. MANIFEST lists only the embedded ones.
         """
         shutil.rmtree(directory, ignore_errors=True)
         lines = []
         scripts = {"install.sh": fast_install_script().encode(), "bundle.conf": self._conf_text().encode()}
         if self.with_image_script:
             scripts["image.sh"] = build_image_script()
+        if self.pieces:
+            scripts["ITEMS"] = render_items(self._list_items())
         for path, (mode, data) in (self.files | {name: ("0644", data) for name, data in scripts.items()}).items():
-            if path in self.shared_pieces:
+            if path in self.images and self.get_place(path) != "bundle":
                 continue
             if whole or path not in self.pieces:
                 file = directory / ("files" + path if path.startswith("/") else path)

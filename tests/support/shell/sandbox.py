@@ -182,8 +182,8 @@ class Sandbox:
             return {}
         if name := payload.conf["IMAGES_FILE"]:
             self.path(BUNDLE_PATH).with_name(name).write_bytes(b"".join(payload.shared_pieces.values()))
-        self.path(BUNDLE_PATH).write_bytes(b"stub" + payload.embedded_bytes)
-        return {"BUNDLEGEN_FILE": BUNDLE_PATH, "BUNDLEGEN_IMAGES_AT": "4"}
+        self.path(BUNDLE_PATH).write_bytes(payload.make_bundle_file())
+        return {"BUNDLEGEN_FILE": BUNDLE_PATH}
 
     def install(
         self, payload: Payload, *arguments: str, env: Mapping[str, str] | None = None

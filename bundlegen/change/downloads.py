@@ -1,0 +1,232 @@
+"""The binaries and image archives on the workstation, or their recorded checksums if the files are gone."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from bundlegen import layout
+from bundlegen.binaries import sources
+from bundlegen.binaries.downloads import format_download_remedy
+from bundlegen.binaries.pack import compress_binaries
+from bundlegen.bundle.items import PayloadItem
+from bundlegen.bundle.pieces import PayloadPiece
+from bundlegen.change import salvage
+from bundlegen.errors import BundlegenError, ConflictError, Problem, SpecError
+from bundlegen.images import archive, pack, required
+from bundlegen.images.contents import Image, find_common_architecture
+from bundlegen.plan.payload import describe_archive, get_recorded_payload, index_images, list_items
+from bundlegen.plan.recorded_spec import load_recorded_cluster
+from bundlegen.spec.load import LoadedSpec
+from bundlegen.spec.model import Cluster
+from bundlegen.store.entries import HistoryEntry
+from bundlegen.store.payload import StoredArchive
+
+
+@dataclass(frozen=True)
+class Downloads:
+    """The identity of the binaries and image archives of a specification.
+
+    Attributes:
+        spec: The specification, with ``binaries.executables`` filled in.
+        cluster_output: The directory with the earlier changes, which can supply what the downloads lack.
+        archives: The image archives, or None if neither the files nor the history describe them.
+        checksum: One checksum for all files, from which the next build can tell that they have not changed.
+        error: Why the files cannot be used. If this is set, the other attributes come from the history.
+        parsed_archives: The archive files, if they had to be parsed.
+    """
+
+    spec: LoadedSpec
+    cluster_output: Path
+    archives: tuple[StoredArchive, ...] | None = ()
+    checksum: str = ""
+    error: SpecError | None = None
+    parsed_archives: archive.ImageArchives | None = None
+
+    @property
+    def images(self) -> tuple[Image, ...]:
+        """The images of all archives."""
+        return _list_images(self.archives)
+
+    def list_unavailable(self, items: Sequence[PayloadItem]) -> list[PayloadItem]:
+        """Return the items that neither the downloads nor the earlier changes have, without decompressing any."""
+        others = self._list_not_downloaded(items)
+        pieces = salvage.find_pieces(others, self.cluster_output, verify=False)
+        return [item for item in others if item.path not in pieces]
+
+    def obtain_pieces(
+        self, items: Sequence[PayloadItem], scratch: Path, progress: Callable[[str, int, int], None]
+    ) -> dict[str, PayloadPiece]:
+        """Compress ``items`` into the ``scratch`` directory or find them in earlier changes. Return pieces by path.
+
+        Raises:
+            BundlegenError: An item is nowhere to be found, or a file cannot be read or written.
+        """
+        others = self._list_not_downloaded(items)
+        pieces = salvage.find_pieces(others, self.cluster_output, verify=True)
+        if missing := [item for item in others if item.path not in pieces]:
+            raise self.explain_unavailable(missing[0])
+        if archives := [item for item in items if not item.is_binary and item.path not in pieces]:
+            files = self.parsed_archives or _read_archives(self.spec)
+            pieces |= pack.compress_archives(archives, files, scratch, progress)
+        names = [item.name for item in items if item.path not in pieces]
+        if names and (binaries := self.spec.cluster.binaries) is not None:
+            compressed = compress_binaries(binaries, names, scratch, progress)
+            pieces |= {layout.binary_path(name): piece for name, piece in compressed.items()}
+        return pieces
+
+    def explain_unavailable(self, item: PayloadItem) -> BundlegenError:
+        """Return the error for an item that cannot be obtained."""
+        return self.error or ConflictError(
+            f"this change needs the {item.name} with SHA-256 {item.sha256[:12]}, but neither the downloads nor "
+            f"{self.cluster_output} have that file any longer",
+            hint="for an earlier change, use the specification and the downloads that it was built from",
+        )
+
+    def _list_not_downloaded(self, items: Sequence[PayloadItem]) -> list[PayloadItem]:
+        downloaded = () if self.error else list_items(self.spec.cluster, self.archives or ())
+        checksums = {item.path: item.sha256 for item in downloaded}
+        return [item for item in items if checksums.get(item.path) != item.sha256]
+
+
+def read_downloads(
+    loaded: LoadedSpec, change: HistoryEntry | None, cluster_output: Path, *, are_optional: bool
+) -> Downloads:
+    """Read and check the image archives and the binaries.
+
+    Args:
+        loaded: The specification, whose ``download_problems`` have not been reported yet.
+        change: The change that describes the current payload, or None for a new cluster.
+        cluster_output: The cluster's output directory.
+        are_optional: Whether to use the checksums in ``change`` if a file is missing or invalid.
+
+    Raises:
+        SpecError: A file is missing or invalid, or does not match the cluster or the other files.
+    """
+    fallback = change if are_optional else None
+    try:
+        downloads = _identify_files(loaded, change, cluster_output)
+        binaries = loaded.cluster.binaries
+        # A pattern under images can still match after an archive that the hosts need was lost.
+        if binaries is not None and (binaries.directory or _has_member_images(loaded.cluster, fallback)):
+            require_member_images(downloads, loaded.cluster)
+    except SpecError as error:
+        if fallback is None or (recorded := _recall_downloads(loaded, fallback, cluster_output)) is None:
+            raise
+        archives = recorded.archives
+        if archives is None:
+            archives = salvage.recover_archives(fallback, cluster_output / fallback.name)
+        return replace(recorded, archives=archives, error=error)
+    return downloads
+
+
+def _identify_files(loaded: LoadedSpec, change: HistoryEntry | None, cluster_output: Path) -> Downloads:
+    """Identify the files. Parsing takes seconds, so it is skipped if ``change`` was built from the same files."""
+    if loaded.download_problems:
+        raise SpecError(loaded.download_problems)
+    loaded = _add_downloaded_images(loaded)
+    binaries = loaded.cluster.binaries
+    if binaries is None and not loaded.images:
+        return Downloads(loaded, cluster_output)
+    checksum = _hash_files(loaded)
+    downloads = None
+    if change is not None and checksum and get_recorded_payload(change).source_checksum == checksum:
+        downloads = _recall_downloads(loaded, change, cluster_output)
+    if downloads is None:
+        parsed = _read_archives(loaded)
+        spec = loaded if binaries is None else sources.identify_binaries(loaded, binaries)
+        downloads = Downloads(spec, cluster_output, _describe_archives(parsed), checksum, parsed_archives=parsed)
+    elif binaries is not None:
+        sources.require_matching_binaries(downloads.spec)
+    if binaries is not None:
+        architecture = find_common_architecture(index_images(downloads.archives or ()))
+        sources.require_same_architecture(downloads.spec, architecture)
+    return downloads
+
+
+def _add_downloaded_images(loaded: LoadedSpec) -> LoadedSpec:
+    """Add the archives that the download script has saved in ``binaries.directory`` for the required images."""
+    binaries = loaded.cluster.binaries
+    if binaries is None or binaries.directory is None:
+        return loaded
+    directory = loaded.path.parent.absolute() / binaries.directory / str(binaries.architecture)
+    candidates = (
+        directory / required.archive_file_name(name) for name in required.list_required_images(loaded.cluster)
+    )
+    paths = {path.name: path for path in (*filter(Path.is_file, candidates), *loaded.images)}
+    return replace(loaded, images=tuple(paths[name] for name in sorted(paths)))
+
+
+def _hash_files(loaded: LoadedSpec) -> str:
+    """Return one checksum for the names and contents of all files, or an empty string if one cannot be read."""
+    cluster = loaded.cluster
+    fields = {} if cluster.binaries is None else cluster.binaries.select_paths(cluster.binary_names)
+    paths: Mapping[str, Path] = {
+        **{field: Path(path) for field, path in fields.items()},
+        **{f"{layout.IMAGES_DIR}/{path.name}": path for path in loaded.images},
+    }
+    try:
+        with ThreadPoolExecutor(4) as pool:
+            checksums = dict(zip(paths, pool.map(_hash_file, paths.values()), strict=True))
+    except (OSError, ValueError):
+        return ""  # Parsing the file reports the cause.
+    # The runtime decides in which form an archive is bundled.
+    return hashlib.sha256(repr((sorted(checksums.items()), _uses_podman(cluster))).encode()).hexdigest()
+
+
+def _hash_file(path: Path) -> str:
+    if path.is_dir():
+        digest = hashlib.sha256()
+        for block in archive.read_tar_blocks(path):
+            digest.update(block)
+        return digest.hexdigest()
+    with path.open("rb") as stream:
+        return hashlib.file_digest(stream, "sha256").hexdigest()
+
+
+def _recall_downloads(loaded: LoadedSpec, change: HistoryEntry, cluster_output: Path) -> Downloads | None:
+    """Describe the downloads as ``change`` recorded them. Return None if it lacks a binary that the hosts need."""
+    cluster, payload = loaded.cluster, get_recorded_payload(change)
+    if cluster.binaries is not None:
+        recorded = load_recorded_cluster(change, cluster).list_executables(layout.ROLE_CONTROL_PLANE)
+        executables = tuple(file for file in recorded if file.name in cluster.binary_names)
+        if len(executables) < len(cluster.binary_names):
+            return None
+        loaded = sources.with_executables(loaded, cluster.binaries, executables)
+    return Downloads(loaded, cluster_output, payload.archives, payload.source_checksum)
+
+
+def _read_archives(loaded: LoadedSpec) -> archive.ImageArchives:
+    return archive.read_archives(loaded.images, loaded.path, for_podman=_uses_podman(loaded.cluster))
+
+
+def _uses_podman(cluster: Cluster) -> bool:
+    return "crio" in cluster.kubelet.container_runtime_endpoint
+
+
+def _describe_archives(archives: archive.ImageArchives) -> tuple[StoredArchive, ...]:
+    images = archives.images_by_archive
+    return tuple(describe_archive(file.name, file.size, file.sha256, images[file.name]) for file in archives.files)
+
+
+def _list_images(archives: Sequence[StoredArchive] | None) -> tuple[Image, ...]:
+    return tuple(image for images in index_images(archives or ()).values() for image in images)
+
+
+def _has_member_images(cluster: Cluster, change: HistoryEntry | None) -> bool:
+    """Return whether ``change`` names the etcd and pause images of ``cluster``."""
+    if change is None:
+        return False
+    images = _list_images(get_recorded_payload(change).archives)
+    return not required.describe_missing_images(required.needed_images(cluster), images)
+
+
+def require_member_images(downloads: Downloads, cluster: Cluster) -> None:
+    """Raise SpecError unless the archives contain the etcd and pause images, which a bare host cannot pull."""
+    location = downloads.spec.locate_field(("images",) if downloads.spec.cluster.images else ("binaries",))
+    hint = f"check etcd.imageTag and etcd.imageRepository; {format_download_remedy()}"
+    if messages := required.describe_missing_images(required.needed_images(cluster), downloads.images):
+        raise SpecError(Problem(location, "images", message, hint) for message in messages)

@@ -1,0 +1,211 @@
+"""The payload of the change that is being built: its items, where they come from, and their compressed form."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+from bundlegen import layout
+from bundlegen.binaries.downloads import format_download_remedy
+from bundlegen.bundle.items import PayloadItem
+from bundlegen.bundle.pieces import PayloadPiece
+from bundlegen.change import payload_file
+from bundlegen.change.directory import StagingDirectory
+from bundlegen.change.downloads import Downloads, require_member_images
+from bundlegen.errors import ConflictError, SpecError, UsageError
+from bundlegen.images import required
+from bundlegen.images.contents import find_common_architecture
+from bundlegen.plan import payload as planning
+from bundlegen.plan.model import Plan
+from bundlegen.plan.recorded_spec import load_recorded_cluster
+from bundlegen.store.payload import StoredArchive, StoredFile, StoredPayload
+from bundlegen.system.invocation import SPEC, Command
+
+
+@dataclass(frozen=True)
+class ChangePayload:
+    """The payload of the change that is being built.
+
+    Attributes:
+        plan: The items of each bundle.
+        downloads: The files that the items come from.
+        archives: The image archives, or None if they are unknown.
+        shared_images: The items of the shared images file. Empty without ``--shared-images``.
+        file: The size and checksum of the shared payload file, if they are known.
+        pieces: The items that have been compressed, by path.
+    """
+
+    plan: planning.PayloadPlan
+    downloads: Downloads
+    archives: tuple[StoredArchive, ...] | None
+    shared_images: tuple[PayloadItem, ...]
+    file: StoredFile | None
+    pieces: Mapping[str, PayloadPiece] = field(default_factory=dict)
+
+    @property
+    def carried_items(self) -> list[PayloadItem]:
+        """The items that a bundle or the shared images file contains."""
+        paths = self.plan.embedded_paths | {item.path for item in self.shared_images}
+        return [item for item in self.plan.items if item.path in paths]
+
+    def get_images_file(self, items: Sequence[PayloadItem], role: layout.Role) -> str:
+        """Return the name of the shared images file if the bundle with ``items`` uses it, or an empty string."""
+        return layout.SHARED_IMAGES_FILE if self.shared_images and items and role == layout.ROLE_MEMBER else ""
+
+    def get_architecture(self, items: Sequence[PayloadItem]) -> str:
+        """Return the architecture of the images among ``items``, or an empty string if they suit several."""
+        images = planning.index_images(self.archives or ())
+        return find_common_architecture({item.name: images[item.name] for item in items if not item.is_binary})
+
+    def to_stored(self) -> StoredPayload | None:
+        """Return what the history records, or None if the cluster has no payload."""
+        if not self.plan.items and self.archives is not None:
+            return None
+        embedded = {
+            host: tuple(item.name for item in items if item.place == "bundle")
+            for host, items in self.plan.by_host.items()
+        }
+        return StoredPayload(
+            archives=self.archives,
+            source_checksum=self.downloads.checksum if self.archives == self.downloads.archives else "",
+            file=self.file,
+            embedded={host: names for host, names in embedded.items() if names},
+        )
+
+
+def prepare_payload(plan: Plan, downloads: Downloads, *, is_exact_rebuild: bool) -> ChangePayload:
+    """Decide what each bundle embeds, and check that the files for it are available. Nothing is compressed yet.
+
+    Args:
+        plan: The plan of the change.
+        downloads: The files of the specification.
+        is_exact_rebuild: Whether ``--change`` was given, so that the recorded images apply and not the current ones.
+
+    Raises:
+        SpecError: The change needs a file that is missing or invalid, or a bare host would lack an image.
+        UsageError: An option has no effect on this cluster.
+    """
+    request, existing, archives = plan.request, plan.existing_entry, downloads.archives
+    if is_exact_rebuild and existing is not None and existing.payload is not None:
+        archives = existing.payload.archives
+    payload_plan = planning.plan_payload(plan, archives or ())
+    member_items = planning.list_items(plan.cluster, archives or (), layout.ROLE_MEMBER)
+    shared_images = tuple(item for item in member_items if request.shared_images and not item.is_binary)
+    payload = ChangePayload(payload_plan, downloads, archives, shared_images, _find_recorded_file(plan, payload_plan))
+    if plan.outcome.name == "keep":
+        return payload
+    _require_available_items(plan, payload)
+    _require_effective_options(plan, payload)
+    has_bare_member = any(planning.is_bare_host(plan, name) for name in plan.hosts if name in plan.member_names)
+    # Without any archive, the hosts are expected to get their images in another way.
+    if plan.cluster.binaries is not None and archives and (has_bare_member or request.base) and plan.outcome.may_issue:
+        require_member_images(downloads, plan.cluster)
+    return payload
+
+
+def _require_available_items(plan: Plan, payload: ChangePayload) -> None:
+    """Raise an error unless the items that the change carries can be obtained, and the others can be named."""
+    request, downloads = plan.request, payload.downloads
+    if downloads.error is not None:
+        needs_images = plan.operation.installs_payload or request.base or request.shared_images or request.embed_payload
+        is_upgrade = plan.existing_entry is None and any(edit.kind == "version" for edit in plan.differences)
+        if is_upgrade or (needs_images and payload.archives is None):
+            raise downloads.error
+    unavailable = downloads.list_unavailable(payload.carried_items)
+    if not unavailable:
+        return
+    if downloads.error is None or plan.existing_entry is not None:
+        raise downloads.explain_unavailable(unavailable[0])
+    options = {
+        "--base": request.base,
+        "--shared-images": request.shared_images,
+        "--embed-payload": request.embed_payload,
+    }
+    used = " and ".join(option for option, is_used in options.items() if is_used)
+    remedy = f"remove {used} and add --thin" if used else "add --thin"
+    first, *others = downloads.error.problems
+    raise SpecError([first._replace(hint=f"{first.hint}; to build without the downloads, {remedy}"), *others])
+
+
+def _require_effective_options(plan: Plan, payload: ChangePayload) -> None:
+    request, spec = plan.request, payload.downloads.spec
+    if request.shared_images and not payload.archives:
+        raise UsageError(
+            f"--shared-images: {spec.path} lists no images",
+            hint="list the image archives under images, or remove the option",
+        )
+    if (request.thin or request.embed_payload) and not payload.plan.items:
+        raise UsageError(
+            f"{'--thin' if request.thin else '--embed-payload'}: {spec.path} lists no binaries or images",
+            hint="remove the option",
+        )
+
+
+def _find_recorded_file(plan: Plan, payload_plan: planning.PayloadPlan) -> StoredFile | None:
+    """Return the shared payload file of this or the previous change, if it has the same items."""
+    for change in (plan.existing_entry, plan.prior_history.latest):
+        if change is not None and change.payload is not None and change.payload.file is not None:
+            cluster = load_recorded_cluster(change, plan.cluster)
+            if planning.list_items(cluster, change.payload.archives or ()) == payload_plan.items:
+                return change.payload.file
+    return None
+
+
+def pack_payload(
+    staging: StagingDirectory,
+    plan: Plan,
+    payload: ChangePayload,
+    scratch: Path,
+    progress: Callable[[str, int, int], None],
+) -> ChangePayload:
+    """Compress the items that the change needs into ``scratch``. With ``--thin``, stage the shared payload file.
+
+    The checksum of that file is computed for every new payload, so that a later change can name it without the files.
+
+    Raises:
+        ConflictError: A download is not the file that the change names.
+        OutputError: A file cannot be read or written.
+    """
+    items, file, downloads, is_thin = payload.plan.items, payload.file, payload.downloads, plan.request.thin
+    if file is None:
+        needs_file = bool(items) and payload.archives is not None
+    else:
+        needs_file = is_thin and not payload_file.stage_earlier_copy(staging, file)
+    if not needs_file or downloads.list_unavailable(items):
+        return replace(payload, pieces=downloads.obtain_pieces(payload.carried_items, scratch, progress))
+    try:
+        pieces = downloads.obtain_pieces(items, scratch, progress)
+    except (SpecError, ConflictError):
+        if downloads.error is None:
+            raise
+        # An earlier change had a damaged copy of an item. The shared file must not hold up this change.
+        return replace(payload, pieces=downloads.obtain_pieces(payload.carried_items, scratch, progress))
+    if is_thin:
+        return replace(payload, pieces=pieces, file=payload_file.stage_payload_file(staging, items, pieces))
+    return replace(payload, pieces=pieces, file=payload_file.measure_payload_file(items, pieces))
+
+
+def list_payload_warnings(plan: Plan, payload: ChangePayload) -> Iterator[str]:
+    """Yield the warnings about missing downloads and missing images."""
+    downloads, cluster = payload.downloads, plan.cluster
+    path = downloads.spec.path
+    if downloads.error is not None:
+        problem = downloads.error.problems[0]
+        yield f"{problem.location}: {problem.field}: {problem.message}; the checksums in the history are used instead"
+        if payload.archives is None and (cluster.images or cluster.binaries):
+            yield f"{path}: images: the bundles name no images, because the history of an earlier release has none"
+    elif downloads.archives:
+        remedy = f"; {format_download_remedy()}" if cluster.binaries else ""
+        expected = required.list_expected_images(cluster, downloads.images)
+        for message in required.describe_missing_images(expected, downloads.images):
+            yield f"{path}: images: {message}{remedy}"
+    elif cluster.binaries is not None and any(planning.is_bare_host(plan, name) for name in plan.hosts):
+        message = "a host without a container runtime needs the images in its bundle"
+        yield f"{path}: images: {message}; {format_download_remedy()}"
+    for archive in () if downloads.parsed_archives is None else downloads.parsed_archives.unfit_for_podman:
+        yield (
+            f"{path}: images: podman cannot import {archive} for CRI-O, because it is an OCI layout with several "
+            "images that lack unique tags (use one archive per image, as downloaded by the commands that "
+            f"`{Command('images', SPEC)}` prints)"
+        )

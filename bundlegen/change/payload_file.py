@@ -1,0 +1,123 @@
+"""The shared payload file, which holds all binaries and images of a change and no secret."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from hashlib import sha256
+from pathlib import Path
+
+from bundlegen import layout
+from bundlegen.bundle.items import PayloadItem
+from bundlegen.bundle.payload import list_payload_file_pieces
+from bundlegen.bundle.pieces import PayloadPiece
+from bundlegen.change.directory import StagingDirectory, require_output_outside_store, staging_directory
+from bundlegen.change.downloads import Downloads, read_downloads
+from bundlegen.errors import SpecError, UsageError
+from bundlegen.plan import payload as planning
+from bundlegen.plan.decision import require_change
+from bundlegen.plan.recorded_spec import load_recorded_cluster
+from bundlegen.spec.load import load_spec
+from bundlegen.store import history_file
+from bundlegen.store.entries import HistoryEntry
+from bundlegen.store.payload import StoredFile
+from bundlegen.store.store import load_current_spec
+from bundlegen.system.files import file_sha256, translate_write_errors
+
+
+def export_payload_file(
+    spec: Path, pki: Path, output: Path, change_name: str | None, progress: Callable[[str, int, int], None]
+) -> tuple[Path, StoredFile]:
+    """Write the shared payload file of a change into the cluster's output directory. The store is only read.
+
+    Without ``change_name``, that is the latest change, or the specification if the cluster has none yet.
+
+    Raises:
+        BundlegenError: The cluster has no payload, an item is neither among the downloads nor in the output directory,
+            or the file cannot be written.
+    """
+    loaded = load_spec(spec, running=partial(load_current_spec, pki), defer_download_problems=True)
+    cluster_output = output / loaded.cluster.name
+    path = cluster_output / layout.PAYLOAD_FILE
+    require_output_outside_store(path, pki)
+    history = history_file.load_history(pki / loaded.cluster.name)
+    change = history.latest if change_name is None else require_change(history, change_name)
+    downloads = read_downloads(loaded, change, cluster_output, are_optional=True)
+    items = _list_change_items(change, downloads)
+    if not items:
+        subject = spec if change is None else change.name
+        raise UsageError(f"{subject} has no binaries or images", hint="its bundles need no other file")
+    file = None if change is None else planning.get_recorded_payload(change).file
+    with staging_directory(path) as staging:
+        if file is None or not stage_earlier_copy(staging, file):
+            with staging.scratch_dir() as scratch:
+                file = stage_payload_file(staging, items, downloads.obtain_pieces(items, scratch, progress))
+        with translate_write_errors(path):
+            (staging.path / path.name).replace(path)
+    return path, file
+
+
+def can_export_payload_file(spec: Path, pki: Path, change: HistoryEntry, cluster_output: Path) -> bool:
+    """Return whether the downloads or the output directory appear to have every item of ``change``."""
+    try:
+        loaded = load_spec(spec, running=partial(load_current_spec, pki), defer_download_problems=True)
+        downloads = read_downloads(loaded, change, cluster_output, are_optional=True)
+        return not downloads.list_unavailable(_list_change_items(change, downloads))
+    except SpecError:
+        return False
+
+
+def _list_change_items(change: HistoryEntry | None, downloads: Downloads) -> tuple[PayloadItem, ...]:
+    """Return the items of ``change``. The downloads supply what the history does not record."""
+    cluster, archives = downloads.spec.cluster, downloads.archives
+    if change is not None:
+        cluster = load_recorded_cluster(change, cluster)
+        recorded = planning.get_recorded_payload(change).archives
+        archives = archives if recorded is None else recorded
+    if archives is None and downloads.error is not None:
+        raise downloads.error
+    return planning.list_items(cluster, archives or ())
+
+
+def measure_payload_file(items: Sequence[PayloadItem], pieces: Mapping[str, PayloadPiece]) -> StoredFile:
+    """Return the size and checksum of the file without writing it."""
+    digest, size = sha256(), 0
+    for block in _read_blocks(items, pieces):
+        digest.update(block)
+        size += len(block)
+    return StoredFile(size=size, sha256=digest.hexdigest())
+
+
+def stage_payload_file(
+    staging: StagingDirectory, items: Sequence[PayloadItem], pieces: Mapping[str, PayloadPiece]
+) -> StoredFile:
+    """Write the file. SHA256SUMS does not list it, because a change is complete without it."""
+    size, checksum = staging.write(layout.PAYLOAD_FILE, _read_blocks(items, pieces))
+    del staging.checksums[layout.PAYLOAD_FILE]
+    return StoredFile(size=size, sha256=checksum)
+
+
+def _read_blocks(items: Sequence[PayloadItem], pieces: Mapping[str, PayloadPiece]) -> Iterator[bytes]:
+    for piece in list_payload_file_pieces(items, pieces):
+        yield from piece.blocks()
+
+
+def stage_earlier_copy(staging: StagingDirectory, file: StoredFile) -> bool:
+    """Reuse an intact copy of ``file`` from the cluster's output directory, and return whether there is one.
+
+    A hard link lets any number of changes share one copy on disk. File systems without links get another copy.
+    """
+    cluster_output = staging.destination.parent
+    for path in (cluster_output / layout.PAYLOAD_FILE, *sorted(cluster_output.glob(f"*/{layout.PAYLOAD_FILE}"))):
+        with suppress(OSError):
+            if path.stat().st_size != file.size or file_sha256(path) != file.sha256:
+                continue
+            try:
+                os.link(path, staging.path / layout.PAYLOAD_FILE)
+            except OSError:
+                staging.write(layout.PAYLOAD_FILE, PayloadPiece(file.size, file.sha256, 0, path=path).blocks())
+                del staging.checksums[layout.PAYLOAD_FILE]
+            return True
+    return False

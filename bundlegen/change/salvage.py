@@ -1,0 +1,103 @@
+"""Recovery of binaries and image archives from the bundles in the output directory, after the downloads are lost."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from bundlegen import layout
+from bundlegen.bundle.items import PayloadItem
+from bundlegen.bundle.pieces import PayloadPiece
+from bundlegen.errors import VerificationError
+from bundlegen.plan.payload import describe_archive
+from bundlegen.store.entries import HistoryEntry
+from bundlegen.store.payload import StoredArchive
+from bundlegen.system.files import file_sha256, open_regular_file
+from bundlegen.verify import payload_file
+from bundlegen.verify.reader import Bundle, read_bundle
+from bundlegen.verify.unpack import PayloadContents, PayloadError, PieceReader, unpack_piece
+
+
+def find_pieces(items: Collection[PayloadItem], cluster_output: Path, *, verify: bool) -> dict[str, PayloadPiece]:
+    """Return a piece from an earlier change for as many ``items`` as possible, by path.
+
+    Without ``verify``, nothing is decompressed, and a piece may turn out to be damaged or of another version.
+    """
+    pending = {item.name: item for item in items}
+    pieces = {}
+    for name, checksum, piece in _list_pieces(cluster_output) if pending else ():
+        item = pending.get(name)
+        if item is not None and checksum in ("", item.sha256) and (not verify or _contains_item(piece, item)):
+            pieces[item.path] = piece._replace(unpacked_size=item.size)
+            del pending[name]
+            if not pending:
+                break
+    return pieces
+
+
+def _list_pieces(cluster_output: Path) -> Iterator[tuple[str, str, PayloadPiece]]:
+    """Yield the name, the content's checksum if known, and the piece of each item in the output directory."""
+    for path in (cluster_output / layout.PAYLOAD_FILE, *sorted(cluster_output.glob(f"*/{layout.PAYLOAD_FILE}"))):
+        with suppress(OSError, PayloadError):
+            yield from ((name, "", piece) for name, piece in payload_file.list_pieces(path))
+    for path in sorted(cluster_output.glob(f"*/*{layout.BUNDLE_SUFFIX}")):
+        with suppress(VerificationError):
+            # Only the headers are read if a checksum is given.
+            yield from _list_bundle_pieces(read_bundle(path, known_sha256="unchecked"))
+
+
+def _list_bundle_pieces(bundle: Bundle) -> Iterator[tuple[str, str, PayloadPiece]]:
+    checksums = {line.destination: line.sha256 for line in bundle.manifest}
+    offset = len(bundle.stub) + bundle.pieces[0].size
+    images_file = bundle.conf["IMAGES_FILE"]
+    for image in bundle.images:
+        path, start = (bundle.path.with_name(images_file), 0) if images_file else (bundle.path, offset)
+        piece = PayloadPiece(image.size, image.sha256, 0, path=path, offset=start + image.offset)
+        if path.is_file():
+            yield image.archive, checksums.get(f"{layout.IMAGES_DIR}/{image.archive}", ""), piece
+    offset = bundle.size - sum(piece.size for piece in bundle.binaries.values())
+    for name, piece in bundle.binaries.items():
+        yield name, checksums[layout.binary_path(name)], piece._replace(path=bundle.path, offset=offset)
+        offset += piece.size
+
+
+def _contains_item(piece: PayloadPiece, item: PayloadItem) -> bool:
+    """Return whether ``piece`` is intact, and contains ``item`` and nothing else."""
+    if piece.path is None:
+        return False
+    contents = PayloadContents(piece.size)
+    try:
+        with open_regular_file(piece.path) as stream:
+            stream.seek(piece.offset)
+            reader = PieceReader(stream, piece.size, hashlib.sha256(), contents)
+            unpack_piece(reader, contents)
+    except (OSError, PayloadError):
+        return False
+    has_item = contents.checksums == {layout.payload_path(item.path): item.sha256} and not contents.directories
+    return has_item and reader.digest.hexdigest() == piece.sha256
+
+
+def recover_archives(change: HistoryEntry, directory: Path) -> tuple[StoredArchive, ...] | None:
+    """Describe the image archives in the bundles of a change whose release did not record them in the history.
+
+    Returns:
+        None unless ``directory`` has the original bundles, and those embed their images.
+    """
+    archives = {}
+    host_by_role = {host in change.control_planes: host for host in change.hosts}
+    for host in host_by_role.values():
+        path = directory / layout.bundle_name(host)
+        try:
+            if file_sha256(path) != change.hosts[host].sha256:
+                return None
+            bundle = read_bundle(path, look_into_images=True)
+        except (OSError, VerificationError):
+            return None
+        checksums = {line.destination: line.sha256 for line in bundle.manifest}
+        for name, images in bundle.images_by_archive.items():
+            destination = f"{layout.IMAGES_DIR}/{name}"
+            if not isinstance(images, str):
+                archives[name] = describe_archive(name, bundle.sizes[destination], checksums[destination], images)
+    return tuple(archives[name] for name in sorted(archives)) or None

@@ -1,0 +1,52 @@
+"""The payload of a change as the history records it, so that later changes can name it without the downloads."""
+
+from __future__ import annotations
+
+from typing import Annotated, TypeAlias
+
+from pydantic import Field
+
+from bundlegen.system.json_model import JsonModel
+
+_Sha256: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]
+_FileName: TypeAlias = Annotated[str, Field(pattern=r"^[A-Za-z0-9._+@-]+$")]
+
+
+class StoredImage(JsonModel):
+    """A container image for one architecture, which is named as by ``uname -m``."""
+
+    id: str
+    names: tuple[str, ...]
+    architecture: str
+
+
+class StoredArchive(JsonModel):
+    """An image archive. ``size`` and ``sha256`` refer to its uncompressed form."""
+
+    name: _FileName
+    size: int
+    sha256: _Sha256
+    images: tuple[StoredImage, ...]
+
+
+class StoredFile(JsonModel):
+    """The size and checksum of the shared payload file."""
+
+    size: int
+    sha256: _Sha256
+
+
+class StoredPayload(JsonModel):
+    """The payload of a change, except for the binaries, which the recorded specification lists.
+
+    Attributes:
+        archives: The image archives. None if the change was built without them, after a release that recorded none.
+        source_checksum: One checksum for all the downloads. While it matches, they are not parsed again.
+        file: The shared payload file, whether or not the change has one. None if it has never been computed.
+        embedded: The names of the items in each bundle that embeds any, by host.
+    """
+
+    archives: tuple[StoredArchive, ...] | None = None
+    source_checksum: str = ""
+    file: StoredFile | None = None
+    embedded: dict[str, tuple[_FileName, ...]] = Field(default_factory=dict)
