@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # This run's private directory in memory.
 #
-# The code in scratch/ creates only resources that end with the run, so checks may use it. It never writes to a disk.
+# The code in scratch/ creates only resources that end with the run, so checks may use it.
 
 PRIVATE_TMP_DIR='' # This run's directory on a tmpfs, for private keys and intermediate files.
 
