@@ -51,7 +51,7 @@ class Script:
     def find_unsafe_operands(self) -> set[tuple[str, str]]:
         """Return the function and the source text of each operand that is not certain to be a number."""
         return {
-            (function, source[word["Pos"]["Offset"] : word["End"]["Offset"]].decode())
+            (function, source[word["Pos"] : word["End"]].decode())
             for source, function, node in self._nodes
             for expression in self._list_expressions(source, node)
             for word in _list_operands(expression)
@@ -97,7 +97,7 @@ class Script:
                 yield node["X"]
             case "CStyleLoop":
                 yield from (node[name] for name in ("Init", "Cond", "Post") if name in node)
-            case "BinaryTest" if NUMERIC_COMPARISON.match(source, node["OpPos"]["Offset"]):
+            case "BinaryTest" if NUMERIC_COMPARISON.match(source, node["OpPos"]):
                 yield from (node["X"], node["Y"])
         yield from node.get("Slice", {}).values()
         array = node.get("Param") or node.get("Name")

@@ -11,8 +11,6 @@ from typing import Any, NamedTuple, TypeAlias
 
 Node: TypeAlias = dict[str, Any]
 
-POSITIONS = {"Pos", "End"}
-
 
 class Call(NamedTuple):
     """A command with its source file and function. An output redirection is a call of the command ``>``."""
@@ -38,8 +36,9 @@ def flatten_word(word: Node) -> str:
 
 @cache
 def parse_tree(text: str) -> Node:
+    """Return the syntax tree of a script, with each position reduced to its byte offset."""
     result = subprocess.run(["shfmt", "--to-json", "-ln", "bash"], input=text.encode(), capture_output=True, check=True)
-    return json.loads(result.stdout)
+    return json.loads(result.stdout, object_hook=lambda node: node["Offset"] if "Line" in node else node)
 
 
 def walk(tree: Node) -> Iterator[tuple[str, Node]]:
@@ -53,12 +52,7 @@ def walk(tree: Node) -> Iterator[tuple[str, Node]]:
         if node.get("Type") == "FuncDecl":
             function = node["Name"]["Value"]
         yield function, node
-        # Positions make up most of the tree, so skipping them saves time.
-        pending += [
-            (child, function)
-            for name, child in node.items()
-            if isinstance(child, dict | list) and name not in POSITIONS
-        ]
+        pending += [(child, function) for child in node.values() if isinstance(child, dict | list)]
 
 
 def parse_calls(text: str, part: str = "part") -> list[Call]:
@@ -67,7 +61,7 @@ def parse_calls(text: str, part: str = "part") -> list[Call]:
         if node.get("Type") == "CallExpr" and node.get("Args"):
             calls.append(Call(part, function, tuple(flatten_word(word) for word in node["Args"])))
         for redirection in node.get("Redirs", ()):
-            operator = source[redirection["OpPos"]["Offset"] :][:2]
+            operator = source[redirection["OpPos"] :][:2]
             if operator[:1] in b">&" or operator == b"<>":
                 calls.append(Call(part, function, (">", flatten_word(redirection["Word"]))))
     return calls
