@@ -44,7 +44,8 @@ class Script:
         self._values: dict[tuple[str, str], list[tuple[str, Node]]] = defaultdict(list)
         self._associative = {"BASH_CMDS"}
         self._printf_formats: dict[str, set[str]] = defaultdict(set)
-        self._nodes = [(text.encode(), *item) for text in texts for item in walk(parse_tree(text))]
+        sources = {text: text.encode() for text in texts}
+        self._nodes = [(source, *item) for text, source in sources.items() for item in walk(parse_tree(text))]
         for _, function, node in self._nodes:
             self._record_assignments(function, node)
 
