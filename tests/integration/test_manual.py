@@ -21,7 +21,9 @@ import pytest
 import yaml
 
 from bundlegen.commands import definitions
+from bundlegen.recovery.report import REPORT_TITLE
 from bundlegen.spec.starter import ETCD_TAG, KUBERNETES_VERSION
+from bundlegen.system import clock
 from tests.support import records
 from tests.support.builds import (
     BUNDLEGEN_ARGV,
@@ -130,6 +132,8 @@ def test_workstation_commands_of_page_succeed(
     for kind, text in page:
         if kind == "yaml":
             merge_into_spec(directory / "cluster.yaml", text)
+        elif kind == "sh" and text.startswith("bundlegen diagnose"):
+            output = diagnose_lost_host(directory, text)
         elif kind == "sh":
             output = run_commands(directory, text)
         elif kind == "sh printed":
@@ -162,6 +166,37 @@ def test_quoted_output_matches_a_new_specification(workstation: Path, tmp_path: 
     run_commands(directory, download)
     assert (directory / "cluster.yaml").read_text().rpartition("\n\n")[2] in quoted
     assert run_cli_in_process(directory, *plan.split()[1:]).stdout in quoted
+
+
+@pytest.mark.long("the command itself runs in test_workstation_commands_of_page_succeed")
+def test_recovery_page_quotes_the_whole_diagnosis(running_cluster: Path, tmp_path: Path) -> None:
+    directory = shutil.copytree(running_cluster, tmp_path / "here")
+    *_, command, quoted = read_code_blocks("recovery.md", "Diagnose the cluster")
+    assert diagnose_lost_host(directory, command.text) == quoted.text
+
+
+def diagnose_lost_host(directory: Path, command: str) -> str:
+    """Provide the reports of infra0 and infra2, which serve without infra1, and return the output of ``command``."""
+    addresses = {host["name"]: host["address"] for host in make_spec_data()["hosts"]}
+    reports = directory / "out/prod-etcd/report"
+    reports.mkdir(exist_ok=True)
+    for name in ("infra0", "infra2"):
+        facts = {
+            "format": 1,
+            "cluster": "prod-etcd",
+            "host": name,
+            "createdAt": clock.now().isoformat(),
+            "machine": {"addresses": [addresses[name]]},
+            "installed": {"host": name, "address": addresses[name], "change": "create"},
+            "hasPayload": True,
+            "data": {"memberId": name[-1], "clusterId": "c"},
+            "etcd": {"isRunning": True, "hasLeader": True},
+        }
+        text = f"{REPORT_TITLE}\nHost {name}\n\n===== Facts =====\n{json.dumps(facts)}\n===== End of report =====\n"
+        (reports / f"{name}.report.txt").write_text(text)
+    result = run_cli_in_process(directory, *shlex.split(command)[1:])
+    assert (result.returncode, "bundlegen replace" in result.stdout) == (6, True), result.stdout + result.stderr
+    return result.stdout
 
 
 def list_pipeline_commands(job: Any) -> Iterator[str]:

@@ -13,6 +13,7 @@ BASIC_CHECKS = ["files", "expiry", "kubelet", "container", "data", "member", "me
 HOST_CHECKS = [
     "kubelet-flags", "kubelet-files", "kubelet-host", "drop-ins", "runtime", "cri", "cgroup-driver", "cgroup-version",
     "swap", "tools", "hostname", "clock", "ports", "source", "leftovers", "boot", "disk", "data-dir", "data-mount",
+    "containers",
 ]  # fmt: skip
 DETAILED_CHECKS = ["member-list", "alarms", "leader", "database", "past", "cluster-id", "one-leader", "voters", "hash"]
 OPTIONAL_TOOLS = ("etcdctl", "curl", "wget", "python3", "sed", "find", "ps")
