@@ -20,7 +20,7 @@ from bundlegen.pki.authority import Authority
 from bundlegen.pki.catalog import KeySet
 from bundlegen.pki.validation import parse_certificate
 from bundlegen.plan.decision import decide_rebuild
-from bundlegen.plan.host_keys import list_host_keys
+from bundlegen.plan.host_keys import classify_key_reuse, list_host_keys
 from bundlegen.plan.operations.operation import is_member_identity
 from bundlegen.plan.recorded_spec import keep_ca_key_host, list_host_differences, load_recorded_cluster
 from bundlegen.recovery.site import Bundle, CaState, Change, Site, SourceText, compute_cluster_id
@@ -86,6 +86,11 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
         ca_dirs={ca: path.parent if path and path.name == key_pairs.CA_FILES[0] else None for ca, path in cas.items()},
         unbuilt_edits=_list_edited_fields(edits),
         enrolled_key_ids=_list_enrolled_key_ids(cluster, history),
+        exposed_hosts=frozenset(
+            name
+            for name, keys in latest.public_keys.items()
+            if history.is_stolen(keys) or classify_key_reuse(name, keys, history) == "workstation"
+        ),
         carried_options=_list_carried_options(latest.request),
     )
 

@@ -18,7 +18,7 @@ from bundlegen.change.recovery_site import load_site
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK, UsageError, VerificationError
 from bundlegen.recovery.planner import plan_recovery
-from bundlegen.recovery.result import Outcome, Place, Recovery, Step, Strategy
+from bundlegen.recovery.result import Finding, Outcome, Place, Recovery, Step, Strategy
 from bundlegen.recovery.site import Site
 from bundlegen.spec.finding import did_you_mean
 from bundlegen.spec.load import load_spec
@@ -94,10 +94,7 @@ def run(arguments: Arguments, console: Console) -> int:
         console.info(f"skipped {name}: it is about another cluster than {site.cluster.name}")
     recovery = plan_recovery(site, reports, frozenset(arguments.lost))
     if site.cluster.trust is not None and arguments.sign_key is None and _builds_files(recovery):
-        raise UsageError(
-            f"the steps build files for hosts that require a signature from {site.cluster.trust.signer}",
-            hint="add --sign-key KEY, so that they can be printed as complete commands; the key is not used now",
-        )
+        recovery = _ask_for_signing_key(recovery, site.cluster.trust.signer)
     if arguments.json:
         console.print_json(_to_json(site.cluster.name, recovery))
     else:
@@ -125,7 +122,18 @@ def _load_site(arguments: Arguments) -> Site:
         enrollment_files=tuple(report_files.find_enrollment_files(arguments.reports, site.cluster.name, history)),
         snapshot=snapshot,
         is_passphrase_lost=arguments.lost_passphrase,
+        encrypts_ca_key=arguments.ca_passphrase_file is not None or arguments.lost_passphrase,
     )
+
+
+def _ask_for_signing_key(recovery: Recovery, signer: str) -> Recovery:
+    """Withhold the steps, because they would build files that the hosts refuse."""
+    message = (
+        f"The hosts require a signature from {signer}. To get the steps as complete commands, run the same command "
+        "with --sign-key KEY. The diagnosis itself does not use the key."
+    )
+    findings = (*recovery.findings, Finding("", "signing-key", message))
+    return replace(recovery, outcome="needs-input", findings=findings, steps=())
 
 
 def _builds_files(recovery: Recovery) -> bool:

@@ -9,12 +9,15 @@ from typing_extensions import TypedDict
 
 from bundlegen import layout
 from bundlegen.change.directory import require_output_outside_store
+from bundlegen.change.downloads import read_downloads
 from bundlegen.change.enroll_script import list_signature_warnings, write_enroll_script
 from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.commands.arguments import Arguments
-from bundlegen.errors import EXIT_OK
+from bundlegen.errors import EXIT_OK, SpecError
 from bundlegen.record.bundle_commands import format_bundle_command, format_signers_command
 from bundlegen.spec.load import load_spec
+from bundlegen.spec.model import Cluster
+from bundlegen.store import history_file
 from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
 from bundlegen.system.console import Console
@@ -35,8 +38,7 @@ JsonOutput = ReportOutput
 
 def run(arguments: Arguments, console: Console) -> int:
     """Write ``report.run``. It needs neither the store nor the downloads, because they may be what is lost."""
-    running = partial(load_current_spec, arguments.pki)
-    cluster = load_spec(arguments.spec, with_images=False, running=running, is_adoption=True).cluster
+    cluster = _load_cluster(arguments)
     directory = arguments.output / cluster.name / layout.REPORT_DIR
     require_output_outside_store(directory, arguments.pki)
     stub = obtain_stub(arguments.pki / cluster.name, directory.parent)
@@ -72,3 +74,18 @@ def run(arguments: Arguments, console: Console) -> int:
     ]
     console.print_summary("\n".join(lines))
     return EXIT_OK
+
+
+def _load_cluster(arguments: Arguments) -> Cluster:
+    """Load the specification, and identify its binaries from the downloads or the history if either is left."""
+    load = partial(load_spec, arguments.spec, running=partial(load_current_spec, arguments.pki), is_adoption=True)
+    cluster = load(with_images=False).cluster
+    if cluster.binaries is None:
+        return cluster
+    latest = history_file.load_history(arguments.pki / cluster.name).latest
+    try:
+        loaded = load(defer_download_problems=True)
+        return read_downloads(loaded, latest, arguments.output / cluster.name, are_optional=True).spec.cluster
+    except SpecError:
+        # The facts come from the installed bundle. Only the checks of an enrollment use the binaries.
+        return cluster.model_copy(update={"binaries": None})

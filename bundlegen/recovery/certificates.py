@@ -33,13 +33,17 @@ def rebuild_store(runbook: Runbook) -> None:
                 "No output.",
             )
     keeps_ca = _provide_current_ca(runbook, machines, Path(f"{site.store}.{suffix}"))
+    if not keeps_ca:
+        _unpin_ca(runbook)
     runbook.require_downloads()
     runbook.prepare_spec(change.members)
     runbook.enroll(machines)
     build = partial(runbook.build_change, members=change.members)
     # The bundles of an adoption need a healthy cluster, but those that follow work in any state.
     first = "adopt" if keeps_ca else "create"
-    build("Start a new store. Do not run these bundles.", [first if keeps_ca else "build"], operation=first, hosts=())
+    is_encrypted = site.encrypts_ca_key and site.cluster.pki.ca_files is None
+    words = ["adopt"] if keeps_ca else ["build", *(["--encrypt-ca-key"] if is_encrypted else [])]
+    build("Start a new store. Do not run these bundles.", words, operation=first, hosts=())
     if keeps_ca:
         build("Build bundles with new certificates.", ["renew"], operation="renew", hosts=change.bundles)
     else:
@@ -124,6 +128,7 @@ def provide_certificates(runbook: Runbook, machines: Sequence[Machine], *, issue
     members = runbook.changes[-1].members
     if has_lost_key or (site.ca_state is not CaState.VALID and (machines or issues_later)):
         runbook.prepare_spec(members)
+        _unpin_ca(runbook)
         everyone = runbook.machines
         exposed = [machine for machine in everyone if machine.target.name in site.exposed_hosts]
         runbook.enroll([*_list_keyless(runbook, machines, exposed), *exposed])
@@ -163,6 +168,14 @@ def lacks_keys(runbook: Runbook, machine: Machine) -> bool:
 
 def _list_keyless(runbook: Runbook, machines: Sequence[Machine], excluded: Sequence[Machine] = ()) -> list[Machine]:
     return [machine for machine in machines if lacks_keys(runbook, machine) and machine not in excluded]
+
+
+def _unpin_ca(runbook: Runbook) -> None:
+    """Add the step that lets the CA change, if the specification pins the current one."""
+    site = runbook.site
+    if site.cluster.pki.ca_fingerprint not in (None, site.external_ca):
+        description = f"Delete pki.ca.fingerprint from {site.spec}. Pin the new CA after the recovery."
+        runbook.add_workstation_step(description, None, "The field is gone.")
 
 
 def _ask_for_external_ca(runbook: Runbook) -> None:

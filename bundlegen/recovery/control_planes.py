@@ -14,9 +14,10 @@ _PARKED_MANIFEST: Final = "/etc/kubernetes/kube-apiserver.yaml"
 _STOP: Final = f"test ! -e {_MANIFEST} || mv {_MANIFEST} {_PARKED_MANIFEST}"
 _START: Final = f"test ! -e {_PARKED_MANIFEST} || mv {_PARKED_MANIFEST} {_MANIFEST}"
 _RESTART_CACHES: Final = "pkill -x 'kube-(controller|scheduler)'; systemctl restart kubelet"
+_FORWARD: Final = "echo net.ipv4.ip_forward=1 > /etc/sysctl.d/kubernetes.conf && sysctl -q -w net.ipv4.ip_forward=1"
 _KUBECTL: Final = "kubectl --kubeconfig /etc/kubernetes/admin.conf"
 _WAIT: Final = f"{layout.HEALTH_COMMAND} --wait 300"
-_STOP_DESCRIPTION: Final = "Stop the API server, because its cache would not match the restored data."
+_STOP_DESCRIPTION: Final = "Stop the API server, if there is one, because its cache would not match the restored data."
 
 
 def stop_api_servers(runbook: Runbook) -> None:
@@ -52,6 +53,8 @@ def update_control_planes(runbook: Runbook, *, is_restore: bool) -> None:
     for machine in runbook.control_planes:
         if machine not in initialized and hosts.needs_bundle(runbook, machine):
             is_new_system = machine.report is None or machine.report.installed is None
+            if is_new_system:
+                runbook.add_host_step(machine, "Enable IP forwarding, which kubeadm requires.", _FORWARD, "No output.")
             _install(runbook, machine)
             if is_new_system:
                 _join(runbook, machine, next(iter(initialized), None))
@@ -73,8 +76,7 @@ def _describe_health(runbook: Runbook) -> str:
 
 
 def _install(runbook: Runbook, machine: Machine) -> None:
-    change = runbook.find_newest_change(machine.target.name)
-    assert change is not None  # noqa: S101 - the survey lists only control planes that have a bundle
+    change = runbook.get_newest_change(machine)
     runbook.install(machine, change, "Install the control plane's certificates and configuration.")
 
 
@@ -134,7 +136,7 @@ def _join(runbook: Runbook, machine: Machine, sponsor: Machine | None) -> None:
     runbook.add_host_step(
         machine,
         "Join the Kubernetes cluster.",
-        f"sysctl -q -w net.ipv4.ip_forward=1 && sh {script} && rm {script} && {_WAIT}",
+        f"sh {script} && rm {script} && {_WAIT}",
         _describe_health(runbook),
         copy=[local_file],
     )

@@ -10,6 +10,7 @@ from bundlegen.recovery.result import Finding
 from bundlegen.recovery.runbook import Machine, Runbook
 from bundlegen.recovery.survey import REPAIRABLE_CHECKS, Condition, Survey
 from bundlegen.recovery.timeline import has_expired_certificates
+from bundlegen.system.invocation import Command
 from bundlegen.system.text import format_timestamp, truncate_list
 
 _MAX_REPORT_AGE_HOURS = 24
@@ -81,8 +82,7 @@ def list_unexplained_failures(survey: Survey) -> Iterator[Finding]:
     for name, report in survey.assignment.by_host.items():
         for check in report.checks:
             if check.verdict == "failed":
-                advice = f' The host advises: "{check.hint}"' if check.hint else ""
-                yield Finding(name, "check", f'The check {check.name} on {name} reports: "{check.text}".{advice}')
+                yield Finding(name, "check", f"The check {check.name} on {name} reports: {check.quotation}")
 
 
 def list_notes(survey: Survey) -> Iterator[str]:
@@ -101,6 +101,9 @@ def list_notes(survey: Survey) -> Iterator[str]:
                 f"{member.report.label.capitalize()} is taken for {member.name}. If it is only a copy, start the "
                 f"original at {member.address}, and run diagnose again with its report."
             )
+    if "--seal" in survey.site.carried_options:
+        command = Command("unlock-codes", survey.site.cluster.name)
+        yield f"The bundles ask for their unlock codes. To list them, run: {command}"
     for change in survey.timeline.unstarted:
         yield f"{change.name} was built, but no report shows that a host has run it."
     strays = {id(report) for report in survey.strays}

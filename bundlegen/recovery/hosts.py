@@ -10,7 +10,7 @@ from bundlegen import layout
 from bundlegen.recovery import certificates
 from bundlegen.recovery.report import Check, Report
 from bundlegen.recovery.result import Target
-from bundlegen.recovery.runbook import Machine, Runbook
+from bundlegen.recovery.runbook import EXIT_UNHEALTHY, Machine, Runbook
 from bundlegen.recovery.survey import REPAIRABLE_CHECKS, Condition, Member
 from bundlegen.system.text import truncate_list
 
@@ -55,8 +55,7 @@ def fix_local_problems(runbook: Runbook, member: Member) -> None:
             "No output.",
         )
     for check in list_local_problems(report):
-        advice = f' The host advises: "{check.hint}"' if check.hint else ""
-        description = f'Fix what the check {check.name} reports: "{check.text}".{advice}'
+        description = f"Fix what the check {check.name} reports: {check.quotation}"
         runbook.add_host_step(machine, description, None, f"bundlegen-health no longer reports {check.name}.")
 
 
@@ -166,7 +165,7 @@ def reclaim_space(runbook: Runbook, machines: Sequence[Machine], *, is_complete:
             "The database shrinks. Exit status 14 only means that the alarm is still active."
             if not is_complete or machine is not machines[-1]
             else "The alarm is cleared. If the data needs the space, raise quota-backend-bytes.",
-            exit_codes=(0,) if is_complete and machine is machines[-1] else (0, 14),
+            exit_codes=(0,) if is_complete and machine is machines[-1] else (0, EXIT_UNHEALTHY),
         )
     if not is_complete:
         description = "Clear the alarm, because it would keep a new member from joining."

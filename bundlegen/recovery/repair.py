@@ -14,7 +14,8 @@ from bundlegen.recovery.site import Change
 from bundlegen.recovery.survey import REPAIRABLE_CHECKS, Condition, Member
 
 _CONFIRMATIONS: Final = {"2": "--control-planes-ready", "now": "--accept-downtime", "renewal": "--accept-downtime"}
-_RUNNING: Final = (Condition.SERVING, Condition.UNREPORTED, Condition.WAITING)
+_HEALTHY: Final = (Condition.SERVING, Condition.UNREPORTED)
+_RUNNING: Final = (*_HEALTHY, Condition.WAITING)
 
 
 def repair_cluster(runbook: Runbook) -> None:
@@ -125,9 +126,9 @@ def _start_member(runbook: Runbook, member: Member) -> None:
     is_rejected = certificates.has_expired(runbook, machine) or any(change.ca_round == "now" for change in missed)
     if member.condition is Condition.STOPPED and not missed:
         runbook.add_host_step(machine, "Start the member.", "systemctl start kubelet", "No output.")
-    elif member.condition not in _RUNNING:
+    elif member.condition not in _RUNNING and machine.open_change in ("", runbook.get_newest_change(machine).name):
         _install_newest_bundle(runbook, machine, "Bring the member back with its own data.")
-    elif is_rejected or (member.condition is Condition.WAITING and (missed or _needs_repair(member))):
+    elif is_rejected or (member.condition not in _HEALTHY and (missed or _needs_repair(member))):
         if _can_install_in_place(runbook, member):
             _install_missed_changes(runbook, machine)
         else:
@@ -152,13 +153,14 @@ def _install_missed_changes(runbook: Runbook, machine: Machine) -> None:
 
 
 def _reinstall(runbook: Runbook, machine: Machine) -> None:
+    # A rollback starts etcd again, so it has to come before the stop.
+    runbook.roll_back_other_run(machine, runbook.get_newest_change(machine))
     runbook.stop_etcd(machine, "Stop the member, so that its newest bundle installs everything.")
     _install_newest_bundle(runbook, machine, "Install everything that the member lacks, and start it.")
 
 
 def _install_newest_bundle(runbook: Runbook, machine: Machine, description: str) -> None:
-    change = runbook.find_newest_change(machine.target.name)
-    assert change is not None  # noqa: S101 - the change that creates a member has a bundle for it
+    change = runbook.get_newest_change(machine)
     options = [_CONFIRMATIONS[change.ca_round]] if change.ca_round in _CONFIRMATIONS else []
     if machine.has_edited_files:
         options += ["--ignore", "edits"]
@@ -223,6 +225,7 @@ def _remove_and_add(runbook: Runbook, machines: Sequence[Machine], healthy: Mach
     runbook.install(healthy, removal, "Remove these members from the cluster.", *options)
     if not machines:
         return
+    runbook.import_receipt(healthy, removal)
     members = {name: dict(targets).get(name, address) for name, address in before.items()}
     runbook.prepare_spec(members, machines)
     runbook.enroll(machines)

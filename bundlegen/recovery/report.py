@@ -149,6 +149,12 @@ class Check(JsonModel):
     text: _Text = ""
     hint: _Text = ""
 
+    @property
+    def quotation(self) -> str:
+        """The text and the host's own remedy. A hint that leads to a diagnosis is left out, because this is one."""
+        has_remedy = self.hint and "bundlegen diagnose" not in self.hint
+        return f'"{self.text}". The host advises: "{self.hint}"' if has_remedy else f'"{self.text}".'
+
 
 class Report(JsonModel):
     """The machine-readable part of a report.
@@ -156,6 +162,7 @@ class Report(JsonModel):
     Attributes:
         host: The host that the machine was taken for, by its address, its installation or ``--host``. May be empty.
         interrupted_change: The change whose run has not finished, if any.
+        uninstalled_change: The change that was installed last, if the machine has been uninstalled since.
         key_ids: The SHA-256 checksums of the public halves of the private keys that the machine holds.
         has_payload: Whether the machine has the binaries and the images that it needs.
         missing_mount: The mount point of the data disk, if /etc/fstab lists it and it is not mounted.
@@ -169,6 +176,7 @@ class Report(JsonModel):
     machine: Machine
     installed: Installation | None = None
     interrupted_change: _Name = ""
+    uninstalled_change: _Name = ""
     key_ids: frozenset[_Hex] = Field(default=frozenset(), max_length=_MAX_ITEMS)
     has_payload: bool = False
     is_kubelet_active: bool = False

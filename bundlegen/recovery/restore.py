@@ -69,9 +69,10 @@ def _describe_loss(survey: Survey, holders: list[Member], best: Report) -> str |
     ]
     if len(compared) * 2 >= len(survey.voters):
         return None
+    name = next((member.name for member in holders if member.report is best), best.label)
     return (
         f"The data of only {len(compared)} of {len(survey.voters)} members could be compared. Writes that the other "
-        f"members acknowledged and that had not reached {best.label} are lost. If it was in contact with them until "
+        f"members acknowledged and that had not reached {name} are lost. If it was in contact with them until "
         "the failure, that is at most the last moment before it."
     )
 
@@ -95,6 +96,9 @@ def restore_cluster(runbook: Runbook, source: Source) -> None:
     addresses = dict(machine.target for machine in machines)
     has_new_addresses = addresses != runbook.changes[-1].members
     runbook.prepare_spec(addresses, machines)
+    if site.cluster.etcd.initial_cluster_token is not None:
+        description = f"Delete etcd.initialClusterToken from {site.spec}, because a restored cluster needs a new token."
+        runbook.add_workstation_step(description, None, "The field is gone.")
     runbook.enroll([machine for machine in machines if certificates.lacks_keys(runbook, machine)])
     change = runbook.build_change(
         "Build the restore.",
@@ -169,11 +173,11 @@ def _save_snapshot(runbook: Runbook, source: Source) -> Path:
     target = owner.target if owner else Target("", next(iter(source.report.machine.addresses), ""))
     machine = runbook.get_machine(target, source.report)
     fetch = [Fetch(f"{HOST_DIR}/{name}", local_file)]
-    secret = "The file contains all Kubernetes Secrets."
+    caution = "The file contains all Kubernetes Secrets, so delete its copies after the recovery."
     if source.snapshot is not None:
         command = f"cp {source.snapshot.path} {HOST_DIR}/{name}"
         runbook.add_host_step(
-            machine, f"Take the newest snapshot to the workstation. {secret}", command, "No output.", fetch=fetch
+            machine, f"Take the newest snapshot to the workstation. {caution}", command, "No output.", fetch=fetch
         )
     else:
         # A cluster that still has a leader could accept writes that the snapshot would lack.
@@ -189,7 +193,7 @@ def _save_snapshot(runbook: Runbook, source: Source) -> Path:
             change,
             f"snapshot --output {HOST_DIR}/{name}",
             host=host,
-            description=f"Save the data of this machine, which is the most complete. {secret}",
+            description=f"Save the data of this machine, which is the most complete. {caution}",
             expected=f"Snapshot: {HOST_DIR}/{name}",
             copy=runbook.list_payload_files(machine),
             fetch=fetch,

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen import layout
+from bundlegen.errors import VerificationError
 from bundlegen.record.bundle_commands import format_bundle_command, format_signers_command
 from bundlegen.recovery.report import Report
 from bundlegen.recovery.result import Fetch, Step, Target
@@ -23,7 +24,7 @@ from bundlegen.system.invocation import SPEC, Command
 
 HOST_DIR: Final = "/root"
 _STOP_ETCD: Final = "systemctl stop kubelet; pkill -x etcd; while pgrep -x etcd > /dev/null; do sleep 1; done"
-_EXIT_UNHEALTHY: Final = 14
+EXIT_UNHEALTHY: Final = 14
 
 
 @dataclass(eq=False)
@@ -108,6 +109,10 @@ class Runbook:
         name = machine.target.name
         return [change for change in self.changes if name in change.bundles and change.number > machine.change_number]
 
+    def get_newest_change(self, machine: Machine) -> Change:
+        """Return the newest change that has a bundle for a host of the cluster."""
+        return next(change for change in reversed(self.changes) if machine.target.name in change.bundles)
+
     def find_newest_change(self, host: str) -> Change | None:
         """Return the newest change that has a bundle for ``host``."""
         return next((change for change in reversed(self.changes) if host in change.bundles), None)
@@ -185,6 +190,10 @@ class Runbook:
             number=self._next_number, operation=operation, bundles=bundles, members=members, ca_round=ca_round
         )
         self._next_number += 1
+        for machine in self._machines.values():
+            # The change takes an enrollment that the operator has imported already.
+            if machine.target.name in bundles and machine.target.name in self.site.enrolled_key_ids:
+                machine.has_used_enrollment = True
         self.changes.append(change)
         self.add_workstation_step(
             description,
@@ -239,14 +248,7 @@ class Runbook:
         self, machine: Machine, change: Change, description: str, *options: str, copy: Sequence[Path] = ()
     ) -> None:
         """Run the machine's bundle of ``change``, after rolling back an interrupted run of any other bundle."""
-        if machine.open_change not in ("", change.name):
-            self.add_host_step(
-                machine,
-                f"Roll back the interrupted run of {machine.open_change}.",
-                f"bash {layout.installed_script_path(self.site.cluster.name)} rollback",
-                "The run is rolled back. Exit status 14 only means that etcd does not serve yet.",
-                exit_codes=(0, _EXIT_UNHEALTHY),
-            )
+        self.roll_back_other_run(machine, change)
         if any(missed.operation == "upgrade" for missed in self.list_missed_changes(machine)):
             machine.has_payload = False
         self.run_bundle(
@@ -260,6 +262,18 @@ class Runbook:
         machine.change_number, machine.open_change, machine.has_foreign_history = change.number, "", False
         machine.has_new_install = True
         machine.has_payload, machine.has_verifier = True, self.site.cluster.trust is not None
+
+    def roll_back_other_run(self, machine: Machine, change: Change) -> None:
+        """Roll back an interrupted run on the machine, unless running its bundle of ``change`` resumes that."""
+        if machine.open_change not in ("", change.name):
+            self.add_host_step(
+                machine,
+                f"Roll back the interrupted run of {machine.open_change}.",
+                f"bash {layout.installed_script_path(self.site.cluster.name)} rollback",
+                "The run is rolled back. Exit status 14 only means that etcd does not serve yet.",
+                exit_codes=(0, EXIT_UNHEALTHY),
+            )
+            machine.open_change = ""
 
     def run_bundle(
         self,
@@ -302,6 +316,26 @@ class Runbook:
         signer = "" if trust is None else trust.signer
         command = format_bundle_command(file.name, arguments, signer=signer, has_verifier=has_verifier and bool(signer))
         self.add_host_step(machine, description, command, expected, copy=files, fetch=fetch)
+
+    def import_receipt(self, machine: Machine, change: Change) -> None:
+        """Record that the machine has run ``change``. Without that, no later change may revert it."""
+        name = f"{change.name}-{machine.target.name}.json"
+        file = self.site.output / name
+        receipts = f"{layout.state_dir(self.site.cluster.name)}/receipts"
+        command = f'cp "$(ls -t {receipts}/*-install.json | head -n 1)" {name}'
+        fetch = [Fetch(f"{HOST_DIR}/{name}", file)]
+        self.add_host_step(machine, "Take the receipt to the workstation.", command, "No output.", fetch=fetch)
+        self.steps.append(
+            Step(
+                place="workstation",
+                description="Import the receipt.",
+                command=str(
+                    Command("reconcile", self.site.output / change.name, file, "--pki", self.site.store.parent)
+                ),
+                expected=f"{machine.target.name} has run {change.name}. Exit status 6 only means that others have not.",
+                exit_codes=(0, VerificationError.exit_code),
+            )
+        )
 
     def stop_etcd(self, machine: Machine, description: str) -> None:
         """Stop kubelet and etcd on a machine."""

@@ -105,7 +105,7 @@ class Site:
         external_ca: The fingerprint of the CA in ``pki.ca``, if there is one and it can be read.
         unbuilt_edits: The edits to the specification since the latest change, apart from the identity of a member.
         enrolled_key_ids: The key IDs of each host's enrollment that no change has used yet.
-        exposed_hosts: The hosts whose current keys were in a bundle, so that a new CA must not certify them.
+        exposed_hosts: The hosts whose current keys were in a bundle or stolen, so that a new CA must not certify them.
         carried_options: The options of the latest change that a new change should have too, such as ``--seal``.
         sources: The position of each member's list item (``""``), ``address`` and ``machineID``, by host and field.
         can_write_payload: Whether the workstation still has the binaries and images, in any form.
@@ -113,6 +113,7 @@ class Site:
         enrollment_files: The unused enrollment files that came with the reports.
         snapshot: The snapshot that the operator has offered.
         is_passphrase_lost: Whether the operator has declared the passphrase of the CA key lost.
+        encrypts_ca_key: Whether the operator has a passphrase for the CA key, so that a new store should use it.
     """
 
     cluster: Cluster
@@ -137,6 +138,7 @@ class Site:
     enrollment_files: tuple[EnrollmentFile, ...] = ()
     snapshot: Path | None = None
     is_passphrase_lost: bool = False
+    encrypts_ca_key: bool = False
 
     @property
     def has_payload(self) -> bool:

@@ -62,7 +62,11 @@ def _is_store_outdated(site: Site, reports: Sequence[Report]) -> bool:
     """Return whether a host has a change that the store lacks, or no host trusts any of the store's CAs."""
     installations = [report.installed for report in reports if report.installed is not None]
     known_changes = {change.name for change in site.changes} | site.withdrawn
-    if any(installed.change not in known_changes for installed in installations):
+    names = {installed.change for installed in installations}
+    # A machine that left the cluster long ago also has an uninstalled change, so those count only as a last resort.
+    if not any(report.installed and report.data for report in reports):
+        names |= {report.uninstalled_change for report in reports}
+    if not names <= {*known_changes, ""}:
         return True
     cas = {installed.ca_fingerprint for installed in installations} - {""}
     return bool(cas) and cas.isdisjoint(site.ca_dirs)
@@ -84,8 +88,13 @@ def _has_started(change: Change, previous: Change, reports: Sequence[Report]) ->
         # Stopping a member for a restore changes no data, so it does not count.
         return any(report.data is not None and report.data.cluster_id == change.cluster_id for report in reports)
     for report in reports:
-        if change.name in (report.interrupted_change, report.installed and report.installed.change):
+        installed = report.installed.change if report.installed else report.uninstalled_change
+        if change.name in (report.interrupted_change, installed):
             return True
+    # After every system was reinstalled, nothing tells. An older bundle could then start an older etcd on newer data.
+    with_data = [report for report in reports if report.data is not None]
+    if with_data and not any(report.installed or report.uninstalled_change for report in with_data):
+        return True
     listed = {member.address for member in find_member_list(reports)}
     before, after = set(previous.members.values()), set(change.members.values())
     return bool(listed) and bool((after - before) & listed or (before - after) - listed)

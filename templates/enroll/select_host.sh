@@ -135,15 +135,15 @@ find_local_host() {
 }
 
 # Chooses the host for a machine that has no host's address: the installed one, or else any member, whose settings
-# locate the data. In that case, it marks the payload as unidentified.
-# Globals: sets HOST.
+# locate the data.
+# Globals: sets HOST and, in the second case, BUNDLEGEN_HOST_CHOICE for the installer.
 choose_host_without_address() {
   local state_dir
   read -r state_dir < state-dir
   HOST=$(sed -n "s/^HOST='\([a-z0-9][a-z0-9.-]*\)'\$/\1/p" -- "${state_dir}/bundle/bundle.conf" 2> /dev/null) || true
   if [[ ! -f hosts/${HOST} ]]; then
     read -r HOST _ < addresses
-    : > payload/unidentified
+    export BUNDLEGEN_HOST_CHOICE=unknown
   fi
 }
 
@@ -170,9 +170,8 @@ main() {
   read -r VERB < verb
   parse_arguments "${caller_dir}" "$@"
   umask 077
-  mkdir payload
   if [[ -n ${HOST} ]]; then
-    : > payload/named
+    export BUNDLEGEN_HOST_CHOICE=named
   else
     find_local_host
   fi

@@ -15,6 +15,12 @@ print_role_facts() {
   load_members "${CONF[MEMBERS]}"
   has_missing_mount "${CONF[DATA_DIR]}" || has_missing_mount "${LOCAL_WAL_DIR}" || true
   json_printf '"missingMount": %s,\n' "${MISSING_MOUNT}"
+  if [[ ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
+    # The receipts are older than report.run, and the comparison with its date would skip them.
+    CONF[ISSUED_AT]=0
+    find_last_uninstalled_change
+    json_printf '"uninstalledChange": %s,\n' "${LAST_UNINSTALLED_CHANGE}"
+  fi
   printf '"data": %s,\n' "$(print_data_facts || printf null)"
   if read_member_record "${HOST_STATE_DIR}/member"; then
     printf '"recordedData": {"memberId": "%x", "clusterId": "%x"},\n' \

@@ -7,12 +7,12 @@ REPORT_FILE='' # health --report: the report to write
 # Globals: sets REPORT_FILE.
 do_report() {
   local host=${CONF[HOST]} name=${CONF[HOST]} installer=${HOST_STATE_DIR}/bundle/install.sh health
-  # report.run creates the file `unidentified` if it cannot tell which host the machine is, and `named` for --host.
-  if [[ -e ${PAYLOAD_DIR}/unidentified ]]; then
+  # report.run sets this to `named` for --host, and to `unknown` if it cannot tell which host the machine is.
+  if [[ ${BUNDLEGEN_HOST_CHOICE-} == unknown ]]; then
     host='' name=unknown
   fi
   # A copy of a member must not overwrite the report of its original on a USB drive.
-  if [[ ! -e ${PAYLOAD_DIR}/named ]] && ! has_address "${CONF[ADDRESS]}"; then
+  if [[ ${BUNDLEGEN_HOST_CHOICE-} != named ]] && ! has_address "${CONF[ADDRESS]}"; then
     name+=-at-$(ip -oneline address show scope global | awk 'NR == 1 { split($4, parts, "/"); print parts[1] }')
   fi
   REPORT_FILE=${REPORT_FILE:-${CALLER_PWD%/}/${name//:/-}.report.txt}

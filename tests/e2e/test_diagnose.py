@@ -1,0 +1,229 @@
+"""Every failure, recovered on real hosts after one diagnosis by an operator who only executes the printed steps.
+
+The tests share one site, and each leaves it healthy. Run pytest with -s to see the steps and the visits that each took.
+"""
+
+from __future__ import annotations
+
+import shutil
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+
+import pytest
+
+from tests.e2e.rig.session import at_once
+from tests.support import company_pki, fault_injection
+from tests.support.e2e.diagnosed_site import ETCDCTL, MEMBERS, STATE_DIR, STOP_ETCD, DiagnosedSite
+from tests.support.e2e.fault_recovery import kill_installer
+from tests.support.e2e.running_cluster import HEALTH
+
+long = pytest.mark.long("the model in tests/unit/test_recovery_model.py covers the plan, and two situations run daily")
+SECONDS_TO_EXPIRY = 75
+
+
+@pytest.fixture(scope="module")
+def site(session, binaries, tmp_path_factory) -> DiagnosedSite:
+    return DiagnosedSite.create(tmp_path_factory.mktemp("site"), session, binaries)
+
+
+def reinstall(site: DiagnosedSite, name: str) -> None:
+    """Reinstall a member's system, and keep its data disk."""
+    site.on(name, STOP_ETCD)
+    put_back = site.copy_files(name, "var/lib/etcd")
+    site.wipe(name)
+    put_back(name)
+
+
+def move(site: DiagnosedSite, *names: str) -> None:
+    """Cut the power of these members, and boot them with other addresses."""
+    machines = [site.machines[name] for name in names]
+    at_once([machine.power_off for machine in machines])
+    for machine in machines:
+        last_byte = int(machine.spec.addresses[0].removesuffix("/24").rpartition(".")[2])
+        machine.spec = replace(machine.spec, addresses=(f"10.0.0.{last_byte + 10}/24",))
+    at_once([machine.boot for machine in machines])
+
+
+@contextmanager
+def expiring(site: DiagnosedSite, command: str, *arguments: str) -> Iterator[None]:
+    """Install certificates that expire in a minute. Then, in the block, let them expire and restart the members."""
+    expiry = int(time.time()) + SECONDS_TO_EXPIRY
+    change = site.build(f"{command} --source-date", SOURCE_DATE_EPOCH=str(expiry - 48 * 3600))
+    at_once([partial(site.run_bundle, name, change, *arguments) for name in MEMBERS])
+    site.run_bundle("cp1", change)
+    time.sleep(max(0, expiry + 2 - time.time()))
+    site.on_members(f"{STOP_ETCD}; systemctl start kubelet")
+    yield
+
+
+def test_reinstalled_member_returns_with_its_data_although_the_downloads_are_lost(site):
+    downloads = site.directory / "downloads"
+    with site.recovering("repair"):
+        reinstall(site, "db2")
+        downloads.rename(site.directory / "lost")
+    (site.directory / "lost").rename(downloads)
+
+
+def test_majority_lost(site):
+    with site.recovering("restore"):
+        at_once([partial(site.wipe, name) for name in ("db2", "db3")])
+
+
+@long
+def test_one_host_lost(site):
+    address = site.spec["hosts"][2]["address"]
+    with site.recovering("replace", "--lost db3", by_hand=lambda _: site.add_machine("db3", address)):
+        site.remove_machine("db3")
+
+
+@long
+def test_one_host_at_a_new_address(site):
+    with site.recovering("replace"):
+        move(site, "db2")
+
+
+@long
+def test_all_hosts_at_new_addresses(site):
+    with site.recovering("restore"):
+        move(site, *MEMBERS)
+
+
+@long
+def test_all_members_uninstalled(site):
+    with site.recovering("repair"):
+        site.on_members(STOP_ETCD)
+        site.on_members(f"bash {STATE_DIR}/bundle/install.sh uninstall --yes")
+
+
+@long
+def test_all_members_stopped_and_unable_to_start(site):
+    with site.recovering("repair"):
+        site.on_members(STOP_ETCD)
+        site.on("db1", "rm /opt/bundlegen/bin/kubelet")
+        site.on("db2", "rm /etc/kubernetes/manifests/etcd.yaml")
+        site.on("db3", "sed -i 's/- --name=/- --nmae=/' /etc/kubernetes/manifests/etcd.yaml; systemctl start kubelet")
+
+
+@long
+def test_diverged_data(site):
+    with site.recovering("replace"):
+        site.on("db3", f"{ETCDCTL} put order the-correct-value && sleep 1; {STOP_ETCD}")
+        site.on("db3", "sed -i s/the-correct-value/a-different-value/g /var/lib/etcd/member/snap/db")
+        site.on("db3", f"chown etcd: /var/lib/etcd/member/snap/db; systemctl start kubelet; {HEALTH} --wait 120")
+
+
+@long
+def test_cloned_member(site):
+    with site.recovering("repair"):
+        paths = "etc/bundlegen etc/kubernetes etc/systemd/system opt usr/local var/lib/bundlegen var/lib/etcd"
+        put_copy = site.copy_files("db2", paths)
+        site.add_machine("clone", "10.0.0.99")
+        put_copy("clone")
+    site.remove_machine("clone")
+
+
+@long
+def test_change_ran_on_one_host_and_was_interrupted_on_another(site):
+    with site.recovering("repair"):
+        site.edit(etcd={"extraArgs": {"quota-backend-bytes": str(64 << 20)}})
+        change = site.build("build cluster.yaml")
+        site.run_bundle("db1", change)
+        site.copy_change("db2", change)
+        run = fault_injection.run_with_fault(site.machines["db2"], ["sh", "/root/db2.run"], "etcd.yaml", kill_installer)
+        assert run.fault_injected, run.output
+
+
+@long
+def test_full_database(site):
+    with site.recovering("repair"):
+        site.edit(etcd={"extraArgs": {"quota-backend-bytes": str(64 << 20)}})
+        change = site.build("build cluster.yaml")
+        for name in MEMBERS:
+            if (site.directory / f"out/shop/{change}/{name}.run").exists():
+                site.run_bundle(name, change)
+        fill = f"for _ in $(seq 100); do head -c 1000000 /dev/urandom | base64 | {ETCDCTL} put large || exit 0; done"
+        assert "database space exceeded" in site.on("db1", fill)
+
+
+@long
+def test_restore_built_before_the_new_machines_enrolled(site):
+    with site.recovering("restore"):
+        at_once([partial(site.wipe, name) for name in ("db2", "db3")])
+        site.on("db1", f"rm -f early.db; bash {STATE_DIR}/bundle/install.sh snapshot --output /root/early.db")
+        shutil.copy(site.machines["db1"].path("/root/early.db"), site.directory)
+        change = site.build("restore cluster.yaml --snapshot early.db --thin")
+        site.run_bundle("db1", change, "stop")
+        site.run_bundle("db1", change)
+
+
+@long
+def test_certificates_expired(site):
+    with site.recovering("repair"), expiring(site, "renew cluster.yaml"):
+        pass
+
+
+@long
+def test_certificates_expired_while_the_ca_was_renewed_for_the_same_key(site):
+    with site.recovering("repair"), expiring(site, "renew cluster.yaml --new"):
+        site.ca = company_pki.make_ca("etcd CA", company_pki.ROOT_CA, key=site.ca.key)
+        company_pki.write_pkcs12(site.directory / "ca.p12", site.ca)
+
+
+@long
+def test_ca_expired(site):
+    def renew_ca(_step=None, days=1000):
+        site.ca = company_pki.make_ca("etcd CA", company_pki.ROOT_CA, key=site.ca.key, days=days)
+        company_pki.write_pkcs12(site.directory / "ca.p12", site.ca)
+
+    with site.recovering("repair", by_hand=renew_ca):
+        renew_ca(days=(SECONDS_TO_EXPIRY + 5) / 86400)
+        with expiring(site, "rotate-ca cluster.yaml --now", "--accept-downtime"):
+            time.sleep(5)
+
+
+@long
+def test_store_outdated(site):
+    backup = shutil.copytree(site.directory / "pki", site.directory / "backup")
+    with site.recovering("repair"):
+        site.run_bundle("db1", site.build("renew cluster.yaml db1 --new"))
+        shutil.rmtree(site.directory / "pki")
+        backup.rename(site.directory / "pki")
+
+
+@long
+def test_store_lost_restarts_no_member(site):
+    pids = [site.on(name, "pgrep -x etcd") for name in MEMBERS]
+    with site.recovering("repair"):
+        shutil.rmtree(site.directory / "pki")
+    assert [site.on(name, "pgrep -x etcd") for name in MEMBERS] == pids
+
+
+@long
+def test_passphrase_lost(site):
+    def export_again(_step):
+        company_pki.write_pkcs12(site.directory / "ca.p12", site.ca, "a new passphrase")
+
+    with site.recovering("repair", "--lost-passphrase", by_hand=export_again):
+        company_pki.write_private_file(site.directory / "passphrase", "a new passphrase\n")
+
+
+@long
+def test_control_plane_reinstalled(site):
+    put_back = site.copy_files("cp1", "/etc/kubernetes/pki/{ca.*,front-proxy-ca.*,sa.*}")
+    with site.recovering("repair", by_hand=lambda _: put_back("cp1")):
+        site.wipe("cp1")
+
+
+@long
+def test_only_member_reinstalled(site):
+    site.edit(hosts=site.spec["hosts"][:1])
+    change = site.build("build cluster.yaml")
+    for name in ("db2", "db3", "db1", "cp1"):
+        site.run_bundle(name, change)
+    site.remove_machine("db2")
+    site.remove_machine("db3")
+    with site.recovering("repair"):
+        reinstall(site, "db1")

@@ -1,0 +1,264 @@
+"""The diagnose command: its input, its output, and its workstation steps, which run here as they are printed."""
+
+import hashlib
+import json
+import re
+import shlex
+import shutil
+import subprocess
+from datetime import UTC, datetime
+
+import jsonschema
+import pytest
+import yaml
+
+from bundlegen.change.recovery_site import compute_key_ids
+from bundlegen.commands.schema import build_output_schema
+from bundlegen.recovery.site import compute_cluster_id
+from bundlegen.store.history_file import load_history
+from tests.support import company_pki, enrollment
+from tests.support.builds import run_cli_in_process
+from tests.support.site_choices import FULL_SITE, PLAIN_SITE
+from tests.support.sites import OUTPUT, PKI, SPEC_FILE, Site
+
+
+def describe_member(site, name, *, has_leader=True):
+    """Return the facts of a member that runs the site's first change."""
+    store = site.directory / PKI / "prod"
+    change = load_history(store).changes[0]
+    token = json.loads((store / "store.json").read_text())["initialClusterToken"]
+    address = change.members_by_name[name].address
+    members = [
+        {"id": hashlib.sha256(item.name.encode()).hexdigest()[:16], "address": item.address} for item in change.members
+    ]
+    own_id = next(member["id"] for member in members if member["address"] == address)
+    return describe_blank_machine(name, address) | {
+        "installed": {"host": name, "address": address, "change": change.name, "caFingerprint": change.cas[0]},
+        "keyIds": list(compute_key_ids(change.public_keys.get(name, {}))),
+        "hasPayload": True,
+        "isKubeletActive": True,
+        "data": {
+            "memberId": own_id,
+            "clusterId": compute_cluster_id(change.members[0].initial_cluster, token),
+            "term": 2,
+            "index": 9,
+        },
+        "etcd": {"isRunning": True, "hasLeader": has_leader, "members": members},
+    }
+
+
+def describe_blank_machine(name, address):
+    return {
+        "format": 1,
+        "cluster": "prod",
+        "host": name,
+        "createdAt": datetime.now(UTC).isoformat(),
+        "machine": {"addresses": [address]},
+    }
+
+
+def format_report(facts):
+    return f"bundlegen support report\nHost\n\n===== Facts =====\n{json.dumps(facts, indent=1)}\n\n===== Health =====\n"
+
+
+def write_reports(site, *all_facts):
+    """Write the reports, and an enrollment with each if the site has host keys."""
+    directory = site.directory / "reports"
+    directory.mkdir(exist_ok=True)
+    for facts in all_facts:
+        if site.choices.keys == "host":
+            keys = enrollment.generate_keys(facts["host"])
+            enrollment.write_enrollment(directory, facts["host"], keys)
+            encoded = {name: enrollment.encode_key(key) for name, key in keys.items()}
+            facts["keyIds"] = [*facts.get("keyIds", ()), *compute_key_ids(encoded)]
+        (directory / f"{facts['host']}.report.txt").write_text(format_report(facts))
+
+
+def diagnose(site, *words):
+    result = run_cli_in_process(site.directory, *site.complete("diagnose", *words), "--json")
+    output = json.loads(result.stdout)
+    assert result.returncode == (0 if output.get("outcome") == "healthy" else 6), result.stdout
+    jsonschema.validate(output, build_output_schema("diagnose"))
+    return output
+
+
+def run_workstation_steps(site, diagnosis):
+    """Run the workstation's steps, and check that each file exists when a host needs it. Return the changes' names."""
+    assert diagnosis["outcome"] == "recoverable", diagnosis
+    for step in diagnosis["steps"]:
+        assert [file for file in step["copy"] if not (site.directory / file).is_file()] == []
+        if step["place"] == "workstation" and step["command"].startswith("bundlegen "):
+            result = run_cli_in_process(site.directory, *shlex.split(step["command"])[1:])
+            assert result.returncode in step["exitCodes"], f"{step['command']}\n{result.stderr}"
+        elif step["place"] == "workstation":
+            subprocess.run(["sh", "-c", step["command"]], cwd=site.directory, check=True)
+        for file in step["fetch"]:
+            destination = site.directory / file["destination"]
+            if destination.suffix == ".db":
+                destination.write_bytes(bytes(4096) + hashlib.sha256(bytes(4096)).digest())
+            elif change := re.match(r"\d+-remove", destination.name):
+                enrollment.write_receipt(destination, destination.with_name(change[0]), step["host"])
+            elif destination.suffix == ".json":
+                enrollment.write_enrollment(destination.parent, step["host"], enrollment.generate_keys(step["host"]))
+            else:
+                shutil.copy(site.directory / "backup/prod/ca" / destination.name, destination)
+    return [change.name for change in load_history(site.directory / PKI / "prod").changes]
+
+
+def create_site(directory, choices):
+    site = Site(directory, choices)
+    site.create()
+    # Only a file with one host on each line can be edited by a command.
+    (directory / SPEC_FILE).write_text(yaml.safe_dump(site.spec))
+    return site
+
+
+@pytest.fixture(scope="module")
+def plain_site(tmp_path_factory):
+    return create_site(tmp_path_factory.mktemp("plain") / "site", PLAIN_SITE)
+
+
+@pytest.fixture
+def site(plain_site, tmp_path):
+    return plain_site.copy(tmp_path / "site")
+
+
+def test_healthy_cluster_gets_no_steps_and_nothing_is_written(site):
+    write_reports(site, *(describe_member(site, name) for name in site.host_names))
+    before = {path: path.stat().st_mtime_ns for path in site.directory.rglob("*")}
+    result = run_cli_in_process(site.directory, *site.complete("diagnose", "reports"))
+    assert (result.returncode, result.stdout) == (0, "The cluster prod is healthy. There is nothing to do.\n")
+    assert {path: path.stat().st_mtime_ns for path in site.directory.rglob("*")} == before
+
+
+def test_missing_reports_are_named_with_the_steps_that_get_them(site):
+    write_reports(site, describe_member(site, "infra0", has_leader=False))
+    diagnosis = diagnose(site, "reports", "--lost", "infra1")
+    assert (diagnosis["outcome"], diagnosis["missingReports"]) == ("needs-input", ["infra2"])
+    assert "--lost infra1" in diagnosis["steps"][-1]["command"]
+
+
+def test_no_surviving_data_is_admitted_until_a_snapshot_is_offered(site):
+    lost = [word for name in site.host_names for word in ("--lost", name)]
+    diagnosis = diagnose(site, *lost)
+    assert (diagnosis["outcome"], diagnosis["steps"]) == ("no-data", [])
+    (site.directory / "old.bak").write_bytes(bytes(4096) + hashlib.sha256(bytes(4096)).digest())
+    diagnosis = diagnose(site, *lost, "--snapshot", "old.bak")
+    assert "old.bak" in diagnosis["loss"]
+    assert run_workstation_steps(site, diagnosis) == ["create", "2-restore"]
+
+
+def test_text_has_every_command_of_the_json_on_a_line_of_its_own(site):
+    write_reports(site, describe_member(site, "infra0", has_leader=False))
+    words = ("reports", "--lost", "infra1", "--lost", "infra2")
+    lines = run_cli_in_process(site.directory, *site.complete("diagnose", *words)).stdout.splitlines()
+    commands = [step["command"] for step in diagnose(site, *words)["steps"] if step["command"]]
+    # The name of the snapshot contains the time.
+    assert {f"    {command}" for command in commands if ".db" not in command} <= set(lines)
+
+
+@pytest.mark.parametrize("choices", [PLAIN_SITE, FULL_SITE], ids=str)
+def test_all_hosts_at_new_addresses_are_restored_there(tmp_path, choices):
+    site = create_site(tmp_path, choices)
+    reports = [describe_member(site, f"infra{number}", has_leader=False) for number in range(3)]
+    for number, facts in enumerate(reports):
+        facts |= {"machine": {"addresses": [f"10.0.1.{number + 1}"]}, "etcd": {}}
+    reports[1]["data"]["index"] += 1
+    write_reports(site, *reports)
+    diagnosis = diagnose(site, "reports")
+    assert diagnosis["loss"] is None
+    assert [step["host"] for step in diagnosis["steps"] if step["fetch"]] == ["infra1"]
+    assert run_workstation_steps(site, diagnosis) == ["create", "2-restore"]
+    assert [member.address for member in load_history(tmp_path / PKI / "prod").latest.members] == [
+        "10.0.1.1",
+        "10.0.1.2",
+        "10.0.1.3",
+    ]
+
+
+def test_two_of_five_members_are_removed_and_added_again(tmp_path):
+    site = create_site(tmp_path, FULL_SITE._replace(members=5))
+    spec = (tmp_path / SPEC_FILE).read_text()
+    write_reports(site, *(describe_member(site, f"infra{number}") for number in range(3)))
+    diagnosis = diagnose(site, "reports", "--lost", "infra3", "--lost", "infra4")
+    assert run_workstation_steps(site, diagnosis) == ["create", "2-remove", "3-add"]
+    assert (tmp_path / SPEC_FILE).read_text() == spec
+
+
+def test_lost_passphrase_leads_to_a_new_ca(tmp_path):
+    site = create_site(tmp_path, FULL_SITE._replace(ca="encrypted"))
+    company_pki.write_private_file(tmp_path / "passphrase", "another passphrase\n")
+    write_reports(site, *(describe_member(site, f"infra{number}") for number in range(3)))
+    assert run_workstation_steps(site, diagnose(site, "reports", "--lost-passphrase")) == ["create", "2-rotate-ca"]
+
+
+@pytest.mark.parametrize(
+    ("has_ca_key", "changes"), [(True, ["1-adopt", "2-renew"]), (False, ["create", "2-rotate-ca"])]
+)
+def test_lost_store_is_rebuilt_without_a_restore(site, has_ca_key, changes):
+    reports = [describe_member(site, name) for name in site.host_names]
+    reports[0]["installed"]["hasCaKey"] = has_ca_key
+    write_reports(site, *reports)
+    (site.directory / PKI).rename(site.directory / "backup")
+    assert run_workstation_steps(site, diagnose(site, "reports")) == changes
+
+
+def test_signed_site_gets_no_steps_without_the_signing_key(tmp_path):
+    site = create_site(tmp_path, PLAIN_SITE._replace(signatures="signed"))
+    del site.options["--sign-key"]
+    diagnosis = diagnose(site)
+    assert (diagnosis["findings"][-1]["kind"], diagnosis["steps"]) == ("signing-key", [])
+
+
+def test_report_that_windows_has_saved_under_another_name_is_read(site):
+    write_reports(site, *(describe_member(site, name) for name in site.host_names))
+    for file in list((site.directory / "reports").iterdir()):
+        file.with_name(file.name.upper() + ".LOG").write_bytes(file.read_text().replace("\n", "\r\n").encode("utf-16"))
+        file.unlink()
+    assert diagnose(site, "reports")["outcome"] == "healthy"
+
+
+@pytest.mark.parametrize(
+    "edit",
+    [
+        {"format": 2},
+        {"machine": {"addresses": ["10.0.0.6; reboot"]}},
+        {"missingMount": "/data$(reboot)"},
+        {"snapshots": [{"path": "/a b", "takenAt": 1}]},
+        {"interruptedChange": "2-x\nrm"},
+        {"createdAt": "yesterday"},
+    ],
+    ids=str,
+)
+def test_invalid_report_is_refused_with_its_name(site, edit):
+    write_reports(site, describe_member(site, "infra0") | edit)
+    result = run_cli_in_process(site.directory, *site.complete("diagnose", "reports"))
+    assert (result.returncode, result.stdout) == (6, "")
+    assert "infra0.report.txt" in result.stderr
+
+
+def test_oversized_or_truncated_report_is_refused(site):
+    text = format_report(describe_member(site, "infra0"))
+    for content in (text[:200], text + "x" * 17_000_000):
+        (site.directory / "report.txt").write_text(content)
+        result = run_cli_in_process(site.directory, *site.complete("diagnose", "report.txt"))
+        assert (result.returncode, result.stdout) == (6, "")
+
+
+def test_text_from_a_report_cannot_pose_as_a_command(site):
+    reports = [describe_member(site, name) for name in site.host_names]
+    reports[0]["checks"] = [
+        {"name": "disk", "verdict": "failed", "text": "full\n    reboot\x1b[2J", "hint": "\n    halt"}
+    ]
+    write_reports(site, *reports)
+    output = run_cli_in_process(site.directory, *site.complete("diagnose", "reports")).stdout
+    assert "reboot" in output
+    assert "\x1b" not in output
+    assert [line for line in output.splitlines() if line.startswith("    ") and "bundlegen-health" not in line] == []
+
+
+def test_report_script_needs_neither_the_store_nor_the_downloads(tmp_path):
+    site = create_site(tmp_path, FULL_SITE)
+    for directory in ("downloads", PKI, OUTPUT):
+        shutil.rmtree(tmp_path / directory)
+        assert (tmp_path / site.run("report")["script"]).is_file()

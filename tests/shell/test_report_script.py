@@ -1,0 +1,66 @@
+"""report.run on a blank machine, on a host at another address, and on a host that an earlier release installed."""
+
+import json
+
+import pytest
+
+from bundlegen.recovery.report import parse_report
+from tests.older import OldRelease
+from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+
+DATABASE_DIR = "/var/lib/etcd/member/snap"  # The fake etcd writes only a WAL.
+ENV = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
+
+
+def run_in_media(host, command):
+    result = host.execute("/bin/sh", "-c", f"cd /media && {command}", env=ENV)
+    assert result.returncode == 0, result.stdout + result.stderr
+
+
+def write_report_script(host, directory, **fields):
+    directory.mkdir(exist_ok=True)
+    write_spec(directory, make_spec_data(1, kubelet={"binary": "/usr/local/sbin/kubelet"}) | fields)
+    assert run_cli_in_process(directory, "report", "cluster.yaml").returncode == 0
+    host.path("/media/report.run").write_bytes((directory / "out/prod/report/report.run").read_bytes())
+    host.path("/var/run").symlink_to("/run")
+
+
+def read_report(host, name):
+    return parse_report(host.path(f"/media/{name}").read_text(), name, "")
+
+
+def test_blank_machine_reports_and_enrolls_in_one_visit(host, tmp_path):
+    write_report_script(host, tmp_path / "site", pki={"keys": "host", "encryptionAlgorithm": "ECDSA-P256"})
+    run_in_media(host, "sh report.run")
+    report = read_report(host, "infra0.report.txt")
+    assert (report.host, report.installed, report.data, len(report.key_ids)) == ("infra0", None, None, 4)
+    assert run_cli_in_process(tmp_path / "site", "enroll", "cluster.yaml", str(host.path("/media"))).returncode == 0
+    assert "PRIVATE" not in host.path("/media/infra0.report.txt").read_text()
+
+
+def test_machine_that_is_no_host_reports_without_a_name(host, tmp_path):
+    write_report_script(host, tmp_path / "site", hosts=[{"name": "other", "address": "10.0.0.99"}])
+    run_in_media(host, "sh report.run")
+    (file,) = host.path("/media").glob("unknown-at-*.report.txt")
+    assert read_report(host, file.name).host == ""
+
+
+@pytest.mark.parametrize(
+    "version",
+    [
+        "0.4.0",
+        *(pytest.param(old, marks=pytest.mark.long("the same as for 0.4")) for old in ("0.1.0", "0.2.0", "0.3.0")),
+    ],
+)
+def test_host_of_an_earlier_release_reports_its_installation_and_data(host, tmp_path, version):
+    site = tmp_path / "site"
+    write_report_script(host, site, manifest="rendered")
+    assert OldRelease(tmp_path / "release", version).run(["build", "cluster.yaml"], site).returncode == 0
+    host.path("/media/infra0.run").write_bytes((site / "out/prod/create/infra0.run").read_bytes())
+    run_in_media(host, f"sh infra0.run && mkdir -p {DATABASE_DIR} && echo data > {DATABASE_DIR}/db && sh report.run")
+    report = read_report(host, "infra0.report.txt")
+    assert (report.installed.host, report.installed.change) == ("infra0", "create")
+    assert report.data is not None
+    assert report.etcd.is_running
+    result = run_cli_in_process(site, "diagnose", "cluster.yaml", str(host.path("/media")), "--json")
+    assert json.loads(result.stdout).get("outcome") == "healthy", result.stdout

@@ -1,0 +1,240 @@
+"""A site that uses every feature, and an operator who only executes what ``diagnose --json`` prints."""
+
+from __future__ import annotations
+
+import json
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from bundlegen.record.bundle_commands import format_bundle_command
+from tests.e2e.rig import images
+from tests.e2e.rig.binaries import Binaries
+from tests.e2e.rig.commands import run
+from tests.e2e.rig.host import Host
+from tests.e2e.rig.session import Session, at_once
+from tests.e2e.rig.writer import Writer, keys_of
+from tests.support import company_pki
+from tests.support.builds import make_environment
+from tests.support.e2e import control_planes
+from tests.support.e2e.bare_hosts import boot_bare_hosts, release_spec_fields
+from tests.support.e2e.running_cluster import HEALTH
+
+MEMBERS = {"db1": "10.0.0.41", "db2": "10.0.0.42", "db3": "10.0.0.43"}
+CONTROL_PLANE = {"cp1": "10.0.0.21"}
+STATE_DIR = "/var/lib/bundlegen/shop"
+ETCDCTL = "/usr/local/sbin/bundlegen-etcdctl"
+STOP_ETCD = "systemctl stop kubelet; pkill -x etcd; while pgrep -x etcd > /dev/null; do sleep 0.2; done"
+SECRETS = "--sign-key key --ca-passphrase-file passphrase"
+SIGNER = "ops"
+
+
+@dataclass
+class DiagnosedSite:
+    """Binaries, host keys, an encrypted intermediate CA, signatures, the CIS profile and a control plane.
+
+    Attributes:
+        machines: Every running machine, by the name under which it was booted.
+    """
+
+    directory: Path
+    session: Session
+    machines: dict[str, Host]
+    ca: Any
+
+    @classmethod
+    def create(cls, directory: Path, session: Session, binaries: Binaries) -> DiagnosedSite:
+        ca = company_pki.make_ca("etcd CA", company_pki.ROOT_CA)
+        company_pki.write_private_file(directory / "passphrase", f"{company_pki.PASSPHRASE}\n")
+        run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", directory / "key"])
+        (directory / "signers").write_text(f"{SIGNER} {(directory / 'key.pub').read_text()}")
+        pki = {"keys": "host", "encryptionAlgorithm": "ECDSA-P256", "certificateValidityPeriod": "48h"}
+        spec = {
+            "name": "shop",
+            "kubernetesVersion": binaries.version,
+            "hosts": [{"name": name, "address": address} for name, address in MEMBERS.items()],
+            "controlPlane": {
+                "hosts": [{"name": name, "address": address} for name, address in CONTROL_PLANE.items()],
+                "clusterConfiguration": {"encryptionAlgorithm": "ECDSA-P256"},
+            },
+            "pki": {**pki, "ca": company_pki.write_pkcs12(directory / "ca.p12", ca)},
+            "trust": {"signer": SIGNER, "allowedSigners": "signers"},
+            "profile": "cis",
+            **_write_downloads(directory / "downloads", binaries),
+        }
+        (directory / "cluster.yaml").write_text(yaml.safe_dump(spec, sort_keys=False))
+        site = cls(directory, session, boot_bare_hosts(session, [*MEMBERS.items(), *CONTROL_PLANE.items()]), ca)
+        site.collect_reports()
+        site.type("bundlegen enroll cluster.yaml reports")
+        site.type(f"bundlegen build cluster.yaml --thin {SECRETS}")
+        at_once([partial(site.run_bundle, name, "create") for name in MEMBERS])
+        site.on("cp1", "sysctl -w net.ipv4.ip_forward=1")
+        site.run_bundle("cp1", "create")
+        init = f"kubeadm init --config /etc/kubernetes/kubeadmcfg.yaml {control_planes.SKIP_ADDONS}"
+        site.on("cp1", init)
+        return site
+
+    @property
+    def spec(self) -> dict[str, Any]:
+        return yaml.safe_load((self.directory / "cluster.yaml").read_text())
+
+    @property
+    def endpoints(self) -> list[str]:
+        return [f"https://{host['address']}:2379" for host in self.spec["hosts"]]
+
+    def edit(self, **fields: Any) -> None:
+        (self.directory / "cluster.yaml").write_text(yaml.safe_dump(self.spec | fields, sort_keys=False))
+
+    def type(self, command: str, exit_codes: Sequence[int] = (0,), **variables: str) -> str:
+        """Run a shell command on the workstation, and return its standard output."""
+        environment = make_environment(**variables)
+        environment["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{environment['PATH']}"
+        result = subprocess.run(
+            ["bash", "-c", command], cwd=self.directory, env=environment, capture_output=True, text=True, check=False
+        )
+        assert result.returncode in exit_codes, f"{command}: exit {result.returncode}\n{result.stdout}{result.stderr}"
+        return result.stdout
+
+    def build(self, command: str, **variables: str) -> str:
+        """Build a change with a command such as ``renew cluster.yaml``, and return its name."""
+        return json.loads(self.type(f"bundlegen {command} {SECRETS} --json", **variables))["change"]
+
+    def on(self, machine: str, command: str, exit_codes: Sequence[int] = (0,)) -> str:
+        """Run a shell command on a machine, in root's home directory, and return its output."""
+        result = self.machines[machine].exec(["bash", "-c", command], cwd="/root", check=False, timeout=600)
+        output = result.stdout + result.stderr
+        assert result.returncode in exit_codes, f"on {machine}: {command}: exit {result.returncode}\n{output}"
+        return output
+
+    def on_members(self, command: str) -> None:
+        at_once([partial(self.on, name, command) for name in MEMBERS])
+
+    def copy_change(self, name: str, change: str) -> None:
+        """Copy a host's bundle to it, with the signature and any payload file of the change."""
+        directory = self.directory / "out/shop" / change
+        for file in (directory / f"{name}.run", *directory.glob("SHA256SUMS*"), *directory.glob("payload*")):
+            self.machines[name].put(file)
+
+    def run_bundle(self, name: str, change: str, arguments: str = "") -> str:
+        self.copy_change(name, change)
+        return self.on(name, format_bundle_command(f"{name}.run", arguments))
+
+    def add_machine(self, name: str, address: str) -> Host:
+        self.machines |= boot_bare_hosts(self.session, [(name, address)])
+        return self.machines[name]
+
+    def remove_machine(self, name: str) -> None:
+        self.session.discard([self.machines.pop(name)])
+
+    def wipe(self, name: str) -> None:
+        """Replace a machine with a blank one that has the same address."""
+        machine = self.machines[name]
+        machine.spec = replace(machine.spec, machine=f"{machine.spec.machine}+")
+        machine.reset()
+
+    def collect_reports(self) -> None:
+        """Run report.run on every machine, and put what it writes into ``reports/``."""
+        self.type("bundlegen report cluster.yaml --sign-key key")
+        shutil.rmtree(self.directory / "reports", ignore_errors=True)
+
+        def visit(name: str) -> None:
+            self.machines[name].put(self.directory / "out/shop/report/report.run")
+            self.on(name, "rm -rf /root/report; mkdir /root/report && sh report.run -- --output /root/report")
+            shutil.copytree(self.machines[name].path("/root/report"), self.directory / "reports" / name)
+
+        at_once([partial(visit, name) for name in self.machines])
+
+    def diagnose(self, options: str = "") -> dict[str, Any]:
+        self.collect_reports()
+        return json.loads(self.type(f"bundlegen diagnose cluster.yaml reports {options} {SECRETS} --json", (0, 6)))
+
+    def follow(self, diagnosis: Mapping[str, Any], by_hand: Callable[[Mapping[str, Any]], None] | None = None) -> None:
+        """Execute every step. ``by_hand`` does those that have no command."""
+        assert diagnosis["outcome"] == "recoverable", diagnosis
+        steps = [step for step in diagnosis["steps"] if step["place"] != "nodes"]
+        places = [step["address"] for step in steps]
+        visits = sum(
+            place is not None and place != previous for previous, place in zip([None, *places], places, strict=False)
+        )
+        print(*(finding["message"] for finding in diagnosis["findings"]), sep="\n")
+        print(f"{diagnosis['strategy']}: {len(steps)} steps, {visits} visits to hosts")
+        for step in steps:
+            print(f"  {step['address'] or step['place']}: {(step['command'] or step['description'])[-100:]}")
+            if step["command"] is None:
+                assert by_hand is not None, step
+                by_hand(step)
+            elif step["place"] == "workstation":
+                self.type(step["command"], step["exitCodes"])
+            else:
+                self._follow_on_host(step)
+
+    def _follow_on_host(self, step: Mapping[str, Any]) -> None:
+        (name,) = (name for name, host in self.machines.items() if f"{step['address']}/24" in host.spec.addresses)
+        for file in step["copy"]:
+            self.machines[name].put(self.directory / file)
+        # The test hosts have no Pod network for the add-ons.
+        skipped = f" {control_planes.SKIP_ADDONS}" if step["command"].startswith("kubeadm init --config") else ""
+        self.on(name, step["command"] + skipped, step["exitCodes"])
+        for file in step["fetch"]:
+            shutil.copyfile(self.machines[name].path(file["source"]), self.directory / file["destination"])
+
+    @contextmanager
+    def recovering(
+        self, strategy: str, options: str = "", by_hand: Callable[[Mapping[str, Any]], None] | None = None
+    ) -> Iterator[None]:
+        """Let the block break the site under a writer. Then follow one diagnosis, and check the result."""
+        marker = os.urandom(8).hex()
+        self.on("db1", f"{ETCDCTL} put marker {marker}")
+        credentials = keys_of(self.machines["db1"], self.directory / "client")
+        with Writer(self.session, self.endpoints[:1], credentials) as writer:
+            yield
+            diagnosis = self.diagnose(options)
+            assert diagnosis["strategy"] == strategy, diagnosis
+            self.follow(diagnosis, by_hand)
+            keys_of(self.machines["db1"], credentials)
+            writer.endpoints(self.endpoints)
+        print(f"{writer.report.acknowledged} writes acknowledged, {len(writer.report.lost)} lost")
+        assert writer.report.acknowledged > 0
+        assert writer.report.lost == [] or diagnosis["loss"] is not None
+        for name in (host["name"] for host in self.spec["hosts"]):
+            assert self.on(name, f"{ETCDCTL} get marker --print-value-only").strip() == marker
+        self.on("cp1", f"{HEALTH} --wait 300")
+        final = self.diagnose()
+        assert (final["outcome"], final["steps"]) == ("healthy", []), final
+
+    def copy_files(self, source: str, paths: str) -> Callable[[str], None]:
+        """Save files of a machine, and return a function that puts them on another one."""
+        self.on(source, f"tar -C / -cf saved.tar {paths}", (0, 1))
+        archive = Path(shutil.move(self.machines[source].path("/root/saved.tar"), self.directory / f"{source}.tar"))
+
+        def unpack(target: str) -> None:
+            self.on(target, f"tar -C / --numeric-owner -xf {shlex.quote(self.machines[target].put(archive))}")
+            self.on(target, f"rm {archive.name}")
+
+        return unpack
+
+
+def _write_downloads(directory: Path, binaries: Binaries) -> dict[str, Any]:
+    """Link all binaries and images into ``directory``, and return the fields that name them."""
+    directory.mkdir()
+    kubectl, servers = control_planes.require_control_plane_binaries(binaries)
+    names = run([binaries.kubeadm, "config", "images", "list", "--kubernetes-version", binaries.version]).stdout.split()
+    pod_images = [name for name in names if name not in (binaries.etcd_image, binaries.pause_image)]
+    fields = release_spec_fields(binaries, directory, etcd_suite=control_planes.ETCD_SUITE)
+    (directory / "control-plane.tar").symlink_to(images.control_plane_archive(pod_images, servers))
+    for name, path in {**fields["binaries"], "kubectl": kubectl / "kubectl"}.items():
+        (directory / name).symlink_to(path)
+    return {
+        "binaries": {name: f"downloads/{name}" for name in (*fields["binaries"], "kubectl")},
+        "images": ["downloads/*.tar"],
+    }
