@@ -25,6 +25,8 @@ WantedBy=multi-user.target
 
 def stop_network_at_shutdown(host: Host) -> None:
     """Make the host take its network down during every shutdown, as a real machine does."""
+    # Unlike the real pause binary, that of the test hosts ignores SIGTERM, and would hold up a shutdown for minutes.
+    host.write("/etc/systemd/system/cri-containerd-.scope.d/stop.conf", "[Scope]\nTimeoutStopSec=2\n")
     host.write("/etc/systemd/system/networking.service", NETWORK_UNIT)
     host.exec(["systemctl", "enable", "--now", "networking.service"])
 
