@@ -9,7 +9,7 @@ distinct line once, and for each host the ranges of lines that make up its files
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import datetime
 from itertools import chain
@@ -25,8 +25,11 @@ from bundlegen.bundle.pieces import build_configuration_piece
 from bundlegen.bundle.render import Renderer
 from bundlegen.bundle.stub import MakeselfStub
 from bundlegen.change.directory import staging_directory
+from bundlegen.images.contents import find_common_architecture
+from bundlegen.plan.payload import index_images, list_items
 from bundlegen.record.builder import render_checksums
 from bundlegen.spec.model import Cluster
+from bundlegen.store.payload import StoredArchive
 from bundlegen.system.files import translate_write_errors
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.resources import read_template
@@ -46,13 +49,17 @@ def write_enroll_script(
     now: datetime,
     sign_key: Path | None,
     verb: Literal["enroll", "report"] = "enroll",
+    archives: Sequence[StoredArchive] | None = None,
 ) -> str:
     """Write the script for ``verb``, its checksum and optionally a signature, and return the checksum.
 
-    Earlier versions of these files are replaced. Other files in the directory are kept.
+    Earlier versions of these files are replaced. Other files in the directory are kept. ``archives`` are the image
+    archives that the bundles will name, or None if they are unknown, so that the script cannot check for images.
     """
     name, label = _SCRIPTS[verb]
-    piece = build_configuration_piece(sorted(_list_entries(cluster, now, verb), key=lambda entry: entry.destination))
+    piece = build_configuration_piece(
+        sorted(_list_entries(cluster, now, verb, archives), key=lambda entry: entry.destination)
+    )
     header = stub.render_header(f"{label} {cluster.name}", [piece])
     with staging_directory(directory) as staging:
         _, checksum = staging.write(name, chain([header], piece.blocks()), layout.MODE_EXECUTABLE)
@@ -82,7 +89,9 @@ def list_signature_warnings(
     return list(filter(None, warnings))
 
 
-def _list_entries(cluster: Cluster, now: datetime, verb: str) -> Iterator[BundleEntry]:
+def _list_entries(
+    cluster: Cluster, now: datetime, verb: str, archives: Sequence[StoredArchive] | None
+) -> Iterator[BundleEntry]:
     """Yield the files of the payload."""
     files = {
         layout.INSTALLER: read_template("enroll/select_host.sh").encode(),
@@ -95,9 +104,14 @@ def _list_entries(cluster: Cluster, now: datetime, verb: str) -> Iterator[Bundle
     # The cluster token has not been generated yet, and the checks do not depend on it.
     renderer = Renderer(cluster, cluster.etcd.initial_cluster_token or f"{cluster.name}-enrollment")
     dates = CertificateDates(now, now - cluster.pki.not_before_margin, now + cluster.pki.certificate_validity_period)
+    metadata = {
+        role: _describe_payload(cluster, role, archives or (), dates)
+        for role in (layout.ROLE_MEMBER, layout.ROLE_CONTROL_PLANE)
+    }
+    markers = [make_entry("unknown-items", b"\n", layout.MODE_PLAIN, "")] if archives is None else []
     line_numbers: dict[bytes, int] = {}
     for host in cluster.all_hosts:
-        bundle = plan_bundle(host, renderer, BundleMetadata(dates=dates))
+        bundle = plan_bundle(host, renderer, metadata[host.role], markers)
         entries = [entry for entry in bundle.entries if entry.destination not in _UNUSED_FILES]
         contents = {layout.MANIFEST: render_manifest(entries)}
         # select_host.sh copies the installer into the host's directory.
@@ -111,6 +125,15 @@ def _list_entries(cluster: Cluster, now: datetime, verb: str) -> Iterator[Bundle
     files["lines"] = b"".join(line + b"\0" for line in line_numbers)
     files["addresses"] = "".join(f"{host.name} {host.address}\n" for host in cluster.all_hosts).encode()
     return (make_entry(name, content, layout.MODE_PLAIN, "") for name, content in files.items())
+
+
+def _describe_payload(
+    cluster: Cluster, role: layout.Role, archives: Sequence[StoredArchive], dates: CertificateDates
+) -> BundleMetadata:
+    """Return the metadata of a first bundle, which names the binaries and images without carrying them."""
+    items, images = list_items(cluster, archives, role), index_images(archives)
+    architecture = find_common_architecture({item.name: images[item.name] for item in items if not item.is_binary})
+    return BundleMetadata(dates=dates, architecture=architecture, items=items)
 
 
 def _encode_line_ranges(content: bytes, line_numbers: dict[bytes, int]) -> str:

@@ -30,6 +30,7 @@ from bundlegen.spec.sections import Trust
 from bundlegen.store import history_file
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
+from bundlegen.store.payload import StoredArchive
 from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
 from bundlegen.system.console import Console
@@ -72,7 +73,7 @@ def run(arguments: Arguments, console: Console) -> int:
         raise UsageError(f"--sign-key signs {layout.ENROLL_SCRIPT}, but this command imports files", hint="remove it")
     if arguments.paths and arguments.stolen:
         raise UsageError("--stolen cannot be used when importing files", hint="report the theft first, without PATH")
-    cluster = _load_cluster(arguments)
+    cluster, archives = _load_cluster(arguments)
     directory = arguments.output / cluster.name / layout.ENROLL_DIR
     checksum, imported = None, set()
     if arguments.paths:
@@ -87,7 +88,7 @@ def run(arguments: Arguments, console: Console) -> int:
             enrollment_import.record_stolen_keys(arguments.pki, cluster.name, stolen)
             console.info(f"marked the keys of {', '.join(stolen)} as stolen; they work until you rotate the CA")
         warnings = list_signature_warnings(cluster, directory, arguments.sign_key, "enroll")
-        checksum = write_enroll_script(cluster, directory, stub, clock.now(), arguments.sign_key)
+        checksum = write_enroll_script(cluster, directory, stub, clock.now(), arguments.sign_key, archives=archives)
         for warning in warnings:
             console.warn(warning)
 
@@ -112,18 +113,29 @@ def run(arguments: Arguments, console: Console) -> int:
     return EXIT_OK
 
 
-def _load_cluster(arguments: Arguments) -> Cluster:
-    """Load the specification, and check that it uses host keys and that its store is where it is expected."""
+def _load_cluster(arguments: Arguments) -> tuple[Cluster, Sequence[StoredArchive] | None]:
+    """Load the specification, and check that it uses host keys and that its store is where it is expected.
+
+    Returns:
+        The specification, and its image archives if they are needed and can be identified.
+    """
     # The cluster may be adopted next. If it is not, the build applies the stricter rules.
     load = partial(load_spec, arguments.spec, running=partial(load_current_spec, arguments.pki), is_adoption=True)
     loaded = load(with_images=False)
-    if loaded.cluster.binaries is not None and not arguments.paths:
-        # enroll.run does not carry the binaries, but it checks that the host has their architecture.
+    archives = None
+    if not arguments.paths:
+        # enroll.run carries neither binaries nor images, but it checks the host against them.
         latest_change = history_file.load_history(arguments.pki / loaded.cluster.name).latest
         cluster_output = arguments.output / loaded.cluster.name
-        loaded = read_downloads(
-            load(defer_download_problems=True), latest_change, cluster_output, are_optional=True
-        ).spec
+        try:
+            downloads = read_downloads(
+                load(defer_download_problems=True), latest_change, cluster_output, are_optional=True
+            )
+            loaded, archives = downloads.spec, downloads.archives
+        except SpecError:
+            # Hosts may enroll before the images have been downloaded.
+            if loaded.cluster.binaries is not None:
+                raise
     cluster = loaded.cluster
     if not cluster.pki.has_host_keys:
         message = "is not host, so the workstation generates the keys and hosts do not enroll"
@@ -133,7 +145,7 @@ def _load_cluster(arguments: Arguments) -> Cluster:
     require_expected_store(
         arguments.spec, cluster, arguments.pki, arguments.output, request, existing=False, any_ca=True
     )
-    return cluster
+    return cluster, archives
 
 
 def _read_files(paths: Sequence[Path], console: Console) -> list[tuple[str, bytes]]:

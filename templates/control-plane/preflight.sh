@@ -8,9 +8,12 @@ readonly CHECKS=(root tools architecture systemd clock hostname member history a
   runtime image-store system swap forwarding endpoint images image-file host-keys etcd edits)
 # These checks protect the host from damage, so --ignore does not accept them.
 readonly MANDATORY_CHECKS=' root member api-server binaries host-keys '
-# The checks of the `enroll` verb. The second group needs kubelet and the container runtime.
-readonly ENROLLMENT_CHECKS=(tools systemd clock hostname member swap forwarding endpoint)
-readonly ENROLLMENT_SOFTWARE_CHECKS=(kubeadm kubelet runtime system)
+# The `enroll` verb runs the same checks, except those that need the certificates or the payload, a host on which
+# nothing is installed, or the bundle's binaries.
+readonly FIRST_INSTALL_CHECKS=${CHECKS[*]}
+readonly CHECKS_NEEDING_BUNDLE='image-file host-keys etcd'
+readonly CHECKS_NEEDING_NEW_HOST='history api-server edits'
+readonly CHECKS_NEEDING_BINARIES='kubeadm kubelet images'
 
 # Exits with a usage error unless --ignore accepts a check.
 # Arguments:
@@ -203,9 +206,14 @@ check_system() {
     record_verdict system ok "skipped because this host is already a control plane"
     return 0
   fi
-  get_kubelet_minor_version kubelet_minor || true
-  kubeadm_version version_output
-  read_minor_version "${version_output}" kubeadm_minor || true
+  if is_enrolling && has_managed_binaries; then
+    read_minor_version "${CONF[KUBERNETES_VERSION]}" kubelet_minor
+    kubeadm_minor=${kubelet_minor}
+  else
+    get_kubelet_minor_version kubelet_minor || true
+    kubeadm_version version_output
+    read_minor_version "${version_output}" kubeadm_minor || true
+  fi
   kernel=$(uname -r)
   if ((kubelet_minor >= 35)) && [[ $(stat --file-system --format %T /sys/fs/cgroup) != cgroup2fs ]]; then
     record_verdict system failed \

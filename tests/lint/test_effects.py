@@ -24,7 +24,7 @@ REQUIRED_COMMANDS = {
     "date": r"-d .*",
     "ip": r"-oneline (address show|route get) .*",
     "kill": r"\$",
-    "openssl": r"(?!.* -out\b)(s_client|x509|pkey|verify|version|enc -d|dgst -sha256)\b.*",
+    "openssl": r"(?!.* -out\b)(s_client|req -new -x509|x509|pkey|verify|version|enc -d|dgst -sha256)\b.*",
     "sed": NOTHING,  # See is_read_only_sed.
     "sort": r"(-u)?",
     "source": r"\$/image\.sh",

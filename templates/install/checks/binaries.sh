@@ -16,11 +16,13 @@ check_binaries() {
   fi
   report_foreign_runtime
   find_outdated_binaries
-  if ! has_unusable_binaries && [[ -z ${UNPACKED_BINARIES_DIR} ]] && ((${#OUTDATED_BINARIES[@]} > 0)); then
+  if is_enrolling; then
+    report_unusable_binary_dir
+  elif ! has_unusable_binaries && [[ -z ${UNPACKED_BINARIES_DIR} ]] && ((${#OUTDATED_BINARIES[@]} > 0)); then
     report_unavailable_binaries
   fi
   if is_live_system && ! has_unusable_binaries; then
-    report_broken_binaries
+    is_enrolling || report_broken_binaries
     report_missing_fapolicyd_rules
   fi
   pass_check_by_default binaries "the bundle provides kubelet and containerd in ${BINARY_DIR}"
@@ -111,6 +113,27 @@ report_package_leftovers() {
   fail_check "a kubelet or containerd that is no longer installed has left these files:${paths}" "${hint}"
 }
 
+# Fails the current check if the outdated binaries could not be unpacked or run, which an enrollment cannot try.
+report_unusable_binary_dir() {
+  local dir missing_tools options shortage
+  ((${#OUTDATED_BINARIES[@]} > 0)) || return 0
+  missing_tools=$(list_missing_tools dd gzip head tar)
+  find_nearest_existing_dir "${BINARY_DIR}" dir
+  options=$(findmnt --noheadings --output OPTIONS --target "${dir}" 2> /dev/null) || true
+  shortage=$(describe_binary_space_shortage)
+  if [[ -n ${missing_tools} ]]; then
+    fail_check "the binaries cannot be unpacked without these tools:${missing_tools}" \
+      "Install the packages coreutils, gzip and tar."
+  elif [[ ! -w ${dir} ]]; then
+    fail_check "cannot create a directory for the binaries in /opt" "Make /opt writable: mount -o remount,rw /opt"
+  elif [[ ,${options##*$'\n'}, == *,noexec,* ]]; then
+    fail_check "the binaries would not run, because ${dir} is mounted with noexec" \
+      "Remove that option from /etc/fstab and run: mount -o remount,exec /opt"
+  elif [[ -n ${shortage} ]]; then
+    fail_check "the binaries need ${shortage}" "Free up space on that file system."
+  fi
+}
+
 # Fails the current check with the reason why gather_payload has not unpacked the outdated binaries.
 report_unavailable_binaries() {
   local missing_tools shortage
@@ -135,7 +158,7 @@ report_unavailable_binaries() {
 describe_binary_space_shortage() {
   local path binary_dir state_dir new_kib=0 backup_kib=0 size_bytes shortage
   for path in "${OUTDATED_BINARIES[@]}"; do
-    if parse_number size_bytes "${ITEM_SIZE[${path}]}"; then
+    if parse_number size_bytes "${ITEM_SIZE[${path}]-}"; then
       new_kib=$((new_kib + size_bytes / 1024))
     fi
     [[ -e ${ROOT}${path} ]] || continue

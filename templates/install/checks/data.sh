@@ -23,6 +23,10 @@ check_data_dir() {
     hint+=" systemctl stop kubelet; pkill -x etcd; cp -a ${wal_dir} ${wal_dir}.new;"
     hint+=" umount ${wal_dir}; rmdir ${wal_dir}; mv ${wal_dir}.new ${wal_dir}"
     fail_check "the WAL directory ${wal_dir} is a mount point, so it cannot be moved aside" "${hint}"
+  elif has_foreign_data && is_enrolling; then
+    # Only the bundle knows the cluster token, which tells this member's data from another's.
+    warn_check "${data_dir} holds etcd data, which the bundle refuses unless it is this member's own" \
+      "If it is from another cluster and no longer needed, move it elsewhere."
   elif has_foreign_data; then
     if is_same_member_installed; then
       hint="Uninstall that member first: ${INSTALLED_COMMAND} uninstall"

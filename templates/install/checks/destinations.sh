@@ -5,7 +5,8 @@
 check_destinations() {
   local path existing_dir
   local -A unwritable=()
-  for path in "${ENTRY_PATH[@]}" "${CONF[STATE_DIR]}/bundle/install.sh" "${POD_MANIFEST}" "${CONF[DATA_DIR]}/member"; do
+  for path in "${ENTRY_PATH[@]}" "${CONF[STATE_DIR]}/bundle/install.sh" "${POD_MANIFEST}" "${CA_FILE}" \
+    "${CONF[DATA_DIR]}/member"; do
     [[ ${path} == /* ]] || continue
     if [[ -f ${ROOT}${path} && ! -w ${ROOT}${path} ]]; then
       unwritable[${path}]=yes
@@ -54,7 +55,14 @@ check_node() {
 # Checks that this host has no certificates, keys or static Pod manifests that belong to something else.
 check_leftovers() {
   local path leftovers=''
-  if ! is_adopting_or_reinstalling; then
+  if is_enrolling; then
+    for path in "${CA_FILE}" \
+      "${CONF[PKI_DIR]}"/{etcd/{server,peer,healthcheck-client},apiserver-etcd-client}.{crt,key}; do
+      if [[ -e ${path} ]]; then
+        leftovers+=" ${path} does not belong to this cluster;"
+      fi
+    done
+  elif ! is_adopting_or_reinstalling; then
     for path in "${ENTRY_PATH[@]}"; do
       [[ ${path} == "${CONF[PKI_DIR]}"/* && -e ${ROOT}${path} ]] || continue
       if ! is_managed_file "${path}" && ! is_issued_by_cluster_ca "${path}"; then

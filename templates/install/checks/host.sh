@@ -66,6 +66,10 @@ find_swap_at_boot() {
 # Checks that the host's crypto policy allows OpenSSL to use the bundle's certificates and keys.
 check_openssl() {
   local output KEY_SOURCE=bundle
+  if is_enrolling; then
+    report_rejected_key_algorithm
+    return 0
+  fi
   # OpenSSL loads the keys before it connects. Nothing can listen on port 0, so no connection is made.
   output=$(connect_tls 127.0.0.1 0 2>&1 < /dev/null) || true
   if [[ ${output} =~ SSL\ routines:[A-Za-z_]*:([a-z ]{3,60}): ]]; then
@@ -73,6 +77,22 @@ check_openssl() {
       "The crypto policy requires stronger keys. Set pki.encryptionAlgorithm to RSA-3072 or ECDSA-P256 and rebuild."
   fi
   pass_check_by_default openssl "OpenSSL accepts the bundle's certificates"
+}
+
+# Does the same as check_openssl for a key that this run has generated, with a throwaway certificate.
+report_rejected_key_algorithm() {
+  local certificate output
+  if ! certificate=$(openssl req -new -x509 -key "${OFFERED_KEY_FILE}" -subj /CN=enrollment 2> /dev/null); then
+    pass_check_by_default openssl "skipped: openssl cannot create a certificate"
+    return 0
+  fi
+  output=$(timeout "${REQUEST_TIMEOUT_SECONDS}" openssl s_client -connect 127.0.0.1:0 -key "${OFFERED_KEY_FILE}" \
+    -cert <(printf '%s\n' "${certificate}") 2>&1 < /dev/null 9>&-) || true
+  if [[ ${output} =~ SSL\ routines:[A-Za-z_]*:([a-z ]{3,60}): ]]; then
+    fail_check "OpenSSL rejects ${CONF[HOST_KEYS]} keys: ${BASH_REMATCH[1]}" \
+      "The crypto policy needs stronger keys. Set pki.encryptionAlgorithm to RSA-3072 or ECDSA-P256 and enroll again."
+  fi
+  pass_check_by_default openssl "OpenSSL accepts ${CONF[HOST_KEYS]} keys"
 }
 
 # Checks that there is enough disk space to install, and warns if the etcd database could not grow to its quota.

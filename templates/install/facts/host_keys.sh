@@ -12,7 +12,13 @@ declare -A HOST_KEY_FILES=()
 # Each element is NAME=PATH: kubeadm's name for a certificate, and its path below PKI_DIR without the file extension.
 readonly MEMBER_KEY_PAIRS=(etcd-server=etcd/server etcd-peer=etcd/peer etcd-healthcheck-client=etcd/healthcheck-client
   apiserver-etcd-client=apiserver-etcd-client)
-KEY_PAIRS=() # the elements of MEMBER_KEY_PAIRS that apply to this host
+KEY_PAIRS=()        # the elements of MEMBER_KEY_PAIRS that apply to this host
+OFFERED_KEY_FILE='' # one of the private keys that this run has generated
+
+# Tests whether the checks run for an enrollment, when the certificates and the binaries are not at hand yet.
+is_enrolling() {
+  [[ ${VERB} == @(enroll|report) ]]
+}
 
 # Tests whether the cluster's private keys are generated on the hosts.
 uses_host_keys() {

@@ -42,10 +42,12 @@ declare -rA CHECKS=(
   [leave]='root tools systemd history unfinished leaving'
 )
 
-# The checks of the `enroll` verb. The second group needs kubelet and the container runtime.
-readonly ENROLLMENT_CHECKS=(tools systemd clock hostname cgroup-version swap ports disk destinations node selinux)
-readonly ENROLLMENT_SOFTWARE_CHECKS=(kubelet kubeadm kubelet-flags kubelet-files kubelet-host runtime cri cgroup-driver
-  boot)
+# The `enroll` verb runs the checks of a first install, so that it finds what the bundle would refuse. It skips only
+# those that need the certificates, the history or the payload, a host without a member, or the bundle's binaries.
+readonly FIRST_INSTALL_CHECKS=${HOST_CHECKS}
+readonly CHECKS_NEEDING_BUNDLE='host-keys source image-file history certificate-names'
+readonly CHECKS_NEEDING_NEW_HOST='ports quota data-dir data-mount leftovers edits'
+readonly CHECKS_NEEDING_BINARIES='kubelet kubeadm kubelet-flags cri cgroup-driver images sandbox-image'
 
 # The files come before the images, because they may include the container runtime.
 readonly FILE_STEPS='prepare_for_binaries place_files start_containerd import_images'

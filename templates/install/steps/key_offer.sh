@@ -19,7 +19,7 @@ sign_key_statement() {
 # Generates one key for each certificate of this host, and prepares their offer. Each key signs the statement, which
 # proves that this host has the private key and ties the key to the cluster, the host and the certificate.
 # Arguments: the context of the statement: `enroll`, or the payload digest for a receipt.
-# Globals: sets KEY_STATEMENT, KEY_OFFER_JSON, KEY_FINGERPRINT and KEY_ERROR.
+# Globals: sets KEY_STATEMENT, KEY_OFFER_JSON, KEY_FINGERPRINT, OFFERED_KEY_FILE and KEY_ERROR.
 # Returns: 1 on failure.
 prepare_key_offer() {
   local context=$1 index key_id key_lines='' proof checksum separator=''
@@ -31,6 +31,7 @@ prepare_key_offer() {
     public_keys[index]=$(print_public_key -in "${key_files[index]}" | base64 -w 0) || return 1
     key_lines+="${KEY_PAIRS[index]%%=*} ${public_keys[index]}"$'\n'
   done
+  OFFERED_KEY_FILE=${key_files[0]}
   printf -v KEY_STATEMENT 'bundlegen host keys 1\ncluster %s\nhost %s\ncontext %s\n%s' \
     "${CONF[CLUSTER]}" "${CONF[HOST]}" "${context}" "${key_lines}"
 

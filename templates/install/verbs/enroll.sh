@@ -3,43 +3,60 @@
 
 # Implements `enroll`. Failed checks do not stop it, because they can be fixed after the file has left the site.
 do_enroll() {
-  local file=${CALLER_PWD%/}/${CONF[HOST]}.enroll.json
+  local file=${CALLER_PWD%/}/${CONF[HOST]}.enroll.json has_keys=yes
   if ! uses_host_keys; then
     die_usage "enroll requires a bundle of a cluster with \`pki.keys: host\` in its specification"
   fi
   take_lock
   log_info "Enrolling ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
-  run_enrollment_checks
-  print_verdicts
-  if ! prepare_key_offer enroll; then
+  # The openssl check needs one of the keys, and the tools check explains why there may be none.
+  prepare_key_offer enroll || has_keys=no
+  # On an installed host, a report has the health check instead.
+  if [[ ${VERB} == enroll || ! -e ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
+    run_enrollment_checks
+    print_verdicts
+  fi
+  if [[ ${has_keys} == no ]]; then
     fail "${KEY_ERROR}" "Make sure that openssl is installed and the disk has free space, then run this command again."
   fi
   if ! write_enrollment_file "${file}" "$(print_enrollment_json)"$'\n'; then
     fail "cannot write ${file}" "Change to a writable directory with free space, then run this command again."
   fi
   if ((FAILED_CHECK_COUNT > 0)); then
-    warn "this host is not ready for its bundle yet" "Fix the failed checks above. You do not need to enroll it again."
+    warn "this host is not ready for its bundle yet" \
+      "Fix the failed checks above. You need to enroll it again only if one of them says so."
   fi
   log_info "Wrote ${file}, which contains no secret. The private keys stay in ${HOST_STATE_DIR}/keys."
   log_info "Key fingerprint: ${KEY_FINGERPRINT}"
-  log_info "Take the file to the workstation, and check that this command prints the same fingerprint:"
-  log_info "  bundlegen enroll cluster.yaml ${file##*/}"
+  if [[ ${VERB} == enroll ]]; then
+    log_info "Take the file to the workstation, and check that this command prints the same fingerprint:"
+    log_info "  bundlegen enroll cluster.yaml ${file##*/}"
+  fi
 }
 
-# Runs the preflight checks that depend neither on certificates nor on the other hosts.
+# Runs the checks of a first install, except those that an enrollment cannot decide.
 run_enrollment_checks() {
-  local name
+  local name skipped=${CHECKS_NEEDING_BUNDLE}
   clear_verdicts
-  for name in "${ENROLLMENT_CHECKS[@]}"; do
-    # A host that already runs etcd may enroll too. enroll.run cannot tell whether that etcd belongs to this cluster.
-    if [[ ${name} != ports || ! -e ${POD_MANIFEST} ]]; then
+  if has_managed_binaries; then
+    skipped+=" ${CHECKS_NEEDING_BINARIES}"
+  fi
+  if [[ -e ${PAYLOAD_DIR}/unknown-items ]]; then
+    skipped+=' images sandbox-image'
+  fi
+  # Which files and data a bundle accepts on such a host depends on a change that has not been built yet.
+  if [[ -e ${HOST_STATE_DIR}/bundle/bundle.conf || -e ${HOST_STATE_DIR}/member ]]; then
+    skipped+=" ${CHECKS_NEEDING_NEW_HOST}"
+  elif [[ ${CONF[KIND]} == host && -e ${POD_MANIFEST} ]]; then
+    skipped+=" ${CHECKS_NEEDING_NEW_HOST}"
+    record_verdict leftovers warning "${POD_MANIFEST} was not installed for this cluster" \
+      "Only the bundle of \`bundlegen adopt\` accepts this host. For any other, first remove that etcd member."
+  fi
+  for name in ${FIRST_INSTALL_CHECKS}; do
+    if [[ " ${skipped} " != *" ${name} "* ]]; then
       run_checks "${name}"
     fi
   done
-  # With `binaries` in the specification, the host gets kubelet and the container runtime from its bundle.
-  if [[ ${CONF[KUBELET_BINARY]} != /opt/bundlegen/* ]]; then
-    run_checks "${ENROLLMENT_SOFTWARE_CHECKS[@]}"
-  fi
 }
 
 # Prints the enrollment file. Call prepare_key_offer first.
