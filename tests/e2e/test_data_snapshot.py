@@ -119,5 +119,6 @@ def test_snapshot_has_every_write_in_the_wal(
     assert host.exec(["pgrep", "-x", "etcd"], check=False).returncode == 1
     snapshot = Path(shutil.copy(host.path("/root/saved/s.db"), tmp_path))
     assert read_keys(session, snapshot) == KEYS
+    assert snapshot.stat().st_size < 1 << 20
     with snapshot.open("rb") as stream:
         assert read_cluster_version(stream) is not None

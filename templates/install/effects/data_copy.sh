@@ -133,10 +133,11 @@ encode_varint() {
   printf '\\x%02x' "${value}"
 }
 
-# Turns the database of a copy into a snapshot, by appending its checksum.
+# Turns the database of a copy into a snapshot, by cutting off the preallocated space and appending its checksum.
 # Arguments: the database file.
 append_database_checksum() {
-  local file=$1 checksum
+  local file=$1 size checksum
+  size=$(print_database_size "${file}") && truncate --size "<${size}" -- "${file}" || return 1
   checksum=$(print_stream_checksum < "${file}" | sed -E 's/../\\x&/g') || return 1
   printf '%b' "${checksum}" >> "${file}" && chmod 0600 -- "${file}"
 }

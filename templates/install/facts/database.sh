@@ -97,3 +97,13 @@ print_database_version() {
   version=$(print_database_value "${file}" cluster clusterVersion) || return 1
   [[ ${version} =~ ^${ETCD_VERSION_PATTERN}$ ]] && printf '%s' "${version}"
 }
+
+# Prints how many bytes of a database file are pages. etcd preallocates 16 MiB beyond them.
+# Arguments: file.
+print_database_size() {
+  local file=$1 page_size first_count second_count
+  read_file_integer page_size "${file}" 24 4 || return 1
+  read_file_integer first_count "${file}" 56 8 || return 1
+  read_file_integer second_count "${file}" "$((page_size + 56))" 8 || return 1
+  printf '%d' "$((page_size * (first_count > second_count ? first_count : second_count)))"
+}
