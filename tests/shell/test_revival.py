@@ -133,9 +133,16 @@ def test_new_store_replaces_the_ca_and_keeps_the_data(three):
     assert three.path(DATA_MARKER).exists()
 
 
-def test_renewed_ca_is_installed_without_a_quorum(three):
-    """The members' certificates have expired, so none of them can be checked."""
-    lose_quorum(three)
+def test_renewed_ca_is_installed_although_its_certificates_bring_the_quorum_back(three):
+    """The members' certificates have expired. This host is the second of three to get new ones."""
+
+    def set_mode(mode):
+        for name in ("etcd-mode", "infra1/mode"):
+            three.set_stub(name, mode)
+
+    kill_peers(three, "infra2")
+    set_mode("waiting")
     renewal = rotate_ca_payload("now", conf={"CA_ROUND": "renewal"})
-    three.expect_exit(0, renewal)
+    result = three.run_with_fault(three.unpack(renewal), at="daemon-reload", strike=lambda _: set_mode("healthy"))
+    assert (result.fault_injected, result.returncode) == (True, 0), result.output
     assert three.path(CA_FILE).read_bytes() == renewal.files[CA_FILE][1] != Payload().files[CA_FILE][1]

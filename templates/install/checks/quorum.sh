@@ -3,6 +3,7 @@
 # Each voting member is probed directly, because a hung member still looks healthy to its peers.
 
 ETCD_RESTART_NEEDED='' # The cached result of is_etcd_restart_needed: yes, no, or empty before the first call.
+IS_ENDING_OUTAGE=no    # Whether the cluster had no quorum at the start, and this run's files may bring it back.
 
 # The effect of stopping the local member, as determined by assess_quorum:
 #   kept     The other members form a quorum.
@@ -60,13 +61,16 @@ would_install_restart_etcd() {
 }
 
 # Checks that the cluster keeps its quorum if this run restarts etcd.
-# Globals: sets the same variables as assess_quorum.
+# Globals: sets IS_ENDING_OUTAGE, and the same variables as assess_quorum.
 check_quorum() {
   if ! is_etcd_restart_needed; then
     pass_check_by_default quorum "this run does not restart etcd"
     return 0
   fi
   assess_quorum
+  if [[ ${QUORUM_STATE} == none && (${IS_REVIVING} == yes || ${CONF[CA_ROUND]} == renewal) ]]; then
+    IS_ENDING_OUTAGE=yes
+  fi
   case ${QUORUM_STATE} in
     lost | unknown) fail_check "${QUORUM_MESSAGE}" "${QUORUM_HINT}" ;;
     small) warn_check "${QUORUM_MESSAGE}" ;;

@@ -3,7 +3,9 @@
 
 # If this run restarts etcd, takes the restart lock and exits with EXIT_FAILED if the restart would endanger the quorum.
 require_safe_restart() {
-  if is_etcd_restart_needed && ! lock_and_check_quorum; then
+  # New certificates take effect at once, so they can form a quorum just before the restart that completes the repair.
+  # Refusing that restart would roll them back and prolong the outage.
+  if is_etcd_restart_needed && ! lock_and_check_quorum && [[ ${IS_ENDING_OUTAGE} == no ]]; then
     die "${EXIT_FAILED}" "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
   fi
 }
