@@ -62,7 +62,10 @@ PROFILE_SYSCTL_FILE: Final = "/etc/sysctl.d/zz-bundlegen-kubelet.conf"
 """Installed only with ``profile: cis``. The installer recognizes the profile by this file."""
 PROFILE_KUBELET_CONFIG: Final = "/etc/kubernetes/kubelet-config.yaml"
 """The default of ``kubelet.configFile`` with ``profile: cis``: the first path that kube-bench tries."""
+CONTAINERD_DROPIN: Final = "/etc/systemd/system/containerd.service.d/10-bundlegen.conf"
+"""Installed only with the ``binaries`` section."""
 VERSION_DEPENDENT_FILES: Final = (
+    CONTAINERD_DROPIN,
     KUBELET_DROPIN,
     GUARD_COMMAND,
     APPLY_COMMAND,

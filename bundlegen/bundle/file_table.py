@@ -124,6 +124,16 @@ BINARY_FILES: Final[tuple[FileDeclaration, ...]] = (
             (layout.KUBELET_SERVICE, "kubelet service"),
         )
     ),
+    # This is not part of containerd.service, because any edit to that file restarts etcd on the existing hosts.
+    FileDeclaration(
+        destination=layout.CONTAINERD_DROPIN,
+        mode=layout.MODE_PLAIN,
+        description="drop-in for containerd.service",
+        restart=Restart("none", "it only orders the units at boot and shutdown"),
+        render=from_template("binaries/containerd-order.conf.j2"),
+        roles=_ALL_ROLES,
+        is_enabled=_has_binaries,
+    ),
     FileDeclaration(
         destination=layout.KUBEADM_DROPIN,
         mode=layout.MODE_PLAIN,

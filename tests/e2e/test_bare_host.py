@@ -52,6 +52,8 @@ def running(
 
 
 def test_bare_hosts_form_a_cluster_that_survives_a_power_failure(running: RunningCluster) -> None:
+    order = running.hosts["infra0"].exec(["systemctl", "show", "--value", "--property=After", "containerd.service"])
+    assert "dbus.service" in order.stdout.split()
     running.hosts["infra0"].exec([ETCDCTL, "put", "before", "the reboot"])
     at_once([partial(power_cycle, host) for host in running.hosts.values()])
     at_once([partial(host.exec, [HEALTH, "--cluster", "--wait", "90"]) for host in running.hosts.values()])

@@ -45,6 +45,7 @@ readonly ALLOWED_DESTINATIONS=(
   # The binaries that a bundle carries, with their systemd units and the wrappers that put them on the PATH.
   '/opt/bundlegen/bin/[^/]+'
   '/etc/systemd/system/(kubelet|containerd)\.service'
+  '/etc/systemd/system/containerd\.service\.d/10-bundlegen\.conf'
   '/usr/local/bin/(ctr|kubeadm|kubectl)'
   # Installer state on a host and in a golden image.
   '/var/lib/bundlegen/.+'
