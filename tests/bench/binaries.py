@@ -9,6 +9,9 @@ from pathlib import Path
 
 from tests.bench import real_host
 from tests.bench.timing import Cost, cost, peak_memory
+from tests.e2e.rig import etcd_image
+from tests.e2e.rig.binaries import Binaries
+from tests.e2e.rig.images import pause_archive
 from tests.e2e.rig.rootfs import rootfs
 from tests.support.builds import BUNDLEGEN_ARGV, make_spec_data, write_spec
 
@@ -53,4 +56,30 @@ def main(work: Path, runs: int = RUNS) -> None:
         f"{manual.wall / further_hosts:.3f} s, CPU {manual.cpu / further_hosts:.3f} s"
     )
     print(f"  peak memory {peak_memory(BUILD, prepare(FEW_HOSTS)):.0f} MiB (goal 200)", flush=True)
+    compare_thin_build(directory, programs, section, runs)
     shutil.rmtree(directory)
+
+
+def compare_thin_build(directory: Path, programs: Binaries, section: dict[str, str], runs: int) -> None:
+    """Print the cost of a thin change with an unchanged payload, relative to the same change without a payload."""
+    images = [str(etcd_image.archive(programs.etcd_image)), str(directory / "pause.tar")]
+    (directory / "pause.tar").symlink_to(pause_archive(programs.pause_image))
+    variants = {"plain": ({}, ()), "thin": ({"binaries": section, "images": images}, ("--thin",))}
+    costs: dict[str, list[float]] = {name: [] for name in variants}
+    for number in range(runs + 1):
+        for name, (fields, options) in variants.items():
+            site = directory / name
+            site.mkdir(exist_ok=True)
+            edit = {"extraArgs": {"heartbeat-interval": str(100 + number)}}
+            write_spec(site, make_spec_data(FEW_HOSTS, kubernetesVersion=programs.version, etcd=edit, **fields))
+            if number > 0:
+                costs[name].append(cost([*BUILD, *options], site).wall)
+            else:
+                print(f"  first {name} build: peak memory {peak_memory([*BUILD, *options], site):.0f} MiB (goal 200)")
+    plain, thin = (statistics.median(costs[name]) for name in variants)
+    size = (directory / "thin/out/prod/create/infra0.run").stat().st_size
+    print(
+        f"a thin change with an unchanged payload: {thin:.2f} s, {thin / plain:.1f} times the {plain:.2f} s without a "
+        f"payload (goal 2); a thin bundle has {size >> 10} KiB (goal 512)",
+        flush=True,
+    )

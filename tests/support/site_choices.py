@@ -11,13 +11,13 @@ class SiteChoices(NamedTuple):
     """One value of each choice. To extend the table, add a field or a value here and apply it in ``sites.py``.
 
     Attributes:
-        software: Whether the hosts have packages, or the bundles install binaries and images.
+        software: Whether the hosts have packages, or the bundles install binaries and images. ``thin`` adds ``--thin``.
         keys: Where keys are generated. ``sealed`` is the workstation with ``--seal``.
         ca: A generated CA, one with an encrypted key, or an external intermediate CA in an encrypted file.
         signatures: Whether the specification has ``trust`` and every change is signed.
     """
 
-    software: Literal["packages", "binaries"] = "packages"
+    software: Literal["packages", "binaries", "thin"] = "packages"
     keys: Literal["workstation", "sealed", "host"] = "workstation"
     ca: Literal["generated", "encrypted", "intermediate"] = "generated"
     signatures: Literal["unsigned", "signed"] = "unsigned"

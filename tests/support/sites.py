@@ -40,6 +40,8 @@ class Site:
         self.options: dict[str, str | None] = {"--pki": PKI, "--output": OUTPUT}
         self.host_keys: dict[str, list[enrollment.Keys]] = {}
         self._ca_count = 0
+        if choices.software == "thin":
+            self.options["--thin"] = None
         if choices.keys == "host":
             self.spec["pki"]["keys"] = "host"
         elif choices.keys == "sealed":
@@ -74,7 +76,7 @@ class Site:
     def set_version(self, version: str) -> None:
         """Set the Kubernetes version, and download what it needs if the bundles install the software."""
         self.spec["kubernetesVersion"] = version
-        if self.choices.software == "binaries":
+        if self.choices.software != "packages":
             self.spec["binaries"] = binaries.write_release_files(self.directory, version)
             self.spec["images"] = ["downloads/*.tar"]
             for number, image in enumerate(list_required_images(Cluster.model_validate(self.spec))):

@@ -1,4 +1,7 @@
-"""A golden image built by Packer's qemu builder, and the first boot of its clone from a labeled CD."""
+"""A golden image built by Packer's qemu builder, and the first boot of its clone from a labeled CD.
+
+With `binaries`, the builder has no runtime, and the CD has only a thin bundle.
+"""
 
 from __future__ import annotations
 
@@ -19,11 +22,26 @@ from tests.vm.rig.system_disk import SystemDisk
 
 # Packer's own network settings, except that the builder can reach nothing.
 BUILDER_NETWORK = "user,id=user.0,restrict=on,ipv6=off,hostfwd=tcp:127.0.0.1:{{ .SSHHostPort }}-:22"
+# The system disk has both, so this turns it into a cloud image without them.
+REMOVE_RUNTIME = """\
+#!/bin/sh
+set -eu
+systemctl disable --now containerd.service
+dpkg --purge containerd runc
+rm -rf /usr/bin/kubelet /usr/bin/kubeadm /usr/lib/systemd/system/kubelet.service* /run/containerd /var/lib/containerd
+systemctl daemon-reload
+"""
+
+
+@pytest.fixture(scope="module", params=[False, True], ids=["packages", "binaries"])
+def with_binaries(request: pytest.FixtureRequest) -> bool:
+    return bool(request.param)
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory: pytest.TempPathFactory, binaries: Binaries) -> BuiltCluster:
-    return build_cluster(tmp_path_factory.mktemp("golden"), binaries, "--base")
+def cluster(tmp_path_factory: pytest.TempPathFactory, binaries: Binaries, with_binaries: bool) -> BuiltCluster:
+    options = ("--base", "--thin") if with_binaries else ("--base",)
+    return build_cluster(tmp_path_factory.mktemp("golden"), binaries, *options, with_binaries=with_binaries)
 
 
 def _get_template_dir(cluster: BuiltCluster) -> Path:
@@ -39,14 +57,18 @@ def _get_checksum(path: Path) -> str:
         return hashlib.file_digest(file, "sha256").hexdigest()
 
 
-def test_packer_builds_the_unchanged_qemu_template(cluster: BuiltCluster, keeper: Keeper, system: SystemDisk) -> None:
+def test_packer_builds_the_unchanged_qemu_template(
+    cluster: BuiltCluster, keeper: Keeper, system: SystemDisk, with_binaries: bool
+) -> None:
     run_bundlegen(["packer", "cluster.yaml"], cluster.directory)
     directory = _get_template_dir(cluster)
     run(["bash", "scripts/seed.sh", "seed"], cwd=directory)
     # An overlay stands in for the cloud image, so that Packer does not have to checksum the whole disk.
     cloud_image = cluster.directory / "cloud.qcow2"
     drives.create_overlay(cloud_image, system.disk)
+    (directory / "remove-runtime.sh").write_text(REMOVE_RUNTIME)
     variables = {
+        "prepare_scripts": ["remove-runtime.sh"] if with_binaries else [],
         "cloud_image_url": str(cloud_image),
         "cloud_image_checksum": f"sha256:{_get_checksum(cloud_image)}",
         "seed_folder": "seed",

@@ -12,6 +12,7 @@ from tests.e2e.rig import images
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.keeper import Keeper
+from tests.support.e2e.bare_hosts import release_spec_fields
 from tests.support.e2e.clusters import BuiltCluster
 from tests.vm.rig.machine import ADDRESS, CLIENT_PORT
 
@@ -35,9 +36,11 @@ def get_image_fields(directory: Path, binaries: Binaries, etcd: tuple[str, str])
     return {"etcd": {"imageTag": tag}, "images": [str(directory / tag / name) for name in archives]}
 
 
-def build_cluster(directory: Path, binaries: Binaries, *options: str) -> BuiltCluster:
+def build_cluster(directory: Path, binaries: Binaries, *options: str, with_binaries: bool = False) -> BuiltCluster:
     """Build the `create` change in ``directory``, with optional command-line arguments."""
     fields = get_image_fields(directory, binaries, OLD_ETCD)
+    if with_binaries:
+        fields["binaries"] = release_spec_fields(binaries, directory)["binaries"]
     pki = {"encryptionAlgorithm": "ECDSA-P256"}
     return BuiltCluster.make(directory, NAME, binaries.version, [ADDRESS], pki=pki, build_options=options, **fields)
 
