@@ -34,7 +34,7 @@ require_unchanged_ca() {
 # Prints how to get a certificate for the key that this host has just enrolled.
 print_new_keys_hint() {
   printf 'If no host has run this change, build it again with --replace. '
-  printf 'Otherwise, run: bundlegen renew cluster.yaml %s' "${CONF[HOST]}"
+  printf 'Otherwise, run: bundlegen renew cluster.yaml %s%s' "${CONF[HOST]}" "$(print_embed_option)"
 }
 
 # Prints the sandbox image of the bundled containerd, which every Pod on this host needs.

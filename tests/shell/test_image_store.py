@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from tests.support.parametrization import LONG
 from tests.support.shell.bare_host import describe_host, make_bare, with_binaries
 from tests.support.shell.health_report import read_health_report
 from tests.support.shell.payload import Payload
@@ -38,8 +39,19 @@ def test_mask_of_a_removed_package_is_refused_with_a_remedy_that_works(bare):
     assert describe_host(bare) == before
 
 
-@pytest.mark.parametrize(("error", "verdict"), [(MISSING_LAYER, "failed"), ("ctr: cgroup is frozen\n", "warning")])
-def test_health_reports_a_container_that_does_not_start(host, error, verdict):
+@pytest.mark.parametrize(
+    ("error", "verdict"), [(MISSING_LAYER, "failed"), pytest.param("ctr: cgroup is frozen\n", "warning", marks=LONG)]
+)
+def test_health_reports_a_container_that_does_not_start(bare, error, verdict):
+    bare.expect_exit(0, with_binaries(Payload()))
+    bare.set_stub("refuse-container", error)
+    assert read_health_report(bare).problems == {"containers": verdict}
+
+
+def test_damaged_store_of_the_hosts_own_containerd_is_reported_and_left_alone(host):
     host.ensure_installed(Payload())
-    host.set_stub("refuse-container", error)
-    assert read_health_report(host).problems == {"containers": verdict}
+    host.set_stub("refuse-container", MISSING_LAYER)
+    pid = host.read_stub("etcd-pid")
+    assert read_health_report(host).problems == {"containers": "warning"}
+    assert "cannot start a container" in host.expect_exit(0, Payload())
+    assert host.read_stub("etcd-pid") == pid

@@ -233,3 +233,10 @@ print_payload_hint() {
   printf 'To write %s without a new change, run this on the workstation: ' "${PAYLOAD_FILE}"
   printf 'bundlegen payload cluster.yaml --change %s' "${CONF[CHANGE]}"
 }
+
+# Prints the option with which a new bundle would bring its payload along, if this host has no bundle installed.
+print_embed_option() {
+  if ((${#ITEM_SHA[@]} > 0)) && [[ ! -f ${HOST_STATE_DIR}/bundle/MANIFEST ]]; then
+    printf ' --embed-payload'
+  fi
+}

@@ -110,7 +110,11 @@ report_containers() {
   fi
   find_runtime_fault
   if [[ ${IS_STORE_DAMAGED} == yes ]]; then
-    record_verdict containers failed "${RUNTIME_FAULT}" "$(print_store_repair_hint)"
+    hint=$(print_store_repair_hint)
+  fi
+  # The host's own containerd may use another snapshotter than ctr, so the trial proves less there.
+  if [[ ${IS_STORE_DAMAGED} == yes ]] && has_managed_binaries; then
+    record_verdict containers failed "${RUNTIME_FAULT}" "${hint}"
   elif [[ -n ${RUNTIME_FAULT} ]]; then
     record_verdict containers "${NEXT_START_VERDICT}" "${RUNTIME_FAULT}" "${hint}"
   elif ! kube_ctr images list --quiet > /dev/null 2>&1; then
@@ -124,7 +128,7 @@ print_store_repair_hint() {
   if has_managed_binaries; then
     printf 'To re-create the image store, run the bundle from change %s again: %s %s.run\n' \
       "${CONF[CHANGE]}" "${RUN}" "${CONF[HOST]}"
-    printf "That restarts this host's containers and does not touch etcd's data."
+    printf "That restarts this host's containers and keeps etcd's data. The bundle names any other file that it needs."
   else
     printf 'Check that the other members are healthy. Then stop kubelet and containerd, move the contents of %s' \
       "$(image_store_dir)"

@@ -85,7 +85,8 @@ print_new_keys_hint() {
     printf '%s\n' "If the restored cluster has no quorum yet, run \`bundlegen restore\` again, as the import shows."
     print_diagnose_hint Otherwise
   elif [[ ${TASK} != @(replace|move) ]] && has_wal && ! has_foreign_data; then
-    printf 'This member keeps its data. To certify the new keys, run: bundlegen renew cluster.yaml %s' "${CONF[HOST]}"
+    printf 'This member keeps its data. To certify the new keys, run: bundlegen renew cluster.yaml %s%s' \
+      "${CONF[HOST]}" "$(print_embed_option)"
   else
     printf 'If no host has run this change, build it again with --replace.\n'
     print_diagnose_hint Otherwise

@@ -124,6 +124,10 @@ report_existing_install() {
     log_info "$(print_health_summary)"
     clear_verdicts
     check_kept_images
+    # repair_member_image_store has already tried the containerd that a bundle provides.
+    if ! has_managed_binaries; then
+      report_containers
+    fi
     run_checks boot
     print_check_problems
   fi
