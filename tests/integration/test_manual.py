@@ -37,7 +37,7 @@ from tests.support.download_server import serve_downloads
 from tests.support.manual import HOST_KEY_PAGES, INSTALL_PAGE, PAGES, inline_commands_for, read_code_blocks
 
 # These pages start without a specification, or with one that is not built yet. All others start with a running cluster.
-PAGES_WITHOUT_SPEC = {"README.md", "getting-started.md", "pipeline.md"}
+PAGES_WITHOUT_SPEC = {"payload.md", "README.md", "getting-started.md", "pipeline.md"}
 PAGES_WITH_UNBUILT_SPEC = {"signing.md", "golden-images.md"}
 E2E_ONLY_PAGES = {"air-gap.md"}  # It downloads images, so tests/e2e/test_air_gap_guide.py runs it.
 

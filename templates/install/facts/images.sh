@@ -8,9 +8,13 @@ RUNTIME_RETRIES_LEFT=40 # Shared by all calls of wait_for_runtime, so that one r
 # Returns: ctr's status, or 1 at once if the socket is missing (ctr would wait ten seconds for it).
 kube_ctr() {
   local socket=${CONF[RUNTIME_ENDPOINT]#unix://}
+  local -x CONTAINERD_SNAPSHOTTER
   [[ -S ${socket} ]] || return 1
+  if has_managed_binaries; then
+    CONTAINERD_SNAPSHOTTER=${CONF[CONTAINERD_SNAPSHOTTER]}
+  fi
   # From containerd 2.2, ctr would print a deprecation warning on every call on a host with cgroup v1.
-  CONTAINERD_SUPPRESS_DEPRECATION_WARNINGS=true CONTAINERD_SNAPSHOTTER=${CONF[CONTAINERD_SNAPSHOTTER]} \
+  CONTAINERD_SUPPRESS_DEPRECATION_WARNINGS=true \
     ctr --timeout "${COMMAND_TIME_LIMIT}s" --address "${socket}" --namespace k8s.io "$@"
 }
 
