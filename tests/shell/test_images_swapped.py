@@ -9,7 +9,7 @@ import tarfile
 import pytest
 
 from tests.support.parametrization import mark_long_except_sample
-from tests.support.shell.payload import Payload, fast_install_script, image_id
+from tests.support.shell.payload import CLUSTER_STATE_DIR, Payload, fast_install_script, image_id
 from tests.support.shell.sandbox import BUNDLE_PATH
 
 ETCD = "registry.k8s.io/etcd:3.5.15-0"
@@ -53,7 +53,9 @@ def test_archive_swapped_after_verification_is_not_imported(host, payload, name)
     host.set_stub("images", f"{COREDNS}\nexample.org/same:1 - {COREDNS}\n")
     before = sorted(host.read_stub("images").split("\n"))
     host.path("/media/.evil").write_bytes(build_swapped_images_file(payload, name))
-    host.set_stub("on-list", f"[[ ! -e /media/.evil ]] || mv /media/.evil /media/{images_file.name}\n")
+    # The transaction begins after the preflight has verified the file.
+    is_verified = f"[[ -e /media/.evil && -d {CLUSTER_STATE_DIR}/transaction ]]"
+    host.set_stub("on-list", f"! {is_verified} || mv /media/.evil /media/{images_file.name}\n")
     result = host.run(directory)
     assert result.returncode == 13, result.stdout
     assert sorted(host.read_stub("images").split("\n")) == before

@@ -4,7 +4,7 @@
 # Implements the preflight check `image-file`: fails if the host needs an image archive that no file at hand contains.
 # Call locate_image_archives first.
 check_image_file() {
-  local archive
+  local archive subject
   local -a missing=()
   for archive in $(list_unlocated_items "${IMAGE_ARCHIVES[@]}"); do
     if is_archive_required "${archive}"; then
@@ -12,8 +12,11 @@ check_image_file() {
     fi
   done
   if ((${#missing[@]} > 0)); then
-    fail_check "cannot find these image archives: ${missing[*]#images/}$(describe_item_search)" \
-      "$(print_payload_hint "${missing[@]}")"
+    subject="these image archives: ${missing[*]#images/}"
+    if [[ -n ${CONF[IMAGES_FILE]} ]]; then
+      subject="${CONF[IMAGES_FILE]}, which contains this bundle's images"
+    fi
+    fail_check "cannot find ${subject}$(describe_item_search)" "$(print_payload_hint "${missing[@]}")"
   fi
   pass_check_by_default image-file "no image archive is missing"
 }
