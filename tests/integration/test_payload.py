@@ -92,7 +92,7 @@ def test_bundle_embeds_only_what_its_change_alters_but_names_everything(site: Pa
     assert list_embedded(build(site, "build")) == {"next-etcd.tar", "runc"}
     edit_spec(site, backup={})
     assert list_embedded(build(site, "build")) == set()
-    assert list_embedded(build(site, "renew", "--embed-payload")) == MEMBER_ITEMS | {"next-etcd.tar"}
+    assert list_embedded(build(site, "renew", "infra0", "--new", "--embed-payload")) == MEMBER_ITEMS | {"next-etcd.tar"}
 
 
 def test_thin_changes_share_one_file_that_the_record_names(tmp_path: Path) -> None:

@@ -150,3 +150,12 @@ def test_killed_repair_is_finished_by_the_next_run(member, renewal, step):
     assert member.run_with_fault(member.unpack(renewal), at=step).fault_injected
     member.expect_exit(0, renewal)
     assert member.execute(HEALTH).returncode == 0
+
+
+def test_uninstalled_member_returns_with_the_renewal_that_the_hint_names(bare):
+    renewal = with_binaries(renew_payload(), carried=False)
+    bare.expect_exit(0, with_binaries(Payload()))
+    bare.expect_exit(0, renewal)
+    bare.expect_exit(0, renewal, "uninstall", "--yes")
+    assert "bundlegen renew cluster.yaml infra0 --new --embed-payload" in bare.expect_exit(11, renewal)
+    bare.expect_exit(0, with_binaries(renew_payload("3-renew", after="2-renew")))

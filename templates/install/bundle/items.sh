@@ -218,20 +218,25 @@ describe_item_search() {
 # Prints which files can supply items, and how to write such a file.
 # Arguments: the paths of the items.
 print_payload_hint() {
-  local path supplier files=${PAYLOAD_FILE}
+  local path supplier suppliers=${PAYLOAD_FILE}
   for path in "$@"; do
     supplier=${ITEM_SUPPLIER[${path}]-}
-    if [[ -n ${supplier} && ${files} != *" ${supplier}/"* ]]; then
-      files+=", ${supplier}/${CONF[HOST]}.run"
+    if [[ -n ${supplier} && ${suppliers} != *" ${supplier}/"* ]]; then
+      suppliers+=", ${supplier}/${CONF[HOST]}.run"
     fi
-    if [[ -n ${CONF[IMAGES_FILE]} && ${path} == images/* && ${files} != "${CONF[IMAGES_FILE]}"* ]]; then
-      files="${CONF[IMAGES_FILE]}, ${files}"
+    if [[ -n ${CONF[IMAGES_FILE]} && ${path} == images/* && ${suppliers} != "${CONF[IMAGES_FILE]}"* ]]; then
+      suppliers="${CONF[IMAGES_FILE]}, ${suppliers}"
     fi
   done
-  printf 'These files can supply them: %s, base.run, or another bundle that embeds the same versions.\n' "${files}"
+  printf 'These files can supply them: %s, base.run, or another bundle that embeds the same versions.\n' "${suppliers}"
   printf 'Copy one into the directory of this bundle, or name it with --payload FILE.\n'
   printf 'To write %s without a new change, run this on the workstation: ' "${PAYLOAD_FILE}"
   printf 'bundlegen payload cluster.yaml --change %s' "${CONF[CHANGE]}"
+  # Some sites let only the files of an approved change onto a host. Another renewal can always replace this one.
+  if [[ ${CONF[OPERATION]} == renew && -z ${CONF[HOST_KEYS]} && ! -f ${HOST_STATE_DIR}/bundle/MANIFEST ]]; then
+    printf '\nFor a new bundle that needs no other file, run: bundlegen renew cluster.yaml %s --new --embed-payload' \
+      "${CONF[HOST]}"
+  fi
 }
 
 # Prints the option with which a new bundle would bring its payload along, if this host has no bundle installed.

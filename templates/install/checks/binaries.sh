@@ -101,16 +101,16 @@ report_foreign_runtime() {
 # Fails the current check because a removed package has left a unit file, a mask or a socket, but no binary.
 # Arguments: the paths, each preceded by a space.
 report_package_leftovers() {
-  local paths=$1 hint
-  if [[ ${paths} == *.sock ]]; then
+  local leftovers=$1 hint
+  if [[ ${leftovers} == *.sock ]]; then
     hint="Reboot, which also stops the containers of the previous runtime, and run this bundle again."
   else
-    hint="Purge the package, or remove them: rm${paths// / ${ROOT%/.}}"
+    hint="Purge the package, or remove them: rm${leftovers// / ${ROOT%/.}}"
     if is_live_system; then
       hint+=" && systemctl daemon-reload"
     fi
   fi
-  fail_check "a kubelet or containerd that is no longer installed has left these files:${paths}" "${hint}"
+  fail_check "a kubelet or containerd that is no longer installed has left these files:${leftovers}" "${hint}"
 }
 
 # Fails the current check if the outdated binaries could not be unpacked or run, which an enrollment cannot try.
@@ -137,16 +137,16 @@ report_unusable_binary_dir() {
 # Fails the current check with the reason why gather_payload has not unpacked the outdated binaries.
 report_unavailable_binaries() {
   local missing_tools shortage
-  local -a missing
+  local -a unlocated
   missing_tools=$(list_missing_tools dd gzip head tar)
-  mapfile -t missing < <(list_unlocated_items "${OUTDATED_BINARIES[@]}")
+  mapfile -t unlocated < <(list_unlocated_items "${OUTDATED_BINARIES[@]}")
   shortage=$(describe_binary_space_shortage)
   if [[ -n ${missing_tools} ]]; then
     fail_check "the binaries cannot be unpacked without these tools:${missing_tools}" \
       "Install the packages coreutils, gzip and tar."
-  elif ((${#missing[@]} > 0)); then
-    fail_check "these binaries are neither on this host nor in this bundle: ${missing[*]##*/}$(describe_item_search)" \
-      "$(print_payload_hint "${missing[@]}")"
+  elif ((${#unlocated[@]} > 0)); then
+    fail_check "neither this host nor this bundle has these binaries: ${unlocated[*]##*/}$(describe_item_search)" \
+      "$(print_payload_hint "${unlocated[@]}")"
   elif [[ -n ${shortage} ]]; then
     fail_check "the binaries need ${shortage}" "Free up space on that file system."
   else

@@ -5,18 +5,18 @@
 # Call locate_image_archives first.
 check_image_file() {
   local archive subject
-  local -a missing=()
+  local -a unlocated=()
   for archive in $(list_unlocated_items "${IMAGE_ARCHIVES[@]}"); do
     if is_archive_required "${archive}"; then
-      missing+=("${archive}")
+      unlocated+=("${archive}")
     fi
   done
-  if ((${#missing[@]} > 0)); then
-    subject="these image archives: ${missing[*]#images/}"
+  if ((${#unlocated[@]} > 0)); then
+    subject="these image archives: ${unlocated[*]#images/}"
     if [[ -n ${CONF[IMAGES_FILE]} ]]; then
       subject="${CONF[IMAGES_FILE]}, which contains this bundle's images"
     fi
-    fail_check "cannot find ${subject}$(describe_item_search)" "$(print_payload_hint "${missing[@]}")"
+    fail_check "cannot find ${subject}$(describe_item_search)" "$(print_payload_hint "${unlocated[@]}")"
   fi
   pass_check_by_default image-file "no image archive is missing"
 }

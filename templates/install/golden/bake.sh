@@ -167,16 +167,16 @@ has_unbaked_container_images() {
 # Exits unless the bundle's container images are already baked or are available in compressed form.
 require_container_images() {
   local archive
-  local -a missing
+  local -a unlocated
   if ! has_unbaked_container_images; then
     return 0
   fi
   locate_items "${IMAGE_ARCHIVES[@]}"
   require_embedded_items "${IMAGE_ARCHIVES[@]}"
-  mapfile -t missing < <(list_unlocated_items "${IMAGE_ARCHIVES[@]}")
-  if ((${#missing[@]} > 0)); then
-    refuse "cannot find these image archives: ${missing[*]#images/}$(describe_item_search)" \
-      "$(print_payload_hint "${missing[@]}")"
+  mapfile -t unlocated < <(list_unlocated_items "${IMAGE_ARCHIVES[@]}")
+  if ((${#unlocated[@]} > 0)); then
+    refuse "cannot find these image archives: ${unlocated[*]#images/}$(describe_item_search)" \
+      "$(print_payload_hint "${unlocated[@]}")"
   fi
   for archive in "${IMAGE_ARCHIVES[@]}"; do
     if [[ -z ${ITEM_PIECE[${archive}]-} ]]; then

@@ -56,7 +56,7 @@ has_installed_runtime_binaries() {
 # Exits unless every image of this host's static Pods can be imported into an empty store. Nothing is stopped before.
 require_images_for_new_store() {
   local image archive size_bytes size_kib=0 shortage
-  local -a missing=()
+  local -a unlocated=()
   locate_items "${IMAGE_ARCHIVES[@]}"
   require_embedded_items "${IMAGE_ARCHIVES[@]}"
   for image in $(list_pod_images) $(list_static_pod_images); do
@@ -64,13 +64,13 @@ require_images_for_new_store() {
       refuse "this bundle cannot repair the image store, because its payload lacks ${image}" \
         "Run the bundle of the installed change, $(installed_conf_value CHANGE)." \
         "If that is this bundle, add the image to \`images\` in the specification, renew, and run the new bundle."
-    elif [[ -z ${ITEM_SOURCE[${archive}]-} && " ${missing[*]} " != *" ${archive} "* ]]; then
-      missing+=("${archive}")
+    elif [[ -z ${ITEM_SOURCE[${archive}]-} && " ${unlocated[*]} " != *" ${archive} "* ]]; then
+      unlocated+=("${archive}")
     fi
   done
-  if ((${#missing[@]} > 0)); then
-    refuse "the repair needs these image archives: ${missing[*]#images/}$(describe_item_search)" \
-      "$(print_payload_hint "${missing[@]}")"
+  if ((${#unlocated[@]} > 0)); then
+    refuse "the repair needs these image archives: ${unlocated[*]#images/}$(describe_item_search)" \
+      "$(print_payload_hint "${unlocated[@]}")"
   fi
   for archive in "${IMAGE_ARCHIVES[@]}"; do
     parse_number size_bytes "${ITEM_SIZE[${archive}]}" || true
