@@ -84,7 +84,13 @@
     transfer_files: >-
       {{ [host.bundle, 'SHA256SUMS']
          + (['SHA256SUMS.sig'] if record.signed else [])
-         + ([record.images.file] if record.images | default(none) else []) }}
+         + ([record.images.file] if record.images | default(none) else [])
+         + ([record.payload.file] if needs_payload | bool else []) }}
+    # If the change directory lacks the file, the bundle looks for it on the host.
+    needs_payload: >-
+      {{ record.payload | default(none) is not none
+         and (change_dir ~ '/' ~ record.payload.file) is file
+         and host['items'] | selectattr('place', 'eq', 'file') | list | length > 0 }}
   tasks:
     # Some versions of Ansible continue after an unreachable host despite any_errors_fatal (ansible/ansible#82834).
     - name: Require that the earlier hosts have run their bundles
@@ -122,6 +128,12 @@
           ansible.builtin.stat:
             path: "{{ apply_command }}"
           register: verifier
+
+        - name: Refuse to run a signed bundle without verifying it
+          ansible.builtin.assert:
+            that: verifier.stat.exists or not record.signer | default('')
+            fail_msg: This host has no bundlegen-apply yet. Verify and run its first signed bundle as CHANGE.md describes.
+            quiet: true
 
         - name: Install
           ansible.builtin.command:

@@ -39,6 +39,8 @@ def running(
         start_ssh_server(host, key.with_suffix(".pub"))
         stop_network_at_shutdown(host)
     options = "-F /dev/null -o StrictHostKeyChecking=accept-new -o UserKnownHostsFile=known_hosts"
+    # Without keepalives, ssh can wait for minutes on a connection to a host whose network has gone down.
+    options += " -o ServerAliveInterval=5"
     login = f"ansible_user={ADMIN} ansible_ssh_private_key_file={key} ansible_ssh_common_args='{options}'"
     write_inventory(cluster.directory, {host.name: f"ansible_host={host.address} {login}" for host in cluster.hosts})
     return started
