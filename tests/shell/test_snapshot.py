@@ -1,6 +1,7 @@
 """The `snapshot` verb, which writes a complete snapshot or none at all."""
 
 import os
+import signal
 import struct
 
 import pytest
@@ -136,3 +137,36 @@ def test_snapshot_never_overwrites_and_removes_only_own_partial_files(member):
     assert take_snapshot(member, "--output", "/srv/y.db").returncode == 0
     assert member.path("/srv/x.db").read_text() == "theirs"
     assert sorted(path.name for path in member.path("/srv").iterdir()) == [*others, "x.db", "y.db"]
+
+
+BUSY_ETCD = """
+import itertools, os
+file = os.open("/srv/member/snap/db", os.O_WRONLY)
+for transaction in itertools.count():
+    for offset in (0, 4 << 20):
+        os.pwrite(file, b"%16d" % transaction, offset)
+"""
+
+
+def test_database_of_a_busy_etcd_is_copied_consistently_and_etcd_resumes(host):
+    """With expired certificates, etcd cannot be asked for a snapshot, but still serves earlier connections."""
+    database = host.write("/srv/member/snap/db", "0".rjust(16) * (1 << 19))
+    host.write("/srv/member/wal/0.wal", "x")
+    host.spawn("etcd", "-c", BUSY_ETCD, "--name=infra0", "--data-dir=/var/lib/etcd")
+
+    def read_transactions(file):
+        content = file.read_bytes()
+        return int(content[:16]), int(content[4 << 20 :][:16])
+
+    host.wait_until(lambda: read_transactions(database)[1] > 0)
+    directory = host.unpack(Payload())
+    script = f"""source <(sed '$d' {directory}/install.sh); PAYLOAD_DIR={directory}; clean_environment; load_bundle
+        copy_member_data /srv/member /srv/member/wal /srv/copy || exit"""
+    try:
+        assert host.execute("/bin/bash", "-c", script).returncode == 0
+        first, second = read_transactions(host.path("/srv/copy/member/snap/db"))
+        assert first - second in (0, 1)
+        host.wait_until(lambda: read_transactions(database)[0] > first)
+    finally:
+        # nsenter stops itself when its child is stopped.
+        host.spawned[-1].send_signal(signal.SIGCONT)
