@@ -46,7 +46,7 @@ take_snapshot_without_etcd() {
   choose_snapshot_file "${SNAPSHOT_OUTPUT}" file
   require_snapshot_space "${file%/*}/" _ "$(print_snapshot_source_kib)"
   if save_snapshot_from_data "${file}"; then
-    warn "this member is not serving, so the snapshot lacks any writes that the cluster has accepted without it" \
+    warn "this member is not serving, so the snapshot may lack the most recent writes" \
       "If another member is healthy, take the snapshot on that host instead."
     report_snapshot "${file}"
   elif is_running_member_requested; then
