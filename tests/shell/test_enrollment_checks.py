@@ -33,8 +33,9 @@ def enlarge_disk(host):
 )
 def test_problem_that_fails_the_preflight_is_reported(host, case):
     payload = Payload(mode=case.mode)
-    host.path(CLUSTER_STATE_DIR).mkdir(mode=0o700, parents=True)
     case.arrange(host, payload)
+    # Unlike the preflight, an enrollment writes to the state directory, so it requires that to be private.
+    host.execute("/bin/chmod", "-R", "go-rwx", CLUSTER_STATE_DIR)
     assert case.check in list_problems(host, payload)
 
 
