@@ -239,9 +239,7 @@ class Runbook:
         directory, name = self.site.output / layout.REPORT_DIR, machine.target.name
         fetch = [Fetch(f"{HOST_DIR}/{name}{suffix}", directory / f"{name}{suffix}") for suffix in suffixes]
         script = directory / layout.REPORT_SCRIPT
-        self.run_file(
-            machine, script, f"--host {name}", description=description, expected=expected, fetch=fetch, is_bundle=False
-        )
+        self.run_file(machine, script, f"--host {name}", description=description, expected=expected, fetch=fetch)
         return [item.destination for item in fetch]
 
     def install(
@@ -288,8 +286,20 @@ class Runbook:
         fetch: Sequence[Fetch] = (),
     ) -> None:
         """Run a bundle of ``change`` with a verb or options. It is the machine's own, unless ``host`` names another."""
-        file = self.site.output / change.name / layout.bundle_name(host or machine.target.name)
-        self.run_file(machine, file, arguments, description=description, expected=expected, copy=copy, fetch=fetch)
+        host = host or machine.target.name
+        file = self.site.output / change.name / layout.bundle_name(host)
+        # bundlegen-apply takes a lower change number for a replay. Before 0.5, it also always required the address.
+        is_accepted = not machine.has_foreign_history and change.members.get(host) in (None, machine.target.address)
+        self.run_file(
+            machine,
+            file,
+            arguments,
+            description=description,
+            expected=expected,
+            copy=copy,
+            fetch=fetch,
+            has_verifier=machine.has_verifier and is_accepted,
+        )
 
     def run_file(
         self,
@@ -301,11 +311,10 @@ class Runbook:
         expected: str,
         copy: Sequence[Path] = (),
         fetch: Sequence[Fetch] = (),
-        is_bundle: bool = True,
+        has_verifier: bool = False,
     ) -> None:
         """Copy a self-extracting file to a machine and run it, verifying its signature if the site has a signer."""
         trust, files = self.site.cluster.trust, [file, *copy]
-        has_verifier = is_bundle and machine.has_verifier
         if trust is not None:
             files += [file.with_name(layout.CHECKSUMS_FILE), file.with_name(layout.SIGNATURE_FILE)]
             if not has_verifier and not machine.has_signers:
@@ -377,10 +386,15 @@ class Runbook:
         file = self.site.output / layout.PAYLOAD_FILE
         if not self._has_payload_file:
             self._has_payload_file = True
+            # The file is written during the last stay at the workstation, before the operator goes to the hosts.
+            host_steps = []
+            while self.steps and self.steps[-1].place != "workstation":
+                host_steps.append(self.steps.pop())
             self.require_downloads()
             self.add_workstation_step(
                 "Write the binaries and images to one file.", Command("payload", SPEC), f"{file} exists."
             )
+            self.steps += reversed(host_steps)
         return [file]
 
     def require_downloads(self) -> None:
@@ -406,7 +420,7 @@ class Runbook:
         unstarted = self.survey.timeline.unstarted
         for change in reversed(unstarted):
             self.add_workstation_step(
-                f"Withdraw {change.name}, which no host has run and which would block the next change.",
+                f"Withdraw {change.name}, which would block the next change. No report shows that a host has run it.",
                 Command("withdraw", SPEC, "--change", change.name),
                 "Exit status 0.",
             )

@@ -91,13 +91,19 @@ def _has_started(change: Change, previous: Change, reports: Sequence[Report]) ->
         installed = report.installed.change if report.installed else report.uninstalled_change
         if change.name in (report.interrupted_change, installed):
             return True
-    # After every system was reinstalled, nothing tells. An older bundle could then start an older etcd on newer data.
-    with_data = [report for report in reports if report.data is not None]
-    if with_data and not any(report.installed or report.uninstalled_change for report in with_data):
+    # Only a host with an earlier change shows that this one has not run. An earlier bundle could downgrade its data.
+    witnesses = {
+        report.installed.host if report.installed else report.host for report in reports if _has_history(report)
+    }
+    if witnesses.isdisjoint(change.bundles):
         return True
     listed = {member.address for member in find_member_list(reports)}
     before, after = set(previous.members.values()), set(change.members.values())
     return bool(listed) and bool((after - before) & listed or (before - after) - listed)
+
+
+def _has_history(report: Report) -> bool:
+    return report.installed is not None or bool(report.uninstalled_change)
 
 
 def _is_remedy(change: Change, site: Site, reports: Sequence[Report], lost: Collection[str]) -> bool:

@@ -11,8 +11,14 @@ from tests.support.recovery.operator import carry_out
 from tests.support.recovery.situations import SITUATIONS
 from tests.support.site_choices import list_pairwise_sites
 
-# The profile and the manifest mode change no step, so the model does not know them.
-SITES = list_pairwise_sites(members=(1, 3, 5), control_planes=(0, 1, 2), profile=("cis",), manifest=("kubeadm",))
+# The profile, the manifest mode and --thin change no step, so the model does not know them.
+SITES = list_pairwise_sites(
+    software=("packages", "binaries"),
+    members=(1, 3, 5),
+    control_planes=(0, 1, 2),
+    profile=("cis",),
+    manifest=("kubeadm",),
+)
 
 
 def diagnose(model: Model) -> Recovery:

@@ -75,8 +75,10 @@ print_etcd_facts() {
   if ((status != 3)) && has_address "${CONF[ADDRESS]}"; then
     fetch_member_list "${CONF[ADDRESS]}" peers || MEMBER_IDS=()
     # The metrics port needs no certificate, so it names the alarm even after they have expired.
-    if [[ ${has_leader} == true ]] && ! fetch_alarms "${CONF[ADDRESS]}" && [[ ${ETCD_REPORTED_FAULT} == "${NOSPACE_FAULT}" ]]; then
-      ACTIVE_ALARMS=(0:NOSPACE)
+    if [[ ${ETCD_REPORTED_FAULT} == "${NOSPACE_FAULT}" ]]; then
+      fetch_alarms "${CONF[ADDRESS]}" || ACTIVE_ALARMS=(0:NOSPACE)
+    elif [[ ${has_leader} == true ]]; then
+      fetch_alarms "${CONF[ADDRESS]}" || true
     fi
   else
     MEMBER_IDS=()

@@ -91,7 +91,7 @@ list_held_key_ids() {
       printf '%s\n' "${BASH_REMATCH[1]}"
     fi
   done
-  for file in "${CONF[PKI_DIR]}"/etcd/{server,peer,healthcheck-client}.key "${CONF[PKI_DIR]}/apiserver-etcd-client.key"; do
+  for file in "${CONF[PKI_DIR]}"/{etcd/{server,peer,healthcheck-client},apiserver-etcd-client}.key; do
     if [[ -f ${file} ]] && print_key_id -in "${file}"; then
       printf '\n'
     fi

@@ -61,6 +61,7 @@ class Machine:
     is_damaged: bool = False
     has_payload: bool = False
     has_signers: bool = False
+    is_starting: bool = False
     open_change: str = ""
     uninstalled_change: str = ""
     keys: set[str] = field(default_factory=set)
@@ -342,7 +343,7 @@ class Model:
                 data["pki"]["ca"] = {"certificate": "ca.p12"}
             if choices.signatures == "signed":
                 data["trust"] = {"signer": "ops", "allowedSigners": "signers"}
-            if choices.software == "binaries":
+            if choices.software != "packages":
                 data["images"] = ["downloads/*.tar"]
             if self.control_planes:
                 hosts = [{"name": name, "address": address} for name, address in self.control_planes.items()]

@@ -152,7 +152,13 @@ def _on_host(model: Model, step: Step) -> None:
 def _require_signature(model: Model, machine: Machine, command: str, runner: str, name: str) -> None:
     if model.choices.signatures == "signed":
         assert machine.files["SHA256SUMS"] is machine.files["SHA256SUMS.sig"] is machine.files[f"{name}.run"]
-        assert machine.installed if runner != "sh" else (machine.has_signers and "ssh-keygen -Y verify" in command)
+        if runner == "sh":
+            assert machine.has_signers
+            assert "ssh-keygen -Y verify" in command
+        else:
+            built = machine.files[f"{name}.run"]
+            assert machine.address == {**built.change.members, **model.control_planes}[name]
+            assert machine.installed.change.number <= built.change.number, "this looks like a replay"
 
 
 def _run_tool(model: Model, machine: Machine, command: str) -> None:
@@ -168,6 +174,7 @@ def _run_tool(model: Model, machine: Machine, command: str) -> None:
     elif command.endswith("install.sh rollback"):
         assert machine.installed
         assert machine.open_change
+        machine.is_starting = not model.is_running(machine)
         machine.open_change, machine.is_started = "", True
     elif "/receipts/" in command:
         machine.files[command.rsplit(" ", 1)[1]] = machine.installed
@@ -198,7 +205,7 @@ def _run_on_control_plane(model: Model, machine: Machine, command: str) -> None:
         machine.api_ca = machine.installed.ca
     elif "bundlegen-join" in command:
         machine.files[command.rsplit(" ", 1)[1].rstrip(")")] = "join"
-    elif re.search(r"kubeadm init (phase control-plane|--config)| sh join-", command):
+    elif re.search(r"kubeadm init (phase control-plane|--config)|^sh join-", command):
         machine.api_endpoints, machine.api_ca = endpoints, machine.installed.ca
     else:
         assert re.search(r"bundlegen-health --wait|upload-config", command), "unknown command"
@@ -208,8 +215,9 @@ def _run_on_control_plane(model: Model, machine: Machine, command: str) -> None:
 
 def _stop(model: Model, machine: Machine) -> None:
     """Stop a member. That must not cost the quorum, unless downtime cannot be avoided."""
-    had_quorum = bool(model.list_serving())
-    machine.is_started = False
+    # A member that a rollback has only just started is no part of the quorum yet.
+    had_quorum = bool(model.list_serving()) and not machine.is_starting
+    machine.is_started = machine.is_starting = False
     is_expected = len(model.listed) < 3 or model.history[-1].change.ca_round or not model.can_start_majority()
     assert not had_quorum or model.list_serving() or is_expected, "the quorum was given away"
 
