@@ -95,7 +95,8 @@ def _has_started(change: Change, previous: Change, reports: Sequence[Report]) ->
     witnesses = {
         report.installed.host if report.installed else report.host for report in reports if _has_history(report)
     }
-    if witnesses.isdisjoint(change.bundles):
+    # The control planes run their bundles last, so they are no witnesses for the members.
+    if witnesses.isdisjoint(change.bundles.keys() & change.members.keys() or change.bundles):
         return True
     listed = {member.address for member in find_member_list(reports)}
     before, after = set(previous.members.values()), set(change.members.values())

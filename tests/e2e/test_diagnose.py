@@ -18,7 +18,7 @@ from tests.e2e.rig.session import at_once
 from tests.support import company_pki, fault_injection
 from tests.support.e2e.diagnosed_site import ETCDCTL, MEMBERS, STATE_DIR, STOP_ETCD, DiagnosedSite
 from tests.support.e2e.fault_recovery import kill_installer
-from tests.support.e2e.running_cluster import HEALTH
+from tests.support.e2e.running_cluster import HEALTH, wait_until
 
 long = pytest.mark.long("the model in tests/unit/test_recovery_model.py covers the plan, and two situations run daily")
 SECONDS_TO_EXPIRY = 75
@@ -112,7 +112,8 @@ def test_diverged_data(site):
     with site.recovering("replace"):
         site.on("db3", f"{ETCDCTL} put order the-correct-value && sleep 1; {STOP_ETCD}")
         site.on("db3", "sed -i s/the-correct-value/a-different-value/g /var/lib/etcd/member/snap/db")
-        site.on("db3", f"chown etcd: /var/lib/etcd/member/snap/db; systemctl start kubelet; {HEALTH} --wait 120")
+        site.on("db3", "chown etcd: /var/lib/etcd/member/snap/db; systemctl start kubelet")
+        wait_until(lambda: "data inconsistency" in site.on("db3", HEALTH, (0, 14)))
 
 
 @long

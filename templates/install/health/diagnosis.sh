@@ -91,7 +91,8 @@ classify_etcd_error() {
     *'address already in use'* | *'file already locked'*) printf conflict ;;
     *'flag provided but not defined'* | 'invalid value'* | *'failed to verify flags'*) printf flag ;;
     *'cannot assign requested address'* | *x509* | *'tls:'* | *"${CONF[PKI_DIR],,}"/* | *downgrade*) printf other ;;
-    *'permanently removed'* | *'cluster id mismatch'* | *tocommit* | *'fatal error: fault'*) printf data ;;
+    *'permanently removed'* | *'cluster id mismatch'* | *'data inconsistency'*) printf data ;;
+    *tocommit* | *'fatal error: fault'*) printf data ;;
     *bolt* | *page* | *database* | *backend* | *wal:* | *walpb* | *' wal'* | *snap* | *crc* | *checksum* | *corrupt*)
       printf data
       ;;
