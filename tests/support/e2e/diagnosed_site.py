@@ -107,7 +107,7 @@ class DiagnosedSite:
 
     def build(self, command: str, **variables: str) -> str:
         """Build a change with a command such as ``renew cluster.yaml``, and return its name."""
-        return json.loads(self.type(f"bundlegen {command} {SECRETS} --json", **variables))["change"]
+        return Path(json.loads(self.type(f"bundlegen {command} {SECRETS} --json", **variables))["folder"]).name
 
     def on(self, machine: str, command: str, exit_codes: Sequence[int] = (0,)) -> str:
         """Run a shell command on a machine, in root's home directory, and return its output."""
