@@ -23,7 +23,7 @@ from bundlegen.plan.decision import decide_rebuild
 from bundlegen.plan.host_keys import classify_key_reuse, list_host_keys
 from bundlegen.plan.operations.operation import is_member_identity
 from bundlegen.plan.recorded_spec import keep_ca_key_host, list_host_differences, load_recorded_cluster
-from bundlegen.recovery.site import Bundle, CaState, Change, Site, SourceText, compute_cluster_id
+from bundlegen.recovery.site import BundleFacts, CaState, Change, Site, SourceText, compute_cluster_id
 from bundlegen.spec.differences import SpecDifference
 from bundlegen.spec.load import LoadedSpec
 from bundlegen.spec.model import Cluster
@@ -111,7 +111,7 @@ def _describe_changes(site: Site, info: StoreInfo, history: History) -> Iterator
             number=entry.number,
             operation=entry.operation,
             bundles={
-                name: Bundle(
+                name: BundleFacts(
                     expiry=find_first_expiry(site.store, info, entry, cluster, hosts[name])[0]
                     if name in hosts
                     else None,

@@ -27,7 +27,7 @@ _Path: TypeAlias = Annotated[str, Field(pattern=r"^(/[A-Za-z0-9._@+/-]{0,1000})?
 _Text: TypeAlias = Annotated[str, AfterValidator(lambda text: sanitize_line(text[:1000]))]
 
 
-class Machine(JsonModel):
+class MachineIdentity(JsonModel):
     """The identity of the machine. A clone has the same ID and hostname as its original."""
 
     id: _Hex = ""
@@ -92,7 +92,7 @@ class Alarm(JsonModel):
     member_id: _Hex = ""
 
 
-class Etcd(JsonModel):
+class EtcdProcess(JsonModel):
     """The etcd process on the machine.
 
     Attributes:
@@ -173,7 +173,7 @@ class Report(JsonModel):
     cluster: _Name
     host: _Name = ""
     created_at: AwareDatetime
-    machine: Machine
+    machine: MachineIdentity
     installed: Installation | None = None
     interrupted_change: _Name = ""
     uninstalled_change: _Name = ""
@@ -183,7 +183,7 @@ class Report(JsonModel):
     missing_mount: _Path = ""
     data: MemberData | None = None
     recorded_data: MemberData | None = None
-    etcd: Etcd = Field(default_factory=Etcd)
+    etcd: EtcdProcess = Field(default_factory=EtcdProcess)
     peers: tuple[Peer, ...] = Field(default=(), max_length=_MAX_ITEMS)
     snapshots: tuple[Snapshot, ...] = Field(default=(), max_length=_MAX_ITEMS)
     api_server: ApiServer | None = None

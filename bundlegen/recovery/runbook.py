@@ -17,7 +17,7 @@ from bundlegen.errors import VerificationError
 from bundlegen.record.bundle_commands import format_bundle_command, format_signers_command
 from bundlegen.recovery.report import Report
 from bundlegen.recovery.result import Fetch, Step, Target
-from bundlegen.recovery.site import Bundle, Change
+from bundlegen.recovery.site import BundleFacts, Change
 from bundlegen.recovery.spec_edits import SpecEditor
 from bundlegen.recovery.survey import REPAIRABLE_CHECKS, Member, Survey
 from bundlegen.system.invocation import SPEC, Command
@@ -185,7 +185,7 @@ class Runbook:
             arguments.append("--new")
         if self.site.has_payload and operation not in ("renew", "rotate-ca"):
             arguments.append("--thin")
-        bundles = dict.fromkeys(hosts, Bundle())
+        bundles = dict.fromkeys(hosts, BundleFacts())
         change = Change(
             number=self._next_number, operation=operation, bundles=bundles, members=members, ca_round=ca_round
         )

@@ -14,7 +14,7 @@ from bundlegen import layout
 from bundlegen.spec.model import Cluster
 
 
-class Bundle(NamedTuple):
+class BundleFacts(NamedTuple):
     """One host's bundle of a change.
 
     Attributes:
@@ -46,7 +46,7 @@ class Change:
 
     number: int
     operation: str
-    bundles: Mapping[str, Bundle]
+    bundles: Mapping[str, BundleFacts]
     members: Mapping[str, str]
     cluster_id: str = ""
     ca_round: str = ""

@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import NamedTuple
 
 from bundlegen.recovery.report import ListedMember, Report
-from bundlegen.recovery.site import Bundle, Change, Site
+from bundlegen.recovery.site import BundleFacts, Change, Site
 
 
 class Timeline(NamedTuple):
@@ -76,7 +76,7 @@ def _plan_adoption(site: Site, reports: Sequence[Report]) -> Change:
     """Return the change that adopts the members at the addresses that etcd knows them by."""
     installed = {report.installed.host: report.installed.address for report in reports if report.installed is not None}
     members = {host.name: installed.get(host.name, host.address) for host in site.cluster.hosts}
-    bundles = {host.name: Bundle() for host in site.cluster.all_hosts}
+    bundles = {host.name: BundleFacts() for host in site.cluster.all_hosts}
     return Change(number=1, operation="adopt", bundles=bundles, members=members)
 
 

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from bundlegen.recovery.report import Report
-from bundlegen.recovery.site import Bundle, CaState, Change, EnrollmentFile, Site, SourceText
+from bundlegen.recovery.site import BundleFacts, CaState, Change, EnrollmentFile, Site, SourceText
 from bundlegen.spec.model import Cluster
 from tests.support.site_choices import SiteChoices
 
@@ -145,7 +145,7 @@ class Model:
         change = Change(
             number=self.next_number,
             operation=operation,
-            bundles=dict.fromkeys(hosts, Bundle()),
+            bundles=dict.fromkeys(hosts, BundleFacts()),
             members=self.members,
             cluster_id=cluster_id,
             ca_round=ca_round,
@@ -299,7 +299,7 @@ class Model:
             replace(
                 built.change,
                 bundles={
-                    name: Bundle(built.expiry[name], frozenset([built.keys[name]] if has_host_keys else []))
+                    name: BundleFacts(built.expiry[name], frozenset([built.keys[name]] if has_host_keys else []))
                     for name in built.change.bundles
                 },
             )
