@@ -7,7 +7,7 @@ readonly PARKED_API_SERVER_MANIFEST=/etc/kubernetes/kube-apiserver.yaml
 # Prints the field of the facts that describes the API server, followed by a comma. Prints nothing if there is none.
 print_role_facts() {
   local manifest=${API_SERVER_MANIFEST} is_parked=false urls url
-  local -a addresses=()
+  local -a etcd_addresses=()
   if ! has_api_server_manifest; then
     manifest=${PARKED_API_SERVER_MANIFEST} is_parked=true
   fi
@@ -15,10 +15,10 @@ print_role_facts() {
   urls=$(sed -n 's/^ *- --etcd-servers=//p' -- "${manifest}")
   for url in ${urls//,/ }; do
     if [[ ${url} =~ ^https://\[?([0-9.]+|[0-9a-f.]*:[0-9a-f.:]+)\]?:[0-9]+$ ]]; then
-      addresses+=("${BASH_REMATCH[1]}")
+      etcd_addresses+=("${BASH_REMATCH[1]}")
     fi
   done
-  printf '"apiServer": {"isParked": %s, "etcdAddresses": %s},\n' "${is_parked}" "$(json_list "${addresses[@]}")"
+  printf '"apiServer": {"isParked": %s, "etcdAddresses": %s},\n' "${is_parked}" "$(json_list "${etcd_addresses[@]}")"
 }
 
 # Succeeds, because the health check already reports an API server that cannot start for want of an image.

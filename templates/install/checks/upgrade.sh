@@ -36,7 +36,8 @@ check_v2_requests() {
       snapshot_index=${file_index}
     fi
   done
-  if parse_number request_index "$(find_last_v2_request "${request_pattern}")" && ((request_index > snapshot_index)); then
+  if parse_number request_index "$(find_last_v2_request "${request_pattern}")" \
+    && ((request_index > snapshot_index)); then
     hint="etcd stops replaying them after its next Raft snapshot, by default within 10000 writes."
     hint+=" Either wait and run this bundle again, or force a Raft snapshot:"$'\n'
     hint+=$(print_steps_before_upgrade 'add snapshot-count: "10" to etcd.extraArgs')
