@@ -107,12 +107,13 @@ def test_adopt_refuses_existing_history_or_missing_ca(adoption_dir: Path, tmp_pa
 
 def test_lost_store_is_rebuilt_from_its_encrypted_ca_with_all_features(tmp_path: Path) -> None:
     site = EnrolledCluster(tmp_path)
-    (tmp_path / "etcd.tar").write_bytes(image_archives.make_tar(image_archives.make_docker_archive_files()))
+    for name, image in (("etcd.tar", image_archives.ETCD), ("pause.tar", image_archives.PAUSE)):
+        (tmp_path / name).write_bytes(image_archives.make_tar(image_archives.make_docker_archive_files(image)))
     (tmp_path / "passphrase").write_text("correct horse battery staple\n")
     (tmp_path / "passphrase").chmod(0o600)
     passphrase = ("--ca-passphrase-file", "passphrase")
     binaries = write_release_files(tmp_path, make_spec_data()["kubernetesVersion"])
-    site.write_spec(profile="cis", binaries=binaries, images=["etcd.tar"])
+    site.write_spec(profile="cis", binaries=binaries, images=["etcd.tar", "pause.tar"])
     site.enroll(*MEMBERS)
     created, _ = site.build("build", "--encrypt-ca-key", *passphrase)
     ca = read_host_bundle(created).content("/etc/kubernetes/pki/etcd/ca.crt")

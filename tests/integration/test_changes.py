@@ -241,6 +241,8 @@ def test_change_built_by_other_version_is_kept_without_replace(cwd: Path, capsys
     history = cwd / "pki/prod/changes.jsonl"
     version = read_history_entries(cwd)[0]["bundlegen"]
     history.write_text(history.read_text().replace(f'"bundlegen":"{version}"', '"bundlegen":"0.2.99"'))
+    record = cwd / "out/prod/3-configure/change.json"
+    record.write_text(record.read_text().replace(f'"bundlegen": "{version}"', '"bundlegen": "0.2.99"'))
     before = read_stable_files(cwd)
     capsys.readouterr()
     assert call_main(["build", "cluster.yaml"]) == 0

@@ -33,6 +33,8 @@ CASES = (
     ("diff out/prod/create out/other/create", 1, "diff out/prod/create cluster.yaml", 2),
     ("reconcile out/prod/create receipt.json", 6, "reconcile pki receipt.json", 2),
     ("status", 0, "status nobody", 4),
+    ("report cluster.yaml", 0, "report broken.yaml", 3),
+    ("diagnose cluster.yaml", 6, "diagnose broken.yaml", 3),
     ("renew cluster.yaml --within 1d", 0, "renew cluster.yaml infra9", 2),
     ("renew cluster.yaml other.yaml", 0, "renew cluster.yaml other.yaml infra0", 2),
     ("withdraw cluster.yaml", 0, "withdraw cluster.yaml --change 9-renew", 2),

@@ -12,6 +12,7 @@ import re
 import shlex
 import shutil
 import subprocess
+import tempfile
 import textwrap
 from collections.abc import Iterator
 from pathlib import Path
@@ -34,6 +35,7 @@ from tests.support.builds import (
     write_spec,
 )
 from tests.support.download_server import serve_downloads
+from tests.support.enrolled_cluster import MEMBERS, EnrolledCluster
 from tests.support.manual import HOST_KEY_PAGES, INSTALL_PAGE, PAGES, inline_commands_for, read_code_blocks
 
 # These pages start without a specification, or with one that is not built yet. All others start with a running cluster.
@@ -142,7 +144,15 @@ def test_workstation_commands_of_page_succeed(
         elif kind == "yaml other":
             run_pipeline(directory, list(list_pipeline_commands(yaml.safe_load(text))))
     for command in list_inline_commands(name):
-        run_commands(directory, command)
+        run_commands(build_cluster_with_host_keys(tmp_path) if "--stolen" in command else directory, command)
+
+
+def build_cluster_with_host_keys(parent: Path) -> Path:
+    site = EnrolledCluster(Path(tempfile.mkdtemp(dir=parent)))
+    site.write_spec()
+    site.enroll(*MEMBERS)
+    site.build()
+    return site.directory
 
 
 def test_control_plane_page_matches_change_record(running_cluster: Path, tmp_path: Path) -> None:

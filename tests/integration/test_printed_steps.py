@@ -186,7 +186,7 @@ def test_placeholders_in_error_hints_are_replaced(tmp_path: Path) -> None:
     write_spec(tmp_path, make_spec_data(1), "my site.yaml")
     run_bundlegen(tmp_path, "build", "my site.yaml", *DIRECTORIES)
     refused = run_bundlegen(tmp_path, "replace", "my site.yaml", "infra0", *DIRECTORIES, expect=2)
-    assert "bundlegen restore 'my site.yaml' --snapshot FILE --output './site:1 [out]' --pki 'my pki'" in refused.stderr
+    assert "bundlegen diagnose 'my site.yaml' --output './site:1 [out]' --pki 'my pki'" in refused.stderr
 
 
 def test_users_without_receipts_are_never_advised_to_withdraw(tmp_path: Path) -> None:

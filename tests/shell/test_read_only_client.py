@@ -13,7 +13,8 @@ EXIT_FAILED = 13
 HARNESS = r"""
 source <(sed '$d' "$1")
 SENT_FILE=$2
-CONF=([CLIENT_PORT]=2379 [PEER_PORT]=2380)
+CONF=([ADDRESS]=192.0.2.1 [CLIENT_PORT]=2379 [PEER_PORT]=2380)
+has_address() { [[ $1 == 192.0.2.1 ]]; }
 set_member infra0 infra0 192.0.2.1
 connect_tls() {
   cat >> "${SENT_FILE}"

@@ -52,7 +52,7 @@ def test_every_effect_has_a_rule_and_a_description() -> None:
 def test_shell_table_matches_the_python_rules() -> None:
     lines = restart_effects.render_effects_shell_table().split("readonly EFFECTS=(\n")[1].split("\n)\n")[0].splitlines()
     assert [line.strip(" '").split(" ")[:2] for line in lines] == [
-        [rule.path, rule.effect]
+        [rule.path, "runtime" if rule.with_runtime else rule.effect]
         for rule in restart_effects.load_effect_rules()
         if rule.effect != "none" or rule.path == "*"
     ]

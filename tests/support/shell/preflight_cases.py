@@ -110,8 +110,8 @@ def _mount_destination_read_only(host, payload):
 
 
 def _add_oversized_image(host, payload):
-    """Add a 40 MiB image archive, for which the disk check requires nine times that size in the image store."""
-    host.execute("/bin/mount", "-o", "remount,size=300m", "/var")
+    """Add a 40 MiB image archive, for which the disk check requires three times that size in the image store."""
+    host.execute("/bin/mount", "-o", "remount,size=100m", "/var")
     payload.add_image("images/zeros.tar", "registry.k8s.io/zeros:1", padding=40 << 20)
 
 
