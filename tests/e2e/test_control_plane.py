@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from bundlegen.record.bundle_commands import SIGNERS_FILE
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.session import Session
 from tests.support.e2e import control_planes
@@ -58,7 +59,11 @@ def test_preflight_lists_what_an_unprepared_host_lacks(running: KubernetesCluste
     assert failed_checks(running, "cp0") == ["forwarding", "endpoint", "etcd"]
 
 
-def test_printed_commands_create_two_control_plane_nodes(running: KubernetesCluster) -> None:
+def test_printed_commands_create_two_control_plane_nodes(running: KubernetesCluster, key: Path) -> None:
+    for host in running.hosts.values():
+        host.write(SIGNERS_FILE, f"{SIGNER} {key.with_suffix('.pub').read_text()}")
+        for name in ("SHA256SUMS", "SHA256SUMS.sig"):
+            host.put(running.cluster.change_dir / name, f"{USB_DIR}/")
     control_planes.install_first_bundles(running)
     original_cert = running.hosts["cp1"].read(CLIENT_CERT)
     control_planes.init_and_join_control_planes(running)

@@ -141,7 +141,7 @@ def bundle_commands(change: BuiltCluster) -> list[PrintedCommand]:
     return [
         command
         for command in read_record_commands(change)
-        if re.fullmatch(rf"sh {command.host}.run( -- --[a-z-]+)?", command.text)
+        if re.fullmatch(rf"(ssh-keygen .* && )?sh {command.host}.run( -- --[a-z-]+)?", command.text)
     ]
 
 
