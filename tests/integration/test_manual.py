@@ -41,7 +41,6 @@ from tests.support.manual import HOST_KEY_PAGES, INSTALL_PAGE, PAGES, inline_com
 # These pages start without a specification, or with one that is not built yet. All others start with a running cluster.
 PAGES_WITHOUT_SPEC = {"payload.md", "README.md", "getting-started.md", "pipeline.md"}
 PAGES_WITH_UNBUILT_SPEC = {"signing.md", "golden-images.md"}
-PAGES_WITH_HOST_KEYS = {"theft.md"}  # Its command is for a specification with pki.keys: host.
 E2E_ONLY_PAGES = {"air-gap.md"}  # It downloads images, so tests/e2e/test_air_gap_guide.py runs it.
 
 ENVIRONMENT_FILE = "environment.json"  # The variables that point the download script at a local server.
@@ -130,8 +129,6 @@ def test_workstation_commands_of_page_succeed(
     shutil.copytree(workstation if name in PAGES_WITHOUT_SPEC | PAGES_WITH_UNBUILT_SPEC else running_cluster, directory)
     if name in PAGES_WITH_UNBUILT_SPEC:
         write_spec(directory, make_spec_data(name="prod-etcd"))
-    if name in PAGES_WITH_HOST_KEYS:
-        merge_into_spec(directory / "cluster.yaml", "pki: {keys: host}")
     page = list(read_code_blocks(name))
     output = ""
     for kind, text in page:
