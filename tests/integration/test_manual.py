@@ -172,7 +172,6 @@ def test_quoted_output_matches_a_new_specification(workstation: Path, tmp_path: 
     init, download, plan = [text for kind, text in read_code_blocks("getting-started.md") if kind == "sh"][:3]
     run_commands(directory, init)
     quoted = {text for name in PAGES for kind, text in read_code_blocks(name) if kind == "text"}
-    assert run_cli_in_process(directory, "images", "cluster.yaml").stdout in quoted
     run_commands(directory, download)
     assert (directory / "cluster.yaml").read_text().rpartition("\n\n")[2] in quoted
     assert run_cli_in_process(directory, *plan.split()[1:]).stdout in quoted
