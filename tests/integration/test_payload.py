@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -100,7 +101,8 @@ def test_thin_changes_share_one_file_that_the_record_names(tmp_path: Path) -> No
     assert (list_embedded(first), list_embedded(first, "base")) == (set(), MEMBER_ITEMS)
     checksum = hash_file(first / FILE)
     assert read_recorded_checksum(first) == checksum
-    assert checksum in (first / "CHANGE.md").read_text()
+    (check_file,) = re.findall(rf"```sh\n(.*{checksum}.*)", (first / "CHANGE.md").read_text())
+    assert subprocess.check_output(["sh", "-c", check_file], cwd=first, text=True) == f"{FILE}: OK\n"
     members = subprocess.check_output(["tar", "--ignore-zeros", "-tzf", first / FILE], text=True).split()
     assert {Path(name).name for name in members} == {"PIECES", *MEMBER_ITEMS}
     second = build(tmp_path, "replace", "infra1", "--thin")
@@ -108,8 +110,10 @@ def test_thin_changes_share_one_file_that_the_record_names(tmp_path: Path) -> No
 
     (second / FILE).unlink()
     assert "were not verified" in run_bundlegen(tmp_path, "verify", str(second)).stderr
+    subprocess.run(["sha256sum", "--quiet", "-c", "SHA256SUMS"], cwd=second, check=True)
     content = (first / FILE).read_bytes()
     (first / FILE).write_bytes(content[:-30] + bytes(30))
+    assert subprocess.run(["sh", "-c", check_file], cwd=first, capture_output=True, check=False).returncode == 1
     run_bundlegen(tmp_path, "verify", str(first), expect=6)
     run_bundlegen(tmp_path, "build", "cluster.yaml", "--change", "create")
     assert hash_file(first / FILE) == checksum
