@@ -147,5 +147,18 @@ def _list_restarts(plan: Plan, previous: BundlePlan | None, bundle: BundlePlan) 
         return ("etcd",)
     if previous is None or bundle.host in plan.new_members:
         return plan.operation.first_install_restarts
-    effects = list_restart_effects(list_replaced_files(PlannedBundle(previous), PlannedBundle(bundle)))
+    installed = PlannedBundle(previous, files=_get_installed_checksums(plan, previous))
+    effects = list_restart_effects(list_replaced_files(installed, PlannedBundle(bundle)))
     return restart_effects.list_restarted_services([*effects, *plan.operation.list_ca_restart_effects(plan)])
+
+
+def _get_installed_checksums(plan: Plan, previous: BundlePlan) -> dict[str, str]:
+    """Return the checksums of the files of ``previous`` as its host got them, possibly from another version."""
+    change = plan.prior_history.latest_change_for(previous.host)
+    recorded = change.hosts[previous.host].files if change is not None and previous.host in change.hosts else {}
+    # A preview renders these files without the cluster token, so they would never match the history.
+    with_token = (layout.KUBEADM_CONFIG, layout.STATIC_POD_MANIFEST)
+    return {
+        path: checksum if path in with_token else recorded.get(path, checksum)
+        for path, checksum in previous.installed_config_checksums.items()
+    }

@@ -10,8 +10,10 @@ from typing import Any, Final
 
 import pytest
 
+from bundlegen import layout
 from tests.older import RELEASE_COMMITS, OldRelease, ReleaseRunResult
 from tests.support import image_archives, pki
+from tests.support.binaries import write_release_files
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
 from tests.support.parametrization import LONG
 
@@ -58,6 +60,7 @@ SPECIFICATIONS: Final[dict[str, dict[str, Any]]] = {
 }
 OPTIONS: Final = {
     "images": ("--shared-images", "--base", "--split", "100K", "--extension", "txt"),
+    "binaries": ("--shared-images", "--base"),
     "sealed": ("--seal", "--sign-key", "id"),
     "signed": ("--sign-key", "id", "--ticket", "CHG1", "--reason", "audit", "--requester", "ops", "--window", "Monday"),
 }
@@ -92,6 +95,12 @@ ONLY_IN_RELEASE: Final[dict[str, dict[str, dict[str, Any]]]] = {
             "controlPlane": {"hosts": [{"name": "cp0", "address": "10.0.0.21"}], "endpoint": "k8s.example.com"},
             "profile": "cis",
         },
+        "binaries": {
+            "binaries": {},
+            "images": ["images/*.tar"],
+            "controlPlane": {"hosts": [{"name": "cp0", "address": "10.0.0.21"}], "endpoint": "k8s.example.com"},
+        },
+        "hardened binaries": {"binaries": {}, "images": ["images/*.tar"], "manifest": "rendered", "profile": "cis"},
         "signed": {"trust": {"signer": SIGNER, "allowedSigners": "signers"}},
     },
 }
@@ -170,6 +179,7 @@ SAMPLE_KINDS: Final = {
     "0.1.0": ("plain", "legacy"),
     "0.2.0": ("plain", "changed"),
     "0.3.0": ("plain", "control planes"),
+    "0.4.0": ("plain", "binaries"),
 }
 """The specifications that are tested without the ``long`` marker."""
 
@@ -209,6 +219,7 @@ def test_clusters_and_commands_of_release_keep_working(version: str, sample_only
     ]
     assert regressions == []
     for kind in kinds:
+        assert_renewal_restarts_nothing(Path(shutil.copytree(clusters / kind, tmp_path / "renewed" / kind)), version)
         assert_next_change_has_only_the_edit(clusters / kind)
 
 
@@ -217,6 +228,23 @@ def describe_regression(old: ReleaseRunResult, new: ReleaseRunResult, *, as_json
     if old.returncode != new.returncode:
         return f"{old.returncode} -> {new.returncode}: {new.stderr[:400]}"
     return ", ".join(find_missing_keys(json.loads(old.stdout), json.loads(new.stdout))) if as_json else ""
+
+
+def assert_renewal_restarts_nothing(directory: Path, version: str) -> None:
+    """Check that this version generates the files that restart a service exactly as the release did.
+
+    The hosts run a renewal in any order, or all at once. An edit to such a template would restart every member then.
+    """
+    if version == "0.1.0":
+        assert run_cli_in_process(directory, "build", "cluster.yaml").returncode == 0
+    preview = json.loads(run_cli_in_process(directory, "plan", "cluster.yaml", "renew", "--json").stdout)
+    result = run_cli_in_process(directory, "renew", "cluster.yaml", "--json")
+    assert result.returncode == 0, result.stderr
+    hosts = json.loads(result.stdout)["change"]["comparedWith"]["hosts"]
+    # The manual announces the one exception: the drop-in of 0.1 did not run the guard.
+    expected = {layout.KUBELET_DROPIN} if version == "0.1.0" else set()
+    assert {file["path"] for host in hosts for file in host["files"] if file["effect"] != "none"} == expected
+    assert [host["restarts"] for host in preview["hosts"]] == [host["restarts"] for host in hosts]
 
 
 def assert_next_change_has_only_the_edit(directory: Path) -> None:
@@ -239,12 +267,17 @@ def expand_command(args: str, kind: str) -> list[str]:
 
 def prepare_directory(directory: Path, fields: dict[str, Any]) -> None:
     directory.mkdir()
-    write_spec(directory, {**make_spec_data(2), **fields})
+    spec = {**make_spec_data(2), **fields}
+    if "binaries" in spec:
+        spec["binaries"] = write_release_files(directory, spec["kubernetesVersion"])
+    write_spec(directory, spec)
     (directory / "receipts").mkdir()
     (directory / "receipts/note.json").write_text("{}")
     if "images" in fields:
         (directory / "images").mkdir()
-        image_archives.write_image_archive(directory / "images/etcd.tar", image_archives.make_docker_archive_files())
+        for name, image in (("etcd", image_archives.ETCD), ("pause", image_archives.PAUSE)):
+            files = image_archives.make_docker_archive_files(image)
+            image_archives.write_image_archive(directory / f"images/{name}.tar", files)
     if fields.get("pki", {}).get("ca"):
         ca = pki.make_external_ca(pki.load_fixture_key("ecdsa"), "ours", None)
         (directory / "ca.crt").write_bytes(ca.certificate_pem)
