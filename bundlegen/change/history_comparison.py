@@ -50,7 +50,7 @@ def compare_with_history(
     certificates = RequiredCertificates(
         previous_cluster,
         previous_change.issues,
-        CaSelection(previous_change.cas),
+        CaSelection(previous_change.cas, needs_keys=False),
         public_keys=previous_change.public_keys,
     )
     previous_issued = store.load_remaining(certificates, issued.token)

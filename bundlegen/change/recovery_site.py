@@ -6,7 +6,6 @@ import base64
 import hashlib
 import os
 from collections.abc import Iterator, Mapping
-from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
@@ -27,9 +26,10 @@ from bundlegen.recovery.site import BundleFacts, CaState, Change, Site, SourceTe
 from bundlegen.spec.differences import SpecDifference
 from bundlegen.spec.load import LoadedSpec
 from bundlegen.spec.model import Cluster
-from bundlegen.store import authorities, external_ca, history_file, key_pairs, store_json
+from bundlegen.store import authorities, external_ca, generated_ca, history_file, key_pairs, store_json
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
+from bundlegen.store.passphrases import get_passphrases
 from bundlegen.store.private_files import STORE_JSON, read_private_file, require_private_dir
 from bundlegen.store.store_json import StoreInfo
 from bundlegen.system.invocation import SPEC, Command
@@ -54,7 +54,7 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
             f"{store} was written by bundlegen 0.1, and has no history",
             hint=f"to add the history without changing any bundle, run: {Command('build', SPEC)}",
         )
-    external = _load_external_ca(cluster, store)
+    external, ca_problem = _load_external_ca(cluster, store)
     site = Site(
         cluster=cluster,
         spec=loaded.path,
@@ -64,6 +64,7 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
         has_store=has_store,
         external_ca="" if external is None else external.fingerprint,
         ca_state=_judge_ca(cluster, None, external, now),
+        ca_problem=ca_problem,
         sources=dict(_locate_members(loaded)),
     )
     info, latest = store_json.load_store_info(store / STORE_JSON, cluster.name), history.latest
@@ -78,11 +79,12 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
     withdrawn = (history.find_by_number(number) for number in range(1, history.next_number))
     return replace(
         site,
-        changes=tuple(_describe_changes(site, info, history)),
+        changes=tuple(_describe_changes(site, info, history, external)),
         next_number=history.next_number,
         can_write_payload=can_export_payload_file(loaded.path, pki, latest, site.output),
         withdrawn=frozenset(change.name for change in withdrawn if change and change not in history.changes),
-        ca_state=_judge_ca(cluster, _read_ca(cas[latest.cas[-1]]), external, now, is_rotating=len(latest.cas) > 1),
+        ca_state=site.ca_state if external else _judge_ca(cluster, _read_ca(cas[latest.cas[-1]]), None, now),
+        ca_problem=ca_problem or _find_passphrase_problem(cas[latest.cas[-1]]),
         ca_dirs={ca: path.parent if path and path.name == key_pairs.CA_FILES[0] else None for ca, path in cas.items()},
         unbuilt_edits=_list_edited_fields(edits),
         enrolled_key_ids=_list_enrolled_key_ids(cluster, history),
@@ -100,13 +102,14 @@ def compute_key_ids(keys: KeySet) -> frozenset[str]:
     return frozenset(hashlib.sha256(base64.b64decode(key)).hexdigest() for key in keys.values())
 
 
-def _describe_changes(site: Site, info: StoreInfo, history: History) -> Iterator[Change]:
+def _describe_changes(site: Site, info: StoreInfo, history: History, external: Authority | None) -> Iterator[Change]:
     cluster_id = ""
     for entry in history.changes:
         operation, transition = decide_rebuild(history, entry, site.cluster)
         if entry.operation in ("create", "restore"):
             cluster_id = compute_cluster_id(entry.members[0].initial_cluster, entry.token or info.token)
         cluster, hosts = transition.cluster, {host.name: host for host in transition.cluster.all_hosts}
+        signer = _read_ca(authorities.ca_certificate_path(site.store, info, entry.cas[-1]))
         yield Change(
             number=entry.number,
             operation=entry.operation,
@@ -124,6 +127,7 @@ def _describe_changes(site: Site, info: StoreInfo, history: History) -> Iterator
             members={member.name: member.address for member in entry.members},
             cluster_id=cluster_id,
             ca_round=operation.get_ca_round(transition),
+            ca_state=_judge_ca(site.cluster, signer, external, site.now, is_rotating=len(entry.cas) > 1),
             joining=_list_joining_members(entry),
             has_receipt=bool(history.hosts_that_ran(entry)),
             edited_fields=_list_edited_fields(transition.differences),
@@ -164,14 +168,34 @@ def _list_carried_options(request: Request) -> tuple[str, ...]:
     return ("--seal",) if request.seal else ()
 
 
-def _load_external_ca(cluster: Cluster, store: Path) -> Authority | None:
-    """Return the CA in ``pki.ca``, or None if there is none or it cannot be read without its passphrase."""
+def _load_external_ca(cluster: Cluster, store: Path) -> tuple[Authority | None, str]:
+    """Return the CA in ``pki.ca`` if it can be read, and the error with which a build would refuse it."""
     files = cluster.pki.ca_files
-    if files is not None:
-        # A wrong passphrase must not prevent the diagnosis of its loss.
-        with suppress(StoreError):
-            return external_ca.load_readable_ca(files, store)
-    return None
+    if files is None:
+        return None, ""
+    try:
+        ca = external_ca.load_external_ca(files, store)
+    except StoreError as error:
+        return None, "; ".join(error.lines())
+    return ca, _find_key_problem(ca)
+
+
+def _find_passphrase_problem(certificate: Path | None) -> str:
+    """Return the error with which a build would refuse the passphrase of a generated CA, if any."""
+    if certificate is None or certificate.parent != generated_ca.find_encrypted_ca_dir(certificate.parent.parent):
+        return ""
+    ca = generated_ca.load_generated_ca(certificate.parent)
+    return "" if ca is None else _find_key_problem(ca)
+
+
+def _find_key_problem(ca: Authority) -> str:
+    """Try the passphrase file on the CA's key. Without one, the step that needs the key prompts for its passphrase."""
+    try:
+        if get_passphrases().file is not None:
+            ca.load_key()
+    except StoreError as error:
+        return "; ".join(error.lines())
+    return ""
 
 
 def _read_ca(path: Path | None) -> Authority | None:
@@ -182,7 +206,7 @@ def _read_ca(path: Path | None) -> Authority | None:
 
 
 def _refuse_key() -> NoReturn:
-    raise StoreError("a diagnosis never reads the CA key")
+    raise StoreError("only the certificate of this CA was read")
 
 
 def _judge_ca(

@@ -44,10 +44,14 @@ def load_store_facts(
     settled_history = history if recent is None else history.before_change(recent.number)
     latest = settled_history.latest
     generations, cas, public_keys = ({}, (), {}) if latest is None else (latest.issues, latest.cas, latest.public_keys)
-    if operation.rotates_ca and len(cas) == 1:
+    # After the loss of a store, the hosts have another CA than the first change of the new one.
+    is_first_rollout = transition.request.now and transition.request.new and len(settled_history.changes) == 1
+    if operation.rotates_ca and len(cas) == 1 and not is_first_rollout:
         authorities.require_different_ca(store, cluster, cas[0])
+    # A rotation in one round needs no cross certificate, so it works after the key of the active CA was lost.
+    selection = CaSelection(cas, needs_keys=not transition.request.now)
     current_certificates = RequiredCertificates(
-        _without_ca_pin(cluster), generations, CaSelection(cas), public_keys=public_keys
+        _without_ca_pin(cluster), generations, selection, public_keys=public_keys
     )
     inventory = load_inventory(store, current_certificates, now, expired=True)
 

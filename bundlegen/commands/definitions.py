@@ -152,9 +152,9 @@ COMMAND_DEFINITIONS: Final = {
             "SPEC [REPORT...] [--lost HOST]...",
             "find out what is wrong with a cluster, and print the steps that recover it",
             "Reads the specification, the store and the hosts' reports, and changes nothing. If it needs more reports, "
-            "it prints how to get them. --snapshot must name a file. --sign-key and --ca-passphrase-file are "
-            "only passed on to the printed commands. Exits with status 0 if the cluster is healthy, and with status 6 "
-            "otherwise.",
+            "it prints how to get them. --snapshot must name a file. --sign-key is only passed on to the printed "
+            "commands. The CA's passphrase is needed if pki.ca names an encrypted file that no build has read yet. "
+            "Exits with status 0 if the cluster is healthy, and with status 6 otherwise.",
             (
                 *("--lost", "--lost-passphrase", "--snapshot", *_DIRECTORY_OPTIONS),
                 *("--sign-key", "--ca-passphrase-file", *_REPORTING_OPTIONS),

@@ -17,12 +17,13 @@ from bundlegen.change import report_files
 from bundlegen.change.recovery_site import load_site
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK, UsageError, VerificationError
-from bundlegen.recovery.planner import plan_recovery
+from bundlegen.recovery.planner import UNUSABLE_CA, plan_recovery
 from bundlegen.recovery.result import Finding, Outcome, Place, Recovery, Step, Strategy
 from bundlegen.recovery.site import Site
 from bundlegen.spec.finding import did_you_mean
 from bundlegen.spec.load import load_spec
 from bundlegen.store import history_file
+from bundlegen.store.passphrases import use_passphrases
 from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
 from bundlegen.system.console import Console
@@ -88,11 +89,18 @@ JsonOutput = DiagnoseOutput
 
 def run(arguments: Arguments, console: Console) -> int:
     """Print what is wrong with the cluster, and the steps that make it healthy."""
-    site = _load_site(arguments)
+    # A file that comes with --lost-passphrase holds the new passphrase, and need not exist yet.
+    passphrase_file = None if arguments.lost_passphrase else arguments.ca_passphrase_file
+    with use_passphrases(passphrase_file, is_optional=True):
+        site = _load_site(arguments)
     reports, foreign = report_files.read_reports(arguments.reports, site.cluster.name)
     for name in foreign:
         console.info(f"skipped {name}: it is about another cluster than {site.cluster.name}")
     recovery = plan_recovery(site, reports, frozenset(arguments.lost))
+    if passphrase_file is None and any(finding.kind == UNUSABLE_CA for finding in recovery.findings):
+        # Prompt for the passphrase only now that the steps are known to depend on it.
+        with use_passphrases(None):
+            recovery = plan_recovery(_load_site(arguments), reports, frozenset(arguments.lost))
     if site.cluster.trust is not None and arguments.sign_key is None and _builds_files(recovery):
         recovery = _ask_for_signing_key(recovery, site.cluster.trust.signer)
     if arguments.json:
@@ -105,7 +113,7 @@ def run(arguments: Arguments, console: Console) -> int:
 def _load_site(arguments: Arguments) -> Site:
     # The cluster exists, so a rule that it breaks must not prevent its recovery.
     running = partial(load_current_spec, arguments.pki)
-    loaded = load_spec(arguments.spec, with_images=False, running=running, is_adoption=True)
+    loaded = load_spec(arguments.spec, with_images=False, running=running, is_adoption=True, needs_ca=False)
     site = load_site(loaded, arguments.pki, arguments.output, clock.now())
     hosts = {host.name for host in site.cluster.all_hosts}.union(*(change.members for change in site.changes))
     for name in arguments.lost:

@@ -78,7 +78,8 @@ def run(arguments: Arguments, console: Console) -> int:
 
 def _load_cluster(arguments: Arguments) -> Cluster:
     """Load the specification, and identify its binaries from the downloads or the history if either is left."""
-    load = partial(load_spec, arguments.spec, running=partial(load_current_spec, arguments.pki), is_adoption=True)
+    running = partial(load_current_spec, arguments.pki)
+    load = partial(load_spec, arguments.spec, running=running, is_adoption=True, needs_ca=False)
     cluster = load(with_images=False).cluster
     if cluster.binaries is None:
         return cluster

@@ -209,11 +209,13 @@ class CaSelection(NamedTuple):
             the store's initial CA.
         change_number: The number of the change that creates :data:`NEW_CA`.
         former_ca_trusted: Whether some hosts may still trust only the previous CA.
+        needs_keys: False if the CAs sign nothing, so that the store's copy of an external CA's certificate is enough.
     """
 
     fingerprints: tuple[str, ...] = ()
     change_number: int = 0
     former_ca_trusted: bool = False
+    needs_keys: bool = True
 
     @property
     def new_ca_number(self) -> int:

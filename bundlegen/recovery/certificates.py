@@ -47,7 +47,8 @@ def rebuild_store(runbook: Runbook) -> None:
     if keeps_ca:
         build("Build bundles with new certificates.", ["renew"], operation="renew", hosts=change.bundles)
     else:
-        words = ["rotate-ca", "--now"]
+        # The new store already has an external CA as its active one.
+        words = ["rotate-ca", "--now", *([] if site.cluster.pki.ca_files is None else ["--new"])]
         build("Replace the hosts' CA in one round.", words, operation="rotate-ca", hosts=change.bundles, ca_round="now")
 
 
@@ -126,13 +127,13 @@ def provide_certificates(runbook: Runbook, machines: Sequence[Machine], *, issue
     if machines or issues_later or site.is_passphrase_lost:
         _ask_for_external_ca(runbook)
     members = runbook.changes[-1].members
-    if has_lost_key or (site.ca_state is not CaState.VALID and (machines or issues_later)):
+    if has_lost_key or (runbook.ca_state is not CaState.VALID and (machines or issues_later)):
         runbook.prepare_spec(members)
         _unpin_ca(runbook)
         everyone = runbook.machines
         exposed = [machine for machine in everyone if machine.target.name in site.exposed_hosts]
         runbook.enroll([*_list_keyless(runbook, machines, exposed), *exposed])
-        is_renewal = site.ca_state is CaState.RENEWED and not has_lost_key
+        is_renewal = runbook.ca_state is CaState.RENEWED and not has_lost_key
         runbook.build_change(
             "Issue certificates under the renewed CA." if is_renewal else "Replace the CA in one round.",
             ["rotate-ca", *([] if is_renewal else ["--now"]), *(["--encrypt-ca-key"] if has_lost_key else [])],
@@ -185,14 +186,15 @@ def _ask_for_external_ca(runbook: Runbook) -> None:
     if files is None:
         return
     if site.is_passphrase_lost:
+        certificate = "the same certificate" if site.external_ca else "the certificate that the hosts have"
         runbook.add_workstation_step(
-            "Have the issuer of the CA export its key again with a new passphrase, and replace the files that pki.ca "
-            "names. If the key cannot be recovered, move pki.ca to pki.ca.previous, name a new CA in pki.ca, and run "
-            "diagnose again without --lost-passphrase.",
+            f"Have the issuer of the CA export its key again with a new passphrase and {certificate}, and replace the "
+            "files that pki.ca names. If you get another certificate or a new CA instead, put it in their place, and "
+            "run diagnose again without --lost-passphrase.",
             None,
             "You know the passphrase of the CA key.",
         )
-    if site.ca_state is CaState.ENDING:
+    if runbook.ca_state is CaState.ENDING:
         runbook.add_workstation_step(
             f"Have the CA certificate renewed, and replace {files.certificate}. It has expired, or would expire before "
             "new certificates do.",

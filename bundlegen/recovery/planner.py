@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Sequence
 from dataclasses import replace
+from typing import Final
 
 from bundlegen import layout
 from bundlegen.recovery import certificates, control_planes, findings, hosts, repair, restore
@@ -14,6 +15,9 @@ from bundlegen.recovery.site import Site
 from bundlegen.recovery.survey import Condition, Survey, survey_cluster
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import truncate_list
+
+UNUSABLE_CA: Final = "unusable-ca"
+"""The kind of the finding that withholds the steps until the CA can be read."""
 
 
 def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) -> Recovery:
@@ -57,6 +61,8 @@ def plan_recovery(site: Site, reports: Sequence[Report], lost: Collection[str]) 
         restore.restore_cluster(runbook, source)
     hosts.wait_for_health(runbook, runbook.get_final_member(), "Check the cluster.")
     control_planes.update_control_planes(runbook, is_restore=source is not None)
+    if runbook.has_built_change and site.ca_problem and not site.is_passphrase_lost:
+        return replace(diagnosis, findings=(*problems, _describe_unusable_ca(site)))
     loss = None if source is None else source.loss
     return replace(diagnosis, outcome="recoverable", strategy=strategy, steps=tuple(runbook.steps), loss=loss)
 
@@ -141,6 +147,17 @@ def _find_open_question(survey: Survey) -> Finding | None:
                 f"has these addresses: {addresses}.",
             )
     return None
+
+
+def _describe_unusable_ca(site: Site) -> Finding:
+    """Ask for a usable CA. The steps depend on its certificate, which may have been renewed or replaced."""
+    return Finding(
+        "",
+        UNUSABLE_CA,
+        f"The steps need the CA, but it cannot be used: {site.ca_problem}. Correct that, and run diagnose again. If "
+        "nobody knows the passphrase, add --lost-passphrase."
+        + (" If the files are gone for good, name a new CA in pki.ca." if site.cluster.pki.ca_files else ""),
+    )
 
 
 def _describe_total_loss(survey: Survey) -> str:

@@ -17,7 +17,7 @@ from bundlegen.errors import VerificationError
 from bundlegen.record.bundle_commands import format_bundle_command, format_signers_command
 from bundlegen.recovery.report import Report
 from bundlegen.recovery.result import Fetch, Step, Target
-from bundlegen.recovery.site import BundleFacts, Change
+from bundlegen.recovery.site import BundleFacts, CaState, Change
 from bundlegen.recovery.spec_edits import SpecEditor
 from bundlegen.recovery.survey import REPAIRABLE_CHECKS, Member, Survey
 from bundlegen.system.invocation import SPEC, Command
@@ -63,6 +63,7 @@ class Runbook:
 
     Attributes:
         changes: The started changes, followed by those that the steps build.
+        has_built_change: Whether a step builds a change, and therefore needs the CA.
     """
 
     def __init__(self, survey: Survey) -> None:
@@ -70,6 +71,7 @@ class Runbook:
         self.site = survey.site
         self.steps: list[Step] = []
         self.changes = [] if survey.timeline.needs_adoption else list(survey.timeline.started)
+        self.has_built_change = False
         self._next_number = 1 if survey.timeline.needs_adoption else self.site.next_number
         self._editor = SpecEditor(self.site)
         self._machines: dict[Target, Machine] = {}
@@ -96,6 +98,12 @@ class Runbook:
     def machines(self) -> list[Machine]:
         """The machines of the members, followed by those of the control planes."""
         return [*map(self.get_member_machine, self.survey.members), *self.control_planes]
+
+    @property
+    def ca_state(self) -> CaState:
+        """The state of the CA that is active once the changes that no host has started are withdrawn."""
+        timeline = self.survey.timeline
+        return self.site.ca_state if timeline.needs_adoption else timeline.current.ca_state
 
     def get_final_member(self) -> Machine:
         """Return a machine that is a member after the steps so far, preferably the last one that a step is on."""
@@ -195,6 +203,7 @@ class Runbook:
             if machine.target.name in bundles and machine.target.name in self.site.enrolled_key_ids:
                 machine.has_used_enrollment = True
         self.changes.append(change)
+        self.has_built_change = True
         self.add_workstation_step(
             description,
             Command(str(command), SPEC, *arguments, *self.site.carried_options),

@@ -30,6 +30,18 @@ class BundleFacts(NamedTuple):
     can_recover: bool = True
 
 
+class CaState(Enum):
+    """Whether the active CA can issue certificates."""
+
+    VALID = auto()
+    RENEWED = auto()
+    """``pki.ca`` holds a renewed certificate for the same key, and the previous one has not expired."""
+    REPLACED = auto()
+    """``pki.ca`` holds another CA, or a renewed certificate for one that has expired."""
+    ENDING = auto()
+    """It has expired, or would expire before a new certificate."""
+
+
 @dataclass(frozen=True, kw_only=True)
 class Change:
     """A change in the history, or one that the recovery will build.
@@ -39,6 +51,7 @@ class Change:
         members: The addresses of the members after the change, by name.
         cluster_id: The ID that etcd has after the change, in hexadecimal. Empty for an adopted cluster.
         ca_round: For a CA rotation, ``1``, ``2``, ``now`` or ``renewal``.
+        ca_state: The state of its CA, compared with ``pki.ca``.
         joining: The members that the change adds or replaces.
         has_receipt: Whether an imported receipt shows that a host has run it.
         edited_fields: The fields of the specification that it changes, apart from the identity of a member.
@@ -50,6 +63,7 @@ class Change:
     members: Mapping[str, str]
     cluster_id: str = ""
     ca_round: str = ""
+    ca_state: CaState = CaState.VALID
     joining: frozenset[str] = frozenset()
     has_receipt: bool = False
     edited_fields: tuple[str, ...] = ()
@@ -58,18 +72,6 @@ class Change:
     def name(self) -> str:
         """The name of the change directory."""
         return layout.change_name(self.number, self.operation)
-
-
-class CaState(Enum):
-    """Whether the active CA can issue certificates."""
-
-    VALID = auto()
-    RENEWED = auto()
-    """``pki.ca`` holds a renewed certificate for the same key, and the previous one has not expired."""
-    REPLACED = auto()
-    """``pki.ca`` holds another CA, or a renewed certificate for one that has expired."""
-    ENDING = auto()
-    """It has expired, or would expire before a new certificate."""
 
 
 class SourceText(NamedTuple):
@@ -101,6 +103,8 @@ class Site:
         next_number: The number that the next change gets.
         withdrawn: The names of the withdrawn changes.
         has_store: Whether anything exists at the path of the store.
+        ca_state: The state of the CA that a new store would start with.
+        ca_problem: Why a build could not use the CA, such as a missing file or a wrong passphrase. Empty if it could.
         ca_dirs: The fingerprint of every CA that the store knows, and its directory if the store has its key.
         external_ca: The fingerprint of the CA in ``pki.ca``, if there is one and it can be read.
         unbuilt_edits: The edits to the specification since the latest change, apart from the identity of a member.
@@ -126,6 +130,7 @@ class Site:
     withdrawn: frozenset[str] = frozenset()
     has_store: bool = True
     ca_state: CaState = CaState.VALID
+    ca_problem: str = ""
     ca_dirs: Mapping[str, Path | None] = field(default_factory=dict)
     external_ca: str = ""
     unbuilt_edits: tuple[str, ...] = ()

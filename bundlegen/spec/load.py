@@ -66,6 +66,7 @@ def load_spec(
     running: CurrentSpecLookup = lambda _cluster: {},
     is_adoption: bool = False,
     defer_download_problems: bool = False,
+    needs_ca: bool = True,
 ) -> LoadedSpec:
     """Load and validate a specification file.
 
@@ -77,6 +78,7 @@ def load_spec(
         is_adoption: Whether the cluster is being adopted. It then already uses its etcd flags, which each bundle
             verifies against the running member.
         defer_download_problems: Whether to return the problems with binaries and images, if there are no others.
+        needs_ca: Whether the files of an external CA must exist.
 
     Raises:
         SpecError: The specification is invalid. The error lists every problem, in file order.
@@ -96,6 +98,8 @@ def load_spec(
     directory = path.parent.absolute()
     images, image_problems = referenced_files.resolve_image_archives(result, directory) if with_images else ((), ())
     cluster, ca_problems = referenced_files.resolve_ca_files(result, directory)
+    if not needs_ca:
+        ca_problems = ()
     cluster, trust_problems = referenced_files.resolve_allowed_signers(cluster, directory)
 
     cluster, binary_problems = (
@@ -125,8 +129,8 @@ def load_spec(
 
 
 def load_existing_spec(path: Path) -> LoadedSpec:
-    """Load the specification of an existing cluster, tolerating rule violations and missing downloads."""
-    return load_spec(path, with_images=False, running=canonical.spec_to_dict)
+    """Load the specification of an existing cluster, tolerating rule violations and missing downloads or CA files."""
+    return load_spec(path, with_images=False, running=canonical.spec_to_dict, needs_ca=False)
 
 
 def read_cluster_name(path: Path) -> str | None:

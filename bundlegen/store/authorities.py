@@ -21,7 +21,7 @@ from cryptography import x509
 
 from bundlegen.errors import StoreError
 from bundlegen.pki.authority import Authority
-from bundlegen.pki.catalog import NEW_CA, CaSelection, ca_request
+from bundlegen.pki.catalog import INITIAL_CA, NEW_CA, CaSelection, ca_request
 from bundlegen.pki.issuance import PrivateKey, fingerprint, get_extension, issuer_key_identifier, key_algorithm
 from bundlegen.pki.validation import (
     find_certificate_mismatches,
@@ -74,7 +74,7 @@ def load_active_cas(store: Path, cluster: Cluster, info: StoreInfo | None, cas: 
         initial = _load_initial_ca(store, cluster, info)
         require_pinned_ca(cluster, store, () if initial is None else (initial.fingerprint,))
         return ActiveCas(initial, initial)
-    loaded = [_load_ca(store, cluster, info, selected, cas.change_number) for selected in cas.fingerprints]
+    loaded = [_load_ca(store, cluster, info, selected, cas) for selected in cas.fingerprints]
     trusted, signer = loaded[0], loaded[-1]
     cross = None
     if len(loaded) > 1 and trusted is not None:
@@ -161,25 +161,27 @@ def require_pinned_ca(cluster: Cluster, store: Path, fingerprints: Collection[st
 
 
 def _load_ca(
-    store: Path, cluster: Cluster, info: StoreInfo | None, ca_fingerprint: str, number: int
+    store: Path, cluster: Cluster, info: StoreInfo | None, ca_fingerprint: str, cas: CaSelection
 ) -> Authority | None:
-    """Load the CA with the given fingerprint, or return None if change ``number`` has yet to create it."""
+    """Load the CA with the given fingerprint, or return None if the change of ``cas`` has yet to create it."""
     if ca_fingerprint == NEW_CA:
-        return _load_new_ca(cluster, rotated_ca_dir(store, number))
+        return _load_new_ca(cluster, rotated_ca_dir(store, cas.change_number))
     for files in cluster.pki.all_ca_files:
         external = external_ca.load_readable_ca(files, store)
         if external is not None and external.fingerprint == ca_fingerprint:
             return external
     directory, is_external = _locate_ca(store, info, ca_fingerprint)
     if is_external and info is not None:
-        return _load_copied_ca(store, cluster, info, ca_fingerprint)
+        return _load_copied_ca(store, cluster, info, ca_fingerprint, needs_key=cas.needs_keys)
     return _load_generated_ca(directory, cluster, ca_fingerprint)
 
 
-def _load_copied_ca(store: Path, cluster: Cluster, info: StoreInfo, ca_fingerprint: str) -> Authority:
+def _load_copied_ca(
+    store: Path, cluster: Cluster, info: StoreInfo, ca_fingerprint: str, *, needs_key: bool
+) -> Authority:
     """Load an external CA from the store's copy of its certificate, and its key from the specification's files.
 
-    This is needed if the files now contain a renewed certificate, or if ``plan`` cannot decrypt them.
+    This is needed if the files now contain a renewed certificate, if they are lost, or if ``plan`` cannot decrypt them.
     """
     missing_ca_error = StoreError(
         f"{store} needs the external CA {ca_fingerprint}, but the specification does not refer to it",
@@ -197,7 +199,7 @@ def _load_copied_ca(store: Path, cluster: Cluster, info: StoreInfo, ca_fingerpri
     for external in candidates:
         if external is not None and external.has_same_key(copied):
             return replace(copied, load_key=external.load_key, is_encrypted=external.is_encrypted)
-    if None not in candidates:
+    if needs_key and None not in candidates:
         raise missing_ca_error
     return copied
 
@@ -297,7 +299,7 @@ def _load_initial_ca(store: Path, cluster: Cluster, info: StoreInfo | None) -> A
     """Load the store's initial CA, or return None if it has yet to be created."""
     if info is not None:
         require_spec_matches_ca(store, cluster, info, info.ca.fingerprint)
-        return _load_ca(store, cluster, info, info.ca.fingerprint, 0)
+        return _load_ca(store, cluster, info, info.ca.fingerprint, INITIAL_CA)
     if key_pairs.has_leaf_certificates(store):
         raise StoreError(f"{store / STORE_JSON} is missing", hint="restore it from a backup")
     return _load_new_ca(cluster, store / key_pairs.CA_DIR)

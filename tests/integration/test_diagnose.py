@@ -1,116 +1,23 @@
 """The diagnose command: its input, its output, and its workstation steps, which run here as they are printed."""
 
 import hashlib
-import json
-import re
-import shlex
 import shutil
-import subprocess
-from datetime import UTC, datetime
 
-import jsonschema
 import pytest
-import yaml
 
-from bundlegen.change.recovery_site import compute_key_ids
-from bundlegen.commands.schema import build_output_schema
-from bundlegen.recovery.site import compute_cluster_id
 from bundlegen.store.history_file import load_history
-from tests.support import company_pki, enrollment
+from tests.support import company_pki
 from tests.support.builds import run_cli_in_process
+from tests.support.recovery.workstation import (
+    create_site,
+    describe_member,
+    diagnose,
+    format_report,
+    run_workstation_steps,
+    write_reports,
+)
 from tests.support.site_choices import FULL_SITE, PLAIN_SITE
-from tests.support.sites import OUTPUT, PKI, SPEC_FILE, Site
-
-
-def describe_member(site, name, *, has_leader=True):
-    """Return the facts of a member that runs the site's first change."""
-    store = site.directory / PKI / "prod"
-    change = load_history(store).changes[0]
-    token = json.loads((store / "store.json").read_text())["initialClusterToken"]
-    address = change.members_by_name[name].address
-    members = [
-        {"id": hashlib.sha256(item.name.encode()).hexdigest()[:16], "address": item.address} for item in change.members
-    ]
-    own_id = next(member["id"] for member in members if member["address"] == address)
-    return describe_blank_machine(name, address) | {
-        "installed": {"host": name, "address": address, "change": change.name, "caFingerprint": change.cas[0]},
-        "keyIds": list(compute_key_ids(change.public_keys.get(name, {}))),
-        "hasPayload": True,
-        "isKubeletActive": True,
-        "data": {
-            "memberId": own_id,
-            "clusterId": compute_cluster_id(change.members[0].initial_cluster, token),
-            "term": 2,
-            "index": 9,
-        },
-        "etcd": {"isRunning": True, "hasLeader": has_leader, "members": members},
-    }
-
-
-def describe_blank_machine(name, address):
-    return {
-        "format": 1,
-        "cluster": "prod",
-        "host": name,
-        "createdAt": datetime.now(UTC).isoformat(),
-        "machine": {"addresses": [address]},
-    }
-
-
-def format_report(facts):
-    return f"bundlegen support report\nHost\n\n===== Facts =====\n{json.dumps(facts, indent=1)}\n\n===== Health =====\n"
-
-
-def write_reports(site, *all_facts):
-    """Write the reports, and an enrollment with each if the site has host keys."""
-    directory = site.directory / "reports"
-    directory.mkdir(exist_ok=True)
-    for facts in all_facts:
-        if site.choices.keys == "host":
-            keys = enrollment.generate_keys(facts["host"])
-            enrollment.write_enrollment(directory, facts["host"], keys)
-            encoded = {name: enrollment.encode_key(key) for name, key in keys.items()}
-            facts["keyIds"] = [*facts.get("keyIds", ()), *compute_key_ids(encoded)]
-        (directory / f"{facts['host']}.report.txt").write_text(format_report(facts))
-
-
-def diagnose(site, *words):
-    result = run_cli_in_process(site.directory, *site.complete("diagnose", *words), "--json")
-    output = json.loads(result.stdout)
-    assert result.returncode == (0 if output.get("outcome") == "healthy" else 6), result.stdout
-    jsonschema.validate(output, build_output_schema("diagnose"))
-    return output
-
-
-def run_workstation_steps(site, diagnosis):
-    """Run the workstation's steps, and check that each file exists when a host needs it. Return the changes' names."""
-    assert diagnosis["outcome"] == "recoverable", diagnosis
-    for step in diagnosis["steps"]:
-        assert [file for file in step["copy"] if not (site.directory / file).is_file()] == []
-        if step["place"] == "workstation" and step["command"].startswith("bundlegen "):
-            result = run_cli_in_process(site.directory, *shlex.split(step["command"])[1:])
-            assert result.returncode in step["exitCodes"], f"{step['command']}\n{result.stderr}"
-        elif step["place"] == "workstation":
-            subprocess.run(["sh", "-c", step["command"]], cwd=site.directory, check=True)
-        for file in step["fetch"]:
-            destination = site.directory / file["destination"]
-            if destination.suffix == ".db":
-                destination.write_bytes(bytes(4096) + hashlib.sha256(bytes(4096)).digest())
-            elif change := re.match(r"\d+-remove", destination.name):
-                enrollment.write_receipt(destination, destination.with_name(change[0]), step["host"])
-            elif destination.suffix == ".json":
-                enrollment.write_enrollment(destination.parent, step["host"], enrollment.generate_keys(step["host"]))
-            else:
-                shutil.copy(site.directory / "backup/prod/ca" / destination.name, destination)
-    return [change.name for change in load_history(site.directory / PKI / "prod").changes]
-
-
-def create_site(directory, choices):
-    site = Site(directory, choices)
-    site.create()
-    # Only a file with one host on each line can be edited by a command.
-    (directory / SPEC_FILE).write_text(yaml.safe_dump(site.spec))
-    return site
+from tests.support.sites import OUTPUT, PKI, SPEC_FILE
 
 
 @pytest.fixture(scope="module")

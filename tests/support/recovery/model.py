@@ -298,6 +298,7 @@ class Model:
         changes = tuple(
             replace(
                 built.change,
+                ca_state=self.ca_state,
                 bundles={
                     name: BundleFacts(built.expiry[name], frozenset([built.keys[name]] if has_host_keys else []))
                     for name in built.change.bundles

@@ -93,7 +93,11 @@ def _build_change(model: Model, command: str, words: tuple[str, ...]) -> None:
     latest, members = model.history[-1], model.members
     before, hosts = latest.change.members, [word for word in words if word in model.host_names]
     assert not model.is_store_outdated
-    assert ("--new" in words) == (command == latest.change.operation)
+    keeps_external_ca = (
+        command == "rotate-ca" and model.choices.ca == "intermediate" and model.ca_state is CaState.VALID
+    )
+    assert not keeps_external_ca or len(model.history) == 1, "this is already the active CA"
+    assert ("--new" in words) == (command == latest.change.operation or keeps_external_ca)
     assert model.choices.software == "packages" or command in ("renew", "rotate-ca") or "--thin" in words
     if command == "rotate-ca":
         assert members == before
