@@ -79,8 +79,8 @@ COMMAND_DEFINITIONS: Final = {
             "build the next change: bundles and a change record",
             "Builds the change that brings the cluster from the state recorded in the PKI store to the state in the "
             "specification. If they match, rebuilds the latest change. Missing keys and certificates are generated "
-            "and saved in the store. The directory out/<cluster>/<change>/ is created atomically. The same "
-            "specification and store always produce the same bytes.",
+            "and saved in the store. The directory out/<cluster>/<change>/ is created atomically. With the same "
+            "version of bundlegen, the same specification and store produce the same bytes.",
             (
                 *("--change", "--existing", "--by", "--previous", "--base", "--require-signer", "--allowed-signers"),
                 "--encrypt-ca-key",

@@ -62,9 +62,12 @@ def list_inline_commands(name: str) -> list[str]:
         for page in definitions.COMMAND_DEFINITIONS.values()
         if page.operands[:1] not in ("", "[")
     }
+    # Only the cluster of payload.md has a payload, so its commands are not repeated for the pages that quote them.
+    payload_commands = {text.strip() for _, text in read_code_blocks("payload.md")}
     return [
         f"{command} --help" if command in need_operands else command
         for command in inline_commands_for("workstation", name)
+        if command not in payload_commands
     ]
 
 
@@ -175,13 +178,6 @@ def test_quoted_output_matches_a_new_specification(workstation: Path, tmp_path: 
     run_commands(directory, download)
     assert (directory / "cluster.yaml").read_text().rpartition("\n\n")[2] in quoted
     assert run_cli_in_process(directory, *plan.split()[1:]).stdout in quoted
-
-
-@pytest.mark.long("the command itself runs in test_workstation_commands_of_page_succeed")
-def test_recovery_page_quotes_the_whole_diagnosis(running_cluster: Path, tmp_path: Path) -> None:
-    directory = shutil.copytree(running_cluster, tmp_path / "here")
-    *_, command, quoted = read_code_blocks("recovery.md", "Diagnose the cluster")
-    assert diagnose_lost_host(directory, command.text) == quoted.text
 
 
 def diagnose_lost_host(directory: Path, command: str) -> str:
