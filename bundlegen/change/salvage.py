@@ -65,39 +65,56 @@ def _list_bundle_pieces(bundle: Bundle) -> Iterator[tuple[str, str, PayloadPiece
 
 def _contains_item(piece: PayloadPiece, item: PayloadItem) -> bool:
     """Return whether ``piece`` is intact, and contains ``item`` and nothing else."""
+    contents = _read_piece(piece)
+    return contents is not None and contents.checksums == {layout.payload_path(item.path): item.sha256}
+
+
+def _read_piece(piece: PayloadPiece, *, look_into_images: bool = False) -> PayloadContents | None:
+    """Decompress ``piece``. Return None unless it matches its checksum and contains only files."""
     if piece.path is None:
-        return False
-    contents = PayloadContents(piece.size)
+        return None
+    contents = PayloadContents(piece.size, look_into_images)
     try:
         with open_regular_file(piece.path) as stream:
             stream.seek(piece.offset)
             reader = PieceReader(stream, piece.size, hashlib.sha256(), contents)
             unpack_piece(reader, contents)
     except (OSError, PayloadError):
-        return False
-    has_item = contents.checksums == {layout.payload_path(item.path): item.sha256} and not contents.directories
-    return has_item and reader.digest.hexdigest() == piece.sha256
+        return None
+    return contents if reader.digest.hexdigest() == piece.sha256 and not contents.directories else None
 
 
 def recover_archives(change: HistoryEntry, directory: Path) -> tuple[StoredArchive, ...] | None:
-    """Describe the image archives in the bundles of a change whose release did not record them in the history.
+    """Describe the image archives of a change whose release did not record them in the history.
 
     Returns:
-        None unless ``directory`` has the original bundles, and those embed their images.
+        None unless ``directory`` has the original bundles with all their images, and one of them is a member's. Later
+        changes would treat a partial list as complete.
     """
+    member = next((host for host in change.hosts if host in change.members_by_name), None)
+    if member is None:
+        return None
+    control_plane = next((host for host in change.hosts if host in change.control_planes), None)
     archives = {}
-    host_by_role = {host in change.control_planes: host for host in change.hosts}
-    for host in host_by_role.values():
+    for host in filter(None, (member, control_plane)):
         path = directory / layout.bundle_name(host)
         try:
             if file_sha256(path) != change.hosts[host].sha256:
                 return None
-            bundle = read_bundle(path, look_into_images=True)
+            bundle = read_bundle(path, known_sha256=change.hosts[host].sha256)
         except (OSError, VerificationError):
             return None
-        checksums = {line.destination: line.sha256 for line in bundle.manifest}
-        for name, images in bundle.images_by_archive.items():
-            destination = f"{layout.IMAGES_DIR}/{name}"
-            if not isinstance(images, str):
-                archives[name] = describe_archive(name, bundle.sizes[destination], checksums[destination], images)
+        pieces = {name: piece for name, _, piece in _list_bundle_pieces(bundle)}
+        for name in (image.archive for image in bundle.images):
+            if name not in pieces or (archive := _describe_piece(name, pieces[name])) is None:
+                return None
+            archives[name] = archive
     return tuple(archives[name] for name in sorted(archives)) or None
+
+
+def _describe_piece(name: str, piece: PayloadPiece) -> StoredArchive | None:
+    """Describe the image archive in ``piece``, or return None if it is damaged."""
+    path, contents = f"{layout.IMAGES_DIR}/{name}", _read_piece(piece, look_into_images=True)
+    if contents is None or isinstance(images := contents.images.get(path, ""), str):
+        return None
+    return describe_archive(name, contents.sizes[path], contents.checksums[path], images)

@@ -153,12 +153,29 @@ def test_upgrade_is_refused_without_its_downloads(site: Path) -> None:
     run_bundlegen(site, "build", "cluster.yaml", "--thin", expect=3)
 
 
-@pytest.mark.long("it checks out and runs release 0.4")
-def test_store_of_0_4_builds_small_bundles_and_recovers_its_images_from_the_output(tmp_path: Path) -> None:
-    site = tmp_path / "site"
+def build_with_release_0_4(directory: Path, *options: str) -> Path:
+    site = directory / "site"
     site.mkdir()
-    (tmp_path / "release").mkdir()
-    OldRelease(tmp_path / "release", "0.4.0").run(["build", "cluster.yaml"], write_site(site))
+    write_site(site, controlPlane={"hosts": [{"name": "cp0", "address": "10.0.0.21"}]})
+    OldRelease(directory / "release", "0.4.0").run(["build", "cluster.yaml", *options], site)
+    return site
+
+
+@pytest.mark.long("it checks out and runs release 0.4")
+def test_renewal_names_no_images_if_only_some_of_0_4_are_left(tmp_path: Path) -> None:
+    site = build_with_release_0_4(tmp_path, "--shared-images")
+    shutil.rmtree(site / "downloads")
+    (site / "out/prod/create/images.tar.gz").unlink()
+    assert "the bundles name no images" in run_bundlegen(site, "renew", "cluster.yaml").stderr
+    run_bundlegen(site, "payload", "cluster.yaml", expect=3)
+
+
+@pytest.mark.long("it checks out and runs release 0.4")
+@pytest.mark.parametrize("options", [[], ["--shared-images"]], ids=["embedded", "shared"])
+def test_store_of_0_4_builds_small_bundles_and_recovers_its_images_from_the_output(
+    tmp_path: Path, options: list[str]
+) -> None:
+    site = build_with_release_0_4(tmp_path, *options)
     shutil.copytree(site, tmp_path / "copy")
     edit_spec(tmp_path / "copy", backup={})
     assert list_embedded(build(tmp_path / "copy", "build")) == set()
