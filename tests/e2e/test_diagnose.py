@@ -1,6 +1,6 @@
 """Every failure, recovered on real hosts after one diagnosis by an operator who only executes the printed steps.
 
-The tests share one site, and each leaves it healthy. Run pytest with -s to see the steps and the visits that each took.
+The tests share one site for as long as each leaves it intact. Run pytest with -s to see the steps and the visits.
 """
 
 from __future__ import annotations
@@ -25,8 +25,22 @@ SECONDS_TO_EXPIRY = 75
 
 
 @pytest.fixture(scope="module")
-def site(session, binaries, tmp_path_factory) -> DiagnosedSite:
-    return DiagnosedSite.create(tmp_path_factory.mktemp("site"), session, binaries)
+def intact_sites() -> list[DiagnosedSite]:
+    return []
+
+
+@pytest.fixture
+def site(intact_sites, session, binaries, tmp_path_factory) -> Iterator[DiagnosedSite]:
+    """Provide the site of the previous test, or a new one if that test failed or removed members."""
+    if intact_sites:
+        site = intact_sites.pop()
+    else:
+        session.discard(session.hosts)
+        site = DiagnosedSite.create(tmp_path_factory.mktemp("site"), session, binaries)
+    site.has_recovered = False
+    yield site
+    if site.has_recovered and len(site.spec["hosts"]) == len(MEMBERS):
+        intact_sites.append(site)
 
 
 def reinstall(site: DiagnosedSite, name: str) -> None:
@@ -51,7 +65,7 @@ def move(site: DiagnosedSite, *names: str) -> None:
 def expiring(site: DiagnosedSite, command: str, *arguments: str) -> Iterator[None]:
     """Install certificates that expire in a minute. Then, in the block, let them expire and restart the members."""
     expiry = int(time.time()) + SECONDS_TO_EXPIRY
-    change = site.build(f"{command} --source-date", SOURCE_DATE_EPOCH=str(expiry - 48 * 3600))
+    change = site.build(f"{command} --new --source-date", SOURCE_DATE_EPOCH=str(expiry - 48 * 3600))
     at_once([partial(site.run_bundle, name, change, *arguments) for name in MEMBERS])
     site.run_bundle("cp1", change)
     time.sleep(max(0, expiry + 2 - time.time()))
@@ -168,19 +182,14 @@ def test_certificates_expired(site):
 
 @long
 def test_certificates_expired_while_the_ca_was_renewed_for_the_same_key(site):
-    with site.recovering("repair"), expiring(site, "renew cluster.yaml --new"):
-        site.ca = company_pki.make_ca("etcd CA", company_pki.ROOT_CA, key=site.ca.key)
-        company_pki.write_pkcs12(site.directory / "ca.p12", site.ca)
+    with site.recovering("repair"), expiring(site, "renew cluster.yaml"):
+        site.renew_ca()
 
 
 @long
 def test_ca_expired(site):
-    def renew_ca(_step=None, days=1000):
-        site.ca = company_pki.make_ca("etcd CA", company_pki.ROOT_CA, key=site.ca.key, days=days)
-        company_pki.write_pkcs12(site.directory / "ca.p12", site.ca)
-
-    with site.recovering("repair", by_hand=renew_ca):
-        renew_ca(days=(SECONDS_TO_EXPIRY + 5) / 86400)
+    with site.recovering("repair", by_hand=lambda _: site.renew_ca()):
+        site.renew_ca(days=(SECONDS_TO_EXPIRY + 5) / 86400)
         with expiring(site, "rotate-ca cluster.yaml --now", "--accept-downtime"):
             time.sleep(5)
 
@@ -203,11 +212,15 @@ def test_store_lost_restarts_no_member(site):
 
 
 @long
-def test_passphrase_lost(site):
-    def export_again(_step):
-        company_pki.write_pkcs12(site.directory / "ca.p12", site.ca, "a new passphrase")
+def test_store_lost_while_the_ca_was_renewed_for_the_same_key(site):
+    with site.recovering("repair"):
+        shutil.rmtree(site.directory / "pki")
+        site.renew_ca()
 
-    with site.recovering("repair", "--lost-passphrase", by_hand=export_again):
+
+@long
+def test_passphrase_lost(site):
+    with site.recovering("repair", "--lost-passphrase", by_hand=lambda _: site.export_ca()):
         company_pki.write_private_file(site.directory / "passphrase", "a new passphrase\n")
 
 

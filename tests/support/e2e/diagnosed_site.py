@@ -8,6 +8,7 @@ import shlex
 import shutil
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -37,6 +38,8 @@ ETCDCTL = "/usr/local/sbin/bundlegen-etcdctl"
 STOP_ETCD = "systemctl stop kubelet; pkill -x etcd; while pgrep -x etcd > /dev/null; do sleep 0.2; done"
 SECRETS = "--sign-key key --ca-passphrase-file passphrase"
 SIGNER = "ops"
+WRITING_SECONDS = 1
+"""How long the writer runs before the failure, so that there are recent writes to lose."""
 
 
 @dataclass
@@ -45,12 +48,14 @@ class DiagnosedSite:
 
     Attributes:
         machines: Every running machine, by the name under which it was booted.
+        has_recovered: Whether a recovery has passed all its checks.
     """
 
     directory: Path
     session: Session
     machines: dict[str, Host]
     ca: Any
+    has_recovered: bool = False
 
     @classmethod
     def create(cls, directory: Path, session: Session, binaries: Binaries) -> DiagnosedSite:
@@ -94,6 +99,16 @@ class DiagnosedSite:
 
     def edit(self, **fields: Any) -> None:
         (self.directory / "cluster.yaml").write_text(yaml.safe_dump(self.spec | fields, sort_keys=False))
+
+    def export_ca(self) -> None:
+        """Write the CA's file again, encrypted with the current content of the passphrase file."""
+        passphrase = (self.directory / "passphrase").read_text().rstrip("\n")
+        company_pki.write_pkcs12(self.directory / "ca.p12", self.ca, passphrase)
+
+    def renew_ca(self, days: float = 1000) -> None:
+        """Replace the CA's file with one that has a new certificate for the same key."""
+        self.ca = company_pki.make_ca("etcd CA", company_pki.ROOT_CA, key=self.ca.key, days=days)
+        self.export_ca()
 
     def type(self, command: str, exit_codes: Sequence[int] = (0,), **variables: str) -> str:
         """Run a shell command on the workstation, and return its standard output."""
@@ -197,6 +212,7 @@ class DiagnosedSite:
         self.on("db1", f"{ETCDCTL} put marker {marker}")
         credentials = keys_of(self.machines["db1"], self.directory / "client")
         with Writer(self.session, self.endpoints[:1], credentials) as writer:
+            time.sleep(WRITING_SECONDS)
             yield
             diagnosis = self.diagnose(options)
             assert diagnosis["strategy"] == strategy, diagnosis
@@ -211,6 +227,7 @@ class DiagnosedSite:
         self.on("cp1", f"{HEALTH} --wait 300")
         final = self.diagnose()
         assert (final["outcome"], final["steps"]) == ("healthy", []), final
+        self.has_recovered = True
 
     def copy_files(self, source: str, paths: str) -> Callable[[str], None]:
         """Save files of a machine, and return a function that puts them on another one."""
