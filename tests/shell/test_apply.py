@@ -6,7 +6,8 @@ import pytest
 
 from bundlegen import layout
 from tests.support.shell.first_boot import MEMBERS
-from tests.support.shell.payload import CLUSTER_STATE_DIR, PKI, BasePayload, Payload
+from tests.support.shell.members import lose_address
+from tests.support.shell.payload import CLUSTER_STATE_DIR, PKI, POD_MANIFEST, BasePayload, Payload
 from tests.support.shell.signature_enforcement import (
     DAMAGED,
     EXECUTION_MARKER,
@@ -150,6 +151,23 @@ def test_bundle_for_another_host_and_base_bundle_are_refused(target):
         target.put_signed_bundle(payload)
         assert target.apply().returncode == WRONG_HOST
     assert not target.host.path(PKI).exists()
+
+
+def test_member_that_lost_its_address_can_only_report_snapshot_and_uninstall(target):
+    target.put_signed_bundle()
+    assert target.apply().returncode == 0
+    lose_address(target.host, "10.0.0.6")
+    target.host.write("/var/lib/etcd/member/snap/db", "stub")
+    for verb in ("install", "rollback"):
+        assert target.apply(verb).returncode == WRONG_HOST, verb
+    # Only the real etcd can apply a WAL, so the snapshot gets as far as reading the stub's data.
+    snapshot = target.apply("--", "snapshot", "--output", "/root/x.db")
+    assert (snapshot.returncode, "/var/lib/etcd/member/snap/db" in snapshot.stderr) == (14, True), snapshot.stderr
+    for arguments in (("report",), ("uninstall", "--local")):
+        result = target.apply(*arguments)
+        assert result.returncode == 0, result.stdout + result.stderr
+    assert len(list(target.host.path("/").glob("infra0*.report.txt"))) == 1
+    assert not target.host.path(POD_MANIFEST).exists()
 
 
 def test_invalid_arguments_exit_with_usage_error(target):

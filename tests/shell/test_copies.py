@@ -5,10 +5,10 @@ import pytest
 from tests.support.shell.change_payloads import THREE_MEMBERS, add_payload, adopt_payload, replace_payload
 from tests.support.shell.members import (
     LOCAL_MEMBER,
+    lose_address,
     member_list_json,
     read_member_names,
     read_membership_requests,
-    stop_local_member,
 )
 from tests.support.shell.payload import CLUSTER_STATE_DIR, POD_MANIFEST, Payload
 from tests.support.shell.restore import DATA_MARKER, MEMBER_DIR
@@ -26,17 +26,9 @@ def added(beside_two):
     return beside_two
 
 
-def lose_address(host):
-    stop_local_member(host)
-    host.wait_until(lambda: not host.is_listening(ADDRESS, 2380))
-    script = f"""echo 1 > /proc/sys/net/ipv4/conf/lo/promote_secondaries; ip address delete {ADDRESS}/24 dev lo
-        ip route add local {ADDRESS} dev lo"""
-    assert host.execute("/bin/sh", "-ec", script).returncode == 0
-
-
 def become_copy(host):
     """Take the address away from the host, and let the original respond there."""
-    lose_address(host)
+    lose_address(host, ADDRESS)
     host.spawn("original", "-c", f"import socket, time; s = socket.create_server(('{ADDRESS}', 2380)); time.sleep(600)")
     host.wait_until(lambda: host.is_listening(ADDRESS, 2380))
 
@@ -59,7 +51,7 @@ def test_copy_refuses_rollback_and_uninstalls_without_leaving_the_cluster(added)
 
 
 def test_copy_does_not_remove_an_original_that_is_down(added):
-    lose_address(added)
+    lose_address(added, ADDRESS)
     added.expect_exit(13, add_payload(), "rollback")
     added.expect_exit(0, add_payload(), "uninstall")
     assert_cleared(added)

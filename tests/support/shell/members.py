@@ -72,3 +72,12 @@ def stop_local_member(host):
 def delete_wal(host):
     host.execute("/bin/sh", "-c", "rm -r /var/lib/etcd/member/wal; kill -9 $(cat /var/stub/etcd-pid)")
     host.wait_until(lambda: not host.path("/var/lib/etcd/member/wal").exists())
+
+
+def lose_address(host, address):
+    """Stop the local member, and take its address off the network interface."""
+    stop_local_member(host)
+    host.wait_until(lambda: not host.is_listening(address, 2380))
+    script = f"""echo 1 > /proc/sys/net/ipv4/conf/lo/promote_secondaries; ip address delete {address}/24 dev lo
+        ip route add local {address} dev lo"""
+    assert host.execute("/bin/sh", "-ec", script).returncode == 0
