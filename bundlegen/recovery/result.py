@@ -59,7 +59,7 @@ class Finding(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class Recovery:
-    """What is wrong with a cluster, and the steps that make it healthy.
+    """The findings about a cluster, and the steps that make it healthy.
 
     Attributes:
         outcome: With ``needs-input``, the steps only lead to the next diagnosis.

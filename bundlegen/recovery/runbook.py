@@ -374,7 +374,7 @@ class Runbook:
         machine.has_payload = machine.has_verifier = False
 
     def find_recovery_bundle(self, host: str) -> tuple[Change, str] | None:
-        """Return the newest bundle of ``host`` if it can revive, clear and snapshot a machine."""
+        """Return the newest bundle of ``host`` if it can start a member that is down, uninstall it or save its data."""
         change = self.find_newest_change(host)
         if change is None or host not in change.members:
             return None

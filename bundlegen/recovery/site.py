@@ -1,4 +1,4 @@
-"""What the workstation knows about a cluster: the planner's input besides the reports."""
+"""The workstation's facts about a cluster: the planner's input besides the reports."""
 
 from __future__ import annotations
 
@@ -21,7 +21,8 @@ class BundleFacts(NamedTuple):
         expiry: When its first certificate expires, or None for a bundle that has yet to be built.
         key_ids: The IDs of the private keys that the host must hold. Empty if the bundle carries its keys.
         exists: Whether the file is in the output directory.
-        can_recover: Whether its installer can revive, clear and snapshot a member that is down, as of bundlegen 0.5.
+        can_recover: Whether its installer can start a member that is down, uninstall it with ``--local`` and save its
+            data, as of bundlegen 0.5.
     """
 
     expiry: datetime | None = None
@@ -75,7 +76,7 @@ class Change:
 
 
 class SourceText(NamedTuple):
-    """Where something is written in the specification file. ``text`` is empty for a range of whole lines."""
+    """The position of a value or an item in the specification file. ``text`` is empty for a range of whole lines."""
 
     first_line: int
     last_line: int

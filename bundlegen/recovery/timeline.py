@@ -92,11 +92,11 @@ def _has_started(change: Change, previous: Change, reports: Sequence[Report]) ->
         if change.name in (report.interrupted_change, installed):
             return True
     # Only a host with an earlier change shows that this one has not run. An earlier bundle could downgrade its data.
-    witnesses = {
+    hosts_with_history = {
         report.installed.host if report.installed else report.host for report in reports if _has_history(report)
     }
-    # The control planes run their bundles last, so they are no witnesses for the members.
-    if witnesses.isdisjoint(change.bundles.keys() & change.members.keys() or change.bundles):
+    # The control planes run their bundles last, so their reports do not show whether the members have run it.
+    if hosts_with_history.isdisjoint(change.bundles.keys() & change.members.keys() or change.bundles):
         return True
     listed = {member.address for member in find_member_list(reports)}
     before, after = set(previous.members.values()), set(change.members.values())
