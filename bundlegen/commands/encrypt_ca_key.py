@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.cluster_spec import format_run_hint
 from bundlegen.errors import EXIT_OK
 from bundlegen.spec.types import NO_HOST
 from bundlegen.store.ca_encryption import encrypt_ca_keys
 from bundlegen.store.passphrases import use_passphrases
 from bundlegen.system.console import Console
-from bundlegen.system.invocation import SPEC, Command
 
 
 def run(arguments: Arguments, console: Console) -> int:
@@ -23,8 +23,8 @@ def run(arguments: Arguments, console: Console) -> int:
     if key_host != NO_HOST:
         console.warn(
             f"{key_host} and its bundles have an unencrypted copy of the CA key. To keep it on that host, set "
-            f"pki.caKeyHost: {key_host}. To remove it, leave pki.caKeyHost unset and run this, where SPEC is the "
-            f"cluster's specification: {Command('build', SPEC)}"
+            f"pki.caKeyHost: {key_host}. To remove it, leave pki.caKeyHost unset and "
+            f"{format_run_hint(arguments.clusters[0], 'build')}"
         )
     lines = [f"Encrypted {path}" for path in result.encrypted]
     if result.is_passphrase_unchanged:

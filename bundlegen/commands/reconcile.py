@@ -9,6 +9,7 @@ from typing_extensions import TypedDict
 
 from bundlegen.change.receipt_import import import_receipts
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.cluster_spec import use_cluster_spec
 from bundlegen.errors import EXIT_OK, VerificationError
 from bundlegen.record import files, metrics
 from bundlegen.record.receipts import (
@@ -51,7 +52,8 @@ def run(arguments: Arguments, console: Console) -> int:
     Returns:
         0 if every host has run the change and no receipt was rejected, else 6.
     """
-    *earlier, change = files.load_change_records(arguments.change_dir)
+    with use_cluster_spec(arguments.change_dir.parent.name):
+        *earlier, change = files.load_change_records(arguments.change_dir)
     receipt_files, skipped = files.read_receipt_files(arguments.receipts, MAX_RECEIPT_BYTES)
     result = reconcile_receipts(change, receipt_files, clock.now(), earlier_changes=earlier)
     if result.other_change_count:
@@ -62,7 +64,8 @@ def run(arguments: Arguments, console: Console) -> int:
     _write_metrics(change, result, arguments)
     if arguments.pki_given:
         changes = [*result.earlier_hosts, change.change]
-        imported = import_receipts(arguments.pki, change.cluster, changes, result.accepted)
+        with use_cluster_spec(change.cluster):
+            imported = import_receipts(arguments.pki, change.cluster, changes, result.accepted)
         if imported.warning:
             console.warn(imported.warning)
         if imported.refusals:

@@ -6,6 +6,7 @@ import shutil
 import sys
 from collections.abc import Iterator, Sequence
 from datetime import datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import Final, Literal
 
@@ -13,6 +14,7 @@ from typing_extensions import TypedDict
 
 from bundlegen.change import cluster_status
 from bundlegen.commands.arguments import Arguments
+from bundlegen.commands.cluster_spec import format_run_hint
 from bundlegen.errors import EXIT_OK, StoreError, VerificationError
 from bundlegen.plan.hints import format_import_hint
 from bundlegen.record import files, metrics
@@ -20,7 +22,6 @@ from bundlegen.record.status import ClusterStatus, HostStatus, days_left, sort_b
 from bundlegen.store import discovery
 from bundlegen.system import clock
 from bundlegen.system.console import Console
-from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.text import format_table, format_timestamp, sanitize_line, truncate_list
 
 _DEFAULT_WITHIN: Final = timedelta(days=30)
@@ -130,11 +131,7 @@ def format_status(clusters: Sequence[ClusterStatus], now: datetime, until: datet
 
 def _recommend_actions(cluster: ClusterStatus, now: datetime, until: datetime) -> Iterator[str]:
     """Yield one line for each thing that the operator should do about a cluster."""
-
-    def suggest(command: str, *words: str) -> str:
-        # The store does not record where the specification is, and a guess could name another cluster's.
-        return f"run this, where SPEC is the cluster's specification: {Command(command, SPEC, *words)}"
-
+    suggest = partial(format_run_hint, cluster.name)
     if cluster.problem:
         yield f"the status is unavailable: {cluster.problem}"
         return

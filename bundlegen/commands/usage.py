@@ -47,6 +47,7 @@ def resolve_command(operands: Sequence[str]) -> str:
 
     if name in _BUNDLE_VERBS:
         hint = f"run this on the host, with its bundle: sh HOST.run -- {name}"
+        hint += "; on a host that requires signatures, use bundlegen-apply instead of sh"
     elif get_operation(name).is_known:
         hint = f"the operation follows from your edits; edit the specification, then run: {Command('build', SPEC)}"
     else:

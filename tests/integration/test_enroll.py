@@ -208,7 +208,7 @@ def test_status_of_a_cluster_with_only_enrollments_recommends_the_first_build(tm
     for names in ((), ("prod",)):
         result = cluster.run("status", *names)
         assert "prod: the cluster has no changes yet" in result.stdout
-        assert "bundlegen build SPEC" in result.stdout
+        assert "bundlegen build cluster.yaml" in result.stdout
         assert result.stderr == ""
 
 

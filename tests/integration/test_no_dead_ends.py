@@ -100,7 +100,7 @@ class Operator:
             receipt = records.make_receipt_json(record, index, startedAt=now, endedAt=now)
             (receipts / f"{index}.json").write_bytes(receipt)
         result = self.run("reconcile", f"out/prod/{change}", "receipts", "--pki", "pki")
-        if "bundlegen build SPEC --change" in result.stderr:
+        if "bundlegen build cluster.yaml --change" in result.stderr:
             assert self.run("build", "cluster.yaml", "--change", change).returncode == 0, "\n".join(self.log)
             result = self.run("reconcile", f"out/prod/{change}", "receipts", "--pki", "pki")
         assert result.returncode == 0, "\n".join([*self.log, result.stdout])

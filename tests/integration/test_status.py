@@ -242,3 +242,12 @@ def test_metrics_file_is_world_readable_and_passes_promtool(
         pytest.skip("promtool is not installed (Debian package: prometheus)")
     result = subprocess.run(["promtool", "check", "metrics"], input=text, capture_output=True, text=True, check=False)
     assert (result.returncode, result.stdout + result.stderr) == (0, "")
+
+
+def test_advice_names_the_specification_only_if_it_is_for_that_cluster(two_clusters: Path) -> None:
+    def advise() -> str:
+        return run(two_clusters, "status", "other", "--within", "400d").stdout
+
+    assert "run: bundlegen renew other.yaml" in advise()
+    (two_clusters / "other.yaml").rename(two_clusters / "elsewhere.yaml")
+    assert "bundlegen renew SPEC" in advise()

@@ -135,5 +135,5 @@ def test_renew_warns_when_options_of_the_previous_change_are_omitted(tmp_path: P
 def test_status_suggests_build_after_the_only_change_is_withdrawn(workdir: Path) -> None:
     assert run_cli_in_process(workdir, "withdraw", "cluster.yaml").returncode == 0
     result = run_cli_in_process(workdir, "status")
-    assert "bundlegen build SPEC" in result.stdout
+    assert "bundlegen build cluster.yaml" in result.stdout
     assert "0.1" not in result.stdout

@@ -181,7 +181,8 @@ require_container_images() {
   for archive in "${IMAGE_ARCHIVES[@]}"; do
     if [[ -z ${ITEM_PIECE[${archive}]-} ]]; then
       die "${EXIT_USAGE}" "cannot copy container images from an unpacked bundle; nothing was changed" \
-        "Run the bundle file instead: sh ${CONF[HOST]:-base}.run -- bake"
+        "Run the bundle file instead: sh ${CONF[HOST]:-base}.run -- bake" \
+        "If the change is signed, first verify the file as its CHANGE.md shows."
     fi
   done
 }

@@ -78,7 +78,8 @@ fail_if_scan_tools_missing() {
   local check=$1
   [[ -n ${MISSING_SCAN_TOOLS} ]] || return 1
   record_verdict "${check}" failed "cannot scan the image because these tools are missing:${MISSING_SCAN_TOOLS}" \
-    "Mount the image at /mnt on another machine, and run this on that machine: sh base.run -- hygiene --root /mnt"
+    "Mount the image at /mnt on another machine, and run this on that machine: sh base.run -- hygiene --root /mnt" \
+    "If the change is signed, first verify the file as its CHANGE.md shows."
 }
 
 # Finds the paths in the image that match glob patterns, including dangling symlinks.
