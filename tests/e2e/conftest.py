@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterator, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -151,11 +152,16 @@ def run_three(
     session: Session,
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Callable[..., RunningCluster]:
-    """Return a function that builds and starts a three-member cluster with the given name."""
-    pki = {"encryptionAlgorithm": "ECDSA-P256"}
-    return lambda name, **spec: start_cluster(
-        make_cluster(name, pki=pki, **spec), boot, session, tmp_path_factory.mktemp("client")
-    )
+    """Return a function that builds and starts a three-member cluster with the given name.
+
+    Its argument ``over`` adds layers to the hosts' root file systems. Other keywords are those of ``make_cluster``.
+    """
+
+    def run(name: str, over: Sequence[Path] = (), **spec: Any) -> RunningCluster:
+        cluster = make_cluster(name, pki={"encryptionAlgorithm": "ECDSA-P256"}, **spec)
+        return start_cluster(cluster, partial(boot, over=over), session, tmp_path_factory.mktemp("client"))
+
+    return run
 
 
 @pytest.fixture(scope="module")

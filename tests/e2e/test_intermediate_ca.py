@@ -16,11 +16,9 @@ from bundlegen.pki import catalog, entropy
 from bundlegen.pki.issuance import CertKeyPair, issue_certificate
 from bundlegen.system import clock
 from tests.e2e.rig.host import Host
-from tests.e2e.rig.session import Session
 from tests.e2e.rig.writer import CREDENTIALS
 from tests.support.company_pki import PASSPHRASE, ROOT_CA, WITH_PASSPHRASE, make_ca, write_pkcs12, write_private_file
-from tests.support.e2e.clusters import BuiltCluster
-from tests.support.e2e.running_cluster import CONTROL_PLANES_READY, HEALTH, RunningCluster, start_cluster
+from tests.support.e2e.running_cluster import CONTROL_PLANES_READY, HEALTH, RunningCluster
 from tests.support.pki import make_pki_cluster
 
 pytestmark = pytest.mark.long("tests/integration/test_intermediate_ca.py covers the builds")
@@ -40,16 +38,11 @@ def read_trusted_cas(host: Host) -> list[x509.Certificate]:
 
 
 @pytest.fixture(scope="module")
-def running(
-    make_cluster: Callable[..., BuiltCluster],
-    boot: Callable[..., list[Host]],
-    session: Session,
-    tmp_path_factory: pytest.TempPathFactory,
-) -> RunningCluster:
+def running(run_three: Callable[..., RunningCluster]) -> RunningCluster:
     """Return a cluster with a generated CA, whose key is on the first host."""
-    cluster = make_cluster("moving", pki={"encryptionAlgorithm": "ECDSA-P256"})
-    write_private_file(cluster.directory / "passphrase", PASSPHRASE)
-    return start_cluster(cluster, boot, session, tmp_path_factory.mktemp("client"))
+    started = run_three("moving")
+    write_private_file(started.cluster.directory / "passphrase", PASSPHRASE)
+    return started
 
 
 def rotate_in_two_rounds(running: RunningCluster, new_ca: CertKeyPair) -> None:

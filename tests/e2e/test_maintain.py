@@ -15,10 +15,9 @@ import pytest
 
 from tests.e2e.rig import images
 from tests.e2e.rig.host import Host
-from tests.e2e.rig.session import Session, at_once
+from tests.e2e.rig.session import at_once
 from tests.e2e.rig.writer import CREDENTIALS
-from tests.support.e2e.clusters import BuiltCluster
-from tests.support.e2e.running_cluster import HEALTH, RunningCluster, start_cluster
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster
 
 pytestmark = pytest.mark.long("tests/shell/test_maintenance.py and test_host_tools.py cover the tools with stubs")
 
@@ -29,15 +28,8 @@ RHEL_SUDO_PATH = "/sbin:/bin:/usr/sbin:/usr/bin"
 
 
 @pytest.fixture(scope="module")
-def running(
-    make_cluster: Callable[..., BuiltCluster],
-    boot: Callable[..., list[Host]],
-    session: Session,
-    tmp_path_factory: pytest.TempPathFactory,
-) -> RunningCluster:
-    etcd = {"extraArgs": {"quota-backend-bytes": str(QUOTA_MIB << 20)}}
-    cluster = make_cluster("full", etcd=etcd, pki={"encryptionAlgorithm": "ECDSA-P256"})
-    return start_cluster(cluster, boot, session, tmp_path_factory.mktemp("client"))
+def running(run_three: Callable[..., RunningCluster]) -> RunningCluster:
+    return run_three("full", etcd={"extraArgs": {"quota-backend-bytes": str(QUOTA_MIB << 20)}})
 
 
 def sudo(host: Host, command: str, status: int = 0) -> CompletedProcess[str]:

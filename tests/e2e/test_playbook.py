@@ -6,17 +6,15 @@ import json
 import subprocess
 import time
 from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 
 import pytest
 
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.python import python_layer
-from tests.e2e.rig.session import Session
 from tests.support.ansible import make_playbook_argv, write_inventory
-from tests.support.e2e.clusters import BuiltCluster, run_bundlegen
-from tests.support.e2e.running_cluster import HEALTH, RunningCluster, start_cluster
+from tests.support.e2e.clusters import run_bundlegen
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster
 from tests.support.e2e.shutdown import stop_network_at_shutdown
 
 pytestmark = pytest.mark.long("takes minutes; tests/integration/test_playbook.py covers the order and the refusals")
@@ -25,14 +23,9 @@ ADMIN = "admin"
 
 
 @pytest.fixture(scope="module")
-def running(
-    make_cluster: Callable[..., BuiltCluster],
-    boot: Callable[..., list[Host]],
-    session: Session,
-    tmp_path_factory: pytest.TempPathFactory,
-) -> RunningCluster:
-    cluster = make_cluster("site", pki={"encryptionAlgorithm": "ECDSA-P256"})
-    started = start_cluster(cluster, partial(boot, over=[python_layer()]), session, tmp_path_factory.mktemp("client"))
+def running(run_three: Callable[..., RunningCluster]) -> RunningCluster:
+    started = run_three("site", over=[python_layer()])
+    cluster = started.cluster
     key = cluster.directory / "ssh-key"
     subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], check=True)
     for host in started.hosts.values():

@@ -4,11 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
-import signal
-import warnings
-from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -24,6 +20,7 @@ from tests.support.builds import (
     run_cli,
     write_spec,
 )
+from tests.support.killed_runs import run_until_killed
 
 pytestmark = pytest.mark.skipif(bool(STANDALONE_BINARY), reason="the hooks need the in-process bundlegen")
 
@@ -33,47 +30,19 @@ COUNTED_CALLS = {
     os: ("mkdir", "rename", "ftruncate", "fsync", "rmdir"),
     private_files: ("sync_filesystem",),
     history_file: ("sync_filesystem",),
+    ledger: ("write_all",),
+    change_directory: ("_swap_paths",),
 }
 """The calls that make data visible or durable. A plain write does neither."""
 
 
 def run_and_kill(step: int, args: list[str]) -> bool:
     """Run a command in a child process, kill it before call number ``step``, and return whether it got that far."""
-    with warnings.catch_warnings():
-        # Python 3.12 warns about fork() in a threaded process. The child starts no thread and leaves by os._exit().
-        warnings.simplefilter("ignore", DeprecationWarning)
-        child = os.fork()
-    if child == 0:
-        code = 1
-        try:
-            install_kill_hook(step)
-            code = cli.main([*args, "--quiet"])
-        finally:
-            os._exit(code)
-    _, status = os.waitpid(child, 0)
-    assert os.WIFSIGNALED(status) or os.WEXITSTATUS(status) == 0
-    return os.WIFSIGNALED(status)
 
+    def run_command() -> None:
+        assert cli.main([*args, "--quiet"]) == 0
 
-def install_kill_hook(step: int) -> None:
-    remaining = step
-
-    def counted(real: Callable[..., Any]) -> Callable[..., Any]:
-        def call(*arguments: Any, **keywords: Any) -> Any:
-            nonlocal remaining
-            remaining -= 1
-            if remaining == 0:
-                os.kill(os.getpid(), signal.SIGKILL)
-            return real(*arguments, **keywords)
-
-        return call
-
-    for module, names in COUNTED_CALLS.items():
-        for name in names:
-            setattr(module, name, counted(getattr(module, name)))
-    ledger_globals = vars(ledger)
-    ledger_globals["write_all"] = counted(ledger_globals["write_all"])
-    change_directory._swap_paths = counted(change_directory._swap_paths)
+    return run_until_killed(run_command, COUNTED_CALLS, step)
 
 
 @pytest.fixture

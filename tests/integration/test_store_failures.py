@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 import os
-import signal
 import subprocess
 import sys
-import warnings
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
-from typing import Any
 
 import pytest
 from cryptography import x509
@@ -19,9 +17,11 @@ from bundlegen.errors import OutputError
 from bundlegen.pki.catalog import RequiredCertificates
 from bundlegen.store import ledger, private_files
 from bundlegen.store.store import Store
+from tests.support.killed_runs import run_until_killed
 from tests.support.pki import NOW, issue_missing_certs, make_pki_cluster
 
 PROJECT_ROOT = Path(__file__).parents[2]
+WRITE_CALLS = {os: ("mkdir", "write", "rename", "ftruncate", "pwrite"), private_files: ("sync_filesystem",)}
 WORKER_SCRIPT = """
 import sys
 from pathlib import Path
@@ -63,7 +63,7 @@ def test_store_creation_recovers_from_sigkill_before_every_write(tmp_path: Path)
     while True:
         step += 1
         root = tmp_path / str(step)
-        if not _create_store_until_killed(step, root):
+        if not run_until_killed(partial(issue_missing_certs, root, make_pki_cluster(2)), WRITE_CALLS, step):
             break
         assert_store_consistent(root, {})
         before = {path: content for path, content in read_key_pairs(root).items() if "/.new/" not in path}
@@ -73,47 +73,6 @@ def test_store_creation_recovers_from_sigkill_before_every_write(tmp_path: Path)
         assert not (root / "prod" / ".new").exists()
     # Each of the nine key pairs takes a directory, two files and a rename. Fewer steps mean that some were missed.
     assert step > 4 * 9
-
-
-def _create_store_until_killed(step: int, root: Path) -> bool:
-    """Create a store in a child process that is killed before write number ``step``.
-
-    Returns:
-        False if the child finished in fewer writes.
-    """
-    with warnings.catch_warnings():
-        # Python 3.12 and later warn about forking with threads. That is safe here: the child ends with os._exit().
-        warnings.simplefilter("ignore", DeprecationWarning)
-        child = os.fork()
-    if child == 0:
-        code = 1
-        try:
-            _kill_self_before_write(step)
-            issue_missing_certs(root, make_pki_cluster(2))
-            code = 0
-        finally:
-            os._exit(code)
-    _, status = os.waitpid(child, 0)
-    assert os.WIFSIGNALED(status) or os.WEXITSTATUS(status) == 0
-    return os.WIFSIGNALED(status)
-
-
-def _kill_self_before_write(step: int) -> None:
-    remaining_writes = step
-
-    def count_calls(function: Callable[..., Any]) -> Callable[..., Any]:
-        def call(*arguments: Any, **keywords: Any) -> Any:
-            nonlocal remaining_writes
-            remaining_writes -= 1
-            if remaining_writes == 0:
-                os.kill(os.getpid(), signal.SIGKILL)
-            return function(*arguments, **keywords)
-
-        return call
-
-    for name in ("mkdir", "write", "rename", "ftruncate", "pwrite"):
-        setattr(os, name, count_calls(getattr(os, name)))
-    private_files.sync_filesystem = count_calls(private_files.sync_filesystem)
 
 
 def test_second_process_is_refused_while_the_store_is_locked(tmp_path: Path) -> None:
