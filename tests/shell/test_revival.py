@@ -75,7 +75,7 @@ def test_interrupted_revival_is_resumed_although_etcd_has_started(three):
 
 @pytest.mark.parametrize(
     ("token", "check"),
-    [("token-1-3-0123456789abcdef", "data-dir"), pytest.param("another-store", "ca", marks=LONG)],
+    [("token-1-3-0123456789abcdef", "data-dir"), ("another-store", "ca")],
     ids=["missed-restore", "other-cluster"],
 )
 def test_member_is_not_revived_into_another_cluster(three, token, check):
@@ -85,8 +85,7 @@ def test_member_is_not_revived_into_another_cluster(three, token, check):
     assert check in three.expect_refusal(later_renewal(token=token))
 
 
-@pytest.mark.long("rare: a member that missed an upgrade while the cluster is down")
-@pytest.mark.parametrize(("tag", "status"), [("3.6.11", 0), ("3.7.1", 11)])
+@pytest.mark.parametrize(("tag", "status"), [pytest.param("3.6.11", 0, marks=LONG), ("3.7.1", 11)])
 def test_revival_upgrades_by_at_most_one_minor_version(three, tag, status):
     write_database(three)
     lose_quorum(three)
@@ -115,7 +114,6 @@ def test_renewal_brings_back_an_added_member_while_the_others_are_down(beside_tw
     assert beside_two.path(DATA_MARKER).exists()
 
 
-@pytest.mark.long("rare: the wrong data disk is attached")
 def test_data_of_another_member_is_refused_while_the_others_are_down(three):
     lose_quorum(three)
     write_database(three, name="infra1")
@@ -123,7 +121,6 @@ def test_data_of_another_member_is_refused_while_the_others_are_down(three):
     assert "data-dir" in three.expect_refusal(later_renewal(state="existing"))
 
 
-@pytest.mark.long("rare: the store and the CA key are both lost")
 def test_new_store_replaces_the_ca_and_keeps_the_data(three):
     write_database(three)
     lose_quorum(three)

@@ -5,6 +5,7 @@ import subprocess
 
 import pytest
 
+from tests.support.parametrization import LONG
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, renew_payload
 from tests.support.shell.members import kill_peers
 from tests.support.shell.payload import CLUSTER_STATE_DIR, KUBELET_CONFIG, POD_MANIFEST, Payload
@@ -72,8 +73,10 @@ def test_rollback_to_killed_at_its_start_is_finished_completely(host):
     assert host.tree() == before
 
 
-@pytest.mark.long("only an interactive uninstall asks for confirmation")
-@pytest.mark.parametrize(("options", "answer", "exit_code"), [((), "no", 2), ((), "yes", 0), (("--yes",), "", 0)])
+@pytest.mark.parametrize(
+    ("options", "answer", "exit_code"),
+    [((), "no", 2), pytest.param((), "yes", 0, marks=LONG), pytest.param(("--yes",), "", 0, marks=LONG)],
+)
 def test_uninstall_on_a_terminal_asks_before_it_gives_up_the_quorum(three, options, answer, exit_code):
     kill_peers(three, "infra1")
     command = shlex.join(three.command(["/bin/bash", "-p", f"{COPY_DIR}/install.sh", "uninstall", *options]))
