@@ -20,7 +20,7 @@ OutcomeName: TypeAlias = Literal["new", "reproduce", "replace", "regenerate", "k
 
 
 class Outcome(NamedTuple):
-    """What a build does, and the reason to show the user."""
+    """The outcome of a build, with the reason to show the user."""
 
     name: OutcomeName
     reason: str

@@ -1,4 +1,4 @@
-"""What the change record says about the upstream support for its versions.
+"""The change record's statements about the upstream support for its versions.
 
 The record does not read the clock, so it also lists the end-of-life dates that were still ahead when it was built.
 """

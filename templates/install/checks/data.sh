@@ -81,7 +81,9 @@ is_replacing_member_data() {
 has_immovable_wal_dir() {
   [[ -n ${CONF[WAL_DIR]} ]] || return 1
   is_mounted "${ROOT}${CONF[WAL_DIR]}" || return 1
-  ! has_wal || [[ ${TASK} == @(replace|restore) ]]
+  if has_wal; then
+    [[ ${TASK} == @(replace|restore) ]]
+  fi
 }
 
 # Succeeds if this host has etcd data that does not belong to this bundle's member.

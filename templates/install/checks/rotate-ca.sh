@@ -38,10 +38,12 @@ check_chains() {
   for member in "${MEMBERS[@]}"; do
     chain_status=0
     has_certificates_from_ca "${new_ca}" "${MEMBER_ADDRESS[${member}]}" problem || chain_status=$?
-    # The local member may be down, because this run installs its certificates and restarts it anyway. Then so may
-    # the others, which get their new certificates in the same way.
-    if [[ ${member} == "${CONF[HOST]}" && ${IS_REVIVING} == yes ]] \
-      || { ((chain_status == 2)) && [[ ${member} == "${CONF[HOST]}" || ${IS_REVIVING} == yes ]]; }; then
+    # This run installs the local member's certificates and restarts it anyway, so that member may be down.
+    if [[ ${member} == "${CONF[HOST]}" ]] && [[ ${chain_status} == 2 || ${IS_REVIVING} == yes ]]; then
+      continue
+    fi
+    # If the local member is not serving, the others may be down too. Their bundles bring them back in the same way.
+    if [[ ${IS_REVIVING} == yes && ${chain_status} == 2 ]]; then
       continue
     fi
     if ((chain_status != 0)); then

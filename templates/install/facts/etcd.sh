@@ -65,6 +65,13 @@ last_etcd_error() {
     fi
   done
   [[ -n ${message} ]] || return 1
+  print_log_line_message "${message}"
+}
+
+# Prints the message and the error in a line of etcd's log, as at most 400 printable characters.
+# Arguments: the line, in JSON or plain text.
+print_log_line_message() {
+  local message=$1
   if parse_json "${message}"; then
     message=${JSON_FIELDS[msg]-}${JSON_FIELDS[error]+: ${JSON_FIELDS[error]}}
     message=${message//\\\"/\"}

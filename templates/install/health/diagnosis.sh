@@ -53,12 +53,7 @@ print_fatal_log_message() {
       | grep -a -m 1 -E "${FATAL_LOG_PATTERNS[@]}"
   ) || true
   [[ -n ${message} ]] || return 1
-  if parse_json "${message}"; then
-    message=${JSON_FIELDS[msg]-}${JSON_FIELDS[error]+: ${JSON_FIELDS[error]}}
-    message=${message//\\\"/\"}
-  fi
-  message=${message//[^[:print:]]/?}
-  printf '%s' "${message:0:400}"
+  print_log_line_message "${message}"
 }
 
 # Records the "diagnosis" verdict if the logs show why the local member does not respond.

@@ -1,10 +1,10 @@
 # shellcheck shell=bash
-# The revival of an installed member that is not serving.
+# Bringing back an installed member that is not serving.
 #
-# Such a member loses nothing by a restart. Its newest bundle therefore installs everything and starts it, whatever the
-# bundle's operation is and whichever changes the host has missed.
+# Such a member loses nothing by a restart. Its newest bundle therefore installs all of its files and starts it,
+# whatever the bundle's operation is and whichever changes the host has missed. Such a run is called a revival.
 
-# Makes the run a revival if the member needs one, and then selects a task that installs all files.
+# Selects a task that installs all files and starts etcd, if this bundle's member is not serving.
 # Globals: sets IS_REVIVING, and may set TASK.
 select_revival_task() {
   IS_REVIVING=no
@@ -21,14 +21,16 @@ select_revival_task() {
 # Tests whether this bundle's member is installed with its data, and is either down or cut off by missed changes.
 needs_revival() {
   local status=0 journal_dir=${HOST_STATE_DIR}/transaction
-  is_live_system && is_same_host_installed && has_wal || return 1
+  if ! is_live_system || ! is_same_host_installed || ! has_wal; then
+    return 1
+  fi
   case ${TASK} in
     configure | upgrade | trust | trust_now) ;;
     renew)
       if has_members_to_remove || [[ " ${IGNORED_CHECKS[*]-} " == *' configuration '* ]]; then
         return 1
       fi
-      # A renewal does not affect systemd units, so this journal is that of an interrupted revival.
+      # A renewal does not affect systemd units, so the interrupted run was already starting this member.
       if is_journal_of_this_bundle "${journal_dir}" && has_journal_entry "${journal_dir}" units; then
         return 0
       fi

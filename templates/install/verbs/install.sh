@@ -51,7 +51,7 @@ begin_install_transaction() {
   begin_transaction roll_back_failed_install
   if [[ ${IS_REVIVING} == yes ]]; then
     log_info "  This member is not serving, so this run installs all of its files and starts it."
-    # A run that resumes this one recognizes the revival by this entry.
+    # If this run is interrupted, this entry tells the next one that the member was not serving.
     journal_append units
   fi
   # An earlier run removed the old member. Record that as done, so that the new member at that address is not removed.

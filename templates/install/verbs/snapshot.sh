@@ -58,7 +58,7 @@ take_snapshot_without_etcd() {
   fi
 }
 
-# Tests whether the snapshot is to be of this host's member, and its etcd is running at its address.
+# Tests whether etcd is running at this member's address, and the user has not selected other data with --data-dir.
 is_running_member_requested() {
   [[ -z ${DATA_DIR_OPTION} && -n $(list_etcd_pids) ]] && has_address "${CONF[ADDRESS]}"
 }
