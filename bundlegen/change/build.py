@@ -18,6 +18,7 @@ from bundlegen.change.history_entry import make_history_entry
 from bundlegen.change.payload import ChangePayload, prepare_payload
 from bundlegen.change.publication import publish_change
 from bundlegen.change.settings import BuildSettings
+from bundlegen.change.snapshot import require_snapshot
 from bundlegen.errors import StoreError
 from bundlegen.pki import catalog
 from bundlegen.pki.catalog import CaSelection, RequiredCertificates
@@ -115,6 +116,7 @@ def build_change(
         plan = preparation.prepare_plan(
             downloads, request, settings, history, now, was_legacy_store=stored_history.is_legacy_store
         )
+        require_snapshot(plan, request)
         payload = prepare_payload(plan, downloads, is_exact_rebuild=settings.change is not None)
         ca_keys.decrypt_bundled_keys(plan, loaded.cluster, store.path)
         if stored_history.is_legacy_store and history.latest is not None:

@@ -106,7 +106,8 @@ def _describe_changes(site: Site, info: StoreInfo, history: History, external: A
     cluster_id = ""
     for entry in history.changes:
         operation, transition = decide_rebuild(history, entry, site.cluster)
-        if entry.operation in ("create", "restore"):
+        # In a first restore, the hosts derive the ID from the snapshot. It stays unknown, as after an adoption.
+        if entry.operation in ("create", "restore") and not entry.moves_in:
             cluster_id = compute_cluster_id(entry.members[0].initial_cluster, entry.token or info.token)
         cluster, hosts = transition.cluster, {host.name: host for host in transition.cluster.all_hosts}
         signer = _read_ca(authorities.ca_certificate_path(site.store, info, entry.cas[-1]))

@@ -12,7 +12,9 @@ from typing import Final
 from bundlegen.change import etcd_database
 from bundlegen.errors import UsageError
 from bundlegen.kubernetes import parse_etcd_version
+from bundlegen.plan.model import Plan
 from bundlegen.spec.load import load_existing_spec
+from bundlegen.store.entries import Request
 from bundlegen.system import file_types
 
 DIGEST_PREFIX: Final = "sha256:"
@@ -24,6 +26,16 @@ _DIGEST_PATTERN: Final = re.compile("[0-9a-f]{64}")
 _TAKE_SNAPSHOT_HINT: Final = (
     "take a snapshot on a host that has the data, even if etcd is stopped: sh HOST.run -- snapshot"
 )
+
+
+def require_snapshot(plan: Plan, request: Request) -> None:
+    """Raise UsageError if ``request`` restores an existing cluster without naming the snapshot."""
+    if request.operation and plan.operation.restores_cluster and not plan.moves_in and not request.snapshot:
+        raise UsageError(
+            f"{request.operation} needs --snapshot FILE, because the bundles for an existing cluster are built for "
+            "one specific snapshot",
+            hint=f"if the snapshot is already on the hosts, use --snapshot {DIGEST_PREFIX}CHECKSUM",
+        )
 
 
 def resolve_snapshot_digest(argument: str, spec: Path) -> str:

@@ -54,14 +54,10 @@ def require_expected_store(
         _require_no_earlier_changes(cluster, pki, (output, *orphaned_outputs))
     if operation.adopts_cluster:
         _require_ca_to_adopt(spec, cluster, pki / cluster.name)
-    must_exist = existing or (operation.is_known and not operation.adopts_cluster)
+    can_be_first = not operation.is_known or operation.adopts_cluster or operation.restores_cluster
+    must_exist = existing or not can_be_first
     if must_exist and not os.path.lexists(pki / cluster.name / STORE_JSON):
         hint = "use --pki to select this cluster's store, or change to the directory in which you built it"
-        if operation.restores_cluster:
-            hint += (
-                "; to restore a snapshot into a new cluster, run only the restore bundles, after creating a store "
-                f"with: {Command('build', SPEC)}"
-            )
         raise StoreError(f"there is no store in {pki / cluster.name}", hint=hint)
     if not any_ca and not operation.rotates_ca:
         require_unchanged_ca(pki, cluster)

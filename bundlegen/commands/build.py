@@ -22,7 +22,6 @@ from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.plan.decision import REPLACE_PERIOD
 from bundlegen.plan.hints import format_import_hint, make_rebuild_command, make_withdraw_command
 from bundlegen.plan.host_selection import NothingDueError
-from bundlegen.plan.operations.registry import get_operation
 from bundlegen.plan.outcome import OutcomeName
 from bundlegen.plan.request import format_options
 from bundlegen.record.comparison import SpecEdit
@@ -72,11 +71,6 @@ JsonOutput: TypeAlias = BuildOutput | NothingDueOutput
 def run(arguments: Arguments, console: Console) -> int:
     """Build a change, then print what it contains and the steps for applying it."""
     operation = "" if arguments.command == "build" else arguments.command
-    if get_operation(operation).restores_cluster and arguments.snapshot is None:
-        raise UsageError(
-            f"{operation} needs --snapshot FILE, because the bundles are built for one specific snapshot",
-            hint=f"if the snapshot is already on the hosts, use --snapshot {snapshot.DIGEST_PREFIX}CHECKSUM",
-        )
     request = build_request(arguments, operation)
 
     def report_issuance(messages: tuple[str, ...]) -> None:
@@ -297,9 +291,15 @@ def _make_replace_command(change: HistoryEntry) -> Command:
 
 
 def _describe_change(result: BuildResult) -> list[str]:
-    """Return the lines that say what a change does and which hosts it skips. The first change has none."""
+    """Return the lines that say what a change does and which hosts it skips, unless that is obvious."""
     plan = result.plan
     previous = plan.prior_history.latest
+    if result.record.moves_in:
+        return [
+            f"Change {plan.name} starts {plan.cluster.name} as a NEW cluster, because its store has no earlier change.",
+            "To restore a cluster that bundlegen built, select its store with --pki instead.",
+            "",
+        ]
     if previous is None:
         return []
     lines = [f"Change {plan.name} of {plan.cluster.name}, after {previous.name}:"]

@@ -120,11 +120,21 @@ COMMAND_DEFINITIONS: Final = {
         CommandDefinition(
             "restore",
             "SPEC",
-            "restore the cluster from a snapshot",
+            "restore the cluster from a snapshot, or move an existing cluster in",
             "Builds bundles that you use to stop all members, move their data aside and start a new cluster from "
             "the snapshot given with --snapshot. Copy the snapshot to each host along with its bundle. The "
-            "specification may list different hosts than before. All writes made after the snapshot are lost.",
-            ("--snapshot", "--new", *_BUILD_OPTIONS),
+            "specification may list different hosts than before. All writes made after the snapshot are lost. "
+            "As the first change of a cluster, it moves the data of an existing etcd to new hosts and switches the "
+            "control planes to them. Without --snapshot, those bundles take the snapshot when they run.",
+            (
+                "--snapshot",
+                "--new",
+                "--base",
+                "--require-signer",
+                "--allowed-signers",
+                "--encrypt-ca-key",
+                *_BUILD_OPTIONS,
+            ),
             module="build",
         ),
         CommandDefinition(

@@ -54,6 +54,12 @@ def _list_steps(result: BuildResult, snapshot: str | None) -> Iterator[list[str]
             f"Or copy your allowed signers file to {bundle_commands.SIGNERS_FILE}, separately from the bundles.",
             *_format_host_commands(", ".join(unprepared_hosts), bundle_commands.format_signers_command(trust)),
         ]
+    if record.moves_in:
+        yield [
+            "Follow the change record, which has the commands for the preflight checks, the move and the rollback:",
+            f"  less {quote_path(result.directory / layout.RECORD_MARKDOWN)}",
+        ]
+        return
     if operation.restores_cluster:
         yield _build_snapshot_step(record, snapshot)
         yield _build_api_server_stop_step(record)

@@ -82,6 +82,8 @@ def _describe_effect(preview: ChangePreview, bundle: BundlePlan) -> str:
     """Describe in a few words what a bundle restarts and removes on its host."""
     if preview.plan.host_plans[bundle.host].is_leaving and bundle.kind != layout.ROLE_CONTROL_PLANE:
         effect = "leaves the cluster and stops etcd"
+    elif bundle.kind == layout.ROLE_CONTROL_PLANE and preview.plan.moves_in:
+        effect = "switches the API server to the members"
     elif bundle.host in preview.starting_hosts and preview.restarts[bundle.host]:
         effect = f"starts {' and '.join(preview.restarts[bundle.host])}"
     else:

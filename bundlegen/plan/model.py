@@ -81,6 +81,11 @@ class Plan(Transition):
         """The certificate generation of each host after the change."""
         return self.required_certificates.cert_generations
 
+    @property
+    def moves_in(self) -> bool:
+        """Whether the change starts a new cluster from the snapshot of another one."""
+        return self.operation.restores_cluster and self.previous_cluster is None
+
     def cluster_token(self, store_token: str) -> str:
         """Return etcd's initial cluster token after this change, given the token that the store was created with."""
         if self.existing_entry is not None:

@@ -31,6 +31,7 @@ def build_document(change: ChangeRecord, narrative: Narrative) -> Document:
         DocumentSection("summary", "Approval summary", _build_summary(change, narrative)),
         *_build_diff_section(change),
         DocumentSection("before", "Pre-change checks", runbook.build_precheck_blocks(change, narrative)),
+        *([DocumentSection("rehearsal", "Rehearsal", narrative.rehearsal_steps)] if narrative.rehearsal_steps else []),
         DocumentSection("execution", "Implementation plan", runbook.build_execution_blocks(change, narrative)),
         DocumentSection("after", "Post-change verification", runbook.build_verification_blocks(change, narrative)),
         DocumentSection("rollback", "Rollback plan", runbook.build_rollback_blocks(change, narrative)),

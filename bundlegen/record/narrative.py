@@ -28,14 +28,18 @@ class Narrative(NamedTuple):
         preparation_steps: What to do before the pre-change checks.
         can_preflight_in_advance: Whether the preflight checks can pass before the first bundle runs.
         deferred_preflight_note: Which hosts pass their preflight checks only later, and when.
+        rehearsal_steps: How to try the change without affecting production.
         pre_install_steps: What to do immediately before the bundles run.
         confirmation_option: The installer option that the operator must pass to each member's bundle.
+        install_option: Another such option, which the preflight checks do not need.
+        control_plane_note: What to know before the first control plane runs its bundle.
         health_summaries: By host name, the health summary that the install prints, if it is not "the cluster is
             healthy". The wildcard alone means that the summary cannot be predicted.
         post_install_steps: What to do after the last bundle has run.
         minutes_per_host: The time to allow for each host.
         can_roll_back_with_bundle: Whether the bundle's ``rollback`` reverts the change.
         can_roll_back_with_installed_copy: Whether the copy of the installer on the host can also revert it.
+        rollback_steps: The commands of a rollback, if they are not simply each bundle's ``rollback``.
         rollback_limit: The point after which a rollback is no longer possible.
     """
 
@@ -53,11 +57,15 @@ class Narrative(NamedTuple):
     preparation_steps: tuple[Block, ...] = ()
     can_preflight_in_advance: bool = True
     deferred_preflight_note: str = ""
+    rehearsal_steps: tuple[Block, ...] = ()
     pre_install_steps: tuple[Block, ...] = ()
     confirmation_option: str = ""
+    install_option: str = ""
+    control_plane_note: str = ""
     health_summaries: Mapping[str, str] = MappingProxyType({})
     post_install_steps: tuple[Block, ...] = ()
     minutes_per_host: int = 2
     can_roll_back_with_bundle: bool = True
     can_roll_back_with_installed_copy: bool = True
+    rollback_steps: tuple[Block, ...] = ()
     rollback_limit: str = ""

@@ -75,7 +75,8 @@ def build_execution_blocks(change: ChangeRecord, narrative: Narrative) -> tuple[
         *render_blocks(
             "execution",
             change=change,
-            run_command=lambda host: bundle_commands.format_run_command(change, host, _get_option(host, narrative)),
+            control_plane_note=narrative.control_plane_note,
+            run_command=lambda host: _format_install_command(change, host, narrative),
             expected_output=lambda host: _list_install_output(change, host, narrative),
         ),
     )
@@ -118,7 +119,8 @@ def build_rollback_blocks(change: ChangeRecord, narrative: Narrative) -> tuple[B
         works_before_install=works_before_install,
         hosts_by_previous_change=hosts_by_previous_change,
     )
-    return (*blocks, BulletList(narrative.irreversible_effects))
+    limits = (Paragraph("Limits of a rollback:"), BulletList(narrative.irreversible_effects))
+    return (*blocks, *narrative.rollback_steps, *limits)
 
 
 def _describe_prerequisites(change: ChangeRecord) -> Iterator[Block]:
@@ -188,6 +190,12 @@ def _build_preflight_step(change: ChangeRecord, narrative: Narrative) -> Iterato
 def _get_option(host: RecordHost, narrative: Narrative) -> str:
     """Return the confirmation option for the host's bundle. Control plane bundles take none."""
     return narrative.confirmation_option if host.role == layout.ROLE_MEMBER else ""
+
+
+def _format_install_command(change: ChangeRecord, host: RecordHost, narrative: Narrative) -> str:
+    """Return the command that installs the host's bundle."""
+    options = (narrative.confirmation_option, narrative.install_option) if host.role == layout.ROLE_MEMBER else ()
+    return bundle_commands.format_run_command(change, host, " ".join(filter(None, options)))
 
 
 def _list_install_output(change: ChangeRecord, host: RecordHost, narrative: Narrative) -> tuple[str, ...]:

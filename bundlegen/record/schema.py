@@ -243,7 +243,7 @@ class ChangeRecord(RecordModel):
         "with the same key; empty if the CA is unchanged",
     )
     snapshot: str = Field(
-        default="", pattern=r"^([0-9a-f]{64})?$", description="SHA-256 of the snapshot to restore, or empty"
+        default="", pattern=r"^([0-9a-f]{64})?$", description="SHA-256 of the snapshot to restore, if known"
     )
     ticket: Ticket = Field(default_factory=Ticket, description="the ticket details that the user provided")
     signer: str = Field(default="", description="the signer that hosts require, or empty if they require none")
@@ -292,6 +292,11 @@ class ChangeRecord(RecordModel):
             *(part for bundle in bundles for part in bundle.parts),
             *(part for archive in images for part in archive.parts),
         )
+
+    @property
+    def moves_in(self) -> bool:
+        """Whether the change starts a new cluster from the snapshot of another one."""
+        return self.operation == "restore" and not self.members_before
 
     @property
     def has_host_keys(self) -> bool:

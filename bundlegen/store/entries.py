@@ -148,6 +148,7 @@ class HistoryEntry(JsonModel):
         earlier_builds: The builds that this one regenerates from the same keys and certificates, oldest first.
         public_keys: The certified keys of each host, if hosts generate their own keys. Otherwise it is omitted.
         payload: The image archives, and what each bundle embeds. Omitted without binaries and images, and before 0.5.
+        moves_in: Whether the change starts the cluster from the snapshot of another one. Otherwise it is omitted.
     """
 
     entry: Literal["change"] = "change"
@@ -169,6 +170,7 @@ class HistoryEntry(JsonModel):
     earlier_builds: tuple[EarlierBuild, ...] = ()
     public_keys: dict[HostName, StoredKeySet] = Field(default_factory=dict)
     payload: StoredPayload | None = None
+    moves_in: bool = False
 
     @property
     def control_planes(self) -> frozenset[str]:

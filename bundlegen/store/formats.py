@@ -30,6 +30,7 @@ ADDITIONS: Final[Mapping[int, Sequence[str]]] = {
     4: (
         "change.earlierBuilds.options.embedPayload",
         "change.earlierBuilds.options.thin",
+        "change.movesIn",
         "change.options.embedPayload",
         "change.options.thin",
         "change.spec.backup.afterSnapshot",

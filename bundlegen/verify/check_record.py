@@ -33,7 +33,7 @@ from bundlegen.verify import ca_rotation, certs, known_scripts
 from bundlegen.verify.change_files import ChangeFiles, UnreadableFileError, VerifyFinding, is_split_part
 from bundlegen.verify.check_bundle import BundleCheckResult
 from bundlegen.verify.reader import Bundle
-from bundlegen.verify.reconstruct import read_bootstrap_config
+from bundlegen.verify.reconstruct import is_first_change, read_bootstrap_config
 
 _MAX_REPORTED_FIELDS: Final = 6
 _VERSIONED_TOOLS: Final = ("bundlegen", "makeself", "python", "zlib")
@@ -229,7 +229,7 @@ def _rebuild_record(
     if not ordered or len(ordered) != len(record.hosts):
         raise ValueError("does not list the same hosts as the bundles")
     reference, plan = next((bundle, plan) for bundle, plan in ordered if not is_host_removed(bundle.conf))
-    creates_cluster = registry.get_operation(plan.position.operation).creates_cluster
+    creates_cluster = is_first_change(plan.position)
     # Prefer a control plane's specification, because the one in a member's bundle omits the control planes.
     control_plane_plans = (host_plan for bundle, host_plan in ordered if bundle.is_control_plane)
     cluster = next(control_plane_plans, plan).specification.cluster

@@ -68,11 +68,17 @@ def reconstruct_bundle_plan(bundle: Bundle) -> BundlePlan:
         items=items,
     )
     renderer = _get_renderer(spec, "" if bundle.is_control_plane else _read_cluster_token(bundle, cluster))
-    if isinstance(host, HostSpec) and not registry.get_operation(metadata.position.operation).creates_cluster:
+    if isinstance(host, HostSpec) and not is_first_change(metadata.position):
         renderer = renderer.with_bootstrap_configs({host.name: _read_valid_bootstrap_config(bundle, cluster, host)})
     pki_entries = () if host is None else _copy_pki_entries(bundle, cluster, host)
     copied_entries = [*pki_entries, *_build_carrier_entries(bundle, items)]
     return replace(plan_bundle(host, renderer, metadata, copied_entries), specification=spec)
+
+
+def is_first_change(position: ChangePosition) -> bool:
+    """Return whether a member's bundle creates its cluster, either empty or from a snapshot."""
+    operation = registry.get_operation(position.operation)
+    return operation.creates_cluster or (operation.restores_cluster and not position.members_before)
 
 
 @lru_cache(maxsize=1)
@@ -147,9 +153,10 @@ def _check_change_position(position: ChangePosition, cluster: Cluster, kind: str
     replaces_non_member = position.replaced and position.replaced not in previous_members
     if bool(position.replaced) != operation.replaces_member or replaces_non_member:
         yield invalid("REPLACED", position.replaced)
-    if bool(position.snapshot) != operation.restores_cluster:
+    moves_in = operation.restores_cluster and not previous_members
+    if bool(position.snapshot) != operation.restores_cluster and not moves_in:
         yield invalid("SNAPSHOT_SHA256", position.snapshot)
-    if bool(previous_members) == operation.creates_cluster:
+    if bool(previous_members) == is_first_change(position):
         yield f"MEMBERS_BEFORE must {'' if previous_members else 'not '}be empty for this {position.operation} change"
     if operation.restores_cluster or operation.creates_cluster:
         return

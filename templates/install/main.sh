@@ -24,6 +24,7 @@ main() {
   remove_stale_unpack_dirs
   enforce_verb_requirements
   load_host_keys
+  load_snapshot_checksum
   if is_local_uninstall; then
     uninstall_locally
   else

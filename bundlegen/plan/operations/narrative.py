@@ -25,7 +25,13 @@ from bundlegen.record.schema import ChangeRecord, RecordHost
 from bundlegen.system.jinja import get_jinja_environment
 from bundlegen.system.text import format_timestamp, pluralize
 
-_BLOCK_FIELDS: Final = ("preparation_steps", "pre_install_steps", "post_install_steps")
+_BLOCK_FIELDS: Final = (
+    "preparation_steps",
+    "rehearsal_steps",
+    "pre_install_steps",
+    "post_install_steps",
+    "rollback_steps",
+)
 _TEMPLATE_GLOBALS: Final = {
     "client_base_name": API_SERVER_CLIENT_BASE_NAME,
     "effect_descriptions": EFFECT_DESCRIPTIONS,
@@ -34,6 +40,7 @@ _TEMPLATE_GLOBALS: Final = {
     "join_with_and": join_with_and,
     "layout": layout,
     "pluralize": pluralize,
+    "preflight_passed_line": runbook.PREFLIGHT_PASSED_LINE,
     "quorum_size": quorum_size,
     "rolled_back_line": runbook.ROLLED_BACK_LINE,
 }
@@ -46,6 +53,8 @@ def render_operation_narrative(change: ChangeRecord, confirmation_option: str) -
         change: The change to describe.
         confirmation_option: The installer option that the operator must pass to each member's bundle, or empty.
     """
+    if change.moves_in:
+        return Narrative(**_render_fields("move-in", change, confirmation_option))
     template_name = "-".join(filter(None, (change.operation, change.ca_round)))
     if not change.control_plane_hosts:
         return Narrative(**_render_fields(template_name, change, confirmation_option))

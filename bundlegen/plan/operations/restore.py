@@ -19,7 +19,11 @@ _VERSION_DEPENDENT_SECTIONS: Final = (("etcd", "extraArgs"), ("kubelet", "extraC
 
 
 class Restore(FoundingOperation):
-    """The re-creation of the whole cluster from a snapshot, possibly on other hosts."""
+    """The re-creation of the whole cluster from a snapshot, possibly on other hosts.
+
+    As the first change, it moves the data of another cluster in. The members can then be given the snapshot when they
+    run their bundles, and they derive the cluster token from its checksum.
+    """
 
     name = "restore"
     run_instructions = "Run the bundles in any order (CHANGE.md describes what the API servers need):"
@@ -30,8 +34,7 @@ class Restore(FoundingOperation):
     restores_cluster = True
 
     def check_history(self, history: History, spec: Cluster) -> None:
-        """Require an earlier change. Unlike other operations, a restore may replace every host."""
-        self.require_latest_change(history, spec)
+        """Accept any history. A restore may be the first change, and it may replace every host."""
 
     def list_rejected_differences(self, transition: Transition) -> Sequence[SpecDifference]:
         """Accept edits to the member list, the cluster token and the versions.
@@ -50,6 +53,8 @@ class Restore(FoundingOperation):
         etcd derives member and cluster IDs from the URLs and the token. With the previous token, old members could join
         the restored cluster.
         """
+        if transition.previous_cluster is None:
+            return
         if transition.cluster.etcd.initial_cluster_token is not None:
             yield (
                 "etcd.initialClusterToken is set, but a restored cluster needs a token that has never been used",
@@ -63,24 +68,26 @@ class Restore(FoundingOperation):
         return frozenset(host.name for host in cluster.hosts)
 
     def list_eligible_hosts(self, transition: Transition) -> tuple[str, ...]:
-        """Return the members."""
-        return transition.member_names
+        """Return the hosts of ``list_first_hosts``."""
+        return self.list_first_hosts(transition, ())
 
     def list_first_hosts(self, transition: Transition, requested: tuple[str, ...]) -> tuple[str, ...]:
-        """Return all members."""
-        return transition.member_names
+        """Return all members and, in the first change, the control planes that switch to them."""
+        return transition.all_host_names if transition.previous_cluster is None else transition.member_names
 
     def list_rekeyed_hosts(self, transition: Transition, requested: tuple[str, ...]) -> tuple[str, ...]:
-        """Return the hosts that were not members before."""
-        return transition.added_members
+        """Return the hosts that were not members before. The first change has the first certificates."""
+        return () if transition.previous_cluster is None else transition.added_members
 
     def make_token_suffix(self, transition: Transition, random_token: str) -> str:
-        """Return the change number and ``random_token``, unless the change is a rebuild with a recorded token.
+        """Return the change number and ``random_token``, unless the change is the first one or has a recorded token.
 
         The number alone is not enough: a store recovered from an older backup reuses numbers, and hosts would treat
         this restore as already done.
         """
-        return "" if transition.existing_entry is not None else f"-{transition.number}-{random_token}"
+        if transition.previous_cluster is None or transition.existing_entry is not None:
+            return ""
+        return f"-{transition.number}-{random_token}"
 
     def list_former_members(self, transition: Transition) -> tuple[NamedAddress, ...]:
         """Return the removed members that may still be running."""

@@ -1,14 +1,14 @@
 # shellcheck shell=bash
 # Checks for a restore. The cluster ID distinguishes members of the old cluster from members of the restored cluster.
 
-SNAPSHOT_OPTION='' # The value of --snapshot.
-SNAPSHOT_FILE=''   # The snapshot that check_snapshot found.
+SNAPSHOT_FILE='' # The snapshot that check_snapshot found.
 
 # Prints the members that are running but do not belong to the restored cluster, each as " NAME (ADDRESS)".
 list_running_old_members() {
   local member address cluster_id restored_cluster_id probed_addresses=' '
   restored_cluster_id=$(initial_cluster_id)
-  if [[ -n $(list_etcd_pids) ]] && ! has_restored_data; then
+  # When data is moved in, the ports and data-dir checks report another etcd on this host.
+  if [[ -n $(list_etcd_pids) ]] && ! has_restored_data && ! is_moving_in; then
     printf ' %s (this host)' "${CONF[HOST]}"
   fi
   for member in "${PREVIOUS_MEMBERS[@]}" "${MEMBERS[@]}"; do
@@ -41,16 +41,40 @@ print_stop_hints() {
   done
 }
 
-# Checks that every member of the old cluster is stopped.
-# A running member would accept writes that the restore then discards.
+# Prints why running members cannot form a cluster with a member that is being moved in.
+# Arguments: the output of list_running_old_members.
+describe_other_snapshot() {
+  local running_members=$1
+  printf 'these members were restored from a different snapshot than %s, or belong to another cluster:%s' \
+    "${CONF[HOST]}" "${running_members}"
+}
+
+# Prints how to give all members the same snapshot.
+print_other_snapshot_hint() {
+  printf 'Every member needs the same file. The SHA-256 of the one on this host is %s.\n' \
+    "$(print_origin_snapshot_checksum || printf '%s' "${SNAPSHOT_CHECKSUM}")"
+  printf 'Roll back each member that got another one, such as that of a rehearsal: %s HOST.run -- rollback' "${RUN}"
+}
+
+# Checks that no member runs with other data than the snapshot.
+# A member of the old cluster would accept writes that the restore then discards.
 check_stopped() {
   local running_members
   running_members=$(list_running_old_members)
-  if [[ -n ${running_members} ]]; then
+  if [[ -n ${running_members} ]] && ! is_moving_in; then
     fail_check "these members of the old cluster are still running:${running_members}" \
       "$(print_stop_hints "${running_members}")"
+  elif [[ -n ${running_members} ]] && is_snapshot_undecided; then
+    pass_check_by_default stopped "skipped: the running members can only be compared with a snapshot"
+  elif [[ -n ${running_members} ]]; then
+    fail_check "$(describe_other_snapshot "${running_members}")" "$(print_other_snapshot_hint)"
   fi
-  pass_check_by_default stopped "no member of the old cluster is responding"
+  pass_check_by_default stopped "no member of another cluster is responding"
+}
+
+# Succeeds if neither the bundle, nor --snapshot, nor the data on this host names the snapshot.
+is_snapshot_undecided() {
+  [[ -z ${SNAPSHOT_CHECKSUM} ]] && ! print_origin_snapshot_checksum > /dev/null
 }
 
 # Checks that ctr or podman is installed if this run needs to execute a binary from the etcd image.
@@ -67,14 +91,24 @@ check_restorer() {
   fi
 }
 
-# Checks that the snapshot with the bundle's checksum is on this host. Must run after check_data_dir.
+# Checks that the snapshot to restore is on this host. Must run after check_data_dir.
 # Without --snapshot, searches the bundle's directory, the working directory and the host's snapshot directories.
 # Globals: sets SNAPSHOT_FILE.
 check_snapshot() {
   local candidate mismatches=''
   local -a candidates=()
-  if has_restored_data || ((${#SET_ASIDE_DIRS[@]} > 0)); then
+  if has_data_from_other_snapshot; then
+    report_data_from_other_snapshot
+    return 0
+  elif has_restored_data || ((${#SET_ASIDE_DIRS[@]} > 0)); then
     pass_check_by_default snapshot "this member has already been restored from the snapshot"
+    return 0
+  elif is_snapshot_undecided && [[ ${VERB} == install ]]; then
+    fail_check "this bundle was built before the snapshot existed, so it needs the snapshot now" \
+      "Give every member the same file: ${RUN} ${CONF[HOST]}.run -- --snapshot FILE"
+    return 0
+  elif is_snapshot_undecided; then
+    pass_check_by_default snapshot "the snapshot is needed only when the bundle runs"
     return 0
   fi
   if [[ -n ${SNAPSHOT_OPTION} ]]; then
@@ -91,9 +125,9 @@ check_snapshot() {
   for candidate in "${candidates[@]}"; do
     [[ -f ${candidate} ]] || continue
     sanitize_line "${candidate}"
-    if [[ $(sha256 "${candidate}") == "${CONF[SNAPSHOT_SHA256]}" ]]; then
+    if [[ $(sha256 "${candidate}") == "${SNAPSHOT_CHECKSUM}" ]]; then
       SNAPSHOT_FILE=${candidate}
-      report_snapshot_version "${candidate}" "${SANITIZED_LINE}"
+      report_unusable_snapshot "${candidate}" "${SANITIZED_LINE}"
       return 0
     fi
     mismatches+=" ${SANITIZED_LINE}"
@@ -103,21 +137,38 @@ check_snapshot() {
     return 0
   fi
   mismatches=${mismatches:+; these files do not match:${mismatches}}
-  fail_check "cannot find the snapshot (SHA-256 ${CONF[SNAPSHOT_SHA256]})${mismatches}" \
+  fail_check "cannot find the snapshot (SHA-256 ${SNAPSHOT_CHECKSUM})${mismatches}" \
     "Put it next to the bundle with a name that ends in .db, or run: ${RUN} ${CONF[HOST]}.run -- --snapshot FILE"
 }
 
-# Fails the current check if a snapshot is from a newer minor version than the bundle's etcd, and passes it otherwise.
+# Fails the current check because this member's data was moved in from another snapshot than the given one.
+report_data_from_other_snapshot() {
+  local hint="If that was a rehearsal or a mistake, roll back every member first."
+  hint+=" On this host, run: ${RUN} ${CONF[HOST]}.run -- rollback"
+  if ((${#SET_ASIDE_DIRS[@]} > 0)); then
+    hint="To use that data, omit --snapshot. To start from the snapshot, move ${SET_ASIDE_DIRS[*]} elsewhere."
+  fi
+  fail_check "this member has data from a different snapshot (SHA-256 $(print_origin_snapshot_checksum))" "${hint}"
+}
+
+# Fails the current check if the bundle's etcd cannot run on a snapshot, and passes it otherwise.
 # Arguments: the snapshot file; its name for messages.
-report_snapshot_version() {
-  local file=$1 name=$2 image version bundle_version snapshot_minor bundle_minor hint
+report_unusable_snapshot() {
+  local file=$1 name=$2 image version bundle_version snapshot_minor bundle_minor size rebuild
+  rebuild="Withdraw this change: $(print_withdraw_command)"$'\n'"Then build it"
   get_etcd_image image
-  if version=$(print_database_version "${file}") && bundle_version=$(get_image_version "${image}") \
+  parse_number size "$(stat -L -c %s -- "${file}")" || true
+  if is_moving_in && ! is_snapshot_intact "${file}"; then
+    fail_check "${name} is not an intact snapshot: the checksum at its end is missing or incorrect" \
+      "Copy it again, and decompress it if necessary. A copy of etcd's database file (member/snap/db) is no snapshot."
+  elif is_moving_in && ((size > CONF[QUOTA_BYTES])); then
+    fail_check "${name} has $((size / 1024 / 1024)) MiB, which exceeds the quota, so etcd would reject all writes" \
+      "${rebuild} with a larger quota-backend-bytes in etcd.extraArgs."
+  elif version=$(print_database_version "${file}") && bundle_version=$(get_image_version "${image}") \
     && parse_number snapshot_minor "$(get_etcd_minor "${version}")" \
     && parse_number bundle_minor "$(get_etcd_minor "${bundle_version}")" && ((snapshot_minor > bundle_minor)); then
-    hint="Withdraw this change: $(print_withdraw_command)"$'\n'
-    hint+="Then build it with a snapshot from before the upgrade, or with etcd ${version%.*} in the specification."
-    fail_check "${name} is from etcd ${version%.*}, and etcd ${bundle_version} cannot run on its data" "${hint}"
+    fail_check "${name} is from etcd ${version%.*}, and etcd ${bundle_version} cannot run on its data" \
+      "${rebuild} with etcd ${version%.*} in the specification, or use a snapshot from before the upgrade."
   fi
-  pass_check_by_default snapshot "${name} is the snapshot that this bundle restores"
+  pass_check_by_default snapshot "${name} is the snapshot to restore (SHA-256 ${SNAPSHOT_CHECKSUM})"
 }

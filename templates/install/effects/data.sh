@@ -97,6 +97,13 @@ create_restore_work_dir() {
   cp -- "${snapshot}" "${ROOT}${work_dir}/snapshot.db"
 }
 
+# Records the cluster token in the restored data, so that it is placed together with that data.
+# Arguments: the working directory of the restore; the token.
+write_token_marker() {
+  local work_dir=$1 token=$2
+  printf '%s\n' "${token}" > "${ROOT}${work_dir}/data/member/${TOKEN_MARKER}"
+}
+
 # Deletes the given working directory of a restore. A path not named .bundlegen-restore is ignored.
 remove_restore_work_dir() {
   local work_dir=$1

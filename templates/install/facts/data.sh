@@ -50,7 +50,7 @@ database_kib() {
 # Arguments: the member's peer URL.
 compute_member_id() {
   local url=$1 digest
-  digest=$(printf '%s%s' "${url}" "${CONF[INITIAL_CLUSTER_TOKEN]}" | sha1sum)
+  digest=$({ printf '%s' "${url}" && print_cluster_token; } | sha1sum)
   printf '%s' "${digest:0:16}"
 }
 

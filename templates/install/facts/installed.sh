@@ -21,8 +21,10 @@ is_same_host_installed() {
 # Tests whether this bundle's member is already installed: the cluster, the host and the cluster token all match.
 is_same_member_installed() {
   is_same_host_installed || return 1
-  # A restore gives the cluster a new token, so the tokens are not compared.
-  if [[ ${CONF[OPERATION]} == restore ]]; then
+  if is_moving_in; then
+    [[ $(installed_conf_value CHANGE) == "${CONF[CHANGE]}" ]] || return 1
+  elif [[ ${CONF[OPERATION]} == restore ]]; then
+    # Any later restore gives the cluster a new token, so the tokens are not compared.
     return 0
   fi
   [[ $(installed_conf_value INITIAL_CLUSTER_TOKEN) == "${CONF[INITIAL_CLUSTER_TOKEN]}" ]]

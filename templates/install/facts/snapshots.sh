@@ -51,7 +51,7 @@ list_scheduled_snapshots() {
 # (etcd, etcdutl/snapshot/v3_snapshot.go).
 is_snapshot_intact() {
   local file=$1 size actual_checksum stored_checksum
-  parse_number size "$(stat -c %s -- "${file}")" || return 1
+  parse_number size "$(stat -L -c %s -- "${file}")" || return 1
   ((size > 32 && size % 512 == 32)) || return 1
   # dd copies in larger blocks than head, which saves a fifth of the time.
   actual_checksum=$(dd if="${file}" bs=128K iflag=count_bytes,fullblock count="$((size - 32))" status=none \

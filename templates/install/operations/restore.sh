@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # The restore operation, which re-creates the cluster from a snapshot after `stop` has run on every host.
-# The previous data is moved aside, not deleted.
+# The previous data is moved aside, not deleted. As a cluster's first change, it needs no `stop` (see is_moving_in).
 
 # The restored revision is raised by this much so that watchers notice the restore (etcd.io, Disaster recovery).
 readonly REVISION_BUMP=1000000000
@@ -17,7 +17,7 @@ restore_snapshot() {
     for tool in etcdutl etcdctl; do
       if output=$(run_in_image "${image}" none "${work_dir}:rw" "${tool}" snapshot restore "${work_dir}/snapshot.db" \
         --data-dir "${work_dir}/data" --name "${CONF[HOST]}" --initial-cluster "${CONF[INITIAL_CLUSTER]}" \
-        --initial-cluster-token "${CONF[INITIAL_CLUSTER_TOKEN]}" --initial-advertise-peer-urls "${LOCAL_PEER_URL}" \
+        --initial-cluster-token "$(print_cluster_token)" --initial-advertise-peer-urls "${LOCAL_PEER_URL}" \
         "${bump_flags[@]}" 2>&1); then
         return 0
       fi
@@ -73,13 +73,16 @@ restore_data() {
     journal_append work "${work_dir}"
   fi
   create_restore_work_dir "${work_dir}" "${SNAPSHOT_FILE}"
-  if [[ $(sha256 "${work_dir}/snapshot.db") != "${CONF[SNAPSHOT_SHA256]}" ]]; then
+  if [[ $(sha256 "${work_dir}/snapshot.db") != "${SNAPSHOT_CHECKSUM}" ]]; then
     fail "the snapshot's checksum has changed since the preflight check" "Copy the snapshot to this host again."
   fi
   log_info "Restoring the data of ${CONF[HOST]} from the snapshot ..."
   restore_snapshot "${work_dir}"
   if ! has_restored_data "${work_dir}/data" ''; then
     fail "the restored data is incomplete or has an unexpected cluster ID" "The existing data was not modified."
+  fi
+  if is_moving_in; then
+    write_token_marker "${work_dir}" "$(print_cluster_token)"
   fi
   move_data_aside
   create_data_dir
@@ -91,7 +94,9 @@ restore_data() {
 require_old_cluster_stopped() {
   local running_members
   running_members=$(list_running_old_members)
-  if [[ -n ${running_members} ]]; then
+  if [[ -n ${running_members} ]] && is_moving_in; then
+    fail "$(describe_other_snapshot "${running_members}")" "$(print_other_snapshot_hint)"
+  elif [[ -n ${running_members} ]]; then
     fail "these members of the old cluster have started again:${running_members}" \
       "$(print_stop_hints "${running_members}")"
   fi

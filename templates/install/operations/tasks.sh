@@ -11,7 +11,7 @@
 #   join       Add a new member to a running cluster.
 #   replace    Remove a lost member and join in its place.
 #   move       Change the address of a member that still has its data.
-#   restore    Re-create a member from a snapshot.
+#   restore    Create or re-create a member from a snapshot.
 #   adopt      Take over a running member that bundlegen did not install.
 #   renew      Install the files that need no restart, such as certificates.
 #   leave      Remove this host's member from the cluster.
@@ -150,7 +150,7 @@ is_already_installed() {
     return 1
   fi
   if [[ ${TASK} == restore ]]; then
-    has_restored_data
+    has_restored_data && ! has_data_from_other_snapshot
   fi
 }
 
@@ -178,6 +178,10 @@ wait_for_task_health() {
     wait_for_etcd_health "${minimum_level}" || fail_unhealthy
   fi
 
+  # Members that ran their bundles at the same time have not seen each other during preflight.
+  if is_moving_in; then
+    require_old_cluster_stopped
+  fi
   if [[ ${TASK} == upgrade ]] && query_etcd_version "${CONF[ADDRESS]}" version; then
     log_info "  this member now runs etcd ${version}"
   fi

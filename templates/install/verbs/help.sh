@@ -46,6 +46,7 @@ General options:
 Options for install, preflight and plan:
   --snapshot FILE         The snapshot to restore. By default, a *.db file is searched for next to
                           the bundle, in the current directory and among the snapshots on this host.
+                          A bundle that was built without a snapshot requires this option.
   --control-planes-ready  Confirm that all API servers have their new client certificate. Required
                           in the second round of a CA rotation.
   --accept-downtime       Confirm that the cluster may be unavailable during an immediate CA

@@ -6,7 +6,9 @@
 # Globals: sets TRANSACTION_STATE.
 do_stop() {
   local rollback_command="${RUN} ${CONF[HOST]}.run -- rollback"
-  [[ ${CONF[OPERATION]} == restore ]] || die_usage "stop is only available in bundles built by \`bundlegen restore\`"
+  if is_moving_in; then
+    die_usage "this bundle starts a new cluster, so there is no member to stop"
+  fi
   take_lock
   finish_interrupted_run
   if has_restored_data; then

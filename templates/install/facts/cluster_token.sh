@@ -1,0 +1,57 @@
+# shellcheck shell=bash
+# The cluster token, from which etcd derives the member IDs and the cluster ID.
+#
+# A restore that is the cluster's first change moves another cluster's data in. Its bundles can be built before the
+# snapshot exists, so each member appends the snapshot's checksum to the token in bundle.conf. Members that were given
+# different snapshots then have different cluster IDs, and etcd keeps them from forming a cluster.
+
+readonly TOKEN_MARKER=bundlegen-token # The file in a member's data that holds a token with such a checksum.
+
+SNAPSHOT_OPTION=''   # The value of --snapshot.
+SNAPSHOT_CHECKSUM='' # The checksum of the snapshot that this run restores. Empty if it is unknown.
+
+# Succeeds if this bundle starts a new cluster from a snapshot.
+is_moving_in() {
+  [[ ${CONF[OPERATION]} == restore ]] && ((${#PREVIOUS_MEMBERS[@]} == 0))
+}
+
+# Determines which snapshot this run restores: the one that the bundle was built for, or else the one given to it.
+# Globals: sets SNAPSHOT_CHECKSUM.
+load_snapshot_checksum() {
+  SNAPSHOT_CHECKSUM=${CONF[SNAPSHOT_SHA256]}
+  if is_moving_in && [[ -z ${SNAPSHOT_CHECKSUM} && -n ${SNAPSHOT_OPTION} ]]; then
+    SNAPSHOT_CHECKSUM=$(sha256 "${SNAPSHOT_OPTION}") || die_usage "--snapshot: cannot read the file"
+  fi
+}
+
+# Prints the checksum of the snapshot that this member's data was moved in from. That data may have been set aside.
+# Returns: 1 if the host has no such data.
+print_origin_snapshot_checksum() {
+  local dir token
+  for dir in "${CONF[DATA_DIR]}/member" "${SET_ASIDE_DIRS[@]}"; do
+    [[ -f ${ROOT}${dir}/${TOKEN_MARKER} ]] || continue
+    read_text "${ROOT}${dir}/${TOKEN_MARKER}" token
+    if [[ ${token} =~ ^"${CONF[INITIAL_CLUSTER_TOKEN]}"-([0-9a-f]{64})$'\n'$ ]]; then
+      printf '%s' "${BASH_REMATCH[1]}"
+      return 0
+    fi
+  done
+  return 1
+}
+
+# Prints the token with which this member's cluster was started, or will be.
+print_cluster_token() {
+  local checksum=''
+  if ! checksum=$(print_origin_snapshot_checksum) && is_moving_in; then
+    checksum=${SNAPSHOT_CHECKSUM}
+  fi
+  printf '%s' "${CONF[INITIAL_CLUSTER_TOKEN]}${checksum:+-${checksum}}"
+}
+
+# Succeeds if this run was given another snapshot than the one that this member's data was moved in from.
+has_data_from_other_snapshot() {
+  local checksum
+  is_moving_in && [[ -n ${SNAPSHOT_CHECKSUM} ]] || return 1
+  checksum=$(print_origin_snapshot_checksum) || return 1
+  [[ ${checksum} != "${SNAPSHOT_CHECKSUM}" ]]
+}
