@@ -10,9 +10,10 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen.change import etcd_database
-from bundlegen.errors import UsageError
+from bundlegen.errors import SpecError, UsageError
 from bundlegen.kubernetes import parse_etcd_version
 from bundlegen.plan.model import Plan
+from bundlegen.record.bundle_commands import format_bundle_command
 from bundlegen.spec.load import load_existing_spec
 from bundlegen.store.entries import Request
 from bundlegen.system import file_types
@@ -23,9 +24,6 @@ _CHECKSUM_SIZE: Final = 32
 _SECTOR_SIZE: Final = 512
 _BLOCK_SIZE: Final = 1 << 20
 _DIGEST_PATTERN: Final = re.compile("[0-9a-f]{64}")
-_TAKE_SNAPSHOT_HINT: Final = (
-    "take a snapshot on a host that has the data, even if etcd is stopped: sh HOST.run -- snapshot"
-)
 
 
 def require_snapshot(plan: Plan, request: Request) -> None:
@@ -89,18 +87,27 @@ def _check_snapshot_file(path: Path, spec: Path) -> str:
         raise UsageError(
             f"--snapshot {path}: this is etcd's database file (member/snap/db) or an incomplete copy of a snapshot; it "
             "has no checksum, and a database file lacks the writes that are only in the WAL",
-            hint=f"{_TAKE_SNAPSHOT_HINT}; for data in another location, add --data-dir DIR",
+            hint=f"{_format_take_snapshot_hint(spec)}; for data in another location, add --data-dir DIR",
         )
     has_valid_size = size > _CHECKSUM_SIZE and size % _SECTOR_SIZE == _CHECKSUM_SIZE
     if not has_valid_size or remaining or trailer != digest.digest():
         raise UsageError(
             f"--snapshot {path}: not an intact snapshot; the checksum at the end of the file is missing or incorrect",
-            hint=f"copy the file again, or {_TAKE_SNAPSHOT_HINT}",
+            hint=f"copy the file again, or {_format_take_snapshot_hint(spec)}",
         )
     if version is not None:
         _require_readable_version(path, version, spec)
     digest.update(trailer)
     return digest.hexdigest()
+
+
+def _format_take_snapshot_hint(spec: Path) -> str:
+    try:
+        has_verifier = load_existing_spec(spec).cluster.trust is not None
+    except SpecError:
+        has_verifier = False
+    command = format_bundle_command("HOST.run", "snapshot", has_verifier=has_verifier)
+    return f"take a snapshot on a host that has the data, even if etcd is stopped: {command}"
 
 
 def _require_readable_version(path: Path, version: tuple[int, int], spec: Path) -> None:

@@ -169,3 +169,10 @@ def test_report_script_needs_neither_the_store_nor_the_downloads(tmp_path):
     for directory in ("downloads", PKI, OUTPUT):
         shutil.rmtree(tmp_path / directory)
         assert (tmp_path / site.run("report")["script"]).is_file()
+
+
+def test_hint_for_a_damaged_snapshot_verifies_the_bundle_on_a_signed_site(tmp_path):
+    site = create_site(tmp_path, PLAIN_SITE._replace(signatures="signed"))
+    (tmp_path / "damaged.db").write_bytes(bytes(100))
+    result = site.type(*site.complete("restore", "--snapshot", "damaged.db"))
+    assert "bundlegen-apply HOST.run -- snapshot" in result.stderr
