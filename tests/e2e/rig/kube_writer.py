@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import base64
 import json
+import os
 import select
 import ssl
 import sys
@@ -56,7 +57,7 @@ def main(folder: str, *addresses: str) -> None:
     while not select.select([sys.stdin], [], [], TICK)[0]:
         for address in addresses:
             number += 1
-            name = f"written-{number}"
+            name = f"written-{os.getpid()}-{number}"
             if ask(context, address, {"metadata": {"name": name}}):
                 acknowledged.append(name)
     lost = set()

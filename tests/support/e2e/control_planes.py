@@ -7,7 +7,7 @@ import re
 import shutil
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -163,19 +163,24 @@ def init_and_join_control_planes(kubernetes_cluster: KubernetesCluster) -> None:
     )
 
 
-@contextmanager
-def assert_no_lost_writes(kubernetes_cluster: KubernetesCluster, directory: Path) -> Iterator[None]:
+def assert_no_lost_writes(kubernetes_cluster: KubernetesCluster, directory: Path) -> AbstractContextManager[None]:
     """Write through both API servers during the block, then assert that no acknowledged write was lost."""
-    keys = kube_writer.unpack(kubernetes_cluster.hosts["cp0"].read("/etc/kubernetes/admin.conf"), directory)
-    argv = kubernetes_cluster.session.entering(
-        [sys.executable, "-m", kube_writer.__name__, keys, *CONTROL_PLANE_ADDRESSES.values()]
-    )
+    return assert_no_lost_writes_through(kubernetes_cluster.session, kubernetes_cluster.control_planes, directory)
+
+
+@contextmanager
+def assert_no_lost_writes_through(session: Session, hosts: Sequence[Host], directory: Path) -> Iterator[None]:
+    """Write through the API servers of ``hosts`` during the block, then assert that no acknowledged write was lost."""
+    keys = kube_writer.unpack(hosts[0].read("/etc/kubernetes/admin.conf"), directory)
+    addresses = [CONTROL_PLANE_ADDRESSES[host.name] for host in hosts]
+    argv = session.entering([sys.executable, "-m", kube_writer.__name__, keys, *addresses])
     with Popen(argv, stdin=PIPE, stdout=PIPE, text=True, cwd=ROOT) as writer:
         try:
             yield
             report = json.loads(writer.communicate(timeout=300)[0])
         finally:
             writer.kill()
+    print(f"{report['acknowledged']} writes acknowledged, {len(report['lost'])} lost")
     assert report["acknowledged"] > 0
     assert report["lost"] == []
 
