@@ -54,7 +54,7 @@ def _list_steps(result: BuildResult, snapshot: str | None) -> Iterator[list[str]
             f"Or copy your allowed signers file to {bundle_commands.SIGNERS_FILE}, separately from the bundles.",
             *_format_host_commands(", ".join(unprepared_hosts), bundle_commands.format_signers_command(trust)),
         ]
-    if record.moves_in:
+    if record.moves_in and (record.control_planes or not record.snapshot):
         yield [
             "Follow the change record, which has the commands for the preflight checks, the move and the rollback:",
             f"  less {quote_path(result.directory / layout.RECORD_MARKDOWN)}",
@@ -62,6 +62,8 @@ def _list_steps(result: BuildResult, snapshot: str | None) -> Iterator[list[str]
         return
     if operation.restores_cluster:
         yield _build_snapshot_step(record, snapshot)
+    has_old_members = operation.restores_cluster and not record.moves_in
+    if has_old_members:
         yield _build_api_server_stop_step(record)
         yield _build_member_stop_step(record)
 
@@ -72,7 +74,7 @@ def _list_steps(result: BuildResult, snapshot: str | None) -> Iterator[list[str]
         run_step += _format_host_commands(host.name, bundle_commands.format_run_command(record, host, options))
     yield run_step
 
-    if operation.restores_cluster:
+    if has_old_members:
         yield _build_api_server_start_step(record)
 
 

@@ -101,7 +101,7 @@ def workstation(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
 
 @pytest.fixture(scope="module")
 def running_cluster(workstation: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Add a built cluster with imported receipts, and the specification of a cluster to adopt."""
+    """Add a built cluster with imported receipts, and the specifications of clusters to adopt and to move in."""
     directory = tmp_path_factory.mktemp("running") / "here"
     shutil.copytree(workstation, directory)
     tutorial_versions = {"kubernetesVersion": KUBERNETES_VERSION, "etcd": {"imageTag": ETCD_TAG}}
@@ -121,6 +121,7 @@ def running_cluster(workstation: Path, tmp_path_factory: pytest.TempPathFactory)
         make_spec_data(name="by-hand", pki={"encryptionAlgorithm": "ECDSA-P256", "ca": external_ca}),
         "existing.yaml",
     )
+    write_spec(directory, make_spec_data(name="moved"), "moved.yaml")
     return directory
 
 
