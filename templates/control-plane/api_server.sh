@@ -2,10 +2,58 @@
 # The state of the Kubernetes API server on this host.
 
 readonly API_SERVER_PORT=6443
+readonly ADMIN_KUBECONFIG=/etc/kubernetes/admin.conf
 
 # Returns 0 if this host has a static Pod manifest for the API server, and so is already a control plane.
 has_api_server_manifest() {
   [[ -f ${API_SERVER_MANIFEST} ]]
+}
+
+# Returns 0 if the API server's manifest has been moved out of kubelet's sight.
+is_api_server_parked() {
+  ! has_api_server_manifest && [[ -f ${PARKED_API_SERVER_MANIFEST} ]]
+}
+
+# Returns 0 if this host has an API server, including one that is stopped for the switch.
+is_control_plane() {
+  has_api_server_manifest || is_switch_needed
+}
+
+# Prints the path of the API server's manifest, which may be parked.
+print_api_server_manifest_path() {
+  if is_api_server_parked; then
+    printf '%s' "${PARKED_API_SERVER_MANIFEST}"
+  else
+    printf '%s' "${API_SERVER_MANIFEST}"
+  fi
+}
+
+# Prints the value of a flag in the API server's manifest, which may be parked, or nothing if the flag is absent.
+# Arguments:
+#   The flag's name, without the leading hyphens.
+read_api_server_flag() {
+  local name=$1
+  sed -nE "s/^ *- +[\"']?--${name}=([^\"'[:space:]]*).*/\1/p" -- "$(print_api_server_manifest_path)" 2> /dev/null \
+    | tail -n 1 || true
+}
+
+# Returns 0 if this host has an API server that is not configured for this etcd cluster.
+uses_other_etcd() {
+  local url configured_urls
+  # If a bundle of this cluster is installed, the API server may still list only former members.
+  if [[ -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
+    return 1
+  fi
+  if ! has_api_server_manifest && ! { is_moving_in && is_api_server_parked; }; then
+    return 1
+  fi
+  configured_urls=,$(read_api_server_flag etcd-servers),
+  while read -r url; do
+    if [[ ${configured_urls} == *",${url},"* ]]; then
+      return 1
+    fi
+  done < <(list_member_client_urls)
+  return 0
 }
 
 # Sends an anonymous GET request to the API server on this host.
@@ -66,4 +114,15 @@ is_api_server_restart_needed() {
   parse_number start_ticks "${stat_fields[19]-}" || return 1
   parse_number modified_at "$(stat -c %Y -- "${ca_file}")" || return 1
   ((modified_at > now - uptime + start_ticks / 100))
+}
+
+# Writes a copy of admin.conf that points to the API server on this host, as admin.conf in the private directory.
+# The original points to the shared endpoint, which may lead to a stopped API server.
+# Returns:
+#   1 if admin.conf cannot be read.
+write_local_kubeconfig() {
+  local endpoint
+  format_host_port "${CONF[ADDRESS]}" "${API_SERVER_PORT}" endpoint
+  create_private_dir
+  write_private_file admin.conf sed -E "s|^( *server: ).*|\\1https://${endpoint}|" -- "${ADMIN_KUBECONFIG}" 2> /dev/null
 }

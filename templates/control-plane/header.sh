@@ -2,9 +2,9 @@
 # bundlegen's installer for a Kubernetes control plane.
 #
 # It installs the files and container images that kubeadm and the API server need in order to use the external etcd
-# cluster. It starts nothing. The script is identical for every control plane: all host-specific data is in bundle.conf
-# and MANIFEST, in the same directory. Most of the code is shared with the installer for etcd members. Start reading at
-# `main`, which comes next.
+# cluster. It starts nothing, except when it switches an API server from another etcd cluster (switch.sh). The script is
+# identical for every control plane: all host-specific data is in bundle.conf and MANIFEST, in the same directory. Most
+# of the code is shared with the installer for etcd members. Start reading at `main`, which comes next.
 #
 # Predicates are called in conditions, where errexit does not apply, and return their result explicitly (SC2310 to
 # SC2312). The shared code sets some variables that only the installer for etcd members reads (SC2034).
@@ -18,6 +18,8 @@ readonly ROOT=''
 # The directory in which a golden image stores the files that all of its hosts share.
 readonly GOLDEN_IMAGE_DIR=/usr/local/lib/bundlegen
 readonly API_SERVER_MANIFEST=/etc/kubernetes/manifests/kube-apiserver.yaml
+# While the API server is stopped for a restore or a switch, its manifest is kept here.
+readonly PARKED_API_SERVER_MANIFEST=/etc/kubernetes/kube-apiserver.yaml
 
 VERB=install      # The verb to run.
 JSON_OUTPUT=no    # --json: print JSON on standard output, and all messages on standard error.
@@ -26,6 +28,10 @@ METRICS_FILE=''   # health --metrics: the file to write for node-exporter.
 JOINING_HOST=''   # join: the name of the control plane that is to join.
 IGNORED_CHECKS=() # --ignore: the checks whose failures become warnings.
 PAYLOAD_DIR=''    # The directory that contains this script and the rest of the payload.
+
+SNAPSHOT_FILE=''    # snapshot: the file to write.
+ACCEPTS_DOWNTIME=no # stop --accept-downtime
+DISCARDS_WRITES=no  # rollback --discard-writes
 
 CONTROL_PLANES=()                   # The names of the control planes. The first one initializes the cluster.
 declare -A CONTROL_PLANE_ADDRESS=() # Their addresses, by name.

@@ -81,21 +81,25 @@ report_etcd_connectivity() {
 # Globals:
 #   Sets METRIC_VALUES[api_server_ready] and HAS_PENDING_STEP.
 report_api_server_readiness() {
-  local reconfigure_step log_hint="Check its log: tail -n 50 /var/log/pods/kube-system_kube-apiserver-*/*/*.log"
+  local reconfigure_step
   METRIC_VALUES[api_server_ready]=0
   HAS_PENDING_STEP=no
-  if ! has_api_server_manifest; then
+  if is_switch_unfinished; then
+    record_verdict api-server failed "the switch of the API server to ${CONF[CLUSTER]} is unfinished" \
+      "$(print_finish_switch_hint)"
+    return 0
+  elif ! has_api_server_manifest; then
     record_verdict api-server warning "this host has no API server yet" \
       "To see the next step, run the bundle again: ${RUN} ${CONF[HOST]}.run"
     return 0
   fi
   api_server_request '/readyz?verbose' || true
   if [[ ${HTTP_BODY} == *'[-]etcd'* ]]; then
-    record_verdict api-server failed "the API server cannot reach etcd" "${log_hint}"
+    record_verdict api-server failed "the API server cannot reach etcd" "${API_SERVER_LOG_HINT}"
     return 0
   elif [[ ${HTTP_STATUS} != 200 ]]; then
     record_verdict api-server failed "the API server is not ready${HTTP_STATUS:+: HTTP status }${HTTP_STATUS}" \
-      "${log_hint}"
+      "${API_SERVER_LOG_HINT}"
     return 0
   fi
   METRIC_VALUES[api_server_ready]=1

@@ -27,19 +27,32 @@ main() {
       die_usage "the installed copy of install.sh cannot run ${VERB}; run the bundle file instead"
     fi
     require_target_host
+  elif [[ ${VERB} == @(snapshot|stop) ]]; then
+    require_target_host
   fi
   load_host_keys
-  "do_${VERB}"
+  if [[ ${VERB} == rollback ]] && has_only_stopped; then
+    cancel_stop
+  else
+    "do_${VERB}"
+  fi
 }
 
 # Runs the preflight checks, installs the container images and files in one transaction, and prints the next step.
 # Globals:
-#   Sets IS_UPDATE, JOURNAL_DIR, TRANSACTION_STATE and ROLLBACK_HANDLER.
+#   Sets IS_UPDATE.
 do_install() {
   take_lock
   recover_interrupted_run
   # A rollback may have replaced an installed key.
   load_host_keys
+  if is_switch_needed; then
+    switch_api_server
+    return 0
+  elif is_moving_in && is_switch_unfinished && is_move_in_installed; then
+    finish_switch
+    return 0
+  fi
   collect_desired_files ''
   if ! has_missing_files; then
     repair_image_store
@@ -58,11 +71,7 @@ do_install() {
   if [[ -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
     IS_UPDATE=yes
   fi
-  JOURNAL_DIR=${HOST_STATE_DIR}/transaction
-  create_journal "begin ${VERB} ${PAYLOAD_DIGEST} ${RUN_STARTED_AT} ${CONF[CHANGE]}"
-  TRANSACTION_STATE=open
-  ROLLBACK_HANDLER=roll_back_failed_install
-
+  open_transaction
   install_images_and_files
   commit_transaction
   offer_next_keys
@@ -71,6 +80,16 @@ do_install() {
   print_next_step
   print_service_restart_step
   log_info "Installed. Ask for its health at any time: ${CONF[HEALTH_COMMAND]}"
+}
+
+# Starts the journal of this run. Until the commit, any exit rolls the run back.
+# Globals:
+#   Sets JOURNAL_DIR, TRANSACTION_STATE and ROLLBACK_HANDLER.
+open_transaction() {
+  JOURNAL_DIR=${HOST_STATE_DIR}/transaction
+  create_journal "begin ${VERB} ${PAYLOAD_DIGEST} ${RUN_STARTED_AT} ${CONF[CHANGE]}"
+  TRANSACTION_STATE=open
+  ROLLBACK_HANDLER=roll_back_failed_install
 }
 
 # Imports the images and installs the files. The files come first if they include the container runtime.
@@ -193,6 +212,9 @@ do_plan() {
       log_info "new      ${MISSING_FILES[index]} (${MISSING_FILES[index + 1]} ${MISSING_FILES[index + 2]})"
     fi
   done
+  if is_switch_needed; then
+    print_switch_plan
+  fi
   log_info "This was only a plan. Nothing was changed."
 }
 

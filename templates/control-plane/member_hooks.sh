@@ -6,7 +6,6 @@
 TASK=''
 LOCAL_WAL_DIR=''
 EXPECTED_RESTART=no
-ROLLBACK_HEALTH_ERROR=''
 NO_ETCD=no
 MOVED_ASIDE=()
 
@@ -15,13 +14,8 @@ is_installed_by_task() {
   return 0
 }
 
-# Does nothing, because a rollback on a control plane never restarts etcd.
+# Does nothing, because a control plane has no member to wait for after a rollback.
 prepare_rollback_wait() {
-  return 0
-}
-
-# Returns immediately, because a control plane has no local etcd to wait for.
-wait_for_etcd_after_rollback() {
   return 0
 }
 

@@ -30,7 +30,7 @@ print_bootstrap_step() {
   local running_host first_host=${CONTROL_PLANES[0]}
   local init_command="kubeadm init --config ${CONF[KUBEADM_CONFIG]} --upload-certs"
   local join_command="${CONF[JOIN_COMMAND]} ${CONF[HOST]}"
-  running_host=$(find_running_control_plane)
+  capture_first_line running_host list_running_control_planes
   if [[ -n ${running_host} ]]; then
     log_info "Next, to get this host's join command, run this on ${running_host}: ${join_command}"
   elif has_kubernetes_data; then
@@ -84,13 +84,12 @@ is_kubeadm_config_applied() {
   fi
 }
 
-# Prints the name of the first other control plane whose API server port is open, or nothing if there is none.
-find_running_control_plane() {
+# Prints the names of the other control planes whose API server port is open, one per line.
+list_running_control_planes() {
   local name
   for name in "${CONTROL_PLANES[@]}"; do
     if [[ ${name} != "${CONF[HOST]}" ]] && is_port_open "${CONTROL_PLANE_ADDRESS[${name}]}" "${API_SERVER_PORT}"; then
-      printf '%s' "${name}"
-      return 0
+      printf '%s\n' "${name}"
     fi
   done
 }

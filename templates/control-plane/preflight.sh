@@ -5,13 +5,15 @@
 
 # Each check is implemented by the function check_NAME, with underscores in place of hyphens.
 readonly CHECKS=(root tools architecture systemd clock hostname member history api-server trust binaries kubeadm kubelet
-  runtime image-store system swap forwarding endpoint images image-file host-keys etcd edits)
+  runtime image-store system swap forwarding endpoint images image-file host-keys etcd edits settings old-etcd snapshot)
+# These checks run only on a host whose API server this bundle switches from another etcd cluster.
+readonly SWITCH_CHECKS='settings old-etcd snapshot'
 # These checks protect the host from damage, so --ignore does not accept them.
 readonly MANDATORY_CHECKS=' root member api-server binaries host-keys '
 # The `enroll` verb runs the same checks, except those that need the certificates or the payload, a host on which
 # nothing is installed, or the bundle's binaries.
 readonly FIRST_INSTALL_CHECKS=${CHECKS[*]}
-readonly CHECKS_NEEDING_BUNDLE='image-file host-keys etcd'
+readonly CHECKS_NEEDING_BUNDLE="image-file host-keys etcd ${SWITCH_CHECKS}"
 readonly CHECKS_NEEDING_NEW_HOST='history api-server edits'
 readonly CHECKS_NEEDING_BINARIES='kubeadm kubelet images'
 
@@ -30,9 +32,14 @@ require_ignorable_check() {
 
 # Runs all preflight checks and records their verdicts.
 run_preflight() {
+  local name
   gather_payload
   clear_verdicts
-  run_checks "${CHECKS[@]}"
+  for name in "${CHECKS[@]}"; do
+    if [[ " ${SWITCH_CHECKS} " != *" ${name} "* ]] || is_switch_needed; then
+      run_checks "${name}"
+    fi
+  done
 }
 
 # Runs all preflight checks, prints the results, and exits with EXIT_PREFLIGHT if any failed, or else with 0.
@@ -72,6 +79,10 @@ compare_pod_manifest() {
 check_member() {
   local path member_files=''
   for path in "${CONF[STATIC_POD_MANIFEST]}" "${CONF[KUBELET_DROPIN]}"; do
+    # A stacked etcd is a matter for the api-server check.
+    if [[ ${path} == "${CONF[STATIC_POD_MANIFEST]}" ]] && uses_other_etcd; then
+      continue
+    fi
     if [[ -e ${path} ]]; then
       member_files+=" ${path}"
     fi
@@ -102,31 +113,36 @@ check_history() {
     record_verdict history failed \
       "this bundle belongs to change ${CONF[CHANGE]}, but the newer change ${installed_change} is installed" \
       "Run the newest change's bundle. To roll back instead, run: bash ${CONF[STATE_DIR]}/bundle/install.sh rollback"
+  elif ! is_moving_in && is_switch_unfinished; then
+    record_verdict history failed "the switch of this host's API server to ${CONF[CLUSTER]} is unfinished" \
+      "$(print_finish_switch_hint)"
   else
     record_verdict history ok "change ${installed_change} is installed"
   fi
 }
 
-# Checks that an existing API server uses this etcd cluster. The new certificates would cut it off from any other.
+# Checks that an existing API server uses this etcd cluster, or that this bundle can switch it. The new certificates
+# would cut it off from any other cluster.
 check_api_server() {
-  local member endpoint uses_this_cluster=no
-  if ! has_api_server_manifest; then
-    record_verdict api-server ok "this host has no API server yet"
+  local problem hint="Only the bundle of a cluster's first change, built with \`bundlegen restore\`, switches it."
+  if ! uses_other_etcd; then
+    if has_api_server_manifest; then
+      record_verdict api-server ok "the API server on this host uses this etcd cluster"
+    elif is_moving_in && ! is_switched && [[ -n $(list_host_processes kube-apiserver) ]]; then
+      record_verdict api-server failed "an API server is running on this host, but not from ${API_SERVER_MANIFEST}" \
+        "A bundle can switch only a static Pod. Remove this host from controlPlane.hosts, and connect it manually."
+    else
+      record_verdict api-server ok "this host has no API server yet"
+    fi
     return 0
   fi
-  for member in "${MEMBERS[@]}"; do
-    format_host_port "${MEMBER_ADDRESS[${member}]}" "${CONF[CLIENT_PORT]}" endpoint
-    if [[ $'\n'$(get_api_server_etcd_endpoints)$'\n' == *$'\n'"https://${endpoint}"$'\n'* ]]; then
-      uses_this_cluster=yes
-    fi
-  done
-  # If an earlier bundle of this cluster is installed, the API server may still list only former members.
-  if [[ ${uses_this_cluster} == no && ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
-    record_verdict api-server failed \
-      "the API server on this host uses a different etcd cluster: $(get_api_server_etcd_endpoints | tr '\n' ' ')" \
-      "Check that this is the right host. A bundle does not move an API server to another etcd cluster."
+  problem="the API server on this host uses a different etcd cluster: $(read_api_server_flag etcd-servers)"
+  if is_enrolling; then
+    record_verdict api-server warning "${problem}" "${hint}"
+  elif is_moving_in; then
+    report_unswitchable_api_server
   else
-    record_verdict api-server ok "the API server on this host uses this etcd cluster"
+    record_verdict api-server failed "${problem}" "Check that this is the right host. ${hint}"
   fi
 }
 
@@ -202,7 +218,7 @@ check_runtime() {
 # Source: kubernetes/system-validators v1.12.1 (cgroup v1) and v1.9.1 (the kernel; only a warning from v1.10.1).
 check_system() {
   local version_output kubelet_minor=0 kubeadm_minor=0 kernel severity=failed
-  if has_api_server_manifest; then
+  if is_control_plane; then
     record_verdict system ok "skipped because this host is already a control plane"
     return 0
   fi
@@ -265,7 +281,7 @@ check_endpoint() {
   local first_address=${CONTROL_PLANE_ADDRESS[${first_host}]}
   get_payload_path "${CONF[KUBEADM_CONFIG]}" config_file
   dns_name=$(sed -n 's/^controlPlaneEndpoint: "\{0,1\}\([a-z0-9.-]*[a-z][a-z0-9.-]*\):.*/\1/p' -- "${config_file}")
-  if [[ -z ${dns_name} ]] || has_api_server_manifest \
+  if [[ -z ${dns_name} ]] || is_control_plane \
     || timeout "${REQUEST_TIMEOUT_SECONDS}" getent hosts "${dns_name}" > /dev/null; then
     record_verdict endpoint ok "nodes reach the API servers at ${dns_name:-the address of ${first_host}}"
   else
@@ -291,7 +307,7 @@ check_images() {
     fi
   done < <(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config images list --config "${config_file}" \
     2> /dev/null || true)
-  if [[ -n ${missing_images} ]] && ! has_api_server_manifest; then
+  if [[ -n ${missing_images} ]] && ! is_control_plane; then
     local hint="kubeadm will pull them. If no registry is reachable, add them to \`images\` in the specification"
     hint+=" and build again, or import them: $(import_command)"
     record_verdict images warning "the container runtime does not have these images:${missing_images}" "${hint}"
@@ -305,6 +321,8 @@ check_images() {
 check_etcd() {
   local name reason key_file unreachable='' rejecting='' outdated='' response_count=0 severity=failed
   local version_pattern='"etcdserver":"([0-9]{1,3}(\.[0-9]{1,3}){2})'
+  local unreachable_hint="kubeadm must be able to reach every member."
+  unreachable_hint+=" Run their bundles first or, if they are up, check the firewall."
   get_pki_file client.key key_file
   if [[ ! -f ${key_file} ]]; then
     record_verdict etcd ok "$(describe_unavailable_keys)"
@@ -325,8 +343,14 @@ check_etcd() {
       unreachable+=" ${name}: ${reason};"
     fi
   done
-  # An existing API server needs only one reachable member, and it may urgently need the new certificate.
-  if has_api_server_manifest && ((response_count > 0)); then
+  if is_switch_needed; then
+    # The members start only after the API servers have stopped.
+    if [[ ${VERB} != install ]]; then
+      severity=warning
+      unreachable_hint="This is expected until the members have run their bundles. The switch needs all of them."
+    fi
+  elif has_api_server_manifest && ((response_count > 0)); then
+    # An existing API server needs only one reachable member, and it may urgently need the new certificate.
     severity=warning
   fi
   if [[ -n ${rejecting} ]]; then
@@ -334,8 +358,7 @@ check_etcd() {
       "etcd rejects this host's new client certificate, or belongs to a different cluster:${rejecting%;}" \
       "Check that the members have run their newest bundles, built from the same PKI store as this bundle."
   elif [[ -n ${unreachable} ]]; then
-    record_verdict etcd "${severity}" "no response from${unreachable%;}" \
-      "kubeadm must be able to reach every member. Run their bundles first or, if they are up, check the firewall."
+    record_verdict etcd "${severity}" "no response from${unreachable%;}" "${unreachable_hint}"
   elif [[ -n ${outdated} ]]; then
     record_verdict etcd failed \
       "kubeadm ${CONF[KUBERNETES_VERSION]} requires etcd ${CONF[LEAST_ETCD]}, but these members are older:${outdated}" \

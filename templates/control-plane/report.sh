@@ -1,9 +1,6 @@
 # shellcheck shell=bash
 # The parts of a report that only a control plane has.
 
-# During a restore, the API server's manifest is kept here.
-readonly PARKED_API_SERVER_MANIFEST=/etc/kubernetes/kube-apiserver.yaml
-
 # Prints the field of the facts that describes the API server, followed by a comma. Prints nothing if there is none.
 print_role_facts() {
   local manifest=${API_SERVER_MANIFEST} is_parked=false urls url

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Rollback on a control plane. It restores files and container images, and never has to wait for a local etcd.
+# Rollback on a control plane. It restores files and container images, and leaves the API server to switch_rollback.sh.
 
 # Reverts the file and image changes in the given journals, continuing after errors.
 # Arguments:
@@ -17,6 +17,9 @@ roll_back_journals() {
   fi
   if is_runtime_removed_by_rollback; then
     shut_down_runtime || return 1
+  fi
+  if [[ ${VERB} == uninstall ]] && has_switch_journal "$@"; then
+    keep_stacked_etcd_stopped || return 1
   fi
   for entry in "${UNDO_LINES[@]}"; do
     details=${entry#* }
@@ -72,6 +75,10 @@ require_matching_installation() {
 #   The journal directories to roll back, newest first.
 require_safe_rollback() {
   local path previous_cert
+  if has_switch_journal "$@"; then
+    require_safe_switch_rollback "$@"
+    return 0
+  fi
   if (($# == 0)) || ! has_api_server_manifest; then
     return 0
   fi

@@ -21,6 +21,10 @@ print_usage() {
     '  report       write HOST.report.txt for bundlegen diagnose, and enroll if the hosts generate their keys' \
     '  identify     print which host this bundle is for; exit with 0 on that host and 10 on any other' \
     '' \
+    'Verbs for moving in from another etcd cluster, after which install switches the API server:' \
+    '  snapshot FILE  save a snapshot of the etcd cluster that the API server has used so far' \
+    '  stop           stop the API server; requires --accept-downtime' \
+    '' \
     'Options:' \
     '  --ignore NAME       treat a failure of check NAME as a warning (repeatable; recorded in the receipt)' \
     '  --wait SECONDS      health: retry until healthy, for at most SECONDS' \
@@ -29,6 +33,8 @@ print_usage() {
     '  --json              health, preflight: print one JSON document on standard output' \
     '  --to CHANGE         rollback: return to the state after CHANGE; shows the impact and asks to confirm' \
     '  --yes               rollback --to: do not ask for confirmation' \
+    '  --accept-downtime   stop: confirm that the Kubernetes API becomes unavailable' \
+    '  --discard-writes    rollback: return to the previous etcd, which lacks every write since the switch' \
     '  --payload FILE      take missing binaries and images from FILE: payload.tar.gz or another bundle' \
     '  --unlock-file FILE  read the unlock code from FILE instead of standard input or the terminal' \
     '  --help              show this help' \
@@ -53,12 +59,15 @@ parse_arguments() {
   local verb=''
   while (($# > 0)); do
     case $1 in
-      install | preflight | plan | health | join | rollback | uninstall | enroll | report | identify)
+      install | preflight | plan | health | join | rollback | uninstall | enroll | report | identify | snapshot | stop)
         [[ -z ${verb} ]] || die_usage "only one command is allowed, but both ${verb} and $1 were given"
         verb=$1
         if [[ ${verb} == join ]]; then
           require_option_value "$@"
           JOINING_HOST=$2
+          shift
+        elif [[ ${verb} == snapshot ]]; then
+          store_snapshot_file "${2-}"
           shift
         fi
         ;;
@@ -68,6 +77,8 @@ parse_arguments() {
         shift
         ;;
       --yes) ASSUME_YES=yes ;;
+      --accept-downtime) ACCEPTS_DOWNTIME=yes ;;
+      --discard-writes) DISCARDS_WRITES=yes ;;
       --json) JSON_OUTPUT=yes ;;
       --help | -h | help)
         print_output_of print_usage
@@ -80,6 +91,18 @@ parse_arguments() {
   done
   VERB=${verb:-install}
   require_options_match_verb
+}
+
+# Validates and stores the argument of `snapshot`, and exits with a usage error if it is invalid.
+# Globals:
+#   Sets SNAPSHOT_FILE.
+store_snapshot_file() {
+  local file=$1
+  [[ -n ${file} && ${file} != -* && ${file} != */ ]] || die_usage "snapshot requires the name of a file to write"
+  SNAPSHOT_FILE=${file}
+  if [[ ${file} != /* ]]; then
+    SNAPSHOT_FILE=${CALLER_PWD%/}/${file}
+  fi
 }
 
 # Validates and stores the value of an option, and exits with a usage error if it is invalid.
@@ -150,6 +173,12 @@ require_options_match_verb() {
   fi
   if [[ -n ${ROLLBACK_TARGET} && ${VERB} != rollback ]]; then
     die_usage "--to can only be used with rollback"
+  fi
+  if [[ ${ACCEPTS_DOWNTIME} == yes && ${VERB} != stop ]]; then
+    die_usage "--accept-downtime can only be used with stop"
+  fi
+  if [[ ${DISCARDS_WRITES} == yes && ${VERB} != rollback ]]; then
+    die_usage "--discard-writes can only be used with rollback"
   fi
   if [[ ${ASSUME_YES} == yes && -z ${ROLLBACK_TARGET} ]]; then
     die_usage "--yes can only be used with rollback --to"

@@ -44,6 +44,7 @@ OPTIONAL_COMMANDS = {
     "gzip": "-dc",
     "journalctl": r"(?!.*--(vacuum|rotate|flush)).*",
     "kubeadm": r"(config (validate|images list)|version) .*",
+    "kubectl": NOTHING,
     "podman": r"(image (inspect|exists)|images) .*",
     "ssh-keygen": "-Y check-novalidate .*",
     "systemctl": r"(show|is-active|is-system-running|--version)\b.*|is-\$ kubelet\.service",

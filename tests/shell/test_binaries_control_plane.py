@@ -1,39 +1,18 @@
 """Bundles that bring kubelet and containerd to a bare control plane."""
 
-import hashlib
-import re
-
 import pytest
 
-from bundlegen.bundle.conf import CONTROL_PLANE_KEYS
-from bundlegen.bundle.install_script import build_control_plane_script
 from tests.support.shell.bare_host import BINARY_DIR, describe_host, make_bare, with_binaries
-from tests.support.shell.payload import DROP_IN, GUARD, KUBELET_CONFIG, Payload
+from tests.support.shell.control_plane import ControlPlanePayload
 
 pytestmark = pytest.mark.long("test_binaries.py covers the code that members and control planes share")
 
 IGNORED = ("--ignore", "etcd", "--ignore", "forwarding")
 
 
-class ControlPlanePayload(Payload):
-    """A member's payload with the installer and the settings of a control plane."""
-
-    def write(self, directory, *, whole=False):
-        super().write(directory, whole=whole)
-        script, manifest = build_control_plane_script(), directory / "MANIFEST"
-        (directory / "install.sh").write_bytes(script)
-        line = f"{hashlib.sha256(script).hexdigest()} install.sh"
-        manifest.write_text(re.sub(r"\S+ install\.sh", line, manifest.read_text()))
-        return directory
-
-
 def control_plane_payload(conf=None, **edits):
     payload = with_binaries(ControlPlanePayload(mode="kubeadm", with_image_script=False, conf=conf or {}), **edits)
-    for path in (DROP_IN, KUBELET_CONFIG, GUARD):
-        del payload.files[path]
-    payload.conf = {key.name: payload.conf.get(key.name, key.example) for key in CONTROL_PLANE_KEYS}
-    payload.conf |= {"KIND": "control-plane", "CONTROL_PLANES": "infra0=10.0.0.6"}
-    return payload
+    return payload.drop_member_parts("infra0=10.0.0.6")
 
 
 def test_install_upgrade_rollback_and_uninstall(host):

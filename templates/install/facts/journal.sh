@@ -59,6 +59,8 @@ declare -rA JOURNAL_PATTERNS=(
   [version]="${ETCD_VERSION_PATTERN}"
   # etcd was stopped for a restore, and the rest of the bundle has yet to be installed.
   [stopped]=''
+  # The install switches this control plane's API server from another etcd cluster to this one.
+  [switched]=''
   # The steps from here on affect systemd and kubelet.
   [units]=''
   # The install is complete, and the journal only has to be archived.

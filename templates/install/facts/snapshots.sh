@@ -46,16 +46,3 @@ list_scheduled_snapshots() {
     printf '%s\n' "${future[@]}" "${past[@]}"
   fi
 }
-
-# Tests whether the given snapshot file is complete: whole database pages, followed by their SHA-256
-# (etcd, etcdutl/snapshot/v3_snapshot.go).
-is_snapshot_intact() {
-  local file=$1 size actual_checksum stored_checksum
-  parse_number size "$(stat -L -c %s -- "${file}")" || return 1
-  ((size > 32 && size % 512 == 32)) || return 1
-  # dd copies in larger blocks than head, which saves a fifth of the time.
-  actual_checksum=$(dd if="${file}" bs=128K iflag=count_bytes,fullblock count="$((size - 32))" status=none \
-    | openssl dgst -sha256 -r)
-  stored_checksum=$(tail -c 32 -- "${file}" | od -An -v -tx1)
-  [[ ${actual_checksum:0:64} == "${stored_checksum//[[:space:]]/}" ]]
-}

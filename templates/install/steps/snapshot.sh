@@ -1,10 +1,7 @@
 # shellcheck shell=bash
 # Snapshots of this member's database, in the format of `etcdctl snapshot save`. They do not need a quorum.
 
-readonly SNAPSHOT_TIMEOUT_SECONDS=3600
-readonly SNAPSHOT_RESERVE_KIB=262144        # Disk space that must remain free after a snapshot.
 readonly WAL_RESERVE_KIB=393216             # etcd keeps five WAL files of 64 MB and preallocates a sixth.
-readonly SNAPSHOT_MEMORY_KIB=65536          # The memory limit for parsing the stream. Each line holds a 32 KiB chunk.
 readonly ETCDCTL_SNAPSHOT_MIN_BYTES=8388608 # Below this size, starting a container takes longer than it saves.
 
 SCHEDULED=no # --scheduled
@@ -72,15 +69,6 @@ choose_snapshot_file() {
   fi
   remove_stale_partial_snapshots "${_file%/*}"
   printf -v "${_result}" '%s' "${_file}"
-}
-
-# Prints the path, size and checksum of the snapshot that this run has saved.
-# Arguments: its file.
-report_snapshot() {
-  local file=$1 size
-  parse_number size "$(stat -c %s -- "${file}")" || true
-  log_info "Snapshot: ${file} ($((size / 1024)) KiB)"
-  log_info "SHA-256:  ${SAVED_SNAPSHOT_CHECKSUM}"
 }
 
 # Chooses how to read the database, and warns if the member has no leader. The methods are:
@@ -170,23 +158,13 @@ is_on_etcd_file_system() {
 }
 
 # Writes a snapshot from etcd's maintenance API to standard output.
-# etcd sends one JSON object per line, each with a base64-encoded chunk in its "blob" field.
 # Arguments: the maximum number of bytes to write.
 stream_snapshot() {
   local max_bytes=$1
   local REQUEST_TIMEOUT_SECONDS=${SNAPSHOT_TIMEOUT_SECONDS}
-  # The exit status of openssl is ignored; awk decides whether the response is valid.
+  # The exit status of openssl is ignored; the decoder decides whether the response is valid.
   { (send_tls_request "${CONF[ADDRESS]}" "${CONF[CLIENT_PORT]}" POST /v3/maintenance/snapshot '{}') || true; } \
-    | (ulimit -v "${SNAPSHOT_MEMORY_KIB}" && LC_ALL=C exec awk -F '"' '
-        NR == 1 && $0 !~ /^HTTP\/1\.[01] 200/ { exit 1 }
-        $2 == "result" {
-          for (i = 3; i < NF - 1; i++) if ($i == "blob" && $(i + 1) ~ /^ *: *$/) { print $(i + 2); break }
-          next
-        }
-        in_body || NR > 100 { exit 1 }
-        /^\r?$/ { in_body = 1 }' 2> /dev/null) \
-    | base64 -d 2> /dev/null \
-    | head -c "${max_bytes}"
+    | decode_snapshot_response | head -c "${max_bytes}"
 }
 
 # Writes a snapshot made from the database file to standard output: the file, followed by its binary SHA-256.

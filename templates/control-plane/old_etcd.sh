@@ -1,0 +1,211 @@
+# shellcheck shell=bash
+# The etcd cluster that the API server uses before the switch, and the `snapshot` verb. All requests are read-only, and
+# use the endpoints and credentials in the API server's manifest.
+
+readonly ALL_KEYS='"key": "AA==", "range_end": "AA=="'
+readonly FULL_SCAN_SECONDS=120
+
+OLD_ETCD_URL='' # The endpoint that find_old_etcd has chosen.
+
+# Sends a POST request to OLD_ETCD_URL. Replaces the shell, so call it in a subshell.
+# Arguments:
+#   The URL path; the JSON body.
+# Outputs:
+#   The raw HTTP response.
+send_old_etcd_request() {
+  local url_path=$1 body=$2 host port=${OLD_ETCD_URL##*:} request ca_file cert_file
+  local -a options=(-quiet -verify_return_error -partial_chain)
+  require_read_only_request POST "${url_path}" "${body}"
+  host=$(address_of_url "${OLD_ETCD_URL}")
+  format_http_request request "${host}" "${port}" POST "${url_path}" "${body}"
+  if [[ ${OLD_ETCD_URL} == http://* ]]; then
+    # shellcheck disable=SC2016 # The inner shell expands its own arguments.
+    exec timeout "${REQUEST_TIMEOUT_SECONDS}" /bin/bash -p -c 'exec 3<> "/dev/tcp/$1/$2" && cat >&3 && exec cat <&3' \
+      _ "${host}" "${port}" <<< "${request}" 2> /dev/null 9>&-
+  fi
+  if [[ ${host} == *:* || ${host} != *[!0-9.]* ]]; then
+    options+=(-verify_ip "${host}")
+  else
+    options+=(-verify_hostname "${host}")
+  fi
+  ca_file=$(read_api_server_flag etcd-cafile)
+  if [[ -n ${ca_file} ]]; then
+    options+=(-CAfile "${ca_file}")
+  fi
+  cert_file=$(read_api_server_flag etcd-certfile)
+  if [[ -n ${cert_file} ]]; then
+    options+=(-cert "${cert_file}" -key "$(read_api_server_flag etcd-keyfile)")
+    # With -cert alone, openssl sends only the first certificate in the file.
+    if [[ $(grep -cs -e '-----BEGIN CERTIFICATE' -- "${cert_file}") != [01] ]]; then
+      options+=(-cert_chain "${cert_file}")
+    fi
+  fi
+  exec timeout "${REQUEST_TIMEOUT_SECONDS}" openssl s_client -connect "${OLD_ETCD_URL#*://}" "${options[@]}" \
+    <<< "${request}" 2> /dev/null 9>&-
+}
+
+# Sends a POST request to OLD_ETCD_URL.
+# Arguments:
+#   The URL path; the JSON body.
+# Globals:
+#   Sets HTTP_STATUS and HTTP_BODY.
+# Returns:
+#   1 unless the status is 200.
+query_old_etcd() {
+  read_http_response < <(send_old_etcd_request "$@") && [[ ${HTTP_STATUS} == 200 ]]
+}
+
+# Chooses the first of the API server's etcd endpoints that serves a read.
+# Arguments:
+#   `true` if the member may lack quorum, or `false` if it must have every acknowledged write.
+# Globals:
+#   Sets OLD_ETCD_URL.
+# Returns:
+#   1 if there is none.
+find_old_etcd() {
+  local is_serializable=$1 url default_scheme=http
+  local -a urls
+  if [[ -n $(read_api_server_flag 'etcd-c[a-z]*file') ]]; then
+    default_scheme=https
+  fi
+  IFS=, read -r -a urls <<< "$(read_api_server_flag etcd-servers)"
+  for url in "${urls[@]}"; do
+    if [[ ${url} != *://* ]]; then
+      url=${default_scheme}://${url}
+    fi
+    OLD_ETCD_URL=${url%/}
+    if [[ ${OLD_ETCD_URL} =~ ^https?://[][0-9A-Za-z.:_-]+:[0-9]{1,5}$ ]] \
+      && query_old_etcd /v3/kv/range "{\"key\": \"AA==\", \"serializable\": ${is_serializable}}"; then
+      return 0
+    fi
+  done
+  return 1
+}
+
+# Prints the keys in a range response, one per line: the key in base64, its mod_revision, and `leased` or `permanent`.
+# Arguments:
+#   The response's body.
+list_response_keys() {
+  local rest=$1 entry key revision entry_pattern='\{ *"key": *"([A-Za-z0-9+/=]+)"[^{}]*\}'
+  local revision_pattern='"mod_revision": *"([0-9]+)"'
+  while [[ ${rest} =~ ${entry_pattern} ]]; do
+    entry=${BASH_REMATCH[0]} key=${BASH_REMATCH[1]} revision=0
+    rest=${rest#*"${entry}"}
+    if [[ ${entry} =~ ${revision_pattern} ]]; then
+      revision=${BASH_REMATCH[1]}
+    fi
+    if [[ ${entry} == *'"lease"'* ]]; then
+      printf '%s %s leased\n' "${key}" "${revision}"
+    else
+      printf '%s %s permanent\n' "${key}" "${revision}"
+    fi
+  done
+}
+
+# Prints the most recently written key of the old etcd, in base64, and its mod_revision. Call find_old_etcd first.
+# The revision of the whole store is of no use, because it also grows when a lease expires. For the same reason, a key
+# with a lease is chosen only if the newest keys all have one.
+# Returns:
+#   1 if etcd does not respond or is empty.
+print_newest_old_key() {
+  local REQUEST_TIMEOUT_SECONDS=${FULL_SCAN_SECONDS} MAX_RESPONSE_BYTES=131072 keys line
+  local order='"sort_order": "DESCEND", "sort_target": "MOD", "limit": 100'
+  query_old_etcd /v3/kv/range "{${ALL_KEYS}, ${order}, \"keys_only\": true, \"serializable\": true}" || return 1
+  keys=$(list_response_keys "${HTTP_BODY}")
+  [[ -n ${keys} ]] || return 1
+  line=$(grep -m 1 ' permanent$' <<< "${keys}") || line=${keys%%$'\n'*}
+  printf '%s' "${line% *}"
+}
+
+# Prints the range request for the keys by which API servers announce themselves in their etcd. Each key ends with an
+# address, and expires 15 seconds after its API server (kubernetes pkg/controlplane/reconcilers/lease.go).
+print_api_server_lease_request() {
+  local prefix
+  prefix=$(read_api_server_flag etcd-prefix)
+  prefix=${prefix:-registry}
+  prefix=/${prefix#/}
+  prefix=${prefix%/}/masterleases
+  printf '{"key": "%s", "range_end": "%s", "keys_only": true, "serializable": true}' \
+    "$(printf '%s/' "${prefix}" | base64 -w 0)" "$(printf '%s0' "${prefix}" | base64 -w 0)"
+}
+
+# Prints the address of each API server in the response to print_api_server_lease_request, one per line.
+# Arguments:
+#   The response's body; optionally a revision, to leave out the keys that have not been written after it.
+list_announced_addresses() {
+  local body=$1 min_revision=${2:-0} key revision
+  while read -r key revision _; do
+    if is_greater_decimal "${revision}" "${min_revision}"; then
+      key=$(base64 -d <<< "${key}" 2> /dev/null | tr -d '\0') || continue
+      printf '%s\n' "${key##*/}"
+    fi
+  done < <(list_response_keys "${body}")
+}
+
+# Prints the addresses of the API servers that use the old etcd, one per line. Call find_old_etcd first.
+list_old_etcd_api_servers() {
+  if query_old_etcd /v3/kv/range "$(print_api_server_lease_request)"; then
+    list_announced_addresses "${HTTP_BODY}"
+  fi
+}
+
+# Implements `snapshot`: saves a snapshot of the old etcd as SNAPSHOT_FILE.
+do_snapshot() {
+  local database_bytes=0 shortage
+  if ! is_switch_needed; then
+    refuse "this verb saves the etcd that an API server uses before a switch, and this bundle has none to make here" \
+      "To save a snapshot of ${CONF[CLUSTER]}, run this on a member: ${INSTALLED_COMMAND} snapshot"
+  elif [[ ! -d ${SNAPSHOT_FILE%/*}/ ]]; then
+    refuse "the directory ${SNAPSHOT_FILE%/*}/ does not exist" "Create it, or choose another file."
+  elif [[ -e ${SNAPSHOT_FILE} || -L ${SNAPSHOT_FILE} ]]; then
+    refuse "${SNAPSHOT_FILE} already exists" "Choose another file name."
+  elif ! find_old_etcd false; then
+    die "${EXIT_UNHEALTHY}" "$(describe_silent_old_etcd); ${SNAPSHOT_FILE} was not written" \
+      "$(print_etcdctl_hint "${SNAPSHOT_FILE}")"
+  fi
+  if query_old_etcd /v3/maintenance/status '{}' && parse_json "${HTTP_BODY}"; then
+    parse_number database_bytes "${JSON_FIELDS[dbsize]-}" || true
+  fi
+  shortage=$(describe_space_shortage "${SNAPSHOT_FILE%/*}/" "$((database_bytes / 1024 + SNAPSHOT_RESERVE_KIB))")
+  if [[ -n ${shortage} ]]; then
+    refuse "the snapshot and a reserve need ${shortage}" "Choose a file on another disk."
+  fi
+  log_info "Taking a snapshot of ${OLD_ETCD_URL} ..."
+  if ! write_snapshot "${SNAPSHOT_FILE}" stream_old_etcd_snapshot; then
+    die "${EXIT_UNHEALTHY}" "the snapshot is incomplete; ${SNAPSHOT_FILE} was not written" \
+      "$(print_etcdctl_hint "${SNAPSHOT_FILE}")"
+  fi
+  report_snapshot "${SNAPSHOT_FILE}"
+  if has_api_server_manifest; then
+    log_info "The API server is still running, so this snapshot serves only for a rehearsal."
+  fi
+}
+
+# Writes a snapshot of the old etcd to standard output. Call find_old_etcd first.
+stream_old_etcd_snapshot() {
+  local REQUEST_TIMEOUT_SECONDS=${SNAPSHOT_TIMEOUT_SECONDS}
+  # The exit status of the client is ignored, because the snapshot ends with its own checksum.
+  { (send_old_etcd_request /v3/maintenance/snapshot '{}') || true; } | decode_snapshot_response
+}
+
+# Prints the problem that find_old_etcd has found.
+describe_silent_old_etcd() {
+  printf 'the previous etcd serves no reads through its HTTP gateway at %s' "$(read_api_server_flag etcd-servers)"
+}
+
+# Prints how to save a snapshot of the old etcd with etcdctl.
+# Arguments:
+#   The snapshot file.
+print_etcdctl_hint() {
+  local file=$1 urls pair value
+  urls=$(read_api_server_flag etcd-servers)
+  printf 'Check that it is running and has quorum. If its gateway is disabled, save the snapshot with etcdctl:\n'
+  printf 'ETCDCTL_API=3 etcdctl --endpoints %q' "${urls%%,*}"
+  for pair in cacert=cafile cert=certfile key=keyfile; do
+    value=$(read_api_server_flag "etcd-${pair#*=}")
+    if [[ -n ${value} ]]; then
+      printf ' --%s %q' "${pair%=*}" "${value}"
+    fi
+  done
+  printf ' snapshot save %q' "${file}"
+}

@@ -1,0 +1,106 @@
+# shellcheck shell=bash
+# Stopping and starting the static Pods of this control plane. Only a switch and its rollback do that.
+
+readonly API_SERVER_STOP_SECONDS=120
+readonly API_SERVER_START_SECONDS=300
+readonly API_SERVER_DRAIN_SECONDS=3 # How long requests may take to finish after the API server has closed its port.
+readonly API_SERVER_LOG_HINT='Check its log: tail -n 50 /var/log/pods/kube-system_kube-apiserver-*/*/*.log'
+
+HEALTH_REASON='' # What a wait is waiting for. `retry` prints it.
+
+# Prints the IDs of the processes with a given name in the host's network namespace, one per line. That leaves out the
+# control planes of other clusters that run in Pods.
+# Arguments:
+#   The name, of which the kernel keeps 15 characters.
+list_host_processes() {
+  local name=$1 dir process_name
+  for dir in /proc/[0-9]*; do
+    if read -r process_name 2> /dev/null < "${dir}/comm" && [[ ${process_name} == "${name:0:15}" ]] \
+      && [[ ${dir}/ns/net -ef /proc/self/ns/net ]]; then
+      printf '%s\n' "${dir#/proc/}"
+    fi
+  done
+}
+
+# Sends a signal to the processes that list_host_processes finds.
+# Arguments:
+#   The signal's name; the processes' name.
+signal_host_processes() {
+  local signal=$1 name=$2 pid
+  for pid in $(list_host_processes "${name}"); do
+    if kill -s "${signal}" "${pid}" 2> /dev/null; then
+      log_effect "sent SIG${signal} to ${name} (process ${pid})"
+    fi
+  done
+}
+
+# Renames the API server's manifest, so that the change survives a power failure. Exits on failure.
+# Arguments:
+#   The current path and the new path.
+move_api_server_manifest() {
+  local source=$1 destination=$2
+  if ! mv -fT -- "${source}" "${destination}" || ! flush_paths "${source%/*}" "${destination%/*}"; then
+    die "${EXIT_UNHEALTHY}" "cannot move ${source} to ${destination}" \
+      "Make the file system writable, then run this command again."
+  fi
+  log_effect "moved ${source} to ${destination}"
+}
+
+# Parks the API server's manifest and waits until the process has ended. Exits with EXIT_UNHEALTHY if it does not.
+stop_api_server() {
+  if has_api_server_manifest; then
+    if [[ -f ${PARKED_API_SERVER_MANIFEST} ]]; then
+      save_edited_copy "${PARKED_API_SERVER_MANIFEST}" "${PARKED_API_SERVER_MANIFEST}" || exit "${EXIT_FAILED}"
+    fi
+    move_api_server_manifest "${API_SERVER_MANIFEST}" "${PARKED_API_SERVER_MANIFEST}"
+  fi
+  HEALTH_REASON='waiting for kubelet to stop the API server'
+  if retry "${API_SERVER_STOP_SECONDS}" 0.2 is_api_server_port_closed; then
+    # Open watches would keep the API server alive, and able to write, until kubelet kills it after 30 seconds.
+    retry "${API_SERVER_DRAIN_SECONDS}" 0.2 has_api_server_ended || signal_host_processes KILL kube-apiserver
+    if retry "${API_SERVER_STOP_SECONDS}" 0.2 has_api_server_ended; then
+      return 0
+    fi
+  fi
+  die "${EXIT_UNHEALTHY}" "the API server is still running, although its manifest has been moved" \
+    "Check that kubelet is running, and that no other file in ${API_SERVER_MANIFEST%/*} defines the API server." \
+    "Then run this command again."
+}
+
+# Returns 0 if the API server on this host accepts no connections.
+is_api_server_port_closed() {
+  ! is_port_open "${CONF[ADDRESS]}" "${API_SERVER_PORT}"
+}
+
+# Returns 0 if no API server process runs on this host.
+has_api_server_ended() {
+  [[ -z $(list_host_processes kube-apiserver) ]]
+}
+
+# Puts a parked manifest back, so that kubelet starts the API server.
+start_api_server() {
+  if is_api_server_parked; then
+    move_api_server_manifest "${PARKED_API_SERVER_MANIFEST}" "${API_SERVER_MANIFEST}"
+  fi
+}
+
+# Waits until the API server on this host is ready.
+# Returns:
+#   1 if it is not ready in time.
+wait_for_api_server() {
+  HEALTH_REASON='waiting for the API server to become ready'
+  retry "${API_SERVER_START_SECONDS}" 0.5 is_api_server_ready
+}
+
+# Returns 0 if the API server on this host is ready, or serves but refuses anonymous requests.
+is_api_server_ready() {
+  api_server_request /readyz && [[ ${HTTP_STATUS} == @(200|401) ]]
+}
+
+# Restarts the clients of the API server on this host, which drops their caches. The restart of kubelet also ends the
+# back-off of containers that have failed while the API server was stopped.
+restart_api_clients() {
+  signal_host_processes TERM kube-controller-manager
+  signal_host_processes TERM kube-scheduler
+  control_unit kubelet.service restart || warn "cannot restart kubelet" "Run: systemctl restart kubelet"
+}

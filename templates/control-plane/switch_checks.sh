@@ -1,0 +1,135 @@
+# shellcheck shell=bash
+# The checks that a switch can succeed and loses no write.
+
+# Records the `api-server` verdict for an API server that this bundle is to switch.
+report_unswitchable_api_server() {
+  local manifest port
+  manifest=$(print_api_server_manifest_path)
+  port=$(read_api_server_flag secure-port)
+  if ((EUID != 0)); then
+    warn_check "only root can read ${manifest}" "Run the same command with sudo."
+  elif [[ -z $(read_api_server_flag etcd-servers) ]]; then
+    fail_check "cannot find the etcd flags in ${manifest}" \
+      "Write each flag on its own line, as kubeadm does: - --etcd-servers=URL"
+  elif [[ -n $(read_api_server_flag etcd-servers-overrides) ]]; then
+    fail_check "the API server keeps some resources in a second etcd cluster, which would reject its new certificate" \
+      "Remove --etcd-servers-overrides from ${manifest} first. The objects in that cluster are not moved."
+  elif [[ ${port:-${API_SERVER_PORT}} != "${API_SERVER_PORT}" ]]; then
+    fail_check "the API server listens on port ${port}, but bundles support only port ${API_SERVER_PORT}" \
+      "Remove this host from controlPlane.hosts, and connect it manually."
+  elif [[ -z $(print_mounted_pki_dir) ]]; then
+    fail_check "the API server does not mount ${CONF[PKI_DIR]}, where its new etcd certificate is installed" \
+      "Add a hostPath volume for that directory to ${manifest}."
+  fi
+  pass_check_by_default api-server "this bundle switches the API server from $(read_api_server_flag etcd-servers)"
+}
+
+# Prints the path at which the API server's container sees the PKI directory, or nothing if it does not.
+print_mounted_pki_dir() {
+  local mount_path host_path
+  while IFS=$'\t' read -r _ mount_path host_path; do
+    if [[ ${host_path} -ef ${CONF[PKI_DIR]} ]]; then
+      printf '%s' "${mount_path%/}"
+      return 0
+    fi
+  done < <(list_pod_mounts "$(print_api_server_manifest_path)")
+}
+
+# Checks that `snapshot` can read the old etcd, and that the specification lists every API server that uses it.
+check_old_etcd() {
+  local address unlisted='' hint
+  if ! has_api_server_manifest || ((EUID != 0)); then
+    pass_check_by_default old-etcd "skipped: it needs root and a running API server"
+    return 0
+  elif ! find_old_etcd false; then
+    warn_check "$(describe_silent_old_etcd)" \
+      "$(print_etcdctl_hint final.db)"$'\n'"Without the gateway, the switch also needs: --ignore snapshot"
+    return 0
+  fi
+  while read -r address; do
+    if [[ " ${CONTROL_PLANE_ADDRESS[*]} " != *" ${address} "* ]]; then
+      unlisted+=" ${address}"
+    fi
+  done < <(list_old_etcd_api_servers)
+  if [[ -n ${unlisted} ]]; then
+    hint="Add them to controlPlane.hosts."$'\n'$(print_rebuild_hint)
+    fail_check "these API servers also use the previous etcd, but get no bundle:${unlisted}" "${hint}"
+  fi
+  pass_check_by_default old-etcd "the previous etcd responds at ${OLD_ETCD_URL}"
+}
+
+# Checks that the members form one cluster that has the last write of the old etcd, and that nothing writes there now.
+check_snapshot() {
+  local newest_key='' old_revision=0 name hint has_switched_peer=no
+  if has_api_server_manifest || has_check_problem etcd || ! has_client_key; then
+    pass_check_by_default snapshot "deferred until the API server is stopped and all members respond"
+    return 0
+  fi
+  if find_old_etcd true; then
+    read -r newest_key old_revision <<< "$(print_newest_old_key)"
+  fi
+  for name in $(list_running_control_planes); do
+    if is_announced_in_new_etcd "${name}" "${old_revision}"; then
+      has_switched_peer=yes
+    else
+      hint="Run this on ${name}: ${RUN} ${name}.run -- stop --accept-downtime"
+      fail_check "the API server on ${name} is running, but does not use ${CONF[CLUSTER]}" "${hint}"
+      return 0
+    fi
+  done
+  if ! read_key_from_all_members "${newest_key:-AA==}"; then
+    fail_check "the members do not all serve reads as one cluster" \
+      "Run this on each member: ${CONF[HEALTH_COMMAND]}"
+  elif [[ ${has_switched_peer} == yes ]]; then
+    pass_check_by_default snapshot "another control plane has already switched"
+  elif [[ -z ${newest_key} ]]; then
+    hint="Start it. If you are sure that the snapshot was taken after all API servers had stopped, run: "
+    fail_check "$(describe_silent_old_etcd), so the snapshot cannot be compared with it" \
+      "${hint}${RUN} ${CONF[HOST]}.run -- --ignore snapshot"
+  elif [[ $(list_response_keys "${HTTP_BODY_BY_MEMBER[${MEMBERS[0]}]}") != "${newest_key} ${old_revision} "* ]]; then
+    fail_check "${CONF[CLUSTER]} lacks the last write of the previous etcd (revision ${old_revision})" \
+      "$(print_stale_snapshot_hint)"
+  fi
+  pass_check_by_default snapshot "the members have the last write of the previous etcd (revision ${old_revision})"
+}
+
+# Prints how to replace the members' data with a current snapshot.
+print_stale_snapshot_hint() {
+  printf 'The members were restored from a snapshot that was taken before all API servers had stopped.\n'
+  printf 'Take a new one here: %s %s.run -- snapshot %s.db\n' "${RUN}" "${CONF[HOST]}" "final-$(timestamp)"
+  printf 'Then uninstall the members as after the rehearsal in CHANGE.md, and run their bundles with that snapshot.'
+}
+
+# Returns 0 if the key for the new etcd is available. A sealed key is not, until it has been unlocked.
+has_client_key() {
+  local key_file
+  get_pki_file client.key key_file
+  [[ -r ${key_file} ]]
+}
+
+# Reads a key from every member, with a linearizable read.
+# Arguments:
+#   The key, in base64.
+# Globals:
+#   Sets HTTP_BODY_BY_MEMBER.
+# Returns:
+#   1 unless all members respond with the same cluster ID.
+read_key_from_all_members() {
+  local key=$1 name cluster_id='' pattern='"cluster_id": *"([0-9]+)"'
+  etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/kv/range "{\"key\": \"${key}\", \"keys_only\": true}" "${MEMBERS[@]}"
+  for name in "${MEMBERS[@]}"; do
+    [[ ${HTTP_STATUS_BY_MEMBER[${name}]} == 200 && ${HTTP_BODY_BY_MEMBER[${name}]} =~ ${pattern} ]] || return 1
+    cluster_id=${cluster_id:-${BASH_REMATCH[1]}}
+    [[ ${BASH_REMATCH[1]} == "${cluster_id}" ]] || return 1
+  done
+}
+
+# Returns 0 if the API server of a control plane announces itself in the new etcd.
+# Arguments:
+#   The control plane's name; optionally the old etcd's revision, to ignore an announcement from the snapshot.
+is_announced_in_new_etcd() {
+  local name=$1 old_revision=${2:-0} addresses
+  etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/kv/range "$(print_api_server_lease_request)" "${MEMBERS[@]}"
+  addresses=$(list_announced_addresses "${HTTP_BODY_BY_MEMBER[*]}" "${old_revision}")
+  grep -qxF -e "${CONTROL_PLANE_ADDRESS[${name}]}" <<< "${addresses}"
+}

@@ -1,0 +1,33 @@
+# shellcheck shell=bash
+# The format of a snapshot, as a file and as a response of etcd's HTTP gateway.
+
+readonly SNAPSHOT_TIMEOUT_SECONDS=3600
+readonly SNAPSHOT_RESERVE_KIB=262144 # Disk space that must remain free after a snapshot.
+readonly SNAPSHOT_MEMORY_KIB=65536   # The memory limit for parsing the stream. Each line holds a 32 KiB chunk.
+
+# Converts the gateway's response on standard input to a snapshot on standard output.
+# etcd sends one JSON object per line, each with a base64-encoded chunk in its "blob" field.
+decode_snapshot_response() {
+  (ulimit -v "${SNAPSHOT_MEMORY_KIB}" && LC_ALL=C exec awk -F '"' '
+    NR == 1 && $0 !~ /^HTTP\/1\.[01] 200/ { exit 1 }
+    $2 == "result" {
+      for (i = 3; i < NF - 1; i++) if ($i == "blob" && $(i + 1) ~ /^ *: *$/) { print $(i + 2); break }
+      next
+    }
+    in_body || NR > 100 { exit 1 }
+    /^\r?$/ { in_body = 1 }' 2> /dev/null) \
+    | base64 -d 2> /dev/null
+}
+
+# Tests whether the given snapshot file is complete: whole database pages, followed by their SHA-256
+# (etcd, etcdutl/snapshot/v3_snapshot.go).
+is_snapshot_intact() {
+  local file=$1 size actual_checksum stored_checksum
+  parse_number size "$(stat -L -c %s -- "${file}")" || return 1
+  ((size > 32 && size % 512 == 32)) || return 1
+  # dd copies in larger blocks than head, which saves a fifth of the time.
+  actual_checksum=$(dd if="${file}" bs=128K iflag=count_bytes,fullblock count="$((size - 32))" status=none \
+    | openssl dgst -sha256 -r)
+  stored_checksum=$(tail -c 32 -- "${file}" | od -An -v -tx1)
+  [[ ${actual_checksum:0:64} == "${stored_checksum//[[:space:]]/}" ]]
+}

@@ -1,0 +1,228 @@
+"""Switching an existing API server from another etcd cluster, and back."""
+
+import hashlib
+import json
+
+import pytest
+
+from tests.support.shell.old_control_plane import (
+    API_MANIFEST,
+    NEW_URL,
+    PEER_ADDRESS,
+    SETTINGS,
+    OldControlPlane,
+    make_move_in_payload,
+)
+from tests.support.shell.payload import PKI, POD_MANIFEST
+
+STOP = ("stop", "--accept-downtime")
+PEER_LEASE = f"/registry/masterleases/{PEER_ADDRESS}"
+variant = pytest.mark.long("test_switch_refuses_a_stale_snapshot_and_rolls_back_only_on_request covers the main path")
+
+
+@pytest.fixture
+def site(host):
+    return OldControlPlane(host)
+
+
+@pytest.fixture
+def payload():
+    return make_move_in_payload()
+
+
+def stop_and_restore(site, payload):
+    site.host.expect_exit(0, payload, *STOP)
+    site.host.expect_exit(0, payload, "snapshot", "/media/final.db")
+    site.restore("/media/final.db")
+
+
+def list_problems(host, payload, verdict="failed"):
+    """Return the text of the preflight verdicts of one kind, by check."""
+    problems = {}
+    for check in json.loads(host.install(payload, "preflight", "--json").stdout)["checks"]:
+        if check["verdict"] == verdict:
+            problems[check["name"]] = problems.get(check["name"], "") + check["text"] + "\n"
+    return problems
+
+
+def list_other_lines(manifest):
+    return [line for line in manifest.splitlines() if "--etcd-" not in line]
+
+
+def test_switch_refuses_a_stale_snapshot_and_rolls_back_only_on_request(host, site, payload):
+    original_files, original_manifest = site.read_files(), host.path(API_MANIFEST).read_text()
+    output = host.expect_exit(0, payload, "snapshot", "/media/rehearsal.db")
+    assert hashlib.sha256(host.path("/media/rehearsal.db").read_bytes()).hexdigest() in output
+    assert host.path("/media/rehearsal.db").stat().st_mode & 0o777 == 0o600
+    site.restore("/media/rehearsal.db")
+    site.put("old", "/registry/secrets/default/after-the-rehearsal")
+    site.put("new", "/registry/secrets/default/after-the-rehearsal")
+    assert "stop --accept-downtime" in host.expect_exit(11, payload)
+    host.expect_exit(0, payload, *STOP)
+    assert host.expect_refusal(payload) == {"snapshot"}
+
+    host.expect_exit(0, payload, "snapshot", "/media/final.db")
+    site.restore("/media/final.db")
+    host.expect_exit(0, payload)
+    assert site.list_api_server_starts() == [site.old_url, NEW_URL]
+    assert list_other_lines(host.path(API_MANIFEST).read_text()) == list_other_lines(original_manifest)
+    assert not host.path(POD_MANIFEST).exists()
+    assert not host.path(f"{PKI}/etcd/ca.key").exists()
+    assert NEW_URL in host.read_stub("uploaded")
+
+    for arguments in (["rollback"], ["rollback", "--discard-writes"], ["uninstall"]):
+        host.expect_refusal(payload, *arguments)
+    host.expect_exit(0, payload, *STOP)
+    for arguments in (["rollback"], ["uninstall"]):
+        host.expect_refusal(payload, *arguments)
+    host.expect_exit(0, payload, "rollback", "--discard-writes")
+    assert site.read_files() == original_files
+    assert site.list_api_server_starts() == [site.old_url, NEW_URL, site.old_url]
+
+
+@variant
+def test_preflight_names_each_setting_that_the_specification_would_lose(host, site, payload):
+    assert list_problems(host, payload) == {}
+    assert "etcd" in list_problems(host, payload, "warning")
+    careless = make_move_in_payload({"networking": {"serviceSubnet": "10.100.0.0/16"}})
+    problems = list_problems(host, careless)
+    assert set(problems) == {"settings"}
+    for setting in (
+        "lose --encryption-provider-config",
+        "lose the volume at /etc/enc",
+        "change --service-cluster-ip-range",
+        "lose --cluster-cidr",
+        "apiServer.certSANs=api.example.com",
+    ):
+        assert setting in problems["settings"]
+    assert "secret-name" not in problems["settings"]
+    assert host.expect_refusal(careless, *STOP) == {"settings"}
+    older = make_move_in_payload(SETTINGS | {"kubernetesVersion": "v1.34.1"})
+    assert "change its image or version" in list_problems(host, older)["settings"]
+
+
+@variant
+def test_preflight_reads_a_manifest_that_was_edited_by_hand(host, site, payload):
+    manifest = host.path(API_MANIFEST)
+    edits = '    # audit\n    - "--audit-log-path=/var/log/a" # ticket 7\n    - "--allow-privileged=true"  \n'
+    manifest.write_text(manifest.read_text().replace("    - --allow-privileged=true\n", edits))
+    problem = "with this specification, kube-apiserver would lose --audit-log-path\n"
+    assert list_problems(host, payload) == {"settings": problem}
+    manifest.write_text(manifest.read_text().replace("--audit-log-path=", "--etcd-servers-overrides="))
+    assert "second etcd cluster" in list_problems(host, payload)["api-server"]
+
+
+@variant
+def test_preflight_finds_an_api_server_that_the_specification_does_not_list(host, site, payload):
+    site.put("old", PEER_LEASE)
+    site.put("old", "/registry/masterleases/10.0.0.99")
+    assert list_problems(host, payload)["old-etcd"].endswith("get no bundle: 10.0.0.99\n")
+
+
+@variant
+def test_only_the_first_restore_accepts_the_control_plane(host, site):
+    for conf in ({"OPERATION": "create", "CHANGE": "create"}, {"AFTER_CHANGE": "create", "CHANGE": "2-restore"}):
+        other = make_move_in_payload(**conf)
+        assert host.expect_refusal(other) == {"api-server", "etcd"}
+        host.expect_refusal(other, *STOP)
+        host.expect_refusal(other, "snapshot", "/media/a.db")
+
+
+@variant
+def test_rollback_after_stop_starts_the_previous_api_server(host, site, payload):
+    original_files = site.read_files()
+    assert "--accept-downtime" in host.expect_exit(11, payload, "stop")
+    for _ in range(2):
+        host.expect_exit(0, payload, *STOP)
+    assert not host.is_listening(host.address, 6443)
+    assert host.expect_refusal(payload) == {"etcd"}
+    host.expect_exit(0, payload, "rollback")
+    assert site.read_files() == original_files
+    assert site.list_api_server_starts() == [site.old_url] * 2
+
+
+@variant
+def test_snapshot_never_overwrites_and_names_etcdctl_if_etcd_is_silent(host, site, payload):
+    kept = host.write("/media/kept.db", "kept")
+    host.expect_exit(11, payload, "snapshot", "/media/kept.db")
+    assert kept.read_text() == "kept"
+    host.expect_exit(2, payload, "snapshot")
+    host.path("/etc/kubernetes/pki/etcd/ca.crt").rename(host.path("/etc/ca.crt"))
+    command = host.expect_exit(14, payload, "snapshot", "/media/a b.db").splitlines()[-1]
+    host.path("/etc/ca.crt").rename(host.path("/etc/kubernetes/pki/etcd/ca.crt"))
+    site.run("/bin/bash", "-c", f"PATH=/tmp; {command}")
+    assert sorted(path.name for path in host.path("/media").iterdir()) == ["a b.db", "kept.db"]
+
+
+@variant
+def test_switch_from_an_external_etcd_without_tls_and_later_changes(host, payload):
+    site = OldControlPlane(host, is_stacked=False)
+    stop_and_restore(site, payload)
+    host.expect_exit(0, payload)
+    assert f"--etcd-cafile={PKI}/etcd/ca.crt\n" in host.path(API_MANIFEST).read_text()
+    assert "warning  api-server" not in host.expect_exit(0, payload, "health")
+    assert "Already installed" in host.expect_exit(0, payload)
+
+    later = make_move_in_payload(OPERATION="renew", CHANGE="2-renew", CHANGE_NUMBER="2", AFTER_CHANGE="1-restore")
+    assert "Next" not in host.expect_exit(0, later)
+    host.expect_refusal(payload, *STOP)
+    host.expect_refusal(later, "uninstall")
+    host.expect_exit(0, later, "rollback", "--to", "1-restore", "--yes")
+    assert site.list_api_server_starts() == [site.old_url, NEW_URL]
+
+
+@variant
+def test_other_api_server_must_not_serve_from_the_other_cluster(host, site, payload):
+    site.put("old", PEER_LEASE)
+    stop_and_restore(site, payload)
+    site.start_peer()
+    assert "on cp1 is running" in host.expect_exit(11, payload)
+
+    site.put("new", PEER_LEASE)
+    site.put("new", "/registry/secrets/default/first")
+    assert "on cp1 uses test" in host.expect_exit(11, payload, "rollback")
+    host.expect_exit(0, payload)
+    host.expect_exit(0, payload, *STOP)
+    host.expect_refusal(payload, "rollback", "--discard-writes")
+    host.expect_exit(0, payload)
+    assert site.list_api_server_starts() == [site.old_url, NEW_URL, NEW_URL]
+
+
+@variant
+@pytest.mark.parametrize(
+    "command", ["rm -f -- /etc/kubernetes/pki/etcd/ca.key", f"rm -f -- {POD_MANIFEST}", "systemctl restart"]
+)
+def test_killed_switch_is_completed_by_the_next_run(host, site, payload, command):
+    stop_and_restore(site, payload)
+    assert host.run_with_fault(host.unpack(payload), at=command).fault_injected
+    host.expect_exit(0, payload)
+    assert site.list_api_server_starts() == [site.old_url, NEW_URL]
+    assert not host.path(POD_MANIFEST).exists()
+    assert NEW_URL in host.read_stub("uploaded")
+
+
+@variant
+def test_failure_after_the_start_is_not_rolled_back(host, site, payload):
+    stop_and_restore(site, payload)
+    host.path("/etc/kubernetes/admin.conf").rename(host.path("/etc/admin.conf"))
+    assert "Nothing was rolled back" in host.expect_exit(14, payload)
+    assert NEW_URL in host.path(API_MANIFEST).read_text()
+    assert "unfinished" in host.expect_exit(14, payload, "health")
+    later = make_move_in_payload(OPERATION="renew", CHANGE="2-renew", CHANGE_NUMBER="2", AFTER_CHANGE="1-restore")
+    assert host.expect_refusal(later) == {"history"}
+    host.path("/etc/admin.conf").rename(host.path("/etc/kubernetes/admin.conf"))
+    host.expect_exit(0, payload)
+    host.expect_exit(0, payload, "health")
+
+
+@variant
+def test_uninstall_of_a_retired_control_plane_starts_nothing(host, site, payload):
+    stop_and_restore(site, payload)
+    host.expect_exit(0, payload)
+    refusal = host.expect_exit(11, payload, "uninstall")
+    assert "kubeadm reset" not in refusal
+    site.run("/bin/bash", "-c", refusal.splitlines()[-1].partition("this host: ")[2])
+    host.expect_exit(0, payload, "uninstall")
+    assert not host.path(POD_MANIFEST).exists()
+    assert not host.path(API_MANIFEST).exists()
+    assert host.path(f"{PKI}/etcd/ca.key").read_text() == "the previous CA key\n"
