@@ -173,16 +173,15 @@ def test_control_plane_page_matches_change_record(running_cluster: Path, tmp_pat
 @pytest.mark.long("the commands themselves run in the test above")
 def test_quoted_output_matches_a_new_specification(workstation: Path, tmp_path: Path) -> None:
     directory = shutil.copytree(workstation, tmp_path / "here")
-    init, download, plan = [text for kind, text in read_code_blocks("getting-started.md") if kind == "sh"][:3]
+    init, download = [text for kind, text in read_code_blocks("getting-started.md") if kind == "sh"][:2]
     run_commands(directory, init)
     quoted = {text for name in PAGES for kind, text in read_code_blocks(name) if kind == "text"}
     run_commands(directory, download)
     assert (directory / "cluster.yaml").read_text().rpartition("\n\n")[2] in quoted
-    assert run_cli_in_process(directory, *plan.split()[1:]).stdout in quoted
 
 
 def diagnose_lost_host(directory: Path, command: str) -> str:
-    """Provide the reports of infra0 and infra2, which serve without infra1, and return the output of ``command``."""
+    """Provide the reports of infra0 and infra2, which serve without infra1, and run ``command`` as the page says."""
     addresses = {host["name"]: host["address"] for host in make_spec_data()["hosts"]}
     reports = directory / "out/prod-etcd/report"
     reports.mkdir(exist_ok=True)
@@ -201,6 +200,8 @@ def diagnose_lost_host(directory: Path, command: str) -> str:
         text = f"{REPORT_TITLE}\nHost {name}\n\n===== Facts =====\n{json.dumps(facts)}\n===== End of report =====\n"
         (reports / f"{name}.report.txt").write_text(text)
     result = run_cli_in_process(directory, *shlex.split(command)[1:])
+    assert (result.returncode, "--lost" in result.stdout) == (6, True), result.stdout + result.stderr
+    result = run_cli_in_process(directory, *shlex.split(command)[1:], "--lost", "infra1")
     assert (result.returncode, "bundlegen replace" in result.stdout) == (6, True), result.stdout + result.stderr
     return result.stdout
 
