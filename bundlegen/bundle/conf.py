@@ -48,6 +48,7 @@ def build_host_conf(
     position, dates = metadata.position, metadata.dates
     release = cluster.kubernetes
     kubelet_config = member.build_kubelet_configuration(cluster)
+    has_binaries = cluster.has_binaries(host.role)
     is_image_pinned = cluster.manifest == "rendered" or cluster.etcd.image_tag is not None
     values = {
         "FORMAT": layout.BUNDLE_FORMAT,
@@ -62,7 +63,7 @@ def build_host_conf(
         "HOST": host.name,
         "ADDRESS": host.address,
         "MACHINE_ID": host.machine_id or "",
-        "ARCHITECTURE": cluster.binary_architecture or metadata.architecture,
+        "ARCHITECTURE": (has_binaries and cluster.binary_architecture) or metadata.architecture,
         "KUBERNETES_VERSION": cluster.kubernetes_version,
         "MANIFEST_MODE": cluster.manifest,
         **(host_lists or format_host_lists(cluster)),
@@ -92,7 +93,7 @@ def build_host_conf(
         "PKI_DIR": layout.PKI_DIR,
         "KUBEADM_CONFIG": layout.KUBEADM_CONFIG,
         "STATIC_POD_MANIFEST": layout.STATIC_POD_MANIFEST,
-        "KUBELET_BINARY": cluster.kubelet_binary,
+        "KUBELET_BINARY": cluster.kubelet_binary if has_binaries else cluster.kubelet.binary,
         "KUBELET_CONFIG": cluster.kubelet.config_file,
         "KUBELET_DROPIN": layout.KUBELET_DROPIN,
         "KUBELET_FAIL_CGROUP_V1": str(bool(kubelet_config.get("failCgroupV1", release.fails_on_cgroup_v1))).lower(),

@@ -350,7 +350,9 @@ PKI_RESTARTS: Final[Mapping[str, Restart]] = _declare_pki_restarts()
 def select_files(cluster: Cluster, role: layout.Role) -> list[FileDeclaration]:
     """Return the declarations of the files that hosts with ``role`` receive in ``cluster``."""
     files = [file for file in FILES if role in file.roles and file.is_enabled(cluster)]
-    binaries = set(map(layout.binary_path, cluster.list_binary_names(role))) if cluster.binaries else set()
+    if not cluster.has_binaries(role):
+        return [file for file in files if file not in BINARY_FILES]
+    binaries = set(map(layout.binary_path, cluster.list_binary_names(role)))
     return [file for file in files if file.render is not None or file.destination in binaries]
 
 

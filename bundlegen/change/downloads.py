@@ -191,7 +191,8 @@ def _recall_downloads(loaded: LoadedSpec, change: HistoryEntry, cluster_output: 
     """Describe the downloads as ``change`` recorded them. Return None if it lacks a binary that the hosts need."""
     cluster, payload = loaded.cluster, get_recorded_payload(change)
     if cluster.binaries is not None:
-        recorded = load_recorded_cluster(change, cluster).list_executables(layout.ROLE_CONTROL_PLANE)
+        recorded_binaries = load_recorded_cluster(change, cluster).binaries
+        recorded = recorded_binaries.executables if recorded_binaries else ()
         executables = tuple(file for file in recorded if file.name in cluster.binary_names)
         if len(executables) < len(cluster.binary_names):
             return None

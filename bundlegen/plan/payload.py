@@ -79,8 +79,8 @@ def list_items(
     """Return the image archives and then the binaries for one role, or for all hosts if ``role`` is None."""
     images = index_images(archives)
     names = images.keys() if role is None else required.select_archives_for_role(cluster, role, images)
-    # Control planes need every binary.
-    executables = cluster.list_executables(role or layout.ROLE_CONTROL_PLANE)
+    all_executables = cluster.binaries.executables if cluster.binaries else ()
+    executables = all_executables if role is None else cluster.list_executables(role)
     return (
         *(
             PayloadItem(

@@ -319,6 +319,11 @@ class ChangeRecord(RecordModel):
         return tuple(host for host in self.hosts if host.role == layout.ROLE_CONTROL_PLANE)
 
     @property
+    def control_planes_have_binaries(self) -> bool:
+        """Whether the control planes get kubelet and containerd from their bundles."""
+        return any(file.path == layout.CONTAINERD_SERVICE for host in self.control_plane_hosts for file in host.files)
+
+    @property
     def added_members(self) -> tuple[str, ...]:
         """The names of the new members, in the order in which they join."""
         previous_names = {member.name for member in self.members_before}

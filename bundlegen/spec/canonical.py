@@ -43,9 +43,11 @@ def spec_to_dict(cluster: Cluster) -> dict[str, Any]:
             for field, value in data["binaries"].items()
             if field in installed or field == "executables"
         }
+    # Earlier releases do not know these two fields, and must still be able to read the history.
     if not cluster.pki.has_host_keys:
-        # Earlier releases do not know this field, and must still be able to read the history.
         del data["pki"]["keys"]
+    if cluster.control_plane is not None and cluster.control_plane.binaries:
+        del data["controlPlane"]["binaries"]
     if ca := data["pki"].get("ca"):
         ca.pop("previous", None)
         ca |= _EXTERNAL_CA_PLACEHOLDERS if cluster.pki.ca_files is not None else {}

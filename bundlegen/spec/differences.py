@@ -248,6 +248,10 @@ def _diff_control_planes(before: Cluster, after: Cluster) -> Iterator[SpecDiffer
         old_section, new_section = (_to_comparable_dict(cluster).get("controlPlane", {}) for cluster in (before, after))
         for field in ("endpoint", "clusterConfiguration"):
             yield from _diff_values((*section, field), old_section.get(field), new_section.get(field))
+        had_binaries, has_binaries = (cluster.has_binaries(layout.ROLE_CONTROL_PLANE) for cluster in (before, after))
+        # A running host cannot switch between packages and binaries.
+        if had_binaries != has_binaries and old.keys() & new.keys() and before.binaries and after.binaries:
+            yield SpecDifference((*section, "binaries"), json.dumps(had_binaries), json.dumps(has_binaries), "fixed")
 
 
 def _is_same_json(old: Any, new: Any) -> bool:

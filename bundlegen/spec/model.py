@@ -271,7 +271,7 @@ class Cluster(SpecSection):
 
     @property
     def kubelet_binary(self) -> str:
-        """The path of the kubelet on the hosts."""
+        """The path of the kubelet on the members."""
         return self.kubelet.binary if self.binaries is None else binary_path("kubelet")
 
     @property
@@ -282,12 +282,19 @@ class Cluster(SpecSection):
     @property
     def binary_names(self) -> tuple[str, ...]:
         """The names of the binaries that at least one host needs."""
-        return self.list_binary_names(ROLE_CONTROL_PLANE if self.control_planes else ROLE_MEMBER)
+        return self.list_binary_names(
+            ROLE_CONTROL_PLANE if self.control_plane is not None and self.control_plane.binaries else ROLE_MEMBER
+        )
 
     @property
     def binary_architecture(self) -> str:
         """The architecture of the binaries as ``uname -m`` prints it, or "" if the bundles install none."""
         return next((file.architecture for file in self.list_executables(ROLE_MEMBER)), "")
+
+    def has_binaries(self, role: Role) -> bool:
+        """Return whether bundles install kubelet and containerd on hosts with ``role``."""
+        is_excluded = role == ROLE_CONTROL_PLANE and self.control_plane is not None and not self.control_plane.binaries
+        return self.binaries is not None and not is_excluded
 
     def list_binary_names(self, role: Role) -> tuple[str, ...]:
         """Return the names of the binaries that hosts with ``role`` need. Control planes need all of them."""
@@ -298,7 +305,7 @@ class Cluster(SpecSection):
 
     def list_executables(self, role: Role) -> tuple[Executable, ...]:
         """Return the binaries that bundles install on hosts with ``role``, sorted by name."""
-        if self.binaries is None:
+        if self.binaries is None or not self.has_binaries(role):
             return ()
         names = self.list_binary_names(role)
         return tuple(file for file in self.binaries.executables if file.name in names)

@@ -232,3 +232,8 @@ class ControlPlane(SpecSection):
         default_factory=dict,
         description="Additional fields of kubeadm's ClusterConfiguration, passed through unchanged.",
     )
+    binaries: bool = Field(
+        default=True,
+        description="Whether the `binaries` section also applies to the control planes. If false, they keep their own "
+        "kubelet, kubeadm and container runtime.",
+    )

@@ -40,6 +40,7 @@ ADDITIONS: Final[Mapping[int, Sequence[str]]] = {
         "change.spec.binaries.directory",
         "change.spec.binaries.runcVersion",
         "change.spec.containerd",
+        "change.spec.controlPlane.binaries",
         "stolen",
     ),
 }

@@ -185,6 +185,16 @@ def test_new_control_plane_gets_kubectl_and_its_own_sandbox_image(site: Path) ->
     run_bundlegen(site, "verify", "cluster.yaml")
 
 
+def test_control_plane_can_keep_its_packages(site: Path) -> None:
+    edit_spec(site, controlPlane=CONTROL_PLANE | {"binaries": False})
+    bundle = read_host_bundle(build(site), "cp0")
+    assert (dict(bundle.binaries), bundle.conf["KUBELET_BINARY"]) == ({}, "/usr/bin/kubelet")
+    assert [path for path in bundle.destinations if re.search("kubelet|containerd|/opt/|/local/bin/", path)] == []
+    run_bundlegen(site, "verify", "cluster.yaml")
+    edit_spec(site, controlPlane=CONTROL_PLANE)
+    assert "controlPlane.binaries" in run_bundlegen(site, "build", "cluster.yaml", expect=3).stderr
+
+
 @pytest.mark.long("the rule is the same as for an upgrade, which a fast test covers")
 def test_bundle_that_stands_in_for_a_skipped_change_carries_its_binaries(tmp_path: Path) -> None:
     write_spec(tmp_path, make_spec_data(binaries=write_release_files(tmp_path, VERSION), manifest="rendered"))

@@ -85,6 +85,9 @@ report_foreign_runtime() {
     return 0
   elif [[ -n ${own_files} ]]; then
     hint="To keep them, remove \`binaries\` from the specification and build the cluster again."
+    if [[ ${CONF[KIND]} == control-plane ]]; then
+      hint="To keep them, set \`controlPlane.binaries: false\` in the specification and build again with --replace."
+    fi
     hint+=$'\n'"To use the bundle's binaries instead, uninstall those packages, reboot, and run this bundle again."
     fail_check "this host has its own kubelet or containerd:${own_files}" "${hint}"
     return 0
