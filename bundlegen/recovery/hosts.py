@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.layout import ROLE_CONTROL_PLANE, ROLE_MEMBER
+from bundlegen.layout import ROLE_CONTROL_PLANE, ROLE_MEMBER, Role
 from bundlegen.recovery import certificates
 from bundlegen.recovery.report import Check, Report
 from bundlegen.recovery.result import Target
@@ -99,7 +99,7 @@ def provide_machine(runbook: Runbook, machine: Machine) -> None:
     if machine.report is None and not any(step.target == machine.target for step in runbook.steps):
         cluster = runbook.site.cluster
         is_control_plane = any(host.name == machine.target.name for host in cluster.control_planes)
-        role = ROLE_CONTROL_PLANE if is_control_plane else ROLE_MEMBER
+        role: Role = ROLE_CONTROL_PLANE if is_control_plane else ROLE_MEMBER
         packages = "" if cluster.has_binaries(role) else " Install kubelet, kubeadm and the container runtime."
         runbook.add_host_step(
             machine,
