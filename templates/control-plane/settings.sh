@@ -145,7 +145,10 @@ resolve_path() {
 compare_stored_configuration() {
   local config_file stored uploaded setting problems=''
   get_payload_path "${CONF[KUBEADM_CONFIG]}" config_file
-  if ! has_command kubectl || ! write_local_kubeconfig; then
+  if ! is_api_server_ready; then
+    warn_check "the cluster's kubeadm configuration was not compared, because the API server is not ready"
+    return 0
+  elif ! has_command kubectl || ! write_local_kubeconfig; then
     fail_check "the cluster's kubeadm configuration cannot be read without kubectl and ${ADMIN_KUBECONFIG}" \
       "Install kubectl. If the file is missing, run: kubeadm init phase kubeconfig admin"
     return 0
@@ -153,7 +156,7 @@ compare_stored_configuration() {
   if ! stored=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubectl --kubeconfig "${PRIVATE_TMP_DIR}/admin.conf" \
     --cache-dir "${PRIVATE_TMP_DIR}/cache" "${STORED_CONFIG_QUERY[@]}" 2>&1); then
     fail_check "cannot read the cluster's kubeadm configuration: ${stored##*$'\n'}" \
-      "Check that the API server is ready. If ${ADMIN_KUBECONFIG} has expired, run: kubeadm certs renew admin.conf"
+      "If ${ADMIN_KUBECONFIG} has expired, run: kubeadm certs renew admin.conf"
     return 0
   fi
   # The migration fills in kubeadm's defaults, as the upload does.

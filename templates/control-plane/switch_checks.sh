@@ -60,8 +60,12 @@ check_old_etcd() {
 
 # Checks that the members form one cluster that has the last write of the old etcd, and that nothing writes there now.
 check_snapshot() {
-  local newest_key='' old_revision=0 name hint has_switched_peer=no
+  local newest_key='' old_revision=0 name hint has_switched_peer=no is_deferred=no
   if has_api_server_manifest || has_check_problem etcd || ! has_client_key; then
+    is_deferred=yes
+  fi
+  # A switch that would go ahead is always checked, also with `--ignore etcd`.
+  if [[ ${is_deferred} == yes ]] && [[ ${VERB} != install || ${FAILED_CHECK_COUNT} != 0 ]]; then
     pass_check_by_default snapshot "deferred until the API server is stopped and all members respond"
     return 0
   fi
@@ -77,16 +81,15 @@ check_snapshot() {
       return 0
     fi
   done
-  if ! read_key_from_all_members "${newest_key:-AA==}"; then
-    fail_check "the members do not all serve reads as one cluster" \
-      "Run this on each member: ${CONF[HEALTH_COMMAND]}"
+  if ! read_key_from_members "${newest_key:-AA==}"; then
+    fail_check "the members do not serve reads as one cluster" "Run this on each member: ${CONF[HEALTH_COMMAND]}"
   elif [[ ${has_switched_peer} == yes ]]; then
     pass_check_by_default snapshot "another control plane has already switched"
   elif [[ -z ${newest_key} ]]; then
     hint="Start it. If you are sure that the snapshot was taken after all API servers had stopped, run: "
     fail_check "$(describe_silent_old_etcd), so the snapshot cannot be compared with it" \
       "${hint}${RUN} ${CONF[HOST]}.run -- --ignore snapshot"
-  elif [[ $(list_response_keys "${HTTP_BODY_BY_MEMBER[${MEMBERS[0]}]}") != "${newest_key} ${old_revision} "* ]]; then
+  elif [[ $(list_response_keys "${HTTP_BODY}") != "${newest_key} ${old_revision} "* ]]; then
     fail_check "${CONF[CLUSTER]} lacks the last write of the previous etcd (revision ${old_revision})" \
       "$(print_stale_snapshot_hint)"
   fi
@@ -97,7 +100,7 @@ check_snapshot() {
 print_stale_snapshot_hint() {
   printf 'The members were restored from a snapshot that was taken before all API servers had stopped.\n'
   printf 'Take a new one here: %s %s.run -- snapshot %s.db\n' "${RUN}" "${CONF[HOST]}" "final-$(timestamp)"
-  printf 'Then uninstall the members as after the rehearsal in CHANGE.md, and run their bundles with that snapshot.'
+  printf 'Then roll back each member (%s HOST.run -- rollback), and run its bundle with the new snapshot.' "${RUN}"
 }
 
 # Returns 0 if the key for the new etcd is available. A sealed key is not, until it has been unlocked.
@@ -107,21 +110,25 @@ has_client_key() {
   [[ -r ${key_file} ]]
 }
 
-# Reads a key from every member, with a linearizable read.
+# Reads a key from the members, with a linearizable read.
 # Arguments:
 #   The key, in base64.
 # Globals:
-#   Sets HTTP_BODY_BY_MEMBER.
+#   Sets HTTP_BODY to one of the responses.
 # Returns:
-#   1 unless all members respond with the same cluster ID.
-read_key_from_all_members() {
+#   1 unless some member responds, and all that do serve the read with the same cluster ID.
+read_key_from_members() {
   local key=$1 name cluster_id='' pattern='"cluster_id": *"([0-9]+)"'
   etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/kv/range "{\"key\": \"${key}\", \"keys_only\": true}" "${MEMBERS[@]}"
   for name in "${MEMBERS[@]}"; do
-    [[ ${HTTP_STATUS_BY_MEMBER[${name}]} == 200 && ${HTTP_BODY_BY_MEMBER[${name}]} =~ ${pattern} ]] || return 1
+    # The etcd check reports a member that does not respond.
+    [[ -n ${HTTP_STATUS_BY_MEMBER[${name}]} ]] || continue
+    HTTP_BODY=${HTTP_BODY_BY_MEMBER[${name}]}
+    [[ ${HTTP_STATUS_BY_MEMBER[${name}]} == 200 && ${HTTP_BODY} =~ ${pattern} ]] || return 1
     cluster_id=${cluster_id:-${BASH_REMATCH[1]}}
     [[ ${BASH_REMATCH[1]} == "${cluster_id}" ]] || return 1
   done
+  [[ -n ${cluster_id} ]]
 }
 
 # Returns 0 if the API server of a control plane announces itself in the new etcd.

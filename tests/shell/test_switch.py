@@ -7,6 +7,7 @@ import pytest
 
 from tests.support.shell.old_control_plane import (
     API_MANIFEST,
+    MEMBER_ADDRESS,
     NEW_URL,
     PEER_ADDRESS,
     SETTINGS,
@@ -126,6 +127,17 @@ def test_only_the_first_restore_accepts_the_control_plane(host, site):
         assert host.expect_refusal(other) == {"api-server", "etcd"}
         host.expect_refusal(other, *STOP)
         host.expect_refusal(other, "snapshot", "/media/a.db")
+
+
+@variant
+def test_snapshot_is_compared_even_if_a_silent_member_is_ignored(host, site):
+    payload = make_move_in_payload(MEMBERS=f"silent={PEER_ADDRESS} etcd0={MEMBER_ADDRESS}")
+    host.expect_exit(0, payload, *STOP)
+    assert host.expect_refusal(payload, "--ignore", "etcd") == {"snapshot"}
+    stop_and_restore(site, payload)
+    assert host.expect_refusal(payload) == {"etcd"}
+    site.put("old", "/registry/secrets/default/late")
+    assert "lacks the last write" in host.expect_exit(11, payload, "--ignore", "etcd")
 
 
 @variant
