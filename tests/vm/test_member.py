@@ -194,7 +194,9 @@ def test_renew_resumes_after_a_power_cut_between_certificate_and_key(member: Mem
     certificate, key = machine.run(read_key_pair).splitlines()
     assert (certificate == old_certificate, key == old_key) == (False, True)
     machine.start(RENEW)
-    assert "etcd presents the new certificates" in machine.finish()
+    machine.finish()
+    new_certificate, new_key = machine.run(read_key_pair).splitlines()
+    assert (new_certificate == certificate, new_key == old_key) == (True, False)
     member.check_data_and_write()
 
 
