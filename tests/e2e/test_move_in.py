@@ -38,6 +38,8 @@ ETCDCTL = "/usr/local/sbin/bundlegen-etcdctl"
 SECRET = "a value that only the API server can decrypt"
 ROLLBACK_AFTER_SWITCH = "To roll back AFTER"
 MEMBER_ROLLBACK = "In any case"
+SKIPPED_ADDONS = {"dns": {"disabled": True}, "proxy": {"disabled": True}}
+"""What kubeadm stores in the ClusterConfiguration when it skips the add-ons."""
 
 
 @dataclass
@@ -63,7 +65,7 @@ class Move:
         control_plane = {
             "endpoint": ENDPOINT_NAME,
             "hosts": [{"name": name, "address": CONTROL_PLANE_ADDRESSES[name]} for name in self.old.hosts],
-            "clusterConfiguration": {"encryptionAlgorithm": "ECDSA-P256", "apiServer": api_server},
+            "clusterConfiguration": {"encryptionAlgorithm": "ECDSA-P256", "apiServer": api_server, **SKIPPED_ADDONS},
             **fields.pop("controlPlane", {}),
         }
         spec = {
