@@ -160,8 +160,8 @@ finish_switch() {
   if ! write_state_file "${HOST_STATE_DIR}/${SWITCH_FINISHED_FILE}" "$(timestamp)"$'\n'; then
     die "${EXIT_UNHEALTHY}" "cannot write to ${HOST_STATE_DIR}" "${retry_hint}"
   fi
-  log_info "Ask for its health at any time: ${CONF[HEALTH_COMMAND]}"
-  log_info "Switched: the API server on this host uses ${CONF[CLUSTER]}."
+  log_info "The API server on this host now uses ${CONF[CLUSTER]}."
+  log_info "Installed. Ask for its health at any time: ${CONF[HEALTH_COMMAND]}"
 }
 
 # Stores the installed kubeadm configuration in the cluster. Call write_local_kubeconfig first.

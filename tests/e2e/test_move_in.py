@@ -110,6 +110,10 @@ class Move:
                 snapshot.unlink()
             print(f"{time.monotonic() - started_at:5.1f} s  {command.host}: {command.text[-60:]}")
 
+    def run(self, name: str, arguments: str) -> None:
+        """Run a host's bundle, and assert that it succeeds."""
+        self.hosts[name].exec(["sh", "-c", f"sh {name}.run -- {arguments}"], cwd=USB_DIR, timeout=400)
+
     def refuse(self, name: str, arguments: str = "") -> str:
         """Run a host's bundle, assert that it refuses, and return its output."""
         result = self.hosts[name].exec(
@@ -130,13 +134,8 @@ class Move:
             yield
 
     def switch(self) -> None:
-        """Follow the implementation plan and the verification, and print the downtime."""
-        commands = self.read_commands("## Implementation plan")
-        until_first_switch = len(commands) - len(self.old.hosts) + 1
-        started_at = time.monotonic()
-        self.follow(commands[:until_first_switch])
-        print(f"downtime, at most: {time.monotonic() - started_at:.0f} s")
-        self.follow(commands[until_first_switch:])
+        """Follow the implementation plan and the verification."""
+        self.follow(self.read_commands("## Implementation plan"))
         self.follow(self.read_commands("## Post-change verification"))
 
     def assert_cluster_works(self, marker: str) -> None:
@@ -155,9 +154,7 @@ class Move:
             assert host.exec(["pgrep", "--exact", "etcd"], check=False).returncode == 1
 
     def reboot_control_planes(self) -> None:
-        for host in self.old.hosts.values():
-            host.power_off()
-            host.boot()
+        self.old.reboot()
         for name in self.old.hosts:
             self.old.on(name, f"{HEALTH} --wait 300")
 
@@ -218,21 +215,21 @@ def test_wrong_snapshots_are_refused_and_an_early_rollback_loses_nothing(stacked
     stop_and_snapshot = commands[: -len(stacked.hosts)]
     with stacked.writing():
         stacked.follow(stop_and_snapshot)
-        stacked.members["infra0"].exec(
-            ["sh", "infra0.run", "--", "--snapshot", "rehearsal.db"], cwd=USB_DIR, timeout=400
-        )
+        stacked.run("infra0", "--snapshot rehearsal.db")
         assert "restored from a different snapshot" in stacked.refuse("infra1", "--snapshot final.db")
-        # Even without the check, etcd keeps the two apart: neither has a quorum, so neither answers a client.
-        forced = "sh infra1.run -- --snapshot final.db --ignore stopped"
-        result = stacked.members["infra1"].exec(["sh", "-c", forced], cwd=USB_DIR, check=False, timeout=400)
-        assert (result.returncode, "restored from a different snapshot" in result.stderr) == (13, True)
+        # The check misses a member that is down. etcd then keeps the two apart, so neither answers a client.
+        stacked.members["infra0"].power_off()
+        stacked.run("infra1", "--snapshot final.db")
+        stacked.members["infra0"].boot()
+        stacked.members["infra0"].exec(["timeout", "120", "sh", "-c", "until ss -ltn | grep :2380; do sleep 1; done"])
+        assert "restored from a different snapshot" in stacked.refuse("infra2", "--snapshot final.db")
         read = [ETCDCTL, "get", "/registry", "--prefix", "--limit=1", "--consistency=s"]
-        assert stacked.members["infra0"].exec(read, check=False).returncode != 0
+        for name in ("infra0", "infra1"):
+            assert "deadline exceeded" in stacked.members[name].exec(read, check=False).stderr
+        stacked.run("infra1", "rollback")
         for name in ("infra1", "infra2"):
-            stacked.members[name].exec(
-                ["sh", f"{name}.run", "--", "--snapshot", "rehearsal.db"], cwd=USB_DIR, timeout=400
-            )
-        assert "snapshot" in stacked.refuse("cp0"), "all members agree, but their snapshot is outdated"
+            stacked.run(name, "--snapshot rehearsal.db")
+        assert "lacks the last write" in stacked.refuse("cp0"), "all members agree, but their snapshot is outdated"
         stacked.follow(stacked.read_commands("## Rollback plan", ROLLBACK_AFTER_SWITCH))
         stacked.follow(stacked.read_commands(MEMBER_ROLLBACK))
     stacked.assert_cluster_works("rolled-back")

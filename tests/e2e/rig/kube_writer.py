@@ -1,7 +1,8 @@
 """A client that continuously writes through API servers and reads everything back at the end.
 
 `python -m tests.e2e.rig.kube_writer DIRECTORY ADDRESS…` runs until its standard input is closed. DIRECTORY contains
-ca.crt, client.crt and client.key. The output is the number of acknowledged writes and the list of lost ones, as JSON.
+ca.crt, client.crt and client.key. The output is JSON with the number of acknowledged writes, the list of lost ones, and
+the longest time between two acknowledgments in seconds.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ import ssl
 import sys
 import time
 from http.client import HTTPException, HTTPSConnection
+from itertools import pairwise
 from pathlib import Path
 
 import yaml
@@ -53,19 +55,21 @@ def ask(context: ssl.SSLContext, address: str, body: object = None) -> dict[str,
 def main(folder: str, *addresses: str) -> None:
     context = ssl.create_default_context(cafile=f"{folder}/ca.crt")
     context.load_cert_chain(f"{folder}/client.crt", f"{folder}/client.key")
-    acknowledged, number = [], 0
+    acknowledged, times, number = [], [], 0
     while not select.select([sys.stdin], [], [], TICK)[0]:
         for address in addresses:
             number += 1
             name = f"written-{os.getpid()}-{number}"
             if ask(context, address, {"metadata": {"name": name}}):
                 acknowledged.append(name)
+                times.append(time.monotonic())
     lost = set()
     for address in addresses:
         while not (response := ask(context, address)):
             time.sleep(TICK)
         lost |= {*acknowledged} - {item["metadata"]["name"] for item in response["items"]}
-    print(json.dumps({"acknowledged": len(acknowledged), "lost": sorted(lost)}))
+    gap = max((later - earlier for earlier, later in pairwise(times)), default=0)
+    print(json.dumps({"acknowledged": len(acknowledged), "lost": sorted(lost), "longestGap": gap}))
 
 
 if __name__ == "__main__":

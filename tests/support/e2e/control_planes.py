@@ -181,6 +181,7 @@ def assert_no_lost_writes_through(session: Session, hosts: Sequence[Host], direc
         finally:
             writer.kill()
     print(f"{report['acknowledged']} writes acknowledged, {len(report['lost'])} lost")
+    print(f"longest time without a write: {report['longestGap']:.0f} s")
     assert report["acknowledged"] > 0
     assert report["lost"] == []
 

@@ -58,13 +58,21 @@ class OldCluster:
         }
         for host in hosts:
             host.exec(["bash", "-euc", control_planes.read_manual_commands()[0]])
-            host.write("/etc/hosts", f"{host.read('/etc/hosts')}{CONTROL_PLANE_ADDRESSES['cp0']} {ENDPOINT_NAME}\n")
+            _add_endpoint_name(host)
             host.write(f"{ENCRYPTION_DIR}/config.yaml", yaml.safe_dump(encryption), 0o600)
         return cls({host.name: host for host in hosts}, binaries.version)
 
     def on(self, name: str, command: str) -> str:
         """Run a shell command on a control plane, and return its standard output."""
         return self.hosts[name].exec(["bash", "-euc", command], timeout=600).stdout
+
+    def reboot(self) -> None:
+        """Cut the power of each control plane, and boot it again."""
+        for host in self.hosts.values():
+            host.power_off()
+            host.boot()
+            # A test host gets a new /etc/hosts at each boot.
+            _add_endpoint_name(host)
 
     def start_with_stacked_etcd(self) -> None:
         """Run ``kubeadm init`` on the first host, and join the others."""
@@ -129,6 +137,10 @@ class OldCluster:
             },
         ]
         self.hosts["cp0"].write("/root/old.yaml", yaml.safe_dump_all(documents))
+
+
+def _add_endpoint_name(host: Host) -> None:
+    host.write("/etc/hosts", f"{host.read('/etc/hosts')}{CONTROL_PLANE_ADDRESSES['cp0']} {ENDPOINT_NAME}\n")
 
 
 def _extract_etcd_service() -> tuple[Path, Path]:
