@@ -143,8 +143,9 @@ class Client:
         if stamps != self._stamps:
             authority, certificate, key = self._files
             self._tls_context = ssl.create_default_context(cafile=authority)
-            # Like Go, accept an intermediate CA as the trust anchor.
+            # Like Go, accept an intermediate CA as the trust anchor, and a CA without a key usage extension.
             self._tls_context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+            self._tls_context.verify_flags &= ~ssl.VERIFY_X509_STRICT
             self._tls_context.load_cert_chain(certificate, key)
             self._stamps = stamps
         return self._tls_context
