@@ -4,7 +4,6 @@ import json
 
 import pytest
 
-from bundlegen.pki import sealing
 from tests.support.parametrization import LONG
 from tests.support.shell.change_payloads import THREE_MEMBERS, add_payload, remove_payload, replace_payload
 from tests.support.shell.etcd_responses import snapshot_response
@@ -21,6 +20,7 @@ from tests.support.shell.members import (
     stop_local_member,
 )  # fmt: skip
 from tests.support.shell.payload import CLUSTER_STATE_DIR, HEALTH, KUBELET_CONFIG, POD_MANIFEST, Payload
+from tests.support.shell.sealed_keys import seal_keys
 
 OLD_ADDRESS = "10.0.0.5"
 MEMBERS_BEFORE_MOVE = THREE_MEMBERS | {"infra0": OLD_ADDRESS}
@@ -43,15 +43,6 @@ def run_bundle(host, payload, *args, expect=0):
     result = host.install(payload, *args)
     assert result.returncode == expect, result.stdout + result.stderr
     return read_member_names(host)
-
-
-def seal_keys(host, bundle):
-    """Encrypt the bundle's keys, and return the bundle followed by the options that unlock it."""
-    code = sealing.format_unlock_code(0x1234567890ABCDEF1234567890ABCDEF1)
-    for path in [name for name in bundle.files if name.endswith(".key")]:
-        bundle.files[f"sealed{path}"] = ("0600", sealing.seal(bundle.files[path][1], code, path))
-    host.write("/root/code", code)
-    return bundle, "--unlock-file", "/root/code"
 
 
 @pytest.mark.long("tests/e2e/test_add.py and test_remove.py cover membership changes")

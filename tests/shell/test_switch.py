@@ -15,6 +15,7 @@ from tests.support.shell.old_control_plane import (
     make_move_in_payload,
 )
 from tests.support.shell.payload import PKI, POD_MANIFEST
+from tests.support.shell.sealed_keys import seal_keys
 
 STOP = ("stop", "--accept-downtime")
 PEER_LEASE = f"/registry/masterleases/{PEER_ADDRESS}"
@@ -138,6 +139,22 @@ def test_snapshot_is_compared_even_if_a_silent_member_is_ignored(host, site):
     assert host.expect_refusal(payload) == {"etcd"}
     site.put("old", "/registry/secrets/default/late")
     assert "lacks the last write" in host.expect_exit(11, payload, "--ignore", "etcd")
+
+
+@variant
+def test_sealed_bundle_needs_its_code_only_for_the_switch(host, site):
+    payload, *unlock = seal_keys(host, make_move_in_payload(SEALED="yes"))
+    host.expect_exit(0, payload, *STOP)
+    site.start_peer()
+    assert "on cp1" in host.expect_exit(11, payload, "rollback")
+    site.put("old", PEER_LEASE)
+    host.expect_exit(0, payload, "rollback")
+
+    stop_and_restore(site, payload)
+    site.put("new", PEER_LEASE)
+    host.expect_exit(2, payload)
+    host.expect_exit(0, payload, *unlock)
+    assert site.list_api_server_starts() == [site.old_url, site.old_url, NEW_URL]
 
 
 @variant

@@ -11,6 +11,7 @@ from typing import Any
 import yaml
 
 from tests.e2e.rig import images, kubernetes
+from tests.support.prerequisites import require_command, skip_or_fail_in_ci
 from tests.support.shell.control_plane import ControlPlanePayload
 from tests.support.shell.payload import (
     KUBEADM_CONFIG,
@@ -130,9 +131,14 @@ class OldControlPlane:
         return {path: entry for path, entry in self.host.tree().items() if path.startswith("etc/kubernetes")}
 
     def _install_tools(self) -> None:
+        require_command("mmdebstrap")
+        try:
+            kubeadm = kubernetes.node_programs(kubernetes.NEWEST) / "kubeadm"
+        except kubernetes.UnavailableError as reason:
+            skip_or_fail_in_ci(str(reason))
         for name in ("etcd", "etcdctl", "etcdutl"):
             shutil.copy(images.etcd_programs() / "usr/bin" / name, self.host.path("/tmp"))
-        shutil.copy(kubernetes.node_programs(kubernetes.NEWEST) / "kubeadm", self.host.path("/tmp"))
+        shutil.copy(kubeadm, self.host.path("/tmp"))
         self.host.write("/var/stub/bin/kubeadm", _KUBEADM)
         self.host.write("/var/stub/bin/kubectl", "#!/bin/sh\nexec cat /var/stub/stored-config\n").chmod(0o755)
         self.host.write("/etc/kubernetes/admin.conf", "    server: https://k8s.example.com:6443\n")
