@@ -120,12 +120,11 @@ COMMAND_DEFINITIONS: Final = {
         CommandDefinition(
             "restore",
             "SPEC",
-            "restore the cluster from a snapshot, or move an existing cluster in",
-            "Builds bundles that you use to stop all members, move their data aside and start a new cluster from "
-            "the snapshot given with --snapshot. Copy the snapshot to each host along with its bundle. The "
-            "specification may list different hosts than before. All writes made after the snapshot are lost. "
-            "As the first change of a cluster, it moves the data of an existing etcd to new hosts and switches the "
-            "control planes to them. Without --snapshot, those bundles take the snapshot when they run.",
+            "restore a snapshot, or move an existing cluster in",
+            "Builds bundles that stop all members, move their data aside and start a new cluster from a snapshot, "
+            "possibly on other hosts. All writes made after the snapshot are lost. As a cluster's first change, it "
+            "moves an existing etcd to new hosts. Only then can you omit --snapshot, and give the snapshot to the "
+            "bundles when they run.",
             (
                 "--snapshot",
                 "--new",

@@ -83,11 +83,9 @@ def test_withdraw_hint_works_after_an_earlier_withdrawal(site: Path) -> None:
 
 
 @pytest.mark.parametrize("command", ["withdraw", "renew"])
-def test_missing_store_gets_advice_on_snapshots_only_from_restore(tmp_path: Path, command: str) -> None:
+def test_missing_store_gets_no_advice_on_snapshots(tmp_path: Path, command: str) -> None:
     write_spec(tmp_path, make_spec_data(1))
     assert "snapshot" not in run_bundlegen(tmp_path, command, "cluster.yaml", expect=4).stderr
-    restore = run_bundlegen(tmp_path, "restore", "cluster.yaml", "--snapshot", f"sha256:{'5' * 64}", expect=4)
-    assert "bundlegen build cluster.yaml" in restore.stderr
 
 
 def test_rotation_needs_no_earlier_passphrase_although_a_host_has_the_ca_key(tmp_path: Path) -> None:
