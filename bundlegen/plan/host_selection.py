@@ -72,11 +72,14 @@ def _select_due_hosts(
 def list_changed_hosts(before: Cluster, after: Cluster, bootstraps: Mapping[str, BootstrapConfig]) -> tuple[str, ...]:
     """Return the hosts of ``after`` whose files, certificates or settings differ from ``before``.
 
-    New control planes are included. New members are not, because the operation that adds them selects them.
+    New control planes are included, and so is the first one, which needs their addresses to print their join commands.
+    New members are not, because the operation that adds them selects them.
     """
     old_states = _compute_host_states(Renderer(before, "", bootstraps))
     new_states = _compute_host_states(Renderer(after, "", bootstraps))
     control_planes = {host.name for host in after.control_planes}
+    if control_planes - old_states.keys():
+        old_states.pop(after.control_planes[0].name, None)
     return tuple(
         name
         for name, state in new_states.items()

@@ -71,6 +71,16 @@ def test_adding_control_planes_builds_only_their_bundles(tmp_path: Path) -> None
     )
 
 
+def test_first_control_plane_learns_of_a_new_one_so_that_it_can_print_the_join_command(directory: Path) -> None:
+    build(directory)
+    hosts = [*HOSTS, {"name": "cp2", "address": "10.0.0.23"}]
+    write_cluster_spec(directory, controlPlane={**CONTROL_PLANE_FIELDS["controlPlane"], "hosts": hosts})
+    change = build(directory)
+    assert list_bundle_hosts(change) == ["cp0", "cp2"]
+    assert "cp2=10.0.0.23" in read_host_bundle(change, "cp0").conf["CONTROL_PLANES"]
+    assert "kubeadm init" not in (change / "CHANGE.md").read_text()
+
+
 def test_control_plane_bundle_contains_only_its_own_client_key(directory: Path) -> None:
     change = build(directory)
     assert list_key_paths(change, "cp0") == [f"{CLIENT_CERT_BASE}.key"]
