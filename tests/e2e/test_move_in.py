@@ -9,7 +9,7 @@ import shutil
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -85,8 +85,9 @@ class Move:
         output = self.bundlegen(command, "cluster.yaml", "--json", *options)
         self.change = self.directory / json.loads(output)["folder"]
         for name, host in self.hosts.items():
-            for file in (self.change / f"{name}.run", *self.change.glob("SHA256SUMS*"), *self.change.glob("payload*")):
-                host.put(file, f"{USB_DIR}/")
+            for pattern in (f"{name}.run", "SHA256SUMS*", "payload*"):
+                for file in self.change.glob(pattern):
+                    host.put(file, f"{USB_DIR}/")
 
     def read_commands(self, start: str, end: str = "\n## ") -> list[PrintedCommand]:
         """Return the commands of the record from the first ``start`` to the next ``end``."""
@@ -183,9 +184,7 @@ def stacked(
     """Two control planes with stacked etcd, and three hosts with packages."""
     old = OldCluster.boot(session, binaries, layers, tmp_path_factory.mktemp("kubectl"), 2)
     old.start_with_stacked_etcd()
-    specs = [HostSpec(name, (f"{address}/24",)) for name, address in MEMBERS.items()]
-    members = {host.name: host for host in session.boot(specs, layers, control_planes.member_images(binaries))}
-    move = Move(old, members, session, tmp_path_factory.mktemp("stacked"))
+    move = Move(old, _boot_members(session, binaries, layers), session, tmp_path_factory.mktemp("stacked"))
     move.kubectl(f'create secret generic kept --from-literal key="{SECRET}"')
     return move
 
@@ -280,6 +279,36 @@ def test_cluster_moves_from_a_systemd_service_to_a_site_with_every_feature(
         shutil.copyfile(host.path("/root/report.txt"), tmp_path / f"{name}.report.txt")
     reports = [f"{name}.report.txt" for name in move.hosts]
     assert json.loads(move.bundlegen("diagnose", "cluster.yaml", *reports, "--json", *secrets))["outcome"] == "healthy"
+
+
+def test_new_control_plane_joins_a_moved_cluster_without_a_stacked_etcd(
+    session: Session, binaries: Binaries, layers: tuple[Path, ...], tmp_path: Path
+) -> None:
+    session.discard(session.hosts)
+    both = OldCluster.boot(session, binaries, layers, tmp_path / "kubectl", 2)
+    first = replace(both, hosts={"cp0": both.hosts["cp0"]})
+    first.start_with_stacked_etcd()
+    move = Move(first, _boot_members(session, binaries, layers), session, tmp_path)
+    move.kubectl(f'create secret generic kept --from-literal key="{SECRET}"')
+    move.write_spec(ENCRYPTION_SETTINGS)
+    move.build("restore")
+    with move.writing():
+        move.switch()
+
+    move.old = both
+    move.write_spec(ENCRYPTION_SETTINGS)
+    move.build("build")
+    move.follow(move.read_commands("## Implementation plan"))
+    both.on("cp1", both.on("cp0", "/usr/local/sbin/bundlegen-join cp1"))
+    both.on("cp1", f"{HEALTH} --wait 300")
+    move.assert_members_are_in_use("joined")
+    through_cp1 = f"--server https://{CONTROL_PLANE_ADDRESSES['cp1']}:6443 get secret kept -o jsonpath={{.data.key}}"
+    assert base64.b64decode(move.kubectl(through_cp1, "cp1")).decode() == SECRET
+
+
+def _boot_members(session: Session, binaries: Binaries, layers: tuple[Path, ...]) -> dict[str, Host]:
+    specs = [HostSpec(name, (f"{address}/24",)) for name, address in MEMBERS.items()]
+    return {host.name: host for host in session.boot(specs, layers, control_planes.member_images(binaries))}
 
 
 def _describe_site_with_every_feature(move: Move, binaries: Binaries) -> list[str]:
