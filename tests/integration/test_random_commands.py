@@ -111,7 +111,9 @@ class Operator:
                 self.write_receipts(site, Path(words[1]).name, is_rollback=is_rollback)
             result = site.type(*words)
             # After a rollback, reconcile imports the receipts, and reports that the hosts have not run the change.
-            assert result.returncode == (6 if is_rollback else 0), f"{command}: {result.stderr}"
+            # Without reports, diagnose asks for them.
+            expected = 6 if is_rollback or words[0] == "diagnose" else 0
+            assert result.returncode == expected, f"{command}: {result.stderr}"
             assert hint not in result.stdout + result.stderr
         if words[0] == "enroll":
             site.enroll()
