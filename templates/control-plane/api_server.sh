@@ -9,7 +9,7 @@ has_api_server_manifest() {
   [[ -f ${API_SERVER_MANIFEST} ]]
 }
 
-# Returns 0 if the API server's manifest has been moved out of kubelet's sight.
+# Returns 0 if the API server's manifest is parked: moved out of the static Pod directory.
 is_api_server_parked() {
   ! has_api_server_manifest && [[ -f ${PARKED_API_SERVER_MANIFEST} ]]
 }

@@ -65,7 +65,6 @@ def test_bundle_built_for_a_snapshot_accepts_only_that_one(host):
     host.expect_exit(0, payload, "--snapshot", put_snapshot(host))
 
 
-@pytest.mark.long("the data-dir check has daily tests")
 def test_move_refuses_a_host_that_has_a_member(three):
     assert "data-dir" in three.expect_refusal(move_in_payload(), "--snapshot", put_snapshot(three))
 

@@ -200,7 +200,6 @@ def test_switch_from_an_external_etcd_without_tls_and_later_changes(host, payloa
     assert site.list_api_server_starts() == [site.old_url, NEW_URL]
 
 
-@variant
 def test_other_api_server_must_not_serve_from_the_other_cluster(host, site, payload):
     site.put("old", PEER_LEASE)
     stop_and_restore(site, payload)
@@ -230,7 +229,6 @@ def test_killed_switch_is_completed_by_the_next_run(host, site, payload, command
     assert NEW_URL in host.read_stub("uploaded")
 
 
-@variant
 def test_failure_after_the_start_is_not_rolled_back(host, site, payload):
     stop_and_restore(site, payload)
     host.path("/etc/kubernetes/admin.conf").rename(host.path("/etc/admin.conf"))
