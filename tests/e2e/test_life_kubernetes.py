@@ -59,7 +59,7 @@ def test_expired_client_certificate_is_reported_and_renewed_without_a_restart(ru
     others = [name for name in running.hosts if name != "cp0"]
     control_planes.run_record_commands(running, running.cluster.renew(*others))
     output = run_cli(running.cluster.directory, "status", "life").stdout
-    assert ": bundlegen renew SPEC" in output
+    assert ": bundlegen renew cluster.yaml" in output
     before, cp0 = running.api_server_pids(), running.hosts["cp0"]
     assert "apiserver-etcd-client.crt expires at " in cp0.exec([HEALTH]).stdout
     deadline = time.monotonic() + REMAINING_VALIDITY.total_seconds()

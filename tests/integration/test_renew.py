@@ -183,15 +183,15 @@ def test_expired_ca_allows_only_single_round_rotation(workdir: Path) -> None:
 
 
 @pytest.mark.long("test_legacy_store.py covers stores of version 0.1, and this module covers expiry")
-def test_expired_legacy_store_can_be_renewed_after_first_build(tmp_path: Path) -> None:
+@pytest.mark.parametrize("builds_first", [True, False])
+def test_expired_legacy_store_can_be_renewed(tmp_path: Path, builds_first: bool) -> None:
     write_spec(tmp_path, make_spec_data())
     OldRelease(tmp_path / "older").run(["build", "cluster.yaml"], tmp_path)
-    result = run(tmp_path, "renew", "cluster.yaml")
-    assert result.returncode == 4
-    env = make_environment(SOURCE_DATE_EPOCH=str(int(time.time()) + 3600 * 24 * 500))
-    # Recording the first change works even after all certificates have expired.
-    result = run(tmp_path, "build", "cluster.yaml", "--source-date", env=env)
-    assert result.returncode == 0, result.stderr
+    if builds_first:
+        # Recording the first change works even after all certificates have expired.
+        env = make_environment(SOURCE_DATE_EPOCH=str(int(time.time()) + 3600 * 24 * 500))
+        result = run(tmp_path, "build", "cluster.yaml", "--source-date", env=env)
+        assert result.returncode == 0, result.stderr
     assert "2-renew" in run_renew(tmp_path, later=24 * 500)
 
 
