@@ -79,7 +79,7 @@ do_install() {
   close_transaction
   print_next_step
   print_service_restart_step
-  log_info "Installed. Ask for its health at any time: ${CONF[HEALTH_COMMAND]}"
+  log_info "Installed. To check this host's health, run: ${CONF[HEALTH_COMMAND]}"
 }
 
 # Starts the journal of this run. Until the commit, any exit rolls the run back.

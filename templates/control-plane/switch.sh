@@ -161,7 +161,7 @@ finish_switch() {
     die "${EXIT_UNHEALTHY}" "cannot write to ${HOST_STATE_DIR}" "${retry_hint}"
   fi
   log_info "The API server on this host now uses ${CONF[CLUSTER]}."
-  log_info "Installed. Ask for its health at any time: ${CONF[HEALTH_COMMAND]}"
+  log_info "Installed. To check this host's health, run: ${CONF[HEALTH_COMMAND]}"
 }
 
 # Stores the installed kubeadm configuration in the cluster. Call write_local_kubeconfig first.

@@ -50,7 +50,9 @@ def test_commands_for_a_new_member_succeed(host, tmp_path):
 
 @pytest.mark.long("the tests of each verb cover the same commands")
 def test_inline_commands_succeed(host, tmp_path):
-    build_onto_usb_drive(host, tmp_path / "here")
+    build_onto_usb_drive(host, tmp_path / "here", backup={})
+    # A scheduled snapshot on etcd's file system must leave more space free than the sandbox has by default.
+    assert host.execute("/usr/bin/mount", "-o", "remount,size=3g", "/var").returncode == 0
     host.set_stub("snapshot", snapshot_response())
     # The real pkill would not match the fake etcd, and the real swapoff would affect the machine that runs the tests.
     for name, text in (("pkill", "kill $(cat /var/stub/etcd-pid)"), ("swapoff", "")):
@@ -62,7 +64,8 @@ def test_inline_commands_succeed(host, tmp_path):
         if not command.endswith("-- maintain")
     )
     for command in dict.fromkeys(["sh infra0.run", *commands]):
-        run_command(host, command)
+        # The sandbox has a single member, whose reboot always causes downtime.
+        run_command(host, command.replace("--before-reboot", "--before-reboot --accept-downtime"))
         if re.search("rollback|uninstall", command):
             run_command(host, "sh infra0.run")
         elif "pkill" in command:

@@ -35,7 +35,10 @@ INSTALL_PAGE = "install.md"  # tests/packaging/test_install_page.py, and the air
 COMMANDS_BY_CONTEXT = {
     "workstation": {"bundlegen", "chmod"},  # tests/integration/test_manual.py
     # tests/shell/test_printed.py
-    "host": {"bash", "bundlegen-health", "containerd", "findmnt", "journalctl", "sh", "swapoff", "systemctl"},
+    "host": {
+        *("bash", "bundlegen-health", "bundlegen-snapshot", "containerd"),
+        *("findmnt", "journalctl", "sh", "swapoff", "systemctl"),
+    },
     "checkout": {".venv/bin/pytest", "PYTHON=python3.12", "make"},  # tests/packaging/test_checkout.py
     "known": {"etcdutl", "kubeadm", "kubectl", "kubelet"},  # tests/e2e/test_programs.py
     "etcdctl": {"bundlegen-etcdctl"},  # tests/e2e/test_air_gap_guide.py

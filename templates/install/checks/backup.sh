@@ -88,7 +88,7 @@ report_backup_age() {
     record_verdict backup warning "${MISSING_MOUNT} is not mounted, so no snapshots are being taken" \
       "$(print_missing_mount_hint)"
   elif [[ -z ${newest} ]]; then
-    record_verdict backup warning "there is no snapshot in ${CONF[BACKUP_DIR]} yet" \
+    record_verdict backup warning "there is no scheduled snapshot in ${CONF[BACKUP_DIR]} yet" \
       "Take one now: /usr/local/sbin/bundlegen-snapshot --scheduled"
   elif ((age < 0)); then
     record_verdict backup warning "${newest} is dated in the future; the clock was ahead when it was taken" \

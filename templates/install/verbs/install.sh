@@ -106,7 +106,7 @@ report_new_install() {
   if is_live_system; then
     require_no_revision_regression
     log_info "$(print_health_summary)"
-    log_info "Installed. Ask for its health at any time: ${CONF[HEALTH_COMMAND]}"
+    log_info "Installed. To check this host's health, run: ${CONF[HEALTH_COMMAND]}"
   else
     log_info "Installed the files under ${ROOT}. Nothing was started."
   fi
