@@ -105,7 +105,7 @@ def run(arguments: Arguments, console: Console) -> int:
         }
         console.print_json(output)
     elif checksum is None:
-        console.print_summary("\n".join([_format_hosts(hosts), "", *_list_build_steps(hosts, history)]))
+        console.print_summary("\n".join([_format_hosts(hosts), "", *_list_build_steps(cluster, hosts, history)]))
     else:
         missing = [spec for spec, host in zip(cluster.all_hosts, hosts, strict=True) if host["state"] == "missing"]
         steps = _list_enrollment_steps(missing, directory, checksum, cluster.trust)
@@ -217,7 +217,7 @@ def _list_enrollment_steps(
     ]
 
 
-def _list_build_steps(hosts: Sequence[EnrollHostOutput], history: History) -> list[str]:
+def _list_build_steps(cluster: Cluster, hosts: Sequence[EnrollHostOutput], history: History) -> list[str]:
     """Return what to do after an import. Every indented line is a command."""
     lines = [
         f"Compare each fingerprint with the one that {layout.ENROLL_SCRIPT} printed on that host.",
@@ -242,7 +242,11 @@ def _list_build_steps(hosts: Sequence[EnrollHostOutput], history: History) -> li
         enrolled = [name for name in enrolled if name not in existing]
     if enrolled:
         lines += ["", "Then build the bundles:", f"  {Command('build', SPEC)}"]
+    if cluster.trust is not None and any(host["state"] == "enrolled" for host in hosts):
+        lines.append("The hosts require signatures, so add --sign-key KEY, or set BUNDLEGEN_SIGN_KEY.")
     if enrolled and history.latest is None:
+        if cluster.pki.ca_files is None:
+            lines.append("To protect the new CA key with a passphrase, add --encrypt-ca-key.")
         lines.append("To take over a cluster that is already running, use adopt instead of build.")
     return lines
 

@@ -104,6 +104,18 @@ def test_repeated_import_changes_nothing_and_prints_the_fingerprints(cluster: En
     assert read_history(cluster) == before
 
 
+@pytest.mark.parametrize("is_signed", [False, True])
+def test_first_import_names_the_options_that_protect_the_build(tmp_path: Path, is_signed: bool) -> None:
+    cluster = EnrolledCluster(tmp_path)
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", tmp_path / "key"], check=True)
+    (tmp_path / "signers").write_text(f"ops {(tmp_path / 'key.pub').read_text()}")
+    cluster.write_spec(1, **({"trust": {"signer": "ops", "allowedSigners": "signers"}} if is_signed else {}))
+    cluster.enroll("infra0")
+    output = cluster.run("enroll", "cluster.yaml", "drive").stdout
+    assert "--encrypt-ca-key" in output
+    assert ("--sign-key" in output) == is_signed
+
+
 def edit_first_key(**fields: Any) -> dict[str, Any]:
     """Return an enrollment of infra1 in which fields of one key are replaced, or removed if they are None."""
     data = make_enrollment("infra1", generate_keys("infra1"))
