@@ -121,9 +121,8 @@ def test_adopted_cluster_supports_rollback_and_later_changes(
             assert "etcd presents the new certificates on ports 2379 and 2380, and accepts them" in result.stdout
         run_bundle(running.hosts["infra1"], change.bundle("infra1"), "rollback")
         changes = difference(before, running.snapshot("infra1", times=False))
-        # Receipts are kept, and overlayfs copies a directory to the upper layer once a file is written in it.
-        copied = ("/usr:", "/usr/local:", "/usr/local/sbin:", "/var/lib/bundlegen")
-        assert [line for line in changes if not line.startswith(copied)] == []
+        # Receipts are kept.
+        assert [line for line in changes if not line.startswith("/var/lib/bundlegen")] == []
         run_bundle(running.hosts["infra1"], change.bundle("infra1"))
         for name, host in running.hosts.items():
             host.exec([HEALTH, "--cluster", "--wait", "60"])

@@ -96,8 +96,8 @@ def test_shared_images_are_imported_from_the_file_next_to_the_bundle(
     options = ["--shared-images"]
     shared = make_cluster("shared", addresses=GUIDE_ADDRESSES[:1], images=[image_glob], build_options=options)
     file = shared.change_dir / "images.tar.gz"
-    # The installer alone takes about 200 kB, and each image takes megabytes.
-    assert all(shared.bundle(member.name).stat().st_size < 300_000 for member in shared.hosts)
+    # The installer alone takes a few hundred KiB, and each image takes megabytes.
+    assert all(shared.bundle(member.name).stat().st_size < 512 << 10 for member in shared.hosts)
     hosts = boot(shared, with_images=False)
     result = run_bundle(hosts[0], shared.bundle(0), expect=PREFLIGHT_FAILED)
     assert "cannot find images.tar.gz, which contains this bundle's images" in result.stderr

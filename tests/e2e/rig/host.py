@@ -168,6 +168,8 @@ class Host:
         The paths in ``without`` and in RESTLESS are excluded.
         """
         entries = tree.take(self._directory / "upper", without=(*RESTLESS, *without), times=times)
+        if not times:
+            entries = tree.drop_copied_directories(entries, self._directory / "upper", self._layers)
         for directory in ("/run", "/run/lock", "/tmp", "/dev/shm"):
             for temporary in sorted(self.path(directory).iterdir()):
                 if any(word in temporary.name for word in ("bundlegen", "makeself", "selfgz")):

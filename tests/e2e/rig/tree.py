@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 import stat
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -38,6 +38,21 @@ def take(root: Path, *, without: Iterable[str] = (), times: bool = True) -> Tree
             if inside / name not in excluded:
                 tree[str(inside / name)] = _entry(Path(directory) / name, times)
     return tree
+
+
+def drop_copied_directories(tree: Tree, upper: Path, layers: Sequence[Path]) -> Tree:
+    """Return a tree without times, minus the directories that are unchanged copies from one of the lower ``layers``.
+
+    overlayfs copies a directory to the upper layer when a file is created in it, and keeps it after that file is gone.
+    """
+
+    def is_copy(path: str, entry: Entry) -> bool:
+        if entry.kind != "folder" or "trusted.overlay.opaque" in os.listxattr(f"{upper}{path}"):
+            return False
+        originals = (Path(f"{layer}{path}") for layer in layers)
+        return any(os.path.lexists(original) and _entry(original, times=False) == entry for original in originals)
+
+    return {path: entry for path, entry in tree.items() if not is_copy(path, entry)}
 
 
 def difference(before: Tree, after: Tree) -> list[str]:
