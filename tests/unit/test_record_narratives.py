@@ -78,6 +78,7 @@ def test_restart_effect_determines_risk_and_downtime(count: int, effect: Any, ri
     assert narrative.risk.split(":")[0] == risk
     assert narrative.downtime.startswith("None") != has_downtime
     assert ("etcd restarts" in narrative.restarts) == (effect in ("pod", "etcd"))
+    assert ("kubelet may restart too" in narrative.restarts) == (effect == "pod")
 
 
 def test_record_mentions_missing_receipts() -> None:
