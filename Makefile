@@ -5,10 +5,9 @@ PYTEST := .venv/bin/python -m pytest
 DECLARED_ONLY := .venv/bin/python -m tests.support.declared_programs
 # With the default time limit, the slowest long test would count as hanging.
 LONG_PYTEST := $(DECLARED_ONLY) $(PYTEST) -o faulthandler_timeout=2700
-HOST_PARTS := test-long-hosts-1 test-long-hosts-2 test-long-hosts-3 test-long-hosts-4
 
 .PHONY: help setup demo test test-long test-vm test-fresh e2e bench lint fmt docs wheel dist dist-oldest release clean
-.PHONY: test-long-workstation test-long-shell test-long-hosts $(HOST_PARTS) test-long-older
+.PHONY: test-long-workstation test-long-shell test-long-hosts test-long-older
 # Each test run already uses all CPUs.
 .NOTPARALLEL:
 
@@ -36,14 +35,11 @@ test-long-shell: ## run every test of the installer in the sandbox
 	@.ci/setup test
 	$(LONG_PYTEST) -n $$(($$(nproc) + 1)) --dist worksteal tests/shell
 
-test-long-hosts: $(HOST_PARTS) ## run every end-to-end test; test-long-hosts-1 to -4 each run a quarter (needs root)
-
-# The modules are dealt to the parts in turn, so a new one always belongs to exactly one part. These tests spend much of
-# their time waiting. With even more workers, those with five members or an API server would miss their own time limits.
-$(HOST_PARTS): test-long-hosts-%:
+# These tests spend much of their time waiting. With even more workers, those with five members or an API server would
+# miss their own time limits.
+test-long-hosts: ## run every end-to-end test (needs root)
 	@.ci/setup test
-	$(LONG_PYTEST) -n $$((2 * $$(nproc))) --dist loadfile --no-loadscope-reorder \
-	  $$(find tests/e2e -name 'test_*.py' | LC_ALL=C sort | split -n r/$*/$(words $(HOST_PARTS)))
+	$(LONG_PYTEST) -n $$((2 * $$(nproc))) --dist loadfile --no-loadscope-reorder tests/e2e
 
 test-long-older: ## run make e2e with older Kubernetes versions (needs root)
 	BUNDLEGEN_E2E_KUBERNETES_VERSION=v1.31.4 $(MAKE) e2e

@@ -22,8 +22,8 @@ from tests.support.e2e.running_cluster import RunningCluster, start_cluster, sta
 BootHosts = Callable[..., list[Host]]
 
 FIRST_MODULES = (
-    # These have only long tests, and are the slowest of all.
-    *("life_ca", "life", "birth", "life_kubernetes", "inherited", "life_host_keys", "bare_host_life"),
+    # With their long tests, these are the slowest of all.
+    *("life_ca", "diagnose", "life", "move_in", "birth", "host_systems", "life_kubernetes", "bare_host_life"),
     # The modules of the default run, slowest first.
     *("restore", "rotate_ca", "host_keys", "control_plane", "bare_host", "remove", "configure", "undo"),
 )

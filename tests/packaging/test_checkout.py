@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import subprocess
 import sys
 from pathlib import Path
@@ -47,12 +46,6 @@ def test_documented_developer_commands_pass_a_dry_run() -> None:
         dry_run_options = "--collect-only --quiet -p no:cacheprovider" if "pytest" in line else "--dry-run"
         result = run("bash", "-c", f"{line} {dry_run_options}")
         assert result.returncode == 0, f"{line}\n{result.stdout}{result.stderr}"
-
-
-def test_each_end_to_end_module_is_in_exactly_one_part_of_test_long() -> None:
-    selections = re.findall(r"\$\((find tests/e2e .*)\)$", run("make", "--dry-run", "test-long").stdout, re.MULTILINE)
-    selected = [module for selection in selections for module in run("sh", "-c", selection).stdout.split()]
-    assert sorted(selected) == sorted(str(path.relative_to(ROOT)) for path in ROOT.glob("tests/e2e/**/test_*.py"))
 
 
 def test_parsing_the_makefile_runs_no_command() -> None:
