@@ -175,20 +175,15 @@ def test_changed_address_refers_to_diagnose_and_replace_updates_the_peer_url(thr
     assert (result.returncode, read_membership_requests(three)) == (0, ["update"]), result.stderr
 
 
-@pytest.mark.long("tests only a hint")
-def test_restore_with_empty_store_succeeds_after_the_suggested_build(host, tmp_path):
+@pytest.mark.long("integration/test_move_in.py covers the build, and test_restore.py the installation")
+def test_restore_with_empty_store_starts_a_new_cluster_from_the_snapshot(host, tmp_path):
     runtime = "unix:///run/containerd/containerd.sock"
     kubelet = {"binary": "/usr/local/sbin/kubelet", "containerRuntimeEndpoint": runtime}
     write_spec(tmp_path, make_spec_data(1, manifest="rendered", kubelet=kubelet))
     (tmp_path / "snap.db").write_bytes(VALID_SNAPSHOT)
-    restore = ("restore", "cluster.yaml", "--snapshot", "snap.db")
-    refused = run_cli_in_process(tmp_path, *restore)
-    assert refused.returncode == 4, refused.stderr
-    suggested = re.search(r"bundlegen (build \S+)", refused.stderr)[1].replace("SPEC", "cluster.yaml")
-    for arguments in (suggested.split(), restore):
-        result = run_cli_in_process(tmp_path, *arguments)
-        assert result.returncode == 0, result.stderr
-    for path in (tmp_path / "snap.db", tmp_path / "out/prod/2-restore/infra0.run"):
+    result = run_cli_in_process(tmp_path, "restore", "cluster.yaml", "--snapshot", "snap.db")
+    assert result.returncode == 0, result.stderr
+    for path in (tmp_path / "snap.db", tmp_path / "out/prod/1-restore/infra0.run"):
         shutil.copy(path, host.path("/media"))
     result = host.execute("/bin/sh", "/media/infra0.run")
     assert result.returncode == 0, result.stdout + result.stderr
