@@ -248,6 +248,17 @@ def test_move_refuses_clone_while_original_is_running(member_at_old_address):
     )
 
 
+@pytest.mark.long("a rare timing of a rare operation")
+def test_moved_member_keeps_its_data_if_an_election_ends_during_the_preflight(member_at_old_address):
+    """A leader that changes its address causes such an election."""
+    stop_local_member(member_at_old_address)
+    member_at_old_address.wait_until(lambda: not member_at_old_address.is_listening(OLD_ADDRESS, 2380))
+    for name in PEER_NAMES:
+        member_at_old_address.set_stub(f"{name}/mode", "electing")
+    run_bundle(member_at_old_address, move_payload())
+    assert read_membership_requests(member_at_old_address) == ["update"]
+
+
 @pytest.mark.long("tests/e2e/test_replace.py covers moving a member with its data")
 def test_moved_member_that_lost_its_data_rejoins_as_new_member(member_at_old_address):
     """A member must not start under its old ID without its WAL."""

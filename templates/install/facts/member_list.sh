@@ -177,6 +177,17 @@ count_serving_voters() {
   printf '%d' "${count}"
 }
 
+# Succeeds if the data on this host belongs to the member that etcd lists at the host's previous address.
+# The member list must be loaded.
+has_member_moved() {
+  local member_id
+  [[ $(get_previous_peer_url) != "${LOCAL_PEER_URL}" ]] || return 1
+  read_local_wal_identity || return 1
+  find_lost_member member_id || return 1
+  [[ ${WAL_MEMBER_ID} == "${member_id}" ]] || return 1
+  ! has_journal_entry "${HOST_STATE_DIR}/transaction" gone
+}
+
 # Prints the peer URL that this host's member had before this change.
 # Prefers the entry with this host's name in the loaded member list to the address in bundle.conf, because an earlier
 # `replace` may have been built but never run.

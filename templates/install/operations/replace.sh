@@ -30,16 +30,6 @@ is_replacement_complete() {
   [[ -z $(describe_data_loss || true) ]]
 }
 
-# Succeeds if the data on this host belongs to the member that etcd lists at the host's previous address.
-has_member_moved() {
-  local member_id
-  [[ $(get_previous_peer_url) != "${LOCAL_PEER_URL}" ]] || return 1
-  read_local_wal_identity || return 1
-  find_lost_member member_id || return 1
-  [[ ${WAL_MEMBER_ID} == "${member_id}" ]] || return 1
-  ! has_journal_entry "${HOST_STATE_DIR}/transaction" gone
-}
-
 # Stops the member that is being replaced and moves its remaining data aside.
 # Does nothing if an interrupted run has already changed the membership, because the data may be the new member's.
 retire_replaced_member_data() {

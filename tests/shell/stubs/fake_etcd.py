@@ -7,6 +7,7 @@ Files in /var/stub:
     etcd-mode: One of the following.
         healthy: The default.
         waiting: There is no leader.
+        electing: There is no leader until one health request has been answered.
         mute: There has been no leader since the start, so client handshakes fail.
         silent: Health requests from clients get no response.
         lagging: There is a leader, but health requests end without a response, as after a timeout.
@@ -149,6 +150,9 @@ class Handler(socketserver.StreamRequestHandler):
             if mode() == "silent" and isinstance(self.connection, ssl.SSLSocket):
                 (STUB / "asked").touch()
                 time.sleep(60)
+            elif mode() == "electing":
+                MODE.unlink()
+                self.reply(503, '{"health":"false","reason":"RAFT NO LEADER"}')
             elif mode() == "lagging":
                 return
             elif mode() in ("waiting", "mute"):
