@@ -21,7 +21,7 @@ from tests.support.e2e.fault_recovery import kill_installer
 from tests.support.e2e.running_cluster import HEALTH, wait_until
 
 long = pytest.mark.long("the model in tests/unit/test_recovery_model.py covers the plan, and two situations run daily")
-SECONDS_TO_EXPIRY = 75
+SECONDS_TO_EXPIRY = 150  # Must cover a build and its installation on all hosts, on a busy machine.
 
 
 @pytest.fixture(scope="module")
@@ -63,7 +63,7 @@ def move(site: DiagnosedSite, *names: str) -> None:
 
 @contextmanager
 def expiring(site: DiagnosedSite, command: str, *arguments: str) -> Iterator[None]:
-    """Install certificates that expire in a minute. Then, in the block, let them expire and restart the members."""
+    """Install certificates that expire soon. Then, in the block, let them expire and restart the members."""
     expiry = int(time.time()) + SECONDS_TO_EXPIRY
     change = site.build(f"{command} --new --source-date", SOURCE_DATE_EPOCH=str(expiry - 48 * 3600))
     at_once([partial(site.run_bundle, name, change, *arguments) for name in MEMBERS])
