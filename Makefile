@@ -5,9 +5,10 @@ PYTEST := .venv/bin/python -m pytest
 DECLARED_ONLY := .venv/bin/python -m tests.support.declared_programs
 # With the default time limit, the slowest long test would count as hanging.
 LONG_PYTEST := $(DECLARED_ONLY) $(PYTEST) -o faulthandler_timeout=2700
+RECOVERY_TESTS := tests/e2e/test_diagnose.py
 
 .PHONY: help setup demo test test-long test-vm test-fresh e2e bench lint fmt docs wheel dist dist-oldest release clean
-.PHONY: test-long-workstation test-long-shell test-long-hosts test-long-older
+.PHONY: test-long-workstation test-long-shell test-long-hosts test-long-recovery test-long-older
 # Each test run already uses all CPUs.
 .NOTPARALLEL:
 
@@ -25,7 +26,7 @@ test: ## run all tests except those marked long
 	@.ci/setup test
 	@.ci/test
 
-test-long: test-long-workstation test-long-shell test-long-hosts test-long-older ## run all four parts below
+test-long: test-long-workstation test-long-shell test-long-hosts test-long-recovery test-long-older ## run the parts below
 
 test-long-workstation: ## run every test outside tests/shell, tests/e2e and tests/vm
 	@.ci/setup test
@@ -37,9 +38,14 @@ test-long-shell: ## run every test of the installer in the sandbox
 
 # These tests spend much of their time waiting. With even more workers, those with five members or an API server would
 # miss their own time limits.
-test-long-hosts: ## run every end-to-end test (needs root)
+test-long-hosts: ## run every end-to-end test except those of diagnose (needs root)
 	@.ci/setup test
-	$(LONG_PYTEST) -n $$((2 * $$(nproc))) --dist loadfile --no-loadscope-reorder tests/e2e
+	$(LONG_PYTEST) -n $$((2 * $$(nproc))) --dist loadfile --no-loadscope-reorder --ignore $(RECOVERY_TESTS) tests/e2e
+
+# Each worker sets up its own site, so these tests can run in any order.
+test-long-recovery: ## run the end-to-end tests of diagnose (needs root)
+	@.ci/setup test
+	$(LONG_PYTEST) -n $$(nproc) --dist worksteal $(RECOVERY_TESTS)
 
 test-long-older: ## run make e2e with older Kubernetes versions (needs root)
 	BUNDLEGEN_E2E_KUBERNETES_VERSION=v1.31.4 $(MAKE) e2e
