@@ -1,5 +1,5 @@
 """Generator of self-extracting bundles, one for each host of an external, kubeadm-style etcd cluster."""
 
-__version__ = "0.5.0"
-RELEASE_DATE = "2026-12-26"
+__version__ = "0.6.0"
+RELEASE_DATE = "2026-12-27"
 """The earliest date on which this version existed. A system clock that shows an earlier date is wrong."""
