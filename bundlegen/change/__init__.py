@@ -1,1 +1,1 @@
-"""Building and publishing change directories, and the other steps that combine the planner with I/O."""
+"""The preview, the build and the withdrawal of a change."""

@@ -13,19 +13,19 @@ from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.stub import MakeselfStub
 from bundlegen.change import ca_keys, contents, preparation, regeneration, saved_stub
 from bundlegen.change.contents import ProgressCallback
-from bundlegen.change.directory import staging_directory
 from bundlegen.change.history_entry import make_history_entry
-from bundlegen.change.payload import ChangePayload, prepare_payload
 from bundlegen.change.publication import publish_change
 from bundlegen.change.settings import BuildSettings
-from bundlegen.change.snapshot import require_snapshot
 from bundlegen.errors import StoreError
+from bundlegen.output.directory import staging_directory
+from bundlegen.payload.change_payload import ChangePayload, prepare_payload
 from bundlegen.pki import catalog
 from bundlegen.pki.catalog import CaSelection, RequiredCertificates
 from bundlegen.plan.model import Plan
 from bundlegen.plan.request import warn_about_omitted_options
 from bundlegen.record import bundle_commands, files
 from bundlegen.record.schema import ChangeRecord
+from bundlegen.snapshot.validation import require_snapshot
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History
 from bundlegen.store.store import IssuedCertificates, Store

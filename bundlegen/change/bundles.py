@@ -16,7 +16,7 @@ from bundlegen.bundle.entry import BundleEntry
 from bundlegen.bundle.metadata import BundleMetadata, CertificateDates, ChangePosition
 from bundlegen.bundle.payload import build_carrier_entries
 from bundlegen.bundle.render import Renderer
-from bundlegen.change.payload import ChangePayload
+from bundlegen.payload.change_payload import ChangePayload
 from bundlegen.pki import catalog
 from bundlegen.pki.certinfo import describe_pem
 from bundlegen.plan.model import Plan

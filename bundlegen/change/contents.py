@@ -17,11 +17,11 @@ from bundlegen.bundle.pieces import PayloadPiece, build_configuration_piece
 from bundlegen.bundle.stub import MakeselfStub, format_bundle_label
 from bundlegen.change import parts
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles
-from bundlegen.change.directory import StagingDirectory
 from bundlegen.change.history_comparison import compare_with_history
-from bundlegen.change.payload import ChangePayload, pack_payload
 from bundlegen.diff.compare import compare_with_previous_change
 from bundlegen.errors import VerificationError
+from bundlegen.output.directory import StagingDirectory
+from bundlegen.payload.change_payload import ChangePayload, pack_payload
 from bundlegen.pki import catalog
 from bundlegen.pki.certinfo import describe_pem
 from bundlegen.plan.host_keys import classify_key_reuse

@@ -9,8 +9,8 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.bundle.pieces import PayloadPiece
-from bundlegen.change.directory import StagingDirectory
 from bundlegen.errors import UsageError
+from bundlegen.output.directory import StagingDirectory
 from bundlegen.record.schema import RecordPart, SharedImages
 from bundlegen.store.entries import Request
 

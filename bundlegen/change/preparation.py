@@ -13,14 +13,14 @@ from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.change import ca_keys, leftovers, legacy_store, regeneration
-from bundlegen.change.directory import list_changes_since, require_output_outside_store
-from bundlegen.change.downloads import Downloads, read_downloads
-from bundlegen.change.payload import ChangePayload, list_payload_warnings
 from bundlegen.change.settings import BuildSettings
 from bundlegen.change.store_facts import load_store_facts
 from bundlegen.change.store_location import require_expected_store
 from bundlegen.change.workstation_keys import load_workstation_keys
 from bundlegen.errors import Problem, SpecError, StoreError, UsageError, VerificationError
+from bundlegen.output.directory import list_changes_since, require_output_outside_store
+from bundlegen.payload.change_payload import ChangePayload, list_payload_warnings
+from bundlegen.payload.downloads import Downloads, read_downloads
 from bundlegen.pki import entropy
 from bundlegen.plan.binaries import list_downgrade_warnings
 from bundlegen.plan.decision import decide_from_request

@@ -14,11 +14,11 @@ from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
 from bundlegen.change import preparation, regeneration
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
-from bundlegen.change.payload import prepare_payload
 from bundlegen.change.settings import BuildSettings
 from bundlegen.diff.bundles import list_replaced_files, list_restart_effects
 from bundlegen.diff.inputs import PlannedBundle
 from bundlegen.errors import ConflictError
+from bundlegen.payload.change_payload import prepare_payload
 from bundlegen.pki.catalog import is_leaf_key
 from bundlegen.plan.model import HostPlan, Plan
 from bundlegen.store import external_ca, history_file

@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 
 from bundlegen.change import regeneration
-from bundlegen.change.directory import StagingDirectory
 from bundlegen.change.history_entry import is_same_except_time, require_identical_rebuild
 from bundlegen.change.preparation import outdated_store_error
+from bundlegen.output.directory import StagingDirectory
 from bundlegen.plan.model import Plan
 from bundlegen.plan.outcome import can_be_replaced
 from bundlegen.store.entries import HistoryEntry

@@ -5,14 +5,14 @@ from __future__ import annotations
 from datetime import datetime
 from pathlib import Path
 
-from bundlegen.change.cluster_status import load_host_statuses
-from bundlegen.change.directory import has_original_bundles
 from bundlegen.errors import ConflictError
+from bundlegen.output.directory import has_original_bundles
 from bundlegen.pki.catalog import APISERVER_ETCD_CLIENT, CaSelection, RequiredCertificates, host_cert_requests
 from bundlegen.plan.decision import Decision, find_repeated_change
 from bundlegen.plan.facts import StoreFacts
 from bundlegen.plan.hints import format_unconfirmed_change_hint
 from bundlegen.spec.model import AnyHostSpec, Cluster
+from bundlegen.status.cluster_status import load_host_statuses
 from bundlegen.store import authorities, external_ca, key_pairs
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History

@@ -10,8 +10,8 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from bundlegen.change.directory import list_changes_since
 from bundlegen.errors import Problem, SpecError, StoreError
+from bundlegen.output.directory import list_changes_since
 from bundlegen.plan.operations import registry
 from bundlegen.spec.model import Cluster
 from bundlegen.store import discovery, history_file, key_pairs

@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bundlegen import layout
-from bundlegen.change.directory import has_original_bundles, remove_directory, remove_stale_staging_dirs
 from bundlegen.change.store_location import require_expected_store
 from bundlegen.errors import ConflictError, UsageError
+from bundlegen.output.directory import has_original_bundles, remove_directory, remove_stale_staging_dirs
 from bundlegen.plan.hints import format_import_hint
 from bundlegen.record.bundle_commands import format_bundle_command
 from bundlegen.spec.load import load_spec

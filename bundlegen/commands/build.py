@@ -13,7 +13,7 @@ from typing_extensions import TypedDict
 
 from bundlegen.addresses import InvalidValueError
 from bundlegen.change import build as change_build
-from bundlegen.change import parts, snapshot
+from bundlegen.change import parts
 from bundlegen.change.build import BuildResult
 from bundlegen.change.settings import BuildSettings
 from bundlegen.commands.arguments import Arguments
@@ -27,6 +27,7 @@ from bundlegen.plan.request import format_options
 from bundlegen.record.comparison import SpecEdit
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.tables import format_date
+from bundlegen.snapshot.validation import resolve_snapshot_digest
 from bundlegen.spec.referenced_files import read_allowed_signers
 from bundlegen.spec.signers import validate_signer_name
 from bundlegen.store.entries import HistoryEntry, ReceiptEntry, Request, Ticket
@@ -136,7 +137,7 @@ def build_request(arguments: Arguments, operation: str) -> Request:
             "--thin, --embed-payload and --shared-images each decide where the images go", hint="keep only one of them"
         )
     signer, signer_keys = _load_required_signer(arguments)
-    digest = "" if arguments.snapshot is None else snapshot.resolve_snapshot_digest(arguments.snapshot, arguments.spec)
+    digest = "" if arguments.snapshot is None else resolve_snapshot_digest(arguments.snapshot, arguments.spec)
     return Request(
         operation=operation,
         hosts=arguments.hosts,

@@ -13,15 +13,15 @@ from typing import Final, Literal
 from typing_extensions import TypedDict
 
 from bundlegen.addresses import format_url_host
-from bundlegen.change import report_files
-from bundlegen.change.recovery_site import load_site
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK, UsageError, VerificationError
+from bundlegen.host_files import report_files
 from bundlegen.recovery.planner import UNUSABLE_CA, plan_recovery
 from bundlegen.recovery.result import Finding, Outcome, Place, Recovery, Step, Strategy
 from bundlegen.recovery.site import Site
 from bundlegen.spec.finding import did_you_mean
 from bundlegen.spec.load import load_spec
+from bundlegen.status.recovery_site import load_site
 from bundlegen.store import history_file
 from bundlegen.store.passphrases import use_passphrases
 from bundlegen.store.store import load_current_spec

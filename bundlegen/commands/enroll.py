@@ -13,14 +13,14 @@ from typing_extensions import TypedDict
 
 from bundlegen import layout
 from bundlegen.addresses import format_url_host
-from bundlegen.change import enrollment_import
-from bundlegen.change.directory import require_output_outside_store
-from bundlegen.change.downloads import read_downloads
-from bundlegen.change.enroll_script import list_signature_warnings, write_enroll_script
 from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.change.store_location import require_expected_store
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK, Problem, SpecError, UsageError
+from bundlegen.host_files import enrollment_import
+from bundlegen.host_files.enroll_script import list_signature_warnings, write_enroll_script
+from bundlegen.output.directory import require_output_outside_store
+from bundlegen.payload.downloads import read_downloads
 from bundlegen.pki.host_keys import fingerprint_key_set
 from bundlegen.plan.host_keys import list_host_keys
 from bundlegen.record import bundle_commands

@@ -14,9 +14,9 @@ from typing import Final
 from bundlegen import layout
 from bundlegen.addresses import format_url_host
 from bundlegen.change.build import BuildResult
-from bundlegen.change.snapshot import DIGEST_PREFIX
 from bundlegen.record import bundle_commands
 from bundlegen.record.schema import ChangeRecord, RecordHost
+from bundlegen.snapshot.validation import DIGEST_PREFIX
 from bundlegen.system.invocation import quote_path
 
 _API_SERVER_MANIFEST: Final = "kube-apiserver.yaml"

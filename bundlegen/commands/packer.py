@@ -8,9 +8,9 @@ from typing import Final, Literal
 from typing_extensions import TypedDict
 
 from bundlegen import layout, packer
-from bundlegen.change.directory import require_output_outside_store, staging_directory
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK
+from bundlegen.output.directory import require_output_outside_store, staging_directory
 from bundlegen.spec.load import load_existing_spec
 from bundlegen.spec.model import Cluster
 from bundlegen.system.console import Console

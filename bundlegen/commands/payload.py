@@ -7,9 +7,9 @@ from typing import Literal
 
 from typing_extensions import TypedDict
 
-from bundlegen.change.payload_file import export_payload_file
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK
+from bundlegen.payload.payload_file import export_payload_file
 from bundlegen.system.console import Console
 from bundlegen.system.text import format_size
 

@@ -7,10 +7,10 @@ from typing import Literal
 
 from typing_extensions import TypedDict
 
-from bundlegen.change.receipt_import import import_receipts
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.cluster_spec import use_cluster_spec
 from bundlegen.errors import EXIT_OK, VerificationError
+from bundlegen.host_files.receipt_import import import_receipts
 from bundlegen.record import files, metrics
 from bundlegen.record.receipts import (
     MAX_RECEIPT_BYTES,

@@ -8,12 +8,12 @@ from typing import Literal
 from typing_extensions import TypedDict
 
 from bundlegen import layout
-from bundlegen.change.directory import require_output_outside_store
-from bundlegen.change.downloads import read_downloads
-from bundlegen.change.enroll_script import list_signature_warnings, write_enroll_script
 from bundlegen.change.saved_stub import obtain_stub
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK, SpecError
+from bundlegen.host_files.enroll_script import list_signature_warnings, write_enroll_script
+from bundlegen.output.directory import require_output_outside_store
+from bundlegen.payload.downloads import read_downloads
 from bundlegen.record.bundle_commands import format_bundle_command, format_signers_command
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import Cluster

@@ -8,12 +8,12 @@ from typing import Any, Final, Literal, NotRequired
 from pydantic import TypeAdapter
 from typing_extensions import TypedDict
 
-from bundlegen.change.enrollment_import import Enrollment
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_options
 from bundlegen.commands.multi_spec import MultiSpecOutput
 from bundlegen.commands.schema_names import apply_published_names
 from bundlegen.errors import EXIT_OK, UsageError
+from bundlegen.host_files.enrollment_import import Enrollment
 from bundlegen.record import receipts, schema
 from bundlegen.recovery.report import Report
 from bundlegen.spec.finding import did_you_mean

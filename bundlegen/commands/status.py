@@ -12,13 +12,13 @@ from typing import Final, Literal
 
 from typing_extensions import TypedDict
 
-from bundlegen.change import cluster_status
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.cluster_spec import format_run_hint
 from bundlegen.errors import EXIT_OK, StoreError, VerificationError
 from bundlegen.plan.hints import format_import_hint
 from bundlegen.record import files, metrics
 from bundlegen.record.status import ClusterStatus, HostStatus, days_left, sort_by_urgency
+from bundlegen.status import cluster_status
 from bundlegen.store import discovery
 from bundlegen.system import clock
 from bundlegen.system.console import Console

@@ -12,11 +12,11 @@ from typing import Literal
 from typing_extensions import TypedDict
 
 from bundlegen import layout
-from bundlegen.change.directory import list_changes_since
 from bundlegen.change.regeneration import find_earlier_build
 from bundlegen.commands.arguments import SPEC_SUFFIXES, Arguments
 from bundlegen.diff.compare import recompute_record_comparison
 from bundlegen.errors import EXIT_OK, Problem, SpecError, StoreError, UsageError, VerificationError
+from bundlegen.output.directory import list_changes_since
 from bundlegen.spec.load import load_existing_spec
 from bundlegen.store import history_file
 from bundlegen.system import clock, workers

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from bundlegen.change.etcd_database import read_cluster_version
+from bundlegen.snapshot.etcd_database import read_cluster_version
 from tests.e2e.rig import images
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from bundlegen import cli
-from bundlegen.change import directory as change_directory
+from bundlegen.output import directory as change_directory
 from bundlegen.store import history_file, ledger, private_files
 from tests.support.builds import (
     STANDALONE_BINARY,

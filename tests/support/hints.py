@@ -18,7 +18,7 @@ FAILURE_POINTS = (
     "bundlegen.store.private_files.StagedFiles.commit",
     "bundlegen.change.contents._verify_staged_change",
     "bundlegen.store.store.Store.append_history",
-    "bundlegen.change.directory.StagingDirectory.publish",
+    "bundlegen.output.directory.StagingDirectory.publish",
 )
 """The steps of a build that write something, in order."""
 

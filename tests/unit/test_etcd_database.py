@@ -3,7 +3,7 @@
 import io
 import random
 
-from bundlegen.change.etcd_database import is_database, read_cluster_version
+from bundlegen.snapshot.etcd_database import is_database, read_cluster_version
 from tests.support.etcd_database import PAGE_SIZE, make_database
 
 

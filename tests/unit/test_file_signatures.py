@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from bundlegen.change.snapshot import resolve_snapshot_digest
 from bundlegen.errors import SpecError, UsageError
+from bundlegen.snapshot.validation import resolve_snapshot_digest
 from bundlegen.spec.load import load_spec
 
 VALID_SPEC = "name: a\nkubernetesVersion: v1.31.4\nhosts: [{name: h0, address: 10.0.0.1}]\n"

@@ -11,9 +11,9 @@ from datetime import UTC, datetime
 import jsonschema
 import yaml
 
-from bundlegen.change.recovery_site import compute_key_ids
 from bundlegen.commands.schema import build_output_schema
 from bundlegen.recovery.site import compute_cluster_id
+from bundlegen.status.recovery_site import compute_key_ids
 from bundlegen.store.history_file import load_history
 from tests.support import enrollment
 from tests.support.builds import run_cli_in_process

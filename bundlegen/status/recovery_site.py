@@ -12,9 +12,8 @@ from pathlib import Path
 from typing import Final, NoReturn
 
 from bundlegen import layout
-from bundlegen.change.cluster_status import find_first_expiry
-from bundlegen.change.payload_file import can_export_payload_file
 from bundlegen.errors import StoreError
+from bundlegen.payload.payload_file import can_export_payload_file
 from bundlegen.pki.authority import Authority
 from bundlegen.pki.catalog import KeySet
 from bundlegen.pki.validation import parse_certificate
@@ -26,6 +25,7 @@ from bundlegen.recovery.site import BundleFacts, CaState, Change, Site, SourceTe
 from bundlegen.spec.differences import SpecDifference
 from bundlegen.spec.load import LoadedSpec
 from bundlegen.spec.model import Cluster
+from bundlegen.status.cluster_status import find_first_expiry
 from bundlegen.store import authorities, external_ca, generated_ca, history_file, key_pairs, store_json
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History

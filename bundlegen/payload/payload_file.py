@@ -13,9 +13,9 @@ from bundlegen import layout
 from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.payload import list_payload_file_pieces
 from bundlegen.bundle.pieces import PayloadPiece
-from bundlegen.change.directory import StagingDirectory, require_output_outside_store, staging_directory
-from bundlegen.change.downloads import Downloads, read_downloads
 from bundlegen.errors import SpecError, UsageError
+from bundlegen.output.directory import StagingDirectory, require_output_outside_store, staging_directory
+from bundlegen.payload.downloads import Downloads, read_downloads
 from bundlegen.plan import payload as planning
 from bundlegen.plan.decision import require_change
 from bundlegen.plan.recorded_spec import load_recorded_cluster

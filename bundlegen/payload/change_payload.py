@@ -10,12 +10,12 @@ from bundlegen import layout
 from bundlegen.binaries.downloads import format_download_remedy
 from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.pieces import PayloadPiece
-from bundlegen.change import payload_file
-from bundlegen.change.directory import StagingDirectory
-from bundlegen.change.downloads import Downloads, require_member_images
 from bundlegen.errors import ConflictError, SpecError, UsageError
 from bundlegen.images import required
 from bundlegen.images.contents import find_common_architecture
+from bundlegen.output.directory import StagingDirectory
+from bundlegen.payload import payload_file
+from bundlegen.payload.downloads import Downloads, require_member_images
 from bundlegen.plan import payload as planning
 from bundlegen.plan.model import Plan
 from bundlegen.plan.recorded_spec import load_recorded_cluster

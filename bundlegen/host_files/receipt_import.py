@@ -11,8 +11,8 @@ from typing import NamedTuple
 from pydantic import ValidationError
 
 from bundlegen import layout
-from bundlegen.change.next_keys import check_next_keys
 from bundlegen.errors import ConflictError, StoreError
+from bundlegen.host_files.next_keys import check_next_keys
 from bundlegen.pki.host_keys import fingerprint_key_set
 from bundlegen.record.bundle_commands import format_bundle_command
 from bundlegen.record.receipts import HostReceipt, ReceiptFile

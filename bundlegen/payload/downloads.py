@@ -14,10 +14,10 @@ from bundlegen.binaries.downloads import format_download_remedy
 from bundlegen.binaries.pack import compress_binaries
 from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.pieces import PayloadPiece
-from bundlegen.change import salvage
 from bundlegen.errors import BundlegenError, ConflictError, Problem, SpecError
 from bundlegen.images import archive, pack, required
 from bundlegen.images.contents import Image, find_common_architecture
+from bundlegen.payload import salvage
 from bundlegen.plan.payload import describe_archive, get_recorded_payload, index_images, list_items
 from bundlegen.plan.recorded_spec import load_recorded_cluster
 from bundlegen.spec.load import LoadedSpec

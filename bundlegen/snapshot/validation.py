@@ -9,11 +9,11 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
-from bundlegen.change import etcd_database
 from bundlegen.errors import SpecError, UsageError
 from bundlegen.kubernetes import parse_etcd_version
 from bundlegen.plan.model import Plan
 from bundlegen.record.bundle_commands import format_bundle_command
+from bundlegen.snapshot import etcd_database
 from bundlegen.spec.load import load_existing_spec
 from bundlegen.store.entries import Request
 from bundlegen.system import file_types

@@ -24,8 +24,8 @@ from bundlegen.bundle.metadata import BundleMetadata, CertificateDates
 from bundlegen.bundle.pieces import build_configuration_piece
 from bundlegen.bundle.render import Renderer
 from bundlegen.bundle.stub import MakeselfStub
-from bundlegen.change.directory import staging_directory
 from bundlegen.images.contents import find_common_architecture
+from bundlegen.output.directory import staging_directory
 from bundlegen.plan.payload import index_images, list_items
 from bundlegen.record.builder import render_checksums
 from bundlegen.spec.model import Cluster

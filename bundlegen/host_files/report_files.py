@@ -9,11 +9,11 @@ from pathlib import Path
 from pydantic import ValidationError
 
 from bundlegen import layout
-from bundlegen.change.enrollment_import import ENROLLMENT_FILES, Enrollment
-from bundlegen.change.recovery_site import compute_key_ids
 from bundlegen.errors import UsageError, VerificationError
+from bundlegen.host_files.enrollment_import import ENROLLMENT_FILES, Enrollment
 from bundlegen.recovery.report import MAX_REPORT_BYTES, REPORT_TITLE, Report, parse_report
 from bundlegen.recovery.site import EnrollmentFile
+from bundlegen.status.recovery_site import compute_key_ids
 from bundlegen.store.history import History
 from bundlegen.system.input_files import InputKind, find_input_files
 from bundlegen.system.invocation import SPEC, Command

@@ -1,0 +1,1 @@
+"""The output directory, in which files appear atomically."""

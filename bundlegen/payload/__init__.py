@@ -1,0 +1,1 @@
+"""The binaries and images on the workstation, and their way into bundles and the payload file."""

@@ -1,0 +1,1 @@
+"""Reading of etcd snapshots, which are untrusted input."""
