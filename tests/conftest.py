@@ -7,6 +7,7 @@ import os
 import shutil
 import socket
 import subprocess
+import sys
 from collections import Counter
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from importlib.metadata import version
@@ -16,6 +17,12 @@ from typing import NoReturn
 import pytest
 from _pytest.terminal import TerminalReporter
 from hypothesis import HealthCheck, settings
+
+from tests.support.cpu_time import CpuTime
+
+# Without shared bytecode, every worker and every subprocess would compile the package and the tests again.
+sys.dont_write_bytecode = False
+os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
 # Results must not depend on the speed of the machine, or on randomness in CI.
 settings.register_profile(
@@ -40,6 +47,11 @@ SHOWN_TOOLS = (("makeself", "--version"), ("openssl", "version"), ("shfmt", "--v
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tiers", metavar="FILE", help="append a line for each tier to this file")
+    parser.addoption("--cpu-times", metavar="FILE", help="append the CPU time of each test to this file")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(CpuTime())
 
 
 def pytest_report_header() -> list[str]:
