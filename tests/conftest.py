@@ -18,8 +18,6 @@ import pytest
 from _pytest.terminal import TerminalReporter
 from hypothesis import HealthCheck, settings
 
-from tests.support.cpu_time import CpuTime
-
 # Without shared bytecode, every worker and every subprocess would compile the package and the tests again.
 sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
@@ -36,6 +34,8 @@ settings.load_profile("bundlegen")
 # pytest reports the operands of a failed assertion only in the modules that it rewrites.
 pytest.register_assert_rewrite("tests.support")
 
+pytest_plugins = ("tests.support.cpu_time",)
+
 TESTS = Path(__file__).parent
 
 # With CI=true, a skip in these tiers is a failure, so that a missing tool cannot produce a passing run.
@@ -47,11 +47,6 @@ SHOWN_TOOLS = (("makeself", "--version"), ("openssl", "version"), ("shfmt", "--v
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--tiers", metavar="FILE", help="append a line for each tier to this file")
-    parser.addoption("--cpu-times", metavar="FILE", help="append the CPU time of each test to this file")
-
-
-def pytest_configure(config: pytest.Config) -> None:
-    config.pluginmanager.register(CpuTime())
 
 
 def pytest_report_header() -> list[str]:

@@ -17,6 +17,14 @@ from _pytest.terminal import TerminalReporter
 SHOWN_FILES = 15
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--cpu-times", metavar="FILE", help="append the CPU time of each test to this file")
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(CpuTime())
+
+
 class CpuTime:
     """Attaches the CPU time to each report, which also carries it from an xdist worker to the main process."""
 
