@@ -6,11 +6,12 @@ import re
 from collections.abc import Callable, Mapping
 from datetime import timedelta
 from functools import partial
-from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from bundlegen.addresses import InvalidValueError
+from bundlegen.commands.operands import SPEC_SUFFIXES as SPEC_SUFFIXES
+from bundlegen.commands.operands import is_spec_path, resolve_operands
 from bundlegen.commands.options import OPTIONS, PATH_METAVARS
 from bundlegen.durations import parse_duration
 from bundlegen.errors import UsageError
@@ -18,7 +19,6 @@ from bundlegen.system.files import get_path_variable
 from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI
 from bundlegen.system.text import clean_free_text
 
-SPEC_SUFFIXES: Final = (".yaml", ".yml")
 _MAX_RECORD_TEXT_LENGTH: Final = 500
 
 
@@ -26,7 +26,8 @@ class Arguments(NamedTuple):
     """The typed command line, which every command receives.
 
     The operands come first. Each field from ``output`` on holds the option of the same name. ``pki_given`` is True if
-    the command line contains ``--pki``.
+    the command line contains ``--pki``. ``cluster_specs`` are the specifications that were given in place of a
+    cluster's name or a change directory.
     """
 
     command: str
@@ -35,6 +36,7 @@ class Arguments(NamedTuple):
     hosts: tuple[str, ...]
     clusters: tuple[str, ...]
     pki_given: bool
+    cluster_specs: tuple[Path, ...] = ()
     host_addresses: tuple[str, ...] = ()
     paths: tuple[Path, ...] = ()
     receipts: tuple[Path, ...] = ()
@@ -51,6 +53,7 @@ class Arguments(NamedTuple):
     pki: Path = DEFAULT_PKI
     file: Path | None = None
     name: str | None = None
+    kubernetes_version: str | None = None
     arch: str = ""
     change: str | None = None
     previous: Path | None = None
@@ -118,18 +121,12 @@ def build_arguments(values: Mapping[str, Any], command: str) -> Arguments:
     """Convert docopt's result for ``command`` into typed arguments.
 
     Raises:
-        UsageError: An option's value or a cluster name is invalid.
+        UsageError: An option's value or a cluster name is invalid, or the specification is missing.
+        SpecError: A specification that stands for a cluster is invalid.
     """
+    values = resolve_operands(values, command)
     given = {name: value for name, value in values.items() if value not in (None, False, [])}
     given = {**_read_environment_defaults(values), **given}
-    # In "SPEC... [OPERATION [HOST...]]", docopt assigns every operand to SPEC.
-    spec_words = _to_tuple(given.get("SPEC"))
-    spec_count = _count_leading_specs(spec_words) if "HOST" in values else len(spec_words)
-    other_words = spec_words[spec_count:]
-    operation = ""
-    if "OPERATION" in values and other_words:
-        operation, other_words = other_words[0], other_words[1:]
-
     fields = {
         name.removeprefix("--").replace("-", "_"): _parse_option_value(name, given[name])
         for name in OPTIONS
@@ -139,15 +136,21 @@ def build_arguments(values: Mapping[str, Any], command: str) -> Arguments:
         if name in given:
             value = given[name]
             fields[field] = tuple(map(convert, value)) if isinstance(value, list) else convert(value)
-    return Arguments(
+    cluster_words = _to_tuple(given.get("CLUSTER"))
+    arguments = Arguments(
         command=command,
-        specs=tuple(map(Path, spec_words[:spec_count])),
-        operation=operation,
-        hosts=(*other_words, *_to_tuple(given.get("HOST"))),
-        clusters=tuple(map(_validate_cluster_name, _to_tuple(given.get("CLUSTER")))),
+        specs=tuple(map(Path, _to_tuple(given.get("SPEC")))),
+        operation=given.get("OPERATION", ""),
+        hosts=_to_tuple(given.get("HOST")),
+        clusters=tuple(map(_resolve_cluster_name, cluster_words)),
+        cluster_specs=tuple(Path(word) for word in cluster_words if is_spec_path(word)),
         pki_given="--pki" in given,
         **fields,
     )
+    if arguments.change_dir.suffix in SPEC_SUFFIXES:
+        change_dir = arguments.output / _read_cluster_name(arguments.change_dir)
+        return arguments._replace(change_dir=change_dir, cluster_specs=(arguments.change_dir,))
+    return arguments
 
 
 def _read_environment_defaults(values: Mapping[str, Any]) -> dict[str, str]:
@@ -164,21 +167,19 @@ def _to_tuple(value: Any) -> tuple[str, ...]:
     return (value,) if isinstance(value, str) else tuple(value or ())
 
 
-def _count_leading_specs(words: tuple[str, ...]) -> int:
-    """Count the specifications at the start of ``words``. The first word always counts, whatever it looks like."""
-    return 1 + len(list(takewhile(_is_spec_path, words[1:])))
+def _resolve_cluster_name(word: str) -> str:
+    """Return the name of the cluster that ``word`` stands for. Raise UsageError if it cannot name a store."""
+    if word in ("", ".", "..") or ("/" in word and not (word.endswith(SPEC_SUFFIXES) or Path(word).is_file())):
+        raise UsageError(
+            f"{word!r} is not a cluster name", hint="give the specification, or the value of its name field"
+        )
+    return _read_cluster_name(Path(word)) if is_spec_path(word) else word
 
 
-def _is_spec_path(word: str) -> bool:
-    """Return whether ``word`` looks like the path of a specification rather than a host, operation or cluster."""
-    return "/" in word or word.endswith(SPEC_SUFFIXES)
+def _read_cluster_name(spec: Path) -> str:
+    from bundlegen.spec.load import load_existing_spec  # Imported here to keep --help instant.
 
-
-def _validate_cluster_name(name: str) -> str:
-    """Return ``name``, or raise UsageError if it is a path and therefore cannot name a store's directory."""
-    if name in ("", ".", "..") or _is_spec_path(name):
-        raise UsageError(f"{name!r} is not a cluster name", hint="use the value of the name field in the specification")
-    return name
+    return load_existing_spec(spec).cluster.name
 
 
 def _parse_option_value(option: str, value: Any) -> Any:

@@ -10,9 +10,10 @@ from bundlegen.system.invocation import SPEC, Command, get_invocation, use_invoc
 
 
 def use_cluster_spec(cluster: str) -> AbstractContextManager[None]:
-    """Complete the block's commands with ``cluster.yaml`` or ``CLUSTER.yaml`` beside the PKI directory, if it fits."""
+    """Complete the block's commands with the cluster's specification, as given or found beside the PKI directory."""
     invocation = get_invocation()
-    candidates = (invocation.pki.parent / name for name in ("cluster.yaml", f"{cluster}.yaml"))
+    nearby = (invocation.pki.parent / name for name in ("cluster.yaml", f"{cluster}.yaml"))
+    candidates = (*invocation.cluster_specs, *nearby)
     spec = next((path for path in candidates if path.is_file() and read_cluster_name(path) == cluster), None)
     return use_invocation(replace(invocation, spec=spec))
 

@@ -10,10 +10,15 @@ from collections.abc import Iterator
 from typing import Final
 
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_options
+from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_documented_options
 from bundlegen.commands.options import OPTIONS, PATH_METAVARS, Option
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.system.console import Console
+
+_SUMMARIES: Final = {
+    **{command: definition.summary for command, definition in COMMAND_DEFINITIONS.items()},
+    "help": "print a topic of the manual",
+}
 
 
 def run(arguments: Arguments, console: Console) -> int:
@@ -29,7 +34,7 @@ def run(arguments: Arguments, console: Console) -> int:
 
 
 def _get_options(command: str) -> list[Option]:
-    return [OPTIONS[name] for name in list_options(COMMAND_DEFINITIONS[command])]
+    return [OPTIONS[name] for name in list_documented_options(COMMAND_DEFINITIONS[command])]
 
 
 def _render_bash_script() -> Iterator[str]:
@@ -42,11 +47,11 @@ def _render_bash_script() -> Iterator[str]:
     yield "  COMPREPLY=()"
     yield f"  case ${{COMP_WORDS[COMP_CWORD - 1]}} in {non_path_options}) compopt +o default; return ;; esac"
     yield "  if ((COMP_CWORD == 1)); then"
-    yield f"    words={shlex.quote(' '.join(COMMAND_DEFINITIONS))}"
+    yield f"    words={shlex.quote(' '.join(_SUMMARIES))}"
     yield "  elif [[ ${word} == -* ]]; then"
     yield "    case ${COMP_WORDS[1]} in"
     for command, definition in COMMAND_DEFINITIONS.items():
-        yield f"      {command}) words={shlex.quote(' '.join(list_options(definition)))} ;;"
+        yield f"      {command}) words={shlex.quote(' '.join(list_documented_options(definition)))} ;;"
     yield "    esac"
     yield "  fi"
     yield "  if [[ -n ${words} ]]; then"
@@ -61,8 +66,8 @@ def _render_zsh_script() -> Iterator[str]:
     yield "#compdef bundlegen"
     yield "_bundlegen() {"
     yield "  local -a commands=("
-    for command, definition in COMMAND_DEFINITIONS.items():
-        yield f"    {shlex.quote(f'{command}:{definition.summary}')}"
+    for command, summary in _SUMMARIES.items():
+        yield f"    {shlex.quote(f'{command}:{summary}')}"
     yield "  )"
     yield "  if ((CURRENT == 2)); then _describe command commands; return; fi"
     yield "  case ${words[2]} in"
@@ -84,8 +89,9 @@ def _format_zsh_option(option: Option) -> str:
 
 def _render_fish_script() -> Iterator[str]:
     """Yield the lines of the completion script for fish."""
-    for command, definition in COMMAND_DEFINITIONS.items():
-        yield f"complete -c bundlegen -f -n __fish_use_subcommand -a {command} -d {_quote_fish(definition.summary)}"
+    for command, summary in _SUMMARIES.items():
+        yield f"complete -c bundlegen -f -n __fish_use_subcommand -a {command} -d {_quote_fish(summary)}"
+    for command in COMMAND_DEFINITIONS:
         condition = f"'__fish_seen_subcommand_from {command}'"
         for option in _get_options(command):
             value_flags = ""

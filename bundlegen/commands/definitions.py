@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final, NamedTuple
+
+from bundlegen.commands.options import DOCUMENTED_OPTIONS
 
 
 class CommandDefinition(NamedTuple):
@@ -19,6 +22,7 @@ class CommandDefinition(NamedTuple):
         summarized_options: Further options, which the help only names because other commands describe them.
         operand_help: Pairs of an operand and its description, where that differs from the general one.
         module: The module that implements the command, if it is not named after the command.
+        grammar: The operands for docopt, if it cannot match ``operands``. It does not backtrack.
     """
 
     command: str
@@ -31,6 +35,7 @@ class CommandDefinition(NamedTuple):
     summarized_options: tuple[str, ...] = ()
     operand_help: tuple[tuple[str, str], ...] = ()
     module: str = ""
+    grammar: str = ""
 
     @property
     def module_name(self) -> str:
@@ -57,14 +62,14 @@ COMMAND_DEFINITIONS: Final = {
             "init",
             "NAME=ADDRESS...",
             "generate a commented cluster.yaml for the given hosts",
-            "Prints the specification, or writes it to a new file with --file. For compatibility with version 0.1, "
-            "--output is accepted as another name for --file.",
-            ("--name", "--file", "--quiet", "--verbose"),
+            "Prints the specification, or writes it to a new file with --file. The other commands read "
+            "cluster.yaml by default, so use that name.",
+            ("--name", "--kubernetes-version", "--file", "--quiet", "--verbose"),
             option_aliases=(("--output", "--file"),),
         ),
         CommandDefinition(
             "enroll",
-            "SPEC [PATH...]",
+            "[SPEC] [PATH...]",
             "collect the public keys of hosts that generate their own keys",
             "For a specification with pki.keys: host. Without PATH, writes out/<cluster>/enroll/enroll.run, which "
             "generates private keys on a host and writes their public halves to HOST.enroll.json. With PATH, imports "
@@ -75,7 +80,7 @@ COMMAND_DEFINITIONS: Final = {
         ),
         CommandDefinition(
             "build",
-            "SPEC...",
+            "[SPEC...]",
             "build the next change: bundles and a change record",
             "Builds the change that brings the cluster from the state recorded in the PKI store to the state in the "
             "specification. If they match, rebuilds the latest change. Missing keys and certificates are generated "
@@ -89,7 +94,7 @@ COMMAND_DEFINITIONS: Final = {
         ),
         CommandDefinition(
             "renew",
-            "SPEC... [HOST...]",
+            "[SPEC...] [HOST...]",
             "issue new keys and certificates from the current CA",
             "Builds a bundle for each host that you name, or for all hosts by default. The bundles can run in any "
             "order and restart nothing. With --within, nothing is written unless a certificate is due. If you have "
@@ -150,7 +155,7 @@ COMMAND_DEFINITIONS: Final = {
         ),
         CommandDefinition(
             "report",
-            "SPEC",
+            "[SPEC]",
             "write the script that describes a machine for diagnose",
             "Writes out/<cluster>/report/report.run. On any machine, that script writes HOST.report.txt. With "
             "pki.keys: host, it also enrolls the machine. This command needs neither the store nor the downloads.",
@@ -158,8 +163,8 @@ COMMAND_DEFINITIONS: Final = {
         ),
         CommandDefinition(
             "diagnose",
-            "SPEC [REPORT...] [--lost HOST]...",
-            "find out what is wrong with a cluster, and print the steps that recover it",
+            "[SPEC] [REPORT...] [--lost HOST]...",
+            "find out what is wrong, and print the steps that recover it",
             "Reads the specification, the store and the hosts' reports, and changes nothing. If it needs more reports, "
             "it prints how to get them. --snapshot must name a file. --sign-key is only passed on to the printed "
             "commands. The CA's passphrase is needed if pki.ca names an encrypted file that no build has read yet. "
@@ -180,7 +185,7 @@ COMMAND_DEFINITIONS: Final = {
         ),
         CommandDefinition(
             "plan",
-            "SPEC... [OPERATION [HOST...]]",
+            "[SPEC...] [OPERATION [HOST...]]",
             "preview the next change without writing anything",
             "Prints a summary: what changed in the specification, which hosts get a bundle, what restarts on them, "
             "and how many certificates would be issued. Add --files for the full details. Given the options of "
@@ -198,7 +203,7 @@ COMMAND_DEFINITIONS: Final = {
         ),
         CommandDefinition(
             "downloads",
-            "SPEC",
+            "[SPEC]",
             "print a script that downloads the binaries and images",
             "Run the script on a machine with internet access. It downloads kubelet, kubeadm, containerd, runc and the "
             "container images, checks their checksums, and prints the lines to add to the specification. The bundles "
@@ -207,7 +212,7 @@ COMMAND_DEFINITIONS: Final = {
         ),
         CommandDefinition(
             "payload",
-            "SPEC",
+            "[SPEC]",
             "write the shared file with the binaries and images",
             "Writes OUTPUT/CLUSTER/payload.tar.gz for the latest change, without building a new one. Any bundle of "
             "that change can take what its host lacks from this file, which contains no secrets. The items come from "
@@ -216,7 +221,7 @@ COMMAND_DEFINITIONS: Final = {
         ),
         CommandDefinition(
             "images",
-            "SPEC...",
+            "[SPEC...]",
             "print commands that download the required container images",
             "Run the printed commands on a machine with internet access.",
             _REPORTING_OPTIONS,
@@ -234,7 +239,7 @@ COMMAND_DEFINITIONS: Final = {
         ),
         CommandDefinition(
             "verify",
-            "PATH... [--allowed-signers FILE --signer ID]",
+            "[PATH...] [--allowed-signers FILE --signer ID]",
             "check bundles and change directories without running them",
             "Checks checksums, the signature, certificates, keys and file modes, and that each file matches what "
             "bundlegen generates. Exits with status 6 if a check fails. Given a specification, checks that "
@@ -260,17 +265,16 @@ COMMAND_DEFINITIONS: Final = {
         ),
         CommandDefinition(
             "unlock-codes",
-            "CLUSTER",
+            "[CLUSTER]",
             "show the unlock codes for sealed bundles",
             "Prints the codes on the terminal, or writes them to a new private file with --file. The output is a "
-            "header line, then one line per host with its name and its code, separated by spaces. For "
-            "compatibility with version 0.1, --output is accepted as another name for --file.",
+            "header line, then one line per host with its name and its code, separated by spaces.",
             ("--pki", "--file", "--quiet", "--verbose"),
             option_aliases=(("--output", "--file"),),
         ),
         CommandDefinition(
             "encrypt-ca-key",
-            "CLUSTER",
+            "[CLUSTER]",
             "encrypt the CA key in the PKI store, or change its passphrase",
             "Prompts for the new passphrase, and for the current one if there is one. With --ca-passphrase-file, the "
             "first line is the new passphrase, and the second line is the current one. Afterward, commands that issue "
@@ -279,13 +283,14 @@ COMMAND_DEFINITIONS: Final = {
         ),
         CommandDefinition(
             "reconcile",
-            "CHANGE RECEIPT...",
+            "[CHANGE] RECEIPT...",
             "check the hosts' receipts against a change",
             "Reports which hosts have run the change. Exits with status 6 unless every host has run its bundle and "
-            "no receipt is rejected. With --pki, also imports the accepted receipts into the store, so that later "
-            "commands know which hosts have run the change. With pki.keys: host, this includes the "
-            "hosts' next keys.",
-            ("--pki", "--metrics", "--json", "--verbose"),
+            "no receipt is rejected. Given a specification, also imports the accepted receipts into the store, so "
+            "that later commands know which hosts have run the change. With pki.keys: host, this includes the hosts' "
+            "next keys. Given a directory or change.json, imports them only if you add --pki.",
+            (*_DIRECTORY_OPTIONS, "--metrics", "--json", "--verbose"),
+            grammar="RECEIPT...",
         ),
         CommandDefinition(
             "status",
@@ -296,10 +301,11 @@ COMMAND_DEFINITIONS: Final = {
             "hosts. Does not modify the store. Exits with status 6 if anything expires within 30 days (or the time "
             "given with --within), and with status 4 if a store cannot be read.",
             ("--pki", "--within", "--metrics", *_REPORTING_OPTIONS),
+            operand_help=(("CLUSTER", "a specification, or a cluster's name (default: all clusters)"),),
         ),
         CommandDefinition(
             "packer",
-            "SPEC",
+            "[SPEC]",
             "write Packer templates that bake base.run into golden images",
             "The templates are written to out/<cluster>/packer/.",
             (*_DIRECTORY_OPTIONS, "--replace", *_REPORTING_OPTIONS),
@@ -328,10 +334,28 @@ COMMAND_DEFINITIONS: Final = {
     )
 }
 
+COMMAND_GROUPS: Final = {
+    "Create a cluster": ("init", "downloads", "build"),
+    "Change it (edit the specification, then build again)": ("plan", "withdraw", "reconcile"),
+    "Maintain it": ("status", "renew", "rotate-ca"),
+    "Recover it": ("diagnose", "report", "replace", "restore"),
+    "Take over an existing cluster (restore can also move one in)": ("adopt",),
+    "Deliver binaries and images": ("packer", "payload", "images"),
+    "Protect keys": ("enroll", "encrypt-ca-key", "unlock-codes"),
+    "Check bundles": ("verify", "inspect", "diff", "audit", "extract"),
+    "Reference": ("schema", "manual", "completion"),
+}
+"""The commands by task, in the order of ``--help``."""
+
 
 def list_options(definition: CommandDefinition) -> tuple[str, ...]:
     """Return the names of all options that a command accepts, excluding aliases."""
     return tuple(dict.fromkeys((*definition.paired_options, *definition.options, *definition.summarized_options)))
+
+
+def list_documented_options(definition: CommandDefinition) -> tuple[str, ...]:
+    """Return the names of the options that the help, the manual and completion show for a command."""
+    return tuple(name for name in list_options(definition) if name in DOCUMENTED_OPTIONS)
 
 
 def list_operands(definition: CommandDefinition) -> tuple[str, ...]:
@@ -342,5 +366,5 @@ def list_operands(definition: CommandDefinition) -> tuple[str, ...]:
 
 def list_required_operands(definition: CommandDefinition) -> tuple[str, ...]:
     """Return the names of a command's mandatory operands in order."""
-    required_syntax = definition.operands.partition("[")[0]
+    required_syntax = re.sub(r"\[.*\]\.*", "", definition.operands)
     return tuple(word.strip(".") for word in required_syntax.split())

@@ -3,14 +3,21 @@
 from __future__ import annotations
 
 import textwrap
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final
 
-from bundlegen.commands.definitions import COMMAND_DEFINITIONS, CommandDefinition, list_operands
-from bundlegen.commands.options import OPERANDS, OPTIONS
+from bundlegen.commands.definitions import (
+    COMMAND_DEFINITIONS,
+    COMMAND_GROUPS,
+    CommandDefinition,
+    list_documented_options,
+    list_operands,
+)
+from bundlegen.commands.options import OPERANDS, OPTION_GROUPS, OPTIONS
 
 _WIDTH: Final = 80
 _DESCRIPTION_COLUMN: Final = 26
+_MAX_UNGROUPED_OPTIONS: Final = 15
 PROGRAM_SUMMARY: Final = "build self-extracting installers for external etcd clusters"
 EXIT_CODES: Final = {
     "0": "success",
@@ -30,17 +37,30 @@ def render_command_help(command: str) -> str:
     """Render the text that ``bundlegen COMMAND --help`` prints."""
     definition = COMMAND_DEFINITIONS[command]
     lines = [*_wrap(f"bundlegen {command}: {definition.summary}."), ""]
-    lines += ["Usage:", f"  bundlegen {format_usage(definition)}", ""]
+    lines += ["Usage:", f"  bundlegen {format_usage(definition)}"]
     if operands := list_operands(definition):
         descriptions = OPERANDS | dict(definition.operand_help)
-        lines += [*_format_rows((name, descriptions[name]) for name in operands), ""]
-    described = (*definition.paired_options, *definition.options)
-    lines += ["Options:", *_format_rows((OPTIONS[name].syntax, OPTIONS[name].help_text) for name in described)]
-    if others := [name for name in definition.summarized_options if name not in described]:
+        if definition.operands.startswith("[SPEC"):
+            descriptions["SPEC"] = "the specification file (default: cluster.yaml)"
+        lines += ["", *_format_rows((name, descriptions[name]) for name in operands)]
+    documented = list_documented_options(definition)
+    described = [name for name in documented if name in (*definition.paired_options, *definition.options)]
+    for heading, names in _group_options(described).items():
+        lines += ["", f"{heading}:", *_format_rows((OPTIONS[name].syntax, OPTIONS[name].help_text) for name in names)]
+    if others := [name for name in documented if name not in described]:
         lines += ["", *_wrap(f"Also accepted: {', '.join(others)}.")]
     if definition.description:
         lines += ["", *_wrap(definition.description)]
     return "\n".join(lines)
+
+
+def _group_options(names: Sequence[str]) -> dict[str, Sequence[str]]:
+    """Return the options by heading. A short list is not divided."""
+    if len(names) <= _MAX_UNGROUPED_OPTIONS:
+        return {"Options": names}
+    groups = {heading: [name for name in group if name in names] for heading, group in OPTION_GROUPS.items()}
+    others = [name for name in names if not any(name in group for group in groups.values())]
+    return {"Options": others, **{heading: group for heading, group in groups.items() if group}}
 
 
 def format_usage(definition: CommandDefinition) -> str:
@@ -49,18 +69,19 @@ def format_usage(definition: CommandDefinition) -> str:
 
 
 def render_main_help(version: str) -> str:
-    """Render the text that ``bundlegen --help`` prints: the commands, general notes and the exit codes."""
-    lines = [*_wrap(f"bundlegen {version}: {PROGRAM_SUMMARY}."), "", "Usage:"]
-    lines += ["  bundlegen COMMAND ...", "  bundlegen COMMAND --help", "  bundlegen --version", "", "Commands:"]
-    lines += [f"  {name:<16}{definition.summary}" for name, definition in COMMAND_DEFINITIONS.items()]
+    """Render the text that ``bundlegen --help`` prints: the commands by task, and where to read more."""
+    lines = [
+        *_wrap(f"bundlegen {version}: {PROGRAM_SUMMARY}."),
+        "",
+        "Usage: bundlegen COMMAND [cluster.yaml] [options]",
+    ]
+    for heading, names in COMMAND_GROUPS.items():
+        lines += ["", f"{heading}:", *(f"  {name:<16}{COMMAND_DEFINITIONS[name].summary}" for name in names)]
     lines += [
         "",
-        "Results go to standard output. Progress and messages go to standard error.",
-        "Given several specifications, a command prints a table with one row for each.",
-        "To pass a file name that starts with a dash, put -- before it.",
-        "",
-        "Exit codes:",
-        *(f"  {code:<4}{meaning}" for code, meaning in EXIT_CODES.items()),
+        "For a command's options, run: bundlegen COMMAND --help",
+        "For the version, run: bundlegen --version",
+        "To read the manual, run: bundlegen help",
     ]
     return "\n".join(lines)
 

@@ -20,6 +20,7 @@ def capture_invocation(arguments: Arguments) -> Invocation:
             options[option] = None if value is True else value
     return Invocation(
         spec=arguments.spec if arguments.specs else None,
+        cluster_specs=arguments.cluster_specs,
         output=arguments.output,
         pki=arguments.pki,
         options=options,

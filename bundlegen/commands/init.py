@@ -12,7 +12,7 @@ from bundlegen.system.invocation import Command
 
 def run(arguments: Arguments, console: Console) -> int:
     """Print a commented specification for the given hosts, or write it to the new file given with ``--file``."""
-    text = render_starter_spec(arguments.host_addresses, arguments.name)
+    text = render_starter_spec(arguments.host_addresses, arguments.name, arguments.kubernetes_version)
     if arguments.file is None:
         console.print_result(text.rstrip("\n"))
     else:

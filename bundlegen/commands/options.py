@@ -14,6 +14,7 @@ class Option(NamedTuple):
         description: The help text.
         default: The default value, as shown in the help. :class:`Arguments` supplies the actual default.
         variable: The environment variable that supplies the value if the option is not given.
+        successor: The option that replaces this one, which then still works but is no longer documented.
     """
 
     name: str
@@ -21,6 +22,7 @@ class Option(NamedTuple):
     description: str
     default: str = ""
     variable: str = ""
+    successor: str = ""
 
     @property
     def syntax(self) -> str:
@@ -49,12 +51,13 @@ OPERANDS: Final = {
     "HOST": "the name of a host in the specification",
     "OPERATION": "the command to preview: renew, replace, adopt, restore or rotate-ca (default: preview build)",
     "BUNDLE": "a bundle, such as infra0.run",
-    "PATH": "a bundle, a change directory or a specification",
+    "PATH": "a bundle, a change directory or a specification (default: cluster.yaml)",
     "DIR": "a directory",
     "OLD": "the earlier bundle or change directory",
     "NEW": "the later bundle or change directory",
-    "CLUSTER": "the cluster name from the specification",
-    "CHANGE": "a change directory, or its change.json",
+    "CLUSTER": "a specification, or a cluster's name (default: cluster.yaml)",
+    "CHANGE": "a specification, a change directory, its change.json, or a cluster's output directory "
+    "(default: cluster.yaml)",
     "RECEIPT": "a receipt, or a directory to search for receipts",
     "REPORT": "a report from a host, or a directory to search for reports",
     "NAME": "the schema to print (default: the specification's)",
@@ -65,6 +68,7 @@ OPTIONS: Final = {
     option.name: option
     for option in (
         Option("--name", "NAME", "name of the cluster", "etcd"),
+        Option("--kubernetes-version", "VERSION", "version of kubelet and kubeadm on the hosts, such as 1.35.9"),
         Option("--file", "FILE", "write to this new file instead of standard output"),
         Option(
             "--arch",
@@ -106,7 +110,7 @@ OPTIONS: Final = {
         ),
         Option("--require-signer", "ID", "make golden images run only bundles signed by ID (requires --base)"),
         Option("--base", "", "also build base.run, the bundle for golden images, which contains no secrets"),
-        Option("--shared-images", "", "put the images in one file instead of every bundle"),
+        Option("--shared-images", "", "put the images in one file instead of every bundle", successor="--thin"),
         Option("--thin", "", "put binaries and images in payload.tar.gz only"),
         Option("--embed-payload", "", "put all binaries and images in every bundle"),
         Option("--split", "SIZE", "also write bundles as parts of at most SIZE, e.g. 10M"),
@@ -125,3 +129,14 @@ OPTIONS: Final = {
         Option("--verbose", "", "print a traceback for errors"),
     )
 }
+
+DOCUMENTED_OPTIONS: Final = {name: option for name, option in OPTIONS.items() if not option.successor}
+
+OPTION_GROUPS: Final = {
+    "Change record": ("--ticket", "--reason", "--requester", "--window"),
+    "Delivery": ("--thin", "--embed-payload", "--split", "--extension"),
+    "Protection": ("--sign-key", "--seal", "--encrypt-ca-key", "--ca-passphrase-file"),
+    "Golden images": ("--base", "--require-signer", "--allowed-signers"),
+    "Automation": ("--existing", "--previous", "--jobs", "--source-date", "--json", "--quiet", "--verbose"),
+}
+"""The headings under which the help of a command with many options lists them. The other options come first."""

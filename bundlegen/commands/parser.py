@@ -8,7 +8,6 @@ from typing import Any, NamedTuple
 from docopt import DocoptExit, DocoptLanguageError, docopt
 
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS, CommandDefinition, list_options
-from bundlegen.commands.help import format_usage
 from bundlegen.commands.options import OPTIONS, OPTIONS_ALLOWING_EMPTY_VALUE
 
 
@@ -71,7 +70,8 @@ def _list_option_metavars(definition: CommandDefinition) -> dict[str, str]:
 def _render_grammar(definition: CommandDefinition, metavars: Mapping[str, str]) -> str:
     """Render a command's docopt grammar. It omits the help text, in which docopt could mistake prose for options."""
     options = [f"  {name} {metavar}".rstrip() for name, metavar in metavars.items()]
-    return "\n".join([f"Usage: bundlegen {format_usage(definition)}", "", "Options:", *options, ""])
+    usage = f"{definition.command} {definition.grammar or definition.operands} [options]"
+    return "\n".join([f"Usage: bundlegen {usage}", "", "Options:", *options, ""])
 
 
 def _meets_additional_rules(definition: CommandDefinition, values: Mapping[str, Any], argv: Sequence[str]) -> bool:

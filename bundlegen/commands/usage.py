@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from typing import Final, NoReturn
 
@@ -12,7 +13,14 @@ from bundlegen.commands.definitions import (
     list_options,
     list_required_operands,
 )
-from bundlegen.commands.options import OPERANDS, OPTIONS, OPTIONS_ALLOWING_EMPTY_VALUE, REPEATABLE_OPTIONS
+from bundlegen.commands.operands import DEFAULT_SPEC, is_spec_path
+from bundlegen.commands.options import (
+    DOCUMENTED_OPTIONS,
+    OPERANDS,
+    OPTIONS,
+    OPTIONS_ALLOWING_EMPTY_VALUE,
+    REPEATABLE_OPTIONS,
+)
 from bundlegen.commands.parser import resolve_separator
 from bundlegen.errors import UsageError
 from bundlegen.spec.finding import did_you_mean
@@ -108,6 +116,11 @@ def _check_operands(definition: CommandDefinition, operands: Sequence[str]) -> N
     """Raise UsageError if the command got too few or too many operands."""
     command, hint = definition.command, _format_help_hint(definition)
     if missing := list_required_operands(definition)[len(operands) :]:
+        if definition.operands.startswith("SPEC") and _omits_default_spec(operands):
+            raise UsageError(
+                f"{command} needs SPEC: it never uses a default, because it would be costly on the wrong cluster",
+                hint=f"name the specification: {Command(command, DEFAULT_SPEC, *operands)}",
+            )
         described = " and ".join(f"{name} ({OPERANDS[name]})" for name in missing)
         raise UsageError(f"{command} needs {described}", hint=hint)
     accepted = list_operands(definition)
@@ -115,6 +128,10 @@ def _check_operands(definition: CommandDefinition, operands: Sequence[str]) -> N
         surplus = " ".join(map(repr, operands[len(accepted) :]))
         expected = f"only {' '.join(accepted)}" if accepted else "no arguments"
         raise UsageError(f"unexpected {surplus}: {command} takes {expected}", hint=hint)
+
+
+def _omits_default_spec(operands: Sequence[str]) -> bool:
+    return os.path.lexists(DEFAULT_SPEC) and not any(map(is_spec_path, operands))
 
 
 def _format_help_hint(definition: CommandDefinition) -> str:
@@ -128,7 +145,7 @@ def _describe_option(name: str) -> str:
 
 def _suggest_option(name: str) -> str:
     """Return a hint that names the options that the unknown option ``name`` abbreviates or resembles."""
-    completions = [option for option in OPTIONS if option.startswith(name)] if len(name) > 2 else []
+    completions = [option for option in DOCUMENTED_OPTIONS if option.startswith(name)] if len(name) > 2 else []
     if completions:
         return f"options cannot be abbreviated; write {' or '.join(completions)}"
-    return did_you_mean(name, OPTIONS, "add --help to list the command's options")
+    return did_you_mean(name, DOCUMENTED_OPTIONS, "add --help to list the command's options")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -19,15 +20,16 @@ ETCD_TAG: Final = get_default_version("etcd")
 TEMPLATE: Final = "cluster.yaml.j2"
 
 
-def render_starter_spec(arguments: Sequence[str], name: str | None = None) -> str:
+def render_starter_spec(arguments: Sequence[str], name: str | None = None, version: str | None = None) -> str:
     """Render a commented cluster.yaml that shows the default values.
 
     Args:
         arguments: The hosts, each as ``NAME=ADDRESS`` or as a table row.
         name: The cluster name, or None for the default.
+        version: The Kubernetes version, with or without its ``v``, or None for the default.
 
     Raises:
-        UsageError: A host or the cluster name is invalid.
+        UsageError: A host, the cluster name or the version is invalid.
     """
     cluster_name = DEFAULT_CLUSTER_NAME if name is None else name
     hosts = []
@@ -37,11 +39,12 @@ def render_starter_spec(arguments: Sequence[str], name: str | None = None) -> st
             message = f"{quote_for_message(argument)} is not in the form NAME=ADDRESS"
             raise UsageError(message, hint="example: infra0=10.0.0.6")
         hosts.append({"name": pair[0], "address": pair[1]})
-    data: dict[str, Any] = {"name": cluster_name, "kubernetesVersion": KUBERNETES_VERSION, "hosts": hosts}
+    version = KUBERNETES_VERSION if version is None else re.sub("^(?=[0-9])", "v", version)
+    data: dict[str, Any] = {"name": cluster_name, "kubernetesVersion": version, "hosts": hosts}
     result = validate_spec(data)
     if result.problems:
         # Report each problem against the command-line argument that caused it.
-        locations: dict[FieldPath, str] = {("name",): "--name"}
+        locations: dict[FieldPath, str] = {("name",): "--name", ("kubernetesVersion",): "--kubernetes-version"}
         for index, argument in enumerate(arguments):
             locations["hosts", index] = quote_for_message(argument)
         problems = [
@@ -52,7 +55,7 @@ def render_starter_spec(arguments: Sequence[str], name: str | None = None) -> st
     template = get_jinja_environment().get_template(TEMPLATE)
     return template.render(
         name=cluster_name,
-        version=KUBERNETES_VERSION,
+        version=version,
         etcd_tag=ETCD_TAG,
         oldest_version=f"1.{OLDEST_MINOR}",
         newest_version=f"1.{NEWEST_MINOR}",

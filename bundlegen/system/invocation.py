@@ -31,6 +31,7 @@ class Invocation:
 
     Attributes:
         spec: The path of the specification, or None if the command line names none.
+        cluster_specs: The specifications that the command line gives in place of clusters' names.
         output: The output directory.
         pki: The directory of the PKI stores.
         options: The value of each context option that differs from its default. A flag has the value None.
@@ -38,6 +39,7 @@ class Invocation:
     """
 
     spec: Path | None = None
+    cluster_specs: tuple[Path, ...] = ()
     output: Path = DEFAULT_OUTPUT
     pki: Path = DEFAULT_PKI
     options: Mapping[str, str | Path | None] = field(default_factory=dict)

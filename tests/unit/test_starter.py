@@ -99,3 +99,15 @@ def test_invalid_host_argument_is_reported(arguments: list[str], message: str) -
     with pytest.raises(UsageError) as caught:
         render_starter_spec(arguments)
     assert caught.value.lines() == (message,)
+
+
+@pytest.mark.parametrize("version", ["1.31.4", "v1.31.4"])
+def test_kubernetes_version_is_written_with_its_prefix(tmp_path: Path, version: str) -> None:
+    assert load_text(tmp_path, render_starter_spec(GUIDE, version=version)).kubernetes_version == "v1.31.4"
+
+
+@pytest.mark.parametrize("version", ["1.31", "1.9.0", "latest", "1.31.4\nprofile: cis"])
+def test_invalid_kubernetes_version_is_reported_against_its_option(version: str) -> None:
+    with pytest.raises(UsageError) as caught:
+        render_starter_spec(GUIDE, version=version)
+    assert caught.value.lines()[0].startswith("--kubernetes-version: ")

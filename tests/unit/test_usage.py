@@ -11,11 +11,25 @@ from bundlegen import __version__
 from bundlegen.cli import parse_arguments
 from bundlegen.commands import usage
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_operands, list_options
+from bundlegen.commands.definitions import COMMAND_DEFINITIONS, COMMAND_GROUPS, list_operands, list_options
 from bundlegen.commands.help import render_command_help, render_main_help
 from bundlegen.commands.options import OPTIONS
 from bundlegen.errors import UsageError
 from bundlegen.system.resources import read_template
+
+
+@pytest.fixture(autouse=True)
+def _work_in_empty_directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def _default_spec() -> None:
+    for file, name in (("cluster.yaml", "here"), ("other.yaml", "other"), ("site", "site")):
+        Path(file).write_text(f"name: {name}\nkubernetesVersion: v1.35.9\nhosts: [{{name: a, address: 10.0.0.6}}]\n")
+    Path("usb").mkdir()
+    Path("a.enroll.json").write_text('{"cluster": "here", "host": "a"}')
+    Path("receipt.json").write_text('{"startedAt": "2027-01-01T00:00:00Z"}')
 
 
 def parse(*words: str) -> Arguments:
@@ -71,11 +85,7 @@ def test_option_names_of_version_0_1_are_accepted() -> None:
 @pytest.mark.parametrize("command", COMMAND_DEFINITIONS)
 def test_every_option_changes_the_arguments(command: str) -> None:
     definition = COMMAND_DEFINITIONS[command]
-    words = (
-        []
-        if definition.operands.startswith("[")
-        else [f"x{number}" for number, _ in enumerate(list_operands(definition))]
-    )
+    words = [f"x{number}" for number, _ in enumerate(list_operands(definition))]
     defaults = parse(command, *words)
     for name in list_options(definition):
         value = [] if not OPTIONS[name].metavar else ["7h" if OPTIONS[name].metavar == "DURATION" else "7"]
@@ -97,7 +107,9 @@ def test_every_option_changes_the_arguments(command: str) -> None:
         (["biuld", "c.yaml"], "unknown command 'biuld'", "did you mean build?"),
         (["biuld", "plan"], "unknown command 'biuld'", "did you mean build?"),
         (["qqqqqq"], "unknown command 'qqqqqq'", "bundlegen --help"),
-        (["build"], "build needs SPEC (the specification file, such as cluster.yaml)", "bundlegen build --help"),
+        (["build"], "build needs SPEC, because there is no cluster.yaml in this directory", "bundlegen init"),
+        (["reconcile", "x"], "reconcile needs both CHANGE and RECEIPT here", "bundlegen reconcile --help"),
+        (["status", "pki/prod"], "'pki/prod' is not a cluster name", "give the specification"),
         (["diff", "one"], "diff needs NEW (the later bundle or change directory)", "bundlegen diff --help"),
         (["adopt", "a", "b"], "unexpected 'b': adopt takes only SPEC", "bundlegen adopt --help"),
         (["manual", "a"], "unexpected 'a': manual takes no arguments", "bundlegen manual --help"),
@@ -141,8 +153,9 @@ def test_help_and_version_return_text() -> None:
 
 
 def test_installer_messages_name_only_existing_commands_and_verbs() -> None:
-    files = [*Path("templates/install").rglob("*.sh"), *Path("templates/stub").glob("*.sh")]
-    text = "\n".join(read_template(str(path.relative_to("templates"))) for path in files)
+    templates = Path(__file__).parents[2] / "templates"
+    files = [*(templates / "install").rglob("*.sh"), *(templates / "stub").glob("*.sh")]
+    text = "\n".join(read_template(str(path.relative_to(templates))) for path in files)
     commands = set(re.findall(r"\bbundlegen ([a-z-]+) (?:--|[A-Z]{3}|cluster\.yaml)", text))
     assert {"renew", "replace"} <= commands <= {*COMMAND_DEFINITIONS}
     verbs = set(re.findall(r"(?:\.run|\$\{MS_name\}) -- ([a-z]+)", text))
@@ -167,3 +180,52 @@ def test_valid_command_line_is_not_diagnosed(monkeypatch: pytest.MonkeyPatch) ->
     for name in ("raise_usage_error", "resolve_command", "_split_words"):
         monkeypatch.delattr(usage, name)
     assert parse("build", "c.yaml", "--seal").seal
+
+
+@pytest.mark.usefixtures("_default_spec")
+@pytest.mark.parametrize(
+    "line",
+    [
+        *("build", "plan", "plan renew a", "renew", "renew a b", "renew usb", "verify", "downloads", "images"),
+        *("payload", "packer", "report", "enroll", "enroll usb/", "enroll a.enroll.json usb", "diagnose --lost a"),
+        *("diagnose usb", "reconcile usb", "reconcile receipt.json usb", "unlock-codes", "encrypt-ca-key"),
+    ],
+)
+def test_omitted_specification_means_cluster_yaml(line: str) -> None:
+    command, *words = line.split()
+    assert parse(command, *words) == parse(command, "cluster.yaml", *words)
+
+
+@pytest.mark.usefixtures("_default_spec")
+@pytest.mark.parametrize("command", ["build", "plan", "renew", "enroll", "diagnose"])
+@pytest.mark.parametrize("spec", ["other.yaml", "missing.yaml", "site"])
+def test_named_specification_overrides_cluster_yaml(command: str, spec: str) -> None:
+    parsed = parse(command, spec)
+    assert (parsed.specs, parsed.hosts, parsed.paths, parsed.reports) == ((Path(spec),), (), (), ())
+
+
+@pytest.mark.usefixtures("_default_spec")
+@pytest.mark.parametrize("line", ["restore", "replace a", "rotate-ca", "adopt", "withdraw"])
+def test_destructive_command_requires_the_specification_by_name(line: str) -> None:
+    message, hint = get_usage_error(*line.split())
+    assert " needs SPEC" in message
+    assert hint.endswith(f"bundlegen {line.split()[0]} cluster.yaml {line.partition(' ')[2]}".strip())
+
+
+@pytest.mark.usefixtures("_default_spec")
+def test_specification_stands_for_its_cluster() -> None:
+    assert parse("status").clusters == ()
+    assert parse("status", "other.yaml", "third").clusters == ("other", "third")
+    assert parse("unlock-codes").clusters == ("here",)
+    assert parse("reconcile", "other.yaml", "usb", "--output", "o").change_dir == Path("o/other")
+
+
+def test_help_lists_every_command_once_and_starts_with_the_first_three() -> None:
+    listed = re.findall(r"^  ([a-z-]+) ", render_main_help(__version__), re.MULTILINE)
+    assert listed[:3] == ["init", "downloads", "build"]
+    assert sorted(listed) == sorted(COMMAND_DEFINITIONS) == sorted(sum(COMMAND_GROUPS.values(), ()))
+
+
+def test_replaced_option_works_but_is_not_in_the_help() -> None:
+    assert parse("build", "c.yaml", "--shared-images").shared_images
+    assert not [command for command in COMMAND_DEFINITIONS if "--shared-images" in render_command_help(command)]

@@ -1,0 +1,98 @@
+"""The assignment of words to operands where the specification may be omitted.
+
+docopt gives the first word to the first operand. That word is moved on only if ``cluster.yaml`` exists and the word is
+evidently not a specification, so a command line that names one means the same in every directory.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from itertools import takewhile
+from pathlib import Path
+from typing import Any, Final
+
+from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_operands, list_required_operands
+from bundlegen.errors import UsageError
+
+DEFAULT_SPEC: Final = "cluster.yaml"
+SPEC_SUFFIXES: Final = (".yaml", ".yml")
+
+
+def is_spec_path(word: str) -> bool:
+    """Return whether ``word`` looks like the path of a specification rather than a host, operation or cluster."""
+    return "/" in word or word.endswith(SPEC_SUFFIXES)
+
+
+def resolve_operands(values: Mapping[str, Any], command: str) -> dict[str, Any]:
+    """Return docopt's result with each word assigned to its operand, and with the default for the specification.
+
+    Raises:
+        UsageError: The specification is omitted, and there is no default.
+    """
+    definition = COMMAND_DEFINITIONS[command]
+    names = list_operands(definition)
+    # Without an operand, status lists every cluster.
+    if not names or names[0] in list_required_operands(definition) or command in ("status", "schema"):
+        return dict(values)
+    first, *others = names
+    words = [word for name in names for word in _list_words(values.get(name))]
+    if not words or (others and os.path.lexists(DEFAULT_SPEC) and _omits_first_operand(words, others[0])):
+        words.insert(0, _require_default_spec(command, first))
+    if first == "CHANGE" and len(words) == 1:
+        raise UsageError(f"{command} needs both CHANGE and RECEIPT here", hint=f"see: bundlegen {command} --help")
+
+    if not others:
+        return {**values, first: words}
+    if "HOST" not in others:
+        return {**values, first: words[0], others[0]: words[1:]}
+    count = 1 + len(list(takewhile(is_spec_path, words[1:])))
+    operands: dict[str, Any] = {first: words[:count], "HOST": words[count:]}
+    if "OPERATION" in others and operands["HOST"]:
+        operands["OPERATION"] = operands["HOST"].pop(0)
+    return {**values, **operands}
+
+
+def _list_words(value: str | Sequence[str] | None) -> Sequence[str]:
+    return [value] if isinstance(value, str) else value or ()
+
+
+def _require_default_spec(command: str, operand: str) -> str:
+    if not os.path.lexists(DEFAULT_SPEC):
+        raise UsageError(
+            f"{command} needs {operand}, because there is no {DEFAULT_SPEC} in this directory",
+            hint=f"name your specification, or create one: bundlegen init NAME=ADDRESS... --file {DEFAULT_SPEC}",
+        )
+    return DEFAULT_SPEC
+
+
+def _omits_first_operand(words: Sequence[str], next_operand: str) -> bool:
+    """Return whether the first of ``words`` is a value of ``next_operand``."""
+    word = words[0]
+    if word.endswith(SPEC_SUFFIXES):
+        return False
+    if next_operand in ("HOST", "OPERATION"):
+        return not is_spec_path(word) and not _has_cluster_name(word)
+    if next_operand == "RECEIPT":
+        return (len(words) == 1 and not _has_changes(word)) or _is_receipt(word)
+    return not _has_cluster_name(word)
+
+
+def _has_cluster_name(word: str) -> bool:
+    """Return whether ``word`` is a specification, whatever its file name is."""
+    from bundlegen.spec.load import read_cluster_name  # Imported here to keep --help instant.
+
+    return os.path.isfile(word) and read_cluster_name(Path(word)) is not None  # noqa: PTH113 - it never raises
+
+
+def _has_changes(word: str) -> bool:
+    """Return whether ``word`` is a change record, a change directory or a cluster's output directory."""
+    path = Path(word)
+    return path.name == "change.json" or any(path.glob("change.json")) or any(path.glob("*/change.json"))
+
+
+def _is_receipt(word: str) -> bool:
+    if not os.path.isfile(word) or not os.access(word, os.R_OK):  # noqa: PTH113 - it never raises
+        return False
+    with Path(word).open("rb") as file:
+        return b'"startedAt"' in file.read(1 << 16)
