@@ -43,13 +43,14 @@ has_role_images() {
 # Prints the identity and the position of the data on disk as a JSON object.
 # Returns: 1, without any output, if there is no data.
 print_data_facts() {
-  local term index size quota
-  find_snapshot_source && read_wal_identity "$(first_wal_file '' "${SOURCE_WAL_DIR}")" || return 1
-  read -r term index <<< "$(print_wal_position "${SOURCE_WAL_DIR}" || true)"
+  local size quota
+  read_data_position || return 1
   parse_number size "$(stat -c %s -- "${SOURCE_DIR}/snap/db")" || true
   parse_number quota "$(read_quota)" || true
-  printf '{"memberId": "%x", "clusterId": "%x", "term": %d, "index": %d,\n' \
-    "${WAL_MEMBER_ID}" "${WAL_CLUSTER_ID}" "${term:-0}" "${index:-0}"
+  json_printf '{"memberId": %s, "clusterId": %s, "path": %s,\n' \
+    "${DATA_POSITION[member_id]}" "${DATA_POSITION[cluster_id]}" "${SOURCE_DIR}"
+  printf '  "term": %d, "index": %d, "commit": %d, "isWalDamaged": %s,\n' \
+    "${DATA_POSITION[term]}" "${DATA_POSITION[index]}" "${DATA_POSITION[commit]}" "${DATA_POSITION[is_wal_damaged]}"
   printf '  "isSetAside": %s, "databaseBytes": %d, "quotaBytes": %d}' \
     "$(print_json_boolean is_set_aside_dir "${SOURCE_DIR}")" "${size}" "${quota}"
 }

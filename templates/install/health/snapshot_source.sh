@@ -1,9 +1,27 @@
 # shellcheck shell=bash
-# The data from which a snapshot is made if etcd cannot provide one.
+# The data on disk that a report describes, and from which a snapshot is made if etcd cannot provide one.
 
 DATA_DIR_OPTION='' # snapshot --data-dir
 SOURCE_DIR=''      # the `member` directory that find_snapshot_source found
 SOURCE_WAL_DIR=''  # its WAL directory
+
+# What read_data_position found: member_id and cluster_id in hexadecimal, term, index and commit (0 if unknown), and
+# is_wal_damaged (`true` or `false`).
+declare -A DATA_POSITION=()
+
+# Reads the identity and the position of the data that a report describes.
+# Globals: sets DATA_POSITION, and those of find_snapshot_source and read_wal_identity.
+# Returns: 1 if there is no database with a WAL that names its member.
+read_data_position() {
+  local term index commit is_damaged
+  DATA_POSITION=()
+  find_snapshot_source && read_wal_identity "$(first_wal_file '' "${SOURCE_WAL_DIR}")" || return 1
+  read -r term index commit is_damaged <<< "$(print_wal_summary "${SOURCE_WAL_DIR}")"
+  DATA_POSITION=(
+    [member_id]=$(printf '%x' "${WAL_MEMBER_ID}") [cluster_id]=$(printf '%x' "${WAL_CLUSTER_ID}")
+    [term]=${term:-0} [index]=${index:-0} [commit]=${commit:-0} [is_wal_damaged]=${is_damaged:-false}
+  )
+}
 
 # Finds the data to save: that of --data-dir, the member's own, or else the data that was in use before an uninstall.
 # Globals: sets SOURCE_DIR and SOURCE_WAL_DIR.

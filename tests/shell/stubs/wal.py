@@ -1,6 +1,8 @@
-"""The WAL header, which is the only part that the installer parses, and the IDs in it."""
+"""The format of etcd's WAL, and the IDs in its header."""
 
 import hashlib
+
+METADATA, ENTRY, STATE, CHECKSUM, SNAPSHOT = range(1, 6)
 
 
 def hash_id(data):
@@ -30,12 +32,31 @@ def frame(record):
     return (len(record) | ((0x80 | pad) << 56 if pad else 0)).to_bytes(8, "little") + record + bytes(pad)
 
 
+def shift_checksum(checksum):
+    """Return the row of the CRC-32C table for a byte."""
+    for _ in range(8):
+        checksum = checksum >> 1 ^ (0x82F63B78 if checksum & 1 else 0)
+    return checksum
+
+
+def encode_records(records):
+    """Return a frame for each pair of a type and data. Each holds the CRC-32C of all data up to its own."""
+    table, frames, state = [shift_checksum(byte) for byte in range(256)], [], 0xFFFFFFFF
+    for kind, data in records:
+        for byte in data:
+            state = table[(state ^ byte) & 255] ^ state >> 8
+        content = b"\x1a" + varint(len(data)) + data if data else b""
+        frames.append(frame(bytes([8, kind, 16]) + varint(state ^ 0xFFFFFFFF) + content))
+    return frames
+
+
+def list_header_records(member, cluster):
+    """Return the records that start a WAL file."""
+    return [(CHECKSUM, b""), (METADATA, b"\x08" + varint(member) + b"\x10" + varint(cluster))]
+
+
 def write_header(directory, member, cluster):
     """Write a WAL file with the given member ID and cluster ID to a directory."""
-    ids = b"\x08" + varint(member) + b"\x10" + varint(cluster)
-    records = (b"\x08\x04\x10\x00", b"\x08\x01\x10" + varint(123456789) + b"\x1a" + varint(len(ids)) + ids)
-    # A placeholder for the entries that list the members.
-    members = b"\x08\x02\x10\x00\x1a" + b"member " * 16
-    (directory / "0000000000000000-0000000000000000.wal").write_bytes(
-        b"".join(map(frame, (*records, members))) + bytes(64)
-    )
+    # The entry is a placeholder for those that list the members.
+    records = [*list_header_records(member, cluster), (ENTRY, b"member " * 16)]
+    (directory / "0000000000000000-0000000000000000.wal").write_bytes(b"".join(encode_records(records)) + bytes(64))
