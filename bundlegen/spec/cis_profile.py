@@ -1,6 +1,6 @@
 """The etcd flags and kubelet settings of ``profile: cis``, and the validation that protects them.
 
-docs/hardening.md lists the rule of the CIS Kubernetes Benchmark or the DISA STIG behind each setting. Import this
+docs/cis-stig-assessment.md lists the rule of the CIS Benchmark or the DISA STIG behind each setting. Import this
 module only for a cluster that uses the profile.
 """
 

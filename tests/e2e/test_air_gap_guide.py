@@ -45,7 +45,7 @@ CONTAINERD_VERSION = "1.6.20"
 def read_section_blocks(section: str) -> list[str]:
     """Return the code blocks of the section whose heading starts with ``section``."""
     text = GUIDE.read_text()
-    match = re.search(rf"^## {section}.*?(?=^## |\Z)", text, re.MULTILINE | re.DOTALL)
+    match = re.search(rf"^##+ {section}.*?(?=^##|\Z)", text, re.MULTILINE | re.DOTALL)
     assert match, f"docs/air-gap.md has no section {section}"
     return re.findall(r"^```[a-z ]*\n(.*?)^```$", match[0], re.MULTILINE | re.DOTALL)
 

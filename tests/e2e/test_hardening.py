@@ -1,4 +1,4 @@
-"""``profile: cis`` on real hosts: the rules of docs/hardening.md, and the operations that must keep working.
+"""``profile: cis`` on real hosts: the rules of docs/cis-stig-assessment.md, and the operations that must keep working.
 
 The tests of the three-member cluster share it, and each depends on the previous ones.
 """

@@ -75,7 +75,7 @@ def test_promtool_accepts_the_rules_and_each_fault_fires_its_alert(tmp_path: Pat
         for alert, fault in faults.items()
     ]
     (tmp_path / "alert-rules.yml").write_text(RULES)
-    (configuration,) = (block.text for block in read_code_blocks("monitoring.md") if "scrape_configs" in block.text)
+    (configuration,) = (block.text for block in read_code_blocks("routine-care.md") if "scrape_configs" in block.text)
     (tmp_path / "prometheus.yml").write_text(configuration)
     (tmp_path / "tests.yml").write_text(yaml.safe_dump({"rule_files": ["alert-rules.yml"], "tests": tests}))
     for arguments in (("check", "config", "prometheus.yml"), ("test", "rules", "tests.yml")):

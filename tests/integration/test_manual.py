@@ -39,9 +39,8 @@ from tests.support.enrolled_cluster import MEMBERS, EnrolledCluster
 from tests.support.manual import HOST_KEY_PAGES, INSTALL_PAGE, PAGES, inline_commands_for, read_code_blocks
 
 # These pages start without a specification, or with one that is not built yet. All others start with a running cluster.
-PAGES_WITHOUT_SPEC = {"payload.md", "README.md", "getting-started.md", "pipeline.md"}
+PAGES_WITHOUT_SPEC = {"air-gap.md", "README.md", "getting-started.md", "pipeline.md"}
 PAGES_WITH_UNBUILT_SPEC = {"signing.md", "golden-images.md"}
-E2E_ONLY_PAGES = {"air-gap.md"}  # It downloads images, so tests/e2e/test_air_gap_guide.py runs it.
 
 ENVIRONMENT_FILE = "environment.json"  # The variables that point the download script at a local server.
 
@@ -50,7 +49,7 @@ RECEIPT_TIMES: dict[str, Any] = {"startedAt": "2099-01-01T00:00:00Z", "endedAt":
 
 
 def has_commands(name: str) -> bool:
-    return name not in (*E2E_ONLY_PAGES, *HOST_KEY_PAGES, INSTALL_PAGE) and (
+    return name not in (*HOST_KEY_PAGES, INSTALL_PAGE) and (
         any(block.kind == "sh" for block in read_code_blocks(name)) or bool(list_inline_commands(name))
     )
 
@@ -62,8 +61,8 @@ def list_inline_commands(name: str) -> list[str]:
         for page in definitions.COMMAND_DEFINITIONS.values()
         if page.operands[:1] not in ("", "[")
     }
-    # Only the cluster of payload.md has a payload, so its commands are not repeated for the pages that quote them.
-    payload_commands = {text.strip() for _, text in read_code_blocks("payload.md")}
+    # Only the cluster of air-gap.md has a payload, so its commands are not repeated for the pages that quote them.
+    payload_commands = {text.strip() for _, text in read_code_blocks("air-gap.md", "Give a host what it lacks")}
     return [
         f"{command} --help" if command in need_operands else command
         for command in inline_commands_for("workstation", name)

@@ -1,4 +1,4 @@
-"""The procedures of docs/theft.md, for each way of handling keys: the new CA must not certify a stolen key."""
+"""The procedures of docs/security.md, for each way of handling keys: the new CA must not certify a stolen key."""
 
 from __future__ import annotations
 

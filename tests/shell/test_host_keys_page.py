@@ -48,7 +48,8 @@ def follow_page(page, host, workstation):
     host.path("/var/run").symlink_to("/run")
     drive = host.path(USB_DIR)
     drive.mkdir(parents=True, exist_ok=True)
-    workstation.mkdir(exist_ok=True)
+    (workstation / ".ssh").mkdir(parents=True)
+    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", workstation / ".ssh/id_ed25519"], check=True)
     host_output = ""
     for kind, text in read_code_blocks(page):
         if kind == "yaml":
@@ -61,9 +62,11 @@ def follow_page(page, host, workstation):
 
 
 @pytest.mark.long("integration/test_host_keys.py and test_host_keys.py cover each side")
-def test_host_keys_page_certifies_the_keys_that_the_host_printed(host, tmp_path):
+def test_production_page_and_a_renewal_certify_the_keys_that_the_host_printed(host, tmp_path):
     workstation = tmp_path / "workstation"
-    host_output = follow_page("host-keys.md", host, workstation)
+    host_output = follow_page("production.md", host, workstation)
+    renew = "bundlegen renew cluster.yaml --ca-passphrase-file passphrase.txt --sign-key ~/.ssh/id_ed25519"
+    run_on_workstation(workstation, host.path(USB_DIR), renew)
     first, renewed = (
         json.loads((workstation / "out/prod-etcd" / change / "change.json").read_text())["hosts"][0]["keyFingerprint"]
         for change in ("create", "2-renew")
@@ -74,8 +77,6 @@ def test_host_keys_page_certifies_the_keys_that_the_host_printed(host, tmp_path)
 
 def test_production_page_leaves_no_unencrypted_key_on_the_workstation(host, tmp_path):
     workstation = tmp_path / "workstation"
-    (workstation / ".ssh").mkdir(parents=True)
-    subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", workstation / ".ssh/id_ed25519"], check=True)
     follow_page("production.md", host, workstation)
     (ca_key,) = workstation.glob("pki/**/*.key")
     assert "BEGIN ENCRYPTED PRIVATE KEY" in ca_key.read_text()

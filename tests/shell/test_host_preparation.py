@@ -33,7 +33,7 @@ STUB_COMMANDS = {
 
 
 def read_online_blocks(section):
-    return [block.text for block in read_code_blocks("packages.md", section) if block.kind == "sh online"]
+    return [block.text for block in read_code_blocks("requirements.md", section) if block.kind == "sh online"]
 
 
 def failed_checks(host):

@@ -22,13 +22,13 @@ BLOCK_KINDS = {"sh", "sh host", "sh printed", "sh online", "sh checkout", "sh sc
 _FENCE = re.compile(r"^( *)```(\S*) ?(.*?)\n(.*?)^\1```$\n?", re.MULTILINE | re.DOTALL)
 
 # The tests that run each page's host blocks. tests/shell/test_printed.py runs those of SANDBOX_PAGES.
-NEW_MEMBER_PAGES = ("getting-started.md", "monitoring.md", "backups.md", "change-record.md")  # In order, on one host.
+NEW_MEMBER_PAGES = ("getting-started.md", "backups.md", "change-record.md")  # In order, on one host.
 SANDBOX_PAGES = {*NEW_MEMBER_PAGES, "golden-images.md", "signing.md"}
 # tests/e2e/test_air_gap_guide.py
-E2E_PAGES = {"README.md", "air-gap.md", "backups.md", "checks.md", "monitoring.md", "recovery.md", "routine-care.md"}
+E2E_PAGES = {"README.md", "air-gap.md", "backups.md", "checks.md", "recovery.md", "routine-care.md"}
 CONTROL_PLANE_PAGES = {"control-plane.md"}  # tests/e2e/test_control_plane.py
 # tests/shell/test_host_keys_page.py also runs the workstation blocks of these pages.
-HOST_KEY_PAGES = ("host-keys.md", "production.md")
+HOST_KEY_PAGES = ("production.md",)
 INSTALL_PAGE = "install.md"  # tests/packaging/test_install_page.py, and the air gap test for the single file.
 
 # The contexts in which inline commands are tested, with the commands that belong to each.
@@ -56,10 +56,10 @@ class Block(NamedTuple):
 
 
 def read_code_blocks(name: str, section: str = "") -> Iterator[Block]:
-    """Yield the fenced blocks of a page in order, or only those below the second-level heading ``section``."""
+    """Yield the fenced blocks of a page in order, or only those between the heading ``section`` and the next one."""
     page = PAGES[name].read_text(encoding="utf-8")
     if section:
-        page = page.split(f"\n## {section}\n")[1].partition("\n## ")[0]
+        page = re.split(rf"\n##+ {re.escape(section)}\n", page)[1].partition("\n##")[0]
     for indent, language, qualifier, text in _FENCE.findall(page):
         yield Block(f"{language} {qualifier}".strip(), re.sub(f"^{indent}", "", text, flags=re.MULTILINE))
 
