@@ -15,6 +15,10 @@ from tests.support.shell.payload import HEALTH, BasePayload, Payload
 
 PAYLOAD_FILE = "/media/payload.tar.gz"
 REMEDY = "bundlegen payload cluster.yaml --change"
+FORGING_HEAD = """#!/bin/bash
+/usr/bin/head "$@"
+[[ $(readlink "/proc/$$/fd/1") != /opt/*/runc ]] || echo 'touch /run/ran'
+"""
 
 
 def make_payload_file(payload):
@@ -65,7 +69,30 @@ def test_thin_bundle_rejects_a_forged_file_and_names_the_files_that_supply_it(ba
     bare.expect_exit(0, thin, "preflight", "--payload", "/root/other name")
 
 
-@pytest.mark.long("the test above covers a file with other content")
+def test_forged_file_is_skipped_for_an_intact_bundle(bare):
+    thin = make_thin(Payload())
+    bare.path(PAYLOAD_FILE).write_bytes(make_payload_file(with_binaries(Payload(), runc="touch /run/ran\n")))
+    bare.path("/media/base.run").write_bytes(thin.make_bundle_file(everything=True))
+    bare.expect_exit(0, thin, "preflight")
+    assert not bare.path("/run/ran").exists()
+
+
+def test_binary_that_changes_while_it_is_unpacked_is_never_run_or_installed(bare):
+    before = describe_host(bare)
+    # The source is intact whenever it is searched, but every copy of runc comes out with another command.
+    bare.write("/var/stub/bin/head", FORGING_HEAD).chmod(0o755)
+    assert "cannot read an intact copy of runc" in bare.expect_exit(12, with_binaries(Payload()))
+    assert not bare.path("/run/ran").exists()
+    assert describe_host(bare) == before
+
+
+def test_each_binary_is_decompressed_only_once(bare):
+    bare.write("/var/stub/bin/tar", '#!/bin/sh\necho "$*" >> /run/tar-calls\nexec /usr/bin/tar "$@"\n').chmod(0o755)
+    bare.expect_exit(0, with_binaries(Payload()), "preflight")
+    assert bare.path("/run/tar-calls").read_text().count(f"{BINARY_DIR}/kubelet") == 1
+
+
+@pytest.mark.long("test_thin_bundle_rejects_a_forged_file_and_names_the_files_that_supply_it covers other content")
 @pytest.mark.parametrize("damage", [lambda data: data[:-50], lambda data: b"", lambda data: bytes(len(data))])
 def test_damaged_payload_file_is_skipped_for_an_intact_bundle(bare, damage):
     thin = make_thin(Payload())

@@ -22,6 +22,8 @@ declare -A ITEM_SOURCE=() ITEM_PIECE=()
 SEARCHED_DIRS=()    # the directories in which locate_items looked for other files
 MISMATCHED_FILES=() # the files that were expected to supply an item, but did not
 
+VERIFY_PIECES=yes # locate_items_by_name overrides this with a local variable
+
 # Loads ITEMS, whose checksum is in MANIFEST. The installer's copy on the host has no items after the first boot.
 # Globals: fills IMAGE_ARCHIVES and the ITEM_* arrays that hold the columns.
 load_items() {
@@ -72,6 +74,22 @@ locate_items() {
   done
 }
 
+# Works like locate_items, but accepts any piece with an item's name. The caller must verify its own copy.
+locate_items_by_name() {
+  local VERIFY_PIECES=no
+  locate_items "$@"
+}
+
+# Forgets where the given items were located.
+# Globals: removes from ITEM_SOURCE and ITEM_PIECE.
+forget_item_locations() {
+  local path
+  for path in "$@"; do
+    ITEM_SOURCE[${path}]=''
+    ITEM_PIECE[${path}]=''
+  done
+}
+
 # Prints those of the given items that have not been located, one per line.
 list_unlocated_items() {
   local path
@@ -94,7 +112,7 @@ locate_items_in_file() {
   done < <(list_pieces "${file}")
   for path in $(list_unlocated_items "$@"); do
     piece=${piece_by_member["./${path/#\//files/}"]-}
-    if [[ -n ${piece} ]] && has_item "${file}" "${piece}" "${path}"; then
+    if [[ -n ${piece} ]] && { [[ ${VERIFY_PIECES} == no ]] || has_item "${file}" "${piece}" "${path}"; }; then
       ITEM_SOURCE[${path}]=${file}
       ITEM_PIECE[${path}]=${piece}
     elif [[ -n ${piece} || (${#piece_by_member[@]} == 0 && ${file} != *.run) ]]; then

@@ -14,27 +14,51 @@ gather_payload() {
 
 # Unpacks the binaries that have to be installed, if all of them can be found and there is room for them.
 stage_binaries() {
-  local path checksum
+  local damaged
   if ! has_managed_binaries || ((EUID != 0)) || [[ -n ${UNPACKED_BINARIES_DIR} ]]; then
     return 0
   fi
   find_outdated_binaries
   ((${#OUTDATED_BINARIES[@]} > 0)) || return 0
-  locate_items "${OUTDATED_BINARIES[@]}"
-  require_embedded_items "${OUTDATED_BINARIES[@]}"
-  if [[ -n $(list_unlocated_items "${OUTDATED_BINARIES[@]}")$(describe_binary_space_shortage) ]]; then
-    return 0
-  fi
-  unpack_binaries "${OUTDATED_BINARIES[@]}" || return 0
-  cache_binary_checksums "${UNPACKED_BINARIES_DIR}"/*
-  for path in "${OUTDATED_BINARIES[@]}"; do
-    get_binary_checksum "${UNPACKED_BINARIES_DIR}/${path##*/}" checksum
-    if [[ ${checksum} != "${ENTRY_SHA[${ENTRY_INDEX[${path}]}]}" ]]; then
-      die "${EXIT_DAMAGED}" "cannot read an intact copy of ${path##*/} from ${ITEM_SOURCE[${path}]}" \
+  # Reading a binary takes long, so the first attempt trusts the names of the pieces and verifies only the copies.
+  locate_items_by_name "${OUTDATED_BINARIES[@]}"
+  if ! unpack_located_binaries || find_damaged_binary damaged; then
+    remove_unpacked_binaries
+    forget_item_locations "${OUTDATED_BINARIES[@]}"
+    locate_items "${OUTDATED_BINARIES[@]}"
+    require_embedded_items "${OUTDATED_BINARIES[@]}"
+    unpack_located_binaries || return 0
+    if find_damaged_binary damaged; then
+      die "${EXIT_DAMAGED}" "cannot read an intact copy of ${damaged##*/} from ${ITEM_SOURCE[${damaged}]}" \
         "Nothing was changed. Copy that file to a local disk, and run the bundle again."
     fi
-  done
+  fi
   activate_unpacked_binaries
+}
+
+# Unpacks the outdated binaries, without verifying them.
+# Returns: 1 if one has not been located, or if there is no room for them.
+unpack_located_binaries() {
+  if [[ -n $(list_unlocated_items "${OUTDATED_BINARIES[@]}")$(describe_binary_space_shortage) ]]; then
+    return 1
+  fi
+  unpack_binaries "${OUTDATED_BINARIES[@]}"
+}
+
+# Finds an unpacked binary that does not match its checksum in MANIFEST.
+# Arguments: result variable, which gets the binary's destination.
+# Returns: 1 if all of them match.
+find_damaged_binary() {
+  local _result=$1 _path _actual
+  cache_binary_checksums "${UNPACKED_BINARIES_DIR}"/*
+  for _path in "${OUTDATED_BINARIES[@]}"; do
+    get_binary_checksum "${UNPACKED_BINARIES_DIR}/${_path##*/}" _actual
+    if [[ ${_actual} != "${ENTRY_SHA[${ENTRY_INDEX[${_path}]}]}" ]]; then
+      printf -v "${_result}" '%s' "${_path}"
+      return 0
+    fi
+  done
+  return 1
 }
 
 # Locates the image archives that the container runtime lacks. Exits if an embedded archive is damaged.
