@@ -1,4 +1,4 @@
-"""The settings of ``profile: cis``, the overrides that it rejects, and the rule tables of docs/cis-stig-assessment.md."""
+"""The settings of ``profile: cis``, the overrides that it rejects, and the rule tables of the self-assessment."""
 
 from __future__ import annotations
 
