@@ -47,7 +47,7 @@ JsonOutput = ReconcileOutput
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Report which hosts have run a change, and import the accepted receipts if ``--pki`` is given.
+    """Report which hosts have run a change, and import the accepted receipts given a store or a specification.
 
     Returns:
         0 if every host has run the change and no receipt was rejected, else 6.
@@ -62,7 +62,7 @@ def run(arguments: Arguments, console: Console) -> int:
     for name in skipped:
         console.info(f"skipped {name}: not a receipt")
     _write_metrics(change, result, arguments)
-    if arguments.pki_given:
+    if arguments.pki_given or arguments.cluster_specs:
         changes = [*result.earlier_hosts, change.change]
         with use_cluster_spec(change.cluster):
             imported = import_receipts(arguments.pki, change.cluster, changes, result.accepted)
