@@ -10,10 +10,9 @@ from typing_extensions import TypedDict
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.cluster_spec import use_cluster_spec
 from bundlegen.errors import EXIT_OK, VerificationError
-from bundlegen.host_files.receipt_import import import_receipts
+from bundlegen.host_files.receipt_import import import_receipts, read_receipts
 from bundlegen.record import files, metrics
 from bundlegen.record.receipts import (
-    MAX_RECEIPT_BYTES,
     HostOutcome,
     ReconcileResult,
     RejectedReceipt,
@@ -27,7 +26,7 @@ from bundlegen.system.text import format_table, pluralize, sanitize_line
 
 
 class ReconcileOutput(TypedDict):
-    """The state of each host according to the receipts. ``passedOver`` lists the files that are not receipts.
+    """The state of each host according to the receipts. ``passedOver`` lists the files that were not used.
 
     For a cluster's output directory, ``change`` is the latest change, and ``earlierChanges`` has the hosts of each
     earlier change that has a receipt.
@@ -54,13 +53,12 @@ def run(arguments: Arguments, console: Console) -> int:
     """
     with use_cluster_spec(arguments.change_dir.parent.name):
         *earlier, change = files.load_change_records(arguments.change_dir)
-    receipt_files, skipped = files.read_receipt_files(arguments.receipts, MAX_RECEIPT_BYTES)
+    receipt_files, unused = read_receipts(arguments.receipts)
     result = reconcile_receipts(change, receipt_files, clock.now(), earlier_changes=earlier)
     if result.other_change_count:
         console.info(_describe_skipped_receipts(change, result, arguments.change_dir))
-    skipped += result.non_receipt_files
-    for name in skipped:
-        console.info(f"skipped {name}: not a receipt")
+    for file in unused:
+        console.info(f"skipped {file.name}: it {file.reason}")
     _write_metrics(change, result, arguments)
     if arguments.pki_given or arguments.cluster_specs:
         changes = [*result.earlier_hosts, change.change]
@@ -79,7 +77,7 @@ def run(arguments: Arguments, console: Console) -> int:
     elif any(file.receipt.next_keys for file in result.accepted):
         console.info("the receipts contain the hosts' next keys; to verify and import them, add --pki DIR")
     if arguments.json:
-        console.print_json(_build_json_output(change, result, skipped))
+        console.print_json(_build_json_output(change, result, [file.name for file in unused]))
     else:
         console.print_result(_format_report(change, result))
     return EXIT_OK if result.is_complete else VerificationError.exit_code

@@ -13,6 +13,7 @@ from pydantic import Field, ValidationError
 
 from bundlegen import layout
 from bundlegen.errors import ConflictError, Problem, VerificationError
+from bundlegen.host_files.reader import HostFile, UnusedFile, read_host_files
 from bundlegen.pki import host_keys
 from bundlegen.pki.catalog import KeySet
 from bundlegen.pki.host_keys import OfferedKey, OfferError, OfferSubject
@@ -25,20 +26,12 @@ from bundlegen.store.history import History
 from bundlegen.store.known_keys import KnownKeys
 from bundlegen.store.store import Store
 from bundlegen.system import clock
-from bundlegen.system.input_files import InputKind
 from bundlegen.system.invocation import SPEC, Command, get_invocation
 from bundlegen.system.json_model import JsonModel
 from bundlegen.system.text import sanitize_line
 
-MAX_ENROLLMENT_BYTES: Final = 64 << 10
-ENROLLMENT_FILES: Final = InputKind(
-    "enrollment files",
-    layout.ENROLLMENT_SUFFIX,
-    '"enrollment"',
-    MAX_ENROLLMENT_BYTES,
-    f"specify the HOST{layout.ENROLLMENT_SUFFIX} files from the hosts, or a directory that contains them",
-)
-_COPY_HINT: Final = "copy the file from the host again, without renaming or editing it"
+_COPY_HINT: Final = "copy the file from the host again, without editing it"
+_OWN_FILES: Final = (layout.ENROLL_SCRIPT, layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE)
 _NEW_KEYS_HINT: Final = f"leave the file out or, for new keys, run {layout.ENROLL_SCRIPT} on the host again"
 
 
@@ -62,8 +55,30 @@ class EnrolledHost(NamedTuple):
     is_new: bool = True
 
 
-def import_enrollments(pki: Path, cluster: Cluster, files: Iterable[tuple[str, bytes]]) -> tuple[EnrolledHost, ...]:
-    """Validate enrollment files, given as ``(name, content)``, and add their public keys to the history.
+def read_enrollments(paths: Sequence[Path]) -> tuple[list[HostFile], list[UnusedFile]]:
+    """Return the enrollments in files, archives and directories, and the other files that bundlegen did not write.
+
+    Raises:
+        UsageError: A path cannot be read, or a directory contains no enrollment.
+        VerificationError: An enrollment is damaged, or a file that was specified is not one.
+    """
+    hint = f"specify the HOST{layout.ENROLLMENT_SUFFIX} files from the hosts, or a directory that contains them"
+    files = read_host_files(paths, "enrollment", hint)
+    _raise_problems(
+        [_make_problem(file.name, file.reason, _COPY_HINT) for file in files.damaged]
+        + [_make_problem(file.name, file.reason, _suggest_other_file(file)) for file in files.unexpected]
+    )
+    return files.documents, [file for file in files.unused if Path(file.name).name not in _OWN_FILES]
+
+
+def _suggest_other_file(file: UnusedFile) -> str:
+    if file.kind == "receipt":
+        return f"import receipts with: {Command('reconcile', 'CHANGE', 'RECEIPT', '--pki', get_invocation().pki)}"
+    return f"run {layout.ENROLL_SCRIPT} on each host, and import the HOST{layout.ENROLLMENT_SUFFIX} that it writes"
+
+
+def import_enrollments(pki: Path, cluster: Cluster, files: Iterable[HostFile]) -> tuple[EnrolledHost, ...]:
+    """Validate enrollments, and add their public keys to the history.
 
     Nothing is imported unless every file is valid.
 
@@ -74,16 +89,16 @@ def import_enrollments(pki: Path, cluster: Cluster, files: Iterable[tuple[str, b
     hosts = {host.name: host for host in cluster.all_hosts}
     offers: dict[str, EnrolledHost] = {}
     problems = []
-    for name, content in files:
+    for file in files:
         try:
-            offer = _validate_file(name, content, cluster, hosts)
+            offer = _validate_file(file, cluster, hosts)
         except _RefusedFileError as error:
-            problems.append(_make_problem(name, error.message, error.hint))
+            problems.append(_make_problem(file.name, error.message, error.hint))
             continue
         first = offers.setdefault(offer.host, offer)
         if first.public_keys != offer.public_keys:
             message = f"has other keys for {offer.host} than {first.file}"
-            problems.append(_make_problem(name, message, "leave out the file that is outdated"))
+            problems.append(_make_problem(file.name, message, "leave out the file that is outdated"))
     _raise_problems(problems)
 
     with Store.open(pki, cluster.name) as store:
@@ -136,9 +151,9 @@ class _RefusedFileError(VerificationError):
     """One file was refused. The message is worded to follow its name."""
 
 
-def _validate_file(name: str, content: bytes, cluster: Cluster, hosts: dict[str, AnyHostSpec]) -> EnrolledHost:
+def _validate_file(file: HostFile, cluster: Cluster, hosts: dict[str, AnyHostSpec]) -> EnrolledHost:
     """Return the public keys in an enrollment file, or raise _RefusedFileError."""
-    enrollment = _parse_enrollment(content)
+    enrollment = _parse_enrollment(file)
     if enrollment.cluster != cluster.name:
         raise _RefusedFileError(
             f"belongs to the cluster {enrollment.cluster[:64]!r}, not to {cluster.name}",
@@ -150,8 +165,8 @@ def _validate_file(name: str, content: bytes, cluster: Cluster, hosts: dict[str,
             f"is from {enrollment.host[:64]!r}, which is not a host in the specification",
             hint="add the host to the specification, or leave the file out",
         )
-    named_host = Path(name).name.lower().partition(layout.ENROLLMENT_SUFFIX)[0]
-    if named_host != host.name and (named_host in hosts or name.endswith(layout.ENROLLMENT_SUFFIX)):
+    named_host = Path(file.name).name.lower().partition(layout.ENROLLMENT_SUFFIX)[0]
+    if named_host != host.name and named_host in hosts and not file.is_one_of_several:
         raise _RefusedFileError(f"is named after {named_host}, but contains the keys of {host.name}", hint=_COPY_HINT)
     if host.machine_id not in (None, enrollment.machine_id):
         raise _RefusedFileError(
@@ -164,25 +179,20 @@ def _validate_file(name: str, content: bytes, cluster: Cluster, hosts: dict[str,
     )
     try:
         offer = [OfferedKey(key.name, key.public_key, key.proof) for key in enrollment.offered_keys]
-        return EnrolledHost(host.name, name, host_keys.validate_offer(subject, offer))
+        return EnrolledHost(host.name, file.name, host_keys.validate_offer(subject, offer))
     except OfferError as error:
         hint = f"write a new {layout.ENROLL_SCRIPT} and run it on {host.name}: {Command('enroll', SPEC)}"
-        raise _RefusedFileError(str(error), hint=hint) from error
+        raise _RefusedFileError(file.explain(str(error)), hint=_COPY_HINT if file.alteration else hint) from error
 
 
-def _parse_enrollment(content: bytes) -> Enrollment:
-    if content.startswith(b"#!"):
-        hint = f"run {layout.ENROLL_SCRIPT} on each host, and import the HOST{layout.ENROLLMENT_SUFFIX} that it writes"
-        raise _RefusedFileError("is a script, not an enrollment file", hint=hint)
-    if len(content) > MAX_ENROLLMENT_BYTES:
-        raise _RefusedFileError("is too large for an enrollment file", hint=_COPY_HINT)
+def _parse_enrollment(file: HostFile) -> Enrollment:
     try:
-        return Enrollment.model_validate_json(content.decode("utf-8-sig"))
-    except (UnicodeDecodeError, ValidationError) as error:
-        if b'"receiptDigest"' in content:
-            hint = f"import receipts with: {Command('reconcile', 'CHANGE', 'RECEIPT', '--pki', get_invocation().pki)}"
-            raise _RefusedFileError("is a receipt, not an enrollment file", hint=hint) from error
-        raise _RefusedFileError("is incomplete or not an enrollment file", hint=_COPY_HINT) from error
+        return Enrollment.model_validate_json(file.text)
+    except ValidationError as error:
+        field = ".".join(map(str, error.errors()[0]["loc"])) or "its JSON"
+        if field == "format" and isinstance(error.errors()[0]["input"], int):
+            raise _RefusedFileError("was written by a newer bundlegen", hint="upgrade bundlegen") from error
+        raise _RefusedFileError(file.explain(f"is damaged: {field} is missing or invalid"), hint=_COPY_HINT) from error
 
 
 def _find_reused_keys(offers: Iterable[EnrolledHost], known: KnownKeys) -> list[Problem]:

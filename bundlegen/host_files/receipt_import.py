@@ -13,9 +13,10 @@ from pydantic import ValidationError
 from bundlegen import layout
 from bundlegen.errors import ConflictError, StoreError
 from bundlegen.host_files.next_keys import check_next_keys
+from bundlegen.host_files.reader import UnusedFile, read_host_files
 from bundlegen.pki.host_keys import fingerprint_key_set
 from bundlegen.record.bundle_commands import format_bundle_command
-from bundlegen.record.receipts import HostReceipt, ReceiptFile
+from bundlegen.record.receipts import HostReceipt, ReceiptFile, RejectedReceipt, parse_receipt
 from bundlegen.store import history_file
 from bundlegen.store.entries import HistoryEntry, ReceiptEntry
 from bundlegen.store.history import History
@@ -38,6 +39,24 @@ class ImportResult(NamedTuple):
     warning: str = ""
     refusals: Mapping[str, str] = MappingProxyType({})
     notes: tuple[str, ...] = ()
+
+
+def read_receipts(paths: Iterable[Path]) -> tuple[list[ReceiptFile | RejectedReceipt], list[UnusedFile]]:
+    """Return the receipts in files, archives and directories, including the damaged ones, and the other files.
+
+    Raises:
+        UsageError: A path cannot be read, or a directory contains no receipt.
+    """
+    files = read_host_files(paths, "receipt", "specify receipt files or a directory that contains them")
+    receipts: list[ReceiptFile | RejectedReceipt] = [
+        RejectedReceipt(receipt=file.name, fault="unreadable", why=file.reason) for file in files.damaged
+    ]
+    for document in files.documents:
+        receipt = parse_receipt(document.name, document.text)
+        if isinstance(receipt, RejectedReceipt):
+            receipt = receipt.model_copy(update={"why": document.explain(receipt.why)})
+        receipts.append(receipt)
+    return receipts, [*files.unused, *files.unexpected]
 
 
 def import_receipts(pki: Path, cluster: str, changes: Iterable[str], receipts: Iterable[ReceiptFile]) -> ImportResult:

@@ -5,42 +5,77 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 from pydantic import ValidationError
 
 from bundlegen import layout
-from bundlegen.errors import UsageError, VerificationError
-from bundlegen.host_files.enrollment_import import ENROLLMENT_FILES, Enrollment
-from bundlegen.recovery.report import MAX_REPORT_BYTES, REPORT_TITLE, Report, parse_report
+from bundlegen.errors import Problem, UsageError, VerificationError
+from bundlegen.host_files.enrollment_import import Enrollment
+from bundlegen.host_files.reader import HostFile, UnusedFile, read_host_files
+from bundlegen.recovery.report import REPORT_FORMAT, Report
 from bundlegen.recovery.site import EnrollmentFile
 from bundlegen.status.recovery_site import compute_key_ids
 from bundlegen.store.history import History
-from bundlegen.system.input_files import InputKind, find_input_files
 from bundlegen.system.invocation import SPEC, Command
-from bundlegen.system.text import format_size
+from bundlegen.system.json_model import JsonModel
+from bundlegen.system.text import sanitize_line
 
 
-def read_reports(paths: Sequence[Path], cluster: str) -> tuple[list[Report], list[str]]:
-    """Return the reports about ``cluster`` in these files and directories, and the names of those about others.
+class ReportFile(NamedTuple):
+    """A report, and the name of its file, which is safe to print."""
+
+    name: str
+    report: Report
+
+
+class ReportFiles(NamedTuple):
+    """The reports about a cluster, and each file that was not used."""
+
+    reports: list[ReportFile]
+    unused: list[UnusedFile]
+
+
+class _FormatNumber(JsonModel):
+    format: int
+
+
+def read_reports(paths: Sequence[Path], cluster: str) -> ReportFiles:
+    """Read the reports about ``cluster`` from files, archives and directories.
+
+    Enrollment files are not listed as unused, because :func:`find_enrollment_files` reads them.
 
     Raises:
         UsageError: A path cannot be read, or a directory contains no report.
-        VerificationError: A report is too large or invalid.
+        VerificationError: A report is damaged, or a file that was specified is not one.
     """
-    hint = f"to write the script that makes a report on any machine, run: {Command('report', SPEC)}"
-    kind = InputKind("reports", layout.REPORT_SUFFIX, REPORT_TITLE, MAX_REPORT_BYTES, hint, first_text=REPORT_TITLE)
-    reports, foreign = [], []
-    for name, content in find_input_files([path for path in paths if not _is_enrollment(path)], kind).files:
-        if len(content) > MAX_REPORT_BYTES:
-            raise VerificationError(
-                f"{name} is larger than {format_size(MAX_REPORT_BYTES)}, so it is no report", hint=hint
-            )
-        report = parse_report(content.decode(), name, hint)
+    hint = f"copy it from the host again, or write the script that makes a new report: {Command('report', SPEC)}"
+    usage_hint = f"to write the script that makes a report on any machine, run: {Command('report', SPEC)}"
+    files = read_host_files(paths, "report", usage_hint)
+    # A pattern such as reports/* also matches the other files of a host.
+    is_any_found = bool(files.documents)
+    refused = [file for file in files.unexpected if file.kind != "enrollment" and not (is_any_found and file.kind)]
+    if problems := [Problem("", "", str(file), hint) for file in (*files.damaged, *refused)]:
+        raise VerificationError("reports were refused", problems=problems)
+    result = ReportFiles([], [file for file in (*files.unexpected, *files.unused) if file.kind != "enrollment"])
+    for file in files.documents:
+        report = _parse_facts(file, hint)
         if report.cluster == cluster:
-            reports.append(report)
+            result.reports.append(ReportFile(file.name, report))
         else:
-            foreign.append(name)
-    return reports, foreign
+            result.unused.append(UnusedFile(file.name, f"is about the cluster {report.cluster}, not {cluster}"))
+    return result
+
+
+def _parse_facts(file: HostFile, hint: str) -> Report:
+    try:
+        if _FormatNumber.model_validate_json(file.text).format > REPORT_FORMAT:
+            raise VerificationError(f"{file.name} was written by a newer bundlegen", hint="upgrade bundlegen")
+        return Report.model_validate_json(file.text)
+    except ValidationError as error:
+        field = ".".join(map(str, error.errors()[0]["loc"])) or "the section Facts"
+        problem = file.explain(f"is damaged: {sanitize_line(field)} is invalid")
+        raise VerificationError(f"{file.name} {problem}", hint=hint) from error
 
 
 def find_enrollment_files(paths: Sequence[Path], cluster: str, history: History) -> Iterator[EnrollmentFile]:
@@ -49,17 +84,12 @@ def find_enrollment_files(paths: Sequence[Path], cluster: str, history: History)
     They are only identified here. ``enroll`` validates them when it imports them.
     """
     certified = {key for change in history.changes for keys in change.public_keys.values() for key in keys.values()}
-    for path in paths:
-        candidates = [path] if path.is_dir() else sorted(path.parent.glob(f"*{layout.ENROLLMENT_SUFFIX}"))
+    neighbors = (path.parent.glob(f"*{layout.ENROLLMENT_SUFFIX}") for path in paths if not path.is_dir())
+    for path in dict.fromkeys([*paths, *sorted(file for files in neighbors for file in files)]):
         with suppress(UsageError):
-            for name, content in find_input_files(candidates, ENROLLMENT_FILES).files:
+            for file in read_host_files([path], "enrollment", "").documents:
                 with suppress(ValidationError, ValueError):
-                    enrollment = Enrollment.model_validate_json(content)
+                    enrollment = Enrollment.model_validate_json(file.text)
                     keys = {key.name: key.public_key for key in enrollment.offered_keys}
                     if enrollment.cluster == cluster and keys and certified.isdisjoint(keys.values()):
-                        yield EnrollmentFile(Path(name), enrollment.host, compute_key_ids(keys))
-
-
-def _is_enrollment(path: Path) -> bool:
-    """Return whether ``path`` is an enrollment file, which a pattern such as ``reports/*`` also matches."""
-    return path.name.endswith(layout.ENROLLMENT_SUFFIX)
+                        yield EnrollmentFile(file.path, enrollment.host, compute_key_ids(keys))

@@ -8,7 +8,6 @@ is a signature: anyone who can write to the host can forge a receipt.
 from __future__ import annotations
 
 import hashlib
-import json
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -25,7 +24,6 @@ from bundlegen.store.entries import is_no_op_run, order_receipts
 from bundlegen.system.json_model import JsonModel
 
 _DIGEST_TRAILER: Final = re.compile(r'  "receiptDigest": "([0-9a-f]{64})"\n}\n\Z')
-MAX_RECEIPT_BYTES: Final = 1 << 20
 
 Fault: TypeAlias = Literal["unreadable", "altered", "foreign", "replayed"]
 State: TypeAlias = Literal["installed", "failed", "undone", "missing"]
@@ -120,7 +118,6 @@ class ReconcileResult(NamedTuple):
         accepted: The valid receipts in run order, including those of later changes that rolled this one back.
         other_change_count: The number of receipts for other changes of the cluster. These are expected, because a host
             keeps all its receipts in one directory.
-        non_receipt_files: The input files that are not receipts.
         earlier_hosts: The state of each host, by the name of each earlier change that has a receipt.
     """
 
@@ -128,7 +125,6 @@ class ReconcileResult(NamedTuple):
     rejected: tuple[RejectedReceipt, ...]
     accepted: tuple[ReceiptFile, ...] = ()
     other_change_count: int = 0
-    non_receipt_files: tuple[str, ...] = ()
     earlier_hosts: Mapping[str, tuple[HostOutcome, ...]] = MappingProxyType({})
 
     @property
@@ -167,7 +163,7 @@ class _ChangeCheck:
 
 def reconcile_receipts(
     change: ChangeRecord,
-    files: Iterable[tuple[str, bytes]],
+    receipts: Iterable[ReceiptFile | RejectedReceipt],
     now: datetime,
     refusals: Mapping[str, str] | None = None,
     earlier_changes: Sequence[ChangeRecord] = (),
@@ -176,19 +172,15 @@ def reconcile_receipts(
 
     Args:
         change: The change that the receipts should confirm.
-        files: The input files as ``(name, content)``.
+        receipts: The result of :func:`parse_receipt` for each receipt.
         now: The current time, used to count the days until certificates expire.
         refusals: Reasons to reject receipts that only the store can know, by the digest of the receipt file.
         earlier_changes: Other changes of the cluster, whose receipts are checked too instead of being skipped.
     """
     rejected: list[RejectedReceipt] = []
     parsed: list[ReceiptFile] = []
-    unrelated: list[str] = []
-    for name, content in files:
-        result = _parse_receipt(name, content)
-        if _is_unrelated_file(content):
-            unrelated.append(name)
-        elif isinstance(result, RejectedReceipt):
+    for result in receipts:
+        if isinstance(result, RejectedReceipt):
             rejected.append(result)
         else:
             parsed.append(result)
@@ -221,7 +213,6 @@ def reconcile_receipts(
         rejected=tuple(rejected),
         accepted=tuple(accepted),
         other_change_count=len(other_changes),
-        non_receipt_files=tuple(unrelated),
         earlier_hosts={name: hosts for name, hosts in outcomes.items() if checks[name].accepted},
     )
 
@@ -232,32 +223,20 @@ def _get_chain_link(file: ReceiptFile) -> tuple[tuple[datetime, datetime], str, 
     return (receipt.started_at, receipt.ended_at), file.file_digest, receipt.previous_receipt_digest
 
 
-def _is_unrelated_file(content: bytes) -> bool:
-    """Return whether a file is clearly not a receipt.
-
-    An empty file or malformed JSON object may be a damaged receipt, so it does not count as unrelated.
-    """
-    text = content.decode("utf-8-sig", "replace").strip("\0 \t\r\n")
-    if not text or (text[0] != "{" and "receiptDigest" not in text):
-        return bool(text)
-    try:
-        return len(content) <= MAX_RECEIPT_BYTES and not json.loads(text).keys() & {"payloadDigest", "receiptDigest"}
-    except (ValueError, RecursionError):
-        return False
-
-
-def _parse_receipt(name: str, content: bytes) -> ReceiptFile | RejectedReceipt:
-    """Parse a receipt and verify its own digest. Return a rejection if either step fails."""
-    if len(content) > MAX_RECEIPT_BYTES:
-        return RejectedReceipt(receipt=name, fault="unreadable", why=f"is larger than {MAX_RECEIPT_BYTES >> 20} MiB")
-    try:
-        # Ticket systems and editors convert line endings, which does not count as an alteration.
-        text = content.decode("utf-8-sig").replace("\r\n", "\n").rstrip() + "\n"
-        receipt = HostReceipt.model_validate_json(text)
-    except (UnicodeDecodeError, ValidationError, ValueError):
-        return RejectedReceipt(receipt=name, fault="unreadable", why="is incomplete or not a valid receipt")
+def has_valid_digest(text: str) -> bool:
+    """Return whether the text of a receipt matches the digest at its end."""
     trailer = _DIGEST_TRAILER.search(text)
-    if trailer is None or hashlib.sha256(text[: trailer.start()].encode()).hexdigest() != trailer[1]:
+    return trailer is not None and hashlib.sha256(text[: trailer.start()].encode()).hexdigest() == trailer[1]
+
+
+def parse_receipt(name: str, text: str) -> ReceiptFile | RejectedReceipt:
+    """Parse a receipt as its host wrote it, and verify its own digest. Return a rejection if either step fails."""
+    try:
+        receipt = HostReceipt.model_validate_json(text)
+    except ValidationError as error:
+        field_name = ".".join(map(str, error.errors()[0]["loc"])) or "its JSON"
+        return RejectedReceipt(receipt=name, fault="unreadable", why=f"is damaged: {field_name} is missing or invalid")
+    if not has_valid_digest(text):
         return RejectedReceipt(receipt=name, fault="altered", why="does not match its own digest")
     return ReceiptFile(name, receipt, hashlib.sha256(text.encode()).hexdigest())
 

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import IO, Final
 
 from bundlegen.errors import ConflictError, OutputError
+from bundlegen.system.text import format_size
 
 UNFINISHED_PREFIX: Final = ".unfinished-"
 """The name prefix of files and directories that are still being written."""
@@ -80,6 +81,24 @@ def open_regular_file(path: Path) -> Iterator[IO[bytes]]:
         if not stat.S_ISREG(os.fstat(descriptor).st_mode):
             raise OSError(errno.EISDIR, "not a file")
         yield stream
+
+
+class FileTooLargeError(OSError):
+    """A file exceeds the size limit for its kind. ``strerror`` is worded like "larger than 1 MiB"."""
+
+
+def read_small_file(path: Path, max_bytes: int) -> bytes:
+    """Return the content of a regular file, whose size is checked before it is read.
+
+    Raises:
+        FileTooLargeError: The file is larger than ``max_bytes``.
+        OSError: ``path`` cannot be read, or is not a regular file.
+    """
+    with open_regular_file(path) as stream:
+        # The file may grow, and those in /proc report a size of 0.
+        if os.fstat(stream.fileno()).st_size <= max_bytes and len(content := stream.read(max_bytes + 1)) <= max_bytes:
+            return content
+    raise FileTooLargeError(errno.EFBIG, f"larger than {format_size(max_bytes)}", str(path))
 
 
 def file_sha256(path: Path) -> str:

@@ -56,4 +56,4 @@ def test_renamed_and_reencoded_receipts_are_accepted_and_a_copy_is_no_replay(tmp
     (receipts / "INFRA0.BAK").write_bytes((receipts / "INFRA0.JSON").read_bytes())
     (receipts / "empty.txt").touch()
     output = json.loads(cluster.run("reconcile", "out/prod/create", "receipts", "--json").stdout)
-    assert (output["complete"], output["passedOver"]) == (True, ["receipts/empty.txt"])
+    assert (output["complete"], output["passedOver"]) == (True, ["receipts/empty.txt", "receipts/INFRA0.JSON"])

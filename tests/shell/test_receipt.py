@@ -5,6 +5,7 @@ from hashlib import sha256
 
 import pytest
 
+from bundlegen.host_files.documents import find_documents
 from tests.support.shell.change_payloads import configure_payload
 from tests.support.shell.payload import CLUSTER_STATE_DIR, PKI, Payload
 
@@ -19,6 +20,8 @@ def _load_verified_receipt(path):
     last = f'  "receiptDigest": "{receipt["receiptDigest"]}"\n}}\n'
     assert text.endswith(last)
     assert sha256(text.removesuffix(last).encode()).hexdigest() == receipt["receiptDigest"]
+    # The workstation must know the layout, to restore a receipt that has lost it on the way.
+    assert [document.text for document in find_documents(json.dumps(receipt))] == [text]
     return receipt
 
 

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from bundlegen.recovery.report import parse_report
 from tests.older import OldRelease
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.shell.hints import read_report_file
 
 DATABASE_DIR = "/var/lib/etcd/member/snap"  # The fake etcd writes only a WAL.
 ENV = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
@@ -26,7 +26,7 @@ def write_report_script(host, directory, **fields):
 
 
 def read_report(host, name):
-    return parse_report(host.path(f"/media/{name}").read_text(), name, "")
+    return read_report_file(host.path(f"/media/{name}"))
 
 
 def test_blank_machine_reports_and_enrolls_in_one_visit(host, tmp_path):

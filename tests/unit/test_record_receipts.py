@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bundlegen.record import metrics
-from bundlegen.record.receipts import ReconcileResult, reconcile_receipts
+from bundlegen.record.receipts import ReconcileResult, parse_receipt, reconcile_receipts
 from bundlegen.record.schema import ChangeRecord
 from tests.support import records
 from tests.support.records import ISSUED, make_receipt_json
@@ -22,7 +22,8 @@ NOW = ISSUED + timedelta(days=5)
 
 
 def reconcile(*contents: bytes) -> ReconcileResult:
-    return reconcile_receipts(CHANGE, [(f"r{number}.json", content) for number, content in enumerate(contents)], NOW)
+    texts = (content.decode(errors="replace") for content in contents)
+    return reconcile_receipts(CHANGE, [parse_receipt(f"r{index}.json", text) for index, text in enumerate(texts)], NOW)
 
 
 def make_install_receipts() -> list[bytes]:
@@ -63,11 +64,6 @@ def test_receipt_with_wrong_file_checksum_is_rejected_as_altered() -> None:
     files = [{"path": RECORD["hosts"][0]["files"][0]["path"], "before": None, "after": "0" * 64, "mode": "0644"}]
     result = reconcile(make_receipt_json(RECORD, changed=files))
     assert list_rejections(result) == [("r0.json", "altered")]
-
-
-def test_windows_line_endings_and_bom_are_accepted() -> None:
-    converted = make_receipt_json(RECORD).replace(b"\n", b"\r\n")
-    assert reconcile(b"\xef\xbb\xbf" + converted).hosts[0].state == "installed"
 
 
 @pytest.mark.parametrize(
@@ -165,7 +161,6 @@ def test_failed_rerun_leaves_the_host_installed() -> None:
         b"\0" * 99,
         b"{",
         b"{" * 100_000,
-        b"{}" + b" " * (2 << 20),
         make_receipt_json(RECORD)[:90],
         make_receipt_json(RECORD)[:-9],
     ],
@@ -174,22 +169,12 @@ def test_damaged_file_is_rejected_as_unreadable(content: bytes) -> None:
     assert list_rejections(reconcile(content)) == [("r0.json", "unreadable")]
 
 
-@pytest.mark.parametrize(
-    "content", [b"[]", b"null", b"\xff\xfe", b"[" * 100_000, b'{"format": 2}', b"a note\n", b"\x89PNG"]
-)
-def test_unrelated_file_is_skipped(content: bytes) -> None:
-    result = reconcile(make_receipt_json(RECORD), content)
-    assert (list_rejections(result), result.non_receipt_files) == ([], ("r1.json",))
-
-
 @given(st.binary(max_size=300), st.integers(0, 4000))
 def test_damage_at_any_offset_invalidates_a_receipt(noise: bytes, offset: int) -> None:
     intact = make_receipt_json(RECORD)
     offset %= len(intact)
     damaged = intact[:offset] + noise + intact[offset + len(noise) :]
-    # Converted line endings and trailing whitespace do not count as damage.
-    is_equivalent = damaged.replace(b"\r\n", b"\n").rstrip() == intact.rstrip()
-    assert (reconcile(damaged).hosts[0].state == "installed") == is_equivalent
+    assert (reconcile(damaged).hosts[0].state == "installed") == (damaged == intact)
 
 
 def test_metrics_reflect_the_reconcile_result() -> None:

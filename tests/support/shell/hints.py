@@ -1,8 +1,10 @@
 """Following the hint that points to ``bundlegen diagnose``."""
 
 import re
+from pathlib import Path
 
-from bundlegen.recovery.report import Report, parse_report
+from bundlegen.host_files.report_files import read_reports
+from bundlegen.recovery.report import Report
 
 
 def find_report_command(output: str) -> str:
@@ -12,9 +14,15 @@ def find_report_command(output: str) -> str:
     return match[1]
 
 
+def read_report_file(file: Path, cluster: str = "prod") -> Report:
+    """Return the facts in a report."""
+    [(_, report)], _ = read_reports([file], cluster)
+    return report
+
+
 def follow_diagnose_hint(host, output: str) -> Report:
     """Run the hint's command in /media, where the bundles are, and return the facts of the report that it writes."""
     result = host.execute("/bin/bash", "-c", f"cd /media && {find_report_command(output)}")
     assert result.returncode == 0, result.stdout + result.stderr
     (file,) = host.path("/media").glob("*.report.txt")
-    return parse_report(file.read_text(), file.name, "")
+    return read_report_file(file)
