@@ -93,9 +93,10 @@ def run(arguments: Arguments, console: Console) -> int:
     passphrase_file = None if arguments.lost_passphrase else arguments.ca_passphrase_file
     with use_passphrases(passphrase_file, is_optional=True):
         site = _load_site(arguments)
-    reports, foreign = report_files.read_reports(arguments.reports, site.cluster.name)
-    for name in foreign:
-        console.info(f"skipped {name}: it is about another cluster than {site.cluster.name}")
+    files = report_files.read_reports(arguments.reports, site.cluster.name)
+    reports = [file.report for file in files.reports]
+    for unused in files.unused:
+        console.info(f"skipped {unused.name}: it {unused.reason}")
     recovery = plan_recovery(site, reports, frozenset(arguments.lost))
     if passphrase_file is None and any(finding.kind == UNUSABLE_CA for finding in recovery.findings):
         # Prompt for the passphrase only now that the steps are known to depend on it.

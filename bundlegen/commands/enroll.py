@@ -34,7 +34,6 @@ from bundlegen.store.payload import StoredArchive
 from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
 from bundlegen.system.console import Console
-from bundlegen.system.input_files import find_input_files
 from bundlegen.system.invocation import SPEC, Command, quote_path
 from bundlegen.system.text import format_table, pluralize, truncate_list
 
@@ -77,7 +76,10 @@ def run(arguments: Arguments, console: Console) -> int:
     directory = arguments.output / cluster.name / layout.ENROLL_DIR
     checksum, imported = None, set()
     if arguments.paths:
-        results = enrollment_import.import_enrollments(arguments.pki, cluster, _read_files(arguments.paths, console))
+        files, unused = enrollment_import.read_enrollments(arguments.paths)
+        for file in unused:
+            console.info(f"skipped {file.name}: it {file.reason}")
+        results = enrollment_import.import_enrollments(arguments.pki, cluster, files)
         imported = {result.host for result in results if result.is_new}
         known_note = f"; the store already had {len(results) - len(imported)}" if len(results) > len(imported) else ""
         console.info(f"imported {pluralize(len(imported), 'new enrollment')}{known_note}")
@@ -146,15 +148,6 @@ def _load_cluster(arguments: Arguments) -> tuple[Cluster, Sequence[StoredArchive
         arguments.spec, cluster, arguments.pki, arguments.output, request, existing=False, any_ca=True
     )
     return cluster, archives
-
-
-def _read_files(paths: Sequence[Path], console: Console) -> list[tuple[str, bytes]]:
-    """Return the name and content of each enrollment file in ``paths``, and name the files that are skipped."""
-    files, skipped = find_input_files(paths, enrollment_import.ENROLLMENT_FILES)
-    for name in skipped:
-        if Path(name).name not in (layout.ENROLL_SCRIPT, layout.CHECKSUMS_FILE, layout.SIGNATURE_FILE):
-            console.info(f"skipped {name}: not an enrollment file")
-    return files
 
 
 def _describe_host(name: str, history: History, *, imported: bool) -> EnrollHostOutput:

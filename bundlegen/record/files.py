@@ -1,11 +1,10 @@
-"""File I/O for the record package: reading change records and receipts, and writing metrics."""
+"""File I/O for the record package: reading change records, and writing metrics."""
 
 from __future__ import annotations
 
 import json
 import os
 import tempfile
-from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -17,11 +16,10 @@ from bundlegen.errors import OutputError, UsageError, VerificationError
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.store.formats import is_newer_version
 from bundlegen.system.files import open_regular_file
-from bundlegen.system.input_files import InputFiles, InputKind, find_input_files
 from bundlegen.system.invocation import DEFAULT_OUTPUT, SPEC, Command
 
 MAX_RECORD_BYTES: Final = 512 << 20
-"""Enough for the max_bytes allowed cluster. The size grows quadratically, as each member lists all the others."""
+"""Enough for the largest allowed cluster. The size grows quadratically, as each member lists all the others."""
 _METRICS_MODE: Final = 0o644
 
 
@@ -77,12 +75,6 @@ def load_change_records(path: Path) -> list[ChangeRecord]:
             f"{path} contains changes of several clusters: {', '.join(clusters)}", hint="specify one change directory"
         )
     return records
-
-
-def read_receipt_files(paths: Iterable[Path], max_bytes: int) -> InputFiles:
-    """Read receipts, searching directories recursively. See :func:`find_input_files`."""
-    hint = "specify receipt files or a directory that contains them"
-    return find_input_files(paths, InputKind("receipts", ".json", '"startedAt"', max_bytes, hint))
 
 
 def write_metrics(path: Path, text: str) -> None:

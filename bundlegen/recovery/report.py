@@ -2,22 +2,16 @@
 
 from __future__ import annotations
 
-import re
 from ipaddress import ip_address
 from typing import Annotated, Final, Literal, TypeAlias
 
-from pydantic import AfterValidator, AwareDatetime, Field, ValidationError
+from pydantic import AfterValidator, AwareDatetime, Field
 
-from bundlegen.errors import VerificationError
 from bundlegen.system.json_model import JsonModel
 from bundlegen.system.text import sanitize_line
 
-REPORT_TITLE: Final = "bundlegen support report"
 REPORT_FORMAT: Final = 1
-MAX_REPORT_BYTES: Final = 16 * 1024 * 1024
 _MAX_ITEMS: Final = 2000
-# The facts come before the logs, so that a line in a log cannot imitate them.
-_FACTS_SECTION: Final = re.compile(r"[^\n]*\n[^\n]*\n\s*===== Facts =====\s(.*?)\n===== ", re.DOTALL)
 
 _Name: TypeAlias = Annotated[str, Field(pattern=r"^([a-z0-9][a-z0-9.-]{0,252})?$")]
 _Address: TypeAlias = Annotated[str, Field(pattern=r"^[0-9a-fA-F.:]+$"), AfterValidator(lambda a: str(ip_address(a)))]
@@ -197,35 +191,3 @@ class Report(JsonModel):
     def has_failed(self, *names: str) -> bool:
         """Return whether any of the named checks has failed."""
         return any(check.name in names and check.verdict == "failed" for check in self.checks)
-
-
-class _FormatNumber(JsonModel):
-    format: int
-
-
-def is_report(text: str) -> bool:
-    """Return whether ``text`` starts like a report."""
-    return text.lstrip().startswith(REPORT_TITLE)
-
-
-def parse_report(text: str, name: str, hint: str) -> Report:
-    """Extract the facts from the text of a report.
-
-    Args:
-        text: The report.
-        name: The name of the file, for messages.
-        hint: How to write a new report.
-
-    Raises:
-        VerificationError: The facts are missing, invalid or in a newer format.
-    """
-    section = _FACTS_SECTION.match(text.lstrip()) if is_report(text) else None
-    if section is None:
-        raise VerificationError(f"{name} is incomplete, or is not a report of bundlegen 0.5 or later", hint=hint)
-    try:
-        if _FormatNumber.model_validate_json(section[1]).format > REPORT_FORMAT:
-            raise VerificationError(f"{name} was written by a newer bundlegen", hint="upgrade bundlegen")
-        return Report.model_validate_json(section[1])
-    except ValidationError as error:
-        field = ".".join(map(str, error.errors()[0]["loc"])) or "the section Facts"
-        raise VerificationError(f"{name} is damaged: {sanitize_line(field)} is invalid", hint=hint) from error

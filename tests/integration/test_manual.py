@@ -22,7 +22,7 @@ import pytest
 import yaml
 
 from bundlegen.commands import definitions
-from bundlegen.recovery.report import REPORT_TITLE
+from bundlegen.host_files.documents import REPORT_TITLE
 from bundlegen.spec.starter import ETCD_TAG, KUBERNETES_VERSION
 from bundlegen.system import clock
 from tests.support import records
