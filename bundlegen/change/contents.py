@@ -27,6 +27,7 @@ from bundlegen.pki.certinfo import describe_pem
 from bundlegen.plan.host_keys import classify_key_reuse
 from bundlegen.plan.model import Plan
 from bundlegen.plan.planner import bootstrap_settings_by_member
+from bundlegen.procedure.registry import add_procedure
 from bundlegen.record import builder, render
 from bundlegen.record.comparison import SpecEdit
 from bundlegen.record.schema import (
@@ -97,7 +98,7 @@ def write_change_files(
         )
     elif previous_dir is not None:
         comparison = compare_with_previous_change(previous_dir, staging.path)
-    record = record.model_copy(update={"compared_with": comparison})
+    record = add_procedure(record.model_copy(update={"compared_with": comparison}))
 
     for name, content in render.render_record_files(record, plan.operation.render_narrative(record)).items():
         staging.write(name, [content])

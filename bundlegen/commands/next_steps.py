@@ -1,4 +1,4 @@
-"""The numbered steps for applying a change, which are printed after a build.
+"""The procedure of a change, as the terminal shows it after a build.
 
 Every indented line is one complete command that can be pasted into bash or zsh. Explanations go on unindented lines,
 because interactive zsh does not recognize ``#`` comments.
@@ -7,7 +7,9 @@ because interactive zsh does not recognize ``#`` comments.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterable, Iterator
+import textwrap
+from collections.abc import Iterator
+from itertools import groupby
 from pathlib import Path
 from typing import Final
 
@@ -15,148 +17,73 @@ from bundlegen import layout
 from bundlegen.addresses import format_url_host
 from bundlegen.change.build import BuildResult
 from bundlegen.record import bundle_commands
-from bundlegen.record.schema import ChangeRecord, RecordHost
+from bundlegen.record.procedure import PLACE_NAMES, Action, Step
 from bundlegen.snapshot.validation import DIGEST_PREFIX
 from bundlegen.system.invocation import quote_path
 
-_API_SERVER_MANIFEST: Final = "kube-apiserver.yaml"
-_PARKING_DIR: Final = "/etc/kubernetes"
-"""Where the API server's manifest is kept during a restore, so that kubelet stops the Pod."""
+_WIDTH: Final = 100
 
 
 def format_next_steps(result: BuildResult, snapshot: str | None) -> list[str]:
-    """Return the lines of the numbered steps that verify, copy and run a change's bundles.
+    """Return the lines of the numbered steps that carry out a change.
 
     Args:
         result: The change that was built.
         snapshot: The value of ``--snapshot``, if it was given.
     """
+    procedure = result.record.procedure
     lines = []
-    for number, (heading, *details) in enumerate(_list_steps(result, snapshot), start=1):
-        lines += ["", f"{number}. {heading}", *details]
-    return lines
+    for number, step in enumerate(procedure.steps, start=1):
+        lines += ["", f"{number}. {step.description}"]
+        lines += textwrap.wrap(step.note, _WIDTH, break_long_words=False, break_on_hyphens=False)
+        lines += _format_copies(step, result, snapshot)
+        lines += _format_commands(step, result)
+        lines += (
+            f"  scp {_format_remote_path(action, name)} ." for action in step.actions for name in action.fetch_files
+        )
+    contents = "the expected output, a rehearsal" if procedure.rehearsal else "the expected output"
+    record_file = quote_path(result.directory / layout.RECORD_MARKDOWN)
+    return [*lines, "", f"The change record also has {contents} and the rollback plan:", f"  less {record_file}"]
 
 
-def _list_steps(result: BuildResult, snapshot: str | None) -> Iterator[list[str]]:
-    """Yield each step as a list of lines, the first of which is its heading."""
-    record, operation = result.record, result.plan.operation
-    yield ["Verify the files:", f"  (cd {quote_path(result.directory)} && sha256sum -c {layout.CHECKSUMS_FILE})"]
-    yield [
-        "Copy the files to the hosts, with scp or on a USB drive:",
-        *(_format_scp(_list_host_files(record, host, result.directory), host) for host in record.hosts),
-    ]
-    unprepared_hosts = [host.name for host in record.hosts if not bundle_commands.is_signature_required(record, host)]
+def _format_copies(step: Step, result: BuildResult, snapshot: str | None) -> Iterator[str]:
+    """Yield the commands that copy the files of a step to root's home directory on each host."""
+    checksum = result.record.snapshot
+    has_no_file = bool(checksum) and (snapshot is None or snapshot.startswith(DIGEST_PREFIX))
+    if has_no_file and any(action.copy_snapshot for action in step.actions):
+        yield f"SHA-256 of the snapshot: {checksum}"
+    for action in step.actions:
+        # The payload file is not written if the workstation has lost the downloads. The build warns about that.
+        if files := [result.directory / name for name in action.copy_files if (result.directory / name).exists()]:
+            yield f"  scp {' '.join(map(quote_path, files))} {_format_remote_path(action)}"
+        if action.copy_snapshot and not has_no_file:
+            source = Path(snapshot or action.copy_snapshot)
+            yield f"  scp {quote_path(source)} {_format_remote_path(action, action.copy_snapshot)}"
+
+
+def _format_remote_path(action: Action, name: str = "") -> str:
+    # zsh would read the brackets around an unquoted IPv6 address as a glob.
+    return shlex.quote(f"root@{format_url_host(action.address)}:{name}")
+
+
+def _format_commands(step: Step, result: BuildResult) -> Iterator[str]:
+    """Yield the commands of a step. Hosts that run the same command share one heading."""
+    if not step.parallel and len(step.hosts) > 1:
+        yield "Go one host at a time, and continue only after exit status 0."
+    default_command = _format_signers_command(result) if step.kind == "trust-signers" else None
+    for command, actions in groupby(step.actions, key=lambda action: action.command or default_command):
+        machines = PLACE_NAMES.get(step.place) or ", ".join(action.host for action in actions)
+        if command is None:
+            if machines and not any(action.copy_files or action.copy_snapshot for action in step.actions):
+                yield f"Where: {machines}"
+        elif step.place == "workstation":
+            yield f"  (cd {quote_path(result.directory)} && {command})"
+        else:
+            yield from (f"On {machines}, as root:", f"  {command}")
+
+
+def _format_signers_command(result: BuildResult) -> str | None:
+    """Return the command that writes the trusted keys. It comes from the specification, never from the change."""
     previous_cluster = result.plan.previous_cluster
     trust = (previous_cluster and previous_cluster.trust) or result.plan.cluster.trust
-    if trust is not None and unprepared_hosts:
-        yield [
-            "Write the trusted signing keys on the hosts that cannot verify a signature by themselves yet.",
-            f"Or copy your allowed signers file to {bundle_commands.SIGNERS_FILE}, separately from the bundles.",
-            *_format_host_commands(", ".join(unprepared_hosts), bundle_commands.format_signers_command(trust)),
-        ]
-    if record.moves_in and (record.control_planes or not record.snapshot):
-        yield [
-            "Follow the change record, which has the commands for the preflight checks, the move and the rollback:",
-            f"  less {quote_path(result.directory / layout.RECORD_MARKDOWN)}",
-        ]
-        return
-    if operation.restores_cluster:
-        yield _build_snapshot_step(record, snapshot)
-    has_old_members = operation.restores_cluster and not record.moves_in
-    if has_old_members:
-        yield _build_api_server_stop_step(record)
-        yield _build_member_stop_step(record)
-
-    confirmation = operation.confirmation_options.get(result.plan.ca_round, "")
-    run_step = [operation.run_instructions]
-    for host in record.hosts:
-        options = confirmation if host.role == layout.ROLE_MEMBER else ""
-        run_step += _format_host_commands(host.name, bundle_commands.format_run_command(record, host, options))
-    yield run_step
-
-    if has_old_members:
-        yield _build_api_server_start_step(record)
-
-
-def _list_host_files(record: ChangeRecord, host: RecordHost, directory: Path) -> list[Path]:
-    """Return the files that a host needs: its bundle, any shared file, the checksums and their signature."""
-    names = [host.bundle]
-    if record.images is not None:
-        names.append(record.images.file)
-    if record.payload is not None and host.needs_shared_file and (directory / record.payload.file).exists():
-        names.append(record.payload.file)
-    names.append(layout.CHECKSUMS_FILE)
-    if record.signed:
-        names.append(layout.SIGNATURE_FILE)
-    return [directory / name for name in names]
-
-
-def _format_scp(files: Iterable[Path], host: RecordHost, remote_name: str = "") -> str:
-    """Format the command that copies files to root's home directory on a host, optionally under another name."""
-    # zsh would read the brackets around an unquoted IPv6 address as a glob.
-    destination = shlex.quote(f"root@{format_url_host(host.address)}:{remote_name}")
-    return f"  scp {' '.join(map(quote_path, files))} {destination}"
-
-
-def _format_host_commands(host_name: str, *commands: str) -> list[str]:
-    """Return the lines that tell the operator to run ``commands`` as root on a host."""
-    return [f"On {host_name}, as root:", *(f"  {command}" for command in commands)]
-
-
-def _build_snapshot_step(record: ChangeRecord, snapshot: str | None) -> list[str]:
-    """Return the step that puts the snapshot next to each member's bundle."""
-    if snapshot is None or snapshot.startswith(DIGEST_PREFIX):
-        return [
-            "Put the snapshot next to each member's bundle, under a name that ends in .db.",
-            "A host that took this snapshot itself and still has it needs no copy. If the name of that file contains",
-            "-scheduled, rename it, so that the backup timer does not delete it.",
-            f"SHA-256 of the snapshot: {record.snapshot}",
-        ]
-    # The installer finds only files that end in .db. The checksum in the name protects other snapshots on the host.
-    remote_name = f"restore-{record.snapshot[:12]}.db"
-    return [
-        "Copy the snapshot next to each member's bundle:",
-        *(_format_scp([Path(snapshot)], host, remote_name) for host in record.member_hosts),
-    ]
-
-
-def _build_api_server_stop_step(record: ChangeRecord) -> list[str]:
-    """Return the step that stops the API servers before a restore."""
-    lines = ["Stop the API servers, if a Kubernetes cluster uses this etcd cluster."]
-    for name in _list_control_planes(record):
-        lines += _format_host_commands(name, f"mv {layout.STATIC_POD_DIR}/{_API_SERVER_MANIFEST} {_PARKING_DIR}/")
-    return lines
-
-
-def _build_member_stop_step(record: ChangeRecord) -> list[str]:
-    """Return the step that stops the old members before a restore, and uninstalls those that leave the cluster."""
-    lines = ["Stop ALL old members. If a host is down, make sure that it cannot come back with its old data."]
-    old_members = {member.name for member in record.members_before}
-    for host in record.member_hosts:
-        if host.name in old_members:
-            lines += _format_host_commands(host.name, bundle_commands.format_run_command(record, host, "stop"))
-    for name in record.removed_members:
-        lines += _format_host_commands(name, f"bash {layout.installed_script_path(record.cluster)} uninstall --no-etcd")
-    if record.removed_members:
-        lines.append("If an older installer rejects --no-etcd, omit that option.")
-    return lines
-
-
-def _build_api_server_start_step(record: ChangeRecord) -> list[str]:
-    """Return the step that starts the API servers after a restore and restarts the components that cache their data."""
-    lines = ["Start the API servers, one at a time, and restart the components that cache their data."]
-    if not record.control_planes:
-        lines.append("If the members' addresses changed, update the API servers first, as CHANGE.md describes.")
-    for name in _list_control_planes(record):
-        lines += _format_host_commands(
-            name,
-            f"mv {_PARKING_DIR}/{_API_SERVER_MANIFEST} {layout.STATIC_POD_DIR}/",
-            "pkill -x 'kube-(controller|scheduler)'",
-            "systemctl restart kubelet",
-        )
-    return [*lines, *_format_host_commands("every other Kubernetes node", "systemctl restart kubelet")]
-
-
-def _list_control_planes(record: ChangeRecord) -> list[str]:
-    """Return the names of the control planes, or a phrase that stands for all of them if none is specified."""
-    return [host.name for host in record.control_planes] or ["every control plane"]
+    return None if trust is None else bundle_commands.format_signers_command(trust)

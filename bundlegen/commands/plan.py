@@ -13,12 +13,13 @@ from bundlegen.change.preview import ChangePreview, preview_change
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.build import NothingDueOutput, build_request, build_settings, report_nothing_due
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_options
-from bundlegen.commands.plan_report import format_plan
+from bundlegen.commands.plan_report import format_plan, preview_procedure
 from bundlegen.durations import format_duration
 from bundlegen.errors import EXIT_CHANGES, EXIT_OK, UsageError
 from bundlegen.plan.host_selection import NothingDueError
 from bundlegen.plan.outcome import OutcomeName
 from bundlegen.record.comparison import SpecEdit
+from bundlegen.record.procedure import Procedure
 from bundlegen.record.schema import RecordHostAddress
 from bundlegen.store.passphrases import use_passphrases
 from bundlegen.system.console import Console
@@ -69,6 +70,7 @@ class PlanOutput(TypedDict):
     base: PlanBundleOutput | None
     issue: list[str] | None
     warnings: list[str]
+    procedure: Procedure
 
 
 JsonOutput: TypeAlias = PlanOutput | NothingDueOutput
@@ -153,4 +155,5 @@ def _build_json_output(preview: ChangePreview, warnings: list[str]) -> PlanOutpu
         "base": None if preview.base is None else _build_bundle_json(preview.base),
         "issue": None if preview.issuance_messages is None else list(preview.issuance_messages),
         "warnings": warnings,
+        "procedure": preview_procedure(preview).to_json_data(),
     }

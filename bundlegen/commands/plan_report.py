@@ -1,4 +1,4 @@
-"""The text that ``bundlegen plan`` prints: a one-screen summary, and the details that ``--files`` adds."""
+"""The text that ``bundlegen plan`` prints: a summary, the steps, and the details that ``--files`` adds."""
 
 from __future__ import annotations
 
@@ -14,6 +14,8 @@ from bundlegen.change.preview import ChangePreview
 from bundlegen.commands.build import format_ca_round
 from bundlegen.pki.catalog import host_cert_requests
 from bundlegen.plan.model import Plan
+from bundlegen.plan.procedure import plan_procedure
+from bundlegen.record.procedure import Procedure
 from bundlegen.system.text import format_table, pluralize, truncate_line, truncate_list
 
 _SUMMARY_WIDTH: Final = 100
@@ -26,13 +28,21 @@ def format_plan(preview: ChangePreview, *, detailed: bool) -> str:
     Args:
         preview: The planned change.
         detailed: Also list every file and certificate. Otherwise, long lines and a long list of differences are
-            truncated, so that the summary for three hosts fits in 24 lines and 100 columns.
+            truncated, so that the text fits in 100 columns.
     """
-    lines = _format_summary(preview, detailed=detailed)
+    lines = [*_format_summary(preview, detailed=detailed), "", "Steps:"]
+    lines += (
+        f"{number:3}. {step.description}" for number, step in enumerate(preview_procedure(preview).steps, start=1)
+    )
     if detailed:
         return "\n".join([*lines, *_format_details(preview)])
     lines += ["", "Add --files to list every file and certificate."]
     return "\n".join(truncate_line(line, _SUMMARY_WIDTH) for line in lines)
+
+
+def preview_procedure(preview: ChangePreview) -> Procedure:
+    """Return the steps of the planned change."""
+    return plan_procedure(preview.plan, {bundle.host: bundle.items for bundle in preview.bundles})
 
 
 def _format_summary(preview: ChangePreview, *, detailed: bool) -> list[str]:

@@ -32,6 +32,12 @@ class Paragraph(NamedTuple):
     text: str
 
 
+class Heading(NamedTuple):
+    """A heading within a section, such as that of a step."""
+
+    text: str
+
+
 class BulletList(NamedTuple):
     """An unordered list."""
 
@@ -59,12 +65,14 @@ class CommandBlock(NamedTuple):
         text: The command line.
         expected_output: The lines that the command prints, in order. They may contain ``WILDCARD``.
         host: The host to run it on. Empty if the command does not run on a host of the cluster.
+        parallel: Whether the hosts of the same step may run it at the same time.
     """
 
     where: str
     text: str
     expected_output: tuple[str, ...]
     host: str = ""
+    parallel: bool = False
 
 
 class ExpectedOutput(NamedTuple):
@@ -81,7 +89,7 @@ class Diagram(NamedTuple):
     alt_text: str
 
 
-Block: TypeAlias = Paragraph | BulletList | Table | CommandBlock | ExpectedOutput | Diagram
+Block: TypeAlias = Paragraph | Heading | BulletList | Table | CommandBlock | ExpectedOutput | Diagram
 
 
 @dataclass(frozen=True)
@@ -131,10 +139,10 @@ def render_blocks(name: str, **variables: Any) -> tuple[Block, ...]:
 def parse_blocks(text: str) -> Iterator[Block]:
     """Parse the output of a record template into paragraphs, lists and commands.
 
-    Blank lines separate blocks, and list items start with ``*``. A command looks like this, where ``@infra0`` is
-    omitted if it does not run on a host of the cluster::
+    Blank lines separate blocks, and list items start with ``*``. A command that is not a step of the procedure looks
+    like this::
 
-        @infra0 as root
+        In the change directory
         $ the command line
         > a line of expected output
     """
@@ -158,8 +166,6 @@ def parse_blocks(text: str) -> Iterator[Block]:
 
 def _parse_command(lines: Sequence[str], command_index: int) -> CommandBlock:
     """Build a command from its heading lines, the command line at ``command_index``, and the output below it."""
-    host, where = "", " ".join(lines[:command_index])
-    if where.startswith("@"):
-        host, _, where = where.removeprefix("@").partition(" ")
+    where = " ".join(lines[:command_index])
     expected_output = tuple(line.removeprefix("> ") for line in lines[command_index + 1 :])
-    return CommandBlock(where, lines[command_index].removeprefix("$ "), expected_output, host)
+    return CommandBlock(where, lines[command_index].removeprefix("$ "), expected_output)

@@ -5,7 +5,7 @@ The record contains no secrets, and nothing about the time or place of the build
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
@@ -25,6 +25,7 @@ from bundlegen.spec.sections import ControlPlaneHost
 
 if TYPE_CHECKING:
     from bundlegen.bundle.bundle_plan import BundlePlan
+    from bundlegen.bundle.items import PayloadItem
     from bundlegen.spec.model import Cluster, HostSpec
 
 
@@ -64,8 +65,13 @@ def list_missing_images(plan: BundlePlan) -> tuple[str, ...]:
     cluster = plan.specification.cluster
     if cluster.binaries is None or plan.role != layout.ROLE_MEMBER or not plan.items:
         return ()
-    names = {name for item in plan.items for _, name in item.images}
-    return tuple(name for name in needed_images(cluster) if normalize_image_name(name) not in names)
+    return list_host_images(cluster, plan.role, plan.items)
+
+
+def list_host_images(cluster: Cluster, role: layout.Role, items: Iterable[PayloadItem]) -> tuple[str, ...]:
+    """Return the images that a host with ``role`` needs, and that none of ``items`` contains."""
+    names = {name for item in items for _, name in item.images}
+    return tuple(name for name in needed_images(cluster, role) if normalize_image_name(name) not in names)
 
 
 def build_host_record(
@@ -108,6 +114,7 @@ def build_host_record(
         required=position.required or None,
         after_ran=after_ran,
         key_fingerprint=key_fingerprint,
+        host_images=list_host_images(cluster, host.role, plan.items),
     )
 
 

@@ -11,12 +11,14 @@ from collections.abc import Sequence
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.record.schema import ChangeRecord, RecordHost
+from bundlegen.record.schema import ChangeRecord
 from bundlegen.spec.sections import Trust
 from bundlegen.spec.signers import SIGNATURE_NAMESPACE, has_signer
 
 SIGNERS_FILE: Final = "/root/allowed_signers"
 """The trusted keys on a host without the apply command. A file next to the bundle could be replaced along with it."""
+SIGNED_RUNNER: Final = "/root/run-signed"
+"""The script that stands in for the apply command on such a host, so that a procedure spells out the checks once."""
 
 
 def format_bundle_command(bundle: str, arguments: str = "", *, signer: str = "", has_verifier: bool = False) -> str:
@@ -34,11 +36,27 @@ def format_bundle_command(bundle: str, arguments: str = "", *, signer: str = "",
         return f"{layout.APPLY_COMMAND} {bundle}{suffix}"
     if not signer:
         return f"sh {bundle}{suffix}"
-    verification = (
+    return f"{_format_signature_command(signer)} && {format_checksum_command([bundle])} && sh {bundle}{suffix}"
+
+
+def _format_signature_command(signer: str) -> str:
+    """Return the command that verifies the signature of SHA256SUMS against :data:`SIGNERS_FILE`."""
+    return (
         f"ssh-keygen -Y verify -f {SIGNERS_FILE} -I {shlex.quote(signer)} -n {SIGNATURE_NAMESPACE} "
         f"-s {layout.SIGNATURE_FILE} < {layout.CHECKSUMS_FILE}"
     )
-    return f"{verification} && {format_checksum_command([bundle])} && sh {bundle}{suffix}"
+
+
+def format_runner_command(signer: str) -> str:
+    """Return the command that writes :data:`SIGNED_RUNNER`, which starts a bundle only if ``signer`` has signed it."""
+    checksums = layout.CHECKSUMS_FILE
+    lines = (
+        "set -e",
+        _format_signature_command(signer),
+        f'grep -qFx "$(sha256sum "$1")" {checksums} || {{ echo "$1 does not match {checksums}" >&2; exit 1; }}',
+        'exec sh "$@"',
+    )
+    return f"printf '%s\\n' {shlex.join(lines)} > {SIGNED_RUNNER}"
 
 
 def format_signers_command(trust: Trust) -> str:
@@ -54,38 +72,6 @@ def format_checksum_command(names: Sequence[str]) -> str:
     """
     patterns = [name.replace(".", r"\.") for name in names]
     return " && ".join(f"grep '  {pattern}$' {layout.CHECKSUMS_FILE} | sha256sum -c" for pattern in patterns)
-
-
-def format_run_command(change: ChangeRecord, host: RecordHost, arguments: str = "") -> str:
-    """Return the command that runs the host's bundle, passing ``arguments`` (a verb or options) to the installer."""
-    has_verifier = is_signature_required(change, host)
-    return format_bundle_command(host.bundle, arguments, signer=get_signer(change), has_verifier=has_verifier)
-
-
-def format_rollback_command(change: ChangeRecord, host: RecordHost) -> str:
-    """Return the command that rolls back the host's bundle.
-
-    A rollback runs after the install, so the signer that this change configures applies.
-    """
-    return format_bundle_command(host.bundle, "rollback", has_verifier=bool(change.signer))
-
-
-def is_signature_required(change: ChangeRecord, host: RecordHost) -> bool:
-    """Return whether the host verifies a signature before it runs its bundle of this change.
-
-    Only a host that has run an earlier change can do so. A member is assumed to have run the change that its bundle
-    requires. A restore requires none because it may target new machines, so a host counts as the same machine if its
-    name and address are those of a previous member. A control plane may have skipped any change, so only a receipt
-    counts.
-    """
-    if not get_previous_signer(change):
-        return False
-    if host.role == layout.ROLE_CONTROL_PLANE:
-        return host.has_verifier
-    if host.required is not None:
-        return True
-    previous_members = {(member.name, member.address) for member in change.members_before}
-    return bool(change.snapshot) and (host.name, host.address) in previous_members
 
 
 def list_unsigned_warnings(change: ChangeRecord) -> tuple[str, ...]:

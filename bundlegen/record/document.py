@@ -30,11 +30,7 @@ def build_document(change: ChangeRecord, narrative: Narrative) -> Document:
     sections = [
         DocumentSection("summary", "Approval summary", _build_summary(change, narrative)),
         *_build_diff_section(change),
-        DocumentSection("before", "Pre-change checks", runbook.build_precheck_blocks(change, narrative)),
-        *([DocumentSection("rehearsal", "Rehearsal", narrative.rehearsal_steps)] if narrative.rehearsal_steps else []),
-        DocumentSection("execution", "Implementation plan", runbook.build_execution_blocks(change, narrative)),
-        DocumentSection("after", "Post-change verification", runbook.build_verification_blocks(change, narrative)),
-        DocumentSection("rollback", "Rollback plan", runbook.build_rollback_blocks(change, narrative)),
+        *runbook.build_sections(change, narrative),
         DocumentSection("cluster", "Cluster topology", _build_topology(change)),
         DocumentSection("certificates", "Certificates", _build_certificates(change)),
         DocumentSection("files", "Files per host", tables.build_host_file_tables(change)),
@@ -55,7 +51,8 @@ def _build_summary(change: ChangeRecord, narrative: Narrative) -> tuple[Block, .
         "Each bundle checks its host and the cluster before it changes anything, and checks etcd's health afterward. "
         f"At the end, `{layout.HEALTH_COMMAND} --cluster` must report that the cluster is healthy."
     )
-    bundle_rollback = "Use each bundle's `rollback` command." if narrative.can_roll_back_with_bundle else ""
+    has_plain_rollback = change.procedure.rollback and not change.moves_in
+    bundle_rollback = "Use each bundle's `rollback` command." if has_plain_rollback else ""
     rollback_plan = " ".join(filter(None, (bundle_rollback, narrative.rollback_plan, narrative.rollback_limit)))
     rows = (
         ("Reason", make_verbatim(ticket.reason) or BLANK_FIELD),

@@ -15,6 +15,7 @@ from bundlegen.record.blocks import (
     CommandBlock,
     Document,
     ExpectedOutput,
+    Heading,
     Paragraph,
     Table,
     VerbatimText,
@@ -51,6 +52,8 @@ def _render_block(block: Block) -> Iterator[str]:
     """Yield the Markdown of a block as chunks that the caller separates with blank lines."""
     if isinstance(block, Paragraph):
         yield _render_inline(block.text)
+    elif isinstance(block, Heading):
+        yield f"### {_render_inline(block.text)}"
     elif isinstance(block, BulletList):
         yield "\n".join(f"* {_render_inline(item)}" for item in block.items)
     elif isinstance(block, Table):

@@ -1,129 +1,76 @@
-"""The procedures of the change record: checks, implementation, verification and rollback.
-
-The expected output quotes lines that the installer prints (``templates/install``). End-to-end tests run every command
-as printed on real hosts and compare the output.
-"""
+"""The sections of the change record that show its procedure: checks, implementation, verification and rollback."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from bundlegen import layout
 from bundlegen.record import bundle_commands
 from bundlegen.record.blocks import (
     IN_BUNDLE_DIRECTORY,
-    WILDCARD,
+    IN_CHANGE_DIRECTORY,
     Block,
     BulletList,
     CommandBlock,
+    DocumentSection,
+    Heading,
     Paragraph,
     Table,
     render_blocks,
 )
 from bundlegen.record.formatting import join_with_and
 from bundlegen.record.narrative import Narrative
-from bundlegen.record.schema import ChangeRecord, RecordHost, RecordPart
+from bundlegen.record.procedure import PLACE_NAMES, Step
+from bundlegen.record.schema import ChangeRecord
 from bundlegen.system import text
 
-PREFLIGHT_PASSED_LINE = "This host is ready for this bundle. Nothing was changed."
-INSTALLED_LINE = f"Installed. {WILDCARD}"
-ROLLED_BACK_LINE = "Done: this host is as it was before."
-_MAX_NAMED_PARTS = 4
-"""Above this number, the command that joins parts uses a glob instead of naming them."""
+_KINDS_WITH_FILES = ("join-parts", "verify-checksums", "bundle")
+"""The steps whose commands work only in the directory that contains the bundle."""
 
 
-def format_healthy_message(change: ChangeRecord) -> str:
-    """Return the summary line that the health command prints for a healthy cluster."""
-    return f"The cluster {change.cluster} is healthy: all members answer."
+def build_sections(change: ChangeRecord, narrative: Narrative) -> Iterator[DocumentSection]:
+    """Yield a section for each part of the procedure. The steps have the same numbers as on the terminal."""
+    procedure = change.procedure
+    implementation_start = 1 + len(procedure.preparation)
+    verification_start = implementation_start + len(procedure.implementation)
+    preparation = (*_introduce_preparation(change, narrative), *_format_steps(procedure.preparation, 1))
+    yield DocumentSection("before", "Pre-change checks", preparation)
+    if procedure.rehearsal:
+        yield DocumentSection(
+            "rehearsal", "Rehearsal", (*narrative.rehearsal_notes, *_format_steps(procedure.rehearsal))
+        )
+    implementation = (
+        *_introduce_implementation(change, narrative),
+        *_format_steps(procedure.implementation, implementation_start),
+    )
+    yield DocumentSection("execution", "Implementation plan", implementation)
+    verification = (
+        *_format_steps(procedure.verification, verification_start),
+        *narrative.closing_notes,
+        *render_blocks("receipts", change=change),
+    )
+    yield DocumentSection("after", "Post-change verification", verification)
+    rollback = (
+        Paragraph(f"{narrative.rollback_plan} {narrative.rollback_limit}".strip()),
+        *_format_steps(procedure.rollback),
+        Heading("Limits of a rollback"),
+        BulletList(narrative.irreversible_effects),
+    )
+    yield DocumentSection("rollback", "Rollback plan", rollback)
 
 
-def build_precheck_blocks(change: ChangeRecord, narrative: Narrative) -> tuple[Block, ...]:
-    """Build the steps before the first bundle runs: prepare, transfer the files, verify them, and run the preflight."""
-    blocks = list(narrative.preparation_steps)
-    if narrative.can_preflight_in_advance:
-        blocks += _describe_prerequisites(change)
-    blocks += render_blocks(
+def _introduce_preparation(change: ChangeRecord, narrative: Narrative) -> Iterator[Block]:
+    yield from render_blocks(
         "transfer",
         change=change,
         images_size=text.format_size(change.images.size) if change.images else "",
         signer=bundle_commands.get_signer(change),
-        signers_file=bundle_commands.SIGNERS_FILE,
     )
-    blocks += _build_join_steps(change)
-    blocks += _build_checksum_step(change)
-    if narrative.can_preflight_in_advance:
-        blocks += _build_preflight_step(change, narrative)
-    return tuple(blocks)
+    yield from narrative.preparation_notes
+    if narrative.depends_on_earlier_changes:
+        yield from _describe_earlier_changes(change)
 
 
-def build_execution_blocks(change: ChangeRecord, narrative: Narrative) -> tuple[Block, ...]:
-    """Build the implementation plan: the order of the hosts, and the commands that run their bundles."""
-    rows = tuple(
-        (str(number), host.name, f"`{host.address}`", f"`{host.bundle}`", narrative.describe_host_action(host))
-        for number, host in enumerate(change.hosts, start=1)
-    )
-    safeguards = (
-        f"Quorum: {narrative.quorum_impact}",
-        "Running a bundle a second time changes nothing and restarts nothing.",
-        "On the wrong host, a bundle changes nothing and exits with status 10.",
-    )
-    return (
-        Paragraph(narrative.run_order),
-        BulletList(safeguards),
-        Table("Hosts in order of execution", ("Order", "Host", "Address", "Bundle", "Action"), rows),
-        *narrative.pre_install_steps,
-        *render_blocks(
-            "execution",
-            change=change,
-            control_plane_note=narrative.control_plane_note,
-            run_command=lambda host: _format_install_command(change, host, narrative),
-            expected_output=lambda host: _list_install_output(change, host, narrative),
-        ),
-    )
-
-
-def build_verification_blocks(change: ChangeRecord, narrative: Narrative) -> tuple[Block, ...]:
-    """Build the steps after the last bundle: the cluster health check, then the operation's follow-up steps."""
-    leaving_hosts = change.leaving_hosts
-    remaining_hosts = [host for host in change.member_hosts if host not in leaving_hosts]
-    if not remaining_hosts:
-        return narrative.post_install_steps
-    command = f"{layout.HEALTH_COMMAND} --cluster --wait 60"
-    expected_output = (WILDCARD, format_healthy_message(change))
-    return (
-        Paragraph(
-            "After the last bundle has run, check the health of the cluster. The command exits with status 0 if the "
-            "cluster is healthy, and with status 14 if it is not."
-        ),
-        *(CommandBlock("as root", command, expected_output, host.name) for host in remaining_hosts),
-        *narrative.post_install_steps,
-    )
-
-
-def build_rollback_blocks(change: ChangeRecord, narrative: Narrative) -> tuple[Block, ...]:
-    """Build the rollback plan for a change that has succeeded, with the hosts in reverse order."""
-    hosts = change.hosts[::-1]
-    hosts_by_previous_change: dict[str | None, list[RecordHost]] = {}
-    for host in hosts:
-        hosts_by_previous_change.setdefault(host.after, []).append(host)
-    # If this change installs the apply command, the rollback command does not exist on a host that has not run it.
-    works_before_install = not change.signer or all(
-        bundle_commands.is_signature_required(change, host) for host in hosts
-    )
-    blocks = render_blocks(
-        "rollback",
-        change=change,
-        narrative=narrative,
-        rollback_command=lambda host: bundle_commands.format_rollback_command(change, host),
-        rolled_back_line=ROLLED_BACK_LINE,
-        works_before_install=works_before_install,
-        hosts_by_previous_change=hosts_by_previous_change,
-    )
-    limits = (Paragraph("Limits of a rollback:"), BulletList(narrative.irreversible_effects))
-    return (*blocks, *narrative.rollback_steps, *limits)
-
-
-def _describe_prerequisites(change: ChangeRecord) -> Iterator[Block]:
+def _describe_earlier_changes(change: ChangeRecord) -> Iterator[Block]:
     """List the earlier changes that each bundle expects on its host, and the hosts without a receipt for them."""
     hosts = [host for host in change.hosts if host.after]
     if not hosts:
@@ -144,65 +91,45 @@ def _describe_prerequisites(change: ChangeRecord) -> Iterator[Block]:
         )
 
 
-def _build_join_steps(change: ChangeRecord) -> Iterator[Block]:
-    """Yield the steps that reassemble split or renamed files on the hosts."""
-    where = "in the directory that contains the parts"
-    split_hosts = [host for host in change.hosts if host.parts]
-    if split_hosts:
-        yield Paragraph("Reassemble the bundle from its parts.")
-        for host in split_hosts:
-            yield CommandBlock(where, _format_join_command(host.bundle, host.parts), (), host.name)
-    if change.images and change.images.parts:
-        yield Paragraph("Reassemble the image archive from its parts.")
-        command = _format_join_command(change.images.file, change.images.parts)
-        yield from (CommandBlock(where, command, (), host.name) for host in change.hosts)
+def _introduce_implementation(change: ChangeRecord, narrative: Narrative) -> Iterator[Block]:
+    yield from render_blocks("execution", change=change, quorum_impact=narrative.quorum_impact)
+    rows = tuple(
+        (str(number), host.name, f"`{host.address}`", f"`{host.bundle}`", narrative.describe_host_action(host))
+        for number, host in enumerate(change.hosts, start=1)
+    )
+    yield Table("Hosts in order of execution", ("Order", "Host", "Address", "Bundle", "Action"), rows)
 
 
-def _format_join_command(name: str, parts: Sequence[RecordPart]) -> str:
-    """Return the command that concatenates the parts into the file ``name``."""
-    if len(parts) > _MAX_NAMED_PARTS:
-        # The shell sorts the matches of a glob, which puts the parts in numerical order.
-        sources = parts[0].name.replace(f"{name}.001", f"{name}.[0-9][0-9][0-9]")
-    else:
-        sources = " ".join(part.name for part in parts)
-    return f"cat {sources} > {name}"
+def _format_steps(steps: Sequence[Step], first_number: int | None = None) -> Iterator[Block]:
+    """Yield the blocks of each step. Without ``first_number``, the steps are not numbered."""
+    for number, step in enumerate(steps, start=first_number or 0):
+        yield Heading(f"{number}. {step.description}" if first_number else step.description)
+        if step.note:
+            yield Paragraph(step.note)
+        yield from _format_actions(step)
 
 
-def _build_checksum_step(change: ChangeRecord) -> Iterator[Block]:
-    """Yield the step that verifies the transferred files on each host."""
-    shared_files = [change.images.file] if change.images else []
-    expected_output = (f"{WILDCARD}{layout.BUNDLE_SUFFIX}: OK", *(f"{name}: OK" for name in shared_files))
-    yield Paragraph("Verify the checksums.")
-    for host in change.hosts:
-        command = bundle_commands.format_checksum_command([host.bundle, *shared_files])
-        yield CommandBlock(IN_BUNDLE_DIRECTORY, command, expected_output, host.name)
+def _format_actions(step: Step) -> Iterator[Block]:
+    """Yield the files that a step copies and its commands, or else the machines that it concerns."""
+    if any(action.copy_files for action in step.actions):
+        rows = tuple((action.host, _format_file_names(action.copy_files)) for action in step.actions)
+        yield Table("Files for each host, all in one directory", ("Host", "Files"), rows)
+    elif step.place != "workstation" and all(action.command is None for action in step.actions):
+        yield Paragraph(f"Where: {PLACE_NAMES.get(step.place) or join_with_and(step.hosts)}.")
+    for action in step.actions:
+        if action.command is None:
+            continue
+        if step.place == "workstation":
+            yield CommandBlock(IN_CHANGE_DIRECTORY, action.command, step.expected_output)
+        elif step.place == "host":
+            where = f"as root, {IN_BUNDLE_DIRECTORY}" if step.kind in _KINDS_WITH_FILES else "as root"
+            yield CommandBlock(where, action.command, step.expected_output, action.host, step.parallel)
+        else:
+            yield CommandBlock(f"On {PLACE_NAMES[step.place]}, as root", action.command, step.expected_output)
+    for action in step.actions:
+        if action.fetch_files:
+            yield Paragraph(f"Then fetch {_format_file_names(action.fetch_files)} from {action.host}.")
 
 
-def _build_preflight_step(change: ChangeRecord, narrative: Narrative) -> Iterator[Block]:
-    """Yield the step that runs each bundle's preflight checks."""
-    yield Paragraph(f"Run the preflight checks. {narrative.deferred_preflight_note}".rstrip())
-    for host in change.hosts:
-        arguments = f"preflight {_get_option(host, narrative)}".rstrip()
-        command = bundle_commands.format_run_command(change, host, arguments)
-        yield CommandBlock(f"as root, {IN_BUNDLE_DIRECTORY}", command, (WILDCARD, PREFLIGHT_PASSED_LINE), host.name)
-
-
-def _get_option(host: RecordHost, narrative: Narrative) -> str:
-    """Return the confirmation option for the host's bundle. Control plane bundles take none."""
-    return narrative.confirmation_option if host.role == layout.ROLE_MEMBER else ""
-
-
-def _format_install_command(change: ChangeRecord, host: RecordHost, narrative: Narrative) -> str:
-    """Return the command that installs the host's bundle."""
-    options = (narrative.confirmation_option, narrative.install_option) if host.role == layout.ROLE_MEMBER else ()
-    return bundle_commands.format_run_command(change, host, " ".join(filter(None, options)))
-
-
-def _list_install_output(change: ChangeRecord, host: RecordHost, narrative: Narrative) -> tuple[str, ...]:
-    """Return the output to expect when the host runs its bundle."""
-    if host in change.leaving_hosts:
-        return (WILDCARD, ROLLED_BACK_LINE)
-    health_summary = narrative.health_summaries.get(host.name, format_healthy_message(change))
-    if health_summary == WILDCARD:
-        return (WILDCARD, INSTALLED_LINE)
-    return (WILDCARD, health_summary, INSTALLED_LINE)
+def _format_file_names(names: Sequence[str]) -> str:
+    return ", ".join(f"`{name}`" for name in names)

@@ -14,6 +14,7 @@ from bundlegen.bundle.items import Place
 from bundlegen.bundle.member import InitialClusterState
 from bundlegen.pki.certinfo import CertInfo
 from bundlegen.record.comparison import RecordComparison, RecordModel, Sha256Hex, SpecEdit
+from bundlegen.record.procedure import Procedure
 from bundlegen.store.entries import Ticket
 from bundlegen.system.text import format_timestamp
 
@@ -194,6 +195,9 @@ class RecordHost(RecordBundle, _WithExpiry, RecordEndpoint):
     has_verifier: bool = Field(
         default=False, description="whether a receipt shows that the host has the command that verifies signatures"
     )
+    host_images: tuple[str, ...] = Field(
+        default=(), description="the images that the host must have or pull, because its bundle does not name them"
+    )
 
 
 class RecordPorts(RecordModel):
@@ -280,6 +284,7 @@ class ChangeRecord(RecordModel):
     )
     compared_with: RecordComparison | None = Field(description="the differences from an earlier change, or null")
     versions: dict[str, str]
+    procedure: Procedure = Field(default_factory=Procedure, description="the steps; absent before version 0.6")
 
     @property
     def transfer_files(self) -> tuple[RecordPart, ...]:

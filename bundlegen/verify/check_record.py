@@ -23,6 +23,7 @@ from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.member import BootstrapConfig
 from bundlegen.errors import UsageError, VerificationError
 from bundlegen.plan.operations import registry
+from bundlegen.procedure.registry import add_procedure
 from bundlegen.record import builder, render, schema
 from bundlegen.record.comparison import RecordComparison
 from bundlegen.record.files import describe_invalid_record
@@ -275,7 +276,7 @@ def _rebuild_record(
         "compared_with": _rebuild_comparison(files, record, recompute_comparison),
         "versions": _rebuild_versions(reference, record),
     }
-    return record.model_copy(update=fields)
+    return add_procedure(record.model_copy(update=fields))
 
 
 def _rebuild_versions(reference: Bundle, record: ChangeRecord) -> dict[str, str]:

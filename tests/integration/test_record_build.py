@@ -69,7 +69,7 @@ def test_record_files_contain_no_secret(directory: Path, change_dir: Path) -> No
     store = b"".join(path.read_bytes() for path in (directory / "pki").rglob("*") if path.is_file())
     assert sum(secret in store for secret in secrets) > 13
     texts = [path for path in change_dir.iterdir() if ".run" not in path.name]
-    assert {path.name for path in texts} == {*DOCUMENTS, "SHA256SUMS", "SHA256SUMS.sig"}
+    assert {path.name for path in texts} - {"CHANGE-annex.md"} == {*DOCUMENTS, "SHA256SUMS", "SHA256SUMS.sig"}
     assert [(path.name, len(secret)) for path in texts for secret in secrets if secret in path.read_bytes()] == []
     assert [path.name for path in texts if b"PRIVATE KEY" in path.read_bytes()] == []
 
@@ -97,7 +97,8 @@ def run_as_printed(command: CommandBlock, directory: Path) -> str:
 def matches_expected_output(output: str, expected: tuple[str, ...]) -> bool:
     """Return whether ``output`` matches a record's expected lines, in which ``…`` is a wildcard for text or lines."""
     pattern = "".join(
-        r"(?:.*\n)*" if line == "…" else ".*".join(map(re.escape, line.split("…"))) + r"\n" for line in expected
+        r"(?:.*\n)*" if line == "…" else ".*".join(map(re.escape, line.split("…"))) + r"\n"
+        for line in expected or ("…",)
     )
     return re.fullmatch(pattern, output) is not None
 

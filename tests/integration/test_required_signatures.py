@@ -13,7 +13,7 @@ import pytest
 import yaml
 
 from bundlegen import layout
-from bundlegen.record.bundle_commands import SIGNERS_FILE
+from bundlegen.record.bundle_commands import SIGNED_RUNNER, SIGNERS_FILE
 from tests.support import enrollment
 from tests.support.builds import call_main, make_spec_data, read_host_bundle, read_tree, write_spec
 from tests.support.builds import run_cli_in_process as run
@@ -66,7 +66,7 @@ def test_trust_section_installs_signers_on_hosts_and_images(directory: Path) -> 
 def test_steps_use_apply_command_once_it_is_installed(directory: Path) -> None:
     write_trust_spec(directory)
     result = run(directory, "build", "cluster.yaml", "--sign-key", "key")
-    assert "On infra0, as root:\n  ssh-keygen -Y verify " in result.stdout
+    assert f"On infra0, as root:\n  sh {SIGNED_RUNNER} infra0.run\n" in result.stdout
     write_spec(directory, {**yaml.safe_load((directory / "cluster.yaml").read_text()), "ports": {"metrics": 2399}})
     result = run(directory, "build", "cluster.yaml")
     assert SIGNER in result.stderr
@@ -87,16 +87,16 @@ def test_steps_use_ssh_keygen_on_replaced_or_moved_host(directory: Path) -> None
     write_trust_spec(directory)
     assert run(directory, "build", "cluster.yaml", "--sign-key", "key").returncode == 0
     result = run(directory, "replace", "cluster.yaml", "infra1", "--sign-key", "key")
-    assert "On infra1, as root:\n  ssh-keygen -Y verify " in result.stdout, result.stderr
+    assert f"On infra1, as root:\n  sh {SIGNED_RUNNER} infra1.run\n" in result.stdout, result.stderr
     database = bytes(4096)
     (directory / "snap.db").write_bytes(database + hashlib.sha256(database).digest())
     moved = (directory / "cluster.yaml").read_text().replace("10.0.0.6", "10.0.0.16")
     (directory / "cluster.yaml").write_text(moved)
     result = run(directory, "restore", "cluster.yaml", "--snapshot", "snap.db", "--sign-key", "key")
-    assert "On infra0, as root:\n  ssh-keygen -Y verify " in result.stdout, result.stderr
+    assert f"On infra0, as root:\n  sh {SIGNED_RUNNER} infra0.run\n" in result.stdout, result.stderr
     assert f"On infra1, as root:\n  {layout.APPLY_COMMAND} infra1.run\n" in result.stdout
     text = (directory / "out/prod/3-restore/CHANGE.md").read_text()
-    assert f"infra1: `{layout.APPLY_COMMAND} infra1.run -- stop`" in text
+    assert f"| infra1 | `{layout.APPLY_COMMAND} infra1.run -- stop`" in text
 
 
 @pytest.mark.parametrize(
@@ -164,8 +164,13 @@ def test_build_refuses_key_that_hosts_do_not_trust(directory: Path, has_public_k
 
 def run_host_steps(output: str, files: Path, home: Path) -> bool:
     """Paste the printed commands for infra0 into a shell in ``files``, and return whether they start the bundle."""
-    commands = re.findall(r"^  (printf .*|ssh-keygen .* sh (?:infra0|enroll|report)\.run)$", output, re.MULTILINE)
-    script = "\n".join(["sh() { echo started; }", *commands]).replace(SIGNERS_FILE, str(home / "signers"))
+    commands = re.findall(
+        r"^  (printf .*|(?:ssh-keygen .* )?sh .*(?:infra0|enroll|report)\.run)$", output, re.MULTILINE
+    )
+    (home / "sh").write_text('#!/bin/bash\n[[ $1 == *.run ]] && echo started || exec /bin/sh "$@"\n')
+    (home / "sh").chmod(0o755)
+    script = "\n".join([f"PATH={home}:$PATH", *commands])
+    script = script.replace(SIGNERS_FILE, str(home / "signers")).replace(SIGNED_RUNNER, str(home / "runner"))
     result = subprocess.run(["bash", "-c", script], cwd=files, capture_output=True, text=True, check=False)
     return result.stdout.endswith("started\n")
 

@@ -16,6 +16,7 @@ from bundlegen.bundle.restart_effects import RestartEffect, list_restarted_servi
 from bundlegen.pki import catalog
 from bundlegen.pki.certinfo import CertInfo
 from bundlegen.plan.operations.registry import get_operation
+from bundlegen.procedure.registry import add_procedure
 from bundlegen.record import builder, comparison, render
 from bundlegen.record.narrative import Narrative
 from bundlegen.record.schema import ChangeRecord, RecordCertificate
@@ -95,7 +96,7 @@ def make_record_data(cluster: Cluster, **options: Any) -> dict[str, Any]:
         "members_before": builder.build_member_records(before, first_starts) if before else (),
         "versions": {"bundlegen": __version__, "makeself": "2.4.5"},
     }
-    return ChangeRecord(format=1, **(derived | defaults | options)).to_json_data()
+    return add_procedure(ChangeRecord(format=1, **(derived | defaults | options))).to_json_data()
 
 
 def make_configure_record(
@@ -233,7 +234,12 @@ def serialize_receipt(content: dict[str, Any]) -> bytes:
 
 def render_record_documents(record: dict[str, Any]) -> dict[str, bytes]:
     """Return every document of a record, keyed by file name."""
-    return render.render_record_files(ChangeRecord.model_validate(record), make_narrative(record))
+    return render.render_record_files(parse_record(record), make_narrative(record))
+
+
+def parse_record(record: dict[str, Any]) -> ChangeRecord:
+    """Return the model of a record, with the procedure that follows from any fields that a test has edited."""
+    return add_procedure(ChangeRecord.model_validate(record))
 
 
 def make_narrative(record: dict[str, Any]) -> Narrative:

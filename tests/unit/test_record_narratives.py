@@ -11,36 +11,24 @@ import jinja2
 import pytest
 
 from bundlegen.plan.operations import narrative as narrative_module
-from bundlegen.record import blocks, document, runbook
-from bundlegen.record.schema import ChangeRecord
+from bundlegen.procedure import steps
+from bundlegen.record import blocks, document
+from bundlegen.record.procedure import PLACE_NAMES
 from tests.support import records
 from tests.support.document_facts import parse_markdown_blocks
 from tests.support.e2e.record_commands import PrintedCommand, parse_record_commands
 from tests.support.records import make_narrative, render_record_documents
 
-HEALTHY = "The cluster prod-etcd is healthy: all members answer."
 SHA256 = re.compile(r"[0-9a-f]{64}")
 
 
 def list_commands(record: dict[str, Any]) -> list[blocks.CommandBlock]:
-    return list(document.build_document(ChangeRecord.model_validate(record), make_narrative(record)).commands())
+    return list(document.build_document(records.parse_record(record), make_narrative(record)).commands())
 
 
 def list_install_commands(record: dict[str, Any]) -> list[blocks.CommandBlock]:
     """Return the commands that install a bundle."""
     return [command for command in list_commands(record) if re.fullmatch(r"sh infra\d\.run", command.text)]
-
-
-@pytest.mark.parametrize("count", [1, 3, 5, 7])
-def test_expected_health_summary_depends_on_the_position_of_the_host(count: int) -> None:
-    commands = list_install_commands(records.make_record_data(records.make_record_cluster(count)))
-    assert [command.text for command in commands] == [f"sh infra{index}.run" for index in range(count)]
-    summaries = [command.expected_output[1] for command in commands]
-    assert summaries[-1] == HEALTHY
-    quorum = count // 2 + 1
-    assert [summary.startswith(f"{n} of {count} members run so far") for n, summary in enumerate(summaries, 1)] == [
-        n < quorum and n < count for n in range(1, count + 1)
-    ]
 
 
 def test_record_covers_only_the_hosts_in_the_change() -> None:
@@ -95,7 +83,6 @@ def test_renewal_has_downtime_only_if_certificates_have_expired(expired: bool) -
     narrative = make_narrative(record)
     assert narrative.restarts.startswith("None")
     assert narrative.downtime.startswith("None") != expired
-    assert {HEALTHY not in command.expected_output for command in list_install_commands(record)} == {expired}
     text = render_record_documents(record)["CHANGE.md"].decode()
     assert "scp -p /etc/kubernetes/pki/apiserver-etcd-client.key /etc/kubernetes/pki/apiserver-etcd-client.crt " in text
 
@@ -103,7 +90,7 @@ def test_renewal_has_downtime_only_if_certificates_have_expired(expired: bool) -
 @pytest.mark.parametrize("hosts", [(1,), (1, 0, 2)])
 def test_replace_mentions_other_bundles_only_if_there_are_any(hosts: tuple[int, ...]) -> None:
     text = json.dumps(records.make_configure_record(hosts=hosts)).replace('"configure"', '"replace"')
-    assert ("other bundles" in make_narrative(json.loads(text)).run_order) == (len(hosts) > 1)
+    assert (len(records.parse_record(json.loads(text)).procedure.implementation) > 1) == (len(hosts) > 1)
 
 
 def make_operation_record(operation: str, **fields: Any) -> dict[str, Any]:
@@ -131,8 +118,9 @@ RECORDS = {
 @pytest.mark.parametrize("name", RECORDS)
 def test_markdown_preserves_every_command_with_its_host_and_output(name: str) -> None:
     markdown = render_record_documents(RECORDS[name])["CHANGE.md"].decode()
+    places = {f"On {place}, as root": place for place in PLACE_NAMES.values()}
     assert parse_record_commands(markdown) == [
-        PrintedCommand(command.host, command.text, "\n".join(command.expected_output))
+        PrintedCommand(command.host or places.get(command.where, ""), command.text, "\n".join(command.expected_output))
         for command in list_commands(RECORDS[name])
     ]
 
@@ -178,7 +166,7 @@ def test_misspelled_template_field_is_an_error(monkeypatch: pytest.MonkeyPatch) 
 
 
 @pytest.mark.parametrize(
-    "line", [runbook.PREFLIGHT_PASSED_LINE, runbook.INSTALLED_LINE.removesuffix("…"), runbook.ROLLED_BACK_LINE]
+    "line", [steps.PREFLIGHT_PASSED_LINE, steps.INSTALLED_LINE.removesuffix("…"), steps.ROLLED_BACK_LINE]
 )
 def test_installer_contains_the_lines_that_every_record_quotes(line: str) -> None:
     """The end-to-end tests compare real output. This catches a reworded message without a test host."""

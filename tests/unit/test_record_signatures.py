@@ -9,7 +9,7 @@ import pytest
 
 from bundlegen import layout
 from bundlegen.record import document
-from bundlegen.record.schema import ChangeRecord
+from bundlegen.record.bundle_commands import SIGNED_RUNNER
 from tests.support import records
 
 SIGNER = "ops@example.net"
@@ -17,15 +17,15 @@ TRUST = {
     "signer": SIGNER,
     "signers": [f"{SIGNER} ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIM/XSPCdk9ehMZSpfTVKEw0GSNCZ1rDYxXbsxuJvVfR/"],
 }
-APPLY, SH, SSH_KEYGEN = layout.APPLY_COMMAND, "sh", "ssh-keygen"
+APPLY, SH, SCRIPT = layout.APPLY_COMMAND, "sh", f"sh {SIGNED_RUNNER}"
 SIGNER_ADDED = {"field": "trust.signer", "old": "", "new": SIGNER}
 SIGNER_REMOVED = {"field": "trust.signer", "old": SIGNER, "new": ""}
 
 
 def list_runners(record: dict[str, Any]) -> dict[str, str]:
-    """Map the arguments of each infra0.run command in the record to the first tool in its line."""
-    record_document = document.build_document(ChangeRecord.model_validate(record), records.make_narrative(record))
-    matches = (re.fullmatch(r"(\S+).* infra0\.run ?(.*)", command.text) for command in record_document.commands())
+    """Map the arguments of each infra0.run command in the record to the words that precede the bundle."""
+    record_document = document.build_document(records.parse_record(record), records.make_narrative(record))
+    matches = (re.fullmatch(r"(.*) infra0\.run ?(.*)", command.text) for command in record_document.commands())
     return {match[2]: match[1] for match in matches if match}
 
 
@@ -33,7 +33,7 @@ def list_runners(record: dict[str, Any]) -> dict[str, str]:
     ("trust", "edits", "install_runner", "rollback_runner"),
     [
         (TRUST, [], APPLY, APPLY),
-        (TRUST, [SIGNER_ADDED], SSH_KEYGEN, APPLY),
+        (TRUST, [SIGNER_ADDED], SCRIPT, APPLY),
         (None, [SIGNER_REMOVED], APPLY, SH),
         (None, [], SH, SH),
     ],
@@ -46,15 +46,13 @@ def test_runner_follows_the_signer_before_and_after_the_change(
     assert list_runners(record) == {"-- preflight": install_runner, "": install_runner, "-- rollback": rollback_runner}
     text = records.join_markdown_documents(records.render_record_documents(record))
     assert (f"These hosts require a signature from {SIGNER}." in text) == (APPLY in (install_runner, rollback_runner))
-    assert ("On a host that has not run this change" in text) == (
-        (install_runner, rollback_runner) != (SSH_KEYGEN, APPLY)
-    )
+    assert ("On a host that has not run this change" in text) == ((install_runner, rollback_runner) != (SCRIPT, APPLY))
 
 
-def test_new_host_verifies_with_ssh_keygen_and_rolls_back_with_the_apply_command() -> None:
+def test_new_host_verifies_with_a_script_and_rolls_back_with_the_apply_command() -> None:
     """A new host has no tool to verify a signature until its first bundle has run."""
     record = records.make_record_data(records.make_record_cluster(trust=TRUST))
-    assert list_runners(record) == {"-- preflight": SSH_KEYGEN, "": SSH_KEYGEN, "-- rollback": APPLY}
+    assert list_runners(record) == {"-- preflight": SCRIPT, "": SCRIPT, "-- rollback": APPLY}
 
 
 def test_record_warns_when_a_required_signature_is_missing() -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from bundlegen.plan.operations.operation import ONE_AT_A_TIME, Operation
+from bundlegen.plan.operations.operation import Operation
 from bundlegen.plan.transition import Transition
 
 
@@ -10,7 +10,6 @@ class Add(Operation):
     """The addition of members to a running cluster."""
 
     name = "add"
-    run_instructions = f"Run the bundles in this order, {ONE_AT_A_TIME}:"
     triggered_by = "member added"
     can_be_skipped = True
     adds_members = True

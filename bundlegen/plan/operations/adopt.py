@@ -16,7 +16,6 @@ class Adopt(FoundingOperation):
     """The first change of a running cluster that was set up without bundlegen."""
 
     name = "adopt"
-    run_instructions = "Run the bundles, one host at a time (only kubelet restarts):"
     is_explicit = True
     first_install_restarts = ("kubelet",)
     adopts_cluster = True

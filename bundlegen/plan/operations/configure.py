@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from bundlegen.plan.operations.operation import ONE_AT_A_TIME, Operation
+from bundlegen.plan.operations.operation import Operation
 from bundlegen.spec.differences import SpecDifference
 from bundlegen.spec.types import NO_HOST
 
@@ -11,7 +11,6 @@ class Configure(Operation):
     """A change of settings. Only the hosts on which something differs get a bundle."""
 
     name = "configure"
-    run_instructions = f"Run the bundles {ONE_AT_A_TIME}:"
     triggered_by = "setting"
     can_be_skipped = True
 

@@ -16,7 +16,6 @@ class Create(FoundingOperation):
     """The first change of a new cluster."""
 
     name = layout.FIRST_CHANGE
-    run_instructions = "Run the bundles, one host at a time:"
     creates_cluster = True
 
     def check_history(self, history: History, spec: Cluster) -> None:

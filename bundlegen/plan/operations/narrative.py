@@ -1,9 +1,8 @@
 """Rendering of the operation-specific parts of the change record from ``templates/change/operations``.
 
 A template defines one top-level variable or macro for each field of :class:`~bundlegen.record.narrative.Narrative`
-that it sets. Its own helper variables start with an underscore, which keeps Jinja from exporting them. The ``*_steps``
-fields use the syntax of :func:`bundlegen.record.blocks.parse_blocks`. ``health_summaries`` is a macro that takes a host
-and its position in the order of execution, starting at 1.
+that it sets. Its own helper variables start with an underscore, which keeps Jinja from exporting them. The ``*_notes``
+fields use the syntax of :func:`bundlegen.record.blocks.parse_blocks`.
 """
 
 from __future__ import annotations
@@ -16,8 +15,7 @@ from bundlegen import layout
 from bundlegen.bundle.file_table import RUNTIME_FILES
 from bundlegen.bundle.kubeadm import API_SERVER_CLIENT_BASE_NAME
 from bundlegen.bundle.restart_effects import EFFECT_DESCRIPTIONS, RestartEffect
-from bundlegen.record import bundle_commands, runbook
-from bundlegen.record.blocks import IN_BUNDLE_DIRECTORY, WILDCARD, parse_blocks
+from bundlegen.record.blocks import parse_blocks
 from bundlegen.record.difference_subject import CertificateField, parse_subject
 from bundlegen.record.formatting import join_with_and, quorum_size
 from bundlegen.record.narrative import Narrative
@@ -25,63 +23,41 @@ from bundlegen.record.schema import ChangeRecord, RecordHost
 from bundlegen.system.jinja import get_jinja_environment
 from bundlegen.system.text import format_timestamp, pluralize
 
-_BLOCK_FIELDS: Final = (
-    "preparation_steps",
-    "rehearsal_steps",
-    "pre_install_steps",
-    "post_install_steps",
-    "rollback_steps",
-)
 _TEMPLATE_GLOBALS: Final = {
     "client_base_name": API_SERVER_CLIENT_BASE_NAME,
     "effect_descriptions": EFFECT_DESCRIPTIONS,
     "format_timestamp": format_timestamp,
-    "in_bundle_directory": IN_BUNDLE_DIRECTORY,
     "join_with_and": join_with_and,
     "layout": layout,
     "pluralize": pluralize,
-    "preflight_passed_line": runbook.PREFLIGHT_PASSED_LINE,
     "quorum_size": quorum_size,
-    "rolled_back_line": runbook.ROLLED_BACK_LINE,
 }
 
 
-def render_operation_narrative(change: ChangeRecord, confirmation_option: str) -> Narrative:
-    """Render the narrative of a change, covering both its members and its control planes.
-
-    Args:
-        change: The change to describe.
-        confirmation_option: The installer option that the operator must pass to each member's bundle, or empty.
-    """
+def render_operation_narrative(change: ChangeRecord) -> Narrative:
+    """Render the narrative of a change, covering both its members and its control planes."""
     if change.moves_in:
-        return Narrative(**_render_fields("move-in", change, confirmation_option))
+        return Narrative(**_render_fields("move-in", change))
     template_name = "-".join(filter(None, (change.operation, change.ca_round)))
     if not change.control_plane_hosts:
-        return Narrative(**_render_fields(template_name, change, confirmation_option))
+        return Narrative(**_render_fields(template_name, change))
     if not change.member_hosts:
-        return Narrative(**_render_fields("control-planes-only", change, ""))
+        return Narrative(**_render_fields("control-planes-only", change))
 
     members_only = change.model_copy(update={"hosts": change.member_hosts})
-    members = Narrative(**_render_fields(template_name, members_only, confirmation_option))
-    control_planes = _render_fields("with-control-planes", change, "")
+    members = Narrative(**_render_fields(template_name, members_only))
+    control_planes = _render_fields("with-control-planes", change)
 
     def describe_host_action(host: RecordHost) -> str:
         if host.role == layout.ROLE_MEMBER:
             return members.describe_host_action(host)
         return str(control_planes["describe_host_action"](host))
 
-    preflight_note = f"{members.deferred_preflight_note} {control_planes['deferred_preflight_note']}"
-    return members._replace(
-        summary=f"{members.summary} {control_planes['summary']}",
-        run_order=f"{members.run_order} {control_planes['run_order']}",
-        deferred_preflight_note=preflight_note.strip(),
-        describe_host_action=describe_host_action,
-        health_summaries={**members.health_summaries, **{host.name: WILDCARD for host in change.control_plane_hosts}},
-        post_install_steps=(*members.post_install_steps, *control_planes["post_install_steps"]),
-    )
+    summary = f"{members.summary} {control_planes['summary']}"
+    return members._replace(summary=summary, describe_host_action=describe_host_action)
 
 
-def _render_fields(template_name: str, change: ChangeRecord, confirmation_option: str) -> dict[str, Any]:
+def _render_fields(template_name: str, change: ChangeRecord) -> dict[str, Any]:
     """Evaluate an operation's template and return the ``Narrative`` fields that it sets.
 
     Raises:
@@ -89,27 +65,20 @@ def _render_fields(template_name: str, change: ChangeRecord, confirmation_option
             ignored silently.
     """
     template = get_jinja_environment().get_template(f"change/operations/{template_name}.j2")
-    variables = {"change": change, "confirmation_option": confirmation_option}
-    module = template.make_module({**_TEMPLATE_GLOBALS, **_build_comparison_variables(change), **variables})
-    fields: dict[str, Any] = {"confirmation_option": confirmation_option}
+    module = template.make_module({**_TEMPLATE_GLOBALS, **_build_comparison_variables(change), "change": change})
+    fields: dict[str, Any] = {}
     for name, value in vars(module).items():
         if name.startswith("_"):
             continue
         if name not in Narrative._fields:
             raise TypeError(f"{template.name} sets {name}, which is not a field of Narrative")
-        fields[name] = _convert_field(name, value, change)
+        fields[name] = _convert_field(name, value)
     return fields
 
 
-def _convert_field(name: str, value: Any, change: ChangeRecord) -> Any:
+def _convert_field(name: str, value: Any) -> Any:
     """Convert a value that a template exports to the type of the ``Narrative`` field of that name."""
-    if name == "health_summaries":
-        summaries = {
-            host.name: _collapse_whitespace(value(host, position))
-            for position, host in enumerate(change.hosts, start=1)
-        }
-        return {host_name: summary for host_name, summary in summaries.items() if summary}
-    if name in _BLOCK_FIELDS:
+    if name.endswith("_notes"):
         return tuple(parse_blocks(value))
     if callable(value):
         return partial(_call_host_macro, value)
@@ -133,10 +102,6 @@ def _build_comparison_variables(change: ChangeRecord) -> dict[str, Any]:
     def list_hosts_with_effect(*effects: RestartEffect) -> list[str]:
         return [host.name for host in change.hosts if {*effects} & {*list_restart_effects(host)}]
 
-    def list_control_planes_replacing(path: str) -> list[str]:
-        names = (host.name for host in change.control_plane_hosts)
-        return [name for name in names if any(file.path == path for file in replaced_files.get(name, ()))]
-
     def list_hosts_with_new_runtime(hosts: Sequence[RecordHost]) -> list[str]:
         """Return those of ``hosts`` that get a new kubelet or container runtime, or new settings for it."""
         names = (host.name for host in hosts)
@@ -152,11 +117,9 @@ def _build_comparison_variables(change: ChangeRecord) -> dict[str, Any]:
         "list_restart_effects": list_restart_effects,
         "list_hosts_with_effect": list_hosts_with_effect,
         "list_hosts_with_new_runtime": list_hosts_with_new_runtime,
-        "list_control_planes_replacing": list_control_planes_replacing,
         "hosts_without_restart": [host.name for host in change.hosts if not list_restart_effects(host)],
         "replaces_keys": any(file.path.endswith(".key") for files in replaced_files.values() for file in files),
         "earliest_previous_expiry": min(previous_expiries, default=""),
-        "run_command": partial(bundle_commands.format_run_command, change),
     }
 
 

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from types import MappingProxyType
-from typing import Final
 
 from bundlegen.bundle import member
 from bundlegen.bundle.metadata import ChangePosition
@@ -23,15 +21,12 @@ from bundlegen.store.entries import HistoryEntry, NamedAddress, Request, StoredM
 from bundlegen.store.history import History
 from bundlegen.system.invocation import SPEC, Command
 
-ONE_AT_A_TIME: Final = "one host at a time, and continue only after exit status 0"
-
 
 class Operation:
     """One kind of change. A subclass overrides the attributes and decisions in which it differs from the default.
 
     Attributes:
         name: The name used in commands, change names and bundle.conf.
-        run_instructions: The heading above the commands that run the bundles.
         triggered_by: The kind of specification edit that calls for this operation.
         is_explicit: Whether the operation has its own command, instead of being chosen by ``build``.
         is_known: False for an operation of a newer release, of which only the name is known.
@@ -41,7 +36,6 @@ class Operation:
             host. Otherwise the recorded specification is kept in that case.
         can_follow_other_changes: Whether it makes sense to advise applying pending edits before this operation.
         installs_payload: Whether its bundles bring the binaries and images on a host up to date.
-        confirmation_options: The option that the operator must pass to each bundle, by CA rotation round.
         first_install_restarts: The services that restart on a member that had no bundle before.
         creates_cluster: Whether there is no cluster before the change.
         adopts_cluster: Whether the cluster is already running, but has no history.
@@ -53,7 +47,6 @@ class Operation:
     """
 
     name: str
-    run_instructions: str = ""
     triggered_by: DifferenceKind | None = None
     is_explicit: bool = False
     is_known: bool = True
@@ -62,7 +55,6 @@ class Operation:
     always_uses_spec: bool = False
     can_follow_other_changes: bool = True
     installs_payload: bool = True
-    confirmation_options: Mapping[str, str] = MappingProxyType({})
     first_install_restarts: tuple[str, ...] = ("kubelet", "etcd")
 
     # These describe the operation to code outside the planner, such as verify. The planner calls the methods.
@@ -195,7 +187,7 @@ class Operation:
 
     def render_narrative(self, change: ChangeRecord) -> Narrative:
         """Render the operation-specific text of the change record."""
-        return render_operation_narrative(change, self.confirmation_options.get(change.ca_round, ""))
+        return render_operation_narrative(change)
 
 
 class FoundingOperation(Operation):

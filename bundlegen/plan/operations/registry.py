@@ -1,7 +1,8 @@
 """The list of all operations.
 
-A new operation needs a module in this package, an entry in ``OPERATIONS``, and one file each in
-``templates/change/operations`` and ``templates/install/operations``.
+A new operation needs a module in this package, an entry in ``OPERATIONS``, a procedure in
+:mod:`bundlegen.procedure.registry`, and one file each in ``templates/change/operations`` and
+``templates/install/operations``.
 """
 
 from __future__ import annotations

@@ -8,7 +8,7 @@ from bundlegen import layout
 from bundlegen.bundle.metadata import ChangePosition
 from bundlegen.errors import ConflictError, UsageError
 from bundlegen.plan.hints import format_unconfirmed_change_hint
-from bundlegen.plan.operations.operation import ONE_AT_A_TIME, Operation
+from bundlegen.plan.operations.operation import Operation
 from bundlegen.plan.transition import Transition
 from bundlegen.store.entries import NamedAddress, Request
 from bundlegen.store.history import History
@@ -18,7 +18,6 @@ class Remove(Operation):
     """The removal of members. Each removes itself, unless ``--by`` names a remaining member that removes them all."""
 
     name = "remove"
-    run_instructions = f"Run the bundles in this order, {ONE_AT_A_TIME}:"
     triggered_by = "member removed"
     can_be_skipped = True
     removes_members = True

@@ -13,7 +13,6 @@ class Renew(Operation):
     """New keys and certificates from the current CA."""
 
     name = "renew"
-    run_instructions = "Run the bundles in any order (nothing restarts):"
     is_explicit = True
     can_be_skipped = True
     # Once all certificates have expired, a pending upgrade cannot run until they are renewed.

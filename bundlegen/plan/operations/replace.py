@@ -19,7 +19,6 @@ class Replace(Operation):
     """The re-creation of one lost member, or its move to another address."""
 
     name = "replace"
-    run_instructions = "Run the bundles, starting with the replaced host:"
     triggered_by = "member moved"
     is_explicit = True
     replaces_member = True

@@ -26,7 +26,6 @@ class Restore(FoundingOperation):
     """
 
     name = "restore"
-    run_instructions = "Run the bundles in any order (CHANGE.md describes what the API servers need):"
     is_explicit = True
     always_uses_spec = True
     # The cluster is usually down, so it cannot run another change first.

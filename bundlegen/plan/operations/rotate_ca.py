@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from types import MappingProxyType
 
 from bundlegen import layout
 from bundlegen.bundle import file_table
@@ -12,7 +11,7 @@ from bundlegen.errors import ConflictError
 from bundlegen.pki.catalog import CA_SPEC, NEW_CA
 from bundlegen.plan.facts import StoreFacts
 from bundlegen.plan.hints import format_import_hint
-from bundlegen.plan.operations.operation import ONE_AT_A_TIME, Operation
+from bundlegen.plan.operations.operation import Operation
 from bundlegen.plan.transition import Transition
 from bundlegen.spec.differences import SpecDifference
 from bundlegen.spec.model import Cluster
@@ -28,9 +27,7 @@ class RotateCa(Operation):
     """
 
     name = "rotate-ca"
-    run_instructions = f"Run the bundles {ONE_AT_A_TIME} (CHANGE.md gives the order and what to confirm):"
     is_explicit = True
-    confirmation_options = MappingProxyType({"2": "--control-planes-ready", "now": "--accept-downtime"})
     rotates_ca = True
     installs_payload = False
 

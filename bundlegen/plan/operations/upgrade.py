@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from bundlegen.plan.hints import format_withdraw_hint
-from bundlegen.plan.operations.operation import ONE_AT_A_TIME, Operation
+from bundlegen.plan.operations.operation import Operation
 from bundlegen.plan.operations.upgrade_path import find_upgrade_blockers
 from bundlegen.plan.transition import Transition
 
@@ -14,7 +14,6 @@ class Upgrade(Operation):
     """A change of the Kubernetes or etcd version."""
 
     name = "upgrade"
-    run_instructions = f"Run the bundles {ONE_AT_A_TIME} (leader last):"
     triggered_by = "version"
 
     def find_blockers(self, transition: Transition) -> Iterator[tuple[str, str]]:

@@ -16,6 +16,7 @@ from typing import Any
 
 import pytest
 
+from bundlegen.record.bundle_commands import SIGNED_RUNNER
 from tests.e2e.rig import etcd_image, images, kube_writer, kubernetes
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.commands import run
@@ -118,6 +119,7 @@ def install_first_bundles(kubernetes_cluster: KubernetesCluster) -> None:
     for host in kubernetes_cluster.control_planes:
         host.exec(["bash", "-euc", read_manual_commands()[0]])
         host.write("/etc/hosts", f"{host.read('/etc/hosts')}{CONTROL_PLANE_ADDRESSES['cp0']} {ENDPOINT_NAME}\n")
+    write_signed_runners(kubernetes_cluster, kubernetes_cluster.cluster)
     commands = bundle_commands(kubernetes_cluster.cluster)
     assert [command.host for command in commands] == list(kubernetes_cluster.hosts)
     at_once(
@@ -136,17 +138,25 @@ def install_first_bundles(kubernetes_cluster: KubernetesCluster) -> None:
     )
 
 
+def write_signed_runners(kubernetes_cluster: KubernetesCluster, change: BuiltCluster) -> None:
+    """Run the record's commands that write the script which verifies signatures, if it has any."""
+    for command in read_record_commands(change):
+        if command.text.endswith(f"> {SIGNED_RUNNER}"):
+            kubernetes_cluster.hosts[command.host].exec(["sh", "-c", command.text])
+
+
 def bundle_commands(change: BuiltCluster) -> list[PrintedCommand]:
     """Return the record's commands that install the bundles of a change."""
     return [
         command
         for command in read_record_commands(change)
-        if re.fullmatch(rf"(ssh-keygen .* && )?sh {command.host}.run( -- --[a-z-]+)?", command.text)
+        if re.fullmatch(rf"sh ({SIGNED_RUNNER} )?{command.host}.run( -- --[a-z-]+)?", command.text)
     ]
 
 
 def run_record_commands(kubernetes_cluster: KubernetesCluster, change: BuiltCluster) -> None:
     """Run the record's install and post-install commands in order."""
+    write_signed_runners(kubernetes_cluster, change)
     for command in bundle_commands(change):
         copy_bundle_to_host(kubernetes_cluster.hosts[command.host], change.bundle(command.host))
         run_printed_command(kubernetes_cluster, command)
@@ -191,7 +201,8 @@ def post_install_commands(cluster: BuiltCluster) -> list[PrintedCommand]:
     return [
         command
         for command in read_record_commands(cluster)
-        if command.host in CONTROL_PLANE_ADDRESSES and ".run" not in command.text and "install.sh" not in command.text
+        if command.host in CONTROL_PLANE_ADDRESSES
+        and not any(word in command.text for word in (".run", "install.sh", SIGNED_RUNNER))
     ]
 
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from bundlegen.record.blocks import EXPECTED_OUTPUT_LABEL, IN_CHANGE_DIRECTORY
-from bundlegen.record.steps import HOST_LINE_PLACEHOLDER
+from bundlegen.record.procedure import PLACE_NAMES
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
 from tests.support.e2e.clusters import USB_DIR, BuiltCluster
@@ -21,7 +21,7 @@ STEP = re.compile(
     rf"(?:\n\n{re.escape(EXPECTED_OUTPUT_LABEL)}\n\n```text\n(?P<output>.*?)\n```$)?",
     re.MULTILINE | re.DOTALL,
 )
-ROW = re.compile(r"\| (?P<host>\S+) \| `(?P<command>[^`]*)` \|(?: `(?P<line>[^`]*)` \|)?")
+ROW = re.compile(r"\| (?P<host>\S+) \| `(?P<command>[^`]*)` \|")
 ITEM = re.compile(r"\* (?P<host>\S+): `(?P<command>[^`]*)`")
 COMMAND_TIMEOUT = 400
 
@@ -36,18 +36,23 @@ class PrintedCommand:
 
     @property
     def pattern(self) -> str:
-        """A regular expression that matches the entire expected output."""
-        if not self.expected_output:
-            return ""
-        lines = self.expected_output.split("\n")
+        """A regular expression that matches the entire expected output, or any output if the record gives none."""
+        lines = (self.expected_output or "…").split("\n")
         return "".join(
             r"(?:.*\n)*" if line == "…" else ".*".join(map(re.escape, line.split("…"))) + r"\n" for line in lines
         )
 
 
 def read_record_commands(cluster: BuiltCluster, count: int | None = None) -> list[PrintedCommand]:
-    """Return the commands in a cluster's change record, and assert their number if ``count`` is given."""
-    commands = parse_record_commands((cluster.change_dir / "CHANGE.md").read_text())
+    """Return the commands in a cluster's change record, and assert their number if ``count`` is given.
+
+    The commands that concern unlisted control planes and other nodes are left out, because the cluster has none.
+    """
+    commands = [
+        command
+        for command in parse_record_commands((cluster.change_dir / "CHANGE.md").read_text())
+        if command.host not in PLACE_NAMES.values() and "CONTROL_PLANE" not in command.text
+    ]
     assert count in (None, len(commands))
     return commands
 
@@ -55,7 +60,7 @@ def read_record_commands(cluster: BuiltCluster, count: int | None = None) -> lis
 def parse_record_commands(markdown: str) -> list[PrintedCommand]:
     """Return the commands in the text of a CHANGE.md, in order and once for each host that runs them."""
     steps = list(STEP.finditer(markdown))
-    assert len(steps) == markdown.count("```sh") + markdown.count("On each listed host, one at a time")
+    assert len(steps) == markdown.count("```sh") + markdown.count("On each listed host, ")
     return [command for step in steps for command in _expand_step(step)]
 
 
@@ -66,13 +71,12 @@ def _expand_step(step: re.Match[str]) -> Iterator[PrintedCommand]:
         for line in (step["rows"] or step["items"]).strip().split("\n"):
             entry = (ROW if step["rows"] else ITEM).fullmatch(line)
             assert entry, line
-            host_line = entry.groupdict().get("line") or ""
-            yield PrintedCommand(entry["host"], entry["command"], output.replace(HOST_LINE_PLACEHOLDER, host_line))
+            yield PrintedCommand(entry["host"], entry["command"], output)
     elif step["where"].startswith(IN_CHANGE_DIRECTORY):
         yield PrintedCommand("", step["command"], output)
     else:
         where = step["where"].replace("\\", "").removeprefix("On ")
-        hosts = re.split(r", (?=one host at a time|as root|in the directory)", where)[0]
+        hosts = re.split(r", (?=one host at a time|in any order|as root|in the directory)", where)[0]
         for host in re.split(r", | and ", hosts):
             yield PrintedCommand(host, step["command"], output)
 

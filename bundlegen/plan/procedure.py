@@ -1,0 +1,104 @@
+"""The procedure of a change that is planned, but not built."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+
+from bundlegen import layout
+from bundlegen.bundle import member
+from bundlegen.bundle.bundle_plan import build_configuration_entries
+from bundlegen.bundle.items import PayloadItem
+from bundlegen.bundle.render import Renderer
+from bundlegen.plan.model import HostPlan, Plan
+from bundlegen.procedure.outline import BundleHost, Machine, Outline
+from bundlegen.procedure.registry import build_procedure
+from bundlegen.record.builder import list_host_images
+from bundlegen.record.procedure import Procedure
+from bundlegen.spec.model import Cluster
+
+
+def plan_procedure(plan: Plan, items_by_host: Mapping[str, Sequence[PayloadItem]] | None = None) -> Procedure:
+    """Return the steps that the change will have, except for those that reassemble split files.
+
+    Args:
+        plan: The plan of the change.
+        items_by_host: The binaries and images that each bundle names. They affect only the files to copy, and the
+            images that a new machine must have. By default, the bundles name none.
+    """
+    return build_procedure(outline_plan(plan, items_by_host or {}))
+
+
+def outline_plan(plan: Plan, items_by_host: Mapping[str, Sequence[PayloadItem]]) -> Outline:
+    """Return the facts on which the steps depend."""
+    cluster, request = plan.cluster, plan.request
+    hosts = tuple(_outline_host(plan, host, items_by_host.get(name, ())) for name, host in plan.host_plans.items())
+    has_images_file = request.shared_images and any(host.needs_shared_file for host in hosts)
+    return Outline(
+        cluster=cluster.name,
+        operation=plan.operation.name,
+        ca_round=plan.ca_round,
+        moves_in=plan.moves_in,
+        snapshot=request.snapshot,
+        kubernetes_version=cluster.kubernetes_version,
+        client_port=cluster.ports.client,
+        peer_port=cluster.ports.peer,
+        data_dir=cluster.etcd.data_dir,
+        hosts=hosts,
+        members_before=tuple(Machine(*previous) for previous in plan.members_before),
+        members=tuple(Machine(host.name, host.address) for host in cluster.hosts),
+        control_planes=tuple(Machine(host.name, host.address) for host in cluster.control_planes),
+        endpoints=tuple(member.client_url(cluster, host) for host in cluster.hosts),
+        edited_fields=frozenset(edit.field for edit in plan.differences),
+        uses_kubeadm=cluster.manifest == "kubeadm",
+        previous_signer=_get_signer(plan.previous_cluster),
+        next_signer=_get_signer(cluster),
+        is_signed=request.signed,
+        has_plain_keys=not request.seal and not cluster.pki.has_host_keys,
+        images_file=layout.SHARED_IMAGES_FILE if has_images_file else "",
+        payload_file=layout.PAYLOAD_FILE if request.thin else "",
+    )
+
+
+def _get_signer(cluster: Cluster | None) -> str:
+    return "" if cluster is None or cluster.trust is None else cluster.trust.signer
+
+
+def _outline_host(plan: Plan, host_plan: HostPlan, items: Sequence[PayloadItem]) -> BundleHost:
+    host, position = host_plan.host, host_plan.position
+    return BundleHost(
+        host.name,
+        host.address,
+        role=host.role,
+        after=position.after,
+        required=position.required,
+        has_verifier_receipt=plan.prior_history.has_installed_verifier(host.name),
+        has_binaries=any(file.destination == layout.CONTAINERD_SERVICE for file in host_plan.files),
+        host_images=list_host_images(plan.cluster, host.role, items),
+        needs_shared_file=any(item.place == "file" for item in items),
+        replaced_files=_list_replaced_files(plan, host.name),
+    )
+
+
+def _list_replaced_files(plan: Plan, name: str) -> frozenset[str]:
+    """Return the configuration files that change on an existing control plane, or none for any other host."""
+    previous = _compute_checksums(plan.previous_cluster, name)
+    if not previous:
+        return frozenset()
+    # Another version of bundlegen may have rendered other bytes from the same specification.
+    if (change := plan.prior_history.latest_change_for(name)) is not None:
+        previous = change.hosts[name].files or previous
+    current = _compute_checksums(plan.cluster, name)
+    return frozenset(path for path, checksum in current.items() if previous.get(path) != checksum)
+
+
+def _compute_checksums(cluster: Cluster | None, name: str) -> dict[str, str]:
+    """Return the checksum of each configuration file of the control plane ``name``, if the cluster has it."""
+    if cluster is None:
+        return {}
+    return {
+        entry.destination: entry.sha256
+        for host in cluster.control_planes
+        if host.name == name
+        for entry in build_configuration_entries(host, Renderer(cluster, ""))
+        if entry.is_installed
+    }

@@ -1,0 +1,193 @@
+"""The facts about a change on which its steps depend.
+
+A plan has them before anything is built (:mod:`bundlegen.plan.procedure`). A change record has them too, so that
+``verify`` can compute the steps again instead of trusting the commands in ``change.json``.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from bundlegen import layout
+from bundlegen.record import bundle_commands
+from bundlegen.record.schema import ChangeRecord, RecordHost
+
+
+@dataclass(frozen=True)
+class Machine:
+    """A member or a control plane."""
+
+    name: str
+    address: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class BundleHost(Machine):
+    """A host that has a bundle in the change.
+
+    Attributes:
+        after: The latest earlier change that had a bundle for the host, or empty.
+        required: The latest earlier change that the host must have run, or empty.
+        has_verifier_receipt: Whether a receipt shows that the host has the command that verifies signatures.
+        has_binaries: Whether the host gets kubelet and containerd from its bundles.
+        host_images: The images that the host needs and that its bundle does not name.
+        needs_shared_file: Whether the bundle expects a binary or an image in a shared file.
+        replaced_files: On a control plane, the files outside the PKI directory that differ from the previous change.
+        parts: The parts that the bundle was split into. They are known only after the build.
+    """
+
+    role: layout.Role
+    after: str
+    required: str
+    has_verifier_receipt: bool
+    has_binaries: bool
+    host_images: tuple[str, ...]
+    needs_shared_file: bool
+    replaced_files: frozenset[str]
+    parts: tuple[str, ...] = ()
+
+    @property
+    def bundle(self) -> str:
+        """The file name of the bundle."""
+        return layout.bundle_name(self.name)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Outline:
+    """A change, reduced to what its steps depend on.
+
+    Attributes:
+        snapshot: The SHA-256 of the snapshot to restore, if known.
+        hosts: The hosts that have a bundle, in order of execution.
+        members_before: The members before the change, including former members that may still be running.
+        endpoints: The client URLs of the members after the change.
+        edited_fields: The fields of the specification that the change edits.
+        uses_kubeadm: Whether kubeadm generates the members' static Pod manifests.
+        previous_signer: The identity whose signature the hosts require before the change, or empty.
+        next_signer: The identity whose signature the hosts require after the change, or empty.
+        has_plain_keys: Whether the change directory may contain unencrypted private keys.
+        images_file: The name of the shared image archive, or empty.
+        image_parts: The parts that the archive was split into. They are known only after the build.
+        payload_file: The name of the shared payload file if the change directory has one, or empty.
+    """
+
+    cluster: str
+    operation: str
+    ca_round: str
+    moves_in: bool
+    snapshot: str
+    kubernetes_version: str
+    client_port: int
+    peer_port: int
+    data_dir: str
+    hosts: tuple[BundleHost, ...]
+    members_before: tuple[Machine, ...]
+    members: tuple[Machine, ...]
+    control_planes: tuple[Machine, ...]
+    endpoints: tuple[str, ...]
+    edited_fields: frozenset[str]
+    uses_kubeadm: bool
+    previous_signer: str
+    next_signer: str
+    is_signed: bool
+    has_plain_keys: bool
+    images_file: str
+    payload_file: str
+    image_parts: tuple[str, ...] = ()
+
+    @property
+    def signer(self) -> str:
+        """The identity that must sign this change, or an empty string if the site does not use signatures."""
+        return self.previous_signer or self.next_signer
+
+    @property
+    def member_hosts(self) -> tuple[BundleHost, ...]:
+        """The etcd hosts that have a bundle, including those that leave the cluster."""
+        return tuple(host for host in self.hosts if host.role == layout.ROLE_MEMBER)
+
+    @property
+    def control_plane_hosts(self) -> tuple[BundleHost, ...]:
+        """The control planes that have a bundle."""
+        return tuple(host for host in self.hosts if host.role == layout.ROLE_CONTROL_PLANE)
+
+    @property
+    def removed_members(self) -> tuple[Machine, ...]:
+        """The previous members that are no longer members after the change."""
+        remaining = {member.name for member in self.members}
+        return tuple(member for member in self.members_before if member.name not in remaining)
+
+    @property
+    def has_new_endpoints(self) -> bool:
+        """Whether the members have other addresses after the change than before."""
+        return {member.address for member in self.members} != {member.address for member in self.members_before}
+
+    def was_member(self, host: Machine) -> bool:
+        """Return whether a previous member had the name and the address of ``host``."""
+        return Machine(host.name, host.address) in self.members_before
+
+    def has_verifier(self, host: BundleHost) -> bool:
+        """Return whether the host verifies a signature by itself before it runs its bundle of this change.
+
+        Only a host that has run an earlier change can do so. A member is assumed to have run the change that its
+        bundle requires. A restore requires none because it may target new machines, so a host counts as the same
+        machine if its name and address are those of a previous member. A control plane may have skipped any change,
+        so only a receipt counts.
+        """
+        if not self.previous_signer:
+            return False
+        if host.role == layout.ROLE_CONTROL_PLANE:
+            return host.has_verifier_receipt
+        return bool(host.required) or (self.operation == "restore" and self.was_member(host))
+
+
+def select_configuration_files(paths: frozenset[str]) -> frozenset[str]:
+    """Return the paths outside the PKI directory, whose content a plan knows before any certificate is issued."""
+    return frozenset(path for path in paths if not path.startswith(f"{layout.PKI_DIR}/"))
+
+
+def outline_record(change: ChangeRecord) -> Outline:
+    """Return the outline of a change that was built."""
+    compared_hosts = change.compared_with.hosts if change.compared_with and change.after else ()
+    replaced_files = {host.name: frozenset(file.path for file in host.files) for host in compared_hosts}
+    return Outline(
+        cluster=change.cluster,
+        operation=change.operation,
+        ca_round=change.ca_round,
+        moves_in=change.moves_in,
+        snapshot=change.snapshot,
+        kubernetes_version=change.kubernetes_version,
+        client_port=change.ports.client,
+        peer_port=change.ports.peer,
+        data_dir=change.data_dir,
+        hosts=tuple(_outline_host(host, replaced_files.get(host.name, frozenset())) for host in change.hosts),
+        members_before=tuple(Machine(member.name, member.address) for member in change.members_before),
+        members=tuple(Machine(member.name, member.address) for member in change.member_endpoints),
+        control_planes=tuple(Machine(host.name, host.address) for host in change.control_planes),
+        endpoints=tuple(member.client_url for member in change.member_endpoints),
+        edited_fields=frozenset(edit.field for edit in change.differences),
+        uses_kubeadm=change.manifest == "kubeadm",
+        previous_signer=bundle_commands.get_previous_signer(change) if change.after else "",
+        next_signer=change.signer,
+        is_signed=change.signed,
+        has_plain_keys=not change.sealed and not change.has_host_keys,
+        images_file=change.images.file if change.images else "",
+        image_parts=tuple(part.name for part in change.images.parts) if change.images else (),
+        payload_file=change.payload.file if change.payload else "",
+    )
+
+
+def _outline_host(host: RecordHost, replaced_files: frozenset[str]) -> BundleHost:
+    is_control_plane = host.role == layout.ROLE_CONTROL_PLANE
+    return BundleHost(
+        host.name,
+        host.address,
+        role=host.role,
+        after=host.after or "",
+        required=host.required or "",
+        has_verifier_receipt=host.has_verifier,
+        has_binaries=any(file.path == layout.CONTAINERD_SERVICE for file in host.files),
+        host_images=host.host_images,
+        needs_shared_file=host.needs_shared_file,
+        replaced_files=select_configuration_files(replaced_files) if is_control_plane else frozenset(),
+        parts=tuple(part.name for part in host.parts),
+    )

@@ -1,0 +1,165 @@
+"""The steps before the first bundle runs: the hosts' prerequisites, the transfer of the files, and the checks."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from bundlegen import layout
+from bundlegen.addresses import API_SERVER_PORT
+from bundlegen.procedure.outline import BundleHost, Outline
+from bundlegen.procedure.steps import do_actions, do_at, do_on_hosts, run_bundles
+from bundlegen.record import bundle_commands
+from bundlegen.record.blocks import WILDCARD
+from bundlegen.record.formatting import join_with_and
+from bundlegen.record.procedure import Action, Step
+
+_MAX_NAMED_PARTS: Final = 4
+"""Above this number, the command that joins parts uses a glob instead of naming them."""
+
+
+def prepare_machines(change: Outline, hosts: Sequence[BundleHost]) -> list[Step]:
+    """Return the steps that list what each of these new machines must have before its bundle runs."""
+    steps = []
+    for role, noun in ((layout.ROLE_MEMBER, "etcd host"), (layout.ROLE_CONTROL_PLANE, "control plane")):
+        if group := [host for host in hosts if host.role == role]:
+            note = _describe_prerequisites(change, group[0])
+            steps += do_on_hosts(group, f"Prepare each new {noun}.", kind="prepare-hosts", note=note, parallel=True)
+    return steps
+
+
+def _describe_prerequisites(change: Outline, host: BundleHost) -> str:
+    is_member = host.role == layout.ROLE_MEMBER
+    needs = "It needs Linux with systemd, its address from the specification, and a correct clock."
+    if host.has_binaries:
+        needs += " The bundle installs kubelet and the container runtime."
+    else:
+        packages = ["kubelet", *["kubeadm"] * (change.uses_kubeadm or not is_member), *["kubectl"] * (not is_member)]
+        needs += (
+            f" Install {join_with_and(packages)} for Kubernetes {change.kubernetes_version}, and start a container "
+            "runtime such as containerd."
+        )
+    if host.host_images:
+        images = join_with_and([f"`{image.partition('@')[0]}`" for image in host.host_images])
+        needs += f" The bundle does not bring these images, so the runtime must have them or pull them: {images}."
+    if is_member:
+        return (
+            f"{needs} Open TCP port {change.client_port} to the members and the control planes, and port "
+            f"{change.peer_port} to the members."
+        )
+    return (
+        f"{needs} Enable IP forwarding, open TCP port {API_SERVER_PORT}, and allow connections to port "
+        f"{change.client_port} of every member."
+    )
+
+
+def deliver_files(change: Outline) -> list[Step]:
+    """Return the steps that bring the files to the hosts, and prove there that they are the right ones."""
+    copies = [
+        Action(host=host.name, address=host.address, copy_files=_list_files(change, host)) for host in change.hosts
+    ]
+    shared_files = [change.images_file] if change.images_file else []
+    return [
+        *do_at("workstation", "Verify the files.", f"sha256sum -c {layout.CHECKSUMS_FILE}", kind="verify-files"),
+        *do_actions(
+            copies, "Copy the files to the hosts, with scp or on a USB drive.", kind="copy-files", parallel=True
+        ),
+        *_join_parts(change),
+        *_prepare_signature_checks(change),
+        *do_on_hosts(
+            # With a signer, every command that runs a bundle verifies its checksum.
+            () if change.signer else change.hosts,
+            "Verify the checksums on the hosts.",
+            lambda host: bundle_commands.format_checksum_command([host.bundle, *shared_files]),
+            kind="verify-checksums",
+            parallel=True,
+            expected_output=(f"{WILDCARD}{layout.BUNDLE_SUFFIX}: OK", *(f"{name}: OK" for name in shared_files)),
+        ),
+    ]
+
+
+def _list_files(change: Outline, host: BundleHost) -> tuple[str, ...]:
+    """Return the files that a host needs: its bundle, any shared file, the checksums and their signature."""
+    names = [
+        *(host.parts or [host.bundle]),
+        *(change.image_parts or [change.images_file]),
+        change.payload_file if host.needs_shared_file else "",
+        layout.CHECKSUMS_FILE,
+        layout.SIGNATURE_FILE if change.is_signed else "",
+    ]
+    return tuple(filter(None, names))
+
+
+def _join_parts(change: Outline) -> list[Step]:
+    """Return the steps that reassemble split or renamed files on the hosts."""
+    steps = do_on_hosts(
+        [host for host in change.hosts if host.parts],
+        "Reassemble the bundle from its parts.",
+        lambda host: _format_join_command(host.bundle, host.parts),
+        kind="join-parts",
+        parallel=True,
+    )
+    if change.image_parts:
+        command = _format_join_command(change.images_file, change.image_parts)
+        description = "Reassemble the image archive from its parts."
+        steps += do_on_hosts(change.hosts, description, command, kind="join-parts", parallel=True)
+    return steps
+
+
+def _format_join_command(name: str, parts: Sequence[str]) -> str:
+    """Return the command that concatenates the parts into the file ``name``."""
+    if len(parts) > _MAX_NAMED_PARTS:
+        # The shell sorts the matches of a glob, which puts the parts in numerical order.
+        return f"cat {parts[0].replace(f'{name}.001', f'{name}.[0-9][0-9][0-9]')} > {name}"
+    return f"cat {' '.join(parts)} > {name}"
+
+
+def _prepare_signature_checks(change: Outline) -> list[Step]:
+    """Return the steps for the hosts that require a signature, but do not have the command that verifies it yet.
+
+    The keys are not part of the steps, because a forged change would name the forger's.
+    """
+    hosts = [host for host in change.hosts if change.signer and not change.has_verifier(host)]
+    return [
+        *do_on_hosts(
+            hosts,
+            "Put the trusted signing keys on the hosts that cannot verify a signature by themselves yet.",
+            kind="trust-signers",
+            note=f"They belong in `{bundle_commands.SIGNERS_FILE}`. Deliver them separately from the bundles.",
+            parallel=True,
+        ),
+        *do_on_hosts(
+            hosts,
+            "Write the script that verifies the signature before it runs a bundle.",
+            bundle_commands.format_runner_command(change.signer),
+            kind="write-verifier",
+            parallel=True,
+        ),
+    ]
+
+
+def copy_snapshot(change: Outline, name: str = "") -> list[Step]:
+    """Return the step that puts a snapshot next to each member's bundle.
+
+    Without ``name``, that is the snapshot which the bundles were built for.
+    """
+    if name:
+        note = "The file contains all Secrets, so protect it like a private key."
+    else:
+        # The installer finds only files that end in .db. The checksum protects other snapshots on the host.
+        name = f"restore-{change.snapshot[:12]}.db"
+        note = (
+            "Any name that ends in `.db` works. A host that took this snapshot itself and still has it needs no copy. "
+            "If the name of that file contains `-scheduled`, rename it, so that the backup timer does not delete it."
+        )
+    actions = [Action(host=host.name, address=host.address, copy_snapshot=name) for host in change.member_hosts]
+    description = "Copy the snapshot next to each member's bundle."
+    return do_actions(actions, description, kind="copy-snapshot", note=note, parallel=True)
+
+
+def run_preflight(change: Outline, hosts: Sequence[BundleHost], *options: str, note: str = "") -> list[Step]:
+    """Return the step that runs the preflight checks on the hosts where they can pass before any bundle has run."""
+    if len(hosts) < len(change.hosts):
+        note += " On the other hosts, the checks depend on the earlier bundles. Each bundle runs them before it starts."
+    description = "Run the preflight checks, which change nothing."
+    return run_bundles(change, hosts, description, "preflight", *options, note=note.strip())

@@ -1,0 +1,34 @@
+"""The procedure of each operation."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from bundlegen.procedure import move_in, restore, rolling
+from bundlegen.procedure.outline import Outline, outline_record
+from bundlegen.record.procedure import Procedure
+from bundlegen.record.schema import ChangeRecord
+
+PROCEDURES: Final[Mapping[str, Callable[[Outline], Procedure]]] = {
+    "create": rolling.list_create_steps,
+    "adopt": rolling.list_adopt_steps,
+    "configure": rolling.list_configure_steps,
+    "upgrade": rolling.list_upgrade_steps,
+    "renew": rolling.list_renew_steps,
+    "rotate-ca": rolling.list_rotate_ca_steps,
+    "add": rolling.list_add_steps,
+    "remove": rolling.list_remove_steps,
+    "replace": rolling.list_replace_steps,
+    "restore": restore.list_restore_steps,
+}
+
+
+def build_procedure(change: Outline) -> Procedure:
+    """Return the steps of a change."""
+    return move_in.list_move_in_steps(change) if change.moves_in else PROCEDURES[change.operation](change)
+
+
+def add_procedure(change: ChangeRecord) -> ChangeRecord:
+    """Return the record with the procedure that follows from its other fields."""
+    return change.model_copy(update={"procedure": build_procedure(outline_record(change))})

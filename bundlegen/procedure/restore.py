@@ -1,0 +1,114 @@
+"""The procedure that re-creates an existing cluster from a snapshot."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from bundlegen import layout
+from bundlegen.procedure import control_planes, unlisted_control_planes
+from bundlegen.procedure.outline import Outline
+from bundlegen.procedure.preparation import copy_snapshot, deliver_files, prepare_machines
+from bundlegen.procedure.rollback import roll_back_with_bundles
+from bundlegen.procedure.steps import (
+    ROLLED_BACK_LINE,
+    do_at,
+    do_on_control_planes,
+    do_on_hosts,
+    expect_line,
+    run_bundles,
+    wait_for_members,
+)
+from bundlegen.procedure.unlisted_control_planes import API_SERVER_MANIFEST, PARKED_MANIFEST
+from bundlegen.record.blocks import WILDCARD
+from bundlegen.record.procedure import Procedure, Step
+
+STOP_API_SERVER_COMMAND: Final = f"test ! -e {API_SERVER_MANIFEST} || mv {API_SERVER_MANIFEST} {PARKED_MANIFEST}"
+START_API_SERVER_COMMAND: Final = (
+    f"test ! -e {PARKED_MANIFEST} || mv {PARKED_MANIFEST} {API_SERVER_MANIFEST}; "
+    "pkill -x 'kube-(controller|scheduler)'; systemctl restart kubelet"
+)
+
+
+def list_restore_steps(change: Outline) -> Procedure:
+    """Return the procedure of a restore."""
+    members = change.member_hosts
+    previous_names = {member.name for member in change.members_before}
+    return Procedure(
+        preparation=(
+            *prepare_machines(change, [host for host in members if not change.was_member(host)]),
+            *deliver_files(change),
+            *copy_snapshot(change),
+        ),
+        implementation=(
+            *do_on_control_planes(
+                change,
+                "Stop the API servers, if there are any, because their caches would not match the restored data.",
+                STOP_API_SERVER_COMMAND,
+                kind="stop-api-server",
+                parallel=True,
+            ),
+            *run_bundles(
+                change,
+                [host for host in members if host.name in previous_names],
+                "Stop ALL old members.",
+                "stop",
+                note="If a host is down or has been replaced, make sure that it cannot come back with its old data.",
+                parallel=True,
+                expected_output=expect_line("etcd has been stopped on this host. Its data has not been moved."),
+            ),
+            *do_on_hosts(
+                change.removed_members,
+                "Uninstall the members that are not part of the restored cluster.",
+                f"bash {layout.installed_script_path(change.cluster)} uninstall --no-etcd",
+                kind="uninstall",
+                note="If a host is down, make sure that it cannot come back with its old data. If an older installer "
+                "rejects `--no-etcd`, omit that option.",
+                parallel=True,
+                expected_output=(WILDCARD, ROLLED_BACK_LINE),
+            ),
+            *run_bundles(
+                change,
+                members,
+                "Restore the members.",
+                note="They can do this at the same time. While an old member responds, a bundle changes nothing.",
+                parallel=True,
+            ),
+            *wait_for_members(change, members, "Wait until all members are healthy."),
+            *_reconnect_kubernetes(change),
+        ),
+        verification=tuple(control_planes.wait_for_api_servers(change.control_planes)),
+        rollback=tuple(roll_back_with_bundles(change)),
+    )
+
+
+def _reconnect_kubernetes(change: Outline) -> list[Step]:
+    """Return the steps that start Kubernetes on the restored members.
+
+    An API server cannot work until it has the members' addresses, and kubeadm needs one to store its configuration.
+    """
+    moved = control_planes.list_reconfigured(change) if change.has_new_endpoints else []
+    if "kubernetesVersion" in change.edited_fields:
+        waiting = [] if moved else change.control_planes
+        configuration = [*control_planes.wait_for_api_servers(waiting), *control_planes.apply_config(change)]
+    else:
+        configuration = control_planes.upload_config(moved)
+    return [
+        *control_planes.install_files(change),
+        *unlisted_control_planes.set_endpoints(change, PARKED_MANIFEST),
+        *do_on_control_planes(
+            change,
+            "Start the API servers, and restart the components that cache their data.",
+            START_API_SERVER_COMMAND,
+            kind="start-api-server",
+        ),
+        *control_planes.set_endpoints(moved),
+        *configuration,
+        *control_planes.restart_services(change),
+        *do_at(
+            "nodes",
+            "Restart kubelet, because its cache may be newer than the restored data.",
+            "systemctl restart kubelet",
+            kind="restart-kubelet",
+            parallel=True,
+        ),
+    ]

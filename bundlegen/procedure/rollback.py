@@ -1,0 +1,41 @@
+"""The steps that revert a change after it has succeeded."""
+
+from __future__ import annotations
+
+from bundlegen import layout
+from bundlegen.procedure.outline import Outline
+from bundlegen.procedure.steps import ROLLED_BACK_LINE, do_on_hosts, run_bundles
+from bundlegen.record.blocks import WILDCARD
+from bundlegen.record.procedure import Step
+
+
+def roll_back_with_bundles(change: Outline) -> list[Step]:
+    """Return the step in which each host runs its bundle's ``rollback``, in reverse order."""
+    note = ""
+    # If this change installs the apply command, the rollback command does not exist on a host that has not run it.
+    if not change.next_signer or all(map(change.has_verifier, change.hosts)):
+        note = "On a host that has not run this change, the command prints “Nothing to roll back” and changes nothing."
+    description = "Roll back each host with its bundle."
+    return run_bundles(change, change.hosts[::-1], description, "rollback", is_installed=True, note=note)
+
+
+def roll_back(change: Outline) -> list[Step]:
+    """Return :func:`roll_back_with_bundles`, and the alternative for a change that does not alter the membership."""
+    command = f"bash {layout.installed_script_path(change.cluster)} rollback"
+    notes = {
+        "To review the effects first, omit `--yes`."
+        if host.after
+        else "Without `--to`, the command rolls back the newest change on the host."
+        for host in change.hosts
+    }
+    return [
+        *roll_back_with_bundles(change),
+        *do_on_hosts(
+            change.hosts[::-1],
+            "If you no longer have a bundle, use the copy of the installer on its host instead.",
+            lambda host: f"{command} --to {host.after} --yes" if host.after else command,
+            kind="roll-back-without-bundle",
+            note=" ".join(sorted(notes)),
+            expected_output=(WILDCARD, ROLLED_BACK_LINE),
+        ),
+    ]

@@ -1,0 +1,179 @@
+"""The procedures of the operations that go from host to host, and never stop the whole cluster on purpose."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
+
+from bundlegen.procedure import control_planes, unlisted_control_planes
+from bundlegen.procedure.outline import BundleHost, Outline
+from bundlegen.procedure.preparation import deliver_files, prepare_machines, run_preflight
+from bundlegen.procedure.rollback import roll_back, roll_back_with_bundles
+from bundlegen.procedure.steps import ROLLED_BACK_LINE, do_at, do_on_hosts, run_bundles, wait_for_members
+from bundlegen.record.blocks import WILDCARD
+from bundlegen.record.formatting import quorum_size
+from bundlegen.record.procedure import Procedure, Step
+
+_RUN: Final = "Run the members' bundles."
+_ANY_ORDER: Final = "Any order works."
+_ROTATION_OPTIONS: Final = {"2": ("--control-planes-ready",), "now": ("--accept-downtime",)}
+"""The option with which the operator confirms a round of a CA rotation on each member."""
+
+
+def list_create_steps(change: Outline) -> Procedure:
+    """Return the procedure of a new cluster."""
+    quorum = quorum_size(len(change.members))
+    note = f"Until {quorum} members run, each bundle reports that it waits for the others." if quorum > 1 else ""
+    steps = run_bundles(change, change.member_hosts, _RUN, note=note)
+    if not change.control_planes:
+        steps += do_at(
+            "control-planes",
+            "Connect the API servers to the cluster.",
+            kind="copy-credentials",
+            note="`bundlegen help control-plane` describes the files and settings that they need.",
+        )
+    return _assemble(change, steps, new_machines=change.member_hosts)
+
+
+def list_adopt_steps(change: Outline) -> Procedure:
+    """Return the procedure that takes over a running cluster."""
+    steps = run_bundles(change, change.member_hosts, _RUN, note=f"{_ANY_ORDER} Only kubelet restarts.")
+    return _assemble(change, steps)
+
+
+def list_configure_steps(change: Outline) -> Procedure:
+    """Return the procedure that applies new settings."""
+    note = f"{_ANY_ORDER} If you skip a host, it stays unchanged, and its next bundle also applies this change."
+    return _assemble(change, run_bundles(change, change.member_hosts, _RUN, note=note))
+
+
+def list_upgrade_steps(change: Outline) -> Procedure:
+    """Return the procedure that installs new versions."""
+    note = "Upgrade the leader last; the preflight checks report which member it is. Do not skip any host."
+    preflight_note = ""
+    if "kubernetesVersion" in change.edited_fields and not all(host.has_binaries for host in change.member_hosts):
+        note += (
+            f" Immediately before a host runs its bundle, install kubelet and kubeadm {change.kubernetes_version} "
+            "there, and wait until the member is healthy again. Never do this on two hosts at once, because a kubelet "
+            "of another minor version restarts etcd."
+        )
+        preflight_note = "The checks fail while kubeadm is too old, so repeat them after you upgrade it on the host."
+    steps = run_bundles(change, change.member_hosts, _RUN, note=note)
+    return _assemble(change, steps, preflight_note=preflight_note)
+
+
+def list_renew_steps(change: Outline) -> Procedure:
+    """Return the procedure that installs new certificates."""
+    steps = run_bundles(change, change.member_hosts, _RUN, note=f"{_ANY_ORDER} Nothing restarts.")
+    return _assemble(change, [*steps, *unlisted_control_planes.renew_credentials(change)])
+
+
+def list_rotate_ca_steps(change: Outline) -> Procedure:
+    """Return the procedure of one round of a CA rotation."""
+    options = _ROTATION_OPTIONS.get(change.ca_round, ())
+    note = {
+        "1": f"{_ANY_ORDER} Nothing restarts. The second round refuses to run until every host has completed this one.",
+        "2": f"{_ANY_ORDER} The option confirms that every API server has its client certificate from the new CA.",
+        "now": "THE DOWNTIME BEGINS HERE, and lasts until an API server has restarted with the new CA. Do not pause.",
+    }.get(change.ca_round, _ANY_ORDER)
+    steps = run_bundles(change, change.member_hosts, _RUN, "install", *options, note=note)
+    if change.ca_round in ("1", "now", "renewal"):
+        steps += unlisted_control_planes.replace_ca(change)
+    return _assemble(change, steps, preflight_options=options)
+
+
+def list_add_steps(change: Outline) -> Procedure:
+    """Return the procedure in which members join."""
+    joining = [host for host in change.member_hosts if not change.was_member(host)]
+    existing = [host for host in change.member_hosts if change.was_member(host)]
+    steps = [
+        *run_bundles(change, joining, "Add the new members, which copy the data from the others."),
+        *_update_member_lists(change, existing),
+        *unlisted_control_planes.set_endpoints(change),
+    ]
+    rollback = roll_back_with_bundles(change)
+    return _assemble(change, steps, new_machines=joining, checked_hosts=[*joining[:1], *existing], rollback=rollback)
+
+
+def list_remove_steps(change: Outline) -> Procedure:
+    """Return the procedure in which members leave, or in which a remaining member removes those that are lost."""
+    removed_names = {member.name for member in change.removed_members}
+    leaving = [host for host in change.member_hosts if host.name in removed_names]
+    remaining = [host for host in change.member_hosts if host.name not in removed_names]
+    steps = unlisted_control_planes.set_endpoints(change)
+    if leaving:
+        note = "If one of these hosts no longer exists, skip it. The next bundle removes its member."
+        steps += run_bundles(
+            change,
+            leaving,
+            "Remove the members from the cluster, and uninstall them.",
+            note=note if len(leaving) > 1 else "",
+            expected_output=(WILDCARD, ROLLED_BACK_LINE),
+        )
+        steps += _update_member_lists(change, remaining)
+    else:
+        steps += run_bundles(change, remaining[:1], "Remove the lost members from the cluster.")
+        steps += _update_member_lists(change, remaining[1:])
+    return _assemble(change, steps, checked_hosts=[*leaving[:1], *remaining], rollback=[])
+
+
+def list_replace_steps(change: Outline) -> Procedure:
+    """Return the procedure that re-creates one member, or moves it to another address."""
+    replaced, *others = change.member_hosts
+    confirmation = do_on_hosts(
+        [replaced],
+        f"Confirm that the member on {replaced.name} is really lost.",
+        kind="confirm",
+        note="If its disk is merely unmounted, mount the disk and do not run this change. If the member is running "
+        "with bad data, stop it with `systemctl stop kubelet` and then `pkill -x etcd`.",
+    )
+    steps = [
+        *run_bundles(change, [replaced], "Replace the member, which copies any data that it lacks from the others."),
+        *_update_member_lists(change, others),
+        *unlisted_control_planes.set_endpoints(change),
+    ]
+    procedure = _assemble(change, steps, new_machines=[replaced], rollback=roll_back_with_bundles(change))
+    return procedure.model_copy(update={"preparation": (*confirmation, *procedure.preparation)})
+
+
+def _update_member_lists(change: Outline, hosts: Sequence[BundleHost]) -> list[Step]:
+    note = "Nothing restarts, so you can do this at any later time."
+    return run_bundles(change, hosts, "Update the member list on the other members.", note=note)
+
+
+def _assemble(
+    change: Outline,
+    member_steps: Sequence[Step],
+    *,
+    new_machines: Sequence[BundleHost] = (),
+    checked_hosts: Sequence[BundleHost] | None = None,
+    preflight_options: Sequence[str] = (),
+    preflight_note: str = "",
+    rollback: Sequence[Step] | None = None,
+) -> Procedure:
+    """Surround the steps of an operation with those that all of them have.
+
+    Args:
+        change: The change.
+        member_steps: The steps that precede the control planes' bundles.
+        new_machines: The members that may have nothing installed.
+        checked_hosts: The hosts whose preflight checks can pass before any bundle has run. By default, these are the
+            members. The checks of a control plane contact the members, so they may depend on the members' bundles.
+        preflight_options: The options that those checks need.
+        preflight_note: What to know about those checks.
+        rollback: The steps of the rollback, if :func:`roll_back` does not apply.
+    """
+    new_control_planes = [host for host in change.control_plane_hosts if not host.after and change.operation != "adopt"]
+    if checked_hosts is None:
+        checked_hosts = change.member_hosts or change.hosts
+    member_names = {member.name for member in change.members}
+    return Procedure(
+        preparation=(
+            *prepare_machines(change, [*new_machines, *new_control_planes]),
+            *deliver_files(change),
+            *run_preflight(change, checked_hosts, *preflight_options, note=preflight_note),
+        ),
+        implementation=(*member_steps, *control_planes.update_control_planes(change)),
+        verification=tuple(wait_for_members(change, [host for host in change.hosts if host.name in member_names])),
+        rollback=tuple(roll_back(change) if rollback is None else rollback),
+    )
