@@ -22,6 +22,9 @@ from hypothesis import HealthCheck, settings
 sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
+# Garbage is collected after each test, so frequent collections during a test would only cost time.
+gc.set_threshold(200_000, 20, 50)
+
 # Results must not depend on the speed of the machine, or on randomness in CI.
 settings.register_profile(
     "bundlegen",

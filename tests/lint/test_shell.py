@@ -13,6 +13,7 @@ from bundlegen.bundle.render import Renderer
 from bundlegen.spec import load
 from bundlegen.system import resources
 from tests.lint.tree import ROOT, check, shell_scripts
+from tests.lint.variables import find_variable_problems
 
 SHELLCHECK = ("shellcheck", "--norc", "--enable=all")
 SHFMT = ("shfmt", "-i", "2", "-ci", "-bn", "-sr", "-d")
@@ -29,6 +30,15 @@ RENDERED = (
     "join-command.sh",
     "select_host.sh",
 )
+JOINED = ("install.sh", "control-plane.sh")
+# The first three are disabled in header.sh. The others are about names that another file declares or uses.
+EXCLUDED_IN_PARTS = "SC2310,SC2311,SC2312,SC2004,SC2034,SC2119,SC2120,SC2153,SC2154"
+
+
+def list_installer_sources() -> list[str]:
+    return [
+        f"templates/{name}" for name in resources.list_templates() if re.match(r"(install|control-plane)/.*\.sh$", name)
+    ]
 
 
 def list_shell_templates() -> set[str]:
@@ -103,8 +113,34 @@ def test_rendered_script_passes_linters(rendered: dict[str, str], name: str) -> 
     text = rendered[name]
     assert text.startswith("#!/bin/bash")
     assert "\nset -Eeuo pipefail\n" in text
-    check([*SHELLCHECK, "-"], stdin=text)
+    if name not in JOINED:
+        check([*SHELLCHECK, "-"], stdin=text)
     check([*SHFMT, "-ln", "bash"], stdin=text)
+
+
+@pytest.mark.parametrize("path", list_installer_sources())
+def test_installer_source_passes_shellcheck(path: str) -> None:
+    check([*SHELLCHECK, f"--exclude={EXCLUDED_IN_PARTS}", path])
+
+
+@pytest.mark.long("the default run checks each source file, and the variables of the joined script")
+@pytest.mark.parametrize("name", JOINED)
+def test_joined_script_passes_shellcheck(rendered: dict[str, str], name: str) -> None:
+    check([*SHELLCHECK, "-"], stdin=rendered[name])
+
+
+def test_installer_has_no_unused_or_unassigned_variable() -> None:
+    assert find_variable_problems(install_script.load_script_parts().values()) == (set(), set())
+
+
+def test_control_plane_installer_has_no_unassigned_variable(rendered: dict[str, str]) -> None:
+    """It may have unused ones, because the shared files also define variables for a member's installer."""
+    assert find_variable_problems([rendered["control-plane.sh"]]).unassigned == set()
+
+
+def test_unused_and_unassigned_variables_are_detected() -> None:
+    script = 'A=1 B=2\nf() { local c d; read -r e; echo "${A}${e}${F}${G-}$((c))"; }\n'
+    assert find_variable_problems([script]) == ({"B", "d"}, {"F"})
 
 
 def test_shfmt_has_not_reformatted_an_array_key(rendered: dict[str, str]) -> None:
@@ -118,7 +154,7 @@ def test_no_timeout_uses_the_wall_clock(rendered: dict[str, str]) -> None:
         assert not re.search(r"[({]SECONDS\b", text), name
 
 
-@pytest.mark.parametrize("name", ["install.sh", "control-plane.sh"])
+@pytest.mark.parametrize("name", JOINED)
 def test_main_is_called_on_the_last_line(rendered: dict[str, str], name: str) -> None:
     """A truncated script then only defines functions."""
     assert rendered[name].splitlines()[-1] == 'main "$@"'
