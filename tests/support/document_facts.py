@@ -11,7 +11,16 @@ from typing import ClassVar
 class _BlockParser(HTMLParser):
     """Parser that collects headings, paragraphs, list items, table rows and commands in order, ignoring diagrams."""
 
-    KINDS: ClassVar = {"h1": "#", "h2": "##", "p": "p", "li": "*", "pre": "```", "caption": "p", "figcaption": "p"}
+    KINDS: ClassVar = {
+        "h1": "#",
+        "h2": "##",
+        "h3": "###",
+        "p": "p",
+        "li": "*",
+        "pre": "```",
+        "caption": "p",
+        "figcaption": "p",
+    }
 
     def __init__(self) -> None:
         super().__init__()

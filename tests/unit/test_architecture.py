@@ -31,6 +31,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "diff": ("diff", "diff.*"),
     "verify": ("verify", "verify.*"),
     "plan": ("plan", "plan.*"),
+    "procedure": ("procedure", "procedure.*"),
     "record": ("record", "record.*"),
     "packer": ("packer",),
     "binaries": ("binaries", "binaries.*"),
