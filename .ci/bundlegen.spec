@@ -8,11 +8,19 @@ ROOT = Path(os.environ["BUNDLEGEN_ROOT"])
 sys.path.insert(0, str(ROOT / ".ci"))
 import materials
 
+sys.path.insert(0, str(ROOT))
+from bundlegen.manual.pages import EXAMPLE_PATTERNS
+
 analysis = Analysis(
     [str(ROOT / ".ci" / "onefile.py")],
     pathex=[str(ROOT)],
     datas=[
         (str(ROOT / "templates"), "bundlegen/templates"),
+        (str(ROOT / "docs/*.md"), "bundlegen/docs"),
+        *(
+            (str(ROOT / "examples" / pattern), str(Path("bundlegen/examples", pattern).parent))
+            for pattern in EXAMPLE_PATTERNS
+        ),
         # makeself is shipped unmodified, with its license, and runs as a separate process.
         ("/usr/bin/makeself", "bundlegen/makeself"),
         ("/usr/share/makeself/makeself-header.sh", "bundlegen/makeself"),

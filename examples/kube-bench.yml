@@ -1,4 +1,5 @@
-# A kube-bench configuration for an etcd host with `profile: cis`. docs/cis-stig-assessment.md has the command.
+# A kube-bench configuration for an etcd host with `profile: cis`.
+# For the command, see: bundlegen help cis-stig-assessment
 #
 # It differs from kube-bench's own configuration in two ways. It does not expect an API server, without which kube-bench
 # cannot find etcd's data directory. And it names kubelet's client CA file, which kube-bench does not read from kubelet's

@@ -1,5 +1,5 @@
 # The three hosts from the Kubernetes guide "Set up a High Availability etcd Cluster with kubeadm".
-# All other fields have their default values, which are listed in docs/specification.md.
+# All other fields have their default values. To list them, run: bundlegen help fields
 name: prod-etcd
 kubernetesVersion: v1.35.9
 hosts:

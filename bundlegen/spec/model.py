@@ -106,7 +106,7 @@ class Pki(SpecSection):
     ca_key_host: CaKeyHost | None = Field(
         default=None,
         description="Host that receives the CA key. Default: the first host, or `none` if the key is encrypted. "
-        "Set `none` to keep the key off all hosts.",
+        "Set `none` to keep the key off all hosts. With `pki.keys: host`, no host receives it.",
     )
     encryption_algorithm: EncryptionAlgorithm = Field(
         default="RSA-2048", description="Key algorithm and size, as in kubeadm's encryptionAlgorithm."
@@ -115,7 +115,7 @@ class Pki(SpecSection):
         default=timedelta(hours=8760), description="Validity period of the certificates."
     )
     ca_certificate_validity_period: Duration = Field(
-        default=timedelta(hours=87600), description="Validity period of the CA certificate."
+        default=timedelta(hours=87600), description="Validity period of a CA that bundlegen generates."
     )
     not_before_margin: Duration = Field(
         default=timedelta(minutes=5),
@@ -159,7 +159,8 @@ class Kubelet(SpecSection):
     )
     config_file: HostFile = Field(
         default="/etc/systemd/system/kubelet.service.d/kubelet.conf",
-        description="Path of the kubelet configuration file on the hosts.",
+        description="Path of the kubelet configuration file on the hosts. "
+        f"`profile: cis` changes the default to {PROFILE_KUBELET_CONFIG}.",
     )
     extra_config: JsonTree = Field(
         default_factory=dict, description="Additional KubeletConfiguration fields to merge into the configuration file."
@@ -170,7 +171,9 @@ class Etcd(SpecSection):
     """The etcd image and settings."""
 
     image_repository: ImageRepository | None = Field(
-        default=None, description="Repository of the etcd image. Default: kubeadm's default for kubernetesVersion."
+        default=None,
+        description="Repository of the etcd image, to which /etcd is appended. "
+        "Default: kubeadm's default for kubernetesVersion.",
     )
     image_tag: ImageTag | None = Field(
         default=None, description="Tag of the etcd image. Default: kubeadm's default for kubernetesVersion."
@@ -183,11 +186,13 @@ class Etcd(SpecSection):
     listen_on: Literal["address", "loopback-too", "everywhere"] = Field(
         default="address",
         description="Where etcd listens for clients: on the host's address (`address`), on that address and loopback "
-        "(`loopback-too`), or on all addresses (`everywhere`).",
+        "(`loopback-too`), or on all addresses (`everywhere`). To adopt an etcd that kubeadm set up, "
+        "use `loopback-too`.",
     )
     metrics_on: Literal["loopback", "address"] = Field(
         default="loopback",
-        description="Where etcd serves metrics: on loopback only (`loopback`), or also on the host's `address`.",
+        description="Where etcd serves metrics: on loopback only (`loopback`), or also on the host's `address`, "
+        "without TLS.",
     )
     extra_args: dict[FlagName, FlagValue] = Field(
         default_factory=dict, description="Additional etcd flags, without the leading dashes. Values must be strings."
@@ -198,13 +203,15 @@ class Cluster(SpecSection):
     """An external etcd cluster for Kubernetes. bundlegen builds one bundle for each of its hosts."""
 
     name: ClusterName = Field(
-        description="Cluster name, used in the PKI store and output paths. Lowercase letters, digits and '-'."
+        description="Cluster name, used in the paths of the PKI store, the output and the state on each host. "
+        "Lowercase letters, digits and '-'."
     )
     kubernetes_version: KubernetesVersion = Field(
-        description=f"Version of kubeadm and the kubelet on the hosts, {SUPPORTED_VERSION_RANGE}."
+        description="Version of kubeadm and the kubelet on the hosts, with the patch release, such as 1.31.4. "
+        f"Versions {SUPPORTED_VERSION_RANGE} are supported."
     )
     hosts: tuple[HostSpec, ...] = Field(
-        strict=False, min_length=1, max_length=MAX_HOSTS, description="The etcd hosts, in order."
+        strict=False, min_length=1, max_length=MAX_HOSTS, description=f"The 1 to {MAX_HOSTS} etcd hosts, in order."
     )
     ports: Ports = Field(default_factory=Ports, description=Ports.__doc__)
     pki: Pki = Field(default_factory=Pki, description=Pki.__doc__)

@@ -102,7 +102,7 @@ def _describe_error(
         case "dict_type" | "model_type":
             return _describe_mapping_error(path, value)
         case _:
-            return f"is invalid: {error_type.replace('_', ' ')}", "see docs/specification.md"
+            return f"is invalid: {error_type.replace('_', ' ')}", "see: bundlegen help fields"
 
 
 def _describe_type(value: Any) -> str:

@@ -110,7 +110,7 @@ class HealthSpec(SpecSection):
 
 
 class Backup(SpecSection):
-    """Scheduled etcd snapshots on the hosts."""
+    """Scheduled etcd snapshots on the hosts. Without this section, the hosts take none."""
 
     schedule: CalendarExpression = Field(
         default="*-*-* 02:00:00", description="When to take snapshots, in systemd's OnCalendar format."
@@ -118,7 +118,7 @@ class Backup(SpecSection):
     keep: int = Field(default=7, ge=1, le=1000, description="Number of most recent snapshots to keep on each host.")
     directory: HostPath | None = Field(
         default=None,
-        description="Snapshot directory on the hosts. Default: `snapshots` in bundlegen's state directory.",
+        description="Snapshot directory on the hosts. Default: /var/lib/bundlegen/CLUSTER/snapshots.",
     )
     after_snapshot: HostPath | None = Field(
         default=None,
@@ -142,7 +142,8 @@ class Trust(SpecSection):
     signer: SignerName = Field(description="The identity that signs changes, as listed in the allowed signers.")
     allowed_signers: LocalPath | None = Field(
         default=None,
-        description="OpenSSH allowed signers file (ALLOWED SIGNERS in ssh-keygen(1)), relative to the specification.",
+        description="OpenSSH allowed signers file (ALLOWED SIGNERS in ssh-keygen(1)), relative to the specification. "
+        "If it has more than 100 entries, hosts receive only those that match the signer.",
     )
     signers: tuple[SignerLine, ...] = Field(
         default=(),
@@ -158,9 +159,12 @@ class Binaries(SpecSection):
     directory: LocalPath | None = Field(
         default=None,
         description="The directory that the download script fills, relative to the specification. The binaries and "
-        "images are found in it by their versions, so that no other path is needed.",
+        "images are found in it by their versions, so that no other path is needed. The path of a file takes "
+        "precedence.",
     )
-    architecture: Architecture | None = Field(default=None, description="The CPU architecture of the hosts.")
+    architecture: Architecture | None = Field(
+        default=None, description="The CPU architecture of the hosts. Required with `directory`."
+    )
     containerd_version: ReleaseVersion | None = Field(default=None, description="The version of containerd.")
     runc_version: ReleaseVersion | None = Field(default=None, description="The version of runc.")
     kubelet: LocalPath | None = Field(default=None, description="The kubelet binary, relative to the specification.")
@@ -220,7 +224,8 @@ class ControlPlane(SpecSection):
 
     endpoint: ApiEndpoint | None = Field(
         default=None,
-        description="Address at which nodes reach the API servers (controlPlaneEndpoint). Default: the first host.",
+        description="Address at which nodes reach the API servers (controlPlaneEndpoint). The port defaults "
+        "to 6443. Default: the first host.",
     )
     hosts: tuple[ControlPlaneHost, ...] = Field(
         strict=False,
@@ -235,5 +240,5 @@ class ControlPlane(SpecSection):
     binaries: bool = Field(
         default=True,
         description="Whether the `binaries` section also applies to the control planes. If false, they keep their own "
-        "kubelet, kubeadm and container runtime.",
+        "kubelet, kubeadm and container runtime. It cannot change while a control plane stays listed.",
     )

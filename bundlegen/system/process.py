@@ -88,19 +88,40 @@ def run(
     return ProcessOutput(result.stdout, result.stderr or b"")
 
 
+def run_on_terminal(argv: Sequence[str], stdin: bytes) -> bool:
+    """Run a program of the user's choice, such as a pager, with their terminal and environment.
+
+    Returns:
+        Whether the program could be started.
+    """
+    env = {name: value for name, value in os.environ.items() if name != "LD_LIBRARY_PATH"} | _get_library_path()
+    try:
+        child = subprocess.Popen(list(argv), stdin=subprocess.PIPE, env=env)
+    except OSError:
+        return False
+    # Ctrl-C is meant for the program. If bundlegen exited first, the program and the shell would share the terminal.
+    previous_handler = signal.signal(signal.SIGINT, signal.SIG_IGN)
+    try:
+        child.communicate(stdin)
+    finally:
+        signal.signal(signal.SIGINT, previous_handler)
+    return True
+
+
 def _build_environment() -> dict[str, str]:
     """Return the environment for tools: C locale, UTC, and the user's PATH, HOME, TMPDIR and LD_LIBRARY_PATH."""
     env = {"PATH": _get_search_path(), "LC_ALL": "C", "LANG": "C", "TZ": "UTC"}
     for name in ("HOME", "TMPDIR"):
         if value := os.environ.get(name):
             env[name] = value
-    if getattr(sys, "frozen", False):
-        # PyInstaller's bootloader points the loader at its own libraries, but system tools need the system's.
-        if original := os.environ.get("LD_LIBRARY_PATH_ORIG"):
-            env["LD_LIBRARY_PATH"] = original
-    elif value := os.environ.get("LD_LIBRARY_PATH"):
-        env["LD_LIBRARY_PATH"] = value
-    return env
+    return env | _get_library_path()
+
+
+def _get_library_path() -> dict[str, str]:
+    """Return the user's LD_LIBRARY_PATH as an environment, which is empty if that variable is not set."""
+    # PyInstaller's bootloader points the loader at its own libraries, but system tools need the system's.
+    value = os.environ.get("LD_LIBRARY_PATH_ORIG" if getattr(sys, "frozen", False) else "LD_LIBRARY_PATH")
+    return {"LD_LIBRARY_PATH": value} if value else {}
 
 
 def _get_search_path() -> str:

@@ -1,6 +1,6 @@
-"""Access to the templates, whether bundlegen runs from a wheel, the standalone binary or a checkout.
+"""Access to the templates and the manual, whether bundlegen runs from a wheel, the standalone binary or a checkout.
 
-No other module knows where the templates are stored. A template name is a slash-separated path relative to
+No other module knows where they are stored. A template name is a slash-separated path relative to
 ``templates/``, such as ``kubelet/kubelet.conf.j2``.
 """
 
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator
-from functools import lru_cache
+from functools import cache
 from pathlib import Path
 from typing import Final
 
@@ -18,22 +18,27 @@ _PACKAGE_DIR: Final = Path(__file__).parent.parent
 _REINSTALL_HINT: Final = "this installation is broken; reinstall bundlegen"
 
 
-@lru_cache(maxsize=1)
-def templates_dir() -> Path:
-    """Return the directory that contains the templates.
+def find_resource_dir(name: str) -> Path:
+    """Return the installed copy of a top-level directory of the project: templates, docs or examples.
 
     Raises:
         BundlegenError: The directory is missing from this installation.
     """
-    packaged_dir = _PACKAGE_DIR / "templates"
+    packaged_dir = _PACKAGE_DIR / name
     if packaged_dir.is_dir():
         return packaged_dir
     # The standalone binary is never a checkout, and looking elsewhere would only hide a packaging mistake.
     if not getattr(sys, "frozen", False):
         checkout = _PACKAGE_DIR.parent
-        if (checkout / "setup.cfg").is_file() and (checkout / "templates").is_dir():
-            return checkout / "templates"
-    raise BundlegenError(f"bundlegen's templates are missing: {packaged_dir}", hint=_REINSTALL_HINT)
+        if (checkout / "setup.cfg").is_file() and (checkout / name).is_dir():
+            return checkout / name
+    raise BundlegenError(f"bundlegen's {name} are missing: {packaged_dir}", hint=_REINSTALL_HINT)
+
+
+@cache
+def templates_dir() -> Path:
+    """Return the directory that contains the templates."""
+    return find_resource_dir("templates")
 
 
 def list_templates() -> tuple[str, ...]:

@@ -9,17 +9,40 @@ import pytest
 
 from bundlegen import errors
 from bundlegen.bundle import install_script
-from bundlegen.commands.options import OPTIONS
+from bundlegen.commands.definitions import COMMAND_DEFINITIONS
+from bundlegen.commands.options import DOCUMENTED_OPTIONS
+from bundlegen.commands.reference import render_generated_pages
+from bundlegen.manual.pages import PAGE_GROUPS, load_example_files, load_sections
+from bundlegen.manual.topics import find_topic
 from tests.lint.tree import ROOT, project_files, text_of
-from tests.support import command_reference, manual
+from tests.support import generated_pages, manual
 
 README = Path("README.md")
 PAGES = [file for file in project_files() if file.suffix == ".md" and file.parts[0] == "docs"]
 
 
-def test_readme_lists_every_page() -> None:
-    listed = re.findall(r"^\| \[[^]]+\]\((docs/[^)]+)\)", text_of(README), re.MULTILINE)
+def test_readme_and_help_list_every_page() -> None:
+    listed = re.findall(r"\]\((docs/[a-z-]+\.md)\)", text_of(README).partition("\n## Documentation\n")[2])
     assert sorted(listed) == [page.as_posix() for page in PAGES]
+    assert sorted(name for pages in PAGE_GROUPS.values() for name in pages) == sorted(page.stem for page in PAGES)
+
+
+def test_no_message_or_generated_file_points_to_a_path_in_the_repository() -> None:
+    """Neither a workstation nor a host has docs/. Write "bundlegen help TOPIC" instead."""
+    pointers = []
+    for file in project_files():
+        if file.parts[0] in ("bundlegen", "templates", "examples"):
+            # The text that Python and Jinja do not output may name any file.
+            text = re.sub(r'^ *""".*?"""|\{#.*?#\}', "", text_of(file), flags=re.MULTILINE | re.DOTALL)
+            text = re.sub(r"(?:^| )# .*", "", text, flags=re.MULTILINE) if file.suffix == ".py" else text
+            pointers += [f"{file}: {path}" for path in re.findall(r"(?<![\w/])(?:docs|examples)/[\w/.-]+", text)]
+    assert [pointer for pointer in pointers if not pointer.startswith("bundlegen/manual/")] == []
+
+
+def test_every_pointer_names_a_topic_instead_of_starting_a_search() -> None:
+    sections = load_sections(render_generated_pages())
+    topics = set(manual.list_help_pointers()) - {*COMMAND_DEFINITIONS, *load_example_files()}
+    assert {topic for topic in topics if not find_topic(sections, topic)} == set()
 
 
 def test_every_documented_command_is_run_by_a_test() -> None:
@@ -36,18 +59,19 @@ def test_every_documented_command_is_run_by_a_test() -> None:
 
 
 def test_generated_command_reference_has_every_option_and_verb() -> None:
-    page = command_reference.render_page()
+    page = render_generated_pages()["command-reference"]
     script = install_script.build_install_script().decode()
     (verb_table,) = re.findall(r"^declare -rA VERB_REQUIREMENTS=\(.*?^\)", script, re.MULTILINE | re.DOTALL)
     verbs = re.findall(r"^  \[([a-z-]+)\]=", verb_table, re.MULTILINE)
     assert "install" in verbs
     assert [verb for verb in verbs if f"\n  {verb} " not in page] == []
-    assert [name for name in OPTIONS if f"\n| `{name}" not in page] == []
+    assert [name for name in DOCUMENTED_OPTIONS if f"\n| `{name}" not in page] == []
 
 
-@pytest.mark.long("the page is regenerated before a release, so that changes to the options do not conflict in it")
-def test_command_reference_is_current() -> None:
-    assert command_reference.PAGE.read_text(encoding="utf-8") == command_reference.render_page(), "run: make docs"
+@pytest.mark.long("bundlegen help generates these pages itself, and changes to the code should not conflict in them")
+def test_copies_of_generated_pages_are_current() -> None:
+    outdated = [path.name for path, text in generated_pages.render_copies().items() if path.read_text("utf-8") != text]
+    assert outdated == [], "run: make docs"
 
 
 def test_relative_links_and_anchors_exist() -> None:
@@ -77,17 +101,18 @@ def list_anchors(page: Path) -> set[str]:
     return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
-def test_every_preflight_check_is_documented() -> None:
-    script = install_script.build_install_script().decode()
-    preflight_section = text_of(Path("docs/checks.md")).partition("\n## Health checks\n")[0]
-    rows = re.findall(r"^\| (`[^|]+) \|", preflight_section, re.MULTILINE)
-    documented = {name for row in rows for name in re.findall(r"`([a-z0-9-]+)`", row)}
-    documented_mandatory = {name for row in rows if "**!**" in row for name in re.findall(r"`([a-z0-9-]+)`", row)}
-    assert documented_mandatory == set(re.findall(r"^([a-z0-9-]+) +\S+ +preflight mandatory\b", script, re.MULTILINE))
-    checks = {name.replace("_", "-") for name in re.findall(r"^check_(\w+)\(\)", script, re.MULTILINE)}
-    assert documented <= checks
-    (tables,) = re.findall(r"^readonly BASIC_CHECKS=.*?^\)", script, re.MULTILINE | re.DOTALL)
-    assert {name for name in checks if re.search(rf"[ '\"\n]{name}[ '\"\n]", tables)} <= documented
+def test_every_check_has_a_description() -> None:
+    """bundlegen/manual/checks.py explains which comments count as descriptions."""
+    rows = re.findall(r"^\| `([a-z0-9-]+)` \| (.*) \|$", render_generated_pages()["checks"], re.MULTILINE)
+    assert [name for name, description in rows if not re.match(r"[A-Z]\w+ ", description)] == []
+    scripts = install_script.build_install_script() + install_script.build_control_plane_script()
+    recorded = re.findall(
+        r"^[^#\n]*(?:record_verdict |pass_check_by_default |CURRENT_CHECK=)([a-z][a-z0-9-]+)",
+        (scripts + install_script.build_image_script()).decode(),
+        re.MULTILINE,
+    )
+    assert len(set(recorded)) > 90
+    assert set(recorded) - {name for name, _ in rows} == set()
 
 
 def test_every_exit_code_is_documented() -> None:

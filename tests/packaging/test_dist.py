@@ -166,6 +166,12 @@ def test_next_run_removes_only_temporary_files_of_dead_processes(program: Path, 
     assert sorted(path.name for path in temp_dir.iterdir()) == sorted(others)
 
 
+def test_executable_contains_the_manual_and_its_files(program: Path, tmp_path: Path) -> None:
+    assert "The database is full" in run(program, tmp_path, "help", "recovery").stdout
+    for name in ("alert-rules.yml", "ansible/etcd.yaml"):
+        assert run(program, tmp_path, "help", name).stdout == (ROOT / "examples" / name).read_text("utf-8")
+
+
 def test_executable_builds_the_same_bytes_as_the_checkout(program: Path, tmp_path: Path) -> None:
     shutil.copy(ROOT / "examples/three-hosts.yaml", tmp_path / "cluster.yaml")
     result = run(program, tmp_path, "build", "cluster.yaml", "--output", "one")

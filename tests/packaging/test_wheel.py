@@ -16,6 +16,7 @@ import pytest
 import bundlegen
 from bundlegen.system import resources
 from tests.lint.tree import ROOT, project_files
+from tests.support.manual import list_help_pointers
 from tests.support.packaging import build_wheel, copy_project
 
 DIST_INFO = f"bundlegen-{bundlegen.__version__}.dist-info"
@@ -30,14 +31,17 @@ def setup_cfg() -> configparser.ConfigParser:
 def test_every_package_is_listed() -> None:
     listed = setup_cfg()["options"]["packages"].split()
     directories = {file.parent for file in project_files() if file.parts[0] == "bundlegen" and file.suffix == ".py"}
-    assert sorted(listed) == sorted({".".join(directory.parts) for directory in directories} | {"bundlegen.templates"})
+    data_packages = {"bundlegen.docs", "bundlegen.examples", "bundlegen.templates"}
+    assert sorted(listed) == sorted({".".join(directory.parts) for directory in directories} | data_packages)
 
 
-def test_wheel_contains_exactly_the_package_and_templates(wheel: Path) -> None:
+def test_wheel_contains_exactly_the_package_the_templates_and_the_manual(wheel: Path) -> None:
     code = {file.as_posix() for file in project_files() if file.parts[0] == "bundlegen"}
     templates = {f"bundlegen/{file.as_posix()}" for file in project_files() if file.parts[0] == "templates"}
     assert {"bundlegen/cli.py", "bundlegen/store/store.py", "bundlegen/py.typed"} <= code
     assert {"bundlegen/templates/kubeadmcfg.yaml.j2", "bundlegen/templates/install/core/log.sh"} <= templates
+    manual_files = (file for file in project_files() if file.parts[0] in ("docs", "examples") and file.suffix != ".png")
+    manual = {f"bundlegen/{file.as_posix()}" for file in manual_files}
     metadata = {
         f"{DIST_INFO}/{name}"
         for name in ("METADATA", "RECORD", "WHEEL", "entry_points.txt", "licenses/LICENSE", "top_level.txt")
@@ -50,7 +54,7 @@ def test_wheel_contains_exactly_the_package_and_templates(wheel: Path) -> None:
     with zipfile.ZipFile(wheel) as archive:
         names = archive.namelist()
     assert len(names) == len(set(names))
-    assert set(names) == code | templates | metadata | shared
+    assert set(names) == code | templates | manual | metadata | shared
 
 
 @pytest.mark.long("builds the wheel three times")
@@ -113,6 +117,24 @@ def test_wheel_and_checkout_have_the_same_templates(wheel: Path, installed: Path
     assert Path(from_checkout[0]) == checkout / "templates"
     assert from_wheel[1:] == from_checkout[1:]
     assert len(from_wheel) == 1 + len(resources.list_templates()) > 5
+
+
+FOLLOW_POINTERS = """\
+import sys
+from bundlegen.cli import main
+sys.exit(max(main(["help", topic]) for topic in sys.argv[1:]))
+"""
+
+
+def test_every_pointer_to_the_manual_works_from_the_installed_wheel(installed: Path, tmp_path: Path) -> None:
+    topics = ["recovery", *list_help_pointers()]
+    assert {"fields", "alert-rules.yml", "ansible/etcd.yaml"} <= set(topics)
+    from_wheel, from_checkout = (
+        subprocess.run([python, "-c", FOLLOW_POINTERS, *topics], cwd=tmp_path, capture_output=True, check=True).stdout
+        for python in (installed / "bin/python", sys.executable)
+    )
+    assert from_wheel == from_checkout
+    assert (ROOT / "examples/alert-rules.yml").read_bytes() in from_wheel
 
 
 def test_installed_command_builds_the_example(installed: Path, tmp_path: Path) -> None:

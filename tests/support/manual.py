@@ -13,6 +13,7 @@ import re
 from collections.abc import Iterator
 from typing import NamedTuple
 
+from tests.lint.tree import project_files, text_of
 from tests.support.builds import ROOT
 
 PAGES = {
@@ -67,6 +68,8 @@ def read_code_blocks(name: str, section: str = "") -> Iterator[Block]:
 def read_inline_commands(name: str) -> Iterator[str]:
     """Yield the code spans of a page that look like commands, in order."""
     text = _FENCE.sub("", PAGES[name].read_text(encoding="utf-8"))
+    if text.startswith("<!-- Generated"):
+        return  # These code spans come from comments and descriptions, which name commands but do not prescribe them.
     for code in re.findall(r"`([^`]+)`", text):
         if _COMMAND.fullmatch(command := " ".join(code.split())):
             yield command
@@ -76,3 +79,14 @@ def inline_commands_for(context: str, *names: str) -> list[str]:
     """Return the unique inline commands for a context, from the named pages or else from all pages."""
     commands = (command for name in names or PAGES for command in read_inline_commands(name))
     return list(dict.fromkeys(command for command in commands if command.split()[0] in COMMANDS_BY_CONTEXT[context]))
+
+
+def list_help_pointers() -> list[str]:
+    """Return the topics that follow "bundlegen help" in messages, generated files and the manual."""
+    files = [file for file in project_files() if file.parts[0] in ("bundlegen", "templates", "examples")]
+    texts = [*map(text_of, files), *(page.read_text(encoding="utf-8") for page in PAGES.values())]
+    # A topic is one word. The examples of a search have several.
+    topics = re.findall(
+        r"bundlegen help ([a-z0-9][\w./-]*\w)(?![\w./-]*\w| [a-z]+ [a-z]+(?:$|`))", "\n".join(texts), re.M
+    )
+    return sorted(set(topics))

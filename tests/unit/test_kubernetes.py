@@ -21,8 +21,7 @@ RENAMED = {"feature-gates": "InitialCorruptCheck=true", "watch-progress-notify-i
 
 def test_every_supported_minor_is_in_the_table() -> None:
     assert set(kubernetes.RELEASES_BY_MINOR) == set(range(OLDEST_MINOR, NEWEST_MINOR + 1))
-    for page in ("README.md", "docs/specification.md"):
-        assert SUPPORTED_VERSION_RANGE in (ROOT / page).read_text(), page
+    assert SUPPORTED_VERSION_RANGE in (ROOT / "README.md").read_text()
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # The preflight check that this host has the private keys for the bundle's certificates.
 
-# Checks that load_host_keys has found every key that the bundle leaves to the host.
+# With `pki.keys: host`, checks that this host has the private key for each certificate in the bundle. A machine that
+# was reinstalled after it enrolled does not. Call load_host_keys first.
 check_host_keys() {
   local pair path missing='' hint
   for pair in "${KEY_PAIRS[@]}"; do

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The preflight check that the images which this host lacks can be read from somewhere.
 
-# Implements the preflight check `image-file`: fails if the host needs an image archive that no file at hand contains.
+# Checks that the bundle or another file contains every image archive that this host needs.
 # Call locate_image_archives first.
 check_image_file() {
   local archive subject

@@ -9,7 +9,8 @@ ZDI1NTE5AAAAQKWkGuRh92gH1AkSVWYOYBNAHU9q+hyav4ELfEtxfXO7tZwUHIDeylfNG5
 rHMa2u1kx754qf1/h9ALbeXSeOtA0=
 -----END SSH SIGNATURE-----'
 
-# Checks that a host that will require signed bundles can verify them (preflight check "trust").
+# Checks that a host that will require signed bundles can verify them. It needs ssh-keygen from OpenSSH 8.1 or later
+# and, in FIPS mode, a signer whose key is not Ed25519.
 check_trust() {
   if ! demands_signature; then
     pass_check_by_default trust "the specification does not require signed bundles"

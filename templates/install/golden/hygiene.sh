@@ -40,7 +40,8 @@ print_hygiene_json() {
   printf '}\n'
 }
 
-# Checks that the image contains no private keys. SSH host keys are left to hygiene_ssh_host_keys.
+# Checks that no file in the image that is smaller than 2 MiB contains a PEM private key, even within a kubeconfig. SSH
+# host keys are left to hygiene_ssh_host_keys.
 hygiene_private_keys() {
   local file
   local -a key_files=()

@@ -21,6 +21,7 @@ write_health_metrics() {
     text+="${metric}{cluster=\"${CONF[CLUSTER]}\",host=\"${CONF[HOST]}\"} ${value}"$'\n'
   done
   if ! write_state_file "${METRICS_FILE}" "${text}"; then
+    # Records the "metrics" verdict, which warns if the file for node-exporter cannot be written.
     record_verdict metrics warning "cannot write ${METRICS_FILE}" \
       "Create its directory, or choose another file with --metrics."
   fi

@@ -1,0 +1,96 @@
+"""``bundlegen help [TOPIC]``, which shows the manual."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Sequence
+from pathlib import PurePosixPath
+from typing import Final
+
+from bundlegen.commands.definitions import COMMAND_DEFINITIONS
+from bundlegen.commands.help import render_command_help
+from bundlegen.commands.reference import render_generated_pages
+from bundlegen.errors import EXIT_OK, UsageError
+from bundlegen.manual.markdown import Section, remove_markup
+from bundlegen.manual.pages import PAGE_GROUPS, load_example_files, load_sections
+from bundlegen.manual.terminal import render_sections
+from bundlegen.manual.topics import find_headings, find_passages, find_similar_headings, find_topic
+from bundlegen.spec.finding import did_you_mean
+from bundlegen.system.console import Console
+from bundlegen.system.pager import show_text
+
+_MIN_WIDTH: Final = 40
+_MAX_WIDTH: Final = 100
+_OTHER_TOPICS: Final = """\
+A topic can also be a command, a check, a field, an exit code, or any words to
+search for:
+  bundlegen help renew
+  bundlegen help cgroup-driver
+  bundlegen help pki.keys
+  bundlegen help 11
+  bundlegen help database space exceeded
+
+In the manual, [help TOPIC] stands for the command: bundlegen help TOPIC"""
+
+
+def show_help(words: Sequence[str], console: Console) -> int:
+    """Show the list of topics, or the topic that ``words`` name. Options are ignored.
+
+    Raises:
+        UsageError: The manual has nothing about the topic.
+    """
+    topic = " ".join(word for word in words if not word.startswith("-")).strip()
+    files = load_example_files()
+    file_names = [name for name in files if topic.removeprefix("examples/") in (name, PurePosixPath(name).name)]
+    if file_names:
+        console.print_result(files[file_names[0]].removesuffix("\n"))
+    else:
+        show_text(_render_topic(topic) if topic else _render_index(list(files)), console)
+    return EXIT_OK
+
+
+def _render_index(file_names: Sequence[str]) -> str:
+    lines = ["Usage: bundlegen help TOPIC", "For the list of commands, run: bundlegen --help"]
+    for heading, pages in PAGE_GROUPS.items():
+        lines += ["", f"{heading}:", *(f"  {name:<21}{summary}" for name, summary in pages.items())]
+    lines += ["", _OTHER_TOPICS, "", "To write out a file that the manual uses:"]
+    lines += [f"  bundlegen help {name} > {PurePosixPath(name).name}" for name in file_names]
+    return "\n".join(lines)
+
+
+def _render_topic(topic: str) -> str:
+    """Render everything that has the name ``topic``, or else the results of a search for it."""
+    width = max(_MIN_WIDTH, min(shutil.get_terminal_size().columns, _MAX_WIDTH))
+    sections = load_sections(render_generated_pages())
+    named = find_topic(sections, topic)
+    parts = [render_sections(named, width)] if named else []
+    if topic in COMMAND_DEFINITIONS:
+        parts.append(render_command_help(topic))
+    if not parts:
+        return _render_search(sections, topic, width)
+    shown = {section.topic for section in named}
+    if related := [section for section in find_headings(sections, topic) if section.topic not in shown]:
+        parts.append(_render_pointers("See also:", related))
+    return "\n\n".join(parts)
+
+
+def _render_search(sections: Sequence[Section], text: str, width: int) -> str:
+    """Render the section whose heading matches, a list if several do, or else the passages that match."""
+    headings = find_headings(sections, text)
+    if len(headings) == 1:
+        return render_sections(find_topic(sections, headings[0].topic), width)
+    if headings:
+        return _render_pointers("These sections match:", headings)
+    if passages := find_passages(sections, text):
+        titled = (section._replace(heading=f"{section.heading} [help {section.topic}]") for section in passages)
+        return render_sections(titled, width)
+    if similar := find_similar_headings(sections, text):
+        return _render_pointers("Nothing matches all of these words. These sections match some of them:", similar)
+    names = [*COMMAND_DEFINITIONS, *(name for pages in PAGE_GROUPS.values() for name in pages)]
+    hint = did_you_mean(text, names, "to list the topics, run: bundlegen help")
+    raise UsageError(f"the manual has nothing about {text!r}", hint=hint)
+
+
+def _render_pointers(title: str, sections: Sequence[Section]) -> str:
+    lines = (f"  {remove_markup(section.heading)}\n      bundlegen help {section.topic}" for section in sections)
+    return "\n".join([title, *lines])

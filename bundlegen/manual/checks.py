@@ -1,0 +1,136 @@
+"""The reference of the checks, generated from the installer's tables and comments.
+
+The description of a check is the comment above its function, ``check_NAME`` or ``hygiene_NAME``. A health check that
+has no such function is described by a comment that starts in one of these ways:
+
+    # Records the "NAME" verdict: whether ...
+    # Records the "NAME" verdict, which ...
+
+Sentences for developers are left out: those that name a function, a variable or a source file, and everything from a
+label such as ``Globals:``.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Mapping
+from typing import Final
+
+from bundlegen.bundle import install_script
+from bundlegen.manual.markdown import escape_text, render_table
+
+_FUNCTION_COMMENT: Final = r"((?:^#.*\n)+){prefix}_(\w+)\(\)"
+_VERDICT_COMMENT: Final = re.compile(
+    r"""^ *# Records the ["`]([a-z0-9-]+)["`] (?:health )?verdict(: whether|, which) (.*\n(?: *#(?! Records ).*\n)*)""",
+    re.MULTILINE,
+)
+_DEVELOPER_LABEL: Final = re.compile(r"\b(?:Arguments|Globals|Outputs|Returns|Source):")
+_DEVELOPER_SENTENCE: Final = re.compile(r"\b[a-z]+_[a-z_]+\b(?!`)|\b[A-Z]+_[A-Z_]+\b|^Call ")
+_CITATION: Final = re.compile(r" \([^()]*(?:\.go|CHANGELOG)[^()]*\)")
+
+_PAGE: Final = """\
+# Checks
+
+A check that fails or warns prints its remedy on the host. This page lists what each check looks for.
+
+## Preflight checks
+
+A bundle runs the checks that apply to its change before it modifies an etcd host. If one fails, the bundle prints the
+remedy and exits with status 11. To turn a failure into a warning, add `--ignore NAME`, which the receipt records.
+
+To run the checks without installing anything:
+
+```sh host
+sh infra0.run -- preflight
+```
+
+{preflight}
+
+## Health checks
+
+[`bundlegen-health`](routine-care.md#check-cluster-health) runs these checks on an etcd host, and prints the remedy for
+each problem. It exits with status 14 if one fails. A problem that would only prevent the next start of etcd is a
+warning, except with `--before-reboot`.
+
+{health}
+
+## Control plane checks
+
+The bundle of a [control plane](control-plane.md) runs these checks before an install. If one fails, the bundle prints
+the remedy and exits with status 11. To turn a failure into a warning, add `--ignore NAME`.
+
+{control_plane}
+
+## Hygiene checks
+
+Before you share a [golden image](golden-images.md), `hygiene` looks for data that must not be cloned, and exits with
+status 11 if it finds any. To accept a file, add `--allow PATH`. To turn a failure into a warning, add `--ignore NAME`.
+
+{hygiene}
+"""
+
+
+def render_checks_page() -> str:
+    """Return the page as Markdown."""
+    member_script = install_script.build_install_script().decode()
+    table = {name: columns for name, *columns in map(str.split, _read_constant(member_script, "CHECK_TABLE"))}
+    functions = _describe_functions(member_script, "check")
+    preflight = [name for name, columns in table.items() if "preflight" in columns]
+    mandatory = [name for name, columns in table.items() if "mandatory" in columns]
+    health = {name: functions.get(name, "") for name, columns in table.items() if columns[0] != "-"}
+    health |= _describe_verdicts(member_script)
+
+    control_plane_script = install_script.build_control_plane_script().decode()
+    image_script = install_script.build_image_script().decode()
+    return _PAGE.format(
+        preflight=_render_checks(preflight, functions, mandatory),
+        health=_render_checks(health, health),
+        control_plane=_render_checks(
+            _read_words(control_plane_script, "CHECKS"),
+            _describe_functions(control_plane_script, "check"),
+            _read_words(control_plane_script, "MANDATORY_CHECKS"),
+        ),
+        hygiene=_render_checks(
+            _read_words(image_script, "HYGIENE_CHECKS"), _describe_functions(image_script, "hygiene")
+        ),
+    )
+
+
+def _render_checks(names: Iterable[str], descriptions: Mapping[str, str], mandatory: Collection[str] = ()) -> str:
+    rows = []
+    for name in sorted(names):
+        description = escape_text(descriptions.get(name, ""))
+        rows.append((f"`{name}`", f"{description} **Cannot be ignored.**" if name in mandatory else description))
+    return render_table(("Check", "Description"), rows)
+
+
+def _read_constant(script: str, name: str) -> list[str]:
+    """Return the lines of a read-only string or array."""
+    (value,) = re.findall(rf"^readonly {name}=['(]([^')]*)", script, re.MULTILINE)
+    lines: list[str] = value.strip().splitlines()
+    return lines
+
+
+def _read_words(script: str, name: str) -> list[str]:
+    return " ".join(_read_constant(script, name)).split()
+
+
+def _describe_functions(script: str, prefix: str) -> dict[str, str]:
+    """Return the description of each function ``PREFIX_NAME``, by the name of its check."""
+    comments = re.findall(_FUNCTION_COMMENT.format(prefix=prefix), script, re.MULTILINE)
+    return {function.replace("_", "-"): _extract_description(comment) for comment, function in comments}
+
+
+def _describe_verdicts(script: str) -> dict[str, str]:
+    """Return the description of each verdict that a comment introduces, by name."""
+    return {
+        name: _extract_description(f"Checks whether {text}" if link == ": whether" else text[0].upper() + text[1:])
+        for name, link, text in _VERDICT_COMMENT.findall(script)
+    }
+
+
+def _extract_description(comment: str) -> str:
+    """Return the sentences of a comment that are meant for operators."""
+    text = " ".join(line.lstrip(" #") for line in comment.splitlines())
+    sentences = re.split(r"(?<=\.) +", _CITATION.sub("", _DEVELOPER_LABEL.split(text)[0]).strip())
+    return " ".join(sentence for sentence in sentences if not _DEVELOPER_SENTENCE.search(sentence))

@@ -1,0 +1,71 @@
+"""The list of the manual's pages, and the files that the manual uses."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from bundlegen.manual.markdown import Section, parse_page
+from bundlegen.system.resources import find_resource_dir
+
+PAGE_GROUPS: Final = {
+    "If the cluster is down": {"recovery": "end an outage, or look up an error message"},
+    "Create a cluster": {
+        "requirements": "size and prepare the hosts",
+        "getting-started": "create a three-member cluster",
+        "production": "create a cluster with the recommended protection",
+        "air-gap": "put the binaries and images into the bundles",
+        "golden-images": "create members from a machine image",
+        "control-plane": "connect Kubernetes",
+        "move-in": "take over an existing etcd cluster or its data",
+    },
+    "Run it": {
+        "operations": "renew, upgrade, resize, replace a member, or roll back",
+        "change-record": "approve a change, and confirm which hosts ran it",
+        "routine-care": "monitor, reboot, reclaim space, or retire a cluster",
+        "backups": "take snapshots, and know what else to back up",
+        "pipeline": "roll out changes with Ansible, and check them in CI",
+    },
+    "Secure it": {
+        "security": "know the threats, harden the hosts, or respond to a theft",
+        "certificates": "manage pki/, encrypt the CA key, or use your own CA",
+        "signing": "sign or seal bundles, or keep all keys out of them",
+        "installer": "review what a bundle does as root",
+        "cis-stig-assessment": "show an auditor the result of each rule",
+    },
+    "Look up": {
+        "fields": "the fields of cluster.yaml",
+        "specification": "the rules for their values",
+        "command-reference": "every command and option",
+        "commands": "exit codes, repeated commands and file formats",
+        "checks": "the preflight and health checks",
+        "performance": "measured times and sizes",
+    },
+    "bundlegen itself": {"install": "set up a workstation", "upgrading": "move from an earlier version"},
+}
+"""The summary of each page, by group and by the name of its file in ``docs/``."""
+
+# `make demo` can leave a store and bundles below examples/, so only these files count. setup.cfg has the same list.
+EXAMPLE_PATTERNS: Final = ("*.yaml", "*.yml", "ansible/*.yaml")
+
+
+def load_sections(generated_pages: Mapping[str, str]) -> list[Section]:
+    """Return the sections of all pages in order.
+
+    Args:
+        generated_pages: The current text of the generated pages, by name. Their copies in ``docs/`` can be older.
+    """
+    directory = find_resource_dir("docs")
+    return [
+        section
+        for pages in PAGE_GROUPS.values()
+        for name in pages
+        for section in parse_page(name, generated_pages.get(name) or (directory / f"{name}.md").read_text("utf-8"))
+    ]
+
+
+def load_example_files() -> dict[str, str]:
+    """Return the text of the files that the manual uses, by their path in ``examples/``."""
+    directory = find_resource_dir("examples")
+    paths = sorted(path for pattern in EXAMPLE_PATTERNS for path in directory.glob(pattern))
+    return {path.relative_to(directory).as_posix(): path.read_text("utf-8") for path in paths}
