@@ -34,6 +34,7 @@ class ChangePayload:
         shared_images: The items of the shared images file. Empty without ``--shared-images``.
         file: The size and checksum of the shared payload file, if they are known.
         pieces: The items that have been compressed, by path.
+        omitted: The names of the items that a restore would embed if the workstation had them.
     """
 
     plan: planning.PayloadPlan
@@ -42,6 +43,7 @@ class ChangePayload:
     shared_images: tuple[PayloadItem, ...]
     file: StoredFile | None
     pieces: Mapping[str, PayloadPiece] = field(default_factory=dict)
+    omitted: frozenset[str] = frozenset()
 
     @property
     def carried_items(self) -> list[PayloadItem]:
@@ -90,25 +92,63 @@ def prepare_payload(plan: Plan, downloads: Downloads, *, is_exact_rebuild: bool)
     if is_exact_rebuild and existing is not None and existing.payload is not None:
         archives = existing.payload.archives
     payload_plan = planning.plan_payload(plan, archives or ())
+    omitted: frozenset[str] = frozenset()
+    if _restores_existing_hosts(plan) and not request.embed_payload:
+        omitted = _list_omitted_items(plan, payload_plan, downloads)
+        payload_plan = _expect_on_hosts(payload_plan, omitted)
     member_items = planning.list_items(plan.cluster, archives or (), layout.ROLE_MEMBER)
     shared_images = tuple(item for item in member_items if request.shared_images and not item.is_binary)
-    payload = ChangePayload(payload_plan, downloads, archives, shared_images, _find_recorded_file(plan, payload_plan))
+    file = _find_recorded_file(plan, payload_plan)
+    payload = ChangePayload(payload_plan, downloads, archives, shared_images, file, omitted=omitted)
     if plan.outcome.name == "keep":
         return payload
     _require_available_items(plan, payload)
     _require_effective_options(plan, payload)
     has_bare_member = any(planning.is_bare_host(plan, name) for name in plan.hosts if name in plan.member_names)
+    needs_images = request.base or (has_bare_member and not _restores_existing_hosts(plan))
     # Without any archive, the hosts are expected to get their images in another way.
-    if plan.cluster.binaries is not None and archives and (has_bare_member or request.base) and plan.outcome.may_issue:
+    if plan.cluster.binaries is not None and archives and needs_images and plan.outcome.may_issue:
         require_member_images(downloads, plan.cluster)
     return payload
+
+
+def _restores_existing_hosts(plan: Plan) -> bool:
+    """Return whether ``plan`` is a restore whose members all have the name and address of a current member."""
+    latest = plan.prior_history.latest
+    return (
+        plan.operation.restores_cluster
+        and latest is not None
+        and all(latest.has_any_member([(host.name, host.address)]) for host in plan.cluster.hosts)
+    )
+
+
+def _list_omitted_items(plan: Plan, payload_plan: planning.PayloadPlan, downloads: Downloads) -> frozenset[str]:
+    """Return the names of the items that the bundles cannot embed, or did not embed when they were first built."""
+    items = [item for item in payload_plan.items if item.path in payload_plan.embedded_paths]
+    existing = plan.existing_entry
+    if plan.outcome.may_issue or existing is None or existing.payload is None:
+        return frozenset(item.name for item in downloads.list_unavailable(items))
+    if existing.request.thin or existing.request.shared_images:
+        return frozenset()
+    return frozenset(item.name for item in items).difference(*existing.payload.embedded.values())
+
+
+def _expect_on_hosts(payload_plan: planning.PayloadPlan, names: frozenset[str]) -> planning.PayloadPlan:
+    by_host = {
+        host: tuple(
+            item._replace(place="host") if item.name in names and item.place == "bundle" else item for item in items
+        )
+        for host, items in payload_plan.by_host.items()
+    }
+    return payload_plan._replace(by_host=by_host)
 
 
 def _require_available_items(plan: Plan, payload: ChangePayload) -> None:
     """Raise an error unless the items that the change carries can be obtained, and the others can be named."""
     request, downloads = plan.request, payload.downloads
     if downloads.error is not None:
-        needs_images = plan.operation.installs_payload or request.base or request.shared_images or request.embed_payload
+        installs_images = plan.operation.installs_payload and not _restores_existing_hosts(plan)
+        needs_images = installs_images or request.base or request.shared_images or request.embed_payload
         is_upgrade = plan.existing_entry is None and any(edit.kind == "version" for edit in plan.differences)
         if is_upgrade or (needs_images and payload.archives is None):
             raise downloads.error
@@ -190,6 +230,11 @@ def list_payload_warnings(plan: Plan, payload: ChangePayload) -> Iterator[str]:
     """Yield the warnings about missing downloads and missing images."""
     downloads, cluster = payload.downloads, plan.cluster
     path = downloads.spec.path
+    if payload.omitted:
+        yield (
+            f"the bundles do not contain {', '.join(sorted(payload.omitted))}, because the downloads were missing; a "
+            "host that no longer has them needs the payload file or an earlier bundle next to its bundle"
+        )
     if downloads.error is not None:
         problem = downloads.error.problems[0]
         yield f"{problem.location}: {problem.field}: {problem.message}; the checksums in the history are used instead"

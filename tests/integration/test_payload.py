@@ -147,6 +147,29 @@ def test_lost_archive_that_a_pattern_matched_stays_in_the_renewal(site: Path) ->
     assert {item.name for item in read_bundle(build(site, "renew") / "infra0.run").items} == MEMBER_ITEMS
 
 
+@pytest.mark.parametrize("options", [[], ["--thin"]], ids=["default", "thin"])
+def test_missing_image_does_not_block_a_restore_onto_the_existing_hosts(site: Path, options: list[str]) -> None:
+    pause = (site / "downloads/pause.tar").rename(site / "pause")
+    shutil.rmtree(site / "out")
+    change = build(site, "restore", *SNAPSHOT, *options)
+    assert {item.name for item in read_bundle(change / "infra0.run").items} == MEMBER_ITEMS
+    # The change can be built again, with the same bytes, when the image is back.
+    checksum = hash_file(change / "infra0.run")
+    pause.rename(site / "downloads/pause.tar")
+    shutil.rmtree(site / "out")
+    assert hash_file(build(site, "build", "--change", change.name) / "infra0.run") == checksum
+
+
+def test_restore_needs_the_images_only_for_new_hosts(tmp_path: Path) -> None:
+    write_spec(tmp_path, make_spec_data(1, binaries=write_release_files(tmp_path, VERSION)))
+    build(tmp_path, "build")
+    add_image(tmp_path, "etcd.tar", image_archives.ETCD)
+    edit_spec(tmp_path, images=["downloads/*.tar"])
+    assert image_archives.PAUSE in run_bundlegen(tmp_path, "restore", "cluster.yaml", *SNAPSHOT).stderr
+    edit_spec(tmp_path, hosts=[{"name": "infra0", "address": "10.0.9.9"}])
+    run_bundlegen(tmp_path, "restore", "cluster.yaml", *SNAPSHOT, "--new", expect=3)
+
+
 def test_upgrade_is_refused_without_its_downloads(site: Path) -> None:
     shutil.rmtree(site / "downloads")
     edit_spec(site, kubernetesVersion="v1.31.5")
