@@ -19,7 +19,7 @@ from bundlegen.plan.request import strip_change_selection
 from bundlegen.record.files import load_change_record
 from bundlegen.store.entries import EarlierBuild, HistoryEntry, Request
 from bundlegen.store.payload import StoredArchive
-from bundlegen.system.files import file_sha256
+from bundlegen.system.files import MAX_KEY_FILE_BYTES, file_sha256, read_small_file
 from bundlegen.verify.reader import Bundle, read_bundle
 from bundlegen.verify.signature import read_valid_signature
 
@@ -80,8 +80,8 @@ def _is_signed_by(directory: Path, key: Path | None) -> bool:
     if key is None:
         return True
     try:
-        checksums = (directory / layout.CHECKSUMS_FILE).read_bytes()
-    except FileNotFoundError:
+        checksums = read_small_file(directory / layout.CHECKSUMS_FILE, MAX_KEY_FILE_BYTES)
+    except OSError:
         return False
     return bool(read_valid_signature(checksums, directory / layout.SIGNATURE_FILE, key))
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 import warnings
 from base64 import b64decode
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final, NamedTuple
@@ -65,6 +65,17 @@ def parse_ca_file(content: bytes, passphrase: bytes | None = None) -> CaFileCont
             return _parse_pem(text, passphrase)
         key_content = _parse_key(partial(load_der_private_key, content), passphrase)
         return key_content._replace(certificates=_parse_der_certificates(content))
+
+
+def merge_ca_contents(contents: Sequence[CaFileContent]) -> CaFileContent:
+    """Return the content of several files, such as those in an archive, as that of one."""
+    return CaFileContent(
+        certificates=tuple(dict.fromkeys(item for content in contents for item in content.certificates)),
+        keys=tuple(key for content in contents for key in content.keys),
+        is_encrypted=any(content.is_encrypted for content in contents),
+        has_unread_key=any(content.has_unread_key for content in contents),
+        has_damaged_block=any(content.has_damaged_block for content in contents),
+    )
 
 
 def needs_legacy_provider(content: bytes) -> bool:

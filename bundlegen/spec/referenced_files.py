@@ -18,13 +18,12 @@ from bundlegen.spec.model import Cluster
 from bundlegen.spec.sections import CaFiles
 from bundlegen.spec.validate import ValidationResult
 from bundlegen.system import clock
-from bundlegen.system.file_types import diagnose_non_text
-from bundlegen.system.files import open_regular_file
+from bundlegen.system.file_types import detect_compression, diagnose_non_text
+from bundlegen.system.files import MAX_KEY_FILE_BYTES, FileTooLargeError, open_regular_file, read_small_file
 from bundlegen.system.invocation import SPEC, Command
 
 _MAX_IMAGES: Final = 100
 _PEM_HEADER: Final = re.compile(rb"-----BEGIN (?:[A-Z]+ )?(PRIVATE KEY|CERTIFICATE)-----")
-_PEM_SEARCH_BYTES: Final = 65536
 _NOT_FOUND_HINT: Final = "check the path, which is relative to the specification"
 _NOT_FOUND_ERRNOS: Final = (errno.ENOENT, errno.ENOTDIR)
 INIT_HINT: Final = "to learn how to create a specification, run: bundlegen init --help"
@@ -72,13 +71,21 @@ def resolve_ca_files(result: ValidationResult, directory: Path) -> tuple[Cluster
 
 def _is_pem_without_key(path: Path) -> bool:
     """Return whether a file contains PEM certificates but no private key."""
-    return {match[1] for match in _PEM_HEADER.finditer(path.read_bytes())} == {b"CERTIFICATE"}
+    return set(_list_pem_labels(path)) == {b"CERTIFICATE"}
 
 
 def _are_swapped(certificate: Path, key: Path) -> bool:
     """Return whether the certificate file contains a private key and the key file contains a certificate."""
-    matches = [_PEM_HEADER.search(file.read_bytes()[:_PEM_SEARCH_BYTES]) for file in (certificate, key)]
-    return [match and match[1] for match in matches] == [b"PRIVATE KEY", b"CERTIFICATE"]
+    return [_list_pem_labels(file)[:1] for file in (certificate, key)] == [[b"PRIVATE KEY"], [b"CERTIFICATE"]]
+
+
+def _list_pem_labels(path: Path) -> list[bytes]:
+    """Return the kinds of the PEM blocks in a file. Its size and its archive format are checked when it is loaded."""
+    try:
+        content = read_small_file(path, MAX_KEY_FILE_BYTES)
+    except OSError:
+        return []
+    return [] if detect_compression(content) else _PEM_HEADER.findall(content)
 
 
 def resolve_allowed_signers(cluster: Cluster, directory: Path) -> tuple[Cluster, tuple[SpecFinding, ...]]:
@@ -141,13 +148,13 @@ def read_allowed_signers_content(file: Path) -> bytes:
         OSError: The file cannot be read.
     """
     escaped_path = escape_for_message(str(file), 200)
-    with open_regular_file(file) as stream:
-        content = stream.read(signers.MAX_FILE_BYTES + 1)
-    if len(content) > signers.MAX_FILE_BYTES:
+    try:
+        content = read_small_file(file, signers.MAX_FILE_BYTES)
+    except FileTooLargeError as error:
         raise InvalidValueError(
             f"{escaped_path} is larger than {signers.MAX_FILE_BYTES >> 20} MiB",
             "check that this is an allowed signers file",
-        )
+        ) from error
     if diagnosis := diagnose_non_text(content):
         raise InvalidValueError(f"{escaped_path} {diagnosis[0]}", diagnosis[1])
     return content

@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 import os
 import shlex
-import stat
 from base64 import b64encode
 from collections.abc import Iterable, Sequence
 from datetime import datetime
@@ -18,24 +17,24 @@ from cryptography import x509
 from bundlegen.errors import StoreError
 from bundlegen.pki import ca_requirements
 from bundlegen.pki.authority import Authority
-from bundlegen.pki.ca_formats import needs_legacy_provider, parse_ca_file
+from bundlegen.pki.ca_formats import merge_ca_contents, needs_legacy_provider, parse_ca_file
 from bundlegen.pki.catalog import CertRequest
 from bundlegen.pki.issuance import PrivateKey, fingerprint, get_extension
 from bundlegen.pki.name_constraints import list_violations
 from bundlegen.store import ca_copies, key_pairs
 from bundlegen.store.history_file import load_history
 from bundlegen.store.passphrases import MissingPassphraseError, get_passphrases
-from bundlegen.store.private_files import insecure_mode_error, require_no_hard_links, translate_os_errors
-from bundlegen.system.file_types import diagnose_non_text
-from bundlegen.system.files import open_regular_file
+from bundlegen.store.private_files import require_no_hard_links, require_private_secret, translate_os_errors
+from bundlegen.system.archives import Member, unpack
+from bundlegen.system.file_types import detect_compression, diagnose_non_text
+from bundlegen.system.files import MAX_KEY_FILE_BYTES, open_regular_file
 from bundlegen.system.invocation import SPEC, Command
-from bundlegen.system.text import format_timestamp, truncate_list
+from bundlegen.system.text import format_timestamp, sanitize_line, truncate_list
 
 if TYPE_CHECKING:
     from bundlegen.pki.ca_formats import CaFileContent
     from bundlegen.spec.sections import CaFiles
 
-_MAX_FILE_SIZE: Final = 1 << 20
 _MAX_LISTED_NAMES: Final = 40
 
 
@@ -167,21 +166,34 @@ def _read_ca_files(files: CaFiles) -> tuple[_CaFile, _CaFile]:
 def _read_ca_file(path: Path) -> _CaFile:
     with translate_os_errors("read", path), open_regular_file(path) as stream:
         status = os.fstat(stream.fileno())
-        if status.st_size > _MAX_FILE_SIZE:
+        if status.st_size > MAX_KEY_FILE_BYTES:
             raise _unusable_file_error(path, "is too large to be a certificate or key", "specify the CA's file")
-        data = stream.read(_MAX_FILE_SIZE)
+        data = stream.read(MAX_KEY_FILE_BYTES)
+    # A part that cannot be read might hold a later generation of the CA.
+    if unreadable := next((file for file in _list_files(data) if file.problem), None):
+        hint = "unpack it in a private directory, or copy it again, and specify the certificate and the key in pki.ca"
+        raise StoreError(sanitize_line(f"{path}{unreadable.name} {unreadable.problem}"), hint=hint)
     return _CaFile(path, data, status, _parse_without_passphrase(data))
 
 
 @lru_cache(maxsize=4)
 def _parse_without_passphrase(data: bytes) -> CaFileContent:
     """Parse a CA file. The result is cached, because a build loads its CA often and checking an RSA key is slow."""
-    return parse_ca_file(data)
+    return _parse_files(data, None)
+
+
+def _list_files(data: bytes) -> list[Member]:
+    """Return the files in an archive, or else the file itself. The name of each continues that of the archive."""
+    return list(unpack("", data, MAX_KEY_FILE_BYTES)) if detect_compression(data) else [Member("", data)]
+
+
+def _parse_files(data: bytes, passphrase: bytes | None) -> CaFileContent:
+    return merge_ca_contents([parse_ca_file(file.content, passphrase) for file in _list_files(data)])
 
 
 def _parse_with_passphrase(data: bytes, passphrase: bytes) -> CaFileContent | None:
     """Parse an encrypted CA file, or return None if the passphrase is wrong."""
-    content = parse_ca_file(data, passphrase)
+    content = _parse_files(data, passphrase)
     return None if content.is_encrypted else content
 
 
@@ -189,7 +201,7 @@ def _decrypt_file(file: _CaFile) -> CaFileContent:
     """Return the complete content of a file, decrypting it if necessary."""
     if not file.content.is_encrypted:
         return file.content
-    if needs_legacy_provider(file.data):
+    if any(needs_legacy_provider(member.content) for member in _list_files(file.data)):
         raise _unusable_file_error(
             file.path,
             "is encrypted with RC2 or RC4, which need OpenSSL's legacy provider, and bundlegen has not loaded it",
@@ -296,16 +308,15 @@ def _require_keys(file: _CaFile, content: CaFileContent) -> None:
 
 
 def _diagnose_encoding(file: _CaFile) -> tuple[str, str] | None:
-    """Return the problem and the remedy if a file is wrapped in another format, such as a ZIP archive or base64."""
+    """Return the problem and the remedy if a file is wrapped in another format, such as a PDF or base64."""
     if file.data.startswith((b64encode(b"-----B"), b"MII")):
         command = f"(umask 077; base64 -d {shlex.quote(str(file.path))} > ca-decoded)"
         return "is base64-encoded, as in a Kubernetes Secret", f"decode it in a private directory: {command}"
-    return diagnose_non_text(file.data)
+    return None if detect_compression(file.data) else diagnose_non_text(file.data)
 
 
 def _require_private_file(file: _CaFile) -> None:
     """Raise StoreError if other users could read the unencrypted key in ``file``."""
-    mode = stat.S_IMODE(file.status.st_mode)
-    if mode & 0o027:
-        raise insecure_mode_error(file.path, mode, f"chmod 0600 {shlex.quote(str(file.path))}")
+    alternative = f"specify a private copy in pki.ca: install -b -m 600 {shlex.quote(str(file.path))} ~/"
+    require_private_secret(file.path, file.status, 0o027, alternative)
     require_no_hard_links(file.path, file.status)

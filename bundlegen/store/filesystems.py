@@ -24,6 +24,21 @@ def describe_filesystem_without_modes(path: Path) -> str:
     return f"a file system of type {kind}" if kind in _TYPES_WITHOUT_MODES else ""
 
 
+def is_secret_mount(path: Path) -> bool:
+    """Return whether ``path`` is on a read-only file system in memory, as Kubernetes, Swarm and systemd mount secrets.
+
+    The platform then decides who can see the mount, and the mode of the file cannot be changed.
+    """
+    kind, options = _find_mount(Path(os.path.realpath(path)))
+    return kind in ("tmpfs", "ramfs") and "ro" in options.split(",")
+
+
+def can_change_mode(path: Path, status: os.stat_result) -> bool:
+    """Return whether the current user can use ``chmod`` on a file with this status."""
+    _, options = _find_mount(Path(os.path.realpath(path)))
+    return os.geteuid() in (0, status.st_uid) and "ro" not in options.split(",")
+
+
 def _find_mount(path: Path) -> tuple[str, str]:
     """Return the type and options of the mount that contains ``path``, or empty strings if they are unknown."""
     try:

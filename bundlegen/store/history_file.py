@@ -24,7 +24,14 @@ from bundlegen.store.entries import (
     serialize_history_line,
 )
 from bundlegen.store.history import History
-from bundlegen.store.private_files import STORE_JSON, read_private_file, sync_filesystem, translate_os_errors
+from bundlegen.store.private_files import (
+    MAX_LOG_BYTES,
+    STORE_JSON,
+    read_private_file,
+    sync_filesystem,
+    translate_os_errors,
+)
+from bundlegen.system.files import FileTooLargeError, read_small_file
 
 HISTORY_FILE: Final = "changes.jsonl"
 _RESTORE_HINT: Final = "restore it from a backup"
@@ -91,7 +98,10 @@ def begin_history(store: Path) -> None:
 
 def is_empty_history(path: Path) -> bool:
     """Return whether a history file contains nothing but its header and enrolled keys."""
-    lines = ledger.split_json_lines(path.read_bytes())
+    try:
+        lines = ledger.split_json_lines(read_small_file(path, MAX_LOG_BYTES))
+    except FileTooLargeError:
+        return False
     return all(isinstance(parse_history_line(line), HistoryHeader | HostKeysEntry | StolenKeysEntry) for line in lines)
 
 

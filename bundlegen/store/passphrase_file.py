@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from bundlegen.errors import UsageError
-from bundlegen.store.private_files import insecure_mode_error
+from bundlegen.store.private_files import require_private_secret
 from bundlegen.system.file_types import decode_text, diagnose_non_text
 from bundlegen.system.files import get_path_variable
 
@@ -75,13 +75,14 @@ def read_passphrase_file(path: Path) -> list[PassphraseLine]:
     source = VARIABLE if is_from_environment(path) else OPTION
     try:
         with path.open("rb") as stream:
-            mode = os.fstat(stream.fileno()).st_mode
+            status = os.fstat(stream.fileno())
             content = stream.read(_MAX_FILE_SIZE + 1)
     except OSError as error:
         # The value is not repeated, in case the user passed the passphrase itself.
         raise UsageError(f"{source}: cannot read the file: {str(error.strerror).lower()}", hint=FILE_HINT) from None
-    if stat.S_ISREG(mode) and mode & stat.S_IROTH:
-        raise insecure_mode_error(path, stat.S_IMODE(mode), f"chmod 0600 {shlex.quote(str(path))}")
+    if stat.S_ISREG(status.st_mode):
+        alternative = f"pass it through a pipe in Bash: {OPTION} <(cat {shlex.quote(str(path))})"
+        require_private_secret(path, status, stat.S_IROTH, alternative)
     is_too_long = len(content) > _MAX_FILE_SIZE
     # Windows PowerShell writes UTF-16. Random bytes can start with the same mark, but have no NUL if they ever worked.
     if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) and b"\0" in content:

@@ -15,8 +15,10 @@ from pathlib import Path
 from typing import Final, Self
 
 from bundlegen.errors import BundlegenError, OutputError, StoreError
-from bundlegen.store.filesystems import describe_filesystem_without_modes
+from bundlegen.store.filesystems import can_change_mode, describe_filesystem_without_modes, is_secret_mount
+from bundlegen.system.files import MAX_KEY_FILE_BYTES
 
+MAX_LOG_BYTES: Final = 512 << 20
 STORE_JSON: Final = "store.json"
 LEDGER_FILE: Final = "issued.jsonl"
 """This file and store.json identify a directory as a store."""
@@ -135,6 +137,8 @@ def read_private_file(path: Path, *, dir_fd: int | None = None) -> bytes:
             raise StoreError(f"{path} is not a regular file", hint="restore it from a backup")
         _require_private_owner_and_mode(path, status)
         require_no_hard_links(path, status)
+        if status.st_size > (MAX_LOG_BYTES if path.suffix == ".jsonl" else MAX_KEY_FILE_BYTES):
+            raise StoreError(f"{path} is too large to be this file of a store", hint="restore it from a backup")
         with translate_os_errors("read", path), os.fdopen(descriptor, "rb", buffering=0, closefd=False) as stream:
             return stream.read()
     finally:
@@ -285,6 +289,26 @@ def require_no_hard_links(path: Path, status: os.stat_result) -> None:
             f"{path} has more than one hard link",
             hint=f"remove the other links; to find them, run: find / -xdev -samefile {shlex.quote(str(path))}",
         )
+
+
+def require_private_secret(path: Path, status: os.stat_result, forbidden_bits: int, alternative: str) -> None:
+    """Raise StoreError if other users can access a secret that the user provides, unless a platform has mounted it.
+
+    Args:
+        path: The file.
+        status: Its status.
+        forbidden_bits: The permissions that it must not have.
+        alternative: The remedy if its mode cannot be changed.
+    """
+    mode = stat.S_IMODE(status.st_mode)
+    if not mode & forbidden_bits or is_secret_mount(path):
+        return
+    if can_change_mode(path, status) or describe_filesystem_without_modes(path):
+        raise insecure_mode_error(path, mode, f"chmod 0600 {shlex.quote(str(path))}")
+    raise StoreError(
+        f"{path} is accessible to other users (mode {mode:04o}), and you cannot change its mode",
+        hint=f"have it provided with mode 0400 or 0440; if no other user can reach it, {alternative}",
+    )
 
 
 def insecure_mode_error(path: Path, mode: int, remedy: str) -> StoreError:

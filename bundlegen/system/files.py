@@ -16,6 +16,8 @@ from bundlegen.system.text import format_size
 
 UNFINISHED_PREFIX: Final = ".unfinished-"
 """The name prefix of files and directories that are still being written."""
+MAX_KEY_FILE_BYTES: Final = 1 << 20
+"""The size limit of a file with keys, certificates, a signature or checksums."""
 
 
 @contextmanager

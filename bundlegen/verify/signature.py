@@ -20,6 +20,7 @@ from bundlegen.spec.referenced_files import read_allowed_signers_content
 from bundlegen.spec.sections import Trust
 from bundlegen.spec.signers import SIGNATURE_NAMESPACE
 from bundlegen.system import process
+from bundlegen.system.files import MAX_KEY_FILE_BYTES, read_small_file
 
 _SSH_KEYGEN: Final = "ssh-keygen"
 _PRIVATE_KEY_PREFIX: Final = b"-----BEGIN"
@@ -27,7 +28,10 @@ _PRIVATE_KEY_MAGIC: Final = b"openssh-key-v1\0"
 _INSTALL_HINT: Final = "sudo apt-get install openssh-client"
 _FORWARDED_VARIABLES: Final = ("SSH_AUTH_SOCK", "SSH_ASKPASS", "SSH_ASKPASS_REQUIRE", "SSH_SK_PROVIDER", "DISPLAY")
 _KEY_HINT: Final = "--sign-key takes an SSH private key, or the .pub file of a key in your SSH agent"
-_SIGNING_FAILED_HINT: Final = f"see the output of ssh-keygen above; {_KEY_HINT}"
+_SIGNING_FAILED_HINT: Final = (
+    f"see the output of ssh-keygen above; {_KEY_HINT}; if the permissions of a read-only secret are too open, use a "
+    "copy: install -m 600 KEY COPY"
+)
 
 
 def sign_content(content: bytes, key: Path) -> bytes:
@@ -39,6 +43,8 @@ def sign_content(content: bytes, key: Path) -> bytes:
     """
     if not key.is_file():
         raise UsageError(f"--sign-key {key}: no such file", hint=_KEY_HINT)
+    if key.stat().st_size > MAX_KEY_FILE_BYTES:
+        raise UsageError(f"--sign-key {key}: the file is too large to be a key", hint=_KEY_HINT)
     env = {name: os.environ[name] for name in _FORWARDED_VARIABLES if name in os.environ}
     ssh_keygen = process.find_executable(_SSH_KEYGEN, hint=_INSTALL_HINT)
     argv = (ssh_keygen, "-q", "-Y", "sign", "-f", os.fspath(key), "-n", SIGNATURE_NAMESPACE)
@@ -52,7 +58,7 @@ def _read_public_key(key: Path) -> bytes:
     """
     for file in (key if key.suffix == ".pub" else key.with_name(f"{key.name}.pub"), key):
         try:
-            content = file.read_bytes()
+            content = read_small_file(file, MAX_KEY_FILE_BYTES)
             if not content.startswith(_PRIVATE_KEY_PREFIX):
                 return base64.b64decode(content.split()[1], validate=True)
             # The magic is followed by three length-prefixed strings (cipher, KDF, KDF options), the number of keys,
@@ -81,7 +87,7 @@ def read_valid_signature(content: bytes, signature: Path, key: Path) -> bytes:
     """Return the existing signature if it is a valid signature of ``content`` by ``key``, else empty bytes."""
     public_key = _read_public_key(key)
     try:
-        armored = signature.read_bytes()
+        armored = read_small_file(signature, MAX_KEY_FILE_BYTES)
         body = base64.b64decode(b"".join(armored.splitlines()[1:-1]))
     except (OSError, ValueError, IndexError):
         return b""
