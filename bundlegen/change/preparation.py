@@ -15,7 +15,7 @@ from bundlegen import layout
 from bundlegen.change import ca_keys, leftovers, legacy_store, regeneration
 from bundlegen.change.settings import BuildSettings
 from bundlegen.change.store_facts import load_store_facts
-from bundlegen.change.store_location import require_expected_store
+from bundlegen.change.store_location import list_new_store_warnings, require_expected_store
 from bundlegen.change.workstation_keys import load_workstation_keys
 from bundlegen.errors import Problem, SpecError, StoreError, UsageError, VerificationError
 from bundlegen.output.directory import list_changes_since, require_output_outside_store
@@ -38,7 +38,7 @@ from bundlegen.store.entries import Request
 from bundlegen.store.history import History
 from bundlegen.store.store import load_current_spec
 from bundlegen.system import clock
-from bundlegen.system.invocation import SPEC, Command
+from bundlegen.system.invocation import SPEC, Command, get_invocation
 from bundlegen.verify import signature
 
 
@@ -219,11 +219,16 @@ def collect_key_warnings(plan: Plan, history: History) -> tuple[str, ...]:
     return tuple(list_key_warnings(plan, history))
 
 
+def collect_version_warnings(plan: Plan, loaded: LoadedSpec) -> list[str]:
+    """Return the warnings about versions that are untested, unmaintained or vulnerable."""
+    messages = list_version_warnings(plan.cluster, clock.now().date(), plan.previous_cluster)
+    return [f"{loaded.path}: {message}" for message in messages]
+
+
 def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, payload: ChangePayload) -> tuple[str, ...]:
     """Return the warnings about the inputs: the specification, the clock, the downloads and edits without effect."""
     warnings = [*map(str, loaded.warnings), *clock.list_clock_warnings()]
-    version_warnings = list_version_warnings(plan.cluster, clock.now().date(), plan.previous_cluster)
-    warnings += [f"{loaded.path}: {message}" for message in version_warnings]
+    warnings += collect_version_warnings(plan, loaded)
     warnings += list_payload_warnings(plan, payload)
     if plan.cluster.binaries is not None and plan.previous_cluster is not None:
         downgrades = list_downgrade_warnings(plan.previous_cluster, plan.cluster)
@@ -241,4 +246,4 @@ def collect_spec_warnings(plan: Plan, loaded: LoadedSpec, payload: ChangePayload
                 f"{host} is no longer a control plane, so no bundles are built for it; to clean it up, run this on the "
                 f"host and follow its hints: bash {layout.state_dir(plan.cluster.name)}/bundle/install.sh uninstall"
             )
-    return tuple(warnings)
+    return (*warnings, *list_new_store_warnings(plan, get_invocation().pki))

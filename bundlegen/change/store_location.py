@@ -7,20 +7,26 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from difflib import get_close_matches
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
 from bundlegen.errors import Problem, SpecError, StoreError
 from bundlegen.output.directory import list_changes_since
+from bundlegen.plan.model import Plan
 from bundlegen.plan.operations import registry
 from bundlegen.spec.model import Cluster
 from bundlegen.store import discovery, history_file, key_pairs
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER, Request
 from bundlegen.store.private_files import STORE_JSON
 from bundlegen.store.store import require_pinned_ca_in_store, require_unchanged_ca
+from bundlegen.system.console import UrgentWarning, ask_confirmation
 from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI, SPEC, Command, quote_path
 
 _NOTHING_ISSUED: Final = "no certificates were issued, because no host would trust a new CA"
+_MAX_ENTRIES: Final = 1000
 
 
 def require_expected_store(
@@ -61,6 +67,72 @@ def require_expected_store(
         raise StoreError(f"there is no store in {pki / cluster.name}", hint=hint)
     if not any_ca and not operation.rotates_ca:
         require_unchanged_ca(pki, cluster)
+
+
+def confirm_new_ca(cluster: Cluster, pki: Path, request: Request) -> None:
+    """Ask on a terminal before a restore creates a CA. That is right for a drill or a move, and wrong in an outage.
+
+    Raises:
+        StoreError: The user did not agree.
+    """
+    if not registry.get_operation(request.operation).restores_cluster or cluster.pki.ca_files is not None:
+        return
+    if discovery.is_store(pki / cluster.name):
+        return
+    remedy = _suggest_store(cluster, pki)
+    question = (
+        f"There is no store of {cluster.name} in {pki.absolute()}.\n"
+        "This restore would start a NEW cluster with a new CA, which no existing API server trusts.\n"
+        f"That is right for a drill, or to move a cluster in. Otherwise, answer no and {remedy}.\n"
+        "Create a new CA?"
+    )
+    if ask_confirmation(question) is False:
+        raise StoreError(f"there is no store in {pki / cluster.name}; {_NOTHING_ISSUED}", hint=remedy)
+
+
+def list_new_store_warnings(plan: Plan, pki: Path) -> Iterator[UrgentWarning]:
+    """Yield a warning if a change is the first in its store, although the user may have meant an existing cluster."""
+    cluster = plan.cluster
+    is_first = plan.previous_cluster is None and plan.outcome.name == "new" and not plan.operation.adopts_cluster
+    if not plan.moves_in and not (is_first and _find_similar_store(cluster, pki)):
+        return
+    ca = " with a new CA, which no existing API server trusts" if cluster.pki.ca_files is None else ""
+    yield UrgentWarning(
+        f"{plan.name} starts {cluster.name} as a NEW cluster{ca}, because {pki / cluster.name} has no earlier change; "
+        f"if you meant a cluster that bundlegen has built before, do not run these bundles, move them away, and "
+        f"{_suggest_store(cluster, pki)}"
+    )
+
+
+def list_enrollment_warnings(cluster: Cluster, pki: Path) -> Iterator[UrgentWarning]:
+    """Yield a warning if hosts would enroll in a new store, although the cluster has one at a similar path."""
+    if not discovery.is_store(pki / cluster.name) and _find_similar_store(cluster, pki):
+        yield UrgentWarning(
+            f"{pki / cluster.name} has no CA, so a build there would start a NEW cluster; if you meant the existing "
+            f"one, {_suggest_store(cluster, pki)}"
+        )
+
+
+def _suggest_store(cluster: Cluster, pki: Path) -> str:
+    if other := _find_similar_store(cluster, pki):
+        return f"select its store with --pki {quote_path(other)}"
+    return "select the cluster's store with --pki DIR"
+
+
+def _find_similar_store(cluster: Cluster, pki: Path) -> Path | None:
+    """Return a directory with a store of ``cluster`` whose path is a near miss of ``pki``, if any."""
+    pki = Path(os.path.abspath(pki))  # noqa: PTH100 - Path.absolute keeps "..", and Path.resolve follows links
+    candidates = [pki.parent, pki / DEFAULT_PKI]
+    for part in (pki, pki.parent):
+        with suppress(OSError), os.scandir(part.parent) as entries:
+            names = get_close_matches(part.name, [entry.name for entry in islice(entries, _MAX_ENTRIES)], n=9)
+            candidates += [part.parent / name / pki.relative_to(part) for name in names]
+    for candidate in candidates:
+        store = candidate / cluster.name
+        is_other = os.path.realpath(candidate) != os.path.realpath(pki)
+        if is_other and os.path.lexists(store / STORE_JSON) and _is_store_of(store, cluster):
+            return candidate
+    return None
 
 
 def _require_ca_to_adopt(spec: Path, cluster: Cluster, store: Path) -> None:

@@ -31,6 +31,23 @@ def print_stderr(text: str, label: str = "") -> None:
         sys.stderr = None  # Otherwise Python reports the error again when it flushes the stream at exit.
 
 
+def ask_confirmation(question: str) -> bool | None:
+    """Ask a question to which the default answer is no. Return None if there is no terminal to ask on."""
+    if sys.stdin is None or not sys.stdin.isatty() or not _is_stderr_terminal():
+        return None
+    print(f"{sanitize_text(question)} [y/N] ", end="", file=sys.stderr, flush=True)
+    try:
+        return sys.stdin.readline().strip().lower() in ("y", "yes")
+    except (OSError, UnicodeDecodeError):
+        return False
+
+
+class UrgentWarning(str):
+    """The text of a warning that is printed even in quiet mode."""
+
+    __slots__ = ()
+
+
 class Console:
     """Writer for a command's results and messages.
 
@@ -90,8 +107,8 @@ class Console:
             self.print_stderr(text, "bundlegen: ")
 
     def warn(self, text: str) -> None:
-        """Print a warning on standard error, except in quiet mode."""
-        if not self.quiet:
+        """Print a warning on standard error. In quiet mode, only an UrgentWarning is printed."""
+        if not self.quiet or isinstance(text, UrgentWarning):
             label = "\033[33mwarning\033[0m" if _is_color_enabled() else "warning"
             self.print_stderr(text, f"bundlegen: {label}: ")
 
