@@ -1,4 +1,5 @@
-# Prometheus alert rules for the metrics of etcd, bundlegen-health and "bundlegen status". See docs/monitoring.md.
+# Prometheus alert rules for the metrics of etcd, bundlegen-health and "bundlegen status".
+# See: bundlegen help routine-care/metrics
 groups:
   - name: etcd
     rules:

@@ -74,7 +74,7 @@ get_backup_interval() {
   printf -v "${result_variable}" '%d' "$((second_seconds - first_seconds))"
 }
 
-# Records the "backup" health verdict: a warning if the newest snapshot is missing, is older than two intervals, or
+# Records the "backup" health verdict, which warns if the newest snapshot is missing, is older than two intervals, or
 # was not copied away.
 report_backup_age() {
   local newest interval now modified_at age problem

@@ -55,7 +55,7 @@ report_capacity() {
   fi
 }
 
-# Records the "database" verdict, which warns before the database reaches its quota.
+# Records the "database" verdict, which warns when the database reaches 80% of its quota.
 # Arguments: the size of the database and the quota, in bytes.
 report_database_size() {
   local size quota hint
@@ -70,7 +70,8 @@ report_database_size() {
   pass_check_by_default database "the database size is $((size / 1024)) KiB"
 }
 
-# Records the "fragmentation" verdict, which warns if defragmenting would free a large part of the database.
+# Records the "fragmentation" verdict, which warns if at least 45% of the database, and at least 100 MiB, can be
+# reclaimed.
 # Arguments: the size of the database and the part of it that is in use, in bytes.
 report_fragmentation() {
   local size in_use reclaimable
@@ -90,8 +91,8 @@ print_reclaim_hint() {
   printf 'To reclaim space, run this on every host: %s' "$(print_tool_command maintain)"
 }
 
-# Records the "maintenance" verdict if a killed bundlegen-maintain has left its lock behind. Call report_member_list
-# first.
+# Records the "maintenance" verdict, which warns if a killed bundlegen-maintain has left its lock behind.
+# Call report_member_list first.
 report_maintenance_lock() {
   local id name
   fetch_maintenance_claims || return 0
@@ -110,7 +111,9 @@ report_maintenance_lock() {
   done
 }
 
-# Records the "disk-latency" verdict from the WAL fsyncs since etcd started. Call read_etcd_metrics first.
+# Records the "disk-latency" verdict, which warns if more than half of the WAL fsyncs since etcd started took over 32
+# ms, or more than 1% took over 512 ms. A warning requires at least 50 or 20 such fsyncs, respectively.
+# Call read_etcd_metrics first.
 # Globals: METRIC_VALUES
 report_disk_latency() {
   local total slow stalled hint

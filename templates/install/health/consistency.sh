@@ -80,8 +80,9 @@ require_no_revision_regression() {
   fi
 }
 
-# Records the verdicts of `health --cluster`: whether the members agree on the leader, the cluster ID and the data,
-# and whether all of them vote.
+# Records the verdicts of `health --cluster`.
+# Records the "one-leader" verdict: whether all members follow the same leader.
+# Records the "cluster-id" verdict: whether all members belong to the same cluster.
 report_cluster_consistency() {
   local attempt name revision
   local -A members_by_leader members_by_cluster
@@ -142,7 +143,7 @@ report_voters() {
   pass_check_by_default voters "all members have started and can vote"
 }
 
-# Records the "hash" verdict by comparing the members' key-value hashes at one revision.
+# Records the "hash" verdict: whether all members hold the same data, according to their hashes at one revision.
 # etcd 3.4 and 3.5.1 cannot provide the hash, which results in a warning.
 # Arguments: a revision that all members have reached. If it is empty, no verdict is recorded.
 report_data_hashes() {

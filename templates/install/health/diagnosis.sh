@@ -56,7 +56,7 @@ print_fatal_log_message() {
   print_log_line_message "${message}"
 }
 
-# Records the "diagnosis" verdict if the logs show why the local member does not respond.
+# Records the "diagnosis" verdict, which appears if the logs show why the local member does not respond.
 # Call probe_cluster_health first.
 # Globals: HEALTH_REASON (extended with etcd's fatal error)
 report_diagnosis() {
@@ -148,7 +148,8 @@ is_authentication_refusal() {
   [[ ${HTTP_STATUS} != 200 && ${HTTP_BODY} =~ ${pattern} ]]
 }
 
-# Records the "requests" verdict if etcd refused the last request because authentication is enabled.
+# Records the "requests" verdict, which appears if etcd refused the last request because authentication is enabled.
+# Alarms and data consistency then cannot be checked.
 report_authentication_refusal() {
   local hint reply=${HTTP_BODY%%$'\n'*}
   is_authentication_refusal || return 0

@@ -3,7 +3,8 @@
 
 readonly EXPIRY_WARNING_DAYS=30
 
-# Records the "files" verdict by comparing the installed files with the bundle. Only the worst problem is reported.
+# Records the "files" verdict: whether the installed files are present and unmodified, and other users cannot read the
+# keys. Certificates that kubeadm has renewed are accepted. Only the worst problem is reported.
 report_installed_files() {
   local index path mode change hint missing='' exposed='' reissued='' modified=''
   local -a broken_binaries=()
@@ -61,7 +62,7 @@ report_installed_files() {
   pass_check_by_default files "all of the bundle's files are in place"
 }
 
-# Records the "expiry" verdict for the installed certificate that expires first.
+# Records the "expiry" verdict, which fails if an installed certificate has expired, and warns 30 days before that.
 # Globals: METRIC_VALUES
 report_certificate_expiry() {
   local path line now expires_at earliest_expiry='' earliest_path='' expiry_date

@@ -81,7 +81,9 @@ report_data_mount() {
   pass_check_by_default data-mount "no Pod manifest points etcd to a data directory other than ${CONF[DATA_DIR]}"
 }
 
-# Records the "disk" verdict: whether etcd, kubelet and the container runtime have enough free space and inodes.
+# Records the "disk" verdict: whether etcd, kubelet and the container runtime have enough free space and inodes. It
+# fails if less than 64 MiB is free for etcd's data or WAL. It warns if the free space is less than the size of the
+# database plus 256 MiB, or if the disk is over 80% full and too small for the database to reach its quota.
 # Only the first problem is reported, because the directories usually share a file system.
 # Globals: METRIC_VALUES
 report_disk_space() {
@@ -134,7 +136,7 @@ report_disk_space() {
   pass_check_by_default disk "${data_free_mib} MiB is free for ${CONF[DATA_DIR]}"
 }
 
-# Implements the health check `data`: the WAL must exist and belong to the recorded member.
+# Records the "data" verdict: whether the WAL exists and belongs to the recorded member.
 health_data() {
   local reason
   if reason=$(describe_data_loss); then

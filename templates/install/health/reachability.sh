@@ -1,7 +1,9 @@
 # shellcheck shell=bash
 # Diagnosis of the other members, which tells a member that is cut off by the network from one that is down.
 
-# Records the "network" verdict, which explains each member that is not healthy. Call probe_cluster_health first.
+# Records the "network" verdict, which reports whether an unhealthy member is down, or is running but cut off, for
+# example by a firewall or a wrong MTU. If a host does not respond at all, either is possible.
+# Call probe_cluster_health first.
 report_reachability() {
   local member line fd connected_ids findings='' hint=''
   local -a fds=()

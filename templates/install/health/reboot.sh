@@ -62,6 +62,10 @@ report_new_mount_restriction() {
 }
 
 # Records the verdicts that only --before-reboot needs. Call it after all other checks.
+# Records the "units" verdict: whether systemd has loaded the current units of kubelet and the container runtime, and
+# their binaries run. It appears only with --before-reboot.
+# Records the "quorum" verdict: whether the other members would keep the quorum during a reboot, and no bundle or
+# maintenance is in progress. It appears only with --before-reboot.
 report_reboot_readiness() {
   local CURRENT_CHECK=units FAILURE_VERDICT=failed
   report_unit_problems kubelet.service

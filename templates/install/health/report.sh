@@ -38,7 +38,8 @@ report_etcd_process() {
   fi
 }
 
-# Records the "member" and "members" verdicts from the result of probe_cluster_health.
+# Records the "member" verdict: whether the local member is serving requests.
+# Records the "members" verdict: whether the other members are serving requests. Call probe_cluster_health first.
 # Globals: NEXT_STEP_HINT (cleared if this member has failed, so that it is printed only once)
 report_member_health() {
   local endpoint summary severity=warning
@@ -61,7 +62,7 @@ report_member_health() {
   pass_check_by_default members "all members are healthy"
 }
 
-# Records the "member-list" verdict by comparing etcd's member list with the members in the bundle.
+# Records the "member-list" verdict: whether etcd's member list matches the members in the bundle.
 # Most differences are only warnings, because a change may have run on other hosts but not yet on this one.
 report_member_list() {
   local local_id hint severity=warning
@@ -119,7 +120,7 @@ report_alarms() {
   record_verdict alarms failed "etcd has raised the alarm ${ALARM}" "${hint}"
 }
 
-# Records the "leader" verdict from this member's status, which also provides the size of the database.
+# Records the "leader" verdict: whether this member has a leader. Its status also provides the size of the database.
 # Globals: METRIC_VALUES
 report_leader() {
   local leader_id version
