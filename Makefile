@@ -75,9 +75,9 @@ fmt: ## format the Python and shell code
 	.venv/bin/ruff check --fix-only --quiet . && .venv/bin/ruff format .
 	shfmt -l -w .ci templates/install tests
 
-docs: ## regenerate docs/command-reference.md from the help texts
+docs: ## regenerate the reference pages in docs/ from the code
 	@.ci/setup dev
-	.venv/bin/python -m tests.support.command_reference
+	.venv/bin/python -m tests.support.generated_pages
 
 wheel: ## build a reproducible wheel in out/dist/
 	@.ci/setup dev

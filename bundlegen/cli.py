@@ -64,7 +64,7 @@ def parse_arguments(words: Sequence[str]) -> Arguments | str:
     """
     if list(words) in (["--version"], ["-V"]):
         return f"bundlegen {__version__}"
-    if {"--help", "-h"} & _collect_words_before_separator(words) or words[:1] == ["help"]:
+    if {"--help", "-h"} & _collect_words_before_separator(words):
         topics = [word for word in words if not word.startswith("-") and word != "help"]
         return render_command_help(usage.resolve_command(topics)) if topics else render_main_help(__version__)
     parsed = parse_command_line(words)
@@ -80,6 +80,10 @@ def _collect_words_before_separator(words: Sequence[str]) -> set[str]:
 
 def _run(words: Sequence[str], console: Console) -> int:
     """Parse the command line, run the command or print the requested help, and return the exit code."""
+    if words[:1] == ["help"]:
+        from bundlegen.commands import manual_help  # Imported here to keep --help and --version instant.
+
+        return manual_help.show_help(words[1:], console)
     arguments = parse_arguments(words)
     if isinstance(arguments, str):
         console.print_result(arguments)

@@ -157,8 +157,8 @@ def _update_unlisted_control_planes(runbook: Runbook, *, is_restore: bool) -> No
         runbook.steps.append(
             Step(
                 place="control-planes",
-                description=f'If Kubernetes uses this cluster, {" and ".join(tasks)}, as "Manual setup" in '
-                "docs/control-plane.md describes. Then restart the API server.",
+                description=f"If Kubernetes uses this cluster, {' and '.join(tasks)}, and then restart the API "
+                "server. For the steps, run: bundlegen help control-plane/manual-setup",
                 command=None,
                 expected="The API server is ready.",
             )

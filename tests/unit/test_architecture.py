@@ -21,6 +21,7 @@ PACKAGE = Path(__file__).parents[2] / "bundlegen"
 LAYERS: dict[str, tuple[str, ...]] = {
     "cli": ("__main__", "cli"),
     "commands": ("commands", "commands.*"),
+    "manual": ("manual", "manual.*"),
     "change": ("change", "change.*"),
     "host_files": ("host_files", "host_files.*"),
     "status": ("status", "status.*"),
@@ -58,6 +59,7 @@ IO_MODULES = (
     "output.*",
     "diff.*",
     "verify.*",
+    "manual.pages",
     "record.files",
     "binaries.pack",
     "binaries.sources",
@@ -74,6 +76,7 @@ IO_MODULES = (
     "system.clock",
     "system.console",
     "system.files",
+    "system.pager",
     "system.process",
     "system.signals",
     "system.workers",

@@ -144,12 +144,10 @@ def test_invalid_command_line_gets_a_message_and_a_hint(words: list[str], messag
 
 def test_help_and_version_return_text() -> None:
     assert parse_arguments(["--version"]) == parse_arguments(["-V"]) == f"bundlegen {__version__}"
-    assert parse_arguments(["--help"]) == parse_arguments(["help"]) == render_main_help(__version__)
+    assert parse_arguments(["--help"]) == render_main_help(__version__)
     for command in COMMAND_DEFINITIONS:
-        assert (
-            parse_arguments([command, "--help"]) == parse_arguments(["help", command]) == render_command_help(command)
-        )
-    assert get_usage_error("help", "biuld") == ("unknown command 'biuld'", "did you mean build?")
+        assert parse_arguments([command, "--help"]) == render_command_help(command)
+    assert get_usage_error("--help", "biuld") == ("unknown command 'biuld'", "did you mean build?")
 
 
 def test_installer_messages_name_only_existing_commands_and_verbs() -> None:
