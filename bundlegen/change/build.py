@@ -16,6 +16,7 @@ from bundlegen.change.contents import ProgressCallback
 from bundlegen.change.history_entry import make_history_entry
 from bundlegen.change.publication import publish_change
 from bundlegen.change.settings import BuildSettings
+from bundlegen.change.store_location import confirm_new_ca
 from bundlegen.errors import StoreError
 from bundlegen.output.directory import staging_directory
 from bundlegen.payload.change_payload import ChangePayload, prepare_payload
@@ -105,6 +106,7 @@ def build_change(
         NothingDueError: ``--within`` selects no host. Nothing is written.
     """
     loaded = preparation.load_spec_and_check_store(spec, request, settings)
+    confirm_new_ca(loaded.cluster, settings.pki, request)
     downloads = preparation.load_downloads(loaded, request, settings)
     loaded = downloads.spec
     stub = saved_stub.obtain_stub(settings.pki / loaded.cluster.name, settings.output / loaded.cluster.name)
@@ -136,7 +138,7 @@ def build_change(
         result = _keep_directory(build) if plan.outcome.name == "keep" else _write_directory(build)
 
     if plan.outcome.name == "keep":
-        input_warnings = tuple(map(str, loaded.warnings))
+        input_warnings = (*map(str, loaded.warnings), *preparation.collect_version_warnings(plan, loaded))
     else:
         input_warnings = preparation.collect_spec_warnings(plan, loaded, payload)
     previous_change = plan.prior_history.latest

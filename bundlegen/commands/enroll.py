@@ -14,7 +14,7 @@ from typing_extensions import TypedDict
 from bundlegen import layout
 from bundlegen.addresses import format_url_host
 from bundlegen.change.saved_stub import obtain_stub
-from bundlegen.change.store_location import require_expected_store
+from bundlegen.change.store_location import list_enrollment_warnings, require_expected_store
 from bundlegen.commands.arguments import Arguments
 from bundlegen.errors import EXIT_OK, Problem, SpecError, UsageError
 from bundlegen.host_files import enrollment_import
@@ -73,6 +73,8 @@ def run(arguments: Arguments, console: Console) -> int:
     if arguments.paths and arguments.stolen:
         raise UsageError("--stolen cannot be used when importing files", hint="report the theft first, without PATH")
     cluster, archives = _load_cluster(arguments)
+    for urgent_warning in list_enrollment_warnings(cluster, arguments.pki):
+        console.warn(urgent_warning)
     directory = arguments.output / cluster.name / layout.ENROLL_DIR
     checksum, imported = None, set()
     if arguments.paths:
