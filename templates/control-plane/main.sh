@@ -30,6 +30,9 @@ main() {
   elif [[ ${VERB} == @(snapshot|stop) ]]; then
     require_target_host
   fi
+  if [[ ${VERB} == @(install|uninstall) ]]; then
+    watch_run "${VERB}"
+  fi
   load_host_keys
   if [[ ${VERB} == rollback ]] && has_only_stopped; then
     cancel_stop

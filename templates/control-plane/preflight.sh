@@ -5,7 +5,8 @@
 
 # Each check is implemented by the function check_NAME, with underscores in place of hyphens.
 readonly CHECKS=(root tools architecture systemd clock hostname member history api-server trust binaries kubeadm kubelet
-  runtime image-store system swap forwarding endpoint images image-file host-keys etcd edits settings old-etcd snapshot)
+  runtime image-store system swap forwarding endpoint images image-file host-keys etcd destinations edits settings
+  old-etcd snapshot)
 # These checks run only on a host whose API server this bundle switches from another etcd cluster.
 readonly SWITCH_CHECKS='settings old-etcd snapshot'
 # These checks protect the host from damage, so --ignore does not accept them.
@@ -212,6 +213,12 @@ check_runtime() {
     record_verdict runtime failed "there is no container runtime socket at ${CONF[RUNTIME_ENDPOINT]}" \
       "Start the runtime, or correct kubelet.containerRuntimeEndpoint in the specification and build again."
   fi
+}
+
+# Checks that the file systems which the install writes to are mounted.
+check_destinations() {
+  report_missing_mounts
+  pass_check_by_default destinations "the file systems that the install writes to are mounted"
 }
 
 # Checks the cgroup and kernel versions that the SystemVerification check of `kubeadm init` and `kubeadm join` refuses.

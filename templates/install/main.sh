@@ -23,6 +23,9 @@ main() {
 
   remove_stale_unpack_dirs
   enforce_verb_requirements
+  if [[ ${VERB} == @(install|rejoin|uninstall) ]]; then
+    watch_run "${VERB}"
+  fi
   load_host_keys
   load_snapshot_checksum
   if is_local_uninstall; then

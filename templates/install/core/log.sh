@@ -2,6 +2,7 @@
 # Messages, fatal errors, time and JSON output. With --json, standard output contains only the JSON document.
 
 FIRST_ERROR=''    # the first error of this run, which goes into the receipt
+FIRST_HINT=''     # the remedy for that error
 SANITIZED_LINE='' # the result of sanitize_line
 
 # Turns untrusted text into a single line without characters that could control a terminal.
@@ -60,10 +61,13 @@ warn() {
 
 # Prints an error on standard error, with the hints indented below it.
 # Arguments: message, then any number of hints, each of which may have several lines.
-# Globals: sets FIRST_ERROR unless it is already set.
+# Globals: sets FIRST_ERROR and FIRST_HINT unless they are already set.
 log_error() {
   local message=$1 hint line
-  FIRST_ERROR=${FIRST_ERROR:-${message}}
+  if [[ -z ${FIRST_ERROR} ]]; then
+    FIRST_ERROR=${message}
+    printf -v FIRST_HINT '%s\n' "${@:2}"
+  fi
   write_line "error: ${message}" >&2
   for hint in "${@:2}"; do
     while IFS= read -r line; do

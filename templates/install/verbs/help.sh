@@ -64,6 +64,8 @@ Options for snapshot:
   --output PATH.db        Write the snapshot to this new file. The default is a timestamped file in
                           /var/lib/bundlegen/CLUSTER/snapshots.
   --data-dir DIR          Save the etcd data in DIR (an absolute path) instead of this member.
+  --without-wal           Save only the database file, if the WAL is damaged or gone. The newest
+                          writes may be missing.
   --scheduled             Write the snapshot to the directory set under "backup" in the
                           specification, and delete the oldest scheduled snapshots there.
 
