@@ -60,8 +60,10 @@ class Renderer:
     def _common_variables(self) -> Mapping[str, Any]:
         """The variables that are available to every template."""
         cluster, state_dir = self.cluster, layout.state_dir(self.cluster.name)
-        # Drop the first line, which is a shellcheck directive.
-        _, _, log_functions = read_template("install/facts/wal.sh").partition("\n")
+        # Drop the first line of each, which is a shellcheck directive.
+        log_functions = "\n".join(
+            read_template(f"install/facts/{name}").partition("\n")[2] for name in ("wal.sh", "fstab.sh")
+        )
         return {
             "cluster": cluster,
             "kube": self._release,

@@ -122,3 +122,76 @@ def test_snapshot_has_every_write_in_the_wal(
     assert snapshot.stat().st_size < 1 << 20
     with snapshot.open("rb") as stream:
         assert read_cluster_version(stream) is not None
+
+
+@pytest.fixture(scope="module")
+def stopped_member(session: Session, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return a `member` directory whose database has KEYS, at revision 4."""
+    directory = tmp_path_factory.mktemp("stopped")
+    member = directory / "1/member"
+    with run_until_crash(session, directory, "1"):
+        for key in ("first", "second", "last"):
+            assert run_etcdctl(session, "1", "put", key, f"value-{key}").returncode == 0
+        # The request makes etcd commit its pending transaction.
+        assert run_etcdctl(session, "1", "snapshot", "save", str(directory / "s.db")).returncode == 0
+    return member
+
+
+def change_value(wal: Path) -> None:
+    wal.write_bytes(wal.read_bytes().replace(b"value-first", b"value-wrong"))
+
+
+def erase_frame_header(wal: Path) -> None:
+    """Overwrite the length of the first key's frame with zeros, which etcd takes for the end of the WAL."""
+    content, start, end = wal.read_bytes(), 0, 0
+    while end < content.index(b"value-first"):
+        start, end = end, end + 8 + (int.from_bytes(content[end : end + 4], "little") + 7) // 8 * 8
+    wal.write_bytes(content[:start] + bytes(8) + content[start + 8 :])
+
+
+@pytest.mark.parametrize(
+    ("damage", "preparation"),
+    [
+        (erase_frame_header, "true"),
+        pytest.param(change_value, "true", marks=pytest.mark.long("etcd itself refuses this WAL")),
+        pytest.param(Path.unlink, "systemctl stop containerd", marks=pytest.mark.long("the same, in a chroot")),
+    ],
+    ids=["zeros", "changed-value", "gone-without-runtime"],
+)
+def test_database_of_a_damaged_wal_is_saved_only_on_request(
+    host: Host,
+    session: Session,
+    cluster: BuiltCluster,
+    stopped_member: Path,
+    tmp_path: Path,
+    damage: Callable[[Path], None],
+    preparation: str,
+) -> None:
+    shutil.copytree(stopped_member, host.path("/var/lib/etcd/member"))
+    damage(next(host.path("/var/lib/etcd/member/wal").glob("*.wal")))
+    host.exec(["sh", "-ec", f"mkdir /root/saved; {preparation}"])
+    describe_data = ["sh", "-ec", "ls -lR --full-time /var/lib/etcd; cksum /var/lib/etcd/member/*/*"]
+    before = host.exec(describe_data).stdout
+
+    refusal = host.exec(
+        ["sh", host.put(cluster.bundle(0)), "--", "snapshot", "--output", "/root/saved/s.db"], check=False
+    )
+    assert refusal.returncode in (11, 14), refusal.stdout + refusal.stderr
+    assert list(host.path("/root/saved").iterdir()) == []
+    result = host.exec(["sh", "-c", refusal.stderr.rpartition("only in the WAL: ")[2]])
+
+    assert "ends at revision 4," in result.stderr
+    assert host.exec(describe_data).stdout == before
+    assert host.exec(["ls", "-A", "/root/saved"]).stdout == "s.db\n"
+    assert read_keys(session, Path(shutil.copy(host.path("/root/saved/s.db"), tmp_path))) == KEYS
+
+
+@pytest.mark.long("etcd itself refuses this database")
+def test_database_that_etcd_cannot_read_is_not_saved(host: Host, cluster: BuiltCluster, stopped_member: Path) -> None:
+    content = (stopped_member / "snap/db").read_bytes()
+    host.path("/var/lib/etcd/member/snap").mkdir(parents=True)
+    host.path("/var/lib/etcd/member/snap/db").write_bytes(content.replace(b"\x0a\x06second", b"\xff\x06second"))
+    command = ["sh", host.put(cluster.bundle(0)), "--", "snapshot", "--without-wal", "--output", "/root/s.db"]
+    result = host.exec(command, check=False)
+    assert (result.returncode, "unmarshal" in result.stderr) == (14, True), result.stderr
+    assert not host.path("/root/s.db").exists()

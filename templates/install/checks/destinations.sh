@@ -1,10 +1,13 @@
 # shellcheck shell=bash
 # Preflight checks of the paths that the bundle writes to, and of files left by earlier installations.
 
-# Checks that every file and directory that the install writes to is writable.
+# Checks that every file and directory that the install writes to is writable, and that its file system is mounted.
 check_destinations() {
   local path existing_dir
   local -A unwritable=()
+  # The data-dir check reports the data disk.
+  has_missing_mount "${CONF[DATA_DIR]}" || true
+  report_missing_mounts "${MISSING_MOUNT}"
   for path in "${ENTRY_PATH[@]}" "${CONF[STATE_DIR]}/bundle/install.sh" "${POD_MANIFEST}" "${CA_FILE}" \
     "${CONF[DATA_DIR]}/member"; do
     [[ ${path} == /* ]] || continue

@@ -74,7 +74,9 @@ begin_run() {
   trap 'on_signal 15' TERM
 }
 
-EXIT_HANDLERS=() # the functions registered with at_exit
+EXIT_HANDLERS=()   # the functions registered with at_exit
+RUN_EXIT_STATUS=0  # the status with which this run ends, for those functions
+IS_RUN_RECORDED=no # whether a failure of this run is kept for reports (see watch_run)
 
 # Registers a function to call when the run ends. Handlers run in reverse order of registration.
 # Arguments: function name.
@@ -98,6 +100,7 @@ on_exit() {
     "${ROLLBACK_HANDLER}"
     status=${EXIT_FAILED}
   fi
+  RUN_EXIT_STATUS=${status}
   for ((index = ${#EXIT_HANDLERS[@]} - 1; index >= 0; index--)); do
     "${EXIT_HANDLERS[index]}"
   done

@@ -17,10 +17,16 @@ copy_member_data() {
       cp -- "${file}" "${target}/snap/" || return 1
     fi
   done
-  copy_database "${source}/snap/db" "${target}/snap/db" \
-    || copy_database_while_paused "${source}/snap/db" "${target}/snap/db" \
-    || return 1
+  copy_consistent_database "${source}/snap/db" "${target}/snap/db" || return 1
   cp -- "${wal_dir}"/*.wal "${target}/wal/"
+}
+
+# Copies a database file that a running etcd may be changing, and creates the target's directory.
+# Arguments: source, target.
+copy_consistent_database() {
+  local source=$1 target=$2
+  mkdir -p -- "${target%/*}" || return 1
+  copy_database "${source}" "${target}" || copy_database_while_paused "${source}" "${target}"
 }
 
 # Copies etcd's database file.
@@ -47,6 +53,29 @@ copy_database_while_paused() {
     # A write that had begun is still completed, and may spoil the first attempt.
     copy_database "$@" || copy_database "$@"
   )
+}
+
+# Creates the copy from the snapshot that lies next to it, with etcdutl or, up to etcd 3.4, etcdctl.
+# Arguments: the same as for start_etcd_on_copy.
+# Returns: 1 if that fails. The file `log` in the work directory then has the reason.
+restore_snapshot_as_copy() {
+  local work_dir=$1 image=$2 data_dir=/${COPY_MEMBER_NAME} tool url=http://127.0.0.1:${COPY_PEER_PORT}
+  local -a runner=(run_in_unpacked_image "${work_dir}/root")
+  if [[ -n ${image} ]]; then
+    remove_helper_container
+    runner=(run_in_image "${image}" none "${work_dir}/root:rw")
+    data_dir=${work_dir}/root${data_dir}
+  fi
+  for tool in etcdutl etcdctl; do
+    rm -rf -- "${work_dir}/root/${COPY_MEMBER_NAME}"
+    if "${runner[@]}" "${tool}" snapshot restore "${data_dir}.db" --data-dir "${data_dir}" \
+      --name "${COPY_MEMBER_NAME}" --initial-cluster "${COPY_MEMBER_NAME}=${url}" \
+      --initial-advertise-peer-urls "${url}" 9>&- < /dev/null > "${work_dir}/log" 2>&1; then
+      return 0
+    fi
+    grep -q -E "${tool}.*(not found|No such file)" -- "${work_dir}/log" || return 1
+  done
+  return 1
 }
 
 # Starts etcd on a copy, in the background.

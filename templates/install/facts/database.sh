@@ -66,11 +66,12 @@ find_database_key() {
   return 1
 }
 
-# Prints a text value from the database.
-# Arguments: file, bucket, key.
-# Returns: 1 if the file is not a database or has no such value.
-print_database_value() {
-  local file=$1 bucket=$2 key=$3 page_size first_transaction second_transaction meta=0 root location page
+# Finds a bucket in the database.
+# Arguments: file, bucket.
+# Outputs: the page size, and the offset of the bucket's root page.
+# Returns: 1 if the file is not a database or has no such bucket.
+find_database_bucket() {
+  local file=$1 bucket=$2 page_size first_transaction second_transaction meta=0 root location page
   is_database_file "${file}" || return 1
   read_file_integer page_size "${file}" 24 4 || return 1
   # The first two pages each name a root page. The one with the later transaction is current.
@@ -84,9 +85,66 @@ print_database_value() {
   # A bucket's header names its root page, or is followed by its only page.
   parse_number page "${location% *}" || return 1
   read_file_integer root "${file}" "${page}" 8 || return 1
-  page=$((root == 0 ? page + 16 : root * page_size))
-  location=$(find_database_key "${file}" "${page_size}" "${page}" "${key}") || return 1
+  printf '%d %d' "${page_size}" "$((root == 0 ? page + 16 : root * page_size))"
+}
+
+# Finds a value in the database.
+# Arguments: file, bucket, key.
+# Outputs: the offset and the size of the value.
+# Returns: 1 if the file is not a database or has no such value.
+find_database_value() {
+  local file=$1 bucket=$2 key=$3 tree
+  tree=$(find_database_bucket "${file}" "${bucket}") || return 1
+  find_database_key "${file}" "${tree% *}" "${tree#* }" "${key}"
+}
+
+# Prints a text value from the database.
+# Arguments: file, bucket, key.
+# Returns: 1 if the file is not a database or has no such value.
+print_database_value() {
+  local file=$1 location
+  location=$(find_database_value "$@") || return 1
   print_file_part "${file}" "${location% *}" "${location#* }"
+}
+
+# Prints the offset of the last key in a bucket.
+# Arguments: file, bucket.
+# Returns: 1 if the bucket is missing, empty or damaged.
+find_last_database_key() {
+  local file=$1 bucket=$2 tree page_size page depth flags count element child distance
+  tree=$(find_database_bucket "${file}" "${bucket}") || return 1
+  parse_number page_size "${tree% *}" && parse_number page "${tree#* }" || return 1
+  for ((depth = 0; depth < 8; depth++)); do
+    read_file_integer flags "${file}" "$((page + 8))" 2 || return 1
+    read_file_integer count "${file}" "$((page + 10))" 2 || return 1
+    ((count > 0 && (flags == 1 || flags == 2))) || return 1
+    element=$((page + 16 * count))
+    if ((flags == 2)); then
+      read_file_integer distance "${file}" "$((element + 4))" 4 || return 1
+      printf '%d' "$((element + distance))"
+      return 0
+    fi
+    read_file_integer child "${file}" "$((element + 8))" 8 || return 1
+    page=$((child * page_size))
+  done
+  return 1
+}
+
+# Prints the revision of a database or snapshot, or 0 if it cannot be read.
+# The keys of the bucket `key` are revisions: 8 bytes in big-endian order, and an underscore. A compaction may have
+# removed the last of them (etcd server/storage/mvcc/revision.go and kvstore.go, restore).
+# Arguments: file.
+print_database_revision() {
+  local file=$1 location bytes revision newest=0
+  for location in "$(find_last_database_key "${file}" key || true)" \
+    "$(find_database_value "${file}" meta finishedCompactRev || true)"; do
+    [[ -n ${location} ]] || continue
+    bytes=$(od -An -v -tx1 -j "${location% *}" -N 9 -- "${file}" 2> /dev/null) || continue
+    [[ ${bytes// /} =~ ^(0[0-9a-f]{15})5f$ ]] || continue
+    printf -v revision '%d' "0x${BASH_REMATCH[1]}"
+    newest=$((revision > newest ? revision : newest))
+  done
+  printf '%d' "${newest}"
 }
 
 # Prints the version of the cluster that wrote a database or snapshot, such as 3.5.0.

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# etcd's write-ahead log (WAL), the member record and mount points. The installer and bundlegen-guard share this code.
+# etcd's write-ahead log (WAL) and the member record. The installer and bundlegen-guard share this code.
 
 WAL_MEMBER_ID=''            # the decimal member ID in the last WAL that was read; empty if unknown
 WAL_CLUSTER_ID=''           # the decimal cluster ID in that WAL; empty if unknown
@@ -77,35 +77,4 @@ decode_varint() {
     shift=$((shift + 7))
   done
   printf '%u' "${value}"
-}
-
-MISSING_MOUNT='' # the mount point that has_missing_mount found
-
-# Tests whether /etc/fstab lists a file system at or above a path that is not mounted.
-# Arguments: absolute path.
-# Globals: sets MISSING_MOUNT.
-has_missing_mount() {
-  local path=$1 device mount_point
-  MISSING_MOUNT=''
-  [[ -f /etc/fstab && -r /etc/fstab ]] || return 1
-  while read -r device mount_point _; do
-    [[ ${device} != '#'* && ${mount_point} == /?* && ${path}/ == "${mount_point%/}"/* ]] || continue
-    if ! is_mounted "${mount_point%/}"; then
-      MISSING_MOUNT=${mount_point%/}
-      return 0
-    fi
-  done < /etc/fstab
-  return 1
-}
-
-# Tests whether a file system is mounted at exactly this path.
-# Arguments: absolute path without a trailing slash.
-is_mounted() {
-  local path=$1 mount_point
-  while read -r _ _ _ _ mount_point _; do
-    if [[ ${mount_point} == "${path}" ]]; then
-      return 0
-    fi
-  done < /proc/self/mountinfo
-  return 1
 }

@@ -9,6 +9,9 @@ readonly INODE_RESERVE=100
 # Records the "boot" verdict: whether the images, the runtime, the data disk and the address would survive a reboot.
 report_boot() {
   check_kept_images
+  # The data-dir check reports the data disk.
+  has_missing_mount "${CONF[DATA_DIR]}" || has_missing_mount "${LOCAL_WAL_DIR}" || true
+  FAILURE_VERDICT=${NEXT_START_VERDICT} report_missing_mounts "${MISSING_MOUNT}"
   report_configured_mounts
   check_boot
 }

@@ -22,6 +22,7 @@ print_role_facts() {
     json_printf '"uninstalledChange": %s,\n' "${LAST_UNINSTALLED_CHANGE}"
   fi
   printf '"data": %s,\n' "$(print_data_facts || printf null)"
+  printf '"database": %s,\n' "$(print_database_facts || printf null)"
   if read_member_record "${HOST_STATE_DIR}/member"; then
     printf '"recordedData": {"memberId": "%x", "clusterId": "%x"},\n' \
       "${MEMBER_RECORD[MEMBER_ID]-0}" "${MEMBER_RECORD[CLUSTER_ID]-0}"
@@ -53,6 +54,19 @@ print_data_facts() {
     "${DATA_POSITION[term]}" "${DATA_POSITION[index]}" "${DATA_POSITION[commit]}" "${DATA_POSITION[is_wal_damaged]}"
   printf '  "isSetAside": %s, "databaseBytes": %d, "quotaBytes": %d}' \
     "$(print_json_boolean is_set_aside_dir "${SOURCE_DIR}")" "${size}" "${quota}"
+}
+
+# Prints the database file as a JSON object.
+# Returns: 1, without any output, if there is none.
+print_database_facts() {
+  local file size modified_at
+  find_database_source || return 1
+  file=${SOURCE_DIR}/snap/db
+  parse_number size "$(stat -L -c %s -- "${file}")" || true
+  parse_number modified_at "$(stat -L -c %Y -- "${file}")" || true
+  json_printf '{"path": %s, ' "${file}"
+  printf '"bytes": %d, "modifiedAt": %d, "revision": %d, "isSetAside": %s}' "${size}" "${modified_at}" \
+    "$(print_database_revision "${file}")" "$(print_json_boolean is_set_aside_dir "${SOURCE_DIR}")"
 }
 
 # Tests whether the installer has moved a directory aside.
@@ -157,16 +171,38 @@ read_comparable_hashes() {
   fi
 }
 
-# Prints one line of JSON for each of the newest snapshots on this machine.
+# Prints one line of JSON for each of the newest snapshots on this machine, oldest first.
+# Verifying a snapshot reads all of it, so those that are older than an intact one, by time and by revision, are not.
 list_snapshot_facts() {
+  local index taken_at file revision is_intact intact_revision=-1
+  local -a snapshots facts=()
+  mapfile -t snapshots < <(list_dated_snapshots | sort -u | tail -n "${REPORT_SNAPSHOT_COUNT}")
+  for ((index = ${#snapshots[@]} - 1; index >= 0; index--)); do
+    read -r taken_at file <<< "${snapshots[index]}"
+    parse_number revision "$(print_database_revision "${file}")" || true
+    is_intact=null
+    if ((revision > intact_revision)); then
+      is_intact=$(print_json_boolean is_snapshot_intact "${file}")
+    fi
+    if [[ ${is_intact} == true ]]; then
+      intact_revision=$((revision))
+    fi
+    printf -v 'facts[index]' '{"takenAt": %d, "path": "%s", "revision": %d, "isIntact": %s}\n' \
+      "${taken_at}" "${file}" "${revision}" "${is_intact}"
+  done
+  printf '%s' "${facts[@]}"
+}
+
+# Prints the modification time, padded for sorting, and the path of each of this member's snapshots.
+list_dated_snapshots() {
   local file modified_at
   for file in "${HOST_STATE_DIR}"/snapshots/*.db ${CONF[BACKUP_DIR]:+"${CONF[BACKUP_DIR]}"/*.db}; do
     # Other clusters may share the backup directory.
     if [[ -s ${file} && ${file} =~ ^${PATH_SHAPE}$ && ${file##*/} == "${CONF[CLUSTER]}-${CONF[HOST]}-"* ]]; then
       parse_number modified_at "$(stat -c %Y -- "${file}")" || continue
-      printf '{"takenAt": %11d, "path": "%s"}\n' "${modified_at}" "${file}"
+      printf '%11d %s\n' "${modified_at}" "${file}"
     fi
-  done | sort -u | tail -n "${REPORT_SNAPSHOT_COUNT}"
+  done
 }
 
 # Prints the sections of the report that describe etcd.

@@ -7,7 +7,7 @@
 # Arguments: the host that the machine is taken for, or an empty string; the redacted output of the health check.
 print_report_facts() {
   local host=$1 health=$2 now interrupted=''
-  local -a addresses
+  local -a addresses missing_mounts
   get_epoch_seconds now
   mapfile -t addresses < <(ip -oneline address show scope global | awk '{ split($4, parts, "/"); print parts[1] }')
   if has_interrupted_transaction && ! has_journal_entry "${HOST_STATE_DIR}/transaction" commit; then
@@ -17,6 +17,7 @@ print_report_facts() {
   fi
   json_printf '{\n"format": 1,\n"bundlegenVersion": %s,\n"cluster": %s,\n"host": %s,\n"createdAt": %s,\n' \
     "${CONF[BUNDLEGEN_VERSION]}" "${CONF[CLUSTER]}" "${host}" "$(iso_time "${now}")"
+  printf '"requestedAt": %s,\n' "$(print_request_time || printf null)"
   json_printf '"machine": {"id": %s, "hostname": %s, "addresses": ' "$(machine_id | tr -dc 0-9a-f)" "$(host_name)"
   printf '%s},\n' "$(json_list "${addresses[@]}")"
   json_printf '"interruptedChange": %s,\n' "${interrupted}"
@@ -24,8 +25,45 @@ print_report_facts() {
   printf '"isKubeletActive": %s,\n' "$(print_json_boolean systemctl is-active --quiet kubelet.service)"
   printf '"hasPayload": %s,\n' "$(print_json_boolean has_installed_payload)"
   printf '"keyIds": [\n%s\n],\n' "$(list_held_key_ids | sort -u | sed -E 's/.+/"&"/' | join_json_items)"
+  mapfile -t missing_mounts < <(list_missing_host_mounts)
+  printf '"missingMounts": %s,\n' "$(json_list "${missing_mounts[@]}")"
+  printf '"failedRuns": [\n%s\n],\n' "$(list_failed_run_facts | join_json_items)"
   print_role_facts
   printf '"checks": [\n%s\n]\n}\n' "$(list_check_facts <<< "${health}" | join_json_items)"
+}
+
+# Prints when the workstation built report.run, as a JSON string.
+# Returns: 1, without any output, in a bundle. Only report.run has no certificates.
+print_request_time() {
+  [[ -z ${ENTRY_INDEX[${CA_FILE}]-} ]] || return 1
+  json_printf %s "$(iso_time "${CONF[ISSUED_AT]}")"
+}
+
+# Prints one line of JSON for each run that has failed since the last successful one.
+list_failed_run_facts() {
+  local verb change status_text status error hint
+  while IFS=$'\t' read -r verb change status_text error hint; do
+    parse_number status "${status_text}" || continue
+    json_printf "{\"verb\": %s, \"change\": %s, \"exitCode\": ${status}, \"error\": %s, \"hint\": %s}\n" \
+      "${verb}" "${change}" "$(redact_support_report <<< "${error}")" \
+      "$(join_hint_lines "$(redact_support_report <<< "${hint//$'\t'/$'\n'}")")"
+  done < <(list_failed_runs)
+}
+
+# Prints a hint as one line. The sentence of print_diagnose_hint, whose first words vary, gets its default wording and
+# comes last, so that `diagnose` can remove it and pass on the rest.
+# Arguments: the hint.
+join_hint_lines() {
+  local hint=$1 line pointer='' pattern="^(.*[.] )?.*(, write a report for \`bundlegen diagnose\`: .*)$"
+  local -a parts=()
+  while IFS= read -r line; do
+    if [[ ${line} =~ ${pattern} ]]; then
+      line=${BASH_REMATCH[1]% } pointer="To find out what to do${BASH_REMATCH[2]}"
+    fi
+    parts+=(${line:+"${line}"})
+  done <<< "${hint}"
+  parts+=(${pointer:+"${pointer}"})
+  printf '%s' "${parts[*]}"
 }
 
 # Prints `true` if a command succeeds, and otherwise `false`.
@@ -45,9 +83,10 @@ join_json_items() {
 # Prints the installed bundle and its certificates as a JSON object.
 # Returns: 1, without any output, if no bundle of this cluster is installed.
 print_installation_facts() {
-  local host address change not_before fingerprint file expiry earliest=0 pki_dir=${CONF[PKI_DIR]}
+  local host address change version not_before fingerprint file expiry earliest=0 pki_dir=${CONF[PKI_DIR]}
   host=$(installed_conf_value HOST) && address=$(installed_conf_value ADDRESS) || return 1
   change=$(installed_conf_value CHANGE) || change=create
+  version=$(installed_conf_value BUNDLEGEN_VERSION) || version=''
   parse_number not_before "$(installed_conf_value NOT_BEFORE)" || true
   fingerprint=$(openssl x509 -in "${CA_FILE}" -outform DER | sha256sum) || fingerprint=''
   for file in "${pki_dir}"/etcd/{ca,server,peer,healthcheck-client}.crt "${pki_dir}/apiserver-etcd-client.crt"; do
@@ -55,8 +94,8 @@ print_installation_facts() {
     earliest=$((earliest == 0 || expiry < earliest ? expiry : earliest))
   done
   parse_number expiry "$(print_certificate_expiry "${CA_FILE}")" || true
-  json_printf '{"host": %s, "address": %s, "change": %s,\n  "caFingerprint": %s,\n' \
-    "${host}" "${address}" "${change}" "${fingerprint%% *}"
+  json_printf '{"host": %s, "address": %s, "change": %s, "version": %s,\n  "caFingerprint": %s,\n' \
+    "${host}" "${address}" "${change}" "${version}" "${fingerprint%% *}"
   printf '  "caNotAfter": %d, "notBefore": %d, "notAfter": %d, "hasCaKey": %s, "hasVerifier": %s}' \
     "${expiry}" "${not_before}" "${earliest}" "$(print_json_boolean test -s "${pki_dir}/etcd/ca.key")" \
     "$(print_json_boolean test -x "${APPLY_COMMAND_PATH}")"
@@ -103,11 +142,12 @@ list_check_facts() {
   local line name='' verdict text hint=''
   while IFS= read -r line; do
     if [[ ${line} =~ ^\ {20,}(.+)$ ]]; then
-      hint+=${hint:+ }${BASH_REMATCH[1]}
+      hint+=${BASH_REMATCH[1]}$'\n'
       continue
     fi
     if [[ -n ${name} ]]; then
-      json_printf '{"name": %s, "verdict": %s, "text": %s, "hint": %s}\n' "${name}" "${verdict}" "${text}" "${hint}"
+      json_printf '{"name": %s, "verdict": %s, "text": %s, "hint": %s}\n' "${name}" "${verdict}" "${text}" \
+        "$(join_hint_lines "${hint}")"
     fi
     name='' hint=''
     if [[ ${line} =~ ^\ \ (warning|failed)\ +([a-z0-9-]+)\ +(.*)$ ]]; then

@@ -48,6 +48,38 @@ find_snapshot_source() {
   [[ -n ${newest} ]]
 }
 
+# Finds a database file, whether or not it has a WAL: that of --data-dir, the member's own, or else the newest one that
+# was set aside.
+# Globals: sets SOURCE_DIR, and clears SOURCE_WAL_DIR.
+# Returns: 1 if there is none.
+find_database_source() {
+  local data_dir dir
+  local -a candidates=("${DATA_DIR_OPTION}/member" "${DATA_DIR_OPTION}")
+  SOURCE_DIR='' SOURCE_WAL_DIR=''
+  if [[ -z ${DATA_DIR_OPTION} ]]; then
+    data_dir=$(find_relocated_data_dir) || data_dir=${CONF[DATA_DIR]}
+    candidates=("${data_dir}/member")
+    if [[ ! -s ${data_dir}/member/snap/db ]]; then
+      candidates=("${data_dir}"/member.bundlegen-* "${data_dir}".bundlegen-*/member{,.bundlegen-*})
+    fi
+  fi
+  for dir in "${candidates[@]}"; do
+    if [[ -s ${dir}/snap/db && (-z ${SOURCE_DIR} || ${dir}/snap/db -nt ${SOURCE_DIR}/snap/db) ]]; then
+      SOURCE_DIR=${dir}
+    fi
+  done
+  [[ -n ${SOURCE_DIR} ]]
+}
+
+# Tests whether the source that was found is the one that a report describes, rather than other data in --data-dir.
+is_reported_source() {
+  local selected=${SOURCE_DIR} DATA_DIR_OPTION='' SOURCE_DIR SOURCE_WAL_DIR
+  if find_snapshot_source && [[ ${SOURCE_DIR} -ef ${selected} ]]; then
+    return 0
+  fi
+  find_database_source && [[ ${SOURCE_DIR} -ef ${selected} ]]
+}
+
 # Selects a `member` directory as the source if it has a database and a WAL.
 # Arguments: the directory, which may have been moved aside.
 # Globals: on success, sets SOURCE_DIR and SOURCE_WAL_DIR.

@@ -4,7 +4,8 @@
 readonly WAL_RESERVE_KIB=393216             # etcd keeps five WAL files of 64 MB and preallocates a sixth.
 readonly ETCDCTL_SNAPSHOT_MIN_BYTES=8388608 # Below this size, starting a container takes longer than it saves.
 
-SCHEDULED=no # --scheduled
+SCHEDULED=no   # --scheduled
+WITHOUT_WAL=no # --without-wal
 
 # Takes a snapshot before a change that restarts or removes this member.
 # It is skipped with --no-snapshot, and if the member is not serving.
@@ -22,15 +23,25 @@ take_pre_change_snapshot() {
   fi
 }
 
-# Prints the alternatives to a snapshot that has failed.
-print_snapshot_alternatives() {
-  local command=${INSTALLED_COMMAND}
+# Prints a command that saves the same data as this run.
+# Arguments: the file to write, quoted for the shell, or an empty string for the default.
+print_snapshot_command() {
+  local output=$1 command=${INSTALLED_COMMAND}
   # The installer's copy on the host may be missing, or too old to work without etcd.
   if [[ ${VERB} == snapshot && -n ${BUNDLE_FILE} ]]; then
     printf -v command '%s %q --' "${RUN}" "${BUNDLE_FILE}"
   fi
+  printf '%s snapshot%s%s' "${command}" "${output:+ --output ${output}}" \
+    "${DATA_DIR_OPTION:+ --data-dir ${DATA_DIR_OPTION@Q}}"
+  if [[ ${WITHOUT_WAL} == yes ]]; then
+    printf ' --without-wal'
+  fi
+}
+
+# Prints the alternatives to a snapshot that has failed.
+print_snapshot_alternatives() {
   printf 'To write the snapshot to another disk, change to a directory on that disk and run: %s\n' \
-    "${command} snapshot --output \"\$PWD/${CONF[CLUSTER]}.db\"${DATA_DIR_OPTION:+ --data-dir ${DATA_DIR_OPTION@Q}}"
+    "$(print_snapshot_command "\"\$PWD/${CONF[CLUSTER]}.db\"")"
   if [[ ${SCHEDULED} == yes ]]; then
     printf 'If space is short, set backup.directory to another disk, or lower backup.keep and delete old snapshots.\n'
   elif [[ ${VERB} == install ]]; then

@@ -18,7 +18,11 @@ do_report() {
   REPORT_FILE=${REPORT_FILE:-${CALLER_PWD%/}/${name//:/-}.report.txt}
   require_usable_report_file
   if uses_host_keys && [[ -n ${host} ]] && ! is_installed_copy; then
-    (do_enroll) || warn "this machine was not enrolled" "The report is written anyway."
+    if has_missing_mount "${HOST_STATE_DIR}/keys"; then
+      warn "this machine was not enrolled, because ${MISSING_MOUNT} is not mounted" "The report is written anyway."
+    else
+      (do_enroll) || warn "this machine was not enrolled" "The report is written anyway."
+    fi
   fi
   health="No bundle of ${CONF[CLUSTER]} is installed."
   if [[ -f ${installer} ]]; then

@@ -3,7 +3,11 @@
 
 # Implements the "snapshot" verb: takes a manual snapshot, or a scheduled one with --scheduled.
 do_snapshot() {
-  if [[ ${SCHEDULED} == yes ]]; then
+  if [[ ${SCHEDULED} == yes && ${WITHOUT_WAL} == yes ]]; then
+    die_usage "--scheduled cannot be combined with --without-wal, because it saves only the running member"
+  elif [[ ${WITHOUT_WAL} == yes ]]; then
+    take_snapshot_without_wal
+  elif [[ ${SCHEDULED} == yes ]]; then
     require_target_host
     [[ -d ${HOST_STATE_DIR} ]] || refuse "no member of ${CONF[CLUSTER]} is installed on this host"
     take_lock
@@ -26,29 +30,26 @@ is_serving_snapshots() {
   ((status != 1))
 }
 
-# Takes a snapshot from the data on disk. If that fails while etcd is running, saves what etcd has applied instead.
+# Takes a snapshot from the data on disk. If no temporary etcd can be run but the member's own is running, saves what
+# that has applied instead.
 take_snapshot_without_etcd() {
-  local file installed_host
-  if [[ -z ${DATA_DIR_OPTION} ]] && installed_host=$(installed_conf_value HOST) \
-    && [[ ${installed_host} != "${CONF[HOST]}" ]]; then
-    die "${EXIT_WRONG_HOST}" "this is not ${CONF[HOST]}: ${installed_host} is installed here" \
-      "To save its data with this bundle, add: --data-dir ${CONF[DATA_DIR]}"
-  fi
+  local file
+  require_own_or_named_data
   if ! find_snapshot_source; then
     if is_running_member_requested; then
       take_snapshot "${SNAPSHOT_OUTPUT}"
       return 0
     fi
-    [[ -n ${DATA_DIR_OPTION} ]] || require_target_host
-    refuse "found no etcd database with a WAL in ${DATA_DIR_OPTION:-${CONF[DATA_DIR]}}" \
-      "Mount the data disk. If the data is elsewhere, name the directory that contains member/ with --data-dir."
+    refuse_missing_snapshot_source
   fi
-  choose_snapshot_file "${SNAPSHOT_OUTPUT}" file
-  require_snapshot_space "${file%/*}/" _ "$(print_snapshot_source_kib)"
+  prepare_data_snapshot snapshot "$(print_snapshot_source_kib)" file
   if save_snapshot_from_data "${file}"; then
     warn "this member is not serving, so the snapshot may lack the most recent writes" \
       "If another member is healthy, take the snapshot on that host instead."
     report_snapshot "${file}"
+  elif [[ ${IS_SOURCE_UNREADABLE} == yes ]]; then
+    die "${EXIT_UNHEALTHY}" "${DATA_SNAPSHOT_ERROR}; ${file} was not written" "${DATA_SNAPSHOT_HINT}" \
+      "$(print_without_wal_hint)"
   elif is_running_member_requested; then
     remove_partial_snapshot
     warn "cannot include the writes that are only in the WAL: ${DATA_SNAPSHOT_ERROR}" "${DATA_SNAPSHOT_HINT}"
@@ -56,6 +57,70 @@ take_snapshot_without_etcd() {
   else
     die "${EXIT_UNHEALTHY}" "${DATA_SNAPSHOT_ERROR}; ${file} was not written" "${DATA_SNAPSHOT_HINT}"
   fi
+}
+
+# Implements --without-wal: takes a snapshot from the database file alone.
+take_snapshot_without_wal() {
+  local file database size modified_at
+  require_own_or_named_data
+  if [[ -z ${DATA_DIR_OPTION} ]] && has_missing_mount "${CONF[DATA_DIR]}"; then
+    refuse "${MISSING_MOUNT} is not mounted" "$(print_missing_mount_hint)"
+  fi
+  find_database_source || refuse_missing_snapshot_source
+  database=${SOURCE_DIR}/snap/db
+  parse_number size "$(stat -L -c %s -- "${database}")" || true
+  parse_number modified_at "$(stat -L -c %Y -- "${database}")" || true
+  # The trial restore needs a second copy, and two WAL segments.
+  prepare_data_snapshot snapshot-without-wal "$((2 * (size / 1024 + WAL_SEGMENT_KIB)))" file
+  if ! save_snapshot_from_database "${file}"; then
+    die "${EXIT_UNHEALTHY}" "${DATA_SNAPSHOT_ERROR}; ${file} was not written" "${DATA_SNAPSHOT_HINT}"
+  fi
+  warn "the snapshot ends at revision $(print_database_revision "${file}"), and lacks any later write" \
+    "It holds only ${database}, which was last written at $(iso_time "${modified_at}") by this host's clock.
+Acknowledged writes that were only in the WAL or on other members are missing, and their number is unknown.
+Keep the original data. Use this snapshot only if no other member or snapshot has a later revision."
+  report_snapshot "${file}"
+}
+
+# Exits if another host is installed on this machine, unless --data-dir names the data to save.
+require_own_or_named_data() {
+  local installed_host
+  if [[ -z ${DATA_DIR_OPTION} ]] && installed_host=$(installed_conf_value HOST) \
+    && [[ ${installed_host} != "${CONF[HOST]}" ]]; then
+    die "${EXIT_WRONG_HOST}" "this is not ${CONF[HOST]}: ${installed_host} is installed here" \
+      "To save its data with this bundle, add: --data-dir ${CONF[DATA_DIR]}"
+  fi
+}
+
+# Exits because the data to save was not found.
+refuse_missing_snapshot_source() {
+  local place=${DATA_DIR_OPTION:-${CONF[DATA_DIR]}}
+  local hint='Mount the data disk. If the data is elsewhere, name the directory that contains member/ with --data-dir.'
+  [[ -n ${DATA_DIR_OPTION} ]] || require_target_host
+  if find_database_source && [[ ${SOURCE_DIR} == "${place}"?(/member) ]]; then
+    hint+=$'\n'$(print_without_wal_hint)
+  fi
+  if [[ ${WITHOUT_WAL} == yes ]]; then
+    refuse "found no etcd database in ${place}" "${hint}"
+  fi
+  refuse "found no etcd database with a WAL in ${place}" "${hint}"
+}
+
+# Chooses the file for a snapshot of the source that was found, and exits unless it can be written.
+# Arguments: the name of this run for reports; the space that it needs in KiB; result variable.
+prepare_data_snapshot() {
+  local _run_name=$1 _needed_kib=$2 _result=$3
+  if is_reported_source; then
+    watch_run "${_run_name}"
+  fi
+  choose_snapshot_file "${SNAPSHOT_OUTPUT}" "${_result}"
+  require_snapshot_space "${!_result%/*}/" _ "${_needed_kib}"
+}
+
+# Prints the remedy for a WAL that is damaged or gone.
+print_without_wal_hint() {
+  printf 'As a last resort, save the database file without the writes that are only in the WAL: %s' \
+    "$(WITHOUT_WAL=yes print_snapshot_command "${SNAPSHOT_OUTPUT}")"
 }
 
 # Tests whether etcd is running at this member's address, and the user has not selected other data with --data-dir.

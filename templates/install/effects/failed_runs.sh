@@ -1,0 +1,51 @@
+# shellcheck shell=bash
+# The notes about failed runs that facts/failed_runs.sh reads.
+
+WATCHED_VERB='' # the name under which this run is noted
+
+# Arranges for the outcome of this run to be noted when it ends. To withdraw that, set IS_RUN_RECORDED to `no`.
+# Arguments: install, rejoin, uninstall, snapshot or snapshot-without-wal.
+# Globals: sets WATCHED_VERB and IS_RUN_RECORDED.
+watch_run() {
+  WATCHED_VERB=$1
+  if is_live_system; then
+    IS_RUN_RECORDED=yes
+    at_exit note_run_outcome
+  fi
+}
+
+# Notes a failure, or discards the notes that a success has outdated. A snapshot repairs nothing, so it discards only
+# those of its own kind. A run that could not start or was interrupted shows nothing about the host.
+note_run_outcome() {
+  local file line notes=''
+  [[ ${IS_RUN_RECORDED} == yes ]] || return 0
+  file=$(print_failed_runs_path)
+  if [[ -f ${file} ]]; then
+    while IFS= read -r line; do
+      if ((RUN_EXIT_STATUS != 0)) || [[ ${WATCHED_VERB} == snapshot* && ${line%%$'\t'*} != "${WATCHED_VERB}" ]]; then
+        notes+=${line}$'\n'
+      fi
+    done < <(tail -n "${FAILED_RUN_COUNT}" -- "${file}")
+  fi
+  if ((RUN_EXIT_STATUS != 0 && RUN_EXIT_STATUS != EXIT_USAGE && RUN_EXIT_STATUS != EXIT_LOCKED)) \
+    && [[ ${WATCHED_VERB} != uninstall && ${FIRST_ERROR} != 'interrupted by signal '* ]]; then
+    notes+=$(describe_failed_run)$'\n'
+  fi
+  if [[ -n ${notes} ]]; then
+    printf '%s' "${notes}" 2> /dev/null > "${file}"
+  elif [[ -f ${file} ]]; then
+    rm -f -- "${file}"
+  fi
+}
+
+# Prints this run's failure as one line.
+describe_failed_run() {
+  local line
+  printf '%s\t%s\t%d' "${WATCHED_VERB}" "${CONF[CHANGE]}" "${RUN_EXIT_STATUS}"
+  sanitize_line "${FIRST_ERROR:-the run failed}"
+  printf '\t%s' "${SANITIZED_LINE}"
+  while IFS= read -r line; do
+    sanitize_line "${line}"
+    printf '\t%s' "${SANITIZED_LINE}"
+  done <<< "${FIRST_HINT}"
+}

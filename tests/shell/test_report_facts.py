@@ -1,0 +1,144 @@
+"""The evidence in a report, on which diagnose bases its claims."""
+
+import hashlib
+import json
+import os
+import struct
+
+import pytest
+
+from tests.support.etcd_database import make_database
+from tests.support.shell.members import stop_local_member
+from tests.support.shell.payload import CLUSTER_STATE_DIR, PKI, Payload
+
+INSTALLED = f"{CLUSTER_STATE_DIR}/bundle"
+MEMBER_DIR = "/var/lib/etcd/member"
+
+
+@pytest.fixture
+def member(host):
+    host.ensure_installed(Payload())
+    return host
+
+
+def call(host, script):
+    """Run shell code with the functions and the settings of a bundle, and return its output."""
+    directory = host.unpack(Payload())
+    prologue = f"source <(sed '$d' {directory}/install.sh); PAYLOAD_DIR={directory}; clean_environment"
+    result = host.execute("/bin/bash", "-c", f"{prologue}; load_bundle; load_member_settings; {script} || exit")
+    assert result.returncode == 0, result.stderr
+    return result.stdout
+
+
+def list_items(host, function):
+    return [json.loads(line) for line in call(host, function).splitlines()]
+
+
+def make_revision(number):
+    return struct.pack(">Q", number) + b"_" + bytes(8)
+
+
+def write_database(host, path, revision, modified_at, *, is_snapshot=False):
+    content = make_database(key={make_revision(2): b"", make_revision(revision): b""})
+    file = host.write(path)
+    file.write_bytes(content + (hashlib.sha256(content).digest() if is_snapshot else b""))
+    os.utime(file, (modified_at, modified_at))
+    return file
+
+
+def test_report_describes_the_data_and_its_database(member):
+    database = write_database(member, f"{MEMBER_DIR}/snap/db", 300, 1700000000)
+    member.write("/etc/fstab", "/dev/sdx /var/lib/containerd ext4 nofail 0 0\n/dev/sdy /srv/other ext4 nofail 0 0\n")
+    member.run(INSTALLED, "health", "--report", "/root/report.txt")
+    facts = json.loads(member.path("/root/report.txt").read_text().split("===== ")[1].removeprefix("Facts =====\n"))
+    assert (facts["data"]["path"], facts["data"]["commit"], facts["data"]["isWalDamaged"]) == (MEMBER_DIR, 0, False)
+    assert facts["database"] == {
+        "path": f"{MEMBER_DIR}/snap/db",
+        "bytes": database.stat().st_size,
+        "modifiedAt": 1700000000,
+        "revision": 300,
+        "isSetAside": False,
+    }
+    assert (facts["missingMount"], facts["missingMounts"]) == ("", ["/var/lib/containerd"])
+    assert facts["installed"]["version"] == Payload().conf["BUNDLEGEN_VERSION"]
+    assert (facts["requestedAt"], facts["failedRuns"]) == (None, [])
+
+
+def test_database_without_a_wal_is_the_current_one_or_else_the_newest_that_was_set_aside(host):
+    for path, modified_at in ((f"{MEMBER_DIR}.bundlegen-1", 300), ("/var/lib/etcd.bundlegen-2/member", 200)):
+        write_database(host, f"{path}/snap/db", 5, modified_at)
+    facts = json.loads(call(host, "print_database_facts"))
+    assert (facts["path"], facts["isSetAside"]) == (f"{MEMBER_DIR}.bundlegen-1/snap/db", True)
+    write_database(host, f"{MEMBER_DIR}/snap/db", 5, 100)
+    assert json.loads(call(host, "print_database_facts"))["path"] == f"{MEMBER_DIR}/snap/db"
+
+
+def test_revision_of_a_compacted_database_is_that_of_the_compaction(host):
+    buckets = {"key": {make_revision(7): b""}, "meta": {b"finishedCompactRev": make_revision(2**33)}}
+    host.path("/root/db").write_bytes(make_database(**buckets))
+    assert call(host, "print_database_revision /root/db") == str(2**33)
+
+
+def test_snapshots_are_verified_until_the_newest_intact_one_by_time_and_by_revision(host):
+    for time, revision in enumerate((90, 10, 20, 30)):
+        file = write_database(
+            host, f"{CLUSTER_STATE_DIR}/snapshots/test-infra0-{time}.db", revision, time, is_snapshot=True
+        )
+    file.write_bytes(file.read_bytes()[:-1] + b"!")
+    facts = [(item["revision"], item["isIntact"]) for item in list_items(host, "list_snapshot_facts")]
+    assert facts == [(90, True), (10, None), (20, True), (30, False)]
+
+
+@pytest.mark.parametrize(
+    ("hint", "remedy"),
+    [
+        ("Check this host's clock. If it is correct", "Check this host's clock. "),
+        ("Run: mount /a.b\nOtherwise", "Run: mount /a.b "),
+        ("If the problem remains", ""),
+    ],
+)
+def test_pointer_to_diagnose_is_a_fixed_last_sentence(host, hint, remedy):
+    pointer = ", write a report for `bundlegen diagnose`: sh infra0.run -- report"
+    host.write("/root/hint", hint + pointer)
+    assert call(host, 'join_hint_lines "$(cat /root/hint)"') == f"{remedy}To find out what to do{pointer}"
+
+
+def test_missing_mount_is_found_through_links_and_a_mounted_link_is_not_missing(host):
+    host.path("/srv/volume").mkdir(parents=True)
+    host.path("/var/lib/etcd").symlink_to("/srv/volume")
+    host.write("/etc/fstab", "a /srv/volume ext4 nofail\n#b /var/lib ext4\nc /var/lib/etc ext4\nd /var/lib/etcd ext4")
+    assert call(host, "list_missing_host_mounts").split() == ["/srv/volume", "/var/lib/etcd"]
+    host.execute("/usr/bin/mount", "-t", "tmpfs", "tmpfs", "/srv/volume")
+    assert call(host, "list_missing_host_mounts") == ""
+
+
+def test_refusal_below_a_missing_mount_is_a_failed_run_until_an_install_succeeds(host):
+    host.write("/etc/fstab", f"/dev/sdx {PKI} ext4 nofail 0 0\n")
+    assert host.expect_refusal(Payload()) == {"destinations"}
+    host.expect_exit(2, Payload(), "--ignore", "unknown")
+    (run,) = list_items(host, "list_failed_run_facts")
+    assert (run["verb"], run["change"], run["exitCode"]) == ("install", "create", 11)
+    assert run["error"].startswith(f"destinations: {PKI} ")
+    assert run["hint"].endswith(f"mount {PKI}")
+    host.path("/etc/fstab").unlink()
+    host.expect_exit(0, Payload())
+    assert list_items(host, "list_failed_run_facts") == []
+
+
+def test_install_that_was_rolled_back_is_listed_once_and_survives_a_reboot(host):
+    host.set_stub("etcd-mode", "mute")
+    host.expect_exit(13, Payload(), "--wait", "0")
+    (run,) = list_items(host, "list_failed_run_facts")
+    host.path("/run/bundlegen-failed-runs.test").unlink()
+    assert list_items(host, "list_failed_run_facts") == [run | {"hint": ""}]
+
+
+def test_only_snapshots_of_the_reported_data_on_disk_are_failed_runs(member):
+    assert member.run(INSTALLED, "snapshot", "--output", "/root/s.db").returncode == 14
+    stop_local_member(member)
+    for directory in (MEMBER_DIR, "/srv/other"):
+        member.write(f"{directory}/snap/db", "damaged")
+    for options in ([], ["--without-wal"], ["--without-wal", "--data-dir", "/srv/other"]):
+        assert member.run(INSTALLED, "snapshot", *options).returncode == 14
+    runs = list_items(member, "list_failed_run_facts")
+    assert [(run["verb"], run["exitCode"]) for run in runs] == [("snapshot", 14), ("snapshot-without-wal", 14)]
