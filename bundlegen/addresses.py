@@ -136,7 +136,8 @@ def canonical_endpoint(text: str) -> str:
     if (ip := parse_ip(host)) is None:
         validate_dns_name(host)
         return f"{host}:{port}"
-    if kind := _describe_unreachable_address(ip):
+    # A loopback address leads to a load balancer that runs on every node.
+    if not ip.is_loopback and (kind := _describe_unreachable_address(ip)):
         raise InvalidValueError(
             f"{host} is {kind}, which other hosts cannot reach", "use the address that nodes connect to"
         )

@@ -104,6 +104,7 @@ def build_host_conf(
         "CONTAINERD_SNAPSHOTTER": cluster.image_store.snapshotter,
         "ETCD_IMAGE": member.etcd_image(cluster),
         "ETCD_IMAGE_EXACT": "yes" if is_image_pinned else "no",
+        "ETCD_FLAGS": "" if host.role == layout.ROLE_MEMBER else _format_shared_etcd_flags(cluster),
         "LEAST_ETCD": ".".join(map(str, release.min_external_etcd_version)),
         "PAUSE_IMAGE": member.pause_image(cluster),
         "ISSUED_AT": str(int(dates.issued_at.timestamp())) if dates else "",
@@ -130,6 +131,18 @@ def format_host_lists(cluster: Cluster) -> dict[str, str]:
         "MEMBERS": _format_members(tuple((peer.name, peer.address) for peer in cluster.hosts)),
         "CONTROL_PLANES": _format_members(tuple((node.name, node.address) for node in cluster.control_planes)),
     }
+
+
+def _format_shared_etcd_flags(cluster: Cluster) -> str:
+    """Return the flags that all members share, except paths. A value that bundle.conf cannot hold becomes ``?``."""
+    arguments = (cluster, cluster.hosts[0], "", member.BootstrapConfig(""))
+    flags = member.build_etcd_flags(*arguments) | {"quota-backend-bytes": str(member.quota_bytes(cluster))}
+    own_flags = member.build_managed_etcd_args(*arguments)
+    return " ".join(
+        f"--{name}={value if re.fullmatch('[A-Za-z0-9_.,:/+=@-]*', value) else '?'}"
+        for name, value in sorted(flags.items())
+        if name not in own_flags and not name.endswith(("-file", "-dir", "-urls"))
+    )
 
 
 @lru_cache(maxsize=8)

@@ -387,6 +387,15 @@ _SETUP_KEYS: Final = (
         for_members=False,
         for_control_planes=True,
     ),
+    # The members' flags that are the same on every host, which a move compares with those of the previous etcd.
+    ConfKey(
+        "ETCD_FLAGS",
+        example="--quota-backend-bytes=2147483648 --snapshot-count=10000",
+        pattern="[A-Za-z0-9 _.,:/+=@?-]*",
+        legacy_default="",
+        for_members=False,
+        for_control_planes=True,
+    ),
     # The oldest external etcd version that this kubeadm accepts. 0.0.0 means any.
     ConfKey(
         "LEAST_ETCD",

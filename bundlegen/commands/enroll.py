@@ -242,7 +242,11 @@ def _list_build_steps(cluster: Cluster, hosts: Sequence[EnrollHostOutput], histo
     if enrolled and history.latest is None:
         if cluster.pki.ca_files is None:
             lines.append("To protect the new CA key with a passphrase, add --encrypt-ca-key.")
-        lines.append("To take over a cluster that is already running, use adopt instead of build.")
+        lines += [
+            "build creates an empty cluster. To move the data of an existing etcd to these hosts, run instead:",
+            f"  {Command('restore', SPEC)}",
+            "To take over a cluster that is already running on these hosts, use adopt instead of build.",
+        ]
     return lines
 
 

@@ -1,8 +1,9 @@
 # shellcheck shell=bash
 # The state of the Kubernetes API server on this host.
 
-readonly API_SERVER_PORT=6443
+readonly DEFAULT_API_SERVER_PORT=6443
 readonly ADMIN_KUBECONFIG=/etc/kubernetes/admin.conf
+readonly KUBELET_CLIENT_PEM=/var/lib/kubelet/pki/kubelet-client-current.pem
 
 # Returns 0 if this host has a static Pod manifest for the API server, and so is already a control plane.
 has_api_server_manifest() {
@@ -33,13 +34,68 @@ print_api_server_manifest_path() {
 #   The flag's name, without the leading hyphens.
 read_api_server_flag() {
   local name=$1
-  sed -nE "s/^ *- +[\"']?--${name}=([^\"'[:space:]]*).*/\1/p" -- "$(print_api_server_manifest_path)" 2> /dev/null \
-    | tail -n 1 || true
+  list_pod_flags "$(print_api_server_manifest_path)" | select_flag_value "${name}"
+}
+
+# Prints the path on the host of the file that a flag of the API server names, or nothing if the flag is absent.
+# Arguments:
+#   The flag's name, without the leading hyphens.
+locate_api_server_file() {
+  local name=$1 path
+  path=$(read_api_server_flag "${name}")
+  if [[ -n ${path} ]]; then
+    print_host_path "$(print_api_server_manifest_path)" "${path}"
+  fi
+}
+
+# Prints the port on which the API server listens. The other control planes are taken to use the same one.
+print_api_server_port() {
+  local port
+  parse_number port "$(read_api_server_flag secure-port)" "${DEFAULT_API_SERVER_PORT}" || true
+  printf '%d' "${port}"
+}
+
+# Prints the address on which the API server on this host accepts connections.
+print_api_server_address() {
+  local address
+  address=$(read_api_server_flag bind-address)
+  if [[ ${address} == @(0.0.0.0|::) || ! ${address} =~ ^[0-9a-fA-F.:]+$ ]]; then
+    address=${CONF[ADDRESS]}
+  fi
+  printf '%s' "${address}"
+}
+
+# Prints the API server's etcd endpoints as SCHEME://HOST:PORT, one per line. Malformed ones are left out.
+list_configured_etcd_urls() {
+  local url default_scheme=http
+  local -a urls
+  if [[ -n $(read_api_server_flag etcd-cafile)$(read_api_server_flag etcd-certfile) ]]; then
+    default_scheme=https
+  fi
+  IFS=, read -r -a urls <<< "$(read_api_server_flag etcd-servers)"
+  for url in "${urls[@]%/}"; do
+    if [[ ${url} != *://* ]]; then
+      url=${default_scheme}://${url}
+    fi
+    if [[ ${url} =~ ^https?://[][0-9A-Za-z.:_-]+:[0-9]{1,5}$ ]]; then
+      printf '%s\n' "${url}"
+    fi
+  done
+}
+
+# Returns 0 if a comma-separated list of URLs includes a member of this etcd cluster.
+has_member_url() {
+  local url_list=$1 url
+  while read -r url; do
+    if [[ ,${url_list}, == *",${url}"?(/),* ]]; then
+      return 0
+    fi
+  done < <(list_member_client_urls)
+  return 1
 }
 
 # Returns 0 if this host has an API server that is not configured for this etcd cluster.
 uses_other_etcd() {
-  local url configured_urls
   # If a bundle of this cluster is installed, the API server may still list only former members.
   if [[ -f ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
     return 1
@@ -47,51 +103,75 @@ uses_other_etcd() {
   if ! has_api_server_manifest && ! { is_moving_in && is_api_server_parked; }; then
     return 1
   fi
-  configured_urls=,$(read_api_server_flag etcd-servers),
-  while read -r url; do
-    if [[ ${configured_urls} == *",${url},"* ]]; then
-      return 1
-    fi
-  done < <(list_member_client_urls)
-  return 0
+  ! has_member_url "$(read_api_server_flag etcd-servers)"
 }
 
-# Sends an anonymous GET request to the API server on this host.
+# Sends a GET request to the API server on this host. If it refuses anonymous requests, the request is repeated with
+# the client certificates on this host, because every authenticated user may read the health endpoints.
 # Arguments:
 #   The URL path.
 # Globals:
 #   Sets HTTP_STATUS and HTTP_BODY.
+# Returns:
+#   1 if there is no response.
 api_server_request() {
-  local url_path=$1 endpoint
-  format_host_port "${CONF[ADDRESS]}" "${API_SERVER_PORT}" endpoint
-  read_http_response < <(
-    exec timeout "${REQUEST_TIMEOUT_SECONDS}" openssl s_client -quiet -connect "${endpoint}" \
-      -CAfile "${CONF[PKI_DIR]}/ca.crt" -verify_return_error -verify_ip "${CONF[ADDRESS]}" \
-      9>&- 2> /dev/null <<< "GET ${url_path} HTTP/1.0"$'\r\n\r'
-  )
+  local url_path=$1
+  read_http_response < <(send_api_server_request "${url_path}" '' '') || return 1
+  if is_access_denied; then
+    repeat_api_server_request "${url_path}" "${KUBELET_CLIENT_PEM}" "${KUBELET_CLIENT_PEM}"
+  fi
+  if is_access_denied; then
+    repeat_api_server_request "${url_path}" "$(locate_api_server_file kubelet-client-certificate)" \
+      "$(locate_api_server_file kubelet-client-key)"
+  fi
+}
+
+# Returns 0 if the API server has refused the last request for want of credentials or permission.
+is_access_denied() {
+  [[ ${HTTP_STATUS} == @(401|403) ]]
+}
+
+# Repeats a refused request with a client certificate. The refusal stands if that certificate cannot be used.
+# Arguments:
+#   The URL path; the certificate; its key.
+# Globals:
+#   Sets HTTP_STATUS and HTTP_BODY.
+repeat_api_server_request() {
+  local url_path=$1 cert_file=$2 key_file=$3 previous_status=${HTTP_STATUS}
+  if [[ -r ${cert_file} && -r ${key_file} ]] \
+    && ! read_http_response < <(send_api_server_request "${url_path}" "${cert_file}" "${key_file}"); then
+    HTTP_STATUS=${previous_status}
+  fi
+}
+
+# Sends a GET request to the API server on this host. Replaces the shell, so call it in a subshell.
+# Its own certificate is trusted besides the cluster's CA, because another CA may have issued it. Dates and names are
+# not verified: the kubernetes-certs check reports an expired certificate, and the server is on this host.
+# Arguments:
+#   The URL path; the client certificate and its key, or two empty strings.
+# Outputs:
+#   The raw HTTP response.
+send_api_server_request() {
+  local url_path=$1 cert_file=$2 key_file=$3
+  connect_with_credentials "$(print_api_server_address)" "$(print_api_server_port)" \
+    <(cat -- "${CONF[PKI_DIR]}/ca.crt" <(printf '\n') "$(locate_api_server_file tls-cert-file)" 2> /dev/null || true) \
+    "${cert_file}" "${key_file}" -quiet -verify_return_error -no_check_time \
+    2> /dev/null <<< "GET ${url_path} HTTP/1.0"$'\r\n\r'
 }
 
 # Prints the PID of the API server, or nothing if it is not running.
 get_api_server_pid() {
-  local comm_file process_name
-  for comm_file in /proc/[0-9]*/comm; do
-    if read -r process_name 2> /dev/null < "${comm_file}" && [[ ${process_name} == kube-apiserver ]]; then
-      printf '%s' "${comm_file//[!0-9]/}"
-      return 0
-    fi
-  done
+  local pids
+  pids=$(list_host_processes kube-apiserver)
+  printf '%s' "${pids%%$'\n'*}"
 }
 
-# Prints the API server's --etcd-servers URLs, one per line.
+# Prints the API server's --etcd-servers URLs, separated by commas.
 # They are read from the running process, or from the static Pod manifest if the API server is not running.
 get_api_server_etcd_endpoints() {
-  local pid urls
-  pid=$(get_api_server_pid)
-  urls=$(
-    { tr '\0' '\n' < "/proc/${pid:-none}/cmdline" || cat -- "${API_SERVER_MANIFEST}"; } 2> /dev/null \
-      | sed -n 's/^ *\(- \)\?--etcd-servers=//p'
-  ) || true
-  printf '%s\n' "${urls//,/$'\n'}"
+  local url_list
+  url_list=$(list_process_flags "$(get_api_server_pid)" | select_flag_value etcd-servers)
+  printf '%s' "${url_list:-$(read_api_server_flag etcd-servers)}"
 }
 
 # Returns 0 if the running API server must be restarted to load a changed etcd CA file.
@@ -122,7 +202,7 @@ is_api_server_restart_needed() {
 #   1 if admin.conf cannot be read.
 write_local_kubeconfig() {
   local endpoint
-  format_host_port "${CONF[ADDRESS]}" "${API_SERVER_PORT}" endpoint
+  format_host_port "$(print_api_server_address)" "$(print_api_server_port)" endpoint
   create_private_dir
   write_private_file admin.conf sed -E "s|^( *server: ).*|\\1https://${endpoint}|" -- "${ADMIN_KUBECONFIG}" 2> /dev/null
 }

@@ -31,6 +31,7 @@ do_health() {
     fi
     report_etcd_connectivity
     report_api_server_readiness
+    run_checks static-pods kubernetes-certs
     exit_code=$((FAILED_CHECK_COUNT > 0 ? EXIT_UNHEALTHY : 0))
     get_uptime_seconds now
     if [[ ${exit_code} == 0 && ${HAS_PENDING_STEP} == no ]] || ((now - started_at >= WAIT)); then
@@ -96,6 +97,10 @@ report_api_server_readiness() {
   api_server_request '/readyz?verbose' || true
   if [[ ${HTTP_BODY} == *'[-]etcd'* ]]; then
     record_verdict api-server failed "the API server cannot reach etcd" "${API_SERVER_LOG_HINT}"
+    return 0
+  elif is_access_denied; then
+    record_verdict api-server failed "the API server accepts neither anonymous requests nor this host's certificates" \
+      "Renew its client certificate: kubeadm certs renew apiserver-kubelet-client"
     return 0
   elif [[ ${HTTP_STATUS} != 200 ]]; then
     record_verdict api-server failed "the API server is not ready${HTTP_STATUS:+: HTTP status }${HTTP_STATUS}" \

@@ -50,7 +50,8 @@ print_bootstrap_step() {
 # All control planes share one configuration. The first control plane uploads it, and the others then download it.
 print_reconfigure_step() {
   local config=${CONF[KUBEADM_CONFIG]} first_host=${CONTROL_PLANES[0]} current_version command
-  current_version=$(sed -n 's/^ *image: .*kube-apiserver:\(v[0-9.]*\).*/\1/p' -- "${API_SERVER_MANIFEST}")
+  current_version=$(flatten_yaml < "${API_SERVER_MANIFEST}" \
+    | sed -n 's/.*\.image\t.*kube-apiserver:\(v[0-9.]*\).*/\1/p')
   if is_kubeadm_config_applied "${current_version}"; then
     return 0
   fi
@@ -78,7 +79,7 @@ print_reconfigure_step() {
 is_kubeadm_config_applied() {
   local current_version=$1
   [[ ${current_version} == "${CONF[KUBERNETES_VERSION]}" ]] || return 1
-  [[ $(get_api_server_etcd_endpoints | sort) == "$(list_member_client_urls | sort)" ]] || return 1
+  [[ $(get_api_server_etcd_endpoints | tr , '\n' | sort) == "$(list_member_client_urls | sort)" ]] || return 1
   if [[ ${IS_UPDATE} == yes ]] && is_journaled "${CONF[KUBEADM_CONFIG]}"; then
     return 1
   fi
@@ -86,9 +87,10 @@ is_kubeadm_config_applied() {
 
 # Prints the names of the other control planes whose API server port is open, one per line.
 list_running_control_planes() {
-  local name
+  local name port
+  port=$(print_api_server_port)
   for name in "${CONTROL_PLANES[@]}"; do
-    if [[ ${name} != "${CONF[HOST]}" ]] && is_port_open "${CONTROL_PLANE_ADDRESS[${name}]}" "${API_SERVER_PORT}"; then
+    if [[ ${name} != "${CONF[HOST]}" ]] && is_port_open "${CONTROL_PLANE_ADDRESS[${name}]}" "${port}"; then
       printf '%s\n' "${name}"
     fi
   done

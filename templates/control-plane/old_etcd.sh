@@ -7,41 +7,27 @@ readonly FULL_SCAN_SECONDS=120
 
 OLD_ETCD_URL='' # The endpoint that find_old_etcd has chosen.
 
-# Sends a POST request to OLD_ETCD_URL. Replaces the shell, so call it in a subshell.
+# Sends a request to OLD_ETCD_URL. Replaces the shell, so call it in a subshell.
 # Arguments:
-#   The URL path; the JSON body.
+#   The method; the URL path; optionally the JSON body.
 # Outputs:
 #   The raw HTTP response.
 send_old_etcd_request() {
-  local url_path=$1 body=$2 host port=${OLD_ETCD_URL##*:} request ca_file cert_file
-  local -a options=(-quiet -verify_return_error -partial_chain)
-  require_read_only_request POST "${url_path}" "${body}"
+  local method=$1 url_path=$2 body=${3-} host port=${OLD_ETCD_URL##*:} request name_option=-verify_hostname
+  require_read_only_request "${method}" "${url_path}" "${body}"
   host=$(address_of_url "${OLD_ETCD_URL}")
-  format_http_request request "${host}" "${port}" POST "${url_path}" "${body}"
+  format_http_request request "${host}" "${port}" "${method}" "${url_path}" "${body}"
   if [[ ${OLD_ETCD_URL} == http://* ]]; then
     # shellcheck disable=SC2016 # The inner shell expands its own arguments.
     exec timeout "${REQUEST_TIMEOUT_SECONDS}" /bin/bash -p -c 'exec 3<> "/dev/tcp/$1/$2" && cat >&3 && exec cat <&3' \
       _ "${host}" "${port}" <<< "${request}" 2> /dev/null 9>&-
   fi
   if [[ ${host} == *:* || ${host} != *[!0-9.]* ]]; then
-    options+=(-verify_ip "${host}")
-  else
-    options+=(-verify_hostname "${host}")
+    name_option=-verify_ip
   fi
-  ca_file=$(read_api_server_flag etcd-cafile)
-  if [[ -n ${ca_file} ]]; then
-    options+=(-CAfile "${ca_file}")
-  fi
-  cert_file=$(read_api_server_flag etcd-certfile)
-  if [[ -n ${cert_file} ]]; then
-    options+=(-cert "${cert_file}" -key "$(read_api_server_flag etcd-keyfile)")
-    # With -cert alone, openssl sends only the first certificate in the file.
-    if [[ $(grep -cs -e '-----BEGIN CERTIFICATE' -- "${cert_file}") != [01] ]]; then
-      options+=(-cert_chain "${cert_file}")
-    fi
-  fi
-  exec timeout "${REQUEST_TIMEOUT_SECONDS}" openssl s_client -connect "${OLD_ETCD_URL#*://}" "${options[@]}" \
-    <<< "${request}" 2> /dev/null 9>&-
+  connect_with_credentials "${host}" "${port}" "$(locate_api_server_file etcd-cafile)" \
+    "$(locate_api_server_file etcd-certfile)" "$(locate_api_server_file etcd-keyfile)" \
+    -quiet -verify_return_error "${name_option}" "${host}" <<< "${request}" 2> /dev/null
 }
 
 # Sends a POST request to OLD_ETCD_URL.
@@ -52,7 +38,7 @@ send_old_etcd_request() {
 # Returns:
 #   1 unless the status is 200.
 query_old_etcd() {
-  read_http_response < <(send_old_etcd_request "$@") && [[ ${HTTP_STATUS} == 200 ]]
+  read_http_response < <(send_old_etcd_request POST "$@") && [[ ${HTTP_STATUS} == 200 ]]
 }
 
 # Chooses the first of the API server's etcd endpoints that serves a read.
@@ -63,19 +49,11 @@ query_old_etcd() {
 # Returns:
 #   1 if there is none.
 find_old_etcd() {
-  local is_serializable=$1 url default_scheme=http
+  local is_serializable=$1
   local -a urls
-  if [[ -n $(read_api_server_flag 'etcd-c[a-z]*file') ]]; then
-    default_scheme=https
-  fi
-  IFS=, read -r -a urls <<< "$(read_api_server_flag etcd-servers)"
-  for url in "${urls[@]}"; do
-    if [[ ${url} != *://* ]]; then
-      url=${default_scheme}://${url}
-    fi
-    OLD_ETCD_URL=${url%/}
-    if [[ ${OLD_ETCD_URL} =~ ^https?://[][0-9A-Za-z.:_-]+:[0-9]{1,5}$ ]] \
-      && query_old_etcd /v3/kv/range "{\"key\": \"AA==\", \"serializable\": ${is_serializable}}"; then
+  mapfile -t urls < <(list_configured_etcd_urls)
+  for OLD_ETCD_URL in "${urls[@]}"; do
+    if query_old_etcd /v3/kv/range "{\"key\": \"AA==\", \"serializable\": ${is_serializable}}"; then
       return 0
     fi
   done
@@ -84,21 +62,19 @@ find_old_etcd() {
 
 # Prints the keys in a range response, one per line: the key in base64, its mod_revision, and `leased` or `permanent`.
 # Arguments:
-#   The response's body.
+#   The response's body. Nothing is printed if it is malformed.
 list_response_keys() {
-  local rest=$1 entry key revision entry_pattern='\{ *"key": *"([A-Za-z0-9+/=]+)"[^{}]*\}'
-  local revision_pattern='"mod_revision": *"([0-9]+)"'
-  while [[ ${rest} =~ ${entry_pattern} ]]; do
-    entry=${BASH_REMATCH[0]} key=${BASH_REMATCH[1]} revision=0
-    rest=${rest#*"${entry}"}
-    if [[ ${entry} =~ ${revision_pattern} ]]; then
-      revision=${BASH_REMATCH[1]}
+  local body=$1 index key revision lifetime
+  parse_json "${body}" || return 0
+  for ((index = 0; ; index++)); do
+    key=${JSON_FIELDS[kvs.${index}.key]-} revision=${JSON_FIELDS[kvs.${index}.mod_revision]-} lifetime=permanent
+    if [[ ! ${key} =~ ^[A-Za-z0-9+/=]+$ ]] || ! is_uint64 "${revision}"; then
+      break
     fi
-    if [[ ${entry} == *'"lease"'* ]]; then
-      printf '%s %s leased\n' "${key}" "${revision}"
-    else
-      printf '%s %s permanent\n' "${key}" "${revision}"
+    if [[ ${JSON_FIELDS[kvs.${index}.lease]-0} != 0 ]]; then
+      lifetime=leased
     fi
+    printf '%s %s %s\n' "${key}" "${revision}" "${lifetime}"
   done
 }
 
@@ -151,7 +127,7 @@ list_old_etcd_api_servers() {
 
 # Implements `snapshot`: saves a snapshot of the old etcd as SNAPSHOT_FILE.
 do_snapshot() {
-  local database_bytes=0 shortage
+  local database_bytes=0 shortage running_host=''
   if ! is_switch_needed; then
     refuse "this verb saves the etcd that an API server uses before a switch, and this bundle has none to make here" \
       "To save a snapshot of ${CONF[CLUSTER]}, run this on a member: ${INSTALLED_COMMAND} snapshot"
@@ -170,6 +146,9 @@ do_snapshot() {
   if [[ -n ${shortage} ]]; then
     refuse "the snapshot and a reserve need ${shortage}" "Choose a file on another disk."
   fi
+  if ! has_api_server_manifest; then
+    capture_first_line running_host list_running_control_planes
+  fi
   log_info "Taking a snapshot of ${OLD_ETCD_URL} ..."
   if ! write_snapshot "${SNAPSHOT_FILE}" stream_old_etcd_snapshot; then
     die "${EXIT_UNHEALTHY}" "the snapshot is incomplete; ${SNAPSHOT_FILE} was not written" \
@@ -178,6 +157,9 @@ do_snapshot() {
   report_snapshot "${SNAPSHOT_FILE}"
   if has_api_server_manifest; then
     log_info "The API server is still running, so this snapshot serves only for a rehearsal."
+  elif [[ -n ${running_host} ]]; then
+    warn "the API server on ${running_host} is still running, so this snapshot may lack its last writes" \
+      "Stop it, and take another snapshot. On ${running_host}: ${RUN} ${running_host}.run -- stop --accept-downtime"
   fi
 }
 
@@ -185,7 +167,7 @@ do_snapshot() {
 stream_old_etcd_snapshot() {
   local REQUEST_TIMEOUT_SECONDS=${SNAPSHOT_TIMEOUT_SECONDS}
   # The exit status of the client is ignored, because the snapshot ends with its own checksum.
-  { (send_old_etcd_request /v3/maintenance/snapshot '{}') || true; } | decode_snapshot_response
+  { (send_old_etcd_request POST /v3/maintenance/snapshot '{}') || true; } | decode_snapshot_response
 }
 
 # Prints the problem that find_old_etcd has found.
@@ -202,7 +184,7 @@ print_etcdctl_hint() {
   printf 'Check that it is running and has quorum. If its gateway is disabled, save the snapshot with etcdctl:\n'
   printf 'ETCDCTL_API=3 etcdctl --endpoints %q' "${urls%%,*}"
   for pair in cacert=cafile cert=certfile key=keyfile; do
-    value=$(read_api_server_flag "etcd-${pair#*=}")
+    value=$(locate_api_server_file "etcd-${pair#*=}")
     if [[ -n ${value} ]]; then
       printf ' --%s %q' "${pair%=*}" "${value}"
     fi

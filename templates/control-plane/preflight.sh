@@ -4,13 +4,13 @@
 # They report within seconds what would make kubeadm fail later, and they refuse installs that would damage the host.
 
 # Each check is implemented by the function check_NAME, with underscores in place of hyphens.
-readonly CHECKS=(root tools architecture systemd clock hostname member history api-server trust binaries kubeadm kubelet
-  runtime image-store system swap forwarding endpoint images image-file host-keys etcd destinations edits settings
-  old-etcd snapshot)
+readonly CHECKS=(root tools architecture systemd clock hostname member history api-server static-pods
+  kubernetes-certs trust binaries kubeadm kubelet runtime image-store system swap forwarding endpoint images image-file
+  host-keys etcd destinations edits settings old-etcd etcd-settings snapshot)
 # These checks run only on a host whose API server this bundle switches from another etcd cluster.
-readonly SWITCH_CHECKS='settings old-etcd snapshot'
+readonly SWITCH_CHECKS='settings old-etcd etcd-settings snapshot'
 # These checks protect the host from damage, so --ignore does not accept them.
-readonly MANDATORY_CHECKS=' root member api-server binaries host-keys '
+readonly MANDATORY_CHECKS=' root member api-server static-pods binaries host-keys '
 # The `enroll` verb runs the same checks, except those that need the certificates or the payload, a host on which
 # nothing is installed, or the bundle's binaries.
 readonly FIRST_INSTALL_CHECKS=${CHECKS[*]}
@@ -129,9 +129,12 @@ check_api_server() {
   if ! uses_other_etcd; then
     if has_api_server_manifest; then
       record_verdict api-server ok "the API server on this host uses this etcd cluster"
-    elif is_moving_in && ! is_switched && [[ -n $(list_host_processes kube-apiserver) ]]; then
-      record_verdict api-server failed "an API server is running on this host, but not from ${API_SERVER_MANIFEST}" \
-        "A bundle can switch only a static Pod. Remove this host from controlPlane.hosts, and connect it manually."
+    elif [[ ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]] && ! has_api_server_ended \
+      && ! has_member_url "$(get_api_server_etcd_endpoints)"; then
+      hint="If it is a static Pod, see the static-pods check."
+      hint+=" Otherwise, remove this host from controlPlane.hosts, and connect it manually."
+      record_verdict api-server failed \
+        "an API server on this host uses another etcd cluster, and does not run from ${API_SERVER_MANIFEST}" "${hint}"
     else
       record_verdict api-server ok "this host has no API server yet"
     fi
@@ -253,12 +256,14 @@ check_system() {
   fi
 }
 
-# Checks that swap is disabled.
+# Checks that swap is disabled, unless this control plane's kubelet is configured to accept it.
 check_swap() {
   local -a lines
   # The first line is a header.
   mapfile -t lines < /proc/swaps
-  if ((${#lines[@]} > 1)); then
+  if ((${#lines[@]} > 1)) && [[ $(read_kubelet_setting failSwapOn fail-swap-on) == false ]]; then
+    record_verdict swap ok "swap is enabled, and kubelet accepts that"
+  elif ((${#lines[@]} > 1)); then
     record_verdict swap failed "swap is enabled, so kubelet would refuse to start" \
       "Remove the swap entries from /etc/fstab, then run: swapoff -a"
   else
@@ -281,20 +286,26 @@ check_forwarding() {
   fi
 }
 
-# Checks that the DNS name in controlPlaneEndpoint resolves, unless this host is already a control plane.
-# If it does not resolve, `kubeadm init` waits for minutes and then leaves a partly initialized control plane.
+# Checks that the controlPlaneEndpoint can work, unless this host is already a control plane.
+# Otherwise, `kubeadm init` waits for minutes and then leaves a partly initialized control plane.
 check_endpoint() {
-  local config_file dns_name first_host=${CONTROL_PLANES[0]}
-  local first_address=${CONTROL_PLANE_ADDRESS[${first_host}]}
+  local config_file endpoint host first_address=${CONTROL_PLANE_ADDRESS[${CONTROL_PLANES[0]}]}
   get_payload_path "${CONF[KUBEADM_CONFIG]}" config_file
-  dns_name=$(sed -n 's/^controlPlaneEndpoint: "\{0,1\}\([a-z0-9.-]*[a-z][a-z0-9.-]*\):.*/\1/p' -- "${config_file}")
-  if [[ -z ${dns_name} ]] || is_control_plane \
-    || timeout "${REQUEST_TIMEOUT_SECONDS}" getent hosts "${dns_name}" > /dev/null; then
-    record_verdict endpoint ok "nodes reach the API servers at ${dns_name:-the address of ${first_host}}"
-  else
-    record_verdict endpoint failed "${dns_name} does not resolve, but all nodes need it to reach the API servers" \
-      "Add it to DNS, or run this on every node: echo '${first_address} ${dns_name}' >> /etc/hosts"
+  endpoint=$(read_yaml_field "${config_file}" controlPlaneEndpoint)
+  host=$(address_of_url "${endpoint}")
+  if is_control_plane; then
+    : # kubeadm has already used the endpoint.
+  elif [[ ${host} =~ ^(127(\.[0-9]+){3}|::1)$ ]]; then
+    if [[ ${endpoint##*:} != "${DEFAULT_API_SERVER_PORT}" ]] && ! is_port_open "${host}" "${endpoint##*:}"; then
+      warn_check "nothing listens on ${endpoint}, where every node needs a load balancer for the API servers" \
+        "Start it before you run kubeadm, unless it is a static Pod."
+    fi
+  elif [[ ${host} != *:* && ${host} == *[a-z]* ]] \
+    && ! timeout "${REQUEST_TIMEOUT_SECONDS}" getent hosts "${host}" > /dev/null; then
+    fail_check "${host} does not resolve, but all nodes need it to reach the API servers" \
+      "Add it to DNS, or run this on every node: echo '${first_address} ${host}' >> /etc/hosts"
   fi
+  pass_check_by_default endpoint "nodes reach the API servers at ${host}"
 }
 
 # Warns about the images that kubeadm would have to pull because neither the runtime nor the bundle has them.
@@ -327,7 +338,7 @@ check_images() {
 # `kubeadm init` fails if even one member does not respond.
 check_etcd() {
   local name reason key_file unreachable='' rejecting='' outdated='' response_count=0 severity=failed
-  local version_pattern='"etcdserver":"([0-9]{1,3}(\.[0-9]{1,3}){2})'
+  local version_pattern='^([0-9]{1,3}(\.[0-9]{1,3}){2})'
   local unreachable_hint="kubeadm must be able to reach every member."
   unreachable_hint+=" Run their bundles first or, if they are up, check the firewall."
   get_pki_file client.key key_file
@@ -340,7 +351,7 @@ check_etcd() {
     reason=${MEMBER_ERRORS[${name}]-}
     if [[ -z ${reason} ]]; then
       response_count=$((response_count + 1))
-      if [[ ${HTTP_BODY_BY_MEMBER[${name}]} =~ ${version_pattern} ]] \
+      if parse_json "${HTTP_BODY_BY_MEMBER[${name}]}" && [[ ${JSON_FIELDS[etcdserver]-} =~ ${version_pattern} ]] \
         && is_older_version "${BASH_REMATCH[1]}" "${CONF[LEAST_ETCD]}"; then
         outdated+=" ${name} (${BASH_REMATCH[1]})"
       fi

@@ -1,21 +1,44 @@
 # shellcheck shell=bash
 # The parts of a report that only a control plane has.
 
-# Prints the field of the facts that describes the API server, followed by a comma. Prints nothing if there is none.
+# Prints the fields of the facts that describe a move and the API server, each followed by a comma.
 print_role_facts() {
-  local manifest=${API_SERVER_MANIFEST} is_parked=false urls url
+  local phase url
   local -a etcd_addresses=()
-  if ! has_api_server_manifest; then
-    manifest=${PARKED_API_SERVER_MANIFEST} is_parked=true
+  if phase=$(print_move_phase); then
+    json_printf '"move": {"phase": %s},\n' "${phase}"
+  else
+    printf '"move": null,\n'
   fi
-  [[ -f ${manifest} ]] || return 0
-  urls=$(sed -n 's/^ *- --etcd-servers=//p' -- "${manifest}")
-  for url in ${urls//,/ }; do
+  has_api_server_manifest || is_api_server_parked || return 0
+  for url in $(list_configured_etcd_urls); do
     if [[ ${url} =~ ^https://\[?([0-9.]+|[0-9a-f.]*:[0-9a-f.:]+)\]?:[0-9]+$ ]]; then
       etcd_addresses+=("${BASH_REMATCH[1]}")
     fi
   done
-  printf '"apiServer": {"isParked": %s, "etcdAddresses": %s},\n' "${is_parked}" "$(json_list "${etcd_addresses[@]}")"
+  printf '"apiServer": {"isParked": %s, "etcdAddresses": %s},\n' "$(print_json_boolean is_api_server_parked)" \
+    "$(json_list "${etcd_addresses[@]}")"
+}
+
+# Prints how far this control plane has moved from another etcd cluster: `pending` while its API server uses that
+# cluster, `stopped` from `stop` until the switch is committed, and then `switched`. It depends only on the host,
+# because report.run belongs to no change.
+# Returns:
+#   1 if there is no other cluster to move from, and this host has never been switched.
+print_move_phase() {
+  if is_switched; then
+    printf switched
+  elif has_journal_entry "${HOST_STATE_DIR}/transaction" switched; then
+    printf stopped
+  elif [[ -f ${HOST_STATE_DIR}/bundle/bundle.conf ]] || has_member_url "$(read_api_server_flag etcd-servers)"; then
+    return 1
+  elif has_api_server_manifest; then
+    printf pending
+  elif is_api_server_parked; then
+    printf stopped
+  else
+    return 1
+  fi
 }
 
 # Succeeds, because the health check already reports an API server that cannot start for want of an image.

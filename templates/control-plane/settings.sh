@@ -112,24 +112,6 @@ list_pod_settings() {
   done < <(list_pod_mounts "${manifest}")
 }
 
-# Prints the volumes that a Pod mounts, one per line: the name, the path in the container, and the path on the host,
-# separated by tabs.
-# Arguments:
-#   The manifest.
-list_pod_mounts() {
-  local manifest=$1
-  flatten_yaml < "${manifest}" | awk -F '\t' '
-    { field[$1] = $2 }
-    END {
-      for (path in field) {
-        item = path
-        if (path ~ /^spec\.volumes\./ && sub(/\.name$/, "", item)) source[field[path]] = item ".hostPath.path"
-        else if (sub(/\.mountPath$/, "", item)) mount[item ".name"] = field[path]
-      }
-      for (path in mount) print field[path] "\t" mount[path] "\t" field[source[field[path]]]
-    }'
-}
-
 # Prints a value, with symbolic links resolved if it is the path of an existing file. kubespray keeps the certificates
 # in another directory, to which /etc/kubernetes/pki is a link.
 resolve_path() {
@@ -181,7 +163,7 @@ list_cluster_settings() {
     case ${path} in
       apiVersion | kind | kubernetesVersion | certificatesDir | etcd.* | *.timeoutForControlPlane) ;;
       *.extraArgs.* | *.extraVolumes.* | *.extraEnvs.value) ;;
-      controlPlaneEndpoint) printf '%s=%s\n' "${path}" "${value%:"${API_SERVER_PORT}"}" ;;
+      controlPlaneEndpoint) printf '%s=%s\n' "${path}" "${value%:"${DEFAULT_API_SERVER_PORT}"}" ;;
       *) printf '%s=%s\n' "${path}" "${value}" ;;
     esac
   done < <(flatten_yaml | sed -E 's/\.[0-9]+(\.[A-Za-z]+)?\t/\1\t/')
@@ -197,50 +179,4 @@ print_settings_hint() {
 # Prints how to build the first change again from an edited specification.
 print_rebuild_hint() {
   printf 'Then, on the workstation: bundlegen withdraw cluster.yaml && bundlegen restore cluster.yaml'
-}
-
-# Prints each scalar of the block-style YAML on standard input as its dotted path, a tab, and its value. In a path, a
-# list item is represented by its line number. Empty values are left out.
-flatten_yaml() {
-  awk -v quote="'" '
-    function flush(first) {
-      first = substr(value, 1, 1)
-      if (first == quote || first == "\"") {
-        value = substr(value, 2)
-        sub(first "[^" first "]*$", "", value)
-      } else {
-        sub(/ +#.*/, "", value)
-      }
-      if (path != "" && value != "" && value != "{}" && value != "[]") print path "\t" value
-      path = value = ""
-    }
-    function push(name, is_list_item) {
-      depth++
-      names[depth] = name; indents[depth] = indent; list_items[depth] = is_list_item
-    }
-    { sub(/[ \t\r]+$/, "") }
-    /^ *(#|$)/ || /^---/ { next }
-    {
-      match($0, /^ */)
-      indent = RLENGTH
-      line = substr($0, indent + 1)
-      # A long scalar continues on lines that are indented further.
-      if (path != "" && indent > indents[depth]) { value = value " " line; next }
-      flush()
-      is_item = line ~ /^- /
-      # A list may be indented as far as its key.
-      while (depth > 0 && indents[depth] >= indent && !(indents[depth] == indent && is_item && !list_items[depth])) {
-        depth--
-      }
-      if (match(line, /^- +/)) { push(NR, 1); indent += RLENGTH; line = substr(line, RLENGTH + 1) }
-      if (match(line, /^[A-Za-z][-A-Za-z0-9_.\/]*:( +|$)/)) {
-        push(substr(line, 1, index(line, ":") - 1), 0)
-        line = substr(line, RLENGTH + 1)
-      }
-      if (line == "" || line ~ /^#/) next
-      value = line
-      path = names[1]
-      for (level = 2; level <= depth; level++) path = path "." names[level]
-    }
-    END { flush() }'
 }

@@ -8,20 +8,6 @@ readonly API_SERVER_LOG_HINT='Check its log: tail -n 50 /var/log/pods/kube-syste
 
 HEALTH_REASON='' # What a wait is waiting for. `retry` prints it.
 
-# Prints the IDs of the processes with a given name in the host's network namespace, one per line. That leaves out the
-# control planes of other clusters that run in Pods.
-# Arguments:
-#   The name, of which the kernel keeps 15 characters.
-list_host_processes() {
-  local name=$1 dir process_name
-  for dir in /proc/[0-9]*; do
-    if read -r process_name 2> /dev/null < "${dir}/comm" && [[ ${process_name} == "${name:0:15}" ]] \
-      && [[ ${dir}/ns/net -ef /proc/self/ns/net ]]; then
-      printf '%s\n' "${dir#/proc/}"
-    fi
-  done
-}
-
 # Sends a signal to the processes that list_host_processes finds.
 # Arguments:
 #   The signal's name; the processes' name.
@@ -63,13 +49,12 @@ stop_api_server() {
     fi
   fi
   die "${EXIT_UNHEALTHY}" "the API server is still running, although its manifest has been moved" \
-    "Check that kubelet is running, and that no other file in ${API_SERVER_MANIFEST%/*} defines the API server." \
-    "Then run this command again."
+    "Check that kubelet is running: systemctl status kubelet" "Then run this command again."
 }
 
 # Returns 0 if the API server on this host accepts no connections.
 is_api_server_port_closed() {
-  ! is_port_open "${CONF[ADDRESS]}" "${API_SERVER_PORT}"
+  ! is_port_open "$(print_api_server_address)" "$(print_api_server_port)"
 }
 
 # Returns 0 if no API server process runs on this host.
@@ -92,9 +77,10 @@ wait_for_api_server() {
   retry "${API_SERVER_START_SECONDS}" 0.5 is_api_server_ready
 }
 
-# Returns 0 if the API server on this host is ready, or serves but refuses anonymous requests.
+# Returns 0 if the API server on this host is ready, or serves but accepts none of this host's credentials.
 is_api_server_ready() {
-  api_server_request /readyz && [[ ${HTTP_STATUS} == @(200|401) ]]
+  api_server_request /readyz || return 1
+  [[ ${HTTP_STATUS} == 200 ]] || is_access_denied
 }
 
 # Restarts the clients of the API server on this host, which drops their caches. The restart of kubelet also ends the

@@ -23,6 +23,11 @@ is_switch_needed() {
   is_moving_in && uses_other_etcd
 }
 
+# Returns 0 if this bundle has yet to stop the API server, so that a refusal costs no downtime.
+is_stop_ahead() {
+  is_switch_needed && has_api_server_manifest
+}
+
 # Returns 0 if one of the given journal directories records a committed switch.
 has_switch_journal() {
   local dir
@@ -65,6 +70,9 @@ do_stop() {
     refuse "the Kubernetes API is unavailable from the last stop until the first switch or rollback" \
       "Running Pods are not affected. To continue, run: ${RUN} ${CONF[HOST]}.run -- stop --accept-downtime"
   fi
+  if is_switched || ! has_api_server_manifest; then
+    require_known_static_pods
+  fi
   if is_switched; then
     write_state_file "${HOST_STATE_DIR}/${SWITCH_FINISHED_FILE}" '' || refuse "cannot write to ${HOST_STATE_DIR}"
   elif has_api_server_manifest; then
@@ -88,6 +96,7 @@ do_stop() {
 switch_api_server() {
   local old_ca_key=${CONF[PKI_DIR]}/etcd/ca.key
   if has_api_server_manifest || ! has_api_server_ended; then
+    require_known_static_pods
     refuse "the API server on this host still uses the previous etcd, and must be stopped before the final snapshot" \
       "Follow CHANGE.md. The downtime starts with: ${RUN} ${CONF[HOST]}.run -- stop --accept-downtime"
   fi

@@ -5,23 +5,38 @@
 report_unswitchable_api_server() {
   local manifest port
   manifest=$(print_api_server_manifest_path)
-  port=$(read_api_server_flag secure-port)
+  port=$(print_api_server_port)
   if ((EUID != 0)); then
     warn_check "only root can read ${manifest}" "Run the same command with sudo."
-  elif [[ -z $(read_api_server_flag etcd-servers) ]]; then
+  elif [[ -L ${manifest} ]]; then
+    fail_check "${manifest} is a symbolic link, so the switch would not change the file that it points to" \
+      "Replace it with a copy: cp --remove-destination \"\$(readlink -f ${manifest})\" ${manifest}"
+  elif ! has_replaceable_etcd_flags "${manifest}"; then
     fail_check "cannot find the etcd flags in ${manifest}" \
       "Write each flag on its own line, as kubeadm does: - --etcd-servers=URL"
   elif [[ -n $(read_api_server_flag etcd-servers-overrides) ]]; then
     fail_check "the API server keeps some resources in a second etcd cluster, which would reject its new certificate" \
       "Remove --etcd-servers-overrides from ${manifest} first. The objects in that cluster are not moved."
-  elif [[ ${port:-${API_SERVER_PORT}} != "${API_SERVER_PORT}" ]]; then
-    fail_check "the API server listens on port ${port}, but bundles support only port ${API_SERVER_PORT}" \
+  elif [[ ${port} != "${DEFAULT_API_SERVER_PORT}" ]]; then
+    fail_check "the API server listens on port ${port}, but the bundle sets kubeadm's to ${DEFAULT_API_SERVER_PORT}" \
       "Remove this host from controlPlane.hosts, and connect it manually."
+  elif [[ $(print_api_server_address) != "${CONF[ADDRESS]}" ]]; then
+    fail_check "the API server listens only on $(print_api_server_address), where the other bundles cannot see it run" \
+      "Use that address for ${CONF[HOST]} in controlPlane.hosts, or remove --bind-address from ${manifest}."
   elif [[ -z $(print_mounted_pki_dir) ]]; then
     fail_check "the API server does not mount ${CONF[PKI_DIR]}, where its new etcd certificate is installed" \
       "Add a hostPath volume for that directory to ${manifest}."
   fi
   pass_check_by_default api-server "this bundle switches the API server from $(read_api_server_flag etcd-servers)"
+}
+
+# Returns 0 if a manifest has --etcd-servers, and every flag that the switch replaces is on one line with its value.
+has_replaceable_etcd_flags() {
+  local manifest=$1 flags
+  flags=$(list_pod_flags "${manifest}")
+  [[ -n $(select_flag_value etcd-servers <<< "${flags}") ]] || return 1
+  ! grep -qE '^--etcd-(servers|cafile|certfile|keyfile)($|[^-].* )' <<< "${flags}" \
+    && grep -qE "^ *- +[\"']?--etcd-servers=" -- "${manifest}"
 }
 
 # Prints the path at which the API server's container sees the PKI directory, or nothing if it does not.
@@ -45,6 +60,10 @@ check_old_etcd() {
     warn_check "$(describe_silent_old_etcd)" \
       "$(print_etcdctl_hint final.db)"$'\n'"Without the gateway, the switch also needs: --ignore snapshot"
     return 0
+  fi
+  if [[ $(read_api_server_flag endpoint-reconciler-type) == @(none|master-count) ]]; then
+    hint="Check that controlPlane.hosts lists all of them. After the first switch, the others need: --ignore snapshot"
+    warn_check "with this --endpoint-reconciler-type, API servers do not announce themselves in etcd" "${hint}"
   fi
   while read -r address; do
     if [[ " ${CONTROL_PLANE_ADDRESS[*]} " != *" ${address} "* ]]; then
@@ -118,15 +137,18 @@ has_client_key() {
 # Returns:
 #   1 unless some member responds, and all that do serve the read with the same cluster ID.
 read_key_from_members() {
-  local key=$1 name cluster_id='' pattern='"cluster_id": *"([0-9]+)"'
+  local key=$1 name member_cluster_id cluster_id=''
   etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/kv/range "{\"key\": \"${key}\", \"keys_only\": true}" "${MEMBERS[@]}"
   for name in "${MEMBERS[@]}"; do
     # The etcd check reports a member that does not respond.
     [[ -n ${HTTP_STATUS_BY_MEMBER[${name}]} ]] || continue
     HTTP_BODY=${HTTP_BODY_BY_MEMBER[${name}]}
-    [[ ${HTTP_STATUS_BY_MEMBER[${name}]} == 200 && ${HTTP_BODY} =~ ${pattern} ]] || return 1
-    cluster_id=${cluster_id:-${BASH_REMATCH[1]}}
-    [[ ${BASH_REMATCH[1]} == "${cluster_id}" ]] || return 1
+    if [[ ${HTTP_STATUS_BY_MEMBER[${name}]} != 200 ]] || ! parse_json "${HTTP_BODY}"; then
+      return 1
+    fi
+    member_cluster_id=${JSON_FIELDS['header.cluster_id']-}
+    cluster_id=${cluster_id:-${member_cluster_id}}
+    [[ -n ${member_cluster_id} && ${member_cluster_id} == "${cluster_id}" ]] || return 1
   done
   [[ -n ${cluster_id} ]]
 }
@@ -135,8 +157,12 @@ read_key_from_members() {
 # Arguments:
 #   The control plane's name; optionally the old etcd's revision, to ignore an announcement from the snapshot.
 is_announced_in_new_etcd() {
-  local name=$1 old_revision=${2:-0} addresses
+  local name=$1 old_revision=${2:-0} body addresses
   etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/kv/range "$(print_api_server_lease_request)" "${MEMBERS[@]}"
-  addresses=$(list_announced_addresses "${HTTP_BODY_BY_MEMBER[*]}" "${old_revision}")
+  addresses=$(
+    for body in "${HTTP_BODY_BY_MEMBER[@]}"; do
+      list_announced_addresses "${body}" "${old_revision}"
+    done
+  )
   grep -qxF -e "${CONTROL_PLANE_ADDRESS[${name}]}" <<< "${addresses}"
 }

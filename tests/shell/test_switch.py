@@ -1,10 +1,14 @@
 """Switching an existing API server from another etcd cluster, and back."""
 
+import base64
 import hashlib
 import json
+import re
 
 import pytest
+import yaml
 
+from bundlegen.layout import STATIC_POD_DIR
 from tests.support.shell.old_control_plane import (
     API_MANIFEST,
     MEMBER_ADDRESS,
@@ -80,6 +84,110 @@ def test_switch_refuses_a_stale_snapshot_and_rolls_back_only_on_request(host, si
     host.expect_exit(0, payload, "rollback", "--discard-writes")
     assert site.read_files() == original_files
     assert site.list_api_server_starts() == [site.old_url, NEW_URL, site.old_url]
+
+
+def test_switch_refuses_members_with_different_cluster_ids(host, site):
+    payload = make_move_in_payload(MEMBERS=f"etcd0={MEMBER_ADDRESS} etcd1={PEER_ADDRESS}")
+    stop_and_restore(site, payload)
+    site.start_member_of_other_cluster("/media/final.db")
+    assert host.expect_refusal(payload) == {"snapshot"}
+
+
+def test_stop_refuses_while_kubelet_has_a_copy_of_a_manifest(host, site, payload):
+    manifest = host.path(API_MANIFEST).read_text()
+    host.write(f"{API_MANIFEST}.bak", manifest)
+    host.write(f"{API_MANIFEST} (old).json", json.dumps(yaml.safe_load(manifest)))
+    host.write(f"{POD_MANIFEST}~", "metadata:\n  name: etcd\n")
+    ignored = {
+        ".kube-apiserver.yaml.swp": manifest,
+        "haproxy.yaml": "# for kube-apiserver\nmetadata:\n  name: haproxy\n",
+    }
+    for name, text in ignored.items():
+        host.write(f"{STATIC_POD_DIR}/{name}", text)
+    refusal = host.expect_exit(11, payload, *STOP)
+    assert host.is_listening(host.address, 6443)
+    site.run("/bin/bash", "-ec", "\n".join(re.findall(r"restart the Pod: (.*)", refusal)))
+    remaining = {path.name for path in host.path(STATIC_POD_DIR).iterdir()} - ignored.keys()
+    assert remaining == {
+        f"{name}.yaml" for name in ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
+    }
+
+    host.expect_exit(0, payload, *STOP)
+    host.write(f"{API_MANIFEST}.bak", manifest)
+    assert host.expect_refusal(payload, *STOP) == {"static-pods"}
+
+
+@variant
+def test_preflight_names_another_static_pod_directory_with_a_remedy(host, site, payload):
+    site.run("/bin/cp", "-a", STATIC_POD_DIR, "/etc/pods")
+    host.write("/var/lib/kubelet/config.yaml", 'staticPodPath: "/etc/pods" # moved\n')
+    refusal = host.expect_exit(11, payload, *STOP)
+    site.run("/bin/bash", "-ec", re.findall(r"Link them: (.*)", refusal)[0])
+    host.wait_until(lambda: host.is_listening(host.address, 6443))
+    stop_and_restore(site, payload)
+    host.expect_exit(0, payload)
+    assert NEW_URL in host.path("/etc/pods/kube-apiserver.yaml").read_text()
+
+
+@variant
+def test_preflight_compares_the_settings_of_the_previous_etcd(host):
+    flags = "--quota-backend-bytes 8589934592 --max-request-bytes=1000000 -auto-compaction-retention=8"
+    OldControlPlane(host, etcd_flags=flags, etcd_variables="ETCD_MAX_TXN_OPS=512")
+    payload = make_move_in_payload()
+    lost = 'auto-compaction-retention: "8", max-txn-ops: "512", quota-backend-bytes: "8589934592"\n'
+    assert list_problems(host, payload)["etcd-settings"].endswith(f"clients: {lost}")
+    kept = "--auto-compaction-retention=8 --election-timeout=100 --max-txn-ops=1024 --quota-backend-bytes=8589934592"
+    payload = make_move_in_payload(ETCD_FLAGS=kept)
+    assert list_problems(host, payload) == {}
+    assert list_problems(host, payload, "warning")["etcd-settings"].endswith("value of: heartbeat-interval\n")
+
+
+@variant
+def test_preflight_reads_the_quota_of_an_etcd_that_is_not_a_local_process(host, payload):
+    OldControlPlane(host, is_stacked=False, etcd_flags="--quota-backend-bytes=8589934592")
+    host.write("/var/stub/bin/ss", "#!/bin/sh\n").chmod(0o755)
+    assert "8589934592" in list_problems(host, payload)["etcd-settings"]
+    assert "besides the quota" in list_problems(host, payload, "warning")["etcd-settings"]
+
+
+@variant
+def test_expired_kubernetes_certificate_stops_only_a_move(host, site, payload):
+    site.issue_kubernetes_certificate("apiserver", -1)
+    certificate = base64.b64encode(host.path(f"{PKI}/apiserver.crt").read_bytes()).decode()
+    host.write("/etc/kubernetes/scheduler.conf", f"users:\n- user:\n    client-certificate-data: {certificate}\n")
+    refusal = host.expect_exit(11, payload, *STOP)
+    assert re.findall(r"kubeadm certs renew (\S+)", refusal) == ["apiserver", "scheduler.conf"]
+
+    host.expect_exit(0, payload, *STOP, "--ignore", "kubernetes-certs", "--ignore", "settings")
+    stop_and_restore(site, payload)
+    host.expect_exit(0, payload)
+    later = make_move_in_payload(OPERATION="renew", CHANGE="2-renew", CHANGE_NUMBER="2", AFTER_CHANGE="1-restore")
+    assert "apiserver.crt expired" in host.expect_exit(0, later)
+    assert "apiserver.crt expired" in host.expect_exit(14, later, "health")
+
+
+@variant
+def test_health_authenticates_if_the_api_server_refuses_anonymous_requests(host, site, payload):
+    host.set_stub("api-needs-login", "")
+    stop_and_restore(site, payload)
+    host.expect_exit(0, payload)
+    host.expect_exit(14, payload, "health")
+    site.issue_kubernetes_certificate("apiserver-kubelet-client")
+    host.expect_exit(0, payload, "health")
+
+
+@variant
+def test_report_states_the_phase_of_the_move_whatever_its_bundle(host, site, payload):
+    def read_move():
+        reporter = make_move_in_payload(OPERATION="create", CHANGE="create")
+        assert host.install(reporter, "report", env={"USER_PWD": "/media"}).returncode == 0
+        return json.loads(re.findall(r'"move": (.*),', host.path("/media/infra0.report.txt").read_text())[0])
+
+    assert read_move() == {"phase": "pending"}
+    stop_and_restore(site, payload)
+    assert read_move() == {"phase": "stopped"}
+    host.expect_exit(0, payload)
+    assert read_move() == {"phase": "switched"}
 
 
 @variant

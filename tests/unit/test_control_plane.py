@@ -117,13 +117,19 @@ def test_control_plane_images_match_kubeadm() -> None:
 
 @pytest.mark.parametrize(
     ("text", "canonical_text"),
-    [("k8s", "k8s:6443"), ("k8s:443", "k8s:443"), ("fd00:0::1", "[fd00::1]:6443"), ("[fd00::1]:443", "[fd00::1]:443")],
+    [
+        ("k8s", "k8s:6443"),
+        ("k8s:443", "k8s:443"),
+        ("fd00:0::1", "[fd00::1]:6443"),
+        ("[fd00::1]:443", "[fd00::1]:443"),
+        ("127.0.0.1:8443", "127.0.0.1:8443"),
+    ],
 )
 def test_endpoint_is_normalized(text: str, canonical_text: str) -> None:
     assert canonical_endpoint(text) == canonical_text
 
 
-@pytest.mark.parametrize("text", ["https://k8s", "K8s", "k8s:0", "k8s:65536", "k8s:x", "127.0.0.1", "", "a b", "k8s:"])
+@pytest.mark.parametrize("text", ["https://k8s", "K8s", "k8s:0", "k8s:65536", "k8s:x", "0.0.0.0", "", "a b", "k8s:"])
 def test_invalid_endpoint_is_rejected(text: str) -> None:
     with pytest.raises(InvalidValueError):
         canonical_endpoint(text)

@@ -69,42 +69,12 @@ warn_about_unadopted_settings() {
   fi
 }
 
-# Prints the list items in a Pod manifest, each on one line with single spaces around its words.
-# Arguments: manifest file.
-list_manifest_items() {
-  local manifest=$1
-  normalize_pod_manifest "${manifest}" \
-    | awk '{ sub(/[ \t]#.*|\r/, ""); $1 = $1; printf "%s %s", ($1 == "-" ? "\n" : ""), $0 } END { print "" }'
-}
-
 # Prints the host directory in which a Pod manifest keeps etcd's data, by resolving --data-dir through the volumes.
 # Arguments: manifest file.
 # Outputs: nothing if the manifest has no --data-dir flag.
 print_manifest_data_dir() {
-  local manifest=$1 item volume data_dir='' mount_point
-  local -A volume_by_mount_point=() host_path_by_volume=()
-  while IFS= read -r item; do
-    if [[ ${item} =~ \ --data-dir=([^ ]+) ]]; then
-      data_dir=${BASH_REMATCH[1]%/}
-    elif [[ ${item} =~ \ name:\ ([^ ]+) ]]; then
-      volume=${BASH_REMATCH[1]}
-      if [[ ${item} =~ \ mountPath:\ (/[^ ]+) ]]; then
-        volume_by_mount_point[${BASH_REMATCH[1]%/}]=${volume}
-      elif [[ ${item} =~ \ hostPath:.*\ path:\ ([^ ]+) ]]; then
-        host_path_by_volume[${volume}]=${BASH_REMATCH[1]%/}
-      fi
-    fi
-  done < <(list_manifest_items "${manifest}")
-  mount_point=${data_dir}
-  while [[ ${mount_point} == /?* ]]; do
-    volume=${volume_by_mount_point[${mount_point}]-}
-    if [[ -n ${volume} ]]; then
-      data_dir=${host_path_by_volume[${volume}]-${mount_point}}${data_dir#"${mount_point}"}
-      break
-    fi
-    mount_point=${mount_point%/*}
-  done
-  printf '%s' "${data_dir}"
+  local manifest=$1
+  print_host_path "${manifest}" "$(list_pod_flags "${manifest}" | select_flag_value data-dir)"
 }
 
 # Prints the directory that the installed manifest uses in place of the specified data directory, as it does after a

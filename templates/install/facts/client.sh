@@ -52,30 +52,43 @@ require_read_only_request() {
   fi
 }
 
-# Connects standard input and output to a TLS port, with the peer certificate for the peer port and the client
-# certificate for any other. Replaces the shell, so call it in a subshell.
-# Arguments: address, port, further options for `openssl s_client`.
-connect_tls() {
-  local address=$1 port=$2 key_pair=healthcheck-client host_port ca_file cert_file key_file cert_pem=''
-  local -a chain_option=()
-  if [[ ${port} == "${CONF[PEER_PORT]}" ]]; then
-    key_pair=peer
-  fi
+# Connects standard input and output to a TLS port. Replaces the shell, so call it in a subshell.
+# Arguments: address; port; the CA file, or an empty string for the system's CAs; the client certificate and its key,
+#   or two empty strings; further options for `openssl s_client`.
+connect_with_credentials() {
+  local address=$1 port=$2 ca_file=$3 cert_file=$4 key_file=$5 host_port cert_pem=''
+  # -partial_chain accepts an intermediate CA as the trust anchor, as etcd does.
+  local -a options=(-partial_chain)
   format_host_port "${address}" "${port}" host_port
-  get_pki_file ca.crt ca_file
-  get_pki_file "${key_pair}.crt" cert_file
-  get_pki_file "${key_pair}.key" key_file
+  if [[ -n ${ca_file} ]]; then
+    options+=(-CAfile "${ca_file}")
+  fi
+  if [[ -n ${cert_file} ]]; then
+    options+=(-cert "${cert_file}" -key "${key_file}")
+  fi
   if [[ -r ${cert_file} ]]; then
     read_text "${cert_file}" cert_pem
   fi
   # With -cert alone, openssl sends only the first certificate in the file.
-  if [[ ${cert_pem} == *'-----BEGIN '*'-----BEGIN '* ]]; then
-    chain_option=(-cert_chain "${cert_file}")
+  if [[ ${cert_pem} == *'-----BEGIN CERTIFICATE'*'-----BEGIN CERTIFICATE'* ]]; then
+    options+=(-cert_chain "${cert_file}")
   fi
-  # -partial_chain accepts an intermediate CA as the trust anchor, as etcd does.
   # Descriptor 9 holds the installer's lock. Close it, because openssl may outlive this run.
-  exec timeout "${REQUEST_TIMEOUT_SECONDS}" openssl s_client -connect "${host_port}" -CAfile "${ca_file}" \
-    -partial_chain -cert "${cert_file}" -key "${key_file}" "${chain_option[@]}" "${@:3}" 9>&-
+  exec timeout "${REQUEST_TIMEOUT_SECONDS}" openssl s_client -connect "${host_port}" "${options[@]}" "${@:6}" 9>&-
+}
+
+# Connects standard input and output to a member, with the peer certificate for the peer port and the client
+# certificate for any other. Replaces the shell, so call it in a subshell.
+# Arguments: address, port, further options for `openssl s_client`.
+connect_tls() {
+  local address=$1 port=$2 key_pair=healthcheck-client ca_file cert_file key_file
+  if [[ ${port} == "${CONF[PEER_PORT]}" ]]; then
+    key_pair=peer
+  fi
+  get_pki_file ca.crt ca_file
+  get_pki_file "${key_pair}.crt" cert_file
+  get_pki_file "${key_pair}.key" key_file
+  connect_with_credentials "${address}" "${port}" "${ca_file}" "${cert_file}" "${key_file}" "${@:3}"
 }
 
 # Builds an HTTP/1.0 request, to be sent as a here-string.

@@ -44,9 +44,7 @@ manifest_image() {
 # Arguments: manifest file, which need not exist.
 manifest_flags() {
   local manifest=$1
-  if [[ -f ${manifest} ]]; then
-    sed -nE "s/^ *- ([\"']?)(--[^ ]+)\\1\$/\\2/p" -- "${manifest}"
-  fi
+  list_pod_flags "${manifest}" | sed -n 's/^[^ ]*$/&/p'
 }
 
 # Tests whether kubelet would read two manifests as the same Pod.

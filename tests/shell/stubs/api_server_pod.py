@@ -1,7 +1,7 @@
 """Fake kubelet that runs a fake API server on port 6443 of an address while the API server's manifest exists.
 
-The API server answers every request with status 200. At each start, it appends its --etcd-servers flag to
-/var/stub/api-starts.
+The API server answers with status 200, or with 401 to a request without a certificate if /var/stub/api-needs-login
+exists. At each start, it appends its --etcd-servers flag to /var/stub/api-starts.
 """
 
 import contextlib
@@ -23,11 +23,14 @@ def serve(address, etcd_flag):
         print(etcd_flag.partition("=")[2], file=starts)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain("/etc/kubernetes/pki/apiserver.crt", "/etc/kubernetes/pki/apiserver.key")
+    context.load_verify_locations("/etc/kubernetes/pki/ca.crt")
+    context.verify_mode = ssl.CERT_OPTIONAL
     listener = socket.create_server((address, 6443))
     while True:
         with contextlib.suppress(OSError), context.wrap_socket(listener.accept()[0], server_side=True) as connection:
             connection.recv(4096)
-            connection.sendall(b"HTTP/1.0 200 OK\r\n\r\nok")
+            is_denied = pathlib.Path("/var/stub/api-needs-login").exists() and not connection.getpeercert()
+            connection.sendall(b"HTTP/1.0 401 Unauthorized\r\n\r\n" if is_denied else b"HTTP/1.0 200 OK\r\n\r\nok")
 
 
 def run_kubelet(address):

@@ -75,7 +75,9 @@ def make_move_in_payload(settings: dict[str, Any] = SETTINGS, **conf: str) -> Co
 class OldControlPlane:
     """A running control plane with stacked etcd, or with an external etcd without TLS."""
 
-    def __init__(self, host: Sandbox, *, is_stacked: bool = True) -> None:
+    def __init__(
+        self, host: Sandbox, *, is_stacked: bool = True, etcd_flags: str = "", etcd_variables: str = ""
+    ) -> None:
         self.host = host
         self.old_url = "https://127.0.0.1:2379" if is_stacked else "http://127.0.0.1:2379"
         self._restore_count = 0
@@ -89,7 +91,7 @@ class OldControlPlane:
             host.write(f"{PKI}/etcd/ca.crt", host.path("/tmp/old/ca.crt").read_text())
             host.write(f"{PKI}/etcd/ca.key", "the previous CA key\n")
             host.write(POD_MANIFEST, "# stacked etcd\n")
-        self._start_etcd("old", self.old_url, "/tmp/old/data", 2380)
+        self._start_etcd("old", self.old_url, "/tmp/old/data", 2380, etcd_flags, etcd_variables)
         self._run_kubeadm({"local": {}} if is_stacked else {"external": {"endpoints": [self.old_url]}})
         host.spawn("kubelet", "/usr/local/sbin/api_server_pod.py", ADDRESS)
         self.put("old", "/registry/secrets/default/first")
@@ -116,6 +118,17 @@ class OldControlPlane:
         bump = ("--bump-revision=1000000000", "--mark-compacted")
         self.run("/tmp/etcdutl", "snapshot", "restore", snapshot, "--data-dir=/tmp/new/data", *bump)
         self._start_etcd("new", NEW_URL, "/tmp/new/data", 2390)
+
+    def start_member_of_other_cluster(self, snapshot: str) -> None:
+        """Start an etcd at ``PEER_ADDRESS`` that has the data and the CA of the new cluster, but another cluster ID."""
+        self._write_key_pair("one", "/tmp/other/server", PEER_ADDRESS)
+        options = ("--data-dir=/tmp/other/data", "--initial-cluster-token=other")
+        self.run("/tmp/etcdutl", "snapshot", "restore", snapshot, *options)
+        self._start_etcd("other", f"https://{PEER_ADDRESS}:2379", "/tmp/other/data", 2400)
+
+    def issue_kubernetes_certificate(self, name: str, days: int = 365) -> None:
+        """Write a key pair of the Kubernetes CA to the PKI directory. A negative number of days makes it expired."""
+        self._write_key_pair("kubernetes", f"{PKI}/{name}", ADDRESS, days)
 
     def start_peer(self) -> None:
         """Open the API server's port on the other control plane."""
@@ -147,21 +160,23 @@ class OldControlPlane:
             self.run("/bin/ip", "address", "add", f"{address}/24", "dev", "lo")
         self.run("/bin/bash", "-c", "echo 1 > /proc/sys/net/ipv4/ip_forward")
 
-    def _write_key_pair(self, ca: str, base: str, address: str) -> None:
-        certificate, key = get_leaf_pair(ca, "etcd/server", "host", address, 365)
+    def _write_key_pair(self, ca: str, base: str, address: str, days: int = 365) -> None:
+        certificate, key = get_leaf_pair(ca, "etcd/server", "host", address, days)
         self.host.write(f"{base}.crt", certificate.decode())
         self.host.write(f"{base}.key", key.decode())
         if "client" not in base:
             self.host.write(f"{base.rpartition('/')[0]}/ca.crt", encode_cert_pem(get_test_ca(ca).certificate).decode())
 
-    def _start_etcd(self, cluster: str, url: str, data_dir: str, peer_port: int) -> None:
+    def _start_etcd(
+        self, cluster: str, url: str, data_dir: str, peer_port: int, flags: str = "", variables: str = ""
+    ) -> None:
         pki = f"/tmp/{cluster}"
-        flags = f"--data-dir={data_dir} --listen-client-urls={url} --advertise-client-urls={url}"
+        flags += f" --data-dir={data_dir} --listen-client-urls={url} --advertise-client-urls={url}"
         flags += f" --listen-peer-urls=http://127.0.0.1:{peer_port} --heartbeat-interval=20 --election-timeout=100"
         if url.startswith("https"):
             flags += f" --cert-file={pki}/server.crt --key-file={pki}/server.key"
             flags += f" --client-cert-auth --trusted-ca-file={pki}/ca.crt"
-        self.run("/bin/bash", "-c", f"/tmp/etcd {flags} > {pki}/log 2>&1 & echo $! > {pki}/pid")
+        self.run("/bin/bash", "-c", f"{variables} /tmp/etcd {flags} > {pki}/log 2>&1 & echo $! > {pki}/pid")
         self.host.wait_until(lambda: "serving client traffic" in self.host.path(f"{pki}/log").read_text())
 
     def _run_kubeadm(self, etcd: dict[str, Any]) -> None:

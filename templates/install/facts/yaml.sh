@@ -1,0 +1,109 @@
+# shellcheck shell=bash
+# A reader for YAML, and for the flags and volumes in a static Pod manifest.
+
+# Prints each scalar of the block-style YAML on standard input as its dotted path, a tab, and its value. In a path, a
+# list item is represented by its line number. Empty values are left out.
+flatten_yaml() {
+  awk -v quote="'" '
+    function flush(first) {
+      first = substr(value, 1, 1)
+      if (first == quote || first == "\"") {
+        value = substr(value, 2)
+        sub(first "[^" first "]*$", "", value)
+      } else {
+        sub(/ +#.*/, "", value)
+      }
+      if (path != "" && value != "" && value != "{}" && value != "[]") print path "\t" value
+      path = value = ""
+    }
+    function push(name, is_list_item) {
+      depth++
+      names[depth] = name; indents[depth] = indent; list_items[depth] = is_list_item
+    }
+    { sub(/[ \t\r]+$/, "") }
+    /^ *(#|$)/ || /^---/ { next }
+    {
+      match($0, /^ */)
+      indent = RLENGTH
+      line = substr($0, indent + 1)
+      # A long scalar continues on lines that are indented further.
+      if (path != "" && indent > indents[depth]) { value = value " " line; next }
+      flush()
+      is_item = line ~ /^- /
+      # A list may be indented as far as its key.
+      while (depth > 0 && indents[depth] >= indent && !(indents[depth] == indent && is_item && !list_items[depth])) {
+        depth--
+      }
+      if (match(line, /^- +/)) { push(NR, 1); indent += RLENGTH; line = substr(line, RLENGTH + 1) }
+      if (match(line, /^[A-Za-z][-A-Za-z0-9_.\/]*:( +|$)/)) {
+        push(substr(line, 1, index(line, ":") - 1), 0)
+        line = substr(line, RLENGTH + 1)
+      }
+      if (line == "" || line ~ /^#/) next
+      value = line
+      path = names[1]
+      for (level = 2; level <= depth; level++) path = path "." names[level]
+    }
+    END { flush() }'
+}
+
+# Prints a scalar of a YAML file, or nothing if the file or the field is missing.
+# Arguments: the file; the field's dotted path.
+read_yaml_field() {
+  local file=$1 field=$2
+  if [[ -f ${file} && -r ${file} ]]; then
+    flatten_yaml < "${file}" | awk -F '\t' -v field="${field}" '$1 == field { print $2 }'
+  fi
+}
+
+# Prints the flags in a Pod manifest, one per line.
+# Arguments: the manifest, which need not exist.
+list_pod_flags() {
+  local manifest=$1
+  if [[ -f ${manifest} && -r ${manifest} ]]; then
+    flatten_yaml < "${manifest}" | awk -F '\t' '$1 ~ /\.[0-9]+$/ && $2 ~ /^--/ { print $2 }'
+  fi
+}
+
+# Prints the last value of a flag among the --NAME=VALUE lines on standard input, or nothing if the flag is absent.
+# Arguments: the flag's name, without the leading hyphens.
+select_flag_value() {
+  local name=$1 flag value=''
+  while IFS= read -r flag; do
+    if [[ ${flag} == "--${name}="* ]]; then
+      value=${flag#*=}
+    fi
+  done
+  printf '%s' "${value}"
+}
+
+# Prints the volumes that a Pod mounts, one per line: the name, the path in the container, and the path on the host,
+# separated by tabs.
+# Arguments: the manifest.
+list_pod_mounts() {
+  local manifest=$1
+  flatten_yaml < "${manifest}" | awk -F '\t' '
+    { field[$1] = $2 }
+    END {
+      for (path in field) {
+        item = path
+        if (path ~ /^spec\.volumes\./ && sub(/\.name$/, "", item)) source[field[path]] = item ".hostPath.path"
+        else if (sub(/\.mountPath$/, "", item)) mount[item ".name"] = field[path]
+      }
+      for (path in mount) print field[path] "\t" mount[path] "\t" field[source[field[path]]]
+    }'
+}
+
+# Prints the path on the host of a file in a Pod. A path outside the Pod's host volumes is printed as it is.
+# Arguments: the manifest; the path in the container.
+print_host_path() {
+  local manifest=$1 path=${2%/} mount_path host_path deepest_mount='' result=${2%/}
+  while IFS=$'\t' read -r _ mount_path host_path; do
+    mount_path=${mount_path%/}
+    if [[ -n ${host_path} && ${path}/ == "${mount_path}"/* ]] && ((${#mount_path} > ${#deepest_mount})); then
+      deepest_mount=${mount_path}
+      result=${host_path%/}${path#"${mount_path}"}
+    fi
+  done < <(list_pod_mounts "${manifest}")
+  printf '%s' "${result}"
+}
