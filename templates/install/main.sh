@@ -28,6 +28,7 @@ main() {
   fi
   load_host_keys
   load_snapshot_checksum
+  require_expected_data
   if is_local_uninstall; then
     uninstall_locally
   else

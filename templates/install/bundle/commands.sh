@@ -23,13 +23,27 @@ print_tool_command() {
   printf '%s' "${command}${*:+ $*}"
 }
 
+# Tests whether report.run has started this script.
+is_report_script() {
+  [[ ${BUNDLEGEN_SCRIPT-} == report ]]
+}
+
+# Prints the command that runs a verb from the same file as this run.
+# Arguments: the verb and its options.
+print_verb_command() {
+  if is_installed_copy; then
+    printf '%s %s' "${INSTALLED_COMMAND}" "$*"
+  elif is_report_script; then
+    printf '%s report.run -- %s' "${RUN}" "$*"
+  else
+    printf '%s %s.run -- %s' "${RUN}" "${CONF[HOST]}" "$*"
+  fi
+}
+
 # Prints one sentence on how to get a diagnosis. Every hint whose remedy depends on other hosts or on the store ends
 # with this. The report verb then prints the command for the workstation.
 # Arguments: optionally, the words that start the sentence.
 print_diagnose_hint() {
-  local opening=${1:-To find out what to do} command="${RUN} ${CONF[HOST]}.run -- report"
-  if is_installed_copy; then
-    command="${INSTALLED_COMMAND} report"
-  fi
-  printf '%s' "${opening}, write a report for \`bundlegen diagnose\`: ${command}"
+  local opening=${1:-To find out what to do}
+  printf '%s' "${opening}, write a report for \`bundlegen diagnose\`: $(print_verb_command report)"
 }

@@ -78,5 +78,14 @@ print_next_step() {
 
 # Prints the hint for a member whose data is missing.
 print_data_loss_hint() {
-  print_diagnose_hint 'Mount the data disk, and kubelet will start automatically. If the data is lost'
+  printf 'Mount the data disk, and kubelet will start automatically.\n'
+  print_rejoin_hint 'If the data is lost and the other members are serving'
+}
+
+# Prints the remedy for a member that cannot use its data. `rejoin` checks for itself that the others can replace it.
+# Arguments: optionally, the words that start the sentence.
+print_rejoin_hint() {
+  local opening=${1:-If the other members are serving}
+  printf '%s, re-create this member from them: %s\n' "${opening}" "$(print_verb_command rejoin)"
+  print_diagnose_hint Otherwise
 }

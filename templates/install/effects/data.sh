@@ -67,8 +67,9 @@ move_directory_aside() {
 }
 
 # Deletes the record of the member that ran here, so that a new member may start after the old data was moved aside.
+# An unfinished rejoin of that member ends with it.
 remove_member_record() {
-  rm -f -- "${HOST_STATE_DIR}/member" "${HOST_STATE_DIR}"/.member.*
+  rm -f -- "${HOST_STATE_DIR}/member" "${HOST_STATE_DIR}"/.member.* "${HOST_STATE_DIR}/${REJOIN_FILE}"
 }
 
 # Gives a newly created member directory to the owner of the data directory, and flushes it to disk.

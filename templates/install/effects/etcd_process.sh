@@ -1,13 +1,13 @@
 # shellcheck shell=bash
 # Termination of the local etcd process and its Pod sandbox.
 
-# Sends SIGTERM to the given process ID if it belongs to this member's etcd.
-# kubelet restarts etcd as long as the static Pod manifest exists.
+# Sends a signal to a process if it is this member's etcd. kubelet restarts etcd as long as the Pod manifest exists.
+# Arguments: the process ID; optionally the signal, which defaults to TERM.
 terminate_etcd_process() {
-  local pid=$1
+  local pid=$1 signal=${2:-TERM}
   find_etcd_processes
-  if [[ " ${ETCD_PIDS[*]-} " == *" ${pid} "* ]] && kill -TERM "${pid}" 2> /dev/null; then
-    log_effect "sent SIGTERM to etcd (process ${pid})"
+  if [[ " ${ETCD_PIDS[*]-} " == *" ${pid} "* ]] && kill "-${signal}" "${pid}" 2> /dev/null; then
+    log_effect "sent SIG${signal} to etcd (process ${pid})"
   fi
 }
 

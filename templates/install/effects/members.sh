@@ -116,6 +116,17 @@ release_restart_lock() {
   fi
 }
 
+# Releases the restart lock through another member, because the local one has stopped.
+# Arguments: that member's address.
+# Globals: RESTART_LEASE_ID
+release_restart_lock_at() {
+  local address=$1
+  if [[ -n ${RESTART_LEASE_ID} ]]; then
+    etcd_write_json "${address}" /v3/lease/revoke "{\"ID\":\"${RESTART_LEASE_ID}\"}" || true
+    RESTART_LEASE_ID=''
+  fi
+}
+
 # Clears one alarm. etcd raises it again if its cause persists.
 # Arguments: the address of the member to contact; the decimal ID of the member that the alarm names; the alarm's type.
 # Returns: 1 if etcd did not confirm the request.

@@ -86,11 +86,15 @@ undo_move_aside() {
 # Does nothing if no member will run on this host after the rollback.
 # Arguments: the member ID; the previous peer URL.
 undo_peer_url_change() {
-  local member_id=$1 previous_url=$2 member MOVED_FROM_ADDRESS
-  local request="{\"ID\":\"${member_id}\",\"peerURLs\":[\"${previous_url}\"]}"
+  local member_id=$1 previous_url=$2 member request MOVED_FROM_ADDRESS
   if ! is_live_system || [[ ${MEMBER_HAS_LEFT} != no || ${ORIGINAL_FILES[${POD_MANIFEST}]-} == absent ]]; then
     return 0
   fi
+  # A rejoin may have given the member a new ID since.
+  if read_member_record "${HOST_STATE_DIR}/member"; then
+    member_id=${MEMBER_RECORD[MEMBER_ID]-${member_id}}
+  fi
+  request="{\"ID\":\"${member_id}\",\"peerURLs\":[\"${previous_url}\"]}"
   # The host may be back at its previous address already. A copy cannot use that, because a rollback refuses it.
   MOVED_FROM_ADDRESS=$(address_of_url "${previous_url}")
   for member in "${OTHER_MEMBERS[@]}"; do

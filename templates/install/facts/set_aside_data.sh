@@ -9,6 +9,9 @@ SET_ASIDE_MEMBER_ID='' # the member ID in that data
 # uninstall therefore leaves this file in the data. It names the cluster token and the change that created the member.
 readonly ORIGIN_MARKER=bundlegen-birth
 
+# The end of the name of data whose member `rejoin` has removed from the cluster. Such data is never moved back.
+readonly RETIRED_SUFFIX=-retired
+
 LAST_UNINSTALLED_CHANGE='' # On a host that was uninstalled, the change that was installed last.
 
 # Tests whether one of the directories has an origin marker for this bundle's member. A marker for another change of the
@@ -112,13 +115,13 @@ find_set_aside_data() {
     # A separate WAL directory was moved either on its own or together with the data directory that contains it.
     wal_dirs=("${separate_wal_dir}".bundlegen-* "${data_dir}".bundlegen-*/"${separate_wal_dir#"${data_dir}"/}")
     for dir in "${data_dir}"/member.bundlegen-* "${data_dir}".bundlegen-*/member; do
-      if [[ -d ${dir} ]]; then
+      if [[ -d ${dir} && ${dir} != *"${RETIRED_SUFFIX}" ]]; then
         member_dirs+=("${dir}")
       fi
     done
   fi
   for dir in "${wal_dirs[@]}"; do
-    [[ -d ${dir} ]] || continue
+    [[ -d ${dir} && ${dir} != *"${RETIRED_SUFFIX}"?(/wal) ]] || continue
     related_dirs=("${dir%/wal}" "${member_dirs[@]}")
     wal_file=$(first_wal_file '' "${dir}") || continue
     read_wal_identity "${wal_file}" || continue

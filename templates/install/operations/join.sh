@@ -15,8 +15,7 @@ is_temporary_join_error() {
 # Adds this host to etcd's member list as a learner, unless it is already listed, and records the join in the journal.
 # Exits with EXIT_FAILED if the cluster is not stable or etcd does not add the member within JOIN_SECONDS.
 join_cluster() {
-  local member_id voter_address started_at now request_status
-  local request="{\"peerURLs\":[\"${LOCAL_PEER_URL}\"],\"isLearner\":true}"
+  local member_id voter_address started_at
   get_uptime_seconds started_at
   while true; do
     can_add_member voter_address || fail "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
@@ -31,24 +30,25 @@ join_cluster() {
     if [[ -n ${member_id} ]]; then
       break
     fi
-
-    request_status=0
-    request_member_change "${voter_address}" add "${request}" || request_status=$?
-    get_uptime_seconds now
-    if ((request_status == 1)) && ! is_temporary_join_error "${MEMBER_CHANGE_ERROR}"; then
-      fail_join
-    elif ((now - started_at >= JOIN_SECONDS)); then
-      fail_join
-    elif ((request_status != 0)); then
-      sleep 1
-    fi
+    request_learner "${voter_address}" "${started_at}"
   done
   log_info "  ${CONF[HOST]} is in the member list as a ${MEMBER_ROLE_BY_ID[${member_id}]}"
 }
 
-# Exits with EXIT_FAILED, reporting MEMBER_CHANGE_ERROR as the reason why this host was not added.
-fail_join() {
-  fail "could not add ${CONF[HOST]} to the cluster: ${MEMBER_CHANGE_ERROR}" "$(print_diagnose_hint)"
+# Makes one attempt to add this host as a learner. Only the member list shows whether it has succeeded.
+# Exits with EXIT_FAILED if another attempt would not help, or if JOIN_SECONDS have passed.
+# Arguments: the address of a voting member; the uptime in seconds at the first attempt.
+request_learner() {
+  local voter_address=$1 started_at now status=0
+  parse_number started_at "$2" || true
+  request_member_change "${voter_address}" add "{\"peerURLs\":[\"${LOCAL_PEER_URL}\"],\"isLearner\":true}" || status=$?
+  get_uptime_seconds now
+  if ((now - started_at >= JOIN_SECONDS)) \
+    || { ((status == 1)) && ! is_temporary_join_error "${MEMBER_CHANGE_ERROR}"; }; then
+    fail "could not add ${CONF[HOST]} to the cluster: ${MEMBER_CHANGE_ERROR}" "$(print_diagnose_hint)"
+  elif ((status != 0)); then
+    sleep 1
+  fi
 }
 
 # Waits for the local learner to catch up and promotes it to a voting member. Exits with EXIT_FAILED on timeout.
@@ -57,7 +57,7 @@ promote_to_voter() {
   log_info "Waiting for this member to catch up with the cluster (at most ${SECONDS_TO_WAIT} s) ..."
   HEALTH_REASON='etcd has not started yet'
   if ! retry "${SECONDS_TO_WAIT}" 1 try_promote_learner; then
-    fail_unhealthy "If the member only needs more time to catch up, run: ${RUN} ${CONF[HOST]}.run -- --wait 3600"
+    fail_unhealthy "If the member only needs more time to catch up, run the same command with --wait 3600."
   fi
   log_info "  ${CONF[HOST]} is a voting member"
 }

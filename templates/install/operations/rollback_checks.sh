@@ -14,6 +14,9 @@ require_safe_rollback() {
   load_rollback_state "$@"
   if [[ ${ORIGINAL_FILES[${POD_MANIFEST}]-} == absent ]]; then
     warn_if_quorum_will_be_lost "$@"
+    if [[ ${VERB} == uninstall ]]; then
+      confirm_end_of_service
+    fi
     return 0
   fi
   require_same_data_after_rollback
@@ -59,8 +62,8 @@ needs_rollback_quorum_check() {
   [[ ${CONF[CA_ROUND]} != now && " ${JOURNALED_CHANGES[*]} " != *'-restore '* ]]
 }
 
-# Warns if stopping this member for good leaves the cluster without a quorum. On a terminal, an uninstall also asks
-# for confirmation unless --yes was given. This is not an error, because it is also how a whole cluster is shut down.
+# Warns if stopping this member for good leaves the cluster without a quorum. This is not an error, because it is also
+# how a whole cluster is shut down.
 # Arguments: the directories of the journals to roll back, newest first.
 warn_if_quorum_will_be_lost() {
   # A member that joined later is removed from the member list first, which lowers the quorum.
@@ -71,9 +74,14 @@ warn_if_quorum_will_be_lost() {
   if [[ ${QUORUM_STATE} == lost || (${QUORUM_STATE} == small && ${#VOTERS[@]} == 2) ]]; then
     warn "without this member, the cluster has no quorum and cannot accept writes" \
       "To bring this member back, run its bundle again: ${RUN} ${CONF[HOST]}.run"
-    if [[ ${VERB} == uninstall && -t 0 && ${ASSUME_YES} == no ]]; then
-      ask_for_confirmation
-    fi
+  fi
+}
+
+# On a terminal, prints what a serving member holds and asks whether to stop it, unless --yes was given.
+confirm_end_of_service() {
+  if [[ -t 0 && ${ASSUME_YES} == no ]] && is_live_system && is_local_member_serving; then
+    log_info "$(describe_serving_member)."
+    ask_for_confirmation
   fi
 }
 
@@ -88,6 +96,7 @@ require_safe_uninstall() {
   if [[ ${ORIGINAL_FILES[${POD_MANIFEST}]-} != absent ]]; then
     if [[ ${NO_ETCD} == yes ]]; then
       warn_if_quorum_will_be_lost "$@"
+      confirm_end_of_service
       # A run that resumes this uninstall must see the decision. The oldest journal is the last to be discarded.
       if ! record_data_origin "${oldest_journal}" || ! write_journal "${oldest_journal}" left; then
         exit "${EXIT_FAILED}"

@@ -19,12 +19,27 @@ has_bootstrapped_wal() {
 # WAL exists. Exits if etcd does not create it in time.
 # Arguments: the Pod manifest from which to take the image and the flags.
 bootstrap_wal() {
-  local manifest=$1 flag dir network=none started_at etcd_job
-  local wal_flags='^--(name|data-dir|wal-dir|initial-[a-z-]+|advertise-client-urls|peer-(cert|key|trusted-ca)-file)='
-  local -a flags=()
+  local manifest=$1
   if has_bootstrapped_wal; then
     return 0
   fi
+  start_idle_kubelet
+  create_wal "${manifest}"
+  # A separate WAL directory has only now been created.
+  if [[ -n ${CONF[WAL_DIR]} ]]; then
+    apply_profile
+  fi
+  update_member_record
+}
+
+# Runs etcd in a temporary container until it has created a WAL. Exits if it does not do so in time.
+# Arguments: the Pod manifest from which to take the image and the flags; any flags that override those.
+create_wal() {
+  local manifest=$1 flag dir network=none started_at etcd_job
+  local wal_flags='^--(name|data-dir|wal-dir|initial-[a-z-]+|advertise-client-urls|peer-(cert|key|trusted-ca)-file)='
+  local -a flags=()
+  shift
+  create_private_dir
   # These directories can only be leftovers of an etcd that refused to start or never became a member.
   for dir in "${CONF[DATA_DIR]}/member" ${CONF[WAL_DIR]:+"${CONF[WAL_DIR]}"}; do
     move_directory_aside "${dir}"
@@ -34,7 +49,7 @@ bootstrap_wal() {
       flags+=("${flag}")
     fi
   done < <(manifest_flags "${manifest}")
-  start_idle_kubelet
+  flags+=("$@")
   # A member that joins an existing cluster must reach its peers.
   if [[ ${CONF[INITIAL_STATE]} != new ]]; then
     network=host
@@ -48,15 +63,10 @@ bootstrap_wal() {
   remove_helper_container
   if ! retry "${SECONDS_TO_WAIT}" 0.05 has_job_exited "${etcd_job}"; then
     fail "timed out after ${SECONDS_TO_WAIT} seconds waiting for the temporary etcd container to stop" \
-      "Remove the container ${HELPER_CONTAINER} with $(get_image_tool), then run this bundle again."
+      "Remove the container ${HELPER_CONTAINER} with $(get_image_tool), then run this command again."
   fi
   wait "${etcd_job}" || true
   chown_initial_wal
-  # A separate WAL directory has only now been created.
-  if [[ -n ${CONF[WAL_DIR]} ]]; then
-    apply_profile
-  fi
-  update_member_record
 }
 
 # Tests whether the background job with the given process ID has exited.

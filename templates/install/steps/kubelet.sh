@@ -249,15 +249,33 @@ stop_etcd() {
   stop_kubelet_and_etcd
 }
 
-# Stops kubelet, sends SIGTERM to etcd, and waits for etcd to exit.
-# Returns: 1 if etcd is still running after 30 seconds.
+readonly ETCD_STOP_SECONDS=20 # How long etcd has to exit after each signal.
+
+# Stops kubelet and then etcd. Without a quorum, etcd may never exit on SIGTERM, so SIGKILL follows. That loses nothing,
+# because etcd flushes each write before it acknowledges it.
+# Returns: 1 if etcd is still running, as it is while it waits for a disk that hangs.
 stop_kubelet_and_etcd() {
-  local pid
+  local signal pid
   control_unit kubelet.service stop || true
-  for pid in $(list_etcd_pids); do
-    terminate_etcd_process "${pid}"
+  for signal in TERM KILL; do
+    for pid in $(list_etcd_pids); do
+      terminate_etcd_process "${pid}" "${signal}"
+    done
+    if wait_for_etcd_process stopped "${ETCD_STOP_SECONDS}"; then
+      return 0
+    fi
   done
-  wait_for_etcd_process stopped 30
+  return 1
+}
+
+# Stops kubelet and etcd while the Pod manifest stays in place. Exits with EXIT_FAILED if either keeps running.
+stop_member_processes() {
+  if ! stop_kubelet_and_etcd; then
+    fail "etcd is still running after SIGKILL" "Its disk may hang. Check the kernel log: journalctl -k -p err -n 50"
+  fi
+  if [[ $(kubelet_state active) == @(active|activating|reloading) ]]; then
+    fail "kubelet did not stop, so it will start etcd again" "To see why, run: systemctl stop kubelet"
+  fi
 }
 
 # Terminates etcd if its CA, its runtime or another file that it reads at startup has changed. kubelet restarts it

@@ -6,7 +6,7 @@
 # numbers never decrease. Does nothing with --root or without a WAL, and only warns if the file cannot be written.
 # Globals: sets MEMBER_RECORD (to the previous record), WAL_MEMBER_ID and WAL_CLUSTER_ID.
 update_member_record() {
-  local file=${HOST_STATE_DIR}/member revision=0 raft_index=0 recorded_revision recorded_index now content
+  local file=${HOST_STATE_DIR}/member revision=0 raft_index=0 recorded_revision recorded_index
   if ! is_live_system || ! read_local_wal_identity; then
     return 0
   fi
@@ -33,11 +33,19 @@ update_member_record() {
   if [[ ! -e ${file} && ${TRANSACTION_STATE} == open ]]; then
     back_up_files "${CONF[STATE_DIR]}/member"
   fi
+  if ! write_member_record "${revision}" "${raft_index}"; then
+    warn "could not write ${file}, which bundlegen-guard needs to prevent etcd from starting without its data"
+  fi
+}
+
+# Atomically replaces the member record with one for the last WAL that was read.
+# Arguments: the revision; the Raft index.
+# Returns: 1 if the file cannot be written.
+write_member_record() {
+  local revision=$1 raft_index=$2 now content
   get_epoch_seconds now
   printf -v content "%s='%s'\n" \
     CLUSTER_ID "${WAL_CLUSTER_ID}" MEMBER_ID "${WAL_MEMBER_ID}" REVISION "${revision}" RAFT_INDEX "${raft_index}" \
     NAME "${CONF[HOST]}" DATA_DIR "${CONF[DATA_DIR]}" WAL_DIR "${CONF[WAL_DIR]}" TIME "${now}"
-  if ! write_state_file "${file}" "${content}"; then
-    warn "could not write ${file}, which bundlegen-guard needs to prevent etcd from starting without its data"
-  fi
+  write_state_file "${HOST_STATE_DIR}/member" "${content}"
 }

@@ -14,7 +14,9 @@ Verbs:
   etcdctl      Run etcdctl with all remaining arguments. Also installed as bundlegen-etcdctl.
   maintain     Reclaim space in the database. Also installed as bundlegen-maintain.
   shutdown     Hand over leadership and stop etcd. Run by bundlegen-shutdown.service.
-  stop         Stop etcd on this host, as the first step of a restore.
+  stop         Stop etcd on this host, as the first step of a restore. With --local, any bundle
+               stops kubelet and etcd until "systemctl start kubelet" or the next boot.
+  rejoin       Re-create this member from the other members. Its data is moved aside, never deleted.
   rollback     Roll back the change made by this bundle, unless a later change is installed.
                The copy of the installer on the host rolls back the most recent change.
   uninstall    Roll back all changes. The etcd data is moved aside, never deleted.
@@ -40,6 +42,11 @@ General options:
                           or the terminal.
   --root DIR              Operate on the directory tree DIR (an absolute path) instead of the
                           running system.
+  --expect-data STATE     Refuse unless the data on this host is still as its report described it
+                          (install, stop, uninstall, rejoin, snapshot). STATE is one of these:
+                            none                           no readable data, and etcd is not serving
+                            CLUSTERID:MEMBERID             data with these IDs, in hexadecimal
+                            CLUSTERID:MEMBERID:TERM:INDEX  also at this position, and without a leader
   --json                  Print one JSON document on standard output (health, preflight, hygiene).
   --help                  Show this help. "health --help" and "maintain --help" describe those verbs.
 
@@ -69,11 +76,19 @@ Options for snapshot:
   --scheduled             Write the snapshot to the directory set under "backup" in the
                           specification, and delete the oldest scheduled snapshots there.
 
+Options for stop:
+  --local                 Change no file, and prepare no restore.
+  --accept-downtime       With --local, stop a serving member even if the others cannot spare it.
+  --yes                   Do not ask on a terminal before stopping a serving member.
+
+Options for rejoin:
+  --accept-loss           Proceed although this member has committed writes that the others lack.
+
 Options for rollback and uninstall:
   --to CHANGE             Roll back every change after CHANGE. Shows the impact and asks for
                           confirmation (rollback only).
   --yes                   Do not ask for confirmation. rollback asks with --to, and uninstall asks on
-                          a terminal if the cluster would lose its quorum.
+                          a terminal if the member is serving.
   --no-etcd               Leave no etcd on this host, not even one that ran here before bundlegen
                           (uninstall only).
   --local                 Clear this machine without changing the cluster, and move any etcd data

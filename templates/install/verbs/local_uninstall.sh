@@ -1,18 +1,15 @@
 # shellcheck shell=bash
 # `uninstall --local`, which clears a machine for another use and never changes the cluster.
 
-UNINSTALL_LOCALLY=no # --local
-
 # Tests whether this run is an uninstall with --local, or an uninstall of a copy of a running member.
 is_local_uninstall() {
   [[ ${VERB} == uninstall ]] || return 1
-  [[ ${UNINSTALL_LOCALLY} == yes ]] || is_copy_of_running_member
+  [[ ${ACTS_LOCALLY} == yes ]] || is_copy_of_running_member
 }
 
 # Rolls back every change on this machine, and moves its etcd data aside even if nothing is installed.
 uninstall_locally() {
   local journal_dir outcome=uninstalled
-  select_installed_member
   find_pending_rollback || true
   require_intact_journals "${ALL_JOURNALS[@]}"
   if ((${#ALL_JOURNALS[@]} == 0)) && [[ -e ${POD_MANIFEST} ]] && ! is_own_manifest; then
@@ -21,6 +18,11 @@ uninstall_locally() {
   fi
   if has_member_address; then
     warn_if_quorum_will_be_lost
+    confirm_end_of_service
+    # The workstation would reject a receipt that names report.run as the bundle.
+    if is_report_script && ! is_same_host_installed; then
+      outcome=''
+    fi
   else
     # The workstation would take a receipt to mean that the member itself was uninstalled.
     outcome=''
@@ -35,28 +37,6 @@ uninstall_locally() {
   done
   run_rollback "${outcome}" "No bundle is installed on this machine." "${ALL_JOURNALS[@]}"
   clear_remaining_data
-}
-
-# Makes this run act for the member that is installed here, which may have another name than the bundle's host.
-# Exits with EXIT_WRONG_HOST if that member is serving, because the bundle was then probably run here by mistake.
-# Globals: may set CONF[HOST] and CONF[ADDRESS], and those that load_members sets.
-select_installed_member() {
-  local bundle_host=${CONF[HOST]} name address members status=0
-  if ! name=$(installed_conf_value HOST) || [[ ${name} == "${bundle_host}" ]]; then
-    return 0
-  fi
-  if ! address=$(installed_conf_value ADDRESS) || ! members=$(installed_conf_value MEMBERS) \
-    || [[ $(installed_conf_value KIND) != host ]]; then
-    die "${EXIT_WRONG_HOST}" "${name} is installed here, and it is not a member of ${CONF[CLUSTER]}"
-  fi
-  CONF[HOST]=${name}
-  CONF[ADDRESS]=${address}
-  load_members "${members}"
-  probe_local_member || status=$?
-  if ((status == 0 || status == 2)); then
-    die "${EXIT_WRONG_HOST}" "this bundle is for ${bundle_host}, but ${name} is serving on this machine" \
-      "Nothing was changed. To uninstall ${name}, use its own bundle."
-  fi
 }
 
 # Stops an etcd and moves data aside that no journal accounts for. Exits on failure.

@@ -1,10 +1,57 @@
 # shellcheck shell=bash
-# The "stop" verb, which precedes a restore on every host.
+# The "stop" verb. It precedes a restore on every host or, with --local, only stops the member.
 
-# Implements the `stop` verb: removes the Pod manifest and stops etcd in preparation for a restore.
+# Implements the `stop` verb.
+do_stop() {
+  if [[ ${ACTS_LOCALLY} == yes ]]; then
+    stop_locally
+  else
+    stop_for_restore
+  fi
+}
+
+# Stops kubelet and etcd without changing any file. Exits if the other members cannot spare a serving member.
+stop_locally() {
+  local member
+  # kubelet may run other Pods on a machine that is not a member.
+  if ! is_same_host_installed && ! is_own_manifest && [[ -z $(list_etcd_pids) ]]; then
+    if grep -q -s -x etcd /proc/[0-9]*/comm; then
+      refuse "the etcd on this machine is not ${CONF[HOST]} of ${CONF[CLUSTER]}" "Check that this is the right machine."
+    fi
+    log_info "No member of ${CONF[CLUSTER]} is installed or running on this machine; nothing was changed."
+    return 0
+  fi
+  if is_local_member_serving; then
+    assess_quorum
+    require_spare_member
+    confirm_end_of_service
+    lock_and_check_quorum || true
+    require_spare_member
+  fi
+  log_info "Stopping ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
+  stop_member_processes
+  for member in "${VOTERS[@]}"; do
+    if [[ ${member} != "${CONF[HOST]}" && ${MEMBER_STATE[${member}]-} == healthy ]]; then
+      release_restart_lock_at "${MEMBER_ADDRESS[${member}]}"
+      break
+    fi
+  done
+  log_info "kubelet and etcd are stopped until the next boot. To start them again, run: systemctl start kubelet"
+}
+
+# Exits unless the last assess_quorum found a quorum without the local member, or --accept-downtime was given.
+require_spare_member() {
+  local problem="the other members have no quorum without it${UNHEALTHY_VOTERS:+:}${UNHEALTHY_VOTERS}"
+  if [[ ${QUORUM_STATE} != kept && ${DOWNTIME} == no ]]; then
+    refuse "$(describe_serving_member), and ${problem}" \
+      "To make the cluster unavailable anyway, run the same command with --accept-downtime."
+  fi
+}
+
+# Removes the Pod manifest and stops etcd in preparation for a restore.
 # The journal stays open and the restore continues it, so that one rollback undoes both.
 # Globals: sets TRANSACTION_STATE.
-do_stop() {
+stop_for_restore() {
   local rollback_command="${RUN} ${CONF[HOST]}.run -- rollback"
   if is_moving_in; then
     die_usage "this bundle starts a new cluster, so there is no member to stop"
@@ -23,6 +70,12 @@ do_stop() {
     run_checks host-keys history unfinished binaries restorer images data-dir snapshot edits
     print_check_problems
     ((FAILED_CHECK_COUNT == 0)) || refuse "etcd was not stopped, because the restore would fail on this host"
+    if is_local_member_serving; then
+      warn "$(describe_serving_member)" "The restore will lose all writes that were made after its snapshot."
+      if [[ -t 0 && ${ASSUME_YES} == no ]]; then
+        ask_for_confirmation
+      fi
+    fi
     log_info "Stopping ${CONF[HOST]} of ${CONF[CLUSTER]} (${CONF[ADDRESS]}) ..."
     begin_transaction roll_back_failed_install
     save_discarded_edits

@@ -12,6 +12,9 @@
 #   lock         No other run is in progress on this host. The lock is held until the run ends.
 #   live         The target is the running system, so --root is not allowed.
 #   image.sh     The bundle contains image.sh, which implements the verb.
+#   installed    The run uses the settings of the installed bundle, if there is one, instead of its own.
+#
+# A row `VERB --local` applies instead of the verb's own if that option is given.
 #
 # Some verbs add a requirement themselves. `snapshot --scheduled` requires the right host, `snapshot`, `firstboot` and
 # `enroll` take the lock when they need it, and `identify` checks the host after it has printed its output.
@@ -25,8 +28,11 @@ declare -rA VERB_REQUIREMENTS=(
   [maintain]='  root  state-dir  host-bundle  right-host           lock  live'
   [shutdown]='  root  state-dir  host-bundle                             live'
   [stop]='      root  state-dir  host-bundle  right-host  payload  lock  live  restore'
+  ['stop --local']='root  state-dir  host-bundle                   lock  live  installed'
+  [rejoin]='    root  state-dir  host-bundle                       lock  live  installed'
   [rollback]='  root  state-dir  host-bundle                       lock'
   [uninstall]=' root  state-dir  host-bundle                       lock'
+  ['uninstall --local']='root  state-dir  host-bundle              lock  live  installed'
   [enroll]='    root  state-dir  host-bundle  right-host  payload        live'
   [report]='    root  state-dir  host-bundle                             live'
   [identify]=''
@@ -45,8 +51,11 @@ is_verb() {
 # Tests whether the table lists a requirement for the verb of this run.
 # Arguments: requirement.
 verb_requires() {
-  local requirement=$1
-  [[ " ${VERB_REQUIREMENTS[${VERB}]} " == *" ${requirement} "* ]]
+  local requirement=$1 row=${VERB}
+  if [[ ${ACTS_LOCALLY} == yes && -n ${VERB_REQUIREMENTS["${VERB} --local"]+x} ]]; then
+    row+=' --local'
+  fi
+  [[ " ${VERB_REQUIREMENTS[${row}]} " == *" ${requirement} "* ]]
 }
 
 # Exits with a usage error if the verb needs a host's bundle and this is the base bundle.
@@ -84,5 +93,9 @@ enforce_verb_requirements() {
   fi
   if verb_requires lock; then
     take_lock
+  fi
+  # The specification may have been edited since the install, and report.run is built from the specification alone.
+  if verb_requires installed || { is_report_script && [[ ${VERB} != report ]]; }; then
+    act_for_installed_member
   fi
 }

@@ -10,9 +10,11 @@ readonly OPTION_TABLE=(
   '--allow PATH|ALLOWED|hygiene'
   '--check|CHECK_ONLY=yes|bake hygiene'
   '--to CHANGE|ROLLBACK_TARGET|rollback'
-  '--yes|ASSUME_YES=yes|rollback uninstall'
+  '--yes|ASSUME_YES=yes|rollback uninstall stop'
+  '--expect-data STATE|EXPECTED_DATA|install stop uninstall rejoin snapshot'
+  '--accept-loss|ACCEPTS_LOSS=yes|rejoin'
   '--no-etcd|NO_ETCD=yes|uninstall'
-  '--local|UNINSTALL_LOCALLY=yes|uninstall'
+  '--local|ACTS_LOCALLY=yes|uninstall stop'
   '--wait SECONDS|WAIT|all'
   '--cluster|REQUIRE_ALL_MEMBERS=yes|health'
   '--before-reboot|NEXT_START_VERDICT=failed|health'
@@ -25,7 +27,7 @@ readonly OPTION_TABLE=(
   '--scheduled|SCHEDULED=yes|snapshot maintain'
   '--no-snapshot|TAKE_SNAPSHOT=no|install'
   '--control-planes-ready|PLANES_READY=yes|install preflight plan'
-  '--accept-downtime|DOWNTIME=yes|install preflight plan maintain health'
+  '--accept-downtime|DOWNTIME=yes|install preflight plan maintain health stop'
   '--snapshot FILE|SNAPSHOT_OPTION|install preflight plan stop'
   '--payload FILE|PAYLOAD_OPTION|all'
   '--images FILE|IMAGES_OPTION|all'
@@ -34,7 +36,8 @@ readonly OPTION_TABLE=(
   '--root DIR|ROOT|all'
 )
 
-CHECK_ONLY=no # --check: `bake --check` is another name for `hygiene`
+CHECK_ONLY=no   # --check: `bake --check` is another name for `hygiene`
+ACTS_LOCALLY=no # --local
 
 # Parses the command line. Exits after printing the help or a usage error.
 # Arguments: the command line.
@@ -124,19 +127,25 @@ require_compatible_options() {
     die_usage "--scheduled cannot be combined with --data-dir, because it saves only the running member"
   fi
   if [[ ${ASSUME_YES} == yes && ${VERB} == rollback && -z ${ROLLBACK_TARGET} ]]; then
-    die_usage "--yes can only be used with rollback --to and with uninstall"
+    die_usage "--yes can only be used with rollback --to, uninstall and stop"
   fi
   if [[ -n ${ROOT} ]] && verb_requires live; then
     die_usage "${VERB} works only on the running system and cannot be combined with --root"
   fi
-  if [[ -n ${ROOT} && (${NO_ETCD} == yes || ${UNINSTALL_LOCALLY} == yes) ]]; then
-    die_usage "--no-etcd and --local work only on the running system and cannot be combined with --root"
+  if [[ -n ${ROOT} && (${NO_ETCD} == yes || ${ACTS_LOCALLY} == yes || -n ${EXPECTED_DATA}) ]]; then
+    die_usage "--no-etcd, --local and --expect-data work only on the running system and cannot be combined with --root"
+  fi
+  if [[ ${VERB} == stop && ${ACTS_LOCALLY} == yes && -n ${SNAPSHOT_OPTION} ]]; then
+    die_usage "--snapshot cannot be combined with --local, which prepares no restore"
+  fi
+  if [[ ${VERB} == stop && ${ACTS_LOCALLY} == no && ${DOWNTIME} == yes ]]; then
+    die_usage "stop accepts --accept-downtime only with --local"
   fi
 }
 
 # Validates an option's value and stores it. Exits with a usage error if the value is invalid.
-# Arguments: option, value, kind of value (CHANGE, SECONDS, DIR, FILE, NAME, OUTPUT, or PATH with an optional file
-#   name extension), name of the global variable to set.
+# Arguments: option, value, kind of value (CHANGE, SECONDS, STATE, DIR, FILE, NAME, OUTPUT, or PATH with an optional
+#   file name extension), name of the global variable to set.
 # Globals: sets that variable; IGNORED_CHECKS and ALLOWED are appended to.
 set_option_value() {
   local option=$1 given=$2 kind=$3 variable=$4 value=$2 valid_form=''
@@ -151,6 +160,11 @@ set_option_value() {
     CHANGE)
       if [[ ! ${given} =~ ^${CHANGE_SHAPE}$ ]]; then
         valid_form='the name of a change, such as create or 2-configure'
+      fi
+      ;;
+    STATE)
+      if [[ ! ${given} =~ ^(none|[0-9a-f]{1,16}:[0-9a-f]{1,16}(:(0|[1-9][0-9]{0,19}):(0|[1-9][0-9]{0,19}))?)$ ]]; then
+        valid_form='none, CLUSTERID:MEMBERID or CLUSTERID:MEMBERID:TERM:INDEX, with the IDs in lowercase hexadecimal'
       fi
       ;;
     DIR)
