@@ -2,7 +2,7 @@
 # The script that enroll.run and report.run start. It finds out which host this machine is, and runs the installer.
 #
 # The archive has these files:
-#   verb        The installer's verb to run: `enroll` or `report`.
+#   verb        The name of this script, which is also the installer's default verb: `enroll` or `report`.
 #   state-dir   The state directory of the cluster.
 #   addresses   One line for each host: its name and its address.
 #   lines       The distinct lines of all hosts' payload files, each followed by a NUL byte.
@@ -34,6 +34,7 @@ Exit status:
   13  The keys or the file could not be written.
   15  Another run is in progress.'
   [report]='Usage: sh report.run [-- OPTIONS]
+       sh report.run -- [--host NAME] VERB [OPTIONS]
 
 Run this file as root on any machine: a member, a control plane, a copy of one, or a new machine. It writes
 HOST.report.txt, which contains no secrets. Take that file to the workstation, and pass it to bundlegen diagnose.
@@ -45,7 +46,14 @@ Options:
   --host NAME   Report as this host. Needed only if the machine has neither its address nor its installation.
   --help        Show this help.
 
-Exit status:
+It also has these verbs of a bundle, for machines that an earlier release installed or that have no installation.
+They use the installed settings if there are any. For their options and exit statuses, add --help after the verb.
+  rejoin             Re-create this member from the other members. Its data is moved aside, never deleted.
+  stop --local       Stop kubelet and etcd.
+  uninstall --local  Clear this machine without changing the cluster. Its data is moved aside, never deleted.
+  snapshot           Save a snapshot of the data on this machine, even if etcd is down.
+
+Exit status without a verb:
   0   The report was written, whatever it shows.
   2   Usage error.
   11  The report cannot be started, for example because you are not root.
@@ -56,6 +64,7 @@ Exit status:
 VERB=''       # the content of the file `verb`
 HOST=''       # --host, or the host that has this machine's address
 OUTPUT_DIR='' # --output, as an absolute path
+COMMAND=()    # a verb for the installer other than VERB, with its options
 
 # Prints an error and a hint, and exits.
 # Arguments: exit status, message, hint.
@@ -73,13 +82,23 @@ die_usage() {
 
 # Parses the command line. Exits after printing the help or a usage error.
 # Arguments: the directory from which the script was started; the command line.
-# Globals: sets HOST and OUTPUT_DIR.
+# Globals: sets HOST, OUTPUT_DIR and COMMAND.
 parse_arguments() {
   local caller_dir=$1
   shift
   OUTPUT_DIR=${caller_dir}
   while (($# > 0)); do
+    if ((${#COMMAND[@]} > 0)) && [[ $1 != --host ]]; then
+      COMMAND+=("$1")
+      shift
+      continue
+    fi
     case $1 in
+      rejoin | stop | uninstall | snapshot)
+        [[ ${VERB} == report ]] || die_usage "$1 requires report.run or a bundle"
+        [[ ${OUTPUT_DIR} == "${caller_dir}" ]] || die_usage "the options of $1 must follow it"
+        COMMAND=("$1")
+        ;;
       -- | "${VERB}") ;;
       --help | -h | help)
         printf '%s\n' "${HELP[${VERB}]}"
@@ -104,6 +123,9 @@ parse_arguments() {
     esac
     shift
   done
+  if [[ ${COMMAND[0]-} == @(stop|uninstall) && " ${COMMAND[*]} " != *' '@(--local|--help)' '* ]]; then
+    die_usage "report.run can run ${COMMAND[0]} only with --local"
+  fi
 }
 
 # Finds the host whose address is on an interface of this machine. Exits unless there is exactly one.
@@ -180,11 +202,16 @@ main() {
   fi
   assemble_payload
   if grep -q -x "KIND='control-plane'" payload/bundle.conf; then
+    if ((${#COMMAND[@]} > 0)); then
+      die "${EXIT_WRONG_HOST}" "${COMMAND[0]} is for etcd members, but ${HOST} is a control plane" \
+        "If this machine has a member's data, add --host with the name of that member."
+    fi
     installer=control-plane.sh
   fi
   cp -- "${installer}" payload/install.sh
   # The installer writes the file to the directory from which it believes it was started.
-  USER_PWD=${OUTPUT_DIR} exec /bin/bash -p "${PWD}/payload/install.sh" "${VERB}"
+  BUNDLEGEN_SCRIPT=${VERB} USER_PWD=${OUTPUT_DIR} exec /bin/bash -p "${PWD}/payload/install.sh" \
+    "${COMMAND[@]:-${VERB}}"
 }
 
 main "$@"

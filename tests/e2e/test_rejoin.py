@@ -1,0 +1,89 @@
+"""``rejoin`` under a write load, on a cluster that release 0.5 installed."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable
+
+import pytest
+
+from tests.e2e.rig.host import Host
+from tests.older import OldRelease
+from tests.support import fault_injection
+from tests.support.e2e.clusters import copy_bundle_to_host, etcdctl, run_bundlegen
+from tests.support.e2e.fault_recovery import cut_power, kill_installer
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster
+from tests.support.shell.hints import read_report_file
+
+pytestmark = pytest.mark.long("tests/shell/test_rejoin.py covers the same steps with stubs")
+
+DATA = "/var/lib/etcd"
+# The first call after each step: the removal, the move, the addition, the new WAL, and the new member record.
+FAULTS = (
+    (f"mv -T -- {DATA}/member ", cut_power),
+    (f"sync -- {DATA}/", cut_power),
+    (" run --rm ", kill_installer),
+    ("chown -R", cut_power),
+    ("restart kubelet.service", cut_power),
+)
+
+
+@pytest.fixture(scope="module")
+def running(run_three: Callable[..., RunningCluster], tmp_path_factory: pytest.TempPathFactory) -> RunningCluster:
+    return run_three("rejoined", built_by=OldRelease(tmp_path_factory.mktemp("release"), "0.5.0").run)
+
+
+def list_member_ids(running: RunningCluster) -> dict[str, int]:
+    argv = ("--endpoints", running.cluster.endpoints, "member", "list", "--write-out=json")
+    members = json.loads(etcdctl(running.session, running.cluster, *argv, keys_of=running.hosts["infra0"]))["members"]
+    return {member["name"]: member["ID"] for member in members if not member.get("isLearner")}
+
+
+def assert_healthy(running: RunningCluster) -> None:
+    for host in running.hosts.values():
+        host.exec([HEALTH, "--cluster", "--wait", "90"], timeout=120)
+
+
+def read_data_state(host: Host, script: str) -> str:
+    """Write a report, and return the value of --expect-data for the position in it."""
+    host.exec(["sh", script, "--", "--output", "/root"])
+    data = read_report_file(host.path(f"/root/{host.name}.report.txt"), "rejoined").data
+    assert data is not None
+    return f"{data.cluster_id}:{data.member_id}:{data.term}:{data.index}"
+
+
+def test_damaged_member_rejoins_with_report_run_despite_power_cuts(running: RunningCluster) -> None:
+    cluster, name = running.cluster, running.hosts_leader_last()[0]
+    host, old_id = running.hosts[name], list_member_ids(running)[name]
+    run_bundlegen(["report", "cluster.yaml"], cluster.directory)
+    script = copy_bundle_to_host(host, cluster.change_dir.parent / "report/report.run")
+    with running.background_writer() as writer:
+        host.exec(["sh", script, "--", "stop", "--local"])
+        host.exec(["sh", "-c", f"echo damaged | dd of={DATA}/member/snap/db conv=notrunc bs=8k count=1 seek=1"])
+        argv = ["sh", script, "--", "rejoin", "--expect-data", read_data_state(host, script)]
+        for call, fault in FAULTS:
+            result = fault_injection.run_with_fault(host, argv, call, fault)
+            assert result.fault_injected, result.output
+        print(host.exec(argv, timeout=400).stdout)
+    assert writer.report.lost == [], writer.report
+    assert list_member_ids(running)[name] != old_id
+    assert_healthy(running)
+    assert sum(b"damaged" in file.read_bytes() for file in host.path(DATA).glob("member.bundlegen-*/snap/db")) == 1
+
+
+def test_serving_leader_rejoins_from_the_installed_copy_and_later_changes_work(running: RunningCluster) -> None:
+    renewal = running.cluster.renew()
+    for name in running.hosts:
+        running.run(renewal, name)
+    name = running.leader()
+    with running.background_writer() as writer:
+        output = running.run_installed_script(name, "rejoin").stdout
+        change = running.build_with_etcd_flags(**{"snapshot-count": "20000"})
+        running.run(change, name)
+        running.run(change, name, "rollback")
+    print(output, writer.report)
+    assert writer.report.lost == [], writer.report
+    assert re.findall(r"Rejoined as member (\w+)", output) == [f"{list_member_ids(running)[name]:x}"]
+    assert_healthy(running)
+    running.cluster.with_change(renewal.change_name).import_receipts(running.hosts)

@@ -1,0 +1,84 @@
+"""The verbs that report.run carries to hosts of earlier releases, and to machines without an installation."""
+
+import json
+
+import pytest
+
+from tests.older import OldRelease
+from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.shell.members import lose_address
+from tests.support.shell.payload import POD_MANIFEST
+
+ENV = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
+SPEC = make_spec_data(1, kubelet={"binary": "/usr/local/sbin/kubelet"}) | {"manifest": "rendered"}
+
+
+def run_report_script(host, arguments, expect=0):
+    result = host.execute("/bin/sh", "-c", f"cd /media && sh report.run -- {arguments}", env=ENV)
+    assert result.returncode == expect, result.stdout + result.stderr
+    return result.stdout + result.stderr
+
+
+def put_report_script(host, site, spec):
+    site.mkdir()
+    write_spec(site, spec)
+    assert run_cli_in_process(site, "report", "cluster.yaml").returncode == 0
+    host.path("/media/report.run").write_bytes((site / "out/prod/report/report.run").read_bytes())
+
+
+def install_release(host, directory, version):
+    site = directory / "old-site"
+    site.mkdir()
+    write_spec(site, SPEC)
+    OldRelease(directory / "release", version).run(["build", "cluster.yaml"], site)
+    host.path("/var/run").symlink_to("/run")
+    host.path("/media/infra0.run").write_bytes((site / "out/prod/create/infra0.run").read_bytes())
+    result = host.execute("/bin/sh", "/media/infra0.run", env=ENV)
+    assert result.returncode == 0, result.stdout + result.stderr
+
+
+@pytest.mark.parametrize("version", ["0.5.0", pytest.param("0.1.0", marks=pytest.mark.long("the same as for 0.5"))])
+def test_verbs_use_the_installed_settings_although_the_specification_was_edited(host, tmp_path, version):
+    install_release(host, tmp_path, version)
+    edits = {"hosts": [{"name": "renamed", "address": host.address}], "etcd": {"dataDir": "/srv/etcd"}}
+    put_report_script(host, tmp_path / "site", SPEC | edits)
+    assert "infra0 of prod is serving" in run_report_script(host, "stop --local", expect=11)
+    run_report_script(host, "--host renamed uninstall --local", expect=10)
+    assert "no other member" in run_report_script(host, "rejoin", expect=11)
+    run_report_script(host, "stop --local --accept-downtime")
+    assert not host.is_listening(host.address, 2380)
+    run_report_script(host, "uninstall --local")
+    assert not host.path(POD_MANIFEST).exists()
+    assert len(list(host.path("/var/lib").glob("etcd.bundlegen-*/member/wal/*.wal"))) == 1
+    install, uninstall = (
+        json.loads(next(host.path("/var/lib/bundlegen/prod/receipts").glob(f"*-{verb}.json")).read_text())
+        for verb in ("install", "uninstall")
+    )
+    assert (uninstall["host"], uninstall["payloadDigest"]) == ("infra0", install["payloadDigest"])
+
+
+@pytest.mark.long("only affects cloned machines")
+def test_clone_without_the_address_is_cleared_but_cannot_rejoin(host, tmp_path):
+    install_release(host, tmp_path, "0.5.0")
+    put_report_script(host, tmp_path / "site", SPEC)
+    lose_address(host, host.address)
+    run_report_script(host, "rejoin", expect=10)
+    run_report_script(host, "stop --local")
+    run_report_script(host, "uninstall --local")
+    assert not host.path("/var/lib/etcd").exists()
+
+
+def test_blank_machine_is_left_alone_and_only_local_verbs_are_accepted(host, tmp_path):
+    put_report_script(host, tmp_path / "site", SPEC)
+    before = host.tree(), host.kubelet_state()
+    for arguments, status in (
+        ("stop --local --expect-data none", 0),
+        ("uninstall --local", 0),
+        ("rejoin", 11),
+        ("stop", 2),
+        ("uninstall", 2),
+        ("install", 2),
+        ("rejoin install", 2),
+    ):
+        run_report_script(host, arguments, expect=status)
+    assert (host.tree(), host.kubelet_state()) == before
