@@ -72,6 +72,7 @@ def build_host_conf(
         "REMOVES": " ".join(position.removes),
         "CA_ROUND": position.ca_round,
         "SNAPSHOT_SHA256": position.snapshot,
+        "MOVES_IN": "yes" if position.moves_in else "no",
         "BACKUP_SCHEDULE": cluster.backup.schedule if cluster.backup else "",
         "BACKUP_KEEP": str(cluster.backup.keep) if cluster.backup else "0",
         "AFTER_SNAPSHOT": (cluster.backup and cluster.backup.after_snapshot) or "",

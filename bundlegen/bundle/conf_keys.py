@@ -153,6 +153,8 @@ _IDENTITY_KEYS: Final = (
     ),
     # The checksum of the snapshot that `restore` restores, if any.
     ConfKey("SNAPSHOT_SHA256", example="", pattern="([0-9a-f]{64})?", base_value="", legacy_default=""),
+    # Whether the change starts a new cluster from the snapshot of another one.
+    ConfKey("MOVES_IN", example="no", pattern="(yes|no)", base_value="no", for_control_planes=True),
 )
 
 # These keys describe how the host is configured.

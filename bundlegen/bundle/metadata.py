@@ -23,6 +23,7 @@ class ChangePosition(NamedTuple):
         removes: The members that this bundle removes, in order.
         ca_round: The round of a CA rotation: ``1``, ``2``, ``now`` or ``renewal``.
         snapshot: The SHA-256 of the snapshot that the cluster is restored from.
+        moves_in: Whether the change starts a new cluster from the snapshot of another one.
     """
 
     change: str = layout.FIRST_CHANGE
@@ -35,6 +36,7 @@ class ChangePosition(NamedTuple):
     removes: tuple[str, ...] = ()
     ca_round: str = ""
     snapshot: str = ""
+    moves_in: bool = False
 
 
 FIRST_POSITION = ChangePosition()

@@ -23,10 +23,10 @@ from bundlegen.payload.change_payload import ChangePayload, prepare_payload
 from bundlegen.pki import catalog
 from bundlegen.pki.catalog import CaSelection, RequiredCertificates
 from bundlegen.plan.model import Plan
+from bundlegen.plan.planner import require_snapshot
 from bundlegen.plan.request import warn_about_omitted_options
 from bundlegen.record import bundle_commands, files
 from bundlegen.record.schema import ChangeRecord
-from bundlegen.snapshot.validation import require_snapshot
 from bundlegen.store.entries import Request
 from bundlegen.store.history import History
 from bundlegen.store.store import IssuedCertificates, Store

@@ -16,9 +16,9 @@ from typing import Final
 from bundlegen import layout
 from bundlegen.addresses import format_url_host
 from bundlegen.change.build import BuildResult
+from bundlegen.plan.request import DIGEST_PREFIX
 from bundlegen.record import bundle_commands
 from bundlegen.record.procedure import PLACE_NAMES, Action, Step
-from bundlegen.snapshot.validation import DIGEST_PREFIX
 from bundlegen.system.invocation import quote_path
 
 _WIDTH: Final = 100

@@ -84,7 +84,7 @@ class Plan(Transition):
     @property
     def moves_in(self) -> bool:
         """Whether the change starts a new cluster from the snapshot of another one."""
-        return self.operation.restores_cluster and self.previous_cluster is None
+        return self.operation.moves_cluster_in(self)
 
     def cluster_token(self, store_token: str) -> str:
         """Return etcd's initial cluster token after this change, given the token that the store was created with."""

@@ -12,7 +12,7 @@ from bundlegen import layout
 from bundlegen.bundle import allow_list, file_table
 from bundlegen.bundle.member import BootstrapConfig
 from bundlegen.bundle.metadata import ChangePosition
-from bundlegen.errors import ConflictError
+from bundlegen.errors import ConflictError, UsageError
 from bundlegen.pki.catalog import CaSelection, KeySet, RequiredCertificates
 from bundlegen.plan import host_keys
 from bundlegen.plan.decision import (
@@ -33,7 +33,7 @@ from bundlegen.plan.model import HostPlan, Plan
 from bundlegen.plan.operations import registry, remove
 from bundlegen.plan.outcome import Outcome, choose_outcome
 from bundlegen.plan.recorded_spec import without_ca_key
-from bundlegen.plan.request import merge_with_recorded_request, reuse_recorded_request
+from bundlegen.plan.request import DIGEST_PREFIX, merge_with_recorded_request, reuse_recorded_request
 from bundlegen.plan.transition import Transition
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import HistoryEntry, Request, StoredMember
@@ -101,6 +101,19 @@ def plan_change(
         recordable = reuse_recorded_request(recordable, existing)
     public_keys = _select_public_keys(decision, scope, history, facts, outcome)
     return _assemble_plan(decision, outcome, scope, recordable, random_token, public_keys)
+
+
+def require_snapshot(plan: Plan, request: Request) -> None:
+    """Raise UsageError if ``request`` restores an existing cluster without naming the snapshot.
+
+    :func:`plan_change` does not check this, because a preview needs no snapshot.
+    """
+    if request.operation and plan.operation.restores_cluster and not plan.moves_in and not request.snapshot:
+        raise UsageError(
+            f"{request.operation} needs --snapshot FILE, because the bundles for an existing cluster are built for "
+            "one specific snapshot",
+            hint=f"if the snapshot is already on the hosts, use --snapshot {DIGEST_PREFIX}CHECKSUM",
+        )
 
 
 def _describe_cause(decision: Decision, request: Request, rebuild: str | None) -> str:
@@ -328,6 +341,7 @@ def _locate_in_history(decision: Decision, host: str) -> ChangePosition:
         operation=operation.name,
         after="" if previous_change is None else previous_change.name,
         ca_round=operation.get_ca_round(transition),
+        moves_in=operation.moves_cluster_in(transition),
     )
 
 

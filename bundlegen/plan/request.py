@@ -13,6 +13,8 @@ from bundlegen.errors import UsageError
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.system.text import strip_invisible_characters
 
+DIGEST_PREFIX: Final = "sha256:"
+"""What precedes the checksum when ``--snapshot`` names a snapshot that is already on the hosts."""
 _SELECTION_FIELDS: Final = ("operation", "hosts", "within", "by", "now", "snapshot")
 
 
@@ -111,7 +113,7 @@ def format_options(request: Request) -> str:
         "--extension": request.extension,
         "--by": request.by,
         "--now": request.now,
-        "--snapshot": request.snapshot and f"sha256:{request.snapshot}",
+        "--snapshot": request.snapshot and f"{DIGEST_PREFIX}{request.snapshot}",
         "--sign-key": request.signed,
     }
     options += [name if value is True else f"{name} {value}" for name, value in values.items() if value]

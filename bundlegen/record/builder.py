@@ -198,6 +198,7 @@ def derive_record_fields(
         "cas": tuple(cas),
         "ca_round": position.ca_round,
         "snapshot": position.snapshot,
+        "moves_in": position.moves_in,
         "control_planes": tuple(
             schema.RecordHostAddress(name=host.name, address=host.address) for host in cluster.control_planes
         ),

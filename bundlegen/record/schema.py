@@ -5,9 +5,9 @@ Fields with a default were added after version 0.1 and are absent from that vers
 
 from __future__ import annotations
 
-from typing import Annotated, Literal, TypeAlias
+from typing import Annotated, Literal, Self, TypeAlias
 
-from pydantic import AwareDatetime, Field, PlainSerializer
+from pydantic import AwareDatetime, Field, PlainSerializer, model_validator
 
 from bundlegen import layout
 from bundlegen.bundle.items import Place
@@ -249,6 +249,9 @@ class ChangeRecord(RecordModel):
     snapshot: str = Field(
         default="", pattern=r"^([0-9a-f]{64})?$", description="SHA-256 of the snapshot to restore, if known"
     )
+    moves_in: bool = Field(
+        default=False, description="whether the change starts a new cluster from the snapshot of another one"
+    )
     ticket: Ticket = Field(default_factory=Ticket, description="the ticket details that the user provided")
     signer: str = Field(default="", description="the signer that hosts require, or empty if they require none")
     members_before: tuple[RecordMember, ...] = Field(
@@ -284,7 +287,14 @@ class ChangeRecord(RecordModel):
     )
     compared_with: RecordComparison | None = Field(description="the differences from an earlier change, or null")
     versions: dict[str, str]
-    procedure: Procedure = Field(default_factory=Procedure, description="the steps; absent before version 0.6")
+    procedure: Procedure = Field(default_factory=Procedure, description="the steps; versions before 0.6 recorded none")
+
+    @model_validator(mode="after")
+    def _recognize_earlier_move_in(self) -> Self:
+        """Derive ``movesIn`` for the records of version 0.5, which could move a cluster in but lack the field."""
+        if "moves_in" not in self.model_fields_set and self.operation == "restore" and not self.members_before:
+            return self.model_copy(update={"moves_in": True})
+        return self
 
     @property
     def transfer_files(self) -> tuple[RecordPart, ...]:
@@ -297,11 +307,6 @@ class ChangeRecord(RecordModel):
             *(part for bundle in bundles for part in bundle.parts),
             *(part for archive in images for part in archive.parts),
         )
-
-    @property
-    def moves_in(self) -> bool:
-        """Whether the change starts a new cluster from the snapshot of another one."""
-        return self.operation == "restore" and not self.members_before
 
     @property
     def has_host_keys(self) -> bool:

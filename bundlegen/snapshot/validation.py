@@ -11,29 +11,16 @@ from typing import Final
 
 from bundlegen.errors import SpecError, UsageError
 from bundlegen.kubernetes import parse_etcd_version
-from bundlegen.plan.model import Plan
+from bundlegen.plan.request import DIGEST_PREFIX
 from bundlegen.record.bundle_commands import format_bundle_command
 from bundlegen.snapshot import etcd_database
 from bundlegen.spec.load import load_existing_spec
-from bundlegen.store.entries import Request
 from bundlegen.system import file_types
-
-DIGEST_PREFIX: Final = "sha256:"
 
 _CHECKSUM_SIZE: Final = 32
 _SECTOR_SIZE: Final = 512
 _BLOCK_SIZE: Final = 1 << 20
 _DIGEST_PATTERN: Final = re.compile("[0-9a-f]{64}")
-
-
-def require_snapshot(plan: Plan, request: Request) -> None:
-    """Raise UsageError if ``request`` restores an existing cluster without naming the snapshot."""
-    if request.operation and plan.operation.restores_cluster and not plan.moves_in and not request.snapshot:
-        raise UsageError(
-            f"{request.operation} needs --snapshot FILE, because the bundles for an existing cluster are built for "
-            "one specific snapshot",
-            hint=f"if the snapshot is already on the hosts, use --snapshot {DIGEST_PREFIX}CHECKSUM",
-        )
 
 
 def resolve_snapshot_digest(argument: str, spec: Path) -> str:

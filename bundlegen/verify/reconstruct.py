@@ -77,8 +77,7 @@ def reconstruct_bundle_plan(bundle: Bundle) -> BundlePlan:
 
 def is_first_change(position: ChangePosition) -> bool:
     """Return whether a member's bundle creates its cluster, either empty or from a snapshot."""
-    operation = registry.get_operation(position.operation)
-    return operation.creates_cluster or (operation.restores_cluster and not position.members_before)
+    return registry.get_operation(position.operation).creates_cluster or position.moves_in
 
 
 @lru_cache(maxsize=1)
@@ -122,6 +121,7 @@ def _read_change_position(bundle: Bundle, cluster: Cluster) -> ChangePosition:
         removes=tuple(conf.get("REMOVES", "").split()),
         ca_round=conf["CA_ROUND"],
         snapshot=conf.get("SNAPSHOT_SHA256", ""),
+        moves_in=conf["MOVES_IN"] == "yes",
     )
     if problem := next(_check_change_position(position, cluster, conf["KIND"]), ""):
         raise ValueError(f"{layout.BUNDLE_CONF}: {problem}")
@@ -148,13 +148,14 @@ def _check_change_position(position: ChangePosition, cluster: Cluster, kind: str
         yield invalid("REMOVES", " ".join(position.removes))
     if kind != layout.KIND_BASE and bool(position.ca_round) != operation.rotates_ca:
         yield invalid("CA_ROUND", position.ca_round)
+    if position.moves_in and (position.after or not operation.restores_cluster):
+        yield invalid("MOVES_IN", "yes")
     if kind != layout.KIND_HOST:
         return
     replaces_non_member = position.replaced and position.replaced not in previous_members
     if bool(position.replaced) != operation.replaces_member or replaces_non_member:
         yield invalid("REPLACED", position.replaced)
-    moves_in = operation.restores_cluster and not previous_members
-    if bool(position.snapshot) != operation.restores_cluster and not moves_in:
+    if bool(position.snapshot) != operation.restores_cluster and not position.moves_in:
         yield invalid("SNAPSHOT_SHA256", position.snapshot)
     if bool(previous_members) == is_first_change(position):
         yield f"MEMBERS_BEFORE must {'' if previous_members else 'not '}be empty for this {position.operation} change"

@@ -10,7 +10,7 @@ readonly UPLOAD_SECONDS=60
 
 # Returns 0 if this bundle belongs to a first change that restores the snapshot of another etcd cluster.
 is_moving_in() {
-  [[ ${CONF[OPERATION]} == restore && -z ${CONF[AFTER_CHANGE]} ]]
+  [[ ${CONF[MOVES_IN]} == yes ]]
 }
 
 # Returns 0 if this bundle's change is the newest one on this host.

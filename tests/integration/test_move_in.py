@@ -31,6 +31,7 @@ def test_first_restore_verifies_and_rebuilds(tmp_path: Path, fields: dict, has_s
     assert "NEW cluster" in succeed(tmp_path, "restore", *(["--snapshot", "old.db"] if has_snapshot else []))
     change = tmp_path / "out/prod/1-restore"
     conf = read_host_bundle(change, "infra0").conf
+    assert conf["MOVES_IN"] == "yes"
     assert conf["SNAPSHOT_SHA256"] == (hashlib.sha256(SNAPSHOT).hexdigest() if has_snapshot else "")
     assert (change / "cp0.run").exists() == ("controlPlane" in fields)
     assert ("--snapshot final.db" in (change / "CHANGE.md").read_text()) != has_snapshot

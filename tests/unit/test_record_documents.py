@@ -234,3 +234,10 @@ def test_record_without_metrics_on_defaults_to_loopback() -> None:
     record = records.make_record_data(records.make_record_cluster())
     del record["ports"]["metricsOn"]
     assert ChangeRecord.model_validate(record).ports.metrics_on == "loopback"
+
+
+def test_move_in_is_recognized_in_a_record_without_the_field() -> None:
+    restore = records.make_configure_record() | {"operation": "restore"}
+    del restore["movesIn"]
+    assert not ChangeRecord.model_validate(restore).moves_in
+    assert ChangeRecord.model_validate(restore | {"membersBefore": []}).moves_in

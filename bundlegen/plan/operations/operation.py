@@ -133,6 +133,13 @@ class Operation:
         """Return the fingerprints of the CAs that are active after the change."""
         return transition.previous_cas
 
+    def moves_cluster_in(self, transition: Transition) -> bool:
+        """Return whether the change starts a new cluster from the snapshot of another one.
+
+        The history, ``change.json`` and ``bundle.conf`` store the answer, so that nothing else has to derive it.
+        """
+        return self.restores_cluster and transition.previous_cluster is None
+
     def get_ca_round(self, transition: Transition) -> str:
         """Return the round of the CA rotation, or an empty string if the CA is not rotated."""
         return ""

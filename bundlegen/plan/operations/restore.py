@@ -52,7 +52,7 @@ class Restore(FoundingOperation):
         etcd derives member and cluster IDs from the URLs and the token. With the previous token, old members could join
         the restored cluster.
         """
-        if transition.previous_cluster is None:
+        if self.moves_cluster_in(transition):
             return
         if transition.cluster.etcd.initial_cluster_token is not None:
             yield (
@@ -72,11 +72,11 @@ class Restore(FoundingOperation):
 
     def list_first_hosts(self, transition: Transition, requested: tuple[str, ...]) -> tuple[str, ...]:
         """Return all members and, in the first change, the control planes that switch to them."""
-        return transition.all_host_names if transition.previous_cluster is None else transition.member_names
+        return transition.all_host_names if self.moves_cluster_in(transition) else transition.member_names
 
     def list_rekeyed_hosts(self, transition: Transition, requested: tuple[str, ...]) -> tuple[str, ...]:
         """Return the hosts that were not members before. The first change has the first certificates."""
-        return () if transition.previous_cluster is None else transition.added_members
+        return () if self.moves_cluster_in(transition) else transition.added_members
 
     def make_token_suffix(self, transition: Transition, random_token: str) -> str:
         """Return the change number and ``random_token``, unless the change is the first one or has a recorded token.
@@ -84,7 +84,7 @@ class Restore(FoundingOperation):
         The number alone is not enough: a store recovered from an older backup reuses numbers, and hosts would treat
         this restore as already done.
         """
-        if transition.previous_cluster is None or transition.existing_entry is not None:
+        if self.moves_cluster_in(transition) or transition.existing_entry is not None:
             return ""
         return f"-{transition.number}-{random_token}"
 

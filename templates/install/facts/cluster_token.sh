@@ -12,7 +12,7 @@ SNAPSHOT_CHECKSUM='' # The checksum of the snapshot that this run restores. Empt
 
 # Succeeds if this bundle starts a new cluster from a snapshot.
 is_moving_in() {
-  [[ ${CONF[OPERATION]} == restore ]] && ((${#PREVIOUS_MEMBERS[@]} == 0))
+  [[ ${CONF[MOVES_IN]} == yes ]]
 }
 
 # Determines which snapshot this run restores: the one that the bundle was built for, or else the one given to it.

@@ -89,6 +89,7 @@ def restore_payload(snapshot, name="2-restore", **changes):
     conf = {"OPERATION": "restore", "SNAPSHOT_SHA256": hashlib.sha256(snapshot).hexdigest()}
     before = " ".join(f"{host}={address}" for host, address in changes.pop("before", THREE_MEMBERS).items())
     conf |= {"CHANGE": name, "CHANGE_NUMBER": name.partition("-")[0], "MEMBERS_BEFORE": before}
+    conf |= {"MOVES_IN": "no" if before else "yes"}
     conf |= {"AFTER_CHANGE": "create"} if "infra0" in before else {}
     changes["conf"] = {**conf, **changes.pop("conf", {})}
     assert members
