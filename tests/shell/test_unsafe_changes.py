@@ -57,6 +57,9 @@ QUICK_CASES = [
     (REMOVE_PEER, {"infra2/mode": "silent"}, "gone"),
     (REPLACE, {"etcd-mode": "silent", "members": member_list_json(LOCAL_MEMBER, without="infra2")}, "replaceable"),
     (CONFIGURE, {"infra1/mode": "silent"}, "quorum"),
+    # Members that were added later vote too: three of four must be healthy.
+    (CONFIGURE, {"members": member_list_json(LOCAL_MEMBER, UNSTARTED)}, "quorum"),
+    (CONFIGURE, {"members": member_list_json(LOCAL_MEMBER, UNSTARTED | {"name": "infra3"})}, "quorum"),
     (upgrade_scenario("3.6.4-0"), {}, "versions"),
     (second_ca_round_scenario("infra2"), {}, "chains"),
     (member_scenario(rotate_ca_payload, turn="2"), {}, "history"),
@@ -93,9 +96,6 @@ LONG_CASES = [
     (CONFIGURE, {"infra1/mode": "waiting"}, "quorum"),
     # The local member is healthy, so there is a quorum. An expired client certificate makes all peers look silent.
     (CONFIGURE, {"infra1/mode": "silent", "infra2/mode": "silent"}, "quorum"),
-    # Members that were added later vote too: three of four must be healthy.
-    (CONFIGURE, {"members": member_list_json(LOCAL_MEMBER, UNSTARTED)}, "quorum"),
-    (CONFIGURE, {"members": member_list_json(LOCAL_MEMBER, UNSTARTED | {"name": "infra3"})}, "quorum"),
     (CONFIGURE, {"members": member_list_json(LOCAL_MEMBER, LEARNER)}, "other-members"),
     (upgrade_scenario("3.7.0-0"), {}, "versions"),
     (

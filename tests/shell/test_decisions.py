@@ -1,0 +1,86 @@
+"""Decisions about quorum and cluster identity, with the members' answers stubbed so that every case can run."""
+
+import json
+import subprocess
+import tempfile
+
+from bundlegen.bundle.install_script import CALL, build_control_plane_script, build_install_script
+
+# For each cluster size, the state with 0, 1, 2, ... healthy peers while the local member is healthy.
+QUORUM_STATES = {
+    1: "small",
+    2: "small small",
+    3: "unknown lost kept",
+    4: "unknown unknown lost kept",
+    5: "unknown unknown lost kept kept",
+    6: "unknown unknown unknown lost kept kept",
+}
+# The same while the local member is down, so that restarting it cannot cost a vote.
+QUORUM_STATES_WHILE_DOWN = {
+    1: "none",
+    2: "none none",
+    3: "none none kept",
+    4: "none none none kept",
+    5: "none none none kept kept",
+}
+ASSESS_QUORUM = """
+find_voters() { VOTERS=("$@"); }
+probe_members_after_election() { :; }
+probe_installed_member() { [[ ${MEMBER_STATE[m0]} == healthy ]]; }
+describe_connection_failure() { :; }
+print_diagnose_hint() { :; }
+format_member() { :; }
+CONF[OPERATION]=configure CONF[ADDRESS]=10.0.0.0
+local_state=$1
+for size in "${@:2}"; do
+  MEMBERS=()
+  for ((index = 0; index < size; index++)); do
+    MEMBERS+=("m${index}") MEMBER_ADDRESS[m${index}]=10.0.0.${index} MEMBER_STATE[m${index}]=silent
+  done
+  MEMBER_STATE[m0]=${local_state} states=()
+  for ((index = 1; index <= size; index++)); do
+    assess_quorum
+    states+=("${QUORUM_STATE}")
+    MEMBER_STATE[m${index}]=healthy
+  done
+  echo "${states[*]}"
+done
+"""
+READ_KEY = """
+etcd_request_all() { :; }
+CONF[CLIENT_PORT]=2379
+MEMBERS=()
+for body in "$@"; do
+  name=m${#MEMBERS[@]}
+  MEMBERS+=("${name}") HTTP_STATUS_BY_MEMBER[${name}]=${body:+200} HTTP_BODY_BY_MEMBER[${name}]=${body}
+done
+if read_key_from_members AA==; then echo accepted; else echo refused; fi
+"""
+
+
+def run_with_functions(installer, script, *arguments):
+    """Run a script in place of an installer's last line, and return its output lines."""
+    with tempfile.NamedTemporaryFile("w") as file:
+        file.write(installer.decode().removesuffix(CALL) + script)
+        file.flush()
+        result = subprocess.run(["bash", file.name, *map(str, arguments)], capture_output=True, text=True, check=False)
+    assert result.returncode == 0, result.stderr
+    return result.stdout.splitlines()
+
+
+def test_restart_keeps_quorum_only_with_a_majority_of_other_voters():
+    for local_state, expected in (("healthy", QUORUM_STATES), ("silent", QUORUM_STATES_WHILE_DOWN)):
+        states = run_with_functions(build_install_script(), ASSESS_QUORUM, local_state, *expected)
+        assert dict(zip(expected, states, strict=True)) == expected
+
+
+def test_move_in_refuses_members_of_different_clusters():
+    def read_key(*cluster_ids):
+        bodies = [json.dumps({"header": {"cluster_id": number}}) if number else "" for number in cluster_ids]
+        (verdict,) = run_with_functions(build_control_plane_script(), READ_KEY, *bodies)
+        return verdict
+
+    assert read_key("7", None, "7") == "accepted"
+    assert read_key("7", "7", "8") == "refused"
+    assert read_key(None, "8", "7") == "refused"
+    assert read_key(None, None) == "refused"
