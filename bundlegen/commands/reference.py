@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
+from functools import cache
 from typing import Final
 
 from bundlegen.bundle import install_script
@@ -21,7 +22,8 @@ This page contains the help of every command [on the workstation](#on-the-workst
 [on an etcd host](#on-an-etcd-host). For the exit codes, see [Exit codes](commands.md#exit-codes)."""
 
 
-def render_generated_pages() -> dict[str, str]:
+@cache
+def render_generated_pages() -> Mapping[str, str]:
     """Return each generated page as Markdown, by name."""
     return {"checks": render_checks_page(), "command-reference": _render_commands(), "fields": render_fields_page()}
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Sequence
+from functools import cache
 from itertools import takewhile
 from typing import Final
 
@@ -111,6 +112,7 @@ def _list_keywords(text: str) -> list[str]:
     return [f" {word}" for word in _normalize(text).split() if word not in _STOP_WORDS]
 
 
+@cache
 def _normalize(text: str) -> str:
     """Return the words of ``text`` in lowercase, each preceded by a space."""
     return "".join(f" {word}" for word in re.findall(r"\w+", remove_markup(text).lower()))

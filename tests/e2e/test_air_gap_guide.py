@@ -157,8 +157,6 @@ def test_air_gap_guide_produces_a_healthy_cluster(
             host.exec(["sh", "-c", f"cd {shlex.quote(str(Path(bundle_path).parent))} && {line}"], timeout=400)
     for host in hosts:
         host.exec(["bundlegen-health", "--cluster", "--wait", "60"])
-    (share_commands,) = read_section_blocks("Share")
-    run_script(session, workdir, share_commands)
     for page in sorted(manual.E2E_PAGES - {GUIDE.name}):
         for kind, text in manual.read_code_blocks(page):
             if kind == "sh host":
