@@ -1,6 +1,7 @@
 """The supported Kubernetes versions and the differences between them.
 
-The versions and their image tags are listed in ``templates/versions/kubernetes.txt``.
+The versions and their image tags are listed in ``templates/versions/kubernetes.txt``. A newer minor version is
+assumed to behave like the newest one there.
 
 Sources, in kubernetes/kubernetes: ``cmd/kubeadm/app/util/config/common.go`` (API versions),
 ``cmd/kubeadm/app/phases/etcd/local.go`` (flags, probes), ``pkg/kubelet/apis/config`` (kubelet fields), and the
@@ -53,6 +54,11 @@ class KubernetesRelease(NamedTuple):
     dns_tags: tuple[tuple[int, str], ...]
     etcd_tags: tuple[tuple[int, str], ...]
     patch: int = 0
+
+    @property
+    def is_known(self) -> bool:
+        """Whether the table has this minor version. Otherwise, the image tags are those of the newest one in it."""
+        return self.minor in RELEASES_BY_MINOR
 
     @property
     def api_version(self) -> str:
@@ -160,6 +166,16 @@ RELEASES_BY_MINOR: Final = {
 OLDEST_MINOR: Final = min(RELEASES_BY_MINOR)
 NEWEST_MINOR: Final = max(RELEASES_BY_MINOR)
 SUPPORTED_VERSION_RANGE: Final = f"1.{OLDEST_MINOR} to 1.{NEWEST_MINOR}"
+MAX_MINOR: Final = 999
+
+
+def get_release(version: str) -> KubernetesRelease:
+    """Return the behavior of a valid Kubernetes version such as ``v1.31.4``."""
+    _, minor, patch = version.split(".")
+    release = RELEASES_BY_MINOR[min(int(minor), NEWEST_MINOR)]
+    if int(minor) > NEWEST_MINOR:
+        release = release._replace(dns_tags=((0, release.dns_tags[-1][1]),), etcd_tags=((0, release.etcd_tags[-1][1]),))
+    return release._replace(minor=int(minor), patch=int(patch))
 
 
 def parse_etcd_version(tag: str) -> tuple[int, int, int] | None:

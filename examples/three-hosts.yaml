@@ -1,7 +1,7 @@
 # The three hosts from the Kubernetes guide "Set up a High Availability etcd Cluster with kubeadm".
 # All other fields have their default values. To list them, run: bundlegen help fields
 name: prod-etcd
-kubernetesVersion: v1.35.9
+kubernetesVersion: v1.36.7
 hosts:
   - name: infra0
     address: 10.0.0.6
@@ -10,4 +10,4 @@ hosts:
   - name: infra2
     address: 10.0.0.8
 etcd:
-  imageTag: 3.6.16-0  # kubeadm's default etcd has a known vulnerability.
+  imageTag: 3.6.17-0  # kubeadm's default etcd has a known vulnerability.

@@ -1,4 +1,4 @@
-"""Warnings about versions that are past their end of life, have a security advisory, or skip an upgrade step.
+"""Warnings about versions that are untested, near or past their end of life, vulnerable, or an unsupported upgrade.
 
 These are not validation rules: they depend on the date, and they never make a specification invalid.
 """
@@ -6,10 +6,11 @@ These are not validation rules: they depend on the date, and they never make a s
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from datetime import date
+from datetime import date, timedelta
 from typing import Final, NamedTuple
 
 from bundlegen import upstream
+from bundlegen.kubernetes import NEWEST_MINOR
 from bundlegen.spec.model import Cluster
 
 COMPONENT_FIELDS: Final = {
@@ -19,6 +20,7 @@ COMPONENT_FIELDS: Final = {
     "runc": "binaries.runc",
 }
 """The field of the specification that determines the version of each component."""
+END_OF_LIFE_NOTICE: Final = timedelta(days=120)
 
 
 class VersionWarning(NamedTuple):
@@ -35,7 +37,13 @@ class VersionWarning(NamedTuple):
 def list_version_warnings(cluster: Cluster, today: date, previous: Cluster | None = None) -> list[str]:
     """Return the warnings about the versions of a cluster, each starting with its field."""
     previous_versions = {} if previous is None else _list_versions(previous)
-    return [*map(str, check_versions(_list_versions(cluster), today, previous_versions))]
+    warnings = [*map(str, check_versions(_list_versions(cluster), today, previous_versions))]
+    if not cluster.kubernetes.is_known and cluster.etcd.image_tag is None:
+        warnings.append(
+            f"etcd.imageTag: is not set, so the bundles use etcd {cluster.etcd_tag}, as for Kubernetes "
+            f"1.{NEWEST_MINOR} (set it, so that a later bundlegen does not change the version)"
+        )
+    return warnings
 
 
 def _list_versions(cluster: Cluster) -> dict[str, str]:
@@ -48,6 +56,14 @@ def check_versions(
     versions: Mapping[str, str], today: date, previous_versions: Mapping[str, str]
 ) -> Iterator[VersionWarning]:
     """Yield the warnings about the versions, which are given by component. Unknown versions are skipped."""
+    if _parse_kubernetes_minor(versions) > NEWEST_MINOR:
+        subject = format_component("kubernetes", upstream.format_minor_version(versions["kubernetes"]))
+        yield VersionWarning(
+            "kubernetes",
+            f"{subject} is untested",
+            f"{subject} is newer than this bundlegen and untested; the bundles use the settings and the pause and "
+            f"CoreDNS images of 1.{NEWEST_MINOR} (try them on a test cluster first, or upgrade bundlegen)",
+        )
     for component in COMPONENT_FIELDS:
         version = versions.get(component, "")
         if upstream.parse_version(version):
@@ -65,19 +81,20 @@ def format_component(component: str, version: str) -> str:
 def _check_end_of_life(component: str, versions: Mapping[str, str], today: date) -> Iterator[VersionWarning]:
     last_days = upstream.load_end_of_life_dates(component)
     minor = upstream.format_minor_version(versions[component])
-    if today <= last_days.get(minor, today):
+    if minor not in last_days or today + END_OF_LIFE_NOTICE < last_days[minor]:
         return
-    subject = format_component(component, minor)
-    yield VersionWarning(
-        component,
-        f"{subject} is past its end of life",
-        f"{subject} reached its end of life on {last_days[minor]} and no longer gets security fixes "
-        f"({_suggest_maintained_version(component, versions, today)})",
-    )
+    subject, last_day = format_component(component, minor), last_days[minor]
+    remedy = _suggest_maintained_version(component, versions, today + END_OF_LIFE_NOTICE)
+    if today <= last_day:
+        summary = f"{subject} reaches its end of life on {last_day}"
+        yield VersionWarning(component, summary, f"{summary} and then gets no security fixes ({remedy})")
+    else:
+        message = f"{subject} reached its end of life on {last_day} and no longer gets security fixes ({remedy})"
+        yield VersionWarning(component, f"{subject} is past its end of life", message)
 
 
-def _suggest_maintained_version(component: str, versions: Mapping[str, str], today: date) -> str:
-    maintained = [minor for minor, last_day in upstream.load_end_of_life_dates(component).items() if today <= last_day]
+def _suggest_maintained_version(component: str, versions: Mapping[str, str], day: date) -> str:
+    maintained = [minor for minor, last_day in upstream.load_end_of_life_dates(component).items() if day < last_day]
     if component == "kubernetes":
         return f"plan an upgrade to {maintained[0]} or later" if maintained else "upgrade bundlegen, then Kubernetes"
     if upstream.format_minor_version(upstream.get_default_version(component)) not in maintained:
@@ -87,6 +104,8 @@ def _suggest_maintained_version(component: str, versions: Mapping[str, str], tod
     if upstream.format_minor_version(default) not in maintained:
         return f"upgrade Kubernetes, then {component}"
     step = upstream.select_next_version(component, kubernetes_minor, versions[component])
+    if upstream.parse_version(step) > upstream.parse_version(default):
+        return f"upgrade bundlegen, then {component}"
     if step == default:
         return f"use {component} {default}"
     return f"use {component} {default}; on existing hosts, upgrade to {step} first"

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from itertools import chain
 from typing import Any, Final, NamedTuple
 
-from bundlegen.kubernetes import NEWEST_MINOR
+from bundlegen.kubernetes import MAX_MINOR
 from bundlegen.spec import etcd_flags
 from bundlegen.system import resources
 
@@ -73,8 +73,8 @@ class Gate(NamedTuple):
 
 
 def _parse_last_minor(text: str) -> int:
-    """Parse the ``last`` column of a table, where ``-`` means the newest supported version."""
-    return NEWEST_MINOR if text == "-" else int(text)
+    """Parse the ``last`` column of a table, where ``-`` means that no removal is known."""
+    return MAX_MINOR if text == "-" else int(text)
 
 
 def _load_fields() -> dict[str, tuple[KubeletField, ...]]:

@@ -11,7 +11,7 @@ from typing import Any, ClassVar, Final, Literal, TypeAlias
 
 from pydantic import Field, model_validator
 
-from bundlegen.kubernetes import RELEASES_BY_MINOR, SUPPORTED_VERSION_RANGE, KubernetesRelease
+from bundlegen.kubernetes import SUPPORTED_VERSION_RANGE, KubernetesRelease, get_release
 from bundlegen.layout import BINARY_FIELDS, PROFILE_KUBELET_CONFIG, ROLE_CONTROL_PLANE, ROLE_MEMBER, Role, binary_path
 from bundlegen.spec.sections import (
     Backup,
@@ -208,7 +208,7 @@ class Cluster(SpecSection):
     )
     kubernetes_version: KubernetesVersion = Field(
         description="Version of kubeadm and the kubelet on the hosts, with the patch release, such as 1.31.4. "
-        f"Versions {SUPPORTED_VERSION_RANGE} are supported."
+        f"Versions {SUPPORTED_VERSION_RANGE} are supported. A newer one causes a warning that it is untested."
     )
     hosts: tuple[HostSpec, ...] = Field(
         strict=False, min_length=1, max_length=MAX_HOSTS, description=f"The 1 to {MAX_HOSTS} etcd hosts, in order."
@@ -269,7 +269,7 @@ class Cluster(SpecSection):
     @property
     def kubernetes(self) -> KubernetesRelease:
         """The behavior of kubeadm and the kubelet in the cluster's Kubernetes version."""
-        return RELEASES_BY_MINOR[self.minor]._replace(patch=int(self.kubernetes_version.split(".")[2]))
+        return get_release(self.kubernetes_version)
 
     @property
     def etcd_tag(self) -> str:

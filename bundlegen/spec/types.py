@@ -27,7 +27,7 @@ from bundlegen.addresses import (
     quote_for_message,
     validate_dns_name,
 )
-from bundlegen.kubernetes import RELEASES_BY_MINOR, SUPPORTED_VERSION_RANGE
+from bundlegen.kubernetes import MAX_MINOR, OLDEST_MINOR
 from bundlegen.layout import BINARY_FIELDS
 from bundlegen.spec import signers, systemd_calendar
 
@@ -70,7 +70,7 @@ def _as_pydantic_validator(function: Callable[[Any], Any]) -> Callable[[Any], An
 
 
 def _validate_kubernetes_version(text: str) -> str:
-    """Validate a supported Kubernetes release and return it in the form ``v1.31.4``."""
+    """Validate a Kubernetes release, which may be newer than bundlegen, and return it in the form ``v1.31.4``."""
     match = _fullmatch(_VERSION, text)
     if match is None or any(part != str(int(part)) for part in match.groups()):
         if without_patch := _fullmatch(r"v?1\.([0-9]{1,3})", text):
@@ -82,8 +82,8 @@ def _validate_kubernetes_version(text: str) -> str:
                 text, "is a pre-release or has a build suffix", f"use a plain release version such as {release[1]}"
             )
         raise invalid_value_error(text, "is not a valid Kubernetes version", "example: v1.35.9")
-    if match[1] != "1" or int(match[2]) not in RELEASES_BY_MINOR:
-        raise invalid_value_error(text, "is not supported", f"bundlegen supports Kubernetes {SUPPORTED_VERSION_RANGE}")
+    if match[1] != "1" or not OLDEST_MINOR <= int(match[2]) <= MAX_MINOR:
+        raise invalid_value_error(text, "is not supported", f"use Kubernetes 1.{OLDEST_MINOR} or a later 1.x release")
     return f"v{match[1]}.{match[2]}.{match[3]}"
 
 
@@ -360,7 +360,7 @@ def _string_annotations(
     return AfterValidator(_as_pydantic_validator(validate)), WithJsonSchema({"type": "string", **schema})
 
 
-_MINORS: Final = "|".join(map(str, RELEASES_BY_MINOR))
+_MINORS: Final = "|".join((*map(str, range(OLDEST_MINOR, 30)), "[3-9][0-9]", "[1-9][0-9]{2}"))
 KubernetesVersion = Annotated[
     str, *_string_annotations(_validate_kubernetes_version, rf"v?1\.({_MINORS})\.[0-9]+", "v1.35.9")
 ]

@@ -2,8 +2,9 @@
 
 import json
 
+from bundlegen.kubernetes import NEWEST_MINOR
 from tests.support.binaries import make_containerd_files, make_tar_gz, write_release_files
-from tests.support.builds import make_spec_data, write_spec
+from tests.support.builds import make_spec_data, read_host_bundle, write_spec
 from tests.support.cli import run_bundlegen
 
 
@@ -15,6 +16,25 @@ def test_old_versions_are_reported_without_failing_the_build(tmp_path):
         ]
         assert "end of life on 2025-11-11" in end_of_life
         assert "GHSA-6vch-q96h-7gc3" in advisory
+
+
+def test_newer_kubernetes_is_built_renewed_and_restored_with_a_warning(tmp_path):
+    fields = {
+        "kubelet": {"extraConfig": {"failSwapOn": False, "featureGates": {"GracefulNodeShutdown": True}}},
+        "controlPlane": {"hosts": [{"name": "cp0", "address": "10.0.0.21"}]},
+        "profile": "cis",
+    }
+    write_spec(tmp_path, make_spec_data(1, kubernetesVersion=f"v1.{NEWEST_MINOR + 2}.0", **fields))
+    for command, *options in (["build"], ["renew"], ["restore", "--snapshot", f"sha256:{'0' * 64}"]):
+        output = json.loads(run_bundlegen(tmp_path, command, "cluster.yaml", *options, "--json").stdout)
+        assert [warning for warning in output["warnings"] if "untested" in warning]
+        assert not [warning for warning in output["warnings"] if "extraConfig" in warning]
+    for command in ("downloads", "images", "report", "verify"):
+        run_bundlegen(tmp_path, command, "cluster.yaml")
+    assert "is untested" in (tmp_path / "out/prod/create/CHANGE.md").read_text()
+    # kubeadm must not choose an etcd version that bundlegen has not checked.
+    config = read_host_bundle(tmp_path / "out/prod/create", "infra0").content("/etc/kubernetes/kubeadmcfg.yaml")
+    assert b"imageTag:" in config
 
 
 def test_record_shows_old_binaries_and_an_unsupported_upgrade(tmp_path):

@@ -6,7 +6,7 @@ import pytest
 
 from bundlegen import RELEASE_DATE, upstream
 from bundlegen.kubernetes import RELEASES_BY_MINOR
-from bundlegen.spec.advisories import check_versions, list_version_warnings
+from bundlegen.spec.advisories import END_OF_LIFE_NOTICE, check_versions, list_version_warnings
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.starter import KUBERNETES_VERSION
 from bundlegen.spec.validate import parse_spec
@@ -19,11 +19,14 @@ def list_warnings(version, tag, today):
 
 
 def test_every_supported_version_has_an_end_of_life_date():
-    assert list(upstream.load_end_of_life_dates("kubernetes")) == [f"1.{minor}" for minor in RELEASES_BY_MINOR]
+    assert set(upstream.load_end_of_life_dates("kubernetes")) >= {f"1.{minor}" for minor in RELEASES_BY_MINOR}
 
 
-def test_warning_starts_on_the_day_after_end_of_life():
-    assert list_warnings("v1.34.3", "3.6.14-0", "2026-10-27") == []
+def test_warning_starts_four_months_before_end_of_life():
+    assert list_warnings("v1.34.3", "3.6.14-0", "2026-06-28") == []
+    for today in ("2026-06-29", "2026-10-27"):
+        (warning,) = list_warnings("v1.34.3", "3.6.14-0", today)
+        assert "1.34 reaches its end of life on 2026-10-27" in warning
     (warning,) = list_warnings("v1.34.3", "3.6.14-0", "2026-10-28")
     assert "1.34 reached its end of life on 2026-10-27" in warning
     assert "1.35 or later" in warning
@@ -48,7 +51,7 @@ def test_warning_suggests_newer_bundlegen_when_no_known_version_is_maintained():
     ],
 )
 def test_advisory_names_the_fix_in_the_same_minor_version(tag, fix):
-    warnings = list_warnings("v1.35.0", tag, "2026-12-01")
+    warnings = list_warnings("v1.35.0", tag, "2026-10-01")
     assert [f"etcd {fix} or" in warning and "GHSA-6vch-q96h-7gc3" in warning for warning in warnings] == (
         [True] if fix else []
     )
@@ -58,7 +61,7 @@ def test_init_and_examples_use_versions_that_were_maintained_at_release():
     minors = {load_spec(path).cluster.kubernetes.minor for path in (ROOT / "examples").glob("*.yaml")}
     minors.add(int(KUBERNETES_VERSION.split(".")[1]))
     last_days = upstream.load_end_of_life_dates("kubernetes")
-    assert min(last_days[f"1.{minor}"] for minor in minors) > date.fromisoformat(RELEASE_DATE)
+    assert min(last_days[f"1.{minor}"] for minor in minors) > date.fromisoformat(RELEASE_DATE) + END_OF_LIFE_NOTICE
 
 
 def check_binary(component, version, *, previous="", kubernetes="v1.35.9", today="2026-12-26"):

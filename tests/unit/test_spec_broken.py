@@ -3,7 +3,7 @@
 A case in tests/fixtures/specs/broken.txt consists of ``=== title``, the YAML text, and one line per expected problem
 (``> ``) or warning (``~ ``). The text may start with a macro that expands to the start of a valid specification:
 ``@base`` (one host), ``@three`` (three hosts) or ``@hosts`` (the hosts follow). A Kubernetes version may follow the
-macro; the default is v1.31.4. In messages, ``@supported`` is the supported version range and ``@folder`` is the
+macro; the default is v1.31.4. In messages, ``@folder`` is the
 directory of the specification.
 """
 
@@ -16,7 +16,6 @@ from typing import NamedTuple
 import pytest
 
 from bundlegen.errors import SpecError
-from bundlegen.kubernetes import SUPPORTED_VERSION_RANGE
 from bundlegen.spec.load import load_spec
 
 BROKEN = Path(__file__).parents[1] / "fixtures" / "specs" / "broken.txt"
@@ -76,13 +75,7 @@ def test_specification_yields_the_expected_messages(case: Case, directory: Path)
     except SpecError as error:
         problems = error.problems
     messages = [
-        [
-            str(finding)
-            .replace(f"{path}:", "", 1)
-            .replace(str(directory), "@folder")
-            .replace(SUPPORTED_VERSION_RANGE, "@supported")
-            for finding in findings
-        ]
+        [str(finding).replace(f"{path}:", "", 1).replace(str(directory), "@folder") for finding in findings]
         for findings in (problems, warnings)
     ]
     assert messages == [case.problems, case.warnings]

@@ -81,6 +81,8 @@ check_kubelet_files() {
 }
 
 # Checks that kubeadm has a suitable version and accepts the bundle's configuration, if kubeadm generates the manifest.
+# Its minor version must be that of kubernetesVersion or the next. For an existing cluster of Kubernetes 1.31 or later, a
+# newer kubeadm causes only a warning, if it accepts the configuration and supports the etcd version.
 check_kubeadm() {
   local version installed_minor=0 bundle_minor config output
   if [[ ${CONF[MANIFEST_MODE]} != kubeadm ]]; then
@@ -93,8 +95,11 @@ check_kubeadm() {
   fi
   read_minor_version "${CONF[KUBERNETES_VERSION]}" bundle_minor
   get_payload_path "${CONF[KUBEADM_CONFIG]}" config
-  # kubeadm supports its own minor version of Kubernetes and the previous one.
-  if ! read_minor_version "${version}" installed_minor \
+  # kubeadm supports its own minor version of Kubernetes and the previous one. Before 1.31, the bundle's configuration
+  # has an older API version, and its etcd may lack the probes that a newer kubeadm uses.
+  if is_kubeadm_too_new && ((bundle_minor >= 31)) && { [[ ${CONF[OPERATION]} != create ]] || has_wal; }; then
+    verify_newer_kubeadm "${version}"
+  elif ! read_minor_version "${version}" installed_minor \
     || ((installed_minor != bundle_minor && installed_minor != bundle_minor + 1)); then
     fail_check \
       "kubeadm is ${version:-not installed}, but version 1.${bundle_minor} or 1.$((bundle_minor + 1)) is required" \
@@ -108,6 +113,23 @@ check_kubeadm() {
       "Rebuild the bundle for the installed version."
   fi
   pass_check_by_default kubeadm "kubeadm ${version} is installed"
+}
+
+# Records whether a kubeadm that is too new for the bundle can generate the manifest of an existing cluster anyway.
+# Arguments: the version of kubeadm.
+verify_newer_kubeadm() {
+  local version=$1 minor output
+  local hint="Install kubeadm ${CONF[KUBERNETES_VERSION]}, or rebuild the bundle with \`manifest: rendered\`."
+  read_minor_version "${version}" minor
+  if ((minor >= 36)) && [[ ${CONF[ETCD_IMAGE]##*:} == ?(v)3.5.* ]]; then
+    fail_check "kubeadm ${version} always passes --feature-gates, which etcd 3.5 does not support" "${hint}"
+  elif ! output=$(run_with_time_limit "${COMMAND_TIME_LIMIT}" kubeadm config validate \
+    --config <(print_config_for_newer_kubeadm) 2>&1); then
+    fail_check "kubeadm ${version} does not accept ${CONF[KUBEADM_CONFIG]}: ${output//$'\n'/ }" "${hint}"
+  else
+    warn_check "kubeadm is ${version}, but the bundle was built for ${CONF[KUBERNETES_VERSION]}; this is untested" \
+      "The member still runs ${CONF[ETCD_IMAGE]}. Update kubernetesVersion in the next change."
+  fi
 }
 
 # Checks that the container runtime's socket exists and, if crictl or ctr is installed, that the runtime responds.

@@ -109,3 +109,12 @@ get_kubelet_minor_version() {
   kubelet_version _version
   read_minor_version "${_version}" "${_result}"
 }
+
+# Tests whether kubeadm is two or more minor versions newer than the bundle, and therefore refuses its kubernetesVersion.
+is_kubeadm_too_new() {
+  local version installed_minor bundle_minor
+  kubeadm_version version
+  read_minor_version "${version}" installed_minor || return 1
+  read_minor_version "${CONF[KUBERNETES_VERSION]}" bundle_minor
+  ((installed_minor > bundle_minor + 1))
+}

@@ -20,7 +20,24 @@ generate_pod_manifest() {
   for path in $(list_kubeadm_inputs); do
     copy_to_private_dir "${path}" || return 1
   done
+  if is_kubeadm_too_new; then
+    write_private_file "${CONF[KUBEADM_CONFIG]#/}" print_config_for_newer_kubeadm || return 1
+  fi
   run_kubeadm 2>&1
+}
+
+# Prints the bundle's kubeadm configuration with the Kubernetes version of the installed kubeadm.
+# The version also selects kubeadm's default etcd, so the image tag is pinned to the bundle's.
+print_config_for_newer_kubeadm() {
+  local config version minor
+  get_payload_path "${CONF[KUBEADM_CONFIG]}" config
+  kubeadm_version version
+  read_minor_version "${version}" minor
+  awk -v version="v1.${minor}.0" -v tag="${CONF[ETCD_IMAGE]##*:}" '
+    /^kubernetesVersion: / { print "kubernetesVersion: " version; next }
+    /^    imageTag: / { next }
+    { print }
+    /^  local:$/ { print "    imageTag: \"" tag "\"" }' "${config}"
 }
 
 # Copies a file of the bundle to its destination path below the private directory.
