@@ -85,10 +85,14 @@ pass_check_by_default() {
   fi
 }
 
-# Prints all verdicts as a table, with the hint below each warning and failure.
+# Prints the verdicts as a table, with the hint below each warning and failure.
+# Arguments: optionally, a verdict to leave out.
 print_verdicts() {
-  local index line
+  local omitted=${1-} index line
   for index in "${!CHECK_NAME[@]}"; do
+    if [[ ${CHECK_VERDICT[index]} == "${omitted}" ]]; then
+      continue
+    fi
     printf -v line '  %-7s  %-14s %s' "${CHECK_VERDICT[index]}" "${CHECK_NAME[index]}" "${CHECK_TEXT[index]}"
     log_info "${line}"
     if [[ ${CHECK_VERDICT[index]} != ok && -n ${CHECK_HINT[index]} ]]; then
@@ -98,6 +102,22 @@ print_verdicts() {
       done <<< "${CHECK_HINT[index]}"
     fi
   done
+}
+
+# Prints the verdicts of a preflight. A terminal gets only those that need attention, and a count of the others.
+print_preflight_verdicts() {
+  local verdict passed_count=0
+  if [[ ! -t 1 ]]; then
+    print_verdicts
+    return 0
+  fi
+  print_verdicts ok
+  for verdict in "${CHECK_VERDICT[@]}"; do
+    if [[ ${verdict} == ok ]]; then
+      passed_count=$((passed_count + 1))
+    fi
+  done
+  log_info "${passed_count} of ${#CHECK_VERDICT[@]} checks are ok. To list them all, add \"| cat\" to the command."
 }
 
 # Prints only the warnings and failures, on standard error.
@@ -140,7 +160,7 @@ report_preflight() {
   if [[ ${JSON_OUTPUT} == yes ]]; then
     print_output_of print_preflight_json "${exit_status}"
   else
-    print_verdicts
+    print_preflight_verdicts
     if ((FAILED_CHECK_COUNT > 0)); then
       log_info "This host is not ready for this bundle. Nothing was changed."
     else

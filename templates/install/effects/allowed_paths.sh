@@ -16,6 +16,17 @@ log_effect() {
   log_info "  ${description}"
 }
 
+# Works like log_effect, but prints nothing on a terminal. Use it for the changes that every install makes.
+# Globals: EFFECTS_DONE
+log_routine_effect() {
+  local description=$1
+  if [[ -t 1 ]]; then
+    EFFECTS_DONE+=("${description}")
+  else
+    log_effect "${description}"
+  fi
+}
+
 # Prints an error for a change that the installer must never make.
 # Arguments: the refused action as a verb phrase, such as "remove /etc/passwd".
 log_refused_effect() {

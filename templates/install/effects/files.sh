@@ -69,7 +69,7 @@ write_files() {
   for index in "${!paths[@]}"; do
     mv -fT -- "${staged_files[index]}" "${ROOT}${paths[index]}"
     if [[ ${paths[index]} != "${CONF[STATE_DIR]}"/* ]]; then
-      log_effect "placed ${paths[index]}"
+      log_routine_effect "placed ${paths[index]}"
     fi
   done
   flush_paths "${staged_files[@]%/*}"

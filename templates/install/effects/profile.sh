@@ -28,7 +28,7 @@ set_kernel_parameters() {
       if ! printf '%s\n' "${setting#*=}" > "${proc_file}"; then
         fail "cannot set the kernel parameter ${name}" "Set it, then run this bundle again: sysctl -w ${setting}"
       fi
-      log_effect "set the kernel parameter ${setting}"
+      log_routine_effect "set the kernel parameter ${setting}"
     fi
   done
 }
@@ -40,7 +40,7 @@ change_access() {
   read -r previous_owner previous_mode <<< "$(stat -L -c '%u:%g %a' -- "${path}")"
   journal_append access "${previous_owner}" "${previous_mode}" "${path}"
   set_access "${owner}" "${mode}" "${path}" || fail "cannot set the owner and mode of ${path}" "See the messages above."
-  log_effect "set the owner of ${path} to ${owner} and its mode to ${mode}"
+  log_routine_effect "set the owner of ${path} to ${owner} and its mode to ${mode}"
 }
 
 # Reverses change_access.

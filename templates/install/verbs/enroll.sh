@@ -14,7 +14,7 @@ do_enroll() {
   # On an installed host, a report has the health check instead.
   if [[ ${VERB} == enroll || ! -e ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
     run_enrollment_checks
-    print_verdicts
+    print_preflight_verdicts
   fi
   if [[ ${has_keys} == no ]]; then
     fail "${KEY_ERROR}" "Make sure that openssl is installed and the disk has free space, then run this command again."
