@@ -107,6 +107,11 @@ class HealthSpec(SpecSection):
         default=None,
         description="Directory of node-exporter's textfile collector. If set, the health timer writes metrics there.",
     )
+    timer: bool | None = Field(
+        default=None,
+        description="Whether the bundles enable or disable the timer that runs the health check. Default: they "
+        "install it disabled, and leave it as you set it.",
+    )
 
 
 class Backup(SpecSection):

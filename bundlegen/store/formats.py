@@ -43,6 +43,8 @@ ADDITIONS: Final[Mapping[int, Sequence[str]]] = {
         "change.spec.controlPlane.binaries",
         "stolen",
     ),
+    # Added in 0.6.
+    5: ("change.spec.health.timer",),
 }
 """What each format added. Never extend a format that has been released: start the next one.
 
