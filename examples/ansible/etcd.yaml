@@ -1,22 +1,32 @@
-# Rolls out a bundlegen change, or reboots the etcd hosts, over SSH and one host at a time.
+# Rolls out a bundlegen change, or reboots the etcd hosts, over SSH.
 #
+#   ansible-playbook -i inventory etcd.yaml -e change=out/prod-etcd/2-configure --check
 #   ansible-playbook -i inventory etcd.yaml -e change=out/prod-etcd/2-configure
+#   ansible-playbook -i inventory etcd.yaml -e change=out/prod-etcd/3-restore -e accept_downtime=true -e snapshot=etcd.db
 #   ansible-playbook -i inventory etcd.yaml --tags reboot
 #
 # The inventory must use the host names of cluster.yaml, and list the members in the group `etcd`.
 # The hosts need Python, as for any playbook. Optional variables:
 #
-#   receipts        The local directory for the receipts. Default: receipts
-#   health_options  More options for `bundlegen-health --before-reboot`, such as --accept-downtime.
+#   receipts         The local directory for the receipts. Default: receipts
+#   health_options   More options for `bundlegen-health --before-reboot`, such as --accept-downtime.
+#
+# A restore or a move-in also needs step.yaml next to this file, and uses these variables:
+#
+#   accept_downtime  Must be true, because the playbook stops the API servers.
+#   snapshot         The local snapshot, if the change was built for one.
+#   snapshots        The local directory for a snapshot that the change takes. Default: snapshots
+#   allowed_signers  The local allowed signers file, if the hosts require a signature.
+#   confirm_switch   If true, the playbook does not ask before the step after which a rollback loses writes.
+#   start_at_step    The number of the step at which to resume.
 
-- name: Check that the change needs nothing but its bundles
+- name: Read the change
   hosts: all
   tags: change
   gather_facts: false
   any_errors_fatal: true
   run_once: true
   vars:
-    host_names: "{{ record.hosts | map(attribute='name') | list }}"
     control_planes: "{{ record.hosts | selectattr('role', 'defined') | selectattr('role', 'eq', 'control-plane') | list }}"
     edited_fields: "{{ record.differences | default([]) | map(attribute='field') | list }}"
     operation: "{{ record.operation | default('create') }}"
@@ -32,16 +42,68 @@
         change_dir: "{{ change | realpath }}"
         record: "{{ lookup('ansible.builtin.file', (change ~ '/change.json') | realpath) | from_json }}"
 
+    # A change that was built before version 0.6 has no procedure. Its bundles run in the order of its hosts.
+    - name: Number the steps
+      ansible.builtin.set_fact:
+        is_restore: "{{ operation == 'restore' and record.procedure is defined }}"
+        steps: >-
+          {%- set steps = [] -%}
+          {%- for part in ['preparation', 'implementation', 'verification'] if record.procedure is defined -%}
+            {%- for step in record.procedure[part] -%}
+              {%- set title = (steps | length + 1) ~ '. ' ~ step.description -%}
+              {{- steps.append(step | combine({'part': part, 'number': steps | length + 1, 'title': title})) or '' -}}
+            {%- endfor -%}
+          {%- endfor -%}
+          {{ steps }}
+
+    - name: Show the steps
+      ansible.builtin.debug:
+        msg: "{{ steps | map(attribute='title') | list }}"
+      when: steps | length > 0
+
+    # The bundles check what the step prepare-hosts lists.
+    - name: Find the steps that the playbook does not do
+      ansible.builtin.set_fact:
+        manual_steps: >-
+          {%- set manual = [] -%}
+          {%- for step in steps if step.kind not in ['prepare-hosts', 'trust-signers'] -%}
+            {%- if is_restore -%}
+              {%- set action = step.actions[0] -%}
+              {%- set is_done = step.place in ['workstation', 'host']
+                    and (action.command or action.copyFiles or action.copySnapshot) -%}
+            {%- else -%}
+              {%- set is_done = step.bundleVerb in ['preflight', 'install'] and not step.bundleOptions
+                    or step.kind in ['verify-files', 'copy-files', 'join-parts', 'write-verifier', 'verify-checksums',
+                                     'wait-for-members'] -%}
+            {%- endif -%}
+            {{- '' if is_done else manual.append(step) or '' -}}
+          {%- endfor -%}
+          {{ manual }}
+        host_names: >-
+          {{ (steps if is_restore else steps | selectattr('bundleVerb', 'eq', 'install'))
+             | selectattr('place', 'eq', 'host') | map(attribute='actions') | flatten | map(attribute='host')
+             | unique | list or record.hosts | map(attribute='name') | list }}
+
     - name: Refuse a change that needs other steps
       ansible.builtin.fail:
         msg: "{{ item.reason }} Nothing was changed. Follow {{ change }}/CHANGE.md instead."
       when: item.applies | bool
+      vars:
+        # A manual step can wait until the end if the playbook changes nothing after it.
+        last_number: >-
+          {{ steps | selectattr('part', 'eq', 'implementation') | reject('in', manual_steps) | map(attribute='number')
+             | list | last | default(0) }}
+        blocking_steps: "{{ manual_steps | selectattr('number', 'lt', last_number | int) | map(attribute='title') | list }}"
       loop_control:
         label: "{{ item.name }}"
       loop:
         - name: operation
-          applies: "{{ record.format != 1 or operation not in ['create', 'configure', 'renew', 'upgrade', 'add'] }}"
+          applies: >-
+            {{ record.format != 1 or not is_restore and operation not in ['create', 'configure', 'renew', 'upgrade', 'add'] }}
           reason: "The operation {{ operation }} needs steps before or between the bundles."
+        - name: manual steps
+          applies: "{{ blocking_steps | length > 0 }}"
+          reason: "The playbook cannot do these steps: {{ blocking_steps | join(' ') }}"
         - name: sealed
           applies: "{{ record.sealed }}"
           reason: The bundles are sealed, so each one asks for its unlock code.
@@ -50,7 +112,7 @@
           reason: Each host needs new kubelet and kubeadm packages immediately before its bundle runs.
         - name: control planes
           applies: >-
-            {{ control_planes | length > 0
+            {{ not is_restore and control_planes | length > 0
                and (operation != 'renew' or control_planes | rejectattr('after') | list | length > 0) }}
           reason: The control planes need kubeadm commands after their bundles.
 
@@ -62,12 +124,34 @@
           {{ host_names | difference(ansible_play_hosts_all) | join(', ') }}. Nothing was changed.
         quiet: true
 
-    - name: Put the hosts in the order of change.json
+    - name: Put the hosts in the order of the steps
       ansible.builtin.add_host:
         name: "{{ item }}"
         groups: bundlegen_change
       loop: "{{ host_names }}"
       changed_when: false
+
+# Running a bundle's preflight checks would mean copying its private keys to the host, so --check only reads.
+- name: Find the hosts on which the change is pending
+  hosts: bundlegen_change
+  tags: change
+  gather_facts: false
+  become: true
+  tasks:
+    - name: Skip this play without --check
+      ansible.builtin.meta: end_play
+      when: not ansible_check_mode
+
+    - name: Compare the installed bundle with that of the change
+      ansible.builtin.stat:
+        path: /var/lib/bundlegen/{{ record.cluster }}/bundle/MANIFEST
+        checksum_algorithm: sha256
+      register: manifest
+      changed_when: >-
+        manifest.stat.checksum | default('') not in [item.payloadDigest] + item.earlierPayloadDigests | default([])
+      loop: "{{ record.hosts | selectattr('name', 'eq', inventory_hostname) | list }}"
+      loop_control:
+        label: "{{ item.bundle }}"
 
 - name: Roll out the change
   hosts: bundlegen_change
@@ -78,7 +162,7 @@
   any_errors_fatal: true
   vars:
     host: "{{ record.hosts | selectattr('name', 'eq', inventory_hostname) | first }}"
-    earlier_hosts: "{{ (record.hosts | map(attribute='name') | list)[:record.hosts.index(host)] }}"
+    earlier_hosts: "{{ host_names[:host_names.index(inventory_hostname)] }}"
     work_dir: /root/bundlegen-change
     apply_command: /usr/local/sbin/bundlegen-apply
     transfer_files: >-
@@ -92,6 +176,10 @@
          and (change_dir ~ '/' ~ record.payload.file) is file
          and host['items'] | selectattr('place', 'eq', 'file') | list | length > 0 }}
   tasks:
+    - name: Skip this play with --check or for a restore
+      ansible.builtin.meta: end_play
+      when: ansible_check_mode or is_restore
+
     # Some versions of Ansible continue after an unreachable host despite any_errors_fatal (ansible/ansible#82834).
     - name: Require that the earlier hosts have run their bundles
       ansible.builtin.assert:
@@ -153,13 +241,15 @@
             state: absent
           changed_when: false
 
-        - name: List the receipts
+        - &list_receipts
+          name: List the receipts
           ansible.builtin.find:
             paths: /var/lib/bundlegen/{{ record.cluster }}/receipts
             patterns: "*.json"
           register: host_receipts
 
-        - name: Fetch the new receipts
+        - &fetch_receipts
+          name: Fetch the new receipts
           ansible.builtin.fetch:
             src: "{{ item }}"
             dest: "{{ local_dir }}/"
@@ -169,6 +259,110 @@
           loop: "{{ host_receipts.files | map(attribute='path') | sort }}"
           when: (local_dir ~ '/' ~ item | basename) is not file
 
+- name: Restore the cluster
+  hosts: bundlegen_change
+  tags: change
+  gather_facts: false
+  become: true
+  any_errors_fatal: true
+  vars:
+    work_dir: /root/bundlegen-change
+    snapshot_dir: "{{ snapshots | default('snapshots') | realpath }}/{{ record.cluster }}"
+    started_file: "{{ receipts | default('receipts') | realpath }}/.{{ record.cluster }}-{{ record.hosts[0].sha256[:16] }}"
+    # A batch is a step, or the part of a step that one host does while the others wait.
+    batches: >-
+      {%- set batches = [] -%}
+      {%- for step in steps | reject('in', manual_steps)
+            if step.kind != 'prepare-hosts' and step.number >= start_at_step | default(1) | int -%}
+        {%- for actions in ([step.actions] if step.parallel else step.actions | batch(1) | list) -%}
+          {%- set asks = step.pointOfNoReturn and loop.first -%}
+          {{- batches.append(step | combine({'actions': actions, 'pointOfNoReturn': asks})) or '' -}}
+        {%- endfor -%}
+      {%- endfor -%}
+      {{ batches }}
+  tasks:
+    - name: Skip this play with --check or for another change
+      ansible.builtin.meta: end_play
+      when: ansible_check_mode or not is_restore
+
+    - name: Find out whether the hosts require a signature
+      ansible.builtin.stat:
+        path: /usr/local/sbin/bundlegen-apply
+      register: verifier
+
+    - name: Require the variables of a restore
+      ansible.builtin.fail:
+        msg: "{{ item.reason }} Nothing was changed."
+      when: item.applies | bool
+      run_once: true
+      loop_control:
+        label: "{{ item.name }}"
+      loop:
+        - name: accept_downtime
+          applies: "{{ not accept_downtime | default(false) | bool }}"
+          reason: This change stops the API servers. To accept that, add -e accept_downtime=true.
+        - name: snapshot
+          applies: "{{ record.snapshot != '' and not (snapshot | default('.') | realpath) is file }}"
+          reason: Name the snapshot that the change was built for with -e snapshot=FILE.
+        - name: allowed_signers
+          applies: >-
+            {{ (record.signer != '' or host_names | map('extract', hostvars, ['verifier', 'stat', 'exists']) is any)
+               and not (allowed_signers | default('.') | realpath) is file }}
+          reason: The hosts require a signature. Name your allowed signers file with -e allowed_signers=FILE.
+        - name: start_at_step
+          applies: "{{ started_file is file and start_at_step is undefined }}"
+          reason: >-
+            An earlier run began this change, and starting over would stop the API servers again. Say where to
+            continue with -e start_at_step=NUMBER.
+
+    # The commands in change.json run as root, so they need the same signature as the bundles.
+    - name: Verify the signature of change.json
+      ansible.builtin.shell:
+        cmd: >-
+          ssh-keygen -Y verify -f {{ allowed_signers | realpath | quote }} -I {{ record.signer | quote }} -n bundlegen
+          -s SHA256SUMS.sig < SHA256SUMS && grep -Fx "$(sha256sum change.json)" SHA256SUMS
+        chdir: "{{ change_dir }}"
+      when: allowed_signers is defined
+      delegate_to: localhost
+      become: false
+      run_once: true
+      changed_when: false
+
+    - name: Verify the checksum of the snapshot
+      ansible.builtin.stat:
+        path: "{{ snapshot | realpath }}"
+        checksum_algorithm: sha256
+      register: snapshot_file
+      failed_when: snapshot_file.stat.checksum != record.snapshot
+      when: record.snapshot != ''
+      delegate_to: localhost
+      become: false
+      run_once: true
+
+    - name: Create a private directory
+      ansible.builtin.file:
+        path: "{{ work_dir }}"
+        state: directory
+        mode: "0700"
+      changed_when: false
+
+    - name: Follow the steps
+      ansible.builtin.include_tasks: step.yaml
+      loop: "{{ batches }}"
+      loop_control:
+        loop_var: step
+        label: "{{ step.title }}"
+
+    # After a failure the files stay, because resuming and rolling back need them.
+    - name: Delete the bundle and the snapshot
+      ansible.builtin.file:
+        path: "{{ work_dir }}"
+        state: absent
+      changed_when: false
+
+    - *list_receipts
+    - *fetch_receipts
+
 - name: Verify the change
   hosts: bundlegen_change
   tags: change
@@ -176,6 +370,10 @@
   become: true
   any_errors_fatal: true
   tasks:
+    - name: Skip this play with --check
+      ansible.builtin.meta: end_play
+      when: ansible_check_mode
+
     - name: Check the health of the cluster
       ansible.builtin.command: /usr/local/sbin/bundlegen-health --cluster --wait 60
       when: inventory_hostname in record.members | default(record.hosts, true) | map(attribute='name')
@@ -187,10 +385,12 @@
           {{ [
             'Import the receipts: bundlegen reconcile %s %s --pki pki'
               | format(change_dir | dirname | quote, (receipts | default('receipts') ~ '/' ~ record.cluster) | quote)
-          ] + ([
+          ] + manual_steps | map(attribute='title') | map('regex_replace', '^', 'See CHANGE.md for step ') | list + ([
             'Update the API servers as the section "Post-change verification" of CHANGE.md describes.'
-          ] if record.operation | default('create') in ['create', 'renew', 'add']
-               and not record.controlPlanes | default([]) else []) }}
+          ] if not steps and record.operation | default('create') in ['create', 'renew', 'add']
+               and not record.controlPlanes | default([]) else []) + ([
+            'The snapshot in %s contains all Secrets. Protect or delete it.' | format(snapshots | default('snapshots'))
+          ] if is_restore and not record.snapshot else []) }}
       run_once: true
 
 - name: Reboot the etcd hosts

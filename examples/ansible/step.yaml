@@ -1,0 +1,100 @@
+# The tasks with which etcd.yaml carries out one step of a restore, as change.json describes it. Not a playbook.
+
+# Some versions of Ansible continue after an unreachable host despite any_errors_fatal (ansible/ansible#82834).
+- name: Step {{ step.title }}
+  ansible.builtin.assert:
+    that: ansible_play_hosts | length == host_names | length
+    fail_msg: A host has failed. After the repair, add -e start_at_step with the number of the step that failed.
+    quiet: true
+  run_once: true
+
+- name: Work on the workstation
+  delegate_to: localhost
+  become: false
+  run_once: true
+  block:
+    - name: Note that the downtime has begun
+      ansible.builtin.shell: mkdir -p {{ started_file | dirname | quote }} && touch {{ started_file | quote }}
+      when: step.part != 'preparation' and started_file is not file
+      changed_when: false
+
+    - name: Ask before the point of no return
+      ansible.builtin.pause:
+        prompt: A ROLLBACK AFTER THIS STEP LOSES WRITES. Type yes to continue
+      register: answer
+      when: step.pointOfNoReturn and not confirm_switch | default(false) | bool
+
+    # Without a terminal, the question is skipped and the answer is empty.
+    - name: Stop before the point of no return
+      ansible.builtin.fail:
+        msg: >-
+          THE API SERVERS ARE STILL STOPPED. To continue, add -e start_at_step={{ step.number }} -e confirm_switch=true.
+          To go back, follow the rollback plan in CHANGE.md, in {{ work_dir }} on the hosts.
+      when: answer is not skipped and answer.user_input | default('') != 'yes'
+
+    - name: Run the command on the workstation
+      ansible.builtin.shell:
+        cmd: "{{ step.actions[0].command }}"
+        chdir: "{{ change_dir }}"
+      register: local_result
+      failed_when: local_result.rc not in step.exitCodes
+      changed_when: false
+      when: step.place == 'workstation'
+
+    - name: Create a private directory for the snapshot
+      ansible.builtin.file:
+        path: "{{ snapshot_dir }}"
+        state: directory
+        mode: "0700"
+      changed_when: false
+      when: step.actions[0].fetchFiles | length > 0
+
+- name: Work on the hosts
+  when: inventory_hostname in step.actions | map(attribute='host')
+  vars:
+    host_action: "{{ step.actions | selectattr('host', 'eq', inventory_hostname) | first | default(step.actions[0]) }}"
+  block:
+    - name: Copy the trusted signing keys
+      ansible.builtin.copy:
+        src: "{{ allowed_signers | realpath }}"
+        dest: /root/allowed_signers
+        mode: "0600"
+      when: step.kind == 'trust-signers'
+
+    - name: Copy the files
+      ansible.builtin.copy:
+        src: "{{ change_dir }}/{{ item }}"
+        dest: "{{ work_dir }}/{{ item }}"
+        mode: "0600"
+      loop: "{{ host_action.copyFiles }}"
+      # If the change directory lacks the payload file, the bundle looks for it on the host.
+      when: (change_dir ~ '/' ~ item) is file
+      # A bundle contains private keys, which --diff must not print.
+      diff: false
+      changed_when: false
+
+    - name: Copy the snapshot
+      ansible.builtin.copy:
+        src: "{{ snapshot | realpath if record.snapshot else snapshot_dir ~ '/' ~ host_action.copySnapshot }}"
+        dest: "{{ work_dir }}/{{ host_action.copySnapshot }}"
+        mode: "0600"
+      when: host_action.copySnapshot != ''
+      diff: false
+      changed_when: false
+
+    - name: Run the command of step {{ step.number }}
+      ansible.builtin.shell:
+        cmd: "{{ host_action.command }}"
+        chdir: "{{ work_dir }}"
+      register: result
+      failed_when: result.rc not in step.exitCodes
+      changed_when: step.part == 'implementation'
+      when: host_action.command | default('', true) != ''
+
+    - name: Fetch the files
+      ansible.builtin.fetch:
+        src: "{{ work_dir }}/{{ item }}"
+        dest: "{{ snapshot_dir }}/"
+        flat: true
+      loop: "{{ host_action.fetchFiles }}"
+      changed_when: false
