@@ -27,7 +27,7 @@ def build_support_blocks(change: ChangeRecord) -> Iterator[Block]:
         if last_day := upstream.load_end_of_life_dates(component).get(minor):
             last_days.append(f"{format_component(component, minor)} on {last_day}")
     yield Paragraph(
-        f"End of life: {', '.join(last_days)}. These dates and the security advisories are as of "
+        f"End of life: {', '.join(last_days) or 'not known'}. These dates and the security advisories are as of "
         f"{upstream.get_check_date()}."
     )
     if warnings := _list_warnings(change):

@@ -20,6 +20,16 @@ is_control_plane() {
   has_api_server_manifest || is_switch_needed
 }
 
+# Returns 0 if this host's API server has a newer minor version than the bundle, because Kubernetes was upgraded without
+# updating the specification. The bundle must then still deliver its certificates.
+has_newer_api_server() {
+  local image running_minor bundle_minor
+  image=$(grep -s -m 1 -o 'kube-apiserver:v[0-9.]*' -- "$(print_api_server_manifest_path)") || return 1
+  read_minor_version "${image}" running_minor || return 1
+  read_minor_version "${CONF[KUBERNETES_VERSION]}" bundle_minor
+  ((running_minor > bundle_minor))
+}
+
 # Prints the path of the API server's manifest, which may be parked.
 print_api_server_manifest_path() {
   if is_api_server_parked; then

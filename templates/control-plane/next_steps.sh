@@ -49,13 +49,20 @@ print_bootstrap_step() {
 # Prints the instruction for applying a changed kubeadm configuration, or nothing if it is already in effect.
 # All control planes share one configuration. The first control plane uploads it, and the others then download it.
 print_reconfigure_step() {
-  local config=${CONF[KUBEADM_CONFIG]} first_host=${CONTROL_PLANES[0]} current_version command
+  local config=${CONF[KUBEADM_CONFIG]} first_host=${CONTROL_PLANES[0]} current_version command urls
   current_version=$(flatten_yaml < "${API_SERVER_MANIFEST}" \
     | sed -n 's/.*\.image\t.*kube-apiserver:\(v[0-9.]*\).*/\1/p')
   if is_kubeadm_config_applied "${current_version}"; then
     return 0
   fi
-  if [[ ${CONF[HOST]} == "${first_host}" ]]; then
+  # Applying the bundle's configuration would downgrade Kubernetes.
+  if has_newer_api_server; then
+    urls=$(list_member_client_urls | sort)
+    if [[ $(get_api_server_etcd_endpoints | sort) != "${urls}" ]]; then
+      printf 'Next, set --etcd-servers=%s in %s.' "${urls//$'\n'/,}" "${API_SERVER_MANIFEST}"
+      printf ' Then set kubernetesVersion to %s, and build the next change.' "${current_version}"
+    fi
+  elif [[ ${CONF[HOST]} == "${first_host}" ]]; then
     command="kubeadm init phase upload-config kubeadm --config ${config}"
     command+=" && kubeadm init phase control-plane all --config ${config}"
     # The API server restarts, and the other control planes may need it for their own step.

@@ -168,8 +168,11 @@ check_kubeadm() {
     return 0
   fi
   get_payload_path "${CONF[KUBEADM_CONFIG]}" config_file
+  if has_newer_api_server && ! is_switch_needed; then
+    record_verdict kubeadm warning "this control plane is newer than the bundle's ${CONF[KUBERNETES_VERSION]}" \
+      "Do not apply ${CONF[KUBEADM_CONFIG]} with kubeadm. Update kubernetesVersion in the next change."
   # kubeadm supports its own minor version and the previous one.
-  if ! read_minor_version "${installed_version}" installed_minor \
+  elif ! read_minor_version "${installed_version}" installed_minor \
     || ((installed_minor != target_minor && installed_minor != target_minor + 1)); then
     record_verdict kubeadm failed \
       "kubeadm ${installed_version:-(unknown version)} does not support Kubernetes ${CONF[KUBERNETES_VERSION]}" \
@@ -198,7 +201,7 @@ check_kubelet() {
     return 0
   elif ! read_minor_version "${version_output}" installed_minor; then
     record_verdict kubelet failed "${CONF[KUBELET_BINARY]} is missing or does not run" "${hint}"
-  elif ((installed_minor > target_minor)); then
+  elif ((installed_minor > target_minor)) && { ! has_newer_api_server || is_switch_needed; }; then
     record_verdict kubelet failed \
       "kubelet ${version_output#Kubernetes } is newer than Kubernetes ${CONF[KUBERNETES_VERSION]}" "${hint}"
   else
