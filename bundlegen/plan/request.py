@@ -43,11 +43,18 @@ def reuse_recorded_request(request: Request, change: HistoryEntry) -> Request:
         )
     if recorded.signed and not request.signed:
         raise UsageError(f"--change {change.name}: the change was signed", hint="add --sign-key KEY")
+    if request.signed and lacks_required_signature(change):
+        return recorded.model_copy(update={"signed": True})
     if request.signed and not recorded.signed:
         raise UsageError(
             f"--change {change.name}: the change was not signed", hint="remove --sign-key, or unset BUNDLEGEN_SIGN_KEY"
         )
     return recorded
+
+
+def lacks_required_signature(change: HistoryEntry) -> bool:
+    """Return whether ``change`` is unsigned, although its hosts or its golden images require a signature."""
+    return not change.request.signed and bool(change.spec.get("trust") or change.request.signer)
 
 
 def strip_change_selection(request: Request) -> Request:

@@ -125,7 +125,8 @@ def read_allowed_signers(file: Path, signer: str) -> tuple[str, ...]:
     Raises:
         InvalidValueError: The file is unreadable or invalid, or has no entry for ``signer``.
     """
-    if diagnosis := _diagnose_file(file):
+    hint = f"{_NOT_FOUND_HINT}; to create it, write a line with {signer}, a space, and the signer's public SSH key"
+    if diagnosis := _diagnose_file(file, hint):
         raise InvalidValueError(*diagnosis)
     escaped_path = escape_for_message(str(file), 200)
     lines = signers.parse_allowed_signers(read_allowed_signers_content(file), signer)

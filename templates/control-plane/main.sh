@@ -114,6 +114,7 @@ install_images_and_files() {
     place_files
     reload_systemd || warn "systemctl daemon-reload failed"
   fi
+  apply_health_timer_setting
 }
 
 # Starts containerd if the bundle provides it. A running one is left for the operator to restart. Exits on failure.
@@ -197,7 +198,8 @@ import_images() {
 
 # Prints what to do if this host no longer has the bundle's address, as the end of a sentence.
 print_address_change_hint() {
-  printf 'configure that address, or set the new address in controlPlane.hosts and build again.'
+  printf 'configure that address, or set the new address in controlPlane.hosts and build again.\n'
+  print_amend_hint
 }
 
 # Prints the files that an install would create or replace. File contents, and therefore keys, are never shown.

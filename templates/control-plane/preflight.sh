@@ -55,7 +55,8 @@ require_preflight_pass() {
   print_check_problems
   if ((FAILED_CHECK_COUNT > 0)); then
     refuse "the preflight checks failed" \
-      "Fix the errors above and run the bundle again. To treat a failed check as a warning, pass --ignore NAME."
+      "Fix the errors above and run the bundle again. To treat a failed check as a warning, pass --ignore NAME." \
+      "$(print_amend_hint)"
   fi
 }
 

@@ -47,3 +47,24 @@ print_diagnose_hint() {
   local opening=${1:-To find out what to do}
   printf '%s' "${opening}, write a report for \`bundlegen diagnose\`: $(print_verb_command report)"
 }
+
+# Prints the command that withdraws a change and builds it again from the corrected specification.
+# Arguments: the name of the change.
+print_amend_command() {
+  local change=$1 command=build
+  if [[ ${change} == *-@(adopt|restore) ]]; then
+    command=${change#*-}
+  fi
+  printf 'bundlegen %s cluster.yaml --amend %s' "${command}" "${change}"
+}
+
+# Prints one sentence on how to correct a mistake in the specification, if this host has not run any change yet.
+print_amend_hint() {
+  if [[ -e ${HOST_STATE_DIR}/bundle/bundle.conf || ${VERB} == @(enroll|report) ]]; then
+    return 0
+  fi
+  if [[ -z ${CONF[AFTER_CHANGE]} && ${CONF[OPERATION]} != replace ]]; then
+    printf 'If the specification is wrong and no host has run this change, correct it and run: %s\n' \
+      "$(print_amend_command "${CONF[CHANGE]}")"
+  fi
+}

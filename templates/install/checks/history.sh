@@ -35,6 +35,22 @@ is_superseded_by_uninstalled_change() {
   [[ ${uninstalled} == *-remove ]] || has_any_set_aside_data
 }
 
+# Succeeds if this bundle creates the cluster, but the member has started from a withdrawn change with other values for
+# settings that are fixed at the first start, or that only an upgrade may change.
+# Arguments: the name of the installed change, or an empty string.
+has_started_from_withdrawn_change() {
+  local installed=$1 key
+  if [[ ${CONF[OPERATION]} != create || ${installed} == @(|"${CONF[CHANGE]}") ]] || ! is_same_member_installed; then
+    return 1
+  fi
+  for key in INITIAL_CLUSTER CLIENT_PORT DATA_DIR WAL_DIR ETCD_IMAGE; do
+    if [[ $(installed_conf_value "${key}") != "${CONF[${key}]}" ]]; then
+      return 0
+    fi
+  done
+  return 1
+}
+
 # Checks that this bundle's change may follow the change that is installed, or was last installed, on this host.
 # Globals: sets INCLUDED_SKIPPED_CHANGE and LAST_UNINSTALLED_CHANGE.
 check_history() {
@@ -74,6 +90,13 @@ check_history() {
     hint+=$'\n'"If that store is lost, adopt the cluster and run the new bundle like this:"
     hint+=" ${RUN} ${CONF[HOST]}.run -- --ignore history"
     fail_check "this bundle is for change ${change}, but change ${installed} from a different PKI store is installed" \
+      "${hint}"
+  elif has_started_from_withdrawn_change "${installed}"; then
+    hint="If the cluster has no data that you need, run this on each host that ran ${installed}, and then the new"
+    hint+=" bundles: ${INSTALLED_COMMAND} uninstall --no-etcd"
+    hint+=$'\n'"To keep the cluster, revert the edits to the specification, and run: $(print_amend_command "${change}")"
+    hint+=$'\n'"Run those bundles, and then make the edits as a change of their own."
+    fail_check "change ${change} creates the cluster with other settings, but ${installed} has already run here" \
       "${hint}"
   elif [[ -n ${required} && ${IS_REVIVING} == no ]] && ((installed_number < $(get_change_number "${required}"))); then
     hint="Run ${CONF[HOST]}.run from change ${required} first."

@@ -3,10 +3,9 @@
 #
 # These are for changes that a working cluster refuses. How to recover from a failure is left to `bundlegen diagnose`.
 
-# Prints the command that withdraws a change. It names the change, so that it cannot withdraw a newer one by mistake.
-# Arguments: optionally, the name of the change. The default is this bundle's change.
+# Prints the command that withdraws this change. It names the change, so that it cannot withdraw a newer one by mistake.
 print_withdraw_command() {
-  printf 'bundlegen withdraw cluster.yaml --change %s' "${1:-${CONF[CHANGE]}}"
+  printf 'bundlegen withdraw cluster.yaml --change %s' "${CONF[CHANGE]}"
 }
 
 # Prints the end of a sentence with the command that has a healthy member remove the members of lost hosts.
@@ -44,15 +43,11 @@ print_steps_before_upgrade() {
 # Prints how to rebuild a required change, in case this bundle's change was meant to correct it.
 # Arguments: the required change; the installed change, or an empty string if there is none.
 print_steps_to_correct_change() {
-  local required=$1 installed=$2 command=build condition='If that bundle cannot run without this change'
+  local required=$1 installed=$2 condition='If that bundle cannot run without this change'
   case ${required#*-} in
     create | adopt | upgrade)
-      if [[ ${required} == *-adopt ]]; then
-        command=adopt
-      fi
       printf '%s, roll back any host that has run either of them.\n' "${condition}"
-      printf 'Then withdraw both: %s && %s\n' "$(print_withdraw_command)" "$(print_withdraw_command "${required}")"
-      printf 'Finally, run: bundlegen %s cluster.yaml' "${command}"
+      printf 'Then withdraw both and build the corrected change: %s' "$(print_amend_command "${required}")"
       ;;
     # A restore or a replacement requires no earlier change, so nothing has to be withdrawn.
     restore)
@@ -96,5 +91,6 @@ print_new_keys_hint() {
 # Prints the remedy for a host that lacks the bundle's address, as the second half of a sentence.
 print_address_change_hint() {
   printf 'configure that address.\n'
+  print_amend_hint
   print_diagnose_hint 'If the address has changed'
 }

@@ -54,6 +54,7 @@ require_preflight_pass() {
   print_check_problems
   if ((FAILED_CHECK_COUNT > 0)); then
     refuse "the preflight failed" \
-      "Fix the errors above, then run the bundle again. \`--ignore NAME\` turns a failed check into a warning."
+      "Fix the errors above, then run the bundle again. \`--ignore NAME\` turns a failed check into a warning." \
+      "$(print_amend_hint)"
   fi
 }

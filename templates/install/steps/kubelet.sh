@@ -30,7 +30,7 @@ reload_bundlegen_units() {
 }
 
 # Enables and starts the shutdown unit if it is installed, and the snapshot timer unless the given backup schedule is
-# empty. A failure only prints a warning.
+# empty. Also applies health.timer. A failure only prints a warning.
 start_bundlegen_units() {
   local schedule=$1
   is_live_system || return 0
@@ -40,6 +40,7 @@ start_bundlegen_units() {
     warn "cannot start ${SHUTDOWN_UNIT}, so a shutdown of this host may cost a leader election" \
       "Enable it: systemctl enable --now ${SHUTDOWN_UNIT}"
   fi
+  apply_health_timer_setting
   [[ -n ${schedule} ]] || return 0
   if ! control_unit "${SNAPSHOT_TIMER}" enable --now || ! control_unit "${SNAPSHOT_TIMER}" restart; then
     warn "cannot start ${SNAPSHOT_TIMER}, so no scheduled snapshots will be taken" \
