@@ -13,14 +13,17 @@ from bundlegen.commands.reference import render_generated_pages
 from bundlegen.errors import EXIT_OK, UsageError
 from bundlegen.manual.markdown import Section, remove_markup
 from bundlegen.manual.pages import PAGE_GROUPS, load_example_files, load_sections
+from bundlegen.manual.search import find_headings, find_passages, list_keywords, rank_sections
 from bundlegen.manual.terminal import render_sections
-from bundlegen.manual.topics import find_headings, find_passages, find_similar_headings, find_topic
+from bundlegen.manual.topics import find_topic, list_task_sections
 from bundlegen.spec.finding import did_you_mean
 from bundlegen.system.console import Console
 from bundlegen.system.pager import show_text
 
 _MIN_WIDTH: Final = 40
 _MAX_WIDTH: Final = 100
+_MAX_PASSAGES: Final = 3
+_MAX_POINTERS: Final = 5
 _OTHER_TOPICS: Final = """\
 A topic can also be a command, a check, a field, an exit code, or any words to
 search for:
@@ -45,7 +48,7 @@ def show_help(words: Sequence[str], console: Console) -> int:
     if file_names:
         console.print_result(files[file_names[0]].removesuffix("\n"))
     else:
-        show_text(_render_topic(topic) if topic else _render_index(list(files)), console)
+        show_text(_render_answer(topic) if topic else _render_index(list(files)), console)
     return EXIT_OK
 
 
@@ -58,37 +61,47 @@ def _render_index(file_names: Sequence[str]) -> str:
     return "\n".join(lines)
 
 
-def _render_topic(topic: str) -> str:
-    """Render everything that has the name ``topic``, or else the results of a search for it."""
+def _render_answer(question: str) -> str:
+    """Render the topic that ``question`` or its keywords name, or else the results of a search for it."""
     width = max(_MIN_WIDTH, min(shutil.get_terminal_size().columns, _MAX_WIDTH))
     sections = load_sections(render_generated_pages())
+    answer = (
+        _render_topic(sections, question, width)
+        or _render_topic(sections, " ".join(list_keywords(question)), width)
+        or _render_search(sections, question, width)
+    )
+    if not answer:
+        names = [*COMMAND_DEFINITIONS, *(name for pages in PAGE_GROUPS.values() for name in pages)]
+        hint = did_you_mean(question, names, "to list the topics, run: bundlegen help")
+        raise UsageError(f"the manual has nothing about {question!r}", hint=hint)
+    return answer
+
+
+def _render_topic(sections: Sequence[Section], topic: str, width: int) -> str:
+    """Render everything that has the name ``topic``. Return "" if nothing does."""
     named = find_topic(sections, topic)
     parts = [render_sections(named, width)] if named else []
     if topic in COMMAND_DEFINITIONS:
         parts.append(render_command_help(topic))
-    if not parts:
-        return _render_search(sections, topic, width)
     shown = {section.topic for section in named}
-    if related := [section for section in find_headings(sections, topic) if section.topic not in shown]:
+    related = [section for section in find_headings(list_task_sections(sections), topic) if section.topic not in shown]
+    if parts and related:
         parts.append(_render_pointers("See also:", related))
     return "\n\n".join(parts)
 
 
-def _render_search(sections: Sequence[Section], text: str, width: int) -> str:
-    """Render the section whose heading matches, a list if several do, or else the passages that match."""
-    headings = find_headings(sections, text)
-    if len(headings) == 1:
+def _render_search(sections: Sequence[Section], question: str, width: int) -> str:
+    """Render the only section whose heading matches, or else the best sections and a few literal matches."""
+    tasks = list_task_sections(sections)
+    if len(headings := find_headings(tasks, question)) == 1:
         return render_sections(find_topic(sections, headings[0].topic), width)
-    if headings:
-        return _render_pointers("These sections match:", headings)
-    if passages := find_passages(sections, text):
+    parts = []
+    if 0 < len(passages := find_passages(sections, question)) <= _MAX_PASSAGES:
         titled = (section._replace(heading=f"{section.heading} [help {section.topic}]") for section in passages)
-        return render_sections(titled, width)
-    if similar := find_similar_headings(sections, text):
-        return _render_pointers("Nothing matches all of these words. These sections match some of them:", similar)
-    names = [*COMMAND_DEFINITIONS, *(name for pages in PAGE_GROUPS.values() for name in pages)]
-    hint = did_you_mean(text, names, "to list the topics, run: bundlegen help")
-    raise UsageError(f"the manual has nothing about {text!r}", hint=hint)
+        parts.append(render_sections(titled, width))
+    if best := rank_sections(tasks, question)[:_MAX_POINTERS]:
+        parts.append(_render_pointers("These sections match best:", best))
+    return "\n\n".join(parts)
 
 
 def _render_pointers(title: str, sections: Sequence[Section]) -> str:
